@@ -12,8 +12,8 @@ func TestReloadAppliesAccessLogFilterAndHeaders(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "access.log")
 	file := fmt.Sprintf("{head}\n[[route]]\npath = '/ok'\nanswer = 200\n[log]\naccess = %q\nformat = 'json'\n", path)
-	f := start(t, file+"min_status = 599\n", Options{})
-	f.write(file + "min_status = 400\nrequest_headers = ['User-Agent']\nresponse_headers = ['X-Request-Id']\n")
+	f := startAgent(t, file+"min_status = 599\n", Options{})
+	f.writeConfig(file + "min_status = 400\nrequest_headers = ['User-Agent']\nresponse_headers = ['X-Request-Id']\n")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestReloadAppliesAccessLogFilterAndHeaders(t *testing.T) {
 		}
 	}
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
 	text, err := os.ReadFile(path)

@@ -30,12 +30,12 @@ func TestAbortedRequestsAreLogged(t *testing.T) {
 	defer o.Close()
 	defer close(hang)
 	path := filepath.Join(t.TempDir(), "access.log")
-	f := start(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"o1\", url = %q } ]\n"+
+	f := startAgent(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"o1\", url = %q } ]\n"+
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\n[proxy]\ndrain = \"0s\"\n[log]\naccess = %q\n", o.URL, path), Options{})
 	go func() { _, _, _ = get(f.url + "/hang") }()
 	<-entered
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
 	text, err := os.ReadFile(path)
@@ -46,23 +46,23 @@ func TestAbortedRequestsAreLogged(t *testing.T) {
 
 func TestReloadChangesTheFormatOfTheAccessLog(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	path := filepath.Join(t.TempDir(), "access.log")
 	file := fmt.Sprintf("{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n[log]\naccess = %q\n", o.URL, path)
-	f := start(t, file, Options{})
+	f := startAgent(t, file, Options{})
 	f.get("/before")
 	// Wait for the handler to finish, because it logs a request only after the client has the
 	// response.
 	if err := f.handler.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	f.write(file + "format = \"json\"\n")
+	f.writeConfig(file + "format = \"json\"\n")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	f.get("/after")
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
 	text, err := os.ReadFile(path)
@@ -96,7 +96,7 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 		"with a line of JSON":            {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(quiet)}
+			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(discardLogger)}
 			componenttest.Run(t, &config.Config{Log: row.log}, a.accessLog)
 			if n := componenttest.AllocsPerRun(func() { a.recordOutcome(row.o) }); n > row.allows {
 				t.Errorf("%v allocations", n)

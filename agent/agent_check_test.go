@@ -15,9 +15,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The checked constant configures an agent that serves one origin and answers HAProxy's agent
+// agentCheckConfig configures an agent that serves one origin and answers HAProxy's agent
 // checks on a separate address.
-const checked = `{head}
+const agentCheckConfig = `{head}
 [[serve]]
 farm = "web"
 origin = %q
@@ -29,9 +29,9 @@ listen = %q
 allow = [%q]
 `
 
-// The line helper performs an agent check over TCP and returns the reply. Like HAProxy with its
+// readAgentCheck performs an agent check over TCP and returns the reply. Like HAProxy with its
 // agent-send option, it first sends a string of its own.
-func line(addr string) (string, error) {
+func readAgentCheck(addr string) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, 5*time.Second)
 	if err != nil {
 		return "", err
@@ -45,10 +45,10 @@ func line(addr string) (string, error) {
 	return string(b), err
 }
 
-func (f *fixture) hears(addr, want string) {
+func (f *fixture) waitForCheckReply(addr, want string) {
 	f.t.Helper()
 	f.eventually(func() error {
-		got, err := line(addr)
+		got, err := readAgentCheck(addr)
 		if err != nil || !strings.HasPrefix(got, want) || strings.Count(got, "\n") != 1 {
 			return fmt.Errorf("HAProxy got %q, %v; want %q", got, err, want)
 		}
@@ -61,7 +61,7 @@ func (f *fixture) hears(addr, want string) {
 func (f *fixture) waitForWeight(addr string) {
 	f.t.Helper()
 	f.eventually(func() error {
-		if got, err := line(addr); err != nil || !strings.Contains(got, "% up") {
+		if got, err := readAgentCheck(addr); err != nil || !strings.Contains(got, "% up") {
 			return fmt.Errorf("HAProxy got %q, %v; want a weight", got, err)
 		}
 		return nil
@@ -71,9 +71,9 @@ func (f *fixture) waitForWeight(addr string) {
 func TestAgentCheck(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	o, addr := origin(t, "o1"), freePort(t)
-	f := start(t, fmt.Sprintf(checked, o.URL, addr, "127.0.0.1"), Options{})
-	f.hears(addr, "100% up ready\n")
+	o, addr := startOrigin(t, "o1"), freePort(t)
+	f := startAgent(t, fmt.Sprintf(agentCheckConfig, o.URL, addr, "127.0.0.1"), Options{})
+	f.waitForCheckReply(addr, "100% up ready\n")
 	do := func(what string) {
 		t.Helper()
 		if err := f.client().Do(t.Context(), what); err != nil {
@@ -81,15 +81,15 @@ func TestAgentCheck(t *testing.T) {
 		}
 	}
 	do("drain")
-	f.hears(addr, "0% up\n")
+	f.waitForCheckReply(addr, "0% up\n")
 	do("undrain")
-	f.hears(addr, "100% up ready\n")
-	f.answersLater("250% up")
+	f.waitForCheckReply(addr, "100% up ready\n")
+	f.waitForReplyPrefix("250% up")
 
 	o.Close()
-	f.hears(addr, "down #origin down: connect: ")
+	f.waitForCheckReply(addr, "down #origin down: connect: ")
 	do("drain")
-	f.hears(addr, "down #origin down: connect: ")
+	f.waitForCheckReply(addr, "down #origin down: connect: ")
 }
 
 func TestAgentCheckReportsLoad(t *testing.T) {
@@ -103,44 +103,44 @@ func TestAgentCheckReportsLoad(t *testing.T) {
 	defer slow.Close()
 	defer close(release)
 	addr := freePort(t)
-	f := start(t, fmt.Sprintf(checked, slow.URL, addr, "127.0.0.1"), Options{})
-	f.answersLater("250% up")
+	f := startAgent(t, fmt.Sprintf(agentCheckConfig, slow.URL, addr, "127.0.0.1"), Options{})
+	f.waitForReplyPrefix("250% up")
 	for range 4 { // of 4 slots
 		go func() { _, _, _ = get(f.url + "/") }()
 	}
 	for range 4 {
 		<-entered
 	}
-	f.answersLater("1") // below 200; TestWeightsDoNotOscillate tests how slowly
+	f.waitForReplyPrefix("1") // below 200; TestWeightsDoNotOscillate tests how slowly
 }
 
 func TestAgentCheckAcrossReloads(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	o, first, second := origin(t, "o1"), freePort(t), freePort(t)
-	f := start(t, fmt.Sprintf(checked, o.URL, first, "127.0.0.1"), Options{})
+	o, first, second := startOrigin(t, "o1"), freePort(t), freePort(t)
+	f := startAgent(t, fmt.Sprintf(agentCheckConfig, o.URL, first, "127.0.0.1"), Options{})
 	reload := func(text string) error {
-		f.write(text)
+		f.writeConfig(text)
 		return f.client().Do(t.Context(), "reload")
 	}
 	silent := func(addr string) {
 		t.Helper()
 		f.eventually(func() error {
-			if got, err := line(addr); err == nil {
+			if got, err := readAgentCheck(addr); err == nil {
 				return fmt.Errorf("the old address %s still responds with %q", addr, got)
 			}
 			return nil
 		})
 	}
 	f.waitForWeight(first)
-	if err := reload(fmt.Sprintf(checked, o.URL, second, "127.0.0.1")); err != nil {
+	if err := reload(fmt.Sprintf(agentCheckConfig, o.URL, second, "127.0.0.1")); err != nil {
 		t.Fatal(err)
 	}
 	f.waitForWeight(second)
 	silent(first)
 
 	_, port, _ := net.SplitHostPort(second)
-	if err := reload(fmt.Sprintf(checked, o.URL, ":"+port, "127.0.0.1")); err != nil {
+	if err := reload(fmt.Sprintf(agentCheckConfig, o.URL, ":"+port, "127.0.0.1")); err != nil {
 		t.Fatalf("reload from one address to all addresses: %v", err)
 	}
 	f.waitForWeight(second)
@@ -148,31 +148,31 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	// A reload fails if the new port is in use. The agent must then keep its old listener, even if
 	// it had to close that listener for the attempt.
 	taken := listenOn(t, "tcp", "127.0.0.2:0")
-	err := reload(fmt.Sprintf(checked, o.URL, taken.Addr().String(), "127.0.0.1"))
+	err := reload(fmt.Sprintf(agentCheckConfig, o.URL, taken.Addr().String(), "127.0.0.1"))
 	if err == nil || !strings.Contains(err.Error(), "agent_check: listen") || !strings.Contains(err.Error(), "the port is in use") {
 		t.Errorf("reload onto a port in use: got %v, want a listen error", err)
 	}
 	f.waitForWeight(second)
 
-	if err := reload(fmt.Sprintf(checked, o.URL, ":"+port, "10.58.4.9")); err != nil {
+	if err := reload(fmt.Sprintf(agentCheckConfig, o.URL, ":"+port, "10.58.4.9")); err != nil {
 		t.Fatal(err)
 	}
 	f.eventually(func() error {
-		if got, err := line(second); err == nil && got != "" {
+		if got, err := readAgentCheck(second); err == nil && got != "" {
 			return fmt.Errorf("a client that is not allowed got %q, want no response", got)
 		}
 		return nil
 	})
-	text, _, _ := strings.Cut(checked, "[agent_check]")
+	text, _, _ := strings.Cut(agentCheckConfig, "[agent_check]")
 	if err := reload(fmt.Sprintf(text, o.URL)); err != nil {
 		t.Fatal(err)
 	}
 	silent(second)
 }
 
-// answersLater waits until the reply to HAProxy's agent check starts with want. It simulates a
-// check two minutes from now, because a newly started agent appends "ready" to its replies.
-func (f *fixture) answersLater(want string) {
+// waitForReplyPrefix waits until the reply to HAProxy's agent check starts with want. It simulates
+// a check two minutes from now, because a newly started agent appends "ready" to its replies.
+func (f *fixture) waitForReplyPrefix(want string) {
 	f.t.Helper()
 	// Use a new client address for each check. The agent takes an address that checks twice for a
 	// polling HAProxy, and would wait for its next check before shutting down.

@@ -20,8 +20,8 @@ import (
 
 func TestLoneAgentServesItsOrigin(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	f := start(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n", Options{})
+	o := startOrigin(t, "o1")
+	f := startAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n", Options{})
 	if status, body := f.get("/any"); status != 200 || body != "o1 127.0.0.1" {
 		t.Errorf("got %d %q", status, body)
 	}
@@ -33,17 +33,17 @@ func TestLoneAgentServesItsOrigin(t *testing.T) {
 
 func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1") // responds, but not with a status page
-	f := prepare(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\nstatus_url = \""+o.URL+"/server-status?auto\"\n"+
+	o := startOrigin(t, "o1") // responds, but not with a status page
+	f := prepareAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\nstatus_url = \""+o.URL+"/server-status?auto\"\n"+
 		"[gossip]\ninterval = \"100ms\"\n")
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
 	f.run()
-	said := func() int { return strings.Count(f.logged(), "cannot read status_url") }
+	said := func() int { return strings.Count(f.logText(), "cannot read status_url") }
 	f.eventually(func() error {
 		if said() == 0 {
-			return fmt.Errorf("the problem is not logged:\n%s", f.logged())
+			return fmt.Errorf("the problem is not logged:\n%s", f.logText())
 		}
 		return nil
 	})
@@ -57,8 +57,8 @@ func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 
 func TestLoneBalancerInFrontOfPhysicals(t *testing.T) {
 	t.Parallel()
-	a, b := origin(t, "a"), origin(t, "b")
-	f := start(t, fmt.Sprintf(`{head}
+	a, b := startOrigin(t, "a"), startOrigin(t, "b")
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "reports"
 member = [ { name = "a", url = %q }, { name = "b", url = %q }, { name = "dead", url = "http://%s" } ]
@@ -91,12 +91,12 @@ chain = ["byAge 6", "byRandom"]
 
 func TestReload(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "old")
+	o := startOrigin(t, "old")
 	serve := "{head}\n[[serve]]\nfarm = \"web\"\norigin = \"%s\"\n"
-	f := start(t, fmt.Sprintf(serve, o.URL), Options{})
+	f := startAgent(t, fmt.Sprintf(serve, o.URL), Options{})
 	id, boot := f.state.ID(), f.state.BootNumber()
 	reload := func(text string) error {
-		f.write(text)
+		f.writeConfig(text)
 		return f.client().Do(t.Context(), "reload")
 	}
 
@@ -115,7 +115,7 @@ func TestReload(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer taken.Close()
-		err = reload(fmt.Sprintf(serve, origin(t, "new").URL) + "[[listen]]\naddress = \"" + taken.Addr().String() + "\"\n")
+		err = reload(fmt.Sprintf(serve, startOrigin(t, "new").URL) + "[[listen]]\naddress = \"" + taken.Addr().String() + "\"\n")
 		if err == nil || !strings.Contains(err.Error(), "the port is in use") {
 			t.Errorf("got %v", err)
 		}
@@ -132,7 +132,7 @@ func TestReload(t *testing.T) {
 	})
 	t.Run("a new origin, route and listener apply, and the node keeps its identity", func(t *testing.T) {
 		second := freePort(t)
-		err := reload(fmt.Sprintf(serve, origin(t, "new").URL) + "[[listen]]\naddress = \"" + second + "\"\n" +
+		err := reload(fmt.Sprintf(serve, startOrigin(t, "new").URL) + "[[listen]]\naddress = \"" + second + "\"\n" +
 			"[[route]]\npath = \"/gone\"\nfarm = \"nobody\"\nchain = [\"byAge\"]\nwhen_empty = \"503\"\n")
 		if err != nil {
 			t.Fatal(err)
@@ -177,14 +177,14 @@ func TestInFlightRequestKeepsRouteAcrossReload(t *testing.T) {
 	}))
 	defer slow.Close()
 	route := "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"%s\" } ]\n[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge\"]\n"
-	f := start(t, fmt.Sprintf(route, slow.URL), Options{})
+	f := startAgent(t, fmt.Sprintf(route, slow.URL), Options{})
 	answer := make(chan string)
 	go func() {
 		_, body, err := get(f.url + "/")
 		answer <- fmt.Sprint(body, err)
 	}()
 	<-entered
-	f.write(fmt.Sprintf(route, origin(t, "fast").URL))
+	f.writeConfig(fmt.Sprintf(route, startOrigin(t, "fast").URL))
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -199,27 +199,27 @@ func TestInFlightRequestKeepsRouteAcrossReload(t *testing.T) {
 
 func TestTwoAgentsOfOneHost(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	f := start(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n", Options{})
+	o := startOrigin(t, "o1")
+	f := startAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n", Options{})
 	t.Run("cannot share a state directory", func(t *testing.T) {
-		second := prepare(t, "")
+		second := prepareAgent(t, "")
 		second.dir = f.dir
-		second.write("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
+		second.writeConfig("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
 		err := second.open(Options{})
 		if err == nil || !strings.Contains(err.Error(), "in use by another agent (pid "+strconv.Itoa(os.Getpid())+")") {
 			t.Errorf("got %v", err)
 		}
 	})
 	t.Run("cannot share a port, and the second releases its resources", func(t *testing.T) {
-		second := prepare(t, "")
+		second := prepareAgent(t, "")
 		second.url = f.url
-		second.write("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
+		second.writeConfig("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
 		err := second.open(Options{})
 		if err == nil || !strings.Contains(err.Error(), "the port is in use") {
 			t.Fatalf("got %v", err)
 		}
 		second.url = "http://" + freePort(t)
-		second.write("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
+		second.writeConfig("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
 		if err := second.open(Options{}); err != nil {
 			t.Errorf("the state directory is still locked: %v", err)
 		}
@@ -237,7 +237,7 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 		fmt.Fprint(w, "done")
 	}))
 	defer slow.Close()
-	f := start(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+slow.URL+"\"\n", Options{})
+	f := startAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+slow.URL+"\"\n", Options{})
 	answer := make(chan string)
 	go func() {
 		status, body, err := get(f.url + "/slow")
@@ -262,7 +262,7 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 	if got := <-answer; got != "200 done <nil>" && got != "200done<nil>" {
 		t.Errorf("the in-flight request got %q, want 200 done", got)
 	}
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(filepath.Join(f.dir, ControlSocket)); err == nil {
@@ -288,7 +288,7 @@ func TestShutdownClosesUpgradedConnections(t *testing.T) {
 		_, _ = io.Copy(rw, rw)
 	}))
 	defer echo.Close()
-	f := start(t, "{head}\n[proxy]\ndrain = \"200ms\"\n[[serve]]\nfarm = \"web\"\norigin = \""+echo.URL+"\"\n", Options{})
+	f := startAgent(t, "{head}\n[proxy]\ndrain = \"200ms\"\n[[serve]]\nfarm = \"web\"\norigin = \""+echo.URL+"\"\n", Options{})
 	c, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -300,7 +300,7 @@ func TestShutdownClosesUpgradedConnections(t *testing.T) {
 		t.Fatalf("got %q, %v", head, err)
 	}
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
 	if n := f.handler.InFlight(); n != 0 {
@@ -310,7 +310,7 @@ func TestShutdownClosesUpgradedConnections(t *testing.T) {
 
 func TestLaterReloadWins(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
+	f := prepareAgent(t, "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -329,7 +329,7 @@ func TestLaterReloadWins(t *testing.T) {
 	done := make(chan error, 2)
 	go func() { done <- f.Reload() }()
 	<-read // the first reload has read the current file
-	f.write("{head}\n[proxy]\ntries = 7\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
+	f.writeConfig("{head}\n[proxy]\ntries = 7\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
 	go func() { done <- f.Reload() }()
 	close(goOn)
 	for range 2 {
@@ -344,8 +344,8 @@ func TestLaterReloadWins(t *testing.T) {
 
 func TestControlSocket(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	f := start(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"+
+	o := startOrigin(t, "o1")
+	f := startAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"+
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge 6\", \"byLoad\"]\n", Options{})
 	c := f.client()
 	info, err := os.Stat(filepath.Join(f.dir, ControlSocket))
@@ -401,17 +401,17 @@ interval = "100ms"
 address = "{listen}"
 %s`, cluster, name, address, dirs[name], rest)
 	}
-	o := origin(t, "o2")
-	member := prepare(t, "")
-	member.url = "http://127.0.0.2:" + portIn(freePort(t))
-	member.write(text("www2", strings.TrimPrefix(member.url, "http://"), "[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"))
+	o := startOrigin(t, "o2")
+	member := prepareAgent(t, "")
+	member.url = "http://127.0.0.2:" + portOfAddr(freePort(t))
+	member.writeConfig(text("www2", strings.TrimPrefix(member.url, "http://"), "[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"))
 	member.dir = stateDir(t, member.file)
 	if err := member.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
 	member.run()
-	front := prepare(t, "")
-	front.write(text("www1", strings.TrimPrefix(front.url, "http://"),
+	front := prepareAgent(t, "")
+	front.writeConfig(text("www1", strings.TrimPrefix(front.url, "http://"),
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"removeSelf\", \"byAge 6\"]\n"))
 	front.dir = stateDir(t, front.file)
 	if err := front.open(Options{}); err != nil {
@@ -441,8 +441,8 @@ address = "{listen}"
 	served(200)
 	// When a load balancer changes its address, the other agent must trust the new address as soon
 	// as a beat announces it.
-	front.url = "http://127.0.0.3:" + portIn(freePort(t))
-	front.write(text("www1", strings.TrimPrefix(front.url, "http://"),
+	front.url = "http://127.0.0.3:" + portOfAddr(freePort(t))
+	front.writeConfig(text("www1", strings.TrimPrefix(front.url, "http://"),
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"removeSelf\", \"byAge 6\"]\n"))
 	if err := front.Reload(); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 
 func TestAnnounceOnlySetting(t *testing.T) {
 	t.Parallel()
-	o, f := origin(t, "o1"), prepare(t, "")
+	o, f := startOrigin(t, "o1"), prepareAgent(t, "")
 	text := fmt.Sprintf(`cluster = "test"
 [node]
 announce_only = true
@@ -22,7 +22,7 @@ origin = %q
 listen = %q
 allow = ["127.0.0.1"]
 `, o.Listener.Addr(), f.dir, o.URL, freePort(t))
-	f.write(text)
+	f.writeConfig(text)
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ allow = ["127.0.0.1"]
 		}
 		return err
 	})
-	f.write(strings.Replace(text, "announce_only = true", "", 1) + "[[listen]]\naddress = '" + freePort(t) + "'\n")
+	f.writeConfig(strings.Replace(text, "announce_only = true", "", 1) + "[[listen]]\naddress = '" + freePort(t) + "'\n")
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "node.announce_only requires a restart") {
 		t.Errorf("reload without the setting: %v", err)
 	}

@@ -16,9 +16,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// beatsOf listens on the given destination address, and returns a channel with the beats that
-// agents of the cluster "test" send there.
-func beatsOf(t *testing.T, to string) <-chan node.Node {
+// listenForBeats listens on the given destination address, and returns a channel with the beats
+// that agents of the cluster "test" send there.
+func listenForBeats(t *testing.T, to string) <-chan node.Node {
 	t.Helper()
 	dst, err := gossip.ParseDestination(to)
 	if err != nil {
@@ -73,8 +73,8 @@ farm     = "web"
 origin   = "http://%s"
 capacity = CAPACITY
 `, to, at)
-	beats := beatsOf(t, to)
-	f := start(t, strings.Replace(file, "CAPACITY", "4", 1), Options{})
+	beats := listenForBeats(t, to)
+	f := startAgent(t, strings.Replace(file, "CAPACITY", "4", 1), Options{})
 	next := func(change, want string, holds func(n *node.Node) bool) {
 		t.Helper()
 		for timeout := time.After(5 * time.Second); ; {
@@ -101,7 +101,7 @@ capacity = CAPACITY
 	next("after a drain", "the drain", func(n *node.Node) bool { return n.State == node.Draining })
 	do(f.Undrain)
 	next("after an undrain", "that it is up", func(n *node.Node) bool { return n.State == node.Up })
-	f.write(strings.Replace(file, "CAPACITY", "7", 1))
+	f.writeConfig(strings.Replace(file, "CAPACITY", "7", 1))
 	do(f.Reload)
 	next("after a capacity change", "the new capacity", func(n *node.Node) bool { return n.Services[0].Slots == 7 })
 

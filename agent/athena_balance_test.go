@@ -9,8 +9,8 @@ import (
 	"backhand/status/athena"
 )
 
-// query sends n queries to the Athena API and returns how often each member was chosen.
-func (f *fixture) query(n int, farm string) map[string]int {
+// countChoices sends n queries to the Athena API and returns how often each member was chosen.
+func (f *fixture) countChoices(n int, farm string) map[string]int {
 	f.t.Helper()
 	by := map[string]int{}
 	for range n {
@@ -26,10 +26,10 @@ func (f *fixture) query(n int, farm string) map[string]int {
 func TestAthenaQueryBurstIsSpread(t *testing.T) {
 	for _, chain := range []string{"", `chain = ["byStat stat.load1"]`, `chain = ["byBusyChildren"]`, `chain = ["byAge"]`, `chain = ["byCapacity"]`} {
 		t.Run(chain, func(t *testing.T) {
-			f := startAsked(t, physes("jobs", chain, "app01", "app02", "app03"))
-			f.good("/athena/update/phys?h=app01,load1=2;h=app02,load1=2;h=app03,load1=2")
+			f := startAthenaAgent(t, staticFarmConfig("jobs", chain, "app01", "app02", "app03"))
+			f.mustCallAPI("/athena/update/phys?h=app01,load1=2;h=app02,load1=2;h=app03,load1=2")
 			f.waitForSnapshot()
-			by := f.query(1000, "jobs")
+			by := f.countChoices(1000, "jobs")
 			if len(by) != 3 || by["app01"] < 250 || by["app02"] < 250 || by["app03"] < 250 {
 				t.Errorf("chose %v, want equals to get alike", by)
 			}
@@ -57,10 +57,10 @@ func TestAthenaThousandQueriesBetweenTwoPushes(t *testing.T) {
 		{"shuffling first makes no difference", `"byRandom", "byStat stat.load1"`, map[string]int{"app01": 1000}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			f := startAsked(t, physes("jobs", "chain = ["+row.chain+"]", "app01", "app02", "app03"))
-			f.good("/athena/update/phys?h=app01,load1=1;h=app02,load1=3;h=app03,load1=7")
+			f := startAthenaAgent(t, staticFarmConfig("jobs", "chain = ["+row.chain+"]", "app01", "app02", "app03"))
+			f.mustCallAPI("/athena/update/phys?h=app01,load1=1;h=app02,load1=3;h=app03,load1=7")
 			f.waitForSnapshot()
-			by := f.query(1000, "jobs")
+			by := f.countChoices(1000, "jobs")
 			if len(by) != len(row.least) {
 				t.Errorf("chose %v, want at least %v", by, row.least)
 			}
@@ -75,18 +75,18 @@ func TestAthenaThousandQueriesBetweenTwoPushes(t *testing.T) {
 
 func TestAthenaQueriesFollowWeights(t *testing.T) {
 	t.Parallel()
-	f := startAsked(t, `[[farm]]
+	f := startAthenaAgent(t, `[[farm]]
 name = "jobs"
 member = [ { name = "small", url = "http://127.0.0.1:1" }, { name = "large", url = "http://127.0.0.1:2", weight = 3 } ]
 `)
-	if by := f.query(1000, "jobs"); by["large"] < 700 || by["large"] > 800 {
+	if by := f.countChoices(1000, "jobs"); by["large"] < 700 || by["large"] > 800 {
 		t.Errorf("chose %v, want the large one three times as often", by)
 	}
 }
 
 func TestAthenaReturnsDistinctMembers(t *testing.T) {
 	t.Parallel()
-	f := startAsked(t, physes("jobs", "", "app01", "app02", "app03"))
+	f := startAthenaAgent(t, staticFarmConfig("jobs", "", "app01", "app02", "app03"))
 	for n, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 64: 3} {
 		c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: "jobs", Members: n})
 		if err != nil || len(c.Members) != want {
@@ -104,10 +104,10 @@ func TestAthenaReturnsDistinctMembers(t *testing.T) {
 
 func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 	t.Parallel()
-	f := startAsked(t, physes("jobs", "", "app01"))
+	f := startAthenaAgent(t, staticFarmConfig("jobs", "", "app01"))
 	e, live := f.Agent.athenaAPI, f.Snapshot().Farm("jobs").Members[0].Live
 	live.Answered(time.Minute) // so that the assignments do not expire before they are counted
-	f.query(3, "jobs")
+	f.countChoices(3, "jobs")
 	if n := live.Outstanding(); n != 3 {
 		t.Errorf("%d assignments are outstanding, want 3", n)
 	}
@@ -123,9 +123,9 @@ func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 
 func TestAthenaAssignmentsExpire(t *testing.T) {
 	t.Parallel()
-	f := startAsked(t, physes("jobs", "", "app01"))
+	f := startAthenaAgent(t, staticFarmConfig("jobs", "", "app01"))
 	live := f.Snapshot().Farm("jobs").Members[0].Live
-	f.query(2, "jobs")
+	f.countChoices(2, "jobs")
 	f.eventually(func() error { // no client reports that it is done
 		if n := live.Outstanding(); n != 0 {
 			return fmt.Errorf("%d assignments are outstanding, want 0", n)
@@ -136,8 +136,8 @@ func TestAthenaAssignmentsExpire(t *testing.T) {
 
 func TestAthenaExplainIsADryRun(t *testing.T) {
 	t.Parallel()
-	f := startAsked(t, physes("jobs", `chain = ["byStat stat.load1 <4", "byBusyChildren"]`, "app01", "app02"))
-	f.good("/athena/update/phys?h=app01,load1=5;h=app02,load1=1")
+	f := startAthenaAgent(t, staticFarmConfig("jobs", `chain = ["byStat stat.load1 <4", "byBusyChildren"]`, "app01", "app02"))
+	f.mustCallAPI("/athena/update/phys?h=app01,load1=5;h=app02,load1=1")
 	f.waitForSnapshot()
 	c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: "jobs", Members: 1, Explain: true})
 	text := strings.Join(c.Explain, "\n")

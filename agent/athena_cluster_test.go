@@ -30,20 +30,20 @@ func (h *simHost) updateAthena(update string) {
 func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		c.noKeys = true
-		farms := athenaListener + physes("jobs", "expect_update = \"1m\"", "app01", "app02")
+		farms := athenaListener + staticFarmConfig("jobs", "expect_update = \"1m\"", "app01", "app02")
 		all := c.addAgents(farms, "www1", "www2")
 		one, two := all[0], all[1]
 		one.updateAthena("phys?h=app01,o=off,r=disks,load1=2.5")
-		two.wantAthena(phys(`h=app01,f="%o %l"`), "off 2.5\n")
+		two.wantAthena(serverStatusPath(`h=app01,f="%o %l"`), "off 2.5\n")
 		two.wantAthena("/athena/balance?jobs,n=2", "app02\n")
 		two.updateAthena("phys?h=app01,o=drain;h=app02,u=down")
-		one.wantAthena(phys(standing), "app01 drain up in\napp02 on down in\n")
+		one.wantAthena(serverStatusPath(stateFormat), "app01 drain up in\napp02 on down in\n")
 		two.updateAthena("farm?h=jobs,o=off")
-		one.wantAthena(farmsSay(`h=jobs,f="%o"`), "off\n")
+		one.wantAthena(farmStatusPath(`h=jobs,f="%o"`), "off\n")
 
 		three := c.addAgent("www3", farms) // it missed the updates
-		three.wantAthena(phys(standing), "app01 drain up in\napp02 on down in\n")
-		three.wantAthena(farmsSay(`h=jobs,f="%o"`), "off\n")
+		three.wantAthena(serverStatusPath(stateFormat), "app01 drain up in\napp02 on down in\n")
+		three.wantAthena(farmStatusPath(`h=jobs,f="%o"`), "off\n")
 	})
 }
 
@@ -56,7 +56,7 @@ func TestAthenaStatisticsOfANodeReachOtherHosts(t *testing.T) {
 		front := c.addAgent("front", athenaListener+"[[farm]]\nname = \"web\"\nchain = [\"byAge 6\", \"byStat stat.queue\"]\n")
 		busy.updateAthena("phys?h=busy,queue=7")
 		idle.updateAthena("phys?h=idle,queue=1")
-		front.wantAthena(phys(`f="%h %{queue}\n"`), "busy 7\nidle 1\n")
+		front.wantAthena(serverStatusPath(`f="%h %{queue}\n"`), "busy 7\nidle 1\n")
 		for range 10 {
 			front.wantAthena("/athena/balance?web", "idle\n")
 		}

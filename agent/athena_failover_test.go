@@ -20,25 +20,25 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The model type runs one of the example setups ("deployment models") from mod_athena's
+// athenaLab runs one of the example setups ("deployment models") from mod_athena's
 // documentation on lab hosts. It uses the files in contrib/examples/athena.
-type model struct {
+type athenaLab struct {
 	*lab.Lab
 	t        *testing.T
 	dir      string // links to the examples and the binary, and the agents' files
 	programs string // PATH that includes the binary
-	engine   string // URL of the Athena API
+	apiURL   string // URL of the Athena API
 	clients  map[*lab.Host]*http.Client
 }
 
-// newModel creates a lab with the given number of hosts. The number must match the addresses that
-// the example's files use.
-func newModel(t *testing.T, hosts int, needs ...string) *model {
+// newAthenaLab creates a lab with the given number of hosts. The number must match the addresses
+// that the example's files use.
+func newAthenaLab(t *testing.T, hosts int, needs ...string) *athenaLab {
 	t.Helper()
 	lab.Need(t, append(needs, "root", "ip", "nft", "curl")...)
 	program := agenttest.BuildAgent(t) // build before taking the lock, since it can be slow
-	m := &model{
-		Lab: lab.New(t, hosts), t: t, dir: openDir(t), engine: "http://10.58.4.1:4446/athena", clients: map[*lab.Host]*http.Client{},
+	m := &athenaLab{
+		Lab: lab.New(t, hosts), t: t, dir: sharedTempDir(t), apiURL: "http://10.58.4.1:4446/athena", clients: map[*lab.Host]*http.Client{},
 	}
 	for _, h := range m.Hosts() {
 		m.clients[h] = h.HTTPClient(t)
@@ -48,14 +48,14 @@ func newModel(t *testing.T, hosts int, needs ...string) *model {
 	}
 	m.programs = m.dir + ":" + os.Getenv("PATH")
 	for _, name := range []string{"push.sh", "job.sh"} {
-		m.write(name, example(t, name))
+		m.writeFile(name, readAthenaExample(t, name))
 	}
 	return m
 }
 
-// openDir returns a temporary directory that Apache and nginx can read and write. They run as other
-// users, which cannot enter t.TempDir.
-func openDir(t *testing.T) string {
+// sharedTempDir returns a temporary directory that Apache and nginx can read and write. They run as
+// other users, which cannot enter t.TempDir.
+func sharedTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "backhand-model-")
 	if err != nil {
@@ -68,9 +68,9 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-// example returns the text of a file in contrib/examples/athena. oldnew holds pairs of old and new
-// strings to replace in the text.
-func example(t *testing.T, name string, oldnew ...string) string {
+// readAthenaExample returns the text of a file in contrib/examples/athena. oldnew holds pairs of
+// old and new strings to replace in the text.
+func readAthenaExample(t *testing.T, name string, oldnew ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../contrib/examples/athena", name))
 	if err != nil {
@@ -84,7 +84,7 @@ func example(t *testing.T, name string, oldnew ...string) string {
 	return strings.NewReplacer(oldnew...).Replace(string(text))
 }
 
-func (m *model) write(name, text string) string {
+func (m *athenaLab) writeFile(name, text string) string {
 	m.t.Helper()
 	path := filepath.Join(m.dir, name)
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
@@ -93,12 +93,12 @@ func (m *model) write(name, text string) string {
 	return path
 }
 
-// run validates an example, adds a state directory to it and starts an agent with it.
-func (m *model) run(h *lab.Host, name string, oldnew ...string) *lab.Process {
+// startExample validates an example, adds a state directory to it and starts an agent with it.
+func (m *athenaLab) startExample(h *lab.Host, name string, oldnew ...string) *lab.Process {
 	m.t.Helper()
-	text := example(m.t, name, oldnew...) + fmt.Sprintf("\n[node]\nname = %q\nstate_dir = %q\n", h.Name, filepath.Join(m.dir, h.Name))
-	file := m.write(h.Name+".toml", text)
-	if out := m.good(h, "backhand check "+file); strings.Contains(out, "warning") {
+	text := readAthenaExample(m.t, name, oldnew...) + fmt.Sprintf("\n[node]\nname = %q\nstate_dir = %q\n", h.Name, filepath.Join(m.dir, h.Name))
+	file := m.writeFile(h.Name+".toml", text)
+	if out := m.mustRunShell(h, "backhand check "+file); strings.Contains(out, "warning") {
 		m.t.Errorf("%s: %s", name, out)
 	}
 	p := h.Start(m.t, filepath.Join(m.dir, "backhand"), "run", "--config", file)
@@ -110,8 +110,8 @@ func (m *model) run(h *lab.Host, name string, oldnew ...string) *lab.Process {
 	return p
 }
 
-// script runs a shell command on a host. Each element of env has the form NAME=value.
-func (m *model) script(h *lab.Host, line string, env ...string) (out string, code int) {
+// runShell runs a shell command on a host. Each element of env has the form NAME=value.
+func (m *athenaLab) runShell(h *lab.Host, line string, env ...string) (out string, code int) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -125,44 +125,44 @@ func (m *model) script(h *lab.Host, line string, env ...string) (out string, cod
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-// The good helper runs a shell command on a host, and fails the test if the command fails.
-func (m *model) good(h *lab.Host, line string, env ...string) string {
+// mustRunShell runs a shell command on a host, and fails the test if the command fails.
+func (m *athenaLab) mustRunShell(h *lab.Host, line string, env ...string) string {
 	m.t.Helper()
-	out, code := m.script(h, line, env...)
+	out, code := m.runShell(h, line, env...)
 	if code != 0 || strings.HasPrefix(out, "error:") {
 		m.t.Fatalf("%s, at %s: exit code %d:\n%s", line, h.Name, code, out)
 	}
 	return out
 }
 
-// ask calls the Athena API with curl from a host and returns the response.
-func (m *model) ask(h *lab.Host, path string) string {
+// callAPI calls the Athena API with curl from a host and returns the response.
+func (m *athenaLab) callAPI(h *lab.Host, path string) string {
 	m.t.Helper()
-	return m.good(h, "curl -gsS --fail-with-body '"+m.engine+path+"'")
+	return m.mustRunShell(h, "curl -gsS --fail-with-body '"+m.apiURL+path+"'")
 }
 
 // In the documentation of the examples, the arrow string separates a command from its expected
 // output. Semicolons in that output stand for line breaks.
-const arrow = "# -> "
+const outputSeparator = "# -> "
 
-// The page helper runs the commands from one of the examples' documentation pages on a host. Each
+// runDocCommands runs the commands from one of the examples' documentation pages on a host. Each
 // command must succeed. If the documentation shows a command's output, the real output must match
 // within a few seconds.
-func (m *model) page(h *lab.Host, name string) {
+func (m *athenaLab) runDocCommands(h *lab.Host, name string) {
 	m.t.Helper()
-	_, rest, code := strings.Cut(example(m.t, name), "\n```sh\n")
+	_, rest, code := strings.Cut(readAthenaExample(m.t, name), "\n```sh\n")
 	lines, _, end := strings.Cut(rest, "```\n")
-	if !code || !end || !strings.Contains(lines, arrow) {
+	if !code || !end || !strings.Contains(lines, outputSeparator) {
 		m.t.Fatalf("%s has no commands or no expected output", name)
 	}
 	for line := range strings.Lines(lines) {
-		command, want, answers := strings.Cut(strings.TrimSuffix(line, "\n"), arrow)
+		command, want, answers := strings.Cut(strings.TrimSuffix(line, "\n"), outputSeparator)
 		if !answers {
-			m.t.Logf("%s\n%s", command, m.good(h, command, "BACKHAND_ENGINE="+m.engine))
+			m.t.Logf("%s\n%s", command, m.mustRunShell(h, command, "BACKHAND_ENGINE="+m.apiURL))
 			continue
 		}
 		m.eventually(func() error {
-			out, code := m.script(h, command, "BACKHAND_ENGINE="+m.engine)
+			out, code := m.runShell(h, command, "BACKHAND_ENGINE="+m.apiURL)
 			if got := strings.ReplaceAll(strings.TrimSpace(out), "\n", "; "); code != 0 || got != want {
 				return fmt.Errorf("%s: %s, at %s: exit code %d: %q, want %q", name, command, h.Name, code, got, want)
 			}
@@ -180,7 +180,7 @@ type reply struct {
 
 // fetch sends a request from a host. The fields argument holds pairs of header names and values,
 // and may include Host.
-func (m *model) fetch(h *lab.Host, method, url string, fields ...string) (r reply) {
+func (m *athenaLab) fetch(h *lab.Host, method, url string, fields ...string) (r reply) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), method, url, nil)
 	if err != nil {
@@ -203,7 +203,7 @@ func (m *model) fetch(h *lab.Host, method, url string, fields ...string) (r repl
 }
 
 // eventually waits until the condition holds, because updates affect balancing after a short delay.
-func (m *model) eventually(holds func() error) {
+func (m *athenaLab) eventually(holds func() error) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, holds)
 }
@@ -211,20 +211,20 @@ func (m *model) eventually(holds func() error) {
 // When one of the two agents in the examples model4-*.toml fails, the other must take over. The
 // agents communicate only over HTTP, and clients use whichever agent responds.
 func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
-	m := newModel(t, 4)
+	m := newAthenaLab(t, 4)
 	primary, secondary, app01 := m.Host(1), m.Host(2), m.Host(3)
 	oftener := []string{`every = "2s"`, `every = "500ms"`}
-	p := m.run(primary, "model4-primary.toml", oftener...)
-	m.run(secondary, "model4-secondary.toml", oftener...)
-	m.page(primary, "model4.md")
-	engines := "BACKHAND_ENGINES=" + m.engine + " http://10.58.4.2:4446/athena"
-	m.good(app01, "sh push.sh queue=3", engines, "BACKHAND_NAME=app01")
-	m.good(app01, "sh push.sh queue=0", engines, "BACKHAND_NAME=app02")
-	m.ask(app01, "/update/phys?h=app02,state=off,why=disks")
+	p := m.startExample(primary, "model4-primary.toml", oftener...)
+	m.startExample(secondary, "model4-secondary.toml", oftener...)
+	m.runDocCommands(primary, "model4.md")
+	engines := "BACKHAND_ENGINES=" + m.apiURL + " http://10.58.4.2:4446/athena"
+	m.mustRunShell(app01, "sh push.sh queue=3", engines, "BACKHAND_NAME=app01")
+	m.mustRunShell(app01, "sh push.sh queue=0", engines, "BACKHAND_NAME=app02")
+	m.callAPI(app01, "/update/phys?h=app02,state=off,why=disks")
 	both := func(want string) {
 		t.Helper()
 		m.eventually(func() error {
-			out, _ := m.script(app01, `curl -gsS 'http://10.58.4.2:4446/athena/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"'`)
+			out, _ := m.runShell(app01, `curl -gsS 'http://10.58.4.2:4446/athena/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"'`)
 			if out != want {
 				return fmt.Errorf("the secondary has %q, want %q", out, want)
 			}
@@ -235,22 +235,22 @@ func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
 
 	_ = p.Signal(os.Kill)
 	<-p.Done()
-	m.good(app01, "sh push.sh queue=5 2>/dev/null", engines, "BACKHAND_NAME=app01")
+	m.mustRunShell(app01, "sh push.sh queue=5 2>/dev/null", engines, "BACKHAND_NAME=app01")
 	both("app01 on in 5\napp02 off in 0\n")
 	m.eventually(func() error {
-		out, _ := m.script(primary, "sh job.sh jobs make-report 2>/dev/null", engines, "BACKHAND_RUN=echo")
+		out, _ := m.runShell(primary, "sh job.sh jobs make-report 2>/dev/null", engines, "BACKHAND_RUN=echo")
 		if out != "app01 make-report\n" {
 			return fmt.Errorf("the job printed %q, want app01 make-report", out)
 		}
 		return nil
 	})
-	m.good(app01, `curl -gsS 'http://10.58.4.2:4446/athena/update/phys?h=app02,state=on'`)
+	m.mustRunShell(app01, `curl -gsS 'http://10.58.4.2:4446/athena/update/phys?h=app02,state=on'`)
 
-	m.run(primary, "model4-primary.toml", oftener...) // app02 is off in its saved state
+	m.startExample(primary, "model4-primary.toml", oftener...) // app02 is off in its saved state
 	// Push the statistics of app02 again, now that the primary agent has restarted.
-	m.good(app01, "sh push.sh queue=2", engines, "BACKHAND_NAME=app02")
+	m.mustRunShell(app01, "sh push.sh queue=2", engines, "BACKHAND_NAME=app02")
 	m.eventually(func() error {
-		if out := m.ask(app01, `/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"`); out != "app01 on in 5\napp02 on in 2\n" {
+		if out := m.callAPI(app01, `/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"`); out != "app01 on in 5\napp02 on in 2\n" {
 			return fmt.Errorf("the restarted primary has the wrong state: %q", out)
 		}
 		return nil

@@ -22,7 +22,7 @@ func TestAthenaJobRunsOnlyOnValidHostName(t *testing.T) {
 	lab.Need(t, "curl")
 	dir := t.TempDir()
 	const ssh = "#!/bin/sh\nprintf '<%s>' \"$@\"\n"
-	for name, text := range map[string]string{"ssh": ssh, "job.sh": example(t, "job.sh")} {
+	for name, text := range map[string]string{"ssh": ssh, "job.sh": readAthenaExample(t, "job.sh")} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -11,31 +11,31 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The jobs type runs mod_athena's deployment model 3, in which programs ask the Athena API where to
+// jobsLab runs mod_athena's deployment model 3, in which programs ask the Athena API where to
 // run a job.
-type jobs struct {
-	*model
+type jobsLab struct {
+	*athenaLab
 	starter *lab.Host // where jobs are started
 	runner  string    // replaces ssh
 }
 
 func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
-	m := &jobs{model: newModel(t, 5)}
+	m := &jobsLab{athenaLab: newAthenaLab(t, 5)}
 	m.starter = m.Host(5)
-	p := m.run(m.Host(1), "model3.toml")
-	m.runner = "BACKHAND_RUN=sh " + m.write("runner.sh", m.runnerScript())
-	t.Run("a job runs on the least busy member and is counted while it runs", m.one)
-	t.Run("a farm has its own chain and may have no eligible member", m.render)
-	t.Run("the documented commands", func(*testing.T) { m.page(m.Host(1), "model3.md") })
-	t.Run("a thousand concurrent queries are spread", m.thousand)
-	t.Run("errors and unresponsive agents", m.mistakes)
+	p := m.startExample(m.Host(1), "model3.toml")
+	m.runner = "BACKHAND_RUN=sh " + m.writeFile("runner.sh", m.runnerScript())
+	t.Run("a job runs on the least busy member and is counted while it runs", m.testOneJob)
+	t.Run("a farm has its own chain and may have no eligible member", m.testRenderFarm)
+	t.Run("the documented commands", func(*testing.T) { m.runDocCommands(m.Host(1), "model3.md") })
+	t.Run("a thousand concurrent queries are spread", m.testThousandJobs)
+	t.Run("errors and unresponsive agents", m.testErrors)
 	p.Stop(t)
-	t.Run("the scripts send tokens", m.tokens)
+	t.Run("the scripts send tokens", m.testTokens)
 }
 
 // runnerScript returns a shell script that stands in for ssh. The script runs the remote command
 // directly on a lab host.
-func (m *jobs) runnerScript() string {
+func (m *jobsLab) runnerScript() string {
 	var b strings.Builder
 	b.WriteString("host=$1; shift\ncase $host in\n")
 	for i := 1; i <= 3; i++ {
@@ -46,16 +46,16 @@ func (m *jobs) runnerScript() string {
 }
 
 // push reports a member's statistics with push.sh.
-func (m *jobs) push(i int, stats string) {
+func (m *jobsLab) push(i int, stats string) {
 	m.t.Helper()
-	m.good(m.Host(1+i), "sh push.sh "+stats, fmt.Sprintf("BACKHAND_NAME=app0%d", i))
+	m.mustRunShell(m.Host(1+i), "sh push.sh "+stats, fmt.Sprintf("BACKHAND_NAME=app0%d", i))
 }
 
-// The chosen helper waits until a balance query for the farm returns the member named want.
-func (m *jobs) chosen(farm, want string) {
+// waitForChoice waits until a balance query for the farm returns the member named want.
+func (m *jobsLab) waitForChoice(farm, want string) {
 	m.t.Helper()
 	m.eventually(func() error {
-		out, _ := m.script(m.starter, "curl -gsS '"+m.engine+"/balance?"+farm+",explain' | grep -v '^#'")
+		out, _ := m.runShell(m.starter, "curl -gsS '"+m.apiURL+"/balance?"+farm+",explain' | grep -v '^#'")
 		if !strings.HasPrefix(out, want) {
 			return fmt.Errorf("%s would get %q, want %q", farm, out, want)
 		}
@@ -63,61 +63,61 @@ func (m *jobs) chosen(farm, want string) {
 	})
 }
 
-func (m *jobs) one(t *testing.T) {
+func (m *jobsLab) testOneJob(t *testing.T) {
 	m.push(1, "queue=7")
 	m.push(2, "queue=2")
 	m.push(3, "queue=9")
 	m.eventually(func() error { // until the last push applies, app02 may be first by chance
-		if out, _ := m.script(m.starter, "curl -gsS '"+m.engine+"/balance?jobs,explain'"); !strings.Contains(out, `stat("queue") 9`) {
+		if out, _ := m.runShell(m.starter, "curl -gsS '"+m.apiURL+"/balance?jobs,explain'"); !strings.Contains(out, `stat("queue") 9`) {
 			return fmt.Errorf("the explanation lacks the queue statistic:\n%s", out)
 		}
 		return nil
 	})
 	const nothing = "app01 0\napp02 0\napp03 0\n"
-	underWay := `curl -gsS '` + m.engine + `/status/phys?Eg=jobs,f="%h%20%q"'`
+	underWay := `curl -gsS '` + m.apiURL + `/status/phys?Eg=jobs,f="%h%20%q"'`
 	job := `ip -4 -o addr show dev eth0; ` + strings.ReplaceAll(underWay, `"`, `\"`)
-	out := m.good(m.starter, `sh job.sh jobs sh -c "`+job+`"`, m.runner)
+	out := m.mustRunShell(m.starter, `sh job.sh jobs sh -c "`+job+`"`, m.runner)
 	if !strings.Contains(out, "inet 10.58.4.3/24") {
 		t.Errorf("the job did not run on app02, 10.58.4.3:\n%s", out)
 	}
 	if !strings.Contains(out, "app01 0\napp02 1\napp03 0\n") {
 		t.Errorf("wrong outstanding counts during the job:\n%s", out)
 	}
-	if out := m.good(m.starter, underWay); out != nothing {
+	if out := m.mustRunShell(m.starter, underWay); out != nothing {
 		t.Errorf("wrong outstanding counts after the job:\n%s", out)
 	}
-	if _, code := m.script(m.starter, "sh job.sh jobs sh -c 'exit 7'", m.runner); code != 7 {
+	if _, code := m.runShell(m.starter, "sh job.sh jobs sh -c 'exit 7'", m.runner); code != 7 {
 		t.Errorf("job.sh exited with %d, want the job's exit code 7", code)
 	}
 }
 
-func (m *jobs) render(t *testing.T) {
+func (m *jobsLab) testRenderFarm(t *testing.T) {
 	m.push(2, "gpu=0.95")
 	m.push(3, "gpu=1")
-	m.chosen("render", "error:")
-	out, code := m.script(m.starter, "sh job.sh render true", m.runner)
-	if code != 75 || !strings.Contains(out, `job.sh: `+m.engine+`: error: no member of farm "render" is eligible`) {
+	m.waitForChoice("render", "error:")
+	out, code := m.runShell(m.starter, "sh job.sh render true", m.runner)
+	if code != 75 || !strings.Contains(out, `job.sh: `+m.apiURL+`: error: no member of farm "render" is eligible`) {
 		t.Errorf("with no eligible member, job.sh exited with %d, want 75:\n%s", code, out)
 	}
 	m.push(3, "gpu=0.2")
-	m.chosen("render", "app03\n")
-	out = m.good(m.starter, "sh job.sh render ip -4 -o addr show dev eth0", m.runner)
+	m.waitForChoice("render", "app03\n")
+	out = m.mustRunShell(m.starter, "sh job.sh render ip -4 -o addr show dev eth0", m.runner)
 	if !strings.Contains(out, "inet 10.58.4.4/24") {
 		t.Errorf("the job did not run on app03, 10.58.4.4:\n%s", out)
 	}
 	m.push(2, "gpu=0.1")
-	m.chosen("render", "app02\n")
-	out = m.good(m.starter, "curl -gsS '"+m.engine+"/balance?render;render;render'")
+	m.waitForChoice("render", "app02\n")
+	out = m.mustRunShell(m.starter, "curl -gsS '"+m.apiURL+"/balance?render;render;render'")
 	if !strings.HasPrefix(out, "app02\napp03\nerror: no member of farm \"render\" is eligible") {
 		t.Errorf("three concurrent queries for two cards: want app02, app03 and an error, got:\n%s", out)
 	}
 }
 
-func (m *jobs) thousand(t *testing.T) {
-	thousand := "for i in $(seq 1000); do echo 'url=" + m.engine + "/balance?jobs'; done | curl -sS --fail -K - | sort | uniq -c"
+func (m *jobsLab) testThousandJobs(t *testing.T) {
+	thousand := "for i in $(seq 1000); do echo 'url=" + m.apiURL + "/balance?jobs'; done | curl -sS --fail -K - | sort | uniq -c"
 	ask := func() map[string]int {
 		by, all := map[string]int{}, 0
-		for line := range strings.Lines(m.good(m.starter, thousand)) {
+		for line := range strings.Lines(m.mustRunShell(m.starter, thousand)) {
 			var n int
 			var name string
 			if _, err := fmt.Sscan(line, &n, &name); err != nil {
@@ -153,26 +153,26 @@ func (m *jobs) thousand(t *testing.T) {
 	})
 }
 
-func (m *jobs) mistakes(t *testing.T) {
+func (m *jobsLab) testErrors(t *testing.T) {
 	for _, c := range []struct {
 		line, says string
 		code       int
 	}{
 		{"sh job.sh jobs", "usage: job.sh FARM COMMAND...", 64},
-		{"sh job.sh jbos true", "job.sh: " + m.engine + ": error: ", 75},
-		{"BACKHAND_ENGINES='http://10.58.4.1:1/x " + m.engine + "' sh job.sh jobs true", "job.sh: http://10.58.4.1:1/x: no answer", 0},
+		{"sh job.sh jbos true", "job.sh: " + m.apiURL + ": error: ", 75},
+		{"BACKHAND_ENGINES='http://10.58.4.1:1/x " + m.apiURL + "' sh job.sh jobs true", "job.sh: http://10.58.4.1:1/x: no answer", 0},
 		{"BACKHAND_NAME=app09 sh push.sh", "error: ", 1},
 		{"BACKHAND_NAME=app01 sh push.sh queue=-1", "error: ", 1},
 	} {
-		if out, code := m.script(m.starter, c.line, m.runner); code != c.code || !strings.Contains(out, c.says) {
+		if out, code := m.runShell(m.starter, c.line, m.runner); code != c.code || !strings.Contains(out, c.says) {
 			t.Errorf("%s: exit code %d:\n%s\nwant %d with %q", c.line, code, out, c.code, c.says)
 		}
 	}
 }
 
-func (m *jobs) tokens(t *testing.T) {
+func (m *jobsLab) testTokens(t *testing.T) {
 	secret := func(name, text string) string {
-		path := m.write(name, text)
+		path := m.writeFile(name, text)
 		if err := os.Chmod(path, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func (m *jobs) tokens(t *testing.T) {
 	}
 	file := secret("tokens", "servers 0123456789abcdef-push update\nstarter 0123456789abcdef-jobs balance\n")
 	const allow = `allow  = ["10.58.4.0/24"]`
-	m.run(m.Host(1), "model3.toml", allow, fmt.Sprintf("%s\ntoken_file = %q", allow, file))
+	m.startExample(m.Host(1), "model3.toml", allow, fmt.Sprintf("%s\ntoken_file = %q", allow, file))
 	server := secret("server.curl", "header = \"Authorization: Bearer 0123456789abcdef-push\"\n")
 	starter := secret("starter.curl", "header = \"Authorization: Bearer 0123456789abcdef-jobs\"\n")
 	for _, c := range []struct {
@@ -194,7 +194,7 @@ func (m *jobs) tokens(t *testing.T) {
 		{"BACKHAND_RUN=echo sh job.sh jobs true", server, 75},
 		{"BACKHAND_RUN=echo sh job.sh jobs true", starter, 0},
 	} {
-		out, code := m.script(m.starter, c.line, "BACKHAND_CURL="+c.curl)
+		out, code := m.runShell(m.starter, c.line, "BACKHAND_CURL="+c.curl)
 		if code != c.code || strings.Contains(out, "error:") != (code != 0) {
 			t.Errorf("%s, with the token in %q: exit code %d, want %d:\n%s", c.line, c.curl, code, c.code, out)
 		}

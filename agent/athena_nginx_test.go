@@ -16,8 +16,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// seenPHP is a PHP page that prints the client's address and all request headers.
-const seenPHP = `<?php
+// echoHeadersPHP is a PHP page that prints the client's address and all request headers.
+const echoHeadersPHP = `<?php
 header("Content-Type: text/plain");
 echo $_SERVER["REMOTE_ADDR"], "\n";
 foreach (getallheaders() as $name => $value) {
@@ -25,57 +25,57 @@ foreach (getallheaders() as $name => $value) {
 }
 `
 
-// The lie constant is a false client address. A test client sends it in every forwarding header
+// spoofedAddr is a false client address. A test client sends it in every forwarding header
 // that a server might read.
-const lie = "203.0.113.66"
+const spoofedAddr = "203.0.113.66"
 
-func lies(forwarded string) []string {
+func spoofedHeaders(forwarded string) []string {
 	return []string{
-		"X-Forwarded-For", lie, "X-Real-Ip", lie, "X-Forwarded-Host", lie, "X-Forwarded-Proto", "https",
-		"Client-Ip", lie, "Forwarded", "for=" + forwarded + ";host=" + lie + ";proto=https",
+		"X-Forwarded-For", spoofedAddr, "X-Real-Ip", spoofedAddr, "X-Forwarded-Host", spoofedAddr, "X-Forwarded-Proto", "https",
+		"Client-Ip", spoofedAddr, "Forwarded", "for=" + forwarded + ";host=" + spoofedAddr + ";proto=https",
 	}
 }
 
-// The behind type runs mod_athena's deployment model 2, in which the load balancer is behind
+// outerProxyLab runs mod_athena's deployment model 2, in which the load balancer is behind
 // another proxy.
-type behind struct {
-	*model
+type outerProxyLab struct {
+	*athenaLab
 	balancer, outer, visitor *lab.Host
 }
 
 func TestAthenaModelTwoOriginSeesUnspoofedClient(t *testing.T) {
-	m := &behind{model: newModel(t, 5, "apache2", "php", "nginx", "haproxy")}
+	m := &outerProxyLab{athenaLab: newAthenaLab(t, 5, "apache2", "php", "nginx", "haproxy")}
 	m.balancer, m.outer, m.visitor = m.Host(1), m.Host(2), m.Host(5)
-	m.run(m.balancer, "model2.toml")
+	m.startExample(m.balancer, "model2.toml")
 	for i, name := range []string{"app01", "app02"} {
 		h := m.Host(3 + i)
 		agenttest.StartApache(t, h, agenttest.Site{
-			Addr: netip.AddrPortFrom(h.Addr, 8080), Label: name, Config: example(t, "model2-apache.conf"),
-			Pages: map[string]string{"index.php": seenPHP, "client.php": example(t, "model2-client.php")},
+			Addr: netip.AddrPortFrom(h.Addr, 8080), Label: name, Config: readAthenaExample(t, "model2-apache.conf"),
+			Pages: map[string]string{"index.php": echoHeadersPHP, "client.php": readAthenaExample(t, "model2-client.php")},
 		})
 	}
 	t.Run("nginx sends it in X-Forwarded-For", func(t *testing.T) {
 		p := m.startNginx(t)
-		m.honest(t, "http://10.58.4.2/")
-		m.page(m.visitor, "model2.md")
+		m.checkClientAddr(t, "http://10.58.4.2/")
+		m.runDocCommands(m.visitor, "model2.md")
 		p.Stop(t)
 	})
 	t.Run("HAProxy sends it with the PROXY protocol", func(t *testing.T) {
 		m.startHAProxy(t)
-		m.honest(t, "http://10.58.4.2/")
-		m.page(m.visitor, "model2.md")
+		m.checkClientAddr(t, "http://10.58.4.2/")
+		m.runDocCommands(m.visitor, "model2.md")
 	})
 	t.Run("a client that bypasses the proxy is not trusted", func(t *testing.T) {
-		m.honest(t, "http://10.58.4.1/")
-		m.honest(t, "http://10.58.4.1:81/")
-		m.refused(t, fmt.Sprintf("PROXY TCP4 %s 10.58.4.1 1234 81\r\n", lie))
+		m.checkClientAddr(t, "http://10.58.4.1/")
+		m.checkClientAddr(t, "http://10.58.4.1:81/")
+		m.wantRejected(t, fmt.Sprintf("PROXY TCP4 %s 10.58.4.1 1234 81\r\n", spoofedAddr))
 	})
 }
 
-func (m *behind) startNginx(t *testing.T) *lab.Process {
+func (m *outerProxyLab) startNginx(t *testing.T) *lab.Process {
 	t.Helper()
-	site := m.write("model2-nginx.conf", example(t, "model2-nginx.conf"))
-	p := m.outer.Start(t, "nginx", "-e", "stderr", "-p", m.dir, "-c", m.write("nginx.conf", fmt.Sprintf(`
+	site := m.writeFile("model2-nginx.conf", readAthenaExample(t, "model2-nginx.conf"))
+	p := m.outer.Start(t, "nginx", "-e", "stderr", "-p", m.dir, "-c", m.writeFile("nginx.conf", fmt.Sprintf(`
 daemon off;
 user www-data;
 worker_processes 1;
@@ -92,19 +92,19 @@ http {
 	include %[2]s;
 }
 `, m.dir, site)))
-	m.answers(t)
+	m.waitUntilUp(t)
 	return p
 }
 
-func (m *behind) startHAProxy(t *testing.T) {
+func (m *outerProxyLab) startHAProxy(t *testing.T) {
 	t.Helper()
-	global := m.write("global.cfg", "global\n\tmaxconn 64\n")
-	m.outer.Start(t, "haproxy", "-db", "-f", global, "-f", m.write("model2-haproxy.cfg", example(t, "model2-haproxy.cfg")))
-	m.answers(t)
+	global := m.writeFile("global.cfg", "global\n\tmaxconn 64\n")
+	m.outer.Start(t, "haproxy", "-db", "-f", global, "-f", m.writeFile("model2-haproxy.cfg", readAthenaExample(t, "model2-haproxy.cfg")))
+	m.waitUntilUp(t)
 }
 
-// The answers helper waits until the proxy in front of the load balancer responds.
-func (m *behind) answers(t *testing.T) {
+// waitUntilUp waits until the proxy in front of the load balancer responds.
+func (m *outerProxyLab) waitUntilUp(t *testing.T) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
 		res, err := m.clients[m.visitor].Get("http://10.58.4.2/whoami.php")
@@ -115,14 +115,14 @@ func (m *behind) answers(t *testing.T) {
 	})
 }
 
-// The honest helper checks that the PHP page sees the true client address, whether or not the
+// checkClientAddr checks that the PHP page sees the true client address, whether or not the
 // client sends spoofed headers.
-func (m *behind) honest(t *testing.T, url string) {
+func (m *outerProxyLab) checkClientAddr(t *testing.T, url string) {
 	t.Helper()
 	client := m.visitor.Addr.String()
 	// Try no spoofed headers, headers with a false address, and headers with the client's real
 	// address.
-	for _, fields := range [][]string{nil, lies(lie), lies(client)} {
+	for _, fields := range [][]string{nil, spoofedHeaders(spoofedAddr), spoofedHeaders(client)} {
 		r := m.fetch(m.visitor, http.MethodGet, url, append([]string{"Host", "www.example.com"}, fields...)...)
 		seen, rest, _ := strings.Cut(r.body, "\n")
 		if r.status != http.StatusOK || seen != client {
@@ -134,7 +134,7 @@ func (m *behind) honest(t *testing.T, url string) {
 			switch {
 			case name == "client-ip" && value == client:
 				clientIP++
-			case strings.Contains(value, lie), name == "x-forwarded-for": // Apache has removed the whole header
+			case strings.Contains(value, spoofedAddr), name == "x-forwarded-for": // Apache has removed the whole header
 				t.Errorf("%s: the page sees %s: %s", url, name, value)
 			case name == "x-forwarded-proto" && value != "http", name == "host" && value != "www.example.com":
 				t.Errorf("%s: the page sees %s: %s", url, name, value)
@@ -146,9 +146,9 @@ func (m *behind) honest(t *testing.T, url string) {
 	}
 }
 
-// The refused helper sends the given prefix and then a request to the PROXY protocol listener. It
+// wantRejected sends the given prefix and then a request to the PROXY protocol listener. It
 // checks that the request is not served.
-func (m *behind) refused(t *testing.T, before string) {
+func (m *outerProxyLab) wantRejected(t *testing.T, before string) {
 	t.Helper()
 	conn, err := m.visitor.Dial(t.Context(), "tcp", "10.58.4.1:81")
 	if err != nil {

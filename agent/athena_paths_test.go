@@ -11,8 +11,8 @@ import (
 	"backhand/agent/internal/listeners"
 )
 
-// allToOne configures a load balancer that proxies every request.
-const allToOne = `[[farm]]
+// proxyAllConfig configures a load balancer that proxies every request.
+const proxyAllConfig = `[[farm]]
 name = "web"
 member = [ { name = "app01", url = %q } ]
 [[route]]
@@ -33,8 +33,8 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 		served = append(served, r.RequestURI)
 	}))
 	defer o.Close()
-	a := startAsked(t, "path = '/ath'\n"+fmt.Sprintf(allToOne, o.URL))
-	engine, front := strings.TrimPrefix(a.engine, "http://"), strings.TrimPrefix(a.url, "http://")
+	a := startAthenaAgent(t, "path = '/ath'\n"+fmt.Sprintf(proxyAllConfig, o.URL))
+	engine, front := strings.TrimPrefix(a.apiURL, "http://"), strings.TrimPrefix(a.url, "http://")
 
 	for _, row := range []struct {
 		name, line string
@@ -54,7 +54,7 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 		{"an absolute URL of another host", "GET http://" + front + "/ath/balance?web", 200},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			res, body, err := talk(t, dial(t, "tcp", engine), row.line+" HTTP/1.1\r\nHost: "+front+"\r\nConnection: close\r\n\r\n")
+			res, body, err := roundTrip(t, dial(t, "tcp", engine), row.line+" HTTP/1.1\r\nHost: "+front+"\r\nConnection: close\r\n\r\n")
 			if err != nil || res.StatusCode != row.status {
 				t.Fatalf("%s returned %v, %q, %v; want %d", row.line, res, body, err, row.status)
 			}
@@ -70,14 +70,14 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 // On listeners other than the Athena API's, requests for the API's path are proxied like any other.
 func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	a := startAsked(t, fmt.Sprintf(allToOne, o.URL))
+	o := startOrigin(t, "o1")
+	a := startAthenaAgent(t, fmt.Sprintf(proxyAllConfig, o.URL))
 	for _, path := range []string{"/index.html", "/athena/update/farm?h=web,o=off"} {
 		if status, body := a.get(path); status != http.StatusOK || !strings.HasPrefix(body, "o1 ") {
 			t.Errorf("%s returned %d %q, want the origin's response", path, status, body)
 		}
 	}
-	if got := a.good(farmsSay(`h=web,f="%o"`)); got != "on\n" {
+	if got := a.mustCallAPI(farmStatusPath(`h=web,f="%o"`)); got != "on\n" {
 		t.Errorf("the farm is %q, want on", got)
 	}
 }
@@ -86,8 +86,8 @@ func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 // from mod_athena, where the default "AthEngine Off" disabled farms along with the API.
 func TestAthena01RoutesWorkWithoutAthenaTable(t *testing.T) {
 	t.Parallel()
-	app := moved(t, "app")
-	f := start(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"farm_one\"\nmember = [ { name = \"app01\", url = %q } ]\n"+
+	app := startRedirectingOrigin(t, "app")
+	f := startAgent(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"farm_one\"\nmember = [ { name = \"app01\", url = %q } ]\n"+
 		"[[route]]\npath = \"/reports/\"\nto = \"http://farm_one/app/\"\n", app.URL), Options{})
 	if len(f.ports.ForTable(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
 		t.Error("the Athena API is enabled")

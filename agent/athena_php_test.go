@@ -16,50 +16,50 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The reports type runs mod_athena's deployment model 1: Apache servers with a PHP application that
+// reportsLab runs mod_athena's deployment model 1: Apache servers with a PHP application that
 // queues requests for reports, and an archive server.
-type reports struct {
-	*model
+type reportsLab struct {
+	*athenaLab
 	balancer, app01, app02, archive, visitor *lab.Host
 }
 
 func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
-	m := &reports{model: newModel(t, 5, "apache2", "php", "nginx")}
+	m := &reportsLab{athenaLab: newAthenaLab(t, 5, "apache2", "php", "nginx")}
 	m.balancer, m.app01, m.app02, m.archive, m.visitor = m.Host(1), m.Host(2), m.Host(3), m.Host(4), m.Host(5)
-	m.run(m.balancer, "model1.toml")
+	m.startExample(m.balancer, "model1.toml")
 	m.startApp(m.app01, "app01")
 	m.startApp(m.app02, "app02")
 	agenttest.StartNginx(t, m.archive, agenttest.Site{
 		Addr:  netip.AddrPortFrom(m.archive.Addr, 8080),
 		Pages: map[string]string{"app/reports/index.html": "old01: finished reports\n", "sorry.html": "sorry\n"},
 	})
-	t.Run("equal members take turns", m.turns)
-	t.Run("a member with a longer queue gets fewer requests", m.follows)
-	t.Run("URLs in responses are rewritten", m.mapsBack)
-	t.Run("external clients cannot reach the API, and read-only clients cannot update", m.outside)
-	t.Run("off falls back to another farm, down to an absolute URL", m.forwards)
+	t.Run("equal members take turns", m.testRotation)
+	t.Run("a member with a longer queue gets fewer requests", m.testFollowsLoad)
+	t.Run("URLs in responses are rewritten", m.testReverseMapping)
+	t.Run("external clients cannot reach the API, and read-only clients cannot update", m.testExternalAccess)
+	t.Run("off falls back to another farm, down to an absolute URL", m.testFallbacks)
 	t.Run("the documented commands", func(t *testing.T) {
 		// Set the servers' queue lengths again on each attempt. The PHP pages push their queue
 		// length in the background, so an old value can overwrite a newer one. A server that
 		// wrongly looks busy would then get no requests, and so would never push the correct value.
 		m.eventually(func() error {
-			m.order(m.app01, "app01", 0)
-			m.order(m.app02, "app02", 3)
+			m.queueJobs(m.app01, "app01", 0)
+			m.queueJobs(m.app02, "app02", 3)
 			for range 10 {
-				if got := m.who(); got != "app01" {
+				if got := m.servedBy(); got != "app01" {
 					return fmt.Errorf("served by %q, want app01", got)
 				}
 			}
 			return nil
 		})
-		m.page(m.balancer, "model1.md")
+		m.runDocCommands(m.balancer, "model1.md")
 	})
 }
 
 // startApp starts Apache with the example's configuration, and the timer that runs push.sh.
-func (m *reports) startApp(h *lab.Host, name string) {
+func (m *reportsLab) startApp(h *lab.Host, name string) {
 	m.t.Helper()
-	spool := m.spool(name)
+	spool := m.spoolDir(name)
 	if err := os.Mkdir(spool, 0o777); err != nil {
 		m.t.Fatal(err)
 	}
@@ -67,25 +67,25 @@ func (m *reports) startApp(h *lab.Host, name string) {
 		m.t.Fatal(err)
 	}
 	page := map[string]string{
-		"app/reports/index.php": example(m.t, "report.php"), "app/reports/push.php": example(m.t, "push.php"),
+		"app/reports/index.php": readAthenaExample(m.t, "report.php"), "app/reports/push.php": readAthenaExample(m.t, "push.php"),
 	}
 	agenttest.StartApache(m.t, h, agenttest.Site{
 		Addr: netip.AddrPortFrom(h.Addr, 8080), Pages: page,
-		Config: example(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool),
+		Config: readAthenaExample(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool),
 	})
 	// Start the queue length at zero. From here on, only the PHP pages update it.
-	m.good(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)
+	m.mustRunShell(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)
 	timer := "cd %s; while :; do BACKHAND_NAME=%s sh push.sh; sleep 1 >/dev/null 2>&1; done"
 	h.Start(m.t, "sh", "-c", fmt.Sprintf(timer, m.dir, name))
 }
 
-func (m *reports) spool(name string) string { return filepath.Join(m.dir, "spool-"+name) }
+func (m *reportsLab) spoolDir(name string) string { return filepath.Join(m.dir, "spool-"+name) }
 
-// The order helper queues n report jobs in a server's spool directory. It then requests a PHP page,
+// queueJobs queues n report jobs in a server's spool directory. It then requests a PHP page,
 // which pushes the new queue length to the agent.
-func (m *reports) order(h *lab.Host, name string, n int) {
+func (m *reportsLab) queueJobs(h *lab.Host, name string, n int) {
 	m.t.Helper()
-	before, err := filepath.Glob(filepath.Join(m.spool(name), "*"))
+	before, err := filepath.Glob(filepath.Join(m.spoolDir(name), "*"))
 	for _, file := range before {
 		err = errors.Join(err, os.Remove(file))
 	}
@@ -93,7 +93,7 @@ func (m *reports) order(h *lab.Host, name string, n int) {
 		m.t.Fatal(err)
 	}
 	for i := range n {
-		if err := os.WriteFile(filepath.Join(m.spool(name), fmt.Sprint(i)), nil, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(m.spoolDir(name), fmt.Sprint(i)), nil, 0o644); err != nil {
 			m.t.Fatal(err)
 		}
 	}
@@ -103,20 +103,20 @@ func (m *reports) order(h *lab.Host, name string, n int) {
 	}
 }
 
-// The who helper sends a request through the load balancer and returns the name of the server that
+// servedBy sends a request through the load balancer and returns the name of the server that
 // responded.
-func (m *reports) who() string {
+func (m *reportsLab) servedBy() string {
 	m.t.Helper()
 	name, _, _ := strings.Cut(m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports/").body, ":")
 	return name
 }
 
-// The always helper waits until the server named want responds ten times in a row.
-func (m *reports) always(want string) {
+// waitForOnly waits until the server named want responds ten times in a row.
+func (m *reportsLab) waitForOnly(want string) {
 	m.t.Helper()
 	m.eventually(func() error {
 		for range 10 {
-			if got := m.who(); got != want {
+			if got := m.servedBy(); got != want {
 				return fmt.Errorf("served by %q, want %s", got, want)
 			}
 		}
@@ -124,24 +124,24 @@ func (m *reports) always(want string) {
 	})
 }
 
-func (m *reports) turns(*testing.T) {
+func (m *reportsLab) testRotation(*testing.T) {
 	seen := map[string]bool{}
 	m.eventually(func() error {
-		if seen[m.who()] = true; !seen["app01"] || !seen["app02"] || len(seen) != 2 {
+		if seen[m.servedBy()] = true; !seen["app01"] || !seen["app02"] || len(seen) != 2 {
 			return fmt.Errorf("served by %v, want app01 and app02", seen)
 		}
 		return nil
 	})
 }
 
-func (m *reports) follows(*testing.T) {
-	m.order(m.app01, "app01", 20)
-	m.always("app02")
-	m.order(m.app02, "app02", 40)
-	m.always("app01")
+func (m *reportsLab) testFollowsLoad(*testing.T) {
+	m.queueJobs(m.app01, "app01", 20)
+	m.waitForOnly("app02")
+	m.queueJobs(m.app02, "app02", 40)
+	m.waitForOnly("app01")
 }
 
-func (m *reports) mapsBack(t *testing.T) {
+func (m *reportsLab) testReverseMapping(t *testing.T) {
 	r := m.fetch(m.visitor, http.MethodPost, "http://10.58.4.1/reports/", "Host", "www.example.com")
 	location, cookie := r.header.Get("Location"), r.header.Get("Set-Cookie")
 	_, order, _ := strings.Cut(location, "http://www.example.com/reports/?order=")
@@ -158,23 +158,23 @@ func (m *reports) mapsBack(t *testing.T) {
 	}
 }
 
-func (m *reports) outside(t *testing.T) {
+func (m *reportsLab) testExternalAccess(t *testing.T) {
 	const update = "/update/farm?h=farm_one,state=off"
 	r := m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/athena"+update)
 	if r.status != http.StatusNotFound {
 		t.Errorf("an external update returned %d %q, want 404", r.status, r.body)
 	}
-	r = m.fetch(m.visitor, http.MethodGet, m.engine+update)
+	r = m.fetch(m.visitor, http.MethodGet, m.apiURL+update)
 	if r.status != http.StatusForbidden {
 		t.Errorf("an update from a read-only client returned %d %q, want 403", r.status, r.body)
 	}
-	if got := m.ask(m.visitor, `/status/farm?Eh=farm_one,f="%{state}%20%{fit}"`); got != "on 2\n" {
+	if got := m.callAPI(m.visitor, `/status/farm?Eh=farm_one,f="%{state}%20%{fit}"`); got != "on 2\n" {
 		t.Errorf("the farm is %q, want on 2", got)
 	}
 }
 
-func (m *reports) forwards(*testing.T) {
-	tell := func(args string) { m.ask(m.balancer, "/update/"+args) }
+func (m *reportsLab) testFallbacks(*testing.T) {
+	tell := func(args string) { m.callAPI(m.balancer, "/update/"+args) }
 	for _, step := range []struct{ told, answers string }{
 		{"farm?h=farm_one,state=off", "old01"},
 		{"farm?h=farm_one,state=on,health=down", "sorry\n"},
@@ -185,7 +185,7 @@ func (m *reports) forwards(*testing.T) {
 		{"phys?h=app01,health=up", "app01"},
 	} {
 		tell(step.told)
-		m.always(step.answers)
+		m.waitForOnly(step.answers)
 	}
 	tell("farm?h=farm_one,health=down")
 	m.eventually(func() error {
@@ -196,5 +196,5 @@ func (m *reports) forwards(*testing.T) {
 		return nil
 	})
 	tell("farm?h=farm_one,health=up")
-	m.always("app01")
+	m.waitForOnly("app01")
 }

@@ -33,8 +33,8 @@ func TestAthenaRateOverSockets(t *testing.T) {
 	ours, nginx := startRateAgent(t, program), startRateNginx(t)
 	var rates [2][]float64
 	for range 3 { // alternate, because the machine's other load varies
-		rates[0] = append(rates[0], h2load(t, ours))
-		rates[1] = append(rates[1], h2load(t, nginx))
+		rates[0] = append(rates[0], runH2load(t, ours))
+		rates[1] = append(rates[1], runH2load(t, nginx))
 	}
 	for i, name := range []string{"balance", "nginx"} {
 		t.Logf("%-8s %.0f responses/s", name, rates[i])
@@ -49,7 +49,7 @@ func startRateAgent(t *testing.T, program string) (url string) {
 	engine, dir := freePort(t), t.TempDir()
 	file := filepath.Join(dir, "backhand.toml")
 	text := fmt.Sprintf("cluster = \"test\"\n[node]\nstate_dir = %q\n[athena]\nlisten = %q\n", dir, engine) +
-		physes("jobs", "", "app01", "app02", "app03", "app04")
+		staticFarmConfig("jobs", "", "app01", "app02", "app03", "app04")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func startRateAgent(t *testing.T, program string) (url string) {
 
 func startRateNginx(t *testing.T) (url string) {
 	t.Helper()
-	addr, dir := freePort(t), openDir(t)
+	addr, dir := freePort(t), sharedTempDir(t)
 	file := filepath.Join(dir, "nginx.conf")
 	text := strings.NewReplacer("%DIR%", dir, "%ADDR%", addr).Replace(`
 daemon off;
@@ -104,15 +104,15 @@ http {
 	return url
 }
 
-// The finished pattern matches the line in which h2load reports the requests per second.
-var finished = regexp.MustCompile(`finished in .*, ([0-9.]+) req/s`)
+// h2loadRateLine matches the line in which h2load reports the requests per second.
+var h2loadRateLine = regexp.MustCompile(`finished in .*, ([0-9.]+) req/s`)
 
-// h2load sends 20,000 requests and returns the requests per second.
-func h2load(t *testing.T, url string) float64 {
+// runH2load sends 20,000 requests and returns the requests per second.
+func runH2load(t *testing.T, url string) float64 {
 	t.Helper()
 	const n = 20_000
 	out, err := exec.Command("h2load", "--h1", "-t", "1", "-c", "32", "-n", strconv.Itoa(n), url).CombinedOutput()
-	rate := finished.FindSubmatch(out)
+	rate := h2loadRateLine.FindSubmatch(out)
 	if err != nil || rate == nil || !strings.Contains(string(out), fmt.Sprintf("status codes: %d 2xx", n)) {
 		t.Fatalf("h2load %s: %v:\n%s", url, err, out)
 	}

@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// The sends helper requests the path with the given token and returns the status. If the token is
+// callWithToken requests the path with the given token and returns the status. If the token is
 // empty, none is sent.
-func (a *asked) sends(path, token string) int {
+func (a *athenaAgent) callWithToken(path, token string) int {
 	a.t.Helper()
-	req, err := http.NewRequestWithContext(a.t.Context(), http.MethodGet, a.engine+path, nil)
+	req, err := http.NewRequestWithContext(a.t.Context(), http.MethodGet, a.apiURL+path, nil)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -39,8 +39,8 @@ func TestTokensApplyAfterReload(t *testing.T) {
 		}
 	}
 	write("deploy " + first + " update\n")
-	jobs := "token_file = \"" + file + "\"\n" + physes("jobs", "", "app01")
-	a := startAsked(t, jobs)
+	jobs := "token_file = \"" + file + "\"\n" + staticFarmConfig("jobs", "", "app01")
+	a := startAthenaAgent(t, jobs)
 	const off, on = "/athena/update/phys?h=app01,o=off,r=disks", "/athena/update/phys?h=app01,o=on"
 	for _, row := range []struct {
 		name, path, token string
@@ -51,31 +51,31 @@ func TestTokensApplyAfterReload(t *testing.T) {
 		{"a wrong token", off, second, 401},
 		{"the right token", off, first, 200},
 	} {
-		if got := a.sends(row.path, row.token); got != row.want {
+		if got := a.callWithToken(row.path, row.token); got != row.want {
 			t.Errorf("%s: %d, want %d", row.name, got, row.want)
 		}
 	}
-	if log := a.logged(); !strings.Contains(log, `by="deploy at 127.0.0.1"`) {
+	if log := a.logText(); !strings.Contains(log, `by="deploy at 127.0.0.1"`) {
 		t.Errorf("the log does not name the token's owner:\n%s", log)
 	}
 
 	write("deploy " + second + " update,balance\n")
-	if got := a.sends(on, second); got != 401 {
+	if got := a.callWithToken(on, second); got != 401 {
 		t.Errorf("before the reload, the new token got %d, want 401", got)
 	}
-	a.rewrite(jobs)
-	if got := [...]int{a.sends(on, first), a.sends(on, second), a.sends("/athena/balance?jobs", "")}; got != [...]int{401, 200, 401} {
+	a.reloadConfig(jobs)
+	if got := [...]int{a.callWithToken(on, first), a.callWithToken(on, second), a.callWithToken("/athena/balance?jobs", "")}; got != [...]int{401, 200, 401} {
 		t.Errorf("after the reload, the old token, the new token and a query without one got %v, want 401 200 401", got)
 	}
 	write("nonsense\n")
 	if err := a.Reload(); err == nil || !strings.Contains(err.Error(), file+":1: expected NAME TOKEN PART") {
 		t.Errorf("reload with an invalid token file: got %v, want a syntax error", err)
 	}
-	if got := a.sends(on, second); got != 200 {
+	if got := a.callWithToken(on, second); got != 200 {
 		t.Errorf("after a failed reload, the token got %d, want 200", got)
 	}
-	a.rewrite(physes("jobs", "", "app01"))
-	if got := a.sends(on, ""); got != 200 {
+	a.reloadConfig(staticFarmConfig("jobs", "", "app01"))
+	if got := a.callWithToken(on, ""); got != 200 {
 		t.Errorf("without a token file, an update got %d, want 200", got)
 	}
 }

@@ -37,16 +37,16 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 	for i := range names {
 		names[i] = fmt.Sprintf("app%04d", i)
 	}
-	cluster, farms := "test-"+node.NewID().Short(), physes("jobs", "expect_update = \"1m\"", names...)
-	one, two := startHearing(t, cluster, "www1", farms), startHearing(t, cluster, "www2", farms)
-	one.knows("www2")
-	two.knows("www1")
-	var u updates
+	cluster, farms := "test-"+node.NewID().Short(), staticFarmConfig("jobs", "expect_update = \"1m\"", names...)
+	one, two := startMulticastAgent(t, cluster, "www1", farms), startMulticastAgent(t, cluster, "www2", farms)
+	one.waitForPeer("www2")
+	two.waitForPeer("www1")
+	var u updateTracker
 	done := make(chan struct{})
 	var watch sync.WaitGroup
 	watch.Go(func() { u.watch(t, one, two, done) })
 	start := time.Now()
-	u.push(t, one.engine, names, int(lasts.Seconds()*updatesPerSecond))
+	u.push(t, one.apiURL, names, int(lasts.Seconds()*updatesPerSecond))
 	took := time.Since(start)
 	close(done)
 	watch.Wait()
@@ -57,9 +57,9 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 	sent := int(lasts.Seconds() * updatesPerSecond)
 	start = time.Now()
 	lab.Eventually(t, 15*time.Second, func() error {
-		missing, last := 0, figures(t, two)
+		missing, last := 0, pushedValues(t, two)
 		for i, name := range names {
-			if last[name] != lastOf(i, sent) {
+			if last[name] != lastSequence(i, sent) {
 				missing++
 			}
 		}
@@ -69,26 +69,26 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 		return nil
 	})
 	t.Logf("%d updates in %v, %.0f/s; the second agent lagged by at most %d updates and caught up %v after the last", sent,
-		took.Round(time.Millisecond), float64(sent)/took.Seconds(), u.behind, time.Since(start).Round(time.Millisecond))
+		took.Round(time.Millisecond), float64(sent)/took.Seconds(), u.lag, time.Since(start).Round(time.Millisecond))
 }
 
-// startHearing runs an agent that serves the Athena API and receives multicast beats on lo.
-func startHearing(t *testing.T, cluster, name, text string) *asked {
+// startMulticastAgent runs an agent that serves the Athena API and receives multicast beats on lo.
+func startMulticastAgent(t *testing.T, cluster, name, text string) *athenaAgent {
 	t.Helper()
-	f, engine := prepare(t, ""), freePort(t)
+	f, engine := prepareAgent(t, ""), freePort(t)
 	f.dir = filepath.Join(t.TempDir(), name)
-	f.write(fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = \"{listen}\"\nstate_dir = %q\n[gossip]\n"+
+	f.writeConfig(fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = \"{listen}\"\nstate_dir = %q\n[gossip]\n"+
 		"send = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = \"{listen}\"\n"+
 		"[athena]\nlisten = %q\n%s", cluster, name, f.dir, engine, text))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
 	f.run()
-	return &asked{f, "http://" + engine}
+	return &athenaAgent{f, "http://" + engine}
 }
 
-// The knows helper waits until the agent has discovered the named node.
-func (a *asked) knows(name string) {
+// waitForPeer waits until the agent has discovered the named node.
+func (a *athenaAgent) waitForPeer(name string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		if !slices.ContainsFunc(a.Snapshot().Nodes, func(n *node.Node) bool { return n.Name == name }) {
@@ -98,21 +98,21 @@ func (a *asked) knows(name string) {
 	})
 }
 
-// lastOf returns the sequence number of the last update for member i, given the total number of
-// updates sent. Updates go to the members in turn.
-func lastOf(i, sent int) int { return (sent-1-i)/updatedMembers*updatedMembers + i }
+// lastSequence returns the sequence number of the last update for member i, given the total number
+// of updates sent. Updates go to the members in turn.
+func lastSequence(i, sent int) int { return (sent-1-i)/updatedMembers*updatedMembers + i }
 
-// The updates type tracks how many updates were sent to the first agent, and how far the second
+// updateTracker tracks how many updates were sent to the first agent, and how far the second
 // agent lags behind.
-type updates struct {
-	mu     sync.Mutex
-	sent   int // the last accepted update
-	behind int // the second agent's largest lag, in updates
+type updateTracker struct {
+	mu   sync.Mutex
+	sent int // the last accepted update
+	lag  int // the second agent's largest lag, in updates
 }
 
 // push sends n updates at an even rate, using each update's sequence number as the value of the
 // statistic. The clients reuse their connections, as busy programs would.
-func (u *updates) push(t *testing.T, engine string, names []string, n int) {
+func (u *updateTracker) push(t *testing.T, engine string, names []string, n int) {
 	t.Helper()
 	start := time.Now()
 	var wg sync.WaitGroup
@@ -151,7 +151,7 @@ func pushOnce(client *http.Client, url string) error {
 }
 
 // watch queries the first agent and measures the second agent's lag until done is closed.
-func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
+func (u *updateTracker) watch(t *testing.T, one, two *athenaAgent, done <-chan struct{}) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -160,7 +160,7 @@ func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 			return
 		case <-tick.C:
 		}
-		if status, body, err := get(one.engine + "/athena/balance?jobs"); err != nil || status != http.StatusOK {
+		if status, body, err := get(one.apiURL + "/athena/balance?jobs"); err != nil || status != http.StatusOK {
 			t.Errorf("a query returned %d %q, %v", status, body, err)
 			return
 		}
@@ -168,19 +168,19 @@ func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 		sent := u.sent
 		u.mu.Unlock()
 		known := 0
-		for _, n := range figures(t, two) {
+		for _, n := range pushedValues(t, two) {
 			known = max(known, n)
 		}
 		u.mu.Lock()
-		u.behind = max(u.behind, sent-known)
+		u.lag = max(u.lag, sent-known)
 		u.mu.Unlock()
 	}
 }
 
-// The figures helper returns the agent's current value of the pushed statistic for each member. It
+// pushedValues returns the agent's current value of the pushed statistic for each member. It
 // omits members that have no value.
-func figures(t *testing.T, a *asked) map[string]int {
-	status, body, err := get(a.engine + phys(`f="%h %{jobs}\n"`))
+func pushedValues(t *testing.T, a *athenaAgent) map[string]int {
+	status, body, err := get(a.apiURL + serverStatusPath(`f="%h %{jobs}\n"`))
 	if err != nil || status != http.StatusOK {
 		t.Errorf("the second agent returned %d %q, %v", status, body, err)
 	}

@@ -38,9 +38,9 @@ func (h *simHost) sendBans(to *simHost, entries ...replicated.Record) error {
 	return h.agent.channel.Call(h.cluster.ctx, peer, bans.SharedFile, replicated.Message{Records: entries}, nil)
 }
 
-// withBans reloads the agent with one route, the given value for node.obey, and additional trusted
-// proxies.
-func (h *simHost) withBans(obey, trusted string) {
+// reloadWithBans reloads the agent with one route, the given value for node.obey, and additional
+// trusted proxies.
+func (h *simHost) reloadWithBans(obey, trusted string) {
 	h.cluster.t.Helper()
 	h.edits = []string{"'drain', 'undrain', 'ban', 'unban'", obey}
 	h.reload(fmt.Sprintf("[proxy]\ntrusted_proxies = ['%v', %s]\n[[route]]\npath = '/'\nanswer = 204\n", h.addr, trusted))
@@ -85,7 +85,7 @@ func (c *simCluster) addBanPeers(keys bool, names ...string) []*simHost {
 	c.unicast, c.noKeys = true, !keys
 	all := c.addAgents("", names...)
 	for _, h := range all {
-		h.withBans(obeyBans, "")
+		h.reloadWithBans(obeyBans, "")
 	}
 	return all
 }
@@ -105,7 +105,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		}
 
 		// A host that receives a ban does not apply it to its own trusted proxies.
-		lb3.withBans(obeyBans, `"203.0.113.9"`)
+		lb3.reloadWithBans(obeyBans, `"203.0.113.9"`)
 		lb1.runBan(BanCommand{Address: "203.0.113.0/24"}, map[string]string{"lb1": "", "lb2": "", "lb3": "a trusted proxy"})
 		wantBanned("203.0.113.9", false, lb3)
 		wantBanned("203.0.113.8", true, lb3)
@@ -143,7 +143,7 @@ func TestBansFollowObey(t *testing.T) {
 		lb1.runBan(BanCommand{Address: "203.0.113.1"}, applied)
 		lb2.runBan(BanCommand{Address: "203.0.113.2"}, applied)
 		for _, obey := range []string{`"ban"`, `"unban"`, ""} {
-			lb2.withBans(obey, "")
+			lb2.reloadWithBans(obey, "")
 			lb1.runBan(BanCommand{Address: "203.0.113.2", Unban: true}, ignored)
 			lb1.runBan(BanCommand{Address: "203.0.113.3"}, ignored)
 			wantBanned("203.0.113.1", false, lb2)
@@ -158,7 +158,7 @@ func TestBansFollowObey(t *testing.T) {
 		if list, err := lb2.client().Bans(c.ctx); err != nil || len(list) != 4 || list[0].Note == "" || list[1].Note != "" {
 			c.t.Errorf("the list is %+v, error %v", list, err)
 		}
-		lb2.withBans(obeyBans, "")
+		lb2.reloadWithBans(obeyBans, "")
 		for i, want := range []bool{true, false, true, true} {
 			wantBanned(fmt.Sprint("203.0.113.", i+1), want, all...)
 		}
@@ -180,7 +180,7 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		all := c.addBanPeers(false, "lb1", "lb2")
 		lb := all[0]
-		lb.withBans("", `"2001:db8::1"`)
+		lb.reloadWithBans("", `"2001:db8::1"`)
 		for _, address := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::7/128"} { // only the first is saved at once
 			if r := lb.runBan(BanCommand{Address: address}, map[string]string{"lb1": "", "lb2": "keys are not enforced"}); !r.IsLocal {
 				c.t.Errorf("got report %+v, want a local ban", r)
@@ -206,7 +206,7 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 	t.Parallel()
 	proxied := freePort(t)
-	f := prepare(t, fmt.Sprintf("{head}[[listen]]\naddress = %q\nproxy_protocol = [\"127.0.0.1\", \"192.0.2.1\"]\n", proxied))
+	f := prepareAgent(t, fmt.Sprintf("{head}[[listen]]\naddress = %q\nproxy_protocol = [\"127.0.0.1\", \"192.0.2.1\"]\n", proxied))
 	huge := fmt.Appendf(nil, `{"format":1,"entries":[{"key":"198.0.0.0/8","value":"ban:","counter":1,"node":%q}]}`, node.ID{9})
 	if err := errors.Join(os.Mkdir(f.dir, 0o700), os.WriteFile(f.dir+"/"+bans.LocalFile, huge, 0o600), f.open(Options{})); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 func TestServesChallengesAndRequestsWhileCAIsDown(t *testing.T) {
 	t.Parallel()
 	closed := freePort(t)
-	f := start(t, fmt.Sprintf(`{head}redirect = "https"
+	f := startAgent(t, fmt.Sprintf(`{head}redirect = "https"
 [[listen]]
 address = %q
 certificates = ["auto"]
@@ -37,7 +37,7 @@ origin = %q
 [[route]]
 host = ["www.example.test"]
 answer = 403
-`, freePort(t), closed, origin(t, "no authority").Listener.Addr(), origin(t, "certbot").URL), Options{})
+`, freePort(t), closed, startOrigin(t, "no authority").Listener.Addr(), startOrigin(t, "certbot").URL), Options{})
 	const challenge = "/.well-known/acme-challenge/evaGxfADs6pSRb2LAv9IZf17Dt3juxGJ"
 	for _, c := range []struct{ what, method, url, host, hop, want string }{
 		{"a challenge for a configured name", "GET", f.url + challenge, "WWW.example.test:80", "", `^200 evaG\w+\.[\w-]{43}$`},
@@ -73,13 +73,13 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	a, dir, addr := componenttest.NewCA(t), t.TempDir(), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "clients", 1, "ca.test")
-	f := prepare(t, serving(origin(t, "o1"), secured(addr, dir, "www")+fmt.Sprintf("\nclient_ca = '%s/clients.pem'\n", dir)))
+	f := prepareAgent(t, serveConfig(startOrigin(t, "o1"), tlsListenConfig(addr, dir, "www")+fmt.Sprintf("\nclient_ca = '%s/clients.pem'\n", dir)))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
 	f.keys.pollInterval = 10 * time.Millisecond
 	f.run()
-	f.write("half an edit, which waits for its reload")
+	f.writeConfig("half an edit, which waits for its reload")
 	put := func(cert, key []byte) {
 		if err := errors.Join(os.WriteFile(dir+"/www.pem", cert, 0o600), os.WriteFile(dir+"/www.key", key, 0o600)); err != nil {
 			t.Fatal(err)
@@ -129,7 +129,7 @@ func TestMetricsCoverCertificateFiles(t *testing.T) {
 	if err := errors.Join(os.WriteFile(dir+"/old.pem", cert, 0o600), os.WriteFile(dir+"/old.key", key, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	f := prepare(t, serving(origin(t, "o1"), secured(freePort(t), dir, "old", "www")+secured(freePort(t), dir, "www")))
+	f := prepareAgent(t, serveConfig(startOrigin(t, "o1"), tlsListenConfig(freePort(t), dir, "old", "www")+tlsListenConfig(freePort(t), dir, "www")))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -166,15 +166,15 @@ func TestFileCertificateIsServedAfterRestartWithAuto(t *testing.T) {
 		t.Fatal(err)
 	}
 	const route = "[[route]]\nhost = ['www.example.test']\nanswer = 204\n"
-	f := start(t, "{head}"+route+secured(addr, dir, "www"), Options{})
+	f := startAgent(t, "{head}"+route+tlsListenConfig(addr, dir, "www"), Options{})
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Fatal(err)
 	}
 	next := &fixture{t: t, dir: f.dir, file: f.file, url: f.url, log: f.log, done: make(chan error, 1)}
-	next.write(fmt.Sprintf("{head}%s[[listen]]\naddress = %q\ncertificates = ['auto']\n[acme]\n"+
+	next.writeConfig(fmt.Sprintf("{head}%s[[listen]]\naddress = %q\ncertificates = ['auto']\n[acme]\n"+
 		"directory = 'https://%s/dir'\neab_key_id = 'kid'\neab_key_file = '%s/eab'\n",
-		route, addr, origin(t, "not a CA").Listener.Addr(), dir))
+		route, addr, startOrigin(t, "not a CA").Listener.Addr(), dir))
 	if err := next.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestFileCertificateIsServedAfterRestartWithAuto(t *testing.T) {
 	view, _ := json.Marshal(next.View())
 	_, metrics := next.get("/backhand/metrics")
 	for _, secret := range []string{eabKey, "secret-hmac-key", "PRIVATE KEY"} {
-		if strings.Contains(string(view)+metrics+next.logged(), secret) {
+		if strings.Contains(string(view)+metrics+next.logText(), secret) {
 			t.Errorf("the status, metrics or log contain %q", secret)
 		}
 	}

@@ -26,7 +26,7 @@ client_cert = true
 answer = 204
 `, addr, dir, caDir)
 	}
-	f := start(t, withCAIn(dir), Options{})
+	f := startAgent(t, withCAIn(dir), Options{})
 	conn, err := tls.Dial("tcp", addr, &tls.Config{
 		RootCAs: ca.Pool(), Certificates: []tls.Certificate{ca.Pair(t, "ecdsa", 2, "client.test").Pair},
 	})
@@ -50,7 +50,7 @@ answer = 204
 		}
 	}
 	wantStatus(http.StatusNoContent)
-	f.write(withCAIn(otherDir))
+	f.writeConfig(withCAIn(otherDir))
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}

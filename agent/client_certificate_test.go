@@ -68,7 +68,7 @@ farm = "web"
 path = "/anonymous"
 farm = "anonymous"
 `, dir, url)
-			f := prepare(t, text)
+			f := prepareAgent(t, text)
 			if err := f.open(Options{}); err != nil {
 				t.Fatal(err)
 			}
@@ -115,7 +115,7 @@ func TestMissingClientCertificateIsUsedOnceItAppears(t *testing.T) {
 	ca, dir := componenttest.NewCA(t), t.TempDir()
 	ca.Write(t, dir, "unused", 1, "lb.test")
 	url, _ := startMutualTLSServer(t, ca)
-	f := start(t, fmt.Sprintf("{head}[[farm]]\nname = 'web'\nmember = [{ name = 'm', url = %q }]\n"+
+	f := startAgent(t, fmt.Sprintf("{head}[[farm]]\nname = 'web'\nmember = [{ name = 'm', url = %q }]\n"+
 		"ca = '%s/ca.pem'\nclient_cert = '%[2]s/both.pem'\n[[route]]\npath = '/'\nfarm = 'web'\n", url, dir), Options{})
 	if findings := fmt.Sprint(f.View().Findings); !strings.Contains(findings, "farm.client_cert cannot be read") {
 		t.Errorf("findings: %s", findings)

@@ -76,7 +76,7 @@ client_ca = '%[1]s/%s'`, dir, tc.ca)
 func TestReadinessFollowsThePasswordFile(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
-	f := start(t, withRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
+	f := startAgent(t, withRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
 	if code, body := f.get("/backhand/ready"); code != 503 || f.readiness.canServe() {
 		t.Errorf("without the password file: got %d %s, want 503", code, body)
 	}

@@ -44,7 +44,7 @@ func TestConfigDriftFinding(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			s := node.NewSnapshot(node.Parts{Nodes: nodes(row.hashes), Taken: now, Live: node.NewLiveSet()})
-			got := strings.Join(texts(configDriftFindings(s, now, now)), "\n")
+			got := strings.Join(findingTexts(configDriftFindings(s, now, now)), "\n")
 			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}

@@ -21,7 +21,7 @@ import (
 func startSoleMember(t *testing.T, app http.HandlerFunc) *fixture {
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
-	return start(t, fmt.Sprintf("{head}[gossip]\ninterval = \"100ms\"\n[[serve]]\nfarm = \"web\"\norigin = %q\n"+
+	return startAgent(t, fmt.Sprintf("{head}[gossip]\ninterval = \"100ms\"\n[[serve]]\nfarm = \"web\"\norigin = %q\n"+
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\n", server.URL), Options{})
 }
 
@@ -43,7 +43,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	}
 	restart := func() status.View {
 		f.stop()
-		if err := errors.Join(f.ended(), f.open(Options{})); err != nil {
+		if err := errors.Join(f.waitForExit(), f.open(Options{})); err != nil {
 			t.Fatal(err)
 		}
 		<-f.done

@@ -22,11 +22,11 @@ import (
 
 const module = "backhand"
 
-// The arrows table lists, for each package of this module, the other packages of this module that
+// allowedImports lists, for each package of this module, the other packages of this module that
 // its non-test files may import. TestAllowedImports fails for a package that is not listed. The
 // table enforces three rules: balancing decisions never touch a socket, proxy and gossip are
 // independent, and only the command line imports the agent.
-var arrows = map[string]string{
+var allowedImports = map[string]string{
 	"gossip/node":       "",
 	"gossip/wire":       "gossip/node",
 	"gossip/sampler":    "gossip/node proxy/h1", // health checks parse responses with the proxy's codec
@@ -162,8 +162,8 @@ func tableName(pkg string) string {
 	return pkg
 }
 
-// testArrows lists the allowed imports of the packages that exist only to support tests.
-var testArrows = map[string]string{
+// allowedTestImports lists the allowed imports of the packages that exist only to support tests.
+var allowedTestImports = map[string]string{
 	"proxy/internal/certtest":                "",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
@@ -175,17 +175,17 @@ var testArrows = map[string]string{
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 
-// The listed type holds the output of "go list" for one package.
-type listed struct {
+// listedPackage holds the output of "go list" for one package.
+type listedPackage struct {
 	ImportPath, Name, Doc, Dir string
 	Imports, GoFiles           []string
 }
 
-// The short method returns the package's import path without the module prefix.
-func (p listed) short() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
+// relativePath returns the package's import path without the module prefix.
+func (p listedPackage) relativePath() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
-// packages returns all packages of the module that have non-test files.
-func packages(t *testing.T) []listed {
+// listPackages returns all packages of the module that have non-test files.
+func listPackages(t *testing.T) []listedPackage {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Dir,Imports,GoFiles", "./...")
 	cmd.Dir = ".."
@@ -195,9 +195,9 @@ func packages(t *testing.T) []listed {
 	if err != nil {
 		t.Fatalf("go list: %v: %s", err, &complaints)
 	}
-	var all []listed
+	var all []listedPackage
 	for d := json.NewDecoder(bytes.NewReader(out)); ; {
-		var p listed
+		var p listedPackage
 		err := d.Decode(&p)
 		if errors.Is(err, io.EOF) {
 			return all
@@ -212,42 +212,42 @@ func packages(t *testing.T) []listed {
 }
 
 func TestAllowedImports(t *testing.T) {
-	for _, p := range packages(t) {
-		for _, complaint := range wrongArrows(p) {
+	for _, p := range listPackages(t) {
+		for _, complaint := range checkModuleImports(p) {
 			t.Error(complaint)
 		}
 	}
 }
 
-// wrongArrows returns an error message for each forbidden import of another package of this module
-// by p.
-func wrongArrows(p listed) (complaints []string) {
-	row, isProgram := arrows[tableName(p.short())]
-	testRow, isTest := testArrows[p.short()]
+// checkModuleImports returns an error message for each forbidden import of another package of this
+// module by p.
+func checkModuleImports(p listedPackage) (complaints []string) {
+	row, isProgram := allowedImports[tableName(p.relativePath())]
+	testRow, isTest := allowedTestImports[p.relativePath()]
 	if !isProgram && !isTest {
-		return []string{fmt.Sprintf("package %s is not in the table allowedImports: add a row for it", p.short())}
+		return []string{fmt.Sprintf("package %s is not in the table allowedImports: add a row for it", p.relativePath())}
 	}
 	allowed := strings.Fields(row + " " + testRow)
 	for _, i := range p.Imports {
 		to, ours := strings.CutPrefix(i, module+"/")
-		_, onlyForTests := testArrows[to]
+		_, onlyForTests := allowedTestImports[to]
 		switch {
 		case !ours:
 		case onlyForTests && !isTest:
-			complaints = append(complaints, fmt.Sprintf("%s imports %s, which is for tests only", p.short(), to))
+			complaints = append(complaints, fmt.Sprintf("%s imports %s, which is for tests only", p.relativePath(), to))
 		case !slices.Contains(allowed, tableName(to)):
-			complaints = append(complaints, fmt.Sprintf("%s imports %s; it may import %v", p.short(), to, allowed))
+			complaints = append(complaints, fmt.Sprintf("%s imports %s; it may import %v", p.relativePath(), to, allowed))
 		}
 	}
 	return complaints
 }
 
-// The pure variable lists the packages that make balancing decisions.
-var pure = []string{"gossip/node", "candidacy", "candidacy/sim"}
+// purePackages lists the packages that make balancing decisions.
+var purePackages = []string{"gossip/node", "candidacy", "candidacy/sim"}
 
-// The barred table lists external imports that only some packages may use, or that some packages
+// restrictedImports lists external imports that only some packages may use, or that some packages
 // must not use. Each entry gives the reason.
-var barred = []struct {
+var restrictedImports = []struct {
 	what   string
 	is     func(imported string) bool
 	in     func(importer string) bool
@@ -277,7 +277,7 @@ var barred = []struct {
 	},
 	{
 		"the network or the system", func(i string) bool { return slices.Contains([]string{"net/http", "os", "syscall"}, i) },
-		func(p string) bool { return slices.Contains(pure, p) },
+		func(p string) bool { return slices.Contains(purePackages, p) },
 		"a decision never touches a socket",
 	},
 	{
@@ -294,24 +294,24 @@ var barred = []struct {
 	},
 	{
 		"testing", func(i string) bool { return i == "testing" || strings.HasPrefix(i, "testing/") },
-		func(p string) bool { _, isTest := testArrows[p]; return !isTest },
+		func(p string) bool { _, isTest := allowedTestImports[p]; return !isTest },
 		"the program does not test itself",
 	},
 }
 
 func TestExternalImports(t *testing.T) {
-	for _, p := range packages(t) {
-		for _, complaint := range wrongImports(p) {
+	for _, p := range listPackages(t) {
+		for _, complaint := range checkExternalImports(p) {
 			t.Error(complaint)
 		}
 	}
 }
 
-func wrongImports(p listed) (complaints []string) {
-	for _, b := range barred {
+func checkExternalImports(p listedPackage) (complaints []string) {
+	for _, b := range restrictedImports {
 		for _, i := range p.Imports {
-			if b.is(i) && b.in(p.short()) {
-				complaints = append(complaints, fmt.Sprintf("%s imports %s (%s): %s", p.short(), i, b.what, b.reason))
+			if b.is(i) && b.in(p.relativePath()) {
+				complaints = append(complaints, fmt.Sprintf("%s imports %s (%s): %s", p.relativePath(), i, b.what, b.reason))
 			}
 		}
 	}
@@ -321,8 +321,8 @@ func wrongImports(p listed) (complaints []string) {
 // The packages that make balancing decisions may use package net only to parse addresses.
 func TestDecisionsUseNoSockets(t *testing.T) {
 	lab.Long(t)
-	for _, p := range packages(t) {
-		if !slices.Contains(pure, p.short()) {
+	for _, p := range listPackages(t) {
+		if !slices.Contains(purePackages, p.relativePath()) {
 			continue
 		}
 		for _, name := range p.GoFiles {
@@ -331,7 +331,7 @@ func TestDecisionsUseNoSockets(t *testing.T) {
 				t.Fatal(err)
 			}
 			if used := usesOfNet(t, text); len(used) > 0 {
-				t.Errorf("%s/%s uses net.%s: a decision never touches a socket", p.short(), name, strings.Join(used, ", net."))
+				t.Errorf("%s/%s uses net.%s: a decision never touches a socket", p.relativePath(), name, strings.Join(used, ", net."))
 			}
 		}
 	}
@@ -383,8 +383,8 @@ func TestImportRulesRejectViolations(t *testing.T) {
 		{"/proc outside the sampler", "agent", "github.com/prometheus/procfs", "only gossip/sampler"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := listed{ImportPath: module + "/" + c.from, Imports: []string{c.to}}
-			got := strings.Join(append(wrongArrows(p), wrongImports(p)...), "; ")
+			p := listedPackage{ImportPath: module + "/" + c.from, Imports: []string{c.to}}
+			got := strings.Join(append(checkModuleImports(p), checkExternalImports(p)...), "; ")
 			if !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -393,13 +393,13 @@ func TestImportRulesRejectViolations(t *testing.T) {
 }
 
 func TestEveryPackageHasADoc(t *testing.T) {
-	for _, p := range packages(t) {
+	for _, p := range listPackages(t) {
 		want := "Package " + p.Name + " "
 		if p.Name == "main" {
 			want = "Command " + path.Base(p.ImportPath) + " "
 		}
 		if !strings.HasPrefix(p.Doc, want) {
-			t.Errorf("%s: the package comment begins %q, want %q", p.short(), p.Doc, want)
+			t.Errorf("%s: the package comment begins %q, want %q", p.relativePath(), p.Doc, want)
 		}
 	}
 }
@@ -417,14 +417,14 @@ func TestTopLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), ".") || slices.Contains(layout, e.Name()) || matches(string(ignored), e.Name()) {
+		if strings.HasPrefix(e.Name(), ".") || slices.Contains(layout, e.Name()) || isGitIgnored(string(ignored), e.Name()) {
 			continue
 		}
 		t.Errorf("%s at the top level is outside the layout: %v", e.Name(), layout)
 	}
 }
 
-func matches(gitignore, name string) bool {
+func isGitIgnored(gitignore, name string) bool {
 	for line := range strings.Lines(gitignore) {
 		pattern := strings.Trim(line, "/ \n")
 		if ok, _ := filepath.Match(pattern, name); ok && !strings.HasPrefix(pattern, "#") {
@@ -440,12 +440,12 @@ func TestDependenciesHaveAReason(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bare := withoutReason(string(text)); len(bare) > 0 {
+	if bare := uncommentedDeps(string(text)); len(bare) > 0 {
 		t.Errorf("these dependencies lack a comment in go.mod that explains them:\n%s", strings.Join(bare, "\n"))
 	}
 }
 
-func withoutReason(gomod string) (bare []string) {
+func uncommentedDeps(gomod string) (bare []string) {
 	previous := ""
 	for line := range strings.Lines(gomod) {
 		line = strings.TrimSpace(line)
@@ -460,7 +460,7 @@ func withoutReason(gomod string) (bare []string) {
 }
 
 func TestWithoutReason(t *testing.T) {
-	got := withoutReason(`go 1.26.0
+	got := uncommentedDeps(`go 1.26.0
 require example.org/bare v1.0.0
 require (
 	example.org/good v1.0.0 // for a good reason

@@ -59,7 +59,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 
 func TestDiagnosticsFindChainWithoutCandidates(t *testing.T) {
 	t.Parallel()
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "web"
 member = [{ name = "a", url = %q }]
@@ -71,7 +71,7 @@ host = ["*.example.com"]
 path = "/render"
 farm = "web"
 chain = ["byLabel gpu", "auto"]
-`, origin(t, "a").URL), Options{})
+`, startOrigin(t, "a").URL), Options{})
 	if all := f.runDiagnostics(t.Context()); len(all) != 2 || !strings.Contains(all[0].Problem, `"byLabel gpu" drops every member`) {
 		t.Errorf("%+v", all)
 	}
@@ -89,7 +89,7 @@ func TestDiagnosticsFindExpiredCertificate(t *testing.T) {
 func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 	s, now := candidacytest.Snapshot("self a\nb\nc\ngone age=1m"), candidacytest.Now()
 	said := func() string {
-		return strings.Join(texts(append(versionDriftFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
+		return strings.Join(findingTexts(append(versionDriftFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
 	}
 	for _, n := range s.Nodes[:3] {
 		n.Release = "v2"
@@ -105,9 +105,9 @@ func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 
 func TestNoPeersFinding(t *testing.T) {
 	t.Parallel()
-	f := start(t, fmt.Sprintf("{head}[gossip]\nlisten = %q\npeers = [%q]\naccept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\n", freePort(t), freePort(t)), Options{})
+	f := startAgent(t, fmt.Sprintf("{head}[gossip]\nlisten = %q\npeers = [%q]\naccept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\n", freePort(t), freePort(t)), Options{})
 	for after, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
-		if got := strings.Join(texts(f.findings(f.started.Add(after))), "\n"); strings.Contains(got, "no beats from other agents") != want {
+		if got := strings.Join(findingTexts(f.findings(f.started.Add(after))), "\n"); strings.Contains(got, "no beats from other agents") != want {
 			t.Errorf("after %v: %q", after, got)
 		}
 	}
@@ -126,7 +126,7 @@ func TestDistortedHostMetricsFinding(t *testing.T) {
 		{sampler.Distortion{}, ""},
 	} {
 		a.reportDistortion(c.d, time.Now())
-		if got := strings.Join(texts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(findingTexts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q, want %q", c.d, got, c.want)
 		}
 	}
@@ -134,7 +134,7 @@ func TestDistortedHostMetricsFinding(t *testing.T) {
 
 func TestDiagnosticsProbeNodesThatJustFellSilent(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}[[route]]\npath = \"/\"\nfarm = \"web\"\n", Options{})
+	f := startAgent(t, "{head}[[route]]\npath = \"/\"\nfarm = \"web\"\n", Options{})
 	now, addr := time.Now(), netip.MustParseAddrPort(freePort(t))
 	n := &node.Node{
 		ID: node.NewID(), Name: "www2", Addr: addr, From: addr.Addr(), State: node.Up, Interval: time.Second,

@@ -92,7 +92,7 @@ path = "/"
 farm = "web"
 chain = ["bySession", "auto", "addSession"]
 `, ca, port)
-	a, b := startAsked(t, text), startAsked(t, text)
+	a, b := startAthenaAgent(t, text), startAthenaAgent(t, text)
 	const rows = "app#1 127.0.0.1 up, app#2 127.0.0.2 up, app#3 127.0.0.3 down"
 	a.awaitRows(rows)
 	b.awaitRows(rows)
@@ -100,7 +100,7 @@ chain = ["bySession", "auto", "addSession"]
 	cookies := map[string]string{}
 	a.eventually(func() error {
 		for range 10 {
-			ip, cookie := a.through("")
+			ip, cookie := a.getWithSession("")
 			cookies[ip] = cookie
 		}
 		if got := slices.Sorted(maps.Keys(cookies)); !slices.Equal(got, []string{"127.0.0.1", "127.0.0.2"}) {
@@ -111,8 +111,8 @@ chain = ["bySession", "auto", "addSession"]
 	checkSessions := func() {
 		t.Helper()
 		for want, cookie := range cookies {
-			for _, front := range []*asked{a, b, a, b} {
-				if ip, set := front.through(cookie); ip != want || set != "" {
+			for _, front := range []*athenaAgent{a, b, a, b} {
+				if ip, set := front.getWithSession(cookie); ip != want || set != "" {
 					t.Errorf("a session on %s went to %s and got the cookie %q", want, ip, set)
 				}
 			}
@@ -126,18 +126,18 @@ chain = ["bySession", "auto", "addSession"]
 		}
 	}
 
-	a.says(phys(`f="%h %u\n"`), "app up\n")
-	if got := a.good("/athena/balance?web"); got != "app\n" {
+	a.waitForBody(serverStatusPath(`f="%h %u\n"`), "app up\n")
+	if got := a.mustCallAPI("/athena/balance?web"); got != "app\n" {
 		t.Errorf("the Athena API chose %q", got)
 	}
-	a.good("/athena/update/phys?h=app,o=drain")
+	a.mustCallAPI("/athena/update/phys?h=app,o=drain")
 	a.awaitRows("app#1 127.0.0.1 draining, app#2 127.0.0.2 draining, app#3 127.0.0.3 draining")
 	checkSessions()
-	a.good("/athena/update/phys?h=app,o=on")
-	a.rewrite(text)
+	a.mustCallAPI("/athena/update/phys?h=app,o=on")
+	a.reloadConfig(text)
 	a.awaitRows(rows)
 	allFail.Store(true)
-	a.says(phys(`f="%h %u\n"`), "app down\n")
+	a.waitForBody(serverStatusPath(`f="%h %u\n"`), "app down\n")
 }
 
 func TestDualStackNamesWithOneWorkingFamily(t *testing.T) {
@@ -146,7 +146,7 @@ func TestDualStackNamesWithOneWorkingFamily(t *testing.T) {
 	dns.Set("two.test", "::1", "127.0.0.1", "127.0.0.2")
 	_, port := serveReplicas(t, 2, false, func(string, http.ResponseWriter, *http.Request) {})
 	for _, check := range []string{"", `check = "/"`} {
-		f := start(t, fmt.Sprintf(`{head}
+		f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "web"
 %s
@@ -179,7 +179,7 @@ func TestNodeAndReplicasInOneFarm(t *testing.T) {
 	agenttest.StartNameServer(t).Set("app.test", "127.0.0.1", "127.0.0.2")
 	_, port := serveReplicas(t, 2, false, func(_ string, w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "static") })
 	_, own := serveReplicas(t, 1, false, func(_ string, w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "node") })
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[serve]]
 farm = "web"
 origin = "http://app.test:%s"
@@ -195,7 +195,7 @@ chain = ["bySession", "byRandom", "addSession"]
 	servers := map[string]string{} // by cookie
 	f.eventually(func() error {
 		for range 10 {
-			server, cookie := f.through("")
+			server, cookie := f.getWithSession("")
 			servers[cookie] = server
 		}
 		if got := slices.Sorted(maps.Values(servers)); !slices.Equal(got, []string{"node", "static", "static"}) {
@@ -204,7 +204,7 @@ chain = ["bySession", "byRandom", "addSession"]
 		return nil
 	})
 	for cookie, want := range servers {
-		if server, set := f.through(cookie); server != want || set != "" {
+		if server, set := f.getWithSession(cookie); server != want || set != "" {
 			t.Errorf("a session on %s went to %s and got the cookie %q", want, server, set)
 		}
 	}

@@ -37,7 +37,7 @@ func TestCachedAddressesSurviveDNSOutage(t *testing.T) {
 	serveAt(t, "127.0.0.2:"+port, "second")
 	server.Set("app.test", "127.0.0.1")
 	server.Set("own.test", "127.0.0.1")
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[serve]]
 farm = "web"
 origin = "http://own.test:%[1]s"

@@ -12,8 +12,8 @@ import (
 
 func TestErrorPageFileIsOptionalAndReloaded(t *testing.T) {
 	t.Parallel()
-	file, sorry := filepath.Join(t.TempDir(), "503.html"), origin(t, "sorry")
-	f := start(t, fmt.Sprintf(`{head}
+	file, sorry := filepath.Join(t.TempDir(), "503.html"), startOrigin(t, "sorry")
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "down"
 forward_down = %q

@@ -32,7 +32,7 @@ func (f *fixture) waitForEvents(want string) {
 
 func TestEventsSurviveRestarts(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}", Options{})
+	f := startAgent(t, "{head}", Options{})
 	f.addOwnEvent("test", "GET /health?token=secret: 500")
 	f.stopAndWait()
 	const first = "started; test GET /health: 500; stopped"
@@ -40,8 +40,8 @@ func TestEventsSurviveRestarts(t *testing.T) {
 	if _, _, err := f.client().Events(t.Context(), time.Time{}); err == nil {
 		t.Error("Events without a start time succeeded while the agent is stopped, want an error as in 1.2")
 	}
-	if !strings.Contains(f.logged(), "msg=event") || strings.Contains(f.logged(), "state=started") {
-		t.Errorf("want a line for the test event, but none for the start:\n%s", f.logged())
+	if !strings.Contains(f.logText(), "msg=event") || strings.Contains(f.logText(), "state=started") {
+		t.Errorf("want a line for the test event, but none for the start:\n%s", f.logText())
 	}
 
 	f = f.startAgain()

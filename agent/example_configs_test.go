@@ -20,7 +20,7 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// The wishes table lists requests and their expected responses for each example configuration in
+// exampleCases lists requests and their expected responses for each example configuration in
 // contrib/examples/fronts. Each entry has this form:
 //
 //	METHOD URL | HEADER ... => text in the response | !text not in the response
@@ -28,7 +28,7 @@ import (
 // The test's web servers respond with the name of their farm, the request target and the request
 // headers. They prefix each header with ">", so ">Host: a" means that the server received "Host:
 // a".
-var wishes = map[string][]string{
+var exampleCases = map[string][]string{
 	"club": {
 		"GET http://cloud.example.org/a => 308 | Location: https://cloud.example.org:443/a",
 		"GET http://cloud.example.org/.well-known/acme-challenge/t => acme /t",
@@ -108,17 +108,17 @@ var wishes = map[string][]string{
 func TestExampleLoadBalancerConfigs(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../contrib/examples/fronts/*.toml")
-	if len(files) != len(wishes) {
-		t.Fatalf("found %d examples, but expectations for %d", len(files), len(wishes))
+	if len(files) != len(exampleCases) {
+		t.Fatalf("found %d examples, but expectations for %d", len(files), len(exampleCases))
 	}
-	for name, list := range wishes {
+	for name, list := range exampleCases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := startExample(t, name)
 			for _, major := range []int{1, 2} {
 				for _, wish := range list {
 					ask, want, _ := strings.Cut(wish, " => ")
-					got := e.ask(major, ask)
+					got := e.send(major, ask)
 					for part := range strings.SplitSeq(want, " | ") {
 						if len(part) == len("200") {
 							part = fmt.Sprintf("HTTP/%d.%d %s", major, 2-major, part)
@@ -136,14 +136,14 @@ func TestExampleLoadBalancerConfigs(t *testing.T) {
 func TestReloadOfAccessRules(t *testing.T) {
 	e := startExample(t, "club")
 	const ask = "GET https://cloud.example.org/ | Certificate: member"
-	e.write(strings.Replace(e.text, "client_cert = true", `users = "/no/such/users"`, 1))
-	if err := e.Reload(); err == nil || !strings.Contains(e.ask(2, ask), "cloud /") {
+	e.writeConfig(strings.Replace(e.text, "client_cert = true", `users = "/no/such/users"`, 1))
+	if err := e.Reload(); err == nil || !strings.Contains(e.send(2, ask), "cloud /") {
 		t.Errorf("a reload that would lock everybody out: got %v, want an error and the old rules", err)
 	}
 	other := t.TempDir()
 	componenttest.NewCA(t).Write(t, other, "other", 1)
-	e.write(regexp.MustCompile(`client_ca = .*`).ReplaceAllString(e.text, fmt.Sprintf("client_ca = %q", other+"/ca.pem")))
-	if err := e.Reload(); err != nil || !strings.Contains(e.ask(2, ask), "403 Forbidden") {
+	e.writeConfig(regexp.MustCompile(`client_ca = .*`).ReplaceAllString(e.text, fmt.Sprintf("client_ca = %q", other+"/ca.pem")))
+	if err := e.Reload(); err != nil || !strings.Contains(e.send(2, ask), "403 Forbidden") {
 		t.Errorf("a removed CA is still trusted on an open connection: %v", err)
 	}
 }
@@ -185,9 +185,9 @@ func startExample(t *testing.T, name string) *frontExample {
 			farm = m[1]
 			return m[0]
 		}
-		return m[2] + ` = "` + tellingMember(t, farm)
+		return m[2] + ` = "` + startEchoMember(t, farm)
 	})
-	change(`^to = "https://[^/]*`, func([]string) string { return `to = "` + tellingMember(t, "to") })
+	change(`^to = "https://[^/]*`, func([]string) string { return `to = "` + startEchoMember(t, "to") })
 	// Use a random loopback IP address, so that other tests do not compete for its ports.
 	own := fmt.Sprintf("127.77.%d.%d:0", rand.N(250), 1+rand.N(250))
 	var held []net.Listener // keep them open so that no port is assigned twice
@@ -199,10 +199,10 @@ func startExample(t *testing.T, name string) *frontExample {
 		held, e.ports[m[1]] = append(held, ln), ln.Addr().String()
 		return fmt.Sprintf("address = %q", ln.Addr())
 	})
-	change(`^listen = (\d+)`, func(m []string) string { return "listen = " + portIn(e.ports[m[1]]) })
-	e.fixture = prepare(t, "")
+	change(`^listen = (\d+)`, func(m []string) string { return "listen = " + portOfAddr(e.ports[m[1]]) })
+	e.fixture = prepareAgent(t, "")
 	e.text = fmt.Sprintf("cluster = \"test\"\n[node]\naddress = %q\nstate_dir = %q\n%s", held[0].Addr(), e.dir, e.text)
-	e.write(e.text)
+	e.writeConfig(e.text)
 	for _, ln := range held {
 		_ = ln.Close()
 	}
@@ -221,7 +221,7 @@ func startExample(t *testing.T, name string) *frontExample {
 	return e
 }
 
-func tellingMember(t *testing.T, farm string) (url string) {
+func startEchoMember(t *testing.T, farm string) (url string) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Set-Cookie", "session=1")
 		w.Header().Set("Content-Disposition", "inline")
@@ -234,11 +234,11 @@ func tellingMember(t *testing.T, farm string) (url string) {
 	return s.URL
 }
 
-// ask sends a request over the given major HTTP version, and returns the response or the error as
+// send sends a request over the given major HTTP version, and returns the response or the error as
 // text. The request has the form "METHOD URL | HEADER ...". Some headers control the test client:
 // Certificate and TLS configure the connection, Times repeats the request, and Expect makes it
 // declare a body of 30 MiB.
-func (e *frontExample) ask(major int, question string) string {
+func (e *frontExample) send(major int, question string) string {
 	parts := strings.Split(question, " | ")
 	method, url, _ := strings.Cut(parts[0], " ")
 	req, err := http.NewRequestWithContext(e.t.Context(), method, url, nil)
@@ -266,7 +266,7 @@ func (e *frontExample) ask(major int, question string) string {
 			return err.Error()
 		}
 	}
-	return strings.ReplaceAll(string(answer), ":"+portIn(e.ports["443"])+"/a", ":443/a")
+	return strings.ReplaceAll(string(answer), ":"+portOfAddr(e.ports["443"])+"/a", ":443/a")
 }
 
 func (e *frontExample) transport(major int, cert, version string) *http.Transport {
@@ -277,7 +277,7 @@ func (e *frontExample) transport(major int, cert, version string) *http.Transpor
 	tr := &http.Transport{
 		Protocols: new(http.Protocols), ExpectContinueTimeout: time.Minute, ResponseHeaderTimeout: time.Minute,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, e.ports[portIn(addr)])
+			return new(net.Dialer).DialContext(ctx, network, e.ports[portOfAddr(addr)])
 		},
 		TLSClientConfig: &tls.Config{
 			InsecureSkipVerify: true, MaxVersion: map[string]uint16{"1.2": tls.VersionTLS12}[version],

@@ -21,7 +21,7 @@ import (
 	"backhand/status"
 )
 
-func texts(found []status.Finding) (all []string) {
+func findingTexts(found []status.Finding) (all []string) {
 	for _, f := range found {
 		all = append(all, f.Text)
 	}
@@ -90,7 +90,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 			c.parts.Taken, c.parts.Live = now, node.NewLiveSet()
 			s := node.NewSnapshot(c.parts)
 			cfg := &config.Config{Route: []config.Route{{Path: "/", Farm: "web"}, {Path: "/x", Farm: "web"}}}
-			if d := cmp.Diff(c.want, append(texts(unavailableFarmFindings(cfg, s, now)), texts(duplicateNameFindings(s, now))...)); d != "" {
+			if d := cmp.Diff(c.want, append(findingTexts(unavailableFarmFindings(cfg, s, now)), findingTexts(duplicateNameFindings(s, now))...)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -163,9 +163,9 @@ func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
 	}))
 	t.Cleanup(srv.Close)
 	for chain, warns := range map[string]bool{`["bySession", "auto"]`: true, `["bySession", "auto", "addSession"]`: false} {
-		f := start(t, fmt.Sprintf("{head}\n[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = %s\n[[farm]]\nname = \"web\"\n"+
+		f := startAgent(t, fmt.Sprintf("{head}\n[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = %s\n[[farm]]\nname = \"web\"\n"+
 			"member = [{ name = \"app1\", url = %q }]\n", chain, srv.URL), Options{})
-		who := newShopper(t, f.url)
+		who := newCookieClient(t, f.url)
 		for range 110 {
 			who.get("/")
 		}

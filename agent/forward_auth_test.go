@@ -16,8 +16,8 @@ func TestFailingAuthServiceIsReported(t *testing.T) {
 	service.Config.Protocols.SetUnencryptedHTTP2(true)
 	service.Start()
 	defer service.Close()
-	f := start(t, fmt.Sprintf("{head}[[route]]\nto = %q\nforward_auth = { url = 'h2c://%s/verify' }\n",
-		origin(t, "app").URL, service.Listener.Addr()), Options{})
+	f := startAgent(t, fmt.Sprintf("{head}[[route]]\nto = %q\nforward_auth = { url = 'h2c://%s/verify' }\n",
+		startOrigin(t, "app").URL, service.Listener.Addr()), Options{})
 	if status, body := f.get("/"); status != http.StatusOK {
 		t.Fatalf("with the service: got %d %q", status, body)
 	}
@@ -33,7 +33,7 @@ func TestFailingAuthServiceIsReported(t *testing.T) {
 		}
 		return nil
 	})
-	if log := f.logged(); !strings.Contains(log, "a service that a route depends on failed") {
+	if log := f.logText(); !strings.Contains(log, "a service that a route depends on failed") {
 		t.Errorf("the log lacks the failure:\n%s", log)
 	}
 }

@@ -28,7 +28,7 @@ func TestStateDirOfRelease13(t *testing.T) {
 	lab.Long(t)
 	defer syscall.Umask(syscall.Umask(0o022))
 	agenttest.StartNameServer(t).Set("pods.test", "127.0.0.1", "127.0.0.2")
-	r, f := restoreRecording(t), prepare(t, "")
+	r, f := restoreRecording(t), prepareAgent(t, "")
 	f.file, f.dir = r.dir+"/backhand.toml", r.stateDir
 	listenOn(t, "tcp", r.adapt("127.0.0.1:21008")) // the origin
 	r.must(f.open(Options{}))

@@ -16,9 +16,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The checkable helper starts a web server whose health check fails while the returned flag is
+// startCheckedOrigin starts a web server whose health check fails while the returned flag is
 // true.
-func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
+func startCheckedOrigin(t *testing.T) (*httptest.Server, *atomic.Bool) {
 	ill := &atomic.Bool{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if ill.Load() {
@@ -32,25 +32,25 @@ func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
 func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	s, ill := checkable(t)
+	s, ill := startCheckedOrigin(t)
 	text := func(check string) string {
 		return fmt.Sprintf("[[farm]]\nname = \"jobs\"\n%s\nmember = [ { name = \"app01\", url = %q }, { name = \"gone\", url = \"http://%s\" } ]\n",
 			check, s.URL, freePort(t))
 	}
 	const path = "check = \"/health\"\ncheck_interval = \"100ms\"\nfall = 1\nrise = 2\n"
-	a := startAsked(t, text(path))
+	a := startAthenaAgent(t, text(path))
 	stands := func(name, want string) {
 		t.Helper()
-		a.says(phys(`h=`+name+`,f="%u %r"`), want+"\n")
+		a.waitForBody(serverStatusPath(`h=`+name+`,f="%u %r"`), want+"\n")
 	}
 	stands("gone", "down connect: connection refused")
-	if got := a.good(phys(`h=app01,f="%u"`)); got != "up\n" {
+	if got := a.mustCallAPI(serverStatusPath(`h=app01,f="%u"`)); got != "up\n" {
 		t.Errorf("app01 is %q, want up", got)
 	}
 	ill.Store(true)
 	stands("app01", "down GET /health: 500")
 	a.eventually(func() error {
-		if status, body := a.ask("/athena/balance?jobs"); status != http.StatusServiceUnavailable {
+		if status, body := a.callAPI("/athena/balance?jobs"); status != http.StatusServiceUnavailable {
 			return fmt.Errorf("with all members down: got %d %q, want 503", status, body)
 		}
 		return nil
@@ -58,39 +58,39 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 
 	// Marking a server up through the Athena API does not override a failing health check. A server
 	// that was marked down that way stays down after its check passes again.
-	a.good("/athena/update/phys?h=app01,u=up")
+	a.mustCallAPI("/athena/update/phys?h=app01,u=up")
 	stands("app01", "down GET /health: 500")
-	a.good("/athena/update/phys?h=app01,u=down,r=night")
+	a.mustCallAPI("/athena/update/phys?h=app01,u=down,r=night")
 	ill.Store(false)
 	stands("app01", "down night")
-	a.good("/athena/update/phys?h=app01,u=up")
-	a.says(phys(`h=app01,f="%u"`), "up\n")
+	a.mustCallAPI("/athena/update/phys?h=app01,u=up")
+	a.waitForBody(serverStatusPath(`h=app01,f="%u"`), "up\n")
 
 	// Checks continue after a reload. If the check is removed, no member stays marked down.
-	a.rewrite(text(path)) // the member "gone" moves to another port
+	a.reloadConfig(text(path)) // the member "gone" moves to another port
 	ill.Store(true)
 	stands("app01", "down GET /health: 500")
-	a.rewrite(text(path + "check_status = [\"500-503\"]\n")) // now 500 passes and 200 fails
+	a.reloadConfig(text(path + "check_status = [\"500-503\"]\n")) // now 500 passes and 200 fails
 	ill.Store(false)
 	stands("app01", "down GET /health: 200")
 	ill.Store(true)
-	a.says(phys(`h=app01,f="%u"`), "up\n")
-	a.rewrite(text("check = \"tcp\"\ncheck_interval = \"100ms\"\n"))
-	a.says(phys(`h=app01,f="%u"`), "up\n")
+	a.waitForBody(serverStatusPath(`h=app01,f="%u"`), "up\n")
+	a.reloadConfig(text("check = \"tcp\"\ncheck_interval = \"100ms\"\n"))
+	a.waitForBody(serverStatusPath(`h=app01,f="%u"`), "up\n")
 	stands("gone", "down connect: connection refused")
-	a.rewrite(text(""))
-	if got := a.good(phys(`f="%h %u\n"`)); got != "app01 up\ngone up\n" {
+	a.reloadConfig(text(""))
+	if got := a.mustCallAPI(serverStatusPath(`f="%h %u\n"`)); got != "app01 up\ngone up\n" {
 		t.Errorf("without checks: got %q, want both members up", got)
 	}
-	if !strings.Contains(a.logged(), "by=check") {
-		t.Errorf("the log lacks by=check:\n%s", a.logged())
+	if !strings.Contains(a.logText(), "by=check") {
+		t.Errorf("the log lacks by=check:\n%s", a.logText())
 	}
 }
 
 // The test checks which parts of the configuration reach the farm store.
 func TestFarmLayout(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, `{head}
+	f := prepareAgent(t, `{head}
 [[farm]]
 name = "jobs"
 expect_update = "10s"
@@ -138,7 +138,7 @@ func TestSiteWhoseCheckHangs(t *testing.T) {
 		}
 	}))
 	t.Cleanup(s.Close)
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "jobs"
 check = "/health"

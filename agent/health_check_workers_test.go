@@ -38,7 +38,7 @@ func TestHealthChecksGetAWorker(t *testing.T) {
 					_ = c.Close()
 				}
 			}()
-			f := start(t, "{head}[gossip]\ninterval = '100ms'\n"+fmt.Sprintf(table, ln.Addr())+
+			f := startAgent(t, "{head}[gossip]\ninterval = '100ms'\n"+fmt.Sprintf(table, ln.Addr())+
 				"check = '/health'\nidle = '1h'\n[[route]]\npath = '/'\nfarm = 'web'\n", Options{})
 			lab.Eventually(t, time.Minute, func() error {
 				if !served.Load() {

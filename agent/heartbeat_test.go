@@ -18,15 +18,15 @@ import (
 	"backhand/status"
 )
 
-// apache stands in for Apache's cluster modules on loopback. It sends like mod_heartbeat and
+// fakeApache stands in for Apache's cluster modules on loopback. It sends like mod_heartbeat and
 // receives like mod_heartmonitor.
-type apache struct {
+type fakeApache struct {
 	gossip.Transport
-	group string
-	heard chan string
+	group    string
+	received chan string
 }
 
-func newApache(t *testing.T) *apache {
+func newFakeApache(t *testing.T) *fakeApache {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(freePort(t))
 	d, err := gossip.ParseDestination("239.0.1.1:" + port + ",0")
@@ -37,7 +37,7 @@ func newApache(t *testing.T) *apache {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &apache{Transport: tr, group: d.String(), heard: make(chan string, 1000)}
+	a := &fakeApache{Transport: tr, group: d.String(), received: make(chan string, 1000)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -48,7 +48,7 @@ func newApache(t *testing.T) *apache {
 				return
 			}
 			select {
-			case a.heard <- string(buf[:n]):
+			case a.received <- string(buf[:n]):
 			default:
 			}
 		}
@@ -60,8 +60,9 @@ func newApache(t *testing.T) *apache {
 	return a
 }
 
-// beat sends the text as an Apache heartbeat every 100 ms, until the test ends or stop is called.
-func (a *apache) beat(t *testing.T, text string) (stop func()) {
+// startHeartbeats sends the text as an Apache heartbeat every 100 ms, until the test ends or stop
+// is called.
+func (a *fakeApache) startHeartbeats(t *testing.T, text string) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -88,16 +89,16 @@ func (a *apache) beat(t *testing.T, text string) (stop func()) {
 	return stop
 }
 
-// The announced helper waits until the simulated Apache receives the heartbeat want from the agent
+// waitForHeartbeat waits until the simulated Apache receives the heartbeat want from the agent
 // f.
-func (a *apache) announced(f *fixture, want string) {
+func (a *fakeApache) waitForHeartbeat(f *fixture, want string) {
 	f.t.Helper()
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(f.url, "http://"))
 	want += "&port=" + port
 	f.eventually(func() error {
 		for {
 			select {
-			case got := <-a.heard:
+			case got := <-a.received:
 				if got == want {
 					return nil
 				}
@@ -136,9 +137,9 @@ func (f *fixture) rowOf(port int) (row status.Row, ok bool) {
 func TestHostAnnouncedByApacheGetsRequests(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	a, o := newApache(t), origin(t, "o1")
+	a, o := newFakeApache(t), startOrigin(t, "o1")
 	port := portOf(t, o)
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [gossip]
 accept = ["127.0.0.0/8"]
 [heartbeat]
@@ -154,7 +155,7 @@ when_empty = "503"
 	if code, _ := f.get("/x"); code != 503 {
 		t.Errorf("before any heartbeat: got %d, want 503", code)
 	}
-	a.beat(t, "v=1&ready=5&busy=2")
+	a.startHeartbeats(t, "v=1&ready=5&busy=2")
 	f.eventually(func() error {
 		code, body := f.get("/x")
 		if code != 200 || !strings.HasPrefix(body, "o1 127.0.0.1") {
@@ -181,7 +182,7 @@ when_empty = "503"
 
 	// A reload can turn the reception of Apache heartbeats off and on again. If a reload changes
 	// only heartbeat.farm, the agent must remember the hosts that it has heard from.
-	f.reloads(t, "{head}\n")
+	f.mustReload(t, "{head}\n")
 	if _, ok := f.rowOf(port); ok {
 		t.Error("without [heartbeat], the host is still listed")
 	}
@@ -189,7 +190,7 @@ when_empty = "503"
 		t.Error("without [heartbeat], there are still heartbeat metrics")
 	}
 	again := "{head}\n[gossip]\naccept = [\"127.0.0.0/8\"]\n[heartbeat]\nlisten = %q\nfarm = %q\nport = %d\n"
-	f.reloads(t, fmt.Sprintf(again, a.group, "shop", port))
+	f.mustReload(t, fmt.Sprintf(again, a.group, "shop", port))
 	f.eventually(func() error {
 		if r, ok := f.rowOf(port); !ok || r.Farm != "shop" {
 			return fmt.Errorf("after a reload: got %+v, want the host in farm shop", r)
@@ -197,22 +198,22 @@ when_empty = "503"
 		return nil
 	})
 	links := f.heartbeat.Links()
-	f.reloads(t, fmt.Sprintf(again, a.group, "web", port))
+	f.mustReload(t, fmt.Sprintf(again, a.group, "web", port))
 	if r, ok := f.rowOf(port); !ok || r.Farm != "web" || f.heartbeat.Links() != links {
 		t.Errorf("after changing only the farm: got %+v, want the host in farm web and the same sockets", r)
 	}
 }
 
-func (f *fixture) reloads(t *testing.T, text string) {
+func (f *fixture) mustReload(t *testing.T, text string) {
 	t.Helper()
-	f.write(text)
+	f.writeConfig(text)
 	if err := f.client().Do(t.Context(), "reload"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// The announcing constant configures an agent that sends heartbeats for its origin to Apache.
-const announcing = `{head}
+// heartbeatConfig configures an agent that sends heartbeats for its origin to Apache.
+const heartbeatConfig = `{head}
 [[serve]]
 farm = "web"
 origin = %q
@@ -228,9 +229,9 @@ send = %q
 func TestApacheReceivesHeartbeats(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	a, o := newApache(t), origin(t, "o1")
-	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
-	a.announced(f, "v=1&ready=8&busy=0")
+	a, o := newFakeApache(t), startOrigin(t, "o1")
+	f := startAgent(t, fmt.Sprintf(heartbeatConfig, o.URL, "", a.group, a.group), Options{})
+	a.waitForHeartbeat(f, "v=1&ready=8&busy=0")
 	if l := f.heartbeat.Links(); l.Listen != l.Send {
 		t.Error("one group uses two sockets, want one")
 	}
@@ -241,35 +242,35 @@ func TestApacheReceivesHeartbeats(t *testing.T) {
 	if err := f.client().Do(t.Context(), "drain"); err != nil {
 		t.Fatal(err)
 	}
-	a.announced(f, "v=1&ready=0&busy=0")
+	a.waitForHeartbeat(f, "v=1&ready=0&busy=0")
 	if err := f.client().Do(t.Context(), "undrain"); err != nil {
 		t.Fatal(err)
 	}
-	f.reloads(t, fmt.Sprintf(announcing, o.URL, "workers = 150", a.group, a.group))
-	a.announced(f, "v=1&ready=150&busy=0")
+	f.mustReload(t, fmt.Sprintf(heartbeatConfig, o.URL, "workers = 150", a.group, a.group))
+	a.waitForHeartbeat(f, "v=1&ready=150&busy=0")
 	o.Close()
-	a.announced(f, "v=1&ready=0&busy=0")
+	a.waitForHeartbeat(f, "v=1&ready=0&busy=0")
 }
 
 func TestFinalHeartbeatToApache(t *testing.T) {
 	t.Parallel()
-	a, o := newApache(t), origin(t, "o1")
-	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
-	a.announced(f, "v=1&ready=8&busy=0")
+	a, o := newFakeApache(t), startOrigin(t, "o1")
+	f := startAgent(t, fmt.Sprintf(heartbeatConfig, o.URL, "", a.group, a.group), Options{})
+	a.waitForHeartbeat(f, "v=1&ready=8&busy=0")
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Fatal(err)
 	}
-	a.announced(f, "v=1&ready=0&busy=0")
+	a.waitForHeartbeat(f, "v=1&ready=0&busy=0")
 }
 
 // If the agent check's port is in use at startup, the agent must start anyway, report the problem,
 // and open the port once it is free.
 func TestAgentCheckThatOpensLater(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	taken := listenOn(t, "tcp", "127.0.0.1:0")
-	f := start(t, fmt.Sprintf(checked, o.URL, taken.Addr(), "127.0.0.1"), Options{})
+	f := startAgent(t, fmt.Sprintf(agentCheckConfig, o.URL, taken.Addr(), "127.0.0.1"), Options{})
 	want := "agent_check: listen " + taken.Addr().String() + ": the port is in use"
 	if found := f.findingsExceptPauses(); len(found) != 1 || !strings.Contains(found[0].Text, want) {
 		t.Errorf("findings: %+v", found)
@@ -281,18 +282,18 @@ func TestAgentCheckThatOpensLater(t *testing.T) {
 		}
 		return nil
 	})
-	f.hears(taken.Addr().String(), "100% up")
+	f.waitForCheckReply(taken.Addr().String(), "100% up")
 }
 
 func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 	t.Parallel()
 	// If agents listen on the group that they announce to, they receive each other's heartbeats.
 	// Each must still be listed only once.
-	a, o := newApache(t), origin(t, "o1")
-	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
+	a, o := newFakeApache(t), startOrigin(t, "o1")
+	f := startAgent(t, fmt.Sprintf(heartbeatConfig, o.URL, "", a.group, a.group), Options{})
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(f.url, "http://"))
-	a.beat(t, "v=1&ready=75&busy=0&port="+port)
-	a.beat(t, "v=1&ready=75&busy=0&port=1")
+	a.startHeartbeats(t, "v=1&ready=75&busy=0&port="+port)
+	a.startHeartbeats(t, "v=1&ready=75&busy=0&port=1")
 	f.eventually(func() error {
 		if len(f.heartbeat.AppendNodes(nil, time.Now(), nil)) < 2 {
 			return errors.New("no heartbeat received yet")
@@ -319,13 +320,13 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 // An announce-only agent sees no requests, so it reads the load from the origin's status page.
 func TestAnnounceModeReportsToApacheAndHAProxy(t *testing.T) {
 	t.Parallel()
-	a, addr := newApache(t), freePort(t)
+	a, addr := newFakeApache(t), freePort(t)
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "BusyWorkers: 30\nIdleWorkers: 120\n")
 	}))
 	defer o.Close()
-	f := prepare(t, "")
-	f.write(fmt.Sprintf(`{head}
+	f := prepareAgent(t, "")
+	f.writeConfig(fmt.Sprintf(`{head}
 [[serve]]
 farm = "web"
 origin = %q
@@ -340,17 +341,17 @@ send = %q
 		t.Fatal(err)
 	}
 	f.run()
-	a.announced(f, "v=1&ready=120&busy=30")
-	f.answersLater("200% up")
+	a.waitForHeartbeat(f, "v=1&ready=120&busy=30")
+	f.waitForReplyPrefix("200% up")
 }
 
 // A load balancer that discovers members only through Apache heartbeats must wait for a heartbeat
 // at startup, so that its first request succeeds.
 func TestStartupWaitsForApacheHeartbeats(t *testing.T) {
 	t.Parallel()
-	a, o := newApache(t), origin(t, "o1")
-	a.beat(t, "v=1&ready=5&busy=2")
-	f := start(t, fmt.Sprintf(`{head}
+	a, o := newFakeApache(t), startOrigin(t, "o1")
+	a.startHeartbeats(t, "v=1&ready=5&busy=2")
+	f := startAgent(t, fmt.Sprintf(`{head}
 [gossip]
 accept = ["127.0.0.0/8"]
 [heartbeat]

@@ -26,7 +26,7 @@ func TestGETToStoppedMemberIsHedged(t *testing.T) {
 	}))
 	t.Cleanup(stops.Close)
 	for more, want := range map[string]int{"hedge = true": 200, "[proxy]\nresponse_head = \"500ms\"\n": 504} {
-		f := start(t, fmt.Sprintf(file, stops.URL, origin(t, "b").URL, more), Options{})
+		f := startAgent(t, fmt.Sprintf(file, stops.URL, startOrigin(t, "b").URL, more), Options{})
 		for range 200 { // build up the hedging budget; a busy machine uses some of it
 			_, _, _ = get(f.url + "/")
 		}

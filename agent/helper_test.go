@@ -34,11 +34,11 @@ type fixture struct {
 	done chan error
 }
 
-// start runs an agent with the given configuration until the test ends. {head} in the text is
+// startAgent runs an agent with the given configuration until the test ends. {head} in the text is
 // replaced by the common settings.
-func start(t *testing.T, text string, opt Options) *fixture {
+func startAgent(t *testing.T, text string, opt Options) *fixture {
 	t.Helper()
-	f := prepare(t, text)
+	f := prepareAgent(t, text)
 	if err := f.open(opt); err != nil {
 		t.Fatal(err)
 	}
@@ -46,19 +46,19 @@ func start(t *testing.T, text string, opt Options) *fixture {
 	return f
 }
 
-// prepare writes an agent's configuration file without starting the agent.
-func prepare(t *testing.T, text string) *fixture {
+// prepareAgent writes an agent's configuration file without starting the agent.
+func prepareAgent(t *testing.T, text string) *fixture {
 	f := &fixture{t: t, dir: filepath.Join(t.TempDir(), "www1"), log: &componenttest.Buffer{}, done: make(chan error, 1)}
 	f.file = filepath.Join(filepath.Dir(f.dir), "backhand.toml")
 	addr := freePort(t)
 	f.url = "http://" + addr
-	f.write(text)
+	f.writeConfig(text)
 	return f
 }
 
-// write replaces the configuration file. {listen} is replaced by the agent's address, {head} by
-// the common settings, and {multicast} by the test's multicast group.
-func (f *fixture) write(text string) {
+// writeConfig replaces the configuration file. {listen} is replaced by the agent's address, {head}
+// by the common settings, and {multicast} by the test's multicast group.
+func (f *fixture) writeConfig(text string) {
 	f.t.Helper()
 	addr := strings.TrimPrefix(f.url, "http://")
 	text = strings.NewReplacer(
@@ -90,7 +90,7 @@ func (f *fixture) run() {
 	go func() { f.done <- f.Run(ctx) }()
 	f.t.Cleanup(func() {
 		cancel()
-		if err := f.ended(); err != nil {
+		if err := f.waitForExit(); err != nil {
 			f.t.Errorf("the agent exited with %v", err)
 		}
 	})
@@ -100,28 +100,28 @@ func (f *fixture) run() {
 	})
 }
 
-// The ended helper waits for the agent to exit. It can be called more than once.
-func (f *fixture) ended() error {
+// waitForExit waits for the agent to exit. It can be called more than once.
+func (f *fixture) waitForExit() error {
 	select {
 	case err := <-f.done:
 		f.done <- err
 		return err
 	case <-time.After(20 * time.Second):
-		return fmt.Errorf("the agent does not exit; log:\n%s", f.logged())
+		return fmt.Errorf("the agent does not exit; log:\n%s", f.logText())
 	}
 }
 
 func (f *fixture) stopAndWait() {
 	f.t.Helper()
-	if f.stop(); f.ended() != nil {
-		f.t.Fatal(f.ended())
+	if f.stop(); f.waitForExit() != nil {
+		f.t.Fatal(f.waitForExit())
 	}
 }
 
 // startAgain starts a new agent with the file and state directory of a stopped one.
 func (f *fixture) startAgain() *fixture {
 	f.t.Helper()
-	again := prepare(f.t, "")
+	again := prepareAgent(f.t, "")
 	again.file, again.dir, again.url = f.file, f.dir, f.url
 	if err := again.open(Options{}); err != nil {
 		f.t.Fatal(err)
@@ -163,16 +163,16 @@ func get(url string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// The logged helper returns the agent's log so far.
-func (f *fixture) logged() string { return f.log.String() }
+// logText returns the agent's log so far.
+func (f *fixture) logText() string { return f.log.String() }
 
 // freePort returns a loopback address whose port is currently free.
 func freePort(t *testing.T) string { return freeUDP(t).String() }
 
 func TestMain(m *testing.M) { lab.MostlyWaiting(m) }
 
-// origin starts a web server that responds with its name.
-func origin(t *testing.T, name string) *httptest.Server {
+// startOrigin starts a web server that responds with its name.
+func startOrigin(t *testing.T, name string) *httptest.Server {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s %s", name, r.Header.Get("X-Forwarded-For"))
 	}))
@@ -180,7 +180,7 @@ func origin(t *testing.T, name string) *httptest.Server {
 	return s
 }
 
-func portIn(addr string) string {
+func portOfAddr(addr string) string {
 	_, p, _ := net.SplitHostPort(addr)
 	return p
 }

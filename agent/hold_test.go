@@ -41,7 +41,7 @@ func startHeldPOST(t *testing.T, f *fixture, client *http.Client) <-chan string 
 func TestDrainDoesNotWaitForHeldRequests(t *testing.T) {
 	t.Parallel()
 	const file = "{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n[[route]]\npath = \"/\"\nfarm = \"web\"\nhold = \"5m\"\n"
-	f := start(t, fmt.Sprintf(file, origin(t, "a").URL), Options{})
+	f := startAgent(t, fmt.Sprintf(file, startOrigin(t, "a").URL), Options{})
 	h2 := &http.Transport{Protocols: new(http.Protocols)}
 	h2.Protocols.SetUnencryptedHTTP2(true)
 	defer h2.CloseIdleConnections()
@@ -79,7 +79,7 @@ func TestShutdownAnswersHeldRequests(t *testing.T) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		t.Skip("takes 5 s; set BACKHAND_TEST=all")
 	}
-	f := start(t, fmt.Sprintf(file, freePort(t)), Options{})
+	f := startAgent(t, fmt.Sprintf(file, freePort(t)), Options{})
 	result := startHeldPOST(t, f, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}})
 	f.stop()
 	if got := <-result; !strings.HasPrefix(got, "502 ") && !strings.HasPrefix(got, "503 ") {

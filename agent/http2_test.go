@@ -15,7 +15,7 @@ func TestHTTP2FaultsAreCountedAndExplained(t *testing.T) {
 	t.Parallel()
 	o, addr := httptest.NewServer(http.NotFoundHandler()), freePort(t)
 	t.Cleanup(o.Close)
-	f := start(t, serving(o, "[[listen]]\naddress = \""+addr+"\"\n"), Options{})
+	f := startAgent(t, serveConfig(o, "[[listen]]\naddress = \""+addr+"\"\n"), Options{})
 	c := dial(t, "tcp", addr)
 	// After the HTTP/2 preface, send a DATA frame on stream 0, which is a protocol error.
 	_, _ = io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+strings.Repeat("\x00", 9))

@@ -73,9 +73,9 @@ func (c *keyCluster) setMode(i int, mode string) {
 	c.must(c.hosts[i].agent.Reload())
 }
 
-// The keys helper replaces the key file of agent i. The agent must notice the change without a
+// writeKeys replaces the key file of agent i. The agent must notice the change without a
 // reload.
-func (c *keyCluster) keys(i int, keys ...wire.Key) {
+func (c *keyCluster) writeKeys(i int, keys ...wire.Key) {
 	c.t.Helper()
 	replaceFile(c.t, c.keyFile(i), keyText(keys...))
 	c.eventually(func() error {
@@ -86,9 +86,9 @@ func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	})
 }
 
-// The says helper waits until the status pages of the given agents show want as the summary of the
-// cluster's keys. It then waits until more requests have been served.
-func (c *keyCluster) says(want string, agents ...int) {
+// waitForKeySummary waits until the status pages of the given agents show want as the summary of
+// the cluster's keys. It then waits until more requests have been served.
+func (c *keyCluster) waitForKeySummary(want string, agents ...int) {
 	c.t.Helper()
 	c.eventually(func() error {
 		for _, i := range agents {
@@ -106,9 +106,9 @@ func (c *keyCluster) says(want string, agents ...int) {
 	c.waitFor(10*time.Second, "more requests", func() bool { return c.served.Load() >= before+20 })
 }
 
-// The page helper returns all output of agent i: the status page as HTML and JSON, the metrics and
+// allOutput returns all output of agent i: the status page as HTML and JSON, the metrics and
 // the log.
-func (c *keyCluster) page(i int) string {
+func (c *keyCluster) allOutput(i int) string {
 	c.t.Helper()
 	text := c.hosts[i].log.String()
 	for _, path := range []string{"", "view.json", "metrics"} {
@@ -121,7 +121,7 @@ func (c *keyCluster) page(i int) string {
 	return text
 }
 
-func (c *keyCluster) metric(i int, line string) {
+func (c *keyCluster) wantMetric(i int, line string) {
 	c.t.Helper()
 	c.eventually(func() error {
 		if _, body := c.hosts[i].get("/backhand/metrics"); !strings.Contains(body, "\n"+line+"\n") {
@@ -131,10 +131,10 @@ func (c *keyCluster) metric(i int, line string) {
 	})
 }
 
-// hop sends a request with the given headers to a member, from the load balancer's address, as if
-// the load balancer had forwarded it. It returns the status and, if the request is rejected, the
-// reason.
-func (c *keyCluster) hop(headers ...string) (int, string) {
+// sendHopRequest sends a request with the given headers to a member, from the load balancer's
+// address, as if the load balancer had forwarded it. It returns the status and, if the request is
+// rejected, the reason.
+func (c *keyCluster) sendHopRequest(headers ...string) (int, string) {
 	c.t.Helper()
 	hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http", c.hosts[0].agent.state.ID())
 	res, _ := c.hosts[0].request("10.0.0.2:80", "/", append(headers, hop)...)
@@ -150,8 +150,8 @@ func TestKeyRotation(t *testing.T) {
 		one, two := wire.NewKey(1), wire.NewKey(2)
 		c.rollOut(one)
 		c.rotate(one, two)
-		c.showNothing(one, two)
-		c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
+		c.checkNoSecrets(one, two)
+		c.checkNoDrops(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
 		// Allow one dropped unencrypted beat: an agent may receive its own last such beat after it
 		// has started to encrypt.
 		for i, h := range c.hosts {
@@ -162,7 +162,7 @@ func TestKeyRotation(t *testing.T) {
 		c.rollBack()
 		// Do not check for dropped unencrypted beats here. When a node stops encrypting, the others
 		// drop a few of its beats before they trust it again. See gossip.Unsealed.
-		c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
+		c.checkNoDrops(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
 	})
 }
 
@@ -170,8 +170,8 @@ func TestKeyRotation(t *testing.T) {
 func (c *keyCluster) rollOut(one wire.Key) {
 	all := []int{0, 1, 2}
 	c.logf("without keys, any client at the load balancer's address is trusted")
-	c.says("nobody has keys", all...)
-	if status, _ := c.hop(); status != http.StatusOK {
+	c.waitForKeySummary("nobody has keys", all...)
+	if status, _ := c.sendHopRequest(); status != http.StatusOK {
 		c.t.Errorf("an unsigned hop got %d, want 200", status)
 	}
 
@@ -181,25 +181,25 @@ func (c *keyCluster) rollOut(one wire.Key) {
 		c.setMode(i, "receive-only")
 		switch i {
 		case 0:
-			c.says("2 of 3 nodes lack key 1: www2, www3", 0)
-			c.says("1 of 3 nodes has keys, but this agent has none: www1", 1, 2)
-			c.metric(0, "backhand_nodes_lacking_key 2")
+			c.waitForKeySummary("2 of 3 nodes lack key 1: www2, www3", 0)
+			c.waitForKeySummary("1 of 3 nodes has keys, but this agent has none: www1", 1, 2)
+			c.wantMetric(0, "backhand_nodes_lacking_key 2")
 		case 1:
-			c.says("1 of 3 nodes lacks key 1: www3", 0, 1)
+			c.waitForKeySummary("1 of 3 nodes lacks key 1: www3", 0, 1)
 		}
 	}
-	c.says(`all 3 nodes have key 1: you can set key_mode = "permissive"`, all...)
-	c.metric(0, "backhand_nodes_unsealed 3")
+	c.waitForKeySummary(`all 3 nodes have key 1: you can set key_mode = "permissive"`, all...)
+	c.wantMetric(0, "backhand_nodes_unsealed 3")
 
 	c.logf("each agent in turn starts encrypting")
 	c.setMode(1, "permissive")
-	c.says("2 of 3 nodes still send unencrypted beats: www1, www3", 0, 1)
+	c.waitForKeySummary("2 of 3 nodes still send unencrypted beats: www1, www3", 0, 1)
 	c.setMode(0, "permissive")
-	c.says("1 of 3 nodes still sends unencrypted beats: www3", 0, 1)
-	c.metric(0, "backhand_nodes_unsealed 1")
+	c.waitForKeySummary("1 of 3 nodes still sends unencrypted beats: www3", 0, 1)
+	c.wantMetric(0, "backhand_nodes_unsealed 1")
 	c.setMode(2, "permissive")
-	c.says(`all 3 nodes encrypt: you can set key_mode = "enforce"`, all...)
-	if status, _ := c.hop(); status != http.StatusOK {
+	c.waitForKeySummary(`all 3 nodes encrypt: you can set key_mode = "enforce"`, all...)
+	if status, _ := c.sendHopRequest(); status != http.StatusOK {
 		c.t.Errorf("an unsigned hop got %d, want 200", status)
 	}
 
@@ -207,13 +207,13 @@ func (c *keyCluster) rollOut(one wire.Key) {
 	for i := range all {
 		c.setMode(i, "enforce")
 	}
-	c.says("all 3 nodes encrypt with key 1", all...)
+	c.waitForKeySummary("all 3 nodes encrypt with key 1", all...)
 	for _, fields := range [][]string{nil, {"Backhand-Proof: v1 1 0 0 AAAAAAAAAAAAAAAAAAAAAA"}} {
-		if status, refused := c.hop(fields...); status != http.StatusMisdirectedRequest || refused != "hop" {
+		if status, refused := c.sendHopRequest(fields...); status != http.StatusMisdirectedRequest || refused != "hop" {
 			c.t.Errorf("a forged hop with %q got %d %q, want 421 hop", fields, status, refused)
 		}
 	}
-	c.metric(1, `backhand_answered_total{reason="proof"} 2`)
+	c.wantMetric(1, `backhand_answered_total{reason="proof"} 2`)
 }
 
 // rotate replaces the first given key with the second on all agents.
@@ -222,30 +222,30 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 	c.logf("the second key is added")
 	coming := two
 	coming.ReceiveOnly = true
-	c.keys(0, one, coming)
-	c.says("2 of 3 nodes lack key 2: www2, www3", 0)
-	c.keys(1, one, coming)
-	c.says("1 of 3 nodes lacks key 2: www3", 0, 1)
-	c.keys(2, one, coming)
-	c.says("all 3 nodes have key 2: you can remove its receive-only mark", all...)
+	c.writeKeys(0, one, coming)
+	c.waitForKeySummary("2 of 3 nodes lack key 2: www2, www3", 0)
+	c.writeKeys(1, one, coming)
+	c.waitForKeySummary("1 of 3 nodes lacks key 2: www3", 0, 1)
+	c.writeKeys(2, one, coming)
+	c.waitForKeySummary("all 3 nodes have key 2: you can remove its receive-only mark", all...)
 
 	c.logf("the second key encrypts")
-	c.keys(0, one, two)
-	c.says("2 nodes still encrypt with key 1: www2, www3", all...)
-	c.keys(1, one, two)
-	c.says("1 node still encrypts with key 1: www3", all...)
-	c.metric(0, "backhand_nodes_other_key 1")
-	c.keys(2, one, two)
-	c.says("all 3 nodes encrypt with key 2: you can remove key 1", all...)
-	c.metric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.hosts[2].agent.state.ID()))
+	c.writeKeys(0, one, two)
+	c.waitForKeySummary("2 nodes still encrypt with key 1: www2, www3", all...)
+	c.writeKeys(1, one, two)
+	c.waitForKeySummary("1 node still encrypts with key 1: www3", all...)
+	c.wantMetric(0, "backhand_nodes_other_key 1")
+	c.writeKeys(2, one, two)
+	c.waitForKeySummary("all 3 nodes encrypt with key 2: you can remove key 1", all...)
+	c.wantMetric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.hosts[2].agent.state.ID()))
 
 	c.logf("the first key is removed")
-	c.keys(0, two)
-	c.says("2 of 3 nodes still have key 1: www2, www3", 0)
-	c.keys(1, two)
-	c.says("1 of 3 nodes still has key 1: www3", 0, 1)
-	c.keys(2, two)
-	c.says("all 3 nodes encrypt with key 2", all...)
+	c.writeKeys(0, two)
+	c.waitForKeySummary("2 of 3 nodes still have key 1: www2, www3", 0)
+	c.writeKeys(1, two)
+	c.waitForKeySummary("1 of 3 nodes still has key 1: www3", 0, 1)
+	c.writeKeys(2, two)
+	c.waitForKeySummary("all 3 nodes encrypt with key 2", all...)
 }
 
 // rollBack turns encryption off by removing the last key from all agents.
@@ -256,16 +256,16 @@ func (c *keyCluster) rollBack() {
 		for i := range all {
 			c.setMode(i, mode)
 		}
-		c.says(map[string]string{
+		c.waitForKeySummary(map[string]string{
 			"permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`, "receive-only": `all 3 nodes have key 2: you can set key_mode = "permissive"`,
 			"": "nobody has keys",
 		}[mode], all...)
 	}
 }
 
-// droppedNothing checks that no beat was dropped for the given reasons and that no response was
+// checkNoDrops checks that no beat was dropped for the given reasons and that no response was
 // distrusted.
-func (c *keyCluster) droppedNothing(reasons ...gossip.Reason) {
+func (c *keyCluster) checkNoDrops(reasons ...gossip.Reason) {
 	c.t.Helper()
 	for i, h := range c.hosts {
 		counted := h.agent.gossip.Counters().Dropped
@@ -278,14 +278,14 @@ func (c *keyCluster) droppedNothing(reasons ...gossip.Reason) {
 			c.t.Errorf("www%d logged an error:\n%s", i+1, h.log.String())
 		}
 	}
-	c.metric(0, `backhand_unproved_total{route="/"} 0`)
+	c.wantMetric(0, `backhand_unproved_total{route="/"} 0`)
 }
 
-// showNothing checks that no agent reveals a secret.
-func (c *keyCluster) showNothing(keys ...wire.Key) {
+// checkNoSecrets checks that no agent reveals a secret.
+func (c *keyCluster) checkNoSecrets(keys ...wire.Key) {
 	c.t.Helper()
 	for i := range c.hosts {
-		text := c.page(i)
+		text := c.allOutput(i)
 		if !strings.Contains(text, "all 3 nodes encrypt with key 2") {
 			c.t.Errorf("the status page of www%d lacks the key summary", i+1)
 		}

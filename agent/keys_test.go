@@ -126,11 +126,11 @@ func TestStatFile(t *testing.T) {
 func TestKeyFileOfARunningAgent(t *testing.T) {
 	t.Parallel()
 	first, second := wire.NewKey(1), wire.NewKey(2)
-	f := prepare(t, "")
+	f := prepareAgent(t, "")
 	file := filepath.Join(filepath.Dir(f.dir), "keys")
 	replaceFile(t, file, keyText(first))
 	const farm = "[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n"
-	f.write("{head}[gossip]\nkeys = \"" + file + "\"\n" + farm)
+	f.writeConfig("{head}[gossip]\nkeys = \"" + file + "\"\n" + farm)
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 			t.Error(text)
 		}
 		holds("enforce[1 2]1")
-		if n := strings.Count(f.logged(), "keeping the previous keys"); n != 1 {
+		if n := strings.Count(f.logText(), "keeping the previous keys"); n != 1 {
 			t.Errorf("logged %d times, want once", n)
 		}
 		if err := f.client().Do(t.Context(), "reload"); err == nil || !strings.Contains(err.Error(), "/keys:3: ") {
@@ -214,7 +214,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	t.Run("a reload does not wait for the next poll", func(t *testing.T) {
 		second.ReceiveOnly = false
 		replaceFile(t, file, keyText(first, second))
-		f.write("{head}[gossip]\nkeys = \"" + file + "\"\nkey_mode = \"permissive\"\n" + farm)
+		f.writeConfig("{head}[gossip]\nkeys = \"" + file + "\"\nkey_mode = \"permissive\"\n" + farm)
 		if err := f.Reload(); err != nil {
 			t.Fatal(err)
 		}
@@ -223,19 +223,19 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		}
 	})
 	t.Run("the last key can be removed", func(t *testing.T) {
-		f.write("{head}" + farm)
+		f.writeConfig("{head}" + farm)
 		if err := f.Reload(); err != nil {
 			t.Fatal(err)
 		}
 		holds("none")
-		f.write("{head}[gossip]\nkeys = \"" + file + "\"\n" + farm)
+		f.writeConfig("{head}[gossip]\nkeys = \"" + file + "\"\n" + farm)
 		if err := f.Reload(); err != nil {
 			t.Fatal(err)
 		}
 		holds("enforce[1 2]2")
 	})
 	for _, k := range []wire.Key{first, second} {
-		if strings.Contains(f.logged(), strings.Fields(k.Line())[1][:10]) {
+		if strings.Contains(f.logText(), strings.Fields(k.Line())[1][:10]) {
 			t.Error("a secret is in the log")
 		}
 	}
@@ -266,7 +266,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 			}
 		}
 		host.wantFinding(findingReload, lost)
-		c.says("nobody has keys", all...)
+		c.waitForKeySummary("nobody has keys", all...)
 
 		c.logf("step by step, as the error advises")
 		for _, mode := range []string{"receive-only", "permissive", "enforce"} {
@@ -274,7 +274,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 				replaceFile(c.t, c.keyFile(i), keyText(one))
 				c.setMode(i, mode)
 			}
-			c.says(map[string]string{
+			c.waitForKeySummary(map[string]string{
 				"receive-only": `all 3 nodes have key 1: you can set key_mode = "permissive"`, "permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`,
 				"enforce": "all 3 nodes encrypt with key 1",
 			}[mode], all...)
@@ -283,12 +283,12 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 		c.logf("a new sending key waits until the other hosts have it")
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
 		host.wantFinding(findingKeys, lost)
-		c.says("all 3 nodes encrypt with key 1", all...)
+		c.waitForKeySummary("all 3 nodes encrypt with key 1", all...)
 		coming := two
 		coming.ReceiveOnly = true
-		c.keys(0, one, coming)
-		c.keys(2, one, coming)
-		c.says("2 nodes still encrypt with key 1: www1, www3", all...)
+		c.writeKeys(0, one, coming)
+		c.writeKeys(2, one, coming)
+		c.waitForKeySummary("2 nodes still encrypt with key 1: www1, www3", all...)
 
 		c.logf("an operator forces the change")
 		c.writeMode(1, "")

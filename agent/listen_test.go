@@ -21,20 +21,20 @@ import (
 	"backhand/agent/internal/listeners"
 )
 
-// The serving helper returns the configuration of an agent that serves the origin o, with the given
+// serveConfig returns the configuration of an agent that serves the origin o, with the given
 // settings appended.
-func serving(o *httptest.Server, more string) string {
+func serveConfig(o *httptest.Server, more string) string {
 	return "{head}\n" + more + "\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n"
 }
 
 // reload writes the configuration file and reloads it.
 func (f *fixture) reload(text string) error {
-	f.write(text)
+	f.writeConfig(text)
 	return f.Reload()
 }
 
-// talk sends text on a connection and returns the response and its body.
-func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, error) {
+// roundTrip sends text on a connection and returns the response and its body.
+func roundTrip(t *testing.T, conn net.Conn, text string) (*http.Response, string, error) {
 	t.Helper()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	if _, err := io.WriteString(conn, text); err != nil {
@@ -49,8 +49,8 @@ func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, err
 	return res, string(body), err
 }
 
-// The asking helper returns the text of a GET request with the given header lines.
-func asking(fields ...string) string {
+// rawGET returns the text of a GET request with the given header lines.
+func rawGET(fields ...string) string {
 	return "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
 }
 
@@ -64,9 +64,9 @@ func dial(t *testing.T, network, addr string) net.Conn {
 	return conn
 }
 
-// The secured helper returns a [[listen]] table for a TLS listener with the named certificate
+// tlsListenConfig returns a [[listen]] table for a TLS listener with the named certificate
 // files.
-func secured(addr, dir string, names ...string) string {
+func tlsListenConfig(addr, dir string, names ...string) string {
 	text := fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [\n", addr)
 	for _, n := range names {
 		text += fmt.Sprintf("{ cert = %q, key = %q },\n", filepath.Join(dir, n+".pem"), filepath.Join(dir, n+".key"))
@@ -83,8 +83,8 @@ func TestTLSListener(t *testing.T) {
 		fmt.Fprintf(w, "%s %s", r.Header.Get("X-Forwarded-Proto"), r.Host)
 	}))
 	t.Cleanup(o.Close)
-	text := serving(o, secured(addr, dir, "www", "shop"))
-	f := start(t, text, Options{})
+	text := serveConfig(o, tlsListenConfig(addr, dir, "www", "shop"))
+	f := startAgent(t, text, Options{})
 	// ask opens a new connection and returns the certificate's serial number, the protocol and what
 	// the origin saw.
 	ask := func(name string, http2 bool) (serial int64, proto, body string, err error) {
@@ -121,7 +121,7 @@ func TestTLSListener(t *testing.T) {
 	}
 
 	open := tls.Client(dial(t, "tcp", addr), &tls.Config{RootCAs: a.Pool(), ServerName: "www.test"})
-	if _, body, err := talk(t, open, asking()); err != nil || body != "https a.test" {
+	if _, body, err := roundTrip(t, open, rawGET()); err != nil || body != "https a.test" {
 		t.Fatalf("got %q, %v", body, err)
 	}
 	a.Write(t, dir, "www", 3, "www.test")
@@ -129,35 +129,35 @@ func TestTLSListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	asks("www.test", false, "3 HTTP/1.1 https www.test")
-	if _, body, err := talk(t, open, asking()); err != nil || body != "https a.test" {
+	if _, body, err := roundTrip(t, open, rawGET()); err != nil || body != "https a.test" {
 		t.Errorf("a connection from before the reload: %q, %v", body, err)
 	}
 
 	if err := os.WriteFile(filepath.Join(dir, "www.key"), []byte("?"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Reload(); err != nil || !strings.Contains(f.logged(), "no RSA, ECDSA or Ed25519 private key") {
+	if err := f.Reload(); err != nil || !strings.Contains(f.logText(), "no RSA, ECDSA or Ed25519 private key") {
 		t.Errorf("invalid key: got reload error %v, want none and a log message", err)
 	}
 	asks("www.test", false, "3 HTTP/1.1 https www.test")
 
-	if err := f.reload(serving(o, "[[listen]]\naddress = \""+addr+"\"\n")); err != nil {
+	if err := f.reload(serveConfig(o, "[[listen]]\naddress = \""+addr+"\"\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, body, err := talk(t, dial(t, "tcp", addr), asking()); err != nil || body != "http a.test" {
+	if _, body, err := roundTrip(t, dial(t, "tcp", addr), rawGET()); err != nil || body != "http a.test" {
 		t.Errorf("without certificates: %q, %v", body, err)
 	}
 }
 
 func TestUnixListener(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	path := filepath.Join(t.TempDir(), "http.sock")
 	listen := "[[listen]]\naddress = \"unix:" + path + "\"\n"
-	f := start(t, serving(o, listen), Options{})
+	f := startAgent(t, serveConfig(o, listen), Options{})
 	conn := dial(t, "unix", path)
 	for range 2 {
-		if res, body, err := talk(t, conn, asking()); err != nil || res.StatusCode != 200 || !strings.HasPrefix(body, "o1") {
+		if res, body, err := roundTrip(t, conn, rawGET()); err != nil || res.StatusCode != 200 || !strings.HasPrefix(body, "o1") {
 			t.Fatalf("got %q, %v", body, err)
 		}
 	}
@@ -168,26 +168,26 @@ func TestUnixListener(t *testing.T) {
 		}
 	}
 	mode(0o660)
-	if err := f.reload(serving(o, listen+"mode = \"0600\"\n")); err != nil {
+	if err := f.reload(serveConfig(o, listen+"mode = \"0600\"\n")); err != nil {
 		t.Fatal(err)
 	}
 	mode(0o600)
-	if _, body, err := talk(t, conn, asking()); err != nil || !strings.HasPrefix(body, "o1") {
+	if _, body, err := roundTrip(t, conn, rawGET()); err != nil || !strings.HasPrefix(body, "o1") {
 		t.Errorf("after the reload, the connection returned %q, %v", body, err)
 	}
-	second := start(t, serving(o, listen), Options{}) // it still serves on its other address
+	second := startAgent(t, serveConfig(o, listen), Options{}) // it still serves on its other address
 	if found := second.findingsExceptPauses(); len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
 		t.Errorf("a second agent on the socket has the findings %+v, want \"another process is listening\"", found)
 	}
 	second.stop() // first, or it would take over the free socket
-	if err := second.ended(); err != nil {
+	if err := second.waitForExit(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := talk(t, dial(t, "unix", path), asking()); err != nil {
+	if _, _, err := roundTrip(t, dial(t, "unix", path), rawGET()); err != nil {
 		t.Errorf("after the second agent stopped, the socket returned %v", err)
 	}
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -197,24 +197,24 @@ func TestUnixListener(t *testing.T) {
 
 func TestProxyProtocolIn(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	addr := freePort(t)
-	f := start(t, serving(o, "[[listen]]\naddress = \""+addr+"\"\nproxy_protocol = [\"127.0.0.1\"]\n"), Options{})
+	f := startAgent(t, serveConfig(o, "[[listen]]\naddress = \""+addr+"\"\nproxy_protocol = [\"127.0.0.1\"]\n"), Options{})
 	const header = "PROXY TCP4 192.0.2.7 192.0.2.1 4711 80\r\n"
-	if _, body, err := talk(t, dial(t, "tcp", addr), header+asking()); err != nil || body != "o1 192.0.2.7" {
+	if _, body, err := roundTrip(t, dial(t, "tcp", addr), header+rawGET()); err != nil || body != "o1 192.0.2.7" {
 		t.Errorf("with a header the origin saw %q, %v", body, err)
 	}
-	if res, body, err := talk(t, dial(t, "tcp", addr), asking()); err == nil && res.StatusCode == 200 {
+	if res, body, err := roundTrip(t, dial(t, "tcp", addr), rawGET()); err == nil && res.StatusCode == 200 {
 		t.Errorf("without a header the origin saw %q", body)
 	}
 	plain := strings.TrimPrefix(f.url, "http://")
-	if res, body, err := talk(t, dial(t, "tcp", plain), header+asking()); err == nil && res.StatusCode == 200 {
+	if res, body, err := roundTrip(t, dial(t, "tcp", plain), header+rawGET()); err == nil && res.StatusCode == 200 {
 		t.Errorf("with an unexpected PROXY header, the origin saw %q", body)
 	}
-	if err := f.reload(serving(o, "[[listen]]\naddress = \""+addr+"\"\n")); err != nil {
+	if err := f.reload(serveConfig(o, "[[listen]]\naddress = \""+addr+"\"\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, body, err := talk(t, dial(t, "tcp", addr), asking()); err != nil || body != "o1 127.0.0.1" {
+	if _, body, err := roundTrip(t, dial(t, "tcp", addr), rawGET()); err != nil || body != "o1 127.0.0.1" {
 		t.Errorf("after disabling the PROXY protocol, the origin saw %q, %v", body, err)
 	}
 }
@@ -242,10 +242,10 @@ func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 
 func TestOverlappingListeners(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	p := portIn(freePort(t))
-	listen := func(addr string) string { return serving(o, "[[listen]]\naddress = \""+addr+":"+p+"\"\n") }
-	f := start(t, listen("127.0.0.2"), Options{})
+	o := startOrigin(t, "o1")
+	p := portOfAddr(freePort(t))
+	listen := func(addr string) string { return serveConfig(o, "[[listen]]\naddress = \""+addr+":"+p+"\"\n") }
+	f := startAgent(t, listen("127.0.0.2"), Options{})
 	answers := func(addr string, want bool) {
 		t.Helper()
 		_, body, err := get("http://" + addr + ":" + p + "/")
@@ -256,7 +256,7 @@ func TestOverlappingListeners(t *testing.T) {
 	answers("127.0.0.2", true)
 	answers("127.0.0.3", false)
 	kept := dial(t, "tcp", "127.0.0.2:"+p)
-	if _, _, err := talk(t, kept, asking()); err != nil {
+	if _, _, err := roundTrip(t, kept, rawGET()); err != nil {
 		t.Fatal(err)
 	}
 
@@ -271,7 +271,7 @@ func TestOverlappingListeners(t *testing.T) {
 	}
 	answers("127.0.0.2", true)
 	answers("127.0.0.3", false)
-	if _, body, err := talk(t, kept, asking()); err != nil || !strings.HasPrefix(body, "o1") {
+	if _, body, err := roundTrip(t, kept, rawGET()); err != nil || !strings.HasPrefix(body, "o1") {
 		t.Errorf("an existing connection: %q, %v", body, err)
 	}
 	other.Close()
@@ -293,14 +293,14 @@ func TestOverlappingListeners(t *testing.T) {
 
 func TestReloadKeepsConnectionsOfAListenerThatStays(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	f := start(t, serving(o, ""), Options{})
+	o := startOrigin(t, "o1")
+	f := startAgent(t, serveConfig(o, ""), Options{})
 	conn := dial(t, "tcp", strings.TrimPrefix(f.url, "http://"))
 	for _, more := range []string{"", "[proxy]\nidle = \"2m\"\n", "connections = 100\nconnections_per_address = 50\n"} {
-		if err := f.reload(serving(o, more)); err != nil {
+		if err := f.reload(serveConfig(o, more)); err != nil {
 			t.Fatal(err)
 		}
-		if _, body, err := talk(t, conn, asking()); err != nil || !strings.HasPrefix(body, "o1") {
+		if _, body, err := roundTrip(t, conn, rawGET()); err != nil || !strings.HasPrefix(body, "o1") {
 			t.Fatalf("after a reload with %q: %q, %v", more, body, err)
 		}
 	}

@@ -18,9 +18,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The described constant is a configuration with settings for the local node. The %s stands for
+// localNodeConfig is a configuration with settings for the local node. The %s stands for
 // additional [node] settings.
-const described = `cluster = "test"
+const localNodeConfig = `cluster = "test"
 [node]
 name = "www1"
 address = "{listen}"
@@ -44,8 +44,8 @@ when_empty = "503"
 
 func TestConfigReachesTheBeat(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "")
-	f.write(fmt.Sprintf(described, f.dir, "zone = \"north\"\nlabels = { rack = \"r1\", gpu = \"\" }\nspeed = 123.5"))
+	f := prepareAgent(t, "")
+	f.writeConfig(fmt.Sprintf(localNodeConfig, f.dir, "zone = \"north\"\nlabels = { rack = \"r1\", gpu = \"\" }\nspeed = 123.5"))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestConfigReachesTheBeat(t *testing.T) {
 		t.Errorf("zone %q, speed %v, labels (-want +got):\n%s", self.Zone, self.Stats.Speed, d)
 	}
 
-	f.write(fmt.Sprintf(described, f.dir, ""))
+	f.writeConfig(fmt.Sprintf(localNodeConfig, f.dir, ""))
 	if err := f.client().Do(t.Context(), "reload"); err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +74,8 @@ func TestConfigReachesTheBeat(t *testing.T) {
 
 func TestConfigReachesTheSnapshot(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "")
-	f.write(fmt.Sprintf(described, f.dir, ""))
+	f := prepareAgent(t, "")
+	f.writeConfig(fmt.Sprintf(localNodeConfig, f.dir, ""))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestConfigReachesTheSnapshot(t *testing.T) {
 
 func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+origin(t, "o1").URL+"\"\n")
+	f := prepareAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+startOrigin(t, "o1").URL+"\"\n")
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -122,12 +122,12 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {
 		t.Helper()
-		s, err := statedir.Open(dir, time.Now(), quiet)
+		s, err := statedir.Open(dir, time.Now(), discardLogger)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		a := &Agent{log: quiet, state: s}
+		a := &Agent{log: discardLogger, state: s}
 		a.initCPUSpeed()
 		return a.cpuSpeed
 	}
@@ -157,7 +157,7 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 }
 
 func TestUnreadableHostMetricsFinding(t *testing.T) {
-	a := &Agent{log: quiet}
+	a := &Agent{log: discardLogger}
 	a.reportSampleError(fmt.Errorf("memory of this host: %w", fs.ErrNotExist), time.Now())
 	if list := a.problems.List(time.Now()); len(list) != 1 ||
 		!strings.Contains(list[0].Text, "memory of this host") || !strings.Contains(list[0].Remedy, "ProcSubset=all") {

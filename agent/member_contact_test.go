@@ -9,8 +9,8 @@ import (
 )
 
 func TestFailedContactIsReportedAndVerified(t *testing.T) {
-	addr := strings.TrimPrefix(origin(t, "plain").URL, "http://")
-	a := startAsked(t, fmt.Sprintf(`
+	addr := strings.TrimPrefix(startOrigin(t, "plain").URL, "http://")
+	a := startAthenaAgent(t, fmt.Sprintf(`
 [[farm]]
 name = "web"
 member = [{ name = "good", url = "http://%s" }, { name = "tls", url = "https://%[1]s" }]
@@ -41,5 +41,5 @@ farm = "web"
 		}
 		return nil
 	})
-	a.says(phys(`h=tls,f="%u %x"`), "down yes\n")
+	a.waitForBody(serverStatusPath(`h=tls,f="%u %x"`), "down yes\n")
 }

@@ -25,12 +25,12 @@ func TestMemberWithAPathInItsURL(t *testing.T) {
 		fmt.Fprint(w, r.RequestURI)
 	}))
 	t.Cleanup(app.Close)
-	a := startAsked(t, fmt.Sprintf("[[farm]]\nname = \"web\"\ncheck = \"/health\"\ncheck_interval = \"100ms\"\n"+
+	a := startAthenaAgent(t, fmt.Sprintf("[[farm]]\nname = \"web\"\ncheck = \"/health\"\ncheck_interval = \"100ms\"\n"+
 		"member = [ { name = \"app01\", url = \"%s/app/\" } ]\n[[route]]\npath = \"/\"\nfarm = \"web\"\n", app.URL))
 
 	for path, want := range map[string]string{"/shop/a%2Fb?c=d": "/app/shop/a%2Fb?c=d", "/": "/app/"} {
 		host := strings.TrimPrefix(a.url, "http://")
-		res, body, err := talk(t, dial(t, "tcp", host), "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
+		res, body, err := roundTrip(t, dial(t, "tcp", host), "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,10 +39,10 @@ func TestMemberWithAPathInItsURL(t *testing.T) {
 			t.Errorf("%s returned %d %q, Location %q, cookie %q; want %q", path, res.StatusCode, body, location, cookie, want)
 		}
 	}
-	if got := a.good("/athena/balance?web,f=url"); got != app.URL+"/app\n" {
+	if got := a.mustCallAPI("/athena/balance?web,f=url"); got != app.URL+"/app\n" {
 		t.Errorf("the query returned %q, want the URL with its path", got)
 	}
-	a.says(phys(`h=app01,f="%a\n"`), app.URL+"/app\n")
+	a.waitForBody(serverStatusPath(`h=app01,f="%a\n"`), app.URL+"/app\n")
 	a.eventually(func() error {
 		switch asked := checked.Load(); {
 		case asked == nil:

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func chainOf(t *testing.T, steps ...string) *candidacy.Chain {
+func parseChain(t *testing.T, steps ...string) *candidacy.Chain {
 	t.Helper()
 	c, errs := candidacy.Builtin().Parse(steps)
 	if errs != nil {
@@ -23,8 +23,8 @@ func chainOf(t *testing.T, steps ...string) *candidacy.Chain {
 	return c
 }
 
-// aheadNode returns a node that serves the farms and whose last beat has the given age.
-func aheadNode(n byte, now time.Time, silent time.Duration, farms ...string) *node.Node {
+// nodeWithBeatAge returns a node that serves the farms and whose last beat has the given age.
+func nodeWithBeatAge(n byte, now time.Time, silent time.Duration, farms ...string) *node.Node {
 	out := &node.Node{
 		ID: node.ID{n}, Name: fmt.Sprintf("www%d", n), Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
 		State: node.Up, Interval: time.Second, Heard: now.Add(-silent),
@@ -35,7 +35,7 @@ func aheadNode(n byte, now time.Time, silent time.Duration, farms ...string) *no
 	return out
 }
 
-func aheadPhysical(farm, name string, to node.Forwards) node.Physical {
+func staticServer(farm, name string, to node.Forwards) node.Physical {
 	return node.Physical{Farm: farm, Name: name, URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Forwards: to}
 }
 
@@ -86,9 +86,9 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 	} {
 		s := node.NewSnapshot(node.Parts{
 			Taken: now, Farms: row.farms, Live: node.NewLiveSet(),
-			Nodes: []*node.Node{aheadNode(1, now, row.web, "web"), aheadNode(2, now, 0, "spare", "other")},
+			Nodes: []*node.Node{nodeWithBeatAge(1, now, row.web, "web"), nodeWithBeatAge(2, now, 0, "spare", "other")},
 		})
-		chain := chainOf(t, "auto")
+		chain := parseChain(t, "auto")
 		precomputeChain(s, chain, "web", now)
 		var got []string
 		for _, f := range s.Farms {
@@ -107,12 +107,12 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 // every farm that a request can reach, including fallbacks.
 func TestFocusCoversAllSelectableFarms(t *testing.T) {
 	now := time.Now()
-	subset, all := chainOf(t, "auto"), chainOf(t, "byStat stat.jobs")
+	subset, all := parseChain(t, "auto"), parseChain(t, "byStat stat.jobs")
 	s := node.NewSnapshot(node.Parts{
 		Taken: now, Live: node.NewLiveSet(),
-		Nodes: []*node.Node{aheadNode(1, now, 0, "web", "spare", "last", "asked", "none")},
+		Nodes: []*node.Node{nodeWithBeatAge(1, now, 0, "web", "spare", "last", "asked", "none")},
 		Physicals: []node.Physical{
-			aheadPhysical("web", "app01", node.Forwards{Off: toFarm("member")}), aheadPhysical("jobs", "app02", node.Forwards{}),
+			staticServer("web", "app01", node.Forwards{Off: toFarm("member")}), staticServer("jobs", "app02", node.Forwards{}),
 		},
 		Farms: []node.FarmInfo{
 			{Name: "web", Forwards: node.Forwards{Off: toFarm("spare"), Down: toFarm("unknown")}},

@@ -24,9 +24,9 @@ func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "shop", 2, "shop.test")
 	a.Write(t, dir, "alone", 3, "alone.test")
-	o := origin(t, "o1")
-	text := serving(o, secured(addr, dir, "www", "shop")+secured(alone, dir, "alone"))
-	f := start(t, text, Options{})
+	o := startOrigin(t, "o1")
+	text := serveConfig(o, tlsListenConfig(addr, dir, "www", "shop")+tlsListenConfig(alone, dir, "alone"))
+	f := startAgent(t, text, Options{})
 	serves := func(addr, name string, want int64) error {
 		conn, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: a.Pool(), ServerName: name})
 		if err != nil {
@@ -42,10 +42,10 @@ func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 		v, err := f.client().View(t.Context())
 		for _, x := range v.Findings {
 			if x.Kind == findingCertificate && strings.Contains(x.Text, "shop.pem") {
-				return errors.Join(err, found(want, v.Findings))
+				return errors.Join(err, checkFindings(want, v.Findings))
 			}
 		}
-		return errors.Join(err, found(!want, v.Findings))
+		return errors.Join(err, checkFindings(!want, v.Findings))
 	}
 	spoil := func(name string) {
 		if err := os.WriteFile(filepath.Join(dir, name+".pem"), []byte("half a file"), 0o600); err != nil {
@@ -95,7 +95,7 @@ func TestExpiringCertificateFinding(t *testing.T) {
 	}
 }
 
-func found(right bool, all []status.Finding) error {
+func checkFindings(right bool, all []status.Finding) error {
 	if right {
 		return nil
 	}
@@ -104,7 +104,7 @@ func found(right bool, all []status.Finding) error {
 
 func TestReloadRejectsMissingAddress(t *testing.T) {
 	t.Parallel()
-	f := start(t, serving(origin(t, "o1"), ""), Options{})
+	f := startAgent(t, serveConfig(startOrigin(t, "o1"), ""), Options{})
 	addr := strings.TrimPrefix(f.url, "http://")
 	good, err := os.ReadFile(f.file)
 	if err != nil {

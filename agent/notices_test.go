@@ -12,8 +12,8 @@ import (
 // succeeds.
 func TestFailedReloadFinding(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}clients = false", Options{})
-	f.write("{head}\nnonsense = 1")
+	f := startAgent(t, "{head}clients = false", Options{})
+	f.writeConfig("{head}\nnonsense = 1")
 	if err := f.Reload(); err == nil {
 		t.Fatal("an invalid file was accepted")
 	}
@@ -24,7 +24,7 @@ func TestFailedReloadFinding(t *testing.T) {
 	if _, page := f.get("/backhand/metrics"); !strings.Contains(page, `backhand_finding{kind="reload"} 1`) {
 		t.Errorf("the metrics lack the finding:\n%s", page)
 	}
-	f.write("{head}clients = false")
+	f.writeConfig("{head}clients = false")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestFailedReloadFinding(t *testing.T) {
 // beats. A snapshot made before that would show every node as silent.
 func TestPauseIsReportedAndRecoveredFrom(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "{head}")
+	f := prepareAgent(t, "{head}")
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}

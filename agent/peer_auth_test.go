@@ -12,9 +12,9 @@ import (
 	"backhand/proxy"
 )
 
-// prover returns the hopAuthenticator, which signs and verifies forwarded requests, for an agent
-// that has the given keys and knows one other node.
-func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *hopAuthenticator {
+// newTestAuthenticator returns the hopAuthenticator, which signs and verifies forwarded requests,
+// for an agent that has the given keys and knows one other node.
+func newTestAuthenticator(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *hopAuthenticator {
 	t.Helper()
 	var ring atomic.Pointer[wire.Keyring]
 	if keys != nil {
@@ -30,7 +30,7 @@ func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *h
 	}
 }
 
-func aClaim() *proxy.Claim {
+func sampleClaim() *proxy.Claim {
 	return &proxy.Claim{
 		Sender: node.ID{1}, Method: []byte("GET"), Target: []byte("/x?y"), Hop: []byte("v1 01 web 192.0.2.7 http"), Limit: []byte("3"),
 	}
@@ -49,34 +49,34 @@ func TestHopSignatureBetweenAgents(t *testing.T) {
 		change   func(c *proxy.Claim)
 		want     string // part of the error, or "" for none
 	}{
-		{"a valid signature is accepted", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"ten delayed or lost beats are tolerated", prover(t, wire.Enforce, at(7, 110), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"ten beats that the sender had not yet seen are tolerated", prover(t, wire.Enforce, at(7, 90), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"beats lost during a partition are tolerated", prover(t, wire.Enforce, at(7, 5000), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"a signature from eleven beats ago is rejected", prover(t, wire.Enforce, at(7, 89), key), prover(t, wire.Enforce, at(7, 100), key), nil, "refers to beat 89"},
-		{"a signature from the previous boot is rejected", prover(t, wire.Enforce, at(6, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "different runs"},
+		{"a valid signature is accepted", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"ten delayed or lost beats are tolerated", newTestAuthenticator(t, wire.Enforce, at(7, 110), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"ten beats that the sender had not yet seen are tolerated", newTestAuthenticator(t, wire.Enforce, at(7, 90), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"beats lost during a partition are tolerated", newTestAuthenticator(t, wire.Enforce, at(7, 5000), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"a signature from eleven beats ago is rejected", newTestAuthenticator(t, wire.Enforce, at(7, 89), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, "refers to beat 89"},
+		{"a signature from the previous boot is rejected", newTestAuthenticator(t, wire.Enforce, at(6, 100), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, "different runs"},
 		{
-			"an unknown node is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, &node.Node{ID: node.ID{3}}, key), nil,
+			"an unknown node is rejected", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, wire.Enforce, &node.Node{ID: node.ID{3}}, key), nil,
 			"an unknown node",
 		},
 		{
-			"a modified message is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
+			"a modified message is rejected", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key),
 			func(c *proxy.Claim) { c.Target = []byte("/z") }, "invalid signature",
 		},
 		{
-			"a signature from a response is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
+			"a signature from a response is rejected", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key),
 			func(c *proxy.Claim) { c.Response = true }, "invalid signature",
 		},
-		{"an unknown key", prover(t, wire.Enforce, at(7, 100), other), prover(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not have"},
-		{"a receive-only key verifies", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.ReceiveOnly, at(7, 100), late), nil, ""},
-		{"receive-only mode does not sign, which permissive mode accepts", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, ""},
-		{"receive-only mode does not sign, which enforce mode rejects", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
-		{"without keys nothing is signed", prover(t, 0, at(7, 100)), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
-		{"without keys nothing is verified", prover(t, wire.Enforce, at(7, 100), key), prover(t, 0, at(7, 100)), nil, ""},
-		{"an invalid signature is rejected even if optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
+		{"an unknown key", newTestAuthenticator(t, wire.Enforce, at(7, 100), other), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not have"},
+		{"a receive-only key verifies", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, wire.ReceiveOnly, at(7, 100), late), nil, ""},
+		{"receive-only mode does not sign, which permissive mode accepts", newTestAuthenticator(t, wire.ReceiveOnly, at(7, 100), key), newTestAuthenticator(t, wire.Permissive, at(7, 100), key), nil, ""},
+		{"receive-only mode does not sign, which enforce mode rejects", newTestAuthenticator(t, wire.ReceiveOnly, at(7, 100), key), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
+		{"without keys nothing is signed", newTestAuthenticator(t, 0, at(7, 100)), newTestAuthenticator(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
+		{"without keys nothing is verified", newTestAuthenticator(t, wire.Enforce, at(7, 100), key), newTestAuthenticator(t, 0, at(7, 100)), nil, ""},
+		{"an invalid signature is rejected even if optional", newTestAuthenticator(t, wire.Permissive, at(6, 100), key), newTestAuthenticator(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := aClaim()
+			c := sampleClaim()
 			line := string(row.from.Append(nil, c))
 			if row.change != nil {
 				row.change(c)
@@ -112,9 +112,9 @@ func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 		{"the sender has no key", 7, 101, nil, []wire.Key{key}, wire.Permissive, false},
 		{"the receiver has no key", 7, 101, []wire.Key{key}, nil, 0, false},
 	} {
-		c := aClaim()
-		line := string(prover(t, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: row.boot, Sequence: row.sequence}, row.from...).Append(nil, c))
-		if got := prover(t, row.mode, heard, row.to...).Newer(line, c); got != row.want {
+		c := sampleClaim()
+		line := string(newTestAuthenticator(t, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: row.boot, Sequence: row.sequence}, row.from...).Append(nil, c))
+		if got := newTestAuthenticator(t, row.mode, heard, row.to...).Newer(line, c); got != row.want {
 			t.Errorf("%s: %v, want %v", row.name, got, row.want)
 		}
 	}
@@ -122,8 +122,8 @@ func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 
 func TestHopSignatureDoesNotAllocate(t *testing.T) {
 	n := &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}
-	p := prover(t, wire.Enforce, n, wire.NewKey(1))
-	c, buf := aClaim(), make([]byte, 0, 128)
+	p := newTestAuthenticator(t, wire.Enforce, n, wire.NewKey(1))
+	c, buf := sampleClaim(), make([]byte, 0, 128)
 	line := string(p.Append(nil, c))
 	var iface proxy.Proof = p // as the proxy calls it
 	allocs := componenttest.AllocsPerRun(func() {
@@ -138,8 +138,8 @@ func TestHopSignatureDoesNotAllocate(t *testing.T) {
 }
 
 func BenchmarkHopSignature(b *testing.B) {
-	p := prover(b, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}, wire.NewKey(1))
-	c, buf := aClaim(), make([]byte, 0, 128)
+	p := newTestAuthenticator(b, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}, wire.NewKey(1))
+	c, buf := sampleClaim(), make([]byte, 0, 128)
 	line := string(p.Append(nil, c))
 	b.ReportAllocs()
 	for b.Loop() {

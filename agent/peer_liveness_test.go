@@ -15,15 +15,15 @@ import (
 	"backhand/gossip/node"
 )
 
-func numbered(numbers ...byte) (nodes []*node.Node) {
+func numberedNodes(numbers ...byte) (nodes []*node.Node) {
 	for _, n := range numbers {
 		nodes = append(nodes, &node.Node{ID: node.ID{15: n}, Boot: 1, Sequence: 1, Interval: time.Second})
 	}
 	return nodes
 }
 
-// show lists the numbers of the nodes, with a "+" after each node whose Kept field is set.
-func show(nodes []*node.Node) string {
+// formatNodes lists the numbers of the nodes, with a "+" after each node whose Kept field is set.
+func formatNodes(nodes []*node.Node) string {
 	var out []string
 	for _, n := range nodes {
 		text := fmt.Sprint(n.ID[15])
@@ -70,10 +70,10 @@ func TestLivenessTracker(t *testing.T) {
 	}
 	for _, s := range steps {
 		k.mu.Lock()
-		got := k.markReachable(numbered(s.nodes...), suspectsOf(s.suspects...))
+		got := k.markReachable(numberedNodes(s.nodes...), suspectsOf(s.suspects...))
 		k.mu.Unlock()
-		if show(got) != s.want {
-			t.Errorf("%s: %s, want %s", s.name, show(got), s.want)
+		if formatNodes(got) != s.want {
+			t.Errorf("%s: %s, want %s", s.name, formatNodes(got), s.want)
 		}
 		var asked []string
 		for id, addr := range k.probeTargets(suspectsOf(s.suspects...)) {
@@ -101,14 +101,14 @@ func TestKeptNodeIsCopiedOnce(t *testing.T) {
 		defer k.mu.Unlock()
 		return k.markReachable(nodes, suspectsOf(1))[0]
 	}
-	again(numbered(1))
+	again(numberedNodes(1))
 	k.recordProbe(node.ID{15: 1}, true)
-	source := numbered(1)
+	source := numberedNodes(1)
 	first := again(slices.Clone(source))
 	if second := again(slices.Clone(source)); first != second || source[0].Kept || !first.Kept {
 		t.Errorf("want the same marked copy twice, and the original unmarked")
 	}
-	source = numbered(1)
+	source = numberedNodes(1)
 	source[0].Sequence = 2
 	if third := again(source); third == first || third.Sequence != 2 || !third.Kept {
 		t.Errorf("after a newer beat: got %+v, want a new marked copy", third)

@@ -17,16 +17,16 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// whoPage is a PHP page that stores its session in a local file, as PHP does by default. It prints
-// the server's name, the logged-in user, the number of requests in the session, whether HTTPS is
-// on, and the client's address.
-const whoPage = `<?php session_start();
+// sessionPHP is a PHP page that stores its session in a local file, as PHP does by default. It
+// prints the server's name, the logged-in user, the number of requests in the session, whether
+// HTTPS is on, and the client's address.
+const sessionPHP = `<?php session_start();
 if (isset($_GET['user'])) $_SESSION['user'] = $_GET['user'];
 $_SESSION['n'] = ($_SESSION['n'] ?? 0) + 1;
 echo getenv('SITE_LABEL'), ' ', $_SESSION['user'] ?? 'nobody', ' ', $_SESSION['n'], ' ', $_SERVER['HTTPS'] ?? 'off', ' ', $_SERVER['REMOTE_ADDR'];`
 
-// block returns the first code block in the given language from a page of the manual.
-func block(t *testing.T, page, language string) string {
+// manualBlock returns the first code block in the given language from a page of the manual.
+func manualBlock(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile("../contrib/docs/" + page)
 	if err != nil {
@@ -48,7 +48,7 @@ func TestPHPSessionsInFiles(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
 	program := agenttest.BuildAgent(t)
 	l := lab.New(t, 3)
-	dir := openDir(t)
+	dir := sharedTempDir(t)
 	for i := 1; i <= 2; i++ {
 		h := l.Host(i)
 		sessions := filepath.Join(dir, h.Name)
@@ -60,8 +60,8 @@ func TestPHPSessionsInFiles(t *testing.T) {
 		}
 		agenttest.StartApache(t, h, agenttest.Site{
 			Addr: netip.MustParseAddrPort("127.0.0.1:8080"), Label: h.Name,
-			Pages: map[string]string{"who.php": whoPage, "style.css": "b {}"},
-			Config: "LoadModule setenvif_module /usr/lib/apache2/modules/mod_setenvif.so\n" + block(t, "php.md", "apache") +
+			Pages: map[string]string{"who.php": sessionPHP, "style.css": "b {}"},
+			Config: "LoadModule setenvif_module /usr/lib/apache2/modules/mod_setenvif.so\n" + manualBlock(t, "php.md", "apache") +
 				"RemoteIPInternalProxy 10.58.4.3\nphp_admin_value session.save_path " + sessions + "\n",
 		})
 	}
@@ -79,7 +79,7 @@ func TestPHPSessionsInFiles(t *testing.T) {
 
 func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	t.Helper()
-	text := block(t, "php.md", "toml")
+	text := manualBlock(t, "php.md", "toml")
 	secure, _, _ := strings.Cut(text[strings.Index(text, "[[listen]]\naddress      ="):], "[proxy]")
 	state := filepath.Join(dir, h.Name+"-state")
 	text = strings.NewReplacer(

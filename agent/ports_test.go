@@ -14,18 +14,18 @@ import (
 func TestPortsMoveBetweenComponents(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	addr := freePort(t)
 	parts := []struct{ name, text, answer string }{
 		{"[[listen]]", fmt.Sprintf("[[listen]]\naddress = %q\n", addr), "o1"},
 		{"[athena]", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 		{"[agent_check]", fmt.Sprintf("[agent_check]\nlisten = %q\nallow = [\"127.0.0.1\"]\n", addr), "up"},
-		{"[[listen]] on all addresses", fmt.Sprintf("[[listen]]\naddress = \":%s\"\n", portIn(addr)), "o1"},
+		{"[[listen]] on all addresses", fmt.Sprintf("[[listen]]\naddress = \":%s\"\n", portOfAddr(addr)), "o1"},
 		{"[athena] again", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 	}
-	f := start(t, serving(o, ""), Options{})
+	f := startAgent(t, serveConfig(o, ""), Options{})
 	for _, p := range parts {
-		if err := f.reload(serving(o, p.text)); err != nil {
+		if err := f.reload(serveConfig(o, p.text)); err != nil {
 			t.Fatalf("to %s: %v", p.name, err)
 		}
 		conn := dial(t, "tcp", addr)
@@ -43,10 +43,10 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 // If a reload fails after closing ports in order to reassign them, the agent must reopen them.
 func TestPortsAreRestoredAfterFailedReload(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
-	addr, taken := freePort(t), origin(t, "o2")
-	f := start(t, serving(o, fmt.Sprintf("[athena]\nlisten = %q\n", addr)), Options{})
-	err := f.reload(serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\n", addr, strings.TrimPrefix(taken.URL, "http://"))))
+	o := startOrigin(t, "o1")
+	addr, taken := freePort(t), startOrigin(t, "o2")
+	f := startAgent(t, serveConfig(o, fmt.Sprintf("[athena]\nlisten = %q\n", addr)), Options{})
+	err := f.reload(serveConfig(o, fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\n", addr, strings.TrimPrefix(taken.URL, "http://"))))
 	if err == nil || !strings.Contains(err.Error(), "the port is in use") {
 		t.Fatalf("reload: got %v, want \"the port is in use\"", err)
 	}

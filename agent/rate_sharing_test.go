@@ -32,7 +32,7 @@ func TestSharedRateNeedsEnforcedKeys(t *testing.T) {
 func TestRateLimitsAreHandedOver(t *testing.T) {
 	t.Parallel()
 	const text = "{head}[[route]]\npath = \"/\"\nanswer = 204\nrate = \"1/d\"\n"
-	old, next := start(t, text, Options{}), prepare(t, text)
+	old, next := startAgent(t, text, Options{}), prepareAgent(t, text)
 	if code, _ := old.get("/"); code != 204 {
 		t.Fatalf("status %d", code)
 	}

@@ -37,7 +37,7 @@ func (f *fixture) waitForReadiness(want int) {
 
 func TestReadinessOfANewAgent(t *testing.T) {
 	t.Parallel()
-	up, down := origin(t, "up").URL, "http://"+freePort(t)
+	up, down := startOrigin(t, "up").URL, "http://"+freePort(t)
 	for name, tt := range map[string]struct {
 		text            string
 		ready, noRoutes bool
@@ -60,7 +60,7 @@ func TestReadinessOfANewAgent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			notified := make(chan string, 8)
-			f := start(t, "{head}\n"+tt.text, Options{Notify: func(s string) error { notified <- s; return nil }})
+			f := startAgent(t, "{head}\n"+tt.text, Options{Notify: func(s string) error { notified <- s; return nil }})
 			if state := <-notified; state != notifyReady {
 				t.Errorf("the service manager was told %q", state)
 			}
@@ -94,7 +94,7 @@ func TestOnlyAMaintenancePageEndsTheWaitForAMember(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := prepare(t, "{head}\n"+routeToWeb+tt.text)
+			f := prepareAgent(t, "{head}\n"+routeToWeb+tt.text)
 			if err := f.open(Options{}); err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestOnlyAMaintenancePageEndsTheWaitForAMember(t *testing.T) {
 
 func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}\n"+routeToWeb+serveWeb("http://"+freePort(t)), Options{})
+	f := startAgent(t, "{head}\n"+routeToWeb+serveWeb("http://"+freePort(t)), Options{})
 	if err := f.Drain(); err != nil {
 		t.Fatal(err)
 	}
@@ -121,9 +121,9 @@ func TestUnlistedFrontBecomesReady(t *testing.T) {
 	t.Parallel()
 	const gossip = "[gossip]\naccept = ['127.0.0.0/8']\ninterval = '400ms'\nlisten = %q\npeers = [%q]\n"
 	member := freePort(t)
-	start(t, "{head}"+serveWeb(origin(t, "web").URL)+fmt.Sprintf(gossip, member, "localhost:"+portIn(member)), Options{})
+	startAgent(t, "{head}"+serveWeb(startOrigin(t, "web").URL)+fmt.Sprintf(gossip, member, "localhost:"+portOfAddr(member)), Options{})
 	for range 2 {
-		f := start(t, "{head}"+routeToWeb+fmt.Sprintf(gossip, freePort(t), member), Options{})
+		f := startAgent(t, "{head}"+routeToWeb+fmt.Sprintf(gossip, freePort(t), member), Options{})
 		f.waitForReadiness(200)
 		if code, body := f.get("/"); code != 200 {
 			t.Fatalf("the first request after readiness: %d %s", code, body)
@@ -168,7 +168,7 @@ func TestDrainCountsProxiedRequestsButNoTunnels(t *testing.T) {
 	}))
 	t.Cleanup(web.Close)
 	defer close(finish)
-	f := start(t, "{head}\n"+routeToWeb+farmOfOne("web", web.URL), Options{})
+	f := startAgent(t, "{head}\n"+routeToWeb+farmOfOne("web", web.URL), Options{})
 	for _, headers := range []string{"Connection: Upgrade\r\nUpgrade: websocket\r\n", ""} {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
 		if err != nil {

@@ -34,9 +34,9 @@ import (
 // files may delete sockets that are still in use.
 func TestRemovedSocketsAreRecreated(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	path := filepath.Join(t.TempDir(), "http.sock")
-	f := start(t, serving(o, "[[listen]]\naddress = \"unix:"+path+"\"\n"), Options{})
+	f := startAgent(t, serveConfig(o, "[[listen]]\naddress = \"unix:"+path+"\"\n"), Options{})
 	control := filepath.Join(f.dir, ControlSocket)
 	for _, again := range []struct {
 		name string
@@ -65,7 +65,7 @@ func TestRemovedSocketsAreRecreated(t *testing.T) {
 			}
 			return err
 		})
-		if _, body, err := talk(t, dial(t, "unix", path), asking()); err != nil || !strings.HasPrefix(body, "o1") {
+		if _, body, err := roundTrip(t, dial(t, "unix", path), rawGET()); err != nil || !strings.HasPrefix(body, "o1") {
 			t.Errorf("%s: got %q, %v", again.name, body, err)
 		}
 	}
@@ -75,14 +75,14 @@ func TestRemovedSocketsAreRecreated(t *testing.T) {
 // the port is free.
 func TestListenerThatOpensLater(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
 	addr := other.Addr().String()
-	f := start(t, serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n", addr)), Options{})
+	f := startAgent(t, serveConfig(o, fmt.Sprintf("[[listen]]\naddress = %q\n", addr)), Options{})
 	if status, body := f.get("/"); status != 200 {
 		t.Errorf("on the other address: got %d %q, want 200", status, body)
 	}
@@ -102,14 +102,14 @@ func TestListenerThatOpensLater(t *testing.T) {
 // A host that was drained for maintenance stays drained after a restart.
 func TestDrainOutlivesARestart(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}", Options{})
+	f := startAgent(t, "{head}", Options{})
 	if err := f.Drain(); err != nil {
 		t.Fatal(err)
 	}
 	again := func() *fixture {
 		t.Helper()
 		f.stop()
-		if err := f.ended(); err != nil {
+		if err := f.waitForExit(); err != nil {
 			t.Fatal(err)
 		}
 		next := *f
@@ -125,8 +125,8 @@ func TestDrainOutlivesARestart(t *testing.T) {
 		t.Errorf("after a restart the state is %v, want draining", f.State())
 	}
 	f.eventually(func() error {
-		if !strings.Contains(f.logged(), "this node is still draining after the restart") {
-			return fmt.Errorf("the log does not mention the drain:\n%s", f.logged())
+		if !strings.Contains(f.logText(), "this node is still draining after the restart") {
+			return fmt.Errorf("the log does not mention the drain:\n%s", f.logText())
 		}
 		return nil
 	})
@@ -141,9 +141,9 @@ func TestDrainOutlivesARestart(t *testing.T) {
 // A failure of one port affects neither the requests on other ports nor the agent.
 func TestBrokenPortIsReopened(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	listen, engine := freePort(t), freePort(t)
-	f := start(t, serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n[athena]\nlisten = %q\n", listen, engine)), Options{})
+	f := startAgent(t, serveConfig(o, fmt.Sprintf("[[listen]]\naddress = %q\n[athena]\nlisten = %q\n", listen, engine)), Options{})
 	f.reloadMu.Lock()
 	for _, p := range append(f.ports.ForTable(listeners.Listen), f.ports.ForTable(listeners.Athena)...) {
 		if p.Address() != strings.TrimPrefix(f.url, "http://") {
@@ -181,7 +181,7 @@ func TestFeaturesStayDisabledUntilTheirFilesExist(t *testing.T) {
 		"keys": wire.NewKey(1).Line(), "cookie": secret, "tokens": "deploy " + secret + " all", "token": secret,
 		"ca": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})),
 	}
-	f := start(t, strings.ReplaceAll(fmt.Sprintf(`{head}
+	f := startAgent(t, strings.ReplaceAll(fmt.Sprintf(`{head}
 [gossip]
 peers = [%q]
 listen = "{listen}"
@@ -287,7 +287,7 @@ farm = "secure"
 
 func TestRemovedStateDirIsRecreated(t *testing.T) {
 	t.Parallel()
-	f, log := start(t, serving(origin(t, "o1"), ""), Options{}), slog.New(slog.DiscardHandler)
+	f, log := startAgent(t, serveConfig(startOrigin(t, "o1"), ""), Options{}), slog.New(slog.DiscardHandler)
 	if err := errors.Join(f.Drain(), os.Rename(f.dir, f.dir+".gone"), os.RemoveAll(f.dir+".gone")); err != nil {
 		t.Fatal(err)
 	}
@@ -311,7 +311,7 @@ func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
 // The agent must start even if another program is using the gossip port.
 func TestGossipPortInUseAtStartup(t *testing.T) {
 	t.Parallel()
-	hearer, listen := newEar(t), freeUDP(t)
+	hearer, listen := newBeatListener(t), freeUDP(t)
 	other, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(listen))
 	if err != nil {
 		t.Fatal(err)
@@ -322,9 +322,9 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer apache.Close()
-	text := gossipText(listen, "", hearer) + "[[serve]]\nfarm = \"web\"\norigin = \"" + origin(t, "o1").URL + "\"\n" +
+	text := gossipConfig(listen, "", hearer) + "[[serve]]\nfarm = \"web\"\norigin = \"" + startOrigin(t, "o1").URL + "\"\n" +
 		fmt.Sprintf("[heartbeat]\nlisten = \"239.255.221.%d:%d\"\n", 1+rand.IntN(254), apache.LocalAddr().(*net.UDPAddr).Port)
-	f := start(t, text, Options{})
+	f := startAgent(t, text, Options{})
 	finds := func() error {
 		if !f.hasGossipOutage() || !f.problems.Has(interop.FindingHeartbeat, "") {
 			return fmt.Errorf("got findings %+v, want gossip and heartbeat outages", f.findings(time.Now()))
@@ -339,7 +339,7 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 	}
 	other.Close()
 	apache.Close()
-	hearer.hears(listen)
+	hearer.wantBeatFrom(listen)
 	lab.Eventually(t, 10*time.Second, func() error {
 		if f.hasGossipOutage() || f.problems.Has(interop.FindingHeartbeat, "") {
 			return errors.New("the features are still reported as disabled")

@@ -22,7 +22,7 @@ func TestEnvironmentValuesAreRedacted(t *testing.T) {
 	t.Cleanup(o.Close)
 	t.Setenv("TOKEN", secret)
 	t.Setenv("AT", o.Listener.Addr().String())
-	f := start(t, `{head}
+	f := startAgent(t, `{head}
 [[serve]]
 farm = "own"
 origin = "${AT}"
@@ -48,7 +48,7 @@ request_headers = { Authorization = "Bearer ${TOKEN}" }
 	explained, _ := json.Marshal(e)
 	view, _ := json.Marshal(f.View())
 	_, page := f.get("/backhand/")
-	for name, text := range map[string]string{"explain": string(explained), "the view": string(view), "the map": page, "the log": f.logged()} {
+	for name, text := range map[string]string{"explain": string(explained), "the view": string(view), "the map": page, "the log": f.logText()} {
 		if strings.Contains(text, "s3cr3t") || strings.Contains(text, os.Getenv("AT")) || !strings.Contains(text, "${TOKEN}") {
 			t.Errorf("%s: %s", name, text)
 		}

@@ -34,7 +34,7 @@ func TestOpenConnectionsReleaseOldConfiguration(t *testing.T) {
 		_, _ = io.Copy(io.Discard, conn)
 	}))
 	defer web.Close()
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "web"
 member = [{ name = "a", url = %q }]
@@ -80,7 +80,7 @@ func TestSnapshotsPrepareEachChainOnce(t *testing.T) {
 	for i := range 50 {
 		text += fmt.Sprintf("[[route]]\npath = '/%d'\nfarm = 'web'\nchain = ['byAge %d']\n", i, 5+i%2)
 	}
-	f := start(t, text, Options{})
+	f := startAgent(t, text, Options{})
 	routes, prepared := new(balancingConfig).reduce(f.config.Load()).Route, f.Snapshot().Farm("web").Prepared
 	if len(routes) != 2 || len(prepared) != 2 {
 		t.Errorf("a snapshot processes %d routes and holds %d results, want 2 of each", len(routes), len(prepared))

@@ -18,9 +18,9 @@ func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
 	lab.Long(t)
 	const file = "{head}\n[[farm]]\nname = %q\nmember = [ { name = \"a\", url = %q } ]\n[[route]]\npath = \"/\"\nfarm = %q\n"
 	files := []string{
-		fmt.Sprintf(file, "one", origin(t, "o1").URL, "one"), fmt.Sprintf(file, "two", origin(t, "o2").URL, "two"),
+		fmt.Sprintf(file, "one", startOrigin(t, "o1").URL, "one"), fmt.Sprintf(file, "two", startOrigin(t, "o2").URL, "two"),
 	}
-	f := start(t, files[0], Options{})
+	f := startAgent(t, files[0], Options{})
 	// A request whose body is still being sent during a reload must go to the farm that the old
 	// route named.
 	body, w := io.Pipe()
@@ -74,7 +74,7 @@ func TestPanicFailsReloadAndKeepsConfiguration(t *testing.T) {
 		"while checking": func() (*config.Config, error) { return nil, nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := prepare(t, fmt.Sprintf(file, origin(t, "o1").URL))
+			f := prepareAgent(t, fmt.Sprintf(file, startOrigin(t, "o1").URL))
 			if err := f.open(Options{}); err != nil {
 				t.Fatal(err)
 			}

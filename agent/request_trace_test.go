@@ -13,14 +13,14 @@ import (
 
 func TestTraceNamesTheMemberThatServedARequest(t *testing.T) {
 	t.Parallel()
-	f := start(t, fmt.Sprintf(`{head}
+	f := startAgent(t, fmt.Sprintf(`{head}
 [[farm]]
 name = "web"
 member = [{ name = "a", url = %q }, { name = "b", url = %q }]
 [[route]]
 path = "/"
 farm = "web"
-`, origin(t, "a").URL, origin(t, "b").URL), Options{})
+`, startOrigin(t, "a").URL, startOrigin(t, "b").URL), Options{})
 	for i := range 8 {
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, f.url, nil)
 		req.Header.Set("User-Agent", fmt.Sprint(tracedAgentPrefix, i))

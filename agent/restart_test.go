@@ -23,18 +23,18 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The activated type holds the configuration and binary of an agent that inherits its listening
+// activatedAgent holds the configuration and binary of an agent that inherits its listening
 // socket, as with systemd socket activation.
-type activated struct {
+type activatedAgent struct {
 	t             *testing.T
 	program, file string
 	addr          string
 }
 
-func newActivated(t *testing.T, addr string) *activated {
+func newActivatedAgent(t *testing.T, addr string) *activatedAgent {
 	t.Helper()
-	o, dir := origin(t, "o1"), t.TempDir()
-	a := &activated{t: t, program: agenttest.BuildAgent(t), file: filepath.Join(dir, "backhand.toml"), addr: addr}
+	o, dir := startOrigin(t, "o1"), t.TempDir()
+	a := &activatedAgent{t: t, program: agenttest.BuildAgent(t), file: filepath.Join(dir, "backhand.toml"), addr: addr}
 	text := fmt.Sprintf("cluster = \"test\"\n[node]\naddress = %q\nstate_dir = %q\n[[listen]]\naddress = %[1]q\n"+
 		"[[serve]]\nfarm = \"web\"\norigin = %[3]q\n", addr, filepath.Join(dir, "state"), o.URL)
 	if err := os.WriteFile(a.file, []byte(text), 0o600); err != nil {
@@ -43,8 +43,8 @@ func newActivated(t *testing.T, addr string) *activated {
 	return a
 }
 
-// end stops an agent as a service manager does, and waits for it to exit.
-func (a *activated) end(p *lab.Process) {
+// stop stops an agent as a service manager does, and waits for it to exit.
+func (a *activatedAgent) stop(p *lab.Process) {
 	a.t.Helper()
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		a.t.Fatal(err)
@@ -56,26 +56,26 @@ func (a *activated) end(p *lab.Process) {
 	}
 }
 
-// load is a set of clients that send requests continuously.
-type load struct {
+// loadGenerator is a set of clients that send requests continuously.
+type loadGenerator struct {
 	served atomic.Int64
 	failed chan error
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-// newLoad starts clients that send requests continuously. Half of them reuse their connections, and
-// half open a new one for each request.
-func newLoad(t *testing.T, addr string) *load {
+// startLoad starts clients that send requests continuously. Half of them reuse their connections,
+// and half open a new one for each request.
+func startLoad(t *testing.T, addr string) *loadGenerator {
 	ctx, stop := context.WithCancel(t.Context())
-	l := &load{failed: make(chan error, 100), stop: stop}
+	l := &loadGenerator{failed: make(chan error, 100), stop: stop}
 	for i := range 8 {
 		l.wg.Go(func() {
 			tr := &http.Transport{DisableKeepAlives: i%2 == 0}
 			defer tr.CloseIdleConnections()
 			client := http.Client{Transport: tr, Timeout: 20 * time.Second}
 			for ctx.Err() == nil {
-				if err := l.ask(ctx, &client, "http://"+addr+"/"); err != nil && ctx.Err() == nil {
+				if err := l.send(ctx, &client, "http://"+addr+"/"); err != nil && ctx.Err() == nil {
 					select {
 					case l.failed <- fmt.Errorf("client %d: %w", i, err):
 					default:
@@ -87,7 +87,7 @@ func newLoad(t *testing.T, addr string) *load {
 	return l
 }
 
-func (l *load) ask(ctx context.Context, client *http.Client, url string) error {
+func (l *loadGenerator) send(ctx context.Context, client *http.Client, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -107,8 +107,8 @@ func (l *load) ask(ctx context.Context, client *http.Client, url string) error {
 	return err
 }
 
-// The more helper waits until n additional requests have been served.
-func (l *load) more(t *testing.T, n int64) {
+// waitForRequests waits until n additional requests have been served.
+func (l *loadGenerator) waitForRequests(t *testing.T, n int64) {
 	t.Helper()
 	want := l.served.Load() + n
 	lab.Eventually(t, 15*time.Second, func() error {
@@ -124,8 +124,8 @@ func (l *load) more(t *testing.T, n int64) {
 	})
 }
 
-// end stops the clients and reports lost requests.
-func (l *load) end(t *testing.T) {
+// finish stops the clients and reports lost requests.
+func (l *loadGenerator) finish(t *testing.T) {
 	t.Helper()
 	l.stop()
 	l.wg.Wait()
@@ -140,7 +140,7 @@ func (l *load) end(t *testing.T) {
 func TestRestartUnderActivationLosesNothing(t *testing.T) {
 	lab.Long(t)
 	ln := listenOn(t, "tcp", "127.0.0.1:0").(*net.TCPListener)
-	a := newActivated(t, ln.Addr().String())
+	a := newActivatedAgent(t, ln.Addr().String())
 	socket, err := ln.File()
 	if err != nil {
 		t.Fatal(err)
@@ -153,18 +153,18 @@ func TestRestartUnderActivationLosesNothing(t *testing.T) {
 		cmd.ExtraFiles = []*os.File{socket}
 		return lab.Start(t, cmd)
 	}
-	l := newLoad(t, a.addr) // start before the agent, so that the first requests wait for it
+	l := startLoad(t, a.addr) // start before the agent, so that the first requests wait for it
 	p := launch()
-	l.more(t, 200)
+	l.waitForRequests(t, 200)
 	for range 3 {
-		a.end(p)
+		a.stop(p)
 		if text := p.Output(); !strings.Contains(text, `socket="passed by systemd"`) {
 			t.Fatalf("the agent did not use the inherited socket:\n%s", text)
 		}
 		p = launch()
-		l.more(t, 200)
+		l.waitForRequests(t, 200)
 	}
-	l.end(t)
+	l.finish(t)
 	t.Logf("%d requests over three restarts", l.served.Load())
 }
 
@@ -172,23 +172,23 @@ func TestRestartUnderActivationLosesNothing(t *testing.T) {
 // closes when the agent exits, so each start has its own waiting clients.
 func TestStartBySystemdSocketActivate(t *testing.T) {
 	lab.Need(t, "systemd-socket-activate")
-	a := newActivated(t, freePort(t))
+	a := newActivatedAgent(t, freePort(t))
 	for range 3 {
 		p := lab.Start(t, exec.Command("systemd-socket-activate", "-l", a.addr, a.program, "run", "--config", a.file))
-		lab.Eventually(t, 10*time.Second, func() error { return listensOn(a.addr) })
-		l := newLoad(t, a.addr)
-		l.more(t, 200)
-		l.end(t)
-		a.end(p)
+		lab.Eventually(t, 10*time.Second, func() error { return checkListening(a.addr) })
+		l := startLoad(t, a.addr)
+		l.waitForRequests(t, 200)
+		l.finish(t)
+		a.stop(p)
 		if text := p.Output(); !strings.Contains(text, `socket="passed by systemd"`) {
 			t.Fatalf("the agent did not use the inherited socket:\n%s", text)
 		}
 	}
 }
 
-// listensOn returns an error unless a socket listens on the address. It does not connect, because
-// that would count as the first client.
-func listensOn(addr string) error {
+// checkListening returns an error unless a socket listens on the address. It does not connect,
+// because that would count as the first client.
+func checkListening(addr string) error {
 	_, port, _ := net.SplitHostPort(addr)
 	var n int
 	if _, err := fmt.Sscan(port, &n); err != nil {

@@ -21,7 +21,7 @@ func loadText(t *testing.T, text string, files map[string]string) *config.Config
 			t.Fatal(err)
 		}
 	}
-	f := prepare(t, strings.ReplaceAll(text, "{dir}", dir))
+	f := prepareAgent(t, strings.ReplaceAll(text, "{dir}", dir))
 	cfg, err := config.Load(f.file, candidacy.Builtin(), config.ForRun(), config.Lenient())
 	if err != nil {
 		t.Fatalf("%s\n%v", text, err)

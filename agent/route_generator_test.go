@@ -46,28 +46,28 @@ var routeSettings = []routeSetting{
 	{key: "host_regex", percent: 3, values: quoted(`^(x)\.test$`)},
 
 	{key: "redirect", percent: 8, values: quoted("https", "https://other.test/", "/b?")},
-	{key: "answer", percent: 30, values: []string{"301"}, applies: has("redirect")},
-	{key: "answer", percent: 15, values: []string{"204", "403", "403", "404", "404", "503"}, applies: lacks("redirect")},
+	{key: "answer", percent: 30, values: []string{"301"}, applies: hasSetting("redirect")},
+	{key: "answer", percent: 15, values: []string{"204", "403", "403", "404", "404", "503"}, applies: lacksSetting("redirect")},
 	{key: "body", percent: 40, values: quoted("", "{uri}"), applies: func(r randomRoute) bool {
 		return r["answer"] >= "400"
 	}},
-	{key: "content_type", percent: 50, values: quoted("application/json"), applies: has("body")},
-	{key: "split", percent: 20, applies: forwards, values: []string{
+	{key: "content_type", percent: 50, values: quoted("application/json"), applies: hasSetting("body")},
+	{key: "split", percent: 20, applies: reachesFarm, values: []string{
 		"{ api = 50, web = 50 }",
 		"{ own = 100, web = 0 }", "{ api = 0, own = 30, web = 70 }", "{ api = 100, web = 0 }",
 	}},
-	{key: "to", percent: 75, applies: both(has("path_regex"), forwards), values: quoted("http://{farm}/{path.1}",
+	{key: "to", percent: 75, applies: both(hasSetting("path_regex"), reachesFarm), values: quoted("http://{farm}/{path.1}",
 		"http://{farm}/{path.1}", "http://{farm}/a/{path.1}", "http://{farm}/b/{path.1}.php", "http://{farm}/a/b",
 		"http://{farm}/b{path}", "http://{farm}/a?p={path.1}")},
-	{key: "to", percent: 35, applies: both(lacks("path_regex"), forwards), values: quoted("http://{farm}/",
+	{key: "to", percent: 35, applies: both(lacksSetting("path_regex"), reachesFarm), values: quoted("http://{farm}/",
 		"http://{farm}/", "http://{farm}/a/", "http://{farm}/b/", "http://{farm}/a/b/")},
-	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(both(lacks("to"), lacks("split")), forwards)},
+	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(both(lacksSetting("to"), lacksSetting("split")), reachesFarm)},
 
-	{key: "chain", percent: 10, values: []string{`["byRandom"]`, `["byHash client"]`}, applies: forwards},
-	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: has("farm", "to", "split")},
-	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: has("farm", "to", "split")},
-	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: has("farm", "to", "split")},
-	{key: "hedge", percent: 10, values: []string{"true", "false"}, applies: has("farm", "to", "split")},
+	{key: "chain", percent: 10, values: []string{`["byRandom"]`, `["byHash client"]`}, applies: reachesFarm},
+	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: hasSetting("farm", "to", "split")},
+	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: hasSetting("farm", "to", "split")},
+	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: hasSetting("farm", "to", "split")},
+	{key: "hedge", percent: 10, values: []string{"true", "false"}, applies: hasSetting("farm", "to", "split")},
 
 	{key: "inherit", percent: 30, values: []string{"true", "true", "true", "false"}},
 	{key: "allow", percent: 15, values: quoted("{dir}/allow{n}"), admit: func(c *testClient, except int) {
@@ -90,10 +90,10 @@ var routeSettings = []routeSetting{
 		c.header.Set("Session", fmt.Sprint("except/", except))
 	}},
 	{key: "rate", percent: 7, values: quoted("10000{n}/s")},
-	{key: "burst", percent: 30, values: []string{"50000"}, applies: has("rate")},
-	{key: "rate_by", percent: 40, values: quoted("client", "header:Session", "cookie:a", "user"), applies: has("rate")},
-	{key: "rate_scope", percent: 30, values: quoted("agent", "cluster"), applies: has("rate")},
-	{key: "rate_headers", percent: 30, values: []string{"true", "false"}, applies: has("rate")},
+	{key: "burst", percent: 30, values: []string{"50000"}, applies: hasSetting("rate")},
+	{key: "rate_by", percent: 40, values: quoted("client", "header:Session", "cookie:a", "user"), applies: hasSetting("rate")},
+	{key: "rate_scope", percent: 30, values: quoted("agent", "cluster"), applies: hasSetting("rate")},
+	{key: "rate_headers", percent: 30, values: []string{"true", "false"}, applies: hasSetting("rate")},
 
 	{key: "request_headers", percent: 7, values: []string{`{ X-User = "{user}", X-Gone = "" }`}},
 	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
@@ -117,14 +117,14 @@ func quoted(values ...string) []string {
 	return values
 }
 
-// The has helper returns a function that reports whether a route has any of the given settings.
-func has(keys ...string) func(randomRoute) bool {
+// hasSetting returns a function that reports whether a route has any of the given settings.
+func hasSetting(keys ...string) func(randomRoute) bool {
 	return func(r randomRoute) bool {
 		return slices.ContainsFunc(keys, func(key string) bool { return r[key] != "" })
 	}
 }
 
-func lacks(key string) func(randomRoute) bool {
+func lacksSetting(key string) func(randomRoute) bool {
 	return func(r randomRoute) bool { return r[key] == "" }
 }
 
@@ -132,8 +132,8 @@ func both(a, b func(randomRoute) bool) func(randomRoute) bool {
 	return func(r randomRoute) bool { return a(r) && b(r) }
 }
 
-// The forwards helper reports whether the route's requests can reach a farm.
-func forwards(r randomRoute) bool {
+// reachesFarm reports whether the route's requests can reach a farm.
+func reachesFarm(r randomRoute) bool {
 	return r["redirect"] == "'https'" || r["redirect"]+r["answer"] == ""
 }
 
@@ -179,7 +179,7 @@ func (c randomConfig) withoutAccessRules() randomConfig {
 	routes := c.routes
 	c.routes = nil
 	for i, r := range routes {
-		if !forwards(r) {
+		if !reachesFarm(r) {
 			continue
 		}
 		r = maps.Clone(r)

@@ -122,8 +122,8 @@ type routeTester struct {
 
 // newRouteFiles returns a routeTester without a running agent, which can only parse configurations.
 func newRouteFiles(t *testing.T) *routeTester {
-	rt := &routeTester{fixture: prepare(t, ""), filesDir: t.TempDir()}
-	rt.ports = map[string]string{"http": portIn(strings.TrimPrefix(rt.url, "http://")), "https": portIn(freePort(t))}
+	rt := &routeTester{fixture: prepareAgent(t, ""), filesDir: t.TempDir()}
+	rt.ports = map[string]string{"http": portOfAddr(strings.TrimPrefix(rt.url, "http://")), "https": portOfAddr(freePort(t))}
 	rt.placeholders = []string{"{dir}", rt.filesDir, "{http}", rt.ports["http"], "{https}", rt.ports["https"]}
 	for _, farm := range []string{"web", "api", "own", "unused"} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -197,7 +197,7 @@ func (rt *routeTester) writeFiles() {
 
 // load writes the configuration file and parses it as 'backhand check' does.
 func (rt *routeTester) load(c randomConfig) (*config.Config, error) {
-	rt.write(strings.NewReplacer(rt.placeholders...).Replace(c.format()))
+	rt.writeConfig(strings.NewReplacer(rt.placeholders...).Replace(c.format()))
 	return rt.parse()
 }
 
@@ -485,7 +485,7 @@ func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warn
 // goes. It returns nil if there is none.
 func (c randomConfig) terminalRoute(routes []int) randomRoute {
 	for _, n := range routes {
-		if has("farm", "to", "split")(c.routes[n-1]) {
+		if hasSetting("farm", "to", "split")(c.routes[n-1]) {
 			return c.routes[n-1]
 		}
 	}
@@ -498,7 +498,7 @@ func (c randomConfig) protectingRules(o observation) []accessRule {
 	if t := c.terminalRoute(o.unprotected.routes); strings.Contains(t["farm"]+t["to"], "down") {
 		return nil // a rule does not protect a fallback
 	}
-	if n := routeNumber(cmp.Or(o.explained.FarmOf, o.explained.Route)); n > 0 && !forwards(c.routes[n-1]) {
+	if n := routeNumber(cmp.Or(o.explained.FarmOf, o.explained.Route)); n > 0 && !reachesFarm(c.routes[n-1]) {
 		if c.routes[n-1].refuses() {
 			return []accessRule{{n, "answer"}}
 		}
@@ -523,7 +523,9 @@ func (r randomRoute) refuses() bool {
 	return strings.HasPrefix(r["answer"], "4") && (r.path() != "/" || r.isConditional())
 }
 
-func (r randomRoute) isConditional() bool { return has("files", "when", "path_regex", "host_regex")(r) }
+func (r randomRoute) isConditional() bool {
+	return hasSetting("files", "when", "path_regex", "host_regex")(r)
+}
 
 // isOtherSite reports whether a refused request and an admitted request (open) belong to different
 // sites, in which case the admitted one is not a bypass. Two conditions must hold. First, a route
@@ -559,11 +561,11 @@ func (c randomConfig) shouldProtect(rule accessRule, refused, open observation) 
 	}
 	via := c.terminalRoute(refused.unprotected.routes)
 	if via["path_regex"] != "" && via["to"] != "" && !strings.Contains(via["to"], "{") && via["name"] != guard["name"] &&
-		(len(guard.path()) > len(via.path()) || has("files", "path_regex")(guard) || strings.Contains(guard["when"], "path")) {
+		(len(guard.path()) > len(via.path()) || hasSetting("files", "path_regex")(guard) || strings.Contains(guard["when"], "path")) {
 		return false // the rule covers only some of the paths that lead to one page
 	}
 	if refused.host == open.host {
 		return true
 	}
-	return !has("host_regex")(guard) && !has("host_regex")(via) // all generated hosts include x.test
+	return !hasSetting("host_regex")(guard) && !hasSetting("host_regex")(via) // all generated hosts include x.test
 }

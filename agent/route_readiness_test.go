@@ -31,7 +31,7 @@ func (c randomConfig) withUnusableFiles(rng *rand.Rand) randomConfig {
 			r[key] = "'{dir}/unusable-" + key + "'"
 		}
 		if isExact {
-			if r["split"] == "" && has("to", "farm")(r) {
+			if r["split"] == "" && hasSetting("to", "farm")(r) {
 				r["farm"] = "'web'" // without a fallback
 			}
 			maps.DeleteFunc(r, func(key, _ string) bool { return slices.Contains(inexactSettings, key) })
@@ -45,7 +45,7 @@ func (c randomConfig) withUnusableFiles(rng *rand.Rand) randomConfig {
 // for c, it also checks that an agent is not ready if only unusable files keep it from serving.
 func (rt *routeTester) testReadiness(c randomConfig, sample testRequest) error {
 	text := strings.NewReplacer(rt.placeholders...).Replace(c.format())
-	rt.write(text)
+	rt.writeConfig(text)
 	if _, err := rt.parse(config.Lenient()); err != nil {
 		return nil // for example, two routes have become equal
 	}
@@ -61,11 +61,11 @@ func (rt *routeTester) testReadiness(c randomConfig, sample testRequest) error {
 	if isClosed && isServed {
 		return fmt.Errorf("the agent is not ready, but serves %v", q)
 	}
-	isInexact := func(r randomRoute) bool { return has(inexactSettings...)(r) || r["farm"] == "'down'" }
+	isInexact := func(r randomRoute) bool { return hasSetting(inexactSettings...)(r) || r["farm"] == "'down'" }
 	if isClosed || isServed || slices.ContainsFunc(c.routes, isInexact) {
 		return nil
 	}
-	rt.write(strings.NewReplacer("unusable-allow", "allow1", "unusable-users", "users1").Replace(text))
+	rt.writeConfig(strings.NewReplacer("unusable-allow", "allow1", "unusable-users", "users1").Replace(text))
 	if err := rt.Reload(); err != nil {
 		return err
 	}

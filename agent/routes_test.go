@@ -68,7 +68,7 @@ max_head = "10KiB"
 max_fields = 11
 max_line = "1200B"
 `, filepath.Join(dir, "ca.pem"))
-	f := prepare(t, text)
+	f := prepareAgent(t, text)
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -121,20 +121,20 @@ func TestClientIPIsSentAsConfigured(t *testing.T) {
 		fmt.Fprintf(w, "%q", r.Header["Client-Ip"])
 	}))
 	t.Cleanup(o.Close)
-	f := start(t, serving(o, ""), Options{})
+	f := startAgent(t, serveConfig(o, ""), Options{})
 	for _, row := range []struct{ name, file, want string }{
 		{"not configured", "", "[]"},
 		{"wanted", "[proxy]\nclient_ip = true", `["127.0.0.1"]`},
 		{"disabled", "[proxy]\nclient_ip = false", "[]"},
 	} {
-		if err := f.reload(serving(o, row.file)); err != nil {
+		if err := f.reload(serveConfig(o, row.file)); err != nil {
 			t.Fatal(err)
 		}
 		conn, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, body, err := talk(t, conn, "GET / HTTP/1.1\r\nHost: x\r\nClient-IP: 192.0.2.1\r\nConnection: close\r\n\r\n")
+		_, body, err := roundTrip(t, conn, "GET / HTTP/1.1\r\nHost: x\r\nClient-IP: 192.0.2.1\r\nConnection: close\r\n\r\n")
 		if err != nil || body != row.want {
 			t.Errorf("%s: the origin received %s, %v; want %s", row.name, body, err, row.want)
 		}

@@ -396,7 +396,7 @@ func (h *simHost) request(addr, path string, headers ...string) (*http.Response,
 	conn, err := h.machine().Dial(c.ctx, new(net.Dialer), "tcp", addr)
 	c.must(err)
 	defer conn.Close()
-	res, body, err := talk(c.t, conn, strings.Replace(asking(headers...), "/", path, 1))
+	res, body, err := roundTrip(c.t, conn, strings.Replace(rawGET(headers...), "/", path, 1))
 	c.must(err)
 	return res, body
 }

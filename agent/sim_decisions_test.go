@@ -135,19 +135,19 @@ func TestSplitNeverDisplacesAnotherSite(t *testing.T) {
 		_, api := c.addStaticFarm("api", 1)
 		all := c.addBlueGreen("lb1", "lb2")
 		lb, other := all[0], all[1]
-		lb.withSplit("blue = 100, green = 0")
+		lb.reloadWithSplit("blue = 100, green = 0")
 		other.settings += api
-		other.withSplit("api = 100, green = 0")
+		other.reloadWithSplit("api = 100, green = 0")
 		other.runSplit(SplitCommand{Shares: "green=100", Force: true}, map[string]string{"lb1": "", "lb2": ""})
 		c.wantError(lb.splitShop("blue"), "different names")
-		c.must(errors.Join(lb.servesFrom("green"), other.servesFrom("green")))
+		c.must(errors.Join(lb.checkServedBy("green"), other.checkServedBy("green")))
 
 		// With a name of its own, the route no longer affects the name that it had.
 		lb.reload(strings.Replace(lb.settings, "'shop'", "'store'", 1))
 		_, err := lb.client().Split(c.ctx, SplitCommand{Route: "store", Reset: true})
 		c.must(err)
 		time.Sleep(10 * time.Second)
-		c.must(errors.Join(lb.servesFrom("blue"), other.servesFrom("green")))
+		c.must(errors.Join(lb.checkServedBy("blue"), other.checkServedBy("green")))
 	})
 }
 

@@ -28,7 +28,7 @@ const browserAccept = "text/html,application/xhtml+xml,*/*;q=0.8"
 type crowd struct {
 	size     int
 	interval time.Duration // between two requests of the whole crowd
-	patience time.Duration
+	timeout  time.Duration
 	accept   string
 	path     func() string
 }
@@ -46,8 +46,8 @@ func uniquePath(format string) func() string {
 	}
 }
 
-// entrances returns the hosts that accept clients.
-func (s *simSite) entrances() []*simHost {
+// entryHosts returns the hosts that accept clients.
+func (s *simSite) entryHosts() []*simHost {
 	if s.layout.symmetric {
 		return s.members
 	}
@@ -62,9 +62,9 @@ func (s *simSite) startCrowd(c crowd) *crowdResults {
 	}
 	visit := func() {
 		time.Sleep(rand.N(c.interval))
-		ctx, cancel := context.WithTimeout(s.ctx, c.patience)
+		ctx, cancel := context.WithTimeout(s.ctx, c.timeout)
 		defer cancel()
-		front := s.entrances()[rand.N(len(s.entrances()))]
+		front := s.entryHosts()[rand.N(len(s.entryHosts()))]
 		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%v%s", front.addr, c.path()), nil)
 		req.Host = "www.example"
 		req.Header.Set("Accept", c.accept)
@@ -182,10 +182,10 @@ func TestSimulatedVerdictOfAHostWithoutRoutes(t *testing.T) {
 }
 
 func checkOutage(s *simSite, visitors crowd, begin func(*simSite)) {
-	visitors.interval /= time.Duration(len(s.entrances()))
+	visitors.interval /= time.Duration(len(s.entryHosts()))
 	results := s.startCrowd(visitors)
 	time.Sleep(10 * time.Second)
-	s.entrances()[0].wantVerdict(status.LevelWell, "Healthy")
+	s.entryHosts()[0].wantVerdict(status.LevelWell, "Healthy")
 	begin(s)
 	results.served.Store(0)
 	for range 2 { // the verdict must not get used to the outage
@@ -193,7 +193,7 @@ func checkOutage(s *simSite, visitors crowd, begin func(*simSite)) {
 		if results.failed.Load() <= results.served.Load() {
 			s.t.Fatal("most visitors are served")
 		}
-		for _, h := range s.entrances() {
+		for _, h := range s.entryHosts() {
 			h.wantVerdict(status.LevelErrors, "")
 			if !h.hasEvent("errors", "hanging", "down", "stale") {
 				s.t.Fatalf("%v has no event", h)
@@ -237,7 +237,7 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 
 func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 	patient := visitorKinds["browsers"]
-	patient.patience = time.Hour
+	patient.timeout = time.Hour
 	for name, visitors := range map[string]crowd{"patient": patient, "long-tail": visitorKinds["long-tail"]} {
 		forSomeLayouts(t, name, func(c *simCluster, layout siteLayout) {
 			layout.check = false // it would fail, and cause errors
@@ -246,7 +246,7 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 			s.startCrowd(crowd{3, 200 * time.Millisecond, time.Minute, "*/*", oneOf("/static/app.js")})
 			time.Sleep(10 * time.Second)
 			for _, path := range []string{"/wiki/export", "/wiki/export?wait=8s"} { // must not excuse other paths
-				s.visitor.get(s.entrances()[0], path)
+				s.visitor.get(s.entryHosts()[0], path)
 			}
 			s.setAllApps(hangingRelease)
 			for range 2 {
@@ -256,7 +256,7 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 			s.setAllApps(goodRelease)
 			time.Sleep(110 * time.Second)
 			s.members[0].wantVerdict(status.LevelWell, "Healthy")
-			top, err := s.entrances()[0].client().Top(c.ctx, TopQuery{})
+			top, err := s.entryHosts()[0].client().Top(c.ctx, TopQuery{})
 			if err != nil || top.Total.Timed != top.Total.Requests {
 				c.errorf("top took slow requests for streams: %+v, %v", top.Total, err)
 			}
@@ -336,7 +336,7 @@ func TestSimulatedVerdictOfAHealthyCluster(t *testing.T) {
 	for name, others := range harmlessCrowds {
 		forSomeLayouts(t, name, func(c *simCluster, layout siteLayout) {
 			s, visitors := c.startSite(layout), visitorKinds["browsers"]
-			visitors.interval /= time.Duration(len(s.entrances()))
+			visitors.interval /= time.Duration(len(s.entryHosts()))
 			results := s.startCrowd(visitors)
 			if name == "mixed-searches" { // some clients wait for the slow results
 				s.startCrowd(crowd{1, time.Second, time.Minute, browserAccept, oneOf("/find?wait=5s")})

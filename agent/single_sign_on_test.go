@@ -77,13 +77,13 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 		fmt.Fprintf(w, `<!doctype html><p id="page">%s at %s</p>`, r.Header["X-Auth-Request-Email"], r.RequestURI)
 	}))
 	defer app.Close()
-	front, member, serviceAddr := prepare(t, ""), prepare(t, ""), freePort(t)
+	front, member, serviceAddr := prepareAgent(t, ""), prepareAgent(t, ""), freePort(t)
 	service := lab.Start(t, exec.Command("oauth2-proxy", "--http-address="+serviceAddr, "--provider=oidc",
 		"--oidc-issuer-url="+startOIDCProvider(t), "--client-id=backhand", "--client-secret=secret",
 		"--cookie-secret="+strings.Repeat("s", 32), "--cookie-secure=false", "--email-domain=example.com",
 		"--reverse-proxy", "--set-xauthrequest", "--redirect-url="+front.url+"/oauth2/callback"))
 
-	guide := block(t, "single-sign-on.md", "toml")
+	guide := manualBlock(t, "single-sign-on.md", "toml")
 	serves := fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = %q\n[[serve]]\nfarm = 'auth'\norigin = 'http://%s'\n", app.URL, serviceAddr)
 	gossip := []string{freePort(t), freePort(t)}
 	front.eventually(func() error {
@@ -94,7 +94,7 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 		return nil
 	})
 	for i, f := range []*fixture{front, member} {
-		f.write(fmt.Sprintf("cluster = 'test'\n[node]\nname = 'n%d'\naddress = '{listen}'\nstate_dir = %q\n"+
+		f.writeConfig(fmt.Sprintf("cluster = 'test'\n[node]\nname = 'n%d'\naddress = '{listen}'\nstate_dir = %q\n"+
 			"[[listen]]\naddress = '{listen}'\n[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.0/8']\n%s",
 			i, f.dir, gossip[i], gossip[1-i], []string{guide[strings.Index(guide, "[[route]]"):], serves}[i]))
 		if err := f.open(Options{}); err != nil {
@@ -129,7 +129,7 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 		chromedp.Navigate(front.url+"/"), chromedp.Text("#page", &public, chromedp.ByQuery),
 		chromedp.Navigate(front.url+"/oauth2/sign_out?rd=/admin"), chromedp.WaitVisible("#name", chromedp.ByQuery),
 	); err != nil {
-		t.Fatalf("%v\nfront: %s\noauth2-proxy: %s", err, front.logged(), service.Output())
+		t.Fatalf("%v\nfront: %s\noauth2-proxy: %s", err, front.logText(), service.Output())
 	}
 	if afterLogin != "[ann@example.com] at "+target || public != "[] at /" {
 		t.Errorf("after the login, the pages are %q and %q", afterLogin, public)

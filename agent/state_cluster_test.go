@@ -14,7 +14,7 @@ import (
 	"backhand/agent/internal/statedir"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
 func TestStateBelongsToItsCluster(t *testing.T) {
 	dir, files := t.TempDir(), []string{"splits", "split_routes", "bans", "bans_local", "states.json", rosterFile}
@@ -26,7 +26,7 @@ func TestStateBelongsToItsCluster(t *testing.T) {
 	}
 	expect := func(cluster string, isApplied bool, problem string) {
 		t.Helper()
-		s, err := statedir.Open(dir, time.Now(), quiet)
+		s, err := statedir.Open(dir, time.Now(), discardLogger)
 		must(err)
 		defer s.Close()
 		s.SelectCluster(cluster, clusterFiles, false)

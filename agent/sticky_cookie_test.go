@@ -16,22 +16,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// shop is an application with its own server and key. A client that logs in gets a cookie that
+// cookieApp is an application with its own server and key. A client that logs in gets a cookie that
 // routes it back to that server.
-type shop struct {
-	name string
-	sign *config.Cookie
-	do   string // the action that the cookie requests
-	to   string // the target that the cookie names; "" means this server
+type cookieApp struct {
+	name   string
+	sign   *config.Cookie
+	action string // the action that the cookie requests
+	target string // the target that the cookie names; "" means this server
 }
 
-func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *cookieApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/login" {
-		now, to := time.Now(), s.to
+		now, to := time.Now(), s.target
 		if to == "" {
 			to = s.name
 		}
-		v, err := s.sign.Sign(config.Instruction{Do: s.do, Target: to, Expires: now.Add(time.Hour)}, now)
+		v, err := s.sign.Sign(config.Instruction{Do: s.action, Target: to, Expires: now.Add(time.Hour)}, now)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -48,22 +48,22 @@ func hasCookie(r *http.Request, name string) bool {
 	return err == nil
 }
 
-// shopper is a client that handles cookies like a browser.
-type shopper struct {
+// cookieClient is a client that handles cookies like a browser.
+type cookieClient struct {
 	t      *testing.T
 	url    string
 	client http.Client
 }
 
-func newShopper(t *testing.T, url string) *shopper {
+func newCookieClient(t *testing.T, url string) *cookieClient {
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &shopper{t, url, http.Client{Jar: jar, Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
+	return &cookieClient{t, url, http.Client{Jar: jar, Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
 }
 
-func (s *shopper) get(path string) string {
+func (s *cookieClient) get(path string) string {
 	s.t.Helper()
 	res, err := s.client.Get(s.url + path)
 	if err != nil {
@@ -78,9 +78,9 @@ func (s *shopper) get(path string) string {
 	return strings.TrimSpace(firstLine)
 }
 
-// comesTo requests the path until the response is want, because state updates take effect after a
-// short delay. It then checks that further requests get the same response.
-func (s *shopper) comesTo(f *fixture, path, want string) {
+// waitForBody requests the path until the response is want, because state updates take effect after
+// a short delay. It then checks that further requests get the same response.
+func (s *cookieClient) waitForBody(f *fixture, path, want string) {
 	s.t.Helper()
 	f.eventually(func() error {
 		if got := s.get(path); got != want {
@@ -113,11 +113,11 @@ func TestApplicationCookie(t *testing.T) {
 		return c
 	}
 	sign := use(key + "\n")
-	apps := map[string]*shop{
-		"app1":  {name: "app1", sign: sign, do: "stay"},
-		"app2":  {name: "app2", sign: sign, do: "stick"},
-		"app3":  {name: "app3", sign: sign, do: "farm", to: "gold"},
-		"gold1": {name: "gold1", sign: sign, do: "stay"},
+	apps := map[string]*cookieApp{
+		"app1":  {name: "app1", sign: sign, action: "stay"},
+		"app2":  {name: "app2", sign: sign, action: "stick"},
+		"app3":  {name: "app3", sign: sign, action: "farm", target: "gold"},
+		"gold1": {name: "gold1", sign: sign, action: "stay"},
 	}
 	urls := map[string]string{}
 	for name, app := range apps {
@@ -129,7 +129,7 @@ func TestApplicationCookie(t *testing.T) {
 	route := func(path, chain string) string {
 		return fmt.Sprintf("[[route]]\npath = %q\nfarm = \"web\"\nchain = [%q]\n", path, chain)
 	}
-	f := start(t, fmt.Sprintf("{head}\n[athena]\nlisten = %q\n[cookie]\nkey_file = %q\n", engine, keys)+
+	f := startAgent(t, fmt.Sprintf("{head}\n[athena]\nlisten = %q\n[cookie]\nkey_file = %q\n", engine, keys)+
 		route("/", "byHostname app[12]|gold")+route("/login", "byHostname app1")+
 		"[[farm]]\nname = \"web\"\nmember = [ { name = \"app2\", url = \""+urls["app2"]+"\" }, { name = \"app1\", url = \""+urls["app1"]+
 		"\" }, { name = \"app3\", url = \""+urls["app3"]+"\" } ]\n"+
@@ -141,43 +141,43 @@ func TestApplicationCookie(t *testing.T) {
 		}
 	}
 
-	who := newShopper(t, f.url)
+	who := newCookieClient(t, f.url)
 	if got := who.get("/login"); got != "app1 user=false sees=false" {
 		t.Fatalf("the login returned %q, want app1 user=false sees=false", got)
 	}
-	who.comesTo(f, "/x", "app1 user=true sees=true")
+	who.waitForBody(f, "/x", "app1 user=true sees=true")
 	// A second client also gets a cookie at login, and sends it back with its later requests.
-	newShopper(t, f.url).comesTo(f, "/login", "app1 user=true sees=true")
+	newCookieClient(t, f.url).waitForBody(f, "/login", "app1 user=true sees=true")
 
 	is("h=app1,u=down") // with "stay", another member takes over and does not see the cookie
-	who.comesTo(f, "/x", "app2 user=true sees=false")
+	who.waitForBody(f, "/x", "app2 user=true sees=false")
 	is("h=app1,u=up")
-	who.comesTo(f, "/x", "app1 user=true sees=true")
+	who.waitForBody(f, "/x", "app1 user=true sees=true")
 
-	apps["app1"].do = "stick"
-	who = newShopper(t, f.url)
+	apps["app1"].action = "stick"
+	who = newCookieClient(t, f.url)
 	who.get("/login")
 	is("h=app1,u=down")
-	who.comesTo(f, "/x", `A cookie pins this request to a member of farm "web" that is unavailable.`)
+	who.waitForBody(f, "/x", `A cookie pins this request to a member of farm "web" that is unavailable.`)
 	is("h=app1,u=up")
-	who.comesTo(f, "/x", "app1 user=true sees=true")
+	who.waitForBody(f, "/x", "app1 user=true sees=true")
 
-	apps["app1"].do, apps["app1"].to = "farm", "gold"
-	rich := newShopper(t, f.url)
+	apps["app1"].action, apps["app1"].target = "farm", "gold"
+	rich := newCookieClient(t, f.url)
 	rich.get("/login")
-	rich.comesTo(f, "/x", "gold1 user=true sees=true")
+	rich.waitForBody(f, "/x", "gold1 user=true sees=true")
 
 	// While the key file has both the new and the old key, cookies signed with either are valid.
 	// Once the old key is removed, the cookies signed with it are rejected.
 	use(newKey + "\n" + key + "\n")
 	reload(t, f)
-	who.comesTo(f, "/x", "app1 user=true sees=true")
+	who.waitForBody(f, "/x", "app1 user=true sees=true")
 	apps["app1"].sign = use(newKey + "\n")
 	reload(t, f)
-	who.comesTo(f, "/x", "app2 user=true sees=false")
-	rich.comesTo(f, "/x", "app2 user=true sees=false")
+	who.waitForBody(f, "/x", "app2 user=true sees=false")
+	rich.waitForBody(f, "/x", "app2 user=true sees=false")
 	rich.get("/login")
-	rich.comesTo(f, "/x", "gold1 user=true sees=true")
+	rich.waitForBody(f, "/x", "gold1 user=true sees=true")
 
 	if err := os.Chmod(keys, 0o644); err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestApplicationCookie(t *testing.T) {
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "cookie.key_file: "+keys+" has mode 0644") {
 		t.Errorf("reload with a world-readable key file: got %v, want an error about its mode", err)
 	}
-	rich.comesTo(f, "/x", "gold1 user=true sees=true") // as before
+	rich.waitForBody(f, "/x", "gold1 user=true sees=true") // as before
 
 	_, page := f.get("/backhand/metrics")
 	for _, result := range []string{"stick", "stay", "farm", "moved", "unsigned"} {

@@ -16,8 +16,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// recipe returns the example configuration in contrib/docs/streaming.md that contains the text.
-func recipe(t *testing.T, with string) string {
+// streamingExample returns the example configuration in contrib/docs/streaming.md that contains the
+// text.
+func streamingExample(t *testing.T, with string) string {
 	t.Helper()
 	page, err := os.ReadFile("../contrib/docs/streaming.md")
 	if err != nil {
@@ -49,7 +50,7 @@ func TestManualProtocolUpgradeExamples(t *testing.T) {
 		fmt.Fprintf(c, "%s %s", body, line)
 	}))
 	t.Cleanup(origin.Close)
-	f := start(t, fmt.Sprintf("{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n%s", origin.URL, recipe(t, "upgrade = [")), Options{})
+	f := startAgent(t, fmt.Sprintf("{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n%s", origin.URL, streamingExample(t, "upgrade = [")), Options{})
 	for _, protocol := range []string{"websocket", "tcp", "SPDY/3.1", "tailscale-control-protocol", "DERP"} {
 		c, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
 		if err != nil {
@@ -87,8 +88,8 @@ func TestTrailersReachCurl(t *testing.T) {
 	origin.Config.Protocols.SetUnencryptedHTTP2(true)
 	origin.Start()
 	t.Cleanup(origin.Close)
-	file := strings.Replace(recipe(t, "h2c://"), "127.0.0.1:50051", strings.TrimPrefix(origin.URL, "http://"), 1)
-	f := start(t, "{head}\n"+file, Options{})
+	file := strings.Replace(streamingExample(t, "h2c://"), "127.0.0.1:50051", strings.TrimPrefix(origin.URL, "http://"), 1)
+	f := startAgent(t, "{head}\n"+file, Options{})
 	for _, version := range []string{"--http1.1", "--http2-prior-knowledge"} {
 		out, err := exec.CommandContext(t.Context(), "curl", "-sS", "-i", "-m", "20", version, f.url+"/shop.v1.Cart/Add").CombinedOutput()
 		got := strings.ToLower(string(out))

@@ -26,8 +26,8 @@ func TestAgentsReachListenerWithStrictSNI(t *testing.T) {
 			const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '300ms'\n"
 			a, b := freePort(t), freePort(t)
 			run := func(name, address, rest string) *fixture {
-				f := prepare(t, "")
-				f.write(fmt.Sprintf("cluster = 'test'\n[node]\nname = %q\naddress = %q\nstate_dir = %q\n"+
+				f := prepareAgent(t, "")
+				f.writeConfig(fmt.Sprintf("cluster = 'test'\n[node]\nname = %q\naddress = %q\nstate_dir = %q\n"+
 					"ca = '%s/ca.pem'\n%s\n[[listen]]\naddress = '{listen}'\n%s", name, address, f.dir, dir, setting, rest))
 				if err := f.open(Options{}); err != nil {
 					t.Fatal(err)
@@ -35,7 +35,7 @@ func TestAgentsReachListenerWithStrictSNI(t *testing.T) {
 				f.run()
 				return f
 			}
-			run("member", "https://"+addr, secured(addr, dir, "agent")+"strict_sni = true\n"+
+			run("member", "https://"+addr, tlsListenConfig(addr, dir, "agent")+"strict_sni = true\n"+
 				fmt.Sprintf(gossip, a, b)+serveWeb(origin.URL))
 			front := run("front", "{listen}", fmt.Sprintf(gossip, b, a)+"[[route]]\npath = '/'\nfarm = 'web'\n")
 			front.eventually(func() error {
@@ -51,7 +51,7 @@ func TestAgentsReachListenerWithStrictSNI(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			if _, _, err := talk(t, conn, asking()); err != nil {
+			if _, _, err := roundTrip(t, conn, rawGET()); err != nil {
 				t.Errorf("the channel's connection fails: %v", err)
 			}
 

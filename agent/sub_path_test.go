@@ -44,7 +44,7 @@ func TestPrometheusUnderSubPath(t *testing.T) {
 			redirect = "%[1]s/"
 			`, prefix, addr)
 	}
-	a := start(t, routes, Options{})
+	a := startAgent(t, routes, Options{})
 	for prefix := range prefixes {
 		var visited []string
 		client := http.Client{

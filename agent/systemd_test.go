@@ -19,13 +19,13 @@ func listenOn(t *testing.T, network, addr string) net.Listener {
 	return ln
 }
 
-// The notes type records the agent's notifications to the service manager.
-type notes struct {
+// notifyRecorder records the agent's notifications to the service manager.
+type notifyRecorder struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (n *notes) note(state string) error {
+func (n *notifyRecorder) record(state string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	first, _, _ := strings.Cut(state, "\n")
@@ -33,7 +33,7 @@ func (n *notes) note(state string) error {
 	return nil
 }
 
-func (n *notes) is(t *testing.T, want ...string) {
+func (n *notifyRecorder) want(t *testing.T, want ...string) {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -44,25 +44,25 @@ func (n *notes) is(t *testing.T, want ...string) {
 
 func TestAgentWithInheritedSockets(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1")
+	o := startOrigin(t, "o1")
 	tcp, path := listenOn(t, "tcp", "127.0.0.1:0"), filepath.Join(t.TempDir(), "s")
 	unix := listenOn(t, "unix", path)
 	unix.(*net.UnixListener).SetUnlinkOnClose(false) // like systemd
 	listen := "[[listen]]\naddress = \"" + tcp.Addr().String() + "\"\n[[listen]]\naddress = \"unix:" + path + "\"\nmode = \"0600\"\n"
-	f := prepare(t, serving(o, listen))
-	var told notes
-	if err := f.open(Options{Inherited: []net.Listener{tcp, unix}, Notify: told.note}); err != nil {
+	f := prepareAgent(t, serveConfig(o, listen))
+	var told notifyRecorder
+	if err := f.open(Options{Inherited: []net.Listener{tcp, unix}, Notify: told.record}); err != nil {
 		t.Fatal(err)
 	}
 	f.run()
 	f.eventually(func() error {
-		if strings.Contains(f.logged(), "msg=running") {
+		if strings.Contains(f.logText(), "msg=running") {
 			return nil
 		}
 		return errNoReload
 	})
 	for _, addr := range []net.Addr{tcp.Addr(), unix.Addr()} {
-		if _, body, err := talk(t, dial(t, addr.Network(), addr.String()), asking()); err != nil || !strings.HasPrefix(body, "o1") {
+		if _, body, err := roundTrip(t, dial(t, addr.Network(), addr.String()), rawGET()); err != nil || !strings.HasPrefix(body, "o1") {
 			t.Errorf("%v: %q, %v", addr, body, err)
 		}
 	}
@@ -74,24 +74,24 @@ func TestAgentWithInheritedSockets(t *testing.T) {
 		}
 		return nil
 	})
-	told.is(t, "READY=1")
-	if err := f.reload(serving(o, "[[listen]]\naddress = \""+tcp.Addr().String()+"\"\n")); err == nil || !strings.Contains(err.Error(), "the service manager holds this socket") {
+	told.want(t, "READY=1")
+	if err := f.reload(serveConfig(o, "[[listen]]\naddress = \""+tcp.Addr().String()+"\"\n")); err == nil || !strings.Contains(err.Error(), "the service manager holds this socket") {
 		t.Errorf("reload that drops an inherited socket: got %v, want an error", err)
 	}
-	told.is(t, "READY=1", "RELOADING=1", "READY=1")
-	if err := f.reload(serving(o, listen)); err != nil {
+	told.want(t, "READY=1", "RELOADING=1", "READY=1")
+	if err := f.reload(serveConfig(o, listen)); err != nil {
 		t.Error(err)
 	}
 	f.stop()
-	if err := f.ended(); err != nil {
+	if err := f.waitForExit(); err != nil {
 		t.Fatal(err)
 	}
-	told.is(t, "READY=1", "RELOADING=1", "READY=1", "RELOADING=1", "READY=1", "STOPPING=1")
+	told.want(t, "READY=1", "RELOADING=1", "READY=1", "RELOADING=1", "READY=1", "STOPPING=1")
 }
 
 func TestInheritedSocketWithoutListenTable(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, serving(origin(t, "o1"), ""))
+	f := prepareAgent(t, serveConfig(startOrigin(t, "o1"), ""))
 	ln := listenOn(t, "tcp", "127.0.0.1:0")
 	err := f.open(Options{Inherited: []net.Listener{ln}})
 	if err == nil || !strings.Contains(err.Error(), ln.Addr().String()+", which matches no [[listen]]: add one, or stop the socket unit") {

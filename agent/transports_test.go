@@ -16,8 +16,8 @@ import (
 	"backhand/status"
 )
 
-// The ear type is a test socket that receives an agent's beats.
-type ear struct {
+// beatListener is a test socket that receives an agent's beats.
+type beatListener struct {
 	t    *testing.T
 	conn *net.UDPConn
 	addr netip.AddrPort
@@ -27,29 +27,29 @@ func freeUDP(t *testing.T) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), lab.Port(t))
 }
 
-func newEar(t *testing.T) *ear {
+func newBeatListener(t *testing.T) *beatListener {
 	t.Helper()
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return &ear{t: t, conn: c, addr: c.LocalAddr().(*net.UDPAddr).AddrPort()}
+	return &beatListener{t: t, conn: c, addr: c.LocalAddr().(*net.UDPAddr).AddrPort()}
 }
 
-// The hears helper waits for a new beat, and checks that it comes from the given address.
-func (e *ear) hears(from netip.AddrPort) {
+// wantBeatFrom waits for a new beat, and checks that it comes from the given address.
+func (e *beatListener) wantBeatFrom(from netip.AddrPort) {
 	e.t.Helper()
-	for e.next(time.Millisecond) != (netip.AddrPort{}) {
+	for e.nextSource(time.Millisecond) != (netip.AddrPort{}) {
 		// Discard the beats that arrived before this call.
 	}
-	if got := e.next(10 * time.Second); got != from {
+	if got := e.nextSource(10 * time.Second); got != from {
 		e.t.Fatalf("a beat came from %v, want %v", got, from)
 	}
 }
 
-// next returns the source of the next datagram, or the zero AddrPort.
-func (e *ear) next(patience time.Duration) netip.AddrPort {
+// nextSource returns the source of the next datagram, or the zero AddrPort.
+func (e *beatListener) nextSource(patience time.Duration) netip.AddrPort {
 	_ = e.conn.SetReadDeadline(time.Now().Add(patience)) // cannot fail on an open socket
 	_, from, err := e.conn.ReadFromUDPAddrPort(make([]byte, 2048))
 	if err != nil {
@@ -58,8 +58,8 @@ func (e *ear) next(patience time.Duration) netip.AddrPort {
 	return from
 }
 
-// gossipText returns the [gossip] table of an agent that sends to peers from the listen address.
-func gossipText(listen netip.AddrPort, more string, peers ...*ear) string {
+// gossipConfig returns the [gossip] table of an agent that sends to peers from the listen address.
+func gossipConfig(listen netip.AddrPort, more string, peers ...*beatListener) string {
 	var list []string
 	for _, p := range peers {
 		list = append(list, fmt.Sprintf("%q", p.addr))
@@ -70,11 +70,11 @@ func gossipText(listen netip.AddrPort, more string, peers ...*ear) string {
 
 func TestReloadOfPeers(t *testing.T) {
 	t.Parallel()
-	first, second, listen := newEar(t), newEar(t), freeUDP(t)
-	f := start(t, gossipText(listen, "", first), Options{})
+	first, second, listen := newBeatListener(t), newBeatListener(t), freeUDP(t)
+	f := startAgent(t, gossipConfig(listen, "", first), Options{})
 	reload := func(text string) error {
 		t.Helper()
-		f.write(text)
+		f.writeConfig(text)
 		return f.Reload()
 	}
 	good := func(text string) {
@@ -83,14 +83,14 @@ func TestReloadOfPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first.hears(listen)
+	first.wantBeatFrom(listen)
 
-	good(gossipText(listen, "", first, second))
-	second.hears(listen)
+	good(gossipConfig(listen, "", first, second))
+	second.wantBeatFrom(listen)
 
 	// After a multicast group is added, the agent must keep sending beats to its unicast peers.
 	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), freeUDP(t).Port())
-	good(gossipText(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
+	good(gossipConfig(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
 	d, err := gossip.ParseDestination(group + ",0")
 	if err != nil {
 		t.Fatal(err)
@@ -104,18 +104,18 @@ func TestReloadOfPeers(t *testing.T) {
 	if err != nil || n == 0 || from.Addr() != listen.Addr() {
 		t.Errorf("the group received %d bytes from %v, %v, want a beat from the listen address", n, from, err)
 	}
-	second.hears(listen)
+	second.wantBeatFrom(listen)
 
 	// A reload to a port that is in use must fail and leave the old settings in place.
-	if err := reload(gossipText(second.addr, "", first)); err == nil || !strings.Contains(err.Error(), "address already in use") {
+	if err := reload(gossipConfig(second.addr, "", first)); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("port in use: got %v, want \"address already in use\"", err)
 	}
-	second.hears(listen)
+	second.wantBeatFrom(listen)
 
 	// Moving to another port frees the old one.
 	other := freeUDP(t)
-	good(gossipText(other, "", first))
-	first.hears(other)
+	good(gossipConfig(other, "", first))
+	first.wantBeatFrom(other)
 	again, err := gossip.ListenUnicast(gossip.UnicastConfig{Listen: listen})
 	if err != nil {
 		t.Errorf("the old port is still in use: %v", err)
@@ -140,9 +140,9 @@ func TestUnicastPeersOnRealSockets(t *testing.T) {
 	one, two, keys := freePort(t), freePort(t), t.TempDir()+"/keys"
 	replaceFile(t, keys, keyText(wire.NewKey(1)))
 	startPeer := func(listen, rule string) *fixture {
-		return start(t, fmt.Sprintf("{head}[gossip]\naccept = ['127.0.0.0/8']\ninterval = '250ms'\n"+
+		return startAgent(t, fmt.Sprintf("{head}[gossip]\naccept = ['127.0.0.0/8']\ninterval = '250ms'\n"+
 			"listen = %q\npeers = [%q, %q]\nkeys = %q\n", listen, one, two, keys)+
-			serveWeb(origin(t, "o").URL)+farmOfOne("green", origin(t, "green").URL)+
+			serveWeb(startOrigin(t, "o").URL)+farmOfOne("green", startOrigin(t, "green").URL)+
 			"[[route]]\npath = '/'\nsplit = { web = 100, green = 0 }\n"+rule, Options{})
 	}
 	a, b := startPeer(one, ""), startPeer(two, "[[route]]\npath = '/admin'\nallow = ['192.0.2.1']\n")

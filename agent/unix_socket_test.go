@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// atSocket starts a server on a Unix socket that echoes requests over HTTP/1.1 and h2c, and returns
-// the socket's path. Its /health page fails unless the Host header is www.test.
-func atSocket(t *testing.T) string {
+// startUnixOrigin starts a server on a Unix socket that echoes requests over HTTP/1.1 and h2c, and
+// returns the socket's path. Its /health page fails unless the Host header is www.test.
+func startUnixOrigin(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", file)
 	if err != nil {
@@ -43,7 +43,7 @@ func TestUnixSocketsAndCheckHost(t *testing.T) {
 	} {
 		text += fmt.Sprintf("[[route]]\npath = '/%s'\nfarm = %[1]q\n[[farm]]\nname = %[1]q\nmember = [{ name = %[1]q, url = %s\n", name, more)
 	}
-	f := start(t, strings.ReplaceAll(text, "SOCK", atSocket(t)), Options{})
+	f := startAgent(t, strings.ReplaceAll(text, "SOCK", startUnixOrigin(t)), Options{})
 	f.eventually(func() error {
 		if status, _ := f.get("/other"); status != http.StatusServiceUnavailable {
 			return fmt.Errorf("a member without check_host returned %d, want 503", status)

@@ -33,14 +33,14 @@ func TestAddPrediction(t *testing.T) {
 		for _, m := range f.Members {
 			m.Node.Sequence++ // simulate the next beat
 		}
-		if got := ordered(t, f, 1, sort); got != "www1 www2 www3" {
+		if got := explainOrder(t, f, 1, sort); got != "www1 www2 www3" {
 			t.Errorf("%s: got order %s after the next beat, want www1 www2 www3", sort, got)
 		}
 	}
 }
 
 func TestAddPredictionWorksAtAnyPosition(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"does not change the order", "www2\nwww1", []string{"addPrediction"}, "www1 www2"},
 		{"first in the chain", "www1 load=1\nwww2", []string{"addPrediction", "byLoad"}, "www2 www1"},
 		{"in the middle of the chain", "www1 load=1\nwww2", []string{"byLoad", "addPrediction", "byLogWindow"}, "www2"},

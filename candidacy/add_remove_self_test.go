@@ -9,7 +9,7 @@ import (
 
 func TestSelfSteps(t *testing.T) {
 	const three = "self www1\nwww2\nwww3"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"off keeps only this host", three, []string{"off"}, "www1"},
 		{"off keeps no member on a pure balancer", "www2\nwww3", []string{"off"}, ""},
 		{"off keeps no member if self was removed", three, []string{"removeSelf", "off"}, ""},

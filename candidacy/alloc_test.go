@@ -28,15 +28,15 @@ func classicChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}
 }
 
-// raceDetector reports whether the race detector is on. The detector makes sync.Pool drop items at
-// random, which causes extra allocations.
-func raceDetector() bool {
+// hasRaceDetector reports whether the race detector is on. The detector makes sync.Pool drop items
+// at random, which causes extra allocations.
+func hasRaceDetector() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 func TestDecisionsDoNotAllocate(t *testing.T) {
-	race := raceDetector()
+	race := hasRaceDetector()
 	f := hundredMembers()
 	chains := [][]string{classicChain(), candidacy.DefaultChain()}
 	for _, s := range candidacy.Builtin().Specs() {

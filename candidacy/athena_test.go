@@ -75,7 +75,7 @@ func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 		t.Run(farm.name, func(t *testing.T) {
 			chosen := map[string]int{}
 			for _, steps := range athenaChains() {
-				for _, m := range chosenBy(t, farm.text, steps) {
+				for _, m := range chosenMembers(t, farm.text, steps) {
 					chosen[m.Name]++
 					if ineligible[m.Name] || farm.farmUnavailable {
 						t.Errorf("%q selected the ineligible member %s", steps, m.Name)
@@ -89,9 +89,10 @@ func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 	}
 }
 
-// chosenBy runs a chain for many requests and returns every member that it selects. The requests
-// include retries and requests with a session. The chain runs with and without precomputation.
-func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
+// chosenMembers runs a chain for many requests and returns every member that it selects. The
+// requests include retries and requests with a session. The chain runs with and without
+// precomputation.
+func chosenMembers(t *testing.T, text string, steps []string) []*node.Member {
 	t.Helper()
 	var all []*node.Member
 	for _, ahead := range []bool{false, true} {
@@ -169,7 +170,7 @@ func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 // When a chain sorts by a statistic that was pushed through the API, static servers and nodes must
 // be ranked together in one list.
 func TestAthenaPushedStatsSortPhysicals(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{
 			"byStat sorts both kinds, members without the statistic last", mixedFarm,
 			[]string{"byStat stat.queue"},

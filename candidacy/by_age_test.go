@@ -3,7 +3,7 @@ package candidacy_test
 import "testing"
 
 func TestByAge(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"drops older members", "www1 age=1s\nwww2 age=7s", []string{"byAge 6"}, "www1"},
 		{"keeps a member exactly at the limit", "www1 age=6s", []string{"byAge 6"}, "www1"},
 		{"a millisecond more is too old", "www1 age=6001ms", []string{"byAge 6"}, ""},

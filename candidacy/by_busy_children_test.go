@@ -8,7 +8,7 @@ import (
 )
 
 func TestByBusyChildren(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"the fewest busy come first", "www1 inflight=3\nwww2 inflight=1\nwww3 inflight=2", []string{"byBusyChildren"}, "www2 www3 www1"},
 		{
 			"workers count where they are reported", "www1 inflight=1 workers=9 busy=4\nwww2 inflight=3",
@@ -53,7 +53,7 @@ func TestByBusyChildrenToleratesChangingMetrics(t *testing.T) {
 	}()
 	req := candidacytest.Request(f)
 	for range 200 {
-		if got := sorted(selectFrom(req, "byBusyChildren")); !slices.Equal(got, []string{"app1", "app2", "app3", "app4"}) {
+		if got := sortedNames(selectFrom(req, "byBusyChildren")); !slices.Equal(got, []string{"app1", "app2", "app3", "app4"}) {
 			t.Errorf("got %q, want all four members", got)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 // manyRequests is the number of requests that a test sends to measure a random distribution.
 const manyRequests = 4000
 
-// shares returns the fraction of requests for which each member is chosen. It fails the test if
-// Explain disagrees with Select.
-func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
+// measureShares returns the fraction of requests for which each member is chosen. It fails the test
+// if Explain disagrees with Select.
+func measureShares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
 	t.Helper()
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
 	req := candidacytest.Request(f)
@@ -25,7 +25,7 @@ func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
 		all[c.Select(req, candidacy.AppendCandidates(buf, req, nil))[0].Name] += 1. / manyRequests
 	}
 	for seed := range uint64(50) {
-		ordered(t, f, seed, steps...)
+		explainOrder(t, f, seed, steps...)
 	}
 	return all
 }
@@ -34,7 +34,7 @@ func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
 // of want.
 func checkShares(t *testing.T, f *node.Farm, want map[string]float64, steps ...string) {
 	t.Helper()
-	got := shares(t, f, steps...)
+	got := measureShares(t, f, steps...)
 	for _, m := range f.Candidates {
 		if diff := math.Abs(got[m.Name] - want[m.Name]); diff > 5*math.Sqrt(want[m.Name]*(1-want[m.Name])/manyRequests) {
 			t.Errorf("%q chooses %s for %.3f of the requests, want %.3f", steps, m.Name, got[m.Name], want[m.Name])
@@ -66,7 +66,7 @@ func TestByCapacityShufflesAll(t *testing.T) {
 	second := map[string]int{}
 	const requests = 3000
 	for seed := range uint64(requests) {
-		got := ordered(t, f, seed, "byCapacity")
+		got := explainOrder(t, f, seed, "byCapacity")
 		second[got[5:9]]++
 	}
 	// www2 is second if the order starts with [www1 www2] or with [www3 www2]. The expected
@@ -81,7 +81,7 @@ func TestByCapacityToleratesInvalidMetrics(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=1e15 mu=1e15\nwww2\nwww3")
 	f.Members[1].Service.Mu = math.NaN()
 	f.Members[2].Service.Slots = math.Inf(1)
-	if got := sorted(selectFrom(candidacytest.Request(f), "byCapacity")); !slices.Equal(got, []string{"www1", "www2", "www3"}) {
+	if got := sortedNames(selectFrom(candidacytest.Request(f), "byCapacity")); !slices.Equal(got, []string{"www1", "www2", "www3"}) {
 		t.Errorf("got %q, want all three members", got)
 	}
 	checkErrors(t, map[string]string{"byCapacity 1": `byCapacity: unexpected argument "1" (usage: byCapacity)`})

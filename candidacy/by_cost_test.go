@@ -8,7 +8,7 @@ import (
 )
 
 func TestByCost(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"the lowest load is the cheapest", "www1 mem=50% load=3\nwww2 mem=50% load=1", []string{"byCost"}, "www2 www1"},
 		{"the most free memory is the cheapest", "www1 mem=80% load=1\nwww2 mem=50% load=1", []string{"byCost"}, "www2 www1"},
 		{
@@ -36,12 +36,12 @@ func TestByCost(t *testing.T) {
 // counts, so the hosts are sorted by memory alone.
 func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
-	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {
+	if got := explainOrder(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {
 		t.Errorf("high-water mark 16: got order %s, want www3 www1 www2", got)
 	}
 	blind := candidacytest.Cluster(hosts)
 	blind.HighWater = 512
-	if got := ordered(t, blind, 1, "byCost"); got != "www3 www2 www1" {
+	if got := explainOrder(t, blind, 1, "byCost"); got != "www3 www2 www1" {
 		t.Errorf("high-water mark 512: got order %s, want www3 www2 www1 (by memory only)", got)
 	}
 }
@@ -50,7 +50,7 @@ func TestByCostToleratesInvalidMetrics(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 load=1e15\nwww3 mem=50%\nwww4 load=1")
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	f.Members[2].Node.Stats.MemAvailable = math.MaxUint64
-	if got := ordered(t, f, 1, "byCost"); got != "www3 www4 www2 www1" {
+	if got := explainOrder(t, f, 1, "byCost"); got != "www3 www4 www2 www1" {
 		t.Errorf("got order %s, want www3 www4 www2 www1", got)
 	}
 }

@@ -3,7 +3,7 @@ package candidacy_test
 import "testing"
 
 func TestByCPU(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"the most idle comes first", "www1 idle=10%\nwww2 idle=93%\nwww3 idle=50%", []string{"byCPU"}, "www2 www3 www1"},
 		{
 			"each predicted request uses one CPU", "www1 idle=90% cpus=4 predicted=1\nwww2 idle=70%\nwww3 idle=100% predicted=1",

@@ -61,7 +61,7 @@ func TestByExpr(t *testing.T) {
 		{"bias for self", `byExpr load1 - (self ? 3 : 0)`, "www1 www4 www2 www3 app5"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if got := runOn(candidacytest.Cluster(farm), row.step); got != row.want {
+			if got := runStep(candidacytest.Cluster(farm), row.step); got != row.want {
 				t.Errorf("%s: got %q, want %q", row.step, got, row.want)
 			}
 			got := selectFrom(candidacytest.Request(candidacytest.Cluster(farm)), row.step) // uses the step's First function, if any
@@ -72,9 +72,9 @@ func TestByExpr(t *testing.T) {
 	}
 }
 
-// runOn calls the step's Run function on the farm's candidates and returns the resulting names in
+// runStep calls the step's Run function on the farm's candidates and returns the resulting names in
 // order.
-func runOn(f *node.Farm, step string) string {
+func runStep(f *node.Farm, step string) string {
 	req := candidacytest.Request(f)
 	run := candidacytest.Step(candidacy.Builtin(), step).Run
 	return candidacytest.Names(run(req, candidacy.AppendCandidates(nil, req, nil)))
@@ -93,7 +93,7 @@ func TestByExprReadsLabels(t *testing.T) {
 		`byExpr label("rack") == "7" ? 2 : 1`:   "www2 www3 app4 app5 www1",
 		`byExpr has("gpu") || ("rack" | has())`: "www1 www2",
 	} {
-		if got := runOn(f, step); got != want {
+		if got := runStep(f, step); got != want {
 			t.Errorf("%s: got %q, want %q", step, got, want)
 		}
 	}
@@ -119,7 +119,7 @@ func TestByExprReadsPushedStats(t *testing.T) {
 		`byExpr stat("load1") < 1 or ("queue" | stat()) > 2`:              "app1",
 		`byExpr has("stat") or label("stat") != "" or stat('queue') == 1`: "app2",
 	} {
-		if got := runOn(f, step); got != want {
+		if got := runStep(f, step); got != want {
 			t.Errorf("%s: got %q, want %q", step, got, want)
 		}
 	}
@@ -241,7 +241,7 @@ func TestByExprAllocatesLittle(t *testing.T) {
 		req := candidacytest.Request(f)
 		buf := make([]*node.Member, 0, len(f.Candidates)+1)
 		n := testing.AllocsPerRun(20, func() { c.Select(req, c.AppendCandidates(buf, req, nil)) })
-		if n > limit && !raceDetector() {
+		if n > limit && !hasRaceDetector() {
 			t.Errorf("%s allocates %v times for a hundred candidates, want at most %v", step, n, limit)
 		}
 	}
@@ -250,7 +250,7 @@ func TestByExprAllocatesLittle(t *testing.T) {
 // Concurrent evaluations of one expression must each see their own request.
 func TestByExprConcurrent(t *testing.T) {
 	c := candidacytest.Chain(candidacy.Builtin(), `byExpr name == host ? 0 : 1`)
-	f := candidacytest.Cluster(nodes(8))
+	f := candidacytest.Cluster(numberedNodes(8))
 	var wg sync.WaitGroup
 	for _, m := range f.Members {
 		wg.Go(func() {

@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// chosenFor runs the chain "byHash path" for the given number of different URL paths. It returns a
-// map from each URL path to the name of the chosen member.
-func chosenFor(f *node.Farm, paths int) map[string]string {
+// choicesByPath runs the chain "byHash path" for the given number of different URL paths. It
+// returns a map from each URL path to the name of the chosen member.
+func choicesByPath(f *node.Farm, paths int) map[string]string {
 	c := candidacytest.Chain(candidacy.Builtin(), "byHash path")
 	out := map[string]string{}
 	for i := range paths {
@@ -30,7 +30,7 @@ func chosenFor(f *node.Farm, paths int) map[string]string {
 func TestByHashDistributesKeysEvenly(t *testing.T) {
 	const paths, members = 8000, 8
 	count := map[string]int{}
-	for _, name := range chosenFor(candidacytest.Cluster(identicalNodes(members)), paths) {
+	for _, name := range choicesByPath(candidacytest.Cluster(identicalNodes(members)), paths) {
 		count[name]++
 	}
 	for name, n := range count {
@@ -45,10 +45,10 @@ func TestByHashDistributesKeysEvenly(t *testing.T) {
 
 func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
 	f := candidacytest.Cluster(identicalNodes(8))
-	before := chosenFor(f, 4000)
+	before := choicesByPath(f, 4000)
 	gone := f.Candidates[3].Name
 	f.Candidates = slices.Delete(slices.Clone(f.Candidates), 3, 4)
-	after, now := chosenFor(f, 4000), map[string]int{}
+	after, now := choicesByPath(f, 4000), map[string]int{}
 	for path, name := range before {
 		switch {
 		case name == gone:
@@ -66,11 +66,11 @@ func TestByHashIsTheSameOnEveryHost(t *testing.T) {
 	// The order in which byHash ranks the members must never change, because agents of different
 	// versions must send a given request to the same member.
 	f := candidacytest.Cluster("www1\nwww2\nwww3\nphysical app1")
-	if got := ordered(t, f, 1, "byHash path"); got != ordered(t, f, 2, "byRandom", "byHash path") {
+	if got := explainOrder(t, f, 1, "byHash path"); got != explainOrder(t, f, 2, "byRandom", "byHash path") {
 		t.Errorf("result depends on the input order: %s", got)
 	}
 	const want = "app1 www2 www3 www1"
-	if got := ordered(t, f, 1, "byHash host"); got != want {
+	if got := explainOrder(t, f, 1, "byHash host"); got != want {
 		t.Errorf("www.example.com: got order %s, want %s", got, want)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 func TestByHostname(t *testing.T) {
 	const mixed = "alpha1\nsun2\nwww3\nphysical wwwapp"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"matches a substring", mixed, []string{"byHostname ww"}, "www3 wwwapp"},
 		{"alternation", mixed, []string{"byHostname (sun|alpha)"}, "alpha1 sun2"},
 		{"anchors", mixed, []string{"byHostname ^www[0-9]+$"}, "www3"},

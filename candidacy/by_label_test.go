@@ -7,7 +7,7 @@ import (
 
 func TestByLabel(t *testing.T) {
 	const farm = "www1 label=disk=ssd label=gpu\nwww2 label=disk=hdd\nwww3\nwww4 label=disk\nphysical app1"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"keeps members with the key", farm, []string{"byLabel disk"}, "www1 www2 www4"},
 		{"key and value", farm, []string{"byLabel disk=ssd"}, "www1"},
 		{"empty value", farm, []string{"byLabel disk="}, "www4"},

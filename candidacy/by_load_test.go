@@ -13,7 +13,7 @@ import (
 )
 
 func TestByLoad(t *testing.T) {
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"the lowest load comes first", "www1 load=3\nwww2 load=0.2\nwww3 load=1", []string{"byLoad"}, "www2 www3 www1"},
 		{"equal loads keep their order", "www1 load=1\nwww2\nwww3 load=1\nwww4", []string{"byLoad"}, "www2 www4 www1 www3"},
 		{"a bias favours self", "self www1 load=0.7\nwww2 load=0.3", []string{"byLoad 0.5"}, "www1 www2"},
@@ -46,7 +46,7 @@ func TestSortLargeFarm(t *testing.T) {
 	f := candidacytest.Cluster(b.String())
 	want := slices.Clone(f.Candidates)
 	slices.Reverse(want)
-	if got := ordered(t, f, 1, "byLoad"); got != candidacytest.Names(want) {
+	if got := explainOrder(t, f, 1, "byLoad"); got != candidacytest.Names(want) {
 		t.Errorf("got order %s, want the reverse of the input", got)
 	}
 }

@@ -15,7 +15,7 @@ func TestByLogWindowKeepsTheLogarithm(t *testing.T) {
 		0: 0, 1: 1, 2: 1, 3: 1, 4: 2, 7: 2, 8: 3, 10: 3, 15: 3, 16: 4, 64: 6, 100: 6,
 	} {
 		t.Run(fmt.Sprintf("%d of %d", want, n), func(t *testing.T) {
-			f := candidacytest.Cluster(nodes(n))
+			f := candidacytest.Cluster(numberedNodes(n))
 			got := selectFrom(candidacytest.Request(f), "byLogWindow")
 			if !slices.Equal(got, f.Candidates[:want]) {
 				t.Errorf("got %q of %q, want the first %d", candidacytest.Names(got), candidacytest.Names(f.Candidates), want)
@@ -33,7 +33,7 @@ func TestByLogWindowKeepsTwoForLoadSorters(t *testing.T) {
 	} {
 		c := candidacytest.Chain(candidacy.Builtin(), strings.Split("byAge,byRandom,"+steps, ",")...)
 		for n, want := range map[int]int{1: 1, 2: minKept, 3: minKept, 4: 2, 8: 3} {
-			req := candidacytest.Request(candidacytest.Cluster(nodes(n)))
+			req := candidacytest.Request(candidacytest.Cluster(numberedNodes(n)))
 			for _, mode := range []string{"plain", "precomputed"} {
 				if got := len(c.Select(req, c.AppendCandidates(nil, req, nil))); got != want {
 					t.Errorf("%s, %s: kept %d of %d, want %d", steps, mode, got, n, want)

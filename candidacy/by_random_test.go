@@ -10,8 +10,8 @@ import (
 	"backhand/candidacy/candidacytest"
 )
 
-// The nodes helper returns the description of a cluster with n nodes, named www1, www2 and so on.
-func nodes(n int) string {
+// numberedNodes returns the description of a cluster with n nodes, named www1, www2 and so on.
+func numberedNodes(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "www%d\n", i+1)
@@ -21,8 +21,8 @@ func nodes(n int) string {
 
 func TestByRandomKeepsAll(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 9} {
-		req := candidacytest.Request(candidacytest.Cluster(nodes(n)))
-		if got, want := sorted(selectFrom(req, "byRandom")), sorted(req.Farm.Members); !slices.Equal(got, want) {
+		req := candidacytest.Request(candidacytest.Cluster(numberedNodes(n)))
+		if got, want := sortedNames(selectFrom(req, "byRandom")), sortedNames(req.Farm.Members); !slices.Equal(got, want) {
 			t.Errorf("input %q: got %q, want the same members", want, got)
 		}
 	}
@@ -30,7 +30,7 @@ func TestByRandomKeepsAll(t *testing.T) {
 
 func TestByRandomIsUniform(t *testing.T) {
 	const each = 1000
-	f := candidacytest.Cluster(nodes(3))
+	f := candidacytest.Cluster(numberedNodes(3))
 	req := candidacytest.Request(f)
 	count := map[string]int{}
 	for range 6 * each {

@@ -114,7 +114,7 @@ func TestByRoundRobinIgnoresPinnedRequests(t *testing.T) {
 }
 
 func TestByRoundRobinExplainsNextTurn(t *testing.T) {
-	chain, req := newRoundRobin(nodes(3))
+	chain, req := newRoundRobin(numberedNodes(3))
 	seen := map[*node.Member]bool{}
 	for range 3 {
 		explained := chain.Explain(req, chain.AppendCandidates(nil, req, nil))[0].Kept[0].Member
@@ -128,7 +128,7 @@ func TestByRoundRobinExplainsNextTurn(t *testing.T) {
 func TestByRoundRobinStartDependsOnFront(t *testing.T) {
 	starts := map[string]int{}
 	for i := range uint64(40) {
-		chain, req := newRoundRobin(nodes(4))
+		chain, req := newRoundRobin(numberedNodes(4))
 		req.Farm.Front = node.Mix(i)
 		starts[chooseMember(chain, req).Name]++
 	}
@@ -154,7 +154,7 @@ func TestByRoundRobinDoesNotAllocate(t *testing.T) {
 	chain, req := newRoundRobin(weightedNodes(64) + "gone unreachable=true")
 	buf := make([]*node.Member, 0, 66)
 	decide := func() { chain.Select(req, chain.AppendCandidates(buf, req, nil)) }
-	if n := testing.AllocsPerRun(100, decide); n > 0 && !raceDetector() {
+	if n := testing.AllocsPerRun(100, decide); n > 0 && !hasRaceDetector() {
 		t.Errorf("a decision allocates %v times", n)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 func TestByStat(t *testing.T) {
 	const farm = "www1 load=3 mem=20%\nwww2 load=1 mem=90%\nwww3 load=2\nphysical app1"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"the lowest comes first", farm, []string{"byStat load1"}, "www2 www3 www1 app1"},
 		{"asc is the default", farm, []string{"byStat load1 asc"}, "www2 www3 www1 app1"},
 		{"desc reverses the order", farm, []string{"byStat load1 desc"}, "www1 www3 www2 app1"},
@@ -39,7 +39,7 @@ func TestByStat(t *testing.T) {
 
 func TestByStatWithPushedStats(t *testing.T) {
 	const farm = "www1 stat.queue=2 load=9\nwww2\nphysical app1 stat.queue=3 stat.load1=0.5\nphysical app2 stat.queue=1"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"sorts nodes and physicals, missing values last", farm, []string{"byStat stat.queue"}, "app2 www1 app1 www2"},
 		{"missing values sort last with desc", farm, []string{"byStat stat.queue desc"}, "app1 www1 app2 www2"},
 		{"a bound drops members without the statistic", farm, []string{"byStat stat.queue <3"}, "www1 app2"},

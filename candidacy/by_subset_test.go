@@ -19,21 +19,21 @@ func identicalNodes(n int) string {
 	return b.String()
 }
 
-// The subset helper runs one chain step and returns the members that it keeps. The front argument
+// keptMembers runs one chain step and returns the members that it keeps. The front argument
 // is the ID of the load balancer that runs the step. The share argument is the fraction of the
 // cluster's traffic which that load balancer handles.
-func subset(f *node.Farm, front uint64, share float64, step string) []*node.Member {
+func keptMembers(f *node.Farm, front uint64, share float64, step string) []*node.Member {
 	f.Front, f.Share = front, share
 	return selectFrom(candidacytest.Request(f), step)
 }
 
 func TestBySubset(t *testing.T) {
 	f := candidacytest.Cluster(identicalNodes(200))
-	a, b := subset(f, 1, 0.001, "bySubset 64"), subset(f, 2, 0.001, "bySubset 64")
+	a, b := keptMembers(f, 1, 0.001, "bySubset 64"), keptMembers(f, 2, 0.001, "bySubset 64")
 	if len(a) != 64 || len(b) != 64 {
 		t.Fatalf("got subsets of %d and %d members, want 64", len(a), len(b))
 	}
-	if again := subset(f, 1, 0.001, "bySubset 64"); !slices.Equal(a, again) {
+	if again := keptMembers(f, 1, 0.001, "bySubset 64"); !slices.Equal(a, again) {
 		t.Error("the same front got a different subset the second time")
 	}
 	common := 0
@@ -48,13 +48,13 @@ func TestBySubset(t *testing.T) {
 	if !slices.IsSortedFunc(a, func(x, y *node.Member) int { return strings.Compare(x.Name, y.Name) }) {
 		t.Error("bySubset changed the order of the members")
 	}
-	if got := subset(f, 1, 0.5, "bySubset 64"); len(got) != 200 {
+	if got := keptMembers(f, 1, 0.5, "bySubset 64"); len(got) != 200 {
 		t.Errorf("share 0.5: got %d of 200 members, want all", len(got))
 	}
-	if got := subset(f, 1, 0.02, "bySubset 10"); len(got) != 80 {
+	if got := keptMembers(f, 1, 0.02, "bySubset 10"); len(got) != 80 {
 		t.Errorf("share 0.02: got %d of 200 members, want 80 (20 times the share)", len(got))
 	}
-	if got := subset(candidacytest.Cluster(identicalNodes(64)), 1, 0.001, "bySubset"); len(got) != 64 {
+	if got := keptMembers(candidacytest.Cluster(identicalNodes(64)), 1, 0.001, "bySubset"); len(got) != 64 {
 		t.Errorf("got %d of 64 members, want all", len(got))
 	}
 }
@@ -67,7 +67,7 @@ func TestSubsetsAreFairAndStable(t *testing.T) {
 	count := map[*node.Member]int{}
 	before := map[uint64][]*node.Member{}
 	for front := range uint64(400) {
-		got := subset(f, node.Mix(front), 0.001, "bySubset 10")
+		got := keptMembers(f, node.Mix(front), 0.001, "bySubset 10")
 		before[front] = slices.Clone(got)
 		for _, m := range got {
 			count[m]++
@@ -82,7 +82,7 @@ func TestSubsetsAreFairAndStable(t *testing.T) {
 	f.Candidates = slices.DeleteFunc(f.Candidates, func(m *node.Member) bool { return m == gone })
 	for front := range uint64(400) {
 		fresh := 0
-		for _, m := range subset(f, node.Mix(front), 0.001, "bySubset 10") {
+		for _, m := range keptMembers(f, node.Mix(front), 0.001, "bySubset 10") {
 			if !slices.Contains(before[front], m) {
 				fresh++
 			}

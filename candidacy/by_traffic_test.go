@@ -42,9 +42,9 @@ func recordLoad(f *node.Farm, all ...loadReport) {
 	}
 }
 
-// The ordered helper runs a chain with Explain and returns the names of the resulting members, in
+// explainOrder runs a chain with Explain and returns the names of the resulting members, in
 // order. It fails the test if Select chooses a different first member.
-func ordered(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
+func explainOrder(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
 	t.Helper()
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
 	req := candidacytest.Request(f)
@@ -177,7 +177,7 @@ func TestByTraffic(t *testing.T) {
 				steps = strings.Split(row.step, ",")
 			}
 			for seed := range uint64(20) {
-				if got := ordered(t, f, seed, steps...); got != row.want {
+				if got := explainOrder(t, f, seed, steps...); got != row.want {
 					t.Fatalf("got order %s, want %s", got, row.want)
 				}
 			}
@@ -189,7 +189,7 @@ func TestByTrafficBreaksTiesAtRandom(t *testing.T) {
 	f := candidacytest.Cluster("physical a\nphysical b\nphysical c")
 	seen := map[string]int{}
 	for seed := range uint64(600) {
-		seen[ordered(t, f, seed, "byTraffic")]++
+		seen[explainOrder(t, f, seed, "byTraffic")]++
 	}
 	for order, n := range seen {
 		if n < 60 || n > 140 {

@@ -7,7 +7,7 @@ import (
 
 func TestByZone(t *testing.T) {
 	const farm = "self www1 zone=a load=1\nwww2 zone=b\nwww3 zone=a\nwww4\nphysical app1"
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{"keeps members in this host's zone", farm, []string{"byZone"}, "www1 www3"},
 		{"explicit zone", farm, []string{"byZone b"}, "www2"},
 		{"keeps all if the zone is empty", farm, []string{"byZone c"}, "www1 www2 www3 www4 app1"},

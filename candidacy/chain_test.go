@@ -194,7 +194,7 @@ func TestExplainReportsEachStep(t *testing.T) {
 
 func TestExplainMatchesSelect(t *testing.T) {
 	c := candidacytest.Chain(candidacy.Builtin(), "byAge 6b", "byRandom", "byLogWindow", "byLoad 0.5", "addSelf")
-	f := candidacytest.Cluster("self www0 load=1\n" + nodes(30))
+	f := candidacytest.Cluster("self www0 load=1\n" + numberedNodes(30))
 	for seed := range uint64(50) {
 		req := candidacytest.Request(f)
 		req.Rand = candidacytest.Rand(seed)

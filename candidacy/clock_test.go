@@ -13,8 +13,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// A clock simulates a host whose wall clock is changed while its monotonic clock runs normally.
-type clock struct {
+// A jumpingClock simulates a host whose wall clock is changed while its monotonic clock runs
+// normally.
+type jumpingClock struct {
 	t     *testing.T
 	began time.Time
 	set   time.Duration // offset of the wall clock
@@ -23,7 +24,7 @@ type clock struct {
 // The after method returns what time.Now would return once d has passed since the clock started. It
 // modifies the private fields of a time.Time, because there is no other way to make the wall and
 // monotonic readings disagree. That is fragile, so the method verifies its result.
-func (c *clock) after(d time.Duration) time.Time {
+func (c *jumpingClock) after(d time.Duration) time.Time {
 	c.t.Helper()
 	now := c.began.Add(d)
 	const secondsAt = 30 // bit offset of the seconds in the first word, above the nanoseconds
@@ -40,12 +41,12 @@ func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	began := time.Now()
 	for _, chain := range []string{"auto", "byRandom\nbySlowStart 90s", "byRandom\nbyError 5s", "byTraffic", "byRandom\nbyAge 6", "removeSelf\nbyAge 6b\nbySlowStart 5m\nbyTraffic\norElse 2"} {
 		t.Run(chain, func(t *testing.T) {
-			want := chosen(&clock{t, began, 0}, strings.Split(chain, "\n"))
+			want := chosenAfterJump(&jumpingClock{t, began, 0}, strings.Split(chain, "\n"))
 			if strings.Count(want, "www") < 50 {
 				t.Fatalf("too few members were chosen: %s", want)
 			}
 			for _, set := range []time.Duration{-5 * time.Hour, -time.Minute, time.Minute, 5 * time.Hour, 24 * 365 * time.Hour} {
-				if got := chosen(&clock{t, began, set}, strings.Split(chain, "\n")); got != want {
+				if got := chosenAfterJump(&jumpingClock{t, began, set}, strings.Split(chain, "\n")); got != want {
 					t.Errorf("wall clock shifted by %v: got\n%s\nwant\n%s", set, got, want)
 				}
 			}
@@ -53,10 +54,10 @@ func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	}
 }
 
-// The chosen helper returns the members that a chain chooses in the minutes after the wall clock
+// chosenAfterJump returns the members that a chain chooses in the minutes after the wall clock
 // jumps. The farm has three members: www1 reported a high load, www2 joined recently, and www3 had
 // failed requests and a failed connection.
-func chosen(c *clock, steps []string) string {
+func chosenAfterJump(c *jumpingClock, steps []string) string {
 	live, set := node.NewLiveSet(), c.set
 	c.set = 0
 	snapshot := func(at time.Duration, nodes int) *node.Farm {

@@ -92,7 +92,7 @@ func TestActiveRequestsCountAsLoad(t *testing.T) {
 	const other = "\nwww2 slots=4 load=0.4 idle=90% busy=1"
 	for _, function := range loadSorters {
 		chain := []string{function}
-		checkRows(t, []row{
+		checkChainCases(t, []chainCase{
 			{"own requests", "www1 slots=4 outstanding=2" + other, chain, "www2 www1"},
 			{"requests of other fronts", "www1 slots=4 heard=2" + other, chain, "www2 www1"},
 			{"a batch job", "www1 slots=4 load=12 idle=0% busy=12" + other + " outstanding=3", chain, "www2 www1"},
@@ -100,7 +100,7 @@ func TestActiveRequestsCountAsLoad(t *testing.T) {
 			{"an Athena assignment counts once", "www1 outstanding=3\nwww2 outstanding=2 predicted=2", chain, "www2 www1"},
 		})
 	}
-	checkRows(t, []row{
+	checkChainCases(t, []chainCase{
 		{
 			"a high mark does not hide a queue",
 			"www1 slots=4 mem=20% outstanding=8\nwww2 slots=4 mem=60%\ndb farm=other load=500",
@@ -201,13 +201,13 @@ func TestUnavailableMembersComeLast(t *testing.T) {
 	f := candidacytest.Cluster("www1 unreachable=true\nwww2\nphysical app1 unreachable=true\nphysical app2 outstanding=1")
 	f.Members[1].Service.Full = true
 	for _, function := range loadSorters {
-		if got, want := ordered(t, f, 1, function), "app2 www2 www1 app1"; got != want {
+		if got, want := explainOrder(t, f, 1, function), "app2 www2 www1 app1"; got != want {
 			t.Errorf("%s: got %s, want %s", function, got, want)
 		}
 		c, req := candidacytest.Chain(candidacy.Builtin(), function), candidacytest.Request(f)
 		buf := make([]*node.Member, 0, len(f.Candidates)+1)
 		n := testing.AllocsPerRun(20, func() { c.Select(req, c.AppendCandidates(buf, req, nil)) })
-		if n > 0 && !raceDetector() {
+		if n > 0 && !hasRaceDetector() {
 			t.Errorf("%s: got %v allocations, want 0", function, n)
 		}
 	}
@@ -237,7 +237,7 @@ func TestAddPredictionSpreadsSequentialRequests(t *testing.T) {
 			m.Live.StartClass(node.ClassOf(req.Method, req.Host, req.Path))
 			m.Live.End()
 		})
-		if n := req.Farm.Members[0].Live.Chosen(); n != 5 || allocations > 0 && !raceDetector() {
+		if n := req.Farm.Members[0].Live.Chosen(); n != 5 || allocations > 0 && !hasRaceDetector() {
 			t.Errorf("%s: www1 got %d of 10 requests, with %v allocations each", function, n, allocations)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"backhand/candidacy/candidacytest"
 )
 
-// describeUnfit returns one line for each ineligible member, with the reason.
-func describeUnfit(cluster string) string {
+// describeIneligible returns one line for each ineligible member, with the reason.
+func describeIneligible(cluster string) string {
 	var b strings.Builder
 	for _, m := range candidacy.Unfit(candidacytest.Request(candidacytest.Cluster(cluster))) {
 		fmt.Fprintf(&b, "%s: %s\n", m.Member.Name, m.Note)
@@ -39,7 +39,7 @@ func TestUnfitReportsReasons(t *testing.T) {
 		{"state of another farm is ignored", "www1\nfarm reports off", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if got := describeUnfit(row.cluster); got != row.want {
+			if got := describeIneligible(row.cluster); got != row.want {
 				t.Errorf("got\n%swant\n%s", got, row.want)
 			}
 		})

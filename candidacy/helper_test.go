@@ -10,22 +10,24 @@ import (
 	"backhand/gossip/node"
 )
 
-// A row is a test case. Running the chain on the cluster must return the members in want, in order.
-type row struct {
+// A chainCase is a test case. Running the chain on the cluster must return the members in want, in
+// order.
+type chainCase struct {
 	name    string
 	cluster string
 	chain   []string
 	want    string
 }
 
-// checkRows runs each row's chain on its cluster and compares the result with the expected members.
-func checkRows(t *testing.T, rows []row) {
+// checkChainCases runs each row's chain on its cluster and compares the result with the expected
+// members.
+func checkChainCases(t *testing.T, rows []chainCase) {
 	t.Helper()
 	for _, r := range rows {
 		t.Run(r.name, func(t *testing.T) {
 			got := ""
 			if f := candidacytest.Cluster(r.cluster); len(f.Candidates) > 0 {
-				got = ordered(t, f, 1, r.chain...)
+				got = explainOrder(t, f, 1, r.chain...)
 			}
 			if got != r.want {
 				t.Errorf("%q: got %q, want %q", r.chain, got, r.want)
@@ -80,9 +82,9 @@ func printMark(lead string, m candidacy.Mark) {
 	fmt.Printf("%s%s (%s)\n", lead, m.Member.Name, m.Note)
 }
 
-// The sorted helper returns the members' names in alphabetical order, so that tests can compare
+// sortedNames returns the members' names in alphabetical order, so that tests can compare
 // results whose order is random.
-func sorted(members []*node.Member) []string {
+func sortedNames(members []*node.Member) []string {
 	names := make([]string, len(members))
 	for i, m := range members {
 		names[i] = m.Name

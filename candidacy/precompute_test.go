@@ -94,8 +94,8 @@ func largeFarm(n int) *node.Farm {
 	return f
 }
 
-// decide prepares a chain and returns a function that makes one decision with it.
-func decide(f *node.Farm, steps ...string) func() []*node.Member {
+// newDecider prepares a chain and returns a function that makes one decision with it.
+func newDecider(f *node.Farm, steps ...string) func() []*node.Member {
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
 	req := candidacytest.Request(f)
 	c.Prepare(f, req.Now)
@@ -105,8 +105,8 @@ func decide(f *node.Farm, steps ...string) func() []*node.Member {
 
 func TestPreparedDecisionsDoNotAllocate(t *testing.T) {
 	for _, chain := range [][]string{classicChain(), candidacy.DefaultChain()} {
-		d := decide(largeFarm(300), chain...)
-		if n := testing.AllocsPerRun(20, func() { d() }); n > 0 && !raceDetector() {
+		d := newDecider(largeFarm(300), chain...)
+		if n := testing.AllocsPerRun(20, func() { d() }); n > 0 && !hasRaceDetector() {
 			t.Errorf("%q allocates %v times", chain, n)
 		}
 	}
@@ -115,7 +115,7 @@ func TestPreparedDecisionsDoNotAllocate(t *testing.T) {
 // BenchmarkAuto64Of1000 measures one decision of the auto chain in a farm of 1,000 members. It
 // should take at most 1 µs.
 func BenchmarkAuto64Of1000(b *testing.B) {
-	d := decide(largeFarm(1000), candidacy.Auto)
+	d := newDecider(largeFarm(1000), candidacy.Auto)
 	if n := len(d()); n != 64 {
 		b.Fatalf("got %d of 1000 members, want 64", n)
 	}
@@ -126,7 +126,7 @@ func BenchmarkAuto64Of1000(b *testing.B) {
 }
 
 func BenchmarkClassicChainOf100(b *testing.B) {
-	d := decide(hundredMembers(), classicChain()...)
+	d := newDecider(hundredMembers(), classicChain()...)
 	b.ReportAllocs()
 	for b.Loop() {
 		d()

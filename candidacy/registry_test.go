@@ -101,7 +101,7 @@ func TestCustomFunctionsCombineWithBuiltins(t *testing.T) {
 		n := a.Int("N", 1, 1)
 		return candidacy.Step{Run: func(_ *candidacy.Request, in []*node.Member) []*node.Member { return in[:min(n, len(in))] }}
 	}})
-	req := candidacytest.Request(candidacytest.Cluster(nodes(3)))
+	req := candidacytest.Request(candidacytest.Cluster(numberedNodes(3)))
 	c := candidacytest.Chain(r, "first 2", "byLoad")
 	if got := candidacytest.Names(c.Select(req, candidacy.AppendCandidates(nil, req, nil))); got != "www1 www2" {
 		t.Errorf("got %q, want www1 www2", got)

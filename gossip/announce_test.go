@@ -17,7 +17,7 @@ import (
 func TestLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := join(t, network, 1)
+		a := startAgent(t, network, 1)
 		out := newRecorder(network.Transport(address(2)))
 		b := &agent{}
 		b.run(t, b.config(2, out))
@@ -25,7 +25,7 @@ func TestLeave(t *testing.T) {
 
 		began, before := time.Now(), len(out.beats())
 		b.Leave(t.Context())
-		a.mustSee(t, "after Leave returns", "www2 leaving")
+		a.wantPeers(t, "after Leave returns", "www2 leaving")
 		if took := time.Since(began); took != 100*time.Millisecond {
 			t.Errorf("Leave took %v, want 100ms for three beats 50 ms apart", took)
 		}
@@ -38,10 +38,10 @@ func TestLeave(t *testing.T) {
 				t.Error("a beat after Leave does not have the state Leaving")
 			}
 		}
-		a.mustSee(t, "later", "www2 leaving")
+		a.wantPeers(t, "later", "www2 leaving")
 		b.stop()
 		time.Sleep(time.Hour + time.Second)
-		a.mustSee(t, "an hour later", "")
+		a.wantPeers(t, "an hour later", "")
 	})
 }
 
@@ -49,11 +49,11 @@ func TestLeaveIsSeenWithin100ms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		network.Set(gossiptest.Conditions{Delay: time.Millisecond})
-		a, b := join(t, network, 1), join(t, network, 2)
+		a, b := startAgent(t, network, 1), startAgent(t, network, 2)
 		time.Sleep(time.Minute)
 		go b.Leave(t.Context())
 		time.Sleep(100 * time.Millisecond)
-		a.mustSee(t, "after 100 ms", "www2 leaving")
+		a.wantPeers(t, "after 100 ms", "www2 leaving")
 	})
 }
 
@@ -87,12 +87,12 @@ func TestLeaveNeverHangs(t *testing.T) {
 func TestDrainIsSeenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := join(t, network, 1), join(t, network, 2)
+		a, b := startAgent(t, network, 1), startAgent(t, network, 2)
 		time.Sleep(10*time.Second + 300*time.Millisecond)
 		for _, s := range []node.State{node.Draining, node.Up, node.Draining} {
 			b.state.Store(int32(s))
 			b.Beat()
-			a.mustSee(t, "at once", "www2 "+s.String())
+			a.wantPeers(t, "at once", "www2 "+s.String())
 			time.Sleep(400 * time.Millisecond)
 		}
 	})
@@ -102,10 +102,10 @@ func TestDrainIsSeenAtOnce(t *testing.T) {
 type recorder struct {
 	gossip.Transport
 	mu   sync.Mutex
-	sent []sent
+	sent []sentBeat
 }
 
-type sent struct {
+type sentBeat struct {
 	node.Node
 	at time.Time
 }
@@ -118,12 +118,12 @@ func (r *recorder) Send(b []byte) error {
 		return err
 	}
 	r.mu.Lock()
-	r.sent = append(r.sent, sent{beat.Node, time.Now()})
+	r.sent = append(r.sent, sentBeat{beat.Node, time.Now()})
 	r.mu.Unlock()
 	return r.Transport.Send(b)
 }
 
-func (r *recorder) beats() []sent {
+func (r *recorder) beats() []sentBeat {
 	synctest.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,14 +131,14 @@ func (r *recorder) beats() []sent {
 }
 
 // gaps returns the times between beats.
-func gaps(beats []sent) (d []time.Duration) {
+func gaps(beats []sentBeat) (d []time.Duration) {
 	for i := range len(beats) - 1 {
 		d = append(d, beats[i+1].at.Sub(beats[i].at))
 	}
 	return d
 }
 
-func record(t *testing.T) (*agent, *recorder) {
+func startRecordedAgent(t *testing.T) (*agent, *recorder) {
 	t.Helper()
 	r := newRecorder(gossiptest.NewNetwork(1).Transport(address(1)))
 	a := &agent{}
@@ -148,7 +148,7 @@ func record(t *testing.T) (*agent, *recorder) {
 func TestStartupBurstThenJitter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		_, r := record(t)
+		_, r := startRecordedAgent(t)
 		time.Sleep(5 * time.Minute)
 		beats := r.beats()
 		got := gaps(beats)
@@ -178,7 +178,7 @@ func TestStartupBurstThenJitter(t *testing.T) {
 
 func TestExtraBeatsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, r := record(t)
+		a, r := startRecordedAgent(t)
 		time.Sleep(10 * time.Second)
 		before := len(r.beats())
 		for range 1000 {
@@ -199,7 +199,7 @@ func TestExtraBeatsAreRateLimited(t *testing.T) {
 
 func TestSetInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, r := record(t)
+		a, r := startRecordedAgent(t)
 		time.Sleep(10 * time.Second)
 		for _, d := range []time.Duration{99 * time.Millisecond, time.Hour} {
 			if err := a.SetInterval(d); err == nil {

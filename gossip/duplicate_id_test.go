@@ -15,16 +15,18 @@ import (
 // which makes the node's real beats look outdated. The table must not ignore the real node forever.
 func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	real := func(sequence uint64, at time.Time) Result { return table.Observe(beat(1, sequence, "a"), from, at) }
+	real := func(sequence uint64, at time.Time) Result {
+		return table.Observe(beat(1, sequence, "a"), senderAddr, at)
+	}
 	real(1, start)
-	table.Observe(beat(wire.MaxCounter-1, 1, "a"), from, start)
+	table.Observe(beat(wire.MaxCounter-1, 1, "a"), senderAddr, start)
 	if got := real(2, start.Add(time.Second)); got != Replay {
 		t.Errorf("soon after the forged beat: got %v, want Replay", got)
 	}
 	if got := real(8, start.Add(7*time.Second)); got != Updated {
 		t.Errorf("after the forged sender fell silent: got %v, want Updated", got)
 	}
-	if got := only(t, table); got != "1/8 up a@8" {
+	if got := formatOnlyNode(t, table); got != "1/8 up a@8" {
 		t.Error(got)
 	}
 }
@@ -43,14 +45,14 @@ func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	}
 	for i := range uint64(5) {
 		at := start.Add(time.Duration(i) * time.Second)
-		table.Observe(beat(9, 1+i, "a"), from, at)
+		table.Observe(beat(9, 1+i, "a"), senderAddr, at)
 		table.Observe(beat(3, 900, "a"), other, at) // a replay: the sequence number never changes
 		if text := findings(at); text != "" {
 			t.Fatalf("after %d replays: got finding %s, want none", i, text)
 		}
 	}
 	for i := range uint64(3) {
-		table.Observe(beat(9, 10+i, "a"), from, start.Add(5*time.Second))
+		table.Observe(beat(9, 10+i, "a"), senderAddr, start.Add(5*time.Second))
 		table.Observe(beat(3, 901+i, "a"), other, start.Add(5*time.Second))
 	}
 	if text := findings(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "sending beats from 10.58.4.77") {
@@ -67,7 +69,7 @@ func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 	for _, others := range []int{2, 1, 0} {
 		for range 10 {
 			at, sequence = at.Add(time.Second), sequence+1
-			table.Observe(beat(9, sequence, "a"), from, at)
+			table.Observe(beat(9, sequence, "a"), senderAddr, at)
 			for i := range others {
 				table.Observe(beat(uint64(3+i), sequence, "a"), netip.AddrFrom4([4]byte{10, 58, 4, byte(77 + i)}), at)
 			}
@@ -84,8 +86,8 @@ func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 func TestPreferredCloneDisappears(t *testing.T) {
 	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: networkCheckInterval} {
 		var tw cloneTracker
-		tw.recordBeat(&node.Node{Boot: 9, Interval: time.Second, State: state}, from, start)
-		tw.recordBeat(&node.Node{Boot: 3, Interval: time.Second}, from, start.Add(after))
+		tw.recordBeat(&node.Node{Boot: 9, Interval: time.Second, State: state}, senderAddr, start)
+		tw.recordBeat(&node.Node{Boot: 3, Interval: time.Second}, senderAddr, start.Add(after))
 		if tw.hasDisappeared(5, start) || !tw.hasDisappeared(5, start.Add(after)) || tw.hasDisappeared(10, start.Add(after)) {
 			t.Errorf("%v after a beat with state %v: hasDisappeared is wrong for %+v", after, state, tw)
 		}

@@ -30,7 +30,7 @@ func (a *agent) findings() (kinds, text string) {
 	return strings.Join(all, " "), text
 }
 
-func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
+func (a *agent) wantFindings(t *testing.T, when, want string, says ...string) {
 	t.Helper()
 	got, text := a.findings()
 	if got != want {
@@ -43,12 +43,12 @@ func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
 	}
 }
 
-// mustLog checks how often the agent has logged a finding of the given kind. The began argument is
-// the expected number of times it was raised, and the over argument is the expected number of times
-// it was resolved.
-func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
+// wantLogged checks how often the agent has logged a finding of the given kind. The began argument
+// is the expected number of times it was raised, and the over argument is the expected number of
+// times it was resolved.
+func (a *agent) wantLogged(t *testing.T, kind string, began, over int) {
 	t.Helper()
-	lines := a.log.with("finding=" + kind)
+	lines := a.log.linesWith("finding=" + kind)
 	ended := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.Contains(l, "finding resolved") })
 	if len(lines)-len(ended) != began || len(ended) != over {
 		t.Errorf("%s was logged as raised %d times and resolved %d times, want %d and %d: %q",
@@ -61,13 +61,13 @@ func TestIsolationFinding(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b, c, d := join(t, network, 1), join(t, network, 2), join(t, network, 3), join(t, network, 4)
+		a, b, c, d := startAgent(t, network, 1), startAgent(t, network, 2), startAgent(t, network, 3), startAgent(t, network, 4)
 		time.Sleep(10 * time.Second)
-		a.mustFind(t, "at first", "")
+		a.wantFindings(t, "at first", "")
 		cut := time.Now()
 		network.Partition(addressesOf(1), addressesOf(2, 3, 4))
 		time.Sleep(3500 * time.Millisecond)
-		a.mustFind(t, "partitioned", "alone", "all 3 peers", "TCP", "backhand doctor")
+		a.wantFindings(t, "partitioned", "alone", "all 3 peers", "TCP", "backhand doctor")
 		since := a.Findings(time.Now())[0].Since
 		if since.After(cut) || cut.Sub(since) > 1100*time.Millisecond {
 			t.Errorf("the finding started %v before the partition, want 0 to 1.1s", cut.Sub(since))
@@ -76,20 +76,20 @@ func TestIsolationFinding(t *testing.T) {
 			t.Errorf("got suspects %v, want all three peers", got)
 		}
 		for _, other := range []*agent{b, c, d} {
-			other.mustFind(t, "on the majority side", "")
+			other.wantFindings(t, "on the majority side", "")
 			if got := other.Suspects(time.Now()); len(got) != 0 {
 				t.Errorf("%v has suspects %v, want none", other.addr, got)
 			}
 		}
 		time.Sleep(2 * time.Hour)
-		a.mustFind(t, "two hours later", "alone")
+		a.wantFindings(t, "two hours later", "alone")
 		if got := a.Suspects(time.Now()); len(got) != 3 {
 			t.Errorf("got %d suspects after the peers expired, want 3", len(got))
 		}
 		network.Partition()
 		time.Sleep(2 * time.Second)
-		a.mustFind(t, "healed", "")
-		a.mustLog(t, gossip.FindingAlone, 1, 1)
+		a.wantFindings(t, "healed", "")
+		a.wantLogged(t, gossip.FindingAlone, 1, 1)
 	})
 }
 
@@ -106,14 +106,14 @@ func TestPacketLossIsNotIsolation(t *testing.T) {
 		network := gossiptest.NewNetwork(5)
 		var all []*agent
 		for n := range byte(5) {
-			all = append(all, join(t, network, n+1))
+			all = append(all, startAgent(t, network, n+1))
 		}
 		time.Sleep(3 * time.Second)
 		network.Set(gossiptest.Conditions{Loss: 0.3})
 		time.Sleep(10 * time.Minute)
 		alone := 0
 		for _, a := range all {
-			alone += len(a.log.with("finding=alone"))
+			alone += len(a.log.linesWith("finding=alone"))
 		}
 		if alone > 2 {
 			t.Errorf("got %d log lines about isolation from 5 nodes in 10 minutes at 30%% loss, want at most 2", alone)
@@ -121,27 +121,27 @@ func TestPacketLossIsNotIsolation(t *testing.T) {
 	})
 }
 
-// The group4 type is a transport that simulates IPv4 multicast through a switch. The switch stops
+// fakeMulticast is a transport that simulates IPv4 multicast through a switch. The switch stops
 // forwarding datagrams when the host's IGMP membership expires.
-type group4 struct {
+type fakeMulticast struct {
 	gossip.Transport
-	own       netip.Addr
-	mute      atomic.Bool  // drop this host's own beats
-	forgets   atomic.Int64 // time after a join until the membership expires
-	joined    atomic.Int64 // ns since 1970
-	rejoins   atomic.Int32
-	broadcast bool
+	own          netip.Addr
+	mute         atomic.Bool  // drop this host's own beats
+	expiresAfter atomic.Int64 // time after a join until the membership expires
+	joined       atomic.Int64 // ns since 1970
+	rejoins      atomic.Int32
+	broadcast    bool
 }
 
-func newGroup(network *gossiptest.Network, n byte) *group4 {
-	g := &group4{Transport: network.Transport(address(n)), own: address(n).Addr()}
+func newFakeMulticast(network *gossiptest.Network, n byte) *fakeMulticast {
+	g := &fakeMulticast{Transport: network.Transport(address(n)), own: address(n).Addr()}
 	g.joined.Store(time.Now().UnixNano())
 	return g
 }
 
-func (g *group4) Multicast() bool { return !g.broadcast }
+func (g *fakeMulticast) Multicast() bool { return !g.broadcast }
 
-func (g *group4) Rejoin() error {
+func (g *fakeMulticast) Rejoin() error {
 	if g.broadcast {
 		return errors.ErrUnsupported
 	}
@@ -150,11 +150,11 @@ func (g *group4) Rejoin() error {
 	return nil
 }
 
-func (g *group4) Receive(b []byte) (int, netip.AddrPort, error) {
+func (g *fakeMulticast) Receive(b []byte) (int, netip.AddrPort, error) {
 	for {
 		n, from, err := g.Transport.Receive(b)
 		own := from.Addr() == g.own
-		lost := g.forgets.Load() != 0 && time.Now().UnixNano()-g.joined.Load() > g.forgets.Load()
+		lost := g.expiresAfter.Load() != 0 && time.Now().UnixNano()-g.joined.Load() > g.expiresAfter.Load()
 		if err != nil || own && !g.mute.Load() || !own && !lost {
 			return n, from, err
 		}
@@ -175,25 +175,25 @@ func TestNoLoopback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
-				link := newGroup(network, 1)
+				link := newFakeMulticast(network, 1)
 				link.broadcast = tc.mute
 				a := &agent{}
 				cfg := a.config(1, link)
 				a.run(t, cfg)
-				join(t, network, 2)
+				startAgent(t, network, 2)
 				time.Sleep(10 * time.Second)
-				a.mustFind(t, "well", "")
+				a.wantFindings(t, "well", "")
 				link.mute.Store(tc.mute)
 				a.SetAccept(tc.accept)
 				time.Sleep(3 * time.Second)
-				a.mustFind(t, "after three beats", "")
+				a.wantFindings(t, "after three beats", "")
 				time.Sleep(4 * time.Second)
-				a.mustFind(t, "after seven beats", gossip.FindingLoopback, "does not receive its own beats", tc.says)
+				a.wantFindings(t, "after seven beats", gossip.FindingLoopback, "does not receive its own beats", tc.says)
 				link.mute.Store(false)
 				a.SetAccept(lan)
 				time.Sleep(2 * time.Second)
-				a.mustFind(t, "recovered", "")
-				a.mustLog(t, gossip.FindingLoopback, 1, 1)
+				a.wantFindings(t, "recovered", "")
+				a.wantLogged(t, gossip.FindingLoopback, 1, 1)
 			})
 		})
 	}
@@ -204,15 +204,15 @@ func TestIGMPSnoopingFinding(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		link := newGroup(network, 1)
-		link.forgets.Store(int64(260 * time.Second))
+		link := newFakeMulticast(network, 1)
+		link.expiresAfter.Store(int64(260 * time.Second))
 		a := &agent{}
 		a.run(t, a.config(1, link))
 		for n := range byte(3) {
-			join(t, network, n+2)
+			startAgent(t, network, n+2)
 		}
 		time.Sleep(260 * time.Second)
-		a.mustFind(t, "before", "")
+		a.wantFindings(t, "before", "")
 		worst := time.Duration(0)
 		for range 4 * 3000 {
 			time.Sleep(250 * time.Millisecond)
@@ -224,14 +224,14 @@ func TestIGMPSnoopingFinding(t *testing.T) {
 			}
 		}
 		cures := []string{"IGMP querier", "disable IGMP snooping", "gossip.peers"}
-		a.mustFind(t, "an hour later", gossip.FindingIGMP, append(cures, "memory, from 10.58.4.1")...)
+		a.wantFindings(t, "an hour later", gossip.FindingIGMP, append(cures, "memory, from 10.58.4.1")...)
 		if n := link.rejoins.Load(); n < 40 || n > 55 {
 			t.Errorf("rejoined %d times in 50 minutes, want 40 to 55", n)
 		}
 		if worst > 5*time.Second {
 			t.Errorf("longest silence was %v, want at most 5s", worst)
 		}
-		a.mustLog(t, gossip.FindingIGMP, 1, 0)
+		a.wantLogged(t, gossip.FindingIGMP, 1, 0)
 	})
 }
 
@@ -248,19 +248,19 @@ func TestLateFinding(t *testing.T) {
 		a.run(t, cfg)
 		busy.Store(int64(400 * time.Millisecond))
 		time.Sleep(time.Minute)
-		a.mustFind(t, "less than half an interval late", "")
+		a.wantFindings(t, "less than half an interval late", "")
 		busy.Store(int64(700 * time.Millisecond))
 		time.Sleep(3500 * time.Millisecond)
-		a.mustFind(t, "two beats later", "")
+		a.wantFindings(t, "two beats later", "")
 		time.Sleep(3 * time.Second)
-		a.mustFind(t, "some more beats later", gossip.FindingLate, "700ms", "CPU")
+		a.wantFindings(t, "some more beats later", gossip.FindingLate, "700ms", "CPU")
 		if since := time.Since(a.Findings(time.Now())[0].Since); since < 5*time.Second || since > 8*time.Second {
 			t.Errorf("the finding started %v ago, want 5 to 8 s", since)
 		}
 		busy.Store(0)
 		time.Sleep(15 * time.Second)
-		a.mustFind(t, "after beats are on time again", "")
-		a.mustLog(t, gossip.FindingLate, 1, 1)
+		a.wantFindings(t, "after beats are on time again", "")
+		a.wantLogged(t, gossip.FindingLate, 1, 1)
 	})
 }
 
@@ -274,7 +274,7 @@ func TestHostNetworkChanges(t *testing.T) {
 		number.Store(1)
 		errGone := errors.New(`unknown interface "eth0"`)
 		link, err := gossip.Watch(gossip.WatchConfig{
-			Open: func() (gossip.Transport, error) { return newGroup(network, byte(number.Load())), nil },
+			Open: func() (gossip.Transport, error) { return newFakeMulticast(network, byte(number.Load())), nil },
 			Way: func() (string, error) {
 				if down.Load() {
 					return "", errGone
@@ -285,18 +285,18 @@ func TestHostNetworkChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, b := &agent{}, join(t, network, 2)
+		a, b := &agent{}, startAgent(t, network, 2)
 		a.run(t, a.config(1, link))
 		time.Sleep(10 * time.Second)
 		network.Partition(addressesOf(1), addressesOf(2)) // the sockets die with the interface
 		down.Store(true)
 		time.Sleep(6 * time.Second) // there is no notification, so polling must detect it
-		a.mustFind(t, "gone", gossip.FindingOutage, `unknown interface "eth0"`)
+		a.wantFindings(t, "gone", gossip.FindingOutage, `unknown interface "eth0"`)
 		network.Partition(addressesOf(1), addressesOf(2, 9))
 		number.Store(9)
 		down.Store(false)
 		time.Sleep(2 * time.Second)
-		a.mustFind(t, "back", "")
+		a.wantFindings(t, "back", "")
 		for _, x := range []*agent{a, b} {
 			if n := x.Nodes(time.Now())[0]; n.Age(time.Now()) > 1100*time.Millisecond {
 				t.Errorf("last beat of %s is %v old, want at most 1.1s", n.Name, n.Age(time.Now()))
@@ -305,7 +305,7 @@ func TestHostNetworkChanges(t *testing.T) {
 		if from := b.Nodes(time.Now())[0].From; from != address(9).Addr() {
 			t.Errorf("beats come from %v, want the new address", from)
 		}
-		if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("sending beats again")); down != 1 || up != 1 {
+		if down, up := len(a.log.linesWith("cannot send beats; retrying")), len(a.log.linesWith("sending beats again")); down != 1 || up != 1 {
 			t.Errorf("logged the outage %d times and the recovery %d times, want 1 and 1", down, up)
 		}
 	})
@@ -314,18 +314,18 @@ func TestHostNetworkChanges(t *testing.T) {
 func TestReceiveOutageFinding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		link := &broken{Transport: network.Transport(address(1))}
+		link := &failingTransport{Transport: network.Transport(address(1))}
 		a := &agent{}
 		a.run(t, a.config(1, link))
-		join(t, network, 2)
+		startAgent(t, network, 2)
 		time.Sleep(5 * time.Second)
-		a.mustFind(t, "well", "")
+		a.wantFindings(t, "well", "")
 		link.receive.Store(true)
 		time.Sleep(5 * time.Second)
-		a.mustFind(t, "broken", gossip.FindingOutage, "cannot receive beats", "network is unreachable")
+		a.wantFindings(t, "broken", gossip.FindingOutage, "cannot receive beats", "network is unreachable")
 		link.receive.Store(false)
 		time.Sleep(4 * time.Second)
-		a.mustFind(t, "recovered", "")
+		a.wantFindings(t, "recovered", "")
 	})
 }
 

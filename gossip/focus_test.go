@@ -24,7 +24,7 @@ func tableWithNodes(n int) *Table {
 			b.Node.Stats.Dispatched = 3
 		}
 		b.Node.Stats.Speed, b.Node.Stats.Load1 = 100, 2
-		table.Observe(b, from, start)
+		table.Observe(b, senderAddr, start)
 	}
 	return table
 }
@@ -81,7 +81,7 @@ func TestFindBringsNodeIntoFocus(t *testing.T) {
 	}
 	b := sealed(withID(id(1007), beat(1, 2)))
 	b.Node.Zone = "b"
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	if !lists(start) || !lists(start.Add(lookupFocusDuration-1)) || lists(start.Add(lookupFocusDuration)) {
 		t.Error("want the node listed from its next beat until lookupFocusDuration has passed")
 	}
@@ -94,7 +94,7 @@ func TestFocusIncludesWantedAddresses(t *testing.T) {
 	table := tableWithNodes(2000)
 	b := sealed(withID(id(999), beat(1, 1)))
 	b.Node.Addr = netip.MustParseAddrPort("10.58.4.99:8080")
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	f := Focus{Front: node.FrontOf(selfID)}
 	if nodes, _ := table.Survey(start, f); len(nodes) != 0 {
 		t.Errorf("empty focus: got %d nodes, want 0", len(nodes))
@@ -104,7 +104,7 @@ func TestFocusIncludesWantedAddresses(t *testing.T) {
 		t.Errorf("got %d listed and %d unlisted nodes, want none listed before the next beat", len(nodes), others.Nodes)
 	}
 	b.Node.Sequence++
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	nodes, others := table.Survey(start, f)
 	if len(nodes) != 1 || nodes[0].ID != id(999) || others.Nodes != 2000 {
 		t.Errorf("got %d listed and %d unlisted nodes, want only the one at the address listed", len(nodes), others.Nodes)
@@ -122,7 +122,7 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			b.Node.State = node.Draining
 		}
 		if i < 2 {
-			table.Observe(b, from, start.Add(time.Second))
+			table.Observe(b, senderAddr, start.Add(time.Second))
 		}
 	}
 	// All nodes except the first three send two more beats. Two are needed because the table stores
@@ -140,7 +140,7 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			if len(e.farms) > 0 {
 				b.Node.Services = []node.Service{{Farm: "web", Ready: true}}
 			}
-			table.Observe(b, from, now)
+			table.Observe(b, senderAddr, now)
 		}
 		after, _ = table.Survey(now.Add(time.Second), f)
 	}
@@ -200,7 +200,7 @@ func BenchmarkReceiveEncrypted10000(b *testing.B) {
 	g := newReceivingGossiper(b, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	for _, d := range beats[:10000] {
-		r.handleDatagram(d, from)
+		r.handleDatagram(d, senderAddr)
 	}
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
@@ -209,7 +209,7 @@ func BenchmarkReceiveEncrypted10000(b *testing.B) {
 				e.lastBeat.sequence, e.lastEncrypted.sequence = 1, 1
 			}
 		}
-		r.handleDatagram(beats[10000+n%40000], from)
+		r.handleDatagram(beats[10000+n%40000], senderAddr)
 	}
 	if taken := g.Counters(); taken.Dropped != [Reasons]uint64{} {
 		b.Errorf("got drops %v, want none", taken.Dropped)
@@ -221,7 +221,7 @@ func TestReceivingABeatAllocatesNothing(t *testing.T) {
 	g := newReceivingGossiper(t, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	next := 0
-	take := func() { r.handleDatagram(beats[next], from); next++ }
+	take := func() { r.handleDatagram(beats[next], senderAddr); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a beat, want none", n)
@@ -246,7 +246,7 @@ func BenchmarkMemory10000(b *testing.B) {
 		g := newReceivingGossiper(b, keys)
 		r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 		for _, d := range beats {
-			r.handleDatagram(d, from)
+			r.handleDatagram(d, senderAddr)
 		}
 		nodes, others := g.Survey(time.Now(), Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 200}})
 		b.ReportMetric((heap()-before)/10000, "B/node")

@@ -50,8 +50,8 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 	return l.b.Write(p)
 }
 
-// The with method returns the log lines that contain the given text.
-func (l *logBuffer) with(text string) (lines []string) {
+// linesWith returns the log lines that contain the given text.
+func (l *logBuffer) linesWith(text string) (lines []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for line := range strings.Lines(l.b.String()) {
@@ -101,7 +101,7 @@ func (a *agent) run(t *testing.T, cfg gossip.Config) *agent {
 	return a
 }
 
-func join(t *testing.T, network *gossiptest.Network, n byte) *agent {
+func startAgent(t *testing.T, network *gossiptest.Network, n byte) *agent {
 	t.Helper()
 	a := &agent{}
 	return a.run(t, a.config(n, network.Transport(address(n))))
@@ -112,9 +112,9 @@ func address(n byte) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 40000)
 }
 
-// The sees method returns the name and state of each peer that the agent knows, in alphabetical
+// peerStates returns the name and state of each peer that the agent knows, in alphabetical
 // order.
-func (a *agent) sees() string {
+func (a *agent) peerStates() string {
 	synctest.Wait()
 	var list []string
 	for _, n := range a.Nodes(time.Now()) {
@@ -124,9 +124,9 @@ func (a *agent) sees() string {
 	return strings.Join(list, ", ")
 }
 
-func (a *agent) mustSee(t *testing.T, when, want string) {
+func (a *agent) wantPeers(t *testing.T, when, want string) {
 	t.Helper()
-	if got := a.sees(); got != want {
+	if got := a.peerStates(); got != want {
 		t.Errorf("%s: %s sees %q, want %q", when, a.addr, got, want)
 	}
 }
@@ -134,14 +134,14 @@ func (a *agent) mustSee(t *testing.T, when, want string) {
 func TestJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := join(t, network, 1), join(t, network, 2)
-		a.mustSee(t, "at once", "www2 up")
-		c := join(t, network, 3)
-		c.mustSee(t, "before the next beats", "")
+		a, b := startAgent(t, network, 1), startAgent(t, network, 2)
+		a.wantPeers(t, "at once", "www2 up")
+		c := startAgent(t, network, 3)
+		c.wantPeers(t, "before the next beats", "")
 		time.Sleep(time.Second)
-		a.mustSee(t, "after one interval", "www2 up, www3 up")
-		b.mustSee(t, "after one interval", "www1 up, www3 up")
-		c.mustSee(t, "after one interval", "www1 up, www2 up")
+		a.wantPeers(t, "after one interval", "www2 up, www3 up")
+		b.wantPeers(t, "after one interval", "www1 up, www3 up")
+		c.wantPeers(t, "after one interval", "www1 up, www2 up")
 		select {
 		case <-a.Changed():
 		default:
@@ -166,7 +166,7 @@ func TestJoin(t *testing.T) {
 func TestSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := join(t, network, 1), join(t, network, 2)
+		a, b := startAgent(t, network, 1), startAgent(t, network, 2)
 		time.Sleep(10 * time.Second)
 		if age := a.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
 			t.Errorf("live node: got age %v, want at most 1.1s", age)
@@ -178,9 +178,9 @@ func TestSilence(t *testing.T) {
 			t.Errorf("silent node: got age %v, want %v", age, time.Since(last))
 		}
 		time.Sleep(time.Until(last.Add(time.Hour - 1)))
-		a.mustSee(t, "within the hour", "www2 up")
+		a.wantPeers(t, "within the hour", "www2 up")
 		time.Sleep(time.Nanosecond)
-		a.mustSee(t, "after an hour", "")
+		a.wantPeers(t, "after an hour", "")
 	})
 }
 
@@ -189,13 +189,13 @@ func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, _ := join(t, network, 1), join(t, network, 2)
+		a, _ := startAgent(t, network, 1), startAgent(t, network, 2)
 		network.Partition([]netip.Addr{address(1).Addr()}, []netip.Addr{address(2).Addr()})
 		time.Sleep(2 * time.Hour)
-		a.mustSee(t, "partitioned", "")
+		a.wantPeers(t, "partitioned", "")
 		network.Partition()
 		time.Sleep(1200 * time.Millisecond)
-		a.mustSee(t, "healed", "www2 up")
+		a.wantPeers(t, "healed", "www2 up")
 	})
 }
 
@@ -207,7 +207,7 @@ func TestBothSidesRecoverAfterPartition(t *testing.T) {
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			network := gossiptest.NewNetwork(1)
-			a, b := join(t, network, 1), join(t, network, 2)
+			a, b := startAgent(t, network, 1), startAgent(t, network, 2)
 			for i := range times {
 				network.Partition([]netip.Addr{address(1).Addr()}, []netip.Addr{address(2).Addr()})
 				time.Sleep(parted + time.Duration(i)*100*time.Millisecond)
@@ -234,7 +234,7 @@ func TestBadNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(3)
 		network.Set(gossiptest.Conditions{Loss: 0.2, Duplicate: 0.2, Delay: 10 * time.Millisecond, Jitter: 3 * time.Second})
-		a, b := join(t, network, 1), join(t, network, 2)
+		a, b := startAgent(t, network, 1), startAgent(t, network, 2)
 		time.Sleep(10 * time.Second)
 		for range 100 {
 			time.Sleep(time.Second)
@@ -254,7 +254,7 @@ func TestBadNetwork(t *testing.T) {
 func TestSixtyFourFarmsArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := join(t, network, 1), &agent{}
+		a, b := startAgent(t, network, 1), &agent{}
 		cfg := b.config(2, network.Transport(address(2)))
 		var names []string
 		for i := range node.MaxFarms {
@@ -311,7 +311,7 @@ func TestReasonsHaveNames(t *testing.T) {
 
 func TestForeignDatagramsAllocateNothing(t *testing.T) {
 	const datagrams = 20_000
-	foreign := &flood{
+	foreign := &floodTransport{
 		b: beatOf(t, nil, "web"), from: netip.MustParseAddrPort("192.0.2.1:9"), left: datagrams,
 		start: make(chan struct{}), done: make(chan struct{}),
 	}
@@ -330,18 +330,18 @@ func TestForeignDatagramsAllocateNothing(t *testing.T) {
 	}
 }
 
-// A flood is a transport whose Receive method returns the same datagram over and over, beginning
-// when its start channel is closed.
-type flood struct {
+// A floodTransport is a transport whose Receive method returns the same datagram over and over,
+// beginning when its start channel is closed.
+type floodTransport struct {
 	b           []byte
 	from        netip.AddrPort
 	left        int
 	start, done chan struct{}
 }
 
-func (f *flood) Send([]byte) error { return nil }
+func (f *floodTransport) Send([]byte) error { return nil }
 
-func (f *flood) Receive(b []byte) (int, netip.AddrPort, error) {
+func (f *floodTransport) Receive(b []byte) (int, netip.AddrPort, error) {
 	<-f.start
 	if f.left == 0 {
 		close(f.done)
@@ -351,15 +351,15 @@ func (f *flood) Receive(b []byte) (int, netip.AddrPort, error) {
 	return copy(b, f.b), f.from, nil
 }
 
-func (f *flood) Close() error   { return nil }
-func (f *flood) String() string { return "flood" }
+func (f *floodTransport) Close() error   { return nil }
+func (f *floodTransport) String() string { return "flood" }
 
 func TestOverRealMulticast(t *testing.T) {
-	dst := group()
+	dst := randomGroup()
 	needLoopback(t, dst)
 	start := func(n byte, source string) *agent {
 		a := &agent{}
-		cfg := a.config(n, open(t, dst, netip.MustParseAddr(source)))
+		cfg := a.config(n, openLoopback(t, dst, netip.MustParseAddr(source)))
 		cfg.Cluster = "test " + dst.String()
 		cfg.Accept = append([]netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, lan...)
 		return a.run(t, cfg)

@@ -11,13 +11,13 @@ import (
 // A simSwitch simulates a network switch that can stop forwarding multicast to a host. Each of the
 // host's peers sends one beat per second. All times in the struct are in seconds.
 type simSwitch struct {
-	peers   int
-	forgets float64    // time after a join until the membership expires; 0 for never
-	cut     [2]float64 // start and end of an outage that rejoining does not fix
-	dead    float64    // when the peers die; 0 for never
-	restart float64    // when the peers restart
-	deaf    bool       // the host's own beats do not loop back
-	useless bool       // rejoining has no effect
+	peers         int
+	expiresAfter  float64    // time after a join until the membership expires; 0 for never
+	outage        [2]float64 // start and end of an outage that rejoining does not fix
+	dead          float64    // when the peers die; 0 for never
+	restart       float64    // when the peers restart
+	noLoopback    bool       // the host's own beats do not loop back
+	ignoresRejoin bool       // rejoining has no effect
 }
 
 // outcome is the result of a simulation.
@@ -40,8 +40,8 @@ func (sw simSwitch) run(to float64) (o outcome) {
 		if sw.restart != 0 && now >= sw.restart {
 			boot = 2
 		}
-		known := sw.forgets == 0 || now-since < sw.forgets
-		up := (now < sw.cut[0] || now >= sw.cut[1]) && (sw.dead == 0 || now < sw.dead || sw.restart != 0 && now >= sw.restart)
+		known := sw.expiresAfter == 0 || now-since < sw.expiresAfter
+		up := (now < sw.outage[0] || now >= sw.outage[1]) && (sw.dead == 0 || now < sw.dead || sw.restart != 0 && now >= sw.restart)
 		if known && up && now == float64(int(now)) {
 			if gap := now - heard; gap > 2 {
 				o.silences++
@@ -56,13 +56,13 @@ func (sw simSwitch) run(to float64) (o outcome) {
 			})
 		}
 		m := groupMembership{joinedAt: epoch().Add(seconds(joined))}
-		if !sw.deaf {
+		if !sw.noLoopback {
 			m.loopbackAt = epoch().Add(seconds(now))
 		}
 		if s.update(nodes, m, epoch().Add(seconds(now))) {
 			o.rejoins++
 			joined = now
-			if !sw.useless {
+			if !sw.ignoresRejoin {
 				since = now
 			}
 		}
@@ -85,13 +85,13 @@ func TestSnooping(t *testing.T) {
 	}{
 		{
 			"expiry after 260 s is reported within three seconds",
-			simSwitch{peers: 4, forgets: 260},
+			simSwitch{peers: 4, expiresAfter: 260},
 			264,
 			func(o outcome) bool { return o.reported && o.firstReported >= 261 && o.firstReported <= 263.5 },
 		},
 		{
 			"expiry causes only two short silences in an hour",
-			simSwitch{peers: 4, forgets: 260},
+			simSwitch{peers: 4, expiresAfter: 260},
 			3600,
 			func(o outcome) bool {
 				return o.reported && o.silences == 2 && o.longest <= 5 && o.rejoins > 40 && o.rejoins < 60
@@ -99,13 +99,13 @@ func TestSnooping(t *testing.T) {
 		},
 		{
 			"rejoins once a minute even if it does not help",
-			simSwitch{peers: 4, forgets: 260, useless: true},
+			simSwitch{peers: 4, expiresAfter: 260, ignoresRejoin: true},
 			860,
 			func(o outcome) bool { return o.reported && o.rejoins == 10 },
 		},
 		{
 			"not reported if own beats do not loop back",
-			simSwitch{peers: 4, forgets: 260, deaf: true},
+			simSwitch{peers: 4, expiresAfter: 260, noLoopback: true},
 			860,
 			func(o outcome) bool { return !o.everReported && o.rejoins == 0 },
 		},
@@ -123,13 +123,13 @@ func TestSnooping(t *testing.T) {
 		},
 		{
 			"finding clears when the outage ends by itself",
-			simSwitch{peers: 4, cut: [2]float64{200, 220}},
+			simSwitch{peers: 4, outage: [2]float64{200, 220}},
 			230,
 			func(o outcome) bool { return o.everReported && !o.reported && o.rejoins == 1 },
 		},
 		{
 			"short outage at a typical expiry time is forgotten",
-			simSwitch{peers: 4, cut: [2]float64{200, 204}},
+			simSwitch{peers: 4, outage: [2]float64{200, 204}},
 			1000,
 			func(o outcome) bool { return !o.reported && o.rejoins == 1 },
 		},
@@ -147,7 +147,7 @@ func TestSnooping(t *testing.T) {
 		},
 		{
 			"two silences of a single peer are reported",
-			simSwitch{peers: 1, forgets: 260},
+			simSwitch{peers: 1, expiresAfter: 260},
 			900,
 			func(o outcome) bool { return o.reported && o.firstReported > 520 && o.silences == 2 },
 		},
@@ -194,7 +194,7 @@ func TestSnoopingFindingClears(t *testing.T) {
 }
 
 func TestSnoopingFindingListsRemedies(t *testing.T) {
-	text := simSwitch{peers: 4, forgets: 260}.run(264).text
+	text := simSwitch{peers: 4, expiresAfter: 260}.run(264).text
 	for _, want := range []string{"all 4 peers", "239.255.221.20:4445,1", "enable an IGMP querier", "disable IGMP snooping", "gossip.peers"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q does not contain %q", text, want)

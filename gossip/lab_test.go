@@ -37,8 +37,8 @@ func newLab6(t *testing.T, hosts int) *lab.Lab {
 	return l
 }
 
-// openAt opens a transport on a host and closes it when the test ends.
-func openAt(t *testing.T, h *lab.Host, open func() (gossip.Transport, error)) gossip.Transport {
+// openOnHost opens a transport on a host and closes it when the test ends.
+func openOnHost(t *testing.T, h *lab.Host, open func() (gossip.Transport, error)) gossip.Transport {
 	t.Helper()
 	var tr gossip.Transport
 	if err := h.Do(func() (err error) {
@@ -51,19 +51,19 @@ func openAt(t *testing.T, h *lab.Host, open func() (gossip.Transport, error)) go
 	return tr
 }
 
-func groupAt(t *testing.T, h *lab.Host, dst string, source netip.Addr) gossip.Transport {
+func openGroupOnHost(t *testing.T, h *lab.Host, dst string, source netip.Addr) gossip.Transport {
 	t.Helper()
 	d, err := gossip.ParseDestination(dst)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return openAt(t, h, func() (gossip.Transport, error) { return gossip.Open(d, gossip.SocketConfig{Source: source}) })
+	return openOnHost(t, h, func() (gossip.Transport, error) { return gossip.Open(d, gossip.SocketConfig{Source: source}) })
 }
 
 // mustReceive checks that the next datagram on tr is want.
 func mustReceive(t *testing.T, tr gossip.Transport, want string) {
 	t.Helper()
-	if got, err := next(tr, 5*time.Second); got != want || err != nil {
+	if got, err := nextDatagram(tr, 5*time.Second); got != want || err != nil {
 		t.Errorf("%v received %q, %v; want %q", tr, got, err, want)
 	}
 }
@@ -82,16 +82,16 @@ func TestMulticastIPv6(t *testing.T) {
 	one, two := l.Host(1), l.Host(2)
 	for _, dst := range []string{group6, "[ff02::db8:4445]:4446,255", "[ff01::db8:4445]:4447,1", "[ff05::db8:4445]:4448,0"} {
 		t.Run("on one host, "+dst, func(t *testing.T) {
-			gossiptest.TestGroup(t, addr6(one), func(t *testing.T) gossip.Transport { return groupAt(t, one, dst, addr6(one)) })
+			gossiptest.TestGroup(t, addr6(one), func(t *testing.T) gossip.Transport { return openGroupOnHost(t, one, dst, addr6(one)) })
 		})
 	}
 	t.Run("by the interface of an IPv4 address", func(t *testing.T) {
-		gossiptest.TestGroup(t, addr6(one), func(t *testing.T) gossip.Transport { return groupAt(t, one, group6, one.Addr) })
+		gossiptest.TestGroup(t, addr6(one), func(t *testing.T) gossip.Transport { return openGroupOnHost(t, one, group6, one.Addr) })
 	})
 	t.Run("from each host to the others", func(t *testing.T) {
 		var all []gossip.Transport
 		for _, h := range l.Hosts() {
-			all = append(all, groupAt(t, h, group6, addr6(h)))
+			all = append(all, openGroupOnHost(t, h, group6, addr6(h)))
 		}
 		for _, from := range all {
 			text := fmt.Sprintf("by %p", from)
@@ -109,10 +109,10 @@ func TestMulticastIPv6(t *testing.T) {
 // limit is 0 or its group has interface-local scope.
 func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 	const onHost = "[ff01::db8:4445]:4445,1"
-	near, near1 := groupAt(t, one, "[ff05::db8:4445]:4445,0", addr6(one)), groupAt(t, one, onHost, addr6(one))
-	far := groupAt(t, one, group6, addr6(one))
-	here, here1 := groupAt(t, one, group6, addr6(one)), groupAt(t, one, onHost, addr6(one))
-	there, there1 := groupAt(t, two, group6, addr6(two)), groupAt(t, two, onHost, addr6(two))
+	near, near1 := openGroupOnHost(t, one, "[ff05::db8:4445]:4445,0", addr6(one)), openGroupOnHost(t, one, onHost, addr6(one))
+	far := openGroupOnHost(t, one, group6, addr6(one))
+	here, here1 := openGroupOnHost(t, one, group6, addr6(one)), openGroupOnHost(t, one, onHost, addr6(one))
+	there, there1 := openGroupOnHost(t, two, group6, addr6(two)), openGroupOnHost(t, two, onHost, addr6(two))
 	send(t, near1, "near")
 	send(t, near, "near")
 	send(t, far, "far")
@@ -120,7 +120,7 @@ func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 	mustReceive(t, here, "near")
 	mustReceive(t, here, "far")
 	mustReceive(t, there, "far")
-	if got, err := next(there1, 100*time.Millisecond); err == nil {
+	if got, err := nextDatagram(there1, 100*time.Millisecond); err == nil {
 		t.Errorf("an interface-local datagram reached another host: %q", got)
 	}
 }
@@ -129,8 +129,8 @@ func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 // must ignore unicast datagrams and other groups on the same port.
 func checkOnlyOwnGroup(t *testing.T, one, two *lab.Host) {
 	const other = "[ff05::db8:4446]:4445,1"
-	ear, otherEar := groupAt(t, two, group6, addr6(two)), groupAt(t, two, other, addr6(two))
-	send(t, groupAt(t, one, other, addr6(one)), "not for you")
+	ear, otherEar := openGroupOnHost(t, two, group6, addr6(two)), openGroupOnHost(t, two, other, addr6(two))
+	send(t, openGroupOnHost(t, one, other, addr6(one)), "not for you")
 	mustReceive(t, otherEar, "not for you")
 	c, err := one.Dial(t.Context(), "udp", netip.AddrPortFrom(addr6(two), 4445).String())
 	if err != nil {
@@ -140,7 +140,7 @@ func checkOnlyOwnGroup(t *testing.T, one, two *lab.Host) {
 	if _, err := c.Write([]byte("nor this")); err != nil {
 		t.Fatal(err)
 	}
-	send(t, groupAt(t, one, group6, addr6(one)), "for you")
+	send(t, openGroupOnHost(t, one, group6, addr6(one)), "for you")
 	mustReceive(t, ear, "for you")
 }
 
@@ -187,14 +187,14 @@ func TestThreeHostsByEachTransport(t *testing.T) {
 			peers = append(peers, peersOf(t, netip.AddrPortFrom(addr(h), gossip.DefaultPort).String())...)
 		}
 		return func(h *lab.Host) gossip.Transport {
-			return openAt(t, h, func() (gossip.Transport, error) {
+			return openOnHost(t, h, func() (gossip.Transport, error) {
 				return gossip.ListenUnicast(gossip.UnicastConfig{Listen: netip.AddrPortFrom(addr(h), gossip.DefaultPort), Peers: peers})
 			})
 		}
 	}
 	addr4 := func(h *lab.Host) netip.Addr { return h.Addr }
-	open4 := func(h *lab.Host) gossip.Transport { return groupAt(t, h, "239.255.221.20:4445,1", h.Addr) }
-	open6 := func(h *lab.Host) gossip.Transport { return groupAt(t, h, group6, h.Addr) }
+	open4 := func(h *lab.Host) gossip.Transport { return openGroupOnHost(t, h, "239.255.221.20:4445,1", h.Addr) }
+	open6 := func(h *lab.Host) gossip.Transport { return openGroupOnHost(t, h, group6, h.Addr) }
 	for _, row := range []struct {
 		name string
 		open []func(h *lab.Host) gossip.Transport
@@ -205,16 +205,16 @@ func TestThreeHostsByEachTransport(t *testing.T) {
 		{"all on one port", []func(h *lab.Host) gossip.Transport{open4, open6, peersAt(addr4)}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			var all []*speaker
+			var all []*socketAgent
 			for _, h := range l.Hosts() {
 				var transports []gossip.Transport
 				for _, open := range row.open {
 					transports = append(transports, open(h))
 				}
-				all = append(all, startSpeaker(t, h.Name, accept, transports...))
+				all = append(all, startSocketAgent(t, h.Name, accept, transports...))
 			}
 			for i, s := range all {
-				s.hears(t, append(append([]*speaker{}, all[:i]...), all[i+1:]...)...)
+				s.waitForPeers(t, append(append([]*socketAgent{}, all[:i]...), all[i+1:]...)...)
 				c := s.Counters()
 				if c.SendErrors != 0 || c.Dropped[gossip.DropCIDR] != 0 || c.Clones != 0 {
 					t.Errorf("host %d: got counters %+v, want no errors, CIDR drops or clones", i+1, c)

@@ -11,10 +11,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// A life describes when a simulated peer sends beats. The peer starts at the time in the born field
-// and stops at the time in the until field. If the again field is set, the peer resumes at that
-// time. All times are in seconds since the start of the test.
-type life struct {
+// A peerLifetime describes when a simulated peer sends beats. The peer starts at the time in the
+// born field and stops at the time in the until field. If the again field is set, the peer resumes
+// at that time. All times are in seconds since the start of the test.
+type peerLifetime struct {
 	born, until, again float64
 	left               float64 // when the peer announces that it is leaving
 	interval           float64 // seconds between beats; 0 means 1
@@ -23,7 +23,7 @@ type life struct {
 // The at method returns the peer's state as a receiver would see it at the given time, or nil if
 // the peer has not sent a beat yet. The number argument determines the peer's ID and address. It
 // also delays the beats slightly, so that different peers do not send at the same instant.
-func (l life) at(number int, now float64) *node.Node {
+func (l peerLifetime) at(number int, now float64) *node.Node {
 	every := l.interval
 	if every == 0 {
 		every = 1
@@ -57,7 +57,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 func epoch() time.Time { return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) }
 
 // peersAt returns the peers that are known at time now.
-func peersAt(lives []life, now float64) (nodes []*node.Node) {
+func peersAt(lives []peerLifetime, now float64) (nodes []*node.Node) {
 	for i, l := range lives {
 		if n := l.at(i+1, now); n != nil {
 			nodes = append(nodes, n)
@@ -67,16 +67,16 @@ func peersAt(lives []life, now float64) (nodes []*node.Node) {
 }
 
 func TestIsolationDetector(t *testing.T) {
-	to := func(until ...float64) (lives []life) {
+	to := func(until ...float64) (lives []peerLifetime) {
 		for _, u := range until {
-			lives = append(lives, life{until: u})
+			lives = append(lives, peerLifetime{until: u})
 		}
 		return lives
 	}
 	const ever = 1000
 	for _, tc := range []struct {
 		name  string
-		peers []life
+		peers []peerLifetime
 		at    float64
 		want  string // numbers of the suspects
 	}{
@@ -89,42 +89,42 @@ func TestIsolationDetector(t *testing.T) {
 		{"peers that die one by one are not suspects", to(10, 14, 18, 22), 40, ""},
 		{"silences within two intervals count as simultaneous", to(10, 10.5, 11), 15, "1 2 3"},
 		{"a peer that was already silent is not a suspect", to(10, 10, 10, 3), 15, "1 2 3"},
-		{"a peer that left is not a suspect", []life{{until: 10}, {until: 10}, {until: 10}, {until: 10, left: 10}}, 15, "1 2 3"},
-		{"two silent peers and one that left are too few", []life{{until: 10}, {until: 10}, {until: 10, left: 10}}, 15, ""},
+		{"a peer that left is not a suspect", []peerLifetime{{until: 10}, {until: 10}, {until: 10}, {until: 10, left: 10}}, 15, "1 2 3"},
+		{"two silent peers and one that left are too few", []peerLifetime{{until: 10}, {until: 10}, {until: 10, left: 10}}, 15, ""},
 		{"suspicion lasts as long as the silence", to(10, 10, 10), 600, "1 2 3"},
 		{
 			"a beat clears its sender",
-			[]life{{until: 10, again: 20}, {until: 10}, {until: 10}, {until: 10}},
+			[]peerLifetime{{until: 10, again: 20}, {until: 10}, {until: 10}, {until: 10}},
 			22, "2 3 4",
 		},
 		{
 			"suspicion remains if only half return",
-			[]life{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10}, {until: 10}},
+			[]peerLifetime{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10}, {until: 10}},
 			22, "3 4",
 		},
 		{
 			"suspicion ends when most return",
-			[]life{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10, again: 20}, {until: 10}},
+			[]peerLifetime{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10, again: 20}, {until: 10}},
 			22, "",
 		},
 		{
 			"leaving clears a suspect",
-			[]life{{until: 10, left: 20}, {until: 10}, {until: 10}, {until: 10}},
+			[]peerLifetime{{until: 10, left: 20}, {until: 10}, {until: 10}, {until: 10}},
 			25, "2 3 4",
 		},
 		{
 			"new peers end the suspicion",
-			[]life{{until: 10}, {until: 10}, {until: 10}, {born: 20, until: ever}, {born: 20, until: ever}},
+			[]peerLifetime{{until: 10}, {until: 10}, {until: 10}, {born: 20, until: ever}, {born: 20, until: ever}},
 			25, "",
 		},
 		{
 			"waits longer for a long interval",
-			[]life{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
+			[]peerLifetime{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
 			112, "",
 		},
 		{
 			"detects silence with a long interval",
-			[]life{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
+			[]peerLifetime{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
 			123, "1 2 3",
 		},
 	} {
@@ -152,10 +152,10 @@ func TestIsolationDetector(t *testing.T) {
 // Suspects must list all three peers.
 func TestIsolationRecurs(t *testing.T) {
 	var s isolationDetector
-	peers := []life{{until: 10, again: 20}, {until: 10}, {until: 10}}
+	peers := []peerLifetime{{until: 10, again: 20}, {until: 10}, {until: 10}}
 	for now := 0.0; now <= 40; now += 0.25 {
 		if now > 21 {
-			peers[0] = life{until: 20.5}
+			peers[0] = peerLifetime{until: 20.5}
 		}
 		s.update(peersAt(peers, now), epoch().Add(seconds(now)))
 	}
@@ -172,7 +172,7 @@ func TestAnyNodeActive(t *testing.T) {
 		t.Error("anyNodeActive = true for an empty table")
 	}
 	for i := range 5 {
-		n := life{until: 10}.at(i+1, 10)
+		n := peerLifetime{until: 10}.at(i+1, 10)
 		table.nodes[n.ID] = &tableEntry{receivedAt: n.Heard, interval: n.Interval}
 	}
 	if !table.anyNodeActive(now.Add(11 * time.Second)) {

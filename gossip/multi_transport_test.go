@@ -32,14 +32,14 @@ func TestTwoTransportsCountOnce(t *testing.T) {
 		if age := a.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
 			t.Errorf("with one of two networks down: got peer age %v, want at most 1.1s", age)
 		}
-		if lines := a.log.with(""); len(lines) != 0 {
+		if lines := a.log.linesWith(""); len(lines) != 0 {
 			t.Errorf("logged %q, want nothing", lines)
 		}
 	})
 }
 
-// The broken type is a transport that a test can make fail.
-type broken struct {
+// failingTransport is a transport that a test can make fail.
+type failingTransport struct {
 	gossip.Transport
 	send, receive atomic.Bool
 	closed        atomic.Int32
@@ -47,21 +47,21 @@ type broken struct {
 
 var errDown = errors.New("network is unreachable")
 
-func (b *broken) Send(p []byte) error {
+func (b *failingTransport) Send(p []byte) error {
 	if b.send.Load() {
 		return errDown
 	}
 	return b.Transport.Send(p)
 }
 
-func (b *broken) Receive(p []byte) (int, netip.AddrPort, error) {
+func (b *failingTransport) Receive(p []byte) (int, netip.AddrPort, error) {
 	if b.receive.Load() {
 		return 0, netip.AddrPort{}, errDown
 	}
 	return b.Transport.Receive(p)
 }
 
-func (b *broken) Close() error {
+func (b *failingTransport) Close() error {
 	b.closed.Add(1)
 	return b.Transport.Close()
 }
@@ -69,15 +69,15 @@ func (b *broken) Close() error {
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		link := &broken{Transport: network.Transport(address(1))}
-		a, b := &agent{}, join(t, network, 2)
+		link := &failingTransport{Transport: network.Transport(address(1))}
+		a, b := &agent{}, startAgent(t, network, 2)
 		a.run(t, a.config(1, link))
 		for round := 1; round <= 2; round++ {
 			link.send.Store(true)
 			time.Sleep(time.Minute)
 			link.send.Store(false)
 			time.Sleep(10 * time.Second)
-			if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("again")); down != round || up != round {
+			if down, up := len(a.log.linesWith("cannot send beats; retrying")), len(a.log.linesWith("again")); down != round || up != round {
 				t.Errorf("outage %d: logged the outage %d times and the recovery %d times, want once per outage", round, down, up)
 			}
 			if age := b.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
@@ -93,28 +93,28 @@ func TestOutage(t *testing.T) {
 func TestBrokenReceiveIsNoBusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		link := &broken{Transport: network.Transport(address(1))}
+		link := &failingTransport{Transport: network.Transport(address(1))}
 		link.receive.Store(true)
 		a := &agent{}
 		a.run(t, a.config(1, link))
-		join(t, network, 2)
+		startAgent(t, network, 2)
 		time.Sleep(10 * time.Second)
 		if got := a.Counters().ReceiveErrors; got < 10 || got > 20 {
 			t.Errorf("got %d receive attempts in ten seconds, want 10 to 20", got)
 		}
-		if got := a.log.with("cannot receive beats"); len(got) != 1 {
+		if got := a.log.linesWith("cannot receive beats"); len(got) != 1 {
 			t.Errorf("logged %q, want one line", got)
 		}
 		link.receive.Store(false)
 		time.Sleep(3 * time.Second)
-		a.mustSee(t, "after recovery", "www2 up")
+		a.wantPeers(t, "after recovery", "www2 up")
 		link.receive.Store(true) // Run must still return during cleanup
 	})
 }
 
 func TestRunEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		link := &broken{Transport: gossiptest.NewNetwork(1).Transport(address(1))}
+		link := &failingTransport{Transport: gossiptest.NewNetwork(1).Transport(address(1))}
 		a := &agent{}
 		a.run(t, a.config(1, link))
 		time.Sleep(time.Second)
@@ -125,7 +125,7 @@ func TestRunEnds(t *testing.T) {
 		if err := a.Run(t.Context()); err == nil {
 			t.Error("a second Run succeeded, want an error")
 		}
-		late := &broken{Transport: gossiptest.NewNetwork(1).Transport(address(1))}
+		late := &failingTransport{Transport: gossiptest.NewNetwork(1).Transport(address(1))}
 		a.SetTransports([]gossip.Transport{late})
 		if late.closed.Load() != 1 {
 			t.Error("a transport set after Run returned is still open")
@@ -136,17 +136,17 @@ func TestRunEnds(t *testing.T) {
 func TestSetTransports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		old := &broken{Transport: red.Transport(address(1))}
-		kept := &broken{Transport: red.Transport(address(1))}
-		added := &broken{Transport: blue.Transport(address(1))}
-		a, b := &agent{}, join(t, blue, 2)
+		old := &failingTransport{Transport: red.Transport(address(1))}
+		kept := &failingTransport{Transport: red.Transport(address(1))}
+		added := &failingTransport{Transport: blue.Transport(address(1))}
+		a, b := &agent{}, startAgent(t, blue, 2)
 		a.run(t, a.config(1, old, kept))
 		time.Sleep(time.Second)
-		a.mustSee(t, "on another network", "")
+		a.wantPeers(t, "on another network", "")
 		a.SetTransports([]gossip.Transport{kept, added})
 		time.Sleep(2 * time.Second)
-		a.mustSee(t, "on both", "www2 up")
-		b.mustSee(t, "on both", "www1 up")
+		a.wantPeers(t, "on both", "www2 up")
+		b.wantPeers(t, "on both", "www1 up")
 		if old.closed.Load() != 1 || kept.closed.Load() != 0 || added.closed.Load() != 0 {
 			t.Error("want only the removed transport closed")
 		}
@@ -189,7 +189,7 @@ func TestNodeThatCannotBeAnnounced(t *testing.T) {
 		unfit.Store(true)
 		a.run(t, cfg)
 		time.Sleep(10 * time.Second)
-		if got := a.log.with("cannot build this node's beat"); len(got) != 1 || !strings.Contains(got[0], "40 bytes") {
+		if got := a.log.linesWith("cannot build this node's beat"); len(got) != 1 || !strings.Contains(got[0], "40 bytes") {
 			t.Errorf("logged %q, want one line about the 40-byte zone", got)
 		}
 		unfit.Store(false)
@@ -200,16 +200,16 @@ func TestNodeThatCannotBeAnnounced(t *testing.T) {
 	})
 }
 
-// speaker is a Gossiper that uses real sockets.
-type speaker struct {
+// socketAgent is a Gossiper that uses real sockets.
+type socketAgent struct {
 	*gossip.Gossiper
 	id node.ID
 }
 
-// startSpeaker starts a speaker that sends beats until the test ends.
-func startSpeaker(t *testing.T, name string, accept []netip.Prefix, transports ...gossip.Transport) *speaker {
+// startSocketAgent starts a speaker that sends beats until the test ends.
+func startSocketAgent(t *testing.T, name string, accept []netip.Prefix, transports ...gossip.Transport) *socketAgent {
 	t.Helper()
-	s := &speaker{id: node.NewID()}
+	s := &socketAgent{id: node.NewID()}
 	var err error
 	s.Gossiper, err = gossip.New(gossip.Config{
 		Cluster: t.Name(), ID: s.id, Boot: 1, Interval: 100 * time.Millisecond, Accept: accept, Transports: transports,
@@ -235,8 +235,8 @@ func startSpeaker(t *testing.T, name string, accept []netip.Prefix, transports .
 	return s
 }
 
-// The hears method waits until s has discovered exactly the given peers, and returns their nodes.
-func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
+// waitForPeers waits until s has discovered exactly the given peers, and returns their nodes.
+func (s *socketAgent) waitForPeers(t *testing.T, want ...*socketAgent) []*node.Node {
 	t.Helper()
 	var nodes []*node.Node
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -258,26 +258,26 @@ func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 	return nodes
 }
 
-var local = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
+var loopbackNets = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
 // With two multicast groups and unicast peers, a beat that arrives over all three counts once.
 func TestSeveralTransportsAtOnce(t *testing.T) {
 	t.Parallel()
-	groups := []gossip.Destination{group(), group()}
+	groups := []gossip.Destination{randomGroup(), randomGroup()}
 	for _, g := range groups {
 		needLoopback(t, g)
 	}
 	addrs := []netip.AddrPort{freeAddr(t, "127.0.0.1"), freeAddr(t, "127.0.0.1")}
 	peers := peersOf(t, addrs[0].String(), addrs[1].String())
-	var all []*speaker
+	var all []*socketAgent
 	for i, name := range []string{"www1", "www2"} {
-		all = append(all, startSpeaker(t, name, local, open(t, groups[0], loopback), open(t, groups[1], loopback),
+		all = append(all, startSocketAgent(t, name, loopbackNets, openLoopback(t, groups[0], loopback), openLoopback(t, groups[1], loopback),
 			listenUnicast(t, gossip.UnicastConfig{Listen: addrs[i], Peers: peers})))
 	}
-	www3 := startSpeaker(t, "www3", local, open(t, groups[1], loopback)) // in only one of the groups
-	all[0].hears(t, all[1], www3)
-	all[1].hears(t, all[0], www3)
-	www3.hears(t, all[0], all[1])
+	www3 := startSocketAgent(t, "www3", loopbackNets, openLoopback(t, groups[1], loopback)) // in only one of the groups
+	all[0].waitForPeers(t, all[1], www3)
+	all[1].waitForPeers(t, all[0], www3)
+	www3.waitForPeers(t, all[0], all[1])
 
 	// Each beat arrives three times but must be accepted only once. So the sequence number must
 	// never decrease, and two out of three datagrams must be dropped as replays.
@@ -315,11 +315,11 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 // A node with many farms splits each beat into several datagrams. The receiver must reassemble the
 // beat even though each datagram arrives twice, once from each multicast group.
 func TestPartsOverSeveralGroups(t *testing.T) {
-	groups := []gossip.Destination{group(), group()}
+	groups := []gossip.Destination{randomGroup(), randomGroup()}
 	for _, g := range groups {
 		needLoopback(t, g)
 	}
-	big := &speaker{id: node.NewID()}
+	big := &socketAgent{id: node.NewID()}
 	n := node.Node{Name: "big", State: node.Up, Addr: netip.MustParseAddrPort("127.0.0.1:80")}
 	for i := range node.MaxFarms {
 		n.Services = append(n.Services, node.Service{Farm: fmt.Sprintf("farm-%026d", i), Ready: true})
@@ -329,8 +329,8 @@ func TestPartsOverSeveralGroups(t *testing.T) {
 	if err != nil || len(parts) < 2 {
 		t.Fatalf("got %d parts, error %v; want at least 2", len(parts), err)
 	}
-	ear := startSpeaker(t, "ear", local, open(t, groups[0], loopback), open(t, groups[1], loopback))
-	senders := []gossip.Transport{open(t, groups[0], loopback), open(t, groups[1], loopback)}
+	ear := startSocketAgent(t, "ear", loopbackNets, openLoopback(t, groups[0], loopback), openLoopback(t, groups[1], loopback))
+	senders := []gossip.Transport{openLoopback(t, groups[0], loopback), openLoopback(t, groups[1], loopback)}
 	for i := range parts {
 		for j, s := range senders {
 			if err := s.Send(parts[(i+j)%len(parts)]); err != nil { // the second group gets them in a different order
@@ -338,7 +338,7 @@ func TestPartsOverSeveralGroups(t *testing.T) {
 			}
 		}
 	}
-	ear.hears(t, big)
+	ear.waitForPeers(t, big)
 	lab.Eventually(t, 10*time.Second, func() error {
 		if got := len(ear.Nodes(time.Now())[0].Services); got != node.MaxFarms {
 			return fmt.Errorf("%d farms, want %d", got, node.MaxFarms)

@@ -19,17 +19,17 @@ import (
 func TestNotesBetweenHosts(t *testing.T) {
 	const dst = "239.255.221.20:4445,1"
 	l := lab.New(t, 4)
-	keys := testRing(t)
+	keys := testKeyring(t)
 	accept := []netip.Prefix{netip.MustParsePrefix("10.58.4.0/24"), netip.MustParsePrefix("127.0.0.0/8")}
-	var all []*talker
+	var all []*socketNoteAgent
 	for n := range byte(3) {
 		h := l.Host(int(n) + 1)
-		all = append(all, startTalker(t, n+1, accept, keys, groupAt(t, h, dst, h.Addr)))
+		all = append(all, startSocketNoteAgent(t, n+1, accept, keys, openGroupOnHost(t, h, dst, h.Addr)))
 	}
 	exchangeNotes(t, all...)
 
 	before := all[1].inbox.notes()
-	intruder := groupAt(t, l.Host(4), dst, l.Host(4).Addr)
+	intruder := openGroupOnHost(t, l.Host(4), dst, l.Host(4).Addr)
 	forger, err := wire.NewKeyring(t.Name(), []wire.Key{wire.NewKey(1)}, wire.Enforce)
 	if err != nil {
 		t.Fatal(err)

@@ -14,22 +14,22 @@ import (
 	"backhand/gossip/wire"
 )
 
-// A talker is a Gossiper that uses real sockets and records the one-off messages (notes) that it
-// receives from peers.
-type talker struct {
+// A socketNoteAgent is a Gossiper that uses real sockets and records the one-off messages (notes)
+// that it receives from peers.
+type socketNoteAgent struct {
 	*gossip.Gossiper
 	number byte
 	inbox  inbox
 }
 
-// startTalker starts agent n, which sends beats until the test ends.
-func startTalker(t *testing.T, n byte, accept []netip.Prefix, keys *wire.Keyring, transports ...gossip.Transport) *talker {
+// startSocketNoteAgent starts agent n, which sends beats until the test ends.
+func startSocketNoteAgent(t *testing.T, n byte, accept []netip.Prefix, keys *wire.Keyring, transports ...gossip.Transport) *socketNoteAgent {
 	t.Helper()
-	l := &talker{number: n}
+	l := &socketNoteAgent{number: n}
 	var err error
 	l.Gossiper, err = gossip.New(gossip.Config{
 		Cluster: t.Name(), ID: node.ID{0: 0xaa, 15: n}, Boot: 1, Interval: 100 * time.Millisecond, Accept: accept, Keys: keys,
-		Transports: transports, Told: l.inbox.told,
+		Transports: transports, Told: l.inbox.receive,
 		Describe: func(time.Time) node.Node {
 			return node.Node{Name: fmt.Sprintf("www%d", n), State: node.Up, Addr: netip.MustParseAddrPort("127.0.0.1:80")}
 		},
@@ -49,7 +49,7 @@ func startTalker(t *testing.T, n byte, accept []netip.Prefix, keys *wire.Keyring
 	return l
 }
 
-func testRing(t *testing.T) *wire.Keyring {
+func testKeyring(t *testing.T) *wire.Keyring {
 	t.Helper()
 	k, err := wire.NewKeyring(t.Name(), []wire.Key{wire.NewKey(1)}, wire.Enforce)
 	if err != nil {
@@ -60,7 +60,7 @@ func testRing(t *testing.T) *wire.Keyring {
 
 // exchangeNotes waits until all agents know each other. Each agent then sends several one-off
 // messages (notes), and every other agent must receive each message exactly once.
-func exchangeNotes(t *testing.T, all ...*talker) {
+func exchangeNotes(t *testing.T, all ...*socketNoteAgent) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
 		for _, l := range all {
@@ -116,23 +116,23 @@ func TestNotesOverRealSockets(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			var groups []gossip.Destination
 			for range row.groups {
-				groups = append(groups, group())
+				groups = append(groups, randomGroup())
 				needLoopback(t, groups[len(groups)-1])
 			}
 			addrs := []netip.AddrPort{freeAddr(t, "127.0.0.1"), freeAddr(t, "127.0.0.1"), freeAddr(t, "127.0.0.1")}
-			keys := testRing(t)
-			var all []*talker
+			keys := testKeyring(t)
+			var all []*socketNoteAgent
 			for i := range addrs {
 				var transports []gossip.Transport
 				for _, g := range groups {
-					transports = append(transports, open(t, g, loopback))
+					transports = append(transports, openLoopback(t, g, loopback))
 				}
 				if row.unicast {
 					transports = append(transports, listenUnicast(t, gossip.UnicastConfig{
 						Listen: addrs[i], Peers: peersOf(t, addrs[0].String(), addrs[1].String(), addrs[2].String()),
 					}))
 				}
-				all = append(all, startTalker(t, byte(i+1), local, keys, transports...))
+				all = append(all, startSocketNoteAgent(t, byte(i+1), loopbackNets, keys, transports...))
 			}
 			exchangeNotes(t, all...)
 			for _, l := range all {

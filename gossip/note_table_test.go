@@ -96,7 +96,7 @@ func TestObserveNoteChecksSender(t *testing.T) {
 				now = now.Add(s.after)
 				var got Result
 				if s.beat != nil {
-					got = table.Observe(s.beat, from, now)
+					got = table.Observe(s.beat, senderAddr, now)
 				} else {
 					got = table.ObserveNote(s.note, now)
 				}
@@ -110,7 +110,7 @@ func TestObserveNoteChecksSender(t *testing.T) {
 
 func TestNoteReplayStateSurvivesRemoval(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(sealed(beat(5, 5)), from, start)
+	table.Observe(sealed(beat(5, 5)), senderAddr, start)
 	if got := table.ObserveNote(sealedNote(note(5, 9)), start); got != Updated {
 		t.Fatalf("first note: got %v, want Updated", got)
 	}
@@ -121,7 +121,7 @@ func TestNoteReplayStateSurvivesRemoval(t *testing.T) {
 	if got := table.ObserveNote(sealedNote(note(5, 10)), later); got != Stranger {
 		t.Errorf("note from an expired node: got %v, want Stranger", got)
 	}
-	table.Observe(sealed(beat(5, 6)), from, later)
+	table.Observe(sealed(beat(5, 6)), senderAddr, later)
 	for sequence, want := range map[uint64]Result{9: Replay, 10: Updated} {
 		if got := table.ObserveNote(sealedNote(note(5, sequence)), later); got != want {
 			t.Errorf("note %d after the node returned: got %v, want %v", sequence, got, want)
@@ -131,7 +131,7 @@ func TestNoteReplayStateSurvivesRemoval(t *testing.T) {
 
 func TestNoteDoesNotRefreshNode(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(beat(1, 1), from, start)
+	table.Observe(beat(1, 1), senderAddr, start)
 	before := table.AppendNodes(nil)[0]
 	for i := range uint64(5) {
 		table.ObserveNote(note(1, i+1), start.Add(time.Second))
@@ -143,10 +143,10 @@ func TestNoteDoesNotRefreshNode(t *testing.T) {
 
 func TestNotesAreRateLimitedPerNode(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(beat(1, 1), from, start)
+	table.Observe(beat(1, 1), senderAddr, start)
 	other := beat(1, 1)
 	other.Node.ID = id(3)
-	table.Observe(other, from, start)
+	table.Observe(other, senderAddr, start)
 	sequence := uint64(0)
 	flood := func(at time.Time, notes int) (taken, dropped int) {
 		for range notes {
@@ -234,7 +234,7 @@ func newNoteReceiver(t testing.TB, told func([]byte) error) (r *receiver, keys *
 	g := newReceivingGossiper(t, keys)
 	g.cfg.Told = func(_ node.ID, payload []byte, _ time.Time) error { return told(payload) }
 	r = &receiver{g: g, parser: wire.NewParser(g.cluster)}
-	r.handleDatagram(beats[0], from)
+	r.handleDatagram(beats[0], senderAddr)
 	g.table.nodes[id(1000)].receivedAt = time.Now().Add(time.Hour)
 	return r, keys
 }
@@ -243,7 +243,7 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 	heard := 0
 	r, keys := newNoteReceiver(t, func(b []byte) error { heard += len(b); return nil })
 	notes, next := sealedNotes(t, keys, 200, MaxNote), 0
-	take := func() { r.handleDatagram(notes[next], from); next++ }
+	take := func() { r.handleDatagram(notes[next], senderAddr); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a note, want none", n)
@@ -251,7 +251,7 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 	if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} || heard != next*MaxNote {
 		t.Errorf("got drops %v and %d payload bytes from %d notes, want no drops", dropped, heard, next)
 	}
-	if n := testing.AllocsPerRun(100, func() { r.handleDatagram(notes[0], from) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { r.handleDatagram(notes[0], senderAddr) }); n != 0 {
 		t.Errorf("got %v allocations for a duplicate, want none", n)
 	}
 }
@@ -259,7 +259,7 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 func TestInvalidNoteIsCounted(t *testing.T) {
 	r, keys := newNoteReceiver(t, func([]byte) error { return errors.New("not a word of it") })
 	for _, b := range sealedNotes(t, keys, 3, 10) {
-		r.handleDatagram(b, from)
+		r.handleDatagram(b, senderAddr)
 	}
 	if got := r.g.Counters().Dropped[DropMalformed]; got != 3 {
 		t.Errorf("%d are malformed, want 3", got)
@@ -285,7 +285,7 @@ func BenchmarkReceiveEncryptedNote(b *testing.B) {
 					told.all, told.encrypted = replayWindow{}, replayWindow{}
 				}
 				told.accepted = 0
-				r.handleDatagram(notes[n%len(notes)], from)
+				r.handleDatagram(notes[n%len(notes)], senderAddr)
 			}
 			if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} {
 				b.Errorf("got drops %v, want none", dropped)
@@ -302,16 +302,16 @@ func BenchmarkDropNote(b *testing.B) {
 		b.Fatal(err)
 	}
 	twice := sealedNotes(b, keys, 1, 100)[0]
-	r.handleDatagram(twice, from)
+	r.handleDatagram(twice, senderAddr)
 	for _, bc := range []struct {
 		name string
 		b    []byte
 		from netip.Addr
 	}{
 		{"outside accept", twice, netip.MustParseAddr("192.0.2.1")},
-		{"unsealed", sealedNotes(b, nil, 1, 100)[0], from},
-		{"forged", sealedNotes(b, other, 1, 100)[0], from},
-		{"duplicate", twice, from},
+		{"unsealed", sealedNotes(b, nil, 1, 100)[0], senderAddr},
+		{"forged", sealedNotes(b, other, 1, 100)[0], senderAddr},
+		{"duplicate", twice, senderAddr},
 	} {
 		b.Run(bc.name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -21,15 +21,15 @@ import (
 
 // An inbox collects the one-off messages (notes) that an agent receives from its peers.
 type inbox struct {
-	mu    sync.Mutex
-	heard []string // "PAYLOAD by N", where N is the last byte of the sender's ID
-	err   error    // returned by told
+	mu       sync.Mutex
+	received []string // "PAYLOAD by N", where N is the last byte of the sender's ID
+	err      error    // returned by told
 }
 
-func (e *inbox) told(from node.ID, payload []byte, _ time.Time) error {
+func (e *inbox) receive(from node.ID, payload []byte, _ time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.heard = append(e.heard, fmt.Sprintf("%s by %d", payload, from[15]))
+	e.received = append(e.received, fmt.Sprintf("%s by %d", payload, from[15]))
 	return e.err
 }
 
@@ -37,7 +37,7 @@ func (e *inbox) told(from node.ID, payload []byte, _ time.Time) error {
 func (e *inbox) notes() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return slices.Clone(e.heard)
+	return slices.Clone(e.received)
 }
 
 // mustReceive waits until all goroutines are blocked, and then checks that the inbox holds the
@@ -50,30 +50,30 @@ func (e *inbox) mustReceive(t *testing.T, when string, want ...string) {
 	}
 }
 
-// A listener is an agent that collects the one-off messages from its peers in an inbox.
-type listener struct {
+// A noteAgent is an agent that collects the one-off messages from its peers in an inbox.
+type noteAgent struct {
 	*agent
 	inbox inbox
 }
 
-// startListener starts agent n with an inbox and the given keys.
-func startListener(t *testing.T, n byte, keys *wire.Keyring, transports ...gossip.Transport) *listener {
+// startNoteAgent starts agent n with an inbox and the given keys.
+func startNoteAgent(t *testing.T, n byte, keys *wire.Keyring, transports ...gossip.Transport) *noteAgent {
 	t.Helper()
-	l := &listener{agent: &agent{}}
+	l := &noteAgent{agent: &agent{}}
 	cfg := l.config(n, transports...)
-	cfg.Keys, cfg.Told = keys, l.inbox.told
+	cfg.Keys, cfg.Told = keys, l.inbox.receive
 	l.run(t, cfg)
 	return l
 }
 
-func (l *listener) tell(t *testing.T, text string) {
+func (l *noteAgent) sendNote(t *testing.T, text string) {
 	t.Helper()
 	if err := l.Tell([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func webRing(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
+func webKeyring(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
 	t.Helper()
 	k, err := wire.NewKeyring("web", keys, mode)
 	if err != nil {
@@ -85,29 +85,29 @@ func webRing(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
 func TestNoteReachesAllPeers(t *testing.T) {
 	one := wire.NewKey(1)
 	for name, keys := range map[string]*wire.Keyring{
-		"without keys": nil, "sealed": webRing(t, wire.Enforce, one), "in mode receive-only": webRing(t, wire.ReceiveOnly, one),
+		"without keys": nil, "sealed": webKeyring(t, wire.Enforce, one), "in mode receive-only": webKeyring(t, wire.ReceiveOnly, one),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
-				var all []*listener
+				var all []*noteAgent
 				for n := range byte(3) {
-					all = append(all, startListener(t, n+1, keys, network.Transport(address(n+1))))
+					all = append(all, startNoteAgent(t, n+1, keys, network.Transport(address(n+1))))
 				}
 				time.Sleep(2 * time.Second)
 				before := all[0].Counters().Sent
-				all[0].tell(t, "app01 is down")
-				all[0].tell(t, "app02 is off")
+				all[0].sendNote(t, "app01 is down")
+				all[0].sendNote(t, "app02 is off")
 				if sent := all[0].Counters().Sent - before; sent != 2 {
 					t.Errorf("sent %d datagrams, want 2", sent)
 				}
 				all[0].inbox.mustReceive(t, "sender")
-				all[1].tell(t, strings.Repeat("x", gossip.MaxNote))
+				all[1].sendNote(t, strings.Repeat("x", gossip.MaxNote))
 				all[2].inbox.mustReceive(t, "third agent", "app01 is down by 1", "app02 is off by 1", strings.Repeat("x", gossip.MaxNote)+" by 2")
 				all[1].inbox.mustReceive(t, "second agent", "app01 is down by 1", "app02 is off by 1")
 				for _, l := range all {
-					if c := l.Counters(); c.Dropped != [gossip.Reasons]uint64{} || c.SendErrors != 0 || len(l.log.with("")) != 0 {
-						t.Errorf("got counters %+v and log %q, want no drops, errors or log lines", c, l.log.with(""))
+					if c := l.Counters(); c.Dropped != [gossip.Reasons]uint64{} || c.SendErrors != 0 || len(l.log.linesWith("")) != 0 {
+						t.Errorf("got counters %+v and log %q, want no drops, errors or log lines", c, l.log.linesWith(""))
 					}
 				}
 			})
@@ -115,23 +115,24 @@ func TestNoteReachesAllPeers(t *testing.T) {
 	}
 }
 
-// A copier wraps a transport and reports a configurable number of destinations per datagram.
-type copier struct {
+// A fanOutTransport wraps a transport and reports a configurable number of destinations per
+// datagram.
+type fanOutTransport struct {
 	gossip.Transport
 	copies int
 }
 
-func (c copier) Fanout() int { return c.copies }
+func (c fanOutTransport) Fanout() int { return c.copies }
 
 func TestAudienceCountsDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		a := startListener(t, 1, nil, red.Transport(address(1)), copier{blue.Transport(address(1)), 7})
+		a := startNoteAgent(t, 1, nil, red.Transport(address(1)), fanOutTransport{blue.Transport(address(1)), 7})
 		if nodes, datagrams := a.Audience(); nodes != 1 || datagrams != 8 {
 			t.Errorf("alone: %d nodes, %d datagrams, want 1 and 8: one for the group, 7 copies", nodes, datagrams)
 		}
-		startListener(t, 2, nil, red.Transport(address(2)))
-		startListener(t, 3, nil, blue.Transport(address(3)))
+		startNoteAgent(t, 2, nil, red.Transport(address(2)))
+		startNoteAgent(t, 3, nil, blue.Transport(address(3)))
 		time.Sleep(2 * time.Second)
 		if nodes, datagrams := a.Audience(); nodes != 3 || datagrams != 8 {
 			t.Errorf("with two others: %d nodes, %d datagrams, want 3 and 8", nodes, datagrams)
@@ -145,8 +146,8 @@ func TestAudienceCountsDatagrams(t *testing.T) {
 func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		a := startListener(t, 1, nil, red.Transport(address(1)), blue.Transport(address(1)))
-		b := startListener(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
+		a := startNoteAgent(t, 1, nil, red.Transport(address(1)), blue.Transport(address(1)))
+		b := startNoteAgent(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		red.Set(gossiptest.Conditions{Loss: 0.5, Duplicate: 0.2, Delay: 100 * time.Millisecond, Jitter: 100 * time.Millisecond})
 		blue.Set(gossiptest.Conditions{Duplicate: 0.5, Jitter: 300 * time.Millisecond})
@@ -154,7 +155,7 @@ func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 		for i := range 200 {
 			text := fmt.Sprintf("note %d", i)
 			want[text+" by 1"] = 1
-			a.tell(t, text)
+			a.sendNote(t, text)
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(time.Second)
@@ -174,7 +175,7 @@ func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 func TestTellRejects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := startListener(t, 1, nil, network.Transport(address(1)))
+		a := startNoteAgent(t, 1, nil, network.Transport(address(1)))
 		for _, size := range []int{0, gossip.MaxNote + 1} {
 			if err := a.Tell(make([]byte, size)); err == nil || !strings.Contains(err.Error(), fmt.Sprint(size)) {
 				t.Errorf("%d bytes: got %v, want an error with the size", size, err)
@@ -196,7 +197,7 @@ func TestTellRejects(t *testing.T) {
 func TestTellDoesNotRetainPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startNoteAgent(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(time.Second)
 		network.Set(gossiptest.Conditions{Delay: 100 * time.Millisecond})
 		payload := []byte("app01 is down")
@@ -214,12 +215,12 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		links := []*broken{{Transport: red.Transport(address(1))}, {Transport: blue.Transport(address(1))}}
-		a, b := startListener(t, 1, nil, links[0], links[1]), startListener(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
+		links := []*failingTransport{{Transport: red.Transport(address(1))}, {Transport: blue.Transport(address(1))}}
+		a, b := startNoteAgent(t, 1, nil, links[0], links[1]), startNoteAgent(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		before := a.Counters()
 		links[0].send.Store(true)
-		a.tell(t, "by one of two")
+		a.sendNote(t, "by one of two")
 		b.inbox.mustReceive(t, "one transport down", "by one of two by 1")
 		links[1].send.Store(true)
 		if err := a.Tell([]byte("by none")); !errors.Is(err, errDown) {
@@ -228,7 +229,7 @@ func TestTellWithNetworkDown(t *testing.T) {
 		if c := a.Counters(); c.SendErrors != before.SendErrors+3 || c.Sent != before.Sent+1 {
 			t.Errorf("got counters %+v, want 3 more send errors and 1 more sent than %+v", c, before)
 		}
-		if lines := a.log.with(""); len(lines) != 0 {
+		if lines := a.log.linesWith(""); len(lines) != 0 {
 			t.Errorf("logged %q, want nothing", lines)
 		}
 	})
@@ -241,7 +242,7 @@ func TestTellWithoutListeners(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		alone := startListener(t, 2, nil)
+		alone := startNoteAgent(t, 2, nil)
 		synctest.Wait()
 		for when, g := range map[string]*gossip.Gossiper{"before Run": early, "without transports": alone.Gossiper} {
 			if err := g.Tell([]byte("x")); err != nil || g.Counters() != (gossip.Counters{}) {
@@ -249,7 +250,7 @@ func TestTellWithoutListeners(t *testing.T) {
 			}
 		}
 		early.SetTransports(nil)
-		a := startListener(t, 3, nil, network.Transport(address(3)))
+		a := startNoteAgent(t, 3, nil, network.Transport(address(3)))
 		time.Sleep(time.Second)
 		a.stop()
 		before := a.Counters()
@@ -262,12 +263,12 @@ func TestTellWithoutListeners(t *testing.T) {
 func TestNotesWithoutCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), join(t, network, 2)
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startAgent(t, network, 2)
 		time.Sleep(time.Second)
-		a.tell(t, "x")
+		a.sendNote(t, "x")
 		synctest.Wait()
-		if c := b.Counters(); c.Dropped != [gossip.Reasons]uint64{} || len(b.log.with("")) != 0 {
-			t.Errorf("got counters %+v and log %q, want no drops or log lines", c, b.log.with(""))
+		if c := b.Counters(); c.Dropped != [gossip.Reasons]uint64{} || len(b.log.linesWith("")) != 0 {
+			t.Errorf("got counters %+v and log %q, want no drops or log lines", c, b.log.linesWith(""))
 		}
 	})
 }
@@ -277,17 +278,17 @@ func TestNotesWithoutCallback(t *testing.T) {
 func TestInvalidNotePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startNoteAgent(t, 2, nil, network.Transport(address(2)))
 		b.inbox.err = errors.New("no word of it\nlevel=ERROR")
 		time.Sleep(time.Second)
 		for range 10 {
-			a.tell(t, "x")
+			a.sendNote(t, "x")
 		}
 		synctest.Wait()
 		if c := b.Counters(); c.Dropped[gossip.DropMalformed] != 10 || len(b.inbox.notes()) != 10 {
 			t.Errorf("got counters %+v, want 10 notes delivered and counted as malformed", c)
 		}
-		if lines := b.log.with(""); len(lines) != 1 || !strings.Contains(lines[0], `note from node 00000000: no word of it\nlevel`) {
+		if lines := b.log.linesWith(""); len(lines) != 1 || !strings.Contains(lines[0], `note from node 00000000: no word of it\nlevel`) {
 			t.Errorf("logged %q, want one line with the escaped error", lines)
 		}
 	})
@@ -296,10 +297,10 @@ func TestInvalidNotePayload(t *testing.T) {
 func TestNotesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startNoteAgent(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(time.Second)
 		for i := range 70 {
-			a.tell(t, fmt.Sprint(i))
+			a.sendNote(t, fmt.Sprint(i))
 		}
 		a.stop()
 		again := &agent{}
@@ -321,7 +322,7 @@ func TestNotesAfterRestart(t *testing.T) {
 func TestTellConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startNoteAgent(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		var wg sync.WaitGroup
 		want := map[string]bool{}
@@ -362,7 +363,7 @@ func TestTellConcurrently(t *testing.T) {
 func TestPushedStatisticsArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := join(t, network, 1), &agent{}
+		a, b := startAgent(t, network, 1), &agent{}
 		cfg := b.config(2, network.Transport(address(2)))
 		describe := cfg.Describe
 		var mu sync.Mutex

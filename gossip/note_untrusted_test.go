@@ -43,8 +43,8 @@ func sealedBeatOf(t *testing.T, keys *wire.Keyring) []byte {
 
 func TestRejectedNotes(t *testing.T) {
 	one, two := wire.NewKey(1), wire.NewKey(2)
-	enforce, permissive := webRing(t, wire.Enforce, one), webRing(t, wire.Permissive, one)
-	forged, other := webRing(t, wire.Enforce, wire.NewKey(1)), webRing(t, wire.Enforce, two)
+	enforce, permissive := webKeyring(t, wire.Enforce, one), webKeyring(t, wire.Permissive, one)
+	forged, other := webKeyring(t, wire.Enforce, wire.NewKey(1)), webKeyring(t, wire.Enforce, two)
 	good := func(b []byte) []byte { return b }
 	inside, outside := address(66), netip.MustParseAddrPort("192.0.2.1:9")
 	for name, tc := range map[string]struct {
@@ -83,10 +83,10 @@ func TestRejectedNotes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
-				a := startListener(t, 1, tc.keys, network.Transport(address(1)))
+				a := startNoteAgent(t, 1, tc.keys, network.Transport(address(1)))
 				time.Sleep(time.Second)
 				network.Inject(inside, sealedBeatOf(t, tc.beat))
-				a.mustSee(t, "after its beat", "stranger up")
+				a.wantPeers(t, "after its beat", "stranger up")
 				b := tc.change(noteOf(t, tc.note, nil))
 				for range 100 {
 					network.Inject(tc.from, b)
@@ -97,7 +97,7 @@ func TestRejectedNotes(t *testing.T) {
 				if got := a.Counters().Dropped; got != want {
 					t.Errorf("dropped %v, want 100 by reason %v", got, tc.reason)
 				}
-				lines := a.log.with("reason=" + tc.reason.String())
+				lines := a.log.linesWith("reason=" + tc.reason.String())
 				if len(lines) != 1 || !strings.Contains(lines[0], tc.log) {
 					t.Errorf("logged %q, want one line with %q", lines, tc.log)
 				}
@@ -108,9 +108,9 @@ func TestRejectedNotes(t *testing.T) {
 
 func TestNoteReplayIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		keys := webRing(t, wire.Enforce, wire.NewKey(1))
+		keys := webKeyring(t, wire.Enforce, wire.NewKey(1))
 		network := gossiptest.NewNetwork(1)
-		a := startListener(t, 1, keys, network.Transport(address(1)))
+		a := startNoteAgent(t, 1, keys, network.Transport(address(1)))
 		synctest.Wait()
 		network.Inject(address(66), sealedBeatOf(t, keys))
 		b := noteOf(t, keys, nil)
@@ -131,12 +131,12 @@ func TestNoteReplayIsRejected(t *testing.T) {
 func TestNoteFloodIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		a, b := startNoteAgent(t, 1, nil, network.Transport(address(1))), startNoteAgent(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		for range 900 {
-			a.tell(t, "again")
+			a.sendNote(t, "again")
 		}
-		b.tell(t, "I am still heard")
+		b.sendNote(t, "I am still heard")
 		synctest.Wait()
 		if n := len(b.inbox.notes()); n != 500 {
 			t.Errorf("accepted %d notes in one second, want 500", n)
@@ -145,11 +145,11 @@ func TestNoteFloodIsBounded(t *testing.T) {
 		if c := b.Counters(); c.Dropped[gossip.DropFlood] != 400 {
 			t.Errorf("got counters %+v, want 400 flood drops", c)
 		}
-		if lines := b.log.with("exceeds the rate limit"); len(lines) != 1 || !strings.Contains(lines[0], a.id.String()) {
+		if lines := b.log.linesWith("exceeds the rate limit"); len(lines) != 1 || !strings.Contains(lines[0], a.id.String()) {
 			t.Errorf("logged %q, want one line with the sender's ID", lines)
 		}
 		time.Sleep(time.Second)
-		a.tell(t, "and now?")
+		a.sendNote(t, "and now?")
 		synctest.Wait()
 		if notes := b.inbox.notes(); notes[len(notes)-1] != "and now? by 1" {
 			t.Errorf("a second later, the last note is still %q", notes[len(notes)-1])
@@ -162,10 +162,10 @@ func TestNoteFloodIsBounded(t *testing.T) {
 func TestNotesWithOwnNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		keys := webRing(t, wire.Permissive, wire.NewKey(1))
-		a := startListener(t, 1, keys, network.Transport(address(1)))
+		keys := webKeyring(t, wire.Permissive, wire.NewKey(1))
+		a := startNoteAgent(t, 1, keys, network.Transport(address(1)))
 		synctest.Wait()
-		a.tell(t, "it is I")
+		a.sendNote(t, "it is I")
 		ours := func(boot uint64) func(*wire.Note) { return func(n *wire.Note) { n.ID, n.Boot = a.id, boot } }
 		network.Inject(address(66), noteOf(t, nil, ours(1000)))
 		network.Inject(address(66), noteOf(t, keys, ours(1001)))

@@ -13,12 +13,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// missed is the number of beat intervals that "byAge 6b" tolerates.
-const missed = 6
+// maxMissedBeats is the number of beat intervals that "byAge 6b" tolerates.
+const maxMissedBeats = 6
 
-// falseAlarms runs the given number of nodes for ten minutes on a network with packet loss. It
+// countFalseAlarms runs the given number of nodes for ten minutes on a network with packet loss. It
 // returns how often one node wrongly considered another dead, and the number of node pairs.
-func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pairs int) {
+func countFalseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pairs int) {
 	const run = 10 * time.Minute
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(seed)
@@ -38,7 +38,7 @@ func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pa
 			for _, a := range all {
 				for _, n := range a.Nodes(now) {
 					pair := [2]node.ID{a.id, n.ID}
-					tooOld := n.Age(now) > n.Beats(missed)
+					tooOld := n.Age(now) > n.Beats(maxMissedBeats)
 					if tooOld && !old[pair] {
 						alarms++
 					}
@@ -58,15 +58,15 @@ func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pa
 
 func TestFalseAlarms(t *testing.T) {
 	lab.Long(t)
-	if alarms, _ := falseAlarms(t, 4, 0.1, 1); alarms != 0 {
+	if alarms, _ := countFalseAlarms(t, 4, 0.1, 1); alarms != 0 {
 		t.Errorf("4 nodes at 10%% loss: got %d false alarms in 10 minutes, want none", alarms)
 	}
 	// A false alarm occurs when a node wrongly considers a peer dead, because one received beat is
 	// followed by six lost beats. The expected number of alarms follows from the probability of
 	// that sequence.
 	const loss, beats = 0.3, 600
-	alarms, pairs := falseAlarms(t, 16, loss, 2)
-	want := (1 - loss) * math.Pow(loss, missed) * beats * float64(pairs)
+	alarms, pairs := countFalseAlarms(t, 16, loss, 2)
+	want := (1 - loss) * math.Pow(loss, maxMissedBeats) * beats * float64(pairs)
 	t.Logf("16 nodes at 30%% loss: %d false alarms in 10 minutes, %.0f expected", alarms, want)
 	if got := float64(alarms); got < want/2 || got > want*2 {
 		t.Errorf("16 nodes at 30%% loss: got %d false alarms in 10 minutes, want %.0f within a factor of 2", alarms, want)

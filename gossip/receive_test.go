@@ -66,26 +66,26 @@ func TestDrops(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
-				a := join(t, network, 1)
+				a := startAgent(t, network, 1)
 				time.Sleep(time.Second)
 				b := tc.b(t)
 				for range 100 {
 					network.Inject(tc.from, b)
 				}
-				a.mustSee(t, "after the flood", "")
+				a.wantPeers(t, "after the flood", "")
 				var want [gossip.Reasons]uint64
 				want[tc.reason] = 100
 				if got := a.Counters().Dropped; got != want {
 					t.Errorf("dropped %v, want 100 by reason %v", got, tc.reason)
 				}
-				lines := a.log.with("reason=" + tc.reason.String())
+				lines := a.log.linesWith("reason=" + tc.reason.String())
 				if len(lines) != 1 || !strings.Contains(lines[0], tc.log) {
 					t.Errorf("logged %q, want one line with %q", lines, tc.log)
 				}
 				time.Sleep(time.Minute)
 				network.Inject(tc.from, b)
 				synctest.Wait()
-				if got := len(a.log.with("reason=")); got != 2 {
+				if got := len(a.log.linesWith("reason=")); got != 2 {
 					t.Errorf("%d lines a minute later, want 2", got)
 				}
 			})
@@ -96,25 +96,25 @@ func TestDrops(t *testing.T) {
 func TestHostileNameIsStoredVerbatim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := join(t, network, 1)
+		a := startAgent(t, network, 1)
 		name := strings.Repeat("<script>", 31) + "\x00\n\xff\"'&;"
 		network.Inject(address(66), beatOf(t, func(n *node.Node) { n.Name = name }, "web"))
-		a.mustSee(t, "after the beat", name+" up")
+		a.wantPeers(t, "after the beat", name+" up")
 	})
 }
 
 func TestReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := join(t, network, 1)
+		a := startAgent(t, network, 1)
 		old := beatOf(t, nil, "web")
 		network.Inject(address(66), old)
 		network.Inject(address(66), beatOf(t, func(n *node.Node) { n.Sequence, n.State = 2, node.Leaving }, "web"))
-		a.mustSee(t, "first", "stranger leaving")
+		a.wantPeers(t, "first", "stranger leaving")
 		time.Sleep(2 * time.Hour)
-		a.mustSee(t, "gone", "")
+		a.wantPeers(t, "gone", "")
 		network.Inject(address(66), old)
-		a.mustSee(t, "after the replay", "")
+		a.wantPeers(t, "after the replay", "")
 		if got := a.Counters().Dropped[gossip.DropReplay]; got != 1 {
 			t.Errorf("%d replays counted, want 1", got)
 		}
@@ -124,15 +124,15 @@ func TestReplay(t *testing.T) {
 func TestClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := join(t, network, 1)
+		a := startAgent(t, network, 1)
 		synctest.Wait() // wait until the agent has announced its address
 		twin := beatOf(t, func(n *node.Node) { n.ID, n.Boot = a.id, 7 }, "web")
 		for range 10 {
 			network.Inject(address(66), twin)
 			time.Sleep(time.Second)
 		}
-		a.mustSee(t, "a clone is not a peer", "")
-		lines := a.log.with("if state_dir was copied")
+		a.wantPeers(t, "a clone is not a peer", "")
+		lines := a.log.linesWith("if state_dir was copied")
 		if len(lines) != 1 || !strings.Contains(lines[0], "our_address=10.58.4.1:80 their_address=10.58.4.66:80") {
 			t.Errorf("logged %q, want one line with both addresses", lines)
 		}
@@ -183,7 +183,7 @@ func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		peer := join(t, network, 1)
+		peer := startAgent(t, network, 1)
 		a := &agent{}
 		cfg := a.config(2, network.Transport(address(2)))
 		cfg.Raise = func(heard uint64) uint64 { return heard + 1 }
@@ -201,7 +201,7 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 		if len(nodes) != 1 || nodes[0].Name != "www2" || nodes[0].State != node.Up || nodes[0].Age(time.Now()) > 1200*time.Millisecond {
 			t.Errorf("the peer sees %+v, want a fresh beat from www2", nodes[0])
 		}
-		if n := len(a.log.with("if state_dir was copied")); n != 1 {
+		if n := len(a.log.linesWith("if state_dir was copied")); n != 1 {
 			t.Errorf("got %d log lines about the clone, want 1", n)
 		}
 	})
@@ -212,7 +212,7 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 func TestOriginalComesBackAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		peer := join(t, network, 1)
+		peer := startAgent(t, network, 1)
 		raises := func(a *agent, n byte) gossip.Config {
 			cfg := a.config(n, network.Transport(address(n)))
 			cfg.Raise = func(heard uint64) uint64 { return heard + 1 }
@@ -243,7 +243,7 @@ func TestNewNodeLearnsPeersImmediately(t *testing.T) {
 			a.run(t, cfg)
 		}
 		time.Sleep(10*time.Minute + 7*time.Second)
-		late := join(t, network, 66)
+		late := startAgent(t, network, 66)
 		time.Sleep(250 * time.Millisecond)
 		if n := len(late.Nodes(time.Now())); n != 9 {
 			t.Errorf("the new node knows %d of 9 nodes that send one beat per minute", n)
@@ -257,13 +257,13 @@ func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:6379", "169.254.169.254:80", "203.0.113.9:80", "[2001:db8::1]:80"} {
 		synctest.Test(t, func(t *testing.T) {
 			network := gossiptest.NewNetwork(1)
-			a := join(t, network, 1)
+			a := startAgent(t, network, 1)
 			network.Inject(address(66), beatOf(t, func(n *node.Node) { n.Addr = netip.MustParseAddrPort(addr) }, "web"))
-			a.mustSee(t, addr, "")
+			a.wantPeers(t, addr, "")
 			if c := a.Counters(); c.Dropped[gossip.DropAddress] != 1 {
 				t.Errorf("%s: got counters %+v, want 1 address drop", addr, c)
 			}
-			if n := len(a.log.with("announce an address outside gossip.accept")); n != 1 {
+			if n := len(a.log.linesWith("announce an address outside gossip.accept")); n != 1 {
 				t.Errorf("%s: logged %d times, want once", addr, n)
 			}
 		})
@@ -272,12 +272,12 @@ func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 
 func TestOwnBeatsAreSilentlyIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := join(t, gossiptest.NewNetwork(1), 1)
+		a := startAgent(t, gossiptest.NewNetwork(1), 1)
 		time.Sleep(time.Minute)
-		a.mustSee(t, "alone", "")
+		a.wantPeers(t, "alone", "")
 		c := a.Counters()
-		if c.Sent < 50 || c.Received != c.Sent || c.Dropped != [gossip.Reasons]uint64{} || len(a.log.with("")) != 0 {
-			t.Errorf("got counters %+v and log %q, want all beats received without drops or log lines", c, a.log.with(""))
+		if c.Sent < 50 || c.Received != c.Sent || c.Dropped != [gossip.Reasons]uint64{} || len(a.log.linesWith("")) != 0 {
+			t.Errorf("got counters %+v and log %q, want all beats received without drops or log lines", c, a.log.linesWith(""))
 		}
 	})
 }
@@ -285,14 +285,14 @@ func TestOwnBeatsAreSilentlyIgnored(t *testing.T) {
 func TestSetAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := join(t, network, 1)
+		a := startAgent(t, network, 1)
 		accept := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 		a.SetAccept(accept)
 		accept[0] = lan[0] // SetAccept must have copied the list
 		network.Inject(address(66), beatOf(t, nil, "web"))
-		a.mustSee(t, "no longer accepted", "")
+		a.wantPeers(t, "no longer accepted", "")
 		there := beatOf(t, func(n *node.Node) { n.Addr = netip.MustParseAddrPort("192.0.2.8:80") }, "web")
 		network.Inject(netip.MustParseAddrPort("[::ffff:192.0.2.7]:9"), there)
-		a.mustSee(t, "accepted in IPv4-mapped form", "stranger up")
+		a.wantPeers(t, "accepted in IPv4-mapped form", "stranger up")
 	})
 }

@@ -19,13 +19,13 @@ import (
 
 // fakeDNS is a resolver whose records and delays a test controls.
 type fakeDNS struct {
-	mu      sync.Mutex
-	hosts   map[string][]string   // addresses
-	srv     map[string][]*net.SRV // by name
-	slow    map[string]time.Duration
-	asked   map[string]int
-	pending int
-	most    int // maximum number of concurrent lookups
+	mu         sync.Mutex
+	hosts      map[string][]string   // addresses
+	srv        map[string][]*net.SRV // by name
+	slow       map[string]time.Duration
+	lookups    map[string]int
+	pending    int
+	maxPending int // maximum number of concurrent lookups
 }
 
 func (n *fakeDNS) update(change func(n *fakeDNS)) {
@@ -38,26 +38,26 @@ func (n *fakeDNS) update(change func(n *fakeDNS)) {
 func (n *fakeDNS) count(name string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.asked[name]
+	return n.lookups[name]
 }
 
-// The busy method returns the number of lookups in progress, and the highest number that have been
+// inFlight returns the number of lookups in progress, and the highest number that have been
 // in progress at once.
-func (n *fakeDNS) busy() (pending, most int) {
+func (n *fakeDNS) inFlight() (pending, most int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.pending, n.most
+	return n.pending, n.maxPending
 }
 
-// ask records a lookup of the name and sleeps for the delay that the test has set for it.
-func (n *fakeDNS) ask(ctx context.Context, name string) error {
+// recordLookup records a lookup of the name and sleeps for the delay that the test has set for it.
+func (n *fakeDNS) recordLookup(ctx context.Context, name string) error {
 	n.mu.Lock()
-	if n.asked == nil {
-		n.asked = map[string]int{}
+	if n.lookups == nil {
+		n.lookups = map[string]int{}
 	}
-	n.asked[name]++
+	n.lookups[name]++
 	n.pending++
-	n.most = max(n.most, n.pending)
+	n.maxPending = max(n.maxPending, n.pending)
 	slow := n.slow[name]
 	n.mu.Unlock()
 	defer n.update(func(n *fakeDNS) { n.pending-- })
@@ -68,7 +68,7 @@ func (n *fakeDNS) ask(ctx context.Context, name string) error {
 }
 
 func (n *fakeDNS) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	if err := n.ask(ctx, host); err != nil {
+	if err := n.recordLookup(ctx, host); err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
@@ -93,7 +93,7 @@ func (n *fakeDNS) LookupSRV(ctx context.Context, service, proto, name string) (s
 	if service != "" || proto != "" {
 		return "", nil, errors.New("service and proto must be empty")
 	}
-	if err := n.ask(ctx, name); err != nil {
+	if err := n.recordLookup(ctx, name); err != nil {
 		return "", nil, err
 	}
 	n.mu.Lock()
@@ -321,7 +321,7 @@ func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 		}
 		b := newTestResolver(t, "10.58.4.1:4445", n, peers...)
 		b.checkAddrs(fast...)
-		if _, most := n.busy(); most > maxConcurrentLookups {
+		if _, most := n.inFlight(); most > maxConcurrentLookups {
 			t.Errorf("%d lookups at a time, want at most %d", most, maxConcurrentLookups)
 		}
 		time.Sleep(lookupTimeout)
@@ -331,12 +331,12 @@ func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 		time.Sleep(minLookupRetryDelay * 3 / 2)
 		synctest.Wait()
 		before := time.Now()
-		pending, _ := n.busy()
+		pending, _ := n.inFlight()
 		b.close()
 		if took := time.Since(before); took != 0 || pending != 5 {
 			t.Errorf("with %d lookups pending, close took %v; want 5 and 0s", pending, took)
 		}
-		if after, _ := n.busy(); after != 0 {
+		if after, _ := n.inFlight(); after != 0 {
 			t.Errorf("%d lookups are still pending after close", after)
 		}
 	})

@@ -16,15 +16,15 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// reporter captures the IGMP reports that a host sends.
-type reporter struct {
+// igmpSniffer captures the IGMP reports that a host sends.
+type igmpSniffer struct {
 	t  *testing.T
 	fd int
 }
 
-func newReporter(t *testing.T, h *lab.Host) *reporter {
+func newIGMPSniffer(t *testing.T, h *lab.Host) *igmpSniffer {
 	t.Helper()
-	r := &reporter{t: t}
+	r := &igmpSniffer{t: t}
 	// Packet sockets take the protocol in network byte order. Use ETH_P_ALL, because no other
 	// protocol captures outgoing packets.
 	all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
@@ -48,9 +48,9 @@ func newReporter(t *testing.T, h *lab.Host) *reporter {
 	return r
 }
 
-// The joins method reports whether, within the given time, the host sends an IGMP report to join
+// waitForJoin reports whether, within the given time, the host sends an IGMP report to join
 // the multicast group.
-func (r *reporter) joins(group netip.Addr, within time.Duration) bool {
+func (r *igmpSniffer) waitForJoin(group netip.Addr, within time.Duration) bool {
 	b := make([]byte, 2048)
 	for end := time.Now().Add(within); time.Now().Before(end); {
 		n, _, err := unix.Recvfrom(r.fd, b, 0)
@@ -88,14 +88,14 @@ func reportsJoin(b []byte, group netip.Addr) bool {
 // group.
 func TestRejoinIsReported(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
-	r := newReporter(t, h)
-	tr := groupAt(t, h, "239.255.221.20:4445,1", h.Addr)
+	r := newIGMPSniffer(t, h)
+	tr := openGroupOnHost(t, h, "239.255.221.20:4445,1", h.Addr)
 	group := netip.MustParseAddr("239.255.221.20")
-	if !r.joins(group, 5*time.Second) {
+	if !r.waitForJoin(group, 5*time.Second) {
 		t.Fatal("the first join was not reported")
 	}
 	lab.Eventually(t, 15*time.Second, func() error {
-		if r.joins(group, 2*time.Second) {
+		if r.waitForJoin(group, 2*time.Second) {
 			return errors.New("the first join is still being reported")
 		}
 		return nil
@@ -107,13 +107,13 @@ func TestRejoinIsReported(t *testing.T) {
 	if err := again.Rejoin(); err != nil {
 		t.Fatal(err)
 	}
-	if !r.joins(group, 5*time.Second) {
+	if !r.waitForJoin(group, 5*time.Second) {
 		t.Error("Rejoin sent no IGMP report")
 	}
 	send(t, tr, "still here")
 	mustReceive(t, tr, "still here")
 
-	all := groupAt(t, h, "10.58.4.255:4446", h.Addr)
+	all := openGroupOnHost(t, h, "10.58.4.255:4446", h.Addr)
 	if err := all.(interface{ Rejoin() error }).Rejoin(); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("broadcast Rejoin: got %v, want ErrUnsupported", err)
 	}

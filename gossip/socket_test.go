@@ -16,20 +16,21 @@ import (
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// group returns a random multicast destination with TTL 0, which other tests are unlikely to use.
-func group() gossip.Destination {
+// randomGroup returns a random multicast destination with TTL 0, which other tests are unlikely to
+// use.
+func randomGroup() gossip.Destination {
 	addr := netip.AddrFrom4([4]byte{239, 255, byte(rand.IntN(256)), byte(1 + rand.IntN(254))})
 	return gossip.Destination{Addr: netip.AddrPortFrom(addr, freePort()), TTL: 0}
 }
 
-func broadcast() gossip.Destination {
+func broadcastDest() gossip.Destination {
 	return gossip.Destination{Addr: netip.AddrPortFrom(netip.MustParseAddr("127.255.255.255"), freePort())}
 }
 
 func freePort() uint16 { return uint16(20000 + rand.IntN(12000)) } // below Linux's ephemeral ports
 
-// open opens a transport for dst on lo.
-func open(t *testing.T, dst gossip.Destination, source netip.Addr) gossip.Transport {
+// openLoopback opens a transport for dst on lo.
+func openLoopback(t *testing.T, dst gossip.Destination, source netip.Addr) gossip.Transport {
 	t.Helper()
 	tr, err := gossip.Open(dst, gossip.SocketConfig{Source: source})
 	if err != nil {
@@ -50,13 +51,13 @@ func needLoopback(t *testing.T, dst gossip.Destination) {
 	if err := tr.Send([]byte("?")); err != nil {
 		t.Skipf("cannot send to %v on lo: %v", dst, err)
 	}
-	if _, err := next(tr, 2*time.Second); err != nil {
+	if _, err := nextDatagram(tr, 2*time.Second); err != nil {
 		t.Skipf("datagrams to %v do not loop back on lo", dst)
 	}
 }
 
-// next returns the next datagram. If none comes in time, it closes the transport.
-func next(tr gossip.Transport, timeout time.Duration) (string, error) {
+// nextDatagram returns the next datagram. If none comes in time, it closes the transport.
+func nextDatagram(tr gossip.Transport, timeout time.Duration) (string, error) {
 	timer := time.AfterFunc(timeout, func() { _ = tr.Close() })
 	defer timer.Stop()
 	b := make([]byte, 2048)
@@ -65,59 +66,59 @@ func next(tr gossip.Transport, timeout time.Duration) (string, error) {
 }
 
 func TestMulticastOnLoopback(t *testing.T) {
-	needLoopback(t, group())
+	needLoopback(t, randomGroup())
 	for _, source := range []string{"127.0.0.1", "127.0.0.2"} {
 		t.Run("from "+source, func(t *testing.T) {
-			dst, from := group(), netip.MustParseAddr(source)
-			gossiptest.TestGroup(t, from, func(t *testing.T) gossip.Transport { return open(t, dst, from) })
+			dst, from := randomGroup(), netip.MustParseAddr(source)
+			gossiptest.TestGroup(t, from, func(t *testing.T) gossip.Transport { return openLoopback(t, dst, from) })
 		})
 	}
 }
 
 func TestBroadcastOnLoopback(t *testing.T) {
-	needLoopback(t, broadcast())
-	dst := broadcast()
-	gossiptest.TestGroup(t, loopback, func(t *testing.T) gossip.Transport { return open(t, dst, loopback) })
+	needLoopback(t, broadcastDest())
+	dst := broadcastDest()
+	gossiptest.TestGroup(t, loopback, func(t *testing.T) gossip.Transport { return openLoopback(t, dst, loopback) })
 }
 
 func TestSocketsReceiveOnlyTheirDestination(t *testing.T) {
-	needLoopback(t, group())
-	needLoopback(t, broadcast())
-	for name, ours := range map[string]gossip.Destination{"multicast": group(), "broadcast": broadcast()} {
+	needLoopback(t, randomGroup())
+	needLoopback(t, broadcastDest())
+	for name, ours := range map[string]gossip.Destination{"multicast": randomGroup(), "broadcast": broadcastDest()} {
 		t.Run(name, func(t *testing.T) {
-			listener := open(t, ours, loopback)
+			listener := openLoopback(t, ours, loopback)
 			port := ours.Addr.Port()
 			var senders []gossip.Transport
 			for range 2 {
-				other := group()
+				other := randomGroup()
 				other.Addr = netip.AddrPortFrom(other.Addr.Addr(), port)
-				senders = append(senders, open(t, other, loopback))
+				senders = append(senders, openLoopback(t, other, loopback))
 			}
 			if name == "multicast" {
 				all := gossip.Destination{Addr: netip.AddrPortFrom(netip.MustParseAddr("127.255.255.255"), port)}
-				senders = append(senders, open(t, all, loopback))
+				senders = append(senders, openLoopback(t, all, loopback))
 			}
 			for _, s := range senders {
 				if err := s.Send([]byte("not for you, by " + s.String())); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := next(s, 5*time.Second); err != nil {
+				if _, err := nextDatagram(s, 5*time.Second); err != nil {
 					t.Fatalf("%v did not receive its own datagram: %v", s, err)
 				}
 			}
-			unicast(t, port, "nor this")
+			sendUnicast(t, port, "nor this")
 			if err := listener.Send([]byte("for you")); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := next(listener, 5*time.Second); got != "for you" {
+			if got, err := nextDatagram(listener, 5*time.Second); got != "for you" {
 				t.Errorf("got %q, %v; want \"for you\"", got, err)
 			}
 		})
 	}
 }
 
-// The unicast helper sends the text in a unicast UDP datagram to the given port.
-func unicast(t *testing.T, port uint16, text string) {
+// sendUnicast sends the text in a unicast UDP datagram to the given port.
+func sendUnicast(t *testing.T, port uint16, text string) {
 	t.Helper()
 	c, err := net.Dial("udp4", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
@@ -130,9 +131,9 @@ func unicast(t *testing.T, port uint16, text string) {
 }
 
 func TestReceiveAllocatesNothing(t *testing.T) {
-	dst := group()
+	dst := randomGroup()
 	needLoopback(t, dst)
-	tr := open(t, dst, loopback)
+	tr := openLoopback(t, dst, loopback)
 	buf, beat := make([]byte, 2048), make([]byte, 300)
 	if got := testing.AllocsPerRun(100, func() {
 		if err := tr.Send(beat); err != nil {
@@ -147,7 +148,7 @@ func TestReceiveAllocatesNothing(t *testing.T) {
 }
 
 func TestOpenRejects(t *testing.T) {
-	dst := group()
+	dst := randomGroup()
 	for name, tc := range map[string]struct {
 		err  func() error
 		want string
@@ -161,7 +162,7 @@ func TestOpenRejects(t *testing.T) {
 			return err
 		}, "send from 203.0.113.7"},
 		"multicast to a broadcast address": {func() error {
-			_, err := gossip.ListenMulticast(gossip.SocketConfig{Destination: broadcast(), Source: loopback})
+			_, err := gossip.ListenMulticast(gossip.SocketConfig{Destination: broadcastDest(), Source: loopback})
 			return err
 		}, "want a multicast group"},
 		"broadcast to a group": {func() error {
@@ -175,7 +176,7 @@ func TestOpenRejects(t *testing.T) {
 			}
 		})
 	}
-	if tr := open(t, dst, loopback); tr.String() != dst.String() {
+	if tr := openLoopback(t, dst, loopback); tr.String() != dst.String() {
 		t.Errorf("String() = %q, want %q", tr, dst)
 	} else if err := tr.Close(); err != nil || !errors.Is(tr.Send(nil), net.ErrClosed) {
 		t.Errorf("Close returned %v, want nil and then net.ErrClosed from Send", err)

@@ -9,11 +9,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// beatNamesakes feeds the table with beats from several nodes that have the same name. Each
+// addSameNameBeats feeds the table with beats from several nodes that have the same name. Each
 // timeline is a string that describes one node, with one character for every 4 s. The node sends
 // unencrypted beats during "x", sends encrypted beats during "k", shuts down gracefully at "l", and
 // is silent during ".".
-func beatNamesakes(table *Table, timelines ...string) (now time.Time) {
+func addSameNameBeats(table *Table, timelines ...string) (now time.Time) {
 	for second := range 4 * len(timelines[0]) {
 		now = start.Add(time.Duration(second) * time.Second)
 		for i, timeline := range timelines {
@@ -26,7 +26,7 @@ func beatNamesakes(table *Table, timelines ...string) (now time.Time) {
 			case 'l':
 				b.Node.State = node.Leaving
 			}
-			table.Observe(b, from, now)
+			table.Observe(b, senderAddr, now)
 		}
 		table.removeSuperseded(now)
 	}
@@ -55,7 +55,7 @@ func TestLiveNodeSupersedesSilentNamesake(t *testing.T) {
 		"unencrypted successor":                {[]string{"k...", ".xxx"}, []int{0, 1}},
 	} {
 		table := NewTable(selfID, selfBoot)
-		beatNamesakes(table, c.timelines...)
+		addSameNameBeats(table, c.timelines...)
 		var got []int
 		for i := range c.timelines {
 			if table.nodes[id(uint64(10+i))] != nil {
@@ -70,10 +70,10 @@ func TestLiveNodeSupersedesSilentNamesake(t *testing.T) {
 
 func TestNodeWithAnotherNameSupersedesNothing(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	now := beatNamesakes(table, "x...")
+	now := addSameNameBeats(table, "x...")
 	other := beat(1, 1)
 	other.Node.Name = "other"
-	table.Observe(other, from, now)
+	table.Observe(other, senderAddr, now)
 	if removed := table.removeSuperseded(now); len(removed) != 0 {
 		t.Errorf("removed %s", removed[0].name)
 	}
@@ -81,14 +81,14 @@ func TestNodeWithAnotherNameSupersedesNothing(t *testing.T) {
 
 func TestForgetRemovesOnlySilentNodesUntilTheirNextBeat(t *testing.T) {
 	g := &Gossiper{table: NewTable(selfID, selfBoot)}
-	now := beatNamesakes(g.table, "x...", "xxxx")
+	now := addSameNameBeats(g.table, "x...", "xxxx")
 	if g.Forget(id(11), now) || g.Forget(id(99), now) || !g.Forget(id(10), now) || g.Known() != 1 {
 		t.Errorf("%d nodes remain, want only the live one", g.Known())
 	}
-	if got := g.table.Observe(withID(id(10), beat(1, 4)), from, now); got != Replay {
+	if got := g.table.Observe(withID(id(10), beat(1, 4)), senderAddr, now); got != Replay {
 		t.Errorf("replayed beat: result %v", got)
 	}
-	if got := g.table.Observe(withID(id(10), beat(1, 17)), from, now); got != Added {
+	if got := g.table.Observe(withID(id(10), beat(1, 17)), senderAddr, now); got != Added {
 		t.Errorf("new beat: result %v", got)
 	}
 }
@@ -97,7 +97,7 @@ func TestUpgradePreservesWhichNodeSupersedesWhich(t *testing.T) {
 	for successor, want := range map[string]int{"xx": 2, ".x": 1} {
 		synctest.Test(t, func(t *testing.T) {
 			old, next := &Gossiper{table: NewTable(selfID, selfBoot)}, &Gossiper{table: NewTable(selfID, selfBoot)}
-			time.Sleep(time.Until(beatNamesakes(old.table, "x.", successor)))
+			time.Sleep(time.Until(addSameNameBeats(old.table, "x.", successor)))
 			state, _, err := old.HandOver()
 			if err == nil {
 				err = next.TakeOver(state)

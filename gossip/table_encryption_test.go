@@ -37,7 +37,7 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, beat(9, 1, "b"), Unsealed}}, "1/1 up a@1",
 		},
 		"unencrypted part of an encrypted beat": {
-			[]step{{0, sealed(part(1, 1, 1, 2, "a")), Added}, {0, part(1, 1, 2, 2, "b"), Unsealed}}, "1/1 up a@1",
+			[]step{{0, sealed(beatPart(1, 1, 1, 2, "a")), Added}, {0, beatPart(1, 1, 2, 2, "b"), Unsealed}}, "1/1 up a@1",
 		},
 		"unencrypted leave announcement": {
 			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, withState(3, beat(1, 2, "a")), Unsealed}}, "1/1 up a@1",
@@ -78,11 +78,11 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 			table, now := NewTable(selfID, selfBoot), start
 			for i, s := range tc.steps {
 				now = now.Add(s.after)
-				if got := table.Observe(s.beat, from, now); got != s.want {
+				if got := table.Observe(s.beat, senderAddr, now); got != s.want {
 					t.Errorf("step %d: %v, want %v", i+1, got, s.want)
 				}
 			}
-			if got := only(t, table); got != tc.want {
+			if got := formatOnlyNode(t, table); got != tc.want {
 				t.Errorf("got node %q, want %q", got, tc.want)
 			}
 		})
@@ -91,7 +91,7 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 
 func TestUnencryptedBeatsCannotReviveRemovedNodes(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(sealed(beat(5, 5, "a")), from, start)
+	table.Observe(sealed(beat(5, 5, "a")), senderAddr, start)
 	later := start.Add(Shown)
 	if gone := table.Expire(later); len(gone) != 1 {
 		t.Fatalf("%d nodes expired, want 1", len(gone))
@@ -107,7 +107,7 @@ func TestUnencryptedBeatsCannotReviveRemovedNodes(t *testing.T) {
 		{"replay of the last beat after the impersonation", sealed(beat(5, 5, "a")), Replay},
 		{"the real node after a restart", sealed(beat(6, 1, "a")), Updated},
 	} {
-		if got := table.Observe(s.beat, from, later); got != s.want {
+		if got := table.Observe(s.beat, senderAddr, later); got != s.want {
 			t.Errorf("%s: %v, want %v", s.name, got, s.want)
 		}
 	}
@@ -117,7 +117,7 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	other := netip.MustParseAddr("10.58.4.3")
 	for i := range uint64(MaxUnsealed) {
-		if got := table.Observe(withID(id(100+i), beat(1, 1, "a")), from, start); got != Added {
+		if got := table.Observe(withID(id(100+i), beat(1, 1, "a")), senderAddr, start); got != Added {
 			t.Fatalf("node %d: %v, want Added", i, got)
 		}
 	}
@@ -127,14 +127,14 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 		from netip.Addr
 		want Result
 	}{
-		{"own beat", withID(id(1), beat(1, 1, "a")), from, Own},
-		{"new node from the full address", withID(id(9000), beat(1, 1, "a")), from, Full},
-		{"known node", withID(id(100), beat(1, 2, "a")), from, Updated},
+		{"own beat", withID(id(1), beat(1, 1, "a")), senderAddr, Own},
+		{"new node from the full address", withID(id(9000), beat(1, 1, "a")), senderAddr, Full},
+		{"known node", withID(id(100), beat(1, 2, "a")), senderAddr, Updated},
 		{"another address", withID(id(9001), beat(1, 1, "a")), other, Added},
-		{"encrypted new node", withID(id(9002), sealed(beat(1, 1, "a"))), from, Added},
-		{"known node starts encrypting", withID(id(101), sealed(beat(1, 2, "a"))), from, Updated},
-		{"new node takes the freed slot", withID(id(9003), beat(1, 1, "a")), from, Added},
-		{"address is full again", withID(id(9004), beat(1, 1, "a")), from, Full},
+		{"encrypted new node", withID(id(9002), sealed(beat(1, 1, "a"))), senderAddr, Added},
+		{"known node starts encrypting", withID(id(101), sealed(beat(1, 2, "a"))), senderAddr, Updated},
+		{"new node takes the freed slot", withID(id(9003), beat(1, 1, "a")), senderAddr, Added},
+		{"address is full again", withID(id(9004), beat(1, 1, "a")), senderAddr, Full},
 	} {
 		b := s.beat
 		if s.want == Own {

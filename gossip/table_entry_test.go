@@ -25,9 +25,9 @@ func withStats(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	return b
 }
 
-// pushedOf formats the statistics of the only node in the table. It lists each farm's name,
+// formatStats formats the statistics of the only node in the table. It lists each farm's name,
 // followed by that farm's statistics as name=value pairs.
-func pushedOf(t *testing.T, table *Table) string {
+func formatStats(t *testing.T, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
 	if len(nodes) != 1 {
@@ -55,7 +55,7 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 		{"removed", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "a")}, "a"},
 		{"a replay changes nothing", []*wire.Beat{withStats(2, beat(1, 2, "a"), "jobs"), withStats(1, beat(1, 1, "a"), "jobs")}, "a jobs=2"},
 		{"a lost part keeps the previous values", []*wire.Beat{
-			withStats(1, part(1, 1, 1, 2, "a"), "jobs"), withStats(1, part(1, 1, 2, 2, "b"), "jobs"), withStats(2, part(1, 2, 2, 2, "b"), "jobs"),
+			withStats(1, beatPart(1, 1, 1, 2, "a"), "jobs"), withStats(1, beatPart(1, 1, 2, 2, "b"), "jobs"), withStats(2, beatPart(1, 2, 2, 2, "b"), "jobs"),
 		}, "a jobs=1 b jobs=2"},
 		{"a restart clears them", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(2, 1, "a")}, "a"},
 		{"a farm that returns has no old values", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "b"), beat(1, 3, "a")}, "a"},
@@ -63,9 +63,9 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			table := NewTable(selfID, selfBoot)
 			for _, b := range row.beats {
-				table.Observe(b, from, start)
+				table.Observe(b, senderAddr, start)
 			}
-			if got := pushedOf(t, table); got != row.want {
+			if got := formatStats(t, table); got != row.want {
 				t.Errorf("%q, want %q", got, row.want)
 			}
 		})
@@ -78,7 +78,7 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 func TestPublishedStatisticsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withStats(1, beat(1, 1, "a", "b"), "jobs queue")
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	before := table.AppendNodes(nil)[0]
 	var want [][]node.Stat
 	for _, s := range before.Services {
@@ -96,14 +96,14 @@ func TestPublishedStatisticsNeverChange(t *testing.T) {
 	b.Node.Services[1].Pushed = b.Node.Services[1].Pushed[:0]
 	unchanged("after modifying the beat")
 	b.Node.Sequence = 2
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	unchanged("after the next beat")
-	if got := pushedOf(t, table); got != "a jobs=1 queue=9 b" {
+	if got := formatStats(t, table); got != "a jobs=1 queue=9 b" {
 		t.Errorf("got %q, want the values of the second beat", got)
 	}
 	b.Node.Sequence = 3
 	if got := testing.AllocsPerRun(100, func() {
-		table.Observe(b, from, start)
+		table.Observe(b, senderAddr, start)
 		b.Node.Sequence++
 	}); got != 0 {
 		t.Errorf("%v allocations for a beat whose statistics did not change", got)
@@ -128,7 +128,7 @@ func TestStatisticsOfNodesDoNotMix(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			table.Observe(&heard, from, start)
+			table.Observe(&heard, senderAddr, start)
 		}
 		for i := range uint64(2) {
 			got := table.Find(id(10+i), start).Services
@@ -156,7 +156,7 @@ func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 		beats = append(beats, parts[0])
 	}
 	next := 0
-	take := func() { r.handleDatagram(beats[next], from); next++ }
+	take := func() { r.handleDatagram(beats[next], senderAddr); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a beat, want none", n)
@@ -164,7 +164,7 @@ func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 	if dropped := g.Counters().Dropped; dropped != [Reasons]uint64{} {
 		t.Errorf("got drops %v, want none", dropped)
 	}
-	if got := pushedOf(t, g.table); got != "a jobs=3 queue.length=3 temperature=3 b jobs=3 queue.length=3 temperature=3" {
+	if got := formatStats(t, g.table); got != "a jobs=3 queue.length=3 temperature=3 b jobs=3 queue.length=3 temperature=3" {
 		t.Errorf("got %q, want three statistics per farm", got)
 	}
 }
@@ -204,19 +204,19 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 		{"updated", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), withLabels("rack=r2", beat(1, 2))}, "rack=r2"},
 		{"removed", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), beat(1, 2)}, ""},
 		{"a replay does not restore them", []*wire.Beat{beat(1, 2), withLabels("rack=r1", beat(1, 1))}, ""},
-		{"first part arrives last", []*wire.Beat{part(1, 1, 2, 2, "b"), withLabels("rack=r1", part(1, 1, 1, 2, "a"))}, "rack=r1"},
+		{"first part arrives last", []*wire.Beat{beatPart(1, 1, 2, 2, "b"), withLabels("rack=r1", beatPart(1, 1, 1, 2, "a"))}, "rack=r1"},
 		{"later parts do not remove them", []*wire.Beat{
-			withLabels("rack=r1", part(1, 1, 1, 2, "a")), part(1, 1, 2, 2, "b"), part(1, 2, 2, 2, "b"),
+			withLabels("rack=r1", beatPart(1, 1, 1, 2, "a")), beatPart(1, 1, 2, 2, "b"), beatPart(1, 2, 2, 2, "b"),
 		}, "rack=r1"},
 		{"first part of the next beat removes them", []*wire.Beat{
-			withLabels("rack=r1", part(1, 1, 1, 2, "a")), part(1, 2, 2, 2, "b"), part(1, 2, 1, 2, "a"),
+			withLabels("rack=r1", beatPart(1, 1, 1, 2, "a")), beatPart(1, 2, 2, 2, "b"), beatPart(1, 2, 1, 2, "a"),
 		}, ""},
-		{"a restart clears them", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), part(2, 1, 2, 2, "b")}, ""},
+		{"a restart clears them", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), beatPart(2, 1, 2, 2, "b")}, ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			table := NewTable(selfID, selfBoot)
 			for _, b := range row.beats {
-				table.Observe(b, from, start)
+				table.Observe(b, senderAddr, start)
 			}
 			if got := labelsOf(t, table); got != row.want {
 				t.Errorf("%q, want %q", got, row.want)
@@ -230,7 +230,7 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 func TestPublishedLabelsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withLabels("gpu= rack=r1", beat(1, 1))
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	before := table.AppendNodes(nil)[0]
 	want := slices.Clone(before.Labels)
 	b.Node.Labels[1].Value = "r9"
@@ -238,7 +238,7 @@ func TestPublishedLabelsNeverChange(t *testing.T) {
 		t.Fatalf("got %v after modifying the beat, want %v", before.Labels, want)
 	}
 	b.Node.Sequence = 2
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	if !slices.Equal(before.Labels, want) {
 		t.Errorf("%v after the next beat, want %v", before.Labels, want)
 	}
@@ -247,7 +247,7 @@ func TestPublishedLabelsNeverChange(t *testing.T) {
 	}
 	b.Node.Sequence = 3
 	if got := testing.AllocsPerRun(100, func() {
-		table.Observe(b, from, start)
+		table.Observe(b, senderAddr, start)
 		b.Node.Sequence++
 	}); got != 0 {
 		t.Errorf("%v allocations for a beat whose labels did not change", got)
@@ -260,16 +260,16 @@ func TestAccessDigestsLastUntilAWholeBeatHasNone(t *testing.T) {
 		beat       *wire.Beat
 		sent, want uint16
 	}{
-		{part(1, 1, 1, 2), 7, 7},
-		{part(1, 1, 2, 2), 0, 7},
-		{part(1, 2, 2, 2), 0, 7}, // the part with the digests is lost
+		{beatPart(1, 1, 1, 2), 7, 7},
+		{beatPart(1, 1, 2, 2), 0, 7},
+		{beatPart(1, 2, 2, 2), 0, 7}, // the part with the digests is lost
 		{beat(1, 3), 8, 8},
 		{beat(1, 4), 0, 0},
 	} {
 		if tc.sent != 0 {
 			tc.beat.Node.Access = []node.AccessDigest{{Rules: tc.sent}}
 		}
-		table.Observe(tc.beat, from, start)
+		table.Observe(tc.beat, senderAddr, start)
 		clear(tc.beat.Node.Access) // the parser would reuse this memory
 		var got uint16
 		for _, d := range table.AppendNodes(nil)[0].Access {
@@ -295,7 +295,7 @@ func TestTrafficOverParts(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	check := func(what string, b *wire.Beat, want string) {
 		t.Helper()
-		table.Observe(b, from, start)
+		table.Observe(b, senderAddr, start)
 		clear(b.Node.Traffic) // the parser would reuse this memory
 		var got []string
 		for _, f := range table.AppendNodes(nil)[0].Traffic {
@@ -305,12 +305,12 @@ func TestTrafficOverParts(t *testing.T) {
 			t.Errorf("%s: got %v with trafficCount %d, want %s", what, got, table.trafficCount, want)
 		}
 	}
-	check("first part", withClients(part(1, 1, 1, 2), "a"), "a1")
-	check("parts add up", withClients(part(1, 1, 2, 2), "b"), "a1 b1")
+	check("first part", withClients(beatPart(1, 1, 1, 2), "a"), "a1")
+	check("parts add up", withClients(beatPart(1, 1, 2, 2), "b"), "a1 b1")
 	for seq := uint64(2); seq <= 7; seq++ {
-		check("traffic of a lost part is kept", withClients(part(1, seq, 1, 2), "a"), fmt.Sprintf("a%d b1", seq))
+		check("traffic of a lost part is kept", withClients(beatPart(1, seq, 1, 2), "a"), fmt.Sprintf("a%d b1", seq))
 	}
-	check("traffic of a lost part expires", withClients(part(1, 8, 1, 2), "a"), "a8")
+	check("traffic of a lost part expires", withClients(beatPart(1, 8, 1, 2), "a"), "a8")
 	check("a complete beat replaces all traffic", withClients(beat(1, 9), "c"), "c9")
 	table.maxServices = 2
 	check("entries are limited", withClients(beat(1, 10), "c", "d", "e"), "c10 d10")
@@ -326,7 +326,7 @@ func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 		if b.Node.Key = 1; i >= 3 {
 			withClients(b, "web")
 		}
-		table.Observe(b, from, start)
+		table.Observe(b, senderAddr, start)
 	}
 	_, o := table.Survey(start, Focus{})
 	if o.Counted != FocusFrom || o.Uncounted != 3 || o.Traffic["web"].Requests != 2*FocusFrom {

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
-	from  = netip.MustParseAddr("10.58.4.2")
+	start      = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
+	senderAddr = netip.MustParseAddr("10.58.4.2")
 
 	selfID = id(1)
 )
@@ -32,10 +32,10 @@ func id(n uint64) (id node.ID) {
 	return id
 }
 
-// The part helper returns one datagram of a beat that node 2 has split into n datagrams. The
+// beatPart returns one datagram of a beat that node 2 has split into n datagrams. The
 // datagram has the number k and lists the given farms. Each farm's Served field is set to the
 // sequence number, so that tests can tell which beat the farm came from.
-func part(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
+func beatPart(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
 	b := &wire.Beat{Part: k, Parts: n, Node: node.Node{
 		ID: id(2), Boot: boot, Sequence: sequence, Name: "two", State: node.Up, Interval: time.Second,
 	}}
@@ -46,7 +46,7 @@ func part(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
 }
 
 func beat(boot, sequence uint64, farms ...string) *wire.Beat {
-	return part(boot, sequence, 1, 1, farms...)
+	return beatPart(boot, sequence, 1, 1, farms...)
 }
 
 func withState(state node.State, b *wire.Beat) *wire.Beat {
@@ -59,9 +59,9 @@ func withID(nodeID node.ID, b *wire.Beat) *wire.Beat {
 	return b
 }
 
-// The only helper formats the single node in the table as "boot/sequence state farm@sequence …".
+// formatOnlyNode formats the single node in the table as "boot/sequence state farm@sequence …".
 // The number after each farm identifies the beat that last updated that farm.
-func only(t testing.TB, table *Table) string {
+func formatOnlyNode(t testing.TB, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
 	if len(nodes) != 1 {
@@ -92,35 +92,35 @@ func TestObserve(t *testing.T) {
 		},
 		"a farm that is no longer announced is removed": {[]step{{beat(1, 1, "a", "b"), Added}, {beat(1, 2, "b"), Updated}}, "1/2 up b@2"},
 		"parts are merged in part order": {
-			[]step{{part(1, 1, 2, 2, "c", "d"), Added}, {part(1, 1, 1, 2, "a", "b"), Updated}}, "1/1 up a@1 b@1 c@1 d@1",
+			[]step{{beatPart(1, 1, 2, 2, "c", "d"), Added}, {beatPart(1, 1, 1, 2, "a", "b"), Updated}}, "1/1 up a@1 b@1 c@1 d@1",
 		},
-		"duplicate part": {[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 1, 2, "a"), Replay}}, "1/1 up a@1"},
+		"duplicate part": {[]step{{beatPart(1, 1, 1, 2, "a"), Added}, {beatPart(1, 1, 1, 2, "a"), Replay}}, "1/1 up a@1"},
 		"farms of a lost part are kept": {
-			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 2, 2, "b"), Updated}, {part(1, 2, 1, 2, "a"), Updated}},
+			[]step{{beatPart(1, 1, 1, 2, "a"), Added}, {beatPart(1, 1, 2, 2, "b"), Updated}, {beatPart(1, 2, 1, 2, "a"), Updated}},
 			"1/2 up a@2 b@1",
 		},
 		"a complete sequence replaces the farms": {
 			[]step{
-				{part(1, 1, 1, 2, "a"), Added},
-				{part(1, 1, 2, 2, "b"), Updated},
-				{part(1, 2, 1, 2, "a"), Updated},
-				{part(1, 3, 2, 2, "c"), Updated},
-				{part(1, 3, 1, 2, "a"), Updated},
+				{beatPart(1, 1, 1, 2, "a"), Added},
+				{beatPart(1, 1, 2, 2, "b"), Updated},
+				{beatPart(1, 2, 1, 2, "a"), Updated},
+				{beatPart(1, 3, 2, 2, "c"), Updated},
+				{beatPart(1, 3, 1, 2, "a"), Updated},
 			},
 			"1/3 up a@3 c@3",
 		},
 		"a late part of an older sequence": {
-			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 2, 1, 2, "a"), Updated}, {part(1, 1, 2, 2, "b"), Replay}},
+			[]step{{beatPart(1, 1, 1, 2, "a"), Added}, {beatPart(1, 2, 1, 2, "a"), Updated}, {beatPart(1, 1, 2, 2, "b"), Replay}},
 			"1/2 up a@2",
 		},
 		"farms of the previous boot are not kept": {
-			[]step{{beat(1, 1, "a", "b"), Added}, {part(2, 1, 1, 2, "a"), Updated}}, "2/1 up a@1",
+			[]step{{beat(1, 1, "a", "b"), Added}, {beatPart(2, 1, 1, 2, "a"), Updated}}, "2/1 up a@1",
 		},
 		"parts disagree on their count": {
-			[]step{{part(1, 1, 1, 3, "a"), Added}, {part(1, 1, 2, 2, "b"), Malformed}}, "1/1 up a@1",
+			[]step{{beatPart(1, 1, 1, 3, "a"), Added}, {beatPart(1, 1, 2, 2, "b"), Malformed}}, "1/1 up a@1",
 		},
 		"a farm in two parts": {
-			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 2, 2, "b", "a"), Malformed}}, "1/1 up a@1",
+			[]step{{beatPart(1, 1, 1, 2, "a"), Added}, {beatPart(1, 1, 2, 2, "b", "a"), Malformed}}, "1/1 up a@1",
 		},
 		"leaving is final within a boot": {
 			[]step{{withState(node.Leaving, beat(1, 5)), Added}, {withState(node.Up, beat(1, 6)), Updated}}, "1/6 leaving",
@@ -133,15 +133,15 @@ func TestObserve(t *testing.T) {
 		},
 		"a farm whose part is always lost expires": {
 			[]step{
-				{part(1, 1, 1, 2, "a"), Added},
-				{part(1, 1, 2, 2, "b"), Updated},
-				{part(1, 2, 1, 2, "a"), Updated},
-				{part(1, 3, 1, 2, "a"), Updated},
-				{part(1, 4, 1, 2, "a"), Updated},
-				{part(1, 5, 1, 2, "a"), Updated},
-				{part(1, 6, 1, 2, "a"), Updated},
-				{part(1, 7, 1, 2, "a"), Updated},
-				{part(1, 8, 1, 2, "a"), Updated},
+				{beatPart(1, 1, 1, 2, "a"), Added},
+				{beatPart(1, 1, 2, 2, "b"), Updated},
+				{beatPart(1, 2, 1, 2, "a"), Updated},
+				{beatPart(1, 3, 1, 2, "a"), Updated},
+				{beatPart(1, 4, 1, 2, "a"), Updated},
+				{beatPart(1, 5, 1, 2, "a"), Updated},
+				{beatPart(1, 6, 1, 2, "a"), Updated},
+				{beatPart(1, 7, 1, 2, "a"), Updated},
+				{beatPart(1, 8, 1, 2, "a"), Updated},
 			},
 			"1/8 up a@8",
 		},
@@ -155,11 +155,11 @@ func TestObserve(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			table := NewTable(selfID, selfBoot)
 			for i, s := range tc.steps {
-				if got := table.Observe(s.beat, from, start); got != s.want {
+				if got := table.Observe(s.beat, senderAddr, start); got != s.want {
 					t.Fatalf("beat %d: result %d, want %d", i+1, got, s.want)
 				}
 			}
-			if got := only(t, table); got != tc.want {
+			if got := formatOnlyNode(t, table); got != tc.want {
 				t.Errorf("%s, want %s", got, tc.want)
 			}
 		})
@@ -174,14 +174,14 @@ func TestTooManyFarms(t *testing.T) {
 		return list
 	}
 	table := NewTable(selfID, selfBoot)
-	table.Observe(part(1, 1, 1, 2, names("a", 40)...), from, start)
-	if got := table.Observe(part(1, 1, 2, 2, names("b", 25)...), from, start); got != Malformed {
+	table.Observe(beatPart(1, 1, 1, 2, names("a", 40)...), senderAddr, start)
+	if got := table.Observe(beatPart(1, 1, 2, 2, names("b", 25)...), senderAddr, start); got != Malformed {
 		t.Errorf("65 farms in two parts: result %d, want Malformed", got)
 	}
 	// The limit on the number of farms per node must also hold if a node splits its beats and only
 	// the first datagram of each arrives, with different farms each time.
 	for s := range uint64(100) {
-		if got := table.Observe(part(1, 2+s, 1, 2, names(fmt.Sprintf("%d-", s), 40)...), from, start); got != Updated {
+		if got := table.Observe(beatPart(1, 2+s, 1, 2, names(fmt.Sprintf("%d-", s), 40)...), senderAddr, start); got != Updated {
 			t.Fatalf("got result %d, want Updated", got)
 		}
 		n := table.AppendNodes(nil)[0]
@@ -204,29 +204,29 @@ func TestAge(t *testing.T) {
 	b := beat(1, 1)
 	b.Node.SampleAge = 10 * time.Millisecond
 	table := NewTable(selfID, selfBoot)
-	table.Observe(b, from, start)
-	second := part(1, 2, 2, 2)
+	table.Observe(b, senderAddr, start)
+	second := beatPart(1, 2, 2, 2)
 	second.Node.SampleAge = 20 * time.Millisecond
 	age := func(at time.Duration) time.Duration { return table.AppendNodes(nil)[0].Age(start.Add(at)) }
 	if got := age(time.Second); got != 1010*time.Millisecond {
 		t.Errorf("got age %v, want 1.01s", got)
 	}
-	table.Observe(second, from, start.Add(2*time.Second))
+	table.Observe(second, senderAddr, start.Add(2*time.Second))
 	if got := age(2 * time.Second); got != 20*time.Millisecond {
 		t.Errorf("after a part of the next beat: got age %v, want 20ms", got)
 	}
-	table.Observe(part(1, 2, 1, 2), from, start.Add(5*time.Second))
+	table.Observe(beatPart(1, 2, 1, 2), senderAddr, start.Add(5*time.Second))
 	if got := age(5 * time.Second); got != 3020*time.Millisecond {
 		t.Errorf("after a late part of the same beat: got age %v, want 3.02s", got)
 	}
-	if got := table.AppendNodes(nil)[0].From; got != from {
-		t.Errorf("got From %v, want %v", got, from)
+	if got := table.AppendNodes(nil)[0].From; got != senderAddr {
+		t.Errorf("got From %v, want %v", got, senderAddr)
 	}
 }
 
 func TestClockSetBack(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(beat(1, 1), from, start)
+	table.Observe(beat(1, 1), senderAddr, start)
 	back := start.Add(-3 * time.Hour)
 	age := func(at time.Time) time.Duration { return table.AppendNodes(nil)[0].Age(at) }
 	if gone := table.Expire(back); len(gone) != 0 {
@@ -238,10 +238,10 @@ func TestClockSetBack(t *testing.T) {
 	if got := age(back.Add(10 * time.Second)); got != 10*time.Second {
 		t.Errorf("10s later: got age %v, want 10s", got)
 	}
-	if got := table.Observe(beat(1, 2), from, back.Add(11*time.Second)); got != Updated {
+	if got := table.Observe(beat(1, 2), senderAddr, back.Add(11*time.Second)); got != Updated {
 		t.Errorf("got result %d, want Updated regardless of the clock", got)
 	}
-	table.Observe(beat(1, 3), from, back)
+	table.Observe(beat(1, 3), senderAddr, back)
 	if got := age(back.Add(-time.Hour)); got < 0 {
 		t.Errorf("got negative age %v", got)
 	}
@@ -249,8 +249,8 @@ func TestClockSetBack(t *testing.T) {
 
 func TestExpire(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(beat(7, 5, "a"), from, start)
-	table.Observe(withID(id(3), withState(node.Leaving, beat(7, 9))), from, start.Add(time.Minute))
+	table.Observe(beat(7, 5, "a"), senderAddr, start)
+	table.Observe(withID(id(3), withState(node.Leaving, beat(7, 9))), senderAddr, start.Add(time.Minute))
 	ids := func(gone []node.ID) string { return fmt.Sprint(gone) }
 	if gone := table.Expire(start.Add(Shown - 1)); len(gone) != 0 || table.Len() != 2 {
 		t.Fatalf("expired too early: %v", gone)
@@ -266,14 +266,14 @@ func TestExpire(t *testing.T) {
 	}
 	later := start.Add(2 * Shown)
 	for _, old := range []*wire.Beat{beat(7, 5), beat(7, 4), beat(6, 99), withID(id(3), beat(7, 9))} {
-		if got := table.Observe(old, from, later); got != Replay {
+		if got := table.Observe(old, senderAddr, later); got != Replay {
 			t.Errorf("an old beat (%d, %d) has result %d, want Replay", old.Node.Boot, old.Node.Sequence, got)
 		}
 	}
-	if got := table.Observe(beat(7, 6), from, later); got != Added {
+	if got := table.Observe(beat(7, 6), senderAddr, later); got != Added {
 		t.Errorf("the node is back: result %d, want Added", got)
 	}
-	if got := table.Observe(beat(7, 6), from, later); got != Replay {
+	if got := table.Observe(beat(7, 6), senderAddr, later); got != Replay {
 		t.Errorf("result %d, want Replay", got)
 	}
 }
@@ -287,22 +287,22 @@ func smallTable(nodes int) *Table {
 func TestFullTableKeepsLiveNodes(t *testing.T) {
 	table := smallTable(3)
 	for i := range uint64(3) {
-		table.Observe(withID(id(10+i), beat(1, 1)), from, start)
+		table.Observe(withID(id(10+i), beat(1, 1)), senderAddr, start)
 	}
 	for i := range uint64(1000) {
-		if got := table.Observe(withID(id(100+i), beat(1, 1)), from, start.Add(30*time.Second)); got != Full {
+		if got := table.Observe(withID(id(100+i), beat(1, 1)), senderAddr, start.Add(30*time.Second)); got != Full {
 			t.Fatalf("result %d, want Full", got)
 		}
 	}
 	now := start.Add(minEvictionAge)
-	table.Observe(withID(id(10), beat(1, 2)), from, now)
-	if got := table.Observe(withID(id(100), beat(1, 1)), from, now); got != Added {
+	table.Observe(withID(id(10), beat(1, 2)), senderAddr, now)
+	if got := table.Observe(withID(id(100), beat(1, 1)), senderAddr, now); got != Added {
 		t.Errorf("after two nodes were silent for a minute: got result %d, want Added", got)
 	}
 	if table.Len() != 2 || table.nodes[id(10)] == nil {
 		t.Errorf("got %d nodes, want the live one and the new one", table.Len())
 	}
-	if got := table.Observe(withID(id(11), beat(1, 1)), from, now); got != Replay {
+	if got := table.Observe(withID(id(11), beat(1, 1)), senderAddr, now); got != Replay {
 		t.Errorf("old beat of an evicted node: got result %d, want Replay", got)
 	}
 }
@@ -311,22 +311,22 @@ func TestSlowNodesAreNotEvicted(t *testing.T) {
 	table := smallTable(1)
 	slow := beat(1, 1)
 	slow.Node.Interval = time.Minute
-	table.Observe(slow, from, start)
-	if got := table.Observe(withID(id(3), beat(1, 1)), from, start.Add(5*time.Minute)); got != Full {
+	table.Observe(slow, senderAddr, start)
+	if got := table.Observe(withID(id(3), beat(1, 1)), senderAddr, start.Add(5*time.Minute)); got != Full {
 		t.Errorf("result %d, want Full", got)
 	}
-	if got := table.Observe(withID(id(3), beat(1, 1)), from, start.Add(6*time.Minute)); got != Added {
+	if got := table.Observe(withID(id(3), beat(1, 1)), senderAddr, start.Add(6*time.Minute)); got != Added {
 		t.Errorf("result %d, want Added", got)
 	}
 }
 
 func TestFloodIsBounded(t *testing.T) {
 	for _, services := range []int{120, 1000} {
-		t.Run(fmt.Sprintf("limit of %d farms", services), func(t *testing.T) { flood(t, services) })
+		t.Run(fmt.Sprintf("limit of %d farms", services), func(t *testing.T) { floodTable(t, services) })
 	}
 }
 
-func flood(t *testing.T, services int) {
+func floodTable(t *testing.T, services int) {
 	table := smallTable(50)
 	table.maxServices = services
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -334,7 +334,7 @@ func flood(t *testing.T, services int) {
 	for i := range uint64(20_000) {
 		now = now.Add(time.Duration(rng.IntN(200)) * time.Millisecond)
 		nodeID := id(10 + rng.Uint64N(500))
-		table.Observe(withID(nodeID, beat(1, i, fmt.Sprint("farm", rng.IntN(9)), "x", "y")), from, now)
+		table.Observe(withID(nodeID, beat(1, i, fmt.Sprint("farm", rng.IntN(9)), "x", "y")), senderAddr, now)
 		if i%1000 == 0 {
 			table.Expire(now)
 		}
@@ -357,7 +357,9 @@ func flood(t *testing.T, services int) {
 func TestOldestTombstoneIsDroppedFirst(t *testing.T) {
 	table := smallTable(2)
 	now := start
-	live := func(n, sequence uint64) Result { return table.Observe(withID(id(n), beat(1, sequence)), from, now) }
+	live := func(n, sequence uint64) Result {
+		return table.Observe(withID(id(n), beat(1, sequence)), senderAddr, now)
+	}
 	die := func() { now = now.Add(2 * Shown); table.Expire(now) }
 	live(2, 1)
 	die()
@@ -377,7 +379,7 @@ func TestOldestTombstoneIsDroppedFirst(t *testing.T) {
 func TestNodesNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := beat(1, 1, "a", "b")
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	first := table.AppendNodes(nil)
 	if again := table.AppendNodes(nil); again[0] != first[0] {
 		t.Error("an unchanged node was copied again")
@@ -386,8 +388,8 @@ func TestNodesNeverChange(t *testing.T) {
 	before.Services = slices.Clone(before.Services)
 
 	b.Node.Services[0].Farm = "overwritten by the next parse"
-	table.Observe(beat(1, 2, "b"), from, start.Add(time.Second))
-	table.Observe(beat(2, 1, "c", "d"), from, start.Add(2*time.Second))
+	table.Observe(beat(1, 2, "b"), senderAddr, start.Add(time.Second))
+	table.Observe(beat(2, 1, "c", "d"), senderAddr, start.Add(2*time.Second))
 	table.Expire(start.Add(-time.Hour))
 	if diff := cmp.Diff(before, *first[0], cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})); diff != "" {
 		t.Errorf("a node that was returned earlier was modified:\n%s", diff)
@@ -397,10 +399,10 @@ func TestNodesNeverChange(t *testing.T) {
 func TestObserveAllocatesNothingForKnownNodes(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := beat(1, 1, "a", "b", "c")
-	table.Observe(b, from, start)
+	table.Observe(b, senderAddr, start)
 	if got := testing.AllocsPerRun(100, func() {
 		b.Node.Sequence++
-		if r := table.Observe(b, from, start); r != Updated {
+		if r := table.Observe(b, senderAddr, start); r != Updated {
 			t.Fatalf("got result %d, want Updated", r)
 		}
 	}); got != 0 {
@@ -414,12 +416,12 @@ func TestOrderDoesNotMatter(t *testing.T) {
 		beats := drawHistory(rt)
 		inOrder := NewTable(selfID, selfBoot)
 		for _, b := range beats {
-			inOrder.Observe(b, from, start)
+			inOrder.Observe(b, senderAddr, start)
 		}
 		repeated := append(slices.Clone(beats), rapid.SliceOfN(rapid.SampledFrom(beats), 0, len(beats)).Draw(rt, "repeats")...)
 		shuffled := NewTable(selfID, selfBoot)
 		for _, b := range rapid.Permutation(repeated).Draw(rt, "order") {
-			shuffled.Observe(b, from, start)
+			shuffled.Observe(b, senderAddr, start)
 		}
 		if diff := cmp.Diff(byID(inOrder), byID(shuffled), cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})); diff != "" {
 			rt.Fatalf("-in order +shuffled\n%s", diff)
@@ -439,7 +441,7 @@ func drawHistory(rt *rapid.T) (beats []*wire.Beat) {
 				farms := rapid.Permutation(names).Draw(rt, "farms")
 				parts := rapid.Uint8Range(1, 3).Draw(rt, "parts")
 				for k := uint8(1); k <= parts; k++ {
-					b := withID(id(2+n), part(boot, sequence, k, parts, farms[2*(k-1):2*k]...))
+					b := withID(id(2+n), beatPart(boot, sequence, k, parts, farms[2*(k-1):2*k]...))
 					if sequence >= leaves {
 						b.Node.State = node.Leaving
 					}
@@ -464,16 +466,16 @@ func byID(table *Table) map[node.ID]*node.Node {
 // must be kept, so that the status page still shows them as dead.
 func TestSilentNodesAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(withID(id(7), beat(7, 1)), from, start)
+	table.Observe(withID(id(7), beat(7, 1)), senderAddr, start)
 	burst := start.Add(time.Second)
 	for n := range uint64(3000) {
-		table.Observe(withID(id(1000+n), sealed(beat(7, 1))), from, burst.Add(time.Duration(n)*time.Microsecond))
+		table.Observe(withID(id(1000+n), sealed(beat(7, 1))), senderAddr, burst.Add(time.Duration(n)*time.Microsecond))
 	}
 	if table.Expire(burst.Add(minEvictionAge - 1)); table.Len() != 3001 {
 		t.Errorf("got %d nodes, want all 3001 because they may be alive", table.Len())
 	}
 	after := burst.Add(minEvictionAge + time.Second)
-	table.Observe(withID(id(8), beat(7, 1)), from, after)
+	table.Observe(withID(id(8), beat(7, 1)), senderAddr, after)
 	table.Expire(after)
 	listed := map[node.ID]bool{}
 	for _, n := range table.AppendNodes(nil) {

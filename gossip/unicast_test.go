@@ -96,7 +96,7 @@ func TestUnicastSendsToAllButItself(t *testing.T) {
 	for i, u := range all {
 		heard := ""
 		for range 3 {
-			got, err := next(u, 5*time.Second)
+			got, err := nextDatagram(u, 5*time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -111,12 +111,12 @@ func TestUnicastSendsToAllButItself(t *testing.T) {
 // A unicast and a multicast transport must be able to use the same port, although the multicast
 // socket allows port sharing and the unicast socket does not.
 func TestUnicastBesideMulticast(t *testing.T) {
-	dst := group()
+	dst := randomGroup()
 	needLoopback(t, dst)
 	mine := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), dst.Addr.Port())
 	yours := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), dst.Addr.Port())
 	u := listenUnicast(t, gossip.UnicastConfig{Listen: mine, Peers: peersOf(t, yours.String())})
-	m := open(t, dst, mine.Addr())
+	m := openLoopback(t, dst, mine.Addr())
 	other := listenUnicast(t, gossip.UnicastConfig{Listen: yours, Peers: peersOf(t, mine.String())})
 	if err := m.Send([]byte("to the group")); err != nil {
 		t.Fatal(err)
@@ -124,10 +124,10 @@ func TestUnicastBesideMulticast(t *testing.T) {
 	if err := other.Send([]byte("to one")); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := next(u, 5*time.Second); got != "to one" || err != nil {
+	if got, err := nextDatagram(u, 5*time.Second); got != "to one" || err != nil {
 		t.Errorf("the unicast socket received %q, %v; want \"to one\"", got, err)
 	}
-	if got, err := next(m, 5*time.Second); got != "to the group" || err != nil {
+	if got, err := nextDatagram(m, 5*time.Second); got != "to the group" || err != nil {
 		t.Errorf("the multicast socket received %q, %v; want \"to the group\"", got, err)
 	}
 }
@@ -214,33 +214,33 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// The stuck type is a DNS resolver that never responds.
-type stuck struct{ asked chan string }
+// hangingResolver is a DNS resolver that never responds.
+type hangingResolver struct{ queried chan string }
 
-func (s *stuck) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
-	s.asked <- host
+func (s *hangingResolver) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
+	s.queried <- host
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func (s *stuck) LookupSRV(ctx context.Context, _, _, name string) (string, []*net.SRV, error) {
+func (s *hangingResolver) LookupSRV(ctx context.Context, _, _, name string) (string, []*net.SRV, error) {
 	_, err := s.LookupNetIP(ctx, "", name)
 	return "", nil, err
 }
 
 func TestNoLookupBlocksSendOrClose(t *testing.T) {
 	other := freeAddr(t, "127.0.0.2")
-	s := &stuck{asked: make(chan string, 4)}
+	s := &hangingResolver{queried: make(chan string, 4)}
 	u := listenUnicast(t, gossip.UnicastConfig{
 		Listen: freeAddr(t, "127.0.0.1"), Peers: peersOf(t, "web.example:1", "_a._udp.example", other.String()), Resolver: s,
 	})
 	end := listenUnicast(t, gossip.UnicastConfig{Listen: other})
-	<-s.asked
-	<-s.asked // both names are being looked up
+	<-s.queried
+	<-s.queried // both names are being looked up
 	if err := u.Send([]byte("now")); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := next(end, 5*time.Second); got != "now" || err != nil {
+	if got, err := nextDatagram(end, 5*time.Second); got != "now" || err != nil {
 		t.Errorf("received %q, %v; want \"now\"", got, err)
 	}
 	closed := make(chan error)
@@ -254,30 +254,30 @@ func TestNoLookupBlocksSendOrClose(t *testing.T) {
 		t.Error("Close is blocked by DNS lookups")
 	}
 	u.SetPeers(peersOf(t, "late.example:1"))
-	if err := u.Send(nil); !errors.Is(err, net.ErrClosed) || len(s.asked) != 0 {
-		t.Errorf("after Close: got Send error %v and %d lookups, want net.ErrClosed and 0", err, len(s.asked))
+	if err := u.Send(nil); !errors.Is(err, net.ErrClosed) || len(s.queried) != 0 {
+		t.Errorf("after Close: got Send error %v and %d lookups, want net.ErrClosed and 0", err, len(s.queried))
 	}
 }
 
-// slowToEnd is a DNS resolver that never responds and takes a second to return after it is
+// slowCancelResolver is a DNS resolver that never responds and takes a second to return after it is
 // canceled.
-type slowToEnd struct{ *stuck }
+type slowCancelResolver struct{ *hangingResolver }
 
-func (s slowToEnd) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+func (s slowCancelResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	defer time.Sleep(time.Second)
-	return s.stuck.LookupNetIP(ctx, network, host)
+	return s.hangingResolver.LookupNetIP(ctx, network, host)
 }
 
 func TestCloseWaitsForLookupsToEnd(t *testing.T) {
 	listen := freeAddr(t, "127.0.0.1")
 	synctest.Test(t, func(t *testing.T) {
-		s := slowToEnd{&stuck{asked: make(chan string, 2)}}
+		s := slowCancelResolver{&hangingResolver{queried: make(chan string, 2)}}
 		u, err := gossip.ListenUnicast(gossip.UnicastConfig{Listen: listen, Peers: peersOf(t, "web.example:1"), Resolver: s})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, end := range []func(){func() { u.SetPeers(peersOf(t, "www.example:1")) }, func() { _ = u.Close() }} {
-			<-s.asked
+			<-s.queried
 			before := time.Now()
 			end()
 			if took := time.Since(before); took != time.Second {
@@ -288,7 +288,7 @@ func TestCloseWaitsForLookupsToEnd(t *testing.T) {
 }
 
 func TestPeersChangeWhileBeatsAreSent(t *testing.T) {
-	s := &stuck{asked: make(chan string, 1000)}
+	s := &hangingResolver{queried: make(chan string, 1000)}
 	u := listenUnicast(t, gossip.UnicastConfig{Listen: freeAddr(t, "127.0.0.1"), Resolver: s})
 	lists := [][]gossip.Peer{
 		peersOf(t, "web.example:1", freeAddr(t, "127.0.0.2").String()), peersOf(t, freeAddr(t, "127.0.0.3").String(), "web.example:1"), nil,
@@ -385,7 +385,7 @@ func (s *nameServer) serve() {
 		m.Response, m.Authoritative, m.Additionals = true, true, nil
 		q := m.Questions[0]
 		m.Answers = s.answers(q)
-		if m.Answers == nil && !s.knows(q.Name.String()) {
+		if m.Answers == nil && !s.hasName(q.Name.String()) {
 			m.RCode = dnsmessage.RCodeNameError
 		}
 		if answer, err := m.Pack(); err == nil {
@@ -394,7 +394,7 @@ func (s *nameServer) serve() {
 	}
 }
 
-func (s *nameServer) knows(name string) bool {
+func (s *nameServer) hasName(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.a[name] != nil
@@ -455,7 +455,7 @@ func TestPeersByDNS(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, r := range receivers {
-				if got, err := next(r, 5*time.Second); got != "by name" || err != nil {
+				if got, err := nextDatagram(r, 5*time.Second); got != "by name" || err != nil {
 					t.Errorf("received %q, %v; want \"by name\"", got, err)
 				}
 			}

@@ -11,65 +11,65 @@ import (
 	"time"
 )
 
-// host simulates a host whose interfaces change while transports are open.
-type host struct {
-	mu     sync.Mutex
-	way    string
-	down   error // returned by Way
-	broken error // returned by Open
-	send   error // returned by Send
-	asked  int   // number of Way calls
-	opened []*pipe
+// fakeHost simulates a host whose interfaces change while transports are open.
+type fakeHost struct {
+	mu       sync.Mutex
+	way      string
+	wayErr   error // returned by Way
+	openErr  error // returned by Open
+	sendErr  error // returned by Send
+	wayCalls int   // number of Way calls
+	opened   []*chanTransport
 }
 
-func (h *host) set(change func(h *host)) {
+func (h *fakeHost) set(change func(h *fakeHost)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	change(h)
 }
 
-func (h *host) config() WatchConfig {
+func (h *fakeHost) config() WatchConfig {
 	return WatchConfig{
 		Open: func() (Transport, error) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if h.broken != nil {
-				return nil, h.broken
+			if h.openErr != nil {
+				return nil, h.openErr
 			}
 			if n := len(h.opened); n > 0 && !h.opened[n-1].isClosed() {
 				return nil, errors.New("address already in use")
 			}
-			p := &pipe{host: h, in: make(chan string, 8), closed: make(chan struct{})}
+			p := &chanTransport{host: h, in: make(chan string, 8), closed: make(chan struct{})}
 			h.opened = append(h.opened, p)
 			return p, nil
 		},
 		Way: func() (string, error) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.asked++
-			return h.way, h.down
+			h.wayCalls++
+			return h.way, h.wayErr
 		},
 	}
 }
 
-// The last method returns the most recently opened transport and the total number of transports
+// lastTransport returns the most recently opened transport and the total number of transports
 // that have been opened.
-func (h *host) last() (*pipe, int) {
+func (h *fakeHost) lastTransport() (*chanTransport, int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.opened[len(h.opened)-1], len(h.opened)
 }
 
-// pipe is a transport that receives what a test sends to its channel.
-type pipe struct {
-	host   *host
+// chanTransport is a transport that receives what a test sends to its channel.
+type chanTransport struct {
+	host   *fakeHost
 	in     chan string
 	sent   []string
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (p *pipe) isClosed() bool {
+func (p *chanTransport) isClosed() bool {
 	select {
 	case <-p.closed:
 		return true
@@ -78,19 +78,19 @@ func (p *pipe) isClosed() bool {
 	}
 }
 
-func (p *pipe) Send(b []byte) error {
+func (p *chanTransport) Send(b []byte) error {
 	p.host.mu.Lock()
 	defer p.host.mu.Unlock()
 	if p.isClosed() {
 		return net.ErrClosed
 	}
-	if p.host.send == nil {
+	if p.host.sendErr == nil {
 		p.sent = append(p.sent, string(b))
 	}
-	return p.host.send
+	return p.host.sendErr
 }
 
-func (p *pipe) Receive(b []byte) (int, netip.AddrPort, error) {
+func (p *chanTransport) Receive(b []byte) (int, netip.AddrPort, error) {
 	select {
 	case <-p.closed:
 		return 0, netip.AddrPort{}, net.ErrClosed
@@ -102,13 +102,13 @@ func (p *pipe) Receive(b []byte) (int, netip.AddrPort, error) {
 	}
 }
 
-func (p *pipe) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *pipe) String() string { return "pipe" }
+func (p *chanTransport) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *chanTransport) String() string { return "pipe" }
 
 // A receiveLog records all datagrams and errors from a transport until it is closed.
 type receiveLog struct {
-	mu    sync.Mutex
-	heard []string
+	mu       sync.Mutex
+	received []string
 }
 
 func listenTo(w *Watched) *receiveLog {
@@ -119,9 +119,9 @@ func listenTo(w *Watched) *receiveLog {
 			n, _, err := w.Receive(b)
 			e.mu.Lock()
 			if err != nil {
-				e.heard = append(e.heard, err.Error())
+				e.received = append(e.received, err.Error())
 			} else {
-				e.heard = append(e.heard, string(b[:n]))
+				e.received = append(e.received, string(b[:n]))
 			}
 			e.mu.Unlock()
 			if errors.Is(err, net.ErrClosed) {
@@ -137,13 +137,13 @@ func (e *receiveLog) mustHave(t *testing.T, want ...string) {
 	synctest.Wait()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if got := fmt.Sprint(e.heard); got != fmt.Sprint(want) {
+	if got := fmt.Sprint(e.received); got != fmt.Sprint(want) {
 		t.Errorf("received %v, want %v", got, want)
 	}
-	e.heard = nil
+	e.received = nil
 }
 
-func watched(t *testing.T, h *host) (*Watched, *receiveLog) {
+func startWatch(t *testing.T, h *fakeHost) (*Watched, *receiveLog) {
 	t.Helper()
 	w, err := Watch(h.config())
 	if err != nil {
@@ -167,21 +167,21 @@ func TestWatchedIsReopened(t *testing.T) {
 	gone := errors.New("there is no interface")
 	for _, tc := range []struct {
 		name    string
-		change  func(h *host) // changes the network
-		wantErr error         // expected error after the change
-		heal    func(h *host)
+		change  func(h *fakeHost) // changes the network
+		wantErr error             // expected error after the change
+		heal    func(h *fakeHost)
 	}{
-		{"address changes", func(h *host) { h.way = "eth0 (2) from 10.58.4.7" }, nil, nil},
-		{"interface changes", func(h *host) { h.way = "eth1 (3) from 10.58.4.1" }, nil, nil},
-		{"interface is replaced", func(h *host) { h.down = gone }, gone, func(h *host) {
-			h.down, h.way = nil, "eth0 (9) from 10.58.4.1"
+		{"address changes", func(h *fakeHost) { h.way = "eth0 (2) from 10.58.4.7" }, nil, nil},
+		{"interface changes", func(h *fakeHost) { h.way = "eth1 (3) from 10.58.4.1" }, nil, nil},
+		{"interface is replaced", func(h *fakeHost) { h.wayErr = gone }, gone, func(h *fakeHost) {
+			h.wayErr, h.way = nil, "eth0 (9) from 10.58.4.1"
 		}},
-		{"interface goes down and up", func(h *host) { h.down = gone }, gone, func(h *host) { h.down = nil }},
+		{"interface goes down and up", func(h *fakeHost) { h.wayErr = gone }, gone, func(h *fakeHost) { h.wayErr = nil }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := &host{way: "eth0 (2) from 10.58.4.1"}
-				w, received := watched(t, h)
+				h := &fakeHost{way: "eth0 (2) from 10.58.4.1"}
+				w, received := startWatch(t, h)
 				now := time.Now()
 				mustCheck(t, w, now, true, false, nil)
 				h.opened[0].in <- "before"
@@ -195,7 +195,7 @@ func TestWatchedIsReopened(t *testing.T) {
 					h.set(tc.heal)
 				}
 				mustCheck(t, w, now.Add(2*time.Minute), true, true, nil)
-				p, n := h.last()
+				p, n := h.lastTransport()
 				if n != 2 || !h.opened[0].isClosed() {
 					t.Fatalf("got %d transports opened, first closed: %v; want 2, true", n, h.opened[0].isClosed())
 				}
@@ -215,22 +215,22 @@ func TestWatchedIsReopened(t *testing.T) {
 func TestWatchedThatCannotBeReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("too many open files")
-		h := &host{way: "eth0"}
-		w, received := watched(t, h)
+		h := &fakeHost{way: "eth0"}
+		w, received := startWatch(t, h)
 		now := time.Now()
-		h.set(func(h *host) { h.way, h.broken = "eth1", broken })
+		h.set(func(h *fakeHost) { h.way, h.openErr = "eth1", broken })
 		mustCheck(t, w, now, true, false, broken)
 		if err := w.Send([]byte("x")); !errors.Is(err, broken) {
 			t.Errorf("Send: %v, want %v", err, broken)
 		}
 		received.mustHave(t) // Receive blocks
 		mustCheck(t, w, now.Add(900*time.Millisecond), false, false, broken)
-		h.set(func(h *host) { h.broken = nil })
+		h.set(func(h *fakeHost) { h.openErr = nil })
 		mustCheck(t, w, now.Add(time.Second), false, true, nil)
-		p, _ := h.last()
+		p, _ := h.lastTransport()
 		p.in <- "after"
 		received.mustHave(t, "after")
-		h.set(func(h *host) { h.way, h.broken = "eth2", broken })
+		h.set(func(h *fakeHost) { h.way, h.openErr = "eth2", broken })
 		mustCheck(t, w, now.Add(2*time.Second), true, false, broken)
 		_ = w.Close()
 		received.mustHave(t, net.ErrClosed.Error())
@@ -243,8 +243,8 @@ func TestWatchedThatCannotBeReopened(t *testing.T) {
 
 func TestWatchedReopensWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &host{way: "eth0", send: errors.New("operation not permitted")}
-		w, _ := watched(t, h)
+		h := &fakeHost{way: "eth0", sendErr: errors.New("operation not permitted")}
+		w, _ := startWatch(t, h)
 		began := time.Now()
 		var at []int // seconds at which the transport was reopened
 		for s := range 700 {
@@ -257,10 +257,10 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 		if fmt.Sprint(at) != "[2 7 17 37 77 157 317 617]" {
 			t.Errorf("reopened at %v s, want [2 7 17 37 77 157 317 617]", at)
 		}
-		h.set(func(h *host) { h.send = nil })
+		h.set(func(h *fakeHost) { h.sendErr = nil })
 		_ = w.Send([]byte("x"))
 		mustCheck(t, w, began.Add(time.Hour), false, false, nil)
-		h.set(func(h *host) { h.send = errors.New("again") })
+		h.set(func(h *fakeHost) { h.sendErr = errors.New("again") })
 		for range maxConsecutiveFailures {
 			_ = w.Send([]byte("x"))
 		}
@@ -270,15 +270,15 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 
 func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &host{way: "eth0"}
-		w, received := watched(t, h)
+		h := &fakeHost{way: "eth0"}
+		w, received := startWatch(t, h)
 		now := time.Now()
 		for range maxConsecutiveFailures {
 			h.opened[0].in <- "error"
 		}
 		received.mustHave(t, "network is down", "network is down", "network is down")
 		mustCheck(t, w, now, false, true, nil)
-		p, n := h.last()
+		p, n := h.lastTransport()
 		p.in <- "error"
 		p.in <- "a beat"
 		received.mustHave(t, "network is down", "a beat")
@@ -289,7 +289,7 @@ func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 		_ = p.Close() // closed unexpectedly
 		synctest.Wait()
 		mustCheck(t, w, now.Add(2*time.Hour), false, true, nil)
-		p, _ = h.last()
+		p, _ = h.lastTransport()
 		p.in <- "after"
 		received.mustHave(t, "after")
 	})
@@ -297,42 +297,42 @@ func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 
 func TestPathIsCheckedOnNetlinkEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &host{way: "eth0"}
-		w, _ := watched(t, h)
+		h := &fakeHost{way: "eth0"}
+		w, _ := startWatch(t, h)
 		began := time.Now()
 		for i := range 400 { // 100 s
 			_, _ = w.checkPath(began.Add(time.Duration(i)*networkCheckInterval), false)
 		}
-		if h.asked != 1+20 {
-			t.Errorf("got %d Way calls in 100 s without events, want 21", h.asked)
+		if h.wayCalls != 1+20 {
+			t.Errorf("got %d Way calls in 100 s without events, want 21", h.wayCalls)
 		}
 		for range 3 {
 			_, _ = w.checkPath(began.Add(100*time.Second), true)
 		}
-		if h.asked != 24 {
-			t.Errorf("got %d Way calls, want 24", h.asked)
+		if h.wayCalls != 24 {
+			t.Errorf("got %d Way calls, want 24", h.wayCalls)
 		}
 	})
 }
 
 func TestWatchRejects(t *testing.T) {
 	broken := errors.New("port taken")
-	if _, err := Watch((&host{way: "eth0", broken: broken}).config()); !errors.Is(err, broken) {
+	if _, err := Watch((&fakeHost{way: "eth0", openErr: broken}).config()); !errors.Is(err, broken) {
 		t.Errorf("got %v, want the Open error", err)
 	}
 	// Watch must succeed while the network is down, as long as the sockets can be opened.
 	synctest.Test(t, func(t *testing.T) {
 		down := errors.New("no carrier")
-		h := &host{way: "eth0", down: down}
-		w, _ := watched(t, h)
+		h := &fakeHost{way: "eth0", wayErr: down}
+		w, _ := startWatch(t, h)
 		mustCheck(t, w, time.Now(), false, false, down)
-		h.set(func(h *host) { h.down = nil })
+		h.set(func(h *fakeHost) { h.wayErr = nil })
 		mustCheck(t, w, time.Now(), true, true, nil)
 	})
 }
 
 func TestWatchedUnderLoad(t *testing.T) {
-	h := &host{way: "0"}
+	h := &fakeHost{way: "0"}
 	w, err := Watch(h.config())
 	if err != nil {
 		t.Fatal(err)
@@ -364,7 +364,7 @@ func TestWatchedUnderLoad(t *testing.T) {
 		})
 	}
 	for i := range 500 {
-		h.set(func(h *host) { h.way = fmt.Sprint(i + 1) })
+		h.set(func(h *fakeHost) { h.way = fmt.Sprint(i + 1) })
 		if reopened, err := w.checkPath(time.Now(), true); !reopened || err != nil {
 			t.Errorf("change %d: got %v, %v; want true, nil", i, reopened, err)
 		}

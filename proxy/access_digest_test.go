@@ -34,7 +34,7 @@ func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				site := l.ruledSite(append(tc.routes, Route{Farm: "web"})...)
+				site := l.siteWithRoutes(append(tc.routes, Route{Farm: "web"})...)
 				if got := site.AccessDigests()["web"]; got != tc.want {
 					t.Errorf("got %d, want %d", got, tc.want)
 				}

@@ -15,7 +15,7 @@ func TestInheritedAccessRules(t *testing.T) {
 	const office, visitor, banned = "192.0.2.1", "198.51.100.1", "192.0.2.66"
 	inLab(t, func(t *testing.T, l *lab) {
 		inherit, open := Rules{Inherit: InheritAccess}, Rules{Inherit: InheritNothing}
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web", To: "/root", Rules: Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
 			Route{Path: "/released", Farm: "web"},
 			Route{Path: "/cart", Farm: "web", Rules: inherit},
@@ -46,7 +46,7 @@ func TestInheritedAccessRules(t *testing.T) {
 			{visitor, "/old/kept", "403"},
 			{office, "/old/kept", "200"},
 		} {
-			r := l.secure(tc.from, tc.target)
+			r := l.getAsHTTPS(tc.from, tc.target)
 			status, body, _ := strings.Cut(tc.want, " ")
 			if fmt.Sprint(r.StatusCode) != status || !strings.Contains(r.body, body) {
 				t.Errorf("%s from %s: %d %s, want %s", tc.target, tc.from, r.StatusCode, r.body, tc.want)
@@ -61,10 +61,10 @@ func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("a", member, "web")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		site := l.ruledSite()
-		site.Origins, site.Listeners[0].NoClients = []*Origin{origin("web", "127.0.0.1:8080")}, true
-		l.agent("a", member, site)
-		l.agent("front", frontAddr, l.ruledSite(Route{Farm: "web"}))
+		site := l.siteWithRoutes()
+		site.Origins, site.Listeners[0].NoClients = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, true
+		l.serveAgent("a", member, site)
+		l.serveAgent("front", frontAddr, l.siteWithRoutes(Route{Farm: "web"}))
 		if r := l.get("/admin"); r.StatusCode != 200 {
 			t.Errorf("through the front: %d %s", r.StatusCode, r.body)
 		}
@@ -73,12 +73,12 @@ func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
 			from, request string
 			want          int
 		}{
-			{clientAddr, request("GET", "/admin"), 403},
-			{tlsProxy, request("GET", "/admin", "X-Forwarded-For: 10.0.0.1"), 403},
-			{clientAddr, request("GET", "/admin", forged), 421},
-			{clientAddr, request("GET", "/admin", "Backhand-Hop: channel"), 421},
-			{clientAddr, request("GET", "/backhand/../admin"), 400},
-			{clientAddr, request("GET", "/backhand/"), 200},
+			{clientAddr, rawRequest("GET", "/admin"), 403},
+			{tlsProxy, rawRequest("GET", "/admin", "X-Forwarded-For: 10.0.0.1"), 403},
+			{clientAddr, rawRequest("GET", "/admin", forged), 421},
+			{clientAddr, rawRequest("GET", "/admin", "Backhand-Hop: channel"), 421},
+			{clientAddr, rawRequest("GET", "/backhand/../admin"), 400},
+			{clientAddr, rawRequest("GET", "/backhand/"), 200},
 		} {
 			if r := l.sendTo(member, tc.from, tc.request); r.StatusCode != tc.want {
 				t.Errorf("%q: %d, want %d", tc.request, r.StatusCode, tc.want)
@@ -94,7 +94,7 @@ func siteWith(t rapid.TB, hasOrigin bool, list ...Route) *Site {
 	}
 	s := &Site{Routes: routes, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
 	if hasOrigin {
-		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
+		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 	}
 	return s
 }

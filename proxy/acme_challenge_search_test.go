@@ -14,11 +14,11 @@ import (
 
 const testChallenge = urlpath.ACMEChallenge + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
 
-// challengeFarm starts a front that tries its members in order. Each element of the parameter
+// startChallengeFarm starts a front that tries its members in order. Each element of the parameter
 // responses creates one member and selects its behavior: a status code, "page" for an HTML page, or
 // "refuses" or "hangs" for a member that accepts no connection. The returned counter counts the
 // requests to all members.
-func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
+func startChallengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
 	requests, order := new(atomic.Int64), "order"
 	for i, response := range responses {
 		name, addr := fmt.Sprint("m", i), fmt.Sprintf("127.0.0.1:%d", 8000+i)
@@ -32,7 +32,7 @@ func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 
 			w.WriteHeader(status)
 			fmt.Fprint(w, name)
 		}
-		if l.net.dark[addr] = response == "hangs"; response != "refuses" {
+		if l.net.blackholed[addr] = response == "hangs"; response != "refuses" {
 			l.serve(addr, http.HandlerFunc(respond))
 		}
 		if behindAgents {
@@ -44,13 +44,13 @@ func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 
 	if behindAgents {
 		l.addNode("front", frontAddr)
 		for i := range responses {
-			site := &Site{Origins: []*Origin{origin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
+			site := &Site{Origins: []*Origin{newTestOrigin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
 			addr := fmt.Sprintf("10.0.0.%d:80", 100+i)
-			l.net.dark[addr] = responses[i] == "hangs"
-			l.agent(fmt.Sprint("m", i), addr, site)
+			l.net.blackholed[addr] = responses[i] == "hangs"
+			l.serveAgent(fmt.Sprint("m", i), addr, site)
 		}
 	}
-	l.agent("front", frontAddr, l.toWeb(order))
+	l.serveAgent("front", frontAddr, l.webSite(order))
 	return requests
 }
 
@@ -73,8 +73,8 @@ func TestChallengeReachesTheMemberThatHasIt(t *testing.T) {
 	} {
 		for _, behindAgents := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
-				requests := challengeFarm(l, behindAgents, strings.Fields(tt.responses))
-				res := l.send(request(tt.method, tt.path))
+				requests := startChallengeFarm(l, behindAgents, strings.Fields(tt.responses))
+				res := l.send(rawRequest(tt.method, tt.path))
 				if got := fmt.Sprint(res.StatusCode, " ", res.body); got != tt.want || requests.Load() != tt.requests {
 					t.Errorf("%s, agents %v: %q after %d requests, want %q after %d",
 						tt.name, behindAgents, got, requests.Load(), tt.want, tt.requests)
@@ -91,7 +91,7 @@ func TestChallengeReachesTheMemberThatHasIt(t *testing.T) {
 func TestChallengeSearchIsRateLimited(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const members, challenges = 20, 60
-		requests := challengeFarm(l, false, strings.Fields(strings.Repeat("404 ", members)))
+		requests := startChallengeFarm(l, false, strings.Fields(strings.Repeat("404 ", members)))
 		for range challenges {
 			l.get(testChallenge)
 		}
@@ -99,7 +99,7 @@ func TestChallengeSearchIsRateLimited(t *testing.T) {
 			t.Errorf("the members received %d requests", got)
 		}
 		before := requests.Load()
-		l.sendTo(frontAddr, "192.0.2.200", request("GET", testChallenge))
+		l.sendTo(frontAddr, "192.0.2.200", rawRequest("GET", testChallenge))
 		if got := requests.Load() - before; got != members {
 			t.Errorf("the challenge of another client reached %d members, want %d", got, members)
 		}
@@ -119,9 +119,9 @@ func TestChallengeSearchSurvivesDeadMembers(t *testing.T) {
 	} {
 		for _, behindAgents := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.farms = []node.FarmInfo{farm("web", node.Standing{}, "", "http://"+ownAddr+"/sorry.html")}
-				l.serve(ownAddr, named("sorry"))
-				challengeFarm(l, behindAgents, strings.Fields(tt.responses))
+				l.farms = []node.FarmInfo{farmInfo("web", node.Standing{}, "", "http://"+localOriginAddr+"/sorry.html")}
+				l.serve(localOriginAddr, respondWithName("sorry"))
+				startChallengeFarm(l, behindAgents, strings.Fields(tt.responses))
 				start := time.Now()
 				res := l.get(testChallenge)
 				if got := fmt.Sprint(res.StatusCode, " ", res.body); got != tt.want || time.Since(start) > 5*time.Second {
@@ -138,11 +138,11 @@ func TestMissedChallengesDoNotCountAgainstTheOrigin(t *testing.T) {
 			l.addNode("front", frontAddr)
 			l.addNode("www1", "10.0.0.2:80", "web")
 			l.addNode("www2", "10.0.0.3:80", "web")
-			l.serve(ownAddr, http.NotFoundHandler())
-			own := origin("web", ownAddr)
-			l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
-			l.agent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", ownAddr)}})
-			l.agent("front", frontAddr, l.toWeb("order www1 www2"))
+			l.serve(localOriginAddr, http.NotFoundHandler())
+			own := newTestOrigin("web", localOriginAddr)
+			l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+			l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+			l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
 			for range 30 {
 				l.get(path)
 			}

@@ -17,9 +17,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The thinks helper returns a handler that responds after 100 ms with a body of the given size. The
+// respondAfterDelay returns a handler that responds after 100 ms with a body of the given size. The
 // response has a Content-Length if the parameter length is true, and is chunked otherwise.
-func thinks(size int, length bool) http.HandlerFunc {
+func respondAfterDelay(size int, length bool) http.HandlerFunc {
 	body := strings.Repeat("x", size)
 	return func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(100 * time.Millisecond)
@@ -55,9 +55,9 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	}
 	for _, length := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
-			_, member := twoAgents(l)
-			l.serve("127.0.0.1:8081", thinks(size, length))
-			own := origin("web", "127.0.0.1:8081")
+			_, member := startTwoAgents(l)
+			l.serve("127.0.0.1:8081", respondAfterDelay(size, length))
+			own := newTestOrigin("web", "127.0.0.1:8081")
 			member.SetSite(&Site{Origins: []*Origin{own}})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -68,7 +68,7 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 			readSlowly(t, res.Body, size)
 			check(t, "over a hop", own.Meter)
 		})
-		inHTTP2(t, thinks(size, length), func(t *testing.T, l *lab, tr *http.Transport) {
+		inHTTP2(t, respondAfterDelay(size, length), func(t *testing.T, l *lab, tr *http.Transport) {
 			tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 			res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil))
 			if err != nil {
@@ -83,14 +83,14 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 // The time that an origin takes to write a response body must count toward its load.
 func TestSlowOriginsCountAsLoad(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 10 {
 				_, _ = io.WriteString(w, strings.Repeat("x", 10<<10))
 				time.Sleep(50 * time.Millisecond)
 			}
 		}))
-		own := origin("web", ownAddr)
-		l.agent("front", frontAddr, &Site{Origins: []*Origin{own}})
+		own := newTestOrigin("web", localOriginAddr)
+		l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}})
 		l.get("/")
 		synctest.Wait()
 		if mu := own.Meter.Load(time.Now()).Mu; mu < 1.9 || mu > 2.3 {

@@ -62,7 +62,7 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.withHop(l.ruledSite(slices.Clone(tc.routes)...), echoTarget)
+			l.startHopWithSite(l.siteWithRoutes(slices.Clone(tc.routes)...), echoTarget)
 			if got := l.get(tc.path); tc.want == rejected && got.StatusCode != 400 || tc.want != rejected && got.body != tc.want {
 				t.Errorf("%s: got %d %q, want %q", name, got.StatusCode, got.body, tc.want)
 			}
@@ -72,10 +72,10 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 
 func TestAmbiguousPathCannotAvoidTheRedirectOfAListener(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		s := l.ruledSite(Route{Farm: "web"}, Route{Path: "/health", Listen: []uint16{80}, Farm: "web"})
+		s := l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/health", Listen: []uint16{80}, Farm: "web"})
 		s.Listeners[0].ToHTTPS = true
-		l.withHop(s, echoTarget)
-		if plain, secure := l.get("/health/..%2Fa").StatusCode, l.secure(clientAddr, "/health/..%2Fa").StatusCode; plain != 400 || secure != 200 {
+		l.startHopWithSite(s, echoTarget)
+		if plain, secure := l.get("/health/..%2Fa").StatusCode, l.getAsHTTPS(clientAddr, "/health/..%2Fa").StatusCode; plain != 400 || secure != 200 {
 			t.Errorf("got %d over HTTP and %d over HTTPS, want 400 and 200", plain, secure)
 		}
 	})
@@ -84,7 +84,7 @@ func TestAmbiguousPathCannotAvoidTheRedirectOfAListener(t *testing.T) {
 func TestAmbiguousPathCannotReachAProtectedFallback(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "shop"},
 			Route{Path: "/p", Farm: "shop", Rules: Rules{Inherit: InheritAccess}},
 			Route{Path: "/staff", Farm: "web", To: "/p/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
@@ -102,7 +102,7 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 		l.addAuthService()
 		lenient := l.forwardAuth()
 		lenient.AllowAmbiguousPaths = true
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web", Rules: Rules{ForwardAuth: lenient}},
 			Route{PathRegex: `^/p/[^/]+/x$`, Rules: Rules{ResponseHead: time.Hour}},
 			Route{Path: "/strict", Rules: Rules{ForwardAuth: l.forwardAuth()}},
@@ -123,7 +123,7 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 	skipUnlessFullSuite(t)
 	t.Parallel()
-	chain := anyChain(t)
+	chain := emptyChain(t)
 	paths := []string{""}
 	for i := range 1 + 2 + 4 + 8 + 16 {
 		paths = append(paths, paths[i]+"/a", paths[i]+"/b")

@@ -19,7 +19,7 @@ func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("direct", address, "web").Direct = true
 		var served atomic.Int64
-		l.rawMember(address, func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns(address, func(_ int, c net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				served.Add(1)
 				_, _ = io.WriteString(c, "HTTP/1.1 204 OK\r\n\r\n")
@@ -27,9 +27,9 @@ func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
 				_, _ = http.ReadRequest(r)
 			}
 		})
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		for range requests {
-			l.send(request("POST", "/"))
+			l.send(rawRequest("POST", "/"))
 		}
 		if served.Load() != requests {
 			t.Errorf("%d of %d requests were served", served.Load(), requests)

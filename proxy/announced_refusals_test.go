@@ -11,9 +11,9 @@ func TestMemberAnnouncesOnlyRealRefusals(t *testing.T) {
 	for _, isListening := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
 			if isListening {
-				l.serveRaw(ownAddr, "")
+				l.serveRaw(localOriginAddr, "")
 			}
-			l.overHop("http://" + ownAddr)
+			l.startHop("http://" + localOriginAddr)
 			l.get("/")
 			time.Sleep(time.Second)
 			var s node.Service

@@ -12,7 +12,7 @@ import (
 const matrixServer = `{"m.server": "{host}:443"}` + "\n"
 
 func siteWithBodies(l *lab) *Site {
-	responses := pagesOf(l.t, "site", "4xx")
+	responses := errorPageRules(l.t, "site", "4xx")
 	responses.Compress, responses.CompressMinSize = []string{"gzip"}, 1
 	return &Site{Responses: responses, Routes: l.routes(
 		Route{Farm: "web", Chain: l.chain()},
@@ -33,22 +33,22 @@ func siteWithBodies(l *lab) *Site {
 
 func TestAnswerBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.agent("front", frontAddr, siteWithBodies(l))
+		l.serveAgent("front", frontAddr, siteWithBodies(l))
 		const plain = "text/plain; charset=utf-8"
 		for _, tc := range []struct {
 			request                   string
 			status                    int
 			body, contentType, header string
 		}{
-			{request("GET", "/matrix"), 200, matrixServer, "application/json", "Access-Control-Allow-Origin: *"},
-			{request("HEAD", "/matrix"), 200, "", "application/json", fmt.Sprint("Content-Length: ", len(matrixServer))},
-			{request("GET", "/matrix", "Accept-Encoding: gzip"), 200, matrixServer, "application/json", "Content-Encoding: "},
-			{request("GET", "/matrix", "Range: bytes=0-1"), 200, matrixServer, "application/json", "Cache-Control: "},
-			{request("GET", "/retyped"), 200, "a", "text/css", ""},
-			{request("GET", "/gone"), 410, "gone", plain, ""},
-			{request("GET", "/empty"), 404, "", "text/plain", "Content-Length: 0"},
-			{request("GET", "/private"), 403, "site 4xx", "text/html; charset=utf-8", ""},
-			{request("GET", "/closed/inner"), 403, "closed", plain, ""},
+			{rawRequest("GET", "/matrix"), 200, matrixServer, "application/json", "Access-Control-Allow-Origin: *"},
+			{rawRequest("HEAD", "/matrix"), 200, "", "application/json", fmt.Sprint("Content-Length: ", len(matrixServer))},
+			{rawRequest("GET", "/matrix", "Accept-Encoding: gzip"), 200, matrixServer, "application/json", "Content-Encoding: "},
+			{rawRequest("GET", "/matrix", "Range: bytes=0-1"), 200, matrixServer, "application/json", "Cache-Control: "},
+			{rawRequest("GET", "/retyped"), 200, "a", "text/css", ""},
+			{rawRequest("GET", "/gone"), 410, "gone", plain, ""},
+			{rawRequest("GET", "/empty"), 404, "", "text/plain", "Content-Length: 0"},
+			{rawRequest("GET", "/private"), 403, "site 4xx", "text/html; charset=utf-8", ""},
+			{rawRequest("GET", "/closed/inner"), 403, "closed", plain, ""},
 		} {
 			r := l.send(tc.request)
 			name, value, _ := strings.Cut(tc.header, ": ")
@@ -60,7 +60,7 @@ func TestAnswerBody(t *testing.T) {
 				t.Errorf("%q: logged with %d bytes", tc.request, o.Bytes)
 			}
 		}
-		res, err := (&http.Client{Transport: l.h2()}).Get("http://example.com/matrix")
+		res, err := (&http.Client{Transport: l.h2cClient()}).Get("http://example.com/matrix")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +74,7 @@ func TestAnswerBody(t *testing.T) {
 
 func TestExplainShowsAnswerBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		h := l.agent("front", frontAddr, siteWithBodies(l))
+		h := l.serveAgent("front", frontAddr, siteWithBodies(l))
 		for target, want := range map[string]string{
 			"/matrix":       "{body 27 bytes of application/json route /matrix}",
 			"/closed/inner": "{body 6 bytes of text/plain; charset=utf-8 route /closed}",

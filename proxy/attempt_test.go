@@ -49,7 +49,7 @@ func TestRefusals(t *testing.T) {
 			served.Add(1)
 			fmt.Fprintf(w, "%s %d", r.Method, len(b))
 		}))
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		post := func(body string) string {
 			return fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", len(body), body)
 		}
@@ -64,7 +64,7 @@ func TestRefusals(t *testing.T) {
 		}{
 			{"a refused request is retried", "order full1 ok", post("12345"), 200, "POST 5", 1, 1},
 			{"a chunked body is buffered for the retry", "order full1 full2 ok", chunked("12345"), 200, "POST 5", 2, 1},
-			{"without a body", "order full1 full2 ok", request("DELETE", "/"), 200, "DELETE 0", 2, 1},
+			{"without a body", "order full1 full2 ok", rawRequest("DELETE", "/"), 200, "DELETE 0", 2, 1},
 			{"refusals use up all tries", "order full1 full2 full3 ok", post("12345"), 503, "not accepting requests", 3, 0},
 			{"no other member", "order full1", post("12345"), 503, "not accepting requests", 1, 0},
 			{"a body that is too long", "order full1 ok", post(big), 503, "too much of the body had been sent", 1, 0},
@@ -75,7 +75,7 @@ func TestRefusals(t *testing.T) {
 			{"refusing and dead members", "order dead full1 ok", post("12"), 200, "POST 2", 1, 1},
 		} {
 			served.Store(0)
-			h.SetSite(l.toWeb(tc.chain))
+			h.SetSite(l.webSite(tc.chain))
 			got := l.send(tc.request)
 			o := l.outcome()
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) || o.Refusals != tc.refusals || o.Attempts != tc.attempts {
@@ -103,11 +103,11 @@ func TestExpectContinue(t *testing.T) {
 		l.addNode("down", "10.0.0.2:80", "web")
 		l.addNode("up", "10.0.0.3:80", "web")
 		l.serve("127.0.0.1:8083", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, l.toWeb("order down up"))
-		down := origin("web", "127.0.0.1:8082")
+		l.serveAgent("front", frontAddr, l.webSite("order down up"))
+		down := newTestOrigin("web", "127.0.0.1:8082")
 		down.Ready = func() (bool, string) { return false, "test" }
-		l.agent("down", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
-		l.agent("up", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8083")}})
+		l.serveAgent("down", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
+		l.serveAgent("up", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8083")}})
 		c := l.conn(clientAddr, frontAddr)
 		go func() {
 			_, _ = fmt.Fprint(c, "PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n")
@@ -135,15 +135,15 @@ func TestLocalOriginDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
-		l.serve("127.0.0.1:8081", named("p"))
-		own := origin("web", "127.0.0.1:8080")
+		l.serve("127.0.0.1:8081", respondWithName("p"))
+		own := newTestOrigin("web", "127.0.0.1:8080")
 		var failed int
 		own.ConnectFailed = func() { failed++ }
 		ready := true
 		own.Ready = func() (bool, string) { return ready, "" }
-		s := l.toWeb("withSelf", "order front p")
+		s := l.webSite("withSelf", "order front p")
 		s.Origins = []*Origin{own}
-		h := l.agent("front", frontAddr, s)
+		h := l.serveAgent("front", frontAddr, s)
 		if got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got.body != "p" || failed != 1 || l.outcome().Attempts != 2 {
 			t.Errorf("POST: got %d %q after %d attempts and %d reported failures", got.StatusCode, got.body, l.outcome().Attempts, failed)
 		}
@@ -160,7 +160,7 @@ func TestLocalOriginDown(t *testing.T) {
 		snap := l.snapshot("front")
 		h.cfg.Snapshot = func() *node.Snapshot { return snap }
 		for _, ready = range []bool{true, false} {
-			got := l.sendTo(frontAddr, "10.0.0.2", request("POST", "/", hopField, "Content-Length: 0"))
+			got := l.sendTo(frontAddr, "10.0.0.2", rawRequest("POST", "/", hopField, "Content-Length: 0"))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "origin" || !strings.Contains(got.body, "web server") {
 				t.Errorf("on a hop, health check result %v: got %d %q %q", ready, got.StatusCode, got.Header.Get("Backhand-Refused"), got.body)
 			}
@@ -179,16 +179,16 @@ func TestDialResultsAreRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
-		h := l.agent("front", frontAddr, l.toWeb())
+		h := l.serveAgent("front", frontAddr, l.webSite())
 		l.get("/")
 		live := l.liveOf("web", "www1")
 		if !live.Unreachable(time.Now()) {
 			t.Error("the member is not marked unreachable after a failed dial")
 		}
-		down := origin("web", "127.0.0.1:8080")
+		down := newTestOrigin("web", "127.0.0.1:8080")
 		down.Ready = func() (bool, string) { return false, "" }
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
-		before := l.net.dialled("10.0.0.2:80")
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
+		before := l.net.dialCount("10.0.0.2:80")
 		for range 3 {
 			if got := l.get("/"); got.StatusCode != 503 {
 				t.Errorf("got %d %q, want a refusal", got.StatusCode, got.body)
@@ -197,22 +197,22 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		if live.Unreachable(time.Now()) {
 			t.Error("the member is still marked unreachable after a successful dial")
 		}
-		if n := l.net.dialled("10.0.0.2:80") - before; n != 1 {
+		if n := l.net.dialCount("10.0.0.2:80") - before; n != 1 {
 			t.Errorf("three refusals took %d connections, want 1", n)
 		}
 		// A reload keeps connections unless it changes a timeout. A new timeout applies to the next
 		// request.
-		h.SetSite(l.toWeb())
+		h.SetSite(l.webSite())
 		l.get("/")
-		if n := l.net.dialled("10.0.0.2:80") - before; n != 1 {
+		if n := l.net.dialCount("10.0.0.2:80") - before; n != 1 {
 			t.Errorf("after a reload there were %d connections, want 1", n)
 		}
-		s := l.toWeb()
+		s := l.webSite()
 		s.Connect = 5 * time.Second
 		h.SetSite(s)
 		h.pools.CloseIdle()
 		l.net.mu.Lock()
-		l.net.dark["10.0.0.2:80"] = true
+		l.net.blackholed["10.0.0.2:80"] = true
 		l.net.mu.Unlock()
 		if l.get("/"); l.outcome().Took != 5*time.Second {
 			t.Errorf("connecting was tried for %v, want 5s", l.outcome().Took)
@@ -226,8 +226,8 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
 		l.addNode("one", "10.0.0.2:80", "own")
-		own := origin("own", "127.0.0.1:8080")
-		h := l.agent("front", frontAddr, &Site{Origins: []*Origin{own}, Total: time.Second})
+		own := newTestOrigin("own", "127.0.0.1:8080")
+		h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}, Total: time.Second})
 		near, far := net.Pipe()
 		defer near.Close()
 		dials := 0
@@ -246,7 +246,7 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 		}()
 		hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 		for i, want := range []int{200, 504} {
-			if got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField)); got.StatusCode != want {
+			if got := l.sendTo(frontAddr, "10.0.0.2", rawRequest("GET", "/own", hopField)); got.StatusCode != want {
 				t.Errorf("request %d: %d, want %d", i+1, got.StatusCode, want)
 			}
 			synctest.Wait()
@@ -258,9 +258,9 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 	})
 }
 
-// rawMember accepts connections at addr. It calls f for each connection, with that connection's
+// serveConns accepts connections at addr. It calls f for each connection, with that connection's
 // sequence number.
-func (l *lab) rawMember(addr string, f func(n int, c net.Conn, r *bufio.Reader)) {
+func (l *lab) serveConns(addr string, f func(n int, c net.Conn, r *bufio.Reader)) {
 	ln := l.net.listen(addr)
 	go func() {
 		for n := 1; ; n++ {
@@ -283,8 +283,8 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 		request string
 		times   int32
 	}{
-		{request("GET", "/"), 2},
-		{request("DELETE", "/"), 2},
+		{rawRequest("GET", "/"), 2},
+		{rawRequest("DELETE", "/"), 2},
 		{"PUT / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi", 2},
 		{"POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi", 1},
 		{"POST / HTTP/1.1\nHost: x\nContent-Length: 0\n\n", 1},
@@ -295,7 +295,7 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			var runs atomic.Int32
-			l.rawMember("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
+			l.serveConns("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
 				for i := 1; ; i++ {
 					req, err := http.ReadRequest(r)
 					if err != nil {
@@ -311,7 +311,7 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 				}
 			})
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			if got := l.get("/", "X-First: 1"); got.body != "ok" {
 				t.Fatalf("the first request: %+v", got)
 			}
@@ -350,7 +350,7 @@ func TestFailedResponses(t *testing.T) {
 			l.serve("127.0.0.1:8081", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 				t.Errorf("%s: the request was retried on another member", tc.what)
 			}))
-			l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 				if _, err := http.ReadRequest(r); err != nil {
 					return
 				}
@@ -361,8 +361,8 @@ func TestFailedResponses(t *testing.T) {
 					_, _ = r.ReadByte() // until the front closes the connection
 				}
 			})
-			l.agent("front", frontAddr, l.toWeb("order p other"))
-			got := l.send(request(tc.method, "/", "Content-Length: 0"))
+			l.serveAgent("front", frontAddr, l.webSite("order p other"))
+			got := l.send(rawRequest(tc.method, "/", "Content-Length: 0"))
 			o, live := l.outcome(), l.liveOf("web", "p")
 			if got.StatusCode != tc.status || o.Status != tc.status || o.Reason != tc.reason || o.Took != tc.took || o.Err == nil {
 				t.Errorf("%s: %d; outcome %d, %q, %v, %v", tc.what, got.StatusCode, o.Status, o.Reason, o.Took, o.Err)
@@ -405,10 +405,10 @@ func TestClientFaults(t *testing.T) {
 					}
 				}
 			}))
-			s := l.toWeb()
-			own := origin("web", "127.0.0.1:8080")
+			s := l.webSite()
+			own := newTestOrigin("web", "127.0.0.1:8080")
 			s.Origins = []*Origin{own}
-			l.agent("front", frontAddr, s)
+			l.serveAgent("front", frontAddr, s)
 			c := l.conn(clientAddr, frontAddr)
 			go func() { _, _ = io.WriteString(c, tc.request) }()
 			for r := bufio.NewReader(c); tc.until != ""; {
@@ -443,9 +443,9 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 		l.addNode("dead", deadAddr, "web")
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, l.toWeb("order dead p"))
+		l.serveAgent("front", frontAddr, l.webSite("order dead p"))
 		got := l.send("POST /?a=1;b=2 HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\nTrailer: X-Sum\n\n5\nhello\n0\nX-Sum: 42\n\n")
-		if !strings.HasPrefix(got.body, "POST /?a=1;b=2\n") || !strings.Contains(got.body, "\nhello\n") || len(field(got.body, "X-Sum")) != 1 {
+		if !strings.HasPrefix(got.body, "POST /?a=1;b=2\n") || !strings.Contains(got.body, "\nhello\n") || len(echoedHeader(got.body, "X-Sum")) != 1 {
 			t.Errorf("the second member sees:\n%s", got.body)
 		}
 		if strings.Contains(got.body, "Backhand-Hop") {
@@ -462,7 +462,7 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 			t.Errorf("the live member: failed %d, outstanding %d, chosen %d", p.Failed(), p.Outstanding(), p.Chosen())
 		}
 		// The dead member is now sorted last, so the default balancing chain must not try it again.
-		l.handler["front"].SetSite(l.toWeb())
+		l.handler["front"].SetSite(l.webSite())
 		if l.get("/"); l.outcome().Attempts != 1 {
 			t.Error("the dead member was tried again within a second")
 		}
@@ -474,10 +474,10 @@ func TestFailedDials(t *testing.T) {
 		for i, name := range []string{"d1", "d2", "d3", "d4"} {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 60+i), "web")
 		}
-		l.net.dark["10.0.0.63:80"] = true // d4
+		l.net.blackholed["10.0.0.63:80"] = true // d4
 		l.addPhysical("tls", "p", "https://127.0.0.1:8443")
-		l.serve("127.0.0.1:8443", named("no TLS")) // the handshake fails
-		h := l.agent("front", frontAddr, &Site{})
+		l.serve("127.0.0.1:8443", respondWithName("no TLS")) // the handshake fails
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for _, tc := range []struct {
 			what, farm string
 			chain      []string
@@ -516,13 +516,13 @@ func TestManyDeadMembers(t *testing.T) {
 			order += " " + name
 		}
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.serve("127.0.0.1:8080", named("p"))
-		h := l.agent("front", frontAddr, l.toWeb(order+" p"))
-		if got, o := l.send(sized("POST", 3)), l.outcome(); got.StatusCode != 200 || o.Attempts != dead+1 || o.Took != 0 {
+		l.serve("127.0.0.1:8080", respondWithName("p"))
+		h := l.serveAgent("front", frontAddr, l.webSite(order+" p"))
+		if got, o := l.send(sizedRequest("POST", 3)), l.outcome(); got.StatusCode != 200 || o.Attempts != dead+1 || o.Took != 0 {
 			t.Errorf("healthy member after %d dead ones: got %d after %d attempts and %v (%v)", dead, got.StatusCode, o.Attempts, o.Took, o.Err)
 		}
 		time.Sleep(time.Minute)
-		h.SetSite(l.toWeb(order))
+		h.SetSite(l.webSite(order))
 		for _, want := range []int{dead, 3, 3} {
 			if got, o := l.get("/"), l.outcome(); got.StatusCode != 502 || o.Attempts != want {
 				t.Errorf("only dead members: got %d after %d attempts, want 502 after %d", got.StatusCode, o.Attempts, want)
@@ -548,10 +548,10 @@ func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 			}))
 		}
 		l.addNode("well", "10.0.0.50:80", "web")
-		l.serve("10.0.0.50:80", named("well"))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serve("10.0.0.50:80", respondWithName("well"))
+		l.serveAgent("front", frontAddr, l.webSite())
 		for range 10 {
-			if got := l.send(sized("POST", 3)); got.body != "well" {
+			if got := l.send(sizedRequest("POST", 3)); got.body != "well" {
 				t.Errorf("got %d %q", got.StatusCode, got.body)
 			}
 		}
@@ -581,12 +581,12 @@ func TestManyMembersThatDropPackets(t *testing.T) {
 			for i := range tc.dark {
 				name, addr := fmt.Sprintf("dark%d", i), fmt.Sprintf("10.0.1.%d:80", i+1)
 				l.addPhysical("web", name, "http://"+addr)
-				l.net.dark[addr] = true
+				l.net.blackholed[addr] = true
 				order += " " + name
 			}
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
-			l.serve("127.0.0.1:8080", named("p"))
-			l.agent("front", frontAddr, l.toWeb(order+" p"))
+			l.serve("127.0.0.1:8080", respondWithName("p"))
+			l.serveAgent("front", frontAddr, l.webSite(order+" p"))
 			if got, o := l.get("/"), l.outcome(); got.StatusCode != tc.status || o.Took != tc.took {
 				t.Errorf("%d members drop packets: got %d after %v and %d attempts (%v)", tc.dark, got.StatusCode, o.Took, o.Attempts, o.Err)
 			}
@@ -601,10 +601,10 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			l.addNode("front", frontAddr, "own")
 			l.addNode("one", "10.0.0.2:80", "web")
 			l.addNode("two", "10.0.0.3:80", "web")
-			own := origin("own", "127.0.0.1:8080")
+			own := newTestOrigin("own", "127.0.0.1:8080")
 			blamed := 0
 			own.ConnectFailed = func() { blamed++ }
-			h := l.agent("front", frontAddr, &Site{Origins: []*Origin{own}, Routes: l.routes(
+			h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}, Routes: l.routes(
 				Route{Path: "/", Farm: "web", Chain: l.chain("order one two")},
 				Route{Path: "/own", Farm: "own", Chain: l.chain("order front")},
 			)})
@@ -629,7 +629,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			// If the request came from another agent, the agent must refuse it, so that the sender
 			// can try another member.
 			hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
-			got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField))
+			got := l.sendTo(frontAddr, "10.0.0.2", rawRequest("GET", "/own", hopField))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" {
 				t.Errorf("%v: on a hop: %d, refused %q", lack, got.StatusCode, got.Header.Get("Backhand-Refused"))
 			}
@@ -651,8 +651,8 @@ func TestDialWithoutLocalResources(t *testing.T) {
 func TestDisconnectDuringDial(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.rawMember("127.0.0.1:8080", says(200, "p"))
-		h := l.agent("front", frontAddr, l.toWeb("order p"))
+		l.serveConns("127.0.0.1:8080", rawResponder(200, "p"))
+		h := l.serveAgent("front", frontAddr, l.webSite("order p"))
 		h.pools.Config.Dial = func(_ context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			time.Sleep(3 * time.Second)
 			return l.net.dial(t.Context(), from, addr)
@@ -661,13 +661,13 @@ func TestDisconnectDuringDial(t *testing.T) {
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		_ = c.Close()
 		time.Sleep(3500 * time.Millisecond)
-		l.outcomes()
+		l.outcomeCount()
 		if s := h.pools.Stats(); len(s) != 1 || s[0].Idle != 1 {
 			t.Fatalf("%+v, want one idle connection", s)
 		}
-		if got := l.get("/"); got.body != "p" || l.net.dialled("127.0.0.1:8080") != 1 {
-			t.Errorf("next request: got %q after %d dials, want one dial", got.body, l.net.dialled("127.0.0.1:8080"))
+		if got := l.get("/"); got.body != "p" || l.net.dialCount("127.0.0.1:8080") != 1 {
+			t.Errorf("next request: got %q after %d dials, want one dial", got.body, l.net.dialCount("127.0.0.1:8080"))
 		}
-		l.outcomes()
+		l.outcomeCount()
 	})
 }

@@ -15,106 +15,106 @@ import (
 )
 
 var (
-	isOff  = node.Standing{Off: true}
-	isDown = node.Standing{Down: true}
-	isOut  = node.Standing{Out: true}
+	stateOff  = node.Standing{Off: true}
+	stateDown = node.Standing{Down: true}
+	stateOut  = node.Standing{Out: true}
 )
 
-const sorryAddr = "192.0.2.99:8090"
+const fallbackAddr = "192.0.2.99:8090"
 
-// The sorry handler serves the fallback URLs. It responds with the request's target and host.
-func sorry(w http.ResponseWriter, r *http.Request) {
+// serveFallback serves the fallback URLs. It responds with the request's target and host.
+func serveFallback(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, "sorry %s at %s", r.RequestURI, r.Host)
 }
 
-// withForwards starts a front for fallback tests. It has the farms web (members app1 and app2) and
-// spare (member spare1). A server at sorryAddr serves the fallback URLs.
-func withForwards(l *lab) *Handler {
+// startFallbackFront starts a front for fallback tests. It has the farms web (members app1 and
+// app2) and spare (member spare1). A server at fallbackAddr serves the fallback URLs.
+func startFallbackFront(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "spare1"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
-		l.serve(addr, named(name))
+		l.serve(addr, respondWithName(name))
 		l.addPhysical(map[bool]string{true: "web", false: "spare"}[i < 2], name, "http://"+addr)
 	}
-	l.serve(sorryAddr, http.HandlerFunc(sorry))
-	return l.agent("front", frontAddr, l.toWeb())
+	l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
+	return l.serveAgent("front", frontAddr, l.webSite())
 }
 
-type forwardCase struct {
-	what     string
-	farms    []node.FarmInfo
-	standing map[string]node.Standing
-	body     string // expected substring
-	status   int
-	farm     string // the farm that was finally used
-	forward  string
-	empty    string
+type fallbackCase struct {
+	name    string
+	farms   []node.FarmInfo
+	states  map[string]node.Standing
+	body    string // expected substring
+	status  int
+	farm    string // the farm that was finally used
+	forward string
+	empty   string
 }
 
-func (tc *forwardCase) check(t *testing.T, l *lab) {
+func (tc *fallbackCase) check(t *testing.T, l *lab) {
 	t.Helper()
-	l.see("front", tc.farms, tc.standing)
+	l.setView("front", tc.farms, tc.states)
 	got := l.get("/a?b=c")
 	o := l.outcome()
 	if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
-		t.Errorf("%s: got %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
+		t.Errorf("%s: got %d %q, want %d %q", tc.name, got.StatusCode, got.body, tc.status, tc.body)
 	}
 	if o.Farm != tc.farm || o.Forward != tc.forward || o.Empty != tc.empty {
-		t.Errorf("%s: the outcome has farm %q, forward %q and empty %q, want %q, %q and %q", tc.what, o.Farm, o.Forward, o.Empty,
+		t.Errorf("%s: the outcome has farm %q, forward %q and empty %q, want %q, %q and %q", tc.name, o.Farm, o.Forward, o.Empty,
 			tc.farm, tc.forward, tc.empty)
 	}
 }
 
-const away, closed = "http://" + sorryAddr + "/away.html", "http://" + sorryAddr + "/closed.html?why=down"
+const awayURL, closedURL = "http://" + fallbackAddr + "/away.html", "http://" + fallbackAddr + "/closed.html?why=down"
 
 // These constants are the response bodies that the two fallback URLs return.
-const toAway, toClosed = "sorry /away.html at " + sorryAddr, "sorry /closed.html?why=down at " + sorryAddr
+const awayBody, closedBody = "sorry /away.html at " + fallbackAddr, "sorry /closed.html?why=down at " + fallbackAddr
 
 func TestForwards(t *testing.T) {
 	web := func(is node.Standing, off, down string) []node.FarmInfo {
-		return []node.FarmInfo{farm("web", is, off, down)}
+		return []node.FarmInfo{farmInfo("web", is, off, down)}
 	}
-	both := map[string]node.Standing{"app1": isOff, "app2": isOff}
+	both := map[string]node.Standing{"app1": stateOff, "app2": stateOff}
 	const nobody = `No member of farm "web" is available.`
 	inLab(t, func(t *testing.T, l *lab) {
-		withForwards(l)
-		for _, tc := range []forwardCase{
-			{"a healthy farm", web(node.Standing{}, away, closed), nil, "app1", 200, "web", "", ""},
-			{"one member that is off", web(node.Standing{}, away, closed), map[string]node.Standing{"app1": isOff}, "app2", 200, "web", "", ""},
-			{"a farm that is off, to another farm", web(isOff, "spare", closed), nil, "spare1", 200, "spare", "spare", "forward"},
-			{"a farm that is down, to another farm", web(isDown, away, "spare"), nil, "spare1", 200, "spare", "spare", "forward"},
-			{"off, without a fallback for off", web(isOff, "", closed), nil, nobody, 503, "web", "", "503"},
-			{"down, without a fallback for down", web(isDown, away, ""), nil, nobody, 503, "web", "", "503"},
-			{"no fallback", web(isDown, "", ""), nil, nobody, 503, "web", "", "503"},
+		startFallbackFront(l)
+		for _, tc := range []fallbackCase{
+			{"a healthy farm", web(node.Standing{}, awayURL, closedURL), nil, "app1", 200, "web", "", ""},
+			{"one member that is off", web(node.Standing{}, awayURL, closedURL), map[string]node.Standing{"app1": stateOff}, "app2", 200, "web", "", ""},
+			{"a farm that is off, to another farm", web(stateOff, "spare", closedURL), nil, "spare1", 200, "spare", "spare", "forward"},
+			{"a farm that is down, to another farm", web(stateDown, awayURL, "spare"), nil, "spare1", 200, "spare", "spare", "forward"},
+			{"off, without a fallback for off", web(stateOff, "", closedURL), nil, nobody, 503, "web", "", "503"},
+			{"down, without a fallback for down", web(stateDown, awayURL, ""), nil, nobody, 503, "web", "", "503"},
+			{"no fallback", web(stateDown, "", ""), nil, nobody, 503, "web", "", "503"},
 			{
-				"members that are off or down", web(node.Standing{}, away, closed),
-				map[string]node.Standing{"app1": isOff, "app2": isDown},
-				toClosed, 200, "web", closed, "forward",
+				"members that are off or down", web(node.Standing{}, awayURL, closedURL),
+				map[string]node.Standing{"app1": stateOff, "app2": stateDown},
+				closedBody, 200, "web", closedURL, "forward",
 			},
 			{
-				"members that are out", web(node.Standing{}, away, closed),
-				map[string]node.Standing{"app1": isOut, "app2": isOut},
-				toClosed, 200, "web", closed, "forward",
+				"members that are out", web(node.Standing{}, awayURL, closedURL),
+				map[string]node.Standing{"app1": stateOut, "app2": stateOut},
+				closedBody, 200, "web", closedURL, "forward",
 			},
-			{"members that are off", web(node.Standing{}, away, closed), both, toAway, 200, "web", away, "forward"},
+			{"members that are off", web(node.Standing{}, awayURL, closedURL), both, awayBody, 200, "web", awayURL, "forward"},
 			{
-				"fallback to a farm that is also off", append(web(isDown, "", "spare"), farm("spare", isOff, away, "")), nil,
-				toAway, 200, "spare", away, "forward",
+				"fallback to a farm that is also off", append(web(stateDown, "", "spare"), farmInfo("spare", stateOff, awayURL, "")), nil,
+				awayBody, 200, "spare", awayURL, "forward",
 			},
 			{
-				"fallback to a down farm without a fallback", append(web(isDown, "", "spare"), farm("spare", isDown, away, "")), nil,
+				"fallback to a down farm without a fallback", append(web(stateDown, "", "spare"), farmInfo("spare", stateDown, awayURL, "")), nil,
 				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
 			{
-				"fallback cycle", append(web(isOff, "spare", ""), farm("spare", isOff, "web", "")), nil,
+				"fallback cycle", append(web(stateOff, "spare", ""), farmInfo("spare", stateOff, "web", "")), nil,
 				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
-			{"fallback to itself", web(isOff, "web", ""), nil, nobody, 503, "web", "", "503"},
+			{"fallback to itself", web(stateOff, "web", ""), nil, nobody, 503, "web", "", "503"},
 			{
-				"fallback to an unknown farm", web(isOff, "nowhere", ""), nil,
+				"fallback to an unknown farm", web(stateOff, "nowhere", ""), nil,
 				`No member of farm "nowhere" is available`, 503, "nowhere", "nowhere", "503",
 			},
-			{"fallback URL with an unsupported scheme", web(isOff, "ftp://"+sorryAddr+"/", ""), nil, nobody, 503, "web", "", "503"},
+			{"fallback URL with an unsupported scheme", web(stateOff, "ftp://"+fallbackAddr+"/", ""), nil, nobody, 503, "web", "", "503"},
 		} {
 			tc.check(t, l)
 		}
@@ -125,15 +125,15 @@ func TestForwards(t *testing.T) {
 // steps.
 func TestChainedForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		withForwards(l)
+		startFallbackFront(l)
 		row := func(n int) []node.FarmInfo { // a chain of n fallbacks that ends at the farm spare
-			list := []node.FarmInfo{farm("web", isOff, "f1", "")}
+			list := []node.FarmInfo{farmInfo("web", stateOff, "f1", "")}
 			for i := 1; i < n-1; i++ {
-				list = append(list, farm(fmt.Sprint("f", i), isOff, fmt.Sprint("f", i+1), ""))
+				list = append(list, farmInfo(fmt.Sprint("f", i), stateOff, fmt.Sprint("f", i+1), ""))
 			}
-			return append(list, farm(fmt.Sprint("f", n-1), isOff, "spare", ""))
+			return append(list, farmInfo(fmt.Sprint("f", n-1), stateOff, "spare", ""))
 		}
-		for _, tc := range []forwardCase{
+		for _, tc := range []fallbackCase{
 			{"eight in a row", row(8), nil, "spare1", 200, "spare", "spare", "forward"},
 			{"nine in a row", row(9), nil, `No member of farm "f8" is available`, 503, "f8", "f8", "503"},
 		} {
@@ -146,12 +146,12 @@ func TestChainedForwards(t *testing.T) {
 // unhealthy.
 func TestAthena12CompleteURLOfAFarmThatIsDisabledOrSick(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		withForwards(l)
-		sick := map[string]node.Standing{"app1": isDown, "app2": isOut}
-		for _, tc := range []forwardCase{
-			{"disabled", []node.FarmInfo{farm("web", isOff, away, "")}, nil, toAway, 200, "web", away, "forward"},
-			{"sick", []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, sick, toClosed, 200, "web", closed, "forward"},
-			{"healthy again", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, "app1", 200, "web", "", ""},
+		startFallbackFront(l)
+		sick := map[string]node.Standing{"app1": stateDown, "app2": stateOut}
+		for _, tc := range []fallbackCase{
+			{"disabled", []node.FarmInfo{farmInfo("web", stateOff, awayURL, "")}, nil, awayBody, 200, "web", awayURL, "forward"},
+			{"sick", []node.FarmInfo{farmInfo("web", node.Standing{}, "", closedURL)}, sick, closedBody, 200, "web", closedURL, "forward"},
+			{"healthy again", []node.FarmInfo{farmInfo("web", node.Standing{}, awayURL, closedURL)}, nil, "app1", 200, "web", "", ""},
 		} {
 			tc.check(t, l)
 		}
@@ -162,14 +162,14 @@ func TestAthena12CompleteURLOfAFarmThatIsDisabledOrSick(t *testing.T) {
 // fallbacks.
 func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	both := func(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s, "app2": s} }
-	with := func(s node.Standing) []node.FarmInfo { return []node.FarmInfo{farm("web", s, away, closed)} }
+	with := func(s node.Standing) []node.FarmInfo { return []node.FarmInfo{farmInfo("web", s, awayURL, closedURL)} }
 	inLab(t, func(t *testing.T, l *lab) {
-		withForwards(l)
-		for _, tc := range []forwardCase{
-			{"the farm is off", with(isOff), nil, toAway, 200, "web", away, "forward"},
-			{"the farm is down", with(isDown), nil, toClosed, 200, "web", closed, "forward"},
-			{"all members are off", with(node.Standing{}), both(isOff), toAway, 200, "web", away, "forward"},
-			{"all members are down", with(node.Standing{}), both(isDown), toClosed, 200, "web", closed, "forward"},
+		startFallbackFront(l)
+		for _, tc := range []fallbackCase{
+			{"the farm is off", with(stateOff), nil, awayBody, 200, "web", awayURL, "forward"},
+			{"the farm is down", with(stateDown), nil, closedBody, 200, "web", closedURL, "forward"},
+			{"all members are off", with(node.Standing{}), both(stateOff), awayBody, 200, "web", awayURL, "forward"},
+			{"all members are down", with(node.Standing{}), both(stateDown), closedBody, 200, "web", closedURL, "forward"},
 		} {
 			tc.check(t, l)
 		}
@@ -181,14 +181,14 @@ func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "spare")
-		l.serve("127.0.0.1:8080", named("web's own"))
-		l.serve("127.0.0.1:8081", named("spare's own"))
-		l.serve(sorryAddr, http.HandlerFunc(sorry))
-		own := []*Origin{origin("web", "127.0.0.1:8080"), origin("spare", "127.0.0.1:8081")}
+		l.serve("127.0.0.1:8080", respondWithName("web's own"))
+		l.serve("127.0.0.1:8081", respondWithName("spare's own"))
+		l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
+		own := []*Origin{newTestOrigin("web", "127.0.0.1:8080"), newTestOrigin("spare", "127.0.0.1:8081")}
 		site := func(empty string, steps ...string) *Site {
 			return &Site{Origins: own, Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), WhenEmpty: empty})}
 		}
-		h := l.agent("front", frontAddr, site(""))
+		h := l.serveAgent("front", frontAddr, site(""))
 		for _, tc := range []struct {
 			what  string
 			empty string
@@ -197,16 +197,16 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 			body  string
 			want  string // Outcome.Empty
 		}{
-			{"no candidates, with a fallback", "self", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
+			{"no candidates, with a fallback", "self", []string{"none"}, []node.FarmInfo{farmInfo("web", node.Standing{}, "", closedURL)}, closedBody, "forward"},
 			{"no candidates, without a fallback", "self", []string{"none"}, nil, "web's own", "self"},
-			{"any, with a fallback", "any", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
-			{"a farm that is off", "self", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
-			{"a farm that is off, by default", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
-			{"a farm that is down, and any", "any", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "")}, `"web" is available`, "none"},
-			{"fallback farm uses the same chain", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "forward"},
-			{"no candidates in the fallback farm", "self", []string{"none"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "self"},
+			{"any, with a fallback", "any", []string{"none"}, []node.FarmInfo{farmInfo("web", node.Standing{}, "", closedURL)}, closedBody, "forward"},
+			{"a farm that is off", "self", []string{"withSelf"}, []node.FarmInfo{farmInfo("web", stateOff, "", "")}, `"web" is available`, "503"},
+			{"a farm that is off, by default", "", []string{"withSelf"}, []node.FarmInfo{farmInfo("web", stateOff, "", "")}, `"web" is available`, "503"},
+			{"a farm that is down, and any", "any", []string{"withSelf"}, []node.FarmInfo{farmInfo("web", stateDown, "", "")}, `"web" is available`, "none"},
+			{"fallback farm uses the same chain", "", []string{"withSelf"}, []node.FarmInfo{farmInfo("web", stateDown, "", "spare")}, "spare's own", "forward"},
+			{"no candidates in the fallback farm", "self", []string{"none"}, []node.FarmInfo{farmInfo("web", stateDown, "", "spare")}, "spare's own", "self"},
 		} {
-			l.see("front", tc.farms, nil)
+			l.setView("front", tc.farms, nil)
 			h.SetSite(site(tc.empty, tc.steps...))
 			got := l.get("/")
 			if o := l.outcome(); !strings.Contains(got.body, tc.body) || o.Empty != tc.want {
@@ -220,23 +220,23 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 func TestForwardToACompleteURL(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
-		l.serve(sorryAddr, http.HandlerFunc(echo))
+		l.serve(fallbackAddr, http.HandlerFunc(echo))
 		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
-		h := l.agent("front", frontAddr, s)
-		const to = "http://" + sorryAddr + "/a%20b//c/%2F?d=1;e=é f"
-		l.see("front", []node.FarmInfo{farm("web", isOff, to, "")}, nil)
+		h := l.serveAgent("front", frontAddr, s)
+		const to = "http://" + fallbackAddr + "/a%20b//c/%2F?d=1;e=é f"
+		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, to, "")}, nil)
 		for range 2 {
-			got := l.send(request("POST", "/public/x?y=z", "Content-Length: 5", "Cookie: a=b", "X-Forwarded-For: 1.2.3.4") + "hello")
+			got := l.send(rawRequest("POST", "/public/x?y=z", "Content-Length: 5", "Cookie: a=b", "X-Forwarded-For: 1.2.3.4") + "hello")
 			for _, want := range []string{"POST /a%20b//c/%2F?d=1;e=%C3%A9%20f\n", "\n\nhello\n", "Cookie: a=b\n"} {
 				if !strings.Contains(got.body, want) {
 					t.Errorf("the fallback server did not receive %q:\n%s", want, got.body)
 				}
 			}
 			for name, want := range map[string]string{
-				"Host": sorryAddr, "X-Forwarded-For": clientAddr, "X-Forwarded-Host": "example.com", "X-Forwarded-Proto": "http",
+				"Host": fallbackAddr, "X-Forwarded-For": clientAddr, "X-Forwarded-Host": "example.com", "X-Forwarded-Proto": "http",
 				"Cdn-Loop": loopEntry("front"),
 			} {
-				if d := cmp.Diff([]string{want}, field(got.body, name)); d != "" {
+				if d := cmp.Diff([]string{want}, echoedHeader(got.body, name)); d != "" {
 					t.Errorf("header %s at the fallback server (-want +got):\n%s", name, d)
 				}
 			}
@@ -248,10 +248,10 @@ func TestForwardToACompleteURL(t *testing.T) {
 		if o.Attempts != 1 || o.Status != 200 || o.Member == nil || o.Member.Name != mustURL(to).String() || o.Err != nil {
 			t.Errorf("outcome: %+v, member %+v", o, o.Member)
 		}
-		if n := l.net.dialled(sorryAddr); n != 1 {
+		if n := l.net.dialCount(fallbackAddr); n != 1 {
 			t.Errorf("two requests took %d connections, want 1", n)
 		}
-		if st := h.pools.Stats(); len(st) != 1 || st[0].Destination != (pool.Destination{Addr: sorryAddr, Kind: pool.ToPhysical}) {
+		if st := h.pools.Stats(); len(st) != 1 || st[0].Destination != (pool.Destination{Addr: fallbackAddr, Kind: pool.ToPhysical}) {
 			t.Errorf("the connections are %+v", st)
 		}
 	})
@@ -260,15 +260,15 @@ func TestForwardToACompleteURL(t *testing.T) {
 func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
-		l.serve(sorryAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		l.serve(fallbackAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header()["Set-Cookie"] = []string{"a=b; Domain=web; Path=/app/x"}
 			w.Header().Set("Location", "/app/x")
 			w.WriteHeader(307)
 		}))
 		l.reg = candidacy.Builtin()
 		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("addSession")})}
-		l.agent("front", frontAddr, s)
-		l.see("front", []node.FarmInfo{farm("web", isOff, away, "")}, nil)
+		l.serveAgent("front", frontAddr, s)
+		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, awayURL, "")}, nil)
 		got := l.get("/public/x")
 		if got.StatusCode != 307 || got.Header.Get("Location") != "/app/x" {
 			t.Errorf("got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
@@ -286,8 +286,8 @@ func TestForwardsAfterFailures(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "dead1", "http://127.0.0.1:8081")
 		l.addPhysical("spare", "dead2", "http://127.0.0.1:8082")
-		l.serve(sorryAddr, http.HandlerFunc(sorry))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
+		l.serveAgent("front", frontAddr, l.webSite())
 		const nobodyThere = "http://192.0.2.98:8090/"
 		for _, tc := range []struct {
 			what     string
@@ -298,11 +298,11 @@ func TestForwardsAfterFailures(t *testing.T) {
 			reason   string
 		}{
 			{"without a fallback", nil, 502, 1, "", "connect"},
-			{"to a URL", []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, 200, 2, closed, ""},
-			{"to a farm, then to its fallback", []node.FarmInfo{farm("web", node.Standing{}, "", "spare"), farm("spare", node.Standing{}, "", closed)}, 200, 3, closed, ""},
-			{"to an unreachable URL", []node.FarmInfo{farm("web", node.Standing{}, "", nobodyThere)}, 502, 2, nobodyThere, "connect"},
+			{"to a URL", []node.FarmInfo{farmInfo("web", node.Standing{}, "", closedURL)}, 200, 2, closedURL, ""},
+			{"to a farm, then to its fallback", []node.FarmInfo{farmInfo("web", node.Standing{}, "", "spare"), farmInfo("spare", node.Standing{}, "", closedURL)}, 200, 3, closedURL, ""},
+			{"to an unreachable URL", []node.FarmInfo{farmInfo("web", node.Standing{}, "", nobodyThere)}, 502, 2, nobodyThere, "connect"},
 		} {
-			l.see("front", tc.farms, nil)
+			l.setView("front", tc.farms, nil)
 			got := l.get("/")
 			o := l.outcome()
 			if got.StatusCode != tc.status || o.Attempts != tc.attempts || o.Forward != tc.forward || o.Reason != tc.reason {
@@ -321,11 +321,11 @@ func TestForwardOfAMember(t *testing.T) {
 		l.addNode("front", frontAddr)
 		for i, name := range []string{"app1", "app2", "spare1"} {
 			addr := fmt.Sprintf("10.0.1.%d:80", i+1)
-			l.serve(addr, named(name))
+			l.serve(addr, respondWithName(name))
 			l.addPhysical(map[bool]string{true: "web", false: "spare"}[i < 2], name, "http://"+addr)
 		}
-		l.serve(sorryAddr, http.HandlerFunc(sorry))
-		h := l.agent("front", frontAddr, l.toWeb("bySession SID"))
+		l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
+		h := l.serveAgent("front", frontAddr, l.webSite("bySession SID"))
 		const first, second = "SID=0a000101", "SID=0a000102"
 		for _, tc := range []struct {
 			what      string
@@ -335,20 +335,20 @@ func TestForwardOfAMember(t *testing.T) {
 			body      string
 			forward   string
 		}{
-			{"its member is healthy", away, closed, node.Standing{}, first, "app1", ""},
-			{"its member is off", away, closed, isOff, first, toAway, away},
-			{"its member is down", away, closed, isDown, first, toClosed, closed},
-			{"its member is out", away, closed, isOut, first, toClosed, closed},
-			{"its member is off, to another farm", "spare", "", isOff, first, "spare1", "spare"},
-			{"its member is off, without a fallback for off", "", closed, isOff, first, "app2", ""},
-			{"its member is off, to its own farm", "web", "", isOff, first, "app2", ""},
-			{"its member is off, to a farm without members", "nobody", "", isOff, first, "app2", ""},
-			{"its member is off, to an unreachable URL", "http://192.0.2.98/", "", isOff, first, "app2", ""},
-			{"another member's session", away, closed, isOff, second, "app2", ""},
-			{"no session", away, closed, isOff, "a=b", "app2", ""},
+			{"its member is healthy", awayURL, closedURL, node.Standing{}, first, "app1", ""},
+			{"its member is off", awayURL, closedURL, stateOff, first, awayBody, awayURL},
+			{"its member is down", awayURL, closedURL, stateDown, first, closedBody, closedURL},
+			{"its member is out", awayURL, closedURL, stateOut, first, closedBody, closedURL},
+			{"its member is off, to another farm", "spare", "", stateOff, first, "spare1", "spare"},
+			{"its member is off, without a fallback for off", "", closedURL, stateOff, first, "app2", ""},
+			{"its member is off, to its own farm", "web", "", stateOff, first, "app2", ""},
+			{"its member is off, to a farm without members", "nobody", "", stateOff, first, "app2", ""},
+			{"its member is off, to an unreachable URL", "http://192.0.2.98/", "", stateOff, first, "app2", ""},
+			{"another member's session", awayURL, closedURL, stateOff, second, "app2", ""},
+			{"no session", awayURL, closedURL, stateOff, "a=b", "app2", ""},
 		} {
-			l.phys[0].Forwards = forwards(tc.off, tc.down)
-			l.see("front", nil, map[string]node.Standing{"app1": tc.standing})
+			l.staticServers[0].Forwards = parseFallbacks(tc.off, tc.down)
+			l.setView("front", nil, map[string]node.Standing{"app1": tc.standing})
 			got := l.get("/", "Cookie: "+tc.cookie)
 			if o := l.outcome(); got.body != tc.body || o.Forward != tc.forward {
 				t.Errorf("%s: got %d %q, forward %q; want %q, %q", tc.what, got.StatusCode, got.body, o.Forward, tc.body, tc.forward)
@@ -371,10 +371,10 @@ func TestForwardToNodes(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "spare")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.farms = []node.FarmInfo{farm("web", isOff, "spare", "")}
-		l.agent("front", frontAddr, l.toWeb())
-		l.farms = []node.FarmInfo{farm("spare", isOff, away, "")}
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("spare", "127.0.0.1:8080")}})
+		l.farms = []node.FarmInfo{farmInfo("web", stateOff, "spare", "")}
+		l.serveAgent("front", frontAddr, l.webSite())
+		l.farms = []node.FarmInfo{farmInfo("spare", stateOff, awayURL, "")}
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("spare", "127.0.0.1:8080")}})
 		got := l.get("/a")
 		if got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET /a\nHost: example.com\n") {
 			t.Errorf("got %d:\n%s", got.StatusCode, got.body)
@@ -388,7 +388,7 @@ func TestForwardToNodes(t *testing.T) {
 
 func TestExplainForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		h := withForwards(l)
+		h := startFallbackFront(l)
 		type told struct {
 			Forwards   []Forward
 			Candidates string
@@ -403,25 +403,25 @@ func TestExplainForwards(t *testing.T) {
 			standing map[string]node.Standing
 			want     told
 		}{
-			{"no fallback is needed", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, told{Candidates: "app1 app2", Chosen: "app1"}},
+			{"no fallback is needed", []node.FarmInfo{farmInfo("web", node.Standing{}, awayURL, closedURL)}, nil, told{Candidates: "app1 app2", Chosen: "app1"}},
 			{
 				"another farm",
-				[]node.FarmInfo{farm("web", node.Standing{Off: true, Why: "new disks\x1b"}, "spare", "")},
+				[]node.FarmInfo{farmInfo("web", node.Standing{Off: true, Why: "new disks\x1b"}, "spare", "")},
 				nil,
 				told{Forwards: []Forward{{"web", "it is off: new disks\ufffd", "spare"}}, Candidates: "spare1", Chosen: "spare1", Action: "forward"},
 			},
 			{
 				"a URL",
-				[]node.FarmInfo{farm("web", node.Standing{}, "", closed)},
-				map[string]node.Standing{"app1": isDown, "app2": isOff},
+				[]node.FarmInfo{farmInfo("web", node.Standing{}, "", closedURL)},
+				map[string]node.Standing{"app1": stateDown, "app2": stateOff},
 				told{
-					Forwards: []Forward{{"web", "none of its members is eligible", closed}}, Unfit: "app1 (down) app2 (off)",
-					Chosen: closed, Action: "forward",
+					Forwards: []Forward{{"web", "none of its members is eligible", closedURL}}, Unfit: "app1 (down) app2 (off)",
+					Chosen: closedURL, Action: "forward",
 				},
 			},
 			{
 				"a fallback that is a dead end",
-				[]node.FarmInfo{farm("web", isOff, "spare", ""), farm("spare", isDown, "", "")},
+				[]node.FarmInfo{farmInfo("web", stateOff, "spare", ""), farmInfo("spare", stateDown, "", "")},
 				nil,
 				told{
 					Forwards: []Forward{{"web", "it is off", "spare"}}, Unfit: "spare1 (the farm is down)", Action: "503",
@@ -429,7 +429,7 @@ func TestExplainForwards(t *testing.T) {
 				},
 			},
 		} {
-			l.see("front", tc.farms, tc.standing)
+			l.setView("front", tc.farms, tc.standing)
 			e := h.Explain(Question{Target: "/", Node: "spare1"})
 			got := told{Forwards: e.Forwards, Action: e.Action, Answer: e.Answer}
 			var names, unfit []string
@@ -450,7 +450,7 @@ func TestExplainForwards(t *testing.T) {
 				t.Errorf("%s: got a trace for spare1: %v", tc.what, asked)
 			}
 		}
-		if n := l.outcomes(); n != 0 {
+		if n := l.outcomeCount(); n != 0 {
 			t.Errorf("got %d outcomes, want 0: Explain was counted as a request", n)
 		}
 	})
@@ -460,14 +460,14 @@ func TestExplainForwards(t *testing.T) {
 func TestForwardWithRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
-		l.serve(sorryAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		l.serve(fallbackAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			n, err := io.Copy(io.Discard, r.Body)
 			_, _ = fmt.Fprintln(w, n, err)
 		}))
-		l.agent("front", frontAddr, l.toWeb())
-		l.see("front", []node.FarmInfo{farm("web", isOff, away, "")}, nil)
+		l.serveAgent("front", frontAddr, l.webSite())
+		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, awayURL, "")}, nil)
 		const size = 300 << 10
-		got := l.send(request("PUT", "/", fmt.Sprintf("Content-Length: %d", size)) + strings.Repeat("x", size))
+		got := l.send(rawRequest("PUT", "/", fmt.Sprintf("Content-Length: %d", size)) + strings.Repeat("x", size))
 		if got.StatusCode != 200 || got.body != fmt.Sprintln(size, nil) {
 			t.Errorf("got %d %q", got.StatusCode, got.body)
 		}

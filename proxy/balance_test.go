@@ -42,8 +42,8 @@ func TestWhenEmpty(t *testing.T) {
 			s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
 			if tc.serves {
 				l.addNode("front", frontAddr, "web")
-				l.serve("127.0.0.1:8080", named("own"))
-				o := origin("web", "127.0.0.1:8080")
+				l.serve("127.0.0.1:8080", respondWithName("own"))
+				o := newTestOrigin("web", "127.0.0.1:8080")
 				o.Ready = func() (bool, string) { return tc.up, "" }
 				s.Origins = []*Origin{o}
 			}
@@ -51,9 +51,9 @@ func TestWhenEmpty(t *testing.T) {
 				name := fmt.Sprint("p", i)
 				addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
 				l.addPhysical("web", name, "http://"+addr)
-				l.serve(addr, named(name))
+				l.serve(addr, respondWithName(name))
 			}
-			h := l.agent("front", frontAddr, s)
+			h := l.serveAgent("front", frontAddr, s)
 			e := h.Explain(Question{Target: "/"})
 			got := l.get("/")
 			if tc.want == "503" && got.StatusCode != 503 || tc.want != "503" && got.body != tc.want {
@@ -76,7 +76,7 @@ func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
 		s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
-		h := l.agent("front", frontAddr, s)
+		h := l.serveAgent("front", frontAddr, s)
 		l.liveOf("web", "p2").ConnectFailed(time.Now())
 		got := map[string]int{}
 		for seed := range uint64(300) {
@@ -95,14 +95,14 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 		for i := range 8 {
 			addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
 			l.addPhysical("web", fmt.Sprint("p", i), "http://"+addr)
-			l.serve(addr, named(fmt.Sprint("p", i)))
+			l.serve(addr, respondWithName(fmt.Sprint("p", i)))
 		}
 		l.liveOf("web", "p0").ConnectFailed(time.Now())
-		s := l.toWeb("order p1 p2 p3 p4 p5 p6", "shuffle", "cookie who")
-		own := origin("web", "127.0.0.1:8080")
+		s := l.webSite("order p1 p2 p3 p4 p5 p6", "shuffle", "cookie who")
+		own := newTestOrigin("web", "127.0.0.1:8080")
 		own.Ready = func() (bool, string) { return false, "HTTP 500" }
 		s.Origins = []*Origin{own}
-		h := l.agent("front", frontAddr, s)
+		h := l.serveAgent("front", frontAddr, s)
 		seed := uint64(0)
 		h.cfg.Seed = func() uint64 { return seed }
 		seen := map[string]bool{}
@@ -141,14 +141,14 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 		if len(e.Unfit) != 2 || e.Unfit[0].Note != "origin down: HTTP 500" || e.Unfit[1].Note != "draining" {
 			t.Errorf("unfit: %+v", e.Unfit)
 		}
-		s.StatusPath, s.Status = "/backhand/", named("status")
+		s.StatusPath, s.Status = "/backhand/", respondWithName("status")
 		h.SetSite(s)
 		for target, want := range map[string]int{"/backhand/x": 200, "/backhand": 200, "//backhand/": 200, "/x/../backhand/": 400, "/a/../b": 0, "x": 400, "/a#b": 400} {
 			if e := h.Explain(Question{Target: target}); e.Status != want || (want != 0) != (e.Answer != "") {
 				t.Errorf("%q is explained as %d %q, want %d", target, e.Status, e.Answer, want)
 			}
 		}
-		if n := l.outcomes(); n != 40 {
+		if n := l.outcomeCount(); n != 40 {
 			t.Errorf("got %d outcomes, want 40: Explain was counted as a request", n)
 		}
 	})
@@ -157,8 +157,8 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 func TestExplainLocalResponses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
-		own := origin("api", "127.0.0.1:8080")
-		h := l.agent("front", frontAddr, &Site{Routes: l.routes(
+		own := newTestOrigin("api", "127.0.0.1:8080")
+		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Path: "/go", Farm: "web", Chain: l.chain("redirect www.example")},
 			Route{Path: "/api", Farm: "api", Chain: l.chain()},
 			Route{Path: "/none", Farm: "web", Chain: l.chain("none")},
@@ -187,7 +187,7 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
 		rs := l.routes(Route{Farm: "web", Chain: l.chain("shuffle")})
-		h := l.agent("front", frontAddr, &Site{Routes: rs})
+		h := l.serveAgent("front", frontAddr, &Site{Routes: rs})
 		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
 		sc := h.getScratch()
 		sc.setRequest("GET", "example.com", "/", netip.IPv4Unspecified())
@@ -232,14 +232,14 @@ func TestLastResortMembers(t *testing.T) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080") // refuses connections
 			l.addPhysical("web", "q", "http://127.0.0.1:8081")
 			l.addPhysical("reserve", "r", "http://127.0.0.1:8082")
-			l.serve("127.0.0.1:8082", named("r"))
+			l.serve("127.0.0.1:8082", respondWithName("r"))
 			if tc.listens {
-				l.serve("127.0.0.1:8081", named("q"))
+				l.serve("127.0.0.1:8081", respondWithName("q"))
 			}
-			l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
-			l.see("front", []node.FarmInfo{farm("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
+			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
+			l.setView("front", []node.FarmInfo{farmInfo("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
 			for range 5 {
-				got, o := l.send(sized("POST", 3)), l.outcome()
+				got, o := l.send(sizedRequest("POST", 3)), l.outcome()
 				if got.StatusCode != tc.status || tc.body != "" && got.body != tc.body || o.Empty != tc.empty {
 					t.Errorf("%s: got %d %q, empty %q; want %d %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.status, tc.body, tc.empty)
 				}
@@ -253,9 +253,9 @@ func TestLastResortMembers(t *testing.T) {
 func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.agent("front", frontAddr, l.toWeb())
-		l.see("front", nil, map[string]node.Standing{"p": {Down: true, NoAnswer: true, Why: checkFailed}})
-		l.net.dark["127.0.0.1:8080"] = true
+		l.serveAgent("front", frontAddr, l.webSite())
+		l.setView("front", nil, map[string]node.Standing{"p": {Down: true, NoAnswer: true, Why: checkFailed}})
+		l.net.blackholed["127.0.0.1:8080"] = true
 		many := func() (ok int) {
 			var wg sync.WaitGroup
 			var mu sync.Mutex
@@ -272,15 +272,15 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 			return ok
 		}
 		many()
-		before := l.net.dialled("127.0.0.1:8080")
+		before := l.net.dialCount("127.0.0.1:8080")
 		many()
-		if n := l.net.dialled("127.0.0.1:8080") - before; n > 2 { // a last-resort dial has a longer timeout
+		if n := l.net.dialCount("127.0.0.1:8080") - before; n > 2 { // a last-resort dial has a longer timeout
 			t.Errorf("20 requests at once dialled %d times", n)
 		}
 		l.net.mu.Lock()
-		delete(l.net.dark, "127.0.0.1:8080")
+		delete(l.net.blackholed, "127.0.0.1:8080")
 		l.net.mu.Unlock()
-		l.serve("127.0.0.1:8080", named("p"))
+		l.serve("127.0.0.1:8080", respondWithName("p"))
 		if got := l.get("/"); got.StatusCode != 200 {
 			t.Errorf("after recovery: got %d %q, want 200", got.StatusCode, got.body)
 		}
@@ -308,15 +308,15 @@ func TestLastResortOverAHop(t *testing.T) {
 			l.addNode("front", frontAddr)
 			www1 := l.addNode("www1", "10.0.0.2:80", "web")
 			www1.Services[0].Ready, www1.Services[0].Why = false, tc.why
-			l.serve("127.0.0.1:8080", named("www1"))
-			l.agent("front", frontAddr, l.toWeb())
+			l.serve("127.0.0.1:8080", respondWithName("www1"))
+			l.serveAgent("front", frontAddr, l.webSite())
 			if tc.another {
 				l.addNode("www2", "10.0.0.3:80", "web")
 			}
-			own := origin("web", "127.0.0.1:8080")
+			own := newTestOrigin("web", "127.0.0.1:8080")
 			own.Ready = func() (bool, string) { return false, tc.why }
 			if tc.released {
-				l.rawMember("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
 					for {
 						if _, err := http.ReadRequest(r); err != nil {
 							return
@@ -325,14 +325,14 @@ func TestLastResortOverAHop(t *testing.T) {
 					}
 				})
 			} else {
-				l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+				l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
 			}
 
 			if got := l.get("/"); got.StatusCode != tc.status {
 				t.Errorf("%s: %d %q (%v)", tc.what, got.StatusCode, got.body, l.outcome().Err)
 			}
 			if tc.another {
-				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/", hopFrom("front"))); got.Header.Get(hop.HeaderRefused) != hop.RefusedOrigin {
+				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", rawRequest("GET", "/", hopFrom("front"))); got.Header.Get(hop.HeaderRefused) != hop.RefusedOrigin {
 					t.Errorf("%s, direct hop: got %d %q, want a refusal", tc.what, got.StatusCode, got.body)
 				}
 			}
@@ -370,11 +370,11 @@ func TestFastFailuresDrawFewRequests(t *testing.T) {
 			for i, name := range names {
 				l.serve(originAt(i), worksOrFails(name != "bad"))
 				if tc.nodes {
-					l.agent(name, agentAt(i), &Site{Origins: []*Origin{origin("web", originAt(i))}})
+					l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
 				}
 			}
-			l.agent("front", frontAddr, l.toWeb(tc.chain...))
-			asked, failed := l.load(8, 5*time.Second)
+			l.serveAgent("front", frontAddr, l.webSite(tc.chain...))
+			asked, failed := l.runLoad(8, 5*time.Second)
 			if part := failed / asked; part < tc.least || part > tc.most {
 				t.Errorf("%s: %v of %v requests fail, want %v to %v of them", tc.what, failed, asked, tc.least, tc.most)
 			}
@@ -398,9 +398,9 @@ func worksOrFails(works bool) http.HandlerFunc {
 func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
 func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
 
-// The load helper runs the given number of clients for the given duration. Each client sends GETs
+// runLoad runs the given number of clients for the given duration. Each client sends GETs
 // to the front, with short pauses. It returns the numbers of all requests and of failed requests.
-func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
+func (l *lab) runLoad(clients int, during time.Duration) (asked, failed float64) {
 	var all, bad atomic.Int64
 	var wg sync.WaitGroup
 	until := time.Now().Add(during)
@@ -432,7 +432,7 @@ func TestRedirectsToMembers(t *testing.T) {
 		l.addPhysical("web", "app1.example", "https://app1.intern:8443")
 		l.addPhysical("web", "app2.example", "https://10.0.0.7")
 		l.addPhysical("web", "app3.example", "h2c://[2001:db8::8]")
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for _, tc := range []struct{ member, byIP, byName string }{
 			{"www1", "http://10.0.0.2", "http://www1.example"},
 			{"www2", "https://10.0.0.3", "https://www2.example"},
@@ -443,7 +443,7 @@ func TestRedirectsToMembers(t *testing.T) {
 			{"app3", "http://[2001:db8::8]", "http://app3.example"},
 		} {
 			for step, want := range map[string]string{"HTTPRedirectToIP": tc.byIP, "HTTPRedirectToName": tc.byName} {
-				s := l.toWeb("byHostname "+tc.member, step)
+				s := l.webSite("byHostname "+tc.member, step)
 				s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
 				h.SetSite(s)
 				for _, proto := range []string{"http", "https"} {

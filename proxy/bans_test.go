@@ -16,13 +16,13 @@ func banOnly(addr string) func(netip.Addr, time.Time) (netip.Prefix, bool) {
 
 func TestBanAppliesToEveryRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		site := l.ruledSite(
+		site := l.siteWithRoutes(
 			Route{Path: "/web", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"},
 			Route{Path: "/open", Farm: "web", Rules: Rules{Inherit: InheritNothing}},
 			Route{Path: "/moved", Redirect: "https://example.com/"},
 			Route{Path: "/answer", Answer: 204},
 		)
-		front, kept := l.withHop(site, echo), l.conn(clientAddr, frontAddr)
+		front, kept := l.startHopWithSite(site, echo), l.conn(clientAddr, frontAddr)
 		onKeptConn := func() int {
 			_, _ = io.WriteString(kept, "GET /web HTTP/1.1\r\nHost: example.com\r\n\r\n")
 			return l.read(kept, "GET").StatusCode
@@ -43,13 +43,13 @@ func TestBanAppliesToEveryRequest(t *testing.T) {
 			if r := l.get(path, "X-Forwarded-For: 192.0.2.8"); r.StatusCode != 403 || l.outcome().Reason != "ban" {
 				t.Errorf("%s: got %d", path, r.StatusCode)
 			}
-			if r := l.secure(clientAddr, path); r.StatusCode != 403 || l.outcome().Client.String() != clientAddr {
+			if r := l.getAsHTTPS(clientAddr, path); r.StatusCode != 403 || l.outcome().Client.String() != clientAddr {
 				t.Errorf("%s through a trusted proxy: got %d", path, r.StatusCode)
 			}
-			if r := l.secure("::ffff:"+clientAddr, path); r.StatusCode != 403 {
+			if r := l.getAsHTTPS("::ffff:"+clientAddr, path); r.StatusCode != 403 {
 				t.Errorf("%s from a mapped address: got %d", path, r.StatusCode)
 			}
-			if r := l.secure("192.0.2.8", path); r.StatusCode == 403 {
+			if r := l.getAsHTTPS("192.0.2.8", path); r.StatusCode == 403 {
 				t.Errorf("%s: another client is banned", path)
 			}
 		}
@@ -82,7 +82,7 @@ func TestBanAppliesToOpenHTTP2Connection(t *testing.T) {
 }
 
 func TestBansOfOthersAllocateNothing(t *testing.T) {
-	h := explaining(t)
+	h := newExplainHandler(t)
 	h.SetBans(banOnly("203.0.113.7"))
 	x := h.newExchange()
 	defer x.release()

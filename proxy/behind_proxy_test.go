@@ -29,18 +29,18 @@ func TestClientBehindAnotherProxy(t *testing.T) {
 		{"untrusted client header", clientAddr, frontAddr, "", spoofed, "[http] [192.0.2.7] []"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.serve(ownAddr, http.HandlerFunc(echo))
-			s := l.toWeb()
+			l.serve(localOriginAddr, http.HandlerFunc(echo))
+			s := l.webSite()
 			s.Trusted, s.ClientHeader = []netip.Prefix{netip.MustParsePrefix(cdn + "/32")}, "CF-Connecting-IP"
 			s.Listeners = []Listener{{Name: "tls", BehindTLS: true}}
-			h := l.frontAndMember(s, Reach{})
+			h := l.startFrontAndMember(s, Reach{})
 			l.listen(behindTLS, h, ServerConfig{Name: "tls"})
 			l.listen(proxied, h, ServerConfig{ProxyFrom: netip.Addr.IsValid})
 			c := l.conn(tc.from, tc.to)
 			write(t, c, tc.preamble+"GET / HTTP/1.1\r\nHost: x\r\n"+tc.header+"\r\n\r\n")
 			seen := l.read(c, "GET").body
-			got := fmt.Sprint(field(seen, "X-Forwarded-Proto"), field(seen, "X-Forwarded-For"),
-				field(seen, "Cf-Connecting-Ip"))
+			got := fmt.Sprint(echoedHeader(seen, "X-Forwarded-Proto"), echoedHeader(seen, "X-Forwarded-For"),
+				echoedHeader(seen, "Cf-Connecting-Ip"))
 			if got != tc.want {
 				t.Errorf("%s: got %s, want %s", tc.name, got, tc.want)
 			}
@@ -51,8 +51,8 @@ func TestClientBehindAnotherProxy(t *testing.T) {
 func TestStatusPageChecksClientHeader(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		proxies := []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
-		l.agent("front", frontAddr, &Site{
-			StatusPath: "/backhand/", Status: named("page"), StatusAllow: proxies,
+		l.serveAgent("front", frontAddr, &Site{
+			StatusPath: "/backhand/", Status: respondWithName("page"), StatusAllow: proxies,
 			Trusted: proxies, ClientHeader: "X-Client",
 		})
 		direct, outside := l.get("/backhand/"), l.get("/backhand/", "X-Client: 203.0.113.9")
@@ -64,8 +64,8 @@ func TestStatusPageChecksClientHeader(t *testing.T) {
 
 func TestStatusPageNeedsTheProxyToBeAllowedToo(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.agent("front", frontAddr, &Site{
-			StatusPath: "/backhand/", Status: named("page"), StatusAllow: networks("203.0.113.0/24"),
+		l.serveAgent("front", frontAddr, &Site{
+			StatusPath: "/backhand/", Status: respondWithName("page"), StatusAllow: networks("203.0.113.0/24"),
 			Trusted: networks(clientAddr + "/32"), ClientHeader: "X-Client",
 		})
 		if got := l.get("/backhand/", "X-Client: 203.0.113.9").StatusCode; got != 403 {
@@ -79,14 +79,14 @@ func TestDisconnectCancelsLastRequest(t *testing.T) {
 		for _, path := range []string{"/slow", "/events"} {
 			inLab(t, func(t *testing.T, l *lab) {
 				cancelled := make(chan struct{})
-				l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					if strings.HasPrefix(r.URL.Path, "/events") {
 						w.(http.Flusher).Flush()
 					}
 					<-r.Context().Done()
 					close(cancelled)
 				}))
-				l.frontAndMember(l.toWeb(), Reach{})
+				l.startFrontAndMember(l.webSite(), Reach{})
 				c := l.conn(clientAddr, frontAddr)
 				write(t, c, "GET "+path+" "+version+"\r\nHost: x\r\n\r\n")
 				go func() { _, _ = io.Copy(io.Discard, c) }()
@@ -112,14 +112,14 @@ func (c halfClosedConn) Read(p []byte) (int, error) { return c.request.Read(p) }
 
 func TestHalfClosedClientReceivesFlowingResponse(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 10 {
 				time.Sleep(halfCloseGrace / 2)
 				_, _ = io.WriteString(w, "x")
 				w.(http.Flusher).Flush()
 			}
 		}))
-		l.frontAndMember(l.toWeb(), Reach{})
+		l.startFrontAndMember(l.webSite(), Reach{})
 		client, server := net.Pipe()
 		l.net.listeners[frontAddr].conns <- halfClosedConn{server, strings.NewReader("GET / HTTP/1.0\r\n\r\n")}
 		if got := l.read(client, "GET").body; len(got) != 10 {

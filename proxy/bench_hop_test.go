@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// newPlainHop starts a benchmark setup with two agents. The front forwards each request, with a
+// newBenchHop starts a benchmark setup with two agents. The front forwards each request, with a
 // load limit, to the member's agent, which forwards it to its origin.
-func newPlainHop(tb testing.TB, proof Proof) *plain {
+func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
 		"Content-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
 	server := listenLoopback(tb, func(c net.Conn) {
@@ -63,7 +63,7 @@ func newPlainHop(tb testing.TB, proof Proof) *plain {
 	start("front", frontLn, &Site{Routes: routes})
 	own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: node.NewMeter(4, now)}
 	start("www1", agentLn, &Site{Origins: []*Origin{own}})
-	return newPlainClient(tb, frontLn.Addr().String())
+	return newBenchClient(tb, frontLn.Addr().String())
 }
 
 // listenAt listens on a loopback address.
@@ -82,11 +82,11 @@ func TestHopAllocatesNothing(t *testing.T) { testHopAllocatesNothing(t, nil) }
 
 // Signing the hop headers adds no allocations in this project's code.
 func TestSignedHopAllocatesNothing(t *testing.T) {
-	testHopAllocatesNothing(t, newKeyed("secret", enforce))
+	testHopAllocatesNothing(t, newTestSigner("secret", enforce))
 }
 
 func testHopAllocatesNothing(t *testing.T, proof Proof) {
-	p := newPlainHop(t, proof)
+	p := newBenchHop(t, proof)
 	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
@@ -96,10 +96,10 @@ func testHopAllocatesNothing(t *testing.T, proof Proof) {
 
 func BenchmarkPlainGETOverHop(b *testing.B) { benchmarkHop(b, nil) }
 
-func BenchmarkPlainGETOverSignedHop(b *testing.B) { benchmarkHop(b, newKeyed("secret", enforce)) }
+func BenchmarkPlainGETOverSignedHop(b *testing.B) { benchmarkHop(b, newTestSigner("secret", enforce)) }
 
 func benchmarkHop(b *testing.B, proof Proof) {
-	p := newPlainHop(b, proof)
+	p := newBenchHop(b, proof)
 	b.ReportAllocs()
 	for b.Loop() {
 		p.get(b)

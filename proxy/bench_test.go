@@ -16,10 +16,10 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// The plain type is the benchmark setup, all on loopback: a front, one client connection, and a
+// benchProxy is the benchmark setup, all on loopback: a front, one client connection, and a
 // static server that returns the same 1 KiB for every GET. Neither the client nor the server
 // allocates.
-type plain struct {
+type benchProxy struct {
 	client  net.Conn
 	buf     []byte
 	request []byte
@@ -29,10 +29,12 @@ type plain struct {
 const plainGET = "GET /index.html?a=b HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: Mozilla/5.0 (X11; Linux x86_64) Gecko\r\n" +
 	"Accept: text/html,application/xhtml+xml\r\nAccept-Language: en-US,en;q=0.5\r\nAccept-Encoding: gzip, deflate\r\n\r\n"
 
-func newPlain(tb testing.TB, done func(*Outcome)) *plain { return newRuled(tb, done, Rules{}) }
+func newBenchProxy(tb testing.TB, done func(*Outcome)) *benchProxy {
+	return newBenchWithRules(tb, done, Rules{})
+}
 
-// newRuled starts a benchmark setup with one front, whose route has the given rules.
-func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
+// newBenchWithRules starts a benchmark setup with one front, whose route has the given rules.
+func newBenchWithRules(tb testing.TB, done func(*Outcome), rules Rules) *benchProxy {
 	body := strings.Repeat("x", 1024)
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
 		"Content-Length: 1024\r\nLast-Modified: Sat, 01 Jan 2000 00:00:00 GMT\r\n\r\n" + body)
@@ -48,7 +50,7 @@ func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 			}
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(tb), Rules: rules}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(tb), Rules: rules}})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -64,18 +66,18 @@ func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ln) })
 	tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
-	return newPlainClient(tb, ln.Addr().String())
+	return newBenchClient(tb, ln.Addr().String())
 }
 
-// newPlainClient connects a client to a front. It sends one request to learn the length of the
+// newBenchClient connects a client to a front. It sends one request to learn the length of the
 // response.
-func newPlainClient(tb testing.TB, front string) *plain {
+func newBenchClient(tb testing.TB, front string) *benchProxy {
 	c, err := net.Dial("tcp", front)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = c.Close() })
-	p := &plain{client: c, buf: make([]byte, 8<<10), request: []byte(plainGET)}
+	p := &benchProxy{client: c, buf: make([]byte, 8<<10), request: []byte(plainGET)}
 	_, _ = c.Write(p.request)
 	n, err := io.ReadAtLeast(c, p.buf, 1024)
 	if err != nil || !bytes.HasPrefix(p.buf, []byte("HTTP/1.1 200 OK\r\n")) {
@@ -107,7 +109,7 @@ func listenLoopback(tb testing.TB, serve func(net.Conn)) net.Listener {
 	return ln
 }
 
-func (p *plain) get(tb testing.TB) {
+func (p *benchProxy) get(tb testing.TB) {
 	if _, err := p.client.Write(p.request); err != nil {
 		tb.Fatal(err)
 	}
@@ -117,24 +119,24 @@ func (p *plain) get(tb testing.TB) {
 }
 
 func TestPlainGETAllocatesNothing(t *testing.T) {
-	p := newPlain(t, func(*Outcome) {})
+	p := newBenchProxy(t, func(*Outcome) {})
 	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 		t.Errorf("a request allocates %v times", n)
 	}
-	p = newRuled(t, func(*Outcome) {}, threeFieldsAndARate)
+	p = newBenchWithRules(t, func(*Outcome) {}, headerAndRateRules)
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 		t.Errorf("with rules it allocates %v times", n)
 	}
-	if n := testing.AllocsPerRun(1000, p.inHTTP2(t)); n != 0 && !race {
+	if n := testing.AllocsPerRun(1000, p.http2Getter(t)); n != 0 && !race {
 		t.Errorf("over HTTP/2 it allocates %v times", n)
 	}
 }
 
-// The inHTTP2 method opens an HTTP/2 connection to the front, and returns a function that sends the
+// http2Getter opens an HTTP/2 connection to the front, and returns a function that sends the
 // benchmark's GET on that connection.
-func (p *plain) inHTTP2(t *testing.T) (get func()) {
+func (p *benchProxy) http2Getter(t *testing.T) (get func()) {
 	c, err := net.Dial("tcp", p.client.RemoteAddr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -142,8 +144,8 @@ func (p *plain) inHTTP2(t *testing.T) (get func()) {
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	const data, headers, settings, window, endStream, endHeaders = 0, 1, 4, 8, 1, 4
-	_, _ = io.WriteString(c, h2.Preface+frame(settings, 0, 0, "")+frame(window, 0, 0, "\x7f\x00\x00\x00"))
-	request, id := []byte(frame(headers, endStream|endHeaders, 0, "\x82\x86\x84\x01\x10example.com:8080")), uint32(1)
+	_, _ = io.WriteString(c, h2.Preface+http2Frame(settings, 0, 0, "")+http2Frame(window, 0, 0, "\x7f\x00\x00\x00"))
+	request, id := []byte(http2Frame(headers, endStream|endHeaders, 0, "\x82\x86\x84\x01\x10example.com:8080")), uint32(1)
 	return func() {
 		binary.BigEndian.PutUint32(request[5:], id)
 		id += 2
@@ -161,21 +163,21 @@ func (p *plain) inHTTP2(t *testing.T) (get func()) {
 }
 
 func BenchmarkPlainGET(b *testing.B) {
-	p := newPlain(b, func(*Outcome) {})
+	p := newBenchProxy(b, func(*Outcome) {})
 	b.ReportAllocs()
 	for b.Loop() {
 		p.get(b)
 	}
 }
 
-var threeFieldsAndARate = Rules{
+var headerAndRateRules = Rules{
 	Rate:           Rate{Requests: 1e6, Per: time.Second},
 	RequestFields:  []Field{{Name: "X-Real-IP", Value: "{client}"}, {Name: "X-Request-Id", Value: "{id}"}},
 	ResponseFields: []Field{{Name: "Strict-Transport-Security", Value: "max-age=31536000"}},
 }
 
 func BenchmarkRuledGET(b *testing.B) {
-	p := newRuled(b, func(*Outcome) {}, threeFieldsAndARate)
+	p := newBenchWithRules(b, func(*Outcome) {}, headerAndRateRules)
 	b.ReportAllocs()
 	for b.Loop() {
 		p.get(b)

@@ -61,7 +61,7 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 		t.Run(version, func(t *testing.T) {
 			dir := t.TempDir()
 			inLab(t, func(t *testing.T, l *lab) {
-				b, s := &bufferLab{lab: l, client: l.h2()}, site
+				b, s := &bufferLab{lab: l, client: l.h2cClient()}, site
 				if version == "h1" {
 					dial := b.client.DialContext
 					b.client.Protocols = nil
@@ -72,7 +72,7 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 				}
 				b.client.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 				b.client.ExpectContinueTimeout = time.Hour
-				l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					start := time.Now()
 					server(w, r)
 					b.busy.Store(int64(time.Since(start)))
@@ -80,7 +80,7 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 				s.BufferDir = dir + s.BufferDir
 				s.Routes = l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{Buffer: BufferBoth}},
 					Route{Path: "/unbuffered", Rules: Rules{Buffer: BufferNone}})
-				b.front = l.frontAndMember(&s, Reach{})
+				b.front = l.startFrontAndMember(&s, Reach{})
 				test(t, b)
 				time.Sleep(time.Minute)
 				if files, _ := os.ReadDir(dir); len(files) > 0 || b.front.spool.Used() != 0 {
@@ -215,10 +215,10 @@ func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 		l.addPhysical("web", "a", "http://"+originAt(0))
 		l.addPhysical("web", "b", "h2c://"+h2cAddr)
 		route := Route{Farm: "web", Chain: l.chain("order a b"), Rules: Rules{Buffer: BufferRequest}}
-		l.agent("front", frontAddr, &Site{Routes: l.routes(route), BufferDir: t.TempDir()})
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route), BufferDir: t.TempDir()})
 		text := fmt.Sprintf("%x", body)
 		for method, retried := range map[string]bool{"PUT": true, "POST": false} {
-			_, got := fetch(l.h2(), newRequest(t, method, "/", strings.NewReader(text)))
+			_, got := fetch(l.h2cClient(), newRequest(t, method, "/", strings.NewReader(text)))
 			if strings.Contains(got, text) != retried {
 				t.Errorf("%s: %.100q", method, got)
 			}
@@ -231,8 +231,8 @@ func TestLateShortBodyGetsContentLength(t *testing.T) {
 	// request to be treated as a bidirectional stream, which is not buffered.
 	for _, header := range []string{"A: b", "TE: trailers", "Connection: upgrade\r\nUpgrade: h2c"} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.serve(ownAddr, http.HandlerFunc(echo))
-			l.frontAndMember(l.toWeb(), Reach{})
+			l.serve(localOriginAddr, http.HandlerFunc(echo))
+			l.startFrontAndMember(l.webSite(), Reach{})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"+header+"\r\n\r\n")
 			time.Sleep(200 * time.Millisecond)

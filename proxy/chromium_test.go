@@ -54,7 +54,7 @@ async function visit() {
 visit().then(s => { window.said = s }, e => { window.said = "failed: " + e });
 </script>`
 
-func visited(w http.ResponseWriter, r *http.Request) {
+func serveBrowserPage(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/":
 		w.Header().Set("Content-Type", "text/html")
@@ -85,9 +85,9 @@ func TestChromium(t *testing.T) {
 	hosts.Need(t, "chromium")
 	for _, tc := range []struct{ scheme, proto string }{{"http", "HTTP/1.1"}, {"https", "HTTP/2.0"}} {
 		t.Run(tc.proto, func(t *testing.T) {
-			origin := httptest.NewServer(http.HandlerFunc(visited))
+			origin := httptest.NewServer(http.HandlerFunc(serveBrowserPage))
 			defer origin.Close()
-			routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+			routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func TestChromium(t *testing.T) {
 			srv := h.NewServer(cfg)
 			go func() { _ = srv.Serve(ln) }()
 			defer func() { _ = srv.Close(); _ = h.Drain(context.Background()) }()
-			if said := visit(t, tc.scheme+"://"+ln.Addr().String()+"/"); said != "well" {
+			if said := openInBrowser(t, tc.scheme+"://"+ln.Addr().String()+"/"); said != "well" {
 				t.Error(said)
 			}
 			_, _ = srv.Close(), h.Drain(t.Context()) // so that the WebSocket is counted
@@ -130,8 +130,8 @@ func TestChromium(t *testing.T) {
 	}
 }
 
-// visit opens url in a new Chromium process and returns the result that the page reports.
-func visit(t *testing.T, url string) (said string) {
+// openInBrowser opens url in a new Chromium process and returns the result that the page reports.
+func openInBrowser(t *testing.T, url string) (said string) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.NoSandbox, // the test may be root

@@ -22,7 +22,7 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 		for _, buffer := range []Buffering{BufferNone, BufferResponse} {
 			t.Run(fmt.Sprintf("%s, buffer %s", tt.name, buffer), func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
-					key := newKeyed("secret", enforce)
+					key := newTestSigner("secret", enforce)
 					l.proofs = map[string]Proof{"front": key, "m0": key, "m1": key}
 					l.addNode("front", frontAddr).Interval = time.Hour
 					for i := range 2 {
@@ -31,15 +31,15 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 					for i, behavior := range []string{tt.first, tt.second} {
 						addr := fmt.Sprintf("10.0.1.%d:80", i)
 						l.serve(addr, respondAfterWarmUp(behavior, text))
-						l.agent(fmt.Sprint("m", i), agentAt(i), &Site{Origins: []*Origin{origin("web", addr)}})
+						l.serveAgent(fmt.Sprint("m", i), agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
 					}
-					rules := pagesOf(t, "site", "5xx")
+					rules := errorPageRules(t, "site", "5xx")
 					rules.InterceptErrors, rules.Compress = new(true), []string{"gzip"}
-					l.agent("front", frontAddr, &Site{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(Route{
+					l.serveAgent("front", frontAddr, &Site{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(Route{
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
 						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: Rules{Buffer: buffer},
 					})})
-					l.steady(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
+					l.sendAtRate(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
 
 					res := l.get("/a?q=1", "Accept-Encoding: gzip")
 					coding, body := res.Header.Get("Content-Encoding"), io.Reader(strings.NewReader(res.body))

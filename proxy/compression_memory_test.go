@@ -25,7 +25,7 @@ func (l *lab) getEncoded(client *http.Transport, coding, target string) *http.Re
 
 // clientsByVersion returns a client for each HTTP version. The clients buffer little unread data.
 func (l *lab) clientsByVersion() map[string]*http.Transport {
-	h2 := l.h2()
+	h2 := l.h2cClient()
 	h2.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 16 << 10}
 	return map[string]*http.Transport{"HTTP/1.1": {DialContext: l.dialFront, DisableKeepAlives: true}, "HTTP/2": h2}
 }
@@ -41,7 +41,7 @@ func readDecoded(t *testing.T, res *http.Response) string {
 
 func TestResponseWithoutEncoderIsUncompressed(t *testing.T) {
 	text := compressibleText(200)
-	throughAgents(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
 		h := l.handler["front"]
 		h.SetRoom(Room{Memory: 1 << 20})
 		for version, client := range l.clientsByVersion() {
@@ -81,7 +81,7 @@ func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 			_, _ = io.WriteString(w, long[100:])
 		}
 	}
-	throughAgents(t, compressingSite, server, func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, server, func(t *testing.T, l *lab) {
 		h := l.handler["front"]
 		h.SetRoom(Room{Memory: 64 << 20})
 		for version, client := range l.clientsByVersion() {
@@ -124,7 +124,7 @@ func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 
 func TestCompressedOutputCountsInStreamBudget(t *testing.T) {
 	text := fmt.Sprintf("%x", randomBody(100<<10))
-	throughAgents(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
 		h, client := l.handler["front"], l.clientsByVersion()["HTTP/2"]
 		h.SetRoom(Room{StreamMemory: 1 << 20})
 		for _, coding := range []string{"identity", "gzip"} {

@@ -74,33 +74,33 @@ func decompressing(t *testing.T, coding string, body io.Reader) io.Reader {
 func TestCompressionSelectsResponses(t *testing.T) {
 	text := compressibleText(200)
 	const gz, vary = "Accept-Encoding: gzip", "Accept-Encoding"
-	throughAgents(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
 		for _, h := range l.handler { // all agents have the same settings
 			h.site.Load().Responses = compressingSite(l).Responses
 		}
 		for _, tc := range []struct{ request, coding, vary string }{
-			{request("GET", "/", gz), "gzip", vary},
-			{request("POST", "/", "Accept-Encoding: gzip, br, zstd"), "zstd", vary},
-			{request("GET", "/buffered", gz), "gzip", vary},
-			{request("GET", "/?Content-Type=Application/Problem%2Bjson", gz), "gzip", vary},
-			{request("GET", "/?Vary=Cookie", gz), "gzip", "Cookie, " + vary},
-			{request("GET", "/?Vary=accept-encoding", gz), "gzip", "accept-encoding"},
-			{request("GET", "/vary", gz), "gzip", "Origin, " + vary},
-			{request("GET", "/"), "", vary},
-			{request("GET", "/", gz+";q=0"), "", vary},
-			{request("GET", "/", gz, "Cache-Control: no-transform"), "", vary},
+			{rawRequest("GET", "/", gz), "gzip", vary},
+			{rawRequest("POST", "/", "Accept-Encoding: gzip, br, zstd"), "zstd", vary},
+			{rawRequest("GET", "/buffered", gz), "gzip", vary},
+			{rawRequest("GET", "/?Content-Type=Application/Problem%2Bjson", gz), "gzip", vary},
+			{rawRequest("GET", "/?Vary=Cookie", gz), "gzip", "Cookie, " + vary},
+			{rawRequest("GET", "/?Vary=accept-encoding", gz), "gzip", "accept-encoding"},
+			{rawRequest("GET", "/vary", gz), "gzip", "Origin, " + vary},
+			{rawRequest("GET", "/"), "", vary},
+			{rawRequest("GET", "/", gz+";q=0"), "", vary},
+			{rawRequest("GET", "/", gz, "Cache-Control: no-transform"), "", vary},
 			{"GET / HTTP/1.0\n" + gz + "\n\n", "", vary},
-			{request("GET", "/short", gz), "", ""},
-			{request("GET", "/off", gz), "", ""},
-			{request("GET", "/secret", gz), "", ""},
-			{request("GET", "/?Content-Type=image/png", gz), "", ""},
-			{request("GET", "/?Content-Type=text/event-stream", gz), "", ""},
-			{request("GET", "/?Content-Encoding=br", gz), "br", ""},
-			{request("GET", "/?Cache-Control=public,+No-Transform", gz), "", ""},
-			{request("GET", "/?Content-Digest=a", gz), "", ""},
-			{request("GET", "/?Signature=a", gz), "", ""},
-			{request("GET", "/?Trailer=Repr-Digest", gz), "", ""},
-			{request("POST", "/", gz, "Content-Type: application/grpc-web+json"), "", ""},
+			{rawRequest("GET", "/short", gz), "", ""},
+			{rawRequest("GET", "/off", gz), "", ""},
+			{rawRequest("GET", "/secret", gz), "", ""},
+			{rawRequest("GET", "/?Content-Type=image/png", gz), "", ""},
+			{rawRequest("GET", "/?Content-Type=text/event-stream", gz), "", ""},
+			{rawRequest("GET", "/?Content-Encoding=br", gz), "br", ""},
+			{rawRequest("GET", "/?Cache-Control=public,+No-Transform", gz), "", ""},
+			{rawRequest("GET", "/?Content-Digest=a", gz), "", ""},
+			{rawRequest("GET", "/?Signature=a", gz), "", ""},
+			{rawRequest("GET", "/?Trailer=Repr-Digest", gz), "", ""},
+			{rawRequest("POST", "/", gz, "Content-Type: application/grpc-web+json"), "", ""},
 		} {
 			r := l.send(tc.request)
 			coding := strings.Join(r.Header.Values("Content-Encoding"), ",")
@@ -112,7 +112,7 @@ func TestCompressionSelectsResponses(t *testing.T) {
 				t.Errorf("%q: got %v, %d bytes, %v", tc.request, r.Header, len(body), err)
 			}
 		}
-		if n := l.net.dialled(ownAddr); n != 1 {
+		if n := l.net.dialCount(localOriginAddr); n != 1 {
 			t.Errorf("%d connections to the web server, want 1", n)
 		}
 	})
@@ -121,21 +121,21 @@ func TestCompressionSelectsResponses(t *testing.T) {
 func TestCompressionWithConditionsAndRanges(t *testing.T) {
 	text := compressibleText(200)
 	const gz, tag = "Accept-Encoding: gzip", `W/"v1-bh-gzip"`
-	throughAgents(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, serveText(text), func(t *testing.T, l *lab) {
 		for _, tc := range []struct{ request, want string }{
-			{request("GET", "/", gz), "200 gzip " + tag},
-			{request("HEAD", "/", gz), "200 gzip " + tag},
-			{request("GET", `/?Etag=W/"v1"`, gz), `200 gzip W/"v1"`},
-			{request("GET", "/", gz, `If-None-Match: "v0", `+tag), "304  " + tag},
-			{request("GET", "/", gz, `If-None-Match: "v1"`), `304  "v1"`},
-			{request("GET", "/", "If-None-Match: "+tag), `200  "v1"`},
-			{request("GET", "/", gz, `If-None-Match: W/"v0-bh-gzip"`), "200 gzip " + tag},
-			{request("PUT", "/", "If-Match: "+tag), `200  "v1"`},
-			{request("PUT", "/", `If-Match: W/"v0-bh-gzip"`), `412  "v1"`},
-			{request("PUT", "/", "If-None-Match: "+tag), `412  "v1"`},
-			{request("GET", "/", gz, "Range: bytes=1-"), `206  "v1"`},
-			{request("GET", "/", gz, "Range: bytes=1-5", `If-Range: "v1"`), `206  "v1"`},
-			{request("GET", "/", gz, "Range: bytes=1-", "If-Range: "+tag), "200 gzip " + tag},
+			{rawRequest("GET", "/", gz), "200 gzip " + tag},
+			{rawRequest("HEAD", "/", gz), "200 gzip " + tag},
+			{rawRequest("GET", `/?Etag=W/"v1"`, gz), `200 gzip W/"v1"`},
+			{rawRequest("GET", "/", gz, `If-None-Match: "v0", `+tag), "304  " + tag},
+			{rawRequest("GET", "/", gz, `If-None-Match: "v1"`), `304  "v1"`},
+			{rawRequest("GET", "/", "If-None-Match: "+tag), `200  "v1"`},
+			{rawRequest("GET", "/", gz, `If-None-Match: W/"v0-bh-gzip"`), "200 gzip " + tag},
+			{rawRequest("PUT", "/", "If-Match: "+tag), `200  "v1"`},
+			{rawRequest("PUT", "/", `If-Match: W/"v0-bh-gzip"`), `412  "v1"`},
+			{rawRequest("PUT", "/", "If-None-Match: "+tag), `412  "v1"`},
+			{rawRequest("GET", "/", gz, "Range: bytes=1-"), `206  "v1"`},
+			{rawRequest("GET", "/", gz, "Range: bytes=1-5", `If-Range: "v1"`), `206  "v1"`},
+			{rawRequest("GET", "/", gz, "Range: bytes=1-", "If-Range: "+tag), "200 gzip " + tag},
 		} {
 			r := l.send(tc.request)
 			coding := r.Header.Get("Content-Encoding")
@@ -149,12 +149,12 @@ func TestCompressionWithConditionsAndRanges(t *testing.T) {
 
 func TestCompressionRestoresETagsInWebDAVIf(t *testing.T) {
 	server := func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Header.Get("If")) }
-	throughAgents(t, compressingSite, server, func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, server, func(t *testing.T, l *lab) {
 		const sent = `</a> (<urn:uuid:1> [W/"v1-bh-gzip"]) (Not [W/"v2-bh-zstd"] [W/"w"])`
 		const restored = `</a> (<urn:uuid:1> ["v1"]) (Not ["v2"] [W/"w"])`
 		for path, want := range map[string]string{"/": restored, "/off": sent} {
 			for _, method := range []string{"PUT", "MOVE", "GET"} {
-				if got := l.send(request(method, path, "if: "+sent)).body; got != want {
+				if got := l.send(rawRequest(method, path, "if: "+sent)).body; got != want {
 					t.Errorf("%s %s: got %s, want %s", method, path, got, want)
 				}
 			}
@@ -177,9 +177,9 @@ func TestCompressedStreams(t *testing.T) {
 		w.Header().Set("X-Result", "done")
 		w.Header().Set(http.TrailerPrefix+"Content-Digest", "of the uncompressed body")
 	}
-	throughAgents(t, compressingSite, server, func(t *testing.T, l *lab) {
+	forEachTopology(t, compressingSite, server, func(t *testing.T, l *lab) {
 		http1 := &http.Transport{DialContext: l.dialFront, DisableKeepAlives: true}
-		for coding, client := range map[string]*http.Transport{"gzip": http1, "zstd": l.h2()} {
+		for coding, client := range map[string]*http.Transport{"gzip": http1, "zstd": l.h2cClient()} {
 			for _, target := range []string{"/?type=text/html", "/events?type=text/event-stream", "/buffered?type=text/html"} {
 				for _, abort := range []string{"", "yes"} {
 					req := httptest.NewRequest("GET", "http://example.com"+target+"&abort="+abort, nil)
@@ -260,7 +260,7 @@ func TestCompressionWithRealClients(t *testing.T) {
 	text := compressibleText(50_000)
 	for _, coding := range []string{"gzip", "zstd"} {
 		url := compressingFront(t, coding, text)
-		if said, want := visit(t, url+"/"), strings.Repeat(coding+" true ", 2); said != want {
+		if said, want := openInBrowser(t, url+"/"), strings.Repeat(coding+" true ", 2); said != want {
 			t.Errorf("Chromium: got %q, want %q", said, want)
 		}
 		out, err := exec.CommandContext(t.Context(), "curl", "-sS", "--noproxy", "*", "--compressed",

@@ -71,7 +71,7 @@ func digestBody(body []byte, size int) []byte {
 // TestConformanceBodies sends many concurrent requests from net/http clients to a net/http origin.
 // Each response must be complete and match its request.
 func TestConformanceBodies(t *testing.T) {
-	_, _, front := frontOf(t, http.HandlerFunc(digestOrigin))
+	_, _, front := startFrontFor(t, http.HandlerFunc(digestOrigin))
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4, DisableCompression: true}}
 	t.Cleanup(client.CloseIdleConnections)
 	var all sync.WaitGroup
@@ -79,7 +79,7 @@ func TestConformanceBodies(t *testing.T) {
 		all.Go(func() {
 			random := rand.New(rand.NewPCG(uint64(worker), 7))
 			for i := range 60 {
-				if err := askDigest(client, front, random); err != nil {
+				if err := sendDigestRequest(client, front, random); err != nil {
 					t.Errorf("client %d, request %d: %v", worker, i, err)
 				}
 			}
@@ -88,13 +88,13 @@ func TestConformanceBodies(t *testing.T) {
 	all.Wait()
 }
 
-var sizes = []int{0, 1, 100, 4095, 4096, 16 << 10, 65535, 65536, 65537, 300_000}
+var bodySizes = []int{0, 1, 100, 4095, 4096, 16 << 10, 65535, 65536, 65537, 300_000}
 
-func askDigest(client *http.Client, front string, random *rand.Rand) error {
+func sendDigestRequest(client *http.Client, front string, random *rand.Rand) error {
 	method := []string{"GET", "POST", "PUT", "HEAD", "DELETE", "BREW"}[random.IntN(6)]
 	framing := []string{"length", "chunked", "close"}[random.IntN(3)]
-	size := sizes[random.IntN(len(sizes))]
-	body := make([]byte, sizes[random.IntN(len(sizes))])
+	size := bodySizes[random.IntN(len(bodySizes))]
+	body := make([]byte, bodySizes[random.IntN(len(bodySizes))])
 	for i := range body {
 		body[i] = byte(random.Uint32())
 	}
@@ -143,7 +143,7 @@ func checkDigest(client *http.Client, req *http.Request, what, trailer string, w
 // TestConformanceEarlyResponses checks that a client receives the origin's early rejection of a
 // long body, and that its next request succeeds.
 func TestConformanceEarlyResponses(t *testing.T) {
-	_, _, front := frontOf(t, http.HandlerFunc(digestOrigin))
+	_, _, front := startFrontFor(t, http.HandlerFunc(digestOrigin))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
 	t.Cleanup(client.CloseIdleConnections)
 	random := rand.New(rand.NewPCG(3, 4))
@@ -162,7 +162,7 @@ func TestConformanceEarlyResponses(t *testing.T) {
 		if res.StatusCode != http.StatusRequestEntityTooLarge || string(b) != "no more, please\n" || err != nil {
 			t.Fatalf("request %d: %s %q, %v", i, res.Status, b, err)
 		}
-		if err := askDigest(client, front, random); err != nil {
+		if err := sendDigestRequest(client, front, random); err != nil {
 			t.Fatalf("after request %d: %v", i, err)
 		}
 	}

@@ -7,18 +7,18 @@ import (
 	"testing"
 )
 
-// The conformance helper returns all conformance cases.
-func conformance() []row {
+// conformanceCases returns all conformance cases.
+func conformanceCases() []scriptCase {
 	return slices.Concat(
-		fieldRows, connectionFieldRows, routingRows, upgradeRows, representationRows, methodRows, contextRows, statusRows,
-		lineRows, bodyRows, connectionRows, smugglingRows(), desyncRows, mendedRows(),
+		headerCases, hopByHopCases, routingCases, upgradeCases, representationCases, methodCases, contextCases, statusCases,
+		startLineCases, bodyCases, connectionCases, smugglingCases(), desyncCases, repairCases(),
 	)
 }
 
 // TestConformance checks the front against RFC 9110 and RFC 9112, as an intermediary and, for its
 // own responses, as a server. The case names (go test -run Conformance -v) list the guarantees.
 func TestConformance(t *testing.T) {
-	rows := conformance()
+	rows := conformanceCases()
 	t.Logf("%d conformance cases", len(rows))
 	for _, r := range rows {
 		t.Run(r.name, func(t *testing.T) {
@@ -28,9 +28,9 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The sections variable lists the RFC sections whose requirements apply to a proxy, either when it
+// rfcSections lists the RFC sections whose requirements apply to a proxy, either when it
 // forwards messages or when it generates responses.
-var sections = strings.Fields(`
+var rfcSections = strings.Fields(`
 	9110-5.1 9110-5.3 9110-5.4 9110-5.5 9110-5.6.1 9110-6.5.1 9110-6.5.2 9110-6.6.1 9110-6.6.2
 	9110-7.1 9110-7.2 9110-7.4 9110-7.5 9110-7.6 9110-7.6.1 9110-7.6.2 9110-7.6.3 9110-7.7 9110-7.8
 	9110-8.3 9110-8.4 9110-8.6 9110-8.8
@@ -46,7 +46,7 @@ var sections = strings.Fields(`
 func TestConformanceCoversEverySection(t *testing.T) {
 	form := regexp.MustCompile(`^(9110|9112)-\d+(\.\d+)* \S`)
 	seen, names := map[string]bool{}, map[string]bool{}
-	for _, r := range conformance() {
+	for _, r := range conformanceCases() {
 		section, _, _ := strings.Cut(r.name, " ")
 		if !form.MatchString(r.name) {
 			t.Errorf("the name %q does not begin with RFC and section", r.name)
@@ -59,7 +59,7 @@ func TestConformanceCoversEverySection(t *testing.T) {
 		}
 		seen[section], names[r.name] = true, true
 	}
-	for _, s := range sections {
+	for _, s := range rfcSections {
 		if !seen[s] {
 			t.Errorf("no case is about section %s", s)
 		}

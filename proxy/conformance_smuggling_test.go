@@ -5,59 +5,59 @@ import (
 	"strings"
 )
 
-// The smuggle constant is a request that is appended to each message that must be rejected. If the
+// smuggledRequest is a request that is appended to each message that must be rejected. If the
 // front wrongly parses the appended request, the origin or the client sees an extra message.
-const smuggle = "GET /evil HTTP/1.1↵Host: evil↵↵"
+const smuggledRequest = "GET /evil HTTP/1.1↵Host: evil↵↵"
 
-// smugglingRows returns test cases with messages that HTTP parsers disagree on. No part of such a
+// smugglingCases returns test cases with messages that HTTP parsers disagree on. No part of such a
 // message may be forwarded. These cases run over sockets; package h1 tests many more on the parser
 // alone.
-func smugglingRows() (rows []row) {
-	for _, r := range refusals {
-		rows = append(rows, row{r.name, steps{refuses(r.status, r.text+smuggle)}})
+func smugglingCases() (rows []scriptCase) {
+	for _, r := range invalidRequests {
+		rows = append(rows, scriptCase{r.name, steps{rejectsRequest(r.status, r.text+smuggledRequest)}})
 	}
-	for _, r := range spoiled {
-		rows = append(rows, row{r.name, steps{
-			send("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵" + r.text + smuggle), reads(400, has("Connection: close")), closes, seesNothingWhole,
+	for _, r := range invalidChunkedBodies {
+		rows = append(rows, scriptCase{r.name, steps{
+			clientSends("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵" + r.text + smuggledRequest), clientReads(400, hasHeaders("Connection: close")), wantClosed, allowPartialRequest,
 		}})
 	}
-	for _, r := range distrusted {
-		rows = append(rows, row{r.name, steps{distrusts(r.text + ok)}})
+	for _, r := range ambiguousResponses {
+		rows = append(rows, scriptCase{r.name, steps{rejectsResponse(r.text + okResponse)}})
 	}
-	return slices.Concat(rows, startRows)
+	return slices.Concat(rows, nonHTTP1Cases)
 }
 
-// startRows tests data that is not an HTTP/1 request at all.
-var startRows = []row{
+// nonHTTP1Cases tests data that is not an HTTP/1 request at all.
+var nonHTTP1Cases = []scriptCase{
 	{"9112-2.3 the preface of HTTP/2 in the place of a second request is refused", steps{
-		asks, answers(ok), reads(200), refuses(505, "PRI * HTTP/2.0↵↵SM↵↵"),
+		forwardsGET, originSends(okResponse), clientReads(200), rejectsRequest(505, "PRI * HTTP/2.0↵↵SM↵↵"),
 	}},
-	{"9112-2.2 a TLS handshake is refused at its first bytes", steps{send("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), reads(400), closes}},
-	{"9112-2.2 an answer in the place of a request is refused", steps{refuses(400, ok+smuggle)}},
-	{"9112-2.2 a header of the PROXY protocol is refused where none is expected", steps{refuses(400, "PROXY TCP4 1.2.3.4 5.6.7.8 1 2↵"+smuggle)}},
+	{"9112-2.2 a TLS handshake is refused at its first bytes", steps{clientSends("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), clientReads(400), wantClosed}},
+	{"9112-2.2 an answer in the place of a request is refused", steps{rejectsRequest(400, okResponse+smuggledRequest)}},
+	{"9112-2.2 a header of the PROXY protocol is refused where none is expected", steps{rejectsRequest(400, "PROXY TCP4 1.2.3.4 5.6.7.8 1 2↵"+smuggledRequest)}},
 	{"9112-2.2 a signature of the PROXY protocol, version 2, is refused where none is expected", steps{
-		send("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\x01\x02\x03\x04\x05\x06\x07\x08\x00\x01\x00\x02" + smuggle), reads(400), closes,
+		clientSends("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\x01\x02\x03\x04\x05\x06\x07\x08\x00\x01\x00\x02" + smuggledRequest), clientReads(400), wantClosed,
 	}},
-	{"9112-2.2 five empty lines are no request", steps{refuses(400, "↵↵↵↵↵"+smuggle)}},
+	{"9112-2.2 five empty lines are no request", steps{rejectsRequest(400, "↵↵↵↵↵"+smuggledRequest)}},
 }
 
-// verdict is a message and its expected status.
-type verdict struct {
+// rejectionCase is a message and its expected status.
+type rejectionCase struct {
 	name   string
 	status int
 	text   string
 }
 
-const post = "POST / HTTP/1.1↵Host: a↵"
+const postPrefix = "POST / HTTP/1.1↵Host: a↵"
 
-// The refusals table lists requests that the front must reject before it forwards anything.
-var refusals = []verdict{
+// invalidRequests lists requests that the front must reject before it forwards anything.
+var invalidRequests = []rejectionCase{
 	{"9112-2.2 a request line that ends in a bare LF", 400, "GET / HTTP/1.1\nHost: a↵↵"},
 	{"9112-2.2 a header that ends in a bare LF", 400, "GET / HTTP/1.1↵Host: a\n↵"},
 	{"9112-2.2 a header section that ends in a bare LF", 400, "GET / HTTP/1.1↵Host: a↵\n"},
 	{"9112-2.2 a header section of bare LF", 400, "GET / HTTP/1.1\nHost: a\n\n"},
-	{"9112-2.2 a bare LF within a value", 400, post + "X: b\nContent-Length: 5↵↵hello"},
-	{"9112-2.2 a bare CR within a value", 400, post + "X: b\rContent-Length: 5↵↵hello"},
+	{"9112-2.2 a bare LF within a value", 400, postPrefix + "X: b\nContent-Length: 5↵↵hello"},
+	{"9112-2.2 a bare CR within a value", 400, postPrefix + "X: b\rContent-Length: 5↵↵hello"},
 	{"9112-2.2 a bare CR at the end of a value", 400, "GET / HTTP/1.1↵Host: a↵X: b\r↵↵"},
 	{"9112-2.2 a bare CR instead of a line's end", 400, "GET / HTTP/1.1\rHost: a↵↵"},
 	{"9112-2.2 a bare CR in the target", 400, "GET /\r HTTP/1.1↵Host: a↵↵"},
@@ -113,70 +113,70 @@ var refusals = []verdict{
 	{"9112-5 a line without a colon", 400, "GET / HTTP/1.1↵Host: a↵X↵↵"},
 	{"9112-5 an empty name", 400, "GET / HTTP/1.1↵Host: a↵: b↵↵"},
 	{"9112-5 a space within a name", 400, "GET / HTTP/1.1↵Host: a↵X Y: b↵↵"},
-	{"9112-5 a NUL in a name", 400, post + "Content\x00-Length: 5↵↵hello"},
+	{"9112-5 a NUL in a name", 400, postPrefix + "Content\x00-Length: 5↵↵hello"},
 	{"9112-5 a name outside ASCII", 400, "GET / HTTP/1.1↵Host: a↵É: b↵↵"},
-	{"9112-5 obs-text before a known name", 400, post + "\xffContent-Length: 5↵↵hello"},
+	{"9112-5 obs-text before a known name", 400, postPrefix + "\xffContent-Length: 5↵↵hello"},
 	{"9112-5 a delimiter in a name", 400, "GET / HTTP/1.1↵Host: a↵X(Y): b↵↵"},
 	{"9112-5 a NUL in a value", 400, "GET / HTTP/1.1↵Host: a↵X: b\x00↵↵"},
 	{"9112-5 a control character in a value", 400, "GET / HTTP/1.1↵Host: a↵X: b\x0bc↵↵"},
 	{"9112-5 DEL in a value", 400, "GET / HTTP/1.1↵Host: a↵X: b\x7f↵↵"},
 	{"9112-5.1 a space before a colon", 400, "GET / HTTP/1.1↵Host: a↵X : b↵↵"},
 	{"9112-5.1 a tab before a colon", 400, "GET / HTTP/1.1↵Host: a↵X\t: b↵↵"},
-	{"9112-5.1 a space before the colon of Content-Length", 400, post + "Content-Length : 5↵↵hello"},
-	{"9112-5.1 a space before the colon of Transfer-Encoding", 400, post + "Content-Length: 5↵Transfer-Encoding : chunked↵↵0↵↵"},
+	{"9112-5.1 a space before the colon of Content-Length", 400, postPrefix + "Content-Length : 5↵↵hello"},
+	{"9112-5.1 a space before the colon of Transfer-Encoding", 400, postPrefix + "Content-Length: 5↵Transfer-Encoding : chunked↵↵0↵↵"},
 	{"9112-5.2 a folded line", 400, "GET / HTTP/1.1↵Host: a↵X: b↵ c↵↵"},
 	{"9112-5.2 a line folded with a tab", 400, "GET / HTTP/1.1↵Host: a↵X: b↵\tc↵↵"},
-	{"9112-5.2 a folded Transfer-Encoding", 400, post + "Transfer-Encoding:↵ chunked↵↵0↵↵"},
-	{"9112-5.2 a folded line that looks like a header", 400, post + "X: b↵ Content-Length: 5↵↵hello"},
+	{"9112-5.2 a folded Transfer-Encoding", 400, postPrefix + "Transfer-Encoding:↵ chunked↵↵0↵↵"},
+	{"9112-5.2 a folded line that looks like a header", 400, postPrefix + "X: b↵ Content-Length: 5↵↵hello"},
 	{"9112-6.1 a coding in HTTP/1.0", 400, "POST / HTTP/1.0↵Host: a↵Transfer-Encoding: chunked↵↵0↵↵"},
 	{"9112-6.1 a coding and a length in HTTP/1.0", 400, "POST / HTTP/1.0↵Host: a↵Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵"},
-	{"9112-6.1 an unsupported coding before chunked", 501, post + "Transfer-Encoding: gzip, chunked↵↵0↵↵"},
-	{"9112-6.1 an unsupported coding in a separate line", 501, post + "Transfer-Encoding: gzip↵Transfer-Encoding: chunked↵↵0↵↵"},
-	{"9112-6.1 an unknown coding in a line after chunked", 400, post + "Transfer-Encoding: chunked↵Transfer-encoding: cow↵↵0↵↵"},
-	{"9112-6.1 chunked twice", 400, post + "Transfer-Encoding: chunked, chunked↵↵0↵↵"},
-	{"9112-6.1 chunked in two lines", 400, post + "Transfer-Encoding: chunked↵transfer-encoding: chunked↵↵0↵↵"},
-	{"9112-6.1 no coding in the header", 400, post + "Transfer-Encoding:↵↵0↵↵"},
-	{"9112-6.1 an empty element before chunked", 400, post + "Transfer-Encoding: , chunked↵↵0↵↵"},
-	{"9112-6.1 an empty element after chunked", 400, post + "Transfer-Encoding: chunked,↵↵0↵↵"},
-	{"9112-6.1 chunked in quotes", 400, post + "Transfer-Encoding: \"chunked\"↵↵0↵↵"},
-	{"9112-6.1 a vertical tab before chunked", 400, post + "Transfer-Encoding: \x0bchunked↵↵0↵↵"},
-	{"9112-6.1 a NUL after chunked", 400, post + "Transfer-Encoding: chunked\x00↵↵0↵↵"},
-	{"9112-6.1 a space within chunked", 400, post + "Transfer-Encoding: chun ked↵↵0↵↵"},
-	{"9112-6.1 chunked with a parameter", 400, post + "Transfer-Encoding: chunked;a=b↵↵0↵↵"},
-	{"9112-6.3 a length before chunked", 400, post + "Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵"},
-	{"9112-6.3 a length after chunked", 400, post + "Transfer-Encoding: chunked↵Content-Length: 5↵↵0↵↵"},
-	{"9112-6.3 a length of 0 together with chunked", 400, post + "Transfer-Encoding: chunked↵Content-Length: 0↵↵0↵↵"},
-	{"9112-6.3 a length together with chunked in other cases", 400, post + "CONTENT-LENGTH: 5↵TRANSFER-ENCODING: CHUNKED↵↵0↵↵"},
-	{"9112-6.3 a length together with a coding that is not chunked", 400, post + "Content-Length: 5↵Transfer-Encoding: xchunked↵↵hello"},
-	{"9112-6.3 a length together with identity", 400, post + "Content-Length: 5↵Transfer-Encoding: identity↵↵hello"},
-	{"9112-6.3 a length together with a list that begins with chunked", 400, post + "Content-Length: 5↵Transfer-Encoding: chunked, identity↵↵hello"},
-	{"9112-6.3 chunked before another coding", 400, post + "Transfer-Encoding: chunked, gzip↵↵0↵↵"},
-	{"9112-6.3 another coding alone", 400, post + "Transfer-Encoding: gzip↵↵0↵↵"},
-	{"9112-6.3 a name that only ends like chunked", 400, post + "Transfer-Encoding: xchunked↵↵0↵↵"},
-	{"9112-6.3 a name that only begins like chunked", 400, post + "Transfer-Encoding: chunkedx↵↵0↵↵"},
-	{"9112-6.3 different lengths", 400, post + "Content-Length: 5↵Content-Length: 6↵↵hello"},
-	{"9112-6.3 equal lengths in two lines", 400, post + "Content-Length: 5↵content-length: 5↵↵hello"},
-	{"9112-6.3 a list of lengths", 400, post + "Content-Length: 5, 5↵↵hello"},
-	{"9112-6.3 a list of different lengths", 400, post + "Content-Length: 5, 6↵↵hello"},
-	{"9112-6.3 an empty length", 400, post + "Content-Length:↵↵"},
-	{"9112-6.3 a length with a plus sign", 400, post + "Content-Length: +5↵↵hello"},
-	{"9112-6.3 a length with a minus sign", 400, post + "Content-Length: -5↵↵hello"},
-	{"9112-6.3 a length with a space in it", 400, post + "Content-Length: 5 0↵↵hello"},
-	{"9112-6.3 a length with a comma after it", 400, post + "Content-Length: 5,↵↵hello"},
-	{"9112-6.3 a hexadecimal length", 400, post + "Content-Length: 0x5↵↵hello"},
-	{"9112-6.3 a fraction for a length", 400, post + "Content-Length: 5.0↵↵hello"},
-	{"9112-6.3 a length with an exponent", 400, post + "Content-Length: 5e0↵↵hello"},
-	{"9112-6.3 an underscore in a length", 400, post + "Content-Length: 1_0↵↵hello"},
-	{"9112-6.3 quotes around a length", 400, post + "Content-Length: \"5\"↵↵hello"},
-	{"9112-6.3 digits outside ASCII in a length", 400, post + "Content-Length: ٥↵↵hello"},
-	{"9112-6.3 a length beyond 63 bits", 400, post + "Content-Length: 9223372036854775808↵↵hello"},
-	{"9112-6.3 a length that overflows 64 bits to 5", 400, post + "Content-Length: 18446744073709551621↵↵hello"},
+	{"9112-6.1 an unsupported coding before chunked", 501, postPrefix + "Transfer-Encoding: gzip, chunked↵↵0↵↵"},
+	{"9112-6.1 an unsupported coding in a separate line", 501, postPrefix + "Transfer-Encoding: gzip↵Transfer-Encoding: chunked↵↵0↵↵"},
+	{"9112-6.1 an unknown coding in a line after chunked", 400, postPrefix + "Transfer-Encoding: chunked↵Transfer-encoding: cow↵↵0↵↵"},
+	{"9112-6.1 chunked twice", 400, postPrefix + "Transfer-Encoding: chunked, chunked↵↵0↵↵"},
+	{"9112-6.1 chunked in two lines", 400, postPrefix + "Transfer-Encoding: chunked↵transfer-encoding: chunked↵↵0↵↵"},
+	{"9112-6.1 no coding in the header", 400, postPrefix + "Transfer-Encoding:↵↵0↵↵"},
+	{"9112-6.1 an empty element before chunked", 400, postPrefix + "Transfer-Encoding: , chunked↵↵0↵↵"},
+	{"9112-6.1 an empty element after chunked", 400, postPrefix + "Transfer-Encoding: chunked,↵↵0↵↵"},
+	{"9112-6.1 chunked in quotes", 400, postPrefix + "Transfer-Encoding: \"chunked\"↵↵0↵↵"},
+	{"9112-6.1 a vertical tab before chunked", 400, postPrefix + "Transfer-Encoding: \x0bchunked↵↵0↵↵"},
+	{"9112-6.1 a NUL after chunked", 400, postPrefix + "Transfer-Encoding: chunked\x00↵↵0↵↵"},
+	{"9112-6.1 a space within chunked", 400, postPrefix + "Transfer-Encoding: chun ked↵↵0↵↵"},
+	{"9112-6.1 chunked with a parameter", 400, postPrefix + "Transfer-Encoding: chunked;a=b↵↵0↵↵"},
+	{"9112-6.3 a length before chunked", 400, postPrefix + "Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵"},
+	{"9112-6.3 a length after chunked", 400, postPrefix + "Transfer-Encoding: chunked↵Content-Length: 5↵↵0↵↵"},
+	{"9112-6.3 a length of 0 together with chunked", 400, postPrefix + "Transfer-Encoding: chunked↵Content-Length: 0↵↵0↵↵"},
+	{"9112-6.3 a length together with chunked in other cases", 400, postPrefix + "CONTENT-LENGTH: 5↵TRANSFER-ENCODING: CHUNKED↵↵0↵↵"},
+	{"9112-6.3 a length together with a coding that is not chunked", 400, postPrefix + "Content-Length: 5↵Transfer-Encoding: xchunked↵↵hello"},
+	{"9112-6.3 a length together with identity", 400, postPrefix + "Content-Length: 5↵Transfer-Encoding: identity↵↵hello"},
+	{"9112-6.3 a length together with a list that begins with chunked", 400, postPrefix + "Content-Length: 5↵Transfer-Encoding: chunked, identity↵↵hello"},
+	{"9112-6.3 chunked before another coding", 400, postPrefix + "Transfer-Encoding: chunked, gzip↵↵0↵↵"},
+	{"9112-6.3 another coding alone", 400, postPrefix + "Transfer-Encoding: gzip↵↵0↵↵"},
+	{"9112-6.3 a name that only ends like chunked", 400, postPrefix + "Transfer-Encoding: xchunked↵↵0↵↵"},
+	{"9112-6.3 a name that only begins like chunked", 400, postPrefix + "Transfer-Encoding: chunkedx↵↵0↵↵"},
+	{"9112-6.3 different lengths", 400, postPrefix + "Content-Length: 5↵Content-Length: 6↵↵hello"},
+	{"9112-6.3 equal lengths in two lines", 400, postPrefix + "Content-Length: 5↵content-length: 5↵↵hello"},
+	{"9112-6.3 a list of lengths", 400, postPrefix + "Content-Length: 5, 5↵↵hello"},
+	{"9112-6.3 a list of different lengths", 400, postPrefix + "Content-Length: 5, 6↵↵hello"},
+	{"9112-6.3 an empty length", 400, postPrefix + "Content-Length:↵↵"},
+	{"9112-6.3 a length with a plus sign", 400, postPrefix + "Content-Length: +5↵↵hello"},
+	{"9112-6.3 a length with a minus sign", 400, postPrefix + "Content-Length: -5↵↵hello"},
+	{"9112-6.3 a length with a space in it", 400, postPrefix + "Content-Length: 5 0↵↵hello"},
+	{"9112-6.3 a length with a comma after it", 400, postPrefix + "Content-Length: 5,↵↵hello"},
+	{"9112-6.3 a hexadecimal length", 400, postPrefix + "Content-Length: 0x5↵↵hello"},
+	{"9112-6.3 a fraction for a length", 400, postPrefix + "Content-Length: 5.0↵↵hello"},
+	{"9112-6.3 a length with an exponent", 400, postPrefix + "Content-Length: 5e0↵↵hello"},
+	{"9112-6.3 an underscore in a length", 400, postPrefix + "Content-Length: 1_0↵↵hello"},
+	{"9112-6.3 quotes around a length", 400, postPrefix + "Content-Length: \"5\"↵↵hello"},
+	{"9112-6.3 digits outside ASCII in a length", 400, postPrefix + "Content-Length: ٥↵↵hello"},
+	{"9112-6.3 a length beyond 63 bits", 400, postPrefix + "Content-Length: 9223372036854775808↵↵hello"},
+	{"9112-6.3 a length that overflows 64 bits to 5", 400, postPrefix + "Content-Length: 18446744073709551621↵↵hello"},
 	{"9112-6.3 a bad length with GET", 400, "GET / HTTP/1.1↵Host: a↵Content-Length: x↵↵hello"},
 }
 
-// The spoiled table lists malformed chunked request bodies. The client must get 400, and the origin
-// must not receive a complete request.
-var spoiled = []verdict{
+// invalidChunkedBodies lists malformed chunked request bodies. The client must get 400, and the
+// origin must not receive a complete request.
+var invalidChunkedBodies = []rejectionCase{
 	{name: "9112-7.1 a non-numeric size", text: "x↵hello↵0↵↵"},
 	{name: "9112-7.1 an empty size", text: "↵hello↵0↵↵"},
 	{name: "9112-7.1 a size with 0x before it", text: "0x5↵hello↵0↵↵"},
@@ -214,9 +214,9 @@ var spoiled = []verdict{
 	{name: "9112-7.1.2 a trailer that ends in a bare LF", text: "5↵hello↵0↵X: 1\n↵"},
 }
 
-// The distrusted table lists ambiguous responses, which the front must replace with 502 (RFC 9112,
-// section 11.1). See mendedRows for responses that are malformed but unambiguous.
-var distrusted = []verdict{
+// ambiguousResponses lists ambiguous responses, which the front must replace with 502 (RFC 9112,
+// section 11.1). See repairCases for responses that are malformed but unambiguous.
+var ambiguousResponses = []rejectionCase{
 	{name: "9112-2.2 a response header line of only spaces", text: "HTTP/1.1 200 OK↵X: 1↵ ↵Content-Length: 0↵↵"},
 	{name: "9112-2.3 a response of a protocol that is not HTTP", text: "SSH-2.0-OpenSSH_9.2↵"},
 	{name: "9112-5.2 a fold before a colon in a response", text: "HTTP/1.1 200 OK↵Backhand-Refused↵ : x↵Content-Length: 0↵↵"},

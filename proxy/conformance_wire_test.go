@@ -13,22 +13,22 @@ import (
 	"time"
 )
 
-// The patience constant is the timeout for events that should happen at once. It is generous, to
+// stepTimeout is the timeout for events that should happen at once. It is generous, to
 // allow for a busy machine.
-const patience = 10 * time.Second
+const stepTimeout = 10 * time.Second
 
-// ledger guards the received data of all connections of a test case with one lock, so that the test
-// can wait for data on any of them.
-type ledger struct {
+// connRecorder guards the received data of all connections of a test case with one lock, so that
+// the test can wait for data on any of them.
+type connRecorder struct {
 	mu      sync.Mutex
-	changed chan struct{} // closed at the next change
-	conns   []*stream     // accepted by the origin, in that order
+	changed chan struct{}   // closed at the next change
+	conns   []*recordedConn // accepted by the origin, in that order
 	origin  net.Listener
 }
 
-func newLedger() *ledger { return &ledger{changed: make(chan struct{})} }
+func newConnRecorder() *connRecorder { return &connRecorder{changed: make(chan struct{})} }
 
-func (l *ledger) note(f func()) {
+func (l *connRecorder) update(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f()
@@ -37,8 +37,8 @@ func (l *ledger) note(f func()) {
 }
 
 // await waits until cond, called with the lock held, is true. It returns false on timeout.
-func (l *ledger) await(cond func() bool) bool {
-	late := time.NewTimer(patience)
+func (l *connRecorder) await(cond func() bool) bool {
+	late := time.NewTimer(stepTimeout)
 	defer late.Stop()
 	for {
 		l.mu.Lock()
@@ -55,10 +55,11 @@ func (l *ledger) await(cond func() bool) bool {
 	}
 }
 
-// stream is the test's end of a connection. It buffers received data until a step consumes it.
-type stream struct {
+// recordedConn is the test's end of a connection. It buffers received data until a step consumes
+// it.
+type recordedConn struct {
 	*net.TCPConn
-	l    *ledger
+	l    *connRecorder
 	in   []byte
 	err  error // the error that ended reading
 	name string
@@ -66,16 +67,16 @@ type stream struct {
 	busy chan struct{} // closed when the background write ends; nil if there is none
 }
 
-func (l *ledger) stream(c net.Conn, name string) *stream {
-	return &stream{TCPConn: c.(*net.TCPConn), l: l, name: name}
+func (l *connRecorder) wrapConn(c net.Conn, name string) *recordedConn {
+	return &recordedConn{TCPConn: c.(*net.TCPConn), l: l, name: name}
 }
 
 // The record method appends all incoming data to s.in until a read fails.
-func (s *stream) record() {
+func (s *recordedConn) record() {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := s.Read(buf)
-		s.l.note(func() {
+		s.l.update(func() {
 			s.in = append(s.in, buf[:n]...)
 			s.err = err
 		})
@@ -85,16 +86,16 @@ func (s *stream) record() {
 	}
 }
 
-// The put method writes text to the connection. It ignores write errors, because later reads reveal
+// send writes text to the connection. It ignores write errors, because later reads reveal
 // them.
-func (s *stream) put(text string) {
-	_ = s.SetWriteDeadline(time.Now().Add(patience))
+func (s *recordedConn) send(text string) {
+	_ = s.SetWriteDeadline(time.Now().Add(stepTimeout))
 	_, _ = io.WriteString(s, text)
 }
 
-// putLater writes text in the background, because the peer may read it late or never. Later writes
+// sendAsync writes text in the background, because the peer may read it late or never. Later writes
 // wait until this one has ended.
-func (s *stream) putLater(text string, then func()) {
+func (s *recordedConn) sendAsync(text string, then func()) {
 	before, done := s.busy, make(chan struct{})
 	s.busy = done
 	go func() {
@@ -102,26 +103,26 @@ func (s *stream) putLater(text string, then func()) {
 		if before != nil {
 			<-before
 		}
-		s.put(text)
+		s.send(text)
 		then()
 	}()
 }
 
-// The written method waits until the background write that putLater started has ended.
-func (s *stream) written() {
+// waitForSend waits until the background write that sendAsync started has ended.
+func (s *recordedConn) waitForSend() {
 	if s.busy != nil {
 		<-s.busy
 	}
 }
 
 // reset closes the connection with a TCP reset, so that the peer sees an error.
-func (s *stream) reset() {
+func (s *recordedConn) reset() {
 	_ = s.SetLinger(0)
 	_ = s.Close()
 }
 
 // listen accepts connections as an origin until the test ends.
-func (l *ledger) listen(t *testing.T) net.Addr {
+func (l *connRecorder) listen(t *testing.T) net.Addr {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -135,8 +136,8 @@ func (l *ledger) listen(t *testing.T) net.Addr {
 			if err != nil {
 				return
 			}
-			s := l.stream(c, "origin")
-			l.note(func() { l.conns = append(l.conns, s) })
+			s := l.wrapConn(c, "origin")
+			l.update(func() { l.conns = append(l.conns, s) })
 			all.Go(s.record)
 		}
 	})
@@ -149,7 +150,7 @@ func (l *ledger) listen(t *testing.T) net.Addr {
 		l.mu.Unlock()
 		all.Wait()
 		for _, s := range l.conns {
-			s.written()
+			s.waitForSend()
 		}
 	})
 	return ln.Addr()
@@ -176,13 +177,13 @@ type framing int
 
 const (
 	noBody framing = iota
-	sized
+	fixedLength
 	chunked
 	untilClose
 )
 
-// The values helper returns the values of all header lines in list that have the given name.
-func values(list []field, name string) (out []string) {
+// headerValues returns the values of all header lines in list that have the given name.
+func headerValues(list []field, name string) (out []string) {
 	for _, f := range list {
 		if strings.EqualFold(f.name, name) {
 			out = append(out, f.value)
@@ -191,11 +192,11 @@ func values(list []field, name string) (out []string) {
 	return out
 }
 
-func (m *message) values(name string) []string { return values(m.fields, name) }
+func (m *message) values(name string) []string { return headerValues(m.fields, name) }
 
-// The options method splits the named header into its comma-separated tokens and returns them in
+// tokens splits the named header into its comma-separated tokens and returns them in
 // lower case.
-func (m *message) options(name string) (out []string) {
+func (m *message) tokens(name string) (out []string) {
 	for e := range strings.SplitSeq(strings.Join(m.values(name), ","), ",") {
 		if e = strings.ToLower(strings.TrimSpace(e)); e != "" {
 			out = append(out, e)
@@ -247,9 +248,9 @@ func parseFields(lines []string) (out []field, err error) {
 	return out, nil
 }
 
-// The frame method determines from the headers how the end of the body is marked (RFC 9112, section
+// detectFraming determines from the headers how the end of the body is marked (RFC 9112, section
 // 6.3).
-func (m *message) frame(otherwise framing) error {
+func (m *message) detectFraming(otherwise framing) error {
 	coding, length := m.values("Transfer-Encoding"), m.values("Content-Length")
 	switch {
 	case len(coding)+len(length) > 1:
@@ -263,7 +264,7 @@ func (m *message) frame(otherwise framing) error {
 		if err != nil || length[0] != strconv.Itoa(n) || n < 0 {
 			return fmt.Errorf("Content-Length is %q", length[0])
 		}
-		m.kind, m.length = sized, n
+		m.kind, m.length = fixedLength, n
 	default:
 		m.kind = otherwise
 	}
@@ -274,7 +275,7 @@ func (m *message) frame(otherwise framing) error {
 // body is complete, it returns done = true and the number of bytes of b that it consumed.
 func (m *message) read(b []byte, ended error) (used int, done bool, err error) {
 	switch m.kind {
-	case sized:
+	case fixedLength:
 		m.body = b[:min(len(b), m.length)]
 		return m.length, len(b) >= m.length, nil
 	case chunked:

@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// fullRoom starts a front that is at its connection limit for clients: of eight slots, one is
-// reserved for other agents and seven are in use. It returns the front and the seven client
+// startFrontAtLimit starts a front that is at its connection limit for clients: of eight slots, one
+// is reserved for other agents and seven are in use. It returns the front and the seven client
 // connections. The second argument is the text that each client writes after connecting.
-func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
+func startFrontAtLimit(l *lab, sent string) (*Handler, []net.Conn) {
 	l.addPhysical("web", "app", "http://10.0.0.9:80")
-	l.serve("10.0.0.9:80", named("app"))
-	site := l.toWeb()
+	l.serve("10.0.0.9:80", respondWithName("app"))
+	site := l.webSite()
 	site.ClientHead = time.Hour
-	h := l.agent("front", frontAddr, site)
+	h := l.serveAgent("front", frontAddr, site)
 	h.SetRoom(Room{Conns: 8})
 	var inside []net.Conn
 	for range 7 {
@@ -41,7 +41,7 @@ const wholeGET = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 func TestIdleConnectionsAreEvicted(t *testing.T) {
 	for sent, want := range map[string]time.Duration{wholeGET: evictIdleTimeout, "": evictNewTimeout} {
 		inLab(t, func(t *testing.T, l *lab) {
-			fullRoom(l, sent)
+			startFrontAtLimit(l, sent)
 			began := time.Now()
 			if r, took := l.get("/"), time.Since(began); r.StatusCode != 200 || took < want || took > want+2*evictInterval {
 				t.Errorf("after other clients sent %q: got %s after %v, want %v", sent, r.Status, took, want)
@@ -52,7 +52,7 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 
 func TestClientsTakeTurnsAtConnectionLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		_, inside := fullRoom(l, wholeGET)
+		_, inside := startFrontAtLimit(l, wholeGET)
 		next := l.conn(clientAddr, frontAddr)
 		synctest.Wait()
 		_, _ = io.WriteString(inside[0], wholeGET)
@@ -70,14 +70,14 @@ func TestClientsTakeTurnsAtConnectionLimit(t *testing.T) {
 
 func TestStuckConnectionLimitRejectsAllButAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		h, inside := fullRoom(l, "GET /")
+		h, inside := startFrontAtLimit(l, "GET /")
 		for _, want := range []time.Duration{slotWaitTimeout, 0} {
 			began := time.Now()
 			if got, _ := io.ReadAll(l.conn(clientAddr, frontAddr)); len(got) > 0 || time.Since(began) != want {
 				t.Errorf("%q after %v, want the end after %v", got, time.Since(began), want)
 			}
 		}
-		if r := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/")); r.StatusCode != 200 {
+		if r := l.sendTo(frontAddr, "10.0.0.2", rawRequest("GET", "/")); r.StatusCode != 200 {
 			t.Errorf("a peer gets %s", r.Status)
 		}
 		for _, c := range inside {
@@ -107,15 +107,15 @@ func TestConnectionLimitFromResources(t *testing.T) {
 	}
 }
 
-// frontAndMember starts a front with the given site, and a member's agent that forwards to the
-// origin at ownAddr.
-func (l *lab) frontAndMember(front *Site, reach Reach) *Handler {
+// startFrontAndMember starts a front with the given site, and a member's agent that forwards to the
+// origin at localOriginAddr.
+func (l *lab) startFrontAndMember(front *Site, reach Reach) *Handler {
 	l.addNode("front", frontAddr).Interval = time.Hour
 	l.addNode("member", agentAt(0), "web").Interval = time.Hour
-	own := origin("web", ownAddr)
+	own := newTestOrigin("web", localOriginAddr)
 	own.Reach = reach
-	l.agent("member", agentAt(0), &Site{Origins: []*Origin{own}})
-	return l.agent("front", frontAddr, front)
+	l.serveAgent("member", agentAt(0), &Site{Origins: []*Origin{own}})
+	return l.serveAgent("front", frontAddr, front)
 }
 
 func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
@@ -129,7 +129,7 @@ func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
 		want           string
 	}{{0, streams, "page"}, {10, 10, "serve.connections"}} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 				req, err := http.ReadRequest(r)
 				if err != nil {
 					return
@@ -141,7 +141,7 @@ func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
 				}[req.URL.Path])
 				_, _ = r.ReadByte()
 			})
-			l.frontAndMember(l.toWeb(), Reach{Conns: tc.limit})
+			l.startFrontAndMember(l.webSite(), Reach{Conns: tc.limit})
 			for i := range tc.streams {
 				c := l.conn(clientAddr, frontAddr)
 				write(t, c, []string{

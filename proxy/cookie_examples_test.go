@@ -20,9 +20,9 @@ const appKey = "correct-horse-battery-staple"
 
 func appCookie() *proxy.Cookie { return proxy.NewCookie("athena", []byte(appKey)) }
 
-// The documented helper returns the line of example code that creates a routing cookie in the given
+// cookieExample returns the line of example code that creates a routing cookie in the given
 // programming language.
-func documented(t *testing.T, language string) string {
+func cookieExample(t *testing.T, language string) string {
 	t.Helper()
 	file, err := os.ReadFile("../contrib/examples/cookie.toml")
 	if err != nil {
@@ -54,7 +54,7 @@ func TestDocumentedCookieExamples(t *testing.T) {
 	} {
 		t.Run(tc.language, func(t *testing.T) {
 			lab.Need(t, tc.needs...)
-			code := documented(t, tc.language)
+			code := cookieExample(t, tc.language)
 			for _, in := range []proxy.Instruction{{Do: proxy.Stick, Target: "app1"}, {Do: proxy.Stay, Target: "www-1_a~b.example.com"}, {Do: proxy.Move, Target: "a b/ü+%"}} {
 				out, err := tc.run(code, in.Do, in.Target).Output()
 				if err != nil {
@@ -77,7 +77,7 @@ func TestDocumentedCookieExampleInGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for code := range strings.SplitSeq(documented(t, "Go"), "; ") {
+	for code := range strings.SplitSeq(cookieExample(t, "Go"), "; ") {
 		if !strings.Contains(string(own), "\n\t"+code+"\n") {
 			t.Errorf("this test does not run %s", code)
 		}

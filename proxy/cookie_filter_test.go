@@ -18,9 +18,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// withEchoes starts a front whose farm web has the members app1 and app2, which both echo the
+// startEchoFarm starts a front whose farm web has the members app1 and app2, which both echo the
 // request. Without a routing cookie, requests go to app2.
-func withEchoes(l *lab) *Handler {
+func startEchoFarm(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
 		l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -29,19 +29,19 @@ func withEchoes(l *lab) *Handler {
 		}))
 		l.addPhysical("web", name, "http://"+addr)
 	}
-	l.serve(sorryAddr, http.HandlerFunc(echo))
-	s := l.toWeb("order app2 app1")
+	l.serve(fallbackAddr, http.HandlerFunc(echo))
+	s := l.webSite("order app2 app1")
 	s.Cookie = testCookie()
-	return l.agent("front", frontAddr, s)
+	return l.serveAgent("front", frontAddr, s)
 }
 
 // A routing cookie is forwarded only if it names the receiving member or that member's farm. Other
 // cookies are forwarded unchanged.
 func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		withEchoes(l)
-		app1, stay1, app2, web := wants(Stick, "app1"), wants(Stay, "app1"), wants(Stay, "app2"), wants(Move, "web")
-		gold := wants(Move, "gold") // an unknown farm
+		startEchoFarm(l)
+		app1, stay1, app2, web := signedCookie(Stick, "app1"), signedCookie(Stay, "app1"), signedCookie(Stay, "app2"), signedCookie(Move, "web")
+		gold := signedCookie(Move, "gold") // an unknown farm
 		for _, tc := range []struct {
 			what   string
 			fields []string
@@ -72,9 +72,9 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 			{"a cookie for a member that the request is moved away from", []string{"Cookie: athena=" + stay1 + "; a=1"}, "app2", []string{"a=1"}},
 		} {
 			down := tc.server == "app2" && strings.Contains(strings.Join(tc.fields, ""), stay1)
-			l.see("front", nil, app1Is(node.Standing{Down: down}))
+			l.setView("front", nil, app1State(node.Standing{Down: down}))
 			got := l.get("/", tc.fields...)
-			if d := cmp.Diff(tc.want, field(got.body, "Cookie")); d != "" || got.Header.Get("Server") != tc.server {
+			if d := cmp.Diff(tc.want, echoedHeader(got.body, "Cookie")); d != "" || got.Header.Get("Server") != tc.server {
 				t.Errorf("%s: %s sees (-want +got), want %s:\n%s", tc.what, got.Header.Get("Server"), tc.server, d)
 			}
 		}
@@ -103,13 +103,13 @@ func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 
 func TestForwardURLSeesNoCookie(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		withEchoes(l)
-		for i := range l.phys {
-			l.phys[i].Forwards = forwards(away, "")
+		startEchoFarm(l)
+		for i := range l.staticServers {
+			l.staticServers[i].Forwards = parseFallbacks(awayURL, "")
 		}
-		l.see("front", nil, app1Is(isOff))
-		got := l.get("/", carries(wants(Stick, "app1"), wants(Move, "web")))
-		if d := cmp.Diff([]string{"a=1; b=2"}, field(got.body, "Cookie")); d != "" || !strings.HasPrefix(got.body, "GET /away.html\n") {
+		l.setView("front", nil, app1State(stateOff))
+		got := l.get("/", cookieHeader(signedCookie(Stick, "app1"), signedCookie(Move, "web")))
+		if d := cmp.Diff([]string{"a=1; b=2"}, echoedHeader(got.body, "Cookie")); d != "" || !strings.HasPrefix(got.body, "GET /away.html\n") {
 			t.Errorf("cookies at the fallback URL (-want +got):\n%s\n%s", d, got.body)
 		}
 	})
@@ -120,20 +120,20 @@ func TestForwardURLSeesNoCookie(t *testing.T) {
 func TestCookieWithoutARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
-		l.serve(ownAddr, http.HandlerFunc(echo))
-		l.agent("front", frontAddr, &Site{Origins: []*Origin{origin("web", ownAddr)}, Cookie: testCookie()})
+		l.serve(localOriginAddr, http.HandlerFunc(echo))
+		l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: testCookie()})
 		for _, tc := range []struct {
 			value string
 			sees  bool
 		}{
-			{wants(Stick, "front"), true}, {wants(Stay, "www1"), false}, {wants(Move, "web"), true}, {wants(Move, "gold"), false}, {"x", false},
+			{signedCookie(Stick, "front"), true}, {signedCookie(Stay, "www1"), false}, {signedCookie(Move, "web"), true}, {signedCookie(Move, "gold"), false}, {"x", false},
 		} {
 			want := "a=1; b=2"
 			if tc.sees {
-				want = strings.TrimPrefix(carries(tc.value), "Cookie: ")
+				want = strings.TrimPrefix(cookieHeader(tc.value), "Cookie: ")
 			}
-			got := l.get("/", carries(tc.value))
-			if d := cmp.Diff([]string{want}, field(got.body, "Cookie")); d != "" {
+			got := l.get("/", cookieHeader(tc.value))
+			if d := cmp.Diff([]string{want}, echoedHeader(got.body, "Cookie")); d != "" {
 				t.Errorf("with %q it sees (-want +got):\n%s", tc.value, d)
 			}
 		}
@@ -146,23 +146,23 @@ func TestCookieOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
-		l.serve(ownAddr, http.HandlerFunc(echo))
-		s := l.toWeb()
+		l.serve(localOriginAddr, http.HandlerFunc(echo))
+		s := l.webSite()
 		s.Cookie = testCookie()
-		l.agent("front", frontAddr, s)
-		member := &Site{Origins: []*Origin{origin("web", ownAddr)}, Cookie: NewCookie("athena", []byte("of-another-cluster"))}
-		l.agent("www1", "10.0.0.2:80", member)
-		named, other := wants(Stick, "www1"), wants(Stick, "www2")
-		got := l.get("/", carries(named, other))
-		if d := cmp.Diff([]string{strings.TrimPrefix(carries(named), "Cookie: ")}, field(got.body, "Cookie")); d != "" {
+		l.serveAgent("front", frontAddr, s)
+		member := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: NewCookie("athena", []byte("of-another-cluster"))}
+		l.serveAgent("www1", "10.0.0.2:80", member)
+		named, other := signedCookie(Stick, "www1"), signedCookie(Stick, "www2")
+		got := l.get("/", cookieHeader(named, other))
+		if d := cmp.Diff([]string{strings.TrimPrefix(cookieHeader(named), "Cookie: ")}, echoedHeader(got.body, "Cookie")); d != "" {
 			t.Errorf("cookies after the hop (-want +got):\n%s", d)
 		}
 		l.outcome()
 		if o := l.last["www1"]; !o.Hop || o.Cookies != nil {
 			t.Errorf("the member's outcome: %+v", o)
 		}
-		own := l.sendTo("10.0.0.2:80", clientAddr, request("GET", "/", carries(named))) // a direct client of the member
-		if d := cmp.Diff([]string{"a=1; b=2"}, field(own.body, "Cookie")); d != "" {
+		own := l.sendTo("10.0.0.2:80", clientAddr, rawRequest("GET", "/", cookieHeader(named))) // a direct client of the member
+		if d := cmp.Diff([]string{"a=1; b=2"}, echoedHeader(own.body, "Cookie")); d != "" {
 			t.Errorf("cookies from a direct client (-want +got):\n%s", d)
 		}
 	})
@@ -176,21 +176,21 @@ func TestCookieInHTTP2(t *testing.T) {
 		l.serveH2C(h2cAddr, http.HandlerFunc(echo))
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
 		l.addPhysical("web", "app2", "h2c://"+h2cAddr)
-		s := l.toWeb("order app1")
+		s := l.webSite("order app1")
 		s.Cookie = testCookie()
-		l.agent("front", frontAddr, s)
-		tr := l.h2()
+		l.serveAgent("front", frontAddr, s)
+		tr := l.h2cClient()
 		for _, tc := range []struct {
 			value, want string
 			host        string // identifies the member that responded
 		}{
-			{wants(Stick, "app2"), "a=1; athena={}; b=2", "app2"},
-			{wants(Stick, "app3"), "a=1; b=2", "app1"},
+			{signedCookie(Stick, "app2"), "a=1; athena={}; b=2", "app2"},
+			{signedCookie(Stick, "app3"), "a=1; b=2", "app1"},
 		} {
 			req := newRequest(t, "GET", "/", nil)
 			req.Header = http.Header{"Cookie": {"a=1", "athena=" + tc.value, "b=2"}}
 			_, got := fetch(tr, req)
-			if d := cmp.Diff([]string{strings.Replace(tc.want, "{}", tc.value, 1)}, field(got, "Cookie")); d != "" {
+			if d := cmp.Diff([]string{strings.Replace(tc.want, "{}", tc.value, 1)}, echoedHeader(got, "Cookie")); d != "" {
 				t.Errorf("%s sees (-want +got):\n%s\n%s", tc.host, d, got)
 			}
 			if o := l.outcome(); o.Member == nil || o.Member.Name != tc.host || o.Proto != "HTTP/2.0" {
@@ -208,7 +208,7 @@ func TestCookieOfAnUpgrade(t *testing.T) {
 		saw := make(chan []string, 2)
 		for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
 			l.addPhysical("web", name, "http://"+addr)
-			l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 				req, err := http.ReadRequest(r)
 				if err != nil {
 					return
@@ -217,16 +217,16 @@ func TestCookieOfAnUpgrade(t *testing.T) {
 				_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello\n")
 			})
 		}
-		s := l.toWeb("order app2")
+		s := l.webSite("order app2")
 		s.Cookie = testCookie()
-		l.agent("front", frontAddr, s)
-		app1 := wants(Stay, "app1")
+		l.serveAgent("front", frontAddr, s)
+		app1 := signedCookie(Stay, "app1")
 		for _, tc := range []struct{ value, name, sees string }{
-			{app1, "app1", "a=1; athena=" + app1 + "; b=2"}, {wants(Stay, "app9"), "app2", "a=1; b=2"},
+			{app1, "app1", "a=1; athena=" + app1 + "; b=2"}, {signedCookie(Stay, "app9"), "app2", "a=1; b=2"},
 		} {
 			c := l.conn(clientAddr, frontAddr)
 			go func() {
-				_, _ = io.WriteString(c, strings.Replace(webSocket, "\r\n\r\n", "\r\n"+carries(tc.value)+"\r\n\r\n", 1))
+				_, _ = io.WriteString(c, strings.Replace(webSocketRequest, "\r\n\r\n", "\r\n"+cookieHeader(tc.value)+"\r\n\r\n", 1))
 			}()
 			r := bufio.NewReader(c)
 			if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
@@ -254,7 +254,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 			}
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ln) })
 	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
-	p := newPlainClient(t, ln.Addr().String())
+	p := newBenchClient(t, ln.Addr().String())
 	p.request = []byte(strings.Replace(plainGET, "\r\n\r\n", "\r\nCookie: PHPSESSID=0a000002; theme=athena; x\r\n\r\n", 1))
 	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})

@@ -26,10 +26,10 @@ func TestSessionCookie(t *testing.T) {
 			l.addPhysical("web", name, "http://"+addr)
 			stop[name] = l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Set-Cookie", "own=1")
-				named(name)(w, r)
+				respondWithName(name)(w, r)
 			})).Close
 		}
-		l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "byRandom", "addSession BACKHAND Max-Age=60"))
+		l.serveAgent("front", frontAddr, l.webSite("bySession BACKHAND", "byRandom", "addSession BACKHAND Max-Age=60"))
 
 		first := l.get("/")
 		set := first.Cookies()
@@ -65,7 +65,7 @@ func TestNoSessionCookieWithoutAMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
 		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // nothing listens here
-		l.agent("front", frontAddr, l.toWeb("addSession"))
+		l.serveAgent("front", frontAddr, l.webSite("addSession"))
 		got := l.get("/")
 		if got.StatusCode < 500 || strings.Join(got.Header["Set-Cookie"], "") != "" {
 			t.Errorf("%d, with the cookies %v", got.StatusCode, got.Header["Set-Cookie"])
@@ -73,9 +73,9 @@ func TestNoSessionCookieWithoutAMember(t *testing.T) {
 	})
 }
 
-// The given helper returns the names of all cookies that a response sets, and the last of those
+// responseCookies returns the names of all cookies that a response sets, and the last of those
 // cookies.
-func given(res *http.Response) (names []string, last *http.Cookie) {
+func responseCookies(res *http.Response) (names []string, last *http.Cookie) {
 	for _, c := range res.Cookies() {
 		names, last = append(names, c.Name), c
 	}
@@ -94,15 +94,15 @@ func TestSessionCookieOverAHop(t *testing.T) {
 			l.serve(own, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Add("Set-Cookie", "a=1; Path=/x")
 				w.Header().Add("Set-Cookie", "b=2")
-				named(name)(w, r)
+				respondWithName(name)(w, r)
 			}))
 		}
 		for _, n := range l.nodes[1:] {
-			s := l.toWeb("addSession OTHER") // the member's agent ignores routes for forwarded requests
-			s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
-			l.agent(n.Name, n.Addr.String(), s)
+			s := l.webSite("addSession OTHER") // the member's agent ignores routes for forwarded requests
+			s.Origins = []*Origin{newTestOrigin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
+			l.serveAgent(n.Name, n.Addr.String(), s)
 		}
-		l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "byRandom", "addSession"))
+		l.serveAgent("front", frontAddr, l.webSite("bySession BACKHAND", "byRandom", "addSession"))
 		tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 		}}
@@ -114,18 +114,18 @@ func TestSessionCookieOverAHop(t *testing.T) {
 		}
 
 		first := l.get("/")
-		names, cookie := given(first.Response)
+		names, cookie := responseCookies(first.Response)
 		if d := cmp.Diff([]string{"a", "b", "BACKHAND"}, names); d != "" || cookie.Secure {
 			t.Fatalf("the client is given %v", first.Header["Set-Cookie"])
 		}
 		for range 5 {
 			res, body := http2(http.Header{"Cookie": {"BACKHAND=" + cookie.Value}})
-			if names, _ := given(res); body != first.body || !cmp.Equal(names, []string{"a", "b"}) {
+			if names, _ := responseCookies(res); body != first.body || !cmp.Equal(names, []string{"a", "b"}) {
 				t.Errorf("over HTTP/2, %s answers and gives %v, want %s and its own", body, res.Header["Set-Cookie"], first.body)
 			}
 		}
 		res, body := http2(http.Header{})
-		names, cookie = given(res)
+		names, cookie = responseCookies(res)
 		if d := cmp.Diff([]string{"a", "b", "BACKHAND"}, names); d != "" || res.ProtoMajor != 2 {
 			t.Fatalf("over %s, the client is given %v", res.Proto, res.Header["Set-Cookie"])
 		}
@@ -141,14 +141,14 @@ func TestSessionCookieWorksOverHTTPAndHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
 		l.addPhysical("web", "p1", "http://127.0.0.1:8081")
-		l.serve("127.0.0.1:8081", named("p1"))
+		l.serve("127.0.0.1:8081", respondWithName("p1"))
 		for steps, want := range map[string]string{
 			"addSession": "; Path=/; SameSite=Lax; HttpOnly",
 			"addSession BACKHAND Secure SameSite=None": "; Path=/; SameSite=None; Secure; HttpOnly",
 		} {
-			s := l.toWeb(steps)
+			s := l.webSite(steps)
 			s.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
-			l.agent("front", frontAddr, s)
+			l.serveAgent("front", frontAddr, s)
 			for _, proto := range []string{"http", "https"} {
 				got := l.get("/", "X-Forwarded-Proto: "+proto).Header["Set-Cookie"]
 				if len(got) != 1 || !strings.HasSuffix(got[0], want) {
@@ -164,7 +164,7 @@ func TestNoSessionCookieWithARedirect(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
 		l.addNode("www1", "10.0.0.2:80", "web")
-		h := l.agent("front", frontAddr, l.toWeb("addSession", "HTTPRedirectToIP"))
+		h := l.serveAgent("front", frontAddr, l.webSite("addSession", "HTTPRedirectToIP"))
 		got := l.get("/x")
 		if got.StatusCode != 302 || got.Header.Get("Location") != "http://10.0.0.2/x" || len(got.Header["Set-Cookie"]) != 0 {
 			t.Errorf("%d to %q, with %v", got.StatusCode, got.Header.Get("Location"), got.Header["Set-Cookie"])
@@ -181,10 +181,10 @@ func TestSessionCookieAfterAFailure(t *testing.T) {
 		l.reg = candidacy.Builtin()
 		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // nothing listens here
 		l.addPhysical("web", "p2", "http://127.0.0.1:8082")
-		l.serve("127.0.0.1:8082", named("p2"))
-		h := l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "addSession"))
+		l.serve("127.0.0.1:8082", respondWithName("p2"))
+		h := l.serveAgent("front", frontAddr, l.webSite("bySession BACKHAND", "addSession"))
 		first := l.get("/")
-		_, cookie := given(first.Response)
+		_, cookie := responseCookies(first.Response)
 		if first.body != "p2" || cookie == nil || h.Explain(Question{Target: "/", Header: http.Header{"Cookie": {cookie.Name + "=" + cookie.Value}}}).Chosen.Name != "p2" {
 			t.Errorf("%s answers, and the client is given %v", first.body, first.Header["Set-Cookie"])
 		}
@@ -194,14 +194,14 @@ func TestSessionCookieAfterAFailure(t *testing.T) {
 	})
 }
 
-// phpLike is an application that stores sessions locally and, like PHP by default, accepts any
+// sessionApp is an application that stores sessions locally and, like PHP by default, accepts any
 // cookie value as a session ID. /static does not use a session.
-type phpLike struct {
+type sessionApp struct {
 	name, cookie string
 	made         *atomic.Int64 // sessions created on all hosts
 }
 
-func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p sessionApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	session := ""
 	if c, err := r.Cookie(p.cookie); err == nil {
 		session = c.Value
@@ -213,20 +213,20 @@ func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s", p.name, session)
 }
 
-// The visitor type simulates a browser with a cookie jar. A new cookie replaces an older one with
+// cookieClient simulates a browser with a cookie jar. A new cookie replaces an older one with
 // the same name.
-type visitor struct {
+type cookieClient struct {
 	l   *lab
 	jar map[string]string
 }
 
-func (v *visitor) keep(res *http.Response) {
+func (v *cookieClient) storeCookies(res *http.Response) {
 	for _, c := range res.Cookies() {
 		v.jar[c.Name] = c.Value
 	}
 }
 
-func (v *visitor) cookies() string {
+func (v *cookieClient) cookies() string {
 	var all []string
 	for name, value := range v.jar {
 		all = append(all, name+"="+value)
@@ -234,10 +234,10 @@ func (v *visitor) cookies() string {
 	return "Cookie: " + strings.Join(all, "; ")
 }
 
-func (v *visitor) get(path string) (host, session string) {
+func (v *cookieClient) get(path string) (host, session string) {
 	v.l.t.Helper()
 	got := v.l.get(path, v.cookies())
-	v.keep(got.Response)
+	v.storeCookies(got.Response)
 	host, session, _ = strings.Cut(got.body, " ")
 	return host, session
 }
@@ -260,18 +260,18 @@ func TestClientsDoNotShareASession(t *testing.T) {
 				for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80", "www3": "10.0.0.4:80"} {
 					l.addNode(name, addr, "web")
 					own := strings.Replace(addr, ":80", ":8080", 1)
-					l.serve(own, phpLike{name, row.cookie, made})
+					l.serve(own, sessionApp{name, row.cookie, made})
 				}
 				chain := strings.Split(row.chain, ", ")
 				for _, n := range l.nodes[1:] {
-					s := l.toWeb(chain...)
-					s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
-					l.agent(n.Name, n.Addr.String(), s)
+					s := l.webSite(chain...)
+					s.Origins = []*Origin{newTestOrigin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
+					l.serveAgent(n.Name, n.Addr.String(), s)
 				}
-				l.agent("front", frontAddr, l.toWeb(chain...))
+				l.serveAgent("front", frontAddr, l.webSite(chain...))
 				sessions := map[string]int{}
 				for i := range 12 {
-					v := &visitor{l, map[string]string{}}
+					v := &cookieClient{l, map[string]string{}}
 					if i%3 == 1 {
 						v.get("/static")
 						v.get("/static")
@@ -279,7 +279,7 @@ func TestClientsDoNotShareASession(t *testing.T) {
 					host, session := v.get("/login")
 					if i%3 == 2 { // an image requested before the login response arrived
 						first := l.get("/static")
-						v.keep(first.Response)
+						v.storeCookies(first.Response)
 						host, _, _ = strings.Cut(first.body, " ")
 					}
 					if other, taken := sessions[session]; taken {
@@ -306,13 +306,13 @@ func TestASharedSessionEnds(t *testing.T) {
 		made := new(atomic.Int64)
 		for name, addr := range map[string]string{"p1": "127.0.0.1:8081", "p2": "127.0.0.1:8082"} {
 			l.addPhysical("web", name, "http://"+addr)
-			l.serve(addr, phpLike{name, "PHPSESSID", made})
+			l.serve(addr, sessionApp{name, "PHPSESSID", made})
 		}
-		l.agent("front", frontAddr, l.toWeb("addSession PHPSESSID", "bySession PHPSESSID", "byRandom"))
-		_, cookie := given(l.get("/static").Response)
+		l.serveAgent("front", frontAddr, l.webSite("addSession PHPSESSID", "bySession PHPSESSID", "byRandom"))
+		_, cookie := responseCookies(l.get("/static").Response)
 		sessions := map[string]bool{}
 		for range 2 {
-			v := &visitor{l, map[string]string{"PHPSESSID": cookie.Value}}
+			v := &cookieClient{l, map[string]string{"PHPSESSID": cookie.Value}}
 			host, session := v.get("/")
 			for range 5 {
 				if h, s := v.get("/"); h != host || s != session {

@@ -12,7 +12,7 @@ func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 	const office, partner = "203.0.113.1", "198.51.100.1"
 	inLab(t, func(t *testing.T, l *lab) {
 		inherit, guarded := Rules{Inherit: InheritAccess}, Rules{Allow: networks(office + "/32")}
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web", Rules: inherit},
 			Route{Path: "/en", Farm: "web", To: "/", Rules: inherit},
 			Route{Path: "/released", Farm: "web", To: "/"},
@@ -30,7 +30,7 @@ func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 			Route{PathRegex: `^/run/(.*)$`, Farm: "web", To: "/index.php?do=run&job={path.1}", Rules: guarded},
 			Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html", Rules: inherit},
 			Route{Path: "/app/settings", Rules: guarded},
-		), named("web"))
+		), respondWithName("web"))
 		for _, tc := range []struct {
 			from, target string
 			want         int
@@ -60,7 +60,7 @@ func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 			{clientAddr, "/index.php?job=a&do=view", 200},
 			{clientAddr, "/app/start", 200},
 		} {
-			if got := l.secure(tc.from, tc.target).StatusCode; got != tc.want {
+			if got := l.getAsHTTPS(tc.from, tc.target).StatusCode; got != tc.want {
 				t.Errorf("%s from %s: got %d, want %d", tc.target, tc.from, got, tc.want)
 			}
 		}
@@ -70,12 +70,12 @@ func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{Path: "/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
 			Route{Path: "/shop", Farm: "shop", To: "/", Rules: Rules{Inherit: InheritAccess}},
 			Route{Path: "/released", Farm: "shop", To: "/"},
-		), named("web"))
+		), respondWithName("web"))
 		for target, want := range map[string]int{"/shop/a": 200, "/shop/admin": 503, "/released/admin": 200} {
 			if got := l.get(target).StatusCode; got != want {
 				t.Errorf("%s: got %d, want %d", target, got, want)
@@ -96,7 +96,7 @@ func TestRewriteCountsARateOnce(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.withHop(l.ruledSite(routes...), named("web"))
+			l.startHopWithSite(l.siteWithRoutes(routes...), respondWithName("web"))
 			for i, want := range []int{200, 200, 429} {
 				if got := l.get("/en/a").StatusCode; got != want {
 					t.Errorf("%s: request %d got %d, want %d", name, i+1, got, want)
@@ -115,9 +115,9 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 		"/app/index.php?site=N&p={path.1}": "/app/index.php?p=a&%73ite=N",
 		"/app/N":                           "/app/N/a",
 	} {
-		list := []Route{{Farm: "web", Chain: anyChain(t), Rules: Rules{Inherit: InheritAccess}}}
+		list := []Route{{Farm: "web", Chain: emptyChain(t), Rules: Rules{Inherit: InheritAccess}}}
 		for _, n := range []string{"1", "2", "12", "21"} {
-			r := Route{Path: "/p" + n, Farm: "web", Chain: anyChain(t), To: strings.ReplaceAll(target, "N", n)}
+			r := Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
 			if r.Allow = networks("10.0.0." + n + "/32"); strings.Contains(target, "{") {
 				r.PathRegex = "^" + r.Path + "/(.*)$"
 			}

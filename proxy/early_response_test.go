@@ -92,7 +92,7 @@ func TestBrowsersCloseWebSocketsAndSeeEarlyResponses(t *testing.T) {
 			if scheme == "https" {
 				cfg.TLS = serverTLS
 			}
-			front, profile := twoAgents(t, site, cfg), t.TempDir()
+			front, profile := startTwoAgents(t, site, cfg), t.TempDir()
 			args := browserCommand(t, browser, profile, front, serverTLS.Certificates[0].Certificate[0])
 			cmd := exec.Command(args[0], append(args[1:], scheme+"://"+front+"/")...)
 			cmd.Env, cmd.SysProcAttr = append(os.Environ(), "HOME="+profile), &syscall.SysProcAttr{Setpgid: true}
@@ -121,7 +121,7 @@ c.request("POST", "/early?status=413", bytes(60_000_000))
 print(c.getresponse().status)`
 	site, _ := startClientSite(t)
 	serverTLS, _ := testTLS(t)
-	for name, start := range ways {
+	for name, start := range topologies {
 		early := "https://" + start(t, site, proxy.ServerConfig{TLS: serverTLS}) + "/early?status="
 		for want, args := range map[string][]string{
 			"HTTP_2 401 early\nHTTP_2 200 early\n": {"java", "testdata/Upload.java", early + "401", early + "200"},

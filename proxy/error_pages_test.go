@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// pagesOf returns response rules with an error page for each key. The body of each page consists of
-// the given name and the key.
-func pagesOf(t *testing.T, name string, keys ...string) *ResponseRules {
+// errorPageRules returns response rules with an error page for each key. The body of each page
+// consists of the given name and the key.
+func errorPageRules(t *testing.T, name string, keys ...string) *ResponseRules {
 	r := &ResponseRules{ErrorPages: map[string]*ErrorPage{}}
 	for _, key := range keys {
 		page, err := NewErrorPage("/"+name+".html", []byte(name+" "+key))
@@ -30,11 +30,11 @@ func pagesOf(t *testing.T, name string, keys ...string) *ResponseRules {
 
 func siteWithPages(l *lab) *Site {
 	rules := func(r *ResponseRules) Rules { return Rules{Responses: r} }
-	return &Site{Responses: pagesOf(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
+	return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
 		Route{Farm: "web", Chain: l.chain()},
 		Route{Path: "/empty", Farm: "none", Chain: l.chain()},
 		Route{Path: "/maintenance", Answer: 503, Rules: Rules{
-			Responses: pagesOf(l.t, "route", "5xx"), ResponseFields: []Field{{Name: "Retry-After", Value: "600"}},
+			Responses: errorPageRules(l.t, "route", "5xx"), ResponseFields: []Field{{Name: "Retry-After", Value: "600"}},
 		}},
 		Route{Path: "/ping", Answer: 200},
 		Route{Path: "/denied", Rules: Rules{Allow: []netip.Prefix{}}},
@@ -65,30 +65,30 @@ func failingServer(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestErrorPages(t *testing.T) {
-	throughAgents(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
+	forEachTopology(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
 		for _, tc := range []struct {
 			request      string
 			status       int
 			body, header string
 		}{
-			{request("GET", "/empty"), 503, "site 5xx", "Retry-After: 1"},
-			{request("GET", "/maintenance"), 503, "route 5xx", "Retry-After: 600"},
-			{request("HEAD", "/maintenance"), 503, "", "Content-Length: 9"},
-			{request("GET", "/denied"), 403, "site 4xx", ""},
-			{request("GET", "/login"), 401, "site 4xx", `Www-Authenticate: Basic realm="Restricted", charset="UTF-8"`},
-			{request("GET", "/", "no header"), 400, "site 4xx", ""},
-			{request("GET", "/ping"), 200, "", ""},
-			{request("GET", "/empty/api"), 503, "No member of farm \"none\" is available.\n", ""},
-			{request("POST", "/empty", "Content-Type: application/grpc"), 503, "No member of farm \"none\" is available.\n", ""},
-			{request("GET", "/?status=500"), 500, "member", ""},
-			{request("GET", "/intercept?status=404"), 404, "member", ""},
-			{request("GET", "/intercept/not?status=503"), 503, "member", ""},
-			{request("GET", "/intercept?status=503"), 503, "site 5xx", "Retry-After: 7"},
-			{request("HEAD", "/intercept?status=500"), 500, "", "Content-Length: 8"},
-			{request("GET", "/intercept?status=501&endless=1"), 501, "site 5xx", "Set-Cookie: a=b"},
+			{rawRequest("GET", "/empty"), 503, "site 5xx", "Retry-After: 1"},
+			{rawRequest("GET", "/maintenance"), 503, "route 5xx", "Retry-After: 600"},
+			{rawRequest("HEAD", "/maintenance"), 503, "", "Content-Length: 9"},
+			{rawRequest("GET", "/denied"), 403, "site 4xx", ""},
+			{rawRequest("GET", "/login"), 401, "site 4xx", `Www-Authenticate: Basic realm="Restricted", charset="UTF-8"`},
+			{rawRequest("GET", "/", "no header"), 400, "site 4xx", ""},
+			{rawRequest("GET", "/ping"), 200, "", ""},
+			{rawRequest("GET", "/empty/api"), 503, "No member of farm \"none\" is available.\n", ""},
+			{rawRequest("POST", "/empty", "Content-Type: application/grpc"), 503, "No member of farm \"none\" is available.\n", ""},
+			{rawRequest("GET", "/?status=500"), 500, "member", ""},
+			{rawRequest("GET", "/intercept?status=404"), 404, "member", ""},
+			{rawRequest("GET", "/intercept/not?status=503"), 503, "member", ""},
+			{rawRequest("GET", "/intercept?status=503"), 503, "site 5xx", "Retry-After: 7"},
+			{rawRequest("HEAD", "/intercept?status=500"), 500, "", "Content-Length: 8"},
+			{rawRequest("GET", "/intercept?status=501&endless=1"), 501, "site 5xx", "Set-Cookie: a=b"},
 			// With two agents, the member's agent times out before the front does, and generates
 			// the 504.
-			{request("GET", "/hang"), 504, "site 504", ""},
+			{rawRequest("GET", "/hang"), 504, "site 504", ""},
 		} {
 			r := l.send(tc.request)
 			name, value, _ := strings.Cut(tc.header, ": ")
@@ -108,9 +108,9 @@ func TestErrorPages(t *testing.T) {
 }
 
 func TestInterceptedErrorKeepsConnectionsAndCounts(t *testing.T) {
-	throughAgents(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
+	forEachTopology(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
 		for range 3 {
-			res, err := (&http.Client{Transport: l.h2()}).Get("http://example.com/intercept?status=500")
+			res, err := (&http.Client{Transport: l.h2cClient()}).Get("http://example.com/intercept?status=500")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -119,7 +119,7 @@ func TestInterceptedErrorKeepsConnectionsAndCounts(t *testing.T) {
 			}
 			_ = res.Body.Close()
 		}
-		if n, live := l.net.dialled(ownAddr), l.outcome().Member.Live; n != 1 || live.Outstanding() != 0 {
+		if n, live := l.net.dialCount(localOriginAddr), l.outcome().Member.Live; n != 1 || live.Outstanding() != 0 {
 			t.Errorf("%d connections to the web server, and %d requests in flight", n, live.Outstanding())
 		}
 	})
@@ -128,7 +128,7 @@ func TestInterceptedErrorKeepsConnectionsAndCounts(t *testing.T) {
 func TestForwardStatus(t *testing.T) {
 	for _, status := range []int{0, 503} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == "POST" {
 					w.WriteHeader(http.StatusMethodNotAllowed)
 					return
@@ -140,16 +140,16 @@ func TestForwardStatus(t *testing.T) {
 				w.Header().Set("ETag", `"e"`)
 				http.ServeContent(w, r, "", time.Time{}, strings.NewReader("sorry"))
 			}))
-			l.farms = []node.FarmInfo{farm("web", node.Standing{}, "", "http://"+ownAddr+"/sorry.html")}
-			s := l.toWeb()
-			s.ForwardStatus, s.Responses = map[string]int{"web": status}, pagesOf(t, "site", "5xx")
+			l.farms = []node.FarmInfo{farmInfo("web", node.Standing{}, "", "http://"+localOriginAddr+"/sorry.html")}
+			s := l.webSite()
+			s.ForwardStatus, s.Responses = map[string]int{"web": status}, errorPageRules(t, "site", "5xx")
 			s.Responses.InterceptErrors = new(true)
-			l.agent("front", frontAddr, s)
+			l.serveAgent("front", frontAddr, s)
 			for req, unchanged := range map[string]int{
-				request("GET", "/"): 200, request("GET", "/", `If-None-Match: "e"`): 304,
-				request("GET", "/", "Range: bytes=1-"): 206, request("POST", "/", "Content-Length: 1") + "a": 405,
-				request("POST", "/", "Transfer-Encoding: chunked") + "1\na\n0\n\n":           405,
-				request("POST", "/", "Content-Length: 100000") + strings.Repeat("a", 100000): 405,
+				rawRequest("GET", "/"): 200, rawRequest("GET", "/", `If-None-Match: "e"`): 304,
+				rawRequest("GET", "/", "Range: bytes=1-"): 206, rawRequest("POST", "/", "Content-Length: 1") + "a": 405,
+				rawRequest("POST", "/", "Transfer-Encoding: chunked") + "1\na\n0\n\n":           405,
+				rawRequest("POST", "/", "Content-Length: 100000") + strings.Repeat("a", 100000): 405,
 			} {
 				r := l.send(req)
 				if r.StatusCode != cmp.Or(status, unchanged) || l.outcome().Status != r.StatusCode || status != 0 &&
@@ -166,7 +166,7 @@ func TestExplainShowsResponseRules(t *testing.T) {
 		s := siteWithPages(l)
 		s.Responses.Compress, s.Responses.CompressTypes = []string{"gzip"}, []string{"text/*"}
 		s.ForwardStatus = map[string]int{"web": 503}
-		h := l.agent("front", frontAddr, s)
+		h := l.serveAgent("front", frontAddr, s)
 		for target, want := range map[string]string{
 			"/maintenance": "[{error_pages 4xx: /site.html proxy} {error_pages 5xx: /route.html route /maintenance}]",
 			"/intercept": "{error_pages 504: /site.html proxy} {error_pages 5xx: /site.html proxy} " +
@@ -186,7 +186,7 @@ func TestInterceptedStatuses(t *testing.T) {
 		return Rules{Responses: &ResponseRules{InterceptErrors: new(true), InterceptStatuses: statuses}}
 	}
 	site := func(l *lab) *Site {
-		return &Site{Responses: pagesOf(l.t, "site", "4xx", "5xx"), Routes: l.routes(
+		return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx"), Routes: l.routes(
 			Route{Farm: "web", Chain: l.chain(), Rules: intercept("404", "5xx")},
 			Route{Path: "/all", Rules: intercept("4xx")},
 			Route{Path: "/api", Rules: intercept()},
@@ -199,22 +199,22 @@ func TestInterceptedStatuses(t *testing.T) {
 		w.Header().Set("Content-Range", "bytes */5")
 		failingServer(w, r)
 	}
-	throughAgents(t, site, server, func(t *testing.T, l *lab) {
+	forEachTopology(t, site, server, func(t *testing.T, l *lab) {
 		for _, tc := range []struct{ request, body, header string }{
-			{request("GET", "/?status=404"), "site 4xx", "Set-Cookie: a=b"},
-			{request("GET", "/?status=404"), "site 4xx", "Content-Range: "},
-			{request("HEAD", "/?status=404"), "", "Content-Length: 8"},
-			{request("GET", "/?status=403"), "member", `Etag: "e"`},
-			{request("GET", "/?status=500"), "site 5xx", ""},
-			{request("POST", "/?status=404", "Content-Type: application/grpc"), "member", ""},
-			{request("GET", "/all?status=401"), "site 4xx", "Www-Authenticate: Bearer"},
-			{request("GET", "/all?status=405"), "site 4xx", "Allow: POST"},
-			{request("GET", "/all?status=416"), "site 4xx", "Content-Range: bytes */5"},
-			{request("GET", "/all?status=429"), "site 4xx", "Retry-After: 7"},
-			{request("GET", "/all?status=500"), "member", ""},
-			{request("GET", "/api?status=404"), "member", ""},
-			{request("GET", "/mixed?status=404", "Accept: application/json"), "member", ""},
-			{request("GET", "/mixed?status=404", "Accept: text/html"), "site 4xx", ""},
+			{rawRequest("GET", "/?status=404"), "site 4xx", "Set-Cookie: a=b"},
+			{rawRequest("GET", "/?status=404"), "site 4xx", "Content-Range: "},
+			{rawRequest("HEAD", "/?status=404"), "", "Content-Length: 8"},
+			{rawRequest("GET", "/?status=403"), "member", `Etag: "e"`},
+			{rawRequest("GET", "/?status=500"), "site 5xx", ""},
+			{rawRequest("POST", "/?status=404", "Content-Type: application/grpc"), "member", ""},
+			{rawRequest("GET", "/all?status=401"), "site 4xx", "Www-Authenticate: Bearer"},
+			{rawRequest("GET", "/all?status=405"), "site 4xx", "Allow: POST"},
+			{rawRequest("GET", "/all?status=416"), "site 4xx", "Content-Range: bytes */5"},
+			{rawRequest("GET", "/all?status=429"), "site 4xx", "Retry-After: 7"},
+			{rawRequest("GET", "/all?status=500"), "member", ""},
+			{rawRequest("GET", "/api?status=404"), "member", ""},
+			{rawRequest("GET", "/mixed?status=404", "Accept: application/json"), "member", ""},
+			{rawRequest("GET", "/mixed?status=404", "Accept: text/html"), "site 4xx", ""},
 		} {
 			r := l.send(tc.request)
 			name, value, _ := strings.Cut(tc.header, ": ")

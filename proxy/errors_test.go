@@ -47,17 +47,17 @@ func TestFailures(t *testing.T) {
 		want    int
 	}{
 		{"a normal response", answers(ok), get, nil, nil, 0},
-		{"404", says(404, ""), get, nil, nil, 0},
-		{"500", says(500, "x"), get, nil, nil, 1},
-		{"501, which is not transient", says(501, "x"), get, nil, nil, 0},
-		{"502", says(502, "x"), get, nil, nil, 1},
-		{"503", says(503, "x"), get, nil, nil, 1},
-		{"504", says(504, "x"), get, nil, nil, 1},
-		{"505", says(505, "x"), get, nil, nil, 0},
-		{"500 to HEAD", says(500, ""), "HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", nil, nil, 1},
-		{"a status in error_on", says(501, "x"), get, nil, []int{501}, 1},
-		{"a status not in error_on", says(500, "x"), get, nil, []int{501}, 0},
-		{"an empty error_on", says(503, "x"), get, nil, []int{}, 0},
+		{"404", rawResponder(404, ""), get, nil, nil, 0},
+		{"500", rawResponder(500, "x"), get, nil, nil, 1},
+		{"501, which is not transient", rawResponder(501, "x"), get, nil, nil, 0},
+		{"502", rawResponder(502, "x"), get, nil, nil, 1},
+		{"503", rawResponder(503, "x"), get, nil, nil, 1},
+		{"504", rawResponder(504, "x"), get, nil, nil, 1},
+		{"505", rawResponder(505, "x"), get, nil, nil, 0},
+		{"500 to HEAD", rawResponder(500, ""), "HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", nil, nil, 1},
+		{"a status in error_on", rawResponder(501, "x"), get, nil, []int{501}, 1},
+		{"a status not in error_on", rawResponder(500, "x"), get, nil, []int{501}, 0},
+		{"an empty error_on", rawResponder(503, "x"), get, nil, []int{}, 0},
 
 		{"no connection", nil, get, nil, nil, 1},
 		{"closed before the response", answers(""), post, nil, nil, 1},
@@ -73,22 +73,22 @@ func TestFailures(t *testing.T) {
 		{"a length that is no number", answers("HTTP/1.1 200 X\r\nContent-Length: x\r\n\r\nok"), get, nil, nil, 0},
 		{"extra bytes beyond Content-Length", answers(ok + "more"), get, nil, nil, 0},
 		{"an unrequested protocol switch", answers("HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n"), get, nil, nil, 1},
-		{"response timeout", swallows, get, nil, nil, 1},
+		{"response timeout", neverRespond, get, nil, nil, 1},
 		{"timeout within the headers", goesOn("HTTP/1.1 200 X\r\nConte"), get, nil, nil, 1},
 		{"a pause in the body that is too long", goesOn(long), get, nil, nil, 1},
 
-		{"the client disconnects before the response", swallows, get, hangUp, nil, 0},
+		{"the client disconnects before the response", neverRespond, get, hangUp, nil, 0},
 		{"the client disconnects during the response", goesOn(long), get, readThenHangUp, nil, 0},
 		{"the client disconnects during an error response", goesOn(strings.Replace(long, "200", "500", 1)), get, readThenHangUp, nil, 1},
-		{"a client that does not read", answers("HTTP/1.1 200 X\r\nContent-Length: 9\r\n\r\n123456789"), get, waitLong, nil, 0},
-		{"a client that does not send its body", swallows, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n", waitLong, nil, 0},
-		{"the client disconnects during its upload", swallows, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nx", hangUp, nil, 0},
-		{"a client whose body is malformed", swallows, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\nzz\r\n", nil, nil, 0},
+		{"a client that does not read", answers("HTTP/1.1 200 X\r\nContent-Length: 9\r\n\r\n123456789"), get, waitForTimeout, nil, 0},
+		{"a client that does not send its body", neverRespond, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n", waitForTimeout, nil, 0},
+		{"the client disconnects during its upload", neverRespond, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nx", hangUp, nil, 0},
+		{"a client whose body is malformed", neverRespond, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\nzz\r\n", nil, nil, 0},
 	} {
 		for _, own := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
 				s := &Site{ResponseHead: 10 * time.Second, ResponseIdle: 10 * time.Second, ClientIdle: 10 * time.Second}
-				o := origin("web", "127.0.0.1:8080")
+				o := newTestOrigin("web", "127.0.0.1:8080")
 				who := "p"
 				if own {
 					l.addNode("front", frontAddr, "web")
@@ -97,9 +97,9 @@ func TestFailures(t *testing.T) {
 					l.addPhysical("web", "p", "http://127.0.0.1:8080")
 				}
 				s.Routes = l.routes(Route{Farm: "web", Chain: l.chain("order " + who), ErrorOn: tc.errorOn})
-				l.agent("front", frontAddr, s)
+				l.serveAgent("front", frontAddr, s)
 				if tc.member != nil {
-					l.rawMember("127.0.0.1:8080", tc.member)
+					l.serveConns("127.0.0.1:8080", tc.member)
 				}
 				c := l.conn(clientAddr, frontAddr)
 				go func() { _, _ = io.WriteString(c, tc.request) }()
@@ -147,8 +147,8 @@ func readThenHangUp(c net.Conn) {
 	hangUp(c)
 }
 
-// waitLong waits until the front has timed out.
-func waitLong(c net.Conn) {
+// waitForTimeout waits until the front has timed out.
+func waitForTimeout(c net.Conn) {
 	time.Sleep(10*time.Second + time.Millisecond)
 	hangUp(c)
 }
@@ -166,10 +166,10 @@ func TestFailuresOverAHop(t *testing.T) {
 		{"an origin that cannot be connected to: a refusal", "/", 0, 1},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			_, member := twoAgents(l)
-			own := origin("web", "127.0.0.1:8081")
+			_, member := startTwoAgents(l)
+			own := newTestOrigin("web", "127.0.0.1:8081")
 			if !strings.HasSuffix(tc.what, "refusal") {
-				l.rawMember("127.0.0.1:8081", originOf)
+				l.serveConns("127.0.0.1:8081", serveByPath)
 			}
 			member.SetSite(&Site{Origins: []*Origin{own}})
 			l.send(fmt.Sprintf("POST %s HTTP/1.1\nHost: x\nContent-Length: 0\n\n", tc.path))
@@ -212,7 +212,7 @@ func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		c := l.conn(clientAddr, frontAddr)
 		defer c.Close()
 		_, _ = io.WriteString(c, "POST /first HTTP/1.1\r\nHost: a\r\nContent-Length: 11\r\n\r\nhello worldGET /next/one?a=b HTTP/1.1\r\nHost: exa")
@@ -230,10 +230,10 @@ func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	})
 }
 
-// The answering helper starts a member at addr that sends the same raw response to every request,
+// serveCanned starts a member at addr that sends the same raw response to every request,
 // and counts the requests.
-func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
-	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
+func (l *lab) serveCanned(addr, answer string, asked *atomic.Int32) {
+	l.serveConns(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
@@ -244,9 +244,9 @@ func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	})
 }
 
-// The told helper formats the invalid responses recorded in o. For each, it gives the member, the
+// formatFaults formats the invalid responses recorded in o. For each, it gives the member, the
 // farm, the kind of fault, and whether the response was rejected.
-func told(o *Outcome) string {
+func formatFaults(o *Outcome) string {
 	var all []string
 	for _, f := range o.Faults {
 		name := "own"
@@ -277,23 +277,23 @@ func TestAmbiguousResponses(t *testing.T) {
 		told           string
 	}{
 		{
-			"all members are ambiguous", request("GET", "/"), twoLengths, twoLengths, 502, 2, 2, 0,
+			"all members are ambiguous", rawRequest("GET", "/"), twoLengths, twoLengths, 502, 2, 2, 0,
 			"a of web content_length_repeated true, b of web content_length_repeated true",
 		},
 		{
-			"the second member responds correctly", request("GET", "/"), twoLengths, "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 1, 0,
+			"the second member responds correctly", rawRequest("GET", "/"), twoLengths, "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 1, 0,
 			"a of web content_length_repeated true",
 		},
 		{
-			"a non-idempotent request", request("POST", "/", "Content-Length: 0"), twoLengths, twoLengths, 502, 1, 1, 0,
+			"a non-idempotent request", rawRequest("POST", "/", "Content-Length: 0"), twoLengths, twoLengths, 502, 1, 1, 0,
 			"a of web content_length_repeated true",
 		},
 		{
-			"invalid chunks", request("GET", "/"), "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵hello", twoLengths, 200, 1, 0, 0,
+			"invalid chunks", rawRequest("GET", "/"), "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵hello", twoLengths, 200, 1, 0, 0,
 			"a of web chunk_size true",
 		},
-		{"a non-HTTP response is a member failure", request("GET", "/"), "SSH-2.0-x↵", "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 0, 1, ""},
-		{"a normalized response is reported", request("GET", "/"), lfOnly, twoLengths, 200, 1, 0, 0, "a of web bare_lf false"},
+		{"a non-HTTP response is a member failure", rawRequest("GET", "/"), "SSH-2.0-x↵", "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 0, 1, ""},
+		{"a normalized response is reported", rawRequest("GET", "/"), lfOnly, twoLengths, 200, 1, 0, 0, "a of web bare_lf false"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -301,13 +301,13 @@ func TestAmbiguousResponses(t *testing.T) {
 				for i, name := range []string{"a", "b", "c"} {
 					addr := fmt.Sprintf("10.0.0.%d:80", i+5)
 					l.addPhysical("web", name, "http://"+addr)
-					l.answering(addr, map[bool]string{true: tc.first, false: tc.others}[i == 0], &asked)
+					l.serveCanned(addr, map[bool]string{true: tc.first, false: tc.others}[i == 0], &asked)
 				}
-				l.agent("front", frontAddr, l.toWeb("order a b c"))
+				l.serveAgent("front", frontAddr, l.webSite("order a b c"))
 				got := l.send(tc.request)
 				o := l.outcome()
-				if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || o.Unclear != tc.unclear || told(o) != tc.told {
-					t.Errorf("got status %d, %d requests, %d ambiguous, faults %q; want %d, %d, %d, %q", got.StatusCode, asked.Load(), o.Unclear, told(o),
+				if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || o.Unclear != tc.unclear || formatFaults(o) != tc.told {
+					t.Errorf("got status %d, %d requests, %d ambiguous, faults %q; want %d, %d, %d, %q", got.StatusCode, asked.Load(), o.Unclear, formatFaults(o),
 						tc.status, tc.asked, tc.unclear, tc.told)
 				}
 				if tc.status == 502 && !strings.Contains(got.body, "Content-Length has more than one value.") {
@@ -347,18 +347,18 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 			}
 			for i := 1; i <= 3; i++ {
 				addr := fmt.Sprintf("10.0.0.%d:8080", i+1)
-				l.answering(addr, tc.answer, &asked)
-				l.agent(fmt.Sprint("www", i), fmt.Sprintf("10.0.0.%d:80", i+1), &Site{Origins: []*Origin{origin("web", addr)}})
+				l.serveCanned(addr, tc.answer, &asked)
+				l.serveAgent(fmt.Sprint("www", i), fmt.Sprintf("10.0.0.%d:80", i+1), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
 			}
-			l.agent("front", frontAddr, l.toWeb("order www1 www2 www3"))
+			l.serveAgent("front", frontAddr, l.webSite("order www1 www2 www3"))
 			got := l.get("/")
 			o := l.outcome()
-			if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || !strings.Contains(got.body, tc.text) || told(o) != "" ||
+			if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || !strings.Contains(got.body, tc.text) || formatFaults(o) != "" ||
 				o.Refusals != 0 || got.Header.Get("Backhand-Refused") != "" {
 				t.Errorf("%q: got %d %q, %d requests, %d refusals, faults %q, headers %v", tc.answer, got.StatusCode, got.body, asked.Load(), o.Refusals,
-					told(o), got.Header)
+					formatFaults(o), got.Header)
 			}
-			if there := told(l.last["www1"]); there != tc.there {
+			if there := formatFaults(l.last["www1"]); there != tc.there {
 				t.Errorf("member agent: got faults %q, want %q", there, tc.there)
 			}
 			if n := l.liveOf("web", "www1").Failed(); n != tc.failed {
@@ -377,7 +377,7 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.proofs = map[string]Proof{}
 			for _, name := range []string{"front", "www1", "www2", "www3"} {
-				l.proofs[name] = newKeyed("secret", permissive)
+				l.proofs[name] = newTestSigner("secret", permissive)
 			}
 			behindAgents(t, l)
 			if o := l.outcome(); o.Unproved != 0 {

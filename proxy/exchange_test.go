@@ -41,7 +41,7 @@ func TestExchangeReset(t *testing.T) {
 	x.body.buf, x.body.err, x.resConnOptions = &socket.Buffer{}, errors.New("x"), []byte("close")
 	x.timeouts.clientGone.Store(true)
 	x.timeouts.wakeable, x.timeouts.waker.woken, x.outcome.Err = true, true, errors.New("x")
-	x.at.member, x.at.origin, x.at.respondedAt, x.at.cookie = &node.Member{}, &Origin{}, time.Unix(1, 0), someCookie()
+	x.at.member, x.at.origin, x.at.respondedAt, x.at.cookie = &node.Member{}, &Origin{}, time.Unix(1, 0), sampleCookie()
 	x.reset()
 	if x.at.attemptState != (attemptState{}) {
 		t.Errorf("attempt state survived the reset: %+v", &x.at.attemptState)
@@ -56,7 +56,7 @@ func TestExchangeReset(t *testing.T) {
 	}
 }
 
-func someCookie() candidacy.MemberCookie {
+func sampleCookie() candidacy.MemberCookie {
 	set := candidacy.SetCookie{Line: func(*candidacy.Request, *node.Member) string { return "a=b" }}
 	return set.For(nil, nil)
 }
@@ -69,15 +69,15 @@ func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "half", "http://127.0.0.1:8080")
 		l.addPhysical("web", "whole", "http://127.0.0.1:8081")
-		l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 			_, _ = http.ReadRequest(r)
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nSet-Cookie: s=of-somebody\r\nX-A")
 		})
-		l.rawMember("127.0.0.1:8081", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("127.0.0.1:8081", func(_ int, c net.Conn, r *bufio.Reader) {
 			_, _ = http.ReadRequest(r)
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Filler: "+strings.Repeat("x", 60)+"\r\n\r\nhi")
 		})
-		l.agent("front", frontAddr, l.toWeb("order half whole"))
+		l.serveAgent("front", frontAddr, l.webSite("order half whole"))
 		for range 20 { // buffers are reused in random order
 			got := l.get("/")
 			if got.StatusCode != 200 || got.body != "hi" || got.Header.Get("Set-Cookie") != "" || got.Header.Get("X-Filler") == "" {
@@ -92,12 +92,12 @@ func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 			_, _ = http.ReadRequest(r)
 			_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 			_, _ = io.Copy(io.Discard, r)
 		})
-		h := l.agent("front", frontAddr, l.toWeb())
+		h := l.serveAgent("front", frontAddr, l.webSite())
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\nhello")
 		if got := l.read(c, "POST"); got.StatusCode != 502 {
@@ -130,7 +130,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 				panic("oops")
 			}
 		}
-		o := origin("web", "127.0.0.1:8080")
+		o := newTestOrigin("web", "127.0.0.1:8080")
 		step := candidacy.Spec{Name: "oops", Make: func(*candidacy.Args) candidacy.Step {
 			return candidacy.Step{Run: func(_ *candidacy.Request, in []*node.Member) []*node.Member { oops("choose"); return in }}
 		}}
@@ -182,7 +182,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 // addresses.
 func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Addr) (*Handler, string) {
 	t.Helper()
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,12 +229,12 @@ func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 func TestTotalTimeoutDoesNotAffectNextRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.serve("127.0.0.1:8080", named("p"))
-		s := l.toWeb()
+		l.serve("127.0.0.1:8080", respondWithName("p"))
+		s := l.webSite()
 		s.Total = 5 * time.Second
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		c := l.conn(clientAddr, frontAddr)
-		_, _ = io.WriteString(c, strings.ReplaceAll(request("GET", "/"), "\n", "\r\n"))
+		_, _ = io.WriteString(c, strings.ReplaceAll(rawRequest("GET", "/"), "\n", "\r\n"))
 		l.read(c, "GET")
 		time.Sleep(10 * time.Second)
 		_, _ = io.WriteString(c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
@@ -254,7 +254,7 @@ func TestHTTP2DisconnectIsAClientFault(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			inHTTP2(t, nil, func(t *testing.T, l *lab, tr *http.Transport) {
 				ctx, cancel := context.WithCancel(t.Context())
-				l.rawMember("127.0.0.1:8081", func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns("127.0.0.1:8081", func(_ int, c net.Conn, r *bufio.Reader) {
 					_, _ = http.ReadRequest(r)
 					if way == "body" {
 						_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
@@ -272,7 +272,7 @@ func TestHTTP2DisconnectIsAClientFault(t *testing.T) {
 					}
 				})
 				l.addPhysical("web", "p", "http://127.0.0.1:8081")
-				l.agent("front", "10.0.0.1:81", l.toWeb())
+				l.serveAgent("front", "10.0.0.1:81", l.webSite())
 				tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 					return l.conn(clientAddr, "10.0.0.1:81"), nil
 				}
@@ -294,10 +294,10 @@ func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(700 * time.Millisecond) }))
-		s := l.toWeb()
+		s := l.webSite()
 		s.ResponseHead = time.Second
 		s.Physicals = map[string]Reach{"web": {Conns: 1}}
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
@@ -310,14 +310,14 @@ func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 	})
 }
 
-// slowDeadline is a connection on which setting a deadline blocks until release is closed.
-type slowDeadline struct {
+// slowDeadlineConn is a connection on which setting a deadline blocks until release is closed.
+type slowDeadlineConn struct {
 	net.Conn
 	begun, release chan struct{}
 	set            atomic.Bool
 }
 
-func (c *slowDeadline) SetReadDeadline(time.Time) error {
+func (c *slowDeadlineConn) SetReadDeadline(time.Time) error {
 	close(c.begun)
 	<-c.release
 	c.set.Store(true)
@@ -327,7 +327,7 @@ func (c *slowDeadline) SetReadDeadline(time.Time) error {
 // Shutdown interrupts idle connections. It must not interrupt a connection on which a request
 // arrives at the same moment, or reading the request body would time out.
 func TestShutdownDoesNotInterruptARequest(t *testing.T) {
-	c := &slowDeadline{begun: make(chan struct{}), release: make(chan struct{})}
+	c := &slowDeadlineConn{begun: make(chan struct{}), release: make(chan struct{})}
 	conn := &trackedConn{socket: c}
 	conn.state.Store(stateIdle)
 	go conn.closeIfIdle()

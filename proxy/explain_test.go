@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// The way helper formats a Trace as one line of text.
-func way(t Trace) string {
+// formatTrace formats a Trace as one line of text.
+func formatTrace(t Trace) string {
 	s := fmt.Sprintf("%s %d/%d", t.Member.Name, t.Start, t.Of)
 	if t.Member.Note != "" {
 		s += " (" + t.Member.Note + ")"
@@ -45,9 +45,9 @@ func TestTraceOfAMember(t *testing.T) {
 		l.addNode("www1", "10.0.0.8:80", "reports")
 		l.nodes[4].Heard = time.Now().Add(-8 * time.Second)
 		l.liveOf("web", "www1").ConnectFailed(time.Now())
-		s := l.toWeb("removeSelf", "byAge 6", "addSelf", "byLoad", "byHostname ^www")
-		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
-		h := l.agent("front", frontAddr, s)
+		s := l.webSite("removeSelf", "byAge 6", "addSelf", "byLoad", "byHostname ^www")
+		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
+		h := l.serveAgent("front", frontAddr, s)
 		for name, want := range map[string][]string{
 			"www1": {"www1 5/5 (a recent connection attempt failed), removeSelf 4/4, byAge 3/3 (age 0s), addSelf 3/4, " +
 				"byLoad 4/4 (load 0.50 + 0 active, avoided: requests fail), byHostname 3/3"},
@@ -63,7 +63,7 @@ func TestTraceOfAMember(t *testing.T) {
 			e := h.Explain(Question{Target: "/", Node: name, Seed: new(uint64(1))})
 			var got []string
 			for _, tr := range e.Traces {
-				got = append(got, way(tr))
+				got = append(got, formatTrace(tr))
 			}
 			if d := cmp.Diff(want, got); d != "" {
 				t.Errorf("trace of %q (-want +got):\n%s", name, d)
@@ -79,7 +79,7 @@ func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addNode("www1\x1b", "10.0.0.3:80", "web")
 		l.addPhysical("web", "www1", "http://127.0.0.1:8081")
-		h := l.agent("front", frontAddr, l.toWeb("order www1"))
+		h := l.serveAgent("front", frontAddr, l.webSite("order www1"))
 		e := h.Explain(Question{Target: "/", Node: "www1"})
 		if len(e.Traces) != 2 || e.Traces[0].Member.Address != "10.0.0.2:80" || e.Traces[1].Member.Address != "127.0.0.1:8081" {
 			t.Errorf("unexpected traces %+v", e.Traces)
@@ -101,7 +101,7 @@ func TestExplanationIsPlainData(t *testing.T) {
 		}
 		l.reg = candidacy.Builtin()
 		chain := l.chain(`byExpr name != "p3"`, "byRandom")
-		h := l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: chain})})
+		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: chain})})
 		chain.Prepare(h.cfg.Snapshot().Farm("web"), time.Now())
 		q := Question{Target: "/", Host: "a", Seed: new(uint64(7)), Node: "p3"}
 		text, err := json.Marshal(q)
@@ -116,8 +116,8 @@ func TestExplanationIsPlainData(t *testing.T) {
 		if d := cmp.Diff(e, h.Explain(again)); d != "" {
 			t.Errorf("second explanation differs (-first +second):\n%s", d)
 		}
-		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || way(e.Traces[0]) != `p3 4/100, byExpr 0/99 (condition is false: name "p3")` {
-			t.Errorf("got %d candidates, %d after the first step, and this trace of p3: %s", len(e.Candidates), len(e.Steps[0].Kept), way(e.Traces[0]))
+		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || formatTrace(e.Traces[0]) != `p3 4/100, byExpr 0/99 (condition is false: name "p3")` {
+			t.Errorf("got %d candidates, %d after the first step, and this trace of p3: %s", len(e.Candidates), len(e.Steps[0].Kept), formatTrace(e.Traces[0]))
 		}
 	})
 }

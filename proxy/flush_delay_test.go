@@ -40,23 +40,23 @@ func serveRows(w http.ResponseWriter, r *http.Request) {
 // withRowServers runs test once for each topology in which a compressing front forwards to
 // serveRows.
 func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
-	throughAgents(t, compressingSite, serveRows, test)
+	forEachTopology(t, compressingSite, serveRows, test)
 	for _, scheme := range []string{"https", "h2c"} {
 		t.Run(scheme, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				site := compressingSite(l)
 				if scheme == "h2c" {
-					l.serveH2C(ownAddr, http.HandlerFunc(serveRows))
+					l.serveH2C(localOriginAddr, http.HandlerFunc(serveRows))
 				} else {
 					cfg := &tls.Config{Certificates: []tls.Certificate{certtest.SelfSigned(t, "example.com")}}
 					cfg.SessionTicketsDisabled = true // session tickets would deadlock an unbuffered connection
-					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.listen(ownAddr)
+					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.listen(localOriginAddr)
 					go func() { _ = srv.Serve(tls.NewListener(ln, cfg)) }()
 					t.Cleanup(func() { _ = srv.Close() })
 					site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
 				}
-				l.addPhysical("web", "p", scheme+"://"+ownAddr)
-				l.agent("front", frontAddr, site)
+				l.addPhysical("web", "p", scheme+"://"+localOriginAddr)
+				l.serveAgent("front", frontAddr, site)
 				test(t, l)
 			})
 		})

@@ -78,7 +78,7 @@ func (l *lab) forwardAuth() *ForwardAuth {
 // siteWithAuth returns a site that requires forward authentication for /admin, except for
 // /admin/open.
 func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
-	return l.ruledSite(append(more,
+	return l.siteWithRoutes(append(more,
 		Route{Path: "/admin", Rules: Rules{ForwardAuth: a}},
 		Route{Path: "/admin/open", Rules: Rules{Inherit: InheritNothing}},
 		Route{Farm: "web"})...)
@@ -90,7 +90,7 @@ func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Han
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
 		s := l.addAuthService()
-		f(t, l, s, l.withHop(l.siteWithAuth(l.forwardAuth()), echo))
+		f(t, l, s, l.startHopWithSite(l.siteWithAuth(l.forwardAuth()), echo))
 	})
 }
 
@@ -101,13 +101,13 @@ func TestForwardAuthCopiesTheIdentityOverAHop(t *testing.T) {
 		for range 3 {
 			r := l.get("/admin/x", annsSession, "Remote-User: forged", "remote_user: forged", "Remote-Email: forged",
 				"Connection: Remote-User, X-Forwarded-Groups")
-			got := fmt.Sprint(field(r.body, "Remote-User"), field(r.body, "X-Forwarded-Groups"), r.Header["Set-Cookie"])
+			got := fmt.Sprint(echoedHeader(r.body, "Remote-User"), echoedHeader(r.body, "X-Forwarded-Groups"), r.Header["Set-Cookie"])
 			if got != "[ann] [a b] [part0=x part1=y]" || strings.Contains(r.body, "forged") || strings.Contains(r.body, "Unlisted") {
 				t.Errorf("got %s, and the member received\n%s", got, r.body)
 			}
 		}
-		if n, dials := len(s.takeRequests()), l.net.dialled(authAddr); n != 3 || dials != 1 || l.outcomes() != 3 {
-			t.Errorf("3 requests caused %d subrequests, %d connections and %d outcomes", n, dials, l.outcomes())
+		if n, dials := len(s.takeRequests()), l.net.dialCount(authAddr); n != 3 || dials != 1 || l.outcomeCount() != 3 {
+			t.Errorf("3 requests caused %d subrequests, %d connections and %d outcomes", n, dials, l.outcomeCount())
 		}
 	})
 }
@@ -115,10 +115,10 @@ func TestForwardAuthCopiesTheIdentityOverAHop(t *testing.T) {
 func TestForwardAuthRemovesForgedIdentitiesEverywhere(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, _ *Handler) {
 		for _, path := range []string{"/", "/admin/open", "/admin"} {
-			head := request("POST", path, annsSession, "Remote-Email: forged", "REMOTE_USER: forged",
+			head := rawRequest("POST", path, annsSession, "Remote-Email: forged", "REMOTE_USER: forged",
 				"X-Forwarded-Groups: forged", "Transfer-Encoding: chunked", "Trailer: Remote-User, Sum")
 			r := l.sendTo(frontAddr, tlsProxy, head+"1\nx\n0\nRemote-User: forged\nRemote_Email: forged\nSum: 1\n\n")
-			if r.StatusCode != 200 || strings.Contains(r.body, "forged") || field(r.body, "Sum") == nil {
+			if r.StatusCode != 200 || strings.Contains(r.body, "forged") || echoedHeader(r.body, "Sum") == nil {
 				t.Errorf("%s: got %d, and the member received\n%s", path, r.StatusCode, r.body)
 			}
 		}
@@ -134,7 +134,7 @@ func TestForwardAuthReplacesAuthorizationOnlyOnItsRoute(t *testing.T) {
 			w.Header().Set("Authorization", "checked "+r.Header.Get("Authorization"))
 		})
 		for path, want := range map[string]string{"/admin": "[checked token]", "/": "[token]"} {
-			if got := fmt.Sprint(field(l.get(path, "Authorization: token").body, "Authorization")); got != want {
+			if got := fmt.Sprint(echoedHeader(l.get(path, "Authorization: token").body, "Authorization")); got != want {
 				t.Errorf("%s: got %s, want %s", path, got, want)
 			}
 		}
@@ -150,7 +150,7 @@ func TestForwardAuthBuildsTheSubrequestFromScratch(t *testing.T) {
 		}
 		fields = append(fields, "Forwarded: for=forged", "X-Forwarded-For: 203.0.113.1, "+clientAddr)
 		for _, from := range []string{clientAddr, tlsProxy} {
-			l.sendTo(frontAddr, from, request("DELETE", "/admin/a%20b?c=%2F", fields...))
+			l.sendTo(frontAddr, from, rawRequest("DELETE", "/admin/a%20b?c=%2F", fields...))
 			r := s.takeRequests()[0]
 			got := r.Method + " " + r.Host + r.RequestURI
 			for _, name := range []string{"Method", "Proto", "Host", "Uri", "For"} {
@@ -240,7 +240,7 @@ func TestForwardAuthRedirectsBrowsersToTheLogin(t *testing.T) {
 		if o := l.outcome(); o.Reason != "forward_auth" || o.Err != nil {
 			t.Errorf("the redirect has the reason %q and the error %v, want no error", o.Reason, o.Err)
 		}
-		for _, text := range []string{request("GET", "/admin", "Sec-Fetch-Mode: cors"), request("DELETE", "/admin")} {
+		for _, text := range []string{rawRequest("GET", "/admin", "Sec-Fetch-Mode: cors"), rawRequest("DELETE", "/admin")} {
 			if r := l.send(text); r.StatusCode != 401 {
 				t.Errorf("got %d for %q", r.StatusCode, text)
 			}
@@ -297,12 +297,12 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 
 func TestForwardAuthIgnoresAFallbackOfTheService(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Handler) {
-		l.serve("10.0.1.9:80", named("maintenance"))
+		l.serve("10.0.1.9:80", respondWithName("maintenance"))
 		for _, fallback := range []string{"http://10.0.1.9/", "web", ""} {
 			a := l.forwardAuth()
 			a.Farm = "gone"
 			h.SetSite(l.siteWithAuth(a))
-			l.see("front", []node.FarmInfo{farm("gone", node.Standing{}, fallback, fallback)}, nil)
+			l.setView("front", []node.FarmInfo{farmInfo("gone", node.Standing{}, fallback, fallback)}, nil)
 			if r := l.get("/admin", annsSession); r.StatusCode != 502 {
 				t.Errorf("with the fallback %q: got %d %q", fallback, r.StatusCode, r.body)
 			}
@@ -340,20 +340,20 @@ func TestForwardAuthReachesEveryKindOfMember(t *testing.T) {
 				case "agent":
 					l.addNode("b", "10.0.0.3:80", "auth")
 				case "local origin":
-					site.Origins = []*Origin{origin("auth", authAddr)}
+					site.Origins = []*Origin{newTestOrigin("auth", authAddr)}
 				default:
 					l.addPhysical("auth", "a-dead", "http://10.0.1.2")
 					l.addPhysical("auth", "b-alive", "http://"+authAddr)
 				}
-				l.withHop(site, echo)
+				l.startHopWithSite(site, echo)
 				if kind == "agent" {
 					same := *site
-					same.Origins = []*Origin{origin("auth", authAddr)}
-					l.agent("b", "10.0.0.3:80", &same)
+					same.Origins = []*Origin{newTestOrigin("auth", authAddr)}
+					l.serveAgent("b", "10.0.0.3:80", &same)
 				}
 				r, asked := l.get("/admin?a", annsSession), s.takeRequests()
 				if len(asked) != 1 || asked[0].Header.Get("X-Forwarded-Uri") != "/admin?a" ||
-					asked[0].Header.Get("X-Forwarded-For") != clientAddr || !slices.Equal(field(r.body, "Remote-User"), []string{"ann"}) {
+					asked[0].Header.Get("X-Forwarded-For") != clientAddr || !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) {
 					t.Errorf("got %d %q after the subrequests %v", r.StatusCode, r.body, asked)
 				}
 			})
@@ -371,14 +371,14 @@ func TestForwardAuthWithOtherRoutes(t *testing.T) {
 			Route{Path: "/admin/named", Rules: Rules{RequestFields: []Field{{Name: "X-Name", Value: "{header.Remote-User}"}}}},
 			Route{Host: []string{"example.com"}, Path: "/admin/twice", Rules: Rules{ForwardAuth: l.forwardAuth()}},
 			Route{Path: "/admin/twice", Rules: Rules{ForwardAuth: l.forwardAuth()}}))
-		l.see("front", []node.FarmInfo{farm("down", node.Standing{}, "web", "web")}, nil)
+		l.setView("front", []node.FarmInfo{farmInfo("down", node.Standing{}, "web", "web")}, nil)
 		for _, path := range []string{"/en/admin/x", "/old/x", "/admin/down", "/admin/twice"} {
 			if r := l.get(path); r.StatusCode != 401 {
 				t.Errorf("%s without a session: got %d", path, r.StatusCode)
 			}
 			s.takeRequests()
 			r, asked := l.get(path, annsSession), s.takeRequests()
-			if !slices.Equal(field(r.body, "Remote-User"), []string{"ann"}) || len(r.Header["Set-Cookie"]) != 2 ||
+			if !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) || len(r.Header["Set-Cookie"]) != 2 ||
 				len(asked) != 1 || asked[0].Header.Get("X-Forwarded-Uri") != path {
 				t.Errorf("%s: got %d %q after the subrequests %v", path, r.StatusCode, r.body, asked)
 			}
@@ -386,7 +386,7 @@ func TestForwardAuthWithOtherRoutes(t *testing.T) {
 		if r := l.get("/admin/office", annsSession); r.StatusCode != 403 || s.takeRequests() != nil {
 			t.Errorf("outside allow: got %d, or the service was asked", r.StatusCode)
 		}
-		if r := l.get("/admin/named", annsSession, "Remote-User: forged"); !slices.Equal(field(r.body, "X-Name"), []string{"ann"}) {
+		if r := l.get("/admin/named", annsSession, "Remote-User: forged"); !slices.Equal(echoedHeader(r.body, "X-Name"), []string{"ann"}) {
 			t.Errorf("a placeholder does not have the service's value:\n%s", r.body)
 		}
 	})
@@ -416,11 +416,11 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 		l.addPhysical("web", "good", "http://10.0.2.2")
 		l.serve("10.0.2.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
 		l.serve("10.0.2.2:80", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, &Site{Routes: l.routes(Route{
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
 			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, Rules: Rules{ForwardAuth: l.forwardAuth()},
 		})})
 		r := l.get("/", annsSession)
-		if !slices.Equal(field(r.body, "Remote-User"), []string{"ann"}) || l.outcome().Attempts != 2 || len(s.takeRequests()) != 1 {
+		if !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) || l.outcome().Attempts != 2 || len(s.takeRequests()) != 1 {
 			t.Errorf("got %q after %d attempts, or the service was asked again", r.body, l.outcome().Attempts)
 		}
 	})
@@ -431,11 +431,11 @@ func TestForwardAuthPrecedesTheBody(t *testing.T) {
 		h.SetSite(l.siteWithAuth(l.forwardAuth(), Route{Path: "/admin/buffered", Rules: Rules{Buffer: BufferBoth}}))
 		for _, path := range []string{"/admin", "/admin/buffered"} {
 			fields := []string{"Content-Length: 4", "Expect: 100-continue"}
-			if r := l.send(request("POST", path, fields...)); r.StatusCode != 401 {
+			if r := l.send(rawRequest("POST", path, fields...)); r.StatusCode != 401 {
 				t.Errorf("%s without a session: the first response is %d", path, r.StatusCode)
 			}
 			c := l.conn(clientAddr, frontAddr)
-			_, _ = io.WriteString(c, strings.ReplaceAll(request("POST", path, append(fields, annsSession)...), "\n", "\r\n"))
+			_, _ = io.WriteString(c, strings.ReplaceAll(rawRequest("POST", path, append(fields, annsSession)...), "\n", "\r\n"))
 			if r := l.read(c, "POST"); r.StatusCode != 100 {
 				t.Fatalf("%s: the first response is %d", path, r.StatusCode)
 			}
@@ -455,14 +455,14 @@ func TestForwardAuthPrecedesTheBody(t *testing.T) {
 func TestForwardAuthWithAWebSocket(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := l.addAuthService()
-		l.withHop(l.siteWithAuth(l.forwardAuth()), func(w http.ResponseWriter, r *http.Request) {
+		l.startHopWithSite(l.siteWithAuth(l.forwardAuth()), func(w http.ResponseWriter, r *http.Request) {
 			c, _, _ := http.NewResponseController(w).Hijack()
 			defer c.Close()
 			fmt.Fprintf(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n%s\n", r.Header.Get("Remote-User"))
 		})
 		handshake := func(fields ...string) (net.Conn, *bufio.Reader, *http.Response) {
 			c := l.conn(clientAddr, frontAddr)
-			text := request("GET", "/admin", append(fields, "Connection: upgrade", "Upgrade: websocket")...)
+			text := rawRequest("GET", "/admin", append(fields, "Connection: upgrade", "Upgrade: websocket")...)
 			_, _ = io.WriteString(c, strings.ReplaceAll(text, "\n", "\r\n"))
 			in := bufio.NewReader(c)
 			res, err := http.ReadResponse(in, nil)
@@ -488,9 +488,9 @@ func TestForwardAuthWithAWebSocket(t *testing.T) {
 func TestForwardAuthOverHTTP2(t *testing.T) {
 	inHTTP2(t, echo, func(t *testing.T, l *lab, tr *http.Transport) {
 		l.addAuthService()
-		l.see("front", nil, nil)
+		l.setView("front", nil, nil)
 		site := l.siteWithAuth(l.forwardAuth())
-		site.Origins = []*Origin{origin("web", ownAddr)}
+		site.Origins = []*Origin{newTestOrigin("web", localOriginAddr)}
 		l.handler["front"].SetSite(site)
 		for cookie, want := range map[string]int{"a=1; session=ann": 200, "a=1": 401} {
 			req, _ := http.NewRequestWithContext(t.Context(), "POST", "http://example.com/admin", strings.NewReader("data"))
@@ -498,7 +498,7 @@ func TestForwardAuthOverHTTP2(t *testing.T) {
 			req.ContentLength, req.Trailer = -1, http.Header{"Remote-User": {"forged"}}
 			res, body := fetch(tr, req)
 			if res.ProtoMajor != 2 || res.StatusCode != want || strings.Contains(body, "forged") ||
-				want == 200 && (field(body, "Remote-User") == nil || !strings.Contains(body, "\ndata\n")) {
+				want == 200 && (echoedHeader(body, "Remote-User") == nil || !strings.Contains(body, "\ndata\n")) {
 				t.Errorf("with %s: got %s %d %q", cookie, res.Proto, res.StatusCode, body)
 			}
 		}
@@ -512,12 +512,12 @@ func TestForwardAuthSurvivesAReload(t *testing.T) {
 			w.Header().Set("Remote-User", "ann")
 		})
 		for range 2 {
-			if r := l.get("/admin"); field(r.body, "Remote-User") == nil || l.net.dialled(authAddr) != 1 {
-				t.Errorf("got %q after %d connections", r.body, l.net.dialled(authAddr))
+			if r := l.get("/admin"); echoedHeader(r.body, "Remote-User") == nil || l.net.dialCount(authAddr) != 1 {
+				t.Errorf("got %q after %d connections", r.body, l.net.dialCount(authAddr))
 			}
 		}
-		h.SetSite(l.toWeb())
-		if r := l.get("/admin", "Remote-User: bob"); !slices.Equal(field(r.body, "Remote-User"), []string{"bob"}) {
+		h.SetSite(l.webSite())
+		if r := l.get("/admin", "Remote-User: bob"); !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"bob"}) {
 			t.Errorf("without the rule: got %q", r.body)
 		}
 	})

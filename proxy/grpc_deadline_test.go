@@ -17,11 +17,11 @@ import (
 // If both the proxy and the member enforce a gRPC deadline, the client must get DeadlineExceeded,
 // whichever of them notices the deadline first.
 func TestGRPCDeadlines(t *testing.T) {
-	for name, way := range ways {
+	for name, way := range topologies {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, at := startGRPC(t)
-			server.ended = make(chan callEnded, 1000)
+			server.ended = make(chan callResult, 1000)
 			c := dialGRPC(t, way(t, at, proxy.ServerConfig{}))
 			end := time.Now().Add(time.Second)
 			var all sync.WaitGroup

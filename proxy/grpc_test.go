@@ -21,25 +21,25 @@ import (
 
 // gRPC tests with grpc-go as client and server, over real sockets.
 
-// plainBytes is a gRPC codec for *[]byte messages, so that no .proto file is needed.
-type plainBytes struct{}
+// bytesCodec is a gRPC codec for *[]byte messages, so that no .proto file is needed.
+type bytesCodec struct{}
 
-func (plainBytes) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
-func (plainBytes) Unmarshal(data []byte, v any) error {
+func (bytesCodec) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
+func (bytesCodec) Unmarshal(data []byte, v any) error {
 	*v.(*[]byte) = append([]byte(nil), data...)
 	return nil
 }
-func (plainBytes) Name() string { return "plain" }
+func (bytesCodec) Name() string { return "plain" }
 
-// callEnded is what the server records when a call ends.
-type callEnded struct {
+// callResult is what the server records when a call ends.
+type callResult struct {
 	err      error // the context's error
 	deadline bool  // the context had a deadline
 }
 
 type grpcServer struct {
 	waiting chan struct{} // receives a value when a "wait" call begins
-	ended   chan callEnded
+	ended   chan callResult
 }
 
 // The unary method handles a unary gRPC call by returning the message in upper case. For the
@@ -58,7 +58,7 @@ func (s *grpcServer) unary(ctx context.Context, message string) (string, error) 
 		}
 		<-ctx.Done()
 		_, deadline := ctx.Deadline()
-		s.ended <- callEnded{ctx.Err(), deadline}
+		s.ended <- callResult{ctx.Err(), deadline}
 		return "", ctx.Err()
 	}
 	return strings.ToUpper(message), nil
@@ -74,7 +74,7 @@ func (s *grpcServer) stream(st grpc.ServerStream) error {
 		case err == io.EOF:
 			return nil
 		case err != nil:
-			s.ended <- callEnded{err: st.Context().Err()}
+			s.ended <- callResult{err: st.Context().Err()}
 			return err
 		case string(b) == "fail":
 			return status.Errorf(codes.Aborted, "after %d messages", n)
@@ -113,8 +113,8 @@ var grpcService = grpc.ServiceDesc{
 func startGRPC(t *testing.T) (*grpcServer, *url.URL) {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
-	gs := grpc.NewServer(grpc.ForceServerCodec(plainBytes{}))
-	s := &grpcServer{waiting: make(chan struct{}, 1), ended: make(chan callEnded, 10)}
+	gs := grpc.NewServer(grpc.ForceServerCodec(bytesCodec{}))
+	s := &grpcServer{waiting: make(chan struct{}, 1), ended: make(chan callResult, 10)}
 	gs.RegisterService(&grpcService, s)
 	go func() { _ = gs.Serve(ln) }()
 	t.Cleanup(gs.Stop)
@@ -124,7 +124,7 @@ func startGRPC(t *testing.T) (*grpcServer, *url.URL) {
 func dialGRPC(t *testing.T, addr string) *grpc.ClientConn {
 	t.Helper()
 	c, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodec(plainBytes{})))
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(bytesCodec{})))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func dialGRPC(t *testing.T, addr string) *grpc.ClientConn {
 }
 
 func TestGRPC(t *testing.T) {
-	for name, way := range ways {
+	for name, way := range topologies {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, at := startGRPC(t)
@@ -142,7 +142,7 @@ func TestGRPC(t *testing.T) {
 			t.Run("error", func(t *testing.T) { testGRPCError(t, c) })
 			t.Run("stream", func(t *testing.T) { testGRPCStream(t, c) })
 			t.Run("stream that fails", func(t *testing.T) { testGRPCStreamError(t, c) })
-			t.Run("deadline and cancel", func(t *testing.T) { testGRPCEnds(t, c, server) })
+			t.Run("deadline and cancel", func(t *testing.T) { testGRPCCancellation(t, c, server) })
 		})
 	}
 }
@@ -230,13 +230,13 @@ func testGRPCStreamError(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-// testGRPCEnds checks that deadlines and cancellations reach the server.
-func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
+// testGRPCCancellation checks that deadlines and cancellations reach the server.
+func testGRPCCancellation(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 	ctx, cancel := context.WithCancel(t.Context())
 	st := openStream(ctx, t, c)
 	exchangeMessages(t, st, "a")
 	cancel()
-	if e := serverHears(t, server); !errors.Is(e.err, context.Canceled) {
+	if e := waitForCallEnd(t, server); !errors.Is(e.err, context.Canceled) {
 		t.Errorf("the server saw %+v", e)
 	}
 	ctx, cancel = context.WithCancel(t.Context())
@@ -250,7 +250,7 @@ func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 	if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.Canceled {
 		t.Errorf("got %v, want Canceled", err)
 	}
-	if e := serverHears(t, server); e.deadline || !errors.Is(e.err, context.Canceled) {
+	if e := waitForCallEnd(t, server); e.deadline || !errors.Is(e.err, context.Canceled) {
 		t.Errorf("the server saw %+v", e)
 	}
 	// On a busy machine, a short deadline can pass before the call reaches the server.
@@ -261,18 +261,18 @@ func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 		}
 		cancel()
 	}
-	if e := serverHears(t, server); !e.deadline || e.err == nil {
+	if e := waitForCallEnd(t, server); !e.deadline || e.err == nil {
 		t.Errorf("the server saw %+v", e)
 	}
 }
 
-func serverHears(t *testing.T, s *grpcServer) callEnded {
+func waitForCallEnd(t *testing.T, s *grpcServer) callResult {
 	t.Helper()
 	select {
 	case e := <-s.ended:
 		return e
 	case <-time.After(10 * time.Second):
 		t.Fatal("the call did not end on the server")
-		return callEnded{}
+		return callResult{}
 	}
 }

@@ -25,7 +25,7 @@ func TestAbortedGRPCCalls(t *testing.T) {
 		t.Run(tc.what, func(t *testing.T) {
 			member := func(w http.ResponseWriter, _ *http.Request) {
 				if tc.begun {
-					sayNow(w, "a")
+					writeAndFlush(w, "a")
 				}
 				time.Sleep(tc.after)
 				panic(http.ErrAbortHandler)

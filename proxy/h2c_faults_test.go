@@ -26,11 +26,11 @@ import (
 func TestH2CFailedDial(t *testing.T) {
 	for _, dark := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.serveH2C(h2cAddr, named("fine"))
+			l.serveH2C(h2cAddr, respondWithName("fine"))
 			l.addPhysical("web", "dead", "h2c://"+deadAddr)
 			l.addPhysical("web", "p", "h2c://"+h2cAddr)
-			l.net.dark[deadAddr] = dark
-			l.agent("front", frontAddr, l.toWeb("order dead p"))
+			l.net.blackholed[deadAddr] = dark
+			l.serveAgent("front", frontAddr, l.webSite("order dead p"))
 			var all sync.WaitGroup
 			for range 20 {
 				all.Go(func() {
@@ -44,7 +44,7 @@ func TestH2CFailedDial(t *testing.T) {
 			if o := l.outcome(); o.Attempts != 2 || !dead.Unreachable(time.Now()) || dead.Outstanding() != 0 {
 				t.Errorf("dark %v: %d attempts, unreachable %v, outstanding %d", dark, o.Attempts, dead.Unreachable(time.Now()), dead.Outstanding())
 			}
-			if n := l.net.dialled(deadAddr); dark && n != 1 {
+			if n := l.net.dialCount(deadAddr); dark && n != 1 {
 				t.Errorf("dark %v: %d dials for requests that came at once", dark, n)
 			}
 		})
@@ -67,18 +67,18 @@ func TestH2CMemberWithoutHTTP2(t *testing.T) {
 		},
 		"another first frame": func(c net.Conn, r *bufio.Reader) {
 			go r.WriteTo(io.Discard)
-			_, _ = io.WriteString(c, frame(goAwayFrame, 0, 0, "\x00\x00\x00\x00\x00\x00\x00\x00"))
+			_, _ = io.WriteString(c, http2Frame(goAwayFrame, 0, 0, "\x00\x00\x00\x00\x00\x00\x00\x00"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.rawMember(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 					member(c, r)
 				})
-				l.serve("10.0.0.21:80", named("other"))
+				l.serve("10.0.0.21:80", respondWithName("other"))
 				l.addPhysical("web", "p", "h2c://"+h2cAddr)
 				l.addPhysical("web", "q", "http://10.0.0.21:80")
-				l.agent("front", frontAddr, l.toWeb("order p q"))
+				l.serveAgent("front", frontAddr, l.webSite("order p q"))
 				begun := time.Now()
 				r := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi")
 				o := l.outcome()
@@ -149,8 +149,8 @@ func TestH2CDeadConnectionIsRetired(t *testing.T) {
 		stuck.Store(true)
 		l.get("/")
 		stuck.Store(false)
-		if r := l.get("/"); r.body != "fine" || l.net.dialled(h2cAddr) != 2 {
-			t.Errorf("%q, %d connections", r.body, l.net.dialled(h2cAddr))
+		if r := l.get("/"); r.body != "fine" || l.net.dialCount(h2cAddr) != 2 {
+			t.Errorf("%q, %d connections", r.body, l.net.dialCount(h2cAddr))
 		}
 	})
 }
@@ -229,8 +229,8 @@ func TestH2CSlowClientDoesNotBlockOthers(t *testing.T) {
 			t.Errorf("%q after %v", r.body, time.Since(begun))
 		}
 		time.Sleep(time.Minute)
-		if o := l.outcome(); o.Reason != "slow" || l.outcomes() != 21 {
-			t.Errorf("%d outcomes, the last: %s", l.outcomes(), o.Reason)
+		if o := l.outcome(); o.Reason != "slow" || l.outcomeCount() != 21 {
+			t.Errorf("%d outcomes, the last: %s", l.outcomeCount(), o.Reason)
 		}
 	})
 }
@@ -302,13 +302,13 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 			if stream > seventh {
 				return
 			}
-			m.fine(stream)
+			m.respondOK(stream)
 			if stream == seventh { // after the concurrent requests have arrived
 				time.AfterFunc(time.Millisecond, func() { _ = http2.NewFramer(m.c, nil).WriteGoAway(seventh, http2.ErrCodeNo, nil) })
 			}
 		})
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
@@ -320,14 +320,14 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 		wg.Wait()
 
 		l.get("/") // opens a connection with free streams
-		before := l.net.dialled(h2cAddr)
+		before := l.net.dialCount(h2cAddr)
 		for range 3 {
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"+strings.Repeat("x", 1000))
 			time.Sleep(5 * time.Second)
 			_ = c.Close()
 		}
-		if n := l.net.dialled(h2cAddr) - before; n != 3 {
+		if n := l.net.dialCount(h2cAddr) - before; n != 3 {
 			t.Errorf("3 uploads that cannot be retried got %d dedicated connections, want 3", n)
 		}
 	})
@@ -335,10 +335,10 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 
 func TestClosedH2CConnectionIsFreed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serveH2C(h2cAddr, named("ok"))
+		l.serveH2C(h2cAddr, respondWithName("ok"))
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		var dialled weak.Pointer[memConn]
-		cfg := &l.agent("front", frontAddr, l.toWeb()).pools.Config
+		cfg := &l.serveAgent("front", frontAddr, l.webSite()).pools.Config
 		cfg.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			c, err := l.net.dial(ctx, from, addr)
 			dialled = weak.Make(c.(*memConn))

@@ -19,17 +19,17 @@ import (
 // frameMember is a member's HTTP/2 connection, scripted frame by frame.
 type frameMember struct {
 	*http2.Framer
-	c   laterWriter
+	c   asyncWriter
 	buf bytes.Buffer
 	enc *hpack.Encoder
 }
 
-// laterWriter queues writes for a separate goroutine, because a net.Pipe deadlocks if both ends
+// asyncWriter queues writes for a separate goroutine, because a net.Pipe deadlocks if both ends
 // write at once.
-type laterWriter chan []byte
+type asyncWriter chan []byte
 
-func newLaterWriter(c net.Conn) laterWriter {
-	w := make(laterWriter, 1000)
+func newAsyncWriter(c net.Conn) asyncWriter {
+	w := make(asyncWriter, 1000)
 	go func() {
 		for b := range w {
 			if b == nil {
@@ -41,22 +41,22 @@ func newLaterWriter(c net.Conn) laterWriter {
 	return w
 }
 
-func (w laterWriter) Write(b []byte) (int, error) {
+func (w asyncWriter) Write(b []byte) (int, error) {
 	w <- append([]byte{}, b...)
 	return len(b), nil
 }
 
 // Close closes the connection after all pending writes.
-func (w laterWriter) Close() error { w <- nil; return nil }
+func (w asyncWriter) Close() error { w <- nil; return nil }
 
 // serveFrames runs an HTTP/2 member at addr. For each complete request, it calls the function
 // answer with the connection number and the stream ID.
 func (l *lab) serveFrames(addr string, answer func(m *frameMember, conn int, stream uint32)) {
-	l.rawMember(addr, func(n int, c net.Conn, r *bufio.Reader) {
+	l.serveConns(addr, func(n int, c net.Conn, r *bufio.Reader) {
 		if _, err := io.CopyN(io.Discard, r, int64(len(http2.ClientPreface))); err != nil {
 			return
 		}
-		w := newLaterWriter(c)
+		w := newAsyncWriter(c)
 		defer close(w)
 		m := &frameMember{Framer: http2.NewFramer(w, r), c: w}
 		m.enc = hpack.NewEncoder(&m.buf)
@@ -76,8 +76,8 @@ func (l *lab) serveFrames(addr string, answer func(m *frameMember, conn int, str
 	})
 }
 
-// head sends response headers, given as alternating names and values.
-func (m *frameMember) head(stream uint32, end bool, fields ...string) {
+// sendHeaders sends response headers, given as alternating names and values.
+func (m *frameMember) sendHeaders(stream uint32, end bool, fields ...string) {
 	m.buf.Reset()
 	for i := 0; i < len(fields); i += 2 {
 		_ = m.enc.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1]})
@@ -85,8 +85,8 @@ func (m *frameMember) head(stream uint32, end bool, fields ...string) {
 	_ = m.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: m.buf.Bytes(), EndHeaders: true, EndStream: end})
 }
 
-func (m *frameMember) fine(stream uint32) {
-	m.head(stream, false, ":status", "200", "content-length", "4")
+func (m *frameMember) respondOK(stream uint32) {
+	m.sendHeaders(stream, false, ":status", "200", "content-length", "4")
 	_ = m.WriteData(stream, true, []byte("fine"))
 }
 
@@ -96,7 +96,7 @@ const postHi = "POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"
 func TestH2CInvalidResponses(t *testing.T) {
 	reply := func(fields ...string) func(m *frameMember, _ int, stream uint32) {
 		return func(m *frameMember, _ int, stream uint32) {
-			m.head(stream, false, fields...)
+			m.sendHeaders(stream, false, fields...)
 			_ = m.WriteData(stream, true, []byte("hello"))
 		}
 	}
@@ -117,22 +117,22 @@ func TestH2CInvalidResponses(t *testing.T) {
 		{"a body that is too short", reply(":status", "200", "content-length", "6"), 200, "broken"},
 		{"a body that is too long", reply(":status", "200", "content-length", "4"), 200, "broken"},
 		{"no body at all", func(m *frameMember, _ int, stream uint32) {
-			m.head(stream, true, ":status", "200", "content-length", "4")
+			m.sendHeaders(stream, true, ":status", "200", "content-length", "4")
 		}, 200, "broken"},
 		{"endless interim responses", func(m *frameMember, _ int, stream uint32) {
 			for range interimMost + 1 {
-				m.head(stream, false, ":status", "103")
+				m.sendHeaders(stream, false, ":status", "103")
 			}
 		}, 502, "malformed"},
 		{"a reset", func(m *frameMember, _ int, stream uint32) { _ = m.WriteRSTStream(stream, http2.ErrCodeInternal) }, 502, "closed"},
 		{"a reset in the body", func(m *frameMember, _ int, stream uint32) {
-			m.head(stream, false, ":status", "200")
+			m.sendHeaders(stream, false, ":status", "200")
 			_ = m.WriteData(stream, false, []byte("hello"))
 			_ = m.WriteRSTStream(stream, http2.ErrCodeInternal)
 		}, 200, "broken"},
 		{"the end of the connection", func(m *frameMember, _ int, _ uint32) { _ = m.c.Close() }, 502, "closed"},
 		{"the end of the connection in the body", func(m *frameMember, _ int, stream uint32) {
-			m.head(stream, false, ":status", "200")
+			m.sendHeaders(stream, false, ":status", "200")
 			_ = m.WriteData(stream, false, []byte("hello"))
 			_ = m.c.Close()
 		}, 200, "broken"},
@@ -153,7 +153,7 @@ func TestH2CInvalidResponses(t *testing.T) {
 					tc.answer(m, conn, stream)
 				})
 				l.addPhysical("web", "p", "h2c://"+h2cAddr)
-				l.agent("front", frontAddr, l.toWeb())
+				l.serveAgent("front", frontAddr, l.webSite())
 				c := l.conn(clientAddr, frontAddr)
 				go func() { _, _ = io.WriteString(c, strings.ReplaceAll(postHi, "\n", "\r\n")) }()
 				r := readFinal(t, c)
@@ -222,12 +222,12 @@ func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 						tc.how(m, stream)
 						return
 					}
-					m.fine(stream)
+					m.respondOK(stream)
 				})
-				l.serve("10.0.0.21:80", named("other"))
+				l.serve("10.0.0.21:80", respondWithName("other"))
 				l.addPhysical("web", "p", "h2c://"+h2cAddr)
 				l.addPhysical("web", "q", "http://10.0.0.21:80")
-				l.agent("front", frontAddr, l.toWeb("order p q"))
+				l.serveAgent("front", frontAddr, l.webSite("order p q"))
 				for _, body := range []string{"Content-Length: 2\n\nhi", "Transfer-Encoding: chunked\n\n2\nhi\n0\n\n"} {
 					left = 0
 					l.get("/")      // so that the stream is not the connection's first
@@ -264,10 +264,10 @@ func TestH2CConnectionLostOnReuse(t *testing.T) {
 						_ = m.c.Close()
 						return
 					}
-					m.fine(stream)
+					m.respondOK(stream)
 				})
 				l.addPhysical("web", "p", "h2c://"+h2cAddr)
-				l.agent("front", frontAddr, l.toWeb())
+				l.serveAgent("front", frontAddr, l.webSite())
 				l.get("/")
 				r := l.send(strings.Replace(postHi, "POST", tc.method, 1))
 				if r.StatusCode != tc.status || l.outcome().Attempts != 1 {
@@ -282,9 +282,9 @@ func TestH2CConnectionLostOnReuse(t *testing.T) {
 // the replay buffer.
 func TestH2CRefusedTooLate(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.rawMember(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 			_, _ = io.CopyN(io.Discard, r, int64(len(http2.ClientPreface)))
-			w := newLaterWriter(c)
+			w := newAsyncWriter(c)
 			defer close(w)
 			m := http2.NewFramer(w, r)
 			_ = m.WriteSettings()
@@ -305,10 +305,10 @@ func TestH2CRefusedTooLate(t *testing.T) {
 			}
 		})
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		r := l.send(fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", 100<<10, strings.Repeat("x", 100<<10)))
-		if o := l.outcome(); r.StatusCode != 503 || o.Reason != "late" && o.Reason != "refused" || l.net.dialled(h2cAddr) != 1 {
-			t.Errorf("%d, on %d connections", r.StatusCode, l.net.dialled(h2cAddr))
+		if o := l.outcome(); r.StatusCode != 503 || o.Reason != "late" && o.Reason != "refused" || l.net.dialCount(h2cAddr) != 1 {
+			t.Errorf("%d, on %d connections", r.StatusCode, l.net.dialCount(h2cAddr))
 		}
 	})
 }
@@ -318,17 +318,17 @@ func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveFrames(h2cAddr, func(m *frameMember, _ int, stream uint32) {
 			if stream == 1 {
-				m.head(stream, false, ":status", "200")
+				m.sendHeaders(stream, false, ":status", "200")
 				_ = m.WriteData(stream, false, make([]byte, 10<<10))
 				return
 			}
 			if stream == 5 {
 				_ = m.WriteData(1, true, make([]byte, 10<<10))
 			}
-			m.fine(stream)
+			m.respondOK(stream)
 		})
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		_, _ = io.ReadFull(c, make([]byte, 1000))
@@ -340,7 +340,7 @@ func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second)
 		}
-		if n := l.net.dialled(h2cAddr); n != 1 {
+		if n := l.net.dialCount(h2cAddr); n != 1 {
 			t.Errorf("got %d connections", n)
 		}
 	})
@@ -365,11 +365,11 @@ func TestH2CNormalizedResponses(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serveFrames(h2cAddr, func(m *frameMember, _ int, stream uint32) {
-				m.head(stream, false, append(tc.fields, "x-y", "z")...)
+				m.sendHeaders(stream, false, append(tc.fields, "x-y", "z")...)
 				_ = m.WriteData(stream, true, []byte("hello"))
 			})
 			l.addPhysical("web", "p", "h2c://"+h2cAddr)
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			got := l.get("/")
 			fields := fmt.Sprint(got.Header["X-Y"], len(got.Header["Connection"])+len(got.Header["Keep-Alive"])+len(got.Header["Backhand-Refused"]))
 			if got.StatusCode != tc.status || got.body != "hello" || fields != "[z] 0" {

@@ -42,15 +42,15 @@ func inH2C(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, t
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveH2C(h2cAddr, member)
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		s := l.toWeb()
+		s := l.webSite()
 		s.ClientIdle, s.ResponseHead, s.ResponseIdle = 10*time.Second, 30*time.Second, 20*time.Second
-		l.agent("front", frontAddr, s)
-		f(t, l, l.h2())
+		l.serveAgent("front", frontAddr, s)
+		f(t, l, l.h2cClient())
 	})
 }
 
-// The h2 method returns a client that connects to the front with unencrypted HTTP/2.
-func (l *lab) h2() *http.Transport {
+// h2cClient returns a client that connects to the front with unencrypted HTTP/2.
+func (l *lab) h2cClient() *http.Transport {
 	tr := &http.Transport{Protocols: onlyH2C, DisableCompression: true, DialContext: l.dialFront}
 	l.t.Cleanup(tr.CloseIdleConnections)
 	return tr
@@ -161,12 +161,12 @@ func TestH2CResponsesWithoutBody(t *testing.T) {
 		}{
 			{"HEAD", "/", 200, "1000"}, {"GET", "/204", 204, ""}, {"GET", "/304", 304, ""}, {"GET", "/empty", 200, "0"}, {"POST", "/empty", 200, "0"},
 		} {
-			r := l.send(request(c.method, c.path))
+			r := l.send(rawRequest(c.method, c.path))
 			if r.StatusCode != c.status || r.Header.Get("Content-Length") != c.length || r.body != "" || r.Close {
 				t.Errorf("%s %s: %d, %v, closed %v, %q", c.method, c.path, r.StatusCode, r.Header, r.Close, r.body)
 			}
 		}
-		if n := l.net.dialled(h2cAddr); n != 1 {
+		if n := l.net.dialCount(h2cAddr); n != 1 {
 			t.Errorf("%d connections were made", n)
 		}
 	})
@@ -267,16 +267,16 @@ func TestH2CConnections(t *testing.T) {
 		}))
 		srv.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 10}
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		s := l.toWeb()
+		s := l.webSite()
 		s.Physicals = map[string]Reach{"web": {Conns: 35, Queue: 5 * time.Second}}
-		front := l.agent("front", frontAddr, s)
+		front := l.serveAgent("front", frontAddr, s)
 		many := func(n int) (failed int64) {
 			var all sync.WaitGroup
 			var bad atomic.Int64
 			for i := range n {
 				all.Go(func() {
 					method := []string{"GET", "POST"}[i%2]
-					if r := l.send(request(method, "/", "Connection: close")); r.StatusCode != 200 || r.body != "fine" {
+					if r := l.send(rawRequest(method, "/", "Connection: close")); r.StatusCode != 200 || r.body != "fine" {
 						bad.Add(1)
 					}
 				})
@@ -285,23 +285,23 @@ func TestH2CConnections(t *testing.T) {
 			synctest.Wait() // until their streams are released
 			return bad.Load()
 		}
-		if bad := many(1); bad > 0 || l.net.dialled(h2cAddr) != 1 {
-			t.Errorf("one request: %d failed, on %d connections", bad, l.net.dialled(h2cAddr))
+		if bad := many(1); bad > 0 || l.net.dialCount(h2cAddr) != 1 {
+			t.Errorf("one request: %d failed, on %d connections", bad, l.net.dialCount(h2cAddr))
 		}
-		if bad := many(10); bad > 0 || l.net.dialled(h2cAddr) != 1 {
-			t.Errorf("ten requests: %d failed, on %d connections", bad, l.net.dialled(h2cAddr))
+		if bad := many(10); bad > 0 || l.net.dialCount(h2cAddr) != 1 {
+			t.Errorf("ten requests: %d failed, on %d connections", bad, l.net.dialCount(h2cAddr))
 		}
 		most.Store(0)
-		if bad := many(100); bad > 0 || l.net.dialled(h2cAddr) > 6 || most.Load() > 35 || most.Load() < 30 {
-			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.dialled(h2cAddr), most.Load())
+		if bad := many(100); bad > 0 || l.net.dialCount(h2cAddr) > 6 || most.Load() > 35 || most.Load() < 30 {
+			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.dialCount(h2cAddr), most.Load())
 		}
 		if n := len(front.pools.Stats()); n != 1 {
 			t.Errorf("got %d pools", n)
 		}
-		dialled := l.net.dialled(h2cAddr)
+		dialled := l.net.dialCount(h2cAddr)
 		time.Sleep(DefaultIdle + time.Second)
-		if bad := many(1); bad > 0 || l.net.dialled(h2cAddr) != dialled+1 {
-			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.dialled(h2cAddr)-dialled)
+		if bad := many(1); bad > 0 || l.net.dialCount(h2cAddr) != dialled+1 {
+			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.dialCount(h2cAddr)-dialled)
 		}
 		time.Sleep(3 * pool.UnusedPoolTTL)
 		if n := len(front.pools.Stats()); n != 0 {
@@ -314,9 +314,9 @@ func TestH2CQueueFull(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveH2C(h2cAddr, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(10 * time.Second) }))
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		s := l.toWeb()
+		s := l.webSite()
 		s.Physicals = map[string]Reach{"web": {Conns: 1}}
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		go l.get("/")
 		synctest.Wait()
 		begun := time.Now()
@@ -341,10 +341,10 @@ func TestH2COriginBehindAHop(t *testing.T) {
 		}))
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
-		l.agent("front", frontAddr, l.toWeb("order www1"))
-		own := origin("web", "127.0.0.1:8080")
+		l.serveAgent("front", frontAddr, l.webSite("order www1"))
+		own := newTestOrigin("web", "127.0.0.1:8080")
 		own.URL = mustURL("h2c://127.0.0.1:8080")
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
 		r := l.send("POST / HTTP/1.1\nHost: x\nConnection: TE\nTE: trailers\nTransfer-Encoding: chunked\nTrailer: X-Sum\n\n2\nhi\n0\nX-Sum: 3\n\n")
 		if r.body != "HTTP/2.0 hi "+clientAddr+" " || r.Trailer.Get("X-Sum") != "3" {
 			t.Errorf("%q, trailers %v, %v", r.body, r.Trailer, r.Header)
@@ -359,7 +359,7 @@ func TestH2COriginBehindAHop(t *testing.T) {
 
 func TestH2CWithProxyHeader(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		srv := &http.Server{Handler: named("fine"), Protocols: onlyH2C}
+		srv := &http.Server{Handler: respondWithName("fine"), Protocols: onlyH2C}
 		ln := l.net.listen(h2cAddr)
 		headers := make(chan string, 10)
 		go func() {
@@ -367,9 +367,9 @@ func TestH2CWithProxyHeader(t *testing.T) {
 		}()
 		t.Cleanup(func() { _ = srv.Close() })
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		s := l.toWeb()
+		s := l.webSite()
 		s.Physicals = map[string]Reach{"web": {ProxyProtocol: 1}}
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		for range 2 {
 			if r := l.get("/"); r.body != "fine" {
 				t.Errorf("got %d %q", r.StatusCode, r.body)

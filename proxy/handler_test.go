@@ -21,19 +21,19 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// twoAgents starts a front and one member agent whose origin echoes requests.
-func twoAgents(l *lab) (front, member *Handler) {
+// startTwoAgents starts a front and one member agent whose origin echoes requests.
+func startTwoAgents(l *lab) (front, member *Handler) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
 	l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-	front = l.agent("front", frontAddr, l.toWeb("order www1"))
-	member = l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+	front = l.serveAgent("front", frontAddr, l.webSite("order www1"))
+	member = l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 	return front, member
 }
 
 func TestTwoAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		_, member := twoAgents(l)
+		_, member := startTwoAgents(l)
 		got := l.send("POST /a%7eb?x=1;y=2 HTTP/1.1\nHost: www.example.com:8080\nTransfer-Encoding: chunked\nTrailer: X-Sum\n" +
 			"Backhand-Load: 9\nbackhand_hop: v1\nBackhand-Proof: x\nTE: trailers, gzip\nConnection: TE\n\n" +
 			"5\nhello\n0\nX-Sum: 42\nX-More: 43\nBackhand-Sum: 1\n\n")
@@ -51,15 +51,15 @@ func TestTwoAgents(t *testing.T) {
 			{"X-Sum", "42"},
 			{"X-More", "43"},
 		} {
-			if d := cmp.Diff([]string{tc.want}, field(got.body, tc.field)); d != "" {
+			if d := cmp.Diff([]string{tc.want}, echoedHeader(got.body, tc.field)); d != "" {
 				t.Errorf("the origin received %s (-want +got):\n%s", tc.field, d)
 			}
 		}
 		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
-		if d := cmp.Diff([]string{loopEntry("front") + ", " + loopEntry("www1")}, field(got.body, "Cdn-Loop")); d != "" {
+		if d := cmp.Diff([]string{loopEntry("front") + ", " + loopEntry("www1")}, echoedHeader(got.body, "Cdn-Loop")); d != "" {
 			t.Errorf("the origin received CDN-Loop (-want +got):\n%s", d)
 		}
-		if via := field(got.body, "Via"); via != nil {
+		if via := echoedHeader(got.body, "Via"); via != nil {
 			t.Errorf("the origin received Via %q", via)
 		}
 		if d := cmp.Diff([]string{"1.1 " + www1, "1.1 " + front}, got.Header["Via"]); d != "" {
@@ -105,10 +105,10 @@ func TestForwardedRequestHeaders(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		s := l.toWeb()
-		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
+		s := l.webSite()
+		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 		s.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.9/32")}
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		for _, tc := range []struct {
 			what, from string
 			head       []string
@@ -180,9 +180,9 @@ func TestForwardedRequestHeaders(t *testing.T) {
 				map[string][]string{"Idempotency-Key": {"7"}, "Cookie": {"a=b; c=d"}},
 			},
 		} {
-			got := l.sendTo(frontAddr, tc.from, request("GET", "/", tc.head...))
+			got := l.sendTo(frontAddr, tc.from, rawRequest("GET", "/", tc.head...))
 			for name, want := range tc.want {
-				if d := cmp.Diff(want, field(got.body, name)); d != "" {
+				if d := cmp.Diff(want, echoedHeader(got.body, name)); d != "" {
 					t.Errorf("%s: the origin received %s (-want +got):\n%s", tc.what, name, d)
 				}
 			}
@@ -193,14 +193,14 @@ func TestForwardedRequestHeaders(t *testing.T) {
 func TestLocalResponses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
-		l.serve("127.0.0.1:8080", named("physical"))
+		l.serve("127.0.0.1:8080", respondWithName("physical"))
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		h := l.agent("front", frontAddr, &Site{
+		h := l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
 				Route{Path: "/app", Farm: "web", Chain: l.chain()},
 				Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
 			),
-			StatusPath: "/backhand/", Status: named("status"),
+			StatusPath: "/backhand/", Status: respondWithName("status"),
 		})
 		for _, tc := range []struct {
 			what, request string
@@ -208,36 +208,36 @@ func TestLocalResponses(t *testing.T) {
 			body          string // expected substring
 			reason        string
 		}{
-			{"a route", request("GET", "/app/x"), 200, "physical", ""},
+			{"a route", rawRequest("GET", "/app/x"), 200, "physical", ""},
 			{"an absolute target", "GET http://example.com/app HTTP/1.1\nHost: other\n\n", 200, "physical", ""},
 			{"CONNECT", "CONNECT a:80 HTTP/1.1\nHost: a:80\n\n", 405, "does not support", "method"},
-			{"a loop", request("GET", "/app", "Via: 1.1 x, 1.1 "+strings.ToUpper(headers.Pseudonym(idOf("front")))), 508, "loop detected", "loop"},
-			{"no route", request("GET", "/else"), 404, "No route", "route"},
-			{"an ambiguous path", request("GET", "/app/../else"), 400, `ambiguous because it contains "app/.."`, "readings"},
-			{"a path that is encoded without need", request("GET", "/%61pp"), 200, "physical", ""},
-			{"an ambiguous path with only one route", request("GET", "/app/x/../y"), 200, "physical", ""},
-			{"a path with a fragment", request("GET", "/app#x"), 400, "unencoded character", "target"},
-			{"a farm without members", request("GET", "/none"), 503, `farm "nobody"`, "empty"},
-			{"the status page", request("GET", "/backhand/x"), 200, "status", "status"},
-			{"the bare status path", request("GET", "/backhand?a=1"), 200, "status", "status"},
-			{"the status page, percent-encoded", request("GET", "/%62ackhand/x"), 200, "status", "status"},
-			{"the status page behind two slashes", request("GET", "//backhand/x"), 200, "status", "status"},
-			{"the status page with parameters", request("GET", "/backhand;a/x"), 200, "status", "status"},
-			{"the status page with a slash encoded", request("GET", "/backhand%2Fx"), 400, `because it contains "backhand%2Fx"`, "readings"},
-			{"the status page behind a backslash", request("GET", "/\\backhand"), 400, "is ambiguous", "readings"},
-			{"a route behind two slashes", request("GET", "//app/x"), 200, "physical", ""},
-			{"two slashes after a dot segment", request("GET", "/x/..//app/x"), 400, "is ambiguous", "readings"},
-			{"a backslash that bypasses a route", request("GET", "/\\app/x"), 400, "is ambiguous", "readings"},
-			{"a backslash as segment separator", request("GET", "/app\\x"), 400, "is ambiguous", "readings"},
-			{"slashes that change no route", request("GET", "/app//x\\y//"), 200, "physical", ""},
-			{"parameters of a segment, which do not count", request("GET", "/app;a/x"), 200, "physical", ""},
-			{"parameters that some read as a dot segment", request("GET", "/app/..;a/x"), 400, `because it contains "..;a"`, "readings"},
-			{"a target of another scheme", request("GET", "x:/foo://h/app"), 400, "does not match the method", "target_form"},
-			{"the status page through a dot segment", request("GET", "/app/../backhand/"), 400, "is ambiguous", "readings"},
-			{"the status page precedes loop detection", request("GET", "/backhand/", "Via: 1.1 "+headers.Pseudonym(idOf("front"))), 200, "status", "status"},
-			{"TRACE that may go no further", request("TRACE", "/app", "Max-Forwards: 0"), 405, "", "method"},
-			{"OPTIONS that may go no further", request("OPTIONS", "/app", "Max-Forwards: 0"), 204, "", "options"},
-			{"a hop header from a client", request("GET", "/app", "Backhand-Hop: v1 x web 1.2.3.4 http"), 421, "not trusted", "hop"},
+			{"a loop", rawRequest("GET", "/app", "Via: 1.1 x, 1.1 "+strings.ToUpper(headers.Pseudonym(idOf("front")))), 508, "loop detected", "loop"},
+			{"no route", rawRequest("GET", "/else"), 404, "No route", "route"},
+			{"an ambiguous path", rawRequest("GET", "/app/../else"), 400, `ambiguous because it contains "app/.."`, "readings"},
+			{"a path that is encoded without need", rawRequest("GET", "/%61pp"), 200, "physical", ""},
+			{"an ambiguous path with only one route", rawRequest("GET", "/app/x/../y"), 200, "physical", ""},
+			{"a path with a fragment", rawRequest("GET", "/app#x"), 400, "unencoded character", "target"},
+			{"a farm without members", rawRequest("GET", "/none"), 503, `farm "nobody"`, "empty"},
+			{"the status page", rawRequest("GET", "/backhand/x"), 200, "status", "status"},
+			{"the bare status path", rawRequest("GET", "/backhand?a=1"), 200, "status", "status"},
+			{"the status page, percent-encoded", rawRequest("GET", "/%62ackhand/x"), 200, "status", "status"},
+			{"the status page behind two slashes", rawRequest("GET", "//backhand/x"), 200, "status", "status"},
+			{"the status page with parameters", rawRequest("GET", "/backhand;a/x"), 200, "status", "status"},
+			{"the status page with a slash encoded", rawRequest("GET", "/backhand%2Fx"), 400, `because it contains "backhand%2Fx"`, "readings"},
+			{"the status page behind a backslash", rawRequest("GET", "/\\backhand"), 400, "is ambiguous", "readings"},
+			{"a route behind two slashes", rawRequest("GET", "//app/x"), 200, "physical", ""},
+			{"two slashes after a dot segment", rawRequest("GET", "/x/..//app/x"), 400, "is ambiguous", "readings"},
+			{"a backslash that bypasses a route", rawRequest("GET", "/\\app/x"), 400, "is ambiguous", "readings"},
+			{"a backslash as segment separator", rawRequest("GET", "/app\\x"), 400, "is ambiguous", "readings"},
+			{"slashes that change no route", rawRequest("GET", "/app//x\\y//"), 200, "physical", ""},
+			{"parameters of a segment, which do not count", rawRequest("GET", "/app;a/x"), 200, "physical", ""},
+			{"parameters that some read as a dot segment", rawRequest("GET", "/app/..;a/x"), 400, `because it contains "..;a"`, "readings"},
+			{"a target of another scheme", rawRequest("GET", "x:/foo://h/app"), 400, "does not match the method", "target_form"},
+			{"the status page through a dot segment", rawRequest("GET", "/app/../backhand/"), 400, "is ambiguous", "readings"},
+			{"the status page precedes loop detection", rawRequest("GET", "/backhand/", "Via: 1.1 "+headers.Pseudonym(idOf("front"))), 200, "status", "status"},
+			{"TRACE that may go no further", rawRequest("TRACE", "/app", "Max-Forwards: 0"), 405, "", "method"},
+			{"OPTIONS that may go no further", rawRequest("OPTIONS", "/app", "Max-Forwards: 0"), 204, "", "options"},
+			{"a hop header from a client", rawRequest("GET", "/app", "Backhand-Hop: v1 x web 1.2.3.4 http"), 421, "not trusted", "hop"},
 		} {
 			got := l.send(tc.request)
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
@@ -246,7 +246,7 @@ func TestLocalResponses(t *testing.T) {
 			if o := l.outcome(); o.Status != tc.status || o.Reason != tc.reason || (o.Err != nil) != (tc.status >= 400) {
 				t.Errorf("%s: outcome %d, %q, %v; want %d, %q", tc.what, o.Status, o.Reason, o.Err, tc.status, tc.reason)
 			}
-			if missing := missingField(got); missing != "" {
+			if missing := missingHeader(got); missing != "" {
 				t.Errorf("%s: the field %s is missing or wrong in %v", tc.what, missing, got.Header)
 			}
 			if tc.status >= 400 && (!strings.HasSuffix(withoutRequestID(got.body), ".\n") || got.Header.Get("Content-Type") != "text/plain; charset=utf-8") {
@@ -259,8 +259,8 @@ func TestLocalResponses(t *testing.T) {
 	})
 }
 
-// missingField returns the name of a header that the status requires but the response lacks.
-func missingField(got reply) string {
+// missingHeader returns the name of a header that the status requires but the response lacks.
+func missingHeader(got reply) string {
 	for status, want := range map[int][2]string{
 		405: {"Allow", "GET"}, 204: {"Allow", "GET"}, 503: {"Retry-After", "1"},
 		421: {"Backhand-Refused", "hop"},
@@ -275,10 +275,10 @@ func missingField(got reply) string {
 func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "api")
-		l.serve("127.0.0.1:8080", named("web"))
-		l.serve("127.0.0.1:8081", named("api"))
-		web, api := origin("web", "127.0.0.1:8080"), origin("api", "127.0.0.1:8081")
-		h := l.agent("front", frontAddr, &Site{Origins: []*Origin{web}})
+		l.serve("127.0.0.1:8080", respondWithName("web"))
+		l.serve("127.0.0.1:8081", respondWithName("api"))
+		web, api := newTestOrigin("web", "127.0.0.1:8080"), newTestOrigin("api", "127.0.0.1:8081")
+		h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{web}})
 		marked := *api
 		marked.Default = true
 		for _, tc := range []struct {
@@ -290,7 +290,7 @@ func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 			{"the only one", []*Origin{web}, 200, "web"},
 			{"the one that is marked", []*Origin{web, &marked}, 200, "api"},
 			{"two, none marked", []*Origin{web, api}, 404, "No route"},
-			{"one that is down", []*Origin{origin("web", "127.0.0.1:9")}, 502, `farm "web"`},
+			{"one that is down", []*Origin{newTestOrigin("web", "127.0.0.1:9")}, 502, `farm "web"`},
 		} {
 			h.SetSite(&Site{Origins: tc.origins})
 			got := l.get("/")
@@ -306,7 +306,7 @@ func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 
 func TestHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		twoAgents(l)
+		startTwoAgents(l)
 		l.addNode("www2", "10.0.0.3:80", "web")
 		hopOf := func(sender, farm string) string {
 			return "Backhand-Hop: " + string(hop.Info{Sender: idOf(sender), Farm: farm, Client: netip.MustParseAddr("192.0.2.7"), Proto: "https"}.Append(nil))
@@ -324,20 +324,20 @@ func TestHop(t *testing.T) {
 			{"malformed", "10.0.0.1", "Backhand-Hop: v1 web", 421, "hop"},
 			{"for a farm that is not served", "10.0.0.1", hopOf("front", "api"), 503, "origin"},
 		} {
-			got := l.sendTo("10.0.0.2:80", tc.from, request("GET", "/", tc.field, "X-Forwarded-For: 192.0.2.7", "Forwarded: for=192.0.2.7", "X-Real-IP: 192.0.2.7"))
+			got := l.sendTo("10.0.0.2:80", tc.from, rawRequest("GET", "/", tc.field, "X-Forwarded-For: 192.0.2.7", "Forwarded: for=192.0.2.7", "X-Real-IP: 192.0.2.7"))
 			if got.StatusCode != tc.status || got.Header.Get("Backhand-Refused") != tc.refused {
 				t.Errorf("%s: %d, refused %q; want %d, %q", tc.what, got.StatusCode, got.Header.Get("Backhand-Refused"), tc.status, tc.refused)
 			}
 			if tc.status != 200 {
 				continue
 			}
-			if d := cmp.Diff([]string{"192.0.2.7"}, field(got.body, "X-Forwarded-For")); d != "" {
+			if d := cmp.Diff([]string{"192.0.2.7"}, echoedHeader(got.body, "X-Forwarded-For")); d != "" {
 				t.Errorf("%s: a hop changed X-Forwarded-For (-want +got):\n%s", tc.what, d)
 			}
-			if d := cmp.Diff([]string{"192.0.2.7"}, field(got.body, "X-Real-Ip")); d != "" {
+			if d := cmp.Diff([]string{"192.0.2.7"}, echoedHeader(got.body, "X-Real-Ip")); d != "" {
 				t.Errorf("%s: a hop changed X-Real-IP (-want +got):\n%s", tc.what, d)
 			}
-			if d := cmp.Diff([]string{"for=192.0.2.7"}, field(got.body, "Forwarded")); d != "" {
+			if d := cmp.Diff([]string{"for=192.0.2.7"}, echoedHeader(got.body, "Forwarded")); d != "" {
 				t.Errorf("%s: a hop changed Forwarded (-want +got):\n%s", tc.what, d)
 			}
 		}
@@ -351,17 +351,17 @@ func TestOneHopOnly(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addNode("www2", "10.0.0.3:80", "web")
-		l.serve("127.0.0.1:8081", named("one"))
-		l.serve("127.0.0.1:8082", named("two"))
-		l.agent("front", frontAddr, l.toWeb("order www1"))
-		s := l.toWeb("order www2")
-		s.Origins = []*Origin{origin("web", "127.0.0.1:8081")}
-		l.agent("www1", "10.0.0.2:80", s)
-		l.agent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8082")}})
+		l.serve("127.0.0.1:8081", respondWithName("one"))
+		l.serve("127.0.0.1:8082", respondWithName("two"))
+		l.serveAgent("front", frontAddr, l.webSite("order www1"))
+		s := l.webSite("order www2")
+		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8081")}
+		l.serveAgent("www1", "10.0.0.2:80", s)
+		l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
 		if got := l.get("/"); got.body != "one" {
 			t.Errorf("a request that came over a hop is served by %q, want one", got.body)
 		}
-		if got := l.sendTo("10.0.0.2:80", clientAddr, request("GET", "/")); got.body != "two" {
+		if got := l.sendTo("10.0.0.2:80", clientAddr, rawRequest("GET", "/")); got.body != "two" {
 			t.Errorf("a request from a client is served by %q, want two", got.body)
 		}
 	})
@@ -386,10 +386,10 @@ func TestHopHeadersDependOnMemberKind(t *testing.T) {
 				w.Header().Set(http.TrailerPrefix+"X-Late", "4")
 			}))
 		}
-		h := l.agent("front", frontAddr, l.toWeb())
+		h := l.serveAgent("front", frontAddr, l.webSite())
 		for _, who := range []string{"direct", "phys", "front"} {
-			s := l.toWeb("order " + who)
-			s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
+			s := l.webSite("order " + who)
+			s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 			h.SetSite(s)
 			got := l.get("/")
 			if got.StatusCode != 503 || strings.Contains(got.body, "Backhand") {
@@ -440,7 +440,7 @@ func TestResponsesPassUnchanged(t *testing.T) {
 				_, _ = w.Write([]byte{0x1f, 0x8b})
 			}
 		}))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		if got := l.get("/plain"); got.Header["Content-Type"] != nil || got.Header.Get("Date")[:3] != "Thu" || got.body != "<html>" {
 			t.Errorf("a response without type comes as %+v", got.Header)
 		}
@@ -465,9 +465,9 @@ func TestRedirect(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.serve("127.0.0.1:8080", named("p"))
-		l.serve("127.0.0.1:8081", named("self"))
-		h := l.agent("front", frontAddr, l.toWeb())
+		l.serve("127.0.0.1:8080", respondWithName("p"))
+		l.serve("127.0.0.1:8081", respondWithName("self"))
+		h := l.serveAgent("front", frontAddr, l.webSite())
 		for _, tc := range []struct {
 			what     string
 			chain    []string
@@ -480,8 +480,8 @@ func TestRedirect(t *testing.T) {
 			{"proxied if the host has a path", []string{"order p", "redirect evil.example/x"}, "", "p"},
 			{"proxied if the host has a space", []string{"order p", "redirect evil.example X"}, "", "p"},
 		} {
-			s := l.toWeb(tc.chain...)
-			s.Origins = []*Origin{origin("web", "127.0.0.1:8081")}
+			s := l.webSite(tc.chain...)
+			s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8081")}
 			h.SetSite(s)
 			got := l.get("/a%7e?b;c")
 			if got.Header.Get("Location") != tc.location || !strings.HasPrefix(got.body, tc.body) || (got.StatusCode == 302) != (tc.location != "") {
@@ -499,8 +499,8 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		goOn := make(chan struct{})
 		l.addPhysical("old", "o", "http://127.0.0.1:8081")
 		l.addPhysical("new", "n", "http://127.0.0.1:8082")
-		l.serve("127.0.0.1:8081", named("old"))
-		l.serve("127.0.0.1:8082", named("new"))
+		l.serve("127.0.0.1:8081", respondWithName("old"))
+		l.serve("127.0.0.1:8082", respondWithName("new"))
 		l.addPhysical("gate", "g", "http://127.0.0.1:8083")
 		l.serve("127.0.0.1:8083", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { <-goOn; _, _ = io.WriteString(w, "late") }))
 		site := func(farm string) *Site {
@@ -508,7 +508,7 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 				Route{Path: "/", Farm: farm, Chain: l.chain()}, Route{Path: "/gate", Farm: "gate", Chain: l.chain()},
 			)}
 		}
-		h := l.agent("front", frontAddr, site("old"))
+		h := l.serveAgent("front", frontAddr, site("old"))
 		slow := make(chan reply, 1)
 		go func() { slow <- l.get("/gate") }()
 		// This request's body arrives after the reload, and so its member is chosen after the
@@ -552,8 +552,8 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 				t.Errorf("Drain: %v", err)
 			}
 		}
-		if l.outcomes() != 3 {
-			t.Errorf("%d outcomes, want 3", l.outcomes())
+		if l.outcomeCount() != 3 {
+			t.Errorf("%d outcomes, want 3", l.outcomeCount())
 		}
 	})
 }
@@ -569,7 +569,7 @@ func TestFailedHandshakesAreLoggedWithRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const addr = "10.0.0.1:443"
 		var log bytes.Buffer
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		h.cfg.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		l.listen(addr, h, ServerConfig{TLS: &tls.Config{}})
 		for _, n := range []int{logBurst + 5, 1} {

@@ -31,22 +31,22 @@ const (
 // pacedMember is a web server with a configurable response time. A request path such as /takes/3s
 // overrides that time.
 type pacedMember struct {
-	takes, status, asked, cancelled atomic.Int64
+	delay, status, requests, cancelled atomic.Int64
 }
 
-func (m *pacedMember) is(takes time.Duration, status int) {
-	m.takes.Store(int64(takes))
+func (m *pacedMember) configure(takes time.Duration, status int) {
+	m.delay.Store(int64(takes))
 	m.status.Store(int64(status))
-	m.asked.Store(0)
+	m.requests.Store(0)
 }
 
-func (m *pacedMember) as(name string) http.HandlerFunc {
+func (m *pacedMember) handler(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		m.asked.Add(1)
+		m.requests.Add(1)
 		_, _ = io.Copy(io.Discard, r.Body)
 		takes, err := time.ParseDuration(strings.TrimPrefix(r.URL.Path, "/takes/"))
 		if err != nil {
-			takes = time.Duration(m.takes.Load())
+			takes = time.Duration(m.delay.Load())
 		}
 		select {
 		case <-time.After(takes):
@@ -62,25 +62,25 @@ func (m *pacedMember) as(name string) http.HandlerFunc {
 	}
 }
 
-// pacedFarm starts a front and n members named m0, m1 and so on. The members have agents if the
-// parameter nodes is true, and are static servers otherwise.
-func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
+// startPacedFarm starts a front and n members named m0, m1 and so on. The members have agents if
+// the parameter nodes is true, and are static servers otherwise.
+func (l *lab) startPacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	members := make([]pacedMember, n)
 	l.addNode("front", frontAddr).Interval = time.Hour // heartbeats never expire
 	for i := range members {
 		name, addr := fmt.Sprint("m", i), fmt.Sprintf("10.0.1.%d:80", i)
-		members[i].is(usualTime, 200)
-		l.serve(addr, members[i].as(name))
+		members[i].configure(usualTime, 200)
+		l.serve(addr, members[i].handler(name))
 		if nodes {
 			l.addNode(name, agentAt(i), "web").Interval = time.Hour
-			l.agent(name, agentAt(i), &Site{Origins: []*Origin{origin("web", addr)}})
+			l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
 		} else {
 			l.addPhysical("web", name, "http://"+addr)
 		}
 	}
 	var seed atomic.Uint64
 	var snap atomic.Pointer[node.Snapshot]
-	front := l.agent("front", frontAddr, s)
+	front := l.serveAgent("front", frontAddr, s)
 	front.cfg.Seed = func() uint64 { return seed.Add(1) }
 	front.cfg.Snapshot = func() *node.Snapshot { // with a stale snapshot, chains would never forget a failure
 		if last := snap.Load(); last == nil || time.Since(last.Taken) > 100*time.Millisecond {
@@ -91,10 +91,10 @@ func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	return members
 }
 
-// The steady method sends n GETs at a fixed rate without waiting for responses, and returns their
+// sendAtRate sends n GETs at a fixed rate without waiting for responses, and returns their
 // outcomes, fastest first.
-func (l *lab) steady(n int, every time.Duration, target string) (all []*Outcome, hedges int) {
-	before := l.outcomes()
+func (l *lab) sendAtRate(n int, every time.Duration, target string) (all []*Outcome, hedges int) {
+	before := l.outcomeCount()
 	var wg sync.WaitGroup
 	for range n {
 		wg.Go(func() { l.get(target) })
@@ -118,9 +118,9 @@ func (l *lab) hedgedSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
-// The earn helper sends fast requests until the front's hedging budget, which grows with each
+// fillHedgeBudget sends fast requests until the front's hedging budget, which grows with each
 // request, allows n hedged requests.
-func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond, "/") }
+func (l *lab) fillHedgeBudget(n int) { l.sendAtRate(n*hedging.Cost, usualTime+time.Millisecond, "/") }
 
 // Hedging must hide one slow member among eleven. The test uses the default balancing chain and
 // sends 200 GETs per second, which normally take 20 ms each.
@@ -144,19 +144,19 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
 					l.reg = candidacy.Builtin()
 					route := Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
-					members := l.pacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
+					members := l.startPacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
 					if tc.takes == blackHole {
-						l.steady(100, time.Millisecond, "/") // opens the connections
+						l.sendAtRate(100, time.Millisecond, "/") // opens the connections
 						l.net.mu.Lock()
-						l.net.dark["10.0.1.0:80"] = true
+						l.net.blackholed["10.0.1.0:80"] = true
 						l.net.mu.Unlock()
 					}
-					members[0].is(tc.takes, 200)
-					all, hedges := l.steady(*hedgeGets, 5*time.Millisecond, "/")
+					members[0].configure(tc.takes, 200)
+					all, hedges := l.sendAtRate(*hedgeGets, 5*time.Millisecond, "/")
 					took := all[int(math.Ceil(tc.part*float64(len(all))))-1].Took
 					failed := len(slices.DeleteFunc(slices.Clone(all), func(o *Outcome) bool { return o.Status == 200 }))
 					t.Logf("of %d GETs %d failed and %d were hedged; %v within %v", len(all), failed, hedges, tc.part, took)
-					reached := int(members[0].asked.Load())
+					reached := int(members[0].requests.Load())
 					t.Logf("%d reached the slow member", reached)
 					switch {
 					case reached > len(all)/100 && tc.takes != 10*usualTime, reached > len(all)/25: // a few requests reach it before it is known to be slow
@@ -198,10 +198,10 @@ func TestHedgeWinner(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				m := l.pacedFarm(3, false, l.hedgedSite("order m0 m1 m2"))
-				l.earn(2)
-				m[0].is(tc.first.takes, tc.first.status)
-				m[1].is(tc.second.takes, tc.second.status)
+				m := l.startPacedFarm(3, false, l.hedgedSite("order m0 m1 m2"))
+				l.fillHedgeBudget(2)
+				m[0].configure(tc.first.takes, tc.first.status)
+				m[1].configure(tc.second.takes, tc.second.status)
 				r, o := l.get("/"), l.outcome()
 				a, b := l.liveOf("web", "m0"), l.liveOf("web", "m1")
 				got := fmt.Sprintf("%d %s after %v, %s, %d attempts, failed %d %d, cancelled %d %d", r.StatusCode, o.Member.Name, o.Took.Round(ms), o.Hedge,
@@ -218,11 +218,11 @@ func TestHedgeWinner(t *testing.T) {
 // leaks.
 func TestHedgeAndFirstAttemptRespondTogether(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		m := l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		for range 10 {
-			m[0].is(usualTime, 200)
-			l.earn(1)
-			m[0].is(hedging.FirstCheckDelay+usualTime-50*time.Microsecond, 200) // the liveness check of an idle pipe takes 50 µs
+			m[0].configure(usualTime, 200)
+			l.fillHedgeBudget(1)
+			m[0].configure(hedging.FirstCheckDelay+usualTime-50*time.Microsecond, 200) // the liveness check of an idle pipe takes 50 µs
 			r, o := l.get("/"), l.outcome()
 			if o.Hedge == "" || r.body != o.Member.Name || l.liveOf("web", "m0").Outstanding() != 0 || l.liveOf("web", "m1").Outstanding() != 0 {
 				t.Fatalf("%q: %+v", r.body, o)
@@ -234,10 +234,10 @@ func TestHedgeAndFirstAttemptRespondTogether(t *testing.T) {
 func TestDisconnectEndsBothAttempts(t *testing.T) {
 	for _, first := range []time.Duration{forEver, 200 * time.Millisecond} {
 		inLab(t, func(t *testing.T, l *lab) {
-			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
-			l.earn(1)
-			m[0].is(first, 500)
-			m[1].is(forEver, 200)
+			m := l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
+			l.fillHedgeBudget(1)
+			m[0].configure(first, 500)
+			m[1].configure(forEver, 200)
 			c := l.conn(clientAddr, frontAddr)
 			_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			time.Sleep(time.Second)
@@ -256,19 +256,19 @@ func TestWhichRequestsAreHedged(t *testing.T) {
 		tries               int
 		want                bool
 	}{
-		{"a GET", "bySession", request("GET", "/"), 0, true},
-		{"a HEAD", "bySession", request("HEAD", "/"), 0, true},
-		{"hashed by path", "byHash path", request("GET", "/"), 0, true},
-		{"no POST", "bySession", request("POST", "/"), 0, false},
-		{"no DELETE", "bySession", request("DELETE", "/"), 0, false},
-		{"GET with a body", "bySession", request("GET", "/", "Content-Length: 2") + "hi", 0, false},
-		{"upgrade", "bySession", request("GET", "/", "Connection: upgrade", "Upgrade: websocket"), 0, false},
-		{"sticky session", "bySession", request("GET", "/", "Cookie: PHPSESSID=0a000100"), 0, false},
-		{"hashed by client", "byHash client", request("GET", "/"), 0, false},
-		{"hashed by cookie", "byHash cookie:a", request("GET", "/", "Cookie: a=b"), 0, false},
-		{"NTLM authentication", "bySession", request("GET", "/", "Authorization: NTLM abcd"), 0, false},
-		{"routing cookie", "bySession", request("GET", "/", "Cookie: athena=STAY"), 0, false},
-		{"only one try", "bySession", request("GET", "/"), 1, false},
+		{"a GET", "bySession", rawRequest("GET", "/"), 0, true},
+		{"a HEAD", "bySession", rawRequest("HEAD", "/"), 0, true},
+		{"hashed by path", "byHash path", rawRequest("GET", "/"), 0, true},
+		{"no POST", "bySession", rawRequest("POST", "/"), 0, false},
+		{"no DELETE", "bySession", rawRequest("DELETE", "/"), 0, false},
+		{"GET with a body", "bySession", rawRequest("GET", "/", "Content-Length: 2") + "hi", 0, false},
+		{"upgrade", "bySession", rawRequest("GET", "/", "Connection: upgrade", "Upgrade: websocket"), 0, false},
+		{"sticky session", "bySession", rawRequest("GET", "/", "Cookie: PHPSESSID=0a000100"), 0, false},
+		{"hashed by client", "byHash client", rawRequest("GET", "/"), 0, false},
+		{"hashed by cookie", "byHash cookie:a", rawRequest("GET", "/", "Cookie: a=b"), 0, false},
+		{"NTLM authentication", "bySession", rawRequest("GET", "/", "Authorization: NTLM abcd"), 0, false},
+		{"routing cookie", "bySession", rawRequest("GET", "/", "Cookie: athena=STAY"), 0, false},
+		{"only one try", "bySession", rawRequest("GET", "/"), 1, false},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.reg = candidacy.Builtin()
@@ -278,13 +278,13 @@ func TestWhichRequestsAreHedged(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			m := l.pacedFarm(2, false, s)
-			l.earn(1)
-			l.send(request(strings.Fields(tc.request)[0], "/")) // records a normal latency for this method too
-			m[0].is(5*time.Second, 200)
-			m[1].is(5*time.Second, 200)
+			m := l.startPacedFarm(2, false, s)
+			l.fillHedgeBudget(1)
+			l.send(rawRequest(strings.Fields(tc.request)[0], "/")) // records a normal latency for this method too
+			m[0].configure(5*time.Second, 200)
+			m[1].configure(5*time.Second, 200)
 			r := l.send(strings.Replace(tc.request, "STAY", stay, 1))
-			if asked := m[0].asked.Load() + m[1].asked.Load(); r.StatusCode != 200 || (asked == 2) != tc.want {
+			if asked := m[0].requests.Load() + m[1].requests.Load(); r.StatusCode != 200 || (asked == 2) != tc.want {
 				t.Errorf("%s: %d, and %d members were asked", tc.name, r.StatusCode, asked)
 			}
 		})
@@ -293,12 +293,12 @@ func TestWhichRequestsAreHedged(t *testing.T) {
 
 func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		m := l.pacedFarm(5, false, l.hedgedSite("shuffle"))
-		l.earn(4)
+		m := l.startPacedFarm(5, false, l.hedgedSite("shuffle"))
+		l.fillHedgeBudget(4)
 		for i := range m {
-			m[i].is(2*time.Second, 200)
+			m[i].configure(2*time.Second, 200)
 		}
-		if _, hedges := l.steady(300, 10*time.Millisecond, "/"); hedges > 0 {
+		if _, hedges := l.sendAtRate(300, 10*time.Millisecond, "/"); hedges > 0 {
 			t.Errorf("got %d hedges", hedges)
 		}
 	})
@@ -306,10 +306,10 @@ func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 
 func TestSlowPageDoesNotMarkMemberSlow(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
-		l.earn(4)
+		l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		l.fillHedgeBudget(4)
 		go l.get("/takes/1s")
-		if _, hedges := l.steady(120, 10*time.Millisecond, "/"); hedges > 0 {
+		if _, hedges := l.sendAtRate(120, 10*time.Millisecond, "/"); hedges > 0 {
 			t.Errorf("got %d hedges at a member that still serves other requests, want 0", hedges)
 		}
 	})
@@ -317,11 +317,11 @@ func TestSlowPageDoesNotMarkMemberSlow(t *testing.T) {
 
 func TestIdleMemberIsNotMistakenForStalled(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		// Simulate long polls: the first request is slow, and some later ones are fast.
 		for _, path := range []string{"/takes/3s", "/takes/1ms", "/takes/2ms", "/takes/4s"} {
-			l.earn(1)
-			_, hedges := l.steady(1, 0, path)
+			l.fillHedgeBudget(1)
+			_, hedges := l.sendAtRate(1, 0, path)
 			if overdue := l.liveOf("web", "m0").Overdue(time.Now()); hedges+overdue > 0 {
 				t.Errorf("%s: %d hedges, %d overdue", path, hedges, overdue)
 			}
@@ -331,10 +331,10 @@ func TestIdleMemberIsNotMistakenForStalled(t *testing.T) {
 
 func TestPathTimeIsNotLearnedFromWinningCopy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
-		l.earn(5)
-		m[0].is(400*time.Millisecond, 200) // m1 stays fast, as if m0 had filled a shared cache
-		if _, hedges := l.steady(5, time.Second, "/"); hedges != 1 {
+		m := l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		l.fillHedgeBudget(5)
+		m[0].configure(400*time.Millisecond, 200) // m1 stays fast, as if m0 had filled a shared cache
+		if _, hedges := l.sendAtRate(5, time.Second, "/"); hedges != 1 {
 			t.Errorf("%d hedges, want only the first request to be hedged", hedges)
 		}
 	})
@@ -344,13 +344,13 @@ func TestLaggingMemberIsAvoidedUntilItRecovers(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.reg = candidacy.Builtin()
-			m := l.pacedFarm(3, false, l.toWeb(candidacy.DefaultChain()...))
+			m := l.startPacedFarm(3, false, l.webSite(candidacy.DefaultChain()...))
 			share := func(takes time.Duration) int64 {
-				m[0].is(takes, 200)
+				m[0].configure(takes, 200)
 				for i := range 300 {
-					l.send(request(method, fmt.Sprint("/item/", i)))
+					l.send(rawRequest(method, fmt.Sprint("/item/", i)))
 				}
-				return m[0].asked.Load()
+				return m[0].requests.Load()
 			}
 			before, during, after := share(usualTime), share(time.Second), share(usualTime)
 			if before < 70 || during > 45 || after < 35 || l.liveOf("web", "m0").Failed() > 0 {
@@ -363,11 +363,11 @@ func TestLaggingMemberIsAvoidedUntilItRecovers(t *testing.T) {
 func TestHedgesStayWithinBudget(t *testing.T) {
 	for pause, want := range map[time.Duration]int{0: 3, time.Minute: 0} {
 		inLab(t, func(t *testing.T, l *lab) {
-			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
-			l.earn(3)
+			m := l.startPacedFarm(2, false, l.hedgedSite("order m0 m1"))
+			l.fillHedgeBudget(3)
 			time.Sleep(pause)
-			m[0].is(5*time.Second, 200)
-			if _, hedges := l.steady(20, 30*time.Millisecond, "/"); hedges != want {
+			m[0].configure(5*time.Second, 200)
+			if _, hedges := l.sendAtRate(20, 30*time.Millisecond, "/"); hedges != want {
 				t.Errorf("%v after 150 answers: %d hedges, want %d", pause, hedges, want)
 			}
 		})
@@ -377,16 +377,16 @@ func TestHedgesStayWithinBudget(t *testing.T) {
 func TestHedgeAtLocalOriginIsCountedOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var m pacedMember
-		m.is(usualTime, 200)
-		l.serve(originAt(1), m.as("p"))
-		l.serve(originAt(0), named("own"))
+		m.configure(usualTime, 200)
+		l.serve(originAt(1), m.handler("p"))
+		l.serve(originAt(0), respondWithName("own"))
 		l.addPhysical("web", "p", "http://"+originAt(1))
 		l.addNode("front", frontAddr, "web")
-		s, own := l.hedgedSite("order p front"), origin("web", originAt(0))
+		s, own := l.hedgedSite("order p front"), newTestOrigin("web", originAt(0))
 		s.Origins = []*Origin{own}
-		l.agent("front", frontAddr, s)
-		l.earn(1)
-		m.is(forEver, 200)
+		l.serveAgent("front", frontAddr, s)
+		l.fillHedgeBudget(1)
+		m.configure(forEver, 200)
 		r, o := l.get("/"), l.outcome()
 		if n := own.Meter.Load(time.Now()).InFlight; r.body != "own" || !o.Self || o.Hedge != hedgeWon || n != 0 {
 			t.Errorf("got %q with %v in flight at the origin: %+v", r.body, n, o)
@@ -397,11 +397,11 @@ func TestHedgeAtLocalOriginIsCountedOnce(t *testing.T) {
 func TestHedgePrefersBusyMemberToStalledOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
-		l.rawMember(deadAddr, swallows)
+		l.serveConns(deadAddr, neverRespond)
 		a.front.SetSite(l.hedgedSite("order www1 www2 dead", "limit 1 8"))
-		l.earn(1)
-		a.busy(1, 2)
-		a.busy(2, 2)
+		l.fillHedgeBudget(1)
+		a.holdRequests(1, 2)
+		a.holdRequests(2, 2)
 		got, o := l.get("/"), l.outcome()
 		if got.body != "www1 0" || o.Refusals != 2 || o.Hedge != hedgeWon || o.Took > time.Second {
 			t.Errorf("%q after %v and %d refusals, hedge %q", got.body, o.Took, o.Refusals, o.Hedge)

@@ -113,14 +113,14 @@ type http3Lab struct {
 func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Site), f func(t *testing.T, l *http3Lab)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, member)
+		l.serve(localOriginAddr, member)
 		site := &Site{
-			Origins: []*Origin{origin("web", ownAddr)}, StatusPath: "/status/", Status: named("status"), ClientIdle: 10 * time.Second,
+			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
 		}
 		if edit != nil {
 			edit(site)
 		}
-		f(t, l.withHTTP3(l.agent("front", frontAddr, site)))
+		f(t, l.withHTTP3(l.serveAgent("front", frontAddr, site)))
 	})
 }
 

@@ -13,20 +13,20 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// mode is a stage in the rollout of signing keys to a cluster.
-type mode int
+// signingMode is a stage in the rollout of signing keys to a cluster.
+type signingMode int
 
 const (
-	receiveOnly mode = iota // does not sign; accepts unsigned messages
-	permissive              // signs; accepts unsigned messages
-	enforce                 // signs; rejects unsigned messages
+	receiveOnly signingMode = iota // does not sign; accepts unsigned messages
+	permissive                     // signs; accepts unsigned messages
+	enforce                        // signs; rejects unsigned messages
 )
 
-// The keyed type is a Proof for tests. It signs all fields of a Claim (the signed parts of a
+// testSigner is a Proof for tests. It signs all fields of a Claim (the signed parts of a
 // message) with HMAC-SHA256 and a single key. Unlike real signatures, which are tied to heartbeats,
 // its signatures never expire.
-type keyed struct {
-	mode   mode
+type testSigner struct {
+	mode   signingMode
 	states sync.Pool // of *macState
 }
 
@@ -37,20 +37,20 @@ type macState struct {
 	line []byte
 }
 
-func newKeyed(secret string, m mode) *keyed {
-	k := &keyed{mode: m}
+func newTestSigner(secret string, m signingMode) *testSigner {
+	k := &testSigner{mode: m}
 	k.states.New = func() any { return &macState{mac: hmac.New(sha256.New, []byte(secret))} }
 	return k
 }
 
-func (k *keyed) Append(dst []byte, c *Claim) []byte {
+func (k *testSigner) Append(dst []byte, c *Claim) []byte {
 	if k.mode == receiveOnly {
 		return dst
 	}
 	return k.sign(dst, c)
 }
 
-func (k *keyed) sign(dst []byte, c *Claim) []byte {
+func (k *testSigner) sign(dst []byte, c *Claim) []byte {
 	s := k.states.Get().(*macState)
 	defer k.states.Put(s)
 	s.text = append(s.text[:0], "request"...)
@@ -73,7 +73,7 @@ var (
 	errForged   = errors.New("the proof is wrong")
 )
 
-func (k *keyed) Check(line string, c *Claim) error {
+func (k *testSigner) Check(line string, c *Claim) error {
 	if line == "" {
 		if k.mode == enforce {
 			return errUnsigned
@@ -91,10 +91,10 @@ func (k *keyed) Check(line string, c *Claim) error {
 	return nil
 }
 
-func (k *keyed) proofOf(c Claim) string { return string(k.sign(nil, &c)) }
+func (k *testSigner) signature(c Claim) string { return string(k.sign(nil, &c)) }
 
-// keyedNow is a Proof for tests that reports every signature as fresh, that is, newer than the
+// freshSigner is a Proof for tests that reports every signature as fresh, that is, newer than the
 // sender's last known heartbeat.
-type keyedNow struct{ *keyed }
+type freshSigner struct{ *testSigner }
 
-func (k keyedNow) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }
+func (k freshSigner) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }

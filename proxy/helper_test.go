@@ -28,15 +28,15 @@ import (
 // memNet is an in-memory network. A dial is refused if the address has no listener, and times out
 // if the address is in the map named dark.
 type memNet struct {
-	mu        sync.Mutex
-	listeners map[string]*memListener
-	dark      map[string]bool
-	port      uint16
-	dials     map[string]int
+	mu         sync.Mutex
+	listeners  map[string]*memListener
+	blackholed map[string]bool
+	port       uint16
+	dials      map[string]int
 }
 
 func newMemNet() *memNet {
-	return &memNet{listeners: map[string]*memListener{}, dark: map[string]bool{}, dials: map[string]int{}, port: 40000}
+	return &memNet{listeners: map[string]*memListener{}, blackholed: map[string]bool{}, dials: map[string]int{}, port: 40000}
 }
 
 func (n *memNet) listen(addr string) *memListener {
@@ -49,7 +49,7 @@ func (n *memNet) listen(addr string) *memListener {
 
 func (n *memNet) dial(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 	n.mu.Lock()
-	l, dark := n.listeners[addr], n.dark[addr]
+	l, dark := n.listeners[addr], n.blackholed[addr]
 	n.port++
 	n.dials[addr]++
 	local := netip.AddrPortFrom(from, n.port)
@@ -76,7 +76,7 @@ func (n *memNet) dial(ctx context.Context, from netip.Addr, addr string) (net.Co
 	}
 }
 
-func (n *memNet) dialled(addr string) int {
+func (n *memNet) dialCount(addr string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dials[addr]
@@ -111,18 +111,18 @@ func (c *memConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remot
 
 // lab is a test cluster on an in-memory network, inside a synctest bubble.
 type lab struct {
-	t       *testing.T
-	net     *memNet
-	reg     *candidacy.Registry
-	live    *node.LiveSet
-	nodes   []*node.Node
-	phys    []node.Physical
-	farms   []node.FarmInfo
-	mu      sync.Mutex
-	done    []*Outcome          // outcomes of the front's requests
-	last    map[string]*Outcome // the last one of each agent, by name
-	handler map[string]*Handler // by name
-	proofs  map[string]Proof    // by agent name; agents without an entry have no keys
+	t             *testing.T
+	net           *memNet
+	reg           *candidacy.Registry
+	live          *node.LiveSet
+	nodes         []*node.Node
+	staticServers []node.Physical
+	farms         []node.FarmInfo
+	mu            sync.Mutex
+	done          []*Outcome          // outcomes of the front's requests
+	last          map[string]*Outcome // the last one of each agent, by name
+	handler       map[string]*Handler // by name
+	proofs        map[string]Proof    // by agent name; agents without an entry have no keys
 }
 
 // inLab runs a test in a synctest bubble with its own in-memory network.
@@ -235,9 +235,9 @@ func (l *lab) routes(list ...Route) *Routes {
 	return rs
 }
 
-// toWeb returns a site with one route, which sends all requests to the farm web and balances them
+// webSite returns a site with one route, which sends all requests to the farm web and balances them
 // with the given steps.
-func (l *lab) toWeb(steps ...string) *Site {
+func (l *lab) webSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
 
@@ -261,17 +261,17 @@ func (l *lab) addNode(name, addr string, farms ...string) *node.Node {
 }
 
 func (l *lab) addPhysical(farm, name, rawURL string) {
-	l.phys = append(l.phys, node.Physical{Farm: farm, Name: name, URL: mustURL(rawURL)})
+	l.staticServers = append(l.staticServers, node.Physical{Farm: farm, Name: name, URL: mustURL(rawURL)})
 }
 
-// The farm helper returns a FarmInfo with the given state. The parameter off is the fallback for
+// farmInfo returns a FarmInfo with the given state. The parameter off is the fallback for
 // when the farm is disabled, and the parameter down for when it is unhealthy. A fallback is a farm
 // name, a URL or empty.
-func farm(name string, is node.Standing, off, down string) node.FarmInfo {
-	return node.FarmInfo{Name: name, Standing: is, Forwards: forwards(off, down)}
+func farmInfo(name string, is node.Standing, off, down string) node.FarmInfo {
+	return node.FarmInfo{Name: name, Standing: is, Forwards: parseFallbacks(off, down)}
 }
 
-func forwards(off, down string) node.Forwards {
+func parseFallbacks(off, down string) node.Forwards {
 	to := func(s string) node.Forward {
 		if strings.Contains(s, "://") {
 			return node.Forward{URL: mustURL(s)}
@@ -281,13 +281,13 @@ func forwards(off, down string) node.Forwards {
 	return node.Forwards{Off: to(off), Down: to(down)}
 }
 
-// The see method sets the named agent's view of the cluster: its farms, and the states of its
+// setView sets the named agent's view of the cluster: its farms, and the states of its
 // static servers. Servers that are not listed are healthy.
-func (l *lab) see(name string, farms []node.FarmInfo, standing map[string]node.Standing) {
+func (l *lab) setView(name string, farms []node.FarmInfo, standing map[string]node.Standing) {
 	l.farms = farms
-	l.phys = slices.Clone(l.phys)
-	for i := range l.phys {
-		l.phys[i].Standing = standing[l.phys[i].Name]
+	l.staticServers = slices.Clone(l.staticServers)
+	for i := range l.staticServers {
+		l.staticServers[i].Standing = standing[l.staticServers[i].Name]
 	}
 	snap := l.snapshot(name)
 	synctest.Wait()
@@ -311,7 +311,7 @@ func (l *lab) snapshot(self string) *node.Snapshot {
 		live = node.NewLiveSet()
 	}
 	return node.NewSnapshot(node.Parts{
-		Taken: time.Now(), Self: idOf(self), Nodes: slices.Clone(l.nodes), Physicals: l.phys, Farms: l.farms, Live: live,
+		Taken: time.Now(), Self: idOf(self), Nodes: slices.Clone(l.nodes), Physicals: l.staticServers, Farms: l.farms, Live: live,
 	})
 }
 
@@ -326,8 +326,8 @@ func (l *lab) liveOf(farm, name string) *node.Live {
 	return nil
 }
 
-// agent creates a Handler for the named node and serves it at addr.
-func (l *lab) agent(name, addr string, s *Site) *Handler {
+// serveAgent creates a Handler for the named node and serves it at addr.
+func (l *lab) serveAgent(name, addr string, s *Site) *Handler {
 	snap := l.snapshot(name)
 	h := New(Config{
 		Self: idOf(name), Snapshot: func() *node.Snapshot { return snap },
@@ -376,8 +376,8 @@ func (l *lab) serve(addr string, h http.Handler) *http.Server {
 	return srv
 }
 
-// origin returns an Origin for the farm at addr, with a load meter.
-func origin(farm, addr string) *Origin {
+// newTestOrigin returns an Origin for the farm at addr, with a load meter.
+func newTestOrigin(farm, addr string) *Origin {
 	return &Origin{Farm: farm, URL: mustURL("http://" + addr), Meter: node.NewMeter(4, time.Now())}
 }
 
@@ -393,7 +393,7 @@ func (l *lab) outcome() *Outcome {
 	return l.done[len(l.done)-1]
 }
 
-func (l *lab) outcomes() int {
+func (l *lab) outcomeCount() int {
 	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -457,14 +457,14 @@ func (l *lab) read(c net.Conn, method string) reply {
 // get sends a GET to the front.
 func (l *lab) get(target string, fields ...string) reply {
 	l.t.Helper()
-	return l.send(request("GET", target, fields...))
+	return l.send(rawRequest("GET", target, fields...))
 }
 
-func request(method, target string, fields ...string) string {
-	return fmt.Sprintf("%s %s HTTP/1.1\nHost: example.com\n%s\n", method, target, lines(fields))
+func rawRequest(method, target string, fields ...string) string {
+	return fmt.Sprintf("%s %s HTTP/1.1\nHost: example.com\n%s\n", method, target, joinLines(fields))
 }
 
-func lines(fields []string) string {
+func joinLines(fields []string) string {
 	s := ""
 	for _, f := range fields {
 		s += f + "\n"
@@ -472,8 +472,8 @@ func lines(fields []string) string {
 	return s
 }
 
-// The named helper returns a handler whose response body is the given name.
-func named(name string) http.HandlerFunc {
+// respondWithName returns a handler whose response body is the given name.
+func respondWithName(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, name)
@@ -491,9 +491,9 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, strings.ReplaceAll(b.String(), "\r\n", "\n"))
 }
 
-// The field helper returns the values of the named request header in a response body from the echo
+// echoedHeader returns the values of the named request header in a response body from the echo
 // handler.
-func field(text, name string) []string {
+func echoedHeader(text, name string) []string {
 	var out []string
 	for l := range strings.SplitSeq(text, "\n") {
 		if v, ok := strings.CutPrefix(l, name+": "); ok {

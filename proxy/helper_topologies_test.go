@@ -16,28 +16,29 @@ import (
 	"backhand/proxy"
 )
 
-// The ways map lists the topologies to test. Each function starts one or two agents in front of a
+// topologies lists the topologies to test. Each function starts one or two agents in front of a
 // web server, over real sockets.
-var ways = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
-	"one agent":  oneAgent,
-	"two agents": twoAgents,
+var topologies = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
+	"one agent":  startOneAgent,
+	"two agents": startTwoAgents,
 }
 
-// oneAgent starts a front whose local origin is the given server.
-func oneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
+// startOneAgent starts a front whose local origin is the given server.
+func startOneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
-	runAgent(t, "front", ln, cfg, nil, &proxy.Site{Origins: []*proxy.Origin{ownOrigin(server)}})
+	runAgent(t, "front", ln, cfg, nil, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
 	return ln.Addr().String()
 }
 
-// twoAgents starts a front that forwards to a member's agent, whose origin is the given server.
-func twoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
+// startTwoAgents starts a front that forwards to a member's agent, whose origin is the given
+// server.
+func startTwoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
 	agent := func(name string, ln net.Listener, farms ...node.Service) *node.Node {
 		return &node.Node{
-			ID: named(name), Name: name, Addr: netip.MustParseAddrPort(ln.Addr().String()), State: node.Up, Interval: time.Minute,
+			ID: nodeID(name), Name: name, Addr: netip.MustParseAddrPort(ln.Addr().String()), State: node.Up, Interval: time.Minute,
 			Heard: time.Now(), Services: farms,
 		}
 	}
@@ -51,16 +52,16 @@ func twoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 		t.Fatal(err)
 	}
 	runAgent(t, "front", front, cfg, nodes, &proxy.Site{Routes: routes})
-	runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{ownOrigin(server)}})
+	runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
 	return front.Addr().String()
 }
 
-func named(name string) (id node.ID) {
+func nodeID(name string) (id node.ID) {
 	copy(id[:], name)
 	return id
 }
 
-func ownOrigin(server *url.URL) *proxy.Origin {
+func localOrigin(server *url.URL) *proxy.Origin {
 	return &proxy.Origin{Farm: "web", URL: server, Meter: node.NewMeter(4, time.Now())}
 }
 
@@ -76,9 +77,9 @@ func listenAt(t *testing.T, addr string) net.Listener {
 // runAgent runs an agent with the given node name on the listener ln until the test ends.
 func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) {
 	t.Helper()
-	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: named(name), Nodes: nodes, Live: node.NewLiveSet()})
+	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: nodeID(name), Nodes: nodes, Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{
-		Self: named(name), Snapshot: func() *node.Snapshot { return snap },
+		Self: nodeID(name), Snapshot: func() *node.Snapshot { return snap },
 		LocalAddr: netip.MustParseAddrPort(ln.Addr().String()).Addr,
 		Accept:    netip.MustParsePrefix("127.0.0.0/8").Contains,
 	}, s)
@@ -86,7 +87,7 @@ func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() {
 		_ = srv.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 		defer cancel()
 		if err := h.Drain(ctx); err != nil {
 			t.Errorf("%s: %v", name, err)

@@ -39,7 +39,7 @@ func newHoldFarm(l *lab, kind string) *holdFarm {
 	switch kind {
 	case "self", "default":
 		l.addNode("front", frontAddr, "web")
-		if f.site.Origins = []*Origin{origin("web", heldOrigin)}; kind == "default" {
+		if f.site.Origins = []*Origin{newTestOrigin("web", heldOrigin)}; kind == "default" {
 			route.Farm, route.Chain = "", nil
 		}
 	case "static":
@@ -49,10 +49,10 @@ func newHoldFarm(l *lab, kind string) *holdFarm {
 	case "agent":
 		l.addNode("m", "10.0.0.2:80", "web")
 		l.addNode("front", frontAddr)
-		l.agent("m", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", heldOrigin)}})
+		l.serveAgent("m", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", heldOrigin)}})
 	}
 	f.site.Routes = l.routes(route)
-	f.front = l.agent("front", frontAddr, f.site)
+	f.front = l.serveAgent("front", frontAddr, f.site)
 	f.publish()
 	f.front.cfg.Snapshot = f.snap.Load
 	return f
@@ -61,8 +61,8 @@ func newHoldFarm(l *lab, kind string) *holdFarm {
 func (f *holdFarm) publish() { f.snap.Store(f.snapshot("front")) }
 
 func (f *holdFarm) setDraining(draining bool) {
-	if len(f.phys) > 0 {
-		f.phys[0].Standing.Drain = draining
+	if len(f.staticServers) > 0 {
+		f.staticServers[0].Standing.Drain = draining
 	} else {
 		n := *f.nodes[0]
 		if n.State = node.Up; draining {
@@ -95,13 +95,13 @@ func countBody(w http.ResponseWriter, r *http.Request) {
 }
 
 func postOf(size int) string {
-	return request("POST", "/", fmt.Sprint("Content-Length: ", size)) + strings.Repeat("x", size)
+	return rawRequest("POST", "/", fmt.Sprint("Content-Length: ", size)) + strings.Repeat("x", size)
 }
 
 func TestHoldCoversRestart(t *testing.T) {
 	for _, kind := range append([]string{"self", "default"}, memberKinds...) {
 		for _, drains := range []bool{false, true} {
-			for size, req := range map[int]string{0: request("GET", "/"), 10: postOf(10), 200_000: postOf(200_000)} {
+			for size, req := range map[int]string{0: rawRequest("GET", "/"), 10: postOf(10), 200_000: postOf(200_000)} {
 				t.Run(fmt.Sprint(kind, " ", drains, " ", size), func(t *testing.T) {
 					inLab(t, func(t *testing.T, l *lab) {
 						f := newHoldFarm(l, kind)
@@ -158,7 +158,7 @@ func TestHoldCoversWebSocketHandshake(t *testing.T) {
 	for _, kind := range []string{"self", "agent"} {
 		inLab(t, func(t *testing.T, l *lab) {
 			f := newHoldFarm(l, kind)
-			done := f.start(request("GET", "/", "Connection: upgrade", "Upgrade: websocket"))
+			done := f.start(rawRequest("GET", "/", "Connection: upgrade", "Upgrade: websocket"))
 			f.wantHeld(1)
 			l.serve(heldOrigin, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				c, _, _ := http.NewResponseController(w).Hijack()
@@ -180,16 +180,16 @@ func TestHoldPrecedesFallbacks(t *testing.T) {
 		want   string
 		held   time.Duration
 	}{
-		{"refuses", farm("web", node.Standing{}, "", ""), false, "502", holdTime},
-		{"drained", farm("web", node.Standing{}, "", ""), true, "503", holdTime},
-		{"forward_down", farm("web", node.Standing{}, "", "spare"), false, "200", holdTime},
-		{"forward_off", farm("web", node.Standing{}, "spare", ""), true, "200", holdTime},
-		{"farm is off", farm("web", node.Standing{Off: true}, "spare", ""), false, "200", 0},
+		{"refuses", farmInfo("web", node.Standing{}, "", ""), false, "502", holdTime},
+		{"drained", farmInfo("web", node.Standing{}, "", ""), true, "503", holdTime},
+		{"forward_down", farmInfo("web", node.Standing{}, "", "spare"), false, "200", holdTime},
+		{"forward_off", farmInfo("web", node.Standing{}, "spare", ""), true, "200", holdTime},
+		{"farm is off", farmInfo("web", node.Standing{Off: true}, "spare", ""), false, "200", 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			f := newHoldFarm(l, "static")
 			l.addPhysical("spare", "s", "http://10.0.0.3:80")
-			l.serve("10.0.0.3:80", named("spare"))
+			l.serve("10.0.0.3:80", respondWithName("spare"))
 			l.farms = []node.FarmInfo{tt.farm}
 			f.setDraining(tt.drains)
 			res, o := l.get("/"), l.outcome()
@@ -218,7 +218,7 @@ func TestHoldIgnoresChainThatRejectsUsableMember(t *testing.T) {
 
 func TestHoldKeepsRetryRulesOfSentRequests(t *testing.T) {
 	for _, kind := range []string{"self", "static", "agent"} {
-		for req, want := range map[string]int64{postOf(10): 1, request("GET", "/"): 2} {
+		for req, want := range map[string]int64{postOf(10): 1, rawRequest("GET", "/"): 2} {
 			inLab(t, func(t *testing.T, l *lab) {
 				newHoldFarm(l, kind)
 				var received atomic.Int64
@@ -241,12 +241,12 @@ func TestHoldReleasesGraduallyInOrder(t *testing.T) {
 		const n = 30
 		var replies []<-chan reply
 		for i := range n {
-			replies = append(replies, f.start(request("GET", fmt.Sprintf("/%02d", i))))
+			replies = append(replies, f.start(rawRequest("GET", fmt.Sprintf("/%02d", i))))
 			time.Sleep(7 * time.Millisecond)
 		}
-		before := l.net.dialled(heldOrigin)
-		if time.Sleep(time.Second); l.net.dialled(heldOrigin)-before > 11 {
-			t.Errorf("%d probes in a second", l.net.dialled(heldOrigin)-before)
+		before := l.net.dialCount(heldOrigin)
+		if time.Sleep(time.Second); l.net.dialCount(heldOrigin)-before > 11 {
+			t.Errorf("%d probes in a second", l.net.dialCount(heldOrigin)-before)
 		}
 		if f.wantHeld(n); !strings.Contains(fmt.Sprint(f.front.Findings()), "(30 now)") {
 			t.Errorf("findings: %v", f.front.Findings())
@@ -274,7 +274,7 @@ func TestHoldReleasesGraduallyInOrder(t *testing.T) {
 func TestHoldEndsWhenClientLeaves(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "static")
-		for _, req := range []string{request("GET", "/"), postOf(10)} {
+		for _, req := range []string{rawRequest("GET", "/"), postOf(10)} {
 			c := l.conn(clientAddr, frontAddr)
 			fmt.Fprint(c, strings.ReplaceAll(req, "\n", "\r\n"))
 			f.wantHeld(1)
@@ -309,7 +309,7 @@ func TestHoldSeesReload(t *testing.T) {
 func TestHoldAppliesNewBodyLimitToChunkedBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "static")
-		done := f.start(request("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
+		done := f.start(rawRequest("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
 		f.wantHeld(1)
 		f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("shuffle"), Rules: Rules{MaxBody: 5}})})
 		l.serve(heldOrigin, http.HandlerFunc(countBody))
@@ -326,7 +326,7 @@ func TestHoldIsBounded(t *testing.T) {
 			f.front.SetRoom(room)
 			var replies []<-chan reply
 			for range 3 {
-				replies = append(replies, f.start(request("GET", "/")))
+				replies = append(replies, f.start(rawRequest("GET", "/")))
 			}
 			if res := l.get("/"); res.StatusCode != 502 || l.outcome().Hold != "full" {
 				t.Errorf("%+v: status %d, outcome %+v", room, res.StatusCode, l.outcome())

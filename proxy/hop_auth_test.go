@@ -23,28 +23,28 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// The onTheWay type is a man in the middle between a front and an agent. It edits the headers of
+// interceptor is a man in the middle between a front and an agent. It edits the headers of
 // the messages that pass through it.
-type onTheWay struct {
+type interceptor struct {
 	to                string // address to forward requests to
 	request, response func(head string) string
 }
 
-func (l *lab) between(addr string, w *onTheWay) {
-	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
+func (l *lab) intercept(addr string, w *interceptor) {
+	l.serveConns(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 		onward, err := l.net.dial(context.Background(), netip.MustParseAddr("10.0.0.1"), w.to)
 		if err != nil {
 			return
 		}
 		defer onward.Close()
 		back := bufio.NewReader(onward)
-		for passOn(onward, r, w.request) == nil && passOn(c, back, w.response) == nil {
+		for relayMessage(onward, r, w.request) == nil && relayMessage(c, back, w.response) == nil {
 		}
 	})
 }
 
-// passOn forwards a message with edited headers. The body keeps its original length.
-func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
+// relayMessage forwards a message with edited headers. The body keeps its original length.
+func relayMessage(to io.Writer, from *bufio.Reader, edit func(string) string) error {
 	head := ""
 	for !strings.HasSuffix(head, "\r\n\r\n") {
 		line, err := from.ReadString('\n')
@@ -68,9 +68,9 @@ func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
 	return err
 }
 
-// The replaced helper returns a function that replaces a pattern in a header section. The pattern
+// replaceInHeaders returns a function that replaces a pattern in a header section. The pattern
 // must be present.
-func replaced(pattern, by string) func(string) string {
+func replaceInHeaders(pattern, by string) func(string) string {
 	re := regexp.MustCompile(pattern)
 	return func(head string) string {
 		if !re.MatchString(head) {
@@ -80,69 +80,69 @@ func replaced(pattern, by string) func(string) string {
 	}
 }
 
-// The added helper returns a function that appends the given lines to a header section.
-func added(lines string) func(string) string {
+// addHeaderLines returns a function that appends the given lines to a header section.
+func addHeaderLines(lines string) func(string) string {
 	return func(head string) string { return strings.TrimSuffix(head, "\r\n") + lines + "\r\n\r\n" }
 }
 
-// proofRow is a test case for signatures between agents. The front sends a request to www1 and, if
-// that fails, to www2.
-type proofRow struct {
-	what                string
-	front, www1         Proof
-	limit               bool   // the hop to www1 carries a load limit
-	down                bool   // the origin of www1 is down
-	request             string // the client's request; empty means GET /
-	onRequest, onAnswer func(head string) string
-	to                  string // address that responds instead of www1, if any
-	want                proofResult
+// signatureCase is a test case for signatures between agents. The front sends a request to www1
+// and, if that fails, to www2.
+type signatureCase struct {
+	name                  string
+	front, www1           Proof
+	limit                 bool   // the hop to www1 carries a load limit
+	down                  bool   // the origin of www1 is down
+	request               string // the client's request; empty means GET /
+	onRequest, onResponse func(head string) string
+	to                    string // address that responds instead of www1, if any
+	want                  signatureResult
 }
 
-type proofResult struct {
-	status   int
-	body     string // the responding member's name, or the reason for an agent's rejection
-	heard    bool   // the front recorded the load of www1
-	reason   string // why www1 did not accept the request
-	refusals int
-	unproved int
+type signatureResult struct {
+	status       int
+	body         string // the responding member's name, or the reason for an agent's rejection
+	loadRecorded bool   // the front recorded the load of www1
+	reason       string // why www1 did not accept the request
+	refusals     int
+	unverified   int
 }
 
 // Expected results that several test cases share.
 var (
-	taken      = proofResult{200, "www1", true, "", 0, 0}
-	unheard    = proofResult{200, "www1", false, "", 0, 1}
-	disproved  = proofResult{200, "www2", false, "proof", 1, 0}
-	unbelieved = proofResult{421, "proof", false, "proof", 0, 1} // the refusal is not authenticated either
-	downUnsaid = proofResult{503, "origin", false, "origin", 0, 1}
+	resultAccepted        = signatureResult{200, "www1", true, "", 0, 0}
+	resultLoadIgnored     = signatureResult{200, "www1", false, "", 0, 1}
+	resultBadSignature    = signatureResult{200, "www2", false, "proof", 1, 0}
+	resultUnsignedRefusal = signatureResult{421, "proof", false, "proof", 0, 1} // the refusal is not authenticated either
+	resultUnsignedDown    = signatureResult{503, "origin", false, "origin", 0, 1}
 )
 
 func TestProofs(t *testing.T) {
-	signed, other := newKeyed("secret", enforce), newKeyed("another", enforce)
-	willing, silent := newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
+	signed, other := newTestSigner("secret", enforce), newTestSigner("another", enforce)
+	willing, silent := newTestSigner("secret", permissive), newTestSigner("secret", receiveOnly)
 	absolute := "GET http://a.example%s HTTP/1.1\nHost: x\n\n"
-	lies := request("GET", "/", "Backhand-Proof: v1 x", "backhand_proof: y", "Connection: Backhand-Proof")
-	for _, row := range []proofRow{
-		{what: "a valid signature", front: signed, www1: signed, want: taken},
-		{what: "signed with a limit", front: signed, www1: signed, limit: true, want: taken},
-		{what: "an absolute target", front: signed, www1: signed, request: fmt.Sprintf(absolute, "/b?c"), want: taken},
-		{what: "an absolute target without a path", front: signed, www1: signed, request: fmt.Sprintf(absolute, "?c"), want: taken},
-		{what: "a query", front: signed, www1: signed, request: request("DELETE", "/a//b%2fc?d=e?f"), want: taken},
-		{what: "a signature header from the client", front: signed, www1: signed, request: lies, want: taken},
-		{what: "a refusal", front: signed, www1: signed, down: true, want: proofResult{200, "www2", true, "origin", 1, 0}},
+	lies := rawRequest("GET", "/", "Backhand-Proof: v1 x", "backhand_proof: y", "Connection: Backhand-Proof")
+	for _, row := range []signatureCase{
+		{name: "a valid signature", front: signed, www1: signed, want: resultAccepted},
+		{name: "signed with a limit", front: signed, www1: signed, limit: true, want: resultAccepted},
+		{name: "an absolute target", front: signed, www1: signed, request: fmt.Sprintf(absolute, "/b?c"), want: resultAccepted},
+		{name: "an absolute target without a path", front: signed, www1: signed, request: fmt.Sprintf(absolute, "?c"), want: resultAccepted},
+		{name: "a query", front: signed, www1: signed, request: rawRequest("DELETE", "/a//b%2fc?d=e?f"), want: resultAccepted},
+		{name: "a signature header from the client", front: signed, www1: signed, request: lies, want: resultAccepted},
+		{name: "a refusal", front: signed, www1: signed, down: true, want: signatureResult{200, "www2", true, "origin", 1, 0}},
 
-		{what: "neither has keys", want: taken},
-		{what: "the front has no keys, the agent enforces", www1: signed, want: disproved},
-		{what: "the front does not sign yet, the agent enforces", front: silent, www1: signed, want: disproved},
-		{what: "the front does not sign yet, neither enforces", front: silent, www1: willing, want: taken},
-		{what: "the agent does not sign yet, the front enforces", front: signed, www1: silent, want: unheard},
-		{what: "the agent does not sign yet, neither enforces", front: willing, www1: silent, want: taken},
-		{what: "the agent has no keys, the front enforces", front: signed, want: unheard},
-		{what: "the agent has no keys, the front does not enforce", front: willing, want: taken},
-		{what: "an unsigned refusal, the front enforces", front: signed, www1: silent, down: true, want: downUnsaid},
-		{what: "different keys", front: other, www1: signed, want: unbelieved},
+		{name: "neither has keys", want: resultAccepted},
+		{name: "the front has no keys, the agent enforces", www1: signed, want: resultBadSignature},
+		{name: "the front does not sign yet, the agent enforces", front: silent, www1: signed, want: resultBadSignature},
+		{name: "the front does not sign yet, neither enforces", front: silent, www1: willing, want: resultAccepted},
+		{name: "the agent does not sign yet, the front enforces", front: signed, www1: silent, want: resultLoadIgnored},
+		{name: "the agent does not sign yet, neither enforces", front: willing, www1: silent, want: resultAccepted},
+		{name: "the agent has no keys, the front enforces", front: signed, want: resultLoadIgnored},
+		{name: "the agent has no keys, the front does not enforce", front: willing, want: resultAccepted},
+		{name: "an unsigned refusal, the front enforces", front: signed, www1: silent, down: true, want: resultUnsignedDown},
+		{name: "different keys", front: other, www1: signed, want: resultUnsignedRefusal},
 		{
-			what: "signed by the wrong node", front: signed, to: "10.0.0.3:80",
-			want: proofResult{200, "www2", false, "", 0, 1},
+			name: "signed by the wrong node", front: signed, to: "10.0.0.3:80",
+			want: signatureResult{200, "www2", false, "", 0, 1},
 		},
 	} {
 		row.run(t)
@@ -150,34 +150,34 @@ func TestProofs(t *testing.T) {
 }
 
 func TestProofsOfTamperedRequests(t *testing.T) {
-	signed, willing, silent := newKeyed("secret", enforce), newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
-	for _, row := range []proofRow{
-		{what: "the proof is gone", onRequest: replaced(`Backhand-Proof: .*\r\n`, ""), want: disproved},
-		{what: "the proof is empty", onRequest: replaced(`Backhand-Proof: .*\r\n`, "Backhand-Proof:\r\n"), want: disproved},
-		{what: "the proof is forged", onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved},
-		{what: "two signatures", onRequest: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: disproved},
-		{what: "an overlong signature", onRequest: replaced(`(Backhand-Proof: .*)\r`, "${1}"+strings.Repeat("=", 99)+"\r"), want: disproved},
-		{what: "a renamed signature header", onRequest: replaced(`Backhand-Proof`, "Backhand_Proof"), want: disproved},
+	signed, willing, silent := newTestSigner("secret", enforce), newTestSigner("secret", permissive), newTestSigner("secret", receiveOnly)
+	for _, row := range []signatureCase{
+		{name: "the proof is gone", onRequest: replaceInHeaders(`Backhand-Proof: .*\r\n`, ""), want: resultBadSignature},
+		{name: "the proof is empty", onRequest: replaceInHeaders(`Backhand-Proof: .*\r\n`, "Backhand-Proof:\r\n"), want: resultBadSignature},
+		{name: "the proof is forged", onRequest: replaceInHeaders(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: resultBadSignature},
+		{name: "two signatures", onRequest: replaceInHeaders(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: resultBadSignature},
+		{name: "an overlong signature", onRequest: replaceInHeaders(`(Backhand-Proof: .*)\r`, "${1}"+strings.Repeat("=", 99)+"\r"), want: resultBadSignature},
+		{name: "a renamed signature header", onRequest: replaceInHeaders(`Backhand-Proof`, "Backhand_Proof"), want: resultBadSignature},
 
-		{what: "a replay on another path", onRequest: replaced(`^GET / `, "GET /admin "), want: unbelieved},
-		{what: "a replay with a query", onRequest: replaced(`^GET / `, "GET /?a "), want: unbelieved},
-		{what: "a replay in absolute form", onRequest: replaced(`^GET / `, "GET http://b.example/ "), want: unbelieved},
-		{what: "a replay with another method", onRequest: replaced(`^GET / `, "DELETE / "), want: unbelieved},
-		{what: "a replay for another farm", onRequest: replaced(` web `, " api "), want: disproved},
-		{what: "a replay for another client", onRequest: replaced(` 192\.0\.2\.7 `, " 192.0.2.8 "), want: disproved},
-		{what: "a replay as https", onRequest: replaced(` http\r`, " https\r"), want: disproved},
+		{name: "a replay on another path", onRequest: replaceInHeaders(`^GET / `, "GET /admin "), want: resultUnsignedRefusal},
+		{name: "a replay with a query", onRequest: replaceInHeaders(`^GET / `, "GET /?a "), want: resultUnsignedRefusal},
+		{name: "a replay in absolute form", onRequest: replaceInHeaders(`^GET / `, "GET http://b.example/ "), want: resultUnsignedRefusal},
+		{name: "a replay with another method", onRequest: replaceInHeaders(`^GET / `, "DELETE / "), want: resultUnsignedRefusal},
+		{name: "a replay for another farm", onRequest: replaceInHeaders(` web `, " api "), want: resultBadSignature},
+		{name: "a replay for another client", onRequest: replaceInHeaders(` 192\.0\.2\.7 `, " 192.0.2.8 "), want: resultBadSignature},
+		{name: "a replay as https", onRequest: replaceInHeaders(` http\r`, " https\r"), want: resultBadSignature},
 
-		{what: "the limit was changed", limit: true, onRequest: replaced(`Limit: 5`, "Limit: 0.1"), want: disproved},
-		{what: "the limit was removed", limit: true, onRequest: replaced(`Backhand-Limit.*\r\n`, ""), want: disproved},
-		{what: "a limit was added", onRequest: added("Backhand-Limit: 0.1"), want: disproved},
-		{what: "the limit was duplicated", limit: true, onRequest: added("Backhand-Limit: 5"), want: disproved},
+		{name: "the limit was changed", limit: true, onRequest: replaceInHeaders(`Limit: 5`, "Limit: 0.1"), want: resultBadSignature},
+		{name: "the limit was removed", limit: true, onRequest: replaceInHeaders(`Backhand-Limit.*\r\n`, ""), want: resultBadSignature},
+		{name: "a limit was added", onRequest: addHeaderLines("Backhand-Limit: 0.1"), want: resultBadSignature},
+		{name: "the limit was duplicated", limit: true, onRequest: addHeaderLines("Backhand-Limit: 5"), want: resultBadSignature},
 		{
-			what: "a forged signature is rejected even in permissive mode", front: willing, www1: willing,
-			onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved,
+			name: "a forged signature is rejected even in permissive mode", front: willing, www1: willing,
+			onRequest: replaceInHeaders(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: resultBadSignature,
 		},
 		{
-			what: "two limits, signatures not enforced", front: silent, www1: willing, limit: true,
-			onRequest: added("Backhand-Limit: 5"), want: disproved,
+			name: "two limits, signatures not enforced", front: silent, www1: willing, limit: true,
+			onRequest: addHeaderLines("Backhand-Limit: 5"), want: resultBadSignature,
 		},
 	} {
 		if row.front == nil {
@@ -188,55 +188,55 @@ func TestProofsOfTamperedRequests(t *testing.T) {
 }
 
 func TestProofsOfTamperedResponses(t *testing.T) {
-	signed := newKeyed("secret", enforce)
-	status := func(line string) func(string) string { return replaced(`^HTTP/1.1 200 OK\r\n`, line) }
-	for _, row := range []proofRow{
-		{what: "the load was changed", onAnswer: replaced(`n=1 `, "n=0 "), want: unheard},
-		{what: "the load is there twice", onAnswer: replaced(`(Backhand-Load.*\r\n)`, "${1}${1}"), want: unheard},
-		{what: "the proof is gone", onAnswer: replaced(`Backhand-Proof: .*\r\n`, ""), want: unheard},
-		{what: "the proof is forged", onAnswer: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: unheard},
-		{what: "two signatures", onAnswer: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: unheard},
+	signed := newTestSigner("secret", enforce)
+	status := func(line string) func(string) string { return replaceInHeaders(`^HTTP/1.1 200 OK\r\n`, line) }
+	for _, row := range []signatureCase{
+		{name: "the load was changed", onResponse: replaceInHeaders(`n=1 `, "n=0 "), want: resultLoadIgnored},
+		{name: "the load is there twice", onResponse: replaceInHeaders(`(Backhand-Load.*\r\n)`, "${1}${1}"), want: resultLoadIgnored},
+		{name: "the proof is gone", onResponse: replaceInHeaders(`Backhand-Proof: .*\r\n`, ""), want: resultLoadIgnored},
+		{name: "the proof is forged", onResponse: replaceInHeaders(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: resultLoadIgnored},
+		{name: "two signatures", onResponse: replaceInHeaders(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: resultLoadIgnored},
 		{
-			what: "the load is gone, too", onAnswer: replaced(`Backhand-.*\r\n`, ""),
-			want: proofResult{200, "www1", false, "", 0, 0},
+			name: "the load is gone, too", onResponse: replaceInHeaders(`Backhand-.*\r\n`, ""),
+			want: signatureResult{200, "www1", false, "", 0, 0},
 		},
 		{
-			what: "a response turned into a refusal", onAnswer: status("HTTP/1.1 503 X\r\nBackhand-Refused: busy\r\n"),
-			want: proofResult{503, "www1", false, "", 0, 1},
+			name: "a response turned into a refusal", onResponse: status("HTTP/1.1 503 X\r\nBackhand-Refused: busy\r\n"),
+			want: signatureResult{503, "www1", false, "", 0, 1},
 		},
 		{
-			what: "a response turned into a rejected hop", onAnswer: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
-			want: proofResult{421, "www1", false, "", 0, 1},
+			name: "a response turned into a rejected hop", onResponse: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
+			want: signatureResult{421, "www1", false, "", 0, 1},
 		},
-		{what: "a refusal for another reason", down: true, onAnswer: replaced(`Refused: origin`, "Refused: busy"), want: downUnsaid},
-		{what: "a refusal with another load", down: true, onAnswer: replaced(`n=0 `, "n=9 "), want: downUnsaid},
+		{name: "a refusal for another reason", down: true, onResponse: replaceInHeaders(`Refused: origin`, "Refused: busy"), want: resultUnsignedDown},
+		{name: "a refusal with another load", down: true, onResponse: replaceInHeaders(`n=0 `, "n=9 "), want: resultUnsignedDown},
 	} {
 		row.front, row.www1 = signed, signed
 		row.run(t)
 	}
 }
 
-func (row *proofRow) run(t *testing.T) {
+func (row *signatureCase) run(t *testing.T) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
-		l.proofs = map[string]Proof{"www2": newKeyed("secret", permissive)}
+		l.proofs = map[string]Proof{"www2": newTestSigner("secret", permissive)}
 		for name, p := range map[string]Proof{"front": row.front, "www1": row.www1} {
 			if p != nil {
 				l.proofs[name] = p
 			}
 		}
-		front := threeKeyed(l, row.down, &onTheWay{to: row.to, request: row.onRequest, response: row.onAnswer})
+		front := startSigningAgents(l, row.down, &interceptor{to: row.to, request: row.onRequest, response: row.onResponse})
 		chain := []string{"order www1 www2"}
 		if row.limit {
 			chain = append(chain, "limit 5 2")
 		}
-		front.SetSite(l.toWeb(chain...))
-		reply, o := l.send(cmp.Or(row.request, request("GET", "/"))), l.outcome()
+		front.SetSite(l.webSite(chain...))
+		reply, o := l.send(cmp.Or(row.request, rawRequest("GET", "/"))), l.outcome()
 		h := l.liveOf("web", "www1").LastHeard()
 		if h.At != 0 && (h.InFlight > 1 || h.Slots != 4) {
-			t.Errorf("%s: recorded load %+v, which the agent did not report", row.what, h)
+			t.Errorf("%s: recorded load %+v, which the agent did not report", row.name, h)
 		}
-		got := proofResult{reply.StatusCode, reply.body, h.At != 0, "", o.Refusals, o.Unproved}
+		got := signatureResult{reply.StatusCode, reply.body, h.At != 0, "", o.Refusals, o.Unproved}
 		if www1 := l.last["www1"]; www1 != nil {
 			got.reason = www1.Reason
 		}
@@ -244,19 +244,19 @@ func (row *proofRow) run(t *testing.T) {
 			got.body = got.reason
 		}
 		if got != row.want {
-			t.Errorf("%s: %+v, want %+v (%v)", row.what, got, row.want, o.Err)
+			t.Errorf("%s: %+v, want %+v (%v)", row.name, got, row.want, o.Err)
 		}
 		for name := range reply.Header {
 			if strings.HasPrefix(strings.ToLower(name), "backhand") {
-				t.Errorf("%s: the client received %s", row.what, name)
+				t.Errorf("%s: the client received %s", row.name, name)
 			}
 		}
 	})
 }
 
-// threeKeyed starts three agents: a front, www1 and www2. Traffic to www1 passes through the man in
-// the middle w. The origins add forged Backhand headers to their responses.
-func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
+// startSigningAgents starts three agents: a front, www1 and www2. Traffic to www1 passes through
+// the man in the middle w. The origins add forged Backhand headers to their responses.
+func startSigningAgents(l *lab, down bool, w *interceptor) (front *Handler) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
 	l.addNode("www2", "10.0.0.3:80", "web")
@@ -272,15 +272,15 @@ func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
 			_, _ = io.WriteString(w, name)
 		}))
 	}
-	own := origin("web", "127.0.0.1:8081")
+	own := newTestOrigin("web", "127.0.0.1:8081")
 	own.Ready = func() (bool, string) { return !down, "test" }
-	l.agent("www1", "10.0.0.2:81", &Site{Origins: []*Origin{own}})
-	l.agent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8082")}})
+	l.serveAgent("www1", "10.0.0.2:81", &Site{Origins: []*Origin{own}})
+	l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
 	if w.to == "" {
 		w.to = "10.0.0.2:81"
 	}
-	l.between("10.0.0.2:80", w)
-	return l.agent("front", frontAddr, &Site{})
+	l.intercept("10.0.0.2:80", w)
+	return l.serveAgent("front", frontAddr, &Site{})
 }
 
 // A response signature is valid for one request only, and a request signature is not valid for a
@@ -299,11 +299,11 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 		{"the front's own signature reflected", "GET /a", "GET /a", true, false},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			key := newKeyed("secret", enforce)
+			key := newTestSigner("secret", enforce)
 			l.proofs = map[string]Proof{"front": key, "www1": key}
 			var seen []string
 			sent := ""
-			front := threeKeyed(l, false, &onTheWay{
+			front := startSigningAgents(l, false, &interceptor{
 				request: func(head string) string { sent = proof.FindString(head); return head },
 				response: func(head string) string {
 					seen = append(seen, load.FindString(head))
@@ -316,11 +316,11 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 					return load.ReplaceAllLiteralString(head, seen[0])
 				},
 			})
-			front.SetSite(l.toWeb("order www1"))
+			front.SetSite(l.webSite("order www1"))
 			for _, line := range []string{tc.first, tc.second} {
 				time.Sleep(time.Second)
 				method, target, _ := strings.Cut(line, " ")
-				if got := l.send(request(method, target)); got.StatusCode != 200 || got.body != "www1" {
+				if got := l.send(rawRequest(method, target)); got.StatusCode != 200 || got.body != "www1" {
 					t.Errorf("%s: got %d %q", tc.what, got.StatusCode, got.body)
 				}
 			}
@@ -336,16 +336,16 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 // If an agent has had no recent heartbeat from a front, it trusts the front's request only if the
 // signature is fresh.
 func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
-	key := newKeyed("secret", permissive)
+	key := newTestSigner("secret", permissive)
 	for _, tc := range []struct {
 		what        string
 		front, www1 Proof
 		status      int
 	}{
-		{"a fresh signature", key, keyedNow{key}, 200},
+		{"a fresh signature", key, freshSigner{key}, 200},
 		{"a signature that may be old", key, key, 502},
-		{"by another key", newKeyed("other", permissive), keyedNow{key}, 421}, // the front cannot authenticate this refusal
-		{"it signs nothing", newKeyed("secret", receiveOnly), keyedNow{key}, 502},
+		{"by another key", newTestSigner("other", permissive), freshSigner{key}, 421}, // the front cannot authenticate this refusal
+		{"it signs nothing", newTestSigner("secret", receiveOnly), freshSigner{key}, 502},
 		{"neither has keys", nil, nil, 502},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -353,7 +353,7 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 			if tc.front != nil {
 				l.proofs["front"], l.proofs["www1"] = tc.front, tc.www1
 			}
-			twoAgents(l)
+			startTwoAgents(l)
 			time.Sleep(2 * time.Minute)
 			if got := l.get("/"); got.StatusCode != tc.status {
 				t.Errorf("%s: got %d %q", tc.what, got.StatusCode, got.body)
@@ -365,9 +365,9 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 // An agent signs HTTP/2 responses too, but only responses to requests from other agents.
 func TestProofOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		key := newKeyed("secret", enforce)
+		key := newTestSigner("secret", enforce)
 		l.proofs = map[string]Proof{"www1": key}
-		twoAgents(l)
+		startTwoAgents(l)
 		hopLine := strings.TrimPrefix(hopFrom("front"), hop.HeaderHop+": ")
 		said := Claim{Sender: idOf("front"), Method: []byte("GET"), Target: []byte("/a?b"), Hop: []byte(hopLine)}
 		for _, tc := range []struct {
@@ -375,9 +375,9 @@ func TestProofOverHTTP2(t *testing.T) {
 			status                 int
 			answer                 *Claim // the data that the response's signature must cover
 		}{
-			{"a front", "10.0.0.1", hopLine, key.proofOf(said), 200, &Claim{Load: []byte("n=1 c=4 mu=0")}},
+			{"a front", "10.0.0.1", hopLine, key.signature(said), 200, &Claim{Load: []byte("n=1 c=4 mu=0")}},
 			{"a front with an invalid signature", "10.0.0.1", hopLine, "v1 x", 421, &Claim{Refused: []byte("hop")}},
-			{"a sender at another address", clientAddr, hopLine, key.proofOf(said), 421, &Claim{Refused: []byte("hop")}},
+			{"a sender at another address", clientAddr, hopLine, key.signature(said), 421, &Claim{Refused: []byte("hop")}},
 			{"a client", clientAddr, "", "v1 x", 200, nil},
 		} {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -392,7 +392,7 @@ func TestProofOverHTTP2(t *testing.T) {
 			want := ""
 			if c := tc.answer; c != nil {
 				c.Response, c.Sender, c.Method, c.Target = true, idOf("www1"), said.Method, said.Target
-				want = key.proofOf(*c)
+				want = key.signature(*c)
 			}
 			if got := strings.Join(res.Header[hop.HeaderProof], "|"); got != want || res.StatusCode != tc.status {
 				t.Errorf("%s: got %d %q with proof %q; want %d, %q", tc.what, res.StatusCode, body, got, tc.status, want)
@@ -404,8 +404,8 @@ func TestProofOverHTTP2(t *testing.T) {
 // A node that keeps sending unsigned responses causes a warning.
 func TestUnsignedResponsesAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.proofs = map[string]Proof{"front": newKeyed("secret", enforce)}
-		front, _ := twoAgents(l)
+		l.proofs = map[string]Proof{"front": newTestSigner("secret", enforce)}
+		front, _ := startTwoAgents(l)
 		var log bytes.Buffer
 		front.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 		for _, step := range []struct {
@@ -435,8 +435,8 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 				w.WriteHeader(421)
 			}
 		}))
-		l.serve("10.0.0.3:80", named("ok"))
-		h := l.agent("front", frontAddr, l.toWeb("order young ok"))
+		l.serve("10.0.0.3:80", respondWithName("ok"))
+		h := l.serveAgent("front", frontAddr, l.webSite("order young ok"))
 		var log bytes.Buffer
 		h.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 		for _, step := range []struct {
@@ -481,38 +481,38 @@ func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 			w.Header().Set("Backhand-Refused", "hop")
 			w.WriteHeader(421)
 		}))
-		l.serve("10.0.0.3:80", named("ok"))
-		site := l.toWeb("order paused ok")
+		l.serve("10.0.0.3:80", respondWithName("ok"))
+		site := l.webSite("order paused ok")
 		site.Connect = 100 * time.Millisecond
-		l.agent("front", frontAddr, site)
+		l.serveAgent("front", frontAddr, site)
 		if r := l.get("/"); r.StatusCode != 200 {
 			t.Errorf("got %d %q, want the other member's response", r.StatusCode, r.body)
 		}
 	})
 }
 
-// The fuzzed type is the fixture of the signature fuzz tests. It simulates an agent that has
+// signatureFuzzer is the fixture of the signature fuzz tests. It simulates an agent that has
 // signing keys and has sent a request to the node www1.
-type fuzzed struct {
-	key   *keyed
+type signatureFuzzer struct {
+	key   *testSigner
 	h     *Handler
 	asked *node.Member
 }
 
-func newFuzzed() *fuzzed {
+func newSignatureFuzzer() *signatureFuzzer {
 	n := &node.Node{
 		ID: idOf("www1"), Name: "www1", Addr: netip.MustParseAddrPort("10.0.0.2:80"), Interval: time.Second,
 		Services: []node.Service{{Farm: "web", Ready: true}},
 	}
 	snap := node.NewSnapshot(node.Parts{Self: idOf("front"), Nodes: []*node.Node{n}, Live: node.NewLiveSet()})
-	key := newKeyed("secret", enforce)
+	key := newTestSigner("secret", enforce)
 	h := New(Config{Self: idOf("front"), Snapshot: func() *node.Snapshot { return snap }, Proof: key}, &Site{})
-	return &fuzzed{key, h, snap.Farm("web").Members[0]}
+	return &signatureFuzzer{key, h, snap.Farm("web").Members[0]}
 }
 
 // The request method parses the given request headers into an exchange. It returns nil if the
 // headers are invalid.
-func (z *fuzzed) request(head string) *exchange {
+func (z *signatureFuzzer) request(head string) *exchange {
 	x := &exchange{requestState: requestState{h: z.h}}
 	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
 		return nil
@@ -520,8 +520,8 @@ func (z *fuzzed) request(head string) *exchange {
 	return x
 }
 
-// linesOf returns the values of all lines of a header.
-func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
+// headerLines returns the values of all lines of a header.
+func headerLines(s *h1.Section, id h1.ID) (values [][]byte) {
 	for i := range s.Fields {
 		if s.Fields[i].ID == id {
 			values = append(values, s.Fields[i].Value)
@@ -530,8 +530,8 @@ func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
 	return values
 }
 
-// The one helper returns the first of the given header values, or nil if there are none.
-func one(values [][]byte) []byte {
+// firstValue returns the first of the given header values, or nil if there are none.
+func firstValue(values [][]byte) []byte {
 	if len(values) == 0 {
 		return nil
 	}
@@ -541,7 +541,7 @@ func one(values [][]byte) []byte {
 // FuzzHopProof checks that a request from another agent is trusted only if it has exactly one
 // signature. That signature must cover the request, its Backhand-Hop header and its load limit.
 func FuzzHopProof(f *testing.F) {
-	z := newFuzzed()
+	z := newSignatureFuzzer()
 	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 	f.Add("/", "Backhand-Hop: "+said+"\r\n", true)
 	f.Add("/a?b", "Backhand-Hop: "+said+"\r\nBackhand-Limit: 5\r\n", true)
@@ -549,7 +549,7 @@ func FuzzHopProof(f *testing.F) {
 	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Proof:\r\n", false)
 	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Proof: v1 x\r\n", true)
 	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Hop: "+said+"\r\n", true)
-	f.Add("/b", "Backhand-Hop: "+said+"\r\nBackhand-Proof: "+z.key.proofOf(Claim{
+	f.Add("/b", "Backhand-Hop: "+said+"\r\nBackhand-Proof: "+z.key.signature(Claim{
 		Sender: idOf("www1"), Method: []byte("GET"), Target: []byte("/"), Hop: []byte(said),
 	})+"\r\n", false)
 	f.Fuzz(func(t *testing.T, target, fields string, sign bool) {
@@ -558,7 +558,7 @@ func FuzzHopProof(f *testing.F) {
 		if x == nil {
 			return
 		}
-		hops := linesOf(&x.req.Section, h1.BackhandHop)
+		hops := headerLines(&x.req.Section, h1.BackhandHop)
 		if len(hops) != 1 {
 			return
 		}
@@ -566,9 +566,9 @@ func FuzzHopProof(f *testing.F) {
 		if err != nil {
 			return
 		}
-		limits := linesOf(&x.req.Section, h1.BackhandLimit)
-		want := z.key.proofOf(Claim{
-			Sender: seen.Sender, Method: []byte("GET"), Target: x.req.Target, Hop: hops[0], Limit: one(limits),
+		limits := headerLines(&x.req.Section, h1.BackhandLimit)
+		want := z.key.signature(Claim{
+			Sender: seen.Sender, Method: []byte("GET"), Target: x.req.Target, Hop: hops[0], Limit: firstValue(limits),
 		})
 		if sign {
 			if x = z.request(head + "Backhand-Proof: " + want + "\r\n\r\n"); x == nil {
@@ -576,7 +576,7 @@ func FuzzHopProof(f *testing.F) {
 			}
 		}
 		x.parsedHop = seen
-		proofs := linesOf(&x.req.Section, h1.BackhandProof)
+		proofs := headerLines(&x.req.Section, h1.BackhandProof)
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(limits) < 2
 		if err := x.verifyHopProof(); (err == nil) != holds {
 			t.Errorf("%q: got %v, want trusted: %v", head, err, holds)
@@ -588,7 +588,7 @@ func FuzzHopProof(f *testing.F) {
 // only if the response has exactly one signature. That signature must cover the report, the refusal
 // and the request.
 func FuzzResponseProof(f *testing.F) {
-	z := newFuzzed()
+	z := newSignatureFuzzer()
 	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)
 	f.Add(503, "Backhand-Load: n=1 c=4 mu=0\r\nBackhand-Refused: busy\r\n", true)
 	f.Add(503, "Backhand-Refused: busy\r\nBackhand-Refused: origin\r\n", true)
@@ -606,10 +606,10 @@ func FuzzResponseProof(f *testing.F) {
 		if _, err := h1.ParseResponse([]byte(head+"\r\n"), nil, h1.MethodGet, x.res); err != nil {
 			return
 		}
-		loads, refusals := linesOf(&x.res.Section, h1.BackhandLoad), linesOf(&x.res.Section, h1.BackhandRefused)
-		want := z.key.proofOf(Claim{
+		loads, refusals := headerLines(&x.res.Section, h1.BackhandLoad), headerLines(&x.res.Section, h1.BackhandRefused)
+		want := z.key.signature(Claim{
 			Response: true, Sender: z.asked.Node.ID, Method: []byte("GET"), Target: []byte("/a?b"),
-			Load: one(loads), Refused: one(refusals),
+			Load: firstValue(loads), Refused: firstValue(refusals),
 		})
 		if sign {
 			x.res.Reset()
@@ -618,7 +618,7 @@ func FuzzResponseProof(f *testing.F) {
 				return
 			}
 		}
-		proofs := linesOf(&x.res.Section, h1.BackhandProof)
+		proofs := headerLines(&x.res.Section, h1.BackhandProof)
 		says := len(loads)+len(refusals) > 0
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(loads) < 2 && len(refusals) < 2
 		if at.verifyHopResponse(); at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {

@@ -18,9 +18,9 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// originOf is a web server whose response depends on the request path. It adds a forged load
+// serveByPath is a web server whose response depends on the request path. It adds a forged load
 // header, which only agents may send.
-func originOf(_ int, c net.Conn, r *bufio.Reader) {
+func serveByPath(_ int, c net.Conn, r *bufio.Reader) {
 	for {
 		req, err := http.ReadRequest(r)
 		if err != nil {
@@ -50,14 +50,14 @@ func originOf(_ int, c net.Conn, r *bufio.Reader) {
 
 // A member's agent reports its load with each response. The front must record the report and hide
 // it from clients.
-func TestLoadIsRecorded(t *testing.T) { testLoadIsHeard(t, nil) }
+func TestLoadIsRecorded(t *testing.T) { testLoadIsRecorded(t, nil) }
 
 func TestLoadIsRecordedWithKeys(t *testing.T) {
-	key := newKeyed("secret", enforce)
-	testLoadIsHeard(t, map[string]Proof{"front": key, "www1": key})
+	key := newTestSigner("secret", enforce)
+	testLoadIsRecorded(t, map[string]Proof{"front": key, "www1": key})
 }
 
-func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
+func testLoadIsRecorded(t *testing.T, proofs map[string]Proof) {
 	const upgrade = "Connection: upgrade\nUpgrade: websocket"
 	for _, tc := range []struct {
 		what, request string
@@ -65,21 +65,21 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 		status        int
 		inFlight, own float64
 	}{
-		{"a response, whose request counts on both sides", request("GET", "/"), true, 200, 1, 1},
-		{"a response to HEAD", request("HEAD", "/"), true, 200, 1, 1},
-		{"a response after an interim response", request("GET", "/hints"), true, 200, 1, 1},
-		{"a chunked response", request("GET", "/chunked", "TE: trailers", "Connection: TE"), true, 200, 1, 1},
-		{"an error of the origin's", request("GET", "/500"), true, 500, 1, 1},
-		{"a response whose Connection names the field", request("GET", "/named"), true, 200, 1, 1},
-		{"an error from the agent itself, which adds no load", request("POST", "/hangup"), true, 502, 0, 1},
-		{"an upgrade, which counts on neither side", request("GET", "/ws", upgrade), true, 101, 0, 0},
-		{"a refusal, which counts on neither side", request("GET", "/"), false, 503, 0, 0},
+		{"a response, whose request counts on both sides", rawRequest("GET", "/"), true, 200, 1, 1},
+		{"a response to HEAD", rawRequest("HEAD", "/"), true, 200, 1, 1},
+		{"a response after an interim response", rawRequest("GET", "/hints"), true, 200, 1, 1},
+		{"a chunked response", rawRequest("GET", "/chunked", "TE: trailers", "Connection: TE"), true, 200, 1, 1},
+		{"an error of the origin's", rawRequest("GET", "/500"), true, 500, 1, 1},
+		{"a response whose Connection names the field", rawRequest("GET", "/named"), true, 200, 1, 1},
+		{"an error from the agent itself, which adds no load", rawRequest("POST", "/hangup"), true, 502, 0, 1},
+		{"an upgrade, which counts on neither side", rawRequest("GET", "/ws", upgrade), true, 101, 0, 0},
+		{"a refusal, which counts on neither side", rawRequest("GET", "/"), false, 503, 0, 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.proofs = proofs
-			_, member := twoAgents(l)
-			l.rawMember("127.0.0.1:8081", originOf)
-			own := origin("web", "127.0.0.1:8081")
+			_, member := startTwoAgents(l)
+			l.serveConns("127.0.0.1:8081", serveByPath)
+			own := newTestOrigin("web", "127.0.0.1:8081")
 			own.Ready = func() (bool, string) { return tc.ready, "test" }
 			member.SetSite(&Site{Origins: []*Origin{own}})
 			c := l.conn(clientAddr, frontAddr)
@@ -123,7 +123,7 @@ func TestUntrustedLoadsAreIgnored(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		says := ""
-		l.rawMember("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
 			for {
 				if _, err := http.ReadRequest(r); err != nil {
 					return
@@ -131,7 +131,7 @@ func TestUntrustedLoadsAreIgnored(t *testing.T) {
 				_, _ = io.WriteString(c, "HTTP/1.1 200 X\r\nContent-Length: 2\r\n"+says+"\r\nok")
 			}
 		})
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		for _, tc := range []struct {
 			says string
 			want bool
@@ -162,13 +162,13 @@ func TestUntrustedLoadsAreIgnored(t *testing.T) {
 // errors.
 func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		_, member := twoAgents(l)
-		l.rawMember("127.0.0.1:8081", originOf)
-		member.SetSite(&Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
+		_, member := startTwoAgents(l)
+		l.serveConns("127.0.0.1:8081", serveByPath)
+		member.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
 		for range 4 {
-			l.sendTo("10.0.0.2:80", "10.0.0.1", request("POST", "/hangup", hopFrom("front")))
+			l.sendTo("10.0.0.2:80", "10.0.0.1", rawRequest("POST", "/hangup", hopFrom("front")))
 		}
-		older := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/500", hopFrom("front")))
+		older := l.sendTo("10.0.0.2:80", "10.0.0.1", rawRequest("GET", "/500", hopFrom("front")))
 		if got := older.Header.Get(hop.HeaderLoad); !strings.HasPrefix(got, "n=5 ") {
 			t.Errorf("an older front got load %q, want n=5", got)
 		}
@@ -182,7 +182,7 @@ func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 // Over HTTP/2 too, an agent reports its load only to other agents.
 func TestLoadOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		twoAgents(l)
+		startTwoAgents(l)
 		for _, tc := range []struct{ from, want string }{{"10.0.0.1", "[n=1 c=4 mu=0]"}, {clientAddr, "[]"}} {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
@@ -207,17 +207,17 @@ func TestLocalLoadIsRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addNode("other", "10.0.0.9:80")
-		l.serve("127.0.0.1:8080", named("own"))
-		s := l.toWeb("order front")
-		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
-		l.agent("front", frontAddr, s)
+		l.serve("127.0.0.1:8080", respondWithName("own"))
+		s := l.webSite("order front")
+		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
+		l.serveAgent("front", frontAddr, s)
 		heard := func() node.Heard { return l.liveOf("web", "front").LastHeard() }
 		l.get("/")
 		if h := heard(); h.InFlight != 1 || h.Own != 1 || h.Slots != 4 {
 			t.Errorf("load after a client's request: %+v", h)
 		}
 		time.Sleep(time.Second)
-		l.sendTo(frontAddr, "10.0.0.9", request("GET", "/", hopFrom("other")))
+		l.sendTo(frontAddr, "10.0.0.9", rawRequest("GET", "/", hopFrom("other")))
 		if h := heard(); h.InFlight != 1 || h.Own != 0 || h.At != time.Now().UnixNano() {
 			t.Errorf("load after a hop: %+v", h)
 		}
@@ -228,13 +228,13 @@ func TestLocalLoadIsRecorded(t *testing.T) {
 // response is forwarded, however slowly the client reads.
 func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		front, member := twoAgents(l)
+		front, member := startTwoAgents(l)
 		body := strings.Repeat("x", 1<<20)
 		l.serve("127.0.0.1:8081", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(100 * time.Millisecond)
 			_, _ = io.WriteString(w, body)
 		}))
-		own := origin("web", "127.0.0.1:8081")
+		own := newTestOrigin("web", "127.0.0.1:8081")
 		member.SetSite(&Site{Origins: []*Origin{own}})
 		for range 2 {
 			c := l.conn(clientAddr, frontAddr)
@@ -268,14 +268,14 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 // that it received. Requests for /hold block until the test releases them.
 type threeAgents struct {
 	*lab
-	front   *Handler
-	origins map[string]*Origin
-	release chan struct{}
-	asked   map[string]int
+	front    *Handler
+	origins  map[string]*Origin
+	release  chan struct{}
+	requests map[string]int
 }
 
 func newThreeAgents(l *lab) *threeAgents {
-	a := &threeAgents{lab: l, origins: map[string]*Origin{}, release: make(chan struct{}), asked: map[string]int{}}
+	a := &threeAgents{lab: l, origins: map[string]*Origin{}, release: make(chan struct{}), requests: map[string]int{}}
 	l.t.Cleanup(func() { close(a.release); synctest.Wait() })
 	l.addNode("front", frontAddr)
 	l.addNode("other", "10.0.0.9:80")
@@ -287,10 +287,10 @@ func newThreeAgents(l *lab) *threeAgents {
 	for i, name := range names {
 		at := fmt.Sprintf("127.0.0.1:%d", 8081+i)
 		l.serve(at, a.origin(name))
-		a.origins[name] = origin("web", at)
-		l.agent(name, fmt.Sprintf("10.0.0.%d:80", 2+i), &Site{Origins: []*Origin{a.origins[name]}})
+		a.origins[name] = newTestOrigin("web", at)
+		l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", 2+i), &Site{Origins: []*Origin{a.origins[name]}})
 	}
-	a.front = l.agent("front", frontAddr, &Site{})
+	a.front = l.serveAgent("front", frontAddr, &Site{})
 	return a
 }
 
@@ -301,7 +301,7 @@ func (a *threeAgents) origin(name string) http.HandlerFunc {
 			<-a.release
 		}
 		a.mu.Lock()
-		a.asked[name]++
+		a.requests[name]++
 		a.mu.Unlock()
 		w.Header().Set("Backhand-Load", "n=77 c=77 mu=77")
 		w.Header().Set("Backhand-Limit", "77")
@@ -321,13 +321,13 @@ func hopFrom(name string) string {
 	return "Backhand-Hop: " + string(hop.Info{Sender: idOf(name), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 }
 
-// The busy helper starts n requests on node i that stay in flight. The requests appear to be
+// holdRequests starts n requests on node i that stay in flight. The requests appear to be
 // forwarded by another node.
-func (a *threeAgents) busy(i, n int) {
+func (a *threeAgents) holdRequests(i, n int) {
 	for range n {
 		c := a.conn("10.0.0.9", fmt.Sprintf("10.0.0.%d:80", 1+i))
 		go func() {
-			_, _ = io.WriteString(c, strings.ReplaceAll(request("GET", "/hold", hopFrom("other")), "\n", "\r\n"))
+			_, _ = io.WriteString(c, strings.ReplaceAll(rawRequest("GET", "/hold", hopFrom("other")), "\n", "\r\n"))
 		}()
 	}
 	synctest.Wait()
@@ -336,7 +336,7 @@ func (a *threeAgents) busy(i, n int) {
 // A front sends a load limit with each request. A node whose load exceeds that limit must refuse
 // the request, and another node serves it. The request to the last candidate carries no limit.
 func TestLoadLimit(t *testing.T) {
-	get, big := request("GET", "/"), strings.Repeat("x", 100<<10)
+	get, big := rawRequest("GET", "/"), strings.Repeat("x", 100<<10)
 	post := func(body string) string {
 		return fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", len(body), body)
 	}
@@ -379,9 +379,9 @@ func TestLoadLimit(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			a := newThreeAgents(l)
 			for i, n := range tc.busy {
-				a.busy(i+1, n)
+				a.holdRequests(i+1, n)
 			}
-			s := l.toWeb(tc.chain...)
+			s := l.webSite(tc.chain...)
 			s.Tries = tc.tries
 			a.front.SetSite(s)
 			got, o := l.send(tc.request), l.outcome()
@@ -420,10 +420,10 @@ func TestLoadLimit(t *testing.T) {
 func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
-		a.busy(1, 2)
-		a.busy(2, 2)
+		a.holdRequests(1, 2)
+		a.holdRequests(2, 2)
 		a.origins["www3"].Ready = func() (bool, string) { return false, "gone" }
-		s := l.toWeb("order www1 www2 www3", "limit 1 8")
+		s := l.webSite("order www1 www2 www3", "limit 1 8")
 		s.Tries = 3
 		a.front.SetSite(s)
 		got, o := l.get("/"), l.outcome()
@@ -438,10 +438,10 @@ func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
-		a.busy(1, 2)
-		a.busy(2, 2)
-		l.net.dark[deadAddr] = true
-		a.front.SetSite(l.toWeb("order www1 www2 dead", "limit 1 8"))
+		a.holdRequests(1, 2)
+		a.holdRequests(2, 2)
+		l.net.blackholed[deadAddr] = true
+		a.front.SetSite(l.webSite("order www1 www2 dead", "limit 1 8"))
 		got, o := l.get("/"), l.outcome()
 		if got.body != "www1 0" || o.Refusals != 2 || o.Took.Round(time.Millisecond) != time.Second {
 			t.Errorf("%d %q after %v and %d refusals, %v; want www1's answer after a second", got.StatusCode, got.body, o.Took, o.Refusals, o.Err)
@@ -452,8 +452,8 @@ func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
-		a.busy(1, 2)
-		a.front.SetSite(l.toWeb("order www1 www2", "limit 1 2"))
+		a.holdRequests(1, 2)
+		a.front.SetSite(l.webSite("order www1 www2", "limit 1 2"))
 		l.get("/")
 		time.Sleep(time.Second)
 		var m node.Service
@@ -461,8 +461,8 @@ func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 		if math.Round(m.Arrivals) != 2 || math.Round(m.Refusals) != 1 || m.Errors != 0 || m.InFlight != 2 || m.Served != 0 {
 			t.Errorf("unexpected meter reading %+v", m)
 		}
-		if a.asked["www1"] != 0 || a.asked["www2"] != 1 {
-			t.Errorf("the origins were asked %v", a.asked)
+		if a.requests["www1"] != 0 || a.requests["www2"] != 1 {
+			t.Errorf("the origins were asked %v", a.requests)
 		}
 	})
 }
@@ -471,8 +471,8 @@ func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 func TestIgnoredLoadLimits(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
-		a.busy(1, 2)
-		a.front.SetSite(l.toWeb("order www1"))
+		a.holdRequests(1, 2)
+		a.front.SetSite(l.webSite("order www1"))
 		for _, tc := range []struct {
 			what, to, from string
 			fields         []string
@@ -488,7 +488,7 @@ func TestIgnoredLoadLimits(t *testing.T) {
 			{"a client's limit at the front", frontAddr, clientAddr, []string{"Backhand-Limit: 1", "Backhand-Load: n=1 c=1 mu=1"}, ""},
 			{"a limit on an untrusted hop", "10.0.0.2:80", clientAddr, []string{hopFrom("other"), "Backhand-Limit: 9"}, "hop"},
 		} {
-			got := l.sendTo(tc.to, tc.from, request("GET", "/", tc.fields...))
+			got := l.sendTo(tc.to, tc.from, rawRequest("GET", "/", tc.fields...))
 			if refused := got.Header.Get("Backhand-Refused"); refused != tc.refused || refused == "" && got.body != "www1 0" {
 				t.Errorf("%s: %d, refused %q, %q", tc.what, got.StatusCode, refused, got.body)
 			}
@@ -508,12 +508,12 @@ func TestFullQueueOnAHop(t *testing.T) {
 		full := *a.origins["www1"]
 		full.Reach = Reach{Conns: 2, Queue: 10 * time.Millisecond}
 		l.handler["www1"].SetSite(&Site{Origins: []*Origin{&full}})
-		a.busy(1, 2)
-		got := l.sendTo("10.0.0.2:80", "10.0.0.9", request("GET", "/", hopFrom("other")))
+		a.holdRequests(1, 2)
+		got := l.sendTo("10.0.0.2:80", "10.0.0.9", rawRequest("GET", "/", hopFrom("other")))
 		if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" || got.Header.Get("Backhand-Load") != "n=2 c=4 mu=0" {
 			t.Errorf("%d %v %q", got.StatusCode, got.Header, got.body)
 		}
-		a.front.SetSite(l.toWeb("order www1 www2"))
+		a.front.SetSite(l.webSite("order www1 www2"))
 		if got, o := l.get("/"), l.outcome(); got.body != "www2 0" || o.Refusals != 1 || o.Attempts != 1 {
 			t.Errorf("%q after %d refusals and %d attempts", got.body, o.Refusals, o.Attempts)
 		}
@@ -531,7 +531,7 @@ func TestPrediction(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		l.addPhysical("web", "p", "http://127.0.0.1:8089")
-		l.rawMember("127.0.0.1:8089", func(_ int, c net.Conn, r *bufio.Reader) { says(200, "p")(0, c, r) })
+		l.serveConns("127.0.0.1:8089", func(_ int, c net.Conn, r *bufio.Reader) { rawResponder(200, "p")(0, c, r) })
 		for _, n := range l.nodes {
 			n.Sequence = 7
 		}
@@ -549,7 +549,7 @@ func TestPrediction(t *testing.T) {
 			{"a static server, which has no heartbeats", "p", []string{"order p", "predict", "redirect p"}, 0},
 			{"nobody", "www3", []string{"order nobody", "predict"}, 0},
 		} {
-			a.front.SetSite(l.toWeb(tc.chain...))
+			a.front.SetSite(l.webSite(tc.chain...))
 			a.front.Explain(Question{Target: "/"})
 			l.get("/")
 			if got := l.liveOf("web", tc.who).Predicted(7); got != tc.want {

@@ -74,7 +74,7 @@ func TestCheckHopSender(t *testing.T) {
 // Forwarding between agents must work over real sockets. A front at 127.0.0.2 sends concurrent
 // requests to an agent at 127.0.0.3.
 func TestAgentsOverTCP(t *testing.T) {
-	backend := httptest.NewServer(named("origin"))
+	backend := httptest.NewServer(respondWithName("origin"))
 	defer backend.Close()
 	u, _ := url.Parse(backend.URL)
 	listen := func(addr string) net.Listener {
@@ -94,7 +94,7 @@ func TestAgentsOverTCP(t *testing.T) {
 			Services: []node.Service{{Farm: "web", Ready: true}},
 		},
 	}
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestDialAgentUsesOurAddress(t *testing.T) {
 
 // The proxy must reach a static server over TLS only if it trusts the server's certificate.
 func TestTLSMember(t *testing.T) {
-	srv := httptest.NewTLSServer(named("secret"))
+	srv := httptest.NewTLSServer(respondWithName("secret"))
 	srv.Config.ErrorLog = nil
 	defer srv.Close()
 	u, _ := url.Parse(srv.URL)
@@ -236,8 +236,8 @@ func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
 				_, _ = io.WriteString(w, sent)
 				w.Header().Set(http.TrailerPrefix+"X-Sum", "7")
 			}))
-			l.overHop("h2c://" + h2cAddr)
-			res, got := fetch(l.h2(), newRequest(t, "GET", "/", nil))
+			l.startHop("h2c://" + h2cAddr)
+			res, got := fetch(l.h2cClient(), newRequest(t, "GET", "/", nil))
 			if got != sent || res.ContentLength != int64(size) || res.Trailer.Get("X-Sum") != "7" || res.Header[hop.HeaderLength] != nil {
 				t.Errorf("HTTP/2: %d of %d bytes, %v, trailers %v", len(got), size, res.Header, res.Trailer)
 			}
@@ -248,17 +248,17 @@ func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
 	}
 }
 
-const behindAddr = "10.0.0.2:80"
+const memberAgentAddr = "10.0.0.2:80"
 
-// overHop starts a front that forwards all requests to a member's agent, whose origin is at the
+// startHop starts a front that forwards all requests to a member's agent, whose origin is at the
 // given URL.
-func (l *lab) overHop(url string) {
+func (l *lab) startHop(url string) {
 	l.addNode("front", frontAddr)
-	l.addNode("www", behindAddr, "web")
-	o := origin("web", ownAddr)
+	l.addNode("www", memberAgentAddr, "web")
+	o := newTestOrigin("web", localOriginAddr)
 	o.URL = mustURL(url)
-	l.agent("www", behindAddr, &Site{Origins: []*Origin{o}})
-	l.agent("front", frontAddr, l.toWeb())
+	l.serveAgent("www", memberAgentAddr, &Site{Origins: []*Origin{o}})
+	l.serveAgent("front", frontAddr, l.webSite())
 }
 
 func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
@@ -273,12 +273,12 @@ func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 				for req, err := http.ReadRequest(r); err == nil; req, err = http.ReadRequest(r) {
 					_, _ = io.WriteString(c, strings.ReplaceAll(fill("HTTP/1.1 200 OK\nContent-Length: 0\n", len(req.URL.RawQuery)), "\n", "\r\n"))
 				}
 			})
-			l.overHop("http://" + ownAddr)
+			l.startHop("http://" + localOriginAddr)
 			const get = "GET / HTTP/1.1\nHost: x\n"
 			said := hop.Info{Sender: idOf("front"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}
 			asHop := get + hop.HeaderHop + ": " + string(said.Append(nil)) + "\n"
@@ -288,10 +288,10 @@ func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
 			}{
 				{"request and response at the limit", frontAddr, clientAddr, fill(get, 0), 200},
 				{"a request beyond it", frontAddr, clientAddr, fill(get, 1), 431},
-				{"a forged hop from the accepted network", behindAddr, "10.0.0.99", fill(asHop, 1), 431},
-				{"a client on a node's host", behindAddr, "10.0.0.1", fill(get, 1), 431},
-				{"a hop beyond the extra allowance", behindAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
-				{"a response beyond the limit", frontAddr, clientAddr, request("GET", "/?1"), 502},
+				{"a forged hop from the accepted network", memberAgentAddr, "10.0.0.99", fill(asHop, 1), 431},
+				{"a client on a node's host", memberAgentAddr, "10.0.0.1", fill(get, 1), 431},
+				{"a hop beyond the extra allowance", memberAgentAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
+				{"a response beyond the limit", frontAddr, clientAddr, rawRequest("GET", "/?1"), 502},
 			} {
 				if r := l.sendTo(tc.to, tc.from, tc.request); r.StatusCode != tc.status {
 					t.Errorf("%s, %s: %d %q, want %d", name, tc.what, r.StatusCode, r.body, tc.status)
@@ -312,8 +312,8 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 			l.addNode("front", frontAddr)
 			l.addNode("n", agentAt(0), "web")
 			l.serve("127.0.0.1:8081", page)
-			l.agent("n", agentAt(0), &Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
-			l.agent("front", frontAddr, l.toWeb("order n"))
+			l.serveAgent("n", agentAt(0), &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
+			l.serveAgent("front", frontAddr, l.webSite("order n"))
 			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(hop.HeaderCause) != "" {
 				t.Errorf("got %d %q, want 502 and %q", got.StatusCode, got.body, want)
 			}
@@ -323,9 +323,9 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 
 func TestHopNeverReachesTheStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withHop(l.ruledSite(Route{Path: "/app", Farm: "web", To: "/", Rules: Rules{
+		l.startHopWithSite(l.siteWithRoutes(Route{Path: "/app", Farm: "web", To: "/", Rules: Rules{
 			RequestFields: []Field{{Name: "X-Forwarded-For"}, {Name: "Forwarded"}},
-		}}), named("origin"))
+		}}), respondWithName("origin"))
 		for _, path := range []string{"/app/backhand", "/app/backhand/", "/app/%62ackhand/metrics"} {
 			if r := l.get(path); r.body != "origin" {
 				t.Errorf("%s: got %d %q, want the origin's response", path, r.StatusCode, r.body)

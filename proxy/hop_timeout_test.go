@@ -18,12 +18,12 @@ func TestOnlyTheFrontTimesOutASlowReader(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr)
 			l.addNode("www1", "10.0.0.2:80", "web")
-			l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				_, _ = w.Write(make([]byte, size))
 			}))
-			l.agent("front", frontAddr, l.toWeb())
-			member := l.agent("www1", "10.0.0.2:80",
-				&Site{Origins: []*Origin{origin("web", ownAddr)}, ClientIdle: time.Second})
+			l.serveAgent("front", frontAddr, l.webSite())
+			member := l.serveAgent("www1", "10.0.0.2:80",
+				&Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, ClientIdle: time.Second})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			res, err := http.ReadResponse(bufio.NewReader(c), nil)

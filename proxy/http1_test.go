@@ -58,7 +58,7 @@ func TestOutcomesOfMalformedRequests(t *testing.T) {
 		{"no line at all", "\x16\x03\x01\n\n", 400, "method", "", ""},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			c := l.conn(clientAddr, frontAddr)
 			go func() { _, _ = c.Write([]byte(strings.ReplaceAll(tc.sent, "\n", "\r\n"))) }()
 			got := l.read(c, "GET")
@@ -66,8 +66,8 @@ func TestOutcomesOfMalformedRequests(t *testing.T) {
 			if got.StatusCode != tc.status || o.Status != tc.status || o.Reason != tc.reason {
 				t.Errorf("%s: %d; outcome %d, %q; want %d, %q", tc.what, got.StatusCode, o.Status, o.Reason, tc.status, tc.reason)
 			}
-			if o.Method != tc.method || o.Target != tc.target || l.outcomes() != 1 {
-				t.Errorf("%s: got %q %q in %d outcomes, want %q %q in one", tc.what, o.Method, o.Target, l.outcomes(), tc.method, tc.target)
+			if o.Method != tc.method || o.Target != tc.target || l.outcomeCount() != 1 {
+				t.Errorf("%s: got %q %q in %d outcomes, want %q %q in one", tc.what, o.Method, o.Target, l.outcomeCount(), tc.method, tc.target)
 			}
 		})
 	}

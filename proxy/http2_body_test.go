@@ -17,13 +17,13 @@ import (
 
 // pipeBody starts a POST in the background. It returns a writer for the request body, and a channel
 // that receives the result.
-func pipeBody(t *testing.T, st *stand, trailer http.Header) (*io.PipeWriter, chan string) {
+func pipeBody(t *testing.T, st *testServer, trailer http.Header) (*io.PipeWriter, chan string) {
 	t.Helper()
 	r, w := io.Pipe()
 	req := newRequest(t, "POST", "/", r)
 	req.Trailer = trailer
 	answer := make(chan string, 1)
-	tr := st.h2()
+	tr := st.h2cClient()
 	go func() {
 		res, err := tr.RoundTrip(req)
 		if err != nil {
@@ -38,8 +38,8 @@ func pipeBody(t *testing.T, st *stand, trailer http.Header) (*io.PipeWriter, cha
 }
 
 func TestBodyReadResumesAfterDeadline(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
 			p := make([]byte, 3)
 			read := func() string {
 				n, err := f.readBody(p)
@@ -70,7 +70,7 @@ func TestBodyReadResumesAfterDeadline(t *testing.T) {
 			if len(f.trailers()) != 1 || string(f.trailers()[0].Value) != "1" {
 				t.Errorf("trailers: %+v", f.trailers())
 			}
-			say(f, strings.Join(got, ", "))
+			respondText(f, strings.Join(got, ", "))
 		})
 		w, answer := pipeBody(t, st, http.Header{"X-Sum": {"1"}})
 		time.Sleep(10 * time.Second)
@@ -84,13 +84,13 @@ func TestBodyReadResumesAfterDeadline(t *testing.T) {
 }
 
 func TestUnreadBodyIsAbandoned(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
 			f.setBodyDeadline(time.Now().Add(time.Second))
 			if _, err := f.readBody(make([]byte, 10)); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Error(err)
 			}
-			say(f, "enough")
+			respondText(f, "enough")
 		})
 		w, answer := pipeBody(t, st, nil)
 		if got := <-answer; got != "enough" {
@@ -101,10 +101,10 @@ func TestUnreadBodyIsAbandoned(t *testing.T) {
 }
 
 func TestBodyReadAfterDisconnect(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		got := make(chan error, 1)
-		st.asExchange(func(f downstream, _ *h1.Request) {
-			_, err := io.ReadAll(bodyOf(f.readBody))
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
+			_, err := io.ReadAll(readerFunc(f.readBody))
 			got <- err
 		})
 		w, answer := pipeBody(t, st, nil)
@@ -117,18 +117,18 @@ func TestBodyReadAfterDisconnect(t *testing.T) {
 	})
 }
 
-type bodyOf func([]byte) (int, error)
+type readerFunc func([]byte) (int, error)
 
-func (f bodyOf) Read(p []byte) (int, error) { return f(p) }
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestLargeBodyPassesUnchanged(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) {
-			b, err := io.ReadAll(bodyOf(f.readBody))
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
+			b, err := io.ReadAll(readerFunc(f.readBody))
 			if err != nil {
 				t.Error(err)
 			}
-			_ = f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+			_ = f.writeHeader(parseTestResponse("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 			for p := range slices.Chunk(b, 64<<10) {
 				if err := f.write(p); err != nil {
 					t.Error(err)
@@ -137,7 +137,7 @@ func TestLargeBodyPassesUnchanged(t *testing.T) {
 			_ = f.finish(nil)
 		})
 		sent := bytes.Repeat([]byte("0123456789abcde"), 200_000)
-		if _, body := st.do(st.h2(), newRequest(t, "POST", "/", bytes.NewReader(sent))); body != string(sent) {
+		if _, body := st.do(st.h2cClient(), newRequest(t, "POST", "/", bytes.NewReader(sent))); body != string(sent) {
 			t.Errorf("got %d bytes back, sent %d", len(body), len(sent))
 		}
 	})

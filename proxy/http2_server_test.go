@@ -29,8 +29,8 @@ import (
 	"backhand/proxy/internal/stream"
 )
 
-// h2 returns a client that connects to the test server with unencrypted HTTP/2.
-func (st *stand) h2() *http.Transport {
+// h2cClient returns a client that connects to the test server with unencrypted HTTP/2.
+func (st *testServer) h2cClient() *http.Transport {
 	tr := &http.Transport{
 		Protocols: onlyH2C,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -42,19 +42,19 @@ func (st *stand) h2() *http.Transport {
 	return tr
 }
 
-// asExchange makes the server pass HTTP/2 requests to f instead of proxying them.
-func (st *stand) asExchange(f func(f downstream, req *h1.Request)) {
+// handleExchanges makes the server pass HTTP/2 requests to f instead of proxying them.
+func (st *testServer) handleExchanges(f func(f downstream, req *h1.Request)) {
 	st.s.serveStream = func(x *exchange, fr downstream, _ *connInfo) { f(fr, &x.req) }
 }
 
-// asPage installs h as the handler for all paths under /status/.
-func (st *stand) asPage(h http.HandlerFunc) {
+// handlePages installs h as the handler for all paths under /status/.
+func (st *testServer) handlePages(h http.HandlerFunc) {
 	st.site.Status = h
 	st.h.SetSite(&st.site)
 }
 
-// The response helper builds a parsed member response from the given status line and header lines.
-func response(lines ...string) *h1.Response {
+// parseTestResponse builds a parsed member response from the given status line and header lines.
+func parseTestResponse(lines ...string) *h1.Response {
 	var res h1.Response
 	text := strings.Join(lines, "\r\n") + "\r\n\r\n"
 	if _, err := h1.ParseResponse([]byte(text), nil, h1.MethodGet, &res); err != nil {
@@ -63,15 +63,15 @@ func response(lines ...string) *h1.Response {
 	return &res
 }
 
-// The say helper sends a 200 response with the given text as its body.
-func say(f downstream, text string) {
-	_ = f.writeHeader(response("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
+// respondText sends a 200 response with the given text as its body.
+func respondText(f downstream, text string) {
+	_ = f.writeHeader(parseTestResponse("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
 	_ = f.write([]byte(text))
 	_ = f.finish(nil)
 }
 
 // do sends a request and reads the response.
-func (st *stand) do(tr *http.Transport, req *http.Request) (*http.Response, string) {
+func (st *testServer) do(tr *http.Transport, req *http.Request) (*http.Response, string) {
 	st.t.Helper()
 	res, err := tr.RoundTrip(req)
 	if err != nil {
@@ -95,11 +95,11 @@ func newRequest(t *testing.T, method, target string, body io.Reader) *http.Reque
 }
 
 func TestHTTP2Response(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) {
-			_ = f.writeInterim(response("HTTP/1.1 100 Continue"))
-			_ = f.writeInterim(response("HTTP/1.1 103 Early Hints", "Link: </a>", "Connection: X-Hop", "X-Hop: 1"))
-			_ = f.writeHeader(response("HTTP/1.1 203 Odd", "Date: Mon, 01 Jan 2001 00:00:00 GMT", "X-A: 1", "x-a: 2", "Via: 1.1 member",
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
+			_ = f.writeInterim(parseTestResponse("HTTP/1.1 100 Continue"))
+			_ = f.writeInterim(parseTestResponse("HTTP/1.1 103 Early Hints", "Link: </a>", "Connection: X-Hop", "X-Hop: 1"))
+			_ = f.writeHeader(parseTestResponse("HTTP/1.1 203 Odd", "Date: Mon, 01 Jan 2001 00:00:00 GMT", "X-A: 1", "x-a: 2", "Via: 1.1 member",
 				"Connection: X-Hop", "X-Hop: 1", "Keep-Alive: 5", "Backhand-Load: 1", "Transfer-Encoding: chunked", "Trailer: X-Sum"), []byte("1.1 us"))
 			_ = f.write([]byte("<html>"))
 			_ = f.flush()
@@ -116,7 +116,7 @@ func TestHTTP2Response(t *testing.T) {
 				return nil
 			},
 		}))
-		res, body := st.do(st.h2(), req)
+		res, body := st.do(st.h2cClient(), req)
 		want := http.Header{
 			"Date": {"Mon, 01 Jan 2001 00:00:00 GMT"}, "X-A": {"1", "2"}, "Via": {"1.1 member", "1.1 us"},
 		}
@@ -133,14 +133,14 @@ func TestHTTP2Response(t *testing.T) {
 }
 
 func TestHTTP2ResponseLengths(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, req *h1.Request) {
-			res := response("HTTP/1.1 200 OK", "Content-Length: 5")
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, req *h1.Request) {
+			res := parseTestResponse("HTTP/1.1 200 OK", "Content-Length: 5")
 			if req.MethodID == h1.MethodHead {
 				res.Framing = h1.FramingNone
 			}
 			if string(req.Path) == "/304" {
-				res = response("HTTP/1.1 304 Not Modified", "Content-Length: 5")
+				res = parseTestResponse("HTTP/1.1 304 Not Modified", "Content-Length: 5")
 			}
 			_ = f.writeHeader(res, nil)
 			if req.MethodID == h1.MethodGet && string(req.Path) != "/304" {
@@ -148,7 +148,7 @@ func TestHTTP2ResponseLengths(t *testing.T) {
 			}
 			_ = f.finish(nil)
 		})
-		tr := st.h2()
+		tr := st.h2cClient()
 		for _, c := range []struct{ method, path, body string }{{"GET", "/", "hello"}, {"HEAD", "/", ""}, {"GET", "/304", ""}} {
 			res, err := tr.RoundTrip(newRequest(t, c.method, c.path, nil))
 			if err != nil {
@@ -164,14 +164,14 @@ func TestHTTP2ResponseLengths(t *testing.T) {
 }
 
 func TestAbortIsSeenByTheClient(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) {
-			_ = f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
+			_ = f.writeHeader(parseTestResponse("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 			_ = f.write([]byte("half"))
 			_ = f.flush()
 			f.abort()
 		})
-		res, err := st.h2().RoundTrip(newRequest(t, "GET", "/", nil))
+		res, err := st.h2cClient().RoundTrip(newRequest(t, "GET", "/", nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -186,9 +186,9 @@ func TestAbortIsSeenByTheClient(t *testing.T) {
 }
 
 func TestWatchReportsDisconnect(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		gone, over := make(chan struct{}), make(chan struct{})
-		st.asExchange(func(f downstream, _ *h1.Request) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
 			defer close(over)
 			stop := f.watchDisconnect(func() { t.Error("the disconnect callback ran after stop") })
 			stop()
@@ -198,7 +198,7 @@ func TestWatchReportsDisconnect(t *testing.T) {
 			stop()
 		})
 		ctx, cancel := context.WithCancel(t.Context())
-		tr := st.h2()
+		tr := st.h2cClient()
 		go func() {
 			res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil).WithContext(ctx))
 			if err == nil {
@@ -220,10 +220,10 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 		{"does not read its connection", func(net.Conn) {}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+			withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 				got := make(chan error, 1)
-				st.asExchange(func(f downstream, _ *h1.Request) {
-					err := f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+				st.handleExchanges(func(f downstream, _ *h1.Request) {
+					err := f.writeHeader(parseTestResponse("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 					begun := time.Now()
 					for err == nil {
 						err = f.write(make([]byte, 64<<10))
@@ -235,7 +235,7 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 				})
 				conn := st.dial(clientAddr, "")
 				go c.read(conn)
-				conn.frames(http2Hello, frame(headersFrame, endStream|endHeaders, 1, getHeaders))
+				conn.sendFrames(http2ClientPreface, http2Frame(headersFrame, endStream|endHeaders, 1, getHeaders))
 				if err := <-got; !errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Errorf("writing ended with %v", err)
 				}
@@ -245,9 +245,9 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 }
 
 func TestExchangeThatPanicsIsLogged(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(downstream, *h1.Request) { panic("oops") })
-		if res, err := st.h2().RoundTrip(newRequest(t, "GET", "/", nil)); err == nil {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(downstream, *h1.Request) { panic("oops") })
+		if res, err := st.h2cClient().RoundTrip(newRequest(t, "GET", "/", nil)); err == nil {
 			_ = res.Body.Close()
 			t.Error("got a response, want an error")
 		}
@@ -259,18 +259,18 @@ func TestExchangeThatPanicsIsLogged(t *testing.T) {
 }
 
 func TestShutdownOfHTTP2(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		begun, finish := make(chan struct{}), make(chan struct{})
-		st.asExchange(func(f downstream, _ *h1.Request) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) {
 			close(begun)
 			<-finish
-			say(f, "done")
+			respondText(f, "done")
 		})
 		idle := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, idle) }()
-		idle.frames(http2Hello)
+		idle.sendFrames(http2ClientPreface)
 		answer := make(chan string, 1)
-		tr := st.h2()
+		tr := st.h2cClient()
 		go func() {
 			res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil))
 			if err != nil {
@@ -302,9 +302,9 @@ func TestShutdownOfHTTP2(t *testing.T) {
 }
 
 func TestLeavingSendsGoAway(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
-		tr := st.h2()
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) { respondText(f, "hello") })
+		tr := st.h2cClient()
 		get := func() {
 			t.Helper()
 			if _, body := st.do(tr, newRequest(t, "GET", "/", nil)); body != "hello" {
@@ -339,9 +339,9 @@ func TestLeavingSendsGoAway(t *testing.T) {
 }
 
 func TestIdleHTTP2EndsAfterKeepAlive(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
-		st.do(st.h2(), newRequest(t, "GET", "/", nil))
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(f downstream, _ *h1.Request) { respondText(f, "hello") })
+		st.do(st.h2cClient(), newRequest(t, "GET", "/", nil))
 		time.Sleep(59 * time.Second)
 		if st.s.Stats().Open != 1 {
 			t.Error("the connection ended too early")
@@ -354,10 +354,10 @@ func TestIdleHTTP2EndsAfterKeepAlive(t *testing.T) {
 }
 
 func TestHTTP2ProtocolErrorsAreCounted(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
-		c.frames(http2Hello, frame(rstFrame, 0, 1, cancelCode)) // resets a stream that was never opened
+		c.sendFrames(http2ClientPreface, http2Frame(rstFrame, 0, 1, cancelCode)) // resets a stream that was never opened
 		time.Sleep(2 * time.Second)
 		if got := st.s.Stats(); got.BadHTTP2 == 0 || got.Open != 0 {
 			t.Errorf("stats: %+v", got)
@@ -366,10 +366,10 @@ func TestHTTP2ProtocolErrorsAreCounted(t *testing.T) {
 }
 
 func TestRapidReset(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		release := make(chan struct{})
 		var running, most atomic.Int64
-		st.asExchange(func(downstream, *h1.Request) {
+		st.handleExchanges(func(downstream, *h1.Request) {
 			most.Store(max(most.Load(), running.Add(1)))
 			<-release // even if the stream is reset
 			running.Add(-1)
@@ -377,9 +377,9 @@ func TestRapidReset(t *testing.T) {
 		c := st.dial(clientAddr, "")
 		var last byte
 		go func() { last = lastGoAway(c) }()
-		c.frames(http2Hello)
+		c.sendFrames(http2ClientPreface)
 		for id := uint32(1); id < 20_000; id += 2 {
-			if !c.frames(frame(headersFrame, endStream|endHeaders, id, getHeaders), frame(rstFrame, 0, id, cancelCode)) {
+			if !c.sendFrames(http2Frame(headersFrame, endStream|endHeaders, id, getHeaders), http2Frame(rstFrame, 0, id, cancelCode)) {
 				break
 			}
 		}
@@ -396,13 +396,13 @@ func TestRapidReset(t *testing.T) {
 }
 
 func TestContinuationFlood(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(downstream, *h1.Request) { t.Error("the flood was handled as a request") })
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handleExchanges(func(downstream, *h1.Request) { t.Error("the flood was handled as a request") })
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
-		c.frames(http2Hello, frame(headersFrame, 0, 1, getHeaders))
+		c.sendFrames(http2ClientPreface, http2Frame(headersFrame, 0, 1, getHeaders))
 		sent, field := 0, "\x00\x01x\x7f\x80\x07"+strings.Repeat("y", 1023) // a literal of 127+896 octets
-		for sent < 100<<20 && c.frames(frame(continuationFrame, 0, 1, strings.Repeat(field, 8))) {
+		for sent < 100<<20 && c.sendFrames(http2Frame(continuationFrame, 0, 1, strings.Repeat(field, 8))) {
 			sent += 8 * len(field)
 		}
 		time.Sleep(5 * time.Second)
@@ -419,20 +419,20 @@ const (
 
 	endStream, endHeaders = 1, 4
 
-	cancelCode = "\x00\x00\x00\x08"
-	getHeaders = "\x82\x86\x84\x01\x0bexample.com"
-	http2Hello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+	cancelCode         = "\x00\x00\x00\x08"
+	getHeaders         = "\x82\x86\x84\x01\x0bexample.com"
+	http2ClientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 )
 
-// frame encodes an HTTP/2 frame.
-func frame(kind, flags byte, stream uint32, payload string) string {
+// http2Frame encodes an HTTP/2 frame.
+func http2Frame(kind, flags byte, stream uint32, payload string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
 	b = binary.BigEndian.AppendUint32(append(b, flags), stream)
 	return string(b) + payload
 }
 
-// The frames method sends raw HTTP/2 frames. It returns false if the write fails.
-func (c *client) frames(frames ...string) bool {
+// sendFrames sends raw HTTP/2 frames. It returns false if the write fails.
+func (c *client) sendFrames(frames ...string) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(5 * time.Second))
 	_, err := io.WriteString(c.Conn, strings.Join(frames, ""))
 	return err == nil
@@ -489,14 +489,14 @@ func TestHTTP2RequestConvertsToHTTP1(t *testing.T) {
 		}, []string{"OPTIONS * HTTP/1.1", "Host: example.com", "User-Agent: ua"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+			withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 				var got []string
-				st.asExchange(func(f downstream, _ *h1.Request) {
+				st.handleExchanges(func(f downstream, _ *h1.Request) {
 					head, _ := f.(*h2Downstream).stream.HTTP1Headers()
 					got = strings.Split(strings.TrimSuffix(string(head), "\r\n\r\n"), "\r\n")
-					say(f, "")
+					respondText(f, "")
 				})
-				st.do(st.h2(), c.req(t))
+				st.do(st.h2cClient(), c.req(t))
 				slices.Sort(got)
 				slices.Sort(c.want)
 				if diff := cmp.Diff(c.want, got); diff != "" {
@@ -519,7 +519,7 @@ func TestHTTP2Expect(t *testing.T) {
 		{"the member is silent, so the proxy sends 100", "", 200, 0, expectContinueTimeout},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 				req, err := http.ReadRequest(r)
 				if err != nil {
 					return
@@ -531,7 +531,7 @@ func TestHTTP2Expect(t *testing.T) {
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 				}
 			})
-			l.agent("front", frontAddr, &Site{Origins: []*Origin{origin("web", ownAddr)}})
+			l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 			tr, body := l.transport(frontAddr, onlyH2C), strings.NewReader("hello")
 			tr.ExpectContinueTimeout = time.Hour
 			req := newRequest(t, "POST", "/", body)
@@ -545,7 +545,7 @@ func TestHTTP2Expect(t *testing.T) {
 }
 
 func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
-	inHTTP2(t, named(strings.Repeat("x", 1<<20)), func(t *testing.T, l *lab, tr *http.Transport) {
+	inHTTP2(t, respondWithName(strings.Repeat("x", 1<<20)), func(t *testing.T, l *lab, tr *http.Transport) {
 		tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		fetch(tr, newRequest(t, "GET", "/", nil))
 		h := l.handler["front"]
@@ -556,19 +556,19 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 		}
 		defer res.Body.Close()
 		time.Sleep(9 * time.Second)
-		if o := l.outcome(); o.Reason != "total" || o.Took != 3*time.Second || l.net.dialled(frontAddr) != 1 {
-			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.dialled(frontAddr))
+		if o := l.outcome(); o.Reason != "total" || o.Took != 3*time.Second || l.net.dialCount(frontAddr) != 1 {
+			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.dialCount(frontAddr))
 		}
-		if fetch(tr, newRequest(t, "GET", "/", nil)); l.net.dialled(frontAddr) != 2 {
+		if fetch(tr, newRequest(t, "GET", "/", nil)); l.net.dialCount(frontAddr) != 2 {
 			t.Error("the idle connection stayed open")
 		}
 	})
 }
 
 func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		for range 10 {
-			st.do(st.h2(), newRequest(t, "GET", "/", nil))
+			st.do(st.h2cClient(), newRequest(t, "GET", "/", nil))
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
@@ -587,10 +587,10 @@ func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
 
 func TestHTTP2BodyMayContinueAfterResponse(t *testing.T) {
 	for path, want := range map[string]time.Duration{"/status/": lingerIdleTimeout, "/no-route": lingerIdleTimeout} {
-		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-			st.asPage(func(http.ResponseWriter, *http.Request) {})
+		withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+			st.handlePages(func(http.ResponseWriter, *http.Request) {})
 			c, begun := st.dial(clientAddr, ""), time.Now()
-			c.frames(http2Hello, frame(headersFrame, endHeaders, 1, "\x83\x86\x01\x01a\x04"+string(rune(len(path)))+path))
+			c.sendFrames(http2ClientPreface, http2Frame(headersFrame, endHeaders, 1, "\x83\x86\x01\x01a\x04"+string(rune(len(path)))+path))
 			for frames := http2.NewFramer(nil, c); ; {
 				f, err := frames.ReadFrame()
 				if err != nil {

@@ -46,24 +46,24 @@ func TestHTTP2Spec(t *testing.T) {
 		if r.URL.Path == "/wait" {
 			select {
 			case <-r.Context().Done():
-			case <-time.After(patience):
+			case <-time.After(stepTimeout):
 			}
 			return
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, "hello")
 	})
-	front := oneAgent(t, serverAt(t, server), proxy.ServerConfig{})
+	front := startOneAgent(t, startHTTPServer(t, server), proxy.ServerConfig{})
 	// Test cases about headers use a separate front and member. They count the requests that reach
 	// the member, and late requests from other cases would distort that count.
-	frontOfHeads := oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	frontOfHeads := startOneAgent(t, startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		heads.Add(1)
 		server(w, r)
 	})), proxy.ServerConfig{})
 	for _, tc := range specCases() {
 		t.Run(tc.name, func(t *testing.T) {
 			before, at := heads.Load(), front
-			if aboutHeads.MatchString(tc.name) {
+			if headerSections.MatchString(tc.name) {
 				at = frontOfHeads
 			}
 			c := dialSpec(t, at)
@@ -79,9 +79,9 @@ func TestHTTP2Spec(t *testing.T) {
 	}
 }
 
-// aboutHeads matches the RFC sections on request headers. A request that violates one of these must
-// never reach the member.
-var aboutHeads = regexp.MustCompile(`^(4\.3|8\.2|8\.3|8\.5)`)
+// headerSections matches the RFC sections on request headers. A request that violates one of these
+// must never reach the member.
+var headerSections = regexp.MustCompile(`^(4\.3|8\.2|8\.3|8\.5)`)
 
 func dialSpec(t *testing.T, front string) *specConn {
 	t.Helper()
@@ -90,7 +90,7 @@ func dialSpec(t *testing.T, front string) *specConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(patience))
+	_ = nc.SetDeadline(time.Now().Add(stepTimeout))
 	c := &specConn{Framer: http2.NewFramer(nc, nc), TB: t, nc: nc}
 	c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(4096, nil)
 	return c
@@ -134,26 +134,26 @@ func (c *specConn) outcome() string {
 	}
 }
 
-// The h2 method starts an HTTP/2 connection.
-func (c *specConn) h2() *specConn {
+// handshake starts an HTTP/2 connection.
+func (c *specConn) handshake() *specConn {
 	_, _ = io.WriteString(c.nc, http2.ClientPreface)
 	_ = c.WriteSettings()
 	return c
 }
 
-// probe sends a PING.
-func (c *specConn) probe() { _ = c.WritePing(false, [8]byte{1}) }
+// ping sends a PING.
+func (c *specConn) ping() { _ = c.WritePing(false, [8]byte{1}) }
 
-func (c *specConn) raw(kind http2.FrameType, flags http2.Flags, stream uint32, payload string) {
+func (c *specConn) writeRaw(kind http2.FrameType, flags http2.Flags, stream uint32, payload string) {
 	_ = c.WriteRawFrame(kind, flags, stream, []byte(payload))
 }
 
 // The headers method opens a stream with these headers, given as alternating names and values.
 func (c *specConn) headers(stream uint32, end bool, fields ...string) {
-	c.block(stream, end, true, literals(fields...))
+	c.writeBlock(stream, end, true, hpackLiterals(fields...))
 }
 
-func (c *specConn) block(stream uint32, end, endHeaders bool, block string) {
+func (c *specConn) writeBlock(stream uint32, end, endHeaders bool, block string) {
 	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: []byte(block), EndStream: end, EndHeaders: endHeaders})
 }
 
@@ -164,9 +164,9 @@ func (c *specConn) wait() {
 	}
 }
 
-// The literals helper encodes headers without indexing (RFC 7541, section 6.2.2), so that blocks
+// hpackLiterals encodes headers without indexing (RFC 7541, section 6.2.2), so that blocks
 // need no state.
-func literals(fields ...string) string {
+func hpackLiterals(fields ...string) string {
 	var b strings.Builder
 	for i := 0; i < len(fields); i += 2 {
 		b.WriteByte(0)
@@ -208,7 +208,7 @@ func TestH2spec(t *testing.T) {
 		t.Skip("h2spec may have to be downloaded and built: set BACKHAND_TEST=all")
 	}
 	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
-	server := serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+	server := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, _ = io.Copy(io.Discard, req.Body)
 		_, _ = io.WriteString(w, "hello")
 	}))
@@ -225,7 +225,7 @@ func TestH2spec(t *testing.T) {
 		{"plain text", proxy.ServerConfig{}, nil, []string{"Sends invalid connection preface"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			host, port, _ := net.SplitHostPort(oneAgent(t, server, tc.cfg))
+			host, port, _ := net.SplitHostPort(startOneAgent(t, server, tc.cfg))
 			failed, said := h2spec(t, append(tc.args, "-h", host, "-p", port, "--strict", "--timeout", "5")...)
 			if d := cmp.Diff(tc.known, failed); d != "" {
 				t.Errorf("failing cases (-known +failed):\n%s\n%s", d, said)

@@ -22,9 +22,9 @@ import (
 	"backhand/proxy"
 )
 
-// The summing handler responds with the request's query and the hash of its body. If the request
+// respondWithHash responds with the request's query and the hash of its body. If the request
 // has an X-Sum trailer, the response includes that too.
-func summing(w http.ResponseWriter, r *http.Request) {
+func respondWithHash(w http.ResponseWriter, r *http.Request) {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, r.Body)
 	fmt.Fprintf(w, "%s %x%s", r.URL.RawQuery, sum.Sum(nil), r.Trailer.Get("X-Sum"))
@@ -35,12 +35,12 @@ func summing(w http.ResponseWriter, r *http.Request) {
 func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	begun, goOn := make(chan struct{}), make(chan struct{})
 	serverTLS, clientTLS := testTLS(t)
-	front := oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := startOneAgent(t, startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery == "upload" {
 			close(begun)
 			<-goOn
 		}
-		summing(w, r)
+		respondWithHash(w, r)
 	})), proxy.ServerConfig{TLS: serverTLS})
 	conn, err := (&http.Transport{TLSClientConfig: clientTLS, ForceAttemptHTTP2: true}).NewClientConn(t.Context(), "https", front)
 	if err != nil {
@@ -74,9 +74,9 @@ func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	upload.Wait()
 }
 
-// The onStream method reads until the next HEADERS, DATA or RST_STREAM frame, and describes that
+// nextStreamFrame reads until the next HEADERS, DATA or RST_STREAM frame, and describes that
 // frame as text.
-func (c *specConn) onStream() string {
+func (c *specConn) nextStreamFrame() string {
 	for {
 		f, err := c.ReadFrame()
 		switch f := f.(type) {
@@ -100,7 +100,7 @@ func (c *specConn) onStream() string {
 
 func TestWebSocketOverHTTP2(t *testing.T) {
 	ended := make(chan bool, 10)
-	server := serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/page":
 			return
@@ -122,16 +122,16 @@ func TestWebSocketOverHTTP2(t *testing.T) {
 			ended <- true
 		}
 	}))
-	for name, way := range ways {
+	for name, way := range topologies {
 		t.Run(name, func(t *testing.T) {
-			c := dialSpec(t, way(t, server, proxy.ServerConfig{})).h2()
+			c := dialSpec(t, way(t, server, proxy.ServerConfig{})).handshake()
 			open := func(id uint32, path string) {
 				c.headers(id, false, ":method", "CONNECT", ":protocol", "websocket", ":scheme", "http", ":path", path, ":authority", "a",
 					"sec-websocket-version", "13", "sec-websocket-protocol", "chat")
 			}
 			wants := func(want string) {
 				t.Helper()
-				if got := c.onStream(); got != want {
+				if got := c.nextStreamFrame(); got != want {
 					t.Fatalf("got %q, want %q", got, want)
 				}
 			}
@@ -160,7 +160,7 @@ func TestWebSocketOverHTTP2(t *testing.T) {
 func TestConnAuthFallsBackToHTTP1(t *testing.T) {
 	serverTLS, clientTLS := testTLS(t)
 	clientTLS.NextProtos = []string{"h2"}
-	c := dialSpec(t, oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	c := dialSpec(t, startOneAgent(t, startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if offers := r.Header.Get("Offer"); offers != "" {
 			w.Header()["Www-Authenticate"] = strings.Split(offers, "|")
 			w.WriteHeader(http.StatusUnauthorized)
@@ -168,7 +168,7 @@ func TestConnAuthFallsBackToHTTP1(t *testing.T) {
 	})), proxy.ServerConfig{TLS: serverTLS}))
 	c.nc = tls.Client(c.nc, clientTLS)
 	c.Framer = http2.NewFramer(c.nc, c.nc)
-	c.h2().ReadMetaHeaders = hpack.NewDecoder(4096, nil)
+	c.handshake().ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	const led = "RST HTTP_1_1_REQUIRED"
 	for i, tc := range []struct{ client, server, want string }{
 		{"", "NTLM", led},
@@ -218,7 +218,7 @@ assert got == {n: f"{n} {hashlib.sha256(body).hexdigest()}!".encode() for n in g
 
 func TestPythonSpeaksHTTP2(t *testing.T) {
 	lab.Need(t, "python3-h2")
-	front := oneAgent(t, serverAt(t, http.HandlerFunc(summing)), proxy.ServerConfig{})
+	front := startOneAgent(t, startHTTPServer(t, http.HandlerFunc(respondWithHash)), proxy.ServerConfig{})
 	if out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", pythonClient, front).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -17,15 +17,15 @@ import (
 
 // End-to-end tests of HTTP/2 requests, from the client through the front to a member.
 
-const ownAddr = "127.0.0.1:8080"
+const localOriginAddr = "127.0.0.1:8080"
 
 // inHTTP2 runs a test with a front whose only member is its own origin.
 func inHTTP2(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, tr *http.Transport)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, member)
-		l.agent("front", frontAddr, &Site{
-			Origins: []*Origin{origin("web", ownAddr)}, StatusPath: "/status/", Status: named("status"), ClientIdle: 10 * time.Second,
+		l.serve(localOriginAddr, member)
+		l.serveAgent("front", frontAddr, &Site{
+			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
 		})
 		f(t, l, l.transport(frontAddr, onlyH2C))
 	})
@@ -217,8 +217,8 @@ func TestHTTP2LocalHandlers(t *testing.T) {
 		if r := l.get("/status/x"); r.body != "status" || !r.Close {
 			t.Errorf("HTTP/1: answered %q, closed %v", r.body, r.Close)
 		}
-		if o := l.outcome(); o.Reason != "status" || o.Status != 200 || o.Bytes != 6 || o.Proto != "HTTP/1.1" || l.outcomes() != 2 {
-			t.Errorf("HTTP/1: %d outcomes, the last is %+v", l.outcomes(), o)
+		if o := l.outcome(); o.Reason != "status" || o.Status != 200 || o.Bytes != 6 || o.Proto != "HTTP/1.1" || l.outcomeCount() != 2 {
+			t.Errorf("HTTP/1: %d outcomes, the last is %+v", l.outcomeCount(), o)
 		}
 	})
 }
@@ -275,7 +275,7 @@ func TestHTTP2NoOutcomeIsLostWhenAConnectionIsCutOff(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		if n := l.outcomes(); n != cap(done) {
+		if n := l.outcomeCount(); n != cap(done) {
 			t.Errorf("%d requests, %d outcomes", cap(done), n)
 		}
 	})

@@ -229,9 +229,9 @@ func TestHTTP3BodyLengthMismatch(t *testing.T) {
 				t.Errorf("%+v: status %s", tc, got)
 			}
 		}
-		before := l.net.dialled(ownAddr)
-		if res, _ := fetch(l.client(), l.request("GET", "/", nil)); res.StatusCode != 200 || complete.Load() != 1 || l.net.dialled(ownAddr) != before+1 {
-			t.Errorf("status %d, %d complete requests, %d new connections", res.StatusCode, complete.Load(), l.net.dialled(ownAddr)-before)
+		before := l.net.dialCount(localOriginAddr)
+		if res, _ := fetch(l.client(), l.request("GET", "/", nil)); res.StatusCode != 200 || complete.Load() != 1 || l.net.dialCount(localOriginAddr) != before+1 {
+			t.Errorf("status %d, %d complete requests, %d new connections", res.StatusCode, complete.Load(), l.net.dialCount(localOriginAddr)-before)
 		}
 	})
 }
@@ -269,7 +269,7 @@ func TestHTTP3InvalidRequests(t *testing.T) {
 				t.Errorf("%s: got %s and %d faults, want %s", tc.name, got, l.server.Stats().BadHTTP3-faults, tc.want)
 			}
 		}
-		if n := l.net.dialled(ownAddr); n != 0 {
+		if n := l.net.dialCount(localOriginAddr); n != 0 {
 			t.Errorf("%d connections to the member", n)
 		}
 	})
@@ -309,10 +309,10 @@ func TestHTTP3Timeouts(t *testing.T) {
 			took           time.Duration
 		}{{0, "slow", 10 * time.Second}, {4 << 10, "total", 50 * time.Second}, {10 << 10, "", 28 * time.Second}} {
 			conn, _, _ := l.dialFrom(t.Context(), clientAddr, smallWindow)
-			str, before := l.sendFrames(conn, http3Request("GET", "/")), l.outcomes()
+			str, before := l.sendFrames(conn, http3Request("GET", "/")), l.outcomeCount()
 			_ = str.Close()
 			takes(fmt.Sprint("reading at ", tc.bytesPerSecond), tc.took, func() {
-				for n := 0; l.outcomes() == before && n < 100; n++ {
+				for n := 0; l.outcomeCount() == before && n < 100; n++ {
 					time.Sleep(time.Second)
 					_, _ = io.ReadFull(str, make([]byte, tc.bytesPerSecond))
 				}
@@ -395,8 +395,8 @@ func TestHTTP3ConnAuthFallsBack(t *testing.T) {
 		authenticated := l.request("GET", "/", nil)
 		authenticated.Header.Set("Authorization", "NTLM TlRM")
 		fetch(l.client(), authenticated)
-		before := l.net.dialled(ownAddr)
-		if fetch(l.client(), l.request("GET", "/", nil)); l.net.dialled(ownAddr) != before+1 {
+		before := l.net.dialCount(localOriginAddr)
+		if fetch(l.client(), l.request("GET", "/", nil)); l.net.dialCount(localOriginAddr) != before+1 {
 			t.Error("another client got the authenticated connection to the member")
 		}
 	})
@@ -404,7 +404,7 @@ func TestHTTP3ConnAuthFallsBack(t *testing.T) {
 
 func TestHTTP3HopAndBan(t *testing.T) {
 	inLab(t, func(t *testing.T, base *lab) {
-		l := base.withHTTP3(base.withHop(base.ruledSite(Route{Path: "/", Farm: "web"}), echo))
+		l := base.withHTTP3(base.startHopWithSite(base.siteWithRoutes(Route{Path: "/", Farm: "web"}), echo))
 		c := l.client()
 		_, got := fetch(c, l.request("PUT", "/", io.NopCloser(strings.NewReader("hello"))))
 		if !strings.Contains(got, "X-Forwarded-Proto: https\n") || !strings.Contains(got, "\n\nhello\n") {

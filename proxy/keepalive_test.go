@@ -41,7 +41,7 @@ func TestKeepAliveRaces(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				var served, lost atomic.Int64
-				l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 					for range cmp.Or(tc.perConn, requests) {
 						_ = c.SetReadDeadline(time.Now().Add(cmp.Or(tc.idle, time.Minute)))
 						if _, err := http.ReadRequest(r); err != nil {
@@ -55,12 +55,12 @@ func TestKeepAliveRaces(t *testing.T) {
 						lost.Add(1)
 					}
 				})
-				l.frontAndMember(l.toWeb(), Reach{Conns: 1})
+				l.startFrontAndMember(l.webSite(), Reach{Conns: 1})
 				for range requests {
-					l.send(request(cmp.Or(tc.method, "POST"), "/"))
+					l.send(rawRequest(cmp.Or(tc.method, "POST"), "/"))
 					time.Sleep(tc.gap)
 				}
-				dials := l.net.dialled(ownAddr)
+				dials := l.net.dialCount(localOriginAddr)
 				if int(lost.Load()) > tc.maxLost || served.Load()+lost.Load() != requests || dials > tc.maxDials {
 					t.Errorf("%d served, %d lost, %d connections", served.Load(), lost.Load(), dials)
 				}

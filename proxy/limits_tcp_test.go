@@ -20,8 +20,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// onLoopback is a front with one static server, over real sockets.
-type onLoopback struct {
+// loopbackProxy is a front with one static server, over real sockets.
+type loopbackProxy struct {
 	h    *Handler
 	srv  *Server
 	addr string
@@ -29,20 +29,20 @@ type onLoopback struct {
 	done chan *Outcome
 }
 
-func newOnLoopback(t *testing.T, s *Site, member func(net.Conn)) *onLoopback {
+func newLoopbackProxy(t *testing.T, s *Site, member func(net.Conn)) *loopbackProxy {
 	t.Helper()
 	before := runtime.NumGoroutine()
-	t.Cleanup(func() { noneLeft(t, before) })
+	t.Cleanup(func() { waitForGoroutines(t, before) })
 	origin := listenLoopback(t, member)
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "web", Name: "p", URL: mustURL("http://" + origin.Addr().String())},
 	}})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Routes = routes
-	o := &onLoopback{live: snap.Farm("web").Members[0].Live, done: make(chan *Outcome, 10)}
+	o := &loopbackProxy{live: snap.Farm("web").Members[0].Live, done: make(chan *Outcome, 10)}
 	o.h = New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: func(out *Outcome) {
 		select {
 		case o.done <- out.Clone():
@@ -60,8 +60,8 @@ func newOnLoopback(t *testing.T, s *Site, member func(net.Conn)) *onLoopback {
 	return o
 }
 
-// noneLeft waits until the number of goroutines has dropped to the given earlier count.
-func noneLeft(t *testing.T, before int) {
+// waitForGoroutines waits until the number of goroutines has dropped to the given earlier count.
+func waitForGoroutines(t *testing.T, before int) {
 	t.Helper()
 	for until := time.Now().Add(5 * time.Second); runtime.NumGoroutine() > before; runtime.Gosched() {
 		if time.Now().After(until) {
@@ -73,7 +73,7 @@ func noneLeft(t *testing.T, before int) {
 }
 
 // The dial method connects a client with a small receive buffer to the front.
-func (o *onLoopback) dial(t *testing.T) *net.TCPConn {
+func (o *loopbackProxy) dial(t *testing.T) *net.TCPConn {
 	t.Helper()
 	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10) })
@@ -88,7 +88,7 @@ func (o *onLoopback) dial(t *testing.T) *net.TCPConn {
 
 // The outcome method waits for the front to finish its next request, and returns that request's
 // Outcome.
-func (o *onLoopback) outcome(t *testing.T) *Outcome {
+func (o *loopbackProxy) outcome(t *testing.T) *Outcome {
 	t.Helper()
 	select {
 	case out := <-o.done:
@@ -99,11 +99,11 @@ func (o *onLoopback) outcome(t *testing.T) *Outcome {
 	}
 }
 
-const large = 50 << 20
+const largeBodySize = 50 << 20
 
-// sendsLarge returns a member that responds to every request with 50 MiB, either chunked or with a
-// Content-Length.
-func sendsLarge(chunked bool) func(net.Conn) {
+// respondLarge returns a member that responds to every request with 50 MiB, either chunked or with
+// a Content-Length.
+func respondLarge(chunked bool) func(net.Conn) {
 	part := strings.Repeat("x", 64<<10)
 	return func(c net.Conn) {
 		r := bufio.NewReader(c)
@@ -111,12 +111,12 @@ func sendsLarge(chunked bool) func(net.Conn) {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
 			}
-			head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", large)
+			head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", largeBodySize)
 			if chunked {
-				head = fmt.Sprintf("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", large)
+				head = fmt.Sprintf("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", largeBodySize)
 			}
 			_, err := io.WriteString(c, head)
-			for i := 0; i < large && err == nil; i += len(part) {
+			for i := 0; i < largeBodySize && err == nil; i += len(part) {
 				_, err = io.WriteString(c, part)
 			}
 			if chunked && err == nil {
@@ -136,7 +136,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const idle = 400 * time.Millisecond
-			o := newOnLoopback(t, &Site{ClientIdle: idle}, sendsLarge(chunked))
+			o := newLoopbackProxy(t, &Site{ClientIdle: idle}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			got := o.outcome(t)
@@ -151,7 +151,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 					t.Errorf("%d connections to the member are open", p.Open)
 				}
 			}
-			if n, err := io.Copy(io.Discard, c); n >= large || err == nil && n == large {
+			if n, err := io.Copy(io.Discard, c); n >= largeBodySize || err == nil && n == largeBodySize {
 				t.Errorf("the client read %d bytes, %v", n, err)
 			}
 		})
@@ -165,7 +165,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const idle = 2 * time.Second // longer than the delays of a busy machine
-			o := newOnLoopback(t, &Site{ClientIdle: idle}, sendsLarge(chunked))
+			o := newLoopbackProxy(t, &Site{ClientIdle: idle}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 			r := bufio.NewReaderSize(c, 4<<10)
@@ -184,7 +184,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 				}
 			}
 			n, err := io.Copy(io.Discard, res.Body)
-			if total += n; total != large || err != nil {
+			if total += n; total != largeBodySize || err != nil {
 				t.Errorf("%d bytes, %v", total, err)
 			}
 			if got := o.outcome(t); got.Err != nil {
@@ -199,7 +199,7 @@ func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const total = 500 * time.Millisecond
-			o := newOnLoopback(t, &Site{ClientIdle: 20 * time.Second, Total: total}, sendsLarge(chunked))
+			o := newLoopbackProxy(t, &Site{ClientIdle: 20 * time.Second, Total: total}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			got := o.outcome(t)
@@ -210,8 +210,8 @@ func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	}
 }
 
-// answersSmall responds to each request with 2 bytes, without allocating.
-func answersSmall(c net.Conn) {
+// respondSmall responds to each request with 2 bytes, without allocating.
+func respondSmall(c net.Conn) {
 	buf := make([]byte, 64<<10)
 	answer := []byte("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 	for {
@@ -227,7 +227,7 @@ func answersSmall(c net.Conn) {
 
 // Pipelined requests are answered in order.
 func TestPipelineOfAThousand(t *testing.T) {
-	o := newOnLoopback(t, &Site{}, func(c net.Conn) {
+	o := newLoopbackProxy(t, &Site{}, func(c net.Conn) {
 		r := bufio.NewReader(c)
 		for {
 			req, err := http.ReadRequest(r)
@@ -282,7 +282,7 @@ func TestManyRequestsOnOneConnection(t *testing.T) {
 	if race {
 		requests = 5_000
 	}
-	o := newOnLoopback(t, &Site{}, answersSmall)
+	o := newLoopbackProxy(t, &Site{}, respondSmall)
 	c, err := net.Dial("tcp", o.addr)
 	if err != nil {
 		t.Fatal(err)
@@ -308,18 +308,18 @@ func TestManyRequestsOnOneConnection(t *testing.T) {
 		}
 	}
 	ask(1000)
-	before := inUse()
+	before := memoryInUse()
 	begun := time.Now()
 	ask(requests)
-	took, grown := time.Since(begun), inUse()-before
+	took, grown := time.Since(begun), memoryInUse()-before
 	t.Logf("%d requests took %v; %d bytes more are in use", requests, took, grown)
 	if grown > 256<<10 {
 		t.Errorf("%d bytes more are in use after %d requests", grown, requests)
 	}
 }
 
-// inUse returns the bytes of heap and stacks in use.
-func inUse() int64 {
+// memoryInUse returns the bytes of heap and stacks in use.
+func memoryInUse() int64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.GC()
@@ -350,10 +350,10 @@ func TestBuffersAreReleased(t *testing.T) {
 		{"a tunnel", "GET /ws HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n" + long},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
-			o := newOnLoopback(t, &Site{MaxBody: 1 << 20}, endsBadly(long))
+			o := newLoopbackProxy(t, &Site{MaxBody: 1 << 20}, failRequests(long))
 			request := []byte(tc.request)
 			buf := make([]byte, 128<<10)
-			once := func() { o.talkOnce(t, request, buf) }
+			once := func() { o.sendOnce(t, request, buf) }
 			const times = 60
 			for range 10 {
 				once()
@@ -377,8 +377,9 @@ func TestBuffersAreReleased(t *testing.T) {
 	}
 }
 
-// endsBadly returns a member that fails each request. The request path selects the kind of failure.
-func endsBadly(long string) func(net.Conn) {
+// failRequests returns a member that fails each request. The request path selects the kind of
+// failure.
+func failRequests(long string) func(net.Conn) {
 	scratch := sync.Pool{New: func() any { b := make([]byte, 128<<10); return &b }}
 	part := []byte(long)
 	return func(c net.Conn) {
@@ -410,8 +411,8 @@ func endsBadly(long string) func(net.Conn) {
 	}
 }
 
-// talkOnce sends a request on a connection of its own, and reads to the end.
-func (o *onLoopback) talkOnce(t *testing.T, request, buf []byte) {
+// sendOnce sends a request on a connection of its own, and reads to the end.
+func (o *loopbackProxy) sendOnce(t *testing.T, request, buf []byte) {
 	c, err := net.Dial("tcp", o.addr)
 	if err != nil {
 		t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"backhand/proxy/h1"
 )
 
-// drip sends one byte per second until the peer closes.
-func drip(c net.Conn, text string) {
+// sendSlowly sends one byte per second until the peer closes.
+func sendSlowly(c net.Conn, text string) {
 	for i := range len(text) {
 		if _, err := io.WriteString(c, text[i:i+1]); err != nil {
 			return
@@ -35,17 +35,17 @@ func TestSlowRequestHeaders(t *testing.T) {
 	}{
 		{"nothing at all", "", "", "closed", 10 * time.Second},
 		{"a head", "", long, "408 close", 10 * time.Second},
-		{"headers after a request", anyRequest, long, "408 close", 10 * time.Second},
+		{"headers after a request", simpleGET, long, "408 close", 10 * time.Second},
 		{"a head of which most comes at once", "GET / HTTP/1.1\nHost: x\n", "X: " + long, "408 close", 10 * time.Second},
 		{"an empty line", "", "\r\n", "closed", 10 * time.Second},
 		{"empty lines", "", strings.Repeat("\r\n", 1000), "400 close", 9 * time.Second},
 		{"the preface of HTTP/2", "", "PRI * HTTP/2.0\r\n\r\n", "closed", 10 * time.Second},
-		{"nothing after a request", anyRequest, "", "closed", time.Minute},
+		{"nothing after a request", simpleGET, "", "closed", time.Minute},
 	} {
-		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+		withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 			c := st.dial(clientAddr, "")
-			if strings.HasPrefix(tc.first, anyRequest) {
-				if got := c.ask(anyRequest); got != "404" {
+			if strings.HasPrefix(tc.first, simpleGET) {
+				if got := c.roundTrip(simpleGET); got != "404" {
 					t.Fatal(got)
 				}
 			} else if tc.first != "" {
@@ -53,8 +53,8 @@ func TestSlowRequestHeaders(t *testing.T) {
 			}
 			begun := time.Now()
 			_ = c.SetWriteDeadline(time.Time{})
-			go drip(c, tc.slow)
-			if got := c.answer(); got != tc.answer || time.Since(begun) != tc.took {
+			go sendSlowly(c, tc.slow)
+			if got := c.readResponse(); got != tc.answer || time.Since(begun) != tc.took {
 				t.Errorf("%s: got %q after %v, want %q after %v", tc.what, got, time.Since(begun), tc.answer, tc.took)
 			}
 			_, _ = io.Copy(io.Discard, c.r)
@@ -82,7 +82,7 @@ func TestHeaderLimits(t *testing.T) {
 		{"fields without end", "GET / HTTP/1.1\r\nHost: x\r\n" + strings.Repeat("X: "+strings.Repeat("y", 1000)+"\r\n", 100), "431", "head_size"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			c := l.conn(clientAddr, frontAddr)
 			go func() { _, _ = io.WriteString(c, tc.request) }()
 			got := l.read(c, "GET")
@@ -114,16 +114,16 @@ func TestMaxBody(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			whole := false
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
-			l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 				if req, err := http.ReadRequest(r); err == nil {
 					n, err := io.Copy(io.Discard, req.Body)
 					whole = err == nil
 					_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX-N: %d\r\n\r\n", n)
 				}
 			})
-			s := l.toWeb()
+			s := l.webSite()
 			s.MaxBody = most
-			l.agent("front", frontAddr, s)
+			l.serveAgent("front", frontAddr, s)
 			got := l.send("POST / HTTP/1.1\nHost: x\n" + tc.rest)
 			synctest.Wait()
 			live := l.liveOf("web", "p")
@@ -137,22 +137,22 @@ func TestMaxBody(t *testing.T) {
 // Slow trailers have the same timeout as the rest of the body.
 func TestTricklingTrailers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.twoPhysicals(swallows, says(200, "q"), nil)
+		l.startTwoServers(neverRespond, rawResponder(200, "q"), nil)
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n")
-		go drip(c, "X: "+strings.Repeat("x", 1000))
+		go sendSlowly(c, "X: "+strings.Repeat("x", 1000))
 		got := l.read(c, "POST")
 		if o := l.outcome(); got.StatusCode != 408 || o.Took != time.Minute+shortBodyTimeout || l.liveOf("web", "p").Failed() != 0 {
 			t.Errorf("%d, %q after %v", got.StatusCode, o.Reason, o.Took)
 		}
 	})
 	inLab(t, func(t *testing.T, l *lab) {
-		l.twoPhysicals(func(_ int, c net.Conn, r *bufio.Reader) {
+		l.startTwoServers(func(_ int, c net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n")
-				drip(c, strings.Repeat("X: y\r\n", 1000))
+				sendSlowly(c, strings.Repeat("X: y\r\n", 1000))
 			}
-		}, says(200, "q"), nil)
+		}, rawResponder(200, "q"), nil)
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		res, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -177,7 +177,7 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			var sent int
-			l.twoPhysicals(func(_ int, c net.Conn, r *bufio.Reader) {
+			l.startTwoServers(func(_ int, c net.Conn, r *bufio.Reader) {
 				if _, err := http.ReadRequest(r); err != nil {
 					return
 				}
@@ -190,7 +190,7 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 						return
 					}
 				}
-			}, says(200, "q"), nil)
+			}, rawResponder(200, "q"), nil)
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
 			r := bufio.NewReader(c)
@@ -209,9 +209,9 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	}
 }
 
-// The reads helper consumes r to its end. It returns the number of bytes, the number of Read calls
+// countReads consumes r to its end. It returns the number of bytes, the number of Read calls
 // and the data.
-func reads(r io.Reader) (n, times int, all []byte) {
+func countReads(r io.Reader) (n, times int, all []byte) {
 	var b bytes.Buffer
 	buf := make([]byte, 64<<10)
 	for {
@@ -233,7 +233,7 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 		type seen struct{ n, times int }
 		member := make(chan seen, 1)
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 			req, err := http.ReadRequest(r)
 			if err != nil {
 				return
@@ -255,7 +255,7 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 			member <- seen{bytes.Count(rest, []byte("x")), times}
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 		})
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		if got := l.send("POST / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n" + strings.ReplaceAll(tiny, "\r\n", "\n")); got.StatusCode != 200 {
 			t.Errorf("got %d", got.StatusCode)
 		}
@@ -264,7 +264,7 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 		}
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-		_, times, all := reads(c)
+		_, times, all := countReads(c)
 		if n := bytes.Count(all, []byte("\r\nx")); n != count || times > count/100 {
 			t.Errorf("the client received %d bytes of %d in %d pieces", n, count, times)
 		}
@@ -274,21 +274,21 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 // Replies to HTTP/2 control frames are not queued without limit for a client that reads nothing.
 func TestHTTP2ControlFrameFloods(t *testing.T) {
 	for what, f := range map[string]string{
-		"PING":          frame(6, 0, 0, "12345678"),
-		"SETTINGS":      frame(4, 0, 0, ""),
-		"empty DATA":    frame(0, 0, 1, ""),
-		"PRIORITY":      frame(2, 0, 1, "\x00\x00\x00\x00\x10"),
-		"WINDOW_UPDATE": frame(8, 0, 0, "\x00\x00\x00\x01"),
+		"PING":          http2Frame(6, 0, 0, "12345678"),
+		"SETTINGS":      http2Frame(4, 0, 0, ""),
+		"empty DATA":    http2Frame(0, 0, 1, ""),
+		"PRIORITY":      http2Frame(2, 0, 1, "\x00\x00\x00\x00\x10"),
+		"WINDOW_UPDATE": http2Frame(8, 0, 0, "\x00\x00\x00\x01"),
 	} {
-		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-			st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
+		withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+			st.handleExchanges(func(f downstream, _ *h1.Request) { respondText(f, "hello") })
 			c := st.dial(clientAddr, "") // which reads nothing
-			if !c.frames(http2Hello) {
+			if !c.sendFrames(http2ClientPreface) {
 				t.Fatal("the server rejected the preface")
 			}
 			burst := strings.Repeat(f, 1000)
 			sent := 0
-			for sent < 100_000 && c.frames(burst) {
+			for sent < 100_000 && c.sendFrames(burst) {
 				sent += 1000
 			}
 			time.Sleep(5 * time.Minute)
@@ -311,7 +311,7 @@ func TestMemberThatReadsNothingForAWhile(t *testing.T) {
 		{3 * time.Second, 504, 3 * time.Second},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.rawMember("10.0.0.20:80", func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns("10.0.0.20:80", func(_ int, c net.Conn, r *bufio.Reader) {
 				time.Sleep(5 * time.Second)
 				if req, err := http.ReadRequest(r); err == nil {
 					_, _ = io.Copy(io.Discard, req.Body)
@@ -319,9 +319,9 @@ func TestMemberThatReadsNothingForAWhile(t *testing.T) {
 				}
 			})
 			l.addPhysical("web", "p", "http://10.0.0.20:80")
-			s := l.toWeb()
+			s := l.webSite()
 			s.ClientIdle, s.ResponseHead = time.Second, row.responseHead
-			l.agent("front", frontAddr, s)
+			l.serveAgent("front", frontAddr, s)
 			begun := time.Now()
 			got := l.send(fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", 200<<10, strings.Repeat("x", 200<<10)))
 			if got.StatusCode != row.status || time.Since(begun) != row.took {

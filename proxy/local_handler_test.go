@@ -11,16 +11,16 @@ import (
 )
 
 func TestLocalHandlerPanic(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		late := false
-		st.asPage(func(w http.ResponseWriter, _ *http.Request) {
+		st.handlePages(func(w http.ResponseWriter, _ *http.Request) {
 			if late {
 				_, _ = io.WriteString(w, "half")
 				_ = http.NewResponseController(w).Flush()
 			}
 			panic("oops")
 		})
-		tr := st.h2()
+		tr := st.h2cClient()
 		if res, body := st.do(tr, newRequest(t, "GET", "/status/", nil)); res.StatusCode != 500 || strings.Contains(body, "oops") {
 			t.Errorf("got %d, %q", res.StatusCode, body)
 		}
@@ -43,12 +43,12 @@ func TestLocalHandlerPanic(t *testing.T) {
 func TestShutdownDoesNotWaitForLocalHandlers(t *testing.T) {
 	for _, proto := range []*http.Protocols{onlyHTTP1, onlyH2C} {
 		t.Run(proto.String(), func(t *testing.T) {
-			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-				st.asPage(func(w http.ResponseWriter, r *http.Request) {
+			withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+				st.handlePages(func(w http.ResponseWriter, r *http.Request) {
 					_ = http.NewResponseController(w).Flush()
 					<-r.Context().Done() // blocks like the live status page
 				})
-				tr := st.h2()
+				tr := st.h2cClient()
 				tr.Protocols = proto
 				res, err := tr.RoundTrip(newRequest(t, "GET", "/status/live", nil))
 				if err != nil {
@@ -71,8 +71,8 @@ func TestShutdownDoesNotWaitForLocalHandlers(t *testing.T) {
 }
 
 func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asPage(func(w http.ResponseWriter, r *http.Request) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handlePages(func(w http.ResponseWriter, r *http.Request) {
 			b, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "status: %q, %v, minor %d", b, err, r.ProtoMinor)
 		})
@@ -88,7 +88,7 @@ func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
 			{get + chunked + "0\nA: b\n\n", `"", <nil>, minor 1`},
 		} {
 			c := st.dial(clientAddr, "")
-			if got := c.ask(tc[0]); got != "200 status: "+tc[1]+" close" || !c.isClosed() {
+			if got := c.roundTrip(tc[0]); got != "200 status: "+tc[1]+" close" || !c.isClosed() {
 				t.Errorf("%q got %q, want %q; closed: %v", tc[0], got, tc[1], c.isClosed())
 			}
 		}
@@ -99,10 +99,10 @@ func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
 func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 	for what, page := range map[string]http.HandlerFunc{
 		"nothing":    func(http.ResponseWriter, *http.Request) {},
-		"HTML":       named("<html>hello"),
-		"much":       named(strings.Repeat("x", 200<<10)),
+		"HTML":       respondWithName("<html>hello"),
+		"much":       respondWithName(strings.Repeat("x", 200<<10)),
 		"an error":   http.NotFound,
-		"in parts":   func(w http.ResponseWriter, _ *http.Request) { sayNow(w, "a"); sayNow(w, "b") },
+		"in parts":   func(w http.ResponseWriter, _ *http.Request) { writeAndFlush(w, "a"); writeAndFlush(w, "b") },
 		"no content": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204); fmt.Fprint(w, "x") },
 		"a file": func(w http.ResponseWriter, r *http.Request) {
 			http.ServeContent(w, r, "a.css", time.Now(), strings.NewReader(strings.Repeat("x", 9000)))
@@ -112,7 +112,10 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 			w.WriteHeader(201)
 			w.Header().Set("X-Late", "1")
 		},
-		"a body shorter than Content-Length": func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "5"); sayNow(w, "a") },
+		"a body shorter than Content-Length": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "5")
+			writeAndFlush(w, "a")
+		},
 		"trailers": func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != "HEAD" {
 				w.Header().Set("Trailer", "X-A")
@@ -127,8 +130,8 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.serve(ownAddr, page)
-			l.agent("front", frontAddr, &Site{StatusPath: "/status/", Status: page})
+			l.serve(localOriginAddr, page)
+			l.serveAgent("front", frontAddr, &Site{StatusPath: "/status/", Status: page})
 			ask := func(addr string, protocols *http.Protocols, method, body string) string {
 				tr := l.transport(addr, protocols)
 				tr.ExpectContinueTimeout = time.Hour // a timeout would show in Date
@@ -142,7 +145,7 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 				return fmt.Sprint(res.StatusCode, res.Header, res.Trailer, broken, got)
 			}
 			for method, body := range map[string]string{"GET": "", "HEAD": "", "POST": "hello"} {
-				want := ask(ownAddr, onlyHTTP1, method, body)
+				want := ask(localOriginAddr, onlyHTTP1, method, body)
 				for _, protocols := range []*http.Protocols{onlyHTTP1, onlyH2C} {
 					if got := ask(frontAddr, protocols, method, body); got != want {
 						t.Errorf("%s, %s, %v:\n%.300s, want\n%.300s", what, method, protocols, got, want)
@@ -154,8 +157,8 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 }
 
 func TestLocalHandlerMayHijackHTTP1(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asPage(func(w http.ResponseWriter, r *http.Request) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
+		st.handlePages(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.RawQuery == "head" {
 				w.Header().Set("Upgrade", "echo")
 				w.WriteHeader(http.StatusSwitchingProtocols)
@@ -182,7 +185,7 @@ func TestLocalHandlerMayHijackHTTP1(t *testing.T) {
 				t.Errorf("%q, %v", got, err)
 			}
 		}
-		if _, got := st.do(st.h2(), newRequest(t, "GET", "/status/", nil)); got != http.ErrNotSupported.Error() {
+		if _, got := st.do(st.h2cClient(), newRequest(t, "GET", "/status/", nil)); got != http.ErrNotSupported.Error() {
 			t.Errorf("over HTTP/2: %q", got)
 		}
 	})

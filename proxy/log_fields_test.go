@@ -20,9 +20,9 @@ func TestLogFieldsRecordNamedHeaders(t *testing.T) {
 			_, _ = io.WriteString(w, strings.Repeat("x", 200000)) // overwrites the headers' buffer
 		}))
 		edits := []Field{{Name: "Server"}, {Name: "X-Member", Value: "{member}"}}
-		l.agent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Site{
 			Routes:     l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{ResponseFields: edits}}),
-			StatusPath: "/status/", Status: named("ok"),
+			StatusPath: "/status/", Status: respondWithName("ok"),
 			Log: &LogFields{
 				RequestHeaders:  []string{"x-long", "x-exact", "cookie", "x-missing"},
 				ResponseHeaders: []string{"x-cache", "server", "x-member", "content-length"},

@@ -33,7 +33,7 @@ func (l *lab) returningProxy(rounds *atomic.Int32, next func(r *http.Request) (a
 		for name, values := range r.Header {
 			fields = append(fields, name+": "+values[0]) // drops repeated header lines, as some proxies do
 		}
-		got := l.sendTo(addr, "10.0.0.9", request("GET", path, fields...))
+		got := l.sendTo(addr, "10.0.0.9", rawRequest("GET", path, fields...))
 		w.WriteHeader(got.StatusCode)
 		_, _ = io.WriteString(w, got.body)
 	}
@@ -67,7 +67,7 @@ func TestReturningRequests(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				var rounds atomic.Int32
 				l.serve("10.0.0.9:8080", l.returningProxy(&rounds, tc.next))
-				l.serve("10.0.0.9:8081", named("tool"))
+				l.serve("10.0.0.9:8081", respondWithName("tool"))
 				l.farms = []node.FarmInfo{{Name: "down", Forwards: node.Forwards{Down: node.Forward{Farm: "auth"}}}}
 				routes := []Route{
 					{Farm: "auth"},
@@ -76,17 +76,17 @@ func TestReturningRequests(t *testing.T) {
 					{Path: "/ping", Answer: 204},
 					{Path: "/login", Farm: "tool", Rules: Rules{ForwardAuth: l.forwardAuth()}},
 				}
-				farms, origins := []string{"tool", "auth"}, []*Origin{origin("tool", "10.0.0.9:8081"), origin("auth", "10.0.0.9:8080")}
+				farms, origins := []string{"tool", "auth"}, []*Origin{newTestOrigin("tool", "10.0.0.9:8081"), newTestOrigin("auth", "10.0.0.9:8080")}
 				for i := range headers.MaxPasses + 1 {
 					farm := fmt.Sprint("f", i)
 					routes = append(routes, Route{Path: "/" + farm, Farm: farm})
-					farms, origins = append(farms, farm), append(origins, origin(farm, "10.0.0.9:8080"))
+					farms, origins = append(farms, farm), append(origins, newTestOrigin(farm, "10.0.0.9:8080"))
 				}
 				l.addNode("front", frontAddr)
 				want := tc.rounds
 				if overHop {
 					l.addNode("a", "10.0.0.2:80", farms...)
-					l.agent("a", "10.0.0.2:80", &Site{Origins: origins})
+					l.serveAgent("a", "10.0.0.2:80", &Site{Origins: origins})
 					if name == "a loop on the second port" {
 						want = 1 // the member's agent has only one listener
 					}
@@ -95,7 +95,7 @@ func TestReturningRequests(t *testing.T) {
 						l.addPhysical(o.Farm, o.Farm, o.URL.String())
 					}
 				}
-				l.listen(innerAddr, l.agent("front", frontAddr, l.ruledSite(routes...)), ServerConfig{Name: "inner"})
+				l.listen(innerAddr, l.serveAgent("front", frontAddr, l.siteWithRoutes(routes...)), ServerConfig{Name: "inner"})
 				if got := l.get(tc.path).StatusCode; got != tc.status || int(rounds.Load()) != want {
 					t.Errorf("%s, hop %v: got %d after %d rounds, want %d after %d", name, overHop, got, rounds.Load(), tc.status, want)
 				}

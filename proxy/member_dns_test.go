@@ -14,21 +14,21 @@ import (
 	"time"
 )
 
-// oneName is a DNS name that resolves to one address at a time.
-type oneName struct {
+// movableName is a DNS name that resolves to one address at a time.
+type movableName struct {
 	addr atomic.Pointer[netip.AddrPort]
 }
 
-func (n *oneName) move(to string) {
+func (n *movableName) move(to string) {
 	a := netip.MustParseAddrPort(to)
 	n.addr.Store(&a)
 }
 
-func (n *oneName) Dial(ctx context.Context, _ string, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error) {
+func (n *movableName) Dial(ctx context.Context, _ string, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error) {
 	return dial(ctx, n.addr.Load().String())
 }
 
-func (n *oneName) Leads(_ string, to netip.Addr) bool { return to == n.addr.Load().Addr() }
+func (n *movableName) Leads(_ string, to netip.Addr) bool { return to == n.addr.Load().Addr() }
 
 const movedAddr = "10.0.0.21:8080"
 
@@ -54,8 +54,8 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 					}
 				}
 				l.addPhysical("web", "p", scheme+"://app.test:8080")
-				front := l.agent("front", frontAddr, l.toWeb())
-				var name oneName
+				front := l.serveAgent("front", frontAddr, l.webSite())
+				var name movableName
 				name.move(h2cAddr)
 				front.pools.Config.Resolver = &name
 
@@ -74,7 +74,7 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 				if got := busy(20); got != "from "+h2cAddr {
 					t.Errorf("before the DNS change: got %q", got)
 				}
-				if n := l.net.dialled(h2cAddr); n > 2 {
+				if n := l.net.dialCount(h2cAddr); n > 2 {
 					t.Errorf("got %d connections without a DNS change", n)
 				}
 				name.move(movedAddr)

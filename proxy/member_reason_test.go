@@ -20,7 +20,7 @@ import (
 // response is "hang", it hangs instead. The returned counter counts its requests.
 func (l *lab) serveRaw(addr, response string) *atomic.Int64 {
 	received := new(atomic.Int64)
-	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
+	l.serveConns(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)
 		if err != nil {
 			return
@@ -37,7 +37,7 @@ func (l *lab) serveRaw(addr, response string) *atomic.Int64 {
 
 func TestFrontReportsReasonOfMember(t *testing.T) {
 	const post = "POST / HTTP/1.1\nHost: x\nContent-Length: 5\n\nhello"
-	get := request("GET", "/")
+	get := rawRequest("GET", "/")
 	for _, tc := range []struct {
 		name, request, response    string
 		site                       Site // of the member
@@ -57,7 +57,7 @@ func TestFrontReportsReasonOfMember(t *testing.T) {
 		for _, hasKeys := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
 				if hasKeys {
-					l.proofs = map[string]Proof{"front": newKeyed("k", enforce), "m": newKeyed("k", enforce)}
+					l.proofs = map[string]Proof{"front": newTestSigner("k", enforce), "m": newTestSigner("k", enforce)}
 				}
 				if tc.response != "none" {
 					l.serveRaw(originAt(0), tc.response)
@@ -65,9 +65,9 @@ func TestFrontReportsReasonOfMember(t *testing.T) {
 				l.addNode("front", frontAddr)
 				l.addNode("m", agentAt(0), "web")
 				site := tc.site
-				site.Origins = []*Origin{origin("web", originAt(0))}
-				l.agent("m", agentAt(0), &site)
-				l.agent("front", frontAddr, l.toWeb())
+				site.Origins = []*Origin{newTestOrigin("web", originAt(0))}
+				l.serveAgent("m", agentAt(0), &site)
+				l.serveAgent("front", frontAddr, l.webSite())
 				res, o := l.send(tc.request), l.outcome()
 				got := fmt.Sprint(res.StatusCode, " ", o.Reason, " ", o.Attempts, o.Refusals)
 				if want := fmt.Sprint(tc.status, " ", tc.reason, " ", tc.attempts, tc.refusals); got != want {
@@ -111,9 +111,9 @@ func TestReasonIsAcceptedOnlyFromAgents(t *testing.T) {
 				l.addNode("m", agentAt(0), "web").Direct = tc.kind == "announce"
 			}
 			if tc.kind == "unsigned" {
-				l.proofs = map[string]Proof{"front": newKeyed("k", enforce)}
+				l.proofs = map[string]Proof{"front": newTestSigner("k", enforce)}
 			}
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			l.get("/")
 			if got := l.outcome().Reason; got != tc.want {
 				t.Errorf("%s with %q: the reason is %q, want %q", tc.kind, tc.headers, got, tc.want)
@@ -139,13 +139,13 @@ func TestCrashBehindAgentIsAnAttempt(t *testing.T) {
 					continue
 				}
 				counters = append(counters, l.serveRaw(originAt(i), ""))
-				l.agent(name, agentAt(i), &Site{Origins: []*Origin{origin("web", originAt(i))}})
+				l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
 			}
 			route, want := Route{Farm: "web", Chain: l.chain()}, 3
 			if kind == "held" { // the hold setting allows one more round of attempts
 				route.Hold, want = time.Minute, 6
 			}
-			l.agent("front", frontAddr, &Site{Routes: l.routes(route)})
+			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route)})
 			l.get("/")
 			o, received := l.outcome(), 0
 			for _, n := range counters {
@@ -184,10 +184,10 @@ func TestCrashOfHedgeIsAnAttempt(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := l.hedgedSite("order m0 m1 m2")
 		site.Tries = 2
-		members := l.pacedFarm(3, true, site)
-		l.earn(2)
-		members[0].is(2*time.Second, 0)
-		members[1].is(usualTime, 0)
+		members := l.startPacedFarm(3, true, site)
+		l.fillHedgeBudget(2)
+		members[0].configure(2*time.Second, 0)
+		members[1].configure(usualTime, 0)
 		l.liveOf("web", "m1").AnsweredInTime(time.Now().Add(time.Minute))
 		l.get("/")
 		if o := l.outcome(); o.Hedge != hedgeLost || o.Attempts != 2 || o.Refusals != 0 {
@@ -206,14 +206,14 @@ func TestContactFailsUntilRequestSucceeds(t *testing.T) {
 				n := l.addNode("m", agentAt(0), "web")
 				n.Direct, n.Interval = kind == "announce", time.Hour
 			}
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveAgent("front", frontAddr, l.webSite())
 			m := l.snapshot("front").Farm("web").Members[0]
 			l.get("/")
 			time.Sleep(time.Minute)
 			if m.Contact() != node.ContactFailed || m.Live.Unreachable(time.Now()) {
 				t.Errorf("%s: contact %d; want a failure without a backoff", kind, m.Contact())
 			}
-			l.serve(agentAt(0), named("m"))
+			l.serve(agentAt(0), respondWithName("m"))
 			if res := l.get("/"); res.StatusCode != 200 || m.Contact() != node.ContactSucceeded {
 				t.Errorf("%s: status %d and contact %d after recovery", kind, res.StatusCode, m.Contact())
 			}

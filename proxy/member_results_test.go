@@ -29,8 +29,8 @@ func TestGRPCStatusCountsForTheMember(t *testing.T) {
 				_ = http.NewResponseController(w).Flush()
 			}))
 			l.addPhysical("web", "m0", "http://"+originAt(0))
-			l.agent("front", frontAddr, l.toWeb("auto"))
-			l.send(request("POST", "/shop.Cart/Get", "Content-Type: application/grpc", "Content-Length: 0"))
+			l.serveAgent("front", frontAddr, l.webSite("auto"))
+			l.send(rawRequest("POST", "/shop.Cart/Get", "Content-Type: application/grpc", "Content-Length: 0"))
 			synctest.Wait()
 			if got := l.liveOf("web", "m0").Failed(); got != tc.failed {
 				t.Errorf("%s: %d failures, want %d", tc.name, got, tc.failed)
@@ -53,8 +53,8 @@ func TestServerErrorBeginsNoStickySession(t *testing.T) {
 				}
 			}))
 			l.addPhysical("web", "m0", "http://"+originAt(0))
-			l.agent("front", frontAddr, l.toWeb("bySession", "auto", "addSession"))
-			cookies := strings.Join(l.send(request("GET", target)).Header.Values("Set-Cookie"), " ")
+			l.serveAgent("front", frontAddr, l.webSite("bySession", "auto", "addSession"))
+			cookies := strings.Join(l.send(rawRequest("GET", target)).Header.Values("Set-Cookie"), " ")
 			if strings.Contains(cookies, "BACKHAND=") != want {
 				t.Errorf("%s: cookies are %q, want a sticky cookie: %v", target, cookies, want)
 			}
@@ -67,7 +67,7 @@ func TestServerErrorBeginsNoStickySession(t *testing.T) {
 func TestDisconnectAfterALongWaitIsNoticedAtOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
-		l.pacedFarm(1, false, l.toWeb("auto"))[0].is(time.Minute, 200)
+		l.startPacedFarm(1, false, l.webSite("auto"))[0].configure(time.Minute, 200)
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: example.com\r\n\r\n")
 		time.Sleep(3 * time.Second)

@@ -25,15 +25,15 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// The sites type holds self-signed certificates for the host names of one server.
-type sites struct {
+// siteCerts holds self-signed certificates for the host names of one server.
+type siteCerts struct {
 	roots *x509.CertPool
 	certs map[string]*tls.Certificate
 }
 
-func newSites(t *testing.T, names ...string) *sites {
+func newSiteCerts(t *testing.T, names ...string) *siteCerts {
 	t.Helper()
-	s := &sites{x509.NewCertPool(), map[string]*tls.Certificate{}}
+	s := &siteCerts{x509.NewCertPool(), map[string]*tls.Certificate{}}
 	for _, name := range names {
 		cert := certtest.SelfSigned(t, name)
 		s.roots.AddCert(cert.Leaf)
@@ -44,7 +44,7 @@ func newSites(t *testing.T, names ...string) *sites {
 
 // write saves each certificate and its key as NAME.pem in dir, for servers that load them from
 // files.
-func (s *sites) write(t *testing.T, dir string) {
+func (s *siteCerts) write(t *testing.T, dir string) {
 	for name, c := range s.certs {
 		key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
 		if err != nil {
@@ -58,11 +58,11 @@ func (s *sites) write(t *testing.T, dir string) {
 	}
 }
 
-// frontOf starts a front on loopback with one static server at url.
-func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Live, h *Handler) {
+// startFrontFor starts a front on loopback with one static server at url.
+func startFrontFor(t *testing.T, url string, reach Reach) (addr string, live *node.Live, h *Handler) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{{Farm: "web", Name: "p", URL: mustURL(url)}}})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,8 +81,8 @@ func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Liv
 	return ln.Addr().String(), snap.Farm("web").Members[0].Live, h
 }
 
-// askAs requests / from the front with the given Host.
-func askAs(t *testing.T, addr, host string) string {
+// getWithHost requests / from the front with the given Host.
+func getWithHost(t *testing.T, addr, host string) string {
 	t.Helper()
 	req, err := http.NewRequest("GET", "http://"+addr+"/", nil)
 	if err != nil {
@@ -104,7 +104,7 @@ func askAs(t *testing.T, addr, host string) string {
 // A member configured by address gets the request's host as SNI, so it can select the site and
 // certificate.
 func TestSNIUsesTheRequestHost(t *testing.T) {
-	s := newSites(t, "shop.test", "blog.test")
+	s := newSiteCerts(t, "shop.test", "blog.test")
 	for _, row := range []struct {
 		server string
 		other  func() (*tls.Certificate, error) // for other names
@@ -134,10 +134,10 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 			}}
 			srv.StartTLS()
 			defer srv.Close()
-			addr, live, h := frontOf(t, srv.URL, Reach{TLS: &tls.Config{RootCAs: s.roots}})
+			addr, live, h := startFrontFor(t, srv.URL, Reach{TLS: &tls.Config{RootCAs: s.roots}})
 			conns := map[string]string{}
 			for _, host := range []string{"shop.test", "blog.test:81", "SHOP.test", "blog.test.", "shop.test"} {
-				got := askAs(t, addr, host)
+				got := getWithHost(t, addr, host)
 				name, from, _ := strings.Cut(got, " ")
 				if name != headers.HostName(host) || conns[name] != "" && conns[name] != from {
 					t.Errorf("as %s: %q, want that site, on the connection that it has: %v", host, got, conns)
@@ -146,7 +146,7 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 			}
 			for range 3 {
 				for _, host := range []string{"odd.test", "192.0.2.1"} {
-					if got := askAs(t, addr, host); got != row.odd {
+					if got := getWithHost(t, addr, host); got != row.odd {
 						t.Errorf("as %s: %q, want %q", host, got, row.odd)
 					}
 				}
@@ -163,8 +163,8 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 
 // Custom or disabled certificate verification applies to all server names.
 func TestTLSVerificationFollowsConfig(t *testing.T) {
-	s := newSites(t, "shop.test")
-	srv := httptest.NewUnstartedServer(named("shop"))
+	s := newSiteCerts(t, "shop.test")
+	srv := httptest.NewUnstartedServer(respondWithName("shop"))
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.TLS = &tls.Config{Certificates: []tls.Certificate{*s.certs["shop.test"]}}
 	srv.StartTLS()
@@ -180,8 +180,8 @@ func TestTLSVerificationFollowsConfig(t *testing.T) {
 		{"custom and standard verification", &tls.Config{RootCAs: s.roots, VerifyConnection: pinned}, "502"},
 		{"an unknown CA", &tls.Config{RootCAs: x509.NewCertPool()}, "502"},
 	} {
-		addr, _, _ := frontOf(t, srv.URL, Reach{TLS: row.tls})
-		if got := askAs(t, addr, "shop.test"); got != row.want {
+		addr, _, _ := startFrontFor(t, srv.URL, Reach{TLS: row.tls})
+		if got := getWithHost(t, addr, "shop.test"); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
 		}
 	}
@@ -218,7 +218,7 @@ func TestTLSKeepsConfiguredServerName(t *testing.T) {
 // unknown names.
 func TestTLSNamesWithRealServers(t *testing.T) {
 	hosts.Need(t, "apache2", "nginx")
-	s, dir := newSites(t, "shop.test", "blog.test"), t.TempDir()
+	s, dir := newSiteCerts(t, "shop.test", "blog.test"), t.TempDir()
 	s.write(t, dir)
 	nginx, apache := "", fmt.Sprintf("Listen 127.0.0.1:PORT\nServerName x\nPidFile %[1]s/pid\nErrorLog %[1]s/err\nDirectoryIndex index.html\n", dir)
 	for _, m := range []string{"mpm_event", "authz_core", "dir", "socache_shmcb", "ssl"} {
@@ -259,10 +259,10 @@ func TestTLSNamesWithRealServers(t *testing.T) {
 				}
 				return err
 			})
-			addr, live, _ := frontOf(t, "https://"+server, Reach{TLS: &tls.Config{RootCAs: s.roots}})
+			addr, live, _ := startFrontFor(t, "https://"+server, Reach{TLS: &tls.Config{RootCAs: s.roots}})
 			for range 2 {
 				for host, want := range map[string]string{"shop.test": "shop.test", "blog.test": "blog.test", "odd.test": "421"} {
-					if got := askAs(t, addr, host); got != want {
+					if got := getWithHost(t, addr, host); got != want {
 						t.Errorf("as %s: %q, want %q", host, got, want)
 					}
 				}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func roomFindings(h *Handler) (text string) {
+func connLimitFindings(h *Handler) (text string) {
 	for _, f := range h.Findings() {
 		if f.Kind == findingRoom {
 			text += f.Text
@@ -34,13 +34,13 @@ func TestShortagesOfMemoryAreReported(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.agent("front", frontAddr, &Site{})
+			h := l.serveAgent("front", frontAddr, &Site{})
 			h.SetRoom(Room{Memory: 1 << 20})
-			before := roomFindings(h)
+			before := connLimitFindings(h)
 			exhaust(h)
-			during := roomFindings(h)
+			during := connLimitFindings(h)
 			time.Sleep(shortageFindingDuration)
-			if after := roomFindings(h); before != "" || !strings.Contains(during, want) || after != "" {
+			if after := connLimitFindings(h); before != "" || !strings.Contains(during, want) || after != "" {
 				t.Errorf("got the findings %q, %q and %q, want only the second, about %q", before, during, after, want)
 			}
 		})
@@ -70,8 +70,8 @@ func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
 			stalled = append(stalled, c)
 		}
 		respond(200, long)
-		if r := l.get("/admin"); r.StatusCode != 200 || roomFindings(h) != "" {
-			t.Errorf("an admitted request got %d, with the finding %q", r.StatusCode, roomFindings(h))
+		if r := l.get("/admin"); r.StatusCode != 200 || connLimitFindings(h) != "" {
+			t.Errorf("an admitted request got %d, with the finding %q", r.StatusCode, connLimitFindings(h))
 		}
 		for size, want := range map[int]string{long: `401 0 "" Bearer`, freeReplySize: `401 16384 "br" Bearer`} {
 			respond(401, size)
@@ -87,8 +87,8 @@ func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
 		respond(401, long+1) // fails after it has reserved memory
 		synctest.Wait()
 		l.get("/admin")
-		if synctest.Wait(); h.memory.Replies.Used() != 0 || roomFindings(h) == "" {
-			t.Errorf("%d bytes are still reserved, and the finding is %q", h.memory.Replies.Used(), roomFindings(h))
+		if synctest.Wait(); h.memory.Replies.Used() != 0 || connLimitFindings(h) == "" {
+			t.Errorf("%d bytes are still reserved, and the finding is %q", h.memory.Replies.Used(), connLimitFindings(h))
 		}
 	})
 }
@@ -96,9 +96,9 @@ func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
 func TestRoutesWithOneLabelKeepSeparateRatesAcrossReloads(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		once := Rules{Rate: Rate{Requests: 1, Per: time.Hour}}
-		site := l.ruledSite(Route{Farm: "web"},
+		site := l.siteWithRoutes(Route{Farm: "web"},
 			Route{When: `path == "/a"`, Rules: once}, Route{When: `path == "/b"`, Rules: once})
-		h := l.withHop(site, echo)
+		h := l.startHopWithSite(site, echo)
 		first := l.get("/a").StatusCode
 		h.SetSite(site)
 		if got := fmt.Sprint(first, l.get("/a").StatusCode, l.get("/b").StatusCode); got != "200 429 200" {

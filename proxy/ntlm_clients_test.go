@@ -145,7 +145,7 @@ func TestChromiumLogsInByNTLM(t *testing.T) {
 					http.Redirect(w, r, scheme+"://"+r.Host+"/", http.StatusFound)
 					return
 				}
-				visited(w, r)
+				serveBrowserPage(w, r)
 			}
 			origins := []net.Addr{startNTLM(t, page).Listener.Addr(), startNTLM(t, page).Listener.Addr()}
 			var cfg ServerConfig
@@ -154,7 +154,7 @@ func TestChromiumLogsInByNTLM(t *testing.T) {
 				cfg.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 			}
 			_, addr := loopbackFront(t, cfg, &Site{}, origins...)
-			if said := visit(t, scheme+"://alice:x@"+addr+"/in"); said != "well" {
+			if said := openInBrowser(t, scheme+"://alice:x@"+addr+"/in"); said != "well" {
 				t.Error(said)
 			}
 			if n := wrong.Load(); n > 0 {

@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// The guest type is a client that randomly authenticates, sends requests and reconnects. It must
+// ntlmClient is a client that randomly authenticates, sends requests and reconnects. It must
 // never be served as another user.
-type guest struct {
+type ntlmClient struct {
 	*testing.T
 	addr  string
 	user  string // "": it never logs in
@@ -25,7 +25,7 @@ type guest struct {
 	known *atomic.Int64 // requests that were served as an authenticated user
 }
 
-func (g *guest) run(ctx context.Context) {
+func (g *ntlmClient) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		c, err := net.Dial("tcp", g.addr)
 		if err != nil {
@@ -49,7 +49,7 @@ func (g *guest) run(ctx context.Context) {
 			if _, err := fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: x\r\n%sContent-Length: %d\r\n\r\n%s", fields, len(body), body); err != nil {
 				break
 			}
-			if asked, err = g.answer(in); err != nil {
+			if asked, err = g.readChallenge(in); err != nil {
 				break
 			}
 		}
@@ -57,8 +57,8 @@ func (g *guest) run(ctx context.Context) {
 	}
 }
 
-// The answer method reads a response and returns its NTLM challenge, if any.
-func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
+// readChallenge reads a response and returns its NTLM challenge, if any.
+func (g *ntlmClient) readChallenge(in *bufio.Reader) (asked string, err error) {
 	res, err := http.ReadResponse(in, nil)
 	if err != nil {
 		return "", err
@@ -90,7 +90,7 @@ func TestConnAuthStress(t *testing.T) {
 			if n%5 == 0 {
 				time.AfterFunc(time.Duration(n%50)*time.Millisecond, func() { _ = c.Close() })
 			}
-			logsInAt(name)(n, c, bufio.NewReader(c))
+			connAuthServer(name)(n, c, bufio.NewReader(c))
 		}).Addr())
 	}
 	reach := Reach{Conns: 6, Queue: 50 * time.Millisecond}
@@ -100,7 +100,7 @@ func TestConnAuthStress(t *testing.T) {
 	var known atomic.Int64
 	var wg sync.WaitGroup
 	for i := range 24 {
-		g := &guest{T: t, addr: addr, r: rand.New(rand.NewPCG(seed, uint64(i))), known: &known}
+		g := &ntlmClient{T: t, addr: addr, r: rand.New(rand.NewPCG(seed, uint64(i))), known: &known}
 		if i%3 != 0 {
 			g.user = fmt.Sprintf("user%d", i)
 		}
@@ -115,5 +115,5 @@ func TestConnAuthStress(t *testing.T) {
 	if err := h.Drain(drained); err != nil {
 		t.Error(err)
 	}
-	stressLeft(t, h)
+	checkNoLeaks(t, h)
 }

@@ -18,11 +18,11 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// logsInAt returns a web server with connection-based authentication, like NTLM. A login takes
-// three requests. The response to the second contains a challenge, which the third must answer on
-// the same connection. The connection then belongs to that user. Each response names the user, the
-// server and the connection number.
-func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
+// connAuthServer returns a web server with connection-based authentication, like NTLM. A login
+// takes three requests. The response to the second contains a challenge, which the third must
+// answer on the same connection. The connection then belongs to that user. Each response names the
+// user, the server and the connection number.
+func connAuthServer(server string) func(int, net.Conn, *bufio.Reader) {
 	return func(n int, c net.Conn, r *bufio.Reader) {
 		user, challenge := "", ""
 		for i := 0; ; i++ {
@@ -59,22 +59,26 @@ func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
 	}
 }
 
-// The caller type is a test client that sends all its requests on one connection.
-type caller struct {
+// singleConnClient is a test client that sends all its requests on one connection.
+type singleConnClient struct {
 	l *lab
 	c net.Conn
 }
 
-func (l *lab) caller(addr string) *caller { return &caller{l, l.conn(addr, frontAddr)} }
+func (l *lab) newConnClient(addr string) *singleConnClient {
+	return &singleConnClient{l, l.conn(addr, frontAddr)}
+}
 
-// ask sends a request with these headers, and returns the body, or the status if it is not 200.
-func (v *caller) ask(fields ...string) string { return v.send(request("GET", "/", fields...)) }
+// get sends a request with these headers, and returns the body, or the status if it is not 200.
+func (v *singleConnClient) get(fields ...string) string {
+	return v.send(rawRequest("GET", "/", fields...))
+}
 
-func (v *caller) send(request string) string {
+func (v *singleConnClient) send(request string) string {
 	v.l.t.Helper()
 	go func() { _, _ = io.WriteString(v.c, strings.ReplaceAll(request, "\n", "\r\n")) }()
 	res := v.l.read(v.c, strings.Fields(request)[0])
-	v.l.outcomes()
+	v.l.outcomeCount()
 	if res.StatusCode != 200 {
 		return res.Status + strings.TrimPrefix(last(res.Header["Www-Authenticate"]), "NTLM")
 	}
@@ -88,61 +92,61 @@ func last(list []string) string {
 	return list[len(list)-1]
 }
 
-// The answering helper returns the Authorization header with which user answers a challenge. The
-// parameter asked is the result of caller.ask that contains the challenge.
-func answering(asked, user string) string {
+// challengeResponse returns the Authorization header with which user answers a challenge. The
+// parameter asked is the result of singleConnClient.get that contains the challenge.
+func challengeResponse(asked, user string) string {
 	return "Authorization: NTLM " + user + "+" + asked[strings.LastIndexByte(asked, ' ')+1:]
 }
 
 // login sends all three requests of a login, and returns the result of the last.
-func (v *caller) login(user string, fields ...string) string {
+func (v *singleConnClient) login(user string, fields ...string) string {
 	v.l.t.Helper()
-	if got := v.ask(fields...); got != "401 X" {
+	if got := v.get(fields...); got != "401 X" {
 		v.l.t.Fatalf("without a login: %q", got)
 	}
-	return v.ask(append(fields, answering(v.ask(append(fields, "Authorization: NTLM hello")...), user))...)
+	return v.get(append(fields, challengeResponse(v.get(append(fields, "Authorization: NTLM hello")...), user))...)
 }
 
 // expect sends a request and checks the result.
-func (v *caller) expect(want, what string, fields ...string) {
+func (v *singleConnClient) expect(want, what string, fields ...string) {
 	v.l.t.Helper()
-	if got := v.ask(fields...); got != want {
+	if got := v.get(fields...); got != want {
 		v.l.t.Errorf("%s: %q, want %q", what, got, want)
 	}
 }
 
-// withLogins starts a front with the static servers p and q, which require a login. The balancing
-// chain prefers p.
-func (l *lab) withLogins(change ...func(*Site)) *Handler {
+// startLoginFarm starts a front with the static servers p and q, which require a login. The
+// balancing chain prefers p.
+func (l *lab) startLoginFarm(change ...func(*Site)) *Handler {
 	for i, name := range []string{"p", "q"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8080+i)
 		l.addPhysical("web", name, "http://"+addr)
-		l.rawMember(addr, logsInAt(name))
+		l.serveConns(addr, connAuthServer(name))
 	}
-	s := l.toWeb("order p q")
+	s := l.webSite("order p q")
 	for _, f := range change {
 		f(s)
 	}
-	return l.agent("front", frontAddr, s)
+	return l.serveAgent("front", frontAddr, s)
 }
 
 // After a login, a client's requests use the authenticated member connection, even if the balancing
 // chain would pick another member. No other client may use that connection.
 func TestConnAuthPinsTheConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		h := l.withLogins()
-		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		h := l.startLoginFarm()
+		alice, bob := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
 		if got := alice.login("alice"); got != "alice at p1" {
 			t.Errorf("login: got %q", got)
 		}
 		alice.expect("alice at p1", "the next request")
 		bob.expect("401 X", "another client")
-		h.SetSite(l.toWeb("order q p"))
+		h.SetSite(l.webSite("order q p"))
 		alice.expect("alice at p1", "after a reload to another chain")
 		if got := bob.login("bob"); got != "bob at p2" {
 			t.Errorf("login after a challenge from p: got %q", got)
 		}
-		carol := l.caller("192.0.2.9")
+		carol := l.newConnClient("192.0.2.9")
 		carol.expect("401 X", "a new client")
 		alice.expect("alice at p1", "after others came")
 		time.Sleep(50 * time.Second)
@@ -154,14 +158,14 @@ func TestConnAuthPinsTheConnection(t *testing.T) {
 				t.Errorf("when all are gone, %d connections to %s are open", p.Open, p.Addr)
 			}
 		}
-		l.caller(clientAddr).expect("401 X", "the same client on a new connection")
+		l.newConnClient(clientAddr).expect("401 X", "the same client on a new connection")
 	})
 }
 
 func TestConnAuthAppliesToAllRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins()
-		alice := l.caller(clientAddr)
+		l.startLoginFarm()
+		alice := l.newConnClient(clientAddr)
 		if got := alice.send("POST / HTTP/1.1\nHost: x\nAuthorization: NTLM hello\nContent-Length: 0\n\n"); got != "401 X p1-0" {
 			t.Errorf("a POST whose body is held back, as curl sends it: %q", got)
 		}
@@ -171,7 +175,7 @@ func TestConnAuthAppliesToAllRequests(t *testing.T) {
 			{"POST / HTTP/1.1\nHost: x\nContent-Length: 100000\n\n" + strings.Repeat("x", 100000), "alice at p1" + strings.Repeat("x", 100000)},
 			{"HEAD / HTTP/1.1\nHost: x\n\n", ""},
 			{"GET / HTTP/1.1\nHost: x\n\n", "alice at p1"},
-			{strings.ReplaceAll(webSocket, "\r", ""), "101 X"},
+			{strings.ReplaceAll(webSocketRequest, "\r", ""), "101 X"},
 		} {
 			if got := alice.send(tc[0]); got != tc[1] {
 				t.Errorf("%.60q: %.60q, want %.60q", tc[0], got, tc[1])
@@ -188,16 +192,16 @@ func TestConnAuthOverAHop(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addNode("www2", "10.0.0.3:80", "web")
 		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
-			l.rawMember(siteBehind(addr), logsInAt(name))
-			l.agent(name, addr, &Site{Origins: []*Origin{origin("web", siteBehind(addr))}})
+			l.serveConns(originBehind(addr), connAuthServer(name))
+			l.serveAgent(name, addr, &Site{Origins: []*Origin{newTestOrigin("web", originBehind(addr))}})
 		}
-		h := l.agent("front", frontAddr, l.toWeb("order www1 www2"))
-		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		h := l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
+		alice, bob := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
 		if got := alice.login("alice"); got != "alice at www11" {
 			t.Errorf("login: got %q", got)
 		}
 		bob.expect("401 X", "another client")
-		h.SetSite(l.toWeb("order www2 www1"))
+		h.SetSite(l.webSite("order www2 www1"))
 		alice.expect("alice at www11", "after a reload to another chain")
 		if got := bob.login("bob"); got != "bob at www12" {
 			t.Errorf("the second one to log in gets %q", got)
@@ -214,21 +218,21 @@ func TestConnAuthOverAHop(t *testing.T) {
 	})
 }
 
-// siteBehind returns the address of the web server behind the agent at the given address.
-func siteBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
+// originBehind returns the address of the web server behind the agent at the given address.
+func originBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
 
 // Another proxy may send the requests of several clients over one connection. They must not share a
 // login, whether that proxy is trusted or not.
 func TestConnAuthOfSeveralClientsOnOneConnection(t *testing.T) {
 	for _, trusted := range [][]netip.Prefix{nil, {netip.MustParsePrefix(clientAddr + "/32")}} {
-		loginsOfSeveral(t, trusted)
+		testMultipleLogins(t, trusted)
 	}
 }
 
-func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
+func testMultipleLogins(t *testing.T, trusted []netip.Prefix) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins(func(s *Site) { s.Trusted = trusted })
-		proxy := l.caller(clientAddr)
+		l.startLoginFarm(func(s *Site) { s.Trusted = trusted })
+		proxy := l.newConnClient(clientAddr)
 		for i := range pool.MaxPinnedConns {
 			from, user := fmt.Sprintf("X-Forwarded-For: 198.51.100.%d", i+1), fmt.Sprintf("user%d", i)
 			if got := proxy.login(user, from); !strings.HasPrefix(got, user+" at ") {
@@ -247,10 +251,10 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.rawMember("127.0.0.1:8080", says(200, "p"))
-		h := l.agent("front", frontAddr, l.toWeb("order p"))
+		l.serveConns("127.0.0.1:8080", rawResponder(200, "p"))
+		h := l.serveAgent("front", frontAddr, l.webSite("order p"))
 		for range 10 {
-			l.caller(clientAddr).expect("p", "a claim", "Authorization: Negotiate YII=")
+			l.newConnClient(clientAddr).expect("p", "a claim", "Authorization: Negotiate YII=")
 		}
 		if s := h.pools.Stats()[0]; s.Open != 0 {
 			t.Errorf("%d connections are open", s.Open)
@@ -264,7 +268,7 @@ func TestPersistentAuth(t *testing.T) {
 	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
-			l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+			l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 				for {
 					if _, err := http.ReadRequest(r); err != nil {
 						return
@@ -272,12 +276,12 @@ func TestPersistentAuth(t *testing.T) {
 					_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nPersistent-Auth: %s\r\nContent-Length: 0\r\n\r\n", lasts)
 				}
 			})
-			l.agent("front", frontAddr, l.toWeb("order p"))
-			alice := l.caller(clientAddr)
+			l.serveAgent("front", frontAddr, l.webSite("order p"))
+			alice := l.newConnClient(clientAddr)
 			for range 3 {
 				alice.expect("", "a request", "Authorization: Negotiate YII=")
 			}
-			if n := l.net.dialled("127.0.0.1:8080"); n != conns {
+			if n := l.net.dialCount("127.0.0.1:8080"); n != conns {
 				t.Errorf("Persistent-Auth: %s: %d connections, want %d", lasts, n, conns)
 			}
 		})
@@ -292,17 +296,17 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 		var down atomic.Bool
 		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
 			l.addNode(name, addr, "web")
-			l.rawMember(siteBehind(addr), logsInAt(name))
+			l.serveConns(originBehind(addr), connAuthServer(name))
 		}
 		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
-			o := origin("web", siteBehind(addr))
+			o := newTestOrigin("web", originBehind(addr))
 			if name == "www1" {
 				o.Ready = func() (bool, string) { return !down.Load(), "" }
 			}
-			l.agent(name, addr, &Site{Origins: []*Origin{o}})
+			l.serveAgent(name, addr, &Site{Origins: []*Origin{o}})
 		}
-		l.agent("front", frontAddr, l.toWeb("order www1 www2"))
-		alice := l.caller(clientAddr)
+		l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
+		alice := l.newConnClient(clientAddr)
 		if got := alice.login("alice"); got != "alice at www11" {
 			t.Errorf("login: got %q", got)
 		}
@@ -320,13 +324,13 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 // that has been idle longest is closed, and its client must log in again.
 func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
-		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		l.startLoginFarm(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
+		alice, bob := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
 		alice.login("alice")
 		bob.login("bob")
 		alice.expect("alice at p1", "below the connection limit")
 		start := time.Now()
-		l.caller("192.0.2.9").expect("401 X", "a third one")
+		l.newConnClient("192.0.2.9").expect("401 X", "a third one")
 		if took := time.Since(start); took > 0 {
 			t.Errorf("the third one waited for %v", took)
 		}
@@ -342,9 +346,9 @@ func TestPinnedConnectionsYield(t *testing.T) {
 // other requests are waiting for a connection.
 func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
-		alice, other := l.caller(clientAddr), l.caller("192.0.2.8")
-		asked := alice.ask("Authorization: NTLM hello")
+		l.startLoginFarm(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
+		alice, other := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
+		asked := alice.get("Authorization: NTLM hello")
 		got := make(chan string, 1)
 		start := time.Now()
 		go func() {
@@ -352,17 +356,17 @@ func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 			got <- l.read(other.c, "GET").Status
 		}()
 		time.Sleep(100 * time.Millisecond)
-		alice.expect("alice at p1", "a prompt answer to the challenge", answering(asked, "alice"))
+		alice.expect("alice at p1", "a prompt answer to the challenge", challengeResponse(asked, "alice"))
 		if s := <-got; s != "401 X" || time.Since(start) > 101*time.Millisecond {
 			t.Errorf("the waiting client got %q after %v", s, time.Since(start))
 		}
-		asked = alice.ask("Authorization: NTLM hello")
+		asked = alice.get("Authorization: NTLM hello")
 		start = time.Now()
 		other.expect("401 X", "waiting behind an abandoned handshake")
 		if took := time.Since(start); took != 500*time.Millisecond {
 			t.Errorf("that took %v", took)
 		}
-		if s := alice.ask(answering(asked, "alice")); !strings.HasPrefix(s, "401 X p") {
+		if s := alice.get(challengeResponse(asked, "alice")); !strings.HasPrefix(s, "401 X p") {
 			t.Errorf("a late answer to the challenge: got %q", s)
 		}
 	})
@@ -380,15 +384,15 @@ func TestConnAuthFollowsItsMember(t *testing.T) {
 		{"healthy", nil, node.Standing{}, "alice at p1"},
 		{"the member drains", nil, node.Standing{Drain: true}, "alice at p1"},
 		{"the member is off", nil, node.Standing{Off: true}, "401 X"},
-		{"the farm is off", []node.FarmInfo{farm("web", node.Standing{Off: true}, "", "")}, node.Standing{}, "503 Service Unavailable"},
+		{"the farm is off", []node.FarmInfo{farmInfo("web", node.Standing{Off: true}, "", "")}, node.Standing{}, "503 Service Unavailable"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				h := l.withLogins()
-				alice := l.caller(clientAddr)
+				h := l.startLoginFarm()
+				alice := l.newConnClient(clientAddr)
 				alice.login("alice")
-				h.SetSite(l.toWeb("order q p"))
-				l.see("front", tc.farms, map[string]node.Standing{"p": tc.standing})
+				h.SetSite(l.webSite("order q p"))
+				l.setView("front", tc.farms, map[string]node.Standing{"p": tc.standing})
 				alice.expect(tc.want, tc.what)
 			})
 		})
@@ -407,40 +411,40 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 	}{
 		{"a fallback farm", func(l *lab, s *Site) {
 			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
-		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "web", "")} }, "A: b"},
+		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "web", "")} }, "A: b"},
 		{"a fallback URL", func(l *lab, s *Site) {
 			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
-		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
+		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
 		{"a cookie that names the member", func(_ *lab, s *Site) { s.Cookie = testCookie() }, nil, "stick"},
 		{"our own origin, without a route", func(_ *lab, s *Site) {
-			s.Routes, s.Origins = nil, []*Origin{origin("web", "127.0.0.1:8080")}
+			s.Routes, s.Origins = nil, []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 		}, nil, "A: b"},
 		{"a PROXY header", func(_ *lab, s *Site) { s.Physicals = map[string]Reach{"web": {ProxyProtocol: 1}} }, nil, "A: b"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.withLogins(func(s *Site) { tc.site(l, s) })
+				l.startLoginFarm(func(s *Site) { tc.site(l, s) })
 				if tc.what == "a PROXY header" {
-					l.rawMember("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
+					l.serveConns("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
 						if line, _ := r.ReadString('\n'); !strings.HasPrefix(line, "PROXY TCP4 192.0.2.") {
 							t.Errorf("a connection begins with %q", line)
 						}
-						logsInAt("p")(n, c, r)
+						connAuthServer("p")(n, c, r)
 					})
 				}
 				if tc.farms != nil {
-					l.see("front", tc.farms(), nil)
+					l.setView("front", tc.farms(), nil)
 				}
 				if tc.field == "stick" {
-					tc.field = carries(wants(Stick, "p"))
+					tc.field = cookieHeader(signedCookie(Stick, "p"))
 				}
-				alice := l.caller(clientAddr)
+				alice := l.newConnClient(clientAddr)
 				got := alice.login("alice", tc.field)
 				if !strings.HasPrefix(got, "alice at ") {
 					t.Errorf("login: got %q", got)
 				}
 				alice.expect(got, "the next request", tc.field)
-				if got := l.caller("192.0.2.8").ask(tc.field); got != "401 X" {
+				if got := l.newConnClient("192.0.2.8").get(tc.field); got != "401 X" {
 					t.Errorf("another client got %q", got)
 				}
 			})
@@ -451,12 +455,12 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 // If the member has closed the connection, the request uses a new one and the client logs in again.
 func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
-		l.rawMember("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
+		l.startLoginFarm(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
+		l.serveConns("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
 			go func() { time.Sleep(5 * time.Second); _ = c.Close() }()
-			logsInAt("q")(n, c, r)
+			connAuthServer("q")(n, c, r)
 		})
-		alice := l.caller(clientAddr)
+		alice := l.newConnClient(clientAddr)
 		if got := alice.login("alice"); got != "alice at q1" {
 			t.Errorf("login: got %q", got)
 		}
@@ -474,7 +478,7 @@ func TestConnAuthAfterConnectionClosed(t *testing.T) {
 // on its reserved member connection.
 func TestConnAuthOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withLogins()
+		l.startLoginFarm()
 		client := func() func(fields ...string) string {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
@@ -502,8 +506,8 @@ func TestConnAuthOverHTTP2(t *testing.T) {
 			})
 		}
 		early.Wait()
-		l.outcomes()
-		if got := alice(answering(alice("Authorization: NTLM hello"), "alice")); !strings.HasPrefix(got, "alice at p") {
+		l.outcomeCount()
+		if got := alice(challengeResponse(alice("Authorization: NTLM hello"), "alice")); !strings.HasPrefix(got, "alice at p") {
 			t.Errorf("login: got %q", got)
 		}
 		if got := bob(); got != " NTLM" {
@@ -518,7 +522,7 @@ func TestConnAuthOverHTTP2(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		l.outcomes()
+		l.outcomeCount()
 	})
 }
 
@@ -538,7 +542,7 @@ func TestPinnedConnectionIsNotShared(t *testing.T) {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.addPhysical("web", "p", "http://127.0.0.1:8080")
-				l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 					for {
 						if _, err := http.ReadRequest(r); err != nil {
 							return
@@ -546,12 +550,12 @@ func TestPinnedConnectionIsNotShared(t *testing.T) {
 						_, _ = fmt.Fprintf(c, "HTTP/1.1 401 X\r\n%sContent-Length: 0\r\n\r\n", tc.answer)
 					}
 				})
-				l.agent("front", frontAddr, l.toWeb("order p"))
+				l.serveAgent("front", frontAddr, l.webSite("order p"))
 				l.send("GET / HTTP/1.1\nHost: x\n" + strings.ReplaceAll(tc.request, "\r", "") + "\n")
-				l.outcomes()
+				l.outcomeCount()
 				l.sendTo(frontAddr, "192.0.2.8", "GET / HTTP/1.1\nHost: x\n\n")
-				l.outcomes()
-				if n := l.net.dialled("127.0.0.1:8080"); n != tc.conns {
+				l.outcomeCount()
+				if n := l.net.dialCount("127.0.0.1:8080"); n != tc.conns {
 					t.Errorf("two clients had %d connections, want %d", n, tc.conns)
 				}
 			})

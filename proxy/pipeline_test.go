@@ -61,7 +61,7 @@ func (h ticketHolder) EditResponse(_ *filter.Request, res *filter.Response) {
 // siteWithTickets returns a site in which a ticketGuard protects /a. The guard takes the place of
 // another access rule, because only the router's own tests can add a kind of rule.
 func siteWithTickets(l *lab) (*Site, ticketGuard) {
-	site := l.ruledSite(
+	site := l.siteWithRoutes(
 		Route{Name: "tickets", Path: "/a", Rules: Rules{ClientCert: true}},
 		Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/a/{path.1}"},
 		Route{Farm: "web"},
@@ -75,7 +75,7 @@ func siteWithTickets(l *lab) (*Site, ticketGuard) {
 func TestNewRuleTakesPartInEveryPhase(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site, _ := siteWithTickets(l)
-		l.withHop(site, func(w http.ResponseWriter, r *http.Request) {
+		l.startHopWithSite(site, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Set-Cookie", "app=1")
 			fmt.Fprint(w, r.Header["X-User"])
 		})
@@ -98,7 +98,7 @@ func TestAdmissionContextEnds(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site, guard := siteWithTickets(l)
 		site.Total = time.Minute
-		l.withHop(site, echo)
+		l.startHopWithSite(site, echo)
 		if r := l.get("/a", "X-Ticket: slow"); r.StatusCode != 504 || <-guard.ended != context.DeadlineExceeded {
 			t.Errorf("got %d, want 504 after the total timeout", r.StatusCode)
 		}
@@ -115,7 +115,7 @@ func TestAdmissionContextEnds(t *testing.T) {
 func TestNewRuleIsExplained(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site, _ := siteWithTickets(l)
-		h := l.withHop(site, echo)
+		h := l.startHopWithSite(site, echo)
 		for path, from := range map[string]string{"/a": "route tickets", "/old/x": "route tickets, for the rewritten path"} {
 			rules := h.Explain(Question{Host: "x.test", Target: path, RouteOnly: true}).Rules
 			if !slices.Contains(rules, Met{"ticket", "required", from}) {

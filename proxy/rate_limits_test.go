@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func hourly(n int, by string) Rules {
+func hourlyRate(n int, by string) Rules {
 	return Rules{Rate: Rate{Requests: n, Per: time.Hour}, RateBy: by}
 }
 
@@ -22,10 +22,10 @@ func TestRateKeySpellingsShareABucket(t *testing.T) {
 			"Cookie: my_sid=a; my_sid=k1|Cookie: my_sid=b\nCookie: my%5Fsid=k1"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.withHop(l.ruledSite(Route{Farm: "web", Rules: hourly(1, by)}), echo)
+			h := l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: hourlyRate(1, by)}), echo)
 			want := func(status int, client, fields string) {
 				t.Helper()
-				if r := l.secure(client, "/", strings.Split(fields, "\n")...); r.StatusCode != status {
+				if r := l.getAsHTTPS(client, "/", strings.Split(fields, "\n")...); r.StatusCode != status {
 					t.Errorf("%s with %q: status %d, want %d", client, fields, r.StatusCode, status)
 				}
 			}
@@ -54,9 +54,9 @@ func TestRateKeySpellingsShareABucket(t *testing.T) {
 
 func TestRateByKeyAddsToTheLimitByAddress(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		byAddress, byKey := hourly(4, ""), hourly(2, "header:K")
+		byAddress, byKey := hourlyRate(4, ""), hourlyRate(2, "header:K")
 		byAddress.RateHeaders, byKey.RateHeaders = true, true
-		h := l.withHop(l.ruledSite(Route{Farm: "web", Rules: byAddress}, Route{Path: "/api", Rules: byKey}), echo)
+		h := l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: byAddress}, Route{Path: "/api", Rules: byKey}), echo)
 		for i, want := range []string{"a 200 2 1 1800", "a 200 2 0 3600", "a 429 2 0 3600", "b 200 4 0 3600", "c 429 4 0 3600"} {
 			r := l.get("/api", "K: "+want[:1])
 			if got := want[:2] + describeQuota(r.StatusCode, r.Header); got != want {
@@ -77,9 +77,9 @@ func describeQuota(status int, h http.Header) string {
 
 func TestRateHeadersOverHTTP2AndFromTheApplication(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		rules := hourly(3, "")
+		rules := hourlyRate(3, "")
 		rules.RateHeaders = true
-		l.withHop(l.ruledSite(Route{Farm: "web", Rules: rules}), func(w http.ResponseWriter, r *http.Request) {
+		l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: rules}), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-RateLimit-Limit", "99")
 			w.Header().Set("X-RateLimit-Remaining", r.URL.RawQuery)
 		})
@@ -95,7 +95,7 @@ func TestRateHeadersOverHTTP2AndFromTheApplication(t *testing.T) {
 
 func TestRateByUser(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		service, rules := l.addAuthService(), hourly(2, "user")
+		service, rules := l.addAuthService(), hourlyRate(2, "user")
 		service.respondWith(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(10 * time.Millisecond)
 			if w.Header().Set("Remote-User", r.Header.Get("Login")); r.Header.Get("Login") == "" {
@@ -103,7 +103,7 @@ func TestRateByUser(t *testing.T) {
 			}
 		})
 		rules.ForwardAuth = l.forwardAuth()
-		l.withHop(l.ruledSite(Route{Farm: "web", Rules: rules}), echo)
+		l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: rules}), echo)
 		// want sends ten concurrent requests. It checks that n of them get the given status, and
 		// that the others get 429.
 		want := func(n, status int, client string, header func(i int) string) {
@@ -113,7 +113,7 @@ func TestRateByUser(t *testing.T) {
 			got := map[int]int{}
 			for i := range 10 {
 				wg.Go(func() {
-					r := l.secure(client, "/", header(i))
+					r := l.getAsHTTPS(client, "/", header(i))
 					mu.Lock()
 					defer mu.Unlock()
 					got[r.StatusCode]++
@@ -150,21 +150,21 @@ func (p directPeers) Send(note []byte) int {
 func TestSharedRatesMatchRoutesInAnyOrder(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		route := func(name, condition string, n int) Route {
-			r := Route{Name: name, When: condition, Answer: 204, Rules: hourly(n, "")}
+			r := Route{Name: name, When: condition, Answer: 204, Rules: hourlyRate(n, "")}
 			r.RateShared = true
 			return r
 		}
 		const a, b, c = `path == "/a"`, `path == "/b"`, `path == "/c"`
 		const otherAddr = "10.0.0.2:80"
-		first := l.agent("front", frontAddr, l.ruledSite(route("1", a, 1), route("2", b, 1), route("3", c, 1)))
-		second := l.agent("other", otherAddr, l.ruledSite(route("1", b, 1), route("2", a, 1), route("3", c, 2)))
+		first := l.serveAgent("front", frontAddr, l.siteWithRoutes(route("1", a, 1), route("2", b, 1), route("3", c, 1)))
+		second := l.serveAgent("other", otherAddr, l.siteWithRoutes(route("1", b, 1), route("2", a, 1), route("3", c, 2)))
 		go first.SendRates(t.Context(), directPeers{second})
 		l.get("/a")
 		l.get("/c")
 		time.Sleep(time.Second)
-		second.SetSite(l.ruledSite(route("3", c, 2), route("1", b, 1), route("2", a, 1)))
+		second.SetSite(l.siteWithRoutes(route("3", c, 2), route("1", b, 1), route("2", a, 1)))
 		for _, step := range []string{"/a 429", "/b 204", "/c 204", "/c 204"} { // other rates count separately
-			if r := l.sendTo(otherAddr, clientAddr, request("GET", step[:2])); fmt.Sprint(r.StatusCode) != step[3:] {
+			if r := l.sendTo(otherAddr, clientAddr, rawRequest("GET", step[:2])); fmt.Sprint(r.StatusCode) != step[3:] {
 				t.Errorf("status %d, want %s", r.StatusCode, step)
 			}
 		}
@@ -176,7 +176,7 @@ func FuzzRateBy(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, err := NewRoutes([]Route{{Answer: 204, Rules: hourly(1, text)}})
+		_, err := NewRoutes([]Route{{Answer: 204, Rules: hourlyRate(1, text)}})
 		if (err == nil) != (CheckRateBy(text) == nil) {
 			t.Errorf("NewRoutes and CheckRateBy disagree: %v", err)
 		}

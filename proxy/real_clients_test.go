@@ -60,9 +60,9 @@ func newRealLab(t *testing.T) *realLab {
 	return r
 }
 
-// The origins table lists functions that each start a web server. The server has a test page at
+// originStarters lists functions that each start a web server. The server has a test page at
 // /page.txt, and reports the size of a request body at /whoami.php.
-var origins = []struct {
+var originStarters = []struct {
 	name  string
 	start func(t *testing.T, r *realLab, addr netip.AddrPort) *url.URL
 }{
@@ -115,8 +115,8 @@ func startGo(t *testing.T, r *realLab, addr netip.AddrPort, scheme string) *url.
 	return &url.URL{Scheme: scheme, Host: addr.String()}
 }
 
-// front starts a front that forwards to origin, and returns its address.
-func (r *realLab) front(t *testing.T, origin *url.URL) string {
+// startFront starts a front that forwards to origin, and returns its address.
+func (r *realLab) startFront(t *testing.T, origin *url.URL) string {
 	t.Helper()
 	ln, err := r.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -128,7 +128,7 @@ func (r *realLab) front(t *testing.T, origin *url.URL) string {
 		Dial: func(ctx context.Context, _ netip.Addr, addr string) (net.Conn, error) {
 			return r.Dial(ctx, "tcp", addr)
 		},
-	}, &proxy.Site{Origins: []*proxy.Origin{ownOrigin(origin)}})
+	}, &proxy.Site{Origins: []*proxy.Origin{localOrigin(origin)}})
 	srv := h.NewServer(proxy.ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() { _ = srv.Close(); _ = h.Drain(context.Background()) })
@@ -153,9 +153,9 @@ func (r *realLab) run(t *testing.T, stdin io.Reader, name string, args ...string
 
 func TestRealClientsAndServers(t *testing.T) {
 	r := newRealLab(t)
-	for i, o := range origins {
+	for i, o := range originStarters {
 		t.Run(o.name, func(t *testing.T) {
-			front := r.front(t, o.start(t, r, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(8100+i))))
+			front := r.startFront(t, o.start(t, r, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(8100+i))))
 			for _, version := range []string{"--http1.0", "--http1.1", "--http2-prior-knowledge"} {
 				t.Run("curl "+version, func(t *testing.T) { testCurl(t, r, front, version, o.name == "nginx") })
 			}

@@ -18,9 +18,9 @@ import (
 	"backhand/proxy"
 )
 
-// frontAt runs a front on the host with a local origin as its only member. It trusts proxies on
-// that host.
-func frontAt(t *testing.T, h *lab.Host, origin string) string {
+// startFrontOnHost runs a front on the host with a local origin as its only member. It trusts
+// proxies on that host.
+func startFrontOnHost(t *testing.T, h *lab.Host, origin string) string {
 	t.Helper()
 	ln, err := h.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -33,7 +33,7 @@ func frontAt(t *testing.T, h *lab.Host, origin string) string {
 			return h.Dial(ctx, "tcp", addr)
 		},
 	}, &proxy.Site{
-		Origins: []*proxy.Origin{ownOrigin(mustParse(t, origin))}, Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+		Origins: []*proxy.Origin{localOrigin(mustParse(t, origin))}, Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 	})
 	srv := p.NewServer(proxy.ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()
@@ -63,7 +63,7 @@ func TestRealServersRespondAsWithoutProxy(t *testing.T) {
 				start = agenttest.StartNginx
 			}
 			addr := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(8200+i))
-			front := frontAt(t, host, start(t, host, agenttest.Site{Addr: addr, Pages: pages, Config: tc.config}).URL())
+			front := startFrontOnHost(t, host, start(t, host, agenttest.Site{Addr: addr, Pages: pages, Config: tc.config}).URL())
 			tr := &http.Transport{DisableCompression: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return host.Dial(ctx, "tcp", front)
 			}}

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// throughAgents runs test in two topologies: with the web server directly behind the front, and
+// forEachTopology runs test in two topologies: with the web server directly behind the front, and
 // with a second agent between them. The function site returns the front's configuration, which must
 // route to the farm "web".
-func throughAgents(t *testing.T, site func(*lab) *Site, server http.HandlerFunc, test func(*testing.T, *lab)) {
+func forEachTopology(t *testing.T, site func(*lab) *Site, server http.HandlerFunc, test func(*testing.T, *lab)) {
 	for _, way := range []string{"one agent", "two agents"} {
 		t.Run(way, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.serve(ownAddr, server)
+				l.serve(localOriginAddr, server)
 				if way == "two agents" {
-					l.frontAndMember(site(l), Reach{})
+					l.startFrontAndMember(site(l), Reach{})
 				} else {
-					l.addPhysical("web", "p", "http://"+ownAddr)
-					l.agent("front", frontAddr, site(l))
+					l.addPhysical("web", "p", "http://"+localOriginAddr)
+					l.serveAgent("front", frontAddr, site(l))
 				}
 				test(t, l)
 			})
@@ -33,7 +33,7 @@ func throughAgents(t *testing.T, site func(*lab) *Site, server http.HandlerFunc,
 
 // behindTLS returns a site that treats all requests as if they had arrived over HTTPS.
 func behindTLS(l *lab) *Site {
-	s := l.toWeb()
+	s := l.webSite()
 	s.Listeners = []Listener{{BehindTLS: true}}
 	return s
 }
@@ -42,9 +42,9 @@ func redirectToHTTPS(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "https://"+r.Host+r.RequestURI, http.StatusMovedPermanently)
 }
 
-// repeat sends the request 12 times from each client. It then waits, because a series of redirects
-// is reported as a loop only after some time.
-func (l *lab) repeat(clients int, request string) {
+// sendRepeatedly sends the request 12 times from each client. It then waits, because a series of
+// redirects is reported as a loop only after some time.
+func (l *lab) sendRepeatedly(clients int, request string) {
 	for i := range 12 * clients {
 		l.sendTo(frontAddr, fmt.Sprint("192.0.2.", 1+i%clients), request)
 	}
@@ -74,10 +74,10 @@ func TestRedirectLoopIsReportedAndClears(t *testing.T) {
 		}
 	}
 	const site, cookie = "https://example.com", "Cookie: session=old"
-	throughAgents(t, behindTLS, server, func(t *testing.T, l *lab) {
+	forEachTopology(t, behindTLS, server, func(t *testing.T, l *lab) {
 		broken.Store(true)
 		for _, path := range []string{"/1", "/2?a", "/3"} {
-			l.repeat(1, request("GET", path, cookie))
+			l.sendRepeatedly(1, rawRequest("GET", path, cookie))
 		}
 		l.wantLoop(site)
 		broken.Store(false)
@@ -85,9 +85,9 @@ func TestRedirectLoopIsReportedAndClears(t *testing.T) {
 		l.wantLoop("")
 
 		broken.Store(true)
-		l.repeat(1, request("GET", "/", cookie))
+		l.sendRepeatedly(1, rawRequest("GET", "/", cookie))
 		l.wantLoop(site)
-		l.repeat(3, request("GET", "/", cookie))
+		l.sendRepeatedly(3, rawRequest("GET", "/", cookie))
 		l.get("/health")
 		l.wantLoop(site)
 		broken.Store(false)
@@ -98,8 +98,8 @@ func TestRedirectLoopIsReportedAndClears(t *testing.T) {
 
 func TestRedirectLoopOfARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Redirect: "http://example.com"})})
-		l.repeat(1, request("GET", "/"))
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Redirect: "http://example.com"})})
+		l.sendRepeatedly(1, rawRequest("GET", "/"))
 		l.wantLoop("http://example.com")
 		time.Sleep(11 * time.Minute)
 		l.wantLoop("")
@@ -128,10 +128,10 @@ func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
 		traffic func(*lab)
 	}{
 		{"POST and 303", false, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/", http.StatusSeeOther) }, func(l *lab) {
-			l.repeat(3, request("POST", "/"))
+			l.sendRepeatedly(3, rawRequest("POST", "/"))
 		}},
 		{"cookie check with clients that store none", false, redirectIf(always, "Set-Cookie", "seen=1"), func(l *lab) {
-			l.repeat(3, request("GET", "/", "Cookie: other=1"))
+			l.sendRepeatedly(3, rawRequest("GET", "/", "Cookie: other=1"))
 		}},
 		{"cookie is renewed once", false, redirectIf(func(r *http.Request) bool { return r.Header.Get("Cookie") == "a=old" }, "Set-Cookie", "a=new"), func(l *lab) {
 			for range 12 {
@@ -140,27 +140,27 @@ func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}},
-		{"polling", false, redirectIf(always, "Retry-After", "1"), func(l *lab) { l.repeat(3, request("GET", "/")) }},
-		{"http to https", true, redirectToHTTPS, func(l *lab) { l.repeat(3, request("GET", "/")) }},
+		{"polling", false, redirectIf(always, "Retry-After", "1"), func(l *lab) { l.sendRepeatedly(3, rawRequest("GET", "/")) }},
+		{"http to https", true, redirectToHTTPS, func(l *lab) { l.sendRepeatedly(3, rawRequest("GET", "/")) }},
 		{"forged X-Forwarded-Proto", true, redirectToHTTPS, func(l *lab) {
-			l.repeat(3, request("GET", "/", "X-Forwarded-Proto: https", "Forwarded: proto=https"))
+			l.sendRepeatedly(3, rawRequest("GET", "/", "X-Forwarded-Proto: https", "Forwarded: proto=https"))
 		}},
 		{"forged scheme header", false, redirectIf(func(r *http.Request) bool { return r.Header.Get("X-Url-Scheme") == "http" }), func(l *lab) {
-			l.repeat(3, request("GET", "/", "X-Url-Scheme: http"))
+			l.sendRepeatedly(3, rawRequest("GET", "/", "X-Url-Scheme: http"))
 		}},
 		{"made-up host", false, otherHost, func(l *lab) {
 			l.get("/")
-			l.repeat(1, "GET / HTTP/1.1\nHost: made-up.test\n\n")
-			l.repeat(3, "GET / HTTP/1.1\nHost: 10.0.0.1\n\n")
+			l.sendRepeatedly(1, "GET / HTTP/1.1\nHost: made-up.test\n\n")
+			l.sendRepeatedly(3, "GET / HTTP/1.1\nHost: 10.0.0.1\n\n")
 		}},
 		{"one odd URL", false, redirectIf(func(r *http.Request) bool { return r.URL.Path == "/odd" }), func(l *lab) {
 			for i := range 3 {
-				l.repeat(3, request("GET", fmt.Sprint("/odd?", i)))
+				l.sendRepeatedly(3, rawRequest("GET", fmt.Sprint("/odd?", i)))
 			}
 		}},
 		{"odd directory on a site in use", false, redirectIf(func(r *http.Request) bool { return r.URL.Path != "/page" }), func(l *lab) {
 			for i := range 12 {
-				l.repeat(1, request("GET", fmt.Sprint("/odd/", i)))
+				l.sendRepeatedly(1, rawRequest("GET", fmt.Sprint("/odd/", i)))
 				l.get("/page")
 			}
 		}},
@@ -171,7 +171,7 @@ func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
 				s.Listeners[0].BehindTLS, s.Trusted = !tc.plain, []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
 				return s
 			}
-			throughAgents(t, site, tc.server, func(t *testing.T, l *lab) {
+			forEachTopology(t, site, tc.server, func(t *testing.T, l *lab) {
 				tc.traffic(l)
 				l.wantLoop("")
 			})

@@ -68,7 +68,7 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, byte(i), 0}), 25))
 	}
 	inherit := Rules{Inherit: InheritAccess}
-	site := l.ruledSite(
+	site := l.siteWithRoutes(
 		Route{Farm: "web", Rules: Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
 		Route{Path: "/chain", Rules: inherit},
 		Route{Path: "/prefix", Farm: "web", To: "/", Rules: inherit},
@@ -93,7 +93,7 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addAuthService()
-		front := l.withHop(&Site{}, holdRequest)
+		front := l.startHopWithSite(&Site{}, holdRequest)
 		retained, open := map[string]func() []string{}, 0
 		for _, dir := range []string{"", "/chain", "/prefix", "/captures"} {
 			for _, kind := range longRequests {
@@ -134,7 +134,7 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 // is greatest if the exchange read only an HTTP/2 preface or a malformed request, because it then
 // refers to the whole site.
 func TestReleasedExchangeHoldsNoSite(t *testing.T) {
-	x := explaining(t).newExchange()
+	x := newExplainHandler(t).newExchange()
 	if x.release(); x.site != nil {
 		t.Error("the pooled exchange retains its site")
 	}

@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// refuses simulates an agent that refuses every request at once, without reading the body.
-func refuses(w http.ResponseWriter, _ *http.Request) {
+// refuseAsAgent simulates an agent that refuses every request at once, without reading the body.
+func refuseAsAgent(w http.ResponseWriter, _ *http.Request) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	w.Header().Set("Backhand-Refused", "busy")
 	w.Header().Set("Connection", "close")
@@ -30,20 +30,20 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 		for i, name := range []string{"one", "two", "three"} {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 2+i), "web")
 		}
-		l.serve("10.0.0.2:80", http.HandlerFunc(refuses))
-		l.serve("10.0.0.3:80", http.HandlerFunc(refuses))
+		l.serve("10.0.0.2:80", http.HandlerFunc(refuseAsAgent))
+		l.serve("10.0.0.3:80", http.HandlerFunc(refuseAsAgent))
 		l.serve("10.0.0.4:80", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, l.toWeb("order one two three"))
+		l.serveAgent("front", frontAddr, l.webSite("order one two three"))
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, pausingPost)
 		time.Sleep(time.Second) // fake time; net/http waits 50 ms for the refusing members to read the rest
-		if l.net.dialled("10.0.0.4:80") != 1 {
+		if l.net.dialCount("10.0.0.4:80") != 1 {
 			t.Error("the third member was not asked while the client was silent")
 		}
 		write(t, c, "3\r\ndef\r\n")
 		write(t, c, "0\r\nX-Sum: 42\r\n\r\n")
 		got := l.read(c, "POST")
-		if got.StatusCode != 200 || !strings.Contains(got.body, "\nabcdef\n") || len(field(got.body, "X-Sum")) != 1 {
+		if got.StatusCode != 200 || !strings.Contains(got.body, "\nabcdef\n") || len(echoedHeader(got.body, "X-Sum")) != 1 {
 			t.Errorf("%d, the third member sees\n%s", got.StatusCode, got.body)
 		}
 		if o := l.outcome(); o.Refusals != 2 || o.Attempts != 1 || o.Took != time.Second || o.Err != nil {
@@ -60,7 +60,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 		member http.HandlerFunc
 		status int
 	}{
-		{"the only member refuses", refuses, 503},
+		{"the only member refuses", refuseAsAgent, 503},
 		{"the member answers without the body", func(w http.ResponseWriter, _ *http.Request) {
 			_ = http.NewResponseController(w).EnableFullDuplex()
 			w.Header().Set("Connection", "close")
@@ -73,7 +73,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("one", "10.0.0.2:80", "web")
 			l.serve("10.0.0.2:80", tc.member)
-			h := l.agent("front", frontAddr, l.toWeb("order one"))
+			h := l.serveAgent("front", frontAddr, l.webSite("order one"))
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, pausingPost)
 			r, start := bufio.NewReader(c), time.Now()
@@ -91,7 +91,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 			if next := fmt.Sprintf("HTTP/1.1 %d ", tc.status); len(rest) != 0 && !strings.HasPrefix(string(rest), next) {
 				t.Errorf("%s: on the same connection follows %q", tc.what, rest)
 			}
-			if n := l.outcomes(); n > 2 || h.InFlight() != 0 {
+			if n := l.outcomeCount(); n > 2 || h.InFlight() != 0 {
 				t.Errorf("%s: %d outcomes, %d requests in flight", tc.what, n, h.InFlight())
 			}
 		})
@@ -104,15 +104,15 @@ func TestRefusalWithoutItsBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("mute", "10.0.0.2:80", "web")
 		l.addNode("two", "10.0.0.3:80", "web")
-		l.rawMember("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
+		l.serveConns("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
 			}
 			_, _ = io.WriteString(c, "HTTP/1.1 503 Busy\r\nBackhand-Refused: busy\r\nContent-Length: 100\r\n\r\nso")
 			_, _ = r.ReadByte()
 		})
-		l.serve("10.0.0.3:80", named("two"))
-		l.agent("front", frontAddr, l.toWeb("order mute two"))
+		l.serve("10.0.0.3:80", respondWithName("two"))
+		l.serveAgent("front", frontAddr, l.webSite("order mute two"))
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		_ = c.SetReadDeadline(time.Now().Add(time.Hour))
@@ -145,7 +145,7 @@ func TestSilentClients(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-			l.agent("front", frontAddr, &Site{
+			l.serveAgent("front", frontAddr, &Site{
 				Routes:     l.routes(Route{Host: []string{"x"}, Farm: "web", Chain: l.chain()}),
 				StatusPath: "/backhand/", Status: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 			})
@@ -189,9 +189,9 @@ func TestSlowClientsAreServed(t *testing.T) {
 				time.Sleep(5 * time.Minute)
 			}
 		}))
-		s := l.toWeb()
+		s := l.webSite()
 		s.ResponseHead, s.KeepAlive = time.Hour, time.Hour
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		c := l.conn(clientAddr, frontAddr)
 		r := bufio.NewReader(c)
 		for _, head := range []string{"Content-Length: 4\r\n\r\n", "Content-Length: 4\r\nExpect: 100-continue\r\n\r\n"} {
@@ -220,8 +220,8 @@ func TestSlowClientsAreServed(t *testing.T) {
 			}
 			time.Sleep(10 * time.Minute) // the body timeout does not run between requests
 		}
-		if l.outcomes() != 2 {
-			t.Errorf("got %d outcomes", l.outcomes())
+		if l.outcomeCount() != 2 {
+			t.Errorf("got %d outcomes", l.outcomeCount())
 		}
 	})
 }
@@ -234,10 +234,10 @@ func TestClientThatDoesNotRead(t *testing.T) {
 				_, _ = io.WriteString(w, strings.Repeat("x", 1000))
 			}
 		}))
-		s := l.toWeb()
-		own := origin("web", "127.0.0.1:8080")
+		s := l.webSite()
+		own := newTestOrigin("web", "127.0.0.1:8080")
 		s.Origins, s.ClientIdle = []*Origin{own}, 10*time.Second
-		h := l.agent("front", frontAddr, s)
+		h := l.serveAgent("front", frontAddr, s)
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		if _, err := io.ReadFull(c, make([]byte, 5000)); err != nil {
@@ -262,12 +262,12 @@ func TestClientThatDoesNotRead(t *testing.T) {
 func TestTunnelsMayIdleForLong(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.rawMember("127.0.0.1:8080", upper("websocket"))
-		s := l.toWeb()
+		l.serveConns("127.0.0.1:8080", upperCaseTunnel("websocket"))
+		s := l.webSite()
 		s.TunnelIdle = time.Hour
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		c := l.conn(clientAddr, frontAddr)
-		write(t, c, webSocket)
+		write(t, c, webSocketRequest)
 		r := bufio.NewReader(c)
 		if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
 			t.Fatalf("got %+v, %v", res, err)
@@ -290,8 +290,8 @@ func TestTunnelsMayIdleForLong(t *testing.T) {
 // that node. With -race, this test detects data races between the check and the upload.
 func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, http.HandlerFunc(echo))
-		l.chainOf(2)
+		l.serve(localOriginAddr, http.HandlerFunc(echo))
+		l.startAgentChain(2)
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
 		for range 20 {
@@ -305,18 +305,18 @@ func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	})
 }
 
-// halfClosing is a listener whose connections have a CloseWrite method, like TCP connections. The
-// method does not notify the peer.
-type halfClosing struct{ net.Listener }
+// halfCloseListener is a listener whose connections have a CloseWrite method, like TCP connections.
+// The method does not notify the peer.
+type halfCloseListener struct{ net.Listener }
 
-func (l halfClosing) Accept() (net.Conn, error) {
+func (l halfCloseListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return halfClosable{c}, err
+	return closeWriteConn{c}, err
 }
 
-type halfClosable struct{ net.Conn }
+type closeWriteConn struct{ net.Conn }
 
-func (halfClosable) CloseWrite() error { return nil }
+func (closeWriteConn) CloseWrite() error { return nil }
 
 // The proxy discards a request body that it does not need, either to reuse the connection or to let
 // the client read the response. In both cases, one deadline limits the total time.
@@ -348,15 +348,15 @@ func TestUnwantedBody(t *testing.T) {
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+				l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 					if _, err := http.ReadRequest(r); err == nil {
 						_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 					}
 				})
-				h := l.agent("front", frontAddr, &Site{Origins: []*Origin{origin("web", ownAddr)}})
+				h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 				const addr = "10.0.0.1:81"
 				srv, ln := h.NewServer(ServerConfig{}), l.net.listen(addr)
-				go func() { _ = srv.Serve(halfClosing{ln}) }()
+				go func() { _ = srv.Serve(halfCloseListener{ln}) }()
 				t.Cleanup(func() { _ = srv.Close() })
 				c := l.conn(clientAddr, addr)
 				write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")

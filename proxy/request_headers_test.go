@@ -28,11 +28,11 @@ func TestForwardedPort(t *testing.T) {
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
 		var seen []string
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Header["X-Forwarded-Port"] }))
-		h := l.agent("front", frontAddr, &Site{})
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		const proxyAddr = "192.0.2.9"
 		for _, member := range []string{"app1", "www1"} {
-			s := l.toWeb("order " + member)
+			s := l.webSite("order " + member)
 			s.Trusted = []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
 			h.SetSite(s)
 			for _, tc := range []struct{ what, from, request, want string }{
@@ -65,10 +65,10 @@ func TestBodiesHaveALength(t *testing.T) {
 		})
 		l.serve("127.0.0.1:8080", see)
 		l.serveH2C("127.0.0.1:8082", see)
-		h := l.agent("front", frontAddr, &Site{})
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		for _, member := range []string{"app1", "www1", "app2"} {
-			h.SetSite(l.toWeb("order " + member))
+			h.SetSite(l.webSite("order " + member))
 			for _, tc := range []struct{ what, request, want string }{
 				{"in chunks", "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n3\nabc\n2\nde\n0\n\n", `["5"] [] abcde map[]`},
 				{"an empty chunked body", "PATCH / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n0\n\n", `["0"] []  map[]`},
@@ -144,11 +144,11 @@ func TestMaxForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		for _, tc := range []struct{ method, in, want string }{
 			{"OPTIONS", "3", "2"}, {"TRACE", "1", "0"}, {"GET", "0", "0"}, {"GET", "x", "x"},
 		} {
-			got := field(l.send(request(tc.method, "/", "Max-Forwards: "+tc.in)).body, "Max-Forwards")
+			got := echoedHeader(l.send(rawRequest(tc.method, "/", "Max-Forwards: "+tc.in)).body, "Max-Forwards")
 			if d := cmp.Diff([]string{tc.want}, got); d != "" {
 				t.Errorf("%s with %s (-want +got):\n%s", tc.method, tc.in, d)
 			}
@@ -180,7 +180,7 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 				w.Header()[http.TrailerPrefix+name] = v
 			}
 		}))
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		late := "Content-Length: 7\nContent-Digest: d\nETag: e\nGrpc-Status: 0\n"
 		for _, name := range all {
 			late += name + ": late\n"
@@ -236,9 +236,9 @@ func TestStepsThatReadHeadersDoNotAllocate(t *testing.T) {
 
 func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, http.HandlerFunc(echo))
+		l.serve(localOriginAddr, http.HandlerFunc(echo))
 		closed := Rules{Allow: []netip.Prefix{}}
-		l.frontAndMember(&Site{Routes: l.routes(
+		l.startFrontAndMember(&Site{Routes: l.routes(
 			Route{Farm: "web", Chain: l.chain()}, Route{Path: "/büro", Rules: closed},
 			Route{Path: "/caf%C3%A9", Rules: closed}, Route{Files: []string{"ö*"}, Rules: closed},
 		)}, Reach{})
@@ -257,8 +257,8 @@ func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 
 func TestSignedExpectReachesOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serve(ownAddr, http.HandlerFunc(echo))
-		l.frontAndMember(l.toWeb(), Reach{})
+		l.serve(localOriginAddr, http.HandlerFunc(echo))
+		l.startFrontAndMember(l.webSite(), Reach{})
 		for _, rest := range []string{"0\r\n\r\n", "2\r\n\r\nhi"} {
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\n"+
@@ -291,8 +291,8 @@ func TestViaOverAHop(t *testing.T) {
 		l.serve("127.0.0.1:8080", see)
 		l.serve("10.0.0.3:80", see)
 		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
-		h := l.agent("front", frontAddr, l.toWeb())
-		behind := l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, l.webSite())
+		behind := l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		for _, tc := range []struct {
 			what, member string
 			via          bool
@@ -303,10 +303,10 @@ func TestViaOverAHop(t *testing.T) {
 			{"an agent with Via enabled", "www1", true, []string{"1.0 x", "1.1 " + front, "1.1 " + www1}},
 			{"an announced server with Via enabled", "direct", true, []string{"1.0 x", "1.1 " + front}},
 		} {
-			s := l.toWeb("order " + tc.member)
+			s := l.webSite("order " + tc.member)
 			s.Via = tc.via
 			h.SetSite(s)
-			behind.SetSite(&Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}, Via: tc.via})
+			behind.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, Via: tc.via})
 			if l.get("/", "Via: 1.0 x"); !slices.Equal(seen, tc.want) {
 				t.Errorf("%s: the server received Via %q, want %q", tc.what, seen, tc.want)
 			}
@@ -340,7 +340,7 @@ func TestLoopsOverOtherProxies(t *testing.T) {
 						w.WriteHeader(http.StatusTeapot)
 						return
 					}
-					got := l.sendTo(to, "10.0.0.9", request(r.Method, r.RequestURI, fields...))
+					got := l.sendTo(to, "10.0.0.9", rawRequest(r.Method, r.RequestURI, fields...))
 					w.WriteHeader(got.StatusCode)
 					_, _ = io.WriteString(w, got.body)
 				})
@@ -348,11 +348,11 @@ func TestLoopsOverOtherProxies(t *testing.T) {
 			l.addPhysical("web", "proxy", "http://10.0.0.9:8080")
 			l.serve("10.0.0.9:8080", back(frontAddr))
 			l.serve("127.0.0.1:8080", back(frontAddr))
-			h := l.agent("front", frontAddr, l.toWeb())
-			l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+			h := l.serveAgent("front", frontAddr, l.webSite())
+			l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 			for _, member := range []string{"proxy", "www1"} {
 				for _, trusted := range []bool{false, true} {
-					s := l.toWeb("order " + member)
+					s := l.webSite("order " + member)
 					if trusted {
 						s.Trusted = []netip.Prefix{netip.MustParsePrefix("10.0.0.9/32")}
 					}

@@ -25,14 +25,14 @@ func withoutRequestID(body string) string {
 func (l *lab) addLoggingAgent(name string, i int, farm string, h http.HandlerFunc) {
 	l.addNode(name, agentAt(i), farm)
 	l.serve(originAt(i), h)
-	l.agent(name, agentAt(i), &Site{
-		Origins: []*Origin{origin(farm, originAt(i))}, Log: &LogFields{}, ResponseHead: time.Minute,
+	l.serveAgent(name, agentAt(i), &Site{
+		Origins: []*Origin{newTestOrigin(farm, originAt(i))}, Log: &LogFields{}, ResponseHead: time.Minute,
 		Trusted: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
 	})
 }
 
-// idAt returns the request ID of the last request that the named agent handled.
-func (l *lab) idAt(name string) string {
+// requestIDAt returns the request ID of the last request that the named agent handled.
+func (l *lab) requestIDAt(name string) string {
 	l.t.Helper()
 	synctest.Wait()
 	l.mu.Lock()
@@ -51,13 +51,13 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 			l.addNode("front", frontAddr)
 			l.addLoggingAgent("a", 0, "web", closeConnection)
 			l.addLoggingAgent("b", 1, "web", echo)
-			l.addLoggingAgent("auth", 2, "auth", named("ok"))
+			l.addLoggingAgent("auth", 2, "auth", respondWithName("ok"))
 			id := []Field{{Name: "X-Id", Value: "{id}"}}
-			l.agent("front", frontAddr, &Site{Routes: l.routes(Route{
+			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
 				Farm: "web", Chain: l.chain("order a b"),
 				Rules: Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
 			})})
-			tr := l.h2()
+			tr := l.h2cClient()
 			if proto == "HTTP/1.1" {
 				tr.Protocols = nil
 			}
@@ -67,7 +67,7 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 			}
 			body, _ := io.ReadAll(res.Body)
 			_ = res.Body.Close()
-			got := append(field(string(body), "X-Id"), res.Header.Get("X-Id"), l.idAt("front"), l.idAt("a"), l.idAt("b"), l.idAt("auth"))
+			got := append(echoedHeader(string(body), "X-Id"), res.Header.Get("X-Id"), l.requestIDAt("front"), l.requestIDAt("a"), l.requestIDAt("b"), l.requestIDAt("auth"))
 			if res.Proto != proto || !generatedID.MatchString(got[0]) || !slices.Equal(got, slices.Repeat(got[:1], 6)) {
 				t.Errorf("%s: the IDs are %q", res.Proto, got)
 			}
@@ -78,17 +78,17 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 func TestRequestIDIsSharedByHedge(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr).Interval = time.Hour
-		l.addLoggingAgent("b", 1, "web", named("b"))
+		l.addLoggingAgent("b", 1, "web", respondWithName("b"))
 		l.nodes[1].Interval = time.Hour
-		l.nodes = l.nodes[1:] // pacedFarm adds the front again
-		static := l.pacedFarm(1, false, l.hedgedSite("order m0 b"))
-		l.earn(1)
-		if id := l.idAt("front"); id != "" {
+		l.nodes = l.nodes[1:] // startPacedFarm adds the front again
+		static := l.startPacedFarm(1, false, l.hedgedSite("order m0 b"))
+		l.fillHedgeBudget(1)
+		if id := l.requestIDAt("front"); id != "" {
 			t.Errorf("a successful request without a hop has the ID %q", id)
 		}
-		static[0].is(forEver, 200)
-		if r := l.get("/"); r.body != "b" || l.outcome().Hedge != hedgeWon || l.idAt("front") != l.idAt("b") {
-			t.Errorf("got %q; the front has %q and the member %q", r.body, l.idAt("front"), l.idAt("b"))
+		static[0].configure(forEver, 200)
+		if r := l.get("/"); r.body != "b" || l.outcome().Hedge != hedgeWon || l.requestIDAt("front") != l.requestIDAt("b") {
+			t.Errorf("got %q; the front has %q and the member %q", r.body, l.requestIDAt("front"), l.requestIDAt("b"))
 		}
 	})
 }
@@ -102,14 +102,14 @@ func TestRequestIDIsSharedByTunnel(t *testing.T) {
 			_, _ = io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 			_, _ = io.Copy(io.Discard, c)
 		})
-		l.agent("front", frontAddr, l.toWeb())
+		l.serveAgent("front", frontAddr, l.webSite())
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 		status := l.read(c, "GET").StatusCode
 		_, _ = io.WriteString(c, strings.Repeat("x", 100<<10)) // overwrites the buffers
 		_ = c.Close()
-		if id := l.idAt("front"); status != 101 || !generatedID.MatchString(id) || l.idAt("a") != id {
-			t.Errorf("got %d; the front has %q and the member %q", status, id, l.idAt("a"))
+		if id := l.requestIDAt("front"); status != 101 || !generatedID.MatchString(id) || l.requestIDAt("a") != id {
+			t.Errorf("got %d; the front has %q and the member %q", status, id, l.requestIDAt("a"))
 		}
 	})
 }
@@ -119,9 +119,9 @@ func TestRequestIDIsKeptOnlyFromTrustedProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addLoggingAgent("a", 0, "web", echo)
-		site := l.toWeb()
+		site := l.webSite()
 		site.Trusted = []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
-		l.agent("front", frontAddr, site)
+		l.serveAgent("front", frontAddr, site)
 		for _, c := range []struct {
 			from, headers string
 			isKept        bool
@@ -135,25 +135,25 @@ func TestRequestIDIsKeptOnlyFromTrustedProxy(t *testing.T) {
 			{clientAddr, "Backhand-Id: abc-1\nBackhand_Id: abc-1", false},
 			{clientAddr, "Connection: Backhand-Id", false},
 		} {
-			r := l.sendTo(frontAddr, c.from, request("GET", "/", c.headers))
-			if id := l.idAt("front"); c.isKept != (id == "abc-1") || c.isKept == generatedID.MatchString(id) || l.idAt("a") != id {
-				t.Errorf("%+v: the front has %q and the member %q", c, id, l.idAt("a"))
+			r := l.sendTo(frontAddr, c.from, rawRequest("GET", "/", c.headers))
+			if id := l.requestIDAt("front"); c.isKept != (id == "abc-1") || c.isKept == generatedID.MatchString(id) || l.requestIDAt("a") != id {
+				t.Errorf("%+v: the front has %q and the member %q", c, id, l.requestIDAt("a"))
 			}
-			if !slices.Equal(field(r.body, "X-Request-Id"), field(c.headers, "X-Request-Id")) ||
+			if !slices.Equal(echoedHeader(r.body, "X-Request-Id"), echoedHeader(c.headers, "X-Request-Id")) ||
 				strings.Contains(r.body, "Backhand") || r.Header["X-Request-Id"] != nil {
 				t.Errorf("%+v: the origin received\n%s\nand the client %v", c, r.body, r.Header)
 			}
 		}
-		if l.sendTo(frontAddr, proxyAddr, request("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1")); l.idAt("front") != "" {
-			t.Errorf("an ID was determined needlessly: %q", l.idAt("front"))
+		if l.sendTo(frontAddr, proxyAddr, rawRequest("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1")); l.requestIDAt("front") != "" {
+			t.Errorf("an ID was determined needlessly: %q", l.requestIDAt("front"))
 		}
 		// A front of an older version sends no request ID. A request that falsely claims to come
 		// from an agent cannot set the ID.
 		hop := fmt.Sprintf("Backhand-Hop: v1 %v web %s http", idOf("front"), clientAddr)
 		for from, header := range map[string]string{"10.0.0.1": "X-Other: 1", clientAddr: "Backhand-Id: abc-1"} {
-			r := l.sendTo(agentAt(0), from, request("GET", "/", hop, header, "X-Request-Id: abc-1"))
-			if !generatedID.MatchString(l.idAt("a")) || (r.StatusCode == 200) != (from != clientAddr) {
-				t.Errorf("a hop from %s got %d and the ID %q", from, r.StatusCode, l.idAt("a"))
+			r := l.sendTo(agentAt(0), from, rawRequest("GET", "/", hop, header, "X-Request-Id: abc-1"))
+			if !generatedID.MatchString(l.requestIDAt("a")) || (r.StatusCode == 200) != (from != clientAddr) {
+				t.Errorf("a hop from %s got %d and the ID %q", from, r.StatusCode, l.requestIDAt("a"))
 			}
 		}
 	})
@@ -174,10 +174,10 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 			}
 			w.WriteHeader(500)
 		})
-		pages := pagesOf(t, "page", "5xx")
+		pages := errorPageRules(t, "page", "5xx")
 		pages.InterceptErrors = new(true)
 		header := func(f Field) Rules { return Rules{ResponseFields: []Field{f}} }
-		l.agent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Farm: "web", Chain: l.chain()},
 			Route{Path: "/empty", Farm: "none", Chain: l.chain()},
 			Route{Path: "/answer", Answer: 404},
@@ -206,8 +206,8 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 			{"GET", "/answer", "", false},
 			{"GET", "/redirect", "", false},
 		} {
-			r := l.send(request(c.method, c.target))
-			id := l.idAt("front")
+			r := l.send(rawRequest(c.method, c.target))
+			id := l.requestIDAt("front")
 			if r.StatusCode >= 400 && !generatedID.MatchString(id) {
 				t.Errorf("%+v: the outcome has the ID %q", c, id)
 			}
@@ -216,8 +216,8 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 				t.Errorf("%+v with the ID %s: got %d %v %q", c, id, r.StatusCode, r.Header, r.body)
 			}
 		}
-		r := l.send(request("PUT", "/", "Content-Type: application/grpc", "Grpc-Timeout: 1S"))
-		if id := l.idAt("front"); r.Header.Get("Grpc-Status") != "4" || r.Header.Get("X-Request-Id") != id || r.body != "" {
+		r := l.send(rawRequest("PUT", "/", "Content-Type: application/grpc", "Grpc-Timeout: 1S"))
+		if id := l.requestIDAt("front"); r.Header.Get("Grpc-Status") != "4" || r.Header.Get("X-Request-Id") != id || r.body != "" {
 			t.Errorf("a gRPC deadline with the ID %q: got %v %q", id, r.Header, r.body)
 		}
 	})

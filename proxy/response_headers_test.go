@@ -30,7 +30,7 @@ func respondWithStatus(w http.ResponseWriter, r *http.Request) {
 func TestResponseHeadersOfEachSource(t *testing.T) {
 	site := func(l *lab) *Site {
 		l.reg = candidacy.Builtin()
-		pages := pagesOf(l.t, "site", "5xx")
+		pages := errorPageRules(l.t, "site", "5xx")
 		pages.InterceptErrors = new(true)
 		return &Site{
 			Responses: pages, Listeners: []Listener{{ResponseFields: []Field{{Name: "X-Listener", Value: "1"}}}},
@@ -43,16 +43,16 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 		}
 	}
 	upgrade := []string{"Connection: Upgrade", "Upgrade: websocket"}
-	throughAgents(t, site, respondWithStatus, func(t *testing.T, l *lab) {
+	forEachTopology(t, site, respondWithStatus, func(t *testing.T, l *lab) {
 		for _, tc := range []struct {
 			source, request, body string
 			status                int
 			hasDate, isRelayed    bool
 		}{
-			{"member", request("GET", "/public?status=200"), "", 200, true, true},
-			{"tunnel", request("GET", "/public?status=101", upgrade...), "", 101, false, true},
-			{"error page", request("GET", "/public?status=500"), "site 5xx", 500, true, true},
-			{"agent", request("GET", "/public/closed"), "Access from this address is not allowed.\n", 403, true, false},
+			{"member", rawRequest("GET", "/public?status=200"), "", 200, true, true},
+			{"tunnel", rawRequest("GET", "/public?status=101", upgrade...), "", 101, false, true},
+			{"error page", rawRequest("GET", "/public?status=500"), "site 5xx", 500, true, true},
+			{"agent", rawRequest("GET", "/public/closed"), "Access from this address is not allowed.\n", 403, true, false},
 		} {
 			r := l.send(tc.request)
 			if r.StatusCode != tc.status || withoutRequestID(r.body) != tc.body {

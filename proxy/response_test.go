@@ -60,16 +60,16 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 				for name, protocols := range map[string]*http.Protocols{"HTTP/1.1": onlyHTTP1, "HTTP/2": onlyH2C} {
 					t.Run(fmt.Sprint(name, " over ", agents), func(t *testing.T) {
 						inLab(t, func(t *testing.T, l *lab) {
-							l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+							l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 								if _, err := http.ReadRequest(r); err == nil {
 									_, _ = io.WriteString(c, strings.Join(tc.answer, "\r\n"))
 								}
 								_, _ = r.ReadByte()
 							})
-							l.chainOf(agents)
-							tr := l.h2()
+							l.startAgentChain(agents)
+							tr := l.h2cClient()
 							tr.Protocols = protocols
-							if got := summary(t, tr, newRequest(t, tc.method, "/", nil)); got != tc.want {
+							if got := fetchSummary(t, tr, newRequest(t, tc.method, "/", nil)); got != tc.want {
 								t.Error(cmp.Diff(tc.want, got))
 							}
 							synctest.Wait()
@@ -81,21 +81,21 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 	}
 }
 
-// chainOf starts one or two agents in front of the server at ownAddr.
-func (l *lab) chainOf(agents int) {
-	site := &Site{Origins: []*Origin{origin("web", ownAddr)}}
+// startAgentChain starts one or two agents in front of the server at localOriginAddr.
+func (l *lab) startAgentChain(agents int) {
+	site := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}}
 	if agents == 2 {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
-		l.agent("www1", "10.0.0.2:80", site)
-		site = l.toWeb("order www1")
+		l.serveAgent("www1", "10.0.0.2:80", site)
+		site = l.webSite("order www1")
 	}
-	l.agent("front", frontAddr, site)
+	l.serveAgent("front", frontAddr, site)
 }
 
-// The summary helper sends req and formats the response as text. It checks that the Date and Via
+// fetchSummary sends req and formats the response as text. It checks that the Date and Via
 // headers are present, but leaves them out of the text.
-func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
+func fetchSummary(t *testing.T, tr *http.Transport, req *http.Request) string {
 	var b strings.Builder
 	req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
 		Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -138,16 +138,16 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 				}))
 				l.addPhysical("web", "p", "http://127.0.0.1:8081")
 				l.addPhysical("web", "q", "http://127.0.0.1:8082")
-				h := l.agent("front", frontAddr, &Site{Routes: l.routes(Route{
+				h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
 					Path: "/", Farm: "web", Chain: l.chain("order p"), RetryOn: row.retryOn,
 				})})
-				farm, other := weak.Make(h.cfg.Snapshot().Farm("web")), weak.Make(member(h, "q"))
+				farm, other := weak.Make(h.cfg.Snapshot().Farm("web")), weak.Make(findMember(h, "q"))
 				c := l.conn(clientAddr, frontAddr)
 				if _, err := c.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
 					t.Fatal(err)
 				}
 				synctest.Wait()
-				l.see("front", nil, nil) // replaces the snapshot
+				l.setView("front", nil, nil) // replaces the snapshot
 				runtime.GC()
 				runtime.GC() // pooled objects need a second collection
 				if farm.Value() != nil || other.Value() != nil {
@@ -159,7 +159,7 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 	}
 }
 
-func member(h *Handler, name string) *node.Physical {
+func findMember(h *Handler, name string) *node.Physical {
 	for _, m := range h.cfg.Snapshot().Farm("web").Members {
 		if m.Name == name {
 			return m.Physical

@@ -45,12 +45,12 @@ func TestMemberLatencyCountsTimeToHeaders(t *testing.T) {
 			l.serve("10.0.0.9:80", http.HandlerFunc(respond))
 			var counters []*node.Live
 			if tt.hop {
-				_, member := twoAgents(l)
-				member.SetSite(&Site{Origins: []*Origin{origin("web", "10.0.0.9:80")}})
+				_, member := startTwoAgents(l)
+				member.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "10.0.0.9:80")}})
 				counters = append(counters, member.cfg.Snapshot().Farm("web").Self.Live)
 			} else {
 				l.addPhysical("web", "www1", "http://10.0.0.9")
-				l.agent("front", frontAddr, l.toWeb("order www1"))
+				l.serveAgent("front", frontAddr, l.webSite("order www1"))
 			}
 			l.send(tt.request)
 			synctest.Wait()

@@ -15,9 +15,9 @@ import (
 
 // versionFarm is a front with retry_404 and its members m0, m1 and so on, which it tries in order.
 type versionFarm struct {
-	mu      sync.Mutex
-	asked   []string
-	origins []*Origin
+	mu        sync.Mutex
+	requested []string
+	origins   []*Origin
 }
 
 var memberKinds = []string{"static", "agent", "announce"}
@@ -38,10 +38,10 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 		if parts[1] != "refuses" {
 			l.serve(addr, f.handler(name, parts[1]))
 		}
-		f.origins = append(f.origins, origin("web", addr))
+		f.origins = append(f.origins, newTestOrigin("web", addr))
 		if kind == "static" {
 			l.addPhysical("web", name, "http://"+addr)
-			l.phys[i].Labels, l.phys[i].Standing.Drain = labels, len(parts) > 2
+			l.staticServers[i].Labels, l.staticServers[i].Standing.Drain = labels, len(parts) > 2
 			continue
 		}
 		if kind == "agent" {
@@ -55,21 +55,21 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 	l.addNode("front", frontAddr)
 	for i, o := range f.origins {
 		if kind == "agent" {
-			l.agent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Site{Origins: []*Origin{o}})
+			l.serveAgent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Site{Origins: []*Origin{o}})
 		}
 	}
 	route := Route{Farm: "web", Chain: l.chain(order)}
 	route.Retry404 = new(true)
-	withPage := Route{Path: "/page", Rules: Rules{Responses: pagesOf(l.t, "page", "404")}}
+	withPage := Route{Path: "/page", Rules: Rules{Responses: errorPageRules(l.t, "page", "404")}}
 	withPage.Responses.InterceptErrors, withPage.Responses.InterceptStatuses = new(true), []string{"404"}
-	l.agent("front", frontAddr, &Site{Routes: l.routes(route, withPage)})
+	l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route, withPage)})
 	return f
 }
 
 func (f *versionFarm) handler(name, response string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		f.mu.Lock()
-		f.asked = append(f.asked, name)
+		f.requested = append(f.requested, name)
 		f.mu.Unlock()
 		status, body := http.StatusNotFound, name
 		switch response {
@@ -94,7 +94,7 @@ func TestRetry404PrecedesErrorPage(t *testing.T) {
 		for _, kind := range memberKinds {
 			inLab(t, func(t *testing.T, l *lab) {
 				newVersionFarm(l, kind, spec)
-				if res := l.send(request("GET", "/page")); fmt.Sprint(res.StatusCode, " ", res.body) != want {
+				if res := l.send(rawRequest("GET", "/page")); fmt.Sprint(res.StatusCode, " ", res.body) != want {
 					t.Errorf("%s, %s: got %d %.20q, want %s", spec, kind, res.StatusCode, res.body, want)
 				}
 			})
@@ -130,8 +130,8 @@ func TestRetry404(t *testing.T) {
 		for _, kind := range memberKinds {
 			inLab(t, func(t *testing.T, l *lab) {
 				f := newVersionFarm(l, kind, tt.spec)
-				res, o := l.send(request(tt.method, "/app.js")), l.outcome()
-				got, asked := fmt.Sprint(res.StatusCode, " ", res.body), strings.Join(f.asked, " ")
+				res, o := l.send(rawRequest(tt.method, "/app.js")), l.outcome()
+				got, asked := fmt.Sprint(res.StatusCode, " ", res.body), strings.Join(f.requested, " ")
 				if got != tt.want || asked != tt.asked || o.Retry404 != tt.result || o.Err != nil {
 					t.Errorf("%s, %s: %.20q from %q, result %q, error %v; want %q from %q, result %q",
 						tt.name, kind, got, asked, o.Retry404, o.Err, tt.want, tt.asked, tt.result)
@@ -211,13 +211,13 @@ func TestRetry404LimitsFutileRepeats(t *testing.T) {
 			if got := l.outcome().Retry404; got != want || hasFinding != (want == "limited") {
 				t.Errorf("%s: result %q, finding %v; want %q", spec, got, hasFinding, want)
 			}
-			if l.sendTo(frontAddr, "192.0.2.8", request("GET", "/app.js")); l.outcome().Retry404 == "limited" {
+			if l.sendTo(frontAddr, "192.0.2.8", rawRequest("GET", "/app.js")); l.outcome().Retry404 == "limited" {
 				t.Errorf("%s: another client is limited too", spec)
 			}
 			h.dispatchers.AllRepeats = h.rates.NewLimiter("test", time.Hour, 1)
-			l.sendTo(frontAddr, "192.0.2.8", request("GET", "/app.js"))
+			l.sendTo(frontAddr, "192.0.2.8", rawRequest("GET", "/app.js"))
 			l.outcome()
-			if res := l.sendTo(frontAddr, "192.0.2.9", request("GET", "/app.js")); res.StatusCode != 404 || l.outcome().Retry404 != "limited" {
+			if res := l.sendTo(frontAddr, "192.0.2.9", rawRequest("GET", "/app.js")); res.StatusCode != 404 || l.outcome().Retry404 != "limited" {
 				t.Errorf("%s: status %d, result %q at the overall limit", spec, res.StatusCode, l.outcome().Retry404)
 			}
 		})

@@ -20,25 +20,25 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// twoPhysicals starts the static servers p and q with the given handlers, and a front that tries p
-// first.
-func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Site, *Route)) *Handler {
+// startTwoServers starts the static servers p and q with the given handlers, and a front that tries
+// p first.
+func (l *lab) startTwoServers(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Site, *Route)) *Handler {
 	l.addPhysical("web", "p", "http://127.0.0.1:8080")
 	l.addPhysical("web", "q", "http://127.0.0.1:8081")
-	l.rawMember("127.0.0.1:8080", p)
-	l.rawMember("127.0.0.1:8081", q)
+	l.serveConns("127.0.0.1:8080", p)
+	l.serveConns("127.0.0.1:8081", q)
 	rt := Route{Path: "/", Farm: "web", Chain: l.chain("order p q")}
 	s := &Site{}
 	if change != nil {
 		change(s, &rt)
 	}
 	s.Routes = l.routes(rt)
-	return l.agent("front", frontAddr, s)
+	return l.serveAgent("front", frontAddr, s)
 }
 
-// The says helper returns a member that reads each request completely and responds with the given
+// rawResponder returns a member that reads each request completely and responds with the given
 // status and body.
-func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
+func rawResponder(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
 			req, err := http.ReadRequest(r)
@@ -53,17 +53,17 @@ func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	}
 }
 
-// The swallows helper is a member that reads all its input and never responds.
-func swallows(_ int, _ net.Conn, r *bufio.Reader) { _, _ = io.Copy(io.Discard, r) }
+// neverRespond is a member that reads all its input and never responds.
+func neverRespond(_ int, _ net.Conn, r *bufio.Reader) { _, _ = io.Copy(io.Discard, r) }
 
-// hangsUp reads a request with its body and closes the connection.
-func hangsUp(_ int, _ net.Conn, r *bufio.Reader) {
+// readAndClose reads a request with its body and closes the connection.
+func readAndClose(_ int, _ net.Conn, r *bufio.Reader) {
 	if req, err := http.ReadRequest(r); err == nil {
 		_, _ = io.Copy(io.Discard, req.Body)
 	}
 }
 
-func sized(method string, n int) string {
+func sizedRequest(method string, n int) string {
 	return fmt.Sprintf("%s / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", method, n, strings.Repeat("x", n))
 }
 
@@ -76,17 +76,17 @@ func TestRetryOn(t *testing.T) {
 		want          string
 		attempts      int
 	}{
-		{"503 is retried", request("GET", "/"), 503, 200, "200 q", 2},
-		{"500 is retried", request("GET", "/"), 500, 200, "200 q", 2},
-		{"a buffered body is sent again", sized("PUT", 64<<10), 503, 200, "200 q", 2},
-		{"a body too long to buffer is not retried", sized("PUT", 64<<10+1), 503, 200, "503 p", 1},
-		{"a non-idempotent request is not retried", sized("POST", 1), 503, 200, "503 p", 1},
-		{"an unlisted status is not retried", request("GET", "/"), 502, 200, "502 p", 1},
-		{"the last member's response passes, whatever it is", request("GET", "/"), 503, 503, "503 q", 2},
-		{"a response to HEAD has no body to discard", request("HEAD", "/"), 503, 200, "200 ", 2},
+		{"503 is retried", rawRequest("GET", "/"), 503, 200, "200 q", 2},
+		{"500 is retried", rawRequest("GET", "/"), 500, 200, "200 q", 2},
+		{"a buffered body is sent again", sizedRequest("PUT", 64<<10), 503, 200, "200 q", 2},
+		{"a body too long to buffer is not retried", sizedRequest("PUT", 64<<10+1), 503, 200, "503 p", 1},
+		{"a non-idempotent request is not retried", sizedRequest("POST", 1), 503, 200, "503 p", 1},
+		{"an unlisted status is not retried", rawRequest("GET", "/"), 502, 200, "502 p", 1},
+		{"the last member's response passes, whatever it is", rawRequest("GET", "/"), 503, 503, "503 q", 2},
+		{"a response to HEAD has no body to discard", rawRequest("HEAD", "/"), 503, 200, "200 ", 2},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.twoPhysicals(says(tc.status, "p"), says(tc.other, "q"), func(_ *Site, r *Route) { r.RetryOn = []int{500, 503, 504} })
+			l.startTwoServers(rawResponder(tc.status, "p"), rawResponder(tc.other, "q"), func(_ *Site, r *Route) { r.RetryOn = []int{500, 503, 504} })
 			got := l.send(tc.request)
 			o := l.outcome()
 			if s := fmt.Sprint(got.StatusCode, " ", got.body); s != tc.want && s != strings.TrimSpace(tc.want) || o.Attempts != tc.attempts {
@@ -109,7 +109,7 @@ func TestRetryOn(t *testing.T) {
 // own response, not an error from the proxy.
 func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.twoPhysicals(says(503, "p is busy"), says(200, "q"), func(_ *Site, r *Route) {
+		l.startTwoServers(rawResponder(503, "p is busy"), rawResponder(200, "q"), func(_ *Site, r *Route) {
 			r.RetryOn, r.Chain = []int{503}, l.chain("order p")
 		})
 		got, o := l.get("/"), l.outcome()
@@ -135,11 +135,11 @@ func TestRetryBudget(t *testing.T) {
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nq")
 				}
 			}
-			h := l.twoPhysicals(hangsUpLater, slow, nil)
+			h := l.startTwoServers(readAndCloseLater, slow, nil)
 			l.liveOf("web", "p").Died(time.Now(), time.Now()) // marks p as crashed earlier, so that its closed connections are not taken for a new crash
 			time.Sleep(time.Second)
-			site := l.toWeb("order q")
-			both := l.toWeb("order p q")
+			site := l.webSite("order q")
+			both := l.webSite("order p q")
 			var wg sync.WaitGroup
 			var ok, failed atomic.Int64
 			ask := func() {
@@ -178,11 +178,11 @@ func TestRetryBudget(t *testing.T) {
 	}
 }
 
-// The dies type simulates a server that crashes. It never responds, and drops all its connections
+// crashingServer simulates a server that crashes. It never responds, and drops all its connections
 // when the channel d.dead is closed.
-type dies struct{ dead chan struct{} }
+type crashingServer struct{ dead chan struct{} }
 
-func (d *dies) serve(_ int, _ net.Conn, r *bufio.Reader) {
+func (d *crashingServer) serve(_ int, _ net.Conn, r *bufio.Reader) {
 	if req, err := http.ReadRequest(r); err == nil {
 		_, _ = io.Copy(io.Discard, req.Body)
 		<-d.dead
@@ -195,9 +195,9 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 	for _, gets := range []int{16, 64} {
 		for _, behindAgent := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
-				p := dies{make(chan struct{})}
-				l.rawMember("127.0.0.1:8080", p.serve)
-				l.serve("127.0.0.1:8081", named("q"))
+				p := crashingServer{make(chan struct{})}
+				l.serveConns("127.0.0.1:8080", p.serve)
+				l.serve("127.0.0.1:8081", respondWithName("q"))
 				l.addPhysical("web", "q", "http://127.0.0.1:8081")
 				if behindAgent {
 					l.addNode("front", frontAddr)
@@ -205,9 +205,9 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 				} else {
 					l.addPhysical("web", "p", "http://127.0.0.1:8080")
 				}
-				h := l.agent("front", frontAddr, l.toWeb("order p q"))
+				h := l.serveAgent("front", frontAddr, l.webSite("order p q"))
 				if behindAgent {
-					l.agent("p", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+					l.serveAgent("p", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 				}
 				var wg sync.WaitGroup
 				for range gets {
@@ -218,7 +218,7 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 					})
 				}
 				wg.Go(func() {
-					if got := l.send(sized("POST", 3)); got.StatusCode < 500 {
+					if got := l.send(sizedRequest("POST", 3)); got.StatusCode < 500 {
 						t.Errorf("non-idempotent request: got %d %q, want an error", got.StatusCode, got.body)
 					}
 				})
@@ -240,7 +240,7 @@ func TestMemberThatClosesEachConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const waves, each = 9, 20
 		var again atomic.Int64
-		l.twoPhysicals(hangsUp, func(_ int, c net.Conn, r *bufio.Reader) {
+		l.startTwoServers(readAndClose, func(_ int, c net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				again.Add(1)
 				time.Sleep(500 * time.Millisecond)
@@ -261,8 +261,9 @@ func TestMemberThatClosesEachConnection(t *testing.T) {
 	})
 }
 
-// hangsUpLater reads a request, waits for a second, and closes the connection without responding.
-func hangsUpLater(_ int, _ net.Conn, r *bufio.Reader) {
+// readAndCloseLater reads a request, waits for a second, and closes the connection without
+// responding.
+func readAndCloseLater(_ int, _ net.Conn, r *bufio.Reader) {
 	if _, err := http.ReadRequest(r); err == nil {
 		time.Sleep(time.Second)
 	}
@@ -281,20 +282,20 @@ func TestRetryOnAnotherMember(t *testing.T) {
 		reason        string
 		took          time.Duration
 	}{
-		{"GET on a connection that ends", request("GET", "/"), hangsUp, 200, "", 0},
-		{"POST on a connection that ends", sized("POST", 3), hangsUp, 502, "closed", 0},
-		{"PUT of 64 KiB", sized("PUT", 64<<10), hangsUp, 200, "", 0},
-		{"PUT of 64 KiB and a byte", sized("PUT", 64<<10+1), hangsUp, 502, "closed", 0},
-		{"PUT of 64 KiB in a chunk", chunked("PUT", 64<<10), hangsUp, 200, "", 0},
-		{"PUT of 64 KiB and a byte in a chunk", chunked("PUT", 64<<10+1), hangsUp, 502, "closed", 0},
-		{"GET that is not answered in time", request("GET", "/"), swallows, 504, "timeout", 10 * time.Second},
-		{"POST that is not answered in time", sized("POST", 3), swallows, 504, "timeout", 10 * time.Second},
-		{"PUT of 64 KiB in a chunk that is not answered in time", chunked("PUT", 64<<10), swallows, 504, "timeout", 10 * time.Second},
-		{"PUT of 200 KiB that is not answered in time", sized("PUT", 200<<10), swallows, 504, "timeout", 10 * time.Second},
-		{"POST in a chunk that is not answered in time", chunked("POST", 200<<10), swallows, 504, "timeout", 10 * time.Second},
+		{"GET on a connection that ends", rawRequest("GET", "/"), readAndClose, 200, "", 0},
+		{"POST on a connection that ends", sizedRequest("POST", 3), readAndClose, 502, "closed", 0},
+		{"PUT of 64 KiB", sizedRequest("PUT", 64<<10), readAndClose, 200, "", 0},
+		{"PUT of 64 KiB and a byte", sizedRequest("PUT", 64<<10+1), readAndClose, 502, "closed", 0},
+		{"PUT of 64 KiB in a chunk", chunked("PUT", 64<<10), readAndClose, 200, "", 0},
+		{"PUT of 64 KiB and a byte in a chunk", chunked("PUT", 64<<10+1), readAndClose, 502, "closed", 0},
+		{"GET that is not answered in time", rawRequest("GET", "/"), neverRespond, 504, "timeout", 10 * time.Second},
+		{"POST that is not answered in time", sizedRequest("POST", 3), neverRespond, 504, "timeout", 10 * time.Second},
+		{"PUT of 64 KiB in a chunk that is not answered in time", chunked("PUT", 64<<10), neverRespond, 504, "timeout", 10 * time.Second},
+		{"PUT of 200 KiB that is not answered in time", sizedRequest("PUT", 200<<10), neverRespond, 504, "timeout", 10 * time.Second},
+		{"POST in a chunk that is not answered in time", chunked("POST", 200<<10), neverRespond, 504, "timeout", 10 * time.Second},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.twoPhysicals(tc.p, says(200, "q"), func(s *Site, _ *Route) { s.ResponseHead = 10 * time.Second })
+			l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Site, _ *Route) { s.ResponseHead = 10 * time.Second })
 			got := l.send(tc.request)
 			o, p := l.outcome(), l.liveOf("web", "p")
 			if got.StatusCode != tc.status || o.Reason != tc.reason || o.Took != tc.took {
@@ -314,14 +315,14 @@ func TestMemberThatNeverReads(t *testing.T) {
 		what, request string
 		status        int
 	}{
-		{"a request without a body", request("GET", "/"), 504},
-		{"a short body", sized("POST", 10), 504},
-		{"a short body that may be sent again", sized("PUT", 10), 504},
-		{"a long body", sized("PUT", 200<<10), 504},
+		{"a request without a body", rawRequest("GET", "/"), 504},
+		{"a short body", sizedRequest("POST", 10), 504},
+		{"a short body that may be sent again", sizedRequest("PUT", 10), 504},
+		{"a long body", sizedRequest("PUT", 200<<10), 504},
 		{"a chunked body", "PUT / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n30000\n" + strings.Repeat("x", 0x30000) + "\n0\n\n", 504},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.twoPhysicals(func(_ int, c net.Conn, _ *bufio.Reader) { time.Sleep(time.Hour) }, says(200, "q"), func(s *Site, _ *Route) {
+			h := l.startTwoServers(func(_ int, c net.Conn, _ *bufio.Reader) { time.Sleep(time.Hour) }, rawResponder(200, "q"), func(s *Site, _ *Route) {
 				s.ResponseHead, s.ClientIdle = 10*time.Second, 20*time.Second
 			})
 			got := l.send(tc.request)
@@ -345,7 +346,7 @@ func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.addPhysical("web", "p", "http://127.0.0.1:8080")
 				var asked atomic.Int64
-				l.rawMember("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
+				l.serveConns("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
 					if _, err := http.ReadRequest(r); err != nil {
 						return
 					}
@@ -355,7 +356,7 @@ func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 						_, _ = io.CopyN(io.Discard, req.Body, int64(reads))
 					}
 				})
-				l.agent("front", frontAddr, l.toWeb())
+				l.serveAgent("front", frontAddr, l.webSite())
 				if got := l.get("/"); got.body != "ok" {
 					t.Fatal(got.body)
 				}
@@ -380,10 +381,10 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 		reason        string
 		from, to      time.Duration
 	}{
-		{"an idempotent request is retried", request("GET", "/"), true, 200, "", 3 * time.Second, 5 * time.Second},
-		{"a non-idempotent request fails later", sized("POST", 3), true, 504, "silent", 6 * time.Second, 8 * time.Second},
-		{"a body too long to buffer fails later", sized("PUT", 200<<10), true, 504, "silent", 6 * time.Second, 8 * time.Second},
-		{"a static server has no heartbeats", sized("POST", 3), false, 504, "timeout", time.Minute, time.Minute},
+		{"an idempotent request is retried", rawRequest("GET", "/"), true, 200, "", 3 * time.Second, 5 * time.Second},
+		{"a non-idempotent request fails later", sizedRequest("POST", 3), true, 504, "silent", 6 * time.Second, 8 * time.Second},
+		{"a body too long to buffer fails later", sizedRequest("PUT", 200<<10), true, 504, "silent", 6 * time.Second, 8 * time.Second},
+		{"a static server has no heartbeats", sizedRequest("POST", 3), false, 504, "timeout", time.Minute, time.Minute},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			const nodeAddr = "10.0.0.2:80"
@@ -393,9 +394,9 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 				l.addPhysical("web", "n", "http://"+nodeAddr)
 			}
 			l.addPhysical("web", "q", "http://127.0.0.1:8081")
-			l.rawMember(nodeAddr, swallows)
-			l.rawMember("127.0.0.1:8081", says(200, "q"))
-			l.agent("front", frontAddr, l.toWeb("order n q"))
+			l.serveConns(nodeAddr, neverRespond)
+			l.serveConns("127.0.0.1:8081", rawResponder(200, "q"))
+			l.serveAgent("front", frontAddr, l.webSite("order n q"))
 			got := l.send(tc.request)
 			o, n := l.outcome(), l.liveOf("web", "n")
 			if got.StatusCode != tc.status || o.Reason != tc.reason || o.Took < tc.from || o.Took > tc.to {
@@ -415,9 +416,9 @@ func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 		const nodeAddr = "10.0.0.2:80"
 		l.addNode("n", nodeAddr, "web")
 		l.addPhysical("web", "q", "http://127.0.0.1:8081")
-		l.rawMember(nodeAddr, swallows)
-		l.rawMember("127.0.0.1:8081", says(200, "q"))
-		l.agent("front", frontAddr, l.toWeb("order n q"))
+		l.serveConns(nodeAddr, neverRespond)
+		l.serveConns("127.0.0.1:8081", rawResponder(200, "q"))
+		l.serveAgent("front", frontAddr, l.webSite("order n q"))
 		var wg sync.WaitGroup
 		for range 20 {
 			wg.Go(func() {
@@ -459,13 +460,13 @@ func TestTotalTimeout(t *testing.T) {
 		reason        string
 		failed        uint64 // 1 if member p alone used up the time
 	}{
-		{"while waiting for the response headers", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", swallows, 0, 504, "total", 1},
+		{"while waiting for the response headers", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", neverRespond, 0, 504, "total", 1},
 		{"in the response's body", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", drips, 0, 200, "total", 0},
-		{"in a short body of the request", slowly(100), swallows, 100, 408, "slow", 0},
-		{"in a long body of the request", slowly(100 << 10), swallows, 100, 504, "total", 0},
+		{"in a short body of the request", slowly(100), neverRespond, 100, 408, "slow", 0},
+		{"in a long body of the request", slowly(100 << 10), neverRespond, 100, 504, "total", 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.twoPhysicals(tc.p, says(200, "q"), func(s *Site, _ *Route) { s.Total = total })
+			h := l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Site, _ *Route) { s.Total = total })
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, tc.request)
 			go func() {
@@ -517,11 +518,11 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				for name, addr := range map[string]string{"p": "10.0.0.20:80", "q": "10.0.0.21:80", "dead": deadAddr} {
 					l.addPhysical("web", name, "http://"+addr)
-					if l.net.dark[addr] = name == "dead"; name != "dead" {
-						l.serve(addr, named(name))
+					if l.net.blackholed[addr] = name == "dead"; name != "dead" {
+						l.serve(addr, respondWithName(name))
 					}
 				}
-				h := l.agent("front", frontAddr, l.toWeb(row.chain))
+				h := l.serveAgent("front", frontAddr, l.webSite(row.chain))
 				dial := h.pools.Config.Dial
 				h.pools.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 					if addr == "10.0.0.20:80" && row.lost > 0 {
@@ -552,9 +553,9 @@ func TestTLSWithABusyServer(t *testing.T) {
 		status int
 	}{{20 * time.Second, 200}, {2 * time.Minute, 504}} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s, addr := newSites(t, "shop.test"), "10.0.0.20:443"
+			s, addr := newSiteCerts(t, "shop.test"), "10.0.0.20:443"
 			cert := *s.certs["shop.test"]
-			srv := &http.Server{Handler: named("fine"), ErrorLog: log.New(io.Discard, "", 0)}
+			srv := &http.Server{Handler: respondWithName("fine"), ErrorLog: log.New(io.Discard, "", 0)}
 			ln := tls.NewListener(l.net.listen(addr), &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 				time.Sleep(row.busy)
 				return &tls.Config{Certificates: []tls.Certificate{cert}, MaxVersion: tls.VersionTLS12}, nil // in TLS 1.3 both ends write at once, which deadlocks a pipe
@@ -564,9 +565,9 @@ func TestTLSWithABusyServer(t *testing.T) {
 			// blocked on a mutex stops the fake clock.
 			t.Cleanup(func() { _ = ln.Close(); time.Sleep(row.busy) })
 			l.addPhysical("web", "p", "https://"+addr)
-			site := l.toWeb()
+			site := l.webSite()
 			site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{RootCAs: s.roots, ServerName: "shop.test", Time: func() time.Time { return cert.Leaf.NotAfter }}}}
-			l.agent("front", frontAddr, site)
+			l.serveAgent("front", frontAddr, site)
 			if got := l.get("/"); got.StatusCode != row.status {
 				t.Errorf("busy for %v: %d after %v, want %d (%v)", row.busy, got.StatusCode, l.outcome().Took, row.status, l.outcome().Err)
 			}
@@ -580,10 +581,10 @@ func TestReorderingChainSkipsDeadMembers(t *testing.T) {
 			l.addPhysical("web", fmt.Sprint("dead", i), fmt.Sprintf("http://10.0.1.%d:80", i+1))
 		}
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		l.serve("127.0.0.1:8080", named("p"))
-		l.agent("front", frontAddr, l.toWeb("shuffle"))
+		l.serve("127.0.0.1:8080", respondWithName("p"))
+		l.serveAgent("front", frontAddr, l.webSite("shuffle"))
 		for range 30 {
-			if got := l.send(sized("POST", 3)); got.StatusCode != 200 {
+			if got := l.send(sizedRequest("POST", 3)); got.StatusCode != 200 {
 				t.Fatalf("%d after %d attempts", got.StatusCode, l.outcome().Attempts)
 			}
 		}

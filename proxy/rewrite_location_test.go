@@ -32,8 +32,8 @@ func TestRewriteLocationModes(t *testing.T) {
 			}
 			w.WriteHeader(http.StatusSeeOther)
 		}))
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
-		h := l.agent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		once, twice := headersFor(public, "/git", "/git"), headersFor(public, "/git/git", "/git/git")
 		for mode, byPath := range map[string]map[string]http.Header{
 			"":       {"/aware": once, "/unaware": once},

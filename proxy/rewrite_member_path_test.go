@@ -32,8 +32,8 @@ func TestMemberPathIsPrepended(t *testing.T) {
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
 		l.serveH2C("127.0.0.1:8082", http.HandlerFunc(echo))
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
-		h := l.agent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for _, tc := range []struct{ what, member, to, target, want string }{
 			{"no path in the URL", "plain", "", "/public/x?y", "/public/x?y"},
 			{"a slash alone", "slash", "", "/public/x?y", "/public/x?y"},
@@ -58,7 +58,7 @@ func TestMemberPathIsPrepended(t *testing.T) {
 			}
 			h.SetSite(&Site{Routes: l.routes(rt)})
 			for how, req := range map[string]string{
-				"":                 request("GET", tc.target),
+				"":                 rawRequest("GET", tc.target),
 				" (absolute form)": "GET http://example.com" + tc.target + " HTTP/1.1\nHost: example.com\n\n",
 				" (HTTP/1.0)":      "GET " + tc.target + " HTTP/1.0\nHost: example.com\n\n",
 			} {
@@ -90,9 +90,9 @@ func TestRetryUsesTheNextMembersPath(t *testing.T) {
 		l.addPhysical("web", "plain", "http://127.0.0.1:8083")
 		l.serve("127.0.0.1:8082", http.HandlerFunc(echo))
 		l.serve("127.0.0.1:8083", http.HandlerFunc(echo))
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for order, want := range map[string]string{"order gone app": "/app/x", "order gone plain": "/x"} {
-			h.SetSite(l.toWeb(order))
+			h.SetSite(l.webSite(order))
 			got := l.get("/x")
 			if o := l.outcome(); got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET "+want+"\n") || o.Attempts != 2 {
 				t.Errorf("%s: got %d after %d attempts\n%s", order, got.StatusCode, o.Attempts, got.body)
@@ -107,7 +107,7 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
 		l.addPhysical("web", "plain", "http://127.0.0.1:8081")
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for _, tc := range []struct {
 			what, target string
 			want         int
@@ -123,7 +123,7 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 				if member == "plain" {
 					want = 200 // without a path prefix, there is no directory to escape from
 				}
-				h.SetSite(l.toWeb("order " + member))
+				h.SetSite(l.webSite("order " + member))
 				got := l.get(tc.target)
 				if o := l.outcome(); got.StatusCode != want || (o.Reason == "readings") != (want == 400) {
 					t.Errorf("%s, at %s: got %d, reason %q; want %d", tc.what, member, got.StatusCode, o.Reason, want)
@@ -142,7 +142,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
 		chain := l.chain("redirect other.example")
-		h := l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
+		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
 		if got := l.get("/../x"); got.StatusCode != 400 {
 			t.Errorf("a path that leads above it: got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
 		}
@@ -180,7 +180,7 @@ func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 			}
 			w.WriteHeader(303)
 		}))
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		plain := answer.Clone()
 		plain.Set("Location", "http://example.com/app/reports/x")
 		for _, tc := range []struct {
@@ -231,7 +231,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 				}
 			}
 		})
-		routes, err := NewRoutes([]Route{{Farm: "web", To: tc.to, Chain: anyChain(t)}})
+		routes, err := NewRoutes([]Route{{Farm: "web", To: tc.to, Chain: emptyChain(t)}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -248,7 +248,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { _ = srv.Serve(front) })
 		t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
-		p := newPlainClient(t, front.Addr().String())
+		p := newBenchClient(t, front.Addr().String())
 		info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 		race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 		if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {

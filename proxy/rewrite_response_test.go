@@ -32,8 +32,8 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 		})
 		l.serve("127.0.0.1:8081", redirect)
 		l.serve("127.0.0.1:8080", redirect)
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
-		h := l.agent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		mapped := http.Header{
 			"Location":         {"http://example.com/public/x"},
 			"Content-Location": {"/public/x.html"},
@@ -72,7 +72,7 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 		}))
 		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
 		s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
-		l.agent("front", frontAddr, s)
+		l.serveAgent("front", frontAddr, s)
 		for host, want := range map[string]string{
 			"shop.example:8443": "https://shop.example:8443/public/x",
 			"evil.example/a?b=": "https://example.com/public/x", // an invalid host falls back to the request's Host
@@ -98,12 +98,12 @@ func TestRedirectsPointToTheProxy(t *testing.T) {
 			w.Header().Set("Location", strings.ReplaceAll(answer, "PATH", r.URL.Path+"/"))
 			w.WriteHeader(301)
 		}))
-		h := l.agent("front", frontAddr, &Site{})
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		proxied := []string{"X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: https"}
 		for _, member := range []string{"app1", "www1"} {
 			s := &Site{
-				Origins: []*Origin{origin("own", "127.0.0.1:8080")},
+				Origins: []*Origin{newTestOrigin("own", "127.0.0.1:8080")},
 				Routes: l.routes(
 					Route{Path: "/docs", Farm: "web", Chain: l.chain("order " + member)},
 					Route{Path: "/d", To: "/docs", Farm: "web", Chain: l.chain("order " + member)},

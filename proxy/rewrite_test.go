@@ -16,10 +16,10 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// The rewriting helper returns a route table with one route, which rewrites the first given path
+// rewriteRoutes returns a route table with one route, which rewrites the first given path
 // prefix to the second.
-func rewriting(t testing.TB, path, to string) *Routes {
-	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: anyChain(t)}})
+func rewriteRoutes(t testing.TB, path, to string) *Routes {
+	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestRewrittenPaths(t *testing.T) {
 		{"escape if slashes are decoded after dot segments", "/", "/app", "/a%2Fb/../..%2Fsecret", ""},
 		{"escape if only some separators count", "/", "/app", `/a%2Fb\..\..\secret`, ""},
 	} {
-		rs := rewriting(t, tc.path, tc.to)
+		rs := rewriteRoutes(t, tc.path, tc.to)
 		rt := rs.set.All()[0]
 		if found, _ := findRoutes(rs, tc.raw); found.Terminal() != rt && tc.want != "" {
 			t.Errorf("%s: %s does not match %s", tc.what, tc.raw, tc.path)
@@ -90,7 +90,7 @@ func TestRewrittenPaths(t *testing.T) {
 
 func TestRoutesThatCannotRewrite(t *testing.T) {
 	for _, to := range []string{"app", "http://web/app", "/a?b", "/a#b", "/a b", "/a/../b", "/./a", "/a/%2e%2e", "/é", "/100%", "/a\\b"} {
-		_, err := NewRoutes([]Route{{Path: "/x", To: to, Farm: "web", Chain: anyChain(t)}})
+		_, err := NewRoutes([]Route{{Path: "/x", To: to, Farm: "web", Chain: emptyChain(t)}})
 		if err == nil || !strings.Contains(err.Error(), "invalid target path") {
 			t.Errorf("%q: %v", to, err)
 		}
@@ -109,7 +109,7 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 			echo(w, r)
 		}))
 		// The routes correspond to Apache's "ProxyPass /reports/ http://farm_one/reports/".
-		l.agent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Path: "/reports/", To: "/reports/", Farm: "farm_one", Chain: l.chain()},
 		)})
 		for _, tc := range []struct{ what, answer, want string }{
@@ -144,24 +144,24 @@ func TestRewritingForAllMembers(t *testing.T) {
 			l.serve(addr, http.HandlerFunc(echo))
 		}
 		l.serveH2C("127.0.0.1:8082", http.HandlerFunc(echo))
-		l.proofs = map[string]Proof{"front": newKeyed("secret", enforce), "www1": newKeyed("secret", enforce)}
+		l.proofs = map[string]Proof{"front": newTestSigner("secret", enforce), "www1": newTestSigner("secret", enforce)}
 		site := func(own string) *Site {
 			return &Site{
 				Routes: l.routes(
 					Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("shuffle")},
 					Route{Path: "/app", To: "/twice", Farm: "web", Chain: l.chain("shuffle")},
 				),
-				Origins: []*Origin{origin("web", own)},
+				Origins: []*Origin{newTestOrigin("web", own)},
 			}
 		}
-		h := l.agent("front", frontAddr, site("127.0.0.1:8079"))
-		l.agent("www1", "10.0.0.2:80", site("127.0.0.1:8080"))
+		h := l.serveAgent("front", frontAddr, site("127.0.0.1:8079"))
+		l.serveAgent("www1", "10.0.0.2:80", site("127.0.0.1:8080"))
 		for _, name := range []string{"front", "www1", "app1", "app2"} {
 			s := site("127.0.0.1:8079")
 			s.Routes = l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)})
 			h.SetSite(s)
 			for what, req := range map[string]string{
-				"a request":            request("GET", "/public/a%2Fb?x=1"),
+				"a request":            rawRequest("GET", "/public/a%2Fb?x=1"),
 				"one in absolute form": "GET http://example.com/public/a%2Fb?x=1 HTTP/1.1\nHost: example.com\n\n",
 				"one of HTTP/1.0":      "GET /public/a%2Fb?x=1 HTTP/1.0\nHost: example.com\n\n",
 			} {
@@ -180,7 +180,7 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
-		h := l.agent("front", frontAddr, &Site{Routes: l.routes(
+		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Path: "/", To: "/app", Farm: "web", Chain: l.chain()},
 			Route{Path: "/plain", Farm: "web", Chain: l.chain()},
 		)})
@@ -207,7 +207,7 @@ func TestRedirectOfARouteThatRewrites(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
-		h := l.agent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		for name, want := range map[string]string{"www1": "http://other.example/public/x?y", "app1": "http://other.example/app/x?y"} {
 			h.SetSite(&Site{Routes: l.routes(
 				Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order "+name, "redirect other.example")},
@@ -228,8 +228,8 @@ func TestClientIP(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
-		h := l.agent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
 		const proxyAddr = "192.0.2.9"
 		for _, tc := range []struct {
 			what string
@@ -246,11 +246,11 @@ func TestClientIP(t *testing.T) {
 			{"disabled", false, "app1", clientAddr, []string{"Client-IP: 1.2.3.4"}, nil},
 			{"disabled, from a trusted proxy", false, "app1", proxyAddr, []string{"Client-IP: 1.2.3.4"}, []string{"1.2.3.4"}},
 		} {
-			s := l.toWeb("order " + tc.to)
+			s := l.webSite("order " + tc.to)
 			s.ClientIP, s.Trusted = tc.on, []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
 			h.SetSite(s)
-			got := l.sendTo(frontAddr, tc.from, request("GET", "/", tc.head...))
-			if d := cmp.Diff(tc.want, field(got.body, "Client-Ip")); d != "" || len(field(got.body, "Client_ip")) > 0 {
+			got := l.sendTo(frontAddr, tc.from, rawRequest("GET", "/", tc.head...))
+			if d := cmp.Diff(tc.want, echoedHeader(got.body, "Client-Ip")); d != "" || len(echoedHeader(got.body, "Client_ip")) > 0 {
 				t.Errorf("%s: Client-IP (-want +got):\n%s%s", tc.what, d, got.body)
 			}
 		}
@@ -263,14 +263,14 @@ func FuzzRewrite(f *testing.F) {
 	routes := map[string]*Routes{}
 	for _, path := range []string{"/", "/reports", "/a|b/caf\u00e9"} {
 		for _, to := range []string{"/", "/app", "/reports/deep"} {
-			routes[path+" "+to] = rewriting(f, path, to)
+			routes[path+" "+to] = rewriteRoutes(f, path, to)
 		}
 	}
 	f.Add("/reports/../reports/x")
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
-		f.Add("/reports" + somePath(r))
-		f.Add(somePath(r) + "/reports" + somePath(r))
+		f.Add("/reports" + randomPath(r))
+		f.Add(randomPath(r) + "/reports" + randomPath(r))
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
 		if !strings.HasPrefix(raw, "/") || !headers.IsVisible(raw) || strings.ContainsAny(raw, "?#") {

@@ -30,9 +30,9 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 				tc.added[0].Chain = l.chain("shuffle")
 			}
 			l.addPhysical("web", "m", "http://"+agentAt(0))
-			l.serve(agentAt(0), named("m"))
+			l.serve(agentAt(0), respondWithName("m"))
 			routes := append(tc.added, Route{Name: "shop", Farm: "web", Chain: l.chain()})
-			h := l.agent("front", frontAddr, &Site{Routes: l.routes(routes...)})
+			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(routes...)})
 			if res, o := l.get("/a/b"), l.outcome(); o.Route != tc.want || res.StatusCode != tc.status {
 				t.Errorf("%s: %d under %q, want %d under %q", tc.name, res.StatusCode, o.Route, tc.status, tc.want)
 			}

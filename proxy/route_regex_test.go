@@ -11,7 +11,7 @@ import (
 
 func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{PathRegex: `^/a/(.*)$`, Farm: "web", To: "/a/x/{path.1}?v={path.1}&{query}"},
 			Route{PathRegex: `^/any/(.*)$`, Farm: "web", To: "/{path.1}"},
 			Route{PathRegex: `^/$`, Farm: "web", To: "/index.html"},
@@ -42,7 +42,7 @@ func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
 func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		office := Rules{Allow: networks("203.0.113.0/28")}
-		front := l.withHop(l.ruledSite(
+		front := l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
@@ -57,7 +57,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 			Route{When: `query("do") == "delete"`, Answer: 403},
 			Route{Path: "/once", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
 			Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
-		), named("web"))
+		), respondWithName("web"))
 		for target, want := range map[string]int{
 			"/x/a": 200, "/x/other": 200, "/open/admin": 200, "/do/view": 200, "/once/a": 200,
 			"/x/admin/a": 403, "/x/%61dmin;v": 403, "/x/internal/a": 403, "/x/internal%2Fa": 403,
@@ -68,7 +68,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 				t.Errorf("%s: got %d, want %d", target, got, want)
 			}
 		}
-		if got := l.secure("203.0.113.1", "/x/admin").StatusCode; got != 200 {
+		if got := l.getAsHTTPS("203.0.113.1", "/x/admin").StatusCode; got != 200 {
 			t.Errorf("the office got %d", got)
 		}
 		e := front.Explain(Question{Host: "a", Target: "/x/admin?q"})
@@ -80,7 +80,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 }
 
 func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
-	chain := anyChain(t)
+	chain := emptyChain(t)
 	s := siteWith(t, false,
 		Route{Path: "/admin", Farm: "web", Chain: chain, Rules: Rules{Allow: networks("10.0.0.0/8")}},
 		Route{Path: "/admin", PathRegex: `\.css$`, Farm: "web", Chain: chain, To: "/static{path}"})
@@ -94,14 +94,14 @@ func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
 // member. A route that redirects or rewrites grants no such access.
 func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			Route{PathRegex: `^/secret/old`, Redirect: "/"},
 			Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo"},
 			Route{PathRegex: `^/secret/public`, Farm: "web"},
 			Route{PathRegex: `^/secret/`, Answer: 403},
-		), named("web"))
+		), respondWithName("web"))
 		for target, want := range map[string]int{
 			"/secret/old": 308, "/secret/logo": 200, "/secret/public": 200, "/secret/a": 403,
 			"/x/secret/old": 403, "/x/secret/logo": 403, "/x/secret/public": 200, "/x/secret/a": 403,
@@ -117,18 +117,18 @@ func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 // /reports if a request reaches it through another rewrite.
 func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			Route{Path: "/staff", Rules: Rules{Allow: networks("203.0.113.0/28")}},
 			Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: Rules{Inherit: InheritAccess}},
-		), named("web"))
+		), respondWithName("web"))
 		for target, want := range map[string]int{"/staff/r/a": 403, "/x/reports/a": 403, "/x/a": 200} {
 			if got := l.get(target).StatusCode; got != want {
 				t.Errorf("%s: got %d, want %d", target, got, want)
 			}
 		}
-		if got := l.secure("203.0.113.1", "/x/reports/a").StatusCode; got != 200 {
+		if got := l.getAsHTTPS("203.0.113.1", "/x/reports/a").StatusCode; got != 200 {
 			t.Errorf("the office got %d", got)
 		}
 	})

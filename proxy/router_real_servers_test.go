@@ -21,19 +21,19 @@ import (
 	"backhand/proxy"
 )
 
-// The fenced table lists the path prefixes that are configured both as proxy routes and as
+// protectedPrefixes lists the path prefixes that are configured both as proxy routes and as
 // locations in the web servers.
-var fenced = []string{"/", "/app", "/intern", "/app/deep", "/~joe"}
+var protectedPrefixes = []string{"/", "/app", "/intern", "/app/deep", "/~joe"}
 
-// The readers table lists real web servers. Each reports in the X-Place response header which of
+// pathServers lists real web servers. Each reports in the X-Place response header which of
 // its locations matched the request.
-var readers = []struct {
+var pathServers = []struct {
 	name  string
 	start func(t *testing.T, h *lab.Host, addr netip.AddrPort)
 }{
 	{"nginx", func(t *testing.T, h *lab.Host, addr netip.AddrPort) {
 		conf := ""
-		for _, p := range fenced {
+		for _, p := range protectedPrefixes {
 			answer := fmt.Sprintf(" { add_header X-Place %s always; return 204; }\n", p)
 			if conf += "location " + strings.TrimSuffix(p, "/") + "/" + answer; p != "/" {
 				conf += "location = " + p + answer
@@ -41,22 +41,22 @@ var readers = []struct {
 		}
 		agenttest.StartNginx(t, h, agenttest.Site{Addr: addr, Label: "nginx", Config: conf})
 	}},
-	{"Apache", startApacheReader("NoDecode")},
-	{"Apache, where %2F is a slash", startApacheReader("On")},
+	{"Apache", startApachePathServer("NoDecode")},
+	{"Apache, where %2F is a slash", startApachePathServer("On")},
 }
 
-func startApacheReader(slashes string) func(t *testing.T, h *lab.Host, addr netip.AddrPort) {
+func startApachePathServer(slashes string) func(t *testing.T, h *lab.Host, addr netip.AddrPort) {
 	return func(t *testing.T, h *lab.Host, addr netip.AddrPort) {
 		conf := "LoadModule headers_module /usr/lib/apache2/modules/mod_headers.so\nMergeSlashes On\nAllowEncodedSlashes " + slashes + "\n"
-		for _, p := range fenced {
+		for _, p := range protectedPrefixes {
 			conf += fmt.Sprintf("<Location %q>\nHeader always set X-Place %s\n</Location>\n", p, p)
 		}
 		agenttest.StartApache(t, h, agenttest.Site{Addr: addr, Label: "Apache", Config: conf})
 	}
 }
 
-// The plainly table lists ordinary paths, all of which must be served.
-var plainly = []string{
+// ordinaryPaths lists ordinary paths, all of which must be served.
+var ordinaryPaths = []string{
 	"/", "//", "//app", "/app//", "/app//x", "///app///x//", "/%61pp/x", "/%7Ejoe/", "/~joe", "/%7ejoe/a.html", "/app/./x", "/./app",
 	"/app/x/../y", "/app/a%2Fb", "/app/a%2fb/c", "/app/a%5Cb", "/app/a%20b", "/app/%C3%BC", "/app/%fc", "/app/a|b", "/app/[a]{b}", `/app/"a"`,
 	"/app/'a'^`", "/app/a+b@c:d,e;f=g", "/app/x;jsessionid=1", "/apple", "/app.html", "/app/deeper", "/intern/%2e%2e%2e", "/app/100%25",
@@ -68,8 +68,8 @@ var plainly = []string{
 // are not tested, because only Java servlet containers strip the parameter.
 func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
-	explain := explainerOf(t, fenced)
-	paths := append([]string(nil), plainly...)
+	explain := explainerOf(t, protectedPrefixes)
+	paths := append([]string(nil), ordinaryPaths...)
 	r := rand.New(rand.NewPCG(1, 1))
 	pieces := []string{
 		"/app", "/intern", "/app/deep", "/~joe", "/%7Ejoe", "/x", "/", "/", "/.", "/..", "/..", "/%2e%2E", "/%69ntern", "%2Fintern", "%2F..", "/..%2F",
@@ -84,17 +84,17 @@ func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 			paths = append(paths, p)
 		}
 	}
-	for i, server := range readers {
+	for i, server := range pathServers {
 		t.Run(server.name, func(t *testing.T) {
 			addr := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(8200+i))
 			server.start(t, h, addr)
-			ask := asker(t, h, addr.String())
+			ask := newPathFetcher(t, h, addr.String())
 			refused, differ := 0, 0
 			for n, p := range paths {
 				e := explain(p)
 				if e.Status != 0 {
 					refused++
-					if n < len(plainly) {
+					if n < len(ordinaryPaths) {
 						t.Errorf("%s is refused: %s", p, e.Answer)
 					}
 					continue
@@ -137,9 +137,9 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 	return func(path string) proxy.Explanation { return h.Explain(proxy.Question{Host: "a", Target: path}) }
 }
 
-// The asker helper returns a function that requests a raw path, and returns the status and the
+// newPathFetcher returns a function that requests a raw path, and returns the status and the
 // X-Place header of the response.
-func asker(t *testing.T, h *lab.Host, addr string) func(path string) (status int, place string) {
+func newPathFetcher(t *testing.T, h *lab.Host, addr string) func(path string) (status int, place string) {
 	var conn net.Conn
 	var in *bufio.Reader
 	t.Cleanup(func() {

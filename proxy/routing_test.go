@@ -13,7 +13,7 @@ import (
 	"backhand/candidacy"
 )
 
-func anyChain(t testing.TB) *candidacy.Chain {
+func emptyChain(t testing.TB) *candidacy.Chain {
 	c, errs := candidacy.NewRegistry().Parse(nil)
 	if errs != nil {
 		t.Fatal(errs)
@@ -21,20 +21,20 @@ func anyChain(t testing.TB) *candidacy.Chain {
 	return c
 }
 
-// The parts list holds path fragments from which the tests build attempts to bypass access rules.
-var parts = []string{
+// pathFragments holds path fragments from which the tests build attempts to bypass access rules.
+var pathFragments = []string{
 	"/app", "/app", "/intern", "/none", "/backhand", "/x", "/a.php", "/", "/", "/.", "/..", "/..", "/%2e%2E", "/..;", "/;a", "/app;a=b",
 	"%2F", "%2f..", `\`, "%5c", "/%61pp", "/a%70p%2F", "/~joe", "/%7Ejoe", "/caf%c3%a9", "|", `"`, "[", "%25", "%3b", "%", "#", "\xe9",
 }
 
-// somePath returns a random path built from a few elements of parts.
-func somePath(r *rand.Rand) string {
+// randomPath returns a random path built from a few elements of parts.
+func randomPath(r *rand.Rand) string {
 	s := "/"
 	if r.IntN(4) > 0 {
 		s = ""
 	}
 	for range 1 + r.IntN(5) {
-		s += parts[r.IntN(len(parts))]
+		s += pathFragments[r.IntN(len(pathFragments))]
 	}
 	return s
 }
@@ -47,9 +47,9 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 		l.addNode("front", frontAddr)
 		for farm, port := range map[string]string{"web": "1", "intern": "2", "files": "3", "joe": "4"} {
 			l.addPhysical(farm, farm, "http://127.0.0.1:808"+port+map[string]string{"files": "/below"}[farm])
-			l.serve("127.0.0.1:808"+port, named(farm))
+			l.serve("127.0.0.1:808"+port, respondWithName(farm))
 		}
-		h := l.agent("front", frontAddr, &Site{
+		h := l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
 				Route{Path: "/app", Farm: "web", Chain: l.chain()},
 				Route{Path: "/app/x", To: "/", Farm: "web", Chain: l.chain()},
@@ -60,13 +60,13 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 				Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
 				Route{Host: []string{"two.example"}, Path: "/", Farm: "files", Chain: l.chain()},
 			),
-			StatusPath: "/backhand/", Status: named("status"), MaxBody: 10,
+			StatusPath: "/backhand/", Status: respondWithName("status"), MaxBody: 10,
 		})
 		r := rand.New(rand.NewPCG(6, 3986))
 		for range 3000 {
 			method := []string{"GET", "GET", "GET", "POST", "OPTIONS", "CONNECT", "BREW"}[r.IntN(7)]
 			host := []string{"example.com", "TWO.example.:8080", "[::1]"}[r.IntN(3)]
-			target := somePath(r)
+			target := randomPath(r)
 			switch r.IntN(12) {
 			case 0:
 				target = "http://two.example" + target
@@ -117,14 +117,14 @@ func TestSpellingsInTheManual(t *testing.T) {
 			l.addPhysical(farm, farm, "http://"+addr)
 			l.serve(addr, http.HandlerFunc(echo))
 		}
-		l.agent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
 				Route{Path: "/", Farm: "web", Chain: l.chain()},
 				Route{Path: "/app", Farm: "app", Chain: l.chain()},
 				Route{Path: "/~joe", To: "/joe", Farm: "homes", Chain: l.chain()},
 				Route{Path: "/old", To: "/", Farm: "web", Chain: l.chain()},
 			),
-			StatusPath: "/backhand/", Status: named("status"),
+			StatusPath: "/backhand/", Status: respondWithName("status"),
 		})
 		code := regexp.MustCompile("`([^`]+)`")
 		rows := regexp.MustCompile("(?m)^\\| (`.*`) \\| (.*?) \\| (.*?) ?\\| .* \\|$").FindAllStringSubmatch(section, -1)
@@ -159,7 +159,7 @@ func TestStatusPageSeesItsOwnPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path+" "+r.URL.RawQuery) })
-		h := l.agent("front", frontAddr, &Site{Status: page, StatusPath: "/backhand/"})
+		h := l.serveAgent("front", frontAddr, &Site{Status: page, StatusPath: "/backhand/"})
 		for asked, want := range map[string]string{
 			"/backhand/": "/backhand/", "//backhand/": "/backhand/", "/backhand//": "/backhand/", "/backhand": "/backhand",
 			"//%62ackhand": "/backhand", "/./backhand//view%2Ejson": "/backhand/view.json", "/backhand;a/live;b": "/backhand/live",

@@ -22,41 +22,41 @@ const (
 
 func networks(s string) []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix(s)} }
 
-func basic(name, password string) string {
+func basicAuthHeader(name, password string) string {
 	return "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(name+":"+password))
 }
 
-// ruledSite returns a site with the given routes and a listener on port 80.
-func (l *lab) ruledSite(list ...Route) *Site {
+// siteWithRoutes returns a site with the given routes and a listener on port 80.
+func (l *lab) siteWithRoutes(list ...Route) *Site {
 	for i := range list {
 		list[i].Chain = l.chain()
 	}
 	return &Site{
 		Routes: l.routes(list...), Trusted: networks(tlsProxy + "/32"), Listeners: []Listener{{Port: 80}},
-		StatusPath: "/backhand/", Status: named("the map"),
+		StatusPath: "/backhand/", Status: respondWithName("the map"),
 	}
 }
 
-// withHop starts a front and a member agent, both with site s. The member's origin serves the farm
-// web.
-func (l *lab) withHop(s *Site, web http.HandlerFunc) *Handler {
+// startHopWithSite starts a front and a member agent, both with site s. The member's origin serves
+// the farm web.
+func (l *lab) startHopWithSite(s *Site, web http.HandlerFunc) *Handler {
 	l.addNode("front", frontAddr)
 	l.addNode("a", "10.0.0.2:80", "web")
 	l.serve("127.0.0.1:8080", web)
 	same := *s
-	same.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
-	l.agent("a", "10.0.0.2:80", &same)
-	return l.agent("front", frontAddr, s)
+	same.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
+	l.serveAgent("a", "10.0.0.2:80", &same)
+	return l.serveAgent("front", frontAddr, s)
 }
 
-// The secure method sends a GET from a trusted proxy, with headers saying that the client used
+// getAsHTTPS sends a GET from a trusted proxy, with headers saying that the client used
 // HTTPS.
-func (l *lab) secure(client, target string, fields ...string) reply {
-	return l.sendTo(frontAddr, tlsProxy, request("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
+func (l *lab) getAsHTTPS(client, target string, fields ...string) reply {
+	return l.sendTo(frontAddr, tlsProxy, rawRequest("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
 }
 
-// The explaining helper returns a Handler with the given routes, for tests that only call Explain.
-func explaining(t testing.TB, list ...Route) *Handler {
+// newExplainHandler returns a Handler with the given routes, for tests that only call Explain.
+func newExplainHandler(t testing.TB, list ...Route) *Handler {
 	rs, err := NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)
@@ -82,10 +82,10 @@ func TestOrderOfRoutes(t *testing.T) {
 	}
 	for i := range list {
 		if list[i].Answer == 0 {
-			list[i].Farm, list[i].Chain = "web", anyChain(t)
+			list[i].Farm, list[i].Chain = "web", emptyChain(t)
 		}
 	}
-	h := explaining(t, list...)
+	h := newExplainHandler(t, list...)
 	for _, tc := range []struct{ what, host, target, want string }{
 		{"the port goes before the host", "shop.example.com:8448", "/cart", "port"},
 		{"other requests on that port use the other routes", "x:8448", "/deep", "deep"},
@@ -131,7 +131,7 @@ func TestRedirectTargets(t *testing.T) {
 		{"/old", "https://b.example", "/old;@evil.example", "https://b.example/;@evil.example"},
 		{"/", "/new", "/../a", ""},
 	} {
-		e := explaining(t, Route{Path: tc.path, Redirect: tc.redirect}).Explain(Question{Host: "a.example:81", Target: tc.target})
+		e := newExplainHandler(t, Route{Path: tc.path, Redirect: tc.redirect}).Explain(Question{Host: "a.example:81", Target: tc.target})
 		if e.Redirect != tc.want || (e.Status == 308) != (tc.want != "") {
 			t.Errorf("%s to %s: %s leads to %d %q, want %q", tc.path, tc.redirect, tc.target, e.Status, e.Redirect, tc.want)
 		}
@@ -139,7 +139,7 @@ func TestRedirectTargets(t *testing.T) {
 }
 
 func FuzzRedirectStaysAtItsHost(f *testing.F) {
-	h := explaining(f, Route{Path: "/a", Redirect: "/"}, Route{Path: "/b", Redirect: "https://example.com"}, Route{Redirect: "{path}/"})
+	h := newExplainHandler(f, Route{Path: "/a", Redirect: "/"}, Route{Path: "/b", Redirect: "https://example.com"}, Route{Redirect: "{path}/"})
 	for _, s := range []string{"/a//x", `/a/\x`, "/b;@x", "//x"} {
 		f.Add(s)
 	}
@@ -154,9 +154,9 @@ func FuzzRedirectStaysAtItsHost(f *testing.F) {
 
 func TestListenerSendsToHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		s := l.ruledSite(Route{Path: "/a", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"}, Route{Path: "/plain", Listen: []uint16{80}, Farm: "web"})
+		s := l.siteWithRoutes(Route{Path: "/a", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"}, Route{Path: "/plain", Listen: []uint16{80}, Farm: "web"})
 		s.Listeners[0].ToHTTPS, s.HTTPSPort = true, 8443
-		l.withHop(s, echo) // the member's listener must not redirect the hop
+		l.startHopWithSite(s, echo) // the member's listener must not redirect the hop
 		for _, tc := range []struct {
 			what string
 			got  reply
@@ -167,7 +167,7 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 			{"an untrusted client that claims https", l.get("/a", "X-Forwarded-Proto: https"), "308 https://example.com:8443/a"},
 			{"by address", l.send("GET /a HTTP/1.1\nHost: [::1]:80\n\n"), "308 https://[::1]:8443/a"},
 			{"without a host", l.send("GET /a HTTP/1.0\n\n"), "400 "},
-			{"a trusted proxy says https", l.secure(clientAddr, "/a"), "200 "},
+			{"a trusted proxy says https", l.getAsHTTPS(clientAddr, "/a"), "200 "},
 			{"the status page", l.get("/backhand/"), "200 "},
 			{"a challenge", l.get("/.well-known/acme-challenge/abc"), "200 "},
 			{"a path that only starts like a challenge", l.get("/.well-known/acme-challenge/../x"), "308 https://example.com:8443/.well-known/acme-challenge/../x"},
@@ -182,7 +182,7 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 
 func TestHeaderRulesApplyOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		s := l.ruledSite(Route{Farm: "web", Rules: Rules{
+		s := l.siteWithRoutes(Route{Farm: "web", Rules: Rules{
 			RequestFields: []Field{
 				{Name: "Host", Value: "inner.example"},
 				{Name: "X-User", Value: "{user}"},
@@ -201,20 +201,20 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 			},
 		}}, Route{Path: "/no", Answer: 403}, Route{Path: "/moved", Redirect: "/"}, Route{Path: "/idle", Farm: "idle"})
 		s.Listeners[0].ResponseFields = []Field{{Name: "Vary", Value: "B", Add: true}, {Name: "X-By", Value: "listener"}}
-		l.withHop(s, func(w http.ResponseWriter, r *http.Request) {
+		l.startHopWithSite(s, func(w http.ResponseWriter, r *http.Request) {
 			h := w.Header()
 			h["Server"], h["Vary"], h["Set-Cookie"] = []string{"old"}, []string{"A"}, []string{"a=1", "b=2"}
 			h.Set("Location", "http://inner.example/next")
 			echo(w, r)
 		})
-		r := l.send(request("POST", "/%0d%0a?q=%0A", "X-User: root", "X_User: root", "X-Tag: theirs", "Cookie: b=1; c=%22",
+		r := l.send(rawRequest("POST", "/%0d%0a?q=%0A", "X-User: root", "X_User: root", "X-Tag: theirs", "Cookie: b=1; c=%22",
 			"Connection: X-All", "Transfer-Encoding: chunked") + "0\nX-User: root\nX-Sum: 1\n\n")
 		id := l.outcome().ID
 		for name, want := range map[string]string{
 			"Host": "inner.example", "X-Forwarded-Host": "example.com", "X-Tag": "theirs|ours", "X-Forwarded-Proto": "https", "X-Forwarded-Port": "",
 			"X-Id": id, "X-Sum": "1", "X-All": clientAddr + " POST http example.com 80 /%0d%0a?q=%0A %0A %22 theirs",
 		} {
-			if got := strings.Join(field(r.body, name), "|"); got != want {
+			if got := strings.Join(echoedHeader(r.body, name), "|"); got != want {
 				t.Errorf("the origin received %s: %q, want %q", name, got, want)
 			}
 		}
@@ -238,7 +238,7 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 
 func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.withHop(l.ruledSite(
+		l.startHopWithSite(l.siteWithRoutes(
 			Route{Listen: []uint16{80}, Rules: Rules{Allow: networks("192.0.0.0/8")}},
 			Route{Path: "/admin", Farm: "web", To: "/app", Rules: Rules{Allow: networks("192.0.2.0/24")}},
 			Route{Path: "/admin/upload", Rules: Rules{MaxBody: 1}},
@@ -251,7 +251,7 @@ func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 			{"port-wide rules still apply", "10.1.1.1", "/admin/open", "403"},
 			{"no route with a farm matches", clientAddr, "/", "404"},
 		} {
-			if r := l.secure(tc.from, tc.target); !strings.HasPrefix(fmt.Sprint(r.StatusCode, " ", r.body), tc.want) {
+			if r := l.getAsHTTPS(tc.from, tc.target); !strings.HasPrefix(fmt.Sprint(r.StatusCode, " ", r.body), tc.want) {
 				t.Errorf("%s: %d %s, want %s", tc.what, r.StatusCode, r.body, tc.want)
 			}
 		}
@@ -270,7 +270,7 @@ func (p noTermsProof) Append(dst []byte, c *Claim) []byte {
 }
 
 func TestRouteLimitsApplyBehindAHop(t *testing.T) {
-	keyed := newKeyed("secret", enforce)
+	keyed := newTestSigner("secret", enforce)
 	for _, tc := range []struct {
 		what   string
 		proofs map[string]Proof
@@ -281,10 +281,10 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 		{"the node ignores unsigned limits", map[string]Proof{"front": noTermsProof{keyed}, "a": keyed}, []int{413, 504, 413, 504, 413, 413}},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := l.ruledSite(Route{Farm: "web"}, Route{Path: "/more", Rules: Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
+			s := l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/more", Rules: Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
 				Route{Path: "/less", Rules: Rules{MaxBody: 2}})
 			s.MaxBody, s.ResponseHead, l.proofs = 4, time.Second, tc.proofs
-			l.withHop(s, func(_ http.ResponseWriter, r *http.Request) {
+			l.startHopWithSite(s, func(_ http.ResponseWriter, r *http.Request) {
 				if r.Header.Get(hop.HeaderTerms) != "" {
 					t.Error("the origin received the route limits header")
 				}
@@ -293,12 +293,12 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 				}
 			})
 			got := []int{
-				l.send(request("POST", "/more", "Content-Length: 5") + "12345").StatusCode,
+				l.send(rawRequest("POST", "/more", "Content-Length: 5") + "12345").StatusCode,
 				l.get("/more?slow").StatusCode,
-				l.send(request("POST", "/", "Content-Length: 5", hop.HeaderTerms+": -1,0") + "12345").StatusCode,
+				l.send(rawRequest("POST", "/", "Content-Length: 5", hop.HeaderTerms+": -1,0") + "12345").StatusCode,
 				l.get("/?slow").StatusCode,
-				l.send(request("POST", "/less", "Content-Length: 3") + "123").StatusCode,
-				l.send(request("POST", "/less", "Transfer-Encoding: chunked") + "3\n123\n0\n\n").StatusCode,
+				l.send(rawRequest("POST", "/less", "Content-Length: 3") + "123").StatusCode,
+				l.send(rawRequest("POST", "/less", "Transfer-Encoding: chunked") + "3\n123\n0\n\n").StatusCode,
 			}
 			if !slices.Equal(got, tc.want) {
 				t.Errorf("%s: %v, want %v", tc.what, got, tc.want)
@@ -319,9 +319,9 @@ func FuzzRouteLimits(f *testing.F) {
 func TestRouteRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := func() *Site {
-			return l.ruledSite(Route{Farm: "web"}, Route{Path: "/login", Rules: Rules{Rate: Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
+			return l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/login", Rules: Rules{Rate: Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
 		}
-		h := l.withHop(site(), echo)
+		h := l.startHopWithSite(site(), echo)
 		want := func(what string, r reply, status int, retry string) {
 			t.Helper()
 			if r.StatusCode != status || r.Header.Get("Retry-After") != retry {
@@ -330,10 +330,10 @@ func TestRouteRateLimit(t *testing.T) {
 		}
 		h.Explain(Question{Target: "/login", Client: netip.MustParseAddr(clientAddr)})
 		want("the first", l.get("/login"), 200, "")
-		want("the second, through a proxy", l.secure(clientAddr, "/login"), 200, "")
+		want("the second, through a proxy", l.getAsHTTPS(clientAddr, "/login"), 200, "")
 		want("the third, however spelt", l.get("//%6Cogin/x"), 429, "10")
 		want("another path", l.get("/"), 200, "")
-		want("another client of that proxy", l.secure("192.0.2.8", "/login"), 200, "")
+		want("another client of that proxy", l.getAsHTTPS("192.0.2.8", "/login"), 200, "")
 		h.SetSite(site())
 		for i := range 40 {
 			want("after a reload, with a forged address", l.get("/login", fmt.Sprint("X-Forwarded-For: 10.1.1.", i)), 429, "10")
@@ -349,33 +349,33 @@ func TestRouteRateLimit(t *testing.T) {
 func TestBasicAuthForRoutesAndStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		inside := networks("10.0.0.0/8")
-		s := l.ruledSite(Route{Farm: "web", Rules: Rules{Users: usersFile, Allow: inside, RequestFields: []Field{{Name: "X-User", Value: "{user}"}}}},
+		s := l.siteWithRoutes(Route{Farm: "web", Rules: Rules{Users: usersFile, Allow: inside, RequestFields: []Field{{Name: "X-User", Value: "{user}"}}}},
 			Route{Path: "/lost", Rules: Rules{Users: usersFile + ".lost"}})
 		s.StatusUsers, s.StatusAllow = usersFile, inside
-		h, right := l.withHop(s, echo), basic("sha1", "sésame: 1")
+		h, right := l.startHopWithSite(s, echo), basicAuthHeader("sha1", "sésame: 1")
 		for _, path := range []string{"/", "/backhand/metrics"} {
 			for what, tc := range map[string]struct {
 				got  reply
 				want int
 			}{
-				"the password":                 {l.secure("10.1.1.1", path, right), 200},
-				"none":                         {l.secure("10.1.1.1", path), 401},
-				"a wrong one":                  {l.secure("10.1.1.1", path, basic("sha1", "x")), 401},
-				"two":                          {l.secure("10.1.1.1", path, basic("root", "x"), right), 401},
-				"from outside":                 {l.secure(clientAddr, path, right), 403},
-				"a guess from there":           {l.secure(clientAddr, path, basic("sha1", "x")), 403},
-				"over plain http":              {l.sendTo(frontAddr, "10.1.1.1", request("GET", path, right)), 403},
-				"no challenge over plain http": {l.sendTo(frontAddr, "10.1.1.1", request("GET", path)), 403},
+				"the password":                 {l.getAsHTTPS("10.1.1.1", path, right), 200},
+				"none":                         {l.getAsHTTPS("10.1.1.1", path), 401},
+				"a wrong one":                  {l.getAsHTTPS("10.1.1.1", path, basicAuthHeader("sha1", "x")), 401},
+				"two":                          {l.getAsHTTPS("10.1.1.1", path, basicAuthHeader("root", "x"), right), 401},
+				"from outside":                 {l.getAsHTTPS(clientAddr, path, right), 403},
+				"a guess from there":           {l.getAsHTTPS(clientAddr, path, basicAuthHeader("sha1", "x")), 403},
+				"over plain http":              {l.sendTo(frontAddr, "10.1.1.1", rawRequest("GET", path, right)), 403},
+				"no challenge over plain http": {l.sendTo(frontAddr, "10.1.1.1", rawRequest("GET", path)), 403},
 			} {
 				if r := tc.got; r.StatusCode != tc.want || (r.Header.Get("WWW-Authenticate") != "") != (tc.want == 401) {
 					t.Errorf("%s, %s: %d %v, want %d", path, what, r.StatusCode, r.Header, tc.want)
 				}
 			}
 		}
-		if r := l.secure("10.1.1.1", "/", right); field(r.body, "Authorization") != nil || !slices.Equal(field(r.body, "X-User"), []string{"sha1"}) {
+		if r := l.getAsHTTPS("10.1.1.1", "/", right); echoedHeader(r.body, "Authorization") != nil || !slices.Equal(echoedHeader(r.body, "X-User"), []string{"sha1"}) {
 			t.Errorf("the origin reads\n%s", r.body)
 		}
-		if r, f := l.secure("10.1.1.1", "/lost", right), h.Findings(); r.StatusCode != 401 || len(f) != 1 || f[0].Kind != "users" {
+		if r, f := l.getAsHTTPS("10.1.1.1", "/lost", right), h.Findings(); r.StatusCode != 401 || len(f) != 1 || f[0].Kind != "users" {
 			t.Errorf("without the file: %d, and the findings %v", r.StatusCode, f)
 		}
 	})

@@ -32,10 +32,10 @@ func keyPair(t *testing.T) (server, client *tls.Config) {
 	return &tls.Config{Certificates: s.TLS.Certificates}, client
 }
 
-// overTCP starts a server on loopback.
-func overTCP(t *testing.T, cfg ServerConfig) (st *stand, addr string) {
+// startTCPServer starts a server on loopback.
+func startTCPServer(t *testing.T, cfg ServerConfig) (st *testServer, addr string) {
 	t.Helper()
-	st = newStand(t, cfg)
+	st = newTestServer(t, cfg)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -45,14 +45,14 @@ func overTCP(t *testing.T, cfg ServerConfig) (st *stand, addr string) {
 	return st, ln.Addr().String()
 }
 
-// sayHow makes the server respond to HTTP/2 requests and to requests for local pages with the
+// echoProtocol makes the server respond to HTTP/2 requests and to requests for local pages with the
 // request's protocol, path, TLS state and client address.
-func (st *stand) sayHow() {
+func (st *testServer) echoProtocol() {
 	const how = "%s %s tls=%v from %s"
 	st.s.serveStream = func(x *exchange, f downstream, a *connInfo) {
-		say(f, fmt.Sprintf(how, a.proto, x.req.Path, a.tls, a.peer))
+		respondText(f, fmt.Sprintf(how, a.proto, x.req.Path, a.tls, a.peer))
 	}
-	st.asPage(func(w http.ResponseWriter, r *http.Request) {
+	st.handlePages(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, how, r.Proto, r.URL.Path, r.TLS != nil, netip.MustParseAddrPort(r.RemoteAddr).Addr())
 	})
 }
@@ -92,8 +92,8 @@ func TestProtocolsOverTCP(t *testing.T) {
 			if c.tls {
 				cfg.TLS = serverTLS
 			}
-			st, addr := overTCP(t, cfg)
-			st.sayHow()
+			st, addr := startTCPServer(t, cfg)
+			st.echoProtocol()
 			tr := &http.Transport{Protocols: c.protos, TLSClientConfig: clientTLS.Clone()}
 			defer tr.CloseIdleConnections()
 			for range 2 {
@@ -117,7 +117,7 @@ func TestProtocolsOverTCP(t *testing.T) {
 
 func TestPlainHTTPOnTLSPortGetsAnError(t *testing.T) {
 	serverTLS, _ := keyPair(t)
-	st, addr := overTCP(t, ServerConfig{TLS: serverTLS})
+	st, addr := startTCPServer(t, ServerConfig{TLS: serverTLS})
 	res, err := http.Get("http://" + addr + "/")
 	if err != nil {
 		t.Fatal(err)
@@ -134,8 +134,8 @@ func TestPlainHTTPOnTLSPortGetsAnError(t *testing.T) {
 
 func TestPROXYHeaderBeforeTLS(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
-	st, addr := overTCP(t, ServerConfig{TLS: serverTLS, ProxyFrom: func(netip.Addr) bool { return true }})
-	st.sayHow()
+	st, addr := startTCPServer(t, ServerConfig{TLS: serverTLS, ProxyFrom: func(netip.Addr) bool { return true }})
+	st.echoProtocol()
 	tr := &http.Transport{Protocols: onlyHTTP2, TLSClientConfig: clientTLS, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		nc, err := net.Dial("tcp", addr)
 		if err == nil {
@@ -167,7 +167,7 @@ func TestSilentConnectionsTimeOut(t *testing.T) {
 		{"that stop within TLS", ServerConfig{TLS: serverTLS}, "\x16\x03\x01", Stats{Accepted: 1, BadTLS: 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inStand(t, c.cfg, func(t *testing.T, st *stand) {
+			withTestServer(t, c.cfg, func(t *testing.T, st *testServer) {
 				begun := time.Now()
 				conn := st.dial(clientAddr, c.first)
 				_, _ = conn.Read(make([]byte, 1))
@@ -185,7 +185,7 @@ func TestSilentConnectionsTimeOut(t *testing.T) {
 
 func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
-	st, addr := overTCP(t, ServerConfig{TLS: serverTLS})
+	st, addr := startTCPServer(t, ServerConfig{TLS: serverTLS})
 	clientTLS.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	resumed := func() bool {
 		c, err := tls.Dial("tcp", addr, clientTLS)
@@ -193,7 +193,7 @@ func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		_, _ = io.WriteString(c, strings.ReplaceAll(anyRequest, "\n", "\r\n"))
+		_, _ = io.WriteString(c, strings.ReplaceAll(simpleGET, "\n", "\r\n"))
 		_, _ = http.ReadResponse(bufio.NewReader(c), nil) // also receives the session ticket
 		return c.ConnectionState().DidResume
 	}
@@ -208,7 +208,7 @@ func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 // rejected, as in nginx.
 func TestALPN(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
-	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Site{Status: named("status"), StatusPath: "/backhand/"})
+	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Site{Status: respondWithName("status"), StatusPath: "/backhand/"})
 	for _, tc := range []struct {
 		offered []string
 		want    string

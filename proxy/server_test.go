@@ -23,9 +23,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The stand type is a test server on an in-memory network in a synctest bubble. It has no routes,
+// testServer is a test server on an in-memory network in a synctest bubble. It has no routes,
 // so every HTTP/1 request outside /status/ gets 404.
-type stand struct {
+type testServer struct {
 	t    *testing.T
 	net  *memNet
 	h    *Handler
@@ -35,19 +35,19 @@ type stand struct {
 	done chan error // receives the result of Serve
 }
 
-func inStand(t *testing.T, cfg ServerConfig, f func(t *testing.T, st *stand)) {
+func withTestServer(t *testing.T, cfg ServerConfig, f func(t *testing.T, st *testServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		st := newStand(t, cfg)
+		st := newTestServer(t, cfg)
 		st.start(st.net.listen(frontAddr))
 		t.Cleanup(st.stop)
 		f(t, st)
 	})
 }
 
-func newStand(t *testing.T, cfg ServerConfig) *stand {
-	st := &stand{t: t, net: newMemNet(), done: make(chan error, 1)}
-	st.site = Site{StatusPath: "/status/", Status: named("status"), ClientHead: 10 * time.Second, KeepAlive: time.Minute}
+func newTestServer(t *testing.T, cfg ServerConfig) *testServer {
+	st := &testServer{t: t, net: newMemNet(), done: make(chan error, 1)}
+	st.site = Site{StatusPath: "/status/", Status: respondWithName("status"), ClientHead: 10 * time.Second, KeepAlive: time.Minute}
 	st.h = New(Config{
 		Self: idOf("front"), Snapshot: func() *node.Snapshot { return node.NewSnapshot(node.Parts{Taken: time.Now()}) },
 		Log: slog.New(slog.NewTextHandler(&st.log, nil)),
@@ -56,9 +56,9 @@ func newStand(t *testing.T, cfg ServerConfig) *stand {
 	return st
 }
 
-func (st *stand) start(ln net.Listener) { go func() { st.done <- st.s.Serve(ln) }() }
+func (st *testServer) start(ln net.Listener) { go func() { st.done <- st.s.Serve(ln) }() }
 
-func (st *stand) stop() {
+func (st *testServer) stop() {
 	st.t.Helper()
 	if err := st.s.Close(); err != nil {
 		st.t.Errorf("closing: %v", err)
@@ -79,7 +79,7 @@ type client struct {
 }
 
 // dial connects to the server from the given address and sends the given initial data.
-func (st *stand) dial(from, first string) *client {
+func (st *testServer) dial(from, first string) *client {
 	st.t.Helper()
 	nc, err := st.net.dial(st.t.Context(), netip.MustParseAddr(from), frontAddr)
 	if err != nil {
@@ -99,17 +99,17 @@ func (c *client) send(s string) {
 	_, _ = io.WriteString(c.Conn, strings.ReplaceAll(s, "\n", "\r\n"))
 }
 
-const anyRequest = "GET /x HTTP/1.1\nHost: example.com\n\n"
+const simpleGET = "GET /x HTTP/1.1\nHost: example.com\n\n"
 
-// The ask method sends a request, and returns the response's status and Connection header. It
+// roundTrip sends a request, and returns the response's status and Connection header. It
 // returns "closed" if the server closed the connection instead.
-func (c *client) ask(request string) string {
+func (c *client) roundTrip(request string) string {
 	c.t.Helper()
 	c.send(request)
-	return c.answer()
+	return c.readResponse()
 }
 
-func (c *client) answer() string {
+func (c *client) readResponse() string {
 	c.t.Helper()
 	res, err := http.ReadResponse(c.r, nil)
 	if err != nil {
@@ -143,14 +143,14 @@ func isTimeout(err error) bool {
 // status sends a request and returns only the response's status.
 func (c *client) status(request string) string {
 	c.t.Helper()
-	return strings.Fields(c.ask(request))[0]
+	return strings.Fields(c.roundTrip(request))[0]
 }
 
 func TestConnectionServesRequestAfterRequest(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		c := st.dial(clientAddr, "")
 		for range 3 {
-			if got := c.status(anyRequest); got != "404" {
+			if got := c.status(simpleGET); got != "404" {
 				t.Fatalf("got %s", got)
 			}
 		}
@@ -161,7 +161,7 @@ func TestConnectionServesRequestAfterRequest(t *testing.T) {
 }
 
 func TestConnectionLimits(t *testing.T) {
-	inStand(t, ServerConfig{MaxConns: 3, MaxConnsPerAddr: 2}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{MaxConns: 3, MaxConnsPerAddr: 2}, func(t *testing.T, st *testServer) {
 		a1, a2 := st.dial("192.0.2.1", ""), st.dial("192.0.2.1", "")
 		if a3 := st.dial("192.0.2.1", ""); !a3.isClosed() {
 			t.Error("a third connection from one address was accepted")
@@ -171,7 +171,7 @@ func TestConnectionLimits(t *testing.T) {
 			t.Error("a fourth connection was accepted")
 		}
 		for i, c := range []*client{a1, a2, b1} {
-			if got := c.status(anyRequest); got != "404" {
+			if got := c.status(simpleGET); got != "404" {
 				t.Errorf("connection %d got %s", i, got)
 			}
 		}
@@ -186,7 +186,7 @@ func TestConnectionLimits(t *testing.T) {
 			t.Error("a connection was rejected after another one closed")
 		}
 		st.s.SetConfig(ServerConfig{MaxConns: 1})
-		if a2.status(anyRequest) != "404" {
+		if a2.status(simpleGET) != "404" {
 			t.Error("a lower limit closed an existing connection")
 		}
 		if c := st.dial("192.0.2.9", ""); !c.isClosed() {
@@ -202,16 +202,16 @@ func TestConnectionLimits(t *testing.T) {
 func TestLimitPerAddressCountsTheClientsOfAProxy(t *testing.T) {
 	const from1, from2 = "PROXY TCP4 198.51.100.1 10.0.0.1 5 80\n", "PROXY TCP4 198.51.100.2 10.0.0.1 5 80\n"
 	cfg := ServerConfig{MaxConnsPerAddr: 1, ProxyFrom: netip.MustParsePrefix("192.0.2.0/24").Contains}
-	inStand(t, cfg, func(t *testing.T, st *stand) {
+	withTestServer(t, cfg, func(t *testing.T, st *testServer) {
 		one, two := st.dial("192.0.2.1", from1), st.dial("192.0.2.1", from2)
-		if one.status(anyRequest) != "404" || two.status(anyRequest) != "404" {
+		if one.status(simpleGET) != "404" || two.status(simpleGET) != "404" {
 			t.Error("two clients of one proxy were not both accepted")
 		}
 		if c := st.dial("192.0.2.1", from1); !c.isClosed() {
 			t.Error("a client's second connection was accepted")
 		}
 		for range 2 {
-			if c := st.dial("192.0.2.1", "PROXY UNKNOWN\n"); c.status(anyRequest) != "404" {
+			if c := st.dial("192.0.2.1", "PROXY UNKNOWN\n"); c.status(simpleGET) != "404" {
 				t.Error("connections that the proxy opens for itself are limited")
 			}
 		}
@@ -229,18 +229,18 @@ func TestPROXYHeaderOfAConnection(t *testing.T) {
 		want              string
 		bad               uint64
 	}{
-		{name: "comes with the request", from: "192.0.2.1", first: header + anyRequest, want: "404"},
-		{name: "is missing", from: "192.0.2.1", first: anyRequest, want: "closed", bad: 1},
-		{name: "is malformed", from: "192.0.2.1", first: "PROXY TCP4 nobody\n" + anyRequest, want: "closed", bad: 1},
+		{name: "comes with the request", from: "192.0.2.1", first: header + simpleGET, want: "404"},
+		{name: "is missing", from: "192.0.2.1", first: simpleGET, want: "closed", bad: 1},
+		{name: "is malformed", from: "192.0.2.1", first: "PROXY TCP4 nobody\n" + simpleGET, want: "closed", bad: 1},
 		{name: "stops half way", from: "192.0.2.1", first: "PROXY TCP4", want: "closed", bad: 1},
-		{name: "comes from an untrusted address", from: "203.0.113.1", first: header + anyRequest, want: "400"},
-		{name: "is not expected and does not come", from: "203.0.113.1", first: anyRequest, want: "404"},
+		{name: "comes from an untrusted address", from: "203.0.113.1", first: header + simpleGET, want: "400"},
+		{name: "is not expected and does not come", from: "203.0.113.1", first: simpleGET, want: "404"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inStand(t, cfg, func(t *testing.T, st *stand) {
+			withTestServer(t, cfg, func(t *testing.T, st *testServer) {
 				begun := time.Now()
 				conn := st.dial(c.from, c.first)
-				got := strings.Fields(conn.answer())[0]
+				got := strings.Fields(conn.readResponse())[0]
 				if c.want == "400" && got == "404" {
 					got = "400" // the test's handler does not validate the request
 				}
@@ -259,7 +259,7 @@ func TestPROXYHeaderOfAConnection(t *testing.T) {
 }
 
 func TestTCPHealthCheckIsNotAnError(t *testing.T) {
-	inStand(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *testServer) {
 		_ = st.dial(clientAddr, "").Close()
 		synctest.Wait()
 		if diff := cmp.Diff(Stats{Accepted: 1}, st.s.Stats()); diff != "" {
@@ -269,13 +269,13 @@ func TestTCPHealthCheckIsNotAnError(t *testing.T) {
 }
 
 func TestPageKnowsTheClientOfAPROXYHeader(t *testing.T) {
-	inStand(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *stand) {
-		st.asPage(func(w http.ResponseWriter, r *http.Request) {
+	withTestServer(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *testServer) {
+		st.handlePages(func(w http.ResponseWriter, r *http.Request) {
 			a := st.s.conns.list()[0].info
 			fmt.Fprintf(w, "status of %s, peer %s, socket %s", r.RemoteAddr, a.peer, a.socketPeer)
 		})
 		c := st.dial(clientAddr, "PROXY TCP4 198.51.100.1 10.0.0.1 5 80\n")
-		got := c.ask("GET /status/ HTTP/1.1\nHost: x\n\n")
+		got := c.roundTrip("GET /status/ HTTP/1.1\nHost: x\n\n")
 		if want := "200 status of 198.51.100.1:5, peer 198.51.100.1, socket 192.0.2.7 close"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -283,9 +283,9 @@ func TestPageKnowsTheClientOfAPROXYHeader(t *testing.T) {
 }
 
 func TestShutdown(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		idle, busy, tunnel := st.dial(clientAddr, ""), st.dial(clientAddr, ""), st.dial("203.0.113.9", "")
-		idle.status(anyRequest)
+		idle.status(simpleGET)
 		busy.send("GET /x HTTP/1.1\n")
 		tunnel.send("GET /x HTTP/1.1\n")
 		synctest.Wait()
@@ -310,7 +310,7 @@ func TestShutdown(t *testing.T) {
 			t.Fatalf("Shutdown returned before a request was answered: %v", err)
 		default:
 		}
-		if got := busy.ask("Host: example.com\n\n"); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
+		if got := busy.roundTrip("Host: example.com\n\n"); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
 			t.Errorf("the request in flight got %q", got)
 		}
 		if err := <-ended; err != nil {
@@ -323,7 +323,7 @@ func TestShutdown(t *testing.T) {
 }
 
 func TestShutdownEndsWithItsContext(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		c := st.dial(clientAddr, "GET /x HTTP/1.1\n")
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -342,7 +342,7 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 
 func TestServeAfterCloseAcceptsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStand(t, ServerConfig{})
+		st := newTestServer(t, ServerConfig{})
 		if err := st.s.Close(); err != nil {
 			t.Error(err)
 		}
@@ -357,32 +357,32 @@ func TestServeAfterCloseAcceptsNothing(t *testing.T) {
 }
 
 func TestLeavingServerStillServes(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		old := st.dial(clientAddr, "")
-		old.status(anyRequest)
+		old.status(simpleGET)
 		st.s.SetLeaving(true)
 		for _, c := range []*client{old, st.dial(clientAddr, "")} {
-			if got := c.ask(anyRequest); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
+			if got := c.roundTrip(simpleGET); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
 				t.Errorf("while leaving, a request got %q", got)
 			}
 		}
 		st.s.SetLeaving(false)
-		if got := st.dial(clientAddr, "").ask(anyRequest); strings.HasSuffix(got, "close") {
+		if got := st.dial(clientAddr, "").roundTrip(simpleGET); strings.HasSuffix(got, "close") {
 			t.Errorf("after leaving was cancelled, a request got %q", got)
 		}
 	})
 }
 
-// poorListener is a listener whose Accept fails with each error in errs before it accepts
+// flakyListener is a listener whose Accept fails with each error in errs before it accepts
 // connections.
-type poorListener struct {
+type flakyListener struct {
 	net.Listener
 	mu   sync.Mutex
 	errs []error
 	at   []time.Time
 }
 
-func (l *poorListener) Accept() (net.Conn, error) {
+func (l *flakyListener) Accept() (net.Conn, error) {
 	l.mu.Lock()
 	l.at = append(l.at, time.Now())
 	if len(l.errs) > 0 {
@@ -397,13 +397,13 @@ func (l *poorListener) Accept() (net.Conn, error) {
 
 func TestAcceptErrorsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStand(t, ServerConfig{})
-		ln := &poorListener{Listener: st.net.listen(frontAddr)}
+		st := newTestServer(t, ServerConfig{})
+		ln := &flakyListener{Listener: st.net.listen(frontAddr)}
 		for range 100 {
 			ln.errs = append(ln.errs, &net.OpError{Op: "accept", Err: syscall.EMFILE})
 		}
 		st.start(ln)
-		if got := st.dial(clientAddr, "").status(anyRequest); got != "404" {
+		if got := st.dial(clientAddr, "").status(simpleGET); got != "404" {
 			t.Errorf("got %s", got)
 		}
 		synctest.Wait()
@@ -426,8 +426,8 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 
 func TestCloseInterruptsAcceptBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStand(t, ServerConfig{})
-		ln := &poorListener{Listener: st.net.listen(frontAddr)}
+		st := newTestServer(t, ServerConfig{})
+		ln := &flakyListener{Listener: st.net.listen(frontAddr)}
 		for range 1000 {
 			ln.errs = append(ln.errs, syscall.ENFILE)
 		}
@@ -443,9 +443,9 @@ func TestCloseInterruptsAcceptBackoff(t *testing.T) {
 
 func TestListenerThatIsBrokenEndsServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st := newStand(t, ServerConfig{})
+		st := newTestServer(t, ServerConfig{})
 		broken := errors.New("broken")
-		err := st.s.Serve(&poorListener{Listener: st.net.listen(frontAddr), errs: []error{broken}})
+		err := st.s.Serve(&flakyListener{Listener: st.net.listen(frontAddr), errs: []error{broken}})
 		if !errors.Is(err, broken) || !strings.Contains(err.Error(), frontAddr) {
 			t.Errorf("Serve: %v", err)
 		}
@@ -454,7 +454,7 @@ func TestListenerThatIsBrokenEndsServe(t *testing.T) {
 }
 
 func TestPanicEndsOneConnection(t *testing.T) {
-	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
+	withTestServer(t, ServerConfig{}, func(t *testing.T, st *testServer) {
 		near, far := net.Pipe()
 		func() {
 			defer st.s.recoverConn(&trackedConn{socket: near})

@@ -39,7 +39,7 @@ func inSplitLab(t *testing.T, r Route, chain []string, test func(*testing.T, *sp
 		}
 		l.reg = candidacy.Builtin()
 		r.Chain = l.chain(chain...)
-		s.front = l.agent("front", frontAddr, &Site{
+		s.front = l.serveAgent("front", frontAddr, &Site{
 			Routes:  l.routes(r, Route{Path: "/own", Chain: l.chain("byRandom"), Rules: Rules{Inherit: InheritAccess}}),
 			Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}, Cookie: NewCookie("R", []byte("key")),
 			SplitOverride: func(string) *SplitOverride { return s.override.Load() },
@@ -54,9 +54,9 @@ func (s *splitLab) explain(client netip.Addr) Explanation {
 	return s.front.Explain(Question{Host: "example.com", Target: "/", Client: client})
 }
 
-// The sides method returns the farm that the split assigns to each of 1,000 clients with
+// assignments returns the farm that the split assigns to each of 1,000 clients with
 // consecutive addresses, and the number of clients per farm.
-func (s *splitLab) sides() (farms []string, counts map[string]int) {
+func (s *splitLab) assignments() (farms []string, counts map[string]int) {
 	counts = map[string]int{}
 	for client := netip.MustParseAddr("198.51.0.0"); len(farms) < 1000; client = client.Next() {
 		farm := s.explain(client).Farm
@@ -69,7 +69,7 @@ func (s *splitLab) sides() (farms []string, counts map[string]int) {
 // clientOf returns a forwarding header with the address of a client that the split assigns to the
 // given farm.
 func (s *splitLab) clientOf(farm string) string {
-	farms, _ := s.sides()
+	farms, _ := s.assignments()
 	i := slices.Index(farms, farm)
 	return fmt.Sprintf("X-Forwarded-For: 198.51.%d.%d", i/256, i%256)
 }
@@ -88,11 +88,11 @@ var plainChain = []string{"byRandom"}
 
 func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50, "c": 0}}, plainChain, func(t *testing.T, s *splitLab) {
-		before, _ := s.sides()
+		before, _ := s.assignments()
 		for _, percent := range []int{0, 6, 20, 50, 100} {
 			shares := Split{"a": (100 - percent) / 2, "b": (100 - percent) / 2, "c": percent}
 			s.setShares(shares)
-			after, counts := s.sides()
+			after, counts := s.assignments()
 			for farm, want := range shares {
 				if got := counts[farm]; got < 10*want-40 || got > 10*want+40 || want == 0 && got > 0 {
 					t.Errorf("%v: %s has %d of 1,000 clients", shares, farm, got)
@@ -112,7 +112,7 @@ func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 // versions have to agree on it.
 func TestSplitAssignmentIsStable(t *testing.T) {
 	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
-		farms, _ := s.sides()
+		farms, _ := s.assignments()
 		got := strings.Join(farms[:16], "") + " "
 		for i := range 16 {
 			side := s.explain(netip.MustParseAddr(fmt.Sprintf("2001:db8:0:%x::1", i))).Farm
@@ -155,8 +155,10 @@ func TestOverrideChoosesOnlyAmongFarmsOfFile(t *testing.T) {
 
 func TestEmptySideYieldsItsShare(t *testing.T) {
 	for name, empty := range map[string]func(*splitLab){
-		"down":     func(s *splitLab) { s.see("front", nil, map[string]node.Standing{"b": {Down: true}}) },
-		"farm off": func(s *splitLab) { s.see("front", []node.FarmInfo{farm("b", node.Standing{Off: true}, "c", "")}, nil) },
+		"down": func(s *splitLab) { s.setView("front", nil, map[string]node.Standing{"b": {Down: true}}) },
+		"farm off": func(s *splitLab) {
+			s.setView("front", []node.FarmInfo{farmInfo("b", node.Standing{Off: true}, "c", "")}, nil)
+		},
 		"refusing": func(s *splitLab) { _ = s.servers["b"].Close(); s.front.pools.CloseIdle() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -246,7 +248,7 @@ func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 func TestAmbiguousPathNeedsSameFarmsAsSplit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		chain := l.chain()
-		l.agent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Split: Split{"a": 50, "b": 50}, Chain: chain}, Route{Path: "/app", Farm: "a", Chain: chain})})
 		if got := l.get("/app%2Fx"); got.StatusCode != http.StatusBadRequest {
 			t.Errorf("status %d, want 400", got.StatusCode)

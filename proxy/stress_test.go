@@ -69,7 +69,7 @@ func stressMember(c net.Conn, r *rand.Rand) {
 		if !bytes.Equal(got, stressBody(id, len(got))) {
 			status = 599
 		}
-		if !stressAnswer(c, r, how, status, id) {
+		if !writeStressResponse(c, r, how, status, id) {
 			return
 		}
 	}
@@ -78,9 +78,9 @@ func stressMember(c net.Conn, r *rand.Rand) {
 // stall pauses for a random, usually short time.
 func stall(r *rand.Rand) { time.Sleep(time.Duration(r.IntN(150)/(1+r.IntN(20))) * time.Millisecond) }
 
-// stressAnswer writes a response, in a form that the parameter how selects. It reports whether the
-// connection stays open.
-func stressAnswer(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
+// writeStressResponse writes a response, in a form that the parameter how selects. It reports
+// whether the connection stays open.
+func writeStressResponse(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
 	body := stressBody(id, stressSize(r))
 	head := fmt.Sprintf("HTTP/1.1 %d Reason\r\nX-Id: %d\r\n", status, id)
 	switch how {
@@ -282,11 +282,11 @@ func TestStress(t *testing.T) {
 	if err := h.Drain(drained); err != nil {
 		t.Error(err)
 	}
-	stressLeft(t, h)
+	checkNoLeaks(t, h)
 }
 
-// stressLeft checks that no request, retry or connection is still counted.
-func stressLeft(t *testing.T, h *Handler) {
+// checkNoLeaks checks that no request, retry or connection is still counted.
+func checkNoLeaks(t *testing.T, h *Handler) {
 	if n := h.retriesInFlight.Load(); n != 0 {
 		t.Errorf("got %d retries in flight, want 0", n)
 	}

@@ -50,14 +50,14 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 					}))
 				}
 				for _, n := range l.nodes[1:] {
-					l.agent(n.Name, n.Addr.String(), &Site{
-						Origins: []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}, ResponseHead: row.nodes,
+					l.serveAgent(n.Name, n.Addr.String(), &Site{
+						Origins: []*Origin{newTestOrigin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}, ResponseHead: row.nodes,
 					})
 				}
-				s := l.toWeb()
+				s := l.webSite()
 				s.ResponseHead = row.front
 				s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), RetryOn: row.retryOn})
-				l.agent("front", frontAddr, s)
+				l.serveAgent("front", frontAddr, s)
 				start := time.Now()
 				got := l.get("/")
 				took := time.Since(start).Round(time.Second)
@@ -160,14 +160,14 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 						}
 						if agents == 1 {
 							l.addPhysical("web", "p", scheme+"://"+physical)
-							l.agent("front", frontAddr, times(l.toWeb()))
+							l.serveAgent("front", frontAddr, times(l.webSite()))
 						} else {
 							l.addNode("front", frontAddr)
 							l.addNode("www1", agentAddr, "web").Interval = time.Hour // this network has no heartbeats
-							l.agent("front", frontAddr, times(l.toWeb("order www1")))
-							o := origin("web", physical)
+							l.serveAgent("front", frontAddr, times(l.webSite("order www1")))
+							o := newTestOrigin("web", physical)
 							o.URL.Scheme = scheme
-							l.agent("www1", agentAddr, times(&Site{Origins: []*Origin{o}}))
+							l.serveAgent("www1", agentAddr, times(&Site{Origins: []*Origin{o}}))
 						}
 						tr := &http.Transport{
 							Protocols: protocols, DisableCompression: true,
@@ -184,15 +184,15 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 	}
 }
 
-// sayNow writes text to the response and flushes it.
-func sayNow(w http.ResponseWriter, text string) {
+// writeAndFlush writes text to the response and flushes it.
+func writeAndFlush(w http.ResponseWriter, text string) {
 	_, _ = io.WriteString(w, text)
 	_ = http.NewResponseController(w).Flush()
 }
 
-// The pausing helper returns a request body that pauses after each part. It ends after the last
+// pausingBody returns a request body that pauses after each part. It ends after the last
 // part, or when ctx is done.
-func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
+func pausingBody(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
 	r, w := io.Pipe()
 	go func() {
 		defer w.Close()
@@ -223,18 +223,18 @@ func TestStreamsMayPause(t *testing.T) {
 	}{
 		{"an event stream", false, 0, "", func(w http.ResponseWriter, _ *http.Request) {
 			for _, event := range []string{"a", "b", "c"} {
-				sayNow(w, event)
+				writeAndFlush(w, event)
 				time.Sleep(long)
 			}
 		}, "abc"},
 		{"a long poll", false, 0, "", func(w http.ResponseWriter, _ *http.Request) {
 			time.Sleep(25 * time.Second)
-			sayNow(w, "news")
+			writeAndFlush(w, "news")
 		}, "news"},
 		{
 			"an upload beside a response that has begun", false, 9 * time.Second, strings.Repeat("x", 80),
 			func(w http.ResponseWriter, r *http.Request) {
-				sayNow(w, "got ")
+				writeAndFlush(w, "got ")
 				n, err := io.Copy(io.Discard, r.Body)
 				fmt.Fprint(w, n, err)
 			}, "got 80 <nil>",
@@ -242,7 +242,7 @@ func TestStreamsMayPause(t *testing.T) {
 		{
 			"a client that only sends, now and then", false, long, "abc",
 			func(w http.ResponseWriter, r *http.Request) {
-				sayNow(w, "got ")
+				writeAndFlush(w, "got ")
 				b, err := io.ReadAll(r.Body)
 				fmt.Fprintf(w, "%s %v", b, err)
 			}, "got abc <nil>",
@@ -252,7 +252,7 @@ func TestStreamsMayPause(t *testing.T) {
 			func(w http.ResponseWriter, r *http.Request) {
 				_, _ = r.Body.Read(make([]byte, 1))
 				for range 5 {
-					sayNow(w, "x")
+					writeAndFlush(w, "x")
 					time.Sleep(time.Minute)
 				}
 			}, "xxxxx",
@@ -269,7 +269,7 @@ func TestStreamsMayPause(t *testing.T) {
 			func(w http.ResponseWriter, r *http.Request) {
 				_, _ = r.Body.Read(make([]byte, 1))
 				time.Sleep(long)
-				sayNow(w, "event")
+				writeAndFlush(w, "event")
 			}, "event",
 		},
 	} {
@@ -277,7 +277,7 @@ func TestStreamsMayPause(t *testing.T) {
 			inStreamLab(t, tc.member, func(t *testing.T, l *lab, client *http.Transport) {
 				method, body := "GET", io.Reader(nil)
 				if tc.body != "" {
-					method, body = "POST", pausing(t.Context(), tc.pause, strings.Split(tc.body, "")...)
+					method, body = "POST", pausingBody(t.Context(), tc.pause, strings.Split(tc.body, "")...)
 				}
 				req := newRequest(t, method, "/", body)
 				if tc.grpc {

@@ -86,7 +86,9 @@ func checkSpan(t *testing.T, s Span, pairs ...string) {
 
 func traceparentOf(s Span) string { return fmt.Sprintf("00-%x-%x-01", s.TraceID, s.ID) }
 
-func receivedHeader(r reply, name string) string { return strings.Join(field(r.body, name), ",") }
+func receivedHeader(r reply, name string) string {
+	return strings.Join(echoedHeader(r.body, name), ",")
+}
 
 // TestTracingThroughAgents tests every combination of tracing settings at the client, the front and
 // the member's agent.
@@ -104,20 +106,20 @@ func TestTracingThroughAgents(t *testing.T) {
 							l.addPhysical("web", "www1", "http://"+tracedOrigin)
 						} else {
 							l.addNode("www1", "10.0.0.2:80", "web")
-							site := &Site{Origins: []*Origin{origin("web", tracedOrigin)}}
+							site := &Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}
 							if memberRatio != off {
 								member.enable(site, memberRatio)
 							}
-							l.agent("www1", "10.0.0.2:80", site)
+							l.serveAgent("www1", "10.0.0.2:80", site)
 						}
-						site := l.toWeb()
+						site := l.webSite()
 						if trusted {
 							site.Trusted = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}
 						}
 						if frontRatio != off {
 							front.enable(site, frontRatio)
 						}
-						l.agent("front", frontAddr, site)
+						l.serveAgent("front", frontAddr, site)
 
 						for _, flags := range []string{"absent", "00", "01", "invalid"} {
 							sent, hasParent := callerPrefix+flags, len(flags) == 2
@@ -193,7 +195,7 @@ func checkSpanChain(t *testing.T, spans []Span, hasCaller bool, application trac
 func (l *lab) tracedFront(site *Site) *spanLog {
 	log := new(spanLog)
 	l.addNode("front", frontAddr)
-	l.agent("front", frontAddr, log.enable(site, 1))
+	l.serveAgent("front", frontAddr, log.enable(site, 1))
 	return log
 }
 
@@ -223,7 +225,7 @@ func TestTracingRetries(t *testing.T) {
 		if text := fmt.Sprint(spans); strings.Contains(text, "secret") {
 			t.Errorf("the spans contain credentials: %s", text)
 		}
-		l.send(request("FROB", "/shop/"+strings.Repeat("x", 2000)))
+		l.send(rawRequest("FROB", "/shop/"+strings.Repeat("x", 2000)))
 		if s := log.take()[0]; s.Name != "HTTP /shop" || len(spanAttribute(s, "url.path")) != maxAttributeLen {
 			t.Errorf("a client controls the name or size of %+v", s)
 		}
@@ -233,8 +235,8 @@ func TestTracingRetries(t *testing.T) {
 func TestTracingFallbackURL(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve("10.0.1.1:80", http.HandlerFunc(echo))
-		log := l.tracedFront(l.toWeb())
-		l.see("front", []node.FarmInfo{farm("web", node.Standing{}, "", "http://10.0.1.1/sorry?key=secret")}, nil)
+		log := l.tracedFront(l.webSite())
+		l.setView("front", []node.FarmInfo{farmInfo("web", node.Standing{}, "", "http://10.0.1.1/sorry?key=secret")}, nil)
 		l.get("/")
 		checkSpan(t, log.takeExactly(t, 2)[1], "backhand.fallback=forward", "backhand.member=http://10.0.1.1/sorry")
 	})
@@ -243,10 +245,10 @@ func TestTracingFallbackURL(t *testing.T) {
 func TestTracingHedge(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var log spanLog
-		members := l.pacedFarm(2, false, log.enable(l.hedgedSite("order m0 m1"), 1))
-		l.earn(2)
+		members := l.startPacedFarm(2, false, log.enable(l.hedgedSite("order m0 m1"), 1))
+		l.fillHedgeBudget(2)
 		log.take()
-		members[0].is(forEver, 200)
+		members[0].configure(forEver, 200)
 		l.get("/")
 		spans := log.takeExactly(t, 3)
 		checkSpan(t, spans[1], "backhand.member=m0", "backhand.canceled=true", "error=")
@@ -279,10 +281,10 @@ func TestTracingForwardAuth(t *testing.T) {
 func TestTracingEndsTunnelSpanAtHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "ws", "http://"+tracedOrigin)
-		l.rawMember(tracedOrigin, upper("WebSocket"))
-		log := l.tracedFront(l.toWeb())
+		l.serveConns(tracedOrigin, upperCaseTunnel("WebSocket"))
+		log := l.tracedFront(l.webSite())
 		c := l.conn(clientAddr, frontAddr)
-		write(t, c, webSocket)
+		write(t, c, webSocketRequest)
 		r := bufio.NewReader(c)
 		if _, err := http.ReadResponse(r, nil); err != nil {
 			t.Fatal(err)
@@ -309,7 +311,7 @@ func TestTracingErrorsAfterStatus200(t *testing.T) {
 			}
 			w.Header().Set("Grpc-Status", "13")
 		}))
-		log := l.tracedFront(l.toWeb())
+		log := l.tracedFront(l.webSite())
 		l.get("/pkg.Service/Method", "Content-Type: application/grpc", "TE: trailers")
 		spans := log.takeExactly(t, 2)
 		checkSpan(t, spans[0], "error=grpc_error", "rpc.system.name=grpc")
@@ -324,10 +326,10 @@ func TestTracingErrorsAfterStatus200(t *testing.T) {
 func TestTracingConnectionQueue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var log spanLog
-		site := log.enable(l.toWeb(), 1)
+		site := log.enable(l.webSite(), 1)
 		site.Physicals = map[string]Reach{"web": {Conns: 1}}
-		l.pacedFarm(1, false, site)
-		l.steady(2, 100*time.Millisecond, "/takes/300ms")
+		l.startPacedFarm(1, false, site)
+		l.sendAtRate(2, 100*time.Millisecond, "/takes/300ms")
 		spans := log.takeExactly(t, 4)
 		slices.SortFunc(spans, func(a, b Span) int { return a.Start.Compare(b.Start) })
 		last := slices.IndexFunc(spans[2:], func(s Span) bool { return s.IsAttempt }) + 2
@@ -337,7 +339,7 @@ func TestTracingConnectionQueue(t *testing.T) {
 
 func TestTracingOverloadQueue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		own := origin("web", tracedOrigin)
+		own := newTestOrigin("web", tracedOrigin)
 		own.Meter.Configure(node.MeterOptions{Slots: 2, Protect: true}, time.Now())
 		workers := make(chan struct{}, 2)
 		l.serve(tracedOrigin, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -346,12 +348,12 @@ func TestTracingOverloadQueue(t *testing.T) {
 			<-workers
 		}))
 		log := l.tracedFront(&Site{Origins: []*Origin{own}})
-		l.steady(150, 101*time.Millisecond, "/")
+		l.sendAtRate(150, 101*time.Millisecond, "/")
 		isQueued := func(s Span) bool { return s.IsAttempt && spanAttribute(s, "backhand.queue.overload_ms") != "0" }
 		if slices.ContainsFunc(log.take(), isQueued) {
 			t.Error("a request was queued at an idle origin")
 		}
-		l.steady(200, 21*time.Millisecond, "/")
+		l.sendAtRate(200, 21*time.Millisecond, "/")
 		if !slices.ContainsFunc(log.take(), isQueued) {
 			t.Error("no span shows the overload queue")
 		}
@@ -377,10 +379,10 @@ func TestTracingSkipsOwnRequests(t *testing.T) {
 		var member spanLog
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
-		site := l.toWeb()
-		site.StatusPath, site.Status = "/backhand/", named("status")
+		site := l.webSite()
+		site.StatusPath, site.Status = "/backhand/", respondWithName("status")
 		front := l.tracedFront(site)
-		l.agent("www1", "10.0.0.2:80", member.enable(&Site{Origins: []*Origin{origin("web", tracedOrigin)}}, 1))
+		l.serveAgent("www1", "10.0.0.2:80", member.enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		l.get("/backhand/ready", "Traceparent: "+callerPrefix+"01")
 		l.get("/", "User-Agent: "+checkUserAgent)
 		if err := l.handler["front"].Probe(t.Context(), l.snapshot("front").Farm("web").Candidates[0]); err != nil {
@@ -398,7 +400,7 @@ func TestRouteRemovesTraceparentBehindHop(t *testing.T) {
 		l.tracedFront(&Site{Routes: l.routes(Route{
 			Farm: "web", Chain: l.chain(), Rules: Rules{RequestFields: []Field{{Name: "traceparent"}}},
 		})})
-		l.agent("www1", "10.0.0.2:80", new(spanLog).enable(&Site{Origins: []*Origin{origin("web", tracedOrigin)}}, 1))
+		l.serveAgent("www1", "10.0.0.2:80", new(spanLog).enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		if res := l.get("/"); res.StatusCode != 200 || receivedHeader(res, "Traceparent") != "" {
 			t.Errorf("got %d %q", res.StatusCode, res.body)
 		}
@@ -415,7 +417,7 @@ func TestUnsampledRequestAllocatesNothing(t *testing.T) {
 			_, _ = c.Write(response)
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -432,7 +434,7 @@ func TestUnsampledRequestAllocatesNothing(t *testing.T) {
 	wg.Go(func() { _ = srv.Serve(ln) })
 	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 
-	p := newPlainClient(t, ln.Addr().String())
+	p := newBenchClient(t, ln.Addr().String())
 	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	for _, lines := range []string{"", "Traceparent: " + callerPrefix + "01\r\nTracestate: a=1\r\n"} {

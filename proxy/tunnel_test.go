@@ -17,9 +17,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The upper helper returns a member that accepts an upgrade to the given protocol and then echoes
+// upperCaseTunnel returns a member that accepts an upgrade to the given protocol and then echoes
 // every line in upper case.
-func upper(protocol string) func(int, net.Conn, *bufio.Reader) {
+func upperCaseTunnel(protocol string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)
 		if err != nil {
@@ -47,7 +47,7 @@ func readLine(t *testing.T, r *bufio.Reader, want string) {
 	}
 }
 
-const webSocket = "GET /chat HTTP/1.1\r\nHost: x\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n"
+const webSocketRequest = "GET /chat HTTP/1.1\r\nHost: x\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
 // An upgrade succeeds through two agents, even if the first member tried is dead. The upgraded
 // connection survives a reload, and Drain waits for it to close.
@@ -56,13 +56,13 @@ func TestUpgrade(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("dead", deadAddr, "web")
 		l.addNode("www1", "10.0.0.2:80", "web")
-		front := l.agent("front", frontAddr, l.toWeb("order dead www1"))
-		own := origin("web", "127.0.0.1:8080")
-		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
-		l.rawMember("127.0.0.1:8080", upper("WebSocket"))
+		front := l.serveAgent("front", frontAddr, l.webSite("order dead www1"))
+		own := newTestOrigin("web", "127.0.0.1:8080")
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+		l.serveConns("127.0.0.1:8080", upperCaseTunnel("WebSocket"))
 		c := l.conn(clientAddr, frontAddr)
 		// The client sends data before it receives the 101.
-		go func() { _, _ = io.WriteString(c, webSocket+"early\n") }()
+		go func() { _, _ = io.WriteString(c, webSocketRequest+"early\n") }()
 		r := bufio.NewReader(c)
 		res, err := http.ReadResponse(r, nil)
 		if err != nil || res.StatusCode != 101 || res.Header.Get("Upgrade") != "WebSocket" || res.Header.Get("Backhand-Load") != "" {
@@ -74,7 +74,7 @@ func TestUpgrade(t *testing.T) {
 		readLine(t, r, "ONE")
 
 		live := l.liveOf("web", "www1")
-		if live.Outstanding() != 0 || live.Chosen() != 1 || front.InFlight() != 1 || l.outcomes() != 0 {
+		if live.Outstanding() != 0 || live.Chosen() != 1 || front.InFlight() != 1 || l.outcomeCount() != 0 {
 			t.Errorf("while it lasts: outstanding %d, chosen %d, in flight %d", live.Outstanding(), live.Chosen(), front.InFlight())
 		}
 		time.Sleep(time.Second)
@@ -82,7 +82,7 @@ func TestUpgrade(t *testing.T) {
 		if own.Meter.Read(&m, time.Now()); m.InFlight != 0 || m.Completions != 1 {
 			t.Errorf("unexpected meter reading at the member: %+v", m)
 		}
-		next := l.toWeb("order nobody")
+		next := l.webSite("order nobody")
 		next.Connect = time.Minute
 		front.SetSite(next)
 		write(t, c, "two\n")
@@ -112,17 +112,17 @@ func TestDisallowedUpgrades(t *testing.T) {
 		status                  int
 		body                    string
 	}{
-		{"WebSocket", webSocket, "websocket", 101, ""},
-		{"another protocol than was asked for", webSocket, "h2c", 502, "invalid HTTP response"},
-		{"h2c", strings.Replace(webSocket, "websocket", "h2c", 1), "h2c", 200, "no switch"},
-		{"one of several", strings.Replace(webSocket, "websocket", "websocket, h2c", 1), "h2c", 200, "no switch"},
-		{"not named in Connection", strings.Replace(webSocket, ", Upgrade", "", 1), "websocket", 200, "no switch"},
-		{"HTTP/1.0", strings.Replace(webSocket, "1.1", "1.0", 1), "websocket", 200, "no switch"},
+		{"WebSocket", webSocketRequest, "websocket", 101, ""},
+		{"another protocol than was asked for", webSocketRequest, "h2c", 502, "invalid HTTP response"},
+		{"h2c", strings.Replace(webSocketRequest, "websocket", "h2c", 1), "h2c", 200, "no switch"},
+		{"one of several", strings.Replace(webSocketRequest, "websocket", "websocket, h2c", 1), "h2c", 200, "no switch"},
+		{"not named in Connection", strings.Replace(webSocketRequest, ", Upgrade", "", 1), "websocket", 200, "no switch"},
+		{"HTTP/1.0", strings.Replace(webSocketRequest, "1.1", "1.0", 1), "websocket", 200, "no switch"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
-			l.rawMember("127.0.0.1:8080", upper(tc.protocol))
-			l.agent("front", frontAddr, l.toWeb())
+			l.serveConns("127.0.0.1:8080", upperCaseTunnel(tc.protocol))
+			l.serveAgent("front", frontAddr, l.webSite())
 			c := l.conn(clientAddr, frontAddr)
 			go func() { _, _ = io.WriteString(c, tc.request) }()
 			res, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -143,10 +143,10 @@ func TestDisallowedUpgrades(t *testing.T) {
 	}
 }
 
-// The switching helper returns a member that accepts any upgrade, unless the path tells it to
+// upgradingMember returns a member that accepts any upgrade, unless the path tells it to
 // refuse, and then echoes each line in upper case. It fails the test if data follows the request
 // before it has responded.
-func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
+func upgradingMember(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
 			req, err := http.ReadRequest(r)
@@ -187,16 +187,16 @@ func inUpgradeLab(t *testing.T, member func(int, net.Conn, *bufio.Reader), f fun
 	for _, agents := range []int{1, 2} {
 		t.Run(fmt.Sprint(agents, " agents"), func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.rawMember(ownAddr, member)
-				site := &Site{Origins: []*Origin{origin("web", ownAddr)}, Protocols: protocols}
+				l.serveConns(localOriginAddr, member)
+				site := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Protocols: protocols}
 				if agents == 2 {
 					l.addNode("front", frontAddr)
 					l.addNode("www1", "10.0.0.2:80", "web").Interval = time.Hour
-					l.agent("www1", "10.0.0.2:80", site)
-					site = l.toWeb("order www1")
+					l.serveAgent("www1", "10.0.0.2:80", site)
+					site = l.webSite("order www1")
 					site.Protocols = protocols
 				}
-				l.agent("front", frontAddr, site)
+				l.serveAgent("front", frontAddr, site)
 				c := l.conn(clientAddr, frontAddr)
 				f(t, c, bufio.NewReader(c))
 				synctest.Wait()
@@ -205,7 +205,7 @@ func inUpgradeLab(t *testing.T, member func(int, net.Conn, *bufio.Reader), f fun
 	}
 }
 
-func upgrade(method, path, protocol string, more ...string) string {
+func upgradeRequest(method, path, protocol string, more ...string) string {
 	return fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s\r\n", method, path, protocol, strings.Join(more, ""))
 }
 
@@ -214,18 +214,18 @@ func upgrade(method, path, protocol string, more ...string) string {
 func TestUpgradesOfAnyMethod(t *testing.T) {
 	long := strings.Repeat("x", 200_000)
 	for _, tc := range []struct{ what, request, said string }{
-		{"docker exec", upgrade("POST", "/exec/1/start", "tcp", "Content-Length: 15\r\n") + `{"Detach":true}`, "POST with 15 bytes for tcp"},
-		{"docker attach", upgrade("POST", "/containers/1/attach", "tcp"), "POST with 0 bytes for tcp"},
-		{"kubectl exec", upgrade("POST", "/exec", "SPDY/3.1", "Content-Length: 0\r\n"), "POST with 0 bytes for SPDY/3.1"},
-		{"Tailscale", upgrade("POST", "/ts2021", "tailscale-control-protocol"), "POST with 0 bytes for tailscale-control-protocol"},
-		{"a chunked body", upgrade("PUT", "/", "tcp", "Transfer-Encoding: chunked\r\n") + "2\r\nhi\r\n0\r\n\r\n", "PUT with 2 bytes for tcp"},
-		{"a long body", upgrade("POST", "/", "tcp", "Content-Length: 200000\r\n") + long, "POST with 200000 bytes for tcp"},
-		{"a long chunked body", upgrade("POST", "/", "tcp", "Transfer-Encoding: chunked\r\n") + "30d40\r\n" + long + "\r\n0\r\n\r\n", "POST with 200000 bytes for tcp"},
-		{"a body that is asked for", upgrade("POST", "/", "tcp", "Content-Length: 2\r\nExpect: 100-continue\r\n") + "hi", "POST with 2 bytes for tcp"},
-		{"a GET with a body", upgrade("GET", "/", "websocket", "Content-Length: 2\r\n") + "hi", "GET with 2 bytes for websocket"},
+		{"docker exec", upgradeRequest("POST", "/exec/1/start", "tcp", "Content-Length: 15\r\n") + `{"Detach":true}`, "POST with 15 bytes for tcp"},
+		{"docker attach", upgradeRequest("POST", "/containers/1/attach", "tcp"), "POST with 0 bytes for tcp"},
+		{"kubectl exec", upgradeRequest("POST", "/exec", "SPDY/3.1", "Content-Length: 0\r\n"), "POST with 0 bytes for SPDY/3.1"},
+		{"Tailscale", upgradeRequest("POST", "/ts2021", "tailscale-control-protocol"), "POST with 0 bytes for tailscale-control-protocol"},
+		{"a chunked body", upgradeRequest("PUT", "/", "tcp", "Transfer-Encoding: chunked\r\n") + "2\r\nhi\r\n0\r\n\r\n", "PUT with 2 bytes for tcp"},
+		{"a long body", upgradeRequest("POST", "/", "tcp", "Content-Length: 200000\r\n") + long, "POST with 200000 bytes for tcp"},
+		{"a long chunked body", upgradeRequest("POST", "/", "tcp", "Transfer-Encoding: chunked\r\n") + "30d40\r\n" + long + "\r\n0\r\n\r\n", "POST with 200000 bytes for tcp"},
+		{"a body that is asked for", upgradeRequest("POST", "/", "tcp", "Content-Length: 2\r\nExpect: 100-continue\r\n") + "hi", "POST with 2 bytes for tcp"},
+		{"a GET with a body", upgradeRequest("GET", "/", "websocket", "Content-Length: 2\r\n") + "hi", "GET with 2 bytes for websocket"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
-			inUpgradeLab(t, switching(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
+			inUpgradeLab(t, upgradingMember(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
 				go func() { _, _ = io.WriteString(c, tc.request+"early\n") }()
 				res, err := http.ReadResponse(r, nil)
 				if err != nil || res.StatusCode != 101 || res.Header.Get("Content-Type") != "application/vnd.docker.raw-stream" {
@@ -244,9 +244,9 @@ func TestUpgradesOfAnyMethod(t *testing.T) {
 // If a member declines an upgrade, its response is forwarded normally, and the client's further
 // data is parsed as the next request.
 func TestUpgradeThatIsRefused(t *testing.T) {
-	inUpgradeLab(t, switching(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
-		first := upgrade("POST", "/refused", "tcp", "Content-Length: 2\r\n") + "hi"
-		other := upgrade("PUT", "/", "not-listed") // this Upgrade header is not forwarded
+	inUpgradeLab(t, upgradingMember(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
+		first := upgradeRequest("POST", "/refused", "tcp", "Content-Length: 2\r\n") + "hi"
+		other := upgradeRequest("PUT", "/", "not-listed") // this Upgrade header is not forwarded
 		go func() { _, _ = io.WriteString(c, first+other+"DELETE /next HTTP/1.1\r\nHost: x\r\n\r\n") }()
 		for _, want := range []string{"POST with 2 bytes for tcp", "PUT with 0 bytes for ", "DELETE with 0 bytes for "} {
 			res, err := http.ReadResponse(r, nil)
@@ -274,7 +274,7 @@ func TestUpgradeWithinTheBody(t *testing.T) {
 		fmt.Fprintf(c, "%s %v %s", body, err, line)
 	}
 	inUpgradeLab(t, member, func(t *testing.T, c net.Conn, r *bufio.Reader) {
-		write(t, c, upgrade("POST", "/", "tcp", "Transfer-Encoding: chunked\r\n")+"1\r\na\r\n")
+		write(t, c, upgradeRequest("POST", "/", "tcp", "Transfer-Encoding: chunked\r\n")+"1\r\na\r\n")
 		if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
 			t.Fatalf("got %+v, %v", res, err)
 		}

@@ -23,18 +23,19 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// The remote type is a test cluster whose members run in separate network namespaces. The farm
+// namespaceLab is a test cluster whose members run in separate network namespaces. The farm
 // "farmN" tries member N first, and then a spare member that is always healthy.
-type remote struct {
+type namespaceLab struct {
 	lab   *hosts.Lab
 	front *httptest.Server
 }
 
-// newRemote starts a front, one member for each handler, and a spare member that is always healthy.
-func newRemote(t *testing.T, members ...http.HandlerFunc) *remote {
+// newNamespaceLab starts a front, one member for each handler, and a spare member that is always
+// healthy.
+func newNamespaceLab(t *testing.T, members ...http.HandlerFunc) *namespaceLab {
 	hosts.Need(t, "root", "ip", "nft")
-	r := &remote{lab: hosts.New(t, len(members)+2)}
-	members = append(members, named("the other"))
+	r := &namespaceLab{lab: hosts.New(t, len(members)+2)}
+	members = append(members, respondWithName("the other"))
 	parts := node.Parts{Taken: time.Now(), Live: node.NewLiveSet()}
 	url := func(i int) string { return "http://" + netip.AddrPortFrom(r.lab.Host(i).Addr, 8080).String() }
 	var routes []Route
@@ -77,7 +78,7 @@ func newRemote(t *testing.T, members ...http.HandlerFunc) *remote {
 	return r
 }
 
-func (r *remote) ask(method, farm string, body io.Reader) (answer string, took time.Duration) {
+func (r *namespaceLab) send(method, farm string, body io.Reader) (answer string, took time.Duration) {
 	begun := time.Now()
 	req, err := http.NewRequest(method, r.front.URL+"/"+farm, body)
 	if err != nil {
@@ -96,7 +97,7 @@ func (r *remote) ask(method, farm string, body io.Reader) (answer string, took t
 }
 
 // upgrade opens an upgraded connection to the farm, checks that it echoes data, and returns it.
-func (r *remote) upgrade(t *testing.T, farm string) net.Conn {
+func (r *namespaceLab) upgrade(t *testing.T, farm string) net.Conn {
 	c, err := net.Dial("tcp", strings.TrimPrefix(r.front.URL, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -142,12 +143,12 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 		_ = c.Close()
 	}
 	lossy := func(w http.ResponseWriter, req *http.Request) { begun <- "lossy"; busy(w, req) }
-	r := newRemote(t, busy, stuck, stream, thinks, named("one"), lossy, tunnel)
+	r := newNamespaceLab(t, busy, stuck, stream, thinks, respondWithName("one"), lossy, tunnel)
 	body := func() io.Reader { return strings.NewReader(strings.Repeat("x", upload)) }
 	var all sync.WaitGroup
 	check := func(what, method, farm string, body io.Reader, want string, within time.Duration) {
 		all.Go(func() {
-			if got, took := r.ask(method, farm, body); !strings.HasPrefix(got, want) || took > within {
+			if got, took := r.send(method, farm, body); !strings.HasPrefix(got, want) || took > within {
 				t.Errorf("%s: got %q after %v, want %q within %v", what, got, took, want, within)
 			} else {
 				t.Logf("%s: %q after %v", what, got, took)
@@ -164,7 +165,7 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	if out, err := r.lab.Host(7).Command(t.Context(), "nft", tenth).CombinedOutput(); err != nil {
 		t.Errorf("nft: %v: %s", err, out)
 	}
-	if got, _ := r.ask("GET", "farm5", nil); got != "200 one" { // so that there is a connection
+	if got, _ := r.send("GET", "farm5", nil); got != "200 one" { // so that there is a connection
 		t.Errorf("got %q", got)
 	}
 	check("the host is gone while its server reads nothing of an upload", "POST", "farm2", body(), "504", 20*time.Second)

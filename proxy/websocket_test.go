@@ -23,8 +23,8 @@ import (
 	"backhand/proxy"
 )
 
-// talker is one end of a WebSocket connection. It abstracts over the coder and gorilla libraries.
-type talker interface {
+// wsConn is one end of a WebSocket connection. It abstracts over the coder and gorilla libraries.
+type wsConn interface {
 	// writeMessage sends one message, split into the given number of fragments.
 	writeMessage(text bool, message []byte, fragments int) error
 	readMessage() (text bool, message []byte, err error)
@@ -36,12 +36,12 @@ type talker interface {
 	abort()
 }
 
-type coderTalker struct {
+type coderConn struct {
 	ctx context.Context
 	c   *coder.Conn
 }
 
-func (t *coderTalker) writeMessage(text bool, message []byte, fragments int) error {
+func (t *coderConn) writeMessage(text bool, message []byte, fragments int) error {
 	kind := coder.MessageBinary
 	if text {
 		kind = coder.MessageText
@@ -50,20 +50,20 @@ func (t *coderTalker) writeMessage(text bool, message []byte, fragments int) err
 	if err != nil {
 		return err
 	}
-	return inFragments(w, message, fragments)
+	return writeFragments(w, message, fragments)
 }
 
-func (t *coderTalker) readMessage() (bool, []byte, error) {
+func (t *coderConn) readMessage() (bool, []byte, error) {
 	kind, b, err := t.c.Read(t.ctx)
 	return kind == coder.MessageText, b, err
 }
 
-func (t *coderTalker) writeClose(code int, reason string) error {
+func (t *coderConn) writeClose(code int, reason string) error {
 	return t.c.Close(coder.StatusCode(code), reason)
 }
-func (t *coderTalker) abort() { _ = t.c.CloseNow() }
+func (t *coderConn) abort() { _ = t.c.CloseNow() }
 
-func (t *coderTalker) closed(err error) (int, string) {
+func (t *coderConn) closed(err error) (int, string) {
 	e, ok := errors.AsType[coder.CloseError](err)
 	if !ok {
 		return 0, fmt.Sprint(err)
@@ -71,9 +71,9 @@ func (t *coderTalker) closed(err error) (int, string) {
 	return int(e.Code), e.Reason
 }
 
-type gorillaTalker struct{ c *gorilla.Conn }
+type gorillaConn struct{ c *gorilla.Conn }
 
-func (t *gorillaTalker) writeMessage(text bool, message []byte, fragments int) error {
+func (t *gorillaConn) writeMessage(text bool, message []byte, fragments int) error {
 	kind := gorilla.BinaryMessage
 	if text {
 		kind = gorilla.TextMessage
@@ -82,20 +82,20 @@ func (t *gorillaTalker) writeMessage(text bool, message []byte, fragments int) e
 	if err != nil {
 		return err
 	}
-	return inFragments(w, message, fragments)
+	return writeFragments(w, message, fragments)
 }
 
-func (t *gorillaTalker) readMessage() (bool, []byte, error) {
+func (t *gorillaConn) readMessage() (bool, []byte, error) {
 	kind, b, err := t.c.ReadMessage()
 	return kind == gorilla.TextMessage, b, err
 }
 
-func (t *gorillaTalker) writeClose(code int, reason string) error {
-	return t.c.WriteControl(gorilla.CloseMessage, gorilla.FormatCloseMessage(code, reason), time.Now().Add(patience))
+func (t *gorillaConn) writeClose(code int, reason string) error {
+	return t.c.WriteControl(gorilla.CloseMessage, gorilla.FormatCloseMessage(code, reason), time.Now().Add(stepTimeout))
 }
-func (t *gorillaTalker) abort() { _ = t.c.Close() }
+func (t *gorillaConn) abort() { _ = t.c.Close() }
 
-func (t *gorillaTalker) closed(err error) (int, string) {
+func (t *gorillaConn) closed(err error) (int, string) {
 	e, ok := errors.AsType[*gorilla.CloseError](err)
 	if !ok {
 		return 0, fmt.Sprint(err)
@@ -103,9 +103,9 @@ func (t *gorillaTalker) closed(err error) (int, string) {
 	return e.Code, e.Text
 }
 
-// inFragments writes a message in n pieces. Both WebSocket libraries send a fragment whenever their
-// write buffer overflows.
-func inFragments(w io.WriteCloser, message []byte, n int) error {
+// writeFragments writes a message in n pieces. Both WebSocket libraries send a fragment whenever
+// their write buffer overflows.
+func writeFragments(w io.WriteCloser, message []byte, n int) error {
 	for i := range n {
 		if _, err := w.Write(message[i*len(message)/n : (i+1)*len(message)/n]); err != nil {
 			return err
@@ -114,11 +114,11 @@ func inFragments(w io.WriteCloser, message []byte, n int) error {
 	return w.Close()
 }
 
-const most = 4 << 20 // bytes of a message
+const maxWSMessage = 4 << 20 // bytes of a message
 
-// The servers map has a WebSocket server for each library. Each server echoes all messages and the
+// wsServers has a WebSocket server for each library. Each server echoes all messages and the
 // close frame.
-var servers = map[string]func(t *testing.T) http.HandlerFunc{
+var wsServers = map[string]func(t *testing.T) http.HandlerFunc{
 	"coder": func(t *testing.T) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			c, err := coder.Accept(w, r, &coder.AcceptOptions{Subprotocols: []string{"echo"}})
@@ -126,8 +126,8 @@ var servers = map[string]func(t *testing.T) http.HandlerFunc{
 				t.Errorf("coder's server: %v", err)
 				return
 			}
-			c.SetReadLimit(most)
-			echoAll(&coderTalker{r.Context(), c})
+			c.SetReadLimit(maxWSMessage)
+			echoAll(&coderConn{r.Context(), c})
 		}
 	},
 	"gorilla": func(t *testing.T) http.HandlerFunc {
@@ -138,12 +138,12 @@ var servers = map[string]func(t *testing.T) http.HandlerFunc{
 				t.Errorf("gorilla's server: %v", err)
 				return
 			}
-			echoAll(&gorillaTalker{c})
+			echoAll(&gorillaConn{c})
 		}
 	},
 }
 
-func echoAll(t talker) {
+func echoAll(t wsConn) {
 	defer t.abort()
 	for {
 		text, b, err := t.readMessage()
@@ -156,45 +156,45 @@ func echoAll(t talker) {
 	}
 }
 
-// talkFor is the time limit for one WebSocket connection in a test. It is generous, to allow for a
-// busy machine.
-const talkFor = 2 * time.Minute
+// wsTimeout is the time limit for one WebSocket connection in a test. It is generous, to allow for
+// a busy machine.
+const wsTimeout = 2 * time.Minute
 
-// The clients map has a function for each WebSocket library that connects through the front.
-var clients = map[string]func(t *testing.T, front string) talker{
-	"coder": func(t *testing.T, front string) talker {
+// wsClients has a function for each WebSocket library that connects through the front.
+var wsClients = map[string]func(t *testing.T, front string) wsConn{
+	"coder": func(t *testing.T, front string) wsConn {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), talkFor)
+		ctx, cancel := context.WithTimeout(t.Context(), wsTimeout)
 		t.Cleanup(cancel)
 		c, _, err := coder.Dial(ctx, "ws://"+front+"/chat", &coder.DialOptions{Subprotocols: []string{"echo"}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.SetReadLimit(most)
+		c.SetReadLimit(maxWSMessage)
 		if c.Subprotocol() != "echo" {
 			t.Errorf("the subprotocol is %q", c.Subprotocol())
 		}
 		t.Cleanup(func() { _ = c.CloseNow() })
-		return &coderTalker{ctx, c}
+		return &coderConn{ctx, c}
 	},
-	"gorilla": func(t *testing.T, front string) talker {
+	"gorilla": func(t *testing.T, front string) wsConn {
 		t.Helper()
-		d := gorilla.Dialer{Subprotocols: []string{"echo"}, EnableCompression: true, HandshakeTimeout: patience}
+		d := gorilla.Dialer{Subprotocols: []string{"echo"}, EnableCompression: true, HandshakeTimeout: stepTimeout}
 		c, _, err := d.Dial("ws://"+front+"/chat", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(talkFor))
+		_ = c.SetReadDeadline(time.Now().Add(wsTimeout))
 		if c.Subprotocol() != "echo" {
 			t.Errorf("the subprotocol is %q", c.Subprotocol())
 		}
 		t.Cleanup(func() { _ = c.Close() })
-		return &gorillaTalker{c}
+		return &gorillaConn{c}
 	},
 }
 
-// frontOf starts a net/http server with the given handler, and a front that forwards to it.
-func frontOf(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, string) {
+// startFrontFor starts a net/http server with the given handler, and a front that forwards to it.
+func startFrontFor(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, string) {
 	t.Helper()
 	srv := httptest.NewServer(origin)
 	t.Cleanup(srv.Close)
@@ -206,11 +206,11 @@ func frontOf(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, st
 // Fragmented messages of all sizes and the closing handshake pass unchanged, for each pair of
 // libraries.
 func TestWebSocket(t *testing.T) {
-	for server, handler := range servers {
-		for client, dial := range clients {
+	for server, handler := range wsServers {
+		for client, dial := range wsClients {
 			t.Run(client+" to "+server, func(t *testing.T) {
 				t.Parallel()
-				h, s, front := frontOf(t, handler(t))
+				h, s, front := startFrontFor(t, handler(t))
 				c := dial(t, front)
 				random := rand.New(rand.NewPCG(1, 2))
 				for i, size := range []int{0, 1, 125, 126, 4095, 65535, 65536, 1 << 20} {
@@ -230,15 +230,15 @@ func TestWebSocket(t *testing.T) {
 					again.Connect = time.Duration(i+1) * time.Second
 					h.SetSite(&again) // a reload must not close the WebSocket
 				}
-				sayGoodbye(t, c)
+				checkCloseHandshake(t, c)
 			})
 		}
 	}
 }
 
-func sayGoodbye(t *testing.T, c talker) {
+func checkCloseHandshake(t *testing.T, c wsConn) {
 	t.Helper()
-	if g, ok := c.(*gorillaTalker); ok {
+	if g, ok := c.(*gorillaConn); ok {
 		if err := g.writeClose(4001, "that was all"); err != nil {
 			t.Fatal(err)
 		}
@@ -256,10 +256,10 @@ func sayGoodbye(t *testing.T, c talker) {
 // The client must notice when the origin ends a WebSocket, whether with a close frame or by
 // dropping the connection.
 func TestWebSocketEndsWithTheOrigin(t *testing.T) {
-	for client, dial := range clients {
+	for client, dial := range wsClients {
 		t.Run(client, func(t *testing.T) {
 			t.Parallel()
-			_, _, front := frontOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _, front := startFrontFor(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				c, err := coder.Accept(w, r, &coder.AcceptOptions{Subprotocols: []string{"echo"}})
 				if err != nil {
 					t.Error(err)
@@ -292,7 +292,7 @@ func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 
 // If the origin rejects a WebSocket handshake, the client receives the origin's response.
 func TestWebSocketRefused(t *testing.T) {
-	_, _, front := frontOf(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	_, _, front := startFrontFor(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not you", http.StatusForbidden)
 	}))
 	_, res, err := coder.Dial(t.Context(), "ws://"+front+"/chat", nil)
@@ -310,10 +310,10 @@ func TestWebSocketRefused(t *testing.T) {
 
 // Messages of many concurrent WebSocket connections must not be mixed up.
 func TestManyWebSockets(t *testing.T) {
-	_, _, front := frontOf(t, servers["gorilla"](t))
+	_, _, front := startFrontFor(t, wsServers["gorilla"](t))
 	var all sync.WaitGroup
 	for i := range 20 {
-		c := clients[[]string{"coder", "gorilla"}[i%2]](t, front)
+		c := wsClients[[]string{"coder", "gorilla"}[i%2]](t, front)
 		all.Go(func() {
 			for j := range 100 {
 				message := strings.Repeat(fmt.Sprintf("%d of %d;", j, i), 1+j*j%97)
@@ -331,8 +331,8 @@ func TestManyWebSockets(t *testing.T) {
 	all.Wait()
 }
 
-// frame encodes one WebSocket frame as a server sends it (RFC 6455, section 5.2).
-func frame(opcode byte, last bool, payload string) string {
+// wsFrame encodes one WebSocket frame as a server sends it (RFC 6455, section 5.2).
+func wsFrame(opcode byte, last bool, payload string) string {
 	if last {
 		opcode |= 0x80
 	}
@@ -348,12 +348,12 @@ func frame(opcode byte, last bool, payload string) string {
 func TestWebSocketFramesAfter101(t *testing.T) {
 	const text, more, ping = 1, 0, 9
 	long := strings.Repeat("long ", 200)
-	frames := frame(text, true, "hello") + frame(text, false, "a ") + frame(ping, true, "still there?") + frame(more, false, "message ") +
-		frame(more, true, "in parts")
-	for client, dial := range clients {
+	frames := wsFrame(text, true, "hello") + wsFrame(text, false, "a ") + wsFrame(ping, true, "still there?") + wsFrame(more, false, "message ") +
+		wsFrame(more, true, "in parts")
+	for client, dial := range wsClients {
 		t.Run(client, func(t *testing.T) {
 			t.Parallel()
-			_, _, front := frontOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _, front := startFrontFor(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				c, brw, err := http.NewResponseController(w).Hijack()
 				if err != nil {
 					t.Error(err)
@@ -363,7 +363,7 @@ func TestWebSocketFramesAfter101(t *testing.T) {
 				_, _ = brw.WriteString("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
 					"Sec-WebSocket-Protocol: echo\r\nSec-WebSocket-Accept: " + acceptKey(r.Header.Get("Sec-WebSocket-Key")) + "\r\n\r\n" + frames)
 				_ = brw.Flush()
-				for _, b := range []byte(frame(text, true, long)) {
+				for _, b := range []byte(wsFrame(text, true, long)) {
 					_, _ = c.Write([]byte{b})
 				}
 				_, _ = io.Copy(io.Discard, brw)

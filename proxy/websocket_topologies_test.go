@@ -19,19 +19,20 @@ import (
 	"backhand/proxy"
 )
 
-// serverAt runs a net/http server with the handler h until the test ends, and returns its URL.
-func serverAt(t *testing.T, h http.Handler) *url.URL {
+// startHTTPServer runs a net/http server with the handler h until the test ends, and returns its
+// URL.
+func startHTTPServer(t *testing.T, h http.Handler) *url.URL {
 	t.Helper()
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
 	return &url.URL{Scheme: "http", Host: srv.Listener.Addr().String()}
 }
 
-// secureClients has a function for each WebSocket library that connects over TLS (wss).
-var secureClients = map[string]func(t *testing.T, front string, cfg *tls.Config) talker{
-	"coder": func(t *testing.T, front string, cfg *tls.Config) talker {
+// wssClients has a function for each WebSocket library that connects over TLS (wss).
+var wssClients = map[string]func(t *testing.T, front string, cfg *tls.Config) wsConn{
+	"coder": func(t *testing.T, front string, cfg *tls.Config) wsConn {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), talkFor)
+		ctx, cancel := context.WithTimeout(t.Context(), wsTimeout)
 		t.Cleanup(cancel)
 		tr := &http.Transport{TLSClientConfig: cfg}
 		t.Cleanup(tr.CloseIdleConnections)
@@ -39,46 +40,46 @@ var secureClients = map[string]func(t *testing.T, front string, cfg *tls.Config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.SetReadLimit(most)
+		c.SetReadLimit(maxWSMessage)
 		t.Cleanup(func() { _ = c.CloseNow() })
-		return &coderTalker{ctx, c}
+		return &coderConn{ctx, c}
 	},
-	"gorilla": func(t *testing.T, front string, cfg *tls.Config) talker {
+	"gorilla": func(t *testing.T, front string, cfg *tls.Config) wsConn {
 		t.Helper()
-		d := gorilla.Dialer{TLSClientConfig: cfg, HandshakeTimeout: patience}
+		d := gorilla.Dialer{TLSClientConfig: cfg, HandshakeTimeout: stepTimeout}
 		c, _, err := d.Dial("wss://"+front+"/chat", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(talkFor))
+		_ = c.SetReadDeadline(time.Now().Add(wsTimeout))
 		t.Cleanup(func() { _ = c.Close() })
-		return &gorillaTalker{c}
+		return &gorillaConn{c}
 	},
 }
 
 // Fragmented messages and the closing handshake pass through one or two agents, with and without
 // TLS.
 func TestWebSocketTopologies(t *testing.T) {
-	for way, start := range ways {
-		for server, handler := range servers {
+	for way, start := range topologies {
+		for server, handler := range wsServers {
 			t.Run(way+", "+server, func(t *testing.T) {
 				t.Parallel()
-				at := serverAt(t, handler(t))
+				at := startHTTPServer(t, handler(t))
 				front := start(t, at, proxy.ServerConfig{})
-				for client, dial := range clients {
-					t.Run(client, func(t *testing.T) { talkAndLeave(t, dial(t, front)) })
+				for client, dial := range wsClients {
+					t.Run(client, func(t *testing.T) { echoAndClose(t, dial(t, front)) })
 				}
 				cfg, trust := testTLS(t)
 				front = start(t, at, proxy.ServerConfig{TLS: cfg})
-				for client, dial := range secureClients {
-					t.Run(client+" over TLS", func(t *testing.T) { talkAndLeave(t, dial(t, front, trust)) })
+				for client, dial := range wssClients {
+					t.Run(client+" over TLS", func(t *testing.T) { echoAndClose(t, dial(t, front, trust)) })
 				}
 			})
 		}
 	}
 }
 
-func talkAndLeave(t *testing.T, c talker) {
+func echoAndClose(t *testing.T, c wsConn) {
 	t.Helper()
 	for _, size := range []int{0, 5, 70_000, 1 << 20} {
 		for _, fragments := range []int{1, 7} {
@@ -91,13 +92,13 @@ func talkAndLeave(t *testing.T, c talker) {
 			}
 		}
 	}
-	sayGoodbye(t, c)
+	checkCloseHandshake(t, c)
 }
 
 // Data that a client or server sends in the same write as its handshake must arrive. Data sent just
 // before a half-close must arrive too.
 func TestBytesAfterTheHandshake(t *testing.T) {
-	for way, start := range ways {
+	for way, start := range topologies {
 		for _, secure := range []bool{false, true} {
 			name := way
 			if secure {
@@ -105,7 +106,7 @@ func TestBytesAfterTheHandshake(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				at := serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				at := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					c, brw, err := http.NewResponseController(w).Hijack()
 					if err != nil {
 						t.Error(err)
@@ -128,7 +129,7 @@ func TestBytesAfterTheHandshake(t *testing.T) {
 					nc = tls.Client(nc, trust)
 				}
 				defer nc.Close()
-				_ = nc.SetDeadline(time.Now().Add(patience))
+				_ = nc.SetDeadline(time.Now().Add(stepTimeout))
 				_, _ = io.WriteString(nc, "GET /chat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nfrom the client;")
 				r := bufio.NewReader(nc)
 				res, err := http.ReadResponse(r, nil)

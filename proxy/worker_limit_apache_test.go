@@ -27,7 +27,7 @@ func TestApachePreforkServesMoreClientsThanWorkers(t *testing.T) {
 		Workers: 4, Config: "StartServers 4\nKeepAliveTimeout 3600\nMaxKeepAliveRequests 0\n",
 		Pages: map[string]string{"index.php": `<?php usleep(100000); header("Content-Length: 0");`},
 	})
-	own := ownOrigin(mustParse(t, apache.URL()))
+	own := localOrigin(mustParse(t, apache.URL()))
 	own.Reach.Idle = time.Hour
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{

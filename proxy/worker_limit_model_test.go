@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// workerServer models a web server at ownAddr. A request for /DURATION takes that long.
+// workerServer models a web server at localOriginAddr. A request for /DURATION takes that long.
 type workerServer struct {
 	workers     int  // number of workers, each tied to one connection until it closes; 0: no limit
 	apache      bool // send Apache's Server header, and close after 100 requests
@@ -166,5 +166,5 @@ func (c *halfClosingConn) Close() error {
 }
 
 func (c *halfClosingConn) RemoteAddr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(ownAddr))
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(localOriginAddr))
 }

@@ -33,11 +33,11 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 	s.start(l)
 	fronts, paths := []string{frontAddr}, []string{"/"}
 	if w.twoAgents {
-		l.frontAndMember(l.toWeb(), w.reach)
+		l.startFrontAndMember(l.webSite(), w.reach)
 	} else {
-		url := "http://" + ownAddr
+		url := "http://" + localOriginAddr
 		if s.tls != nil {
-			url = "https://" + ownAddr
+			url = "https://" + localOriginAddr
 		}
 		l.addPhysical("web", "a", url)
 		l.addPhysical("api", "a", url)
@@ -45,10 +45,10 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 			Routes:    l.routes(Route{Path: "/", Farm: "web", Chain: l.chain()}, Route{Path: "/api/", Farm: "api", Chain: l.chain()}),
 			Physicals: map[string]Reach{"web": w.reach, "api": w.reach},
 		}
-		l.agent("front", frontAddr, site)
+		l.serveAgent("front", frontAddr, site)
 		for i := 1; i < w.fronts; i++ {
 			fronts = append(fronts, agentAt(i))
-			l.agent(fmt.Sprint("front", i), agentAt(i), site)
+			l.serveAgent(fmt.Sprint("front", i), agentAt(i), site)
 		}
 		if w.twoFarms {
 			paths = append(paths, "/api/")
@@ -56,7 +56,7 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 	}
 	for _, h := range l.handler {
 		h.pools.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
-			if addr != ownAddr {
+			if addr != localOriginAddr {
 				return l.net.dial(ctx, from, addr)
 			}
 			c, err := s.dial(ctx, from, addr)
@@ -68,7 +68,7 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 	}
 	return func(i int, d time.Duration) time.Duration {
 		start := time.Now()
-		res := l.sendTo(fronts[i%len(fronts)], clientAddr, request("GET", paths[i%len(paths)]+d.String()))
+		res := l.sendTo(fronts[i%len(fronts)], clientAddr, rawRequest("GET", paths[i%len(paths)]+d.String()))
 		if res.StatusCode != 204 {
 			l.t.Errorf("request %d: status %d", i, res.StatusCode)
 		}
@@ -225,8 +225,8 @@ func TestFrontLeavesApacheWorkersToAnother(t *testing.T) {
 // check runs a health check on which the server works for the duration d, and reports whether it
 // passed within the time limit.
 func (s *workerServer) check(l *lab, d, limit time.Duration) bool {
-	c, _ := l.handler["front"].DialHealthCheck("tcp", ownAddr, func() (net.Conn, error) {
-		return s.dial(l.t.Context(), netip.Addr{}, ownAddr)
+	c, _ := l.handler["front"].DialHealthCheck("tcp", localOriginAddr, func() (net.Conn, error) {
+		return s.dial(l.t.Context(), netip.Addr{}, localOriginAddr)
 	})
 	defer c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(limit))
@@ -386,16 +386,16 @@ func TestNegativeIdleTurnsKeepAliveOff(t *testing.T) {
 func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
 	t.Run("h2c", func(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
-			srv := &http.Server{Handler: named("ok"), Protocols: new(http.Protocols)}
+			srv := &http.Server{Handler: respondWithName("ok"), Protocols: new(http.Protocols)}
 			srv.Protocols.SetUnencryptedHTTP2(true)
-			ln := l.net.listen(ownAddr)
+			ln := l.net.listen(localOriginAddr)
 			go func() { _ = srv.Serve(ln) }()
 			t.Cleanup(func() { _ = srv.Close() })
-			own := origin("web", ownAddr)
+			own := newTestOrigin("web", localOriginAddr)
 			own.URL.Scheme, own.Reach.Idle = "h2c", -1
-			l.agent("front", frontAddr, &Site{Origins: []*Origin{own}})
-			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.dialled(ownAddr) != 2 {
-				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.dialled(ownAddr))
+			l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}})
+			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.dialCount(localOriginAddr) != 2 {
+				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.dialCount(localOriginAddr))
 			}
 		})
 	})
@@ -409,9 +409,9 @@ func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.serve(ownAddr, http.HandlerFunc(echo))
-				l.frontAndMember(l.toWeb(), Reach{Idle: -1})
-				if got := field(l.get("/", tc.headers...).body, "Connection"); !slices.Equal(got, tc.want) {
+				l.serve(localOriginAddr, http.HandlerFunc(echo))
+				l.startFrontAndMember(l.webSite(), Reach{Idle: -1})
+				if got := echoedHeader(l.get("/", tc.headers...).body, "Connection"); !slices.Equal(got, tc.want) {
 					t.Errorf("Connection is %q, want %q", got, tc.want)
 				}
 			})

@@ -19,7 +19,7 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 		w.servers, capacity = append(w.servers, s), capacity+float64(cpus)/s.slowness
 	}
 	w.flows = []flow{sitePages(load*capacity/work, work)}
-	got := w.play(t, *workloadSeed)
+	got := w.simulate(t, *workloadSeed)
 	t.Log(got)
 	w.announce = false
 	checkMean(t, got, w, 1.15)
@@ -32,7 +32,7 @@ func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
 	skipUnlessFullSuite(t)
 	w := workloads["unequal-cpus"]
 	w.fronts, w.announce = 3, true
-	got := w.play(t, *workloadSeed)
+	got := w.simulate(t, *workloadSeed)
 	t.Log(got)
 	w.announce, w.leastConn = false, true
 	checkMean(t, got, w, 1.15)

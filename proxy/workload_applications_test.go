@@ -30,7 +30,7 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 	first, last := selectSites(t, 12)
 	compareSites(t, first, last, 3, generateApplication, func(t *testing.T, w workload, c policyComparison) {
 		w.leastConn, w.tuned = true, true
-		tuned := w.play(t, *workloadSeed)
+		tuned := w.simulate(t, *workloadSeed)
 		mu.Lock()
 		defer mu.Unlock()
 		for _, name := range append(w.groups, "all") {
@@ -125,7 +125,7 @@ func (g *applicationGenerator) drawHosts() {
 		g.waitShare, g.work = 0, g.drawUniform(3, 15)
 	}
 	base.slowness = 1
-	g.servers = servers(n, base)
+	g.servers = equalServers(n, base)
 	other, count, by := base, (n+1)/2, drawOne(g.rng, 2, 2, 3, 4)
 	hosts := drawOne(g.rng, "equal", "equal", "equal", "one faster", "half faster", "one slower", "half larger")
 	switch hosts {
@@ -138,7 +138,7 @@ func (g *applicationGenerator) drawHosts() {
 	case "half larger":
 		other.cpus, other.cores, other.workers = by*base.cpus, by*base.cores, by*base.workers
 	}
-	copy(g.servers[n-count:], servers(count, other))
+	copy(g.servers[n-count:], equalServers(count, other))
 	g.groups = append(g.groups, "hosts "+hosts)
 	g.addNote("%d members, CPUs/cores/workers %d/%d/%d, factor %d, %.0f%% waiting",
 		n, base.cpus, base.cores, base.workers, by, 100*g.waitShare)

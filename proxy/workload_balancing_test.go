@@ -28,7 +28,7 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 			if w.fronts, w.agentless = cmp.Or(w.fronts, 3), variant == "agentless"; variant == "older" {
 				w.released = 2
 			}
-			got := w.play(t, *workloadSeed)
+			got := w.simulate(t, *workloadSeed)
 			t.Log(got)
 			check(t, w, got)
 		})
@@ -48,7 +48,7 @@ func inFullSuite(names string) string {
 // times the baseline's.
 func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio float64) {
 	t.Helper()
-	base := baseline.play(t, *workloadSeed)
+	base := baseline.simulate(t, *workloadSeed)
 	t.Logf("ratio %.2f", got.mean/base.mean)
 	if got.mean > maxRatio*base.mean || got.failed > base.failed {
 		t.Errorf("want at most %v times the baseline: %v", maxRatio, base)
@@ -76,7 +76,7 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 			t.Parallel()
 			w := workloads[name]
 			w.from, w.to = 7, 10
-			got := w.play(t, *workloadSeed)
+			got := w.simulate(t, *workloadSeed)
 			if t.Log(got); got.failed > 0 || 2*slices.Min(got.served) < slices.Max(got.served) {
 				t.Error("a member did not get its share back")
 			}

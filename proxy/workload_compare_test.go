@@ -34,11 +34,11 @@ func inLongSuite(names string) string {
 	return " " + names
 }
 
-// playSeeds runs the workload with n consecutive seeds. The result has the total number of
+// simulateSeeds runs the workload with n consecutive seeds. The result has the total number of
 // requests, and the averages of mean latency, p99 latency and failure rate.
-func (w workload) playSeeds(t *testing.T, first uint64, n int) (all workloadResult) {
+func (w workload) simulateSeeds(t *testing.T, first uint64, n int) (all workloadResult) {
 	for i := range n {
-		r := w.play(t, first+uint64(i))
+		r := w.simulate(t, first+uint64(i))
 		all.requests += r.requests
 		all.mean += r.mean / float64(n)
 		all.p99 += r.p99 / float64(n)
@@ -55,13 +55,13 @@ type policyComparison struct{ got, inTurn, atRandom workloadResult }
 // with got. The parameters first and n must select the same seeds that produced got.
 func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first uint64, n int) policyComparison {
 	w.leastConn = true
-	base := w.playSeeds(t, first, n)
+	base := w.simulateSeeds(t, first, n)
 	c := policyComparison{got, base, base}
 	// Run the second baseline only if the default chain is clearly worse or better than the first
 	// baseline. Otherwise it cannot be worse or better than both.
 	if worse, better := c.judgeResults(); worse || better {
 		w.randomTies = true
-		c.atRandom = w.playSeeds(t, first, n)
+		c.atRandom = w.simulateSeeds(t, first, n)
 	}
 	return c
 }
@@ -70,7 +70,7 @@ func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first u
 // is still worse than least connections.
 func (w workload) confirmLoss(t *testing.T) (c policyComparison, confirmed bool) {
 	first, n := *workloadSeed+1, 3
-	c = w.compareWithLeastConn(t, w.playSeeds(t, first, n), first, n)
+	c = w.compareWithLeastConn(t, w.simulateSeeds(t, first, n), first, n)
 	worse, _ := c.judgeResults()
 	return c, worse
 }
@@ -100,8 +100,8 @@ func (c policyComparison) averageBaselines() workloadResult {
 	return workloadResult{mean: (a.mean + b.mean) / 2, p99: (a.p99 + b.p99) / 2, failed: (a.failed + b.failed) / 2}
 }
 
-// isGross reports whether the default chain is far worse than the least-connections baselines.
-func (c policyComparison) isGross() bool {
+// isFarWorse reports whether the default chain is far worse than the least-connections baselines.
+func (c policyComparison) isFarWorse() bool {
 	base := c.averageBaselines()
 	return c.got.mean > 1.5*base.mean || c.got.failed > 1.5*base.failed+5
 }
@@ -133,9 +133,9 @@ func TestWorkloadVerdicts(t *testing.T) {
 		{"fewer failures and higher mean", result(1000, 150, 300, 0), false, true, false},
 	} {
 		c := policyComparison{tt.got, result(1000, 100, 300, 1), result(1000, 110, 330, 2)}
-		if worse, better := c.judgeResults(); worse != tt.worse || better != tt.better || c.isGross() != tt.gross {
+		if worse, better := c.judgeResults(); worse != tt.worse || better != tt.better || c.isFarWorse() != tt.gross {
 			t.Errorf("%s: worse, better, gross = %v, %v, %v; want %v, %v, %v",
-				tt.name, worse, better, c.isGross(), tt.worse, tt.better, tt.gross)
+				tt.name, worse, better, c.isFarWorse(), tt.worse, tt.better, tt.gross)
 		}
 	}
 }

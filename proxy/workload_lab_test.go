@@ -187,7 +187,7 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 		w.frontAddrs, w.idle = append(w.frontAddrs, addr), append(w.idle, make(chan *modelConn, 64))
 	}
 	w.addNode(name, addr)
-	h, next := w.agent(name, addr, site), new(atomic.Uint64)
+	h, next := w.serveAgent(name, addr, site), new(atomic.Uint64)
 	next.Store(node.Mix(seed<<8 + uint64(len(w.nodes)-1)))
 	h.cfg.Snapshot, h.cfg.Done, h.cfg.Seed = a.snap.Load, nil, func() uint64 { return node.Mix(next.Add(1)) }
 	return a
@@ -249,13 +249,13 @@ func (w *workloadRun) startCluster(seed uint64) {
 	step := func(tick int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.phys = nil
+		w.staticServers = nil
 		for _, s := range w.models {
 			if w.tuned && tick%10 == 0 {
 				s.checkApplication()
 			}
 			if p, ok := physicals[s]; ok && s.isInService() {
-				w.phys = append(w.phys, p)
+				w.staticServers = append(w.staticServers, p)
 			}
 		}
 		beatsAt := func(i, tick int) bool { return tick == 0 || (tick+3*i)%10 == 0 }
@@ -268,7 +268,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 			if a.chain == nil && tick > 0 && !beatsAt(i, tick+1) {
 				continue // a member's snapshot is needed only for its next heartbeat
 			}
-			snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: w.nodes[i].ID, Nodes: w.nodes, Physicals: w.phys, Live: a.live})
+			snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: w.nodes[i].ID, Nodes: w.nodes, Physicals: w.staticServers, Live: a.live})
 			if f := snap.Farm("web"); f != nil && a.chain != nil {
 				a.chain.Prepare(f, snap.Taken)
 			}
@@ -312,8 +312,8 @@ func (w *workloadRun) runClients(seed uint64) {
 	clients.Wait()
 }
 
-// play runs the workload. The same seed gives the same requests.
-func (w workload) play(t *testing.T, seed uint64) (result workloadResult) {
+// simulate runs the workload. The same seed gives the same requests.
+func (w workload) simulate(t *testing.T, seed uint64) (result workloadResult) {
 	w.fronts, w.from, w.to = cmp.Or(w.fronts, 1), cmp.Or(w.from, 4), cmp.Or(w.to, 22)
 	inLab(t, func(t *testing.T, l *lab) {
 		run := &workloadRun{workload: w, lab: l, ctx: t.Context()}

@@ -9,7 +9,7 @@ const (
 	newAssetPaths = "/assets/app.3f9c2e.js /assets/style.81ab07.css"
 )
 
-func sitePages(rate, work float64) flow { return pages(rate, work).withPaths(sitePaths) }
+func sitePages(rate, work float64) flow { return pageFlow(rate, work).withPaths(sitePaths) }
 
 func staticFiles(rate float64) flow {
 	return flow{kind: "static", rate: rate, work: 0.002, unmeasured: true}
@@ -45,7 +45,7 @@ var mixedWorkloads = map[string]workload{
 		events: scheduleEvents(serverEvent{3, 0, setStatus(200)}), fronts: 1, timeout: 10,
 	},
 	"sticky-poller": { // users log in while another tab polls a cheap path, and then begin to work
-		servers: servers(4, serverSpec{cpus: 2, workers: 2}),
+		servers: equalServers(4, serverSpec{cpus: 2, workers: 2}),
 		flows: []flow{
 			{kind: "page", paths: sitePaths, rate: 4, work: 0.2, from: 2, to: 14, more: untilEnd, think: 1.6, wake: 14},
 			{kind: "static", paths: "/api/status", rate: 2, work: 0.002, to: 1, more: untilEnd, think: 0.1, unmeasured: true},
@@ -53,25 +53,25 @@ var mixedWorkloads = map[string]workload{
 		sticky: true, fronts: 1, timeout: 10, from: 14, to: 28,
 	},
 	"page-cache": { // five in six pages come from a cache; only the misses are measured
-		servers: servers(4, serverSpec{cpus: 8, workers: 2}),
-		flows:   []flow{pages(9, 0.4).withPaths("/post/*"), staticFiles(45).withPaths("/post/*")},
+		servers: equalServers(4, serverSpec{cpus: 8, workers: 2}),
+		flows:   []flow{pageFlow(9, 0.4).withPaths("/post/*"), staticFiles(45).withPaths("/post/*")},
 		fronts:  1, timeout: 10, to: 34,
 	},
 	"fan-out": { // a page makes four calls at once, and each member has one worker
-		servers: servers(4, serverSpec{cpus: 8, workers: 1}),
+		servers: equalServers(4, serverSpec{cpus: 8, workers: 1}),
 		flows:   []flow{{kind: "page", paths: "/api/items/#", rate: 0.5, work: 0.3, together: 3}, staticFiles(10)},
 		fronts:  1, timeout: 10, to: 44,
 	},
 
 	"cold-deploy": { // the members restart one after the other, and warm up by use
-		servers: servers(2, ordinary), flows: []flow{sitePages(24, 0.1)},
+		servers: equalServers(2, defaultServer), flows: []flow{sitePages(24, 0.1)},
 		events: scheduleEvents(
 			serverEvent{2, 0, (*modelServer).stopServer}, serverEvent{3, 0, startCold},
 			serverEvent{17, 1, (*modelServer).stopServer}, serverEvent{18, 1, startCold}),
 		fronts: 1, timeout: 10, from: 17, to: 28,
 	},
 	"new-assets": { // one member lacks the files of a new release; only pages are measured
-		servers: servers(2, serverSpec{cpus: 8, workers: 2}),
+		servers: equalServers(2, serverSpec{cpus: 8, workers: 2}),
 		flows: []flow{
 			sitePages(12, 0.2),
 			{kind: "new-asset", paths: newAssetPaths, rate: 3, work: 0.002, from: 4, more: 3, think: 0.02, unmeasured: true},
@@ -79,12 +79,12 @@ var mixedWorkloads = map[string]workload{
 		events: scheduleEvents(serverEvent{4, 1, setLacksAssets(true)}), fronts: 1, timeout: 10, to: 34,
 	},
 	"long-pause": { // each member stops for 2 s every 10 s
-		servers: servers(2, ordinary), flows: []flow{sitePages(40, 0.1)},
+		servers: equalServers(2, defaultServer), flows: []flow{sitePages(40, 0.1)},
 		events: pauseInTurn(2, 5, 2), fronts: 1, timeout: 10, to: 34,
 	},
 
 	"job-runners": { // 50 looping clients share four workers; served in order, each request takes 2.5 s
-		servers: servers(2, serverSpec{cpus: 2, workers: 2}),
+		servers: equalServers(2, serverSpec{cpus: 2, workers: 2}),
 		flows: []flow{
 			sitePages(8, 0.2).during(0, 8),
 			{kind: "page", paths: "/api/jobs/#", rate: 25, work: 0.2, from: 8, to: 10, more: untilEnd},
@@ -92,7 +92,7 @@ var mixedWorkloads = map[string]workload{
 		fronts: 1, timeout: 5, from: 10, to: 30,
 	},
 	"login-storm": { // logins overload a pool that pages do not use; only pages are measured
-		servers: servers(2, serverSpec{cpus: 2, workers: 1000, secondPool: 2}),
+		servers: equalServers(2, serverSpec{cpus: 2, workers: 1000, secondPool: 2}),
 		flows: []flow{
 			sitePages(16, 0.15),
 			{kind: "pooled", paths: "/login", body: 200, rate: 2, work: 0.4, unmeasured: true},
@@ -156,7 +156,7 @@ func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	names := inLongSuite("cold-deploy cold-deploy/agentless long-pause")
 	forWorkloads(t, names, func(t *testing.T, w workload, _ workloadResult) {
 		const seeds, maxRatio = 16, 1.25
-		c := w.compareWithLeastConn(t, w.playSeeds(t, *workloadSeed, seeds), *workloadSeed, seeds)
+		c := w.compareWithLeastConn(t, w.simulateSeeds(t, *workloadSeed, seeds), *workloadSeed, seeds)
 		if t.Log(c); c.got.mean > maxRatio*c.averageBaselines().mean || c.got.failed > 0 {
 			t.Errorf("want no failures, and at most %v times the mean of least connections", maxRatio)
 		}

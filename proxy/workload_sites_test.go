@@ -52,7 +52,7 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			w, description := generate(n)
-			c := w.compareWithLeastConn(t, w.play(t, *workloadSeed), *workloadSeed, 1)
+			c := w.compareWithLeastConn(t, w.simulate(t, *workloadSeed), *workloadSeed, 1)
 			if observe != nil {
 				observe(t, w, c)
 			}
@@ -75,7 +75,7 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 			if isConfirmed {
 				loss, confirmed = "confirmed", confirmed+1
 			}
-			if isConfirmed && again.isGross() {
+			if isConfirmed && again.isFarWorse() {
 				loss, gross = "gross", gross+1
 			}
 			t.Logf("site %d: %s loss\nfirst seed: %v\nthree more: %v\n%s", n, loss, c, again, description)
@@ -185,7 +185,7 @@ func (g *siteGenerator) drawRequests() {
 		allShares, allCosts = allShares+share, allCosts+share*costs[i]
 	}
 	for i, share := range shares {
-		f := pages(rate*share/allShares, busy/rate*costs[i]*allShares/allCosts)
+		f := pageFlow(rate*share/allShares, busy/rate*costs[i]*allShares/allCosts)
 		f.paths = drawOne(g.rng, "/", "/ /about /contact /pricing /docs/install", "/post/*", "/api/items/#",
 			"/*/*", "/index.php?p=#", sitePaths)
 		if g.rng.IntN(3) == 0 {
@@ -228,7 +228,7 @@ func (g *siteGenerator) drawClients() {
 func (g *siteGenerator) drawBackground() {
 	if g.rng.IntN(5) == 0 {
 		kind, n := drawOne(g.rng, "events", "poll", "websocket"), g.drawUniform(10, 150)
-		g.flows = append(g.flows, crowd(kind, n))
+		g.flows = append(g.flows, streamingFlow(kind, n))
 		g.addNote("%.0f idle streams (%s)", n, kind)
 	}
 	page := g.pages[0]

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The inside helper reports whether an address is allowed to see the status page in these tests.
-func inside(a netip.Addr) bool {
+// isAllowedAddr reports whether an address is allowed to see the status page in these tests.
+func isAllowedAddr(a netip.Addr) bool {
 	return a.IsLoopback() || netip.MustParsePrefix("10.58.4.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:58::/48").Contains(a)
 }
 
@@ -58,7 +58,7 @@ func TestAccessControl(t *testing.T) {
 		{"no name", peer, []string{`Forwarded: ="10.58.4.1"`}, 403},
 		{"missing separator", peer, []string{`Forwarded: for=10.58.4.1 by=10.58.4.1`}, 403},
 	}
-	h := NewHandler(Config{Source: seedSource, Allow: inside, Now: fixed})
+	h := NewHandler(Config{Source: sampleSource, Allow: isAllowedAddr, Now: fixedNow})
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, path := range []string{"", "view.json", "live", "style.css", "nothing"} {
@@ -88,7 +88,7 @@ func TestAccessControl(t *testing.T) {
 func repeat(word string, n int) string { return strings.Repeat(word+",", n-1) + word }
 
 func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource})
+	h := NewHandler(Config{Source: sampleSource})
 	for peer, want := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.58.4.1:1": 403} {
 		r := httptest.NewRequest(http.MethodGet, "/backhand/live", nil)
 		r.RemoteAddr = peer

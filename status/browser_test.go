@@ -24,7 +24,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-var shots = flag.String("shots", "", "write screenshots of the page into this `folder`")
+var screenshotDir = flag.String("shots", "", "write screenshots of the page into this `folder`")
 
 // tab is a Chromium tab.
 type tab struct {
@@ -32,15 +32,15 @@ type tab struct {
 	ctx context.Context
 }
 
-func (b tab) do(actions ...chromedp.Action) {
+func (b tab) run(actions ...chromedp.Action) {
 	b.t.Helper()
 	if err := chromedp.Run(b.ctx, actions...); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-// The until method waits until the JavaScript expression is true in the browser tab.
-func (b tab) until(expression string) {
+// waitUntil waits until the JavaScript expression is true in the browser tab.
+func (b tab) waitUntil(expression string) {
 	b.t.Helper()
 	lab.Eventually(b.t, 30*time.Second, func() error {
 		var is bool
@@ -54,18 +54,18 @@ func (b tab) until(expression string) {
 // press focuses an element and types keys into it.
 func (b tab) press(selector, keys string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("document.readyState === 'complete' && ($(%q).focus(), true)", selector))
-	b.do(chromedp.KeyEvent(keys))
+	b.waitUntil(fmt.Sprintf("document.readyState === 'complete' && ($(%q).focus(), true)", selector))
+	b.run(chromedp.KeyEvent(keys))
 }
 
-func (b tab) shoot(name string) {
+func (b tab) screenshot(name string) {
 	b.t.Helper()
-	if *shots == "" {
+	if *screenshotDir == "" {
 		return
 	}
 	var png []byte
-	b.do(chromedp.FullScreenshot(&png, 100))
-	if err := os.WriteFile(filepath.Join(*shots, name+".png"), png, 0o644); err != nil {
+	b.run(chromedp.FullScreenshot(&png, 100))
+	if err := os.WriteFile(filepath.Join(*screenshotDir, name+".png"), png, 0o644); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -73,7 +73,7 @@ func (b tab) shoot(name string) {
 // serve starts a server for the simulated cluster's status page and returns its URL. Each request
 // advances the simulation by a second. The last argument is an optional hook that can intercept a
 // request: it returns true if it has written the response itself.
-func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
+func (s *simCluster) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
 	var mu sync.Mutex
 	h := NewHandler(Config{Source: s.source, Now: s.clock, Explain: func(_, target string, _ netip.Addr) Explanation {
 		return Explanation{Chosen: "www1", Answer: target}
@@ -82,7 +82,7 @@ func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Reque
 		if broken == nil || !broken(w, r) {
 			mu.Lock()
 			defer mu.Unlock()
-			s.play(1)
+			s.advance(1)
 			h.ServeHTTP(w, r)
 		}
 	}))
@@ -102,7 +102,7 @@ func TestInABrowser(t *testing.T) {
 	defer stop()
 	ctx, end := chromedp.NewContext(ctx)
 	defer end()
-	tab{t, ctx}.do()
+	tab{t, ctx}.run()
 	for name, test := range map[string]func(tab){
 		"legibility": checkLegibility, "keyboard": checkKeyboard, "without script": checkWithoutScript, "stale data warning": checkStaleDataWarning,
 	} {
@@ -111,7 +111,7 @@ func TestInABrowser(t *testing.T) {
 			defer end()
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 			defer cancel()
-			tab{t, ctx}.do(emulation.SetFocusEmulationEnabled(true)) // a hidden tab is not rendered
+			tab{t, ctx}.run(emulation.SetFocusEmulationEnabled(true)) // a hidden tab is not rendered
 			test(tab{t, ctx})
 		})
 	}
@@ -123,16 +123,16 @@ func checkLegibility(b tab) {
 		b.t.Fatal(err)
 	}
 	seconds, schemes := 30, []string{"light", "dark"}
-	if *shots != "" {
+	if *screenshotDir != "" {
 		seconds, schemes = 900, append(schemes, "forced")
 	}
-	some, hostile := eventful(14, seconds).serve(b.t, nil), newStage(3)
-	hostile.down(hostile.add(evil(), "web").Name, evil()[:64])
+	some, hostile := newEventfulCluster(14, seconds).serve(b.t, nil), newSimCluster(3)
+	hostile.setDown(hostile.addNode(injectionName(), "web").Name, injectionName()[:64])
 	for name, url := range map[string]string{
-		"well": newStage(3).play(seconds).serve(b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
-		"many": eventful(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
+		"well": newSimCluster(3).advance(seconds).serve(b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
+		"many": newEventfulCluster(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
 	} {
-		if *shots == "" && name == "trouble" {
+		if *screenshotDir == "" && name == "trouble" {
 			continue // the "details" case covers this
 		}
 		for _, scheme := range schemes {
@@ -140,21 +140,21 @@ func checkLegibility(b tab) {
 			if scheme == "forced" {
 				feature = &emulation.MediaFeature{Name: "forced-colors", Value: "active"}
 			}
-			b.do(emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{feature}))
-			if *shots != "" || scheme == schemes[0] {
-				b.do(chromedp.Navigate(url)) // otherwise the screenshot keeps some colours of the previous scheme
+			b.run(emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{feature}))
+			if *screenshotDir != "" || scheme == schemes[0] {
+				b.run(chromedp.Navigate(url)) // otherwise the screenshot keeps some colours of the previous scheme
 			}
 			for _, size := range [][2]int64{{390, 844}, {1280, 800}, {2560, 1440}} {
-				if *shots == "" && size[0] != map[string]int64{"light": 390, "dark": 1280}[scheme] {
+				if *screenshotDir == "" && size[0] != map[string]int64{"light": 390, "dark": 1280}[scheme] {
 					continue // colours do not depend on the width
 				}
 				if scheme == "forced" && size[0] != 1280 {
 					continue
 				}
 				var wrong []string
-				b.do(chromedp.EmulateViewport(size[0], size[1]), chromedp.Evaluate(string(script), &wrong))
+				b.run(chromedp.EmulateViewport(size[0], size[1]), chromedp.Evaluate(string(script), &wrong))
 				shot := fmt.Sprintf("%s-%s-%d", name, scheme, size[0])
-				if b.shoot(shot); len(wrong) > 0 {
+				if b.screenshot(shot); len(wrong) > 0 {
 					b.t.Errorf("%s: %q", shot, wrong)
 				}
 			}
@@ -163,51 +163,51 @@ func checkLegibility(b tab) {
 }
 
 func checkKeyboard(b tab) {
-	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(eventful(14, 30).serve(b.t, nil)))
-	b.until(`window.loadedOnce = true`)
+	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)))
+	b.waitUntil(`window.loadedOnce = true`)
 	b.press(`.tanks a[tabindex="0"]`, kb.ArrowRight+kb.Enter)
-	b.until(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
-	b.do(chromedp.KeyEvent(kb.Escape))
-	b.until(`!$("#one") && document.activeElement.title.startsWith("www2:")`)
+	b.waitUntil(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
+	b.run(chromedp.KeyEvent(kb.Escape))
+	b.waitUntil(`!$("#one") && document.activeElement.title.startsWith("www2:")`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
-	b.until(`$("#because").textContent.includes("/cart")`)
+	b.waitUntil(`$("#because").textContent.includes("/cart")`)
 	b.press(`[type=search]`, "api")
-	b.until(`$("#found").textContent === "4 found" && document.activeElement.value === "api" && $('nav a[href="?as=table&find=api"]')`)
+	b.waitUntil(`$("#found").textContent === "4 found" && document.activeElement.value === "api" && $('nav a[href="?as=table&find=api"]')`)
 	b.press(`nav a[href*=table]`, kb.Enter)
 	b.press(`th a[href$="sort=name"]`, kb.Enter)
-	b.until(`[...$("tbody").rows].map((r) => r.dataset.name).join() === "api1,api2,api3,api4" && document.activeElement.textContent === "Member"`)
-	b.until(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("is failing. api3")`)
+	b.waitUntil(`[...$("tbody").rows].map((r) => r.dataset.name).join() === "api1,api2,api3,api4" && document.activeElement.textContent === "Member"`)
+	b.waitUntil(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("is failing. api3")`)
 }
 
 func checkWithoutScript(b tab) {
-	b.do(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(eventful(14, 30).serve(b.t, nil)+"?refresh=0"))
+	b.run(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)+"?refresh=0"))
 	b.press(`[type=search]`, "api"+kb.Enter)
-	b.until(`$("#found").textContent === "4 found" && !$(".js")`)
+	b.waitUntil(`$("#found").textContent === "4 found" && !$(".js")`)
 	b.press(`.tanks .failing`, kb.Enter)
-	b.until(`$("#one").textContent.includes("returns 500")`)
+	b.waitUntil(`$("#one").textContent.includes("returns 500")`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
-	b.until(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
+	b.waitUntil(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
 }
 
 // checkStaleDataWarning checks that the page warns of stale data when the browser can no longer get
 // updates from a running agent. The tests in cmd/backhand cover an agent that has stopped.
 func checkStaleDataWarning(b tab) {
 	var scriptless, loggedOut atomic.Bool
-	url := newStage(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {
+	url := newSimCluster(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {
 		if loggedOut.Load() || scriptless.Load() && strings.HasSuffix(r.URL.Path, ".js") {
 			fmt.Fprint(w, "<h1>Please log in</h1>")
 			return true
 		}
 		return false
 	})
-	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
-	b.until(`$("#old").getAnimations()[0].effect.getTiming().delay === 3000`)
+	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
+	b.waitUntil(`$("#old").getAnimations()[0].effect.getTiming().delay === 3000`)
 	loggedOut.Store(true)
-	b.until(showsNoDataWarning + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
-	b.shoot("no-news")
+	b.waitUntil(showsNoDataWarning + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
+	b.screenshot("no-news")
 	loggedOut.Store(false)
-	b.until(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "Healthy" && document.title.startsWith("Healthy")`)
+	b.waitUntil(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "Healthy" && document.title.startsWith("Healthy")`)
 	scriptless.Store(true)
-	b.do(chromedp.Reload())
-	b.until(showsNoDataWarning + ` && !$(".js")`)
+	b.run(chromedp.Reload())
+	b.waitUntil(showsNoDataWarning + ` && !$(".js")`)
 }

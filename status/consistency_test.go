@@ -23,17 +23,17 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 		t.Fatal(errs)
 	}
 	var s *node.Snapshot
-	src := func() (*node.Snapshot, Info) { return s, seedInfo() }
-	h := NewHandler(Config{Source: src, Metrics: newMetrics(src, fixed).Handler(), Now: fixed})
+	src := func() (*node.Snapshot, Info) { return s, sampleInfo() }
+	h := NewHandler(Config{Source: src, Metrics: newMetrics(src, fixedNow).Handler(), Now: fixedNow})
 	rapid.Check(t, func(rt *rapid.T) {
 		s = drawCluster(rt)
 		var v View
 		var terminal strings.Builder
-		if err := json.Unmarshal(ask(h, "GET", "/backhand/view.json").Body.Bytes(), &v); err != nil || v.WriteTable(&terminal, 0) != nil {
+		if err := json.Unmarshal(serveRequest(h, "GET", "/backhand/view.json").Body.Bytes(), &v); err != nil || v.WriteTable(&terminal, 0) != nil {
 			rt.Fatal(err)
 		}
-		page, metrics := elements(t, ask(h, "GET", "/backhand/").Body.Bytes()), ask(h, "GET", "/backhand/metrics").Body.String()
-		if text(page["h1"][0]) != v.Verdict.Text || !strings.HasPrefix(terminal.String(), v.Verdict.Text+"\n") ||
+		page, metrics := elements(t, serveRequest(h, "GET", "/backhand/").Body.Bytes()), serveRequest(h, "GET", "/backhand/metrics").Body.String()
+		if textContent(page["h1"][0]) != v.Verdict.Text || !strings.HasPrefix(terminal.String(), v.Verdict.Text+"\n") ||
 			!strings.Contains(metrics, fmt.Sprintf("\nbackhand_verdict_level %d\n", v.Verdict.Level)) {
 			rt.Fatalf("the page, terminal and metrics do not all show the verdict %+v", v.Verdict)
 		}
@@ -54,7 +54,7 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 			}
 			_, users, _ := strings.Cut(terminal.String(), "TRAFFIC TO")
 			for where, right := range map[string]bool{
-				"page":     strings.Contains(text(section), "Available"+of) && tiles == want,
+				"page":     strings.Contains(textContent(section), "Available"+of) && tiles == want,
 				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func describeEvents(s *stage) (all []string) {
+func describeEvents(s *simCluster) (all []string) {
 	for _, e := range slices.Backward(s.view().Events) {
 		all = append(all, fmt.Sprint(e.ID, " ", e.State, " ", e.durationText(s.now)))
 	}
@@ -15,10 +15,10 @@ func describeEvents(s *stage) (all []string) {
 }
 
 func TestSeparateErrorsAreSeparateEvents(t *testing.T) {
-	s := newStage(3).play(5)
+	s := newSimCluster(3).advance(5)
 	playErrors := func(errors float64, seconds int) {
-		s.clients("lb", "web", 1000, errors, time.Millisecond)
-		s.play(seconds)
+		s.setTraffic("lb", "web", 1000, errors, time.Millisecond)
+		s.advance(seconds)
 	}
 	playErrors(500, 10)
 	playErrors(0, 2)
@@ -35,7 +35,7 @@ func TestSeparateErrorsAreSeparateEvents(t *testing.T) {
 }
 
 func TestInterruptedEventsContinue(t *testing.T) {
-	s := newStage(3)
+	s := newSimCluster(3)
 	interrupted := func(id uint64, member string, ago time.Duration) Event {
 		until := s.now.Add(-ago)
 		return Event{
@@ -48,10 +48,10 @@ func TestInterruptedEventsContinue(t *testing.T) {
 	s.info.History.ResumeEvents(
 		[]Event{interrupted(5, "www1", 0), interrupted(6, "www2", time.Hour), interrupted(7, "www3", 0)},
 		func(e Event) { changes = append(changes, fmt.Sprint(e.ID, " ", e.Until.IsZero(), " ", e.Why)) })
-	s.down("www1", "refused")
-	s.down("www2", "refused")
-	s.play(9).down("www1", "")
-	s.play(1)
+	s.setDown("www1", "refused")
+	s.setDown("www2", "refused")
+	s.advance(9).setDown("www1", "")
+	s.advance(1)
 	want := []string{"5 down for 30 s", "6 down for at least 20 s", "7 down for at least 20 s", "8 split ", "9 down 9 s so far"}
 	if got := describeEvents(s); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

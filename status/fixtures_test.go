@@ -17,8 +17,9 @@ var now = time.Date(2026, 11, 21, 21, 33, 45, 0, time.UTC)
 // id returns a fixed ID that is easy to find in a golden file.
 func id(n byte) node.ID { return node.ID{0: n, 15: n} }
 
-// aNode returns a healthy, idle node that serves the given farms and sent a beat half a second ago.
-func aNode(n byte, name string, farms ...string) *node.Node {
+// healthyNode returns a healthy, idle node that serves the given farms and sent a beat half a
+// second ago.
+func healthyNode(n byte, name string, farms ...string) *node.Node {
 	out := &node.Node{
 		ID: id(n), Boot: 1, Sequence: 100, Name: name, Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
 		State: node.Up, VersionMin: 1, VersionMax: 1, ConfigHash: 0xc0ffee, Interval: time.Second,
@@ -37,12 +38,12 @@ func aNode(n byte, name string, farms ...string) *node.Node {
 	return out
 }
 
-// crowd returns the given number of nodes in the state Leaving. Their names sort before those of
-// all other nodes.
-func crowd(size int, farms ...string) []*node.Node {
+// leavingNodes returns the given number of nodes in the state Leaving. Their names sort before
+// those of all other nodes.
+func leavingNodes(size int, farms ...string) []*node.Node {
 	out := make([]*node.Node, 0, size)
 	for i := range size {
-		n := aNode(0, fmt.Sprintf("!%d", i), farms...)
+		n := healthyNode(0, fmt.Sprintf("!%d", i), farms...)
 		n.ID, n.State = node.ID{0: 0xff, 1: byte(i >> 8), 2: byte(i)}, node.Leaving
 		n.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 66, byte(i >> 8), byte(i)}), 80)
 		out = append(out, n)
@@ -83,8 +84,8 @@ func sendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	panic("no member " + name)
 }
 
-// seedInfo returns the Info of the load balancer in the sample cluster that most tests use.
-func seedInfo() Info {
+// sampleInfo returns the Info of the load balancer in the sample cluster that most tests use.
+func sampleInfo() Info {
 	return Info{
 		Cluster: "web", Name: "balancer", ID: id(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
 		Started: now.Add(-26 * time.Hour), ConfigPath: "/etc/backhand/backhand.toml", ConfigHash: 0xc0ffee,
@@ -109,17 +110,17 @@ func seedInfo() Info {
 	}
 }
 
-// seedCluster returns the sample cluster that most tests use. It has a member in each state.
-func seedCluster() *node.Snapshot {
+// sampleCluster returns the sample cluster that most tests use. It has a member in each state.
+func sampleCluster() *node.Snapshot {
 	nodes := []*node.Node{
-		aNode(1, "balancer"),
-		aNode(2, "www1", "web", "reports"),
-		aNode(3, "www2", "web"),
-		aNode(4, "www3", "web"),
-		aNode(5, "www4", "web"),
-		aNode(6, "www5", "web"),
-		aNode(7, "www6", "web"),
-		aNode(8, "www7", "web"),
+		healthyNode(1, "balancer"),
+		healthyNode(2, "www1", "web", "reports"),
+		healthyNode(3, "www2", "web"),
+		healthyNode(4, "www3", "web"),
+		healthyNode(5, "www4", "web"),
+		healthyNode(6, "www5", "web"),
+		healthyNode(7, "www6", "web"),
+		healthyNode(8, "www7", "web"),
 	}
 	nodes[0].Heard = now
 	nodes[2].State = node.Draining
@@ -144,9 +145,9 @@ func seedCluster() *node.Snapshot {
 	return s
 }
 
-// The evil helper returns a 255-byte name that attempts to inject HTML and terminal escape
+// injectionName returns a 255-byte name that attempts to inject HTML and terminal escape
 // sequences.
-func evil() string {
+func injectionName() string {
 	s := "</td><script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x1b]0;pwned\x07\x00\r\n\u202e\u009b31m\xff\xfe"
 	for len(s) < node.MaxName {
 		s += "\x1b"
@@ -154,9 +155,9 @@ func evil() string {
 	return s[:node.MaxName]
 }
 
-// A stage is a simulated cluster with a fake clock. In each simulated second, the nodes send beats
-// and the first node records a sample for its status page.
-type stage struct {
+// A simCluster is a simulated cluster with a fake clock. In each simulated second, the nodes send
+// beats and the first node records a sample for its status page.
+type simCluster struct {
 	now       time.Time
 	nodes     []*node.Node
 	physicals []node.Physical
@@ -169,49 +170,49 @@ type stage struct {
 	routing   bool // count requests per route, which is slow
 }
 
-// newStage returns a simulated cluster with a load balancer named "lb" and a farm named "web". Each
-// member of the farm gets 20 requests per second, a quarter of its capacity.
-func newStage(members int) *stage {
-	s := &stage{now: now, silent: map[string]bool{}, live: node.NewLiveSet()}
+// newSimCluster returns a simulated cluster with a load balancer named "lb" and a farm named "web".
+// Each member of the farm gets 20 requests per second, a quarter of its capacity.
+func newSimCluster(members int) *simCluster {
+	s := &simCluster{now: now, silent: map[string]bool{}, live: node.NewLiveSet()}
 	s.metrics = newMetrics(s.source, s.clock)
 	s.info = Info{
 		Cluster: "shop", Name: "lb", ID: id(1), Version: "1.3.0", Started: now, History: s.metrics.History(),
 		Routes: []Route{{Name: "/", Farm: "web", Chain: []string{"byAge 6b", "byError 5s", "bySubset 64", "byTraffic", "orElse 2"}, WhenEmpty: "503"}},
 	}
-	s.add("lb").ID = id(1)
+	s.addNode("lb").ID = id(1)
 	for i := range members {
-		s.work(s.add(fmt.Sprint("www", i+1), "web").Name, 20, 0)
+		s.setRates(s.addNode(fmt.Sprint("www", i+1), "web").Name, 20, 0)
 	}
-	s.clients("lb", "web", 20*float64(members), 0, 50*time.Millisecond)
+	s.setTraffic("lb", "web", 20*float64(members), 0, 50*time.Millisecond)
 	return s
 }
 
-func (s *stage) source() (*node.Snapshot, Info) { return s.snapshot, s.info }
-func (s *stage) clock() time.Time               { return s.now }
-func (s *stage) view() View                     { return NewView(s.snapshot, s.info, s.now) }
+func (s *simCluster) source() (*node.Snapshot, Info) { return s.snapshot, s.info }
+func (s *simCluster) clock() time.Time               { return s.now }
+func (s *simCluster) view() View                     { return NewView(s.snapshot, s.info, s.now) }
 
-func (s *stage) add(name string, farms ...string) *node.Node {
+func (s *simCluster) addNode(name string, farms ...string) *node.Node {
 	i := len(s.nodes) + 1
-	n := aNode(0, name, farms...)
+	n := healthyNode(0, name, farms...)
 	n.ID, n.Counts = node.ID{0xaa, byte(i >> 8), byte(i)}, true
 	n.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, byte(4 + i>>8), byte(i)}), 80)
 	s.nodes = append(s.nodes, n)
 	return n
 }
 
-func (s *stage) node(name string) *node.Node {
+func (s *simCluster) node(name string) *node.Node {
 	return s.nodes[slices.IndexFunc(s.nodes, func(n *node.Node) bool { return n.Name == name })]
 }
 
-// work sets the request and error rates that a member announces.
-func (s *stage) work(name string, requests, errors float64) {
+// setRates sets the request and error rates that a member announces.
+func (s *simCluster) setRates(name string, requests, errors float64) {
 	v := &s.node(name).Services[0]
 	v.Arrivals, v.Errors, v.Completions, v.Average = requests, errors, requests-errors, requests/v.Mu
 }
 
-// The clients method sets the client traffic that a load balancer announces for a farm. The front
+// setTraffic sets the client traffic that a load balancer announces for a farm. The front
 // argument is the name of the load balancer.
-func (s *stage) clients(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
+func (s *simCluster) setTraffic(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
 	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
 	n := s.node(front)
@@ -219,13 +220,13 @@ func (s *stage) clients(front, farm string, requests, errors float64, wait time.
 	return &n.Traffic[len(n.Traffic)-1]
 }
 
-func (s *stage) down(name, why string) {
+func (s *simCluster) setDown(name, why string) {
 	v := &s.node(name).Services[0]
 	v.Ready, v.Why = why == "", why
 }
 
-// play advances the simulated cluster by the given number of seconds.
-func (s *stage) play(seconds int) *stage {
+// advance advances the simulated cluster by the given number of seconds.
+func (s *simCluster) advance(seconds int) *simCluster {
 	for range seconds {
 		s.now = s.now.Add(time.Second)
 		for _, n := range s.nodes {
@@ -235,17 +236,17 @@ func (s *stage) play(seconds int) *stage {
 		}
 		s.snapshot = node.NewSnapshot(node.Parts{Taken: s.now, Self: id(1), Nodes: s.nodes, Physicals: s.physicals, Farms: s.farms, HighWater: 8, Live: s.live})
 		if s.routing {
-			s.route()
+			s.recordRequests()
 		}
 		s.info.History.recordSample(s.snapshot, &s.info, s.now)
 	}
 	return s
 }
 
-// The route method adds one second of requests to the load balancer's counters, at the rate that
+// recordRequests adds one second of requests to the load balancer's counters, at the rate that
 // each member announces. A member that has stopped sending beats is counted as filtered out by the
 // first step of the route's chain.
-func (s *stage) route() {
+func (s *simCluster) recordRequests() {
 	s.nodes[0].Stats.Dispatched = 0
 	for i := range s.info.Routes {
 		r := &s.info.Routes[i]
@@ -267,16 +268,16 @@ func (s *stage) route() {
 	}
 }
 
-// The eventful helper returns a simulated cluster with zones, several farms and members of
+// newEventfulCluster returns a simulated cluster with zones, several farms and members of
 // different sizes. The cluster has already run for the given number of seconds, during which
 // several kinds of failure occurred.
-func eventful(members, seconds int) *stage {
-	s := newStage(members)
+func newEventfulCluster(members, seconds int) *simCluster {
+	s := newSimCluster(members)
 	for i, n := range s.nodes[1:] {
 		n.Zone, n.Services[0].Slots = []string{"north", "south"}[2*i/members], []float64{4, 4, 8, 4, 2}[i%5]
 	}
 	for i := range 4 {
-		s.work(s.add(fmt.Sprint("api", i+1), "api").Name, 30, 0)
+		s.setRates(s.addNode(fmt.Sprint("api", i+1), "api").Name, 30, 0)
 	}
 	s.physicals = []node.Physical{physical("reports", "app01", "http://10.58.9.1/"), physical("reports", "app02", "http://10.58.9.2/")}
 	s.info.Warnings = []string{"beats are not authenticated; run backhand keygen and set gossip.keys"}
@@ -286,23 +287,23 @@ func eventful(members, seconds int) *stage {
 		s.routing = members < 50 && t > seconds-15
 		part, tide := float64(t)/float64(seconds), 1+0.2*math.Sin(float64(t)/70)+0.1*math.Sin(float64(t)/9)
 		for i, n := range s.nodes[1 : 1+members] {
-			s.work(n.Name, n.Services[0].Slots*tide*float64(9+i%3), 0)
+			s.setRates(n.Name, n.Services[0].Slots*tide*float64(9+i%3), 0)
 		}
-		s.work("www5", 40, 0)
-		s.clients("lb", "web", 45*tide*float64(members), 0, time.Duration(tide*4e7)).Waits[node.WaitBucket(time.Duration(tide*2e8))] = uint32(20 * members)
-		s.clients("lb", "api", 120*tide, 0, 7*time.Millisecond)
-		if s.down("www4", ""); part > 0.1 && part < 0.2 {
-			s.down("www4", "connect: connection refused")
+		s.setRates("www5", 40, 0)
+		s.setTraffic("lb", "web", 45*tide*float64(members), 0, time.Duration(tide*4e7)).Waits[node.WaitBucket(time.Duration(tide*2e8))] = uint32(20 * members)
+		s.setTraffic("lb", "api", 120*tide, 0, 7*time.Millisecond)
+		if s.setDown("www4", ""); part > 0.1 && part < 0.2 {
+			s.setDown("www4", "connect: connection refused")
 		}
 		s.silent["www6"] = part > 0.6
 		if n := s.node("www9"); part > 0.7 {
 			n.State, n.By, n.Why = node.Draining, "root@lb", "new disks"
 		}
 		if part > 0.85 {
-			s.work("api3", 30, 12)
-			s.clients("lb", "api", 120*tide, 12, 7*time.Millisecond).Blamed = "api3"
+			s.setRates("api3", 30, 12)
+			s.setTraffic("lb", "api", 120*tide, 12, 7*time.Millisecond).Blamed = "api3"
 		}
-		s.play(1)
+		s.advance(1)
 	}
 	return s
 }

@@ -14,12 +14,12 @@ import (
 	"backhand/gossip/node"
 )
 
-func fixed() time.Time { return now }
+func fixedNow() time.Time { return now }
 
-func seedSource() (*node.Snapshot, Info) { return seedCluster(), seedInfo() }
+func sampleSource() (*node.Snapshot, Info) { return sampleCluster(), sampleInfo() }
 
-// ask sends a request from loopback to a handler.
-func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
+// serveRequest sends a request from loopback to a handler.
+func serveRequest(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, path, nil)
 	r.RemoteAddr = "127.0.0.1:1234"
 	w := httptest.NewRecorder()
@@ -29,7 +29,7 @@ func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
 
 func TestEndpoints(t *testing.T) {
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeText(w, 200, "figures") })
-	h := NewHandler(Config{Source: seedSource, Metrics: metrics, Now: fixed})
+	h := NewHandler(Config{Source: sampleSource, Metrics: metrics, Now: fixedNow})
 	tests := []struct {
 		method, path string
 		status       int
@@ -60,7 +60,7 @@ func TestEndpoints(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.method+" "+tt.path, func(t *testing.T) {
-			w := ask(h, tt.method, tt.path)
+			w := serveRequest(h, tt.method, tt.path)
 			if w.Code != tt.status || w.Header().Get("Content-Type") != tt.kind || !strings.Contains(w.Body.String(), tt.has) {
 				t.Errorf("%d, %s, want %d, %s and %q in:\n%s", w.Code, w.Header().Get("Content-Type"), tt.status, tt.kind, tt.has, w.Body)
 			}
@@ -100,7 +100,7 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 			r := httptest.NewRequest("GET", tt.target, nil)
 			r.RemoteAddr = tt.from
 			w := httptest.NewRecorder()
-			NewHandler(Config{Prefix: tt.prefix, Source: seedSource, Now: fixed}).ServeHTTP(w, r)
+			NewHandler(Config{Prefix: tt.prefix, Source: sampleSource, Now: fixedNow}).ServeHTTP(w, r)
 			if got := w.Header().Get("Location"); w.Code != tt.status || got != tt.location {
 				t.Errorf("%d to %q, want %d to %q", w.Code, got, tt.status, tt.location)
 			}
@@ -109,52 +109,52 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 }
 
 func TestMetricsEndpointIsOptional(t *testing.T) {
-	if w := ask(NewHandler(Config{Source: seedSource}), "GET", "/backhand/metrics"); w.Code != 404 {
+	if w := serveRequest(NewHandler(Config{Source: sampleSource}), "GET", "/backhand/metrics"); w.Code != 404 {
 		t.Errorf("got status %d, want 404", w.Code)
 	}
 }
 
 func TestCustomPrefix(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource, Prefix: "/ops/map/", Now: fixed})
-	if w := ask(h, "GET", "/ops/map/live"); w.Code != 200 {
+	h := NewHandler(Config{Source: sampleSource, Prefix: "/ops/map/", Now: fixedNow})
+	if w := serveRequest(h, "GET", "/ops/map/live"); w.Code != 200 {
 		t.Errorf("custom prefix: got status %d, want 200", w.Code)
 	}
-	if w := ask(h, "GET", "/backhand/live"); w.Code != 404 {
+	if w := serveRequest(h, "GET", "/backhand/live"); w.Code != 404 {
 		t.Errorf("default prefix: got status %d, want 404", w.Code)
 	}
 }
 
 func TestReadyFollowsTheState(t *testing.T) {
 	for state, want := range map[node.State]int{0: 200, node.Up: 200, node.Draining: 503, node.Leaving: 503} {
-		h := NewHandler(Config{Source: func() (*node.Snapshot, Info) { return seedCluster(), Info{State: state} }})
-		if w := ask(h, "GET", "/backhand/ready"); w.Code != want {
+		h := NewHandler(Config{Source: func() (*node.Snapshot, Info) { return sampleCluster(), Info{State: state} }})
+		if w := serveRequest(h, "GET", "/backhand/ready"); w.Code != want {
 			t.Errorf("%v: status %d, want %d", state, w.Code, want)
 		}
-		if w := ask(h, "GET", "/backhand/live"); w.Code != 200 {
+		if w := serveRequest(h, "GET", "/backhand/live"); w.Code != 200 {
 			t.Errorf("%v: live returned %d, want 200", state, w.Code)
 		}
 	}
 }
 
 func TestJSONAndPageShowSameView(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource, Now: fixed})
+	h := NewHandler(Config{Source: sampleSource, Now: fixedNow})
 	var got View
-	if err := json.Unmarshal(ask(h, "GET", "/backhand/view.json").Body.Bytes(), &got); err != nil {
+	if err := json.Unmarshal(serveRequest(h, "GET", "/backhand/view.json").Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
-	info := seedInfo()
+	info := sampleInfo()
 	info.Viewer = "127.0.0.1"
-	want := NewView(seedCluster(), info, now)
+	want := NewView(sampleCluster(), info, now)
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
 	}
-	if d := cmp.Diff(string(render(t, want, "")), ask(h, "GET", "/backhand/").Body.String()); d != "" {
+	if d := cmp.Diff(string(render(t, want, "")), serveRequest(h, "GET", "/backhand/").Body.String()); d != "" {
 		t.Error(d)
 	}
 }
 
 func TestPageShowsClientAddress(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource, Now: fixed, Allow: func(netip.Addr) bool { return true }})
+	h := NewHandler(Config{Source: sampleSource, Now: fixedNow, Allow: func(netip.Addr) bool { return true }})
 	r := httptest.NewRequest("GET", "/backhand/view.json", nil)
 	r.RemoteAddr = "10.58.4.9:1234"
 	r.Header.Set("X-Forwarded-For", "192.0.2.7, 192.0.2.8")
@@ -166,9 +166,9 @@ func TestPageShowsClientAddress(t *testing.T) {
 }
 
 func TestRenderErrorReturns500(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource}).(*handler)
+	h := NewHandler(Config{Source: sampleSource}).(*handler)
 	h.pageTemplate.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
-	w := ask(h, "GET", "/backhand/")
+	w := serveRequest(h, "GET", "/backhand/")
 	if w.Code != 500 || strings.Contains(w.Body.String(), "<h1") {
 		t.Errorf("got status %d, want 500 without a partial page:\n%s", w.Code, w.Body)
 	}

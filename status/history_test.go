@@ -13,23 +13,23 @@ import (
 )
 
 func TestEventsAndTimelines(t *testing.T) {
-	s := newStage(9).play(2)
+	s := newSimCluster(9).advance(2)
 	s.silent["www1"] = true
-	s.play(9)
+	s.advance(9)
 	for range 3 { // a flapping member is one event
-		s.down("www2", "refused")
-		s.play(1).down("www2", "")
-		s.play(1)
+		s.setDown("www2", "refused")
+		s.advance(1).setDown("www2", "")
+		s.advance(1)
 	}
 	n := s.node("www3")
 	n.State, n.By, n.Why = node.Draining, "root@lb", "new disks"
-	s.play(2)
+	s.advance(2)
 	n.State, n.By, n.Why = node.Up, "deploy@lb", ""
-	s.play(1)
+	s.advance(1)
 	for _, n := range s.nodes[4:] { // many simultaneous failures are one event too
-		s.down(n.Name, "no database")
+		s.setDown(n.Name, "no database")
 	}
-	v := s.play(2).view()
+	v := s.advance(2).view()
 	var got []string
 	for _, e := range slices.Backward(v.Events) {
 		got = append(got, strings.TrimPrefix(e.Line(s.now), "2026-11-21 21:"))
@@ -50,12 +50,12 @@ func TestEventsAndTimelines(t *testing.T) {
 }
 
 func TestTheHistoryIsBounded(t *testing.T) {
-	s := newStage(2).play(1)
+	s := newSimCluster(2).advance(1)
 	s.silent["www1"] = true
 	for i := range 1000 {
 		s.nodes = s.nodes[:3]
-		s.down(s.add("passer-by", fmt.Sprint("farm", i)).Name, "no")
-		s.play(1)
+		s.setDown(s.addNode("passer-by", fmt.Sprint("farm", i)).Name, "no")
+		s.advance(1)
 	}
 	h, v := s.info.History, s.view()
 	if len(h.members) != 4 || len(h.farmPoints) != 2 || len(v.Events) != maxEvents || len(v.History) != maxHistorySteps || len(v.Rows[0].Beats) != timelineSeconds {
@@ -67,7 +67,7 @@ func TestTheHistoryIsBounded(t *testing.T) {
 }
 
 func TestClientTraffic(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	m.Traffic(now)
 	for _, o := range []Observation{
 		{Route: "/", Farm: "web", Status: 200, Wait: 10 * time.Millisecond},
@@ -95,7 +95,7 @@ func TestClientTraffic(t *testing.T) {
 }
 
 func TestRouteShowsRecentDestinations(t *testing.T) {
-	s := newStage(8)
+	s := newSimCluster(8)
 	r := &s.info.Routes[0]
 	r.Chain, r.Dropped = []string{"byAge", "byRandom", "byLogWindow"}, make([]uint64, 3)
 	for _, to := range [][]string{{"www8"}, {"www1", "www2", "www2", "www2"}} {
@@ -104,7 +104,7 @@ func TestRouteShowsRecentDestinations(t *testing.T) {
 				s.metrics.Observe(Observation{Route: "/", Farm: "web", Member: name})
 				r.Requests, r.Dropped[0], r.Dropped[2] = r.Requests+1, r.Dropped[0]+1, r.Dropped[2]+5
 			}
-			s.play(1)
+			s.advance(1)
 		}
 		clear(r.Dropped) // a reload resets these counters too
 	}
@@ -114,14 +114,14 @@ func TestRouteShowsRecentDestinations(t *testing.T) {
 }
 
 func TestErrorsOfAnOutageDoNotOutlastIt(t *testing.T) {
-	s := newStage(3).play(2)
-	s.down("www1", "refused")
-	s.play(3).down("www1", "")
+	s := newSimCluster(3).advance(2)
+	s.setDown("www1", "refused")
+	s.advance(3).setDown("www1", "")
 	service := &s.node("www1").Services[0]
 	service.Errors = 1000 // reported in the member's first beat after the outage
-	s.play(1)
+	s.advance(1)
 	service.Errors = 0
-	if v := s.play(3).view(); len(v.Events) != 1 {
+	if v := s.advance(3).view(); len(v.Events) != 1 {
 		t.Errorf("got the events %+v, want only the outage", v.Events)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// The marks helper returns a key fingerprint for each of the given key IDs.
-func marks(numbers ...uint8) []node.KeyMark {
+// fingerprints returns a key fingerprint for each of the given key IDs.
+func fingerprints(numbers ...uint8) []node.KeyMark {
 	var out []node.KeyMark
 	for _, k := range numbers {
 		out = append(out, node.KeyMark{ID: k, Mark: 0xbeef00 + uint32(k)})
@@ -20,50 +20,50 @@ func marks(numbers ...uint8) []node.KeyMark {
 	return out
 }
 
-// The sealed helper sets the ID of the key with which node n encrypts its beats (0 for no
+// withKeys sets the ID of the key with which node n encrypts its beats (0 for no
 // encryption), and the IDs of all keys that n holds.
-func sealed(n *node.Node, key uint8, holds ...uint8) *node.Node {
-	n.Key, n.Keys = key, marks(holds...)
+func withKeys(n *node.Node, key uint8, holds ...uint8) *node.Node {
+	n.Key, n.Keys = key, fingerprints(holds...)
 	return n
 }
 
-// The rotating helper returns a cluster in the middle of a key rotation. Some nodes still encrypt
+// keyRotationCluster returns a cluster in the middle of a key rotation. Some nodes still encrypt
 // with the old key, and one of those does not have the new key yet. Another node has stopped
 // sending beats.
-func rotating() (*node.Snapshot, Info) {
-	silent := sealed(aNode(5, "www4", "web"), 1, 1)
+func keyRotationCluster() (*node.Snapshot, Info) {
+	silent := withKeys(healthyNode(5, "www4", "web"), 1, 1)
 	silent.Heard = now.Add(-time.Minute)
-	apache := aNode(6, "old1", "web")
+	apache := healthyNode(6, "old1", "web")
 	apache.Untrusted, apache.Interval = true, time.Second
-	info := seedInfo()
+	info := sampleInfo()
 	info.Unauthenticated = false
-	info.Keys = &Keys{Mode: "enforce", Sealing: 2, Held: marks(1, 2)}
+	info.Keys = &Keys{Mode: "enforce", Sealing: 2, Held: fingerprints(1, 2)}
 	info.Findings = []Finding{{
 		Kind: "outage", Since: now.Add(-3 * time.Minute),
 		Text: "cannot send beats on eth0: network is unreachable; bring the interface up", Remedy: "bring the interface up",
 	}}
 	info.FindingKinds = []string{"outage", "igmp"}
 	return snapshot(node.NewLiveSet(), []*node.Node{
-		sealed(aNode(1, "balancer"), 1, 1), // this agent's own beat predates its key change
-		sealed(aNode(2, "www1", "web"), 2, 1, 2), sealed(aNode(3, "www2", "web"), 1, 1, 2), sealed(aNode(4, "www3", "web"), 1, 1, 3),
+		withKeys(healthyNode(1, "balancer"), 1, 1), // this agent's own beat predates its key change
+		withKeys(healthyNode(2, "www1", "web"), 2, 1, 2), withKeys(healthyNode(3, "www2", "web"), 1, 1, 2), withKeys(healthyNode(4, "www3", "web"), 1, 1, 3),
 		silent, apache,
 	}, physical("reports", "app01", "http://10.58.4.21:8080/")), info
 }
 
 func TestKeySummary(t *testing.T) {
-	n := func(i int) *node.Node { return aNode(byte(i+1), fmt.Sprintf("www%d", i), "web") }
+	n := func(i int) *node.Node { return healthyNode(byte(i+1), fmt.Sprintf("www%d", i), "web") }
 	all := func(key uint8, holds ...uint8) (out []*node.Node) {
 		for i := range 4 {
-			out = append(out, sealed(n(i), key, holds...))
+			out = append(out, withKeys(n(i), key, holds...))
 		}
 		return out
 	}
 	with := func(list []*node.Node, i int, key uint8, holds ...uint8) []*node.Node {
-		list[i] = sealed(n(i), key, holds...)
+		list[i] = withKeys(n(i), key, holds...)
 		return list
 	}
 	keys := func(mode string, sealing uint8, holds ...uint8) *Keys {
-		return &Keys{Mode: mode, Sealing: sealing, Held: marks(holds...)}
+		return &Keys{Mode: mode, Sealing: sealing, Held: fingerprints(holds...)}
 	}
 	for _, row := range []struct {
 		name  string
@@ -144,7 +144,7 @@ func TestKeySummary(t *testing.T) {
 		},
 		{
 			"isolated by enforcing too early", keys("enforce", 1, 1),
-			[]*node.Node{sealed(aNode(1, "www1"), 1, 1)},
+			[]*node.Node{withKeys(healthyNode(1, "www1"), 1, 1)},
 			[]string{`no beats from other nodes: if there are any, they lack the key or do not encrypt yet; ` +
 				`set key_mode = "receive-only" to exchange beats with them`},
 		},
@@ -182,11 +182,11 @@ func TestKeySummary(t *testing.T) {
 func TestKeySummaryLimitsNames(t *testing.T) {
 	var list []*node.Node
 	for i := range 30 {
-		list = append(list, aNode(byte(i+1), fmt.Sprintf("www%02d", i)))
+		list = append(list, healthyNode(byte(i+1), fmt.Sprintf("www%02d", i)))
 	}
-	list[1].Name = evil()
+	list[1].Name = injectionName()
 	list[0].Key = 1
-	got := NewView(snapshot(node.NewLiveSet(), list), Info{Keys: &Keys{Mode: "permissive", Sealing: 1, Held: marks(1)}}, now).Keys.Summary
+	got := NewView(snapshot(node.NewLiveSet(), list), Info{Keys: &Keys{Mode: "permissive", Sealing: 1, Held: fingerprints(1)}}, now).Keys.Summary
 	if len(got) != 2 || !strings.HasPrefix(got[0], "29 of 30 nodes lack key 1: ") || !strings.HasSuffix(got[0], " and 21 more") || len(got[0]) > 600 {
 		t.Errorf("got %q, want a truncated list of names", got)
 	}
@@ -199,21 +199,21 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	others := &node.Others{}
 	add := func(n int, key uint8, holds ...uint8) {
 		for range n {
-			n := sealed(aNode(9, "x", "web"), key, holds...)
+			n := withKeys(healthyNode(9, "x", "web"), key, holds...)
 			others.Add(n, n.Services, now)
 		}
 	}
 	add(1000, 2, 1, 2)
 	add(30, 1, 1, 2)
 	add(4, 1, 1)
-	silent := aNode(9, "x", "web")
+	silent := healthyNode(9, "x", "web")
 	silent.Heard = now.Add(-time.Minute)
 	others.Add(silent, silent.Services, now)
 	s := node.NewSnapshot(node.Parts{
 		Taken: now, Self: id(1), Live: node.NewLiveSet(), Others: others,
-		Nodes: []*node.Node{sealed(aNode(1, "www1"), 2, 1, 2), sealed(aNode(2, "www2", "web"), 1, 1), sealed(aNode(3, "www3"), 2, 1, 2)},
+		Nodes: []*node.Node{withKeys(healthyNode(1, "www1"), 2, 1, 2), withKeys(healthyNode(2, "www2", "web"), 1, 1), withKeys(healthyNode(3, "www3"), 2, 1, 2)},
 	})
-	info := Info{Routes: []Route{{Name: "/", Farm: "web"}}, Keys: &Keys{Mode: "enforce", Sealing: 2, Held: marks(1, 2)}}
+	info := Info{Routes: []Route{{Name: "/", Farm: "web"}}, Keys: &Keys{Mode: "enforce", Sealing: 2, Held: fingerprints(1, 2)}}
 	v := NewView(s, info, now)
 	if d := cmp.Diff([]Count{{"up", 1037}, {"stale", 1}}, v.States); d != "" || v.Nodes != 1038 || v.Unlisted != 1035 || len(v.Rows) != 3 {
 		t.Errorf("%d nodes, of which %d are not listed, and %d rows; states:\n%s", v.Nodes, v.Unlisted, len(v.Rows), d)
@@ -226,7 +226,7 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	if err := v.WriteTable(&table, 0); err != nil || !strings.Contains(table.String(), line) {
 		t.Errorf("the table does not mention the unlisted nodes: %v\n%s", err, &table)
 	}
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed))
+	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow))
 	for _, want := range []string{`backhand_nodes{state="up"} 1037`, "backhand_series_omitted 1035", "backhand_nodes_lacking_key 5"} {
 		if !strings.Contains(text, "\n"+want+"\n") {
 			t.Errorf("the metrics lack %s", want)
@@ -247,7 +247,7 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 }
 
 func TestNewSeal(t *testing.T) {
-	ours := &Keys{Mode: "enforce", Sealing: 2, Held: marks(1, 2, 5)}
+	ours := &Keys{Mode: "enforce", Sealing: 2, Held: fingerprints(1, 2, 5)}
 	for _, row := range []struct {
 		name string
 		node *node.Node
@@ -255,22 +255,22 @@ func TestNewSeal(t *testing.T) {
 		want Seal
 		cell string
 	}{
-		{"no keys on either side", aNode(2, "a"), nil, Seal{}, "unencrypted"},
-		{"only this agent has keys", aNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unencrypted; lacks 1, 2, 5"},
-		{"the same keys", sealed(aNode(2, "a"), 2, 1, 2, 5), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
+		{"no keys on either side", healthyNode(2, "a"), nil, Seal{}, "unencrypted"},
+		{"only this agent has keys", healthyNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unencrypted; lacks 1, 2, 5"},
+		{"the same keys", withKeys(healthyNode(2, "a"), 2, 1, 2, 5), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
 		{
-			"missing and extra keys", sealed(aNode(2, "a"), 3, 2, 3, 9), ours,
+			"missing and extra keys", withKeys(healthyNode(2, "a"), 3, 2, 3, 9), ours,
 			Seal{Key: 3, Holds: []int{2, 3, 9}, Lacks: []int{1, 5}, Extra: []int{3, 9}},
 			"3; lacks 1, 5, also has 3, 9",
 		},
 		{
-			"another secret", func() *node.Node { n := sealed(aNode(2, "a"), 2, 1, 2, 5); n.Keys[0].Mark++; return n }(), ours,
+			"another secret", func() *node.Node { n := withKeys(healthyNode(2, "a"), 2, 1, 2, 5); n.Keys[0].Mark++; return n }(), ours,
 			Seal{Key: 2, Holds: []int{1, 2, 5}, Differs: []int{1}},
 			"2; has a different 1",
 		},
-		{"only the node has keys", sealed(aNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unencrypted; also has 1"},
-		{"self uses the current keys", sealed(aNode(1, "a"), 1, 1), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
-		{"self after removing the last key", sealed(aNode(1, "a"), 1, 1), nil, Seal{}, "unencrypted"},
+		{"only the node has keys", withKeys(healthyNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unencrypted; also has 1"},
+		{"self uses the current keys", withKeys(healthyNode(1, "a"), 1, 1), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
+		{"self after removing the last key", withKeys(healthyNode(1, "a"), 1, 1), nil, Seal{}, "unencrypted"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := NewView(snapshot(node.NewLiveSet(), []*node.Node{row.node}), Info{Keys: row.ours}, now).Rows[0]
@@ -290,8 +290,8 @@ func TestNewSeal(t *testing.T) {
 }
 
 func TestKeyAndFindingMetrics(t *testing.T) {
-	s, info := rotating()
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed))
+	s, info := keyRotationCluster()
+	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow))
 	for _, want := range []string{
 		`backhand_node_key{id="` + id(1).String() + `",node="balancer"} 2`, `backhand_node_key{id="` + id(3).String() + `",node="www2"} 1`,
 		"backhand_nodes_unsealed 0", "backhand_nodes_other_key 2", "backhand_nodes_lacking_key 1", "backhand_unauthenticated 0",
@@ -304,18 +304,18 @@ func TestKeyAndFindingMetrics(t *testing.T) {
 	if strings.Contains(text, `node="old1"} 0`+"\n") && strings.Contains(text, `backhand_node_key{id="`+id(6).String()) {
 		t.Error("an untrusted node has a key metric")
 	}
-	text = scrape(t, newMetrics(func() (*node.Snapshot, Info) { return seedCluster(), seedInfo() }, fixed))
+	text = scrape(t, newMetrics(func() (*node.Snapshot, Info) { return sampleCluster(), sampleInfo() }, fixedNow))
 	if !strings.Contains(text, "\nbackhand_nodes_unsealed 6\n") || !strings.Contains(text, "\nbackhand_nodes_other_key 0\n") {
 		t.Error("without keys: want 6 unsealed nodes and 0 with another key")
 	}
 }
 
 func TestFindingsAreShown(t *testing.T) {
-	info := seedInfo()
+	info := sampleInfo()
 	for i := range maxFindings + 5 {
 		info.Findings = append(info.Findings, Finding{Kind: "late", Text: fmt.Sprint("<b>no ", i, "\n"), Since: now.Add(-time.Hour)})
 	}
-	v := NewView(seedCluster(), info, now)
+	v := NewView(sampleCluster(), info, now)
 	if len(v.Findings) != maxFindings {
 		t.Errorf("%d findings, want %d", len(v.Findings), maxFindings)
 	}
@@ -331,15 +331,15 @@ func TestFindingsAreShown(t *testing.T) {
 
 func TestCutOff(t *testing.T) {
 	keys := func(mode string, sealing uint8, holds ...uint8) *Keys {
-		return &Keys{Mode: mode, Sealing: sealing, Held: marks(holds...)}
+		return &Keys{Mode: mode, Sealing: sealing, Held: fingerprints(holds...)}
 	}
 	all := func(key uint8, holds ...uint8) []*node.Node {
-		return []*node.Node{sealed(aNode(1, "www1"), key, holds...), sealed(aNode(2, "www2"), key, holds...), sealed(aNode(3, "www3"), key, holds...)}
+		return []*node.Node{withKeys(healthyNode(1, "www1"), key, holds...), withKeys(healthyNode(2, "www2"), key, holds...), withKeys(healthyNode(3, "www3"), key, holds...)}
 	}
 	unlike := all(1, 1)
 	unlike[1].Keys[0].Mark++
 	behind := all(1, 1, 2)
-	behind[2] = sealed(aNode(3, "www3"), 1, 1)
+	behind[2] = withKeys(healthyNode(3, "www3"), 1, 1)
 	gone := all(0)
 	gone[1].Heard, gone[2].Untrusted = now.Add(-time.Minute), true
 	for _, row := range []struct {
@@ -372,7 +372,7 @@ func TestCutOff(t *testing.T) {
 	}
 	others := &node.Others{}
 	for range 1000 {
-		n := aNode(9, "x", "web")
+		n := healthyNode(9, "x", "web")
 		others.Add(n, n.Services, now)
 	}
 	s := node.NewSnapshot(node.Parts{Taken: now, Self: id(1), Live: node.NewLiveSet(), Others: others, Nodes: all(0)})

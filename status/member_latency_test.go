@@ -9,17 +9,17 @@ import (
 	"backhand/gossip/node"
 )
 
-func (s *stage) liveOf(name string) *node.Live {
+func (s *simCluster) liveOf(name string) *node.Live {
 	members := s.snapshot.Farm("web").Members
 	return members[slices.IndexFunc(members, func(m *node.Member) bool { return m.Name == name })].Live
 }
 
-func (s *stage) rowOf(name string) Row {
+func (s *simCluster) rowOf(name string) Row {
 	rows := s.view().Rows
 	return rows[slices.IndexFunc(rows, func(r Row) bool { return r.Name == name })]
 }
 
-func (s *stage) respond(name string, requests int, wait time.Duration) {
+func (s *simCluster) recordWaits(name string, requests int, wait time.Duration) {
 	for range requests {
 		s.liveOf(name).RecordWait(wait)
 	}
@@ -28,19 +28,19 @@ func (s *stage) respond(name string, requests int, wait time.Duration) {
 func TestMemberPercentiles(t *testing.T) {
 	near := func(got, want float64) bool { return got > 0.8*want && got < 1.25*want }
 	for _, name := range []string{"www1", "www2", "app1"} { // a member with an agent, an announced member, a static server
-		s := newStage(2)
+		s := newSimCluster(2)
 		s.node("www2").Direct, s.physicals = true, []node.Physical{physical("web", "app1", "http://10.0.0.1/")}
-		s.play(1).respond(name, minRequestsForP50-1, 20*time.Millisecond)
+		s.advance(1).recordWaits(name, minRequestsForP50-1, 20*time.Millisecond)
 		if r := s.rowOf(name); r.P50 != 0 || r.P99 != 0 {
 			t.Errorf("%s: p50 %v and p99 %v of %d requests", name, r.P50, r.P99, r.Timed)
 		}
-		s.respond(name, 1, 20*time.Millisecond)
+		s.recordWaits(name, 1, 20*time.Millisecond)
 		if r := s.rowOf(name); !near(r.P50, 0.02) || r.P99 != 0 {
 			t.Errorf("%s: p50 %v and p99 %v of %d requests", name, r.P50, r.P99, r.Timed)
 		}
-		s.respond(name, 185, 20*time.Millisecond)
-		s.respond(name, 5, 2*time.Second)
-		r := s.play(40).rowOf(name)
+		s.recordWaits(name, 185, 20*time.Millisecond)
+		s.recordWaits(name, 5, 2*time.Second)
+		r := s.advance(40).rowOf(name)
 		if !near(r.P50, 0.02) || !near(r.P99, 2) || r.Timed != 200 {
 			t.Errorf("%s: p50 %v and p99 %v of %d requests", name, r.P50, r.P99, r.Timed)
 		}
@@ -50,7 +50,7 @@ func TestMemberPercentiles(t *testing.T) {
 				t.Errorf("%s: no p99 or no source in\n%s", name, out)
 			}
 		}
-		if r := s.play(20).rowOf(name); r.Timed != 0 || r.P50 != 0 {
+		if r := s.advance(20).rowOf(name); r.Timed != 0 || r.P50 != 0 {
 			t.Errorf("%s: %d requests remain after a minute", name, r.Timed)
 		}
 	}
@@ -73,12 +73,12 @@ func TestLatencyWindowAfterPauseAndNewCounters(t *testing.T) {
 }
 
 func TestInFlightWithoutAgentInThePath(t *testing.T) {
-	s := newStage(2)
+	s := newSimCluster(2)
 	s.physicals = []node.Physical{physical("web", "app1", "http://10.0.0.1/")}
 	for _, n := range s.nodes[1:] {
 		n.Direct, n.Services[0].InFlight = true, 0
 	}
-	s.play(1)
+	s.advance(1)
 	s.liveOf("www1").Start()
 	s.liveOf("app1").Start()
 	for name, want := range map[string]string{"www1": "1", "app1": "1", "www2": missingValue} {

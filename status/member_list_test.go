@@ -15,17 +15,17 @@ import (
 // clusterWithForged returns a small cluster plus the given nodes, which stand for nodes that an
 // attacker has announced. These nodes sort before all real nodes except the local one.
 func clusterWithForged(forged ...*node.Node) *node.Snapshot {
-	red := aNode(3, "www2", "web")
+	red := healthyNode(3, "www2", "web")
 	red.Services[0].Ready = false
-	nodes := append(forged, aNode(1, "balancer"), aNode(2, "www1", "web"), red, aNode(4, "www3", "web"))
+	nodes := append(forged, healthyNode(1, "balancer"), healthyNode(2, "www1", "web"), red, healthyNode(4, "www3", "web"))
 	s := snapshot(node.NewLiveSet(), nodes, physical("reports", "app01", "http://10.58.4.21:8080/"))
 	sendRequests(s, "web", "www2", 1, 0)
 	return s
 }
 
 func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
-	s := clusterWithForged(crowd(6000, "forged")...)
-	v := NewView(s, seedInfo(), now)
+	s := clusterWithForged(leavingNodes(6000, "forged")...)
+	v := NewView(s, sampleInfo(), now)
 	if v.Omitted != 6005-MaxRows || v.Nodes != 6004 || v.Physicals != 1 {
 		t.Errorf("%d omitted, %d nodes, %d physicals", v.Omitted, v.Nodes, v.Physicals)
 	}
@@ -48,7 +48,7 @@ func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
 }
 
 func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
-	v := NewView(clusterWithForged(crowd(6000, "web")...), seedInfo(), now)
+	v := NewView(clusterWithForged(leavingNodes(6000, "web")...), sampleInfo(), now)
 	for _, name := range []string{"balancer", "www2", "app01"} {
 		if !slices.ContainsFunc(v.Rows, func(r Row) bool { return r.Name == name }) {
 			t.Errorf("%s is not shown", name)
@@ -57,8 +57,8 @@ func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
 }
 
 func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
-	s := clusterWithForged(crowd(2000, "forged")...)
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, seedInfo() }, fixed))
+	s := clusterWithForged(leavingNodes(2000, "forged")...)
+	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, sampleInfo() }, fixedNow))
 	for _, series := range []string{
 		`backhand_beat_lateness_seconds{id="` + id(1).String() + `",node="balancer"} 0.002`,
 		`backhand_peer_age_seconds{id="` + id(3).String() + `",node="www2"} 0.5`,
@@ -83,25 +83,25 @@ func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 func TestKeepPriorities(t *testing.T) {
 	live := node.NewLiveSet()
 	s := snapshot(live, []*node.Node{
-		aNode(1, "self", "web", "other"), aNode(2, "idle"), aNode(3, "used", "other", "web"), aNode(4, "www", "other", "web"),
+		healthyNode(1, "self", "web", "other"), healthyNode(2, "idle"), healthyNode(3, "used", "other", "web"), healthyNode(4, "www", "other", "web"),
 	}, physical("other", "app01", "http://h/"))
 	sendRequests(s, "other", "used", 1, 0)
 	want := []string{
 		"self/other 0", "self/web 0", "idle/ 4", "used/other 2", "used/web 3", "www/other 4", "www/web 3", "app01/other 1",
 	}
 	all := newMemberList(s, []Route{{Farm: "web"}, {Farm: "nobody"}}, now)
-	if d := cmp.Diff(want, ranked(all)); d != "" {
+	if d := cmp.Diff(want, formatRanking(all)); d != "" {
 		t.Error(d)
 	}
-	if d := cmp.Diff([]string{"self/other 0", "idle/ 4", "used/other 2", "www/web 3"}, ranked(all.onePerNode())); d != "" {
+	if d := cmp.Diff([]string{"self/other 0", "idle/ 4", "used/other 2", "www/web 3"}, formatRanking(all.onePerNode())); d != "" {
 		t.Errorf("a node must have the best priority of its members:\n%s", d)
 	}
-	if d := cmp.Diff(append(want[:2:2], want[3:]...), ranked(all.farmMembers())); d != "" {
+	if d := cmp.Diff(append(want[:2:2], want[3:]...), formatRanking(all.farmMembers())); d != "" {
 		t.Error(d)
 	}
 }
 
-func ranked(list memberList) []string {
+func formatRanking(list memberList) []string {
 	var out []string
 	for _, e := range list {
 		out = append(out, fmt.Sprintf("%s/%s %d", e.member.Name, e.member.Farm, e.priority))
@@ -127,9 +127,9 @@ func TestLimitByPriorityPreservesOrder(t *testing.T) {
 }
 
 func TestOmittedRowsAreCheap(t *testing.T) {
-	few, many := snapshot(node.NewLiveSet(), crowd(MaxRows, "web")), snapshot(node.NewLiveSet(), crowd(16384, "web"))
+	few, many := snapshot(node.NewLiveSet(), leavingNodes(MaxRows, "web")), snapshot(node.NewLiveSet(), leavingNodes(16384, "web"))
 	cost := func(s *node.Snapshot) float64 {
-		return testing.AllocsPerRun(2, func() { NewView(s, seedInfo(), now) })
+		return testing.AllocsPerRun(2, func() { NewView(s, sampleInfo(), now) })
 	}
 	if more := cost(many) - cost(few); more > 1000 {
 		t.Errorf("%d rows that are not shown cost %v allocations", 16384-MaxRows, more)

@@ -35,15 +35,15 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
 	info.Routes[0].Split = &Split{Shares: map[string]int{"web": 100}}
-	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed)
-	o := aRequest()
+	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow)
+	o := sampleObservation()
 	o.Empty, o.Reason, o.Hedge, o.Cookies = "503", "empty", "won", []string{"stick"}
 	o.Hold, o.Retry404 = "released", "found"
-	o.Faults = []Fault{lineEnds("www1", false)}
+	o.Faults = []Fault{bareLFFault("www1", false)}
 	rare.Observe(o)
 
 	all := map[string]*dto.MetricFamily{}
-	for _, m := range []*Metrics{rare, seedMetrics(), eventful(14, 30).metrics} {
+	for _, m := range []*Metrics{rare, sampleMetrics(), newEventfulCluster(14, 30).metrics} {
 		families, err := m.registry.Gather()
 		if err != nil {
 			t.Fatal(err)
@@ -113,7 +113,7 @@ func TestMetricsPage(t *testing.T) {
 }
 
 func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
-	metrics := scrape(t, eventful(14, 30).metrics)
+	metrics := scrape(t, newEventfulCluster(14, 30).metrics)
 	for _, file := range []string{"monitoring/alerts.yml", "monitoring/grafana.json", "docs/monitoring.md"} {
 		text, err := os.ReadFile("../contrib/" + file)
 		names := regexp.MustCompile(`backhand_\w+`).FindAllString(string(text), -1)

@@ -19,9 +19,9 @@ import (
 	"backhand/gossip/node"
 )
 
-func seedMetrics() *Metrics { return newMetrics(seedSource, fixed) }
+func sampleMetrics() *Metrics { return newMetrics(sampleSource, fixedNow) }
 
-func aRequest() Observation {
+func sampleObservation() Observation {
 	return Observation{
 		Route: "/", Farm: "web", Member: "www1", Status: 200, Attempts: 2, Refusals: 1,
 		Wait: 3 * time.Millisecond, Took: 40 * time.Millisecond,
@@ -40,8 +40,8 @@ func scrape(t *testing.T, m *Metrics) string {
 }
 
 func TestMetricsPassPrometheusLint(t *testing.T) {
-	m := seedMetrics()
-	m.Observe(aRequest())
+	m := sampleMetrics()
+	m.Observe(sampleObservation())
 	m.Observe(Observation{Route: "/", Farm: "web", Empty: "503", Status: 503})
 	problems, err := testutil.GatherAndLint(m.registry)
 	if err != nil {
@@ -51,16 +51,16 @@ func TestMetricsPassPrometheusLint(t *testing.T) {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
 	pedantic := prometheus.NewPedanticRegistry()
-	pedantic.MustRegister(m.requestMetrics, newClusterCollector(seedSource, fixed))
+	pedantic.MustRegister(m.requestMetrics, newClusterCollector(sampleSource, fixedNow))
 	if _, err := pedantic.Gather(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestScrapeOfTheSeedCluster(t *testing.T) {
-	m := seedMetrics()
-	m.Observe(aRequest())
-	m.Observe(aRequest())
+	m := sampleMetrics()
+	m.Observe(sampleObservation())
+	m.Observe(sampleObservation())
 	m.Observe(Observation{Route: "/", Farm: "web", Member: "www2", Status: 502, Attempts: 3, Took: 2 * time.Second})
 	m.Observe(Observation{Route: "/", Farm: "web", Empty: "503", Status: 503})
 	m.Observe(Observation{Status: 404, Reason: "route"})
@@ -71,11 +71,11 @@ func TestScrapeOfTheSeedCluster(t *testing.T) {
 			ours.WriteString(line)
 		}
 	}
-	golden(t, "seed.metrics", []byte(ours.String()))
+	checkGolden(t, "seed.metrics", []byte(ours.String()))
 }
 
 func TestScrapeIncludesProcessMetrics(t *testing.T) {
-	text := scrape(t, seedMetrics())
+	text := scrape(t, sampleMetrics())
 	for _, name := range []string{"go_goroutines ", "process_open_fds ", `backhand_build_info{build="1a2b3c4 go1.26",goversion="go`} {
 		if !strings.Contains(text, "\n"+name) {
 			t.Errorf("the metrics lack %s", name)
@@ -84,8 +84,8 @@ func TestScrapeIncludesProcessMetrics(t *testing.T) {
 }
 
 func TestMetricsFollowSnapshot(t *testing.T) {
-	nodes := []*node.Node{aNode(1, "balancer"), aNode(2, "www1", "web")}
-	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), nodes), seedInfo() }, fixed)
+	nodes := []*node.Node{healthyNode(1, "balancer"), healthyNode(2, "www1", "web")}
+	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), nodes), sampleInfo() }, fixedNow)
 	if !strings.Contains(scrape(t, m), `backhand_peer_age_seconds{id="`+id(2).String()+`",node="www1"} 0.5`) {
 		t.Error("the metrics lack the age of www1")
 	}
@@ -96,13 +96,13 @@ func TestMetricsFollowSnapshot(t *testing.T) {
 }
 
 func TestHostileNamesDoNotBreakAScrape(t *testing.T) {
-	farm := evil()[:node.MaxFarm]
-	twice := []*node.Node{aNode(2, evil(), farm), aNode(3, evil(), farm), aNode(4, "www", "web", "web")}
-	info := seedInfo()
+	farm := injectionName()[:node.MaxFarm]
+	twice := []*node.Node{healthyNode(2, injectionName(), farm), healthyNode(3, injectionName(), farm), healthyNode(4, "www", "web", "web")}
+	info := sampleInfo()
 	info.Beats.Rejected = []Count{{"x", 1}, {"x", 2}, {"\xff", 3}}
-	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), twice), info }, fixed)
+	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), twice), info }, fixedNow)
 	m.Observe(Observation{
-		Route: evil(), Farm: "\xff", Member: evil(), Empty: "\xff",
+		Route: injectionName(), Farm: "\xff", Member: injectionName(), Empty: "\xff",
 		Status: -7, Attempts: -1, Refusals: -1, Unproved: -1, Wait: -1, Took: -1,
 	})
 	text := scrape(t, m)
@@ -115,8 +115,8 @@ func TestHostileNamesDoNotBreakAScrape(t *testing.T) {
 }
 
 func TestScrapeWithoutMembers(t *testing.T) {
-	m := seedMetrics()
-	m.Observe(aRequest())
+	m := sampleMetrics()
+	m.Observe(sampleObservation())
 	ask := func(query string) (int, string) {
 		w := httptest.NewRecorder()
 		m.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/backhand/metrics"+query, nil))
@@ -145,14 +145,14 @@ func TestTooManyMembersAreCounted(t *testing.T) {
 		all = append(all, physical("f", fmt.Sprintf("app%d", i), "http://h/"))
 	}
 	s := snapshot(node.NewLiveSet(), nil, all...)
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixed))
+	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixedNow))
 	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries || !strings.Contains(text, "\nbackhand_series_omitted 7\n") {
 		t.Errorf("got %d member series, want maxMemberSeries and 7 omitted", n)
 	}
 }
 
 func TestExcessNamesShareOverflowLabel(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	for i := range maxMemberNames + 5 {
 		m.Observe(Observation{Route: "/", Farm: "web", Member: fmt.Sprintf("www%d", i), Status: 200})
 	}
@@ -184,7 +184,7 @@ func TestChainDroppedMetric(t *testing.T) {
 		{Name: "/c", Farm: "web", Chain: []string{"byRandom"}},
 	}}
 	var got []string
-	for line := range strings.Lines(scrape(t, newMetrics(func() (*node.Snapshot, Info) { return seedCluster(), info }, fixed))) {
+	for line := range strings.Lines(scrape(t, newMetrics(func() (*node.Snapshot, Info) { return sampleCluster(), info }, fixedNow))) {
 		if strings.HasPrefix(line, "backhand_chain_dropped_total{") || strings.HasPrefix(line, "backhand_access_log") {
 			got = append(got, strings.TrimSpace(line))
 		}
@@ -202,14 +202,14 @@ func TestChainDroppedMetric(t *testing.T) {
 }
 
 func TestRouteKMetric(t *testing.T) {
-	n := aNode(2, "www1", "web")
+	n := healthyNode(2, "www1", "web")
 	n.Services[0].Arrivals = 6.5
 	s := snapshot(node.NewLiveSet(), []*node.Node{n}, physical("web", "app01", "http://h/"), physical("reports", "app01", "http://h/"))
 	m := newMetrics(func() (*node.Snapshot, Info) {
 		return s, Info{Routes: []Route{
 			{Name: "/", Farm: "web", Sorts: true}, {Name: "/calm", Farm: "web"}, {Name: "/reports", Farm: "reports", Sorts: true},
 		}}
-	}, fixed)
+	}, fixedNow)
 	got := scrape(t, m)
 	for _, want := range []string{
 		`backhand_route_k{route="/"} 6.5`, `backhand_route_k{route="/calm"} 6.5`,
@@ -225,7 +225,7 @@ func TestRouteKMetric(t *testing.T) {
 }
 
 func TestRouteTotals(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	m.Observe(Observation{Route: "/", Farm: "web", Status: 200})
 	m.Observe(Observation{Route: "/", Farm: "new after a reload", Status: 503, Empty: "503"})
 	m.Observe(Observation{Status: 404, Reason: "route"})
@@ -237,12 +237,12 @@ func TestRouteTotals(t *testing.T) {
 
 func TestObserveConcurrently(t *testing.T) {
 	const workers, each = 8, 300
-	m := seedMetrics()
+	m := sampleMetrics()
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {
 			for i := range each {
-				o := aRequest()
+				o := sampleObservation()
 				o.Route, o.Member = fmt.Sprintf("/%d", i%7), fmt.Sprintf("www%d", (i*w)%40)
 				m.Observe(o)
 				if i%100 == 0 {
@@ -269,7 +269,7 @@ func TestObserveConcurrently(t *testing.T) {
 }
 
 func TestExcessReasonsShareOverflowLabel(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	for i := range maxReasons + 5 {
 		word := fmt.Sprint("word", i)
 		m.Observe(Observation{Route: "/", Farm: "web", Status: 400, Reason: word, Empty: word})
@@ -288,7 +288,7 @@ func TestExcessReasonsShareOverflowLabel(t *testing.T) {
 }
 
 func TestObserveDoesNotRetainStrings(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	buf := []byte("/route;farm;www1;503;empty")
 	text := unsafe.String(&buf[0], len(buf))
 	part := func(i int) string { return strings.Split(text, ";")[i] }
@@ -314,12 +314,12 @@ func TestObserveDoesNotRetainStrings(t *testing.T) {
 }
 
 func TestObserveDoesNotAllocateForKnownLabels(t *testing.T) {
-	failed := aRequest()
+	failed := sampleObservation()
 	failed.Status, failed.Empty, failed.Reason = 502, "any", "connect"
 	for name, o := range map[string]Observation{
-		"a plain request": aRequest(), "a failed request": failed, "a request without a route": {Status: 404, Reason: "route"},
+		"a plain request": sampleObservation(), "a failed request": failed, "a request without a route": {Status: 404, Reason: "route"},
 	} {
-		m := seedMetrics()
+		m := sampleMetrics()
 		if n := testing.AllocsPerRun(100, func() { m.Observe(o) }); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)
 		}
@@ -327,7 +327,7 @@ func TestObserveDoesNotAllocateForKnownLabels(t *testing.T) {
 }
 
 func BenchmarkObserve(b *testing.B) {
-	m, o := seedMetrics(), aRequest()
+	m, o := sampleMetrics(), sampleObservation()
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
@@ -338,10 +338,10 @@ func BenchmarkObserve(b *testing.B) {
 
 func BenchmarkView(b *testing.B) {
 	for name, s := range map[string]*node.Snapshot{
-		"seed": seedCluster(), "crowd": snapshot(node.NewLiveSet(), crowd(16384, "web")),
+		"seed": sampleCluster(), "crowd": snapshot(node.NewLiveSet(), leavingNodes(16384, "web")),
 	} {
 		b.Run(name, func(b *testing.B) {
-			info := seedInfo()
+			info := sampleInfo()
 			b.ReportAllocs()
 			for b.Loop() {
 				_ = NewView(s, info, now)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestTheTableSortsAndFiltersByItsQuery(t *testing.T) {
-	v := eventful(120, 30).view()
+	v := newEventfulCluster(120, 30).view()
 	for query, want := range map[string]string{
 		"":                        "www6 api3 www5",
 		"sort=nonsense&page=-4":   "www6 api3 www5",
@@ -56,14 +56,14 @@ func TestTilesTrimCommonAffixes(t *testing.T) {
 }
 
 func TestExplainAcceptsPathsAndURLs(t *testing.T) {
-	h := NewHandler(Config{Source: seedSource, Now: fixed, Explain: func(host, target string, client netip.Addr) Explanation {
+	h := NewHandler(Config{Source: sampleSource, Now: fixedNow, Explain: func(host, target string, client netip.Addr) Explanation {
 		return Explanation{Answer: fmt.Sprint("[", host, " ", target, " ", client, "]"), Stages: []Stage{{Step: "byAge", Dropped: []Remark{{"www3", "old"}}}}}
 	}})
 	for typed, want := range map[string]string{
 		"/cart?a=1#top": "[example.com /cart?a=1 127.0.0.1]", " shop.test/cart": "[shop.test /cart ", "https://shop.test": "[shop.test / ",
 		"/": "dropped: www3 (old)", "/%zz": "Invalid URL",
 	} {
-		if page := ask(h, "GET", "/backhand/?url="+url.QueryEscape(typed)).Body.String(); !strings.Contains(page, want) {
+		if page := serveRequest(h, "GET", "/backhand/?url="+url.QueryEscape(typed)).Body.String(); !strings.Contains(page, want) {
 			t.Errorf("%q: the page has no %q", typed, want)
 		}
 	}
@@ -71,10 +71,10 @@ func TestExplainAcceptsPathsAndURLs(t *testing.T) {
 
 func TestLivePagesShareCachedView(t *testing.T) {
 	at, asked := now, 0
-	h := NewHandler(Config{Now: func() time.Time { return at }, Source: func() (*node.Snapshot, Info) { asked++; return seedSource() }})
+	h := NewHandler(Config{Now: func() time.Time { return at }, Source: func() (*node.Snapshot, Info) { asked++; return sampleSource() }})
 	var got []int
 	for _, query := range []string{"live", "live&member=www1", "", "live&as=table", "live"} {
-		ask(h, "GET", "/backhand/?"+query)
+		serveRequest(h, "GET", "/backhand/?"+query)
 		got, at = append(got, asked), at.Add(450*time.Millisecond)
 	}
 	if !slices.Equal(got, []int{1, 1, 2, 2, 3}) {
@@ -83,9 +83,9 @@ func TestLivePagesShareCachedView(t *testing.T) {
 }
 
 func TestPageWith500MembersIsUnder100KiB(t *testing.T) {
-	s := eventful(494, 20)
+	s := newEventfulCluster(494, 20)
 	h := NewHandler(Config{Source: s.source, Now: s.clock})
-	size := func(name string) int { return ask(h, "GET", "/backhand/"+name).Body.Len() }
+	size := func(name string) int { return serveRequest(h, "GET", "/backhand/"+name).Body.Len() }
 	files := size("style.css") + size("page.js") + size("icon.svg")
 	for _, query := range []string{"?", "?member=www6", "?as=table", "?find=www1&only=up"} {
 		t.Logf("%s: %d bytes, plus %d for styles, script and icon", query, size(query), files)
@@ -97,14 +97,14 @@ func TestPageWith500MembersIsUnder100KiB(t *testing.T) {
 
 func TestWatchFitsTheTerminal(t *testing.T) {
 	var b strings.Builder
-	if err := eventful(14, 40).view().WriteWatch(&b, 100, 24); err != nil {
+	if err := newEventfulCluster(14, 40).view().WriteWatch(&b, 100, 24); err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "watch.txt", []byte(b.String()))
+	checkGolden(t, "watch.txt", []byte(b.String()))
 }
 
 func TestUrgentCertificatesAreShownFirst(t *testing.T) {
-	s := newStage(1).play(1)
+	s := newSimCluster(1).advance(1)
 	s.info.Certificates = slices.Repeat([]Certificate{{Names: []string{"well.test"}, Until: now.AddDate(0, 1, 0)}}, 1000)
 	s.info.Certificates[700].Error = "the authority says no"
 	var terminal strings.Builder
@@ -121,7 +121,7 @@ func TestUrgentCertificatesAreShownFirst(t *testing.T) {
 // FuzzPageOptions checks that every query renders a page, and that the page's links preserve its
 // options.
 func FuzzPageOptions(f *testing.F) {
-	v := evilView()
+	v := injectionView()
 	for _, q := range []string{"as=table&sort=-&page=99999999999999999999", "refresh=+5&only=x", "find=%22><script>&member=%ff&all=events"} {
 		f.Add(q)
 	}
@@ -140,7 +140,7 @@ func FuzzPageOptions(f *testing.F) {
 // BenchmarkTenViewers measures the status work that an agent with 300 members does per second: it
 // records one sample and serves ten open status pages.
 func BenchmarkTenViewers(b *testing.B) {
-	s := eventful(294, 900)
+	s := newEventfulCluster(294, 900)
 	h := NewHandler(Config{Source: s.source, Now: s.clock})
 	for name, queries := range map[string][]string{
 		"none": nil, "alike": slices.Repeat([]string{""}, 10),
@@ -149,9 +149,9 @@ func BenchmarkTenViewers(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			began := cpuTime(b)
 			for b.Loop() {
-				s.play(1)
+				s.advance(1)
 				for _, q := range queries {
-					ask(h, "GET", "/backhand/?live&"+q)
+					serveRequest(h, "GET", "/backhand/?live&"+q)
 				}
 			}
 			b.ReportMetric(100*(cpuTime(b)-began).Seconds()/float64(b.N), "%core")
@@ -169,7 +169,7 @@ func cpuTime(b *testing.B) time.Duration {
 
 // BenchmarkClients measures the per-request cost of counting client traffic for beats.
 func BenchmarkClients(b *testing.B) {
-	c, o, began := new(clientCounters), aRequest(), cpuTime(b)
+	c, o, began := new(clientCounters), sampleObservation(), cpuTime(b)
 	for b.Loop() {
 		c.observe(&o)
 	}

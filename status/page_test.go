@@ -21,8 +21,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// golden compares got with a file in testdata, or writes the file with -update.
-func golden(t *testing.T, name string, got []byte) {
+// checkGolden compares got with a file in testdata, or writes the file with -update.
+func checkGolden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
@@ -62,28 +62,28 @@ func render(t interface {
 }
 
 func TestGolden(t *testing.T) {
-	inRotation, rotatingInfo := rotating()
-	demo := seedInfo()
+	inRotation, rotatingInfo := keyRotationCluster()
+	demo := sampleInfo()
 	demo.Note, demo.Viewer, demo.Routes = "The load figures of the five nodes are made up.", "127.0.0.1 for 10.58.4.99", nil
 	for name, v := range map[string]View{
-		"seed":  NewView(seedCluster(), seedInfo(), now),
+		"seed":  NewView(sampleCluster(), sampleInfo(), now),
 		"empty": NewView(snapshot(node.NewLiveSet(), nil), Info{}, now),
-		"demo":  NewView(snapshot(node.NewLiveSet(), []*node.Node{aNode(1, "balancer", "web")}), demo, now),
+		"demo":  NewView(snapshot(node.NewLiveSet(), []*node.Node{healthyNode(1, "balancer", "web")}), demo, now),
 		"keys":  NewView(inRotation, rotatingInfo, now),
 	} {
 		t.Run(name, func(t *testing.T) {
-			golden(t, name+".html", render(t, v, ""))
+			checkGolden(t, name+".html", render(t, v, ""))
 			text, err := json.MarshalIndent(v, "", "  ")
 			if err != nil {
 				t.Fatal(err)
 			}
-			golden(t, name+".json", append(text, '\n'))
+			checkGolden(t, name+".json", append(text, '\n'))
 			for width, file := range map[int]string{0: name + ".txt", 80: name + "-80.txt"} {
 				var b bytes.Buffer
 				if err := v.WriteTable(&b, width); err != nil {
 					t.Fatal(err)
 				}
-				golden(t, file, b.Bytes())
+				checkGolden(t, file, b.Bytes())
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func attr(n *html.Node, name string) string {
 	return ""
 }
 
-func text(n *html.Node) string {
+func textContent(n *html.Node) string {
 	var b strings.Builder
 	for d := range n.Descendants() {
 		if d.Type == html.TextNode {
@@ -124,35 +124,36 @@ func text(n *html.Node) string {
 	return b.String()
 }
 
-// evilView returns a view in which every string from an untrusted source is an injection attempt.
-func evilView() View {
-	n := aNode(2, evil(), evil()[:node.MaxFarm])
-	n.Zone = evil()[:node.MaxZone]
-	n.Labels = []node.Label{{Key: evil()[:node.MaxLabel], Value: evil()[node.MaxLabel : 2*node.MaxLabel]}}
-	n.Services[0].Ready, n.Services[0].Why = false, evil()[:node.MaxWhy]
-	info := seedInfo()
-	info.Warnings, info.Note, info.Viewer = []string{evil()}, evil(), evil()
-	info.Routes = []Route{{Name: evil(), Farm: evil(), Chain: []string{evil()}, WhenEmpty: evil()}}
-	info.Beats.Rejected = []Count{{evil(), 1}}
-	info.Keys, info.Findings = &Keys{Mode: evil(), Sealing: 1, Held: marks(1)}, []Finding{{Kind: evil(), Text: evil()}}
-	n.Services[0].Pushed = []node.Stat{{Name: evil()[:node.MaxStatName], Value: 1}}
-	n.Traffic = []node.Traffic{{Farm: evil(), Over: rateWindow, Requests: 1, Errors: 1, Blamed: evil(), Reason: evil()}}
-	n.Release, n.By, n.Why = evil(), evil(), evil()
-	info.Certificates = []Certificate{{Names: []string{evil()}, Source: evil(), OrderedBy: evil(), Error: evil()}}
+// injectionView returns a view in which every string from an untrusted source is an injection
+// attempt.
+func injectionView() View {
+	n := healthyNode(2, injectionName(), injectionName()[:node.MaxFarm])
+	n.Zone = injectionName()[:node.MaxZone]
+	n.Labels = []node.Label{{Key: injectionName()[:node.MaxLabel], Value: injectionName()[node.MaxLabel : 2*node.MaxLabel]}}
+	n.Services[0].Ready, n.Services[0].Why = false, injectionName()[:node.MaxWhy]
+	info := sampleInfo()
+	info.Warnings, info.Note, info.Viewer = []string{injectionName()}, injectionName(), injectionName()
+	info.Routes = []Route{{Name: injectionName(), Farm: injectionName(), Chain: []string{injectionName()}, WhenEmpty: injectionName()}}
+	info.Beats.Rejected = []Count{{injectionName(), 1}}
+	info.Keys, info.Findings = &Keys{Mode: injectionName(), Sealing: 1, Held: fingerprints(1)}, []Finding{{Kind: injectionName(), Text: injectionName()}}
+	n.Services[0].Pushed = []node.Stat{{Name: injectionName()[:node.MaxStatName], Value: 1}}
+	n.Traffic = []node.Traffic{{Farm: injectionName(), Over: rateWindow, Requests: 1, Errors: 1, Blamed: injectionName(), Reason: injectionName()}}
+	n.Release, n.By, n.Why = injectionName(), injectionName(), injectionName()
+	info.Certificates = []Certificate{{Names: []string{injectionName()}, Source: injectionName(), OrderedBy: injectionName(), Error: injectionName()}}
 	info.History = new(History)
-	info.History.Add(Event{At: now, Member: evil(), Farm: evil(), State: evil(), Why: evil(), Who: evil()})
-	app := physical("web", evil(), "http://h/")
-	app.Standing = node.Standing{Off: true, Down: true, Why: evil()[:node.MaxWhy]}
+	info.History.Add(Event{At: now, Member: injectionName(), Farm: injectionName(), State: injectionName(), Why: injectionName(), Who: injectionName()})
+	app := physical("web", injectionName(), "http://h/")
+	app.Standing = node.Standing{Off: true, Down: true, Why: injectionName()[:node.MaxWhy]}
 	app.Labels, app.Stats = n.Labels, n.Services[0].Pushed
-	app.Forwards = node.Forwards{Off: node.Forward{Farm: evil()}, Down: node.Forward{URL: &url.URL{Scheme: "http", Host: evil(), Path: "/" + evil()}}}
+	app.Forwards = node.Forwards{Off: node.Forward{Farm: injectionName()}, Down: node.Forward{URL: &url.URL{Scheme: "http", Host: injectionName(), Path: "/" + injectionName()}}}
 	return NewView(node.NewSnapshot(node.Parts{
 		Taken: now, Self: id(1), Nodes: []*node.Node{n}, Physicals: []node.Physical{app}, Live: node.NewLiveSet(),
-		Farms: []node.FarmInfo{{Name: evil(), Standing: app.Standing, Forwards: app.Forwards}},
+		Farms: []node.FarmInfo{{Name: injectionName(), Standing: app.Standing, Forwards: app.Forwards}},
 	}), info, now)
 }
 
 func TestUntrustedNamesAreEscaped(t *testing.T) {
-	v, name := evilView(), url.QueryEscape(evil())
+	v, name := injectionView(), url.QueryEscape(injectionName())
 	for _, query := range []string{"", "as=table", "member=" + name + "&find=" + name + "&all=" + name} {
 		checkEscaped(t, render(t, v, query))
 	}
@@ -161,7 +162,7 @@ func TestUntrustedNamesAreEscaped(t *testing.T) {
 func checkEscaped(t *testing.T, page []byte) {
 	t.Helper()
 	all := elements(t, page)
-	if n := len(all["script"]); n != 1 || attr(all["script"][0], "src") != "page.js" || text(all["script"][0]) != "" {
+	if n := len(all["script"]); n != 1 || attr(all["script"][0], "src") != "page.js" || textContent(all["script"][0]) != "" {
 		t.Errorf("%d scripts, want page.js alone", n)
 	}
 	if len(all["img"]) > 0 {
@@ -179,13 +180,13 @@ func checkEscaped(t *testing.T, page []byte) {
 	if i := bytes.IndexFunc(page, func(r rune) bool { return r != '\n' && r < ' ' || r == 0x9b || r == 0x202e }); i >= 0 {
 		t.Errorf("a control character at byte %d: %q", i, page[max(0, i-20):i+5])
 	}
-	if !strings.Contains(text(all["main"][0]), "</td><script>alert(1)</script>") {
+	if !strings.Contains(textContent(all["main"][0]), "</td><script>alert(1)</script>") {
 		t.Error("the name is not shown")
 	}
 }
 
 func TestPageHasNoExternalResources(t *testing.T) {
-	all := elements(t, render(t, NewView(seedCluster(), seedInfo(), now), ""))
+	all := elements(t, render(t, NewView(sampleCluster(), sampleInfo(), now), ""))
 	for _, tag := range []string{"link", "script", "a"} {
 		for _, n := range all[tag] {
 			to := attr(n, "href") + attr(n, "src")
@@ -203,7 +204,7 @@ func TestPageHasNoExternalResources(t *testing.T) {
 }
 
 func TestTableIsAccessibleToScreenReaders(t *testing.T) {
-	checkTablesAccessible(t, NewView(seedCluster(), seedInfo(), now))
+	checkTablesAccessible(t, NewView(sampleCluster(), sampleInfo(), now))
 	s, info := farmsCluster()
 	checkTablesAccessible(t, NewView(s, info, now))
 }
@@ -216,19 +217,19 @@ func checkTablesAccessible(t *testing.T, v View) {
 	}
 	for _, th := range all["th"] {
 		if s := attr(th, "scope"); s != "col" && s != "row" {
-			t.Errorf("heading %q has scope %q", text(th), s)
+			t.Errorf("heading %q has scope %q", textContent(th), s)
 		}
 	}
 	for _, tr := range all["tr"] {
 		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).label()
-		if state != "" && !strings.Contains(text(tr), state) && !strings.Contains(text(tr), condition) {
+		if state != "" && !strings.Contains(textContent(tr), state) && !strings.Contains(textContent(tr), condition) {
 			t.Errorf("row %q shows the state %s only by colour", attr(tr, "data-name"), state)
 		}
 	}
 }
 
 func TestRowsExposeStateToCSS(t *testing.T) {
-	rows := elements(t, render(t, NewView(seedCluster(), seedInfo(), now), "as=table"))["tr"]
+	rows := elements(t, render(t, NewView(sampleCluster(), sampleInfo(), now), "as=table"))["tr"]
 	got := map[string]string{}
 	for _, tr := range rows {
 		if name := attr(tr, "data-name"); name != "" {

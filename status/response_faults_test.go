@@ -9,18 +9,18 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func lineEnds(member string, refused bool) Fault {
+func bareLFFault(member string, refused bool) Fault {
 	return Fault{Farm: "web", Member: member, Kind: "bare_lf", Text: "A line does not end with CR LF.", Refused: refused}
 }
 
 func TestResponseFaultsAreCountedByMember(t *testing.T) {
-	m := seedMetrics()
-	old := lineEnds("app01", false)
+	m := sampleMetrics()
+	old := bareLFFault("app01", false)
 	m.Observe(Observation{Path: "/a", Faults: []Fault{old, {Farm: "web", Member: "app01", Kind: "status", Text: "Odd."}}})
 	m.Observe(Observation{Path: "/b\x01" + strings.Repeat("b", 500), Faults: []Fault{old}})
-	m.Observe(Observation{Path: "/c", Faults: []Fault{lineEnds("app02", true)}})
-	m.Observe(aRequest())
-	now := fixed().Round(0)
+	m.Observe(Observation{Path: "/c", Faults: []Fault{bareLFFault("app02", true)}})
+	m.Observe(sampleObservation())
+	now := fixedNow().Round(0)
 	want := []FaultCount{
 		{Farm: "web", Member: "app01", Kind: "bare_lf", Text: old.Text, N: 2, Path: "/b\uFFFD" + strings.Repeat("b", 197), Last: now},
 		{Farm: "web", Member: "app01", Kind: "status", Text: "Odd.", N: 1, Path: "/a", Last: now},
@@ -43,8 +43,8 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 // Each member that sent a faulty response in the last hour must be reported as a finding, with
 // advice on how to fix the problem.
 func TestResponseFaultsBecomeFindings(t *testing.T) {
-	s, info := seedSource()
-	now := fixed()
+	s, info := sampleSource()
+	now := fixedNow()
 	info.Faults = []FaultCount{
 		{Farm: "web", Member: "app01", Kind: "bare_lf", N: 3, Path: "/a", Last: now.Add(-time.Minute)},
 		{Farm: "web", Member: "app01", Kind: "status", N: 1, Path: "/b", Last: now},
@@ -70,16 +70,16 @@ func TestResponseFaultsBecomeFindings(t *testing.T) {
 // Member names come from the network, so an unlimited number of them can appear. The number of
 // fault counters and the number of findings must both stay bounded.
 func TestResponseFaultsAreBounded(t *testing.T) {
-	m := seedMetrics()
+	m := sampleMetrics()
 	for i := range 3 * maxFaultCounters {
-		m.Observe(Observation{Path: "/", Faults: []Fault{lineEnds(fmt.Sprintf("app%04d", i), false)}})
+		m.Observe(Observation{Path: "/", Faults: []Fault{bareLFFault(fmt.Sprintf("app%04d", i), false)}})
 	}
 	all := m.Faults()
 	others := all[0]
 	if len(all) != maxFaultCounters+1 || others.Member != overflowLabel || others.N != 2*maxFaultCounters {
 		t.Errorf("%d counts; %+v", len(all), others)
 	}
-	findings := faultFindings(all, fixed())
+	findings := faultFindings(all, fixedNow())
 	last := findings[len(findings)-1].Text
 	if want := fmt.Sprintf("%d more members", maxFaultCounters+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
 		t.Errorf("%d findings, the last is %q, want %s", len(findings), last, want)

@@ -12,18 +12,18 @@ import (
 )
 
 func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
-	v := evilView()
+	v := injectionView()
 	// Simulate JSON from an agent that does not sanitize strings.
-	v.Cluster, v.Agent.Name, v.Rows[0].Name, v.Rows[0].Farm, v.Rows[0].Why = evil(), evil(), evil(), evil(), evil()
-	v.Rows[0].Address, v.Rows[0].State = evil(), State(evil())
-	v.States, v.Agent.Version, v.Note, v.Warnings = []Count{{evil(), 1}}, evil(), evil(), []string{evil()}
-	v.Routes[0] = RouteView{Name: evil(), Farm: evil(), Chain: []string{evil()}, WhenEmpty: evil()}
-	v.Rows[1].Stats, v.Rows[1].Labels = []Stat{{Name: evil()}}, map[string]string{evil(): evil()}
-	v.Farms = []FarmView{{Name: evil(), State: State(evil()), Why: evil(), Forwards: &Forwards{Off: evil(), Down: evil()}}}
-	v.Routes[0].FarmState = State(evil())
-	v.Beats.Rejected = []Count{{evil(), 1}}
-	v.Keys, v.Findings = &KeyView{Mode: evil(), Summary: []string{evil()}}, []Finding{{Kind: evil(), Text: evil()}}
-	v.Verdict.Text, v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Rows[0].Beats = evil(), evil(), evil(), evil()
+	v.Cluster, v.Agent.Name, v.Rows[0].Name, v.Rows[0].Farm, v.Rows[0].Why = injectionName(), injectionName(), injectionName(), injectionName(), injectionName()
+	v.Rows[0].Address, v.Rows[0].State = injectionName(), State(injectionName())
+	v.States, v.Agent.Version, v.Note, v.Warnings = []Count{{injectionName(), 1}}, injectionName(), injectionName(), []string{injectionName()}
+	v.Routes[0] = RouteView{Name: injectionName(), Farm: injectionName(), Chain: []string{injectionName()}, WhenEmpty: injectionName()}
+	v.Rows[1].Stats, v.Rows[1].Labels = []Stat{{Name: injectionName()}}, map[string]string{injectionName(): injectionName()}
+	v.Farms = []FarmView{{Name: injectionName(), State: State(injectionName()), Why: injectionName(), Forwards: &Forwards{Off: injectionName(), Down: injectionName()}}}
+	v.Routes[0].FarmState = State(injectionName())
+	v.Beats.Rejected = []Count{{injectionName(), 1}}
+	v.Keys, v.Findings = &KeyView{Mode: injectionName(), Summary: []string{injectionName()}}, []Finding{{Kind: injectionName(), Text: injectionName()}}
+	v.Verdict.Text, v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Rows[0].Beats = injectionName(), injectionName(), injectionName(), injectionName()
 	for _, width := range []int{0, 1, 40, 200} {
 		var b bytes.Buffer
 		if err := v.WriteTable(&b, width); err != nil {
@@ -33,7 +33,7 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 		if err := v.WriteWatch(&more, width, width); err != nil {
 			t.Fatal(err)
 		}
-		for i, r := range b.String() + more.String() + (Event{Member: evil(), Who: evil()}).Line(now) {
+		for i, r := range b.String() + more.String() + (Event{Member: injectionName(), Who: injectionName()}).Line(now) {
 			if r != '\n' && !unicode.IsPrint(r) && r != utf8.RuneError {
 				t.Fatalf("width %d: character %q at %d", width, r, i)
 			}
@@ -47,7 +47,7 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 func TestTheTableFitsTheTerminal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		width := rapid.IntRange(1, 250).Draw(t, "width")
-		v := NewView(drawCluster(t), seedInfo(), now)
+		v := NewView(drawCluster(t), sampleInfo(), now)
 		var b bytes.Buffer
 		if err := v.WriteTable(&b, width); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestTheTableFitsTheTerminal(t *testing.T) {
 }
 
 func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
-	v := NewView(seedCluster(), seedInfo(), now)
+	v := NewView(sampleCluster(), sampleInfo(), now)
 	for _, width := range []int{60, 80, 120} {
 		var b bytes.Buffer
 		if err := v.WriteTable(&b, width); err != nil {
@@ -83,16 +83,16 @@ var errPipe = errors.New("broken pipe")
 func (brokenPipe) Write([]byte) (int, error) { return 0, errPipe }
 
 func TestWriteTableReturnsWriteError(t *testing.T) {
-	if err := NewView(seedCluster(), seedInfo(), now).WriteTable(brokenPipe{}, 80); !errors.Is(err, errPipe) {
+	if err := NewView(sampleCluster(), sampleInfo(), now).WriteTable(brokenPipe{}, 80); !errors.Is(err, errPipe) {
 		t.Errorf("got error %v, want errPipe", err)
 	}
 }
 
 func TestWarningsAreWrappedRatherThanCut(t *testing.T) {
-	info := seedInfo()
+	info := sampleInfo()
 	info.Warnings = []string{strings.Repeat("a warning of many words ", 10) + "and an end"}
 	var b bytes.Buffer
-	if err := NewView(seedCluster(), info, now).WriteTable(&b, 40); err != nil {
+	if err := NewView(sampleCluster(), info, now).WriteTable(&b, 40); err != nil {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(b.String()), " ")

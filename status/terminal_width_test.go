@@ -23,7 +23,7 @@ func drawLongView(t *rapid.T) View {
 	})
 	prefix, suffix, farm, word := part.Draw(t, "prefix"), part.Draw(t, "suffix"), part.Draw(t, "farm"), part.Draw(t, "word")
 	sentence := strings.Repeat(word+" ", 5) + word + word
-	v := NewView(seedCluster(), seedInfo(), now)
+	v := NewView(sampleCluster(), sampleInfo(), now)
 	rows := v.Rows
 	v.Rows, v.Agent.Name, v.Cluster, v.Note, v.Warnings = nil, prefix+suffix, farm, sentence, []string{sentence}
 	for i := range rapid.SampledFrom([]int{200, 11, 11, 2, 1}).Draw(t, "members") {
@@ -98,7 +98,7 @@ func TestMembersWithOneNameAreToldApart(t *testing.T) {
 }
 
 func TestIdleClusterOmitsEmptyFigures(t *testing.T) {
-	out := terminalText(NewView(seedCluster(), seedInfo(), now), 100)
+	out := terminalText(NewView(sampleCluster(), sampleInfo(), now), 100)
 	for _, unwanted := range []string{"0 load balancers", "P99", "VERSION", "FORWARD IF"} {
 		if strings.Contains(out, unwanted) {
 			t.Errorf("%q in\n%s", unwanted, out)

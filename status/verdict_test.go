@@ -23,61 +23,61 @@ func TestVerdict(t *testing.T) {
 	all := func(do func(name string)) { do("www1"); do("www2"); do("www3") }
 	for _, tt := range []struct {
 		name string
-		do   func(s *stage)
+		do   func(s *simCluster)
 		want string
 	}{
-		{"healthy", func(*stage) {}, "0 Healthy"},
-		{"a draining member is not a problem", func(s *stage) { s.node("www2").State = node.Draining }, "0 Healthy"},
-		{"a member that left is not a problem", func(s *stage) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
-		{"a node dies", func(s *stage) { s.silent["www2"] = true }, "1 Serving requests, but www2 is silent | www2: no beats received"},
-		{"an origin dies", func(s *stage) { s.down("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
+		{"healthy", func(*simCluster) {}, "0 Healthy"},
+		{"a draining member is not a problem", func(s *simCluster) { s.node("www2").State = node.Draining }, "0 Healthy"},
+		{"a member that left is not a problem", func(s *simCluster) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
+		{"a node dies", func(s *simCluster) { s.silent["www2"] = true }, "1 Serving requests, but www2 is silent | www2: no beats received"},
+		{"an origin dies", func(s *simCluster) { s.setDown("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
 		{
-			"both", func(s *stage) { s.down("www2", "refused"); s.silent["www3"] = true },
+			"both", func(s *simCluster) { s.setDown("www2", "refused"); s.silent["www3"] = true },
 			"1 Serving requests, but 2 members of web are unavailable | www2, www3: 1 down, 1 stale",
 		},
-		{"all die", func(s *stage) { all(func(n string) { s.silent[n] = true }) }, "2 No member of web is available | www1, www2, www3: no beats received"},
+		{"all die", func(s *simCluster) { all(func(n string) { s.silent[n] = true }) }, "2 No member of web is available | www1, www2, www3: no beats received"},
 		{
-			"all drain", func(s *stage) { all(func(n string) { s.node(n).State = node.Draining }) },
+			"all drain", func(s *simCluster) { all(func(n string) { s.node(n).State = node.Draining }) },
 			"2 No member of web is available | www1, www2, www3: accepts no new requests",
 		},
-		{"a route to an unknown farm", func(s *stage) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
-		{"a farm that is off has a fallback", func(s *stage) {
+		{"a route to an unknown farm", func(s *simCluster) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
+		{"a farm that is off has a fallback", func(s *simCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
-		{"an origin returns errors", func(s *stage) {
-			s.work("www3", 20, 6)
-			s.clients("lb", "web", 60, 6, usual).Blamed = "www3"
+		{"an origin returns errors", func(s *simCluster) {
+			s.setRates("www3", 20, 6)
+			s.setTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
 		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
-		{"a few errors", func(s *stage) { s.clients("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
-		{"origin errors do not reach clients", func(s *stage) { s.work("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
-		{"errors on another front from a physical that only it knows", func(s *stage) {
-			c := s.clients("www1", "reports", 5, 5, usual)
+		{"a few errors", func(s *simCluster) { s.setTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
+		{"origin errors do not reach clients", func(s *simCluster) { s.setRates("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
+		{"errors on another front from a physical that only it knows", func(s *simCluster) {
+			c := s.setTraffic("www1", "reports", 5, 5, usual)
 			c.Blamed, c.Reason = "app01", "timeout"
 		}, "2 All requests to reports are failing | app01: times out"},
-		{"traffic without errors on another front", func(s *stage) { s.clients("www1", "reports", 5, 0, usual) }, "0 Healthy"},
-		{"a dead front is not reported as serving requests", func(s *stage) {
-			s.add("lb2")
-			s.play(1).silent["lb2"] = true
+		{"traffic without errors on another front", func(s *simCluster) { s.setTraffic("www1", "reports", 5, 0, usual) }, "0 Healthy"},
+		{"a dead front is not reported as serving requests", func(s *simCluster) {
+			s.addNode("lb2")
+			s.advance(1).silent["lb2"] = true
 		}, "1 lb2 is silent | lb2: no beats received"},
-		{"a surge", func(s *stage) { all(func(n string) { s.work(n, 72, 0) }) }, "1 Serving requests, but web is near capacity | web: 90% busy"},
-		{"all hang", func(s *stage) {
-			all(func(n string) { s.work(n, 0, 0); s.node(n).Services[0].Average = 30 })
+		{"a surge", func(s *simCluster) { all(func(n string) { s.setRates(n, 72, 0) }) }, "1 Serving requests, but web is near capacity | web: 90% busy"},
+		{"all hang", func(s *simCluster) {
+			all(func(n string) { s.setRates(n, 0, 0); s.node(n).Services[0].Average = 30 })
 			s.node("lb").Traffic = nil
 		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
-			"slow responses", func(s *stage) { s.clients("lb", "web", 60, 0, time.Second) },
+			"slow responses", func(s *simCluster) { s.setTraffic("lb", "web", 60, 0, time.Second) },
 			"1 Serving requests, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
-		{"low traffic", func(s *stage) { s.clients("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
-		{"agent receives no beats", func(s *stage) {
+		{"low traffic", func(s *simCluster) { s.setTraffic("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
+		{"agent receives no beats", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 lb receives no beats | : all fell silent"},
-		{"an old agent does not count traffic", func(s *stage) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
+		{"an old agent does not count traffic", func(s *simCluster) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := newStage(3).play(150)
+			s := newSimCluster(3).advance(150)
 			tt.do(s)
-			if got := verdictSummary(s.play(12).view()); got != tt.want {
+			if got := verdictSummary(s.advance(12).view()); got != tt.want {
 				t.Errorf("\n got %s\nwant %s", got, tt.want)
 			}
 		})
@@ -85,13 +85,13 @@ func TestVerdict(t *testing.T) {
 }
 
 func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
-	s := newStage(1).play(5)
-	s.down("www1", "the health check timed out")
-	if got := verdictSummary(s.play(20).view()); !strings.HasPrefix(got, "1 Requests to web succeed") {
+	s := newSimCluster(1).advance(5)
+	s.setDown("www1", "the health check timed out")
+	if got := verdictSummary(s.advance(20).view()); !strings.HasPrefix(got, "1 Requests to web succeed") {
 		t.Errorf("while requests succeed: %s", got)
 	}
 	s.node("lb").Traffic = nil
-	if got := verdictSummary(s.play(1).view()); !strings.HasPrefix(got, "2 No member") {
+	if got := verdictSummary(s.advance(1).view()); !strings.HasPrefix(got, "2 No member") {
 		t.Errorf("without requests: %s", got)
 	}
 }
@@ -100,21 +100,21 @@ func TestLearnedCapacityWarnsOnlyAboutWork(t *testing.T) {
 	for wait, want := range map[time.Duration]Level{
 		time.Millisecond: LevelWell, 200 * time.Millisecond: LevelLook, 5 * time.Second: LevelLook,
 	} {
-		s := newStage(1)
-		s.work("www1", 72, 0)
+		s := newSimCluster(1)
+		s.setRates("www1", 72, 0)
 		s.node("www1").Services[0].Learned = true
-		s.clients("lb", "web", 20, 0, wait)
-		if v := s.play(12).view(); v.Verdict.Level != want {
+		s.setTraffic("lb", "web", 20, 0, wait)
+		if v := s.advance(12).view(); v.Verdict.Level != want {
 			t.Errorf("responses take %v: %s", wait, verdictSummary(v))
 		}
 	}
 }
 
 func TestFadingErrorsAreListedOnce(t *testing.T) {
-	s := newStage(3)
+	s := newSimCluster(3)
 	for _, errors := range []float64{30, 0.2, 0} {
-		s.clients("lb", "web", 60, errors, time.Millisecond)
-		s.play(3)
+		s.setTraffic("lb", "web", 60, errors, time.Millisecond)
+		s.advance(3)
 	}
 	if c := s.view().Verdict.Causes; len(c) != 1 || c[0].Level != LevelErrors {
 		t.Errorf("got the causes %+v", c)
@@ -122,9 +122,9 @@ func TestFadingErrorsAreListedOnce(t *testing.T) {
 }
 
 func TestHangingPagesCountByTheirShare(t *testing.T) {
-	s := newStage(3).play(5)
+	s := newSimCluster(3).advance(5)
 	for pages, want := range map[uint32]Level{5: LevelWell, 7: LevelErrors} {
-		s.clients("lb", "web", 60, 0, time.Millisecond).Hanging = pages
+		s.setTraffic("lb", "web", 60, 0, time.Millisecond).Hanging = pages
 		if v := s.view(); v.Verdict.Level != want || !v.ErrorFree.IsZero() {
 			t.Errorf("%d pages: %s, no errors since %v", pages, verdictSummary(v), v.ErrorFree)
 		}
@@ -132,17 +132,17 @@ func TestHangingPagesCountByTheirShare(t *testing.T) {
 }
 
 func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
-	s := newStage(3).play(5)
-	s.clients("lb", "web", 60, 30, time.Millisecond)
+	s := newSimCluster(3).advance(5)
+	s.setTraffic("lb", "web", 60, 30, time.Millisecond)
 	if v := s.view(); v.Verdict.Level != LevelErrors || !v.ErrorFree.IsZero() {
 		t.Errorf("before the next sample: got %s, want LevelErrors", verdictSummary(v))
 	}
-	began := s.play(1).now
-	s.play(19).clients("lb", "web", 60, 0, time.Millisecond)
-	if v := s.play(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
+	began := s.advance(1).now
+	s.advance(19).setTraffic("lb", "web", 60, 0, time.Millisecond)
+	if v := s.advance(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
 		t.Errorf("%s, since %v", verdictSummary(v), v.Verdict.Since)
 	}
-	v := s.play(1).view()
+	v := s.advance(1).view()
 	if verdictSummary(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
 		t.Errorf("%s, history %v, no errors since %v", verdictSummary(v), v.History, v.ErrorFree)
 	}
@@ -152,24 +152,24 @@ func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 }
 
 func TestNewErrorsAreNotDatedFromEarlierOnes(t *testing.T) {
-	s := newStage(3).play(5)
-	s.clients("lb", "web", 60, 30, time.Millisecond)
-	s.play(5).clients("lb", "web", 60, 0, time.Millisecond)
-	s.play(20).clients("lb", "web", 60, 30, time.Millisecond)
-	began := s.play(1).now
-	if c := s.play(3).view().Verdict.Causes; len(c) != 1 || !c[0].Since.Equal(began) {
+	s := newSimCluster(3).advance(5)
+	s.setTraffic("lb", "web", 60, 30, time.Millisecond)
+	s.advance(5).setTraffic("lb", "web", 60, 0, time.Millisecond)
+	s.advance(20).setTraffic("lb", "web", 60, 30, time.Millisecond)
+	began := s.advance(1).now
+	if c := s.advance(3).view().Verdict.Causes; len(c) != 1 || !c[0].Since.Equal(began) {
 		t.Errorf("got the causes %+v, want one since %v", c, began)
 	}
 }
 
 func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
-	s := newStage(3).play(5)
+	s := newSimCluster(3).advance(5)
 	s.now = s.now.Add(30 * time.Second)
 	s.info.History.recordSample(s.snapshot, &s.info, s.now)
 	if v := s.view(); v.Verdict.Text != "lb has stale data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
-	if v := s.play(1).view(); verdictSummary(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
+	if v := s.advance(1).view(); verdictSummary(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
 		t.Errorf("%s, %v, %v", verdictSummary(v), v.Events, v.History)
 	}
 }
@@ -185,19 +185,19 @@ func TestSpareMembers(t *testing.T) {
 		{"half load cannot spare half the members", []float64{4, 4, 4, 4}, 0.5, 1},
 		{"assumes that the largest member fails", []float64{4, 4, 32}, 0.25, 0},
 	} {
-		s := newStage(len(tt.slots))
+		s := newSimCluster(len(tt.slots))
 		for i, n := range s.nodes[1:] {
 			n.Services[0].Slots = tt.slots[i]
-			s.work(n.Name, tt.busy*tt.slots[i]*20, 0)
+			s.setRates(n.Name, tt.busy*tt.slots[i]*20, 0)
 		}
-		v := s.play(1).view()
+		v := s.advance(1).view()
 		if f := v.AllFarms[0]; *f.Spare != tt.want || *f.Busy != tt.busy || (len(v.Outlook) > 0) != (tt.want == 0) {
 			t.Errorf("%s: got %d spare members at busy %v, outlook %v; want %d", tt.name, *f.Spare, *f.Busy, v.Outlook, tt.want)
 		}
 	}
-	s := newStage(2)
+	s := newSimCluster(2)
 	s.physicals = append(s.physicals, physical("web", "app01", "http://h/"))
-	if f := s.play(1).view().AllFarms[0]; f.Spare != nil || f.Busy != nil || f.CanServe != 3 {
+	if f := s.advance(1).view().AllFarms[0]; f.Spare != nil || f.Busy != nil || f.CanServe != 3 {
 		t.Errorf("with a member of unknown capacity: %+v", f)
 	}
 }

@@ -24,14 +24,14 @@ func forwardTo(to string) node.Forward {
 	return node.Forward{URL: u}
 }
 
-func before(d time.Duration) time.Time { return now.Add(-d) }
+func timeAgo(d time.Duration) time.Time { return now.Add(-d) }
 
-// The pushed helper returns statistics that were received two seconds ago. Its arguments are pairs
+// pushedStats returns statistics that were received two seconds ago. Its arguments are pairs
 // of a name and a value.
-func pushed(figures ...any) []node.Stat {
+func pushedStats(figures ...any) []node.Stat {
 	var out []node.Stat
 	for i := 0; i < len(figures); i += 2 {
-		out = append(out, node.Stat{Name: figures[i].(string), Value: figures[i+1].(float64), At: before(2 * time.Second)})
+		out = append(out, node.Stat{Name: figures[i].(string), Value: figures[i+1].(float64), At: timeAgo(2 * time.Second)})
 	}
 	return out
 }
@@ -39,7 +39,7 @@ func pushed(figures ...any) []node.Stat {
 // farmsParts returns a cluster that has static servers in every state, farms with fallbacks, and a
 // farm that is switched off.
 func farmsParts() node.Parts {
-	www1 := aNode(2, "www1", "web")
+	www1 := healthyNode(2, "www1", "web")
 	www1.Services[0].Pushed = []node.Stat{{Name: "sessions", Value: 12}}
 	apps := []node.Physical{
 		physical("batch", "app01", "http://10.58.4.21:8080/"),
@@ -49,22 +49,22 @@ func farmsParts() node.Parts {
 		physical("reports", "app07", "http://10.58.4.27/"),
 	}
 	for i := range 2 {
-		apps[i].Stats = pushed("cpu", 0.25, "jobs", 3., "queue", 1234567.8, "sessions", 0., "threads", 120., "z", 1e15)
-		apps[i].Updated = before(2 * time.Second)
+		apps[i].Stats = pushedStats("cpu", 0.25, "jobs", 3., "queue", 1234567.8, "sessions", 0., "threads", 120., "z", 1e15)
+		apps[i].Updated = timeAgo(2 * time.Second)
 	}
 	apps[1].Weight, apps[1].Capacity, apps[1].Labels = 1.5, 4, []node.Label{{Key: "gpu"}, {Key: "rack", Value: "r7"}}
-	apps[2].Standing = node.Standing{Off: true, Why: "new disks", Since: before(3 * time.Minute)}
+	apps[2].Standing = node.Standing{Off: true, Why: "new disks", Since: timeAgo(3 * time.Minute)}
 	apps[2].Forwards = node.Forwards{Off: node.Forward{Farm: "spare"}, Down: forwardTo("https://bob:secret@sorry.example.org/app02?x=1")}
-	apps[3].Standing = node.Standing{Down: true, Why: "check: connection refused", Since: before(4 * time.Second)}
-	apps[4].Standing, apps[4].Updated = node.Standing{Out: true}, before(31*time.Second)
+	apps[3].Standing = node.Standing{Down: true, Why: "check: connection refused", Since: timeAgo(4 * time.Second)}
+	apps[4].Standing, apps[4].Updated = node.Standing{Out: true}, timeAgo(31*time.Second)
 	apps[5].Standing = node.Standing{Out: true}
-	apps[6].Standing, apps[6].Updated = node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"}, before(50*time.Hour)
-	apps[7].Standing = node.Standing{Drain: true, Why: "update", Since: before(10 * time.Minute)}
+	apps[6].Standing, apps[6].Updated = node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"}, timeAgo(50*time.Hour)
+	apps[7].Standing = node.Standing{Drain: true, Why: "update", Since: timeAgo(10 * time.Minute)}
 	return node.Parts{
-		Taken: before(100 * time.Millisecond), Self: id(1), Nodes: []*node.Node{aNode(1, "balancer"), www1}, Physicals: apps, HighWater: 8,
+		Taken: timeAgo(100 * time.Millisecond), Self: id(1), Nodes: []*node.Node{healthyNode(1, "balancer"), www1}, Physicals: apps, HighWater: 8,
 		Live: node.NewLiveSet(),
 		Farms: []node.FarmInfo{
-			{Name: "batch", Standing: node.Standing{Off: true, Why: "end of the month", Since: before(26 * time.Hour)}},
+			{Name: "batch", Standing: node.Standing{Off: true, Why: "end of the month", Since: timeAgo(26 * time.Hour)}},
 			{Name: "reports", Forwards: node.Forwards{Off: forwardTo("http://sorry.example.org/"), Down: node.Forward{Farm: "spare"}}},
 			{Name: "spare", Standing: node.Standing{Down: true}, Forwards: node.Forwards{Down: forwardTo("http://sorry.example.org/spare")}},
 			{Name: "web"},
@@ -73,7 +73,7 @@ func farmsParts() node.Parts {
 }
 
 func farmsCluster() (*node.Snapshot, Info) {
-	info := seedInfo()
+	info := sampleInfo()
 	info.Warnings, info.Unauthenticated = nil, false
 	info.Routes[0].Chain, info.Routes[0].Dropped = []string{"auto"}, nil
 	info.Routes = append(info.Routes, Route{Name: "/batch", Farm: "batch", Chain: []string{"byStat stat.queue"}, WhenEmpty: "503"})
@@ -83,28 +83,28 @@ func farmsCluster() (*node.Snapshot, Info) {
 func TestGoldenFarms(t *testing.T) {
 	s, info := farmsCluster()
 	v := NewView(s, info, now)
-	golden(t, "farms.html", render(t, v, ""))
+	checkGolden(t, "farms.html", render(t, v, ""))
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "farms.json", append(text, '\n'))
+	checkGolden(t, "farms.json", append(text, '\n'))
 	for width, file := range map[int]string{0: "farms.txt", 80: "farms-80.txt"} {
 		var b bytes.Buffer
 		if err := v.WriteTable(&b, width); err != nil {
 			t.Fatal(err)
 		}
-		golden(t, file, b.Bytes())
+		checkGolden(t, file, b.Bytes())
 	}
 	var ours strings.Builder
-	for line := range strings.Lines(scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed))) {
+	for line := range strings.Lines(scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow))) {
 		for _, name := range []string{"member_off", "member_drain", "member_down", "member_out{", "member_update", "member_stat", "stats_", "farm_", "member_up{", "nodes{"} {
 			if strings.HasPrefix(line, "backhand_"+name) {
 				ours.WriteString(line)
 			}
 		}
 	}
-	golden(t, "farms.metrics", []byte(ours.String()))
+	checkGolden(t, "farms.metrics", []byte(ours.String()))
 }
 
 func TestPhysicalState(t *testing.T) {
@@ -121,25 +121,25 @@ func TestPhysicalState(t *testing.T) {
 		{"off with a reason", node.Standing{Off: true, Why: "disks"}, now, Off, "taken out of service (disks)", "off, up, in"},
 		{
 			"off with a reason and a duration",
-			node.Standing{Off: true, Why: "disks", Since: before(3 * time.Minute)},
+			node.Standing{Off: true, Why: "disks", Since: timeAgo(3 * time.Minute)},
 			now,
 			Off, "taken out of service (disks, for 3 min)", "off, up, in",
 		},
 		{"draining", node.Standing{Drain: true}, now, Draining, "accepts no new requests", "drain, up, in"},
 		{
 			"draining with a reason and down",
-			node.Standing{Drain: true, Down: true, Why: "update", Since: before(3 * time.Minute)},
+			node.Standing{Drain: true, Down: true, Why: "update", Since: timeAgo(3 * time.Minute)},
 			now,
 			Draining, "accepts no new requests (update, for 3 min); unhealthy", "drain, down, in",
 		},
-		{"duration without a reason", node.Standing{Down: true, Since: before(time.Second)}, now, Down, "unhealthy (for 1.0 s)", "on, down, in"},
-		{"future time counts as now", node.Standing{Down: true, Since: before(-time.Hour)}, now, Down, "unhealthy (for 0.0 s)", "on, down, in"},
-		{"out", node.Standing{Out: true}, before(12 * time.Second), Out, "no statistics for 12 s", "on, up, out"},
+		{"duration without a reason", node.Standing{Down: true, Since: timeAgo(time.Second)}, now, Down, "unhealthy (for 1.0 s)", "on, down, in"},
+		{"future time counts as now", node.Standing{Down: true, Since: timeAgo(-time.Hour)}, now, Down, "unhealthy (for 0.0 s)", "on, down, in"},
+		{"out", node.Standing{Out: true}, timeAgo(12 * time.Second), Out, "no statistics for 12 s", "on, up, out"},
 		{"out without any statistics", node.Standing{Out: true}, time.Time{}, Out, "no statistics received", "on, up, out"},
 		{
 			"off takes precedence over down and out",
 			node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"},
-			before(12 * time.Second),
+			timeAgo(12 * time.Second),
 			Off, "taken out of service (scrapped); unhealthy; no statistics for 12 s", "off, down, out",
 		},
 		{
@@ -189,7 +189,7 @@ func TestOffOrDownFarm(t *testing.T) {
 		{"on and up", node.Standing{}, Up, "", "", "web"},
 		{
 			"off",
-			node.Standing{Off: true, Why: "night", Since: before(time.Minute)},
+			node.Standing{Off: true, Why: "night", Since: timeAgo(time.Minute)},
 			Off, "night, for 60 s",
 			"its farm is off (night, for 60 s)", "web (off)",
 		},
@@ -197,10 +197,10 @@ func TestOffOrDownFarm(t *testing.T) {
 		{"off takes precedence over down", node.Standing{Off: true, Down: true, Why: "x"}, Off, "x", "its farm is off (x)", "web (off)"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			others, www2 := new(node.Others), aNode(3, "www2", "web") // counted but not listed
+			others, www2 := new(node.Others), healthyNode(3, "www2", "web") // counted but not listed
 			others.Add(www2, www2.Services, now)
 			v := NewView(node.NewSnapshot(node.Parts{
-				Taken: now, Self: id(1), Live: node.NewLiveSet(), Nodes: []*node.Node{aNode(2, "www1", "web")}, Others: others,
+				Taken: now, Self: id(1), Live: node.NewLiveSet(), Nodes: []*node.Node{healthyNode(2, "www1", "web")}, Others: others,
 				Physicals: []node.Physical{physical("web", "app01", "http://h/")}, Farms: []node.FarmInfo{{Name: "web", Standing: row.standing}},
 			}), Info{Routes: []Route{{Name: "/", Farm: "web"}}}, now)
 			f, fit := v.Farms[0], row.standing.Fit()
@@ -224,12 +224,12 @@ func TestOffOrDownFarm(t *testing.T) {
 func TestWhichFarmsGetAFarmView(t *testing.T) {
 	farmViews := func(s *node.Snapshot) []string {
 		var names []string
-		for _, f := range NewView(s, seedInfo(), now).Farms {
+		for _, f := range NewView(s, sampleInfo(), now).Farms {
 			names = append(names, f.Name)
 		}
 		return names
 	}
-	if got := farmViews(clusterWithForged(crowd(100, "forged")...)); !slices.Equal(got, []string{"reports"}) {
+	if got := farmViews(clusterWithForged(leavingNodes(100, "forged")...)); !slices.Equal(got, []string{"reports"}) {
 		t.Errorf("got farm views %q, want only reports", got)
 	}
 	if got := farmViews(node.NewSnapshot(farmsParts())); !slices.Equal(got, []string{"batch", "reports", "spare"}) {
@@ -258,7 +258,7 @@ func TestFarmsAreLimited(t *testing.T) {
 func TestStatsAreTruncatedOnPageButNotInJSON(t *testing.T) {
 	p := physical("web", "app01", "http://h/")
 	for i := range node.MaxStats {
-		p.Stats = append(p.Stats, node.Stat{Name: fmt.Sprintf("s%02d", i), Value: float64(i), At: before(time.Duration(i) * time.Second)})
+		p.Stats = append(p.Stats, node.Stat{Name: fmt.Sprintf("s%02d", i), Value: float64(i), At: timeAgo(time.Duration(i) * time.Second)})
 	}
 	v := NewView(snapshot(node.NewLiveSet(), nil, p), Info{}, now)
 	if got, want := v.Rows[0].statsCell(), "s00 0, s01 1, s02 2, s03 3, 60 more"; got != want {
@@ -323,18 +323,18 @@ func TestForwardsAreShownWithoutPasswords(t *testing.T) {
 func TestStatSeriesAreLimited(t *testing.T) {
 	p := node.Parts{Taken: now, Self: id(1), Live: node.NewLiveSet()}
 	for n := range 200 { // these names sort before all others
-		peer := aNode(0, fmt.Sprintf("!%d", n), "web")
-		peer.ID, peer.Addr = node.ID{0: 0xff, 1: byte(n)}, crowd(n + 1)[n].Addr
+		peer := healthyNode(0, fmt.Sprintf("!%d", n), "web")
+		peer.ID, peer.Addr = node.ID{0: 0xff, 1: byte(n)}, leavingNodes(n + 1)[n].Addr
 		for i := range node.MaxFarmStats {
 			peer.Services[0].Pushed = append(peer.Services[0].Pushed, node.Stat{Name: fmt.Sprintf("a%d-%d", n, i), Value: 1})
 		}
 		p.Nodes = append(p.Nodes, peer)
 	}
 	app := physical("web", "app01", "http://h/")
-	app.Stats = pushed("queue", 7.)
+	app.Stats = pushedStats("queue", 7.)
 	p.Physicals = []node.Physical{app}
 	s := node.NewSnapshot(p)
-	m := newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixed)
+	m := newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixedNow)
 	text := scrape(t, m)
 	if n := strings.Count(text, "\nbackhand_member_stat{"); n != maxStatNames {
 		t.Errorf("%d series of %d names, want %d", n, 200*node.MaxFarmStats+1, maxStatNames)
@@ -359,7 +359,7 @@ func TestStatSeriesAreLimitedAcrossMembers(t *testing.T) {
 		p.Physicals = append(p.Physicals, app)
 	}
 	s := node.NewSnapshot(p)
-	c := newClusterCollector(func() (*node.Snapshot, Info) { return s, Info{} }, fixed)
+	c := newClusterCollector(func() (*node.Snapshot, Info) { return s, Info{} }, fixedNow)
 	if n := testutil.CollectAndCount(c, "backhand_member_stat"); n != maxStatSeries {
 		t.Errorf("%d series, want %d", n, maxStatSeries)
 	}

@@ -70,7 +70,7 @@ func TestMemberState(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			n := aNode(2, "www1", "web")
+			n := healthyNode(2, "www1", "web")
 			tt.change(n, &n.Services[0])
 			r := NewView(snapshot(node.NewLiveSet(), []*node.Node{n}), Info{}, now).Rows[0]
 			if r.State != tt.state || r.Why != tt.why {
@@ -81,7 +81,7 @@ func TestMemberState(t *testing.T) {
 }
 
 func TestLocalNodeIsNeverStale(t *testing.T) {
-	n := aNode(1, "balancer", "web")
+	n := healthyNode(1, "balancer", "web")
 	n.Heard = now.Add(-time.Hour)
 	r := NewView(snapshot(node.NewLiveSet(), []*node.Node{n}), Info{}, now).Rows[0]
 	if r.State != Up || r.Host.Age != 0 || !r.Self {
@@ -90,7 +90,7 @@ func TestLocalNodeIsNeverStale(t *testing.T) {
 }
 
 func TestRowsFollowSnapshotOrder(t *testing.T) {
-	v := NewView(seedCluster(), seedInfo(), now)
+	v := NewView(sampleCluster(), sampleInfo(), now)
 	var got []string
 	for i, r := range v.Rows {
 		if r.Entry != i {
@@ -108,7 +108,7 @@ func TestRowsFollowSnapshotOrder(t *testing.T) {
 }
 
 func TestRequestSharesArePerFarm(t *testing.T) {
-	v := NewView(seedCluster(), seedInfo(), now)
+	v := NewView(sampleCluster(), sampleInfo(), now)
 	sum := map[string]float64{}
 	for _, r := range v.Rows {
 		sum[r.Farm] += r.Share
@@ -124,9 +124,9 @@ func TestRequestSharesArePerFarm(t *testing.T) {
 }
 
 func TestNodeCountsOnceInItsWorstState(t *testing.T) {
-	n := aNode(2, "www1", "a", "b", "c")
+	n := healthyNode(2, "www1", "a", "b", "c")
 	n.Services[1].Ready = false
-	v := NewView(snapshot(node.NewLiveSet(), []*node.Node{n, aNode(3, "www2", "a")}, physical("a", "x", "http://h/")), Info{}, now)
+	v := NewView(snapshot(node.NewLiveSet(), []*node.Node{n, healthyNode(3, "www2", "a")}, physical("a", "x", "http://h/")), Info{}, now)
 	if d := cmp.Diff([]Count{{"up", 2}, {"down", 1}}, v.States); d != "" || v.Nodes != 2 || v.Physicals != 1 {
 		t.Errorf("%d nodes, %d physicals, states:\n%s", v.Nodes, v.Physicals, d)
 	}
@@ -134,12 +134,12 @@ func TestNodeCountsOnceInItsWorstState(t *testing.T) {
 
 func TestRouteRequestsPerBeat(t *testing.T) {
 	rate := func(n *node.Node, perSecond float64) *node.Node { n.Services[0].Arrivals = perSecond; return n }
-	silent := rate(aNode(4, "www3", "web"), 1e6)
+	silent := rate(healthyNode(4, "www3", "web"), 1e6)
 	silent.Heard = now.Add(-time.Minute)
-	slow := rate(aNode(3, "www2", "web"), 2)
+	slow := rate(healthyNode(3, "www2", "web"), 2)
 	slow.Interval = 2 * time.Second
-	s := snapshot(node.NewLiveSet(), []*node.Node{rate(aNode(2, "www1", "web"), 10), slow, silent}, physical("reports", "app01", "http://h/"))
-	s = snapshot(node.NewLiveSet(), append(s.Nodes, rate(aNode(5, "few1", "few"), 5), rate(aNode(6, "much1", "much"), 20.5), rate(aNode(7, "one1", "one"), 99)),
+	s := snapshot(node.NewLiveSet(), []*node.Node{rate(healthyNode(2, "www1", "web"), 10), slow, silent}, physical("reports", "app01", "http://h/"))
+	s = snapshot(node.NewLiveSet(), append(s.Nodes, rate(healthyNode(5, "few1", "few"), 5), rate(healthyNode(6, "much1", "much"), 20.5), rate(healthyNode(7, "one1", "one"), 99)),
 		physical("reports", "app01", "http://h/"), physical("few", "few2", "http://h/"), physical("much", "much2", "http://h/"))
 	tests := []struct {
 		name  string
@@ -186,13 +186,13 @@ func TestRowsAreLimited(t *testing.T) {
 }
 
 func TestViewJSONRoundTrip(t *testing.T) {
-	n := aNode(2, evil(), "web")
+	n := healthyNode(2, injectionName(), "web")
 	n.Stats.Load1, n.Stats.Speed, n.Services[0].Mu = math.NaN(), math.Inf(1), math.Inf(-1)
 	for name, s := range map[string]*node.Snapshot{
-		"the seed cluster": seedCluster(), "nobody": snapshot(node.NewLiveSet(), nil), "farms": node.NewSnapshot(farmsParts()),
+		"the seed cluster": sampleCluster(), "nobody": snapshot(node.NewLiveSet(), nil), "farms": node.NewSnapshot(farmsParts()),
 		"a hostile node": snapshot(node.NewLiveSet(), []*node.Node{n}),
 	} {
-		want := NewView(s, seedInfo(), now)
+		want := NewView(s, sampleInfo(), now)
 		text, err := json.Marshal(want)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -208,9 +208,9 @@ func TestViewJSONRoundTrip(t *testing.T) {
 }
 
 func TestNewViewHasNoSideEffects(t *testing.T) {
-	s := seedCluster()
+	s := sampleCluster()
 	before := fmt.Sprintf("%+v", s.Nodes[2].Services)
-	a, b := NewView(s, seedInfo(), now), NewView(s, seedInfo(), now)
+	a, b := NewView(s, sampleInfo(), now), NewView(s, sampleInfo(), now)
 	if d := cmp.Diff(a, b); d != "" {
 		t.Errorf("a second view differs:\n%s", d)
 	}
@@ -225,7 +225,7 @@ func drawCluster(t *rapid.T) *node.Snapshot {
 	var nodes []*node.Node
 	for i := range rapid.IntRange(0, 12).Draw(t, "nodes") {
 		farms := rapid.SliceOfNDistinct(farm, 0, 3, rapid.ID[string]).Draw(t, "farms")
-		n := aNode(byte(i+1), rapid.SampledFrom([]string{"www", "www1", "", evil()}).Draw(t, "name"), farms...)
+		n := healthyNode(byte(i+1), rapid.SampledFrom([]string{"www", "www1", "", injectionName()}).Draw(t, "name"), farms...)
 		n.State = node.State(rapid.IntRange(0, 4).Draw(t, "state"))
 		n.Heard = now.Add(-time.Duration(rapid.IntRange(-5, 100).Draw(t, "age")) * 100 * time.Millisecond)
 		if rapid.Bool().Draw(t, "same address") {
@@ -239,13 +239,13 @@ func drawCluster(t *rapid.T) *node.Snapshot {
 	var physicals []node.Physical
 	for i := range rapid.IntRange(0, 4).Draw(t, "physicals") {
 		p := physical(farm.Draw(t, "farm"), fmt.Sprintf("app%d", i), "http://10.58.4.21/")
-		p.Standing = drawStanding(t)
+		p.Standing = drawAdminState(t)
 		p.Standing.Out = rapid.IntRange(0, 4).Draw(t, "out") == 0
 		physicals = append(physicals, p)
 	}
 	s := node.NewSnapshot(node.Parts{
 		Taken: now.Add(-100 * time.Millisecond), Self: id(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: node.NewLiveSet(),
-		Farms: []node.FarmInfo{{Name: "a", Standing: drawStanding(t)}},
+		Farms: []node.FarmInfo{{Name: "a", Standing: drawAdminState(t)}},
 	})
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
@@ -260,26 +260,26 @@ func drawCluster(t *rapid.T) *node.Snapshot {
 	return s
 }
 
-// drawStanding returns a random state (off, draining or down) for a static server or a farm. Most
+// drawAdminState returns a random state (off, draining or down) for a static server or a farm. Most
 // often, none of these flags is set.
-func drawStanding(t *rapid.T) node.Standing {
+func drawAdminState(t *rapid.T) node.Standing {
 	said := rapid.IntRange(0, 9).Draw(t, "said")
-	return node.Standing{Off: said == 1 || said == 2, Drain: said == 4, Down: said == 2 || said == 3, Why: rapid.SampledFrom([]string{"", "disks", evil()}).Draw(t, "why")}
+	return node.Standing{Off: said == 1 || said == 2, Drain: said == 4, Down: said == 2 || said == 3, Why: rapid.SampledFrom([]string{"", "disks", injectionName()}).Draw(t, "why")}
 }
 
-// The key helper returns a string that identifies a member within a farm. It needs both arguments,
+// candidateKey returns a string that identifies a member within a farm. It needs both arguments,
 // because nodes are identified by ID and static servers by name.
-func key(id, name string) string { return id + "/" + name }
+func candidateKey(id, name string) string { return id + "/" + name }
 
-// chosenFrom returns an identifying string, made of ID and name, for each member that the proxy
+// candidateKeys returns an identifying string, made of ID and name, for each member that the proxy
 // could choose from the farm.
-func chosenFrom(f *node.Farm) []string {
+func candidateKeys(f *node.Farm) []string {
 	out := []string{}
 	for _, m := range candidacy.AppendCandidates(nil, &candidacy.Request{Now: now, Farm: f}, nil) {
 		if m.Node == nil {
-			out = append(out, key("", m.Name))
+			out = append(out, candidateKey("", m.Name))
 		} else {
-			out = append(out, key(m.Node.ID.String(), ""))
+			out = append(out, candidateKey(m.Node.ID.String(), ""))
 		}
 	}
 	slices.Sort(out)
@@ -298,13 +298,13 @@ func TestViewCandidatesMatchSnapshot(t *testing.T) {
 				switch {
 				case r.Farm != f.Name || !r.Candidate:
 				case r.Physical:
-					shown = append(shown, key("", r.Name))
+					shown = append(shown, candidateKey("", r.Name))
 				default:
-					shown = append(shown, key(r.ID, ""))
+					shown = append(shown, candidateKey(r.ID, ""))
 				}
 			}
 			slices.Sort(shown)
-			if d := cmp.Diff(chosenFrom(f), shown); d != "" {
+			if d := cmp.Diff(candidateKeys(f), shown); d != "" {
 				t.Fatalf("farm %s (-candidates +shown as candidates):\n%s", f.Name, d)
 			}
 		}

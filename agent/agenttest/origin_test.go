@@ -57,15 +57,15 @@ func TestOrigins(t *testing.T) {
 		})
 	}
 	t.Run("test pages are served, and Apache runs PHP", func(t *testing.T) {
-		expect(t, client, "http://10.58.4.1/sub/sum.php", 200, "23")
-		expect(t, client, "http://10.58.4.1:81/file.txt", 200, "plain")
+		checkResponse(t, client, "http://10.58.4.1/sub/sum.php", 200, "23")
+		checkResponse(t, client, "http://10.58.4.1:81/file.txt", 200, "plain")
 	})
 	t.Run("the status pages are restricted to the local host", func(t *testing.T) {
-		expect(t, client, "http://10.58.4.1/server-status?auto", 403, "")
-		expect(t, client, "http://10.58.4.1:81/stub_status", 403, "")
+		checkResponse(t, client, "http://10.58.4.1/server-status?auto", 403, "")
+		checkResponse(t, client, "http://10.58.4.1:81/stub_status", 403, "")
 		at := l.Host(1).HTTPClient(t)
-		expect(t, at, "http://127.0.0.1/server-status?auto", 200, "BusyWorkers: ")
-		expect(t, at, "http://127.0.0.1:81/stub_status", 200, "Active connections: ")
+		checkResponse(t, at, "http://127.0.0.1/server-status?auto", 200, "BusyWorkers: ")
+		checkResponse(t, at, "http://127.0.0.1:81/stub_status", 200, "Active connections: ")
 	})
 	for name, o := range map[string]*Origin{"apache": apache, "nginx": nginx} {
 		t.Run(name+" stops and comes back", func(t *testing.T) {
@@ -102,7 +102,7 @@ func post(t *testing.T, client *http.Client, url string) Answer {
 	return a
 }
 
-func expect(t *testing.T, client *http.Client, url string, status int, part string) {
+func checkResponse(t *testing.T, client *http.Client, url string, status int, part string) {
 	t.Helper()
 	resp, err := client.Get(url)
 	if err != nil {

@@ -37,14 +37,14 @@ func (p *parser) checkAccess() {
 	}
 	for i, r := range p.cfg.Route {
 		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
-			p.Wrong(p.routeTables[i].Line(), "this route has no farm and no rule: "+
+			p.Errorf(p.routeTables[i].Line(), "this route has no farm and no rule: "+
 				"add one, or set inherit = false to drop the access rules of the enclosing routes")
 			return
 		}
 	}
 	site, err := p.auditedSite()
 	if err != nil {
-		p.Wrong(1, "%v", err)
+		p.Errorf(1, "%v", err)
 		return
 	}
 	p.warnRateOptions()
@@ -57,7 +57,7 @@ func (p *parser) checkAccess() {
 		r, s := &p.cfg.Route[i], p.routeTables[i]
 		if r.Farm == "" && s.Has("chain") {
 			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
-				p.Wrong(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
+				p.Errorf(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
 					`enclosing route names one: add farm = "NAME" to this route`)
 			}
 		}
@@ -124,7 +124,7 @@ type AccessWarning struct {
 }
 
 func (p *parser) warnWithRemedy(line int, problem, remedy string) {
-	p.Odd(line, "%s: %s", problem, remedy)
+	p.Warnf(line, "%s: %s", problem, remedy)
 }
 
 // warnAccess adds a warning that a running agent also reports as a finding.

@@ -50,7 +50,7 @@ func TestWarningsAboutDestinations(t *testing.T) {
 		{"host = 'a.test', answer = 204" + officeOnly, localOrigin, ""},
 		{"host = 'a.test'" + officeOnly + " | host = 'a.test', path = '/b', farm = 'web', inherit = true", localOrigin, "no route matches"},
 	} {
-		c, err := withRoutes(t, tc.routes, tc.rest, nil)
+		c, err := parseWithRoutes(t, tc.routes, tc.rest, nil)
 		if err != nil {
 			t.Errorf("%s: %v", tc.routes, err)
 		} else if got := fmt.Sprint(c.Access.Warnings); !strings.Contains(got, tc.want) || (got == "[]") != (tc.want == "") {
@@ -66,7 +66,7 @@ func TestManyRewritesGetNoWarning(t *testing.T) {
 	for i := range 150 {
 		routes += fmt.Sprintf(" | path = '/a%d', to = 'http://web/' | path = '/b%[1]d', path_regex = '^/b%[1]d/(.*)', to = 'http://web/{path.1}'", i)
 	}
-	c, err := withRoutes(t, routes, "", nil)
+	c, err := parseWithRoutes(t, routes, "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,9 +12,10 @@ import (
 	"backhand/candidacy"
 )
 
-// withRoutes parses a configuration whose routes are inline tables, one per line from line 3 on.
-func withRoutes(t *testing.T, routes, rest string, files map[string]string, opts ...Option) (*Config, error) {
-	env := withAnyFile(t, host("10.58.4.1/24"))
+// parseWithRoutes parses a configuration whose routes are inline tables, one per line from line 3
+// on.
+func parseWithRoutes(t *testing.T, routes, rest string, files map[string]string, opts ...Option) (*Config, error) {
+	env := withAnyFile(t, hostEnv("10.58.4.1/24"))
 	readOther := env.ReadFile
 	env.ReadFile = func(name string) ([]byte, error) {
 		if text, ok := files[name]; ok {
@@ -76,7 +77,7 @@ func TestAccessWarnings(t *testing.T) {
 		{"path = '/admin'" + office, "clients = false" + localOrigin, "f:3: this route never applies"},
 		{site + " | listen = 8443, path = '/admin'" + office, "redirect = 'https'" + tlsListener, ""},
 	} {
-		c, err := withRoutes(t, tc.routes, tc.rest, nil)
+		c, err := parseWithRoutes(t, tc.routes, tc.rest, nil)
 		if err != nil {
 			t.Errorf("%s: %v", tc.routes, err)
 			continue
@@ -105,7 +106,7 @@ func TestSettingBelowAHeaderTableIsReported(t *testing.T) {
 		"[route.response_headers]\nAllow = 'GET'":            "",
 		"response_headers = { allow = 'GET' }":               "",
 	} {
-		c, err := withRoute(t, "path = '/'\nfarm = 'web'\n"+text)
+		c, err := parseWithRoute(t, "path = '/'\nfarm = 'web'\n"+text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,11 +117,11 @@ func TestSettingBelowAHeaderTableIsReported(t *testing.T) {
 }
 
 func TestChainWithoutAFarm(t *testing.T) {
-	c, err := withRoutes(t, "path = '/', farm = 'web' | path = '/a', farm = 'app' | path = '/a/b', chain = ['byRandom']", localOrigin, nil)
+	c, err := parseWithRoutes(t, "path = '/', farm = 'web' | path = '/a', farm = 'app' | path = '/a/b', chain = ['byRandom']", localOrigin, nil)
 	if err != nil || !slices.Equal(c.Route[2].InheritedFarms, []string{"app"}) {
 		t.Errorf("got %+v, %v; want the farm app", c, err)
 	}
-	_, err = withRoutes(t, "path = '/a', farm = 'web' | path = '/b', chain = ['byRandom']", "", nil)
+	_, err = parseWithRoutes(t, "path = '/a', farm = 'web' | path = '/b', chain = ['byRandom']", "", nil)
 	if !strings.Contains(fmt.Sprint(err), "f:4: route.chain has no farm to choose from") {
 		t.Errorf("got %v", err)
 	}
@@ -135,7 +136,7 @@ func TestNetworksFromFiles(t *testing.T) {
 		"/large.txt": large.String(), "/empty.txt": "# nothing yet\n", "/bad.txt": "10.0.0.0/8\nhunter2\n",
 		"/windows list.txt": "\ufeff# office\r\n 192.0.2.0/24\r\n\r\n10.0.0.1 # gateway",
 	}
-	c, err := withRoutes(t, "allow = ['/windows list.txt', '::1'], deny = '/large.txt' | path = '/a', allow = '/empty.txt'", "", files)
+	c, err := parseWithRoutes(t, "allow = ['/windows list.txt', '::1'], deny = '/large.txt' | path = '/a', allow = '/empty.txt'", "", files)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,10 +148,10 @@ func TestNetworksFromFiles(t *testing.T) {
 	}
 	for file, want := range map[string]string{"/bad.txt": "/bad.txt:2 is not an address", "/lost.txt": "does not exist"} {
 		routes := "allow = ['::1', '" + file + "'] | path = '/a', deny = '" + file + "'"
-		if _, err := withRoutes(t, routes, "", files); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := parseWithRoutes(t, routes, "", files); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want %s", file, err, want)
 		}
-		c, err := withRoutes(t, routes, "", files, Lenient())
+		c, err := parseWithRoutes(t, routes, "", files, Lenient())
 		if err != nil {
 			t.Fatalf("%s keeps the agent from starting: %v", file, err)
 		}
@@ -176,7 +177,7 @@ func TestNetworkFileWarnings(t *testing.T) {
 		"# nothing yet":                      "",
 		"; 192.0.2.9\n192.0.2.0/24 ; SBL1\n192.0.2.7; # 192.0.2.8\n::1 ; ::2 was wrong": "",
 	} {
-		c, err := withRoutes(t, "path = '/', farm = 'web', deny = '/a.txt'", "", map[string]string{"/a.txt": text})
+		c, err := parseWithRoutes(t, "path = '/', farm = 'web', deny = '/a.txt'", "", map[string]string{"/a.txt": text})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -202,7 +203,7 @@ func TestTrustInTheInternetIsReported(t *testing.T) {
 		{site + ` | when = 'path == "/client"', answer = 403`, trusted + "'::/0'", ""},
 		{"listen = 8443, farm = 'web', rate = '1/s'", "proxy_protocol = '0.0.0.0/0'" + tlsListener, ""},
 	} {
-		c, err := withRoutes(t, tc.routes, tc.rest, nil)
+		c, err := parseWithRoutes(t, tc.routes, tc.rest, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,7 +226,7 @@ func FuzzNetworkFile(f *testing.F) {
 func TestAccessDigests(t *testing.T) {
 	const site = "path = '/', farm = 'web' | path = '/api', farm = 'app' | "
 	digests := func(routes, rest string) map[string]uint16 {
-		c, err := withRoutes(t, routes, rest+localOrigin, nil)
+		c, err := parseWithRoutes(t, routes, rest+localOrigin, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -76,7 +76,7 @@ func (p *parser) readACME(s *section) {
 	var ok bool
 	if a.Directory, ok = s.String("directory", letsEncryptURL); ok {
 		if u, err := url.Parse(a.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
-			p.Wrong(s.LineOf("directory"),
+			p.Errorf(s.LineOf("directory"),
 				"acme.directory must be an https:// URL without a user name, such as %s", letsEncryptURL)
 		}
 	} else if s.Exists() && !s.Has("directory") {
@@ -84,7 +84,7 @@ func (p *parser) readACME(s *section) {
 	}
 	if text, ok := s.String("email", `"ops@example.com"`); ok {
 		if to, err := mail.ParseAddress(strings.TrimPrefix(text, "mailto:")); err != nil {
-			p.Wrong(s.LineOf("email"),
+			p.Errorf(s.LineOf("email"),
 				`acme.email is %q: use a single email address, such as "ops@example.com"`, text)
 		} else {
 			a.Email = to.Address
@@ -104,11 +104,11 @@ func (p *parser) readACME(s *section) {
 	switch {
 	case p.Broken || p.announceOnly:
 	case i < 0 && s.Exists():
-		p.Odd(s.Line(),
+		p.Warnf(s.Line(),
 			`[acme] has no effect: set certificates = ["auto"] in a [[listen]], or remove [acme]`)
 	case i < 0:
 	case !s.Exists():
-		p.Wrong(p.listeners[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
+		p.Errorf(p.listeners[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
 			"no ACME CA is configured: "+
 			"set [acme] directory = %s for Let's Encrypt (this accepts its terms of service)",
 			letsEncryptURL)
@@ -169,10 +169,10 @@ func compactSecret(text []byte) (secret Secret) {
 func (p *parser) readEABKey(s *section) {
 	switch hasID := p.cfg.ACME.EABKeyID != ""; {
 	case hasID && !s.Has("eab_key_file"):
-		p.Wrong(s.LineOf("eab_key_id"), "acme.eab_key_id needs its key: "+
+		p.Errorf(s.LineOf("eab_key_id"), "acme.eab_key_id needs its key: "+
 			"set eab_key_file = %q, and put the HMAC key from the CA in that file", eabKeyFile.examplePath)
 	case !hasID && s.Has("eab_key_file"):
-		p.Wrong(s.LineOf("eab_key_file"), "acme.eab_key_file needs its key ID: "+
+		p.Errorf(s.LineOf("eab_key_file"), "acme.eab_key_file needs its key ID: "+
 			"set eab_key_id to the key ID from the CA")
 	}
 	p.readSecretSetting(s, "eab_key_file", eabKeyFile, func(_ string, text []byte) error {
@@ -201,15 +201,15 @@ func (p *parser) collectACMEHosts(first listener, dns dnsTable) {
 			case isOrderableHost(host):
 				a.Names = append(a.Names, host)
 			case !isOrderableWildcard(host):
-				p.Odd(line, "route.host %q gets no automatic certificate, because that requires a "+
+				p.Warnf(line, "route.host %q gets no automatic certificate, because that requires a "+
 					"fully qualified name: add a certificate file for it to listen.certificates", host)
 			case !dns.validates(host):
-				p.Odd(line, "route.host %q gets no automatic certificate, because a wildcard needs "+
+				p.Warnf(line, "route.host %q gets no automatic certificate, because a wildcard needs "+
 					"the DNS-01 challenge: add it to wildcards in [acme.dns], list each name, or "+
 					"add a certificate file for it to listen.certificates", host)
 			default:
 				a.Names = append(a.Names, host)
-				p.Odd(line, "route.host %q matches names of any depth, but its certificate covers "+
+				p.Warnf(line, "route.host %q matches names of any depth, but its certificate covers "+
 					"only one label: if clients use names such as a.b%s, add \"*.b%[2]s\" to "+
 					"acme.dns.wildcards", host, host[1:])
 			}
@@ -218,11 +218,11 @@ func (p *parser) collectACMEHosts(first listener, dns dnsTable) {
 	p.applyWildcards(dns)
 	switch line := first.section.LineOf("certificates"); {
 	case len(a.Names) > maxCertificates:
-		p.Wrong(line,
+		p.Errorf(line,
 			`listen.certificates has "auto", and the routes have %d hosts: the maximum is %d`,
 			len(a.Names), maxCertificates)
 	case len(a.Names) == 0 && first.section.IsEmptyList("certificates"):
-		p.Wrong(line, `listen.certificates is "auto", but no route has a host to order a `+
+		p.Errorf(line, `listen.certificates is "auto", but no route has a host to order a `+
 			`certificate for: set host = ["www.example.com"] in a [[route]]`)
 	}
 }
@@ -268,7 +268,7 @@ func (p *parser) warnACME(s *section) {
 	a := &p.cfg.ACME
 	onlyDNS := len(a.DNS.Names) > 0 && len(a.DNS.Names) == len(a.Names)
 	if !onlyDNS && !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.port == 80 }) {
-		p.Odd(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
+		p.Warnf(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
 			`add [[listen]] address = ":80", unless port 80 is forwarded to another listener`)
 	}
 }

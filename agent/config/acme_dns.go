@@ -68,14 +68,14 @@ func (p *parser) readACMEDNS(s *section) dnsTable {
 		if name := normalizeDNSName(it.Text); isOrderableWildcard(name) {
 			t.wildcards = append(t.wildcards, name)
 		} else {
-			p.Wrong(it.Line, `acme.dns.wildcards has %q: use "*." and a domain, such as "*.example.com"`, it.Text)
+			p.Errorf(it.Line, `acme.dns.wildcards has %q: use "*." and a domain, such as "*.example.com"`, it.Text)
 		}
 	}
 	for _, it := range s.SplitStrings("domains", `"example.com"`) {
 		if name := normalizeDNSName(it.Text); isHost(name) && name[0] != '.' {
 			t.domains = append(t.domains, name)
 		} else {
-			p.Wrong(it.Line, `acme.dns.domains has %q: use a domain such as "example.com", `+
+			p.Errorf(it.Line, `acme.dns.domains has %q: use a domain such as "example.com", `+
 				"which includes all names below it", it.Text)
 		}
 	}
@@ -83,7 +83,7 @@ func (p *parser) readACMEDNS(s *section) dnsTable {
 		if a, err := netip.ParseAddrPort(addDNSPort(it.Text)); err == nil && a.Port() != 0 {
 			d.Resolvers = append(d.Resolvers, a.String())
 		} else {
-			p.Wrong(it.Line, `acme.dns.resolvers has %q: use an IP address, with a port if it is not 53`, it.Text)
+			p.Errorf(it.Line, `acme.dns.resolvers has %q: use an IP address, with a port if it is not 53`, it.Text)
 		}
 	}
 	d.Provider = s.Enum("provider", "", "rfc2136", "cloudflare", "hook")
@@ -91,13 +91,13 @@ func (p *parser) readACMEDNS(s *section) dnsTable {
 		d.Server = addDNSPort(text)
 		host, port, _ := net.SplitHostPort(d.Server)
 		if _, err := parsePort(port); err != nil || !isHost(host) {
-			p.Wrong(s.LineOf("server"), "acme.dns.server is not a host name or IP address: "+
+			p.Errorf(s.LineOf("server"), "acme.dns.server is not a host name or IP address: "+
 				`use the zone's primary name server, such as "ns1.example.com" or "10.58.4.53:5353"`)
 		}
 	}
 	var ok bool
 	if d.KeyName, ok = s.String("key_name", `"acme"`); ok && !isHost(d.KeyName) {
-		p.Wrong(s.LineOf("key_name"), `acme.dns.key_name is not a DNS name: use the name of the TSIG key, such as "acme"`)
+		p.Errorf(s.LineOf("key_name"), `acme.dns.key_name is not a DNS name: use the name of the TSIG key, such as "acme"`)
 	}
 	d.KeyAlgorithm = s.Enum("key_algorithm", "hmac-sha256", "hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1")
 	s.Get("key_file")
@@ -144,7 +144,7 @@ func (p *parser) readDNSProvider(s *section, sharing bool) {
 	} {
 		switch key, example := k[0], k[1]; {
 		case !slices.Contains(needed, key) && s.Has(key):
-			p.Wrong(s.LineOf(key), "acme.dns.%s does not apply to the provider %q: remove it", key, d.Provider)
+			p.Errorf(s.LineOf(key), "acme.dns.%s does not apply to the provider %q: remove it", key, d.Provider)
 		case slices.Contains(needed, key) && !s.Has(key) && example != "":
 			s.ReportMissing(key, example)
 		}
@@ -180,7 +180,7 @@ func (p *parser) checkDNSHook(s *section) bool {
 		return false
 	}
 	if !path.IsAbs(hook) || strings.ContainsAny(hook, " \t") {
-		p.Wrong(line, "acme.dns.hook must be an absolute path without arguments, such as %s", exampleHook)
+		p.Errorf(line, "acme.dns.hook must be an absolute path without arguments, such as %s", exampleHook)
 		return false
 	}
 	switch _, perm, err := p.env.ReadSecret(hook); {
@@ -222,7 +222,7 @@ func (p *parser) warnWeeklyLimit(s *section) {
 				best = w
 			}
 		}
-		p.Odd(s.Line(), "the routes need %d certificates under %s, but Let's Encrypt issues only %d "+
+		p.Warnf(s.Line(), "the routes need %d certificates under %s, but Let's Encrypt issues only %d "+
 			"per domain and week: cover them with wildcards, such as [acme.dns] wildcards = [%q]",
 			len(names[domain]), domain, certificatesPerDomain, best)
 	}

@@ -14,9 +14,9 @@ key_name = "acme"
 key_file = "/eab-std"
 `
 
-// dnsHost returns a simulated host that has DNS hook programs with various file permissions.
-func dnsHost(t *testing.T) Env {
-	e := frontHost(t)
+// dnsHookEnv returns a simulated host that has DNS hook programs with various file permissions.
+func dnsHookEnv(t *testing.T) Env {
+	e := balancerEnv(t)
 	read := e.ReadSecret
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		if mode, ok := map[string]fs.FileMode{"/hook": 0o755, "/text": 0o644, "/open": 0o777}[file]; ok {
@@ -39,7 +39,7 @@ func TestACMEDNSNames(t *testing.T) {
 		{`":80"`, `":81"`, wildcards + "\ndomains = 'example.org'", "[example.com *.example.com] [*.example.com] [www.example.com]", "on port 80"},
 		{`["auto"]`, `["auto", { cert = "/pem", key = "/pem" }]`, wildcards, "[example.com] [example.com] []", ""},
 	} {
-		cfg := good(t, strings.Replace(autoFile, c.old, c.with, 1)+rfc2136Table+c.settings, dnsHost(t), ForRun())
+		cfg := mustParse(t, strings.Replace(autoCertConfig, c.old, c.with, 1)+rfc2136Table+c.settings, dnsHookEnv(t), ForRun())
 		var warnings string
 		for _, w := range cfg.Warnings {
 			if text := fmt.Sprint(w); strings.Contains(text, "certificate") || strings.Contains(text, "the CA") {
@@ -65,7 +65,7 @@ func TestACMEDNSProviders(t *testing.T) {
 		{"[acme.dns]\nprovider = 'cloudflare'\nkey_file = '/none'", "", "", 1},
 		{"[acme.dns]\nprovider = 'hook'\nhook = '/none'", "", "", 1},
 	} {
-		cfg := good(t, autoFile+"profile = 'short'\n"+c.table+"\nresolvers = ['::1', '10.58.4.53:54']", dnsHost(t), ForRun(), Lenient())
+		cfg := mustParse(t, autoCertConfig+"profile = 'short'\n"+c.table+"\nresolvers = ['::1', '10.58.4.53:54']", dnsHookEnv(t), ForRun(), Lenient())
 		d := cfg.ACME.DNS
 		if d.Provider != c.provider || string(d.Key) != c.key || len(cfg.Absent) != c.absent || len(d.Names) != 2 || cfg.ACME.Idle ||
 			cfg.ACME.Profile != "short" || fmt.Sprint(d.Resolvers) != "[[::1]:53 10.58.4.53:54]" || strings.Contains(fmt.Sprintf("%+v", d), "hunter2") {
@@ -97,7 +97,7 @@ func TestACMEDNSErrors(t *testing.T) {
 		{rfc2136Table, hook + "'/open'", "20: acme.dns.hook can be changed by any user"},
 		{rfc2136Table, hook + "'/none'", "20: acme.dns.hook cannot be read"},
 	} {
-		got := found(t, strings.Replace(autoFile+rfc2136Table, c.old, c.with, 1), dnsHost(t), ForRun())
+		got := parseErrors(t, strings.Replace(autoCertConfig+rfc2136Table, c.old, c.with, 1), dnsHookEnv(t), ForRun())
 		if len(got) != 1 || !strings.HasPrefix(got[0], c.want) || strings.Contains(got[0], "hunter2") {
 			t.Errorf("with %q: %q, want %q", c.with, got, c.want)
 		}
@@ -122,7 +122,7 @@ func TestWeeklyLimitWarning(t *testing.T) {
 		for i := range c.hosts {
 			hosts += fmt.Sprintf(`"`+c.pattern+`", `, i)
 		}
-		cfg := good(t, strings.Replace(autoFile, `"WWW.example.com", `, hosts, 1)+c.more, dnsHost(t), ForRun())
+		cfg := mustParse(t, strings.Replace(autoCertConfig, `"WWW.example.com", `, hosts, 1)+c.more, dnsHookEnv(t), ForRun())
 		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, "per domain") != c.want || c.want && !strings.Contains(got, warning) {
 			t.Errorf("%d times %s with %q: %s", c.hosts, c.pattern, c.more, got)
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-const autoFile = `cluster = "web"
+const autoCertConfig = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
 [gossip]
@@ -29,10 +29,10 @@ directory = "https://ca.test/dir"
 secret = "/secret"
 `
 
-func frontHost(t *testing.T) Env {
-	e := host("10.58.4.1/24")
-	e.Now = today()
-	cert, key := newPair(t, "*.example.com", 90)
+func balancerEnv(t *testing.T) Env {
+	e := hostEnv("10.58.4.1/24")
+	e.Now = testNow()
+	cert, key := newKeyPair(t, "*.example.com", 90)
 	e.ReadFile = func(string) ([]byte, error) { return slices.Concat(cert, key), nil }
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		text, ok := map[string]string{
@@ -58,7 +58,7 @@ func TestACMEHostNames(t *testing.T) {
 		{"without port 80", `":80"`, `":81"`, both, "validates hosts on port 80"},
 		{"if no listener uses ACME", `certificates = ["auto"]`, "", "", "[acme] has no effect"},
 	} {
-		cfg := good(t, strings.Replace(autoFile, c.old, c.with, 1), frontHost(t), ForRun())
+		cfg := mustParse(t, strings.Replace(autoCertConfig, c.old, c.with, 1), balancerEnv(t), ForRun())
 		if got := strings.Join(cfg.ACME.Names, " "); got != c.names || !strings.Contains(fmt.Sprint(cfg.Warnings), c.warning) {
 			t.Errorf("%s: %q, %q; want %q, %q", c.when, got, cfg.Warnings, c.names, c.warning)
 		}
@@ -83,7 +83,7 @@ func TestACMEAndObeyErrors(t *testing.T) {
 		{"host = ", "# ", `14: listen.certificates is "auto", but no route has a host`},
 		{"[node]", "[node]\nobey = [\"reload\"]", `3: node.obey has "reload"`},
 	} {
-		got := found(t, strings.Replace(autoFile, c.old, c.with, 1), frontHost(t), ForRun())
+		got := parseErrors(t, strings.Replace(autoCertConfig, c.old, c.with, 1), balancerEnv(t), ForRun())
 		if len(got) != 1 || !strings.HasPrefix(got[0], c.want) || strings.Contains(got[0], "hunter2") {
 			t.Errorf("with %q: %q, want %q", c.with, got, c.want)
 		}
@@ -92,7 +92,7 @@ func TestACMEAndObeyErrors(t *testing.T) {
 
 func TestACMESecret(t *testing.T) {
 	read := func(file string) *Config {
-		return good(t, strings.Replace(autoFile, "/secret", file, 1), frontHost(t), ForRun(), Lenient())
+		return mustParse(t, strings.Replace(autoCertConfig, "/secret", file, 1), balancerEnv(t), ForRun(), Lenient())
 	}
 	if a := read("/secret").ACME; !slices.Equal(a.Secret, read("/edited").ACME.Secret) || fmt.Sprintf("%s", a.Secret) != "(secret)" {
 		t.Error("an editor's changes altered the secret, or it is printed")
@@ -104,7 +104,7 @@ func TestACMESecret(t *testing.T) {
 
 func TestEABKey(t *testing.T) {
 	read := func(file string) *Config {
-		return good(t, autoFile+"eab_key_id = 'kid'\neab_key_file = '"+file+"'\n", frontHost(t), ForRun(), Lenient())
+		return mustParse(t, autoCertConfig+"eab_key_id = 'kid'\neab_key_file = '"+file+"'\n", balancerEnv(t), ForRun(), Lenient())
 	}
 	for _, file := range []string{"/eab-url", "/eab-std"} {
 		if a := read(file).ACME; a.EABKeyID != "kid" || string(a.EABKey) != "\xfb\xff" || fmt.Sprint(a.EABKey) != "(secret)" {

@@ -104,12 +104,12 @@ func (p *parser) evalTemplate(key string, line int, text string) []string {
 	words := strings.Fields(out)
 	switch {
 	case errors.As(err, &ambiguous):
-		p.Wrong(line, "%s: the template %v: "+
+		p.Errorf(line, "%s: the template %v: "+
 			`narrow it with include, or use join "string" " " if the setting accepts a list`, key,
 			ambiguous)
 		return nil
 	case err != nil:
-		p.Wrong(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
+		p.Errorf(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
 			err)
 		return nil
 	// An empty action counts as no match: "www-{{ ... }}" must not yield "www-".
@@ -124,7 +124,7 @@ func (p *parser) evalTemplate(key string, line int, text string) []string {
 }
 
 func (p *parser) warnVirtualIPsSkipped(key string, line int, several sockaddr.IfAddrs, own string) {
-	p.Odd(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
+	p.Warnf(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
 		"can move to another host; use include or exclude to select another address", key,
 		formatInterfaces(several), own)
 }
@@ -147,7 +147,7 @@ func (p *parser) evalTemplateAddr(key string, line int, text string) (netip.Addr
 		return interfaceAddr(own), true
 	}
 	if len(words) > 1 {
-		p.Wrong(line,
+		p.Errorf(line,
 			"%s: the template matches several addresses, %s: narrow it with include to one of %s",
 			key, strings.Join(words, " "), formatInterfaces(p.env.Interfaces))
 	}
@@ -156,7 +156,7 @@ func (p *parser) evalTemplateAddr(key string, line int, text string) (netip.Addr
 	}
 	a, err := netip.ParseAddr(words[0])
 	if err != nil {
-		p.Wrong(line,
+		p.Errorf(line,
 			`%s: the template returns %q, which is not an address: end it with attr "address"`, key,
 			words[0])
 		return netip.Addr{}, false
@@ -260,7 +260,7 @@ func (e Env) widenToInterfaceNetwork(x netip.Prefix) netip.Prefix {
 func readLiteral(s *section, key, example string) (string, bool) {
 	text, ok := s.ExactString(key, example)
 	if isTemplate(text) {
-		s.Odd(s.LineOf(key), "%s is %q, braces included, because it does not support templates: "+
+		s.Warnf(s.LineOf(key), "%s is %q, braces included, because it does not support templates: "+
 			"use a literal value, or ${NAME} for an environment variable", s.FullKey(key), text)
 	}
 	return text, ok

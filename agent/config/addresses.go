@@ -45,20 +45,20 @@ func (p *parser) readAddresses(s *section) {
 		a, err := netip.ParseAddr(text)
 		switch a = a.Unmap(); {
 		case err != nil || !a.IsGlobalUnicast() || a.Zone() != "":
-			p.Wrong(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
+			p.Errorf(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
 				"balancers' network, without a port, such as %s", it.Text, example)
 		case hasLength:
-			p.Wrong(it.Line,
+			p.Errorf(it.Line,
 				"addresses.shared has %q: list each address separately, without a prefix length: %q",
 				it.Text, text)
 		case slices.Contains(c.Shared, a):
-			p.Wrong(it.Line, "addresses.shared has %v twice: remove one", a)
+			p.Errorf(it.Line, "addresses.shared has %v twice: remove one", a)
 		default:
 			c.Shared = append(c.Shared, a)
 		}
 	}
 	if len(c.Shared) > maxSharedAddresses {
-		p.Wrong(s.LineOf("shared"), "addresses.shared has %d addresses: the maximum is %d",
+		p.Errorf(s.LineOf("shared"), "addresses.shared has %d addresses: the maximum is %d",
 			len(c.Shared), maxSharedAddresses)
 	}
 	if s.Exists() && !s.Has("shared") {
@@ -80,12 +80,12 @@ func (p *parser) checkAddresses(s *section) {
 		return
 	}
 	if !p.sendsBeats() {
-		p.Odd(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
+		p.Warnf(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
 			`hand over addresses: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 	for _, a := range p.cfg.Addresses.Shared {
 		if !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.acceptsAddr(a) }) {
-			p.Odd(s.LineOf("shared"),
+			p.Warnf(s.LineOf("shared"),
 				`no [[listen]] accepts clients on the shared address %v: set address = ":80"`, a)
 		}
 	}

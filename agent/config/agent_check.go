@@ -31,18 +31,18 @@ func (p *parser) readAgentCheck(s *section) {
 	}
 	p.agentCheckTable = s
 	if c.Farm != "" && !p.servesFarm(c.Farm) {
-		p.Wrong(s.LineOf("farm"), "agent_check.farm %q is not served by this host, "+
+		p.Errorf(s.LineOf("farm"), "agent_check.farm %q is not served by this host, "+
 			"so there is no load to report: add a [[serve]], or remove [agent_check]", c.Farm)
 	}
 	switch {
 	case s.IsEmptyList("allow"):
-		p.Wrong(s.LineOf("allow"), "agent_check.allow is empty, so no client is allowed: "+
+		p.Errorf(s.LineOf("allow"), "agent_check.allow is empty, so no client is allowed: "+
 			`set it to HAProxy's address, as in allow = ["10.58.4.9"]`)
 	case s.Has("allow"):
 	case p.gossipTable.Has("accept") && !p.gossipTable.IsEmptyList("accept"):
 		c.Allow = p.cfg.Gossip.Accept
 	default:
-		p.Wrong(s.Line(), "agent_check has no allow and there is no gossip.accept, "+
+		p.Errorf(s.Line(), "agent_check has no allow and there is no gossip.accept, "+
 			`so no client is allowed: add HAProxy's address, as in allow = ["10.58.4.9"]`)
 	}
 }
@@ -56,7 +56,7 @@ func (p *parser) setAgentCheckListen(s *section, text string) {
 	}
 	for _, o := range p.listeners {
 		if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) && !p.announceOnly {
-			p.Wrong(line,
+			p.Errorf(line,
 				"agent_check.listen %q conflicts with [[listen]] %q: give each its own port", text,
 				o.text)
 			return

@@ -15,17 +15,17 @@ send = ["239.255.221.20:4445,1"]
 accept = ["10.58.4.0/24"]
 `
 	const serve = "[[serve]]\nfarm = 'web'\norigin = 'http://10.58.4.1:80'\n"
-	env := host("10.58.4.1/24")
+	env := hostEnv("10.58.4.1/24")
 	for _, opts := range [][]Option{nil, {ForRun()}, {ForAnnounce()}, {ForRun(), Lenient()}} {
-		c := good(t, text+serve, env, opts...)
+		c := mustParse(t, text+serve, env, opts...)
 		if !c.Node.AnnounceOnly || !strings.Contains(c.Summary(), "only announces") {
 			t.Errorf("the agent would proxy: %s", c.Summary())
 		}
-		c = good(t, text+serve+"[[listen]]\naddress = ':80'\n", env, opts...)
+		c = mustParse(t, text+serve+"[[listen]]\naddress = ':80'\n", env, opts...)
 		if !strings.Contains(strings.Join(c.Warnings, "\n"), "no effect with node.announce_only") {
 			t.Errorf("no warning about [[listen]]: %q", c.Warnings)
 		}
-		if got := found(t, text, env, opts...); len(got) != 1 || !strings.Contains(got[0], "no [[serve]]") {
+		if got := parseErrors(t, text, env, opts...); len(got) != 1 || !strings.Contains(got[0], "no [[serve]]") {
 			t.Errorf("without [[serve]]: %q", got)
 		}
 	}

@@ -14,12 +14,12 @@ const maxAnswerBody = 64 << 10
 func (p *parser) readAnswerBody(s *section, r *Route) {
 	contentType, hasType := s.StringOr("content_type", "text/plain; charset=utf-8")
 	if hasType && !isContentType(contentType) {
-		p.Wrong(s.LineOf("content_type"),
+		p.Errorf(s.LineOf("content_type"),
 			`route.content_type is %q: use a media type, such as "application/json"`, contentType)
 	}
 	if _, ok := s.String("body", `"OK\n"`); !ok {
 		if hasType && !s.Has("body") {
-			p.Wrong(s.LineOf("content_type"), "route.content_type requires route.body: add it, or "+
+			p.Errorf(s.LineOf("content_type"), "route.content_type requires route.body: add it, or "+
 				"use response_headers to change the type of other responses")
 		}
 		return
@@ -27,13 +27,13 @@ func (p *parser) readAnswerBody(s *section, r *Route) {
 	body, _ := s.Get("body").Raw.(string) // with its surrounding white space
 	switch line := s.LineOf("body"); {
 	case !s.Has("answer") || s.Has("redirect") || s.Has(farmKey(s)):
-		p.Wrong(line, "route.body applies only to a fixed response: "+
+		p.Errorf(line, "route.body applies only to a fixed response: "+
 			"set answer = 200, without farm, split, to or redirect")
 	case r.Answer == http.StatusNoContent || r.Answer == http.StatusResetContent:
-		p.Wrong(line, "route.body is set, but status %d has no body: remove it, or set answer = 200",
+		p.Errorf(line, "route.body is set, but status %d has no body: remove it, or set answer = 200",
 			r.Answer)
 	case len(body) > maxAnswerBody:
-		p.Wrong(line, "route.body has %d bytes, and the limit is %d KiB: serve it from a web server",
+		p.Errorf(line, "route.body has %d bytes, and the limit is %d KiB: serve it from a web server",
 			len(body), maxAnswerBody>>10)
 	default:
 		r.Body, r.ContentType = body, contentType

@@ -11,7 +11,7 @@ func TestAnswerBodyIsReadLiterally(t *testing.T) {
 		`body = " {uri} $${A}\n"`:                      {" {uri} ${A}\n", "text/plain; charset=utf-8"},
 		"body = ''\ncontent_type = 'application/json'": {"", "application/json"},
 	} {
-		r := good(t, "cluster = 'a'\n[[route]]\nanswer = 200\n"+settings, host()).Route[0]
+		r := mustParse(t, "cluster = 'a'\n[[route]]\nanswer = 200\n"+settings, hostEnv()).Route[0]
 		if got := [2]string{r.Body, r.ContentType}; got != want {
 			t.Errorf("%s: got %q, want %q", settings, got, want)
 		}
@@ -30,7 +30,7 @@ func TestAnswerBodyErrors(t *testing.T) {
 		`content_type = "a/b;\r\n c=d"` + "\nanswer = 200\nbody = 'a'": "use a media type",
 		"body = '" + strings.Repeat("a", 64<<10+1) + "'\nanswer = 200": "the limit is 64 KiB",
 	} {
-		got := found(t, "cluster = 'a'\n[[route]]\n"+settings, host())
+		got := parseErrors(t, "cluster = 'a'\n[[route]]\n"+settings, hostEnv())
 		if len(got) != 1 || !strings.HasPrefix(got[0], "3:") || !strings.Contains(got[0], want) {
 			t.Errorf("%.60s: got %q, want %q", settings, got, want)
 		}
@@ -38,7 +38,7 @@ func TestAnswerBodyErrors(t *testing.T) {
 }
 
 func TestStrictSNINeedsTLS(t *testing.T) {
-	got := fmt.Sprint(found(t, "cluster = 'a'\n[[listen]]\naddress = ':80'\nstrict_sni = true", host()))
+	got := fmt.Sprint(parseErrors(t, "cluster = 'a'\n[[listen]]\naddress = ':80'\nstrict_sni = true", hostEnv()))
 	if want := "listen.strict_sni applies only to a TLS listener"; !strings.Contains(got, want) {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -60,10 +60,10 @@ func (p *parser) readAthena(s *section) {
 	case !s.Has("listen"):
 		s.ReportMissing("listen", exampleAthena)
 	case s.IsEmptyList("listen"):
-		p.Wrong(s.LineOf("listen"), "athena.listen is empty: set listen = %s, or remove [athena]",
+		p.Errorf(s.LineOf("listen"), "athena.listen is empty: set listen = %s, or remove [athena]",
 			exampleAthena)
 	case len(addresses) > maxAthenaListen:
-		p.Wrong(s.LineOf("listen"), "athena.listen has %d addresses: the maximum is %d",
+		p.Errorf(s.LineOf("listen"), "athena.listen has %d addresses: the maximum is %d",
 			len(addresses), maxAthenaListen)
 		return
 	}
@@ -79,7 +79,7 @@ func (p *parser) readAthenaListen(it document.Item) {
 		return
 	}
 	if by := p.conflictingListener(l); by != "" {
-		p.Wrong(it.Line, "athena.listen %q conflicts with %s: give each its own port", it.Text, by)
+		p.Errorf(it.Line, "athena.listen %q conflicts with %s: give each its own port", it.Text, by)
 		return
 	}
 	p.athenaListeners = append(p.athenaListeners, l)
@@ -121,7 +121,7 @@ func (p *parser) readAthenaPath(s *section) string {
 		err = fmt.Errorf("use a path with at least one segment, such as %q", defaultAthenaPath)
 	}
 	if err != nil {
-		p.Wrong(s.LineOf("path"), "athena.path is %q: %v", text, err)
+		p.Errorf(s.LineOf("path"), "athena.path is %q: %v", text, err)
 		return defaultAthenaPath
 	}
 	return path
@@ -154,7 +154,7 @@ func (p *parser) readAthenaAllow(s *section) {
 		anyAllowed = anyAllowed || len(*part.allow) > 0 || s.Has(part.key) && !s.IsEmptyList(part.key)
 	}
 	if !anyAllowed && s.IsEmptyList("allow") {
-		p.Wrong(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+
+		p.Errorf(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+
 			`set allow = ["10.58.4.0/24"], or remove [athena]`)
 	}
 }
@@ -167,7 +167,7 @@ func (p *parser) warnAthena() {
 	}
 	p.warnAthenaAllow(s)
 	if s.Has("allow_mirror") && !s.IsEmptyList("allow_mirror") && !p.cfg.Athena.Mirrored {
-		p.Odd(s.LineOf("allow_mirror"), "athena.allow_mirror has no effect while mirroring is "+
+		p.Warnf(s.LineOf("allow_mirror"), "athena.allow_mirror has no effect while mirroring is "+
 			"disabled: set mirror = true, or remove it")
 	}
 	p.warnAthenaNames()
@@ -191,7 +191,7 @@ func (p *parser) warnAthenaAllow(s *section) {
 			continue // a token is also required
 		}
 		if outside && slices.ContainsFunc(*part.allow, func(a netip.Prefix) bool { return a.Bits() == 0 }) {
-			p.Odd(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
+			p.Warnf(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
 				"from other hosts, so any client can take all members out of service: "+
 				"list only trusted networks, or listen on 127.0.0.1", key)
 			break
@@ -206,7 +206,7 @@ func (p *parser) warnAthenaAllow(s *section) {
 	}
 	a := p.cfg.Athena
 	if !reachable && onlyLoopback(slices.Concat(a.Balance, a.Status, a.Update, a.Mirror)) {
-		p.Odd(s.LineOf("allow"), "athena.allow permits only loopback, so other hosts cannot use "+
+		p.Warnf(s.LineOf("allow"), "athena.allow permits only loopback, so other hosts cannot use "+
 			"athena.listen %s: "+
 			`add the clients' network, as in allow = ["10.58.4.0/24"], or listen on 127.0.0.1`,
 			strings.Join(a.Listen, ", "))
@@ -217,7 +217,7 @@ func (p *parser) warnAthenaAllow(s *section) {
 func (p *parser) warnAthenaNames() {
 	escaped := func(s *section, key, name string) {
 		if strings.HasPrefix(name, "E") {
-			p.Odd(s.LineOf(key), "%s %q begins with E, which marks an escaped value in Athena API "+
+			p.Warnf(s.LineOf(key), "%s %q begins with E, which marks an escaped value in Athena API "+
 				"queries: clients must request it as %q; consider another name", s.FullKey(key), name,
 				"E"+name)
 		}
@@ -229,7 +229,7 @@ func (p *parser) warnAthenaNames() {
 		escaped(p.farmTables[i], "name", f.Name)
 		for j, m := range f.Member {
 			if m.Name != "" && m.Name == p.cfg.Node.Name {
-				p.Odd(p.memberTables[i][j].LineOf("name"), "farm.member.name %q is also the name of "+
+				p.Warnf(p.memberTables[i][j].LineOf("name"), "farm.member.name %q is also the name of "+
 					"this node, so updates for that name apply to the member and not to the node: "+
 					"rename the member", m.Name)
 			}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestAthena01IsOffByDefault(t *testing.T) {
-	a := good(t, "cluster = 'web'", host()).Athena
+	a := mustParse(t, "cluster = 'web'", hostEnv()).Athena
 	if a.On() || len(a.Listen) != 0 || a.Chain != nil || a.Update != nil {
 		t.Errorf("without [athena], got %+v, want the API off", a)
 	}
@@ -24,7 +24,7 @@ func TestAthena02PathIsAthenaByDefaultAndCanBeChanged(t *testing.T) {
 		"path = '/ath/'":      "/ath",
 		"path = '/my/athena'": "/my/athena",
 	} {
-		if got := good(t, "cluster = 'web'\n[athena]\nlisten = ':4446'\n"+text, host()).Athena.Path; got != want {
+		if got := mustParse(t, "cluster = 'web'\n[athena]\nlisten = ':4446'\n"+text, hostEnv()).Athena.Path; got != want {
 			t.Errorf("%q gives the path %q, want %q", text, got, want)
 		}
 	}
@@ -65,7 +65,7 @@ allow_mirror = []`,
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := good(t, "cluster = 'web'\n[athena]\n"+row.text, host("10.58.4.1/24"))
+			c := mustParse(t, "cluster = 'web'\n[athena]\n"+row.text, hostEnv("10.58.4.1/24"))
 			got := c.Athena
 			if d := cmp.Diff(candidacy.DefaultChain(), got.Chain.Text()); d != "" {
 				t.Errorf("the chain (-default +got):\n%s", d)
@@ -198,7 +198,7 @@ func TestAthenaWarnings(t *testing.T) {
 // An agent that only serves the Athena API and proxies nothing is valid.
 func TestAthenaAloneNeedsNoListen(t *testing.T) {
 	text := "cluster = 'jobs'\n[athena]\nlisten = '127.0.0.1:4446'\n[[farm]]\nname = 'jobs'\nmember = [ { name = 'a', url = 'http://a' } ]\n"
-	if got := found(t, text, host(), ForRun()); got != nil {
+	if got := parseErrors(t, text, hostEnv(), ForRun()); got != nil {
 		t.Errorf("got %q", got)
 	}
 }

@@ -56,7 +56,7 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 	}
 	for _, key := range []string{"ca", "server_name", "client_cert"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				"%s has no effect, because no server here uses https: remove it, or use https://",
 				s.FullKey(key))
 		}
@@ -72,7 +72,7 @@ func readIdleTimeout(s *section) time.Duration {
 	case idle == 0:
 		return -1
 	case idle < 100*time.Millisecond:
-		s.Wrong(s.LineOf("idle"), `%s is %s: use at least 100ms, or "0s" to turn keep-alive off`,
+		s.Errorf(s.LineOf("idle"), `%s is %s: use at least 100ms, or "0s" to turn keep-alive off`,
 			s.FullKey("idle"), idle)
 	}
 	return idle
@@ -85,7 +85,7 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 	}
 	name, ok := s.String("server_name", `"app.internal"`)
 	if ok && !isHost(name) {
-		p.Wrong(s.LineOf("server_name"),
+		p.Errorf(s.LineOf("server_name"),
 			`%s is %q: use a host name or an IP address, such as "app.internal"`,
 			s.FullKey("server_name"), name)
 	}
@@ -102,7 +102,7 @@ func (p *parser) readClientCertificate(s *section) *Certificate {
 			return "", nil, false
 		}
 		if !path.IsAbs(file) { // the value is not shown, because it may be the key itself
-			p.Wrong(s.LineOf(name), "%s is not an absolute path: use a file such as %s",
+			p.Errorf(s.LineOf(name), "%s is not an absolute path: use a file such as %s",
 				s.FullKey(name), example)
 			return "", nil, false
 		}
@@ -117,7 +117,7 @@ func (p *parser) readClientCertificate(s *section) *Certificate {
 	line, setting := s.LineOf("client_cert"), s.FullKey("client_cert")
 	switch {
 	case s.Has("client_key") && !s.Has("client_cert"):
-		p.Wrong(s.LineOf("client_key"), "%s needs its certificate: set client_cert = %s",
+		p.Errorf(s.LineOf("client_key"), "%s needs its certificate: set client_cert = %s",
 			s.FullKey("client_key"), certExample)
 		return nil
 	case !certOK, s.Has("client_key") && !keyOK:
@@ -143,7 +143,7 @@ func (p *parser) readClientCertificate(s *section) *Certificate {
 func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	line, key := s.LineOf(name), s.FullKey(name)
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is %q: use an absolute path", key, file)
+		p.Errorf(line, "%s is %q: use an absolute path", key, file)
 		return nil
 	}
 	text, err := p.env.ReadFile(file)
@@ -153,7 +153,7 @@ func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	}
 	certs, err := parseCertificates(text)
 	if err != nil {
-		p.Wrong(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
+		p.Errorf(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
 			key, file, err)
 		return nil
 	}
@@ -179,10 +179,10 @@ func readCheckHost(s *section) string {
 	switch check := s.Get("check"); {
 	case !ok:
 	case !isHost(host):
-		s.Wrong(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
+		s.Errorf(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
 			s.FullKey(key), text, example)
 	case check == nil || strings.EqualFold(fmt.Sprint(check.Raw), tcpHealthCheck):
-		s.Odd(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
+		s.Warnf(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
 			`and none is configured: set check = "/health"`, s.FullKey(key))
 	}
 	return text

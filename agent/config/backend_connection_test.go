@@ -11,11 +11,11 @@ import (
 func TestIdleZeroTurnsKeepAliveOff(t *testing.T) {
 	const serve = "cluster = 'web'\nnode.address = '10.58.4.1:80'\n" +
 		"[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
-	env := host("10.58.4.1/24")
+	env := hostEnv("10.58.4.1/24")
 	for line, want := range map[string]time.Duration{
 		"": 4 * time.Second, "idle = '0s'": -1, "idle = '100ms'": 100 * time.Millisecond,
 	} {
-		if got := good(t, serve+line, env).Serve[0].Reach.Idle; got != want {
+		if got := mustParse(t, serve+line, env).Serve[0].Reach.Idle; got != want {
 			t.Errorf("%q: Idle is %v, want %v", line, got, want)
 		}
 	}

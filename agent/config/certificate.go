@@ -28,11 +28,11 @@ const maxCertificates = 1000
 func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	all := s.Sections("certificates")
 	if s.IsEmptyList("certificates") && !auto {
-		p.Wrong(s.LineOf("certificates"),
+		p.Errorf(s.LineOf("certificates"),
 			"listen.certificates is empty: remove it for a listener without TLS")
 	}
 	if len(all) > maxCertificates {
-		p.Wrong(s.LineOf("certificates"), "listen.certificates has %d entries: the maximum is %d",
+		p.Errorf(s.LineOf("certificates"), "listen.certificates has %d entries: the maximum is %d",
 			len(all), maxCertificates)
 		return nil
 	}
@@ -57,9 +57,9 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	}
 	for i, c := range out {
 		if text := c.Expiry(out, p.env.Now); text != "" {
-			p.Odd(lines[i], "%s", text)
+			p.Warnf(lines[i], "%s", text)
 		} else if c.Pair.Leaf.NotAfter.Before(p.env.Now) {
-			p.Odd(lines[i], "listen.certificates %s has expired, "+
+			p.Warnf(lines[i], "listen.certificates %s has expired, "+
 				"and another certificate covers its names: remove it", c.Cert)
 		}
 	}
@@ -78,7 +78,7 @@ func (p *parser) requireUsableListener() {
 	}
 	for _, a := range p.cfg.Absent {
 		if a.Certificate {
-			p.Wrong(a.Line, "%s", a.Message)
+			p.Errorf(a.Line, "%s", a.Message)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func (p *parser) readCertificateFile(s *section, key, example string) (file stri
 	case !ok:
 		return "", nil
 	case !path.IsAbs(file):
-		p.Wrong(s.LineOf(key), "%s is %q: use an absolute path", s.FullKey(key), file)
+		p.Errorf(s.LineOf(key), "%s is %q: use an absolute path", s.FullKey(key), file)
 		return "", nil
 	}
 	text, err := p.env.ReadFile(file)
@@ -156,7 +156,7 @@ func (p *parser) readCertificateFile(s *section, key, example string) (file stri
 
 func (p *parser) warnExpiry(line int, subject string, c *x509.Certificate) {
 	if text := expiryWarning(subject, c, p.env.Now); text != "" {
-		p.Odd(line, "%s", text)
+		p.Warnf(line, "%s", text)
 	}
 }
 

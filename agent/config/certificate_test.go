@@ -18,31 +18,31 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// today is the current time in these tests.
-func today() time.Time { return time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC) }
+// testNow is the current time in these tests.
+func testNow() time.Time { return time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC) }
 
-// newPair returns a self-signed certificate for a name, and its key. It is valid from a day ago
+// newKeyPair returns a self-signed certificate for a name, and its key. It is valid from a day ago
 // until the given number of days from now.
-func newPair(t testing.TB, name string, days int) (cert, key []byte) {
+func newKeyPair(t testing.TB, name string, days int) (cert, key []byte) {
 	t.Helper()
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name},
-		NotBefore: today().AddDate(0, 0, -1), NotAfter: today().AddDate(0, 0, days),
+		NotBefore: testNow().AddDate(0, 0, -1), NotAfter: testNow().AddDate(0, 0, days),
 	}
 	if days < 0 {
-		template.NotBefore = today().AddDate(-1, 0, 0)
+		template.NotBefore = testNow().AddDate(-1, 0, 0)
 	}
 	pair := certtest.Issue(template, nil, nil)
 	return pair.CertPEM, pair.KeyPEM
 }
 
-// withFiles adds a set of certificate and key files to the simulated host e.
-func withFiles(t testing.TB, e Env) Env {
-	good, goodKey := newPair(t, "www.example.com", 90)
-	soon, soonKey := newPair(t, "soon.example.com", 13)
-	old, oldKey := newPair(t, "old.example.com", -1)
-	past, pastKey := newPair(t, "www.example.com", -1) // already expired
-	e.Now = today()
+// withCertFiles adds a set of certificate and key files to the simulated host e.
+func withCertFiles(t testing.TB, e Env) Env {
+	good, goodKey := newKeyPair(t, "www.example.com", 90)
+	soon, soonKey := newKeyPair(t, "soon.example.com", 13)
+	old, oldKey := newKeyPair(t, "old.example.com", -1)
+	past, pastKey := newKeyPair(t, "www.example.com", -1) // already expired
+	e.Now = testNow()
 	files := map[string][]byte{
 		"/c/good.pem": good, "/c/good.key": goodKey, "/c/soon.pem": soon, "/c/soon.key": soonKey,
 		"/c/old.pem": old, "/c/old.key": oldKey, "/c/both.pem": append(good, goodKey...),
@@ -63,8 +63,8 @@ func withFiles(t testing.TB, e Env) Env {
 // withAnyFile makes every file exist on the simulated host e. A file contains a private key if its
 // name suggests one, and a certificate otherwise.
 func withAnyFile(t testing.TB, e Env) Env {
-	cert, key := newPair(t, "www.example.com", 90)
-	e.Now = today()
+	cert, key := newKeyPair(t, "www.example.com", 90)
+	e.Now = testNow()
 	e.ReadFile = func(file string) ([]byte, error) {
 		if strings.HasSuffix(file, "/users") {
 			return []byte("joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"), nil
@@ -149,7 +149,7 @@ func TestCertificateErrors(t *testing.T) {
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got := strings.Join(found(t, "cluster = 'web'\n"+row.text, withFiles(t, host("10.58.4.1/24"))), "\n")
+			got := strings.Join(parseErrors(t, "cluster = 'web'\n"+row.text, withCertFiles(t, hostEnv("10.58.4.1/24"))), "\n")
 			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) || strings.Contains(got, "\n") {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
@@ -164,7 +164,7 @@ func TestCertificateWarnings(t *testing.T) {
 	text := "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [\n" + pair("good") + pair("soon") + pair("old") + "]\n" +
 		"[[farm]]\nname = 'a'\nca = '/c/old.pem'\nmember = [ { name = 'm', url = 'https://10.58.4.9' } ]\n" +
 		"[[farm]]\nname = 'b'\nca = '/c/bundle.pem'\nserver_name = 'x'\nmember = [ { name = 'm', url = 'http://10.58.4.9' } ]\n"
-	c := good(t, text, withFiles(t, host("10.58.4.1/24")))
+	c := mustParse(t, text, withCertFiles(t, hostEnv("10.58.4.1/24")))
 	want := []string{
 		"f:6: listen.certificates /c/soon.pem expires at 2026-12-04 12:00 UTC: renew it",
 		"f:7: listen.certificates /c/old.pem expired at 2026-11-20 12:00 UTC: renew it",
@@ -179,15 +179,15 @@ func TestCertificateWarnings(t *testing.T) {
 	if n := len(c.Listen[0].Certificates); n != 3 || c.Listen[0].Certificates[1].Pair.Leaf.DNSNames[0] != "soon.example.com" {
 		t.Errorf("%d certificates: %+v", n, c.Listen[0].Certificates)
 	}
-	c = good(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [\n"+pair("past")+pair("good")+"]", withFiles(t, host()))
+	c = mustParse(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [\n"+pair("past")+pair("good")+"]", withCertFiles(t, hostEnv()))
 	want = []string{"f:5: listen.certificates /c/past.pem has expired, " +
 		"and another certificate covers its names: remove it"}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("with its replacement present (-want +got):\n%s", d)
 	}
-	early := withFiles(t, host())
-	early.Now = today().AddDate(0, 0, -2)
-	c = good(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [ "+pair("good")+" ]", early)
+	early := withCertFiles(t, hostEnv())
+	early.Now = testNow().AddDate(0, 0, -2)
+	c = mustParse(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [ "+pair("good")+" ]", early)
 	want = []string{"f:4: listen.certificates /c/good.pem is not valid before 2026-11-20 12:00 UTC: correct the clock, or wait"}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("before it is valid (-want +got):\n%s", d)

@@ -15,7 +15,7 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 		return p.defaultChain(s)
 	}
 	if s.IsEmptyList("chain") {
-		p.Wrong(s.LineOf("chain"),
+		p.Errorf(s.LineOf("chain"),
 			`%s has no steps: remove it to use the default chain, or use ["off"] to disable balancing`,
 			s.FullKey("chain"))
 	}
@@ -26,9 +26,9 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	for i, it := range items {
 		lines[i] = it.Text
 		if steps := p.registry.Split(it.Text); len(steps) > 1 {
-			report := p.Odd
+			report := p.Warnf
 			if _, err := p.registry.Step(it.Text); err != nil {
-				report, lines[i] = p.Wrong, steps[0]
+				report, lines[i] = p.Errorf, steps[0]
 			}
 			for n := range steps {
 				steps[n] = strconv.Quote(steps[n])
@@ -40,7 +40,7 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	c, errs := p.registry.Parse(lines)
 	for _, e := range errs {
 		at := items[min(max(e.Step, 1), len(items))-1].Line
-		p.Wrong(at, "%s: %v", s.FullKey("chain"), e)
+		p.Errorf(at, "%s: %v", s.FullKey("chain"), e)
 	}
 	return c
 }
@@ -48,7 +48,7 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
 	c, errs := p.registry.Parse(candidacy.DefaultChain())
 	for _, e := range errs {
-		p.Wrong(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
+		p.Errorf(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
 			s.Name(), e)
 	}
 	return c
@@ -78,9 +78,9 @@ func (p *parser) warnChains() {
 	}
 	for _, a := range candidacy.Advise(uses) {
 		if s := tables[a.Use]; a.Step == 0 {
-			p.Odd(s.LineOf("chain"), "%s %s", s.FullKey("chain"), a.Text)
+			p.Warnf(s.LineOf("chain"), "%s %s", s.FullKey("chain"), a.Text)
 		} else {
-			p.Odd(p.lineOfStep(s, a.Step), "%s: %s", s.FullKey("chain"), a.Text)
+			p.Warnf(p.lineOfStep(s, a.Step), "%s: %s", s.FullKey("chain"), a.Text)
 		}
 	}
 }

@@ -90,7 +90,7 @@ chain = ['bySession BACKHAND', 'auto']
 func warnings(t *testing.T, text string) []string {
 	t.Helper()
 	var got []string
-	for _, w := range good(t, text, withKeys(host("10.58.4.1/24")), WithAdvice()).Warnings {
+	for _, w := range mustParse(t, text, withKeys(hostEnv("10.58.4.1/24")), WithAdvice()).Warnings {
 		got = append(got, strings.TrimPrefix(w, "f:"))
 	}
 	return got

@@ -8,10 +8,10 @@ import (
 
 func TestClientCertificateSettings(t *testing.T) {
 	const file = "cluster = 'web'\n[[farm]]\nname = 'web'\nmember = [{ name = 'm', url = 'https://10.58.4.2' }]\n"
-	env := host("10.58.4.1/24")
-	env.Now = today()
-	cert, key := newPair(t, "lb.test", 90)
-	_, otherKey := newPair(t, "lb.test", 90)
+	env := hostEnv("10.58.4.1/24")
+	env.Now = testNow()
+	cert, key := newKeyPair(t, "lb.test", 90)
+	_, otherKey := newKeyPair(t, "lb.test", 90)
 	env.ReadFile = func(name string) ([]byte, error) {
 		if text := map[string][]byte{"/cert": cert, "/key": key, "/other": otherKey}[name]; text != nil {
 			return text, nil
@@ -26,11 +26,11 @@ func TestClientCertificateSettings(t *testing.T) {
 		"client_cert = '/cert'\nclient_key = '/none'":  "6: farm.client_key cannot be read",
 		"client_cert = '/cert'\nclient_key = '/other'": "5: farm.client_cert \"/cert\": the certificate does not match",
 	} {
-		if got := found(t, file+settings, env); len(got) != 1 || !strings.HasPrefix(got[0], want) || strings.Contains(got[0], "SECRET") {
+		if got := parseErrors(t, file+settings, env); len(got) != 1 || !strings.HasPrefix(got[0], want) || strings.Contains(got[0], "SECRET") {
 			t.Errorf("%q: got %q, want %q", settings, got, want)
 		}
 	}
-	cfg := good(t, strings.Replace(file, "https", "http", 1)+"client_cert = '/cert'\nclient_key = '/key'", env)
+	cfg := mustParse(t, strings.Replace(file, "https", "http", 1)+"client_cert = '/cert'\nclient_key = '/key'", env)
 	if !strings.Contains(fmt.Sprint(cfg.Warnings), "farm.client_cert has no effect") {
 		t.Errorf("warnings without https: %q", cfg.Warnings)
 	}

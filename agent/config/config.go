@@ -89,10 +89,10 @@ func (p *parser) readCluster(top *section) {
 			top.ReportMissing("cluster", `"web", the same on all hosts`)
 		}
 	case name == "":
-		p.Wrong(top.LineOf("cluster"),
+		p.Errorf(top.LineOf("cluster"),
 			`cluster is empty: use a name such as "web", the same on all hosts`)
 	case len(name) > maxClusterNameLen:
-		p.Wrong(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
+		p.Errorf(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
 			maxClusterNameLen)
 	}
 	p.cfg.Cluster = name

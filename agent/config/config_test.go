@@ -19,9 +19,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The host helper returns the Env of a simulated host. The host has a loopback interface, and the
+// hostEnv returns the Env of a simulated host. The host has a loopback interface, and the
 // given addresses on eth0, eth1 and so on.
-func host(addrs ...string) Env {
+func hostEnv(addrs ...string) Env {
 	e := Env{Hostname: "www1", CPUs: 4, Writable: func(dir string) error {
 		if strings.HasPrefix(dir, "/readonly") {
 			return errors.New("write to " + dir + ": read-only file system")
@@ -44,8 +44,8 @@ func host(addrs ...string) Env {
 	return e
 }
 
-// The found helper parses a configuration and returns its error messages, without the file name.
-func found(t *testing.T, text string, env Env, opts ...Option) []string {
+// parseErrors parses a configuration and returns its error messages, without the file name.
+func parseErrors(t *testing.T, text string, env Env, opts ...Option) []string {
 	t.Helper()
 	_, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
 	if err == nil {
@@ -62,8 +62,8 @@ func found(t *testing.T, text string, env Env, opts ...Option) []string {
 	return out
 }
 
-// The good helper parses a configuration, and fails the test if it is invalid.
-func good(t *testing.T, text string, env Env, opts ...Option) *Config {
+// mustParse parses a configuration, and fails the test if it is invalid.
+func mustParse(t *testing.T, text string, env Env, opts ...Option) *Config {
 	t.Helper()
 	c, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
 	if err != nil {
@@ -101,7 +101,7 @@ tries = "3"
 		"18: proxy.tries is a string: use a whole number from 1 to 16, without quotes",
 	}
 	for _, ends := range []string{"\n", "\r\n"} {
-		got := found(t, strings.ReplaceAll(text, "\n", ends), host("10.58.4.1/24"), ForRun())
+		got := parseErrors(t, strings.ReplaceAll(text, "\n", ends), hostEnv("10.58.4.1/24"), ForRun())
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("lines that end in %q (-want +got):\n%s", ends, d)
 		}
@@ -123,7 +123,7 @@ host = ["WWW.Example.com."]
 path = "/app/"
 farm = "web"
 `
-	c := good(t, text, host("10.58.4.1/24"))
+	c := mustParse(t, text, hostEnv("10.58.4.1/24"))
 	if c.Node.Name != "www1" || !c.Node.TLS || c.Node.Address.String() != "10.58.4.1:443" || c.Node.StateDir != "/var/lib/backhand" {
 		t.Errorf("unexpected node settings: %+v", c.Node)
 	}
@@ -201,12 +201,12 @@ error_on = []
 `
 	// The last line defines the table "node" a second time, which is invalid TOML. Without that
 	// line the file is valid.
-	if got := found(t, text, host("10.58.4.1/24")); len(got) == 0 {
+	if got := parseErrors(t, text, hostEnv("10.58.4.1/24")); len(got) == 0 {
 		t.Error("got no error for a table that is defined twice")
 	}
 	text = strings.TrimSuffix(text, "[node.x]\n")
 	text = strings.Replace(text, "node.name", "node.address = '10.58.4.1:80'\nnode.name", 1)
-	c := good(t, text, host("10.58.4.1/24"))
+	c := mustParse(t, text, hostEnv("10.58.4.1/24"))
 	if c.Node.Name != "a" || c.Node.Zone != "rack1" || c.Node.StateDir != "/srv/backhand" {
 		t.Errorf("unexpected node settings: %+v", c.Node)
 	}
@@ -234,8 +234,8 @@ error_on = []
 }
 
 func TestHashCoversFileContents(t *testing.T) {
-	a, b := good(t, "cluster = 'web'", host()), good(t, "cluster = 'web'", host())
-	other := good(t, "cluster = 'web' ", host())
+	a, b := mustParse(t, "cluster = 'web'", hostEnv()), mustParse(t, "cluster = 'web'", hostEnv())
+	other := mustParse(t, "cluster = 'web' ", hostEnv())
 	if a.Hash != b.Hash || a.Hash == other.Hash {
 		t.Errorf("got hashes %x and %x for one text and %x for another, want only the first two equal", a.Hash, b.Hash, other.Hash)
 	}
@@ -245,7 +245,7 @@ func TestRunAndAnnounceRequirements(t *testing.T) {
 	text := "cluster = 'web'\n"
 	listens := "1: there is no [[listen]], so the agent cannot accept requests: " +
 		`add [[listen]] address = ":80"; only 'backhand announce' runs without one`
-	if d := cmp.Diff([]string{listens}, found(t, text, host(), ForRun())); d != "" {
+	if d := cmp.Diff([]string{listens}, parseErrors(t, text, hostEnv(), ForRun())); d != "" {
 		t.Errorf("ForRun (-want +got):\n%s", d)
 	}
 	announces := []string{
@@ -254,20 +254,20 @@ func TestRunAndAnnounceRequirements(t *testing.T) {
 		"1: there is no gossip.send and no gossip.peers, so beats have no destination: " +
 			`set [gossip] send = ["239.255.221.20:4445,1"]`,
 	}
-	if d := cmp.Diff(announces, found(t, text, host(), ForAnnounce())); d != "" {
+	if d := cmp.Diff(announces, parseErrors(t, text, hostEnv(), ForAnnounce())); d != "" {
 		t.Errorf("ForAnnounce (-want +got):\n%s", d)
 	}
-	if got := found(t, text+"[[listen]]\naddress = ':80'", host(), ForRun()); got != nil {
+	if got := parseErrors(t, text+"[[listen]]\naddress = ':80'", hostEnv(), ForRun()); got != nil {
 		t.Errorf("with [[listen]]: got errors %q, want none", got)
 	}
 	// In announce-only mode the web server keeps port 80. A [[listen]] table for that port, which
 	// is meant for other hosts, is not an error.
 	announced := text + "node.address = '10.58.4.1:80'\ngossip = { send = ['239.255.221.20:4445'], accept = ['10.58.4.0/24'] }\n" +
 		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n[[listen]]\naddress = ':80'\n"
-	if got := found(t, announced, host("10.58.4.1/24"), ForAnnounce()); got != nil {
+	if got := parseErrors(t, announced, hostEnv("10.58.4.1/24"), ForAnnounce()); got != nil {
 		t.Errorf("announcing a web server: got errors %q, want none", got)
 	}
-	if got := found(t, announced, host("10.58.4.1/24"), ForRun()); len(got) != 1 || !strings.Contains(got[0],
+	if got := parseErrors(t, announced, hostEnv("10.58.4.1/24"), ForRun()); len(got) != 1 || !strings.Contains(got[0],
 		"points to this agent") {
 		t.Errorf("running a proxy with the same file: got errors %q, want one about the origin", got)
 	}
@@ -309,7 +309,7 @@ func TestStateDirOnRealFileSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{file, file + "/below"} {
-		got := good(t, "cluster = 'web'\nnode.state_dir = '"+dir+"'", env).Warnings
+		got := mustParse(t, "cluster = 'web'\nnode.state_dir = '"+dir+"'", env).Warnings
 		if len(got) != 1 || !strings.Contains(got[0], "2: node.state_dir ") || !strings.Contains(got[0], "not a directory") {
 			t.Errorf("state_dir %s: got %q, want \"not a directory\"", dir, got)
 		}
@@ -330,19 +330,19 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 	files = append(files, models...)
 	hosts := map[string]Env{
-		"balancer.toml":      host("10.58.4.1/24"),
-		"web.toml":           host("10.58.4.2/24"),
-		"mod-backhand.toml":  host("10.58.4.1/24"),
-		"everyone-both.toml": host("10.58.4.2/24"),
-		"physicals.toml":     host("10.58.4.1/24"),
-		"announce.toml":      host("10.58.4.3/24"),
-		"cookie.toml":        withCookieKeys(host("10.58.4.1/24")),
+		"balancer.toml":      hostEnv("10.58.4.1/24"),
+		"web.toml":           hostEnv("10.58.4.2/24"),
+		"mod-backhand.toml":  hostEnv("10.58.4.1/24"),
+		"everyone-both.toml": hostEnv("10.58.4.2/24"),
+		"physicals.toml":     hostEnv("10.58.4.1/24"),
+		"announce.toml":      hostEnv("10.58.4.3/24"),
+		"cookie.toml":        withCookieKeys(hostEnv("10.58.4.1/24")),
 
-		"model1.toml":           host("10.58.4.1/24"),
-		"model2.toml":           host("10.58.4.1/24"),
-		"model3.toml":           host("10.58.4.1/24"),
-		"model4-primary.toml":   host("10.58.4.1/24"),
-		"model4-secondary.toml": host("10.58.4.2/24"),
+		"model1.toml":           hostEnv("10.58.4.1/24"),
+		"model2.toml":           hostEnv("10.58.4.1/24"),
+		"model3.toml":           hostEnv("10.58.4.1/24"),
+		"model4-primary.toml":   hostEnv("10.58.4.1/24"),
+		"model4-secondary.toml": hostEnv("10.58.4.2/24"),
 	}
 	for _, f := range files {
 		text, err := os.ReadFile(f)
@@ -361,7 +361,7 @@ func TestExamplesAreValid(t *testing.T) {
 			if strings.HasPrefix(filepath.Base(f), "announce") {
 				opt = ForAnnounce()
 			}
-			c := good(t, string(text), env, opt)
+			c := mustParse(t, string(text), env, opt)
 			for _, w := range c.Warnings {
 				if !strings.Contains(w, "not authenticated") && !strings.Contains(w, "route.chain sorts") {
 					t.Errorf("unexpected warning %q", w)
@@ -376,7 +376,7 @@ func TestSeedExampleIsTheSeed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := good(t, string(text), host("10.58.4.1/24"))
+	c := mustParse(t, string(text), hostEnv("10.58.4.1/24"))
 	want := `cluster "web": node www1 at 10.58.4.1:80, without a local web server; 1 route; ` +
 		"beats go to 239.255.221.20:4445,1; listens on :80"
 	if got := c.Summary(); got != want {

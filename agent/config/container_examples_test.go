@@ -18,7 +18,7 @@ func TestContainerExamplesAreValid(t *testing.T) {
 		return string(text)
 	}
 	manifests := read("kubernetes/kustomization.yaml") + read("kubernetes/front.yaml")
-	env := host("10.244.1.7/24")
+	env := hostEnv("10.244.1.7/24")
 	env.LookupEnv = func(name string) (string, bool) {
 		value := map[string]string{
 			"POD_IP": "10.244.1.7", "POD_NETWORK": "10.244.0.0/16", "NODE_NETWORK": "10.58.4.0/24",
@@ -32,7 +32,7 @@ func TestContainerExamplesAreValid(t *testing.T) {
 		return []byte("1 " + secret(1) + "\n"), 0o440, nil
 	}
 	for _, file := range []string{"compose/backhand.toml", "kubernetes/front.toml", "kubernetes/member.toml"} {
-		if c := good(t, read(file), env, ForRun()); len(c.Warnings) > 0 {
+		if c := mustParse(t, read(file), env, ForRun()); len(c.Warnings) > 0 {
 			t.Errorf("%s has warnings: %q", file, c.Warnings)
 		}
 	}

@@ -52,7 +52,7 @@ func (p *parser) readCookie(s *section) {
 	case !s.Has("key_file"):
 		s.ReportMissing("key_file", strconv.Quote(cookieKeyFile.examplePath)+", a file with one key per line")
 	case len(p.cfg.Route) == 0 && !p.Broken:
-		p.Odd(s.Line(), "[cookie] has no effect without a [[route]]")
+		p.Warnf(s.Line(), "[cookie] has no effect without a [[route]]")
 	}
 }
 
@@ -62,7 +62,7 @@ func (p *parser) readCookieName(s *section) string {
 		return defaultCookieName
 	}
 	if !h1.ValidToken([]byte(name)) || len(name) > maxCookieNameLen {
-		p.Wrong(s.LineOf("name"),
+		p.Errorf(s.LineOf("name"),
 			"cookie.name is %q: use at most %d letters, digits, hyphens and underscores", name,
 			maxCookieNameLen)
 	}

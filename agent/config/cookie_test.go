@@ -118,7 +118,7 @@ func TestCookieErrors(t *testing.T) {
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got := found(t, "cluster = 'web'\n[cookie]\n"+row.text, withCookieKeys(host()))
+			got := parseErrors(t, "cluster = 'web'\n[cookie]\n"+row.text, withCookieKeys(hostEnv()))
 			if d := cmp.Diff(row.want, got); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
@@ -129,7 +129,7 @@ func TestCookieErrors(t *testing.T) {
 			}
 		})
 	}
-	if got := found(t, "cluster = 'web'\n[cookie]\nkey_file = '/k/worse'", withCookieKeys(host())); len(got) != 20 {
+	if got := parseErrors(t, "cluster = 'web'\n[cookie]\nkey_file = '/k/worse'", withCookieKeys(hostEnv())); len(got) != 20 {
 		t.Errorf("got %d errors for a file that is not a key file, want 20", len(got))
 	}
 }
@@ -139,7 +139,7 @@ func TestCookieErrors(t *testing.T) {
 func TestCookieSettings(t *testing.T) {
 	const text = "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'\n[[route]]\npath = '/'\nfarm = 'web'\n[[serve]]\nfarm = 'web'\n" +
 		"origin = 'http://127.0.0.1:80'\n[node]\naddress = '127.0.0.1:81'"
-	c := good(t, text, withCookieKeys(host()))
+	c := mustParse(t, text, withCookieKeys(hostEnv()))
 	if c.Cookie == nil || fmt.Sprint(c.Cookie) != "cookie athena, 2 keys" {
 		t.Fatalf("got %v, want cookie athena, 2 keys", c.Cookie)
 	}
@@ -158,10 +158,10 @@ func TestCookieSettings(t *testing.T) {
 			t.Errorf("key %s signs %s and the configuration signs %s, %v; want them equal only for the first key", key, value, own, err)
 		}
 	}
-	if good(t, "cluster = 'web'", host()).Cookie != nil {
+	if mustParse(t, "cluster = 'web'", hostEnv()).Cookie != nil {
 		t.Error("a cookie is configured without [cookie]")
 	}
-	odd := good(t, "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'", withCookieKeys(host())).Warnings
+	odd := mustParse(t, "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'", withCookieKeys(hostEnv())).Warnings
 	if len(odd) != 1 || odd[0] != "f:2: [cookie] has no effect without a [[route]]" {
 		t.Errorf("without a route: got warnings %q, want one that [cookie] has no effect", odd)
 	}
@@ -229,7 +229,7 @@ func TestCookieExample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := Parse("f", text, withCookieKeys(host("10.58.4.1/24")), candidacy.Builtin(), ForRun())
+	c, err := Parse("f", text, withCookieKeys(hostEnv("10.58.4.1/24")), candidacy.Builtin(), ForRun())
 	if err != nil || fmt.Sprint(c.Cookie) != "cookie athena, 2 keys" {
 		t.Errorf("%v, %v", c, err)
 	}

@@ -571,7 +571,7 @@ func runErrorCases(t *testing.T, rows []errorCase) {
 	t.Helper()
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
-			got := found(t, "cluster = \"web\"\n"+row.text, host("10.58.4.1/24", "10.58.5.1/24"))
+			got := parseErrors(t, "cluster = \"web\"\n"+row.text, hostEnv("10.58.4.1/24", "10.58.5.1/24"))
 			want := append([]string(nil), row.want...)
 			for i := range want {
 				if want[i] == "" && i < len(got) {
@@ -597,7 +597,7 @@ func TestClusterNameErrors(t *testing.T) {
 		"cluter = 'web'\n": "1: unknown setting cluter: did you mean cluster?",
 		"cluster = '" + strings.Repeat("c", 65) + "'": "1: cluster has 65 bytes: the maximum is 64",
 	} {
-		if d := cmp.Diff([]string{want}, found(t, text, host())); d != "" {
+		if d := cmp.Diff([]string{want}, parseErrors(t, text, hostEnv())); d != "" {
 			t.Errorf("%q (-want +got):\n%s", text, d)
 		}
 	}

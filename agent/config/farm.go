@@ -41,10 +41,10 @@ func (p *parser) readFarmName(s *section, key string) string {
 	case !ok:
 		s.ReportMissing(key, `"web"`)
 	case name == "" || len(name) > node.MaxFarm:
-		p.Wrong(s.LineOf(key), "%s has %d bytes: use 1 to %d bytes", s.FullKey(key), len(name),
+		p.Errorf(s.LineOf(key), "%s has %d bytes: use 1 to %d bytes", s.FullKey(key), len(name),
 			node.MaxFarm)
 	case !isAlnumOr(name, farmNamePunctuation):
-		p.Wrong(s.LineOf(key), "%s is %q: use only letters, digits, dots, hyphens and underscores",
+		p.Errorf(s.LineOf(key), "%s is %q: use only letters, digits, dots, hyphens and underscores",
 			s.FullKey(key), name)
 	default:
 		return name
@@ -91,13 +91,13 @@ func (p *parser) checkMembers(s *section) {
 		return
 	}
 	if !s.Has("chain") && !s.Has("forward_off") && !s.Has("forward_down") {
-		p.Wrong(s.LineOf("member"), "farm.member is missing: "+
+		p.Errorf(s.LineOf("member"), "farm.member is missing: "+
 			`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`)
 		return
 	}
 	for _, key := range []string{"expect_update", "check"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key), "farm.%s applies only to servers without an agent, "+
+			p.Warnf(s.LineOf(key), "farm.%s applies only to servers without an agent, "+
 				"and this farm has none: remove it; nodes report their own state", key)
 		}
 	}
@@ -115,11 +115,11 @@ func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
 	switch {
 	case !s.Has("expect_update") || d == 0:
 	case d < minExpectUpdate:
-		p.Wrong(s.LineOf("expect_update"),
+		p.Errorf(s.LineOf("expect_update"),
 			`%s is %s: use a duration from %s to %s, or "0s" to disable it`, s.FullKey("expect_update"),
 			document.FormatDuration(d), document.FormatDuration(minExpectUpdate), document.FormatDuration(maxExpectUpdate))
 	case d < 3*typicalPushInterval:
-		p.Odd(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
+		p.Warnf(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
 			"is out of service after one or two late pushes: "+
 			"use at least three times the push interval", s.FullKey("expect_update"), document.FormatDuration(d),
 			document.FormatDuration(typicalPushInterval))
@@ -161,18 +161,18 @@ func (p *parser) readHealthCheck(s *section) (c Check) {
 	case isRequestTarget(text):
 		c.Path = text
 	default:
-		p.Wrong(s.LineOf("check"),
+		p.Errorf(s.LineOf("check"),
 			`%s is %q: use a path that begins with /, such as "/health", or "tcp" to only connect`,
 			s.FullKey("check"), text)
 	}
 	if c.TCP && s.Has("check_status") {
-		p.Odd(s.LineOf("check_status"),
+		p.Warnf(s.LineOf("check_status"),
 			"%s applies only to HTTP health checks, and %s is %q: remove it, or check a path",
 			s.FullKey("check_status"), s.FullKey("check"), tcpHealthCheck)
 	}
 	for _, key := range []string{"check_interval", "check_status", "rise", "fall"} {
 		if s.Has(key) && !s.Has("check") {
-			p.Odd(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
+			p.Warnf(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
 				s.FullKey(key), s.FullKey("check"))
 		}
 	}
@@ -216,17 +216,17 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	case v == nil:
 		return StatusSet{}
 	case s.IsEmptyList(key):
-		p.Wrong(v.Line(), "%s is empty, so every health check would fail: "+
+		p.Errorf(v.Line(), "%s is empty, so every health check would fail: "+
 			"use a list such as %s, or remove it to accept 200 to 399", s.FullKey(key), example)
 	case len(v.List) > maxStatusRanges:
-		p.Wrong(v.Line(), "%s has %d elements: the maximum is %d; use status ranges", s.FullKey(key),
+		p.Errorf(v.Line(), "%s has %d elements: the maximum is %d; use status ranges", s.FullKey(key),
 			len(v.List), maxStatusRanges)
 		return StatusSet{}
 	}
 	for _, e := range v.Elements() {
 		from, to, want := parseStatusRange(e.Raw)
 		if want != "" {
-			p.Wrong(e.Line(), "%s has %s: use %s", s.FullKey(key), e.Describe(), want)
+			p.Errorf(e.Line(), "%s has %s: use %s", s.FullKey(key), e.Describe(), want)
 			continue
 		}
 		set.add(from, to)
@@ -301,7 +301,7 @@ func (p *parser) readFallback(s *section, key string) (f node.Forward) {
 	case isFarmName(text):
 		f.Farm = text
 	default:
-		p.Wrong(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
+		p.Errorf(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
 			s.FullKey(key), text, exampleFallbackURL)
 	}
 	return f
@@ -314,7 +314,7 @@ func (p *parser) parseFallbackURL(s *section, key, text string) *url.URL {
 		return nil
 	}
 	if !isRequestTarget(u.RequestURI()) {
-		s.Wrong(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
+		s.Errorf(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
 			"request, such as non-ASCII letters", s.FullKey(key), text)
 		return nil
 	}
@@ -344,19 +344,19 @@ func (p *parser) checkFallbacks(s *section, all node.Forwards) {
 		}
 		switch {
 		case strings.Contains(to.Farm, ".") && !p.mentionsFarm(to.Farm):
-			report := p.Wrong
+			report := p.Errorf
 			if p.mayHaveMembers(to.Farm) {
-				report = p.Odd
+				report = p.Warnf
 			}
 			report(s.LineOf(key), "%s is %q, which is treated as a farm name, but %s defines "+
 				`no such farm: for a website, use an absolute URL, "https://%[2]s/"`, s.FullKey(key),
 				to.Farm, p.scopeName())
 		case to.Farm != "" && !p.mayHaveMembers(to.Farm):
-			p.Wrong(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
+			p.Errorf(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
 				"without gossip.send or gossip.peers no other node can serve it: "+
 				"correct the name or add one of these", s.FullKey(key), to.Farm)
 		case to.URL != nil && !p.announceOnly && p.ownListenerFor(to.URL) != "":
-			p.Wrong(s.LineOf(key),
+			p.Errorf(s.LineOf(key),
 				"%s %v points to this agent, which listens on %q: use a farm name or another host",
 				s.FullKey(key), to.URL, p.ownListenerFor(to.URL))
 		}
@@ -378,7 +378,7 @@ type fallbackLoopFinder struct {
 func (c *fallbackLoopFinder) visit(name string, visiting []string) {
 	if i := slices.Index(visiting, name); i >= 0 {
 		at := c.farmSection(name)
-		c.Wrong(at.Line(), "the fallbacks of farm %s form a loop: %s: "+
+		c.Errorf(at.Line(), "the fallbacks of farm %s form a loop: %s: "+
 			"point one forward_off or forward_down to a URL, or remove it", name,
 			strings.Join(append(visiting[i:], name), ", "))
 		return
@@ -403,7 +403,7 @@ func (p *parser) farmSection(name string) *section {
 // warnFarm warns if farm.chain is set without the Athena API.
 func (p *parser) warnFarm(s *section, f Farm) {
 	if s.Has("chain") && f.Chain != nil && p.athenaTable == nil && !p.Broken {
-		p.Odd(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+
+		p.Warnf(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+
 			"[athena]; proxied requests use route.chain: remove it, or add [athena]")
 	}
 }

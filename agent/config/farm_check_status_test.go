@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// wrongStatuses returns the error messages expected for the invalid HTTP statuses and status ranges
-// in a health check's settings.
-func wrongStatuses() (all []string) {
+// invalidStatusErrors returns the error messages expected for the invalid HTTP statuses and status
+// ranges in a health check's settings.
+func invalidStatusErrors() (all []string) {
 	const some = `a status from 200 to 599, or a range such as "200-299"`
 	for _, e := range []struct{ line, shown string }{
 		{"6", "199"},

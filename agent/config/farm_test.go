@@ -126,7 +126,7 @@ name = 'd'
 check = '/health'
 check_status = [` + strings.Repeat("200, ", 65) + `]
 member = [ { name = 'x', url = 'http://x' } ]`,
-			append(wrongStatuses(),
+			append(invalidStatusErrors(),
 				"18: farm.check_status is empty, so every health check would fail: "+
 					`use a list such as ["200-299", 401], or remove it to accept 200 to 399`,
 				"23: farm.check_status has 65 elements: the maximum is 64; use status ranges",
@@ -249,7 +249,7 @@ func manyLabels(n int) string {
 }
 
 func TestFarms(t *testing.T) {
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 [[farm]]
 name = 'reports'
 expect_update = '30s'
@@ -274,7 +274,7 @@ name = 'web'
 forward_down = 'archive'
 [athena]
 listen = '127.0.0.1:4446'
-`, host("10.58.4.1/24"))
+`, hostEnv("10.58.4.1/24"))
 	f := c.Farm[0]
 	if f.ExpectUpdate != 30*time.Second || f.Check != (Check{Path: "/health?deep=1", Status: f.Check.Status, Interval: 500 * time.Millisecond, Rise: 1, Fall: 3}) {
 		t.Errorf("unexpected farm: %+v", f)
@@ -418,7 +418,7 @@ to = 'http://web/app/'`,
 // its line numbers start at 2.
 func testWarnings(t *testing.T, text string, want []string) {
 	t.Helper()
-	c := good(t, "cluster = 'web'\n"+text, host("10.58.4.1/24"), WithAdvice())
+	c := mustParse(t, "cluster = 'web'\n"+text, hostEnv("10.58.4.1/24"), WithAdvice())
 	var got []string
 	for _, w := range c.Warnings {
 		got = append(got, strings.TrimPrefix(w, "f:"))

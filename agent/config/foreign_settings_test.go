@@ -14,7 +14,7 @@ import (
 func settingNames() map[string]string {
 	const tables = "[[serve]]\n[[farm]]\n[[farm.member]]\n[[route]]\n[[listen]]\n[[mirror]]\n"
 	top := document.Read("f", []byte(tables), nil)
-	p := &parser{Findings: top.Findings, env: host(), registry: candidacy.Builtin(), cfg: &Config{}}
+	p := &parser{Findings: top.Findings, env: hostEnv(), registry: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
 	return p.Asked
 }
@@ -25,7 +25,7 @@ var codeSpan = regexp.MustCompile("`([^`]+)`")
 // settings. The tables in nginx-haproxy.md must recommend the same settings as each hint.
 func TestEquivalentsPageCoversHints(t *testing.T) {
 	rows := map[string]string{} // by hint
-	for row := range strings.Lines(page(t, "nginx-haproxy.md")) {
+	for row := range strings.Lines(readManualPage(t, "nginx-haproxy.md")) {
 		if !strings.HasPrefix(row, "|") {
 			continue
 		}
@@ -64,7 +64,7 @@ func TestEquivalentsPageNamesRealSettings(t *testing.T) {
 		functions = append(functions, s.Name)
 	}
 	function := regexp.MustCompile(`^(by|add)[A-Z]`)
-	text := strings.ReplaceAll(page(t, "nginx-haproxy.md"), "```", "")
+	text := strings.ReplaceAll(readManualPage(t, "nginx-haproxy.md"), "```", "")
 	for _, m := range codeSpan.FindAllStringSubmatch(text, -1) {
 		name := m[1]
 		table, _, isDotted := strings.Cut(name, ".")

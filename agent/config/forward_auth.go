@@ -45,7 +45,7 @@ func (p *parser) readForwardAuth(route *section) *proxy.ForwardAuth {
 	}
 	target, err := parseRewriteTarget(text, true)
 	if err != nil {
-		p.Wrong(s.LineOf("url"), "%s is %q: %v", s.FullKey("url"), text, err)
+		p.Errorf(s.LineOf("url"), "%s is %q: %v", s.FullKey("url"), text, err)
 		return a
 	}
 	target.table, target.key = s, "url"
@@ -53,7 +53,7 @@ func (p *parser) readForwardAuth(route *section) *proxy.ForwardAuth {
 	a.Host, _, _ = strings.Cut(rest, "/")
 	a.Target = target.path
 	if key, err := a.Check(); err != nil {
-		p.Wrong(s.LineOf(key), "%s: %v", s.FullKey(key), err)
+		p.Errorf(s.LineOf(key), "%s: %v", s.FullKey(key), err)
 	}
 	p.authTargets = append(p.authTargets, authTarget{target, a})
 	return a
@@ -64,7 +64,7 @@ func (p *parser) resolveAuthTargets() {
 	for _, t := range p.authTargets {
 		t.auth.Farm = p.farmForTarget(&t.rewriteTarget)
 		if farm := t.auth.Farm; farm != "" && !p.Broken && !p.mayHaveMembers(farm) {
-			p.Odd(t.table.LineOf("url"), "route.forward_auth.url names the farm %q, which has no "+
+			p.Warnf(t.table.LineOf("url"), "route.forward_auth.url names the farm %q, which has no "+
 				"members, so every request is rejected: add a [[farm]] or a [[serve]], or add the "+
 				"port if it is a host", farm)
 		}

@@ -27,7 +27,7 @@ func TestForwardAuthURLNamesAFarmOrAServer(t *testing.T) {
 		"http://127.0.0.1:4180/a":      "127.0.0.1:4180 127.0.0.1:4180 /a",
 		"https://sso.example.com/auth": "sso.example.com:443 sso.example.com /auth",
 	} {
-		cfg := good(t, forwardAuthFile(fmt.Sprintf("{ url = %q }", url)), host("10.58.4.1/24"))
+		cfg := mustParse(t, forwardAuthFile(fmt.Sprintf("{ url = %q }", url)), hostEnv("10.58.4.1/24"))
 		a := cfg.Route[0].ForwardAuth
 		if got := a.Farm + " " + a.Host + " " + a.Target; got != want || a.Chain == nil {
 			t.Errorf("%s: got %s, want %s", url, got, want)
@@ -36,7 +36,7 @@ func TestForwardAuthURLNamesAFarmOrAServer(t *testing.T) {
 }
 
 func TestForwardAuthWarnsAboutAFarmWithoutMembers(t *testing.T) {
-	cfg := good(t, forwardAuthFile(`{ url = "http://auht/" }`), host("10.58.4.1/24"))
+	cfg := mustParse(t, forwardAuthFile(`{ url = "http://auht/" }`), hostEnv("10.58.4.1/24"))
 	if got := fmt.Sprint(cfg.Warnings); !strings.Contains(got, `"auht", which has no members`) {
 		t.Errorf("got warnings %s, want one about a farm without members", got)
 	}
@@ -61,7 +61,7 @@ func TestForwardAuthErrors(t *testing.T) {
 		`{` + url + `request_headers = { Upgrade = "x" } }`: "hop-by-hop",
 		`{` + url + `copy_header = ["A"] }`:                 "copy_headers",
 	} {
-		got := strings.Join(found(t, forwardAuthFile(setting), host("10.58.4.1/24")), "\n")
+		got := strings.Join(parseErrors(t, forwardAuthFile(setting), hostEnv("10.58.4.1/24")), "\n")
 		if !strings.Contains(got, want) || !strings.Contains(got, "11") {
 			t.Errorf("%s: got %q, want %q in line 11", setting, got, want)
 		}

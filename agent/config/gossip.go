@@ -47,9 +47,9 @@ func (p *parser) readGossip(s *section) {
 		d, err := gossip.ParseDestination(it.Text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.send: %v", err)
+			p.Errorf(it.Line, "gossip.send: %v", err)
 		case slices.ContainsFunc(g.Send, func(o gossip.Destination) bool { return o.Addr == d.Addr }):
-			p.Wrong(it.Line, "gossip.send has %v twice: remove one", d.Addr)
+			p.Errorf(it.Line, "gossip.send has %v twice: remove one", d.Addr)
 		default:
 			g.Send = append(g.Send, d)
 			p.sendLines = append(p.sendLines, it.Line)
@@ -95,7 +95,7 @@ func (p *parser) readGossipSource(text string) {
 	}
 	switch a = a.Unmap(); {
 	case err != nil || a.Zone() != "":
-		p.Wrong(line, "gossip.source is %q: use an address of this host, one of %s", text,
+		p.Errorf(line, "gossip.source is %q: use an address of this host, one of %s", text,
 			formatInterfaces(p.env.Interfaces))
 	case !p.env.isLocalAddr(a):
 		p.reportAbsentAddress("gossip.source", line, text,
@@ -126,7 +126,7 @@ func (p *parser) checkSourceFamily() {
 			key = "gossip.source"
 		}
 		kind := familyName(d.Addr.Addr())
-		p.Wrong(p.sendLines[i], "gossip.send %v is %s, but %s %v is not, and its interface has no "+
+		p.Errorf(p.sendLines[i], "gossip.send %v is %s, but %s %v is not, and its interface has no "+
 			"such address: set source to an %[2]s address of this host, one of %[5]s", d.Addr, kind,
 			key, g.Source, formatInterfaces(p.env.addrsOfFamily(is4)))
 	}
@@ -143,7 +143,7 @@ func (p *parser) readPeers(s *section) {
 	g := &p.cfg.Gossip
 	items := s.SplitStrings("peers", `"10.58.4.9:4445"`)
 	if len(items) > gossip.MaxPeers {
-		p.Wrong(items[gossip.MaxPeers].Line,
+		p.Errorf(items[gossip.MaxPeers].Line,
 			"gossip.peers has %d elements: the maximum is %d; use DNS names with several addresses",
 			len(items), gossip.MaxPeers)
 		items = items[:gossip.MaxPeers]
@@ -152,9 +152,9 @@ func (p *parser) readPeers(s *section) {
 		x, err := gossip.ParsePeer(it.Text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.peers: %v", err)
+			p.Errorf(it.Line, "gossip.peers: %v", err)
 		case slices.Contains(g.Peers, x):
-			p.Wrong(it.Line, "gossip.peers has %v twice: remove one", x)
+			p.Errorf(it.Line, "gossip.peers has %v twice: remove one", x)
 		default:
 			g.Peers = append(g.Peers, x)
 			p.peerLines = append(p.peerLines, it.Line)
@@ -164,7 +164,7 @@ func (p *parser) readPeers(s *section) {
 	switch {
 	case !s.Has("peers") || s.IsEmptyList("peers"):
 		if s.Has("listen") {
-			p.Odd(s.LineOf("listen"), "gossip.listen has no effect without gossip.peers: "+
+			p.Warnf(s.LineOf("listen"), "gossip.listen has no effect without gossip.peers: "+
 				"remove it, or list the other hosts in peers")
 		}
 	case ok:
@@ -186,7 +186,7 @@ func (p *parser) readPeersListen(text string) {
 			return // reported elsewhere
 		}
 	case a.IsUnspecified():
-		p.Wrong(line, "gossip.listen %q has no specific host: "+
+		p.Errorf(line, "gossip.listen %q has no specific host: "+
 			"use the address that peers use for this host, one of %s", text, formatInterfaces(p.env.Interfaces))
 		return
 	case !p.env.isLocalAddr(a):
@@ -195,7 +195,7 @@ func (p *parser) readPeersListen(text string) {
 			formatInterfaces(p.env.Interfaces))
 		return
 	case isLinkLocal(a):
-		p.Wrong(line, "gossip.listen %v is link-local, so peers cannot use it: use one of %s", a,
+		p.Errorf(line, "gossip.listen %v is link-local, so peers cannot use it: use one of %s", a,
 			formatInterfaces(p.env.Interfaces))
 		return
 	}
@@ -210,7 +210,7 @@ func (p *parser) checkPeerFamilies() {
 	}
 	for i, x := range p.cfg.Gossip.Peers {
 		if a := x.AddrPort(); a.IsValid() && a.Addr().Is4() != own.Addr().Is4() {
-			p.Wrong(p.peerLines[i], "gossip.peers has %v, which is %s, but beats to peers are "+
+			p.Errorf(p.peerLines[i], "gossip.peers has %v, which is %s, but beats to peers are "+
 				"sent from %v: use an %s address, or set gossip.listen to one of %s", x,
 				familyName(a.Addr()), own, familyName(own.Addr()), formatInterfaces(p.env.addrsOfFamily(a.Addr().Is4())))
 		}
@@ -225,7 +225,7 @@ func (p *parser) warnAccept() {
 	}
 	for i, d := range g.Send {
 		if !p.acceptsFamily(d.Addr.Addr()) {
-			p.Odd(p.sendLines[i], "gossip.send %v is %s, but gossip.accept has no network of that "+
+			p.Warnf(p.sendLines[i], "gossip.send %v is %s, but gossip.accept has no network of that "+
 				"family, so these beats would be dropped: add the network of the other hosts", d.Addr,
 				familyName(d.Addr.Addr()))
 		}
@@ -233,7 +233,7 @@ func (p *parser) warnAccept() {
 	switch {
 	case !g.Listen.IsValid():
 	case !p.acceptsFamily(g.Listen.Addr()):
-		p.Odd(p.gossipTable.LineOf("peers"), "gossip.peers are contacted over %s from %v, but "+
+		p.Warnf(p.gossipTable.LineOf("peers"), "gossip.peers are contacted over %s from %v, but "+
 			"gossip.accept has no network of that family, so their beats would be dropped: "+
 			"add the network of the other hosts", familyName(g.Listen.Addr()), g.Listen)
 	default:
@@ -258,7 +258,7 @@ func (p *parser) warnUnacceptedPeers() {
 	if n := len(missing) - 1; n > 0 {
 		more = fmt.Sprintf(" and %d more", n)
 	}
-	p.Odd(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
+	p.Warnf(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
 		"so beats from there would be dropped: add that network to gossip.accept",
 		g.Peers[missing[0]], more)
 }
@@ -280,7 +280,7 @@ func (p *parser) readKeys(s *section) {
 		return err
 	})
 	if s.Has("key_mode") && !s.Has("keys") {
-		p.Wrong(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
+		p.Errorf(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
 			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`)
 	}
 }
@@ -316,7 +316,7 @@ func (p *parser) warnUnauthenticatedGossip() {
 		return
 	}
 	if p.cfg.Exposed() {
-		p.Odd(p.gossipTable.LineOf(p.beatDestinationKey()),
+		p.Warnf(p.gossipTable.LineOf(p.beatDestinationKey()),
 			"beats are not authenticated: any host that can send from an address in gossip.accept "+
 				"can attract requests; restrict access to that network, or run 'backhand keygen "+
 				"/etc/backhand/keys' on one host and follow its instructions: enable keys in three steps, "+
@@ -325,7 +325,7 @@ func (p *parser) warnUnauthenticatedGossip() {
 	}
 	for i, a := range p.cfg.Gossip.Accept {
 		if slices.ContainsFunc(loopbackNetworks(), a.Overlaps) {
-			p.Odd(p.acceptLines[i], "gossip.accept has %v, which includes loopback, so any local "+
+			p.Warnf(p.acceptLines[i], "gossip.accept has %v, which includes loopback, so any local "+
 				"user could impersonate a node: remove loopback unless this is a single-host test", a)
 		}
 	}

@@ -121,7 +121,7 @@ func TestGossipKeyErrors(t *testing.T) {
 		{"a key file without a key", "keys = '/k/empty'", []string{"f:3: gossip.keys: /k/empty: no key found; create one with backhand keygen"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			_, err := Parse("f", []byte("cluster = 'web'\n[gossip]\n"+row.text), withKeys(host("10.58.4.1/24")), candidacy.Builtin())
+			_, err := Parse("f", []byte("cluster = 'web'\n[gossip]\n"+row.text), withKeys(hostEnv("10.58.4.1/24")), candidacy.Builtin())
 			var got []string
 			if err != nil {
 				got = strings.Split(err.Error(), "\n")
@@ -140,8 +140,8 @@ func TestGossipKeyErrors(t *testing.T) {
 
 func TestGossipKeySettings(t *testing.T) {
 	text := "cluster = 'web'\n[gossip]\nkeys = '/k/good'\nkey_mode = 'permissive'"
-	env := withKeys(host("10.58.4.1/24"))
-	c := good(t, text, env)
+	env := withKeys(hostEnv("10.58.4.1/24"))
+	c := mustParse(t, text, env)
 	ring, err := c.Keyring()
 	if err != nil || ring.Mode() != wire.Permissive || ring.Sealing() != 1 || len(ring.Held()) != 2 {
 		t.Errorf("the keyring is %v, %v; want two keys, of which 1 seals", ring, err)
@@ -158,13 +158,13 @@ func TestGossipKeySettings(t *testing.T) {
 	})
 	t.Run("the announced hash does not depend on the keys", func(t *testing.T) {
 		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte("7 " + secret(9)), 0o600, nil }
-		other := good(t, text, env)
+		other := mustParse(t, text, env)
 		if other.Gossip.Keys[0].ID != 7 || other.Hash != c.Hash {
 			t.Errorf("with other keys the hash is %x, want %x", other.Hash, c.Hash)
 		}
 	})
 	t.Run("without a key file there is no keyring", func(t *testing.T) {
-		ring, err := good(t, "cluster = 'web'", env).Keyring()
+		ring, err := mustParse(t, "cluster = 'web'", env).Keyring()
 		if ring != nil || err != nil {
 			t.Errorf("got %v, %v", ring, err)
 		}
@@ -185,7 +185,7 @@ func TestExposed(t *testing.T) {
 		{"no destination", "10.58.4.1:80", "", false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := good(t, "cluster = 'web'\n[node]\naddress = '"+row.address+"'\n[gossip]\n"+row.gossip, host("10.58.4.1/24"))
+			c := mustParse(t, "cluster = 'web'\n[node]\naddress = '"+row.address+"'\n[gossip]\n"+row.gossip, hostEnv("10.58.4.1/24"))
 			if got := c.Exposed(); got != row.want {
 				t.Errorf("got %v", got)
 			}

@@ -12,11 +12,11 @@ import (
 	"backhand/gossip"
 )
 
-// The dual helper returns a simulated host with three interfaces: one dual-stack, one IPv4-only and
+// dualStackEnv returns a simulated host with three interfaces: one dual-stack, one IPv4-only and
 // one IPv6-only.
-func dual() Env {
-	e := host("10.58.4.1/24", "10.58.5.1/24", "fd58:6::1/64")
-	both := host("fd58:4::1/64", "fe80::1/64").Interfaces[1:]
+func dualStackEnv() Env {
+	e := hostEnv("10.58.4.1/24", "10.58.5.1/24", "fd58:6::1/64")
+	both := hostEnv("fd58:4::1/64", "fe80::1/64").Interfaces[1:]
 	for i := range both {
 		both[i].Name = "eth0"
 	}
@@ -24,7 +24,7 @@ func dual() Env {
 	return e
 }
 
-const allOfDual = "lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1, eth2 fd58:6::1, eth0 fd58:4::1, eth0 fe80::1"
+const dualStackAddrs = "lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1, eth2 fd58:6::1, eth0 fd58:4::1, eth0 fe80::1"
 
 func TestPeers(t *testing.T) {
 	const head = "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['0.0.0.0/0', '::/0']\n"
@@ -48,7 +48,7 @@ func TestPeers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := good(t, tc.text, dual())
+			c := mustParse(t, tc.text, dualStackEnv())
 			if got := c.Gossip.Listen.String(); got != tc.listen || !slices.Equal(c.Gossip.Peers, tc.want) {
 				t.Errorf("peers %v, listen %v; want %v, %v", c.Gossip.Peers, got, tc.want, tc.listen)
 			}
@@ -60,8 +60,8 @@ func TestPeers(t *testing.T) {
 }
 
 func TestAnnounceToPeersOnly(t *testing.T) {
-	good(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\ngossip = { peers = ['10.58.4.9:4445'], accept = ['10.58.4.0/24'] }\n"+
-		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n", dual(), ForAnnounce())
+	mustParse(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\ngossip = { peers = ['10.58.4.9:4445'], accept = ['10.58.4.0/24'] }\n"+
+		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n", dualStackEnv(), ForAnnounce())
 }
 
 func TestPeerErrors(t *testing.T) {
@@ -90,7 +90,7 @@ listen = '10.9.9.9:4445'`,
 				`10: gossip.peers: peer "239.255.221.20:4445": 239.255.221.20 is a multicast group: put it in gossip.send`,
 				"11: gossip.peers has 10.58.4.8:4445 twice: remove one",
 				`12: gossip.peers: element 8 is a number: use a string, such as "10.58.4.9:4445"`,
-				"15: gossip.listen 10.9.9.9 is not an address of this host: use one of " + allOfDual,
+				"15: gossip.listen 10.9.9.9 is not an address of this host: use one of " + dualStackAddrs,
 			},
 		},
 		{
@@ -108,12 +108,12 @@ listen = '10.9.9.9:4445'`,
 		{
 			"listening on all addresses", head + "peers = ['10.58.4.9:4445']\nlisten = '0.0.0.0:4445'",
 			[]string{`6: gossip.listen "0.0.0.0:4445" has no specific host: ` +
-				"use the address that peers use for this host, one of " + allOfDual},
+				"use the address that peers use for this host, one of " + dualStackAddrs},
 		},
 		{
 			"listening on a link-local address", head + "peers = ['_a._udp.x']\nlisten = '[fe80::1]:4445'",
 			[]string{"6: gossip.listen fe80::1 is link-local, so peers cannot use it: " +
-				"use one of " + allOfDual},
+				"use one of " + dualStackAddrs},
 		},
 		{
 			"an invalid listen address", head + "peers = ['10.58.4.9:4445']\nlisten = 4445",
@@ -140,11 +140,11 @@ listen = '10.9.9.9:4445'`,
 		{
 			"a node at a link-local address", "cluster = 'web'\nnode.address = '[fe80::1]:80'",
 			[]string{"2: node.address fe80::1 is link-local, so other hosts cannot use it: " +
-				"use another address from " + allOfDual},
+				"use another address from " + dualStackAddrs},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if d := cmp.Diff(row.want, found(t, row.text, dual())); d != "" {
+			if d := cmp.Diff(row.want, parseErrors(t, row.text, dualStackEnv())); d != "" {
 				t.Errorf("errors (-want +got):\n%s", d)
 			}
 		})
@@ -159,7 +159,7 @@ func TestTooManyPeers(t *testing.T) {
 	want := []string{fmt.Sprintf("%d: gossip.peers has 1026 elements: "+
 		"the maximum is 1024; use DNS names with several addresses",
 		5+gossip.MaxPeers)}
-	got := found(t, text+"]", dual())
+	got := parseErrors(t, text+"]", dualStackEnv())
 	// Compare the errors without their line numbers, which the TOML library does not report for
 	// such long lists.
 	if len(got) != 1 || got[0][strings.Index(got[0], ":"):] != want[0][strings.Index(want[0], ":"):] {
@@ -207,7 +207,7 @@ func TestSourceAddressFamilies(t *testing.T) {
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got := found(t, fmt.Sprintf(text, row.addr, row.to, row.more), dual())
+			got := parseErrors(t, fmt.Sprintf(text, row.addr, row.to, row.more), dualStackEnv())
 			if row.want == "" && got != nil || row.want != "" && !slices.Equal(got, []string{row.want}) {
 				t.Errorf("got errors %q, want %q", got, row.want)
 			}
@@ -216,9 +216,9 @@ func TestSourceAddressFamilies(t *testing.T) {
 }
 
 func TestAcceptIPv6(t *testing.T) {
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 gossip.accept = ['fd58:4::7/64', 'fd58:5::9', '::ffff:10.1.0.0/112', '{{ GetAllInterfaces | include "network" "fd58::/16" | join "string" " " }}']
-`, dual())
+`, dualStackEnv())
 	want := []string{"fd58:4::/64", "fd58:5::9/128", "10.1.0.0/16", "fd58:6::/64", "fd58:4::/64"}
 	var got []string
 	for _, a := range c.Gossip.Accept {
@@ -275,7 +275,7 @@ func TestAcceptWarnings(t *testing.T) {
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := good(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\n"+row.text, dual())
+			c := mustParse(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\n"+row.text, dualStackEnv())
 			var got []string
 			for _, w := range c.Warnings {
 				if !strings.Contains(w, keys) {
@@ -296,7 +296,7 @@ func TestPeerSummary(t *testing.T) {
 		"peers = ['10.58.4.2:1', '10.58.4.3:1']":                                                "beats go to 2 peers",
 		"peers = ['10.58.4.2:1', '10.58.4.3:1']\nsend = ['[ff05::1]:4445,2', '239.1.1.1:4445']": "beats go to [ff05::1]:4445,2 and 239.1.1.1:4445,1 and 2 peers",
 	} {
-		if got := good(t, head+text, dual()).Summary(); !strings.Contains(got, want) {
+		if got := mustParse(t, head+text, dualStackEnv()).Summary(); !strings.Contains(got, want) {
 			t.Errorf("%s: Summary() = %s, want %q in it", text, got, want)
 		}
 	}

@@ -45,13 +45,13 @@ func (p *parser) readHeartbeat(s *section) {
 		return
 	}
 	if !s.Has("listen") && !s.Has("send") {
-		p.Wrong(s.Line(), "[heartbeat] has no effect: set listen = %q to receive from Apache's "+
+		p.Errorf(s.Line(), "[heartbeat] has no effect: set listen = %q to receive from Apache's "+
 			"mod_heartbeat, send = %q to report to mod_heartmonitor, or both", exampleMulticastGroup,
 			exampleMulticastGroup)
 	}
 	for _, key := range []string{"port", "capacity"} {
 		if s.Has(key) && !s.Has("listen") {
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				"heartbeat.%s has no effect without heartbeat.listen: remove it, or set listen = %q",
 				key, exampleMulticastGroup)
 		}
@@ -68,9 +68,9 @@ func (p *parser) readMulticastGroup(s *section, key string) gossip.Destination {
 	d, err := gossip.ParseDestination(text)
 	switch {
 	case err != nil:
-		p.Wrong(s.LineOf(key), "%s: %v", s.FullKey(key), err)
+		p.Errorf(s.LineOf(key), "%s: %v", s.FullKey(key), err)
 	case !d.Addr.Addr().Is4() || !d.Multicast():
-		p.Wrong(s.LineOf(key), "%s is %q: use an IPv4 multicast group (224.0.0.0 to "+
+		p.Errorf(s.LineOf(key), "%s is %q: use an IPv4 multicast group (224.0.0.0 to "+
 			"239.255.255.255) as in Apache's HeartbeatListen, such as %q", s.FullKey(key), text,
 			exampleMulticastGroup)
 	default:
@@ -106,34 +106,34 @@ func (p *parser) checkHeartbeat() {
 		return
 	}
 	if h.Listens() && (!p.gossipTable.Has("accept") || p.gossipTable.IsEmptyList("accept") && !p.sendsBeats()) {
-		p.Wrong(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
+		p.Errorf(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
 			`are dropped: set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`)
 	}
 	if h.Sends() && h.Farm != "" && !p.servesFarm(h.Farm) {
-		p.Wrong(s.LineOf("send"), "heartbeat.send reports this host's load for farm %q, "+
+		p.Errorf(s.LineOf("send"), "heartbeat.send reports this host's load for farm %q, "+
 			"which it does not serve: add a [[serve]], or remove send", h.Farm)
 	}
 	for _, key := range []string{"listen", "send"} {
 		d := map[string]gossip.Destination{"listen": h.Listen, "send": h.Send}[key]
 		if d.Addr.IsValid() && p.isBeatDestination(d.Addr) {
-			p.Wrong(s.LineOf(key), "heartbeat.%s %v is also in gossip.send, "+
+			p.Errorf(s.LineOf(key), "heartbeat.%s %v is also in gossip.send, "+
 				"and the two protocols are incompatible: give each its own group or port", key,
 				d.Addr)
 		}
 	}
 	hasInterface := p.nodeTable.Has("address") || p.gossipTable.Has("source") || p.gossipTable.Has("interface")
 	if (h.Listens() || h.Sends()) && !hasInterface {
-		p.Wrong(s.Line(), "[heartbeat] requires node.address or gossip.interface: set [node] "+
+		p.Errorf(s.Line(), "[heartbeat] requires node.address or gossip.interface: set [node] "+
 			`address = "10.58.4.1:80", where peers reach this host, `+
 			`or [gossip] interface = "eth0", the interface for heartbeats`)
 	}
 	if a := p.cfg.Gossip.Source; a.IsValid() && !a.Is4() && !p.env.hasFamily(cmp.Or(p.cfg.Gossip.Interface, p.env.interfaceOf(a)), true) {
-		p.Wrong(s.Line(), "[heartbeat] uses IPv4, but %v is not IPv4, and its interface has no "+
+		p.Errorf(s.Line(), "[heartbeat] uses IPv4, but %v is not IPv4, and its interface has no "+
 			"such address: set [gossip] source to an IPv4 address of this host, one of %s", a,
 			formatInterfaces(p.env.addrsOfFamily(true)))
 	}
 	if h.Listens() && !p.cfg.Node.Address.Addr().IsLoopback() {
-		p.Odd(s.LineOf("listen"), "Apache heartbeats are not authenticated, even with "+
+		p.Warnf(s.LineOf("listen"), "Apache heartbeats are not authenticated, even with "+
 			"gossip.keys: any host that can send from an address in gossip.accept can attract "+
 			"requests for farm %q; restrict access to that network", h.Farm)
 	}

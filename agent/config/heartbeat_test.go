@@ -7,9 +7,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// neighbourHead configures a host that serves farm web and receives beats. The [heartbeat] or
+// heartbeatBaseConfig configures a host that serves farm web and receives beats. The [heartbeat] or
 // [agent_check] table that follows begins on line 9.
-const neighbourHead = `node.address = "10.58.4.1:80"
+const heartbeatBaseConfig = `node.address = "10.58.4.1:80"
 [gossip]
 accept = ["10.58.4.0/24"]
 [[serve]]
@@ -19,36 +19,36 @@ origin = "http://127.0.0.1:8080"
 `
 
 func TestHeartbeat(t *testing.T) {
-	c := good(t, "cluster = 'web'\n"+neighbourHead+`[heartbeat]
+	c := mustParse(t, "cluster = 'web'\n"+heartbeatBaseConfig+`[heartbeat]
 listen = "239.0.1.1:27999"
 send = "239.0.1.2:27998,4"
 port = 8080
 capacity = 2.5
-`, host("10.58.4.1/24"))
+`, hostEnv("10.58.4.1/24"))
 	h := c.Heartbeat
 	if !h.Listens() || !h.Sends() || h.Farm != "web" || h.Port != 8080 || h.Capacity != 2.5 ||
 		h.Listen.String() != "239.0.1.1:27999,1" || h.Send.String() != "239.0.1.2:27998,4" {
 		t.Errorf("got %+v", h)
 	}
-	c = good(t, `cluster = 'web'
+	c = mustParse(t, `cluster = 'web'
 gossip = { accept = ["10.58.4.0/24"], interface = "eth0" }
 heartbeat = { listen = "239.0.1.1:27999", farm = "other" }
-`, host("10.58.4.1/24"))
+`, hostEnv("10.58.4.1/24"))
 	if h := c.Heartbeat; h.Farm != "other" || h.Port != 80 || h.Capacity != 0 || h.Sends() {
 		t.Errorf("unexpected defaults: %+v", h)
 	}
-	if h := good(t, "cluster = 'web'", host()).Heartbeat; h.Listens() || h.Sends() {
+	if h := mustParse(t, "cluster = 'web'", hostEnv()).Heartbeat; h.Listens() || h.Sends() {
 		t.Errorf("without [heartbeat]: got %+v, want it off", h)
 	}
 }
 
 func TestAgentCheck(t *testing.T) {
-	env := host("10.58.4.1/24")
-	c := good(t, "cluster = 'web'\n"+neighbourHead+"[agent_check]\nlisten = '10.58.4.1:4447'\n", env)
+	env := hostEnv("10.58.4.1/24")
+	c := mustParse(t, "cluster = 'web'\n"+heartbeatBaseConfig+"[agent_check]\nlisten = '10.58.4.1:4447'\n", env)
 	if a := c.AgentCheck; a.Listen != "10.58.4.1:4447" || a.Farm != "web" || len(a.Allow) != 1 || a.Allow[0] != c.Gossip.Accept[0] {
 		t.Errorf("got %+v", a)
 	}
-	c = good(t, "cluster = 'web'\n"+neighbourHead+"[agent_check]\nlisten = ':4447'\nfarm = 'web'\nallow = ['10.58.9.9', '::1']\n", env)
+	c = mustParse(t, "cluster = 'web'\n"+heartbeatBaseConfig+"[agent_check]\nlisten = ':4447'\nfarm = 'web'\nallow = ['10.58.9.9', '::1']\n", env)
 	want := []netip.Prefix{netip.MustParsePrefix("10.58.9.9/32"), netip.MustParsePrefix("::1/128")}
 	if d := cmp.Diff(want, c.AgentCheck.Allow, cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })); d != "" {
 		t.Errorf("allow (-want +got):\n%s", d)
@@ -65,7 +65,7 @@ func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 		"[agent_check]\nlisten = ':80'":         nil, // the port of an ignored [[listen]]
 		"[heartbeat]\nlisten = '239.0.1.1:27999'": {"3: " + sends},
 	} {
-		got := found(t, "cluster = 'web'\n"+neighbourHead+text+"\n[[listen]]\naddress = ':80'\n", host("10.58.4.1/24"), ForAnnounce())
+		got := parseErrors(t, "cluster = 'web'\n"+heartbeatBaseConfig+text+"\n[[listen]]\naddress = ':80'\n", hostEnv("10.58.4.1/24"), ForAnnounce())
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("%q (-want +got):\n%s", text, d)
 		}
@@ -74,37 +74,37 @@ func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 
 func TestHeartbeatErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
-		{"a heartbeat that does nothing", neighbourHead + "[heartbeat]\n", []string{
+		{"a heartbeat that does nothing", heartbeatBaseConfig + "[heartbeat]\n", []string{
 			`9: [heartbeat] has no effect: set listen = "239.0.1.1:27999" to receive from ` +
 				"Apache's mod_heartbeat, " +
 				`send = "239.0.1.1:27999" to report to mod_heartmonitor, or both`,
 		}},
-		{"unknown settings", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
+		{"unknown settings", heartbeatBaseConfig + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
 			"11: unknown setting heartbeat.interval: move it under gossip; heartbeat accepts capacity, farm, " +
 				"listen, port, send",
 		}},
-		{"no group", neighbourHead + "[heartbeat]\nlisten = '10.58.4.1:27999'", []string{
+		{"no group", heartbeatBaseConfig + "[heartbeat]\nlisten = '10.58.4.1:27999'", []string{
 			`10: heartbeat.listen is "10.58.4.1:27999": use an IPv4 multicast group (224.0.0.0 to ` +
 				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
-		{"an IPv6 group", neighbourHead + "[heartbeat]\nsend = '[ff05::1]:27999'", []string{
+		{"an IPv6 group", heartbeatBaseConfig + "[heartbeat]\nsend = '[ff05::1]:27999'", []string{
 			`10: heartbeat.send is "[ff05::1]:27999": use an IPv4 multicast group (224.0.0.0 to ` +
 				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
-		{"no port", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1'", []string{
+		{"no port", heartbeatBaseConfig + "[heartbeat]\nlisten = '239.0.1.1'", []string{
 			"10: heartbeat.listen: destination \"239.0.1.1\": want address:port[,ttl], such as 239.255.221.20:4445,1 or [ff05::db8:4445]:4445,1",
 		}},
-		{"a list of groups", neighbourHead + "[heartbeat]\nlisten = ['239.0.1.1:27999']", []string{
+		{"a list of groups", heartbeatBaseConfig + "[heartbeat]\nlisten = ['239.0.1.1:27999']", []string{
 			`10: heartbeat.listen is a list: use a string, such as "239.0.1.1:27999"`,
 		}},
-		{"port and capacity out of range", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\nport = 0\ncapacity = -1", []string{
+		{"port and capacity out of range", heartbeatBaseConfig + "[heartbeat]\nlisten = '239.0.1.1:27999'\nport = 0\ncapacity = -1", []string{
 			"11: heartbeat.port is 0: use a number from 1 to 65535",
 			"12: heartbeat.capacity is -1: use a number above 0 and up to 1e+06",
 		}},
 		{"an ambiguous farm", `node.address = "10.58.4.1:80"
 gossip.accept = ["10.58.4.0/24"]
 heartbeat.listen = "239.0.1.1:27999"`, []string{`4: heartbeat.farm is missing: add farm = "web"`}},
-		{"announcing a farm that is not served", neighbourHead + "[heartbeat]\nsend = '239.0.1.1:27999'\nfarm = 'shop'", []string{
+		{"announcing a farm that is not served", heartbeatBaseConfig + "[heartbeat]\nsend = '239.0.1.1:27999'\nfarm = 'shop'", []string{
 			`10: heartbeat.send reports this host's load for farm "shop", ` +
 				"which it does not serve: add a [[serve]], or remove send",
 		}},
@@ -125,7 +125,7 @@ heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 				`"10.58.4.1:80", where peers reach this host, or [gossip] interface = "eth0", ` +
 				"the interface for heartbeats",
 		}},
-		{"two heartbeat tables", neighbourHead + "[[heartbeat]]\nlisten = '239.0.1.1:27999'", []string{
+		{"two heartbeat tables", heartbeatBaseConfig + "[[heartbeat]]\nlisten = '239.0.1.1:27999'", []string{
 			"9: heartbeat must be a single table: use [heartbeat]",
 		}},
 	})
@@ -133,25 +133,25 @@ heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 
 func TestAgentCheckErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
-		{"an agent_check without address", neighbourHead + "[agent_check]\nfarm = 'web'", []string{
+		{"an agent_check without address", heartbeatBaseConfig + "[agent_check]\nfarm = 'web'", []string{
 			`9: agent_check.listen is missing: add listen = "10.58.4.1:4447"`,
 		}},
-		{"an address without port", neighbourHead + "[agent_check]\nlisten = '10.58.4.1'", []string{
+		{"an address without port", heartbeatBaseConfig + "[agent_check]\nlisten = '10.58.4.1'", []string{
 			`10: agent_check.listen: "10.58.4.1" has no port: use address:port, such as "10.58.4.1:80"`,
 		}},
-		{"another host's address", neighbourHead + "[agent_check]\nlisten = '10.9.9.9:4447'", []string{
+		{"another host's address", heartbeatBaseConfig + "[agent_check]\nlisten = '10.9.9.9:4447'", []string{
 			`10: agent_check.listen "10.9.9.9:4447" is not an address of this host: use ":4447" ` +
 				"for all addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
 		}},
-		{"a listener's port", neighbourHead + "[agent_check]\nlisten = '10.58.4.1:80'\n[[listen]]\naddress = ':80'", []string{
+		{"a listener's port", heartbeatBaseConfig + "[agent_check]\nlisten = '10.58.4.1:80'\n[[listen]]\naddress = ':80'", []string{
 			`10: agent_check.listen "10.58.4.1:80" conflicts with [[listen]] ":80": ` +
 				"give each its own port",
 		}},
-		{"a farm that is not served", neighbourHead + "[agent_check]\nlisten = ':4447'\nfarm = 'shop'", []string{
+		{"a farm that is not served", heartbeatBaseConfig + "[agent_check]\nlisten = ':4447'\nfarm = 'shop'", []string{
 			`11: agent_check.farm "shop" is not served by this host, ` +
 				"so there is no load to report: add a [[serve]], or remove [agent_check]",
 		}},
-		{"an empty allow list", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = []", []string{
+		{"an empty allow list", heartbeatBaseConfig + "[agent_check]\nlisten = ':4447'\nallow = []", []string{
 			"11: agent_check.allow is empty, so no client is allowed: " +
 				`set it to HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
@@ -164,7 +164,7 @@ listen = ":4447"`, []string{
 			"6: agent_check has no allow and there is no gossip.accept, so no client is allowed: " +
 				`add HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
-		{"a name instead of a network", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = ['haproxy']", []string{
+		{"a name instead of a network", heartbeatBaseConfig + "[agent_check]\nlisten = ':4447'\nallow = ['haproxy']", []string{
 			`11: agent_check.allow: "haproxy" is not a CIDR network or an IP address: ` +
 				`use a value such as "10.58.4.0/24"`,
 		}},
@@ -198,7 +198,7 @@ farm = 'shop'
 			"restrict access to that network"}},
 	} {
 		var got []string
-		for _, w := range good(t, "cluster = 'web'\n"+neighbourHead+row.text, host("10.58.4.1/24")).Warnings {
+		for _, w := range mustParse(t, "cluster = 'web'\n"+heartbeatBaseConfig+row.text, hostEnv("10.58.4.1/24")).Warnings {
 			got = append(got, w[len("f:"):])
 		}
 		if d := cmp.Diff(row.want, got); d != "" {
@@ -208,12 +208,12 @@ farm = 'shop'
 }
 
 func TestHeartbeatAndAgentCheckSummary(t *testing.T) {
-	c := good(t, "cluster = 'web'\n"+neighbourHead+`[heartbeat]
+	c := mustParse(t, "cluster = 'web'\n"+heartbeatBaseConfig+`[heartbeat]
 listen = "239.0.1.1:27999"
 send = "239.0.1.2:27998,4"
 [agent_check]
 listen = ":4447"
-`, host("10.58.4.1/24"))
+`, hostEnv("10.58.4.1/24"))
 	want := `cluster "web": node www1 at 10.58.4.1:80 serves web; 0 routes; standalone, without gossip; ` +
 		"receives Apache heartbeats on 239.0.1.1:27999; " +
 		"sends Apache heartbeats to 239.0.1.2:27998; HAProxy agent check on :4447"

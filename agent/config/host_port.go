@@ -57,7 +57,7 @@ func (p *parser) resolveHostPort(key string, line int, text string) (a netip.Add
 	if !isTemplate(text) {
 		a, port, err := parseAddrPort(text)
 		if err != nil {
-			p.Wrong(line, "%s: %v", key, err)
+			p.Errorf(line, "%s: %v", key, err)
 		}
 		return a, port, err == nil
 	}
@@ -66,7 +66,7 @@ func (p *parser) resolveHostPort(key string, line int, text string) (a netip.Add
 		port, err = parsePort(digits)
 	}
 	if err != nil {
-		p.Wrong(line, "%s: %v", key, err)
+		p.Errorf(line, "%s: %v", key, err)
 		return netip.Addr{}, 0, false
 	}
 	a, ok = p.evalTemplateAddr(key, line, tmpl)

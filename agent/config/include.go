@@ -26,18 +26,18 @@ func (p *parser) readIncludes(top *section) {
 	for name, text := range p.includedFiles(top) {
 		p.cfg.Hash = hashOf(append(binary.BigEndian.AppendUint64(nil, p.cfg.Hash), text...))
 		if len(text) == 0 {
-			p.Odd(top.LineOf("include"), "include: %s is empty, as after a failed write: "+
+			p.Warnf(top.LineOf("include"), "include: %s is empty, as after a failed write: "+
 				"restore or remove the file, or write a comment in it", name)
 		}
 		for _, it := range top.Include(name, text) {
 			switch it.Text {
 			case "include":
-				p.Wrong(it.Line, "an included file cannot include others: "+
+				p.Errorf(it.Line, "an included file cannot include others: "+
 					"add them to include in %s", p.file)
 			case "cluster":
-				p.Wrong(it.Line, "an included file cannot set cluster: set it in %s", p.file)
+				p.Errorf(it.Line, "an included file cannot set cluster: set it in %s", p.file)
 			default:
-				p.Wrong(it.Line, "%s is not in a table, and an included file cannot continue "+
+				p.Errorf(it.Line, "%s is not in a table, and an included file cannot continue "+
 					"another file's table: put it below a header such as [[route]]", it.Text)
 			}
 		}
@@ -50,7 +50,7 @@ func (p *parser) readIncludes(top *section) {
 func (p *parser) includedFiles(top *section) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		fail := func(line int, err error) {
-			p.Wrong(line, "include: %v", err)
+			p.Errorf(line, "include: %v", err)
 			p.Broken = true // do not report what the missing tables would have defined
 		}
 		size, seen := p.fileSize, map[string]bool{absolutePath(p.file): true}

@@ -78,9 +78,9 @@ func splitAtRandom(r *rand.Rand, tables []string) (all files, wholeLine map[stri
 
 var positionInMessage = regexp.MustCompile(`(?:main|conf\.d/\d+)\.toml:\d+|line \d+`)
 
-// asInWholeFile replaces each "file:line" position in an error message by the position that it
-// would have if the configuration were a single file.
-func asInWholeFile(message string, wholeLine map[string]int) string {
+// toSingleFilePositions replaces each "file:line" position in an error message by the position that
+// it would have if the configuration were a single file.
+func toSingleFilePositions(message string, wholeLine map[string]int) string {
 	file, _, _ := strings.Cut(message, ":")
 	message, _, _ = strings.Cut(message, "; the other is in ")
 	prefix := "main.toml:"
@@ -108,7 +108,7 @@ func TestSplitConfigurationBehavesAsTheWhole(t *testing.T) {
 		messages := split.messages()
 		for i, m := range messages {
 			references += min(1, strings.Count(m, ".toml:")-1)
-			messages[i] = asInWholeFile(m, wholeLine)
+			messages[i] = toSingleFilePositions(m, wholeLine)
 		}
 		if diff := cmp.Diff(whole.messages(), messages); diff != "" {
 			t.Fatalf("seed %d: messages (-whole +split):\n%s\nfiles: %q", seed, diff, split)
@@ -132,7 +132,7 @@ func TestSplitConfigurationBehavesAsTheWhole(t *testing.T) {
 		}
 		for i := range got.Access.Warnings {
 			w := &got.Access.Warnings[i]
-			w.Text = asInWholeFile(w.Text, wholeLine)
+			w.Text = toSingleFilePositions(w.Text, wholeLine)
 			w.Remedy = w.Text[strings.LastIndex(w.Text, ": ")+2:]
 		}
 		if got.Hides() != want.Hides() {

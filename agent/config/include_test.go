@@ -28,7 +28,7 @@ func (all files) parse(opts ...Option) (*Config, error) {
 	for name, text := range all {
 		fsys[name] = &fstest.MapFile{Data: []byte(text)}
 	}
-	env := host("10.58.4.1/24", "10.58.5.1/24")
+	env := hostEnv("10.58.4.1/24", "10.58.5.1/24")
 	env.ReadFile, env.ReadDir = fsys.ReadFile, fsys.ReadDir
 	env.LookupEnv = func(name string) (string, bool) {
 		value, isSet := map[string]string{"SITES": "conf.d", "TOKEN": "s3cr3t-value"}[name]
@@ -173,7 +173,7 @@ func TestIncludeSettingErrors(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", setting, got, want)
 		}
 	}
-	if got := found(t, includingFile, host()); len(got) != 1 || !strings.Contains(got[0], "cannot read other files") {
+	if got := parseErrors(t, includingFile, hostEnv()); len(got) != 1 || !strings.Contains(got[0], "cannot read other files") {
 		t.Errorf("without Env.ReadDir: %q", got)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// The proper constant is a valid configuration that causes no warnings and is formatted like the
+// validConfig is a valid configuration that causes no warnings and is formatted like the
 // manual's examples.
-const proper = `cluster = "web"
+const validConfig = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
 [gossip]
@@ -60,10 +60,10 @@ tunnel_idle = "24h"
 via = true
 `
 
-// parseTyped parses a variant of a valid configuration. The change function is applied to the
+// parseVariant parses a variant of a valid configuration. The change function is applied to the
 // configuration's text and to each file that it refers to.
-func parseTyped(change func(string) string) (*Config, error) {
-	env := host("10.58.4.1/24")
+func parseVariant(change func(string) string) (*Config, error) {
+	env := hostEnv("10.58.4.1/24")
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		return []byte(change(map[string]string{
 			"/keys":   wire.Key{ID: 1, Secret: [32]byte{1}}.Line() + "\n",
@@ -78,10 +78,10 @@ func parseTyped(change func(string) string) (*Config, error) {
 		}[name]
 		return v, ok
 	}
-	return Parse("f", []byte(change(proper)), env, candidacy.Builtin())
+	return Parse("f", []byte(change(validConfig)), env, candidacy.Builtin())
 }
 
-func replacing(t *testing.T, old, typed string) func(string) string {
+func replacer(t *testing.T, old, typed string) func(string) string {
 	found := false
 	t.Cleanup(func() {
 		if !found {
@@ -96,7 +96,7 @@ func replacing(t *testing.T, old, typed string) func(string) string {
 
 func TestAlternativeSpellingsAreEquivalent(t *testing.T) {
 	meaning := func(change func(string) string) string {
-		c, err := parseTyped(change)
+		c, err := parseVariant(change)
 		if err != nil {
 			return err.Error()
 		}
@@ -145,7 +145,7 @@ func TestAlternativeSpellingsAreEquivalent(t *testing.T) {
 		`update,status`:                          {`Update, STATUS # ours`},
 	} {
 		for _, typed := range all {
-			changes[typed] = replacing(t, old, typed)
+			changes[typed] = replacer(t, old, typed)
 		}
 	}
 	for name, change := range changes {
@@ -225,7 +225,7 @@ func TestSuspiciousInputIsReported(t *testing.T) {
 		{`":80"`, `"${EMPTY}:80"`, refuses, "environment variable EMPTY is empty"},
 		{`"web"`, `"${QUOTED}"`, warns, "the value of QUOTED includes its surrounding quotes"},
 	} {
-		c, err := parseTyped(replacing(t, row.old, row.typed))
+		c, err := parseVariant(replacer(t, row.old, row.typed))
 		said := fmt.Sprint(err)
 		if err == nil {
 			said = strings.Join(c.Warnings, "\n")
@@ -237,17 +237,17 @@ func TestSuspiciousInputIsReported(t *testing.T) {
 }
 
 func TestVariablesExpandOnceAfterParsing(t *testing.T) {
-	c, err := parseTyped(replacing(t, `"web"`, `"$${A} $B ${SECRET}" # ${NONE}`))
+	c, err := parseVariant(replacer(t, `"web"`, `"$${A} $B ${SECRET}" # ${NONE}`))
 	if err != nil || c.Cluster != "${A} $B S3cr3t\"\nvia = false ${PORT}" || !c.Proxy.Via {
 		t.Errorf("%+v, %v", c, err)
 	}
 }
 
 func TestMessagesRedactVariableValues(t *testing.T) {
-	for _, at := range regexp.MustCompile(`"[^"]*"`).FindAllStringIndex(proper, -1) {
+	for _, at := range regexp.MustCompile(`"[^"]*"`).FindAllStringIndex(validConfig, -1) {
 		for _, typed := range []string{`"${SECRET}"`, `"/${WORD}/*"`, `"${AT}"`, `"http://${AT}"`} {
-			text := proper[:at[0]] + typed + proper[at[1]:]
-			c, err := parseTyped(strings.NewReplacer(proper, text).Replace)
+			text := validConfig[:at[0]] + typed + validConfig[at[1]:]
+			c, err := parseVariant(strings.NewReplacer(validConfig, text).Replace)
 			said := fmt.Sprint(err)
 			if err == nil {
 				said = fmt.Sprint(c.Warnings)
@@ -260,7 +260,7 @@ func TestMessagesRedactVariableValues(t *testing.T) {
 }
 
 func TestForeignSettingHintsNameRealSettings(t *testing.T) {
-	_, asked := reference(t)
+	_, asked := loadReference(t)
 	ours := map[string]bool{}
 	for full := range asked {
 		_, key := cutKey(full)

@@ -154,14 +154,14 @@ func (p *parser) readListenOptions(s *section) Listen {
 		Mode:                  defaultSocketMode,
 	}
 	if s.Has("connections") && p.env.OpenFiles > 0 && l.Connections > p.env.OpenFiles {
-		p.Odd(s.LineOf("connections"), "listen.connections is %d, but this process is limited to "+
+		p.Warnf(s.LineOf("connections"), "listen.connections is %d, but this process is limited to "+
 			"%d file descriptors: raise the limit (ulimit -n, LimitNOFILE), or use less than %d",
 			l.Connections, p.env.OpenFiles, p.env.OpenFiles)
 	}
 	if text, ok := s.StringOr("mode", fmt.Sprintf("%#o", defaultSocketMode)); ok {
 		mode, err := strconv.ParseUint(text, 8, 32)
 		if err != nil || mode > 0o777 {
-			p.Wrong(s.LineOf("mode"),
+			p.Errorf(s.LineOf("mode"),
 				`listen.mode is %q: use octal permissions as for chmod, from "0" to "0777"`, text)
 		}
 		l.Mode = fs.FileMode(mode)
@@ -176,11 +176,11 @@ func (p *parser) checkHTTP3(l *listener) {
 	}
 	switch line := l.section.LineOf("http3"); {
 	case l.port == 0:
-		p.Wrong(line, "listen.http3 needs a UDP port, but the address is a Unix socket: remove it")
+		p.Errorf(line, "listen.http3 needs a UDP port, but the address is a Unix socket: remove it")
 	case !l.usesTLS():
-		p.Wrong(line, "listen.http3 applies only to a TLS listener: add certificates, or remove it")
+		p.Errorf(line, "listen.http3 applies only to a TLS listener: add certificates, or remove it")
 	case len(l.conf.ProxyProtocol) > 0:
-		p.Wrong(line, "listen.http3 cannot be combined with proxy_protocol, because QUIC has no PROXY "+
+		p.Errorf(line, "listen.http3 cannot be combined with proxy_protocol, because QUIC has no PROXY "+
 			"header and clients would have the proxy's address: remove one of them")
 	}
 }
@@ -195,7 +195,7 @@ func (p *parser) checkUnixListener(l *listener) bool {
 	file, _ := l.conf.UnixPath()
 	line := l.section.LineOf("address")
 	if err := checkSocketPath(file); err != nil {
-		p.Wrong(line, "listen.address is %q: %v", l.text, err)
+		p.Errorf(line, "listen.address is %q: %v", l.text, err)
 		return false
 	}
 	l.conf.Address = unixPrefix + path.Clean(file)
@@ -207,7 +207,7 @@ func (p *parser) checkUnixListener(l *listener) bool {
 		}
 	}
 	if l.conf.ConnectionsPerAddress > 0 && len(l.conf.ProxyProtocol) == 0 {
-		p.Odd(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
+		p.Warnf(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
 			"effect on a Unix socket, whose clients have no address: "+
 			"remove it, or set proxy_protocol to receive their addresses")
 	}
@@ -221,7 +221,7 @@ func (p *parser) checkTCPListener(l *listener) bool {
 		return false
 	}
 	if l.section.Has("mode") {
-		p.Wrong(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
+		p.Errorf(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
 	}
 	if !p.canListen("listen.address", line, l.text, *l) {
 		return false
@@ -257,7 +257,7 @@ func (p *parser) parseTCPAddress(l *listener, line int) (ok bool) {
 	case path.IsAbs(l.text):
 		err = fmt.Errorf("%q is a path: use %q for a Unix socket", l.text, unixPrefix+l.text)
 	}
-	p.Wrong(line, "listen.address: %v", err)
+	p.Errorf(line, "listen.address: %v", err)
 	return false
 }
 
@@ -353,7 +353,7 @@ func (p *parser) readListenPolicy(s *section, l *Listen) {
 	l.NoClients = !s.BoolOr("clients", true)
 	l.BehindTLS = s.Bool("behind_tls")
 	if l.BehindTLS && l.ToHTTPS {
-		p.Odd(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+
+		p.Warnf(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+
 			"requests count as https: move it to the listener for plain HTTP")
 	}
 	l.MinTLS = p.readMinTLS(s)
@@ -362,12 +362,12 @@ func (p *parser) readListenPolicy(s *section, l *Listen) {
 		l.ClientCA, l.ClientCAs = file, p.readClientCAs(s, file)
 	}
 	if l.ToHTTPS && s.Has("certificates") {
-		p.Wrong(s.LineOf("redirect"),
+		p.Errorf(s.LineOf("redirect"),
 			"listen.redirect is set on a TLS listener: move it to the listener without certificates")
 	}
 	for _, key := range []string{"min_tls", "client_ca", "strict_sni"} {
 		if s.Has(key) && !s.Has("certificates") {
-			p.Wrong(s.LineOf(key),
+			p.Errorf(s.LineOf(key),
 				"listen.%s applies only to a TLS listener: add certificates, or remove it", key)
 		}
 	}
@@ -396,7 +396,7 @@ func (p *parser) readMinTLS(s *section) uint16 {
 	case "13":
 		return tls.VersionTLS13
 	}
-	p.Wrong(s.LineOf("min_tls"),
+	p.Errorf(s.LineOf("min_tls"),
 		`listen.min_tls is %s: use "1.2" or "1.3"; older versions are not supported`, v.Describe())
 	return 0
 }

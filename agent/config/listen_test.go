@@ -12,9 +12,9 @@ import (
 )
 
 func TestListenValues(t *testing.T) {
-	env := withFiles(t, host("10.58.4.1/24"))
+	env := withCertFiles(t, hostEnv("10.58.4.1/24"))
 	env.OpenFiles = 1000
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 [[listen]]
 address = ':80'
 [[listen]]
@@ -151,7 +151,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if d := cmp.Diff(row.want, found(t, "cluster = 'web'\n"+row.text, withFiles(t, host("10.58.4.1/24")))); d != "" {
+			if d := cmp.Diff(row.want, parseErrors(t, "cluster = 'web'\n"+row.text, withCertFiles(t, hostEnv("10.58.4.1/24")))); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -200,9 +200,9 @@ func TestListenerWarnings(t *testing.T) {
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			env := withFiles(t, host("10.58.4.1/24"))
+			env := withCertFiles(t, hostEnv("10.58.4.1/24"))
 			env.OpenFiles = 1000
-			if d := cmp.Diff(row.want, good(t, row.text, env).Warnings); d != "" {
+			if d := cmp.Diff(row.want, mustParse(t, row.text, env).Warnings); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -210,7 +210,7 @@ func TestListenerWarnings(t *testing.T) {
 }
 
 func TestProxyValues(t *testing.T) {
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 [proxy]
 total = '2m'
 response_idle = '1s'
@@ -222,7 +222,7 @@ max_head = '8KiB'
 max_fields = 50
 max_line = 1000
 upgrade = ['WebSocket', 'mqtt/5']
-`, host())
+`, hostEnv())
 	want := Proxy{
 		Tries: 3, Upgrade: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
@@ -232,17 +232,17 @@ upgrade = ['WebSocket', 'mqtt/5']
 	if d := cmp.Diff(want, c.Proxy); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if c := good(t, "cluster = 'web'\nproxy.upgrade = []", host()); c.Proxy.Upgrade == nil || len(c.Proxy.Upgrade) != 0 {
+	if c := mustParse(t, "cluster = 'web'\nproxy.upgrade = []", hostEnv()); c.Proxy.Upgrade == nil || len(c.Proxy.Upgrade) != 0 {
 		t.Errorf("an empty list of protocols gives %#v, want an empty, non-nil list", c.Proxy.Upgrade)
 	}
-	if c := good(t, "cluster = 'web'\nproxy.max_head = '4KiB'", host()); c.Proxy.MaxLine != 4<<10 {
+	if c := mustParse(t, "cluster = 'web'\nproxy.max_head = '4KiB'", hostEnv()); c.Proxy.MaxLine != 4<<10 {
 		t.Errorf("max_line is %d, want no more than max_head", c.Proxy.MaxLine)
 	}
 }
 
 func TestBackendConnectionValues(t *testing.T) {
-	env := withFiles(t, host("10.58.4.1/24"))
-	c := good(t, `cluster = 'web'
+	env := withCertFiles(t, hostEnv("10.58.4.1/24"))
+	c := mustParse(t, `cluster = 'web'
 [node]
 address = '10.58.4.1:80'
 ca = '/c/bundle.pem'
@@ -348,7 +348,7 @@ retry_on = 503
 		"28: route.retry_on has a string in its list: use only 500, 502, 503, 504, without quotes",
 		"28: route.retry_on has 502 twice: remove one",
 	}
-	if d := cmp.Diff(want, found(t, text, host("10.58.4.1/24"))); d != "" {
+	if d := cmp.Diff(want, parseErrors(t, text, hostEnv("10.58.4.1/24"))); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }

@@ -211,19 +211,19 @@ func readConfigFile(path string) ([]byte, error) {
 // checkRequiredForMode reports missing settings that [ForRun] or [ForAnnounce] requires.
 func (p *parser) checkRequiredForMode(top *section) {
 	if p.forRun && (!top.Has("listen") || top.IsEmptyList("listen")) && p.athenaTable == nil {
-		p.Wrong(1, "there is no [[listen]], so the agent cannot accept requests: "+
+		p.Errorf(1, "there is no [[listen]], so the agent cannot accept requests: "+
 			`add [[listen]] address = ":80"; only 'backhand announce' runs without one`)
 	}
 	if p.cfg.Node.AnnounceOnly && (top.Has("listen") || len(p.routeTables) > 0) {
-		p.Odd(p.nodeTable.LineOf("announce_only"), "[[listen]] and [[route]] have no effect with "+
+		p.Warnf(p.nodeTable.LineOf("announce_only"), "[[listen]] and [[route]] have no effect with "+
 			"node.announce_only, so no access rules apply on this host: remove them")
 	}
 	if p.announceOnly && len(p.serveTables) == 0 {
-		p.Wrong(1, "there is no [[serve]], so there is nothing to announce: "+
+		p.Errorf(1, "there is no [[serve]], so there is nothing to announce: "+
 			`add [[serve]] farm = "web", origin = "http://127.0.0.1:80"`)
 	}
 	if p.announceOnly && !p.sendsBeats() && !p.reportsLoadExternally() {
-		p.Wrong(p.gossipTable.Line(), "there is no gossip.send and no gossip.peers, "+
+		p.Errorf(p.gossipTable.Line(), "there is no gossip.send and no gossip.peers, "+
 			`so beats have no destination: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 }

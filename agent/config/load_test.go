@@ -17,7 +17,7 @@ func TestMultiLineListElements(t *testing.T) {
 		fmt.Fprintf(&b, "  '10.0.%d.0/24', # [[route]]\n", i)
 	}
 	b.WriteString("]\n")
-	got := found(t, b.String(), host())
+	got := parseErrors(t, b.String(), hostEnv())
 	if len(got) != 300-256 || !strings.HasPrefix(got[0], `259: gossip.accept: "10.0.256.0/24" is`) {
 		t.Errorf("got %d errors, want 44 from line 259 on; the first is %q", len(got), got[0])
 	}
@@ -41,7 +41,7 @@ func TestLargeFilesParseInBoundedTime(t *testing.T) {
 		"a long list of invalid elements": "gossip.accept=[\n" + strings.Repeat("'x',\n", 10000) + "]",
 		"deep lists":                      "x=" + strings.Repeat("[", 25000) + strings.Repeat("]", 25000),
 	} {
-		if got := found(t, text, host()); len(got) == 0 || len(got) > document.MaxErrors {
+		if got := parseErrors(t, text, hostEnv()); len(got) == 0 || len(got) > document.MaxErrors {
 			t.Errorf("%s: got %d errors, want 1 to %d", name, len(got), document.MaxErrors)
 		}
 	}
@@ -58,7 +58,7 @@ func FuzzParse(f *testing.F) {
 	} {
 		f.Add(s)
 	}
-	reg, env := candidacy.Builtin(), host("10.58.4.1/24")
+	reg, env := candidacy.Builtin(), hostEnv("10.58.4.1/24")
 	f.Fuzz(func(t *testing.T, text string) {
 		lines := strings.Count(text, "\n") + 1
 		c, err := Parse("f", []byte(text), env, reg, ForRun(), ForAnnounce())

@@ -48,10 +48,10 @@ func (p *parser) readLog(s *section) {
 		switch {
 		case !s.Has(key):
 		case !s.Has("access"):
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				`log.%s has no effect without log.access: set access = "/var/log/backhand/access.log"`, key)
 		case strings.HasSuffix(key, "_headers") && l.Format != LogJSON:
-			p.Odd(s.LineOf(key), `log.%s has no effect in the combined format: set format = "json"`, key)
+			p.Warnf(s.LineOf(key), `log.%s has no effect in the combined format: set format = "json"`, key)
 		}
 	}
 	s.ReportUnknownKeys()
@@ -66,16 +66,16 @@ func (p *parser) readLoggedHeaders(s *section, key string) string {
 	for _, it := range s.SplitStrings(key, `"Content-Type"`) {
 		switch name := strings.ToLower(it.Text); {
 		case !h1.ValidToken([]byte(name)) || strings.Contains(name, "*"):
-			p.Wrong(it.Line, `log.%s has %q: use the name of one header, such as "Content-Type", `+
+			p.Errorf(it.Line, `log.%s has %q: use the name of one header, such as "Content-Type", `+
 				"without a colon or wildcard", key, it.Text)
 		case h1.IDOf(name).Ours():
-			p.Wrong(it.Line, "log.%s has %q, which is internal to the agents: remove it", key, it.Text)
+			p.Errorf(it.Line, "log.%s has %q, which is internal to the agents: remove it", key, it.Text)
 		case len(names) <= maxLoggedHeaders && !slices.Contains(names, name):
 			names = append(names, name)
 		}
 	}
 	if len(names) > maxLoggedHeaders {
-		p.Wrong(s.LineOf(key), "log.%s has more than %d headers: remove some", key, maxLoggedHeaders)
+		p.Errorf(s.LineOf(key), "log.%s has more than %d headers: remove some", key, maxLoggedHeaders)
 	}
 	return strings.Join(names, " ")
 }
@@ -86,18 +86,18 @@ func (p *parser) readAccessLogPath(s *section) string {
 	case !ok || text == "" || text == "-":
 	case text == "/dev/stdout" || text == "/dev/stderr": // the agent uses its inherited descriptor
 	case !path.IsAbs(text):
-		p.Wrong(s.LineOf("access"),
+		p.Errorf(s.LineOf("access"),
 			`log.access is %q: use an absolute path, or "-" for standard output`, text)
 	case strings.HasSuffix(text, "/"):
-		p.Wrong(s.LineOf("access"),
+		p.Errorf(s.LineOf("access"),
 			`log.access is %q, a directory: add a file name, such as "%saccess.log"`, text, text)
 	default:
 		if strings.ContainsAny(text, "%$") {
-			p.Odd(s.LineOf("access"), "log.access is %q, in which %% and $ are not expanded: "+
+			p.Warnf(s.LineOf("access"), "log.access is %q, in which %% and $ are not expanded: "+
 				"use a fixed name, and let logrotate add the date", text)
 		}
 		if err := p.env.Writable(text); err != nil {
-			p.Odd(s.LineOf("access"), "log.access %q is not writable, so log lines are lost: %v: "+
+			p.Warnf(s.LineOf("access"), "log.access %q is not writable, so log lines are lost: %v: "+
 				"give the agent's user write access to the file or its directory", text, err)
 		}
 	}

@@ -26,7 +26,7 @@ func TestLog(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := good(t, "cluster = 'web'\n"+row.text, host())
+			c := mustParse(t, "cluster = 'web'\n"+row.text, hostEnv())
 			if d := cmp.Diff(row.want, c.Log); d != "" {
 				t.Errorf("log (-want +got):\n%s", d)
 			}
@@ -65,7 +65,7 @@ func TestLogErrors(t *testing.T) {
 		"a misspelled setting": {"fromat = 'json'", "3: unknown setting log.fromat: did you mean format?"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := found(t, "cluster = 'web'\n[log]\n"+row.text, host())
+			got := parseErrors(t, "cluster = 'web'\n[log]\n"+row.text, hostEnv())
 			if d := cmp.Diff([]string{row.want}, got); d != "" {
 				t.Errorf("errors (-want +got):\n%s", d)
 			}
@@ -74,7 +74,7 @@ func TestLogErrors(t *testing.T) {
 }
 
 func TestLoggedHeadersWithoutJSONWarn(t *testing.T) {
-	c := good(t, "cluster = 'web'\nlog.access = '-'\nlog.request_headers = ['Accept']", host())
+	c := mustParse(t, "cluster = 'web'\nlog.access = '-'\nlog.request_headers = ['Accept']", hostEnv())
 	want := []string{`f:3: log.request_headers has no effect in the combined format: set format = "json"`}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("warnings (-want +got):\n%s", d)
@@ -82,7 +82,7 @@ func TestLoggedHeadersWithoutJSONWarn(t *testing.T) {
 }
 
 func TestLogFormatWithoutAccessLogWarns(t *testing.T) {
-	c := good(t, "cluster = 'web'\nlog.format = 'json'", host())
+	c := mustParse(t, "cluster = 'web'\nlog.format = 'json'", hostEnv())
 	want := []string{"f:2: log.format has no effect without log.access: " +
 		`set access = "/var/log/backhand/access.log"`}
 	if d := cmp.Diff(want, c.Warnings); d != "" {

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// pages returns the README and the manual, by file name.
-func pages(t *testing.T) map[string]string {
+// manualPages returns the README and the manual, by file name.
+func manualPages(t *testing.T) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob("../../contrib/docs/*.md")
 	if err != nil || len(files) < 5 {
@@ -30,7 +30,7 @@ func pages(t *testing.T) map[string]string {
 	return all
 }
 
-func page(t *testing.T, name string) string {
+func readManualPage(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/docs/" + name)
 	if err != nil {
@@ -42,7 +42,7 @@ func page(t *testing.T, name string) string {
 // Every configuration in the manual must be valid. An example that shows only some tables is
 // completed with the missing ones.
 func TestFilesInTheManualLoad(t *testing.T) {
-	for name, text := range pages(t) {
+	for name, text := range manualPages(t) {
 		for i, f := range strings.Split(text, "```toml\n")[1:] {
 			f, _, _ := strings.Cut(f, "```")
 			if !strings.Contains(f, "cluster = ") {
@@ -58,7 +58,7 @@ func TestFilesInTheManualLoad(t *testing.T) {
 			if strings.Contains(f, `"10.58.4.2:`) {
 				addresses[0] = "10.58.4.2/24"
 			}
-			env := withAnyFile(t, host(addresses...))
+			env := withAnyFile(t, hostEnv(addresses...))
 			env.ReadDir = func(string) ([]os.DirEntry, error) { return nil, nil }
 			if c, err := Parse(name, []byte(f), env, candidacy.Builtin(), ForRun()); err != nil {
 				t.Errorf("%s, file %d:\n%v", name, i+1, err)
@@ -82,7 +82,7 @@ func anchors(text string) (list []string) {
 
 func TestManualLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]+))?\)`)
-	all := pages(t)
+	all := manualPages(t)
 	for name, text := range all {
 		for _, m := range link.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
 			target := name
@@ -103,7 +103,7 @@ func TestManualLinksResolve(t *testing.T) {
 }
 
 func TestManualNamesEveryFigure(t *testing.T) {
-	_, table, _ := strings.Cut(page(t, "candidacy-functions.md"), "| Metric | Meaning")
+	_, table, _ := strings.Cut(readManualPage(t, "candidacy-functions.md"), "| Metric | Meaning")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, f := range node.Figures() {
 		if !strings.Contains(table, "`"+f.Name+"`") {
@@ -113,7 +113,7 @@ func TestManualNamesEveryFigure(t *testing.T) {
 }
 
 func TestManualNamesEveryFunction(t *testing.T) {
-	table := page(t, "candidacy-functions.md")
+	table := readManualPage(t, "candidacy-functions.md")
 	for _, s := range candidacy.Builtin().Specs() {
 		if !strings.Contains(table, "`"+s.Name) {
 			t.Errorf("the manual does not name %s", s.Name)

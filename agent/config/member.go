@@ -34,7 +34,7 @@ type Physical struct {
 func (p *parser) readMember(s *section, f *Farm) {
 	m := Physical{Name: p.readFarmName(s, "name")}
 	if slices.ContainsFunc(f.Member, func(o Physical) bool { return m.Name != "" && o.Name == m.Name }) {
-		p.Wrong(s.LineOf("name"),
+		p.Errorf(s.LineOf("name"),
 			"farm.member.name %q appears twice in the farm: give each member its own name", m.Name)
 	}
 	if m.URL = readServerURLWithPath(s, "url"); !s.Has("url") {
@@ -52,7 +52,7 @@ func (p *parser) readMember(s *section, f *Farm) {
 	m.ExpectUpdate = p.readExpectUpdate(s, f.ExpectUpdate)
 	m.Forwards = p.readFallbacks(s)
 	if to := m.Forwards; f.Name != "" && (to.Off.Farm == f.Name || to.Down.Farm == f.Name) {
-		p.Wrong(s.Line(), "farm.member %q has its own farm %q as a fallback: "+
+		p.Errorf(s.Line(), "farm.member %q has its own farm %q as a fallback: "+
 			"remove that setting; by default the chain already picks another member", m.Name, f.Name)
 	}
 	f.Member = append(f.Member, m)
@@ -73,37 +73,37 @@ func (p *parser) readLabelList(s *section) (labels []node.Label) {
 		name, value, _ := strings.Cut(it.Text, "=")
 		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 		if strings.ContainsAny(value, ",;") || document.InQuotes(value) {
-			p.Odd(it.Line, "%s has a single label %s with the value %q: use a separate string for "+
+			p.Warnf(it.Line, "%s has a single label %s with the value %q: use a separate string for "+
 				`each label, without inner quotes, as in ["rack=7", "gpu"]`, s.FullKey(key), name, value)
 		}
 		isDuplicate := slices.ContainsFunc(labels, func(l node.Label) bool { return l.Key == name })
 		switch {
 		case name == "" || len(name) > node.MaxLabel:
-			p.Wrong(it.Line, "%s has %q, whose name has %d bytes: "+
+			p.Errorf(it.Line, "%s has %q, whose name has %d bytes: "+
 				"use name or name=value, with a name of 1 to %d bytes", s.FullKey(key), it.Text,
 				len(name), node.MaxLabel)
 		case strings.Contains(name, ":"):
-			p.Wrong(it.Line, "%s has %q: use %q", s.FullKey(key), it.Text,
+			p.Errorf(it.Line, "%s has %q: use %q", s.FullKey(key), it.Text,
 				strings.NewReplacer(":", "=", " ", "").Replace(it.Text))
 		case !isAlnumOr(name, "._-"):
-			p.Wrong(it.Line,
+			p.Errorf(it.Line,
 				"%s has the label name %q: use only letters, digits, dots, hyphens and underscores",
 				s.FullKey(key), name)
 		case len(value) > node.MaxLabel:
-			p.Wrong(it.Line, "%s has a value of %d bytes for %q: the maximum is %d", s.FullKey(key),
+			p.Errorf(it.Line, "%s has a value of %d bytes for %q: the maximum is %d", s.FullKey(key),
 				len(value), name, node.MaxLabel)
 		case !isPrintableWord(value):
-			p.Wrong(it.Line, "%s has the value %q: "+
+			p.Errorf(it.Line, "%s has the value %q: "+
 				"remove spaces and control characters, so that a chain can refer to it", s.FullKey(key),
 				value)
 		case isDuplicate:
-			p.Wrong(it.Line, "%s has %q twice: remove one", s.FullKey(key), name)
+			p.Errorf(it.Line, "%s has %q twice: remove one", s.FullKey(key), name)
 		default:
 			labels = append(labels, node.Label{Key: name, Value: value})
 		}
 	}
 	if len(labels) > node.MaxLabels {
-		p.Wrong(s.LineOf(key), "%s has %d labels: the maximum is %d", s.FullKey(key), len(labels),
+		p.Errorf(s.LineOf(key), "%s has %d labels: the maximum is %d", s.FullKey(key), len(labels),
 			node.MaxLabels)
 	}
 	slices.SortFunc(labels, func(a, b node.Label) int { return strings.Compare(a.Key, b.Key) })

@@ -27,7 +27,7 @@ func TestMemberURLs(t *testing.T) {
 		{"lowercase hex digits", "http://a:1/caf%c3%a9", "http://a:1/caf%c3%a9", "/caf%c3%a9"},
 		{"needless encoding", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "/~a;v=1,b'(c)!*@:$&+="},
 	} {
-		u := good(t, withMember(row.in), host("10.58.4.1/24")).Farm[0].Member[0].URL
+		u := mustParse(t, withMember(row.in), hostEnv("10.58.4.1/24")).Farm[0].Member[0].URL
 		if u.String() != row.want || u.EscapedPath() != row.path {
 			t.Errorf("%s: %s is read as %s, path %q; want %s, %q", row.what, row.in, u, u.EscapedPath(), row.want, row.path)
 		}
@@ -53,7 +53,7 @@ func TestInvalidMemberURLs(t *testing.T) {
 		{"a percent sign alone", "http://a:1/100%", "which is not a URL"},
 		{"a control character", "http://a:1/a\x01", "which is not a URL"},
 	} {
-		_, err := Parse("f", []byte(withMember(row.in)), host("10.58.4.1/24"), candidacy.Builtin())
+		_, err := Parse("f", []byte(withMember(row.in)), hostEnv("10.58.4.1/24"), candidacy.Builtin())
 		if err == nil || !strings.Contains(err.Error(), "f:4: farm.member.url is ") || !strings.Contains(err.Error(), row.want) {
 			t.Errorf("%s: %s: %v; want %q", row.what, row.in, err, row.want)
 		}
@@ -66,9 +66,9 @@ func FuzzMemberURL(f *testing.F) {
 	for _, s := range []string{"http://a:1/app/", "https://[fd00::1]/a%2Fb", "h2c://a/%c3", "http://a:1/a?", "http://a:1/a/..;/b", "http://a/[", "http://a/;,'"} {
 		f.Add(s)
 	}
-	reg, env := candidacy.Builtin(), host("10.58.4.1/24")
+	reg, env := candidacy.Builtin(), hostEnv("10.58.4.1/24")
 	f.Fuzz(func(t *testing.T, text string) {
-		c, err := Parse("f", []byte("cluster = 'web'\n[[farm]]\nname = 'jobs'\nmember = [ { name = 'app01', url = "+tomlText(text)+" } ]\n"), env, reg)
+		c, err := Parse("f", []byte("cluster = 'web'\n[[farm]]\nname = 'jobs'\nmember = [ { name = 'app01', url = "+quoteTOML(text)+" } ]\n"), env, reg)
 		if err != nil {
 			return
 		}
@@ -95,8 +95,8 @@ func FuzzMemberURL(f *testing.F) {
 	})
 }
 
-// tomlText quotes text as a TOML string.
-func tomlText(s string) string {
+// quoteTOML quotes text as a TOML string.
+func quoteTOML(s string) string {
 	var b strings.Builder
 	for _, r := range s {
 		fmt.Fprintf(&b, `\U%08x`, r)

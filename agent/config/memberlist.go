@@ -37,10 +37,10 @@ func (p *parser) readMemberlist(s *section) {
 	port := s.Integer("beat_port", int(m.Bind.Port())+1, 1, 65535)
 	switch {
 	case port == int(m.Bind.Port()):
-		p.Wrong(s.LineOf("beat_port"),
+		p.Errorf(s.LineOf("beat_port"),
 			"gossip.memberlist.beat_port is %d, the same port as bind: use a different port", port)
 	case port > 65535: // possible only for the default
-		p.Wrong(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
+		p.Errorf(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
 			"so beat_port cannot default to the next one: set beat_port to a port from 1 to 65534")
 	}
 	m.BeatPort = uint16(min(port, 65535))
@@ -71,7 +71,7 @@ func (p *parser) readMemberlistBind(s *section, m *Memberlist) {
 			"gossip.memberlist.bind %v is not an address of this host: use one of %s", a,
 			formatInterfaces(p.env.Interfaces))
 	case isLinkLocal(a):
-		p.Wrong(line,
+		p.Errorf(line,
 			"gossip.memberlist.bind %v is link-local, so other hosts cannot use it: use one of %s", a,
 			formatInterfaces(p.env.Interfaces))
 	}
@@ -93,7 +93,7 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || isLinkLocal(a):
-		p.Wrong(line, "gossip.memberlist.advertise %q has no usable host: "+
+		p.Errorf(line, "gossip.memberlist.advertise %q has no usable host: "+
 			"use the address at which other hosts reach this one", text)
 	default:
 		m.Advertise = netip.AddrPortFrom(a, port)
@@ -103,7 +103,7 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 func (p *parser) readJoin(s *section, m *Memberlist) {
 	items := s.SplitStrings("join", `"10.58.4.9:4446"`)
 	if len(items) > maxJoinSeeds {
-		p.Wrong(items[maxJoinSeeds].Line,
+		p.Errorf(items[maxJoinSeeds].Line,
 			"gossip.memberlist.join has %d elements: the maximum is %d; one reachable node is enough",
 			len(items), maxJoinSeeds)
 		items = items[:maxJoinSeeds]
@@ -116,13 +116,13 @@ func (p *parser) readJoin(s *section, m *Memberlist) {
 		x, err := gossip.ParsePeer(text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.memberlist.join: %v", err)
+			p.Errorf(it.Line, "gossip.memberlist.join: %v", err)
 		case slices.Contains(m.Join, x):
-			p.Wrong(it.Line, "gossip.memberlist.join has %v twice: remove one", x)
+			p.Errorf(it.Line, "gossip.memberlist.join has %v twice: remove one", x)
 		default:
 			m.Join = append(m.Join, x)
 			if p.isOutsideAccept(x) {
-				p.Odd(it.Line, "gossip.memberlist.join has %v outside gossip.accept, "+
+				p.Warnf(it.Line, "gossip.memberlist.join has %v outside gossip.accept, "+
 					"so it is not contacted: add that network to gossip.accept", x)
 			}
 		}

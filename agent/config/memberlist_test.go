@@ -32,8 +32,8 @@ bind = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" 
 		{"this node among the seeds, as in a shared file", "[gossip.memberlist]\njoin = ['10.58.4.1:4446']", "10.58.4.1:4446 4447 10.58.4.1:4446 [10.58.4.1:4446]"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := good(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['10.58.0.0/16']\n"+row.text,
-				host("10.58.4.1/24", "10.58.5.1/24"))
+			c := mustParse(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['10.58.0.0/16']\n"+row.text,
+				hostEnv("10.58.4.1/24", "10.58.5.1/24"))
 			got := "none"
 			if m := c.Gossip.Memberlist; m != nil {
 				got = fmt.Sprintf("%v %d %v %v", m.Bind, m.BeatPort, m.Advertise, m.Join)
@@ -105,13 +105,13 @@ func TestMemberlistErrors(t *testing.T) {
 			[]string{"7: gossip.memberlist.join has 10.58.4.9:4446 twice: remove one"},
 		},
 		{
-			"too many seeds", "[gossip.memberlist]\njoin = [" + seeds(maxJoinSeeds+1) + "]",
+			"too many seeds", "[gossip.memberlist]\njoin = [" + seedList(maxJoinSeeds+1) + "]",
 			[]string{"7: gossip.memberlist.join has 65 elements: " +
 				"the maximum is 64; one reachable node is enough"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got := found(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n\n[gossip]\naccept = ['10.58.4.0/24']\n"+row.text, host("10.58.4.1/24"))
+			got := parseErrors(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n\n[gossip]\naccept = ['10.58.4.0/24']\n"+row.text, hostEnv("10.58.4.1/24"))
 			if d := cmp.Diff(row.want, got); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
@@ -119,8 +119,8 @@ func TestMemberlistErrors(t *testing.T) {
 	}
 }
 
-// seeds returns n memberlist seed addresses, formatted as the elements of a TOML array.
-func seeds(n int) string {
+// seedList returns n memberlist seed addresses, formatted as the elements of a TOML array.
+func seedList(n int) string {
 	var all []string
 	for i := range n {
 		all = append(all, fmt.Sprintf("'10.58.4.%d'", i+1))
@@ -129,7 +129,7 @@ func seeds(n int) string {
 }
 
 func TestMemberlistRequiresAddressAndAccept(t *testing.T) {
-	got := found(t, "cluster = 'web'\n[gossip.memberlist]\n", host("10.58.4.1/24"))
+	got := parseErrors(t, "cluster = 'web'\n[gossip.memberlist]\n", hostEnv("10.58.4.1/24"))
 	want := []string{
 		"2: gossip.memberlist requires gossip.accept, or all beats are dropped: " +
 			`set accept = ["10.58.4.0/24"], the network of the other hosts`,
@@ -149,7 +149,7 @@ accept = ['10.58.4.0/24']
 keys = '/k/good'
 [gossip.memberlist]
 join = ['10.58.9.9', 'members.example.com:4446']
-`), withKeys(host("10.58.4.1/24")), candidacy.Builtin())
+`), withKeys(hostEnv("10.58.4.1/24")), candidacy.Builtin())
 	if err != nil {
 		t.Fatal(err)
 	}

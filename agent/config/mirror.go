@@ -33,7 +33,7 @@ const (
 
 func (p *parser) readMirrors(all []*section) {
 	if len(all) > maxMirrors {
-		p.Wrong(all[maxMirrors].Line(), "[[mirror]] appears %d times: the maximum is %d", len(all),
+		p.Errorf(all[maxMirrors].Line(), "[[mirror]] appears %d times: the maximum is %d", len(all),
 			maxMirrors)
 		return
 	}
@@ -56,7 +56,7 @@ func (p *parser) readMirrors(all []*section) {
 		}
 		var err error
 		if m.To, err = ParseMirror(text); err != nil {
-			p.Wrong(s.LineOf("to"), "mirror.to: %v", err)
+			p.Errorf(s.LineOf("to"), "mirror.to: %v", err)
 			continue
 		}
 		if p.checkMirror(s, &m) {
@@ -109,7 +109,7 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 		}
 	}
 	if by := p.ownAthenaListenerFor(m.To); by != "" {
-		p.Wrong(line, "mirror.to %s points to this agent's own athena.listen %q: "+
+		p.Errorf(line, "mirror.to %s points to this agent's own athena.listen %q: "+
 			"use the URL of the other Athena API", m.To, by)
 		return false
 	}
@@ -117,13 +117,13 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	if m.To.Scheme != "https" {
 		for _, key := range []string{"ca", "server_name"} {
 			if s.Has(key) {
-				p.Odd(s.LineOf(key),
+				p.Warnf(s.LineOf(key),
 					"%s has no effect, because mirror.to is not https://: remove it, or use https://",
 					s.FullKey(key))
 			}
 		}
 		if a, err := netip.ParseAddr(m.To.Hostname()); m.Token != "" && (err != nil || !a.IsLoopback()) {
-			p.Odd(s.LineOf("token_file"), "mirror.token_file: the token is sent unencrypted over "+
+			p.Warnf(s.LineOf("token_file"), "mirror.token_file: the token is sent unencrypted over "+
 				"http: use https:// if the other Athena API is behind a TLS proxy, "+
 				"or restrict access to that network")
 		}
@@ -136,7 +136,7 @@ func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	for _, f := range p.cfg.Farm {
 		for _, v := range f.Member {
 			if v.ExpectUpdate > 0 && m.Every >= v.ExpectUpdate {
-				p.Odd(s.LineOf("every"), "mirror.every is %v, but statistics for %s are expected "+
+				p.Warnf(s.LineOf("every"), "mirror.every is %v, but statistics for %s are expected "+
 					"within %v, so the mirror would usually consider it out of service: "+
 					"shorten every until it plus the push interval is less than expect_update",
 					m.Every, v.Name, v.ExpectUpdate)

@@ -11,14 +11,14 @@ import (
 )
 
 func TestMirrorIsOffByDefault(t *testing.T) {
-	c := good(t, "cluster = 'web'\n[athena]\nlisten = ':4446'", host())
+	c := mustParse(t, "cluster = 'web'\n[athena]\nlisten = ':4446'", hostEnv())
 	if len(c.Mirror) != 0 || c.Athena.Mirrored {
 		t.Errorf("without [[mirror]]: got mirrors %+v and Mirrored = %v, want none and false", c.Mirror, c.Athena.Mirrored)
 	}
 }
 
 func TestMirrorSettings(t *testing.T) {
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 [athena]
 listen = ':4446'
 mirror = true
@@ -145,7 +145,7 @@ func TestMirrorWarnings(t *testing.T) {
 		"[athena]\nlisten = ':4446'\nallow_mirror = ['10.58.4.1']\nmirror = true":                                                                    "",
 		"[athena]\nlisten = ':4446'\nallow = []\nallow_mirror = ['0.0.0.0/0']\nmirror=true":                                                          "f:5: athena.allow_mirror allows all addresses",
 	} {
-		c := good(t, "cluster = 'web'\n"+text, withTokenFile(secretToken, 0o600))
+		c := mustParse(t, "cluster = 'web'\n"+text, withTokenFile(secretToken, 0o600))
 		got := strings.Join(c.Warnings, "\n")
 		if !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("for\n%s\ngot warnings %q, want %q", text, got, want)

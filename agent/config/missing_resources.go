@@ -32,10 +32,10 @@ func Elsewhere() Option { return func(p *parser) { p.lenient, p.inspectOnly = tr
 // reportAbsent records a missing resource, as a warning in lenient mode and otherwise as an error.
 func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 	if !p.lenient {
-		p.Wrong(line, format, args...)
+		p.Errorf(line, format, args...)
 		return
 	}
-	p.Odd(line, format, args...)
+	p.Warnf(line, format, args...)
 	a.Mistake = Mistake(p.At(line, format, args))
 	p.cfg.Absent = append(p.cfg.Absent, a)
 }
@@ -129,7 +129,7 @@ func (p *parser) reportUnusable(s *section, name, file, format string, args ...a
 	line, key := s.LineOf(name), s.FullKey(name)
 	x, known := securityFiles[key]
 	if !known {
-		p.Wrong(line, format, args...)
+		p.Errorf(line, format, args...)
 		return
 	}
 	a := Absent{What: key, Closes: x.consequence, file: file}

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 )
 
-// onHost returns an Env with the given addresses, each in the form "eth0 10.58.4.1/24".
-func onHost(addrs ...string) Env {
-	e := host()
+// envWithAddrs returns an Env with the given addresses, each in the form "eth0 10.58.4.1/24".
+func envWithAddrs(addrs ...string) Env {
+	e := hostEnv()
 	for _, a := range addrs {
 		name, addr, _ := strings.Cut(a, " ")
 		e.Interfaces = append(e.Interfaces, sockaddr.IfAddr{
@@ -41,14 +41,14 @@ func TestTemplatesSkipVirtualIPs(t *testing.T) {
 		{"two IPv6 addresses in one network", `[{{ GetAllInterfaces | include "network" "fd58::/16" | attr "address" }}]:80`, "eth0 fd58::1/64, eth0 fd58::2/64", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			text, env := "cluster = 'web'\nnode.address = '"+row.address+"'\n", onHost(strings.Split(row.addrs, ", ")...)
+			text, env := "cluster = 'web'\nnode.address = '"+row.address+"'\n", envWithAddrs(strings.Split(row.addrs, ", ")...)
 			if row.want == "" {
-				if got := found(t, text, env); len(got) != 1 || !strings.Contains(got[0], "matches several addresses") {
+				if got := parseErrors(t, text, env); len(got) != 1 || !strings.Contains(got[0], "matches several addresses") {
 					t.Errorf("got %q, want that it matches several", got)
 				}
 				return
 			}
-			c := good(t, text, env)
+			c := mustParse(t, text, env)
 			several := strings.Contains(row.addrs, ",")
 			if c.Node.Address.String() != row.want || several != (len(c.Warnings) == 1) {
 				t.Errorf("got %v, want %s, and a warning: %v: %q", c.Node.Address, row.want, several, c.Warnings)
@@ -60,7 +60,7 @@ func TestTemplatesSkipVirtualIPs(t *testing.T) {
 func TestNetworksFromTemplates(t *testing.T) {
 	const text = "cluster = 'web'\n[status]\nallow = ['{{ GetAllInterfaces | include \"name\" \"eth0\" | attr \"network\" }}', " +
 		"'{{ GetAllInterfaces | include \"name\" \"eth1\" | attr \"address\" }}']\n"
-	c := good(t, text, onHost("eth0 10.58.4.1/24", "eth0 fe80::1/64", "eth1 10.9.9.9/24"))
+	c := mustParse(t, text, envWithAddrs("eth0 10.58.4.1/24", "eth0 fe80::1/64", "eth1 10.9.9.9/24"))
 	if got := fmt.Sprint(c.Status.Allow); got != "[10.58.4.0/24 10.9.9.9/32]" {
 		t.Errorf("got %s", got)
 	}
@@ -97,11 +97,11 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 		{"memberlist's", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = ':80'\n" + rest + "[gossip.memberlist]\nbind = '10.58.4.1:4446'\n", true, []string{":80", ""}, "gossip.memberlist.bind 10.58.4.1:4446"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			text, env := "cluster = 'web'\n"+row.text, onHost("eth0 10.9.9.9/24")
-			if found(t, text, env, ForRun()) == nil {
+			text, env := "cluster = 'web'\n"+row.text, envWithAddrs("eth0 10.9.9.9/24")
+			if parseErrors(t, text, env, ForRun()) == nil {
 				t.Error("'backhand check' reports no error")
 			}
-			c := good(t, text, env, ForRun(), Lenient())
+			c := mustParse(t, text, env, ForRun(), Lenient())
 			var lacks []string
 			for _, x := range c.Absent {
 				lacks = append(lacks, x.What)
@@ -114,12 +114,12 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 			}
 		})
 	}
-	bind := onHost("eth0 10.58.4.1/24")
+	bind := envWithAddrs("eth0 10.58.4.1/24")
 	bind.Nonlocal = func(is4 bool) bool { return is4 }
-	if c := good(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '10.58.4.100:80'\n[[listen]]\naddress = ':81'\n", bind, ForRun()); len(c.Listen) != 2 {
+	if c := mustParse(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '10.58.4.100:80'\n[[listen]]\naddress = ':81'\n", bind, ForRun()); len(c.Listen) != 2 {
 		t.Errorf("with ip_nonlocal_bind: got %+v, want 2 listeners", c.Listen)
 	}
-	if got := found(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '[fd58::9]:80'\n", bind); len(got) != 1 {
+	if got := parseErrors(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '[fd58::9]:80'\n", bind); len(got) != 1 {
 		t.Errorf("with ip_nonlocal_bind for IPv4 only: got %q, want one error", got)
 	}
 }
@@ -144,17 +144,17 @@ func TestOneBadCertificateAmongGoodOnes(t *testing.T) {
 		{"all certificates of all listeners", listen(":443", "lost", "broken") + listen(":444", "lost"), 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			text, env := "cluster = 'web'\n"+row.text, withFiles(t, host())
-			if found(t, text, env) == nil {
+			text, env := "cluster = 'web'\n"+row.text, withCertFiles(t, hostEnv())
+			if parseErrors(t, text, env) == nil {
 				t.Error("'backhand check' reports no error")
 			}
 			if row.listens == 0 {
-				if found(t, text, env, ForRun(), Lenient()) == nil {
+				if parseErrors(t, text, env, ForRun(), Lenient()) == nil {
 					t.Error("the agent would start without any listener")
 				}
 				return
 			}
-			c := good(t, text, env, ForRun(), Lenient())
+			c := mustParse(t, text, env, ForRun(), Lenient())
 			if len(c.Listen) != row.listens || len(c.Absent) == 0 || !c.Absent[0].Certificate {
 				t.Errorf("%d listeners, want %d: %+v", len(c.Listen), row.listens, c.Absent)
 			}
@@ -173,17 +173,17 @@ status.allow = 'OWN'
 	}
 	for _, own := range []string{"10.58.4.1", "10.58.4.2"} {
 		want := strings.ReplaceAll("www-A A [{at A}] [A:80] [A/32]\n", "A", own)
-		if got := sum(good(t, text, host(own+"/24"))); got != want {
+		if got := sum(mustParse(t, text, hostEnv(own+"/24"))); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := fmt.Sprint(found(t, text, host())); strings.Count(got, "matches no address") != 5 {
+	if got := fmt.Sprint(parseErrors(t, text, hostEnv())); strings.Count(got, "matches no address") != 5 {
 		t.Errorf("without eth0: got %s, want 5 errors", got)
 	}
-	if got := sum(good(t, text, host(), Lenient())); got != "www1  [] [] []\n" {
+	if got := sum(mustParse(t, text, hostEnv(), Lenient())); got != "www1  [] [] []\n" {
 		t.Errorf("without eth0: unexpected configuration %q", got)
 	}
-	if got := good(t, "cluster = '{{ site }}'", host()).Warnings; !strings.Contains(fmt.Sprint(got),
+	if got := mustParse(t, "cluster = '{{ site }}'", hostEnv()).Warnings; !strings.Contains(fmt.Sprint(got),
 		"does not support templates") {
 		t.Errorf("a template as the cluster name: got %q, want it rejected", got)
 	}

@@ -91,7 +91,7 @@ func (p *parser) readNetworkFile(key string, entry document.Item) networkFile {
 		f = p.parseNetworkFile(name, text)
 	}
 	for _, w := range f.warnings {
-		p.Odd(entry.Line, "%s: %s", key, w)
+		p.Warnf(entry.Line, "%s: %s", key, w)
 	}
 	p.networkFiles[name] = f
 	return f

@@ -12,7 +12,7 @@ func TestRoutesShareCombinedNetworkLists(t *testing.T) {
 	for i, list := range lists {
 		text += fmt.Sprintf("path = '/%d', farm = 'web', deny = [%s] | ", i, list)
 	}
-	c, err := withRoutes(t, strings.TrimSuffix(text, " | "), "", map[string]string{"/a": "192.0.2.1", "/b": "192.0.2.2"})
+	c, err := parseWithRoutes(t, strings.TrimSuffix(text, " | "), "", map[string]string{"/a": "192.0.2.1", "/b": "192.0.2.2"})
 	if err != nil {
 		t.Fatal(err)
 	}

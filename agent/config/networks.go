@@ -55,13 +55,13 @@ func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.P
 		for _, w := range words {
 			x, err := parseNetwork(w)
 			if err != nil {
-				p.Wrong(it.Line, "%s: %v", key, err)
+				p.Errorf(it.Line, "%s: %v", key, err)
 				continue
 			}
 			if isTemplate(it.Text) {
 				x = p.env.widenToInterfaceNetwork(x)
 			} else if odd := p.describeOddNetwork(key, it.Text, x); odd != "" {
-				p.Odd(it.Line, "%s has %s", key, odd)
+				p.Warnf(it.Line, "%s has %s", key, odd)
 			}
 			out, lines = append(out, x), append(lines, it.Line)
 		}

@@ -62,14 +62,14 @@ func (p *parser) readNode(s *section) {
 	switch {
 	case !named:
 		if n.Name = p.env.Hostname; n.Name == "" && !p.Broken {
-			p.Wrong(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
+			p.Errorf(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
 		}
 	case name == "" || len(name) > node.MaxName:
-		p.Wrong(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
+		p.Errorf(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
 			node.MaxName)
 	}
 	if n.Zone, _ = p.readTemplatedString(s, "zone", `"rack1"`); len(n.Zone) > node.MaxZone {
-		p.Wrong(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
+		p.Errorf(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
 			node.MaxZone)
 	}
 	p.readLabels(s.Section("labels"))
@@ -85,19 +85,19 @@ func (p *parser) readObey(s *section) {
 		if word := strings.ToLower(it.Text); slices.Contains([]string{"drain", "undrain", "ban", "unban"}, word) {
 			p.cfg.Node.Obey = append(p.cfg.Node.Obey, word)
 		} else {
-			p.Wrong(it.Line, `node.obey has %q: choose among "drain", "undrain", "ban" and "unban"`, it.Text)
+			p.Errorf(it.Line, `node.obey has %q: choose among "drain", "undrain", "ban" and "unban"`, it.Text)
 		}
 	}
 	switch {
 	case p.cfg.Node.Obey == nil:
 	case p.announceOnly:
-		p.Odd(s.LineOf("obey"),
+		p.Warnf(s.LineOf("obey"),
 			"node.obey has no effect on an announcing agent, which receives no commands: remove it")
 	case !p.gossipTable.Has("keys"):
-		p.Odd(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
+		p.Warnf(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
 			"set gossip.keys on all hosts")
 	case slices.Contains(p.cfg.Node.Obey, "ban") != slices.Contains(p.cfg.Node.Obey, "unban"):
-		p.Odd(s.LineOf("obey"), `node.obey has only one of "ban" and "unban", so this host ignores `+
+		p.Warnf(s.LineOf("obey"), `node.obey has only one of "ban" and "unban", so this host ignores `+
 			"the bans of other hosts: list both")
 	}
 }
@@ -113,11 +113,11 @@ func (p *parser) readNodeAddress(text string) {
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified():
-		p.Wrong(line, "node.address %q has no specific host: "+
+		p.Errorf(line, "node.address %q has no specific host: "+
 			"use the address at which peers reach this host, one of %s", text,
 			formatInterfaces(p.env.Interfaces))
 	case p.isSharedAddress(a):
-		p.Wrong(line,
+		p.Errorf(line,
 			"node.address %v is in addresses.shared, so it can move to another host: use one of %s",
 			a, formatInterfaces(p.env.Interfaces))
 	case !p.env.isLocalAddr(a):
@@ -125,7 +125,7 @@ func (p *parser) readNodeAddress(text string) {
 			"node.address %v is not an address of this host: use one of %s", a,
 			formatInterfaces(p.env.Interfaces))
 	case isLinkLocal(a):
-		p.Wrong(line,
+		p.Errorf(line,
 			"node.address %v is link-local, so other hosts cannot use it: use another address from %s",
 			a, formatInterfaces(p.env.Interfaces))
 	default:
@@ -142,20 +142,20 @@ func (p *parser) readStateDir(s *section) {
 		n.StateDir = defaultStateDir
 		if err := p.env.Writable(n.StateDir); err != nil {
 			n.StateDir = ""
-			p.Odd(s.Line(), "no state_dir: %v: the node ID changes on every start, and commands "+
+			p.Warnf(s.Line(), "no state_dir: %v: the node ID changes on every start, and commands "+
 				"cannot reach the running agent; set [node] state_dir to a writable directory", err)
 		}
 	case !ok:
 	case !path.IsAbs(dir):
-		p.Wrong(s.LineOf("state_dir"), "node.state_dir is %q: use an absolute path", dir)
+		p.Errorf(s.LineOf("state_dir"), "node.state_dir is %q: use an absolute path", dir)
 	case len(dir) > maxStateDirLen:
-		p.Wrong(s.LineOf("state_dir"),
+		p.Errorf(s.LineOf("state_dir"),
 			"node.state_dir has %d bytes: the maximum is %d, so that the control socket's path fits",
 			len(dir), maxStateDirLen)
 	default:
 		n.StateDir = path.Clean(dir)
 		if err := p.env.Writable(n.StateDir + "/."); err != nil { // "/." requires a directory
-			p.Odd(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
+			p.Warnf(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
 				"drain state may be lost on restart; give the agent's user write access, "+
 				"and check that the disk is not full or read-only", dir, err)
 		}
@@ -177,17 +177,17 @@ func (p *parser) readLabels(s *section) {
 		switch line := s.LineOf(key); {
 		case !ok:
 		case key == "" || len(key) > node.MaxLabel:
-			p.Wrong(line, "%s has a label name of %d bytes: use 1 to %d bytes", s.Name(), len(key),
+			p.Errorf(line, "%s has a label name of %d bytes: use 1 to %d bytes", s.Name(), len(key),
 				node.MaxLabel)
 		case !isAlnumOr(key, "._-"):
-			p.Wrong(line,
+			p.Errorf(line,
 				"%s has the label name %q: use only letters, digits, dots, hyphens and underscores",
 				s.Name(), key)
 		case len(value) > node.MaxLabel:
-			p.Wrong(line, "%s has %d bytes: the maximum is %d", s.FullKey(key), len(value),
+			p.Errorf(line, "%s has %d bytes: the maximum is %d", s.FullKey(key), len(value),
 				node.MaxLabel)
 		case !isPrintableWord(value):
-			p.Wrong(line,
+			p.Errorf(line,
 				"%s is %q: remove spaces and control characters, so that a chain can refer to it",
 				s.FullKey(key), value)
 		default:
@@ -196,9 +196,9 @@ func (p *parser) readLabels(s *section) {
 	}
 	switch n := len(s.Keys()); {
 	case n > node.MaxLabels:
-		p.Wrong(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
+		p.Errorf(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
 	case size > node.MaxLabelsSize:
-		p.Wrong(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
+		p.Errorf(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
 			size, node.MaxLabelsSize)
 	}
 }
@@ -218,17 +218,17 @@ func (p *parser) checkNode() {
 	switch {
 	case by == "":
 	case !p.gossipTable.Has("accept"):
-		p.Wrong(line, "gossip.%s requires gossip.accept, or all beats are dropped: %s", by, accept)
+		p.Errorf(line, "gossip.%s requires gossip.accept, or all beats are dropped: %s", by, accept)
 	case p.gossipTable.IsEmptyList("accept"):
-		p.Wrong(p.gossipTable.LineOf("accept"),
+		p.Errorf(p.gossipTable.LineOf("accept"),
 			"gossip.accept is empty, so all beats would be dropped: %s", accept)
 	}
 	switch {
 	case p.nodeTable.Has("address"):
 	case by != "":
-		p.Wrong(line, "gossip.%s requires node.address: %s", by, address)
+		p.Errorf(line, "gossip.%s requires node.address: %s", by, address)
 	case len(p.serveTables) > 0:
-		p.Wrong(p.serveTables[0].Line(), "[[serve]] requires node.address: %s", address)
+		p.Errorf(p.serveTables[0].Line(), "[[serve]] requires node.address: %s", address)
 	}
 }
 
@@ -243,22 +243,22 @@ func (p *parser) warnUnreachableNode() {
 		return l.port == n.Address.Port() && l.acceptsAddr(n.Address.Addr())
 	})
 	if i < 0 {
-		p.Odd(line, "node.address %v has no [[listen]], so requests from peers would fail: "+
+		p.Warnf(line, "node.address %v has no [[listen]], so requests from peers would fail: "+
 			`add [[listen]] address = ":%d"`, n.Address, n.Address.Port())
 		return
 	}
 	l := p.listeners[i].conf
 	switch hasTLS := l.TLS(); {
 	case !l.Peers:
-		p.Odd(line, "node.address %v is [[listen]] %q, which has peers = false and rejects hops "+
+		p.Warnf(line, "node.address %v is [[listen]] %q, which has peers = false and rejects hops "+
 			"from other nodes: remove peers, or point node.address to another listener", n.Address,
 			l.Address)
 	case hasTLS && !n.TLS:
-		p.Odd(line,
+		p.Warnf(line,
 			"node.address %v is [[listen]] %q, which uses TLS: add https:// before the address",
 			n.Address, l.Address)
 	case !hasTLS && n.TLS && !p.listeners[i].section.Has("certificates"):
-		p.Odd(line, "node.address is https://%v, but [[listen]] %q has no certificates: "+
+		p.Warnf(line, "node.address is https://%v, but [[listen]] %q has no certificates: "+
 			"add them, or remove https://", n.Address, l.Address)
 	}
 }

@@ -18,31 +18,31 @@ func (p *parser) warnPatternLikeValues() {
 	for i, r := range p.cfg.Route {
 		s := p.routeTables[i]
 		if hint := pathHint(r.Path); hint != "" {
-			p.Odd(s.LineOf("path"), "route.path %q is matched literally, not as a pattern: %s",
+			p.Warnf(s.LineOf("path"), "route.path %q is matched literally, not as a pattern: %s",
 				r.Path, hint)
 		}
 		if strings.ContainsAny(r.To, "*$") {
-			p.Odd(s.LineOf("to"), "route.to has the path %q, in which * and $ are sent literally: "+
+			p.Warnf(s.LineOf("to"), "route.to has the path %q, in which * and $ are sent literally: "+
 				"remove them; the part of the request path after route.path is appended automatically",
 				r.To)
 		}
 		for _, f := range r.Files {
 			if hint := filesHint(f); hint != "" {
-				p.Odd(s.LineOf("files"), "route.files %q must match a whole file name, "+
+				p.Warnf(s.LineOf("files"), "route.files %q must match a whole file name, "+
 					"and supports only the wildcards *, ? and []: %s", f, hint)
 			}
 		}
 		for _, h := range r.Host {
 			if h == "_" {
-				p.Odd(s.LineOf("host"),
+				p.Warnf(s.LineOf("host"),
 					`route.host "_" is matched literally: omit host to match all hosts`)
 			} else if bare, is := strings.CutPrefix(h, "."); is {
-				p.Odd(s.LineOf("host"), "route.host %q matches no request: use [%q, %q]", h, bare,
+				p.Warnf(s.LineOf("host"), "route.host %q matches no request: use [%q, %q]", h, bare,
 					"*"+h)
 			}
 		}
 		if similar := p.farmDifferingInCase(r.Farm); similar != "" {
-			p.Odd(s.LineOf(farmKey(s)),
+			p.Warnf(s.LineOf(farmKey(s)),
 				"route.%s names farm %q, and farm names are case-sensitive: did you mean %q?",
 				farmKey(s), r.Farm, similar)
 		}

@@ -67,7 +67,7 @@ func decodePEMBlock(kind, body string) *pem.Block {
 
 func (p *parser) warnCorruptPEM(line int, key, file string, text []byte) {
 	if _, at := parsePEMBlocks(text); at > 0 {
-		p.Odd(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
+		p.Warnf(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
 			"copy it again, from -----BEGIN through the -----END line", key, at, file)
 	}
 }

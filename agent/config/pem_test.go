@@ -17,8 +17,8 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// chainOfThree returns a server certificate, its issuer, the root and the server's key, in PEM.
-func chainOfThree() (leaf, issuer, root, key string) {
+// newCertChain returns a server certificate, its issuer, the root and the server's key, in PEM.
+func newCertChain() (leaf, issuer, root, key string) {
 	var last *certtest.Pair
 	next := func(name string) string {
 		_, private, _ := ed25519.GenerateKey(nil)
@@ -30,7 +30,7 @@ func chainOfThree() (leaf, issuer, root, key string) {
 }
 
 func TestCertificateFileVariants(t *testing.T) {
-	leaf, issuer, root, key := chainOfThree()
+	leaf, issuer, root, key := newCertChain()
 	all := leaf + issuer + root + key
 	for _, row := range []struct {
 		name, text, sent string
@@ -47,9 +47,9 @@ func TestCertificateFileVariants(t *testing.T) {
 		{name: "a truncated block is reported", text: leaf + issuer[:100] + root + key, sent: leaf + root, damaged: true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			env := host()
+			env := hostEnv()
 			env.ReadFile = func(string) ([]byte, error) { return []byte(row.text), nil }
-			c := good(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [{ cert = '/both' }]", env)
+			c := mustParse(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [{ cert = '/both' }]", env)
 			want, err := tls.X509KeyPair([]byte(cmp.Or(row.sent, all)), []byte(key))
 			if got := c.Listen[0].Certificates[0].Pair; err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("wrong chain: %d certificates for %v; %v", len(got.Certificate), got.Leaf.Subject, err)

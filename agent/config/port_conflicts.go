@@ -32,7 +32,7 @@ func (c portClaim) conflictsWith(o portClaim) bool {
 func (p *parser) checkPortConflicts() {
 	for _, l := range p.listeners {
 		if file, isUnix := l.conf.UnixPath(); isUnix && p.cfg.Node.StateDir != "" && file == path.Join(p.cfg.Node.StateDir, "control.sock") {
-			p.Wrong(l.section.LineOf("address"),
+			p.Errorf(l.section.LineOf("address"),
 				"listen.address %q is the agent's control socket: use another path", l.text)
 		}
 	}
@@ -49,7 +49,7 @@ func (p *parser) checkPortConflicts() {
 		}
 		for _, o := range others {
 			if c.conflictsWith(o) {
-				p.Wrong(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
+				p.Errorf(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
 					"which conflicts with %s: set %s to another port", key, port, m.Bind.Addr(),
 					protocol, o.owner, key)
 				return
@@ -74,7 +74,7 @@ func (p *parser) checkHTTP3Ports(others []portClaim) (all []portClaim) {
 			c.host = netip.Addr{} // dual-stack
 		}
 		if i := slices.IndexFunc(others, c.conflictsWith); i >= 0 {
-			p.Wrong(l.section.LineOf("http3"), "listen.http3 needs UDP port %d, which conflicts with %s: "+
+			p.Errorf(l.section.LineOf("http3"), "listen.http3 needs UDP port %d, which conflicts with %s: "+
 				"use another port for one of them", l.port, others[i].owner)
 		}
 		all = append(all, c)

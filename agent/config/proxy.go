@@ -98,9 +98,9 @@ func (p *parser) readBufferDir(s *section) string {
 		return ""
 	}
 	if !path.IsAbs(dir) {
-		p.Wrong(s.LineOf(key), "%s is %q: use an absolute path", s.FullKey(key), dir)
+		p.Errorf(s.LineOf(key), "%s is %q: use an absolute path", s.FullKey(key), dir)
 	} else if err := p.env.Writable(path.Join(dir, ".buffer")); err != nil {
-		p.Odd(s.LineOf(key), "%s %q is not writable: %v: give the agent's user write access",
+		p.Warnf(s.LineOf(key), "%s %q is not writable: %v: give the agent's user write access",
 			s.FullKey(key), dir, err)
 	}
 	return dir
@@ -126,11 +126,11 @@ func (p *parser) readClientHeader(s *section) string {
 	switch {
 	case !ok:
 	case name == "" || !isAlnumOr(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
-		p.Wrong(s.LineOf(key),
+		p.Errorf(s.LineOf(key),
 			"%s is %q: use Forwarded or a header that contains only addresses, such as %s",
 			s.FullKey(key), name, example)
 	case !s.Has("trusted_proxies"):
-		p.Odd(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
+		p.Warnf(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
 			"proxy.trusted_proxies", s.FullKey(key))
 	}
 	return name
@@ -147,9 +147,9 @@ func (p *parser) readUpgrade(s *section) []string {
 		name := strings.ToLower(it.Text)
 		switch err := checkProtocol(name); {
 		case err != nil:
-			p.Wrong(it.Line, "proxy.upgrade: %q: %v", it.Text, err)
+			p.Errorf(it.Line, "proxy.upgrade: %q: %v", it.Text, err)
 		case slices.Contains(out, name):
-			p.Wrong(it.Line, "proxy.upgrade has %q twice: remove one", it.Text)
+			p.Errorf(it.Line, "proxy.upgrade has %q twice: remove one", it.Text)
 		default:
 			out = append(out, name)
 		}

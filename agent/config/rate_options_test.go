@@ -23,7 +23,7 @@ func TestRateOptions(t *testing.T) {
 		limited + ", rate_scope = 'all'":                    "route.rate_scope",
 		site + ", rate_by = 'user'":                         "requires route.rate",
 	} {
-		cfg, err := withRoutes(t, routes, "", nil)
+		cfg, err := parseWithRoutes(t, routes, "", nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = strings.Join(cfg.Warnings, "\n")

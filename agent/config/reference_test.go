@@ -30,14 +30,14 @@ address = "10.58.4.1:80"
 // referenceRow is the description of one setting in configuration.md.
 type referenceRow struct{ kind, def string }
 
-// reference returns the rows of the tables in configuration.md and the parser's actual defaults.
-// Both maps are keyed by the full setting name. A TOML table that the page mentions only in a
-// heading has an empty row, and a default that is a zero value is "".
-func reference(t *testing.T) (rows map[string]referenceRow, defaults map[string]string) {
+// loadReference returns the rows of the tables in configuration.md and the parser's actual
+// defaults. Both maps are keyed by the full setting name. A TOML table that the page mentions only
+// in a heading has an empty row, and a default that is a zero value is "".
+func loadReference(t *testing.T) (rows map[string]referenceRow, defaults map[string]string) {
 	t.Helper()
 	top := document.Read("every table", []byte(everyTable), nil)
 	p := &parser{
-		Findings: top.Findings, env: withAnyFile(t, host("10.58.4.1/24")),
+		Findings: top.Findings, env: withAnyFile(t, hostEnv("10.58.4.1/24")),
 		registry: candidacy.Builtin(), cfg: &Config{},
 	}
 	p.parse(top)
@@ -52,7 +52,7 @@ func referenceRows(t *testing.T) map[string]referenceRow {
 	heading := regexp.MustCompile("^#+ `\\[+([\\w.]+)\\]+`$")
 	rows := map[string]referenceRow{}
 	prefix, inSettings := "", false
-	for line := range strings.SplitSeq(page(t, "configuration.md"), "\n") {
+	for line := range strings.SplitSeq(readManualPage(t, "configuration.md"), "\n") {
 		switch m := heading.FindStringSubmatch(line); {
 		case m != nil:
 			prefix = m[1] + "."
@@ -94,7 +94,7 @@ func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 	computed := []string{
 		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.inherit",
 	}
-	rows, defaults := reference(t)
+	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
 		row, listed := rows[name]
 		want := strings.TrimSuffix(defaults[name], ".0")
@@ -117,7 +117,7 @@ func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 }
 
 func TestReferenceListsNoUnknownSetting(t *testing.T) {
-	rows, defaults := reference(t)
+	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		if _, known := defaults[name]; !known {
 			t.Errorf("configuration.md lists %s, which the parser does not know", name)

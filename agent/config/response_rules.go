@@ -48,7 +48,7 @@ func (p *parser) readInterceptErrors(s *section, r *proxy.ResponseRules) {
 		if status := fmt.Sprint(e.Raw); errorPageKey.MatchString(status) {
 			r.InterceptStatuses = append(r.InterceptStatuses, status)
 		} else {
-			p.Wrong(s.LineOf(key), `%s has %s: use statuses from 400 to 599, "4xx" or "5xx"`,
+			p.Errorf(s.LineOf(key), `%s has %s: use statuses from 400 to 599, "4xx" or "5xx"`,
 				s.FullKey(key), e.Describe())
 		}
 	}
@@ -71,12 +71,12 @@ func (p *parser) readErrorPages(s *section) map[string]*proxy.ErrorPage {
 		file, ok := table.String(status, example)
 		switch line := table.LineOf(status); {
 		case !errorPageKey.MatchString(status):
-			p.Wrong(line, "%s has the key %q: use a status from 400 to 599, 4xx or 5xx", table.Name(), status)
+			p.Errorf(line, "%s has the key %q: use a status from 400 to 599, 4xx or 5xx", table.Name(), status)
 		case !ok:
 		case file == "":
 			pages[status] = nil
 		case !path.IsAbs(file):
-			p.Wrong(line, "%s is %q: use the absolute path of a file, such as %s",
+			p.Errorf(line, "%s is %q: use the absolute path of a file, such as %s",
 				table.FullKey(status), file, example)
 		default:
 			if page := p.loadErrorPage(line, table.FullKey(status), file); page != nil {
@@ -126,7 +126,7 @@ func (p *parser) readCodings(s *section) []string {
 	codings := []string{}
 	for _, it := range s.SplitStrings(key, `"gzip"`) {
 		if name := strings.ToLower(it.Text); !slices.Contains(all, name) {
-			p.Wrong(it.Line, `%s has %q: use true, false, or a list of "zstd" and "gzip"`, s.FullKey(key), it.Text)
+			p.Errorf(it.Line, `%s has %q: use true, false, or a list of "zstd" and "gzip"`, s.FullKey(key), it.Text)
 		} else if !slices.Contains(codings, name) {
 			codings = append(codings, name)
 		}
@@ -137,12 +137,12 @@ func (p *parser) readCodings(s *section) []string {
 func (p *parser) readMediaTypes(s *section) (types []string) {
 	const key = "compress_types"
 	if s.IsEmptyList(key) {
-		p.Wrong(s.LineOf(key), "%s is an empty list: set compress = false instead", s.FullKey(key))
+		p.Errorf(s.LineOf(key), "%s is an empty list: set compress = false instead", s.FullKey(key))
 	}
 	for _, it := range s.SplitStrings(key, `"text/*"`) {
 		pattern := strings.ToLower(it.Text)
 		if err := checkMediaTypePattern(pattern); err != nil {
-			p.Wrong(it.Line, "%s has %q: %v", s.FullKey(key), it.Text, err)
+			p.Errorf(it.Line, "%s has %q: %v", s.FullKey(key), it.Text, err)
 		} else {
 			types = append(types, pattern)
 		}
@@ -168,6 +168,6 @@ func (p *parser) readForwardStatus(s *section, f *Farm) {
 			return m.Forwards.Down.URL != nil || m.Forwards.Off.URL != nil
 		})
 	if f.ForwardStatus != 0 && !hasURL {
-		p.Odd(s.LineOf(key), "farm.%s applies only if forward_down or forward_off is a URL: remove it", key)
+		p.Warnf(s.LineOf(key), "farm.%s applies only if forward_down or forward_off is a URL: remove it", key)
 	}
 }

@@ -8,9 +8,9 @@ import (
 )
 
 func TestResponseRuleSettings(t *testing.T) {
-	env, reads := host(), 0
+	env, reads := hostEnv(), 0
 	env.ReadFile = func(string) ([]byte, error) { reads++; return []byte("sorry"), nil }
-	c := good(t, `cluster = "a"
+	c := mustParse(t, `cluster = "a"
 [proxy]
 error_pages = { 5xx = "/a.html", 404 = "" }
 compress = true
@@ -35,7 +35,7 @@ answer = 200`, env)
 }
 
 func TestResponseRuleErrors(t *testing.T) {
-	env := host()
+	env := hostEnv()
 	env.ReadFile = func(file string) ([]byte, error) {
 		if file == "/large" {
 			return make([]byte, 5<<20), nil
@@ -54,7 +54,7 @@ func TestResponseRuleErrors(t *testing.T) {
 		`intercept_errors = "sometimes"`: "true or false",
 		`intercept_errors = [404, 302]`:  "has 302: use statuses from 400 to 599",
 	} {
-		got := found(t, "cluster = \"a\"\n[proxy]\n"+setting, env)
+		got := parseErrors(t, "cluster = \"a\"\n[proxy]\n"+setting, env)
 		if len(got) != 1 || !strings.HasPrefix(got[0], "3:") || !strings.Contains(got[0], want) {
 			t.Errorf("%s: got %q, want %q", setting, got, want)
 		}
@@ -65,7 +65,7 @@ func TestInterceptErrorsTakesStatuses(t *testing.T) {
 	for value, want := range map[string]string{
 		`true`: "true []", `[]`: "false []", `404`: "true [404]", `["5xx", 410, "404"]`: "true [404 410 5xx]",
 	} {
-		r := good(t, "cluster = 'a'\n[proxy]\nintercept_errors = "+value, host()).Proxy.Site().Responses
+		r := mustParse(t, "cluster = 'a'\n[proxy]\nintercept_errors = "+value, hostEnv()).Proxy.Site().Responses
 		if got := fmt.Sprint(*r.InterceptErrors, r.InterceptStatuses); got != want {
 			t.Errorf("%s: got %s, want %s", value, got, want)
 		}

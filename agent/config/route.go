@@ -87,14 +87,14 @@ func (p *parser) readRoute(s *section) {
 	}
 	for _, it := range s.SplitStrings("host", `"www.example.com"`) {
 		if h, err := parseHostPattern(it.Text); err != nil {
-			p.Wrong(it.Line, "route.host is %q: %v", it.Text, err)
+			p.Errorf(it.Line, "route.host is %q: %v", it.Text, err)
 		} else {
 			r.Host = append(r.Host, h)
 		}
 	}
 	for _, key := range []string{"host", "files", "listen"} {
 		if s.IsEmptyList(key) {
-			p.Wrong(s.LineOf(key),
+			p.Errorf(s.LineOf(key),
 				"route.%s is an empty list, which matches no request: omit it to match all requests",
 				key)
 		}
@@ -106,7 +106,7 @@ func (p *parser) readRoute(s *section) {
 	case !ok && !s.Has("path"):
 		s.ReportMissing("path", `"/"`)
 	case ok && err != nil:
-		p.Wrong(s.LineOf("path"), "route.path is %q: %v", text, err)
+		p.Errorf(s.LineOf("path"), "route.path is %q: %v", text, err)
 	case ok:
 		r.Path = text
 		if len(text) > 1 {
@@ -115,7 +115,7 @@ func (p *parser) readRoute(s *section) {
 	}
 	for _, it := range s.Strings("files", `"*.php"`) {
 		if err := checkFilePattern(it.Text); err != nil {
-			p.Wrong(it.Line, "route.files is %q: %v", it.Text, err)
+			p.Errorf(it.Line, "route.files is %q: %v", it.Text, err)
 		} else {
 			r.Files = append(r.Files, it.Text)
 		}
@@ -171,7 +171,7 @@ func (p *parser) checkWhenEmpty() {
 	for i, r := range p.cfg.Route {
 		for _, farm := range r.Farms() {
 			if r.WhenEmpty == "self" && !p.servesFarm(farm) {
-				p.Wrong(p.routeTables[i].LineOf("when_empty"), `route.when_empty is "self", `+
+				p.Errorf(p.routeTables[i].LineOf("when_empty"), `route.when_empty is "self", `+
 					`but this host does not serve %q: use "any" or "503", or add a [[serve]]`, farm)
 			}
 		}
@@ -180,7 +180,7 @@ func (p *parser) checkWhenEmpty() {
 
 func (p *parser) warnRoute(s *section, r Route) {
 	if strings.HasPrefix(r.Path+"/", p.cfg.Status.Path) && r.Path != "" {
-		p.Odd(s.LineOf("path"),
+		p.Warnf(s.LineOf("path"),
 			"route.path %q is below status.path %q and receives no requests: change one of them",
 			r.Path, p.cfg.Status.Path)
 	}
@@ -189,7 +189,7 @@ func (p *parser) warnRoute(s *section, r Route) {
 		if p.Broken || p.mayHaveMembers(farm) {
 			continue
 		}
-		p.Odd(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
+		p.Warnf(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
 			"gossip.send or gossip.peers no other node can serve it: correct the name or add one of these",
 			farmKey(s), farm)
 	}
@@ -231,7 +231,7 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 		r.Farm = p.readFarmName(s, "farm")
 		return g
 	case s.Has("farm"):
-		p.Wrong(s.LineOf("farm"),
+		p.Errorf(s.LineOf("farm"),
 			"route.farm and route.to are both set: remove farm, because the host in to names the farm")
 	}
 	if s.Get("farm"); !ok {
@@ -239,7 +239,7 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 	}
 	g, err := parseRewriteTarget(text, r.usesCaptures(text))
 	if err != nil {
-		p.Wrong(s.LineOf("to"), "route.to is %q: %v", text, err)
+		p.Errorf(s.LineOf("to"), "route.to is %q: %v", text, err)
 		return rewriteTarget{}
 	}
 	r.To, g.table, g.key = g.path, s, "to"
@@ -323,7 +323,7 @@ func (p *parser) resolveRewriteTargets() {
 // farmForTarget returns the farm that g refers to, or "" after recording an error.
 func (p *parser) farmForTarget(g *rewriteTarget) string {
 	reportError := func(problem string) string {
-		p.Wrong(g.table.LineOf(g.key), "%s is %q: %s", g.table.FullKey(g.key), g.text, problem)
+		p.Errorf(g.table.LineOf(g.key), "%s is %q: %s", g.table.FullKey(g.key), g.text, problem)
 		return ""
 	}
 	switch isFarm := g.url == nil || p.mentionsFarm(g.host); {
@@ -348,19 +348,19 @@ func (p *parser) ensureImplicitFarm(g *rewriteTarget) string {
 	line, key := s.LineOf(g.key), s.FullKey(g.key)
 	if i := p.farmPosition(name); i >= 0 {
 		if o := p.cfg.Farm[i].Member[0].URL; o.Scheme != g.scheme {
-			p.Wrong(line, "%s is %q, but another route uses %s:// for the same port: "+
+			p.Errorf(line, "%s is %q, but another route uses %s:// for the same port: "+
 				"use the scheme that the server expects in both", key, g.text, o.Scheme)
 		}
 		return name
 	}
 	if l := p.ownListenerFor(g.url); l != "" && !p.announceOnly {
-		p.Wrong(line,
+		p.Errorf(line,
 			"%s %q points to this agent, which listens on %q: use a farm name or another host",
 			key, g.text, l)
 		return ""
 	}
 	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.hasPort && p.sendsBeats() {
-		p.Odd(line, "%s is %q, and %q is not a farm in %s, so it is treated as a "+
+		p.Warnf(line, "%s is %q, and %q is not a farm in %s, so it is treated as a "+
 			"host: add the port, %q, or, if it is a farm that other nodes serve, "+
 			"add [[farm]] name = %q with a chain", key, g.text, g.host, p.scopeName(), g.url.Host, g.host)
 	}
@@ -391,18 +391,18 @@ func (p *parser) readConditions(s *section, r *Route) {
 	var ok bool
 	r.Name, ok = s.String("name", `"uploads"`)
 	if ok && (r.Name == "" || len(r.Name) > maxRouteNameLen || strings.ContainsFunc(r.Name, func(c rune) bool { return !unicode.IsPrint(c) })) {
-		p.Wrong(s.LineOf("name"),
+		p.Errorf(s.LineOf("name"),
 			`route.name is %q: use 1 to %d bytes of printable text, such as "uploads"`, r.Name,
 			maxRouteNameLen)
 	}
 	if r.When, ok = s.String("when", `'method == "POST"'`); ok {
 		if err := proxy.CheckWhen(r.When); err != nil {
-			p.Wrong(s.LineOf("when"), "route.when: %v", err)
+			p.Errorf(s.LineOf("when"), "route.when: %v", err)
 		}
 	}
 	for _, text := range routeListenValues(s) {
 		if port, err := parsePort(text[strings.LastIndexByte(text, ':')+1:]); err != nil {
-			p.Wrong(s.LineOf("listen"),
+			p.Errorf(s.LineOf("listen"),
 				"route.listen is %q: use the port of a [[listen]], such as 8448, or a list of ports",
 				text)
 		} else if !slices.Contains(r.Listen, port) {
@@ -428,7 +428,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 		r.Redirect = proxy.RedirectHTTPS
 	}
 	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil && (r.Redirect == "" || !r.usesCaptures(r.Redirect)) {
-		p.Wrong(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
+		p.Errorf(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
 	}
 	if v := s.Get("answer"); v != nil {
 		if n, err := strconv.ParseInt(strings.TrimSpace(fmt.Sprint(v.Raw)), 10, 64); err == nil {
@@ -437,11 +437,11 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	}
 	r.Answer = s.Integer("answer", 0, 200, 599)
 	if err := proxy.CheckAnswer(r.Answer, s.Has("redirect")); err != nil {
-		p.Wrong(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
+		p.Errorf(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
 	}
 	if s.Has(farmKey(s)) {
 		if r.ProxyRoute().Responds() {
-			p.Wrong(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
+			p.Errorf(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
 				"which send no request to a member: remove one", farmKey(s))
 		}
 		return false
@@ -454,13 +454,13 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	s.Get("split")
 	for _, key := range balancingKeys {
 		if s.Has(key) && (key != "chain" || r.ProxyRoute().Responds()) {
-			p.Wrong(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
+			p.Errorf(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404"} {
 		if s.Has(key) && r.ProxyRoute().Responds() {
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
 		}
 	}
@@ -483,7 +483,7 @@ func (p *parser) nameRoutes() {
 		}
 		if j, is := named[r.label()]; is && r.Name+p.cfg.Route[j].Name != "" {
 			line := p.routeTables[i].LineOf("name")
-			p.Wrong(line, "the route in %s is also named %q: give each route its own name",
+			p.Errorf(line, "the route in %s is also named %q: give each route its own name",
 				p.Where(p.routeTables[j].Line(), line), r.label())
 		}
 		named[r.label()] = i
@@ -502,7 +502,7 @@ func (p *parser) checkRoutesAgainstListeners() {
 			return l.section.Has("client_ca") && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port))
 		}
 		if r.ClientCert && !slices.ContainsFunc(p.listeners, requestsCert) {
-			p.Wrong(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
+			p.Errorf(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
 				`client certificates: set client_ca = "/etc/backhand/clients.pem" in [[listen]]`)
 		}
 		if r.Redirect == proxy.RedirectHTTPS {
@@ -514,7 +514,7 @@ func (p *parser) checkRoutesAgainstListeners() {
 	for _, l := range p.listeners {
 		p.warnIfNoHTTPS(l.section, "redirect")
 		if l.section.Has("client_ca") && !slices.ContainsFunc(p.cfg.Route, usesClientCert) {
-			p.Odd(l.section.LineOf("client_ca"), "listen.client_ca requests a client certificate "+
+			p.Warnf(l.section.LineOf("client_ca"), "listen.client_ca requests a client certificate "+
 				"but does not require one: set client_cert = true in the routes that require it")
 		}
 	}
@@ -532,11 +532,11 @@ func (p *parser) checkRoutePorts(s *section) {
 		switch {
 		case err != nil:
 		case len(onPort) == 0:
-			p.Wrong(s.LineOf("listen"),
+			p.Errorf(s.LineOf("listen"),
 				"route.listen is %s, but no [[listen]] uses that port: correct it, or add a listener",
 				text)
 		case colon > 0 && text[0] != '*' && (len(onPort) > 1 || onPort[0].text != text):
-			p.Wrong(s.LineOf("listen"), "route.listen is %q, but a route applies to all addresses "+
+			p.Errorf(s.LineOf("listen"), "route.listen is %q, but a route applies to all addresses "+
 				"of a port: use %d, and restrict clients with allow", text, port)
 		}
 	}
@@ -545,7 +545,7 @@ func (p *parser) checkRoutePorts(s *section) {
 // warnIfNoHTTPS warns if key is set but no request can arrive over HTTPS.
 func (p *parser) warnIfNoHTTPS(s *section, key string) {
 	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listeners, listener.mayServeHTTPS) {
-		p.Odd(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
+		p.Warnf(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
 			"[[listen]] with certificates, "+
 			"or add the proxy that terminates TLS to proxy.trusted_proxies", s.FullKey(key))
 	}
@@ -561,7 +561,7 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
 	if strings.HasPrefix(to, "/") && !r.ProxyRoute().IsConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
 		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !p.hasLongerRoute(to, r.Path) {
-		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
+		p.Warnf(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",
 			r.Redirect, r.Path)
 	}
@@ -611,14 +611,14 @@ func (p *parser) readRate(s *section) proxy.Rate {
 	text, ok := s.String("rate", `"10/s"`)
 	if !ok {
 		if s.Has("burst") && !s.Has("rate") {
-			p.Wrong(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
+			p.Errorf(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
 		}
 		return proxy.Rate{}
 	}
 	rate, err := parseRate(text)
 	rate.Burst = burst
 	if err = cmp.Or(err, rate.Check()); err != nil {
-		p.Wrong(s.LineOf("rate"), "route.rate is %q: %v", text, err)
+		p.Errorf(s.LineOf("rate"), "route.rate is %q: %v", text, err)
 	}
 	return rate
 }
@@ -650,7 +650,7 @@ func (p *parser) readUsers(s *section) string {
 		return ""
 	}
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is not an absolute path: "+
+		p.Errorf(line, "%s is not an absolute path: "+
 			"use the path of an htpasswd file, created with 'htpasswd -cB %s NAME'", key, example)
 		return ""
 	}
@@ -660,12 +660,12 @@ func (p *parser) readUsers(s *section) string {
 	p.userFiles[file] = true
 	text, err := p.env.ReadFile(file)
 	if err != nil {
-		p.Wrong(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",
+		p.Errorf(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",
 			key, err)
 		return file
 	}
 	for _, err := range proxy.CheckUsers(text) {
-		p.Wrong(line, "%s %s: %v", key, file, err)
+		p.Errorf(line, "%s %s: %v", key, file, err)
 	}
 	return file
 }
@@ -679,7 +679,7 @@ func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 	var set, added []proxy.Field
 	table := s.Section(key)
 	for _, written := range table.Keys() {
-		reportError := func(problem any) { p.Wrong(table.LineOf(written), "%s %q: %v", table.Name(), written, problem) }
+		reportError := func(problem any) { p.Errorf(table.LineOf(written), "%s %q: %v", table.Name(), written, problem) }
 		name, add := strings.CutPrefix(strings.TrimSpace(written), "+")
 		name = strings.TrimSpace(name)
 		for i, value := range headerValues(table, written) {

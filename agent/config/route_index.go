@@ -60,7 +60,7 @@ func (p *parser) checkDuplicateRoutes() {
 		}
 		if earliest < i && r.Path != "" {
 			line := p.routeTables[i].LineOf("path")
-			p.Wrong(line, "route.path %q duplicates %s for the same "+
+			p.Errorf(line, "route.path %q duplicates %s for the same "+
 				"host and files: change or remove one of the routes", r.Path,
 				p.Where(p.routeTables[earliest].LineOf("path"), line))
 		}

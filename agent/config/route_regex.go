@@ -10,7 +10,7 @@ func (p *parser) readRegex(s *section, r *Route) {
 	read := func(key, example string) string {
 		text, ok := s.String(key, example)
 		if ok && text == "" {
-			p.Wrong(s.LineOf(key), "route.%s is empty: use a regular expression such as %s, or remove it",
+			p.Errorf(s.LineOf(key), "route.%s is empty: use a regular expression such as %s, or remove it",
 				key, example)
 		}
 		return text
@@ -26,9 +26,9 @@ func (r *Route) usesCaptures(target string) bool {
 // checkRegex validates the route's regular expressions and a target that uses them.
 func (p *parser) checkRegex(s *section, r *Route) {
 	if key, err := r.ProxyRoute().CheckRegex(); err != nil {
-		p.Wrong(s.LineOf(key), "route.%s: %v", key, err)
+		p.Errorf(s.LineOf(key), "route.%s: %v", key, err)
 	} else if problem := r.unmatchablePathRegex(); problem != "" {
-		p.Odd(s.LineOf("path_regex"), "route.path_regex probably never matches: %s", problem)
+		p.Warnf(s.LineOf("path_regex"), "route.path_regex probably never matches: %s", problem)
 	}
 }
 

@@ -139,7 +139,7 @@ func TestRewriteTargets(t *testing.T) {
 		{"an IPv6 address", "http://[fd00::1]/x", "[fd00::1]:80", "http://[fd00::1]:80", "/x"},
 		{"a host that is too long for a farm name", "http://" + long + "/x", "internal-web-1234567890~2ad6802d", "http://" + long + ":80", "/x"},
 	} {
-		c := good(t, `cluster = 'web'
+		c := mustParse(t, `cluster = 'web'
 [node]
 address = '10.58.4.1:80'
 [[farm]]
@@ -160,7 +160,7 @@ farm = 'routed.to'
 [[route]]
 path = '/again'
 to = '`+row.to+`'
-`, host("10.58.4.1/24"))
+`, hostEnv("10.58.4.1/24"))
 		r, hosts := c.Route[0], c.Farm[2:]
 		if r.Farm != row.farm || r.To != row.route || c.Route[2].Farm != row.farm {
 			t.Errorf("%s: %s leads to farm %q, path %q, and again to %q; want %q and %q", row.what, row.to, r.Farm, r.To, c.Route[2].Farm,
@@ -187,7 +187,7 @@ to = '`+row.to+`'
 			t.Errorf("%s: chain (-default +got):\n%s", row.what, d)
 		}
 	}
-	if r := good(t, "cluster = 'web'\n[[route]]\npath = '/app'\nfarm = 'web'\n", host()).Route[0]; r.To != "" {
+	if r := mustParse(t, "cluster = 'web'\n[[route]]\npath = '/app'\nfarm = 'web'\n", hostEnv()).Route[0]; r.To != "" {
 		t.Errorf("a route without a rewrite has To = %q, want it empty", r.To)
 	}
 }
@@ -206,7 +206,7 @@ func TestAmbiguousRewriteHost(t *testing.T) {
 		{"an address", head + "[[route]]\npath = '/'\nto = 'http://10.58.4.30/'\n", false},
 		{"a name with a dot on a standalone agent", "cluster = 'web'\n[[route]]\npath = '/'\nto = 'http://app.example/'\n", false},
 	} {
-		warnings := good(t, row.text, host("10.58.4.1/24")).Warnings
+		warnings := mustParse(t, row.text, hostEnv("10.58.4.1/24")).Warnings
 		got := strings.Contains(strings.Join(warnings, "\n"),
 			`"app.example" is not a farm in this file, so it is treated as a host: `+
 				`add the port, "app.example:80"`)

@@ -10,11 +10,11 @@ import (
 	"backhand/candidacy"
 )
 
-// withRoute parses a configuration whose first [[route]] table has the given settings, starting on
-// line 3.
-func withRoute(t *testing.T, text string, opts ...Option) (*Config, error) {
+// parseWithRoute parses a configuration whose first [[route]] table has the given settings,
+// starting on line 3.
+func parseWithRoute(t *testing.T, text string, opts ...Option) (*Config, error) {
 	text = "cluster = 'c'\n[[route]]\n" + text + "\n[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://10.58.4.9' }]\n[[listen]]\naddress = ':80'\n"
-	return Parse("f", []byte(text), withAnyFile(t, host("10.58.4.1/24")), candidacy.Builtin(), opts...)
+	return Parse("f", []byte(text), withAnyFile(t, hostEnv("10.58.4.1/24")), candidacy.Builtin(), opts...)
 }
 
 const tlsListener = "\n[[listen]]\naddress = ':8443'\ncertificates = [{ cert = '/a.pem', key = '/a.key' }]\n"
@@ -40,7 +40,7 @@ func TestRuleSyntaxVariants(t *testing.T) {
 		"answer = 403" + tlsListener + "min_tls = 1.3":       "TLS 304 at 8443",
 		"answer = 403" + tlsListener + "min_tls = 'TLSv1.3'": "TLS 304 at 8443",
 	} {
-		c, err := withRoute(t, text)
+		c, err := parseWithRoute(t, text)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 		} else if got := fmt.Sprintf("%+v TLS %x at %d", c.Route[0], c.Listen[0].MinTLS, c.HTTPSPort); !strings.Contains(got, want) {
@@ -97,7 +97,7 @@ func TestRuleErrorsAndWarnings(t *testing.T) {
 		{"path = '/a'\nallow = []" + next + "path = '/a/b'", "warning: f:4: route.allow does not apply to GET http://example.com/a/b"},
 		{"path = '/a'\nmax_body = 0" + next + "host = 'a.test'", "warning: f:4: route.max_body does not apply"},
 	} {
-		c, err := withRoute(t, tc[0])
+		c, err := parseWithRoute(t, tc[0])
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = "warning: " + strings.Join(c.Warnings, "\n")
@@ -115,7 +115,7 @@ func TestResponseRuleBesideVirtualHostWarns(t *testing.T) {
 	}
 	const virtualHost = "\n[[route]]\nfarm = 'web'\nhost = 'a.test'"
 	for _, key := range responseRuleKeys {
-		c, err := withRoute(t, "path = '/a'\n"+key+" = "+values[key]+virtualHost)
+		c, err := parseWithRoute(t, "path = '/a'\n"+key+" = "+values[key]+virtualHost)
 		if err != nil {
 			t.Errorf("%s: %v", key, err)
 		} else if want := "route." + key + " does not apply"; !strings.Contains(fmt.Sprint(c.Warnings), want) {
@@ -123,13 +123,13 @@ func TestResponseRuleBesideVirtualHostWarns(t *testing.T) {
 		}
 	}
 	// An empty error_pages table is valid, although it has no effect.
-	if _, err := withRoute(t, "path = '/a'\nerror_pages = {}"+virtualHost); err != nil {
+	if _, err := parseWithRoute(t, "path = '/a'\nerror_pages = {}"+virtualHost); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestAgentStartsWithoutUsersFile(t *testing.T) {
-	if c, err := withRoute(t, "users = '/a.pem'\nallow = []", Lenient()); err != nil || c.Route[0].Users == "" || c.Route[0].Allow == nil {
+	if c, err := parseWithRoute(t, "users = '/a.pem'\nallow = []", Lenient()); err != nil || c.Route[0].Users == "" || c.Route[0].Allow == nil {
 		t.Errorf("the agent would not start, or the route is unprotected: %v", err)
 	}
 }
@@ -141,7 +141,7 @@ func TestFrontExamplesLoadUnmodified(t *testing.T) {
 	}
 	for _, file := range files {
 		text, _ := os.ReadFile(file)
-		c, err := Parse(file, text, withAnyFile(t, host("10.58.4.1/24")), candidacy.Builtin(), ForRun())
+		c, err := Parse(file, text, withAnyFile(t, hostEnv("10.58.4.1/24")), candidacy.Builtin(), ForRun())
 		if err != nil {
 			t.Error(err)
 		} else if all := strings.Join(c.Warnings, "\n"); strings.Contains(all, "route") {
@@ -160,7 +160,7 @@ func FuzzRate(f *testing.F) {
 }
 
 func TestAgentStartsWithoutClientCA(t *testing.T) {
-	env := withAnyFile(t, host("10.58.4.1/24"))
+	env := withAnyFile(t, hostEnv("10.58.4.1/24"))
 	read := env.ReadFile
 	env.ReadFile = func(file string) ([]byte, error) {
 		if file == "/lost.pem" {

@@ -39,7 +39,7 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 		if kind.createCommand != "" {
 			example = fmt.Sprintf("the %s file created by '%s %s'", kind.noun, kind.createCommand, kind.examplePath)
 		}
-		p.Wrong(line, "%s is not an absolute path: "+
+		p.Errorf(line, "%s is not an absolute path: "+
 			"use the path of %s; never put the %s itself in the configuration file", name, example,
 			kind.noun)
 		return ""
@@ -57,7 +57,7 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 		if errs, isList := errors.AsType[*Errors](err); isList {
 			p.otherFileErrors = append(p.otherFileErrors, *errs...)
 		} else if err != nil {
-			p.Wrong(line, "%s: %v", name, err)
+			p.Errorf(line, "%s: %v", name, err)
 		}
 		ok = ok && err == nil
 	}
@@ -66,7 +66,7 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 	}
 	// Gossip keys are base64, and their parser strips quotes.
 	if n, decoration := findSecretDecoration(text); n > 0 && kind != gossipKeyFile {
-		p.Odd(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
+		p.Warnf(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
 			"keep only the %s, unless all its users include that text too", name, n, file,
 			fmt.Sprintf(decoration, kind.noun), kind.noun)
 	}

@@ -52,7 +52,7 @@ func (p *parser) readServe(s *section) {
 	v.Workers = s.Integer("workers", 0, 1, maxWorkers)
 	var ok bool
 	if v.Check, ok = s.String("check", `"/health"`); ok && !isRequestTarget(v.Check) {
-		p.Wrong(s.LineOf("check"),
+		p.Errorf(s.LineOf("check"),
 			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}
 	v.CheckHost = readCheckHost(s)
@@ -64,7 +64,7 @@ func (p *parser) readServe(s *section) {
 	v.OverloadProtection = s.BoolOr("overload_protection", !s.Has("connections"))
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
-		p.Wrong(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
+		p.Errorf(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
 	}
 	if i := slices.IndexFunc(p.cfg.Serve, func(o Serve) bool { return o.Default }); v.Default && i < len(p.cfg.Serve)-1 {
 		p.ReportDuplicate(s.LineOf("default"), p.serveTables[i].LineOf("default"),
@@ -86,7 +86,7 @@ func (p *parser) checkProxyLoops() {
 	}
 	for i, s := range p.cfg.Serve {
 		if l := p.ownListenerFor(s.Origin); l != "" {
-			p.Wrong(p.serveTables[i].LineOf("origin"), "serve.origin %v points to this agent, which "+
+			p.Errorf(p.serveTables[i].LineOf("origin"), "serve.origin %v points to this agent, which "+
 				"listens on %q: use the web server's address, and run the web server on another port",
 				s.Origin, l)
 		}
@@ -94,7 +94,7 @@ func (p *parser) checkProxyLoops() {
 	for i, f := range p.cfg.Farm {
 		for j, m := range f.Member {
 			if l := p.ownListenerFor(m.URL); l != "" {
-				p.Wrong(p.memberTables[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
+				p.Errorf(p.memberTables[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
 					"which listens on %q: use a [[serve]] for this host's web server", m.URL, l)
 			}
 		}
@@ -113,7 +113,7 @@ func (p *parser) warnCapacity() {
 		if a, err := netip.ParseAddr(s.Origin.Hostname()); err == nil && !p.env.isLocalAddr(a.Unmap()) {
 			continue // the origin is on another host
 		}
-		p.Odd(p.serveTables[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
+		p.Warnf(p.serveTables[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
 			"CPU count of %v: capacity is the number of concurrent requests that the origin "+
 			"handles at full speed, not its number of workers; in simulation, a capacity of 150 "+
 			"on 4 cores doubled the mean response time. Remove capacity and set workers = %.0f, "+

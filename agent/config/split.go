@@ -14,23 +14,23 @@ const exampleSplit = "{ web = 95, canary = 5 }"
 // readSplit reads route.split and, with it, a route.to that is only a path.
 func (p *parser) readSplit(s *section, r *Route) {
 	if s.Get("farm"); s.Has("farm") {
-		p.Wrong(s.LineOf("farm"),
+		p.Errorf(s.LineOf("farm"),
 			"route.farm and route.split are both set: remove farm, because split names the farms")
 	}
 	if text, ok := s.String("to", `"/app/"`); ok && !strings.HasPrefix(text, "/") {
-		p.Wrong(s.LineOf("to"), `route.to is %q, but route.split names the farms: `+
+		p.Errorf(s.LineOf("to"), `route.to is %q, but route.split names the farms: `+
 			`use only a path, such as "/app/"`, text)
 	} else if ok {
 		target, err := parseRewriteTarget("http://farm"+text, r.usesCaptures(text))
 		if r.To = target.path; err != nil {
-			p.Wrong(s.LineOf("to"), "route.to is %q: %v", text, err)
+			p.Errorf(s.LineOf("to"), "route.to is %q: %v", text, err)
 		}
 	}
 	if r.Split = p.readShares(s); r.Split != nil {
 		r.Farm = r.Split.Farms()[0]
 	}
 	if n := len(r.label()); n > maxSplitLabelLen-len(" when#1000000") {
-		p.Wrong(s.LineOf("split"), "the default name of this route has %d bytes, which is too long "+
+		p.Errorf(s.LineOf("split"), "the default name of this route has %d bytes, which is too long "+
 			`for 'backhand split': add a name, such as name = "shop"`, n)
 	}
 }
@@ -48,7 +48,7 @@ func (p *parser) readShares(s *section) proxy.Split {
 	table, shares, isValid := s.Section("split"), proxy.Split{}, true
 	for _, farm := range table.Keys() {
 		if shares[farm] = table.Integer(farm, -1, 0, 100); !isFarmName(farm) {
-			p.Wrong(table.LineOf(farm), "route.split has the farm %q: "+
+			p.Errorf(table.LineOf(farm), "route.split has the farm %q: "+
 				"use only letters, digits, dots, hyphens and underscores", farm)
 		}
 		isValid = isValid && shares[farm] >= 0 && isFarmName(farm)
@@ -57,7 +57,7 @@ func (p *parser) readShares(s *section) proxy.Split {
 		return nil
 	}
 	if err := shares.Check(); err != nil {
-		p.Wrong(s.LineOf("split"), "route.split: %v, such as %s", err, exampleSplit)
+		p.Errorf(s.LineOf("split"), "route.split: %v, such as %s", err, exampleSplit)
 		return nil
 	}
 	return shares

@@ -32,7 +32,7 @@ func TestSplitSetting(t *testing.T) {
 		for _, farm := range []string{"web", "canary"} {
 			text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = \"http://%[1]s.test\" }]\n", farm)
 		}
-		cfg, err := Parse("f", []byte(text+"[[route]]\npath = \"/\"\n"+settings), host("10.58.4.1/24"), candidacy.Builtin())
+		cfg, err := Parse("f", []byte(text+"[[route]]\npath = \"/\"\n"+settings), hostEnv("10.58.4.1/24"), candidacy.Builtin())
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%v %q %v", cfg.Route[0].Split, cfg.Route[0].To, cfg.Warnings)

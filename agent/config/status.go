@@ -23,12 +23,12 @@ func (p *parser) readStatus(s *section) {
 		st.Path = text
 		switch {
 		case !strings.HasPrefix(text, "/") || !strings.HasSuffix(text, "/") || len(text) < 3:
-			p.Wrong(s.LineOf("path"),
+			p.Errorf(s.LineOf("path"),
 				"status.path is %q: use a path that begins and ends with /, such as %q", text,
 				defaultStatusPath)
 		default:
 			if err := checkPath(text); err != nil {
-				p.Wrong(s.LineOf("path"), "status.path is %q: %v", text, err)
+				p.Errorf(s.LineOf("path"), "status.path is %q: %v", text, err)
 			}
 		}
 	}

@@ -21,7 +21,7 @@ const secretToken = "s3cr3t-0123456789abcdef"
 
 // withTokenFile returns an Env that has the token file /t, with the given contents and permissions.
 func withTokenFile(text string, mode fs.FileMode) Env {
-	e := host("10.58.4.1/24")
+	e := hostEnv("10.58.4.1/24")
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		if file != "/t" {
 			return nil, 0, &fs.PathError{Op: "open", Path: file, Err: syscall.ENOENT}
@@ -35,12 +35,12 @@ func token(name, text string, parts ...string) Token {
 	return Token{Name: name, Hash: sha256.Sum256([]byte(text)), Parts: parts}
 }
 
-const tokenHead = "cluster = 'web'\n[athena]\nlisten = ':4446'\nallow = ['10.58.4.0/24']\n"
+const tokenBaseConfig = "cluster = 'web'\n[athena]\nlisten = ':4446'\nallow = ['10.58.4.0/24']\n"
 
 func TestTokenFile(t *testing.T) {
 	text := "# who may what\r\n\r\n  deploy\t" + secretToken + "   update,status\r\n" +
 		"watch x" + secretToken + " status\nboss y" + secretToken + " all\ndeploy z" + secretToken + " mirror,mirror,balance"
-	got := good(t, tokenHead+"token_file = '/t'", withTokenFile(text, 0o640)).Athena
+	got := mustParse(t, tokenBaseConfig+"token_file = '/t'", withTokenFile(text, 0o640)).Athena
 	want := []Token{
 		token("deploy", secretToken, "status", "update"),
 		token("watch", "x"+secretToken, "status"),
@@ -122,7 +122,7 @@ func TestTokenErrors(t *testing.T) {
 		{"the maximum number of tokens", "'/t'", manyTokens(64), 0o640, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			text := tokenHead + "token_file = " + row.key
+			text := tokenBaseConfig + "token_file = " + row.key
 			_, err := Parse("f", []byte(text), withTokenFile(row.text, row.mode), candidacy.Builtin())
 			var got []string
 			if err != nil {
@@ -149,7 +149,7 @@ func manyTokens(n int) string {
 func TestTokensSuppressOpenAccessWarning(t *testing.T) {
 	text := "cluster = 'web'\n[athena]\nlisten = ':4446'\nallow = ['0.0.0.0/0']\nallow_mirror = []\ntoken_file = '/t'"
 	for tokens, want := range map[string]int{"a " + secretToken + " update": 0, "a " + secretToken + " status": 1} {
-		c := good(t, text, withTokenFile(tokens, 0o600))
+		c := mustParse(t, text, withTokenFile(tokens, 0o600))
 		warned := 0
 		for _, w := range c.Warnings {
 			if strings.Contains(w, "allows all addresses") {
@@ -225,7 +225,7 @@ listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got, err := athenaURL("f", row.text, host("10.58.4.1/24"))
+			got, err := athenaURL("f", row.text, hostEnv("10.58.4.1/24"))
 			if err != nil {
 				got = "error: " + err.Error()
 			}

@@ -41,11 +41,11 @@ func (p *parser) readTracing(s *section) {
 	var err error
 	if t.Endpoint, err = parseTracingEndpoint(endpoint); err != nil {
 		// The value is not shown, because it may contain credentials.
-		p.Wrong(s.LineOf("endpoint"), "%s %v", source, err)
+		p.Errorf(s.LineOf("endpoint"), "%s %v", source, err)
 	}
 	protocol := cmp.Or(p.getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), p.getenv("OTEL_EXPORTER_OTLP_PROTOCOL"))
 	if protocol == "grpc" && !hasEndpoint {
-		p.Odd(s.Line(), "the OTEL_EXPORTER_OTLP variables select gRPC, but traces are sent over "+
+		p.Warnf(s.Line(), "the OTEL_EXPORTER_OTLP variables select gRPC, but traces are sent over "+
 			"HTTP: set tracing.endpoint to the collector's HTTP port, usually 4318")
 	}
 	if !s.Has("sample_ratio") {
@@ -53,7 +53,7 @@ func (p *parser) readTracing(s *section) {
 	}
 	if strings.EqualFold(p.getenv("OTEL_SDK_DISABLED"), "true") ||
 		p.getenv("OTEL_TRACES_EXPORTER") == "none" {
-		p.Odd(s.Line(), "[tracing] has no effect, because OTEL_SDK_DISABLED or "+
+		p.Warnf(s.Line(), "[tracing] has no effect, because OTEL_SDK_DISABLED or "+
 			"OTEL_TRACES_EXPORTER turns it off: remove the variable or the table")
 		return
 	}
@@ -131,11 +131,11 @@ func (p *parser) applySamplerVariables(s *section, t *Tracing) {
 	case "traceidratio":
 		var ok bool
 		if t.SampleRatio, ok = parseRatio(cmp.Or(p.getenv("OTEL_TRACES_SAMPLER_ARG"), "1")); !ok {
-			p.Odd(s.Line(), "OTEL_TRACES_SAMPLER_ARG is not a number from 0 to 1, "+
+			p.Warnf(s.Line(), "OTEL_TRACES_SAMPLER_ARG is not a number from 0 to 1, "+
 				"so all requests are sampled: fix it, or set tracing.sample_ratio")
 		}
 	default:
-		p.Odd(s.Line(), "OTEL_TRACES_SAMPLER is %q, which is not supported, "+
+		p.Warnf(s.Line(), "OTEL_TRACES_SAMPLER is %q, which is not supported, "+
 			"so all requests are sampled: set tracing.sample_ratio", name)
 		return
 	}

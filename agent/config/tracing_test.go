@@ -8,7 +8,7 @@ import (
 // hostWithVariables returns a simulated host with the given environment variables. The list has the
 // form "NAME=value NAME=value", and OTEL_ is prepended to each name.
 func hostWithVariables(list string) Env {
-	env := host()
+	env := hostEnv()
 	env.LookupEnv = func(name string) (string, bool) {
 		for entry := range strings.FieldsSeq(list) {
 			if value, ok := strings.CutPrefix("OTEL_"+entry, name+"="); ok {
@@ -47,7 +47,7 @@ func TestTracing(t *testing.T) {
 		{"[tracing]", "SDK_DISABLED=true", Tracing{}, true},
 		{"[tracing]", "TRACES_EXPORTER=none", Tracing{}, true},
 	} {
-		c := good(t, "cluster = 'web'\n"+tc.text, hostWithVariables(tc.variables))
+		c := mustParse(t, "cluster = 'web'\n"+tc.text, hostWithVariables(tc.variables))
 		if c.Tracing != tc.want || len(c.Warnings) > 0 != tc.warns {
 			t.Errorf("%q with %q: got %+v and %q, want %+v", tc.text, tc.variables, c.Tracing, c.Warnings, tc.want)
 		}
@@ -65,7 +65,7 @@ func TestTracingErrors(t *testing.T) {
 		{"sample_ratio = nan", "", "from 0 to 1"},
 		{"sample_ratio = [1]", "", "from 0 to 1"},
 	} {
-		got := strings.Join(found(t, "cluster = 'web'\n[tracing]\n"+tc.text, hostWithVariables(tc.variables)), "\n")
+		got := strings.Join(parseErrors(t, "cluster = 'web'\n[tracing]\n"+tc.text, hostWithVariables(tc.variables)), "\n")
 		if !strings.Contains(got, tc.want) || strings.Contains(got, "secret") {
 			t.Errorf("%q: got %q, want %q and no credentials", tc.text, got, tc.want)
 		}

@@ -67,11 +67,11 @@ func socketURL(s *section, key, scheme, socket string, schemes []string) *url.UR
 		err = cmp.Or(checkSocketPath(file), checkUpstreamPath(sent), err)
 	}
 	if err != nil {
-		s.Wrong(s.LineOf(key), "%s is %q: %v", s.FullKey(key), unixPrefix+socket, err)
+		s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), unixPrefix+socket, err)
 		return nil
 	}
 	if strings.Contains(file, "fpm") {
-		s.Odd(s.LineOf(key), "%s %q looks like a php-fpm socket, which serves FastCGI, not HTTP: "+
+		s.Warnf(s.LineOf(key), "%s %q looks like a php-fpm socket, which serves FastCGI, not HTTP: "+
 			"use the address of the web server in front of it", s.FullKey(key), file)
 	}
 	u.Scheme, u.RawQuery = scheme, query

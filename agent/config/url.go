@@ -19,7 +19,7 @@ func readServerURL(s *section, key string) *url.URL {
 		return nil
 	}
 	if u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.ForceQuery {
-		s.Wrong(s.LineOf(key),
+		s.Errorf(s.LineOf(key),
 			"%s is %q: remove everything after the port; the request's own path is used", s.FullKey(key),
 			u)
 		return nil
@@ -35,7 +35,7 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 	case u == nil:
 		return nil
 	case u.RawQuery != "" || u.ForceQuery:
-		s.Wrong(s.LineOf(key), "%s is %q: remove the query string; the request's own query is used",
+		s.Errorf(s.LineOf(key), "%s is %q: remove the query string; the request's own query is used",
 			s.FullKey(key), u)
 		return nil
 	}
@@ -50,7 +50,7 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 	}
 	path := rest[n:] // as written; u has already escaped invalid characters
 	if err := checkUpstreamPath(path); err != nil {
-		s.Wrong(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
+		s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
 		return nil
 	}
 	if strings.HasSuffix(path, "/") {
@@ -75,11 +75,11 @@ func readURL(s *section, key, example string, schemes ...string) *url.URL {
 	if u != nil {
 		switch _, err := netip.ParseAddr(u.Hostname()); {
 		case withScheme(text) != text && (u.Port() == "443" || u.Port() == "8443"):
-			s.Wrong(s.LineOf(key),
+			s.Errorf(s.LineOf(key),
 				"%s is %q, and that port is commonly used for TLS: add https:// or http:// before it",
 				s.FullKey(key), text)
 		case err != nil && strings.Trim(u.Hostname(), "0123456789.") == "":
-			s.Odd(s.LineOf(key), "%s is %q, whose host is not a valid IP address and would be "+
+			s.Warnf(s.LineOf(key), "%s is %q, whose host is not a valid IP address and would be "+
 				"looked up in DNS: "+
 				"use four numbers from 0 to 255 without leading zeros, and a colon before the port",
 				s.FullKey(key), text)
@@ -122,12 +122,12 @@ func parseURL(s *section, key, text, example string, schemes ...string) *url.URL
 		if u != nil && u.User != nil {
 			text = u.Redacted()
 		}
-		s.Wrong(s.LineOf(key), "%s is %q, %s", s.FullKey(key), text, reason)
+		s.Errorf(s.LineOf(key), "%s is %q, %s", s.FullKey(key), text, reason)
 		return nil
 	}
 	if port := u.Port(); port != "" {
 		if _, err := parsePort(port); err != nil {
-			s.Wrong(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
+			s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
 			return nil
 		}
 	}

@@ -273,7 +273,7 @@ farm = 'a'`,
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c := good(t, row.text, withKeys(host("10.58.4.1/24")), WithAdvice())
+			c := mustParse(t, row.text, withKeys(hostEnv("10.58.4.1/24")), WithAdvice())
 			var got []string
 			for _, w := range c.Warnings {
 				got = append(got, strings.TrimPrefix(w, "f:"))
@@ -288,7 +288,7 @@ farm = 'a'`,
 // The warning that a chain may send all requests to one member appears only when advice is
 // requested. It is not needed at startup, because a running agent can measure the problem.
 func TestHerdWarningRequiresAdvice(t *testing.T) {
-	c := good(t, `cluster = "web"
+	c := mustParse(t, `cluster = "web"
 node.address = "127.0.0.1:80"
 gossip.send = ["239.255.221.20:4445"]
 gossip.accept = ["10.58.4.0/24"]
@@ -297,7 +297,7 @@ path = "/"
 farm = "web"
 chain = ["byAge 6", "byStat load1"]
 [[listen]]
-address = "127.0.0.1:80"`, host(), ForRun())
+address = "127.0.0.1:80"`, hostEnv(), ForRun())
 	if len(c.Warnings) > 0 {
 		t.Errorf("unexpected warnings: %q", c.Warnings)
 	}
@@ -306,23 +306,23 @@ address = "127.0.0.1:80"`, host(), ForRun())
 // The warning about a high capacity appears only when advice is requested. Such a value is correct
 // on many hosts, so the agent must not warn about it at every start.
 func TestCapacityWarningRequiresAdvice(t *testing.T) {
-	c := good(t, `cluster = "web"
+	c := mustParse(t, `cluster = "web"
 node.address = "127.0.0.1:80"
 [[serve]]
 farm = "a"
 origin = "http://127.0.0.1:8080"
 capacity = 1000
 [[listen]]
-address = "127.0.0.1:80"`, host(), ForRun())
+address = "127.0.0.1:80"`, hostEnv(), ForRun())
 	if len(c.Warnings) > 0 {
 		t.Errorf("unexpected warnings: %q", c.Warnings)
 	}
 }
 
 func TestStateDirFallback(t *testing.T) {
-	env := host()
+	env := hostEnv()
 	env.Writable = func(string) error { return errors.New("nowhere") }
-	c := good(t, `cluster = 'web'
+	c := mustParse(t, `cluster = 'web'
 [node]
 `, env)
 	if c.Node.StateDir != "" || len(c.Warnings) != 1 || !strings.HasPrefix(c.Warnings[0], "f:2: no state_dir: nowhere: ") {
@@ -331,14 +331,14 @@ func TestStateDirFallback(t *testing.T) {
 }
 
 func TestTemplates(t *testing.T) {
-	env := host("10.58.4.1/24", "10.58.5.1/24", "fd00::1/64")
+	env := hostEnv("10.58.4.1/24", "10.58.5.1/24", "fd00::1/64")
 	text := `cluster = 'web'
 [node]
 address = 'https://{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address" }}:443'
 [gossip]
 accept = ['{{ GetAllInterfaces | exclude "name" "lo" | join "string" " " }}', '{{ GetInterfaceIP "eth1" }}']
 `
-	c := good(t, text, env)
+	c := mustParse(t, text, env)
 	if !c.Node.TLS || c.Node.Address.String() != "10.58.4.1:443" {
 		t.Errorf("got node %+v, want TLS on 10.58.4.1:443", c.Node)
 	}
@@ -350,7 +350,7 @@ accept = ['{{ GetAllInterfaces | exclude "name" "lo" | join "string" " " }}', '{
 		t.Errorf(`accept (-want +got):
 %s`, d)
 	}
-	c = good(t, `cluster = 'web'
+	c = mustParse(t, `cluster = 'web'
 node.address = '[{{ GetAllInterfaces | include "type" "IPv6" | attr "address" }}]:80'`, env)
 	if c.Node.Address.String() != "[fd00::1]:80" {
 		t.Errorf("node.address = %v, want [fd00::1]:80", c.Node.Address)

@@ -15,8 +15,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The running helper starts a demo cluster that generates no traffic and runs until the test ends.
-func running(t *testing.T) *cluster {
+// startIdleCluster starts a demo cluster that generates no traffic and runs until the test ends.
+func startIdleCluster(t *testing.T) *cluster {
 	c := &cluster{opt: Options{Out: io.Discard, Log: slog.New(slog.DiscardHandler), Version: "test"}, dir: t.TempDir()}
 	c.ports = reservePorts(t)
 	t.Cleanup(c.stopOrigins)
@@ -50,9 +50,9 @@ func fetch(url string) (string, error) {
 	return string(body), err
 }
 
-// The chosen helper sends ten proxied requests and ten balance queries. It returns how many of the
+// countChoices sends ten proxied requests and ten balance queries. It returns how many of the
 // requests each server handled, and how many of the queries returned each server.
-func (c *cluster) chosen() (servers, asked map[string]int, err error) {
+func (c *cluster) countChoices() (servers, asked map[string]int, err error) {
 	servers, asked = map[string]int{}, map[string]int{}
 	balance := c.athenaURL(len(demoNodes)-1) + "/balance?" + reportsFarm
 	for range 10 {
@@ -77,11 +77,12 @@ func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	return servers, asked, nil
 }
 
-// goesTo waits until both proxied requests and balance queries go to exactly the given servers.
-func (c *cluster) goesTo(t *testing.T, want ...string) {
+// waitForServers waits until both proxied requests and balance queries go to exactly the given
+// servers.
+func (c *cluster) waitForServers(t *testing.T, want ...string) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
-		servers, asked, err := c.chosen()
+		servers, asked, err := c.countChoices()
 		if err == nil && (len(servers) != len(want) || len(asked) != len(want)) {
 			err = fmt.Errorf("served by %v, queries returned %v; want %v", servers, asked, want)
 		}
@@ -95,8 +96,8 @@ func (c *cluster) goesTo(t *testing.T, want ...string) {
 }
 
 func TestDemoFollowsPushedStatisticsAndStates(t *testing.T) {
-	c := running(t)
-	c.goesTo(t, "app01", "app02")
+	c := startIdleCluster(t)
+	c.waitForServers(t, "app01", "app02")
 
 	job, end := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -104,22 +105,22 @@ func TestDemoFollowsPushedStatisticsAndStates(t *testing.T) {
 		defer close(ended)
 		c.servers[0].occupySlots(job, jobSlots)
 	}()
-	c.goesTo(t, "app02")
+	c.waitForServers(t, "app02")
 	end()
 	<-ended
-	c.goesTo(t, "app01", "app02")
+	c.waitForServers(t, "app01", "app02")
 
 	if _, err := fetch(c.athenaURL(2) + "/update/phys?h=app02,state=off"); err != nil {
 		t.Fatal(err)
 	}
-	c.goesTo(t, "app01")
+	c.waitForServers(t, "app01")
 }
 
 // A burst of balance queries must be spread evenly. The servers push no new statistics meanwhile,
 // so the agent has to count how often it has chosen each one.
 func TestDemoSpreadsABurstOfQueries(t *testing.T) {
-	c := running(t)
-	c.goesTo(t, "app01", "app02")
+	c := startIdleCluster(t)
+	c.waitForServers(t, "app01", "app02")
 	// Wait until this agent also knows that neither server has jobs.
 	lab.Eventually(t, 20*time.Second, func() error {
 		asked := map[string]int{}

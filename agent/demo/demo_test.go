@@ -14,14 +14,14 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// untilServed is an output buffer that stops the demo once the demo has printed which servers
+// stoppingWriter is an output buffer that stops the demo once the demo has printed which servers
 // handled requests.
-type untilServed struct {
+type stoppingWriter struct {
 	bytes.Buffer
 	stop func()
 }
 
-func (u *untilServed) Write(p []byte) (int, error) {
+func (u *stoppingWriter) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte("served in 2s")) {
 		u.stop()
 	}
@@ -43,7 +43,7 @@ func TestDemo(t *testing.T) {
 	t.Setenv("TMPDIR", dir)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	out := untilServed{stop: stop}
+	out := stoppingWriter{stop: stop}
 	err := runOnPorts(ctx, Options{
 		For: time.Minute, Rate: 100, Out: &out, Log: slog.New(slog.DiscardHandler), Version: "test",
 	}, reservePorts(t))

@@ -44,9 +44,9 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 		t.Run(fmt.Sprintf("off %v, down %v, out %v", off, down, out), func(t *testing.T) {
 			s := newStore(t, 1, l)
 			now := start.Add(15 * time.Second)
-			s.must(t, start, node.Update{Name: "app01", Off: &off, Down: &down}, push("app02", "load", 1.0))
+			s.mustUpdate(t, start, node.Update{Name: "app01", Off: &off, Down: &down}, statsUpdate("app02", "load", 1.0))
 			if !out {
-				s.must(t, now, push("app01", "load", 1.0))
+				s.mustUpdate(t, now, statsUpdate("app01", "load", 1.0))
 			}
 			want := "app01 app02"
 			if off || down || out {
@@ -55,7 +55,7 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 			if got := candidates(s, l, "reports", now); got != want {
 				t.Errorf("candidates %q, want %q", got, want)
 			}
-			s.must(t, now, say("physical app01 on, up"), push("app01"))
+			s.mustUpdate(t, now, parseUpdate("physical app01 on, up"), statsUpdate("app01"))
 			if got := candidates(s, l, "reports", now); got != "app01 app02" {
 				t.Errorf("got candidates %q once it is on, up and in, want app01 app02", got)
 			}
@@ -69,10 +69,10 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 func TestDrainingPhysical(t *testing.T) {
 	l := twoFarms()
 	a, b := newStore(t, 1, l), newStore(t, 2, l)
-	a.must(t, start, say("physical app01 drain: update"))
-	now := exchange(t, start, 50*time.Millisecond, a, b)
+	a.mustUpdate(t, start, parseUpdate("physical app01 drain: update"))
+	now := exchangeNotes(t, start, 50*time.Millisecond, a, b)
 	for i, s := range []*Store{a, b} {
-		if got := s.stands("reports", "app01", now); got != "drain up in: update" {
+		if got := s.stateText("reports", "app01", now); got != "drain up in: update" {
 			t.Errorf("agent %d: got %q, want drain up in: update", i+1, got)
 		}
 		f := snapshotOf(s, l, now).Farm("reports")
@@ -80,22 +80,22 @@ func TestDrainingPhysical(t *testing.T) {
 			t.Errorf("agent %d: got candidates %q and %d draining, want app02 and 1", i+1, got, len(f.Draining))
 		}
 	}
-	since := a.filled("reports", "app01", now).Standing.Since
-	b.must(t, now.Add(time.Second), say("physical app01 down: fire"))
-	now = exchange(t, now.Add(time.Second), 50*time.Millisecond, a, b)
-	if p := a.filled("reports", "app01", now); words(p.Standing) != "drain down in: update" || !p.Standing.Since.Equal(since) {
-		t.Errorf("draining and down: got %s since %v", words(p.Standing), p.Standing.Since)
+	since := a.snapshotServer("reports", "app01", now).Standing.Since
+	b.mustUpdate(t, now.Add(time.Second), parseUpdate("physical app01 down: fire"))
+	now = exchangeNotes(t, now.Add(time.Second), 50*time.Millisecond, a, b)
+	if p := a.snapshotServer("reports", "app01", now); formatStates(p.Standing) != "drain down in: update" || !p.Standing.Since.Equal(since) {
+		t.Errorf("draining and down: got %s since %v", formatStates(p.Standing), p.Standing.Since)
 	}
 	if f := snapshotOf(a, l, now).Farm("reports"); len(f.Draining) > 0 {
 		t.Error("a member that is down keeps its sessions")
 	}
-	if got := a.stands("reports", "app01", start.Add(time.Hour)); got != "drain down out: update" {
+	if got := a.stateText("reports", "app01", start.Add(time.Hour)); got != "drain down out: update" {
 		t.Errorf("after an hour: got %s, want drain down out: update", got)
 	}
 	for said, want := range map[string]string{"on, up": "on up in", "off, up: x": "off up in: x"} {
 		s := newStore(t, 1, l)
-		s.must(t, start, say("physical app01 drain: update"), say("physical app01 "+said))
-		if got := s.stands("reports", "app01", start); got != want {
+		s.mustUpdate(t, start, parseUpdate("physical app01 drain: update"), parseUpdate("physical app01 "+said))
+		if got := s.stateText("reports", "app01", start); got != want {
 			t.Errorf("after update %q: unexpected state %q", said, got)
 		}
 	}
@@ -119,7 +119,7 @@ func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 // up/down, never change automatically.
 func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, push("app01", "load", 1.0), say("physical app02 off, down: disk"), push("app02"))
+	s.mustUpdate(t, start, statsUpdate("app01", "load", 1.0), parseUpdate("physical app02 off, down: disk"), statsUpdate("app02"))
 	for _, tc := range []struct {
 		after        time.Duration
 		app01, app02 string
@@ -131,13 +131,13 @@ func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 		{1000 * time.Hour, "on up out", "off down out: disk"},
 	} {
 		now := start.Add(tc.after)
-		if a, b := s.stands("reports", "app01", now), s.stands("reports", "app02", now); a != tc.app01 || b != tc.app02 {
+		if a, b := s.stateText("reports", "app01", now), s.stateText("reports", "app02", now); a != tc.app01 || b != tc.app02 {
 			t.Errorf("after %v: %s and %s, want %s and %s", tc.after, a, b, tc.app01, tc.app02)
 		}
 	}
 	now := start.Add(1000 * time.Hour)
-	s.must(t, now, push("app01"), push("app02", "load", 1.0))
-	if a, b := s.stands("reports", "app01", now), s.stands("reports", "app02", now); a != "on up in" || b != "off down in: disk" {
+	s.mustUpdate(t, now, statsUpdate("app01"), statsUpdate("app02", "load", 1.0))
+	if a, b := s.stateText("reports", "app01", now), s.stateText("reports", "app02", now); a != "on up in" || b != "off down in: disk" {
 		t.Errorf("after updates resumed: got %s and %s, want both in and their other states unchanged", a, b)
 	}
 }
@@ -152,14 +152,14 @@ func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	l.Farms[0].Forwards, l.Farms[0].Members[0].Forwards = both, both
 	for state, want := range map[string]*url.URL{"off": maintenance, "down": sorry} {
 		s := newStore(t, 1, l)
-		s.must(t, start, say("farm reports "+state), say("physical app01 "+state))
+		s.mustUpdate(t, start, parseUpdate("farm reports "+state), parseUpdate("physical app01 "+state))
 		f := snapshotOf(s, l, start).Farm("reports")
 		if f.Standing.Off != (state == "off") || f.Standing.Down != (state == "down") || len(f.Candidates) > 0 {
 			t.Errorf("a farm that is %s: %+v, %d candidates", state, f.Standing, len(f.Candidates))
 		}
 		p := f.Members[0].Physical
 		for what, got := range map[string]node.Forward{
-			"farm": chosen(f.Standing, f.Forwards), "physical": chosen(p.Standing, p.Forwards),
+			"farm": fallbackFor(f.Standing, f.Forwards), "physical": fallbackFor(p.Standing, p.Forwards),
 		} {
 			if got.URL != want {
 				t.Errorf("a %s that is %s falls back to %v, want %v", what, state, got.URL, want)
@@ -168,9 +168,9 @@ func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	}
 }
 
-// The chosen helper returns the fallback that applies to a server or farm in state s. If it is both
+// fallbackFor returns the fallback that applies to a server or farm in state s. If it is both
 // off and down, the fallback for "off" applies.
-func chosen(s node.Standing, f node.Forwards) node.Forward {
+func fallbackFor(s node.Standing, f node.Forwards) node.Forward {
 	if s.Off {
 		return f.Off
 	}
@@ -185,12 +185,12 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 		{Name: "mail", Members: []MemberEntry{{Name: "app01"}, {Name: "mx1"}}},
 	}}
 	a, b := newStore(t, 1, l), newStore(t, 2, other)
-	a.must(t, start, say("physical app01 off: disk"), say("farm jobs off"), push("app02", "load", 0.5))
-	b.must(t, start, say("farm reports down: network"), say("physical mx1 off"), push("app01", "sessions", 12.0))
-	now := exchange(t, start, 50*time.Millisecond, a, b)
+	a.mustUpdate(t, start, parseUpdate("physical app01 off: disk"), parseUpdate("farm jobs off"), statsUpdate("app02", "load", 0.5))
+	b.mustUpdate(t, start, parseUpdate("farm reports down: network"), parseUpdate("physical mx1 off"), statsUpdate("app01", "sessions", 12.0))
+	now := exchangeNotes(t, start, 50*time.Millisecond, a, b)
 	for i, s := range []*Store{a, b} {
 		for name, want := range map[string]string{"app01": "off up in: disk / sessions=12", "app02": "on up in / load=0.5"} {
-			if got := s.stands("reports", name, now) + " / " + s.has(name, now); got != want {
+			if got := s.stateText("reports", name, now) + " / " + s.statsText(name, now); got != want {
 				t.Errorf("agent %d: %s is %s, want %s", i+1, name, got, want)
 			}
 		}
@@ -198,10 +198,10 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 			t.Errorf("agent %d: the farm is %+v, want down because of the network", i+1, got)
 		}
 	}
-	if a.Farms(now)[1].Standing.Down || b.Farms(now)[1].Standing.Off || b.stands("mail", "app01", now) != "off up in: disk" {
+	if a.Farms(now)[1].Standing.Down || b.Farms(now)[1].Standing.Off || b.stateText("mail", "app01", now) != "off up in: disk" {
 		t.Error("an agent applied a state that it has no configuration for, or ignored one that it has")
 	}
-	if diff := cmp.Diff(a.filled("reports", "app01", now), b.filled("reports", "app01", now)); diff != "" {
+	if diff := cmp.Diff(a.snapshotServer("reports", "app01", now), b.snapshotServer("reports", "app01", now)); diff != "" {
 		t.Errorf("-one +other\n%s", diff)
 	}
 }
@@ -211,8 +211,8 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	l := twoFarms()
 	first := newStore(t, 1, l)
-	first.must(t, start, say("physical app01 off: disk"), say("farm jobs down"), push("app01", "load", 0.5))
-	first.must(t, start.Add(8*time.Second), push("app02", "load", 0.25, "sessions", 3.0))
+	first.mustUpdate(t, start, parseUpdate("physical app01 off: disk"), parseUpdate("farm jobs down"), statsUpdate("app01", "load", 0.5))
+	first.mustUpdate(t, start.Add(8*time.Second), statsUpdate("app02", "load", 0.25, "sessions", 3.0))
 	now := start.Add(9 * time.Second)
 
 	// The second store started an hour ago and has had no updates, so all its members are marked
@@ -220,7 +220,7 @@ func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	second := newStoreOf(t, Config{Self: id(2), Layout: l, Start: now.Add(-time.Hour)})
 	var updates []node.Update
 	for _, name := range []string{"app01", "app02"} {
-		p := first.filled("reports", name, now)
+		p := first.snapshotServer("reports", name, now)
 		updates = append(updates, node.Update{
 			Name: name, Off: &p.Standing.Off, Down: &p.Standing.Down, Why: p.Standing.Why, Stats: p.Stats,
 		})
@@ -228,15 +228,15 @@ func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	for _, f := range first.Farms(now) {
 		updates = append(updates, node.Update{Farm: true, Name: f.Name, Off: &f.Standing.Off, Down: &f.Standing.Down})
 	}
-	second.must(t, now, updates...)
+	second.mustUpdate(t, now, updates...)
 
 	for _, after := range []time.Duration{0, time.Second - 1, time.Second, 20 * time.Second, 29*time.Second - 1, 29 * time.Second} {
 		at := now.Add(after)
 		for _, name := range []string{"app01", "app02"} {
-			if a, b := first.stands("reports", name, at), second.stands("reports", name, at); a != b {
+			if a, b := first.stateText("reports", name, at), second.stateText("reports", name, at); a != b {
 				t.Errorf("%v later %s: %s at the first, %s at the second", after, name, a, b)
 			}
-			p, q := first.filled("reports", name, at), second.filled("reports", name, at)
+			p, q := first.snapshotServer("reports", name, at), second.snapshotServer("reports", name, at)
 			if diff := cmp.Diff(p.Stats, q.Stats); diff != "" || !p.Updated.Equal(q.Updated) {
 				t.Errorf("%v later %s: -first +second\n%s", after, name, diff)
 			}

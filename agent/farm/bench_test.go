@@ -7,9 +7,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The thousand helper returns a store of 1,000 static servers with four statistics each, and the
+// newLargeStore returns a store of 1,000 static servers with four statistics each, and the
 // same servers in snapshot form.
-func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
+func newLargeStore(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	b.Helper()
 	l := manyPhysicals(1000)
 	l.Farms[0].ExpectUpdate = 10 * time.Second
@@ -18,9 +18,9 @@ func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	var updates []node.Update
 	for _, m := range l.Farms[0].Members {
 		all = append(all, node.Physical{Farm: "reports", Name: m.Name})
-		updates = append(updates, push(m.Name, "load1", 0.5, "sessions", 12.0, "cpu", 0.25, "mem", 0.5))
+		updates = append(updates, statsUpdate(m.Name, "load1", 0.5, "sessions", 12.0, "cpu", 0.25, "mem", 0.5))
 	}
-	s.must(b, start, updates...)
+	s.mustUpdate(b, start, updates...)
 	return s, all, updates
 }
 
@@ -28,7 +28,7 @@ func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 // pushes one update. The store applies the updates, fills ten snapshots and encodes the gossip
 // messages.
 func BenchmarkThousandUpdates(b *testing.B) {
-	s, all, updates := thousand(b)
+	s, all, updates := newLargeStore(b)
 	now, notes, bytes := start, 0, 0
 	b.ReportAllocs()
 	for b.Loop() {
@@ -55,7 +55,7 @@ func BenchmarkThousandUpdates(b *testing.B) {
 
 // BenchmarkUpdate measures applying one update to a store with 1,000 static servers.
 func BenchmarkUpdate(b *testing.B) {
-	s, _, updates := thousand(b)
+	s, _, updates := newLargeStore(b)
 	now := start
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
@@ -68,7 +68,7 @@ func BenchmarkUpdate(b *testing.B) {
 
 // BenchmarkFill measures filling a snapshot with 1,000 unchanged static servers.
 func BenchmarkFill(b *testing.B) {
-	s, all, _ := thousand(b)
+	s, all, _ := newLargeStore(b)
 	s.Fill(all, start)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -79,13 +79,13 @@ func BenchmarkFill(b *testing.B) {
 // BenchmarkFillAfterAll measures filling a snapshot with 1,000 static servers after each of them
 // has pushed an update.
 func BenchmarkFillAfterAll(b *testing.B) {
-	s, all, updates := thousand(b)
+	s, all, updates := newLargeStore(b)
 	now := start
 	b.ReportAllocs()
 	for b.Loop() {
 		b.StopTimer()
 		now = now.Add(time.Second)
-		s.must(b, now, updates...)
+		s.mustUpdate(b, now, updates...)
 		b.StartTimer()
 		s.Fill(all, now)
 	}
@@ -93,10 +93,10 @@ func BenchmarkFillAfterAll(b *testing.B) {
 
 // BenchmarkHear measures receiving one gossip message that is full of statistics.
 func BenchmarkHear(b *testing.B) {
-	s, _, updates := thousand(b)
+	s, _, updates := newLargeStore(b)
 	from := newStore(b, 2, manyPhysicals(1000))
 	now := start.Add(time.Second)
-	from.must(b, now, updates...)
+	from.mustUpdate(b, now, updates...)
 	notes, _ := from.Notes(now)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -110,9 +110,9 @@ func BenchmarkHear(b *testing.B) {
 // BenchmarkNotes measures asking the store for gossip messages to send, 25 times per second. The
 // store has the states and statistics of 1,000 static servers to resend.
 func BenchmarkNotes(b *testing.B) {
-	s, all, _ := thousand(b)
+	s, all, _ := newLargeStore(b)
 	for i := range all {
-		s.must(b, start, say("physical "+all[i].Name+" off: disk"))
+		s.mustUpdate(b, start, parseUpdate("physical "+all[i].Name+" off: disk"))
 	}
 	now := start
 	for ; len(s.stateQueue)+len(s.statsQueue) > 0; now = now.Add(minSendInterval) {

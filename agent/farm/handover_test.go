@@ -11,7 +11,7 @@ import (
 
 func TestHandoverPreservesState(t *testing.T) {
 	old, now := newStore(t, 1, twoFarms()), start.Add(time.Minute)
-	old.must(t, now, say("physical app01 drain: disks"), push("app01", "load", 0.5))
+	old.mustUpdate(t, now, parseUpdate("physical app01 drain: disks"), statsUpdate("app01", "load", 0.5))
 	old.Check("reports", "app02", errors.New("refused"), now)
 	old.Check("jobs", "app01", errors.New("refused"), now)
 	text, _, err := old.HandOver(now)
@@ -25,17 +25,17 @@ func TestHandoverPreservesState(t *testing.T) {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
 	}
-	is("state", next.stands("reports", "app01", now), "drain up in: disks")
-	is("statistics", next.has("app01", now), "load=0.5")
-	is("a member that fails its check and has never pushed", next.stands("reports", "app02", now), "on down out: refused")
-	is("a farm that is no longer checked", next.stands("jobs", "app01", now), "drain up in: disks")
+	is("state", next.stateText("reports", "app01", now), "drain up in: disks")
+	is("statistics", next.statsText("app01", now), "load=0.5")
+	is("a member that fails its check and has never pushed", next.stateText("reports", "app02", now), "on down out: refused")
+	is("a farm that is no longer checked", next.stateText("jobs", "app01", now), "drain up in: disks")
 
 	now = now.Add(time.Second)
-	next.must(t, now, say("physical app01 on"), push("app01", "load", 0.7))
+	next.mustUpdate(t, now, parseUpdate("physical app01 on"), statsUpdate("app01", "load", 0.7))
 	if err := next.TakeOver(text, nil, now); err != nil {
 		t.Fatal(err)
 	}
-	is("newer data is kept", next.stands("reports", "app01", now)+" "+next.has("app01", now), "on up in load=0.7")
+	is("newer data is kept", next.stateText("reports", "app01", now)+" "+next.statsText("app01", now), "on up in load=0.7")
 }
 
 func TestStateFileOwnershipDuringHandover(t *testing.T) {
@@ -45,7 +45,7 @@ func TestStateFileOwnershipDuringHandover(t *testing.T) {
 		s.writeFile = func(_ string, text []byte) error { onDisk.Store(string(text)); return nil }
 		go s.Run(t.Context())
 		kept := func(why string) bool {
-			s.must(t, time.Now(), say("physical app01 off: "+why))
+			s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off: "+why))
 			began := time.Now()
 			return s.Keep() == nil && time.Since(began) == 0 && strings.Contains(onDisk.Load().(string), why)
 		}

@@ -56,7 +56,7 @@ func newStoreOf(t testing.TB, cfg Config) *Store {
 	return s
 }
 
-func (s *Store) must(t testing.TB, now time.Time, updates ...node.Update) {
+func (s *Store) mustUpdate(t testing.TB, now time.Time, updates ...node.Update) {
 	t.Helper()
 	if err := s.Update(now, "10.58.4.9", updates); err != nil {
 		t.Fatal(err)
@@ -70,13 +70,13 @@ func stats(pairs ...any) (all []node.Stat) {
 	return all
 }
 
-func push(name string, pairs ...any) node.Update {
+func statsUpdate(name string, pairs ...any) node.Update {
 	return node.Update{Name: name, Stats: stats(pairs...)}
 }
 
-// The say helper builds an update from a description. For example, "physical app01 off, up: on
+// parseUpdate builds an update from a description. For example, "physical app01 off, up: on
 // fire" marks the static server app01 as off and up, with the reason "on fire".
-func say(text string) (u node.Update) {
+func parseUpdate(text string) (u node.Update) {
 	text, u.Why, _ = strings.Cut(text, ": ")
 	words := strings.Fields(strings.ReplaceAll(text, ",", ""))
 	u.Farm, u.Name = words[0] == "farm", words[1]
@@ -95,20 +95,20 @@ func say(text string) (u node.Update) {
 	return u
 }
 
-// The filled helper returns a static server of a farm as the store would write it to a snapshot.
-func (s *Store) filled(farm, name string, now time.Time) node.Physical {
+// snapshotServer returns a static server of a farm as the store would write it to a snapshot.
+func (s *Store) snapshotServer(farm, name string, now time.Time) node.Physical {
 	p := []node.Physical{{Farm: farm, Name: name, URL: &url.URL{Scheme: "http", Host: name + ":80"}}}
 	s.Fill(p, now)
 	return p[0]
 }
 
-// The stands helper formats a static server's three states, followed by the reason given for the
+// stateText formats a static server's three states, followed by the reason given for the
 // states, as in "off up in: on fire".
-func (s *Store) stands(farm, name string, now time.Time) string {
-	return words(s.filled(farm, name, now).Standing)
+func (s *Store) stateText(farm, name string, now time.Time) string {
+	return formatStates(s.snapshotServer(farm, name, now).Standing)
 }
 
-func words(st node.Standing) string {
+func formatStates(st node.Standing) string {
 	first := state{disabled: st.Off, drain: st.Drain}
 	text := first.stateName(onOff) + " " + upDown.stateName(st.Down) + " " + map[bool]string{true: "out", false: "in"}[st.Out]
 	if st.Why != "" {
@@ -117,17 +117,17 @@ func words(st node.Standing) string {
 	return text
 }
 
-// The has helper formats a static server's statistics, as in "load=0.5 sessions=12".
-func (s *Store) has(name string, now time.Time) string {
+// statsText formats a static server's statistics, as in "load=0.5 sessions=12".
+func (s *Store) statsText(name string, now time.Time) string {
 	var all []string
-	for _, st := range s.filled("reports", name, now).Stats {
+	for _, st := range s.snapshotServer("reports", name, now).Stats {
 		all = append(all, fmt.Sprintf("%s=%v", st.Name, st.Value))
 	}
 	return strings.Join(all, " ")
 }
 
-// The woken helper reports whether the channel has a pending signal.
-func woken(c <-chan struct{}) bool {
+// isSignaled reports whether the channel has a pending signal.
+func isSignaled(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -136,22 +136,22 @@ func woken(c <-chan struct{}) bool {
 	}
 }
 
-// exchange lets the stores exchange gossip messages for the given duration of simulated time, and
-// returns the time at the end.
-func exchange(t testing.TB, now time.Time, long time.Duration, stores ...*Store) time.Time {
+// exchangeNotes lets the stores exchange gossip messages for the given duration of simulated time,
+// and returns the time at the end.
+func exchangeNotes(t testing.TB, now time.Time, long time.Duration, stores ...*Store) time.Time {
 	t.Helper()
 	for end := now.Add(long); now.Before(end); now = now.Add(minSendInterval) {
 		for _, from := range stores {
 			notes, _ := from.Notes(now)
 			for _, n := range notes {
-				hearAll(t, from, n, now, stores)
+				receiveAll(t, from, n, now, stores)
 			}
 		}
 	}
 	return now
 }
 
-func hearAll(t testing.TB, from *Store, note []byte, now time.Time, stores []*Store) {
+func receiveAll(t testing.TB, from *Store, note []byte, now time.Time, stores []*Store) {
 	t.Helper()
 	if len(note) == 0 || len(note) > MaxNote {
 		t.Fatalf("a note has %d bytes, want 1 to MaxNote", len(note))

@@ -56,12 +56,12 @@ func TestSetLayout(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t, 1, twoFarms())
-			s.must(t, start, say("physical app01 off, down: a"), push("app01", "load", 1.0))
+			s.mustUpdate(t, start, parseUpdate("physical app01 off, down: a"), statsUpdate("app01", "load", 1.0))
 			for _, l := range tc.then {
 				s.SetLayout(l, start.Add(5*time.Second))
 			}
-			got := s.stands("reports", "app01", start.Add(tc.at))
-			if has := s.has("app01", start); has != "" {
+			got := s.stateText("reports", "app01", start.Add(tc.at))
+			if has := s.statsText("app01", start); has != "" {
 				got += " " + has
 			}
 			if got != tc.want {
@@ -75,7 +75,7 @@ func TestSetLayoutKeepsChecks(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.Check("reports", "app01", errors.New("refused"), start)
 	s.SetLayout(twoFarms(), start.Add(time.Second))
-	if got := s.stands("reports", "app01", start.Add(time.Second)); got != "on down in: refused" {
+	if got := s.stateText("reports", "app01", start.Add(time.Second)); got != "on down in: refused" {
 		t.Errorf("got %s: the health check result was lost", got)
 	}
 }
@@ -90,17 +90,17 @@ func TestSetLayoutUpdatesForwards(t *testing.T) {
 	if diff := cmp.Diff(l.Farms[0].Forwards, s.Farms(start)[0].Forwards); diff != "" {
 		t.Errorf("farm: -want +got\n%s", diff)
 	}
-	if got := s.filled("reports", "app02", start).Forwards; got.Down != elsewhere || !got.Off.IsZero() {
+	if got := s.snapshotServer("reports", "app02", start).Forwards; got.Down != elsewhere || !got.Off.IsZero() {
 		t.Errorf("member: %+v", got)
 	}
-	if got := s.filled("reports", "app01", start).Forwards; !got.Down.IsZero() {
+	if got := s.snapshotServer("reports", "app01", start).Forwards; !got.Down.IsZero() {
 		t.Errorf("another member got the fallbacks %+v, want none", got)
 	}
 }
 
 func TestNotesOmitRemovedEntities(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, say("physical app02 off"), push("app02", "load", 1.0), say("farm jobs off"))
+	s.mustUpdate(t, start, parseUpdate("physical app02 off"), statsUpdate("app02", "load", 1.0), parseUpdate("farm jobs off"))
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports"}}}, start)
 	if notes, _ := s.Notes(start); notes != nil {
 		t.Errorf("got notes %q, want none", notes)
@@ -143,7 +143,7 @@ func TestUpdatesDuringReloads(t *testing.T) {
 		updates.Go(func() {
 			name := fmt.Sprintf("app%04d", i)
 			for n := range 200 {
-				u := push(name, "n", float64(n))
+				u := statsUpdate(name, "n", float64(n))
 				u.Off = new(n%2 == 0)
 				var unknown *UnknownError
 				err := s.Update(start.Add(time.Duration(n)), "test", []node.Update{u})
@@ -158,7 +158,7 @@ func TestUpdatesDuringReloads(t *testing.T) {
 	wg.Wait()
 	for i := range 10 {
 		name := fmt.Sprintf("app%04d", i)
-		if got := s.stands("reports", name, start) + " " + s.has(name, start); got != "on up in n=199" {
+		if got := s.stateText("reports", name, start) + " " + s.statsText(name, start); got != "on up in n=199" {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

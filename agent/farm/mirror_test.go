@@ -14,10 +14,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// The arrived helper returns a copy of the mirrored data with all timestamps moved forward by the
+// shiftTimes returns a copy of the mirrored data with all timestamps moved forward by the
 // given duration. Mirroring sends ages instead of timestamps, so this is what a target sees if its
 // clock is ahead or the delivery is delayed.
-func arrived(said []node.Said, later time.Duration) []node.Said {
+func shiftTimes(said []node.Said, later time.Duration) []node.Said {
 	all := slices.Clone(said)
 	for i := range all {
 		v := &all[i]
@@ -39,14 +39,14 @@ func arrived(said []node.Said, later time.Duration) []node.Said {
 	return all
 }
 
-const mirroredBy = "10.58.4.2"
+const mirrorSource = "10.58.4.2"
 
 // mirrorTo mirrors all data of s to another store, and returns the differences that the receiving
 // store reports.
 func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 	t.Helper()
 	said, _ := s.Said(0)
-	_, differences, err := to.Mirror(mirroredBy, said, now)
+	_, differences, err := to.Mirror(mirrorSource, said, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func names(said []node.Said) string {
 
 func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, say("physical app01 off: disks"), push("app01", "load", 0.5))
+	s.mustUpdate(t, start, parseUpdate("physical app01 off: disks"), statsUpdate("app01", "load", 0.5))
 	all, mark := s.Said(0)
 	want := []node.Said{
 		{Farm: true, Name: "reports", Members: []string{"app01", "app02"}},
@@ -81,7 +81,7 @@ func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 	if none, same := s.Said(mark); len(none) != 0 || same != mark {
 		t.Errorf("without changes, got %q, want nothing", names(none))
 	}
-	s.must(t, start.Add(time.Second), push("app02", "load", 1.0), say("farm jobs down"))
+	s.mustUpdate(t, start.Add(time.Second), statsUpdate("app02", "load", 1.0), parseUpdate("farm jobs down"))
 	if some, _ := s.Said(mark); names(some) != "app02 jobs" || some[1].Members != nil || some[1].UpDown.State != "down" {
 		t.Errorf("got changes %+v, want app02 and jobs", some)
 	}
@@ -92,23 +92,23 @@ func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 
 func TestMirrorFollowsSource(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
-	a.must(t, start, say("physical app01 off, down: disks"), push("app02", "load", 2.0), say("farm jobs down: fire"))
+	a.mustUpdate(t, start, parseUpdate("physical app01 off, down: disks"), statsUpdate("app02", "load", 2.0), parseUpdate("farm jobs down: fire"))
 	if d := a.mirrorTo(t, b, start.Add(time.Second)); len(d) != 0 {
 		t.Errorf("got differences %q with equal layouts, want none", d)
 	}
 	now := start.Add(2 * time.Second)
-	if got := b.stands("reports", "app01", now) + ", " + b.stands("jobs", "app01", now); got != "off down in: disks, off down in: disks" {
+	if got := b.stateText("reports", "app01", now) + ", " + b.stateText("jobs", "app01", now); got != "off down in: disks, off down in: disks" {
 		t.Errorf("app01 is %s, want off and down in both farms", got)
 	}
-	if got := b.has("app02", now); got != "load=2" {
+	if got := b.statsText("app02", now); got != "load=2" {
 		t.Errorf("app02 has %s, want load=2", got)
 	}
 	if f := b.Farms(now)[1].Standing; !f.Down || f.Why != "fire" {
 		t.Errorf("jobs is %+v, want down because of fire", f)
 	}
-	a.must(t, now, say("physical app01 on, up"), push("app02", "load", 3.0))
+	a.mustUpdate(t, now, parseUpdate("physical app01 on, up"), statsUpdate("app02", "load", 3.0))
 	a.mirrorTo(t, b, now)
-	if got := b.stands("reports", "app01", now) + ", " + b.has("app02", now); got != "on up in, load=3" {
+	if got := b.stateText("reports", "app01", now) + ", " + b.statsText("app02", now); got != "on up in, load=3" {
 		t.Errorf("after more updates: got %s, want on up in, load=3", got)
 	}
 }
@@ -118,11 +118,11 @@ func TestMirrorFollowsSource(t *testing.T) {
 func TestMirroredStatisticsKeepTheirAge(t *testing.T) {
 	a := newStore(t, 1, twoFarms())
 	b := newStoreOf(t, Config{Self: id(2), Layout: twoFarms(), Start: start.Add(-time.Hour)})
-	b.must(t, start.Add(-time.Hour), push("app01", "load", 9.0))
-	a.must(t, start, push("app01", "load", 1.0), push("app02"))
+	b.mustUpdate(t, start.Add(-time.Hour), statsUpdate("app01", "load", 9.0))
+	a.mustUpdate(t, start, statsUpdate("app01", "load", 1.0), statsUpdate("app02"))
 	at := func(after time.Duration) string {
 		now := start.Add(after)
-		return strings.Fields(b.stands("reports", "app01", now))[2] + " " + strings.Fields(b.stands("reports", "app02", now))[2]
+		return strings.Fields(b.stateText("reports", "app01", now))[2] + " " + strings.Fields(b.stateText("reports", "app02", now))[2]
 	}
 	if got := at(0); got != "out out" {
 		t.Errorf("before mirroring: got %s, want out out", got)
@@ -143,9 +143,9 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 		{Name: "reports", Members: []MemberEntry{{Name: "app01"}, {Name: "app09"}}}, {Name: "shop"},
 	}})
 	b := newStore(t, 2, twoFarms())
-	a.must(t, start, say("physical app01 off"), say("physical app09 off"), say("farm shop off"))
+	a.mustUpdate(t, start, parseUpdate("physical app01 off"), parseUpdate("physical app09 off"), parseUpdate("farm shop off"))
 	said, _ := a.Said(0)
-	listed, differences, err := b.Mirror(mirroredBy, said, start)
+	listed, differences, err := b.Mirror(mirrorSource, said, start)
 	want := []string{
 		`farm "reports": member "app09" is not configured on the mirror target`,
 		`farm "reports": member "app02" is configured only on the mirror target`,
@@ -154,20 +154,20 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 	if diff := cmp.Diff(want, differences); diff != "" || listed != 2 || err != nil {
 		t.Errorf("%d are listed, %v; differences (-want +got):\n%s", listed, err, diff)
 	}
-	if got := b.stands("reports", "app01", start); got != "off up in" {
+	if got := b.stateText("reports", "app01", start); got != "off up in" {
 		t.Errorf("app01 is %s, want off up in", got)
 	}
 	full := newStore(t, 3, twoFarms())
-	full.must(t, start, node.Update{Name: "app01", Stats: numbered(0, node.MaxStats)})
+	full.mustUpdate(t, start, node.Update{Name: "app01", Stats: numberedStats(0, node.MaxStats)})
 	one := []node.Said{{Name: "app01", Stats: stats("other", 1.0)}}
-	if _, d, err := full.Mirror(mirroredBy, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics on the mirror target: ignored "other"`) {
+	if _, d, err := full.Mirror(mirrorSource, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics on the mirror target: ignored "other"`) {
 		t.Errorf("at the statistics limit: got %q, %v, want one difference", d, err)
 	}
 	var many []node.Said
 	for i := range maxDifferences + 7 {
 		many = append(many, node.Said{Name: fmt.Sprintf("x%d", i)})
 	}
-	if _, d, _ := b.Mirror(mirroredBy, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 more differences" {
+	if _, d, _ := b.Mirror(mirrorSource, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 more differences" {
 		t.Errorf("got %d differences ending in %q, want a truncated list", len(d), d[len(d)-1])
 	}
 }
@@ -192,16 +192,16 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 		"a negative statistic":              {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
 		"a statistic that is NaN":           {node.Said{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
 		"a statistic with a bad name":       {node.Said{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
-		"too many statistics":               {node.Said{Name: "app02", Stats: numbered(0, node.MaxStats+1)}, "at most 64"},
+		"too many statistics":               {node.Said{Name: "app02", Stats: numberedStats(0, node.MaxStats+1)}, "at most 64"},
 		"an error in an unconfigured entry": {node.Said{Name: "app99", Stats: stats("load", -1.0)}, "app99"},
 	} {
 		s := newStore(t, 1, twoFarms())
 		good := node.Said{Name: "app01", Stats: stats("load", 1.0), OnOff: &node.SaidState{State: "off", Counter: 5, Node: id(9)}}
-		_, _, err := s.Mirror(mirroredBy, []node.Said{good, tc.said}, start)
+		_, _, err := s.Mirror(mirrorSource, []node.Said{good, tc.said}, start)
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v", what, err)
 		}
-		if got := s.stands("reports", "app01", start) + s.has("app01", start); got != "on up in" || woken(s.Changed()) {
+		if got := s.stateText("reports", "app01", start) + s.statsText("app01", start); got != "on up in" || isSignaled(s.Changed()) {
 			t.Errorf("%s: the data was partly applied: %s", what, got)
 		}
 	}
@@ -211,13 +211,13 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 // back to the source, they must send only states and no statistics.
 func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 	a, b1, b2 := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
-	a.must(t, start, say("physical app01 off: disks"), push("app02", "load", 2.0))
+	a.mustUpdate(t, start, parseUpdate("physical app01 off: disks"), statsUpdate("app02", "load", 2.0))
 	a.mirrorTo(t, b1, start)
-	now := exchange(t, start, time.Second, b1, b2)
-	if got := b2.stands("reports", "app01", now) + ", " + b2.has("app02", now); got != "off up in: disks, load=2" {
+	now := exchangeNotes(t, start, time.Second, b1, b2)
+	if got := b2.stateText("reports", "app01", now) + ", " + b2.statsText("app02", now); got != "off up in: disks, load=2" {
 		t.Errorf("another agent in the cluster has %s, want the mirrored data", got)
 	}
-	_ = woken(a.Changed())
+	_ = isSignaled(a.Changed())
 	for _, s := range []*Store{b1, b2} {
 		said, _ := s.Said(0)
 		for _, v := range said {
@@ -225,7 +225,7 @@ func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 				t.Errorf("agent %v would mirror %+v back", s.self, v)
 			}
 		}
-		if d := s.mirrorTo(t, a, now); len(d) != 0 || woken(a.Changed()) {
+		if d := s.mirrorTo(t, a, now); len(d) != 0 || isSignaled(a.Changed()) {
 			t.Errorf("mirroring back changed the source: %q", d)
 		}
 	}
@@ -233,31 +233,31 @@ func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 
 func TestNewerStatesWinOverMirroredOnes(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
-	a.must(t, start, say("physical app01 off: disks"))
+	a.mustUpdate(t, start, parseUpdate("physical app01 off: disks"))
 	old, _ := a.Said(0)
-	b.must(t, start.Add(time.Second), say("physical app01 on, down: net"))
-	if _, _, err := b.Mirror(mirroredBy, old, start.Add(2*time.Second)); err != nil {
+	b.mustUpdate(t, start.Add(time.Second), parseUpdate("physical app01 on, down: net"))
+	if _, _, err := b.Mirror(mirrorSource, old, start.Add(2*time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.stands("reports", "app01", start.Add(2*time.Second)); got != "on down in: net" {
+	if got := b.stateText("reports", "app01", start.Add(2*time.Second)); got != "on down in: net" {
 		t.Errorf("an older state has won: %s", got)
 	}
 }
 
 func TestRepeatedStatisticsAreNotChanges(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
-	a.must(t, start, push("app01", "load", 2.0))
+	a.mustUpdate(t, start, statsUpdate("app01", "load", 2.0))
 	a.mirrorTo(t, b, start)
 	_, _ = b.Notes(start)
 	said, _ := a.Said(0)
 	for i := range said {
 		said[i].Updated = time.Time{} // each repeat may be a few ms newer
 	}
-	_ = woken(b.Changed())
-	if _, _, err := b.Mirror(mirroredBy, arrived(said, 30*time.Millisecond), start.Add(time.Minute)); err != nil {
+	_ = isSignaled(b.Changed())
+	if _, _, err := b.Mirror(mirrorSource, shiftTimes(said, 30*time.Millisecond), start.Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if woken(b.Changed()) || len(b.statsQueue) != 0 {
+	if isSignaled(b.Changed()) || len(b.statsQueue) != 0 {
 		t.Error("a repeated statistic was treated as a change")
 	}
 }
@@ -271,7 +271,7 @@ func BenchmarkMirror(b *testing.B) {
 		b.StopTimer()
 		now = now.Add(2 * time.Second)
 		for i := range 1000 {
-			from.must(b, now, push(fmt.Sprintf("app%04d", i), "load", float64(now.Unix()), "db", 3.0, "threads", 7.0))
+			from.mustUpdate(b, now, statsUpdate(fmt.Sprintf("app%04d", i), "load", float64(now.Unix()), "db", 3.0, "threads", 7.0))
 		}
 		b.StartTimer()
 		from.mirrorTo(b, to, now)
@@ -299,7 +299,7 @@ func TestMutualMirroringConverges(t *testing.T) {
 			now = now.Add(time.Duration(rapid.IntRange(0, 5000).Draw(rt, "way, ms")) * time.Millisecond)
 			// Shift the timestamps by the delay and the clock skew, because mirroring sends ages
 			// instead of absolute times.
-			if _, _, err := to.Mirror(mirroredBy, arrived(said, clock(to).Sub(left)), clock(to)); err != nil {
+			if _, _, err := to.Mirror(mirrorSource, shiftTimes(said, clock(to).Sub(left)), clock(to)); err != nil {
 				t.Fatal(err)
 			}
 			marks[from] = next
@@ -308,14 +308,14 @@ func TestMutualMirroringConverges(t *testing.T) {
 		rt.Repeat(map[string]func(*rapid.T){
 			"say": func(rt *rapid.T) {
 				s := rapid.SampledFrom([]*Store{a, b}).Draw(rt, "at")
-				s.must(t, clock(s), say(rapid.SampledFrom([]string{
+				s.mustUpdate(t, clock(s), parseUpdate(rapid.SampledFrom([]string{
 					"physical app01 off: x", "physical app01 drain: z", "physical app01 on", "physical app02 down: y", "farm jobs off", "farm jobs on, up",
 				}).Draw(rt, "what")))
 				now = now.Add(time.Millisecond)
 			},
 			"push": func(rt *rapid.T) {
 				s := rapid.SampledFrom([]*Store{a, b}).Draw(rt, "at")
-				s.must(t, clock(s), push("app01", "load", rapid.Float64Range(0, 9).Draw(rt, "load")))
+				s.mustUpdate(t, clock(s), statsUpdate("app01", "load", rapid.Float64Range(0, 9).Draw(rt, "load")))
 				now = now.Add(10 * time.Second) // keep updates further apart than the network delay
 			},
 			"tell a": func(*rapid.T) { tell(b, a) },
@@ -331,7 +331,7 @@ func TestMutualMirroringConverges(t *testing.T) {
 			rt.Fatal("mirroring does not converge")
 		}
 		for _, at := range [][2]string{{"reports", "app01"}, {"jobs", "app01"}, {"reports", "app02"}} {
-			x, y := a.filled(at[0], at[1], clock(a)).Standing, b.filled(at[0], at[1], clock(b)).Standing
+			x, y := a.snapshotServer(at[0], at[1], clock(a)).Standing, b.snapshotServer(at[0], at[1], clock(b)).Standing
 			if x.Off != y.Off || x.Drain != y.Drain || x.Down != y.Down || x.Why != y.Why {
 				rt.Fatalf("%v is %+v on one agent and %+v on the other", at, x, y)
 			}

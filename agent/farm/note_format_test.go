@@ -55,7 +55,7 @@ func TestNoteEncoding(t *testing.T) {
 	}
 }
 
-var inNotes = cmp.AllowUnexported(note{}, stateRecord{}, statsRecord{}, state{}, version{})
+var noteCmpOption = cmp.AllowUnexported(note{}, stateRecord{}, statsRecord{}, state{}, version{})
 
 func TestNoteRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
@@ -99,7 +99,7 @@ func TestNoteRoundTrip(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		if diff := cmp.Diff(want, got, inNotes); diff != "" {
+		if diff := cmp.Diff(want, got, noteCmpOption); diff != "" {
 			rt.Fatalf("-want +got\n%s", diff)
 		}
 	})
@@ -202,29 +202,29 @@ func TestNotesOfLaterVersionsAreRead(t *testing.T) {
 
 func TestNewerStatisticWinsOverRepeats(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
-	a.must(t, start, push("app01", "load", 1.0))
+	a.mustUpdate(t, start, statsUpdate("app01", "load", 1.0))
 	_, _ = a.Notes(start) // these notes are lost
 	now := start.Add(time.Second)
-	b.must(t, now, push("app01", "load", 2.0))
+	b.mustUpdate(t, now, statsUpdate("app01", "load", 2.0))
 	_, _ = b.Notes(now)
-	now = exchange(t, now.Add(repeatCycle), repeatCycle, a, b)
-	if got := a.has("app01", now) + " " + b.has("app01", now); got != "load=2 load=2" {
+	now = exchangeNotes(t, now.Add(repeatCycle), repeatCycle, a, b)
+	if got := a.statsText("app01", now) + " " + b.statsText("app01", now); got != "load=2 load=2" {
 		t.Errorf("after both were repeated: got %s, want load=2 load=2", got)
 	}
 }
 
 func TestReceivedStatisticsAreBounded(t *testing.T) {
 	a, b, to := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
-	a.must(t, start, node.Update{Name: "app01", Stats: numbered(0, 64)})
-	now := exchange(t, start, time.Second, a, to)
-	b.must(t, now, push("app01", "load", 1.0, "n001", 100.0))
-	now = exchange(t, now, time.Second, b, to)
-	if got := to.has("app01", now); !strings.HasPrefix(got, "n000=0 n001=100 n002=2 ") || strings.Count(got, "=") != 64 {
+	a.mustUpdate(t, start, node.Update{Name: "app01", Stats: numberedStats(0, 64)})
+	now := exchangeNotes(t, start, time.Second, a, to)
+	b.mustUpdate(t, now, statsUpdate("app01", "load", 1.0, "n001", 100.0))
+	now = exchangeNotes(t, now, time.Second, b, to)
+	if got := to.statsText("app01", now); !strings.HasPrefix(got, "n000=0 n001=100 n002=2 ") || strings.Count(got, "=") != 64 {
 		t.Errorf("got %s, want 64 statistics, one of them changed", got)
 	}
-	b.must(t, start.Add(statTTL), push("app01", "load", 2.0))
-	now = exchange(t, start.Add(statTTL), time.Second, b, to)
-	if got := to.has("app01", now); got != "load=2 n001=100" {
+	b.mustUpdate(t, start.Add(statTTL), statsUpdate("app01", "load", 2.0))
+	now = exchangeNotes(t, start.Add(statTTL), time.Second, b, to)
+	if got := to.statsText("app01", now); got != "load=2 n001=100" {
 		t.Errorf("got %s, want no hour-old statistics", got)
 	}
 }
@@ -246,7 +246,7 @@ func FuzzHear(f *testing.F) {
 			t.Fatalf("the same note gave %v, then %v", err, again)
 		}
 		for _, name := range []string{"app01", "app02"} {
-			p := s.filled("reports", name, start)
+			p := s.snapshotServer("reports", name, start)
 			why := p.Standing.Why
 			if len(p.Stats) > node.MaxStats || p.Updated.After(start) || p.Standing.Since.After(start) ||
 				len(why) > node.MaxWhy || !isSanitized(why) {
@@ -258,9 +258,9 @@ func FuzzHear(f *testing.F) {
 				}
 			}
 		}
-		exchange(t, start, time.Second, s, other)
+		exchangeNotes(t, start, time.Second, s, other)
 		for _, farm := range []string{"reports", "jobs"} {
-			if a, b := s.stands(farm, "app01", start), other.stands(farm, "app01", start); a != b {
+			if a, b := s.stateText(farm, "app01", start), other.stateText(farm, "app01", start); a != b {
 				t.Fatalf("the sender has %s, but the receiver has %s", a, b)
 			}
 		}

@@ -30,7 +30,7 @@ func TestUnicastLowersNoteRate(t *testing.T) {
 			now, sent := start, 0
 			for i := 0; now.Before(start.Add(seconds * time.Second)); i++ {
 				m := l.Farms[0].Members[i%1000]
-				s.must(t, now, say("physical "+m.Name+" off"), node.Update{Name: m.Name, Stats: numbered(0, node.MaxStats)})
+				s.mustUpdate(t, now, parseUpdate("physical "+m.Name+" off"), node.Update{Name: m.Name, Stats: numberedStats(0, node.MaxStats)})
 				notes, again := s.Notes(now)
 				sent += len(notes)
 				now = now.Add(again)
@@ -48,7 +48,7 @@ func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 		s := newStore(t, 1, l)
 		s.SetAudience(a)
 		for _, m := range l.Farms[0].Members {
-			s.must(t, start, say("physical "+m.Name+" off"))
+			s.mustUpdate(t, start, parseUpdate("physical "+m.Name+" off"))
 		}
 		now := start
 		for ; len(s.stateQueue) > 0; now = now.Add(minSendInterval) {
@@ -74,8 +74,8 @@ func TestRepeatsCoverStatesAndStatistics(t *testing.T) {
 			s := newStore(t, 1, l)
 			s.SetAudience(Audience{Agents: 2, Copies: copies})
 			for _, m := range l.Farms[0].Members {
-				s.must(t, start, say("physical "+m.Name+" off"))
-				s.must(t, start.Add(ahead), node.Update{Name: m.Name, Stats: numbered(0, 12)})
+				s.mustUpdate(t, start, parseUpdate("physical "+m.Name+" off"))
+				s.mustUpdate(t, start.Add(ahead), node.Update{Name: m.Name, Stats: numberedStats(0, 12)})
 			}
 			states, stats := 0, 0
 			for now, end := start, start.Add(10*time.Minute); now.Before(end); now = now.Add(minSendInterval) {

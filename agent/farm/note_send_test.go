@@ -38,22 +38,22 @@ func TestChangesAreSentOnce(t *testing.T) {
 		want string
 	}{
 		{"nothing", nil, ""},
-		{"a static server's state", []node.Update{say("physical app01 off")}, "physical app01 off"},
-		{"a farm's state", []node.Update{say("farm jobs down")}, "farm jobs down"},
-		{"the same state with a newer version", []node.Update{say("farm jobs down")}, "farm jobs down"},
-		{"both pairs", []node.Update{say("physical app01 on, down")}, "physical app01 down, physical app01 on"},
-		{"only the last of two", []node.Update{say("farm jobs up"), say("farm jobs down")}, "farm jobs down"},
-		{"statistics", []node.Update{push("app01", "a", 1.0, "b", 2.0)}, "physical app01 has 2"},
-		{"only the pushed statistics", []node.Update{push("app01", "b", 3.0)}, "physical app01 has 1"},
-		{"a keep-alive update", []node.Update{push("app01")}, "physical app01 has 0"},
+		{"a static server's state", []node.Update{parseUpdate("physical app01 off")}, "physical app01 off"},
+		{"a farm's state", []node.Update{parseUpdate("farm jobs down")}, "farm jobs down"},
+		{"the same state with a newer version", []node.Update{parseUpdate("farm jobs down")}, "farm jobs down"},
+		{"both pairs", []node.Update{parseUpdate("physical app01 on, down")}, "physical app01 down, physical app01 on"},
+		{"only the last of two", []node.Update{parseUpdate("farm jobs up"), parseUpdate("farm jobs down")}, "farm jobs down"},
+		{"statistics", []node.Update{statsUpdate("app01", "a", 1.0, "b", 2.0)}, "physical app01 has 2"},
+		{"only the pushed statistics", []node.Update{statsUpdate("app01", "b", 3.0)}, "physical app01 has 1"},
+		{"a keep-alive update", []node.Update{statsUpdate("app01")}, "physical app01 has 0"},
 		{
 			"all at once",
-			[]node.Update{push("app01", "a", 1.0), say("physical app02 off")},
+			[]node.Update{statsUpdate("app01", "a", 1.0), parseUpdate("physical app02 off")},
 			"physical app01 has 1, physical app02 off",
 		},
 	} {
 		now = now.Add(minSendInterval)
-		s.must(t, now, tc.say...)
+		s.mustUpdate(t, now, tc.say...)
 		if got := strings.Join(told(now), ", "); got != tc.want {
 			t.Errorf("%s: sent %q, want %q", tc.name, got, tc.want)
 		}
@@ -67,21 +67,21 @@ func TestChangesAreSentOnce(t *testing.T) {
 func TestReceivedChangesAreNotResentImmediately(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	_, _ = b.Notes(start)
-	a.must(t, start, say("physical app01 off"), push("app01", "load", 1.0))
+	a.mustUpdate(t, start, parseUpdate("physical app01 off"), statsUpdate("app01", "load", 1.0))
 	notes, _ := a.Notes(start)
-	hearAll(t, a, notes[0], start, []*Store{b})
+	receiveAll(t, a, notes[0], start, []*Store{b})
 	if notes, _ := b.Notes(start.Add(minSendInterval)); notes != nil || len(b.stateQueue)+len(b.statsQueue) > 0 {
 		t.Error("a receiver resends the changes that it received")
 	}
-	if got := b.stands("reports", "app01", start) + " " + b.has("app01", start); got != "off up in load=1" {
+	if got := b.stateText("reports", "app01", start) + " " + b.statsText("app01", start); got != "off up in load=1" {
 		t.Errorf("received: %s", got)
 	}
 	now := start.Add(time.Second)
-	a.must(t, now, say("farm jobs off"))
-	b.must(t, now.Add(time.Second), say("farm jobs down")) // this is the other state pair
-	b.must(t, now.Add(time.Second), say("farm jobs off: newer"))
+	a.mustUpdate(t, now, parseUpdate("farm jobs off"))
+	b.mustUpdate(t, now.Add(time.Second), parseUpdate("farm jobs down")) // this is the other state pair
+	b.mustUpdate(t, now.Add(time.Second), parseUpdate("farm jobs off: newer"))
 	notes, _ = b.Notes(now.Add(time.Second))
-	hearAll(t, b, notes[0], now.Add(time.Second), []*Store{a})
+	receiveAll(t, b, notes[0], now.Add(time.Second), []*Store{a})
 	if notes, _ := a.Notes(now.Add(time.Second)); notes != nil {
 		t.Error("a state that another agent superseded was sent")
 	}
@@ -98,7 +98,7 @@ func TestConsecutiveChangesAreBatched(t *testing.T) {
 		now = now.Add(time.Millisecond)
 		if i < 1000 {
 			name := l.Farms[0].Members[i].Name
-			from.must(t, now, say("physical "+name+" off"))
+			from.mustUpdate(t, now, parseUpdate("physical "+name+" off"))
 			said[name] = now
 		}
 		notes, again := from.Notes(now)
@@ -106,10 +106,10 @@ func TestConsecutiveChangesAreBatched(t *testing.T) {
 			t.Fatalf("the next poll is in %v, want at most minSendInterval", again)
 		}
 		for _, n := range notes {
-			hearAll(t, from, n, now, []*Store{to})
+			receiveAll(t, from, n, now, []*Store{to})
 		}
 		for name, at := range said {
-			if to.stands("reports", name, now) == "off up in" {
+			if to.stateText("reports", name, now) == "off up in" {
 				delete(said, name)
 			} else if now.Sub(at) > 50*time.Millisecond {
 				t.Fatalf("%s has not arrived after %v", name, now.Sub(at))
@@ -136,13 +136,13 @@ func TestNotesAreBounded(t *testing.T) {
 	l := manyPhysicals(physicals)
 	from, to := newStore(t, 1, l), newStore(t, 2, l)
 	for _, m := range l.Farms[0].Members {
-		from.must(t, start, node.Update{Name: m.Name, Stats: numbered(0, node.MaxStats)})
+		from.mustUpdate(t, start, node.Update{Name: m.Name, Stats: numberedStats(0, node.MaxStats)})
 	}
 	var sent []time.Time
 	knew := time.Duration(0) // when the state that was set after one second arrived
 	for now, end := start, start.Add(seconds*time.Second); now.Before(end); {
 		if now.Equal(start.Add(time.Second)) {
-			from.must(t, now, say("physical app0500 off"))
+			from.mustUpdate(t, now, parseUpdate("physical app0500 off"))
 		}
 		notes, again := from.Notes(now)
 		if again <= 0 || again > 50*time.Millisecond {
@@ -150,9 +150,9 @@ func TestNotesAreBounded(t *testing.T) {
 		}
 		for _, n := range notes {
 			sent = append(sent, now)
-			hearAll(t, from, n, now, []*Store{to})
+			receiveAll(t, from, n, now, []*Store{to})
 		}
-		if knew == 0 && to.stands("reports", "app0500", now) == "off up in" {
+		if knew == 0 && to.stateText("reports", "app0500", now) == "off up in" {
 			knew = now.Sub(start) - time.Second
 		}
 		now = now.Add(again)
@@ -169,7 +169,7 @@ func TestNotesAreBounded(t *testing.T) {
 		t.Errorf("a state waited %v behind statistics, want at most 50ms", knew)
 	}
 	for _, m := range l.Farms[0].Members {
-		if n := len(to.filled("reports", m.Name, start).Stats); n != node.MaxStats {
+		if n := len(to.snapshotServer("reports", m.Name, start).Stats); n != node.MaxStats {
 			t.Fatalf("%s ends up with %d statistics, want node.MaxStats", m.Name, n)
 		}
 	}
@@ -180,7 +180,7 @@ func TestManyChangesTakeFewDatagrams(t *testing.T) {
 	s := newStore(t, 1, l)
 	bytes := 0
 	for _, m := range l.Farms[0].Members {
-		s.must(t, start, say("physical "+m.Name+" off"), push(m.Name, "load", 0.5, "sessions", 12.0))
+		s.mustUpdate(t, start, parseUpdate("physical "+m.Name+" off"), statsUpdate(m.Name, "load", 0.5, "sessions", 12.0))
 		e := s.entities[kindIndex(false)][m.Name]
 		v := statsRecord{name: e.name, stats: e.snapshot()}
 		record, _ := appendStats(nil, &v, start)
@@ -211,7 +211,7 @@ func TestRepeats(t *testing.T) {
 			l := manyPhysicals(tc.physicals)
 			s := newStore(t, 1, l)
 			for _, m := range l.Farms[0].Members {
-				s.must(t, start, say("physical "+m.Name+" off: "+reason))
+				s.mustUpdate(t, start, parseUpdate("physical "+m.Name+" off: "+reason))
 			}
 			now := start
 			for ; len(s.stateQueue) > 0; now = now.Add(minSendInterval) {
@@ -223,11 +223,11 @@ func TestRepeats(t *testing.T) {
 				notes, _ := s.Notes(now)
 				heard += len(notes)
 				for _, n := range notes {
-					hearAll(t, s, n, now, []*Store{begun})
+					receiveAll(t, s, n, now, []*Store{begun})
 				}
 			}
 			for _, m := range l.Farms[0].Members {
-				if got := begun.stands("reports", m.Name, now); got != "off up in: "+reason {
+				if got := begun.stateText("reports", m.Name, now); got != "off up in: "+reason {
 					t.Fatalf("%s: %s after %v", m.Name, got, tc.within)
 				}
 			}
@@ -240,24 +240,24 @@ func TestRepeats(t *testing.T) {
 
 func TestStatisticsAreRepeatedByTheAgentPushedTo(t *testing.T) {
 	a, b, late := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
-	a.must(t, start, push("app01", "load", 1.0))
-	now := exchange(t, start, time.Second, a, b)
-	now = exchange(t, now, 10*time.Second, b, late)
-	if got := late.has("app01", now); got != "" {
+	a.mustUpdate(t, start, statsUpdate("app01", "load", 1.0))
+	now := exchangeNotes(t, start, time.Second, a, b)
+	now = exchangeNotes(t, now, 10*time.Second, b, late)
+	if got := late.statsText("app01", now); got != "" {
 		t.Errorf("an agent repeats %q, which it only received from another agent", got)
 	}
-	now = exchange(t, now, 10*time.Second, a, late)
-	p := late.filled("reports", "app01", now)
-	if got := late.has("app01", now); got != "load=1" {
+	now = exchangeNotes(t, now, 10*time.Second, a, late)
+	p := late.snapshotServer("reports", "app01", now)
+	if got := late.statsText("app01", now); got != "load=1" {
 		t.Errorf("an agent that missed the update has %q, want load=1", got)
 	}
 	if age := now.Sub(p.Updated); age < now.Sub(start) || age > now.Sub(start)+10*time.Millisecond {
 		t.Errorf("the statistic's age is %v, want %v", age, now.Sub(start))
 	}
-	now = exchange(t, start.Add(statTTL), time.Second, a)
+	now = exchangeNotes(t, start.Add(statTTL), time.Second, a)
 	begun := newStore(t, 4, twoFarms())
-	now = exchange(t, now, 20*time.Second, a, begun)
-	if got := begun.has("app01", now); got != "" {
+	now = exchangeNotes(t, now, 20*time.Second, a, begun)
+	if got := begun.statsText("app01", now); got != "" {
 		t.Errorf("%q is still repeated after %v", got, statTTL)
 	}
 }
@@ -266,7 +266,7 @@ func TestStatisticsThatArePushedOftenAreNotRepeated(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	sent, now := 0, start
 	for range 100 {
-		s.must(t, now, push("app01", "load", 1.0))
+		s.mustUpdate(t, now, statsUpdate("app01", "load", 1.0))
 		for range 18 {
 			notes, _ := s.Notes(now)
 			sent += len(notes)
@@ -294,7 +294,7 @@ func TestEmptyStoreSendsNoNotes(t *testing.T) {
 
 func TestIdleStoreIsPolledRarelyAndStillRepeats(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, say("physical app01 off"))
+	s.mustUpdate(t, start, parseUpdate("physical app01 off"))
 	calls, sent := 0, 0
 	for now := start; now.Before(start.Add(time.Minute)); calls++ {
 		notes, again := s.Notes(now)

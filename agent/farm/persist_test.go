@@ -16,8 +16,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The kept helper returns a store that saves its states in dir.
-func kept(t testing.TB, self uint64, dir string, log *slog.Logger) *Store {
+// newPersistentStore returns a store that saves its states in dir.
+func newPersistentStore(t testing.TB, self uint64, dir string, log *slog.Logger) *Store {
 	t.Helper()
 	return newStoreOf(t, Config{Self: id(self), Layout: twoFarms(), Start: start, Dir: dir, Log: log})
 }
@@ -29,26 +29,26 @@ func (s *Store) saveNow() {
 
 func TestStatesSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
-	s := kept(t, 1, dir, nil)
-	s.must(t, start.Add(-time.Hour), say("physical app01 off: disk"), say("physical app02 down, drain: update"))
-	s.must(t, start.Add(-time.Hour), say("farm jobs off: holiday"))
-	s.must(t, start, push("app01", "load", 1.0))
+	s := newPersistentStore(t, 1, dir, nil)
+	s.mustUpdate(t, start.Add(-time.Hour), parseUpdate("physical app01 off: disk"), parseUpdate("physical app02 down, drain: update"))
+	s.mustUpdate(t, start.Add(-time.Hour), parseUpdate("farm jobs off: holiday"))
+	s.mustUpdate(t, start, statsUpdate("app01", "load", 1.0))
 	s.Check("reports", "app02", errors.New("refused"), start)
 	s.saveNow()
 
-	again := kept(t, 1, dir, nil)
+	again := newPersistentStore(t, 1, dir, nil)
 	for name, want := range map[string]string{"app01": "off up in: disk", "app02": "drain down in: update"} {
-		if got := again.stands("reports", name, start); got != want {
+		if got := again.stateText("reports", name, start); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
 	if diff := cmp.Diff(s.Farms(start), again.Farms(start)); diff != "" {
 		t.Errorf("farms: -before +after\n%s", diff)
 	}
-	if got := again.has("app01", start); got != "" {
+	if got := again.statsText("app01", start); got != "" {
 		t.Errorf("statistics %q were persisted, want none", got)
 	}
-	if got := again.stands("reports", "app01", start.Add(10*time.Second)); got != "off up out: disk" {
+	if got := again.stateText("reports", "app01", start.Add(10*time.Second)); got != "off up out: disk" {
 		t.Errorf("got %s, want the member out one expect_update after the restart", got)
 	}
 }
@@ -57,29 +57,29 @@ func TestStatesSurviveRestart(t *testing.T) {
 // those it saved.
 func TestVersionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
-	s, other := kept(t, 1, dir, nil), newStore(t, 2, twoFarms())
-	other.must(t, start, say("physical app01 off: old"))
+	s, other := newPersistentStore(t, 1, dir, nil), newStore(t, 2, twoFarms())
+	other.mustUpdate(t, start, parseUpdate("physical app01 off: old"))
 	old, _ := other.Notes(start)
-	s.must(t, start.Add(-time.Hour), say("physical app01 off: older"))
-	hearAll(t, other, old[0], start, []*Store{s})
-	s.must(t, start.Add(-time.Hour), say("physical app01 on")) // its clock is an hour behind
+	s.mustUpdate(t, start.Add(-time.Hour), parseUpdate("physical app01 off: older"))
+	receiveAll(t, other, old[0], start, []*Store{s})
+	s.mustUpdate(t, start.Add(-time.Hour), parseUpdate("physical app01 on")) // its clock is an hour behind
 	s.saveNow()
 
-	again := kept(t, 1, dir, nil)
-	hearAll(t, other, old[0], start, []*Store{again})
-	if got := again.stands("reports", "app01", start); got != "on up in" {
+	again := newPersistentStore(t, 1, dir, nil)
+	receiveAll(t, other, old[0], start, []*Store{again})
+	if got := again.stateText("reports", "app01", start); got != "on up in" {
 		t.Errorf("got %s: a repeat from before the restart won", got)
 	}
-	exchange(t, start, 10*time.Second, again, other)
-	if got := other.stands("reports", "app01", start); got != "on up in" {
+	exchangeNotes(t, start, 10*time.Second, again, other)
+	if got := other.stateText("reports", "app01", start); got != "on up in" {
 		t.Errorf("the other agent has %s, want on up in", got)
 	}
 }
 
 func TestStateFileFormat(t *testing.T) {
 	dir := t.TempDir()
-	s := kept(t, 1, dir, nil)
-	s.must(t, start, say("physical app01 off: disk"))
+	s := newPersistentStore(t, 1, dir, nil)
+	s.mustUpdate(t, start, parseUpdate("physical app01 off: disk"))
 	s.saveNow()
 	text, err := os.ReadFile(filepath.Join(dir, "states.json"))
 	if err != nil {
@@ -114,7 +114,7 @@ func TestStateFileFormat(t *testing.T) {
 func TestCorruptStateFileIsRenamed(t *testing.T) {
 	whole := `{"physicals":[{"name":"app01","on_off":{"state":"off","why":"","by":"","since":"2026-11-22T11:00:00Z","counter":7,` +
 		`"node":"00000000000000010000000000000000"}}]}`
-	if s := newStore(t, 1, twoFarms()); s.restoreStates([]byte(whole), start) != nil || s.stands("reports", "app01", start) != "off up in" {
+	if s := newStore(t, 1, twoFarms()); s.restoreStates([]byte(whole), start) != nil || s.stateText("reports", "app01", start) != "off up in" {
 		t.Fatal("the unmodified file was not restored")
 	}
 	for name, text := range map[string]string{
@@ -140,8 +140,8 @@ func TestCorruptStateFileIsRenamed(t *testing.T) {
 				t.Fatal(err)
 			}
 			var out bytes.Buffer
-			s := kept(t, 1, dir, slog.New(slog.NewTextHandler(&out, nil)))
-			if got := s.stands("reports", "app01", start); got != "on up in" {
+			s := newPersistentStore(t, 1, dir, slog.New(slog.NewTextHandler(&out, nil)))
+			if got := s.stateText("reports", "app01", start); got != "on up in" {
 				t.Errorf("the state %s was restored from a corrupt file", got)
 			}
 			if aside, err := os.ReadFile(file + ".broken"); err != nil || string(aside) != text {
@@ -150,9 +150,9 @@ func TestCorruptStateFileIsRenamed(t *testing.T) {
 			if !strings.Contains(out.String(), "renamed a corrupt file") {
 				t.Errorf("the log does not mention the renamed file: %q", &out)
 			}
-			s.must(t, start, say("physical app01 off"))
+			s.mustUpdate(t, start, parseUpdate("physical app01 off"))
 			s.saveNow()
-			if again := kept(t, 1, dir, nil); again.stands("reports", "app01", start) != "off up in" {
+			if again := newPersistentStore(t, 1, dir, nil); again.stateText("reports", "app01", start) != "off up in" {
 				t.Error("later states are not persisted")
 			}
 		})
@@ -164,34 +164,34 @@ func TestUnreadableStateFileCountsAsAbsent(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, FileName), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s := kept(t, 1, dir, nil)
-	s.must(t, start, say("physical app01 off"))
+	s := newPersistentStore(t, 1, dir, nil)
+	s.mustUpdate(t, start, parseUpdate("physical app01 off"))
 	s.saveNow()
-	if again := kept(t, 1, dir, nil); again.stands("reports", "app01", start) != "off up in" {
+	if again := newPersistentStore(t, 1, dir, nil); again.stateText("reports", "app01", start) != "off up in" {
 		t.Error("later states are not persisted")
 	}
 }
 
 func TestUnconfiguredEntitiesAreNotSaved(t *testing.T) {
 	dir := t.TempDir()
-	s := kept(t, 1, dir, nil)
-	s.must(t, start, say("physical app01 off"), say("physical app02 off"))
+	s := newPersistentStore(t, 1, dir, nil)
+	s.mustUpdate(t, start, parseUpdate("physical app01 off"), parseUpdate("physical app02 off"))
 	s.saveNow()
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports", Members: []MemberEntry{{Name: "app02"}}}}}, start)
-	if !woken(s.saveNeeded) {
+	if !isSignaled(s.saveNeeded) {
 		t.Error("the file is not rewritten")
 	}
 	s.saveNow()
-	again := kept(t, 1, dir, nil)
-	if a, b := again.stands("reports", "app01", start), again.stands("reports", "app02", start); a != "on up in" || b != "off up in" {
+	again := newPersistentStore(t, 1, dir, nil)
+	if a, b := again.stateText("reports", "app01", start), again.stateText("reports", "app02", start); a != "on up in" || b != "off up in" {
 		t.Errorf("%s and %s", a, b)
 	}
 }
 
-// The runs helper starts a store whose file writes are simulated. It must be called in a synctest
+// startStore starts a store whose file writes are simulated. It must be called in a synctest
 // bubble. The writes result records the time of each write. While the full result is set to true,
 // writes fail as on a full disk.
-func runs(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, full *atomic.Bool, stop func()) {
+func startStore(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, full *atomic.Bool, stop func()) {
 	begun := time.Now()
 	writes, full = new([]time.Duration), new(atomic.Bool)
 	s = newStoreOf(t, Config{
@@ -219,15 +219,15 @@ func runs(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, f
 
 func TestRunWritesAtMostOnceASecondAndAtTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, writes, _, stop := runs(t, new(bytes.Buffer))
+		s, writes, _, stop := startStore(t, new(bytes.Buffer))
 		for i := range 30 { // changes for three seconds
-			s.must(t, time.Now(), say([]string{"physical app01 off", "physical app01 on"}[i%2]))
+			s.mustUpdate(t, time.Now(), parseUpdate([]string{"physical app01 off", "physical app01 on"}[i%2]))
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(10 * time.Second)
-		s.must(t, time.Now(), say("physical app01 off"))
+		s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off"))
 		time.Sleep(100 * time.Millisecond)
-		s.must(t, time.Now(), say("physical app01 on"))
+		s.mustUpdate(t, time.Now(), parseUpdate("physical app01 on"))
 		time.Sleep(100 * time.Millisecond)
 		stop()
 		want := []time.Duration{0, 1e9, 2e9, 3e9, 13e9, 13.2e9}
@@ -239,12 +239,12 @@ func TestRunWritesAtMostOnceASecondAndAtTheEnd(t *testing.T) {
 
 func TestRunSavesReassertedStatesOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, writes, _, stop := runs(t, new(bytes.Buffer))
+		s, writes, _, stop := startStore(t, new(bytes.Buffer))
 		time.Sleep(time.Millisecond)
-		s.must(t, time.Now(), say("physical app01 off"))
+		s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off"))
 		for range 90 {
 			time.Sleep(time.Second)
-			s.must(t, time.Now(), say("physical app01 off"))
+			s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off"))
 		}
 		stop()
 		want := []time.Duration{1e6, 60e9, 90e9 + 1e6}
@@ -256,8 +256,8 @@ func TestRunSavesReassertedStatesOnceAMinute(t *testing.T) {
 
 func TestRunDoesNotSaveStatistics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, writes, _, stop := runs(t, new(bytes.Buffer))
-		s.must(t, time.Now(), push("app01", "load", 1.0))
+		s, writes, _, stop := startStore(t, new(bytes.Buffer))
+		s.mustUpdate(t, time.Now(), statsUpdate("app01", "load", 1.0))
 		time.Sleep(time.Hour)
 		stop()
 		if len(*writes) > 0 {
@@ -269,9 +269,9 @@ func TestRunDoesNotSaveStatistics(t *testing.T) {
 func TestRunLogsSaveFailureOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		s, writes, full, stop := runs(t, &out)
+		s, writes, full, stop := startStore(t, &out)
 		full.Store(true)
-		s.must(t, time.Now(), say("physical app01 off"))
+		s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off"))
 		time.Sleep(2*periodicSaveInterval + time.Second)
 		full.Store(false)
 		time.Sleep(2 * periodicSaveInterval)
@@ -296,7 +296,7 @@ func TestRunWithoutADirectoryWaits(t *testing.T) {
 			defer close(done)
 			s.Run(ctx)
 		}()
-		s.must(t, time.Now(), say("physical app01 off"))
+		s.mustUpdate(t, time.Now(), parseUpdate("physical app01 off"))
 		synctest.Wait()
 		select {
 		case <-done:
@@ -312,7 +312,7 @@ func TestRunWithoutADirectoryWaits(t *testing.T) {
 // survive another save.
 func FuzzRestore(f *testing.F) {
 	s := newStore(f, 1, twoFarms())
-	s.must(f, start, say("physical app01 off, down: disk"), say("physical app02 drain: update"), say("farm jobs down: holiday"))
+	s.mustUpdate(f, start, parseUpdate("physical app01 off, down: disk"), parseUpdate("physical app02 drain: update"), parseUpdate("farm jobs down: holiday"))
 	file := s.snapshotStates()
 	text, err := encodeFile(&file)
 	if err != nil {

@@ -10,15 +10,15 @@ import (
 func TestStallDoesNotExpireMembers(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	before := start.Add(15 * time.Second)
-	if app01, app02 := s.stands("reports", "app01", before), s.stands("reports", "app02", before); app01 != "on up out" || app02 != "on up in" {
+	if app01, app02 := s.stateText("reports", "app01", before), s.stateText("reports", "app02", before); app01 != "on up out" || app02 != "on up in" {
 		t.Fatalf("before the stall: %q, %q", app01, app02)
 	}
 	after := before.Add(time.Minute)
 	s.StoodStill(time.Minute, after)
-	if app01, app02 := s.stands("reports", "app01", after), s.stands("reports", "app02", after); app01 != "on up out" || app02 != "on up in" {
+	if app01, app02 := s.stateText("reports", "app01", after), s.stateText("reports", "app02", after); app01 != "on up out" || app02 != "on up in" {
 		t.Errorf("after a one-minute stall: got %q and %q, want app01 out and app02 in", app01, app02)
 	}
-	if later := s.stands("reports", "app02", after.Add(15*time.Second)); later != "on up out" {
+	if later := s.stateText("reports", "app02", after.Add(15*time.Second)); later != "on up out" {
 		t.Errorf("after 30 s of running time without statistics: got %q, want on up out", later)
 	}
 }

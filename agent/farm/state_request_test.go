@@ -10,21 +10,21 @@ func TestStateRequestIsAnsweredAtOnce(t *testing.T) {
 	const n = 200
 	old, fresh := newStore(t, 1, manyPhysicals(n)), newStore(t, 2, manyPhysicals(n))
 	for i := range n {
-		old.must(t, start, say(fmt.Sprintf("physical app%04d off", i)))
+		old.mustUpdate(t, start, parseUpdate(fmt.Sprintf("physical app%04d off", i)))
 	}
-	now := exchange(t, start, time.Second, old)
-	woken(old.Changed())
-	hearAll(t, fresh, fresh.StateRequest(), now, []*Store{old})
-	if !woken(old.Changed()) {
+	now := exchangeNotes(t, start, time.Second, old)
+	isSignaled(old.Changed())
+	receiveAll(t, fresh, fresh.StateRequest(), now, []*Store{old})
+	if !isSignaled(old.Changed()) {
 		t.Error("the request did not wake the sender")
 	}
-	now = exchange(t, now, 100*time.Millisecond, old, fresh)
+	now = exchangeNotes(t, now, 100*time.Millisecond, old, fresh)
 	for i := range n {
-		if name := fmt.Sprintf("app%04d", i); !fresh.filled("reports", name, now).Standing.Off {
+		if name := fmt.Sprintf("app%04d", i); !fresh.snapshotServer("reports", name, now).Standing.Off {
 			t.Fatalf("the new agent does not know that %s is off", name)
 		}
 	}
-	hearAll(t, fresh, fresh.StateRequest(), now, []*Store{old})
+	receiveAll(t, fresh, fresh.StateRequest(), now, []*Store{old})
 	if len(old.stateQueue) > 0 {
 		t.Error("an agent that has all states gets them again")
 	}

@@ -17,10 +17,10 @@ func TestStanding(t *testing.T) {
 		do func(*Store, time.Time)
 	}
 	said := func(at time.Duration, text string) event {
-		return event{at, func(s *Store, now time.Time) { s.must(t, now, say(text)) }}
+		return event{at, func(s *Store, now time.Time) { s.mustUpdate(t, now, parseUpdate(text)) }}
 	}
 	pushed := func(at time.Duration) event {
-		return event{at, func(s *Store, now time.Time) { s.must(t, now, push("app01", "load", 0.5)) }}
+		return event{at, func(s *Store, now time.Time) { s.mustUpdate(t, now, statsUpdate("app01", "load", 0.5)) }}
 	}
 	checked := func(at time.Duration, err error) event {
 		return event{at, func(s *Store, now time.Time) { s.Check("reports", "app01", err, now) }}
@@ -93,7 +93,7 @@ func TestStanding(t *testing.T) {
 			for _, e := range tc.events {
 				e.do(s, start.Add(e.at))
 			}
-			if got := s.stands("reports", "app01", start.Add(tc.at)); got != tc.want {
+			if got := s.stateText("reports", "app01", start.Add(tc.at)); got != tc.want {
 				t.Errorf("%s, want %s", got, tc.want)
 			}
 		})
@@ -105,16 +105,16 @@ func TestSince(t *testing.T) {
 	at := func(sec int) time.Time { return start.Add(time.Duration(sec) * time.Second) }
 	check := func(when string, now, want time.Time) {
 		t.Helper()
-		if got := s.filled("reports", "app01", now).Standing.Since; !got.Equal(want) {
+		if got := s.snapshotServer("reports", "app01", now).Standing.Since; !got.Equal(want) {
 			t.Errorf("%s: since %v, want %v", when, got, want)
 		}
 	}
 	check("without updates", at(1), time.Time{})
-	s.must(t, at(2), say("physical app01 off: a"))
+	s.mustUpdate(t, at(2), parseUpdate("physical app01 off: a"))
 	check("off", at(3), at(2))
-	s.must(t, at(4), say("physical app01 off: b"))
+	s.mustUpdate(t, at(4), parseUpdate("physical app01 off: b"))
 	check("off again, for another reason", at(5), at(2))
-	s.must(t, at(6), say("physical app01 on"))
+	s.mustUpdate(t, at(6), parseUpdate("physical app01 on"))
 	check("on again", at(7), at(6))
 	check("out", at(20), at(10))
 	s.Check("reports", "app01", errors.New("refused"), at(21))
@@ -133,13 +133,13 @@ func TestEachFarmHasItsOwnEntry(t *testing.T) {
 		{"jobs", "app01"}:    "on up in",             // no expect_update; the check is for another URL
 		{"jobs", "app02"}:    "on up in",             // not in this farm
 	} {
-		if got := s.stands(at[0], at[1], now); got != want {
+		if got := s.stateText(at[0], at[1], now); got != want {
 			t.Errorf("%v: %s, want %s", at, got, want)
 		}
 	}
-	s.must(t, now, say("physical app01 off"), push("app01", "load", 2.0))
+	s.mustUpdate(t, now, parseUpdate("physical app01 off"), statsUpdate("app01", "load", 2.0))
 	for _, farm := range []string{"reports", "jobs"} {
-		p := s.filled(farm, "app01", now)
+		p := s.snapshotServer(farm, "app01", now)
 		if !p.Standing.Off || len(p.Stats) != 1 || !p.Updated.Equal(now) {
 			t.Errorf("%s: %+v, want it off, with a statistic of now: a physical is known by its name", farm, p)
 		}
@@ -148,7 +148,7 @@ func TestEachFarmHasItsOwnEntry(t *testing.T) {
 
 func TestFarms(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, say("farm jobs off, down: holiday"))
+	s.mustUpdate(t, start, parseUpdate("farm jobs off, down: holiday"))
 	want := []node.FarmInfo{
 		{Name: "reports"},
 		{Name: "jobs", Standing: node.Standing{Off: true, Down: true, Why: "holiday", Since: start}},
@@ -160,17 +160,17 @@ func TestFarms(t *testing.T) {
 
 func TestFilledStatisticsNeverChange(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
-	s.must(t, start, push("app01", "load", 1.0))
-	before := s.filled("reports", "app01", start).Stats
-	again := s.filled("jobs", "app01", start).Stats
+	s.mustUpdate(t, start, statsUpdate("app01", "load", 1.0))
+	before := s.snapshotServer("reports", "app01", start).Stats
+	again := s.snapshotServer("jobs", "app01", start).Stats
 	if &before[0] != &again[0] {
 		t.Error("unchanged statistics were copied")
 	}
-	s.must(t, start.Add(1), push("app01", "load", 2.0, "idle", 3.0))
+	s.mustUpdate(t, start.Add(1), statsUpdate("app01", "load", 2.0, "idle", 3.0))
 	if before[0].Value != 1 || len(before) != 1 {
 		t.Errorf("statistics that were already returned changed to %v", before)
 	}
-	if got := s.has("app01", start.Add(1)); got != "idle=3 load=2" {
+	if got := s.statsText("app01", start.Add(1)); got != "idle=3 load=2" {
 		t.Errorf("got %q, want idle=3 load=2", got)
 	}
 }
@@ -180,7 +180,7 @@ func TestFillWithoutChangesDoesNotAllocate(t *testing.T) {
 	p := make([]node.Physical, 100)
 	for i, m := range manyPhysicals(100).Farms[0].Members {
 		p[i] = node.Physical{Farm: "reports", Name: m.Name}
-		s.must(t, start, push(m.Name, "load", 1.0))
+		s.mustUpdate(t, start, statsUpdate(m.Name, "load", 1.0))
 	}
 	s.Fill(p, start)
 	if n := testing.AllocsPerRun(10, func() { s.Fill(p, start) }); n > 0 {
@@ -196,16 +196,16 @@ func TestChangedSignalsOnlyRelevantChanges(t *testing.T) {
 		want bool
 	}{
 		{"nothing", func() {}, false},
-		{"a state", func() { s.must(t, start, say("physical app01 off")) }, true},
-		{"the same state", func() { s.must(t, start, say("physical app01 off")) }, false},
-		{"a statistic", func() { s.must(t, start, push("app01", "load", 1.0)) }, true},
-		{"a rejected update", func() { _ = s.Update(start, "", []node.Update{push("app01", "a b", 1.0)}) }, false},
+		{"a state", func() { s.mustUpdate(t, start, parseUpdate("physical app01 off")) }, true},
+		{"the same state", func() { s.mustUpdate(t, start, parseUpdate("physical app01 off")) }, false},
+		{"a statistic", func() { s.mustUpdate(t, start, statsUpdate("app01", "load", 1.0)) }, true},
+		{"a rejected update", func() { _ = s.Update(start, "", []node.Update{statsUpdate("app01", "a b", 1.0)}) }, false},
 		{"a check", func() { s.Check("reports", "app02", errors.New("refused"), start) }, true},
 		{"a check that passes again", func() { s.Check("reports", "app01", nil, start) }, false},
 		{"a new layout", func() { s.SetLayout(twoFarms(), start) }, true},
 	} {
 		tc.do()
-		if got := woken(s.Changed()); got != tc.want {
+		if got := isSignaled(s.Changed()); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
 		}
 	}

@@ -55,7 +55,7 @@ func TestAutoAvoidsHerding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := scenario(t, string(text))
+	s := parseScenario(t, string(text))
 	s.WarmUp, s.Measure, s.Fronts.Count = 4*time.Second, 3*time.Second, []int{10}
 	means := map[string]float64{}
 	for _, r := range runScenario(t, s).Rows {

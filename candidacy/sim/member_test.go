@@ -9,7 +9,7 @@ import (
 // startSimulation parses a scenario and sets up the first of the simulation runs that it defines.
 // The caller advances the simulation by calling its step method.
 func startSimulation(t *testing.T, text string) *simulation {
-	s := scenario(t, text)
+	s := parseScenario(t, text)
 	task := s.tasks()[0]
 	sim := newSimulation(s, task.simCase, task.seed)
 	sim.chooser = task.policy.newChooser(sim, newRandStream(task.seed, policyStream))

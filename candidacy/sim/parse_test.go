@@ -221,8 +221,8 @@ func TestRecordings(t *testing.T) {
 
 // Every scenario that Parse accepts must run.
 func FuzzParse(f *testing.F) {
-	f.Add(all+"[[policy]]\nchain = ['auto']\n", "1 2\n3 4\n")
-	f.Add(quiet, "")
+	f.Add(fullScenario+"[[policy]]\nchain = ['auto']\n", "1 2\n3 4\n")
+	f.Add(quietScenario, "")
 	f.Add("members.count = 3\narrivals.trace = 'x'\n[[policy]]\nrival = 'jsq'", "0 1\n")
 	f.Add("members.count = 1\nwork = {kind = 'recorded', file = 'x'}\n[[policy]]\nrival = 'heartbeat'", "5")
 	f.Add("[members]\ncount = 2\nslow = [{}]\n[fronts]\nare_members = true\n[[policy]]\nchain = ['off']", "")

@@ -32,9 +32,9 @@ func runScenario(t *testing.T, s *Scenario) *Report {
 	return rep
 }
 
-// sojourn returns the mean time in an M/M/c system divided by the mean service time. It uses the
-// Erlang C formula.
-func sojourn(c int, load float64) float64 {
+// meanSojournTime returns the mean time in an M/M/c system divided by the mean service time. It
+// uses the Erlang C formula.
+func meanSojournTime(c int, load float64) float64 {
 	a := load * float64(c)
 	blocked := 1.0
 	for k := 1; k <= c; k++ {
@@ -46,7 +46,7 @@ func sojourn(c int, load float64) float64 {
 
 func TestMatchesQueueingTheory(t *testing.T) {
 	lab.Long(t)
-	four, twenty := sojourn(4, 0.85), sojourn(20, 0.8)
+	four, twenty := meanSojournTime(4, 0.85), meanSojournTime(20, 0.8)
 	for _, c := range []struct {
 		name  string
 		s     *Scenario

@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The constant named all is a small scenario that uses every feature of the simulator.
-const all = `
+// fullScenario is a small scenario that uses every feature of the simulator.
+const fullScenario = `
 seeds   = [1, 2]
 warm_up = "2s"
 measure = "4s"
@@ -64,21 +64,22 @@ at      = "4s"
 for     = "2s"
 `
 
-// withAll returns the scenario that uses every feature of the simulator. It adds one balancing
-// policy for each simulated third-party load balancer, and one for each of the given chains.
-func withAll(t *testing.T, chains ...string) *Scenario {
+// parseFullScenario returns the scenario that uses every feature of the simulator. It adds one
+// balancing policy for each simulated third-party load balancer, and one for each of the given
+// chains.
+func parseFullScenario(t *testing.T, chains ...string) *Scenario {
 	t.Helper()
-	text := all
+	text := fullScenario
 	for _, r := range Rivals() {
 		text += "[[policy]]\nrival = \"" + r.Name + "\"\n"
 	}
 	for _, c := range chains {
 		text += "[[policy]]\nchain = [" + c + "]\n"
 	}
-	return scenario(t, text)
+	return parseScenario(t, text)
 }
 
-func scenario(t *testing.T, text string) *Scenario {
+func parseScenario(t *testing.T, text string) *Scenario {
 	t.Helper()
 	s, err := Parse("test.toml", text, noFiles)
 	if err != nil {
@@ -91,7 +92,7 @@ func noFiles(string) ([]byte, error) { return nil, errors.New("there are no file
 
 func TestRunIsDeterministic(t *testing.T) {
 	lab.Long(t)
-	s := withAll(t, `"auto"`, `"byAge 6", "byRandom", "byLogWindow", "byLoad"`, `"byRandom", "byBusyChildren"`)
+	s := parseFullScenario(t, `"auto"`, `"byAge 6", "byRandom", "byLogWindow", "byLoad"`, `"byRandom", "byBusyChildren"`)
 	one, err := Run(t.Context(), s, Options{Workers: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +119,7 @@ func TestRunIsDeterministic(t *testing.T) {
 // Every simulated request must be counted exactly once, whatever kind of failure occurs.
 func TestEveryRequestEndsOnce(t *testing.T) {
 	lab.Long(t)
-	s := withAll(t, `"auto"`)
+	s := parseFullScenario(t, `"auto"`)
 	s.Seeds = []uint64{1}
 	for _, tk := range s.tasks() {
 		sim := newSimulation(s, tk.simCase, tk.seed)
@@ -149,7 +150,7 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 
 func TestPoliciesGetSameRequests(t *testing.T) {
 	lab.Long(t)
-	rep, err := Run(t.Context(), withAll(t, `"auto"`), Options{Workers: 4})
+	rep, err := Run(t.Context(), parseFullScenario(t, `"auto"`), Options{Workers: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,8 +162,8 @@ func TestPoliciesGetSameRequests(t *testing.T) {
 	}
 }
 
-// The quiet scenario is a lightly loaded cluster, in which the effects of failures are easy to see.
-const quiet = `
+// quietScenario is a lightly loaded cluster, in which the effects of failures are easy to see.
+const quietScenario = `
 warm_up = "5s"
 measure = "10s"
 [members]
@@ -198,7 +199,7 @@ func TestFailures(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			row := runScenario(t, scenario(t, quiet+c.text)).Rows[c.policy]
+			row := runScenario(t, parseScenario(t, quietScenario+c.text)).Rows[c.policy]
 			if row.Errors < c.errors[0] || row.Errors > c.errors[1] {
 				t.Errorf("%.4f of the requests failed, want %v", row.Errors, c.errors)
 			}
@@ -213,7 +214,7 @@ func TestFailures(t *testing.T) {
 // the number of load balancers.
 func TestRefusals(t *testing.T) {
 	lab.Long(t)
-	rep := runScenario(t, scenario(t, `
+	rep := runScenario(t, parseScenario(t, `
 warm_up = "3s"
 measure = "10s"
 [members]
@@ -236,7 +237,7 @@ chain = ["byTraffic", "orElse"]
 }
 
 func TestMembersAsFronts(t *testing.T) {
-	rep := runScenario(t, scenario(t, `
+	rep := runScenario(t, parseScenario(t, `
 measure = "20s"
 delay   = "20ms"
 [members]
@@ -258,7 +259,7 @@ chain = ["removeSelf", "byTraffic"]
 
 func TestRunCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	s := withAll(t, `"auto"`)
+	s := parseFullScenario(t, `"auto"`)
 	s.Measure = time.Hour
 	shares := 0
 	_, err := Run(ctx, s, Options{Workers: 2, Progress: func(share float64) {

@@ -60,9 +60,9 @@ func FuzzNormalizeArgs(f *testing.F) {
 
 func TestEveryCommandHasHelpAndAManPage(t *testing.T) {
 	dir := t.TempDir()
-	runs(t, "man", "--into", dir)
+	runBackhand(t, "man", "--into", dir)
 	for _, cmd := range commands() {
-		code, help, errs := runs(t, cmd.Name, "something", "-h")
+		code, help, errs := runBackhand(t, cmd.Name, "something", "-h")
 		page, err := os.ReadFile(filepath.Join(dir, "backhand-"+cmd.Name+".8"))
 		if code != exitOK || errs != "" || err != nil || !strings.Contains(help, "Usage: backhand "+cmd.Name) {
 			t.Errorf("%s: %d %q %q %v", cmd.Name, code, help, errs, err)

@@ -22,30 +22,30 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The runs helper executes a backhand command in the test process, and returns its exit code and
+// runBackhand executes a backhand command in the test process, and returns its exit code and
 // output.
-func runs(t *testing.T, args ...string) (code int, stdout, stderr string) {
+func runBackhand(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	code = run(t.Context(), append([]string{"backhand"}, args...), &out, &errs)
 	return code, out.String(), errs.String()
 }
 
-// The answering type is a fake Athena API that sends a fixed response and records the last request.
-type answering struct {
+// fakeAthena is a fake Athena API that sends a fixed response and records the last request.
+type fakeAthena struct {
 	*httptest.Server
-	asked, body, token string
+	request, body, token string
 }
 
-func answers(t *testing.T, status int, kind, body string) *answering {
+func startFakeAthena(t *testing.T, status int, kind, body string) *fakeAthena {
 	t.Helper()
-	a := &answering{}
+	a := &fakeAthena{}
 	a.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
 		}
-		a.asked, a.body, a.token = r.Method+" "+r.URL.String(), string(text), r.Header.Get("Authorization")
+		a.request, a.body, a.token = r.Method+" "+r.URL.String(), string(text), r.Header.Get("Authorization")
 		w.Header().Set("Content-Type", kind)
 		w.Header().Set("Location", "/elsewhere")
 		w.WriteHeader(status)
@@ -55,11 +55,11 @@ func answers(t *testing.T, status int, kind, body string) *answering {
 	return a
 }
 
-const jsonKind = "application/json"
+const jsonType = "application/json"
 
-// startEngine runs an agent that serves the Athena API, and returns the API's URL and the path of
-// the configuration file. The given text is appended to the configuration.
-func startEngine(t *testing.T, more string) (at, file string) {
+// startAthenaAgent runs an agent that serves the Athena API, and returns the API's URL and the path
+// of the configuration file. The given text is appended to the configuration.
+func startAthenaAgent(t *testing.T, more string) (at, file string) {
 	t.Helper()
 	dir := t.TempDir()
 	address := "127.0.0.1:" + freePort(t)
@@ -113,20 +113,20 @@ func TestParseAthenaURL(t *testing.T) {
 }
 
 func TestAthenaURLComesFromConfig(t *testing.T) {
-	a := answers(t, 200, jsonKind, `[{"farm":"jobs","members":[{"name":"app01","url":"http://app01"}]}]`)
+	a := startFakeAthena(t, 200, jsonType, `[{"farm":"jobs","members":[{"name":"app01","url":"http://app01"}]}]`)
 	file := filepath.Join(t.TempDir(), "backhand.toml")
 	text := fmt.Sprintf("nonsense = 1\n[athena]\nlisten = %q\npath = \"/ath\"\n", strings.TrimPrefix(a.URL, "http://"))
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, errs := runs(t, "balance", "jobs", "--config", file); code != 0 || out != "app01\n" || a.asked != "POST /ath/balance" {
-		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.asked)
+	if code, out, errs := runBackhand(t, "balance", "jobs", "--config", file); code != 0 || out != "app01\n" || a.request != "POST /ath/balance" {
+		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.request)
 	}
 	// The --engine flag takes precedence over the address in the configuration file.
-	if code, _, errs := runs(t, "balance", "jobs", "--config", file, "--engine", a.URL); code != 0 || a.asked != "POST /athena/balance" {
-		t.Errorf("got %d %q for the request %q", code, errs, a.asked)
+	if code, _, errs := runBackhand(t, "balance", "jobs", "--config", file, "--engine", a.URL); code != 0 || a.request != "POST /athena/balance" {
+		t.Errorf("got %d %q for the request %q", code, errs, a.request)
 	}
-	code, _, errs := runs(t, "balance", "jobs", "--config", file+".not")
+	code, _, errs := runBackhand(t, "balance", "jobs", "--config", file+".not")
 	if code != exitError || !strings.Contains(errs, "find the engine: stat ") || !strings.Contains(errs, "--engine names it") {
 		t.Errorf("missing file: got %d %q, want a hint about --engine", code, errs)
 	}
@@ -143,23 +143,23 @@ func TestAthenaClientErrorMessages(t *testing.T) {
 	for _, tt := range []struct{ name, at, want string }{
 		{"nothing listens", nobodyThere, "no engine answers at " + nobodyThere + "/athena: does an agent run there"},
 		{"a timeout", hangs.URL, "did not answer within 100ms"},
-		{"a web server", answers(t, 200, "text/html", "<html>").URL, "is no engine: 200 OK; --engine names another URL"},
-		{"a web server without that page", answers(t, 404, "text/html", "<html>").URL, "is no engine: 404 Not Found"},
-		{"a redirect", answers(t, 302, "text/plain", "").URL, "is no engine: 302 Found"},
-		{"an API error", answers(t, 404, jsonKind, `{"error":"there is no farm \"jobs\""}`).URL, `/athena: there is no farm "jobs"`},
-		{"a token is required", answers(t, 401, jsonKind, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
-		{"terminal escapes in the error", answers(t, 400, jsonKind, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
-		{"a very long error", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
-		{"an endless response", answers(t, 200, jsonKind, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
-		{"other JSON", answers(t, 200, jsonKind, `{"x":1}`).URL, "answers with other JSON than this program reads"},
-		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "returned 0 farms, want 1"},
+		{"a web server", startFakeAthena(t, 200, "text/html", "<html>").URL, "is no engine: 200 OK; --engine names another URL"},
+		{"a web server without that page", startFakeAthena(t, 404, "text/html", "<html>").URL, "is no engine: 404 Not Found"},
+		{"a redirect", startFakeAthena(t, 302, "text/plain", "").URL, "is no engine: 302 Found"},
+		{"an API error", startFakeAthena(t, 404, jsonType, `{"error":"there is no farm \"jobs\""}`).URL, `/athena: there is no farm "jobs"`},
+		{"a token is required", startFakeAthena(t, 401, jsonType, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
+		{"terminal escapes in the error", startFakeAthena(t, 400, jsonType, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
+		{"a very long error", startFakeAthena(t, 400, jsonType, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
+		{"an endless response", startFakeAthena(t, 200, jsonType, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
+		{"other JSON", startFakeAthena(t, 200, jsonType, `{"x":1}`).URL, "answers with other JSON than this program reads"},
+		{"fewer farms", startFakeAthena(t, 200, jsonType, `[]`).URL, "returned 0 farms, want 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			timeout := "20s"
 			if tt.at == hangs.URL {
 				timeout = "100ms"
 			}
-			code, out, errs := runs(t, "balance", "jobs", "--engine", tt.at, "--timeout", timeout)
+			code, out, errs := runBackhand(t, "balance", "jobs", "--engine", tt.at, "--timeout", timeout)
 			if code != exitError || out != "" || !strings.Contains(errs, tt.want) || strings.Count(errs, "\n") != 1 {
 				t.Errorf("%d %q %q, want %q", code, out, errs, tt.want)
 			}
@@ -167,9 +167,9 @@ func TestAthenaClientErrorMessages(t *testing.T) {
 	}
 }
 
-// The paints helper starts a server whose malformed response contains terminal escape codes, and
-// returns its address.
-func paints(t *testing.T) string {
+// startEscapeCodeServer starts a server whose malformed response contains terminal escape codes,
+// and returns its address.
+func startEscapeCodeServer(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -190,10 +190,10 @@ func paints(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// The named helper starts a TLS server whose certificate is for the given name. It overwrites
+// startTLSServerFor starts a TLS server whose certificate is for the given name. It overwrites
 // "example.com" in httptest's certificate, so the name must have the same length. This invalidates
 // the signature, but clients check the name before the signature.
-func named(t *testing.T, name string) string {
+func startTLSServerFor(t *testing.T, name string) string {
 	t.Helper()
 	original := httptest.NewTLSServer(http.NotFoundHandler())
 	original.Close()
@@ -208,14 +208,14 @@ func named(t *testing.T, name string) string {
 }
 
 func TestRemoteEscapeCodesAreSanitized(t *testing.T) {
-	_, file := startEngine(t, "[[farm]]\nname = \"jobs\"\nmember = [ { name = \"app01\", url = \"http://127.0.0.1:1\" } ]\n")
+	_, file := startAthenaAgent(t, "[[farm]]\nname = \"jobs\"\nmember = [ { name = \"app01\", url = \"http://127.0.0.1:1\" } ]\n")
 	for _, tt := range []struct{ name, at, says string }{
-		{"a malformed response", "http://" + paints(t), "malformed MIME header"},
-		{"a certificate for another name", named(t, "evil\x1b[2J.io"), "certificate is valid for evil"},
+		{"a malformed response", "http://" + startEscapeCodeServer(t), "malformed MIME header"},
+		{"a certificate for another name", startTLSServerFor(t, "evil\x1b[2J.io"), "certificate is valid for evil"},
 	} {
 		for _, command := range []string{"balance jobs --engine " + tt.at, "mirror --config " + file + " " + tt.at + "/athena"} {
 			t.Run(tt.name+" to "+command[:7], func(t *testing.T) {
-				code, out, errs := runs(t, strings.Fields(command)...)
+				code, out, errs := runBackhand(t, strings.Fields(command)...)
 				bad := func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }
 				if code != exitError || !strings.Contains(out+errs, tt.says) || strings.ContainsFunc(out+errs, bad) {
 					t.Errorf("%d %q %q", code, out, errs)
@@ -231,20 +231,20 @@ func TestTokenIsSentOnlyToAthenaURL(t *testing.T) {
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	elsewhere := answers(t, 200, jsonKind, "[]")
+	elsewhere := startFakeAthena(t, 200, jsonType, "[]")
 	moved := httptest.NewServer(http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect))
 	defer moved.Close()
-	if code, _, _ := runs(t, "balance", "jobs", "--engine", moved.URL, "--token-file", file); code != exitError || elsewhere.asked != "" {
-		t.Errorf("got exit code %d, and the redirect target received %q; want an error and no request", code, elsewhere.asked)
+	if code, _, _ := runBackhand(t, "balance", "jobs", "--engine", moved.URL, "--token-file", file); code != exitError || elsewhere.request != "" {
+		t.Errorf("got exit code %d, and the redirect target received %q; want an error and no request", code, elsewhere.request)
 	}
-	a := answers(t, 200, "text/plain", "")
-	if code, _, errs := runs(t, "balance", "jobs", "--done", "app01", "--engine", a.URL, "--token-file", file); code != 0 || a.token != "Bearer "+secret {
+	a := startFakeAthena(t, 200, "text/plain", "")
+	if code, _, errs := runBackhand(t, "balance", "jobs", "--done", "app01", "--engine", a.URL, "--token-file", file); code != 0 || a.token != "Bearer "+secret {
 		t.Errorf("%d %q, sent %q", code, errs, a.token)
 	}
 	if err := os.Chmod(file, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	code, _, errs := runs(t, "balance", "jobs", "--engine", a.URL, "--token-file", file)
+	code, _, errs := runBackhand(t, "balance", "jobs", "--engine", a.URL, "--token-file", file)
 	if code != exitError || !strings.Contains(errs, "lets other users read it") || strings.Contains(errs, secret) {
 		t.Errorf("world-readable token file: got %d %q, want an error without the token", code, errs)
 	}
@@ -269,7 +269,7 @@ func TestAthenaCommandUsageErrors(t *testing.T) {
 		{"send queue=-1", `send: "queue=-1": want a non-negative number`},
 		{"send --every 1ms", "send: --every is 1ms, want a duration from 1s to 1h"},
 	} {
-		code, out, errs := runs(t, strings.Split(tt.args, " ")...)
+		code, out, errs := runBackhand(t, strings.Split(tt.args, " ")...)
 		if code != exitUsage || out != "" || !strings.HasPrefix(errs, "backhand: "+tt.want) {
 			t.Errorf("%s: %d %q %q, want %q", tt.args, code, out, errs, tt.want)
 		}

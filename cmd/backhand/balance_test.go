@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	oneGiven  = `[{"farm":"jobs","members":[{"name":"app01","url":"http://10.0.0.1:80"},{"name":"app02","url":"http://10.0.0.2:80"}]}`
-	andNobody = `,{"farm":"\u001b[2Jx","members":[],"forward":"http://sorry.example/","why":"all off"}]`
+	oneMemberJSON = `[{"farm":"jobs","members":[{"name":"app01","url":"http://10.0.0.1:80"},{"name":"app02","url":"http://10.0.0.2:80"}]}`
+	emptyFarmJSON = `,{"farm":"\u001b[2Jx","members":[],"forward":"http://sorry.example/","why":"all off"}]`
 )
 
 func TestBalanceRequestAndOutput(t *testing.T) {
@@ -24,19 +24,19 @@ func TestBalanceRequestAndOutput(t *testing.T) {
 		errs   string
 	}{
 		{
-			"a farm", 200, oneGiven + "]",
+			"a farm", 200, oneMemberJSON + "]",
 			[]string{"jobs"},
 			0,
 			`{"farm":["jobs"],"n":1,"explain":false}`, "app01 app02\n", "",
 		},
 		{
-			"several URLs for a client", 200, oneGiven + "]",
+			"several URLs for a client", 200, oneMemberJSON + "]",
 			[]string{"jobs", "-n", "2", "--format", "url", "--client", "::1"},
 			0,
 			`{"farm":["jobs"],"n":2,"client":"::1","explain":false}`, "http://10.0.0.1:80 http://10.0.0.2:80\n", "",
 		},
 		{
-			"a farm without members gets an empty line", 503, oneGiven + andNobody,
+			"a farm without members gets an empty line", 503, oneMemberJSON + emptyFarmJSON,
 			[]string{"jobs", "x"},
 			1,
 			`{"farm":["jobs","x"],"n":1,"explain":false}`, "app01 app02\n\n",
@@ -63,9 +63,9 @@ func TestBalanceRequestAndOutput(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			a := answers(t, tt.status, jsonKind, tt.answer)
-			code, out, errs := runs(t, append([]string{"balance", "--engine", a.URL}, tt.args...)...)
-			got := []any{code, a.asked, a.body, out, errs}
+			a := startFakeAthena(t, tt.status, jsonType, tt.answer)
+			code, out, errs := runBackhand(t, append([]string{"balance", "--engine", a.URL}, tt.args...)...)
+			got := []any{code, a.request, a.body, out, errs}
 			if d := cmp.Diff([]any{tt.code, "POST /athena/balance", tt.asked, tt.out, tt.errs}, got); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
@@ -81,10 +81,10 @@ func TestSetSendsStateUpdate(t *testing.T) {
 		{"a farm", "jobs up --farm", "POST /athena/update/farm", `{"h":"jobs","health":"up"}`, "jobs: up\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			a := answers(t, 200, "text/plain; charset=utf-8", "")
+			a := startFakeAthena(t, 200, "text/plain; charset=utf-8", "")
 			args := append([]string{"set", "--engine", a.URL, "--state-dir", t.TempDir()}, strings.Fields(tt.args)...)
-			code, out, errs := runs(t, args...)
-			if d := cmp.Diff([]any{0, tt.asked, tt.body, tt.out, ""}, []any{code, a.asked, a.body, out, errs}); d != "" {
+			code, out, errs := runBackhand(t, args...)
+			if d := cmp.Diff([]any{0, tt.asked, tt.body, tt.out, ""}, []any{code, a.request, a.body, out, errs}); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -100,10 +100,10 @@ func TestSetAsksBeforeTakingAServerOut(t *testing.T) {
 		{409, "app01 off --force", "POST /athena/update/phys", "refused"},
 		{404, "app01 off", "POST /athena/update/phys", "refused"}, // an older engine
 	} {
-		a := answers(t, tt.status, jsonKind, `{"error":"refused"}`)
-		_, _, message := runs(t, append([]string{"set", "--engine", a.URL}, strings.Fields(tt.args)...)...)
-		if a.asked != tt.lastRequest || !strings.Contains(message, tt.message) {
-			t.Errorf("%+v: the last request is %s, and the message %q", tt, a.asked, message)
+		a := startFakeAthena(t, tt.status, jsonType, `{"error":"refused"}`)
+		_, _, message := runBackhand(t, append([]string{"set", "--engine", a.URL}, strings.Fields(tt.args)...)...)
+		if a.request != tt.lastRequest || !strings.Contains(message, tt.message) {
+			t.Errorf("%+v: the last request is %s, and the message %q", tt, a.request, message)
 		}
 	}
 }

@@ -19,15 +19,15 @@ import (
 
 // obeyBans edits the host's configuration so that the agent accepts ban and unban commands from
 // other hosts.
-func (h *installed) obeyBans() {
+func (h *installation) obeyBans() {
 	text, err := os.ReadFile(h.file)
 	h.must(err)
 	h.must(os.WriteFile(h.file, []byte(strings.Replace(string(text), "[node]\n", "[node]\nobey = [\"ban\", \"unban\"]\n", 1)), 0o600))
 }
 
-func (h *installed) bans() map[string]agent.Ban {
+func (h *installation) bans() map[string]agent.Ban {
 	var list []agent.Ban
-	h.must(json.Unmarshal([]byte(h.do("ban", "--list", "--json")), &list))
+	h.must(json.Unmarshal([]byte(h.mustRun("ban", "--list", "--json")), &list))
 	byNetwork := map[string]agent.Ban{}
 	for _, b := range list {
 		byNetwork[b.Network] = b
@@ -37,7 +37,7 @@ func (h *installed) bans() map[string]agent.Ban {
 
 // statusFor sends a request on behalf of the client address, as a trusted proxy would, and returns
 // the status. Its User-Agent header imitates log lines, which must not confuse fail2ban.
-func (h *installed) statusFor(client, target string) int {
+func (h *installation) statusFor(client, target string) int {
 	req, err := http.NewRequestWithContext(h.t.Context(), http.MethodGet, h.url+target, nil)
 	h.must(err)
 	req.Header.Set("X-Forwarded-For", client)
@@ -101,7 +101,7 @@ func TestBansSurviveUpgrade(t *testing.T) {
 
 // startFail2ban starts a separate fail2ban server with this project's fail2ban files, and one jail
 // that watches the host's access log.
-func startFail2ban(h *installed, bantime string) (client func(args ...string), stop func()) {
+func startFail2ban(h *installation, bantime string) (client func(args ...string), stop func()) {
 	dir := filepath.Join(h.dir, "fail2ban")
 	h.must(os.CopyFS(dir, os.DirFS("../../contrib/fail2ban")))
 	for name, text := range map[string]string{
@@ -144,7 +144,7 @@ func TestFail2ban(t *testing.T) {
 			h := install(t, "lb", fmt.Sprintf("[proxy]\ntrusted_proxies = [\"127.0.0.0/8\"]\n[log]\naccess = \"{dir}/access\"\nformat = %q\n"+
 				"[[route]]\npath = \"/login\"\nanswer = 401\n[[route]]\npath = \"/admin\"\nanswer = 403\n", format))
 			h.start("")
-			h.do("ban", "203.0.113.1", "--for", "1h")
+			h.mustRun("ban", "203.0.113.1", "--for", "1h")
 			client, stop := startFail2ban(h, bantime)
 			for range 3 {
 				h.statusFor("203.0.113.1", "/login") // banned, so it must not count
@@ -154,7 +154,7 @@ func TestFail2ban(t *testing.T) {
 				h.statusFor("203.0.113.3", "/login")
 				h.statusFor("2001:db8::4", "/admin")
 			}
-			h.until("fail2ban has banned two clients", func() bool { return len(h.bans()) >= 3 })
+			h.waitUntil("fail2ban has banned two clients", func() bool { return len(h.bans()) >= 3 })
 			b := h.bans()["203.0.113.3"]
 			if b.Reason != "fail2ban web 203.0.113.3" || b.Expires.IsZero() != (bantime == "-1") || time.Until(b.Expires) > 601*time.Second {
 				t.Errorf("the ban is %+v", b)
@@ -163,7 +163,7 @@ func TestFail2ban(t *testing.T) {
 				t.Errorf("a banned network got %d", status)
 			}
 			client("set", "web", "unbanip", "203.0.113.3")
-			h.until("the ban is lifted", func() bool { return h.statusFor("203.0.113.3", "/") == http.StatusOK })
+			h.waitUntil("the ban is lifted", func() bool { return h.statusFor("203.0.113.3", "/") == http.StatusOK })
 			stop()
 			if all := h.bans(); len(all) != 2 || all["2001:db8::/64"].Reason == "" {
 				t.Errorf("after fail2ban has stopped, the bans are %v", all)

@@ -25,7 +25,7 @@ type chaosKind struct {
 	name, method, path string
 	body               int  // request body size in bytes
 	chunked            bool // the request has no Content-Length
-	again              bool // idempotent and replayable, so it must not fail
+	retryable          bool // idempotent and replayable, so it must not fail
 }
 
 var chaosKinds = []chaosKind{
@@ -42,14 +42,14 @@ var chaosKinds = []chaosKind{
 
 // chaosResult is the outcome of a request.
 type chaosResult struct {
-	at, end time.Time
-	kind    *chaosKind
-	how     string // the kind of client
-	id      string
-	status  int    // 0 if no response headers arrived
-	err     error  // the failure; with a status, the body was cut off
-	wrong   string // set if the response is another request's, or is truncated but looks complete
-	said    string // the load balancer's own response, if any
+	at, end       time.Time
+	kind          *chaosKind
+	clientKind    string // the kind of client
+	id            string
+	status        int    // 0 if no response headers arrived
+	err           error  // the failure; with a status, the body was cut off
+	mismatch      string // set if the response is another request's, or is truncated but looks complete
+	proxyResponse string // the load balancer's own response, if any
 }
 
 func (r *chaosResult) target() string { return r.kind.path + "&" + r.id }
@@ -77,12 +77,12 @@ func startChaosLoad(t *testing.T, h *lab.Host, addr string) *chaosLoad {
 
 // work sends requests sequentially, 40 per second.
 func (l *chaosLoad) work(ctx context.Context, worker int) {
-	ask := &chaosClient{load: l, how: "kept"}
+	ask := &chaosClient{load: l, kind: "kept"}
 	switch worker % 4 {
 	case 1:
-		ask.how = "new"
+		ask.kind = "new"
 	case 2:
-		ask.how, ask.h2 = "HTTP/2", &http.Transport{DialContext: l.host.Dial, Protocols: new(http.Protocols), DisableCompression: true}
+		ask.kind, ask.h2 = "HTTP/2", &http.Transport{DialContext: l.host.Dial, Protocols: new(http.Protocols), DisableCompression: true}
 		ask.h2.Protocols.SetUnencryptedHTTP2(true)
 		defer ask.h2.CloseIdleConnections()
 	}
@@ -114,7 +114,7 @@ func (l *chaosLoad) finish() []chaosResult {
 // requests that the load balancer loses.
 type chaosClient struct {
 	load *chaosLoad
-	how  string
+	kind string
 	conn net.Conn // nil until the first request
 	r    *bufio.Reader
 	h2   *http.Transport // nil for HTTP/1
@@ -128,7 +128,7 @@ func (c *chaosClient) close() {
 }
 
 func (c *chaosClient) do(kind *chaosKind) chaosResult {
-	r := chaosResult{at: time.Now(), kind: kind, how: c.how, id: fmt.Sprint("id", c.load.ids.Add(1))}
+	r := chaosResult{at: time.Now(), kind: kind, clientKind: c.kind, id: fmt.Sprint("id", c.load.ids.Add(1))}
 	body := chaosBody(r.id, kind.body)
 	if kind.body == 0 {
 		body = nil
@@ -145,7 +145,7 @@ func (c *chaosClient) do(kind *chaosKind) chaosResult {
 	if kind.chunked {
 		req.ContentLength = -1
 	}
-	res, err := c.ask(req)
+	res, err := c.send(req)
 	if err != nil {
 		r.err = err
 		c.close()
@@ -157,17 +157,17 @@ func (c *chaosClient) do(kind *chaosKind) chaosResult {
 	r.err = err
 	switch {
 	case r.status != http.StatusOK:
-		r.said = strings.TrimSpace(string(got))
+		r.proxyResponse = strings.TrimSpace(string(got))
 	default:
-		r.wrong = c.check(&r, res, body, got)
+		r.mismatch = c.check(&r, res, body, got)
 	}
-	if c.how == "new" || err != nil || res.Close {
+	if c.kind == "new" || err != nil || res.Close {
 		c.close()
 	}
 	return r
 }
 
-func (c *chaosClient) ask(req *http.Request) (*http.Response, error) {
+func (c *chaosClient) send(req *http.Request) (*http.Response, error) {
 	if c.h2 != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		res, err := c.h2.RoundTrip(req.WithContext(ctx))
@@ -261,12 +261,12 @@ func (l *chaosLoad) openTunnels(t *testing.T, labels int) []*chaosTunnel {
 		w := &chaosTunnel{label: strings.TrimSpace(label)}
 		seen[w.label] = true
 		all = append(all, w)
-		wg.Go(func() { w.talk(ctx, c, r) })
+		wg.Go(func() { w.exchangeLines(ctx, c, r) })
 	}
 	return all
 }
 
-func (w *chaosTunnel) talk(ctx context.Context, c net.Conn, r *bufio.Reader) {
+func (w *chaosTunnel) exchangeLines(ctx context.Context, c net.Conn, r *bufio.Reader) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for n := 0; ctx.Err() == nil; n++ {

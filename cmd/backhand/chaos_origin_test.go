@@ -16,21 +16,21 @@ import (
 )
 
 // These environment variables give an origin process its address, its name and its request log.
-const chaosOrigin, chaosLabel, chaosLog = "BACKHAND_CHAOS_ORIGIN", "BACKHAND_CHAOS_LABEL", "BACKHAND_CHAOS_LOG"
+const chaosOriginEnv, chaosLabelEnv, chaosLogEnv = "BACKHAND_CHAOS_ORIGIN", "BACKHAND_CHAOS_LABEL", "BACKHAND_CHAOS_LOG"
 
 // TestChaosOriginProcess is not a real test. TestChaos runs it in a child process, to get an origin
 // server that can be killed.
 func TestChaosOriginProcess(t *testing.T) {
-	addr := os.Getenv(chaosOrigin)
+	addr := os.Getenv(chaosOriginEnv)
 	if addr == "" {
 		return
 	}
-	log, err := os.OpenFile(os.Getenv(chaosLog), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(os.Getenv(chaosLogEnv), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
 	fmt.Println("an origin is running")
-	t.Fatal(http.ListenAndServe(addr, chaosHandler(os.Getenv(chaosLabel), log)))
+	t.Fatal(http.ListenAndServe(addr, chaosHandler(os.Getenv(chaosLabelEnv), log)))
 }
 
 // chaosHandler returns a handler that logs each request and responds with two checksums: the header
@@ -44,7 +44,7 @@ func chaosHandler(label string, log io.Writer) http.Handler {
 			_, _ = fmt.Fprintln(log, r.Method, id)
 		}
 		if r.Header.Get("Upgrade") != "" {
-			chaosTalk(w, label)
+			serveChaosTunnel(w, label)
 			return
 		}
 		body, err := io.ReadAll(r.Body)
@@ -76,8 +76,8 @@ func chaosHandler(label string, log io.Writer) http.Handler {
 	})
 }
 
-// chaosTalk switches protocols, sends its name and then echoes every line.
-func chaosTalk(w http.ResponseWriter, label string) {
+// serveChaosTunnel switches protocols, sends its name and then echoes every line.
+func serveChaosTunnel(w http.ResponseWriter, label string) {
 	c, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return

@@ -19,27 +19,27 @@ import (
 	"backhand/status"
 )
 
-// The chaos type is a cluster of a load balancer and three members with one origin each. Tests
+// chaosCluster is a cluster of a load balancer and three members with one origin each. Tests
 // inject faults while all kinds of requests pass through the cluster.
-type chaos struct {
-	*seedCluster
-	load    *chaosLoad
-	log     string // the origins' request log
-	origins map[string]*lab.Process
-	rest    map[string]string // the rest of each agent's configuration
-	ended   []*lab.Process
+type chaosCluster struct {
+	*labCluster
+	load     *chaosLoad
+	log      string // the origins' request log
+	origins  map[string]*lab.Process
+	settings map[string]string // the rest of each agent's configuration
+	ended    []*lab.Process
 }
 
-func startChaos(t *testing.T) *chaos {
+func startChaos(t *testing.T) *chaosCluster {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 5)
 	dir := t.TempDir()
-	c := &chaos{
-		seedCluster: &seedCluster{
+	c := &chaosCluster{
+		labCluster: &labCluster{
 			t: t, lab: l, dir: dir, program: agenttest.BuildAgent(t), front: l.Host(1), visitor: l.Host(5),
 			members: []*lab.Host{l.Host(2), l.Host(3), l.Host(4)}, agents: map[string]*lab.Process{}, files: map[string]string{},
 		},
-		log: filepath.Join(dir, "asked"), origins: map[string]*lab.Process{}, rest: map[string]string{},
+		log: filepath.Join(dir, "asked"), origins: map[string]*lab.Process{}, settings: map[string]string{},
 	}
 	const short = `
 [proxy]
@@ -54,7 +54,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	up := map[string]status.State{}
 	for _, h := range c.members {
 		c.startOrigin(h)
-		c.rest[h.Name] = `
+		c.settings[h.Name] = `
 [[serve]]
 farm   = "web"
 origin = "http://127.0.0.1:8080"
@@ -65,7 +65,7 @@ address = ":80"
 		c.startAgent(h)
 		up[h.Name] = "up"
 	}
-	c.rest[c.front.Name] = fmt.Sprintf(`
+	c.settings[c.front.Name] = fmt.Sprintf(`
 [[listen]]
 address = ":80"
 
@@ -88,28 +88,28 @@ format = "json"
 	return c
 }
 
-func (c *chaos) startOrigin(h *lab.Host) {
+func (c *chaosCluster) startOrigin(h *lab.Host) {
 	c.t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	cmd := h.Command(context.Background(), exe, "-test.run=^TestChaosOriginProcess$")
-	cmd.Env = append(os.Environ(), chaosOrigin+"=127.0.0.1:8080", chaosLabel+"="+h.Name, chaosLog+"="+c.log)
+	cmd.Env = append(os.Environ(), chaosOriginEnv+"=127.0.0.1:8080", chaosLabelEnv+"="+h.Name, chaosLogEnv+"="+c.log)
 	p := lab.Start(c.t, cmd)
-	c.says(p, "an origin is running")
+	c.waitForOutput(p, "an origin is running")
 	c.origins[h.Name] = p
 }
 
-func (c *chaos) startAgent(h *lab.Host) {
+func (c *chaosCluster) startAgent(h *lab.Host) {
 	c.t.Helper()
 	if old := c.agents[h.Name]; old != nil {
 		c.ended = append(c.ended, old)
 	}
-	c.start(c.t, h, "run", c.rest[h.Name])
+	c.start(c.t, h, "run", c.settings[h.Name])
 }
 
-func (c *chaos) says(p *lab.Process, what string) {
+func (c *chaosCluster) waitForOutput(p *lab.Process, what string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
 	defer cancel()
@@ -118,7 +118,7 @@ func (c *chaos) says(p *lab.Process, what string) {
 	}
 }
 
-func (c *chaos) kill(p *lab.Process) {
+func (c *chaosCluster) kill(p *lab.Process) {
 	c.t.Helper()
 	if err := p.Signal(syscall.SIGKILL); err != nil {
 		c.t.Fatal(err)
@@ -126,19 +126,19 @@ func (c *chaos) kill(p *lab.Process) {
 	<-p.Done()
 }
 
-// pass waits for the given duration while the clients keep sending requests.
-func (c *chaos) pass(d time.Duration) {
+// runLoadFor waits for the given duration while the clients keep sending requests.
+func (c *chaosCluster) runLoadFor(d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-c.t.Context().Done():
 	}
 }
 
-// comesBack waits until the load balancer sees the member as up, and then a little longer.
-func (c *chaos) comesBack(h *lab.Host) {
+// waitForRecovery waits until the load balancer sees the member as up, and then a little longer.
+func (c *chaosCluster) waitForRecovery(h *lab.Host) {
 	c.t.Helper()
 	c.waitFor(c.t, map[string]status.State{h.Name: "up"})
-	c.pass(time.Second)
+	c.runLoadFor(time.Second)
 }
 
 func TestChaos(t *testing.T) {
@@ -146,84 +146,84 @@ func TestChaos(t *testing.T) {
 	a, b, stopped := c.members[0], c.members[1], c.members[2]
 	c.load = startChaosLoad(t, c.visitor, c.front.Addr.String()+":80")
 	tunnels := c.load.openTunnels(t, len(c.members))
-	c.pass(time.Second)
-	story := &chaosStory{t: t}
+	c.runLoadFor(time.Second)
+	story := &faultTimeline{t: t}
 
-	story.tells("the origin of " + a.Name + " is killed")
+	story.record("the origin of " + a.Name + " is killed")
 	c.kill(c.origins[a.Name])
-	c.pass(1500 * time.Millisecond)
+	c.runLoadFor(1500 * time.Millisecond)
 	c.startOrigin(a)
-	c.comesBack(a)
+	c.waitForRecovery(a)
 
-	story.tells("the agent of " + b.Name + " is killed")
+	story.record("the agent of " + b.Name + " is killed")
 	c.kill(c.agents[b.Name])
-	c.pass(1500 * time.Millisecond)
+	c.runLoadFor(1500 * time.Millisecond)
 	c.startAgent(b)
-	c.comesBack(b)
+	c.waitForRecovery(b)
 
-	story.tells("the agent of " + stopped.Name + " is stopped for 5 s")
+	story.record("the agent of " + stopped.Name + " is stopped for 5 s")
 	if err := c.agents[stopped.Name].Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.pass(5 * time.Second)
+	c.runLoadFor(5 * time.Second)
 	if err := c.agents[stopped.Name].Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	c.comesBack(stopped)
+	c.waitForRecovery(stopped)
 
-	story.tells("TCP with " + b.Name + " goes nowhere for 4 s, while its beats arrive")
+	story.record("TCP with " + b.Name + " goes nowhere for 4 s, while its beats arrive")
 	b.Mute("tcp")
 	b.Deafen("tcp")
-	c.pass(4 * time.Second)
+	c.runLoadFor(4 * time.Second)
 	b.Clear()
-	c.comesBack(b)
+	c.waitForRecovery(b)
 
-	story.tells(a.Name + " is cut off for 4 s")
+	story.record(a.Name + " is cut off for 4 s")
 	c.lab.Cut(a.Number)
-	c.pass(4 * time.Second)
+	c.runLoadFor(4 * time.Second)
 	c.lab.Heal(a.Number)
-	c.comesBack(a)
+	c.waitForRecovery(a)
 
-	story.tells("the load balancer is reloaded five times")
+	story.record("the load balancer is reloaded five times")
 	for range 5 {
 		if err := c.agents[c.front.Name].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		c.pass(200 * time.Millisecond)
+		c.runLoadFor(200 * time.Millisecond)
 	}
 	c.checkTunnels(tunnels, stopped.Name)
 
 	for _, h := range c.members {
-		story.tells("the agent of " + h.Name + " is restarted")
+		story.record("the agent of " + h.Name + " is restarted")
 		c.agents[h.Name].Stop(t)
 		c.startAgent(h)
-		c.comesBack(h)
+		c.waitForRecovery(h)
 	}
-	story.tells("no fault")
-	c.pass(500 * time.Millisecond)
+	story.record("no fault")
+	c.runLoadFor(500 * time.Millisecond)
 	results := c.load.finish()
 	c.checkAgents() // this takes longer than flushing the log
 	c.checkResults(story, results)
-	c.checkRuns(results)
+	c.checkNoDuplicates(results)
 }
 
-// chaosStory records which faults were injected when.
-type chaosStory struct {
-	t     *testing.T
-	at    []time.Time
-	parts []string
+// faultTimeline records which faults were injected when.
+type faultTimeline struct {
+	t      *testing.T
+	at     []time.Time
+	faults []string
 }
 
-func (s *chaosStory) tells(part string) {
-	s.at, s.parts = append(s.at, time.Now()), append(s.parts, part)
+func (s *faultTimeline) record(part string) {
+	s.at, s.faults = append(s.at, time.Now()), append(s.faults, part)
 }
 
-// The during method returns the fault that was active at the given time.
-func (s *chaosStory) during(at time.Time) string {
+// faultAt returns the fault that was active at the given time.
+func (s *faultTimeline) faultAt(at time.Time) string {
 	was := "before it began"
 	for i, from := range s.at {
 		if at.After(from) {
-			was = fmt.Sprintf("%v after %s", at.Sub(from).Round(time.Millisecond), s.parts[i])
+			was = fmt.Sprintf("%v after %s", at.Sub(from).Round(time.Millisecond), s.faults[i])
 		}
 	}
 	return was
@@ -231,7 +231,7 @@ func (s *chaosStory) during(at time.Time) string {
 
 // checkTunnels checks that the upgraded connections to the origin named by alive are still
 // exchanging data.
-func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
+func (c *chaosCluster) checkTunnels(tunnels []*chaosTunnel, alive string) {
 	c.t.Helper()
 	through := 0
 	for _, w := range tunnels {
@@ -258,21 +258,21 @@ func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
 // checkResults fails the test for each unexpected failure, and for each response that belongs to
 // another request or is truncated without an error. Requests that failed only because the retry
 // budget was used up are counted separately, because that is intended.
-func (c *chaos) checkResults(story *chaosStory, results []chaosResult) {
+func (c *chaosCluster) checkResults(story *faultTimeline, results []chaosResult) {
 	c.t.Helper()
 	counts, log := map[string]int{}, c.frontLog()
 	for i := range results {
 		r := &results[i]
 		outcome := "succeeded"
 		switch line := log[r.target()]; {
-		case r.wrong != "":
+		case r.mismatch != "":
 			outcome = "WRONG"
 		case r.status == http.StatusOK && r.err != nil:
 			outcome = "visibly truncated"
 		case r.status == http.StatusOK:
 		case r.status == 0:
 			outcome = "FAILED WITHOUT A RESPONSE"
-		case !r.kind.again:
+		case !r.kind.retryable:
 			outcome = "not retryable"
 		case line.overBudget():
 			outcome = "over the budget"
@@ -280,8 +280,8 @@ func (c *chaos) checkResults(story *chaosStory, results []chaosResult) {
 			outcome = "FAILED"
 		}
 		if counts[outcome]++; counts[outcome] <= 10 && strings.ToUpper(outcome) == outcome {
-			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe load balancer's log: %+v", outcome, r.kind.name, r.how, story.during(r.at),
-				r.end.Sub(r.at).Round(time.Millisecond), r.status, r.said, r.err, r.wrong, log[r.target()])
+			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe load balancer's log: %+v", outcome, r.kind.name, r.clientKind, story.faultAt(r.at),
+				r.end.Sub(r.at).Round(time.Millisecond), r.status, r.proxyResponse, r.err, r.mismatch, log[r.target()])
 		}
 	}
 	c.t.Logf("%d requests in %v: %v", len(results), results[len(results)-1].end.Sub(results[0].at).Round(time.Second), counts)
@@ -293,27 +293,27 @@ func (c *chaos) checkResults(story *chaosStory, results []chaosResult) {
 	}
 }
 
-// chaosLine is the load balancer's log entry for a request.
-type chaosLine struct {
+// chaosLogEntry is the load balancer's log entry for a request.
+type chaosLogEntry struct {
 	Target, Member, Reason, Error string
 	Status, Attempts, Refusals    int
 }
 
 // overBudget reports whether the request would have been retried if the retry budget had allowed
 // it. That is the case if only one member was tried, and it did not respond.
-func (l chaosLine) overBudget() bool {
+func (l chaosLogEntry) overBudget() bool {
 	return l.Attempts == 1 && (l.Reason == "silent" || l.Reason == "timeout" || l.Reason == "closed")
 }
 
-func (c *chaos) frontLog() map[string]chaosLine {
+func (c *chaosCluster) frontLog() map[string]chaosLogEntry {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(c.dir, "front.log"))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	lines := map[string]chaosLine{}
+	lines := map[string]chaosLogEntry{}
 	for line := range strings.Lines(string(text)) {
-		var l chaosLine
+		var l chaosLogEntry
 		if err := json.Unmarshal([]byte(line), &l); err != nil {
 			c.t.Fatalf("%q: %v", line, err)
 		}
@@ -322,9 +322,9 @@ func (c *chaos) frontLog() map[string]chaosLine {
 	return lines
 }
 
-// checkRuns fails the test for each non-idempotent request that the origins received more than
-// once.
-func (c *chaos) checkRuns(results []chaosResult) {
+// checkNoDuplicates fails the test for each non-idempotent request that the origins received more
+// than once.
+func (c *chaosCluster) checkNoDuplicates(results []chaosResult) {
 	c.t.Helper()
 	text, err := os.ReadFile(c.log)
 	if err != nil {
@@ -353,7 +353,7 @@ func (c *chaos) checkRuns(results []chaosResult) {
 }
 
 // checkAgents waits until no agent has requests in flight, and fails if any has panicked.
-func (c *chaos) checkAgents() {
+func (c *chaosCluster) checkAgents() {
 	c.t.Helper()
 	lab.Eventually(c.t, 10*time.Second, func() error {
 		for _, h := range append([]*lab.Host{c.front}, c.members...) {

@@ -40,7 +40,7 @@ func TestMeasureClassicChain(t *testing.T) {
 // measureClassicChain measures four members, of which the first also runs so many batch jobs.
 func measureClassicChain(t *testing.T, batchJobs int) {
 	const rounds = 4
-	c := neighbourhood(t, 4)
+	c := newHeartbeatLab(t, 4)
 	c.start(t, c.front, "run", readExampleFrom(t, "mod-backhand.toml", "[[route]]"))
 	haproxyConfig := `global
 	maxconn 400

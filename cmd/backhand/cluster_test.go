@@ -22,9 +22,9 @@ import (
 	"backhand/status"
 )
 
-// seedCluster is a typical small cluster on lab hosts: a dedicated load balancer, two hosts with
+// labCluster is a typical small cluster on lab hosts: a dedicated load balancer, two hosts with
 // Apache and mod_php, and one with nginx. All four run the agent.
-type seedCluster struct {
+type labCluster struct {
 	t       *testing.T
 	lab     *lab.Lab
 	dir     string
@@ -38,10 +38,10 @@ type seedCluster struct {
 	gossip  string // additional [gossip] settings
 }
 
-func startSeedCluster(t *testing.T) *seedCluster {
+func startLabCluster(t *testing.T) *labCluster {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx")
 	l := lab.New(t, 5)
-	c := &seedCluster{
+	c := &labCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), front: l.Host(1), visitor: l.Host(5),
 		members: []*lab.Host{l.Host(2), l.Host(3), l.Host(4)},
 		agents:  map[string]*lab.Process{}, files: map[string]string{},
@@ -85,7 +85,7 @@ func site(config string) agenttest.Site { return agenttest.Site{Config: config} 
 
 // start starts an agent on a host, with the common settings followed by the rest of its
 // configuration.
-func (c *seedCluster) start(t *testing.T, h *lab.Host, command, rest string) {
+func (c *labCluster) start(t *testing.T, h *lab.Host, command, rest string) {
 	t.Helper()
 	file := filepath.Join(c.dir, h.Name+".toml")
 	text := fmt.Sprintf(`cluster = "web"
@@ -113,12 +113,12 @@ accept = ["10.58.4.0/24"]
 }
 
 // client returns the lab host from which requests are sent. It runs no agent.
-func (c *seedCluster) client() *lab.Host { return c.visitor }
+func (c *labCluster) client() *lab.Host { return c.visitor }
 
-func (c *seedCluster) url(path string) string { return "http://" + c.front.Addr.String() + path }
+func (c *labCluster) url(path string) string { return "http://" + c.front.Addr.String() + path }
 
 // view returns the load balancer's view of the cluster, as shown on its status page.
-func (c *seedCluster) view(t *testing.T) (v status.View) {
+func (c *labCluster) view(t *testing.T) (v status.View) {
 	t.Helper()
 	res, err := c.client().HTTPClient(t).Get(c.url("/backhand/view.json"))
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *seedCluster) view(t *testing.T) (v status.View) {
 }
 
 // waitFor waits until the load balancer sees the members in the given states.
-func (c *seedCluster) waitFor(t *testing.T, want map[string]status.State) {
+func (c *labCluster) waitFor(t *testing.T, want map[string]status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
 		seen := map[string]status.State{}
@@ -157,12 +157,12 @@ func (c *seedCluster) waitFor(t *testing.T, want map[string]status.State) {
 // loadRun sends a steady stream of requests with several methods, and collects their results.
 type loadRun struct {
 	mu      sync.Mutex
-	results []result
+	results []loadResult
 	stop    context.CancelFunc
 	done    chan struct{}
 }
 
-type result struct {
+type loadResult struct {
 	at     time.Time // when it was sent
 	method string
 	label  string // of the origin that responded
@@ -171,7 +171,7 @@ type result struct {
 
 // startLoad sends requests from the client's host through the load balancer, a few at a time, until
 // it is stopped.
-func (c *seedCluster) startLoad(t *testing.T, methods ...string) *loadRun {
+func (c *labCluster) startLoad(t *testing.T, methods ...string) *loadRun {
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &loadRun{stop: cancel, done: make(chan struct{})}
 	client := c.client().HTTPClient(t)
@@ -195,8 +195,8 @@ func (c *seedCluster) startLoad(t *testing.T, methods ...string) *loadRun {
 	return l
 }
 
-func (c *seedCluster) request(client *http.Client, method string) result {
-	r := result{at: time.Now(), method: method}
+func (c *labCluster) request(client *http.Client, method string) loadResult {
+	r := loadResult{at: time.Now(), method: method}
 	var body io.Reader
 	if method == http.MethodPost || method == http.MethodPut {
 		body = strings.NewReader("a=1")
@@ -216,14 +216,14 @@ func (c *seedCluster) request(client *http.Client, method string) result {
 	return r
 }
 
-func (l *loadRun) add(r result) {
+func (l *loadRun) add(r loadResult) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.results = append(l.results, r)
 }
 
-// end stops the load and returns all results.
-func (l *loadRun) end() []result {
+// finish stops the load and returns all results.
+func (l *loadRun) finish() []loadResult {
 	l.stop()
 	<-l.done
 	l.mu.Lock()
@@ -231,8 +231,8 @@ func (l *loadRun) end() []result {
 	return l.results
 }
 
-// The more helper waits until n additional requests have finished.
-func (l *loadRun) more(t *testing.T, n int) {
+// waitForRequests waits until n additional requests have finished.
+func (l *loadRun) waitForRequests(t *testing.T, n int) {
 	t.Helper()
 	l.mu.Lock()
 	want := len(l.results) + n
@@ -254,16 +254,16 @@ func (l *loadRun) waitForOrigin(t *testing.T, label string) {
 	lab.Eventually(t, 15*time.Second, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if !slices.ContainsFunc(l.results, func(r result) bool { return r.label == label && r.at.After(start) }) {
+		if !slices.ContainsFunc(l.results, func(r loadResult) bool { return r.label == label && r.at.After(start) }) {
 			return fmt.Errorf("%s has served no request", label)
 		}
 		return nil
 	})
 }
 
-// check fails the test for every failed request that was sent after the given time. It returns how
-// many of the requests since that time each origin served.
-func check(t *testing.T, results []result, since time.Time) map[string]int {
+// checkLoadResults fails the test for every failed request that was sent after the given time. It
+// returns how many of the requests since that time each origin served.
+func checkLoadResults(t *testing.T, results []loadResult, since time.Time) map[string]int {
 	t.Helper()
 	by, failed := map[string]int{}, 0
 	for _, r := range results {
@@ -285,21 +285,21 @@ func check(t *testing.T, results []result, since time.Time) map[string]int {
 }
 
 func TestSeedClusterOnRealHosts(t *testing.T) {
-	c := startSeedCluster(t)
-	t.Run("requests are spread over the three members", c.spread)
-	t.Run("a PHP page sees the client's address", c.clientAddress)
-	t.Run("a host outside accept is counted but never becomes a candidate", c.foreigner)
-	t.Run("requests go to the others when Apache is stopped on one of three", c.originStops)
-	t.Run("a disconnected member is dropped within byAge and returns automatically", c.cable)
-	t.Run("a draining member gets no new requests", c.drain)
-	t.Run("an agent that is asked to stop loses no request", c.leaves)
+	c := startLabCluster(t)
+	t.Run("requests are spread over the three members", c.testDistribution)
+	t.Run("a PHP page sees the client's address", c.testClientAddress)
+	t.Run("a host outside accept is counted but never becomes a candidate", c.testForeignNode)
+	t.Run("requests go to the others when Apache is stopped on one of three", c.testOriginStops)
+	t.Run("a disconnected member is dropped within byAge and returns automatically", c.testLinkDown)
+	t.Run("a draining member gets no new requests", c.testDrain)
+	t.Run("an agent that is asked to stop loses no request", c.testGracefulShutdown)
 }
 
-func (c *seedCluster) spread(t *testing.T) {
+func (c *labCluster) testDistribution(t *testing.T) {
 	l := c.startLoad(t, http.MethodGet)
 	// The hosts share a load average, but announce a change up to a beat apart. Span several beats.
-	l.more(t, 600)
-	by := check(t, l.end(), time.Time{})
+	l.waitForRequests(t, 600)
+	by := checkLoadResults(t, l.finish(), time.Time{})
 	for _, h := range c.members {
 		if by[h.Name] < 60 {
 			t.Errorf("%s served %d of 600 requests, want at least 60; all: %v", h.Name, by[h.Name], by)
@@ -307,7 +307,7 @@ func (c *seedCluster) spread(t *testing.T) {
 	}
 }
 
-func (c *seedCluster) clientAddress(t *testing.T) {
+func (c *labCluster) testClientAddress(t *testing.T) {
 	browser := c.client().HTTPClient(t)
 	seen := map[string]bool{}
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -342,13 +342,13 @@ func (c *seedCluster) clientAddress(t *testing.T) {
 	})
 }
 
-func (c *seedCluster) foreigner(t *testing.T) {
+func (c *labCluster) testForeignNode(t *testing.T) {
 	foreign := c.lab.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
-	before := rejected(c.view(t), "cidr")
+	before := rejectedBeats(c.view(t), "cidr")
 	c.startForeign(t, foreign)
 	lab.Eventually(t, 10*time.Second, func() error {
 		v := c.view(t)
-		if n := rejected(v, "cidr"); n < before+3 {
+		if n := rejectedBeats(v, "cidr"); n < before+3 {
 			return fmt.Errorf("%d beats were rejected for their address, %d before", n, before)
 		}
 		for _, r := range v.Rows {
@@ -362,7 +362,7 @@ func (c *seedCluster) foreigner(t *testing.T) {
 
 // startForeign starts an agent that uses the cluster's name, but has an address outside the
 // cluster's gossip.accept. The new agent accepts beats from all hosts.
-func (c *seedCluster) startForeign(t *testing.T, h *lab.Host) {
+func (c *labCluster) startForeign(t *testing.T, h *lab.Host) {
 	file := filepath.Join(c.dir, "foreign.toml")
 	text := fmt.Sprintf(`cluster = "web"
 [node]
@@ -383,7 +383,7 @@ address = ":80"
 	h.Start(t, c.program, "run", "--config", file)
 }
 
-func rejected(v status.View, reason string) uint64 {
+func rejectedBeats(v status.View, reason string) uint64 {
 	i := slices.IndexFunc(v.Beats.Rejected, func(c status.Count) bool { return c.Name == reason })
 	if i < 0 {
 		return 0
@@ -391,22 +391,22 @@ func rejected(v status.View, reason string) uint64 {
 	return v.Beats.Rejected[i].N
 }
 
-func (c *seedCluster) originStops(t *testing.T) {
+func (c *labCluster) testOriginStops(t *testing.T) {
 	victim := c.members[0].Name
 	l := c.startLoad(t, http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete)
-	l.more(t, 100)
+	l.waitForRequests(t, 100)
 	c.origins[0].Finish(t) // as systemctl stop apache2 does
 	stopped := time.Now()
 	c.waitFor(t, map[string]status.State{victim: status.Down})
-	l.more(t, 200)
+	l.waitForRequests(t, 200)
 	c.origins[0].Start(c.t) // it outlives this subtest
 	c.waitFor(t, map[string]status.State{victim: status.Up})
 	l.waitForOrigin(t, victim)
-	l.more(t, 200)
+	l.waitForRequests(t, 200)
 	// Apache closes its idle connections, and may do so just as a POST arrives. The agent cannot know
 	// that it was not processed, and must not repeat it. Each of the four clients can lose one.
 	lost := 0
-	results := slices.DeleteFunc(l.end(), func(r result) bool {
+	results := slices.DeleteFunc(l.finish(), func(r loadResult) bool {
 		if r.method != http.MethodPost || r.at.After(stopped) || lost == 4 ||
 			!strings.Contains(fmt.Sprint(r.err), "closed the connection before responding") {
 			return false
@@ -414,17 +414,17 @@ func (c *seedCluster) originStops(t *testing.T) {
 		lost++
 		return true
 	})
-	check(t, results, time.Time{})
-	after := slices.IndexFunc(results, func(r result) bool { return r.label == victim && r.at.After(stopped) })
+	checkLoadResults(t, results, time.Time{})
+	after := slices.IndexFunc(results, func(r loadResult) bool { return r.label == victim && r.at.After(stopped) })
 	if after < 0 {
 		t.Errorf("%s served nothing after it returned", victim)
 	}
 }
 
-func (c *seedCluster) cable(t *testing.T) {
+func (c *labCluster) testLinkDown(t *testing.T) {
 	victim := c.members[1]
 	l := c.startLoad(t, http.MethodGet, http.MethodPost)
-	l.more(t, 100)
+	l.waitForRequests(t, 100)
 	c.lab.Cut(victim.Number)
 	cut := time.Now()
 	// "byAge 6" drops a member after six seconds of silence. Allow one more second for a beat in
@@ -436,54 +436,54 @@ func (c *seedCluster) cable(t *testing.T) {
 		}
 		return nil
 	})
-	l.more(t, 200)
+	l.waitForRequests(t, 200)
 	c.waitFor(t, map[string]status.State{victim.Name: status.Stale})
-	c.page(t, map[string]string{victim.Name: "stale"})
+	c.testStatusPage(t, map[string]string{victim.Name: "stale"})
 	healed := time.Now()
 	c.lab.Heal(victim.Number)
 	c.waitFor(t, map[string]status.State{victim.Name: status.Up})
 	l.waitForOrigin(t, victim.Name)
-	l.more(t, 200)
-	results := l.end()
-	check(t, results, judged)
+	l.waitForRequests(t, 200)
+	results := l.finish()
+	checkLoadResults(t, results, judged)
 	for _, r := range results {
 		if r.label == victim.Name && r.at.After(judged) && r.at.Before(healed) {
 			t.Errorf("%s was chosen %v after its cable was pulled", victim.Name, r.at.Sub(cut))
 		}
 	}
-	if !slices.ContainsFunc(results, func(r result) bool { return r.label == victim.Name && r.at.After(healed) }) {
+	if !slices.ContainsFunc(results, func(r loadResult) bool { return r.label == victim.Name && r.at.After(healed) }) {
 		t.Errorf("%s served nothing after it was reconnected", victim.Name)
 	}
 }
 
-func (c *seedCluster) drain(t *testing.T) {
+func (c *labCluster) testDrain(t *testing.T) {
 	h := c.members[2]
 	c.command(t, h, "drain")
 	c.waitFor(t, map[string]status.State{h.Name: status.Draining})
 	l := c.startLoad(t, http.MethodGet, http.MethodPost)
-	l.more(t, 200)
-	if by := check(t, l.end(), time.Time{}); by[h.Name] != 0 {
+	l.waitForRequests(t, 200)
+	if by := checkLoadResults(t, l.finish(), time.Time{}); by[h.Name] != 0 {
 		t.Errorf("a draining member served %d of %v", by[h.Name], by)
 	}
 	c.command(t, h, "undrain")
 	c.waitFor(t, map[string]status.State{h.Name: status.Up})
 }
 
-func (c *seedCluster) leaves(t *testing.T) {
+func (c *labCluster) testGracefulShutdown(t *testing.T) {
 	h := c.members[1]
 	l := c.startLoad(t, http.MethodGet, http.MethodPost, http.MethodPut)
-	l.more(t, 100)
+	l.waitForRequests(t, 100)
 	p := c.agents[h.Name]
 	p.Stop(t)
 	if code := p.ExitCode(); code != 0 {
 		t.Errorf("the agent ended with %d, want 0:\n%s", code, p.Output())
 	}
-	l.more(t, 200)
-	check(t, l.end(), time.Time{})
+	l.waitForRequests(t, 200)
+	checkLoadResults(t, l.finish(), time.Time{})
 }
 
 // command runs a backhand command for the agent on a host.
-func (c *seedCluster) command(t *testing.T, h *lab.Host, args ...string) string {
+func (c *labCluster) command(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -497,7 +497,7 @@ func (c *seedCluster) command(t *testing.T, h *lab.Host, args ...string) string 
 func TestAnnounceBesideAnApacheThatKeepsPort80(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
 	l := lab.New(t, 3)
-	c := &seedCluster{
+	c := &labCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), front: l.Host(1), visitor: l.Host(3),
 		agents: map[string]*lab.Process{}, files: map[string]string{},
 	}

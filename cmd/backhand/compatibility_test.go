@@ -48,21 +48,21 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 			group := net.JoinHostPort("239.255.221.20", freePort(t))
 			old := startVersion(t, programs["old"], "old", group, gossip)
 			now := startVersion(t, programs["new"], "new", group, gossip)
-			for _, v := range [][2]*versioned{{old, now}, {now, old}} {
+			for _, v := range [][2]*versionedAgent{{old, now}, {now, old}} {
 				front, member := v[0], v[1]
-				front.sees(t, member.name, status.Up)
-				front.isAnsweredBy(t, member.name)
-				member.orders(t, "drain")
-				front.sees(t, member.name, status.Draining)
-				member.orders(t, "undrain")
-				front.sees(t, member.name, status.Up)
+				front.waitForPeer(t, member.name, status.Up)
+				front.waitForOrigin(t, member.name)
+				member.runCommand(t, "drain")
+				front.waitForPeer(t, member.name, status.Draining)
+				member.runCommand(t, "undrain")
+				front.waitForPeer(t, member.name, status.Up)
 			}
 			if shownAs != "v"+release { // equal until the next release gets its number
 				checkVersionFinding(t, now, shownAs)
 			}
-			now.hasRulesFor(t, old.name)
+			now.checkNewRules(t, old.name)
 			if gossip == "" {
-				now.getsKeysAlone(t, keys, old.name)
+				now.checkOneSidedKeys(t, keys, old.name)
 			} else {
 				checkSplitIsIgnored(t, now, old)
 			}
@@ -70,11 +70,11 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 	}
 }
 
-// The versioned type is an agent of a particular version, with an origin that responds with the
+// versionedAgent is an agent of a particular version, with an origin that responds with the
 // agent's name.
-type versioned struct{ name, program, file, dir, url string }
+type versionedAgent struct{ name, program, file, dir, url string }
 
-func startVersion(t *testing.T, program, name, group, gossip string) *versioned {
+func startVersion(t *testing.T, program, name, group, gossip string) *versionedAgent {
 	t.Helper()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, name+r.Header.Get("X-Rule")+r.Header.Get("Backhand-Terms")+r.Header.Get("Backhand-Id"))
@@ -82,7 +82,7 @@ func startVersion(t *testing.T, program, name, group, gossip string) *versioned 
 	t.Cleanup(origin.Close)
 	dir := t.TempDir()
 	addr := "127.0.0.1:" + freePort(t)
-	v := &versioned{name, program, filepath.Join(dir, "backhand.toml"), filepath.Join(dir, "state"), "http://" + addr}
+	v := &versionedAgent{name, program, filepath.Join(dir, "backhand.toml"), filepath.Join(dir, "state"), "http://" + addr}
 	text := fmt.Sprintf(`cluster = "versions"
 [node]
 name      = %q
@@ -116,8 +116,8 @@ address = %[2]q
 	return v
 }
 
-// The sees helper waits until the agent sees the node in the given state.
-func (v *versioned) sees(t *testing.T, name string, want status.State) {
+// waitForPeer waits until the agent sees the node in the given state.
+func (v *versionedAgent) waitForPeer(t *testing.T, name string, want status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
 		view, err := agent.NewClient(v.dir).View(t.Context())
@@ -133,8 +133,8 @@ func (v *versioned) sees(t *testing.T, name string, want status.State) {
 	})
 }
 
-// isAnsweredBy waits until a request to the agent is served by the origin with the given name.
-func (v *versioned) isAnsweredBy(t *testing.T, name string) {
+// waitForOrigin waits until a request to the agent is served by the origin with the given name.
+func (v *versionedAgent) waitForOrigin(t *testing.T, name string) {
 	t.Helper()
 	client := http.Client{Timeout: 5 * time.Second}
 	lab.Eventually(t, 15*time.Second, func() error {
@@ -150,9 +150,9 @@ func (v *versioned) isAnsweredBy(t *testing.T, name string) {
 	})
 }
 
-// hasRulesFor adds route rules that the other agent's version does not support. It checks that the
-// other agent still accepts forwarded requests, and passes on the header that a rule has added.
-func (v *versioned) hasRulesFor(t *testing.T, other string) {
+// checkNewRules adds route rules that the other agent's version does not support. It checks that
+// the other agent still accepts forwarded requests, and passes on the header that a rule has added.
+func (v *versionedAgent) checkNewRules(t *testing.T, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
 	if err == nil {
@@ -162,13 +162,13 @@ func (v *versioned) hasRulesFor(t *testing.T, other string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.orders(t, "reload")
-	v.isAnsweredBy(t, other+"+GET")
+	v.runCommand(t, "reload")
+	v.waitForOrigin(t, other+"+GET")
 }
 
-// getsKeysAlone adds gossip keys to this agent's configuration only. It checks that the commands
-// warn that this would cut the agent off from the other one.
-func (v *versioned) getsKeysAlone(t *testing.T, keys, other string) {
+// checkOneSidedKeys adds gossip keys to this agent's configuration only. It checks that the
+// commands warn that this would cut the agent off from the other one.
+func (v *versionedAgent) checkOneSidedKeys(t *testing.T, keys, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
 	if err == nil {
@@ -193,7 +193,7 @@ func (v *versioned) getsKeysAlone(t *testing.T, keys, other string) {
 	}
 }
 
-func (v *versioned) orders(t *testing.T, command string) {
+func (v *versionedAgent) runCommand(t *testing.T, command string) {
 	t.Helper()
 	if out, err := exec.Command(v.program, command, "--config", v.file).CombinedOutput(); err != nil {
 		t.Fatalf("%s of the %s agent: %v: %s", command, v.name, err, out)
@@ -201,7 +201,7 @@ func (v *versioned) orders(t *testing.T, command string) {
 }
 
 // checkVersionFinding waits until the current agent reports its own version and the other one.
-func checkVersionFinding(t *testing.T, current *versioned, other string) {
+func checkVersionFinding(t *testing.T, current *versionedAgent, other string) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
 		view, err := agent.NewClient(current.dir).View(t.Context())
@@ -218,7 +218,7 @@ func checkVersionFinding(t *testing.T, current *versioned, other string) {
 // checkSplitIsIgnored runs "backhand split" on the current agent while the cluster has an older
 // agent without that feature or route. The output must name the older agent, which must not count
 // the resulting gossip messages as malformed.
-func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
+func checkSplitIsIgnored(t *testing.T, current, released *versionedAgent) {
 	t.Helper()
 	text, err := os.ReadFile(current.file)
 	if err == nil {
@@ -228,7 +228,7 @@ func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	current.orders(t, "reload")
+	current.runCommand(t, "reload")
 	lab.Eventually(t, 15*time.Second, func() error {
 		out, err := exec.Command(current.program, "split", "/split", "web=100", "--config", current.file).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), released.name) {

@@ -35,7 +35,7 @@ const (
 // the last two members are of release 1.3. Each member's application is an HTTP handler in the test
 // process. It serves the version that is written in a file, and fails while that file is empty.
 type deployCluster struct {
-	*seedCluster
+	*labCluster
 	fronts []*lab.Host
 
 	mu       sync.Mutex
@@ -80,7 +80,7 @@ clients = false
 func startDeployCluster(t *testing.T) *deployCluster {
 	lab.Need(t, "root", "ip")
 	l := lab.New(t, 7)
-	c := &deployCluster{fronts: l.Hosts()[:2], seedCluster: &seedCluster{
+	c := &deployCluster{fronts: l.Hosts()[:2], labCluster: &labCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), members: l.Hosts()[2:6],
 		visitor: l.Host(7), agents: map[string]*lab.Process{}, files: map[string]string{},
 	}}

@@ -22,23 +22,23 @@ import (
 	"backhand/gossip/wire"
 )
 
-// The ward type is a lab of three hosts. One runs "backhand doctor", and the other two run agents
+// doctorLab is a lab of three hosts. One runs "backhand doctor", and the other two run agents
 // that have a gossip key and a public status page.
-type ward struct {
-	dir     string
-	program string
-	lab     *lab.Lab
-	here    *lab.Host
-	keys    string
+type doctorLab struct {
+	dir       string
+	program   string
+	lab       *lab.Lab
+	localHost *lab.Host
+	keys      string
 }
 
-const wardGossip = "send = [\"239.255.221.20:4445,1\"]\naccept = [\"10.58.4.0/24\"]\n"
+const doctorGossip = "send = [\"239.255.221.20:4445,1\"]\naccept = [\"10.58.4.0/24\"]\n"
 
-func startWard(t *testing.T, gossip string) *ward {
+func startDoctorLab(t *testing.T, gossip string) *doctorLab {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 3)
-	w := &ward{dir: t.TempDir(), program: agenttest.BuildAgent(t), lab: l, here: l.Host(1)}
-	w.keys = w.keyFile(t, "keys", wire.NewKey(1))
+	w := &doctorLab{dir: t.TempDir(), program: agenttest.BuildAgent(t), lab: l, localHost: l.Host(1)}
+	w.keys = w.writeKeyFile(t, "keys", wire.NewKey(1))
 	for _, h := range l.Hosts() {
 		// Disable duplicate address detection, which would take a second.
 		add := h.Command(t.Context(), "ip", "addr", "add", fmt.Sprintf("fd58:4::%d/64", h.Number), "dev", h.Dev, "nodad")
@@ -53,9 +53,9 @@ func startWard(t *testing.T, gossip string) *ward {
 }
 
 // startAgent starts an agent that stops when the test ends.
-func (w *ward) startAgent(t *testing.T, h *lab.Host, gossip string) {
+func (w *doctorLab) startAgent(t *testing.T, h *lab.Host, gossip string) {
 	t.Helper()
-	p := h.Start(t, w.program, "run", "--config", w.file(t, h, "web", w.keys, gossip))
+	p := h.Start(t, w.program, "run", "--config", w.writeConfig(t, h, "web", w.keys, gossip))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if err := p.WaitFor(ctx, "running"); err != nil {
@@ -63,7 +63,7 @@ func (w *ward) startAgent(t *testing.T, h *lab.Host, gossip string) {
 	}
 }
 
-func (w *ward) keyFile(t *testing.T, name string, k wire.Key) string {
+func (w *doctorLab) writeKeyFile(t *testing.T, name string, k wire.Key) string {
 	t.Helper()
 	path := filepath.Join(w.dir, name)
 	if err := os.WriteFile(path, []byte(k.Line()+"\n"), 0o600); err != nil {
@@ -72,8 +72,8 @@ func (w *ward) keyFile(t *testing.T, name string, k wire.Key) string {
 	return path
 }
 
-// The file helper writes a configuration file for a host and returns its path.
-func (w *ward) file(t *testing.T, h *lab.Host, cluster, keys, gossip string) string {
+// writeConfig writes a configuration file for a host and returns its path.
+func (w *doctorLab) writeConfig(t *testing.T, h *lab.Host, cluster, keys, gossip string) string {
 	t.Helper()
 	path := filepath.Join(w.dir, h.Name+".toml")
 	text := fmt.Sprintf(`cluster = %q
@@ -95,12 +95,12 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	return path
 }
 
-// doctor runs the command on the first host and returns its report and exit code.
-func (w *ward) doctor(t *testing.T, file string) (r doctor.Report, code int) {
+// runDoctor runs the command on the first host and returns its report and exit code.
+func (w *doctorLab) runDoctor(t *testing.T, file string) (r doctor.Report, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	cmd := w.here.Command(ctx, w.program, "doctor", "--config", file, "--for", "1500ms", "--json")
+	cmd := w.localHost.Command(ctx, w.program, "doctor", "--config", file, "--for", "1500ms", "--json")
 	out, err := cmd.Output()
 	exit, failed := errors.AsType[*exec.ExitError](err)
 	switch {
@@ -116,7 +116,7 @@ func (w *ward) doctor(t *testing.T, file string) (r doctor.Report, code int) {
 }
 
 // nft runs an nftables script on a host and undoes it when the test ends.
-func (w *ward) nft(t *testing.T, h *lab.Host, rule string) {
+func (w *doctorLab) nft(t *testing.T, h *lab.Host, rule string) {
 	t.Helper()
 	run := func(script string) {
 		if out, err := h.Command(context.Background(), "nft", script).CombinedOutput(); err != nil {
@@ -127,9 +127,9 @@ func (w *ward) nft(t *testing.T, h *lab.Host, rule string) {
 	t.Cleanup(func() { run("delete table inet ward") })
 }
 
-// expect checks the exit code, the list of failed checks, and the first failure's message and
-// remedy.
-func expect(t *testing.T, r doctor.Report, code int, failed string, says ...string) {
+// checkDoctorReport checks the exit code, the list of failed checks, and the first failure's
+// message and remedy.
+func checkDoctorReport(t *testing.T, r doctor.Report, code int, failed string, says ...string) {
 	t.Helper()
 	var names []string
 	text := ""
@@ -156,146 +156,148 @@ func expect(t *testing.T, r doctor.Report, code int, failed string, says ...stri
 }
 
 func TestDoctorOnRealHosts(t *testing.T) {
-	sideBySide(t, map[string]func(*testing.T){
-		"multicast": doctorOfMulticast, "peers and memberlist": doctorOfPeers, "IPv6": doctorOfIPv6,
+	runConcurrently(t, map[string]func(*testing.T){
+		"multicast": testDoctorMulticast, "peers and memberlist": testDoctorUnicast, "IPv6": testDoctorIPv6,
 	})
 }
 
-func doctorOfMulticast(t *testing.T) {
-	w := startWard(t, wardGossip)
-	t.Run("healthy", w.healthy)
-	t.Run("firewalls", w.firewalls)
-	t.Run("keys", w.wrongKeys)
-	t.Run("configuration problems", w.wrongFile)
-	t.Run("one-way", w.oneWay)
-	t.Run("host problems", w.wrongHost)
+func testDoctorMulticast(t *testing.T) {
+	w := startDoctorLab(t, doctorGossip)
+	t.Run("healthy", w.testHealthy)
+	t.Run("firewalls", w.testFirewalls)
+	t.Run("keys", w.testWrongKeys)
+	t.Run("configuration problems", w.testWrongConfig)
+	t.Run("one-way", w.testOneWayLink)
+	t.Run("host problems", w.testHostProblems)
 }
 
-// The good helper writes a valid configuration for the host that runs "backhand doctor", and
+// writeValidConfig writes a valid configuration for the host that runs "backhand doctor", and
 // returns its path.
-func (w *ward) good(t *testing.T) string { return w.file(t, w.here, "web", w.keys, wardGossip) }
+func (w *doctorLab) writeValidConfig(t *testing.T) string {
+	return w.writeConfig(t, w.localHost, "web", w.keys, doctorGossip)
+}
 
-func (w *ward) healthy(t *testing.T) {
+func (w *doctorLab) testHealthy(t *testing.T) {
 	t.Run("healthy, without a local agent", func(t *testing.T) {
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("healthy, with a running agent", func(t *testing.T) {
-		w.startAgent(t, w.here, wardGossip)
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
+		w.startAgent(t, w.localHost, doctorGossip)
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 }
 
-func (w *ward) firewalls(t *testing.T) {
+func (w *doctorLab) testFirewalls(t *testing.T) {
 	t.Run("a local firewall drops UDP", func(t *testing.T) {
-		w.nft(t, w.here, "meta l4proto udp drop")
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
+		w.nft(t, w.localHost, "meta l4proto udp drop")
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
 	t.Run("a local firewall drops UDP, with a running agent", func(t *testing.T) {
-		w.startAgent(t, w.here, wardGossip)
-		w.nft(t, w.here, "meta l4proto udp drop")
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
+		w.startAgent(t, w.localHost, doctorGossip)
+		w.nft(t, w.localHost, "meta l4proto udp drop")
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
 	t.Run("a firewall passes beats but not TCP", func(t *testing.T) {
-		w.nft(t, w.here, "ip saddr 10.58.4.2 tcp sport 80 drop")
-		if r, _ := w.doctor(t, w.good(t)); !strings.HasSuffix(r.Verdict, "requests were not tested.") {
+		w.nft(t, w.localHost, "ip saddr 10.58.4.2 tcp sport 80 drop")
+		if r, _ := w.runDoctor(t, w.writeValidConfig(t)); !strings.HasSuffix(r.Verdict, "requests were not tested.") {
 			t.Error(r.Verdict)
 		}
 	})
 	t.Run("a local firewall drops one peer's packets", func(t *testing.T) {
-		w.nft(t, w.here, "ip saddr 10.58.4.2 udp dport 4445 drop")
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "firewall", "beats from 10.58.4.2 arrive on eth0, but a local firewall drops them")
+		w.nft(t, w.localHost, "ip saddr 10.58.4.2 udp dport 4445 drop")
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "firewall", "beats from 10.58.4.2 arrive on eth0, but a local firewall drops them")
 	})
 }
 
-func (w *ward) wrongKeys(t *testing.T) {
+func (w *doctorLab) testWrongKeys(t *testing.T) {
 	t.Run("the wrong key", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "other", wire.NewKey(1)), wardGossip))
-		expect(t, r, code, "keys", "beats from 10.58.4.2 and 10.58.4.3 are encrypted with a key 1 that differs")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.writeKeyFile(t, "other", wire.NewKey(1)), doctorGossip))
+		checkDoctorReport(t, r, code, "keys", "beats from 10.58.4.2 and 10.58.4.3 are encrypted with a key 1 that differs")
 	})
 	t.Run("an unknown key", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "two", wire.NewKey(2)), wardGossip))
-		expect(t, r, code, "keys", "are encrypted with key 1, but this host has key 2")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.writeKeyFile(t, "two", wire.NewKey(2)), doctorGossip))
+		checkDoctorReport(t, r, code, "keys", "are encrypted with key 1, but this host has key 2")
 	})
 }
 
-func (w *ward) wrongFile(t *testing.T) {
+func (w *doctorLab) testWrongConfig(t *testing.T) {
 	t.Run("the wrong cluster", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "wbe", w.keys, wardGossip))
-		expect(t, r, code, "cluster", "beats from 10.58.4.2 and 10.58.4.3 belong to another cluster",
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "wbe", w.keys, doctorGossip))
+		checkDoctorReport(t, r, code, "cluster", "beats from 10.58.4.2 and 10.58.4.3 belong to another cluster",
 			`none belong to the configured cluster "wbe"`)
 	})
 	t.Run("a CIDR that excludes all peers", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(wardGossip, "10.58.4.0/24", "10.58.4.128/25", 1)))
-		expect(t, r, code, "accept", "beats from 10.58.4.2 and 10.58.4.3 are dropped because gossip.accept", `add "10.58.4.0/24"`)
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, strings.Replace(doctorGossip, "10.58.4.0/24", "10.58.4.128/25", 1)))
+		checkDoctorReport(t, r, code, "accept", "beats from 10.58.4.2 and 10.58.4.3 are dropped because gossip.accept", `add "10.58.4.0/24"`)
 	})
 }
 
-func (w *ward) oneWay(t *testing.T) {
+func (w *doctorLab) testOneWayLink(t *testing.T) {
 	w.nft(t, w.lab.Host(2), "udp dport 4445 drop")
-	r, code := w.doctor(t, w.good(t))
-	expect(t, r, code, "hears", "one-way traffic: this host receives beats from host2 (10.58.4.2), which does not receive")
+	r, code := w.runDoctor(t, w.writeValidConfig(t))
+	checkDoctorReport(t, r, code, "hears", "one-way traffic: this host receives beats from host2 (10.58.4.2), which does not receive")
 }
 
-func (w *ward) wrongHost(t *testing.T) {
+func (w *doctorLab) testHostProblems(t *testing.T) {
 	t.Run("another program holds the port", func(t *testing.T) {
 		var c net.PacketConn
-		if err := w.here.Do(func() (err error) {
+		if err := w.localHost.Do(func() (err error) {
 			c, err = net.ListenPacket("udp4", "0.0.0.0:4445")
 			return err
 		}); err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "port", "is in exclusive use by", fmt.Sprintf("(pid %d)", os.Getpid()))
+		r, code := w.runDoctor(t, w.writeValidConfig(t))
+		checkDoctorReport(t, r, code, "port", "is in exclusive use by", fmt.Sprintf("(pid %d)", os.Getpid()))
 	})
 	t.Run("strict rp_filter", func(t *testing.T) {
 		foreign := w.lab.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
-		w.startAgent(t, foreign, wardGossip)
+		w.startAgent(t, foreign, doctorGossip)
 		for _, command := range []string{
 			"ip route del 192.168.77.0/24", "echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter",
 		} {
-			if out, err := w.here.Command(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
+			if out, err := w.localHost.Command(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
 				t.Fatalf("%s: %v: %s", command, err, out)
 			}
 		}
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(wardGossip, "10.58.4.0/24", `10.58.4.0/24", "192.168.77.0/24`, 1)))
-		expect(t, r, code, "rp_filter", "beats from 192.168.77.9 arrive on eth0, but the kernel drops them: rp_filter is strict")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, strings.Replace(doctorGossip, "10.58.4.0/24", `10.58.4.0/24", "192.168.77.0/24`, 1)))
+		checkDoctorReport(t, r, code, "rp_filter", "beats from 192.168.77.9 arrive on eth0, but the kernel drops them: rp_filter is strict")
 	})
 }
 
-func doctorOfPeers(t *testing.T) {
+func testDoctorUnicast(t *testing.T) {
 	const peers = "peers = [\"10.58.4.1:4445\", \"10.58.4.2:4445\", \"10.58.4.3:4445\"]\naccept = [\"10.58.4.0/24\"]\n"
 	const members = "[gossip.memberlist]\njoin = [\"10.58.4.2:4446\"]\n"
-	w := startWard(t, peers+members)
+	w := startDoctorLab(t, peers+members)
 	t.Run("unicast, without a local agent", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, peers))
+		checkDoctorReport(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("unicast, with one peer missing", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(peers, "[", `["10.58.4.9:4445", `, 1)))
-		expect(t, r, code, "answers", "no beats from 10.58.4.9:4445")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, strings.Replace(peers, "[", `["10.58.4.9:4445", `, 1)))
+		checkDoctorReport(t, r, code, "answers", "no beats from 10.58.4.9:4445")
 	})
 	t.Run("unicast, and a local firewall drops UDP", func(t *testing.T) {
-		w.nft(t, w.here, "meta l4proto udp drop")
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "firewall", "beats from 10.58.4.2 and 10.58.4.3 arrive on eth0, but a local firewall drops them")
+		w.nft(t, w.localHost, "meta l4proto udp drop")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, peers))
+		checkDoctorReport(t, r, code, "firewall", "beats from 10.58.4.2 and 10.58.4.3 arrive on eth0, but a local firewall drops them")
 	})
 	t.Run("unicast, with a running agent", func(t *testing.T) {
-		w.startAgent(t, w.here, peers)
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
+		w.startAgent(t, w.localHost, peers)
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, peers))
+		checkDoctorReport(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("memberlist, with a running agent", func(t *testing.T) {
 		const gossip = "accept = [\"10.58.4.0/24\"]\n" + members
-		w.startAgent(t, w.here, gossip)
+		w.startAgent(t, w.localHost, gossip)
 		lab.Eventually(t, 10*time.Second, func() error {
-			r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
+			r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, gossip))
 			if code != 0 || r.Verdict != "All checks passed: this host receives beats from 2 peers, which also receive its beats." {
 				return fmt.Errorf("exit code %d: %+v", code, r)
 			}
@@ -304,21 +306,21 @@ func doctorOfPeers(t *testing.T) {
 	})
 	t.Run("memberlist, with an unreachable seed", func(t *testing.T) {
 		gossip := "accept = [\"10.58.4.0/24\"]\n" + strings.Replace(members, ":4446", ":4", 1)
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "doors", "cannot connect to 10.58.4.2:4: connect: connection refused")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, gossip))
+		checkDoctorReport(t, r, code, "doors", "cannot connect to 10.58.4.2:4: connect: connection refused")
 	})
 }
 
-func doctorOfIPv6(t *testing.T) {
+func testDoctorIPv6(t *testing.T) {
 	const gossip = "send = [\"[ff05::db8:4445]:4445,1\"]\naccept = [\"10.58.4.0/24\", \"fd58:4::/64\"]\n"
-	w := startWard(t, gossip)
+	w := startDoctorLab(t, gossip)
 	t.Run("healthy", func(t *testing.T) {
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, gossip))
+		checkDoctorReport(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("a local firewall drops the peers' packets", func(t *testing.T) {
-		w.nft(t, w.here, "ip6 saddr != ::1 iifname eth0 udp dport 4445 drop")
-		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "loopback", "a local firewall drops", "fd58:4::2 and fd58:4::3 arrive on eth0 but are not delivered")
+		w.nft(t, w.localHost, "ip6 saddr != ::1 iifname eth0 udp dport 4445 drop")
+		r, code := w.runDoctor(t, w.writeConfig(t, w.localHost, "web", w.keys, gossip))
+		checkDoctorReport(t, r, code, "loopback", "a local firewall drops", "fd58:4::2 and fd58:4::3 arrive on eth0 but are not delivered")
 	})
 }

@@ -21,7 +21,7 @@ import (
 	"backhand/gossip/node"
 )
 
-const obeyingFile = `cluster = "%[1]s"
+const remoteDrainConfig = `cluster = "%[1]s"
 [node]
 name = "www%[2]d"
 address = "%[3]s"
@@ -39,13 +39,13 @@ origin = "%[7]s"
 address = "%[3]s"
 `
 
-// The obeying type is a set of agents on loopback that serve one farm.
-type obeying struct {
+// remoteDrainCluster is a set of agents on loopback that serve one farm.
+type remoteDrainCluster struct {
 	t                           *testing.T
 	dir, cluster, group, origin string
 }
 
-func (s *obeying) start(i int, obey string) (a *agent.Agent, address string, stop func()) {
+func (s *remoteDrainCluster) start(i int, obey string) (a *agent.Agent, address string, stop func()) {
 	address = fmt.Sprintf("127.0.0.%d:%s", 40+i, freePort(s.t))
 	file := fmt.Sprintf("%s/%d.toml", s.dir, i)
 	must := func(err error) {
@@ -53,7 +53,7 @@ func (s *obeying) start(i int, obey string) (a *agent.Agent, address string, sto
 			s.t.Fatal(err)
 		}
 	}
-	must(os.WriteFile(file, fmt.Appendf(nil, obeyingFile, s.cluster, i, address, s.dir, obey, s.group, s.origin), 0o600))
+	must(os.WriteFile(file, fmt.Appendf(nil, remoteDrainConfig, s.cluster, i, address, s.dir, obey, s.group, s.origin), 0o600))
 	cfg, err := config.Load(file, candidacy.Builtin(), config.ForRun())
 	must(err)
 	log, err := os.Create(file + ".log")
@@ -68,9 +68,9 @@ func (s *obeying) start(i int, obey string) (a *agent.Agent, address string, sto
 	return a, address, stop
 }
 
-// try runs a command line on a host. It returns an error unless the string "<exit code> <output>"
-// matches want.
-func (s *obeying) try(host int, line, want string) error {
+// checkCommand runs a command line on a host. It returns an error unless the string "<exit code>
+// <output>" matches want.
+func (s *remoteDrainCluster) checkCommand(host int, line, want string) error {
 	var out strings.Builder
 	code := run(s.t.Context(), strings.Fields(fmt.Sprintf("backhand %s --config %s/%d.toml", line, s.dir, host)), &out, &out)
 	if got := fmt.Sprint(code, " ", out.String()); !regexp.MustCompile("(?s)^" + want).MatchString(got) {
@@ -79,15 +79,15 @@ func (s *obeying) try(host int, line, want string) error {
 	return nil
 }
 
-func (s *obeying) at(host int, line, want string) {
+func (s *remoteDrainCluster) wantCommand(host int, line, want string) {
 	s.t.Helper()
-	if err := s.try(host, line, want); err != nil {
+	if err := s.checkCommand(host, line, want); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// The sees helper waits until an agent sees the members in the given states, sorted by name.
-func (s *obeying) sees(a *agent.Agent, want ...string) {
+// waitForStates waits until an agent sees the members in the given states, sorted by name.
+func (s *remoteDrainCluster) waitForStates(a *agent.Agent, want ...string) {
 	s.t.Helper()
 	lab.Eventually(s.t, time.Minute, func() error {
 		got := make([]string, len(want))
@@ -115,7 +115,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	defer close(finish)
-	s := &obeying{t: t, dir: t.TempDir(), cluster: node.NewID().Short(), group: freePort(t), origin: origin.URL}
+	s := &remoteDrainCluster{t: t, dir: t.TempDir(), cluster: node.NewID().Short(), group: freePort(t), origin: origin.URL}
 	if run(t.Context(), []string{"backhand", "keygen", s.dir + "/keys"}, io.Discard, io.Discard) != 0 {
 		t.Fatal("keygen failed")
 	}
@@ -123,14 +123,14 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	two, _, stopTwo := s.start(2, `["drain"]`)
 	three, address, _ := s.start(3, `["drain", "undrain"]`)
 	for i, a := range []*agent.Agent{one, two, three} {
-		s.sees(a, "up", "up", "up")
-		lab.Eventually(t, time.Minute, func() error { return s.try(i+1, "status", "0 ") })
+		s.waitForStates(a, "up", "up", "up")
+		lab.Eventually(t, time.Minute, func() error { return s.checkCommand(i+1, "status", "0 ") })
 	}
 	by := currentUserName() + "@www1"
 
-	s.at(2, "drain www1", `1 .*drain www1: the node does not allow this command: set node.obey`)
-	s.at(1, "drain ww3", `1 .*unknown node "ww3" .*did you mean www3`)
-	s.at(1, "set www3 off", `1 .*www3 is a node`)
+	s.wantCommand(2, "drain www1", `1 .*drain www1: the node does not allow this command: set node.obey`)
+	s.wantCommand(1, "drain ww3", `1 .*unknown node "ww3" .*did you mean www3`)
+	s.wantCommand(1, "set www3 off", `1 .*www3 is a node`)
 
 	go func() {
 		if res, err := http.Get("http://" + address + "/download"); err == nil {
@@ -139,29 +139,29 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}()
 	<-arrived
 	lab.Eventually(t, time.Minute, func() error { // wait for a beat to announce it
-		return s.try(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
+		return s.checkCommand(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
 	})
 	finish <- true
-	s.at(1, "drain "+address+" --wait --reason kernel", `0 draining.*drained: www3 has no requests`)
-	s.sees(two, "up", "up", "draining "+by+" kernel")
-	lab.Eventually(t, time.Minute, func() error { return s.try(2, "events", `0 .*www3[^\n]*`+regexp.QuoteMeta(by)) })
+	s.wantCommand(1, "drain "+address+" --wait --reason kernel", `0 draining.*drained: www3 has no requests`)
+	s.waitForStates(two, "up", "up", "draining "+by+" kernel")
+	lab.Eventually(t, time.Minute, func() error { return s.checkCommand(2, "events", `0 .*www3[^\n]*`+regexp.QuoteMeta(by)) })
 	for _, file := range []string{"/1.toml.log", "/3.toml.log"} {
 		if log, _ := os.ReadFile(s.dir + file); !strings.Contains(string(log), "by="+by+" reason=kernel") {
 			t.Errorf("%s lacks the author and reason:\n%s", file, log)
 		}
 	}
 
-	s.at(1, "drain", `0 draining: load balancers no longer choose this node\n$`)
-	s.at(1, "drain www2", `1 .*last available member of web: .*--force`)
-	s.sees(two, "draining "+by, "up", "draining "+by+" kernel")
-	s.at(1, "set www2 drain --force --reason disk", `0 .*warning: no member of farm web .*www2: drain`)
-	s.at(1, "undrain www2", `1 .*does not allow this command`)
-	s.at(1, "undrain www3", `0 up: load balancers can choose www3 again`)
+	s.wantCommand(1, "drain", `0 draining: load balancers no longer choose this node\n$`)
+	s.wantCommand(1, "drain www2", `1 .*last available member of web: .*--force`)
+	s.waitForStates(two, "draining "+by, "up", "draining "+by+" kernel")
+	s.wantCommand(1, "set www2 drain --force --reason disk", `0 .*warning: no member of farm web .*www2: drain`)
+	s.wantCommand(1, "undrain www2", `1 .*does not allow this command`)
+	s.wantCommand(1, "undrain www3", `0 up: load balancers can choose www3 again`)
 
 	stopTwo()
-	s.at(1, "drain www2", `1 .*no response from`)
+	s.wantCommand(1, "drain www2", `1 .*no response from`)
 	two, _, _ = s.start(2, `[]`)
-	s.sees(two, "draining "+by, "draining "+by+" disk", "up "+by)
-	s.at(3, "drain", `1 .*last available member of web: .*--force`)
-	s.at(3, "drain --force", `0 .*warning: no member of farm web`)
+	s.waitForStates(two, "draining "+by, "draining "+by+" disk", "up "+by)
+	s.wantCommand(3, "drain", `1 .*last available member of web: .*--force`)
+	s.wantCommand(3, "drain --force", `0 .*warning: no member of farm web`)
 }

@@ -15,22 +15,22 @@ import (
 func TestDrainWaitsForOldProcesses(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	text := hopping(t, "400ms") + onLoopback(t)
+	text := signedHopConfig(t, "400ms") + loopbackGossip(t)
 	front, member := install(t, "www1", text), install(t, "www2", text)
-	hosts := []*installed{front, member}
+	hosts := []*installation{front, member}
 	for _, h := range hosts {
 		h.start("")
 	}
-	front.sees(status.Up, member)
-	member.sees(status.Up, front)
-	response := front.begin("/slow", member)
+	front.waitForPeers(status.Up, member)
+	member.waitForPeers(status.Up, front)
+	response := front.startPOST("/slow", member)
 	for _, h := range hosts {
 		h.upgrade()
 		second := h.upgrade().OldPID
-		h.until("the idle old process has exited", func() bool { return hasEnded(second) })
+		h.waitUntil("the idle old process has exited", func() bool { return hasEnded(second) })
 	}
 	for _, h := range hosts {
-		h.until("drain --wait reports the request", func() bool {
+		h.waitUntil("drain --wait reports the request", func() bool {
 			code, out := h.command("drain", "--force", "--wait", "--timeout", "2s")
 			if code == exitOK {
 				t.Fatalf("%s did not wait: %s", h.name, out)
@@ -38,7 +38,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 			return strings.Contains(out, "1 in flight")
 		})
 	}
-	front.until("the other host's old process is counted", func() bool {
+	front.waitUntil("the other host's old process is counted", func() bool {
 		return remoteRequests(front, "www2") == 1
 	})
 	close(member.finish)
@@ -46,11 +46,11 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 		t.Errorf("got response %q, want www2", got)
 	}
 	for _, h := range hosts {
-		h.do("drain", "--force", "--wait", "--timeout", "1m")
+		h.mustRun("drain", "--force", "--wait", "--timeout", "1m")
 	}
 }
 
-func remoteRequests(h *installed, name string) int {
+func remoteRequests(h *installation, name string) int {
 	s, _ := agent.NewClient(h.state).Command(h.t.Context(), agent.Command{Node: name})
 	return s.Requests
 }
@@ -60,16 +60,16 @@ func TestSecondSignalEndsTheShutdownDelay(t *testing.T) {
 	t.Parallel()
 	h := install(t, "www1", "[proxy]\nshutdown_delay = \"1h\"\n")
 	h.start("")
-	h.until("it is ready", func() bool { _, err := bodyOK(onceClient.Get(h.url + "/backhand/ready")); return err == nil })
+	h.waitUntil("it is ready", func() bool { _, err := bodyOK(noKeepAliveClient.Get(h.url + "/backhand/ready")); return err == nil })
 	h.origin.Listener.Close()
 	h.upgrade()
 	h.get(h.url + "/backhand/ready") // an upgrade during an outage keeps the agent ready
 	pid := h.pid()
 	h.must(syscall.Kill(pid, syscall.SIGTERM))
-	h.until("readiness fails", func() bool {
-		_, err := bodyOK(onceClient.Get(h.url + "/backhand/ready"))
+	h.waitUntil("readiness fails", func() bool {
+		_, err := bodyOK(noKeepAliveClient.Get(h.url + "/backhand/ready"))
 		return err != nil && strings.Contains(err.Error(), "503")
 	})
 	h.must(syscall.Kill(pid, syscall.SIGTERM))
-	h.until("it has exited", func() bool { return hasEnded(pid) })
+	h.waitUntil("it has exited", func() bool { return hasEnded(pid) })
 }

@@ -66,11 +66,11 @@ func TestEventsSurviveUpgrades(t *testing.T) {
 	h := install(t, "www1", "")
 	h.start("")
 	h.upgrade()
-	h.link("/bin/false")
+	h.linkBinary("/bin/false")
 	h.command("upgrade")
-	h.link(agenttest.BuildAgent(t))
+	h.linkBinary(agenttest.BuildAgent(t))
 	h.upgrade()
-	out := h.do("events", "--since", "1d")
+	out := h.mustRun("events", "--since", "1d")
 	got := regexp.MustCompile(`www1 (started|stopped|upgrad\w+( failed)?)`).FindAllString(out, -1)
 	want := "www1 started, www1 upgrading, www1 started, www1 upgrade failed, www1 upgrading, www1 started"
 	if strings.Join(got, ", ") != want {

@@ -23,9 +23,9 @@ const sharedV4, sharedV6 = "10.58.4.100", "fd00:58:4::100"
 // and 4 is a client.
 type twoBalancers struct {
 	*lab.Lab
-	t               *testing.T
-	dir             string
-	agents, keepers [4]*lab.Process
+	t                    *testing.T
+	dir                  string
+	agents, addrManagers [4]*lab.Process
 }
 
 // manualBlock returns the first code block in the given language from a page of the manual.
@@ -55,7 +55,7 @@ func startTwoBalancers(t *testing.T, l *lab.Lab, network, more string) *twoBalan
 	go origin.Serve(ln)
 	t.Cleanup(func() { origin.Close() })
 	for i := 1; i <= 4; i++ {
-		b.do(i, "ip", "addr", "add", fmt.Sprintf("fd00:58:4::%d/64", i), "dev", "eth0", "nodad")
+		b.mustRun(i, "ip", "addr", "add", fmt.Sprintf("fd00:58:4::%d/64", i), "dev", "eth0", "nodad")
 	}
 	for i := 1; i <= 3; i++ {
 		role := "[[route]]\npath = '/'\nfarm = 'web'\n" + more
@@ -70,8 +70,8 @@ proxy = { drain = "1s" }
 %[3]s`, i, b.file(i, "d"), role, network))
 		b.agents[i] = b.start(i, "run")
 	}
-	b.served("10.58.4.1")
-	b.served("10.58.4.2")
+	b.waitUntilServed("10.58.4.1")
+	b.waitUntilServed("10.58.4.2")
 	return b
 }
 
@@ -86,7 +86,7 @@ func (b *twoBalancers) write(file, text string) string {
 	return file
 }
 
-func (b *twoBalancers) do(i int, name string, args ...string) string {
+func (b *twoBalancers) mustRun(i int, name string, args ...string) string {
 	b.t.Helper()
 	out, err := b.Host(i).Command(b.t.Context(), name, args...).CombinedOutput()
 	if err != nil {
@@ -99,7 +99,7 @@ func (b *twoBalancers) start(i int, command string) *lab.Process {
 	return b.Host(i).Start(b.t, agenttest.BuildAgent(b.t), command, "-c", b.file(i, "toml"))
 }
 
-func (b *twoBalancers) keepalived(i int, address string) *lab.Process {
+func (b *twoBalancers) startKeepalived(i int, address string) *lab.Process {
 	recipe := strings.Replace(manualBlock(b.t, "high-availability.md", "keepalived"), sharedV4+"/32", map[string]string{sharedV4: sharedV4 + "/32", sharedV6: sharedV6 + "/128"}[address], 1)
 	return b.Host(i).Start(b.t, "keepalived", "-nlGP", "-f", b.write(b.file(i, "conf"), recipe), "-p", b.file(i, "pid"), "-r", b.file(i, "vrrp"))
 }
@@ -124,7 +124,7 @@ func (b *twoBalancers) get(address string, within time.Duration) error {
 	return nil
 }
 
-func (b *twoBalancers) served(address string) {
+func (b *twoBalancers) waitUntilServed(address string) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error { return b.get(address, time.Second) })
 }
@@ -141,9 +141,9 @@ func (b *twoBalancers) holders(address string) (all []int) {
 	return all
 }
 
-// heldBy waits until the load balancer numbered want is the only one that has the address, and
-// serves on it. If want is 0, either load balancer will do. It returns the holder's number.
-func (b *twoBalancers) heldBy(want int, address string) (holder int) {
+// waitForHolder waits until the load balancer numbered want is the only one that has the address,
+// and serves on it. If want is 0, either load balancer will do. It returns the holder's number.
+func (b *twoBalancers) waitForHolder(want int, address string) (holder int) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
 		all := b.holders(address)
@@ -156,10 +156,10 @@ func (b *twoBalancers) heldBy(want int, address string) (holder int) {
 	return holder
 }
 
-func (b *twoBalancers) lists(i int, want string) {
+func (b *twoBalancers) waitForListing(i int, want string) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
-		if _, out, errs := runs(b.t, "addresses", "-lc", b.file(i, "toml")); !strings.Contains(out, want) {
+		if _, out, errs := runBackhand(b.t, "addresses", "-lc", b.file(i, "toml")); !strings.Contains(out, want) {
 			return fmt.Errorf("host%d lists %s%s, want %q", i, out, errs, want)
 		}
 		return nil
@@ -168,91 +168,91 @@ func (b *twoBalancers) lists(i int, want string) {
 
 func TestFailover(t *testing.T) {
 	lab.Need(t, "root")
-	sideBySide(t, map[string]func(*testing.T){
-		"addresses move": sharedAddressesMove, "one in use stays": addressInUseIsLeftAlone,
-		"holder without members": holderWithoutMembersYields, "holder without clients": holderWithoutClientsYields,
-		"keepalived": recipeForKeepalived, "A records": recipeOfARecords,
+	runConcurrently(t, map[string]func(*testing.T){
+		"addresses move": testSharedAddressesMove, "one in use stays": testAddressInUse,
+		"holder without members": testYieldWithoutMembers, "holder without clients": testYieldWithoutClients,
+		"keepalived": testKeepalivedRecipe, "A records": testARecordsRecipe,
 	})
 }
 
-func sharedAddressesMove(t *testing.T) {
+func testSharedAddressesMove(t *testing.T) {
 	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
 	both := func(holder int) {
 		t.Helper()
-		b.heldBy(holder, sharedV4)
-		b.heldBy(holder, sharedV6)
+		b.waitForHolder(holder, sharedV4)
+		b.waitForHolder(holder, sharedV6)
 	}
 	// Stop the client from refreshing its ARP and neighbor caches, so that it learns of a moved
 	// address only from the new holder's announcements.
 	for _, table := range []string{"arp_cache", "ndisc_cache"} {
-		b.do(4, "ip", "ntable", "change", "name", table, "dev", "eth0", "delay_probe", "600000")
+		b.mustRun(4, "ip", "ntable", "change", "name", table, "dev", "eth0", "delay_probe", "600000")
 	}
-	b.keepers[1] = b.start(1, "addresses")
+	b.addrManagers[1] = b.start(1, "addresses")
 	both(1)
-	b.keepers[2] = b.start(2, "addresses")
-	b.lists(2, "holder: host1; standby: host2")
+	b.addrManagers[2] = b.start(2, "addresses")
+	b.waitForListing(2, "holder: host1; standby: host2")
 
 	t.Log("the holder drains")
-	runs(t, "drain", "-c", b.file(1, "toml"))
+	runBackhand(t, "drain", "-c", b.file(1, "toml"))
 	both(2)
 	t.Log("the other keeper is killed: a draining holder is better than none")
-	signalAll(b.keepers[2], syscall.SIGKILL)
+	signalAll(b.addrManagers[2], syscall.SIGKILL)
 	both(1)
 	t.Log("a partition heals")
 	b.Isolate(1)
-	b.keepers[2] = b.start(2, "addresses")
-	b.served(sharedV4)
+	b.addrManagers[2] = b.start(2, "addresses")
+	b.waitUntilServed(sharedV4)
 	b.Rejoin(1)
 	both(2)
 	t.Log("an agent is killed")
 	signalAll(b.agents[2], syscall.SIGKILL)
 	both(1)
-	b.keepers[1].Stop(t)
-	if left := b.holders(sharedV4); left != nil || b.keepers[1].ExitCode() != 0 {
-		t.Errorf("after a stop with exit code %d, the address is held by %v", b.keepers[1].ExitCode(), left)
+	b.addrManagers[1].Stop(t)
+	if left := b.holders(sharedV4); left != nil || b.addrManagers[1].ExitCode() != 0 {
+		t.Errorf("after a stop with exit code %d, the address is held by %v", b.addrManagers[1].ExitCode(), left)
 	}
 }
 
-func addressInUseIsLeftAlone(t *testing.T) {
+func testAddressInUse(t *testing.T) {
 	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
-	b.do(2, "ip", "addr", "add", sharedV4+"/24", "dev", "eth0")
-	b.do(2, "ip", "addr", "add", sharedV6+"/128", "dev", "eth0", "nodad")
+	b.mustRun(2, "ip", "addr", "add", sharedV4+"/24", "dev", "eth0")
+	b.mustRun(2, "ip", "addr", "add", sharedV6+"/128", "dev", "eth0", "nodad")
 	ifi, err := b.Host(2).Interface()
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, second := b.start(1, "addresses"), b.start(2, "addresses")
 	for _, a := range []string{sharedV4, sharedV6} {
-		b.lists(1, fmt.Sprintf("%s: in use by %s", a, ifi.HardwareAddr))
-		b.lists(2, a+": the address is already configured on this host")
+		b.waitForListing(1, fmt.Sprintf("%s: in use by %s", a, ifi.HardwareAddr))
+		b.waitForListing(2, a+": the address is already configured on this host")
 	}
 	lab.Eventually(t, time.Minute, func() error {
-		if _, out, _ := runs(t, "status", "--json", "-c", b.file(1, "toml")); !strings.Contains(out, `"kind": "shared"`) {
+		if _, out, _ := runBackhand(t, "status", "--json", "-c", b.file(1, "toml")); !strings.Contains(out, `"kind": "shared"`) {
 			return fmt.Errorf("no finding in %s", out)
 		}
 		return nil
 	})
 	second.Stop(t)
-	b.heldBy(2, sharedV4)
-	b.heldBy(2, sharedV6)
+	b.waitForHolder(2, sharedV4)
+	b.waitForHolder(2, sharedV6)
 	if strings.Contains(first.Output(), "acquired shared address") {
 		t.Error("the other load balancer acquired an address")
 	}
 }
 
-func recipeForKeepalived(t *testing.T) {
+func testKeepalivedRecipe(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	b := newTwoBalancers(t, "")
-	b.keepalived(1, sharedV4)
-	b.keepalived(2, sharedV4)
-	holder := b.heldBy(0, sharedV4)
+	b.startKeepalived(1, sharedV4)
+	b.startKeepalived(2, sharedV4)
+	holder := b.waitForHolder(0, sharedV4)
 	signalAll(b.agents[holder], syscall.SIGKILL)
-	b.heldBy(3-holder, sharedV4)
+	b.waitForHolder(3-holder, sharedV4)
 }
 
-// byName starts dnsmasq as the manual describes. It returns a function that runs a command on the
+// startDNS starts dnsmasq as the manual describes. It returns a function that runs a command on the
 // client host, with dnsmasq as the only name server.
-func (b *twoBalancers) byName() func(command string) string {
+func (b *twoBalancers) startDNS() func(command string) string {
 	dns := b.Host(3).Start(b.t, "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "--local=/example.com/", "--no-round-robin",
 		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "high-availability.md", "dnsmasq")))
 	if err := dns.WaitFor(b.t.Context(), "started"); err != nil {
@@ -260,7 +260,7 @@ func (b *twoBalancers) byName() func(command string) string {
 	}
 	resolv := b.write(b.file(4, "resolv"), "nameserver 10.58.4.3\n")
 	return func(command string) string {
-		return b.do(4, "env", "-i", "PATH=/usr/bin:/bin", "HOME="+b.dir, "unshare", "-m", "sh", "-ec",
+		return b.mustRun(4, "env", "-i", "PATH=/usr/bin:/bin", "HOME="+b.dir, "unshare", "-m", "sh", "-ec",
 			"mount --bind "+resolv+" /etc/resolv.conf; "+command)
 	}
 }
@@ -274,10 +274,10 @@ func firstInDNS(client func(string) string) int {
 	return 2
 }
 
-func recipeOfARecords(t *testing.T) {
+func testARecordsRecipe(t *testing.T) {
 	lab.Need(t, "dnsmasq", "curl")
 	b := newTwoBalancers(t, "")
-	client := b.byName()
+	client := b.startDNS()
 	first := b.agents[firstInDNS(client)]
 	signalAll(first, syscall.SIGKILL)
 	<-first.Done()

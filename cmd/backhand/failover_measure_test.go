@@ -50,12 +50,12 @@ func (b *twoBalancers) longestGap(address string, during func()) (gap time.Durat
 func TestMeasureFailover(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	for name, mishap := range map[string]func(b *twoBalancers, i int){
-		"stop":       func(b *twoBalancers, i int) { b.keepers[i].Stop(b.t) },
+		"stop":       func(b *twoBalancers, i int) { b.addrManagers[i].Stop(b.t) },
 		"stop agent": func(b *twoBalancers, i int) { b.agents[i].Stop(b.t) },
-		"kill":       func(b *twoBalancers, i int) { signalAll(b.keepers[i], syscall.SIGKILL) },
+		"kill":       func(b *twoBalancers, i int) { signalAll(b.addrManagers[i], syscall.SIGKILL) },
 		"kill agent": func(b *twoBalancers, i int) { signalAll(b.agents[i], syscall.SIGKILL) },
 		"frozen": func(b *twoBalancers, i int) {
-			for _, p := range []*lab.Process{b.keepers[i], b.agents[i]} {
+			for _, p := range []*lab.Process{b.addrManagers[i], b.agents[i]} {
 				signalAll(p, syscall.SIGSTOP)
 				b.t.Cleanup(func() { signalAll(p, syscall.SIGCONT) })
 			}
@@ -77,16 +77,16 @@ func TestMeasureFailover(t *testing.T) {
 				b := newTwoBalancers(t, table)
 				for i := 1; i <= 2; i++ {
 					if program == "backhand" {
-						b.keepers[i] = b.start(i, "addresses")
+						b.addrManagers[i] = b.start(i, "addresses")
 					} else {
-						b.keepers[i] = b.keepalived(i, address)
+						b.addrManagers[i] = b.startKeepalived(i, address)
 					}
 				}
-				b.served(address)
+				b.waitUntilServed(address)
 				// Wait a random time, so that the fault does not always occur at the same point
 				// between two timer ticks.
 				time.Sleep(2*time.Second + rand.N(time.Second))
-				holder := b.heldBy(0, address)
+				holder := b.waitForHolder(0, address)
 				measure := func(what string, do func(*twoBalancers, int)) {
 					gap := b.longestGap(address, func() { do(b, holder); time.Sleep(7 * time.Second) })
 					t.Logf("%s, %s: gap %.2f s; host%d held it, now %v", what, program, gap.Seconds(), holder, b.holders(address))
@@ -134,7 +134,7 @@ func TestMeasureARecords(t *testing.T) {
 		t.Run(program, func(t *testing.T) {
 			t.Parallel()
 			b := newTwoBalancers(t, "")
-			client := b.byName()
+			client := b.startDNS()
 			measure := func(what string) {
 				begin := time.Now()
 				served := strings.Contains(client("timeout 60 "+command+" || true"), "hello")
@@ -145,7 +145,7 @@ func TestMeasureARecords(t *testing.T) {
 			measure("no fault")
 			b.agents[first].Stop(t)
 			measure("refused")
-			b.do(first, "nft", "add table inet dead; add chain inet dead in { type filter hook input priority 0; policy drop; }")
+			b.mustRun(first, "nft", "add table inet dead; add chain inet dead in { type filter hook input priority 0; policy drop; }")
 			measure("silent")
 		})
 	}

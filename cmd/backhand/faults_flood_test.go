@@ -19,12 +19,12 @@ import (
 	"backhand/gossip/wire"
 )
 
-// faultGroup is the multicast group that seedCluster.start configures for the agents.
+// faultGroup is the multicast group that labCluster.start configures for the agents.
 var faultGroup = &net.UDPAddr{IP: net.IPv4(239, 255, 221, 20), Port: 4445}
 
-// onGroup opens a socket on the host that can send to and receive from the cluster's multicast
+// joinGroup opens a socket on the host that can send to and receive from the cluster's multicast
 // group.
-func onGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
+func joinGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
 	t.Helper()
 	c, err := h.ListenPacket(t.Context(), "udp4", "0.0.0.0:4445")
 	if err != nil {
@@ -47,18 +47,18 @@ func onGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
 
 // flood is a sender of useless datagrams.
 type flood struct {
-	socket *ipv4.PacketConn
-	what   [][]byte
-	sent   atomic.Int64
-	stop   chan struct{}
-	wait   sync.WaitGroup
+	socket    *ipv4.PacketConn
+	datagrams [][]byte
+	sent      atomic.Int64
+	stop      chan struct{}
+	wait      sync.WaitGroup
 }
 
 // floodBatch is the number of datagrams that a flood sends every millisecond.
 const floodBatch = 50
 
 func (c *faultCluster) newFlood(from *lab.Host, what [][]byte) *flood {
-	return &flood{socket: onGroup(c.t, from), what: what, stop: make(chan struct{})}
+	return &flood{socket: joinGroup(c.t, from), datagrams: what, stop: make(chan struct{})}
 }
 
 func (f *flood) begin() {
@@ -76,7 +76,7 @@ func (f *flood) begin() {
 			due := time.Since(begin).Milliseconds() * floodBatch
 			for late := 0; f.sent.Load() < due && late < 10; late++ {
 				for i := range batch {
-					batch[i] = ipv4.Message{Buffers: [][]byte{f.what[next%len(f.what)]}, Addr: faultGroup}
+					batch[i] = ipv4.Message{Buffers: [][]byte{f.datagrams[next%len(f.datagrams)]}, Addr: faultGroup}
 					next++
 				}
 				n, err := f.socket.WriteBatch(batch, 0)
@@ -94,8 +94,8 @@ func (f *flood) end() {
 	f.wait.Wait()
 }
 
-// beatsOf creates n fake nodes and returns the first encoded beat of each.
-func (c *faultCluster) beatsOf(n int, at netip.Addr, keys *wire.Keyring) [][]byte {
+// fakeBeats creates n fake nodes and returns the first encoded beat of each.
+func (c *faultCluster) fakeBeats(n int, at netip.Addr, keys *wire.Keyring) [][]byte {
 	c.t.Helper()
 	crowd := gossiptest.NewCrowd(n, 1<<32, "web", keys, at, "web", time.Now())
 	var all [][]byte
@@ -109,7 +109,7 @@ func (c *faultCluster) beatsOf(n int, at netip.Addr, keys *wire.Keyring) [][]byt
 	return all
 }
 
-func (c *faultCluster) ring(keys ...wire.Key) *wire.Keyring {
+func (c *faultCluster) keyring(keys ...wire.Key) *wire.Keyring {
 	c.t.Helper()
 	ring, err := wire.NewKeyring("web", keys, wire.Enforce)
 	if err != nil {
@@ -119,34 +119,34 @@ func (c *faultCluster) ring(keys ...wire.Key) *wire.Keyring {
 }
 
 func (c *faultCluster) foreignBeats() *flood {
-	return c.newFlood(c.stranger, c.beatsOf(2000, c.stranger.Addr, c.ring(c.keys...)))
+	return c.newFlood(c.outsider, c.fakeBeats(2000, c.outsider.Addr, c.keyring(c.keys...)))
 }
 
 func (c *faultCluster) unsealedBeats() *flood {
-	return c.newFlood(c.insider, c.beatsOf(2000, c.insider.Addr, nil))
+	return c.newFlood(c.insider, c.fakeBeats(2000, c.insider.Addr, nil))
 }
 
 func (c *faultCluster) forgedBeats() *flood {
-	return c.newFlood(c.insider, c.beatsOf(2000, c.insider.Addr, c.ring(wire.NewKey(1))))
+	return c.newFlood(c.insider, c.fakeBeats(2000, c.insider.Addr, c.keyring(wire.NewKey(1))))
 }
 
 // replays returns a flood that resends beats captured from the cluster.
 func (c *faultCluster) replays() *flood {
 	f := c.newFlood(c.insider, nil)
 	for end := time.Now().Add(time.Second); time.Now().Before(end); {
-		if b, _ := c.hear(f.socket, end); b != nil {
-			f.what = append(f.what, b)
+		if b, _ := c.receiveBeat(f.socket, end); b != nil {
+			f.datagrams = append(f.datagrams, b)
 		}
 	}
-	if len(f.what) == 0 {
+	if len(f.datagrams) == 0 {
 		c.t.Fatal("the insider received no beat within a second")
 	}
 	return f
 }
 
-// hear returns the next beat from the multicast group. It returns nil on a timeout, or if the beat
-// came from c.insider, the host from which the test itself sends.
-func (c *faultCluster) hear(p *ipv4.PacketConn, until time.Time) (b []byte, err error) {
+// receiveBeat returns the next beat from the multicast group. It returns nil on a timeout, or if
+// the beat came from c.insider, the host from which the test itself sends.
+func (c *faultCluster) receiveBeat(p *ipv4.PacketConn, until time.Time) (b []byte, err error) {
 	if err := p.SetReadDeadline(until); err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (c *faultCluster) hear(p *ipv4.PacketConn, until time.Time) (b []byte, err 
 	if err != nil {
 		return nil, err
 	}
-	if a := from.(*net.UDPAddr).AddrPort().Addr().Unmap(); a == c.insider.Addr || a == c.stranger.Addr {
+	if a := from.(*net.UDPAddr).AddrPort().Addr().Unmap(); a == c.insider.Addr || a == c.outsider.Addr {
 		return nil, nil
 	}
 	return b[:n], nil
@@ -174,8 +174,8 @@ func (c *faultCluster) garbage() *flood {
 	return c.newFlood(c.insider, all)
 }
 
-// faultCrowd is a set of fake nodes that each send one beat per second.
-type faultCrowd struct {
+// fakeNodes is a set of fake nodes that each send one beat per second.
+type fakeNodes struct {
 	t      *testing.T
 	socket *ipv4.PacketConn
 	nodes  int
@@ -184,14 +184,14 @@ type faultCrowd struct {
 	wait   sync.WaitGroup
 }
 
-func (c *faultCluster) crowd(n int) *faultCrowd {
-	return &faultCrowd{
-		t: c.t, socket: onGroup(c.t, c.insider), nodes: n, stop: make(chan struct{}),
-		beats: gossiptest.NewCrowd(n, 1, "web", c.ring(c.keys...), c.insider.Addr, "crowd", time.Now()),
+func (c *faultCluster) newFakeNodes(n int) *fakeNodes {
+	return &fakeNodes{
+		t: c.t, socket: joinGroup(c.t, c.insider), nodes: n, stop: make(chan struct{}),
+		beats: gossiptest.NewCrowd(n, 1, "web", c.keyring(c.keys...), c.insider.Addr, "crowd", time.Now()),
 	}
 }
 
-func (f *faultCrowd) begin() {
+func (f *fakeNodes) begin() {
 	f.wait.Go(func() {
 		tick := time.NewTicker(time.Second / time.Duration(f.nodes))
 		defer tick.Stop()
@@ -213,13 +213,14 @@ func (f *faultCrowd) begin() {
 	})
 }
 
-func (f *faultCrowd) end() {
+func (f *fakeNodes) end() {
 	close(f.stop)
 	f.wait.Wait()
 }
 
-// echo resends each beat that it receives: once immediately, and twice later, after newer beats.
-type echo struct {
+// beatReplayer resends each beat that it receives: once immediately, and twice later, after newer
+// beats.
+type beatReplayer struct {
 	c      *faultCluster
 	socket *ipv4.PacketConn
 	ctx    context.Context
@@ -227,16 +228,16 @@ type echo struct {
 	wait   sync.WaitGroup
 }
 
-func (c *faultCluster) newEcho(from *lab.Host) *echo {
-	e := &echo{c: c, socket: onGroup(c.t, from)}
+func (c *faultCluster) newReplayer(from *lab.Host) *beatReplayer {
+	e := &beatReplayer{c: c, socket: joinGroup(c.t, from)}
 	e.ctx, e.cancel = context.WithCancel(c.t.Context())
 	return e
 }
 
-func (e *echo) begin() {
+func (e *beatReplayer) begin() {
 	e.wait.Go(func() {
 		for e.ctx.Err() == nil {
-			b, _ := e.c.hear(e.socket, time.Now().Add(100*time.Millisecond))
+			b, _ := e.c.receiveBeat(e.socket, time.Now().Add(100*time.Millisecond))
 			if b == nil {
 				continue
 			}
@@ -253,7 +254,7 @@ func (e *echo) begin() {
 	})
 }
 
-func (e *echo) end() {
+func (e *beatReplayer) end() {
 	e.cancel()
 	e.wait.Wait()
 }

@@ -53,31 +53,31 @@ func startFaultLoad(t *testing.T, from *lab.Host, url string) *faultLoad {
 					return
 				case <-tick.C:
 				}
-				l.begins(i, time.Now())
+				l.recordStart(i, time.Now())
 				r := faultRequest(client, url)
-				l.ends(i, r)
+				l.recordResult(i, r)
 			}
 		})
 	}
 	return l
 }
 
-func (l *faultLoad) begins(client int, at time.Time) {
+func (l *faultLoad) recordStart(client int, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.begun[client] = at
 }
 
-func (l *faultLoad) ends(client int, r faultResult) {
+func (l *faultLoad) recordResult(client int, r faultResult) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.begun[client] = time.Time{}
 	l.results = append(l.results, r)
 }
 
-// The waits method returns an error if any request that started before the given time is still in
+// checkNonePending returns an error if any request that started before the given time is still in
 // flight.
-func (l *faultLoad) waits(before time.Time) error {
+func (l *faultLoad) checkNonePending(before time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, at := range l.begun {
@@ -104,18 +104,18 @@ func faultRequest(client *http.Client, url string) faultResult {
 	return r
 }
 
-// faultSeen summarizes the load's results in an interval.
-type faultSeen struct {
+// loadSummary summarizes the load's results in an interval.
+type loadSummary struct {
 	requests int
 	failed   []faultResult
 	last     map[string]time.Time // start of the last request that each member answered
 	skipped  map[string]int       // longest run of requests that each member did not answer
 }
 
-// The between method summarizes the requests that started in the given interval. All of these
+// summarize summarizes the requests that started in the given interval. All of these
 // requests must have finished.
-func (l *faultLoad) between(from, to time.Time) faultSeen {
-	s := faultSeen{last: map[string]time.Time{}, skipped: map[string]int{}}
+func (l *faultLoad) summarize(from, to time.Time) loadSummary {
+	s := loadSummary{last: map[string]time.Time{}, skipped: map[string]int{}}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := map[string]int{}    // s.requests at each member's previous response

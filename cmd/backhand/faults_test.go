@@ -30,25 +30,25 @@ const faultBeat = 250 * time.Millisecond
 // more hosts send unwanted traffic: the insider has an address in gossip.accept but no key, and the
 // stranger is in another network.
 type faultCluster struct {
-	*seedCluster
+	*labCluster
 	keys     []wire.Key
 	insider  *lab.Host
-	stranger *lab.Host
+	outsider *lab.Host
 	load     *faultLoad
-	rest     map[string]string
+	settings map[string]string
 	rows     []string // of the result table
 }
 
-func startFaults(t *testing.T) *faultCluster {
+func startFaultCluster(t *testing.T) *faultCluster {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 6)
 	c := &faultCluster{
-		seedCluster: &seedCluster{
+		labCluster: &labCluster{
 			t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), front: l.Host(1), visitor: l.Host(5),
 			members: []*lab.Host{l.Host(2), l.Host(3), l.Host(4)}, agents: map[string]*lab.Process{}, files: map[string]string{},
 		},
-		keys: []wire.Key{wire.NewKey(1)}, insider: l.Host(6), rest: map[string]string{},
-		stranger: l.AddForeign(netip.MustParsePrefix("192.168.77.9/24")),
+		keys: []wire.Key{wire.NewKey(1)}, insider: l.Host(6), settings: map[string]string{},
+		outsider: l.AddForeign(netip.MustParsePrefix("192.168.77.9/24")),
 	}
 	file := filepath.Join(c.dir, "keys")
 	if err := os.WriteFile(file, []byte(c.keys[0].Line()+"\n"), 0o600); err != nil {
@@ -68,9 +68,9 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 `
 	up := map[string]status.State{}
 	for _, h := range c.members {
-		startLabelled(t, h, filepath.Join(c.dir, "asked"))
-		c.rest[h.Name] = "[[serve]]\nfarm = \"web\"\norigin = \"http://127.0.0.1:8080\"\n" + common
-		c.start(t, h, "run", c.rest[h.Name])
+		startNamedOrigin(t, h, filepath.Join(c.dir, "asked"))
+		c.settings[h.Name] = "[[serve]]\nfarm = \"web\"\norigin = \"http://127.0.0.1:8080\"\n" + common
+		c.start(t, h, "run", c.settings[h.Name])
 		up[h.Name] = "up"
 	}
 	c.start(t, c.front, "run", "[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge 6b\", \"byRandom\"]\n"+common+
@@ -80,15 +80,15 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	return c
 }
 
-// startLabelled starts an origin that responds with its name.
-func startLabelled(t *testing.T, h *lab.Host, log string) *lab.Process {
+// startNamedOrigin starts an origin that responds with its name.
+func startNamedOrigin(t *testing.T, h *lab.Host, log string) *lab.Process {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := h.Command(context.Background(), exe, "-test.run=^TestChaosOriginProcess$")
-	cmd.Env = append(os.Environ(), chaosOrigin+"=127.0.0.1:8080", chaosLabel+"="+h.Name, chaosLog+"="+log)
+	cmd.Env = append(os.Environ(), chaosOriginEnv+"=127.0.0.1:8080", chaosLabelEnv+"="+h.Name, chaosLogEnv+"="+log)
 	p := lab.Start(t, cmd)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -109,17 +109,17 @@ type fault struct {
 	nodes int    // nodes in addition to the cluster's own
 }
 
-func each(hosts []*lab.Host, do func(*lab.Host)) {
+func forEachHost(hosts []*lab.Host, do func(*lab.Host)) {
 	for _, h := range hosts {
 		do(h)
 	}
 }
 
-// suffer injects a fault and records its effect on the cluster.
-func (c *faultCluster) suffer(f fault) {
+// injectFault injects a fault and records its effect on the cluster.
+func (c *faultCluster) injectFault(f fault) {
 	t := c.t
 	t.Helper()
-	cpu := c.cpu()
+	cpu := c.cpuTime()
 	begin := time.Now()
 	f.begin()
 	// Allow extra time for the commands that injected the fault, and for delays on a busy machine.
@@ -129,7 +129,7 @@ func (c *faultCluster) suffer(f fault) {
 	case <-t.Context().Done():
 	}
 	over := time.Now()
-	used := (c.cpu() - cpu).Seconds() / over.Sub(begin).Seconds()
+	used := (c.cpuTime() - cpu).Seconds() / over.Sub(begin).Seconds()
 	if f.end != nil {
 		f.end()
 	}
@@ -139,8 +139,8 @@ func (c *faultCluster) suffer(f fault) {
 	}
 	c.waitFor(t, up)
 	well := time.Now()
-	lab.Eventually(t, 20*time.Second, func() error { return c.load.waits(well) })
-	seen, after := c.load.between(begin, over), c.load.between(over, well)
+	lab.Eventually(t, 20*time.Second, func() error { return c.load.checkNonePending(well) })
+	seen, after := c.load.summarize(begin, over), c.load.summarize(over, well)
 
 	noticed := "-"
 	if f.gone != nil {
@@ -207,14 +207,14 @@ func (c *faultCluster) lastSlowRetry(from, to time.Time) (last time.Time) {
 	return last
 }
 
-// cpu returns the CPU time that the load balancer's agent has used.
-func (c *faultCluster) cpu() time.Duration {
+// cpuTime returns the CPU time that the load balancer's agent has used.
+func (c *faultCluster) cpuTime() time.Duration {
 	c.t.Helper()
-	return cpuOf(c.t, c.agents[c.front.Name])
+	return processCPUTime(c.t, c.agents[c.front.Name])
 }
 
-// cpuOf returns the processor time that a process has used.
-func cpuOf(t *testing.T, p *lab.Process) time.Duration {
+// processCPUTime returns the processor time that a process has used.
+func processCPUTime(t *testing.T, p *lab.Process) time.Duration {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
 	if err != nil {
@@ -229,64 +229,64 @@ func cpuOf(t *testing.T, p *lab.Process) time.Duration {
 	return time.Duration(user+system) * time.Second / 100 // USER_HZ
 }
 
-// The table method logs the effects of all injected faults as a table.
-func (c *faultCluster) table() {
+// logSummary logs the effects of all injected faults as a table.
+func (c *faultCluster) logSummary() {
 	c.t.Logf("beats every %v, byAge 6b:\n\n| fault | nodes | noticed after s | requests failed | wrongly dropped | CPU of the front |\n"+
 		"|---|---|---|---|---|---|\n%s\n", faultBeat, strings.Join(c.rows, "\n"))
 }
 
 // TestFaults subjects real agents to network and host failures.
 func TestFaults(t *testing.T) {
-	c := startFaults(t)
-	defer c.table()
+	c := startFaultCluster(t)
+	defer c.logSummary()
 	a, b, d := c.members[0], c.members[1], c.members[2]
 	silence := 6*faultBeat + faultBeat*11/10 // byAge, and the beat that just came
 
 	all := append([]*lab.Host{c.front}, c.members...)
 	for _, percent := range []int{10, 30} {
-		c.suffer(fault{
+		c.injectFault(fault{
 			name: fmt.Sprintf("every host loses %d %% of the beats", percent), lasts: 3 * time.Second,
-			begin: func() { each(all, func(h *lab.Host) { h.LoseBeats(percent) }) }, end: func() { each(all, (*lab.Host).Clear) },
+			begin: func() { forEachHost(all, func(h *lab.Host) { h.LoseBeats(percent) }) }, end: func() { forEachHost(all, (*lab.Host).Clear) },
 		})
 	}
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "every host loses 10 % of all packets", lasts: 3 * time.Second,
-		begin: func() { each(all, func(h *lab.Host) { h.Lose(10) }) }, end: func() { each(all, (*lab.Host).Clear) },
+		begin: func() { forEachHost(all, func(h *lab.Host) { h.Lose(10) }) }, end: func() { forEachHost(all, (*lab.Host).Clear) },
 	})
-	echo := c.newEcho(c.insider)
-	c.suffer(fault{
+	echo := c.newReplayer(c.insider)
+	c.injectFault(fault{
 		name: "every beat arrives three times, late and out of order", lasts: 3 * time.Second, begin: echo.begin, end: echo.end,
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "one way: a member's beats get lost", gone: []*lab.Host{a}, after: silence, lasts: 3 * time.Second,
 		begin: func() { a.Mute("udp") }, end: a.Clear,
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "one way: a member receives no beats", lasts: 3 * time.Second, begin: func() { a.Deafen("udp") }, end: a.Clear,
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a member's switch port goes down", gone: []*lab.Host{b}, after: silence, lasts: 3 * time.Second,
 		begin: func() { c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(b.Number) },
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a partition isolates two of three members", gone: []*lab.Host{a, b}, after: silence, lasts: 3 * time.Second,
 		begin: func() { c.lab.Cut(a.Number); c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(a.Number); c.lab.Heal(b.Number) },
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a member's interface goes down", gone: []*lab.Host{d}, after: silence, lasts: 3 * time.Second,
 		begin: d.LinkDown, end: d.LinkUp,
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a member's agent is killed", gone: []*lab.Host{a}, after: 100 * time.Millisecond, lasts: time.Second,
 		begin: func() { _ = c.agents[a.Name].Signal(syscall.SIGKILL) },
-		end:   func() { <-c.agents[a.Name].Done(); c.start(t, a, "run", c.rest[a.Name]) },
+		end:   func() { <-c.agents[a.Name].Done(); c.start(t, a, "run", c.settings[a.Name]) },
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a member's agent leaves", gone: []*lab.Host{b}, after: 100 * time.Millisecond, lasts: time.Second,
 		begin: func() { _ = c.agents[b.Name].Signal(syscall.SIGTERM) },
-		end:   func() { <-c.agents[b.Name].Done(); c.start(t, b, "run", c.rest[b.Name]) },
+		end:   func() { <-c.agents[b.Name].Done(); c.start(t, b, "run", c.settings[b.Name]) },
 	})
-	c.suffer(fault{
+	c.injectFault(fault{
 		name: "a member's agent is stopped by SIGSTOP", gone: []*lab.Host{d}, after: silence, lasts: 4 * time.Second,
 		begin: func() { _ = c.agents[d.Name].Signal(syscall.SIGSTOP) }, end: func() { _ = c.agents[d.Name].Signal(syscall.SIGCONT) },
 	})
@@ -296,12 +296,12 @@ func TestFaults(t *testing.T) {
 // TestFloods sends 50,000 datagrams per second, or as many as the machine can, to a cluster under
 // load. Then 1,000 nodes join the cluster.
 func TestFloods(t *testing.T) {
-	c := startFaults(t)
-	defer c.table()
+	c := startFaultCluster(t)
+	defer c.logSummary()
 	// Only the load balancer gets the flood. Delivering it to the other agents too would overload
 	// the machine.
 	shielded := append([]*lab.Host{c.visitor}, c.members...)
-	each(shielded, func(h *lab.Host) { h.Shield(c.insider.Addr); h.Shield(c.stranger.Addr) })
+	forEachHost(shielded, func(h *lab.Host) { h.Shield(c.insider.Addr); h.Shield(c.outsider.Addr) })
 	for _, f := range []struct {
 		name string
 		kind func(*faultCluster) *flood
@@ -313,19 +313,19 @@ func TestFloods(t *testing.T) {
 		{"garbage", (*faultCluster).garbage},
 	} {
 		fl := f.kind(c)
-		c.suffer(fault{name: "a flood of " + f.name, lasts: 3 * time.Second, begin: fl.begin, end: fl.end})
+		c.injectFault(fault{name: "a flood of " + f.name, lasts: 3 * time.Second, begin: fl.begin, end: fl.end})
 		sent := fl.sent.Load()
 		if sent < 6_000 { // a busy machine sends fewer; the table shows how many
 			t.Errorf("%s: only %d datagrams were sent in 3 s, want at least 6000", f.name, sent)
 		}
 		c.rows[len(c.rows)-1] += fmt.Sprintf(" %d datagrams a second |", sent/3)
 	}
-	each(shielded, (*lab.Host).Clear)
+	forEachHost(shielded, (*lab.Host).Clear)
 	v := c.view(t)
 	if v.Nodes != 1+len(c.members) {
 		t.Errorf("the load balancer knows %d nodes, want %d", v.Nodes, 1+len(c.members))
 	}
-	crowd := c.crowd(1000)
+	crowd := c.newFakeNodes(1000)
 	crowd.begin()
 	defer crowd.end()
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -336,8 +336,8 @@ func TestFloods(t *testing.T) {
 	})
 	a := c.members[0]
 	stretched := 1004 * time.Second / 2000
-	c.suffer(fault{name: "1,000 more nodes", nodes: 1000, begin: func() {}, lasts: 3 * time.Second})
-	c.suffer(fault{
+	c.injectFault(fault{name: "1,000 more nodes", nodes: 1000, begin: func() {}, lasts: 3 * time.Second})
+	c.injectFault(fault{
 		name: "1,000 more nodes: a member's beats get lost", nodes: 1000, gone: []*lab.Host{a},
 		after: 6*stretched + stretched*11/10, lasts: 5 * time.Second, begin: func() { a.Mute("udp") }, end: a.Clear,
 	})

@@ -26,9 +26,9 @@ type haproxy struct{ socket string }
 // configured as in the manual, the second has server lines without a weight, and the third uses an
 // algorithm with static weights.
 const (
-	byWeight = "web"    // on port 80
-	noWeight = "plain"  // on port 81
-	fixed    = "static" // on port 82
+	weightedBackend   = "web"    // on port 80
+	unweightedBackend = "plain"  // on port 81
+	fixedBackend      = "static" // on port 82
 )
 
 func startHAProxy(t *testing.T, h *lab.Host, members ...*lab.Host) *haproxy {
@@ -47,7 +47,7 @@ defaults
 	timeout server 20s
 	default-server check inter 500ms agent-check agent-port 4447 agent-inter 300ms
 `, p.socket)
-	example := inManual(t, "haproxy", "backend "+byWeight)
+	example := webServerExample(t, "haproxy", "backend "+weightedBackend)
 	for i, m := range members {
 		line := fmt.Sprintf("server www%d %s:80 ", i+1, m.Addr)
 		if !strings.Contains(example, line) {
@@ -55,8 +55,8 @@ defaults
 		}
 		example = strings.Replace(example, line, fmt.Sprintf("server %s %s:80 ", m.Name, m.Addr), 1)
 	}
-	fmt.Fprintf(&conf, "frontend in\n\tbind %s:80\n\tdefault_backend %s\n%s", h.Addr, byWeight, example)
-	for i, b := range []struct{ name, balance, weight string }{{noWeight, "roundrobin", ""}, {fixed, "source", "weight 100"}} {
+	fmt.Fprintf(&conf, "frontend in\n\tbind %s:80\n\tdefault_backend %s\n%s", h.Addr, weightedBackend, example)
+	for i, b := range []struct{ name, balance, weight string }{{unweightedBackend, "roundrobin", ""}, {fixedBackend, "source", "weight 100"}} {
 		fmt.Fprintf(&conf, "listen %s\n\tbind %s:%d\n\tbalance %s\n", b.name, h.Addr, 81+i, b.balance)
 		for _, m := range members {
 			fmt.Fprintf(&conf, "\tserver %s %s:80 %s\n", m.Name, m.Addr, b.weight)
@@ -70,8 +70,8 @@ defaults
 	return p
 }
 
-// ask runs a CLI command.
-func (p *haproxy) ask(command string) (string, error) {
+// runCLI runs a CLI command.
+func (p *haproxy) runCLI(command string) (string, error) {
 	conn, err := net.DialTimeout("unix", p.socket, 5*time.Second)
 	if err != nil {
 		return "", err
@@ -85,14 +85,14 @@ func (p *haproxy) ask(command string) (string, error) {
 	return string(b), err
 }
 
-// server is HAProxy's view of a server, from "show servers state" and from its statistics.
-type server struct {
+// haproxyServer is HAProxy's view of a server, from "show servers state" and from its statistics.
+type haproxyServer struct {
 	weight, admin, op int    // op: 2 is running, 0 is stopped; admin: 8 is drained by force
 	status, agent     string // as on the statistics page: "UP", "DRAIN", "DOWN (agent)"; the agent's last reply
 }
 
-func (p *haproxy) server(backend, name string) (s server, err error) {
-	text, err := p.ask("show servers state " + backend)
+func (p *haproxy) server(backend, name string) (s haproxyServer, err error) {
+	text, err := p.runCLI("show servers state " + backend)
 	if err != nil {
 		return s, err
 	}
@@ -121,8 +121,8 @@ func (p *haproxy) server(backend, name string) (s server, err error) {
 	return s, p.stats(backend, name, &s)
 }
 
-func (p *haproxy) stats(backend, name string, s *server) error {
-	text, err := p.ask("show stat")
+func (p *haproxy) stats(backend, name string, s *haproxyServer) error {
+	text, err := p.runCLI("show stat")
 	if err != nil {
 		return err
 	}
@@ -149,12 +149,12 @@ func (p *haproxy) stats(backend, name string, s *server) error {
 	return fmt.Errorf("HAProxy has no server %s", name)
 }
 
-func (p *haproxy) until(t *testing.T, h *lab.Host, within time.Duration, what string, holds func(server) bool) {
+func (p *haproxy) waitForServer(t *testing.T, h *lab.Host, within time.Duration, what string, holds func(haproxyServer) bool) {
 	t.Helper()
-	p.untilIn(t, []string{byWeight}, h, within, what, holds)
+	p.waitInBackends(t, []string{weightedBackend}, h, within, what, holds)
 }
 
-func (p *haproxy) untilIn(t *testing.T, backends []string, h *lab.Host, within time.Duration, what string, holds func(server) bool) {
+func (p *haproxy) waitInBackends(t *testing.T, backends []string, h *lab.Host, within time.Duration, what string, holds func(haproxyServer) bool) {
 	t.Helper()
 	lab.Eventually(t, within, func() error {
 		for _, b := range backends {
@@ -166,25 +166,25 @@ func (p *haproxy) untilIn(t *testing.T, backends []string, h *lab.Host, within t
 	})
 }
 
-var everywhere = []string{byWeight, noWeight, fixed}
+var allBackends = []string{weightedBackend, unweightedBackend, fixedBackend}
 
-func takesRequests(s server) bool { return s.admin == 0 && s.op == 2 && s.weight > 0 }
+func takesRequests(s haproxyServer) bool { return s.admin == 0 && s.op == 2 && s.weight > 0 }
 
-// The holder type is an origin server that blocks requests for /hold until the test releases them.
+// blockingOrigin is an origin server that blocks requests for /hold until the test releases them.
 // It answers other requests like the origins of package agenttest.
-type holder struct {
+type blockingOrigin struct {
 	release chan struct{}
 	entered chan struct{}
 	server  *http.Server
 }
 
-func startHolder(t *testing.T, h *lab.Host, addr string) *holder {
+func startBlockingOrigin(t *testing.T, h *lab.Host, addr string) *blockingOrigin {
 	t.Helper()
 	ln, err := h.Listen(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &holder{release: make(chan struct{}), entered: make(chan struct{}, 100)}
+	o := &blockingOrigin{release: make(chan struct{}), entered: make(chan struct{}, 100)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/whoami.php", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "label: %s\nmethod: %s\n", h.Name, r.Method)
@@ -210,7 +210,7 @@ func startHolder(t *testing.T, h *lab.Host, addr string) *holder {
 }
 
 // hold keeps the given number of requests in flight on a host until they are released.
-func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
+func (o *blockingOrigin) hold(t *testing.T, c *labCluster, h *lab.Host, n int) {
 	t.Helper()
 	client := c.visitor.HTTPClient(t)
 	for range n {
@@ -229,23 +229,23 @@ func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
 	}
 }
 
-// The steered type is an HAProxy in front of two agents, each of which has capacity for four
+// haproxyCluster is an HAProxy in front of two agents, each of which has capacity for four
 // concurrent requests.
-type steered struct {
-	*seedCluster
+type haproxyCluster struct {
+	*labCluster
 	*haproxy
 	first, second *lab.Host
-	origin        *holder // of the first member
+	origin        *blockingOrigin // of the first member
 }
 
-// behindHAProxy starts HAProxy and the agents. Each web server listens on the given address of its
-// host.
-func behindHAProxy(t *testing.T, command, webServer, rest string) *steered {
+// startHAProxyCluster starts HAProxy and the agents. Each web server listens on the given address
+// of its host.
+func startHAProxyCluster(t *testing.T, command, webServer, rest string) *haproxyCluster {
 	lab.Need(t, "root", "ip", "nft", "haproxy")
-	c := &steered{seedCluster: neighbourhood(t, 2)}
+	c := &haproxyCluster{labCluster: newHeartbeatLab(t, 2)}
 	c.first, c.second = c.members[0], c.members[1]
 	for _, h := range c.members {
-		o := startHolder(t, h, webServer)
+		o := startBlockingOrigin(t, h, webServer)
 		if h == c.first {
 			c.origin = o
 		}
@@ -253,12 +253,12 @@ func behindHAProxy(t *testing.T, command, webServer, rest string) *steered {
 	}
 	c.haproxy = startHAProxy(t, c.front, c.first, c.second)
 	for _, h := range c.members {
-		c.untilIn(t, everywhere, h, 20*time.Second, "at first", takesRequests)
+		c.waitInBackends(t, allBackends, h, 20*time.Second, "at first", takesRequests)
 	}
 	return c
 }
 
-func (c *steered) startAgent(t *testing.T, h *lab.Host, command, webServer, rest string) {
+func (c *haproxyCluster) startAgent(t *testing.T, h *lab.Host, command, webServer, rest string) {
 	t.Helper()
 	c.start(t, h, command, fmt.Sprintf(`
 [[serve]]
@@ -271,66 +271,66 @@ listen = "%s:4447"
 %s`, strings.Replace(webServer, "0.0.0.0", "127.0.0.1", 1), h.Addr, rest))
 }
 
-func steersHAProxy(t *testing.T) {
+func testHAProxyAgentCheck(t *testing.T) {
 	const webServer = "127.0.0.1:8080"
-	c := behindHAProxy(t, "run", webServer, "\n[[listen]]\naddress = \":80\"\n")
-	t.Run("the weight follows the load", c.weightFollows)
-	t.Run("drain and undrain", c.drainsThere)
-	restart := func() { startHolder(t, c.first, webServer) } // runs until the whole test ends
-	t.Run("the origin dies", func(t *testing.T) { c.originDies(t, restart) })
-	t.Run("the agent leaves", c.agentLeaves)
+	c := startHAProxyCluster(t, "run", webServer, "\n[[listen]]\naddress = \":80\"\n")
+	t.Run("the weight follows the load", c.testWeightFollowsLoad)
+	t.Run("drain and undrain", c.testHAProxyDrain)
+	restart := func() { startBlockingOrigin(t, c.first, webServer) } // runs until the whole test ends
+	t.Run("the origin dies", func(t *testing.T) { c.testOriginFailure(t, restart) })
+	t.Run("the agent leaves", c.testAgentShutdown)
 }
 
-func (c *steered) weightFollows(t *testing.T) {
+func (c *haproxyCluster) testWeightFollowsLoad(t *testing.T) {
 	for _, h := range c.members {
-		c.until(t, h, 20*time.Second, "idle", func(s server) bool { return s.weight == 250 })
+		c.waitForServer(t, h, 20*time.Second, "idle", func(s haproxyServer) bool { return s.weight == 250 })
 	}
-	c.origin.hold(t, c.seedCluster, c.first, 4) // all of its slots
-	c.until(t, c.first, 30*time.Second, "all slots busy", func(s server) bool { return s.weight == 100 && s.op == 2 })
-	if s, err := c.server(byWeight, c.second.Name); err != nil || s.weight != 250 {
+	c.origin.hold(t, c.labCluster, c.first, 4) // all of its slots
+	c.waitForServer(t, c.first, 30*time.Second, "all slots busy", func(s haproxyServer) bool { return s.weight == 100 && s.op == 2 })
+	if s, err := c.server(weightedBackend, c.second.Name); err != nil || s.weight != 250 {
 		t.Errorf("the idle server is %+v, %v, want weight 250", s, err)
 	}
-	if s, err := c.server(noWeight, c.first.Name); err != nil || !takesRequests(s) || s.weight != 1 {
+	if s, err := c.server(unweightedBackend, c.first.Name); err != nil || !takesRequests(s) || s.weight != 1 {
 		t.Errorf("the busy server without a configured weight is %+v, %v, want it up with weight 1", s, err)
 	}
-	if by := c.tally(t, c.url("/whoami.php"), 70); by[c.first.Name] == 0 || by[c.first.Name] > 25 || len(by) != 2 {
+	if by := c.countByServer(t, c.url("/whoami.php"), 70); by[c.first.Name] == 0 || by[c.first.Name] > 25 || len(by) != 2 {
 		t.Errorf("of 70 requests the members got %v, want 2 in 7 on the busy one", by)
 	}
 	close(c.origin.release)
-	c.until(t, c.first, 60*time.Second, "idle again", func(s server) bool { return s.weight >= 200 })
+	c.waitForServer(t, c.first, 60*time.Second, "idle again", func(s haproxyServer) bool { return s.weight >= 200 })
 }
 
-func (c *steered) drainsThere(t *testing.T) {
+func (c *haproxyCluster) testHAProxyDrain(t *testing.T) {
 	c.command(t, c.first, "drain")
-	c.untilIn(t, everywhere, c.first, 10*time.Second, "draining", func(s server) bool { return s.weight == 0 })
-	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
+	c.waitInBackends(t, allBackends, c.first, 10*time.Second, "draining", func(s haproxyServer) bool { return s.weight == 0 })
+	if by := c.countByServer(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
 		t.Errorf("during the drain, the members got %v, want all on the second", by)
 	}
 	c.command(t, c.first, "undrain")
-	c.untilIn(t, everywhere, c.first, 10*time.Second, "taken back", takesRequests)
-	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 {
+	c.waitInBackends(t, allBackends, c.first, 10*time.Second, "taken back", takesRequests)
+	if by := c.countByServer(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 {
 		t.Errorf("after the drain, the members got %v, want some on the first", by)
 	}
 }
 
-func (c *steered) originDies(t *testing.T, restart func()) {
+func (c *haproxyCluster) testOriginFailure(t *testing.T, restart func()) {
 	_ = c.origin.server.Close()
-	c.until(t, c.first, 10*time.Second, "without origin", func(s server) bool {
+	c.waitForServer(t, c.first, 10*time.Second, "without origin", func(s haproxyServer) bool {
 		return s.op == 0 && strings.HasPrefix(s.status, "DOWN") && strings.Contains(s.agent, "origin down: connect")
 	})
 	restart()
-	c.until(t, c.first, 20*time.Second, "with its origin again", takesRequests)
+	c.waitForServer(t, c.first, 20*time.Second, "with its origin again", takesRequests)
 }
 
-// agentLeaves checks that no request fails when an agent stops. The agent must tell HAProxy to stop
-// using it before it closes its port.
-func (c *steered) agentLeaves(t *testing.T) {
+// testAgentShutdown checks that no request fails when an agent stops. The agent must tell HAProxy
+// to stop using it before it closes its port.
+func (c *haproxyCluster) testAgentShutdown(t *testing.T) {
 	load := c.startLoad(t, http.MethodGet)
 	agent := c.agents[c.second.Name]
 	if err := agent.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	c.until(t, c.second, 10*time.Second, "leaving", func(s server) bool {
+	c.waitForServer(t, c.second, 10*time.Second, "leaving", func(s haproxyServer) bool {
 		return s.op == 0 && strings.Contains(s.agent, "about to stop")
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -338,10 +338,10 @@ func (c *steered) agentLeaves(t *testing.T) {
 	if err := agent.Wait(ctx); err != nil {
 		t.Errorf("the agent exited with %v", err)
 	}
-	if by := c.tally(t, c.url("/whoami.php"), 10); by[c.first.Name] != 10 {
+	if by := c.countByServer(t, c.url("/whoami.php"), 10); by[c.first.Name] != 10 {
 		t.Errorf("after the agent left, the members got %v, want all on the first", by)
 	}
-	for _, r := range load.end() {
+	for _, r := range load.finish() {
 		if r.err != nil {
 			t.Errorf("a request failed meanwhile: %v", r.err)
 			break
@@ -349,14 +349,14 @@ func (c *steered) agentLeaves(t *testing.T) {
 	}
 }
 
-// leavesHealthyServersToHAProxy covers web servers that HAProxy connects to directly. HAProxy must
+// testHAProxyDirectServers covers web servers that HAProxy connects to directly. HAProxy must
 // keep using a healthy server, whatever happens to its agent.
-func leavesHealthyServersToHAProxy(t *testing.T) {
+func testHAProxyDirectServers(t *testing.T) {
 	const webServer = "0.0.0.0:80"
-	c := behindHAProxy(t, "announce", webServer, "")
+	c := startHAProxyCluster(t, "announce", webServer, "")
 	bothServe := func(what string) {
 		t.Helper()
-		if by := c.tally(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 || by[c.second.Name] == 0 || len(by) != 2 {
+		if by := c.countByServer(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 || by[c.second.Name] == 0 || len(by) != 2 {
 			t.Errorf("%s: the members got %v of 20 requests, want some on each", what, by)
 		}
 	}
@@ -378,7 +378,7 @@ func leavesHealthyServersToHAProxy(t *testing.T) {
 	end(c.second, os.Kill)
 	bothServe("after both agents have ended")
 	for _, h := range c.members {
-		if s, err := c.server(byWeight, h.Name); err != nil || !takesRequests(s) {
+		if s, err := c.server(weightedBackend, h.Name); err != nil || !takesRequests(s) {
 			t.Errorf("without agents %s is %+v, %v", h.Name, s, err)
 		}
 	}
@@ -386,12 +386,12 @@ func leavesHealthyServersToHAProxy(t *testing.T) {
 	// A server that an operator drained stays drained until undrained, even if its agent stops.
 	c.startAgent(t, c.first, "announce", webServer, "")
 	c.command(t, c.first, "drain")
-	c.untilIn(t, everywhere, c.first, 10*time.Second, "drained", func(s server) bool { return s.weight == 0 })
+	c.waitInBackends(t, allBackends, c.first, 10*time.Second, "drained", func(s haproxyServer) bool { return s.weight == 0 })
 	end(c.first, os.Interrupt)
-	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
+	if by := c.countByServer(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
 		t.Errorf("drained and without an agent: the members got %v, want all on the second", by)
 	}
 	c.startAgent(t, c.first, "announce", webServer, "")
 	c.command(t, c.first, "undrain")
-	c.untilIn(t, everywhere, c.first, 15*time.Second, "taken back", takesRequests)
+	c.waitInBackends(t, allBackends, c.first, 15*time.Second, "taken back", takesRequests)
 }

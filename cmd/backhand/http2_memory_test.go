@@ -111,7 +111,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 			})
 		}
 	}
-	h.until("it reports the delay", func() bool {
+	h.waitUntil("it reports the delay", func() bool {
 		return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool {
 			return f.Kind == "room" && strings.Contains(f.Text, "requests were delayed")
 		})
@@ -122,7 +122,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 		for range 10 {
 			_, err := bodyOK(client.Get(h.url))
 			h.must(err)
-			now, _ := strconv.Atoi(strings.TrimSuffix(processSays(h.pid(), "RssAnon"), " kB"))
+			now, _ := strconv.Atoi(strings.TrimSuffix(procStatusField(h.pid(), "RssAnon"), " kB"))
 			peak = max(peak, now)
 		}
 	}

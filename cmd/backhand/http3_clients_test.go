@@ -44,7 +44,7 @@ const browserWebSocket = `new Promise(resolve => {
 func TestHTTP3InChromium(t *testing.T) {
 	lab.Need(t, "chromium")
 	t.Parallel()
-	h := installHTTP3(t, ownAddress())
+	h := installHTTP3(t, reserveAddress())
 	h.origin.Close()
 	h.origin = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/ws" {
@@ -67,16 +67,16 @@ func TestHTTP3InChromium(t *testing.T) {
 	if got := b.open(url); got != "h2" {
 		t.Errorf("the first page came over %s", got)
 	}
-	h.until("Chromium uses HTTP/3", func() bool { return b.open(url) == "h3" })
+	h.waitUntil("Chromium uses HTTP/3", func() bool { return b.open(url) == "h3" })
 	if got := b.eval(browserWebSocket); got != "hello" {
 		t.Errorf("the WebSocket returned %q", got)
 	}
 	b.eval(browserLoad)
 	<-h.entered
 	for _, command := range []string{"reload", "upgrade"} {
-		h.do(command)
+		h.mustRun(command)
 		b.eval(`window.served = 0, ""`)
-		h.until("more requests are served", func() bool {
+		h.waitUntil("more requests are served", func() bool {
 			return b.eval(`Promise.race([load, served >= 10 ? "enough" : ""])`) != ""
 		})
 	}
@@ -84,7 +84,7 @@ func TestHTTP3InChromium(t *testing.T) {
 	if got := b.eval(`window.stopLoad = true, Promise.all([load, download]).then(String)`); got != "done,from www1" {
 		t.Errorf("the load and the download returned %q", got)
 	}
-	h.until("Chromium uses HTTP/3 with the new process", func() bool { return b.open(url) == "h3" })
+	h.waitUntil("Chromium uses HTTP/3 with the new process", func() bool { return b.open(url) == "h3" })
 	log, _ := os.ReadFile(filepath.Join(h.dir, "access"))
 	if !strings.Contains(string(log), `"POST /page HTTP/3.0" 200`) {
 		t.Errorf("the access log:\n%s", log)
@@ -103,7 +103,7 @@ func TestHTTP3OnASharedAddress(t *testing.T) {
 		text, _ := os.ReadFile(b.file(i, "toml"))
 		b.write(b.file(i, "toml"), strings.Replace(string(text), `{ address = ":80" }`,
 			fmt.Sprintf(`{ address = ":80" }, { address = ":443", certificates = [{ cert = %q }], http3 = true }`, certFile), 1))
-		if code, out, errs := runs(t, "reload", "-c", b.file(i, "toml")); code != exitOK {
+		if code, out, errs := runBackhand(t, "reload", "-c", b.file(i, "toml")); code != exitOK {
 			t.Fatal(out, errs)
 		}
 	}
@@ -119,9 +119,9 @@ func TestHTTP3OnASharedAddress(t *testing.T) {
 	}
 	upload := b.write(filepath.Join(b.dir, "upload"), strings.Repeat("x", 1000))
 	for holder := 1; holder <= 2; holder++ {
-		b.keepers[holder] = b.start(holder, "addresses")
+		b.addrManagers[holder] = b.start(holder, "addresses")
 		for _, address := range []string{sharedV4, sharedV6} {
-			b.heldBy(holder, address)
+			b.waitForHolder(holder, address)
 			out := fetch(holder, "gtlsclient", "--exit-on-all-streams-close", "--no-quic-dump", "-n", "3", "-m", "POST", "-d", upload,
 				address, "443", "https://example.com/")
 			if strings.Count(out, "[:status: 200]") != 3 || strings.Count(out, "|hello|") != 3 {
@@ -129,7 +129,7 @@ func TestHTTP3OnASharedAddress(t *testing.T) {
 			}
 		}
 		if holder == 1 {
-			b.keepers[holder].Stop(t)
+			b.addrManagers[holder].Stop(t)
 		}
 	}
 	setup := browserSetup{trust: []*x509.Certificate{cert}, hosts: map[string]string{"example.com": sharedV4}, quic: []string{"example.com:443"}}

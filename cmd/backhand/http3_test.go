@@ -53,14 +53,14 @@ func newHTTP3Client(roots *x509.CertPool) http3Client {
 
 // http3Host is an installed agent with a second listener, which has TLS.
 type http3Host struct {
-	*installed
+	*installation
 	tlsAddr, tlsURL, certFile string
 	roots                     *x509.CertPool
 }
 
 func installHTTP3(t *testing.T, tlsAddr string) *http3Host {
-	h := &http3Host{installed: install(t, "www1", ""), tlsAddr: tlsAddr, tlsURL: "https://" + tlsAddr, roots: x509.NewCertPool()}
-	h.certFile = writeSoakCertificate(h.installed, h.roots)
+	h := &http3Host{installation: install(t, "www1", ""), tlsAddr: tlsAddr, tlsURL: "https://" + tlsAddr, roots: x509.NewCertPool()}
+	h.certFile = writeSoakCertificate(h.installation, h.roots)
 	h.configure("http3 = true\n")
 	return h
 }
@@ -68,7 +68,7 @@ func installHTTP3(t *testing.T, tlsAddr string) *http3Host {
 // configure writes the agent's configuration, with the given text appended to the TLS listener's
 // settings.
 func (h *http3Host) configure(more string) {
-	h.write(fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\n%s", h.tlsAddr, h.certFile, more))
+	h.writeConfig(fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\n%s", h.tlsAddr, h.certFile, more))
 }
 
 func (h *http3Host) client() http3Client {
@@ -91,7 +91,7 @@ func (h *http3Host) altSvc() string {
 func (h *http3Host) awaitHTTP3() {
 	h.t.Helper()
 	_, port, _ := net.SplitHostPort(h.tlsAddr)
-	h.until("it advertises HTTP/3", func() bool { return strings.HasPrefix(h.altSvc(), `h3=":`+port+`"`) })
+	h.waitUntil("it advertises HTTP/3", func() bool { return strings.HasPrefix(h.altSvc(), `h3=":`+port+`"`) })
 	c := newHTTP3Client(h.roots)
 	defer c.close()
 	_, err := bodyOK(c.Get(h.tlsURL))
@@ -119,11 +119,11 @@ func (h *http3Host) beginDownload() (check func()) {
 
 // startLoad sends POSTs over HTTP/3, both on a reused connection and on a new connection for each
 // request. The bodies cannot be read twice, so the clients cannot hide a failure by retrying.
-func (h *http3Host) startLoad() *customers {
+func (h *http3Host) startLoad() *postLoad {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var wg sync.WaitGroup
-	load := &customers{leave: sync.OnceFunc(func() { cancel(); wg.Wait() })}
-	h.t.Cleanup(load.leave)
+	load := &postLoad{stop: sync.OnceFunc(func() { cancel(); wg.Wait() })}
+	h.t.Cleanup(load.stop)
 	for _, reconnects := range []bool{false, true} {
 		wg.Go(func() {
 			c := newHTTP3Client(h.roots)
@@ -150,38 +150,38 @@ func (h *http3Host) startLoad() *customers {
 func TestHTTP3Upgrades(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	h := installHTTP3(t, ownAddress())
-	h.start(socketPassed, (&installed{t: t, addr: h.tlsAddr}).socket())
+	h := installHTTP3(t, reserveAddress())
+	h.start(socketActivationEnv, (&installation{t: t, addr: h.tlsAddr}).socket())
 	h.awaitHTTP3()
 	load := h.startLoad()
 	var downloads []func()
 	var replaced []int
 	for range 3 {
 		downloads = append(downloads, h.beginDownload())
-		h.configure("http3 = true\n" + takenListener(t))
+		h.configure("http3 = true\n" + busyListenConfig(t))
 		if _, out := h.command("upgrade"); !strings.Contains(out, "the port is in use") {
 			t.Fatal(out)
 		}
 		h.configure("http3 = true\n")
-		h.do("reload")
-		load.goOn(h.installed)
+		h.mustRun("reload")
+		load.waitForProgress(h.installation)
 		replaced = append(replaced, h.upgrade().OldPID)
 	}
-	load.goOn(h.installed)
+	load.waitForProgress(h.installation)
 	close(h.finish)
 	for i, check := range downloads {
 		check()
-		h.until("the old process has exited", func() bool { return hasEnded(replaced[i]) })
+		h.waitUntil("the old process has exited", func() bool { return hasEnded(replaced[i]) })
 	}
-	load.goOn(h.installed)
-	load.leave()
+	load.waitForProgress(h.installation)
+	load.stop()
 	t.Log(load.served.Load(), "requests")
 }
 
 func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
 	lab.Need(t, "root")
 	t.Parallel()
-	host, _, _ := net.SplitHostPort(ownAddress())
+	host, _, _ := net.SplitHostPort(reserveAddress())
 	h := installHTTP3(t, host+":443")
 	h.start("")
 	h.awaitHTTP3()
@@ -191,14 +191,14 @@ func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
 	// Let another process create the executable. If this process wrote it, a concurrently forked
 	// child could still have it open, and running it would fail with ETXTBSY.
 	h.must(exec.Command("install", wrapper+".txt", wrapper).Run())
-	h.link(wrapper)
+	h.linkBinary(wrapper)
 	load := h.startLoad()
 	h.upgrade()
 	var capabilities uint64
-	if _, err := fmt.Sscanf(processSays(h.pid(), "CapEff"), "%x", &capabilities); err != nil || capabilities&(1<<unix.CAP_NET_BIND_SERVICE) != 0 {
+	if _, err := fmt.Sscanf(procStatusField(h.pid(), "CapEff"), "%x", &capabilities); err != nil || capabilities&(1<<unix.CAP_NET_BIND_SERVICE) != 0 {
 		t.Fatalf("the new process has the capabilities %x, %v", capabilities, err)
 	}
-	load.goOn(h.installed)
+	load.waitForProgress(h.installation)
 	h.awaitHTTP3()
 }
 
@@ -213,15 +213,15 @@ func TestHTTP3WithTheRelease(t *testing.T) {
 // checkHTTP3Hop sends HTTP/3 requests to a current agent, which forwards them to an agent from an
 // earlier release.
 func checkHTTP3Hop(t *testing.T, released string) {
-	front, member := installHTTP3(t, ownAddress()), install(t, "www2", "")
-	text := hopping(t, "250ms") + onLoopback(t)
+	front, member := installHTTP3(t, reserveAddress()), install(t, "www2", "")
+	text := signedHopConfig(t, "250ms") + loopbackGossip(t)
 	front.configure("http3 = true\n" + text)
-	member.write(text)
-	member.link(released)
+	member.writeConfig(text)
+	member.linkBinary(released)
 	front.start("")
 	member.start("")
-	front.sees(status.Up, member)
-	member.sees(status.Up, front.installed)
+	front.waitForPeers(status.Up, member)
+	member.waitForPeers(status.Up, front.installation)
 	front.awaitHTTP3()
 	c := front.client()
 	for _, body := range []io.Reader{nil, strings.NewReader("order"), io.NopCloser(bytes.NewReader(make([]byte, 200<<10)))} {
@@ -234,13 +234,13 @@ func checkHTTP3Hop(t *testing.T, released string) {
 // checkHTTP3Upgrade upgrades an agent from an earlier release to this version, downgrades it, and
 // upgrades it again.
 func checkHTTP3Upgrade(t *testing.T, released string) {
-	h := installHTTP3(t, ownAddress())
+	h := installHTTP3(t, reserveAddress())
 	upgradeTo := func(program, settings string) {
-		h.link(program)
+		h.linkBinary(program)
 		h.configure(settings)
 		h.upgrade()
 	}
-	h.link(released)
+	h.linkBinary(released)
 	h.configure("")
 	h.start("")
 	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
@@ -251,7 +251,7 @@ func checkHTTP3Upgrade(t *testing.T, released string) {
 	}
 	// HTTP/3 cannot start yet after this upgrade. The older release did not pass the UDP sockets
 	// on, and the process that serves the download still has the port open.
-	if upgradeTo(agenttest.BuildAgent(t), "http3 = true\n"); h.altSvc() != "" || !h.finds("http3") {
+	if upgradeTo(agenttest.BuildAgent(t), "http3 = true\n"); h.altSvc() != "" || !h.hasFinding("http3") {
 		t.Errorf("Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
 	}
 	close(h.finish)
@@ -262,47 +262,47 @@ func checkHTTP3Upgrade(t *testing.T, released string) {
 func TestHTTP3Reloads(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	h := installHTTP3(t, ownAddress())
+	h := installHTTP3(t, reserveAddress())
 	other, err := net.ListenPacket("udp", h.tlsAddr)
 	h.must(err)
 	defer other.Close()
 	h.start("")
-	if h.altSvc() != "" || !h.finds("http3") {
+	if h.altSvc() != "" || !h.hasFinding("http3") {
 		t.Errorf("with the UDP port in use, Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
 	}
 	other.Close()
 	h.awaitHTTP3()
-	h.until("the finding is gone", func() bool { return !h.finds("http3") })
+	h.waitUntil("the finding is gone", func() bool { return !h.hasFinding("http3") })
 
 	checkDownload := h.beginDownload()
-	if n := scrape(h.installed)[fmt.Sprintf("backhand_http3_connections{listener=%q}", h.tlsAddr)]; n < 1 {
+	if n := scrape(h.installation)[fmt.Sprintf("backhand_http3_connections{listener=%q}", h.tlsAddr)]; n < 1 {
 		t.Errorf("the metric shows %v connections", n)
 	}
 	h.configure("")
-	h.do("reload")
+	h.mustRun("reload")
 	if _, err := h.client().Get(h.tlsURL); err == nil || h.altSvc() != "" {
 		t.Errorf("after turning it off, a request returned %v, and Alt-Svc is %q", err, h.altSvc())
 	}
 	close(h.finish)
 	checkDownload()
-	h.until("the UDP port is free", func() bool {
+	h.waitUntil("the UDP port is free", func() bool {
 		c, err := net.ListenPacket("udp", h.tlsAddr)
 		return err == nil && c.Close() == nil
 	})
 	h.configure("http3 = true\n")
-	h.do("reload")
+	h.mustRun("reload")
 	h.awaitHTTP3()
 
 	h.roots = x509.NewCertPool()
 	h.roots.AddCert(writeBrowserCertificate(t, h.certFile, "example.com"))
-	h.do("reload")
+	h.mustRun("reload")
 	h.awaitHTTP3()
 }
 
 func TestHTTP3RestartAndShutdown(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	h := installHTTP3(t, ownAddress())
+	h := installHTTP3(t, reserveAddress())
 	stop := h.start("")
 	h.awaitHTTP3()
 	c := h.client()
@@ -317,11 +317,11 @@ func TestHTTP3RestartAndShutdown(t *testing.T) {
 
 	checkDownload := h.beginDownload()
 	h.must(syscall.Kill(h.pid(), syscall.SIGTERM))
-	h.until("it shuts down", func() bool { return strings.Contains(h.logged(), "shutting down") })
+	h.waitUntil("it shuts down", func() bool { return strings.Contains(h.logText(), "shutting down") })
 	close(h.finish)
 	checkDownload()
 	stop(0)
-	if !strings.Contains(h.logged(), "no requests were aborted") {
+	if !strings.Contains(h.logText(), "no requests were aborted") {
 		t.Error("the shutdown was not graceful")
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
-	_, file := startEngine(t, "[[farm]]\nname = 'jobs'\nmember = [{ name = 'a', url = 'http://127.0.0.1:1' }]\n")
+	_, file := startAthenaAgent(t, "[[farm]]\nname = 'jobs'\nmember = [{ name = 'a', url = 'http://127.0.0.1:1' }]\n")
 	dir := filepath.Join(filepath.Dir(file), "conf.d")
 	text, err := os.ReadFile(file)
 	if err := errors.Join(err, os.Mkdir(dir, 0o755)); err != nil {
@@ -26,7 +26,7 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	}
 	expect := func(wantCode int, want string, args ...string) {
 		t.Helper()
-		code, out, errs := runs(t, append([]string{args[0], "--config", file}, args[1:]...)...)
+		code, out, errs := runBackhand(t, append([]string{args[0], "--config", file}, args[1:]...)...)
 		got := strings.Join(strings.Fields(strings.ReplaceAll(out+errs, dir+"/", "")), " ")
 		if code != wantCode || !strings.Contains(got, want) {
 			t.Fatalf("%q exits with %d, want %d and %q:\n%s", args, code, wantCode, want, out+errs)

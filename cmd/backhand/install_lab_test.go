@@ -50,7 +50,7 @@ func TestSetup(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "curl", "nginx", "apache2", "gunicorn", "ansible")
 	lab.Lock(t)
 	program := "BRING=" + agenttest.BuildAgent(t)
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"announce": func(t *testing.T) { onScratchHost(t, "announce.sh", program) },
 		"certbot":  followCertbotGuide,
 		"deploy": func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestPackages(t *testing.T) {
 	lab.Lock(t)
 	dir := t.TempDir()
 	env := []string{"DIR=" + dir, "URL=file://" + dir + "/origin", "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000"}
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"here": func(t *testing.T) {
 			shellIn(t, "../..", `contrib/package/build 1.0.0 "$DIR/dist"`, env...)
 			shellIn(t, dir, "lintian --allow-root --fail-on error,warning dist/*.deb")
@@ -85,7 +85,7 @@ func TestPackages(t *testing.T) {
 	// The two builds must be identical. One got its version from an argument and the other from a
 	// git tag, and both override the version in the source.
 	shellIn(t, dir, "diff dist/SHA256SUMS backhand/dist/SHA256SUMS")
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"installed": func(t *testing.T) { onScratchHost(t, "packages.sh", "BRING="+filepath.Join(dir, "dist")) },
 		// Fetch the module as a program that embeds the agent would, but offline and into a new cache.
 		"as a module": func(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 
 var debian = flag.String("debian", "", "a `DIR` made by: debootstrap --include=systemd-sysv,dbus,nginx,apache2 bookworm DIR")
 
-// boot starts a clean Debian with systemd on the host, and returns a function that runs commands
-// there. It needs systemd-nspawn.
-func boot(t *testing.T, h *lab.Host, bring string) func(script, input string) string {
+// bootDebian starts a clean Debian with systemd on the host, and returns a function that runs
+// commands there. It needs systemd-nspawn.
+func bootDebian(t *testing.T, h *lab.Host, bring string) func(script, input string) string {
 	scratch := t.TempDir()
 	cmd := exec.Command("unshare", "-m", "bash", "testdata/host/boot.sh", *debian, h.Name, h.Namespace)
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "BRING=" + bring, "SCRATCH=" + scratch}
@@ -51,7 +51,7 @@ func TestMeasureInstall(t *testing.T) {
 	b := &twoBalancers{Lab: lab.New(t, 4), t: t}
 	var at [4]func(script, input string) string
 	for i := 1; i <= 3; i++ {
-		at[i] = boot(t, b.Host(i), dist)
+		at[i] = bootDebian(t, b.Host(i), dist)
 	}
 	at[2]("printf hello >/var/www/html/index.html; systemctl start apache2", "")
 	at[3]("printf hello >/var/www/html/index.html; systemctl start nginx", "")
@@ -65,24 +65,24 @@ func TestMeasureInstall(t *testing.T) {
 		gap := b.longestGap(fmt.Sprint("10.58.4.", i+2), func() { t.Log(at[i+2](join+more, keys)) })
 		t.Logf("longest gap while the web server moved: %v", gap)
 	}
-	b.heldBy(1, sharedV4)
+	b.waitForHolder(1, sharedV4)
 	t.Logf("served after %v: %s", time.Since(begin), at[2]("backhand addresses --list; backhand status", ""))
 
 	t.Logf("longest gap when a balancer is killed: %v", b.longestGap(sharedV4, func() {
 		b.Cut(1)
 		at[1]("systemctl kill -s KILL --kill-whom=main backhand backhand-addresses", "")
-		b.heldBy(2, sharedV4)
+		b.waitForHolder(2, sharedV4)
 	}))
 	b.Heal(1)
-	b.served("10.58.4.1")
+	b.waitUntilServed("10.58.4.1")
 	time.Sleep(3 * time.Second)
-	holder := b.heldBy(0, sharedV4)
+	holder := b.waitForHolder(0, sharedV4)
 	t.Logf("longest gap while all packages are upgraded: %v", b.longestGap(sharedV4, func() {
 		for _, host := range at[1:] {
 			t.Log(host("dpkg -i /mnt/backhand_1.0.1_*.deb; systemctl is-active backhand; backhand status --json | grep -q v1.0.1", ""))
 		}
 	}))
-	b.heldBy(holder, sharedV4)
+	b.waitForHolder(holder, sharedV4)
 	t.Log(at[holder]("dpkg -P backhand; test ! -e /var/lib/private/backhand; journalctl -o cat -u backhand-addresses", ""))
-	b.heldBy(3-holder, sharedV4)
+	b.waitForHolder(3-holder, sharedV4)
 }

@@ -28,10 +28,10 @@ import (
 	"backhand/status"
 )
 
-// The installed type is a simulated host on loopback. It has an origin, a configuration file, and a
+// installation is a simulated host on loopback. It has an origin, a configuration file, and a
 // symlink to the agent's binary that a test can point at another version. Processes that an agent
 // starts stay in its process group, and are killed when the test ends.
-type installed struct {
+type installation struct {
 	t               *testing.T
 	name            string
 	dir, state      string
@@ -42,32 +42,32 @@ type installed struct {
 }
 
 // install creates a host whose configuration is the common settings followed by the given text.
-func install(t *testing.T, name, text string) *installed {
+func install(t *testing.T, name, text string) *installation {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "backhand") // short, because Unix socket paths contain it
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &installed{
+	h := &installation{
 		t: t, name: name, dir: dir, state: filepath.Join(dir, "state"), program: filepath.Join(dir, "backhand"),
-		file: filepath.Join(dir, "backhand.toml"), addr: ownAddress(), entered: make(chan struct{}, 1024), finish: make(chan struct{}),
+		file: filepath.Join(dir, "backhand.toml"), addr: reserveAddress(), entered: make(chan struct{}, 1024), finish: make(chan struct{}),
 	}
 	h.url, h.origin = "http://"+h.addr, httptest.NewServer(h)
 	t.Cleanup(func() {
-		if text := h.logged(); t.Failed() {
+		if text := h.logText(); t.Failed() {
 			t.Logf("%s has logged:\n%s", name, text[max(0, len(text)-6000):])
 		}
 		h.origin.Close()
 		_ = os.RemoveAll(dir)
 	})
-	h.link(agenttest.BuildAgent(t))
-	h.write(text)
+	h.linkBinary(agenttest.BuildAgent(t))
+	h.writeConfig(text)
 	return h
 }
 
-// ownAddress returns a loopback address that stays free while an agent is down. It has a unique IP
-// address and a port outside the ephemeral range.
-func ownAddress() string {
+// reserveAddress returns a loopback address that stays free while an agent is down. It has a unique
+// IP address and a port outside the ephemeral range.
+func reserveAddress() string {
 	return fmt.Sprintf("127.%d.%d.%d:%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254), 10000+rand.IntN(10000))
 }
 
@@ -75,7 +75,7 @@ var largePage = make([]byte, 60<<10)
 
 // ServeHTTP implements the origin. /download pauses in the middle of its body, and /slow before its
 // headers. /page is large and takes a moment.
-func (h *installed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *installation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	if r.URL.Path == "/download" {
 		fmt.Fprint(w, "from ")
@@ -96,16 +96,16 @@ func (h *installed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, h.name)
 }
 
-func (h *installed) must(err error) {
+func (h *installation) must(err error) {
 	h.t.Helper()
 	if err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-// write replaces the configuration file. {host} is replaced by the host's IP address, and {dir} by
-// its directory.
-func (h *installed) write(text string) {
+// writeConfig replaces the configuration file. {host} is replaced by the host's IP address, and
+// {dir} by its directory.
+func (h *installation) writeConfig(text string) {
 	h.t.Helper()
 	host, _, _ := net.SplitHostPort(h.addr)
 	head := fmt.Sprintf("cluster = \"installed\"\n[node]\nname = %q\naddress = %q\nstate_dir = %q\n[[serve]]\nfarm = \"web\"\norigin = %q\n"+
@@ -113,8 +113,8 @@ func (h *installed) write(text string) {
 	h.must(os.WriteFile(h.file, []byte(head+strings.NewReplacer("{host}", host, "{dir}", h.dir).Replace(text)), 0o600))
 }
 
-// link points the host's symlink at another binary, as installing a new version would.
-func (h *installed) link(program string) {
+// linkBinary points the host's symlink at another binary, as installing a new version would.
+func (h *installation) linkBinary(program string) {
 	h.t.Helper()
 	h.must(os.Symlink(program, h.program+".new"))
 	h.must(os.Rename(h.program+".new", h.program))
@@ -123,7 +123,7 @@ func (h *installed) link(program string) {
 // launch starts the agent from a shell that first runs the given commands. The agent inherits the
 // given files. The returned function signals all of the agent's processes, and waits for the
 // original process to exit.
-func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.Signal)) {
+func (h *installation) launch(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	cmd := exec.Command("sh", "-ec", before+"\n"+`exec "$0" run --config "$1" >>"$2/log" 2>&1`, h.program, h.file, h.dir)
 	cmd.ExtraFiles, cmd.SysProcAttr = files, &syscall.SysProcAttr{Setpgid: true}
@@ -140,15 +140,15 @@ func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.
 
 // start launches the agent and waits until it is running. The returned function stops the agent
 // with a signal.
-func (h *installed) start(before string, files ...*os.File) (stop func(syscall.Signal)) {
+func (h *installation) start(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
-	starts := strings.Count(h.logged(), "msg=running")
+	starts := strings.Count(h.logText(), "msg=running")
 	stop = h.launch(before, files...)
-	h.until("it runs", func() bool { return strings.Count(h.logged(), "msg=running") > starts })
+	h.waitUntil("it runs", func() bool { return strings.Count(h.logText(), "msg=running") > starts })
 	return stop
 }
 
-func (h *installed) until(what string, holds func() bool) {
+func (h *installation) waitUntil(what string, holds func() bool) {
 	h.t.Helper()
 	lab.Eventually(h.t, 30*time.Second, func() error {
 		if !holds() {
@@ -158,13 +158,13 @@ func (h *installed) until(what string, holds func() bool) {
 	})
 }
 
-func (h *installed) logged() string {
+func (h *installation) logText() string {
 	text, _ := os.ReadFile(filepath.Join(h.dir, "log"))
 	return string(text)
 }
 
 // pid returns the PID of the current agent process.
-func (h *installed) pid() int {
+func (h *installation) pid() int {
 	h.t.Helper()
 	text, err := os.ReadFile(filepath.Join(h.state, "lock"))
 	h.must(err)
@@ -173,8 +173,9 @@ func (h *installed) pid() int {
 	return pid
 }
 
-// processSays returns a field of a process's status, such as "State", or "" if the process is gone.
-func processSays(pid int, key string) string {
+// procStatusField returns a field of a process's status, such as "State", or "" if the process is
+// gone.
+func procStatusField(pid int, key string) string {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "\n"+key+":")
 	line, _, _ := strings.Cut(rest, "\n")
@@ -182,20 +183,20 @@ func processSays(pid int, key string) string {
 }
 
 func hasEnded(pid int) bool {
-	state := processSays(pid, "State")
-	return state == "" || state[0] == 'Z' && processSays(pid, "Threads") == "1"
+	state := procStatusField(pid, "State")
+	return state == "" || state[0] == 'Z' && procStatusField(pid, "Threads") == "1"
 }
 
 // command runs a command for this agent and returns its exit code and output.
-func (h *installed) command(args ...string) (int, string) {
+func (h *installation) command(args ...string) (int, string) {
 	var out bytes.Buffer
 	code := run(h.t.Context(), append(append([]string{"backhand"}, args...), "--state-dir", h.state), &out, &out)
 	return code, out.String()
 }
 
-// The do helper runs a backhand command for this agent and returns its output. The test fails if
+// mustRun runs a backhand command for this agent and returns its output. The test fails if
 // the command fails.
-func (h *installed) do(args ...string) string {
+func (h *installation) mustRun(args ...string) string {
 	h.t.Helper()
 	code, out := h.command(args...)
 	if code != exitOK {
@@ -204,35 +205,35 @@ func (h *installed) do(args ...string) string {
 	return out
 }
 
-func (h *installed) upgrade() (done agent.Upgraded) {
+func (h *installation) upgrade() (done agent.Upgraded) {
 	h.t.Helper()
-	h.must(json.Unmarshal([]byte(h.do("upgrade", "--json")), &done))
+	h.must(json.Unmarshal([]byte(h.mustRun("upgrade", "--json")), &done))
 	return done
 }
 
-func (h *installed) view() status.View {
+func (h *installation) view() status.View {
 	h.t.Helper()
 	v, err := agent.NewClient(h.state).View(h.t.Context())
 	h.must(err)
 	return v
 }
 
-func (h *installed) finds(kind string) bool {
+func (h *installation) hasFinding(kind string) bool {
 	h.t.Helper()
 	return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool { return f.Kind == kind })
 }
 
-// The sees helper waits until the agent sees all the given hosts in the given state.
-func (h *installed) sees(want status.State, others ...*installed) {
+// waitForPeers waits until the agent sees all the given hosts in the given state.
+func (h *installation) waitForPeers(want status.State, others ...*installation) {
 	h.t.Helper()
 	for _, o := range others {
-		h.until(fmt.Sprint("it sees ", o.name, " ", want), func() bool {
+		h.waitUntil(fmt.Sprint("it sees ", o.name, " ", want), func() bool {
 			return slices.ContainsFunc(h.view().Rows, func(r status.Row) bool { return r.Name == o.name && r.State == want })
 		})
 	}
 }
 
-var onceClient = &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
+var noKeepAliveClient = &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // bodyOK returns the body of a response, whose status must be 200.
 func bodyOK(res *http.Response, err error) (string, error) {
@@ -247,20 +248,20 @@ func bodyOK(res *http.Response, err error) (string, error) {
 	return string(body), err
 }
 
-func (h *installed) get(url string) string {
+func (h *installation) get(url string) string {
 	h.t.Helper()
-	body, err := bodyOK(onceClient.Get(url))
+	body, err := bodyOK(noKeepAliveClient.Get(url))
 	h.must(err)
 	return body
 }
 
-// begin sends a POST to h, and returns once the request has reached the origin of the given host.
-// The returned channel receives the response later.
-func (h *installed) begin(path string, at *installed) <-chan string {
+// startPOST sends a POST to h, and returns once the request has reached the origin of the given
+// host. The returned channel receives the response later.
+func (h *installation) startPOST(path string, at *installation) <-chan string {
 	h.t.Helper()
 	answer := make(chan string, 1)
 	go func() {
-		body, err := bodyOK(onceClient.Post(h.url+path, "text/plain", nil))
+		body, err := bodyOK(noKeepAliveClient.Post(h.url+path, "text/plain", nil))
 		if err != nil {
 			body = err.Error()
 		}
@@ -274,25 +275,25 @@ func (h *installed) begin(path string, at *installed) <-chan string {
 	return answer
 }
 
-// The customers type sends a steady stream of POSTs, which are never retried, to each host. One
+// postLoad sends a steady stream of POSTs, which are never retried, to each host. One
 // client reuses its connection, and another opens a new connection for each request.
-type customers struct {
+type postLoad struct {
 	served, failed atomic.Int64
 	longest        atomic.Int64 // the longest wait, in ns
-	leave          func()
+	stop           func()
 }
 
-func newCustomers(t *testing.T, hosts ...*installed) *customers {
+func startPostLoad(t *testing.T, hosts ...*installation) *postLoad {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	c := &customers{leave: sync.OnceFunc(func() { cancel(); wg.Wait() })}
-	t.Cleanup(c.leave)
+	c := &postLoad{stop: sync.OnceFunc(func() { cancel(); wg.Wait() })}
+	t.Cleanup(c.stop)
 	for _, h := range hosts {
-		for _, client := range []*http.Client{onceClient, {Timeout: time.Minute, Transport: &http.Transport{}}} {
+		for _, client := range []*http.Client{noKeepAliveClient, {Timeout: time.Minute, Transport: &http.Transport{}}} {
 			wg.Go(func() {
 				defer client.CloseIdleConnections()
 				for tick := time.Tick(5 * time.Millisecond); ctx.Err() == nil; <-tick {
-					c.order(t, client, h)
+					c.post(t, client, h)
 				}
 			})
 		}
@@ -300,7 +301,7 @@ func newCustomers(t *testing.T, hosts ...*installed) *customers {
 	return c
 }
 
-func (c *customers) order(t *testing.T, client *http.Client, h *installed) {
+func (c *postLoad) post(t *testing.T, client *http.Client, h *installation) {
 	began := time.Now()
 	if _, err := bodyOK(client.Post(h.url, "text/plain", strings.NewReader("order"))); err == nil {
 		c.served.Add(1)
@@ -312,13 +313,13 @@ func (c *customers) order(t *testing.T, client *http.Client, h *installed) {
 	}
 }
 
-// goOn waits until 20 more requests have been served.
-func (c *customers) goOn(h *installed) {
+// waitForProgress waits until 20 more requests have been served.
+func (c *postLoad) waitForProgress(h *installation) {
 	h.t.Helper()
 	want := c.served.Load() + 20
-	h.until("more requests are served", func() bool { return c.served.Load() >= want })
+	h.waitUntil("more requests are served", func() bool { return c.served.Load() >= want })
 }
 
-func (c *customers) String() string {
+func (c *postLoad) String() string {
 	return fmt.Sprintf("%d requests, %d failed, the longest took %v", c.served.Load()+c.failed.Load(), c.failed.Load(), time.Duration(c.longest.Load()))
 }

@@ -23,11 +23,11 @@ import (
 // apacheGroup is the multicast group to which Apache sends its heartbeats in these tests.
 const apacheGroup = "239.0.1.1:27999"
 
-// The neighbourhood helper creates a lab with a load balancer, the given number of members and a
+// newHeartbeatLab creates a lab with a load balancer, the given number of members and a
 // client host. It starts no agents.
-func neighbourhood(t *testing.T, members int) *seedCluster {
+func newHeartbeatLab(t *testing.T, members int) *labCluster {
 	l := lab.New(t, members+2)
-	c := &seedCluster{
+	c := &labCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), front: l.Host(1), visitor: l.Host(members + 2),
 		agents: map[string]*lab.Process{}, files: map[string]string{},
 	}
@@ -37,9 +37,9 @@ func neighbourhood(t *testing.T, members int) *seedCluster {
 	return c
 }
 
-// multicastRoute adds a multicast route to a host, because Apache does not choose an interface
+// addMulticastRoute adds a multicast route to a host, because Apache does not choose an interface
 // itself.
-func multicastRoute(t *testing.T, h *lab.Host) {
+func addMulticastRoute(t *testing.T, h *lab.Host) {
 	t.Helper()
 	if out, err := h.Command(t.Context(), "ip", "route", "add", "224.0.0.0/4", "dev", h.Dev).CombinedOutput(); err != nil {
 		t.Fatalf("route for multicast at %s: %v: %s", h.Name, err, out)
@@ -49,7 +49,7 @@ func multicastRoute(t *testing.T, h *lab.Host) {
 // startHeartbeatApache starts a real Apache with mod_heartbeat, on port 80 of the host.
 func startHeartbeatApache(t *testing.T, h *lab.Host, config string) *agenttest.Origin {
 	t.Helper()
-	multicastRoute(t, h)
+	addMulticastRoute(t, h)
 	return agenttest.StartApache(t, h, agenttest.Site{
 		Addr: netip.AddrPortFrom(h.Addr, 80), Pages: map[string]string{"slow.php": "<?php sleep(8); echo 'slow';"},
 		Config: "LoadModule heartbeat_module /usr/lib/apache2/modules/mod_heartbeat.so\nHeartbeatAddress " + apacheGroup + "\n" + config,
@@ -58,7 +58,7 @@ func startHeartbeatApache(t *testing.T, h *lab.Host, config string) *agenttest.O
 
 // whoami requests a URL with the given client. It returns the name of the server that responded, or
 // "" if the status is not 200.
-func (c *seedCluster) whoami(client *http.Client, url string) (label string, code int, err error) {
+func (c *labCluster) whoami(client *http.Client, url string) (label string, code int, err error) {
 	res, err := client.Get(url)
 	if err != nil {
 		return "", 0, err
@@ -71,8 +71,8 @@ func (c *seedCluster) whoami(client *http.Client, url string) (label string, cod
 	return a.Label, res.StatusCode, err
 }
 
-// tally sends n requests and counts the responses by server.
-func (c *seedCluster) tally(t *testing.T, url string, n int) map[string]int {
+// countByServer sends n requests and counts the responses by server.
+func (c *labCluster) countByServer(t *testing.T, url string, n int) map[string]int {
 	t.Helper()
 	client := c.visitor.HTTPClient(t)
 	by := map[string]int{}
@@ -90,7 +90,7 @@ func (c *seedCluster) tally(t *testing.T, url string, n int) map[string]int {
 }
 
 // rowsAt returns the rows of the load balancer's status page for an address and port.
-func (c *seedCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
+func (c *labCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
 	t.Helper()
 	for _, r := range c.view(t).Rows {
 		if r.Address == addr && r.Farm == "web" {
@@ -100,8 +100,9 @@ func (c *seedCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
 	return out
 }
 
-// sideBySide runs tests concurrently and waits for them. Each has its own lab and is mostly idle.
-func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
+// runConcurrently runs tests concurrently and waits for them. Each has its own lab and is mostly
+// idle.
+func runConcurrently(t *testing.T, tests map[string]func(*testing.T)) {
 	t.Helper()
 	t.Run("all", func(t *testing.T) {
 		for name, test := range tests {
@@ -115,16 +116,16 @@ func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 
 // These tests run agents together with real third-party servers.
 func TestInteropWithOtherServers(t *testing.T) {
-	sideBySide(t, map[string]func(*testing.T){
-		"HAProxy is steered": steersHAProxy, "HAProxy keeps healthy servers": leavesHealthyServersToHAProxy,
-		"mod_heartbeat makes a member":       hearsModHeartbeat,
-		"mod_heartmonitor chooses this host": tellsModHeartmonitor, "web servers know the client": knowsWebServers,
+	runConcurrently(t, map[string]func(*testing.T){
+		"HAProxy is steered": testHAProxyAgentCheck, "HAProxy keeps healthy servers": testHAProxyDirectServers,
+		"mod_heartbeat makes a member":       testModHeartbeat,
+		"mod_heartmonitor chooses this host": testModHeartmonitor, "web servers know the client": testWebServerRecipes,
 	})
 }
 
-func hearsModHeartbeat(t *testing.T) {
+func testModHeartbeat(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
-	c := neighbourhood(t, 1)
+	c := newHeartbeatLab(t, 1)
 	h := c.members[0]
 	apache := startHeartbeatApache(t, h, "")
 	c.start(t, c.front, "run", fmt.Sprintf(`
@@ -157,7 +158,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	wait("Apache is an untrusted member", func(r status.Row) bool {
 		return r.State == status.Up && r.Candidate && r.Untrusted && r.Name == h.Addr.String() && r.Service.Workers > 0
 	})
-	if by := c.tally(t, c.url("/whoami.php"), 20); by[h.Name] != 20 {
+	if by := c.countByServer(t, c.url("/whoami.php"), 20); by[h.Name] != 20 {
 		t.Errorf("the members got %v, want all 20 requests on this host", by)
 	}
 
@@ -174,7 +175,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	t.Run("a silent host gets no more requests", func(t *testing.T) {
 		apache.Stop(t)
 		wait("it is stale", func(r status.Row) bool { return r.State == status.Stale })
-		if by := c.tally(t, c.url("/whoami.php"), 3); by["503"] != 3 {
+		if by := c.countByServer(t, c.url("/whoami.php"), 3); by["503"] != 3 {
 			t.Errorf("without a member: got %v, want three 503s", by)
 		}
 	})
@@ -183,7 +184,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		wait("it is back", func(r status.Row) bool { return r.State == status.Up })
 		c.start(t, h, "announce", fmt.Sprintf("[[serve]]\nfarm = \"web\"\norigin = \"http://%s\"\n", addr))
 		wait("the agent alone is listed", func(r status.Row) bool { return r.State == status.Up && !r.Untrusted && r.Name == h.Name })
-		if by := c.tally(t, c.url("/whoami.php"), 5); by[h.Name] != 5 {
+		if by := c.countByServer(t, c.url("/whoami.php"), 5); by[h.Name] != 5 {
 			t.Errorf("the members got %v, want all 5 requests on this host", by)
 		}
 	})
@@ -194,7 +195,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 // returns the file in which mod_heartmonitor stores the heartbeats.
 func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	t.Helper()
-	multicastRoute(t, h)
+	addMulticastRoute(t, h)
 	// Apache's user must be able to write to this directory. That user cannot enter t.TempDir.
 	dir, err := os.MkdirTemp("", "backhand-heartmonitor-")
 	if err != nil {
@@ -211,7 +212,7 @@ func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	}
 	// Use the manual's example, but with HeartbeatMaxServers 0. Apache then stores heartbeats in a
 	// file that the test can read, instead of in shared memory.
-	example := inManual(t, "apache", "lbmethod=heartbeat")
+	example := webServerExample(t, "apache", "lbmethod=heartbeat")
 	if !strings.Contains(example, "HeartbeatListen "+apacheGroup) {
 		t.Errorf("the manual does not use the group %s:\n%s", apacheGroup, example)
 	}
@@ -220,8 +221,8 @@ func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	return storage
 }
 
-// storedAs waits until mod_heartmonitor has stored a host's heartbeat.
-func storedAs(t *testing.T, storage string, h *lab.Host, want string) {
+// waitForStoredBeat waits until mod_heartmonitor has stored a host's heartbeat.
+func waitForStoredBeat(t *testing.T, storage string, h *lab.Host, want string) {
 	t.Helper()
 	lab.Eventually(t, 30*time.Second, func() error {
 		text, err := os.ReadFile(storage)
@@ -237,9 +238,9 @@ func storedAs(t *testing.T, storage string, h *lab.Host, want string) {
 	})
 }
 
-// notHeardLately waits until mod_heartmonitor has recorded that a host has been silent for too long
-// to get requests.
-func notHeardLately(t *testing.T, storage string, h *lab.Host) {
+// waitForStaleBeat waits until mod_heartmonitor has recorded that a host has been silent for too
+// long to get requests.
+func waitForStaleBeat(t *testing.T, storage string, h *lab.Host) {
 	t.Helper()
 	lab.Eventually(t, 30*time.Second, func() error {
 		text, err := os.ReadFile(storage)
@@ -257,9 +258,9 @@ func notHeardLately(t *testing.T, storage string, h *lab.Host) {
 	})
 }
 
-func tellsModHeartmonitor(t *testing.T) {
+func testModHeartmonitor(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx")
-	c := neighbourhood(t, 2)
+	c := newHeartbeatLab(t, 2)
 	ours, theirs := c.members[0], c.members[1]
 	// The second member runs the real mod_heartbeat, with about 16 ready workers to compare with
 	// the agent's announcement.
@@ -282,27 +283,27 @@ address = ":80"
 `, apacheGroup))
 	app := c.url("/app/whoami.php")
 	lab.Eventually(t, 30*time.Second, func() error {
-		if by := c.tally(t, app, 10); by[ours.Name] == 0 || by[theirs.Name] == 0 {
+		if by := c.countByServer(t, app, 10); by[ours.Name] == 0 || by[theirs.Name] == 0 {
 			return fmt.Errorf("Apache does not choose both: %v", by)
 		}
 		return nil
 	})
-	storedAs(t, storage, ours, "ready=64&busy=0")
+	waitForStoredBeat(t, storage, ours, "ready=64&busy=0")
 	// The agent reports 64 ready workers and Apache about 16, so the agent should get about 80% of
 	// the requests. The chance that it gets less than half is 1 in 10^12.
-	if by := c.tally(t, app, 100); by[ours.Name] < 50 || by[theirs.Name] == 0 || len(by) != 2 {
+	if by := c.countByServer(t, app, 100); by[ours.Name] < 50 || by[theirs.Name] == 0 || len(by) != 2 {
 		t.Errorf("of 100 requests the members got %v, want at least 50 on the agent and some on Apache", by)
 	}
 
 	c.command(t, ours, "drain")
-	storedAs(t, storage, ours, "ready=0&busy=0")
-	notHeardLately(t, storage, ours)
-	if by := c.tally(t, app, 30); by[theirs.Name] != 30 {
+	waitForStoredBeat(t, storage, ours, "ready=0&busy=0")
+	waitForStaleBeat(t, storage, ours)
+	if by := c.countByServer(t, app, 30); by[theirs.Name] != 30 {
 		t.Errorf("during the drain, the members got %v, want all on Apache", by)
 	}
 	c.command(t, ours, "undrain")
-	storedAs(t, storage, ours, "ready=64&busy=0")
-	if by := c.tally(t, app, 30); by[ours.Name] == 0 {
+	waitForStoredBeat(t, storage, ours, "ready=64&busy=0")
+	if by := c.countByServer(t, app, 30); by[ours.Name] == 0 {
 		t.Errorf("after the drain, the members got %v, want some on the agent", by)
 	}
 }

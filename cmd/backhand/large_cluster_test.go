@@ -27,7 +27,7 @@ func TestTenThousandNodes(t *testing.T) {
 	const nodes, long = 10_000, 5 * time.Second
 	l := lab.New(t, 2)
 	front, crowd := l.Host(1), l.Host(2)
-	c := &seedCluster{
+	c := &labCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), front: front, visitor: crowd,
 		agents: map[string]*lab.Process{}, files: map[string]string{},
 	}
@@ -51,9 +51,9 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket := onGroup(t, crowd)
+	socket := joinGroup(t, crowd)
 	all := gossiptest.NewCrowd(nodes, 1, "web", ring, crowd.Addr, "web", time.Now())
-	empty := residentOf(t, c.agents[front.Name])
+	empty := residentMemory(t, c.agents[front.Name])
 	stop := make(chan struct{})
 	var sent atomic.Int64
 	ended := make(chan error, 1)
@@ -64,11 +64,11 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		}
 		return nil
 	})
-	cpu, before, begin := cpuOf(t, c.agents[front.Name]), sent.Load(), time.Now()
+	cpu, before, begin := processCPUTime(t, c.agents[front.Name]), sent.Load(), time.Now()
 	time.Sleep(long) // the measured period
 	took := time.Since(begin).Seconds()
-	used, rate := (cpuOf(t, c.agents[front.Name])-cpu).Seconds()/took, float64(sent.Load()-before)/took
-	grown := residentOf(t, c.agents[front.Name]) - empty
+	used, rate := (processCPUTime(t, c.agents[front.Name])-cpu).Seconds()/took, float64(sent.Load()-before)/took
+	grown := residentMemory(t, c.agents[front.Name]) - empty
 	v := c.view(t)
 	close(stop)
 	if err := <-ended; err != nil {
@@ -114,8 +114,8 @@ func beatEvenly(socket *ipv4.PacketConn, all *gossiptest.Crowd, nodes int, stop 
 	}
 }
 
-// residentOf returns the resident memory of a process in bytes.
-func residentOf(t *testing.T, p *lab.Process) int {
+// residentMemory returns the resident memory of a process in bytes.
+func residentMemory(t *testing.T, p *lab.Process) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.Pid()))
 	if err != nil {

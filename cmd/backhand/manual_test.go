@@ -15,7 +15,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "regenerate contrib/docs/commands.md")
 
-const madeFromHere = "<!-- Generated from here on: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
+const generatedMarker = "<!-- Generated from here on: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
 
 func TestPageOfCommandsMatchesHelp(t *testing.T) {
 	const file = "../../contrib/docs/commands.md"
@@ -23,8 +23,8 @@ func TestPageOfCommandsMatchesHelp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	head, _, _ := strings.Cut(string(text), madeFromHere)
-	want := head + madeFromHere + pageOfCommands()
+	head, _, _ := strings.Cut(string(text), generatedMarker)
+	want := head + generatedMarker + renderCommandsPage()
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestPageOfCommandsMatchesHelp(t *testing.T) {
 	}
 }
 
-func pageOfCommands() string {
+func renderCommandsPage() string {
 	overview, rest := markdown(programDescription)+"\n| Topic | Commands |\n| --- | --- |\n", ""
 	shared := findSharedFlags()
 	for _, t := range commandGroups() {
@@ -42,7 +42,7 @@ func pageOfCommands() string {
 		rest += "\n## " + t.title + "\n"
 		for _, cmd := range t.commands {
 			links = append(links, fmt.Sprintf("[%s](#%[1]s)", cmd.Name))
-			summary := wrapMarkdown(fmt.Sprintf("`%s`: %s.", synopsis(cmd), inline(cmd.Usage)), "")
+			summary := wrapMarkdown(fmt.Sprintf("`%s`: %s.", synopsis(cmd), markInlineCode(cmd.Usage)), "")
 			rest += fmt.Sprintf("\n### %s\n\n%s\n%s", cmd.Name, summary, markdown(cmd.Description))
 			rest += listFlags(cmd.Flags, shared)
 		}
@@ -92,7 +92,7 @@ func listFlags(flags []cli.Flag, shared []string) string {
 }
 
 func formatFlagItem(f cli.Flag) string {
-	item := fmt.Sprintf("- `%s`: %s", flagSynopsis(f), inline(flagDescription(f)))
+	item := fmt.Sprintf("- `%s`: %s", flagSynopsis(f), markInlineCode(flagDescription(f)))
 	return wrapMarkdown(item, "  ") + "\n"
 }
 
@@ -101,7 +101,7 @@ func markdown(description string) (text string) {
 		if p.verbatim {
 			text += "\n```\n" + p.text + "\n```\n"
 		} else {
-			text += "\n" + wrapMarkdown(inline(p.text), "") + "\n"
+			text += "\n" + wrapMarkdown(markInlineCode(p.text), "") + "\n"
 		}
 	}
 	return text
@@ -129,4 +129,4 @@ func wrapMarkdown(text, indent string) string {
 
 var codeInHelp = regexp.MustCompile(`'(backhand [^']*)'|(--[a-z-]+|\[+[a-z_.]+\]+|\$[A-Z_]+|\*)`)
 
-func inline(text string) string { return codeInHelp.ReplaceAllString(text, "`$1$2`") }
+func markInlineCode(text string) string { return codeInHelp.ReplaceAllString(text, "`$1$2`") }

@@ -49,7 +49,7 @@ func limitReceiveBuffer(client *http.Client) {
 
 // unicastGossip returns the [gossip] settings with which the given hosts exchange beats by unicast.
 // They are meant to be appended to the result of [hopping].
-func unicastGossip(hosts ...*installed) string {
+func unicastGossip(hosts ...*installation) string {
 	var peers []string
 	for _, h := range hosts {
 		peers = append(peers, fmt.Sprintf(`"%s:14447"`, netip.MustParseAddrPort(h.addr).Addr()))
@@ -84,8 +84,8 @@ func serveEndless(active *atomic.Int64) http.HandlerFunc {
 	}
 }
 
-// occupy keeps one request open until ctx ends.
-func occupy(ctx context.Context, client *http.Client, url, behavior string) {
+// holdRequestOpen keeps one request open until ctx ends.
+func holdRequestOpen(ctx context.Context, client *http.Client, url, behavior string) {
 	if behavior == "socket" {
 		if c, _, err := websocket.Dial(ctx, url+behavior, &websocket.DialOptions{HTTPClient: client}); err == nil {
 			_, _, _ = c.Read(ctx)
@@ -130,12 +130,12 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 	type scenario struct {
 		name, path, behavior string
 		http2                bool
-		entry                *installed
+		entry                *installation
 		active               *atomic.Int64
 	}
 	var scenarios []scenario
 	var routes, farms string
-	for _, entry := range []*installed{member, front} {
+	for _, entry := range []*installation{member, front} {
 		for _, behavior := range []string{"stalled download", "stalled upload", "slow download", "slow upload", "idle events", "socket"} {
 			for _, http2 := range []bool{false, true} {
 				if http2 && behavior == "socket" {
@@ -157,13 +157,13 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 			}
 		}
 	}
-	gossip := hopping(t, "1s") + unicastGossip(front, member)
-	front.write(routes + gossip)
-	member.write(farms + gossip)
+	gossip := signedHopConfig(t, "1s") + unicastGossip(front, member)
+	front.writeConfig(routes + gossip)
+	member.writeConfig(farms + gossip)
 	front.start("")
 	member.start("")
-	front.sees(status.Up, member)
-	member.sees(status.Up, front)
+	front.waitForPeers(status.Up, member)
+	member.waitForPeers(status.Up, front)
 
 	var all sync.WaitGroup
 	for _, s := range scenarios {
@@ -174,7 +174,7 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 				visit := func() error { _, err := bodyOK(visitor.Get(url + "page")); return err }
 				lab.Eventually(t, 30*time.Second, visit)
 				for range conns {
-					go occupy(t.Context(), hog, url, s.behavior)
+					go holdRequestOpen(t.Context(), hog, url, s.behavior)
 				}
 				lab.Eventually(t, 30*time.Second, func() error {
 					if n := s.active.Load(); n != conns {
@@ -195,7 +195,7 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 		})
 	}
 	all.Wait()
-	for _, h := range []*installed{front, member} {
+	for _, h := range []*installation{front, member} {
 		if !strings.Contains(h.get(h.url+"/backhand/metrics"), `kind="stalled"} 1`) {
 			t.Errorf("%s reports no finding for the requests that it aborted", h.name)
 		}

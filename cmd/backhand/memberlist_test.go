@@ -20,9 +20,9 @@ import (
 	"backhand/status"
 )
 
-// The cloud type is a lab of two networks, joined by a router that does not forward multicast. Each
+// routedLab is a lab of two networks, joined by a router that does not forward multicast. Each
 // host runs an agent.
-type cloud struct {
+type routedLab struct {
 	t       *testing.T
 	hosts   []*lab.Host // two in each network
 	program string
@@ -30,12 +30,12 @@ type cloud struct {
 	agents  map[*lab.Host]*lab.Process
 }
 
-func startCloud(t *testing.T) *cloud {
+func startRoutedLab(t *testing.T) *routedLab {
 	lab.Need(t, "root", "ip", "nft")
 	west := lab.NewOn(t, netip.MustParsePrefix("10.58.4.0/24"), 2)
 	east := lab.NewOn(t, netip.MustParsePrefix("10.58.5.0/24"), 2)
 	lab.Connect(t, west, east)
-	c := &cloud{
+	c := &routedLab{
 		t: t, hosts: append(west.Hosts(), east.Hosts()...), program: agenttest.BuildAgent(t), dir: t.TempDir(),
 		agents: map[*lab.Host]*lab.Process{},
 	}
@@ -43,20 +43,22 @@ func startCloud(t *testing.T) *cloud {
 		t.Fatalf("keygen: %v: %s", err, out)
 	}
 	for _, h := range c.hosts {
-		serveName(t, h, cloudName(h))
-		c.write(t, h, "")
+		serveName(t, h, routedNodeName(h))
+		c.writeConfig(t, h, "")
 		c.start(h)
 	}
-	c.allSee(t, c.hosts, status.Up)
+	c.waitForMesh(t, c.hosts, status.Up)
 	return c
 }
 
-func cloudName(h *lab.Host) string { return "www-" + h.Addr.String() }
+func routedNodeName(h *lab.Host) string { return "www-" + h.Addr.String() }
 
-func (c *cloud) file(h *lab.Host) string { return filepath.Join(c.dir, cloudName(h)+".toml") }
+func (c *routedLab) configFile(h *lab.Host) string {
+	return filepath.Join(c.dir, routedNodeName(h)+".toml")
+}
 
-// write writes a host's configuration, with additional [gossip.memberlist] settings.
-func (c *cloud) write(t *testing.T, h *lab.Host, more string) {
+// writeConfig writes a host's configuration, with additional [gossip.memberlist] settings.
+func (c *routedLab) writeConfig(t *testing.T, h *lab.Host, more string) {
 	t.Helper()
 	text := fmt.Sprintf(`cluster = "web"
 [node]
@@ -80,17 +82,17 @@ farm  = "web"
 chain = ["removeSelf", "byAge 6", "byRandom"]
 [status]
 allow = ["0.0.0.0/0"]
-`, h.Addr, cloudName(h), filepath.Join(c.dir, cloudName(h)), filepath.Join(c.dir, "keys"), more)
-	if err := os.WriteFile(c.file(h), []byte(text), 0o600); err != nil {
+`, h.Addr, routedNodeName(h), filepath.Join(c.dir, routedNodeName(h)), filepath.Join(c.dir, "keys"), more)
+	if err := os.WriteFile(c.configFile(h), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // start starts an agent, which runs until the end of the whole test.
-func (c *cloud) start(h *lab.Host) {
+func (c *routedLab) start(h *lab.Host) {
 	t := c.t
 	t.Helper()
-	p := h.Start(t, c.program, "run", "--config", c.file(h))
+	p := h.Start(t, c.program, "run", "--config", c.configFile(h))
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
 	if err := p.WaitFor(ctx, "running"); err != nil {
@@ -99,21 +101,21 @@ func (c *cloud) start(h *lab.Host) {
 	c.agents[h] = p
 }
 
-// allSee waits until the agents on the hosts all see each other in the given state.
-func (c *cloud) allSee(t *testing.T, hosts []*lab.Host, state status.State) {
+// waitForMesh waits until the agents on the hosts all see each other in the given state.
+func (c *routedLab) waitForMesh(t *testing.T, hosts []*lab.Host, state status.State) {
 	t.Helper()
 	for _, h := range hosts {
-		lab.Eventually(t, 90*time.Second, func() error { return sees(t, h, hosts, state) })
+		lab.Eventually(t, 90*time.Second, func() error { return checkPeerStates(t, h, hosts, state) })
 	}
 }
 
-// The stay helper checks that the agents on the hosts keep seeing each other as up for the duration
+// checkStayUp checks that the agents on the hosts keep seeing each other as up for the duration
 // d. A single check is not enough, because memberlist takes seconds to declare a node dead.
-func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
+func (c *routedLab) checkStayUp(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		for _, h := range hosts {
-			if err := sees(t, h, hosts, status.Up); err != nil {
+			if err := checkPeerStates(t, h, hosts, status.Up); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -123,7 +125,7 @@ func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 // Agents in two networks without multicast must all find each other through a single memberlist
 // seed, with encryption on. Requests must then be forwarded across the router.
 func TestMemberlistOverARouter(t *testing.T) {
-	c := startCloud(t)
+	c := startRoutedLab(t)
 	seed, others, last := c.hosts[0], c.hosts[1:], c.hosts[3]
 	t.Run("requests cross the router", func(t *testing.T) {
 		client, got := seed.HTTPClient(t), map[string]int{}
@@ -140,13 +142,13 @@ func TestMemberlistOverARouter(t *testing.T) {
 			got[string(body)]++
 		}
 		for _, h := range others {
-			if got[cloudName(h)] == 0 {
-				t.Errorf("%s got no requests: %v", cloudName(h), got)
+			if got[routedNodeName(h)] == 0 {
+				t.Errorf("%s got no requests: %v", routedNodeName(h), got)
 			}
 		}
 	})
 	t.Run("a reload with another port for beats", func(t *testing.T) {
-		c.write(t, last, "beat_port = 4500")
+		c.writeConfig(t, last, "beat_port = 4500")
 		if err := c.agents[last].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
@@ -155,25 +157,25 @@ func TestMemberlistOverARouter(t *testing.T) {
 		if err := c.agents[last].WaitFor(ctx, "msg=reloaded"); err != nil {
 			t.Fatal(err)
 		}
-		c.stay(t, c.hosts, 8*time.Second)
+		c.checkStayUp(t, c.hosts, 8*time.Second)
 	})
 	t.Run("losing the seed affects no other node", func(t *testing.T) {
 		if err := c.agents[seed].Signal(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		_ = c.agents[seed].Wait(t.Context()) // it was killed
-		c.stay(t, others, 8*time.Second)
+		c.checkStayUp(t, others, 8*time.Second)
 		c.start(seed) // it is its own seed, so it does not know the others
-		c.allSee(t, c.hosts, status.Up)
+		c.waitForMesh(t, c.hosts, status.Up)
 	})
 	t.Run("an agent that stops is out at once", func(t *testing.T) {
 		c.agents[last].Stop(t)
 		for _, h := range c.hosts[:3] {
 			lab.Eventually(t, 3*time.Second, func() error {
-				if sees(t, h, []*lab.Host{last}, status.Leaving) == nil {
+				if checkPeerStates(t, h, []*lab.Host{last}, status.Leaving) == nil {
 					return nil
 				}
-				return sees(t, h, []*lab.Host{last}, status.Left)
+				return checkPeerStates(t, h, []*lab.Host{last}, status.Left)
 			})
 		}
 	})
@@ -191,9 +193,9 @@ func serveName(t *testing.T, h *lab.Host, name string) {
 	t.Cleanup(func() { s.Close() })
 }
 
-// The sees helper returns an error unless the agent on a host sees all the given hosts in the given
+// checkPeerStates returns an error unless the agent on a host sees all the given hosts in the given
 // state.
-func sees(t *testing.T, h *lab.Host, want []*lab.Host, state status.State) error {
+func checkPeerStates(t *testing.T, h *lab.Host, want []*lab.Host, state status.State) error {
 	t.Helper()
 	res, err := h.HTTPClient(t).Get("http://" + h.Addr.String() + "/backhand/view.json")
 	if err != nil {
@@ -209,7 +211,7 @@ func sees(t *testing.T, h *lab.Host, want []*lab.Host, state status.State) error
 		seen[r.Name] = r.State
 	}
 	for _, w := range want {
-		if name := cloudName(w); seen[name] != state {
+		if name := routedNodeName(w); seen[name] != state {
 			return fmt.Errorf("%v sees %v, want %s %s", h.Addr, seen, name, state)
 		}
 	}

@@ -23,14 +23,14 @@ import (
 // mirrorLab has two agents on separate hosts, of which the first mirrors to the second, and a
 // client host. The agents are separate clusters and communicate only over HTTP.
 type mirrorLab struct {
-	t       *testing.T
-	expect  string
-	program string
-	dir     string
-	client  *http.Client
-	hosts   [2]*lab.Host
-	runs    [2]*lab.Process
-	files   [2]string
+	t         *testing.T
+	expect    string
+	program   string
+	dir       string
+	client    *http.Client
+	hosts     [2]*lab.Host
+	processes [2]*lab.Process
+	files     [2]string
 }
 
 const mirroredFarm = `
@@ -51,14 +51,14 @@ func newMirrorLab(t *testing.T, expect string) *mirrorLab {
 	m := &mirrorLab{
 		t: t, expect: expect, program: agenttest.BuildAgent(t), dir: t.TempDir(), client: l.Host(3).HTTPClient(t), hosts: [2]*lab.Host{l.Host(1), l.Host(2)},
 	}
-	m.write(0, "", "[[mirror]]\nto = \"http://10.58.4.2:4446/athena\"\nevery = \"500ms\"\n")
-	m.write(1, "", "")
+	m.writeConfig(0, "", "[[mirror]]\nto = \"http://10.58.4.2:4446/athena\"\nevery = \"500ms\"\n")
+	m.writeConfig(1, "", "")
 	return m
 }
 
-// write writes the configuration of agent i. The parameter athena holds settings for the [athena]
-// table, and more holds additional tables.
-func (m *mirrorLab) write(i int, athena, more string) {
+// writeConfig writes the configuration of agent i. The parameter athena holds settings for the
+// [athena] table, and more holds additional tables.
+func (m *mirrorLab) writeConfig(i int, athena, more string) {
 	m.t.Helper()
 	h := m.hosts[i]
 	m.files[i] = filepath.Join(m.dir, h.Name+".toml")
@@ -71,31 +71,31 @@ func (m *mirrorLab) write(i int, athena, more string) {
 
 func (m *mirrorLab) start(i int) {
 	m.t.Helper()
-	m.runs[i] = m.hosts[i].Start(m.t, m.program, "run", "--config", m.files[i])
-	m.logs(i, "running")
+	m.processes[i] = m.hosts[i].Start(m.t, m.program, "run", "--config", m.files[i])
+	m.waitForLog(i, "running")
 }
 
 // kill stops an agent without a graceful shutdown.
 func (m *mirrorLab) kill(i int) {
 	m.t.Helper()
-	if err := m.runs[i].Signal(syscall.SIGKILL); err != nil {
+	if err := m.processes[i].Signal(syscall.SIGKILL); err != nil {
 		m.t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
 	defer cancel()
-	_ = m.runs[i].Wait(ctx) // the error is the signal
+	_ = m.processes[i].Wait(ctx) // the error is the signal
 }
 
-func (m *mirrorLab) logs(i int, text string) {
+func (m *mirrorLab) waitForLog(i int, text string) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
 	defer cancel()
-	if err := m.runs[i].WaitFor(ctx, text); err != nil {
+	if err := m.processes[i].WaitFor(ctx, text); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *mirrorLab) ask(i int, path string) (int, string, error) {
+func (m *mirrorLab) callAPI(i int, path string) (int, string, error) {
 	res, err := m.client.Get(fmt.Sprintf("http://%s:4446/athena/%s", m.hosts[i].Addr, path))
 	if err != nil {
 		return 0, "", err
@@ -105,46 +105,46 @@ func (m *mirrorLab) ask(i int, path string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// tell sends an update to an agent.
-func (m *mirrorLab) tell(i int, update string) {
+// sendUpdate sends an update to an agent.
+func (m *mirrorLab) sendUpdate(i int, update string) {
 	m.t.Helper()
-	if status, body, err := m.ask(i, update); err != nil || status != http.StatusOK {
+	if status, body, err := m.callAPI(i, update); err != nil || status != http.StatusOK {
 		m.t.Fatalf("%s returned %d %q, %v, want 200", update, status, body, err)
 	}
 }
 
-// The knows helper waits until agent i reports the wanted states for all static servers.
-func (m *mirrorLab) knows(i int, want string) {
+// waitForStates waits until agent i reports the wanted states for all static servers.
+func (m *mirrorLab) waitForStates(i int, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
-		return m.says(i, want)
+		return m.checkStates(i, want)
 	})
 }
 
-// The says helper returns an error unless agent i reports the wanted states for all static servers.
-func (m *mirrorLab) says(i int, want string) error {
-	_, got, err := m.ask(i, "status/phys?E"+url.PathEscape(`f="%h %o %u %i %l\n"`))
+// checkStates returns an error unless agent i reports the wanted states for all static servers.
+func (m *mirrorLab) checkStates(i int, want string) error {
+	_, got, err := m.callAPI(i, "status/phys?E"+url.PathEscape(`f="%h %o %u %i %l\n"`))
 	if err == nil && got != want {
 		err = fmt.Errorf("%s knows\n%s, want\n%s", m.hosts[i].Name, got, want)
 	}
 	return err
 }
 
-// The fed helper sends an update to the primary agent repeatedly, as a monitoring program would,
+// updateUntil sends an update to the primary agent repeatedly, as a monitoring program would,
 // until agent i reports the wanted states.
-func (m *mirrorLab) fed(i int, update, want string) {
+func (m *mirrorLab) updateUntil(i int, update, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
-		m.tell(0, update)
-		return m.says(i, want)
+		m.sendUpdate(0, update)
+		return m.checkStates(i, want)
 	})
 }
 
-// The chooses helper waits until a balance query to agent i returns exactly the given members.
-func (m *mirrorLab) chooses(i int, want ...string) {
+// waitForChoice waits until a balance query to agent i returns exactly the given members.
+func (m *mirrorLab) waitForChoice(i int, want ...string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
-		status, got, err := m.ask(i, "balance?reports,n=8")
+		status, got, err := m.callAPI(i, "balance?reports,n=8")
 		if err != nil {
 			return err
 		}
@@ -164,60 +164,60 @@ func (m *mirrorLab) chooses(i int, want ...string) {
 func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m := newMirrorLab(t, "3s")
 	m.start(0)
-	m.logs(0, "connection refused") // the target is down
+	m.waitForLog(0, "connection refused") // the target is down
 	m.start(1)
 	const push = "update/phys?h=app01,load1=0.5;h=app02,load1=1.5;h=app03,load1=2.5;h=app04,load1=3.5"
-	m.tell(0, push)
-	m.tell(0, "update/phys?h=app02,o=off,r=disks;h=app03,u=down,r=net")
+	m.sendUpdate(0, push)
+	m.sendUpdate(0, "update/phys?h=app02,o=off,r=disks;h=app03,u=down,r=net")
 
 	// The secondary agent must reject the mirrored data, because its configuration does not enable
 	// mirroring.
 	lab.Eventually(t, 10*time.Second, func() error {
-		_, got, err := m.ask(0, "status/engine?f=%M")
+		_, got, err := m.callAPI(0, "status/engine?f=%M")
 		if err == nil && !strings.Contains(got, "status 403: mirroring is not enabled") {
 			err = fmt.Errorf("the primary reports %q, want status 403", got)
 		}
 		return err
 	})
-	m.fed(1, push, "app01 on up out -\napp02 on up out -\napp03 on up out -\napp04 on up out -\n")
+	m.updateUntil(1, push, "app01 on up out -\napp02 on up out -\napp03 on up out -\napp04 on up out -\n")
 
-	m.write(1, "mirror = true\n", "")
+	m.writeConfig(1, "mirror = true\n", "")
 	if out, err := m.hosts[1].Command(t.Context(), m.program, "reload", "--config", m.files[1]).CombinedOutput(); err != nil {
 		t.Fatalf("reload: %v: %s", err, out)
 	}
 	all := "app01 on up in 0.5\napp02 off up in 1.5\napp03 on down in 2.5\napp04 on up in 3.5\n"
-	m.fed(1, push, all)
-	m.logs(0, "mirroring works again")
-	m.chooses(0, "app01", "app04")
-	m.fed(1, push, all) // a moment before the primary is killed
+	m.updateUntil(1, push, all)
+	m.waitForLog(0, "mirroring works again")
+	m.waitForChoice(0, "app01", "app04")
+	m.updateUntil(1, push, all) // a moment before the primary is killed
 
 	m.kill(0)
-	m.chooses(1, "app01", "app04")
-	if err := m.says(1, all); err != nil {
+	m.waitForChoice(1, "app01", "app04")
+	if err := m.checkStates(1, all); err != nil {
 		t.Error(err)
 	}
 
 	m.start(0) // the primary returns with its saved states and learns nothing else from the target
-	m.tell(0, "update/phys?h=app02,o=on")
-	m.fed(1, strings.Replace(push, "3.5", "0", 1), "app01 on up in 0.5\napp02 on up in 1.5\napp03 on down in 2.5\napp04 on up in 0\n")
-	m.chooses(1, "app01", "app02", "app04")
+	m.sendUpdate(0, "update/phys?h=app02,o=on")
+	m.updateUntil(1, strings.Replace(push, "3.5", "0", 1), "app01 on up in 0.5\napp02 on up in 1.5\napp03 on down in 2.5\napp04 on up in 0\n")
+	m.waitForChoice(1, "app01", "app02", "app04")
 }
 
 func TestAthena19MirrorSurvivesTargetOutage(t *testing.T) {
 	m := newMirrorLab(t, "30s")
-	m.write(1, "mirror = true\n", "")
+	m.writeConfig(1, "mirror = true\n", "")
 	m.start(1)
 	m.start(0)
-	m.tell(0, "update/phys?h=app01,o=off,load1=0.5")
-	m.knows(1, "app01 off up in 0.5\napp02 on up in -\napp03 on up in -\napp04 on up in -\n")
+	m.sendUpdate(0, "update/phys?h=app01,o=off,load1=0.5")
+	m.waitForStates(1, "app01 off up in 0.5\napp02 on up in -\napp03 on up in -\napp04 on up in -\n")
 
 	m.kill(1)
-	m.tell(0, "update/phys?h=app01,o=on;h=app02,o=off,load1=1;h=app03,load1=2")
-	m.logs(0, "cannot send updates to the mirror target")
+	m.sendUpdate(0, "update/phys?h=app01,o=on;h=app02,o=off,load1=1;h=app03,load1=2")
+	m.waitForLog(0, "cannot send updates to the mirror target")
 	m.start(1) // it has its saved states, and the full sync restores the rest
-	m.knows(1, "app01 on up in 0.5\napp02 off up in 1\napp03 on up in 2\napp04 on up in -\n")
-	m.logs(0, "mirroring works again")
-	if out := m.runs[0].Output(); strings.Count(out, "cannot send updates to the mirror target") > 1 {
+	m.waitForStates(1, "app01 on up in 0.5\napp02 off up in 1\napp03 on up in 2\napp04 on up in -\n")
+	m.waitForLog(0, "mirroring works again")
+	if out := m.processes[0].Output(); strings.Count(out, "cannot send updates to the mirror target") > 1 {
 		t.Errorf("the outage is logged more than once:\n%s", out)
 	}
 }

@@ -130,8 +130,8 @@ func TestMonitorChecksAllFarmsByDefault(t *testing.T) {
 }
 
 func TestMonitorReportsUnknown(t *testing.T) {
-	refusing := answers(t, 403, jsonKind, `{"error":"10.0.0.7 may not use status"}`).URL
-	other := answers(t, 200, jsonKind, `{}`).URL
+	refusing := startFakeAthena(t, 403, jsonType, `{"error":"10.0.0.7 may not use status"}`).URL
+	other := startFakeAthena(t, 200, jsonType, `{}`).URL
 	for _, tt := range []struct{ name, args, says string }{
 		{"no response", "--engine http://127.0.0.1:" + freePort(t), "no engine answers at "},
 		{"an API error", "--engine " + refusing, "the engine at " + refusing + "/athena: 10.0.0.7 may not use status"},
@@ -143,7 +143,7 @@ func TestMonitorReportsUnknown(t *testing.T) {
 		{"a negative threshold", "--critical -1", "monitor: --critical is -1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			code, out, errs := runs(t, append([]string{"monitor"}, strings.Fields(tt.args)...)...)
+			code, out, errs := runBackhand(t, append([]string{"monitor"}, strings.Fields(tt.args)...)...)
 			if code != nagiosUnknown || !strings.HasPrefix(out, "BACKHAND UNKNOWN - "+tt.says) || strings.Count(out, "\n") != 1 || errs != "" {
 				t.Errorf("%d %q %q, want %q", code, out, errs, tt.says)
 			}
@@ -155,7 +155,7 @@ func TestMonitorThresholds(t *testing.T) {
 	const sick = `{"engine":{},"farms":[{"name":"jobs","state":"on","health":"up"}],"physicals":[` +
 		`{"name":"a","farm":"jobs","state":"on","health":"up","updates":"in","fit":true},` +
 		`{"name":"b","farm":"jobs","state":"on","health":"down"},{"name":"c","farm":"jobs","state":"on","health":"down"}]}`
-	engine := answers(t, 200, jsonKind, sick).URL
+	engine := startFakeAthena(t, 200, jsonType, sick).URL
 	for _, tt := range []struct {
 		name, args string
 		code       int
@@ -169,7 +169,7 @@ func TestMonitorThresholds(t *testing.T) {
 		{"above both thresholds", "-w 0 -c 1", nagiosCritical},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			code, out, errs := runs(t, append([]string{"monitor", "--engine", engine}, strings.Fields(tt.args)...)...)
+			code, out, errs := runBackhand(t, append([]string{"monitor", "--engine", engine}, strings.Fields(tt.args)...)...)
 			if code != tt.code || !strings.HasPrefix(out, "BACKHAND ") || errs != "" {
 				t.Errorf("%d %q %q, want %d", code, out, errs, tt.code)
 			}
@@ -181,7 +181,7 @@ func TestMonitorThresholds(t *testing.T) {
 // updates. The test uses a real agent.
 func TestAthena20TheMonitorAlarmsOnDownAndOnOut(t *testing.T) {
 	t.Parallel()
-	at, file := startEngine(t, `[[farm]]
+	at, file := startAthenaAgent(t, `[[farm]]
 name   = "jobs"
 member = [
   { name = "well", url = "http://127.0.0.1:1" },
@@ -191,7 +191,7 @@ name   = "pushing"
 member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" } ]
 `)
 	sees := func(farm string, code int, has string) error {
-		got, out, errs := runs(t, "monitor", farm, "--config", file)
+		got, out, errs := runBackhand(t, "monitor", farm, "--config", file)
 		if got != code || !strings.Contains(out, has) {
 			return fmt.Errorf("%d %q %q, want %d with %q", got, out, errs, code, has)
 		}
@@ -203,7 +203,7 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 	}
 	tell := func(args ...string) {
 		t.Helper()
-		if code, out, errs := runs(t, append([]string{"set", "--config", file}, args...)...); code != 0 {
+		if code, out, errs := runBackhand(t, append([]string{"set", "--config", file}, args...)...); code != 0 {
 			t.Fatalf("set %v: %d %q %q", args, code, out, errs)
 		}
 	}
@@ -211,7 +211,7 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 		return sees("pushing", nagiosCritical, "CRITICAL: silent of farm pushing is out: ")
 	})
 	lab.Eventually(t, 10*time.Second, func() error { // keep pushing while waiting
-		if code, out, errs := runs(t, "send", "--config", file, "--name", "silent", "--only", "queue=3"); code != 0 {
+		if code, out, errs := runBackhand(t, "send", "--config", file, "--name", "silent", "--only", "queue=3"); code != 0 {
 			return fmt.Errorf("send: %d %q %q", code, out, errs)
 		}
 		return sees("pushing", nagiosOK, "BACKHAND OK - 1 farm, 1 of 1 member can be chosen |")

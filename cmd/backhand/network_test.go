@@ -65,7 +65,7 @@ allow = ["10.58.4.0/24"]
 	}
 	lab.Eventually(t, 15*time.Second, func() error {
 		for _, a := range all {
-			if err := a.sees(t, status.Up, all...); err != nil {
+			if err := a.checkPeers(t, status.Up, all...); err != nil {
 				return err
 			}
 		}
@@ -86,9 +86,9 @@ func (a *labAgent) view(t *testing.T) status.View {
 	return v
 }
 
-// The sees helper returns an error unless the agent sees all the given agents, except itself, in
+// checkPeers returns an error unless the agent sees all the given agents, except itself, in
 // the given state.
-func (a *labAgent) sees(t *testing.T, want status.State, others ...*labAgent) error {
+func (a *labAgent) checkPeers(t *testing.T, want status.State, others ...*labAgent) error {
 	t.Helper()
 	v := a.view(t)
 	for _, o := range others {
@@ -104,9 +104,9 @@ func (a *labAgent) sees(t *testing.T, want status.State, others ...*labAgent) er
 	return nil
 }
 
-// heardSince returns an error unless the agent has received a beat from the other since the given
-// time.
-func (a *labAgent) heardSince(t *testing.T, o *labAgent, then time.Time) error {
+// checkBeatSince returns an error unless the agent has received a beat from the other since the
+// given time.
+func (a *labAgent) checkBeatSince(t *testing.T, o *labAgent, then time.Time) error {
 	t.Helper()
 	v := a.view(t)
 	i := slices.IndexFunc(v.Rows, func(r status.Row) bool { return r.Name == o.Name })
@@ -119,8 +119,8 @@ func (a *labAgent) heardSince(t *testing.T, o *labAgent, then time.Time) error {
 	return nil
 }
 
-// The finds helper returns an error unless the agent's findings have exactly the given kinds.
-func (a *labAgent) finds(t *testing.T, kinds ...string) error {
+// checkFindings returns an error unless the agent's findings have exactly the given kinds.
+func (a *labAgent) checkFindings(t *testing.T, kinds ...string) error {
 	t.Helper()
 	var got []string
 	for _, f := range a.view(t).Findings {
@@ -156,9 +156,9 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.change()
 			if tc.finds != nil {
-				lab.Eventually(t, 5*time.Second, func() error { return one.finds(t, tc.finds...) })
+				lab.Eventually(t, 5*time.Second, func() error { return one.checkFindings(t, tc.finds...) })
 				lab.Eventually(t, 5*time.Second, func() error {
-					if err := two.heardSince(t, one, time.Now().Add(-2*labBeat)); err == nil {
+					if err := two.checkBeatSince(t, one, time.Now().Add(-2*labBeat)); err == nil {
 						return fmt.Errorf("%s still receives beats from %s", two.Name, one.Name)
 					}
 					return nil
@@ -172,10 +172,10 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 				within += 2500 * time.Millisecond
 			}
 			lab.Eventually(t, 20*time.Second, func() error {
-				if err := one.heardSince(t, two, healed); err != nil {
+				if err := one.checkBeatSince(t, two, healed); err != nil {
 					return err
 				}
-				return two.heardSince(t, one, healed)
+				return two.checkBeatSince(t, one, healed)
 			})
 			// Allow some slack, because the machine may be busy and the hosts are polled one after
 			// the other.
@@ -184,7 +184,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 			if took > within+slack {
 				t.Errorf("recovery took %v, want %v", took, within)
 			}
-			lab.Eventually(t, 5*time.Second, func() error { return one.finds(t) })
+			lab.Eventually(t, 5*time.Second, func() error { return one.checkFindings(t) })
 			out := one.process.Output()
 			began, ended := strings.Count(out, "cannot send beats;"), strings.Count(out, "sending beats again")
 			// Each logged outage must have a logged recovery. The exception is an address change,
@@ -214,46 +214,46 @@ func TestHostThatIsCutOff(t *testing.T) {
 		one.Mute(protocol)
 		one.Deafen(protocol)
 	}
-	soon(func() error { return one.finds(t, "alone") })
-	soon(func() error { return one.sees(t, status.Stale, others...) })
+	soon(func() error { return one.checkFindings(t, "alone") })
+	soon(func() error { return one.checkPeers(t, status.Stale, others...) })
 	for _, o := range others {
-		soon(func() error { return o.sees(t, status.Stale, one) })
-		if err := o.sees(t, status.Up, others...); err != nil {
+		soon(func() error { return o.checkPeers(t, status.Stale, one) })
+		if err := o.checkPeers(t, status.Up, others...); err != nil {
 			t.Errorf("with one host cut off: %v", err)
 		}
-		if err := o.finds(t); err != nil {
+		if err := o.checkFindings(t); err != nil {
 			t.Error(err)
 		}
 	}
 	one.Clear()
-	soon(func() error { return one.sees(t, status.Up, all...) })
-	soon(func() error { return one.finds(t) })
+	soon(func() error { return one.checkPeers(t, status.Up, all...) })
+	soon(func() error { return one.checkFindings(t) })
 	// The agent considers the outage over once most peers are back. Wait for a beat from every
 	// peer, so that they all fall silent at the same time in the next step.
 	back := time.Now()
 	for _, o := range others {
-		soon(func() error { return one.heardSince(t, o, back) })
+		soon(func() error { return one.checkBeatSince(t, o, back) })
 	}
 
 	one.Deafen("udp")
-	soon(func() error { return one.finds(t, "alone") })
+	soon(func() error { return one.checkFindings(t, "alone") })
 	time.Sleep(dropped) // no node may be dropped in this time
-	if err := one.sees(t, status.Up, all...); err != nil {
+	if err := one.checkPeers(t, status.Up, all...); err != nil {
 		t.Errorf("with only beats lost: %v", err)
 	}
 	for _, o := range others {
-		if err := o.sees(t, status.Up, all...); err != nil {
+		if err := o.checkPeers(t, status.Up, all...); err != nil {
 			t.Errorf("the others should still receive its beats: %v", err)
 		}
 	}
 	others[2].process.Stop(t)
-	soon(func() error { return one.sees(t, status.Stale, others[2]) })
-	if err := one.sees(t, status.Up, others[:2]...); err != nil {
+	soon(func() error { return one.checkPeers(t, status.Stale, others[2]) })
+	if err := one.checkPeers(t, status.Up, others[:2]...); err != nil {
 		t.Errorf("with one more host gone: %v", err)
 	}
 	one.Clear()
-	soon(func() error { return one.finds(t) })
-	soon(func() error { return one.sees(t, status.Up, others[:2]...) })
+	soon(func() error { return one.checkFindings(t) })
+	soon(func() error { return one.checkPeers(t, status.Up, others[:2]...) })
 	if n := strings.Count(one.process.Output(), "finding=alone"); n != 2 {
 		t.Errorf("got %d log lines about the outage and its end, want 2 however often it recurs within a minute:\n%s",
 			n, one.process.Output())

@@ -42,7 +42,7 @@ func TestExitCodesBySignals(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			p := lab.Start(t, exec.Command("backhand", "send", "--only", tt.flag, "--timeout=1m",
-				"--engine", answers(t, 200, jsonKind, "").URL, "--command", "echo begun >&2; exec sleep 60"))
+				"--engine", startFakeAthena(t, 200, jsonType, "").URL, "--command", "echo begun >&2; exec sleep 60"))
 			if err := p.WaitFor(t.Context(), "begun"); err != nil {
 				t.Fatal(err)
 			}

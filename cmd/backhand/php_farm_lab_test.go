@@ -28,7 +28,7 @@ var phpPagePaths = []string{"/index.php", "/shop/cart.php", "/blog/post.php"}
 // balancer send it more PHP requests. After a rolling deploy, all members must get requests again.
 func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "php-fpm")
-	c := neighbourhood(t, 4)
+	c := newHeartbeatLab(t, 4)
 	var hosts []*phpHost
 	allUp := map[string]status.State{}
 	for _, h := range c.members {

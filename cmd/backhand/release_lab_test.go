@@ -37,7 +37,7 @@ func TestReleaseInUse(t *testing.T) {
 			append([]string{"OLD=" + old, "DEBS=" + debs}, env...)...)
 		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION=v"+old, "VERSION=v"+release)
 	}
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeFrom(t, "1.2") },

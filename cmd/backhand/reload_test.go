@@ -12,8 +12,8 @@ import (
 )
 
 func TestReloadPrintsTheWarningsOfCheck(t *testing.T) {
-	_, file := startEngine(t, "[[farm]]\nname = 'jobs'\nmember = [{ name = 'app01', url = 'http://127.0.0.1:1' }]\n")
-	if code, out, errs := runs(t, "reload", "--config", file); code != exitOK || out != "reloaded\n" || errs != "" {
+	_, file := startAthenaAgent(t, "[[farm]]\nname = 'jobs'\nmember = [{ name = 'app01', url = 'http://127.0.0.1:1' }]\n")
+	if code, out, errs := runBackhand(t, "reload", "--config", file); code != exitOK || out != "reloaded\n" || errs != "" {
 		t.Fatalf("without warnings: %d %q %q", code, out, errs)
 	}
 	text, err := os.ReadFile(file)
@@ -34,7 +34,7 @@ allow = ["127.0.0.1"]
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	code, out, errs := runs(t, "reload", "--config", file)
+	code, out, errs := runBackhand(t, "reload", "--config", file)
 	if code != exitOK || out != "reloaded\n" {
 		t.Fatalf("with warnings: %d %q %q", code, out, errs)
 	}
@@ -43,7 +43,7 @@ allow = ["127.0.0.1"]
 			t.Errorf("want two warnings, one about %s:\n%s", want, errs)
 		}
 	}
-	_, checked, _ := runs(t, "check", file)
+	_, checked, _ := runBackhand(t, "check", file)
 	for line := range strings.Lines(errs) {
 		if !strings.Contains(checked, line) {
 			t.Errorf("check does not print %q:\n%s", line, checked)
@@ -64,13 +64,13 @@ func TestReloadSucceedsIfWarningsCannotBeFetched(t *testing.T) {
 	})}
 	go func() { _ = server.Serve(ln) }()
 	defer server.Close()
-	if code, out, errs := runs(t, "reload", "--state-dir", dir); code != exitOK || out != "reloaded\n" || errs != "" {
+	if code, out, errs := runBackhand(t, "reload", "--state-dir", dir); code != exitOK || out != "reloaded\n" || errs != "" {
 		t.Errorf("%d %q %q", code, out, errs)
 	}
 }
 
 func TestReloadWithAMistypedFarm(t *testing.T) {
-	_, file := startEngine(t, `
+	_, file := startAthenaAgent(t, `
 [[farm]]
 name = "jobs"
 member = [{ name = "app01", url = "http://127.0.0.1:1" }]
@@ -84,7 +84,7 @@ path = "/"
 farm = "jobs"
 `)
 	stateDir := filepath.Join(filepath.Dir(file), "state")
-	if code, out, errs := runs(t, "reload", "--strict", "--config", file); code != exitOK {
+	if code, out, errs := runBackhand(t, "reload", "--strict", "--config", file); code != exitOK {
 		t.Fatalf("a file without warnings: %d %q %q", code, out, errs)
 	}
 	text, err := os.ReadFile(file)
@@ -106,7 +106,7 @@ farm = "jobs"
 		{[]string{"reload", "--strict", "--state-dir", stateDir}, exitUsage, "jobs"},
 		{[]string{"reload", "--config", file}, exitOK, "jbos"},
 	} {
-		code, out, errs := runs(t, tt.args...)
+		code, out, errs := runBackhand(t, tt.args...)
 		if code != tt.code || strings.Count(out+errs, `did you mean "jobs"?`) != 1 {
 			t.Errorf("%q: %d %q %q", tt.args, code, out, errs)
 		}

@@ -24,19 +24,19 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-var siegeKills = flag.Int("kills", 30, "how often TestRepeatedKills kills the agent")
+var killCount = flag.Int("kills", 30, "how often TestRepeatedKills kills the agent")
 
 // smallDisk returns the path of a 1 MiB file system that is mounted in its own namespace.
-func smallDisk(h *installed) string {
+func smallDisk(h *installation) string {
 	dir := filepath.Join(h.dir, "disk")
 	p := lab.Start(h.t, exec.Command("unshare", "-m", "sh", "-ec", `mkdir "$0"; mount -t tmpfs -o size=1m disk "$0"; echo there; exec sleep 600`, dir))
 	h.must(p.WaitFor(h.t.Context(), "there"))
 	return fmt.Sprintf("/proc/%d/root%s", p.Pid(), dir)
 }
 
-// The memory helper returns the state that the agent must persist: its ID, whether it is draining,
+// persistentState returns the state that the agent must persist: its ID, whether it is draining,
 // and the first static server's state and reason.
-func (h *installed) memory(engine string) string {
+func (h *installation) persistentState(engine string) string {
 	h.t.Helper()
 	return fmt.Sprint(h.view().Agent.ID, " ", h.view().Agent.State, " ", h.get(engine+"status/phys?h=app0,f=%o:%r"))
 }
@@ -47,8 +47,8 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	h := install(t, "www1", "")
 	disk := smallDisk(h)
 	h.state = disk + "/state"
-	text, engine := engineWith(2)
-	h.write(text + fmt.Sprintf("[log]\naccess = %q\n", disk+"/access"))
+	text, engine := athenaConfig(2)
+	h.writeConfig(text + fmt.Sprintf("[log]\naccess = %q\n", disk+"/access"))
 	fill := func(name string) {
 		if err := os.WriteFile(filepath.Join(disk, name), make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("the disk is not full: %v", err)
@@ -57,46 +57,46 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	stop := h.start("")
 	keeps := func(what string) {
 		t.Helper()
-		want, pid := h.memory(engine), h.pid()
+		want, pid := h.persistentState(engine), h.pid()
 		stop(syscall.SIGKILL)
-		h.until("it is dead", func() bool { return hasEnded(pid) })
+		h.waitUntil("it is dead", func() bool { return hasEnded(pid) })
 		stop = h.start("")
-		if got := h.memory(engine); got != want || h.get(h.url) != "www1" {
+		if got := h.persistentState(engine); got != want || h.get(h.url) != "www1" {
 			t.Errorf("%s: got state %q, want %q", what, got, want)
 		}
 	}
-	load := newCustomers(t, h)
+	load := startPostLoad(t, h)
 	fill("a")
-	h.do("drain")
+	h.mustRun("drain")
 	h.get(engine + "update/phys?h=app0,o=off,r=first")
-	h.until("it reports lost log lines", func() bool { return strings.Contains(h.logged(), "cannot write the access log") })
-	load.goOn(h)
-	load.leave()
+	h.waitUntil("it reports lost log lines", func() bool { return strings.Contains(h.logText(), "cannot write the access log") })
+	load.waitForProgress(h)
+	load.stop()
 	keeps("killed on a full disk")
 
 	// Also fill the disk space that the agent has reserved for its state. Until there is space
 	// again, each upgrade must pass the unsaved state to the new process.
-	h.until("it reports that it cannot write", func() bool {
+	h.waitUntil("it reports that it cannot write", func() bool {
 		_ = os.Remove(filepath.Join(h.state, "reserve"))
 		fill(fmt.Sprint("b", rand.Int()))
 		h.get(engine + fmt.Sprint("update/phys?h=app0,o=drain,r=", rand.Int()))
-		return h.finds("state")
+		return h.hasFinding("state")
 	})
-	h.do("undrain")
-	want := h.memory(engine)
+	h.mustRun("undrain")
+	want := h.persistentState(engine)
 	h.upgrade()
-	if got := h.memory(engine); got != want {
+	if got := h.persistentState(engine); got != want {
 		t.Errorf("upgraded on a full disk: got state %q, want %q", got, want)
 	}
-	h.until("the new process reports it too", func() bool { return h.finds("state") })
+	h.waitUntil("the new process reports it too", func() bool { return h.hasFinding("state") })
 	h.must(os.Remove(filepath.Join(disk, "a")))
-	h.until("it has written everything", func() bool { return !h.finds("state") })
+	h.waitUntil("it has written everything", func() bool { return !h.hasFinding("state") })
 	keeps("killed after space was freed")
 }
 
-// crowd runs the given number of clients concurrently. Each sends three requests on its own
+// runClients runs the given number of clients concurrently. Each sends three requests on its own
 // connection and leaves it open.
-func crowd(t *testing.T, clients int, url string) {
+func runClients(t *testing.T, clients int, url string) {
 	t.Helper()
 	var failed atomic.Int64
 	var wg sync.WaitGroup
@@ -105,7 +105,7 @@ func crowd(t *testing.T, clients int, url string) {
 		t.Cleanup(client.CloseIdleConnections)
 		wg.Go(func() {
 			for range 3 {
-				if err := askPromptly(t.Context(), client, url); err != nil && failed.Add(1) < 4 {
+				if err := getPromptly(t.Context(), client, url); err != nil && failed.Add(1) < 4 {
 					t.Error(err)
 				}
 			}
@@ -115,9 +115,9 @@ func crowd(t *testing.T, clients int, url string) {
 	t.Logf("%d requests from %d clients, %d failed", 3*clients, clients, failed.Load())
 }
 
-// askPromptly sends a GET. It retries if the machine was so busy that the client sent nothing for
+// getPromptly sends a GET. It retries if the machine was so busy that the client sent nothing for
 // seconds and was disconnected.
-func askPromptly(ctx context.Context, client *http.Client, url string) error {
+func getPromptly(ctx context.Context, client *http.Client, url string) error {
 	for tries := 1; ; tries++ {
 		var prompt atomic.Bool
 		began := time.Now()
@@ -144,8 +144,8 @@ func askPromptly(ctx context.Context, client *http.Client, url string) error {
 func TestWith256FileDescriptors(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	second := ownAddress()
-	text, engine := engineWith(2)
+	second := reserveAddress()
+	text, engine := athenaConfig(2)
 	h := install(t, "www1", text+fmt.Sprintf("[[listen]]\naddress = %q\n[proxy]\nclient_head = \"10m\"\n", second))
 	stop := h.start("ulimit -n 256")
 	for range 100 { // silent clients must not lock others out
@@ -155,20 +155,20 @@ func TestWith256FileDescriptors(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { crowd(t, 300, h.url+"/page") })
-	wg.Go(func() { crowd(t, 300, "http://"+second+"/page") })
-	h.until("it reports waiting clients", func() bool { return h.finds("room") })
-	h.do("drain")
-	h.do("reload")
+	wg.Go(func() { runClients(t, 300, h.url+"/page") })
+	wg.Go(func() { runClients(t, 300, "http://"+second+"/page") })
+	h.waitUntil("it reports waiting clients", func() bool { return h.hasFinding("room") })
+	h.mustRun("drain")
+	h.mustRun("reload")
 	h.get(engine + "update/phys?h=app0,o=off")
 	wg.Wait()
-	if strings.Contains(h.logged(), "too many open files") {
+	if strings.Contains(h.logText(), "too many open files") {
 		t.Error("the agent ran out of file descriptors")
 	}
-	want := h.memory(engine)
+	want := h.persistentState(engine)
 	stop(syscall.SIGKILL)
 	h.start("ulimit -n 256")
-	if got := h.memory(engine); got != want {
+	if got := h.persistentState(engine); got != want {
 		t.Errorf("got state %q, want %q", got, want)
 	}
 }
@@ -185,11 +185,11 @@ func TestWith64MiB(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		crowd(t, 3000, h.url+"/page")
+		runClients(t, 3000, h.url+"/page")
 	}()
 	most, pid := 0, h.pid() // KiB, without the binary's pages, which the kernel can drop
 	for tick := time.Tick(10 * time.Millisecond); ended != nil; {
-		now, _ := strconv.Atoi(strings.TrimSuffix(processSays(pid, "RssAnon"), " kB"))
+		now, _ := strconv.Atoi(strings.TrimSuffix(procStatusField(pid, "RssAnon"), " kB"))
 		most = max(most, now)
 		select {
 		case <-tick:
@@ -208,25 +208,27 @@ func TestWith64MiB(t *testing.T) {
 func TestRepeatedKills(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	text, engine := engineWith(2)
+	text, engine := athenaConfig(2)
 	h := install(t, "www1", text)
 	front := install(t, "front", "")
-	front.write(fmt.Sprintf("[[farm]]\nname = \"site\"\nmember = [{ name = \"a\", url = %q }, { name = \"b\", url = %q }]\n"+
+	front.writeConfig(fmt.Sprintf("[[farm]]\nname = \"site\"\nmember = [{ name = \"a\", url = %q }, { name = \"b\", url = %q }]\n"+
 		"[[route]]\npath = \"/\"\nfarm = \"site\"\nchain = [\"byRandom\"]\n", h.url, front.origin.URL))
 	front.start("")
 	began := time.Now()
 	stop := h.start("")
 	starting, boot := time.Since(began), ""
-	for round := range *siegeKills / 2 {
+	for round := range *killCount / 2 {
 		h.get(engine + "update/phys?h=app0,o=on")
-		h.do([]string{"drain", "undrain"}[round%2])
+		h.mustRun([]string{"drain", "undrain"}[round%2])
 		h.get(fmt.Sprintf("%supdate/phys?h=app0,o=%s,r=%d", engine, []string{"off", "drain"}[round%2], round))
-		want := h.memory(engine)
+		want := h.persistentState(engine)
 		var wg sync.WaitGroup
-		wg.Go(func() { _, _ = bodyOK(onceClient.Get(fmt.Sprintf("%supdate/phys?h=app1,o=off,r=%d", engine, round))) })
+		wg.Go(func() {
+			_, _ = bodyOK(noKeepAliveClient.Get(fmt.Sprintf("%supdate/phys?h=app1,o=off,r=%d", engine, round)))
+		})
 		wg.Go(func() {
 			for range 10 {
-				if _, err := bodyOK(onceClient.Get(front.url)); err != nil {
+				if _, err := bodyOK(noKeepAliveClient.Get(front.url)); err != nil {
 					t.Errorf("round %d: the site: %v", round, err)
 				}
 			}
@@ -240,7 +242,7 @@ func TestRepeatedKills(t *testing.T) {
 
 		stop = h.start("")
 		next, _ := os.ReadFile(filepath.Join(h.state, "boot"))
-		if got := h.memory(engine); got != want || string(next) <= boot || h.get(h.url) != "www1" {
+		if got := h.persistentState(engine); got != want || string(next) <= boot || h.get(h.url) != "www1" {
 			t.Fatalf("round %d: got state %q, want %q; boot %q after %q", round, got, want, next, boot)
 		}
 		boot = string(next)

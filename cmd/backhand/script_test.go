@@ -20,16 +20,16 @@ func TestMain(m *testing.M) {
 	// The race detector would delay each command's exit by a second, during which its results go
 	// stale.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
-	testscript.Main(waiting{m}, map[string]func(){
+	testscript.Main(parallelMain{m}, map[string]func(){
 		"backhand": func() { os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr)) },
 	})
 }
 
 var allTests = os.Getenv("BACKHAND_TEST") == "all"
 
-type waiting struct{ *testing.M }
+type parallelMain struct{ *testing.M }
 
-func (w waiting) Run() int {
+func (w parallelMain) Run() int {
 	if allTests { // the tests with real components keep the CPUs busy
 		return w.M.Run()
 	}

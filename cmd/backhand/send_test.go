@@ -41,7 +41,7 @@ func TestParseStats(t *testing.T) {
 		{"a comma", "queue 0,5", nil, "want a non-negative number"},
 		{"two values", "load 1 2 3", nil, "want a non-negative number"},
 		{"twice", "queue 1\nqueue 2", nil, "line 2: queue is given twice"},
-		{"too many", many(65), nil, "line 65: want at most 64 statistics"},
+		{"too many", manyStats(65), nil, "line 65: want at most 64 statistics"},
 		{"terminal escapes are quoted in errors", "\x1b[2J=1", nil, `line 1, "\x1b[2J=1": want`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestParseStats(t *testing.T) {
 	}
 }
 
-func many(n int) string {
+func manyStats(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "figure%d %d\n", i, i)
@@ -120,12 +120,12 @@ func TestRunStatsCommand(t *testing.T) {
 	}
 }
 
-// The steady type is a fake source of host metrics. It returns constant values, and counts how
+// steadySampler is a fake source of host metrics. It returns constant values, and counts how
 // often it is sampled.
-type steady struct{ looks int }
+type steadySampler struct{ samples int }
 
-func (s *steady) Sample(time.Time) (node.Stats, error) {
-	s.looks++
+func (s *steadySampler) Sample(time.Time) (node.Stats, error) {
+	s.samples++
 	return node.Stats{CPUs: 2, Load1: 0.42, CPUIdle: 0.7511119, MemTotal: 1000, MemAvailable: 250}, nil
 }
 
@@ -137,7 +137,7 @@ func TestSendRetriesAndReportsErrorOnce(t *testing.T) {
 		var at []time.Duration
 		began := time.Now()
 		trouble := errors.New("no engine answers")
-		host := &steady{}
+		host := &steadySampler{}
 		s := &statsSender{
 			name: "app01", argStats: map[string]float64{"load1": 7, "queue": 3}, sampler: host, errOut: &warned, verboseOut: &told,
 			push: func(_ context.Context, name string, stats map[string]float64) error {
@@ -168,8 +168,8 @@ func TestSendRetriesAndReportsErrorOnce(t *testing.T) {
 		if d := cmp.Diff(want, at); d != "" {
 			t.Errorf("pushed at (-want +got):\n%s", d)
 		}
-		if host.looks != 7 {
-			t.Errorf("%d looks at the host, want one at the beginning and one each time", host.looks)
+		if host.samples != 7 {
+			t.Errorf("%d looks at the host, want one at the beginning and one each time", host.samples)
 		}
 		const said = "backhand: no engine answers; retrying\nbackhand: another one; retrying\nbackhand: pushing statistics works again\n"
 		if warned.String() != said {
@@ -182,22 +182,22 @@ func TestSendRetriesAndReportsErrorOnce(t *testing.T) {
 }
 
 func TestSendPushesNothingIfTheCommandFails(t *testing.T) {
-	a := answers(t, 200, "text/plain", "")
-	code, out, errs := runs(t, "send", "--engine", a.URL, "--command", "exit 1")
-	if code != exitError || out != "" || a.asked != "" || errs != "backhand: command \"exit 1\": exit status 1\n" {
-		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.asked)
+	a := startFakeAthena(t, 200, "text/plain", "")
+	code, out, errs := runBackhand(t, "send", "--engine", a.URL, "--command", "exit 1")
+	if code != exitError || out != "" || a.request != "" || errs != "backhand: command \"exit 1\": exit status 1\n" {
+		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.request)
 	}
 }
 
 func TestSendMeasuresThisHost(t *testing.T) {
-	a := answers(t, 200, "text/plain", "")
+	a := startFakeAthena(t, 200, "text/plain", "")
 	script := filepath.Join(t.TempDir(), "figures")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\necho queue 3\necho db 4\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	code, out, errs := runs(t, "send", "--engine", a.URL, "--command", script, "--name", "app01", "db=5", "-v")
-	if code != 0 || errs != "" || a.asked != "POST /athena/update/phys" {
-		t.Fatalf("got %d %q for the request %q", code, errs, a.asked)
+	code, out, errs := runBackhand(t, "send", "--engine", a.URL, "--command", script, "--name", "app01", "db=5", "-v")
+	if code != 0 || errs != "" || a.request != "POST /athena/update/phys" {
+		t.Fatalf("got %d %q for the request %q", code, errs, a.request)
 	}
 	for _, has := range []string{`{"h":"app01","stats":{"cpu":`, `"db":5,"load1":`, `"mem_used":0.`, `"queue":3}}`} {
 		if !strings.Contains(a.body, has) {
@@ -211,7 +211,7 @@ func TestSendMeasuresThisHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, _, errs = runs(t, "send", "--engine", a.URL, "--only")
+	code, _, errs = runBackhand(t, "send", "--engine", a.URL, "--only")
 	if want := `{"h":"` + host + `","stats":{}}`; code != 0 || a.body != want {
 		t.Errorf("%d %q, sent %s, want %s: it is alive", code, errs, a.body, want)
 	}
@@ -236,7 +236,7 @@ func TestSendSystemdUnit(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			_, line, _ := strings.Cut(string(text), tt.begins)
 			line, _, _ = strings.Cut(line, "\n")
-			pushesUntilItIsEnded(t, strings.ReplaceAll(line, "${CREDENTIALS_DIRECTORY}", dir), tt.sends)
+			testPushUntilCanceled(t, strings.ReplaceAll(line, "${CREDENTIALS_DIRECTORY}", dir), tt.sends)
 		})
 	}
 	if !strings.Contains(string(text), "\n#LoadCredential=token:/") {
@@ -244,7 +244,7 @@ func TestSendSystemdUnit(t *testing.T) {
 	}
 }
 
-func pushesUntilItIsEnded(t *testing.T, line, authorization string) {
+func testPushUntilCanceled(t *testing.T, line, authorization string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

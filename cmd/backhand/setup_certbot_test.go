@@ -49,14 +49,14 @@ func startScratchHost(t *testing.T, h *lab.Host, name, server string) *scratchHo
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _ := s.try("tail -n 30 /tmp/agent.log /var/log/"+server+"/error.log", "")
+			out, _ := s.tryRun("tail -n 30 /tmp/agent.log /var/log/"+server+"/error.log", "")
 			t.Logf("%s:\n%s", name, out)
 		}
 	})
 	return s
 }
 
-func (h *scratchHost) try(script, input string) (string, error) {
+func (h *scratchHost) tryRun(script, input string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(h.init.Pid()), "-m", "-u", "-i", "-n", "-p", "-r", "-w",
@@ -71,7 +71,7 @@ func (h *scratchHost) try(script, input string) (string, error) {
 
 func (h *scratchHost) run(script string) string {
 	h.t.Helper()
-	out, err := h.try(script, "")
+	out, err := h.tryRun(script, "")
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func (h *scratchHost) expectUnchanged(command, input, message string) {
 	h.t.Helper()
 	checksums := fmt.Sprintf("find /etc/{%s,letsencrypt,backhand} -type f -exec md5sum {} + 2>/dev/null | sort", h.server)
 	before := h.run(checksums)
-	if out, err := h.try(command, input); err == nil || !strings.Contains(out, message) {
+	if out, err := h.tryRun(command, input); err == nil || !strings.Contains(out, message) {
 		h.t.Fatalf("%s# %s: %v, want a failure with %q:\n%s", h.name, command, err, message, out)
 	}
 	if after := h.run(checksums); after != before {
@@ -116,7 +116,7 @@ func newCertbotLab(t *testing.T) *certbotLab {
 	sites, err := os.ReadFile("testdata/host/sites.sh")
 	l.must(err)
 	l.onBothHosts(func(h *scratchHost) error {
-		_, err := h.try(fmt.Sprintf("set -- %s %v\n%s", h.server, l.client.Addr, sites), string(roots))
+		_, err := h.tryRun(fmt.Sprintf("set -- %s %v\n%s", h.server, l.client.Addr, sites), string(roots))
 		return err
 	})
 	// Both hosts need certificates for both sites, so point each site's name at each host in turn.
@@ -128,7 +128,7 @@ func newCertbotLab(t *testing.T) *certbotLab {
 		l.onBothHosts(func(h *scratchHost) error {
 			plugin := strings.TrimSuffix(h.server, "2")
 			authenticator := map[string]string{"www": plugin, "shop": "webroot -w /var/www/shop"}[siteOf[h]]
-			_, err := h.try(fmt.Sprintf("certbot run -i %s -a %s --redirect -d %s.example.com", plugin, authenticator, siteOf[h]), "")
+			_, err := h.tryRun(fmt.Sprintf("certbot run -i %s -a %s --redirect -d %s.example.com", plugin, authenticator, siteOf[h]), "")
 			return err
 		})
 	}
@@ -188,7 +188,7 @@ func (l *certbotLab) guideCommands(section int) (commands []guideCommand) {
 func (l *certbotLab) followGuide(section int) (output string) {
 	l.t.Helper()
 	for _, c := range l.guideCommands(section) {
-		out, err := c.host.try(c.script, c.input)
+		out, err := c.host.tryRun(c.script, c.input)
 		l.must(err)
 		output += out
 	}
@@ -313,7 +313,7 @@ func followCertbotGuide(t *testing.T) {
 	l.expectSites(shared...)
 	l.step("change DNS", shared, func() {
 		lab.Eventually(t, time.Minute, func() error {
-			_, err := l.www1.try("backhand addresses --list | grep 'standby: www'", "")
+			_, err := l.www1.tryRun("backhand addresses --list | grep 'standby: www'", "")
 			return err
 		})
 		l.followGuide(3)
@@ -379,7 +379,7 @@ func (l *certbotLab) drainInTurn() {
 		l.expectSites(sharedV4)
 		l.get(sharedV4, polledURL+"?logged", 10*time.Second)
 		lab.Eventually(l.t, time.Minute, func() error {
-			_, err := remaining.try("grep '^10.58.4.3 .*logged' /var/log/"+remaining.server+"/access.log", "")
+			_, err := remaining.tryRun("grep '^10.58.4.3 .*logged' /var/log/"+remaining.server+"/access.log", "")
 			return err
 		})
 		remaining.run(strings.ReplaceAll(example[2], "www3", drained.name))
@@ -405,7 +405,7 @@ func (l *certbotLab) renew() {
 				script = c.script + "\n" + script
 			}
 		}
-		_, err := h.try(script, "")
+		_, err := h.tryRun(script, "")
 		return err
 	})
 	for _, h := range []*scratchHost{l.www1, l.www2} {

@@ -120,7 +120,7 @@ answer = 204
 
 // writeFeatureFiles writes the files that the optional features read. Each value of generation
 // gives a different deny list.
-func writeFeatureFiles(h *installed, generation int) {
+func writeFeatureFiles(h *installation, generation int) {
 	var denied strings.Builder
 	for i := range 2000 {
 		fmt.Fprintf(&denied, "11.%d.%d.%d\n", generation%256, i>>7, i<<1&255|1)

@@ -32,7 +32,7 @@ var (
 // agent, which acts as the load balancer.
 type soakCluster struct {
 	t          *testing.T
-	agents     []*installed
+	agents     []*installation
 	origins    *soakOrigins
 	config     string // common to all agents
 	frontOnly  string // its listeners and the routes with optional features
@@ -45,7 +45,7 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 		c.agents = append(c.agents, install(t, name, ""))
 	}
 	front := c.agents[0]
-	load := &soakLoad{t: t, plainAddr: ownAddress(), tlsAddr: ownAddress(), roots: x509.NewCertPool()}
+	load := &soakLoad{t: t, plainAddr: reserveAddress(), tlsAddr: reserveAddress(), roots: x509.NewCertPool()}
 	c.frontOnly = fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\nclient_ca = %[3]q\nhttp3 = true\n",
 		load.plainAddr, load.tlsAddr, writeSoakCertificate(front, load.roots))
 	_, port, _ := net.SplitHostPort(load.tlsAddr)
@@ -59,19 +59,19 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	}))
 	t.Cleanup(collector.Close)
 	c.config += fmt.Sprintf("[tracing]\nendpoint = %q\nsample_ratio = 0.05\n", collector.URL)
-	c.config += "[proxy]\nconnect = \"10s\"\n" + featureSettings + "[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + hopping(t, "1s") + unicastGossip(c.agents...)
+	c.config += "[proxy]\nconnect = \"10s\"\n" + featureSettings + "[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + signedHopConfig(t, "1s") + unicastGossip(c.agents...)
 	for _, h := range c.agents {
 		c.writeConfig(h)
 		h.start(fmt.Sprintf("export GOGC=%d", soakGCPercent))
 	}
 	for _, h := range c.agents {
-		h.sees(status.Up, c.agents...)
+		h.waitForPeers(status.Up, c.agents...)
 	}
 	return c, load
 }
 
 // writeSoakCertificate writes a certificate for example.com with its key, and adds it to roots.
-func writeSoakCertificate(h *installed, roots *x509.CertPool) (path string) {
+func writeSoakCertificate(h *installation, roots *x509.CertPool) (path string) {
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
 	roots.AddCert(s.Certificate())
@@ -84,7 +84,7 @@ func writeSoakCertificate(h *installed, roots *x509.CertPool) (path string) {
 }
 
 // writeConfig writes a host's configuration file. Each call writes slightly different contents.
-func (c *soakCluster) writeConfig(h *installed) {
+func (c *soakCluster) writeConfig(h *installation) {
 	c.generation++
 	text := ""
 	if h == c.agents[0] {
@@ -99,7 +99,7 @@ func (c *soakCluster) writeConfig(h *installed) {
 	} {
 		text += fmt.Sprintf("[[route]]\n%s\nresponse_headers = { X-Generation = \"%d\" }\n", route, c.generation)
 	}
-	h.write(text + c.config)
+	h.writeConfig(text + c.config)
 	h.obeyBans()
 }
 
@@ -115,18 +115,18 @@ func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 	pause := d / time.Duration(len(c.agents)+1)
 	for _, h := range c.agents {
 		time.Sleep(pause)
-		h.do("unban", "203.0.113.0/24") // the previous agent's ban
-		h.do("ban", "203.0.113.0/24", "--for", "1m")
+		h.mustRun("unban", "203.0.113.0/24") // the previous agent's ban
+		h.mustRun("ban", "203.0.113.0/24", "--for", "1m")
 		if c.writeConfig(h); upgrade {
 			replaced = append(replaced, h.upgrade().OldPID)
 		} else {
-			h.do("reload")
+			h.mustRun("reload")
 		}
 	}
 	time.Sleep(pause)
 	stop()
 	for _, pid := range replaced {
-		c.agents[0].until(fmt.Sprint("the replaced process ", pid, " has exited"), func() bool { return hasEnded(pid) })
+		c.agents[0].waitUntil(fmt.Sprint("the replaced process ", pid, " has exited"), func() bool { return hasEnded(pid) })
 	}
 }
 
@@ -156,7 +156,7 @@ const soakGCPercent = 25
 var soakTolerance = soakUsage{heapKiB: 768, goroutines: 3, files: 3}
 
 // scrape returns an agent's metrics by name and labels.
-func scrape(h *installed) map[string]float64 {
+func scrape(h *installation) map[string]float64 {
 	metrics := map[string]float64{}
 	for line := range strings.Lines(h.get(h.url + "/backhand/metrics")) {
 		if i := strings.LastIndexByte(line, ' '); i > 0 && line[0] != '#' {
@@ -169,7 +169,7 @@ func scrape(h *installed) map[string]float64 {
 // measure returns each agent's usage, once the origins have no connections left.
 func (c *soakCluster) measure() []soakUsage {
 	front := c.agents[0]
-	front.until("the connections to the origins are closed", func() bool { return c.origins.open.Load() == 0 })
+	front.waitUntil("the connections to the origins are closed", func() bool { return c.origins.open.Load() == 0 })
 	usage, allHops := make([]soakUsage, len(c.agents)), 0
 	for i, h := range c.agents {
 		// Scrape the metrics until the resulting garbage has caused five collections. The first two
@@ -240,7 +240,7 @@ func TestSoak(t *testing.T) {
 		t.Logf("round %d of %d: %d operations so far; %+v", i+1, rounds, load.operations.Load(), usage)
 	}
 	for _, h := range c.agents {
-		if log := h.logged(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "panic") {
+		if log := h.logText(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "panic") {
 			t.Errorf("%s has logged an error", h.name)
 		}
 	}

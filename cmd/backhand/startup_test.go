@@ -23,7 +23,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 2)
 	first, late := l.Host(1), l.Host(2)
-	startLabelled(t, late, filepath.Join(t.TempDir(), "asked"))
+	startNamedOrigin(t, late, filepath.Join(t.TempDir(), "asked"))
 	program := agenttest.BuildAgent(t)
 	start := func(t *testing.T, h *lab.Host, address, more string) *labAgent {
 		dir := filepath.Join(t.TempDir(), h.Name)
@@ -69,20 +69,20 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 				if body, err := io.ReadAll(res.Body); err != nil || res.StatusCode != 200 {
 					return fmt.Errorf("%s: %s, %v", res.Status, body, err)
 				}
-				return b.finds(t, "address")
+				return b.checkFindings(t, "address")
 			})
 			ip(t, late, "addr", "add", late.Prefix.String(), "dev", late.Dev)
 			lab.Eventually(t, 15*time.Second, func() error {
-				if err := a.sees(t, status.Up, b); err != nil {
+				if err := a.checkPeers(t, status.Up, b); err != nil {
 					return err
 				}
 				if v := b.view(t); slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "address" }) {
 					return fmt.Errorf("findings remain after the address appeared: %+v", v.Findings)
 				}
-				return b.sees(t, status.Up, a)
+				return b.checkPeers(t, status.Up, a)
 			})
 			b.process.Stop(t)
-			lab.Eventually(t, 15*time.Second, func() error { return a.sees(t, status.Left, b) })
+			lab.Eventually(t, 15*time.Second, func() error { return a.checkPeers(t, status.Left, b) })
 		})
 	}
 }

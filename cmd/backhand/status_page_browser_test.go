@@ -30,12 +30,12 @@ const readRows = `[...document.querySelectorAll("tr[data-name]")].map(r => ({
 	colour: getComputedStyle(r).backgroundColor.match(/\d+/g).slice(0, 3).map(Number),
 }))`
 
-// The page helper checks the status page in Chromium. The page must have a row for each of the
+// testStatusPage checks the status page in Chromium. The page must have a row for each of the
 // three members, with the states in want. A stale row must be red.
-func (c *seedCluster) page(t *testing.T, want map[string]string) {
+func (c *labCluster) testStatusPage(t *testing.T, want map[string]string) {
 	lab.Need(t, "chromium")
 	url := "http://" + c.front.Forward(t, c.front.Addr.String()+":80") + "/backhand/"
-	rows := browse(t, url)
+	rows := readStatusRows(t, url)
 	names := map[string]pageRow{}
 	for _, r := range rows {
 		if r.Farm == "web" {
@@ -59,15 +59,15 @@ func (c *seedCluster) page(t *testing.T, want map[string]string) {
 	}
 }
 
-// browse opens the status page and reads its rows.
-func browse(t *testing.T, url string) (rows []pageRow) {
+// readStatusRows opens the status page and reads its rows.
+func readStatusRows(t *testing.T, url string) (rows []pageRow) {
 	t.Helper()
-	look(t, url+"?as=table", chromedp.WaitVisible("table", chromedp.ByQuery), chromedp.Evaluate(readRows, &rows))
+	runInBrowser(t, url+"?as=table", chromedp.WaitVisible("table", chromedp.ByQuery), chromedp.Evaluate(readRows, &rows))
 	return rows
 }
 
-// look opens a page in a new Chromium process, runs the actions and stops the process.
-func look(t *testing.T, url string, do ...chromedp.Action) {
+// runInBrowser opens a page in a new Chromium process, runs the actions and stops the process.
+func runInBrowser(t *testing.T, url string, do ...chromedp.Action) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.NoSandbox, // the test runs as root

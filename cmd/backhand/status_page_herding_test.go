@@ -45,7 +45,7 @@ func TestHerdingIndicatorInBrowser(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer origin.Close()
 	url := "http://127.0.0.1:" + freePort(t)
-	a := liveAgent(t, fmt.Sprintf(`cluster = "test"
+	a := startLiveAgent(t, fmt.Sprintf(`cluster = "test"
 [node]
 address   = %q
 state_dir = %q
@@ -63,12 +63,12 @@ chain = ["byStat load1"]
 address = %[1]q
 `, strings.TrimPrefix(url, "http://"), filepath.Join(t.TempDir(), "state"), origin.URL))
 
-	if got := showK(t, a, url, func(*float64) bool { return true }); got.Class != "" {
+	if got := waitForKCell(t, a, url, func(*float64) bool { return true }); got.Class != "" {
 		t.Errorf("without requests, the page shows K as %+v", got)
 	}
-	load(t, url, 12*time.Millisecond)
+	startSteadyLoad(t, url, 12*time.Millisecond)
 	above := func(k *float64) bool { return k != nil && *k > 20 }
-	got := showK(t, a, url, above)
+	got := waitForKCell(t, a, url, above)
 	isRed := len(got.Colour) == 3 && got.Colour[0] > got.Colour[1]+30 && got.Colour[0] > got.Colour[2]+30
 	if got.Class != "k herd much" || !isRed || !strings.Contains(got.Text, "use auto") {
 		t.Errorf("with a K above 20, the page shows it as %+v", got)
@@ -79,8 +79,8 @@ address = %[1]q
 	}
 }
 
-// liveAgent runs an agent with the given configuration until the test ends.
-func liveAgent(t *testing.T, text string) *agent.Agent {
+// startLiveAgent runs an agent with the given configuration until the test ends.
+func startLiveAgent(t *testing.T, text string) *agent.Agent {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "backhand.toml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -109,8 +109,8 @@ func liveAgent(t *testing.T, text string) *agent.Agent {
 	return a
 }
 
-// load sends a request at each interval, until the test ends.
-func load(t *testing.T, url string, every time.Duration) {
+// startSteadyLoad sends a request at each interval, until the test ends.
+func startSteadyLoad(t *testing.T, url string, every time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -131,9 +131,9 @@ func load(t *testing.T, url string, every time.Duration) {
 	t.Cleanup(func() { cancel(); <-done })
 }
 
-// showK waits until the route's K (requests per member between two beats) meets the condition, and
-// returns the cell that shows it on the status page.
-func showK(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) (cell kCell) {
+// waitForKCell waits until the route's K (requests per member between two beats) meets the
+// condition, and returns the cell that shows it on the status page.
+func waitForKCell(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) (cell kCell) {
 	t.Helper()
 	lab.Eventually(t, 20*time.Second, func() error {
 		if v := a.View(); len(v.Routes) != 1 || !wanted(v.Routes[0].K) || len(v.Rows) < 2 {
@@ -141,6 +141,6 @@ func showK(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) boo
 		}
 		return nil
 	})
-	look(t, url+"/backhand/", chromedp.WaitVisible("#routes", chromedp.ByQuery), chromedp.Evaluate(readK, &cell))
+	runInBrowser(t, url+"/backhand/", chromedp.WaitVisible("#routes", chromedp.ByQuery), chromedp.Evaluate(readK, &cell))
 	return cell
 }

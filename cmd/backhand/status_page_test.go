@@ -29,16 +29,16 @@ import (
 
 var mapTimed = flag.Bool("map.timed", false, "hold the map to its 3 s and 4 s, which needs a machine that is not overloaded")
 
-// mapNode is an agent on loopback that is both a load balancer and a member of the farm web.
-type mapNode struct {
+// statusNode is an agent on loopback that is both a load balancer and a member of the farm web.
+type statusNode struct {
 	*lab.Process
 	program, dir, addr string
 	fails              atomic.Bool // makes its origin fail
 }
 
-func startMapNode(t *testing.T, program, name, port, more string) *mapNode {
+func startStatusNode(t *testing.T, program, name, port, more string) *statusNode {
 	t.Helper()
-	n := &mapNode{program: program, dir: t.TempDir(), addr: "127.0.0.1:" + freePort(t)}
+	n := &statusNode{program: program, dir: t.TempDir(), addr: "127.0.0.1:" + freePort(t)}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if n.fails.Load() {
 			w.WriteHeader(http.StatusInternalServerError)
@@ -66,8 +66,8 @@ chain = ["byAge", "byRandom"]
 	return n
 }
 
-// The sees helper waits until the agent's view meets the condition.
-func (n *mapNode) sees(t *testing.T, what string, is func(status.View) bool) (v status.View) {
+// waitForView waits until the agent's view meets the condition.
+func (n *statusNode) waitForView(t *testing.T, what string, is func(status.View) bool) (v status.View) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() (err error) {
 		if v, err = agent.NewClient(n.dir).View(t.Context()); err != nil || !is(v) {
@@ -78,7 +78,7 @@ func (n *mapNode) sees(t *testing.T, what string, is func(status.View) bool) (v 
 	return v
 }
 
-func (n *mapNode) command(t *testing.T, name string) string {
+func (n *statusNode) command(t *testing.T, name string) string {
 	t.Helper()
 	out, err := exec.Command(n.program, name, "--state-dir", n.dir).CombinedOutput()
 	if err != nil {
@@ -87,7 +87,7 @@ func (n *mapNode) command(t *testing.T, name string) string {
 	return string(out)
 }
 
-func (n *mapNode) signal(t *testing.T, s os.Signal) {
+func (n *statusNode) signal(t *testing.T, s os.Signal) {
 	t.Helper()
 	if err := n.Signal(s); err != nil {
 		t.Fatal(err)
@@ -101,13 +101,13 @@ func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	const hostile = `<img/src=x/onerror=alert(1)>"`
 	program, port := agenttest.BuildAgent(t), freePort(t)
-	www1, www2, www3 := startMapNode(t, program, "www1", port, ""), startMapNode(t, program, "www2", port, ""), startMapNode(t, program, hostile, port, "")
+	www1, www2, www3 := startStatusNode(t, program, "www1", port, ""), startStatusNode(t, program, "www2", port, ""), startStatusNode(t, program, hostile, port, "")
 	prometheus := startPrometheus(t, www1.addr, www2.addr, www3.addr)
-	for _, n := range []*mapNode{www1, www2, www3} {
-		n.sees(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 && len(v.Events) > 0 })
+	for _, n := range []*statusNode{www1, www2, www3} {
+		n.waitForView(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 && len(v.Events) > 0 })
 	}
-	load(t, "http://"+www2.addr, 30*time.Millisecond)
-	look(t, "http://"+www1.addr+"/backhand/?all=causes&url=/cart", chromedp.ActionFunc(func(ctx context.Context) error {
+	startSteadyLoad(t, "http://"+www2.addr, 30*time.Millisecond)
+	runInBrowser(t, "http://"+www1.addr+"/backhand/?all=causes&url=/cart", chromedp.ActionFunc(func(ctx context.Context) error {
 		shows := func(selector, pattern string, within time.Duration) {
 			t.Helper()
 			began := time.Now()
@@ -127,10 +127,10 @@ func TestStatusPage(t *testing.T) {
 		}
 		shows("#verdict", `traffic from 1 load balancer.* requests/s [1-9]`, 0)
 		shows("#because", `the request would go to .* byRandom \d left`, 0)
-		prometheus.has(t, fmt.Sprintf(`backhand_ready{instance=%q}`, www3.addr))
+		prometheus.waitForResult(t, fmt.Sprintf(`backhand_ready{instance=%q}`, www3.addr))
 
 		www3.signal(t, syscall.SIGKILL)
-		www2.sees(t, "a silent node", func(v status.View) bool {
+		www2.waitForView(t, "a silent node", func(v status.View) bool {
 			return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == hostile && r.State == status.Stale })
 		})
 		shows("#verdict", regexp.QuoteMeta(hostile)+` no beats received since \d\d:`, 3*time.Second)
@@ -169,24 +169,24 @@ func TestStatusPageWithReleasedAgent(t *testing.T) {
 		fmt.Fprintf(&routes, "[[route]]\npath = \"/%d\"\nfarm = \"a-farm-that-nobody-serves-%[1]d\"\n", i)
 	}
 	program, port := agenttest.BuildAgent(t), freePort(t)
-	old := startMapNode(t, agenttest.BuildReleased(t), "old", port, "")
-	front, other := startMapNode(t, program, "front", port, routes.String()), startMapNode(t, program, "other", port, "")
-	old.sees(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 })
+	old := startStatusNode(t, agenttest.BuildReleased(t), "old", port, "")
+	front, other := startStatusNode(t, program, "front", port, routes.String()), startStatusNode(t, program, "other", port, "")
+	old.waitForView(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 })
 	for i := range 64 {
-		load(t, fmt.Sprintf("http://%s/%d", front.addr, i), 500*time.Millisecond)
+		startSteadyLoad(t, fmt.Sprintf("http://%s/%d", front.addr, i), 500*time.Millisecond)
 	}
-	other.sees(t, "errors of 64 farms, and the uncounted node", func(v status.View) bool {
+	other.waitForView(t, "errors of 64 farms, and the uncounted node", func(v status.View) bool {
 		return slices.Equal(v.Uncounted, []string{"old"}) && len(slices.DeleteFunc(v.AllFarms, func(f status.FarmFigures) bool { return f.Errors == 0 })) == 64
 	})
 	front.command(t, "drain")
-	v := old.sees(t, "a later beat", func(v status.View) bool { return v.Rows[1].State == status.Draining })
+	v := old.waitForView(t, "a later beat", func(v status.View) bool { return v.Rows[1].State == status.Draining })
 	if i := slices.IndexFunc(v.Beats.Rejected, func(c status.Count) bool { return c.N > 0 && c.Name != "replay" }); i >= 0 {
 		t.Errorf("the released agent rejected beats: %v", v.Beats.Rejected[i])
 	}
 }
 
-// prometheusAt is the address of a Prometheus that runs with the files in contrib/monitoring.
-type prometheusAt string
+// prometheusAddr is the address of a Prometheus that runs with the files in contrib/monitoring.
+type prometheusAddr string
 
 func monitoringFile(t *testing.T, name string) string {
 	t.Helper()
@@ -197,7 +197,7 @@ func monitoringFile(t *testing.T, name string) string {
 	return path
 }
 
-func startPrometheus(t *testing.T, targets ...string) prometheusAt {
+func startPrometheus(t *testing.T, targets ...string) prometheusAddr {
 	t.Helper()
 	for _, args := range [][]string{{"check", "config", monitoringFile(t, "prometheus.yml")}, {"test", "rules", monitoringFile(t, "alerts_test.yml")}} {
 		if out, err := exec.Command("promtool", args...).CombinedOutput(); err != nil {
@@ -214,11 +214,11 @@ func startPrometheus(t *testing.T, targets ...string) prometheusAt {
 		t.Fatal(err)
 	}
 	lab.Start(t, exec.Command("prometheus", "--config.file", dir+"/prometheus.yml", "--storage.tsdb.path", dir, "--web.listen-address", addr))
-	return prometheusAt(addr)
+	return prometheusAddr(addr)
 }
 
-// The has helper waits until a Prometheus query returns a result.
-func (p prometheusAt) has(t *testing.T, query string) {
+// waitForResult waits until a Prometheus query returns a result.
+func (p prometheusAddr) waitForResult(t *testing.T, query string) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() error {
 		res, err := http.Get("http://" + string(p) + "/api/v1/query?query=" + url.QueryEscape(query))
@@ -238,10 +238,10 @@ func (p prometheusAt) has(t *testing.T, query string) {
 }
 
 // check waits until the given alerts are pending and every dashboard panel has data.
-func (p prometheusAt) check(t *testing.T, alerts ...string) {
+func (p prometheusAddr) check(t *testing.T, alerts ...string) {
 	t.Helper()
 	for _, name := range alerts {
-		p.has(t, `ALERTS{alertname="Backhand`+name+`"}`)
+		p.waitForResult(t, `ALERTS{alertname="Backhand`+name+`"}`)
 	}
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
@@ -253,7 +253,7 @@ func (p prometheusAt) check(t *testing.T, alerts ...string) {
 	fill := strings.NewReplacer("$job", "backhand", "$farm", ".*", "$__rate_interval", "1m", " > 0", " >= 0")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			p.has(t, fill.Replace(target.Expr))
+			p.waitForResult(t, fill.Replace(target.Expr))
 		}
 	}
 }

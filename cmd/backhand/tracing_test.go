@@ -69,7 +69,7 @@ func collectedSpans(output string) map[string]collectedSpan {
 }
 
 // editConfig replaces the first occurrence of old in the agent's configuration, and reloads it.
-func (v *versioned) editConfig(t *testing.T, old, replacement string) {
+func (v *versionedAgent) editConfig(t *testing.T, old, replacement string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
 	if err == nil {
@@ -78,7 +78,7 @@ func (v *versioned) editConfig(t *testing.T, old, replacement string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.orders(t, "reload")
+	v.runCommand(t, "reload")
 }
 
 // fetchText returns the body of a successful GET.
@@ -113,7 +113,7 @@ func TestTracingWithRealCollector(t *testing.T) {
 		h.start("")
 		checkExport := func(path string) {
 			h.get(h.url + path)
-			h.until("the span of "+path+" arrives", func() bool { return strings.Contains(collector.Output(), path) })
+			h.waitUntil("the span of "+path+" arrives", func() bool { return strings.Contains(collector.Output(), path) })
 		}
 		checkExport("/before-upgrade")
 		h.upgrade()
@@ -130,7 +130,7 @@ func TestTracingWithRealCollector(t *testing.T) {
 			if program == current {
 				member.editConfig(t, "[[serve]]", table+"sample_ratio = 0\n[[serve]]")
 			}
-			front.sees(t, "member", status.Up)
+			front.waitForPeer(t, "member", status.Up)
 
 			var parent string
 			lab.Eventually(t, 30*time.Second, func() (err error) {

@@ -42,7 +42,7 @@ func TestTransportsOnRealHosts(t *testing.T) {
 		}
 	}
 	for _, h := range l.Hosts()[1:3] {
-		startLabelled(t, h, filepath.Join(t.TempDir(), "asked"))
+		startNamedOrigin(t, h, filepath.Join(t.TempDir(), "asked"))
 	}
 	addr4 := func(h *lab.Host) netip.Addr { return h.Addr }
 	for _, tc := range []transportCase{
@@ -54,12 +54,12 @@ accept = ["fd58:4::/64"]`},
 peers  = ["[fd58:4::1]:4445", "[fd58:4::2]:4445", "[fd58:4::3]:4445"]
 accept = ["fd58:4::/64", "10.58.4.0/24"]`},
 	} {
-		t.Run(tc.name, func(t *testing.T) { tc.serves(t, l) })
+		t.Run(tc.name, func(t *testing.T) { tc.testServing(t, l) })
 	}
 }
 
-// The serves method starts the agents and sends requests through the cluster.
-func (tc *transportCase) serves(t *testing.T, l *lab.Lab) {
+// testServing starts the agents and sends requests through the cluster.
+func (tc *transportCase) testServing(t *testing.T, l *lab.Lab) {
 	program, dir := agenttest.BuildAgent(t), t.TempDir()
 	front, visitor := l.Host(1), l.Host(4)
 	start := func(h *lab.Host) *lab.Process { return tc.start(t, program, dir, h) }
@@ -67,19 +67,19 @@ func (tc *transportCase) serves(t *testing.T, l *lab.Lab) {
 	start(l.Host(2))
 	leaver := start(l.Host(3))
 	base := "http://" + netip.AddrPortFrom(tc.addr(front), 80).String()
-	tc.seesMembers(t, visitor, base, 2)
+	tc.waitForMembers(t, visitor, base, 2)
 
 	load := startFaultLoad(t, visitor, base+"/small?100")
 	began := time.Now()
-	pass(t, 1500*time.Millisecond)
+	runLoadFor(t, 1500*time.Millisecond)
 	leaver.Stop(t)
-	tc.seesMembers(t, visitor, base, 1)
-	pass(t, 500*time.Millisecond)
+	tc.waitForMembers(t, visitor, base, 1)
+	runLoadFor(t, 500*time.Millisecond)
 	start(l.Host(3))
-	tc.seesMembers(t, visitor, base, 2)
-	pass(t, 1500*time.Millisecond)
+	tc.waitForMembers(t, visitor, base, 2)
+	runLoadFor(t, 1500*time.Millisecond)
 	load.finish(t)
-	seen := load.between(began, time.Now())
+	seen := load.summarize(began, time.Now())
 	if len(seen.failed) > 0 {
 		t.Errorf("%d of %d requests failed, the first: %v", len(seen.failed), seen.requests, seen.failed[0].err)
 	}
@@ -112,12 +112,12 @@ func (tc *transportCase) start(t *testing.T, program, dir string, h *lab.Host) *
 	return p
 }
 
-// seesMembers waits until the load balancer has the given number of candidates.
-func (tc *transportCase) seesMembers(t *testing.T, visitor *lab.Host, base string, want int) {
+// waitForMembers waits until the load balancer has the given number of candidates.
+func (tc *transportCase) waitForMembers(t *testing.T, visitor *lab.Host, base string, want int) {
 	t.Helper()
 	client := visitor.HTTPClient(t)
 	lab.Eventually(t, 10*time.Second, func() error {
-		v, err := viewAt(client, base)
+		v, err := fetchViewAt(client, base)
 		if err != nil {
 			return err
 		}
@@ -134,8 +134,8 @@ func (tc *transportCase) seesMembers(t *testing.T, visitor *lab.Host, base strin
 	})
 }
 
-// viewAt fetches the cluster status from the agent at the given base URL.
-func viewAt(client *http.Client, base string) (v status.View, err error) {
+// fetchViewAt fetches the cluster status from the agent at the given base URL.
+func fetchViewAt(client *http.Client, base string) (v status.View, err error) {
 	res, err := client.Get(base + "/backhand/view.json")
 	if err != nil {
 		return v, err
@@ -144,8 +144,8 @@ func viewAt(client *http.Client, base string) (v status.View, err error) {
 	return v, json.NewDecoder(res.Body).Decode(&v)
 }
 
-// pass waits for the given duration while the clients keep sending requests.
-func pass(t *testing.T, d time.Duration) {
+// runLoadFor waits for the given duration while the clients keep sending requests.
+func runLoadFor(t *testing.T, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-t.Context().Done():

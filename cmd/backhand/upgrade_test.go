@@ -30,18 +30,18 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	t.Parallel()
 	h := install(t, "www1", "[[listen]]\naddress = \"unix:{dir}/http.sock\"\n[proxy]\ndrain = \"0s\"\n[log]\naccess = \"{dir}/access\"\n")
 	h.start("")
-	first, download, load := h.pid(), h.begin("/download", h), newCustomers(t, h)
-	load.goOn(h)
+	first, download, load := h.pid(), h.startPOST("/download", h), startPostLoad(t, h)
+	load.waitForProgress(h)
 	if done := h.upgrade(); done.OldPID != first || done.PID != h.pid() || done.PID == first || done.Requests < 1 {
 		t.Errorf("unexpected result of upgrading process %d: %+v", first, done)
 	}
 	for range *upgradeRounds - 1 {
-		load.goOn(h)
+		load.waitForProgress(h)
 		done := h.upgrade()
-		h.until("the process without requests has ended", func() bool { return hasEnded(done.OldPID) })
+		h.waitUntil("the process without requests has ended", func() bool { return hasEnded(done.OldPID) })
 	}
-	load.goOn(h)
-	load.leave()
+	load.waitForProgress(h)
+	load.stop()
 	t.Logf("%d upgrades: %v", *upgradeRounds, load)
 	conn, err := net.Dial("unix", filepath.Join(h.dir, "http.sock"))
 	h.must(err)
@@ -51,7 +51,7 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	// of the agent, nor remove the new agent's files when it finally exits.
 	last := h.pid()
 	h.must(syscall.Kill(last, syscall.SIGTERM))
-	h.until("the agent has ended", func() bool { return hasEnded(last) })
+	h.waitUntil("the agent has ended", func() bool { return hasEnded(last) })
 	if left, _ := filepath.Glob(filepath.Join(h.dir, "*.sock")); left != nil {
 		t.Errorf("leftover sockets: %v", left)
 	}
@@ -60,8 +60,8 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	if got := <-download; got != "from www1" {
 		t.Errorf("the download returned %s, want \"from www1\"", got)
 	}
-	h.until("the first process has ended", func() bool { return hasEnded(first) })
-	h.do("status")
+	h.waitUntil("the first process has ended", func() bool { return hasEnded(first) })
+	h.mustRun("status")
 	if log, _ := os.ReadFile(filepath.Join(h.dir, "access")); int64(bytes.Count(log, []byte("\n"))) != load.served.Load()+1 {
 		t.Errorf("the access log has %d lines, want one for the download and one per request of %v", bytes.Count(log, []byte("\n")), load)
 	}
@@ -72,9 +72,9 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 	t.Parallel()
 	h := install(t, "www1", "")
 	h.start("")
-	pid, load := h.pid(), newCustomers(t, h)
-	program := func(path string) func() { return func() { h.link(path) } }
-	file := func(text string) func() { return func() { h.write(text) } }
+	pid, load := h.pid(), startPostLoad(t, h)
+	program := func(path string) func() { return func() { h.linkBinary(path) } }
+	file := func(text string) func() { return func() { h.writeConfig(text) } }
 	for _, row := range []struct {
 		what  string
 		spoil func()
@@ -86,25 +86,25 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 		{"the binary fails", program("/bin/false"), exitError, "exited ("},
 		{"the binary does nothing", program("/bin/true"), exitError, "exited ("},
 		{"the configuration is invalid", file("[proxy]\ntrys = 2\n"), exitUsage, "backhand.toml:13"},
-		{"a new port is in use", file(takenListener(t)), exitError, "the port is in use"},
+		{"a new port is in use", file(busyListenConfig(t)), exitError, "the port is in use"},
 		{"the configuration has another state_dir", func() {
 			other := *h
 			other.state += "2"
-			other.write("")
+			other.writeConfig("")
 		}, exitError, "changing node.state_dir requires a restart"},
 	} {
 		row.spoil()
 		if code, out := h.command("upgrade"); code != row.code || !strings.Contains(out, row.want) {
 			t.Errorf("%s: exit code %d, %q; want %d, %q", row.what, code, out, row.code, row.want)
 		}
-		if h.pid() != pid || !h.finds("upgrade") {
+		if h.pid() != pid || !h.hasFinding("upgrade") {
 			t.Errorf("%s: process %d has the findings %+v, want the old process and an upgrade finding", row.what, h.pid(), h.view().Findings)
 		}
-		load.goOn(h)
-		h.link(agenttest.BuildAgent(t))
-		h.write("")
+		load.waitForProgress(h)
+		h.linkBinary(agenttest.BuildAgent(t))
+		h.writeConfig("")
 	}
-	if out := h.do("upgrade"); !strings.Contains(out, fmt.Sprint("the agent is now process ", h.pid())) || h.finds("upgrade") {
+	if out := h.mustRun("upgrade"); !strings.Contains(out, fmt.Sprint("the agent is now process ", h.pid())) || h.hasFinding("upgrade") {
 		t.Errorf("valid upgrade: got %q and findings %+v, want success", out, h.view().Findings)
 	}
 }
@@ -115,15 +115,15 @@ func TestUpgradeToAProgramThatHangs(t *testing.T) {
 	h := install(t, "www1", "")
 	hangs := filepath.Join(h.dir, "hangs")
 	h.start(fmt.Sprintf(`printf '#!/bin/sh\necho hangs $$\nexec sleep 100\n' >%s; chmod +x %[1]s`, hangs))
-	load, said := newCustomers(t, h), make(chan string, 1)
-	h.link(hangs)
+	load, said := startPostLoad(t, h), make(chan string, 1)
+	h.linkBinary(hangs)
 	go func() {
 		_, out := h.command("upgrade")
 		said <- out
 	}()
 	var pid int
-	h.until("it is started", func() bool {
-		_, rest, _ := strings.Cut(h.logged(), "\nhangs ")
+	h.waitUntil("it is started", func() bool {
+		_, rest, _ := strings.Cut(h.logText(), "\nhangs ")
 		_, err := fmt.Sscan(rest, &pid)
 		return err == nil
 	})
@@ -132,21 +132,21 @@ func TestUpgradeToAProgramThatHangs(t *testing.T) {
 			t.Errorf("%s meanwhile: %s", command, out)
 		}
 	}
-	load.goOn(h)
-	load.leave()
+	load.waitForProgress(h)
+	load.stop()
 	if out := <-said; !strings.Contains(out, "did not respond within 10s") || !hasEnded(pid) {
-		t.Errorf("%s; the program is %s", out, processSays(pid, "State"))
+		t.Errorf("%s; the program is %s", out, procStatusField(pid, "State"))
 	}
-	h.do("drain")
+	h.mustRun("drain")
 }
 
-// engineWith returns the settings for an Athena API and the given number of static servers, named
+// athenaConfig returns the settings for an Athena API and the given number of static servers, named
 // app0, app1 and so on. It also returns the API's URL.
-func engineWith(physicals int) (text, url string) {
-	addr := ownAddress()
+func athenaConfig(physicals int) (text, url string) {
+	addr := reserveAddress()
 	text = fmt.Sprintf("[athena]\nlisten = %q\n[[farm]]\nname = \"jobs\"\nmember = [\n", addr)
 	for i := range physicals {
-		text += fmt.Sprintf("{ name = \"app%d\", url = \"http://%s\" },\n", i, ownAddress())
+		text += fmt.Sprintf("{ name = \"app%d\", url = \"http://%s\" },\n", i, reserveAddress())
 	}
 	return text + "]\n", "http://" + addr + "/athena/"
 }
@@ -155,10 +155,10 @@ func TestUpgradeKeepsRuntimeState(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	const physicals = 200
-	text, engine := engineWith(physicals)
+	text, engine := athenaConfig(physicals)
 	h := install(t, "www1", text)
 	h.start("")
-	h.do("drain")
+	h.mustRun("drain")
 	h.get(engine + "update/phys?h=www1,load1=7")
 	var wg sync.WaitGroup
 	wg.Go(func() { // before, during and after
@@ -176,7 +176,7 @@ func TestUpgradeKeepsRuntimeState(t *testing.T) {
 	h.get(engine + "update/phys?h=app0,o=off")
 	h.upgrade()
 	wg.Wait()
-	h.sees(status.Draining, h)
+	h.waitForPeers(status.Draining, h)
 	want := "off3" + strings.Repeat("on3", physicals-1) + "drain7"
 	if got := strings.ReplaceAll(h.get(engine+"status/phys?f=%o%l"), "\n", ""); got != want {
 		t.Errorf("the new process has the wrong states: %s", got)
@@ -200,17 +200,17 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 			t.Fatalf("the manager received %q, %v; want %q", bytes.TrimRight(b, "\x00"), err, want)
 		}
 	}
-	stop := h.start(socketPassed+" NOTIFY_SOCKET="+manager.LocalAddr().String(), h.socket())
+	stop := h.start(socketActivationEnv+" NOTIFY_SOCKET="+manager.LocalAddr().String(), h.socket())
 	hears("READY=1")
-	download := h.begin("/download", h)
+	download := h.startPOST("/download", h)
 	done := h.upgrade()
 	hears(fmt.Sprint("MAINPID=", done.PID))
-	if parent := processSays(done.PID, "PPid"); parent != strconv.Itoa(os.Getpid()) || h.get(h.url) != "www1" {
+	if parent := procStatusField(done.PID, "PPid"); parent != strconv.Itoa(os.Getpid()) || h.get(h.url) != "www1" {
 		t.Errorf("the parent of the new process is %s", parent)
 	}
 	stop(syscall.SIGTERM) // both
 	hears("STOPPING=1")
-	if got := <-download; !strings.Contains(h.logged(), "still in flight after proxy.drain") {
+	if got := <-download; !strings.Contains(h.logText(), "still in flight after proxy.drain") {
 		t.Errorf("the download is not cut off: %s", got)
 	}
 
@@ -221,12 +221,12 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 	}
 }
 
-// socketPassed is a shell command that tells an agent about its inherited socket, as systemd does
-// for backhand.socket.
-const socketPassed = "export LISTEN_PID=$$ LISTEN_FDS=1"
+// socketActivationEnv is a shell command that tells an agent about its inherited socket, as systemd
+// does for backhand.socket.
+const socketActivationEnv = "export LISTEN_PID=$$ LISTEN_FDS=1"
 
 // socket listens on the host's address and returns the socket as a file that an agent can inherit.
-func (h *installed) socket() *os.File {
+func (h *installation) socket() *os.File {
 	ln, err := net.Listen("tcp", h.addr)
 	h.must(err)
 	defer ln.Close()
@@ -236,9 +236,9 @@ func (h *installed) socket() *os.File {
 	return f
 }
 
-// The hopping helper returns a configuration that signs every request and forwards it to the agent
+// signedHopConfig returns a configuration that signs every request and forwards it to the agent
 // on another host. The caller must append the settings for a gossip transport.
-func hopping(t *testing.T, interval string) string {
+func signedHopConfig(t *testing.T, interval string) string {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(agenttest.BuildAgent(t), "keygen", keys).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -247,7 +247,7 @@ func hopping(t *testing.T, interval string) string {
 		"[gossip]\naccept = [\"127.0.0.0/8\"]\nkeys = %q\ninterval = %q\n", keys, interval)
 }
 
-func onLoopback(t *testing.T) string {
+func loopbackGossip(t *testing.T) string {
 	return fmt.Sprintf("send = [\"239.255.221.20:%s,0\"]\ninterface = \"lo\"\n", freePort(t))
 }
 
@@ -258,48 +258,48 @@ func TestPeersNoticeNoUpgrade(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	for name, transport := range map[string]string{
-		"multicast":  onLoopback(t),
+		"multicast":  loopbackGossip(t),
 		"peers":      "listen = \"{host}:14445\"\npeers = [\"{one}:14445\", \"{two}:14445\"]\n",
 		"memberlist": "[gossip.memberlist]\nbind = \"{host}:14446\"\njoin = [\"{one}:14446\"]\n", // the only seed is upgraded
 	} {
-		wg.Go(func() { t.Run(name, func(t *testing.T) { upgradeBesideAPeer(t, transport) }) }) // they mostly wait
+		wg.Go(func() { t.Run(name, func(t *testing.T) { testUpgradeWithPeer(t, transport) }) }) // they mostly wait
 	}
 	wg.Wait()
 }
 
-func upgradeBesideAPeer(t *testing.T, transport string) {
+func testUpgradeWithPeer(t *testing.T, transport string) {
 	one, two := install(t, "www1", ""), install(t, "www2", "")
-	host := func(h *installed) string { return netip.MustParseAddrPort(h.addr).Addr().String() }
-	text := hopping(t, "500ms") + strings.NewReplacer("{one}", host(one), "{two}", host(two)).Replace(transport)
-	for _, h := range []*installed{one, two} {
-		h.write(text)
+	host := func(h *installation) string { return netip.MustParseAddrPort(h.addr).Addr().String() }
+	text := signedHopConfig(t, "500ms") + strings.NewReplacer("{one}", host(one), "{two}", host(two)).Replace(transport)
+	for _, h := range []*installation{one, two} {
+		h.writeConfig(text)
 		h.start("")
 	}
-	one.sees(status.Up, two)
-	two.sees(status.Up, one)
-	there, back, load := one.begin("/slow", two), two.begin("/slow", one), newCustomers(t, one, two)
+	one.waitForPeers(status.Up, two)
+	two.waitForPeers(status.Up, one)
+	there, back, load := one.startPOST("/slow", two), two.startPOST("/slow", one), startPostLoad(t, one, two)
 
-	one.write(text + takenListener(t))
+	one.writeConfig(text + busyListenConfig(t))
 	// This upgrade fails after the old process has stopped sending beats. The process must resume
 	// sending them.
 	if _, out := one.command("upgrade"); !strings.Contains(out, "the port is in use") {
 		t.Fatal(out)
 	}
-	one.write(text)
+	one.writeConfig(text)
 	sent := one.view().Beats.Sent
-	one.until("it sends beats again", func() bool { return one.view().Beats.Sent > sent+1 })
+	one.waitUntil("it sends beats again", func() bool { return one.view().Beats.Sent > sent+1 })
 	one.upgrade()
-	one.until("many beats have been sent", func() bool { return one.view().Beats.Sent > 13 })
+	one.waitUntil("many beats have been sent", func() bool { return one.view().Beats.Sent > 13 })
 	close(one.finish)
 	close(two.finish)
 	if a, b := <-there, <-back; a != "www2" || b != "www1" {
 		t.Errorf("the waiting requests returned %s and %s, want www2 and www1", a, b)
 	}
-	load.leave()
+	load.stop()
 	for _, word := range []string{
 		"leaving", "shutting down", "not signed", "no valid signature", "this node's id", "relearned",
 	} {
-		if strings.Contains(one.logged()+two.logged(), word) {
+		if strings.Contains(one.logText()+two.logText(), word) {
 			t.Errorf("an agent has logged %q", word)
 		}
 	}
@@ -312,31 +312,31 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	front, member, staticAddr := install(t, "lb", ""), install(t, "www", ""), ownAddress()
-	text := strings.Replace(hopping(t, "250ms"), "[gossip]", "hold = \"5m\"\n[gossip]", 1) + onLoopback(t)
-	member.write(text)
-	front.write(text + fmt.Sprintf("[[route]]\npath = \"/static\"\nfarm = \"static\"\nhold = \"5m\"\n"+
+	front, member, staticAddr := install(t, "lb", ""), install(t, "www", ""), reserveAddress()
+	text := strings.Replace(signedHopConfig(t, "250ms"), "[gossip]", "hold = \"5m\"\n[gossip]", 1) + loopbackGossip(t)
+	member.writeConfig(text)
+	front.writeConfig(text + fmt.Sprintf("[[route]]\npath = \"/static\"\nfarm = \"static\"\nhold = \"5m\"\n"+
 		"[[farm]]\nname = \"static\"\ncheck = \"/\"\nmember = [{ name = \"s\", url = \"http://%s\" }]\n", staticAddr))
-	for _, h := range []*installed{front, member} {
+	for _, h := range []*installation{front, member} {
 		h.start("")
-		h.do("drain", "--force")
+		h.mustRun("drain", "--force")
 	}
-	front.sees(status.Draining, front, member)
-	front.sees(status.Down, &installed{name: "s"})
+	front.waitForPeers(status.Draining, front, member)
+	front.waitForPeers(status.Down, &installation{name: "s"})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, path := range []string{"/", "/static"} {
 		wg.Go(func() {
-			if body, err := bodyOK(onceClient.Post(front.url+path, "text/plain", nil)); body != member.name {
+			if body, err := bodyOK(noKeepAliveClient.Post(front.url+path, "text/plain", nil)); body != member.name {
 				t.Errorf("POST %s returned %q, %v", path, body, err)
 			}
 		})
 	}
-	front.until("it holds both requests", func() bool {
+	front.waitUntil("it holds both requests", func() bool {
 		return strings.Contains(front.get(front.url+"/backhand/metrics"), "backhand_held_requests 2")
 	})
 	front.upgrade()
-	member.do("undrain")
+	member.mustRun("undrain")
 	ln, err := net.Listen("tcp", staticAddr)
 	front.must(err)
 	static := &http.Server{Handler: member}
@@ -351,42 +351,42 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	lab.Long(t)
 	released := agenttest.BuildReleased(t)
 	t.Parallel()
-	text := hopping(t, "1s") + onLoopback(t)
-	var hosts []*installed
+	text := signedHopConfig(t, "1s") + loopbackGossip(t)
+	var hosts []*installation
 	var restarts []func()
 	for i := range 3 {
 		h := install(t, fmt.Sprint("www", i+1), text)
-		h.link(released)
+		h.linkBinary(released)
 		socket := h.socket()
-		stop := h.start(socketPassed, socket)
+		stop := h.start(socketActivationEnv, socket)
 		hosts, restarts = append(hosts, h), append(restarts, func() {
 			stop(syscall.SIGTERM)
-			h.start(socketPassed, socket)
+			h.start(socketActivationEnv, socket)
 		})
 	}
 	whole := func() {
 		for _, h := range hosts {
-			h.sees(status.Up, hosts...)
+			h.waitForPeers(status.Up, hosts...)
 		}
 	}
 	whole()
-	load := newCustomers(t, hosts...)
-	defer load.leave()
+	load := startPostLoad(t, hosts...)
+	defer load.stop()
 	for i, h := range hosts {
-		h.link(agenttest.BuildAgent(t))
+		h.linkBinary(agenttest.BuildAgent(t))
 		if _, out := h.command("upgrade"); !strings.Contains(out, "systemctl restart") {
 			t.Errorf("upgrading a released agent: got %s, want advice to restart", out)
 		}
 		restarts[i]()
 		whole()
-		load.goOn(h)
+		load.waitForProgress(h)
 	}
 	t.Logf("restarts: %v", load)
 	for _, h := range hosts {
 		h.upgrade()
-		load.goOn(h)
+		load.waitForProgress(h)
 	}
-	hosts[0].link(released)
+	hosts[0].linkBinary(released)
 	if _, out := hosts[0].command("upgrade"); !strings.Contains(out, "the old process is still serving") {
 		t.Errorf("downgrading to the release: got %s, want the old process to keep serving", out)
 	}
@@ -394,8 +394,8 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	t.Logf("and upgrades: %v", load)
 }
 
-// takenListener returns a [[listen]] table whose port is in use.
-func takenListener(t *testing.T) string {
+// busyListenConfig returns a [[listen]] table whose port is in use.
+func busyListenConfig(t *testing.T) string {
 	other := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(other.Close)
 	return fmt.Sprintf("[[listen]]\naddress = %q\n", other.Listener.Addr())

@@ -89,7 +89,7 @@ func TestMeasureUpload(t *testing.T) {
 		"proxy_request_buffering on;",
 		"proxy_request_buffering off; client_body_buffer_size 2m;",
 	} {
-		addr := ownAddress()
+		addr := reserveAddress()
 		proxies = append(proxies, [2]string{"nginx, " + settings, addr})
 		servers += fmt.Sprintf("server { listen %s http2; %s location / { proxy_pass %s; } }\n", addr, settings, h.origin.URL)
 	}
@@ -100,7 +100,7 @@ func TestMeasureUpload(t *testing.T) {
 	body := make([]byte, *uploadSize)
 	for _, p := range proxies {
 		t.Run(p[0], func(t *testing.T) {
-			h.until("the proxy responds", func() bool {
+			h.waitUntil("the proxy responds", func() bool {
 				_, err := bodyOK(clientFrom(t, "127.0.0.1", true).Get("http://" + p[1]))
 				return err == nil
 			})

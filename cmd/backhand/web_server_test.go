@@ -19,9 +19,9 @@ import (
 	"backhand/status"
 )
 
-// inManual returns the example from the manual's web server page that is in the given language and
-// contains the words. This way the test runs exactly what users copy.
-func inManual(t *testing.T, language, words string) string {
+// webServerExample returns the example from the manual's web server page that is in the given
+// language and contains the words. This way the test runs exactly what users copy.
+func webServerExample(t *testing.T, language, words string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/docs/web-servers.md")
 	if err != nil {
@@ -69,9 +69,9 @@ func startFPM(t *testing.T, h *lab.Host) (grows, fixed string) {
 	return grows, fixed
 }
 
-// ownFarms configures an agent that reaches one web server in three ways, each with its own farm
-// and site.
-func ownFarms(balancer string, pages [3]string) string {
+// threeFarmConfig configures an agent that reaches one web server in three ways, each with its own
+// farm and site.
+func threeFarmConfig(balancer string, pages [3]string) string {
 	text := fmt.Sprintf(`
 [proxy]
 trusted_proxies = [%q]
@@ -103,34 +103,34 @@ farm = %[1]q
 	return text
 }
 
-// knowsWebServers runs Apache, nginx and php-fpm with the manual's configurations, behind a load
-// balancer that the agents trust. With X-Forwarded-For and with both PROXY protocol versions, the
-// servers must see the right client address and pass their health checks. The agents must also
+// testWebServerRecipes runs Apache, nginx and php-fpm with the manual's configurations, behind a
+// load balancer that the agents trust. With X-Forwarded-For and with both PROXY protocol versions,
+// the servers must see the right client address and pass their health checks. The agents must also
 // report the right numbers of workers.
-func knowsWebServers(t *testing.T) {
+func testWebServerRecipes(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx", "php-fpm")
-	c := neighbourhood(t, 2)
+	c := newHeartbeatLab(t, 2)
 	balancer := c.visitor.Addr.String() + "/32"
 	here := func(s string) string { return strings.ReplaceAll(s, "10.58.5.0/24", balancer) }
 
 	apache, nginx := c.members[0], c.members[1]
-	agenttest.StartApache(t, apache, site("Listen 127.0.0.1:8080\nListen 127.0.0.1:8082\n"+here(inManual(t, "apache", "10.58.5.0/24"))+
-		"<VirtualHost 127.0.0.1:8082>\n"+inManual(t, "apache", "RemoteIPProxyProtocol")+"</VirtualHost>\n"))
+	agenttest.StartApache(t, apache, site("Listen 127.0.0.1:8080\nListen 127.0.0.1:8082\n"+here(webServerExample(t, "apache", "10.58.5.0/24"))+
+		"<VirtualHost 127.0.0.1:8082>\n"+webServerExample(t, "apache", "RemoteIPProxyProtocol")+"</VirtualHost>\n"))
 	const auto = "/server-status?auto"
-	c.start(t, apache, "run", ownFarms(balancer, [3]string{auto, auto, auto}))
+	c.start(t, apache, "run", threeFarmConfig(balancer, [3]string{auto, auto, auto}))
 
 	grows, fixed := startFPM(t, nginx)
 	fpm := func(path, socket string) string {
-		block := strings.Replace(inManual(t, "nginx", "fpm-status"), "location = /fpm-status", "location = "+path, 1)
+		block := strings.Replace(webServerExample(t, "nginx", "fpm-status"), "location = /fpm-status", "location = "+path, 1)
 		return regexp.MustCompile(`unix:\S+;`).ReplaceAllLiteralString(block, "unix:"+socket+";")
 	}
 	// nginx needs two server blocks: one takes the client's address from a header, and the other
 	// from the PROXY protocol.
-	byHeader, byProxy := here(inManual(t, "nginx", "10.58.5.0/24")), inManual(t, "nginx", "proxy_protocol")
+	byHeader, byProxy := here(webServerExample(t, "nginx", "10.58.5.0/24")), webServerExample(t, "nginx", "proxy_protocol")
 	whoami := "location = /whoami.php { default_type text/plain; return 200 \"label: x\\nremote_addr: $remote_addr\\n\"; }\n"
 	agenttest.StartNginx(t, nginx, site(byHeader+fpm("/grows", grows)+fpm("/fixed", fixed)+
 		"}\nserver {\n"+strings.Replace(byProxy, "8080", "8082", 1)+whoami))
-	c.start(t, nginx, "run", ownFarms(balancer, [3]string{"/stub_status", "/grows", "/fixed?json"}))
+	c.start(t, nginx, "run", threeFarmConfig(balancer, [3]string{"/stub_status", "/grows", "/fixed?json"}))
 
 	const client = "203.0.113.7"
 	for _, row := range []struct {
@@ -160,15 +160,15 @@ func knowsWebServers(t *testing.T) {
 				if a, err := agenttest.ReadAnswer(res); err != nil || a.RemoteAddr != client {
 					return fmt.Errorf("the web server takes %q for the client, %v; want %s", a.RemoteAddr, err, client)
 				}
-				return c.countsWorkers(t, row.host, row.farm, row.workers)
+				return c.checkWorkerCount(t, row.host, row.farm, row.workers)
 			})
 		})
 	}
 }
 
-// countsWorkers returns an error unless the host's own agent sees its web server as healthy, with
-// the given number of workers.
-func (c *seedCluster) countsWorkers(t *testing.T, h *lab.Host, farm string, want int) error {
+// checkWorkerCount returns an error unless the host's own agent sees its web server as healthy,
+// with the given number of workers.
+func (c *labCluster) checkWorkerCount(t *testing.T, h *lab.Host, farm string, want int) error {
 	t.Helper()
 	res, err := c.visitor.HTTPClient(t).Get("http://" + h.Addr.String() + "/backhand/view.json")
 	if err != nil {

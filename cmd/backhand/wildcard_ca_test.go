@@ -119,7 +119,7 @@ func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
 			c.issued.Add(1)
 		}
 		if strings.Contains(r.URL.Path, "renewalInfo") {
-			w = promptRetry{w}
+			w = shortRetryWriter{w}
 		}
 		pebble.ServeHTTP(w, r)
 	})}}
@@ -134,11 +134,11 @@ func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
 	return c
 }
 
-// promptRetry is a ResponseWriter that shortens pebble's Retry-After header, which would make
+// shortRetryWriter is a ResponseWriter that shortens pebble's Retry-After header, which would make
 // clients wait six hours between queries for renewal information (ARI).
-type promptRetry struct{ http.ResponseWriter }
+type shortRetryWriter struct{ http.ResponseWriter }
 
-func (w promptRetry) WriteHeader(status int) {
+func (w shortRetryWriter) WriteHeader(status int) {
 	w.Header().Set("Retry-After", "1")
 	w.ResponseWriter.WriteHeader(status)
 }

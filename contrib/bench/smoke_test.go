@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		case launchCommand, generatorCommand:
 			os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 		case "origin":
-			fmt.Fprintln(os.Stderr, origin(os.Args[2], os.Args[3:]))
+			fmt.Fprintln(os.Stderr, runTestOrigin(os.Args[2], os.Args[3:]))
 			os.Exit(1)
 		}
 	}
@@ -33,9 +33,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// origin runs a test origin server on the given addresses until the process is killed. The body
-// argument is the response for the path /1k.
-func origin(body string, addrs []string) error {
+// runTestOrigin runs a test origin server on the given addresses until the process is killed. The
+// body argument is the response for the path /1k.
+func runTestOrigin(body string, addrs []string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /1k", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) })
 	mux.HandleFunc("POST /post", func(w http.ResponseWriter, r *http.Request) {

@@ -23,13 +23,13 @@ const (
 	shortMean    = "100ms"
 	shortSecs    = 14
 	shortWarm    = 3
-	nearTheIdeal = 1.2 // maximum ratio of auto's mean to the ideal; the target is 1.1
+	maxAutoRatio = 1.2 // maximum ratio of auto's mean to the ideal; the target is 1.1
 )
 
 func TestAutoIsNearTheIdeal(t *testing.T) {
 	compareAuto(t, keyIdeal, func(auto, ideal sample) error {
-		if q := auto.Mean / ideal.Mean; q > nearTheIdeal {
-			return fmt.Errorf("the mean of auto is %.3f times the ideal, want at most %v", q, nearTheIdeal)
+		if q := auto.Mean / ideal.Mean; q > maxAutoRatio {
+			return fmt.Errorf("the mean of auto is %.3f times the ideal, want at most %v", q, maxAutoRatio)
 		}
 		return nil
 	})
@@ -55,14 +55,14 @@ func TestRivals(t *testing.T) { checkPoliciesServe(t, keyLeastConn, keyRandom2, 
 
 func checkPoliciesServe(t *testing.T, policies ...string) {
 	t.Helper()
-	r := command(t, "-scenarios", keyMain, "-members", "4", "-slow", "1", "-load", ".3", "-fronts", "2", "-secs", "1.5",
+	r := runTestbed(t, "-scenarios", keyMain, "-members", "4", "-slow", "1", "-load", ".3", "-fronts", "2", "-secs", "1.5",
 		"-warm", ".5", "-policies", strings.Join(policies, ","))
 	for _, p := range policies {
-		s := r.at(t, p)
+		s := r.mustSample(t, p)
 		if s.Failed > 0 || s.Requests < 50 || s.Mean < s.WorkMean {
 			t.Errorf("%s: %s", p, s.summary())
 		}
-		if sim := r.Simulated.of(p); sim.Requests == 0 || sim.Mean < s.WorkMean {
+		if sim := r.Simulated.forPolicy(p); sim.Requests == 0 || sim.Mean < s.WorkMean {
 			t.Errorf("%s, simulated: %s", p, sim.summary())
 		}
 		for m, share := range s.Shares {
@@ -76,8 +76,8 @@ func checkPoliciesServe(t *testing.T, policies ...string) {
 // One of four members responds with errors. The byRandom policy must keep sending that member its
 // full share of the requests, while the "auto" policy must send it only a few.
 func TestFailingMemberIsDetected(t *testing.T) {
-	r := command(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
-	random, auto := r.at(t, keyRandom), r.at(t, keyAuto)
+	r := runTestbed(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
+	random, auto := r.mustSample(t, keyRandom), r.mustSample(t, keyAuto)
 	if random.Failed < .15 || random.Failed > .35 {
 		t.Errorf("%.1f %% failed with byRandom, want a quarter", 100*random.Failed)
 	}
@@ -93,9 +93,9 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 	t.Helper()
 	var err error
 	for range 3 {
-		r := command(t, "-scenarios", keyMain, "-fronts", "4", "-policies", keyAuto+","+policy, "-simulate=false",
+		r := runTestbed(t, "-scenarios", keyMain, "-fronts", "4", "-policies", keyAuto+","+policy, "-simulate=false",
 			"-mean", shortMean, "-secs", fmt.Sprint(shortSecs), "-warm", fmt.Sprint(shortWarm))
-		auto, other := r.at(t, keyAuto), r.at(t, policy)
+		auto, other := r.mustSample(t, keyAuto), r.mustSample(t, policy)
 		for _, s := range []sample{auto, other} {
 			if s.Failed > 0 {
 				t.Errorf("%s: %.2f %% failed: %s", s.Policy, 100*s.Failed, s.FirstError)
@@ -118,8 +118,8 @@ type results struct {
 	Loss               []lossRow
 }
 
-// The of method returns the sample for the given policy, or an empty sample if there is none.
-func (all samples) of(policy string) sample {
+// forPolicy returns the sample for the given policy, or an empty sample if there is none.
+func (all samples) forPolicy(policy string) sample {
 	for _, s := range all {
 		if s.Policy == policy {
 			return s
@@ -128,23 +128,23 @@ func (all samples) of(policy string) sample {
 	return sample{}
 }
 
-func (r results) at(t *testing.T, policy string) sample {
+func (r results) mustSample(t *testing.T, policy string) sample {
 	t.Helper()
-	s := r.Samples.of(policy)
+	s := r.Samples.forPolicy(policy)
 	if s.Requests == 0 {
 		t.Fatalf("no sample for %s", policy)
 	}
 	return s
 }
 
-// command runs the testbed command with the given arguments and returns its results. It builds the
-// testbed and the agent from this repository, without the race detector.
-func command(t *testing.T, args ...string) (r results) {
+// runTestbed runs the testbed command with the given arguments and returns its results. It builds
+// the testbed and the agent from this repository, without the race detector.
+func runTestbed(t *testing.T, args ...string) (r results) {
 	t.Helper()
-	if testing.Short() && !wantAll() {
+	if testing.Short() && !isFullSuite() {
 		t.Skip("integration test, skipped by -short")
 	}
-	opt := flags(t, args...)
+	opt := mustParseFlags(t, args...)
 	if err := checkRequirements(requiredPrograms(opt)); err != nil {
 		skipOrFail(t, err)
 	}
@@ -210,12 +210,12 @@ func buildPrograms(t *testing.T) (self, agent string) {
 	return filepath.Join(b.dir, "testbed"), filepath.Join(b.dir, "backhand")
 }
 
-func wantAll() bool { return os.Getenv("BACKHAND_TEST") == "all" }
+func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
 // skipOrFail skips the test, or fails it if BACKHAND_TEST is "all".
 func skipOrFail(t *testing.T, why error) {
 	t.Helper()
-	if wantAll() {
+	if isFullSuite() {
 		t.Fatalf("BACKHAND_TEST=all, but %v", why)
 	}
 	t.Skip(why)

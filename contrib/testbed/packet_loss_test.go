@@ -11,17 +11,17 @@ import (
 )
 
 func TestLossIsMeasuredWhenNamed(t *testing.T) {
-	o := flags(t, "-scenarios", "loss")
+	o := mustParseFlags(t, "-scenarios", "loss")
 	if turns := planMeasurements(o); len(turns) != 0 || o.countMeasurements(turns) != 1 || o.estimateDuration(turns) < 10*time.Minute || o.estimateDuration(turns) > 11*time.Minute {
 		t.Errorf("got %d measurements in %v, plan %v; want 1 in 10 to 11 minutes and an empty plan", o.countMeasurements(turns), o.estimateDuration(turns), turns)
 	}
 	if s := strings.Join(requiredPrograms(o), " "); s != "ip nft" {
 		t.Errorf("needs %s, want ip nft", s)
 	}
-	if o := flags(t, "-scenarios", "main,loss", "-secs", "20"); o.lossDuration != 20*time.Second || o.duration != 20*time.Second {
+	if o := mustParseFlags(t, "-scenarios", "main,loss", "-secs", "20"); o.lossDuration != 20*time.Second || o.duration != 20*time.Second {
 		t.Errorf("got duration %v and loss duration %v, want 20s for both", o.duration, o.lossDuration)
 	}
-	if o := flags(t); o.includesLoss() || o.duration != 100*time.Second {
+	if o := mustParseFlags(t); o.includesLoss() || o.duration != 100*time.Second {
 		t.Errorf("defaults: got includesLoss %v, duration %v; want false, 100s", o.includesLoss(), o.duration)
 	}
 	if p := debianPackage("nft"); p != "nftables" {
@@ -37,7 +37,7 @@ func TestLossReport(t *testing.T) {
 		Pairs: 240, BeatsDue: 144000, BeatsReceived: 100080, Alarms: 70, UncertainAlarms: 1, Requests: 192000, Failed: 2, Dropped: 1200,
 		MaxSendDelay: 21 * time.Millisecond, FirstError: "a timeout", FailedPolls: 5,
 	})
-	r := &report{opt: flags(t, "-scenarios", "loss"), Loss: []lossRow{few, many}}
+	r := &report{opt: mustParseFlags(t, "-scenarios", "loss"), Loss: []lossRow{few, many}}
 	r.Targets = lossTargets(r.Loss)
 	var out strings.Builder
 	r.write(&out)
@@ -136,7 +136,7 @@ func TestAgentFile(t *testing.T) {
 // The test runs real agents on hosts that drop some of the beats. Every node must see all others,
 // the measured packet loss must match the configured loss, and no request may fail.
 func TestPacketLossScenario(t *testing.T) {
-	r := command(t, "-scenarios", keyLoss, "-secs", "5", "-warm", "1")
+	r := runTestbed(t, "-scenarios", keyLoss, "-secs", "5", "-warm", "1")
 	if len(r.Loss) != 2 {
 		t.Fatalf("%d clusters, want 2", len(r.Loss))
 	}

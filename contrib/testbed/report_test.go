@@ -10,7 +10,7 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-func flags(t *testing.T, args ...string) options {
+func mustParseFlags(t *testing.T, args ...string) options {
 	t.Helper()
 	o, err := parseFlags(args, io.Discard)
 	if err != nil {
@@ -41,14 +41,14 @@ func TestParseFlags(t *testing.T) {
 			t.Errorf("%s: %v, want %q", row.args, err, row.want)
 		}
 	}
-	o := flags(t, "-policies", "ideal", "-chain", "bare=byAge 6b; byTraffic", "-fronts", "4,1,4")
+	o := mustParseFlags(t, "-policies", "ideal", "-chain", "bare=byAge 6b; byTraffic", "-fronts", "4,1,4")
 	if len(o.policies) != 2 || strings.Join(o.policies[1].chain, "|") != "byAge 6b|byTraffic" || len(o.fronts) != 2 {
 		t.Errorf("policies %+v, fronts %v", o.policies, o.fronts)
 	}
 }
 
 func TestPlan(t *testing.T) {
-	o := flags(t, "-policies", "ideal,auto,seed,nginx", "-reps", "2", "-secs", "60")
+	o := mustParseFlags(t, "-policies", "ideal,auto,seed,nginx", "-reps", "2", "-secs", "60")
 	var got []string
 	for _, turn := range planMeasurements(o) {
 		got = append(got, turn.name())
@@ -104,7 +104,7 @@ func TestVoidSamplesAreIgnored(t *testing.T) {
 }
 
 func TestReport(t *testing.T) {
-	o := flags(t, "-policies", "ideal,auto,haproxy-leastconn,nginx", "-fronts", "4,24", "-reps", "1")
+	o := mustParseFlags(t, "-policies", "ideal,auto,haproxy-leastconn,nginx", "-fronts", "4,24", "-reps", "1")
 	failing := sampleWithMean(keyError, keyAuto, 4, 0, 60)
 	failing.Failed = .004
 	void := sampleWithMean(keyMain, "nginx", 4, 0, 100)
@@ -140,7 +140,7 @@ func TestReport(t *testing.T) {
 }
 
 func TestSample(t *testing.T) {
-	b := &testbed{opt: flags(t)}
+	b := &testbed{opt: mustParseFlags(t)}
 	record := func(at time.Duration, took time.Duration, status, member int) load.Record {
 		return load.Record{Request: trace.Request{At: at, Work: took / 2}, Latency: took, Status: status, Member: member}
 	}

@@ -33,7 +33,7 @@ type testbed struct {
 	network *gossiptest.Network
 	peers   map[string]*gossip.Gossiper // by address
 	mu      sync.Mutex
-	asked   []string // hosts whose status page was requested
+	queried []string // hosts whose status page was requested
 	x       *examination
 }
 
@@ -43,7 +43,7 @@ func newTestbed(t *testing.T, peers ...string) *testbed {
 	for i, a := range peers {
 		b.start(byte(2+i), addrPort(a))
 	}
-	f := healthy()
+	f := healthyFacts()
 	b.x = &examination{
 		facts: &Facts{Config: f.Config}, doctorID: node.ID{99},
 		opt: Options{
@@ -89,7 +89,7 @@ func (tb *testbed) dial(_ context.Context, _, address string) (net.Conn, error) 
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	tb.mu.Lock()
-	tb.asked = append(tb.asked, host)
+	tb.queried = append(tb.queried, host)
 	tb.mu.Unlock()
 	ours, theirs := net.Pipe()
 	go func() {
@@ -101,15 +101,15 @@ func (tb *testbed) dial(_ context.Context, _, address string) (net.Conn, error) 
 		}
 		var rows []string
 		for _, n := range g.Nodes(time.Now()) {
-			rows = append(rows, row(n.ID.String(), fmt.Sprint(time.Since(n.Heard).Seconds())))
+			rows = append(rows, rowJSON(n.ID.String(), fmt.Sprint(time.Since(n.Heard).Seconds())))
 		}
-		body := strings.Replace(page(strings.Join(rows, ",")), "2026-11-22T07:00:37Z", time.Now().UTC().Format(time.RFC3339Nano), 1)
+		body := strings.Replace(statusJSON(strings.Join(rows, ",")), "2026-11-22T07:00:37Z", time.Now().UTC().Format(time.RFC3339Nano), 1)
 		_, _ = fmt.Fprintf(theirs, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 	}()
 	return ours, nil
 }
 
-func (tb *testbed) examine() *Report {
+func (tb *testbed) runDoctor() *Report {
 	tb.t.Helper()
 	if err := tb.x.run(tb.t.Context()); err != nil {
 		tb.t.Fatal(err)
@@ -117,8 +117,8 @@ func (tb *testbed) examine() *Report {
 	return Judge(tb.x.facts)
 }
 
-// The states helper returns the result of each check in the doctor's report.
-func states(r *Report) map[string]State {
+// statesByCheck returns the result of each check in the doctor's report.
+func statesByCheck(r *Report) map[string]State {
 	all := map[string]State{}
 	for _, c := range r.Checks {
 		all[c.Check] = c.State
@@ -130,12 +130,12 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t, "10.58.4.2:4445", "10.58.4.3:4445")
 		time.Sleep(time.Minute) // let the startup beats pass, so any extra beats are replies to the doctor
-		r := b.examine()
+		r := b.runDoctor()
 		want := map[string]State{
 			"configuration": OK, "agent": Note, "interface": OK, "mtu": OK, "port": OK, "sending": OK, "ttl": OK, "loopback": OK,
 			"cluster": OK, "accept": OK, "peers": OK, "hears": OK,
 		}
-		if diff := cmp.Diff(want, states(r)); diff != "" {
+		if diff := cmp.Diff(want, statesByCheck(r)); diff != "" {
 			t.Errorf("%s\n%v", diff, r)
 		}
 		if r.Verdict != "All checks passed: this host receives beats from 2 peers, which also receive its beats." {
@@ -188,16 +188,16 @@ func TestExamineWithRunningAgent(t *testing.T) {
 		b.start(1, addrPort("10.58.4.1:4445"))
 		sent := uint64(100)
 		b.x.opt.Agent = func(context.Context) (*Agent, error) {
-			a := healthy().withAgent().Agent
+			a := healthyFacts().withAgent().Agent
 			a.Sent, a.Rejected, a.Nodes = sent, []Count{{"cidr", sent / 10}}, nil
 			sent += 50
 			return a, nil
 		}
-		r := b.examine()
+		r := b.runDoctor()
 		if diff := cmp.Diff(map[string]State{
 			"configuration": OK, "agent": OK, "interface": OK, "mtu": OK, "port": OK, "sending": OK, "ttl": OK, "loopback": OK,
 			"cluster": OK, "accept": OK, "peers": OK, "hears": OK,
-		}, states(r)); diff != "" {
+		}, statesByCheck(r)); diff != "" {
 			t.Errorf("%s\n%v", diff, r)
 		}
 		f := b.x.facts
@@ -216,8 +216,8 @@ func TestExamineOneWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t, "10.58.4.2:4445", "10.58.4.3:4445")
 		b.peers["10.58.4.2"].SetAccept([]netip.Prefix{prefix("10.58.4.2/32")})
-		r := b.examine()
-		if s := states(r); s["peers"] != OK || s["hears"] != Fail || r.Failed != 1 || !strings.Contains(r.Verdict, "one-way traffic: this host receives beats from www2 (10.58.4.2)") {
+		r := b.runDoctor()
+		if s := statesByCheck(r); s["peers"] != OK || s["hears"] != Fail || r.Failed != 1 || !strings.Contains(r.Verdict, "one-way traffic: this host receives beats from www2 (10.58.4.2)") {
 			t.Errorf("got %+v, want only the hears check to fail", r)
 		}
 	})
@@ -240,9 +240,9 @@ func TestExamineWithoutPeers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newTestbed(t)
 				c.alter(b)
-				r := b.examine()
-				if got := states(r)["peers"]; got != c.want || len(b.asked) > 0 {
-					t.Errorf("peers: got %q, want %q; queried %v\n%+v", got, c.want, b.asked, r)
+				r := b.runDoctor()
+				if got := statesByCheck(r)["peers"]; got != c.want || len(b.queried) > 0 {
+					t.Errorf("peers: got %q, want %q; queried %v\n%+v", got, c.want, b.queried, r)
 				}
 			})
 		})
@@ -254,16 +254,16 @@ func TestExamineWithoutPeers(t *testing.T) {
 func TestExamineQueriesOnlyAcceptedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t)
-		h := www(8)
+		h := samplePeer(8)
 		h.Addr = addrPort("192.0.2.1:80")
 		go func() {
 			time.Sleep(time.Second)
 			b.network.Inject(addrPort("10.58.4.8:4445"), beatDatagram(t, h, "web", nil))
-			far := www(9)
+			far := samplePeer(9)
 			b.network.Inject(addrPort("192.0.2.9:4445"), beatDatagram(t, far, "web", nil))
 		}()
-		r := b.examine()
-		if len(b.x.facts.Answers) != 0 || states(r)["address"] != Fail {
+		r := b.runDoctor()
+		if len(b.x.facts.Answers) != 0 || statesByCheck(r)["address"] != Fail {
 			t.Errorf("got responses %v, want none and a failed address check\n%+v", b.x.facts.Answers, r)
 		}
 	})
@@ -285,11 +285,11 @@ func TestExamineIsInterrupted(t *testing.T) {
 func TestExaminePortInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t)
-		b.x.sys.procFS = proc()
+		b.x.sys.procFS = fakeProc()
 		b.x.sys.openTransport = func(d gossip.Destination, _ gossip.SocketConfig) (gossip.Transport, error) {
 			return nil, fmt.Errorf("listen on port %d: %w", d.Addr.Port(), os.NewSyscallError("bind", syscall.EADDRINUSE))
 		}
-		r := b.examine()
+		r := b.runDoctor()
 		i := slices.IndexFunc(r.Checks, func(c Result) bool { return c.Check == "port" })
 		if i < 0 || r.Checks[i].State != Fail || !strings.Contains(r.Checks[i].Text, "backhand (pid 12) and dnsmasq (pid 7)") {
 			t.Errorf("got %+v, want a failed port check that names both processes", r)
@@ -297,13 +297,13 @@ func TestExaminePortInUse(t *testing.T) {
 	})
 }
 
-// fakeWire is a sniffer that reports packets from the given addresses.
-type fakeWire struct {
+// fakeSniffer is a sniffer that reports packets from the given addresses.
+type fakeSniffer struct {
 	from   []netip.Addr
 	closed chan struct{}
 }
 
-func (w *fakeWire) nextSender() (netip.Addr, error) {
+func (w *fakeSniffer) nextSender() (netip.Addr, error) {
 	if len(w.from) == 0 {
 		<-w.closed
 		return netip.Addr{}, net.ErrClosed
@@ -313,7 +313,7 @@ func (w *fakeWire) nextSender() (netip.Addr, error) {
 	return a, nil
 }
 
-func (w *fakeWire) Close() error { close(w.closed); return nil }
+func (w *fakeSniffer) Close() error { close(w.closed); return nil }
 
 func TestExamineWithPacketCapture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -322,11 +322,11 @@ func TestExamineWithPacketCapture(t *testing.T) {
 			if ifi != "eth0" || to != addrPort("239.255.221.20:4445") {
 				t.Errorf("sniffer opened on %s for %v, want eth0 and the multicast group", ifi, to)
 			}
-			return &fakeWire{[]netip.Addr{addr("10.58.4.2"), addr("10.58.4.7"), addr("10.58.4.2")}, make(chan struct{})}, nil
+			return &fakeSniffer{[]netip.Addr{addr("10.58.4.2"), addr("10.58.4.7"), addr("10.58.4.2")}, make(chan struct{})}, nil
 		}
-		r := b.examine()
+		r := b.runDoctor()
 		want := []Arrival{{addr("10.58.4.2"), 2}, {addr("10.58.4.7"), 1}}
-		if l := b.x.facts.Links[0]; !slices.Equal(l.Wire, want) || states(r)["firewall"] != Fail || states(r)["peers"] != OK {
+		if l := b.x.facts.Links[0]; !slices.Equal(l.Wire, want) || statesByCheck(r)["firewall"] != Fail || statesByCheck(r)["peers"] != OK {
 			t.Errorf("%+v\n%+v", l, r)
 		}
 	})
@@ -335,7 +335,7 @@ func TestExamineWithPacketCapture(t *testing.T) {
 func TestExamineFindsBeatsOnOtherInterface(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t)
-		f := healthy().second()
+		f := healthyFacts().withSecondInterface()
 		b.x.sys.listInterfaces = func() ([]Interface, error) { return f.Interfaces, nil }
 		other := gossiptest.NewNetwork(2)
 		b.x.sys.openTransport = func(_ gossip.Destination, c gossip.SocketConfig) (gossip.Transport, error) {
@@ -347,8 +347,8 @@ func TestExamineFindsBeatsOnOtherInterface(t *testing.T) {
 		b.network = other
 		b.start(2, addrPort("10.9.9.2:4445"))
 		b.network = gossiptest.NewNetwork(3)
-		r := b.examine()
-		if got := b.x.facts.Links[0].Elsewhere; !slices.Equal(got, []Elsewhere{{"eth1", addr("10.9.9.2")}}) || states(r)["elsewhere"] != Fail {
+		r := b.runDoctor()
+		if got := b.x.facts.Links[0].Elsewhere; !slices.Equal(got, []Elsewhere{{"eth1", addr("10.9.9.2")}}) || statesByCheck(r)["elsewhere"] != Fail {
 			t.Errorf("%v\n%+v", got, r)
 		}
 	})

@@ -15,32 +15,32 @@ func prefix(s string) netip.Prefix     { return netip.MustParsePrefix(s) }
 
 const groupText = "239.255.221.20:4445,1"
 
-// The www helper returns what the doctor command would have learned from the beats of one peer. The
+// samplePeer returns what the doctor command would have learned from the beats of one peer. The
 // argument is the last byte of the peer's address, which is in 10.58.4.0/24.
-func www(i byte) Heard {
+func samplePeer(i byte) Heard {
 	a := netip.AddrFrom4([4]byte{10, 58, 4, i})
 	return Heard{
 		ID: node.ID{i}, Name: "www" + string('0'+rune(i)), Addr: netip.AddrPortFrom(a, 80), State: node.Up, From: a,
 	}
 }
 
-// The beats helper returns a Source that has sent n datagrams of kind k from the given address. If
+// beatSource returns a Source that has sent n datagrams of kind k from the given address. If
 // the datagrams are accepted beats, the nodes argument lists the nodes that sent them.
-func beats(from string, k datagramKind, n int, nodes ...Heard) Source {
+func beatSource(from string, k datagramKind, n int, nodes ...Heard) Source {
 	s := Source{From: addr(from), Nodes: nodes}
 	s.Count[k] = n
 	return s
 }
 
-// The healthy helper returns the Facts that the doctor command would collect on a host with a
+// healthyFacts returns the Facts that the doctor command would collect on a host with a
 // working network. The host, www1, exchanges beats with www2 and www3 but does not run an agent.
-func healthy() *Facts {
+func healthyFacts() *Facts {
 	const up = net.FlagUp | net.FlagRunning
 	group, err := gossip.ParseDestination(groupText)
 	if err != nil {
 		panic(err)
 	}
-	two, three := www(2), www(3)
+	two, three := samplePeer(2), samplePeer(3)
 	return &Facts{
 		Config: Config{
 			File: "backhand.toml", Hash: "00000000000000aa", Cluster: "web", Name: "www1", Address: addrPort("10.58.4.1:80"),
@@ -64,7 +64,7 @@ func healthy() *Facts {
 		},
 		Links: []Link{{
 			To: groupText, Addr: group.Addr, TTL: 1, Sent: 7, Own: 7,
-			Sources:   []Source{beats("10.58.4.2", kindAccepted, 5, two), beats("10.58.4.3", kindAccepted, 5, three)},
+			Sources:   []Source{beatSource("10.58.4.2", kindAccepted, 5, two), beatSource("10.58.4.3", kindAccepted, 5, three)},
 			WireKnown: true, Wire: []Arrival{{addr("10.58.4.2"), 5}, {addr("10.58.4.3"), 5}},
 		}},
 		Answers: []Answer{
@@ -86,7 +86,7 @@ func (f *Facts) withAgent() *Facts {
 		ID: node.ID{1}.String(), Name: "www1", Cluster: "web", State: "up", ConfigHash: f.Hash, Uptime: 10 * time.Minute, Sent: 5,
 	}
 	for i := byte(2); i <= 3; i++ {
-		w := www(i)
+		w := samplePeer(i)
 		f.Agent.Nodes = append(f.Agent.Nodes, Known{ID: w.ID.String(), Name: w.Name, Addr: w.Addr, Age: time.Second, Interval: time.Second})
 	}
 	f.NoAgent, f.Links[0].Sent = "", 0

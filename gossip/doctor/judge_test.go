@@ -18,9 +18,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
 
-// The judged table holds the test cases for Judge. Each case modifies the Facts of a healthy host
+// judgeCases holds the test cases for Judge. Each case modifies the Facts of a healthy host
 // and lists the checks that must then fail. The expected reports are in testdata/judge.txt.
-var judged = []struct {
+var judgeCases = []struct {
 	name   string
 	change func(f *Facts)
 	failed string
@@ -38,10 +38,10 @@ var judged = []struct {
 	{"the cable is pulled", func(f *Facts) { f.withoutPeers().Interfaces[1].Flags = net.FlagUp | net.FlagMulticast }, "interface"},
 	{"an interface without MULTICAST", func(f *Facts) { f.withoutPeers().Interfaces[1].Flags = net.FlagUp | net.FlagRunning }, "interface"},
 	{"an interface without an address", func(f *Facts) { f.Interface = "eth0"; f.withoutPeers().Interfaces[1].Addrs = nil }, "interface"},
-	{"beats leave on another interface than that of node.address", func(f *Facts) { f.withoutPeers().second(); f.Interface = "eth1" }, "interface"},
-	{"beats leave on another interface, which also receives the peers' beats", func(f *Facts) { f.second(); f.Interface = "eth1" }, ""},
+	{"beats leave on another interface than that of node.address", func(f *Facts) { f.withoutPeers().withSecondInterface(); f.Interface = "eth1" }, "interface"},
+	{"beats leave on another interface, which also receives the peers' beats", func(f *Facts) { f.withSecondInterface(); f.Interface = "eth1" }, ""},
 	{"beats arrive on an interface without a listener", func(f *Facts) {
-		f.withoutPeers().second()
+		f.withoutPeers().withSecondInterface()
 		f.Links[0].Elsewhere = []Elsewhere{{"eth1", addr("10.9.9.2")}}
 	}, "elsewhere"},
 	{"an MTU of 576", func(f *Facts) { f.Interfaces[1].MTU = 576 }, "mtu"},
@@ -71,7 +71,7 @@ var judged = []struct {
 	{"TTL 0 on loopback", func(f *Facts) {
 		f.Source, f.Address, f.Accept = addr("127.0.0.1"), addrPort("127.0.0.1:80"), []netip.Prefix{prefix("127.0.0.0/8")}
 		f.Links[0].TTL = 0
-		f.Links[0].Sources = []Source{beats("127.0.0.1", kindAccepted, 5, Heard{ID: node.ID{2}, Name: "www2", Addr: addrPort("127.0.0.2:80"), State: node.Up, From: addr("127.0.0.1")})}
+		f.Links[0].Sources = []Source{beatSource("127.0.0.1", kindAccepted, 5, Heard{ID: node.ID{2}, Name: "www2", Addr: addrPort("127.0.0.2:80"), State: node.Up, From: addr("127.0.0.1")})}
 		f.Links[0].Wire, f.Answers = []Arrival{{addr("127.0.0.1"), 5}}, f.Answers[:1]
 	}, ""},
 	{"no peers, on loopback", func(f *Facts) {
@@ -87,13 +87,13 @@ var judged = []struct {
 	{"TTL 1, and a peer in another network does not receive this host's beats", func(f *Facts) {
 		far := Heard{ID: node.ID{9}, Name: "far", Addr: addrPort("10.77.0.9:80"), State: node.Up, From: addr("10.77.0.9")}
 		f.Accept = append(f.Accept, prefix("10.77.0.0/16"))
-		f.Links[0].Sources = []Source{beats("10.77.0.9", kindAccepted, 5, far)}
+		f.Links[0].Sources = []Source{beatSource("10.77.0.9", kindAccepted, 5, far)}
 		f.Links[0].Wire = []Arrival{{far.From, 5}}
 		f.Answers = []Answer{{Name: "far", Addr: far.Addr}}
 	}, "ttl hears"},
-	{"broadcast", func(f *Facts) { f.toBroadcast("10.58.4.255:4445") }, ""},
-	{"broadcast to a network that this host is not in", func(f *Facts) { f.withoutPeers().toBroadcast("10.58.5.255:4445") }, "broadcast"},
-	{"broadcast without peers", func(f *Facts) { f.withoutPeers().toBroadcast("10.58.4.255:4445") }, "peers"},
+	{"broadcast", func(f *Facts) { f.withBroadcast("10.58.4.255:4445") }, ""},
+	{"broadcast to a network that this host is not in", func(f *Facts) { f.withoutPeers().withBroadcast("10.58.5.255:4445") }, "broadcast"},
+	{"broadcast without peers", func(f *Facts) { f.withoutPeers().withBroadcast("10.58.4.255:4445") }, "peers"},
 
 	{"a firewall drops UDP, seen as root", func(f *Facts) { f.Links[0].Sources, f.Links[0].Own, f.Answers = nil, 0, nil }, "loopback"},
 	{"a firewall drops UDP, seen without root", func(f *Facts) { l := &f.withoutPeers().Links[0]; l.Own, l.WireKnown = 0, false }, "loopback"},
@@ -121,35 +121,35 @@ var judged = []struct {
 	}, "rp_filter"},
 
 	{"only another cluster's beats", func(f *Facts) {
-		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", kindOtherCluster, 5), beats("10.58.4.3", kindOtherCluster, 5)}, nil
+		f.Links[0].Sources, f.Answers = []Source{beatSource("10.58.4.2", kindOtherCluster, 5), beatSource("10.58.4.3", kindOtherCluster, 5)}, nil
 	}, "cluster"},
-	{"another cluster beside this one", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", kindOtherCluster, 5)) }, ""},
+	{"another cluster beside this one", func(f *Facts) { f.Links[0].add(beatSource("10.58.4.9", kindOtherCluster, 5)) }, ""},
 	{"another version", func(f *Facts) {
-		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", kindOtherVersion, 5)}, nil
+		f.Links[0].Sources, f.Answers = []Source{beatSource("10.58.4.2", kindOtherVersion, 5)}, nil
 		f.Links[0].Wire = nil
 	}, "version"},
-	{"other traffic on the port", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", kindNotBeat, 5)) }, ""},
+	{"other traffic on the port", func(f *Facts) { f.Links[0].add(beatSource("10.58.4.9", kindNotBeat, 5)) }, ""},
 	{"a CIDR that excludes all peers", func(f *Facts) { f.Accept = []netip.Prefix{prefix("10.58.0.0/26")}; f.Answers = nil }, "accept"},
 	{"nothing is accepted", func(f *Facts) { f.Accept, f.Answers = nil, nil }, "accept"},
 	{"a CIDR that excludes one peer", func(f *Facts) {
 		f.Accept = []netip.Prefix{prefix("10.58.4.0/30")}
-		f.Links[0].add(beats("10.58.4.8", kindAccepted, 5, www(8)))
+		f.Links[0].add(beatSource("10.58.4.8", kindAccepted, 5, samplePeer(8)))
 	}, ""},
-	{"a peer beyond this network is not accepted", func(f *Facts) { f.Links[0].TTL = 3; f.Links[0].add(beats("192.168.77.9", kindAccepted, 5)) }, ""},
+	{"a peer beyond this network is not accepted", func(f *Facts) { f.Links[0].TTL = 3; f.Links[0].add(beatSource("192.168.77.9", kindAccepted, 5)) }, ""},
 
-	{"no local keys, and the peers encrypt", func(f *Facts) { f.unreadable(kindUnknownKey, 3) }, "keys"},
-	{"an unknown key", func(f *Facts) { f.withKey(1).unreadable(kindUnknownKey, 3) }, "keys"},
-	{"another secret with the same key number", func(f *Facts) { f.withKey(1).unreadable(kindKeyMismatch, 1) }, "keys"},
-	{"unencrypted beats while keys are enforced", func(f *Facts) { f.withKey(1).unreadable(kindUnencrypted, 0) }, "keys"},
-	{"one peer has no keys", func(f *Facts) { f.withKey(1).Links[0].add(beats("10.58.4.8", kindUnencrypted, 5)) }, "keys"},
+	{"no local keys, and the peers encrypt", func(f *Facts) { f.withUnreadableBeats(kindUnknownKey, 3) }, "keys"},
+	{"an unknown key", func(f *Facts) { f.withKey(1).withUnreadableBeats(kindUnknownKey, 3) }, "keys"},
+	{"another secret with the same key number", func(f *Facts) { f.withKey(1).withUnreadableBeats(kindKeyMismatch, 1) }, "keys"},
+	{"unencrypted beats while keys are enforced", func(f *Facts) { f.withKey(1).withUnreadableBeats(kindUnencrypted, 0) }, "keys"},
+	{"one peer has no keys", func(f *Facts) { f.withKey(1).Links[0].add(beatSource("10.58.4.8", kindUnencrypted, 5)) }, "keys"},
 	{"a peer lacks this host's key", func(f *Facts) { f.withKey(2).Links[0].Sources[0].Nodes[0].Keys = []node.KeyMark{{ID: 1, Mark: 7}} }, "keys"},
 	{"all peers have this host's key", func(f *Facts) { f.withKey(1) }, ""},
 	{"a node announces an address that is not accepted", func(f *Facts) {
-		odd := www(8)
+		odd := samplePeer(8)
 		odd.Addr = addrPort("10.9.0.8:80")
-		f.Links[0].add(beats("10.58.4.8", kindAccepted, 5, odd))
+		f.Links[0].add(beatSource("10.58.4.8", kindAccepted, 5, odd))
 	}, "address"},
-	{"another host has this host's ID", func(f *Facts) { f.Clones = []Heard{www(8)} }, "identity"},
+	{"another host has this host's ID", func(f *Facts) { f.Clones = []Heard{samplePeer(8)} }, "identity"},
 
 	{"no peers", func(f *Facts) { f.withoutPeers() }, "peers"},
 	{"no beats from peers, although there is a querier", func(f *Facts) { f.withoutPeers().Kernel.IGMP["eth0"] = "V2" }, "peers"},
@@ -170,9 +170,9 @@ var judged = []struct {
 		f.Agent.Nodes[1].Age = 5 * time.Minute
 	}, ""},
 	{"only another doctor sends beats", func(f *Facts) {
-		d := www(2)
+		d := samplePeer(2)
 		d.State, f.TrialError = node.Leaving, "no agent is running"
-		f.withoutPeers().Links[0].add(beats("10.58.4.2", kindAccepted, 5, d))
+		f.withoutPeers().Links[0].add(beatSource("10.58.4.2", kindAccepted, 5, d))
 	}, ""},
 	{"other hosts are clones", func(f *Facts) { f.withAgent().Agent.Doubles = true }, ""},
 	{"the agent has findings", func(f *Facts) { f.withAgent().Agent.Findings = []string{"this agent is late by 3 s"} }, ""},
@@ -187,47 +187,49 @@ var judged = []struct {
 	{"clocks differ", func(f *Facts) { f.Answers[0].Ahead = 37 * time.Second }, ""},
 	{"a clock is behind", func(f *Facts) { f.Answers[1].Ahead = -2 * time.Hour }, ""},
 
-	{"unicast", func(f *Facts) { f.toPeers() }, ""},
-	{"unicast: a name does not resolve", func(f *Facts) { f.toPeers().PeerPlaces[1] = Place{Name: "web.example.com:4445", Error: "no such host"} }, "names"},
+	{"unicast", func(f *Facts) { f.withUnicast() }, ""},
+	{"unicast: a name does not resolve", func(f *Facts) {
+		f.withUnicast().PeerPlaces[1] = Place{Name: "web.example.com:4445", Error: "no such host"}
+	}, "names"},
 	{"unicast: no name resolves", func(f *Facts) {
-		f.toPeers().withoutPeers().PeerPlaces = []Place{{Name: "web.example.com:4445", Error: "no such host"}}
+		f.withUnicast().withoutPeers().PeerPlaces = []Place{{Name: "web.example.com:4445", Error: "no such host"}}
 		f.Links[0].Sent = 0
 	}, "names"},
-	{"unicast: one peer does not respond", func(f *Facts) { f.toPeers().PeerPlaces[1].Addrs = []netip.AddrPort{addrPort("10.58.4.9:4445")} }, "answers"},
-	{"unicast: a firewall drops the peers' beats", func(f *Facts) { f.toPeers().Links[0].Sources, f.Answers = nil, nil }, "firewall"},
+	{"unicast: one peer does not respond", func(f *Facts) { f.withUnicast().PeerPlaces[1].Addrs = []netip.AddrPort{addrPort("10.58.4.9:4445")} }, "answers"},
+	{"unicast: a firewall drops the peers' beats", func(f *Facts) { f.withUnicast().Links[0].Sources, f.Answers = nil, nil }, "firewall"},
 	{"unicast: a CIDR excludes one peer", func(f *Facts) {
-		f.toPeers().Accept = []netip.Prefix{prefix("10.58.4.0/31"), prefix("10.58.4.2/32")}
+		f.withUnicast().Accept = []netip.Prefix{prefix("10.58.4.0/31"), prefix("10.58.4.2/32")}
 		f.Answers = f.Answers[:1]
 	}, "accept"},
-	{"unicast: the agent receives the peers' beats", func(f *Facts) { f.withAgent().toPeers().Links = nil }, ""},
+	{"unicast: the agent receives the peers' beats", func(f *Facts) { f.withAgent().withUnicast().Links = nil }, ""},
 	{"unicast: the agent drops all incoming beats", func(f *Facts) {
-		f.withAgent().toPeers().Links = nil
+		f.withAgent().withUnicast().Links = nil
 		f.Agent.Nodes, f.Answers = nil, nil
 		f.Agent.Rejected = []Count{{"cidr", 0}, {"forged", 5}}
 	}, "answers"},
 	{"unicast: an agent holds the port and cannot be queried", func(f *Facts) {
-		f.toPeers().withoutPeers().PeerPlaces = nil
+		f.withUnicast().withoutPeers().PeerPlaces = nil
 		f.Links[0] = Link{To: "gossip.peers", Addr: addrPort("10.58.4.1:4445"), Unicast: true, ByAgent: true}
 	}, ""},
 	{"unicast beside multicast that delivers nothing", func(f *Facts) {
 		group := f.withoutPeersButAnswers().Links[0]
-		f.toPeers().Links = []Link{group, {
+		f.withUnicast().Links = []Link{group, {
 			To: "gossip.peers", Addr: addrPort("10.58.4.1:4445"), Unicast: true, Sent: 5,
-			Sources: []Source{beats("10.58.4.2", kindAccepted, 5, www(2)), beats("10.58.4.3", kindAccepted, 5, www(3))},
+			Sources: []Source{beatSource("10.58.4.2", kindAccepted, 5, samplePeer(2)), beatSource("10.58.4.3", kindAccepted, 5, samplePeer(3))},
 		}}
 	}, "peers 239.255.221.20:4445,1"},
-	{"seeds", func(f *Facts) { f.withAgent().toSeeds("", "") }, ""},
-	{"seeds: one does not respond", func(f *Facts) { f.withAgent().toSeeds("", "connection refused") }, ""},
+	{"seeds", func(f *Facts) { f.withAgent().withMemberlist("", "") }, ""},
+	{"seeds: one does not respond", func(f *Facts) { f.withAgent().withMemberlist("", "connection refused") }, ""},
 	{"seeds: none responds", func(f *Facts) {
-		f.withAgent().toSeeds("nothing within 2s", "connection refused").Agent.Nodes = nil
+		f.withAgent().withMemberlist("nothing within 2s", "connection refused").Agent.Nodes = nil
 		f.Answers = nil
 	}, "doors"},
 
 	{"seeds: no peer is known yet", func(f *Facts) {
-		f.withAgent().toSeeds("", "").Agent.Nodes = nil
+		f.withAgent().withMemberlist("", "").Agent.Nodes = nil
 		f.Answers = nil
 	}, "members"},
-	{"seeds, and no agent runs", func(f *Facts) { f.toSeeds("", "").Answers = nil }, ""},
+	{"seeds, and no agent runs", func(f *Facts) { f.withMemberlist("", "").Answers = nil }, ""},
 
 	{"names with terminal escapes", func(f *Facts) {
 		evil := "\x1b[2J\x1b]0;owned\a\u202eevil\n" + strings.Repeat("x", 300)
@@ -238,15 +240,15 @@ var judged = []struct {
 	}, "identity hears"},
 }
 
-// The second method adds another network interface to the host.
-func (f *Facts) second() *Facts {
+// withSecondInterface adds another network interface to the host.
+func (f *Facts) withSecondInterface() *Facts {
 	f.Interfaces = append(f.Interfaces, Interface{
 		Name: "eth1", Flags: net.FlagUp | net.FlagRunning | net.FlagMulticast, MTU: 1500, Addrs: []netip.Prefix{prefix("10.9.9.1/24")},
 	})
 	return f
 }
 
-func (f *Facts) toBroadcast(to string) *Facts {
+func (f *Facts) withBroadcast(to string) *Facts {
 	f.Send = []gossip.Destination{{Addr: addrPort(to)}}
 	f.Links[0].To, f.Links[0].Addr, f.Links[0].TTL = to, addrPort(to), 0
 	return f
@@ -262,12 +264,12 @@ func (f *Facts) withKey(id uint8) *Facts {
 	return f
 }
 
-// The unreadable method replaces each peer's beats with datagrams that the doctor cannot read. The
+// withUnreadableBeats replaces each peer's beats with datagrams that the doctor cannot read. The
 // datagrams are of kind k and carry the given encryption key ID.
-func (f *Facts) unreadable(k datagramKind, key uint8) *Facts {
+func (f *Facts) withUnreadableBeats(k datagramKind, key uint8) *Facts {
 	f.Answers = nil
 	for i, s := range f.Links[0].Sources {
-		f.Links[0].Sources[i] = beats(s.From.String(), k, 5)
+		f.Links[0].Sources[i] = beatSource(s.From.String(), k, 5)
 		f.Links[0].Sources[i].KeyID = key
 	}
 	return f
@@ -283,9 +285,9 @@ func (f *Facts) withoutPeersButAnswers() *Facts {
 	return f
 }
 
-// toPeers changes f to describe a host that sends its beats by unicast, as configured with the
+// withUnicast changes f to describe a host that sends its beats by unicast, as configured with the
 // gossip.peers setting, instead of by multicast.
-func (f *Facts) toPeers() *Facts {
+func (f *Facts) withUnicast() *Facts {
 	f.Send, f.Listen = nil, addrPort("10.58.4.1:4445")
 	f.Config.Peers = []gossip.Peer{{Host: "10.58.4.2", Port: 4445}, {Host: "web.example.com", Port: 4445}}
 	f.PeerPlaces = []Place{
@@ -298,9 +300,10 @@ func (f *Facts) toPeers() *Facts {
 	return f
 }
 
-// toSeeds changes f to use the memberlist transport with the seed nodes 10.58.4.2 and 10.58.4.3.
-// The two arguments are the errors from dialing these nodes. An empty string means success.
-func (f *Facts) toSeeds(two, three string) *Facts {
+// withMemberlist changes f to use the memberlist transport with the seed nodes 10.58.4.2 and
+// 10.58.4.3. The two arguments are the errors from dialing these nodes. An empty string means
+// success.
+func (f *Facts) withMemberlist(two, three string) *Facts {
 	f.Send, f.Links = nil, nil
 	f.Members = true
 	f.Seeds = []gossip.Peer{{Host: "10.58.4.2", Port: 4446}, {Host: "10.58.4.3", Port: 4446}}
@@ -316,8 +319,8 @@ func (f *Facts) toSeeds(two, three string) *Facts {
 func TestJudge(t *testing.T) {
 	const golden = "testdata/judge.txt"
 	var all strings.Builder
-	for _, c := range judged {
-		f := healthy()
+	for _, c := range judgeCases {
+		f := healthyFacts()
 		c.change(f)
 		r := Judge(f)
 		var failed []string
@@ -352,8 +355,8 @@ func TestJudge(t *testing.T) {
 // Judge must depend only on the Facts that it is given, must not modify them, and must tolerate
 // missing fields.
 func TestJudgeIsPure(t *testing.T) {
-	for _, c := range judged {
-		f := healthy()
+	for _, c := range judgeCases {
+		f := healthyFacts()
 		c.change(f)
 		first := Judge(f)
 		if diff := cmp.Diff(first, Judge(f)); diff != "" {
@@ -365,8 +368,8 @@ func TestJudgeIsPure(t *testing.T) {
 
 // Control characters from untrusted peers must not reach any part of the report.
 func TestReportHasNoControlCharacters(t *testing.T) {
-	for _, c := range judged {
-		f := healthy()
+	for _, c := range judgeCases {
+		f := healthyFacts()
 		c.change(f)
 		r := Judge(f)
 		texts := []string{r.Verdict}

@@ -34,7 +34,7 @@ const (
 
 func file(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
 
-func proc() fstest.MapFS {
+func fakeProc() fstest.MapFS {
 	link := func(to string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte(to), Mode: fs.ModeSymlink | 0o777}
 	}
@@ -62,7 +62,7 @@ func TestReadKernel(t *testing.T) {
 		},
 		BufferMax: 212992, ReversePath: 42, Overrun: 14,
 	}
-	if diff := cmp.Diff(want, readKernel(proc()), cmpopts.EquateComparable(netip.Prefix{})); diff != "" {
+	if diff := cmp.Diff(want, readKernel(fakeProc()), cmpopts.EquateComparable(netip.Prefix{})); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -85,7 +85,7 @@ func TestUDPPortOwners(t *testing.T) {
 		{"unused port", 4447, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := udpPortOwners(proc(), c.port); !slices.Equal(got, c.want) {
+			if got := udpPortOwners(fakeProc(), c.port); !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
@@ -100,7 +100,7 @@ func TestUDPPortOwners(t *testing.T) {
 
 func TestIsBoundByAgent(t *testing.T) {
 	for a, want := range map[string]bool{"10.58.4.1:4445": true, "10.58.4.1:444": false, "0.58.4.1:4445": false} {
-		if got := isBoundByAgent(proc(), addrPort(a)); got != want {
+		if got := isBoundByAgent(fakeProc(), addrPort(a)); got != want {
 			t.Errorf("%s: %v, want %v", a, got, want)
 		}
 	}

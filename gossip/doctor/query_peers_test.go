@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	ours   = "01000000000000000000000000000000"
-	others = "02000000000000000000000000000000"
+	localID = "01000000000000000000000000000000"
+	peerID  = "02000000000000000000000000000000"
 )
 
-func page(rows string) string {
-	return `{"cluster": "web", "agent": {"name": "www2", "id": "` + others + `"}, "now": "2026-11-22T07:00:37Z", "warnings": ["a [ b"],
+func statusJSON(rows string) string {
+	return `{"cluster": "web", "agent": {"name": "www2", "id": "` + peerID + `"}, "now": "2026-11-22T07:00:37Z", "warnings": ["a [ b"],
 	"beats": {"sent": 1, "received": 2, "rejected": [{"name": "cidr", "n": 12}, {"name": "seal", "n": 0}]}, "rows": [` + rows + `], "rows_omitted": 0}`
 }
 
-func row(id, age string) string {
+func rowJSON(id, age string) string {
 	return `{"entry": 0, "name": "x", "id": "` + id + `", "farm": "", "host": {"age_seconds": ` + age + `, "interval_seconds": 1}}`
 }
 
@@ -37,17 +37,17 @@ func TestParseStatusPage(t *testing.T) {
 		want       Answer
 		err        bool
 	}{
-		{"lists this node in two farms", page(row(others, "0.1") + "," + row(ours, "1.5") + "," + row(ours, "1.5")), listed, false},
-		{"lists only other nodes", page(row(others, "0.1")), known, false},
-		{"no rows", page(""), known, false},
-		{"a physical has neither id nor host", page(`{"name": "app1", "physical": true}`), known, false},
-		{"a row without a host is ignored", page(`{"id": "` + ours + `"}`), known, false},
+		{"lists this node in two farms", statusJSON(rowJSON(peerID, "0.1") + "," + rowJSON(localID, "1.5") + "," + rowJSON(localID, "1.5")), listed, false},
+		{"lists only other nodes", statusJSON(rowJSON(peerID, "0.1")), known, false},
+		{"no rows", statusJSON(""), known, false},
+		{"a physical has neither id nor host", statusJSON(`{"name": "app1", "physical": true}`), known, false},
+		{"a row without a host is ignored", statusJSON(`{"id": "` + localID + `"}`), known, false},
 		{"missing rows key", `{"now": "2026-11-22T07:00:37Z"}`, Answer{}, true},
 		{"HTML", `<!DOCTYPE html>`, Answer{}, true},
 		{"JSON array", `[]`, Answer{}, true},
-		{"truncated page", page(row(ours, "1.5"))[:200], Answer{}, true},
-		{"negative age is clamped to 0", page(row(ours, "-5")), func() Answer { a := listed; a.Age = 0; return a }(), false},
-		{"huge age is capped", page(row(ours, "1e300")), func() Answer { a := listed; a.Age = 1e6 * time.Second; return a }(), false},
+		{"truncated page", statusJSON(rowJSON(localID, "1.5"))[:200], Answer{}, true},
+		{"negative age is clamped to 0", statusJSON(rowJSON(localID, "-5")), func() Answer { a := listed; a.Age = 0; return a }(), false},
+		{"huge age is capped", statusJSON(rowJSON(localID, "1e300")), func() Answer { a := listed; a.Age = 1e6 * time.Second; return a }(), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got Answer
@@ -74,8 +74,8 @@ func TestParseStatusPageIsBounded(t *testing.T) {
 }
 
 func FuzzParseStatusPage(f *testing.F) {
-	f.Add(page(row(ours, "1.5")))
-	f.Add(page(row(others, "1e999")))
+	f.Add(statusJSON(rowJSON(localID, "1.5")))
+	f.Add(statusJSON(rowJSON(peerID, "1e999")))
 	f.Add(`{"rows": [[[[[[`)
 	f.Add(`{"rows":[]`)
 	f.Add(`{"rows": null, "beats": {"rejected": null}}`)

@@ -50,10 +50,10 @@ func keyring(t *testing.T, cluster string, mode wire.Mode, keys ...wire.Key) *wi
 func TestDatagramCounter(t *testing.T) {
 	one, two := wire.NewKey(1), wire.NewKey(2)
 	enforce := keyring(t, "web", wire.Enforce, one)
-	two2 := www(2)
+	two2 := samplePeer(2)
 	sealed := two2
 	sealed.Key, sealed.Keys = 1, enforce.Held()
-	own := www(1)
+	own := samplePeer(1)
 	other := own
 	other.ID = node.ID{77} // this host's agent, whose ID could not be queried
 	elsewhere := own
@@ -61,7 +61,7 @@ func TestDatagramCounter(t *testing.T) {
 	clone := elsewhere
 	clone.From = addr("10.58.4.2")
 	at := func(from string, k datagramKind, key uint8, nodes ...Heard) []Source {
-		s := beats(from, k, 1, nodes...)
+		s := beatSource(from, k, 1, nodes...)
 		s.KeyID = key
 		return []Source{s}
 	}
@@ -99,7 +99,7 @@ func TestDatagramCounter(t *testing.T) {
 		{"beat with our ID from another host", beatDatagram(t, elsewhere, "web", nil), "10.58.4.2", nil, 0, nil, []Heard{clone}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := healthy()
+			f := healthyFacts()
 			x := &examination{facts: f, doctorID: node.ID{99}, opt: Options{Keys: c.keys}}
 			f.Agent = &Agent{ID: node.ID{1}.String()}
 			y := x.newDatagramCounter()
@@ -120,14 +120,14 @@ func TestDatagramCounter(t *testing.T) {
 // The datagram counter must track only a limited number of source addresses and nodes, because
 // senders are untrusted. It must record that it has reached the limit.
 func TestDatagramCounterIsBounded(t *testing.T) {
-	x := &examination{facts: healthy(), doctorID: node.ID{99}}
+	x := &examination{facts: healthyFacts(), doctorID: node.ID{99}}
 	y := x.newDatagramCounter()
 	a := addr("172.16.0.0")
 	for range maxSources + 10 {
 		y.record([]byte("garbage, but long enough"), a)
 		a = a.Next()
 	}
-	h := www(2)
+	h := samplePeer(2)
 	for i := range byte(maxNodesPerSource + 10) {
 		h.ID = node.ID{2, i}
 		y.record(beatDatagram(t, h, "web", nil), addr("172.16.0.0"))
@@ -144,11 +144,11 @@ func TestDatagramCounterIsBounded(t *testing.T) {
 // A large beat is split into several datagrams, and only the first lists the node's keys. The later
 // datagrams must not erase that list.
 func TestLaterBeatPartsPreserveKeyList(t *testing.T) {
-	h := www(2)
+	h := samplePeer(2)
 	h.Keys = []node.KeyMark{{ID: 1, Mark: 7}}
 	var s Source
 	s.recordNode(h)
-	later := www(2)
+	later := samplePeer(2)
 	later.State = node.Draining
 	s.recordNode(later)
 	if len(s.Nodes) != 1 || !slices.Equal(s.Nodes[0].Keys, h.Keys) || s.Nodes[0].State != node.Draining {

@@ -14,20 +14,20 @@ import (
 	"backhand/gossip"
 )
 
-// zone is a fake DNS resolver.
-type zone struct {
+// fakeResolver is a fake DNS resolver.
+type fakeResolver struct {
 	hosts map[string][]netip.Addr
 	srv   map[string][]*net.SRV
 }
 
-func (z zone) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+func (z fakeResolver) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
 	if found := z.hosts[host]; found != nil {
 		return found, nil
 	}
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-func (z zone) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
+func (z fakeResolver) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	if found := z.srv[name]; found != nil && service == "" && proto == "" {
 		return name, found, nil
 	}
@@ -35,7 +35,7 @@ func (z zone) LookupSRV(_ context.Context, service, proto, name string) (string,
 }
 
 func TestResolvePeers(t *testing.T) {
-	z := zone{
+	z := fakeResolver{
 		hosts: map[string][]netip.Addr{
 			"web.example.com": {addr("10.58.4.2"), addr("::ffff:10.58.4.3")}, "www1.example.com": {addr("10.58.4.1")},
 		},
@@ -62,7 +62,7 @@ func TestResolvePeers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			x := &examination{facts: healthy(), sys: hostSystem{resolver: z}}
+			x := &examination{facts: healthyFacts(), sys: hostSystem{resolver: z}}
 			c.want.Name = c.peer
 			got := x.resolvePeers(t.Context(), []gossip.Peer{p}, addrPort("10.58.4.1:4445"))
 			if diff := cmp.Diff([]Place{c.want}, got, byValue); diff != "" {
@@ -73,7 +73,7 @@ func TestResolvePeers(t *testing.T) {
 }
 
 func TestDialSeeds(t *testing.T) {
-	f := healthy()
+	f := healthyFacts()
 	f.Advertise = addrPort("10.58.4.1:4446")
 	x := &examination{facts: f, sys: hostSystem{dial: func(_ context.Context, network, address string) (net.Conn, error) {
 		switch {

@@ -12,14 +12,14 @@ import (
 )
 
 var (
-	one   = netip.MustParseAddrPort("10.0.0.1:4445")
-	two   = netip.MustParseAddrPort("10.0.0.2:4445")
-	three = netip.MustParseAddrPort("10.0.0.3:4445")
+	addr1 = netip.MustParseAddrPort("10.0.0.1:4445")
+	addr2 = netip.MustParseAddrPort("10.0.0.2:4445")
+	addr3 = netip.MustParseAddrPort("10.0.0.3:4445")
 )
 
 func TestNetworkIsATransport(t *testing.T) {
 	n := NewNetwork(1)
-	TestGroup(t, one.Addr(), func(*testing.T) gossip.Transport { return n.Transport(one) })
+	TestGroup(t, addr1.Addr(), func(*testing.T) gossip.Transport { return n.Transport(addr1) })
 }
 
 // collect returns the first byte of each datagram received so far.
@@ -68,7 +68,7 @@ func TestConditions(t *testing.T) {
 			run := func() (got string) {
 				synctest.Test(t, func(t *testing.T) {
 					n := NewNetwork(7)
-					a, b := n.Transport(one), n.Transport(two)
+					a, b := n.Transport(addr1), n.Transport(addr2)
 					n.Set(tc.conditions)
 					sendAll(t, a, alphabet)
 					time.Sleep(tc.after)
@@ -90,10 +90,10 @@ func TestConditions(t *testing.T) {
 func TestPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
-		a, b, c := n.Transport(one), n.Transport(two), n.Transport(three)
+		a, b, c := n.Transport(addr1), n.Transport(addr2), n.Transport(addr3)
 		heard := func() string { return fmt.Sprintf("%s %s %s", collect(a), collect(b), collect(c)) }
 
-		n.Partition([]netip.Addr{one.Addr(), two.Addr()}, []netip.Addr{three.Addr()})
+		n.Partition([]netip.Addr{addr1.Addr(), addr2.Addr()}, []netip.Addr{addr3.Addr()})
 		sendAll(t, a, "x")
 		sendAll(t, c, "y")
 		if got := heard(); got != "x x y" {
@@ -110,9 +110,9 @@ func TestPartition(t *testing.T) {
 func TestReceiveQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
-		a := n.Transport(one)
+		a := n.Transport(addr1)
 		for range 2 * receiveQueueSize {
-			n.Inject(two, []byte("x"))
+			n.Inject(addr2, []byte("x"))
 		}
 		if got := len(collect(a)); got != receiveQueueSize {
 			t.Errorf("%d datagrams are queued, want %d", got, receiveQueueSize)

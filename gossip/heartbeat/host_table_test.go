@@ -119,8 +119,8 @@ func TestClockSetBack(t *testing.T) {
 	}
 }
 
-// fill adds MaxHosts hosts that were last seen at the given time.
-func fill(tab *hostTable, at time.Time) {
+// fillTable adds MaxHosts hosts that were last seen at the given time.
+func fillTable(tab *hostTable, at time.Time) {
 	for i := range MaxHosts {
 		tab.recordMessage(Message{Ready: 1}, netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), at)
 	}
@@ -128,7 +128,7 @@ func fill(tab *hostTable, at time.Time) {
 
 func TestOnlySilentHostsAreEvicted(t *testing.T) {
 	tab := webTable()
-	fill(tab, t0())
+	fillTable(tab, t0())
 	if n := len(tab.hosts); n != MaxHosts {
 		t.Fatalf("got %d hosts, want MaxHosts", n)
 	}
@@ -269,7 +269,7 @@ func TestIDs(t *testing.T) {
 
 func BenchmarkRecordMessage(b *testing.B) {
 	tab := webTable()
-	fill(tab, t0())
+	fillTable(tab, t0())
 	text := []byte("v=1&ready=75&busy=5")
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {

@@ -47,8 +47,8 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// start runs a Monitor at 10.58.4.1 that receives and announces on the same group.
-func start(t *testing.T) *fixture {
+// startMonitor runs a Monitor at 10.58.4.1 that receives and announces on the same group.
+func startMonitor(t *testing.T) *fixture {
 	f := &fixture{network: gossiptest.NewNetwork(1), log: &logBuffer{}, done: make(chan error, 1)}
 	f.self.Store(&Message{Ready: 3, Busy: 1})
 	m, err := New(Config{
@@ -73,8 +73,8 @@ func (f *fixture) transport() gossip.Transport {
 	return f.network.Transport(netip.MustParseAddrPort("10.58.4.1:27999"))
 }
 
-// end stops the Monitor and checks that Run returns nil.
-func (f *fixture) end(t *testing.T) {
+// shutDown stops the Monitor and checks that Run returns nil.
+func (f *fixture) shutDown(t *testing.T) {
 	t.Helper()
 	f.stop()
 	if err := <-f.done; err != nil {
@@ -87,8 +87,8 @@ func (f *fixture) inject(from, text string) {
 	synctest.Wait()
 }
 
-// The known method returns the names of the other hosts that the Monitor has discovered.
-func (f *fixture) known() string {
+// peerNames returns the names of the other hosts that the Monitor has discovered.
+func (f *fixture) peerNames() string {
 	self := &node.Node{ID: node.NewID(), Addr: netip.MustParseAddrPort("10.58.4.1:80")}
 	var out []string
 	for _, n := range f.AppendNodes([]*node.Node{self}, time.Now(), nil)[1:] {
@@ -100,13 +100,13 @@ func (f *fixture) known() string {
 
 func TestMonitorSendsAndReceives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		other := f.network.Transport(netip.MustParseAddrPort("10.58.4.9:27999"))
 		defer other.Close()
 		synctest.Wait() // wait until its own first announcement has looped back
 		before := f.changed.Load()
 		f.inject("10.58.4.2", "v=1&ready=75&busy=0")
-		if got := f.known(); got != "10.58.4.2" || f.changed.Load() != before+1 {
+		if got := f.peerNames(); got != "10.58.4.2" || f.changed.Load() != before+1 {
 			t.Errorf("got hosts %q and %d Changed calls, want 10.58.4.2 and 1", got, f.changed.Load()-before)
 		}
 		if !f.Addrs()[addr("10.58.4.2")] || f.Addrs()[addr("10.58.4.3")] {
@@ -115,7 +115,7 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 
 		time.Sleep(9500 * time.Millisecond) // between two ticks, so that it is certain which message each tick sends
 		f.self.Store(&Message{})
-		f.end(t)
+		f.shutDown(t)
 		sent := map[string]int{}
 		buf := make([]byte, 2000)
 		for {
@@ -142,7 +142,7 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 // Apache still sends requests to such a host if it is the only one left.
 func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		other := f.network.Transport(netip.MustParseAddrPort("10.58.4.9:27999"))
 		heard := make(chan string, 100)
 		go func() {
@@ -182,7 +182,7 @@ func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 				t.Errorf("%s: %q, want %q", row.what, got, row.want)
 			}
 		}
-		f.end(t)
+		f.shutDown(t)
 		if got := announced(); got != nil {
 			t.Errorf("announced %q at shutdown, want nothing", got)
 		}
@@ -212,13 +212,13 @@ func receiveNow(t gossip.Transport, b []byte) (n int, from netip.AddrPort, err e
 
 func TestDroppedDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		for range 3 {
 			f.inject("192.0.2.1", "v=1&ready=75&busy=0")
 			f.inject("10.58.4.2", "v=1&ready=75")
 			f.inject("10.58.4.2", "v=1&ready=75&busy=0&x="+strings.Repeat("x", 3000))
 		}
-		if got := f.known(); got != "" {
+		if got := f.peerNames(); got != "" {
 			t.Errorf("got hosts %q, want none", got)
 		}
 		if got := f.Dropped(); got != [Reasons]uint64{DropCIDR: 3, DropMalformed: 6} {
@@ -234,13 +234,13 @@ func TestDroppedDatagrams(t *testing.T) {
 		if n := strings.Count(f.log.String(), "outside gossip.accept"); n != 2 {
 			t.Errorf("after the log interval: logged %d times, want 2", n)
 		}
-		f.end(t)
+		f.shutDown(t)
 	})
 }
 
 func TestHostsOverLimitAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		for port := 1; port <= maxHostsPerAddr+3; port++ {
 			f.inject("10.58.4.2", string(Message{Ready: 1, Port: uint16(port)}.Append(nil)))
 		}
@@ -250,13 +250,13 @@ func TestHostsOverLimitAreDropped(t *testing.T) {
 		if n := strings.Count(f.log.String(), "too many hosts"); n != 1 {
 			t.Errorf("logged %d times, want once", n)
 		}
-		f.end(t)
+		f.shutDown(t)
 	})
 }
 
 func TestSetReplacesLinksWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		f.inject("10.58.4.2", "v=1&ready=1&busy=0")
 		first := f.Links().Listen
 
@@ -267,17 +267,17 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 			t.Error("the replaced link is still open")
 		}
 		f.inject("10.58.4.3", "v=1&ready=1&busy=0")
-		if got := f.known(); got != "10.58.4.2 10.58.4.3" {
+		if got := f.peerNames(); got != "10.58.4.2 10.58.4.3" {
 			t.Errorf("got hosts %q, want the old one and the new one", got)
 		}
 
 		f.Set(Service{Farm: "web", Port: 80}, Links{Send: f.Links().Send})
 		f.inject("10.58.4.4", "v=1&ready=1&busy=0") // arrives on the send-only link
-		if got := f.known(); got != "" {
+		if got := f.peerNames(); got != "" {
 			t.Errorf("got hosts %q without a Listen link, want none", got)
 		}
 		f.Set(Service{}, Links{})
-		f.end(t)
+		f.shutDown(t)
 
 		late := f.transport()
 		f.Set(Service{}, Links{Listen: late})
@@ -287,20 +287,20 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 	})
 }
 
-// The deaf type is a transport that can simulate a network outage.
-type deaf struct {
+// failingTransport is a transport that can simulate a network outage.
+type failingTransport struct {
 	gossip.Transport
 	mu   sync.Mutex
 	down bool
 }
 
-func (d *deaf) set(down bool) {
+func (d *failingTransport) setDown(down bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.down = down
 }
 
-func (d *deaf) fails() error {
+func (d *failingTransport) err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {
@@ -309,15 +309,15 @@ func (d *deaf) fails() error {
 	return nil
 }
 
-func (d *deaf) Send(b []byte) error {
-	if err := d.fails(); err != nil {
+func (d *failingTransport) Send(b []byte) error {
+	if err := d.err(); err != nil {
 		return err
 	}
 	return d.Transport.Send(b)
 }
 
-func (d *deaf) Receive(b []byte) (int, netip.AddrPort, error) {
-	if err := d.fails(); err != nil {
+func (d *failingTransport) Receive(b []byte) (int, netip.AddrPort, error) {
+	if err := d.err(); err != nil {
 		return 0, netip.AddrPort{}, err
 	}
 	return d.Transport.Receive(b)
@@ -325,14 +325,14 @@ func (d *deaf) Receive(b []byte) (int, netip.AddrPort, error) {
 
 func TestTemporaryNetworkOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
-		d := &deaf{Transport: f.transport(), down: true}
+		f := startMonitor(t)
+		d := &failingTransport{Transport: f.transport(), down: true}
 		f.Set(Service{Farm: "web", Port: 80}, Links{Listen: d, Send: d})
 		time.Sleep(10 * time.Second)
-		d.set(false)
+		d.setDown(false)
 		time.Sleep(3 * time.Second)
 		f.inject("10.58.4.2", "v=1&ready=1&busy=0")
-		if got := f.known(); got != "10.58.4.2" {
+		if got := f.peerNames(); got != "10.58.4.2" {
 			t.Errorf("after the outage: got hosts %q, want 10.58.4.2", got)
 		}
 		for _, line := range []string{"cannot send Apache heartbeats", "sending Apache heartbeats again"} {
@@ -340,19 +340,19 @@ func TestTemporaryNetworkOutage(t *testing.T) {
 				t.Errorf("logged %d times, want once: %s", n, line)
 			}
 		}
-		d.set(true)
-		f.end(t)
+		d.setDown(true)
+		f.shutDown(t)
 	})
 }
 
 func TestRunsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t)
+		f := startMonitor(t)
 		synctest.Wait()
 		if err := f.Run(t.Context()); err == nil {
 			t.Error("a second Run succeeded, want an error")
 		}
-		f.end(t)
+		f.shutDown(t)
 	})
 	if _, err := New(Config{}); err == nil {
 		t.Error("New succeeded with an empty Config, want an error")

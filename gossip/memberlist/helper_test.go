@@ -26,36 +26,36 @@ const waitTimeout = 30 * time.Second
 // stubConn is a net.Conn whose methods are unimplemented unless a test overrides them.
 type stubConn struct{ net.Conn }
 
-// The logged type is a buffer that collects log output for a test to inspect.
-type logged struct {
+// logBuffer is a buffer that collects log output for a test to inspect.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *logged) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func (l *logged) logger() *slog.Logger {
+func (l *logBuffer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
 // A node is a memberlist Transport under test, together with the messages that it has received.
 type node struct {
 	*Transport
-	log *logged
+	log *logBuffer
 
-	mu    sync.Mutex
-	heard []string // "text from address"
-	ended chan struct{}
+	mu       sync.Mutex
+	received []string // "text from address"
+	ended    chan struct{}
 }
 
 // A network is a range of loopback addresses that is reserved for one test.
@@ -68,12 +68,12 @@ type network struct {
 // slow.
 func newNetwork(t *testing.T) *network {
 	t.Parallel()
-	return newLoneNetwork(t)
+	return newSerialNetwork(t)
 }
 
-// newLoneNetwork is like newNetwork but does not mark the test as parallel. Use it in tests that
+// newSerialNetwork is like newNetwork but does not mark the test as parallel. Use it in tests that
 // inspect all goroutines.
-func newLoneNetwork(t *testing.T) *network {
+func newSerialNetwork(t *testing.T) *network {
 	if testing.Short() {
 		t.Skip("slow test with real sockets, skipped by -short")
 	}
@@ -101,7 +101,7 @@ func (n *network) config(host int, join ...gossip.Peer) Config {
 func (n *network) start(host int, join []gossip.Peer, with ...func(*Config)) *node {
 	n.t.Helper()
 	cfg := n.config(host, join...)
-	out := &node{log: &logged{}, ended: make(chan struct{})}
+	out := &node{log: &logBuffer{}, ended: make(chan struct{})}
 	cfg.Log = out.log.logger()
 	for _, f := range with {
 		f(&cfg)
@@ -133,16 +133,16 @@ func (n *node) listen() {
 			panic(err)
 		}
 		n.mu.Lock()
-		n.heard = append(n.heard, fmt.Sprintf("%s from %v", buf[:size], from))
+		n.received = append(n.received, fmt.Sprintf("%s from %v", buf[:size], from))
 		n.mu.Unlock()
 	}
 }
 
-// hasHeard reports whether n has received the given text from the other node.
-func (n *node) hasHeard(text string, from *node) bool {
+// hasReceived reports whether n has received the given text from the other node.
+func (n *node) hasReceived(text string, from *node) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, h := range n.heard {
+	for _, h := range n.received {
 		if h == fmt.Sprintf("%s from %v", text, from.beatListenAddr()) {
 			return true
 		}
@@ -159,10 +159,10 @@ func (n *node) kill() {
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	within(t, waitTimeout, what, holds)
+	eventuallyWithin(t, waitTimeout, what, holds)
 }
 
-func within(t *testing.T, d time.Duration, what string, holds func() bool) {
+func eventuallyWithin(t *testing.T, d time.Duration, what string, holds func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
@@ -195,7 +195,7 @@ func checkDelivery(t *testing.T, nodes ...*node) {
 		}
 		for _, other := range nodes {
 			if other != n {
-				eventually(t, fmt.Sprintf("%v receives a message from %v", other, n), func() bool { return other.hasHeard(text, n) })
+				eventually(t, fmt.Sprintf("%v receives a message from %v", other, n), func() bool { return other.hasReceived(text, n) })
 			}
 		}
 	}
@@ -213,7 +213,7 @@ func key(id uint8, salt byte) wire.Key {
 
 func receiveOnly(k wire.Key) wire.Key { k.ReceiveOnly = true; return k }
 
-func ring(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
+func newKeyring(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
 	t.Helper()
 	r, err := wire.NewKeyring("test", keys, mode)
 	if err != nil {

@@ -23,7 +23,7 @@ func TestLibraryLogLines(t *testing.T) {
 		{"newlines and tabs", "[ERR] memberlist: 1 error occurred:\n\t* failed to join x\n\n", `text="1 error occurred: * failed to join x"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var l logged
+			var l logBuffer
 			v := newThrottledLogger(l.logger())
 			v.stdLogger().Print(c.line)
 			if !strings.Contains(l.String(), c.want) {
@@ -32,7 +32,7 @@ func TestLibraryLogLines(t *testing.T) {
 		})
 	}
 	t.Run("long line", func(t *testing.T) {
-		var l logged
+		var l logBuffer
 		newThrottledLogger(l.logger()).stdLogger().Print("[ERR] memberlist: " + strings.Repeat("x", 10000))
 		if n := len(l.String()); n > 2*maxLogLineBytes {
 			t.Errorf("logged %d bytes, want a truncated line", n)
@@ -42,7 +42,7 @@ func TestLibraryLogLines(t *testing.T) {
 
 func TestWarningsAreThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l logged
+		var l logBuffer
 		v := newThrottledLogger(l.logger())
 		for i := range 1000 {
 			v.stdLogger().Printf("[ERR] memberlist: trouble %d", i)

@@ -19,8 +19,8 @@ func labeled(rest ...byte) []byte {
 	return append(append([]byte{labelMsg, byte(len(testLabel))}, testLabel...), rest...)
 }
 
-// The compound helper packs several memberlist messages into one compound message.
-func compound(parts ...[]byte) []byte {
+// compoundMessage packs several memberlist messages into one compound message.
+func compoundMessage(parts ...[]byte) []byte {
 	b := []byte{compoundMsg, byte(len(parts))}
 	for _, p := range parts {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(p)))
@@ -28,7 +28,7 @@ func compound(parts ...[]byte) []byte {
 	return append(b, bytes.Join(parts, nil)...)
 }
 
-func sealed(size int) []byte {
+func encryptedPacket(size int) []byte {
 	b := make([]byte, size)
 	b[0] = encryptedVersion
 	return b
@@ -46,10 +46,10 @@ func TestFilterPacket(t *testing.T) {
 		{"ping", labeled(pingMsg, 0x80), true, false},
 		{"alive message", labeled(aliveMsg, 0x80), true, false},
 		{"with a checksum", labeled(crc([]byte{aliveMsg, 0x80})...), true, false},
-		{"compound", labeled(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2})...), true, false},
-		{"compound with a checksum", labeled(crc(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2}))...), true, false},
-		{"encrypted", labeled(sealed(60)...), true, true},
-		{"too short to be encrypted", labeled(sealed(encryptionOverhead)...), true, false},
+		{"compound", labeled(compoundMessage([]byte{pingMsg, 1}, []byte{deadMsg, 2})...), true, false},
+		{"compound with a checksum", labeled(crc(compoundMessage([]byte{pingMsg, 1}, []byte{deadMsg, 2}))...), true, false},
+		{"encrypted", labeled(encryptedPacket(60)...), true, true},
+		{"too short to be encrypted", labeled(encryptedPacket(encryptionOverhead)...), true, false},
 		{"legacy padded encryption", labeled(make([]byte, 60)...), true, false},
 		{"nothing", nil, false, false},
 		{"only the label", labeled(), false, false},
@@ -57,18 +57,18 @@ func TestFilterPacket(t *testing.T) {
 		{"another cluster", other, false, false},
 		{"no label", []byte{pingMsg, 0x80}, false, false},
 		{"compressed", labeled(9, 0x80), false, false},
-		{"compressed inside a compound", labeled(compound([]byte{pingMsg, 1}, []byte{9, 2})...), false, false},
+		{"compressed inside a compound", labeled(compoundMessage([]byte{pingMsg, 1}, []byte{9, 2})...), false, false},
 		{"compressed after a checksum", labeled(crc([]byte{9, 2})...), false, false},
-		{"nested compound", labeled(compound(compound([]byte{pingMsg}))...), false, false},
+		{"nested compound", labeled(compoundMessage(compoundMessage([]byte{pingMsg}))...), false, false},
 		{"two checksums", labeled(crc(crc([]byte{pingMsg}))...), false, false},
 		{"checksum without a message", labeled(crc(nil)...), false, false},
 		{"user message", labeled(8, 'x'), false, false},
 		{"push-pull message", labeled(pushPullMsg), false, false},
-		{"truncated compound", labeled(compound([]byte{pingMsg, 1, 2})[:5]...), false, false},
+		{"truncated compound", labeled(compoundMessage([]byte{pingMsg, 1, 2})[:5]...), false, false},
 		{"compound without lengths", labeled(compoundMsg, 200, 0, 0), false, false},
 		{"compound without a count", labeled(compoundMsg), false, false},
-		{"compound with an empty part", labeled(compound(nil)...), false, false},
-		{"too long", labeled(append(sealed(60), make([]byte, maxPacketBytes)...)...), false, false},
+		{"compound with an empty part", labeled(compoundMessage(nil)...), false, false},
+		{"too long", labeled(append(encryptedPacket(60), make([]byte, maxPacketBytes)...)...), false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if err := (messageFilter{label: testLabel}).checkPacket(c.packet); (err == nil) != c.mayPlain {
@@ -81,8 +81,8 @@ func TestFilterPacket(t *testing.T) {
 	}
 }
 
-// message encodes a memberlist protocol message.
-func message(t testing.TB, kind byte, body any) []byte {
+// encodeMessage encodes a memberlist protocol message.
+func encodeMessage(t testing.TB, kind byte, body any) []byte {
 	t.Helper()
 	b := bytes.NewBuffer([]byte{kind})
 	if err := codec.NewEncoder(b, &codec.MsgpackHandle{}).Encode(body); err != nil {
@@ -91,18 +91,18 @@ func message(t testing.TB, kind byte, body any) []byte {
 	return b.Bytes()
 }
 
-// The state helper returns the header of the message with which memberlist nodes exchange their
+// pushPullMessage returns the header of the message with which memberlist nodes exchange their
 // full state ("push-pull"). The arguments are the number of nodes and the length of the application
 // data that the header declares.
-func state(t testing.TB, nodes, user int) []byte {
+func pushPullMessage(t testing.TB, nodes, user int) []byte {
 	t.Helper()
-	return message(t, pushPullMsg, &struct {
+	return encodeMessage(t, pushPullMsg, &struct {
 		Nodes, UserStateLen int
 		Join                bool
 	}{nodes, user, true})
 }
 
-func encrypted(size uint32) []byte {
+func encryptedStream(size uint32) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{encryptMsg}, size), encryptedVersion, 1, 2, 3)
 }
 
@@ -112,18 +112,18 @@ func TestFilterStream(t *testing.T) {
 		head                []byte
 		mayPlain, maySealed bool
 	}{
-		{"push-pull", state(t, 3, 0), true, false},
-		{"push-pull with the maximum node count", state(t, maxStreamNodes, 0), true, false},
-		{"push-pull with too many nodes", state(t, maxStreamNodes+1, 0), false, false},
-		{"push-pull with a negative node count", state(t, -1, 0), false, false},
-		{"push-pull with user state", state(t, 3, 20<<20), false, false},
+		{"push-pull", pushPullMessage(t, 3, 0), true, false},
+		{"push-pull with the maximum node count", pushPullMessage(t, maxStreamNodes, 0), true, false},
+		{"push-pull with too many nodes", pushPullMessage(t, maxStreamNodes+1, 0), false, false},
+		{"push-pull with a negative node count", pushPullMessage(t, -1, 0), false, false},
+		{"push-pull with user state", pushPullMessage(t, 3, 20<<20), false, false},
 		{"ping", []byte{pingMsg, 0x80}, true, false},
 		{"ack", []byte{ackMsg, 0x80}, true, false},
 		{"an error", []byte{errorMsg, 0x80}, true, false},
-		{"encrypted", encrypted(3000), true, true},
-		{"encrypted at the maximum size", encrypted(maxStreamBytes), true, true},
-		{"encrypted and too large", encrypted(maxStreamBytes + 1), false, false},
-		{"encrypted and empty", encrypted(encryptionOverhead), false, false},
+		{"encrypted", encryptedStream(3000), true, true},
+		{"encrypted at the maximum size", encryptedStream(maxStreamBytes), true, true},
+		{"encrypted and too large", encryptedStream(maxStreamBytes + 1), false, false},
+		{"encrypted and empty", encryptedStream(encryptionOverhead), false, false},
 		{"legacy padded encryption", []byte{encryptMsg, 0, 0, 1, 0, 0, 1, 2}, false, false},
 		{"compressed", []byte{9, 0x80}, false, false},
 		{"user message", []byte{8, 0x80}, false, false},
@@ -153,7 +153,7 @@ func TestFilterStream(t *testing.T) {
 		})
 	}
 	t.Run("another cluster", func(t *testing.T) {
-		other := labeled(state(t, 3, 0)...)
+		other := labeled(pushPullMessage(t, 3, 0)...)
 		other[5]++
 		if _, err := (messageFilter{label: testLabel}).readStreamHeader(bytes.NewReader(other), true); !errors.Is(err, errWrongCluster) {
 			t.Errorf("got %v, want %v", err, errWrongCluster)
@@ -161,14 +161,14 @@ func TestFilterStream(t *testing.T) {
 	})
 }
 
-// The endless type is a connection that first returns the data from its head field, and then an
+// endlessConn is a connection that first returns the data from its head field, and then an
 // infinite stream of zero bytes.
-type endless struct {
+type endlessConn struct {
 	stubConn
 	head io.Reader
 }
 
-func (e *endless) Read(b []byte) (int, error) {
+func (e *endlessConn) Read(b []byte) (int, error) {
 	if n, err := e.head.Read(b); err == nil {
 		return n, nil
 	}
@@ -178,7 +178,7 @@ func (e *endless) Read(b []byte) (int, error) {
 
 func TestStreamSizeLimit(t *testing.T) {
 	s := filteredConn{
-		Conn: &endless{head: bytes.NewReader(labeled(state(t, 3, 0)...))}, filter: messageFilter{label: testLabel}, expectLabel: true,
+		Conn: &endlessConn{head: bytes.NewReader(labeled(pushPullMessage(t, 3, 0)...))}, filter: messageFilter{label: testLabel}, expectLabel: true,
 	}
 	n, err := io.Copy(io.Discard, &s)
 	if !errors.Is(err, errStreamTooLarge) || n != maxStreamBytes {
@@ -188,9 +188,9 @@ func TestStreamSizeLimit(t *testing.T) {
 
 func FuzzPacket(f *testing.F) {
 	f.Add(labeled(pingMsg, 0x80))
-	f.Add(labeled(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2})...))
-	f.Add(labeled(sealed(60)...))
-	f.Add(labeled(append([]byte{crcMsg, 1, 2, 3, 4}, compound([]byte{aliveMsg})...)...))
+	f.Add(labeled(compoundMessage([]byte{pingMsg, 1}, []byte{deadMsg, 2})...))
+	f.Add(labeled(encryptedPacket(60)...))
+	f.Add(labeled(append([]byte{crcMsg, 1, 2, 3, 4}, compoundMessage([]byte{aliveMsg})...)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		before := bytes.Clone(b)
 		plain, all := (messageFilter{label: testLabel}).checkPacket(b), (messageFilter{label: testLabel, requireEncryption: true}).checkPacket(b)
@@ -207,8 +207,8 @@ func FuzzPacket(f *testing.F) {
 }
 
 func FuzzStream(f *testing.F) {
-	f.Add(labeled(state(f, 3, 0)...))
-	f.Add(labeled(encrypted(3000)...))
+	f.Add(labeled(pushPullMessage(f, 3, 0)...))
+	f.Add(labeled(encryptedStream(3000)...))
 	f.Add(labeled(pingMsg))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)

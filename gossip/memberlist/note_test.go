@@ -18,7 +18,7 @@ import (
 // receives each note once, even if the sender's configuration does not list that agent.
 func TestNotes(t *testing.T) {
 	net := newNetwork(t)
-	keys := ring(t, wire.Enforce, key(1, 7))
+	keys := newKeyring(t, wire.Enforce, key(1, 7))
 	type agent struct {
 		*gossip.Gossiper
 		mu    sync.Mutex

@@ -28,9 +28,9 @@ func nodeAt(at string) *hashicorp.Node {
 	return &hashicorp.Node{Name: at, Addr: net.IP(a.Addr().AsSlice()), Port: a.Port(), Meta: appendMeta(nil, a.Port()+1)}
 }
 
-// The alive method calls the roster's callbacks in the same way as the memberlist library does when
+// markAlive calls the roster's callbacks in the same way as the memberlist library does when
 // it learns that node n is alive.
-func (r *roster) alive(n *hashicorp.Node) error {
+func (r *roster) markAlive(n *hashicorp.Node) error {
 	if err := r.NotifyAlive(n); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (r *roster) alive(n *hashicorp.Node) error {
 	return nil
 }
 
-func (r *roster) sorted() string {
+func (r *roster) destinationList() string {
 	var all []string
 	for _, to := range r.destinations() {
 		all = append(all, to.String())
@@ -51,12 +51,12 @@ func TestRosterTargetsLiveMembers(t *testing.T) {
 	r, _ := testRoster()
 	check := func(when, want string) {
 		t.Helper()
-		if got := r.sorted(); got != want {
+		if got := r.destinationList(); got != want {
 			t.Errorf("%s: beats go to %q, want %q", when, got, want)
 		}
 	}
 	for _, at := range []string{"10.0.0.1:4446", "10.0.0.2:4446", "10.0.0.3:4446"} {
-		if err := r.alive(nodeAt(at)); err != nil {
+		if err := r.markAlive(nodeAt(at)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,11 +70,11 @@ func TestRosterTargetsLiveMembers(t *testing.T) {
 	n.Meta = appendMeta(nil, 9000)
 	r.NotifyUpdate(n)
 	check("changed beat port", "10.0.0.2:9000")
-	if err := r.alive(nodeAt("10.0.0.3:4446")); err != nil {
+	if err := r.markAlive(nodeAt("10.0.0.3:4446")); err != nil {
 		t.Fatal(err)
 	}
 	check("member is back", "10.0.0.2:9000 10.0.0.3:4447")
-	if err := r.alive(nodeAt("192.0.2.9:4446")); err == nil {
+	if err := r.markAlive(nodeAt("192.0.2.9:4446")); err == nil {
 		t.Error("a member outside gossip.accept was admitted")
 	}
 	r.acceptsAddr = func(a netip.Addr) bool { return a != netip.MustParseAddr("10.0.0.3") }
@@ -86,18 +86,18 @@ func TestRosterIsBounded(t *testing.T) {
 	t.Run("members", func(t *testing.T) {
 		r, now := testRoster()
 		for i := range MaxMembers {
-			if err := r.alive(nodeAt(fmt.Sprintf("10.1.%d.%d:4446", i/256, i%256))); err != nil {
+			if err := r.markAlive(nodeAt(fmt.Sprintf("10.1.%d.%d:4446", i/256, i%256))); err != nil {
 				t.Fatalf("member %d: %v", i, err)
 			}
 		}
-		if err := r.alive(nodeAt("10.2.0.0:4446")); err == nil {
+		if err := r.markAlive(nodeAt("10.2.0.0:4446")); err == nil {
 			t.Error("admitted a member over the limit")
 		}
-		if err := r.alive(nodeAt("10.1.0.5:4446")); err != nil {
+		if err := r.markAlive(nodeAt("10.1.0.5:4446")); err != nil {
 			t.Errorf("known member: %v", err)
 		}
 		r.NotifyLeave(nodeAt("10.1.0.0:4446"))
-		if err := r.alive(nodeAt("10.2.0.0:4446")); err != nil {
+		if err := r.markAlive(nodeAt("10.2.0.0:4446")); err != nil {
 			t.Errorf("replacing a dead member: %v", err)
 		}
 		_ = now
@@ -105,14 +105,14 @@ func TestRosterIsBounded(t *testing.T) {
 	t.Run("members at one address", func(t *testing.T) {
 		r, _ := testRoster()
 		for i := range MaxAtAddress {
-			if err := r.alive(nodeAt(fmt.Sprintf("10.1.0.1:%d", 1000+i))); err != nil {
+			if err := r.markAlive(nodeAt(fmt.Sprintf("10.1.0.1:%d", 1000+i))); err != nil {
 				t.Fatalf("member %d: %v", i, err)
 			}
 		}
-		if err := r.alive(nodeAt("10.1.0.1:999")); err == nil {
+		if err := r.markAlive(nodeAt("10.1.0.1:999")); err == nil {
 			t.Error("admitted a member over the limit")
 		}
-		if err := r.alive(nodeAt("10.1.0.2:999")); err != nil {
+		if err := r.markAlive(nodeAt("10.1.0.2:999")); err != nil {
 			t.Errorf("at another address: %v", err)
 		}
 	})
@@ -120,19 +120,19 @@ func TestRosterIsBounded(t *testing.T) {
 		r, now := testRoster()
 		for i := range maxKnownMembers {
 			n := nodeAt(fmt.Sprintf("10.%d.%d.%d:4446", 1+i>>16, i>>8&255, i&255))
-			if err := r.alive(n); err != nil {
+			if err := r.markAlive(n); err != nil {
 				t.Fatalf("member %d: %v", i, err)
 			}
 			r.NotifyLeave(n)
 		}
-		if err := r.alive(nodeAt("10.9.0.0:4446")); err == nil {
+		if err := r.markAlive(nodeAt("10.9.0.0:4446")); err == nil {
 			t.Error("admitted a member over the limit")
 		}
-		if err := r.alive(nodeAt("10.1.0.0:4446")); err != nil {
+		if err := r.markAlive(nodeAt("10.1.0.0:4446")); err != nil {
 			t.Errorf("returning member: %v", err)
 		}
 		*now = now.Add(2 * time.Minute)
-		if err := r.alive(nodeAt("10.9.0.0:4446")); err != nil {
+		if err := r.markAlive(nodeAt("10.9.0.0:4446")); err != nil {
 			t.Errorf("two minutes later: %v", err)
 		}
 	})
@@ -141,14 +141,14 @@ func TestRosterIsBounded(t *testing.T) {
 func TestRosterAfterARestart(t *testing.T) {
 	old, now := testRoster()
 	for _, at := range []string{"10.0.0.2:4446", "10.0.0.3:4446", "10.0.0.4:4446"} {
-		if err := old.alive(nodeAt(at)); err != nil {
+		if err := old.markAlive(nodeAt(at)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	old.NotifyLeave(nodeAt("10.0.0.4:4446"))
 	r, _ := testRoster()
 	r.inheritFrom(old)
-	if got, want := r.sorted(), "10.0.0.2:4447 10.0.0.3:4447"; got != want {
+	if got, want := r.destinationList(), "10.0.0.2:4447 10.0.0.3:4447"; got != want {
 		t.Errorf("beats go to %q, want %q", got, want)
 	}
 	if r.liveCount() != 0 {
@@ -157,11 +157,11 @@ func TestRosterAfterARestart(t *testing.T) {
 	if n, some := r.sampleDeparted(10); n != 3 || len(some) != 3 {
 		t.Errorf("got %d members to reconnect to, want 3", n)
 	}
-	if err := r.alive(nodeAt("10.0.0.2:4446")); err != nil {
+	if err := r.markAlive(nodeAt("10.0.0.2:4446")); err != nil {
 		t.Fatal(err)
 	}
 	r.dropInheritedTargets()
-	if got, want := r.sorted(), "10.0.0.2:4447"; got != want {
+	if got, want := r.destinationList(), "10.0.0.2:4447"; got != want {
 		t.Errorf("after the first contact, beats go to %q, want %q", got, want)
 	}
 	*now = now.Add(reconnectTimeout)
@@ -181,7 +181,7 @@ func TestRosterSignalsFirstJoinAndLastLeave(t *testing.T) {
 		}
 	}
 	for _, at := range []string{"10.0.0.2:4446", "10.0.0.3:4446"} {
-		if err := r.alive(nodeAt(at)); err != nil {
+		if err := r.markAlive(nodeAt(at)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -39,8 +39,8 @@ func TestOneSeedIsEnough(t *testing.T) {
 
 func TestTransport(t *testing.T) {
 	lab.Long(t)
-	net := newLoneNetwork(t)
-	for _, keys := range []*wire.Keyring{nil, ring(t, wire.Enforce, key(1, 7))} {
+	net := newSerialNetwork(t)
+	for _, keys := range []*wire.Keyring{nil, newKeyring(t, wire.Enforce, key(1, 7))} {
 		name := "without keys"
 		if keys != nil {
 			name = "with keys"
@@ -97,8 +97,8 @@ func TestIPv6(t *testing.T) {
 // A flood of packets from a sender without the key must not disturb the cluster.
 func TestFlood(t *testing.T) {
 	lab.Long(t)
-	net := newLoneNetwork(t)
-	ours := ring(t, wire.Enforce, key(1, 7))
+	net := newSerialNetwork(t)
+	ours := newKeyring(t, wire.Enforce, key(1, 7))
 	nodes := []*node{net.start(1, nil, withKeys(ours)), net.start(2, net.seed(1), withKeys(ours)), net.start(3, net.seed(1), withKeys(ours))}
 	waitForMesh(t, nodes...)
 	c, err := listenUDP(netip.AddrPortFrom(net.addr(66), 0), nil)
@@ -114,7 +114,7 @@ func TestFlood(t *testing.T) {
 			garbage[i] = byte(rand.Uint32())
 		}
 		sealed := append(append(bytes.Clone(prefix), encryptedVersion), garbage...)
-		dead := append(bytes.Clone(prefix), message(t, deadMsg, map[string]any{
+		dead := append(bytes.Clone(prefix), encodeMessage(t, deadMsg, map[string]any{
 			"Incarnation": uint32(math.MaxUint32), "Node": nodes[1].selfName, "From": "x",
 		})...)
 		for _, b := range [][]byte{garbage, sealed, dead, prefix} {
@@ -147,17 +147,17 @@ func TestSeedStartsLater(t *testing.T) {
 	checkDelivery(t, a, b)
 }
 
-// The names type is a fake DNS resolver that maps host names to addresses.
-type names map[string][]netip.Addr
+// fakeResolver is a fake DNS resolver that maps host names to addresses.
+type fakeResolver map[string][]netip.Addr
 
-func (n names) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+func (n fakeResolver) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
 	if a := n[host]; a != nil {
 		return a, nil
 	}
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-func (n names) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
+func (n fakeResolver) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
 	return name, []*net.SRV{{Target: "members.test", Port: DefaultPort}}, nil
 }
 
@@ -168,7 +168,7 @@ func TestSeedsByName(t *testing.T) {
 			with := func(c *Config) {
 				// As with a Kubernetes headless service, the name resolves to the addresses of all
 				// members. These include the local node and a node that no longer exists.
-				c.Resolver = names{"members.test": {net.addr(1), net.addr(2), net.addr(9)}}
+				c.Resolver = fakeResolver{"members.test": {net.addr(1), net.addr(2), net.addr(9)}}
 			}
 			a := net.start(1, []gossip.Peer{seed}, with)
 			b := net.start(2, []gossip.Peer{seed}, with)
@@ -187,7 +187,7 @@ func TestMemberLeaves(t *testing.T) {
 	}
 	// Wait only 3 s. Detecting a failed node takes at least 4 s, so success proves that the peers
 	// received the leave message.
-	within(t, 3*time.Second, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
+	eventuallyWithin(t, 3*time.Second, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
 	checkDelivery(t, a, b)
 
 	back := net.start(3, net.seed(1))
@@ -224,14 +224,14 @@ func TestUntrustedNodesCannotJoin(t *testing.T) {
 		untrusted func(*Config)
 		logText   string // expected in the seed's log
 	}{
-		{"different key with the same ID", ring(t, wire.Enforce, ours), withKeys(ring(t, wire.Enforce, key(1, 99))), "no installed keys"},
-		{"different key in permissive mode", ring(t, wire.Permissive, ours), withKeys(ring(t, wire.Permissive, key(1, 99))), "no installed keys"},
-		{"no key", ring(t, wire.Enforce, ours), func(*Config) {}, "not encrypted"},
-		{"key for a cluster without keys", nil, withKeys(ring(t, wire.Enforce, ours)), "encryption is not configured"},
+		{"different key with the same ID", newKeyring(t, wire.Enforce, ours), withKeys(newKeyring(t, wire.Enforce, key(1, 99))), "no installed keys"},
+		{"different key in permissive mode", newKeyring(t, wire.Permissive, ours), withKeys(newKeyring(t, wire.Permissive, key(1, 99))), "no installed keys"},
+		{"no key", newKeyring(t, wire.Enforce, ours), func(*Config) {}, "not encrypted"},
+		{"key for a cluster without keys", nil, withKeys(newKeyring(t, wire.Enforce, ours)), "encryption is not configured"},
 		{"another cluster", nil, func(c *Config) { c.Cluster = "other" }, ""},
-		{"another cluster with the same key", ring(t, wire.Enforce, ours), func(c *Config) {
+		{"another cluster with the same key", newKeyring(t, wire.Enforce, ours), func(c *Config) {
 			c.Cluster = "other"
-			withKeys(ring(t, wire.Enforce, ours))(c)
+			withKeys(newKeyring(t, wire.Enforce, ours))(c)
 		}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -296,17 +296,17 @@ func TestLiveKeyRotation(t *testing.T) {
 		name string
 		ring *wire.Keyring
 	}{
-		{"accept encrypted", ring(t, wire.ReceiveOnly, one)},
-		{"send encrypted", ring(t, wire.Permissive, one)},
-		{"require encrypted", ring(t, wire.Enforce, one)},
-		{"add the second key", ring(t, wire.Enforce, one, receiveOnly(two))},
-		{"use the second key", ring(t, wire.Enforce, one, two)},
-		{"remove the first key", ring(t, wire.Enforce, two)},
-		{"accept unencrypted again", ring(t, wire.Permissive, two)},
-		{"send unencrypted again", ring(t, wire.ReceiveOnly, two)},
+		{"accept encrypted", newKeyring(t, wire.ReceiveOnly, one)},
+		{"send encrypted", newKeyring(t, wire.Permissive, one)},
+		{"require encrypted", newKeyring(t, wire.Enforce, one)},
+		{"add the second key", newKeyring(t, wire.Enforce, one, receiveOnly(two))},
+		{"use the second key", newKeyring(t, wire.Enforce, one, two)},
+		{"remove the first key", newKeyring(t, wire.Enforce, two)},
+		{"accept unencrypted again", newKeyring(t, wire.Permissive, two)},
+		{"send unencrypted again", newKeyring(t, wire.ReceiveOnly, two)},
 		{"remove all keys", nil},
-		{"add a key again", ring(t, wire.ReceiveOnly, one)},
-		{"use that key", ring(t, wire.Permissive, one)},
+		{"add a key again", newKeyring(t, wire.ReceiveOnly, one)},
+		{"use that key", newKeyring(t, wire.Permissive, one)},
 	} {
 		for _, n := range nodes {
 			n.SetKeys(step.ring)
@@ -323,11 +323,11 @@ func TestLiveKeyRotation(t *testing.T) {
 
 	// A node with the current key can join. A node with the old key cannot.
 	for _, n := range nodes {
-		n.SetKeys(ring(t, wire.Enforce, one))
+		n.SetKeys(newKeyring(t, wire.Enforce, one))
 	}
-	old := net.start(4, net.seed(1), withKeys(ring(t, wire.Enforce, two)))
+	old := net.start(4, net.seed(1), withKeys(newKeyring(t, wire.Enforce, two)))
 	eventually(t, "the join attempt has failed", func() bool { return strings.Contains(old.log.String(), "no memberlist seed responds") })
-	fresh := net.start(5, net.seed(1), withKeys(ring(t, wire.Enforce, one)))
+	fresh := net.start(5, net.seed(1), withKeys(newKeyring(t, wire.Enforce, one)))
 	waitForMesh(t, append(nodes, fresh)...)
 	if old.Fanout() != 0 {
 		t.Error("a node with the old key joined")
@@ -364,7 +364,7 @@ func TestNetworkPartition(t *testing.T) {
 	for _, from := range nodes {
 		eventually(t, fmt.Sprintf("all nodes receive from %v", from), func() bool {
 			return from.Send([]byte("healed")) == nil &&
-				!slices.ContainsFunc(nodes, func(n *node) bool { return n != from && !n.hasHeard("healed", from) })
+				!slices.ContainsFunc(nodes, func(n *node) bool { return n != from && !n.hasReceived("healed", from) })
 		})
 	}
 }
@@ -427,16 +427,16 @@ func TestTransportReplacement(t *testing.T) {
 		if err := a.Send([]byte("news")); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "the replacement receives from the peer", func() bool { return after.hasHeard("news", a) })
+		eventually(t, "the replacement receives from the peer", func() bool { return after.hasReceived("news", a) })
 	})
 }
 
 func TestNoGoroutineLeak(t *testing.T) {
-	net := newLoneNetwork(t)
+	net := newSerialNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, append(net.seed(77), net.seed(1)...))
 	waitForMesh(t, a, b, c)
-	b.SetKeys(ring(t, wire.Permissive, key(1, 1))) // restarts the library
-	b.kill()                                       // leaves the others waiting for a response
+	b.SetKeys(newKeyring(t, wire.Permissive, key(1, 1))) // restarts the library
+	b.kill()                                             // leaves the others waiting for a response
 	var wg sync.WaitGroup
 	for _, n := range []*node{a, c} {
 		for range 2 {

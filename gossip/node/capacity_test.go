@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// serve records a batch of requests that all start at the given time, one for each duration in
-// seconds. It returns the time at which the last request ends.
-func serve(m *Meter, from float64, seconds ...float64) float64 {
+// recordBatch records a batch of requests that all start at the given time, one for each duration
+// in seconds. It returns the time at which the last request ends.
+func recordBatch(m *Meter, from float64, seconds ...float64) float64 {
 	all, _ := admit(m, at(from), 1, len(seconds))
 	sorted := slices.Sorted(slices.Values(seconds))
 	for _, took := range slices.Compact(sorted) {
@@ -31,9 +31,9 @@ func learningMeter(cpus float64) *Meter {
 func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
 	m, now := learningMeter(4), 0.0
 	for range 40 {
-		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+		now = recordBatch(m, recordBatch(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
 	}
-	if got := read(m, at(now)).Slots; got != 1 {
+	if got := readMeter(m, at(now)).Slots; got != 1 {
 		t.Errorf("got capacity %v for a single worker, want 1", got)
 	}
 }
@@ -41,11 +41,11 @@ func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
 func TestLearnedCapacityIsKeptUntilTheGuessChanges(t *testing.T) {
 	m, now := learningMeter(4), 0.0
 	for range 40 {
-		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+		now = recordBatch(m, recordBatch(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
 	}
 	for _, step := range []struct{ guess, want float64 }{{4, 1}, {8, 8}} {
 		m.Configure(MeterOptions{Slots: step.guess, Learn: true}, at(now))
-		if got := read(m, at(now)).Slots; got != step.want {
+		if got := readMeter(m, at(now)).Slots; got != step.want {
 			t.Errorf("with the guess %v, capacity is %v, want %v", step.guess, got, step.want)
 		}
 	}
@@ -56,7 +56,7 @@ func TestLearnedCapacityIsKeptUntilTheGuessChanges(t *testing.T) {
 func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
 	m, now := learningMeter(4), 0.0
 	for range 40 {
-		now = serve(m, now, 0.1)
+		now = recordBatch(m, now, 0.1)
 		all, _ := admit(m, at(now), 1, 4)
 		for i := range all {
 			all[i].Rest(at(now + 0.1))
@@ -67,7 +67,7 @@ func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
 			all[i].End(at(now), Completed, 0, false)
 		}
 	}
-	if got := read(m, at(now)).Slots; got != 4 {
+	if got := readMeter(m, at(now)).Slots; got != 4 {
 		t.Errorf("capacity is %v, want 4", got)
 	}
 }
@@ -112,13 +112,13 @@ func TestCapacityDoesNotExceedTheConcurrencyTried(t *testing.T) {
 func TestNothingIsLearnedBesideLongPolls(t *testing.T) {
 	m, now := learningMeter(4), 0.0
 	for range 40 {
-		now = serve(m, now, 0.1)
+		now = recordBatch(m, now, 0.1)
 	}
 	admit(m, at(now), 9, 100)
 	for range 100 {
-		now = serve(m, now, 0.1)
+		now = recordBatch(m, now, 0.1)
 	}
-	if got := read(m, at(now)).Slots; got != 4 {
+	if got := readMeter(m, at(now)).Slots; got != 4 {
 		t.Errorf("capacity is %v, want 4", got)
 	}
 }
@@ -126,12 +126,12 @@ func TestNothingIsLearnedBesideLongPolls(t *testing.T) {
 func TestCacheHitsAreNotLearnedAsCapacity(t *testing.T) {
 	m, now := learningMeter(2), 0.0
 	for range 40 {
-		now = serve(m, serve(m, now, 0.001), 0.5)
+		now = recordBatch(m, recordBatch(m, now, 0.001), 0.5)
 	}
 	for range 20 {
-		now = serve(m, now, slices.Concat([]float64{0.5, 0.5}, slices.Repeat([]float64{0.001}, 14))...)
+		now = recordBatch(m, now, slices.Concat([]float64{0.5, 0.5}, slices.Repeat([]float64{0.001}, 14))...)
 	}
-	if got := read(m, at(now)).Slots; got > 3 {
+	if got := readMeter(m, at(now)).Slots; got > 3 {
 		t.Errorf("capacity is %v after two concurrent misses, want at most 3", got)
 	}
 }
@@ -139,10 +139,10 @@ func TestCacheHitsAreNotLearnedAsCapacity(t *testing.T) {
 func TestStallIsNotLearnedAsCapacity(t *testing.T) {
 	m, now := learningMeter(8), 0.0
 	for range 100 {
-		now = serve(m, now, 0.1, 0.1)
+		now = recordBatch(m, now, 0.1, 0.1)
 	}
-	serve(m, now, slices.Repeat([]float64{5}, 8)...)
-	if got := read(m, at(now+5)).Slots; got != 8 {
+	recordBatch(m, now, slices.Repeat([]float64{5}, 8)...)
+	if got := readMeter(m, at(now+5)).Slots; got != 8 {
 		t.Errorf("capacity is %v, want 8", got)
 	}
 }
@@ -152,9 +152,9 @@ func TestNothingIsLearnedDuringAStallOrCollapse(t *testing.T) {
 		m, now := learningMeter(4), 0.0
 		m.limiter.suspendedUntil, m.limiter.abandoned = l.suspendedUntil, l.abandoned
 		for range 40 {
-			now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+			now = recordBatch(m, recordBatch(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
 		}
-		if got := read(m, at(now)).Slots; got != 4 {
+		if got := readMeter(m, at(now)).Slots; got != 4 {
 			t.Errorf("capacity is %v, want 4", got)
 		}
 	}
@@ -163,7 +163,7 @@ func TestNothingIsLearnedDuringAStallOrCollapse(t *testing.T) {
 func TestIdleOriginRemembersThatItIsSlow(t *testing.T) {
 	m := NewMeter(4, at(0))
 	m.SetPrior(10)
-	if got := read(m, at(serve(m, 0, 1, 1, 1)+20)).Mu; got > 3 {
+	if got := readMeter(m, at(recordBatch(m, 0, 1, 1, 1)+20)).Mu; got > 3 {
 		t.Errorf("Mu is %v after 20 idle seconds, want at most 3", got)
 	}
 }

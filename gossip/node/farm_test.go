@@ -7,7 +7,7 @@ import (
 )
 
 func TestFarmAggregatesAnnouncements(t *testing.T) {
-	member := func(id byte, change func(*Node)) *Node { return with(newNode(id, "www", "web"), change) }
+	member := func(id byte, change func(*Node)) *Node { return modifyNode(newNode(id, "www", "web"), change) }
 	serves := func(slots, mu, average float64) func(*Node) {
 		return func(n *Node) { n.Services[0].Slots, n.Services[0].Mu, n.Services[0].Average = slots, mu, average }
 	}
@@ -32,7 +32,7 @@ func TestFarmAggregatesAnnouncements(t *testing.T) {
 
 func TestShareOfAFront(t *testing.T) {
 	front := func(id byte, dispatched float64) *Node {
-		return with(newNode(id, "www", "web"), func(n *Node) { n.Stats.Dispatched = dispatched })
+		return modifyNode(newNode(id, "www", "web"), func(n *Node) { n.Stats.Dispatched = dispatched })
 	}
 	for _, row := range []struct {
 		name   string
@@ -44,7 +44,7 @@ func TestShareOfAFront(t *testing.T) {
 		{"no traffic yet", []*Node{front(1, 0), front(2, 0)}, 1, 1},
 		{"proportional to dispatched requests", []*Node{front(1, 30), front(2, 10), front(3, 0)}, 0.75, 2},
 		{"at least an equal share", []*Node{front(1, 0), front(2, 30), front(3, 30)}, 1 / 3., 3},
-		{"silent fronts are ignored", []*Node{front(1, 10), with(front(2, 90), func(n *Node) { n.Heard = start().Add(-time.Hour) })}, 1, 1},
+		{"silent fronts are ignored", []*Node{front(1, 10), modifyNode(front(2, 90), func(n *Node) { n.Heard = start().Add(-time.Hour) })}, 1, 1},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			f := newFleet(&Parts{Taken: start(), Self: ID{1}}, row.nodes)
@@ -58,7 +58,7 @@ func TestShareOfAFront(t *testing.T) {
 func TestEligibleSince(t *testing.T) {
 	live := NewLiveSet()
 	see := func(seconds float64, change func(*Node)) time.Time {
-		n := with(newNode(2, "www2", "web"), change)
+		n := modifyNode(newNode(2, "www2", "web"), change)
 		return NewSnapshot(Parts{Taken: at(seconds), Self: ID{1}, Nodes: []*Node{n}, Live: live}).Farm("web").Members[0].Live.Since()
 	}
 	same := func(*Node) {}
@@ -83,7 +83,7 @@ func TestEligibleSince(t *testing.T) {
 func TestRestartDiscardsLoadReport(t *testing.T) {
 	live := NewLiveSet()
 	see := func(seconds float64, boot uint64) *Live {
-		n := with(newNode(2, "www2", "web"), func(n *Node) { n.Boot = boot })
+		n := modifyNode(newNode(2, "www2", "web"), func(n *Node) { n.Boot = boot })
 		return NewSnapshot(Parts{Taken: at(seconds), Self: ID{1}, Nodes: []*Node{n}, Live: live}).Farm("web").Members[0].Live
 	}
 	l := see(1, 1)

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// The loaded helper returns a node with the given load average and CPU speed. The node's last beat
+// nodeWithLoad returns a node with the given load average and CPU speed. The node's last beat
 // arrived at the start time of the test.
-func loaded(load, speed float64) *Node {
+func nodeWithLoad(load, speed float64) *Node {
 	return &Node{Interval: time.Second, Heard: start(), Stats: Stats{Load1: load, Speed: speed}}
 }
 
@@ -19,21 +19,21 @@ func TestHighWaterIsAPowerOfTwo(t *testing.T) {
 		want  float64
 	}{
 		{"no nodes", nil, 1},
-		{"idle cluster", []*Node{loaded(0, 0)}, 1},
-		{"load of one", []*Node{loaded(1, 0)}, 1},
-		{"just above one", []*Node{loaded(1.001, 0)}, 2},
-		{"rounds up", []*Node{loaded(3.7, 0)}, 4},
-		{"value from the mod_backhand screenshot", []*Node{loaded(7.312, 0)}, 8},
-		{"exact power of two", []*Node{loaded(8, 0)}, 8},
-		{"just above a power of two", []*Node{loaded(8.001, 0)}, 16},
-		{"the highest load counts", []*Node{loaded(1, 0), loaded(5, 0), loaded(2, 0)}, 8},
-		{"a slow host's load weighs more", []*Node{loaded(1, 400), loaded(3, 100)}, 16},
-		{"unknown speed is not scaled", []*Node{loaded(1, 400), loaded(3, 0)}, 4},
-		{"silent nodes are ignored", []*Node{loaded(1, 0), {Interval: time.Second, Heard: start().Add(-6601 * time.Millisecond), Stats: Stats{Load1: 99}}}, 1},
-		{"NaN is ignored", []*Node{loaded(math.NaN(), 0), loaded(3, 0)}, 4},
-		{"infinity is ignored", []*Node{loaded(math.Inf(1), 0), loaded(3, 0)}, 4},
-		{"implausible load is ignored", []*Node{loaded(1e30, 0), loaded(3, 0)}, 4},
-		{"implausible scaled load is ignored", []*Node{loaded(1, 1e-300), loaded(3, 1e300)}, 4},
+		{"idle cluster", []*Node{nodeWithLoad(0, 0)}, 1},
+		{"load of one", []*Node{nodeWithLoad(1, 0)}, 1},
+		{"just above one", []*Node{nodeWithLoad(1.001, 0)}, 2},
+		{"rounds up", []*Node{nodeWithLoad(3.7, 0)}, 4},
+		{"value from the mod_backhand screenshot", []*Node{nodeWithLoad(7.312, 0)}, 8},
+		{"exact power of two", []*Node{nodeWithLoad(8, 0)}, 8},
+		{"just above a power of two", []*Node{nodeWithLoad(8.001, 0)}, 16},
+		{"the highest load counts", []*Node{nodeWithLoad(1, 0), nodeWithLoad(5, 0), nodeWithLoad(2, 0)}, 8},
+		{"a slow host's load weighs more", []*Node{nodeWithLoad(1, 400), nodeWithLoad(3, 100)}, 16},
+		{"unknown speed is not scaled", []*Node{nodeWithLoad(1, 400), nodeWithLoad(3, 0)}, 4},
+		{"silent nodes are ignored", []*Node{nodeWithLoad(1, 0), {Interval: time.Second, Heard: start().Add(-6601 * time.Millisecond), Stats: Stats{Load1: 99}}}, 1},
+		{"NaN is ignored", []*Node{nodeWithLoad(math.NaN(), 0), nodeWithLoad(3, 0)}, 4},
+		{"infinity is ignored", []*Node{nodeWithLoad(math.Inf(1), 0), nodeWithLoad(3, 0)}, 4},
+		{"implausible load is ignored", []*Node{nodeWithLoad(1e30, 0), nodeWithLoad(3, 0)}, 4},
+		{"implausible scaled load is ignored", []*Node{nodeWithLoad(1, 1e-300), nodeWithLoad(3, 1e300)}, 4},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			var h HighWater
@@ -71,7 +71,7 @@ func TestHighWaterRisesAtOnceAndFallsSlowly(t *testing.T) {
 		{81, 0, 1}, // clocks may go backwards
 	} {
 		now := start().Add(time.Duration(step.minute * float64(time.Minute)))
-		n := loaded(step.load, 0)
+		n := nodeWithLoad(step.load, 0)
 		n.Heard = now
 		if got := h.Update([]*Node{n}, nil, now); got != step.want {
 			t.Errorf("minute %v, load %v: mark %v, want %v", step.minute, step.load, got, step.want)

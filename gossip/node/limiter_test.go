@@ -89,7 +89,7 @@ func TestLimitThatStopsThroughputIsLifted(t *testing.T) {
 	m := limitedMeter()
 	m.limiter.expectedThroughput = 20
 	admit(m, at(0), 1, 30)
-	if s := read(m, at(1)); s.Queued != 0 {
+	if s := readMeter(m, at(1)); s.Queued != 0 {
 		t.Errorf("%d requests are still queued after a second without a response", s.Queued)
 	}
 }
@@ -100,7 +100,7 @@ func TestSuspensionLastsAsLongAsTheBacklog(t *testing.T) {
 	m.limiter.baselineSamples, m.firstRequestAt = minBaselineSamples, -time.Minute
 	admit(m, at(0), 1, 40)
 	for second := 1.0; second < 30; second++ {
-		if read(m, at(second)); !m.limitSuspended() {
+		if readMeter(m, at(second)); !m.limitSuspended() {
 			t.Fatalf("the suspension ended after %v s", second)
 		}
 	}
@@ -112,7 +112,7 @@ func TestLimitRisesWhileResponsesStayQuick(t *testing.T) {
 	for i := range 12 {
 		all[i].End(at(0.1*float64(1+i/4)), Completed, 0, false)
 	}
-	if s := read(m, at(0.31)); s.Working <= 4 {
+	if s := readMeter(m, at(0.31)); s.Working <= 4 {
 		t.Errorf("the origin works on %d requests, want more than the first limit", s.Working)
 	}
 }
@@ -215,7 +215,7 @@ func TestOverloadIsDetected(t *testing.T) {
 func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 	m := limitedMeter()
 	m.limiter.limit, m.classes[1].missSeconds = 0, 0.1
-	if serve(m, 0, 0.001, 0.001); m.limiter.completions > 0 {
+	if recordBatch(m, 0, 0.001, 0.001); m.limiter.completions > 0 {
 		t.Errorf("%v completions were counted", m.limiter.completions)
 	}
 }

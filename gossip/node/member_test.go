@@ -9,7 +9,7 @@ import (
 
 func TestUnfit(t *testing.T) {
 	up := func(change func(*Node)) *Member {
-		n := with(newNode(1, "www1", "web"), change)
+		n := modifyNode(newNode(1, "www1", "web"), change)
 		return &Member{Node: n, Service: &n.Services[0]}
 	}
 	for _, row := range []struct {

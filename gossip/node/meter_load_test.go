@@ -40,7 +40,7 @@ func TestErrorsAreNotInTheAverage(t *testing.T) {
 	for range 100 {
 		failRequest(m, at(0))
 	}
-	if s := read(m, at(2)); s.Average != 0 || s.InFlight != 0 || s.Errors != 50 || s.Mu != 0 {
+	if s := readMeter(m, at(2)); s.Average != 0 || s.InFlight != 0 || s.Errors != 50 || s.Mu != 0 {
 		t.Errorf("got Average %v, InFlight %d, Errors %v, Mu %v; want 0, 0, 50, 0", s.Average, s.InFlight, s.Errors, s.Mu)
 	}
 }
@@ -60,12 +60,12 @@ func TestOnlyFailuresCountAsLoadAfterEnd(t *testing.T) {
 func TestLoadMatchesBeat(t *testing.T) {
 	m := NewMeter(4, at(0))
 	m.SetPrior(20)
-	end := busy(m, 2, 0, 0.1, 50)
+	end := recordRounds(m, 2, 0, 0.1, 50)
 	m.Begin(at(end))
 	failRequest(m, at(end))
 	now := at(end + 0.3)
 	got := m.Load(now)
-	if s := read(m, now); got.InFlight != 1 || got.InFlight != float64(s.InFlight) || got.Slots != s.Slots || got.Mu != s.Mu {
+	if s := readMeter(m, now); got.InFlight != 1 || got.InFlight != float64(s.InFlight) || got.Slots != s.Slots || got.Mu != s.Mu {
 		t.Errorf("got load %+v, want 1 in flight and the same values as the beat %+v", got, s)
 	}
 }
@@ -104,7 +104,7 @@ func TestBeginWithinALimit(t *testing.T) {
 				t.Fatalf("got admitted %v with %v in flight, want %v and %d", ok, got, row.want, want)
 			}
 			r.End(at(1), GaveUp, time.Second, false)
-			s := read(m, at(1))
+			s := readMeter(m, at(1))
 			if s.InFlight != row.inFlight || s.Refusals != 0 || s.Arrivals != float64(want) {
 				t.Errorf("after End: got %d in flight, %v refusals, %v arrivals; want %d, 0, %d", s.InFlight, s.Refusals, s.Arrivals, row.inFlight, want)
 			}
@@ -126,9 +126,9 @@ func TestPriorOfMu(t *testing.T) {
 			r := m.Begin(at(0))
 			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 3 completions in 0.9 s, minus the decay
 		}, 3.3, 4},
-		{"many samples outweigh the prior", 20, func(m *Meter) { busy(m, 4, 0, 0.5, 100) }, 2, 2.5},
+		{"many samples outweigh the prior", 20, func(m *Meter) { recordRounds(m, 4, 0, 0.5, 100) }, 2, 2.5},
 		{"samples decay while idle", 20, func(m *Meter) {
-			busy(m, 4, 0, 0.5, 100)
+			recordRounds(m, 4, 0, 0.5, 100)
 			m.Load(at(1e5))
 		}, 19.99, 20},
 		{"a stalled origin gets slower with each second", 20, func(m *Meter) {
@@ -167,7 +167,7 @@ func TestErrorsOfPinnedRequestsDoNotMakeAnOutlier(t *testing.T) {
 			m.Admit(&r, at(0), Job{Limit: 1, Pinned: pinned})
 			r.End(at(0), Failed, 0, false)
 		}
-		if got := read(m, at(1)).Outlier; got == pinned {
+		if got := readMeter(m, at(1)).Outlier; got == pinned {
 			t.Errorf("pinned %v: Outlier is %v, want %v", pinned, got, !pinned)
 		}
 	}

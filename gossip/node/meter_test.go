@@ -12,8 +12,8 @@ func at(seconds float64) time.Time { return start().Add(time.Duration(seconds * 
 
 func near(got, want float64) bool { return math.Abs(got-want) <= 1e-6*max(1, math.Abs(want)) }
 
-// read returns the meter's values at time now.
-func read(m *Meter, now time.Time) Service {
+// readMeter returns the meter's values at time now.
+func readMeter(m *Meter, now time.Time) Service {
 	var s Service
 	m.Read(&s, now)
 	return s
@@ -29,7 +29,7 @@ func TestMeterCountsOnePeriod(t *testing.T) {
 	third := m.Begin(at(3))
 	third.End(at(4), GaveUp, time.Second, false)
 	m.Refuse()
-	s := read(m, at(4))
+	s := readMeter(m, at(4))
 	if s.Slots != 4 || s.InFlight != 1 {
 		t.Errorf("%v slots, %d in flight; want 4 and 1", s.Slots, s.InFlight)
 	}
@@ -46,8 +46,8 @@ func TestMeterResetsEachPeriod(t *testing.T) {
 	r := m.Begin(at(0))
 	r.End(at(1), Completed, time.Second, false)
 	m.Refuse()
-	read(m, at(1))
-	s := read(m, at(2))
+	readMeter(m, at(1))
+	s := readMeter(m, at(2))
 	if s.Arrivals != 0 || s.Completions != 0 || s.Refusals != 0 || s.Average != 0 {
 		t.Errorf("idle period: got %+v, want zero rates", s)
 	}
@@ -56,21 +56,21 @@ func TestMeterResetsEachPeriod(t *testing.T) {
 func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
 	m.Begin(at(0))
-	if s := read(m, at(0)); s.Arrivals != 0 || s.InFlight != 1 {
+	if s := readMeter(m, at(0)); s.Arrivals != 0 || s.InFlight != 1 {
 		t.Errorf("empty period: got %v arrivals per second, %d in flight; want 0, 1", s.Arrivals, s.InFlight)
 	}
-	if s := read(m, at(-5)); s.Arrivals != 0 {
+	if s := readMeter(m, at(-5)); s.Arrivals != 0 {
 		t.Errorf("clock went backwards: got %v arrivals per second, want 0", s.Arrivals)
 	}
-	if s := read(m, at(2)); !near(s.Arrivals, 0.5) || !near(s.Average, 1) {
+	if s := readMeter(m, at(2)); !near(s.Arrivals, 0.5) || !near(s.Average, 1) {
 		t.Errorf("got %v arrivals per second, average %v; want 0.5, 1 (counting from before the first Read)", s.Arrivals, s.Average)
 	}
 }
 
-// The busy helper records several consecutive rounds of n concurrent requests, and returns the time
+// recordRounds records several consecutive rounds of n concurrent requests, and returns the time
 // at which the last round ends. The remaining arguments are the start time, the duration of one
 // round (both in seconds), and the number of rounds.
-func busy(m *Meter, n int, from, each float64, times int) float64 {
+func recordRounds(m *Meter, n int, from, each float64, times int) float64 {
 	requests := make([]Metered, n)
 	for i := range times {
 		for r := range requests {
@@ -98,13 +98,13 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(row.slots, at(0))
-			if s := read(m, at(0)); s.Mu != 0 {
+			if s := readMeter(m, at(0)); s.Mu != 0 {
 				t.Errorf("Mu is %v before any request, want 0", s.Mu)
 			}
-			end := busy(m, row.n, 0, row.each, 300)
+			end := recordRounds(m, row.n, 0, row.each, 300)
 			// Allow a 5% error in the service rate, because the meter counts a request only when it
 			// ends.
-			if s := read(m, at(end)); math.Abs(s.Mu-row.want) > 0.05*row.want {
+			if s := readMeter(m, at(end)); math.Abs(s.Mu-row.want) > 0.05*row.want {
 				t.Errorf("Mu is %v, want %v", s.Mu, row.want)
 			}
 		})
@@ -113,38 +113,38 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 
 func TestMuDecaysWithinSeconds(t *testing.T) {
 	m := NewMeter(1, at(0))
-	end := busy(m, 1, 0, 0.1, 300)  // 10 per second
-	end = busy(m, 1, end, 0.5, 120) // a minute at 2 per second
-	if s := read(m, at(end)); math.Abs(s.Mu-2) > 0.2 {
+	end := recordRounds(m, 1, 0, 0.1, 300)  // 10 per second
+	end = recordRounds(m, 1, end, 0.5, 120) // a minute at 2 per second
+	if s := readMeter(m, at(end)); math.Abs(s.Mu-2) > 0.2 {
 		t.Errorf("Mu is %v a minute after the origin became slow, want 2", s.Mu)
 	}
 }
 
 func TestMuDecaysEquallyForShortRequests(t *testing.T) {
 	m := NewMeter(1, at(0))
-	end := busy(m, 1, 0, 0.0001, 300_000) // 30 s at 10,000 per second
-	end = busy(m, 1, end, 0.0002, 15_000) // 3 s (muDecay) at 5,000 per second
+	end := recordRounds(m, 1, 0, 0.0001, 300_000) // 30 s at 10,000 per second
+	end = recordRounds(m, 1, end, 0.0002, 15_000) // 3 s (muDecay) at 5,000 per second
 	want := 5000 + 5000/math.E
-	if s := read(m, at(end)); math.Abs(s.Mu-want) > 0.005*want {
+	if s := readMeter(m, at(end)); math.Abs(s.Mu-want) > 0.005*want {
 		t.Errorf("Mu is %v, want %v", s.Mu, want)
 	}
 }
 
 func TestMuOutlastsAnIdleDay(t *testing.T) {
 	m := NewMeter(2, at(0))
-	end := busy(m, 1, 0, 0.02, 500)
-	want := read(m, at(end)).Mu
+	end := recordRounds(m, 1, 0, 0.02, 500)
+	want := readMeter(m, at(end)).Mu
 	for i := range 24 * 60 * 60 {
 		end += 1
-		if s := read(m, at(end)); !near(s.Mu, want) {
+		if s := readMeter(m, at(end)); !near(s.Mu, want) {
 			t.Fatalf("Mu is %v after %d idle seconds, was %v", s.Mu, i+1, want)
 		}
 	}
-	if s := read(m, at(end+1e6)); !near(s.Mu, want) {
+	if s := readMeter(m, at(end+1e6)); !near(s.Mu, want) {
 		t.Errorf("Mu is %v after one long silence, was %v", s.Mu, want)
 	}
-	end = busy(m, 1, end+1e6, 0.1, 3)
-	if s := read(m, at(end)); math.Abs(s.Mu-10) > 1 {
+	end = recordRounds(m, 1, end+1e6, 0.1, 3)
+	if s := readMeter(m, at(end)); math.Abs(s.Mu-10) > 1 {
 		t.Errorf("Mu is %v after three new requests, want 10", s.Mu)
 	}
 }
@@ -153,7 +153,7 @@ func TestServeTimeCoversOnlyHops(t *testing.T) {
 	m := NewMeter(1, at(0))
 	own := m.Begin(at(0))
 	own.End(at(0), Completed, time.Hour, false)
-	if s := read(m, at(1)); s.Served != 0 || s.ServeTime != 0 {
+	if s := readMeter(m, at(1)); s.Served != 0 || s.ServeTime != 0 {
 		t.Errorf("after a direct client request: got Served %d, ServeTime %v; want 0, 0", s.Served, s.ServeTime)
 	}
 	for i := range 1000 {
@@ -163,11 +163,11 @@ func TestServeTimeCoversOnlyHops(t *testing.T) {
 		}
 		r := m.Begin(at(1))
 		r.End(at(1), Completed, took, true)
-		if s := read(m, at(1)); i == 0 && s.ServeTime != time.Second {
+		if s := readMeter(m, at(1)); i == 0 && s.ServeTime != time.Second {
 			t.Errorf("after the first request: got ServeTime %v, want 1s", s.ServeTime)
 		}
 	}
-	s := read(m, at(2))
+	s := readMeter(m, at(2))
 	if s.Served != 1000 || s.ServeTime < 99*time.Millisecond || s.ServeTime > 101*time.Millisecond {
 		t.Errorf("got Served %d, ServeTime %v; want 1000, about 100ms", s.Served, s.ServeTime)
 	}
@@ -192,7 +192,7 @@ func TestMeterConcurrentUse(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if s := read(m, at(2)); s.InFlight != 0 || s.Served != 800 || !near(s.Arrivals, 400) {
+	if s := readMeter(m, at(2)); s.InFlight != 0 || s.Served != 800 || !near(s.Arrivals, 400) {
 		t.Errorf("got %d in flight, %d served, %v arrivals per second; want 0, 800, 400", s.InFlight, s.Served, s.Arrivals)
 	}
 }
@@ -205,7 +205,7 @@ func TestMeterSetSlots(t *testing.T) {
 	}
 	m.SetSlots(2, at(2)) // one slot was busy for two seconds; from now on two are
 	r.End(at(3), Completed, time.Second, false)
-	s := read(m, at(3))
+	s := readMeter(m, at(3))
 	if s.Slots != 2 || s.InFlight != 3 {
 		t.Errorf("%v slots, %d in flight; want 2 and 3", s.Slots, s.InFlight)
 	}

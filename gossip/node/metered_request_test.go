@@ -58,7 +58,7 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(4, at(0))
 			row.events(m)
-			s := read(m, at(1))
+			s := readMeter(m, at(1))
 			// Allow a 40% error in the service rate, because the meter's averages may decay twice
 			// before the request ends.
 			if math.Abs(s.Mu-row.wantMu) > 0.4*row.wantMu || s.InFlight != row.inFlight || !near(s.Average, row.average) {
@@ -80,7 +80,7 @@ func TestSlowReadersDoNotSlowTheOrigin(t *testing.T) {
 		end += 0.1
 		r.Rest(at(end))
 	}
-	if s := read(m, at(end)); s.InFlight != 10 || s.Mu < 9.5 || s.Mu > 10.5 {
+	if s := readMeter(m, at(end)); s.InFlight != 10 || s.Mu < 9.5 || s.Mu > 10.5 {
 		t.Errorf("got Mu %v with %d in flight, want 10 and 10", s.Mu, s.InFlight)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// figuresOf returns all of a member's metrics whose values are known.
-func figuresOf(m *Member, now time.Time) map[string]float64 {
+// knownMetrics returns all of a member's metrics whose values are known.
+func knownMetrics(m *Member, now time.Time) map[string]float64 {
 	out := map[string]float64{}
 	for _, f := range Figures() {
 		if v := f.Read(m, now); !math.IsNaN(v) {
@@ -70,7 +70,7 @@ func TestFigures(t *testing.T) {
 		{"slots": 6, "weight": 1.5, "outstanding": 0, "failed": 0, "since": 60},
 		{"slots": 0.5, "weight": 0.5, "outstanding": 0, "failed": 0, "since": 60},
 	} {
-		if d := cmp.Diff(want, figuresOf(f.Members[i], now)); d != "" {
+		if d := cmp.Diff(want, knownMetrics(f.Members[i], now)); d != "" {
 			t.Errorf("%s (-want +got):\n%s", f.Members[i].HostPort(), d)
 		}
 	}

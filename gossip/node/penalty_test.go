@@ -37,10 +37,10 @@ func (f *testFarm) send(member int, path string, r Result, took time.Duration) {
 	l.End()
 }
 
-// The rounds method simulates n rounds of one request per member, and takes a snapshot after each
+// runRounds simulates n rounds of one request per member, and takes a snapshot after each
 // round. Requests to the first member end with result r after the given duration. Requests to the
 // other members succeed after 100 ms.
-func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
+func (f *testFarm) runRounds(n int, path string, r Result, took time.Duration) {
 	for range n {
 		for i := 1; i < len(f.Members); i++ {
 			f.send(i, path, Completed, 100*time.Millisecond)
@@ -50,8 +50,8 @@ func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
 	}
 }
 
-// skip records n successful requests to the second member, and none to the first member.
-func (f *testFarm) skip(n int, path string) {
+// sendToSecond records n successful requests to the second member, and none to the first member.
+func (f *testFarm) sendToSecond(n int, path string) {
 	for range n {
 		f.send(1, path, Completed, 0)
 	}
@@ -128,9 +128,9 @@ func TestDemotionCoversOnlyTheFailingClass(t *testing.T) {
 	} {
 		f := newTestFarm(4)
 		for range 5 {
-			f.rounds(3, tc[1], Completed, 100*time.Millisecond)
-			f.skip(minRequestsPerProbe, tc[0])
-			f.rounds(1, tc[0], Rejected, 0)
+			f.runRounds(3, tc[1], Completed, 100*time.Millisecond)
+			f.sendToSecond(minRequestsPerProbe, tc[0])
+			f.runRounds(1, tc[0], Rejected, 0)
 		}
 		if !f.penalty(tc[0]).Down || f.penalty(tc[1]).Failing {
 			t.Errorf("%s: %+v; %s: %+v", tc[0], f.penalty(tc[0]), tc[1], f.penalty(tc[1]))
@@ -144,8 +144,8 @@ func TestDemotionCoversOnlyTheFailingClass(t *testing.T) {
 func TestFailuresInThreeClassesDemoteForAllPages(t *testing.T) {
 	f := newTestFarm(4)
 	for _, path := range []string{"/", "/post/a", "/api/b"} {
-		f.rounds(1, path, Failed, 0)
-		f.rounds(1, "/app.js", Completed, 0)
+		f.runRounds(1, path, Failed, 0)
+		f.runRounds(1, "/app.js", Completed, 0)
 	}
 	if got := f.Members[0].FailingRequests(); !slices.Equal(got, []string{"GET shop/api/*"}) {
 		t.Errorf("failing requests are %q, want the last one", got)
@@ -158,8 +158,8 @@ func TestFailuresInThreeClassesDemoteForAllPages(t *testing.T) {
 func TestMemberThatSometimesSucceedsIsNotDown(t *testing.T) {
 	f := newTestFarm(4)
 	for range 6 {
-		f.rounds(2, "/", Completed, 0)
-		f.rounds(1, "/", Failed, 0)
+		f.runRounds(2, "/", Completed, 0)
+		f.runRounds(1, "/", Failed, 0)
 	}
 	if p := f.penalty("/"); !p.Failing || p.Down {
 		t.Errorf("%+v, want failing but not down", p)
@@ -174,8 +174,8 @@ func TestDemotionEnds(t *testing.T) {
 			t.Errorf("%s: avoided: %v, want %v", when, got, want)
 		}
 	}
-	f.rounds(4, "/", Failed, 0)
-	f.skip(minRequestsPerProbe, "/")
+	f.runRounds(4, "/", Failed, 0)
+	f.sendToSecond(minRequestsPerProbe, "/")
 	check("before the probe interval", true)
 	f.advance(probeInterval)
 	check("when a probe is due", !f.Members[0].Live.ProbeDue())
@@ -184,9 +184,9 @@ func TestDemotionEnds(t *testing.T) {
 	check("a few requests after a failed probe", true)
 	f.advance(maxProbeInterval)
 	check("a minute after the last failure", false)
-	f.rounds(1, "/", Failed, 0)
+	f.runRounds(1, "/", Failed, 0)
 	check("after one more failure", true)
-	f.rounds(1, "/", Completed, 0)
+	f.runRounds(1, "/", Completed, 0)
 	check("after a success", false)
 }
 
@@ -209,16 +209,16 @@ func TestAnnouncedFailuresDemoteWithoutOwnResults(t *testing.T) {
 
 func TestSlowMemberKeepsPartOfItsShare(t *testing.T) {
 	f := newTestFarm(4)
-	f.rounds(20, "/search/", Completed, time.Second)
-	f.rounds(20, "/", Completed, 120*time.Millisecond)
+	f.runRounds(20, "/search/", Completed, time.Second)
+	f.runRounds(20, "/", Completed, 120*time.Millisecond)
 	if slow, usual := f.penalty("/search/"), f.penalty("/"); slow.Slowness < 5 || usual != (Penalty{}) {
 		t.Errorf("slow class: %+v; other class: %+v", slow, usual)
 	}
-	f.skip(4/minSlowShare, "/search/")
+	f.sendToSecond(4/minSlowShare, "/search/")
 	if p := f.penalty("/search/"); p != (Penalty{}) {
 		t.Errorf("%+v after a long time without a request", p)
 	}
-	f.rounds(60, "/search/", Completed, 100*time.Millisecond)
+	f.runRounds(60, "/search/", Completed, 100*time.Millisecond)
 	if p := f.penalty("/search/"); p != (Penalty{}) {
 		t.Errorf("%+v after it has recovered", p)
 	}
@@ -228,10 +228,10 @@ func TestSlowMemberOfAQuietFarmCanWarmUp(t *testing.T) {
 	f := newTestFarm(4)
 	for range 20 {
 		f.advance(time.Second)
-		f.rounds(1, "/", Completed, time.Second)
+		f.runRounds(1, "/", Completed, time.Second)
 	}
 	slow := f.penalty("/")
-	if f.skip(4/maxSlowShare, "/"); slow.Slowness < 5 || f.penalty("/").Slowness != 0 {
+	if f.sendToSecond(4/maxSlowShare, "/"); slow.Slowness < 5 || f.penalty("/").Slowness != 0 {
 		t.Errorf("%+v at first, and %+v after three rounds", slow, f.penalty("/"))
 	}
 }
@@ -247,10 +247,10 @@ func TestOwnSamplesOverruleReportedSlowness(t *testing.T) {
 	}
 	f.advance(0)
 	reported := f.penalty("/")
-	if f.rounds(10, "/", Completed, 100*time.Millisecond); reported.Slowness != 5 || f.penalty("/").Slowness != 0 {
+	if f.runRounds(10, "/", Completed, 100*time.Millisecond); reported.Slowness != 5 || f.penalty("/").Slowness != 0 {
 		t.Errorf("%+v by its beats, and %+v after equal response times", reported, f.penalty("/"))
 	}
-	if f.rounds(1, "/report/", Completed, 500*time.Millisecond); f.penalty("/report/").Slowness == 0 {
+	if f.runRounds(1, "/report/", Completed, 500*time.Millisecond); f.penalty("/report/").Slowness == 0 {
 		t.Error("one slow sample does not confirm the beats")
 	}
 	for i := range f.Members {
@@ -269,12 +269,12 @@ func TestOwnSamplesOverruleReportedSlowness(t *testing.T) {
 
 func TestImplausiblyQuickMemberGetsHalfItsShare(t *testing.T) {
 	f := newTestFarm(4)
-	f.rounds(6, "/", Completed, time.Millisecond)
+	f.runRounds(6, "/", Completed, time.Millisecond)
 	for skipped, want := range []bool{true, true, true, true, true, true, true, false} {
 		if got := f.penalty("/").Quick; got != want {
 			t.Errorf("after %d other requests: avoided: %v, want %v", skipped, got, want)
 		}
-		f.skip(1, "/")
+		f.sendToSecond(1, "/")
 	}
 }
 
@@ -293,11 +293,11 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 			t.Errorf("%v slots count as %v, want %v", m.Slots(), m.Capacity(), want)
 		}
 	}
-	f.rounds(30, "/", Completed, 200*time.Millisecond)
+	f.runRounds(30, "/", Completed, 200*time.Millisecond)
 	if got := f.Members[0].Capacity(); got != 8 {
 		t.Errorf("a large member that falls behind has capacity %v, want the median", got)
 	}
-	if f.rounds(200, "/", Completed, 50*time.Millisecond); f.Members[0].Capacity() != 64 {
+	if f.runRounds(200, "/", Completed, 50*time.Millisecond); f.Members[0].Capacity() != 64 {
 		t.Errorf("its capacity is %v when it is quicker than the others, want 64", f.Members[0].Capacity())
 	}
 }
@@ -305,7 +305,7 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 func TestSlowMemberWarmsUpBeforeItsCapacityIsCut(t *testing.T) {
 	f := newTestFarm(2)
 	for _, want := range []float64{4, 4.0 / maxCapacityCut} {
-		if f.rounds(warmUpPages*3/4, "/", Completed, 400*time.Millisecond); f.Members[0].Capacity() != want {
+		if f.runRounds(warmUpPages*3/4, "/", Completed, 400*time.Millisecond); f.Members[0].Capacity() != want {
 			t.Errorf("capacity is %v, want %v", f.Members[0].Capacity(), want)
 		}
 	}
@@ -328,7 +328,7 @@ func TestReturningMemberTakesTurnsWithItsReplacement(t *testing.T) {
 	f.advance(0)
 	f.parts.Physicals = append(f.parts.Physicals, old)
 	f.advance(0)
-	f.rounds(1, "/", Completed, 0)
+	f.runRounds(1, "/", Completed, 0)
 	if got := f.Members[1].Live.Skipped(ClassOf("GET", "shop", "/")); got != 1 {
 		t.Errorf("the member has skipped %d requests, want 1", got)
 	}
@@ -336,7 +336,7 @@ func TestReturningMemberTakesTurnsWithItsReplacement(t *testing.T) {
 
 func TestPinnedRequestsDoNotMakeAMemberQuick(t *testing.T) {
 	f := newTestFarm(4)
-	f.rounds(3, "/", Completed, 100*time.Millisecond)
+	f.runRounds(3, "/", Completed, 100*time.Millisecond)
 	for range 10 {
 		f.Members[0].Live.Record(at(0), Sample{Class: ClassOf("GET", "shop", "/"), Took: 1, Pinned: true})
 	}
@@ -350,7 +350,7 @@ func TestPinnedRequestsDoNotMakeAMemberQuick(t *testing.T) {
 // same member.
 func TestClassOfOneMemberIsNotCompared(t *testing.T) {
 	f := newTestFarm(4)
-	f.rounds(3, "/", Completed, 0)
+	f.runRounds(3, "/", Completed, 0)
 	for range 10 {
 		f.send(0, "/favicon.ico", Rejected, 0)
 	}
@@ -370,10 +370,10 @@ func TestAnnouncedFailuresNeedOneOwnFailureAndFewerProbes(t *testing.T) {
 		})
 	}
 	f.advance(0)
-	f.rounds(1, "/", Failed, 0)
+	f.runRounds(1, "/", Failed, 0)
 	f.advance(probeInterval)
 	for _, want := range []bool{true, false} {
-		if f.skip(minRequestsPerProbe, "/"); f.penalty("/").Down != want {
+		if f.sendToSecond(minRequestsPerProbe, "/"); f.penalty("/").Down != want {
 			t.Errorf("%+v, want down: %v", f.penalty("/"), want)
 		}
 	}

@@ -23,8 +23,8 @@ func newNode(id byte, name string, farms ...string) *Node {
 	return n
 }
 
-// The with helper calls the change function on n and returns n.
-func with(n *Node, change func(*Node)) *Node {
+// modifyNode calls the change function on n and returns n.
+func modifyNode(n *Node, change func(*Node)) *Node {
 	change(n)
 	return n
 }
@@ -61,12 +61,12 @@ func TestSnapshotSortsMembersIntoLists(t *testing.T) {
 		Nodes: []*Node{
 			newNode(1, "www2", "web"),
 			newNode(9, "www9", "web", "reports"),
-			with(newNode(3, "www3", "web"), state(Draining)),
-			with(newNode(4, "www4", "web"), state(Leaving)),
-			with(newNode(5, "www5", "web"), down),
-			with(with(newNode(6, "www6", "web"), down), state(Draining)),
-			with(newNode(7, "www7", "web"), state(0)),
-			with(newNode(8, "www1", "web"), func(n *Node) { n.Heard = start().Add(-time.Hour) }),
+			modifyNode(newNode(3, "www3", "web"), state(Draining)),
+			modifyNode(newNode(4, "www4", "web"), state(Leaving)),
+			modifyNode(newNode(5, "www5", "web"), down),
+			modifyNode(modifyNode(newNode(6, "www6", "web"), down), state(Draining)),
+			modifyNode(newNode(7, "www7", "web"), state(0)),
+			modifyNode(newNode(8, "www1", "web"), func(n *Node) { n.Heard = start().Add(-time.Hour) }),
 			newNode(10, "balancer"),
 		},
 		Physicals: []Physical{
@@ -180,35 +180,35 @@ func TestReplacedNodes(t *testing.T) {
 		nodes []*Node
 		want  string
 	}{
-		{"a new ID at an address replaces the silent one", []*Node{with(newNode(1, "old"), seconds(3.1)), with(newNode(2, "new"), seconds(0))}, "new"},
-		{"input order does not matter", []*Node{with(newNode(2, "new"), seconds(0)), with(newNode(1, "old"), seconds(3.1))}, "new"},
-		{"not before three intervals", []*Node{with(newNode(1, "old"), seconds(3)), with(newNode(2, "new"), seconds(0))}, "new old"},
-		{"both stay if both are live", []*Node{with(newNode(1, "a"), seconds(0.5)), with(newNode(2, "b"), seconds(0))}, "a b"},
-		{"the more recent of two silent nodes stays", []*Node{with(newNode(1, "a"), seconds(60)), with(newNode(2, "b"), seconds(50))}, "b"},
-		{"a silent node without a replacement stays", []*Node{with(newNode(1, "a"), seconds(60))}, "a"},
+		{"a new ID at an address replaces the silent one", []*Node{modifyNode(newNode(1, "old"), seconds(3.1)), modifyNode(newNode(2, "new"), seconds(0))}, "new"},
+		{"input order does not matter", []*Node{modifyNode(newNode(2, "new"), seconds(0)), modifyNode(newNode(1, "old"), seconds(3.1))}, "new"},
+		{"not before three intervals", []*Node{modifyNode(newNode(1, "old"), seconds(3)), modifyNode(newNode(2, "new"), seconds(0))}, "new old"},
+		{"both stay if both are live", []*Node{modifyNode(newNode(1, "a"), seconds(0.5)), modifyNode(newNode(2, "b"), seconds(0))}, "a b"},
+		{"the more recent of two silent nodes stays", []*Node{modifyNode(newNode(1, "a"), seconds(60)), modifyNode(newNode(2, "b"), seconds(50))}, "b"},
+		{"a silent node without a replacement stays", []*Node{modifyNode(newNode(1, "a"), seconds(60))}, "a"},
 		{
 			"another port is another address",
-			[]*Node{with(with(newNode(1, "a"), seconds(60)), other), with(newNode(2, "b"), seconds(0))},
+			[]*Node{modifyNode(modifyNode(newNode(1, "a"), seconds(60)), other), modifyNode(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
 		{
 			"one live and two silent nodes",
-			[]*Node{with(newNode(1, "a"), seconds(60)), with(newNode(2, "b"), seconds(0)), with(newNode(3, "c"), seconds(30))},
+			[]*Node{modifyNode(newNode(1, "a"), seconds(60)), modifyNode(newNode(2, "b"), seconds(0)), modifyNode(newNode(3, "c"), seconds(30))},
 			"b",
 		},
 		{
 			"self is never replaced",
-			[]*Node{with(newNode(9, "self"), seconds(60)), with(newNode(2, "b"), seconds(0))},
+			[]*Node{modifyNode(newNode(9, "self"), seconds(60)), modifyNode(newNode(2, "b"), seconds(0))},
 			"self b",
 		},
 		{
 			"old metrics in a fresh beat are not silence",
-			[]*Node{with(with(newNode(1, "a"), seconds(0.5)), func(n *Node) { n.SampleAge = time.Minute }), with(newNode(2, "b"), seconds(0))},
+			[]*Node{modifyNode(modifyNode(newNode(1, "a"), seconds(0.5)), func(n *Node) { n.SampleAge = time.Minute }), modifyNode(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
 		{
 			"uses the silent node's own interval",
-			[]*Node{with(with(newNode(1, "a"), seconds(5)), func(n *Node) { n.Interval = 2 * time.Second }), with(newNode(2, "b"), seconds(0))},
+			[]*Node{modifyNode(modifyNode(newNode(1, "a"), seconds(5)), func(n *Node) { n.Interval = 2 * time.Second }), modifyNode(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
 	} {

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-func wide(s string, order binary.AppendByteOrder) (out []byte) {
+func encodeUTF16(s string, order binary.AppendByteOrder) (out []byte) {
 	for _, u := range utf16.Encode([]rune(s)) {
 		out = order.AppendUint16(out, u)
 	}
@@ -22,8 +22,8 @@ func TestPlainText(t *testing.T) {
 	for _, row := range []struct{ name, saved, want string }{
 		{"BOM is dropped", "\ufeff" + text, text},
 		{"BOM of a concatenated file is dropped", "\ufeffa\n\ufeffb", "a\nb"},
-		{"PowerShell's UTF-16 is decoded", string(wide("\ufeff"+text, binary.LittleEndian)), text},
-		{"big-endian UTF-16 without a BOM is decoded", string(wide(text, binary.BigEndian)), text},
+		{"PowerShell's UTF-16 is decoded", string(encodeUTF16("\ufeff"+text, binary.LittleEndian)), text},
+		{"big-endian UTF-16 without a BOM is decoded", string(encodeUTF16(text, binary.BigEndian)), text},
 		{"UTF-32 is decoded", "\xff\xfe\x00\x00a\x00\x00\x00", "a"},
 		{"CR ends a line", "a\rb\r", "a\nb\n"},
 		{"CRLF that was converted twice ends one line", "a\r\r\nb", "a\nb"},
@@ -64,7 +64,7 @@ func FuzzTextInput(f *testing.F) {
 			t.Errorf("ParseDuration(%q) = %v, want no negative result", s, d)
 		}
 		plain := PlainText([]byte(s))
-		if utf8.ValidString(s) && !strings.Contains(s, "\x00") && !bytes.Equal(PlainText(wide("\ufeff"+s, binary.BigEndian)), plain) {
+		if utf8.ValidString(s) && !strings.Contains(s, "\x00") && !bytes.Equal(PlainText(encodeUTF16("\ufeff"+s, binary.BigEndian)), plain) {
 			t.Errorf("%q decodes differently from UTF-16", s)
 		}
 	})

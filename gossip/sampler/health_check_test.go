@@ -23,95 +23,95 @@ func TestCheck(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		path   string // empty for a TCP check
-		origin *fake
+		origin *fakeOrigin
 		dial   func(context.Context, string, string) (net.Conn, error)
 		good   func(int) bool
 		why    string // empty if the check passes
 	}{
-		{name: "TCP connect succeeds", origin: &fake{answer: silent}},
-		{name: "connection refused", origin: &fake{err: errRefused}, why: "connect: connection refused"},
+		{name: "TCP connect succeeds", origin: &fakeOrigin{handler: neverRespond}},
+		{name: "connection refused", origin: &fakeOrigin{err: errRefused}, why: "connect: connection refused"},
 		{name: "connect timeout", dial: hang, why: "connect: no answer within 1s"},
-		{name: "unknown host", origin: &fake{err: &net.DNSError{Err: "no such host", Name: "origin.test"}}, why: "connect: no such host"},
-		{name: "200", path: "/health", origin: &fake{answer: response(200)}},
-		{name: "399", path: "/health", origin: &fake{answer: response(399)}},
-		{name: "204 without a body", path: "/health", origin: &fake{answer: respondWith("HTTP/1.1 204 No Content\r\n\r\n")}},
-		{name: "HTTP/1.0 body until close", path: "/health", origin: &fake{answer: respondWith("HTTP/1.0 200 OK\r\n\r\nhello")}},
+		{name: "unknown host", origin: &fakeOrigin{err: &net.DNSError{Err: "no such host", Name: "origin.test"}}, why: "connect: no such host"},
+		{name: "200", path: "/health", origin: &fakeOrigin{handler: respondWithStatus(200)}},
+		{name: "399", path: "/health", origin: &fakeOrigin{handler: respondWithStatus(399)}},
+		{name: "204 without a body", path: "/health", origin: &fakeOrigin{handler: respondWith("HTTP/1.1 204 No Content\r\n\r\n")}},
+		{name: "HTTP/1.0 body until close", path: "/health", origin: &fakeOrigin{handler: respondWith("HTTP/1.0 200 OK\r\n\r\nhello")}},
 		{
 			name: "missing body", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n")},
 		},
 		{
 			name: "100 and then 200", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")},
 		},
-		{name: "400", path: "/health", origin: &fake{answer: response(400)}, why: "GET /health: 400"},
-		{name: "503", path: "/health", origin: &fake{answer: response(503)}, why: "GET /health: 503"},
+		{name: "400", path: "/health", origin: &fakeOrigin{handler: respondWithStatus(400)}, why: "GET /health: 400"},
+		{name: "503", path: "/health", origin: &fakeOrigin{handler: respondWithStatus(503)}, why: "GET /health: 503"},
 		{
 			name: "401 configured as healthy", path: "/health", good: func(s int) bool { return s == 401 },
-			origin: &fake{answer: response(401)},
+			origin: &fakeOrigin{handler: respondWithStatus(401)},
 		},
 		{
 			name: "200 not configured as healthy", path: "/health", good: func(s int) bool { return s == 401 },
-			origin: &fake{answer: response(200)}, why: "GET /health: 200",
+			origin: &fakeOrigin{handler: respondWithStatus(200)}, why: "GET /health: 200",
 		},
 		{
 			name: "101", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 101 Switching\r\n\r\n")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 101 Switching\r\n\r\n")},
 			why:    "GET /health: 101",
 		},
 		{
 			name: "query is included in the reason", path: "/h?a=1",
-			origin: &fake{answer: response(500)},
+			origin: &fakeOrigin{handler: respondWithStatus(500)},
 			why:    "GET /h?a=1: 500",
 		},
-		{name: "refused", path: "/health", origin: &fake{err: errRefused}, why: "connect: connection refused"},
+		{name: "refused", path: "/health", origin: &fakeOrigin{err: errRefused}, why: "connect: connection refused"},
 		{name: "HTTP connect timeout", path: "/health", dial: hang, why: "connect: no answer within 1s"},
-		{name: "silence", path: "/health", origin: &fake{answer: silent}, why: "GET /health: no answer within 1s"},
+		{name: "silence", path: "/health", origin: &fakeOrigin{handler: neverRespond}, why: "GET /health: no answer within 1s"},
 		{
-			name: "endless 1xx responses", path: "/health", origin: &fake{answer: respondWith(strings.Repeat("HTTP/1.1 102 X\r\n\r\n", 2000))},
+			name: "endless 1xx responses", path: "/health", origin: &fakeOrigin{handler: respondWith(strings.Repeat("HTTP/1.1 102 X\r\n\r\n", 2000))},
 			why: "GET /health: head longer than 16384 bytes",
 		},
 		{
 			name: "responds and closes before the request is sent", path: "/health",
 			dial: func(context.Context, string, string) (net.Conn, error) {
-				return deaf{response: strings.NewReader(overloaded)}, nil
+				return writeFailConn{response: strings.NewReader(overloadedResponse)}, nil
 			},
 			why: "GET /health: 503",
 		},
 		{
 			name: "closed", path: "/health",
-			origin: &fake{answer: func(net.Conn) {}},
+			origin: &fakeOrigin{handler: func(net.Conn) {}},
 			why:    "GET /health: closed before the answer was whole",
 		},
 		{
 			name: "truncated header", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nX: y\r\n")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 200 OK\r\nX: y\r\n")},
 			why:    "GET /health: closed before the answer was whole",
 		},
 		{
-			name: "not HTTP", path: "/health", origin: &fake{answer: respondWith("SSH-2.0-OpenSSH_9.2\r\n\r\n")},
+			name: "not HTTP", path: "/health", origin: &fakeOrigin{handler: respondWith("SSH-2.0-OpenSSH_9.2\r\n\r\n")},
 			why: "GET /health: The first line has no valid HTTP version.",
 		},
 		{
 			name: "irregular response that the proxy accepts", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\nContent-Length : 2, 2\n\nok")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 200 OK\nContent-Length : 2, 2\n\nok")},
 		},
 		{
 			name: "irregular response that the proxy rejects", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok")},
 			why:    "GET /health: Content-Length has more than one value.",
 		},
 		{
 			name: "nonstandard status configured as healthy", path: "/health", good: func(s int) bool { return s == 999 },
-			origin: &fake{answer: response(999)},
+			origin: &fakeOrigin{handler: respondWithStatus(999)},
 		},
 		{
 			name: "oversized header", path: "/health",
-			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes+8<<10) + "\r\n\r\n")},
+			origin: &fakeOrigin{handler: respondWith("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes+8<<10) + "\r\n\r\n")},
 			why:    `GET /health: head longer than 16384 bytes`,
 		},
 		{
-			name: "long path is truncated to keep the reason", path: long, origin: &fake{answer: silent},
+			name: "long path is truncated to keep the reason", path: long, origin: &fakeOrigin{handler: neverRespond},
 			why: "GET /longlonglonglonglonglonglonglonglon...: no answer within 1s",
 		},
 	} {
@@ -140,19 +140,19 @@ func TestCheck(t *testing.T) {
 // versions parse it from beats.
 func TestReasonsAreStableAcrossVersions(t *testing.T) {
 	notTLS := func(c net.Conn) {
-		go silent(c)
+		go neverRespond(c)
 		_, _ = io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n")
 		time.Sleep(time.Millisecond)
 	}
 	for _, c := range []struct {
 		url, why string
-		origin   *fake
+		origin   *fakeOrigin
 		noAnswer bool
 	}{
-		{"http://h", "connect: connection refused", &fake{err: errRefused}, true},
-		{"http://h", "GET /health: no answer within 1s", &fake{answer: silent}, true},
-		{"http://h", "GET /health: 503", &fake{answer: response(503)}, false},
-		{"https://h", "connect: TLS: ", &fake{answer: notTLS}, false},
+		{"http://h", "connect: connection refused", &fakeOrigin{err: errRefused}, true},
+		{"http://h", "GET /health: no answer within 1s", &fakeOrigin{handler: neverRespond}, true},
+		{"http://h", "GET /health: 503", &fakeOrigin{handler: respondWithStatus(503)}, false},
+		{"https://h", "connect: TLS: ", &fakeOrigin{handler: notTLS}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := OriginConfig{URL: mustURL(t, c.url), Check: "/health", Dial: c.origin.Dial}
@@ -183,7 +183,7 @@ func TestNotReadyBeforeTheFirstCheck(t *testing.T) {
 
 func TestCheckAndStatusShareTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{answer: func(c net.Conn) {
+		web := &fakeOrigin{handler: func(c net.Conn) {
 			r, err := http.ReadRequest(bufio.NewReader(c))
 			if err != nil {
 				return
@@ -193,7 +193,7 @@ func TestCheckAndStatusShareTheTimeout(t *testing.T) {
 				_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 				return
 			}
-			silent(c)
+			neverRespond(c)
 		}}
 		o := newOrigin(t, OriginConfig{Check: "/health", StatusURL: mustURL(t, "http://origin.test:8080/s"), Dial: web.Dial})
 		began := time.Now()
@@ -230,7 +230,7 @@ func FuzzFormatGetFailure(f *testing.F) {
 func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 	for _, path := range []string{"", "/health"} {
 		synctest.Test(t, func(t *testing.T) {
-			web, dials := &fake{answer: response(200)}, 0
+			web, dials := &fakeOrigin{handler: respondWithStatus(200)}, 0
 			o := newOrigin(t, OriginConfig{Check: path, Fall: 1, Rise: 1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if dials++; dials%2 == 1 {
 					<-ctx.Done()

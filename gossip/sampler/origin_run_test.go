@@ -13,23 +13,23 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The flips type records each time that an origin changes between ready and not ready, measured
+// readinessLog records each time that an origin changes between ready and not ready, measured
 // from the start of the test.
-type flips struct {
+type readinessLog struct {
 	mu    sync.Mutex
 	o     *Origin
 	began time.Time
 	seen  []string
 }
 
-func (f *flips) changed() {
+func (f *readinessLog) changed() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	ready, why := f.o.Ready()
 	f.seen = append(f.seen, strings.TrimSpace(fmt.Sprintf("%v ready=%v %s", time.Since(f.began), ready, why)))
 }
 
-func (f *flips) check(t *testing.T, want ...string) {
+func (f *readinessLog) check(t *testing.T, want ...string) {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,9 +40,9 @@ func (f *flips) check(t *testing.T, want ...string) {
 
 func TestRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{err: errRefused}
+		web := &fakeOrigin{err: errRefused}
 		o := newOrigin(t, OriginConfig{Check: "/health", Dial: web.Dial})
-		f := &flips{o: o, began: time.Now()}
+		f := &readinessLog{o: o, began: time.Now()}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { o.Run(ctx, time.Second, f.changed) })
@@ -53,10 +53,10 @@ func TestRun(t *testing.T) {
 		}
 		at(1500 * time.Millisecond) // a check every 0.2 s
 		f.check(t)
-		web.set(nil, response(200))
+		web.set(nil, respondWithStatus(200))
 		at(3500 * time.Millisecond)
 		f.check(t, "1.6s ready=true")
-		web.set(nil, response(503)) // checks at 4 s and 5 s
+		web.set(nil, respondWithStatus(503)) // checks at 4 s and 5 s
 		at(5500 * time.Millisecond)
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503")
 		web.set(errRefused, nil) // check at 6 s: still down, with a different reason
@@ -65,7 +65,7 @@ func TestRun(t *testing.T) {
 		if _, why := o.Ready(); why != "connect: connection refused" {
 			t.Errorf("got reason %q, want connection refused", why)
 		}
-		web.set(nil, response(200)) // checks at 6.6 s and 6.8 s, because an unreachable origin is checked more often
+		web.set(nil, respondWithStatus(200)) // checks at 6.6 s and 6.8 s, because an unreachable origin is checked more often
 		at(8500 * time.Millisecond)
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503", "6.8s ready=true")
 		stop()
@@ -77,9 +77,9 @@ func TestRun(t *testing.T) {
 
 func TestConnectFailureMarksOriginDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{answer: silent}
+		web := &fakeOrigin{handler: neverRespond}
 		o := newOrigin(t, OriginConfig{Dial: web.Dial})
-		f := &flips{o: o, began: time.Now()}
+		f := &readinessLog{o: o, began: time.Now()}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { o.Run(ctx, time.Second, f.changed) })
@@ -104,13 +104,13 @@ func TestConnectFailureMarksOriginDown(t *testing.T) {
 func TestProbesNeverOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var under, most, probes int
-		web := &fake{answer: silent}
+		web := &fakeOrigin{handler: neverRespond}
 		o := newOrigin(t, OriginConfig{Check: "/", Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := web.Dial(ctx, network, addr)
 			probes++
 			under++
 			most = max(most, under)
-			return closing{conn, func() { under-- }}, err
+			return closeHookConn{conn, func() { under-- }}, err
 		}})
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
 		defer stop()
@@ -123,12 +123,12 @@ func TestProbesNeverOverlap(t *testing.T) {
 
 func TestRunEnforcesMinProbeInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{answer: silent}
+		web := &fakeOrigin{handler: neverRespond}
 		o := newOrigin(t, OriginConfig{Dial: web.Dial})
 		ctx, stop := context.WithTimeout(t.Context(), 950*time.Millisecond)
 		defer stop()
 		o.Run(ctx, 0, nil)
-		if n := web.dialled(); n != 10 {
+		if n := web.takeDialCount(); n != 10 {
 			t.Errorf("%d probes in 950 ms with the interval 0, want 10", n)
 		}
 	})
@@ -136,10 +136,10 @@ func TestRunEnforcesMinProbeInterval(t *testing.T) {
 
 func TestCanceledCheckDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{answer: response(200)}
+		web := &fakeOrigin{handler: respondWithStatus(200)}
 		o := newOrigin(t, OriginConfig{Check: "/", Fall: 1, Dial: web.Dial})
 		o.Probe(t.Context())
-		web.set(nil, silent)
+		web.set(nil, neverRespond)
 		ctx, stop := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer stop()
 		o.Probe(ctx)

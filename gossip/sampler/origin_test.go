@@ -43,24 +43,24 @@ func newOrigin(t testing.TB, cfg OriginConfig) *Origin {
 	return o
 }
 
-// A fake is an in-memory origin server. Its Dial method fails if f.err is set. Otherwise it returns
-// a connection that f.answer serves.
-type fake struct {
-	mu     sync.Mutex
-	err    error
-	answer func(net.Conn) // the connection is closed when it returns
-	dials  int
+// A fakeOrigin is an in-memory origin server. Its Dial method fails if f.err is set. Otherwise it
+// returns a connection that f.answer serves.
+type fakeOrigin struct {
+	mu      sync.Mutex
+	err     error
+	handler func(net.Conn) // the connection is closed when it returns
+	dials   int
 }
 
 var errRefused = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 
-func (f *fake) set(err error, answer func(net.Conn)) {
+func (f *fakeOrigin) set(err error, answer func(net.Conn)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.err, f.answer = err, answer
+	f.err, f.handler = err, answer
 }
 
-func (f *fake) Dial(_ context.Context, _, _ string) (net.Conn, error) {
+func (f *fakeOrigin) Dial(_ context.Context, _, _ string) (net.Conn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.dials++
@@ -71,12 +71,12 @@ func (f *fake) Dial(_ context.Context, _, _ string) (net.Conn, error) {
 	go func(answer func(net.Conn)) {
 		defer origin.Close()
 		answer(origin)
-	}(f.answer)
+	}(f.handler)
 	return client, nil
 }
 
-// The dialled method returns the number of connection attempts since it was last called.
-func (f *fake) dialled() int {
+// takeDialCount returns the number of connection attempts since it was last called.
+func (f *fakeOrigin) takeDialCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer func() { f.dials = 0 }()
@@ -93,34 +93,34 @@ func respondWith(text string) func(net.Conn) {
 	}
 }
 
-// The closing type wraps a connection and runs a callback when the connection is closed.
-type closing struct {
+// closeHookConn wraps a connection and runs a callback when the connection is closed.
+type closeHookConn struct {
 	net.Conn
 	closed func()
 }
 
-func (c closing) Close() error {
+func (c closeHookConn) Close() error {
 	c.closed()
 	return c.Conn.Close()
 }
 
-// The deaf type is a connection whose writes fail, as if the server had already responded and
+// writeFailConn is a connection whose writes fail, as if the server had already responded and
 // closed its end.
-type deaf struct {
+type writeFailConn struct {
 	net.Conn
 	response io.Reader
 }
 
-const overloaded = "HTTP/1.1 503 X\r\nContent-Length: 0\r\n\r\n"
+const overloadedResponse = "HTTP/1.1 503 X\r\nContent-Length: 0\r\n\r\n"
 
-func (d deaf) Read(b []byte) (int, error) { return d.response.Read(b) }
-func (deaf) Write([]byte) (int, error)    { return 0, syscall.EPIPE }
-func (deaf) Close() error                 { return nil }
+func (d writeFailConn) Read(b []byte) (int, error) { return d.response.Read(b) }
+func (writeFailConn) Write([]byte) (int, error)    { return 0, syscall.EPIPE }
+func (writeFailConn) Close() error                 { return nil }
 
-// The silent handler reads the request and never responds.
-func silent(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
+// neverRespond reads the request and never responds.
+func neverRespond(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 
-func response(status int) func(net.Conn) {
+func respondWithStatus(status int) func(net.Conn) {
 	return respondWith(fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 2\r\n\r\nok", status))
 }
 
@@ -148,9 +148,9 @@ func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 	}
 }
 
-// The paths helper returns a handler that looks up the request's URL path in the map and responds
+// respondByPath returns a handler that looks up the request's URL path in the map and responds
 // with the text that it finds. Unknown paths get status 404.
-func paths(byPath map[string]string) func(net.Conn) {
+func respondByPath(byPath map[string]string) func(net.Conn) {
 	return func(c net.Conn) {
 		r, err := http.ReadRequest(bufio.NewReader(c))
 		if err != nil {
@@ -164,7 +164,7 @@ func paths(byPath map[string]string) func(net.Conn) {
 
 func TestBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web := &fake{}
+		web := &fakeOrigin{}
 		o := newOrigin(t, OriginConfig{StatusURL: mustURL(t, "http://origin.test:8080/server-status?auto"), Dial: web.Dial})
 		for _, c := range []struct {
 			name        string
@@ -175,15 +175,15 @@ func TestBusy(t *testing.T) {
 		}{
 			{
 				name: "mod_status", busy: 3, total: 7,
-				answer: paths(map[string]string{"/server-status?auto": "BusyWorkers: 3\nIdleWorkers: 4\n"}),
+				answer: respondByPath(map[string]string{"/server-status?auto": "BusyWorkers: 3\nIdleWorkers: 4\n"}),
 			},
-			{name: "gone", answer: paths(nil), err: "status page: GET /server-status?auto: 404, want 200"},
-			{name: "back", answer: paths(map[string]string{"/server-status?auto": "Scoreboard: W_"}), busy: 1, total: 2},
-			{name: "HTML page", answer: paths(map[string]string{"/server-status?auto": "<html>"}), err: "got HTML"},
-			{name: "silence", answer: silent, err: "status page: GET /server-status?auto: no answer within 1s"},
+			{name: "gone", answer: respondByPath(nil), err: "status page: GET /server-status?auto: 404, want 200"},
+			{name: "back", answer: respondByPath(map[string]string{"/server-status?auto": "Scoreboard: W_"}), busy: 1, total: 2},
+			{name: "HTML page", answer: respondByPath(map[string]string{"/server-status?auto": "<html>"}), err: "got HTML"},
+			{name: "silence", answer: neverRespond, err: "status page: GET /server-status?auto: no answer within 1s"},
 			{
 				name: "too long", err: "longer than 65536 bytes",
-				answer: paths(map[string]string{"/server-status?auto": "Scoreboard: " + strings.Repeat("W", maxStatusPageBytes)}),
+				answer: respondByPath(map[string]string{"/server-status?auto": "Scoreboard: " + strings.Repeat("W", maxStatusPageBytes)}),
 			},
 			{
 				name: "truncated", err: "closed before the answer was whole",

@@ -14,7 +14,7 @@ import (
 // first.
 func TestSecondDialAfterSocketDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		web, dials := &fake{answer: response(200)}, 0
+		web, dials := &fakeOrigin{handler: respondWithStatus(200)}, 0
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if dials++; dials%2 == 1 {
 				deadline, _ := ctx.Deadline()

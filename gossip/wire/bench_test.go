@@ -13,8 +13,8 @@ func BenchmarkParse(b *testing.B) {
 		farms int
 	}{{"1 farm", 1}, {"5 farms", 5}} {
 		b.Run(bc.name, func(b *testing.B) {
-			datagram := mustAppend(b, sample(farms(bc.farms)...))[0]
-			p, beat := NewParser(web), Beat{}
+			datagram := mustAppend(b, sampleNode(farmNames(bc.farms)...))[0]
+			p, beat := NewParser(webCluster), Beat{}
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := p.Parse(datagram, nil, &beat); err != nil {
@@ -31,12 +31,12 @@ func BenchmarkAppend(b *testing.B) {
 		farms int
 	}{{"1 farm", 1}, {"64 farms", 64}} {
 		b.Run(bc.name, func(b *testing.B) {
-			n := sample(farms(bc.farms)...)
+			n := sampleNode(farmNames(bc.farms)...)
 			var dst [][]byte
 			b.ReportAllocs()
 			for b.Loop() {
 				var err error
-				if dst, err = Append(dst[:0], n, web, nil); err != nil {
+				if dst, err = Append(dst[:0], n, webCluster, nil); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -48,14 +48,14 @@ func BenchmarkAppendEncrypted(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		n    *node.Node
-	}{{"1 farm", sample("web")}, {"64 farms", largestNode()}} {
+	}{{"1 farm", sampleNode("web")}, {"64 farms", largestNode()}} {
 		b.Run(bc.name, func(b *testing.B) {
-			k := mustRing(b, "web", Enforce, keyOf(1))
+			k := mustKeyring(b, "web", Enforce, keyOf(1))
 			var dst [][]byte
 			b.ReportAllocs()
 			for b.Loop() {
 				var err error
-				if dst, err = Append(dst[:0], bc.n, web, k); err != nil {
+				if dst, err = Append(dst[:0], bc.n, webCluster, k); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -67,11 +67,11 @@ func BenchmarkParseSealed(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		n    *node.Node
-	}{{"1 farm", sample("web")}, {"5 farms", sample(farms(5)...)}} {
+	}{{"1 farm", sampleNode("web")}, {"5 farms", sampleNode(farmNames(5)...)}} {
 		b.Run(bc.name, func(b *testing.B) {
-			k := mustRing(b, "web", Enforce, keyOf(1))
+			k := mustKeyring(b, "web", Enforce, keyOf(1))
 			datagram := mustSeal(b, bc.n, k)[0]
-			p, beat := NewParser(web), Beat{}
+			p, beat := NewParser(webCluster), Beat{}
 			b.SetBytes(int64(len(datagram)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -87,7 +87,7 @@ func BenchmarkParseSealed(b *testing.B) {
 func BenchmarkEncrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
-			k := mustRing(b, "web", Enforce, keyOf(1))
+			k := mustKeyring(b, "web", Enforce, keyOf(1))
 			beat := make([]byte, size-tagSize, bufferSize)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
@@ -101,9 +101,9 @@ func BenchmarkEncrypt(b *testing.B) {
 func BenchmarkDecrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
-			k := mustRing(b, "web", Enforce, keyOf(1))
+			k := mustKeyring(b, "web", Enforce, keyOf(1))
 			beat := sealBody(k, make([]byte, size-headerSize-nonceSize-tagSize))
-			p := NewParser(web)
+			p := NewParser(webCluster)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -117,15 +117,15 @@ func BenchmarkDecrypt(b *testing.B) {
 
 // BenchmarkRefuse measures the cost of rejecting an untrusted datagram.
 func BenchmarkRefuse(b *testing.B) {
-	k := mustRing(b, "web", Enforce, keyOf(1))
+	k := mustKeyring(b, "web", Enforce, keyOf(1))
 	other := keyOf(9)
 	other.ID = 1
 	for name, datagram := range map[string][]byte{
-		"forged":   mustSeal(b, largestNode(), mustRing(b, "web", Enforce, other))[0],
+		"forged":   mustSeal(b, largestNode(), mustKeyring(b, "web", Enforce, other))[0],
 		"unsealed": mustAppend(b, largestNode())[0],
 	} {
 		b.Run(name, func(b *testing.B) {
-			p, beat := NewParser(web), Beat{}
+			p, beat := NewParser(webCluster), Beat{}
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := p.Parse(datagram, k, &beat); err == nil {
@@ -137,8 +137,8 @@ func BenchmarkRefuse(b *testing.B) {
 }
 
 func BenchmarkAppendProof(b *testing.B) {
-	k := mustRing(b, "web", Enforce, keyOf(1))
-	c := request()
+	k := mustKeyring(b, "web", Enforce, keyOf(1))
+	c := requestClaim()
 	var buf []byte
 	b.ReportAllocs()
 	for b.Loop() {
@@ -147,9 +147,9 @@ func BenchmarkAppendProof(b *testing.B) {
 }
 
 func BenchmarkCheckProof(b *testing.B) {
-	k := mustRing(b, "web", Enforce, keyOf(1))
-	c := request()
-	line := mustLine(b, k, c)
+	k := mustKeyring(b, "web", Enforce, keyOf(1))
+	c := requestClaim()
+	line := mustSign(b, k, c)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, _, err := k.CheckProof(line, c); err != nil {

@@ -48,13 +48,13 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 		"truncated farm":                   {farmAt, []byte{250}, without},
 		"farm that is there twice":         {farmAt, []byte("\x03two"), without},
 		"unknown farm flags":               {farmAt + 4, []byte{0xff}, same},
-		"rate is NaN":                      {figures, nan, first(func(s *node.Service) { s.Slots = 0 })},
-		"rate above 1e15":                  {figures, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxMetricValue })},
+		"rate is NaN":                      {metricsAt, nan, first(func(s *node.Service) { s.Slots = 0 })},
+		"rate above 1e15":                  {metricsAt, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxMetricValue })},
 		"worker count overflows":           {countsAt, []byte{0x80, 0, 0, 0}, first(func(s *node.Service) { s.Workers = maxCount })},
-		"too many parts":                   {body + 1, []byte{255}, same},
+		"too many parts":                   {bodyAt + 1, []byte{255}, same},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := sample("web", "two")
+			n := sampleNode("web", "two")
 			n.Services[1].Pushed = statsOf(3, 1, 2) // these must stay with their farm
 			b := bytes.Clone(mustAppend(t, n)[0])
 			copy(b[tc.at:], tc.bytes)
@@ -65,7 +65,7 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 				want.Services[0].Farm = "two"
 			}
 			var beat Beat
-			if err := NewParser(web).Parse(b, nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(want, beat.Node, byValue); diff != "" {
@@ -82,9 +82,9 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 // or farm name must be dropped instead, because truncating it could produce another valid name.
 func TestParseTruncatesLongStrings(t *testing.T) {
 	services := []node.Service{{Farm: "a", Why: "w"}, {Farm: "b"}}
-	b := append(appendHeader(nil, web, 0), 1, 1)
+	b := append(appendHeader(nil, webCluster, 0), 1, 1)
 	at := len(b)
-	b = appendNode(b, sample())
+	b = appendNode(b, sampleNode())
 	b = appendString(b[:len(b)-1-len("rack-7")], strings.Repeat("z", 33), 255)
 	b[at+1] = byte(len(b) - at - 2)
 	b = append(b, byte(len(services)+1))
@@ -98,10 +98,10 @@ func TestParseTruncatesLongStrings(t *testing.T) {
 	b = append(append(b, long...), grown...)
 
 	var beat Beat
-	if err := NewParser(web).Parse(b, nil, &beat); err != nil {
+	if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
 		t.Fatal(err)
 	}
-	want := sample()
+	want := sampleNode()
 	services[0].Why = strings.Repeat("w", 64)
 	want.Zone, want.Services = "", services
 	if diff := cmp.Diff(*want, beat.Node, byValue); diff != "" {
@@ -111,20 +111,20 @@ func TestParseTruncatesLongStrings(t *testing.T) {
 
 // The node, its farms and the valid extensions are still parsed when a later extension is invalid.
 func TestBadExtensionDoesNotFailBeat(t *testing.T) {
-	n := withKeys(labelled(sample("web"), labelsOf(2, 3, 3)...), marksOf(1, 2))
+	n := withKeys(withLabels(sampleNode("web"), labelsOf(2, 3, 3)...), fingerprintsOf(1, 2))
 	whole := mustAppend(t, n)[0]
 	for name, more := range map[string][]byte{
 		"type without a length":         {9},
 		"truncated":                     {9, 0, 4, 1, 2, 3},
 		"truncated known extension":     {extPushedStats, 0xff, 0xff, 0, 1},
 		"repeated labels":               appendLabels(nil, labelsOf(1, 5, 5)),
-		"repeated keys":                 appendKeys(nil, marksOf(7)),
+		"repeated keys":                 appendKeys(nil, fingerprintsOf(7)),
 		"statistics of an unknown farm": {extPushedStats, 0, 2, 99, 99},
 		"many empty extensions":         make([]byte, 300),
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat
-			if err := NewParser(web).Parse(append(bytes.Clone(whole), more...), nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(append(bytes.Clone(whole), more...), nil, &beat); err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(*n, beat.Node, byValue); diff != "" {

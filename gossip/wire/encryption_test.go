@@ -32,13 +32,13 @@ func withCountingNonces(k *Keyring) *Keyring {
 
 func TestGoldenEncrypted(t *testing.T) {
 	for name, n := range map[string]*node.Node{
-		"sealed":            sample("web"),
-		"sealed-pure-front": withKeys(sample(), marksOf(1, 7)),
-		"sealed-sixty-four": withKeys(labelled(largestNode(), maxLabels()...), maxMarks()),
+		"sealed":            sampleNode("web"),
+		"sealed-pure-front": withKeys(sampleNode(), fingerprintsOf(1, 7)),
+		"sealed-sixty-four": withKeys(withLabels(largestNode(), maxLabels()...), maxFingerprints()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".hex")
-			parts := mustSeal(t, n, withCountingNonces(mustRing(t, "web", Enforce, keysOf(1, 7)...)))
+			parts := mustSeal(t, n, withCountingNonces(mustKeyring(t, "web", Enforce, keysOf(1, 7)...)))
 			if *update {
 				writeGolden(t, file, parts)
 			}
@@ -48,7 +48,7 @@ func TestGoldenEncrypted(t *testing.T) {
 			}
 			sent := *n
 			sent.Key = 7
-			if diff := cmp.Diff(sent, parseAllWithKeys(t, want, mustRing(t, "web", Enforce, keyOf(7))), byValue); diff != "" {
+			if diff := cmp.Diff(sent, parseAllWithKeys(t, want, mustKeyring(t, "web", Enforce, keyOf(7))), byValue); diff != "" {
 				t.Errorf("read back: -sent +got\n%s", diff)
 			}
 		})
@@ -57,8 +57,8 @@ func TestGoldenEncrypted(t *testing.T) {
 
 // TestEncryptionAsDocumented decrypts a beat by hand, following the package documentation.
 func TestEncryptionAsDocumented(t *testing.T) {
-	plain := mustAppend(t, sample("web"))[0]
-	sealed := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0]
+	plain := mustAppend(t, sampleNode("web"))[0]
+	sealed := mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(200)))[0]
 	header, nonce, body := sealed[:16], sealed[16:40], sealed[40:]
 	sum := sha256.Sum256([]byte("web"))
 	if want := append([]byte("BKHD\x01\x01\xc8\x10"), sum[:8]...); !bytes.Equal(header, want) {
@@ -83,12 +83,12 @@ func TestEncryptionAsDocumented(t *testing.T) {
 }
 
 func TestEachPartHasANonceOfItsOwn(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	seen := map[string]bool{}
 	var parts [][]byte
 	for range 20 {
 		var err error
-		if parts, err = Append(parts[:0], largestNode(), web, k); err != nil {
+		if parts, err = Append(parts[:0], largestNode(), webCluster, k); err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range parts {
@@ -104,7 +104,7 @@ func TestEachPartHasANonceOfItsOwn(t *testing.T) {
 func TestEncryptionChangesNoLimit(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := drawNode(rt)
-		k := mustRing(t, "web", Enforce, keyOf(3))
+		k := mustKeyring(t, "web", Enforce, keyOf(3))
 		plain, sealed := mustAppend(t, n), mustSeal(t, n, k)
 		if len(plain) != len(sealed) {
 			rt.Fatalf("got %d parts encrypted and %d plain, want the same", len(sealed), len(plain))
@@ -118,7 +118,7 @@ func TestEncryptionChangesNoLimit(t *testing.T) {
 }
 
 func TestBeatKeyModeMatrix(t *testing.T) {
-	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
+	ring := func(mode Mode, keys ...Key) *Keyring { return mustKeyring(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
 	sealedBy1, sealedBy2 := ring(Enforce, keyOf(1)), ring(Enforce, keyOf(2))
@@ -145,15 +145,15 @@ func TestBeatKeyModeMatrix(t *testing.T) {
 		"right secret under a different key number":     {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), 0, ErrForged},
 		"permissive rejects a forged beat":              {ring(Enforce, other), ring(Permissive, keyOf(1)), 0, ErrForged},
 		"receive-only rejects a forged beat":            {ring(Enforce, other), ring(ReceiveOnly, keyOf(1)), 0, ErrForged},
-		"same key in another cluster":                   {sealedBy1, mustRing(t, "web2", Enforce, keyOf(1)), 0, ErrForged},
+		"same key in another cluster":                   {sealedBy1, mustKeyring(t, "web2", Enforce, keyOf(1)), 0, ErrForged},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat
-			err := NewParser(web).Parse(mustSeal(t, sample("web"), tc.sender)[0], tc.reader, &beat)
+			err := NewParser(webCluster).Parse(mustSeal(t, sampleNode("web"), tc.sender)[0], tc.reader, &beat)
 			if !errors.Is(err, tc.want) {
 				t.Fatalf("%v, want %v", err, tc.want)
 			}
-			want := sample("web")
+			want := sampleNode("web")
 			want.Key = tc.key
 			if diff := cmp.Diff(*want, beat.Node, byValue); err == nil && diff != "" {
 				t.Errorf("-want +got\n%s", diff)
@@ -164,7 +164,7 @@ func TestBeatKeyModeMatrix(t *testing.T) {
 
 func TestAppendRejectsKeysOfAnotherCluster(t *testing.T) {
 	for _, mode := range []Mode{Permissive, Enforce} {
-		parts, err := Append(nil, sample("web"), web, mustRing(t, "web2", mode, keyOf(1)))
+		parts, err := Append(nil, sampleNode("web"), webCluster, mustKeyring(t, "web2", mode, keyOf(1)))
 		if err == nil || len(parts) != 0 || !strings.Contains(err.Error(), `"web2"`) {
 			t.Errorf("mode %v: got %d parts, error %v; want an error that names the cluster", mode, len(parts), err)
 		}
@@ -207,9 +207,9 @@ func TestTamperedEncryptedBeats(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := bytes.Clone(mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keys...))[0])
-			p := NewParser(web)
-			if err := p.Parse(tc.change(b), mustRing(t, "web", Enforce, keys...), new(Beat)); !errors.Is(err, tc.want) {
+			b := bytes.Clone(mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keys...))[0])
+			p := NewParser(webCluster)
+			if err := p.Parse(tc.change(b), mustKeyring(t, "web", Enforce, keys...), new(Beat)); !errors.Is(err, tc.want) {
 				t.Errorf("%v, want %v", err, tc.want)
 			}
 			if tc.want != nil && len(p.interned) != 0 {
@@ -222,9 +222,9 @@ func TestTamperedEncryptedBeats(t *testing.T) {
 // Two clusters share a key file. A beat that was captured in one cluster must be rejected by the
 // other.
 func TestReplayInAnotherCluster(t *testing.T) {
-	b := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(1)))[0]
+	b := mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(1)))[0]
 	there := HashCluster("shop")
-	keys := mustRing(t, "shop", Enforce, keyOf(1))
+	keys := mustKeyring(t, "shop", Enforce, keyOf(1))
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrCluster) {
 		t.Errorf("unmodified: got %v, want %v", err, ErrCluster)
 	}
@@ -234,9 +234,9 @@ func TestReplayInAnotherCluster(t *testing.T) {
 	}
 	// Simulate two clusters whose names have the same hash and whose derived keys are equal. The
 	// beat must still be rejected, because the cluster name itself is authenticated.
-	keys.keys[0].beatCipher = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
-	copy(b[clusterOffset:], web[:])
-	if err := NewParser(web).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
+	keys.keys[0].beatCipher = mustKeyring(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
+	copy(b[clusterOffset:], webCluster[:])
+	if err := NewParser(webCluster).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
 		t.Errorf("with the same hash and derived key: got %v, want %v", err, ErrForged)
 	}
 }
@@ -244,46 +244,46 @@ func TestReplayInAnotherCluster(t *testing.T) {
 func TestLongerFutureHeader(t *testing.T) {
 	// A later version may write a longer header, so the extra header bytes must be authenticated
 	// too.
-	k := mustRing(t, "web", Enforce, keyOf(1))
-	plain := mustAppend(t, sample("web"))[0]
-	header := append(appendHeader(nil, web, 1), 1, 2, 3)
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
+	plain := mustAppend(t, sampleNode("web"))[0]
+	header := append(appendHeader(nil, webCluster, 1), 1, 2, 3)
 	header[lengthOffset] += 3
 	nonce := make([]byte, nonceSize)
 	b := k.keys[0].beatCipher.Seal(append(bytes.Clone(header), nonce...), nonce, plain[headerSize:], append(bytes.Clone(header), "web"...))
 	var beat Beat
-	if err := NewParser(web).Parse(b, k, &beat); err != nil || beat.Node.Name != "www1" || beat.Node.Key != 1 {
+	if err := NewParser(webCluster).Parse(b, k, &beat); err != nil || beat.Node.Name != "www1" || beat.Node.Key != 1 {
 		t.Errorf("got error %v, name %q, key %d; want nil, www1, 1", err, beat.Node.Name, beat.Node.Key)
 	}
 	b[headerSize+1]++
-	if err := NewParser(web).Parse(b, k, &beat); !errors.Is(err, ErrForged) {
+	if err := NewParser(webCluster).Parse(b, k, &beat); !errors.Is(err, ErrForged) {
 		t.Errorf("after changing an added header byte: got %v, want %v", err, ErrForged)
 	}
 }
 
 // TestAnyChangedByteIsRejected flips every bit of a beat and truncates it at every byte.
 func TestAnyChangedByteIsRejected(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	p, b := NewParser(web), mustSeal(t, largestNode(), k)[0]
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
+	p, b := NewParser(webCluster), mustSeal(t, largestNode(), k)[0]
 	if err := p.Parse(b, k, new(Beat)); err != nil {
 		t.Fatal(err)
 	}
 	for i := range b {
 		for bit := range 8 {
 			b[i] ^= 1 << bit
-			if err := p.Parse(b, k, new(Beat)); reason(err) == nil {
+			if err := p.Parse(b, k, new(Beat)); sentinelOf(err) == nil {
 				t.Fatalf("flipped bit %d of byte %d of %d: got %v, want a rejection", bit, i, len(b), err)
 			}
 			b[i] ^= 1 << bit
 		}
-		if err := p.Parse(b[:i], k, new(Beat)); reason(err) == nil {
+		if err := p.Parse(b[:i], k, new(Beat)); sentinelOf(err) == nil {
 			t.Fatalf("truncated at byte %d of %d: got %v, want a rejection", i, len(b), err)
 		}
 	}
 }
 
 func TestAnyTamperingIsRejected(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	p := NewParser(web)
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
+	p := NewParser(webCluster)
 	rapid.Check(t, func(rt *rapid.T) {
 		parts, others := mustSeal(t, drawNode(rt), k), mustSeal(t, drawNode(rt), k)
 		b := rapid.SampledFrom(parts).Draw(rt, "part")
@@ -304,47 +304,48 @@ func TestAnyTamperingIsRejected(t *testing.T) {
 		if slices.ContainsFunc(append(parts, others...), func(b []byte) bool { return bytes.Equal(b, changed) }) {
 			return // the change reproduced a valid datagram
 		}
-		if err := p.Parse(changed, k, new(Beat)); reason(err) == nil {
+		if err := p.Parse(changed, k, new(Beat)); sentinelOf(err) == nil {
 			rt.Fatalf("%x (originally %x): got %v, want a rejection", changed, b, err)
 		}
 	})
 }
 
-// The counting type wraps a cipher and counts the calls to its Open method.
-type counting struct {
+// countingCipher wraps a cipher and counts the calls to its Open method.
+type countingCipher struct {
 	cipher.AEAD
 	opened *int
 }
 
-func (c counting) Open(dst, nonce, ciphertext, additionalData []byte) ([]byte, error) {
+func (c countingCipher) Open(dst, nonce, ciphertext, additionalData []byte) ([]byte, error) {
 	*c.opened++
 	return c.AEAD.Open(dst, nonce, ciphertext, additionalData)
 }
 
-// countingRing returns a keyring with 16 keys. Each attempt to decrypt a beat increments *opened.
-func countingRing(t *testing.T, mode Mode, opened *int) *Keyring {
+// countingKeyring returns a keyring with 16 keys. Each attempt to decrypt a beat increments
+// *opened.
+func countingKeyring(t *testing.T, mode Mode, opened *int) *Keyring {
 	var keys []Key
 	for id := range uint8(node.MaxKeys) {
 		keys = append(keys, keyOf(id+1))
 	}
-	k := mustRing(t, "web", mode, keys...)
+	k := mustKeyring(t, "web", mode, keys...)
 	for _, key := range k.keys {
-		key.beatCipher = counting{key.beatCipher, opened}
+		key.beatCipher = countingCipher{key.beatCipher, opened}
 	}
 	return k
 }
 
 func TestOneKeyIsTriedAtMost(t *testing.T) {
-	forged := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(9)))[0]
+	forged := mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(9)))[0]
 	forged[len(forged)-1] ^= 1
 	for name, tc := range map[string]struct {
 		b    []byte
 		want int
 	}{
-		"valid":                           {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(9)))[0], 1},
+		"valid":                           {mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(9)))[0], 1},
 		"forged":                          {forged, 1},
-		"unknown key":                     {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0], 0},
-		"unencrypted":                     {mustAppend(t, sample("web"))[0], 0},
+		"unknown key":                     {mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(200)))[0], 0},
+		"unencrypted":                     {mustAppend(t, sampleNode("web"))[0], 0},
 		"another cluster":                 {forgedHeader(forged, clusterOffset), 0},
 		"another version":                 {forgedHeader(forged, versionOffset), 0},
 		"header longer than the datagram": {forgedHeader(forged[:100], lengthOffset), 0},
@@ -354,7 +355,7 @@ func TestOneKeyIsTriedAtMost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			opened := 0
-			err := NewParser(web).Parse(tc.b, countingRing(t, Enforce, &opened), new(Beat))
+			err := NewParser(webCluster).Parse(tc.b, countingKeyring(t, Enforce, &opened), new(Beat))
 			if opened != tc.want {
 				t.Errorf("tried %d keys, want %d (%v)", opened, tc.want, err)
 			}
@@ -370,13 +371,13 @@ func forgedHeader(b []byte, at int) []byte {
 }
 
 func TestRejectedBodyIsNotParsed(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
-	cut := mustAppend(t, sample("web"))[0]
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
+	cut := mustAppend(t, sampleNode("web"))[0]
 	cut = cut[:len(cut)-1]
-	if err := NewParser(web).Parse(cut, nil, new(Beat)); !errors.Is(err, ErrMalformed) {
+	if err := NewParser(webCluster).Parse(cut, nil, new(Beat)); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("without keys: %v, want %v", err, ErrMalformed)
 	}
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	if err := p.Parse(cut, k, new(Beat)); !errors.Is(err, ErrUnsealed) {
 		t.Errorf("got %v, want %v before the body is parsed", err, ErrUnsealed)
 	}
@@ -386,14 +387,14 @@ func TestRejectedBodyIsNotParsed(t *testing.T) {
 }
 
 func TestDecryptedBodyIsValidated(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	for name, body := range map[string][]byte{
 		"none":           nil,
 		"part 2 of 1":    {2, 1, 0, 0, 0},
-		"truncated body": mustAppend(t, sample("web"))[0][headerSize:][:100],
+		"truncated body": mustAppend(t, sampleNode("web"))[0][headerSize:][:100],
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := NewParser(web).Parse(sealBody(k, body), k, new(Beat)); !errors.Is(err, ErrMalformed) {
+			if err := NewParser(webCluster).Parse(sealBody(k, body), k, new(Beat)); !errors.Is(err, ErrMalformed) {
 				t.Errorf("%v, want %v", err, ErrMalformed)
 			}
 		})
@@ -408,11 +409,11 @@ func sealBody(k *Keyring, body []byte) []byte {
 }
 
 func TestParseDoesNotModifyInput(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
-	n := withKeys(labelled(sample("web"), maxLabels()...), marksOf(1, 2))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
+	n := withKeys(withLabels(sampleNode("web"), maxLabels()...), fingerprintsOf(1, 2))
 	b := mustSeal(t, n, k)[0]
 	before := bytes.Clone(b)
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	var beat Beat
 	if err := p.Parse(b, k, &beat); err != nil {
 		t.Fatal(err)
@@ -433,13 +434,13 @@ func TestParseDoesNotModifyInput(t *testing.T) {
 }
 
 func TestEncryptedBeatsAllocateNothing(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	n := withKeys(labelled(largestNode(), maxLabels()...), k.Held())
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
+	n := withKeys(withLabels(largestNode(), maxLabels()...), k.Held())
 	parts := mustSeal(t, n, k)
-	p, beat := NewParser(web), Beat{}
+	p, beat := NewParser(webCluster), Beat{}
 	for name, f := range map[string]func() error{
 		"sealing": func() (err error) {
-			parts, err = Append(parts[:0], n, web, k)
+			parts, err = Append(parts[:0], n, webCluster, k)
 			return err
 		},
 		"opening": func() (err error) {
@@ -463,14 +464,14 @@ func TestEncryptedBeatsAllocateNothing(t *testing.T) {
 
 // A flood of invalid datagrams must not cause allocations.
 func TestRejectingAllocatesNothing(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	other := keyOf(9)
 	other.ID = 1
-	p, beat := NewParser(web), Beat{}
+	p, beat := NewParser(webCluster), Beat{}
 	for name, b := range map[string][]byte{
-		"forged":      mustSeal(t, sample("web"), mustRing(t, "web", Enforce, other))[0],
-		"another key": mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(9)))[0],
-		"unsealed":    mustAppend(t, sample("web"))[0],
+		"forged":      mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, other))[0],
+		"another key": mustSeal(t, sampleNode("web"), mustKeyring(t, "web", Enforce, keyOf(9)))[0],
+		"unsealed":    mustAppend(t, sampleNode("web"))[0],
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := testing.AllocsPerRun(100, func() {
@@ -485,16 +486,16 @@ func TestRejectingAllocatesNothing(t *testing.T) {
 }
 
 func TestKeyringConcurrentUse(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Go(func() {
-			p, c := NewParser(web), Claim{Sequence: uint64(i)}
+			p, c := NewParser(webCluster), Claim{Sequence: uint64(i)}
 			var parts [][]byte
 			for range 100 {
 				var err error
 				var beat Beat
-				if parts, err = Append(parts[:0], sample("web"), web, k); err == nil {
+				if parts, err = Append(parts[:0], sampleNode("web"), webCluster, k); err == nil {
 					err = p.Parse(parts[0], k, &beat)
 				}
 				if err == nil {

@@ -8,15 +8,15 @@ import (
 )
 
 func TestAccessDigestsFitIntoAnyBeat(t *testing.T) {
-	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": largestNode()} {
+	for name, n := range map[string]*node.Node{"ordinary": sampleNode("web"), "full": largestNode()} {
 		for i := range node.MaxAccessDigests + 1 {
 			n.Access = append(n.Access, node.AccessDigest{Farm: uint32(i) << 24, Rules: uint16(i)})
 		}
-		keys := mustRing(t, "web", Enforce, keyOf(1))
+		keys := mustKeyring(t, "web", Enforce, keyOf(1))
 		var got []node.AccessDigest
 		var beat Beat
 		for _, b := range mustSeal(t, n, keys) {
-			if err := NewParser(web).Parse(b, keys, &beat); err != nil || len(b) > MaxDatagram {
+			if err := NewParser(webCluster).Parse(b, keys, &beat); err != nil || len(b) > MaxDatagram {
 				t.Fatalf("%s: %d bytes: %v", name, len(b), err)
 			}
 			got = append(got, beat.Node.Access...)

@@ -8,13 +8,13 @@ import (
 )
 
 func TestDeploymentFitsIntoAnyBeat(t *testing.T) {
-	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": largestNode()} {
+	for name, n := range map[string]*node.Node{"ordinary": sampleNode("web"), "full": largestNode()} {
 		n.Deploys, n.Deployment = true, bytes.Repeat([]byte{7}, maxDeploymentSize)
-		keys := mustRing(t, "web", Enforce, keyOf(1))
+		keys := mustKeyring(t, "web", Enforce, keyOf(1))
 		var got []byte
 		var beat Beat
 		for _, b := range mustSeal(t, n, keys) {
-			err := NewParser(web).Parse(b, keys, &beat)
+			err := NewParser(webCluster).Parse(b, keys, &beat)
 			if err != nil || len(b) > MaxDatagram || !beat.Node.Deploys {
 				t.Fatalf("%s: %d bytes, Deploys is %v: %v", name, len(b), beat.Node.Deploys, err)
 			}

@@ -9,16 +9,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// marksOf returns a made-up key fingerprint for each of the given key IDs.
-func marksOf(ids ...uint8) (marks []node.KeyMark) {
+// fingerprintsOf returns a made-up key fingerprint for each of the given key IDs.
+func fingerprintsOf(ids ...uint8) (marks []node.KeyMark) {
 	for _, id := range ids {
 		marks = append(marks, node.KeyMark{ID: id, Mark: 0x01020300 + uint32(id)})
 	}
 	return marks
 }
 
-func maxMarks() []node.KeyMark {
-	return marksOf(1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 255)
+func maxFingerprints() []node.KeyMark {
+	return fingerprintsOf(1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 255)
 }
 
 func withKeys(n *node.Node, marks []node.KeyMark) *node.Node {
@@ -27,9 +27,9 @@ func withKeys(n *node.Node, marks []node.KeyMark) *node.Node {
 }
 
 func TestKeysAreInTheFirstPartOnly(t *testing.T) {
-	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
+	n := withKeys(withLabels(largestNode(), maxLabels()...), maxFingerprints())
 	parts := mustAppend(t, n)
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	for i, b := range parts {
 		var beat Beat
 		if err := p.Parse(b, nil, &beat); err != nil {
@@ -49,9 +49,9 @@ func TestKeysAreInTheFirstPartOnly(t *testing.T) {
 }
 
 func TestParseResetsKeys(t *testing.T) {
-	p, beat := NewParser(web), Beat{}
-	for _, marks := range [][]node.KeyMark{marksOf(1, 2, 3), marksOf(9), nil, marksOf(4, 5)} {
-		if err := p.Parse(mustAppend(t, withKeys(sample("web"), marks))[0], nil, &beat); err != nil {
+	p, beat := NewParser(webCluster), Beat{}
+	for _, marks := range [][]node.KeyMark{fingerprintsOf(1, 2, 3), fingerprintsOf(9), nil, fingerprintsOf(4, 5)} {
+		if err := p.Parse(mustAppend(t, withKeys(sampleNode("web"), marks))[0], nil, &beat); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(beat.Node.Keys, marks) {
@@ -64,9 +64,9 @@ func TestParseResetsKeys(t *testing.T) {
 // and the rest of the beat.
 func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 	// Build the extensions directly, because Append would reject most of these invalid key lists.
-	extension := func(ids ...uint8) []byte { return appendKeys(nil, marksOf(ids...)) }
+	extension := func(ids ...uint8) []byte { return appendKeys(nil, fingerprintsOf(ids...)) }
 	rest := func(n int) []byte { return []byte{extKeys, 0, byte(n)} }
-	first := mustAppend(t, sample("web"))[0]
+	first := mustAppend(t, sampleNode("web"))[0]
 	two := largestNode()
 	two.Services = two.Services[:4]
 	later := mustAppend(t, two)[1]
@@ -80,28 +80,28 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 		part, more []byte
 		want       []node.KeyMark
 	}{
-		"valid":                          {first, extension(1, 2, 255), marksOf(1, 2, 255)},
+		"valid":                          {first, extension(1, 2, 255), fingerprintsOf(1, 2, 255)},
 		"an empty list":                  {first, rest(0), nil},
-		"after labels":                   {first, append(appendLabels(nil, labelsOf(1, 4, 4)), extension(1)...), marksOf(1)},
-		"before labels":                  {first, append(extension(1), appendLabels(nil, labelsOf(1, 4, 4))...), marksOf(1)},
+		"after labels":                   {first, append(appendLabels(nil, labelsOf(1, 4, 4)), extension(1)...), fingerprintsOf(1)},
+		"before labels":                  {first, append(extension(1), appendLabels(nil, labelsOf(1, 4, 4))...), fingerprintsOf(1)},
 		"in a later part":                {later, extension(1), nil},
 		"empty list in a later part":     {later, rest(0), nil},
-		"two lists":                      {first, append(extension(1), extension(2)...), marksOf(1)},
+		"two lists":                      {first, append(extension(1), extension(2)...), fingerprintsOf(1)},
 		"empty list followed by another": {first, append(rest(0), extension(2)...), nil},
 		"number 0":                       {first, extension(0), nil},
-		"duplicate number":               {first, extension(1, 1), marksOf(1)},
-		"numbers out of order":           {first, extension(2, 1), marksOf(2)},
-		"17 keys":                        {first, extension(upTo(17)...), marksOf(upTo(16)...)},
+		"duplicate number":               {first, extension(1, 1), fingerprintsOf(1)},
+		"numbers out of order":           {first, extension(2, 1), fingerprintsOf(2)},
+		"17 keys":                        {first, extension(upTo(17)...), fingerprintsOf(upTo(16)...)},
 		"truncated fingerprint":          {first, append(rest(4), 1, 2, 3, 4), nil},
 		"number without a fingerprint":   {first, append(rest(6), 1, 2, 3, 4, 5, 2), []node.KeyMark{{ID: 1, Mark: 0x02030405}}},
 		"a list longer than the beat":    {first, append(rest(10), 1, 2, 3, 4, 5), nil},
-		"trailing byte":                  {first, append(extension(1), 0), marksOf(1)},
-		"150 keys":                       {first, extension(upTo(150)...), marksOf(upTo(16)...)},
+		"trailing byte":                  {first, append(extension(1), 0), fingerprintsOf(1)},
+		"150 keys":                       {first, extension(upTo(150)...), fingerprintsOf(upTo(16)...)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := append(slices.Clone(tc.part), tc.more...)
 			var beat Beat
-			if err := NewParser(web).Parse(b, nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
 				t.Fatal(err)
 			}
 			if !slices.Equal(beat.Node.Keys, tc.want) || len(beat.Node.Services) == 0 {
@@ -113,13 +113,13 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 
 func TestAppendRejectsInvalidKeyList(t *testing.T) {
 	for name, marks := range map[string][]node.KeyMark{
-		"17 keys":              append(maxMarks(), node.KeyMark{ID: 16}),
-		"number 0":             marksOf(0, 1),
-		"numbers out of order": marksOf(2, 1),
-		"duplicate number":     marksOf(1, 1),
+		"17 keys":              append(maxFingerprints(), node.KeyMark{ID: 16}),
+		"number 0":             fingerprintsOf(0, 1),
+		"numbers out of order": fingerprintsOf(2, 1),
+		"duplicate number":     fingerprintsOf(1, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if parts, err := Append(nil, withKeys(sample("web"), marks), web, nil); err == nil || parts != nil {
+			if parts, err := Append(nil, withKeys(sampleNode("web"), marks), webCluster, nil); err == nil || parts != nil {
 				t.Errorf("got %d parts, error %v; want only an error", len(parts), err)
 			}
 		})
@@ -129,8 +129,8 @@ func TestAppendRejectsInvalidKeyList(t *testing.T) {
 // When a beat is split into several datagrams, the node's labels and key fingerprints must be in
 // the first datagram, even if that leaves no room there for a farm.
 func TestTheFirstPartHoldsAllExtensions(t *testing.T) {
-	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
-	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
+	n := withKeys(withLabels(largestNode(), maxLabels()...), maxFingerprints())
+	for _, keys := range []*Keyring{nil, mustKeyring(t, "web", Enforce, keyOf(1))} {
 		parts := mustSeal(t, n, keys)
 		if len(parts) > MaxParts {
 			t.Errorf("%d parts, want at most %d", len(parts), MaxParts)

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func labelled(n *node.Node, labels ...node.Label) *node.Node {
+func withLabels(n *node.Node, labels ...node.Label) *node.Node {
 	n.Labels = labels
 	return n
 }
@@ -31,9 +31,9 @@ func labelsOf(n, key, value int) []node.Label {
 func maxLabels() []node.Label { return labelsOf(node.MaxLabels, 15, 15) }
 
 func TestLabelsAreInTheFirstPartOnly(t *testing.T) {
-	n := labelled(largestNode(), maxLabels()...)
+	n := withLabels(largestNode(), maxLabels()...)
 	parts := mustAppend(t, n)
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	for i, b := range parts {
 		var beat Beat
 		if err := p.Parse(b, nil, &beat); err != nil {
@@ -53,9 +53,9 @@ func TestLabelsAreInTheFirstPartOnly(t *testing.T) {
 }
 
 func TestParseResetsLabels(t *testing.T) {
-	p, beat := NewParser(web), Beat{}
+	p, beat := NewParser(webCluster), Beat{}
 	for _, labels := range [][]node.Label{labelsOf(3, 4, 4), labelsOf(1, 5, 5), nil, labelsOf(2, 6, 6)} {
-		if err := p.Parse(mustAppend(t, labelled(sample("web"), labels...))[0], nil, &beat); err != nil {
+		if err := p.Parse(mustAppend(t, withLabels(sampleNode("web"), labels...))[0], nil, &beat); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(beat.Node.Labels, labels) {
@@ -68,7 +68,7 @@ func TestParseResetsLabels(t *testing.T) {
 func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
 	// Build the extensions directly, because Append would reject most of these invalid labels.
 	extension := func(labels ...node.Label) []byte { return appendLabels(nil, labels) }
-	one := sample("web")
+	one := sampleNode("web")
 	two := append(slices.Clone(largestNode().Services[:3]), largestNode().Services[60:63]...)
 	later := largestNode()
 	later.Services = two
@@ -106,7 +106,7 @@ func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat
-			if err := NewParser(web).Parse(append(slices.Clone(tc.part), tc.more...), nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(append(slices.Clone(tc.part), tc.more...), nil, &beat); err != nil {
 				t.Fatal(err)
 			}
 			if !slices.Equal(beat.Node.Labels, tc.want) || len(beat.Node.Services) == 0 {

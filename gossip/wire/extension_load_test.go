@@ -18,7 +18,7 @@ func withLoadDetail(n *node.Node) *node.Node {
 
 func TestLoadDetailRoundTrip(t *testing.T) {
 	for _, count := range []int{1, 7, 60} { // 60 farms need several datagrams
-		sent := withLoadDetail(sample(farms(count)...))
+		sent := withLoadDetail(sampleNode(farmNames(count)...))
 		got := parseAll(t, mustAppend(t, sent))
 		for i, want := range sent.Services {
 			if d := got.Services[i].LoadDetail; d != want.LoadDetail {

@@ -13,7 +13,7 @@ func TestWeightsArriveWithFourDigits(t *testing.T) {
 	for _, c := range []struct{ sent, read float64 }{
 		{0.1, 0.1}, {0.05, 0.05}, {95, 95}, {1000, 1000}, {1e6, 1e6}, {0.333333, 0.3333}, {1e-9, 1e-6}, {1, 0}, {0, 0}, {math.NaN(), 0},
 	} {
-		n := sample("web", "api")
+		n := sampleNode("web", "api")
 		n.Services[0].Weight = c.sent
 		if got := parseAll(t, mustAppend(t, n)).Services; got[0].Weight != c.read || got[1].Weight != 0 {
 			t.Errorf("sent weights %v and 0: got %v and %v, want %v and 0", c.sent, got[0].Weight, got[1].Weight, c.read)
@@ -26,18 +26,18 @@ func TestReleaseAndWeightFitInAnyBeat(t *testing.T) {
 		n     *node.Node
 		parts int
 	}{
-		"an ordinary beat stays one datagram":         {sample("web"), 1},
-		"a beat full of labels gets another part":     {labelled(firstFarms(largestNode(), 1), maxLabels()...), 2},
+		"an ordinary beat stays one datagram":         {sampleNode("web"), 1},
+		"a beat full of labels gets another part":     {withLabels(firstFarms(largestNode(), 1), maxLabels()...), 2},
 		"a beat full of statistics gets another part": {withStats(firstFarms(largestNode(), 1), maxStats()), 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.n.Release, c.n.Services[0].Weight = strings.Repeat("v", 100), 0.25
-			keys := mustRing(t, "web", Enforce, keyOf(1))
+			keys := mustKeyring(t, "web", Enforce, keyOf(1))
 			parts := mustSeal(t, c.n, keys)
 			release, weight := "", 0.0
 			for _, b := range parts {
 				var beat Beat
-				if err := NewParser(web).Parse(b, keys, &beat); err != nil {
+				if err := NewParser(webCluster).Parse(b, keys, &beat); err != nil {
 					t.Fatal(err)
 				}
 				release += beat.Node.Release
@@ -53,7 +53,7 @@ func TestReleaseAndWeightFitInAnyBeat(t *testing.T) {
 }
 
 func TestStaleMetricsAreAnnouncedWithAge(t *testing.T) {
-	n := sample("web")
+	n := sampleNode("web")
 	n.Release, n.Stats.Stale = "v1", time.Minute
 	if got := parseAll(t, mustAppend(t, n)); got.Stats.Stale != time.Minute || got.SampleAge != n.SampleAge {
 		t.Errorf("got Stale %v, SampleAge %v; want 1m0s, %v", got.Stats.Stale, got.SampleAge, n.SampleAge)

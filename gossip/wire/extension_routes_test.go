@@ -8,13 +8,13 @@ import (
 )
 
 func TestRouteDigestsFitIntoAnyBeat(t *testing.T) {
-	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": largestNode()} {
+	for name, n := range map[string]*node.Node{"ordinary": sampleNode("web"), "full": largestNode()} {
 		n.RouteDigests = bytes.Repeat([]byte{7}, maxRouteDigestsSize)
-		keys := mustRing(t, "web", Enforce, keyOf(1))
+		keys := mustKeyring(t, "web", Enforce, keyOf(1))
 		var got []byte
 		var beat Beat
 		for _, b := range mustSeal(t, n, keys) {
-			if err := NewParser(web).Parse(b, keys, &beat); err != nil || len(b) > MaxDatagram {
+			if err := NewParser(webCluster).Parse(b, keys, &beat); err != nil || len(b) > MaxDatagram {
 				t.Fatalf("%s: a part of %d bytes: %v", name, len(b), err)
 			}
 			got = append(got, beat.Node.RouteDigests...)

@@ -38,7 +38,7 @@ func withStats(n *node.Node, stats ...[]node.Stat) *node.Node {
 	return n
 }
 
-func drawPushed(rt *rapid.T) (stats []node.Stat) {
+func drawStats(rt *rapid.T) (stats []node.Stat) {
 	name := rapid.StringMatching(`[A-Za-z][A-Za-z0-9._-]{0,31}`)
 	names := rapid.SliceOfNDistinct(name, 0, node.MaxFarmStats, rapid.ID).Draw(rt, "names")
 	slices.Sort(names)
@@ -54,9 +54,9 @@ func drawPushed(rt *rapid.T) (stats []node.Stat) {
 
 func pushedGolden() map[string]*node.Node {
 	return map[string]*node.Node{
-		"pushed":            withStats(sample("web"), statsOf(2, 0, 0.5, 1e300)),
-		"pushed-some":       withStats(sample("web", "reports", "a", "b"), statsOf(5, 1), nil),
-		"pushed-sixty-four": withKeys(labelled(withStats(largestNode(), maxStats(), nil, statsOf(2, 7)), maxLabels()...), maxMarks()),
+		"pushed":            withStats(sampleNode("web"), statsOf(2, 0, 0.5, 1e300)),
+		"pushed-some":       withStats(sampleNode("web", "reports", "a", "b"), statsOf(5, 1), nil),
+		"pushed-sixty-four": withKeys(withLabels(withStats(largestNode(), maxStats(), nil, statsOf(2, 7)), maxLabels()...), maxFingerprints()),
 	}
 }
 
@@ -82,7 +82,7 @@ func TestGoldenPushed(t *testing.T) {
 // TestPushedAsDocumented checks the encoding of pushed statistics against bytes that it builds by
 // hand from the package documentation.
 func TestPushedAsDocumented(t *testing.T) {
-	n := sample("web", "reports")
+	n := sampleNode("web", "reports")
 	plain := mustAppend(t, n)[0]
 	n.Services[1].Pushed = []node.Stat{{Name: "jobs", Value: 1}, {Name: "q", Value: 2}}
 	want := append([]byte("\x03\x00\x19\x01\x02\x04jobs"), 0x3f, 0xf0, 0, 0, 0, 0, 0, 0, 1, 'q', 0x40, 0, 0, 0, 0, 0, 0, 0)
@@ -95,7 +95,7 @@ func TestPushedAsDocumented(t *testing.T) {
 // statistics. If that would need too many datagrams, the statistics are dropped but all farms are
 // still sent.
 func TestStatisticsAreInThePartOfTheirFarm(t *testing.T) {
-	labelsAndKeys := func(n *node.Node) *node.Node { return withKeys(labelled(n, maxLabels()...), maxMarks()) }
+	labelsAndKeys := func(n *node.Node) *node.Node { return withKeys(withLabels(n, maxLabels()...), maxFingerprints()) }
 	for name, tc := range map[string]struct {
 		n              *node.Node
 		withStatistics bool
@@ -108,7 +108,7 @@ func TestStatisticsAreInThePartOfTheirFarm(t *testing.T) {
 		"one farm with maximum statistics, labels and keys": {labelsAndKeys(withStats(firstFarms(largestNode(), 1), maxStats())), true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
+			for _, keys := range []*Keyring{nil, mustKeyring(t, "web", Enforce, keyOf(1))} {
 				parts := mustSeal(t, tc.n, keys)
 				if len(parts) > MaxParts {
 					t.Fatalf("got %d parts, want at most MaxParts", len(parts))
@@ -133,11 +133,11 @@ func firstFarms(n *node.Node, farms int) *node.Node {
 }
 
 func TestParseResetsStatistics(t *testing.T) {
-	p, beat := NewParser(web), Beat{}
+	p, beat := NewParser(webCluster), Beat{}
 	for _, stats := range [][][]node.Stat{
 		{statsOf(4, 1, 2, 3), statsOf(4, 4)}, {nil, statsOf(5, 5, 6)}, {nil}, {statsOf(3, 7), nil},
 	} {
-		n := withStats(sample("web", "reports"), stats...)
+		n := withStats(sampleNode("web", "reports"), stats...)
 		if err := p.Parse(mustAppend(t, n)[0], nil, &beat); err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestStatisticsOutOfBoundsAreLeftOut(t *testing.T) {
 		"all invalid":           {[]node.Stat{named("1"), named("-")}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := withStats(sample("web", "reports"), tc.pushed, statsOf(4, 4))
+			n := withStats(sampleNode("web", "reports"), tc.pushed, statsOf(4, 4))
 			got := parseAll(t, mustAppend(t, n))
 			if diff := cmp.Diff(*withStats(n, tc.want, statsOf(4, 4)), got, byValue); diff != "" {
 				t.Errorf("-want +got\n%s", diff)
@@ -231,24 +231,24 @@ func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 		"longer than the beat":    {[]byte{extPushedStats, 0, 20, 0, 1, 1, 'a'}, none},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := append(mustAppend(t, sample("web", "reports", "x"))[0], tc.more...)
+			b := append(mustAppend(t, sampleNode("web", "reports", "x"))[0], tc.more...)
 			var beat Beat
-			if err := NewParser(web).Parse(b, nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(*withStats(sample("web", "reports", "x"), tc.want...), beat.Node, byValue); diff != "" {
+			if diff := cmp.Diff(*withStats(sampleNode("web", "reports", "x"), tc.want...), beat.Node, byValue); diff != "" {
 				t.Errorf("-want +got\n%s", diff)
 			}
 		})
 	}
 	later := mustAppend(t, largestNode())[1]
 	var beat Beat
-	err := NewParser(web).Parse(append(later, extension(one)...), nil, &beat)
+	err := NewParser(webCluster).Parse(append(later, extension(one)...), nil, &beat)
 	if err != nil || len(beat.Node.Services[0].Pushed) != 1 {
 		t.Errorf("statistics in a later part were not parsed: %v", err)
 	}
-	front := mustAppend(t, sample())[0]
-	if err := NewParser(web).Parse(append(front, extension(one)...), nil, &beat); err != nil {
+	front := mustAppend(t, sampleNode())[0]
+	if err := NewParser(webCluster).Parse(append(front, extension(one)...), nil, &beat); err != nil {
 		t.Errorf("node without farms: %v", err)
 	}
 }
@@ -265,10 +265,10 @@ func appendFloat(b []byte, f float64) []byte {
 func TestStatisticsAllocateNothing(t *testing.T) {
 	n := withStats(largestNode(), maxStats(), statsOf(10, 1, 2, 3))
 	parts := mustAppend(t, n)
-	p, beats := NewParser(web), make([]Beat, len(parts))
+	p, beats := NewParser(webCluster), make([]Beat, len(parts))
 	if got := testing.AllocsPerRun(100, func() {
 		var err error
-		if parts, err = Append(parts[:0], n, web, nil); err != nil {
+		if parts, err = Append(parts[:0], n, webCluster, nil); err != nil {
 			t.Fatal(err)
 		}
 		for i := range parts {
@@ -288,13 +288,13 @@ func FuzzPushed(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		b := mustAppend(t, sample("web", "reports", "x"))[0]
+		b := mustAppend(t, sampleNode("web", "reports", "x"))[0]
 		b = append(b, extPushedStats, byte(len(value)>>8), byte(len(value)))
 		b = append(b, value...)
 		var beat Beat
-		err := NewParser(web).Parse(b, nil, &beat)
+		err := NewParser(webCluster).Parse(b, nil, &beat)
 		if err != nil {
-			if want := reason(err); want != ErrMalformed && !(want == ErrSize && len(b) > MaxDatagram) {
+			if want := sentinelOf(err); want != ErrMalformed && !(want == ErrSize && len(b) > MaxDatagram) {
 				t.Fatalf("%v", err)
 			}
 			return
@@ -319,8 +319,8 @@ func FuzzPushed(f *testing.F) {
 func BenchmarkParsePushed(b *testing.B) {
 	for _, stats := range []int{0, 4, 16} {
 		b.Run(fmt.Sprintf("%d statistics", stats), func(b *testing.B) {
-			datagram := mustAppend(b, withStats(sample("web"), statsOf(8, make([]float64, stats)...)))[0]
-			p, beat := NewParser(web), Beat{}
+			datagram := mustAppend(b, withStats(sampleNode("web"), statsOf(8, make([]float64, stats)...)))[0]
+			p, beat := NewParser(webCluster), Beat{}
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := p.Parse(datagram, nil, &beat); err != nil {

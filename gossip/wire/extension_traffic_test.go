@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func someTraffic(farm string) node.Traffic {
+func sampleTraffic(farm string) node.Traffic {
 	t := node.Traffic{Farm: farm, Over: 10 * time.Second, Requests: 300, Errors: 2, Blamed: "www3", Reason: "500"}
 	t.Waits[1], t.Waits[63] = 299, 1
 	return t
@@ -21,14 +21,14 @@ func someTraffic(farm string) node.Traffic {
 
 func TestTrafficEncoding(t *testing.T) {
 	const want = "05001d" + "03776562" + "904e" + "ac02" + "02" + "0477777733" + "03353030" + "8000000000000002" + "ab02" + "01"
-	if got := hex.EncodeToString(encodeTraffic(nil, new(someTraffic("web")))); got != want {
+	if got := hex.EncodeToString(encodeTraffic(nil, new(sampleTraffic("web")))); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
 
 func TestAbandonedRequestsAndMaintenancePages(t *testing.T) {
 	n := largestNode()
-	n.Traffic = []node.Traffic{someTraffic("web"), someTraffic("")}
+	n.Traffic = []node.Traffic{sampleTraffic("web"), sampleTraffic("")}
 	n.Traffic[0].Abandoned, n.Traffic[0].Hanging = 200, 500
 	got := parseAllWithKeys(t, mustSeal(t, n, nil), nil).Traffic
 	if len(got) != 2 || !slices.Contains(got, n.Traffic[0]) || !slices.Contains(got, n.Traffic[1]) {
@@ -40,7 +40,7 @@ func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 	n := largestNode()
 	n.Counts = true
 	for _, s := range n.Services {
-		f := someTraffic(s.Farm)
+		f := sampleTraffic(s.Farm)
 		f.Requests, f.Errors, f.Blamed, f.Reason = 64e6, 64e6, strings.Repeat("m", node.MaxBlamed), strings.Repeat("r", node.MaxReason)
 		for i := range f.Waits {
 			f.Waits[i] = 1e6
@@ -48,8 +48,8 @@ func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 		n.Traffic = append(n.Traffic, f)
 	}
 	want := n.Traffic
-	n.Traffic = append(n.Traffic, someTraffic("one too many"))
-	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
+	n.Traffic = append(n.Traffic, sampleTraffic("one too many"))
+	for _, keys := range []*Keyring{nil, mustKeyring(t, "web", Enforce, keyOf(1))} {
 		got := parseAllWithKeys(t, mustSeal(t, n, keys), keys)
 		if d := cmp.Diff(want, got.Traffic, byValue); d != "" || !got.Counts || len(got.Services) != node.MaxFarms {
 			t.Errorf("counts: %v, %d farms; %s", got.Counts, len(got.Services), d)
@@ -60,7 +60,7 @@ func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 // FuzzTraffic fuzzes the part of a beat that holds traffic counters. Invalid data there must not
 // affect the rest of the beat, and accepted values must survive encoding and parsing again.
 func FuzzTraffic(f *testing.F) {
-	good := encodeTraffic(nil, new(someTraffic("web")))
+	good := encodeTraffic(nil, new(sampleTraffic("web")))
 	for i := 3; i <= len(good); i++ {
 		f.Add(good[3:i])
 	}
@@ -69,7 +69,7 @@ func FuzzTraffic(f *testing.F) {
 	f.Add(append([]byte("\x01a"), make([]byte, 13)...))             // zero period
 	f.Fuzz(func(t *testing.T, value []byte) {
 		value = value[:min(len(value), 600)]
-		b := append(mustAppend(t, sample("web"))[0], extTraffic, byte(len(value)>>8), byte(len(value)))
+		b := append(mustAppend(t, sampleNode("web"))[0], extTraffic, byte(len(value)>>8), byte(len(value)))
 		n := parseAll(t, [][]byte{append(append(b, value...), good...)})
 		if len(n.Services) != 1 || len(n.Traffic) == 0 || n.Traffic[len(n.Traffic)-1].Farm != "web" {
 			t.Fatalf("the rest of the beat was lost: %+v", n)

@@ -11,7 +11,7 @@ import (
 )
 
 func FuzzParse(f *testing.F) {
-	f.Add(mustAppend(f, withLoadDetail(sample("web")))[0])
+	f.Add(mustAppend(f, withLoadDetail(sampleNode("web")))[0])
 	files, err := filepath.Glob(filepath.Join("testdata", "*.hex"))
 	if err != nil || len(files) == 0 {
 		f.Fatalf("%d golden files, %v", len(files), err)
@@ -22,13 +22,13 @@ func FuzzParse(f *testing.F) {
 		}
 	}
 	f.Add([]byte{})
-	f.Add(appendHeader(nil, web, 0))
-	f.Add(append(mustAppend(f, sample("web"))[0], appendLabels(nil, []node.Label{{Key: "b"}, {Key: "a"}})...))
+	f.Add(appendHeader(nil, webCluster, 0))
+	f.Add(append(mustAppend(f, sampleNode("web"))[0], appendLabels(nil, []node.Label{{Key: "b"}, {Key: "a"}})...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var beat Beat
-		err := NewParser(web).Parse(b, nil, &beat)
+		err := NewParser(webCluster).Parse(b, nil, &beat)
 		if err != nil {
-			if reason(err) == nil {
+			if sentinelOf(err) == nil {
 				t.Fatalf("error %v matches no known drop reason", err)
 			}
 			return
@@ -43,7 +43,7 @@ func FuzzParse(f *testing.F) {
 
 // FuzzParseSealed checks that only beats encrypted with the key are accepted.
 func FuzzParseSealed(f *testing.F) {
-	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
+	k := mustKeyring(f, "web", Enforce, keysOf(1, 7)...)
 	genuine := map[string]bool{}
 	files, err := filepath.Glob(filepath.Join("testdata", "sealed*.hex"))
 	if err != nil || len(files) == 0 {
@@ -58,16 +58,16 @@ func FuzzParseSealed(f *testing.F) {
 			f.Add(forgedHeader(b, keyOffset))
 		}
 	}
-	f.Add(appendHeader(nil, web, 7))
-	f.Add(append(appendHeader(nil, web, 7), make([]byte, nonceSize+tagSize)...))
-	f.Add(mustAppend(f, sample("web"))[0])
+	f.Add(appendHeader(nil, webCluster, 7))
+	f.Add(append(appendHeader(nil, webCluster, 7), make([]byte, nonceSize+tagSize)...))
+	f.Add(mustAppend(f, sampleNode("web"))[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		switch err := NewParser(web).Parse(b, k, new(Beat)); {
+		switch err := NewParser(webCluster).Parse(b, k, new(Beat)); {
 		case err == nil && !genuine[string(b)]:
 			t.Fatalf("accepted a forged beat: %x", b)
 		case err != nil && genuine[string(b)]:
 			t.Fatal(err)
-		case err != nil && reason(err) == nil:
+		case err != nil && sentinelOf(err) == nil:
 			t.Fatalf("error %v matches no known drop reason", err)
 		}
 	})
@@ -81,15 +81,15 @@ func FuzzSealedBody(f *testing.F) {
 		}
 	}
 	f.Add([]byte{})
-	k := mustRing(f, "web", Permissive, keyOf(1))
+	k := mustKeyring(f, "web", Permissive, keyOf(1))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if len(body) > maxUnencryptedSize-headerSize {
 			return // a plain beat may be longer
 		}
 		var plain, sealed Beat
-		want := NewParser(web).Parse(append(appendHeader(nil, web, 0), body...), k, &plain)
-		got := NewParser(web).Parse(sealBody(k, body), k, &sealed)
-		if (want == nil) != (got == nil) || reason(want) != reason(got) {
+		want := NewParser(webCluster).Parse(append(appendHeader(nil, webCluster, 0), body...), k, &plain)
+		got := NewParser(webCluster).Parse(sealBody(k, body), k, &sealed)
+		if (want == nil) != (got == nil) || sentinelOf(want) != sentinelOf(got) {
 			t.Fatalf("sealed: %v, plain: %v", got, want)
 		}
 		plain.Node.Key = 1

@@ -19,8 +19,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// sample returns a node with the given farms and a value in every field.
-func sample(farms ...string) *node.Node {
+// sampleNode returns a node with the given farms and a value in every field.
+func sampleNode(farms ...string) *node.Node {
 	n := &node.Node{
 		ID: node.ID{0xa1, 0xb2, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42,
 		Name: "www1", Zone: "rack-7", Addr: netip.MustParseAddrPort("10.58.4.2:80"),
@@ -40,7 +40,7 @@ func sample(farms ...string) *node.Node {
 	return n
 }
 
-func farms(n int) []string {
+func farmNames(n int) []string {
 	var names []string
 	for i := range n {
 		names = append(names, fmt.Sprintf("farm-%02d", i))
@@ -49,7 +49,7 @@ func farms(n int) []string {
 }
 
 func largestNode() *node.Node {
-	n := sample(farms(node.MaxFarms)...)
+	n := sampleNode(farmNames(node.MaxFarms)...)
 	n.Name, n.Zone = strings.Repeat("<script>alert(1)</script>", 11)[:node.MaxName], strings.Repeat("z", node.MaxZone)
 	n.Addr = netip.MustParseAddrPort("[2001:db8::2]:443")
 	n.TLS, n.Direct, n.State = true, true, node.Draining
@@ -77,7 +77,7 @@ func mustAppend(t testing.TB, n *node.Node) [][]byte {
 // mustSeal encodes a beat with the given encryption keys and checks the size of each datagram.
 func mustSeal(t testing.TB, n *node.Node, keys *Keyring) [][]byte {
 	t.Helper()
-	parts, err := Append(nil, n, web, keys)
+	parts, err := Append(nil, n, webCluster, keys)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func parseAll(t testing.TB, parts [][]byte) node.Node {
 func parseAllWithKeys(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 	t.Helper()
 	var all node.Node
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	for i, b := range parts {
 		var beat Beat
 		if err := p.Parse(b, keys, &beat); err != nil {
@@ -192,7 +192,7 @@ func drawNode(rt *rapid.T) *node.Node {
 			Busy:     rapid.IntRange(0, maxCount).Draw(rt, "busy"),
 			InFlight: rapid.IntRange(0, maxCount).Draw(rt, "in flight"),
 			Served:   rapid.Uint64().Draw(rt, "served"), ServeTime: duration("serve time", time.Microsecond),
-			Pushed: drawPushed(rt),
+			Pushed: drawStats(rt),
 		})
 	}
 	return n
@@ -219,7 +219,7 @@ func receiveOnly(k Key) Key {
 	return k
 }
 
-func mustRing(t testing.TB, cluster string, mode Mode, keys ...Key) *Keyring {
+func mustKeyring(t testing.TB, cluster string, mode Mode, keys ...Key) *Keyring {
 	t.Helper()
 	k, err := NewKeyring(cluster, keys, mode)
 	if err != nil {
@@ -228,9 +228,9 @@ func mustRing(t testing.TB, cluster string, mode Mode, keys ...Key) *Keyring {
 	return k
 }
 
-// The race helper reports whether the race detector is on. The detector makes sync.Pool drop items
+// hasRaceDetector reports whether the race detector is on. The detector makes sync.Pool drop items
 // at random, which causes extra allocations.
-func race() bool {
+func hasRaceDetector() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }

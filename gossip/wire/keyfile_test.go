@@ -41,7 +41,7 @@ func TestParseKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !equalKeys(got, tc.want) {
-				t.Errorf("%s, want %s", lines(got), lines(tc.want))
+				t.Errorf("%s, want %s", keyFileText(got), keyFileText(tc.want))
 			}
 		})
 	}
@@ -49,9 +49,9 @@ func TestParseKeys(t *testing.T) {
 
 // equalKeys reports whether two key lists are equal. It compares their key file lines, because cmp
 // would print the keys without their secrets.
-func equalKeys(a, b []Key) bool { return cmp.Equal(lines(a), lines(b)) }
+func equalKeys(a, b []Key) bool { return cmp.Equal(keyFileText(a), keyFileText(b)) }
 
-func lines(keys []Key) string {
+func keyFileText(keys []Key) string {
 	var b strings.Builder
 	for _, k := range keys {
 		fmt.Fprintln(&b, k.Line())
@@ -93,7 +93,7 @@ func TestParseKeysRejects(t *testing.T) {
 		"an empty file":                     {"", []string{"no key found"}},
 		"a file of comments":                {"# " + k1 + "\n#\n", []string{"no key found"}},
 		"unrelated text file": {
-			strings.Repeat("a word\n", 1000), append(times("must start with a key number", 20), "line 21: too many errors"),
+			strings.Repeat("a word\n", 1000), append(repeatString("must start with a key number", 20), "line 21: too many errors"),
 		},
 		"oversized file": {strings.Repeat("#", MaxKeyFile+1), []string{"larger than 65536 bytes"}},
 		"binary file":    {"\x89PNG\r\n\x1a\n\x00\x00", []string{"line 1: ", "line 2: ", "line 3: "}},
@@ -117,7 +117,7 @@ func TestParseKeysRejects(t *testing.T) {
 	}
 }
 
-func times(s string, n int) (list []string) {
+func repeatString(s string, n int) (list []string) {
 	for range n {
 		list = append(list, s)
 	}
@@ -211,7 +211,7 @@ func FuzzParseKeys(f *testing.F) {
 			checkNoSecretInError(t, string(b), err)
 			return
 		}
-		again, err := ParseKeys([]byte(lines(keys)))
+		again, err := ParseKeys([]byte(keyFileText(keys)))
 		if err != nil || !equalKeys(keys, again) {
 			t.Fatalf("round trip of %d keys: got %d, %v", len(keys), len(again), err)
 		}

@@ -34,7 +34,7 @@ func TestPrimaryKeySelection(t *testing.T) {
 		"numbers may go up to 255":                    {keysOf(254, 255), Permissive, 255, 255},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := mustRing(t, "web", tc.mode, tc.keys...)
+			k := mustKeyring(t, "web", tc.mode, tc.keys...)
 			if k.Newest() != tc.newest || k.Sealing() != tc.sealing || k.Mode() != tc.mode {
 				t.Errorf("newest %d, sealing %d, mode %v; want %d, %d, %v",
 					k.Newest(), k.Sealing(), k.Mode(), tc.newest, tc.sealing, tc.mode)
@@ -79,13 +79,13 @@ func TestNewKeyringRejects(t *testing.T) {
 
 func TestKeyringKeepsNoReferenceToTheKeys(t *testing.T) {
 	keys := keysOf(3, 1)
-	k := mustRing(t, "web", Enforce, keys...)
+	k := mustKeyring(t, "web", Enforce, keys...)
 	before := k.Held()
 	keys[0], keys[1] = keyOf(9), keyOf(8)
 	if diff := cmp.Diff(before, k.Held()); diff != "" || k.Newest() != 3 {
 		t.Errorf("newest %d; %s", k.Newest(), diff)
 	}
-	if again := mustRing(t, "web", Enforce, keysOf(3, 1)...); !cmp.Equal(before, again.Held()) {
+	if again := mustKeyring(t, "web", Enforce, keysOf(3, 1)...); !cmp.Equal(before, again.Held()) {
 		t.Errorf("the same keys have different fingerprints: %v, %v", before, again.Held())
 	}
 }
@@ -99,7 +99,7 @@ func TestNoKeyring(t *testing.T) {
 	if got := k.AppendProof([]byte("as it was"), &Claim{}); string(got) != "as it was" {
 		t.Errorf("a nil keyring appended a signature: %q", got)
 	}
-	if _, _, err := k.CheckProof(mustLine(t, mustRing(t, "web", Enforce, keyOf(1)), &Claim{}), &Claim{}); err == nil {
+	if _, _, err := k.CheckProof(mustSign(t, mustKeyring(t, "web", Enforce, keyOf(1)), &Claim{}), &Claim{}); err == nil {
 		t.Error("a nil keyring accepted a signature")
 	}
 	if got := fmt.Sprint(k); got != "no keys" {
@@ -125,7 +125,7 @@ func TestModes(t *testing.T) {
 
 // TestDerivation derives the subkeys by hand with HKDF, following the package documentation.
 func TestDerivation(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1), keyOf(5), receiveOnly(keyOf(6)))
+	k := mustKeyring(t, "web", Enforce, keyOf(1), keyOf(5), receiveOnly(keyOf(6)))
 	output := func(id uint8, info string, size int) []byte {
 		secret := keyOf(id).Secret
 		b, err := hkdf.Key(sha256.New, secret[:], []byte("web"), info, size)
@@ -153,13 +153,13 @@ func TestDerivation(t *testing.T) {
 }
 
 func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
-	primary, all := mustRing(t, "web", ReceiveOnly, receiveOnly(keyOf(1))).MemberlistKeys()
+	primary, all := mustKeyring(t, "web", ReceiveOnly, receiveOnly(keyOf(1))).MemberlistKeys()
 	if primary != nil || len(all) != 1 {
 		t.Errorf("got primary %x and keys %x, want no primary and one key", primary, all)
 	}
 	// In ReceiveOnly mode the keyring does not encrypt, but it must still provide a primary
 	// memberlist key for a later switch to encryption.
-	if primary, _ = mustRing(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys(); len(primary) != 32 {
+	if primary, _ = mustKeyring(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys(); len(primary) != 32 {
 		t.Errorf("got primary %x, want 32 bytes", primary)
 	}
 }
@@ -167,7 +167,7 @@ func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
 func TestSubkeysDifferByClusterAndPurpose(t *testing.T) {
 	seen := map[string]string{}
 	for _, cluster := range []string{"web", "web2"} {
-		k := mustRing(t, cluster, Enforce, keysOf(1, 2)...)
+		k := mustKeyring(t, cluster, Enforce, keysOf(1, 2)...)
 		for i, key := range k.keys {
 			for what, b := range map[string][]byte{
 				"field": key.macKey, "memberlist": key.memberlistKey,
@@ -187,7 +187,7 @@ func TestSubkeysDifferByClusterAndPurpose(t *testing.T) {
 
 func TestSecretsAreNotPrinted(t *testing.T) {
 	key := keyOf(77)
-	ring := mustRing(t, "web", Enforce, key)
+	ring := mustKeyring(t, "web", Enforce, key)
 	decimal := strings.Trim(fmt.Sprint(key.Secret[:4]), "[]")
 	traces := []string{
 		base64.StdEncoding.EncodeToString(key.Secret[:])[:8], hex.EncodeToString(key.Secret[:4]), decimal,

@@ -17,14 +17,14 @@ func FuzzNote(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var n Note
-		p := NewParser(web)
+		p := NewParser(webCluster)
 		if err := p.ParseNote(b, nil, &n); err != nil {
-			if reason(err) == nil {
+			if sentinelOf(err) == nil {
 				t.Fatalf("error %v matches no known drop reason", err)
 			}
 			return
 		}
-		if err := NewParser(web).Parse(b, nil, new(Beat)); !IsNote(b) || !errors.Is(err, ErrMalformed) {
+		if err := NewParser(webCluster).Parse(b, nil, new(Beat)); !IsNote(b) || !errors.Is(err, ErrMalformed) {
 			t.Fatalf("accepted note: got IsNote %v, Parse error %v; want true, ErrMalformed", IsNote(b), err)
 		}
 		if diff := cmp.Diff(&n, parsedNote(t, mustNote(t, &n, nil), nil)); diff != "" {
@@ -35,7 +35,7 @@ func FuzzNote(f *testing.F) {
 
 // FuzzNoteSealed checks that the parser accepts a Note only if it was encrypted with a known key.
 func FuzzNoteSealed(f *testing.F) {
-	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
+	k := mustKeyring(f, "web", Enforce, keysOf(1, 7)...)
 	genuine := map[string]bool{}
 	for _, name := range []string{"note-sealed", "note-sealed-full"} {
 		for _, b := range readGolden(f, filepath.Join("testdata", name+".hex")) {
@@ -49,12 +49,12 @@ func FuzzNoteSealed(f *testing.F) {
 	f.Add(mustNote(f, sampleNote(5), nil))
 	f.Add(readGolden(f, filepath.Join("testdata", "sealed.hex"))[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		switch err := NewParser(web).ParseNote(b, k, new(Note)); {
+		switch err := NewParser(webCluster).ParseNote(b, k, new(Note)); {
 		case err == nil && !genuine[string(b)]:
 			t.Fatalf("accepted a forged note: %x", b)
 		case err != nil && genuine[string(b)]:
 			t.Fatal(err)
-		case err != nil && reason(err) == nil:
+		case err != nil && sentinelOf(err) == nil:
 			t.Fatalf("error %v matches no known drop reason", err)
 		}
 	})
@@ -68,20 +68,20 @@ func FuzzNoteBody(f *testing.F) {
 			f.Add(b[headerSize:])
 		}
 	}
-	k := mustRing(f, "web", Permissive, keyOf(1))
+	k := mustKeyring(f, "web", Permissive, keyOf(1))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if len(body) > maxUnencryptedSize-headerSize {
 			return // a plain note may be longer
 		}
 		header := func(key uint8, nonce int) []byte {
-			b := append(appendHeader(make([]byte, 0, len(body)+bufferSize), web, key), make([]byte, nonce)...)
+			b := append(appendHeader(make([]byte, 0, len(body)+bufferSize), webCluster, key), make([]byte, nonce)...)
 			b[flagsOffset] |= noteFlag
 			return append(b, body...)
 		}
 		var plain, sealed Note
-		want := NewParser(web).ParseNote(header(0, 0), k, &plain)
-		got := NewParser(web).ParseNote(k.encrypt(header(1, nonceSize)), k, &sealed)
-		if (want == nil) != (got == nil) || reason(want) != reason(got) {
+		want := NewParser(webCluster).ParseNote(header(0, 0), k, &plain)
+		got := NewParser(webCluster).ParseNote(k.encrypt(header(1, nonceSize)), k, &sealed)
+		if (want == nil) != (got == nil) || sentinelOf(want) != sentinelOf(got) {
 			t.Fatalf("sealed: %v, plain: %v", got, want)
 		}
 		plain.Key = 1
@@ -99,12 +99,12 @@ func BenchmarkParseNote(b *testing.B) {
 	}{
 		{"100 bytes", nil, 100},
 		{"1024 bytes", nil, MaxNote},
-		{"100 bytes, sealed", mustRing(b, "web", Enforce, keyOf(1)), 100},
-		{"1024 bytes, sealed", mustRing(b, "web", Enforce, keyOf(1)), MaxNote},
+		{"100 bytes, sealed", mustKeyring(b, "web", Enforce, keyOf(1)), 100},
+		{"1024 bytes, sealed", mustKeyring(b, "web", Enforce, keyOf(1)), MaxNote},
 	} {
 		b.Run(bc.name, func(b *testing.B) {
 			datagram := mustNote(b, sampleNote(bc.size), bc.keys)
-			p, n := NewParser(web), Note{}
+			p, n := NewParser(webCluster), Note{}
 			b.SetBytes(int64(len(datagram)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -117,12 +117,12 @@ func BenchmarkParseNote(b *testing.B) {
 }
 
 func BenchmarkAppendNoteEncrypted(b *testing.B) {
-	k, n := mustRing(b, "web", Enforce, keyOf(1)), sampleNote(MaxNote)
+	k, n := mustKeyring(b, "web", Enforce, keyOf(1)), sampleNote(MaxNote)
 	var dst []byte
 	b.ReportAllocs()
 	for b.Loop() {
 		var err error
-		if dst, err = AppendNote(dst[:0], n, web, k); err != nil {
+		if dst, err = AppendNote(dst[:0], n, webCluster, k); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -24,7 +24,7 @@ func sampleNote(size int) *Note {
 
 func mustNote(t testing.TB, n *Note, keys *Keyring) []byte {
 	t.Helper()
-	b, err := AppendNote(nil, n, web, keys)
+	b, err := AppendNote(nil, n, webCluster, keys)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func mustNote(t testing.TB, n *Note, keys *Keyring) []byte {
 func parsedNote(t testing.TB, b []byte, keys *Keyring) *Note {
 	t.Helper()
 	var n Note
-	if err := NewParser(web).ParseNote(b, keys, &n); err != nil {
+	if err := NewParser(webCluster).ParseNote(b, keys, &n); err != nil {
 		t.Fatal(err)
 	}
 	n.Payload = bytes.Clone(n.Payload)
@@ -45,7 +45,7 @@ func parsedNote(t testing.TB, b []byte, keys *Keyring) *Note {
 }
 
 func TestGoldenNote(t *testing.T) {
-	enforce := func() *Keyring { return withCountingNonces(mustRing(t, "web", Enforce, keysOf(1, 7)...)) }
+	enforce := func() *Keyring { return withCountingNonces(mustKeyring(t, "web", Enforce, keysOf(1, 7)...)) }
 	for name, tc := range map[string]struct {
 		note *Note
 		keys *Keyring
@@ -88,15 +88,15 @@ const (
 func TestNoteAsDocumented(t *testing.T) {
 	n := sampleNote(300)
 	b := mustNote(t, n, nil)
-	want := append([]byte("BKHD\x01\x02\x00\x10"), web[:]...)
+	want := append([]byte("BKHD\x01\x02\x00\x10"), webCluster[:]...)
 	want = append(append(want, 0), n.ID[:]...)
 	want = append(want, 0, 0, 0x01, 0xa0, 0xc4, 0x50, 0x6c, 0x00) // 1790000000000
 	want = append(want, 0, 0, 0, 0, 0, 0, 0, 42, 0x01, 0x2c)
 	if want = append(want, n.Payload...); !bytes.Equal(b, want) {
 		t.Errorf("%x, want %x", b, want)
 	}
-	sealed := mustNote(t, n, mustRing(t, "web", Enforce, keyOf(200)))
-	if want := append([]byte("BKHD\x01\x03\xc8\x10"), web[:]...); !bytes.Equal(sealed[:headerSize], want) {
+	sealed := mustNote(t, n, mustKeyring(t, "web", Enforce, keyOf(200)))
+	if want := append([]byte("BKHD\x01\x03\xc8\x10"), webCluster[:]...); !bytes.Equal(sealed[:headerSize], want) {
 		t.Errorf("header %x, want %x", sealed[:headerSize], want)
 	}
 	if len(sealed) != len(b)+nonceSize+tagSize || bytes.Contains(sealed, n.Payload[:16]) {
@@ -107,14 +107,14 @@ func TestNoteAsDocumented(t *testing.T) {
 // A datagram that holds a Note must never be accepted as a Beat, or the reverse. The header flag
 // that distinguishes them is authenticated, and their bodies have incompatible formats.
 func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
-	k := mustRing(t, "web", Permissive, keyOf(1))
+	k := mustKeyring(t, "web", Permissive, keyOf(1))
 	turned := func(b []byte) []byte {
 		b = bytes.Clone(b)
 		b[flagsOffset] ^= noteFlag
 		return b
 	}
 	plain, sealed := mustNote(t, sampleNote(400), nil), mustNote(t, sampleNote(400), k)
-	beat, sealedBeat := mustAppend(t, sample("web"))[0], mustSeal(t, sample("web"), k)[0]
+	beat, sealedBeat := mustAppend(t, sampleNode("web"))[0], mustSeal(t, sampleNode("web"), k)[0]
 	for name, tc := range map[string]struct {
 		beat []byte
 		note []byte
@@ -127,7 +127,7 @@ func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 		"encrypted with a flipped flag":     {turned(sealed), turned(sealedBeat), ErrForged},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := NewParser(web)
+			p := NewParser(webCluster)
 			if err := p.Parse(tc.beat, k, new(Beat)); !errors.Is(err, tc.want) {
 				t.Errorf("a note as a beat: %v, want %v", err, tc.want)
 			}
@@ -180,7 +180,7 @@ func TestParseNoteRejects(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := tc.change(mustNote(t, sampleNote(100), nil))
-			if err := NewParser(web).ParseNote(b, nil, new(Note)); !errors.Is(err, tc.want) {
+			if err := NewParser(webCluster).ParseNote(b, nil, new(Note)); !errors.Is(err, tc.want) {
 				t.Errorf("%v, want %v", err, tc.want)
 			}
 		})
@@ -191,20 +191,20 @@ func TestParseNoteRejects(t *testing.T) {
 		if n < headerSize {
 			want = ErrSize
 		}
-		if err := NewParser(web).ParseNote(b[:n], nil, new(Note)); !errors.Is(err, want) {
+		if err := NewParser(webCluster).ParseNote(b[:n], nil, new(Note)); !errors.Is(err, want) {
 			t.Fatalf("%d of %d bytes: %v, want %v", n, len(b), err, want)
 		}
 	}
 }
 
 func TestTamperedEncryptedNoteIsRejected(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	b := mustNote(t, sampleNote(20), k)
 	for i := range 8 * len(b) {
 		changed := bytes.Clone(b)
 		changed[i/8] ^= 1 << (i % 8)
-		err := NewParser(web).ParseNote(changed, k, new(Note))
-		if err == nil || reason(err) == nil {
+		err := NewParser(webCluster).ParseNote(changed, k, new(Note))
+		if err == nil || sentinelOf(err) == nil {
 			t.Fatalf("byte %d, bit %d: %v", i/8, i%8, err)
 		}
 		if i/8 >= headerSize && !errors.Is(err, ErrForged) {
@@ -214,7 +214,7 @@ func TestTamperedEncryptedNoteIsRejected(t *testing.T) {
 }
 
 func TestNoteKeyModeMatrix(t *testing.T) {
-	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
+	ring := func(mode Mode, keys ...Key) *Keyring { return mustKeyring(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
 	for name, tc := range map[string]struct {
@@ -232,7 +232,7 @@ func TestNoteKeyModeMatrix(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var n Note
-			err := NewParser(web).ParseNote(mustNote(t, sampleNote(9), tc.sender), tc.reader, &n)
+			err := NewParser(webCluster).ParseNote(mustNote(t, sampleNote(9), tc.sender), tc.reader, &n)
 			if !errors.Is(err, tc.want) || err == nil && n.Key != tc.key {
 				t.Errorf("%v by key %d, want %v by %d", err, n.Key, tc.want, tc.key)
 			}
@@ -255,20 +255,20 @@ func TestAppendNoteRejects(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := sampleNote(10)
 			tc.change(n)
-			b, err := AppendNote([]byte("before"), n, web, nil)
+			b, err := AppendNote([]byte("before"), n, webCluster, nil)
 			if err == nil || !strings.Contains(err.Error(), tc.want) || string(b) != "before" {
 				t.Errorf("%q, %v; want an error about %q", b, err, tc.want)
 			}
 		})
 	}
-	k := mustRing(t, "another", Enforce, keyOf(1))
-	if _, err := AppendNote(nil, sampleNote(10), web, k); err == nil || !strings.Contains(err.Error(), `"another"`) {
+	k := mustKeyring(t, "another", Enforce, keyOf(1))
+	if _, err := AppendNote(nil, sampleNote(10), webCluster, k); err == nil || !strings.Contains(err.Error(), `"another"`) {
 		t.Errorf("with another cluster's keys: got %v, want an error that names it", err)
 	}
 }
 
 func TestNoteRoundTrip(t *testing.T) {
-	rings := []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(3))}
+	rings := []*Keyring{nil, mustKeyring(t, "web", Enforce, keyOf(3))}
 	rapid.Check(t, func(rt *rapid.T) {
 		k := rapid.SampledFrom(rings).Draw(rt, "keys")
 		n := &Note{
@@ -278,7 +278,7 @@ func TestNoteRoundTrip(t *testing.T) {
 		}
 		n.ID[0] |= 1
 		before := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(rt, "before")
-		b, err := AppendNote(bytes.Clone(before), n, web, k)
+		b, err := AppendNote(bytes.Clone(before), n, webCluster, k)
 		if err != nil || !bytes.HasPrefix(b, before) {
 			rt.Fatalf("got error %v, prefix %x; want prefix %x", err, b[:len(before)], before)
 		}
@@ -290,12 +290,12 @@ func TestNoteRoundTrip(t *testing.T) {
 }
 
 func TestNotesAllocateNothing(t *testing.T) {
-	for _, k := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
-		n, p, note := sampleNote(MaxNote), NewParser(web), Note{}
+	for _, k := range []*Keyring{nil, mustKeyring(t, "web", Enforce, keyOf(1))} {
+		n, p, note := sampleNote(MaxNote), NewParser(webCluster), Note{}
 		b := mustNote(t, n, k)
 		if got := testing.AllocsPerRun(100, func() {
 			var err error
-			if b, err = AppendNote(b[:0], n, web, k); err != nil {
+			if b, err = AppendNote(b[:0], n, webCluster, k); err != nil {
 				t.Fatal(err)
 			}
 			if err = p.ParseNote(b, k, &note); err != nil {

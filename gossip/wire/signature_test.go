@@ -18,22 +18,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// The request helper returns the data that is signed for an HTTP request (a Claim), with sample
+// requestClaim returns the data that is signed for an HTTP request (a Claim), with sample
 // values in all fields that describe the request.
-func request() *Claim {
+func requestClaim() *Claim {
 	return &Claim{
 		Sender: node.ID{0xa1, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42, Method: []byte("GET"), Target: []byte("/a?b=c"),
 		Hop: []byte("v1 a10000000000000000000000000000ff web 192.0.2.7 https"), Limit: []byte("3"),
 	}
 }
 
-func response() *Claim {
-	c := request()
+func responseClaim() *Claim {
+	c := requestClaim()
 	c.Response, c.Hop, c.Limit, c.Load, c.Refused = true, nil, nil, []byte("3 8 25.5"), []byte("busy")
 	return c
 }
 
-func mustLine(t testing.TB, k *Keyring, c *Claim) string {
+func mustSign(t testing.TB, k *Keyring, c *Claim) string {
 	t.Helper()
 	line := string(k.AppendProof(nil, c))
 	if line == "" {
@@ -55,13 +55,13 @@ func TestProofAsDocumented(t *testing.T) {
 		line  string // expected prefix
 	}{
 		"a request": {
-			request(),
+			requestClaim(),
 			"01 00 c8 a10000000000000000000000000000ff 000001a0c4506c00 000000000000002a 00000003 'web' 00000003 'GET' 00000006 '/a?b=c'" +
 				" 00000037 'v1 a10000000000000000000000000000ff web 192.0.2.7 https' 00000001 '3' 00000000 00000000",
 			"v1 200 1790000000000 42 ",
 		},
 		"a response": {
-			response(),
+			responseClaim(),
 			"01 01 c8 a10000000000000000000000000000ff 000001a0c4506c00 000000000000002a 00000003 'web' 00000003 'GET' 00000006 '/a?b=c'" +
 				" 00000000 00000000 00000008 '3 8 25.5' 00000004 'busy'",
 			"v1 200 1790000000000 42 ",
@@ -88,8 +88,8 @@ func TestProofAsDocumented(t *testing.T) {
 			mac := hmac.New(sha256.New, key)
 			mac.Write(input)
 			want := tc.line + base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:16])
-			k := mustRing(t, "web", Enforce, keyOf(200))
-			if got := mustLine(t, k, tc.claim); got != want {
+			k := mustKeyring(t, "web", Enforce, keyOf(200))
+			if got := mustSign(t, k, tc.claim); got != want {
 				t.Errorf("%q, want %q", got, want)
 			}
 			if got := k.AppendProof([]byte("before "), tc.claim); string(got) != "before "+want {
@@ -102,11 +102,11 @@ func TestProofAsDocumented(t *testing.T) {
 // TestGoldenProof checks that version 1 signatures never change, because agents of different
 // versions must accept each other's signatures.
 func TestGoldenProof(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 7)...)
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 7)...)
 	for want, c := range map[string]*Claim{
-		goldenRequest: request(), goldenResponse: response(),
+		goldenRequest: requestClaim(), goldenResponse: responseClaim(),
 	} {
-		if got := mustLine(t, k, c); got != want {
+		if got := mustSign(t, k, c); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 		if boot, sequence, err := k.CheckProof(want, c); err != nil || boot != c.Boot || sequence != c.Sequence {
@@ -122,7 +122,7 @@ const (
 )
 
 func TestSignatureKeyModeMatrix(t *testing.T) {
-	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
+	ring := func(mode Mode, keys ...Key) *Keyring { return mustKeyring(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
 	by1, by2 := ring(Enforce, keyOf(1)), ring(Enforce, keyOf(2))
@@ -142,11 +142,11 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 		"unknown key":                               {by2, by1, "key 2, which this agent does not have"},
 		"different secret with the same key number": {ring(Enforce, other), by1, "invalid signature"},
 		"right secret under a different key number": {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), "invalid signature"},
-		"same key in another cluster":               {by1, mustRing(t, "web2", Enforce, keyOf(1)), "invalid signature"},
+		"same key in another cluster":               {by1, mustKeyring(t, "web2", Enforce, keyOf(1)), "invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			line := string(tc.sender.AppendProof(nil, request()))
-			c := request()
+			line := string(tc.sender.AppendProof(nil, requestClaim()))
+			c := requestClaim()
 			c.Boot, c.Sequence = 0, 0 // CheckProof ignores these fields
 			boot, sequence, err := tc.checker.CheckProof(line, c)
 			switch {
@@ -154,7 +154,7 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 				t.Errorf("%v, want an error about %q", err, tc.want)
 			case tc.want != "" && (boot != 0 || sequence != 0):
 				t.Errorf("got boot %d and sequence %d for a rejected signature, want zeros", boot, sequence)
-			case tc.want == "" && (err != nil || boot != request().Boot || sequence != 42):
+			case tc.want == "" && (err != nil || boot != requestClaim().Boot || sequence != 42):
 				t.Errorf("CheckProof = %d, %d, %v; want the signed boot and sequence", boot, sequence, err)
 			}
 		})
@@ -162,7 +162,7 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 }
 
 func TestTamperedClaimIsRejected(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	for name, change := range map[string]func(*Claim){
 		"as a response":                    func(c *Claim) { c.Response = true },
 		"different sender":                 func(c *Claim) { c.Sender[15]++ },
@@ -183,16 +183,16 @@ func TestTamperedClaimIsRejected(t *testing.T) {
 		"trailing space":                   func(c *Claim) { c.Limit = []byte("3 ") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := request()
-			line := mustLine(t, k, c)
+			c := requestClaim()
+			line := mustSign(t, k, c)
 			change(c)
 			if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
 				t.Errorf("%v, want %v", err, errInvalidSignature)
 			}
 		})
 	}
-	c := response()
-	line := mustLine(t, k, c)
+	c := responseClaim()
+	line := mustSign(t, k, c)
 	c.Load, c.Refused = c.Refused, c.Load
 	if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
 		t.Errorf("load and refusal swapped: got %v, want %v", err, errInvalidSignature)
@@ -200,9 +200,9 @@ func TestTamperedClaimIsRejected(t *testing.T) {
 }
 
 func TestCheckProofRejectsLines(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 12)...)
-	c := request()
-	line := mustLine(t, k, c)
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 12)...)
+	c := requestClaim()
+	line := mustSign(t, k, c)
 	words := strings.Fields(line)
 	with := func(i int, word string) string {
 		w := append([]string{}, words...)
@@ -247,8 +247,8 @@ func TestCheckProofRejectsLines(t *testing.T) {
 		"mac of 21 characters":           {with(4, mac[:21]), errMalformedSignature},
 		"mac of 23 characters":           {with(4, mac+"A"), errMalformedSignature},
 		"mac with padding":               {with(4, mac+"=="), errMalformedSignature},
-		"mac with a changed character":   {with(4, other(mac[0])+mac[1:]), errInvalidSignature},
-		"mac with nonzero trailing bits": {with(4, mac[:21]+next(mac[21])), errInvalidSignature},
+		"mac with a changed character":   {with(4, otherBase64Char(mac[0])+mac[1:]), errInvalidSignature},
+		"mac with nonzero trailing bits": {with(4, mac[:21]+nextBase64Char(mac[21])), errInvalidSignature},
 		"mac of zeros":                   {with(4, strings.Repeat("A", 22)), errInvalidSignature},
 		"oversized line":                 {line + strings.Repeat("A", 1<<20), errMalformedSignature},
 	} {
@@ -260,27 +260,27 @@ func TestCheckProofRejectsLines(t *testing.T) {
 	}
 }
 
-// The other helper returns a base64url character that differs from c.
-func other(c byte) string {
+// otherBase64Char returns a base64url character that differs from c.
+func otherBase64Char(c byte) string {
 	if c == 'A' {
 		return "B"
 	}
 	return "A"
 }
 
-// The next helper returns the character after c in the base64url alphabet. Tests use it to replace
+// nextBase64Char returns the character after c in the base64url alphabet. Tests use it to replace
 // the last character of an encoded MAC, which changes only the unused padding bits.
-func next(c byte) string {
+func nextBase64Char(c byte) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return alphabet[strings.IndexByte(alphabet, c)+1:][:1]
 }
 
 // The largest valid numbers produce a signature of exactly maxSignatureLen.
 func TestSignatureWithMaximumValues(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(255))
-	c := request()
+	k := mustKeyring(t, "web", Enforce, keyOf(255))
+	c := requestClaim()
 	c.Boot, c.Sequence = MaxCounter-1, MaxCounter-1
-	line := mustLine(t, k, c)
+	line := mustSign(t, k, c)
 	if len(line) != maxSignatureLen {
 		t.Errorf("%d bytes, want %d", len(line), maxSignatureLen)
 	}
@@ -288,7 +288,7 @@ func TestSignatureWithMaximumValues(t *testing.T) {
 		t.Errorf("CheckProof = %d, %d, %v; want the claim's boot and sequence", boot, sequence, err)
 	}
 	c.Boot = math.MaxUint64
-	if _, _, err := k.CheckProof(mustLine(t, k, c), c); !errors.Is(err, errMalformedSignature) {
+	if _, _, err := k.CheckProof(mustSign(t, k, c), c); !errors.Is(err, errMalformedSignature) {
 		t.Errorf("boot out of range: got %v, want %v", err, errMalformedSignature)
 	}
 }
@@ -305,7 +305,7 @@ func TestClaimEncodingIsUnambiguous(t *testing.T) {
 		}
 		return c
 	}
-	k := mustRing(t, "web", Enforce, keyOf(1))
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
 	rapid.Check(t, func(rt *rapid.T) {
 		a, b := drawClaim(rt), drawClaim(rt)
 		line := string(k.AppendProof(nil, &a))
@@ -318,10 +318,10 @@ func TestClaimEncodingIsUnambiguous(t *testing.T) {
 }
 
 func TestProofsAllocateNothing(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	c := request()
+	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
+	c := requestClaim()
 	buf := make([]byte, 0, 100)
-	line := mustLine(t, k, c)
+	line := mustSign(t, k, c)
 	changed := *c
 	changed.Target = []byte("/b")
 	for name, f := range map[string]func(){
@@ -338,7 +338,7 @@ func TestProofsAllocateNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := testing.AllocsPerRun(1000, f); got != 0 && !race() {
+			if got := testing.AllocsPerRun(1000, f); got != 0 && !hasRaceDetector() {
 				t.Errorf("%v allocations, want 0", got)
 			}
 		})
@@ -347,10 +347,10 @@ func TestProofsAllocateNothing(t *testing.T) {
 
 // After signing a very large request, the keyring must not keep the large buffer in its pool.
 func TestHugeMACInputIsNotPooled(t *testing.T) {
-	k := mustRing(t, "web", Enforce, keyOf(1))
-	huge := request()
+	k := mustKeyring(t, "web", Enforce, keyOf(1))
+	huge := requestClaim()
 	huge.Target = []byte("/" + strings.Repeat("a", 1<<20))
-	if _, _, err := k.CheckProof(mustLine(t, k, huge), huge); err != nil {
+	if _, _, err := k.CheckProof(mustSign(t, k, huge), huge); err != nil {
 		t.Fatal(err)
 	}
 	for range 100 {
@@ -365,9 +365,9 @@ func TestHugeMACInputIsNotPooled(t *testing.T) {
 }
 
 func FuzzCheckProof(f *testing.F) {
-	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
-	for _, c := range []*Claim{request(), response(), {}} {
-		f.Add(mustLine(f, k, c), c.Response, c.Sender[:], c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused)
+	k := mustKeyring(f, "web", Enforce, keysOf(1, 7)...)
+	for _, c := range []*Claim{requestClaim(), responseClaim(), {}} {
+		f.Add(mustSign(f, k, c), c.Response, c.Sender[:], c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused)
 	}
 	mac := strings.Repeat("A", encodedMACLen)
 	for _, line := range []string{"", "v1", "v1 7 1 1 " + mac, "v1 8 1 1 " + mac, "v1 07 1 1 " + mac, "v1 7 1 1 x"} {
@@ -385,7 +385,7 @@ func FuzzCheckProof(f *testing.F) {
 			if _, err := fmt.Sscanf(line, "v1 %d ", &id); err != nil {
 				t.Fatal(err)
 			}
-			if want := mustLine(t, mustRing(t, "web", Enforce, keyOf(id)), c); line != want {
+			if want := mustSign(t, mustKeyring(t, "web", Enforce, keyOf(id)), c); line != want {
 				t.Fatalf("accepted %q, want %q", line, want)
 			}
 			return
@@ -396,7 +396,7 @@ func FuzzCheckProof(f *testing.F) {
 		// For any fuzzed values of the signed fields, CheckProof must accept a signature that was
 		// made with the same keyring.
 		c.Boot, c.Sequence = 1, uint64(len(line))
-		if _, _, err := k.CheckProof(mustLine(t, k, c), c); err != nil {
+		if _, _, err := k.CheckProof(mustSign(t, k, c), c); err != nil {
 			t.Fatal(err)
 		}
 	})

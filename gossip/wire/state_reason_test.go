@@ -23,12 +23,12 @@ func TestStateReasonUsesSpaceLeftByName(t *testing.T) {
 }
 
 func TestChannelKeyIsDistinctAndNeedsEnforce(t *testing.T) {
-	ring := mustRing(t, "web", Enforce, keyOf(1))
+	ring := mustKeyring(t, "web", Enforce, keyOf(1))
 	key := ring.ChannelKey(1)
-	if other, _ := ring.MemberlistKeys(); len(key) != 32 || bytes.Equal(key, other) || bytes.Equal(key, mustRing(t, "shop", Enforce, keyOf(1)).ChannelKey(1)) {
+	if other, _ := ring.MemberlistKeys(); len(key) != 32 || bytes.Equal(key, other) || bytes.Equal(key, mustKeyring(t, "shop", Enforce, keyOf(1)).ChannelKey(1)) {
 		t.Errorf("got key %x, want 32 bytes that differ from the memberlist key and by cluster", key)
 	}
-	for _, none := range []*Keyring{nil, mustRing(t, "web", Permissive, keyOf(1)), mustRing(t, "web", Enforce, keyOf(2))} {
+	for _, none := range []*Keyring{nil, mustKeyring(t, "web", Permissive, keyOf(1)), mustKeyring(t, "web", Enforce, keyOf(2))} {
 		if none.ChannelKey(1) != nil {
 			t.Errorf("%v: got a channel key, want nil", none)
 		}

@@ -20,24 +20,24 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden datagrams")
 
-var web = HashCluster("web")
+var webCluster = HashCluster("web")
 
 func TestGolden(t *testing.T) {
-	left := sample("web")
+	left := sampleNode("web")
 	left.State, left.Zone, left.ConfigHash, left.Stats = node.Leaving, "", 0, node.Stats{CPUs: 1}
 	for name, n := range map[string]*node.Node{
-		"one-farm":    sample("web"),
-		"pure-front":  sample(),
+		"one-farm":    sampleNode("web"),
+		"pure-front":  sampleNode(),
 		"leaving":     left,
 		"sixty-four":  largestNode(),
-		"three-farms": sample("web", "reports", "\x00\xff"),
+		"three-farms": sampleNode("web", "reports", "\x00\xff"),
 
-		"labels":            labelled(sample("web"), node.Label{Key: "gpu"}, node.Label{Key: "rack", Value: "r1"}),
-		"labels-pure-front": labelled(sample(), node.Label{Key: "\x00\xff", Value: "<b>\n"}),
-		"labels-sixty-four": labelled(largestNode(), maxLabels()...),
+		"labels":            withLabels(sampleNode("web"), node.Label{Key: "gpu"}, node.Label{Key: "rack", Value: "r1"}),
+		"labels-pure-front": withLabels(sampleNode(), node.Label{Key: "\x00\xff", Value: "<b>\n"}),
+		"labels-sixty-four": withLabels(largestNode(), maxLabels()...),
 
-		"keys":            withKeys(sample("web"), marksOf(1, 2, 255)),
-		"keys-sixty-four": withKeys(labelled(largestNode(), maxLabels()...), maxMarks()),
+		"keys":            withKeys(sampleNode("web"), fingerprintsOf(1, 2, 255)),
+		"keys-sixty-four": withKeys(withLabels(largestNode(), maxLabels()...), maxFingerprints()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".hex")
@@ -61,7 +61,7 @@ func TestOneFarmAlwaysFits(t *testing.T) {
 	parts := mustAppend(t, n)
 	for _, b := range parts {
 		var beat Beat
-		if err := NewParser(web).Parse(b, nil, &beat); err != nil || len(beat.Node.Services) == 0 {
+		if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil || len(beat.Node.Services) == 0 {
 			t.Fatalf("part %d has no farm (%v)", beat.Part, err)
 		}
 	}
@@ -73,12 +73,12 @@ func TestOneFarmAlwaysFits(t *testing.T) {
 }
 
 func TestAppendReusesBuffers(t *testing.T) {
-	n := labelled(largestNode(), maxLabels()...)
+	n := withLabels(largestNode(), maxLabels()...)
 	parts := mustAppend(t, n)
 	want := parseAll(t, parts)
 	if got := testing.AllocsPerRun(100, func() {
 		var err error
-		if parts, err = Append(parts[:0], n, web, nil); err != nil {
+		if parts, err = Append(parts[:0], n, webCluster, nil); err != nil {
 			t.Fatal(err)
 		}
 	}); got != 0 {
@@ -90,8 +90,8 @@ func TestAppendReusesBuffers(t *testing.T) {
 }
 
 func TestParseAllocatesNothingForKnownStrings(t *testing.T) {
-	a, b := mustAppend(t, sample("web", "reports"))[0], mustAppend(t, labelled(largestNode(), maxLabels()...))[0]
-	p, beat := NewParser(web), Beat{}
+	a, b := mustAppend(t, sampleNode("web", "reports"))[0], mustAppend(t, withLabels(largestNode(), maxLabels()...))[0]
+	p, beat := NewParser(webCluster), Beat{}
 	parse := func() {
 		for _, datagram := range [][]byte{a, b} {
 			if err := p.Parse(datagram, nil, &beat); err != nil {
@@ -105,9 +105,9 @@ func TestParseAllocatesNothingForKnownStrings(t *testing.T) {
 }
 
 func TestInternedStringsAreBounded(t *testing.T) {
-	p := NewParser(web)
+	p := NewParser(webCluster)
 	for i := range 3 * maxInternedStrings {
-		n := sample()
+		n := sampleNode()
 		n.Name = fmt.Sprintf("made-up-%d", i)
 		var beat Beat
 		if err := p.Parse(mustAppend(t, n)[0], nil, &beat); err != nil || beat.Node.Name != n.Name {
@@ -120,10 +120,10 @@ func TestInternedStringsAreBounded(t *testing.T) {
 }
 
 func TestParseKeepsNoReference(t *testing.T) {
-	n := labelled(sample("web"), maxLabels()...)
+	n := withLabels(sampleNode("web"), maxLabels()...)
 	b := mustAppend(t, n)[0]
 	var beat Beat
-	if err := NewParser(web).Parse(b, nil, &beat); err != nil {
+	if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
 		t.Fatal(err)
 	}
 	for i := range b {
@@ -154,7 +154,7 @@ func TestAppendRejects(t *testing.T) {
 		"farm without a name":   {func(n *node.Node) { n.Services[0].Farm = "" }, `farm ""`},
 		"farm name of 33 bytes": {func(n *node.Node) { n.Services[0].Farm = strings.Repeat("f", 33) }, "1 to 32 bytes"},
 		"duplicate farm":        {func(n *node.Node) { n.Services = append(n.Services, n.Services[0]) }, "duplicate farm"},
-		"65 farms":              {func(n *node.Node) { n.Services = sample(farms(65)...).Services }, "65 farms"},
+		"65 farms":              {func(n *node.Node) { n.Services = sampleNode(farmNames(65)...).Services }, "65 farms"},
 		"17 labels":             {func(n *node.Node) { n.Labels = labelsOf(17, 2, 0) }, "more than 16 labels"},
 		"label without a key":   {func(n *node.Node) { n.Labels = []node.Label{{Value: "r1"}} }, "without a key"},
 		"key of 33 bytes":       {func(n *node.Node) { n.Labels = labelsOf(1, 33, 0) }, "more than 32 bytes"},
@@ -167,9 +167,9 @@ func TestAppendRejects(t *testing.T) {
 		"labels out of order": {func(n *node.Node) { n.Labels = []node.Label{{Key: "b"}, {Key: "a"}} }, "unsorted"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := sample("web")
+			n := sampleNode("web")
 			tc.change(n)
-			parts, err := Append(nil, n, web, nil)
+			parts, err := Append(nil, n, webCluster, nil)
 			if err == nil || !strings.Contains(err.Error(), tc.want) || len(parts) != 0 {
 				t.Errorf("%d parts, %v; want none and an error about %q", len(parts), err, tc.want)
 			}
@@ -178,7 +178,7 @@ func TestAppendRejects(t *testing.T) {
 }
 
 func TestAppendClampsMetrics(t *testing.T) {
-	n := sample("web")
+	n := sampleNode("web")
 	n.Addr = netip.MustParseAddrPort("[::ffff:10.58.4.2]:80")
 	n.SampleAge = 100 * 24 * time.Hour
 	n.Stats = node.Stats{
@@ -189,7 +189,7 @@ func TestAppendClampsMetrics(t *testing.T) {
 	s.Why, s.Workers, s.Busy, s.ServeTime = strings.Repeat("w", 100), -1, math.MaxInt, 1000*time.Hour
 	s.Mu = math.Copysign(0, -1)
 
-	want := sample("web")
+	want := sampleNode("web")
 	want.SampleAge = math.MaxUint32 * time.Millisecond
 	want.Stats = node.Stats{CPUs: 1, Load1: maxMetricValue, CPUIdle: 1, MemTotal: 10, MemAvailable: 10}
 	s = &want.Services[0]
@@ -203,14 +203,14 @@ func TestAppendClampsMetrics(t *testing.T) {
 // These constants are byte offsets in the encoded beat of sample("web"). They assume an IPv4
 // address.
 const (
-	body     = headerSize
-	nodeAt   = body + 4
-	addrAt   = nodeAt + 115
-	nameAt   = addrAt + 4 + 2
-	farmsAt  = nameAt + 1 + len("www1") + 1 + len("rack-7")
-	farmAt   = farmsAt + 1 + 2
-	figures  = farmAt + 1 + len("web") + 1 + 1
-	countsAt = figures + 7*8
+	bodyAt    = headerSize
+	nodeAt    = bodyAt + 4
+	addrAt    = nodeAt + 115
+	nameAt    = addrAt + 4 + 2
+	farmsAt   = nameAt + 1 + len("www1") + 1 + len("rack-7")
+	farmAt    = farmsAt + 1 + 2
+	metricsAt = farmAt + 1 + len("web") + 1 + 1
+	countsAt  = metricsAt + 7*8
 )
 
 func TestParseRejects(t *testing.T) {
@@ -241,10 +241,10 @@ func TestParseRejects(t *testing.T) {
 		"header too short":        {set(7, 15), ErrMalformed},
 		"header longer than beat": {func(b []byte) []byte { b[7] = 255; return b[:100] }, ErrMalformed},
 		"header only":             {size(16), ErrMalformed},
-		"part 0":                  {set(body, 0), ErrMalformed},
-		"part 2 of 1":             {set(body, 2), ErrMalformed},
-		"node block too long":     {set(body+2, 0xff, 0xff), ErrMalformed},
-		"node block too short":    {set(body+2, 0, 100), ErrMalformed},
+		"part 0":                  {set(bodyAt, 0), ErrMalformed},
+		"part 2 of 1":             {set(bodyAt, 2), ErrMalformed},
+		"node block too long":     {set(bodyAt+2, 0xff, 0xff), ErrMalformed},
+		"node block too short":    {set(bodyAt+2, 0, 100), ErrMalformed},
 		"id of zeros":             {set(nodeAt, make([]byte, 16)...), ErrMalformed},
 		"boot too large":          {set(nodeAt+16, 0, 1), ErrMalformed},
 		"sequence too large":      {set(nodeAt+24, 0, 1), ErrMalformed},
@@ -259,8 +259,8 @@ func TestParseRejects(t *testing.T) {
 		"farm block too long":     {set(farmsAt+1, 0xff, 0xff), ErrMalformed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := tc.change(bytes.Clone(mustAppend(t, sample("web"))[0]))
-			if err := NewParser(web).Parse(b, nil, new(Beat)); !errors.Is(err, tc.want) {
+			b := tc.change(bytes.Clone(mustAppend(t, sampleNode("web"))[0]))
+			if err := NewParser(webCluster).Parse(b, nil, new(Beat)); !errors.Is(err, tc.want) {
 				t.Errorf("%v, want %v", err, tc.want)
 			}
 		})
@@ -274,7 +274,7 @@ func TestParseRejectsTruncatedBeats(t *testing.T) {
 			if n < headerSize {
 				want = ErrSize
 			}
-			if err := NewParser(web).Parse(b[:n], nil, new(Beat)); !errors.Is(err, want) {
+			if err := NewParser(webCluster).Parse(b[:n], nil, new(Beat)); !errors.Is(err, want) {
 				t.Fatalf("%d of %d bytes: %v, want %v", n, len(b), err, want)
 			}
 		}
@@ -282,8 +282,8 @@ func TestParseRejectsTruncatedBeats(t *testing.T) {
 }
 
 func TestParseSkipsUnknownData(t *testing.T) {
-	n := labelled(sample("web"), node.Label{Key: "gpu"})
-	b := mustAppend(t, sample("web"))[0]
+	n := withLabels(sampleNode("web"), node.Label{Key: "gpu"})
+	b := mustAppend(t, sampleNode("web"))[0]
 	labels := appendLabels(nil, n.Labels)
 	grow := func(b []byte, at, length int, more ...byte) []byte {
 		b = append(b[:at:at], append(more, b[at:]...)...)
@@ -293,14 +293,14 @@ func TestParseSkipsUnknownData(t *testing.T) {
 	for name, later := range map[string][]byte{
 		"flags and key id":  func() []byte { b := bytes.Clone(b); b[5], b[6] = 0xfc, 9; return b }(),
 		"longer header":     grow(bytes.Clone(b), headerSize, 7, 1, 2, 3),
-		"longer node block": grow(bytes.Clone(b), farmsAt, body+3, 1, 2, 3),
+		"longer node block": grow(bytes.Clone(b), farmsAt, bodyAt+3, 1, 2, 3),
 		"longer farm block": grow(bytes.Clone(b), len(b), farmAt-1, 1, 2, 3),
 		"extensions":        append(bytes.Clone(b), 200, 0, 3, 1, 2, 3, 0, 0, 0, 255, 0, 1, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			later := append(append(later, labels...), 254, 0, 1, 1)
 			var beat Beat
-			if err := NewParser(web).Parse(later, nil, &beat); err != nil {
+			if err := NewParser(webCluster).Parse(later, nil, &beat); err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(*n, beat.Node, byValue); diff != "" {
@@ -319,7 +319,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-func reason(err error) error {
+func sentinelOf(err error) error {
 	for _, r := range []error{
 		ErrSize, ErrMagic, ErrVersion, ErrCluster, ErrUnsealed, ErrSeal, ErrForged, ErrMalformed,
 	} {

@@ -12,19 +12,19 @@ import (
 func TestCases(t *testing.T) {
 	counts := map[kind]int{}
 	for _, c := range cases {
-		counts[c.of]++
+		counts[c.kind]++
 		section := c.section
 		if !strings.HasPrefix(section, "RFC") {
 			section = "RFC 9112 " + section
 		}
-		t.Run(fmt.Sprintf("%s/%s/%s", c.of, section, c.name), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s/%s/%s", c.kind, section, c.name), func(t *testing.T) {
 			in := []byte(strings.ReplaceAll(c.in, "↵", "\r\n"))
-			for _, way := range ways {
+			for _, way := range splitStrategies {
 				if way.all && len(in) > 2000 {
 					continue // too slow for long inputs, which the other ways cover
 				}
-				if got := way.read(c.of, bytes.Clone(in)); got != c.want { // normalizing a response modifies the buffer
-					t.Errorf("%s: %s\ngot  %s\nwant %s", way.name, clip(c.in), clip(got), clip(c.want))
+				if got := way.read(c.kind, bytes.Clone(in)); got != c.want { // normalizing a response modifies the buffer
+					t.Errorf("%s: %s\ngot  %s\nwant %s", way.name, truncate(c.in), truncate(got), truncate(c.want))
 				}
 			}
 		})
@@ -32,20 +32,20 @@ func TestCases(t *testing.T) {
 	t.Logf("%d cases: %v", len(cases), counts)
 }
 
-func clip(s string) string {
+func truncate(s string) string {
 	if len(s) > 300 {
 		return s[:300] + "..."
 	}
 	return s
 }
 
-// The ways table lists the strategies for splitting the input before it is fed to a parser.
-var ways = []struct {
+// splitStrategies lists the strategies for splitting the input before it is fed to a parser.
+var splitStrategies = []struct {
 	name string
 	all  bool // too slow for long inputs
 	read func(k kind, in []byte) string
 }{
-	{"at once", false, func(k kind, in []byte) string { return newReader(k).feed(in, len(in)) }},
+	{"at once", false, func(k kind, in []byte) string { return newParserDriver(k).feed(in, len(in)) }},
 	{"byte by byte", false, byteByByte},
 	{"byte by byte, in a buffer that moves", true, movingBuffer},
 	{"in two parts", true, inTwoParts},
@@ -53,7 +53,7 @@ var ways = []struct {
 
 // byteByByte feeds the input to the parser one byte at a time, always in the same buffer.
 func byteByByte(k kind, in []byte) string {
-	r := newReader(k)
+	r := newParserDriver(k)
 	for i := range len(in) {
 		if got := r.feed(in, i); got != "incomplete" {
 			return got
@@ -65,7 +65,7 @@ func byteByByte(k kind, in []byte) string {
 // movingBuffer feeds the input to the parser one byte at a time. It copies the input to a new
 // buffer each time and overwrites the old one, to detect stale references.
 func movingBuffer(k kind, in []byte) string {
-	r := newReader(k)
+	r := newParserDriver(k)
 	for i := range len(in) {
 		buf := bytes.Clone(in)
 		got := r.feed(buf, i)
@@ -82,9 +82,9 @@ func movingBuffer(k kind, in []byte) string {
 // inTwoParts splits the input at every position. All splits must give the same result.
 func inTwoParts(k kind, in []byte) string {
 	whole := bytes.Clone(in)
-	want := newReader(k).feed(whole, len(whole))
+	want := newParserDriver(k).feed(whole, len(whole))
 	for i := range len(in) {
-		r, in := newReader(k), bytes.Clone(in)
+		r, in := newParserDriver(k), bytes.Clone(in)
 		got := r.feed(in, i)
 		if got == "incomplete" {
 			got = r.feed(in, len(in))
@@ -96,9 +96,9 @@ func inTwoParts(k kind, in []byte) string {
 	return want
 }
 
-// The reader type feeds input to the request, response or chunked body parser, and describes the
+// parserDriver feeds input to the request, response or chunked body parser, and describes the
 // result as text.
-type reader struct {
+type parserDriver struct {
 	kind     kind
 	limits   *Limits
 	request  Request
@@ -108,21 +108,21 @@ type reader struct {
 	fed      int // bytes of the body that Chunked has seen
 }
 
-func newReader(k kind) *reader {
-	r := &reader{kind: k}
+func newParserDriver(k kind) *parserDriver {
+	r := &parserDriver{kind: k}
 	if k == requestBody {
 		r.chunked.Reset(nil, InRequest)
-	} else if k == answerBody {
+	} else if k == responseBody {
 		r.chunked.Reset(nil, InResponse)
 	}
 	return r
 }
 
-var methods = map[kind]MethodID{answer: MethodGet, headAnswer: MethodHead, tunnel: MethodConnect}
+var methods = map[kind]MethodID{getResponse: MethodGet, headResponse: MethodHead, connectResponse: MethodConnect}
 
 // feed parses the first n bytes of in. For headers, any data after the end of the section is
 // ignored.
-func (r *reader) feed(in []byte, n int) string {
+func (r *parserDriver) feed(in []byte, n int) string {
 	switch r.kind {
 	case request:
 		end, err := ParseRequest(in[:n], r.limits, &r.request)
@@ -133,7 +133,7 @@ func (r *reader) feed(in []byte, n int) string {
 			return fmt.Sprintf("head of %d bytes", end)
 		}
 		return describeRequest(&r.request)
-	case requestBody, answerBody:
+	case requestBody, responseBody:
 		return r.feedChunked(in, n)
 	}
 	end, err := ParseResponse(in[:n], r.limits, methods[r.kind], &r.response)
@@ -154,7 +154,7 @@ func endsHead(b []byte) bool {
 
 // feedChunked passes the part of all[:upTo] that is new to the chunked body parser. Incomplete
 // trailers are passed again from their first byte.
-func (r *reader) feedChunked(all []byte, upTo int) string {
+func (r *parserDriver) feedChunked(all []byte, upTo int) string {
 	in := all[:upTo]
 	for r.fed < len(in) {
 		n, part, err := r.chunked.Next(in[r.fed:])
@@ -176,7 +176,7 @@ func (r *reader) feedChunked(all []byte, upTo int) string {
 	if err != nil {
 		return describeError(err)
 	}
-	return describeChunked(r.data, r.chunked.Fields, all[r.fed+n:]) + describeMended(r.chunked.Mended())
+	return describeChunked(r.data, r.chunked.Fields, all[r.fed+n:]) + describeRepairs(r.chunked.Mended())
 }
 
 func describeError(err error) string {
@@ -249,12 +249,12 @@ func describeResponse(r *Response) string {
 	say(!r.Persistent(), "close after")
 	say(r.Upgrade != nil, "upgrade %s", r.Upgrade)
 	b.WriteString(describeNamed(r.Fields))
-	b.WriteString(describeMended(r.Mended()))
+	b.WriteString(describeRepairs(r.Mended()))
 	return b.String()
 }
 
-// describeMended formats the syntax faults that the parser corrected in a message.
-func describeMended(f Faults) string {
+// describeRepairs formats the syntax faults that the parser corrected in a message.
+func describeRepairs(f Faults) string {
 	var words []string
 	for e := range f.All {
 		words = append(words, e.Reason)

@@ -17,11 +17,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The permitted table lists the allowed differences between this parser and net/http, which
+// knownDifferences lists the allowed differences between this parser and net/http, which
 // represents the next recipient of a message. Apart from these, net/http must accept every message
 // that we accept, and agree on its method, target, host, headers, body and end. Responses are
 // compared after normalization.
-var permitted = []struct {
+var knownDifferences = []struct {
 	what, why string
 	excuse    func(in []byte, err error) bool // reports whether this explains net/http's error
 }{
@@ -34,7 +34,7 @@ var permitted = []struct {
 		"net/http rejects white space between a chunk size and a semicolon",
 		"a recipient must read and remove it: RFC 9110, section 5.6.3. A relay that recodes chunks does not pass it on",
 		func(in []byte, err error) bool {
-			return strings.Contains(err.Error(), "invalid byte in chunk length") && blankBehindSize.Match(in)
+			return strings.Contains(err.Error(), "invalid byte in chunk length") && spaceAfterChunkSize.Match(in)
 		},
 	},
 	{
@@ -58,14 +58,14 @@ var permitted = []struct {
 //   - A message that ends HTTP on a connection (CONNECT, 101) has no body to compare.
 
 var (
-	blankBehindSize = regexp.MustCompile("(?i)(^|\n)[0-9a-f]+[ \t]+;")
-	hugeChunk       = regexp.MustCompile("(?i)(^|\n)[4-7][0-9a-f]{15}[;\r \t]")
+	spaceAfterChunkSize = regexp.MustCompile("(?i)(^|\n)[0-9a-f]+[ \t]+;")
+	hugeChunk           = regexp.MustCompile("(?i)(^|\n)[4-7][0-9a-f]{15}[;\r \t]")
 )
 
-// The excused helper reports whether net/http's error for the input is one of the known differences
-// between the parsers, which the permitted table lists.
-func excused(in []byte, err error) bool {
-	for _, p := range permitted {
+// isKnownDifference reports whether net/http's error for the input is one of the known differences
+// between the parsers, which the knownDifferences table lists.
+func isKnownDifference(in []byte, err error) bool {
+	for _, p := range knownDifferences {
 		if p.excuse(in, err) {
 			return true
 		}
@@ -103,9 +103,9 @@ func asHeader(fields []Field, chunked bool) http.Header {
 	return h
 }
 
-// ourBody reads a body with this package's parser, as the proxy does. It returns the faults that
+// readBody reads a body with this package's parser, as the proxy does. It returns the faults that
 // were normalized, and whether the body was rejected.
-func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad bool) {
+func (m *message) readBody(h *Head, in []byte, d Direction) (mended Faults, bad bool) {
 	switch h.Framing {
 	case FramingLength:
 		n := min(int64(len(in)), h.Length)
@@ -115,7 +115,7 @@ func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad b
 	case FramingChunked:
 		var c Chunked
 		c.Reset(nil, d)
-		bad = m.ourChunks(&c, in)
+		bad = m.readChunks(&c, in)
 		return c.Mended(), bad
 	default:
 		m.Rest, m.Whole = string(in), true
@@ -123,8 +123,8 @@ func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad b
 	return 0, false
 }
 
-// passedOn serializes a response as the proxy would forward it, and updates m to match.
-func (m *message) passedOn(r *Response) []byte {
+// serialize serializes a response as the proxy would forward it, and updates m to match.
+func (m *message) serialize(r *Response) []byte {
 	b := AppendStatusLine(nil, r.Status, append([]byte{}, r.Reason...))
 	var kept []Field
 	for _, f := range r.Fields {
@@ -156,7 +156,7 @@ func (m *message) passedOn(r *Response) []byte {
 	return AppendEnd(b)
 }
 
-func (m *message) ourChunks(c *Chunked, in []byte) (bad bool) {
+func (m *message) readChunks(c *Chunked, in []byte) (bad bool) {
 	for {
 		n, part, err := c.Next(in)
 		if err != nil {
@@ -187,11 +187,11 @@ func (m *message) ourChunks(c *Chunked, in []byte) (bad bool) {
 	return false
 }
 
-// theirBody reads a message body with net/http, for comparison with ourBody.
-func (m *message) theirBody(body io.Reader, from *bufio.Reader) error {
+// readStdlibBody reads a message body with net/http, for comparison with readBody.
+func (m *message) readStdlibBody(body io.Reader, from *bufio.Reader) error {
 	b, err := io.ReadAll(body)
 	m.Body, m.Whole = string(b), err == nil
-	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !halfTrailers(err) {
+	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !hasPartialTrailers(err) {
 		return err
 	}
 	rest, _ := io.ReadAll(from)
@@ -201,15 +201,16 @@ func (m *message) theirBody(body io.Reader, from *bufio.Reader) error {
 	return nil
 }
 
-// halfTrailers reports whether net/http saw unterminated trailers, which it may report as too long.
-func halfTrailers(err error) bool {
+// hasPartialTrailers reports whether net/http saw unterminated trailers, which it may report as too
+// long.
+func hasPartialTrailers(err error) bool {
 	return err.Error() == "http: unexpected EOF reading trailer" ||
 		err.Error() == "http: suspiciously long trailer after chunked body"
 }
 
-// The sent helper removes the trailers that a message announced but did not contain, and returns
+// presentTrailers removes the trailers that a message announced but did not contain, and returns
 // the remaining trailers.
-func sent(trailers http.Header) http.Header {
+func presentTrailers(trailers http.Header) http.Header {
 	maps.DeleteFunc(trailers, func(_ string, v []string) bool { return v == nil })
 	return trailers
 }
@@ -234,26 +235,26 @@ func checkRequest(t failer, in []byte) {
 	if r.Form == AsteriskForm || string(r.Path) == "*" {
 		ours.Start = fmt.Sprintf("%s * for %s", r.Method, r.Host)
 	}
-	if _, bad := ours.ourBody(&r.Head, in[n:], InRequest); bad {
+	if _, bad := ours.readBody(&r.Head, in[n:], InRequest); bad {
 		return
 	}
 	from := bufio.NewReaderSize(bytes.NewReader(bytes.TrimLeft(in, "\r\n")), 128<<10)
 	req, err := http.ReadRequest(from)
 	if err != nil {
-		if !excused(in, err) {
+		if !isKnownDifference(in, err) {
 			t.Fatalf("net/http refuses what we accept: %v\n%q", err, in)
 		}
 		return
 	}
 	theirs := message{Start: fmt.Sprintf("%s %s for %s", req.Method, requestURI(req), req.Host), Header: req.Header}
-	if err := theirs.theirBody(req.Body, from); err != nil {
-		if !excused(in, err) {
+	if err := theirs.readStdlibBody(req.Body, from); err != nil {
+		if !isKnownDifference(in, err) {
 			t.Fatalf("net/http refuses a body that we accept: %v\n%q", err, in)
 		}
 		return
 	}
 	if theirs.Whole {
-		theirs.Trailer = sent(req.Trailer)
+		theirs.Trailer = presentTrailers(req.Trailer)
 	}
 	compare(t, in, ours, theirs)
 	if req.Close && r.Persistent() {
@@ -296,15 +297,15 @@ func checkResponse(t failer, in []byte, method MethodID) {
 		Start:  fmt.Sprintf("%d %s", r.Status, bytes.TrimSpace(r.Reason)),
 		Header: asHeader(r.Fields, r.Has(TransferEncoding)),
 	}
-	mended, bad := ours.ourBody(&r.Head, in[n:], InResponse)
+	mended, bad := ours.readBody(&r.Head, in[n:], InResponse)
 	if bad {
 		return
 	}
 	if mended|r.Mended() != 0 {
-		in = ours.passedOn(&r)
+		in = ours.serialize(&r)
 		r.Reset()
 		if _, err := ParseResponse(in, nil, method, &r); err != nil || r.Mended()&^(1<<badStatus) != 0 {
-			t.Fatalf("the forwarded response is still malformed: %v%s\n%q", err, describeMended(r.Mended()), in)
+			t.Fatalf("the forwarded response is still malformed: %v%s\n%q", err, describeRepairs(r.Mended()), in)
 		}
 	}
 	from := bufio.NewReaderSize(bytes.NewReader(in), 128<<10)
@@ -314,21 +315,21 @@ func checkResponse(t failer, in []byte, method MethodID) {
 	names := map[MethodID]string{MethodGet: "GET", MethodHead: "HEAD", MethodConnect: "CONNECT"}
 	resp, err := http.ReadResponse(from, &http.Request{Method: names[method]})
 	if err != nil {
-		if !excused(in, err) {
+		if !isKnownDifference(in, err) {
 			t.Fatalf("net/http refuses what we accept: %v\n%q", err, in)
 		}
 		return
 	}
 	_, reason, _ := strings.Cut(resp.Status, " ")
 	theirs := message{Start: fmt.Sprintf("%d %s", resp.StatusCode, strings.TrimSpace(reason)), Header: resp.Header}
-	if err := theirs.theirBody(resp.Body, from); err != nil {
-		if !excused(in, err) {
+	if err := theirs.readStdlibBody(resp.Body, from); err != nil {
+		if !isKnownDifference(in, err) {
 			t.Fatalf("net/http refuses a body that we accept: %v\n%q", err, in)
 		}
 		return
 	}
 	if theirs.Whole {
-		theirs.Trailer = sent(resp.Trailer)
+		theirs.Trailer = presentTrailers(resp.Trailer)
 	}
 	compare(t, in, ours, theirs)
 	if resp.Close && r.Persistent() {
@@ -345,24 +346,24 @@ func compare(t failer, in []byte, ours, theirs message) {
 
 func TestCasesAgainstNetHTTP(t *testing.T) {
 	for _, c := range cases {
-		t.Run(string(c.of)+"/"+c.name, func(t *testing.T) {
+		t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {
 			in := []byte(strings.ReplaceAll(c.in, "↵", "\r\n"))
-			switch c.of {
+			switch c.kind {
 			case request:
 				checkRequest(t, in)
-			case requestBody, answerBody:
+			case requestBody, responseBody:
 				checkRequest(t, append([]byte(chunkedHead), in...))
-				checkResponse(t, append([]byte(chunkedAnswer), in...), MethodGet)
+				checkResponse(t, append([]byte(chunkedResponse), in...), MethodGet)
 			default:
-				checkResponse(t, in, methods[c.of])
+				checkResponse(t, in, methods[c.kind])
 			}
 		})
 	}
 }
 
 const (
-	chunkedHead   = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
-	chunkedAnswer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+	chunkedHead     = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+	chunkedResponse = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 )
 
 // Messages built from valid and invalid fragments reach deeper into the parser than random bytes.

@@ -10,7 +10,7 @@ import (
 // below check that the result does not depend on how the input is split. They also check that
 // net/http agrees on accepted messages, apart from the differences listed in differential_test.go.
 
-func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
+func addSeeds(f *testing.F, add func(c parserCase, in []byte)) {
 	for _, c := range cases {
 		if in := strings.ReplaceAll(c.in, "↵", "\r\n"); len(in) < 5000 {
 			add(c, []byte(in))
@@ -18,12 +18,12 @@ func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	}
 }
 
-// sameVerdict checks that all ways of splitting a short input give the same result.
-func sameVerdict(t *testing.T, k kind, in []byte) {
+// checkSplitsAgree checks that all ways of splitting a short input give the same result.
+func checkSplitsAgree(t *testing.T, k kind, in []byte) {
 	t.Helper()
 	whole := bytes.Clone(in)
-	want := newReader(k).feed(whole, len(whole))
-	for _, way := range ways {
+	want := newParserDriver(k).feed(whole, len(whole))
+	for _, way := range splitStrategies {
 		if way.all && len(in) > 500 {
 			continue
 		}
@@ -34,46 +34,46 @@ func sameVerdict(t *testing.T, k kind, in []byte) {
 }
 
 func FuzzRequest(f *testing.F) {
-	seeds(f, func(c verdictCase, in []byte) {
-		if c.of == request {
+	addSeeds(f, func(c parserCase, in []byte) {
+		if c.kind == request {
 			f.Add(in)
 		}
 	})
 	f.Add([]byte(browserRequest))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		sameVerdict(t, request, in)
+		checkSplitsAgree(t, request, in)
 		checkRequest(t, in)
 	})
 }
 
 func FuzzResponse(f *testing.F) {
-	seeds(f, func(c verdictCase, in []byte) {
-		if m, ok := methods[c.of]; ok {
+	addSeeds(f, func(c parserCase, in []byte) {
+		if m, ok := methods[c.kind]; ok {
 			f.Add(in, uint8(m))
 		}
 	})
 	f.Add([]byte(plainResponse), uint8(MethodGet))
 	f.Fuzz(func(t *testing.T, in []byte, method uint8) {
-		of := answer
+		of := getResponse
 		for k, m := range methods {
 			if m == MethodID(method) {
 				of = k
 			}
 		}
-		sameVerdict(t, of, in)
+		checkSplitsAgree(t, of, in)
 		checkResponse(t, in, methods[of])
 	})
 }
 
 func FuzzChunked(f *testing.F) {
-	seeds(f, func(c verdictCase, in []byte) {
-		if c.of == requestBody || c.of == answerBody {
+	addSeeds(f, func(c parserCase, in []byte) {
+		if c.kind == requestBody || c.kind == responseBody {
 			f.Add(in)
 		}
 	})
 	f.Fuzz(func(t *testing.T, in []byte) {
-		sameVerdict(t, requestBody, in)
-		sameVerdict(t, answerBody, in)
+		checkSplitsAgree(t, requestBody, in)
+		checkSplitsAgree(t, responseBody, in)
 		checkRequest(t, append([]byte(chunkedHead), in...))
 		checkPass(t, in)
 	})

@@ -87,7 +87,7 @@ func TestLimits(t *testing.T) {
 		{"fields at their limit", Limits{Fields: 1}, request, "GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
 		{"fields beyond it", Limits{Fields: 1}, request, "GET / HTTP/1.1↵Host: a↵A: b↵↵", "431 field_count"},
 		{"options beyond it", Limits{Fields: 2}, request, "GET / HTTP/1.1↵Host: a↵Connection: a, b, c↵↵", "431 connection_size"},
-		{"a status line beyond its limit", Limits{Line: 15}, answer, "HTTP/1.1 200 OK↵↵", "502 line_size"},
+		{"a status line beyond its limit", Limits{Line: 15}, getResponse, "HTTP/1.1 200 OK↵↵", "502 line_size"},
 		{"a chunk's line at its limit", Limits{ChunkLine: 5}, requestBody, "0;a↵↵", `""`},
 		{"a chunk's line beyond it", Limits{ChunkLine: 4}, requestBody, "0;a↵↵", "400 chunk_line_size"},
 		{"extensions beyond their limit", Limits{ChunkExtensions: 3}, requestBody, "1;a↵x↵0;b↵↵", "400 chunk_extensions_size"},
@@ -96,8 +96,8 @@ func TestLimits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			in := []byte(strings.ReplaceAll(c.in, "↵", "\r\n"))
-			r, slow := newReader(c.of), newReader(c.of)
-			for _, r := range []*reader{r, slow} {
+			r, slow := newParserDriver(c.of), newParserDriver(c.of)
+			for _, r := range []*parserDriver{r, slow} {
 				r.limits = &c.lim
 				r.chunked.Reset(&c.lim, InRequest)
 			}
@@ -300,11 +300,11 @@ func TestNormalizedInterimResponses(t *testing.T) {
 	must(ParseResponse(interim, nil, MethodGet, &r))
 	must(ParseResponse(final, nil, MethodGet, &r))
 	if r.Persistent() || r.Mended() != 1<<bareLF {
-		t.Errorf("after a normalized interim response: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
+		t.Errorf("after a normalized interim response: persistent %v%s", r.Persistent(), describeRepairs(r.Mended()))
 	}
 	must(ParseResponse(final, nil, MethodGet, &r))
 	if !r.Persistent() || r.Mended() != 0 {
-		t.Errorf("after the next response: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
+		t.Errorf("after the next response: persistent %v%s", r.Persistent(), describeRepairs(r.Mended()))
 	}
 }
 
@@ -327,11 +327,11 @@ func TestChunkedBodyWithoutFinalCRLF(t *testing.T) {
 	} {
 		var chunks Chunked
 		chunks.Reset(nil, c.of)
-		must3(0, Frame, second(chunks.Pass([]byte(c.in))))
+		must3(0, Frame, errorOf(chunks.Pass([]byte(c.in))))
 		if got := chunks.EndsWith([]byte(c.rest)); got != c.want || got != (chunks.Mended() == 1<<missingFinalCRLF) {
-			t.Errorf("%s: %v%s", c.name, got, describeMended(chunks.Mended()))
+			t.Errorf("%s: %v%s", c.name, got, describeRepairs(chunks.Mended()))
 		}
 	}
 }
 
-func second(_ int, _ bool, err error) error { return err }
+func errorOf(_ int, _ bool, err error) error { return err }

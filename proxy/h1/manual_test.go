@@ -42,7 +42,7 @@ func TestManualMatchesCases(t *testing.T) {
 			want["Normalized responses"][w] = true
 		}
 		code, w, _ := strings.Cut(c.want, " ")
-		switch isRequest := c.of == request || c.of == requestBody; {
+		switch isRequest := c.kind == request || c.kind == requestBody; {
 		case strings.Contains(w, " ") || w == "" || code < "400" || code > "505":
 		case isRequest:
 			want["Rejected requests"][w] = true

@@ -35,8 +35,8 @@ var (
 	hosts   = rapid.StringMatching("([a-z0-9.-]{1,30}|\\[2001:db8::[0-9a-f]{1,4}\\])(:[1-9][0-9]{0,3})?")
 )
 
-// The others helper generates random headers that have no special meaning to the parser.
-func others(t *rapid.T) (all [][2]string) {
+// drawOtherHeaders generates random headers that have no special meaning to the parser.
+func drawOtherHeaders(t *rapid.T) (all [][2]string) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := tokens.Draw(t, "name")
 		if id := IDOf(name); id != Unknown && id <= MaxForwards {
@@ -47,9 +47,9 @@ func others(t *rapid.T) (all [][2]string) {
 	return all
 }
 
-// The written method appends the header section to dst: the headers, Content-Length or
+// appendTo appends the header section to dst: the headers, Content-Length or
 // Transfer-Encoding if needed, and the final empty line.
-func (h *head) written(dst []byte) []byte {
+func (h *head) appendTo(dst []byte) []byte {
 	for _, f := range h.Fields {
 		dst = AppendField(dst, f[0], f[1])
 	}
@@ -57,17 +57,17 @@ func (h *head) written(dst []byte) []byte {
 	return AppendEnd(framed.AppendFraming(dst))
 }
 
-// The framed method chooses a random body framing for h: none, Content-Length or chunked.
-func (h *head) framed(t *rapid.T) {
+// drawFraming chooses a random body framing for h: none, Content-Length or chunked.
+func (h *head) drawFraming(t *rapid.T) {
 	h.Frame = rapid.SampledFrom([]Framing{FramingNone, FramingLength, FramingChunked}).Draw(t, "framing")
 	if h.Length = -1; h.Frame == FramingLength {
 		h.Length = rapid.Int64Min(0).Draw(t, "length")
 	}
 }
 
-// The same method checks that the parsed headers equal the written ones. Content-Length or
+// checkEqual checks that the parsed headers equal the written ones. Content-Length or
 // Transfer-Encoding, if present, is the last header.
-func (h *head) same(t *rapid.T, buf []byte, n int, got head) {
+func (h *head) checkEqual(t *rapid.T, buf []byte, n int, got head) {
 	if n != len(buf) {
 		t.Fatalf("%d bytes of %d read", n, len(buf))
 	}
@@ -86,24 +86,24 @@ func TestHeaderRoundTrip(t *testing.T) {
 	t.Run("requests", rapid.MakeCheck(func(t *rapid.T) {
 		method := rapid.SampledFrom([]string{"GET", "POST", "PURGE", "m~"}).Draw(t, "method")
 		w := head{Start: []string{method, paths.Draw(t, "path"), queries.Draw(t, "query"), hosts.Draw(t, "host")}}
-		w.framed(t)
-		w.Fields = append([][2]string{{"Host", w.Start[3]}}, others(t)...)
-		buf := w.written(AppendRequestLine(nil, method, w.Start[1], w.Start[2]))
+		w.drawFraming(t)
+		w.Fields = append([][2]string{{"Host", w.Start[3]}}, drawOtherHeaders(t)...)
+		buf := w.appendTo(AppendRequestLine(nil, method, w.Start[1], w.Start[2]))
 		var r Request
 		n, err := ParseRequest(buf, nil, &r)
 		if err != nil {
 			t.Fatalf("%v\n%q", err, buf)
 		}
 		start := []string{string(r.Method), string(r.Path), string(r.Query), string(r.Host)}
-		w.same(t, buf, n, head{start, fieldsOf(r.Fields), r.Length, r.Framing})
+		w.checkEqual(t, buf, n, head{start, fieldsOf(r.Fields), r.Length, r.Framing})
 	}))
 	t.Run("responses", rapid.MakeCheck(func(t *rapid.T) {
 		status := rapid.IntRange(205, 299).Draw(t, "status")
-		w := head{Start: []string{values.Draw(t, "reason")}, Fields: others(t)}
-		if w.framed(t); w.Frame == FramingNone {
+		w := head{Start: []string{values.Draw(t, "reason")}, Fields: drawOtherHeaders(t)}
+		if w.drawFraming(t); w.Frame == FramingNone {
 			w.Frame = FramingClose
 		}
-		buf := w.written(AppendStatusLine(nil, status, []byte(w.Start[0])))
+		buf := w.appendTo(AppendStatusLine(nil, status, []byte(w.Start[0])))
 		var r Response
 		n, err := ParseResponse(buf, nil, MethodGet, &r)
 		if err != nil {
@@ -112,7 +112,7 @@ func TestHeaderRoundTrip(t *testing.T) {
 		if r.Status != status {
 			t.Fatalf("status %d, want %d", r.Status, status)
 		}
-		w.same(t, buf, n, head{[]string{string(r.Reason)}, fieldsOf(r.Fields), r.Length, r.Framing})
+		w.checkEqual(t, buf, n, head{[]string{string(r.Reason)}, fieldsOf(r.Fields), r.Length, r.Framing})
 	}))
 }
 
@@ -125,7 +125,7 @@ func TestChunkedRoundTrip(t *testing.T) {
 			want = append(want, data...)
 		}
 		buf = AppendLastChunk(buf)
-		trailers := others(t)
+		trailers := drawOtherHeaders(t)
 		for _, f := range trailers {
 			buf = AppendField(buf, f[0], f[1])
 		}

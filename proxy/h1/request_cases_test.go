@@ -9,18 +9,18 @@ import (
 type kind string
 
 const (
-	request     kind = "request"
-	answer      kind = "response to GET"
-	headAnswer  kind = "response to HEAD"
-	tunnel      kind = "response to CONNECT"
-	requestBody kind = "chunked body of a request"
-	answerBody  kind = "chunked body of a response"
+	request         kind = "request"
+	getResponse     kind = "response to GET"
+	headResponse    kind = "response to HEAD"
+	connectResponse kind = "response to CONNECT"
+	requestBody     kind = "chunked body of a request"
+	responseBody    kind = "chunked body of a response"
 )
 
-// verdictCase is one parser test case. In its input, ↵ stands for CR LF. The expected result is an
+// parserCase is one parser test case. In its input, ↵ stands for CR LF. The expected result is an
 // error's status and reason, or the output of describeRequest, describeResponse or describeChunked.
-type verdictCase struct {
-	of      kind
+type parserCase struct {
+	kind    kind
 	section string // of RFC 9112 unless stated otherwise
 	name    string
 	in      string
@@ -37,7 +37,7 @@ const (
 // cases specifies how the package handles valid and invalid messages.
 var cases = slices.Concat(requestCases, responseCases)
 
-var requestCases = []verdictCase{
+var requestCases = []parserCase{
 	// The request line.
 	{request, "3", "a plain request", "GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
 	{request, "3.2.1", "a path and a query", "GET /a/b?c=d?e HTTP/1.1↵Host: a↵↵", "GET /a/b ?c=d?e for a"},

@@ -53,7 +53,7 @@ func TestAccessControl(t *testing.T) {
 		{"cross-site status request is allowed", "127.0.0.1:1", "status/farm?f=%h", field{"Sec-Fetch-Site", "cross-site"}, 200, "farm_one"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake()
+			f := newFakeEngine()
 			path, raw, _ := strings.Cut(tt.path, "?")
 			r := httptest.NewRequest(http.MethodGet, "/athena/"+path, nil)
 			r.URL.RawQuery, r.RemoteAddr = raw, tt.from
@@ -69,7 +69,7 @@ func TestAccessControl(t *testing.T) {
 				return
 			}
 			checkErrorResponse(t, w, tt.status, tt.has)
-			if len(f.told) > 0 || len(f.asked) > 0 {
+			if len(f.updates) > 0 || len(f.queries) > 0 {
 				t.Error("a rejected request reached the engine")
 			}
 		})
@@ -81,7 +81,7 @@ func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/athena/balance?farm_one", nil)
 		r.RemoteAddr = from
 		w := httptest.NewRecorder()
-		New(Config{Engine: newFake()}).ServeHTTP(w, r)
+		New(Config{Engine: newFakeEngine()}).ServeHTTP(w, r)
 		if w.Code != want {
 			t.Errorf("%s: %d, want %d", from, w.Code, want)
 		}
@@ -89,7 +89,7 @@ func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
 }
 
 func TestUpdateRecordsSender(t *testing.T) {
-	f := newFake()
+	f := newFakeEngine()
 	r := httptest.NewRequest(http.MethodGet, "/athena/update/phys?app01", nil)
 	r.RemoteAddr = "127.0.0.1:1"
 	r.Header.Set("X-Forwarded-For", "127.0.0.7")
@@ -100,16 +100,16 @@ func TestUpdateRecordsSender(t *testing.T) {
 }
 
 // The token helper returns a Token that grants access to the given parts of the API. Its secret is
-// the token's name followed by the constant secretEnd.
+// the token's name followed by the constant secretSuffix.
 func token(name string, opens ...Part) Token {
-	return Token{Name: name, Hash: sha256.Sum256([]byte(name + secretEnd)), Parts: opens}
+	return Token{Name: name, Hash: sha256.Sum256([]byte(name + secretSuffix)), Parts: opens}
 }
 
-const secretEnd = "-0123456789abcdef"
+const secretSuffix = "-0123456789abcdef"
 
 // withTokens returns a handler that requires a token only for the update and mirror endpoints.
-func withTokens(f *fake) http.Handler {
-	return New(Config{Engine: f, Now: fixed, Tokens: []Token{
+func withTokens(f *fakeEngine) http.Handler {
+	return New(Config{Engine: f, Now: fixedNow, Tokens: []Token{
 		token("deploy", PartUpdate), token("twin", PartMirror, PartUpdate), token("apps", PartMirror),
 	}})
 }
@@ -135,29 +135,29 @@ func TestTokenScopes(t *testing.T) {
 	}{
 		{"unprotected part needs no token", "balance?farm_one", "127.0.0.1:1", nil, 200, "app01", ""},
 		{"unprotected part ignores credentials", "status/farm?f=%h", "127.0.0.1:1", []string{"Basic eDp5"}, 200, "farm_one", ""},
-		{"valid token", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretEnd}, 200, "", ""},
-		{"lower-case scheme", "update/phys?app01", "127.0.0.1:1", []string{"bearer  deploy" + secretEnd}, 200, "", ""},
-		{"second token for the same part", "update/farm?farm_two,o=off", "127.0.0.1:1", []string{"Bearer twin" + secretEnd}, 200, "", ""},
+		{"valid token", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretSuffix}, 200, "", ""},
+		{"lower-case scheme", "update/phys?app01", "127.0.0.1:1", []string{"bearer  deploy" + secretSuffix}, 200, "", ""},
+		{"second token for the same part", "update/farm?farm_two,o=off", "127.0.0.1:1", []string{"Bearer twin" + secretSuffix}, 200, "", ""},
 		{"none", "update/phys?app01", "127.0.0.1:1", nil, 401, "a token is required: send Authorization: Bearer TOKEN", challenge},
-		{"unknown token", "update/phys?app01", "127.0.0.1:1", []string{"Bearer nobody" + secretEnd}, 401, "unknown token", challenge + `, error="invalid_token"`},
-		{"token is case-sensitive", "update/phys?app01", "127.0.0.1:1", []string{"Bearer DEPLOY" + secretEnd}, 401, "unknown token", challenge + `, error="invalid_token"`},
-		{"token for other parts", "update/phys?app01", "127.0.0.1:1", []string{"Bearer apps" + secretEnd}, 403, "the token of apps does not cover this path", challenge + `, error="insufficient_scope"`},
+		{"unknown token", "update/phys?app01", "127.0.0.1:1", []string{"Bearer nobody" + secretSuffix}, 401, "unknown token", challenge + `, error="invalid_token"`},
+		{"token is case-sensitive", "update/phys?app01", "127.0.0.1:1", []string{"Bearer DEPLOY" + secretSuffix}, 401, "unknown token", challenge + `, error="invalid_token"`},
+		{"token for other parts", "update/phys?app01", "127.0.0.1:1", []string{"Bearer apps" + secretSuffix}, 403, "the token of apps does not cover this path", challenge + `, error="insufficient_scope"`},
 		{"token too short", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy"}, 401, "a token is required", challenge},
 		{"basic authentication", "update/phys?app01", "127.0.0.1:1", []string{"Basic ZGVwbG95Og=="}, 401, "a token is required", challenge},
-		{"two headers, one valid", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretEnd, "Bearer x"}, 401, "a token is required", challenge},
-		{"valid token from an outside address", "update/phys?app01", "192.0.2.7:1", []string{"Bearer deploy" + secretEnd}, 403, "192.0.2.7 may not use update", ""},
+		{"two headers, one valid", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretSuffix, "Bearer x"}, 401, "a token is required", challenge},
+		{"valid token from an outside address", "update/phys?app01", "192.0.2.7:1", []string{"Bearer deploy" + secretSuffix}, 403, "192.0.2.7 may not use update", ""},
 		{"outside address gets no challenge", "update/phys?app01", "192.0.2.7:1", nil, 403, "192.0.2.7 may not use update", ""},
 		{"unknown path needs no token if some part is unprotected", "nonsense", "127.0.0.1:1", nil, 404, "unknown path", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake()
+			f := newFakeEngine()
 			w := getWithAuth(withTokens(f), tt.target, tt.from, tt.sent...)
 			if got := w.Header().Get("WWW-Authenticate"); got != tt.challenge {
 				t.Errorf("the challenge is %q, want %q", got, tt.challenge)
 			}
 			if tt.status != 200 {
 				checkErrorResponse(t, w, tt.status, tt.has)
-				if len(f.told) > 0 {
+				if len(f.updates) > 0 {
 					t.Error("a rejected update reached the engine")
 				}
 				return
@@ -170,19 +170,19 @@ func TestTokenScopes(t *testing.T) {
 }
 
 func TestUnknownPathNeedsTokenIfAllPartsDo(t *testing.T) {
-	h := New(Config{Engine: newFake(), Tokens: []Token{token("all", PartBalance, PartStatus, PartUpdate, PartMirror)}})
+	h := New(Config{Engine: newFakeEngine(), Tokens: []Token{token("all", PartBalance, PartStatus, PartUpdate, PartMirror)}})
 	checkErrorResponse(t, getWithAuth(h, "nonsense", "127.0.0.1:1"), 401, "a token is required")
-	checkErrorResponse(t, getWithAuth(h, "nonsense", "127.0.0.1:1", "Bearer all"+secretEnd), 404, "unknown path")
+	checkErrorResponse(t, getWithAuth(h, "nonsense", "127.0.0.1:1", "Bearer all"+secretSuffix), 404, "unknown path")
 	checkErrorResponse(t, getWithAuth(h, "balance?farm_one", "127.0.0.1:1"), 401, "a token is required")
-	checkResponse(t, getWithAuth(h, "balance?farm_one", "127.0.0.1:1", "Bearer all"+secretEnd), 200, "app01\n")
+	checkResponse(t, getWithAuth(h, "balance?farm_one", "127.0.0.1:1", "Bearer all"+secretSuffix), 200, "app01\n")
 }
 
 func TestUpdateRecordsTokenName(t *testing.T) {
-	f := newFake()
-	h := New(Config{Engine: f, Tokens: []Token{token("deploy", PartUpdate), token("twin", PartUpdate)}, Allow: everybody})
+	f := newFakeEngine()
+	h := New(Config{Engine: f, Tokens: []Token{token("deploy", PartUpdate), token("twin", PartUpdate)}, Allow: allowAll})
 	for _, tt := range []struct{ target, sent, by string }{
-		{"update/phys?app01,o=off", "Bearer deploy" + secretEnd, "deploy at 10.0.0.7"},
-		{"update/phys?app01,o=on", "Bearer twin" + secretEnd, "twin at 10.0.0.7"},
+		{"update/phys?app01,o=off", "Bearer deploy" + secretSuffix, "deploy at 10.0.0.7"},
+		{"update/phys?app01,o=on", "Bearer twin" + secretSuffix, "twin at 10.0.0.7"},
 	} {
 		if w := getWithAuth(h, tt.target, "10.0.0.7:1", tt.sent); w.Code != 200 || f.by != tt.by {
 			t.Errorf("%s: %d, by %q, want %q", tt.target, w.Code, f.by, tt.by)
@@ -190,7 +190,7 @@ func TestUpdateRecordsTokenName(t *testing.T) {
 	}
 	// The handler reuses its per-request memory. A request without a token must not be attributed
 	// to the token of the previous request.
-	if getWithAuth(New(Config{Engine: f, Allow: everybody}), "update/phys?app01", "10.0.0.7:1"); f.by != "10.0.0.7" {
+	if getWithAuth(New(Config{Engine: f, Allow: allowAll}), "update/phys?app01", "10.0.0.7:1"); f.by != "10.0.0.7" {
 		t.Errorf("without tokens: got sender %q, want 10.0.0.7", f.by)
 	}
 	if w := getWithAuth(h, "update/phys?app01", "10.0.0.7:1"); w.Code != 401 {
@@ -201,13 +201,13 @@ func TestUpdateRecordsTokenName(t *testing.T) {
 	}
 }
 
-func everybody(Part, netip.Addr) bool { return true }
+func allowAll(Part, netip.Addr) bool { return true }
 
 // FuzzBearer checks that any token parsed from a header is valid and survives a round trip.
 func FuzzBearer(f *testing.F) {
 	for _, s := range []string{
-		"", "Bearer", "Bearer ", "Bearer deploy" + secretEnd, "bearer   deploy" + secretEnd + "  ", "Basic x", "Bearer a b" + secretEnd,
-		"Bearer \x7f" + secretEnd, "BEARER\t" + secretEnd, "Bearer " + strings.Repeat("x", MaxToken+1),
+		"", "Bearer", "Bearer ", "Bearer deploy" + secretSuffix, "bearer   deploy" + secretSuffix + "  ", "Basic x", "Bearer a b" + secretSuffix,
+		"Bearer \x7f" + secretSuffix, "BEARER\t" + secretSuffix, "Bearer " + strings.Repeat("x", MaxToken+1),
 	} {
 		f.Add(s)
 	}

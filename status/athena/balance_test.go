@@ -96,8 +96,8 @@ func TestBalanceRejectsInvalidQueries(t *testing.T) {
 func TestUnknownFarmReleasesChosenMembers(t *testing.T) {
 	h, f := newHandler()
 	checkErrorResponse(t, get(h, "/athena/balance?farm_two,n=2;nobody"), 404, "nobody")
-	if len(f.asked) != 2 || f.assigned() != 0 {
-		t.Errorf("got %d Balance calls and %d assignments, want 2 and 0", len(f.asked), f.assigned())
+	if len(f.queries) != 2 || f.assigned() != 0 {
+		t.Errorf("got %d Balance calls and %d assignments, want 2 and 0", len(f.queries), f.assigned())
 	}
 	checkErrorResponse(t, get(h, "/athena/balance?farm_two,explain;nobody"), 404, "nobody")
 	if f.assigned() != 0 {
@@ -138,7 +138,7 @@ func TestBalanceQuestionPassedToEngine(t *testing.T) {
 		{Farm: "farm_one", Members: 3, Client: addr("127.0.0.1"), Explain: true},
 		{Farm: "farm_two", Members: 1, Client: addr("192.0.2.7")},
 	}
-	if diff := cmp.Diff(want, f.asked, cmpopts.EquateComparable(want[0].Client)); diff != "" {
+	if diff := cmp.Diff(want, f.queries, cmpopts.EquateComparable(want[0].Client)); diff != "" {
 		t.Errorf("(- want, + got)\n%s", diff)
 	}
 }
@@ -153,37 +153,37 @@ func TestEngineErrorIsLoggedButNotExposed(t *testing.T) {
 	}
 }
 
-// sink is a ResponseWriter that discards the body.
-type sink struct {
+// discardWriter is a ResponseWriter that discards the body.
+type discardWriter struct {
 	head   http.Header
 	status int
 	bytes  int
 }
 
-func (s *sink) Header() http.Header         { return s.head }
-func (s *sink) WriteHeader(status int)      { s.status = status }
-func (s *sink) Write(b []byte) (int, error) { s.bytes += len(b); return len(b), nil }
+func (s *discardWriter) Header() http.Header         { return s.head }
+func (s *discardWriter) WriteHeader(status int)      { s.status = status }
+func (s *discardWriter) Write(b []byte) (int, error) { s.bytes += len(b); return len(b), nil }
 
-// The quick type is a fake Engine that always returns the same result.
-type quick struct {
-	*fake
+// constantEngine is a fake Engine that always returns the same result.
+type constantEngine struct {
+	*fakeEngine
 	members []Chosen
 }
 
-func (q quick) Balance(Question) (Choice, error) { return Choice{Members: q.members}, nil }
+func (q constantEngine) Balance(Question) (Choice, error) { return Choice{Members: q.members}, nil }
 
-func quickQuery(query string) (http.Handler, *sink, *http.Request) {
-	h := New(Config{Engine: quick{newFake(), []Chosen{{"app01", "http://app01:8080"}}}})
+func newConstantQuery(query string) (http.Handler, *discardWriter, *http.Request) {
+	h := New(Config{Engine: constantEngine{newFakeEngine(), []Chosen{{"app01", "http://app01:8080"}}}})
 	r := httptest.NewRequest(http.MethodGet, "/athena/balance?"+query, nil)
 	r.RemoteAddr = "127.0.0.1:1234"
-	return h, &sink{head: make(http.Header)}, r
+	return h, &discardWriter{head: make(http.Header)}, r
 }
 
 func TestBalanceAllocatesNothing(t *testing.T) {
 	info, _ := debug.ReadBuildInfo()
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) // sync.Pool drops items under the race detector
 	for _, query := range []string{"farm_one", "Efarm_one,n=2,f=url", "farm_one,farm_two;farm_three"} {
-		h, w, r := quickQuery(query)
+		h, w, r := newConstantQuery(query)
 		if n := testing.AllocsPerRun(100, func() { h.ServeHTTP(w, r) }); n > 0 && !race {
 			t.Errorf("%s allocates %v times", query, n)
 		}
@@ -201,7 +201,7 @@ func BenchmarkBalance(b *testing.B) {
 		{"json", "farm_one,f=json"},
 	} {
 		b.Run(bb.name, func(b *testing.B) {
-			h, w, r := quickQuery(bb.query)
+			h, w, r := newConstantQuery(bb.query)
 			b.ReportAllocs()
 			for b.Loop() {
 				h.ServeHTTP(w, r)

@@ -26,7 +26,7 @@ func TestAthena02ThePathIsAthenaByDefaultAndChangeable(t *testing.T) {
 		{"everything", "/", "/balance?farm_one", 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := get(New(Config{Engine: newFake(), Path: tt.path}), tt.target)
+			w := get(New(Config{Engine: newFakeEngine(), Path: tt.path}), tt.target)
 			if w.Code != tt.status {
 				t.Errorf("%s: got %d %s, want %d", tt.target, w.Code, w.Body, tt.status)
 			}
@@ -147,8 +147,8 @@ func TestAthena08BalanceNamesExactlyOneMember(t *testing.T) {
 }
 
 func TestAthena15StatusNeverWritesAndHasItsOwnNetwork(t *testing.T) {
-	f := newFake()
-	h := New(Config{Engine: f, Now: fixed, Allow: func(p Part, a netip.Addr) bool {
+	f := newFakeEngine()
+	h := New(Config{Engine: f, Now: fixedNow, Allow: func(p Part, a netip.Addr) bool {
 		switch p {
 		case PartStatus:
 			return netip.MustParsePrefix("10.1.0.0/16").Contains(a)
@@ -180,28 +180,28 @@ func TestAthena15StatusNeverWritesAndHasItsOwnNetwork(t *testing.T) {
 			t.Errorf("%s requesting %s: got %d, want %d", tt.from, tt.path, got, tt.status)
 		}
 	}
-	if len(f.told) != 1 {
-		t.Fatalf("got %d updates, want 1", len(f.told))
+	if len(f.updates) != 1 {
+		t.Fatalf("got %d updates, want 1", len(f.updates))
 	}
 	for _, target := range []string{"h=app01,state=off", "h=app01,load1=9", "app01,why=x"} {
 		if got := ask("10.1.0.7", "status/phys?"+target); got != 400 {
 			t.Errorf("status of %s: %d, want 400", target, got)
 		}
 	}
-	if len(f.told) != 1 || len(f.asked) != 0 {
-		t.Errorf("status requests changed the engine: %v, %v", f.told, f.asked)
+	if len(f.updates) != 1 || len(f.queries) != 0 {
+		t.Errorf("status requests changed the engine: %v, %v", f.updates, f.queries)
 	}
 }
 
 func TestAthena16SixteenEmbeddedRequestsPassAndSeventeenDoNot(t *testing.T) {
 	for _, tt := range []struct {
 		path, one string
-		count     func(*fake) int
+		count     func(*fakeEngine) int
 	}{
-		{"balance", "farm_one", func(f *fake) int { return f.assigned() }},
-		{"update/phys", "h=app01,load1=0.4", func(f *fake) int { return len(f.told) }},
-		{"update/farm", "h=farm_one,state=on", func(f *fake) int { return len(f.told) }},
-		{"status/phys", "h=db01,f=%h", func(*fake) int { return 0 }},
+		{"balance", "farm_one", func(f *fakeEngine) int { return f.assigned() }},
+		{"update/phys", "h=app01,load1=0.4", func(f *fakeEngine) int { return len(f.updates) }},
+		{"update/farm", "h=farm_one,state=on", func(f *fakeEngine) int { return len(f.updates) }},
+		{"status/phys", "h=db01,f=%h", func(*fakeEngine) int { return 0 }},
 	} {
 		t.Run(tt.path, func(t *testing.T) {
 			h, f := newHandler()

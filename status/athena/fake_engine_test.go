@@ -15,31 +15,31 @@ import (
 	"backhand/gossip/node"
 )
 
-func fixed() time.Time { return time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC) }
+func fixedNow() time.Time { return time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC) }
 
-// The fake type is an Engine for tests, with four farms. It chooses the member that currently has
+// fakeEngine is an Engine for tests, with four farms. It chooses the member that currently has
 // the fewest requests assigned to it.
-type fake struct {
+type fakeEngine struct {
 	mu       sync.Mutex
 	farms    []Farm
-	physes   []Phys
+	servers  []Phys
 	chosen   map[string]int // open assignments by farm and name
-	asked    []Question
-	told     []node.Update
+	queries  []Question
+	updates  []node.Update
 	by       string
 	failWith error // returned by Balance and Update
 }
 
-func newFake() *fake {
+func newFakeEngine() *fakeEngine {
 	sorry, _ := url.Parse("http://sorry.example/later?x=1")
-	f := &fake{chosen: make(map[string]int)}
+	f := &fakeEngine{chosen: make(map[string]int)}
 	for _, name := range []string{"farm_one", "farm_two", "East", "empty"} {
 		f.farms = append(f.farms, Farm{FarmInfo: node.FarmInfo{Name: name}, Chain: []string{"byAge 6", "byLoad"}})
 	}
 	f.farms[3].Forwards.Down = node.Forward{URL: sorry}
-	f.farms[3].Standing = node.Standing{Off: true, Why: "closed for the winter", Since: fixed().Add(-90 * time.Second)}
+	f.farms[3].Standing = node.Standing{Off: true, Why: "closed for the winter", Since: fixedNow().Add(-90 * time.Second)}
 	add := func(farm, name string, stats ...node.Stat) {
-		f.physes = append(f.physes, Phys{
+		f.servers = append(f.servers, Phys{
 			Name: name, Farm: farm, URL: "http://" + name + ".example:8080", Stats: stats, Fit: true, Weight: 1, Expect: 10 * time.Second,
 		})
 	}
@@ -48,25 +48,25 @@ func newFake() *fake {
 	add("farm_two", "app01", node.Stat{Name: "cpu", Value: 0.25}, node.Stat{Name: "load1", Value: 0.4})
 	add("farm_two", "www1")
 	add("East", "db01")
-	f.physes[0].Labels = []node.Label{{Key: "gpu"}, {Key: "rack", Value: "7"}}
-	f.physes[0].Capacity, f.physes[0].Updated = 4, fixed().Add(-1500*time.Millisecond)
-	f.physes[1].Standing = node.Standing{Down: true, Why: "disk full"}
-	f.physes[1].Fit, f.physes[1].Why = false, "down: disk full"
-	f.physes[3].Node = true
+	f.servers[0].Labels = []node.Label{{Key: "gpu"}, {Key: "rack", Value: "7"}}
+	f.servers[0].Capacity, f.servers[0].Updated = 4, fixedNow().Add(-1500*time.Millisecond)
+	f.servers[1].Standing = node.Standing{Down: true, Why: "disk full"}
+	f.servers[1].Fit, f.servers[1].Why = false, "down: disk full"
+	f.servers[3].Node = true
 	return f
 }
 
-func (f *fake) farmNames() (names []string) {
+func (f *fakeEngine) farmNames() (names []string) {
 	for i := range f.farms {
 		names = append(names, f.farms[i].Name)
 	}
 	return names
 }
 
-func (f *fake) Balance(q Question) (Choice, error) {
+func (f *fakeEngine) Balance(q Question) (Choice, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, q)
+	f.queries = append(f.queries, q)
 	if f.failWith != nil {
 		return Choice{}, f.failWith
 	}
@@ -74,8 +74,8 @@ func (f *fake) Balance(q Question) (Choice, error) {
 		return Choice{}, &UnknownError{What: "farm", Name: q.Farm, Known: f.farmNames()}
 	}
 	c := Choice{Why: "nobody is in it"}
-	for i := range f.physes {
-		if p := &f.physes[i]; p.Farm == q.Farm && p.Fit {
+	for i := range f.servers {
+		if p := &f.servers[i]; p.Farm == q.Farm && p.Fit {
 			c.Members = append(c.Members, Chosen{p.Name, p.URL})
 		}
 	}
@@ -98,11 +98,11 @@ func (f *fake) Balance(q Question) (Choice, error) {
 	return c, nil
 }
 
-func (f *fake) Done(ended []Ended) error {
+func (f *fakeEngine) Done(ended []Ended) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range ended {
-		if !slices.ContainsFunc(f.physes, func(p Phys) bool { return p.Farm == e.Farm && p.Name == e.Member }) {
+		if !slices.ContainsFunc(f.servers, func(p Phys) bool { return p.Farm == e.Farm && p.Name == e.Member }) {
 			return &UnknownError{What: "physical", Name: e.Member, Known: []string{"app01"}}
 		}
 	}
@@ -112,25 +112,25 @@ func (f *fake) Done(ended []Ended) error {
 	return nil
 }
 
-func (f *fake) Farms(time.Time) []Farm {
+func (f *fakeEngine) Farms(time.Time) []Farm {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.farms)
 }
 
-func (f *fake) Physes(time.Time) []Phys {
+func (f *fakeEngine) Physes(time.Time) []Phys {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.physes)
+	return slices.Clone(f.servers)
 }
 
-func (f *fake) Self(time.Time) Self {
+func (f *fakeEngine) Self(time.Time) Self {
 	return Self{
-		Name: "www1", ID: "00ff", Version: "1.0", Started: fixed().Add(-time.Minute), Farms: 4, Physicals: 3, Nodes: 1, Queries: 99,
+		Name: "www1", ID: "00ff", Version: "1.0", Started: fixedNow().Add(-time.Minute), Farms: 4, Physicals: 3, Nodes: 1, Queries: 99,
 	}
 }
 
-func (f *fake) Update(by string, updates []node.Update) error {
+func (f *fakeEngine) Update(by string, updates []node.Update) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failWith != nil {
@@ -141,20 +141,20 @@ func (f *fake) Update(by string, updates []node.Update) error {
 		what := "farm"
 		if !u.Farm {
 			what, known = "physical", nil
-			for i := range f.physes {
-				known = append(known, f.physes[i].Name)
+			for i := range f.servers {
+				known = append(known, f.servers[i].Name)
 			}
 		}
 		if !slices.Contains(known, u.Name) {
 			return &UnknownError{What: what, Name: u.Name, Known: known}
 		}
 	}
-	f.by, f.told = by, append(f.told, updates...)
+	f.by, f.updates = by, append(f.updates, updates...)
 	return nil
 }
 
 // The assigned method returns the total number of requests that are currently assigned to members.
-func (f *fake) assigned() (n int) {
+func (f *fakeEngine) assigned() (n int) {
 	for _, c := range f.chosen {
 		n += c
 	}
@@ -181,14 +181,14 @@ func send(h http.Handler, method, target, kind, body string) *httptest.ResponseR
 }
 
 const (
-	formKind = "application/x-www-form-urlencoded"
-	jsonKind = "application/json"
+	formContentType = "application/x-www-form-urlencoded"
+	jsonContentType = "application/json"
 )
 
 // newHandler returns a handler over a fake engine.
-func newHandler() (http.Handler, *fake) {
-	f := newFake()
-	return New(Config{Engine: f, Now: fixed}), f
+func newHandler() (http.Handler, *fakeEngine) {
+	f := newFakeEngine()
+	return New(Config{Engine: f, Now: fixedNow}), f
 }
 
 // checkResponse checks the status and the exact body.

@@ -12,7 +12,7 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	p := newFake().physes[0]
+	p := newFakeEngine().servers[0]
 	p.Standing.Why = "a\nb"
 	p.URL = "http://ä\xff/"
 	for _, tt := range []struct{ name, format, want string }{
@@ -45,7 +45,7 @@ func TestFormats(t *testing.T) {
 			if m != nil {
 				t.Fatalf("%d: %s", m.offset, m.message)
 			}
-			if got := string(f.append(nil, &p, fixed())); got != tt.want {
+			if got := string(f.append(nil, &p, fixedNow())); got != tt.want {
 				t.Errorf("%s: got %q, want %q", tt.format, got, tt.want)
 			}
 		})
@@ -104,7 +104,7 @@ func TestFormatRoundTrip(t *testing.T) {
 		}
 	}
 	names = append(names, "queue", "a.b-c_d")
-	p := newFake().physes[0]
+	p := newFakeEngine().servers[0]
 	rapid.Check(t, func(t *rapid.T) {
 		var f lineFormat[Phys]
 		for range rapid.IntRange(0, 8).Draw(t, "pieces") {
@@ -123,7 +123,7 @@ func TestFormatRoundTrip(t *testing.T) {
 		if again.String() != f.String() {
 			t.Errorf("round trip of %s: got %s", f, again)
 		}
-		if a, b := string(f.append(nil, &p, fixed())), string(again.append(nil, &p, fixed())); a != b {
+		if a, b := string(f.append(nil, &p, fixedNow())), string(again.append(nil, &p, fixedNow())); a != b {
 			t.Errorf("%s: got %q, but %q after a round trip", f, a, b)
 		}
 	})
@@ -153,7 +153,7 @@ func FuzzFormat(f *testing.F) {
 			Name: name, Farm: name, URL: name, Why: name,
 			Labels: []node.Label{{Key: name, Value: name}}, Stats: []node.Stat{{Name: name}},
 		}
-		out := string(all.append(nil, &p, fixed()))
+		out := string(all.append(nil, &p, fixedNow()))
 		if !strings.HasSuffix(out, "\n") {
 			t.Errorf("%q: output %q does not end with a newline", text, out)
 		}

@@ -31,7 +31,7 @@ func TestMethods(t *testing.T) {
 		if w.Code != tt.status || w.Header().Get("Allow") != tt.allow || strings.Contains(w.Body.String(), "\x1b") {
 			t.Errorf("%s %s: %d, allow %q, %q", tt.method, tt.path, w.Code, w.Header().Get("Allow"), w.Body)
 		}
-		if len(f.told) > 0 || len(f.asked) > 0 {
+		if len(f.updates) > 0 || len(f.queries) > 0 {
 			t.Errorf("%s %s reached the engine", tt.method, tt.path)
 		}
 	}
@@ -40,7 +40,7 @@ func TestMethods(t *testing.T) {
 // Untrusted text must not be able to add lines or terminal control characters to a response.
 func TestUntrustedTextIsSanitized(t *testing.T) {
 	h, f := newHandler()
-	f.physes = []Phys{{
+	f.servers = []Phys{{
 		Name: "a\x1b[2J\nname=b", Farm: "farm_one", URL: "http://x\ny", Fit: true, Labels: []node.Label{{Key: "k\r", Value: "\u202e"}},
 		Stats: []node.Stat{{Name: "s\n", Value: 1}}, Why: "\x07",
 	}}
@@ -89,8 +89,8 @@ func TestConcurrentRequests(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if f.assigned() != 100 || len(f.told) != 200 {
-		t.Errorf("%d assignments, want 100; %d updates, want 200", f.assigned(), len(f.told))
+	if f.assigned() != 100 || len(f.updates) != 200 {
+		t.Errorf("%d assignments, want 100; %d updates, want 200", f.assigned(), len(f.updates))
 	}
 }
 
@@ -113,12 +113,12 @@ func TestTheManualHasAllCodes(t *testing.T) {
 }
 
 func TestCodesAreDistinct(t *testing.T) {
-	distinct(t, newPhysTable())
-	distinct(t, newFarmTable())
-	distinct(t, newEngineTable())
+	checkDistinct(t, newPhysTable())
+	checkDistinct(t, newFarmTable())
+	checkDistinct(t, newEngineTable())
 }
 
-func distinct[T any](t *testing.T, table *codeTable[T]) {
+func checkDistinct[T any](t *testing.T, table *codeTable[T]) {
 	t.Helper()
 	letters, names := make(map[byte]bool), make(map[string]bool)
 	for i := range table.codes {

@@ -17,7 +17,7 @@ import (
 func drawSaid(rt *rapid.T, farm bool) node.Said {
 	name := rapid.StringMatching(`[a-zA-Z0-9._-]{1,32}`)
 	at := rapid.Map(rapid.Int64Range(0, int64(maxMirrorAge/time.Millisecond)), func(ms int64) time.Time {
-		return fixed().Add(-time.Duration(ms) * time.Millisecond)
+		return fixedNow().Add(-time.Duration(ms) * time.Millisecond)
 	})
 	state := func() *node.SaidState {
 		if rapid.Bool().Draw(rt, "unsaid") {
@@ -55,11 +55,11 @@ func TestMirrorBodyRoundTrip(t *testing.T) {
 		for range rapid.IntRange(1, 5).Draw(rt, "how many") {
 			want = append(want, drawSaid(rt, farms))
 		}
-		body, n, err := encodeMirrorBody(want, fixed())
+		body, n, err := encodeMirrorBody(want, fixedNow())
 		if err != nil || n != len(want) {
 			rt.Fatalf("encoded %d of %d entries: %v", n, len(want), err)
 		}
-		got, err := parseMirrorBody(body, farms, fixed())
+		got, err := parseMirrorBody(body, farms, fixedNow())
 		if err != nil {
 			rt.Fatalf("%v: %s", err, body)
 		}
@@ -74,14 +74,14 @@ func TestMirrorBodiesFitLimits(t *testing.T) {
 	for range 900 {
 		v := node.Said{Name: "app01"}
 		for range node.MaxStats {
-			v.Stats = append(v.Stats, node.Stat{Name: strings.Repeat("a", 32), Value: 1.0 / 3, At: fixed()})
+			v.Stats = append(v.Stats, node.Stat{Name: strings.Repeat("a", 32), Value: 1.0 / 3, At: fixedNow()})
 		}
 		all = append(all, v)
 	}
 	all = append(all, node.Said{Farm: true, Name: "reports"})
 	bodies := 0
 	for left := all; len(left) > 0; {
-		body, n, err := encodeMirrorBody(left, fixed())
+		body, n, err := encodeMirrorBody(left, fixedNow())
 		if err != nil || n == 0 || len(body) > maxBodyBytes || !json.Valid(body) {
 			t.Fatalf("got a body of %d bytes with %d entries, error %v; want valid JSON within the limit", len(body), n, err)
 		}
@@ -90,7 +90,7 @@ func TestMirrorBodiesFitLimits(t *testing.T) {
 	if bodies < 3 {
 		t.Errorf("got %d bodies, want at least 3", bodies)
 	}
-	if body, n, err := encodeMirrorBody(nil, fixed()); string(body) != "[]" || n != 0 || err != nil {
+	if body, n, err := encodeMirrorBody(nil, fixedNow()); string(body) != "[]" || n != 0 || err != nil {
 		t.Errorf("no entries: got %s, %d, %v; want [], 0, nil", body, n, err)
 	}
 }
@@ -98,10 +98,10 @@ func TestMirrorBodiesFitLimits(t *testing.T) {
 // FuzzMirror checks that every parsed entry is within the limits and can be encoded and parsed
 // again.
 func FuzzMirror(f *testing.F) {
-	f.Add([]byte(saidPhys), false)
-	f.Add([]byte(saidFarm), true)
+	f.Add([]byte(mirroredServerJSON), false)
+	f.Add([]byte(mirroredFarmJSON), true)
 	f.Fuzz(func(t *testing.T, body []byte, farms bool) {
-		all, err := parseMirrorBody(body, farms, fixed())
+		all, err := parseMirrorBody(body, farms, fixedNow())
 		if err != nil {
 			if text := node.Printable(err.Error()); len(text) > 4*len(body)+400 {
 				t.Fatalf("got an error of %d bytes for a body of %d", len(text), len(body))
@@ -112,31 +112,31 @@ func FuzzMirror(f *testing.F) {
 			t.Fatalf("got %d entries, want at most maxRequests", len(all))
 		}
 		for i := range all {
-			inBounds(t, &all[i], farms)
+			checkBounds(t, &all[i], farms)
 		}
-		again, n, err := encodeMirrorBody(all, fixed())
+		again, n, err := encodeMirrorBody(all, fixedNow())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := parseMirrorBody(again, farms, fixed()); err != nil {
+		if _, err := parseMirrorBody(again, farms, fixedNow()); err != nil {
 			t.Fatalf("%d re-encoded entries do not parse: %v: %s", n, err, again)
 		}
 	})
 }
 
-func inBounds(t *testing.T, v *node.Said, farms bool) {
+func checkBounds(t *testing.T, v *node.Said, farms bool) {
 	t.Helper()
-	if v.Farm != farms || checkName(v.Name) != nil || v.Updated.After(fixed()) || len(v.Stats) > node.MaxStats ||
+	if v.Farm != farms || checkName(v.Name) != nil || v.Updated.After(fixedNow()) || len(v.Stats) > node.MaxStats ||
 		farms && v.Stats != nil || !farms && v.Members != nil {
 		t.Fatalf("invalid entry %+v", v)
 	}
 	for _, s := range v.Stats {
-		if !node.ValidStatName(s.Name) || !(s.Value >= 0) || !isFinite(s.Value) || s.At.After(fixed()) {
+		if !node.ValidStatName(s.Name) || !(s.Value >= 0) || !isFinite(s.Value) || s.At.After(fixedNow()) {
 			t.Fatalf("invalid statistic %+v", s)
 		}
 	}
 	for _, s := range []*node.SaidState{v.OnOff, v.UpDown} {
-		if s != nil && (s.Since.After(fixed()) || s.State == "" || len(s.State) > maxStateBytes) {
+		if s != nil && (s.Since.After(fixedNow()) || s.State == "" || len(s.State) > maxStateBytes) {
 			t.Fatalf("invalid state %+v", s)
 		}
 	}

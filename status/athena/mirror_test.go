@@ -20,82 +20,82 @@ import (
 
 // mirrorSink records the entries that the handler passes to Config.Mirror.
 type mirrorSink struct {
-	said        []node.Said
+	entries     []node.Said
 	listed      int
 	differences []string
 	err         error
 	by          string // sender of the last request
 }
 
-func (k *mirrorSink) take(by string, said []node.Said) (int, []string, error) {
+func (k *mirrorSink) receive(by string, said []node.Said) (int, []string, error) {
 	k.by = by
 	if k.err != nil {
 		return 0, nil, k.err
 	}
-	k.said = append(k.said, said...)
+	k.entries = append(k.entries, said...)
 	return k.listed, slices.Clone(k.differences), nil
 }
 
-func newMirrored() (http.Handler, *mirrorSink) {
+func newMirrorHandler() (http.Handler, *mirrorSink) {
 	k := &mirrorSink{}
-	return New(Config{Engine: newFake(), Now: fixed, Mirror: k.take}), k
+	return New(Config{Engine: newFakeEngine(), Now: fixedNow, Mirror: k.receive}), k
 }
 
 const (
-	anID     = "000102030405060708090a0b0c0d0e0f"
-	saidPhys = `[{"name":"app01","age":1.5,"stats":[{"name":"load1","value":0.4,"age":2}],` +
-		`"up_down":{"state":"down","why":"no route","by":"10.0.0.8","age":3,"counter":1790000000001,"node":"` + anID + `"}}]`
-	saidFarm = `[{"name":"reports","members":["app01","app02"]},{"name":"empty","members":[]},{"name":"other"}]`
+	sampleID           = "000102030405060708090a0b0c0d0e0f"
+	mirroredServerJSON = `[{"name":"app01","age":1.5,"stats":[{"name":"load1","value":0.4,"age":2}],` +
+		`"up_down":{"state":"down","why":"no route","by":"10.0.0.8","age":3,"counter":1790000000001,"node":"` + sampleID + `"}}]`
+	mirroredFarmJSON = `[{"name":"reports","members":["app01","app02"]},{"name":"empty","members":[]},{"name":"other"}]`
 )
 
 func TestAthena19MirrorIsRefusedUnlessEnabled(t *testing.T) {
 	h, _ := newHandler()
 	for _, method := range []string{"GET", "POST", "PUT"} {
 		for _, path := range []string{"/athena/mirror/farm", "/athena/mirror/phys/"} {
-			checkResponse(t, send(h, method, path, jsonKind, saidPhys), 403, "error: mirroring is not enabled\n")
+			checkResponse(t, send(h, method, path, jsonContentType, mirroredServerJSON), 403, "error: mirroring is not enabled\n")
 		}
 	}
-	on, k := newMirrored()
-	checkResponse(t, send(on, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
-	if len(k.said) != 1 {
-		t.Errorf("got %d entries, want 1", len(k.said))
+	on, k := newMirrorHandler()
+	checkResponse(t, send(on, "POST", "/athena/mirror/phys", jsonContentType, mirroredServerJSON), 200, "")
+	if len(k.entries) != 1 {
+		t.Errorf("got %d entries, want 1", len(k.entries))
 	}
 }
 
 func TestMirrorPassesEntriesToEngine(t *testing.T) {
-	h, k := newMirrored()
-	checkResponse(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
-	checkResponse(t, send(h, "POST", "/athena/mirror/farm", jsonKind+"; charset=utf-8", saidFarm), 200, "")
-	id, _ := node.ParseID(anID)
+	h, k := newMirrorHandler()
+	checkResponse(t, send(h, "POST", "/athena/mirror/phys", jsonContentType, mirroredServerJSON), 200, "")
+	checkResponse(t, send(h, "POST", "/athena/mirror/farm", jsonContentType+"; charset=utf-8", mirroredFarmJSON), 200, "")
+	id, _ := node.ParseID(sampleID)
 	want := []node.Said{
 		{
-			Name: "app01", Updated: fixed().Add(-1500 * time.Millisecond),
-			Stats: []node.Stat{{Name: "load1", Value: 0.4, At: fixed().Add(-2 * time.Second)}},
+			Name: "app01", Updated: fixedNow().Add(-1500 * time.Millisecond),
+			Stats: []node.Stat{{Name: "load1", Value: 0.4, At: fixedNow().Add(-2 * time.Second)}},
 			UpDown: &node.SaidState{
-				State: "down", Why: "no route", By: "10.0.0.8", Since: fixed().Add(-3 * time.Second), Counter: 1790000000001, Node: id,
+				State: "down", Why: "no route", By: "10.0.0.8", Since: fixedNow().Add(-3 * time.Second), Counter: 1790000000001, Node: id,
 			},
 		},
 		{Farm: true, Name: "reports", Members: []string{"app01", "app02"}},
 		{Farm: true, Name: "empty", Members: []string{}},
 		{Farm: true, Name: "other"},
 	}
-	if diff := cmp.Diff(want, k.said); diff != "" {
+	if diff := cmp.Diff(want, k.entries); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 }
 
 func TestMirrorRepliesWithDifferences(t *testing.T) {
-	h, k := newMirrored()
+	h, k := newMirrorHandler()
 	k.listed, k.differences = 1, []string{`farm "shop" is not listed here`, "odd\x1b[2J\nname"}
-	w := send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys)
+	w := send(h, "POST", "/athena/mirror/phys", jsonContentType, mirroredServerJSON)
 	checkResponse(t, w, 200, "difference: farm \"shop\" is not listed here\ndifference: odd\ufffd[2J\ufffdname\n")
 	if kind := w.Header().Get("Content-Type"); kind != "text/plain; charset=utf-8" {
 		t.Errorf("got Content-Type %q, want text/plain", kind)
 	}
-	r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(saidPhys))
+	r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(mirroredServerJSON))
 	r.RemoteAddr = "127.0.0.1:1"
-	r.Header.Set("Content-Type", jsonKind)
-	r.Header.Set("Accept", jsonKind)
+	r.Header.Set("Content-Type", jsonContentType)
+	r.Header.Set("Accept", jsonContentType)
 	w = httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	var got mirrorResponse
@@ -111,7 +111,7 @@ func TestMirrorRepliesWithDifferences(t *testing.T) {
 func TestMirrorRejectsInvalidRequests(t *testing.T) {
 	phys := func(fields string) string { return `[{"name":"app01",` + fields + `}]` }
 	state := func(fields string) string {
-		return phys(`"on_off":{"state":"off","age":1,"counter":5,"node":"` + anID + `",` + fields + `}`)
+		return phys(`"on_off":{"state":"off","age":1,"counter":5,"node":"` + sampleID + `",` + fields + `}`)
 	}
 	for what, tt := range map[string]struct {
 		path, body string
@@ -140,7 +140,7 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 		"a statistic's name with a line end": {"phys", phys(`"stats":[{"name":"a\n","value":1,"age":0}]`), 400, "expected a name"},
 		"a statistic twice":                  {"phys", phys(`"stats":[{"name":"a1","value":1,"age":0},{"name":"a1","value":1,"age":0}]`), 400, "duplicate statistic"},
 		"too many statistics":                {"phys", phys(`"stats":[` + strings.Repeat(`{},`, 64) + `{}]`), 400, "at most 64 stats"},
-		"missing state":                      {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + anID + `"}`), 400, "on_off: expected a state"},
+		"missing state":                      {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + sampleID + `"}`), 400, "on_off: expected a state"},
 		"state too long":                     {"phys", state(`"state":"` + strings.Repeat("o", 17) + `"`), 400, "expected a state"},
 		"a negative counter":                 {"phys", state(`"counter":-1`), 400, "cannot be a number"},
 		"invalid node ID":                    {"phys", state(`"node":"www1"`), 400, "expected a node id"},
@@ -148,32 +148,32 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 		"a body that is too large":           {"phys", "[" + strings.Repeat(" ", maxBodyBytes), 413, "larger than 1048576"},
 		"invalid entry after a valid one":    {"phys", `[{"name":"app01","age":1},{"name":""}]`, 400, "at byte 27: "},
 	} {
-		h, k := newMirrored()
-		w := send(h, "POST", "/athena/mirror/"+tt.path, jsonKind, tt.body)
+		h, k := newMirrorHandler()
+		w := send(h, "POST", "/athena/mirror/"+tt.path, jsonContentType, tt.body)
 		if w.Code != tt.status || !strings.Contains(w.Body.String(), tt.has) {
 			t.Errorf("%s: %d %q, want %d with %q", what, w.Code, w.Body, tt.status, tt.has)
 		}
-		if len(k.said) != 0 {
+		if len(k.entries) != 0 {
 			t.Errorf("%s: entries of a rejected body were accepted", what)
 		}
 	}
-	h, k := newMirrored()
-	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", formKind, "name=app01"), 415, "send application/json")
+	h, k := newMirrorHandler()
+	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", formContentType, "name=app01"), 415, "send application/json")
 	w := send(h, "GET", "/athena/mirror/phys?h=app01", "", "")
 	if checkErrorResponse(t, w, 405, "is not allowed for mirror/phys: use one of POST"); w.Header().Get("Allow") != "POST" {
 		t.Errorf("got Allow %q, want POST", w.Header().Get("Allow"))
 	}
 	k.err = errors.New(`physical "app01": state "x"`)
-	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 400, `physical "app01": state "x"`)
+	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", jsonContentType, mirroredServerJSON), 400, `physical "app01": state "x"`)
 }
 
 func TestMirrorAccessControl(t *testing.T) {
 	k := &mirrorSink{}
-	h := New(Config{Engine: newFake(), Mirror: k.take, Allow: func(p Part, a netip.Addr) bool { return p == PartMirror && a == addr("10.58.4.1") }})
+	h := New(Config{Engine: newFakeEngine(), Mirror: k.receive, Allow: func(p Part, a netip.Addr) bool { return p == PartMirror && a == addr("10.58.4.1") }})
 	ask := func(from, site string) int {
-		r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(saidPhys))
+		r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(mirroredServerJSON))
 		r.RemoteAddr = from + ":1234"
-		r.Header.Set("Content-Type", jsonKind)
+		r.Header.Set("Content-Type", jsonContentType)
 		if site != "" {
 			r.Header.Set("Sec-Fetch-Site", site)
 		}
@@ -206,7 +206,7 @@ func startTarget(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
 
 func TestTargetTell(t *testing.T) {
 	k := &mirrorSink{listed: 2, differences: []string{"one"}}
-	to, sent := startTarget(t, New(Config{Engine: newFake(), Mirror: k.take}))
+	to, sent := startTarget(t, New(Config{Engine: newFakeEngine(), Mirror: k.receive}))
 	var said []node.Said
 	for range 1500 {
 		said = append(said, node.Said{Name: "app01"}, node.Said{Farm: true, Name: "reports", Members: []string{"app01"}})
@@ -223,8 +223,8 @@ func TestTargetTell(t *testing.T) {
 		}
 	}
 	farm, phys := "/athena/mirror/farm", "/athena/mirror/phys"
-	if !slices.Equal(paths, []string{farm, farm, phys, phys}) || len(k.said) != 3000 || !k.said[0].Farm {
-		t.Errorf("got %d entries through %v, want 3000 in two farm and two phys requests", len(k.said), paths)
+	if !slices.Equal(paths, []string{farm, farm, phys, phys}) || len(k.entries) != 3000 || !k.entries[0].Farm {
+		t.Errorf("got %d entries through %v, want 3000 in two farm and two phys requests", len(k.entries), paths)
 	}
 }
 
@@ -241,8 +241,8 @@ func TestTargetTellErrors(t *testing.T) {
 		want string
 	}{
 		"mirroring disabled":          {off, "status 403: mirroring is not enabled: on the target, set athena.mirror = true"},
-		"access denied":               {New(Config{Engine: newFake(), Allow: func(Part, netip.Addr) bool { return false }}), "127.0.0.1 may not use mirror"},
-		"different path":              {New(Config{Engine: newFake(), Path: "/ath"}), "status 404: unknown path"},
+		"access denied":               {New(Config{Engine: newFakeEngine(), Allow: func(Part, netip.Addr) bool { return false }}), "127.0.0.1 may not use mirror"},
+		"different path":              {New(Config{Engine: newFakeEngine(), Path: "/ath"}), "status 404: unknown path"},
 		"a web server":                {reply(200, "<html>"), "the response is not from an Athena API"},
 		"a web server with JSON":      {reply(200, "{}"), "the response is not from an Athena API"},
 		"a web server that redirects": {http.RedirectHandler("/elsewhere", http.StatusFound), "unexpected status 302"},

@@ -11,9 +11,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The brief method formats a parsed query for comparison in tests. It separates requests with
+// summary formats a parsed query for comparison in tests. It separates requests with
 // semicolons, separates arguments with commas, and puts brackets around values.
-func (q *query) brief() string {
+func (q *query) summary() string {
 	var b strings.Builder
 	for i := range q.requestEnds {
 		if i > 0 {
@@ -64,7 +64,7 @@ func TestQueryStrings(t *testing.T) {
 			if err := q.parseQueryString(tt.raw); err != nil {
 				t.Fatal(err)
 			}
-			if got := q.brief(); got != tt.want {
+			if got := q.summary(); got != tt.want {
 				t.Errorf("%s: got %s, want %s", tt.raw, got, tt.want)
 			}
 		})
@@ -238,7 +238,7 @@ func checkQuery(t *testing.T, raw string) {
 	if all.Len() >= maxQueryBytes {
 		return
 	}
-	if err := again.parseQueryString("E" + all.String()); err != nil || again.brief() != q.brief() {
-		t.Errorf("%q parses as %s, but escaped as %s, %v", raw, q.brief(), again.brief(), err)
+	if err := again.parseQueryString("E" + all.String()); err != nil || again.summary() != q.summary() {
+		t.Errorf("%q parses as %s, but escaped as %s, %v", raw, q.summary(), again.summary(), err)
 	}
 }

@@ -57,9 +57,9 @@ func TestStatus(t *testing.T) {
 
 func TestStatusOfDrainingMember(t *testing.T) {
 	h, f := newHandler()
-	f.physes[4].Standing, f.physes[4].Fit, f.physes[4].Why = node.Standing{Drain: true, Why: "update"}, false, "drain: update"
+	f.servers[4].Standing, f.servers[4].Fit, f.servers[4].Why = node.Standing{Drain: true, Why: "update"}, false, "drain: update"
 	checkResponse(t, get(h, `/athena/status/phys?db01,f="%o:%u:%i:%x:%r"`), 200, "drain:up:in:no:update\n")
-	f.physes[4].Standing.Off = true // an engine should never set both
+	f.servers[4].Standing.Off = true // an engine should never set both
 	checkResponse(t, get(h, `/athena/status/phys?db01,f="%o"`), 200, "off\n")
 }
 
@@ -119,7 +119,7 @@ func TestStatusAsJSON(t *testing.T) {
 		r.Header.Set("Accept", "application/json")
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
-		if got := w.Header().Get("Content-Type"); got != tt.kind || tt.kind == jsonKind && !json.Valid(w.Body.Bytes()) {
+		if got := w.Header().Get("Content-Type"); got != tt.kind || tt.kind == jsonContentType && !json.Valid(w.Body.Bytes()) {
 			t.Errorf("%s: %d %s %s", tt.target, w.Code, got, w.Body)
 		}
 	}
@@ -136,18 +136,18 @@ func TestRequestCounters(t *testing.T) {
 	// A handler must add to the Counts passed in its Config, so that a new handler can continue the
 	// counts of an old one.
 	counts := new(Counts)
-	get(New(Config{Engine: newFake(), Counts: counts}), "/athena/balance?farm_one")
-	checkResponse(t, get(New(Config{Engine: newFake(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")
+	get(New(Config{Engine: newFakeEngine(), Counts: counts}), "/athena/balance?farm_one")
+	checkResponse(t, get(New(Config{Engine: newFakeEngine(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")
 }
 
 func TestResponseSizeLimit(t *testing.T) {
 	h, f := newHandler()
-	f.physes = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxResponseBytes/8)}}
+	f.servers = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxResponseBytes/8)}}
 	checkErrorResponse(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "request fewer entries")
 	w := get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*,f=json")
 	checkResponse(t, w, 413, `{"error":"the response would exceed 16777216 bytes: request fewer entries"}`+"\n")
 	for range 16 {
-		f.physes = append(f.physes, f.physes[0])
+		f.servers = append(f.servers, f.servers[0])
 	}
 	const instead = "the response would exceed 16777216 bytes: request status/farm, then " +
 		"status/phys?g=FARM for each farm"
@@ -165,8 +165,8 @@ func TestDebugStatusAsJSON(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "/athena/status/debug", nil)
 	r.RemoteAddr = "127.0.0.1:1"
 	r.Header.Set("Accept", "application/json")
-	for _, members := range []int{len(f.physes), 1, 0} {
-		f.physes, f.farms = f.physes[:members], f.farms[:min(len(f.farms), members)]
+	for _, members := range []int{len(f.servers), 1, 0} {
+		f.servers, f.farms = f.servers[:members], f.farms[:min(len(f.farms), members)]
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		var all struct {
@@ -189,7 +189,7 @@ func TestDebugStatusAsJSON(t *testing.T) {
 func TestUnknownErrorListsAtMost32Names(t *testing.T) {
 	h, f := newHandler()
 	for i := range 40 {
-		f.physes = append(f.physes, Phys{Name: fmt.Sprintf("p%02d", i), Farm: "big"})
+		f.servers = append(f.servers, Phys{Name: fmt.Sprintf("p%02d", i), Farm: "big"})
 	}
 	w := get(h, "/athena/status/phys?h=x,g=big")
 	checkErrorResponse(t, w, 404, "p31 and 8 more")

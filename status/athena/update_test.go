@@ -30,7 +30,7 @@ func formatUpdates(updates []node.Update) string {
 		}
 		for _, s := range u.Stats {
 			fmt.Fprintf(&b, " %s=%v", s.Name, s.Value)
-			if !s.At.Equal(fixed()) {
+			if !s.At.Equal(fixedNow()) {
 				fmt.Fprintf(&b, "@%v", s.At)
 			}
 		}
@@ -64,7 +64,7 @@ func TestUpdates(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
 			checkResponse(t, get(h, "/athena/update/"+tt.target), 200, "")
-			if got := formatUpdates(f.told); got != tt.want {
+			if got := formatUpdates(f.updates); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 			if f.by != "127.0.0.1" {
@@ -122,8 +122,8 @@ func TestInvalidUpdatesAreRejected(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
 			checkErrorResponse(t, get(h, "/athena/update/"+tt.target), tt.status, tt.has)
-			if len(f.told) != 0 {
-				t.Errorf("got updates %s, want none", formatUpdates(f.told))
+			if len(f.updates) != 0 {
+				t.Errorf("got updates %s, want none", formatUpdates(f.updates))
 			}
 		})
 	}
@@ -132,17 +132,17 @@ func TestInvalidUpdatesAreRejected(t *testing.T) {
 func TestUpdateCountLimit(t *testing.T) {
 	h, f := newHandler()
 	for i := range 1000 {
-		f.physes = append(f.physes, Phys{Name: fmt.Sprintf("p%04d", i), Farm: "big"})
+		f.servers = append(f.servers, Phys{Name: fmt.Sprintf("p%04d", i), Farm: "big"})
 	}
 	checkResponse(t, get(h, "/athena/update/phys?g=big,h=*,state=off"), 200, "")
-	if len(f.told) != 1000 {
-		t.Errorf("got %d updates, want 1000", len(f.told))
+	if len(f.updates) != 1000 {
+		t.Errorf("got %d updates, want 1000", len(f.updates))
 	}
 	checkErrorResponse(t, get(h, "/athena/update/phys?g=big,h=*,state=on;h=app01"), 413, "more than 1000 requests or updates")
 	patterns := strings.TrimSuffix(strings.Repeat(strings.Repeat("h=app01*&", 100)+"load1=1&", 11), "&")
-	checkErrorResponse(t, send(h, "POST", "/athena/update/phys", formKind, patterns), 413, "more than 1000 requests or updates")
-	if len(f.told) != 1000 {
-		t.Errorf("got %d updates after the rejected requests, want still 1000", len(f.told))
+	checkErrorResponse(t, send(h, "POST", "/athena/update/phys", formContentType, patterns), 413, "more than 1000 requests or updates")
+	if len(f.updates) != 1000 {
+		t.Errorf("got %d updates after the rejected requests, want still 1000", len(f.updates))
 	}
 }
 

@@ -90,7 +90,7 @@ func TestCombinedLine(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := outcome()
+			o := sampleOutcome()
 			c.change(o)
 			if got := string(new(combinedFormatter).render(o)); got != c.want+"\n" {
 				t.Errorf("got  %swant %s", got, c.want)
@@ -100,13 +100,13 @@ func TestCombinedLine(t *testing.T) {
 }
 
 func TestEachLineHasItsOwnTime(t *testing.T) {
-	start, c := outcome().Start, new(combinedFormatter)
+	start, c := sampleOutcome().Start, new(combinedFormatter)
 	for _, at := range []time.Time{
 		start, start.Add(999 * time.Millisecond), start.Add(time.Second), start, start.In(time.FixedZone("", 3600)),
 		time.Unix(0, 0),
 		{},
 	} {
-		o := outcome()
+		o := sampleOutcome()
 		o.Start = at
 		if got, want := string(c.render(o)), at.Format("[02/Jan/2006:15:04:05 -0700]"); !strings.Contains(got, want) {
 			t.Errorf("no %s in %s", want, got)
@@ -130,14 +130,14 @@ func TestJSONLine(t *testing.T) {
 		`"host":"www.example.org","status":200,"bytes":512,"referer":"","user_agent":"curl/7.88.1","route":"/a","farm":"web",` +
 		`"member":"www2","self":false,"hop":false,"attempts":1,"refusals":0,"wait_ms":11.2,"took_ms":12.345,` +
 		`"reason":"","error":"","forward":"","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":""}` + "\n"
-	if d := cmp.Diff(want, jsonLine(t, outcome())); d != "" {
+	if d := cmp.Diff(want, jsonLine(t, sampleOutcome())); d != "" {
 		t.Errorf("a plain request (-want +got):\n%s", d)
 	}
 	want = `{"time":"2026-11-21T21:33:45.000000001Z","client":"","method":"","target":"","proto":"","host":"","status":503,` +
 		`"bytes":0,"referer":"","user_agent":"","route":"","farm":"","member":"","self":true,"hop":true,"attempts":0,` +
 		`"refusals":2,"wait_ms":0,"took_ms":3600000,"reason":"refused","error":"www1: \"no\"","forward":"spare","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":""}` + "\n"
 	got := jsonLine(t, &proxy.Outcome{
-		Start: outcome().Start.Add(1), Status: 503, Self: true, Hop: true, Refusals: 2, Took: time.Hour, Wait: -1,
+		Start: sampleOutcome().Start.Add(1), Status: 503, Self: true, Hop: true, Refusals: 2, Took: time.Hour, Wait: -1,
 		Reason: "refused", Err: errors.New(`www1: "no"`), Forward: "spare",
 	})
 	if d := cmp.Diff(want, got); d != "" {
@@ -157,7 +157,7 @@ func TestJSONLinePreservesClientInput(t *testing.T) {
 		"an injected key":          {`","status":0,"x":"`, `","status":0,"x":"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := outcome()
+			o := sampleOutcome()
 			o.Method, o.Target, o.Host, o.Referer, o.UserAgent = row.wrote, row.wrote, row.wrote, row.wrote, row.wrote
 			o.Err = errors.New(row.wrote)
 			line := jsonLine(t, o)
@@ -188,7 +188,7 @@ func FuzzAccessLogLines(f *testing.F) {
 	f.Add("G", "/", "H", "curl", "[", "[")
 	f.Add("\"\\\n", "\x00\x7f\x9b", "\u2028\u202e", "\xc3", "a b", "😀")
 	f.Fuzz(func(t *testing.T, method, target, proto, agent, route, name string) {
-		o := outcome()
+		o := sampleOutcome()
 		o.Method, o.Target, o.Proto, o.UserAgent, o.Referer = method, target, proto, agent, agent
 		o.Route, o.Farm, o.Member = route, name, &node.Member{Name: name}
 		for format, line := range map[string]string{"combined": string(new(combinedFormatter).render(o)), "json": jsonLine(t, o)} {
@@ -236,13 +236,13 @@ func fieldsOf(line string) (fields []string, problem string) {
 	return fields, ""
 }
 
-// logOf returns a log that discards its lines.
-func logOf(t testing.TB, format string) *writer {
+// newDiscardLog returns a log that discards its lines.
+func newDiscardLog(t testing.TB, format string) *writer {
 	return openLog(t, config.Log{Access: "/dev/null", Format: format}, componenttest.DiscardLogger)
 }
 
 func TestACombinedLineAllocatesNothing(t *testing.T) {
-	l, o := logOf(t, config.LogCombined), outcome()
+	l, o := newDiscardLog(t, config.LogCombined), sampleOutcome()
 	log := func() {
 		l.Log(o)
 		if l.queue.fullChunks() > 0 {
@@ -263,7 +263,7 @@ func TestACombinedLineAllocatesNothing(t *testing.T) {
 func BenchmarkAccessLog(b *testing.B) {
 	for _, format := range []string{config.LogCombined, config.LogJSON} {
 		b.Run(format, func(b *testing.B) {
-			l := logOf(b, format)
+			l := newDiscardLog(b, format)
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
@@ -271,7 +271,7 @@ func BenchmarkAccessLog(b *testing.B) {
 			}()
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
-				o := outcome()
+				o := sampleOutcome()
 				for i := 0; pb.Next(); i++ {
 					l.Log(o)
 					if i%100 == 0 {

@@ -12,7 +12,7 @@ func TestJSONLineHasNamedHeaders(t *testing.T) {
 	var got string
 	j := newJSONFormatter(func(line []byte) { got = string(line) })
 	j.fields = proxy.LogFields{RequestHeaders: []string{"x-a", "level", "x-missing"}, ResponseHeaders: []string{"age"}}
-	o := outcome()
+	o := sampleOutcome()
 	o.RequestHeaders = map[string]string{"x-a": "\"\t\xffé", "level": "1", "x-of-an-earlier-configuration": "1"}
 	j.log(o)
 	const want = `,"request_headers":{"x-a":"\"\t\ufffd\u00e9","level":"1","x-missing":""},"response_headers":{"age":""}}` + "\n"
@@ -22,7 +22,7 @@ func TestJSONLineHasNamedHeaders(t *testing.T) {
 }
 
 func TestRequestFromBeforeReloadGetsID(t *testing.T) {
-	l, o, cfg := New(nil), outcome(), aFile(t)
+	l, o, cfg := New(nil), sampleOutcome(), tempLogConfig(t)
 	cfg.Format = config.LogJSON
 	l.writer.Store(openLog(t, cfg, nil))
 	if l.Add(o); len(o.ID) != 32 {

@@ -24,7 +24,7 @@ func pipedLog(t *testing.T, log *slog.Logger, lines int) (*writer, *io.PipeReade
 	l.out = streamWriter{w, &l.progress}
 	t.Cleanup(func() { _ = r.Close() })
 	for range lines {
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 	}
 	return l, r
 }
@@ -45,7 +45,7 @@ func TestBlockedReaderIsAFindingUntilItResumes(t *testing.T) {
 		if got := findingsAfter(time.Minute); len(got) != 0 {
 			t.Errorf("idle log: %+v", got)
 		}
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 		if got := findingsAfter(15 * time.Second); len(got) != 1 || got[0].Kind != findingKind {
 			t.Errorf("blocked log: %+v", got)
 		}
@@ -109,7 +109,7 @@ func TestOnlyStreamsAreWrittenInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reader.Close()
-	for path, want := range map[string]bool{fifo: true, aFile(t).Access: false} {
+	for path, want := range map[string]bool{fifo: true, tempLogConfig(t).Access: false} {
 		l := openLog(t, config.Log{Access: path}, componenttest.DiscardLogger)
 		if _, got := l.out.(streamWriter); got != want {
 			t.Errorf("%s is written by a %T", path, l.out)

@@ -25,7 +25,7 @@ import (
 	"backhand/status"
 )
 
-func outcome() *proxy.Outcome {
+func sampleOutcome() *proxy.Outcome {
 	return &proxy.Outcome{
 		Start: time.Date(2026, 11, 21, 21, 33, 45, 0, time.UTC), Client: netip.MustParseAddr("192.0.2.7"),
 		Method: "GET", Target: "/a?b=1", Proto: "HTTP/1.1", Host: "www.example.org", Status: 200, Bytes: 512,
@@ -43,17 +43,17 @@ func openLog(t testing.TB, cfg config.Log, log *slog.Logger) *writer {
 	return l
 }
 
-// aFile returns the settings for an access log in a temporary file.
-func aFile(t testing.TB) config.Log {
+// tempLogConfig returns the settings for an access log in a temporary file.
+func tempLogConfig(t testing.TB) config.Log {
 	return config.Log{Access: filepath.Join(t.TempDir(), "access.log")}
 }
 
 func TestAccessLogReopensAfterRotation(t *testing.T) {
-	cfg := aFile(t)
+	cfg := tempLogConfig(t)
 	path, l := cfg.Access, openLog(t, cfg, componenttest.DiscardLogger)
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) })
-	l.Log(outcome())
+	l.Log(sampleOutcome())
 	// Reopening flushes the queue first, so each line goes to the file that was current when it was
 	// logged.
 	waitForLines(t, l, path, 1)
@@ -65,14 +65,14 @@ func TestAccessLogReopensAfterRotation(t *testing.T) {
 		_, err := os.Stat(path)
 		return err
 	})
-	l.Log(outcome())
-	l.Log(outcome())
+	l.Log(sampleOutcome())
+	l.Log(sampleOutcome())
 	l.stop()
 	wg.Wait()
-	if n := lines(t, path+".1"); n != 1 {
+	if n := countLines(t, path+".1"); n != 1 {
 		t.Errorf("%d lines in the old file, want 1", n)
 	}
-	if n := lines(t, path); n != 2 {
+	if n := countLines(t, path); n != 2 {
 		t.Errorf("%d lines in the new file, want 2", n)
 	}
 	if l.Lost() != 0 {
@@ -82,10 +82,10 @@ func TestAccessLogReopensAfterRotation(t *testing.T) {
 
 func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, out := openLog(t, aFile(t), componenttest.DiscardLogger), new(slowWriter)
+		l, out := openLog(t, tempLogConfig(t), componenttest.DiscardLogger), new(slowWriter)
 		l.out = out
 		go l.run(t.Context())
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 		synctest.Wait()
 		if n := len(out.writes()); n != 0 {
 			t.Errorf("%d writes at once, want none: lines are gathered", n)
@@ -95,9 +95,9 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 		if n := len(out.writes()); n != 1 {
 			t.Errorf("%d writes after a second, want 1", n)
 		}
-		line := len(new(combinedFormatter).render(outcome()))
+		line := len(new(combinedFormatter).render(sampleOutcome()))
 		for range chunkSize/line + 1 { // one more than a chunk holds
-			l.Log(outcome())
+			l.Log(sampleOutcome())
 		}
 		synctest.Wait()
 		if n := len(out.writes()); n != 2 {
@@ -108,14 +108,14 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 }
 
 func TestAccessLogNeverWaits(t *testing.T) {
-	l, out := openLog(t, aFile(t), componenttest.DiscardLogger), &slowWriter{gate: make(chan struct{})}
+	l, out := openLog(t, tempLogConfig(t), componenttest.DiscardLogger), &slowWriter{gate: make(chan struct{})}
 	l.out = out
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) }) // hangs in its first write
-	line := len(new(combinedFormatter).render(outcome()))
+	line := len(new(combinedFormatter).render(sampleOutcome()))
 	fit := maxQueueBytes / line
 	for range fit + 3 {
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 	}
 	if l.Lost() != 3 {
 		t.Errorf("%d lines counted as lost, want 3", l.Lost())
@@ -130,7 +130,7 @@ func TestAccessLogNeverWaits(t *testing.T) {
 	if n != fit*line {
 		t.Errorf("wrote %d bytes for %d lines, want %d", n, fit, fit*line)
 	}
-	l.Log(outcome())
+	l.Log(sampleOutcome())
 	if l.Lost() != 4 {
 		t.Errorf("%d lines counted as lost, want one more after the end", l.Lost())
 	}
@@ -167,7 +167,7 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 	}
 	l := openLog(t, config.Log{Access: "/dev/full"}, componenttest.DiscardLogger)
 	for range 2000 { // more than a chunk holds
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 	}
 	l.stop()
 	l.run(context.Background())
@@ -183,15 +183,15 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 // bytes in its room field.
 type fullDisk struct {
 	bytes.Buffer
-	room int
+	free int
 }
 
 func (d *fullDisk) Write(p []byte) (int, error) {
 	n, err := len(p), error(nil)
-	if n > d.room {
-		n, err = d.room, syscall.ENOSPC
+	if n > d.free {
+		n, err = d.free, syscall.ENOSPC
 	}
-	d.room -= n
+	d.free -= n
 	_, _ = d.Buffer.Write(p[:n])
 	return n, err
 }
@@ -199,18 +199,18 @@ func (d *fullDisk) Write(p []byte) (int, error) {
 func (d *fullDisk) Close() error { return nil }
 
 func TestPartialWriteCorruptsNoOtherLine(t *testing.T) {
-	l, line := openLog(t, aFile(t), componenttest.DiscardLogger), string(new(combinedFormatter).render(outcome()))
-	disk := &fullDisk{room: len(line) + 20}
+	l, line := openLog(t, tempLogConfig(t), componenttest.DiscardLogger), string(new(combinedFormatter).render(sampleOutcome()))
+	disk := &fullDisk{free: len(line) + 20}
 	l.out = disk
 	three := func() {
 		for range 3 {
-			l.Log(outcome())
+			l.Log(sampleOutcome())
 		}
 		l.writeChunks(l.queue.pendingChunks())
 	}
 	three() // one is written fully and one partly
 	three() // no space even for the rest of that line
-	disk.room = 1 << 20
+	disk.free = 1 << 20
 	three()
 	if want := line + line[:20] + "\n" + line + line + line; disk.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", disk, want)
@@ -221,12 +221,12 @@ func TestPartialWriteCorruptsNoOtherLine(t *testing.T) {
 }
 
 func TestAccessLogBoundsMemory(t *testing.T) {
-	o := outcome()
+	o := sampleOutcome()
 	o.Target, o.UserAgent, o.Referer = strings.Repeat("\xff", 60_000), strings.Repeat("a", 60_000), strings.Repeat("\n", 60_000)
 	o.Host, o.Err = strings.Repeat("\x00", 60_000), errors.New(strings.Repeat("é", 60_000))
 	for _, format := range []string{config.LogCombined, config.LogJSON} {
 		t.Run(format, func(t *testing.T) {
-			cfg := aFile(t)
+			cfg := tempLogConfig(t)
 			cfg.Format = format
 			l := openLog(t, cfg, componenttest.DiscardLogger)
 			l.Log(o)
@@ -253,7 +253,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 	for _, format := range []string{config.LogCombined, config.LogJSON} {
 		t.Run(format, func(t *testing.T) {
 			const workers, each = 8, 500
-			cfg := aFile(t)
+			cfg := tempLogConfig(t)
 			cfg.Format = format
 			l := openLog(t, cfg, componenttest.DiscardLogger)
 			var clients, writer sync.WaitGroup
@@ -261,7 +261,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 			for w := range workers {
 				clients.Go(func() {
 					for i := range each {
-						o := outcome()
+						o := sampleOutcome()
 						o.Target = fmt.Sprintf("/%d/%d;", w, i)
 						l.Log(o)
 						if i%100 == 0 {
@@ -301,7 +301,7 @@ func TestNoAccessLog(t *testing.T) {
 	if l != nil {
 		t.Fatalf("got %v", l)
 	}
-	l.Log(outcome())
+	l.Log(sampleOutcome())
 	l.Reopen()
 	l.run(context.Background())
 	l.stop()
@@ -313,14 +313,14 @@ func waitForLines(t *testing.T, l *writer, path string, n int) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
 		l.Reopen()
-		if got := lines(t, path); got < n {
+		if got := countLines(t, path); got < n {
 			return fmt.Errorf("got %d lines, want %d", got, n)
 		}
 		return nil
 	})
 }
 
-func lines(t *testing.T, path string) int {
+func countLines(t *testing.T, path string) int {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -339,7 +339,7 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 		l := openLog(t, config.Log{Access: filepath.Join(inTheWay, "access.log")}, componenttest.DiscardLogger)
 		go l.run(t.Context())
 		defer l.stop()
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 		time.Sleep(flushInterval + time.Millisecond)
 		if l.Lost() != 1 {
 			t.Errorf("%d lines were lost, want 1", l.Lost())
@@ -348,9 +348,9 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(reopenInterval)
-		l.Log(outcome())
+		l.Log(sampleOutcome())
 		time.Sleep(flushInterval)
-		if n := lines(t, l.path); n != 1 || l.Lost() != 1 {
+		if n := countLines(t, l.path); n != 1 || l.Lost() != 1 {
 			t.Errorf("after the log opened: got %d lines and %d lost, want 1 and 1", n, l.Lost())
 		}
 	})

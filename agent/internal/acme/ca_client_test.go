@@ -120,7 +120,7 @@ func TestOverloadedCAGetsOneRequest(t *testing.T) {
 	if f == nil || f.limit != limitOnAll || f.retryAfter != time.Hour || refused.Load() != 1 || !strings.Contains(f.cause, "503") {
 		t.Errorf("%d requests, %+v", refused.Load(), f)
 	}
-	c, _ := pemBundle{PEM: issue(site, time.Now())}.parse(site)
+	c, _ := pemBundle{PEM: issueCert(site, time.Now())}.parse(site)
 	if window, err := ca.renewalInfo(t.Context(), c.pair.Leaf); window.pause != time.Hour || refused.Load() != 2 {
 		t.Errorf("renewal info: %+v, %v", window, err)
 	}

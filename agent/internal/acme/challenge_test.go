@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// wantAnswering checks that exactly the given nodes answer an ACME HTTP challenge themselves
+// wantResponders checks that exactly the given nodes answer an ACME HTTP challenge themselves
 // instead of passing it to the web server.
-func (w *world) wantAnswering(when string, want ...int) {
+func (w *simCluster) wantResponders(when string, want ...int) {
 	w.t.Helper()
 	var got []int
 	for i, m := range w.running {
@@ -22,46 +22,46 @@ func (w *world) wantAnswering(when string, want ...int) {
 }
 
 func TestSingleNodeAnswersChallengesOnlyWhileOrderIsDue(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.settings.Secret = nil
 		w.start(1)
-		w.wantAnswering("without a certificate", 1)
-		w.pass(time.Minute)
-		w.wantAnswering("with a new certificate")
+		w.wantResponders("without a certificate", 1)
+		w.advance(time.Minute)
+		w.wantResponders("with a new certificate")
 		w.stop(1)
-		w.pass(60 * day)
+		w.advance(60 * day)
 		w.start(1)
-		w.wantAnswering("when the renewal is due", 1)
+		w.wantResponders("when the renewal is due", 1)
 	})
 }
 
 func TestAllNodesAnswerDuringEarlyRenewalByOne(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1, 2, 3)
-		w.pass(3 * time.Hour)
-		w.wantAnswering("with a new certificate")
-		w.with(func() { w.takes = time.Minute })
+		w.advance(3 * time.Hour)
+		w.wantResponders("with a new certificate")
+		w.locked(func() { w.orderTime = time.Minute })
 		m := w.running[1]
 		m.mu.Lock()
 		m.records[site].suggestedRenewal = time.Now()
 		m.mu.Unlock()
-		w.pass(30 * time.Second)
+		w.advance(30 * time.Second)
 		w.wantOrders(1, 1)
-		w.wantAnswering("during the order", 1, 2, 3)
-		w.pass(time.Minute)
-		w.wantAnswering("after the order")
+		w.wantResponders("during the order", 1, 2, 3)
+		w.advance(time.Minute)
+		w.wantResponders("after the order")
 	})
 }
 
 func TestNodesAnswerChallengesWhilePeerIsUnreachable(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1, 2)
-		w.pass(time.Minute)
-		w.with(func() { w.apart = 1 })
-		w.pass(time.Minute)
-		w.wantAnswering("during a partition", 1, 2)
-		w.with(func() { w.apart = 0 })
-		w.pass(time.Minute)
-		w.wantAnswering("after the partition")
+		w.advance(time.Minute)
+		w.locked(func() { w.partitioned = 1 })
+		w.advance(time.Minute)
+		w.wantResponders("during a partition", 1, 2)
+		w.locked(func() { w.partitioned = 0 })
+		w.advance(time.Minute)
+		w.wantResponders("after the partition")
 	})
 }

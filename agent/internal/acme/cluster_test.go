@@ -27,11 +27,11 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// runAuthority runs the test CA pebble on lab host 5, and prints each certificate order. The CA
+// runCA runs the test CA pebble on lab host 5, and prints each certificate order. The CA
 // sends its challenges to host 4. Tests control the CA by creating files in dir. A file named for a
 // certificate makes the CA ask for that certificate's renewal, and a file named "hold" delays
 // certificate downloads.
-func runAuthority(dir string) error {
+func runCA(dir string) error {
 	pebble, root, _, err := newPebble("10.58.4.4", 80, "")
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func runAuthority(dir string) error {
 	}))
 }
 
-const frontFile = `cluster = "web"
+const balancerConfig = `cluster = "web"
 [node]
 name = "front%[1]d"
 address = "10.58.4.%[1]d:80"
@@ -94,44 +94,44 @@ certificates = ["auto"]
 max_body = "100B"
 `
 
-// The fronts type is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs
+// balancerLab is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs
 // increase with the host number.
-type fronts struct {
+type balancerLab struct {
 	t            *testing.T
 	lab          *lab.Lab
 	dir, program string
-	authority    *lab.Process
+	ca           *lab.Process
 	agents       map[int]*lab.Process
 	roots        *x509.CertPool
 }
 
-func (f *fronts) must(err error) {
+func (f *balancerLab) must(err error) {
 	f.t.Helper()
 	if err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *fronts) start(hosts ...int) {
+func (f *balancerLab) start(hosts ...int) {
 	for _, i := range hosts {
 		dir := fmt.Sprint(f.dir, "/", i)
 		f.must(os.MkdirAll(dir, 0o700))
 		f.must(os.WriteFile(dir+"/id", []byte(node.ID{byte(i)}.String()), 0o600))
-		f.must(os.WriteFile(dir+".toml", fmt.Appendf(nil, frontFile, i, f.dir), 0o600))
+		f.must(os.WriteFile(dir+".toml", fmt.Appendf(nil, balancerConfig, i, f.dir), 0o600))
 		f.agents[i] = f.lab.Host(i).Start(f.t, f.program, "run", "--config", dir+".toml")
 	}
 }
 
-func (f *fronts) kill(hosts ...int) {
+func (f *balancerLab) kill(hosts ...int) {
 	for _, i := range hosts {
 		f.must(f.agents[i].Signal(syscall.SIGKILL))
 		<-f.agents[i].Done()
 	}
 }
 
-// The served helper connects to host i and returns the host's certificate, after verifying the
+// fetchCert connects to host i and returns the host's certificate, after verifying the
 // certificate as a client would.
-func (f *fronts) served(i int) (*x509.Certificate, error) {
+func (f *balancerLab) fetchCert(i int) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
 	conn, err := f.lab.Host(5).Dial(ctx, "tcp", fmt.Sprintf("10.58.4.%d:443", i))
@@ -146,13 +146,13 @@ func (f *fronts) served(i int) (*x509.Certificate, error) {
 	return client.ConnectionState().PeerCertificates[0], nil
 }
 
-// The agree helper waits until the hosts all serve the same certificate, which must differ from the
+// waitForSameCert waits until the hosts all serve the same certificate, which must differ from the
 // old one.
-func (f *fronts) agree(old *x509.Certificate, hosts ...int) (leaf *x509.Certificate) {
+func (f *balancerLab) waitForSameCert(old *x509.Certificate, hosts ...int) (leaf *x509.Certificate) {
 	f.t.Helper()
 	lab.Eventually(f.t, 2*time.Minute, func() error {
 		for n, i := range hosts {
-			got, err := f.served(i)
+			got, err := f.fetchCert(i)
 			if err != nil || got.Equal(old) || n > 0 && !got.Equal(leaf) {
 				return fmt.Errorf("front %d does not serve the new certificate (%v)", i, err)
 			}
@@ -163,16 +163,16 @@ func (f *fronts) agree(old *x509.Certificate, hosts ...int) (leaf *x509.Certific
 	return leaf
 }
 
-func (f *fronts) renew(leaf *x509.Certificate) {
+func (f *balancerLab) renew(leaf *x509.Certificate) {
 	id, err := protocol.ARIUniqueIdentifier(leaf)
 	f.must(err)
 	f.must(os.WriteFile(f.dir+"/"+id, nil, 0o600))
 }
 
-func (f *fronts) wantOrders(after string, want int) {
+func (f *balancerLab) wantOrders(after string, want int) {
 	f.t.Helper()
 	lab.Eventually(f.t, 10*time.Second, func() error {
-		if got := strings.Count(f.authority.Output(), "order of"); got != want {
+		if got := strings.Count(f.ca.Output(), "order of"); got != want {
 			return fmt.Errorf("%d orders after %s, want %d", got, after, want)
 		}
 		return nil
@@ -180,43 +180,43 @@ func (f *fronts) wantOrders(after string, want int) {
 	f.t.Log(time.Now().Format("05.0"), after)
 }
 
-// newFronts creates the lab and starts the test CA on host 5. The caller must set the program field
-// to the agent's binary.
-func newFronts(t *testing.T) *fronts {
+// newBalancerLab creates the lab and starts the test CA on host 5. The caller must set the program
+// field to the agent's binary.
+func newBalancerLab(t *testing.T) *balancerLab {
 	lab.Need(t, "root", "ip", "nft")
 	t.Parallel()
-	f := &fronts{t: t, dir: t.TempDir(), lab: lab.New(t, 5), agents: map[int]*lab.Process{}, roots: x509.NewCertPool()}
+	f := &balancerLab{t: t, dir: t.TempDir(), lab: lab.New(t, 5), agents: map[int]*lab.Process{}, roots: x509.NewCertPool()}
 	self, err := os.Executable()
 	f.must(err)
-	f.authority = f.lab.Host(5).Start(t, self, "pebble", f.dir)
-	f.must(f.authority.WaitFor(t.Context(), "ready"))
+	f.ca = f.lab.Host(5).Start(t, self, "pebble", f.dir)
+	f.must(f.ca.WaitFor(t.Context(), "ready"))
 	root, err := os.ReadFile(f.dir + "/root.pem")
 	f.must(err)
 	f.roots.AppendCertsFromPEM(root)
 	return f
 }
 
-func (f *fronts) createKeys() {
+func (f *balancerLab) createKeys() {
 	f.must(exec.Command(f.program, "keygen", f.dir+"/keys").Run())
 	f.must(exec.Command(f.program, "keygen", f.dir+"/secret").Run())
 }
 
 func TestNodesShareCertificateFromPebble(t *testing.T) {
-	f := newFronts(t)
+	f := newBalancerLab(t)
 	f.program = agenttest.BuildAgent(t)
 	f.createKeys()
 	f.start(4, 3, 2)
-	first := f.agree(nil, 2, 3, 4)
+	first := f.waitForSameCert(nil, 2, 3, 4)
 	f.wantOrders("the start of three fronts", 1)
 
 	f.kill(2)
 	f.renew(first)
-	second := f.agree(first, 3, 4)
+	second := f.waitForSameCert(first, 3, 4)
 	f.wantOrders("the death of the one that orders", 2)
 
 	f.kill(3, 4)
 	f.start(4, 3, 2, 1)
-	if !f.agree(first, 1, 2, 3, 4).Equal(second) {
+	if !f.waitForSameCert(first, 1, 2, 3, 4).Equal(second) {
 		t.Error("the certificate changed after the restart")
 	}
 	f.wantOrders("all have restarted, one with an old certificate, and one has joined", 2)
@@ -235,12 +235,12 @@ func TestNodesShareCertificateFromPebble(t *testing.T) {
 		f.lab.Host(i).Shield(f.lab.Host(1).Addr)
 	}
 	f.renew(second)
-	one, other := f.agree(second, 1), f.agree(second, 2, 3, 4)
+	one, other := f.waitForSameCert(second, 1), f.waitForSameCert(second, 2, 3, 4)
 	nft("delete table ip apart")
 	for i := 2; i <= 4; i++ {
 		f.lab.Host(i).Clear()
 	}
-	if got := f.agree(second, 1, 2, 3, 4); !got.NotBefore.Equal(later(one.NotBefore, other.NotBefore)) {
+	if got := f.waitForSameCert(second, 1, 2, 3, 4); !got.NotBefore.Equal(later(one.NotBefore, other.NotBefore)) {
 		t.Error("after the partition the older certificate is served")
 	}
 	f.wantOrders("a partition in which both sides renewed", 4)

@@ -13,20 +13,20 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-func refuse(int) *orderFailure {
+func rejectOrder(int) *orderFailure {
 	return &orderFailure{cause: "no such name", remedy: "mend DNS", ordered: true}
 }
 
 func TestOneOrderServesRestartedAndNewNodes(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(2, 3, 4)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		w.wantShared()
 		w.stop(2, 3, 4)
 		w.start(2, 3, 4)
 		w.wantShared() // at once
 		w.start(1)
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 		w.wantShared()
 		w.wantOrders(2)
 		if states, _ := w.running[1].Report(); states[0].OrderedBy != "front2" {
@@ -42,90 +42,90 @@ func TestOneOrderServesRestartedAndNewNodes(t *testing.T) {
 }
 
 func TestNextNodeRenewsForDeadNode(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.beforeRenewal()
+	runSimCluster(t, func(w *simCluster) {
+		w.runUntilRenewal()
 		w.stop(1)
-		w.pass(10 * time.Minute)
+		w.advance(10 * time.Minute)
 		w.wantShared()
 		w.start(1)
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 		w.wantShared()
-		if w.wantOrders(1, 2); !w.allTries()[1].replaces {
+		if w.wantOrders(1, 2); !w.allAttempts()[1].replaces {
 			w.t.Error("the renewal does not name the certificate that it replaces")
 		}
 	})
 }
 
 func TestTakeoverContinuesOrderAfterBackoff(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.takes = time.Minute
+	runSimCluster(t, func(w *simCluster) {
+		w.orderTime = time.Minute
 		w.start(1, 2)
-		w.pass(30 * time.Second)
+		w.advance(30 * time.Second)
 		w.stop(1)
-		w.pass(100 * time.Second)
+		w.advance(100 * time.Second)
 		if w.running[2].Certificate(site) != nil {
 			w.t.Error("the second node did not wait")
 		}
-		w.pass(2 * time.Minute)
+		w.advance(2 * time.Minute)
 		w.wantOrders(1)
 		w.wantShared()
 	})
 }
 
 func TestPartitionCostsOneOrderPerSide(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.beforeRenewal()
-		w.with(func() { w.apart = 1 })
-		w.pass(time.Hour)
-		w.with(func() { w.apart = 0 })
-		w.pass(20 * time.Second)
-		if w.wantShared(); len(w.allTries()) != 3 {
-			w.t.Errorf("orders: %v", w.allTries())
+	runSimCluster(t, func(w *simCluster) {
+		w.runUntilRenewal()
+		w.locked(func() { w.partitioned = 1 })
+		w.advance(time.Hour)
+		w.locked(func() { w.partitioned = 0 })
+		w.advance(20 * time.Second)
+		if w.wantShared(); len(w.allAttempts()) != 3 {
+			w.t.Errorf("orders: %v", w.allAttempts())
 		}
 	})
 }
 
 func TestCAOutageOfOneDay(t *testing.T) {
 	lab.Long(t)
-	inWorld(t, func(w *world) {
-		w.beforeRenewal()
+	runSimCluster(t, func(w *simCluster) {
+		w.runUntilRenewal()
 		w.stop(3)
-		w.with(func() { w.fault = func(int) *orderFailure { return &orderFailure{cause: "connection refused"} } })
-		w.pass(day)
+		w.locked(func() { w.fault = func(int) *orderFailure { return &orderFailure{cause: "connection refused"} } })
+		w.advance(day)
 		for i, m := range w.running {
 			if states, _ := m.Report(); m.Certificate(site) == nil || !strings.Contains(states[0].LastError, "connection refused") {
 				w.t.Errorf("node %d must keep serving and report why renewal fails: %+v", i, states)
 			}
 		}
-		if n := len(w.allTries()); n > 100 {
+		if n := len(w.allAttempts()); n > 100 {
 			w.t.Errorf("%d tries", n)
 		}
-		w.with(func() { w.fault = nil })
-		w.pass(maxUnreachableBackoff + time.Minute)
+		w.locked(func() { w.fault = nil })
+		w.advance(maxUnreachableBackoff + time.Minute)
 		w.wantShared()
 	})
 }
 
 func TestOrderRateLimit(t *testing.T) {
-	for when, meanwhile := range map[string]func(*world){
-		"without intervention": func(*world) {},
-		"through reloads":      func(w *world) { w.reload(1, 2, 3) },
-		"through crashes":      func(w *world) { w.stop(1, 2, 3); w.start(1, 2, 3) },
-		"with an empty disk at each start": func(w *world) {
+	for when, meanwhile := range map[string]func(*simCluster){
+		"without intervention": func(*simCluster) {},
+		"through reloads":      func(w *simCluster) { w.reload(1, 2, 3) },
+		"through crashes":      func(w *simCluster) { w.stop(1, 2, 3); w.start(1, 2, 3) },
+		"with an empty disk at each start": func(w *simCluster) {
 			w.stop(1)
 			os.RemoveAll(w.dirs[1])
 			w.start(1)
 		},
 	} {
 		t.Run(when, func(t *testing.T) {
-			inWorld(t, func(w *world) {
-				w.fault = refuse
+			runSimCluster(t, func(w *simCluster) {
+				w.fault = rejectOrder
 				w.start(1, 2, 3)
 				for range 50 {
-					w.pass(95 * time.Second)
+					w.advance(95 * time.Second)
 					meanwhile(w)
 				}
-				all := w.allTries()
+				all := w.allAttempts()
 				if len(all) <= maxOrdersPerHour {
 					w.t.Fatalf("the node gave up ordering: %v", all)
 				}
@@ -140,66 +140,66 @@ func TestOrderRateLimit(t *testing.T) {
 }
 
 func TestReloadRetriesUnlessCASetsRetryAfter(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.fault = refuse
+	runSimCluster(t, func(w *simCluster) {
+		w.fault = rejectOrder
 		w.start(1)
-		w.pass(2 * time.Minute)
+		w.advance(2 * time.Minute)
 		w.wantOrders(1, 1)
-		w.with(func() {
+		w.locked(func() {
 			w.fault = func(int) *orderFailure { return &orderFailure{ordered: true, retryAfter: 3 * time.Hour} }
 		})
 		w.reload(1)
-		w.pass(time.Minute)
-		w.with(func() { w.fault = nil })
+		w.advance(time.Minute)
+		w.locked(func() { w.fault = nil })
 		w.reload(1)
-		w.pass(179 * time.Minute)
+		w.advance(179 * time.Minute)
 		w.wantOrders(1, 1, 1)
-		w.pass(2 * time.Minute)
+		w.advance(2 * time.Minute)
 		w.wantShared()
 	})
 }
 
 func TestAnotherNodeRetriesAfterFailure(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.fault = func(by int) *orderFailure { return map[int]*orderFailure{1: {cause: "no route to host"}}[by] }
 		w.start(1, 2, 3)
-		w.pass(3 * time.Minute)
+		w.advance(3 * time.Minute)
 		w.wantOrders(1, 2)
 		w.wantShared()
 	})
 }
 
 func TestWrongClockCausesNoOrderLoop(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.backdate = 365 * day
 		w.start(1)
-		w.pass(35 * time.Hour)
+		w.advance(35 * time.Hour)
 		w.wantOrders(1)
 	})
 }
 
 func TestRenewalInfoTriggersEarlyRenewal(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1, 2)
-		w.pass(time.Hour)
-		w.with(func() { w.revoked = time.Now() })
-		w.pass(6 * time.Hour)
+		w.advance(time.Hour)
+		w.locked(func() { w.revoked = time.Now() })
+		w.advance(6 * time.Hour)
 		w.wantOrders(1, 1)
 		w.wantShared()
 	})
 }
 
 func TestOldCertificateServesDuringCAChange(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		old := w.running[1].Certificate(site)
 		w.settings.Directory = "https://other.test/dir"
 		if w.reload(1); !w.running[1].Certificate(site).Leaf.Equal(old.Leaf) {
 			w.t.Error("the old certificate is no longer served")
 		}
-		w.pass(time.Minute)
-		if w.wantOrders(1, 1); w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allTries()[1].replaces {
+		w.advance(time.Minute)
+		if w.wantOrders(1, 1); w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allAttempts()[1].replaces {
 			w.t.Error("the old certificate is still served, or the new CA was asked to replace it")
 		}
 	})
@@ -208,12 +208,12 @@ func TestOldCertificateServesDuringCAChange(t *testing.T) {
 func TestNodeWithDifferentSecretOrdersItsOwn(t *testing.T) {
 	for secret, want := range map[string]string{"a guess": "acme.secret or acme.directory differs", "": "the node has no acme.secret"} {
 		t.Run(want, func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			runSimCluster(t, func(w *simCluster) {
 				w.start(1)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				w.settings.Secret = append([]byte(nil), secret...)
 				w.start(2)
-				w.pass(2 * time.Minute)
+				w.advance(2 * time.Minute)
 				w.wantOrders(1, 2)
 				if _, wrong := w.running[1].Report(); !strings.Contains(fmt.Sprint(wrong), "front2: "+want) {
 					w.t.Errorf("findings: %v", wrong)
@@ -224,13 +224,13 @@ func TestNodeWithDifferentSecretOrdersItsOwn(t *testing.T) {
 }
 
 func TestOnlyNodesWithTheNameOrderAndReceiveIt(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1)
 		w.settings.Names = []string{site, "shop.example.test"}
 		w.start(2, 3)
-		w.pass(25 * time.Second)
-		if len(w.allTries()) != 2 || w.running[1].Certificate("shop.example.test") != nil {
-			w.t.Errorf("got orders %v, want 2, and no key on a node that does not need it", w.allTries())
+		w.advance(25 * time.Second)
+		if len(w.allAttempts()) != 2 || w.running[1].Certificate("shop.example.test") != nil {
+			w.t.Errorf("got orders %v, want 2, and no key on a node that does not need it", w.allAttempts())
 		}
 		w.stop(1)
 		w.wantShared()
@@ -238,25 +238,25 @@ func TestOnlyNodesWithTheNameOrderAndReceiveIt(t *testing.T) {
 }
 
 func TestWaitForPeerCertificateIsBounded(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.start(1)
 		m := w.running[1]
 		m.mu.Lock()
 		m.mergeRecords(syncList{site: {Version: certVersion{Directory: w.settings.Directory}}})
 		m.mu.Unlock()
-		w.pass(staggerDelay)
+		w.advance(staggerDelay)
 		w.wantOrders()
-		w.pass(staggerDelay)
+		w.advance(staggerDelay)
 		w.wantOrders(1)
 	})
 }
 
 func TestDiskFailureLosesNoCertificate(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.dirs[1] = w.t.TempDir() + "/file"
 		os.WriteFile(w.dirs[1], nil, 0o600)
 		w.start(1, 2)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		if _, wrong := w.running[1].Report(); w.running[1].Certificate("") == nil || !strings.Contains(fmt.Sprint(wrong), "cannot store certificates") {
 			w.t.Errorf("no certificate is served, or the findings %v lack the storage error", wrong)
 		}
@@ -265,7 +265,7 @@ func TestDiskFailureLosesNoCertificate(t *testing.T) {
 		w.stop(1, 2)
 		os.WriteFile(w.dirs[2]+"/"+site+".json", []byte(`{"certificate": {"pem": "-----BEG`), 0o600)
 		w.start(1, 2)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		w.wantShared()
 		w.wantOrders(1)
 	})
@@ -291,7 +291,7 @@ func TestChallengesAreAnsweredOnlyForOurNamesAndRealTokens(t *testing.T) {
 
 // FuzzRecord parses its input both as a stored file and as a message from another node.
 func FuzzRecord(f *testing.F) {
-	b := pemBundle{PEM: issue(site, time.Now())}
+	b := pemBundle{PEM: issueCert(site, time.Now())}
 	c, _ := b.parse(site)
 	for _, seed := range []any{storedRecord{Certificate: &b, Attempts: orderAttempts{Failures: -1}}, syncList{site: {Version: c.version, Attempts: orderAttempts{Next: time.Now()}, Certificate: &b}}} {
 		text, _ := json.Marshal(seed)

@@ -15,20 +15,20 @@ func failDownload(int) *orderFailure {
 }
 
 func TestSlowOrderIsPlacedOnce(t *testing.T) {
-	events := map[string]func(*world){
-		"nothing":   func(*world) {},
-		"node dies": func(w *world) { w.stop(1) },
+	events := map[string]func(*simCluster){
+		"nothing":   func(*simCluster) {},
+		"node dies": func(w *simCluster) { w.stop(1) },
 	}
 	maps.Copy(events, configChanges)
 	for name, event := range events {
 		for _, at := range []time.Duration{time.Minute, 150 * time.Second} { // in and between attempts
 			t.Run(fmt.Sprint(name, " after ", at), func(t *testing.T) {
-				inWorld(t, func(w *world) {
-					w.takes = 20 * time.Minute
+				runSimCluster(t, func(w *simCluster) {
+					w.orderTime = 20 * time.Minute
 					w.start(1, 2)
-					w.pass(at)
+					w.advance(at)
 					event(w)
-					w.pass(w.takes - at + 3*time.Minute)
+					w.advance(w.orderTime - at + 3*time.Minute)
 					w.wantShared()
 					w.wantOrders(1)
 				})
@@ -41,14 +41,14 @@ func TestOrderContinuesPromptlyAfterChange(t *testing.T) {
 	for name, change := range configChanges {
 		for _, fails := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " ", fails), func(t *testing.T) {
-				inWorld(t, func(w *world) {
-					if w.takes = 30 * time.Second; fails {
-						w.takes, w.fault = time.Second, failDownload
+				runSimCluster(t, func(w *simCluster) {
+					if w.orderTime = 30 * time.Second; fails {
+						w.orderTime, w.fault = time.Second, failDownload
 					}
 					w.start(1)
-					w.pass(25 * time.Second)
+					w.advance(25 * time.Second)
 					change(w)
-					w.pass(35 * time.Second)
+					w.advance(35 * time.Second)
 					w.wantShared()
 					w.wantOrders(1)
 				})
@@ -58,26 +58,26 @@ func TestOrderContinuesPromptlyAfterChange(t *testing.T) {
 }
 
 func TestPeerDownloadsIssuedCertificate(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.fault = failDownload
 		w.resumeFault = func(by int) *orderFailure { return map[int]*orderFailure{1: failDownload(1)}[by] }
 		w.start(1, 2)
-		w.pass(3 * time.Minute)
+		w.advance(3 * time.Minute)
 		w.wantShared()
 		w.wantOrders(1)
 	})
 }
 
 func TestContinuedOrderHonorsRetryAfter(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.fault = func(int) *orderFailure { return &orderFailure{ordered: true, fate: orderOpen, retryAfter: time.Hour} }
 		w.start(1)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		configChanges["restart"](w)
-		if w.pass(58 * time.Minute); w.running[1].Certificate(site) != nil {
+		if w.advance(58 * time.Minute); w.running[1].Certificate(site) != nil {
 			w.t.Error("the order was continued too early")
 		}
-		w.pass(3 * time.Minute)
+		w.advance(3 * time.Minute)
 		w.wantShared()
 		w.wantOrders(1)
 	})
@@ -90,13 +90,13 @@ func TestUnusableOrderIsReplaced(t *testing.T) {
 		orderOpen:    maxOrderAge + 20*time.Minute,
 	} {
 		t.Run(fmt.Sprint(fate), func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			runSimCluster(t, func(w *simCluster) {
 				w.fault = failDownload
 				w.resumeFault = func(int) *orderFailure { return &orderFailure{ordered: true, fate: fate} }
 				w.start(1)
-				w.pass(time.Minute)
-				w.with(func() { w.fault = nil })
-				w.pass(within - time.Minute)
+				w.advance(time.Minute)
+				w.locked(func() { w.fault = nil })
+				w.advance(within - time.Minute)
 				w.wantShared()
 				w.wantOrders(1, 1)
 			})
@@ -107,12 +107,12 @@ func TestUnusableOrderIsReplaced(t *testing.T) {
 // After an upgrade from release 1.2, the agent must continue a pending certificate order. That
 // release passes the order to the new process in a separate JSON field.
 func TestOrderFromReleasedHandover(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.must(json.Unmarshal([]byte(`{"files": {}, "order": {"name": "www.example.test",
 			"directory": "https://ca.test/dir", "replaces": {"directory": "", "begins": 0, "hash": ""},
 			"placed": {"url": "2000-01-01T00:05:00Z", "key": "AA=="}}}`), &w.handover))
 		w.start(1)
-		w.pass(7 * time.Minute)
+		w.advance(7 * time.Minute)
 		w.wantShared()
 		w.wantOrders()
 	})

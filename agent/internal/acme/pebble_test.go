@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		os.Setenv(name, value)
 	}
 	if len(os.Args) == 3 && os.Args[1] == "pebble" {
-		log.Fatal(runAuthority(os.Args[2]))
+		log.Fatal(runCA(os.Args[2]))
 	}
 	lab.MostlyWaiting(m)
 }

@@ -54,7 +54,7 @@ func TestClassifyLimit(t *testing.T) {
 }
 
 // addNames inserts n generated host names at the start of the list of names that need certificates.
-func (w *world) addNames(n int) {
+func (w *simCluster) addNames(n int) {
 	for i := range n {
 		w.settings.Names = append([]string{fmt.Sprintf("site%d.other.test", i)}, w.settings.Names...)
 	}
@@ -62,10 +62,10 @@ func (w *world) addNames(n int) {
 
 // limitOrders makes the CA reject certificate orders with a rate limit error. Orders for the names
 // in except still succeed.
-func (w *world) limitOrders(scope limitScope, retryAfter time.Duration, except ...string) {
-	w.with(func() {
+func (w *simCluster) limitOrders(scope limitScope, retryAfter time.Duration, except ...string) {
+	w.locked(func() {
 		w.fault = func(int) *orderFailure {
-			if slices.Contains(except, w.tries[len(w.tries)-1].name) {
+			if slices.Contains(except, w.attempts[len(w.attempts)-1].name) {
 				return nil
 			}
 			return &orderFailure{ordered: true, limit: scope, retryAfter: retryAfter}
@@ -74,36 +74,36 @@ func (w *world) limitOrders(scope limitScope, retryAfter time.Duration, except .
 }
 
 func TestAccountLimitPausesAllNamesOnAllNodes(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.addNames(3)
 		w.limitOrders(limitOnAll, time.Hour)
 		w.start(1, 2)
-		w.pass(10 * time.Minute)
-		w.with(func() { w.fault = nil })
+		w.advance(10 * time.Minute)
+		w.locked(func() { w.fault = nil })
 		for _, apply := range configChanges {
 			apply(w)
-			w.pass(15 * time.Minute)
+			w.advance(15 * time.Minute)
 		}
 		w.wantOrders(1)
-		w.pass(10 * time.Minute)
+		w.advance(10 * time.Minute)
 		w.wantShared()
 	})
 }
 
 func TestPauseAppliesOnlyToItsCA(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		production := w.settings.Directory
 		w.limitOrders(limitOnAll, time.Hour)
 		w.start(1)
-		w.pass(time.Minute)
-		w.with(func() { w.fault = nil })
+		w.advance(time.Minute)
+		w.locked(func() { w.fault = nil })
 		w.settings.Directory = staging
 		w.reload(1)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		w.wantOrders(1, 1)
 		w.settings.Directory = production
 		w.reload(1)
-		w.pass(50 * time.Minute)
+		w.advance(50 * time.Minute)
 		w.wantOrders(1, 1)
 	})
 }
@@ -111,20 +111,20 @@ func TestPauseAppliesOnlyToItsCA(t *testing.T) {
 func TestLimitOnOtherNamesDoesNotBlockRenewal(t *testing.T) {
 	for scope, wantOrders := range map[limitScope]int{limitOnName: 8, limitUnknown: 2 + unknownLimitsPerPause} {
 		t.Run(fmt.Sprint(scope), func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			runSimCluster(t, func(w *simCluster) {
 				w.start(1)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				w.stop(1)
-				w.pass(61 * day)
+				w.advance(61 * day)
 				w.addNames(6)
 				w.limitOrders(scope, maxBackoff, site)
 				w.start(1)
-				w.pass(10 * time.Minute)
-				if left := time.Until(w.running[1].Certificate(site).Leaf.NotAfter); left < 80*day || len(w.allTries()) != wantOrders {
-					w.t.Errorf("the certificate expires in %v after the orders %v", left, w.allTries())
+				w.advance(10 * time.Minute)
+				if left := time.Until(w.running[1].Certificate(site).Leaf.NotAfter); left < 80*day || len(w.allAttempts()) != wantOrders {
+					w.t.Errorf("the certificate expires in %v after the orders %v", left, w.allAttempts())
 				}
-				if w.pass(2 * maxUnknownPause); len(w.allTries()) != 8 {
-					w.t.Errorf("want one order for each name, got %v", w.allTries())
+				if w.advance(2 * maxUnknownPause); len(w.allAttempts()) != 8 {
+					w.t.Errorf("want one order for each name, got %v", w.allAttempts())
 				}
 			})
 		})
@@ -134,18 +134,18 @@ func TestLimitOnOtherNamesDoesNotBlockRenewal(t *testing.T) {
 func TestExcessiveRetryAfterIsShortened(t *testing.T) {
 	for scope, age := range map[limitScope]time.Duration{limitOnAll: 61 * day, limitOnName: 88 * day} {
 		t.Run(fmt.Sprint(scope), func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			runSimCluster(t, func(w *simCluster) {
 				w.start(1)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				w.stop(1)
-				w.pass(age)
+				w.advance(age)
 				w.limitOrders(scope, maxBackoff)
 				w.start(1)
-				w.pass(time.Minute)
-				w.with(func() { w.fault = nil })
-				w.pass(23 * time.Hour)
+				w.advance(time.Minute)
+				w.locked(func() { w.fault = nil })
+				w.advance(23 * time.Hour)
 				w.wantOrders(1, 1)
-				w.pass(time.Hour + time.Minute)
+				w.advance(time.Hour + time.Minute)
 				w.wantShared()
 			})
 		})

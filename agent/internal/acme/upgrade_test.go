@@ -12,7 +12,7 @@ import (
 )
 
 // upgrade runs 'backhand upgrade' for the agent on host i.
-func (f *fronts) upgrade(i int) {
+func (f *balancerLab) upgrade(i int) {
 	f.t.Helper()
 	out, err := exec.Command(f.program, "upgrade", "--json", "--state-dir", fmt.Sprint(f.dir, "/", i)).Output()
 	var done struct{ PID int }
@@ -23,14 +23,14 @@ func (f *fronts) upgrade(i int) {
 }
 
 func TestUpgradeCompletesOrderAtPebble(t *testing.T) {
-	f := newFronts(t)
+	f := newBalancerLab(t)
 	f.program = agenttest.BuildAgent(t)
 	f.createKeys()
 	f.must(os.WriteFile(f.dir+"/hold", nil, 0o600))
 	f.start(4)
-	f.must(f.authority.WaitFor(t.Context(), "holding"))
+	f.must(f.ca.WaitFor(t.Context(), "holding"))
 	f.upgrade(4)
 	f.must(os.Remove(f.dir + "/hold"))
-	f.agree(nil, 4)
+	f.waitForSameCert(nil, 4)
 	f.wantOrders("an upgrade during the order", 1)
 }

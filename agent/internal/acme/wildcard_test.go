@@ -16,22 +16,22 @@ const (
 
 // useWildcard changes the settings so that a wildcard certificate covers the test site. Nodes get
 // the new settings when they next start or reload.
-func (w *world) useWildcard(solver *dns01.Solver) {
+func (w *simCluster) useWildcard(solver *dns01.Solver) {
 	s := &w.settings
 	s.Names, s.DNSNames, s.Covered, s.Solver = []string{wildcard}, []string{wildcard}, []string{site}, solver
 }
 
 func TestNodeWithoutDNSCredentialsReceivesCertificate(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		w.useWildcard(nil)
 		w.start(1)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		if _, problems := w.running[1].Report(); !strings.Contains(fmt.Sprint(problems), "no load balancer with DNS credentials") {
 			w.t.Errorf("findings: %v", problems)
 		}
 		w.useWildcard(&dns01.Solver{})
 		w.start(2)
-		w.pass(staggerDelay - time.Second) // node 1 has the lower ID, but is not in the queue
+		w.advance(staggerDelay - time.Second) // node 1 has the lower ID, but is not in the queue
 		w.wantOrders(2)
 		w.wantShared()
 		for name, want := range map[string]bool{site: true, "new." + apex: true, apex: false, "a." + site: false, "." + apex: false} {
@@ -43,14 +43,14 @@ func TestNodeWithoutDNSCredentialsReceivesCertificate(t *testing.T) {
 }
 
 func TestSlowPropagationIsNotTakenOver(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.takes, w.resumeFault = 20*time.Minute, func(by int) *orderFailure {
+	runSimCluster(t, func(w *simCluster) {
+		w.orderTime, w.resumeFault = 20*time.Minute, func(by int) *orderFailure {
 			w.t.Errorf("node %d continued the order", by)
 			return nil
 		}
 		w.useWildcard(&dns01.Solver{PropagationTimeout: 20 * time.Minute})
 		w.start(1, 2)
-		w.pass(22 * time.Minute)
+		w.advance(22 * time.Minute)
 		w.wantOrders(1)
 		w.wantShared()
 	})
@@ -59,15 +59,15 @@ func TestSlowPropagationIsNotTakenOver(t *testing.T) {
 func TestMovingToAndFromWildcardKeepsServing(t *testing.T) {
 	for name, apply := range configChanges {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(w *world) {
+			runSimCluster(t, func(w *simCluster) {
 				before := w.settings
 				w.start(1)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				own := w.running[1].Certificate(site)
 				w.useWildcard(&dns01.Solver{})
 				apply(w)
 				w.wantServed("before the wildcard is issued", own, 1)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				shared := w.running[1].Certificate("new." + apex)
 				w.wantServed("after it is issued", shared, 1)
 				apply(w)
@@ -80,7 +80,7 @@ func TestMovingToAndFromWildcardKeepsServing(t *testing.T) {
 				if c := w.running[1].Certificate("new." + apex); c == nil || !c.Leaf.Equal(shared.Leaf) {
 					w.t.Error("a host is not served until it has its own certificate")
 				}
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 				w.wantOrders(1, 1, 1)
 				if c := w.running[1].Certificate("new." + apex); c.Leaf.Equal(shared.Leaf) || w.running[1].Certificate("x."+apex) != nil {
 					w.t.Error("the wildcard is still served")
@@ -91,18 +91,18 @@ func TestMovingToAndFromWildcardKeepsServing(t *testing.T) {
 }
 
 func TestChallengesOfPeerWithoutWildcardAreAnswered(t *testing.T) {
-	inWorld(t, func(w *world) {
+	runSimCluster(t, func(w *simCluster) {
 		const token = "evaGxfADs6pSRb2LAv9IZf17Dt3juxGJ"
 		without := w.settings
 		w.useWildcard(&dns01.Solver{})
 		w.start(1)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		if w.running[1].Challenge(site, token) != "" {
 			w.t.Error("a challenge that belongs to a web server is answered")
 		}
 		w.settings = without
 		w.start(2)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		w.wantOrders(1, 2)
 		if w.running[1].Challenge(site, token) == "" {
 			w.t.Error("the peer's challenge is not answered")

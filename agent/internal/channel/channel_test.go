@@ -17,18 +17,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// The ring type is a fake key ring. Each element holds a key's number and a seed byte from which
+// fakeKeyring is a fake key ring. Each element holds a key's number and a seed byte from which
 // the key is derived. The first key is used for encryption.
-type ring [][2]byte
+type fakeKeyring [][2]byte
 
-func (r ring) Sealing() uint8 {
+func (r fakeKeyring) Sealing() uint8 {
 	if len(r) == 0 {
 		return 0
 	}
 	return r[0][0]
 }
 
-func (r ring) ChannelKey(id uint8) []byte {
+func (r fakeKeyring) ChannelKey(id uint8) []byte {
 	for _, k := range r {
 		if k[0] == id {
 			return bytes.Repeat(k[1:], 32)
@@ -37,41 +37,41 @@ func (r ring) ChannelKey(id uint8) []byte {
 	return nil
 }
 
-// The pair type holds two agents, of which one calls the other, and the messages between them.
-type pair struct {
-	from, to     *node.Node
-	ours, theirs ring
-	kind, text   string
-	asker, asked *Channel
-	onTheWay     func(message []byte) []byte
-	back         func(answer *httptest.ResponseRecorder)
+// agentPair holds two agents, of which one calls the other, and the messages between them.
+type agentPair struct {
+	from, to               *node.Node
+	callerKeys, calleeKeys fakeKeyring
+	kind, text             string
+	caller, callee         *Channel
+	editRequest            func(message []byte) []byte
+	editResponse           func(answer *httptest.ResponseRecorder)
 
-	messages, answers [][]byte
-	did               int
+	messages, responses [][]byte
+	handled             int
 }
 
-func newPair(t testing.TB) *pair {
-	p := &pair{
+func newAgentPair(t testing.TB) *agentPair {
+	p := &agentPair{
 		from: &node.Node{ID: node.ID{1}, Name: "www1", Key: 1, Addr: netip.MustParseAddrPort("127.0.0.1:80")},
-		to:   &node.Node{ID: node.ID{2}}, ours: ring{{1, 'a'}}, theirs: ring{{1, 'a'}}, kind: "echo", text: "confidential",
-		onTheWay: func(b []byte) []byte { return b }, back: func(*httptest.ResponseRecorder) {},
+		to:   &node.Node{ID: node.ID{2}}, callerKeys: fakeKeyring{{1, 'a'}}, calleeKeys: fakeKeyring{{1, 'a'}}, kind: "echo", text: "confidential",
+		editRequest: func(b []byte) []byte { return b }, editResponse: func(*httptest.ResponseRecorder) {},
 	}
-	p.asker = New(Config{Self: p.from.ID, Keys: func() Keys { return p.ours }, Dial: func(ctx context.Context, to *node.Node) (net.Conn, error) {
+	p.caller = New(Config{Self: p.from.ID, Keys: func() Keys { return p.callerKeys }, Dial: func(ctx context.Context, to *node.Node) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", to.Addr.String())
 	}})
-	p.asked = New(Config{Self: p.to.ID, Keys: func() Keys { return p.theirs }, Node: func(node.ID) *node.Node { return p.from }})
-	echo := func(from *node.Node, in string) (string, error) { p.did++; return from.Name + ": " + in, nil }
-	Handle(p.asked, "echo", func(*node.Node) error { return nil }, echo)
-	Handle(p.asked, "other", func(*node.Node) error { return errors.New("its file does not allow it") }, echo)
+	p.callee = New(Config{Self: p.to.ID, Keys: func() Keys { return p.calleeKeys }, Node: func(node.ID) *node.Node { return p.from }})
+	echo := func(from *node.Node, in string) (string, error) { p.handled++; return from.Name + ": " + in, nil }
+	Handle(p.callee, "echo", func(*node.Node) error { return nil }, echo)
+	Handle(p.callee, "other", func(*node.Node) error { return errors.New("its file does not allow it") }, echo)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		message, _ := io.ReadAll(r.Body)
 		if len(message) > 0 {
-			message = p.onTheWay(message)
+			message = p.editRequest(message)
 		}
 		answer := p.post(message)
 		if len(message) > 0 {
-			p.messages, p.answers = append(p.messages, message), append(p.answers, answer.Body.Bytes())
-			p.back(answer)
+			p.messages, p.responses = append(p.messages, message), append(p.responses, answer.Body.Bytes())
+			p.editResponse(answer)
 		}
 		w.WriteHeader(answer.Code)
 		_, _ = w.Write(answer.Body.Bytes())
@@ -81,35 +81,35 @@ func newPair(t testing.TB) *pair {
 	return p
 }
 
-func (p *pair) post(message []byte) *httptest.ResponseRecorder {
+func (p *agentPair) post(message []byte) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(message))
 	r.RemoteAddr = "127.0.0.1:50000"
-	p.asked.ServeHTTP(w, r)
+	p.callee.ServeHTTP(w, r)
 	return w
 }
 
-func (p *pair) ask(t testing.TB) (out string, err error) {
-	return out, p.asker.Call(t.Context(), p.to, p.kind, p.text, &out)
+func (p *agentPair) call(t testing.TB) (out string, err error) {
+	return out, p.caller.Call(t.Context(), p.to, p.kind, p.text, &out)
 }
 
 func TestMessageIsEncryptedAndCannotBeReplayed(t *testing.T) {
-	p := newPair(t)
-	p.theirs = ring{{2, 'b'}, {1, 'a'}} // in the middle of a key rotation
-	if got, err := p.ask(t); err != nil || got != "www1: confidential" {
+	p := newAgentPair(t)
+	p.calleeKeys = fakeKeyring{{2, 'b'}, {1, 'a'}} // in the middle of a key rotation
+	if got, err := p.call(t); err != nil || got != "www1: confidential" {
 		t.Fatalf("got %q, %v", got, err)
 	}
-	if bytes.Contains(p.messages[0], []byte(p.text)) || bytes.Contains(p.answers[0], []byte(p.text)) {
+	if bytes.Contains(p.messages[0], []byte(p.text)) || bytes.Contains(p.responses[0], []byte(p.text)) {
 		t.Error("the text is sent unencrypted")
 	}
-	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
-		t.Errorf("replay: got status %d and %d executions, want 410 and 1", got, p.did)
+	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.handled != 1 {
+		t.Errorf("replay: got status %d and %d executions, want 410 and 1", got, p.handled)
 	}
-	p.asked.challenges = newChallengeIssuer()
-	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
-		t.Errorf("replay after a restart: got status %d and %d executions, want 410 and 1", got, p.did)
+	p.callee.challenges = newChallengeIssuer()
+	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.handled != 1 {
+		t.Errorf("replay after a restart: got status %d and %d executions, want 410 and 1", got, p.handled)
 	}
-	p.back = func(w *httptest.ResponseRecorder) { w.Body = bytes.NewBuffer(p.answers[0]) }
-	if _, err := p.ask(t); err == nil || !strings.Contains(err.Error(), "failed authentication") {
+	p.editResponse = func(w *httptest.ResponseRecorder) { w.Body = bytes.NewBuffer(p.responses[0]) }
+	if _, err := p.call(t); err == nil || !strings.Contains(err.Error(), "failed authentication") {
 		t.Errorf("replayed response: got %v, want an authentication error", err)
 	}
 }
@@ -117,29 +117,29 @@ func TestMessageIsEncryptedAndCannotBeReplayed(t *testing.T) {
 func TestRejectedCallsAreNotExecuted(t *testing.T) {
 	for _, c := range []struct {
 		when   string
-		change func(*pair)
+		change func(*agentPair)
 		want   string
 	}{
-		{"the caller has no keys", func(p *pair) { p.ours = nil }, "require enforced keys"},
-		{"the receiver has no keys", func(p *pair) { p.theirs = nil }, "does not enforce keys"},
-		{"another key with the same number", func(p *pair) { p.theirs = ring{{1, 'b'}} }, "different keys"},
-		{"a removed key", func(p *pair) { p.theirs = ring{{2, 'b'}} }, "different keys"},
-		{"addressed to another node", func(p *pair) { p.to.ID = node.ID{3} }, "another node now has its address"},
-		{"from an unknown node", func(p *pair) { p.from = nil }, "has not received this node's beats"},
-		{"from a node with unencrypted beats", func(p *pair) { p.from.Key = 0 }, "has not received this node's beats"},
-		{"from another address", func(p *pair) { p.from.Addr = netip.MustParseAddrPort("127.0.0.2:80") }, "came from 127.0.0.1"},
-		{"a message type that is not allowed", func(p *pair) { p.kind = "other" }, "its file does not allow it"},
-		{"an unknown message type", func(p *pair) { p.kind = "later" }, `does not support message type "later"`},
-		{"sent to a web server", func(p *pair) { p.to.Direct = true }, "only announces"},
-		{"too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
-		{"a flipped bit", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
-		{"too many concurrent calls", func(p *pair) { p.asked.slots = nil }, "too many messages"},
+		{"the caller has no keys", func(p *agentPair) { p.callerKeys = nil }, "require enforced keys"},
+		{"the receiver has no keys", func(p *agentPair) { p.calleeKeys = nil }, "does not enforce keys"},
+		{"another key with the same number", func(p *agentPair) { p.calleeKeys = fakeKeyring{{1, 'b'}} }, "different keys"},
+		{"a removed key", func(p *agentPair) { p.calleeKeys = fakeKeyring{{2, 'b'}} }, "different keys"},
+		{"addressed to another node", func(p *agentPair) { p.to.ID = node.ID{3} }, "another node now has its address"},
+		{"from an unknown node", func(p *agentPair) { p.from = nil }, "has not received this node's beats"},
+		{"from a node with unencrypted beats", func(p *agentPair) { p.from.Key = 0 }, "has not received this node's beats"},
+		{"from another address", func(p *agentPair) { p.from.Addr = netip.MustParseAddrPort("127.0.0.2:80") }, "came from 127.0.0.1"},
+		{"a message type that is not allowed", func(p *agentPair) { p.kind = "other" }, "its file does not allow it"},
+		{"an unknown message type", func(p *agentPair) { p.kind = "later" }, `does not support message type "later"`},
+		{"sent to a web server", func(p *agentPair) { p.to.Direct = true }, "only announces"},
+		{"too long", func(p *agentPair) { p.editRequest = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
+		{"a flipped bit", func(p *agentPair) { p.editRequest = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
+		{"too many concurrent calls", func(p *agentPair) { p.callee.slots = nil }, "too many messages"},
 	} {
 		t.Run(c.when, func(t *testing.T) {
-			p := newPair(t)
+			p := newAgentPair(t)
 			c.change(p)
-			if _, err := p.ask(t); err == nil || !strings.Contains(err.Error(), c.want) || p.did != 0 {
-				t.Errorf("done %d times, error %v, want %q", p.did, err, c.want)
+			if _, err := p.call(t); err == nil || !strings.Contains(err.Error(), c.want) || p.handled != 0 {
+				t.Errorf("done %d times, error %v, want %q", p.handled, err, c.want)
 			}
 		})
 	}
@@ -161,24 +161,24 @@ func TestChallengesExpire(t *testing.T) {
 }
 
 func FuzzMessage(f *testing.F) {
-	p := newPair(f)
+	p := newAgentPair(f)
 	f.Add([]byte("0123456789abcdef\x04echo\"hello\""))
 	f.Add(bytes.Repeat([]byte{1}, 100))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got := p.post(b).Code; got == http.StatusOK && len(b) > 0 {
 			t.Error("an unauthenticated message got status 200")
 		}
-		if out, err := p.asked.dispatch(b, p.from.Addr.Addr()); err == nil && !bytes.HasPrefix(out, []byte(`"www1: `)) {
+		if out, err := p.callee.dispatch(b, p.from.Addr.Addr()); err == nil && !bytes.HasPrefix(out, []byte(`"www1: `)) {
 			t.Errorf("unexpected response %q", out)
 		}
 	})
 }
 
 func TestUnknownTypeIsRecognized(t *testing.T) {
-	p := newPair(t)
+	p := newAgentPair(t)
 	for kind, want := range map[string]bool{"future": true, "other": false} {
 		p.kind = kind
-		if _, err := p.ask(t); errors.Is(err, ErrUnknownType) != want {
+		if _, err := p.call(t); errors.Is(err, ErrUnknownType) != want {
 			t.Errorf("type %s: %v matches ErrUnknownType: %v", kind, err, !want)
 		}
 	}

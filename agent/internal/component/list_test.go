@@ -10,32 +10,32 @@ import (
 	"backhand/agent/config"
 )
 
-// teller is a component that records the calls that it receives.
-type teller struct {
+// recordingComponent is a component that records the calls that it receives.
+type recordingComponent struct {
 	Base
-	name  string
-	said  *[]string
-	fails error
-	heard time.Duration
+	name     string
+	calls    *[]string
+	fails    error
+	received time.Duration
 }
 
-func (p *teller) say(what string) { *p.said = append(*p.said, what+" "+p.name) }
+func (p *recordingComponent) record(what string) { *p.calls = append(*p.calls, what+" "+p.name) }
 
-func (p *teller) Prepare(_, _ *config.Config) (Change, error) {
-	p.say("prepare")
-	return Change{Commit: func(*Group) { p.say("commit") }, Undo: func() { p.say("undo") }}, p.fails
+func (p *recordingComponent) Prepare(_, _ *config.Config) (Change, error) {
+	p.record("prepare")
+	return Change{Commit: func(*Group) { p.record("commit") }, Undo: func() { p.record("undo") }}, p.fails
 }
 
-func (p *teller) Run(ctx context.Context) {
+func (p *recordingComponent) Run(ctx context.Context) {
 	<-ctx.Done()
-	p.say("end")
+	p.record("end")
 }
 
-func (p *teller) Leave(context.Context) time.Duration { return p.heard }
+func (p *recordingComponent) Leave(context.Context) time.Duration { return p.received }
 
 func TestComponentsStartInOrderAndStopInReverse(t *testing.T) {
 	var said []string
-	a, b, c := &teller{name: "a", said: &said}, &teller{name: "b", said: &said, heard: time.Second}, &teller{name: "c", said: &said}
+	a, b, c := &recordingComponent{name: "a", calls: &said}, &recordingComponent{name: "b", calls: &said, received: time.Second}, &recordingComponent{name: "c", calls: &said}
 	list := NewList(a, b, c)
 	did := func(what, want string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestComponentsStartInOrderAndStopInReverse(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	did("a reload that fails", "prepare a, prepare b, prepare c, undo b, undo a")
-	if got := list.Leave(t.Context()); got != b.heard {
+	if got := list.Leave(t.Context()); got != b.received {
 		t.Errorf("leaving took %v, want the time of the slowest component", got)
 	}
 	list.Stop()
@@ -76,5 +76,5 @@ func TestPanicInPrepareUndoesEarlierComponents(t *testing.T) {
 			t.Errorf("got %q, want a panic after prepare and undo", got)
 		}
 	}()
-	_, _ = NewList(&teller{name: "a", said: &calls}, panicker{}).Prepare(nil, nil)
+	_, _ = NewList(&recordingComponent{name: "a", calls: &calls}, panicker{}).Prepare(nil, nil)
 }

@@ -19,40 +19,40 @@ import (
 )
 
 var (
-	errSilent  = &net.DNSError{Err: "server misbehaving", IsTemporary: true}
-	errNoName  = &net.DNSError{Err: "no such host", IsNotFound: true}
-	errRefused = errors.New("connection refused")
+	errTemporary = &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+	errNoName    = &net.DNSError{Err: "no such host", IsNotFound: true}
+	errRefused   = errors.New("connection refused")
 )
 
-// world simulates a name server and the servers at the addresses that it returns.
-type world struct {
+// fakeNetwork simulates a name server and the servers at the addresses that it returns.
+type fakeNetwork struct {
 	t   *testing.T
 	log bytes.Buffer
 	*Cache
 
-	mu      sync.Mutex
-	addrs   []string
-	err     error
-	slow    time.Duration // the name server's delay
-	asked   int
-	refuse  []string
-	silent  []string
-	delay   time.Duration // the time to connect
-	dialled []string
-	open    int // connections
+	mu        sync.Mutex
+	addrs     []string
+	err       error
+	dnsDelay  time.Duration // the name server's delay
+	queries   int
+	refuse    []string
+	silent    []string
+	dialDelay time.Duration // the time to connect
+	dialled   []string
+	open      int // connections
 }
 
-// newWorld returns a simulation whose name server returns the given addresses. It must be called in
-// a synctest bubble.
-func newWorld(t *testing.T, addrs ...string) *world {
-	w := &world{t: t, addrs: addrs}
+// newFakeNetwork returns a simulation whose name server returns the given addresses. It must be
+// called in a synctest bubble.
+func newFakeNetwork(t *testing.T, addrs ...string) *fakeNetwork {
+	w := &fakeNetwork{t: t, addrs: addrs}
 	w.Cache = New(w, slog.New(slog.NewTextHandler(w, nil)))
 	return w
 }
 
 // Write receives the cache's log lines. Logging can be slow, so the cache must stay usable while it
 // writes a line.
-func (w *world) Write(line []byte) (int, error) {
+func (w *fakeNetwork) Write(line []byte) (int, error) {
 	w.Failures()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,32 +60,32 @@ func (w *world) Write(line []byte) (int, error) {
 }
 
 // change runs f, which modifies the simulation, after all background activity has settled.
-func (w *world) change(f func()) {
+func (w *fakeNetwork) change(f func()) {
 	synctest.Wait()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
 }
 
-// The times helper returns how many queries the name server has received.
-func (w *world) times() int {
+// queryCount returns how many queries the name server has received.
+func (w *fakeNetwork) queryCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.asked
+	return w.queries
 }
 
-func (w *world) LookupNetIP(ctx context.Context, network, host string) (out []netip.Addr, err error) {
+func (w *fakeNetwork) LookupNetIP(ctx context.Context, network, host string) (out []netip.Addr, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if network == "ip4" {
-		w.asked++
+		w.queries++
 	}
-	if slow := w.slow; slow > 0 {
+	if slow := w.dnsDelay; slow > 0 {
 		w.mu.Unlock()
 		select {
 		case <-time.After(slow):
 		case <-ctx.Done():
-			err = errSilent
+			err = errTemporary
 		}
 		w.mu.Lock()
 	}
@@ -98,22 +98,22 @@ func (w *world) LookupNetIP(ctx context.Context, network, host string) (out []ne
 	return out, nil
 }
 
-// The counted type is a connection that is included in the count of open connections until it is
+// countedConn is a connection that is included in the count of open connections until it is
 // closed.
-type counted struct {
+type countedConn struct {
 	net.Conn
 	addr string
-	w    *world
+	w    *fakeNetwork
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.w.mu.Lock()
 	defer c.w.mu.Unlock()
 	c.w.open--
 	return nil
 }
 
-func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
+func (w *fakeNetwork) connect(ctx context.Context, addr string) (net.Conn, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	host := strings.TrimSuffix(addr, ":80")
@@ -121,7 +121,7 @@ func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
 	if slices.Contains(w.refuse, host) {
 		return nil, errRefused
 	}
-	wait := w.delay
+	wait := w.dialDelay
 	if slices.Contains(w.silent, host) {
 		wait = time.Hour
 	}
@@ -130,7 +130,7 @@ func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
 	case <-time.After(wait):
 		w.mu.Lock()
 		w.open++
-		return &counted{addr: host, w: w}, nil
+		return &countedConn{addr: host, w: w}, nil
 	case <-ctx.Done():
 		w.mu.Lock()
 		return nil, ctx.Err()
@@ -138,7 +138,7 @@ func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // dial connects with a timeout of one second and returns the address or the error.
-func (w *world) dial() string {
+func (w *fakeNetwork) dial() string {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
 	defer cancel()
@@ -147,12 +147,12 @@ func (w *world) dial() string {
 		return err.Error()
 	}
 	_ = conn.Close()
-	return conn.(*counted).addr
+	return conn.(*countedConn).addr
 }
 
-// The want helper opens a connection through the cache. It checks that the connection reaches addr
+// wantDial opens a connection through the cache. It checks that the connection reaches addr
 // within the given time.
-func (w *world) want(addr string, within time.Duration) {
+func (w *fakeNetwork) wantDial(addr string, within time.Duration) {
 	w.t.Helper()
 	begun := time.Now()
 	got := w.dial()
@@ -161,10 +161,10 @@ func (w *world) want(addr string, within time.Duration) {
 	}
 }
 
-func inWorld(t *testing.T, f func(t *testing.T, w *world), addrs ...string) {
+func withFakeNetwork(t *testing.T, f func(t *testing.T, w *fakeNetwork), addrs ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, addrs...)
+		w := newFakeNetwork(t, addrs...)
 		f(t, w)
 		w.Close()
 		synctest.Wait()
@@ -175,15 +175,15 @@ func inWorld(t *testing.T, f func(t *testing.T, w *world), addrs ...string) {
 }
 
 func TestNameKeepsItsAddressesDuringDNSOutage(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.want("10.0.0.1", 0)
-		w.change(func() { w.err = errSilent })
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+		w.wantDial("10.0.0.1", 0)
+		w.change(func() { w.err = errTemporary })
 		for range 100 {
 			time.Sleep(7 * time.Second)
-			w.want("10.0.0.1", fallbackDelay)
+			w.wantDial("10.0.0.1", fallbackDelay)
 		}
 		troubles := w.Failures()
-		if len(troubles) != 1 || troubles[0].Host != "app.test" || len(troubles[0].Addrs) != 1 || !errors.Is(troubles[0].Err, errSilent) {
+		if len(troubles) != 1 || troubles[0].Host != "app.test" || len(troubles[0].Addrs) != 1 || !errors.Is(troubles[0].Err, errTemporary) {
 			t.Errorf("troubles %+v", troubles)
 		}
 		if !w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
@@ -191,9 +191,9 @@ func TestNameKeepsItsAddressesDuringDNSOutage(t *testing.T) {
 		}
 		w.change(func() { w.err, w.addrs = nil, []string{"10.0.0.2"} })
 		time.Sleep(retryDelay)
-		w.want("10.0.0.1", 0) // and starts a lookup in the background
+		w.wantDial("10.0.0.1", 0) // and starts a lookup in the background
 		synctest.Wait()
-		w.want("10.0.0.2", 0)
+		w.wantDial("10.0.0.2", 0)
 		if troubles := w.Failures(); troubles != nil {
 			t.Errorf("failures remain: %+v", troubles)
 		}
@@ -204,59 +204,59 @@ func TestNameKeepsItsAddressesDuringDNSOutage(t *testing.T) {
 }
 
 func TestSlowNameServerDoesNotDelayConnections(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.want("10.0.0.1", 0)
-		w.change(func() { w.slow = 20 * time.Second })
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+		w.wantDial("10.0.0.1", 0)
+		w.change(func() { w.dnsDelay = 20 * time.Second })
 		for range 50 {
 			time.Sleep(11 * time.Second)
-			w.want("10.0.0.1", fallbackDelay)
-			w.want("10.0.0.1", 0)
+			w.wantDial("10.0.0.1", fallbackDelay)
+			w.wantDial("10.0.0.1", 0)
 		}
 	}, "10.0.0.1")
 }
 
 func TestNonexistentNameLosesItsAddresses(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.want("10.0.0.1", 0)
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+		w.wantDial("10.0.0.1", 0)
 		time.Sleep(time.Minute)
 		// The name server briefly says that the name does not exist, as it might just after
 		// starting. The cache must keep the address.
 		w.change(func() { w.err = errNoName })
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 		time.Sleep(2 * time.Second)
 		w.change(func() { w.err = nil })
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 		time.Sleep(time.Minute)
 		w.change(func() { w.err = errNoName })
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 		time.Sleep(notFoundGrace)
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 		synctest.Wait()
-		w.want("no such host", 0)
+		w.wantDial("no such host", 0)
 		if w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
 			t.Error("connections to the old address are still reused")
 		}
-		asked := w.times()
+		asked := w.queryCount()
 		for range 100 {
-			w.want("no such host", 0)
+			w.wantDial("no such host", 0)
 		}
-		if w.times() != asked {
-			t.Errorf("got %d more immediate queries, want 0", w.times()-asked)
+		if w.queryCount() != asked {
+			t.Errorf("got %d more immediate queries, want 0", w.queryCount()-asked)
 		}
 		w.change(func() { w.err = nil })
 		time.Sleep(retryDelay)
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 	}, "10.0.0.1")
 }
 
 func TestBusyNameIsRarelyLookedUp(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		for range 6_000 {
-			w.want("10.0.0.1", 0)
+			w.wantDial("10.0.0.1", 0)
 			time.Sleep(10 * time.Millisecond)
 		}
-		if w.times() > 13 {
-			t.Errorf("got %d queries in a minute, want at most 13", w.times())
+		if w.queryCount() > 13 {
+			t.Errorf("got %d queries in a minute, want at most 13", w.queryCount())
 		}
 	}, "10.0.0.1")
 }
@@ -265,31 +265,31 @@ func TestMovedNameIsFollowed(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		quiet time.Duration // time since the last use
-		old   func(w *world)
+		old   func(w *fakeNetwork)
 		slow  time.Duration // the maximum time for the first connection afterwards
 	}{
-		{"long ago, and the old server is still there", time.Minute, func(*world) {}, 0},
-		{"just now, and the old server refuses", 2 * time.Second, func(w *world) { w.refuse = []string{"10.0.0.1"} }, 0},
-		{"just now, and the old host is gone", 2 * time.Second, func(w *world) { w.silent = []string{"10.0.0.1"} }, fallbackDelay},
+		{"long ago, and the old server is still there", time.Minute, func(*fakeNetwork) {}, 0},
+		{"just now, and the old server refuses", 2 * time.Second, func(w *fakeNetwork) { w.refuse = []string{"10.0.0.1"} }, 0},
+		{"just now, and the old host is gone", 2 * time.Second, func(w *fakeNetwork) { w.silent = []string{"10.0.0.1"} }, fallbackDelay},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				w.want("10.0.0.1", 0)
+			withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+				w.wantDial("10.0.0.1", 0)
 				time.Sleep(c.quiet)
 				w.change(func() {
 					w.addrs = []string{"10.0.0.2"}
 					c.old(w)
 				})
-				w.want("10.0.0.2", c.slow)
-				w.want("10.0.0.2", 0)
+				w.wantDial("10.0.0.2", c.slow)
+				w.wantDial("10.0.0.2", 0)
 			}, "10.0.0.1")
 		})
 	}
 }
 
 func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.want("10.0.0.1", 0)
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+		w.wantDial("10.0.0.1", 0)
 		old := netip.MustParseAddr("::ffff:10.0.0.1")
 		for i := range 60 { // each response has a different subset of the addresses
 			w.change(func() { w.addrs = []string{fmt.Sprintf("10.0.0.%d", 1+i%2)} })
@@ -310,11 +310,11 @@ func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
 }
 
 func TestUnresponsiveAddressesDoNotBlockDial(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		w.change(func() { w.refuse, w.silent = []string{"10.0.0.1"}, []string{"10.0.0.2"} })
-		w.want("10.0.0.3", fallbackDelay)
+		w.wantDial("10.0.0.3", fallbackDelay)
 		for range 20 {
-			w.want("10.0.0.3", 0) // the cache remembers which address works
+			w.wantDial("10.0.0.3", 0) // the cache remembers which address works
 		}
 		w.change(func() { w.refuse, w.silent = nil, nil })
 		time.Sleep(failedAddrPenalty)
@@ -331,40 +331,40 @@ func TestUnresponsiveAddressesDoNotBlockDial(t *testing.T) {
 }
 
 func TestBothFamiliesAreTriedSoon(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		w.change(func() { w.silent = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"} })
-		w.want("fd00::1", fallbackDelay)
-		w.want("fd00::1", fallbackDelay)
+		w.wantDial("fd00::1", fallbackDelay)
+		w.wantDial("fd00::1", fallbackDelay)
 	}, "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "fd00::1")
 }
 
 func TestDialErrors(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		w.change(func() { w.refuse = []string{"10.0.0.1"} })
-		w.want(errRefused.Error(), 0)
-		w.change(func() { w.err = errSilent })
+		w.wantDial(errRefused.Error(), 0)
+		w.change(func() { w.err = errTemporary })
 		time.Sleep(time.Minute)
-		w.want(errRefused.Error(), fallbackDelay)
-		w.want(errRefused.Error(), 0)
+		w.wantDial(errRefused.Error(), fallbackDelay)
+		w.wantDial(errRefused.Error(), 0)
 		w.change(func() { w.refuse, w.silent = nil, w.refuse })
-		w.want(context.DeadlineExceeded.Error(), time.Second)
+		w.wantDial(context.DeadlineExceeded.Error(), time.Second)
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
 		if _, err := w.Dial(ctx, "app.test:80", w.connect); !errors.Is(err, context.Canceled) {
 			t.Errorf("canceled dial: got %v, want context.Canceled", err)
 		}
 	}, "10.0.0.1")
-	inWorld(t, func(t *testing.T, w *world) {
-		w.change(func() { w.slow = time.Minute })
-		w.want("timed out waiting for a name server", time.Second)
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
+		w.change(func() { w.dnsDelay = time.Minute })
+		w.wantDial("timed out waiting for a name server", time.Second)
 	})
 }
 
 func TestIPAddressesAreDialedWithoutLookup(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		conn, err := w.Dial(t.Context(), "10.0.0.9:80", w.connect)
-		if err != nil || conn.Close() != nil || w.times() != 0 || len(w.entries) != 0 {
-			t.Errorf("got error %v and %d queries, want none", err, w.times())
+		if err != nil || conn.Close() != nil || w.queryCount() != 0 || len(w.entries) != 0 {
+			t.Errorf("got error %v and %d queries, want none", err, w.queryCount())
 		}
 	})
 }
@@ -372,21 +372,21 @@ func TestIPAddressesAreDialedWithoutLookup(t *testing.T) {
 // Pinned names, which come from the configuration, must be resolved in the background even if no
 // connection uses them.
 func TestPinnedNamesStayResolved(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w.Pin([]string{"app.test", "10.0.0.7", ""})
 		done := make(chan struct{})
 		go func() { w.Run(ctx); close(done) }()
 		time.Sleep(time.Hour)
-		if w.times() < 100 || w.times() > 130 {
-			t.Errorf("got %d queries in an hour, want 100 to 130", w.times())
+		if w.queryCount() < 100 || w.queryCount() > 130 {
+			t.Errorf("got %d queries in an hour, want 100 to 130", w.queryCount())
 		}
-		w.change(func() { w.err = errSilent })
+		w.change(func() { w.err = errTemporary })
 		time.Sleep(time.Hour)
 		if len(w.Failures()) != 1 {
 			t.Error("no failure is reported for an idle pinned name")
 		}
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 		w.Pin(nil)
 		time.Sleep(time.Hour)
 		if len(w.Failures()) != 0 {
@@ -394,13 +394,13 @@ func TestPinnedNamesStayResolved(t *testing.T) {
 		}
 		cancel()
 		<-done
-		w.want("10.0.0.1", 0)
+		w.wantDial("10.0.0.1", 0)
 	}, "10.0.0.1")
 }
 
 func TestNamesAreBounded(t *testing.T) {
 	lab.Long(t)
-	inWorld(t, func(t *testing.T, w *world) {
+	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {
 		w.Pin([]string{"app.test"})
 		for i := range 300 {
 			w.addrs = append(w.addrs, fmt.Sprintf("10.0.%d.%d", 1+i/256, i%256))
@@ -415,12 +415,12 @@ func TestNamesAreBounded(t *testing.T) {
 		}
 		w.mu.Unlock()
 		synctest.Wait()
-		if w.want("10.0", 0); len(w.entries["app.test"].addrs) != maxAddrsPerName {
+		if w.wantDial("10.0", 0); len(w.entries["app.test"].addrs) != maxAddrsPerName {
 			t.Errorf("%d addresses", len(w.entries["app.test"].addrs))
 		}
 	}, "10.0.0.1")
 }
 
-func (w *world) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+func (w *fakeNetwork) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
 	return "", nil, errNoName
 }

@@ -35,7 +35,7 @@ func (r *zoneResolver) query(ctx context.Context, name, kind string) ([]string, 
 	case "":
 		return nil, errNoName
 	case "fail":
-		return nil, errSilent
+		return nil, errTemporary
 	case "refuse":
 		return nil, &net.DNSError{Err: "server misbehaving"}
 	case "drop":

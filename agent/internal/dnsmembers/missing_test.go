@@ -50,11 +50,11 @@ func TestMissingAddressIsDrained(t *testing.T) {
 				setAddrs(s, "10.0.0.1 10.0.0.2")
 				passChecks(s)
 				setAddrs(s, "10.0.0.1")
-				expect(t, s, "app:80", drained)
+				wantReplicas(t, s, "app:80", drained)
 				c.event(s)
 				s.Expire(time.Now(), reachable)
 				setAddrs(s, "10.0.0.1")
-				expect(t, s, "app:80", c.want)
+				wantReplicas(t, s, "app:80", c.want)
 			})
 		})
 	}
@@ -67,12 +67,12 @@ func TestAddressesWithoutGracePeriod(t *testing.T) {
 	passChecks(s)
 	s.Report("10.0.0.3:80", "503", time.Now())
 	setAddrs(s, "10.0.0.1 10.0.0.2")
-	expect(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3")
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3")
 	setAddrs(s, "10.0.1.1 10.0.1.2") // blue to green
-	expect(t, s, "app:80", "1=10.0.1.1:80*3, 2=10.0.1.2:80*3")
+	wantReplicas(t, s, "app:80", "1=10.0.1.1:80*3, 2=10.0.1.2:80*3")
 	passChecks(s)
 	setAddrs(s, "")
-	expect(t, s, "app:80", "0=*6")
+	wantReplicas(t, s, "app:80", "0=*6")
 }
 
 func TestNewAddressDoesNotWaitBesideMissingOne(t *testing.T) {
@@ -81,7 +81,7 @@ func TestNewAddressDoesNotWaitBesideMissingOne(t *testing.T) {
 	passChecks(s)
 	s.Report("10.0.0.1:80", "503", time.Now())
 	setAddrs(s, "10.0.0.1 10.0.0.3")
-	expect(t, s, "app:80", "1=10.0.0.1:80*3 down: 503 (10.0.0.1:80), 3=10.0.0.3:80*3, "+
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*3 down: 503 (10.0.0.1:80), 3=10.0.0.3:80*3, "+
 		"2=10.0.0.2:80*3 drain: missing from DNS")
 }
 

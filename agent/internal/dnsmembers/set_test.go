@@ -20,9 +20,9 @@ func setAddrs(s *Set, list string) {
 	s.SetAddrs(addrs, "80", time.Now())
 }
 
-// expect expands a static server with the given host and weight 6 into its replicas, and compares
-// their numbers, addresses, weights and states with want.
-func expect(t *testing.T, s *Set, host, want string) {
+// wantReplicas expands a static server with the given host and weight 6 into its replicas, and
+// compares their numbers, addresses, weights and states with want.
+func wantReplicas(t *testing.T, s *Set, host, want string) {
 	t.Helper()
 	var got []string
 	for _, p := range s.Expand(nil, &node.Physical{URL: &url.URL{Host: host}, Weight: 6}) {
@@ -51,7 +51,7 @@ func TestAddressFamilies(t *testing.T) {
 	} {
 		s := &Set{Family: c.family}
 		setAddrs(s, c.addrs)
-		expect(t, s, "app:80", c.want)
+		wantReplicas(t, s, "app:80", c.want)
 	}
 }
 
@@ -59,14 +59,14 @@ func TestNewAddressWaitsOnlyWhileAnotherIsHealthy(t *testing.T) {
 	s, now := new(Set), time.Now()
 	setAddrs(s, "10.0.0.1 10.0.0.2")
 	s.Report("10.0.0.1:80", "", now)
-	expect(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3") // it may have sessions already
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3") // it may have sessions already
 	setAddrs(s, "10.0.0.1 10.0.0.3")
-	expect(t, s, "app:80", "1=10.0.0.1:80*6")
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*6")
 	s.Report("10.0.0.1:80", "503", now)
-	expect(t, s, "app:80", "1=10.0.0.1:80*3 down: 503 (10.0.0.1:80), 2=10.0.0.3:80*3")
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*3 down: 503 (10.0.0.1:80), 2=10.0.0.3:80*3")
 	s.Report("10.0.0.3:80", "", now)
 	setAddrs(s, "10.0.0.4 10.0.0.5")
-	expect(t, s, "app:80", "1=10.0.0.4:80*3, 2=10.0.0.5:80*3")
+	wantReplicas(t, s, "app:80", "1=10.0.0.4:80*3, 2=10.0.0.5:80*3")
 }
 
 func TestResultSurvivesSplitAndMerge(t *testing.T) {
@@ -74,7 +74,7 @@ func TestResultSurvivesSplitAndMerge(t *testing.T) {
 	setAddrs(s, "10.0.0.2")
 	s.Report("", "503", time.Now())
 	setAddrs(s, "10.0.0.1 10.0.0.2")
-	expect(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3 down: 503 (10.0.0.2:80)")
+	wantReplicas(t, s, "app:80", "1=10.0.0.1:80*3, 2=10.0.0.2:80*3 down: 503 (10.0.0.2:80)")
 	setAddrs(s, "10.0.0.2")
 	if s.Whole.Failure != "503" {
 		t.Errorf("the result of the remaining address is %+v", s.Whole)
@@ -100,16 +100,16 @@ func TestOperatorStateTakesPrecedence(t *testing.T) {
 func TestSRVWeightsAndPriorities(t *testing.T) {
 	const host = "_http._tcp.app.test"
 	s, now := new(Set), time.Now()
-	expect(t, s, host, "0=*6 down: no SRV records are known")
+	wantReplicas(t, s, host, "0=*6 down: no SRV records are known")
 	s.SetServices([]net.SRV{
 		{Target: "a.", Port: 1, Weight: 2},
 		{Target: "a.", Port: 2},
 		{Target: "b.", Port: 1, Priority: 1, Weight: 3},
 	}, now)
 	s.Report("a.:1", "503", now)
-	expect(t, s, host, "1=a.:1*4 down: 503 (a.:1), 2=a.:2*2")
+	wantReplicas(t, s, host, "1=a.:1*4 down: 503 (a.:1), 2=a.:2*2")
 	s.Report("a.:2", "503", now)
-	expect(t, s, host, "1=a.:1*2 down: 503 (a.:1), 2=a.:2*1 down: 503 (a.:2), 3=b.:1*3")
+	wantReplicas(t, s, host, "1=a.:1*2 down: 503 (a.:1), 2=a.:2*1 down: 503 (a.:2), 3=b.:1*3")
 	if got := URL(&url.URL{Scheme: "https", Host: host, Path: "/x"}, "a.:2").String(); got != "https://app.test:2/x" {
 		t.Errorf("the replica's URL is %s", got)
 	}

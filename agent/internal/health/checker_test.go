@@ -80,7 +80,7 @@ func TestReloadRestartsOnlyChangedChecks(t *testing.T) {
 	}
 	snapshot := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	checker := &Checker{
-		Store: store, DNSCache: noNames, RequestSnapshot: func() {}, Snapshot: func() *node.Snapshot { return snapshot },
+		Store: store, DNSCache: noDNS, RequestSnapshot: func() {}, Snapshot: func() *node.Snapshot { return snapshot },
 	}
 	cfg := load()
 	list := componenttest.Run(t, cfg, checker)
@@ -97,8 +97,8 @@ func TestReloadRestartsOnlyChangedChecks(t *testing.T) {
 	}
 }
 
-// noNames is a resolver for tests that use only IP addresses.
-var noNames = dnscache.New(nil, slog.Default())
+// noDNS is a resolver for tests that use only IP addresses.
+var noDNS = dnscache.New(nil, slog.Default())
 
 func listenOnLoopback(t *testing.T) net.Listener {
 	t.Helper()

@@ -34,7 +34,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 		if row.atOrigin {
 			ln = origin
 		}
-		conn, err := Dialer(serve.Reach, serve.Origin, noNames)(t.Context(), "tcp", ln.Addr().String())
+		conn, err := Dialer(serve.Reach, serve.Origin, noDNS)(t.Context(), "tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	ln := listenOnLoopback(t)
 	serves, err := newLocalOrigins(&config.Config{Serve: []config.Serve{{
 		Farm: "web", Capacity: 1, Origin: &url.URL{Scheme: "http", Host: ln.Addr().String()},
-	}}}, nil, noNames, func(dial dnscache.NetDial) dnscache.NetDial { return dial })
+	}}}, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial })
 	if err != nil {
 		t.Fatal(err)
 	}

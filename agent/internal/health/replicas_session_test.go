@@ -8,9 +8,9 @@ import (
 
 func TestSessionStaysOnAddressMissingFromDNS(t *testing.T) {
 	t.Parallel()
-	cfg := loadFollowedFarm(t, "http://app.test")
+	cfg := loadDNSFarm(t, "http://app.test")
 	synctest.Test(t, func(t *testing.T) {
-		f := followFarm(t, cfg)
+		f := startDNSFarm(t, cfg)
 		f.respond(nil, 2)
 		onSole := f.farm().Members[0].Hash
 		f.respond(nil, 1, 2, 3, 4, 5, 6, 7, 8)

@@ -26,9 +26,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// followedFarm runs a Checker in a synctest bubble, and acts as the name server that it
+// dnsFarm runs a Checker in a synctest bubble, and acts as the name server that it
 // queries. The checked farm, "web", has the members "app" and "other".
-type followedFarm struct {
+type dnsFarm struct {
 	checker *Checker
 	cfg     *config.Config
 	chain   *candidacy.Chain
@@ -40,13 +40,13 @@ type followedFarm struct {
 	err      error
 }
 
-func (f *followedFarm) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+func (f *dnsFarm) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.addrs, f.err
 }
 
-func (f *followedFarm) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+func (f *dnsFarm) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return "", f.services, f.err
@@ -54,7 +54,7 @@ func (f *followedFarm) LookupSRV(context.Context, string, string, string) (strin
 
 // respond makes the name server return err, or the address 127.0.0.N for each N in lastBytes. It
 // waits until the health checker has seen the change.
-func (f *followedFarm) respond(err error, lastBytes ...byte) {
+func (f *dnsFarm) respond(err error, lastBytes ...byte) {
 	f.mu.Lock()
 	f.err, f.addrs, f.services = err, nil, nil
 	for _, b := range lastBytes {
@@ -66,7 +66,7 @@ func (f *followedFarm) respond(err error, lastBytes ...byte) {
 	synctest.Wait()
 }
 
-func loadFollowedFarm(t *testing.T, url string) *config.Config {
+func loadDNSFarm(t *testing.T, url string) *config.Config {
 	return componenttest.LoadConfig(t, `
 [[farm]]
 name = "web"
@@ -78,13 +78,13 @@ chain = ["bySession", "byRandom", "addSession"]
 `)
 }
 
-func followFarm(t *testing.T, cfg *config.Config, inherited ...savedReplicas) *followedFarm {
-	f := &followedFarm{cfg: cfg, chain: cfg.Route[0].Chain, err: &net.DNSError{IsTimeout: true}}
+func startDNSFarm(t *testing.T, cfg *config.Config, inherited ...savedReplicas) *dnsFarm {
+	f := &dnsFarm{cfg: cfg, chain: cfg.Route[0].Chain, err: &net.DNSError{IsTimeout: true}}
 	f.start(t, f, inherited...)
 	return f
 }
 
-func (f *followedFarm) start(t *testing.T, r dnscache.Resolver, inherited ...savedReplicas) {
+func (f *dnsFarm) start(t *testing.T, r dnscache.Resolver, inherited ...savedReplicas) {
 	cache := dnscache.New(r, slog.New(slog.DiscardHandler))
 	f.checker = &Checker{DNSCache: cache, RequestSnapshot: func() {}, WaitForSnapshot: func() {}, inherited: inherited}
 	f.checker.Snapshot = f.last.Load
@@ -98,7 +98,7 @@ func (f *followedFarm) start(t *testing.T, r dnscache.Resolver, inherited ...sav
 	t.Cleanup(list.Stop)
 }
 
-func (f *followedFarm) farm() *node.Farm {
+func (f *dnsFarm) farm() *node.Farm {
 	var listed []node.Physical
 	for _, m := range f.cfg.Farm[0].Member {
 		listed = append(listed, node.Physical{Farm: "web", Name: m.Name, URL: m.URL, Capacity: m.Capacity, Weight: m.Weight})
@@ -111,7 +111,7 @@ func (f *followedFarm) farm() *node.Farm {
 
 // expectKeys checks which replicas of the member "app" are candidates for requests. want lists
 // their keys, separated by spaces.
-func (f *followedFarm) expectKeys(t *testing.T, want string) {
+func (f *dnsFarm) expectKeys(t *testing.T, want string) {
 	t.Helper()
 	var keys []string
 	for _, m := range f.farm().Candidates {
@@ -126,7 +126,7 @@ func (f *followedFarm) expectKeys(t *testing.T, want string) {
 
 // sessionOwners chooses a member for 50 clients whose session IDs all contain the given hash. It
 // returns the keys of the chosen members.
-func (f *followedFarm) sessionOwners(hash uint64) string {
+func (f *dnsFarm) sessionOwners(hash uint64) string {
 	farm, keys := f.farm(), map[string]bool{}
 	for i := range byte(50) {
 		req := candidacytest.Request(farm)
@@ -139,9 +139,9 @@ func (f *followedFarm) sessionOwners(hash uint64) string {
 
 func TestSessionsWhileANameGrowsAndShrinks(t *testing.T) {
 	t.Parallel()
-	cfg := loadFollowedFarm(t, "http://app.test")
+	cfg := loadDNSFarm(t, "http://app.test")
 	synctest.Test(t, func(t *testing.T) {
-		f := followFarm(t, cfg)
+		f := startDNSFarm(t, cfg)
 		expect := func(hash uint64, want string) {
 			t.Helper()
 			if got := f.sessionOwners(hash); got != want {
@@ -165,9 +165,9 @@ func TestSessionsWhileANameGrowsAndShrinks(t *testing.T) {
 
 func TestMissingReplicasExpire(t *testing.T) {
 	t.Parallel()
-	cfg := loadFollowedFarm(t, "http://app.test")
+	cfg := loadDNSFarm(t, "http://app.test")
 	synctest.Test(t, func(t *testing.T) {
-		f := followFarm(t, cfg)
+		f := startDNSFarm(t, cfg)
 		expectDraining := func(want int) {
 			t.Helper()
 			if farm := f.farm(); len(farm.Draining) != want || len(farm.Candidates) != 9 {
@@ -188,7 +188,7 @@ func TestMissingReplicasExpire(t *testing.T) {
 		if err != nil || json.Unmarshal(text, &saved.Set) != nil {
 			t.Fatalf("cannot hand over %s: %v", text, err)
 		}
-		f = followFarm(t, cfg, saved)
+		f = startDNSFarm(t, cfg, saved)
 		expectDraining(3)
 		time.Sleep(5 * time.Minute)
 		expectDraining(0)
@@ -212,7 +212,7 @@ func TestSRVBackupWithoutCheck(t *testing.T) {
 	primary := &net.SRV{Target: "127.0.0.2", Port: netip.MustParseAddrPort("127.0.0.1:" + port).Port()}
 	resolver := new(srvResolver)
 	resolver.Store(&[]*net.SRV{primary, {Target: "backup.test.", Port: primary.Port, Priority: 1}})
-	f := &followedFarm{cfg: loadFollowedFarm(t, "http://_http._tcp.app.test")}
+	f := &dnsFarm{cfg: loadDNSFarm(t, "http://_http._tcp.app.test")}
 	f.start(t, resolver)
 	await := func(want string) {
 		t.Helper()
@@ -246,9 +246,9 @@ func TestSRVBackupWithoutCheck(t *testing.T) {
 
 func TestRotatingAddressesReuseNumbers(t *testing.T) {
 	t.Parallel()
-	cfg := loadFollowedFarm(t, "http://app.test")
+	cfg := loadDNSFarm(t, "http://app.test")
 	synctest.Test(t, func(t *testing.T) {
-		f := followFarm(t, cfg)
+		f := startDNSFarm(t, cfg)
 		for i := byte(1); i < 100; i += 2 {
 			f.respond(nil, i, i+1, i+2)
 			var numbers []int
@@ -264,9 +264,9 @@ func TestRotatingAddressesReuseNumbers(t *testing.T) {
 
 func TestNameIsResolvedSoonerWhileAllReplicasFail(t *testing.T) {
 	t.Parallel()
-	cfg := loadFollowedFarm(t, "http://app.test")
+	cfg := loadDNSFarm(t, "http://app.test")
 	synctest.Test(t, func(t *testing.T) {
-		f := followFarm(t, cfg)
+		f := startDNSFarm(t, cfg)
 		f.respond(nil, 1, 2)
 		for i := range byte(5) {
 			for _, m := range f.farm().Members {
@@ -288,9 +288,9 @@ func TestReplicasSurviveDNSFailureAndUpgrade(t *testing.T) {
 		{"http://_http._tcp.app.test:80", "app@127.0.0.1:80 app@127.0.0.2:80", "app"},
 		{"http://_http._tcp.app.test", "app@pod.test.:1 app@pod.test.:2", ""},
 	} {
-		cfg := loadFollowedFarm(t, c.url)
+		cfg := loadDNSFarm(t, c.url)
 		synctest.Test(t, func(t *testing.T) {
-			f := followFarm(t, cfg)
+			f := startDNSFarm(t, cfg)
 			f.respond(nil, 2, 1)
 			f.respond(&net.DNSError{IsTimeout: true})
 			f.expectKeys(t, c.replicas)
@@ -301,7 +301,7 @@ func TestReplicasSurviveDNSFailureAndUpgrade(t *testing.T) {
 			if err != nil || json.Unmarshal(text, &saved) != nil {
 				t.Fatalf("cannot hand over %s: %v", text, err)
 			}
-			f = followFarm(t, cfg, saved)
+			f = startDNSFarm(t, cfg, saved)
 			f.expectKeys(t, c.replicas)
 			f.respond(&net.DNSError{IsNotFound: true})
 			f.expectKeys(t, c.afterNXDOMAIN)

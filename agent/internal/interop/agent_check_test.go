@@ -130,13 +130,13 @@ func TestReadyOnce(t *testing.T) {
 	}
 }
 
-// pipe is the agent's end of an in-memory connection from the given address.
-type pipe struct {
+// pipeConn is the agent's end of an in-memory connection from the given address.
+type pipeConn struct {
 	net.Conn
 	from net.Addr
 }
 
-func (p pipe) RemoteAddr() net.Addr { return p.from }
+func (p pipeConn) RemoteAddr() net.Addr { return p.from }
 
 // idleCheck returns the agent check of an agent that serves nothing. It allows 10.58.4.0/24 and
 // loopback.
@@ -150,15 +150,15 @@ func idleCheck() *AgentCheck {
 	}, &listeners.Ports{Network: hostnet.System, Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
 }
 
-// ask serves one agent check on an in-memory connection, and returns how long that took. The
-// function f acts as the client.
-func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time.Duration {
+// timeAgentCheck serves one agent check on an in-memory connection, and returns how long that took.
+// The function f acts as the client.
+func timeAgentCheck(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time.Duration {
 	client, server := net.Pipe()
 	start := time.Now()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.serveConn(pipe{server, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from + ":40000"))})
+		c.serveConn(pipeConn{server, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from + ":40000"))})
 	}()
 	f(client)
 	<-done
@@ -172,7 +172,7 @@ func TestAgentCheckAllowlist(t *testing.T) {
 		"10.58.4.9": "up\n", "[::ffff:10.58.4.9]": "up\n",
 		"10.58.5.9": "", "[2001:db8::1]": "",
 	} {
-		ask(t, c, from, func(client net.Conn) {
+		timeAgentCheck(t, c, from, func(client net.Conn) {
 			if got, err := io.ReadAll(client); string(got) != want || err != nil {
 				t.Errorf("%s got %q, %v; want %q", from, got, err, want)
 			}
@@ -182,7 +182,7 @@ func TestAgentCheckAllowlist(t *testing.T) {
 
 func TestStalledPollerIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		took := ask(t, idleCheck(), "10.58.4.9", func(net.Conn) {})
+		took := timeAgentCheck(t, idleCheck(), "10.58.4.9", func(net.Conn) {})
 		if took != checkTimeout {
 			t.Errorf("disconnected after %v, want checkTimeout", took)
 		}

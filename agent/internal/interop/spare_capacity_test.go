@@ -106,9 +106,9 @@ func TestSpareCapacityIsSmoothed(t *testing.T) {
 	}
 }
 
-// haproxy models members behind an HAProxy that distributes requests by weight. It is a fluid model
-// without queues or randomness, so any oscillation comes from the feedback loop.
-type haproxy struct {
+// haproxyModel models members behind an HAProxy that distributes requests by weight. It is a fluid
+// model without queues or randomness, so any oscillation comes from the feedback loop.
+type haproxyModel struct {
 	beat, poll time.Duration
 	use        float64   // fraction of the total capacity
 	slots      []float64 // per member
@@ -122,7 +122,7 @@ type haproxy struct {
 
 // run simulates the given number of minutes. For each member, it returns how much its weight varied
 // in the last minute, and its final weight.
-func (h *haproxy) run(minutes int) (swing, end []float64) {
+func (h *haproxyModel) run(minutes int) (swing, end []float64) {
 	const step = 100 * time.Millisecond
 	n := len(h.slots)
 	h.free, h.weight, h.worked = make([]spareCapacity, n), make([]float64, n), make([]float64, n)
@@ -146,7 +146,7 @@ func (h *haproxy) run(minutes int) (swing, end []float64) {
 	return swing, h.weight
 }
 
-func (h *haproxy) step(now time.Time, at, step time.Duration) {
+func (h *haproxyModel) step(now time.Time, at, step time.Duration) {
 	all, can := 0.0, 0.0
 	for i := range h.slots {
 		all, can = all+h.weight[i], can+h.slots[i]
@@ -174,7 +174,7 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 	for _, slots := range [][]float64{alike, unlike} {
 		for _, use := range []float64{0.1, 0.5, 0.7, 0.8, 0.9, 1, 1.3} {
 			for _, beat := range []time.Duration{time.Second, 500 * time.Millisecond, 5 * time.Second, 20 * time.Second} {
-				h := haproxy{beat: beat, poll: 2 * time.Second, use: use, slots: slots}
+				h := haproxyModel{beat: beat, poll: 2 * time.Second, use: use, slots: slots}
 				swing, end := h.run(15)
 				if worst := slices.Max(swing); worst > 2 {
 					t.Errorf("slots %v, %.0f %% in use, beats of %v: weights move by %v", slots, 100*use, beat, swing)
@@ -190,7 +190,7 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 	}
 	// With unsmoothed weights the model must oscillate. Otherwise the checks above would prove
 	// nothing.
-	h := haproxy{beat: time.Second, poll: 2 * time.Second, use: 0.5, slots: alike, raw: true}
+	h := haproxyModel{beat: time.Second, poll: 2 * time.Second, use: 0.5, slots: alike, raw: true}
 	if swing, _ := h.run(15); slices.Max(swing) < 30 {
 		t.Errorf("without smoothing, the weights move by only %v, want at least 30", swing)
 	}
@@ -200,7 +200,7 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 // rounds down, so a reply of less than 100% would reduce that weight to 0.
 func TestServerWithTheDefaultWeightStaysIn(t *testing.T) {
 	for _, use := range []float64{0, 0.1, 0.2, 0.5, 0.9, 1, 2} {
-		h := haproxy{beat: time.Second, poll: 2 * time.Second, use: use, slots: []float64{4, 4, 2}, line: 1}
+		h := haproxyModel{beat: time.Second, poll: 2 * time.Second, use: use, slots: []float64{4, 4, 2}, line: 1}
 		if _, end := h.run(5); slices.Min(end) < 1 {
 			t.Errorf("%.0f %% in use: weights %v", 100*use, end)
 		}

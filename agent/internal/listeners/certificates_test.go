@@ -12,9 +12,9 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// The shake helper performs a TLS handshake and returns the serial number of the server's
+// handshakeSerial performs a TLS handshake and returns the serial number of the server's
 // certificate.
-func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool, err error) {
+func handshakeSerial(t testing.TB, server, client *tls.Config) (serial int64, resumed bool, err error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -78,14 +78,14 @@ func TestCertificateIsChosenByName(t *testing.T) {
 		if row.suites != nil {
 			client.MaxVersion, client.CipherSuites = tls.VersionTLS12, row.suites
 		}
-		if got, _, err := shake(t, c.tls, client); err != nil || got != row.want {
+		if got, _, err := handshakeSerial(t, c.tls, client); err != nil || got != row.want {
 			t.Errorf("%s: certificate %d, %v; want %d", row.name, got, err, row.want)
 		}
 	}
-	if _, _, err := shake(t, c.tls, &tls.Config{ServerName: "rsa.test", InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: ecdsaOnly}); err == nil {
+	if _, _, err := handshakeSerial(t, c.tls, &tls.Config{ServerName: "rsa.test", InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: ecdsaOnly}); err == nil {
 		t.Error("an ECDSA-only client accepted an RSA certificate")
 	}
-	if _, _, err := shake(t, c.tls, &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}); err == nil {
+	if _, _, err := handshakeSerial(t, c.tls, &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}); err == nil {
 		t.Error("TLS 1.1 is accepted")
 	}
 }
@@ -94,15 +94,15 @@ func TestSessionsOutliveARenewal(t *testing.T) {
 	a := componenttest.NewCA(t)
 	c := newCertSelector(nil, []config.Certificate{a.Pair(t, "ecdsa", 1, "www.test")})
 	client := &tls.Config{ServerName: "www.test", RootCAs: a.Pool(), ClientSessionCache: tls.NewLRUClientSessionCache(4)}
-	if got, resumed, err := shake(t, c.tls, client); got != 1 || resumed || err != nil {
+	if got, resumed, err := handshakeSerial(t, c.tls, client); got != 1 || resumed || err != nil {
 		t.Fatalf("certificate %d, resumed %v, %v", got, resumed, err)
 	}
 	c.replace(nil, []config.Certificate{a.Pair(t, "ecdsa", 2, "www.test")})
-	if _, resumed, err := shake(t, c.tls, client); !resumed || err != nil {
+	if _, resumed, err := handshakeSerial(t, c.tls, client); !resumed || err != nil {
 		t.Errorf("after the renewal resumed %v, %v", resumed, err)
 	}
 	client.ClientSessionCache = nil
-	if got, _, err := shake(t, c.tls, client); got != 2 || err != nil {
+	if got, _, err := handshakeSerial(t, c.tls, client); got != 2 || err != nil {
 		t.Errorf("a new client got certificate %d, %v; want the renewed one", got, err)
 	}
 }
@@ -147,7 +147,7 @@ func TestUsableCertificateIsPreferred(t *testing.T) {
 		if row.suites != nil {
 			client.MaxVersion, client.CipherSuites = tls.VersionTLS12, row.suites
 		}
-		if got, _, err := shake(t, newCertSelector(nil, row.list).tls, client); err != nil || got != row.want {
+		if got, _, err := handshakeSerial(t, newCertSelector(nil, row.list).tls, client); err != nil || got != row.want {
 			t.Errorf("%s: certificate %d, %v; want %d", row.name, got, err, row.want)
 		}
 	}
@@ -173,7 +173,7 @@ func TestCertificateFilesTakePrecedenceOverACME(t *testing.T) {
 		{auto, nil, "other.test", 2},
 		{func(string) *tls.Certificate { return nil }, nil, "auto.test", 0},
 	} {
-		if got, _, err := shake(t, newCertSelector(c.auto, c.files).tls, &tls.Config{ServerName: c.name, InsecureSkipVerify: true}); got != c.want {
+		if got, _, err := handshakeSerial(t, newCertSelector(c.auto, c.files).tls, &tls.Config{ServerName: c.name, InsecureSkipVerify: true}); got != c.want {
 			t.Errorf("%q, beside %d files: certificate %d, %v; want %d", c.name, len(c.files), got, err, c.want)
 		}
 	}

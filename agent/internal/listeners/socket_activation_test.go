@@ -8,19 +8,19 @@ import (
 	"backhand/agent/config"
 )
 
-// The at type is a fake listener that only reports an address.
-type at struct {
+// addrListener is a fake listener that only reports an address.
+type addrListener struct {
 	net.Listener
 	addr net.Addr
 }
 
-func (a at) Addr() net.Addr { return a.addr }
+func (a addrListener) Addr() net.Addr { return a.addr }
 
 func TestInheritedSocketsMatchListenTables(t *testing.T) {
 	tcp := func(ip string) net.Listener {
-		return at{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: 80}}
+		return addrListener{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: 80}}
 	}
-	unix := func(name string) net.Listener { return at{addr: &net.UnixAddr{Net: "unix", Name: name}} }
+	unix := func(name string) net.Listener { return addrListener{addr: &net.UnixAddr{Net: "unix", Name: name}} }
 	for _, row := range []struct {
 		name    string
 		listens string

@@ -28,7 +28,7 @@ func TestStrictSNI(t *testing.T) {
 		t.Helper()
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			client := &tls.Config{ServerName: name, InsecureSkipVerify: true, MaxVersion: version}
-			if got, _, err := shake(t, s.configure(l).TLS, client); got != want || isRefusedName(err) != (want == 0) {
+			if got, _, err := handshakeSerial(t, s.configure(l).TLS, client); got != want || isRefusedName(err) != (want == 0) {
 				t.Errorf("%q with %s: certificate %d, %v; want %d", name, tls.VersionName(version), got, err, want)
 			}
 		}
@@ -55,7 +55,7 @@ func TestStrictSNIAppliesToResumedSessions(t *testing.T) {
 		s, cache := &server{}, tls.NewLRUClientSessionCache(2)
 		connect := func(name string, certificates ...config.Certificate) (resumed bool, err error) {
 			cfg := s.configure(config.Listen{StrictSNI: true, Certificates: certificates})
-			_, resumed, err = shake(t, cfg.TLS, &tls.Config{
+			_, resumed, err = handshakeSerial(t, cfg.TLS, &tls.Config{
 				ServerName: name, RootCAs: ca.Pool(), MaxVersion: version, ClientSessionCache: cache,
 			})
 			return resumed, err

@@ -18,7 +18,7 @@ var (
 	testMember = &node.Member{Name: "www1"}
 )
 
-func request(at time.Duration, target string) *proxy.Outcome {
+func newOutcome(at time.Duration, target string) *proxy.Outcome {
 	return &proxy.Outcome{
 		Start: testStart.Add(at), Wait: 2 * time.Millisecond, Took: 3 * time.Millisecond, Status: 200, Attempts: 1,
 		Route: "shop", Farm: "web", Member: testMember, Client: netip.MustParseAddr("192.0.2.1"),
@@ -26,8 +26,8 @@ func request(at time.Duration, target string) *proxy.Outcome {
 	}
 }
 
-func failed(at time.Duration, id string, status int, reason string) *proxy.Outcome {
-	o := request(at, "/"+id+"?q=1")
+func failedOutcome(at time.Duration, id string, status int, reason string) *proxy.Outcome {
+	o := newOutcome(at, "/"+id+"?q=1")
 	if o.ID, o.Status, o.Reason = id, status, reason; reason != "" {
 		o.Err = errors.New(reason + ": detail")
 	}
@@ -44,12 +44,12 @@ func listIDs(failures []Failure) string {
 
 func TestFailureFilters(t *testing.T) {
 	r := NewRecorder(testStart)
-	other := failed(0, "other-0123", 502, "connect")
+	other := failedOutcome(0, "other-0123", 502, "connect")
 	other.Farm, other.Member, other.Self, other.Host = "api", nil, true, "B.test:443"
 	for i, o := range []*proxy.Outcome{
-		other, failed(0, "ok", 200, ""), failed(0, "app", 500, ""), failed(0, "cut", 200, "broken"),
-		failed(0, "denied", 403, "deny"), failed(0, "missing", 404, ""), failed(0, "gone", 499, "client"),
-		failed(0, "stalled", 200, "slow"), failed(0, "ready", 503, "status"),
+		other, failedOutcome(0, "ok", 200, ""), failedOutcome(0, "app", 500, ""), failedOutcome(0, "cut", 200, "broken"),
+		failedOutcome(0, "denied", 403, "deny"), failedOutcome(0, "missing", 404, ""), failedOutcome(0, "gone", 499, "client"),
+		failedOutcome(0, "stalled", 200, "slow"), failedOutcome(0, "ready", 503, "status"),
 	} {
 		o.Start = testStart.Add(time.Duration(i) * time.Second)
 		r.Record(o)
@@ -79,15 +79,15 @@ func TestFailureFilters(t *testing.T) {
 
 func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
 	r := NewRecorder(testStart)
-	r.Record(failed(0, "rare", 502, "connect"))
-	r.Record(failed(0, "denied", 403, "deny"))
+	r.Record(failedOutcome(0, "rare", 502, "connect"))
+	r.Record(failedOutcome(0, "denied", 403, "deny"))
 	for i := range 5000 {
 		at := time.Duration(i) * time.Millisecond
-		noisy := failed(at, fmt.Sprint("noisy", i), 502, "connect")
+		noisy := failedOutcome(at, fmt.Sprint("noisy", i), 502, "connect")
 		noisy.Route = "noisy"
 		r.Record(noisy)
-		r.Record(failed(at, "limited", 429, "rate"))
-		r.Record(failed(at, "varied", 400+i%99, ""))
+		r.Record(failedOutcome(at, "limited", 429, "rate"))
+		r.Record(failedOutcome(at, "varied", 400+i%99, ""))
 	}
 	answer := r.Failures(FailureQuery{}, "lb", testStart.Add(5*time.Second))
 	ids := strings.Fields(listIDs(answer.Failures))
@@ -100,7 +100,7 @@ func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
 		t.Errorf("complete for %v s, with %d+%d failures", got, len(ids), answer.Omitted)
 	}
 
-	r.Record(failed(staleAge+time.Second, "new", 500, ""))
+	r.Record(failedOutcome(staleAge+time.Second, "new", 500, ""))
 	if got := r.Failures(FailureQuery{ID: "rare"}, "lb", testStart).Failures; len(got) > 0 {
 		t.Error("a stale failure outlasts newer ones")
 	}
@@ -119,9 +119,9 @@ func TestMergeFailures(t *testing.T) {
 		return Reply[FailureAnswer]{Host: Host{Name: name}, Answer: answer, Received: testStart.Add(time.Minute)}
 	}
 	replies := []Reply[FailureAnswer]{
-		reply("lb1", time.Hour, false, failed(time.Second, "a", 502, "closed"), failed(30*time.Second, "a", 500, "")),
-		reply("lb2", -time.Hour, false, failed(2*time.Second, "b\x1b", 404, "route")),
-		reply("www1", 5*time.Hour, true, failed(time.Second, "a", 502, "closed"), failed(3*time.Second, "retried", 503, "busy")),
+		reply("lb1", time.Hour, false, failedOutcome(time.Second, "a", 502, "closed"), failedOutcome(30*time.Second, "a", 500, "")),
+		reply("lb2", -time.Hour, false, failedOutcome(2*time.Second, "b\x1b", 404, "route")),
+		reply("www1", 5*time.Hour, true, failedOutcome(time.Second, "a", 502, "closed"), failedOutcome(3*time.Second, "retried", 503, "busy")),
 	}
 	now := testStart.Add(time.Minute + time.Second)
 	got := MergeFailures(FailureQuery{}, replies, now).Failures

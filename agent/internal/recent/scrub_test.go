@@ -86,7 +86,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		r := NewRecorder(testStart)
 		for _, target := range []string{target + "?" + secret + rest, target + ";" + secret + rest, "http://u:" + secret + "@b/" + rest} {
-			o := request(0, target)
+			o := newOutcome(0, target)
 			o.Host, o.Method, o.Status, o.Member = host, rest, 502, &node.Member{Name: "http://u:" + secret + "@b/?" + secret}
 			o.Err = errors.New("GET /a?" + secret + " " + rest)
 			r.Record(o)

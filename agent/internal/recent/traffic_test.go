@@ -29,8 +29,8 @@ func findRow(rows []Row, name string) Row {
 	return Row{}
 }
 
-// The letters helper returns a distinct word for each n, which is not grouped as an identifier.
-func letters(n int) string {
+// uniqueWord returns a distinct word for each n, which is not grouped as an identifier.
+func uniqueWord(n int) string {
 	var b []byte
 	for ; n > 0; n /= 26 {
 		b = append(b, byte('a'+n%26))
@@ -53,7 +53,7 @@ func TestRestartedLoadBalancerIsMarked(t *testing.T) {
 func TestQuietSiteIsCountedExactly(t *testing.T) {
 	fronts, member := []*Recorder{NewRecorder(testStart), NewRecorder(testStart)}, NewRecorder(testStart)
 	for i := range 3000 {
-		o := request(time.Second, fmt.Sprintf("/users/%d?x=%[1]d", i))
+		o := newOutcome(time.Second, fmt.Sprintf("/users/%d?x=%[1]d", i))
 		o.Wait = time.Duration(1+i%2*2) * time.Millisecond
 		o.Client = netip.MustParseAddr(fmt.Sprintf("2001:db8::%d", i))
 		if i%10 == 0 {
@@ -77,10 +77,10 @@ func TestQuietSiteIsCountedExactly(t *testing.T) {
 func TestCountingIsExactAgainAfterABurst(t *testing.T) {
 	r := NewRecorder(testStart)
 	for i := range 20000 {
-		r.Record(request(time.Duration(i), "/burst"))
+		r.Record(newOutcome(time.Duration(i), "/burst"))
 	}
 	for i := range 10 {
-		r.Record(request(2*time.Minute+time.Duration(i), "/quiet"))
+		r.Record(newOutcome(2*time.Minute+time.Duration(i), "/quiet"))
 	}
 	if got := r.Top(TopQuery{Minutes: 1}, testStart.Add(150*time.Second)); got.Estimated || got.Total.Requests != 10 || got.Seconds != 90 {
 		t.Errorf("got %+v", got)
@@ -96,7 +96,7 @@ func TestSlowestOmitsStreamsAndSlowClients(t *testing.T) {
 		"/headers":  func(o *proxy.Outcome) { o.Wait, o.Status, o.Reason, o.Attempts = 0, 408, "head_slow", 0 },
 		"/timeout":  func(o *proxy.Outcome) { o.Wait, o.Status, o.Reason = 0, 504, "timeout" },
 	} {
-		o := request(0, path)
+		o := newOutcome(0, path)
 		o.Took = 40 * time.Second
 		change(o)
 		r.Record(o)
@@ -115,7 +115,7 @@ func TestEstimatesUnderLoadWithAScanner(t *testing.T) {
 	r, random := NewRecorder(testStart), rand.New(rand.NewPCG(1, 2))
 	paths := []string{"/a", "/b", "/c", "/d"}
 	var exact [4]float64
-	o := request(0, "")
+	o := newOutcome(0, "")
 	for i := range total {
 		o.Start, o.Status, o.Wait = testStart.Add(span/total*time.Duration(i)), 200, 2*time.Millisecond
 		o.Client = netip.AddrFrom4([4]byte{192, 0, 2, 0})
@@ -125,7 +125,7 @@ func TestEstimatesUnderLoadWithAScanner(t *testing.T) {
 		case i%200_000 == 100_003:
 			o.Target, o.Status = "/rare-failing", 502
 		case i%2 == 0:
-			o.Target, o.Status = "/scan/"+letters(i), 404
+			o.Target, o.Status = "/scan/"+uniqueWord(i), 404
 			o.Client = netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})
 		default:
 			o.Target, o.Client = paths[rank], netip.AddrFrom4([4]byte{192, 0, 2, byte(rank + 1)})
@@ -153,9 +153,9 @@ func TestEstimatesUnderLoadWithAScanner(t *testing.T) {
 func TestScannerDoesNotDisplaceTheLeaderOfAQuietSite(t *testing.T) {
 	r := NewRecorder(testStart)
 	for i := range 300_000 {
-		o := request(time.Duration(i), "/home")
+		o := newOutcome(time.Duration(i), "/home")
 		if i%10_000 > 1 {
-			o.Target, o.Status = "/"+letters(i), 404
+			o.Target, o.Status = "/"+uniqueWord(i), 404
 			o.Client = netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})
 		}
 		r.Record(o)
@@ -170,7 +170,7 @@ func TestScannerDoesNotDisplaceTheLeaderOfAQuietSite(t *testing.T) {
 func TestBusyFailingPathDoesNotHideARareOne(t *testing.T) {
 	r := NewRecorder(testStart)
 	for i := range 20000 {
-		o := request(time.Duration(i), fmt.Sprint("/api/v1/noisy/", i))
+		o := newOutcome(time.Duration(i), fmt.Sprint("/api/v1/noisy/", i))
 		if o.Status = 500; i%4000 == 3999 {
 			o.Target = "/api/v1/rare"
 		}
@@ -191,7 +191,7 @@ func TestMemoryIsFixed(t *testing.T) {
 		t.Errorf("a recorder has %d bytes, more than limits.md says", size)
 	}
 	for _, status := range []int{200, 404, 500} {
-		o := request(0, "/users/1?a=b")
+		o := newOutcome(0, "/users/1?a=b")
 		o.Status, o.Client = status, netip.MustParseAddr("2001:db8::1")
 		if n := testing.AllocsPerRun(300, func() { r.Record(o) }); n > 0 {
 			t.Errorf("status %d: %v allocations", status, n)
@@ -202,11 +202,11 @@ func TestMemoryIsFixed(t *testing.T) {
 func TestNewLeaderEntersAFullTable(t *testing.T) {
 	clients := &table{seed: maphash.MakeSeed()}
 	for i := range 5000 {
-		clients.add([]byte(letters(1+i)), 0, counts{requests: 50})
-		clients.add([]byte(letters(1+i)), 0, counts{requests: 50})
+		clients.add([]byte(uniqueWord(1+i)), 0, counts{requests: 50})
+		clients.add([]byte(uniqueWord(1+i)), 0, counts{requests: 50})
 	}
 	for i := range 40_000 {
-		key := letters(10_000 + i)
+		key := uniqueWord(10_000 + i)
 		if i%200 == 0 {
 			key = "the leader"
 		}
@@ -223,7 +223,7 @@ func TestFormerLeadersLoseTheirPriority(t *testing.T) {
 	paths := &table{seed: maphash.MakeSeed()}
 	var keys [][]byte // all of one set
 	for i := 1; len(keys) < setSize+4; i++ {
-		if key := []byte(letters(i)); maphash.Bytes(paths.seed, key)%numSets == 0 {
+		if key := []byte(uniqueWord(i)); maphash.Bytes(paths.seed, key)%numSets == 0 {
 			keys = append(keys, key)
 		}
 	}

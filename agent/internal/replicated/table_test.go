@@ -29,8 +29,8 @@ type cluster struct {
 
 type host struct {
 	*Table
-	isAway, isUncallable bool   // guarded by cluster.mu
-	saved                string // likewise
+	isOffline, isUncallable bool   // guarded by cluster.mu
+	saved                   string // likewise
 }
 
 func standaloneConfig(maxEntries int) Config {
@@ -47,7 +47,7 @@ func inCluster(t *testing.T, size int, test func(*testing.T, *cluster)) {
 			h, cfg := &host{}, standaloneConfig(10_000)
 			cfg.Self = node.ID{byte(i + 1)}
 			cfg.Save = func(text string) { c.locked(func() { h.saved = text }) }
-			cfg.Tell = func(note []byte) { c.tell(h, note) }
+			cfg.Tell = func(note []byte) { c.broadcast(h, note) }
 			cfg.Call = func(_ context.Context, to node.ID, m Message) (Message, error) { return c.call(h, c.hosts[to[0]-1], m) }
 			h.Table, c.hosts = New(cfg), append(c.hosts, h)
 		}
@@ -64,12 +64,12 @@ func (c *cluster) locked(f func()) {
 	f()
 }
 
-func (c *cluster) tell(from *host, note []byte) {
+func (c *cluster) broadcast(from *host, note []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.notes++
 	for _, to := range c.hosts {
-		if to != from && !to.isAway && !from.isAway && rand.N(100) >= c.lossPercent {
+		if to != from && !to.isOffline && !from.isOffline && rand.N(100) >= c.lossPercent {
 			if err := to.Receive(from.cfg.Self, note); err != nil || !IsNote(note) {
 				c.t.Errorf("note %x: %v", note, err)
 			}
@@ -79,7 +79,7 @@ func (c *cluster) tell(from *host, note []byte) {
 
 func (c *cluster) call(from, to *host, m Message) (_ Message, err error) {
 	c.locked(func() {
-		if c.calls++; from.isAway || to.isAway || to.isUncallable {
+		if c.calls++; from.isOffline || to.isOffline || to.isUncallable {
 			err = errors.New("unreachable")
 		}
 	})
@@ -99,7 +99,7 @@ func (c *cluster) transmit(m Message) (received Message) {
 	return received
 }
 
-func (c *cluster) setAway(i int, isAway bool) { c.locked(func() { c.hosts[i].isAway = isAway }) }
+func (c *cluster) setOffline(i int, isAway bool) { c.locked(func() { c.hosts[i].isOffline = isAway }) }
 
 func (c *cluster) set(i int, value string, lifetime time.Duration) {
 	c.t.Helper()
@@ -119,7 +119,7 @@ func (c *cluster) wantAfter(d time.Duration, want string) {
 		if e, _ := h.Get("key"); e.IsSet(time.Now()) {
 			got = e.Value
 		}
-		if !h.isAway && got != want {
+		if !h.isOffline && got != want {
 			c.t.Fatalf("host %d has %q, want %q", i, got, want)
 		}
 	}
@@ -154,10 +154,10 @@ func TestAbsentHostDoesNotUndoDeletion(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.set(2, "a", 0)
 		c.wantAfter(2*time.Second, "a")
-		c.setAway(2, true)
+		c.setOffline(2, true)
 		c.set(0, "", time.Second)
 		c.wantAfter(time.Minute, "")
-		c.setAway(2, false)
+		c.setOffline(2, false)
 		c.wantAfter(5*time.Second, "")
 	})
 }
@@ -166,11 +166,11 @@ func TestShortenedEntryOutlivesItsPredecessor(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.set(0, "long", time.Minute)
 		c.wantAfter(2*time.Second, "long")
-		c.setAway(2, true)
+		c.setOffline(2, true)
 		c.set(1, "short", 5*time.Second)
 		c.wantAfter(2*time.Second, "short")
 		c.wantAfter(10*time.Second, "")
-		c.setAway(2, false)
+		c.setOffline(2, false)
 		c.wantAfter(5*time.Second, "")
 		c.wantAfter(time.Minute, "")
 		for _, h := range c.hosts {

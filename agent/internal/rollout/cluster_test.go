@@ -152,9 +152,9 @@ func (c *modelCluster) runProgram(n *modelNode) {
 	n.host.Start(c.now())
 }
 
-// reach advances the simulation until the deployment on node n is at step s. It also performs the
-// actions of that node's deploy command.
-func (c *modelCluster) reach(n *modelNode, s Step) {
+// runUntilStep advances the simulation until the deployment on node n is at step s. It also
+// performs the actions of that node's deploy command.
+func (c *modelCluster) runUntilStep(n *modelNode, s Step) {
 	c.t.Helper()
 	for range 200 {
 		if c.runProgram(n); n.host.Step == s {

@@ -26,7 +26,7 @@ func TestMembersThatAreOutBlockOthersButCanDeploy(t *testing.T) {
 		c.run(30)
 		wantState(t, c.nodes[1], Waiting, text)
 		c.begin(c.nodes[2], Request{})
-		c.reach(c.nodes[2], Running)
+		c.runUntilStep(c.nodes[2], Running)
 		wantState(t, c.nodes[1], Waiting, "n2 is deploying")
 	}
 }
@@ -36,7 +36,7 @@ func TestFailureStopsWaitingHosts(t *testing.T) {
 		c := newCluster(t, 1, web, web)
 		failing, waiting := c.nodes[1], c.nodes[2]
 		c.begin(failing, Request{Version: "v2"})
-		c.reach(failing, Running)
+		c.runUntilStep(failing, Running)
 		c.begin(waiting, Request{})
 		c.run(10)
 		failing.host.End("exit status 1", c.now())
@@ -54,9 +54,9 @@ func TestFailureStopsWaitingHosts(t *testing.T) {
 			wantState(t, waiting, Idle, "failed on n1")
 			c.begin(failing, Request{})
 		}
-		c.reach(failing, Idle)
+		c.runUntilStep(failing, Idle)
 		c.begin(waiting, Request{})
-		c.reach(waiting, Running)
+		c.runUntilStep(waiting, Running)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestSilentPeerBlocksUntilForgotten(t *testing.T) {
 		c.run(30)
 		wantState(t, n, Choosing, "backhand forget "+gone.name)
 		n.roster.Forget(func(id Identity) bool { return id.Name == gone.name })
-		c.reach(n, Running)
+		c.runUntilStep(n, Running)
 	}
 }
 
@@ -91,14 +91,14 @@ func TestNewMemberRestartsTheDraw(t *testing.T) {
 	c.begin(c.nodes[1], Request{})
 	c.run(30)
 	c.addNode(web)
-	c.reach(c.nodes[1], Choosing)
+	c.runUntilStep(c.nodes[1], Choosing)
 }
 
 func TestOneMemberStaysUnlessForced(t *testing.T) {
 	c := newCluster(t, 1, web, web, []string{"api"})
 	c.begin(c.nodes[3], Request{})
 	c.begin(c.nodes[1], Request{MaxOut: 5})
-	c.reach(c.nodes[1], Running)
+	c.runUntilStep(c.nodes[1], Running)
 	wantState(t, c.nodes[3], Idle, "no beats from other members of farm api")
 	c.begin(c.nodes[2], Request{MaxOut: 5})
 	c.run(30)
@@ -106,7 +106,7 @@ func TestOneMemberStaysUnlessForced(t *testing.T) {
 	for _, n := range c.nodes[2:] {
 		n.host.Abort("killed", c.now())
 		c.begin(n, Request{MaxOut: 5, Force: true})
-		c.reach(n, Running)
+		c.runUntilStep(n, Running)
 	}
 }
 
@@ -123,10 +123,10 @@ func TestLegacyPeersGetTimeInsteadOfAcknowledging(t *testing.T) {
 	n := c.nodes[1]
 	c.nodes[0].legacy, c.nodes[2].legacy = true, true
 	c.begin(n, Request{})
-	c.reach(n, Stopping)
+	c.runUntilStep(n, Stopping)
 	c.run(silentTicks)
 	wantState(t, n, Stopping, "from n0")
-	c.reach(n, Idle)
+	c.runUntilStep(n, Idle)
 }
 
 func TestAbort(t *testing.T) {
@@ -136,7 +136,7 @@ func TestAbort(t *testing.T) {
 	} {
 		c := newCluster(t, 1, web, web)
 		c.begin(c.nodes[1], Request{})
-		c.reach(c.nodes[1], step)
+		c.runUntilStep(c.nodes[1], step)
 		c.nodes[1].host.Abort("killed", c.now())
 		wantState(t, c.nodes[1], want, "")
 	}
@@ -158,7 +158,7 @@ func TestHealthNeedsConsecutiveNewChecks(t *testing.T) {
 	c := newCluster(t, 1, web, web)
 	n, before := c.nodes[1], c.now()
 	c.begin(n, Request{Version: "v2", HealthTimeout: 30 * time.Second})
-	c.reach(n, Checking)
+	c.runUntilStep(n, Checking)
 	for range 40 {
 		n.host.RecordCheck(c.now(), "status 500")
 		n.host.RecordCheck(c.now(), "")
@@ -228,7 +228,7 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 	for _, step := range []Step{Draining, Stopping, Finishing, Stopped} {
 		c := newCluster(t, 1, web, web)
 		c.begin(c.nodes[1], Request{})
-		c.reach(c.nodes[1], step)
+		c.runUntilStep(c.nodes[1], step)
 		c.nodes[2].unhealthy = web
 		c.run(20)
 		wantState(t, c.nodes[1], Waiting, "n2 is unhealthy")

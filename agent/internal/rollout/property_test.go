@@ -27,7 +27,7 @@ func TestRandomFaults(t *testing.T) {
 			}
 			for _, n := range members {
 				before := n.host.Step
-				if c.disturb(n, maxOut); before == Stopped && n.host.Step == Running {
+				if c.injectEvent(n, maxOut); before == Stopped && n.host.Step == Running {
 					programs++
 				}
 			}
@@ -75,9 +75,9 @@ func (c *modelCluster) changeNetwork() {
 	}
 }
 
-// disturb makes a random event happen on node n: an action of an operator, of the deploy command or
-// of the agent.
-func (c *modelCluster) disturb(n *modelNode, maxOut int) {
+// injectEvent makes a random event happen on node n: an action of an operator, of the deploy
+// command or of the agent.
+func (c *modelCluster) injectEvent(n *modelNode, maxOut int) {
 	switch h, dice := n.host, c.rand.IntN(200); {
 	case dice < 2:
 		c.restart(n)

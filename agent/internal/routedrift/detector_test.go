@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// The pair type simulates two load balancers that exchange one beat per second.
-type pair struct {
+// balancerPair simulates two load balancers that exchange one beat per second.
+type balancerPair struct {
 	t    *testing.T
 	d    [2]Detector
 	now  time.Time
@@ -21,18 +21,18 @@ type pair struct {
 	last [2][]*node.Node
 }
 
-func newPair(t *testing.T, a, b []Site) *pair {
-	p := &pair{t: t, now: time.Unix(1e9, 0), rand: rand.New(rand.NewPCG(1, 2))}
+func newBalancerPair(t *testing.T, a, b []Site) *balancerPair {
+	p := &balancerPair{t: t, now: time.Unix(1e9, 0), rand: rand.New(rand.NewPCG(1, 2))}
 	p.reload(0, a)
 	p.reload(1, b)
 	return p
 }
 
-func (p *pair) reload(i int, sites []Site) { p.d[i].SetTable(NewTable(sites, false), p.now) }
+func (p *balancerPair) reload(i int, sites []Site) { p.d[i].SetTable(NewTable(sites, false), p.now) }
 
 // run simulates the given number of seconds. For each of the two load balancers, it returns the
 // sites that it reports as having different routes.
-func (p *pair) run(seconds int) (reported [2]string) {
+func (p *balancerPair) run(seconds int) (reported [2]string) {
 	for range seconds {
 		p.now = p.now.Add(time.Second)
 		for i := range p.d {
@@ -54,15 +54,15 @@ func (p *pair) run(seconds int) (reported [2]string) {
 	return reported
 }
 
-func (p *pair) expect(seconds int, want string) {
+func (p *balancerPair) expect(seconds int, want string) {
 	p.t.Helper()
 	if got := p.run(seconds); got != [2]string{want, want} {
 		p.t.Fatalf("reported %q, want %q", got, want)
 	}
 }
 
-// The sites helper parses a list of sites in the form "name=routes name=routes".
-func sites(text string) (all []Site) {
+// parseSites parses a list of sites in the form "name=routes name=routes".
+func parseSites(text string) (all []Site) {
 	for word := range strings.FieldsSeq(text) {
 		name, routes, _ := strings.Cut(word, "=")
 		all = append(all, Site{name, []byte(routes)})
@@ -89,7 +89,7 @@ func TestOnlyCommonSitesAreCompared(t *testing.T) {
 		{"=1 a=1", "=2 a=2", "<><a>"},
 	} {
 		t.Run(tt.a+" and "+tt.b, func(t *testing.T) {
-			p := newPair(t, sites(tt.a), sites(tt.b))
+			p := newBalancerPair(t, parseSites(tt.a), parseSites(tt.b))
 			p.expect(29, "")
 			p.expect(5, tt.want)
 		})
@@ -97,42 +97,42 @@ func TestOnlyCommonSitesAreCompared(t *testing.T) {
 }
 
 func TestRollingAndForgottenReloads(t *testing.T) {
-	p := newPair(t, sites("=blue"), sites("=blue"))
+	p := newBalancerPair(t, parseSites("=blue"), parseSites("=blue"))
 	p.expect(60, "")
 	for _, routes := range []string{"=green", "=blue", "=green"} {
-		p.reload(0, sites(routes))
+		p.reload(0, parseSites(routes))
 		p.expect(20, "")
-		p.reload(1, sites(routes))
+		p.reload(1, parseSites(routes))
 		p.expect(1, "")
 	}
 	for i := range 3 { // frequent reloads do not hide a forgotten peer
-		p.reload(0, sites(fmt.Sprint("=", i)))
+		p.reload(0, parseSites(fmt.Sprint("=", i)))
 		p.run(15)
 	}
 	p.expect(1, "<>")
-	p.reload(1, sites("=2"))
+	p.reload(1, parseSites("=2"))
 	p.expect(1, "")
 
-	p.reload(1, sites("=3"))
+	p.reload(1, parseSites("=3"))
 	p.expect(35, "<>")
 	if p.d[0].Observe(nil, p.now); p.d[0].Drifts(p.now) != nil {
 		t.Error("a silent peer is reported")
 	}
-	p.d[1].SetTable(NewTable(sites("=3"), true), p.now)
+	p.d[1].SetTable(NewTable(parseSites("=3"), true), p.now)
 	p.expect(60, "")
 }
 
 func TestThousandsOfSitesAreComparedWithinAMinute(t *testing.T) {
-	p := newPair(t, append(manySites("s", 20000), sites("x=1")...), append(manySites("s", 20000), sites("x=2")...))
+	p := newBalancerPair(t, append(manySites("s", 20000), parseSites("x=1")...), append(manySites("s", 20000), parseSites("x=2")...))
 	p.loss = 0.3
 	p.expect(60, "<x>")
 
 	// Give each load balancer 1,000 sites that the other lacks, so that every hash bucket differs
 	// between them.
 	own := func(prefix, more string) []Site {
-		return slices.Concat(manySites("s", 3000), manySites(prefix, 1000), sites(more))
+		return slices.Concat(manySites("s", 3000), manySites(prefix, 1000), parseSites(more))
 	}
-	p = newPair(t, own("a", "x=1 y=1"), own("b", "x=2 y=2"))
+	p = newBalancerPair(t, own("a", "x=1 y=1"), own("b", "x=2 y=2"))
 	p.expect(60, "<x><y>")
 	p.reload(1, own("b", "x=1"))
 	p.expect(1, "")
@@ -140,8 +140,8 @@ func TestThousandsOfSitesAreComparedWithinAMinute(t *testing.T) {
 }
 
 func FuzzAnnouncement(f *testing.F) {
-	table := NewTable(sites("=1 a=1 b=1"), false)
-	other := NewTable(sites("=2 a=2"), false)
+	table := NewTable(parseSites("=1 a=1 b=1"), false)
+	other := NewTable(parseSites("=2 a=2"), false)
 	f.Add(appendAnnouncement(nil, &other.summary, other.entries))
 	f.Add([]byte{version, 0, 9: 1})
 	f.Fuzz(func(t *testing.T, b []byte) {

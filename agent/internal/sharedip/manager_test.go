@@ -16,30 +16,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// world simulates hosts and their network in memory. The hosts run the real code that manages
+// simNetwork simulates hosts and their network in memory. The hosts run the real code that manages
 // shared addresses.
-type world struct {
-	t        *testing.T
-	hosts    []*host
-	settings Settings
-	noNotes  bool
-	takes    int
+type simNetwork struct {
+	t            *testing.T
+	hosts        []*host
+	settings     Settings
+	noNotes      bool
+	acquisitions int
 
 	gatewayReply Reply
 	solicits     map[netip.Addr]int
 }
 
 type host struct {
-	*world
-	name          string
-	keeper        Manager
-	board         ClaimTable
-	will          Readiness
-	side          int // of a partition
-	frozen, alone bool
-	cable         error
-	until         map[netip.Addr]time.Time
-	other         map[netip.Addr]string
+	*simNetwork
+	name            string
+	manager         Manager
+	claims          ClaimTable
+	readiness       Readiness
+	side            int // of a partition
+	frozen, noAgent bool
+	linkErr         error
+	expiry          map[netip.Addr]time.Time
+	other           map[netip.Addr]string
 
 	noMembers bool
 	segment   int  // of the clients' network; only 0 has the real gateway
@@ -49,23 +49,23 @@ type host struct {
 	replies   map[netip.Addr]Reply
 }
 
-func newWorld(t *testing.T, addresses int) *world {
-	w := &world{t: t, settings: Settings{Spread: 30 * time.Second}, gatewayReply: PingReply, solicits: map[netip.Addr]int{}}
+func newSimNetwork(t *testing.T, addresses int) *simNetwork {
+	w := &simNetwork{t: t, settings: Settings{Spread: 30 * time.Second}, gatewayReply: PingReply, solicits: map[netip.Addr]int{}}
 	for i := range addresses {
 		w.settings.Shared = append(w.settings.Shared, netip.AddrFrom4([4]byte{10, 58, 4, byte(100 + i)}))
 	}
 	for _, name := range []string{"a", "b", "c"} {
-		h := &host{world: w, name: name, until: map[netip.Addr]time.Time{}, other: map[netip.Addr]string{}}
+		h := &host{simNetwork: w, name: name, expiry: map[netip.Addr]time.Time{}, other: map[netip.Addr]string{}}
 		h.requested, h.replies = map[netip.Addr]bool{}, map[netip.Addr]Reply{}
-		h.keeper = Manager{LoadSettings: func() (Settings, error) { return w.settings, nil }, SendReport: h.agent, Network: h, Log: slog.New(slog.DiscardHandler)}
+		h.manager = Manager{LoadSettings: func() (Settings, error) { return w.settings, nil }, SendReport: h.clusterView, Network: h, Log: slog.New(slog.DiscardHandler)}
 		w.hosts = append(w.hosts, h)
 	}
-	w.pass(5 * time.Second)
-	w.takes = 0
+	w.advance(5 * time.Second)
+	w.acquisitions = 0
 	return w
 }
 
-func (h *host) near() (all []*host) {
+func (h *host) reachablePeers() (all []*host) {
 	for _, o := range h.hosts {
 		if o != h && o.side == h.side {
 			all = append(all, o)
@@ -74,18 +74,18 @@ func (h *host) near() (all []*host) {
 	return all
 }
 
-func (h *host) agent(_ context.Context, r Report) (ClusterView, error) {
-	if h.alone {
+func (h *host) clusterView(_ context.Context, r Report) (ClusterView, error) {
+	if h.noAgent {
 		return ClusterView{}, errors.New("no agent")
 	}
 	if h.released {
 		r = Report{Able: r.Able, Holds: r.Holds}
 	}
-	state := AgentState{node.ID{h.name[0]}, h.will, h.noMembers && !h.released, len(h.near())}
-	news, note := h.board.Update(r, state, time.Now())
-	for _, o := range h.near() {
+	state := AgentState{node.ID{h.name[0]}, h.readiness, h.noMembers && !h.released, len(h.reachablePeers())}
+	news, note := h.claims.Update(r, state, time.Now())
+	for _, o := range h.reachablePeers() {
 		if note != nil && !h.noNotes && !h.noBeats && !o.noBeats {
-			if err := o.board.Receive(news.Self.ID, note, time.Now()); err != nil {
+			if err := o.claims.Receive(news.Self.ID, note, time.Now()); err != nil {
 				h.t.Fatal(err)
 			}
 		}
@@ -94,21 +94,21 @@ func (h *host) agent(_ context.Context, r Report) (ClusterView, error) {
 	return news, nil
 }
 
-func (h *host) has(a netip.Addr) bool            { return time.Now().Before(h.until[a]) }
-func (h *host) Prepare(netip.Addr, string) error { return h.cable }
-func (h *host) Drop(a netip.Addr) error          { delete(h.until, a); return nil }
+func (h *host) hasAddr(a netip.Addr) bool        { return time.Now().Before(h.expiry[a]) }
+func (h *host) Prepare(netip.Addr, string) error { return h.linkErr }
+func (h *host) Drop(a netip.Addr) error          { delete(h.expiry, a); return nil }
 
 func (h *host) Hold(a netip.Addr) error {
-	if !h.has(a) {
-		h.takes++
+	if !h.hasAddr(a) {
+		h.acquisitions++
 	}
-	h.until[a] = time.Now().Add(addrLifetime)
+	h.expiry[a] = time.Now().Add(addrLifetime)
 	return nil
 }
 
 func (h *host) Probe(a netip.Addr, canServe bool) error {
 	for _, o := range h.onLink() {
-		if o.has(a) {
+		if o.hasAddr(a) {
 			h.other[a], o.requested[a] = o.name, o.requested[a] || canServe
 		}
 	}
@@ -127,23 +127,23 @@ func (h *host) Conflict(a netip.Addr) (string, bool) {
 	return h.other[a], h.other[a] < h.name
 }
 
-func (w *world) pass(d time.Duration) {
+func (w *simNetwork) advance(d time.Duration) {
 	for range d / RoundInterval {
 		time.Sleep(RoundInterval)
 		for _, h := range w.hosts {
 			if !h.frozen {
-				h.keeper.step(w.t.Context())
+				h.manager.step(w.t.Context())
 			}
 		}
 	}
 }
 
 // holders returns, for each shared address, the concatenated names of the hosts that have it.
-func (w *world) holders() []string {
+func (w *simNetwork) holders() []string {
 	words := make([]string, len(w.settings.Shared))
 	for i, a := range w.settings.Shared {
 		for _, h := range w.hosts {
-			if h.has(a) {
+			if h.hasAddr(a) {
 				words[i] += h.name
 			}
 		}
@@ -151,17 +151,17 @@ func (w *world) holders() []string {
 	return words
 }
 
-func (w *world) after(seconds float64, want string) {
+func (w *simNetwork) wantHoldersAfter(seconds float64, want string) {
 	w.t.Helper()
-	w.pass(time.Duration(seconds * float64(time.Second)))
+	w.advance(time.Duration(seconds * float64(time.Second)))
 	if got := strings.Join(w.holders(), " "); got != want {
 		w.t.Fatalf("after %v s the holders are %q, want %q", seconds, got, want)
 	}
 }
 
-func (h *host) finds(want string) {
+func (h *host) wantFinding(want string) {
 	h.t.Helper()
-	if got := h.board.Status(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := h.claims.Status(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
 		h.t.Errorf("%s finds %q, want %q", h.name, got, want)
 	}
 }
@@ -170,79 +170,79 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		takes int
-		story func(w *world, a, b, c *host)
+		story func(w *simNetwork, a, b, c *host)
 	}{
-		{"they are spread, and stay", 0, func(w *world, a, _, _ *host) {
-			w.after(60, "a b")
-			a.finds("")
+		{"they are spread, and stay", 0, func(w *simNetwork, a, _, _ *host) {
+			w.wantHoldersAfter(60, "a b")
+			a.wantFinding("")
 		}},
-		{"who drains hands over, and gets nothing back", 1, func(w *world, a, _, _ *host) {
-			a.will = Standby
-			w.after(0.4, "c b")
-			a.will = Ready
-			w.after(60, "c b")
+		{"who drains hands over, and gets nothing back", 1, func(w *simNetwork, a, _, _ *host) {
+			a.readiness = Standby
+			w.wantHoldersAfter(0.4, "c b")
+			a.readiness = Ready
+			w.wantHoldersAfter(60, "c b")
 		}},
-		{"the last one keeps them while it leaves", 1, func(w *world, a, b, c *host) {
-			b.alone, c.alone = true, true
-			w.after(2.5, "a a")
-			a.will = Standby
-			w.after(10, "a a")
-			a.finds("no second node")
-			a.will = Leaving
-			w.after(10, "a a")
-			a.alone = true
-			w.after(1, " ")
-			a.finds("no node holds")
+		{"the last one keeps them while it leaves", 1, func(w *simNetwork, a, b, c *host) {
+			b.noAgent, c.noAgent = true, true
+			w.wantHoldersAfter(2.5, "a a")
+			a.readiness = Standby
+			w.wantHoldersAfter(10, "a a")
+			a.wantFinding("no second node")
+			a.readiness = Leaving
+			w.wantHoldersAfter(10, "a a")
+			a.noAgent = true
+			w.wantHoldersAfter(1, " ")
+			a.wantFinding("no node holds")
 		}},
-		{"an agent that is away for a moment moves nothing", 0, func(w *world, a, _, _ *host) {
-			a.alone = true
-			w.after(0.9, "a b")
-			a.alone = false
-			w.after(5, "a b")
+		{"an agent that is away for a moment moves nothing", 0, func(w *simNetwork, a, _, _ *host) {
+			a.noAgent = true
+			w.wantHoldersAfter(0.9, "a b")
+			a.noAgent = false
+			w.wantHoldersAfter(5, "a b")
 		}},
-		{"a frozen keeper loses it, and does not take it back", 1, func(w *world, a, _, _ *host) {
+		{"a frozen keeper loses it, and does not take it back", 1, func(w *simNetwork, a, _, _ *host) {
 			a.frozen = true
-			w.after(4.5, "c b")
+			w.wantHoldersAfter(4.5, "c b")
 			a.frozen = false
-			w.after(5, "c b")
+			w.wantHoldersAfter(5, "c b")
 		}},
-		{"lost notes move nothing", 0, func(w *world, _, _, c *host) {
+		{"lost notes move nothing", 0, func(w *simNetwork, _, _, c *host) {
 			w.noNotes = true
-			w.after(60, "a b")
-			c.finds("in use by a,")
+			w.wantHoldersAfter(60, "a b")
+			c.wantFinding("in use by a,")
 		}},
-		{"after a partition the larger side keeps them", 2, func(w *world, a, _, _ *host) {
+		{"after a partition the larger side keeps them", 2, func(w *simNetwork, a, _, _ *host) {
 			a.side = 1
-			w.after(5, "ac ab")
+			w.wantHoldersAfter(5, "ac ab")
 			a.side = 0
-			w.after(0.4, "c b")
+			w.wantHoldersAfter(0.4, "c b")
 		}},
-		{"without notes the lower hardware address does", 2, func(w *world, a, _, _ *host) {
+		{"without notes the lower hardware address does", 2, func(w *simNetwork, a, _, _ *host) {
 			a.side = 1
-			w.after(5, "ac ab")
+			w.wantHoldersAfter(5, "ac ab")
 			a.side, w.noNotes = 0, true
-			w.after(11, "a a")
+			w.wantHoldersAfter(11, "a a")
 		}},
-		{"who is back gets its share after a while", 2, func(w *world, _, b, c *host) {
-			b.cable, c.alone = errors.New("no carrier"), true
-			w.after(3, "a a")
-			b.finds("no carrier")
-			b.cable = nil
-			w.after(29, "a a")
-			w.after(3, "b a")
+		{"who is back gets its share after a while", 2, func(w *simNetwork, _, b, c *host) {
+			b.linkErr, c.noAgent = errors.New("no carrier"), true
+			w.wantHoldersAfter(3, "a a")
+			b.wantFinding("no carrier")
+			b.linkErr = nil
+			w.wantHoldersAfter(29, "a a")
+			w.wantHoldersAfter(3, "b a")
 		}},
-		{"one that leaves the file is dropped", 0, func(w *world, _, b, _ *host) {
+		{"one that leaves the file is dropped", 0, func(w *simNetwork, _, b, _ *host) {
 			w.settings.Shared = w.settings.Shared[:1]
-			if w.after(0.1, "a"); len(b.until) > 0 {
+			if w.wantHoldersAfter(0.1, "a"); len(b.expiry) > 0 {
 				w.t.Error("b keeps it")
 			}
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 2)
-				if tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2]); w.takes != tt.takes {
-					t.Errorf("addresses were acquired %d times, want %d", w.takes, tt.takes)
+				w := newSimNetwork(t, 2)
+				if tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2]); w.acquisitions != tt.takes {
+					t.Errorf("addresses were acquired %d times, want %d", w.acquisitions, tt.takes)
 				}
 			})
 		})
@@ -252,18 +252,18 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 func TestEachAddressHasOneHolderAfterAnyFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(60) {
-			w, r := newWorld(t, 4), rand.New(rand.NewPCG(seed, 0))
+			w, r := newSimNetwork(t, 4), rand.New(rand.NewPCG(seed, 0))
 			for range 10 {
 				h := w.hosts[r.IntN(3)]
 				h.noMembers, h.noBeats, h.segment = r.IntN(3) == 0, r.IntN(4) == 0, r.IntN(4)/3
-				h.side, h.will, h.frozen, h.alone, w.noNotes = r.IntN(2), Readiness(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
-				w.pass(time.Duration(r.IntN(40)) * RoundInterval)
+				h.side, h.readiness, h.frozen, h.noAgent, w.noNotes = r.IntN(2), Readiness(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
+				w.advance(time.Duration(r.IntN(40)) * RoundInterval)
 			}
 			for _, h := range w.hosts {
-				h.side, h.will, h.frozen, h.alone, w.noNotes = 0, Ready, false, false, false
+				h.side, h.readiness, h.frozen, h.noAgent, w.noNotes = 0, Ready, false, false, false
 				h.noMembers, h.noBeats, h.segment = false, false, 0
 			}
-			w.pass(3 * time.Second)
+			w.advance(3 * time.Second)
 			for _, holders := range w.holders() {
 				if len(holders) != 1 {
 					t.Fatalf("seed %d: %q", seed, w.holders())

@@ -13,7 +13,7 @@ var gateway = netip.MustParseAddr("10.58.4.254")
 func (h *host) ownAddr() netip.Addr { return netip.AddrFrom4([4]byte{10, 58, 4, h.name[0] - 'a' + 1}) }
 
 func (h *host) onLink() []*host {
-	return slices.DeleteFunc(h.near(), func(o *host) bool { return o.segment != h.segment })
+	return slices.DeleteFunc(h.reachablePeers(), func(o *host) bool { return o.segment != h.segment })
 }
 
 func (h *host) Requested(a netip.Addr) bool {
@@ -59,137 +59,137 @@ func (h *host) Replied(_ string, a netip.Addr) Reply {
 func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 	// failFarm and repairFarm simulate an outage of all members and its end. The hosts notice each
 	// event in the order that is most likely to cause a needless move of the address.
-	failFarm := func(w *world, a, b *host) {
+	failFarm := func(w *simNetwork, a, b *host) {
 		a.noMembers = true
-		w.after(0.5, "a")
+		w.wantHoldersAfter(0.5, "a")
 		b.noMembers = true
-		w.after(65, "a")
+		w.wantHoldersAfter(65, "a")
 	}
-	repairFarm := func(w *world, a, b *host) {
+	repairFarm := func(w *simNetwork, a, b *host) {
 		b.noMembers = false
-		w.after(2, "a")
+		w.wantHoldersAfter(2, "a")
 		a.noMembers = false
-		w.after(10, "a")
+		w.wantHoldersAfter(10, "a")
 	}
 	for name, tt := range map[string]struct {
 		moves    int
-		scenario func(w *world, a, b *host)
+		scenario func(w *simNetwork, a, b *host)
 	}{
-		"no members": {1, func(w *world, a, b *host) {
+		"no members": {1, func(w *simNetwork, a, b *host) {
 			a.noMembers = true
-			w.after(1.6, "b")
-			b.finds("a standby reaches no member")
+			w.wantHoldersAfter(1.6, "b")
+			b.wantFinding("a standby reaches no member")
 			a.noMembers = false
-			w.after(10, "b")
-			b.finds("")
+			w.wantHoldersAfter(10, "b")
+			b.wantFinding("")
 		}},
-		"no members and no beats": {2, func(w *world, a, b *host) {
+		"no members and no beats": {2, func(w *simNetwork, a, b *host) {
 			a.noBeats = true
-			w.after(1, "a")
+			w.wantHoldersAfter(1, "a")
 			a.noMembers = true
-			w.after(1.8, "b")
-			w.after(65, "b")
+			w.wantHoldersAfter(1.8, "b")
+			w.wantHoldersAfter(65, "b")
 			a.noMembers = false
-			w.after(10, "b")
+			w.wantHoldersAfter(10, "b")
 			b.noMembers = true
-			w.after(4, "a")
+			w.wantHoldersAfter(4, "a")
 		}},
-		"a draining host is better": {1, func(w *world, a, b *host) {
-			a.noMembers, b.will = true, Standby
-			w.after(1.6, "b")
-			w.after(65, "b")
+		"a draining host is better": {1, func(w *simNetwork, a, b *host) {
+			a.noMembers, b.readiness = true, Standby
+			w.wantHoldersAfter(1.6, "b")
+			w.wantHoldersAfter(65, "b")
 		}},
-		"a draining holder keeps it from a worse host": {0, func(w *world, a, b *host) {
+		"a draining holder keeps it from a worse host": {0, func(w *simNetwork, a, b *host) {
 			b.noMembers = true
-			w.after(0.3, "a")
-			a.will = Standby
-			w.after(10, "a")
+			w.wantHoldersAfter(0.3, "a")
+			a.readiness = Standby
+			w.wantHoldersAfter(10, "a")
 		}},
-		"a host that cannot serve is better than none": {1, func(w *world, a, b *host) {
+		"a host that cannot serve is better than none": {1, func(w *simNetwork, a, b *host) {
 			failFarm(w, a, b)
-			a.alone = true
-			w.after(2.5, "b")
+			a.noAgent = true
+			w.wantHoldersAfter(2.5, "b")
 		}},
-		"the farm fails and recovers": {0, func(w *world, a, b *host) {
+		"the farm fails and recovers": {0, func(w *simNetwork, a, b *host) {
 			failFarm(w, a, b)
 			repairFarm(w, a, b)
 		}},
-		"the private switch fails and recovers": {0, func(w *world, a, b *host) {
+		"the private switch fails and recovers": {0, func(w *simNetwork, a, b *host) {
 			w.noNotes = true
-			w.after(0.5, "a")
+			w.wantHoldersAfter(0.5, "a")
 			failFarm(w, a, b)
 			repairFarm(w, a, b)
 		}},
-		"short faults": {0, func(w *world, a, _ *host) {
+		"short faults": {0, func(w *simNetwork, a, _ *host) {
 			for range 20 {
 				a.noMembers = !a.noMembers
-				w.after(0.8, "a")
+				w.wantHoldersAfter(0.8, "a")
 			}
 		}},
-		"a single balancer": {0, func(w *world, a, b *host) {
-			b.alone = true
-			w.after(2, "a")
+		"a single balancer": {0, func(w *simNetwork, a, b *host) {
+			b.noAgent = true
+			w.wantHoldersAfter(2, "a")
 			a.noMembers, a.segment, b.frozen = true, 1, true
 			clear(w.solicits)
-			if w.after(65, "a"); len(w.solicits) > 0 {
+			if w.wantHoldersAfter(65, "a"); len(w.solicits) > 0 {
 				w.t.Errorf("it sent requests: %v", w.solicits)
 			}
 		}},
-		"the holder is cut off": {1, func(w *world, a, _ *host) {
+		"the holder is cut off": {1, func(w *simNetwork, a, _ *host) {
 			a.segment = 1
-			w.after(2.6, "b")
-			a.finds("this host is cut off")
+			w.wantHoldersAfter(2.6, "b")
+			a.wantFinding("this host is cut off")
 			w.gatewayReply = NoReply
-			w.after(65, "b")
+			w.wantHoldersAfter(65, "b")
 			a.segment = 0
-			w.after(10, "b")
-			a.finds("")
+			w.wantHoldersAfter(10, "b")
+			a.wantFinding("")
 		}},
-		"the holder is cut off behind an ARP proxy": {1, func(w *world, a, _ *host) {
+		"the holder is cut off behind an ARP proxy": {1, func(w *simNetwork, a, _ *host) {
 			a.segment = behindProxy
-			w.after(2.6, "b")
+			w.wantHoldersAfter(2.6, "b")
 		}},
-		"the gateway stops responding to pings": {0, func(w *world, _, b *host) {
+		"the gateway stops responding to pings": {0, func(w *simNetwork, _, b *host) {
 			w.gatewayReply, b.segment = NeighborReply, 1
-			w.after(10, "a")
+			w.wantHoldersAfter(10, "a")
 		}},
-		"the standby is cut off": {0, func(w *world, a, b *host) {
+		"the standby is cut off": {0, func(w *simNetwork, a, b *host) {
 			b.segment = 1
-			w.after(10, "a")
+			w.wantHoldersAfter(10, "a")
 			a.noMembers = true
-			w.after(10, "a")
+			w.wantHoldersAfter(10, "a")
 		}},
-		"the gateway ignores requests": {0, func(w *world, a, b *host) {
+		"the gateway ignores requests": {0, func(w *simNetwork, a, b *host) {
 			w.gatewayReply = NoReply
 			clear(w.solicits)
-			if w.after(10, "a"); w.solicits[gateway] > 0 {
+			if w.wantHoldersAfter(10, "a"); w.solicits[gateway] > 0 {
 				w.t.Errorf("the gateway got %d requests while all was well", w.solicits[gateway])
 			}
 			for _, h := range []*host{a, b, a, b} {
 				h.segment = 1
-				w.after(5.1, "a")
+				w.wantHoldersAfter(5.1, "a")
 				h.segment = 0
-				w.after(5, "a")
+				w.wantHoldersAfter(5, "a")
 			}
 		}},
-		"a released standby and a dead farm": {1, func(w *world, a, b *host) {
+		"a released standby and a dead farm": {1, func(w *simNetwork, a, b *host) {
 			b.released, a.noMembers, b.noMembers = true, true, true
-			w.after(1.6, "b")
-			w.after(65, "b")
+			w.wantHoldersAfter(1.6, "b")
+			w.wantHoldersAfter(65, "b")
 		}},
-		"a released standby and a silent gateway": {0, func(w *world, _, b *host) {
+		"a released standby and a silent gateway": {0, func(w *simNetwork, _, b *host) {
 			b.released, w.gatewayReply = true, NoReply
-			w.after(65, "a")
+			w.wantHoldersAfter(65, "a")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for phase := range 3 {
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, 1)
+					w := newSimNetwork(t, 1)
 					w.hosts = w.hosts[:2]
-					w.pass(3*time.Second + time.Duration(phase)*RoundInterval)
-					if tt.scenario(w, w.hosts[0], w.hosts[1]); w.takes != tt.moves {
-						t.Errorf("the address was acquired %d times, want %d", w.takes, tt.moves)
+					w.advance(3*time.Second + time.Duration(phase)*RoundInterval)
+					if tt.scenario(w, w.hosts[0], w.hosts[1]); w.acquisitions != tt.moves {
+						t.Errorf("the address was acquired %d times, want %d", w.acquisitions, tt.moves)
 					}
 				})
 			}
@@ -199,12 +199,12 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 
 func TestRebalancingSkipsAHostThatCannotServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
+		w := newSimNetwork(t, 2)
 		w.hosts = w.hosts[:2]
 		w.hosts[0].noMembers = true
-		w.after(3, "b b")
-		w.after(65, "b b")
+		w.wantHoldersAfter(3, "b b")
+		w.wantHoldersAfter(65, "b b")
 		w.hosts[0].noMembers = false
-		w.after(32, "a b")
+		w.wantHoldersAfter(32, "a b")
 	})
 }

@@ -12,11 +12,11 @@ import (
 	"backhand/gossip/node"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
-func openForTest(t *testing.T, dir string, now time.Time) *Dir {
+func openTestState(t *testing.T, dir string, now time.Time) *Dir {
 	t.Helper()
-	s, err := Open(dir, now, quiet)
+	s, err := Open(dir, now, discardLogger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,11 +27,11 @@ func openForTest(t *testing.T, dir string, now time.Time) *Dir {
 func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "for us")
 	now := time.UnixMilli(1_800_000_000_000)
-	first := openForTest(t, dir, now)
+	first := openTestState(t, dir, now)
 	first.Close()
-	second := openForTest(t, dir, now.Add(time.Hour))
+	second := openTestState(t, dir, now.Add(time.Hour))
 	second.Close()
-	third := openForTest(t, dir, now.Add(-24*time.Hour)) // the clock was set back
+	third := openTestState(t, dir, now.Add(-24*time.Hour)) // the clock was set back
 	if second.id != first.id || third.id != first.id {
 		t.Errorf("ids differ: %v, %v, %v", first.id, second.id, third.id)
 	}
@@ -42,8 +42,8 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 
 func TestStateDirIsLockedByOneAgent(t *testing.T) {
 	dir := t.TempDir()
-	openForTest(t, dir, time.Now())
-	_, err := Open(dir, time.Now(), quiet)
+	openTestState(t, dir, time.Now())
+	_, err := Open(dir, time.Now(), discardLogger)
 	if err == nil || !strings.Contains(err.Error(), "is in use by another agent (pid ") {
 		t.Errorf("a second agent got %v, want an error that names the first", err)
 	}
@@ -56,7 +56,7 @@ func TestStateRenamesCorruptFiles(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte("\x00garbage"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			s := openForTest(t, dir, time.Now())
+			s := openTestState(t, dir, time.Now())
 			if s.id == (node.ID{}) || s.boot == 0 {
 				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.boot)
 			}
@@ -72,7 +72,7 @@ func TestStateRenamesCorruptFiles(t *testing.T) {
 }
 
 func TestStateWithoutDirectoryIsNotPersisted(t *testing.T) {
-	a, b := openForTest(t, "", time.Now()), openForTest(t, "", time.Now())
+	a, b := openTestState(t, "", time.Now()), openTestState(t, "", time.Now())
 	if a.id == b.id || a.id.IsZero() {
 		t.Errorf("ids %v and %v: want two fresh ones", a.id, b.id)
 	}
@@ -83,7 +83,7 @@ func TestStateWithoutDirectoryIsNotPersisted(t *testing.T) {
 
 func TestStateKeepsTheSpeed(t *testing.T) {
 	dir := t.TempDir()
-	s := openForTest(t, dir, time.Now())
+	s := openTestState(t, dir, time.Now())
 	s.SaveSpeed(1234.5)
 	if v, ok := s.LoadSpeed(); !ok || v != 1234.5 {
 		t.Errorf("speed %v, %v: want 1234.5", v, ok)
@@ -94,7 +94,7 @@ func TestStateKeepsTheSpeed(t *testing.T) {
 // later.
 func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	dir := t.TempDir()
-	first := openForTest(t, dir, time.Now())
+	first := openTestState(t, dir, time.Now())
 	first.Close()
 	// Make the writes fail by putting a directory in each file's place. Unlike permissions, this
 	// works even if the test runs as root.
@@ -104,7 +104,7 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := openForTest(t, dir, time.Now())
+	s := openTestState(t, dir, time.Now())
 	s.SaveMemberState(node.Draining)
 	if s.id != first.id || s.FlushUnsaved() == nil {
 		t.Errorf("id %v, want %v; fault %v", s.id, first.id, s.FlushUnsaved())
@@ -118,7 +118,7 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Close()
-	again := openForTest(t, dir, time.UnixMilli(1))
+	again := openTestState(t, dir, time.UnixMilli(1))
 	if again.LoadMemberState() != node.Draining || again.boot <= s.boot {
 		t.Errorf("after a restart: %v, boot %d, before %d", again.LoadMemberState(), again.boot, s.boot)
 	}
@@ -129,7 +129,7 @@ func TestStateDirCannotBeCreated(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := openForTest(t, filepath.Join(file, "below"), time.Now())
+	s := openTestState(t, filepath.Join(file, "below"), time.Now())
 	if s.id.IsZero() || s.IsAvailable() || s.FlushUnsaved() == nil {
 		t.Errorf("id %v, available %v, fault %v", s.id, s.IsAvailable(), s.FlushUnsaved())
 	}

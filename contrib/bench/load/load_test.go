@@ -58,12 +58,12 @@ func okResponse(n int) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", n, strings.Repeat("x", n))
 }
 
-const moment = 100 * time.Millisecond
+const shortDuration = 100 * time.Millisecond
 
 func run(t *testing.T, s Spec) Result {
 	t.Helper()
 	if s.Duration == 0 {
-		s.Duration = moment
+		s.Duration = shortDuration
 	}
 	r, err := Run(s)
 	if err != nil {
@@ -110,7 +110,7 @@ func TestGoodResponses(t *testing.T) {
 	})
 	t.Run("idle", func(t *testing.T) {
 		small := serve(t, func(*http.Request, int) string { return okResponse(2) })
-		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, Duration: 3 * moment}
+		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, Duration: 3 * shortDuration}
 		if r := run(t, s); r.Requests != 20 || r.Open != 20 || r.Bad() > 0 {
 			t.Errorf("got %+v, want 20 good responses and 20 open connections", r)
 		}

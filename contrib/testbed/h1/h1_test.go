@@ -32,9 +32,9 @@ func TestReadHeader(t *testing.T) {
 	}
 }
 
-// server starts a server that sends the given responses in order on each connection and then closes
-// it. It returns a pool for the server.
-func server(t *testing.T, answers ...string) *Pool {
+// startServer starts a server that sends the given responses in order on each connection and then
+// closes it. It returns a pool for the server.
+func startServer(t *testing.T, answers ...string) *Pool {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -82,7 +82,7 @@ func TestPool(t *testing.T) {
 		{"no response", []string{""}, "error, error, error"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			p := server(t, row.answers...)
+			p := startServer(t, row.answers...)
 			var got []string
 			for range 3 {
 				a, err := p.Do(request, 5*time.Second)

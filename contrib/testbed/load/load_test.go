@@ -14,23 +14,23 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// A member is a fake HTTP server that can act as an origin or a load balancer. It records the
+// A fakeMember is a fake HTTP server that can act as an origin or a load balancer. It records the
 // control requests with which the load generator tells it to slow down or fail.
-type member struct {
+type fakeMember struct {
 	*httptest.Server
 	mu       sync.Mutex
 	controls []string
 	works    int
 }
 
-func newMember(t *testing.T) *member {
-	m := &member{}
+func newFakeMember(t *testing.T) *fakeMember {
+	m := &fakeMember{}
 	m.Server = httptest.NewServer(m)
 	t.Cleanup(m.Close)
 	return m
 }
 
-func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	w.Header().Set("X-Member", "1")
@@ -49,9 +49,9 @@ func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func addr(m *member) string { return m.Listener.Addr().String() }
+func addr(m *fakeMember) string { return m.Listener.Addr().String() }
 
-func spec(m ...*member) Spec {
+func spec(m ...*fakeMember) Spec {
 	return Spec{
 		Trace: trace.Spec{
 			Seed: 1, Fronts: 1, Members: 2, Slots: 1, Slow: 1, SlowBy: 3, MeanWork: 5 * time.Millisecond, Variation: 1, Load: .5,
@@ -63,7 +63,7 @@ func spec(m ...*member) Spec {
 }
 
 func TestRun(t *testing.T) {
-	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
+	front, a, b, ideal := newFakeMember(t), newFakeMember(t), newFakeMember(t), newFakeMember(t)
 	s := spec(front, a, b, ideal)
 	r, err := Run(t.Context(), s)
 	if err != nil {
@@ -105,7 +105,7 @@ func TestRun(t *testing.T) {
 }
 
 func TestFrontNotReady(t *testing.T) {
-	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
+	front, a, b, ideal := newFakeMember(t), newFakeMember(t), newFakeMember(t), newFakeMember(t)
 	s := spec(front, a, b, ideal)
 	s.ExpectedMembers = 3
 	ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
@@ -116,7 +116,7 @@ func TestFrontNotReady(t *testing.T) {
 }
 
 func TestMemberControlFailure(t *testing.T) {
-	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
+	front, a, b, ideal := newFakeMember(t), newFakeMember(t), newFakeMember(t), newFakeMember(t)
 	s := spec(front, a, b, ideal)
 	ideal.Close()
 	if _, err := Run(t.Context(), s); err == nil {
@@ -125,7 +125,7 @@ func TestMemberControlFailure(t *testing.T) {
 }
 
 func TestInterrupt(t *testing.T) {
-	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
+	front, a, b, ideal := newFakeMember(t), newFakeMember(t), newFakeMember(t), newFakeMember(t)
 	s := spec(front, a, b, ideal)
 	s.Trace.Duration, s.Duration = time.Minute, 50*time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)

@@ -24,7 +24,7 @@ func generateTrace(t *testing.T, s Spec) Trace {
 	return tr
 }
 
-func near(t *testing.T, what string, got, want, tolerance float64) {
+func checkNear(t *testing.T, what string, got, want, tolerance float64) {
 	t.Helper()
 	if math.Abs(got/want-1) > tolerance {
 		t.Errorf("%s is %v, want %v within %v %%", what, got, want, 100*tolerance)
@@ -34,10 +34,10 @@ func near(t *testing.T, what string, got, want, tolerance float64) {
 func TestParetoMeanAndVariation(t *testing.T) {
 	for _, variation := range []float64{.5, 1, 2.3, 5} {
 		p := newPareto(exponent, .05, variation)
-		near(t, "the mean", p.moment(1), .05, 1e-6)
-		near(t, "the variation", math.Sqrt(p.moment(2)/(.05*.05)-1), variation, 1e-6)
-		near(t, "the minimum", p.quantile(0), p.low, 1e-9)
-		near(t, "the maximum", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
+		checkNear(t, "the mean", p.moment(1), .05, 1e-6)
+		checkNear(t, "the variation", math.Sqrt(p.moment(2)/(.05*.05)-1), variation, 1e-6)
+		checkNear(t, "the minimum", p.quantile(0), p.low, 1e-9)
+		checkNear(t, "the maximum", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
 	}
 	// The quantile function and the mean must describe the same Pareto distribution, so the average
 	// of evenly spaced quantiles must equal the mean.
@@ -46,17 +46,17 @@ func TestParetoMeanAndVariation(t *testing.T) {
 	for i := range steps {
 		sum += p.quantile((float64(i) + .5) / steps)
 	}
-	near(t, "the mean of the values", sum/steps, .05, 1e-3)
-	near(t, "the minimum work", p.low, .01766, 1e-3)
+	checkNear(t, "the mean of the values", sum/steps, .05, 1e-3)
+	checkNear(t, "the minimum work", p.low, .01766, 1e-3)
 }
 
 // The default spec, which has 24 members, must produce about 1,335 requests per second.
-func TestRate(t *testing.T) { near(t, "the rate", defaultSpec().Rate(), 1335, .001) }
+func TestRate(t *testing.T) { checkNear(t, "the rate", defaultSpec().Rate(), 1335, .001) }
 
 func TestTraceMatchesSpec(t *testing.T) {
 	s := defaultSpec()
 	tr := generateTrace(t, s)
-	near(t, "the number of requests", float64(len(tr.Requests)), s.Rate()*s.Duration.Seconds(), .01)
+	checkNear(t, "the number of requests", float64(len(tr.Requests)), s.Rate()*s.Duration.Seconds(), .01)
 	var works, squares float64
 	fronts := make([]int, s.Fronts)
 	for i, q := range tr.Requests {
@@ -68,10 +68,10 @@ func TestTraceMatchesSpec(t *testing.T) {
 		fronts[q.Front]++
 	}
 	n := float64(len(tr.Requests))
-	near(t, "the mean work", works/n, .05, .03)
-	near(t, "the variation of the work", math.Sqrt(squares/n/(works/n)/(works/n)-1), 2.3, .1)
+	checkNear(t, "the mean work", works/n, .05, .03)
+	checkNear(t, "the variation of the work", math.Sqrt(squares/n/(works/n)/(works/n)-1), 2.3, .1)
 	for i, f := range fronts {
-		near(t, "the share of front "+string(rune('0'+i)), float64(f)/n, .25, .02)
+		checkNear(t, "the share of front "+string(rune('0'+i)), float64(f)/n, .25, .02)
 	}
 }
 
@@ -93,9 +93,9 @@ func TestRandomStreamsAreIndependent(t *testing.T) {
 	}
 }
 
-// The states helper replays the events up to the given time. It returns the slowdown factor of each
+// statesAt replays the events up to the given time. It returns the slowdown factor of each
 // member and the number of members that are failing.
-func states(events []Event, members int, at time.Duration) (by []float64, failing int) {
+func statesAt(events []Event, members int, at time.Duration) (by []float64, failing int) {
 	by = make([]float64, members)
 	fails := make([]bool, members)
 	for _, e := range events {
@@ -119,7 +119,7 @@ func TestSlowdownDurations(t *testing.T) {
 	}
 	visited, steps := 0, 0
 	for at := time.Duration(0); at < s.Duration; at += time.Second {
-		by, _ := states(tr.Events, s.Members, at)
+		by, _ := statesAt(tr.Events, s.Members, at)
 		slow, now := 0, 0
 		for _, v := range by {
 			switch v {
@@ -139,7 +139,7 @@ func TestSlowdownDurations(t *testing.T) {
 		}
 		visited, steps = visited+now, steps+1
 	}
-	near(t, "the antagonist's share", float64(visited)/float64(steps)/24, .1, .01)
+	checkNear(t, "the antagonist's share", float64(visited)/float64(steps)/24, .1, .01)
 }
 
 func TestFaultsSpareSlowMembers(t *testing.T) {
@@ -152,7 +152,7 @@ func TestFaultsSpareSlowMembers(t *testing.T) {
 		slowed  int
 		failing int
 	}{{0, 0, 0}, {6 * time.Second, 0, 1}, {20 * time.Second, 1, 1}, {29 * time.Second, 1, 1}, {30 * time.Second, 0, 1}, {50 * time.Second, 1, 1}} {
-		by, failing := states(tr.Events, s.Members, row.at)
+		by, failing := statesAt(tr.Events, s.Members, row.at)
 		slowed := 0
 		for _, v := range by {
 			if v == 10 {

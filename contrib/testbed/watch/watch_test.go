@@ -15,26 +15,26 @@ import (
 
 const beatEvery = 100 * time.Millisecond
 
-// agent is a fake agent that lists itself and one peer. Every tenth request to it fails.
-type agent struct {
+// fakeAgent is a fake agent that lists itself and one peer. Every tenth request to it fails.
+type fakeAgent struct {
 	*httptest.Server
-	began       time.Time
-	deaf, hears time.Duration // the agent receives no beats between these times
-	rows        int           // number of peers that the agent lists
+	began              time.Time
+	lossStart, lossEnd time.Duration // the agent receives no beats between these times
+	rows               int           // number of peers that the agent lists
 
-	mu    sync.Mutex
-	works int
-	asked int // number of metrics requests
+	mu       sync.Mutex
+	works    int
+	requests int // number of metrics requests
 }
 
-func newAgent(t *testing.T, deaf, hears time.Duration) *agent {
-	a := &agent{began: time.Now(), deaf: deaf, hears: hears, rows: 1}
+func newFakeAgent(t *testing.T, deaf, hears time.Duration) *fakeAgent {
+	a := &fakeAgent{began: time.Now(), lossStart: deaf, lossEnd: hears, rows: 1}
 	a.Server = httptest.NewServer(a)
 	t.Cleanup(a.Close)
 	return a
 }
 
-func (a *agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *fakeAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch r.URL.Path {
@@ -43,9 +43,9 @@ func (a *agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(err)
 		}
 	case "/backhand/metrics":
-		a.asked++
-		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"1 byAge 6b\"} %d\n", 3*a.asked)
-		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"2 byRandom\"} %d\n", 50*a.asked)
+		a.requests++
+		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"1 byAge 6b\"} %d\n", 3*a.requests)
+		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"2 byRandom\"} %d\n", 50*a.requests)
 	case "/work":
 		if a.works++; a.works%10 == 0 {
 			http.Error(w, "no", http.StatusServiceUnavailable)
@@ -53,14 +53,14 @@ func (a *agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (a *agent) view(now time.Time) (v view) {
+func (a *fakeAgent) view(now time.Time) (v view) {
 	since := now.Sub(a.began)
 	heard, lost := since.Truncate(beatEvery), 0
-	if since >= a.deaf && since < a.hears {
-		heard = a.deaf.Truncate(beatEvery)
+	if since >= a.lossStart && since < a.lossEnd {
+		heard = a.lossStart.Truncate(beatEvery)
 	}
-	if a.hears > 0 && since >= a.deaf {
-		lost = int(min(since, a.hears)/beatEvery - a.deaf/beatEvery)
+	if a.lossEnd > 0 && since >= a.lossStart {
+		lost = int(min(since, a.lossEnd)/beatEvery - a.lossStart/beatEvery)
 	}
 	sent := int(since / beatEvery)
 	v.Now, v.Beats.Sent, v.Beats.Received = now, sent, 2*sent-lost+7
@@ -78,7 +78,7 @@ func (a *agent) view(now time.Time) (v view) {
 	return v
 }
 
-func spec(all ...*agent) Spec {
+func spec(all ...*fakeAgent) Spec {
 	s := Spec{BeatInterval: beatEvery, RequestInterval: 20 * time.Millisecond, Warmup: 300 * time.Millisecond, Duration: 1700 * time.Millisecond}
 	for _, a := range all {
 		s.Nodes = append(s.Nodes, a.Listener.Addr().String())
@@ -87,7 +87,7 @@ func spec(all ...*agent) Spec {
 }
 
 func TestRun(t *testing.T) {
-	r, err := Run(t.Context(), spec(newAgent(t, 500*time.Millisecond, 1500*time.Millisecond), newAgent(t, 0, 0)))
+	r, err := Run(t.Context(), spec(newFakeAgent(t, 500*time.Millisecond, 1500*time.Millisecond), newFakeAgent(t, 0, 0)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestRun(t *testing.T) {
 }
 
 func TestIncompleteCluster(t *testing.T) {
-	a, b := newAgent(t, 0, 0), newAgent(t, 0, 0)
+	a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
 	b.rows = 0
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
@@ -116,7 +116,7 @@ func TestIncompleteCluster(t *testing.T) {
 }
 
 func TestNodeDisappearsFromView(t *testing.T) {
-	a, b := newAgent(t, 0, 0), newAgent(t, 0, 0)
+	a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
 	time.AfterFunc(500*time.Millisecond, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -128,7 +128,7 @@ func TestNodeDisappearsFromView(t *testing.T) {
 }
 
 func TestInterrupt(t *testing.T) {
-	s := spec(newAgent(t, 0, 0), newAgent(t, 0, 0))
+	s := spec(newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0))
 	s.Duration = time.Minute
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()

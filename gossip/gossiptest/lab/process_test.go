@@ -15,7 +15,7 @@ import (
 
 func sh(script string) *exec.Cmd { return exec.Command("sh", "-c", script) }
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
@@ -25,13 +25,13 @@ func within(t *testing.T, d time.Duration) context.Context {
 func TestProcess(t *testing.T) {
 	t.Run("WaitFor finds output", func(t *testing.T) {
 		p := Start(t, sh("echo one; echo two >&2; exec cat"))
-		if err := p.WaitFor(within(t, 10*time.Second), "two"); err != nil {
+		if err := p.WaitFor(timeoutContext(t, 10*time.Second), "two"); err != nil {
 			t.Error(err)
 		}
 	})
 	t.Run("WaitFor fails with the output if the process exits", func(t *testing.T) {
 		p := Start(t, sh("echo no such file; exit 3"))
-		err := p.WaitFor(within(t, 10*time.Second), "ready")
+		err := p.WaitFor(timeoutContext(t, 10*time.Second), "ready")
 		if err == nil || !strings.Contains(err.Error(), "no such file") {
 			t.Errorf("got %v, want an error with the output", err)
 		}
@@ -41,19 +41,19 @@ func TestProcess(t *testing.T) {
 	})
 	t.Run("Wait blocks until the context ends", func(t *testing.T) {
 		p := Start(t, exec.Command("sleep", "1000"))
-		if err := p.Wait(within(t, time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+		if err := p.Wait(timeoutContext(t, time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a deadline error", err)
 		}
 	})
 	t.Run("a signal arrives", func(t *testing.T) {
 		p := Start(t, sh("trap 'echo again' USR1; trap 'exit 0' TERM; echo ready; while :; do sleep 0.05; done"))
-		if err := p.WaitFor(within(t, 10*time.Second), "ready"); err != nil {
+		if err := p.WaitFor(timeoutContext(t, 10*time.Second), "ready"); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.Signal(syscall.SIGUSR1); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.WaitFor(within(t, 10*time.Second), "again"); err != nil {
+		if err := p.WaitFor(timeoutContext(t, 10*time.Second), "again"); err != nil {
 			t.Error(err)
 		}
 		p.Stop(t)
@@ -65,7 +65,7 @@ func TestProcess(t *testing.T) {
 
 func TestProcessHasOwnProcessGroup(t *testing.T) {
 	p := Start(t, sh("kill -TERM 0; sleep 1000")) // signals its process group, as Apache does
-	if err := p.Wait(within(t, 10*time.Second)); err == nil || p.ExitCode() != -1 {
+	if err := p.Wait(timeoutContext(t, 10*time.Second)); err == nil || p.ExitCode() != -1 {
 		t.Errorf("got %v, want the process killed by the signal", err)
 	}
 }
@@ -81,7 +81,7 @@ func TestUntil(t *testing.T) {
 	if err := Until(t.Context(), third); err != nil || tries != 3 {
 		t.Errorf("%v after %d tries, want success after 3", err, tries)
 	}
-	err := Until(within(t, time.Millisecond), func() error { return errors.New("www2 is still there") })
+	err := Until(timeoutContext(t, time.Millisecond), func() error { return errors.New("www2 is still there") })
 	if err == nil || !strings.Contains(err.Error(), "www2 is still there") || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v, want the last error and the context's error", err)
 	}
@@ -95,7 +95,7 @@ func TestProgramsOnHostsStopTogether(t *testing.T) {
 	t.Run("two programs", func(t *testing.T) {
 		for _, last := range []string{"touch " + first, "while [ ! -e " + first + " ]; do sleep 0.05; done"} {
 			p := h.Start(t, "sh", "-c", "trap '"+last+"; exit 0' TERM; echo ready; while :; do sleep 0.05; done")
-			if err := p.WaitFor(within(t, 10*time.Second), "ready"); err != nil {
+			if err := p.WaitFor(timeoutContext(t, 10*time.Second), "ready"); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -7,30 +7,30 @@ import (
 	"testing"
 )
 
-// recorder is a fake testing.TB that records how a test ends.
-type recorder struct {
+// fakeTB is a fake testing.TB that records how a test ends.
+type fakeTB struct {
 	testing.TB
 	name    string
 	verdict chan string
 	cleanup []func()
 }
 
-func (r *recorder) Helper()          {}
-func (r *recorder) Name() string     { return r.name }
-func (r *recorder) Cleanup(f func()) { r.cleanup = append(r.cleanup, f) }
-func (r *recorder) Skip(a ...any)    { r.end("skip: " + fmt.Sprint(a...)) }
-func (r *recorder) Fatalf(format string, a ...any) {
+func (r *fakeTB) Helper()          {}
+func (r *fakeTB) Name() string     { return r.name }
+func (r *fakeTB) Cleanup(f func()) { r.cleanup = append(r.cleanup, f) }
+func (r *fakeTB) Skip(a ...any)    { r.end("skip: " + fmt.Sprint(a...)) }
+func (r *fakeTB) Fatalf(format string, a ...any) {
 	r.end("fail: " + fmt.Sprintf(format, a...))
 }
 
-func (r *recorder) end(verdict string) {
+func (r *fakeTB) end(verdict string) {
 	r.verdict <- verdict
 	panic(r) // stop the test body, as Skip and Fatalf do
 }
 
-// verdict runs a test body and returns "pass", or "skip" or "fail" followed by the reason.
-func verdict(body func(t testing.TB)) string {
-	r := &recorder{name: "TestOther", verdict: make(chan string, 1)}
+// runWithFakeTB runs a test body and returns "pass", or "skip" or "fail" followed by the reason.
+func runWithFakeTB(body func(t testing.TB)) string {
+	r := &fakeTB{name: "TestOther", verdict: make(chan string, 1)}
 	go func() {
 		defer func() {
 			if v := recover(); v != nil && v != any(r) {
@@ -58,7 +58,7 @@ func TestNeed(t *testing.T) {
 				{"go", func() error { return nil }, ""},
 				{"lost", func() error { return fmt.Errorf("no such thing") }, "lost-utils"},
 			}
-			got := verdict(func(t testing.TB) { checkRequirements(t, known, c.need) })
+			got := runWithFakeTB(func(t testing.TB) { checkRequirements(t, known, c.need) })
 			if !strings.HasPrefix(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}

@@ -8,12 +8,12 @@ import (
 	"backhand/proxy/h1"
 )
 
-var both = Settings{Codings: []string{Zstd, Gzip}, Types: DefaultTypes}
+var zstdAndGzip = Settings{Codings: []string{Zstd, Gzip}, Types: DefaultTypes}
 
 func negotiate(acceptEncoding string) string {
 	var req h1.Request
 	_, _ = h1.ParseRequest([]byte("GET / HTTP/1.1\r\nHost: a\r\nAccept-Encoding: "+acceptEncoding+"\r\n\r\n"), nil, &req)
-	return both.Negotiate(&req)
+	return zstdAndGzip.Negotiate(&req)
 }
 
 func TestNegotiate(t *testing.T) {

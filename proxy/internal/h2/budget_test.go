@@ -16,9 +16,9 @@ import (
 
 const testBudget = 16 << 20
 
-// inBudget runs test with a memory budget of the given size, and checks that all memory is released
-// afterwards.
-func inBudget(t *testing.T, limit int64, test func(t *testing.T, b *stream.Budget)) {
+// withBudget runs test with a memory budget of the given size, and checks that all memory is
+// released afterwards.
+func withBudget(t *testing.T, limit int64, test func(t *testing.T, b *stream.Budget)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := new(stream.Budget)
@@ -145,7 +145,7 @@ func settle(clients ...*uploader) {
 	}
 }
 
-func count(clients ...*uploader) (answered, refused int) {
+func countUploads(clients ...*uploader) (answered, refused int) {
 	for _, u := range clients {
 		for _, s := range u.streams {
 			if s.answered {
@@ -191,7 +191,7 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
+			withBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 				const conns, streams = 6, 100
 				resume := make(chan struct{})
 				var hog []*uploader
@@ -213,13 +213,13 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 				other.open(8, 200_000)
 				other.open(20, 0)
 				settle(hog[0], other)
-				if answered, _ := count(hog[0], other); answered != 29 {
+				if answered, _ := countUploads(hog[0], other); answered != 29 {
 					t.Errorf("%d of 29 other requests were answered", answered)
 				}
 
 				close(resume)
 				settle(hog...)
-				if answered, refused := count(hog...); answered != conns*streams+1 {
+				if answered, refused := countUploads(hog...); answered != conns*streams+1 {
 					t.Errorf("in the end %d requests were answered and %d refused", answered, refused)
 				}
 				time.Sleep(2 * minThrottleTime)
@@ -232,24 +232,24 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 }
 
 func TestEveryConnectionProgressesWithoutBudget(t *testing.T) {
-	inBudget(t, 1, func(t *testing.T, b *stream.Budget) {
+	withBudget(t, 1, func(t *testing.T, b *stream.Budget) {
 		u := newUploader(t, b.Open(1), readAndAnswer)
 		u.open(5, 300_000)
 		u.open(5, 100_000, "content-type", "application/grpc")
 		u.open(10, 0)
 		settle(u)
-		if answered, refused := count(u); answered != 20 {
+		if answered, refused := countUploads(u); answered != 20 {
 			t.Errorf("%d of 20 requests were answered and %d refused", answered, refused)
 		}
 	})
 }
 
 func TestIdleConnectionsUseNoBudget(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
+	withBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		for client := range uint64(100) {
 			u := newUploader(t, b.Open(client%2), func(s *Stream) {
 				if s.noBody {
-					untilGone(s) // an event stream
+					waitForDisconnect(s) // an event stream
 				}
 				readAndAnswer(s)
 			})
@@ -264,10 +264,10 @@ func TestIdleConnectionsUseNoBudget(t *testing.T) {
 }
 
 func TestQueuedStreamsStartWhenAnotherConnectionFreesMemory(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
+	withBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		var running atomic.Int64
-		first := newUploader(t, b.Open(1), untilGone)
-		second := newUploader(t, b.Open(1), func(s *Stream) { running.Add(1); untilGone(s) })
+		first := newUploader(t, b.Open(1), waitForDisconnect)
+		second := newUploader(t, b.Open(1), func(s *Stream) { running.Add(1); waitForDisconnect(s) })
 		first.open(100, 1<<20)
 		settle(first)
 		second.open(10, 1<<20)
@@ -283,14 +283,14 @@ func TestQueuedStreamsStartWhenAnotherConnectionFreesMemory(t *testing.T) {
 }
 
 func TestQueuedStreamsAreRefusedAfterTimeout(t *testing.T) {
-	inBudget(t, 1, func(t *testing.T, b *stream.Budget) {
-		u := newUploader(t, b.Open(1), untilGone)
+	withBudget(t, 1, func(t *testing.T, b *stream.Budget) {
+		u := newUploader(t, b.Open(1), waitForDisconnect)
 		u.open(3, 1<<20)
 		settle(u)
 		for _, want := range []int{0, 2} {
 			time.Sleep(testLimits.StallTimeout * 2 / 3)
 			settle(u)
-			if _, refused := count(u); refused != want {
+			if _, refused := countUploads(u); refused != want {
 				t.Errorf("%d streams were refused, want %d", refused, want)
 			}
 		}
@@ -298,13 +298,13 @@ func TestQueuedStreamsAreRefusedAfterTimeout(t *testing.T) {
 }
 
 func TestClientThatIgnoresThrottleIsRefused(t *testing.T) {
-	inBudget(t, 4<<20, func(t *testing.T, b *stream.Budget) {
-		c := connect(t, b.Open(1), untilGone)
+	withBudget(t, 4<<20, func(t *testing.T, b *stream.Budget) {
+		c := connect(t, b.Open(1), waitForDisconnect)
 		for i := range uint32(200) {
 			c.post(2*i + 1)
 			c.upload(2*i+1, initialWindow)
 		}
-		got := c.hears()
+		got := c.readFrames()
 		used, queued, _ := b.Usage()
 		if total := used + queued; total > 4<<20 || !strings.Contains(got, "REFUSED_STREAM") {
 			t.Errorf("%d bytes are charged; frames: %.300s", total, got)
@@ -335,7 +335,7 @@ func TestWindowGrowsWithRoundTrip(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			inBudget(t, tc.budget, func(t *testing.T, b *stream.Budget) {
+			withBudget(t, tc.budget, func(t *testing.T, b *stream.Budget) {
 				u := newUploader(t, b.Open(1), tc.serve)
 				u.roundTrip = tc.roundTrip
 				u.open(1, 1<<30)
@@ -356,7 +356,7 @@ func TestWindowGrowsWithRoundTrip(t *testing.T) {
 }
 
 func TestGrownWindowShrinksWhenMemoryIsShort(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
+	withBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		u := newUploader(t, b.Open(1), readAndAnswer)
 		u.open(1, 1<<30)
 		rounds := func(n int) (inFlight int) {
@@ -376,15 +376,15 @@ func TestGrownWindowShrinksWhenMemoryIsShort(t *testing.T) {
 
 func TestStalledSince(t *testing.T) {
 	streams := make(chan *Stream, 2)
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		streams <- s
-		_ = say(s, strings.Repeat("x", 1<<20))
+		_ = respondText(s, strings.Repeat("x", 1<<20))
 	}, func(c *client) {
 		c.setWindow(1 << 20)
 		c.get(1, "priority", "u=0")
-		c.hears()
+		c.readFrames()
 		c.get(3)
-		c.hears()
+		c.readFrames()
 		<-streams
 		behind := <-streams
 		for _, step := range []struct {
@@ -393,7 +393,7 @@ func TestStalledSince(t *testing.T) {
 		}{{maxFrameSize, 0}, {1, time.Second}, {1, 2 * time.Second}, {maxFrameSize, 0}} {
 			time.Sleep(time.Second)
 			_ = c.WriteWindowUpdate(0, step.window)
-			c.hears()
+			c.readFrames()
 			if got := time.Since(behind.StalledSince()); got != step.want {
 				t.Errorf("after a window of %d: stalled for %v, want %v", step.window, got, step.want)
 			}

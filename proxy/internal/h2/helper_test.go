@@ -18,8 +18,8 @@ import (
 	"backhand/proxy/internal/stream"
 )
 
-// memWire is an in-memory transport.
-type memWire struct {
+// memTransport is an in-memory transport.
+type memTransport struct {
 	*io.PipeReader
 	mu     sync.Mutex
 	out    bytes.Buffer
@@ -29,7 +29,7 @@ type memWire struct {
 	closed chan struct{}
 }
 
-func (w *memWire) Send(p []byte) (bool, error) {
+func (w *memTransport) Send(p []byte) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.out.Write(p)
@@ -37,7 +37,7 @@ func (w *memWire) Send(p []byte) (bool, error) {
 	return w.stuck == nil, nil
 }
 
-func (w *memWire) Drain(idle time.Duration) error {
+func (w *memTransport) Drain(idle time.Duration) error {
 	select {
 	case <-w.stuck:
 		return nil
@@ -48,23 +48,24 @@ func (w *memWire) Drain(idle time.Duration) error {
 	}
 }
 
-func (w *memWire) CloseWrite() {
+func (w *memTransport) CloseWrite() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ended = true
 }
 
-func (w *memWire) Delivered() bool { return true }
-func (w *memWire) Close() error    { close(w.closed); return w.PipeReader.Close() }
+func (w *memTransport) Delivered() bool { return true }
+func (w *memTransport) Close() error    { close(w.closed); return w.PipeReader.Close() }
 
 // The client type is the client end of a test connection, and also serves as the server's handler.
-// It uses the framer of x/net/http2. Its writes are buffered until the test calls client.hears.
+// It uses the framer of x/net/http2. Its writes are buffered until the test calls
+// client.readFrames.
 type client struct {
 	*http2.Framer
 	t      *testing.T
 	server Server
 	conn   *Conn
-	wire   *memWire
+	wire   *memTransport
 	to     *io.PipeWriter
 	unsent bytes.Buffer
 	serve  func(*Stream)
@@ -78,12 +79,12 @@ func (c *client) StreamRefused()         {}
 func (c *client) Limits() *stream.Limits { return &testLimits }
 func (c *client) Panicked(r any)         { c.panics <- r }
 
-// talk opens a connection, exchanges the client and server prefaces, and then runs test.
-func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
+// withClient opens a connection, exchanges the client and server prefaces, and then runs test.
+func withClient(t *testing.T, serve func(*Stream), test func(c *client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, new(stream.Budget).Open(0), serve)
-		c.wants("SETTINGS, 0 WINDOW 16711681, SETTINGS")
+		c.wantFrames("SETTINGS, 0 WINDOW 16711681, SETTINGS")
 		test(c)
 	})
 }
@@ -92,7 +93,7 @@ func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 func connect(t *testing.T, a *stream.Account, serve func(*Stream)) *client {
 	from, to := io.Pipe()
 	c := &client{t: t, to: to, serve: serve, panics: make(chan any, 1000)}
-	c.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
+	c.wire = &memTransport{PipeReader: from, closed: make(chan struct{})}
 	c.Framer = http2.NewFramer(&c.unsent, &c.wire.out)
 	c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(maxTableSize, nil)
 	c.SetMaxReadFrameSize(maxFrameSize)
@@ -118,9 +119,9 @@ func connect(t *testing.T, a *stream.Account, serve func(*Stream)) *client {
 	return c
 }
 
-// The hears method flushes the client's writes, waits until all goroutines block, and describes the
+// readFrames flushes the client's writes, waits until all goroutines block, and describes the
 // received frames.
-func (c *client) hears() string {
+func (c *client) readFrames() string {
 	c.t.Helper()
 	_, _ = c.unsent.WriteTo(c.to)
 	c.unsent.Reset()
@@ -133,7 +134,7 @@ func (c *client) hears() string {
 		if err != nil {
 			c.t.Fatalf("after %q: %v", got, err)
 		}
-		got = append(got, describe(f))
+		got = append(got, describeFrame(f))
 	}
 	if c.wire.ended {
 		got, c.wire.ended = append(got, "EOF"), false
@@ -141,7 +142,7 @@ func (c *client) hears() string {
 	return strings.Join(got, ", ")
 }
 
-func describe(f http2.Frame) string {
+func describeFrame(f http2.Frame) string {
 	id, end := f.Header().StreamID, ""
 	if f.Header().Flags.Has(flagEndStream) {
 		end = " END"
@@ -168,21 +169,21 @@ func describe(f http2.Frame) string {
 	return f.Header().Type.String()
 }
 
-func (c *client) wants(want string) {
+func (c *client) wantFrames(want string) {
 	c.t.Helper()
-	if got := c.hears(); got != want {
+	if got := c.readFrames(); got != want {
 		c.t.Fatalf("got\n%.500q, want\n%.500q", got, want)
 	}
 }
 
-// wantsAfter checks that the expected frames arrive after exactly the duration d.
-func (c *client) wantsAfter(d time.Duration, want string) {
+// wantFramesAfter checks that the expected frames arrive after exactly the duration d.
+func (c *client) wantFramesAfter(d time.Duration, want string) {
 	c.t.Helper()
-	c.wants("")
+	c.wantFrames("")
 	time.Sleep(d - time.Nanosecond)
-	c.wants("")
+	c.wantFrames("")
 	time.Sleep(time.Nanosecond)
-	c.wants(want)
+	c.wantFrames(want)
 }
 
 func (c *client) isClosed() bool {
@@ -195,15 +196,15 @@ func (c *client) isClosed() bool {
 	}
 }
 
-func (c *client) stopsReading() {
+func (c *client) stopReading() {
 	c.wire.mu.Lock()
 	defer c.wire.mu.Unlock()
 	c.wire.stuck = make(chan struct{})
 }
 
-// The counted method checks the server's counters of protocol faults. The parameter want lists the
+// wantFaultCounts checks the server's counters of protocol faults. The parameter want lists the
 // nonzero counters as "REASON COUNT", separated by commas.
-func (c *client) counted(want string) {
+func (c *client) wantFaultCounts(want string) {
 	c.t.Helper()
 	var got []string
 	for reason, n := range c.server.Faults {
@@ -216,8 +217,8 @@ func (c *client) counted(want string) {
 	}
 }
 
-// The literals helper encodes alternating names and values as a header block without indexing.
-func literals(fields ...string) []byte {
+// hpackLiterals encodes alternating names and values as a header block without indexing.
+func hpackLiterals(fields ...string) []byte {
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
 	for i := 0; i < len(fields); i += 2 {
@@ -226,18 +227,20 @@ func literals(fields ...string) []byte {
 	return b.Bytes()
 }
 
-func asking(method, path string, more ...string) []string {
+func requestHeaders(method, path string, more ...string) []string {
 	return append([]string{":method", method, ":scheme", "https", ":authority", "example.com", ":path", path}, more...)
 }
 
 func (c *client) headers(id uint32, end bool, fields ...string) {
-	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: literals(fields...), EndStream: end, EndHeaders: true})
+	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: hpackLiterals(fields...), EndStream: end, EndHeaders: true})
 }
 
-func (c *client) get(id uint32, more ...string) { c.headers(id, true, asking("GET", "/", more...)...) }
+func (c *client) get(id uint32, more ...string) {
+	c.headers(id, true, requestHeaders("GET", "/", more...)...)
+}
 
 func (c *client) post(id uint32, more ...string) {
-	c.headers(id, false, asking("POST", "/", more...)...)
+	c.headers(id, false, requestHeaders("POST", "/", more...)...)
 }
 
 func (c *client) data(id uint32, end bool, text string) { _ = c.WriteData(id, end, []byte(text)) }
@@ -252,16 +255,16 @@ func (c *client) upload(id uint32, n int) {
 func (c *client) setWindow(n uint32) {
 	c.t.Helper()
 	_ = c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: n})
-	c.wants("SETTINGS")
+	c.wantFrames("SETTINGS")
 }
 
-func say(s *Stream, text string) error {
+func respondText(s *Stream, text string) error {
 	_ = s.WriteHeader(200, nil)
 	_ = s.Write([]byte(text))
 	return s.Finish(nil)
 }
 
-func hello(s *Stream) { _ = say(s, "hello") }
+func respondHello(s *Stream) { _ = respondText(s, "hello") }
 
 // echo responds with the request body and trailers, or with 400 and the partial body after a read
 // error.
@@ -276,8 +279,8 @@ func echo(s *Stream) {
 	_ = s.Finish(s.Trailers())
 }
 
-// untilGone blocks until the client is gone, without responding.
-func untilGone(s *Stream) {
+// waitForDisconnect blocks until the client is gone, without responding.
+func waitForDisconnect(s *Stream) {
 	gone := make(chan struct{})
 	s.OnAbort(func() { close(gone) })
 	<-gone

@@ -12,11 +12,11 @@ import (
 	"backhand/proxy/internal/stream"
 )
 
-func same(ours []stream.Field, theirs []hpack.HeaderField) bool {
+func equalHeaders(ours []stream.Field, theirs []hpack.HeaderField) bool {
 	return slices.EqualFunc(ours, theirs, func(a stream.Field, b hpack.HeaderField) bool { return a == stream.Field{Name: b.Name, Value: b.Value} })
 }
 
-func anyFields(t *rapid.T) (fields []stream.Field) {
+func drawHeaders(t *rapid.T) (fields []stream.Field) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := rapid.SampledFrom([]string{"server", "date", "set-cookie", "x-a", "x-b", strings.Repeat("n", 130)}).Draw(t, "name")
 		size := rapid.SampledFrom([]int{0, 1, 2, 126, 127, 128, 255, 1000, 3000, 5000}).Draw(t, "size")
@@ -35,13 +35,13 @@ func TestHPACKEncodeAgainstXNet(t *testing.T) {
 				ours.setMaxTableSize(0)
 			}
 			ours.setMaxTableSize(anyTableSize.Draw(t, "table"))
-			status, fields := rapid.SampledFrom([]int{103, 200, 204, 206, 304, 400, 404, 500, 999}).Draw(t, "status"), anyFields(t)
+			status, fields := rapid.SampledFrom([]int{103, 200, 204, 206, 304, 400, 404, 500, 999}).Draw(t, "status"), drawHeaders(t)
 			b := ours.beginBlock(nil, status)
 			for _, f := range fields {
 				b = ours.appendHeader(b, []byte(strings.ToUpper(f.Name)), []byte(f.Value))
 			}
 			got, err := theirs.DecodeFull(b)
-			if err != nil || !same(append([]stream.Field{{Name: ":status", Value: strconv.Itoa(status)}}, fields...), got) || ours.size > maxTableSize {
+			if err != nil || !equalHeaders(append([]stream.Field{{Name: ":status", Value: strconv.Itoa(status)}}, fields...), got) || ours.size > maxTableSize {
 				t.Fatalf("%v, %v; the table has %d bytes", got, err, ours.size)
 			}
 			for _, f := range got {
@@ -60,7 +60,7 @@ func TestHPACKDecodeAgainstXNet(t *testing.T) {
 		for range 8 {
 			theirs.SetMaxDynamicTableSize(anyTableSize.Draw(t, "table"))
 			theirs.SetMaxDynamicTableSize(anyTableSize.Draw(t, "table"))
-			fields := anyFields(t)
+			fields := drawHeaders(t)
 			text.Reset()
 			for _, f := range fields {
 				_ = theirs.WriteField(hpack.HeaderField{Name: f.Name, Value: f.Value})

@@ -19,13 +19,13 @@ import (
 func FuzzRequestHeaders(f *testing.F) {
 	f.Add([]byte("\x82\x86\x84\x41\x01a\x00\x01x\x03a b\x60\x01a\xbe"), true)
 	f.Add([]byte("\x3f\x45\x83\x87\x04\x02/x\x01\x01a\x5c\x015"), false)
-	f.Add(literals(asking("CONNECT", "/", ":protocol", "websocket", "te", "trailers")...), false)
+	f.Add(hpackLiterals(requestHeaders("CONNECT", "/", ":protocol", "websocket", "te", "trailers")...), false)
 	f.Fuzz(func(t *testing.T, block []byte, ended bool) {
 		var l headerList
 		if !(&dynamicTable{maxSize: maxTableSize}).decode(block, &l, 1<<30) {
 			return
 		}
-		if theirs, err := hpack.NewDecoder(maxTableSize, nil).DecodeFull(block); err != nil || !same(l.Fields, theirs) {
+		if theirs, err := hpack.NewDecoder(maxTableSize, nil).DecodeFull(block); err != nil || !equalHeaders(l.Fields, theirs) {
 			t.Fatalf("we read %q, x/net %v, %v", l.Fields, theirs, err)
 		}
 		var r stream.Request

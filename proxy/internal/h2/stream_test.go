@@ -36,15 +36,15 @@ func TestRequestBodies(t *testing.T) {
 		{"an overlong body is never read in full", func(c *client) {
 			c.post(1, "content-length", "3")
 			c.data(1, false, "abc")
-			c.wants("")
+			c.wantFrames("")
 			c.data(1, true, "d")
 		}, "1 400, 1 'ab' END, 1 RST PROTOCOL_ERROR"},
 		{"data after a length of 0 resets the stream", func(c *client) { c.post(1, "content-length", "0"); c.data(1, true, "a") }, "1 RST PROTOCOL_ERROR"},
 		{"100 Continue is sent once", func(c *client) {
 			c.post(1, "expect", "100-Continue")
-			c.wants("1 100")
+			c.wantFrames("1 100")
 			c.data(1, false, "")
-			c.wants("")
+			c.wantFrames("")
 			c.data(1, true, "a")
 		}, "1 200, 1 'a' END"},
 		{"padding goes back to the window", func(c *client) {
@@ -55,56 +55,56 @@ func TestRequestBodies(t *testing.T) {
 		}, "1 WINDOW 16384"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
-			talk(t, echo, func(c *client) {
+			withClient(t, echo, func(c *client) {
 				tc.send(c)
-				c.wants(tc.want)
+				c.wantFrames(tc.want)
 				c.get(3)
-				c.wants("3 200 END")
+				c.wantFrames("3 200 END")
 			})
 		})
 	}
 }
 
 func TestEarlyResponseEndsBodyAndIgnoresInFlightData(t *testing.T) {
-	talk(t, hello, func(c *client) {
+	withClient(t, respondHello, func(c *client) {
 		c.post(1)
-		c.wants("1 200, 1 'hello' END, 1 RST NO_ERROR")
+		c.wantFrames("1 200, 1 'hello' END, 1 RST NO_ERROR")
 		c.upload(1, initialWindow)
 		c.headers(1, true, "x-sum", "1")
-		c.wants("")
-		c.counted("")
+		c.wantFrames("")
+		c.wantFaultCounts("")
 	})
 }
 
 func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		s.DiscardBody(1 << 20)
-		hello(s)
+		respondHello(s)
 		if b, err := io.ReadAll(s); len(b) > 0 || err == nil {
 			t.Errorf("%d bytes are read, %v", len(b), err)
 		}
 	}, func(c *client) {
 		c.post(1)
 		c.data(1, false, "a")
-		c.wants("1 WINDOW 1048576, 1 200, 1 'hello' END")
+		c.wantFrames("1 WINDOW 1048576, 1 200, 1 'hello' END")
 		c.upload(1, 1<<20)
 		c.data(1, true, "")
-		c.wants("0 WINDOW 1") // curl 7 notices the end of its upload only when another frame arrives
+		c.wantFrames("0 WINDOW 1") // curl 7 notices the end of its upload only when another frame arrives
 		c.post(3, "content-length", "2000000")
-		c.wants("3 200, 3 'hello' END, 3 RST NO_ERROR")
+		c.wantFrames("3 200, 3 'hello' END, 3 RST NO_ERROR")
 	})
 }
 
 func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 	const last = 2*stream.DefaultMaxStreams - 1
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		if s.id == last {
 			n, _ := io.Copy(io.Discard, s)
-			_ = say(s, fmt.Sprint(n))
+			_ = respondText(s, fmt.Sprint(n))
 			return
 		}
 		_, _ = io.CopyN(io.Discard, s, 100<<10) // so that its window grows
-		untilGone(s)
+		waitForDisconnect(s)
 	}, func(c *client) {
 		windows := map[uint32]int{0: maxConnWindow}
 		upload := func(id uint32, most int) (sent int) {
@@ -116,7 +116,7 @@ func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 				}
 				c.upload(id, n)
 				windows[id], windows[0], sent = windows[id]-n, windows[0]-n, sent+n
-				for f := range strings.SplitSeq(c.hears(), ", ") {
+				for f := range strings.SplitSeq(c.readFrames(), ", ") {
 					var of uint32
 					if _, err := fmt.Sscanf(f, "%d WINDOW %d", &of, &n); err == nil {
 						windows[of] += n
@@ -133,29 +133,29 @@ func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 		}
 		upload(last, 10<<20)
 		c.data(last, true, "")
-		c.wants("499 200, 499 '10485760' END")
+		c.wantFrames("499 200, 499 '10485760' END")
 		c.data(1, false, "x")
-		c.wants("1 RST FLOW_CONTROL_ERROR")
+		c.wantFrames("1 RST FLOW_CONTROL_ERROR")
 	})
 }
 
 func TestLargeHeadersUseContinuationFrames(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		_ = s.WriteHeader(204, []h1.Field{{Name: []byte("X-Long"), Value: []byte(long)}})
 		_ = s.Finish(nil)
 	}, func(c *client) {
 		c.get(1)
-		c.wants("1 204 x-long=" + long + " END")
+		c.wantFrames("1 204 x-long=" + long + " END")
 	})
 }
 
 func TestReadyResponsesAreCoalesced(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with idle processors, the writer does not wait for other streams
-	talk(t, hello, func(c *client) {
+	withClient(t, respondHello, func(c *client) {
 		for i := range uint32(1000) {
 			if c.get(2*i + 1); i%10 == 9 {
-				c.hears()
+				c.readFrames()
 			}
 		}
 		if c.wire.sends > 600 {
@@ -165,21 +165,21 @@ func TestReadyResponsesAreCoalesced(t *testing.T) {
 }
 
 func TestMostUrgentStreamGetsWindow(t *testing.T) {
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		if s.id == 1 {
-			_ = say(s, strings.Repeat("x", initialWindow))
+			_ = respondText(s, strings.Repeat("x", initialWindow))
 		} else {
-			hello(s)
+			respondHello(s)
 		}
 	}, func(c *client) {
 		for i, priority := range []string{"", "u=5", "i", "u=1, i", "u=9", "u=7"} {
 			c.get(uint32(2*i+1), "priority", priority)
-			c.hears()
+			c.readFrames()
 		}
 		_ = c.WriteRawFrame(priorityUpdateFrame, 0, 0, []byte("\x00\x00\x00\x0bu=0"))
 		for _, id := range []string{"11", "7", "5", "9", "3"} {
 			_ = c.WriteWindowUpdate(0, 5)
-			if got := c.hears(); !strings.HasPrefix(got, id+" 'hello'") {
+			if got := c.readFrames(); !strings.HasPrefix(got, id+" 'hello'") {
 				t.Errorf("want data of stream %s, got %q", id, got)
 			}
 		}
@@ -189,34 +189,34 @@ func TestMostUrgentStreamGetsWindow(t *testing.T) {
 func TestClosedWindow(t *testing.T) {
 	for what, test := range map[string]func(c *client){
 		"times out the stream": func(c *client) {
-			c.wantsAfter(time.Minute, "1 RST CANCEL")
-			c.counted("window 1")
+			c.wantFramesAfter(time.Minute, "1 RST CANCEL")
+			c.wantFaultCounts("window 1")
 		},
 		"times out even if opened byte by byte": func(c *client) {
 			time.Sleep(40 * time.Second)
 			_ = c.WriteWindowUpdate(1, 1)
-			c.wants("1 'h'")
-			c.wantsAfter(20*time.Second, "1 RST CANCEL")
+			c.wantFrames("1 'h'")
+			c.wantFramesAfter(20*time.Second, "1 RST CANCEL")
 		},
 		"does not time out while the client sends": func(c *client) {
 			for range 20 {
 				c.data(1, false, "x")
-				c.wantsAfter(50*time.Second, "")
+				c.wantFramesAfter(50*time.Second, "")
 			}
 			_ = c.WriteWindowUpdate(1, 5)
-			c.wants("1 'hello' END, 1 RST NO_ERROR")
+			c.wantFrames("1 'hello' END, 1 RST NO_ERROR")
 		},
 		"holds up no other stream": func(c *client) {
 			c.get(3)
 			_ = c.WriteWindowUpdate(3, 5)
-			c.wants("3 200, 3 'hello' END")
+			c.wantFrames("3 200, 3 'hello' END")
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			talk(t, hello, func(c *client) {
+			withClient(t, respondHello, func(c *client) {
 				c.setWindow(0)
 				c.post(1)
-				c.wants("1 200")
+				c.wantFrames("1 200")
 				test(c)
 			})
 		})
@@ -226,19 +226,19 @@ func TestClosedWindow(t *testing.T) {
 // If a client reads nothing, a write to it must fail at its deadline, and only a little data may be
 // queued in the meantime.
 func TestWriteDeadlineOnBlockedConn(t *testing.T) {
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		begun := time.Now()
 		s.SetWriteDeadline(begun.Add(time.Second))
-		if err := say(s, strings.Repeat("x", 1<<20)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begun) != time.Second {
+		if err := respondText(s, strings.Repeat("x", 1<<20)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begun) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(begun))
 		}
 	}, func(c *client) {
 		_ = c.WriteWindowUpdate(0, 1<<30)
 		c.setWindow(1 << 30)
-		c.stopsReading()
+		c.stopReading()
 		c.get(1)
 		c.get(3)
-		c.hears()
+		c.readFrames()
 		time.Sleep(time.Minute)
 		if !c.isClosed() || c.conn.bodyBytesSent > 2*(maxQueuedBytes+maxFrameSize) {
 			t.Errorf("%d bytes were taken; closed: %v", c.conn.bodyBytesSent, c.isClosed())
@@ -246,29 +246,29 @@ func TestWriteDeadlineOnBlockedConn(t *testing.T) {
 	})
 }
 
-type panicking struct{}
+type panicObserver struct{}
 
-func (panicking) SetWriteBlocked(bool) { panic("oops") }
+func (panicObserver) SetWriteBlocked(bool) { panic("oops") }
 
 func TestPanicEndsOneStreamEvenWithTheMutexHeld(t *testing.T) {
-	talk(t, func(s *Stream) {
-		s.SetWriteObserver(panicking{})
-		hello(s)
+	withClient(t, func(s *Stream) {
+		s.SetWriteObserver(panicObserver{})
+		respondHello(s)
 	}, func(c *client) {
 		c.setWindow(0)
 		c.get(1)
-		c.wants("1 200, 1 RST INTERNAL_ERROR")
+		c.wantFrames("1 200, 1 RST INTERNAL_ERROR")
 		if r := <-c.panics; r != "oops" {
 			t.Errorf("got panic %v, want oops", r)
 		}
 		c.setWindow(5)
 		c.get(3)
-		c.wants("3 200, 3 'hello' END")
+		c.wantFrames("3 200, 3 'hello' END")
 	})
 }
 
 func TestStoppedWatchIsNotCalled(t *testing.T) {
-	talk(t, func(s *Stream) {
+	withClient(t, func(s *Stream) {
 		for s.Flush() == nil {
 			watching := true // unsynchronized, so that the race detector also reports a late call
 			s.OnAbort(func() {
@@ -285,7 +285,7 @@ func TestStoppedWatchIsNotCalled(t *testing.T) {
 			c.get(id)
 			_, _ = c.unsent.WriteTo(c.to)
 			_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
-			c.wants("")
+			c.wantFrames("")
 		}
 	})
 }

@@ -11,12 +11,12 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// The beside helper connects another client to the same server as c. It returns that client and a
+// connectAnother connects another client to the same server as c. It returns that client and a
 // function that closes it.
-func (c *client) beside() (_ *client, end func()) {
+func (c *client) connectAnother() (_ *client, end func()) {
 	from, to := io.Pipe()
 	o := &client{t: c.t, to: to, serve: c.serve, panics: c.panics}
-	o.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
+	o.wire = &memTransport{PipeReader: from, closed: make(chan struct{})}
 	o.Framer = http2.NewFramer(&o.unsent, &o.wire.out)
 	o.ReadMetaHeaders = hpack.NewDecoder(maxTableSize, nil)
 	o.conn = c.server.NewConn(o.wire, o, new(stream.Budget).Open(1))
@@ -24,29 +24,29 @@ func (c *client) beside() (_ *client, end func()) {
 	served.Go(func() { _ = o.conn.Serve() })
 	o.unsent.WriteString(Preface)
 	_ = o.WriteSettings()
-	o.hears()
+	o.readFrames()
 	return o, func() { _ = to.Close(); served.Wait() }
 }
 
 func TestBlockedConnDoesNotDelayWriteBatch(t *testing.T) {
 	var answer chan struct{}
-	talk(t, func(s *Stream) { <-answer; hello(s) }, func(c *client) {
+	withClient(t, func(s *Stream) { <-answer; respondHello(s) }, func(c *client) {
 		answer = make(chan struct{})
 		var reading []*client
 		for i := range 3*maxBatchConns + 1 {
-			o, end := c.beside()
+			o, end := c.connectAnother()
 			defer end()
 			o.get(1)
-			o.wants("")
+			o.wantFrames("")
 			if i%5 == 0 {
-				o.stopsReading()
+				o.stopReading()
 			} else {
 				reading = append(reading, o)
 			}
 		}
 		close(answer)
 		for _, o := range reading {
-			o.wants("1 200, 1 'hello' END")
+			o.wantFrames("1 200, 1 'hello' END")
 		}
 	})
 }
@@ -55,21 +55,21 @@ func TestLateCallOnSharedStreamDoesNotAffectLaterRequest(t *testing.T) {
 	for name, row := range map[string]struct{ body, stays bool }{"it had a body": {body: true}, "it might have stayed": {stays: true}} {
 		t.Run(name, func(t *testing.T) {
 			var first *Stream
-			talk(t, func(s *Stream) {
+			withClient(t, func(s *Stream) {
 				if first != nil {
 					first.Reset(Cancel)
 				} else if first = s; row.stays {
 					s.MarkLongLived(testLimits.StallTimeout)
 				}
-				hello(s)
+				respondHello(s)
 			}, func(c *client) {
-				c.headers(1, !row.body, asking("POST", "/")...)
+				c.headers(1, !row.body, requestHeaders("POST", "/")...)
 				if row.body {
 					c.data(1, true, "")
 				}
-				c.wants("1 200, 1 'hello' END")
+				c.wantFrames("1 200, 1 'hello' END")
 				c.get(3)
-				c.wants("3 200, 3 'hello' END")
+				c.wantFrames("3 200, 3 'hello' END")
 			})
 		})
 	}

@@ -87,10 +87,10 @@ func TestFileIsReloaded(t *testing.T) {
 	want("a missing file rejects all users", false, false)
 }
 
-// The slow type is a fake password hash that takes a second to verify.
-type slow struct{ calls atomic.Int32 }
+// slowHash is a fake password hash that takes a second to verify.
+type slowHash struct{ calls atomic.Int32 }
 
-func (s *slow) MatchesPassword(p string) bool {
+func (s *slowHash) MatchesPassword(p string) bool {
 	s.calls.Add(1)
 	time.Sleep(time.Second)
 	return p == password
@@ -98,7 +98,7 @@ func (s *slow) MatchesPassword(p string) bool {
 
 func TestHashingIsLimitedAndCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, guessed, own := open(t), &slow{}, &slow{}
+		f, guessed, own := open(t), &slowHash{}, &slowHash{}
 		f.state.Load().decoy.hash, f.state.Load().byName["md5"].hash = guessed, own
 		start := time.Now()
 		var guesses, browser sync.WaitGroup

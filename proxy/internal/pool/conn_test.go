@@ -57,8 +57,8 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 	return c, m
 }
 
-// The arrives helper waits until data is readable on c. It does nothing if c is not a socket.
-func arrives(t *testing.T, c *Conn) {
+// waitReadable waits until data is readable on c. It does nothing if c is not a socket.
+func waitReadable(t *testing.T, c *Conn) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); c.Peek() == socket.PeekEmpty; runtime.Gosched() {
 		if time.Now().After(end) {
@@ -103,7 +103,7 @@ func TestClosedByPeer(t *testing.T) {
 				}
 				if row.does != nil {
 					row.does(m)
-					arrives(t, c)
+					waitReadable(t, c)
 				}
 				got := c.ClosedByPeer()
 				for try := 0; kind == "pipe" && got != row.want && try < 10000; try++ {
@@ -128,7 +128,7 @@ func TestClosedByPeerOfANewTLSConnection(t *testing.T) {
 	if err := m.(*tls.Conn).Handshake(); err != nil { // without the handshake, closing would send a reset
 		t.Fatal(err)
 	}
-	if arrives(t, c); c.ClosedByPeer() {
+	if waitReadable(t, c); c.ClosedByPeer() {
 		t.Error("session tickets made the connection look closed")
 	}
 }
@@ -141,7 +141,7 @@ func TestClosedByPeerReadsNothing(t *testing.T) {
 	if _, err := io.WriteString(m, "x"); err != nil {
 		t.Fatal(err)
 	}
-	arrives(t, c)
+	waitReadable(t, c)
 	b := make([]byte, 1)
 	if !c.ClosedByPeer() || c.TCP() == nil {
 		t.Fatal("ClosedByPeer did not see the unexpected data on a TCP connection")

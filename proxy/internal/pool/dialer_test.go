@@ -64,7 +64,7 @@ func TestOpenReportsDialResults(t *testing.T) {
 			p := ps.PoolFor(Destination{Addr: memberAddr, Kind: ToOrigin}, &Options{}, time.Second)
 			var told []error
 			c, err := p.Open(t.Context(), ConnRequest{}, func(err error) { told = append(told, err) })
-			if d := cmp.Diff(row.told, texts(told)); d != "" {
+			if d := cmp.Diff(row.told, errorTexts(told)); d != "" {
 				t.Errorf("reported results (-want +got):\n%s", d)
 			}
 			de, failed := errors.AsType[*DialError](err)
@@ -102,18 +102,18 @@ const memberHeader = "PROXY TCP4 192.0.2.7 10.0.0.2 50000 80\r\n"
 
 func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{ProxyProtocol: 1, Conns: 1}
+		l.options = &Options{ProxyProtocol: 1, Conns: 1}
 		o := l.start(t.Context(), []byte(memberHeader))
-		if o.now().done {
+		if o.result().done {
 			t.Fatal("Open returned before the PROXY header was sent")
 		}
 		b := make([]byte, len(memberHeader))
 		if _, err := io.ReadFull(l.peers[0], b); err != nil || string(b) != memberHeader {
 			t.Fatalf("the member got %q, %v", b, err)
 		}
-		c := o.now().conn
+		c := o.result().conn
 		if c == nil {
-			t.Fatalf("got %+v", o.now())
+			t.Fatalf("got %+v", o.result())
 		}
 		time.Sleep(2 * time.Second) // the header's deadline must not apply to later I/O
 		go func() { _, _ = io.WriteString(c.Conn(), "x") }()
@@ -124,8 +124,8 @@ func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 		c.Release(time.Now())
 		l.wantStats(1, 0, 0) // the second request's connection
 		l.wantClosed(true)
-		if _, err := io.ReadFull(l.peers[1], b); err != nil || string(b) != memberHeader || waits.now().conn == nil {
-			t.Errorf("the member got %q, %v; the second got %+v", b, err, waits.now())
+		if _, err := io.ReadFull(l.peers[1], b); err != nil || string(b) != memberHeader || waits.result().conn == nil {
+			t.Errorf("the member got %q, %v; the second got %+v", b, err, waits.result())
 		}
 	})
 }
@@ -144,13 +144,13 @@ func TestOpenTimesOut(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.dest.TLS, l.dark = row.tls, row.dark
+				l.dest.TLS, l.blackholed = row.tls, row.dark
 				o := l.start(t.Context(), row.hdr)
 				time.Sleep(time.Second)
-				got := o.now()
+				got := o.result()
 				de, ok := errors.AsType[*DialError](got.err)
-				if !ok || !de.Timeout() || got.took != time.Second || len(l.told) != 0 {
-					t.Errorf("got %+v, reported %v; want a timeout after 1 s and no report for a single timeout", got, l.told)
+				if !ok || !de.Timeout() || got.took != time.Second || len(l.reported) != 0 {
+					t.Errorf("got %+v, reported %v; want a timeout after 1 s and no report for a single timeout", got, l.reported)
 				}
 				l.wantStats(0, 0, 0)
 				if !row.dark {
@@ -160,12 +160,12 @@ func TestOpenTimesOut(t *testing.T) {
 		})
 		t.Run(row.name+", or the client goes", func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.dest.TLS, l.dark = row.tls, row.dark
+				l.dest.TLS, l.blackholed = row.tls, row.dark
 				ctx, cancel := context.WithCancel(t.Context())
 				o := l.start(ctx, row.hdr)
 				cancel()
-				if got := o.now(); got.err != context.Canceled || len(l.told) != 0 {
-					t.Errorf("got %+v, reported %v; want context.Canceled and no report", got, l.told)
+				if got := o.result(); got.err != context.Canceled || len(l.reported) != 0 {
+					t.Errorf("got %+v, reported %v; want context.Canceled and no report", got, l.reported)
 				}
 				l.wantStats(0, 0, 0)
 			})
@@ -302,10 +302,10 @@ func TestOpenResumesTLS(t *testing.T) {
 
 func TestPoolTLSChanges(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{TLS: &tls.Config{}}
+		l.options = &Options{TLS: &tls.Config{}}
 		held := l.open()
-		l.opens(1)
-		p := l.set(Options{TLS: &tls.Config{}})
+		l.fillPool(1)
+		p := l.setOptions(Options{TLS: &tls.Config{}})
 		if p.TakeIdle(time.Now(), "") != nil {
 			t.Error("got a connection made with the old configuration")
 		}

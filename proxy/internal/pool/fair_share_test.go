@@ -34,7 +34,7 @@ func (l *poolLab) request(client uint64, n int, stalls bool) (all []*testHolder)
 	for range n {
 		h, p := &testHolder{stalls: stalls}, l.pool()
 		go func() {
-			if c, err := p.Open(l.t.Context(), ConnRequest{Client: client}, l.tell); err == nil {
+			if c, err := p.Open(l.t.Context(), ConnRequest{Client: client}, l.report); err == nil {
 				h.since = time.Now()
 				h.conn.Store(c)
 				c.Hold(client, "web", h)
@@ -61,7 +61,7 @@ func countHolders(all []*testHolder) (served, evicted int) {
 
 func TestClientAboveItsShareGoesLast(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 8}
+		l.options = &Options{Conns: 8}
 		hog := l.request(1, 12, false)
 		others := slices.Concat(l.request(2, 1, false), l.request(3, 1, false))
 		for i, next := range []*testHolder{others[0], others[1], hog[8], hog[9]} {
@@ -94,7 +94,7 @@ func TestEviction(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.reach = &Options{Conns: 8}
+				l.options = &Options{Conns: 8}
 				healthy, stalled := l.request(1, tc.healthy, false), l.request(1, tc.stalled, true)
 				time.Sleep(tc.after)
 				visits := l.request(tc.visitor, tc.visits, false)
@@ -111,7 +111,7 @@ func TestEviction(t *testing.T) {
 
 func TestClientCannotRefillEvictedConnections(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 4}
+		l.options = &Options{Conns: 4}
 		l.request(1, 4, true)
 		time.Sleep(stallTimeout)
 		for i := range 20 {
@@ -128,8 +128,8 @@ func TestClientCannotRefillEvictedConnections(t *testing.T) {
 
 func TestHoldDoesNotAllocate(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 4}
-		l.opens(1)
+		l.options = &Options{Conns: 4}
+		l.fillPool(1)
 		p, h, client := l.pool(), new(testHolder), uint64(0)
 		allocs := testing.AllocsPerRun(100, func() {
 			client++

@@ -16,44 +16,44 @@ import (
 	"time"
 )
 
-// poolWalk runs many random requests against one pool and records their results. Times are whole
+// poolStress runs many random requests against one pool and records their results. Times are whole
 // milliseconds, so that many events coincide.
-type poolWalk struct {
-	t     *testing.T
-	seed  uint64
-	ps    *Set
-	dest  Destination
-	reach [2]*Options // options before and after a reload
-	open  atomic.Int64
+type poolStress struct {
+	t       *testing.T
+	seed    uint64
+	ps      *Set
+	dest    Destination
+	options [2]*Options // options before and after a reload
+	open    atomic.Int64
 
-	mu   sync.Mutex
-	all  []*walked
-	over string // the first violation
+	mu        sync.Mutex
+	all       []*stressResult
+	violation string // the first violation
 }
 
-// The walked type records the times and the result of one request for a connection in a poolWalk.
-type walked struct {
+// stressResult records the times and the result of one request for a connection in a poolStress.
+type stressResult struct {
 	start, granted, end time.Time // granted is when it got a connection or a slot; zero if never
 	cancelled           bool
 	err                 error
 }
 
-type walkedKey struct{}
+type stressResultKey struct{}
 
 const (
-	walkQueue   = 40 * time.Millisecond
-	walkConnect = 20 * time.Millisecond
+	stressQueueTimeout   = 40 * time.Millisecond
+	stressConnectTimeout = 20 * time.Millisecond
 )
 
 func TestPoolAgainstModel(t *testing.T) {
 	for seed := range uint64(150) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := &poolWalk{t: t, seed: seed, dest: Destination{Addr: "www:80", Kind: ToOrigin}}
+				w := &poolStress{t: t, seed: seed, dest: Destination{Addr: "www:80", Kind: ToOrigin}}
 				w.ps = NewSet(Config{Dial: w.dial})
-				for i := range w.reach {
-					w.reach[i] = &Options{
-						Conns: 1 + int(seed%4), Queue: walkQueue, Idle: 30 * time.Millisecond, TLS: &tls.Config{},
+				for i := range w.options {
+					w.options[i] = &Options{
+						Conns: 1 + int(seed%4), Queue: stressQueueTimeout, Idle: 30 * time.Millisecond, TLS: &tls.Config{},
 					}
 				}
 				var wg sync.WaitGroup
@@ -72,26 +72,28 @@ func TestPoolAgainstModel(t *testing.T) {
 	}
 }
 
-func ms(rnd *rand.Rand, n int) time.Duration { return time.Duration(rnd.IntN(n)) * time.Millisecond }
+func randomMillis(rnd *rand.Rand, n int) time.Duration {
+	return time.Duration(rnd.IntN(n)) * time.Millisecond
+}
 
 // request gets a connection from the pool, uses it, and then either releases or drops it.
-func (w *poolWalk) request(rnd *rand.Rand) {
-	time.Sleep(ms(rnd, 30))
-	r := &walked{start: time.Now()}
+func (w *poolStress) request(rnd *rand.Rand) {
+	time.Sleep(randomMillis(rnd, 30))
+	r := &stressResult{start: time.Now()}
 	w.mu.Lock()
 	w.all = append(w.all, r)
 	w.mu.Unlock()
-	ctx, cancel := context.WithCancel(context.WithValue(w.t.Context(), walkedKey{}, r))
+	ctx, cancel := context.WithCancel(context.WithValue(w.t.Context(), stressResultKey{}, r))
 	defer cancel()
 	if r.cancelled = rnd.IntN(4) == 0; r.cancelled {
-		time.AfterFunc(ms(rnd, 60), cancel)
+		time.AfterFunc(randomMillis(rnd, 60), cancel)
 	}
 	var hdr []byte
 	if rnd.IntN(8) == 0 {
 		hdr = []byte("PROXY UNKNOWN\r\n")
 	}
-	p := w.ps.PoolFor(w.dest, w.reach[min(1, rnd.IntN(20))], walkConnect)
-	w.look(p)
+	p := w.ps.PoolFor(w.dest, w.options[min(1, rnd.IntN(20))], stressConnectTimeout)
+	w.checkInvariants(p)
 	c := p.TakeIdle(time.Now(), "")
 	if c != nil && hdr != nil {
 		c.Release(time.Now())
@@ -101,17 +103,17 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 		c, r.err = p.Open(ctx, ConnRequest{ProxyHeader: hdr}, func(error) {})
 	}
 	r.end = time.Now()
-	w.look(p)
+	w.checkInvariants(p)
 	if c == nil {
 		return
 	}
 	if hdr != nil && c.uses > 0 {
-		w.wrong("a request with a PROXY header got a reused connection")
+		w.recordViolation("a request with a PROXY header got a reused connection")
 	}
 	if r.granted.IsZero() {
 		r.granted = r.end
 	}
-	time.Sleep(ms(rnd, 15))
+	time.Sleep(randomMillis(rnd, 15))
 	if rnd.IntN(4) == 0 {
 		c.Drop()
 	} else {
@@ -120,15 +122,15 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 	if rnd.IntN(50) == 0 {
 		w.ps.CloseIdle()
 	}
-	w.look(p)
+	w.checkInvariants(p)
 }
 
 // dial is the pool's dial function. At random, it connects at once, connects after a delay, or
 // fails.
-func (w *poolWalk) dial(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
-	ctx.Value(walkedKey{}).(*walked).granted = time.Now()
-	if n := w.open.Add(1); n > int64(w.reach[0].Conns) {
-		w.wrong("%d connections open", n)
+func (w *poolStress) dial(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
+	ctx.Value(stressResultKey{}).(*stressResult).granted = time.Now()
+	if n := w.open.Add(1); n > int64(w.options[0].Conns) {
+		w.recordViolation("%d connections open", n)
 	}
 	switch rand.IntN(8) {
 	case 0:
@@ -141,60 +143,60 @@ func (w *poolWalk) dial(ctx context.Context, _ netip.Addr, _ string) (net.Conn, 
 	case 2, 3:
 		time.Sleep(time.Duration(rand.IntN(10)) * time.Millisecond)
 	}
-	return &walkConn{w: w}, nil
+	return &stressConn{w: w}, nil
 }
 
-type walkConn struct {
+type stressConn struct {
 	net.Conn
-	w    *poolWalk
+	w    *poolStress
 	once sync.Once
 }
 
-func (c *walkConn) Write(b []byte) (int, error) { return io.Discard.Write(b) }
+func (c *stressConn) Write(b []byte) (int, error) { return io.Discard.Write(b) }
 
-func (c *walkConn) SetWriteDeadline(time.Time) error { return nil }
+func (c *stressConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (c *walkConn) Close() error {
+func (c *stressConn) Close() error {
 	c.once.Do(func() { c.w.open.Add(-1) })
 	return nil
 }
 
-func (w *poolWalk) wrong(format string, args ...any) {
+func (w *poolStress) recordViolation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.over == "" {
-		w.over = fmt.Sprintf(format, args...)
+	if w.violation == "" {
+		w.violation = fmt.Sprintf(format, args...)
 	}
 }
 
-// The look method checks the pool's invariants.
-func (w *poolWalk) look(p *Pool) {
-	s, most := p.stats(), w.reach[0].Conns
+// checkInvariants checks the pool's invariants.
+func (w *poolStress) checkInvariants(p *Pool) {
+	s, most := p.stats(), w.options[0].Conns
 	if s.Open > most || s.Idle > s.Open || s.Waiting > 0 && (s.Idle > 0 || s.Open < most) {
-		w.wrong("with a limit of %d connections: %+v", most, s)
+		w.recordViolation("with a limit of %d connections: %+v", most, s)
 	}
 }
 
 // check verifies the recorded result of every request.
-func (w *poolWalk) check() {
-	if w.over != "" {
-		w.t.Error(w.over)
+func (w *poolStress) check() {
+	if w.violation != "" {
+		w.t.Error(w.violation)
 	}
 	for _, r := range w.all {
 		took := r.end.Sub(r.start)
 		_, dial := errors.AsType[*DialError](r.err)
 		switch {
 		case r.err == nil, dial && !r.granted.IsZero(), r.cancelled && r.err == context.Canceled:
-		case r.err == ErrQueueFull && took == walkQueue && r.granted.IsZero():
+		case r.err == ErrQueueFull && took == stressQueueTimeout && r.granted.IsZero():
 		default:
 			w.t.Errorf("a request got %v after %v", r.err, took)
 		}
-		if took > walkQueue+walkConnect {
+		if took > stressQueueTimeout+stressConnectTimeout {
 			w.t.Errorf("a request was answered after %v: %v", took, r.err)
 		}
 	}
 	for _, r := range w.all {
-		w.checkTurn(r)
+		w.checkFIFO(r)
 	}
 	w.ps.CloseIdle()
 	if p := w.ps.Stats(); len(p) != 1 || p[0].Open != 0 || p[0].Waiting != 0 || w.open.Load() != 0 {
@@ -202,8 +204,8 @@ func (w *poolWalk) check() {
 	}
 }
 
-// checkTurn checks that no later request was served while the request r waited.
-func (w *poolWalk) checkTurn(r *walked) {
+// checkFIFO checks that no later request was served while the request r waited.
+func (w *poolStress) checkFIFO(r *stressResult) {
 	until := r.granted
 	if until.IsZero() {
 		until = r.end

@@ -14,7 +14,7 @@ import (
 
 func TestPoolQueue(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 1, Queue: 2 * time.Second}
+		l.options = &Options{Conns: 1, Queue: 2 * time.Second}
 		held := l.open()
 		first := l.start(t.Context(), nil)
 		second := l.start(t.Context(), nil)
@@ -22,25 +22,25 @@ func TestPoolQueue(t *testing.T) {
 		l.wantStats(1, 0, 3)
 		time.Sleep(time.Second)
 		held.Release(time.Now())
-		if o := first.now(); o.conn != held || o.took != time.Second || second.now().done || third.now().done {
-			t.Fatalf("want the first in the queue to have it after 1 s; got %+v, %+v, %+v", o, second.now(), third.now())
+		if o := first.result(); o.conn != held || o.took != time.Second || second.result().done || third.result().done {
+			t.Fatalf("want the first in the queue to have it after 1 s; got %+v, %+v, %+v", o, second.result(), third.result())
 		}
 		held.Drop()
-		if o := second.now(); o.conn == held || o.conn == nil || third.now().done {
-			t.Fatalf("want a new one for the second when it is dropped; got %+v, %+v", o, third.now())
+		if o := second.result(); o.conn == held || o.conn == nil || third.result().done {
+			t.Fatalf("want a new one for the second when it is dropped; got %+v, %+v", o, third.result())
 		}
 		time.Sleep(time.Second)
-		if o := third.now(); !errors.Is(o.err, ErrQueueFull) || o.took != 2*time.Second {
+		if o := third.result(); !errors.Is(o.err, ErrQueueFull) || o.took != 2*time.Second {
 			t.Fatalf("third request: want ErrQueueFull after 2 s, got %+v", o)
 		}
 		l.wantStats(1, 0, 0)
-		if d := cmp.Diff([]string{"<nil>", "<nil>"}, texts(l.told)); d != "" {
+		if d := cmp.Diff([]string{"<nil>", "<nil>"}, errorTexts(l.reported)); d != "" {
 			t.Errorf("reported dial results (-want +got):\n%s", d)
 		}
 	})
 }
 
-func texts(errs []error) []string {
+func errorTexts(errs []error) []string {
 	var out []string
 	for _, err := range errs {
 		out = append(out, fmt.Sprint(err))
@@ -53,11 +53,11 @@ func TestPoolQueueDefaults(t *testing.T) {
 		for range 2000 { // there is no limit by default
 			l.open()
 		}
-		l.reach = &Options{Conns: 2000}
+		l.options = &Options{Conns: 2000}
 		late := l.start(t.Context(), nil)
 		l.wantStats(2000, 0, 1)
 		time.Sleep(time.Second)
-		if o := late.now(); !errors.Is(o.err, ErrQueueFull) || o.took != time.Second {
+		if o := late.result(); !errors.Is(o.err, ErrQueueFull) || o.took != time.Second {
 			t.Errorf("got %+v, want to wait for 1 s", o)
 		}
 	})
@@ -65,13 +65,13 @@ func TestPoolQueueDefaults(t *testing.T) {
 
 func TestFailedDialPassesSlotToWaiter(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 1}
-		l.dark = true
-		p := l.ps.PoolFor(l.dest, l.reach, 300*time.Millisecond)
+		l.options = &Options{Conns: 1}
+		l.blackholed = true
+		p := l.ps.PoolFor(l.dest, l.options, 300*time.Millisecond)
 		var got [3]error
 		var wg sync.WaitGroup
 		for i := range got {
-			wg.Go(func() { _, got[i] = p.Open(t.Context(), ConnRequest{}, l.tell) })
+			wg.Go(func() { _, got[i] = p.Open(t.Context(), ConnRequest{}, l.report) })
 			synctest.Wait()
 		}
 		wg.Wait()
@@ -80,8 +80,8 @@ func TestFailedDialPassesSlotToWaiter(t *testing.T) {
 				t.Errorf("%d: %v, want a dial that timed out", i, err)
 			}
 		}
-		if len(l.told) != 2 || l.told[0] == nil {
-			t.Errorf("reported %v, want only the second and third errors: the first may be a lost SYN", l.told)
+		if len(l.reported) != 2 || l.reported[0] == nil {
+			t.Errorf("reported %v, want only the second and third errors: the first may be a lost SYN", l.reported)
 		}
 		if s := p.stats(); s.Open != 0 || s.Waiting != 0 {
 			t.Errorf("got %+v, want nothing open", s)
@@ -106,13 +106,13 @@ func TestPoolWaitCanceled(t *testing.T) {
 	} {
 		t.Run(row.name+" while it waits", func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.reach = &Options{Conns: 1}
+				l.options = &Options{Conns: 1}
 				l.open()
 				ctx, cancel := row.ctx(t.Context())
 				defer cancel()
 				o := l.start(ctx, nil)
 				time.Sleep(time.Second / 2)
-				if got := o.now(); got.err != row.want {
+				if got := o.result(); got.err != row.want {
 					t.Errorf("got %+v, want %v", got, row.want)
 				}
 				l.wantStats(1, 0, 0)
@@ -120,13 +120,13 @@ func TestPoolWaitCanceled(t *testing.T) {
 		})
 		t.Run(row.name+" while it dials", func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.dark = true
+				l.blackholed = true
 				ctx, cancel := row.ctx(t.Context())
 				defer cancel()
 				o := l.start(ctx, nil)
 				time.Sleep(time.Second / 2)
-				if got := o.now(); got.err != row.want || len(l.told) != 0 {
-					t.Errorf("got %+v, reported %v; want %v and no report", got, l.told, row.want)
+				if got := o.result(); got.err != row.want || len(l.reported) != 0 {
+					t.Errorf("got %+v, reported %v; want %v and no report", got, l.reported, row.want)
 				}
 				l.wantStats(0, 0, 0)
 			})
@@ -138,7 +138,7 @@ func TestPoolWaitCanceled(t *testing.T) {
 // waiter or back to the pool.
 func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 1, Queue: time.Hour}
+		l.options = &Options{Conns: 1, Queue: time.Hour}
 		c := l.open()
 		for i := range 200 {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -151,12 +151,12 @@ func TestPoolCancelRacesWithHandoff(t *testing.T) {
 				go c.Drop()
 				go cancel()
 			}
-			if o := first.now(); o.conn != nil {
+			if o := first.result(); o.conn != nil {
 				o.conn.Release(time.Now())
 			}
-			o := second.now()
+			o := second.result()
 			if o.conn == nil {
-				t.Fatalf("round %d: the second was forgotten: %+v, %+v", i, first.now(), o)
+				t.Fatalf("round %d: the second was forgotten: %+v, %+v", i, first.result(), o)
 			}
 			c = o.conn
 			l.wantStats(1, 0, 0)
@@ -168,7 +168,7 @@ func TestPoolCancelRacesWithHandoff(t *testing.T) {
 // A connection that arrives just as ctx ends returns to the pool.
 func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 1}
+		l.options = &Options{Conns: 1}
 		c, p := l.open(), l.pool()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -193,7 +193,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 				}
 			default:
 				late[1]++
-				if next := l.start(t.Context(), nil).now(); next.conn != c {
+				if next := l.start(t.Context(), nil).result(); next.conn != c {
 					t.Fatalf("the next got %+v", next)
 				}
 			}

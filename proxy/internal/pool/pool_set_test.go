@@ -21,11 +21,11 @@ func TestPoolFollowsLocalAddr(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
 				l.dest.Kind = row.kind
-				held, idle := l.open(), l.opens(1)[0]
+				held, idle := l.open(), l.fillPool(1)[0]
 				if a := netip.MustParseAddrPort(held.Conn().LocalAddr().String()).Addr(); a != netip.MustParseAddr(row.from) {
 					t.Errorf("dialled from %v, want %s", a, row.from)
 				}
-				l.move("10.0.0.9")
+				l.setSourceAddr("10.0.0.9")
 				if got := l.pool().TakeIdle(time.Now(), "") == idle; got != row.want {
 					t.Errorf("the idle connection is used: %v, want %v", got, row.want)
 				}
@@ -40,7 +40,7 @@ func TestPoolFollowsLocalAddr(t *testing.T) {
 
 func TestPoolClosesIdle(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.opens(2)
+		l.fillPool(2)
 		c := l.open()
 		l.ps.CloseIdle()
 		l.wantStats(1, 0, 0)
@@ -84,7 +84,7 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 		if l.ps.timer.Stop() {
 			t.Error("the timer was left running")
 		}
-		c, err := p.Open(t.Context(), ConnRequest{}, l.tell)
+		c, err := p.Open(t.Context(), ConnRequest{}, l.report)
 		if err != nil {
 			t.Fatal(err)
 		}

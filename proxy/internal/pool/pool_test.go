@@ -17,16 +17,16 @@ import (
 
 // poolLab has a pool set and a member at memberAddr, connected by pipes in a synctest bubble.
 type poolLab struct {
-	t     *testing.T
-	dark  bool // dials time out
-	ps    *Set
-	reach *Options
-	dest  Destination
-	from  atomic.Pointer[netip.Addr] // the local address from which the pools dial
+	t          *testing.T
+	blackholed bool // dials time out
+	ps         *Set
+	options    *Options
+	dest       Destination
+	from       atomic.Pointer[netip.Addr] // the local address from which the pools dial
 
-	mu    sync.Mutex
-	peers []net.Conn // the member's ends of the connections, in dial order
-	told  []error
+	mu       sync.Mutex
+	peers    []net.Conn // the member's ends of the connections, in dial order
+	reported []error
 }
 
 const memberAddr = "10.0.0.2:80"
@@ -35,17 +35,17 @@ func inPoolLab(t *testing.T, f func(t *testing.T, l *poolLab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &poolLab{
-			t: t, reach: &Options{},
+			t: t, options: &Options{},
 			dest: Destination{Addr: memberAddr, Kind: ToOrigin, Farm: "web"},
 		}
-		l.move("10.0.0.1")
+		l.setSourceAddr("10.0.0.1")
 		l.ps = NewSet(Config{Dial: l.dial, LocalAddr: func() netip.Addr { return *l.from.Load() }})
 		f(t, l)
 	})
 }
 
 func (l *poolLab) dial(ctx context.Context, from netip.Addr, _ string) (net.Conn, error) {
-	if l.dark {
+	if l.blackholed {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -56,47 +56,47 @@ func (l *poolLab) dial(ctx context.Context, from netip.Addr, _ string) (net.Conn
 	if !from.IsValid() {
 		from = netip.MustParseAddr("127.0.0.1")
 	}
-	return dialledFrom{near, from}, nil
+	return sourceAddrConn{near, from}, nil
 }
 
-type dialledFrom struct {
+type sourceAddrConn struct {
 	net.Conn
 	from netip.Addr
 }
 
-func (c dialledFrom) LocalAddr() net.Addr { return &net.TCPAddr{IP: c.from.AsSlice()} }
+func (c sourceAddrConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: c.from.AsSlice()} }
 
-func (l *poolLab) move(addr string) {
+func (l *poolLab) setSourceAddr(addr string) {
 	a := netip.MustParseAddr(addr)
 	l.from.Store(&a)
 }
 
 // The pool method looks up the member's pool in the same way as the proxy does for each request.
-func (l *poolLab) pool() *Pool { return l.ps.PoolFor(l.dest, l.reach, time.Second) }
+func (l *poolLab) pool() *Pool { return l.ps.PoolFor(l.dest, l.options, time.Second) }
 
-// set applies new options, as a reload does.
-func (l *poolLab) set(r Options) *Pool {
-	l.reach = &r
+// setOptions applies new options, as a reload does.
+func (l *poolLab) setOptions(r Options) *Pool {
+	l.options = &r
 	return l.pool()
 }
 
-func (l *poolLab) tell(err error) {
+func (l *poolLab) report(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.told = append(l.told, err)
+	l.reported = append(l.reported, err)
 }
 
 func (l *poolLab) open() *Conn {
 	l.t.Helper()
-	c, err := l.pool().Open(l.t.Context(), ConnRequest{}, l.tell)
+	c, err := l.pool().Open(l.t.Context(), ConnRequest{}, l.report)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	return c
 }
 
-// The opens helper opens n connections, and then releases them to the pool in order.
-func (l *poolLab) opens(n int) []*Conn {
+// fillPool opens n connections, and then releases them to the pool in order.
+func (l *poolLab) fillPool(n int) []*Conn {
 	l.t.Helper()
 	var list []*Conn
 	for range n {
@@ -108,34 +108,34 @@ func (l *poolLab) opens(n int) []*Conn {
 	return list
 }
 
-// The opening type is a call of Open in progress.
-type opening struct{ end atomic.Pointer[opened] }
+// pendingOpen is a call of Open in progress.
+type pendingOpen struct{ end atomic.Pointer[openResult] }
 
-type opened struct {
+type openResult struct {
 	conn *Conn
 	err  error
 	took time.Duration
 	done bool
 }
 
-func (l *poolLab) start(ctx context.Context, hdr []byte) *opening {
-	o, p, begin := &opening{}, l.pool(), time.Now()
+func (l *poolLab) start(ctx context.Context, hdr []byte) *pendingOpen {
+	o, p, begin := &pendingOpen{}, l.pool(), time.Now()
 	go func() {
-		c, err := p.Open(ctx, ConnRequest{ProxyHeader: hdr}, l.tell)
-		o.end.Store(&opened{c, err, time.Since(begin), true})
+		c, err := p.Open(ctx, ConnRequest{ProxyHeader: hdr}, l.report)
+		o.end.Store(&openResult{c, err, time.Since(begin), true})
 	}()
 	synctest.Wait()
 	return o
 }
 
-// The now method waits until all goroutines block, and returns the result of the Open call, which
+// result waits until all goroutines block, and returns the result of the Open call, which
 // may still be unfinished.
-func (o *opening) now() opened {
+func (o *pendingOpen) result() openResult {
 	synctest.Wait()
 	if e := o.end.Load(); e != nil {
 		return *e
 	}
-	return opened{}
+	return openResult{}
 }
 
 // wantStats waits until all goroutines block and checks the pool's counters.
@@ -152,8 +152,8 @@ func (l *poolLab) wantStats(open, idle, waiting int) {
 	}
 }
 
-// The closed method reports whether the member's nth connection has been closed.
-func (l *poolLab) closed(n int) bool {
+// isClosed reports whether the member's nth connection has been closed.
+func (l *poolLab) isClosed(n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_ = l.peers[n].SetReadDeadline(time.Now().Add(1))
@@ -167,7 +167,7 @@ func (l *poolLab) wantClosed(want ...bool) {
 	synctest.Wait()
 	var got []bool
 	for n := range want {
-		got = append(got, l.closed(n))
+		got = append(got, l.isClosed(n))
 	}
 	if !slices.Equal(got, want) {
 		l.t.Errorf("connections closed: %v, want %v", got, want)
@@ -179,7 +179,7 @@ func TestPoolReturnsNewestIdleConn(t *testing.T) {
 		if c := l.pool().TakeIdle(time.Now(), ""); c != nil {
 			t.Fatal("an empty pool gave a connection")
 		}
-		list := l.opens(3)
+		list := l.fillPool(3)
 		l.wantStats(3, 3, 0)
 		for i := 2; i >= 0; i-- {
 			if c := l.pool().TakeIdle(time.Now(), ""); c != list[i] || c.uses != 1 {
@@ -214,8 +214,8 @@ func TestPoolIdleLimit(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.dest.Kind, l.reach = row.kind, &row.reach
-				list := l.opens(2)
+				l.dest.Kind, l.options = row.kind, &row.reach
+				list := l.fillPool(2)
 				time.Sleep(row.limit - time.Second)
 				if c := l.pool().TakeIdle(time.Now(), ""); c != list[1] {
 					t.Fatal("an idle connection expired too early")
@@ -234,7 +234,7 @@ func TestPoolIdleLimit(t *testing.T) {
 
 func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.opens(2)
+		l.fillPool(2)
 		l.ps.timer.Stop()
 		time.Sleep(5 * time.Second)
 		if c := l.pool().TakeIdle(time.Now(), ""); c != nil {
@@ -248,13 +248,13 @@ func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 func TestPoolReloadsItsLimits(t *testing.T) {
 	t.Run("a higher limit lets queued requests dial", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.reach = &Options{Conns: 1}
+			l.options = &Options{Conns: 1}
 			l.open()
 			a, b := l.start(t.Context(), nil), l.start(t.Context(), nil)
-			l.set(Options{Conns: 2})
+			l.setOptions(Options{Conns: 2})
 			l.wantStats(2, 0, 1)
-			if !a.now().done || b.now().done {
-				t.Errorf("got %+v, %+v, want the first to be served", a.now(), b.now())
+			if !a.result().done || b.result().done {
+				t.Errorf("got %+v, %+v, want the first to be served", a.result(), b.result())
 			}
 			time.Sleep(time.Second)
 		})
@@ -262,35 +262,35 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 	t.Run("a lower limit closes connections as they return", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
-			l.opens(2)
-			l.set(Options{Conns: 2})
+			l.fillPool(2)
+			l.setOptions(Options{Conns: 2})
 			l.wantStats(2, 1, 0)
 			l.wantClosed(false, true, false)
-			p := l.set(Options{Conns: 1})
+			p := l.setOptions(Options{Conns: 1})
 			l.wantStats(1, 0, 0)
 			c.Release(time.Now())
 			l.wantStats(1, 1, 0)
 			p.TakeIdle(time.Now(), "")
-			l.set(Options{Conns: 2})
+			l.setOptions(Options{Conns: 2})
 			c = l.open()
-			l.set(Options{Conns: 1})
+			l.setOptions(Options{Conns: 1})
 			c.Release(time.Now())
 			l.wantStats(1, 0, 0)
 		})
 	})
 	t.Run("equal options change nothing", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			list := l.opens(2)
-			if c := l.set(Options{}).TakeIdle(time.Now(), ""); c != list[1] {
+			list := l.fillPool(2)
+			if c := l.setOptions(Options{}).TakeIdle(time.Now(), ""); c != list[1] {
 				t.Error("idle connections were closed")
 			}
 		})
 	})
 	t.Run("a shorter idle limit holds at once", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.opens(1)
+			l.fillPool(1)
 			time.Sleep(2 * time.Second)
-			if c := l.set(Options{Idle: time.Second}).TakeIdle(time.Now(), ""); c != nil {
+			if c := l.setOptions(Options{Idle: time.Second}).TakeIdle(time.Now(), ""); c != nil {
 				t.Error("got a connection that was idle for too long")
 			}
 			l.wantStats(0, 0, 0)
@@ -302,8 +302,8 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 	t.Run("enabling PROXY headers retires existing connections", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
-			l.opens(1)
-			l.set(Options{ProxyProtocol: 2})
+			l.fillPool(1)
+			l.setOptions(Options{ProxyProtocol: 2})
 			l.wantStats(1, 0, 0)
 			c.Release(time.Now())
 			l.wantStats(0, 0, 0)
@@ -312,23 +312,23 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 	})
 	t.Run("disabling PROXY headers retires existing connections", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.set(Options{ProxyProtocol: 1})
+			l.setOptions(Options{ProxyProtocol: 1})
 			o := l.start(t.Context(), []byte("x"))
 			_, _ = l.peers[0].Read(make([]byte, 1))
-			l.set(Options{})
-			o.now().conn.Release(time.Now())
+			l.setOptions(Options{})
+			o.result().conn.Release(time.Now())
 			l.wantStats(0, 0, 0)
 			l.wantClosed(true)
 		})
 	})
 	t.Run("a new connect timeout", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.opens(1)
-			l.dark = true
+			l.fillPool(1)
+			l.blackholed = true
 			l.pool().TakeIdle(time.Now(), "")
-			p := l.ps.PoolFor(l.dest, l.reach, 3*time.Second)
+			p := l.ps.PoolFor(l.dest, l.options, 3*time.Second)
 			begin := time.Now()
-			_, err := p.Open(t.Context(), ConnRequest{}, l.tell)
+			_, err := p.Open(t.Context(), ConnRequest{}, l.report)
 			if took := time.Since(begin); err == nil || took != 3*time.Second {
 				t.Errorf("%v after %v, want an error after 3 s", err, took)
 			}
@@ -340,9 +340,9 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 // has been idle longest is closed to make room.
 func TestPoolMatchesConnsByServerName(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Options{Conns: 2}
+		l.options = &Options{Conns: 2}
 		open := func(name string) *Conn {
-			c, err := l.pool().Open(t.Context(), ConnRequest{ServerName: name}, l.tell)
+			c, err := l.pool().Open(t.Context(), ConnRequest{ServerName: name}, l.report)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -145,7 +145,7 @@ func FuzzPROXYHeader(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, in []byte, piece uint8) {
 		h, early, err := ReadHeader(bytes.NewReader(in))
-		slow, slowEarly, slowErr := ReadHeader(&pieces{in, int(piece) + 1})
+		slow, slowEarly, slowErr := ReadHeader(&chunkReader{in, int(piece) + 1})
 		if h != slow || (err == nil) != (slowErr == nil) || !bytes.HasPrefix(early, slowEarly) {
 			t.Fatalf("in pieces of %d: %+v, %q, %v; in one: %+v, %q, %v", piece+1, slow, slowEarly, slowErr, h, early, err)
 		}
@@ -166,13 +166,13 @@ func FuzzPROXYHeader(f *testing.F) {
 	})
 }
 
-// The pieces type is a reader that returns a fixed number of bytes per call.
-type pieces struct {
+// chunkReader is a reader that returns a fixed number of bytes per call.
+type chunkReader struct {
 	b []byte
 	n int
 }
 
-func (p *pieces) Read(b []byte) (int, error) {
+func (p *chunkReader) Read(b []byte) (int, error) {
 	if len(p.b) == 0 {
 		return 0, io.EOF
 	}

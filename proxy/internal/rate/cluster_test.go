@@ -125,16 +125,16 @@ func (s *simulation) run(d time.Duration, each func()) {
 // allows.
 func (s *simulation) send(agent, client, n int) (allowed int) {
 	for range n {
-		if s.agents[agent].Take(clientNumber(client), s.now()) == 0 {
+		if s.agents[agent].Take(clientAddr(client), s.now()) == 0 {
 			allowed++
 		}
 	}
 	return allowed
 }
 
-// stream returns a callback for simulation.run that calls f perStep times per step on average,
+// atRate returns a callback for simulation.run that calls f perStep times per step on average,
 // evenly spaced.
-func stream(perStep float64, f func()) func() {
+func atRate(perStep float64, f func()) func() {
 	due := 1 - perStep
 	return func() {
 		for due += perStep; due >= 1; due-- {
@@ -156,17 +156,17 @@ func (tc spreadCase) check(t *testing.T, seed uint64) {
 	single := newTable(0).NewLimiter("", tc.interval, tc.burst)
 	got, want := make([]int, tc.clients), 0
 	requests, flooded := 0, 0
-	attack := stream(float64(tc.clients*tc.factor)*float64(ms)/float64(tc.interval), func() {
+	attack := atRate(float64(tc.clients*tc.factor)*float64(ms)/float64(tc.interval), func() {
 		client, agent := requests%tc.clients, requests/tc.clients%3
 		if requests++; seed%2 == 1 {
 			agent = s.rand.IntN(3)
 		}
 		got[client] += s.send(agent, client, 1)
-		if client == 0 && single.Take(clientNumber(0), s.now()) == 0 {
+		if client == 0 && single.Take(clientAddr(0), s.now()) == 0 {
 			want++
 		}
 	})
-	flood := stream(float64(tc.flood)/70_000, func() {
+	flood := atRate(float64(tc.flood)/70_000, func() {
 		if flooded++; s.send(flooded%3, tc.clients+flooded, 1) == 0 {
 			t.Fatal("a client's first request was refused")
 		}
@@ -258,7 +258,7 @@ func TestClientWithinTheLimitIsNeverRefused(t *testing.T) {
 			s.loss = []float64{0, 0.2, 0.2, 0.9, 1}[s.rand.IntN(5)]
 			first, spread, chance := s.rand.IntN(3), 1+s.rand.IntN(3), []float64{0, 0.002, 0.1, 1}[s.rand.IntN(4)]
 			s.run(time.Duration(1+s.rand.IntN(4000))*ms, func() {
-				for s.rand.Float64() < chance && single.Take(clientNumber(0), s.now()) == 0 {
+				for s.rand.Float64() < chance && single.Take(clientAddr(0), s.now()) == 0 {
 					if s.send((first+s.rand.IntN(spread))%3, 0, 1) == 0 {
 						t.Fatalf("seed %d, interval %v, burst %d: refused at %v", seed, interval, burst, s.at)
 					}
@@ -306,7 +306,7 @@ func TestPartitionLimitsEachSideAndBoundsTheDebt(t *testing.T) {
 	s := newSimulation(t, 1, 100*ms, 10)
 	s.loss = 1
 	allowed := 0
-	attack := stream(0.02, func() { allowed += s.send(0, 0, 1) + s.send(1, 0, 1) + s.send(2, 0, 1) })
+	attack := atRate(0.02, func() { allowed += s.send(0, 0, 1) + s.send(1, 0, 1) + s.send(2, 0, 1) })
 	if s.run(time.Minute, attack); allowed < 3*600 || allowed > 3*610 {
 		t.Errorf("three separated agents allowed %d requests, want 600 and a burst each", allowed)
 	}
@@ -340,7 +340,7 @@ func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
 // other agents to count the requests in the current record twice.
 func TestReportOfAnEarlierRecordIsIgnored(t *testing.T) {
 	s := newSimulation(t, 1, time.Hour, 20)
-	a, client := s.agents[0], AddrClient(clientNumber(0))
+	a, client := s.agents[0], AddrClient(clientAddr(0))
 	current, earlier := span{900 * ms, 3}, span{100 * ms, 8}
 	for _, total := range []span{current, earlier, current} {
 		n := note{1, time.Second, []report{{a.sharedID(client), total, total}}}
@@ -375,7 +375,7 @@ func TestRestartsAndUpgradesCountEachRequestOnce(t *testing.T) {
 		// upgrade, it remembers those requests and misses only the first report from another agent.
 		want := map[bool][]int{false: {11, 6, 6}, true: {7, 6, 6}}[isUpgrade]
 		for i, a := range s.agents {
-			if got := a.Remaining(a.Peek(AddrClient(clientNumber(0)), s.now())); got != want[i] {
+			if got := a.Remaining(a.Peek(AddrClient(clientAddr(0)), s.now())); got != want[i] {
 				t.Errorf("upgrade %v: agent %d has %d requests left, want %d", isUpgrade, i, got, want[i])
 			}
 		}
@@ -386,7 +386,7 @@ func TestSaveKeepsTheMostLimitedClients(t *testing.T) {
 	old, next := newTable(0), newTable(0)
 	l, greedy := old.NewLimiter("", time.Minute, 10), ip("192.0.2.1")
 	for c := range maxSavedClients + 1000 {
-		l.Take(clientNumber(c), start)
+		l.Take(clientAddr(c), start)
 	}
 	for range 10 {
 		l.Take(greedy, start)
@@ -403,7 +403,7 @@ func TestSaveKeepsTheMostLimitedClients(t *testing.T) {
 func TestLightClientsAndMissingKeysSendNothing(t *testing.T) {
 	s := newSimulation(t, 1, 20*ms, 100)
 	s.agents[1].sendingKey = 0
-	s.run(10*time.Second, stream(0.001, func() { s.send(0, 0, 3); s.send(1, 1, 100) }))
+	s.run(10*time.Second, atRate(0.001, func() { s.send(0, 0, 3); s.send(1, 1, 100) }))
 	if s.run(10*time.Second, nil); s.sent > 0 || s.agents[0].table.Cluster.size+s.agents[1].table.Cluster.size > 0 {
 		t.Errorf("%d bytes were sent, or records remain", s.sent)
 	}
@@ -426,16 +426,16 @@ func TestRunSendsPromptlyWithinItsBound(t *testing.T) {
 		defer cancel()
 		go table.Cluster.Run(ctx, peers, time.Now)
 		time.Sleep(time.Minute)
-		l.Take(clientNumber(0), time.Now())
+		l.Take(clientAddr(0), time.Now())
 		if synctest.Wait(); len(peers.notes) != 1 {
 			t.Fatalf("%d notes were sent at once, want 1", len(peers.notes))
 		}
-		id := l.sharedID(AddrClient(clientNumber(0)))
+		id := l.sharedID(AddrClient(clientAddr(0)))
 		if bytes.Contains(<-peers.notes, binary.BigEndian.AppendUint64(nil, id[1])) {
 			t.Error("the note has a hash without a key")
 		}
 		for c := range 10_000 {
-			l.Take(clientNumber(c), time.Now())
+			l.Take(clientAddr(c), time.Now())
 		}
 		if time.Sleep(time.Second); len(peers.notes) > 100 {
 			t.Errorf("%d notes were sent in a second", len(peers.notes))
@@ -454,7 +454,7 @@ func FuzzReceive(f *testing.F) {
 		l.table.Cluster.Share([]*Limiter{l})
 		return &simAgent{Limiter: l}
 	}
-	a, client := newAgent(), AddrClient(clientNumber(0))
+	a, client := newAgent(), AddrClient(clientAddr(0))
 	for _, s := range []span{{0, 3}, {-maxAge + time.Hour, maxCount}, {0, maxCount}} {
 		f.Add(note{1, time.Second, []report{{a.sharedID(client), s, s}}}.encode(1, newIDCipher(a.Secret(1))))
 	}

@@ -21,7 +21,7 @@ func (t *Table) size() (bytes int64) {
 	return bytes
 }
 
-func clientNumber(n int) netip.Addr {
+func clientAddr(n int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)})
 }
 
@@ -32,7 +32,7 @@ func TestManySitesKeepAllClientsInLittleMemory(t *testing.T) {
 		for site := range sites {
 			l := table.NewLimiter(fmt.Sprint(site), time.Minute, 1)
 			for c := range clients {
-				if limited := l.Take(clientNumber(c), start) > 0; limited != wantLimited {
+				if limited := l.Take(clientAddr(c), start) > 0; limited != wantLimited {
 					t.Fatalf("request %d of client %d to site %d: limited is %v", pass+1, c, site, limited)
 				}
 			}
@@ -47,7 +47,7 @@ func TestTableDoesNotGrowForClientsWithoutDebt(t *testing.T) {
 	table := newTable(0)
 	l := table.NewLimiter("", time.Second, 1)
 	for c := range 10_000 {
-		l.Take(clientNumber(c), start.Add(time.Duration(c)*time.Second))
+		l.Take(clientAddr(c), start.Add(time.Duration(c)*time.Second))
 	}
 	if size := table.size(); size > numShards*rowSize {
 		t.Errorf("the table has %d bytes", size)
@@ -64,7 +64,7 @@ func TestFloodOfOneLimiterDoesNotResetAnother(t *testing.T) {
 		fast.Take(greedy, start)
 	}
 	for c := range 4 * smallTableSlots {
-		slow.Take(clientNumber(c), start)
+		slow.Take(clientAddr(c), start)
 	}
 	if fast.Take(greedy, start) == 0 || table.LostLimits() != 0 {
 		t.Errorf("the greedy client was forgotten, or %d limits were lost", table.LostLimits())
@@ -78,7 +78,7 @@ func TestTableCountsLostLimits(t *testing.T) {
 	table := newTable(smallMemory)
 	l := table.NewLimiter("", time.Hour, 1)
 	for c := range 2 * smallTableSlots {
-		l.Take(clientNumber(c), start)
+		l.Take(clientAddr(c), start)
 	}
 	if lost := table.LostLimits(); lost < smallTableSlots {
 		t.Errorf("%d limits were lost, want at least %d", lost, smallTableSlots)
@@ -91,10 +91,10 @@ func TestTableRemembersRecentClientsWithoutDebt(t *testing.T) {
 	l := table.NewLimiter("", time.Millisecond, 1)
 	const clients = 200
 	for c := range clients {
-		l.Take(clientNumber(c), start.Add(time.Duration(c)*time.Second))
+		l.Take(clientAddr(c), start.Add(time.Duration(c)*time.Second))
 	}
 	for c := range clients {
-		if l.localPaidUntil(AddrClient(clientNumber(c))) == 0 {
+		if l.localPaidUntil(AddrClient(clientAddr(c))) == 0 {
 			t.Fatalf("client %d was forgotten, although the table has free slots", c)
 		}
 	}

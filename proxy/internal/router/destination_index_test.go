@@ -35,7 +35,7 @@ type rewriteWork struct {
 // letter N in target is replaced by each route's number. The parameter guard selects the access
 // rules.
 func measureRewrites(t *testing.T, n int, target, guard string, inherit route.Inheritance) (w rewriteWork) {
-	chain, office := anyChain(t), networks("10.0.0.0/8")
+	chain, office := emptyChain(t), networks("10.0.0.0/8")
 	list := []route.Route{
 		{Farm: "web", Chain: chain},
 		{When: `header("Count") == "1"`, Answer: 503}, // each route lookup reads this header, which counts the lookups
@@ -122,7 +122,7 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 // Two routes lead to the same destination and have equal access rules. The audit must not report
 // either route as a bypass of the other.
 func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
-	chain, guarded := anyChain(t), route.Rules{Inherit: route.InheritAccess, Allow: networks("10.0.0.0/8")}
+	chain, guarded := emptyChain(t), route.Rules{Inherit: route.InheritAccess, Allow: networks("10.0.0.0/8")}
 	s := tableWith(t,
 		route.Route{Path: "/a", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
 		route.Route{Path: "/b", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
@@ -133,7 +133,7 @@ func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
 }
 
 func TestRulesOfADestinationAllocateNothing(t *testing.T) {
-	chain, inherit := anyChain(t), route.Rules{Inherit: route.InheritAccess}
+	chain, inherit := emptyChain(t), route.Rules{Inherit: route.InheritAccess}
 	s := tableWith(t,
 		route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Deny: networks("192.0.2.1/32")}},
 		route.Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: route.Rules{Allow: networks("10.0.0.0/8")}},

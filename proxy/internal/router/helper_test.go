@@ -63,14 +63,14 @@ func drawRoutes(t *rapid.T, chain *candidacy.Chain) (list []route.Route) {
 
 // The external tests, which compare the audit with the whole proxy, use these.
 var (
-	AnyChain     = anyChain
+	AnyChain     = emptyChain
 	DrawRoutes   = drawRoutes
 	TableWith    = tableWith
 	WithinPaths  = withinPaths
 	DeniesAccess = deniesAccess
 )
 
-func anyChain(t testing.TB) *candidacy.Chain {
+func emptyChain(t testing.TB) *candidacy.Chain {
 	c, errs := candidacy.NewRegistry().Parse(nil)
 	if errs != nil {
 		t.Fatal(errs)

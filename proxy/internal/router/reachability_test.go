@@ -17,7 +17,7 @@ import (
 
 // A load balancer leaves service if no route is reachable, so no reachable route may be missed.
 func TestEveryRouteThatAdmitsARequestIsReachable(t *testing.T) {
-	chain := anyChain(t)
+	chain := emptyChain(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rs := drawOddRoutes(t, drawRoutes(t, chain))
 		table := NewTable(Config{Routes: rs, HasOrigin: true, OriginFarm: "web", Listeners: []Listener{{Port: 80}, {Port: 443}}})
@@ -43,7 +43,7 @@ func TestEveryRouteThatAdmitsARequestIsReachable(t *testing.T) {
 }
 
 func TestRedirectToHTTPSDoesNotAvoidARuleOfThatPort(t *testing.T) {
-	web := route.Route{Farm: "web", Chain: anyChain(t)}
+	web := route.Route{Farm: "web", Chain: emptyChain(t)}
 	closed := route.Route{Listen: []uint16{443}, Rules: route.Rules{Users: "/users"}}
 	for _, tc := range []struct {
 		plain                           route.Route
@@ -68,7 +68,7 @@ func closeAll(int, string) bool { return true }
 func TestSearchForExceptionsIsBounded(t *testing.T) {
 	for n, wantReachable := range map[int]bool{maxNestedExceptions - 1: false, maxNestedExceptions: true} {
 		rules := route.Rules{Allow: []netip.Prefix{}}
-		list := []route.Route{{Farm: "web", Chain: anyChain(t), Rules: rules}}
+		list := []route.Route{{Farm: "web", Chain: emptyChain(t), Rules: rules}}
 		for i := range n {
 			list = append(list, route.Route{Path: fmt.Sprint("/", i), Rules: rules})
 		}

@@ -70,7 +70,7 @@ func drawOddRoutes(t *rapid.T, list []route.Route) *Routes {
 
 func TestRouteIndexMatchesLinearSearch(t *testing.T) {
 	t.Parallel()
-	chain := anyChain(t)
+	chain := emptyChain(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rs := drawOddRoutes(t, drawRoutes(t, chain))
 		for range 30 {
@@ -107,7 +107,7 @@ func indexesOf(routes []*Route) (indexes []int) {
 
 func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 	t.Parallel()
-	chain := anyChain(t)
+	chain := emptyChain(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rs := drawOddRoutes(t, drawRoutes(t, chain))
 		var got [][]int
@@ -130,7 +130,7 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 
 // manyRoutes returns n routes that differ in their path or host, and a request for the last one.
 func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path string) {
-	list, chain := make([]route.Route, n), anyChain(tb)
+	list, chain := make([]route.Route, n), emptyChain(tb)
 	for i := range list {
 		list[i] = route.Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
 		if host, path = "example.com", list[i].Path+"/index.html"; byHost {

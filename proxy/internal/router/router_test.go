@@ -14,7 +14,7 @@ import (
 func testRoutes(t testing.TB, farms map[string]route.Route) *Routes {
 	var list []route.Route
 	for f, r := range farms {
-		r.Farm, r.Chain = f, anyChain(t)
+		r.Farm, r.Chain = f, emptyChain(t)
 		list = append(list, r)
 	}
 	rs, err := Compile(list, nil)
@@ -91,7 +91,7 @@ func TestFindNoRoute(t *testing.T) {
 }
 
 func TestCompileReportsEveryError(t *testing.T) {
-	c := anyChain(t)
+	c := emptyChain(t)
 	for _, tc := range []struct {
 		what string
 		list []route.Route

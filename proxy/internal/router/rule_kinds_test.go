@@ -70,7 +70,7 @@ func setNonZero(v reflect.Value) {
 }
 
 func TestNewKindIsAppliedAndAudited(t *testing.T) {
-	web, tickets := route.Route{Farm: "web", Chain: anyChain(t)}, route.Route{Name: "tickets", Path: "/a"}
+	web, tickets := route.Route{Farm: "web", Chain: emptyChain(t)}, route.Route{Name: "tickets", Path: "/a"}
 	unrelated := func() uint16 {
 		return tableWith(t, web, route.Route{Path: "/b", Rules: route.Rules{ClientCert: true}}).AccessDigests()["web"]
 	}

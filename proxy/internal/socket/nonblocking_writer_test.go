@@ -12,17 +12,18 @@ import (
 	"time"
 )
 
-// countedWrites wraps a connection to count its writes. The wrapper also hides the file descriptor.
-type countedWrites struct {
+// writeCountingConn wraps a connection to count its writes. The wrapper also hides the file
+// descriptor.
+type writeCountingConn struct {
 	net.Conn
 	n int
 }
 
-func (c *countedWrites) Write(p []byte) (int, error) { c.n++; return c.Conn.Write(p) }
+func (c *writeCountingConn) Write(p []byte) (int, error) { c.n++; return c.Conn.Write(p) }
 
-// The wired helper returns both ends of a TLS connection over loopback, with the first byte already
+// newTLSPair returns both ends of a TLS connection over loopback, with the first byte already
 // read.
-func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*NonblockingWriter, *tls.Conn) {
+func newTLSPair(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*NonblockingWriter, *tls.Conn) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil) // for its certificate
 	s.Close()
@@ -56,7 +57,7 @@ func TestSendNeverBlocksOrLosesData(t *testing.T) {
 		"TLS 1.3":             {},
 		"the largest records": {MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA}},
 	} {
-		w, theirs := wired(t, client, func(nc net.Conn) net.Conn { return nc })
+		w, theirs := newTLSPair(t, client, func(nc net.Conn) net.Conn { return nc })
 		var sent []byte
 		random := rand.NewChaCha8([32]byte{})
 		for all, size := true, 1; all; size = min(3*size, 300<<10) { // writes until the socket buffer is full, since the peer is not reading yet
@@ -86,8 +87,8 @@ func TestSendNeverBlocksOrLosesData(t *testing.T) {
 }
 
 func TestTLSRecordsAreCoalesced(t *testing.T) {
-	var writes countedWrites
-	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { writes.Conn = nc; return &writes })
+	var writes writeCountingConn
+	w, theirs := newTLSPair(t, &tls.Config{}, func(nc net.Conn) net.Conn { writes.Conn = nc; return &writes })
 	go func() { _, _ = io.Copy(io.Discard, theirs) }()
 	var s Stream
 	s.Init(w.conn)
@@ -97,14 +98,14 @@ func TestTLSRecordsAreCoalesced(t *testing.T) {
 	}
 }
 
-// The gated type is a connection whose next Write can be paused. If gate is set, Write receives
+// gatedConn is a connection whose next Write can be paused. If gate is set, Write receives
 // from it twice: once to signal that it has started, and once to wait for permission to continue.
-type gated struct {
+type gatedConn struct {
 	net.Conn
 	gate chan struct{}
 }
 
-func (g *gated) Write(p []byte) (int, error) {
+func (g *gatedConn) Write(p []byte) (int, error) {
 	if gate := g.gate; gate != nil {
 		g.gate = nil
 		<-gate
@@ -116,8 +117,8 @@ func (g *gated) Write(p []byte) (int, error) {
 // Send must not block if a client triggers TLS-level replies and does not read them. The caller of
 // Send may have other clients to serve.
 func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
-	var g gated
-	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { g.Conn = nc; return &g })
+	var g gatedConn
+	w, theirs := newTLSPair(t, &tls.Config{}, func(nc net.Conn) net.Conn { g.Conn = nc; return &g })
 	gate := make(chan struct{})
 	g.gate = gate
 	go func() { _, _ = io.WriteString(w.conn, "stuck, ") }()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// pair returns a stream over TCP, and the other end of it.
-func pair(t *testing.T) (*Stream, net.Conn) {
+// newStreamPair returns a stream over TCP, and the other end of it.
+func newStreamPair(t *testing.T) (*Stream, net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -30,8 +30,8 @@ func pair(t *testing.T) (*Stream, net.Conn) {
 	return s, far
 }
 
-// The arrives helper waits until data is readable.
-func arrives(t *testing.T, s *Stream) {
+// waitReadable waits until data is readable.
+func waitReadable(t *testing.T, s *Stream) {
 	t.Helper()
 	_ = s.nc.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if err := s.raw.Read(func(fd uintptr) bool { return peek(fd) != PeekEmpty }); err != nil {
@@ -61,9 +61,9 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 		{"closed, deadline passed", closes, true, ErrStaleConn},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			c, m := pair(t)
+			c, m := newStreamPair(t)
 			if row.does(m); row.want != nil {
-				arrives(t, c)
+				waitReadable(t, c)
 			}
 			deadline := time.Now().Add(10 * time.Second)
 			if row.late {

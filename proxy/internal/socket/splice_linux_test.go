@@ -9,8 +9,8 @@ import (
 )
 
 func TestSpliceToStopsAtLimitAndEOF(t *testing.T) {
-	from, sender := pair(t)
-	to, receiver := pair(t)
+	from, sender := newStreamPair(t)
+	to, receiver := newStreamPair(t)
 	data := make([]byte, 3*pipeSize+17)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	go func() { _, _ = sender.Write(data); _ = sender.Close() }()
@@ -30,8 +30,8 @@ func TestSpliceToStopsAtLimitAndEOF(t *testing.T) {
 // A failed write leaves data in the pipe, which must not become part of the next response.
 func TestSpliceToDiscardsPipeAfterWriteError(t *testing.T) {
 	for _, text := range []string{"private", "public"} {
-		from, sender := pair(t)
-		to, receiver := pair(t)
+		from, sender := newStreamPair(t)
+		to, receiver := newStreamPair(t)
 		_, _ = io.WriteString(sender, text)
 		if text == "private" {
 			_ = to.nc.SetWriteDeadline(LongAgo)
@@ -51,8 +51,8 @@ func TestSpliceToDiscardsPipeAfterWriteError(t *testing.T) {
 // If SpliceTo times out while the sender pauses, no byte may be lost, because the proxy reads the
 // rest of the body without splicing.
 func TestSpliceToReadTimeoutLosesNothing(t *testing.T) {
-	from, sender := pair(t)
-	to, receiver := pair(t)
+	from, sender := newStreamPair(t)
+	to, receiver := newStreamPair(t)
 	_, _ = io.WriteString(sender, "first")
 	go func() {
 		_, _ = io.ReadFull(receiver, make([]byte, len("first")))

@@ -10,11 +10,11 @@ import (
 // After HoldUntilClose, the peer must receive the written data even if the socket is closed with
 // unread input. Such a close causes a TCP reset, which drops any unsent data.
 func TestHeldWriteSurvivesCloseWithUnreadInput(t *testing.T) {
-	s, peer := pair(t)
+	s, peer := newStreamPair(t)
 	if _, err := io.WriteString(peer, "\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	arrives(t, s)
+	waitReadable(t, s)
 	const response = "the last response"
 	s.HoldUntilClose()
 	if err := s.Write(time.Minute, []byte(response)); err != nil {
@@ -30,21 +30,21 @@ func TestHeldWriteSurvivesCloseWithUnreadInput(t *testing.T) {
 }
 
 func TestTopUpAddsInputWithoutWaiting(t *testing.T) {
-	s, peer := pair(t)
+	s, peer := newStreamPair(t)
 	s.Unread([]byte("head, "))
 	s.Take(len("head"))
 	if s.TopUp(16 << 10); string(s.Data()) != ", " {
 		t.Fatalf("without input, Data = %q", s.Data())
 	}
 	_, _ = io.WriteString(peer, "body")
-	arrives(t, s)
+	waitReadable(t, s)
 	if s.TopUp(64 << 10); string(s.Data()) != ", body" {
 		t.Errorf("Data = %q, want the rest of the head and the body", s.Data())
 	}
 }
 
 func TestReadIntoKeepsNoReference(t *testing.T) {
-	s, peer := pair(t)
+	s, peer := newStreamPair(t)
 	_, _ = io.WriteString(peer, "abcdef")
 	_ = peer.Close()
 	p := make([]byte, 4)
@@ -59,7 +59,7 @@ func TestReadIntoKeepsNoReference(t *testing.T) {
 // Write must send several buffers completely and in order. They are larger than the socket buffer,
 // so the first system call sends only a part.
 func TestWriteSendsPiecesInOrder(t *testing.T) {
-	s, peer := pair(t)
+	s, peer := newStreamPair(t)
 	pieces := [][]byte{nil, bytes.Repeat([]byte("0123456"), 1<<20), []byte("end")}
 	received := make(chan []byte)
 	go func() { b, _ := io.ReadAll(peer); received <- b }()

@@ -37,9 +37,9 @@ func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	}
 }
 
-// ask sends a request and returns the response. Like the proxy, it keeps reading if RoundTrip times
-// out early.
-func ask(s *Stream, request string) (string, error) {
+// roundTrip sends a request and returns the response. Like the proxy, it keeps reading if RoundTrip
+// times out early.
+func roundTrip(s *Stream, request string) (string, error) {
 	_ = s.nc.SetReadDeadline(time.Now().Add(time.Minute))
 	err := s.RoundTrip(BufferOf([]byte(request)), true, time.Minute)
 	if TimedOut(err) {
@@ -54,8 +54,8 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 	type step func(near *Stream, far net.Conn)
 	nothing := func(*Stream, net.Conn) {}
 	says := func(_ *Stream, far net.Conn) { _, _ = io.WriteString(far, "unasked") }
-	hasSaid := func(near *Stream, far net.Conn) { says(near, far); arrives(t, near) }
-	hasClosed := func(near *Stream, far net.Conn) { _ = HalfClose(far); arrives(t, near) }
+	hasSaid := func(near *Stream, far net.Conn) { says(near, far); waitReadable(t, near) }
+	hasClosed := func(near *Stream, far net.Conn) { _ = HalfClose(far); waitReadable(t, near) }
 	rows := []struct {
 		name              string
 		before, meanwhile step // if meanwhile is set, the caller finishes before the batch is sent
@@ -75,7 +75,7 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 	var askers, members sync.WaitGroup
 	var meanwhile, ends []func()
 	for i, row := range rows {
-		near, far := pair(t)
+		near, far := newStreamPair(t)
 		row.before(near, far)
 		request, done := strings.Repeat(fmt.Sprint(i), row.size), make(chan struct{})
 		members.Go(func() {
@@ -88,7 +88,7 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 		})
 		askers.Go(func() {
 			defer close(done)
-			if got, err := ask(near, request); !errors.Is(err, row.want) || err == nil && got != request[:1] {
+			if got, err := roundTrip(near, request); !errors.Is(err, row.want) || err == nil && got != request[:1] {
 				t.Errorf("%s: the answer is %q, %v", row.name, got, err)
 			}
 		})
@@ -110,13 +110,13 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 }
 
 func TestStaleBatchDoesNotSendNextRequest(t *testing.T) {
-	near, far := pair(t)
+	near, far := newStreamPair(t)
 	go func() { _, _ = io.Copy(far, far) }()
 	var asker sync.WaitGroup
 	asks := func(text string) *writeBatch {
 		take := heldBatch(t)
 		asker.Go(func() {
-			if got, err := ask(near, text); got != text {
+			if got, err := roundTrip(near, text); got != text {
 				t.Errorf("the answer to %q is %q, %v", text, got, err)
 			}
 		})
@@ -137,12 +137,12 @@ func TestStaleBatchDoesNotSendNextRequest(t *testing.T) {
 func TestMoreRequestsThanBatchSize(t *testing.T) {
 	var askers sync.WaitGroup
 	for i := range 3 * maxBatchSize {
-		near, far := pair(t)
+		near, far := newStreamPair(t)
 		go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }() // avoids splice, whose pipes use file descriptors
 		askers.Go(func() {
 			for k := range 30 {
 				want := fmt.Sprint(i, " ", k)
-				if got, err := ask(near, want); got != want {
+				if got, err := roundTrip(near, want); got != want {
 					t.Errorf("the answer to %q is %q, %v", want, got, err)
 					return
 				}
@@ -155,11 +155,11 @@ func TestMoreRequestsThanBatchSize(t *testing.T) {
 // If a request is alone in its batch, batching is suspended. It must resume after a fixed number of
 // requests.
 func TestLightLoadSuspendsBatching(t *testing.T) {
-	near, far := pair(t)
+	near, far := newStreamPair(t)
 	go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }()
 	unbatched.Store(0)
 	for i := range 2 * (unbatchedRequests + 1) {
-		if got, err := ask(near, "request"); got != "request" {
+		if got, err := roundTrip(near, "request"); got != "request" {
 			t.Fatalf("the response is %q, %v", got, err)
 		}
 		if got, want := int(unbatched.Load()), unbatchedRequests-i%(unbatchedRequests+1); got != want {
@@ -168,8 +168,8 @@ func TestLightLoadSuspendsBatching(t *testing.T) {
 	}
 	unbatched.Store(1)
 	_ = far.Close()
-	arrives(t, near)
-	if _, err := ask(near, "request"); !errors.Is(err, ErrStaleConn) {
+	waitReadable(t, near)
+	if _, err := roundTrip(near, "request"); !errors.Is(err, ErrStaleConn) {
 		t.Errorf("a request on a closed connection returned %v, want ErrStaleConn", err)
 	}
 }

@@ -25,10 +25,10 @@ func translate(fields []string, ended bool) string {
 	if refusal != nil {
 		return refusal.Reason
 	}
-	return anyKey.ReplaceAllString(strings.ReplaceAll(string(head), "\r\n", "|"), "KEY")
+	return webSocketKeyPattern.ReplaceAllString(strings.ReplaceAll(string(head), "\r\n", "|"), "KEY")
 }
 
-var anyKey = regexp.MustCompile(`\S{22}==`)
+var webSocketKeyPattern = regexp.MustCompile(`\S{22}==`)
 
 func TestRequestHeaders(t *testing.T) {
 	const plain, body, none = "GET / HTTP/1.1|Host: example.com|", false, true

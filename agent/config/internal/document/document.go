@@ -4,7 +4,7 @@
 //
 // A document is a main file and the files that it includes. Their lines are numbered consecutively,
 // so one int identifies both a file and a line. Never print such a number: pass it to
-// [Findings.Wrong], [Findings.Odd] or [Findings.Where].
+// [Findings.Errorf], [Findings.Warnf] or [Findings.Where].
 package document
 
 import (
@@ -42,5 +42,5 @@ func (f *Findings) parseFile(name string, data []byte) *table {
 
 // reportSyntax records a syntax error in the file added last. line counts from that file's start.
 func (f *Findings) reportSyntax(line int, format string, args ...any) {
-	f.Wrong(f.files[len(f.files)-1].offset+max(line, 1), "invalid TOML: "+format, args...)
+	f.Errorf(f.files[len(f.files)-1].offset+max(line, 1), "invalid TOML: "+format, args...)
 }

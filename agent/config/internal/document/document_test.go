@@ -10,24 +10,24 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The listing helper returns one string for each value in the parsed TOML tree. The string holds
+// flattenTable returns one string for each value in the parsed TOML tree. The string holds
 // the key, line number and value, as in "route.0.path:3 /".
-func listing(prefix string, t *table) []string {
+func flattenTable(prefix string, t *table) []string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(t.keys)) {
-		out = append(out, leaves(prefix+k, t.keys[k])...)
+		out = append(out, flattenValue(prefix+k, t.keys[k])...)
 	}
 	return out
 }
 
-func leaves(name string, v *Value) []string {
+func flattenValue(name string, v *Value) []string {
 	switch {
 	case v.table != nil:
-		return listing(name+".", v.table)
+		return flattenTable(name+".", v.table)
 	case v.IsList:
 		var out []string
 		for i, e := range v.List {
-			out = append(out, leaves(fmt.Sprintf("%s.%d", name, i), e)...)
+			out = append(out, flattenValue(fmt.Sprintf("%s.%d", name, i), e)...)
 		}
 		return out
 	}
@@ -87,7 +87,7 @@ t = 19
 			t.Fatal(syntax)
 		}
 		var got []string
-		for _, l := range listing("", root) {
+		for _, l := range flattenTable("", root) {
 			got = append(got, strings.ReplaceAll(l, "\r", ""))
 		}
 		if d := cmp.Diff(want, got); d != "" {

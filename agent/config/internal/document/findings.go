@@ -42,8 +42,8 @@ const MaxErrors = 500
 
 func (f *Findings) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
 
-// Wrong records an error at the given line.
-func (f *Findings) Wrong(line int, format string, args ...any) {
+// Errorf records an error at the given line.
+func (f *Findings) Errorf(line int, format string, args ...any) {
 	if f.errorLimitReached() {
 		return
 	}
@@ -57,8 +57,8 @@ func (f *Findings) Wrong(line int, format string, args ...any) {
 // foreignVariableSyntax matches a variable in shell, Caddy, Kubernetes or Windows syntax.
 var foreignVariableSyntax = regexp.MustCompile(`(?:\$\(?|\{env\.)([A-Z][A-Z\d_]+)\b|%([A-Z][A-Z_]{2,})%`)
 
-// Odd records a warning about something that is valid but probably unintended.
-func (f *Findings) Odd(line int, format string, args ...any) {
+// Warnf records a warning about something that is valid but probably unintended.
+func (f *Findings) Warnf(line int, format string, args ...any) {
 	f.warnings = append(f.warnings, f.At(line, format, args))
 }
 

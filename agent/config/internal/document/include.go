@@ -80,5 +80,5 @@ func (f *Findings) ReportDuplicate(line, first int, format string, args ...any) 
 	if f.HasIncludes() {
 		text += "; the other is in " + f.Where(first, line)
 	}
-	f.Wrong(line, "%s", text)
+	f.Errorf(line, "%s", text)
 }

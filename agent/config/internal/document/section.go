@@ -110,12 +110,12 @@ func (s *Section) ReportMissing(key, example string) {
 			return
 		}
 	}
-	s.Wrong(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
+	s.Errorf(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
 }
 
 // ReportWrongType records that v has the wrong type.
 func (s *Section) ReportWrongType(key string, v *Value, want string) {
-	s.Wrong(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
+	s.Errorf(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
 }
 
 // Section returns the subtable at key, which has no keys if it is absent.
@@ -126,14 +126,14 @@ func (s *Section) Section(key string) *Section {
 		return out
 	}
 	for _, again := range v.inLaterFiles {
-		s.Wrong(again.line(), "[%s] is already defined in %s: keep the whole table in one file", key,
+		s.Errorf(again.line(), "[%s] is already defined in %s: keep the whole table in one file", key,
 			s.Where(v.line(), again.line()))
 	}
 	switch {
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
-		s.Wrong(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
+		s.Errorf(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
 	default:
 		s.ReportWrongType(key, v, "a table, ["+s.FullKey(key)+"]")
 	}
@@ -151,12 +151,12 @@ func (s *Section) Sections(key string) (all []*Section) {
 // sectionsIn returns the tables in v, the value of key in one file.
 func (s *Section) sectionsIn(key string, v *Value) []*Section {
 	if v.table != nil && v.table.implied && s.name == "" && s.isIncluded(v.line()) {
-		s.Wrong(v.line(), "this table is part of a [[%s]], and cannot continue one from another "+
+		s.Errorf(v.line(), "this table is part of a [[%s]], and cannot continue one from another "+
 			"file: move it below its [[%[1]s]]", key)
 		return nil
 	}
 	if v.table != nil {
-		s.Wrong(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
+		s.Errorf(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
 			s.FullKey(key), s.FullKey(key))
 		return []*Section{{Findings: s.Findings, name: s.FullKey(key), table: v.table}}
 	}
@@ -167,7 +167,7 @@ func (s *Section) sectionsIn(key string, v *Value) []*Section {
 	var out []*Section
 	for i, e := range v.List {
 		if e.table == nil {
-			s.Wrong(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
+			s.Errorf(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
 			continue
 		}
 		out = append(out, &Section{Findings: s.Findings, name: s.FullKey(key), table: e.table})
@@ -197,11 +197,11 @@ func (s *Section) reportUnknownKey(key string, line int) {
 		if nearest != "" {
 			hint = "did you mean " + nearest + "? Otherwise, " + hint
 		}
-		s.Wrong(line, "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
+		s.Errorf(line, "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
 		return
 	}
 	if nearest != "" {
-		s.Wrong(line, "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
+		s.Errorf(line, "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
 		return
 	}
 	s.misplacedKeys[len(s.errs)] = key
@@ -209,7 +209,7 @@ func (s *Section) reportUnknownKey(key string, line int) {
 	if s.name != "" {
 		where = s.name
 	}
-	s.Wrong(line, "unknown setting %s%s %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), removeRemedy,
+	s.Errorf(line, "unknown setting %s%s %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), removeRemedy,
 		where, strings.Join(s.knownKeys, ", "))
 }
 

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-var slipRows = []struct {
+var syntaxErrorCases = []struct {
 	text string
 	line int
 	want string // the end of the message
@@ -59,7 +59,7 @@ var slipRows = []struct {
 }
 
 func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
-	for _, row := range slipRows {
+	for _, row := range syntaxErrorCases {
 		for _, behind := range []string{"", "\n", "\nz = 1\n", "\r\n\r\n[[z]]\r\ny = 1\r\n"} {
 			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Mistakes()
 			if len(got) != 1 || got[0].Line != row.line+1 || !strings.HasSuffix(got[0].Message, row.want) {
@@ -86,7 +86,7 @@ func TestInsignificantCharactersAreIgnored(t *testing.T) {
 // FuzzSyntaxRepair checks that normalizeSource does not change the meaning of valid TOML, and that
 // text which is still invalid afterwards is reported as an error.
 func FuzzSyntaxRepair(f *testing.F) {
-	for _, row := range slipRows {
+	for _, row := range syntaxErrorCases {
 		f.Add(row.text)
 	}
 	f.Add(`a = ["""x"""", "#"] # "`)

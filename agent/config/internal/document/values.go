@@ -45,7 +45,7 @@ func (s *Section) ExactString(key, example string) (string, bool) {
 		bare = string(r[1:max(1, len(r)-1)])
 	}
 	if t != bare {
-		s.Odd(s.LineOf(key),
+		s.Warnf(s.LineOf(key),
 			"%s is %q, including the surrounding spaces or quotes: use %q if they are unintended",
 			s.FullKey(key), t, bare)
 	}
@@ -80,7 +80,7 @@ func (s *Section) Enum(key, def string, words ...string) string {
 	if last > 0 {
 		want = `"` + strings.Join(words[:last], `", "`) + `" or ` + want
 	}
-	s.Wrong(s.LineOf(key), "%s is %q: use %s", s.FullKey(key), t, want)
+	s.Errorf(s.LineOf(key), "%s is %q: use %s", s.FullKey(key), t, want)
 	return def
 }
 
@@ -107,7 +107,7 @@ func (s *Section) Strings(key, example string) []Item {
 	for i, e := range v.List {
 		t, ok := e.Raw.(string)
 		if !ok {
-			s.Wrong(e.line(), "%s: element %d is %s: use a string, such as %s", s.FullKey(key), i+1,
+			s.Errorf(e.line(), "%s: element %d is %s: use a string, such as %s", s.FullKey(key), i+1,
 				e.typeName(), example)
 			continue
 		}
@@ -177,7 +177,7 @@ func (s *Section) Integer(key string, def, low, high int) int {
 	case !ok:
 		s.ReportWrongType(key, v, fmt.Sprintf("a whole number from %d to %d, without quotes", low, high))
 	case n < int64(low) || n > int64(high):
-		s.Wrong(v.line(), "%s is %d: use a number from %d to %d", s.FullKey(key), n, low, high)
+		s.Errorf(v.line(), "%s is %d: use a number from %d to %d", s.FullKey(key), n, low, high)
 	default:
 		return int(n)
 	}
@@ -200,12 +200,12 @@ func (s *Section) StatusCodes(key string, def []int, want string, isValid func(i
 	for _, e := range v.Elements() {
 		switch n, ok := e.coerced().(int64); {
 		case !ok:
-			s.Wrong(e.line(), "%s has %s in its list: use %s, without quotes", s.FullKey(key), e.typeName(),
+			s.Errorf(e.line(), "%s has %s in its list: use %s, without quotes", s.FullKey(key), e.typeName(),
 				want)
 		case !isValid(n):
-			s.Wrong(e.line(), "%s has %d: use %s", s.FullKey(key), n, want)
+			s.Errorf(e.line(), "%s has %d: use %s", s.FullKey(key), n, want)
 		case slices.Contains(out, int(n)):
-			s.Wrong(e.line(), "%s has %d twice: remove one", s.FullKey(key), n)
+			s.Errorf(e.line(), "%s has %d twice: remove one", s.FullKey(key), n)
 		default:
 			out = append(out, int(n))
 		}
@@ -231,7 +231,7 @@ func (s *Section) PositiveFloat(key string, def, high float64) float64 {
 		return def
 	}
 	if !(f > 0 && f <= high) || math.IsInf(f, 0) {
-		s.Wrong(v.line(), "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
+		s.Errorf(v.line(), "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
 		return def
 	}
 	return f
@@ -259,13 +259,13 @@ func (s *Section) Duration(key string, def, low, high time.Duration) time.Durati
 		case floatErr == nil:
 			s.reportMissingUnit(key, v, n, low, high)
 		case err != nil && strings.Contains(n, ","):
-			s.Wrong(v.line(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
+			s.Errorf(v.line(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
 				s.FullKey(key), n)
 		case err != nil:
-			s.Wrong(v.line(), "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
+			s.Errorf(v.line(), "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
 				n, example)
 		case d < low || d > high:
-			s.Wrong(v.line(), "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
+			s.Errorf(v.line(), "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
 				FormatDuration(high))
 		default:
 			return d
@@ -284,11 +284,11 @@ func (s *Section) reportMissingUnit(key string, v *Value, number string, low, hi
 		shown = strconv.Quote(number)
 	}
 	if d, err := time.ParseDuration(number + "s"); err != nil || d < low || d > high {
-		s.Wrong(v.line(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
+		s.Errorf(v.line(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
 			s.FullKey(key), shown, FormatDuration(low), FormatDuration(high), FormatDuration(max(low, min(high, time.Second))))
 		return
 	}
-	s.Wrong(v.line(), `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
+	s.Errorf(v.line(), `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
 }
 
 // FormatDuration formats d without trailing zero units: "1m", not "1m0s".

@@ -22,15 +22,15 @@ import (
 
 func TestFixedResponseBodies(t *testing.T) {
 	checkConversions(t, []conversionCase{
-		{server(`location = /robots.txt { default_type a/b; return 200 "a\n\\n"; }`), `body = "a\n\\n"...content_type = "text/plain"`, "DIFFERENCE"},
-		{server(`location = /a.txt { types {} default_type a/b; return 200 x; }`), `content_type = "a/b"`, "DIFFERENCE"},
-		{server(`location / { return 200 "$remote_addr"; }`), "answer = 200...must be literal", "body ="},
-		{server(`location / { return 204 "a"; }`), "answer = 204", "body ="},
-		{server("location / { return 200 \"\xff\"; }"), "must be literal", "body ="},
-		{frontend(`http-request return content-type a/b string '${A}\n'`), `body = '$${A}\n'...content_type = "a/b"`, "DIFFERENCE"},
-		{frontend(`http-request return content-type a/b string "${A}"`), "only responds with status 200", "body ="},
-		{frontend(`http-request return content-type a/b lf-string %[src]`), "only responds with status 200", "body ="},
-		{frontend(`http-request return content-type a/b file /a`), "only responds with status 200", "body ="},
+		{nginxServerBlock(`location = /robots.txt { default_type a/b; return 200 "a\n\\n"; }`), `body = "a\n\\n"...content_type = "text/plain"`, "DIFFERENCE"},
+		{nginxServerBlock(`location = /a.txt { types {} default_type a/b; return 200 x; }`), `content_type = "a/b"`, "DIFFERENCE"},
+		{nginxServerBlock(`location / { return 200 "$remote_addr"; }`), "answer = 200...must be literal", "body ="},
+		{nginxServerBlock(`location / { return 204 "a"; }`), "answer = 204", "body ="},
+		{nginxServerBlock("location / { return 200 \"\xff\"; }"), "must be literal", "body ="},
+		{haproxyListenConfig(`http-request return content-type a/b string '${A}\n'`), `body = '$${A}\n'...content_type = "a/b"`, "DIFFERENCE"},
+		{haproxyListenConfig(`http-request return content-type a/b string "${A}"`), "only responds with status 200", "body ="},
+		{haproxyListenConfig(`http-request return content-type a/b lf-string %[src]`), "only responds with status 200", "body ="},
+		{haproxyListenConfig(`http-request return content-type a/b file /a`), "only responds with status 200", "body ="},
 		{"Listen 80\nRedirect 410 /\nErrorDocument 410 \"%{REQUEST_URI} is gone\"", "NOT CONVERTED", "body ="},
 		{"Listen 80\nRedirect 410 /\nErrorDocument 410 gone\nErrorDocument 410 default", "answer = 410", "body ="},
 	})
@@ -42,26 +42,26 @@ func TestStrictSNIAndHTTP3(t *testing.T) {
 		site   = "server_name a.test; ssl_certificate /c; ssl_certificate_key /k; location / { proxy_pass http://10.0.0.1; }"
 	)
 	checkConversions(t, []conversionCase{
-		{server(reject) + server("listen 443;"+site), `strict_sni = true...cert = "/c"...farm =`, "www.pem"},
-		{server(reject), "www.pem...no certificate was found", "farm ="},
-		{server("listen 443 ssl;"+site) + server(reject+"server_name b.test;"), "CLOSED WITH 403", "strict_sni = "},
-		{server(reject+"server_name b.test;") + server("listen 443;"+site), "strict_sni = true...CLOSED WITH 403", "www.pem"},
+		{nginxServerBlock(reject) + nginxServerBlock("listen 443;"+site), `strict_sni = true...cert = "/c"...farm =`, "www.pem"},
+		{nginxServerBlock(reject), "www.pem...no certificate was found", "farm ="},
+		{nginxServerBlock("listen 443 ssl;"+site) + nginxServerBlock(reject+"server_name b.test;"), "CLOSED WITH 403", "strict_sni = "},
+		{nginxServerBlock(reject+"server_name b.test;") + nginxServerBlock("listen 443;"+site), "strict_sni = true...CLOSED WITH 403", "www.pem"},
 		{
-			"ssl_reject_handshake on;\n" + server("listen 443 ssl;") + server("listen 443; ssl_reject_handshake off;"+site),
+			"ssl_reject_handshake on;\n" + nginxServerBlock("listen 443 ssl;") + nginxServerBlock("listen 443; ssl_reject_handshake off;"+site),
 			"strict_sni = true...farm =", "CLOSED",
 		},
-		{server("listen 443 quic reuseport; listen [::]:443 quic; listen 443 ssl; http3 on;" + site), "http3 = true", "NOT CONVERTED"},
-		{server(`listen 443 quic; listen 443 ssl; add_header Alt-Svc 'h3=":443"';` + site), "http3 sends Alt-Svc", "+Alt-Svc"},
-		{server("listen 443 quic; listen 443 ssl; http3 off;" + site), "http3 is off", "http3 = "},
+		{nginxServerBlock("listen 443 quic reuseport; listen [::]:443 quic; listen 443 ssl; http3 on;" + site), "http3 = true", "NOT CONVERTED"},
+		{nginxServerBlock(`listen 443 quic; listen 443 ssl; add_header Alt-Svc 'h3=":443"';` + site), "http3 sends Alt-Svc", "+Alt-Svc"},
+		{nginxServerBlock("listen 443 quic; listen 443 ssl; http3 off;" + site), "http3 is off", "http3 = "},
 		{
-			server("listen 443 quic; listen 443 ssl proxy_protocol; set_real_ip_from 10.0.0.2;" + site),
+			nginxServerBlock("listen 443 quic; listen 443 ssl proxy_protocol; set_real_ip_from 10.0.0.2;" + site),
 			"cannot be combined with proxy_protocol", "http3 = ",
 		},
-		{server("listen 8443 quic; listen 443 ssl;" + site), "needs a TLS listener", "http3 = "},
-		{server("listen 80 quic; listen 80;" + site), "needs a TLS listener", "http3 = "},
-		{frontend("bind quic4@:443 ssl crt /c alpn h3\nbind :443 ssl crt /c strict-sni"), "strict_sni = true...http3 = true", "NOT CONVERTED"},
-		{frontend("bind quic6@:::443 ssl crt /c alpn h3"), "needs a TLS listener", ":443\""},
-		{"global\nssl-default-bind-options strict-sni\n" + frontend("bind :443 ssl crt /c"), "strict_sni = true", "NOT CONVERTED"},
+		{nginxServerBlock("listen 8443 quic; listen 443 ssl;" + site), "needs a TLS listener", "http3 = "},
+		{nginxServerBlock("listen 80 quic; listen 80;" + site), "needs a TLS listener", "http3 = "},
+		{haproxyListenConfig("bind quic4@:443 ssl crt /c alpn h3\nbind :443 ssl crt /c strict-sni"), "strict_sni = true...http3 = true", "NOT CONVERTED"},
+		{haproxyListenConfig("bind quic6@:::443 ssl crt /c alpn h3"), "needs a TLS listener", ":443\""},
+		{"global\nssl-default-bind-options strict-sni\n" + haproxyListenConfig("bind :443 ssl crt /c"), "strict_sni = true", "NOT CONVERTED"},
 	})
 }
 
@@ -152,8 +152,8 @@ func TestOwnResponsesMatchOriginalServers(t *testing.T) {
 				defer func() { _ = p.Signal(syscall.SIGKILL); <-p.Done() }()
 			}
 			client := l.Host(3).HTTPClient(t)
-			answers(t, client, "10.58.4.1", "/status/200", "200")
-			answers(t, client, "10.58.4.2", "/status/200", "200")
+			waitForResponse(t, client, "10.58.4.1", "/status/200", "200")
+			waitForResponse(t, client, "10.58.4.2", "/status/200", "200")
 			for target := range strings.FieldsSeq("/robots.txt /matrix /gone /good /status/403 /status/404 /status/500") {
 				want, got := describeResponse(client, "10.58.4.1", target), describeResponse(client, "10.58.4.2", target)
 				if got != want {

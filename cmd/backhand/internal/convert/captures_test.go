@@ -135,23 +135,23 @@ func TestCapturesConvertWithoutDifference(t *testing.T) {
 
 func TestCapturesWithoutEquivalentFailClosed(t *testing.T) {
 	for _, text := range []string{
-		proxied(`rewrite ^/a/(.*)x /b/$1 last;`),
-		proxied(`rewrite ^/a/(.*)x /b/$1 break; return 404;`),
-		proxied(`rewrite ^/a/(.*)x http://$1/ redirect;`),
-		proxied(`rewrite ^/a/(?!b)(.*)x /b/$1 break;`),
-		proxied(`rewrite ^/a/(.*)$ $1 break;`),
-		proxied(`rewrite ^/a(/b|c)$ $1 break;`),
-		proxied(`rewrite ^/a(/b)|(c)$ $1 break;`),
-		server(`location ~ ^/(\w+)/ { proxy_pass http://$1/; }`),
-		server(`location ~ ^/(\w+)/ { proxy_pass http://app$1; }`),
-		passed("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://%{HTTP_HOST}:6001/$1 [P]"),
-		server(`location ~ ^/(\w+)/ { if ($arg_a ~ (.)) { } return 301 /x/$1; }`),
-		server(`rewrite ^/a/(.*) /$1 last; location /admin/ { deny all; } location / { proxy_pass http://10.0.0.1; }`),
-		passed("RewriteEngine on\nRewriteRule ^/a/(.*)x /b/$1 [R,B]"),
-		passed("RewriteEngine on\nRewriteRule ^/a/(.*)x http://10.0.0.2/$1 [P]\n<Location /a/b>\nRequire all denied\n</Location>"),
-		frontend(`http-request replace-path ^/a(.*) \1` + "\nhttp-request deny if { path_beg /admin }"),
+		nginxProxyConfig(`rewrite ^/a/(.*)x /b/$1 last;`),
+		nginxProxyConfig(`rewrite ^/a/(.*)x /b/$1 break; return 404;`),
+		nginxProxyConfig(`rewrite ^/a/(.*)x http://$1/ redirect;`),
+		nginxProxyConfig(`rewrite ^/a/(?!b)(.*)x /b/$1 break;`),
+		nginxProxyConfig(`rewrite ^/a/(.*)$ $1 break;`),
+		nginxProxyConfig(`rewrite ^/a(/b|c)$ $1 break;`),
+		nginxProxyConfig(`rewrite ^/a(/b)|(c)$ $1 break;`),
+		nginxServerBlock(`location ~ ^/(\w+)/ { proxy_pass http://$1/; }`),
+		nginxServerBlock(`location ~ ^/(\w+)/ { proxy_pass http://app$1; }`),
+		apacheProxyConfig("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://%{HTTP_HOST}:6001/$1 [P]"),
+		nginxServerBlock(`location ~ ^/(\w+)/ { if ($arg_a ~ (.)) { } return 301 /x/$1; }`),
+		nginxServerBlock(`rewrite ^/a/(.*) /$1 last; location /admin/ { deny all; } location / { proxy_pass http://10.0.0.1; }`),
+		apacheProxyConfig("RewriteEngine on\nRewriteRule ^/a/(.*)x /b/$1 [R,B]"),
+		apacheProxyConfig("RewriteEngine on\nRewriteRule ^/a/(.*)x http://10.0.0.2/$1 [P]\n<Location /a/b>\nRequire all denied\n</Location>"),
+		haproxyListenConfig(`http-request replace-path ^/a(.*) \1` + "\nhttp-request deny if { path_beg /admin }"),
 	} {
-		r, err := alone("f", text)
+		r, err := convertText("f", text)
 		if err != nil || !strings.Contains(r.TOML, "CLOSED WITH 403") || strings.Contains(r.TOML, "{path.1}\"") {
 			t.Errorf("%s\ngives %v, %+v", text, err, r)
 		}
@@ -162,8 +162,8 @@ func TestConvertedCapturesBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
 	for port := 9001; port <= 9003; port++ {
-		echo(t, l.Host(1), port)
-		echo(t, l.Host(4), port)
+		startEchoServer(t, l.Host(1), port)
+		startEchoServer(t, l.Host(4), port)
 	}
 	for name, source := range captureSources {
 		t.Run(name, func(t *testing.T) {
@@ -185,11 +185,11 @@ func TestConvertedCapturesBehaveLikeOriginalServers(t *testing.T) {
 			}
 			client := l.Host(2).HTTPClient(t)
 			ready := map[bool]string{true: "200", false: "301"}[name == "haproxy"]
-			answers(t, client, "10.58.4.1", "/x", ready)
-			answers(t, client, "10.58.4.4", "/x", ready)
+			waitForResponse(t, client, "10.58.4.1", "/x", ready)
+			waitForResponse(t, client, "10.58.4.4", "/x", ready)
 			for request := range strings.SplitSeq(source.requests, ",") {
 				request = "GET " + request + " curl"
-				got, want := ask(client, "10.58.4.4", request), ask(client, "10.58.4.1", request)
+				got, want := fetchSummary(client, "10.58.4.4", request), fetchSummary(client, "10.58.4.1", request)
 				if got != want || strings.Contains(request, "/stopped") && got != outagePage {
 					t.Errorf("%s: got %q, and %s answers %q", request, got, name, want)
 				}

@@ -19,7 +19,7 @@ var (
 	samples = []string{"balancer.conf", "member.conf", "httpd.conf", "nginx.conf", "haproxy.cfg"}
 )
 
-func sample(t testing.TB, file string) string {
+func readSample(t testing.TB, file string) string {
 	text, err := os.ReadFile("testdata/" + file)
 	if err != nil {
 		t.Fatal(err)
@@ -33,13 +33,13 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-// The alone helper converts a configuration that consists of a single file.
-func alone(name, text string) (*Result, error) {
+// convertText converts a configuration that consists of a single file.
+func convertText(name, text string) (*Result, error) {
 	return (&converter{glob: func(string) ([]string, error) { return nil, nil }}).run(name, []byte(text))
 }
 
 func convertFile(t *testing.T, file string) *Result {
-	r, err := alone(file, sample(t, file))
+	r, err := convertText(file, readSample(t, file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,28 +52,28 @@ func TestSamplesConvertInAnyEncoding(t *testing.T) {
 		if *rewrite {
 			write(t, "testdata/"+file+".toml", got)
 		}
-		if diff := cmp.Diff(sample(t, file+".toml"), got); diff != "" || strings.Contains(got, "NOT CONVERTED") {
+		if diff := cmp.Diff(readSample(t, file+".toml"), got); diff != "" || strings.Contains(got, "NOT CONVERTED") {
 			t.Errorf("%s is incomplete or differs from the golden file (see -rewrite):\n%s", file, diff)
 		}
-		if r, err := alone(file, "\ufeff"+strings.NewReplacer("\n", "\r\n", "  ", "\t").Replace(sample(t, file))); err != nil || r.TOML != got {
+		if r, err := convertText(file, "\ufeff"+strings.NewReplacer("\n", "\r\n", "  ", "\t").Replace(readSample(t, file))); err != nil || r.TOML != got {
 			t.Errorf("%s converts differently with CRLF and tabs: %v", file, err)
 		}
 	}
 }
 
-func server(text string) string { return "server {\n" + text + "\n}" }
-func proxied(text string) string {
-	return server("location / { proxy_pass http://10.0.0.1; " + text + " }")
+func nginxServerBlock(text string) string { return "server {\n" + text + "\n}" }
+func nginxProxyConfig(text string) string {
+	return nginxServerBlock("location / { proxy_pass http://10.0.0.1; " + text + " }")
 }
 
-func frontend(text string) string {
+func haproxyListenConfig(text string) string {
 	return "listen a\nmode http\nbind :80\nserver s 10.0.0.1:80\n" + text
 }
-func passed(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text }
+func apacheProxyConfig(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text }
 
-// The meanings table lists source configurations and the text expected from converting each. In the
+// directiveCases lists source configurations and the text expected from converting each. In the
 // expected text, "..." matches anything.
-var meanings = []struct{ what, text, want string }{
+var directiveCases = []struct{ what, text, want string }{
 	{"wiki markup is ignored", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
 	{"only scripts are balanced", "MulticastStats 10.0.0.1 10.0.0.255:4445\nAcceptStats 10.0.0.0/24\n<Files .php|.asp>\nBackhandFromSO a.so byHostname www\n</Files>", `[[serve]]...(\.php|\.asp)(/|$)...["byHostname www"]...["off"]`},
 	{"a directory is a path below the root", "DocumentRoot /www\n<Directory /www/shop>\nBackhand removeSelf\nBackhand byPerl\n</Directory>", `path = "/shop"...["removeSelf"]...NOT CONVERTED...unknown function "byPerl"`},
@@ -81,55 +81,55 @@ var meanings = []struct{ what, text, want string }{
 	{"sections for missing modules and defines are ignored", strings.Repeat("LoadModule a_module a.so\n", 10) + "Define PORT 81\nListen ${PORT}\n<IfModule ssl_module>\nListen 443\n</IfModule>\n" +
 		"<IfDefine CGI>\n<Location />\nRequire all denied\n</Location>\n</IfDefine>", `":81" # f:12: Listen ${PORT} [[farm]]...farm = "local"...<IfDefine CGI> -- the condition is false`},
 	{"Apache's TLS", "<VirtualHost *:443>\nSSLEngine on\nSSLProtocol -all +TLSv1.3\nSSLCertificateFile /a.pem\n</VirtualHost>", `":443"...{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
-	{"Apache's passwords", passed("<Location />\nAuthType Basic\nAuthUserFile /users\nRequire valid-user\n</Location>"), `users = "/users"`},
-	{"a group closes the route", passed("<Location /a>\nRequire group staff\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
-	{"a host name among networks closes the route", passed("<Location /a>\nOrder allow,deny\nAllow from example.com\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
-	{"a rule for some methods closes the route", passed("<Location /a>\n<Limit POST>\nRequire all denied\n</Limit>\n</Location>"), `path = "/a" when = 'method in ["POST"]' answer = 403`},
-	{"auth_request closes the route", proxied("auth_request /auth;"), `path = "/" answer = 403...CLOSED WITH 403`},
-	{"a list in a file closes the known scope", frontend("http-request deny if { path_beg /a } !{ src -f /office }"), `when = 'path startsWith "/a"' answer = 403...CLOSED WITH 403`},
-	{"an unknown scope closes the enclosing scope", server(`location ~ (?<!a)b { deny all; }`), `path = "/" answer = 403...closes server (f:1)`},
-	{"a counter closes the route", frontend("http-request deny if { sc_http_req_rate(0) gt 9 }"), `path = "/" answer = 403...no stick tables`},
-	{"a header that cannot be set is not left to the client", proxied("proxy_set_header X-User $who;"), `"X-User" = ""...NOT CONVERTED`},
-	{"an internal site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...its own port`},
-	{"TLS never becomes plain text", server("listen 443 ssl; include certs.conf;"), `certificates = [...no such file...no certificate was found`},
-	{"nginx's TLS", server("listen 443 ssl; listen [::]:443 ssl; ssl_certificate /a; ssl_certificate_key /b; ssl_client_certificate /ca; ssl_verify_client on; root /www;"), `[{ cert = "/a", key = "/b" }]...client_ca = "/ca"...client_cert = true`},
-	{"a log of errors only", frontend("option httplog\noption dontlog-normal"), `min_status = 500`},
-	{"HAProxy's TLS", frontend("bind :443 ssl crt /a.pem ssl-min-ver TLSv1.3"), `{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
-	{"the Host of health checks", frontend(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
-	{"files stay with a web server on a free port", server("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},
-	{"without a web server its directives are lost", proxied("ssi on;"), "NOT CONVERTED...ssi on"},
-	{"a CDN's client header", server("set_real_ip_from 10.1.0.0/16; real_ip_header CF-Connecting-IP; return 204;"), `real_ip_header = "CF-Connecting-IP"...10.1.0.0/16`},
-	{"nginx buffers by default", proxied(""), "buffer = true"},
-	{"streamed responses", proxied("proxy_buffering off;"), `buffer = "request"`},
-	{"streamed requests", proxied("proxy_request_buffering off;"), `buffer = "response"`},
-	{"a Unix socket", server("location / { proxy_pass http://unix:/run/a.sock:/; }"), `url = "unix:/run/a.sock"`},
-	{"the scheme of the client", server("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
-	{"rates by header", "limit_req_zone $http_x_api_key zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "header:x-api-key"`},
-	{"rates by cookie", "limit_req_zone $cookie_sid zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "cookie:sid"`},
-	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},
-	{"values that the agent rejects are listed", proxied("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
-	{"a filter is lost for proxied requests", server("ssi on; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...ssi on -- proxied requests no longer"},
-	{"compression of files stays", server("location /a/ { root /www; gzip on; } location / { proxy_pass http://10.0.0.1; }"), "LEFT TO THE WEB SERVER...gzip on"},
+	{"Apache's passwords", apacheProxyConfig("<Location />\nAuthType Basic\nAuthUserFile /users\nRequire valid-user\n</Location>"), `users = "/users"`},
+	{"a group closes the route", apacheProxyConfig("<Location /a>\nRequire group staff\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
+	{"a host name among networks closes the route", apacheProxyConfig("<Location /a>\nOrder allow,deny\nAllow from example.com\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
+	{"a rule for some methods closes the route", apacheProxyConfig("<Location /a>\n<Limit POST>\nRequire all denied\n</Limit>\n</Location>"), `path = "/a" when = 'method in ["POST"]' answer = 403`},
+	{"auth_request closes the route", nginxProxyConfig("auth_request /auth;"), `path = "/" answer = 403...CLOSED WITH 403`},
+	{"a list in a file closes the known scope", haproxyListenConfig("http-request deny if { path_beg /a } !{ src -f /office }"), `when = 'path startsWith "/a"' answer = 403...CLOSED WITH 403`},
+	{"an unknown scope closes the enclosing scope", nginxServerBlock(`location ~ (?<!a)b { deny all; }`), `path = "/" answer = 403...closes server (f:1)`},
+	{"a counter closes the route", haproxyListenConfig("http-request deny if { sc_http_req_rate(0) gt 9 }"), `path = "/" answer = 403...no stick tables`},
+	{"a header that cannot be set is not left to the client", nginxProxyConfig("proxy_set_header X-User $who;"), `"X-User" = ""...NOT CONVERTED`},
+	{"an internal site does not become public", nginxServerBlock("listen 127.0.0.1:80; return 204;") + nginxServerBlock("listen 80; return 410;"), `":80"...answer = 410...its own port`},
+	{"TLS never becomes plain text", nginxServerBlock("listen 443 ssl; include certs.conf;"), `certificates = [...no such file...no certificate was found`},
+	{"nginx's TLS", nginxServerBlock("listen 443 ssl; listen [::]:443 ssl; ssl_certificate /a; ssl_certificate_key /b; ssl_client_certificate /ca; ssl_verify_client on; root /www;"), `[{ cert = "/a", key = "/b" }]...client_ca = "/ca"...client_cert = true`},
+	{"a log of errors only", haproxyListenConfig("option httplog\noption dontlog-normal"), `min_status = 500`},
+	{"HAProxy's TLS", haproxyListenConfig("bind :443 ssl crt /a.pem ssl-min-ver TLSv1.3"), `{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
+	{"the Host of health checks", haproxyListenConfig(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
+	{"files stay with a web server on a free port", nginxServerBlock("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},
+	{"without a web server its directives are lost", nginxProxyConfig("ssi on;"), "NOT CONVERTED...ssi on"},
+	{"a CDN's client header", nginxServerBlock("set_real_ip_from 10.1.0.0/16; real_ip_header CF-Connecting-IP; return 204;"), `real_ip_header = "CF-Connecting-IP"...10.1.0.0/16`},
+	{"nginx buffers by default", nginxProxyConfig(""), "buffer = true"},
+	{"streamed responses", nginxProxyConfig("proxy_buffering off;"), `buffer = "request"`},
+	{"streamed requests", nginxProxyConfig("proxy_request_buffering off;"), `buffer = "response"`},
+	{"a Unix socket", nginxServerBlock("location / { proxy_pass http://unix:/run/a.sock:/; }"), `url = "unix:/run/a.sock"`},
+	{"the scheme of the client", nginxServerBlock("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
+	{"rates by header", "limit_req_zone $http_x_api_key zone=z:1m rate=30r/m;\n" + nginxProxyConfig("limit_req zone=z;"), `rate = "30/m"...rate_by = "header:x-api-key"`},
+	{"rates by cookie", "limit_req_zone $cookie_sid zone=z:1m rate=30r/m;\n" + nginxProxyConfig("limit_req zone=z;"), `rate = "30/m"...rate_by = "cookie:sid"`},
+	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + nginxProxyConfig("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},
+	{"values that the agent rejects are listed", nginxProxyConfig("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
+	{"a filter is lost for proxied requests", nginxServerBlock("ssi on; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...ssi on -- proxied requests no longer"},
+	{"compression of files stays", nginxServerBlock("location /a/ { root /www; gzip on; } location / { proxy_pass http://10.0.0.1; }"), "LEFT TO THE WEB SERVER...gzip on"},
 	{"Apache implies TLS on port 443", "<VirtualHost *:443>\nSSLCertificateFile /a.pem\n</VirtualHost>", `{ cert = "/a.pem"`},
 	{"Apache implies TLS on an https port", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
-	{"the header of forwardfor", frontend("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
-	{"an exact path can become a file", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/index.html"...path_regex = "^/$"`},
-	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
-	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
-	{"proxy_redirect off is inherited", server("proxy_redirect off; location /a/ { proxy_pass http://10.0.0.1/; }"), `to = "http://at-10-0-0-1/"...rewrite_location = false`},
-	{"proxy_redirect off is overridden", server("proxy_redirect off; location / { proxy_redirect default; proxy_pass http://10.0.0.1; }"), "proxy_redirect off -- another directive overrides it"},
-	{"$host has no port", proxied("proxy_set_header Host $host; proxy_set_header X-Forwarded-Host $host;"), `"Host" = "{host}"..."X-Forwarded-Host" = "{host}"`},
-	{"a capture may lack its slash", server("location /a { rewrite ^/a(.*)$ $1 break; proxy_pass http://10.0.0.1; }"), `path startsWith "/a/"...to = "http://at-10-0-0-1/{path.1}"...answer = 403...without a leading slash`},
-	{"a server's rewrite begins with a capture", server("rewrite ^/a(/.*)$ $1 last; location / { proxy_pass http://10.0.0.1; }"), `to = "http://at-10-0-0-1/{path.1}"`},
-	{"a WebSocket balancer", passed("<Proxy balancer://b>\nBalancerMember wss://10.0.0.2\n</Proxy>\nRewriteEngine on\nRewriteRule ^/ws/(.*) balancer://b/$1 [P]"), `url = "https://10.0.0.2"...to = "http://b/{path.1}"`},
-	{"WebSockets keep the rules of sections", passed("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://10.0.0.2/$1 [P]\n<Location /a>\nRequire ip 10.1\n</Location>"), `path = "/a" when = 'header("Upgrade") matches ` + "`websocket`' farm = \"at-10-0-0-2\"...allow = "},
-	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},
+	{"the header of forwardfor", haproxyListenConfig("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
+	{"an exact path can become a file", nginxServerBlock("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/index.html"...path_regex = "^/$"`},
+	{"TRACE stays off", apacheProxyConfig("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
+	{"an unknown keyword has a reason", haproxyListenConfig("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
+	{"proxy_redirect off is inherited", nginxServerBlock("proxy_redirect off; location /a/ { proxy_pass http://10.0.0.1/; }"), `to = "http://at-10-0-0-1/"...rewrite_location = false`},
+	{"proxy_redirect off is overridden", nginxServerBlock("proxy_redirect off; location / { proxy_redirect default; proxy_pass http://10.0.0.1; }"), "proxy_redirect off -- another directive overrides it"},
+	{"$host has no port", nginxProxyConfig("proxy_set_header Host $host; proxy_set_header X-Forwarded-Host $host;"), `"Host" = "{host}"..."X-Forwarded-Host" = "{host}"`},
+	{"a capture may lack its slash", nginxServerBlock("location /a { rewrite ^/a(.*)$ $1 break; proxy_pass http://10.0.0.1; }"), `path startsWith "/a/"...to = "http://at-10-0-0-1/{path.1}"...answer = 403...without a leading slash`},
+	{"a server's rewrite begins with a capture", nginxServerBlock("rewrite ^/a(/.*)$ $1 last; location / { proxy_pass http://10.0.0.1; }"), `to = "http://at-10-0-0-1/{path.1}"`},
+	{"a WebSocket balancer", apacheProxyConfig("<Proxy balancer://b>\nBalancerMember wss://10.0.0.2\n</Proxy>\nRewriteEngine on\nRewriteRule ^/ws/(.*) balancer://b/$1 [P]"), `url = "https://10.0.0.2"...to = "http://b/{path.1}"`},
+	{"WebSockets keep the rules of sections", apacheProxyConfig("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://10.0.0.2/$1 [P]\n<Location /a>\nRequire ip 10.1\n</Location>"), `path = "/a" when = 'header("Upgrade") matches ` + "`websocket`' farm = \"at-10-0-0-2\"...allow = "},
+	{"passwords are not copied", haproxyListenConfig("stats auth admin:secret"), "stats auth ."},
 	{"TCP is not converted", "listen db\nbind :5432", "bind :5432 -- only mode http"},
 }
 
 func TestDirectiveConversion(t *testing.T) {
-	for _, c := range meanings {
-		r, err := alone("f", c.text)
+	for _, c := range directiveCases {
+		r, err := convertText("f", c.text)
 		if err != nil {
 			t.Errorf("%s: %v", c.what, err)
 		} else if !regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(c.want), `\.\.\.`, ".*")).MatchString(strings.Join(strings.Fields(r.TOML), " ")) {
@@ -149,7 +149,7 @@ func TestEveryServerGetsAValidUniqueName(t *testing.T) {
 			text += fmt.Sprintf("server %s 10.0.0.%d:80\nserver %[1]s_ 10.0.1.%[2]d:80 backup\n", name, 1+j)
 		}
 	}
-	r, err := alone("f", text)
+	r, err := convertText("f", text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,19 +170,19 @@ func TestOnlyExplicitRoundRobinIsKept(t *testing.T) {
 	const nginx = "upstream u { server 10.0.0.1; }\nserver { location / { proxy_pass http://u; } }"
 	const plain, sticky = "byRoundRobin", "bySession b, byRoundRobin, addSession b"
 	for _, c := range []struct{ text, want string }{
-		{frontend("balance roundrobin"), plain},
-		{frontend("balance static-rr"), plain},
-		{frontend("balance roundrobin\ncookie S insert"), "bySession a, byRoundRobin, addSession a"},
+		{haproxyListenConfig("balance roundrobin"), plain},
+		{haproxyListenConfig("balance static-rr"), plain},
+		{haproxyListenConfig("balance roundrobin\ncookie S insert"), "bySession a, byRoundRobin, addSession a"},
 		{balancer("ProxySet lbmethod=byrequests", ""), plain},
 		{balancer("ProxySet lbmethod=byrequests", "lbmethod=byrequests"), plain},
 		{balancer("ProxySet lbmethod=byrequests stickysession=S", ""), sticky},
 		{balancer("ProxySet stickysession=S", "lbmethod=byrequests"), sticky},
 		{balancer("ProxySet lbmethod=bybusyness", ""), ""},
 		{balancer("", ""), ""},
-		{frontend(""), ""},
+		{haproxyListenConfig(""), ""},
 		{nginx, ""},
 	} {
-		r, err := alone("f", c.text)
+		r, err := convertText("f", c.text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,15 +198,15 @@ func TestOnlyExplicitRoundRobinIsKept(t *testing.T) {
 
 func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	for text, want := range map[string]string{
-		"hello":                      "use --from",
-		"\nserver {\nlisten 80;":     "f:2: server is never closed",
-		server("listen 80"):          `f:2: missing ; at the end of "listen"`,
-		server(`root "/a;`):          "f:2: a quote is never closed",
-		server("}"):                  "f:3: unexpected }",
-		"<Location />\n</Directory>": "f:2: </Directory> does not close",
+		"hello":                                       "use --from",
+		"\nserver {\nlisten 80;":                      "f:2: server is never closed",
+		nginxServerBlock("listen 80"):                 `f:2: missing ; at the end of "listen"`,
+		nginxServerBlock(`root "/a;`):                 "f:2: a quote is never closed",
+		nginxServerBlock("}"):                         "f:3: unexpected }",
+		"<Location />\n</Directory>":                  "f:2: </Directory> does not close",
 		strings.Repeat("server {", maxNestingDepth+1): "blocks are nested",
 	} {
-		if _, err := alone("f", text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := convertText("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
@@ -219,12 +219,12 @@ func FuzzConvert(f *testing.F) {
 		lab.Long(f) // the seeds alone take several seconds
 	}
 	for _, file := range samples {
-		f.Add(sample(f, file))
+		f.Add(readSample(f, file))
 	}
-	for _, c := range meanings {
+	for _, c := range directiveCases {
 		f.Add(c.text)
 	}
-	for _, c := range closures {
+	for _, c := range blockedRouteCases {
 		f.Add(c.text)
 	}
 	for seed := range uint64(8) {
@@ -234,7 +234,7 @@ func FuzzConvert(f *testing.F) {
 		f.Add(g.haproxy())
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		r, err := alone("f", text)
+		r, err := convertText("f", text)
 		if err != nil {
 			return
 		}

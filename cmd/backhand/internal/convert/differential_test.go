@@ -47,8 +47,8 @@ func TestGeneratedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
 	for port := 9001; port <= 9004; port++ {
-		echo(t, l.Host(1), port)
-		echo(t, l.Host(4), port)
+		startEchoServer(t, l.Host(1), port)
+		startEchoServer(t, l.Host(4), port)
 	}
 	for _, p := range []struct {
 		name     string
@@ -122,11 +122,11 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	exact, failures := len(reported) == 0, 0
 	for i := 0; i < requestsPerSeed && failures < 3; i++ {
 		request, port := g.request(), g.pick("", ":81")
-		want := ask(clients[i%2], "10.58.4.1"+port, request)
-		got := ask(clients[i%2], "10.58.4.4"+port, request)
+		want := fetchSummary(clients[i%2], "10.58.4.1"+port, request)
+		got := fetchSummary(clients[i%2], "10.58.4.4"+port, request)
 		// nginx turns a relative redirect into an absolute one. Undo that for the comparison.
 		want = strings.Replace(want, " http://"+strings.Fields(request)[1]+port+"/", " /", 1)
-		if got != want && !slices.ContainsFunc(reported, func(r Remark) bool { return explains(r, want, got) }) {
+		if got != want && !slices.ContainsFunc(reported, func(r Remark) bool { return explainsDifference(r, want, got) }) {
 			t.Errorf("host %d%s, %s: got %q, and %s answers %q", 2+i%2, port, request, got, program, want)
 			failures++
 		}
@@ -134,9 +134,9 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	return exact
 }
 
-// The explains helper reports whether the converter's remark accounts for the difference between
+// explainsDifference reports whether the converter's remark accounts for the difference between
 // the agent's response (got) and the original server's response (want).
-func explains(r Remark, want, got string) bool {
+func explainsDifference(r Remark, want, got string) bool {
 	served, wasServed := strings.HasPrefix(got, "200 900"), strings.HasPrefix(want, "200 900")
 	about := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(r.Text+r.Reason, w) })

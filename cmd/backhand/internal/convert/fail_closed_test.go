@@ -14,89 +14,91 @@ import (
 
 const nginxPass = "proxy_pass http://10.0.0.1;"
 
-// inAdmin returns an nginx configuration that has the given directives in its /admin location.
-func inAdmin(text string) string {
-	return server("location /admin { " + text + nginxPass + " } location / { " + nginxPass + " }")
+// nginxAdmin returns an nginx configuration that has the given directives in its /admin location.
+func nginxAdmin(text string) string {
+	return nginxServerBlock("location /admin { " + text + nginxPass + " } location / { " + nginxPass + " }")
 }
 
-func inLocation(text string) string { return passed("<Location /admin>\n" + text + "\n</Location>") }
+func apacheAdmin(text string) string {
+	return apacheProxyConfig("<Location /admin>\n" + text + "\n</Location>")
+}
 
 func tlsServer(name, text string) string {
-	return server("listen 443 ssl; server_name " + name + "; ssl_certificate /a; ssl_certificate_key /b; " +
+	return nginxServerBlock("listen 443 ssl; server_name " + name + "; ssl_certificate /a; ssl_certificate_key /b; " +
 		"ssl_verify_client on; " + text + " location / { " + nginxPass + " }")
 }
 
 func tlsHost(name, text string) string {
 	return "<VirtualHost *:443>\nServerName " + name + "\nSSLCertificateFile /a\nSSLVerifyClient require\n" +
-		passed(text) + "\n</VirtualHost>\n"
+		apacheProxyConfig(text) + "\n</VirtualHost>\n"
 }
 
-// The closures table lists configurations for which the converter may have to block routes, because
+// blockedRouteCases lists configurations for which the converter may have to block routes, because
 // it cannot convert an access rule. closedBy is the first directive that must be reported as the
 // cause, or "" for none. Each case also has the number of routes that must still lead to a server.
-var closures = []struct {
+var blockedRouteCases = []struct {
 	text, closedBy string
 	served         int
 }{
-	{inAdmin("auth_request /auth;"), "auth_request", 1},
-	{inAdmin("auth_ldap x;"), "auth_ldap", 1},
-	{inAdmin("access_by_lua_block { ngx.exit(403) }"), "access_by_lua_block", 1},
-	{inAdmin("js_access check;"), "js_access", 1},
-	{inAdmin("limit_conn z 1;"), "limit_conn", 1},
-	{inAdmin("limit_req zone=unknown;"), "limit_req", 1},
-	{inAdmin("secure_link $arg_s;"), "secure_link", 1},
-	{inAdmin("valid_referers none; if ($invalid_referer) { return 403; }"), "return 403", 1},
-	{inAdmin("if ($guest) { return 302 /login; }"), "return 302", 1},
-	{inAdmin("allow unix:; deny all;"), "allow unix:", 1},
-	{inAdmin("try_files $uri =404;"), "try_files", 1},
-	{inAdmin("include missing.conf;"), "include", 1},
-	{inAdmin("rewrite ^/admin/(\\d+) /x last;"), "rewrite", 2},
-	{inAdmin("proxy_cache z; more_set_headers X; include mime.types; auth_request off;"), "", 2},
-	{"include missing.conf;\n" + inAdmin(""), "include", 0},
-	{"include missing.conf;\nhttp { map $a $b { include missing.map; x 1; }\n" + inAdmin("") + "}", "", 2},
-	{"auth_request /auth;\n" + inAdmin("auth_request off;"), "auth_request /auth", 1},
-	{server("root /www; frobnicate on; rewrite ^/a /b last;"), "", 1},
-	{proxied("") + server(`server_name ~^(?!www); deny all;`), "server_name", 0},
-	{proxied("") + server(`listen 10.0.0.5:80; return 403;`), "listen", 0},
-	{proxied("") + server(`listen a.test:80; server_name a.test; deny all;`), "listen", 1},
-	{"<VirtualHost *:80>\n" + passed("") + "\n</VirtualHost>\n<VirtualHost a.test:80>\nServerName a.test\n" +
-		inLocation("Require all denied") + "\n</VirtualHost>\n", "<VirtualHost a.test", 0},
-	{server(`location / { proxy_pass http://10.0.0.1/home; }`), "proxy_pass", 0},
+	{nginxAdmin("auth_request /auth;"), "auth_request", 1},
+	{nginxAdmin("auth_ldap x;"), "auth_ldap", 1},
+	{nginxAdmin("access_by_lua_block { ngx.exit(403) }"), "access_by_lua_block", 1},
+	{nginxAdmin("js_access check;"), "js_access", 1},
+	{nginxAdmin("limit_conn z 1;"), "limit_conn", 1},
+	{nginxAdmin("limit_req zone=unknown;"), "limit_req", 1},
+	{nginxAdmin("secure_link $arg_s;"), "secure_link", 1},
+	{nginxAdmin("valid_referers none; if ($invalid_referer) { return 403; }"), "return 403", 1},
+	{nginxAdmin("if ($guest) { return 302 /login; }"), "return 302", 1},
+	{nginxAdmin("allow unix:; deny all;"), "allow unix:", 1},
+	{nginxAdmin("try_files $uri =404;"), "try_files", 1},
+	{nginxAdmin("include missing.conf;"), "include", 1},
+	{nginxAdmin("rewrite ^/admin/(\\d+) /x last;"), "rewrite", 2},
+	{nginxAdmin("proxy_cache z; more_set_headers X; include mime.types; auth_request off;"), "", 2},
+	{"include missing.conf;\n" + nginxAdmin(""), "include", 0},
+	{"include missing.conf;\nhttp { map $a $b { include missing.map; x 1; }\n" + nginxAdmin("") + "}", "", 2},
+	{"auth_request /auth;\n" + nginxAdmin("auth_request off;"), "auth_request /auth", 1},
+	{nginxServerBlock("root /www; frobnicate on; rewrite ^/a /b last;"), "", 1},
+	{nginxProxyConfig("") + nginxServerBlock(`server_name ~^(?!www); deny all;`), "server_name", 0},
+	{nginxProxyConfig("") + nginxServerBlock(`listen 10.0.0.5:80; return 403;`), "listen", 0},
+	{nginxProxyConfig("") + nginxServerBlock(`listen a.test:80; server_name a.test; deny all;`), "listen", 1},
+	{"<VirtualHost *:80>\n" + apacheProxyConfig("") + "\n</VirtualHost>\n<VirtualHost a.test:80>\nServerName a.test\n" +
+		apacheAdmin("Require all denied") + "\n</VirtualHost>\n", "<VirtualHost a.test", 0},
+	{nginxServerBlock(`location / { proxy_pass http://10.0.0.1/home; }`), "proxy_pass", 0},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", "ssl_client_certificate /2;"), "ssl_client_certificate /2", 1},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", "ssl_client_certificate /1;"), "", 2},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", ""), "ssl_verify_client", 1},
 	{tlsServer("a", "ssl_client_certificate /1; ssl_crl /crl;"), "ssl_crl", 0},
 
-	{inLocation("RewriteRule ^ - [F]"), "RewriteRule", 1},
-	{inLocation("SSLRequire %{SSL_CLIENT_S_DN_O} eq \"x\""), "SSLRequire", 1},
-	{inLocation("SecRuleEngine On"), "SecRuleEngine", 1},
-	{inLocation("PerlAccessHandler Check"), "PerlAccessHandler", 1},
-	{inLocation("AuthMerging And\nRequire ip 10.1"), "AuthMerging", 1},
-	{inLocation("AuthType Basic\nAuthBasicProvider ldap\nAuthUserFile /u\nRequire valid-user"), "Require", 1},
-	{inLocation("<If \"true\">\nRequire all denied\n</If>"), "Require", 1},
-	{inLocation("Include missing.conf"), "Include", 1},
-	{inLocation("Redirect 403"), "Redirect", 1},
-	{passed("<LocationMatch ^/x>\nProxyPass !\n</LocationMatch>"), "ProxyPass !", 1},
-	{passed("<Location ${ADMIN}>\nRequire all denied\n</Location>"), "Require", 0},
-	{passed("<ProxyMatch admin>\nRequire all denied\n</ProxyMatch>"), "Require", 0},
-	{passed("<ProxyMatch admin>\nRequire all granted\n</ProxyMatch>"), "", 1},
-	{passed("<Proxy http://10.0.0.2/>\nRequire all denied\n</Proxy>"), "", 1},
-	{passed("<Directory />\nRequire group x\n</Directory>\nIncludeOptional /missing/*.conf"), "", 1},
-	{passed("Listen 80\n<VirtualHost a.test:80>\n<Location />\nRequire ip 10.1\n</Location>\n</VirtualHost>"), "<VirtualHost", 0},
+	{apacheAdmin("RewriteRule ^ - [F]"), "RewriteRule", 1},
+	{apacheAdmin("SSLRequire %{SSL_CLIENT_S_DN_O} eq \"x\""), "SSLRequire", 1},
+	{apacheAdmin("SecRuleEngine On"), "SecRuleEngine", 1},
+	{apacheAdmin("PerlAccessHandler Check"), "PerlAccessHandler", 1},
+	{apacheAdmin("AuthMerging And\nRequire ip 10.1"), "AuthMerging", 1},
+	{apacheAdmin("AuthType Basic\nAuthBasicProvider ldap\nAuthUserFile /u\nRequire valid-user"), "Require", 1},
+	{apacheAdmin("<If \"true\">\nRequire all denied\n</If>"), "Require", 1},
+	{apacheAdmin("Include missing.conf"), "Include", 1},
+	{apacheAdmin("Redirect 403"), "Redirect", 1},
+	{apacheProxyConfig("<LocationMatch ^/x>\nProxyPass !\n</LocationMatch>"), "ProxyPass !", 1},
+	{apacheProxyConfig("<Location ${ADMIN}>\nRequire all denied\n</Location>"), "Require", 0},
+	{apacheProxyConfig("<ProxyMatch admin>\nRequire all denied\n</ProxyMatch>"), "Require", 0},
+	{apacheProxyConfig("<ProxyMatch admin>\nRequire all granted\n</ProxyMatch>"), "", 1},
+	{apacheProxyConfig("<Proxy http://10.0.0.2/>\nRequire all denied\n</Proxy>"), "", 1},
+	{apacheProxyConfig("<Directory />\nRequire group x\n</Directory>\nIncludeOptional /missing/*.conf"), "", 1},
+	{apacheProxyConfig("Listen 80\n<VirtualHost a.test:80>\n<Location />\nRequire ip 10.1\n</Location>\n</VirtualHost>"), "<VirtualHost", 0},
 	{tlsHost("a", "SSLCACertificateFile /1") + tlsHost("b", "SSLCACertificateFile /2"), "SSLCACertificateFile /2", 1},
 	{tlsHost("a", "SSLCACertificateFile /1\nSSLCARevocationFile /crl"), "SSLCARevocationFile", 0},
 
-	{frontend("http-request lua.check"), "http-request", 0},
-	{frontend("http-request set-src hdr(x-ip)"), "http-request", 0},
-	{frontend("http-request redirect location /login unless { var(txn.ok) -m bool }"), "http-request", 0},
-	{frontend("tcp-request connection reject if { src -f /list }"), "tcp-request", 0},
-	{frontend("http-response deny if { status 500 }"), "http-response", 0},
-	{frontend(".if defined(OPEN)\nhttp-request allow\n.endif\nhttp-request deny"), ".if", 0},
-	{frontend("stats uri /stats\nstats auth a:b"), "stats auth", 1},
-	{frontend("bind :443 ssl crt /a ca-file /1 verify required crl-file /crl"), "bind :443", 0},
-	{frontend("bind :443 ssl crt-list /list"), "bind :443", 0},
-	{frontend("use_backend b if { path -f /list }\nbackend b\nmode http\nhttp-request deny"), "use_backend", 0},
-	{frontend("http-request track-sc0 src\nhttp-request set-var(txn.a) src\nbackend b\nmode http\nhttp-request deny"), "", 1},
+	{haproxyListenConfig("http-request lua.check"), "http-request", 0},
+	{haproxyListenConfig("http-request set-src hdr(x-ip)"), "http-request", 0},
+	{haproxyListenConfig("http-request redirect location /login unless { var(txn.ok) -m bool }"), "http-request", 0},
+	{haproxyListenConfig("tcp-request connection reject if { src -f /list }"), "tcp-request", 0},
+	{haproxyListenConfig("http-response deny if { status 500 }"), "http-response", 0},
+	{haproxyListenConfig(".if defined(OPEN)\nhttp-request allow\n.endif\nhttp-request deny"), ".if", 0},
+	{haproxyListenConfig("stats uri /stats\nstats auth a:b"), "stats auth", 1},
+	{haproxyListenConfig("bind :443 ssl crt /a ca-file /1 verify required crl-file /crl"), "bind :443", 0},
+	{haproxyListenConfig("bind :443 ssl crt-list /list"), "bind :443", 0},
+	{haproxyListenConfig("use_backend b if { path -f /list }\nbackend b\nmode http\nhttp-request deny"), "use_backend", 0},
+	{haproxyListenConfig("http-request track-sc0 src\nhttp-request set-var(txn.a) src\nbackend b\nmode http\nhttp-request deny"), "", 1},
 }
 
 // servedRoutes counts the routes that lead to a server.
@@ -108,7 +110,7 @@ func servedRoutes(t *testing.T, r *Result) int {
 	return len(slices.DeleteFunc(file.Route, func(r struct{ Farm, To string }) bool { return r.Farm+r.To == "" }))
 }
 
-func checkClosure(t *testing.T, r *Result, closedBy string, served int) {
+func checkBlockedRoutes(t *testing.T, r *Result, closedBy string, served int) {
 	t.Helper()
 	got := ""
 	if len(r.Remarks) > 0 && r.Remarks[0].ClosedScope != "" {
@@ -120,12 +122,12 @@ func checkClosure(t *testing.T, r *Result, closedBy string, served int) {
 }
 
 func TestUnconvertedAccessRulesCloseTheirScope(t *testing.T) {
-	for _, c := range closures {
-		r, err := alone("f", c.text)
+	for _, c := range blockedRouteCases {
+		r, err := convertText("f", c.text)
 		if err != nil {
 			t.Fatalf("%v in\n%s", err, c.text)
 		}
-		checkClosure(t, r, c.closedBy, c.served)
+		checkBlockedRoutes(t, r, c.closedBy, c.served)
 	}
 }
 
@@ -136,11 +138,11 @@ func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 		"nginx/proxy_params":             "proxy_set_header Host $http_host;",
 		"nginx/snippets/.hidden":         "frobnicate on;",
 		"nginx/snippets/office":          "allow 192.0.2.0/24; deny all;",
-		"nginx/sites/good":               inAdmin("include proxy_params; include snippets/*; include sites/*.none;"),
-		"nginx/sites/dangling":           inAdmin("include link;"),
-		"elsewhere/sites/site":           inAdmin("include no-such-directory/*.conf;"),
+		"nginx/sites/good":               nginxAdmin("include proxy_params; include snippets/*; include sites/*.none;"),
+		"nginx/sites/dangling":           nginxAdmin("include link;"),
+		"elsewhere/sites/site":           nginxAdmin("include no-such-directory/*.conf;"),
 		"apache/apache2.conf":            "IncludeOptional none/*.conf\nInclude sites/",
-		"apache/sites/nested/site":       inLocation("Include rules/office.conf"),
+		"apache/sites/nested/site":       apacheAdmin("Include rules/office.conf"),
 		"apache/rules/office.conf":       "Require ip 192.0.2.0/24",
 		"apache/sites/nested/empty.conf": "",
 	}
@@ -163,8 +165,8 @@ func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if closed {
-			checkClosure(t, r, "include", 1)
-		} else if checkClosure(t, r, "", 2); !strings.Contains(r.TOML, `allow = ["192.0.2.0/24"]`) {
+			checkBlockedRoutes(t, r, "include", 1)
+		} else if checkBlockedRoutes(t, r, "", 2); !strings.Contains(r.TOML, `allow = ["192.0.2.0/24"]`) {
 			t.Errorf("%s: the included rule is missing in\n%s", name, r.TOML)
 		}
 	}
@@ -175,11 +177,11 @@ func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 func TestDebianDefaultsCloseNothing(t *testing.T) {
 	lab.Need(t, "nginx", "apache2", "haproxy")
 	for file, edit := range map[string][2]string{
-		"/etc/nginx/nginx.conf": {"http {", "http {\n" + server("listen 81; location / { include proxy_params; "+nginxPass+" }")},
+		"/etc/nginx/nginx.conf": {"http {", "http {\n" + nginxServerBlock("listen 81; location / { include proxy_params; "+nginxPass+" }")},
 		"/etc/apache2/apache2.conf": {
-			"Include ports.conf", "Include ports.conf\n<VirtualHost *:80>\nServerName a.test\n" + passed("</VirtualHost>"),
+			"Include ports.conf", "Include ports.conf\n<VirtualHost *:80>\nServerName a.test\n" + apacheProxyConfig("</VirtualHost>"),
 		},
-		"/etc/haproxy/haproxy.cfg": {"504.http\n", "504.http\n" + frontend("")},
+		"/etc/haproxy/haproxy.cfg": {"504.http\n", "504.http\n" + haproxyListenConfig("")},
 	} {
 		text, err := os.ReadFile(file)
 		if err != nil {

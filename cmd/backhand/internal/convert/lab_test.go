@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// echo runs a server that echoes each request.
-func echo(t *testing.T, h *lab.Host, port int) {
+// startEchoServer runs a server that echoes each request.
+func startEchoServer(t *testing.T, h *lab.Host, port int) {
 	ln, err := h.Listen(t.Context(), "tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		t.Fatal(err)
@@ -45,9 +45,9 @@ func runConverted(t *testing.T, h *lab.Host, program, file string) {
 
 const outagePage = "back soon"
 
-// ask returns the parts of a response that conversion must preserve. The request is "METHOD HOST
-// TARGET USER-AGENT". The user agent "websocket" requests an upgrade.
-func ask(client *http.Client, address, request string) string {
+// fetchSummary returns the parts of a response that conversion must preserve. The request is
+// "METHOD HOST TARGET USER-AGENT". The user agent "websocket" requests an upgrade.
+func fetchSummary(client *http.Client, address, request string) string {
 	words := strings.Fields(request)
 	req, _ := http.NewRequest(words[0], "http://"+address+words[2], nil)
 	req.Host, req.Header["User-Agent"] = words[1], words[3:]
@@ -71,10 +71,10 @@ func ask(client *http.Client, address, request string) string {
 	return fmt.Sprint(res.StatusCode, " ", res.Header.Get("Location"))
 }
 
-func answers(t *testing.T, client *http.Client, address, target, want string) {
+func waitForResponse(t *testing.T, client *http.Client, address, target, want string) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() error {
-		if got := ask(client, address, "GET www.test "+target+" curl"); !strings.HasPrefix(got, want) {
+		if got := fetchSummary(client, address, "GET www.test "+target+" curl"); !strings.HasPrefix(got, want) {
 			return fmt.Errorf("%s%s: %s, want %s", address, target, got, want)
 		}
 		return nil
@@ -84,13 +84,13 @@ func answers(t *testing.T, client *http.Client, address, target, want string) {
 func TestModBackhandExampleConvertsAndRuns(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 2)
-	echo(t, l.Host(2), 8080)
+	startEchoServer(t, l.Host(2), 8080)
 	runConverted(t, l.Host(2), program, "member.conf")
 	runConverted(t, l.Host(1), program, "balancer.conf")
 	client := l.Host(2).HTTPClient(t)
-	answers(t, client, "10.58.4.1", "/index.php", "200 8080 www.test/index.php")
-	answers(t, client, "10.58.4.2", "/index.php", "200 8080 www.test/index.php")
-	answers(t, client, "10.58.4.1", "/backhand/", "200")
+	waitForResponse(t, client, "10.58.4.1", "/index.php", "200 8080 www.test/index.php")
+	waitForResponse(t, client, "10.58.4.2", "/index.php", "200 8080 www.test/index.php")
+	waitForResponse(t, client, "10.58.4.1", "/backhand/", "200")
 }
 
 // The test sends the same requests to the original server on host 1 and to an agent with the
@@ -99,8 +99,8 @@ func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 4)
 	for port := 9001; port <= 9004; port++ {
-		echo(t, l.Host(1), port)
-		echo(t, l.Host(4), port)
+		startEchoServer(t, l.Host(1), port)
+		startEchoServer(t, l.Host(4), port)
 	}
 	var requests []string
 	for target := range strings.FieldsSeq("/ /health /health/x /old/a?b=c /api/a?q=1 /api/x.PHP /api/inner/a /api/.git/x /admin /admin/a /administrator " +
@@ -122,10 +122,10 @@ func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 				port string
 			}{{2, ":80"}, {3, ":80"}, {3, ":81"}} {
 				client := l.Host(from.host).HTTPClient(t)
-				answers(t, client, "10.58.4.1"+from.port, "/api/", "200 900")
-				answers(t, client, "10.58.4.4"+from.port, "/api/", "200 900")
+				waitForResponse(t, client, "10.58.4.1"+from.port, "/api/", "200 900")
+				waitForResponse(t, client, "10.58.4.4"+from.port, "/api/", "200 900")
 				for _, r := range requests {
-					if want, got := ask(client, "10.58.4.1"+from.port, r), ask(client, "10.58.4.4"+from.port, r); got != want {
+					if want, got := fetchSummary(client, "10.58.4.1"+from.port, r), fetchSummary(client, "10.58.4.4"+from.port, r); got != want {
 						t.Errorf("%v %s: got %q, but %s returned %q", from, r, got, command[0], want)
 					}
 				}

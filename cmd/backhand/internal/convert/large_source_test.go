@@ -25,7 +25,7 @@ func TestConversionAllocatesLinearly(t *testing.T) {
 				text += strings.ReplaceAll(parts[1], "@", fmt.Sprint(i))
 			}
 			return testing.AllocsPerRun(1, func() {
-				if _, err := alone("f", text+parts[2]); err != nil {
+				if _, err := convertText("f", text+parts[2]); err != nil {
 					t.Fatal(err)
 				}
 			})

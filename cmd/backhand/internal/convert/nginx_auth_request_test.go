@@ -7,7 +7,7 @@ import (
 
 func convertWithAuth(t *testing.T, protected, service, more string) string {
 	t.Helper()
-	r, err := alone("f", server("location / { auth_request /auth; proxy_pass http://10.0.0.1; "+protected+" }\n"+
+	r, err := convertText("f", nginxServerBlock("location / { auth_request /auth; proxy_pass http://10.0.0.1; "+protected+" }\n"+
 		"location = /auth { internal; "+service+" }\n"+more))
 	if err != nil {
 		t.Fatal(err)

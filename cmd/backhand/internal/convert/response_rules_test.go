@@ -10,61 +10,61 @@ func TestErrorPagesAndCompression(t *testing.T) {
 	const pass = " location / { proxy_pass http://10.0.0.1; }"
 	checkConversions(t, []conversionCase{
 		{
-			server("gzip on; gzip_types text/css; gzip_min_length 256; gzip_vary on;" + pass),
+			nginxServerBlock("gzip on; gzip_types text/css; gzip_min_length 256; gzip_vary on;" + pass),
 			`compress = ["gzip"]...compress_types = ["text/css", "text/html"]...compress_min_size = "256B"`, "NOT CONVERTED",
 		},
-		{server("gzip on; location / { gzip off; proxy_pass http://10.0.0.1; }"), "NOT NEEDED", "compress ="},
+		{nginxServerBlock("gzip on; location / { gzip off; proxy_pass http://10.0.0.1; }"), "NOT NEEDED", "compress ="},
 		{
-			server("error_page 502 503 /e.html; proxy_intercept_errors on; location = /e.html { root /www; internal; }" + pass),
+			nginxServerBlock("error_page 502 503 /e.html; proxy_intercept_errors on; location = /e.html { root /www; internal; }" + pass),
 			`error_pages.502 = "/www/e.html"...error_pages.503 = "/www/e.html"...intercept_errors = true`, "NOT CONVERTED",
 		},
 		{
-			server("error_page 503 /e/m.html; location /e/ { alias /pages/; } location / { return 503; }"),
+			nginxServerBlock("error_page 503 /e/m.html; location /e/ { alias /pages/; } location / { return 503; }"),
 			`answer = 503...error_pages.503 = "/pages/m.html"`, "NOT CONVERTED",
 		},
-		{server("root /www; error_page 502 /e.html;" + pass), "NOT CONVERTED...must be a static file", "error_pages.502"},
-		{server("error_page 502 /e/a.php; location /e/ { root /www; }" + pass), "must be a static file", "error_pages.502"},
-		{server("error_page 502 =200 /e/a; location /e/ { root /www; }" + pass), "cannot change the status", "error_pages.502"},
+		{nginxServerBlock("root /www; error_page 502 /e.html;" + pass), "NOT CONVERTED...must be a static file", "error_pages.502"},
+		{nginxServerBlock("error_page 502 /e/a.php; location /e/ { root /www; }" + pass), "must be a static file", "error_pages.502"},
+		{nginxServerBlock("error_page 502 =200 /e/a; location /e/ { root /www; }" + pass), "cannot change the status", "error_pages.502"},
 		{
-			frontend("errorfile 503 /e/503.http\ncompression algo gzip\ncompression type text/ application/json"),
+			haproxyListenConfig("errorfile 503 /e/503.http\ncompression algo gzip\ncompression type text/ application/json"),
 			`error_pages.503 = "/e/503.http"...compress = ["gzip"]...["application/json", "text/*"]`, "NOT CONVERTED",
 		},
 		{
-			"http-errors e\nerrorfile 503 /e/503.http\n" + frontend("errorfiles e"),
+			"http-errors e\nerrorfile 503 /e/503.http\n" + haproxyListenConfig("errorfiles e"),
 			`error_pages.503 = "/e/503.http"`, "NOT CONVERTED",
 		},
 		{
-			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 503 /e/a.html\nProxyErrorOverride On\nAddOutputFilterByType DEFLATE text/html"),
+			"DocumentRoot /www\nProxyPass /e/ !\n" + apacheProxyConfig("ErrorDocument 503 /e/a.html\nProxyErrorOverride On\nAddOutputFilterByType DEFLATE text/html"),
 			`error_pages.503 = "/www/e/a.html"...intercept_errors = true...compress_types = ["text/html"]`, "NOT CONVERTED",
 		},
 		{
-			frontend("errorfile 502 /502.http\nerrorfile 503 /503.http\nerrorfile 504 /504.http"),
+			haproxyListenConfig("errorfile 502 /502.http\nerrorfile 503 /503.http\nerrorfile 504 /504.http"),
 			`error_pages.504 = "/504.http"...error_pages.502 = "/503.http"...get the page for 503 instead`, `= "/502.http"`,
 		},
 		{
-			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 503 /e/a.html"),
+			"DocumentRoot /www\nProxyPass /e/ !\n" + apacheProxyConfig("ErrorDocument 503 /e/a.html"),
 			`error_pages.502 = "/www/e/a.html"...error_pages.504 = "/www/e/a.html"`, "NOT CONVERTED",
 		},
-		{server("error_page 502 /e/a; location /e/ { root /www; }" + pass), `error_pages.503 = "/www/e/a"`, "NOT CONVERTED"},
+		{nginxServerBlock("error_page 502 /e/a; location /e/ { root /www; }" + pass), `error_pages.503 = "/www/e/a"`, "NOT CONVERTED"},
 		{
-			server("error_page 502 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
+			nginxServerBlock("error_page 502 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
 			"error_pages.502", "error_pages.503",
 		},
-		{passed("ErrorDocument 503 \"Sorry\""), "NOT CONVERTED...must be a static file", "error_pages.503"},
+		{apacheProxyConfig("ErrorDocument 503 \"Sorry\""), "NOT CONVERTED...must be a static file", "error_pages.503"},
 		{
-			server("error_page 502 404 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
+			nginxServerBlock("error_page 502 404 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
 			"intercept_errors = [404, 502]", "DIFFERENCE",
 		},
 		{
-			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 404 /e/a\nErrorDocument 500 /e/a\nProxyErrorOverride On 403 500"),
+			"DocumentRoot /www\nProxyPass /e/ !\n" + apacheProxyConfig("ErrorDocument 404 /e/a\nErrorDocument 500 /e/a\nProxyErrorOverride On 403 500"),
 			"intercept_errors = [500]", "NOT CONVERTED",
 		},
 		{
-			frontend("errorfile 404 /a\nhttp-response return status 404 default-errorfiles if { status 404 }"),
+			haproxyListenConfig("errorfile 404 /a\nhttp-response return status 404 default-errorfiles if { status 404 }"),
 			"intercept_errors = [404]", "CLOSED",
 		},
-		{frontend("http-response return status 404 default-errorfiles if { status 404 }"), "CLOSED", "intercept_errors ="},
-		{frontend("http-response return status 404 errorfile /a if { status 403 }"), "CLOSED", "intercept_errors ="},
+		{haproxyListenConfig("http-response return status 404 default-errorfiles if { status 404 }"), "CLOSED", "intercept_errors ="},
+		{haproxyListenConfig("http-response return status 404 errorfile /a if { status 403 }"), "CLOSED", "intercept_errors ="},
 	})
 }
 
@@ -75,7 +75,7 @@ type conversionCase struct{ text, want, unwanted string }
 func checkConversions(t *testing.T, cases []conversionCase) {
 	t.Helper()
 	for _, c := range cases {
-		r, err := alone("f", c.text)
+		r, err := convertText("f", c.text)
 		if err != nil {
 			t.Errorf("%s: %v", c.text, err)
 			continue

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var rewrites = []struct{ name, server, text, want string }{
+var rewriteCases = []struct{ name, server, text, want string }{
 	{
 		"both families become one line", "nginx", "server { listen 80 default_server; listen [::]:80 default_server ipv6only=on; listen 443 ssl; }",
 		"server { listen 127.0.0.1:8080 default_server; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; listen 443 ssl; }",
@@ -31,7 +31,7 @@ var rewrites = []struct{ name, server, text, want string }{
 	{"behind a proxy", "apache2", "RemoteIPHeader X-Real-IP", "already reads the client address from a proxy"},
 }
 
-var httpsRewrites = []struct{ name, server, text, want string }{
+var httpsRewriteCases = []struct{ name, server, text, want string }{
 	{
 		"both ports in one block", "nginx", "server { listen [::]:443 ssl ipv6only=on; listen 443 http2 default; listen 80; }",
 		"server { listen 127.0.0.1:8443 ssl http2 default_server; listen 127.0.0.1:8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; }",
@@ -54,7 +54,7 @@ var httpsRewrites = []struct{ name, server, text, want string }{
 }
 
 func TestRewriteWebServerConfig(t *testing.T) {
-	for to, tests := range map[ports][]struct{ name, server, text, want string }{{8080, 0}: rewrites, {8080, 8443}: httpsRewrites} {
+	for to, tests := range map[ports][]struct{ name, server, text, want string }{{8080, 0}: rewriteCases, {8080, 8443}: httpsRewriteCases} {
 		for _, tt := range tests {
 			got, err := webServers[tt.server].rewrite(tt.text, to, false)
 			if err != nil {
@@ -68,7 +68,7 @@ func TestRewriteWebServerConfig(t *testing.T) {
 }
 
 func FuzzRewrite(f *testing.F) {
-	for _, tt := range slices.Concat(rewrites, httpsRewrites) {
+	for _, tt := range slices.Concat(rewriteCases, httpsRewriteCases) {
 		f.Add(tt.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
