@@ -136,6 +136,7 @@ func (a *announcer) sendBeat(now time.Time) {
 	for _, l := range g.setAnnouncedAddr(n.Addr) {
 		a.sendOnLink(l)
 	}
+	g.hasSentBeat.Store(true)
 }
 
 // sendOnLink sends the beat's datagrams on one transport. Errors are not fatal: the next beat tries

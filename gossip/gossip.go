@@ -64,6 +64,7 @@ type Gossiper struct {
 	boot           atomic.Uint64
 	sequence       atomic.Uint64 // sequence number of the last beat sent
 	noteSequence   atomic.Uint64 // sequence number of the last note sent
+	hasSentBeat    atomic.Bool
 	counters       counters
 
 	leaving       atomic.Bool

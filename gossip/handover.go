@@ -54,6 +54,7 @@ func (g *Gossiper) TakeOver(state []byte) error {
 	var e handoverState
 	err := json.Unmarshal(state, &e) // use whatever could be decoded
 	g.sequence.Store(e.Sequence)
+	g.hasSentBeat.Store(e.Sequence > 0)
 	g.noteSequence.Store(e.Notes)
 	now := time.Now()
 	g.mu.Lock()

@@ -32,7 +32,7 @@ func (g *Gossiper) Tell(payload []byte) error {
 	if err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
-	if g.sequence.Load() == 0 {
+	if !g.hasSentBeat.Load() {
 		return nil
 	}
 	g.mu.Lock()

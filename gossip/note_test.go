@@ -390,3 +390,22 @@ func TestPushedStatisticsArrive(t *testing.T) {
 		}
 	})
 }
+
+// Peers would drop a note that overtakes the first beat, and log that.
+func TestNoNotePrecedesTheFirstBeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &noteAgent{agent: &agent{}}
+		cfg := a.config(1, gossiptest.NewNetwork(1).Transport(address(1)))
+		describe, isDescribing := cfg.Describe, make(chan struct{}, 100)
+		cfg.Describe = func(now time.Time) node.Node {
+			isDescribing <- struct{}{}
+			time.Sleep(time.Millisecond)
+			return describe(now)
+		}
+		a.run(t, cfg)
+		<-isDescribing
+		if a.sendNote(t, "early"); a.Counters().Sent != 0 {
+			t.Error("the note was sent")
+		}
+	})
+}

@@ -170,6 +170,8 @@ func TestStatusPageWithReleasedAgent(t *testing.T) {
 	}
 	program, port := agenttest.BuildAgent(t), freePort(t)
 	old := startStatusNode(t, agenttest.BuildReleased(t), "old", port, "")
+	// An agent that misses the first beats of the others rightly drops their notes.
+	old.waitForView(t, "itself", func(v status.View) bool { return len(v.Rows) == 1 })
 	front, other := startStatusNode(t, program, "front", port, routes.String()), startStatusNode(t, program, "other", port, "")
 	old.waitForView(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 })
 	for i := range 64 {

@@ -101,8 +101,8 @@ func (f *Farm) checkGuesses(alive []*Member) {
 	}
 }
 
-// assumedCapacity returns the capacity of a static server that has none configured: that of the
-// median node or, if no capacity is known at all, the usual load.
+// assumedCapacity returns the capacity of a static server that has none configured: the median
+// capacity of the nodes or, if no capacity is known at all, the usual load.
 func (f *Farm) assumedCapacity() float64 {
 	const minAssumed = 4
 	fallback := max(minAssumed, f.history.usualActive)
