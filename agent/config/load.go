@@ -241,6 +241,7 @@ func (p *parser) addWarnings() {
 	p.warnPatternLikeValues()
 	p.warnMisplacedSettings()
 	p.warnForgeableClients()
+	p.warnAnnouncedOrigins()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.routeTables[i], r)
 	}

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"fmt"
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"time"
 
 	"backhand/gossip/node"
@@ -97,6 +99,25 @@ func (p *parser) checkProxyLoops() {
 				p.Errorf(p.memberTables[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
 					"which listens on %q: use a [[serve]] for this host's web server", m.URL, l)
 			}
+		}
+	}
+}
+
+// warnAnnouncedOrigins warns if an announcing host has several web servers. One of them then gets
+// the requests of all farms, and its 200 in place of an authentication service admits every client.
+func (p *parser) warnAnnouncedOrigins() {
+	if !p.announceOnly || len(p.Mistakes()) > 0 {
+		return
+	}
+	all, address := p.cfg.Serve, p.cfg.Node.Address
+	isAnnounced := func(s Serve) bool { return s.Origin.Port() == strconv.Itoa(int(address.Port())) }
+	served := max(0, slices.IndexFunc(all, isAnnounced))
+	for i, s := range all {
+		if other := all[served]; s.Origin.Port() != other.Origin.Port() {
+			p.warnAccess(p.serveTables[i].LineOf("origin"), fmt.Sprintf("serve.origin %v gets no requests, "+
+				"because an announcing host has only one address, so the server of farm %q answers for farm %q too",
+				s.Origin, other.Farm, s.Farm),
+				"list this server in a [[farm]] on the load balancers instead, or run a full agent on this host")
 		}
 	}
 }
