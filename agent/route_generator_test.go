@@ -40,7 +40,7 @@ var routeSettings = []routeSetting{
 	{key: "listen", percent: 10, values: []string{"{http}", "{https}"}},
 	{key: "files", percent: 10, values: []string{`"*.php"`, `["x.*", "b"]`}},
 	{key: "when", percent: 12, values: quoted(`method == "POST"`, `cookie("c") == "1"`, `cookie("c") != "1"`,
-		`path endsWith "/b"`, `path contains "/a/"`, `path == "/a"`)},
+		`path endsWith "/b"`, `path contains "/a/"`, `path == "/a"`, `header("X-User") != "forged"`)},
 	{key: "path_regex", percent: 20, values: quoted(`^{path}/(.*)$`, `^{path}/(.*)$`, `^{path}/(?:a|b)/(.+)`,
 		`^{path}/(\w+)/x\.php$`, `^{path}/(.*)\.php$`)},
 	{key: "host_regex", percent: 3, values: quoted(`^(x)\.test$`)},
@@ -95,7 +95,10 @@ var routeSettings = []routeSetting{
 	{key: "rate_scope", percent: 30, values: quoted("agent", "cluster"), applies: hasSetting("rate")},
 	{key: "rate_headers", percent: 30, values: []string{"true", "false"}, applies: hasSetting("rate")},
 
-	{key: "request_headers", percent: 7, values: []string{`{ X-User = "{user}", X-Gone = "" }`}},
+	{key: "request_headers", percent: 20, values: []string{
+		`{ X-User = "{user}", X-Gone = "" }`, `{ "+X-User" = "cn={client_subject}" }`,
+		`{ X-Renamed = "{header.Remote-User}" }`,
+	}},
 	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
 	{key: "rewrite_location", percent: 5, values: []string{"true", "false", `"always"`}},
 	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},

@@ -58,8 +58,8 @@ func TestRandomRoutes(t *testing.T) {
 			t.Errorf("seed %d: %v\n%sfallback %s, default origin %v", seed, err, routes, c.fallback, c.defaultOrigin)
 		}
 	}
-	t.Logf("%d valid configurations, %d requests that bypass a rule, %d examples sent, %d not ready",
-		rt.valid, rt.bypasses, rt.examples, rt.notReady)
+	t.Logf("%d valid configurations, %d requests that bypass a rule, %d examples sent, %d not ready, %d forgeries",
+		rt.valid, rt.bypasses, rt.examples, rt.notReady, rt.forgeries)
 	if uint64(rt.valid) < (last-first)/3 && rt.failures == 0 {
 		t.Error("the generator produces too few valid configurations")
 	}
@@ -117,7 +117,7 @@ type routeTester struct {
 	env          config.Env
 	transports   map[bool]*http.Transport // by whether they have a client certificate
 
-	valid, bypasses, examples, notReady, failures int
+	valid, bypasses, examples, notReady, forgeries, failures int
 }
 
 // newRouteFiles returns a routeTester without a running agent, which can only parse configurations.
@@ -129,6 +129,7 @@ func newRouteFiles(t *testing.T) *routeTester {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Destination", farm+" "+r.RequestURI)
 			w.Header()["Route"] = r.Header["Route"]
+			reportIdentities(w, r)
 			_, _ = io.WriteString(w, "page")
 		}))
 		t.Cleanup(s.Close)
@@ -137,6 +138,7 @@ func newRouteFiles(t *testing.T) *routeTester {
 	// This authentication service accepts any Session header, except that it rejects the value
 	// "except/N" for route number N.
 	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Remote-User", "ann")
 		if session := r.Header.Get("Session"); session == "" || session == "except"+r.URL.Path {
 			w.WriteHeader(http.StatusForbidden)
 		}
@@ -273,6 +275,8 @@ type testResponse struct {
 	location    string
 	destination string // the farm and the target that an origin received, or ""
 	routes      []int  // see withoutAccessRules
+	// The identity headers that the origin received from the agent and from the client.
+	genuine, forged []string
 }
 
 func (rt *routeTester) send(q testRequest, c testClient) testResponse {
@@ -295,6 +299,7 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 		rt.t.Fatalf("%v: %v", q, err)
 	}
 	r := testResponse{status: res.StatusCode, location: res.Header.Get("Location"), destination: res.Header.Get("Destination")}
+	r.genuine, r.forged = res.Header["Genuine"], res.Header["Forged"]
 	for text := range strings.SplitSeq(strings.Join(res.Header["Route"], ","), ",") {
 		if n, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {
 			r.routes = append(r.routes, n)
@@ -345,6 +350,9 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 		}
 		seen = append(seen, o)
 	}
+	if err := rt.findForgedIdentity(c, cfg, requests); err != nil {
+		return err
+	}
 	warnings, err := rt.checkExamples(c, cfg)
 	if err != nil || !slices.ContainsFunc(seen, func(o observation) bool { return o.anonymous.status/100 == 4 }) {
 		return err
@@ -378,7 +386,7 @@ func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) err
 		farm := strings.Replace(e.Farm, "down", c.fallback, 1)
 		want = testResponse{status: http.StatusOK, destination: farm + " " + cmp.Or(e.To, o.target)}
 	}
-	if !reflect.DeepEqual(got, want) {
+	if want.genuine = got.genuine; !reflect.DeepEqual(got, want) {
 		return fmt.Errorf("got %+v, but explain says %+v", got, e)
 	}
 	return nil
@@ -411,6 +419,9 @@ var (
 // warnings name.
 func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned []accessRule, _ error) {
 	for _, w := range cfg.Access.Warnings {
+		if isConditionWarning(w) {
+			continue
+		}
 		m := bypassWarning.FindStringSubmatch(w.Text)
 		if m == nil {
 			return nil, fmt.Errorf("unexpected warning %s", w.Text)
@@ -425,7 +436,7 @@ func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned
 				return nil, fmt.Errorf("the route already sets inherit: %s", w.Text)
 			}
 		}
-		if m[3] == "may" {
+		if m[3] == "may" || strings.Contains(m[4], "header") { // the warning does not show its value
 			continue
 		}
 		example := bypassExample.FindStringSubmatch(m[4])

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"net/http"
 	"runtime"
 	"time"
 
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
@@ -50,7 +52,24 @@ func (x *exchange) checkStatusAccess() error {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}
 	x.accessRoutes = x.site.statusRules
-	return x.applyRules()
+	return x.applyRules(nil)
+}
+
+// recordLogin adds the user to the outcome. The name in a password that only the application checks
+// is recorded only if it was refused, because some APIs use a secret key as the name.
+func (x *exchange) recordLogin() {
+	var login filter.Login
+	if x.rules != nil {
+		login = x.rules.Login
+	}
+	if x.status == http.StatusUnauthorized && x.outcome.Attempts > 0 {
+		for i := range x.req.Fields {
+			if f := &x.req.Fields[i]; f.ID == h1.Authorization && !f.Named {
+				login.Reject(f)
+			}
+		}
+	}
+	x.outcome.User, x.outcome.WrongPassword = login.Name, login.IsWrongPassword
 }
 
 // CheckUsers validates the content of an htpasswd file.

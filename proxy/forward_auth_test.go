@@ -356,6 +356,16 @@ func TestForwardAuthReachesEveryKindOfMember(t *testing.T) {
 					asked[0].Header.Get("X-Forwarded-For") != clientAddr || !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) {
 					t.Errorf("got %d %q after the subrequests %v", r.StatusCode, r.body, asked)
 				}
+				if r := l.get("/admin", annsSession, "Proxy-Authorization: secret"); strings.Contains(r.body, "secret") {
+					t.Errorf("the application received\n%s", r.body)
+				}
+				s.respondWith(func(w http.ResponseWriter, r *http.Request) {
+					w.Header().Set("Proxy-Authenticate", "not "+r.Header.Get("Proxy-Authorization"))
+					w.WriteHeader(http.StatusProxyAuthRequired)
+				})
+				if r := l.get("/admin", "Proxy-Authorization: x"); r.StatusCode != 407 || r.Header.Get("Proxy-Authenticate") != "not x" {
+					t.Errorf("got %d with %v, want the service's challenge", r.StatusCode, r.Header)
+				}
 			})
 		})
 	}
@@ -541,6 +551,45 @@ func TestForwardAuthIsExplainedAndAudited(t *testing.T) {
 		}
 		if d := digest("a", "/v"); d == 0 || d != digest("b", "/v?secret") || d == digest("a", "/w") {
 			t.Error("the digest must depend on the service's path, and not on its address or query")
+		}
+	})
+}
+
+func TestForwardAuthLetsTheApplicationEndASession(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addAuthService()
+		l.startHopWithSite(l.siteWithAuth(l.forwardAuth()), func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Set-Cookie", "part0=; Max-Age=0")
+			w.Header().Set("Proxy-Authenticate", "Basic")
+		})
+		got := l.get("/admin", annsSession).Header
+		if fmt.Sprint(got["Set-Cookie"]) != "[part0=x part1=y part0=; Max-Age=0]" || got["Proxy-Authenticate"] != nil {
+			t.Errorf("got %v", got)
+		}
+	})
+}
+
+func TestForwardAuthChecksAHeldRequestWithItsOriginalHeaders(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		f, a := newHoldFarm(l, "static"), l.forwardAuth()
+		l.addAuthService().respondWith(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Authorization", fmt.Sprint("checked", r.Header["Authorization"], r.Header["Remote-User"]))
+			w.Header().Set("Remote-User", "ann")
+		})
+		f.publish()
+		a.CopyHeaders = []string{"Authorization", "Remote-User"}
+		reload := func() {
+			f.front.SetSite(l.siteWithRoutes(Route{Farm: "web", Rules: Rules{Hold: holdTime, ForwardAuth: a}}))
+			time.Sleep(time.Second)
+		}
+		reload()
+		done := f.start(rawRequest("GET", "/", "Authorization: token", "Remote-User: forged"))
+		reload()
+		reload()
+		l.serve(heldOrigin, http.HandlerFunc(echo))
+		r := <-done
+		if got := fmt.Sprint(echoedHeader(r.body, "Authorization"), echoedHeader(r.body, "Remote-User")); got != "[checked[token] []] [ann]" {
+			t.Errorf("got %d, and the member received %s", r.StatusCode, got)
 		}
 	})
 }

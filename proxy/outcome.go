@@ -67,7 +67,12 @@ type Outcome struct {
 	Host      string
 	Referer   string
 	UserAgent string
-	User      string // authenticated by basic authentication
+	// User is the name that basic authentication verified or an authentication service forwarded. If a
+	// password was refused, it is the name that the client tried, which is untrusted.
+	User string
+	// WrongPassword reports that the agent, an authentication service or the application refused a
+	// password in basic authentication.
+	WrongPassword bool
 	// ID is the request ID, as in {id}. It is always set if Err is, if Status is 400 or more, or if
 	// Site.Log is set. Otherwise it may be "".
 	ID string

@@ -22,7 +22,7 @@ func (x *exchange) selectRules() {
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain, IsRerouted: x.isRerouted,
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
-		Fetch: r.Fetch, RequestID: r.RequestID, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
+		Fetch: r.Fetch, RequestID: r.RequestID, Editor: &x.headerEditor, Memory: x.h.memory,
 	}
 	var buf [8]*router.Route
 	routes := append(buf[:0], x.routes...)
@@ -43,11 +43,15 @@ func (x *exchange) selectRules() {
 }
 
 // applyRules selects the request's rules and lets them admit it. An error means a local response.
-func (x *exchange) applyRules() error {
+// identity may be nil.
+func (x *exchange) applyRules(identity *router.IdentityHeaders) error {
 	x.selectRules()
 	r := x.rules
 	r.Site = x.site.shared
-	r.RemoveHeaders(r.Reserved)
+	if identity != nil {
+		r.Reserved = identity.All
+		x.headerEditor.Remove(&x.req, identity.All)
+	}
 	err := r.Admit(0)
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
 	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&

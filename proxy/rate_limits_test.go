@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 )
@@ -89,47 +88,6 @@ func TestRateHeadersOverHTTP2AndFromTheApplication(t *testing.T) {
 			if got := describeQuota(res.StatusCode, res.Header); got != tc[1] {
 				t.Errorf("the application has %q left: got %q, want %q", tc[0], got, tc[1])
 			}
-		}
-	})
-}
-
-func TestRateByUser(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		service, rules := l.addAuthService(), hourlyRate(2, "user")
-		service.respondWith(func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(10 * time.Millisecond)
-			if w.Header().Set("Remote-User", r.Header.Get("Login")); r.Header.Get("Login") == "" {
-				w.WriteHeader(http.StatusUnauthorized)
-			}
-		})
-		rules.ForwardAuth = l.forwardAuth()
-		l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: rules}), echo)
-		// want sends ten concurrent requests. It checks that n of them get the given status, and
-		// that the others get 429.
-		want := func(n, status int, client string, header func(i int) string) {
-			t.Helper()
-			var wg sync.WaitGroup
-			var mu sync.Mutex
-			got := map[int]int{}
-			for i := range 10 {
-				wg.Go(func() {
-					r := l.getAsHTTPS(client, "/", header(i))
-					mu.Lock()
-					defer mu.Unlock()
-					got[r.StatusCode]++
-				})
-			}
-			if wg.Wait(); got[status] != n || got[429] != 10-n {
-				t.Errorf("%s with %q: statuses %v, want %d times %d", client, header(0), got, n, status)
-			}
-		}
-		want(10, 200, "192.0.2.1", func(i int) string { return fmt.Sprint("Login: user", i) })
-		want(1, 200, "192.0.2.2", func(int) string { return "Login: user0" })
-		service.takeRequests()
-		want(2, 401, "192.0.2.1", func(i int) string { return fmt.Sprint("Remote-User: forged", i) })
-		want(0, 200, "192.0.2.1", func(int) string { return "Login: ann" })
-		if n := len(service.takeRequests()); n != 2 {
-			t.Errorf("the service saw %d guesses, want 2", n)
 		}
 	})
 }

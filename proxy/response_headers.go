@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
 )
 
 // sendHeader completes the headers in x.res and starts the response. Every response passes through
@@ -14,7 +16,7 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	refusal, showsID := "", page != nil
 	if (x.res.Status >= 400 || source == filter.FromAgent) && isAgentError(x, source) {
 		showsID = true
-		dropRequestIDHeader(x.res) // that of the member's agent, which a rule could duplicate
+		dropRequestIDHeader(x.res) // a rule could duplicate the ID from the member's agent
 	}
 	if source == filter.FromAgent {
 		x.h.date.AddIfMissing(x.res, x.h.cfg.Now())
@@ -22,6 +24,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	} else {
 		if source != filter.FromTunnel {
 			x.h.date.AddIfMissing(x.res, x.at.respondedAt)
+		}
+		if x.hop != nil { // the front drops it, unless it has asked an authentication service
+			headers.PassOn(&x.res.Section, h1.ProxyAuthenticate)
 		}
 		via = x.responseVia()
 		x.rewriteResponseURLs()

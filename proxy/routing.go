@@ -39,13 +39,19 @@ func (x *exchange) conditionRequest() *when.Request {
 // findRoute routes a client's request and applies the rules.
 func (x *exchange) findRoute() error {
 	req := x.routerRequest(x.site)
+	var identity *router.IdentityHeaders
+	if ix := x.site.identities; ix != nil {
+		if identity = ix.Find(req.Port, req.Host); identity != nil {
+			x.headerEditor.Remove(&x.req, identity.Own)
+		}
+	}
 	found, err := x.site.table.Find(x.routesBuf[:], &req)
 	if err != nil {
 		return err
 	}
 	x.routes, x.accessRoutes = found.Split()
 	x.outcome.Route = x.routes.ServingLabel()
-	hasRules := x.routes.HasRules() || x.site.rules != nil ||
+	hasRules := x.routes.HasRules() || x.site.rules != nil || identity != nil ||
 		x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
 	switch rt := x.routes.Terminal(); {
 	case rt != nil && rt.Farm != "":
@@ -64,7 +70,7 @@ func (x *exchange) findRoute() error {
 		return err
 	}
 	if hasRules {
-		if err := x.applyRules(); err != nil {
+		if err := x.applyRules(identity); err != nil {
 			if rejection, ok := err.(*filter.Rejection); ok {
 				x.outcome.Route = cmp.Or(found.RejectingLabel(rejection.Rule), x.outcome.Route)
 				return rejection.Err

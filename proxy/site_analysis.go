@@ -21,6 +21,9 @@ type Bypass struct {
 	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
 	// example is then approximate.
 	Unproven bool
+	// OtherFarm reports that the route has a farm of its own, and that Destination is the same path on
+	// another farm. [InheritAccess] does not close such a bypass.
+	OtherFarm bool
 }
 
 // Bypasses returns the ways around the rules of the site's routes, except for those that a route
@@ -53,3 +56,7 @@ func (s *Site) AccessDigests() map[string]uint16 { return s.newTable(true).Acces
 func (s *Site) ReachableRoutes(isClosed func(route int, setting string) bool) iter.Seq[int] {
 	return s.newTable(true).ReachableRoutes(isClosed)
 }
+
+// IdentityConditions returns, by route index, an identity header that the route's condition reads.
+// Such a header is always absent during routing, because the client's value has been removed.
+func (s *Site) IdentityConditions() map[int]string { return s.newTable(true).IdentityConditions() }

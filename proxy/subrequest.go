@@ -99,6 +99,7 @@ func runSubrequest(sub *exchange, q *filter.Subrequest, reserved *int64) (*filte
 		return nil, err
 	}
 	reply := &filter.Reply{Status: res.Status}
+	headers.PassOn(&res.Section, h1.ProxyAuthenticate)
 	for i := range res.Fields {
 		if f := &res.Fields[i]; headers.PassesInResponse(f) {
 			reply.Header = append(reply.Header, h1.Field{Name: bytes.Clone(f.Name), Value: bytes.Clone(f.Value), ID: f.ID})

@@ -53,8 +53,14 @@ func (p *parser) checkAccess() {
 	}
 	hasClients := func(l proxy.Listener) bool { return !l.NoClients }
 	onlyHops := len(site.Listeners) > 0 && !slices.ContainsFunc(site.Listeners, hasClients)
+	identityConditions := site.IdentityConditions()
 	for i := range p.cfg.Route {
 		r, s := &p.cfg.Route[i], p.routeTables[i]
+		if name := identityConditions[i]; name != "" {
+			p.warnAccess(s.LineOf("when"), fmt.Sprintf("route.when reads the identity header %q, which is "+
+				"always empty there, because routes are chosen before the user is known", name),
+				"remove the condition, and let the authentication service or the application decide")
+		}
 		if r.Farm == "" && s.Has("chain") {
 			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
 				p.Errorf(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
@@ -100,6 +106,9 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 			cause = other + " sends it to " + b.Destination + ", which the rule protects"
 		}
 		switch {
+		case b.OtherFarm:
+			cause = other + " sends it to " + b.Destination + ", which may have the same pages"
+			fix = "add a route with the same rule for that URL"
 		case b.Elsewhere && b.Destination != "":
 			cause, fix = cause+" for another host or port", "extend the rule to that host and port"
 		case b.Elsewhere:

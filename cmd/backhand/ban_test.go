@@ -148,10 +148,10 @@ func TestFail2ban(t *testing.T) {
 			client, stop := startFail2ban(h, bantime)
 			for range 3 {
 				h.statusFor("203.0.113.1", "/login") // banned, so it must not count
-				h.statusFor("203.0.113.2", "/")      // only its header looks like a failure
+				h.statusFor("203.0.113.2", "/login") // only its header looks like a failure
 			}
 			for range 3 {
-				h.statusFor("203.0.113.3", "/login")
+				h.statusFor("203.0.113.3", "/admin")
 				h.statusFor("2001:db8::4", "/admin")
 			}
 			h.waitUntil("fail2ban has banned two clients", func() bool { return len(h.bans()) >= 3 })

@@ -1,6 +1,7 @@
 package accesslog
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 	} else {
 		b = append(b, '-')
 	}
-	b = appendWord(append(b, " - "...), o.User)
+	b = appendWord(append(b, " - "...), chooseUserField(o))
 	b = append(b, " ["...)
 	b = append(b, c.formatTime(o.Start)...)
 	b = append(b, "] \""...)
@@ -64,6 +65,20 @@ func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 	b = appendField(b, o.Route)
 	c.line = append(b, "\"\n"...)
 	return c.line
+}
+
+// chooseUserField returns the user name. A response that asks for a login has one exactly if a
+// password was wrong, because this format has no other field that could tell fail2ban.
+func chooseUserField(o *proxy.Outcome) string {
+	asksForLogin := o.Status == http.StatusUnauthorized || o.Status == http.StatusProxyAuthRequired ||
+		o.Status/100 == 3 && o.Reason == "forward_auth"
+	switch {
+	case o.WrongPassword && (o.User == "" || o.User == "-"):
+		return "_"
+	case !o.WrongPassword && asksForLogin:
+		return ""
+	}
+	return o.User
 }
 
 // hasAddress reports whether the client has an IP address. Unix socket clients appear as 0.0.0.0.

@@ -43,7 +43,8 @@ type Request struct {
 	// RequestID returns the request's ID. It may be called in all phases.
 	RequestID func() string
 
-	Reserved []string // the headers of all Reservers of the site
+	Editor   *HeaderEditor // for changes to Head, which may happen only in Admit
+	Reserved []string      // the identity headers, which clients cannot send
 
 	Rules   []*Rule // in order of execution
 	Scratch []byte  // filters may append values to it, which stay valid for the whole request
@@ -53,7 +54,8 @@ type Request struct {
 	// replaces the reason's text and any error page. A failure.RouteStatus sets the status.
 	AnswerHeaders []h1.Field
 	AnswerBody    []byte
-	User          string        // the authenticated user, for the log and {user}
+	User          string        // verified by a password, for {user}
+	Login         Login         // for the log and for limits on guessing
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
 	Buffer        string        // a proxy.Buffering

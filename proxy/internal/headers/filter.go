@@ -27,6 +27,15 @@ func PassesInResponse(f *h1.Field) bool {
 	return !f.Named && !f.ID.HopByHop() && !f.ID.Ours() && f.ID != h1.ContentLength
 }
 
+// PassOn makes a hop-by-hop header pass like an ordinary one.
+func PassOn(s *h1.Section, id h1.ID) {
+	for i := 0; s.Has(id) && i < len(s.Fields); i++ {
+		if f := &s.Fields[i]; f.ID == id {
+			f.ID = h1.Unknown
+		}
+	}
+}
+
 // PassesInTrailers reports whether a trailer may be forwarded. Fields for framing, routing,
 // authentication, controls and content metadata may not (RFC 9110, section 6.5.1): a recipient that
 // merges trailers into the headers would take them as checked. Digests may (RFC 9530).

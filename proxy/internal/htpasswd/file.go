@@ -91,6 +91,9 @@ func (f *File) currentSnapshot(now time.Time) *snapshot {
 // Err returns the error that makes the file or one of its lines unusable, or nil.
 func (f *File) Err(now time.Time) error { return f.currentSnapshot(now).err }
 
+// HasUsers reports whether the file had any user when it was last read.
+func (f *File) HasUsers() bool { return f.state.Load().decoy != nil }
+
 // Check returns nil, [ErrBadCredentials] or [ErrBusy]. client selects a queue.
 func (f *File) Check(name, password string, client uint64, now time.Time) error {
 	s := f.currentSnapshot(now)

@@ -11,6 +11,8 @@ import (
 type Attempts struct {
 	mu      sync.Mutex
 	running map[attemptKey]*runningAttempts
+
+	logins recentLogins
 }
 
 type attemptKey struct {

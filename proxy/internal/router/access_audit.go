@@ -20,7 +20,7 @@ type Bypass struct {
 	By                     int
 	Elsewhere, Inheritable bool
 	Example, Destination   string
-	Unproven               bool
+	Unproven, OtherFarm    bool
 }
 
 const (

@@ -19,19 +19,6 @@ import (
 // maxAliases bounds the pairs of beginnings that are tried for two routes.
 const maxAliases = 32
 
-// farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
-func (a *accessAudit) farmsReachedBy(r *Route) []string {
-	farms := slices.Clone(r.farms)
-	for i := 0; i < len(farms) && r != a.table.originRoute; i++ {
-		for _, next := range a.table.Fallbacks[farms[i]] {
-			if !slices.Contains(farms, next) {
-				farms = append(farms, next)
-			}
-		}
-	}
-	return farms
-}
-
 // checkDestinations looks for other URLs that lead to the destinations that p protects.
 func (a *accessAudit) checkDestinations(p *Route) {
 	kinds := guardKindsOf(p)
@@ -46,7 +33,7 @@ func (a *accessAudit) checkDestinations(p *Route) {
 		if !protectsDestinations(p, via) {
 			continue
 		}
-		for _, o := range a.findEntrances(p, via, kinds) {
+		for _, o := range append(a.findEntrances(p, via, kinds), a.findEntrancesOfOtherSites(p, via)...) {
 			keepsPath := !o.rewrites() && !via.rewrites() || o.Route == via && via.template == nil
 			if len(a.found) == maxBypasses {
 				return
@@ -62,6 +49,51 @@ func (a *accessAudit) checkDestinations(p *Route) {
 			}
 		}
 	}
+	a.checkOtherFarms(p, kinds)
+}
+
+// checkOtherFarms looks for rewrites to a protected path whose own URL goes to another farm. They
+// count only on a farm that would otherwise serve that URL, and so probably has the same pages.
+func (a *accessAudit) checkOtherFarms(p *Route, kinds []auditKind) {
+	if p.matchesAllPaths() || p.rewrites() || p.Responds() && !refusesPath(p) {
+		return
+	}
+	routes := append(a.table.Routes.scopes().overlapping(p), p, a.table.originRoute)
+	routes = slices.DeleteFunc(routes, func(r *Route) bool { return r == nil || r.Farm == "" || !routesOverlap(p, r) })
+	for _, via := range routes {
+		if via == p || via.rewrites() {
+			continue
+		}
+		entrances := slices.DeleteFunc(a.findEntrances(p, via, kinds), func(o entrance) bool {
+			return !o.rewrites() || p.Farm == "" && inheritsAtDestination(o.Route) ||
+				a.matchesEveryAlias(guard{route: p, via: via}, o.Route)
+		})
+		for _, o := range entrances {
+			var diverted []*when.Condition
+			for _, r := range routes {
+				if diverts(r, via, o.farm) && (p.Farm == "" || r == p) && overlapOnAnyPort(r, via) {
+					diverted = append(diverted, a.matchCondition(r))
+				}
+			}
+			for _, k := range kinds {
+				g := guard{p, via, k}
+				if diverted == nil || g.rule().Has(filter.CountsRequests) || g.isReplacedBy(o.Route, o.Route) {
+					continue
+				}
+				q := newDestinationQuery(g, o)
+				q.diverted = when.Any(diverted...)
+				for _, q.listener = range a.listenersOf(p, via, o.Route) {
+					q.protectedPort = q.listener.Port
+					a.runDestinationQuery(q)
+				}
+			}
+		}
+	}
+}
+
+// diverts reports whether r sends some of the paths of via to another farm than the given one.
+func diverts(r, via *Route, farm string) bool {
+	return r.Farm != "" && !r.hasFarm(farm) && compareNarrowness(r, via) > 0
 }
 
 // destinationQuery asks whether requests on a listener reach a destination of the guard through an
@@ -72,13 +104,21 @@ type destinationQuery struct {
 	entrance      entrance
 	protectedPort uint16
 	protectedHost string // "" if both requests have the same host
+	// diverted, unless it is nil, holds for the protected requests that go to another farm.
+	diverted *when.Condition
 }
+
+func newDestinationQuery(g guard, o entrance) destinationQuery {
+	return destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: g.route, servedBy: o.Route}, guard: g, entrance: o}
+}
+
+// hasOwnFarm reports whether the protected route itself sends its requests to another farm.
+func (q destinationQuery) hasOwnFarm() bool { return q.diverted != nil && q.protected.Farm != "" }
 
 // checkEntrance compares the requests of an entrance with the protected requests of the same host
 // and port, and then with those of other hosts and ports.
 func (a *accessAudit) checkEntrance(g guard, o entrance) {
-	p := g.route
-	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.Route}, guard: g, entrance: o}
+	p, q := g.route, newDestinationQuery(g, o)
 	if !inheritsAtDestination(o.Route) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.Route) {
 		for _, q.listener = range a.listenersOf(p, g.via, o.Route) {
 			q.protectedPort = q.listener.Port
@@ -171,7 +211,7 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 		if verdict == when.Impossible {
 			continue
 		}
-		b.Example, b.Unproven = describeRequest(req, q.listener), verdict == when.Unknown
+		b.Example, b.Unproven, b.OtherFarm = describeRequest(req, q.listener), verdict == when.Unknown, q.hasOwnFarm()
 		if b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm); q.entrance.isFallback {
 			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
 		}
@@ -282,6 +322,12 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 	for _, host := range hostsWithRulesOf(p, via) {
 		hosts = append(hosts, hostCondition(host))
 	}
+	if q.hasOwnFarm() {
+		hosts = []*when.Condition{hostsCondition(via)}
+	}
+	if q.diverted != nil {
+		goals = append(goals, alias.Condition(q.diverted))
+	}
 	goals = append(goals, clientOutside(q.kind, p), beginsWith(alias.From),
 		alias.Condition(when.All(validPath, a.notStatusPage, when.Any(hosts...), a.pathCondition(p), a.pathCondition(via))))
 	if !hidesPath(p) && p.listensOn(q.listener.Port) {
@@ -332,8 +378,16 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 // If not, it returns the route that is the cause, or nil.
 func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *Route, d destination) (_ *Route, isGuarded bool) {
 	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
+	if q.diverted != nil {
+		search.skip = func(r *Route) bool { return diverts(r, q.guard.via, d.farm) }
+		routing, _ := a.table.Routes.find(nil, search, req.Path, 0).Split()
+		if r := routing.Terminal(); r != nil && r.Farm != "" && r != q.guard.via {
+			return r, false
+		}
+		search.farm = d.farm
+	}
 	found, access := a.table.findProtected(nil, search, req.Path, 0)
-	if found.via == q.guard.via && slices.Contains(found.appendGuards(nil, access), q.guard) {
+	if found.via == q.guard.via && (q.hasOwnFarm() || slices.Contains(found.appendGuards(nil, access), q.guard)) {
 		return nil, true
 	}
 	if found.via != q.guard.via && found.via != a.table.originRoute {

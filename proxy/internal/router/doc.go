@@ -14,6 +14,7 @@
 //   - A [Route] does not refer to its table, because a long request retains it across reloads.
 //   - Access is judged by the farm and path that a request finally reaches, in every way that a
 //     member may interpret the path.
+//   - An identity header never has the client's value; see [Table.IndexIdentities].
 //   - Access digests and the names of shared rate limits are the same in all versions.
 //
 // # Example

@@ -21,7 +21,9 @@ type entrance struct {
 // with the farm as the first segment of the path.
 type entranceIndex struct {
 	groups []*entranceGroup
-	scopes scopeIndex // a scope's index is that of its group
+	scopes scopeIndex // a scope has the index of its group
+	// directories holds only the scopes of the rewrites into a directory.
+	directories scopeIndex
 }
 
 // entranceGroup holds the entrances with the same hosts, destination scope, inheritance and kinds
@@ -62,7 +64,7 @@ func (a *accessAudit) indexEntrances() {
 		if r.Farm == "" || declaresOpen(r) {
 			continue
 		}
-		for i, farm := range a.farmsReachedBy(r) {
+		for i, farm := range a.table.farmsReachedBy(r) {
 			scope := destinationScope(r, r, farm)
 			key := fmt.Sprintf("%q %q %d %d %q %q", scope.prefix, r.hosts(), r.Inherit, r.kinds, r.ownCondition, r.files)
 			if byKey[key] == nil {
@@ -77,6 +79,9 @@ func (a *accessAudit) indexEntrances() {
 		group.buildViews()
 	}
 	ix.scopes = newScopeIndex(scopes)
+	ix.directories = newScopeIndex(slices.DeleteFunc(scopes, func(scope *Route) bool {
+		return !slices.ContainsFunc(ix.groups[scope.index].members, entrance.entersDirectory)
+	}))
 }
 
 func literalsOf(r *Route) rewrite.Literals {
@@ -152,13 +157,43 @@ func (a *accessAudit) findEntrances(p, via *Route, kinds []auditKind) (found []e
 	return found
 }
 
+// entersDirectory reports whether the route sends all paths of its hosts into one directory.
+func (r *Route) entersDirectory() bool { return r.prefix == "" && r.rewrites() && r.targetDir != "" }
+
+// findEntrancesOfOtherSites is like findEntrances, for hosts that p does not have. Members usually
+// tell such sites apart by the Host header. But if a site is rewritten into a directory, they
+// probably have one tree of files for all sites.
+func (a *accessAudit) findEntrancesOfOtherSites(p, via *Route) (found []entrance) {
+	index := a.entrances.scopes
+	dir, _ := targetScope(p, via)
+	if !via.entersDirectory() {
+		index = a.entrances.directories
+	}
+	if dir == "" || !admitsKnownClients(p) && !deniesAccess(p) && p.Deny == nil {
+		return nil
+	}
+	for _, farm := range via.farms {
+		own := destinationScope(p, via, farm)
+		for _, scope := range index.overlapping(&Route{prefix: own.prefix, hostNames: []string{""}}) {
+			for _, o := range a.entrances.groups[scope.index].members {
+				// Public sites in one directory are tenants of an application that reads the Host header.
+				areTenants := !p.matchesAllPaths() && o.entersDirectory() && via.entersDirectory() && o.targetDir == via.targetDir
+				if !areTenants && (via.entersDirectory() || o.entersDirectory()) && !overlapOnAnyPort(own, scope) {
+					found = append(found, o)
+				}
+			}
+		}
+	}
+	return found
+}
+
 // mayBypass reports whether checkEntrance has to examine the members of a group.
 func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 	o, p, k := group.members[0].Route, g.route, g.kind
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {
-	case inheritsAtDestination(o) && (hidesPath(p) || isOneSite):
+	case inheritsAtDestination(o) && (hidesPath(p) || isOneSite) && (p.Farm == "" || hostsWithRulesOf(p, g.via) != nil):
 		return false
 	case !refusesPath(p) && k.isSet(o) && group.differing&(1<<k) == 0 && k.hasSameRule(o, p):
 		return false

@@ -88,19 +88,3 @@ func OuterRules(from string, settings route.Route) Matches {
 	}
 	return Matches{r}
 }
-
-// ReservedHeaders returns the request headers that only filters may set; see filter.Reserver.
-func (rs *Routes) ReservedHeaders() (names []string) {
-	for _, r := range rs.All() {
-		for _, rule := range r.rules {
-			if rule == nil {
-				continue
-			}
-			if f, ok := rule.Filter.(filter.Reserver); ok {
-				names = append(names, f.ReservedHeaders()...)
-			}
-		}
-	}
-	slices.Sort(names)
-	return slices.Clone(slices.Compact(names))
-}

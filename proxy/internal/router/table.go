@@ -1,6 +1,7 @@
 package router
 
 import (
+	"slices"
 	"strings"
 
 	"backhand/proxy/internal/failure"
@@ -105,4 +106,17 @@ func (t *Table) isStatusPath(path string) bool {
 // mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
 func (t *Table) mayBeHTTPS(l Listener) bool {
 	return l.TLS || l.BehindTLS || t.TrustsProxies
+}
+
+// farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
+func (t *Table) farmsReachedBy(r *Route) []string {
+	farms := slices.Clone(r.farms)
+	for i := 0; i < len(farms) && r != t.originRoute; i++ {
+		for _, next := range t.Fallbacks[farms[i]] {
+			if !slices.Contains(farms, next) {
+				farms = append(farms, next)
+			}
+		}
+	}
+	return farms
 }

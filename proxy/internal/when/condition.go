@@ -30,6 +30,7 @@ type predicate struct {
 	want bool
 
 	operand  operand
+	other    subject                 // the second operand, if both depend on the request
 	accepts  func(value string) bool // applies the comparison to one value of the subject
 	pattern  string                  // the comparison as a regular expression
 	networks []netip.Prefix          // set if the predicate tests the client's address
@@ -85,6 +86,27 @@ func (c *Condition) TestsPath() bool {
 		return p.operand.subject.name == "path" || p.accepts == nil && p.networks == nil
 	}
 	return slices.ContainsFunc(c.children, (*Condition).TestsPath)
+}
+
+// FindHeader returns the lower-case name of a header that the condition reads and match accepts, or
+// "". c may be nil.
+func (c *Condition) FindHeader(match func(name string) bool) string {
+	if c == nil {
+		return ""
+	}
+	if p := c.predicate; p != nil {
+		for _, s := range [...]subject{p.operand.subject, p.other} {
+			if s.name == "header" && match(s.key) {
+				return s.key
+			}
+		}
+	}
+	for _, child := range c.children {
+		if name := child.FindHeader(match); name != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 // AppendOutline appends a description of the condition that omits the values with which headers,

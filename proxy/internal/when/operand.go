@@ -218,7 +218,7 @@ func comparePair(left, right operand, match func(a, b string) bool, want bool) *
 			return slices.ContainsFunc(bs, func(b string) bool { return match(a, b) == want })
 		})
 	}
-	return &Condition{op: opPredicate, predicate: &predicate{eval: holds, want: want, operand: left}}
+	return &Condition{op: opPredicate, predicate: &predicate{eval: holds, want: want, operand: left, other: right.subject}}
 }
 
 // firstAndLast keeps the first few values and the last, one of which a server will use. A header

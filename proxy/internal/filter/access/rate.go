@@ -1,7 +1,9 @@
 package access
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"net/http"
 	"slices"
 	"strconv"
@@ -75,36 +77,53 @@ func (l *Rate) applyQuota(r *filter.Request, q rate.Quota) error {
 	return nil
 }
 
-// admitUser runs the later rules, and counts the request for the user that they authenticate.
-// Other requests count by address, and an address at its limit cannot try another password.
+// admitUser runs the later rules, and counts the request for the user that they authenticate, or by
+// address if it needs no login. Failed logins have a limit of their own, which stops only requests
+// with a password or token: see rate.Limiter.FailureClient.
 func (l *Rate) admitUser(r *filter.Request) error {
-	limiter, addr := r.Site.Limiters[l.Route], rate.AddrClient(r.Client.Client)
-	if q := beginAttempt(r, limiter, addr); q.Wait > 0 {
-		r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
-		return l.applyQuota(r, q)
+	limiter := r.Site.Limiters[l.Route]
+	var failures rate.Client
+	account, hasCredentials := findAccount(r)
+	if hasCredentials {
+		failures = limiter.FailureClient(r.Client.Client, account)
+		if q := beginAttempt(r, limiter, failures); q.Wait > 0 {
+			r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
+			return l.applyQuota(r, q)
+		}
+		defer limiter.EndAttempt(failures)
 	}
-	defer limiter.EndAttempt(addr)
 	position := slices.IndexFunc(r.Rules, func(rule *filter.Rule) bool { return rule.Filter == l })
 	later := r.Admit(position + 1)
 	var err error
-	if user := findUser(r); len(user) == 0 {
-		err = l.countAddress(r)
-	} else {
+	switch user := findUser(r); {
+	case r.Login.IsRejected:
+		err = l.count(r, failures)
+	case len(user) > 0:
 		r.Site.ProxyDetector.Sample(r.Client.Client, false, r.Time) // it shares no limit
-		err = l.count(r, rate.NamedClient(user))
+		if err = l.count(r, rate.NamedClient(user)); err == nil && hasCredentials {
+			limiter.RecordLogin(account)
+		}
+	case later == nil || !later.(*filter.Rejection).Rule.Has(filter.KnownClients):
+		err = l.countAddress(r)
 	}
-	switch {
-	case err != nil:
-		return err
-	case later != nil:
-		return later
-	}
-	return filter.ErrAdmitted
+	return cmp.Or(err, later, filter.ErrAdmitted)
 }
 
-// beginAttempt waits until the address may try to authenticate, unless it returns a Wait.
-func beginAttempt(r *filter.Request, limiter *rate.Limiter, addr rate.Client) rate.Quota {
-	q, retry := limiter.BeginAttempt(addr, r.Time)
+// findAccount identifies the client's address together with the user names and tokens that it has
+// sent. ok is false if there are none.
+func findAccount(r *filter.Request) (_ rate.Client, ok bool) {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), uint64(rate.KeyOf(r.Client.Client)))
+	for i := range r.Head.Fields {
+		if account, _, isSet := filter.ParseCredentials(&r.Head.Fields[i]); isSet {
+			b, ok = append(append(b, '\n'), account...), true
+		}
+	}
+	return rate.NamedClient(b), ok
+}
+
+// beginAttempt waits until the client may try to authenticate, unless it returns a Wait.
+func beginAttempt(r *filter.Request, limiter *rate.Limiter, c rate.Client) rate.Quota {
+	q, retry := limiter.BeginAttempt(c, r.Time)
 	if retry == nil {
 		return q
 	}
@@ -115,7 +134,7 @@ func beginAttempt(r *filter.Request, limiter *rate.Limiter, addr rate.Client) ra
 	for retry != nil {
 		select {
 		case <-retry:
-			q, retry = limiter.BeginAttempt(addr, r.Time)
+			q, retry = limiter.BeginAttempt(c, r.Time)
 		case <-ctx.Done():
 			return rate.Quota{Wait: time.Second, Debt: q.Debt}
 		}

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"encoding/base64"
 	"errors"
 	"strings"
 
@@ -28,37 +27,28 @@ func (u Users) Admit(r *filter.Request) error {
 		return nil
 	}
 	line, one := headers.Single(&r.Head.Section, h1.Authorization)
-	name, password, ok := parseBasicAuth(headers.UnsafeString(line))
+	name, password, ok := filter.ParseBasicAuth(headers.UnsafeString(line))
 	if !one || !ok {
 		return askForPassword(r, failure.NoPassword, nil)
 	}
-	err := r.Site.Users[string(u)].Check(name, password, uint64(rate.KeyOf(r.Client.Client)), r.Time)
+	file := r.Site.Users[string(u)]
+	err := file.Check(name, password, uint64(rate.KeyOf(r.Client.Client)), r.Time)
 	switch {
 	case errors.Is(err, htpasswd.ErrBusy):
 		return failure.New(failure.PasswordChecksBusy, err)
 	case err != nil:
+		if file.HasUsers() { // otherwise every user would be banned while the file is unreadable
+			r.Login.Reject(&h1.Field{ID: h1.Authorization, Value: line})
+		}
 		return askForPassword(r, failure.WrongPassword, err)
 	}
 	r.User = strings.Clone(name) // do not retain the password, which shares its memory
-	for i := range r.Head.Fields {
-		if f := &r.Head.Fields[i]; f.ID == h1.Authorization {
-			f.Named = true // not forwarded
-		}
-	}
+	r.Login.Name = r.User
+	r.Editor.Withhold(r.Head, h1.Authorization)
 	return nil
 }
 
 func askForPassword(r *filter.Request, reason failure.Reason, cause error) error {
 	r.AddAnswerHeader("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 	return failure.New(reason, cause)
-}
-
-func parseBasicAuth(line string) (name, password string, ok bool) {
-	scheme, rest, _ := strings.Cut(line, " ")
-	if !strings.EqualFold(scheme, "Basic") {
-		return "", "", false
-	}
-	both, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(rest), "="))
-	name, password, ok = strings.Cut(headers.UnsafeString(both), ":")
-	return name, password, ok && err == nil
 }

@@ -27,6 +27,8 @@ type Guard struct {
 	edits    header.Request
 	host     template.Template // replaces settings.Host; may be nil
 	login    *loginURL         // may be nil
+
+	loggedHeader string // see findLoggedHeader
 }
 
 func (g *Guard) Identity() string { return g.identity }
@@ -48,11 +50,6 @@ func (g *Guard) Explain(e *filter.Explanation) {
 	e.Add(text)
 }
 
-// ReservedHeaders omits Authorization, which the service and other routes need from the client.
-func (g *Guard) ReservedHeaders() []string {
-	return slices.DeleteFunc(slices.Clone(g.copied), func(name string) bool { return name == "authorization" })
-}
-
 func (g *Guard) Admit(r *filter.Request) error {
 	if part := findAmbiguousPart(r.Path.Raw); part != "" && !g.settings.AmbiguousPaths {
 		return failure.NewAmbiguousPath(strings.Clone(part), "the authentication service may read it "+
@@ -68,15 +65,19 @@ func (g *Guard) Admit(r *filter.Request) error {
 			return err
 		}
 		if reply.Status/100 != 2 {
+			recordRejection(r, reply.Status)
 			return g.reject(r, reply)
 		}
 		r.Attach(&admission{g.identity, reply, g.settings.CopyHeaders})
 	}
-	r.RemoveHeaders(g.copied)
+	r.Editor.Remove(r.Head, g.copied)
 	for _, f := range reply.Header {
 		// As in a request, a name with an underscore is an alias, unless it is the listed one.
 		if slices.ContainsFunc(g.settings.CopyHeaders, func(name string) bool { return headers.EqualFold(f.Name, name) }) {
-			r.AddHeader(f.Name, f.Value)
+			r.Editor.Add(r.Head, f.Name, f.Value)
+		}
+		if r.Login.Name == "" && headers.EqualFold(f.Name, g.loggedHeader) {
+			r.Login.Name = string(f.Value)
 		}
 	}
 	return nil
@@ -91,6 +92,25 @@ func (g *Guard) findEarlierReply(r *filter.Request) *filter.Reply {
 		}
 	}
 	return nil
+}
+
+// recordRejection records a failed login if the service has refused a password or token.
+func recordRejection(r *filter.Request, status int) {
+	isChallenge := status == http.StatusUnauthorized || status == http.StatusProxyAuthRequired ||
+		status == http.StatusFound || status == http.StatusSeeOther
+	if status >= 500 {
+		return
+	}
+	// The name in Proxy-Authorization wins, because Authorization is then for the application.
+	for _, id := range [...]h1.ID{h1.Authorization, h1.ProxyAuthorization} {
+		for i := range r.Head.Fields {
+			if f := &r.Head.Fields[i]; f.ID == id && !f.Named {
+				r.Login.Reject(f)
+			}
+		}
+	}
+	// After a status such as 403, the password may be right, and only the permission missing.
+	r.Login.IsWrongPassword = r.Login.IsWrongPassword && isChallenge
 }
 
 // protectedLoginPage replaces a redirect that would never end.
@@ -173,11 +193,12 @@ func (a *admission) User() []byte {
 
 func (*admission) Explain(*filter.Explanation) {}
 
-// EditResponse passes the service's cookies on, so that it can refresh a session.
+// EditResponse passes the service's cookies on, so that it can refresh a session. They come first,
+// because the last one wins, and the application may have ended that session.
 func (a *admission) EditResponse(_ *filter.Request, res *filter.Response) {
-	for _, f := range a.reply.Header {
+	for _, f := range slices.Backward(a.reply.Header) {
 		if f.ID == h1.SetCookie {
-			res.Head.Fields = append(res.Head.Fields, h1.Field{Name: f.Name, Value: f.Value})
+			res.Head.Fields = slices.Insert(res.Head.Fields, 0, h1.Field{Name: f.Name, Value: f.Value})
 		}
 	}
 }

@@ -43,7 +43,7 @@ func Check(s Settings) (setting string, err error) {
 
 func newGuard(s Settings) (g *Guard, setting string, err error) {
 	s.Timeout = cmp.Or(s.Timeout, defaultTimeout)
-	g = &Guard{settings: s}
+	g = &Guard{settings: s, loggedHeader: findLoggedHeader(s.CopyHeaders)}
 	if err := checkURL(s.Host, s.Target); err != nil {
 		return g, "url", err
 	}
@@ -67,6 +67,19 @@ func newGuard(s Settings) (g *Guard, setting string, err error) {
 		return g, "login", err
 	}
 	return g, "", nil
+}
+
+// findLoggedHeader returns the copied header that names the user in the access log, or "". Headers
+// with other names may hold a token.
+func findLoggedHeader(copied []string) string {
+	for _, suffix := range []string{"user", "username", "login", "email", "user-id", "name", "subject"} {
+		for _, name := range copied {
+			if strings.HasSuffix(strings.ToLower(name), suffix) {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 func checkURL(host, target string) error {

@@ -26,6 +26,9 @@ func (g *Guard) newSubrequest(r *filter.Request) *filter.Subrequest {
 		}
 	}
 	q.Edit = func(b []byte, from int) []byte {
+		for _, value := range headers.Values(&r.Head.Section, h1.ProxyAuthorization) {
+			b = h1.AppendField(b, "Proxy-Authorization", value)
+		}
 		b = h1.AppendField(b, "X-Forwarded-Method", r.Head.Method)
 		b = h1.AppendField(b, "X-Forwarded-Uri", string(r.Head.Path)+string(r.Head.Query))
 		return g.edits.EditRequest(r, "", b, from)

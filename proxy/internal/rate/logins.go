@@ -1,0 +1,43 @@
+package rate
+
+import (
+	"net/netip"
+	"sync"
+)
+
+// maxRecentLogins is the size of one generation of recentLogins. Both take less than 1 MiB.
+const maxRecentLogins = 10_000
+
+// recentLogins is the set of the accounts that have most recently logged in.
+type recentLogins struct {
+	mu                sync.Mutex
+	current, previous map[uint64]struct{}
+}
+
+// RecordLogin records a successful login. account identifies a user name or token together with the
+// address that has sent it.
+func (l *Limiter) RecordLogin(account Client) {
+	s := &l.table.Attempts.logins
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == nil || len(s.current) == maxRecentLogins {
+		s.previous, s.current = s.current, map[uint64]struct{}{}
+	}
+	s.current[l.table.hash(l.id, account)] = struct{}{}
+}
+
+// FailureClient returns the client for which a failed login counts. An account that has logged in
+// has its own, so that others at its address cannot lock it out. All other accounts share one per
+// address, so that trying many names gains nothing.
+//
+// Admitting a known password at the limit instead would let its address guess without any limit.
+func (l *Limiter) FailureClient(addr netip.Addr, account Client) Client {
+	s, key := &l.table.Attempts.logins, l.table.hash(l.id, account)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, isCurrent := s.current[key]
+	if _, isPrevious := s.previous[key]; isCurrent || isPrevious {
+		return account
+	}
+	return Client{2, uint64(KeyOf(addr))} // neither an AddrClient nor a NamedClient
+}
