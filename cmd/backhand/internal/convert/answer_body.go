@@ -28,19 +28,9 @@ func (r *rule) fixedResponse() string {
 	return r.get("answer") + r.get("body") + r.get("content_type")
 }
 
-// cutQuotes removes the quotes around a word. quote is 0 if there are none.
-func cutQuotes(word string) (text string, quote byte) {
-	if n := len(word); n >= 2 && (word[0] == '"' || word[0] == '\'') && word[n-1] == word[0] {
-		return word[1 : n-1], word[0]
-	}
-	return word, 0
-}
-
-var nginxEscapes = strings.NewReplacer(`\"`, `"`, `\'`, `'`, `\\`, `\`, `\n`, "\n", `\r`, "\r", `\t`, "\t")
-
 // convertReturnText converts the text of nginx's "return STATUS TEXT".
 func (n nginxConverter) convertReturnText(s scope, r *rule, d *directive) {
-	text, _ := cutQuotes(d.rawArg(1))
+	text := d.arg(1)
 	if strings.Contains(text, "$") {
 		d.addNote(Approximated, reasonBodyNotLiteral)
 		return
@@ -58,7 +48,7 @@ func (n nginxConverter) convertReturnText(s scope, r *rule, d *directive) {
 	if charset != nil && !charset.matches("*/off") && slices.Contains(nginxCharsetTypes, contentType) {
 		contentType, from = contentType+"; charset="+charset.arg(0), append(from, charset)
 	}
-	r.setBody(nginxEscapes.Replace(text), contentType, from...)
+	r.setBody(text, contentType, from...)
 }
 
 // nginxCharsetTypes is the default of charset_types.
@@ -92,27 +82,12 @@ var lineComment = regexp.MustCompile(`#.*`)
 func parseMediaTypes(text string) map[string]string {
 	types := map[string]string{}
 	for entry := range strings.SplitSeq(lineComment.ReplaceAllString(text, ""), ";") {
-		words, _ := splitWords(entry, "", "")
+		words := splitWords(entry, "")
 		for i := 1; i < len(words); i++ {
 			types[strings.ToLower(words[i])] = words[0]
 		}
 	}
 	return types
-}
-
-var haproxyEscapes = strings.NewReplacer(`\"`, `"`, `\'`, `'`, `\\`, `\`, `\n`, "\n", `\r`, "\r", `\t`, "\t",
-	`\ `, " ", `\#`, "#")
-
-// haproxyLiteral returns the text of a word, and false if it may have variables or needs more
-// decoding.
-func haproxyLiteral(word string) (string, bool) {
-	text, quote := cutQuotes(word)
-	if quote == '\'' {
-		return text, true
-	}
-	ok := !strings.Contains(text, "$") && !strings.Contains(text, `\x`) &&
-		(quote != 0 || !strings.ContainsAny(text, `"'`))
-	return haproxyEscapes.Replace(text), ok
 }
 
 // convertHAProxyReply converts the options of "http-request return" or "deny", which are the
@@ -126,8 +101,8 @@ func convertHAProxyReply(r *rule, d *directive, end int) (exact bool) {
 		case "content-type":
 			contentType = d.arg(i + 1)
 		case "string", "lf-string":
-			text, hasText = haproxyLiteral(d.rawArg(i + 1))
-			hasText = hasText && (option == "string" || !strings.Contains(text, "%"))
+			text = d.arg(i + 1)
+			hasText = !d.isUnresolved(text+d.argAfter("content-type")) && (option == "string" || !strings.Contains(text, "%"))
 			exact = exact && hasText
 		case "hdr":
 			value, known := translateHAProxyVariables(d.arg(i + 2))

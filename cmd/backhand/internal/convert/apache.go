@@ -62,6 +62,7 @@ type apacheConverter struct {
 
 func convertApache(c *converter, top *directive) {
 	hosts := top.findAll("<virtualhost")
+	closeUndefinedExclusions(top)
 	var listenAddrs []netip.AddrPort
 	for _, d := range top.findAll("listen port") {
 		if at, ok := parseListenAddress(d.arg(0)); ok {
@@ -98,6 +99,20 @@ func convertApache(c *converter, top *directive) {
 		}
 		(&apacheConverter{converter: c, server: scope{top}}).convertSite(st, listenAddrs)
 	}
+}
+
+const reasonUndefinedVariable = "the variable is not defined in these files: add a Define"
+
+// closeUndefinedExclusions closes the scope of each "ProxyPass PATH !" and restrictive <Proxy> that
+// selects its requests by an environment variable.
+func closeUndefinedExclusions(top *directive) {
+	top.containsFunc(func(d *directive) bool {
+		excludes := d.name == "proxypass" && d.arg(1) == "!" || d.name == "<proxy" && d.containsFunc(restrictsAccess)
+		if excludes && variableReference.MatchString(d.arg(0)) {
+			d.requireFailClosed(reasonUndefinedVariable)
+		}
+		return false
+	})
 }
 
 // isStatusOnlyVirtualHost reports whether d only serves mod_backhand's status page.

@@ -297,7 +297,8 @@ func convertRewriteConds(conditions []*directive) (_ string, exact bool) {
 		when, ok := regexpCondition(operand, pattern, flags["nc"] != "")
 		if scheme := map[string]string{"on": "https", "off": "http"}[strings.Trim(pattern, "^$")]; d.arg(0) == "%{HTTPS}" && scheme != "" {
 			when = "scheme == " + strconv.Quote(scheme)
-		} else if !ok || operand == "" || strings.IndexAny(pattern, "-<>") == 0 {
+		} else if !ok || operand == "" || strings.IndexAny(pattern, "-<>") == 0 ||
+			variableReference.MatchString(d.arg(1)) {
 			when, negated, exact = "", false, false
 		}
 		if negated {

@@ -207,7 +207,7 @@ func (a *apacheConverter) readSections() {
 		case d.matches("<files*"):
 			a.addPatternSection(d, "/", rankFiles)
 		case strings.Contains(d.text, "${") && variableReference.MatchString(d.arg(len(d.args)-1)):
-			d.addNote(NotConverted, "the variable is not defined in these files: add a Define")
+			d.addNote(NotConverted, reasonUndefinedVariable)
 		case d.name == "<location" && strings.HasPrefix(d.arg(0), "/") && !strings.ContainsAny(d.arg(0), "*?["):
 			a.sections = append(a.sections, newSection(match{path: d.arg(0)}, d, rankLocation))
 		default:

@@ -67,7 +67,7 @@ func (r *rule) withCaptures(t captureTarget, d *directive) (_ *rule, template st
 			r.match = r.and(when)
 		}
 		r.impliedConditions = append(slices.Clip(r.impliedConditions), when)
-		r.set(p[0]+"_regex", tomlString(p[1]), d)
+		r.set(p[0]+"_regex", tomlString(patternEscaper.Replace(p[1])), d)
 	}
 	if r.needsSiteHost = t.ofSiteHost; !ok {
 		return nil, ""

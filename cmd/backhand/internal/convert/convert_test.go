@@ -227,6 +227,9 @@ func FuzzConvert(f *testing.F) {
 	for _, c := range blockedRouteCases {
 		f.Add(c.text)
 	}
+	for _, text := range variableSources {
+		f.Add(text)
+	}
 	for seed := range uint64(8) {
 		g := newGenerator(seed)
 		f.Add(g.nginx())

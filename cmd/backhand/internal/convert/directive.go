@@ -27,7 +27,10 @@ type directive struct {
 	file     string
 	line     int
 	text     string // source text for display, with passwords removed
-	source   string // source text as written
+
+	unresolved   string   // HAProxy: the name of a variable whose value is unknown; see haproxyLine
+	hasConstants bool     // nginx: variables were replaced by their values; in an if, its operand was
+	expandedIf   []string // nginx: the words of an if after that replacement; see ifWords
 
 	mediaTypes map[string]string // by extension; only for nginx's types block
 
@@ -82,7 +85,7 @@ func newDirective(file string, line int, text string, words []string) *directive
 	shown := passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...")
 	return &directive{
 		name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line,
-		text: node.Printable(shown), source: text,
+		text: node.Printable(shown),
 	}
 }
 
@@ -103,17 +106,6 @@ func (d *directive) arg(i int) string {
 		return rest[0]
 	}
 	return ""
-}
-
-// rawArg is like arg, but keeps quotes and backslashes.
-func (d *directive) rawArg(i int) (word string) {
-	rest := d.source
-	for range i + 2 {
-		text := strings.TrimLeft(rest, " \t\n")
-		_, rest, _ = webconf.ScanWord(text, "", "")
-		word = text[:len(text)-len(rest)]
-	}
-	return word
 }
 
 // argsFrom returns the arguments starting at index i.

@@ -25,6 +25,10 @@ const haproxyHarmlessActions = "/allow /accept /*-header /replace-value /set-var
 // haproxyCanDeny reports whether a directive can answer a request or change its path or client.
 func haproxyCanDeny(d *directive) bool {
 	switch {
+	case variableHidesRule(d):
+		return true
+	case d.name == ".if":
+		return d.defaultNote == conversionNote{} // see closeIfUncertain
 	case d.matches("tcp-re*/inspect-delay"):
 		return false
 	case d.matches("tcp-re*"):
@@ -32,7 +36,7 @@ func haproxyCanDeny(d *directive) bool {
 	case d.matches("http-request http-response"):
 		return !(&directive{args: d.args}).matches(haproxyHarmlessActions)
 	}
-	return d.matches("block redirect req*deny req*tarpit req*rep rsp*deny stats/auth stats/http-request .if")
+	return d.matches("block redirect req*deny req*tarpit req*rep rsp*deny stats/auth stats/http-request")
 }
 
 // haproxyConverter converts an HAProxy configuration.
@@ -70,6 +74,7 @@ func convertHAProxy(c *converter, top *directive) {
 	}
 	for _, section := range top.children {
 		uri, _, _ := strings.Cut(cmp.Or(scope{section}.findEffective("stats/uri").arg(1), "/haproxy?"), "?")
+		uri, _, _ = strings.Cut(uri, "${")
 		for _, d := range section.findAll("stats/auth stats/http-request") {
 			d.appliesTo = matchRegexpSuperset("^"+regexp.QuoteMeta(uri), false)
 		}
@@ -116,6 +121,7 @@ func convertHAProxy(c *converter, top *directive) {
 			}
 		}
 	}
+	reportUnresolvedVariables(top)
 }
 
 // resolvePath resolves name against the global setting base, which is crt-base or ca-base.
@@ -343,7 +349,8 @@ func convertHealthCheck(s scope, f *farm, check *directive) {
 		return
 	}
 	f.set("check", tomlString(cmp.Or(send.argAfter("uri"), d.arg(2), d.arg(1), "/")), d, send)
-	_, host, _ := strings.Cut(strings.ToLower(strings.Join(d.args, " ")), `\nhost:`)
+	_, host, _ := strings.Cut(strings.ToLower(strings.Join(d.args, " ")), "\nhost:")
+	host, _, _ = strings.Cut(host, "\n")
 	if host = cmp.Or(send.argAfter("Host"), send.argAfter("host"), strings.TrimSpace(host)); host != "" {
 		f.set("check_host", tomlString(host), d, send)
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // frontendRules returns rules in HAProxy's order: denials and redirects, use_backend, the default.
@@ -107,7 +108,7 @@ func convertibleReplacePath(s scope) *directive {
 	seesResult := func(e *directive) bool {
 		words, _, _, _ := splitHAProxyRule(s, e)
 		return e.order > d.order && (!e.matches("*/???-header") || len(words) < len(e.args) ||
-			strings.Contains(e.text, "%[path") || strings.Contains(e.text, "%[url"))
+			strings.Contains(e.arg(2), "%[path") || strings.Contains(e.arg(2), "%[url"))
 	}
 	if words, _, _, ok := splitHAProxyRule(s, d); !ok || len(words) != 3 || strings.ContainsAny(d.arg(2), "%?{") ||
 		slices.ContainsFunc(s.findAll("http-request"), seesResult) {
@@ -143,6 +144,8 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 			switch verb := action.arg(0); {
 			case verb == "auth":
 				r.failClosed(d, "put the users in an htpasswd file and set users in the route")
+			case d.unresolved != "" && haproxyCanDeny(d) && (!ok || verb == "redirect"):
+				r.failClosed(d, reasonUnresolved(d))
 			case !ok && haproxyCanDeny(d) && stickTableFetch.MatchString(d.text+joinDirectiveText(acls)):
 				r.failClosed(d, reasonNoStickTables)
 			case !ok && haproxyCanDeny(d), strings.HasPrefix(verb, "req"):
@@ -230,6 +233,9 @@ func fetchPlaceholder(name, arg string) string {
 }
 
 func translateHAProxyVariables(s string) (string, bool) {
+	if variableReference.MatchString(s) {
+		return "", false
+	}
 	return translateVariables(s, haproxyVariable, func(name string) string {
 		if m := haproxyFetch.FindStringSubmatch(name); m != nil && m[2]+m[4] == "" {
 			return fetchPlaceholder(m[1], m[3])
@@ -242,6 +248,9 @@ func translateHAProxyVariables(s string) (string, bool) {
 // condition has no exact equivalent, ok is false and when matches a superset of the requests.
 func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls []*directive, ok bool) {
 	i := slices.IndexFunc(d.args, func(w string) bool { return w == "if" || w == "unless" })
+	if end := findUnresolvedKeyword(d, i); end >= 0 {
+		return d.args[:end+1], "", nil, false
+	}
 	if i < 0 {
 		return d.args, "", nil, true
 	}
@@ -259,6 +268,8 @@ func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls
 			continue
 		case w == "{" && end > 0:
 			term, words = aclCondition(words[1:end]), words[end:]
+		case d.isUnresolved(w): // it could be "or", or be empty and end the line
+			return d.args[:i], "", acls, false
 		default:
 			var from []*directive
 			term, from = namedACLCondition(s, w)
@@ -280,6 +291,26 @@ func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls
 		when = not(when)
 	}
 	return d.args[:i], when, acls, ok
+}
+
+// haproxyValueOptions are the options of actions that are followed by a value.
+var haproxyValueOptions = strings.Fields("status deny_status content-type string lf-string file lf-file " +
+	"errorfile location prefix scheme code realm")
+
+// findUnresolvedKeyword returns the index of an unknown variable in a rule's action that could
+// supply or cut off its condition, or -1. The condition starts at index end, unless that is -1.
+func findUnresolvedKeyword(d *directive, end int) int {
+	for i, word := range d.args {
+		if i == end {
+			break
+		}
+		isValue := slices.Contains(haproxyValueOptions, d.arg(i-1)) || d.arg(i-2) == "hdr" ||
+			i == 2 && d.matches("*/set-header */add-header") || i == 0 && d.name == "use_backend"
+		if d.isUnresolved(word) && !isValue {
+			return i
+		}
+	}
+	return -1
 }
 
 // testsChangedHeader reports whether a condition of d tests a header that HAProxy may have changed
@@ -320,7 +351,8 @@ func namedACLCondition(s scope, name string) (when string, from []*directive) {
 func aclCondition(words []string) string {
 	d := &directive{args: words}
 	m := haproxyFetch.FindStringSubmatch(strings.Replace(d.arg(0), "url_beg", "path_beg", 1))
-	if m == nil {
+	if all := strings.Join(words, " "); m == nil || variableReference.MatchString(all) ||
+		!utf8.ValidString(all) || strings.Contains(all, "\n") {
 		return ""
 	}
 	operand, method, ignoreCase, i := conditionOperand(fetchPlaceholder(m[1], m[3])), m[2], m[4] != "", 1
@@ -341,7 +373,7 @@ func aclCondition(words []string) string {
 		return `scheme == "https"`
 	case operand != "" && method == "found":
 		return operand + ` != ""`
-	case operand == "" || len(values) == 0 || variableReference.MatchString(strings.Join(values, "")):
+	case operand == "" || len(values) == 0:
 		return ""
 	case strings.HasPrefix(d.arg(0), "url_beg") && strings.Contains(strings.Join(values, ""), "?"):
 		return ""

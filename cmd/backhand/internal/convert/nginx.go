@@ -42,6 +42,9 @@ type nginxConverter struct {
 	site      *site
 	locations []*rule // the rules of all locations, once they are converted
 
+	assigned assignedValues  // by this server
+	computed map[string]bool // see findComputedVariables
+
 	defaultServers map[netip.AddrPort]*directive
 }
 
@@ -62,10 +65,13 @@ func convertNginx(c *converter, top *directive) {
 	for _, d := range all.findAll("map/$http_upgrade") {
 		d.setDefaultNote(NotNeeded, "WebSocket is proxied automatically")
 	}
-	defaults := nginxDefaultServers(all.findAll("server"))
+	defaults, computed := nginxDefaultServers(all.findAll("server")), findComputedVariables(all)
 	for _, server := range all.findAll("server") {
 		n, s := nginxConverter{converter: c, httpBlock: all, site: &site{}, defaultServers: defaults}, scope{all, server}
 		server.isContainer = true
+		n.assigned, n.computed = assignedValues{}, computed
+		n.assigned.collect(server)
+		n.substituteConstants(server)
 		n.convertServerNames(server)
 		n.convertListen(s)
 		n.convertGlobals(s)
@@ -271,7 +277,9 @@ var (
 
 func (n nginxConverter) translateVariables(s string) (string, bool) {
 	return translateVariables(strings.ReplaceAll(s, "$uri$is_args$args", "$request_uri"), nginxVariable, func(name string) string {
+		_, isAssigned := n.assigned[variableName(name)]
 		switch kind, rest, _ := strings.Cut(name, "_"); {
+		case isAssigned || n.computed[variableName(name)]: // even $http_name can be redefined
 		case nginxPlaceholders[name] != "":
 			return nginxPlaceholders[name]
 		case name == "server_name" && n.site.hosts != nil:

@@ -14,7 +14,9 @@ const (
 	// authNeutralDirectives cannot change the decision of the location that auth_request names.
 	authNeutralDirectives = "internal proxy_pass_request_body proxy_http_version proxy_buffer* proxy_busy_* " +
 		"proxy_request_buffering proxy_redirect proxy_*_timeout send_timeout client_max_body_size " +
-		"client_body_buffer_size proxy_next_upstream access_log auth_request/off"
+		"client_body_buffer_size proxy_next_upstream access_log auth_request/off auth_basic/off " +
+		"proxy_cache/off proxy_cache_* proxy_no_cache proxy_store/off proxy_intercept_errors/off " +
+		"proxy_pass_request_headers/on proxy_headers_hash_* resolver* error_log log_* gzip"
 )
 
 // convertAuthRequest converts auth_request to forward_auth, or closes its scope.
@@ -61,14 +63,15 @@ func (n nginxConverter) authServiceEntries(server scope, d *directive) (entries 
 		return nil, "its URI needs its own location with proxy_pass"
 	}
 	for _, e := range location.children {
-		if !e.matches("proxy_pass proxy_set_header " + authNeutralDirectives) {
+		if !e.matches("proxy_pass proxy_set_header set "+authNeutralDirectives) || e.matches("set/$args") {
 			return nil, "its location has " + e.name
 		}
 	}
 	s, pass := server.with(location), passes[0]
 	// Subrequests skip the access phase, but not the server's rewrites.
 	if slices.ContainsFunc(server[1].findAll("rewrite if"), func(e *directive) bool { return e.contains("rewrite") }) ||
-		s.findEffective("proxy_method proxy_set_body proxy_pass_request_headers") != nil {
+		s.findEffective("proxy_method proxy_set_body") != nil ||
+		s.findEffective("proxy_pass_request_headers").matches("*/off") {
 		return nil, "other directives change the request to the service"
 	}
 	scheme, host, path, ok := splitURL(pass.arg(0))
@@ -76,7 +79,9 @@ func (n nginxConverter) authServiceEntries(server scope, d *directive) (entries 
 	if !ok || scheme != "http" && scheme != "https" {
 		return nil, "the proxy_pass of its location must be a fixed URL"
 	}
-	if path != "" {
+	if path != "" && pass.hasConstants {
+		uri = path // see proxyPassRules
+	} else if path != "" {
 		uri = path + strings.TrimPrefix(uri, prefix)
 	}
 	headers := s.findInnermost("proxy_set_header")
@@ -100,7 +105,7 @@ func (n nginxConverter) authServiceEntries(server scope, d *directive) (entries 
 	}
 	for _, e := range location.findAll(authNeutralDirectives) {
 		if e.name != "internal" {
-			e.setDefaultNote(NotNeeded, "forward_auth sends no body, and has its own timeout")
+			e.setDefaultNote(NotNeeded, "forward_auth sends no body, caches nothing, and has its own timeout")
 		}
 	}
 	if scheme == "https" {

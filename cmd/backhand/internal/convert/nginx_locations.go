@@ -144,7 +144,8 @@ func (n nginxConverter) locationRules(s scope, m match, prefix string) []*rule {
 		rules = append(rules, n.contentRules(s.with(d), others, prefix)...)
 	}
 	rules = append(rules, n.rewriteRules(s, m)...)
-	if slices.ContainsFunc(rules, func(r *rule) bool { return r.match == m }) {
+	if i := slices.IndexFunc(rules, func(r *rule) bool { return r.match == m }); i >= 0 {
+		rules[i].sources = append(rules[i].sources, in) // it may come from an if that is always true
 		for _, d := range slices.Concat(s.findAll("allow"), in.findAll("*_pass")) {
 			d.setDefaultNote(NotNeeded, "return responds first")
 		}
@@ -160,7 +161,9 @@ func (n nginxConverter) rewriteRules(s scope, m match) (rules []*rule) {
 		var found []*rule
 		switch d.name {
 		case "if":
-			if when, ok := n.ifCondition(d); ok {
+			if result := evaluateConstantIf(d); result == isFalse {
+				d.setDefaultNote(NotNeeded, "the condition is never true")
+			} else if when, ok := n.ifCondition(d); ok || result == isTrue {
 				d.isContainer, d.appliesTo.condition = true, when
 				rules = append(rules, n.rewriteRules(s.with(d), m.and(when))...)
 			} else {
@@ -216,6 +219,9 @@ func (n nginxConverter) returnRules(s scope, r *rule, d *directive) []*rule {
 
 // ifWords returns the condition of an if, without its parentheses.
 func ifWords(d *directive) []string {
+	if d.expandedIf != nil {
+		return slices.Clone(d.expandedIf)
+	}
 	text := strings.Join(d.args, "\x00")
 	text = strings.TrimPrefix(strings.TrimPrefix(text, "("), "\x00")
 	return strings.Split(strings.TrimSuffix(strings.TrimSuffix(text, ")"), "\x00"), "\x00")
@@ -225,11 +231,17 @@ func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
 	words := ifWords(d)
 	p, _ := n.translateVariables(words[0])
 	operand := conditionOperand(p)
-	if words[0] == "$https" && len(words) == 3 && strings.HasSuffix(words[1], "=") {
+	if words[0] == "$ssl_protocol" && (len(words) == 1 || words[len(words)-1] == "") {
+		words[0] = "$https" // both are empty without TLS
+	}
+	if words[0] == "$https" && len(words) == 1 {
+		words = append(words, "=", "on")
+	}
+	if words[0] == "$https" && !strings.Contains(words[len(words)-1], "$") && len(words) == 3 && strings.HasSuffix(words[1], "=") {
 		operand, words[2] = "scheme", map[string]string{"on": "https", "": "http"}[words[2]]
 	}
 	switch {
-	case operand == "":
+	case operand == "" || d.hasConstants:
 		return "", false
 	case len(words) == 1:
 		return operand + ` != "" && ` + operand + ` != "0"`, true
@@ -303,6 +315,12 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 		r.failClosed(d, "want a fixed URL with http://, https:// or grpc://")
 	} else if scheme == "https" {
 		d.addNote(Approximated, reasonAlwaysVerified)
+	}
+	if d.hasConstants && to != "" && !keepsURI {
+		// With variables, the URI of proxy_pass replaces the whole path and query, not a prefix.
+		if target = (captureTarget{url: to, path: "^/"}); d.parent.findAll("rewrite") != nil {
+			r.failClosed(d, reasonUnsupportedRewrite)
+		}
 	}
 	if r.deniesAll {
 		return []*rule{r}

@@ -14,14 +14,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// splitWords returns the words of a line, and the line without its comment.
-func splitWords(line, ends, escaped string) (words []string, _ string) {
+// splitWords returns the words of a line, up to any comment.
+func splitWords(line, escaped string) (words []string) {
 	for rest := line; ; {
 		if rest = strings.TrimLeft(rest, " \t\n"); rest == "" || rest[0] == '#' {
-			return words, line[:len(line)-len(rest)]
+			return words
 		}
 		var w string
-		w, rest, _ = webconf.ScanWord(rest, ends, escaped)
+		w, rest, _ = webconf.ScanWord(rest, "", escaped)
 		words = append(words, w)
 	}
 }
@@ -62,9 +62,12 @@ func parseApache(file, text string) ([]*directive, error) {
 		if end := strings.LastIndexByte(line, '>'); opens && end > 0 {
 			bare = line[:end]
 		}
-		words, _ := splitWords(bare, "", `"'`)
+		words := splitWords(bare, `"'`)
 		if words == nil {
 			continue
+		}
+		if !strings.HasPrefix(strings.ToLower(words[0]), "rewrite") { // mod_rewrite keeps \\ as it is
+			words = splitWords(bare, `"'\`)
 		}
 		// Wikis add ! and ? to CamelCase names.
 		words[0] = strings.NewReplacer("!", "", "?", "").Replace(words[0])
@@ -111,23 +114,6 @@ func newNginxDirective(file, text string, parsed *webconf.Directive) *directive 
 		d.children = append(d.children, newNginxDirective(file, text, child))
 	}
 	return d
-}
-
-var haproxySections = strings.Fields("global defaults frontend backend listen userlist peers resolvers mailers cache program ring http-errors fcgi-app log-forward crt-store")
-
-func parseHAProxy(file, text string) (all []*directive, _ error) {
-	for i, line := range strings.Split(text, "\n") {
-		words, line := splitWords(line, "#", `"'\ #`)
-		if words == nil {
-			continue
-		}
-		if d := newDirective(file, i+1, line, words); all == nil || slices.Contains(haproxySections, d.name) {
-			all = append(all, d)
-		} else {
-			all[len(all)-1].children = append(all[len(all)-1].children, d)
-		}
-	}
-	return all, nil
 }
 
 var formatSignatures = []struct {

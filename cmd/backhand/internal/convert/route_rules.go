@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
+	"backhand/gossip/node"
 )
 
 // match selects a subset of a site's requests.
@@ -124,12 +125,18 @@ func hasTopLevelOr(when string) bool {
 
 func not(when string) string { return "!(" + when + ")" }
 
-// regexpCondition returns the condition that operand matches pattern, and whether it is valid RE2.
+// regexpCondition returns the condition that operand matches pattern, and whether it is valid RE2
+// without unexpanded variables.
 func regexpCondition(operand, pattern string, ignoreCase bool) (string, bool) {
-	pattern = withIgnoreCase(pattern, ignoreCase)
+	pattern = patternEscaper.Replace(withIgnoreCase(pattern, ignoreCase))
 	_, err := regexp.Compile(pattern)
-	return operand + " matches `" + pattern + "`", err == nil && !strings.Contains(pattern, "`")
+	return operand + " matches `" + pattern + "`", err == nil && !strings.Contains(pattern, "`") &&
+		node.Printable(pattern) == pattern && !variableReference.MatchString(pattern)
 }
+
+// patternEscaper escapes the whitespace in a regular expression that tomlString would change.
+var patternEscaper = strings.NewReplacer(`\\`, `\\`,
+	"\\\t", `\t`, "\t", `\t`, "\\\n", `\n`, "\n", `\n`, "\\\r", `\r`, "\r", `\r`)
 
 func clientInCondition(networks []string) string {
 	return "client in " + formatList(networks, strconv.Quote)

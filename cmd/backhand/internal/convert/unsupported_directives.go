@@ -134,7 +134,7 @@ var haproxyReasons = []unsupportedReason{
 	{"compression filter/compression", reasonNoBodyEdits},
 	{"cache */cache-* filter/cache", reasonNoCache},
 	{"stick* peers */track-sc* */sc-*", reasonNoStickTables},
-	{"*/set-var* set-var* *env unique-id-*", reasonNoVariables},
+	{"*/set-var* set-var* unique-id-*", reasonNoVariables},
 	{"lua-* filter */lua.*", reasonNoScripts},
 	{"*/*-header */replace-value rsp* req* option/originalto http-send-name-header", reasonHeadersPerRoute},
 	{"*/set-path* */set-uri */set-query */replace-* */normalize-uri", reasonUnsupportedRewrite},
@@ -148,7 +148,7 @@ var haproxyReasons = []unsupportedReason{
 	{"resolvers", reasonNoResolver},
 	{"mailers email-alert", "the agent sends no mail: alert on its metrics"},
 	{"balance use-server server-template *-persist", "list the members in [[farm]] and set route.chain"},
-	{".*", "conditional blocks are not evaluated: remove the branches that do not apply"},
+	{".*", "its result depends on HAProxy's build or environment: remove the branches that do not apply"},
 	{"http-request http-*response tcp-re*", "the agent has no such action: do this on the members"},
 	{"max* fullconn backlog rate-limit ulimit-n option no *-stop-after spread-checks", reasonNoTuning},
 }

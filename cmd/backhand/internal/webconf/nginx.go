@@ -15,7 +15,7 @@ type Span struct{ Begin, End int }
 // Word is the name or an argument of a directive. Its span includes any quotes.
 type Word struct {
 	Span
-	Value string // without quotes
+	Value string // without quotes, and with escapes decoded
 }
 
 // Directive is a statement or a block. Its span includes the final semicolon or brace.
@@ -125,7 +125,7 @@ func (p *nginxParser) parseDirective(depth int) (d *Directive, err error) {
 		if next == "" || next == "}" {
 			return nil, syntaxErrorf(d.Line, "missing ; at the end of %.40q", d.Name())
 		}
-		value, after, closed := ScanWord(p.rest(), ";{\r", `"'\`)
+		value, after, closed := ScanWord(p.rest(), ";{\r", `"'\nrt`)
 		if !closed {
 			return nil, syntaxErrorf(p.line, "a quote is never closed: add the closing quote")
 		}

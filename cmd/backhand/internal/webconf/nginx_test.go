@@ -12,6 +12,8 @@ var nginxTests = []struct{ text, want string }{
 	{"a b;c{d;e f{}}", "1:a[b] 1:c[]{1:d[] 1:e[f]{}}"},
 	{"# don't {\r\na\r\nb # ;\r\n;\r\nc;", "2:a[b] 5:c[]"},
 	{`a "b;}" 'c\'' \.d#e ${f}g;`, `1:a[b;}|c'|\.d#e|${f}g]`},
+	{`a b\tc "\r\n" '\\n' d"e"f g\ h;`, "1:a[b\tc|\r\n|\\n|d\"e\"f|g\\ h]"},
+	{`a b\${c;}`, `1:a[b\$]{1:c[]}`},
 	{"a 'b\n'; c;", "1:a[b\n] 2:c[]"},
 	{"types { a b; }\nc;", "1:types[]{} 2:c[]"},
 	{"init_by_lua_block { a = {}\n} c;", "1:init_by_lua_block[]{} 2:c[]"},
