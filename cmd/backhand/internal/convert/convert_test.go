@@ -198,6 +198,8 @@ func TestOnlyExplicitRoundRobinIsKept(t *testing.T) {
 
 func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	for text, want := range map[string]string{
+		"\n":                                          "f is empty",
+		"listen a\n\x1b[1mhttp-request deny":          "f:2: the keyword",
 		"hello":                                       "use --from",
 		"\nserver {\nlisten 80;":                      "f:2: server is never closed",
 		nginxServerBlock("listen 80"):                 `f:2: missing ; at the end of "listen"`,

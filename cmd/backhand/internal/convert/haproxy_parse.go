@@ -79,6 +79,9 @@ func (p *haproxyParser) parseLine(file string, number int, text string) error {
 	switch active := p.active(); {
 	case active == isFalse:
 		return nil
+	case strings.ContainsFunc(d.name, func(r rune) bool { return r < ' ' || r > '~' }):
+		// Unknown keywords close nothing, and this one could be a damaged access rule.
+		return fmt.Errorf("the keyword %+.40q has invisible or non-ASCII characters: remove them", d.name)
 	case d.matches(haproxySections):
 		p.startSection(d)
 		return nil

@@ -140,7 +140,9 @@ func (c *converter) parseWithIncludes(file string, raw []byte, includeChain []st
 		}
 	}
 	d, known := dialects[c.Format]
-	if !known {
+	if !known && strings.TrimSpace(text) == "" {
+		return nil, fmt.Errorf("%s is empty: specify a configuration file", file)
+	} else if !known {
 		return nil, fmt.Errorf("cannot detect the format of %s: use --from apache, nginx or haproxy", file)
 	}
 	block, err := d.parse(file, text)
