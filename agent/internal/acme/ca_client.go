@@ -61,10 +61,11 @@ type orderFailure struct {
 type orderFate int
 
 const (
-	orderOver    orderFate = iota // none was placed, or it cannot succeed
-	orderUnknown                  // the CA does not know the order, or it is another account's
-	orderOpen                     // the next attempt continues it
-	orderSlow                     // like orderOpen, but the attempt only ran out of time
+	orderOver      orderFate = iota // none was placed, or it cannot succeed
+	orderUnknown                    // the CA does not know the order, or it is another account's
+	orderOpen                       // the next attempt continues it
+	orderSlow                       // like orderOpen, but the attempt only ran out of time
+	orderPostponed                  // like orderOpen, but nothing failed; see errTXTCached
 )
 
 // caClient implements certAuthority with the configured ACME server.
@@ -142,6 +143,9 @@ func (c caClient) order(ctx context.Context, req orderRequest) (string, *orderFa
 		req.name = ""
 	} else {
 		text, err = s.run(ctx, req)
+	}
+	if errors.Is(err, errTXTCached) {
+		s.fate = orderPostponed
 	}
 	if err != nil {
 		f := v.describeFailure(err, req.name)
@@ -327,16 +331,19 @@ func (s *orderSession) authorize(ctx context.Context, url string) error {
 	case authz.Status != protocol.StatusPending:
 		if s.dns != nil && s.resumed && i >= 0 {
 			// The node that added the record may never return. An error must not fail the order.
-			_, _ = s.dns.track(ctx, authz.Challenges[i].DNS01KeyAuthorization())
+			if r, err := s.dns.solver.Locate(ctx, s.name, authz.Challenges[i].DNS01KeyAuthorization()); err == nil {
+				_ = s.dns.track(r)
+			}
 		}
 	case i < 0:
 		return fmt.Errorf("the CA offers no %s challenge for this name", kind)
 	default:
 		c := authz.Challenges[i]
 		if s.dns != nil {
-			if err := s.dns.publish(ctx, c.DNS01KeyAuthorization()); err != nil {
+			if err := s.dns.publish(ctx, c.DNS01KeyAuthorization(), c.Status == protocol.StatusProcessing); err != nil {
 				return err
 			}
+			defer s.dns.endValidation(ctx)
 		}
 		if c.Status != protocol.StatusProcessing {
 			if _, err := s.api.InitiateChallenge(ctx, s.account, c); err != nil && (!s.resumed || s.transport.retryAfter > 0) {
@@ -376,7 +383,8 @@ var remedies = map[string]string{
 
 const (
 	bindingRemedy = "set acme.eab_key_id and acme.eab_key_file to valid credentials from the CA"
-	dnsRemedy     = "check that the provider changes the public zone, or raise acme.dns.propagation_delay, then reload"
+	dnsRemedy     = "check that the provider changes the public zone, or raise acme.dns.propagation_delay, then reload" +
+		dns01.SplitHorizonHint
 )
 
 // describeFailure describes an error of the ACME library. name is empty if the error occurred

@@ -42,36 +42,62 @@ type dnsChallenge struct {
 	solver  *dns01.Solver
 	name    string
 	records []*txtRecord
+
+	published dns01.Record  // set by publish
+	ttl       time.Duration // of published
 }
 
-// track notes that the record with the given value has to be removed.
-func (d *dnsChallenge) track(ctx context.Context, value string) (dns01.Record, error) {
-	r, err := d.solver.Locate(ctx, d.name, value)
-	if err != nil {
-		return r, err
-	}
+// track notes that r has to be removed.
+func (d *dnsChallenge) track(r dns01.Record) error {
 	m, t := d.m, &txtRecord{Record: r, For: d.name, Added: time.Now(), solver: d.solver}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.handedOver {
-		return r, context.Canceled // the new process would not know the record
+		return context.Canceled // the new process would not know the record
 	}
 	m.txtRecords = append(slices.DeleteFunc(m.txtRecords, func(o *txtRecord) bool { return o.Record == r }), t)
 	d.records = append(d.records, t)
 	m.saveTXTRecords()
-	return r, nil
+	return nil
 }
 
-// publish adds a record and waits until the CA can see it.
-func (d *dnsChallenge) publish(ctx context.Context, value string) error {
-	r, err := d.track(ctx, value)
+// publish adds a record and waits until the CA can see it. Unless the CA has already started the
+// validation, it returns errTXTCached instead of waiting for the CA's resolver.
+func (d *dnsChallenge) publish(ctx context.Context, value string, started bool) error {
+	r, err := d.solver.Locate(ctx, d.name, value)
+	if err == nil && !started {
+		err = d.m.checkCache(d.name, r)
+	}
+	if err == nil {
+		err = d.track(r)
+	}
 	if err == nil {
 		err = d.solver.Add(ctx, r)
 	}
 	if err == nil {
-		err = d.solver.Wait(ctx, r)
+		d.ttl, err = d.solver.Wait(ctx, r)
 	}
-	return err
+	// A peer may have used the name meanwhile. Nodes announce a validation before they start it, so
+	// any that is unknown at this point will put r into the cache as well.
+	if err == nil && !started {
+		err = d.m.checkCache(d.name, r)
+	}
+	if err != nil {
+		return err
+	}
+	d.published = r
+	d.m.markCached(d.name, r, d.ttl+lookupMargin)
+	d.m.syncAll()
+	return nil
+}
+
+// endValidation counts the TTL of the published record from now.
+func (d *dnsChallenge) endValidation(ctx context.Context) {
+	margin := cacheMargin
+	if ctx.Err() != nil {
+		margin = lookupMargin // the CA has not finished
+	}
+	d.m.markCached(d.name, d.published, d.solver.ConfirmTTL(ctx, d.published, d.ttl)+margin)
 }
 
 // cleanUp removes the tracked records. If ctx is done, it still makes a brief attempt.

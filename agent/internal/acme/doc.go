@@ -5,6 +5,7 @@
 //	manager.go       the API for the agent: settings, certificates and reports
 //	challenge.go     which http-01 challenges this node answers
 //	dns_challenge.go the TXT records of dns-01 challenges, and their removal
+//	cached_txt.go    TXT records that the CA's resolver may have cached
 //	wildcard.go      hosts that a wildcard certificate covers
 //	keys.go          the account key and the encryption key, both derived from one secret
 //	record.go        the state of one name, and which of two records wins
@@ -34,5 +35,7 @@
 //     or a node that takes over, still backs off.
 //   - An accepted order and its key are saved and replicated with the attempts. Whichever node
 //     makes the next attempt continues that order, because CAs limit the certificates per name.
+//   - Orders that share a TXT name are validated one TTL apart. A waiting order stays open, counts
+//     as no failure and holds up no other.
 //   - Nodes exchange durations, never clock readings.
 package acme

@@ -89,14 +89,15 @@ type Manager struct {
 	allPeersLive  bool   // see Config.Peers
 	localSecret   []byte // see loadLocalSecret
 	configured    bool
-	unsaved       map[string][]byte // contents of files that are not on disk yet
-	saveErr       error             // from the last write
-	limitedNames  map[string]bool   // see pauseAfter
-	nextInfoQuery time.Time         // see renewalWindow.pause
-	ordering      *orderClaim       // the order in progress, if any
-	interrupted   *interruptedOrder // to be continued
-	txtRecords    []*txtRecord      // to be removed from DNS
-	handedOver    bool              // a new process is taking over
+	unsaved       map[string][]byte    // contents of files that are not on disk yet
+	saveErr       error                // from the last write
+	limitedNames  map[string]bool      // see pauseAfter
+	nextInfoQuery time.Time            // see renewalWindow.pause
+	ordering      *orderClaim          // the order in progress, if any
+	interrupted   *interruptedOrder    // to be continued
+	txtRecords    []*txtRecord         // to be removed from DNS
+	cachedTXT     map[string]cachedTXT // by ordered name
+	handedOver    bool                 // a new process is taking over
 }
 
 // New returns a Manager without names.
@@ -104,6 +105,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, newCA: newClient, pollInterval: time.Second / 2, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
 		records: map[string]*record{}, peers: map[node.ID]*peer{}, unsaved: map[string][]byte{}, limitedNames: map[string]bool{},
+		cachedTXT: map[string]cachedTXT{},
 	}
 	m.settings.Store(&activeSettings{})
 	return m
@@ -153,6 +155,10 @@ func (m *Manager) Configure(to Settings) {
 	}
 	m.serveCovered(old, s, findFile)
 	m.scheduleTXTRemoval(s)
+	if !m.configured {
+		text, _ := m.read(cachedTXTFile) // without it, a validation may have to be repeated
+		m.cachedTXT = parseCachedTXT(text)
+	}
 	m.configured = true
 	m.rememberFiles(s.Files)
 	m.flush()
@@ -224,7 +230,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 	s, paused := m.settings.Load(), m.pausedUntil()
 	for _, name := range s.Names {
 		r := m.records[name]
-		st := State{Name: name, NextOrder: later(r.nextOrderTime(), paused), Source: caHost(s.Directory), LastError: r.attempts.LastError}
+		st := State{Name: name, NextOrder: later(m.nextAttemptTime(r), paused), Source: caHost(s.Directory), LastError: r.attempts.LastError}
 		if c := r.current(); c != nil {
 			st.NotBefore, st.NotAfter, st.Source, st.OrderedBy = c.pair.Leaf.NotBefore, c.pair.Leaf.NotAfter, c.source(), c.OrderedBy
 		}

@@ -70,6 +70,12 @@ func (r *record) nextOrderTime() time.Time {
 	return at
 }
 
+// nextAttemptTime is like [record.nextOrderTime], but includes the wait for the CA's resolver. m.mu
+// must be held.
+func (m *Manager) nextAttemptTime(r *record) time.Time {
+	return later(r.nextOrderTime(), m.cacheExpiry(r))
+}
+
 // orderAll sequentially places the orders that are due and this node's turn.
 func (m *Manager) orderAll(ctx context.Context) {
 	if c := m.claimInterrupted(); c != nil {
@@ -95,7 +101,7 @@ func (m *Manager) dueNames() (due []string) {
 	now, paused := time.Now(), m.pausedUntil()
 	for _, name := range m.settings.Load().Names {
 		r := m.records[name]
-		if m.serve(name, r); now.Before(later(r.nextOrderTime(), paused)) {
+		if m.serve(name, r); now.Before(later(m.nextAttemptTime(r), paused)) {
 			r.dueSince = time.Time{}
 		} else {
 			due = append(due, name)
@@ -128,7 +134,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, r, now := m.settings.Load(), m.records[name], time.Now()
-	if r == nil || s.keys == nil || m.handedOver || m.interrupted != nil || now.Before(r.nextOrderTime()) {
+	if r == nil || s.keys == nil || m.handedOver || m.interrupted != nil || now.Before(m.nextAttemptTime(r)) {
 		return nil
 	}
 	if r.dueSince.IsZero() {
@@ -264,7 +270,10 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 		m.recordSuccess(c, cert)
 	case failed == nil: // a reload changed the CA or removed the name
 		m.archive(c.name, cert)
-	case m.claimIsCurrent(c) && !errors.Is(ctx.Err(), context.Canceled):
+	case !m.claimIsCurrent(c) || errors.Is(ctx.Err(), context.Canceled):
+	case failed.fate == orderPostponed:
+		m.recordPostponed(c)
+	default:
 		m.recordFailure(c, failed)
 	}
 }
@@ -290,6 +299,15 @@ func (m *Manager) recordSuccess(c *orderClaim, cert *certificate) {
 	}
 	m.installCertificate(c.name, c.record, cert, t)
 	m.scheduleSyncAll()
+}
+
+// recordPostponed takes back the failure that the claim recorded in advance. m.mu must be held.
+func (m *Manager) recordPostponed(c *orderClaim) {
+	t := c.attempts
+	t.Failures, t.Next = max(t.Failures-1, 0), later(time.Now(), m.cacheExpiry(c.record))
+	m.publishAttempts(c.name, c.record, t)
+	m.cfg.Log.Info("postponing a certificate order until the TTL of the previous TXT record has passed",
+		"name", c.name, "record", c.record.challenge.Name, "until", t.Next.Round(time.Second))
 }
 
 // recordFailure records f and schedules the next attempt. m.mu must be held.

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"backhand/agent/internal/dns01"
 )
 
 const (
@@ -32,6 +34,7 @@ type record struct {
 	retryNow         bool         // after a reload, or a restart during an order
 	suggestedRenewal time.Time    // from the CA; zero if unknown
 	nextInfoQuery    time.Time    // when to query the renewal info again
+	challenge        dns01.Record // of the last attempt; see cacheExpiry
 }
 
 // certificate is an immutable parsed certificate with its key.

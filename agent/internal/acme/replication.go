@@ -38,6 +38,7 @@ type syncEntry struct {
 	Attempts    orderAttempts `json:"tries"`
 	Certificate *pemBundle    `json:"certificate,omitempty"`  // in responses, if newer
 	ReceiveOnly bool          `json:"receive_only,omitempty"` // the sender cannot order this name
+	Cached      *cachedTXT    `json:"cached_txt,omitempty"`
 }
 
 // orderedNames returns the names that the sender of l can order.
@@ -209,6 +210,7 @@ func (m *Manager) exportRecords(theirs syncList) syncList {
 			e.Certificate = &c.pemBundle
 			budget -= len(c.PEM)
 		}
+		e.Cached = m.exportCachedTXT(name, now)
 		ours[name] = e
 	}
 	return ours
@@ -218,6 +220,7 @@ func (m *Manager) exportRecords(theirs syncList) syncList {
 // installed a certificate, and whether the peer has a newer one that it did not send. m.mu must be
 // held.
 func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
+	m.mergeCachedTXT(theirs)
 	for name, e := range theirs {
 		r := m.records[name]
 		if r == nil {

@@ -26,10 +26,12 @@ import (
 //	secret                   see loadLocalSecret
 //	files.json               see rememberFiles
 //	txt.json                 see txtRecord
+//	txt-cached.json          see cachedTXT
 const (
-	secretFile = "secret"
-	filesFile  = "files.json"
-	txtFile    = "txt.json"
+	secretFile    = "secret"
+	filesFile     = "files.json"
+	txtFile       = "txt.json"
+	cachedTXTFile = "txt-cached.json"
 )
 
 // recordFile returns NAME.json, with an underscore for the asterisk of a wildcard.
@@ -153,6 +155,7 @@ func (m *Manager) queueAll() {
 	if files := m.settings.Load().Files; len(files) > 0 {
 		m.unsaved[filesFile] = encodeFiles(files)
 	}
+	m.queueCachedTXT()
 	if len(m.txtRecords) > 0 {
 		m.queueTXTRecords()
 	}

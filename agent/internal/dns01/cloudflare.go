@@ -9,10 +9,14 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/libdns/cloudflare"
 	"github.com/libdns/libdns"
 )
+
+// cloudflareTTL is the lowest that Cloudflare accepts.
+const cloudflareTTL = time.Minute
 
 type cloudflareAPI struct {
 	token     string
@@ -44,7 +48,7 @@ type cloudflareMethod func(*cloudflare.Provider, context.Context, string, []libd
 
 func (p *cloudflareAPI) call(ctx context.Context, r Record, method cloudflareMethod) error {
 	client := &cloudflareClient{transport: p.transport}
-	record := libdns.TXT{Name: libdns.RelativeName(r.Name, r.Zone), TTL: recordTTL, Text: r.Value}
+	record := libdns.TXT{Name: libdns.RelativeName(r.Name, r.Zone), TTL: cloudflareTTL, Text: r.Value}
 	_, err := method(&cloudflare.Provider{APIToken: p.token, HTTPClient: client}, ctx, trimDot(r.Zone), []libdns.Record{record})
 	if client.err != nil {
 		err = client.err

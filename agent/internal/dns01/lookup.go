@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/miekg/dns"
@@ -99,7 +100,7 @@ type nameServer struct {
 	addrs []string // host:port; empty if the name cannot be resolved
 }
 
-func (s *Solver) findNameServers(ctx context.Context, zone string) (servers []nameServer, _ error) {
+func (s *Solver) findNameServers(ctx context.Context, zone string) ([]nameServer, error) {
 	res, err := s.resolve(ctx, zone, dns.TypeNS)
 	if err != nil {
 		return nil, err
@@ -108,22 +109,32 @@ func (s *Solver) findNameServers(ctx context.Context, zone string) (servers []na
 	if len(records) == 0 {
 		return nil, &Error{"the zone " + trimDot(zone) + " has no NS records", lookupRemedy}
 	}
-	for _, ns := range records[:min(len(records), maxNameServers)] {
-		server := nameServer{name: trimDot(ns.Ns)}
-		for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
-			res, err := s.resolve(ctx, ns.Ns, kind)
-			if err != nil {
-				continue
-			}
-			for _, rr := range res.Answer[:min(len(res.Answer), maxAddresses)] {
-				if rr.Header().Rrtype == kind {
-					server.addrs = append(server.addrs, net.JoinHostPort(dns.Field(rr, 1), cmp.Or(s.Port, "53")))
-				}
+	servers := make([]nameServer, min(len(records), maxNameServers))
+	var wg sync.WaitGroup
+	for i := range servers {
+		wg.Go(func() { servers[i] = s.resolveNameServer(ctx, records[i].Ns) })
+	}
+	wg.Wait()
+	return servers, nil
+}
+
+// resolveNameServer looks up the addresses of a server. A dead server's own domain may be dead too.
+func (s *Solver) resolveNameServer(ctx context.Context, name string) nameServer {
+	server := nameServer{name: trimDot(name)}
+	ctx, cancel := limitIfDead(ctx, s.deadServers.has(server.name))
+	defer cancel()
+	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
+		res, err := s.resolve(ctx, name, kind)
+		if err != nil {
+			continue
+		}
+		for _, rr := range res.Answer[:min(len(res.Answer), maxAddresses)] {
+			if rr.Header().Rrtype == kind {
+				server.addrs = append(server.addrs, net.JoinHostPort(dns.Field(rr, 1), cmp.Or(s.Port, "53")))
 			}
 		}
-		servers = append(servers, server)
 	}
-	return servers, nil
+	return server
 }
 
 // resolve returns the response of the first resolver that has one.
@@ -132,9 +143,12 @@ func (s *Solver) resolve(ctx context.Context, name string, kind uint16) (res *dn
 	if len(resolvers) == 0 {
 		resolvers, err = readSystemResolvers()
 	}
+	resolvers = s.deadResolvers.sortLast(resolvers)
 	for range 2 { // a datagram may be lost
-		for _, addr := range resolvers {
+		for i, addr := range resolvers {
 			if res, err = query(ctx, addr, name, kind, true); err == nil {
+				s.deadResolvers.add(resolvers[:i]...)
+				s.deadResolvers.remove(addr)
 				return res, nil
 			}
 		}

@@ -37,7 +37,7 @@ const maxClockSkew = 300
 func (p *rfc2136) update(ctx context.Context, r Record, edit func(*dns.Msg, []dns.RR)) error {
 	req := new(dns.Msg).SetUpdate(r.Zone)
 	edit(req, []dns.RR{&dns.TXT{
-		Hdr: dns.RR_Header{Name: r.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: uint32(recordTTL.Seconds())},
+		Hdr: dns.RR_Header{Name: r.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: 0}, // not to be cached
 		Txt: []string{r.Value},
 	}})
 	req.SetTsig(p.keyName, p.algorithm, maxClockSkew, time.Now().Unix())

@@ -31,6 +31,11 @@ func newSolver(t *testing.T, records ...string) (*Solver, *dnstest.Server) {
 	}, server
 }
 
+func waitForRecord(ctx context.Context, s *Solver) error {
+	_, err := s.Wait(ctx, testRecord)
+	return err
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -94,12 +99,12 @@ func TestWaitPollsEveryAuthoritativeServer(t *testing.T) {
 	dnstest.Start(t, "127.0.0.2:"+s.Port, append(others, testTXT)...)
 	slow := dnstest.Start(t, "127.0.0.3:"+s.Port, testRecord.Name+" TXT stale")
 
-	brief := *s
-	brief.PropagationTimeout = time.Millisecond
-	wantError(t, brief.Wait(t.Context(), testRecord), "has not reached ns-127-0-0-3.example.test after", "propagation_timeout")
+	s.PropagationTimeout = time.Millisecond
+	wantError(t, waitForRecord(t.Context(), s), "has not reached ns-127-0-0-3.example.test after", "propagation_timeout")
 	if s.IsAbsent(t.Context(), testRecord) || !s.IsAbsent(t.Context(), Record{testRecord.Name, testRecord.Zone, "two"}) {
 		t.Error("a record must be absent only if no server has it")
 	}
+	s.PropagationTimeout = time.Minute
 	var queries atomic.Int32
 	slow.Refuse(func(*dns.Msg) bool {
 		if queries.Add(1) == 2 {
@@ -107,7 +112,7 @@ func TestWaitPollsEveryAuthoritativeServer(t *testing.T) {
 		}
 		return false
 	})
-	must(t, s.Wait(t.Context(), testRecord))
+	must(t, waitForRecord(t.Context(), s))
 	if queries.Load() < 2 {
 		t.Error("Wait returned before the second server had the record")
 	}
@@ -129,7 +134,7 @@ func TestWaitIgnoresServerThatIsNotAuthoritative(t *testing.T) {
 	<-started
 	t.Cleanup(func() { _ = lame.Shutdown() })
 	s.PropagationTimeout = time.Millisecond
-	must(t, s.Wait(t.Context(), testRecord))
+	must(t, waitForRecord(t.Context(), s))
 }
 
 func TestWaitWithUnresponsiveServers(t *testing.T) {
@@ -139,22 +144,22 @@ func TestWaitWithUnresponsiveServers(t *testing.T) {
 	dnstest.Start(t, "127.0.0.2:"+s.Port).Refuse(refuse)
 	other := dnstest.Start(t, "127.0.0.3:"+s.Port, testTXT)
 	s.PropagationTimeout = time.Millisecond
-	must(t, s.Wait(t.Context(), testRecord))
+	must(t, waitForRecord(t.Context(), s))
 
 	other.Refuse(refuse)
-	wantError(t, s.Wait(t.Context(), testRecord), "no name server", "propagation_delay")
+	wantError(t, waitForRecord(t.Context(), s), "no name server", "propagation_delay")
 	if s.IsAbsent(t.Context(), testRecord) {
 		t.Error("the record counts as absent without any response")
 	}
 
 	s.PropagationTimeout, s.PropagationDelay = 0, 20*time.Millisecond
 	start := time.Now()
-	if must(t, s.Wait(t.Context(), testRecord)); time.Since(start) < s.PropagationDelay {
+	if must(t, waitForRecord(t.Context(), s)); time.Since(start) < s.PropagationDelay {
 		t.Error("Wait returned before the delay")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if s.PropagationDelay = time.Hour; !errors.Is(s.Wait(ctx, testRecord), context.Canceled) {
+	if s.PropagationDelay = time.Hour; !errors.Is(waitForRecord(ctx, s), context.Canceled) {
 		t.Error("Wait ignored the cancellation")
 	}
 }
