@@ -221,7 +221,7 @@ func (p *parser) collectACMEHosts(first listener, dns dnsTable) {
 		p.Errorf(line,
 			`listen.certificates has "auto", and the routes have %d hosts: the maximum is %d`,
 			len(a.Names), maxCertificates)
-	case len(a.Names) == 0 && first.section.IsEmptyList("certificates"):
+	case len(a.Names) == 0 && first.onlyAuto:
 		p.Errorf(line, `listen.certificates is "auto", but no route has a host to order a `+
 			`certificate for: set host = ["www.example.com"] in a [[route]]`)
 	}

@@ -25,7 +25,8 @@ const expiryWarningPeriod = 14 * 24 * time.Hour
 // maxCertificates limits the certificates of one listener.
 const maxCertificates = 1000
 
-func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
+// readCertificates returns the usable certificates of a [[listen]], and the line of each.
+func (p *parser) readCertificates(s *section, auto bool) (out []Certificate, lines []int) {
 	all := s.Sections("certificates")
 	if s.IsEmptyList("certificates") && !auto {
 		p.Errorf(s.LineOf("certificates"),
@@ -34,9 +35,8 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	if len(all) > maxCertificates {
 		p.Errorf(s.LineOf("certificates"), "listen.certificates has %d entries: the maximum is %d",
 			len(all), maxCertificates)
-		return nil
+		return nil, nil
 	}
-	var lines []int
 	for _, c := range all {
 		certFile, cert := p.readCertificateFile(c, "cert", "/etc/backhand/www.pem")
 		keyFile, key := certFile, cert // one file may hold both, as with HAProxy
@@ -55,15 +55,19 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 		p.warnCorruptPEM(c.LineOf("cert"), "listen.certificates", certFile, cert)
 		out, lines = append(out, Certificate{Cert: certFile, Key: keyFile, Pair: pair}), append(lines, c.LineOf("cert"))
 	}
-	for i, c := range out {
-		if text := c.Expiry(out, p.env.Now); text != "" {
+	return out, lines
+}
+
+// warnExpiringCertificates checks the dates of all certificates of one listener.
+func (p *parser) warnExpiringCertificates(all []Certificate, lines []int) {
+	for i, c := range all {
+		if text := c.Expiry(all, p.env.Now); text != "" {
 			p.Warnf(lines[i], "%s", text)
 		} else if c.Pair.Leaf.NotAfter.Before(p.env.Now) {
 			p.Warnf(lines[i], "listen.certificates %s has expired, "+
 				"and another certificate covers its names: remove it", c.Cert)
 		}
 	}
-	return out
 }
 
 // reportAbsentCertificate records an unusable certificate. The listener still uses its others.

@@ -96,8 +96,23 @@ type listener struct {
 	host netip.Addr // the zero Addr means all addresses
 	port uint16
 
-	section *section
-	conf    Listen
+	section   *section
+	conf      Listen
+	certLines []int // line of each conf.Certificates
+	onlyAuto  bool  // no certificate file is listed, not even an unusable one
+}
+
+func (p *parser) readListeners(all []*section) {
+	for _, s := range all {
+		p.readListen(s)
+	}
+	for _, l := range p.listeners {
+		p.warnExpiringCertificates(l.conf.Certificates, l.certLines)
+		// Without a usable certificate, stay closed rather than serve plain HTTP.
+		if l.conf.TLS() || !l.usesTLS() {
+			p.cfg.Listen = append(p.cfg.Listen, l.conf)
+		}
+	}
 }
 
 func (p *parser) readListen(s *section) {
@@ -105,7 +120,7 @@ func (p *parser) readListen(s *section) {
 	text, ok := s.String("address", `":80"`)
 	file, isUnix := cutUnixPrefix(text)
 	p.hasUnixListener = p.hasUnixListener || isUnix
-	l := p.readListenOptions(s)
+	l, certLines := p.readListenOptions(s)
 	p.readListenPolicy(s, &l)
 	s.ReportUnknownKeys()
 	if !ok {
@@ -118,34 +133,29 @@ func (p *parser) readListen(s *section) {
 	if isUnix {
 		l.Address = unixPrefix + file
 	}
-	read := listener{text: text, section: s, conf: l}
+	read := listener{text: text, section: s, conf: l, certLines: certLines, onlyAuto: s.IsEmptyList("certificates")}
 	if isUnix {
 		ok = p.checkUnixListener(&read)
 	} else {
 		ok = p.checkTCPListener(&read)
+	}
+	if ok {
+		read.conf.Address = p.addListener(read)
 	}
 	for i := range p.cfg.Absent[before:] {
 		if x := &p.cfg.Absent[before+i]; x.Certificate {
 			x.Listen = read.conf.Address
 		}
 	}
-	if !ok {
-		return
-	}
-	p.checkHTTP3(&read)
-	p.listeners = append(p.listeners, read)
-	if s.Has("certificates") && !l.TLS() {
-		return // no usable certificate: stay closed rather than serve plain HTTP
-	}
-	p.cfg.Listen = append(p.cfg.Listen, read.conf)
 }
 
 // readListenOptions reads the TLS certificates and the connection-level settings of a listener.
-func (p *parser) readListenOptions(s *section) Listen {
+func (p *parser) readListenOptions(s *section) (_ Listen, certLines []int) {
 	auto := removeAutoCertificate(s)
+	certificates, certLines := p.readCertificates(s, auto)
 	l := Listen{
 		Peers:                 s.BoolOr("peers", true),
-		Certificates:          p.readCertificates(s, auto),
+		Certificates:          certificates,
 		Auto:                  auto,
 		ProxyProtocol:         p.readNetworks(s, "proxy_protocol"),
 		Connections:           s.Integer("connections", p.defaultConnections(), 1, maxConnections),
@@ -166,7 +176,7 @@ func (p *parser) readListenOptions(s *section) Listen {
 		}
 		l.Mode = fs.FileMode(mode)
 	}
-	return l
+	return l, certLines
 }
 
 // checkHTTP3 reports the settings that HTTP/3 cannot work with.
@@ -190,7 +200,7 @@ func (p *parser) defaultConnections() int {
 	return min(max(p.env.OpenFiles/5*4, 1), maxConnections)
 }
 
-// checkUnixListener reports whether the socket path is valid and not already in use.
+// checkUnixListener reports whether the socket path is valid.
 func (p *parser) checkUnixListener(l *listener) bool {
 	file, _ := l.conf.UnixPath()
 	line := l.section.LineOf("address")
@@ -199,13 +209,6 @@ func (p *parser) checkUnixListener(l *listener) bool {
 		return false
 	}
 	l.conf.Address = unixPrefix + path.Clean(file)
-	for _, o := range p.listeners {
-		if o.conf.Address == l.conf.Address {
-			p.ReportDuplicate(line, o.section.LineOf("address"),
-				"listen.address %q conflicts with %q: remove one", l.text, o.text)
-			return false
-		}
-	}
 	if l.conf.ConnectionsPerAddress > 0 && len(l.conf.ProxyProtocol) == 0 {
 		p.Warnf(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
 			"effect on a Unix socket, whose clients have no address: "+
@@ -214,7 +217,7 @@ func (p *parser) checkUnixListener(l *listener) bool {
 	return true
 }
 
-// checkTCPListener reports whether the TCP address is valid, local and not already in use.
+// checkTCPListener reports whether the TCP address is valid and local.
 func (p *parser) checkTCPListener(l *listener) bool {
 	line := l.section.LineOf("address")
 	if !p.parseTCPAddress(l, line) {
@@ -223,17 +226,7 @@ func (p *parser) checkTCPListener(l *listener) bool {
 	if l.section.Has("mode") {
 		p.Errorf(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
 	}
-	if !p.canListen("listen.address", line, l.text, *l) {
-		return false
-	}
-	for _, o := range p.listeners {
-		if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) {
-			p.ReportDuplicate(line, o.section.LineOf("address"),
-				"listen.address %q conflicts with %q: remove one", l.text, o.text)
-			return false
-		}
-	}
-	return true
+	return p.canListen("listen.address", line, l.text, *l)
 }
 
 // parseTCPAddress parses "host:port", where host may be a template.

@@ -85,6 +85,7 @@ address = 'unix:/run/a/'
 address = 'unix:/run/a'
 [[listen]]
 address = 'unix:/run/b/../a'
+mode = '0600'
 [[listen]]
 address = 'unix:/` + strings.Repeat("a", 107) + `'`,
 			[]string{
@@ -93,8 +94,9 @@ address = 'unix:/` + strings.Repeat("a", 107) + `'`,
 				`5: listen.address is "unix:run/a": ` +
 					`use an absolute socket path, such as "unix:/run/backhand/http.sock"`,
 				`7: listen.address is "unix:/run/a/": not a valid file name`,
-				`11: listen.address "unix:/run/b/../a" conflicts with "unix:/run/a": remove one`,
-				`13: listen.address is "unix:/` + strings.Repeat("a", 107) + `": the path has 108 bytes: the maximum is 107`,
+				`12: listen.address "unix:/run/b/../a" conflicts with "unix:/run/a" in line 8, ` +
+					"because listen.mode differs: give it the same value in both",
+				`14: listen.address is "unix:/` + strings.Repeat("a", 107) + `": the path has 108 bytes: the maximum is 107`,
 			},
 		},
 		{

@@ -152,9 +152,7 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.routeTables {
 		p.readRoute(s)
 	}
-	for _, s := range top.Sections("listen") {
-		p.readListen(s)
-	}
+	p.readListeners(top.Sections("listen"))
 	p.readACME(top.Section("acme"))
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)

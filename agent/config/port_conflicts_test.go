@@ -50,7 +50,7 @@ func TestPortConflicts(t *testing.T) {
 			`listen.address "10.58.4.1:80" conflicts with ":80"`,
 		},
 		{
-			"an address twice, once by a template", "[[listen]]\naddress = '10.58.4.1:80'\n[[listen]]\naddress = '{{ GetInterfaceIP \"eth0\" }}:80'",
+			"an address twice, once by a template", "[[listen]]\npeers = false\naddress = '10.58.4.1:80'\n[[listen]]\naddress = '{{ GetInterfaceIP \"eth0\" }}:80'",
 			"conflicts with",
 		},
 		{
