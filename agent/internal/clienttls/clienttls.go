@@ -9,14 +9,20 @@ import (
 	"slices"
 
 	"backhand/agent/config"
+	"backhand/gossip/node"
 )
 
-// New returns the configuration for servers with the given identity, or nil for the default.
+// New returns the configuration for servers with the given identity, or nil for the default. If id
+// has no server name, pass the result to [node.ClientTLS] with the host of each server.
 func New(id config.Identity) *tls.Config {
 	if id == (config.Identity{}) {
 		return nil
 	}
-	return WithCertificate(&tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}, id)
+	cfg := WithCertificate(&tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}, id)
+	if id.ServerName == "" {
+		return cfg
+	}
+	return node.ClientTLS(cfg, id.ServerName)
 }
 
 // WithCertificate makes cfg present the client certificate of id, if any, and returns cfg.
