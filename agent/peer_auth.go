@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -98,8 +97,7 @@ func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) 
 	if err != nil || !to.TLS {
 		return conn, err
 	}
-	cfg := cmp.Or(clienttls.New(a.config.Load().Node.Identity), new(tls.Config))
-	cfg.ServerName = cmp.Or(cfg.ServerName, to.Addr.Addr().String())
+	cfg := node.ClientTLS(clienttls.New(a.config.Load().Node.Identity), to.Addr.Addr().String())
 	secure := tls.Client(conn, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()

@@ -251,14 +251,7 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 
 func (h *Handler) probeAgent(conn net.Conn, m *node.Member) error {
 	if m.Node.TLS {
-		c := h.site.Load().Agents.TLS.Clone()
-		if c == nil {
-			c = new(tls.Config)
-		}
-		if c.ServerName == "" {
-			c.ServerName = m.Node.Addr.Addr().String()
-		}
-		conn = tls.Client(conn, c)
+		conn = tls.Client(conn, node.ClientTLS(h.site.Load().Agents.TLS, m.Node.Addr.Addr().String()))
 	}
 	c := &Claim{Sender: h.cfg.Self, Method: []byte(http.MethodOptions), Target: []byte("/")}
 	c.Hop = hop.Info{Sender: h.cfg.Self, Farm: m.Farm, Client: netip.IPv4Unspecified(), Proto: "http"}.Append(nil)

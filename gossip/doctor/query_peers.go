@@ -73,7 +73,7 @@ func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	client := ex.newHTTPClient()
+	client := ex.newHTTPClient(p)
 	defer client.CloseIdleConnections()
 	scheme := "http://"
 	if p.TLS {
@@ -104,14 +104,15 @@ func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 
 // newHTTPClient returns a client that, like an agent, connects from this node's address and uses
 // neither proxies nor redirects.
-func (ex *examination) newHTTPClient() *http.Client {
+func (ex *examination) newHTTPClient(p Heard) *http.Client {
 	dial := ex.sys.dial
 	if a := ex.facts.Address.Addr(); a.IsValid() && ex.sys.dialerFrom != nil {
 		dial = ex.sys.dialerFrom(a)
 	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, TLSClientConfig: ex.opt.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
+			DialContext: dial, TLSClientConfig: node.ClientTLS(ex.opt.TLS, p.Addr.Addr().String()),
+			DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -1,7 +1,6 @@
 package sampler
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -125,16 +124,11 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	if err != nil || u.Scheme != "https" {
 		return conn, err
 	}
-	cfg := o.cfg.TLS.Clone()
-	if cfg == nil {
-		cfg = &tls.Config{}
-	}
 	name := u.Hostname()
 	if _, err := netip.ParseAddr(name); err == nil { // for an IP, use Host for SNI, like requests
 		name = (&url.URL{Host: o.hostHeader(u)}).Hostname()
 	}
-	cfg.ServerName = cmp.Or(cfg.ServerName, name)
-	secure := tls.Client(conn, cfg)
+	secure := tls.Client(conn, node.ClientTLS(o.cfg.TLS, name))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
 		if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

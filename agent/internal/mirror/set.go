@@ -89,7 +89,7 @@ func (set *Set) newTarget(conf config.Mirror) *athena.Target {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{ // no HTTP proxy: the target is internal
 			DialContext:         set.DNSCache.WrapDialer(&net.Dialer{Timeout: connectTimeout}),
-			TLSClientConfig:     set.TLS(conf.Identity),
+			TLSClientConfig:     node.ClientTLS(set.TLS(conf.Identity), conf.To.Hostname()),
 			TLSHandshakeTimeout: connectTimeout, MaxIdleConns: 1, IdleConnTimeout: idleConnTimeout,
 			MaxResponseHeaderBytes: maxResponseHeaderBytes, DisableCompression: true,
 		},

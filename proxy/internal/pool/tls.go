@@ -35,12 +35,12 @@ func newTLSConfig(base *tls.Config, addr string) *tls.Config {
 // handshake performs the TLS handshake. name is the client's SNI, or "" for the member's own name.
 func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name string) (net.Conn, error) {
 	cfg := s.tlsConfig
-	if name != "" {
+	if name == "" {
+		cfg = node.ClientTLS(cfg, cfg.ServerName)
+	} else {
 		cfg = cfg.Clone()
 		cfg.ServerName = name
-		if !cfg.InsecureSkipVerify { // otherwise verification is disabled or custom
-			cfg.InsecureSkipVerify, cfg.VerifyConnection = true, verifyEitherName(s.tlsConfig, name)
-		}
+		cfg = node.ClientTLS(cfg, name, s.tlsConfig.ServerName) // either name is accepted
 	}
 	tlsConn := tls.Client(conn, cfg)
 	err := tlsConn.HandshakeContext(ctx)
@@ -55,28 +55,6 @@ func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name s
 		return nil, &ServerNameError{name, err}
 	}
 	return nil, err
-}
-
-// verifyEitherName returns a verifier that accepts a certificate for either the client's server
-// name or the one in the member's URL. Package crypto/tls can verify only one name.
-func verifyEitherName(base *tls.Config, name string) func(tls.ConnectionState) error {
-	return func(state tls.ConnectionState) error {
-		leaf := state.PeerCertificates[0]
-		opts := x509.VerifyOptions{Roots: base.RootCAs, Intermediates: x509.NewCertPool()}
-		for _, c := range state.PeerCertificates[1:] {
-			opts.Intermediates.AddCert(c)
-		}
-		if _, err := leaf.Verify(opts); err != nil {
-			return err
-		}
-		if err := leaf.VerifyHostname(name); err != nil && leaf.VerifyHostname(base.ServerName) != nil {
-			return err
-		}
-		if base.VerifyConnection != nil {
-			return base.VerifyConnection(state)
-		}
-		return nil
-	}
 }
 
 // ServerNameError means that a member rejected the client's SNI. It is not a member failure.
