@@ -45,6 +45,18 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	return c
 }
 
+// readSharedChain is like readChain, for tables whose chain needs no counters of its own. Those of
+// one kind share the default, because a chain takes about 2 KiB.
+func (p *parser) readSharedChain(s *section) *candidacy.Chain {
+	if s.Get("chain"); s.Has("chain") {
+		return p.readChain(s)
+	}
+	if p.sharedChains[s.Name()] == nil {
+		p.sharedChains[s.Name()] = p.readChain(s)
+	}
+	return p.sharedChains[s.Name()]
+}
+
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
 	c, errs := p.registry.Parse(candidacy.DefaultChain())
 	for _, e := range errs {

@@ -548,9 +548,8 @@ tries = 0
 		[]string{"", "7: proxy.tries is 0: use a number from 1 to 16"},
 	},
 	{
-		"more header-like lines than the parser examines", "[node]\nname = [\n" + strings.Repeat("['x'],\n", 250) + "]",
-		[]string{"2: invalid TOML: more than 200 lines start with [ but are not table headers: " +
-			"fix this first so that the rest of the file can be checked"},
+		"many lines that look like headers", "[node]\nname = [\n" + strings.Repeat("['x'],\n", 250) + "]",
+		[]string{`3: node.name is a list: use a string, such as "www1"`},
 	},
 	{
 		"a duplicate table", `[log]

@@ -67,7 +67,7 @@ func (p *parser) readFarm(s *section) {
 	}
 	f.ExpectUpdate = p.readExpectUpdate(s, 0)
 	f.Forwards = p.readFallbacks(s)
-	f.Chain = p.readChain(s)
+	f.Chain = p.readSharedChain(s)
 	f.Check = p.readHealthCheck(s)
 	members := s.Sections("member")
 	p.checkMembers(s)

@@ -13,7 +13,7 @@ func TestLabelErrors(t *testing.T) {
 labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 `,
 			[]string{
-				"2: node.labels has a label name of 0 bytes: use 1 to 32 bytes",
+				"3: node.labels has a label name of 0 bytes: use 1 to 32 bytes",
 				`3: node.labels has the label name "a b": ` +
 					"use only letters, digits, dots, hyphens and underscores",
 				`3: node.labels.disk is "a b": ` +

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -74,5 +75,33 @@ func TestCheckAndAgentAcceptTheSamePasswordFileSize(t *testing.T) {
 		if (err == nil) != want || (len(findings) == 0) != want {
 			t.Errorf("%d bytes: check reports %v, and the agent %v", size, err, findings)
 		}
+	}
+}
+
+// A reload of 1,000 sites must fit into 128 MiB beside the running configuration.
+func TestLoadingASiteTakesLittleMemory(t *testing.T) {
+	const sites, maxPerSite = 200, 72 << 10
+	text := repeatNumbered(sites, `
+[[farm]]
+name = "f@"
+member = [{ name = "a", url = "http://10.0.0.1" }, { name = "b", url = "http://10.0.0.2" }]
+[[route]]
+host = "s@.example.com"
+farm = "f@"
+[[route]]
+host = "s@.example.com"
+path = "/admin"
+allow = ["192.0.2.0/24"]
+[[route]]
+host = "s@.example.com"
+path = "/api"
+rate = "10/s"
+`)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := parseOnHost(t, text)
+	runtime.ReadMemStats(&after)
+	if perSite := (after.TotalAlloc - before.TotalAlloc) / sites; err != nil || perSite > maxPerSite {
+		t.Errorf("allocated %d bytes per site, want at most %d; error: %v", perSite, maxPerSite, err)
 	}
 }

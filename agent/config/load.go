@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"io"
 	"os"
+	"slices"
 
 	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
@@ -112,6 +113,7 @@ type parser struct {
 	networkFiles map[string]networkFile // by path; combined lists by their entries
 	userFiles    map[string]bool        // the htpasswd files that were checked
 	farms        farmIndex
+	sharedChains map[string]*candidacy.Chain // by table name
 	routePaths   map[string]bool             // see hasLongerRoute
 	errorPages   map[string]*proxy.ErrorPage // by path; nil if unusable
 
@@ -135,6 +137,7 @@ type parser struct {
 
 // parse reads each table and then runs the checks that involve several tables.
 func (p *parser) parse(top *section) {
+	p.sharedChains = map[string]*candidacy.Chain{}
 	p.readIncludes(top)
 	p.readCluster(top)
 	addresses := top.Section("addresses")
@@ -149,6 +152,7 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.farmTables {
 		p.readFarm(s)
 	}
+	p.cfg.Route = slices.Grow(p.cfg.Route, len(p.routeTables))
 	for _, s := range p.routeTables {
 		p.readRoute(s)
 	}

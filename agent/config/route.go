@@ -129,7 +129,11 @@ func (p *parser) readRoute(s *section) {
 	}
 	p.readAnswerBody(s, &r)
 	p.checkRegex(s, &r)
-	r.Chain = p.readChain(s)
+	if s.Has(farmKey(s)) {
+		r.Chain = p.readChain(s)
+	} else {
+		r.Chain = p.readSharedChain(s)
+	}
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
 	r.Hedge = s.Bool("hedge")

@@ -17,6 +17,7 @@ import (
 // syntax error. name is used only in messages. lookup reads environment variables and may be nil.
 func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
 	f := &Findings{lookupEnv: lookup, Asked: map[string]string{}, misplacedKeys: map[int]string{}}
+	f.keyIndexes = map[string]map[string]int{}
 	return &Section{Findings: f, table: f.parseFile(name, data)}
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/node"
 )
 
 // flattenTable returns one string for each value in the parsed TOML tree. The string holds
@@ -31,7 +33,7 @@ func flattenValue(name string, v *Value) []string {
 		}
 		return out
 	}
-	return []string{fmt.Sprintf("%s:%d %v", name, v.line(), v.Raw)}
+	return []string{fmt.Sprintf("%s:%d %v", name, v.line, v.Raw)}
 }
 
 func TestValueLineNumbers(t *testing.T) {
@@ -76,7 +78,7 @@ t = 19
 `
 	want := []string{
 		"a:1 1", "b.c:2 2",
-		`d e.f.0:4 [x]`, "d e.f.1:6 [y]\n", "d e.f.2:7 3", "d e.f.3:7 4", "d e.f.4.0:9 5", "d e.f.4.1.0:9 6",
+		`d e.f.0:4 [x]`, "d e.f.1:4 [y]\n", "d e.f.2:7 3", "d e.f.3:7 4", "d e.f.4.0:8 5", "d e.f.4.1.0:9 6",
 		"g.h:11 7", "g.i.j:11 8", "g.k.0:11 9", "g.k.1.l:11 10", "m:12 [n]\n",
 		"o.0.p:17 11", "o.0.q:18 one\n[o]\ntwo", "o.0.r:21 12", "o.0.s.0.t:23 13", "o.0.s.1.t:25 14", "o.0.u.v.0.0:29 15",
 		"o.1.p:32 16", "o.1.s.0.t:38 19", "w.x.y:34 17", "w.z:36 18",
@@ -160,6 +162,24 @@ func FuzzSize(f *testing.F) {
 		}
 		if again, err := parseSize(formatSize(n)); n > 0 && (err != nil || again != n) {
 			t.Fatalf("%q is %d, written as %q, which is %d, %v", text, n, formatSize(n), again, err)
+		}
+	})
+}
+
+// Every value of a valid document must get one of the document's lines.
+func FuzzLineNumbers(f *testing.F) {
+	f.Add("a.'b' = [1, {c = \"]\"}, # ]\n'''\n[x]''']\n[[d.\"\\u0065\"]]\n[d.e.f]\n[[d.e]]\ng = 1979-05-27 07:32:00")
+	f.Fuzz(func(t *testing.T, text string) {
+		text = normalizeSource(string(node.PlainText([]byte(text))))
+		root, _ := parseTree(text, 0)
+		for values := slices.Collect(maps.Values(root.keys)); len(values) > 0; values = values[1:] {
+			v := values[0]
+			if v.line < 1 || v.line > 1+strings.Count(text, "\n") {
+				t.Fatalf("%q has a value in line %d", text, v.line)
+			}
+			if values = append(values, v.List...); v.table != nil {
+				values = slices.AppendSeq(values, maps.Values(v.table.keys))
+			}
 		}
 	})
 }

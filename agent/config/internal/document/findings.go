@@ -26,6 +26,8 @@ type Findings struct {
 	Broken bool
 	// Asked maps the full name of every key looked up so far to its default in TOML, or "".
 	Asked map[string]string
+	// keyIndexes numbers those keys by table name, so that thousands of tables can share the names.
+	keyIndexes map[string]map[string]int
 	// Instead, if not nil, returns advice for an unknown key, or "".
 	Instead       func(key string) string
 	misplacedKeys map[int]string // keys that may belong in another table, by index in errs

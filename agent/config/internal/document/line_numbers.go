@@ -1,85 +1,154 @@
 package document
 
 import (
-	"errors"
-	"slices"
+	"cmp"
 	"strings"
 
 	"github.com/BurntSushi/toml"
 )
 
-// positionProbe always fails to decode, because the TOML library reports positions only in errors.
-type positionProbe struct{}
-
-var errPositionProbe = errors.New("nowhere")
-
-// UnmarshalTOML always fails.
-func (*positionProbe) UnmarshalTOML(any) error { return errPositionProbe }
-
-// lineOf returns the line on which the value of a key begins.
-func (b *block) lineOf(p toml.Primitive, v *Value) int {
-	var e toml.ParseError
-	known := errors.As(b.md.PrimitiveDecode(p, &positionProbe{}), &e) && e.Position.Line > 0
-	_, isString := v.Raw.(string)
-	switch at := b.firstLine - 1 + e.Position.Line; {
-	case known && isString:
-		return b.stringLine(at)
-	case known:
-		return at
-	case v.table != nil && len(v.table.keys) > 0: // a table implied by dotted keys
-		return v.table.line()
-	}
-	return b.firstLine
+// lineScanner gives a decoded tree its line numbers, which the TOML library does not report. It
+// reads the same text again, and relies on the library to have validated it.
+type lineScanner struct {
+	rest   string
+	line   int            // on which rest begins
+	opened map[*Value]int // how many headers of each array of tables it has passed
 }
 
-// maxLineSearch limits how many lines are searched for a position that the library does not report.
-const maxLineSearch = 1000
-
-// stringLine returns the first line of a string. The library reports the last line of a multi-line
-// string, so stringLine searches upward until the text parses.
-func (b *block) stringLine(last int) int {
-	end := last - b.firstLine
-	if !strings.Contains(b.lines[end], `"""`) && !strings.Contains(b.lines[end], "'''") {
-		return last
-	}
-	for i := end; i >= max(0, end-maxLineSearch); i-- {
-		if _, err := toml.Decode(strings.Join(b.lines[i:end+1], "\n")+"\n", &map[string]any{}); err == nil {
-			return b.firstLine + i
+func setLines(root *table, text string) {
+	s := lineScanner{text, root.line, map[*Value]int{}}
+	for current := root; s.peek() != 0; {
+		if s.peek() == '[' {
+			current = s.scanHeader(root)
+		} else {
+			s.scanAssignment(current)
 		}
 	}
-	return last
+	inheritLines(&Value{table: root}, root.line)
 }
 
-// elementLines returns the line on which each of the n elements of a list ends. The list begins on
-// line at. The library has no positions for elements, so elementLines counts the list's commas.
-func (b *block) elementLines(at, n int) []int {
-	out := make([]int, 0, n)
-	depth, last := 0, 0 // last is the line on which the current element ends so far, or 0
-	for line, piece := range tokenize(strings.Join(b.lines[at-b.firstLine:], "\n")) {
-		if strings.TrimSpace(piece) == "" || depth == 0 && piece != "[" {
-			continue
-		}
-		if depth == 1 && (piece == "," || piece == "]") {
-			if last > 0 {
-				out, last = append(out, last), 0
-			}
-			if piece == "]" {
-				break
-			}
-			continue
-		}
-		if depth > 0 {
-			last = at + line - 1 + strings.Count(piece, "\n")
-		}
-		switch piece {
-		case "[", "{":
-			depth++
-		case "]", "}":
-			depth--
+// inheritLines gives each value without a line the line of its parent. The tree differs from the
+// text where the library misreads empty or redefined keys.
+func inheritLines(v *Value, line int) {
+	v.line = cmp.Or(v.line, line)
+	for _, e := range v.List {
+		inheritLines(e, v.line)
+	}
+	if t := v.table; t != nil {
+		t.line = cmp.Or(t.line, v.line)
+		for _, e := range t.keys {
+			inheritLines(e, t.line)
 		}
 	}
-	if len(out) != n { // an earlier list begins on the same line
-		return slices.Repeat([]int{at}, n)
+}
+
+// advance consumes and returns up to n bytes.
+func (s *lineScanner) advance(n int) string {
+	text := s.rest[:min(n, len(s.rest))]
+	s.rest, s.line = s.rest[len(text):], s.line+strings.Count(text, "\n")
+	return text
+}
+
+// advanceTo consumes and returns at least one byte, and all others up to one of chars.
+func (s *lineScanner) advanceTo(chars string) string {
+	if i := strings.IndexAny(s.rest, chars); i >= 0 {
+		return s.advance(max(i, 1))
 	}
-	return out
+	return s.advance(len(s.rest))
+}
+
+// peek skips white space, commas and comments, and returns the next byte, or 0 at the end.
+func (s *lineScanner) peek() byte {
+	for s.rest != "" {
+		switch s.rest[0] {
+		case ' ', '\t', '\r', '\n', ',':
+			s.advance(1)
+		case '#':
+			s.advanceTo("\n")
+		default:
+			return s.rest[0]
+		}
+	}
+	return 0
+}
+
+func (s *lineScanner) accept(c byte) bool { return s.peek() == c && s.advance(1) != "" }
+
+// scanName reads one part of a dotted key.
+func (s *lineScanner) scanName() string {
+	if c := s.peek(); c != '"' && c != '\'' {
+		return s.advanceTo(" \t.=]")
+	}
+	var decoded struct{ Name string }
+	_, _ = toml.Decode("Name="+s.advance(stringLiteralLen(s.rest)), &decoded) // it is valid
+	return decoded.Name
+}
+
+// scanKey reads a dotted key, and returns its value in t.
+func (s *lineScanner) scanKey(t *table, isHeader bool) *Value {
+	for {
+		v := t.keys[s.scanName()]
+		if v == nil { // see inheritLines
+			v = &Value{}
+		}
+		if v.line = cmp.Or(v.line, s.line); !s.accept('.') {
+			return v
+		}
+		if t = s.currentTable(v); t.line == 0 {
+			t.line, t.implied = s.line, isHeader
+		}
+	}
+}
+
+// currentTable returns the table of v, or the one in its list that was opened last.
+func (s *lineScanner) currentTable(v *Value) *table {
+	if len(v.List) > 0 {
+		v = v.List[min(max(s.opened[v], 1), len(v.List))-1]
+		v.line = cmp.Or(v.line, s.line)
+	}
+	if v.table == nil {
+		return &table{}
+	}
+	return v.table
+}
+
+// scanHeader reads [key] or [[key]], and returns the table that it opens.
+func (s *lineScanner) scanHeader(root *table) *table {
+	s.accept('[')
+	s.accept('[')
+	v := s.scanKey(root, true)
+	s.opened[v]++
+	t := s.currentTable(v)
+	t.line, t.implied = s.line, false
+	s.advanceTo("\n")
+	return t
+}
+
+func (s *lineScanner) scanAssignment(t *table) {
+	v := s.scanKey(t, false)
+	s.accept('=')
+	s.scanValue(v)
+}
+
+func (s *lineScanner) scanValue(v *Value) {
+	c := s.peek()
+	switch v.line = s.line; {
+	case s.accept('['):
+		for i := 0; s.peek() != 0 && !s.accept(']'); i++ {
+			if i < len(v.List) {
+				s.scanValue(v.List[i])
+			} else {
+				s.scanValue(&Value{})
+			}
+		}
+	case s.accept('{'):
+		t := s.currentTable(v)
+		for t.line = s.line; s.peek() != 0 && !s.accept('}'); {
+			s.scanAssignment(t)
+		}
+	case c == '"' || c == '\'':
+		s.advance(stringLiteralLen(s.rest))
+	default:
+		s.advanceTo(",]}#\n")
+	}
 }

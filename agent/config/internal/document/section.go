@@ -2,6 +2,7 @@ package document
 
 import (
 	"maps"
+	"math/big"
 	"reflect"
 	"slices"
 	"strconv"
@@ -16,9 +17,9 @@ import (
 // [Section.ReportUnknownKeys] reports the rest.
 type Section struct {
 	*Findings
-	name      string // such as "gossip"; "" for the top level
-	table     *table // nil if the table is absent
-	knownKeys []string
+	name  string  // such as "gossip"; "" for the top level
+	table *table  // nil if the table is absent
+	known big.Int // the keys that were looked up, as a bit set; see Findings.keyIndexes
 }
 
 // Line returns the line of the table header.
@@ -26,7 +27,7 @@ func (s *Section) Line() int {
 	if s.table == nil {
 		return 1
 	}
-	return s.table.line()
+	return s.table.line
 }
 
 // FullKey returns key prefixed with the table name, as used in messages.
@@ -40,10 +41,7 @@ func (s *Section) FullKey(key string) string {
 // Get marks key as known and returns its value. It returns nil if the key is absent or a variable
 // in it cannot be expanded, which is recorded as an error.
 func (s *Section) Get(key string) *Value {
-	if !slices.Contains(s.knownKeys, key) {
-		s.knownKeys = append(s.knownKeys, key)
-		s.Asked[s.FullKey(key)] += ""
-	}
+	s.markKnown(key)
 	if s.table == nil {
 		return nil
 	}
@@ -54,10 +52,30 @@ func (s *Section) Get(key string) *Value {
 	return v
 }
 
+func (s *Section) markKnown(key string) {
+	indexes := s.keyIndexes[s.name]
+	i, ok := indexes[key]
+	if !ok {
+		if indexes == nil {
+			indexes = map[string]int{}
+			s.keyIndexes[s.name] = indexes
+		}
+		i = len(indexes)
+		indexes[key] = i
+		s.Asked[s.FullKey(key)] += ""
+	}
+	s.known.SetBit(&s.known, i, 1)
+}
+
+func (s *Section) isKnown(key string) bool {
+	i, ok := s.keyIndexes[s.name][key]
+	return ok && s.known.Bit(i) == 1
+}
+
 // SetDefault marks key as known and records its default, which tests compare with the manual.
 func (s *Section) SetDefault(key string, def any) {
 	s.Get(key)
-	if s.Asked[s.FullKey(key)] != "" || def == nil || reflect.ValueOf(def).IsZero() {
+	if def == nil || reflect.ValueOf(def).IsZero() || s.Asked[s.FullKey(key)] != "" {
 		return
 	}
 	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil {
@@ -87,7 +105,7 @@ func (f *Findings) None(name string) *Section {
 // LineOf returns the line of key, or of the table header if the key is absent.
 func (s *Section) LineOf(key string) int {
 	if s.table != nil && s.table.keys[key] != nil {
-		return s.table.keys[key].line()
+		return s.table.keys[key].line
 	}
 	return s.Line()
 }
@@ -115,7 +133,7 @@ func (s *Section) ReportMissing(key, example string) {
 
 // ReportWrongType records that v has the wrong type.
 func (s *Section) ReportWrongType(key string, v *Value, want string) {
-	s.Errorf(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
+	s.Errorf(v.line, "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
 }
 
 // Section returns the subtable at key, which has no keys if it is absent.
@@ -126,14 +144,14 @@ func (s *Section) Section(key string) *Section {
 		return out
 	}
 	for _, again := range v.inLaterFiles {
-		s.Errorf(again.line(), "[%s] is already defined in %s: keep the whole table in one file", key,
-			s.Where(v.line(), again.line()))
+		s.Errorf(again.line, "[%s] is already defined in %s: keep the whole table in one file", key,
+			s.Where(v.line, again.line))
 	}
 	switch {
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
-		s.Errorf(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
+		s.Errorf(v.line, "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
 	default:
 		s.ReportWrongType(key, v, "a table, ["+s.FullKey(key)+"]")
 	}
@@ -150,13 +168,13 @@ func (s *Section) Sections(key string) (all []*Section) {
 
 // sectionsIn returns the tables in v, the value of key in one file.
 func (s *Section) sectionsIn(key string, v *Value) []*Section {
-	if v.table != nil && v.table.implied && s.name == "" && s.isIncluded(v.line()) {
-		s.Errorf(v.line(), "this table is part of a [[%s]], and cannot continue one from another "+
+	if v.table != nil && v.table.implied && s.name == "" && s.isIncluded(v.line) {
+		s.Errorf(v.line, "this table is part of a [[%s]], and cannot continue one from another "+
 			"file: move it below its [[%[1]s]]", key)
 		return nil
 	}
 	if v.table != nil {
-		s.Errorf(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
+		s.Errorf(v.line, "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
 			s.FullKey(key), s.FullKey(key))
 		return []*Section{{Findings: s.Findings, name: s.FullKey(key), table: v.table}}
 	}
@@ -167,7 +185,7 @@ func (s *Section) sectionsIn(key string, v *Value) []*Section {
 	var out []*Section
 	for i, e := range v.List {
 		if e.table == nil {
-			s.Errorf(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
+			s.Errorf(e.line, "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
 			continue
 		}
 		out = append(out, &Section{Findings: s.Findings, name: s.FullKey(key), table: e.table})
@@ -180,18 +198,18 @@ func (s *Section) ReportUnknownKeys() {
 	if s.table == nil {
 		return
 	}
-	slices.Sort(s.knownKeys)
 	for _, key := range s.Keys() {
 		for _, v := range s.table.keys[key].inAllFiles() {
-			if !slices.Contains(s.knownKeys, key) && !s.errorLimitReached() {
-				s.reportUnknownKey(key, v.line())
+			if !s.isKnown(key) && !s.errorLimitReached() {
+				s.reportUnknownKey(key, v.line)
 			}
 		}
 	}
 }
 
 func (s *Section) reportUnknownKey(key string, line int) {
-	nearest := spelling.Nearest(key, s.knownKeys)
+	knownKeys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.keyIndexes[s.name])), func(k string) bool { return !s.isKnown(k) })
+	nearest := spelling.Nearest(key, knownKeys)
 	if s.Instead != nil && s.Instead(key) != "" && !equalIgnoringSeparators(key, nearest) {
 		hint := s.Instead(key)
 		if nearest != "" {
@@ -210,7 +228,7 @@ func (s *Section) reportUnknownKey(key string, line int) {
 		where = s.name
 	}
 	s.Errorf(line, "unknown setting %s%s %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), removeRemedy,
-		where, strings.Join(s.knownKeys, ", "))
+		where, strings.Join(knownKeys, ", "))
 }
 
 func quoteKeyIfNeeded(key string) string {

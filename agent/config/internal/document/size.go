@@ -45,13 +45,13 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 	switch raw := v.coerced().(type) {
 	case int64:
 		if n = raw; low <= 1 && 0 < n && n <= 1024 {
-			s.Warnf(v.line(), "%s is %d without a unit, which means bytes: "+
+			s.Warnf(v.line, "%s is %d without a unit, which means bytes: "+
 				`use "%[2]dMiB", or "%[2]dB" if you mean bytes`, s.FullKey(key), n)
 		}
 	case string:
 		var err error
 		if n, err = parseSize(raw); err != nil {
-			s.Errorf(v.line(), "%s is %q: %v", s.FullKey(key), raw, err)
+			s.Errorf(v.line, "%s is %q: %v", s.FullKey(key), raw, err)
 			return def
 		}
 	default:
@@ -59,7 +59,7 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 		return def
 	}
 	if n < low || n > high {
-		s.Errorf(v.line(), "%s is %v: use a size from %s to %s", s.FullKey(key), v.Raw, formatSize(low),
+		s.Errorf(v.line, "%s is %v: use a size from %s to %s", s.FullKey(key), v.Raw, formatSize(low),
 			formatSize(high))
 		return def
 	}

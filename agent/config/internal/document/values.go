@@ -97,7 +97,7 @@ func (s *Section) Strings(key, example string) []Item {
 		return nil
 	}
 	if t, isString := v.Raw.(string); isString {
-		return []Item{{Text: trimInvisible(t), Line: v.line()}}
+		return []Item{{Text: trimInvisible(t), Line: v.line}}
 	}
 	if !v.IsList {
 		s.ReportWrongType(key, v, "a list of strings, such as ["+example+"]")
@@ -107,12 +107,12 @@ func (s *Section) Strings(key, example string) []Item {
 	for i, e := range v.List {
 		t, ok := e.Raw.(string)
 		if !ok {
-			s.Errorf(e.line(), "%s: element %d is %s: use a string, such as %s", s.FullKey(key), i+1,
+			s.Errorf(e.line, "%s: element %d is %s: use a string, such as %s", s.FullKey(key), i+1,
 				e.typeName(), example)
 			continue
 		}
 		if !e.unresolved {
-			out = append(out, Item{Text: trimInvisible(t), Line: e.line()})
+			out = append(out, Item{Text: trimInvisible(t), Line: e.line})
 		}
 	}
 	return out
@@ -177,7 +177,7 @@ func (s *Section) Integer(key string, def, low, high int) int {
 	case !ok:
 		s.ReportWrongType(key, v, fmt.Sprintf("a whole number from %d to %d, without quotes", low, high))
 	case n < int64(low) || n > int64(high):
-		s.Errorf(v.line(), "%s is %d: use a number from %d to %d", s.FullKey(key), n, low, high)
+		s.Errorf(v.line, "%s is %d: use a number from %d to %d", s.FullKey(key), n, low, high)
 	default:
 		return int(n)
 	}
@@ -200,12 +200,12 @@ func (s *Section) StatusCodes(key string, def []int, want string, isValid func(i
 	for _, e := range v.Elements() {
 		switch n, ok := e.coerced().(int64); {
 		case !ok:
-			s.Errorf(e.line(), "%s has %s in its list: use %s, without quotes", s.FullKey(key), e.typeName(),
+			s.Errorf(e.line, "%s has %s in its list: use %s, without quotes", s.FullKey(key), e.typeName(),
 				want)
 		case !isValid(n):
-			s.Errorf(e.line(), "%s has %d: use %s", s.FullKey(key), n, want)
+			s.Errorf(e.line, "%s has %d: use %s", s.FullKey(key), n, want)
 		case slices.Contains(out, int(n)):
-			s.Errorf(e.line(), "%s has %d twice: remove one", s.FullKey(key), n)
+			s.Errorf(e.line, "%s has %d twice: remove one", s.FullKey(key), n)
 		default:
 			out = append(out, int(n))
 		}
@@ -231,7 +231,7 @@ func (s *Section) PositiveFloat(key string, def, high float64) float64 {
 		return def
 	}
 	if !(f > 0 && f <= high) || math.IsInf(f, 0) {
-		s.Errorf(v.line(), "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
+		s.Errorf(v.line, "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
 		return def
 	}
 	return f
@@ -259,13 +259,13 @@ func (s *Section) Duration(key string, def, low, high time.Duration) time.Durati
 		case floatErr == nil:
 			s.reportMissingUnit(key, v, n, low, high)
 		case err != nil && strings.Contains(n, ","):
-			s.Errorf(v.line(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
+			s.Errorf(v.line, `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
 				s.FullKey(key), n)
 		case err != nil:
-			s.Errorf(v.line(), "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
+			s.Errorf(v.line, "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
 				n, example)
 		case d < low || d > high:
-			s.Errorf(v.line(), "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
+			s.Errorf(v.line, "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
 				FormatDuration(high))
 		default:
 			return d
@@ -284,11 +284,11 @@ func (s *Section) reportMissingUnit(key string, v *Value, number string, low, hi
 		shown = strconv.Quote(number)
 	}
 	if d, err := time.ParseDuration(number + "s"); err != nil || d < low || d > high {
-		s.Errorf(v.line(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
+		s.Errorf(v.line, `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
 			s.FullKey(key), shown, FormatDuration(low), FormatDuration(high), FormatDuration(max(low, min(high, time.Second))))
 		return
 	}
-	s.Errorf(v.line(), `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
+	s.Errorf(v.line, `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
 }
 
 // FormatDuration formats d without trailing zero units: "1m", not "1m0s".

@@ -45,7 +45,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 	}
 	original, _ := v.Raw.(string)
 	if m := unbracedVariable.FindStringSubmatch(original); m != nil {
-		s.Warnf(v.line(),
+		s.Warnf(v.line,
 			"%s contains $%s, which is not expanded: use ${%[2]s} for an environment variable",
 			s.FullKey(key), m[1])
 	}
@@ -56,14 +56,14 @@ func (s *Section) expandVariables(key string, v *Value) {
 	text := variableRef.ReplaceAllStringFunc(original, func(ref string) string {
 		value, err := s.resolveVariable(ref)
 		if err != nil {
-			s.Errorf(v.line(), "%s: %v", s.FullKey(key), err)
+			s.Errorf(v.line, "%s: %v", s.FullKey(key), err)
 			v.unresolved = true
 		}
 		return value
 	})
 	for i := first; i < len(s.Variables); i++ {
 		u := &s.Variables[i]
-		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line()
+		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line
 		s.variableIndex.add(*u)
 		if InQuotes(u.value) { // docker's --env-file keeps quotes
 			s.Warnf(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
