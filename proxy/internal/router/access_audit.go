@@ -38,12 +38,18 @@ const (
 // search continues without the requests of that route.
 func (t *Table) Bypasses() (all []Bypass) {
 	a := newAccessAudit(t)
+	var site []string
 	for _, p := range t.Routes.All() {
 		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
 			continue
 		}
-		a.found = nil
+		if !slices.Equal(site, p.Host) { // the results for thousands of sites would fill the memory
+			clear(a.conditions)
+			clear(a.pathConditions)
+			clear(a.samples)
+		}
+		site, a.found = p.Host, nil
 		for _, o := range t.Routes.scopes().overlapping(p) {
 			if len(a.found) < maxBypasses && routesOverlap(p, o) {
 				a.checkShadowing(p, o, kinds)

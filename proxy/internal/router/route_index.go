@@ -118,8 +118,8 @@ func (ix scopeIndex) add(r *Route) {
 func (ix scopeIndex) overlapping(r *Route) (found []*Route) {
 	seen := map[scopeKey]bool{}
 	r.visitScopes(false, func(k scopeKey) {
-		if !seen[k] {
-			seen[k], found = true, append(found, ix[k]...)
+		if list := ix[k]; list != nil && !seen[k] {
+			seen[k], found = true, append(found, list...)
 		}
 	})
 	slices.SortFunc(found, func(a, b *Route) int { return a.index - b.index })
@@ -129,35 +129,35 @@ func (ix scopeIndex) overlapping(r *Route) (found []*Route) {
 // visitScopes visits the keys under which r is stored or, if store is false, those under which the
 // routes that overlap r are stored.
 func (r *Route) visitScopes(store bool, visit func(scopeKey)) {
-	parts := func(own string, wider []string) []scopePart {
-		all := []scopePart{{own, false}}
-		if !store {
-			all = append(all, scopePart{own, true})
+	// appendOwn appends the parts for the route's own value. The wider values follow.
+	appendOwn := func(parts []scopePart, own string) []scopePart {
+		if store {
+			return append(parts, scopePart{own, false})
 		}
-		for _, value := range wider {
-			all = append(all, scopePart{value, store})
-		}
-		return all
+		return append(parts, scopePart{own, false}, scopePart{own, true})
 	}
-	prefix := urlpath.WithoutParameters(r.prefix)
-	prefixes := parts(prefix, parentPrefixes(prefix))
+	var prefixBuf, hostBuf [8]scopePart
+	path := urlpath.WithoutParameters(r.prefix)
+	prefixes := appendOwn(prefixBuf[:0], path)
+	for i := range len(path) {
+		if path[i] == '/' {
+			prefixes = append(prefixes, scopePart{path[:i], store})
+		}
+	}
 	for _, h := range r.hosts() {
-		for _, host := range parts(h, widerHosts(h)) {
+		h = strings.TrimPrefix(h, "*")
+		hosts := appendOwn(hostBuf[:0], h)
+		for wider := range coveringHosts(h) {
+			if wider != h {
+				hosts = append(hosts, scopePart{wider, store})
+			}
+		}
+		for _, host := range hosts {
 			for _, prefix := range prefixes {
 				visit(scopeKey{host, prefix})
 			}
 		}
 	}
-}
-
-// parentPrefixes returns the shorter prefixes that include a path, beginning with "".
-func parentPrefixes(path string) (parents []string) {
-	for i := range len(path) {
-		if path[i] == '/' {
-			parents = append(parents, path[:i])
-		}
-	}
-	return parents
 }
 
 // coveringHosts yields a host name and its widerHosts, with the wildcards lacking their asterisk.

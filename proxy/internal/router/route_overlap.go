@@ -1,6 +1,7 @@
 package router
 
 import (
+	"fmt"
 	"math"
 	"regexp"
 	"slices"
@@ -191,18 +192,27 @@ func hostCondition(host string) *when.Condition {
 		return when.All()
 	}
 	if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
-		return when.Matches("host", quotePattern(suffix)+"$")
+		return literalCondition("host", "%s$", suffix, strings.HasSuffix)
 	}
-	return when.Matches("host", "^"+quotePattern(host)+"$")
+	return literalCondition("host", "^%s$", host, func(a, b string) bool { return a == b })
 }
 
 func prefixCondition(prefix string) *when.Condition {
-	return when.Matches("path", "^"+quotePattern(strings.TrimRight(prefix, "/"))+"(/|$)")
+	isUnder := func(path, prefix string) bool { return prefixCovers(prefix, path) }
+	return literalCondition("path", "^%s(/|$)", strings.TrimRight(prefix, "/"), isUnder)
 }
 
-func beginsWith(text string) *when.Condition { return when.Matches("path", "^"+quotePattern(text)) }
+func beginsWith(text string) *when.Condition {
+	return literalCondition("path", "^%s", text, strings.HasPrefix)
+}
 
-func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8(s, "")) }
+// literalCondition compares a part of the request with text. format is the equivalent regular
+// expression.
+func literalCondition(name, format, text string, match func(value, text string) bool) *when.Condition {
+	text = strings.ToValidUTF8(text, "")
+	pattern := fmt.Sprintf(format, regexp.QuoteMeta(text))
+	return when.MatchesFunc(name, pattern, func(value string) bool { return match(value, text) })
+}
 
 // pathCondition returns the condition for a route's path, files and when. It ignores path
 // parameters, and so holds for more requests than a route that names some.

@@ -49,8 +49,13 @@ func Not(c *Condition) *Condition { return &Condition{op: opNot, children: []*Co
 // Matches returns the condition that the method, scheme, host or encoded path matches a regular
 // expression. It panics if the expression is invalid.
 func Matches(name, pattern string) *Condition {
-	o := operand{subject: subject{name: name}}
-	return o.compare(regexp.MustCompile(pattern).MatchString, pattern, true)
+	return MatchesFunc(name, pattern, regexp.MustCompile(pattern).MatchString)
+}
+
+// MatchesFunc is like [Matches], with a function that is equivalent to the expression. That saves
+// compiling it.
+func MatchesFunc(name, pattern string, match func(string) bool) *Condition {
+	return operand{subject: subject{name: name}}.compare(match, pattern, true)
 }
 
 // ClientIn returns the condition that the client's address is in one of the networks.
