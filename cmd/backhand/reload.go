@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -37,6 +38,8 @@ func runReload(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	// In a container, this process shares the agent's memory limit.
+	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	var warnings []string
 	if c.Bool("strict") {
 		if err := refuseWarnings(c, client); err != nil {
@@ -46,6 +49,7 @@ func runReload(c *cli.Context) error {
 		// The agent reports errors itself. It may have files and variables that this process lacks.
 		warnings = client.RouteWarnings(c.Context, cfg)
 	}
+	debug.FreeOSMemory()
 	if err := client.Reload(c.Context, c.Bool("yes")); err != nil {
 		return err
 	}
