@@ -73,7 +73,7 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 	if err != nil {
 		return err
 	}
-	two, err := b.countInstructions(ctx, row{key: "two", member: "run"}, "member", "front")
+	two, err := b.countInstructions(ctx, row{key: "two", member: "run", keys: true}, "member", "front")
 	if err != nil {
 		return err
 	}
