@@ -25,7 +25,7 @@ func (b *bench) backhandSubjects(r row) (subjects []subject, err error) {
 		subjects, err = append(subjects, s), errors.Join(err, e)
 	}
 	add(r, backhandName, b.binary)
-	for _, base := range append(allRows(), routeRows()...) {
+	for _, base := range knownRows() {
 		if base.key == r.baseline {
 			add(base, base.key, b.binary)
 		}
@@ -42,15 +42,12 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 	if err != nil {
 		return subject{}, err
 	}
-	s := subject{name: name, addr: addr, tls: r.tls, threads: r.threads, clustered: r.member != ""}
-	names := []string{"backhand.toml"}
+	s := subject{name: name, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, clustered: r.member != ""}
+	conf := "backhand.toml"
 	v.ExtraRoutes = r.extraRoutes()
 	if s.clustered {
 		if err := b.configureTwoHops(&v); err != nil {
 			return subject{}, err
-		}
-		if r.member == "announce" {
-			v.MemberAddr, v.Announce = v.Members[0], true
 		}
 		if r.keys {
 			v.KeyFile = filepath.Join(v.Run, "keys")
@@ -61,25 +58,47 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 				return subject{}, err
 			}
 		}
-		names = []string{"hop-member.toml", "hop-front.toml"}
+		if s.commands, err = b.configureMembers(r, v, binary); err != nil {
+			return subject{}, err
+		}
+		conf = "hop-front.toml"
 	}
 	if r.accessLog {
 		s.useLogFile(v.LogFile)
 	}
-	for _, name := range names {
-		file, err := renderConfig(name, v)
-		if err != nil {
-			return subject{}, err
-		}
-		s.commands = append(s.commands, command{argv: []string{binary, "run", "--config", file}})
-	}
-	if s.clustered {
-		s.commands[0].argv[1] = r.member
-	}
-	return s, nil
+	file, err := renderConfig(conf, v)
+	s.commands = append(s.commands, command{argv: []string{binary, "run", "--config", file}})
+	return s, err
 }
 
-// configureTwoHops sets a unique cluster name and group, so that two agents find only each other.
+// configureMembers writes the configuration of each member's agent and returns their commands.
+func (b *bench) configureMembers(r row, v templateData, binary string) (commands []command, err error) {
+	names := []string{"member"}
+	if r.site {
+		names = siteMembers[:]
+	}
+	port, err := b.ports.allocate()
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		v.MemberName, v.MemberAddr = name, netip.AddrPortFrom(loopback(0, byte(2+i)), uint16(port)).String()
+		if r.member == "announce" {
+			v.MemberAddr, v.Announce = v.Members[0], true
+		}
+		if v.Run, err = b.makeDir(fmt.Sprint(name, "-", port)); err != nil {
+			return nil, err
+		}
+		file, err := renderConfig("hop-member.toml", v)
+		if err != nil {
+			return nil, err
+		}
+		commands = append(commands, command{argv: []string{binary, r.member, "--config", file}})
+	}
+	return commands, nil
+}
+
+// configureTwoHops sets a unique cluster name and group, so that the agents find only each other.
 func (b *bench) configureTwoHops(v *templateData) error {
 	beats, err := b.ports.allocate()
 	if err != nil {
@@ -91,6 +110,9 @@ func (b *bench) configureTwoHops(v *templateData) error {
 	}
 	v.Cluster = fmt.Sprintf("bench-%016x", rand.Uint64())
 	v.Group = fmt.Sprintf("239.255.221.20:%d", beats)
-	v.MemberAddr = netip.AddrPortFrom(loopback(0, 2), uint16(port)).String()
+	v.FrontAddr = v.Addr
+	if v.Cert != "" { // agents do not use the clients' TLS listener
+		v.FrontAddr = netip.AddrPortFrom(loopback(0, 1), uint16(port)).String()
+	}
 	return nil
 }

@@ -28,6 +28,7 @@ type options struct {
 	binary      string        // path of backhand; "" builds it
 	compare     string        // path of another backhand binary, or ""
 	useProcStat bool          // read CPU time from /proc even if a cgroup is available
+	publish     bool          // write the headline result to the repository
 }
 
 // direct names the origin without a proxy. It shows the load core's maximum throughput and the
@@ -214,7 +215,10 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 		}
 		subjects[r.key] = mine
 		for _, p := range b.opt.against {
-			if r.member != "" || r.routes > 0 || r.tls && !p.supportsTLS(r) {
+			if r.site && !p.supportsTLS(r) {
+				b.addNote(fmt.Sprintf("skipping %s in the site rows: choose others with -rows", p.key))
+			}
+			if r.member != "" && !r.site || r.routes > 0 || r.tls && !p.supportsTLS(r) {
 				continue
 			}
 			s, err := b.otherProxySubject(r, p)

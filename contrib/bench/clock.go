@@ -38,7 +38,7 @@ func copyWithCPUClock(from, to string, pid int) error {
 	}
 	// The clock is the first argument of clock_gettime, which the runtime sets with MOVL $id, DI.
 	setClock := func(id int) []byte { return binary.LittleEndian.AppendUint32([]byte{0xbf}, uint32(id)) }
-	monotonic, cpuTime := setClock(1), setClock(^pid<<3|2) // as in clock_getcpuclockid
+	monotonic, cpuTime := setClock(1), setClock(cpuClockID(pid))
 	for _, name := range []string{"runtime.nanotime1.abi0", "time.now"} {
 		var code []byte
 		if i := slices.IndexFunc(symbols, func(s elf.Symbol) bool { return s.Name == name }); i >= 0 {

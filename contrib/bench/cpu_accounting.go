@@ -9,7 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
+	"unsafe"
 
 	"backhand/contrib/internal/proc"
 )
@@ -26,6 +28,16 @@ func (u cpuUsage) since(before cpuUsage) (total, user float64) {
 		user = total * du / (du + ds)
 	}
 	return total, user
+}
+
+// cpuClockID returns the clock of a process's CPU time, as clock_getcpuclockid does.
+func cpuClockID(pid int) int { return ^pid<<3 | 2 }
+
+// readProcessCPU returns the exact CPU seconds of one process, or 0 if it has exited.
+func readProcessCPU(pid int) float64 {
+	var t syscall.Timespec
+	_, _, _ = syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, uintptr(cpuClockID(pid)), uintptr(unsafe.Pointer(&t)), 0)
+	return time.Duration(t.Nano()).Seconds()
 }
 
 // cpuAccount tracks a server's processes and their CPU time, including that of exited processes.

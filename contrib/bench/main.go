@@ -80,6 +80,9 @@ func (b *bench) finish(failed error, file string, out io.Writer, args []string) 
 	if failed == nil && len(b.failures) > 0 {
 		return errBadResponses
 	}
+	if failed == nil && b.opt.publish {
+		return b.headline().publish()
+	}
 	return failed
 }
 
@@ -95,8 +98,8 @@ func parseOnlyFlags(f *flag.FlagSet, args []string, progress io.Writer) error {
 
 func parseFlags(args []string, progress io.Writer) (opt options, file string, err error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	rows := f.String("rows", joinNames(allRows()), "farm layouts to measure")
-	tests := f.String("tests", joinNames(allTests()), "loads to run")
+	rows := f.String("rows", "", "farm layouts to measure, or all (default: those that fit -tests)")
+	tests := f.String("tests", "", "loads to run (default: all with -rows, otherwise "+siteTest+")")
 	against := f.String("against", "haproxy", "proxies to compare with, from "+joinNames(allOtherProxies())+"; empty for none")
 	secs := f.Float64("secs", 0.5, "seconds per measurement, 0.1 to 60")
 	cpu := f.String("cpu", "auto", "source of CPU time: auto (cgroup v1 if available) or proc (/proc/PID/stat)")
@@ -106,11 +109,23 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	f.StringVar(&opt.compare, "compare", "", "another backhand binary to compare with")
 	f.StringVar(&opt.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
 	f.StringVar(&file, "json", "", "write every sample to this file")
+	f.BoolVar(&opt.publish, "publish", false, "write the headline result to "+headlineFile+", the manual and its chart")
 	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return opt, "", err
 	}
+	given := map[string]bool{}
+	f.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	if !given["tests"] {
+		*tests = siteTest
+		if given["rows"] {
+			*tests = joinNames(allTests())
+		}
+	}
+	if !given["rows"] || *rows == "all" {
+		*rows = joinNames(append(siteRows(), singleURLRows()...))
+	}
 	var errs [3]error
-	opt.rows, errs[0] = selectByName("-rows", *rows, append(allRows(), routeRows()...))
+	opt.rows, errs[0] = selectByName("-rows", *rows, knownRows())
 	opt.tests, errs[1] = selectByName("-tests", *tests, allTests())
 	opt.against, errs[2] = selectByName("-against", *against, allOtherProxies())
 	err = errors.Join(errs[:]...)
@@ -119,11 +134,14 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	}
 	if err == nil {
 		opt.rows = slices.DeleteFunc(opt.rows, func(r row) bool {
-			return !slices.ContainsFunc(opt.tests, func(t test) bool { return t.spec.TLS == r.tls })
+			return !slices.ContainsFunc(opt.tests, func(t test) bool { return t.reps(r, 1) > 0 })
 		})
 		if len(opt.rows) == 0 {
-			err = errors.New("-tests: no test applies to these -rows; the tls row has its own tests")
+			err = errors.New("-tests: no test applies to these -rows; the tls, http3 and site rows have their own tests")
 		}
+	}
+	if opt.publish && (given["rows"] || given["tests"] || given["against"]) {
+		err = errors.Join(err, errors.New("-publish needs the default run: remove -rows, -tests and -against"))
 	}
 	if opt.precision < 0 || opt.precision > 1 {
 		err = errors.Join(err, fmt.Errorf("-precision is %v: want 0 to 1", opt.precision))

@@ -27,7 +27,8 @@ type sample struct {
 	Reason     string  `json:"why,omitempty"`
 	OtherCores float64 `json:"other"` // cores used by unrelated processes
 	// Values holds the metrics by name: CPU time in microseconds per request, latencies in
-	// microseconds, memory in KiB, and log lines and system calls per request.
+	// microseconds, memory in KiB, log lines, system calls and body bytes per request, and refusals
+	// and shares per 100 requests.
 	Values map[string]float64 `json:"values"`
 	Load   load.Result        `json:"load"`
 	Calls  map[string]float64 `json:"calls,omitempty"` // system calls per request, by name
@@ -109,7 +110,11 @@ func (b *bench) startSession(ctx context.Context, t test, s *session) (err error
 	if t.kind != kindLoad {
 		return nil
 	}
-	warm, err := b.runLoad(ctx, s.srv, t.spec, b.warmup, &s.samples[0])
+	warmup := b.warmup
+	if t.spec.Site && s.clustered {
+		warmup *= 10 // balancing depends on the members' beats
+	}
+	warm, err := b.runLoad(ctx, s.srv, t.spec, warmup, &s.samples[0])
 	s.requests = warm.Requests + 1
 	return err
 }
@@ -148,7 +153,11 @@ func (b *bench) startProxy(ctx context.Context, sub subject) (*server, error) {
 func (b *bench) takeSample(ctx context.Context, srv *server, t test, s *sample) (err error) {
 	switch t.kind {
 	case kindLoad:
-		err = b.measureLoad(ctx, srv, t, s)
+		if t.spec.Site && srv.clustered {
+			err = b.measureBalancing(ctx, srv, t, s)
+		} else {
+			err = b.measureLoad(ctx, srv, t, s)
+		}
 	case kindIdleMemory:
 		err = b.measureIdleMemory(ctx, srv, t, s)
 	case kindSyscalls:
@@ -175,6 +184,10 @@ func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample)
 	s.Values["cpu"] = total / n * 1e6
 	if t.spec.Rate == 0 { // user time is sampled; a mostly idle core has too few samples
 		s.Values["user"] = user / n * 1e6
+	}
+	if t.spec.Site {
+		s.Values["front"] = (after.front - before.front) / n * 1e6
+		s.Values["body"] = float64(s.Load.BodyBytes) / n
 	}
 	s.Values["rate"] = n / s.Load.Secs
 	s.Values["p50"], s.Values["p99"] = s.Load.P50, s.Load.P99
@@ -204,6 +217,7 @@ func (b *bench) runMeteredLoad(ctx context.Context, srv *server, t test, s *samp
 type cpuSnapshot struct {
 	at            time.Time
 	machine, own  float64 // CPU seconds of the machine, and of bench with its generator
+	front         float64 // CPU seconds of the proxy's process that accepts the clients
 	proxy, origin cpuUsage
 }
 
@@ -217,6 +231,7 @@ func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 	if r.proxy, err = srv.account.usage(); err != nil {
 		return r, err
 	}
+	r.front = readProcessCPU(srv.sessionLeaders[len(srv.sessionLeaders)-1])
 	if srv != b.origin {
 		if r.origin, err = b.origin.account.usage(); err != nil {
 			return r, err
@@ -265,7 +280,7 @@ func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *s
 
 // runLoad runs the generator as a subprocess on the load core, and records its failures in s.
 func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs time.Duration, s *sample) (r load.Result, err error) {
-	spec.Addr, spec.Duration = srv.addr, secs
+	spec.Addr, spec.Duration, spec.Compressed = srv.addr, secs, srv.compress
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return r, err

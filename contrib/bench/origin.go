@@ -45,6 +45,9 @@ func (b *bench) prepareOrigin() error {
 		"/10m":  random(10 << 20),
 		"/post": []byte("ok"),
 	}
+	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.site }) {
+		return b.addSiteBodies()
+	}
 	return nil
 }
 
@@ -61,8 +64,8 @@ func nginxOrigin(b *bench) (command, error) {
 	if err != nil {
 		return command{}, err
 	}
-	for _, path := range []string{"/8k", "/30k", "/100k", "/10m"} {
-		if err := os.WriteFile(filepath.Join(root, path), b.bodies[path], 0o644); err != nil {
+	for path, body := range b.bodies {
+		if err := os.WriteFile(filepath.Join(root, path), body, 0o644); err != nil {
 			return command{}, err
 		}
 	}
@@ -84,5 +87,25 @@ func (b *bench) startOrigin(ctx context.Context) error {
 	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCores); err != nil {
 		return fmt.Errorf("the origin: %w", err)
 	}
+	return nil
+}
+
+// addSiteBodies adds the files that load.Spec.Site expects. Compression needs real text that does
+// not change, so they are taken from the licenses that every Debian system has.
+func (b *bench) addSiteBodies() error {
+	const licenses, pageLength = "/usr/share/common-licenses/*", 30_000
+	var text []byte
+	files, _ := filepath.Glob(licenses) // the pattern is valid
+	for _, file := range files {
+		part, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		text = append(text, part...)
+	}
+	if len(text) < pageLength {
+		return fmt.Errorf("the site needs %d bytes of text in %s: install the Debian package base-files", pageLength, licenses)
+	}
+	b.bodies["/page.html"], b.bodies["/api.json"], b.bodies["/image.jpg"] = text[:pageLength], text[:1000], text[:12_000]
 	return nil
 }

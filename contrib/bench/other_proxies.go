@@ -42,6 +42,9 @@ func (p otherProxy) name() string { return p.key }
 
 // supportsTLS reports whether the proxy is measured in r as a row with TLS.
 func (p otherProxy) supportsTLS(r row) bool {
+	if r.site {
+		return p.key == "haproxy"
+	}
 	if r.http3 {
 		return p.key == "caddy"
 	}
@@ -78,12 +81,15 @@ type templateData struct {
 	Cert    string // see writeCertificate; "" disables TLS
 	HTTP3   bool
 
+	Site, Compress bool // as in row
+
 	Root, Body string   // origin only
 	Addrs      []string // origin only
 
 	ExtraRoutes []string // backhand only
 
 	Cluster, Group, MemberAddr string // two-hop rows only
+	MemberName, FrontAddr      string // the same
 	KeyFile                    string // the same; "" disables keys
 	Announce                   bool   // the same; the member's agent does not proxy
 }
@@ -108,7 +114,8 @@ type subject struct {
 	addr          netip.AddrPort
 	tls           bool
 	threads       int  // 0 means 1
-	clustered     bool // two agents
+	clustered     bool // a load balancer, which is the last command, and its members
+	compress      bool
 	slow          bool // runs under callgrind
 	commands      []command
 	countLogLines func() int // nil without an access log
@@ -140,6 +147,10 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 	}
 	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
 	v.Threads, v.HTTP3 = max(1, r.threads), r.http3
+	if r.site {
+		v.Site, v.Compress, v.Members = true, r.compress, b.largeFarm[:len(siteMembers)]
+		v.Log, v.LogFile = true, os.DevNull
+	}
 	if r.tls {
 		v.Cert, err = writeCertificate(v.Run)
 	}
@@ -167,13 +178,16 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 		return subject{}, err
 	}
 	c := command{argv: []string{p.program}}
+	if r.site { // the access log goes to stdout
+		c.argv = []string{"sh", "-c", `exec "$@" >"$0"`, v.LogFile, p.program}
+	}
 	for _, a := range p.args {
 		c.argv = append(c.argv, strings.NewReplacer("{conf}", conf, "{run}", v.Run).Replace(a))
 	}
 	for _, home := range []string{"HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"} {
 		c.env = append(c.env, home+"="+v.Run)
 	}
-	s := subject{name: p.key, addr: addr, tls: r.tls, threads: r.threads, commands: []command{c}}
+	s := subject{name: p.key, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, commands: []command{c}}
 	if r.accessLog {
 		s.useLogFile(v.LogFile)
 		if log != nil {

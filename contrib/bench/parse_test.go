@@ -56,6 +56,20 @@ func TestParseRollup(t *testing.T) {
 	}
 }
 
+func TestDefaultRowsAndTests(t *testing.T) {
+	for args, want := range map[string][2]string{
+		"":           {"site,site-agents,site-compress", "site"},
+		"-tests h1":  {"tls", "h1"},
+		"-rows four": {"four", joinNames(allTests())},
+		"-rows all":  {joinNames(append(siteRows(), singleURLRows()...)), joinNames(allTests())},
+	} {
+		opt, _, err := parseFlags(strings.Fields(args), &strings.Builder{})
+		if got := [2]string{joinNames(opt.rows), joinNames(opt.tests)}; err != nil || got != want {
+			t.Errorf("%q: got %q, %v; want %q", args, got, err, want)
+		}
+	}
+}
+
 func TestFlags(t *testing.T) {
 	for _, row := range []struct {
 		args string
@@ -72,6 +86,8 @@ func TestFlags(t *testing.T) {
 		{"-reps 0", "-reps is 0: want 1 to 100"},
 		{"-secs 0.01", "-secs is 0.01"},
 		{"-cpu guess", `-cpu is "guess"`},
+		{"-publish -rows site", "-publish needs the default run"},
+		{"-rows site -tests browser", "no test applies"},
 		{"k64", "unexpected arguments"},
 	} {
 		var output strings.Builder
@@ -84,7 +100,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	opt, file, err := parseFlags([]string{"-against", "nginx,haproxy,nginx", "-json", "x"}, &strings.Builder{})
-	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 10 {
+	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 3 {
 		t.Errorf("%+v, %q, %v", opt, file, err)
 	}
 }

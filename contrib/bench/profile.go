@@ -32,6 +32,9 @@ var pgoMix = []struct{ row, tests string }{
 	{"hop", "k64,b8k,b30k,post64k"},
 	{"hop-keys", "k64"},
 	{"tls", "h1,64x1,browser,h2-100k"},
+	{siteRow, siteTest},
+	{siteAgentsRow, siteTest},
+	{siteCompressRow, siteTest},
 }
 
 func runPGO(ctx context.Context, args []string, progress io.Writer) error {
@@ -44,7 +47,7 @@ func runPGO(ctx context.Context, args []string, progress io.Writer) error {
 	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return err
 	}
-	b, err := newProfilingBench(ctx, 2*time.Second, progress)
+	b, err := newProfilingBench(ctx, options{rows: siteRows(), duration: 2 * time.Second}, progress)
 	if err != nil {
 		return err
 	}
@@ -72,7 +75,7 @@ func runMutex(ctx context.Context, args []string, out, progress io.Writer) error
 	if err := parseOnlyFlags(flag.NewFlagSet(mutexCommand, flag.ContinueOnError), args, progress); err != nil {
 		return err
 	}
-	b, err := newProfilingBench(ctx, 8*time.Second, progress)
+	b, err := newProfilingBench(ctx, options{duration: 8 * time.Second}, progress)
 	if err != nil {
 		return err
 	}
@@ -93,12 +96,13 @@ func runMutex(ctx context.Context, args []string, out, progress io.Writer) error
 
 // newProfilingBench builds backhand with conf/profile_hook.go.txt, so that the product needs no
 // code for profiling, and starts the origin.
-func newProfilingBench(ctx context.Context, perTest time.Duration, progress io.Writer) (*bench, error) {
+func newProfilingBench(ctx context.Context, opt options, progress io.Writer) (*bench, error) {
 	root, err := repo.FindRoot()
 	if err != nil {
 		return nil, err
 	}
-	b, err := newBench(options{duration: perTest, useProcStat: true}, progress)
+	opt.useProcStat = true
+	b, err := newBench(opt, progress)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +128,7 @@ func newProfilingBench(ctx context.Context, perTest time.Duration, progress io.W
 // profile runs tests on a row and returns a profile of each agent, the member's first. The kind is
 // "cpu" or "mutex".
 func (b *bench) profile(ctx context.Context, kind, rowKey, testKeys string, threads int) (files []string, requests int, err error) {
-	rows, rowErr := selectByName("row", rowKey, allRows())
+	rows, rowErr := selectByName("row", rowKey, knownRows())
 	tests, testErr := selectByName("tests", testKeys, allTests())
 	if err := errors.Join(rowErr, testErr); err != nil {
 		return nil, 0, err
@@ -146,7 +150,11 @@ func (b *bench) profile(ctx context.Context, kind, rowKey, testKeys string, thre
 	toggleProfiles(srv)
 	for _, t := range tests {
 		var s sample
-		r, err := b.runLoad(ctx, srv, t.spec, b.opt.duration, &s)
+		duration := b.opt.duration
+		if t.spec.Site {
+			duration *= 3 // it is the most realistic load
+		}
+		r, err := b.runLoad(ctx, srv, t.spec, duration, &s)
 		if err != nil {
 			return nil, 0, err
 		}

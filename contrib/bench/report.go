@@ -20,6 +20,9 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 		fmt.Fprintf(w, "%s: %s. ", name, b.versions[name])
 	}
 	fmt.Fprintf(w, "CPU time from %s.\n\n    %s\n", b.cpuTimeSource(), strings.Join(slices.Concat([]string{"go run -C contrib/bench ."}, args), " "))
+	if h := b.headline(); len(h.Rows) > 0 {
+		fmt.Fprint(w, "\n", h.formatTable())
+	}
 	for _, peer := range b.peers() {
 		b.writeRatioTable(w, peer)
 	}
@@ -116,7 +119,7 @@ func (b *bench) saveJSON(path string) error {
 		Machine: proc.DescribeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),
 		Notes: b.notes, Bad: b.failures, Samples: b.samples,
 	}
-	keys := []string{"memory", "calls"}
+	keys := []string{"memory", "calls", "front", "body"}
 	for _, m := range comparedMetrics() {
 		keys = append(keys, m.key)
 	}

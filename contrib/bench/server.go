@@ -34,6 +34,8 @@ type server struct {
 	name           string
 	addr           netip.AddrPort
 	tls            bool
+	clustered      bool
+	compress       bool
 	outputPath     string // file for stdout and stderr
 	account        cpuAccount
 	children       []*proc.Process
@@ -43,7 +45,7 @@ type server struct {
 // startServer starts the commands in order and returns once /1k responds.
 func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*server, error) {
 	name := sub.name
-	s := &server{name: name, addr: sub.addr, tls: sub.tls, outputPath: filepath.Join(b.dir, name+".out")}
+	s := &server{name: name, addr: sub.addr, tls: sub.tls, clustered: sub.clustered, compress: sub.compress, outputPath: filepath.Join(b.dir, name+".out")}
 	s.account = procAccount{&s.sessionLeaders}
 	if b.cpuacctDir != "" {
 		var err error

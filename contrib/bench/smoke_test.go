@@ -122,7 +122,7 @@ func TestEveryRow(t *testing.T) {
 	if len(b.failures) > 0 {
 		t.Errorf("bad responses: %q", b.failures)
 	}
-	for _, r := range allRows() {
+	for _, r := range singleURLRows() {
 		of := series{r.key, b.testFor(r).key, backhandName}
 		for _, key := range []string{"rate", "p50", "p99"} {
 			if got := metricSpread(b.samples, of, key); got.N != 1 {
@@ -147,6 +147,20 @@ func TestEveryRow(t *testing.T) {
 	}
 }
 
+// needProxies skips the test if a listed proxy is missing, or fails it in the full suite.
+func needProxies(t *testing.T, list string) {
+	t.Helper()
+	proxies, err := selectByName("proxies", list, allOtherProxies())
+	for _, p := range proxies {
+		err = errors.Join(err, p.checkInstalled())
+	}
+	if err != nil && os.Getenv("BACKHAND_TEST") == "all" {
+		t.Fatal(err)
+	} else if err != nil {
+		t.Skip(err)
+	}
+}
+
 // The other proxies accept the generated configuration files, with 4 and with 100 members, and log
 // every request.
 func TestOtherProxies(t *testing.T) {
@@ -155,17 +169,12 @@ func TestOtherProxies(t *testing.T) {
 	}
 	for _, p := range allOtherProxies() {
 		t.Run(p.key, func(t *testing.T) {
-			if err := p.checkInstalled(); err != nil {
-				if os.Getenv("BACKHAND_TEST") == "all" && p.key != "caddy" { // Caddy is large and rarely needed
-					t.Fatal(err)
-				}
-				t.Skip(err)
-			}
+			needProxies(t, p.key)
 			b := newTestBench(t)
 			if err := b.startOrigin(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			for _, r := range allRows() {
+			for _, r := range singleURLRows() {
 				if r.key != "threads" && r.key != "hundred-log" && !p.supportsTLS(r) {
 					continue
 				}
@@ -192,7 +201,7 @@ func TestBadProxies(t *testing.T) {
 	if err := b.startOrigin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r, k64 := allRows()[0], b.opt.tests[0]
+	r, k64 := singleURLRows()[0], b.opt.tests[0]
 	_, addr, err := b.baseTemplateData(r, "x")
 	if err != nil {
 		t.Fatal(err)
@@ -314,7 +323,7 @@ func TestInterruptEndsRun(t *testing.T) {
 	}
 	cancel()
 	began := time.Now()
-	_, err := b.measureOnce(ctx, allRows()[0], b.opt.tests[0], subject{name: direct})
+	_, err := b.measureOnce(ctx, singleURLRows()[0], b.opt.tests[0], subject{name: direct})
 	if !errors.Is(err, context.Canceled) || time.Since(began) > 5*time.Second {
 		t.Errorf("got %v after %v, want context.Canceled within 5s", err, time.Since(began))
 	}

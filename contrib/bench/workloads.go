@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"backhand/contrib/bench/load"
@@ -14,7 +15,7 @@ type row struct {
 	useLargeFarm bool     // 100 members instead of 4
 	chain        []string // backhand's chain, or nil for the default; other proxies use round robin
 	accessLog    bool
-	member       string // the command of the member's agent, or "" for static servers; backhand only
+	member       string // the command of the member's agent, or "" for static servers
 	baseline     string // the key of a row that this one is compared with
 	threads      int    // of the proxy; 0 means 1
 	tls          bool   // clients connect over TLS
@@ -22,12 +23,33 @@ type row struct {
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
+	site         bool   // two members serve the site, and the access log is discarded
+	compress     bool   // the proxy compresses text; site only
 }
 
 // oneHopRow is the baseline for the rows with two agents.
 const oneHopRow = "four"
 
-func allRows() []row {
+// The keys of the headline's rows and of their test.
+const (
+	siteRow         = "site"
+	siteAgentsRow   = "site-agents"
+	siteCompressRow = "site-compress"
+	siteTest        = "site"
+)
+
+func siteRows() []row {
+	return []row{
+		{key: siteRow, description: "2 static servers", site: true, tls: true},
+		{key: siteAgentsRow, description: "2 members with agents and keys", site: true, tls: true, member: "run", keys: true},
+		{key: siteCompressRow, description: "2 static servers, compression", site: true, tls: true, compress: true},
+	}
+}
+
+// knownRows returns every row that can be selected by name.
+func knownRows() []row { return slices.Concat(siteRows(), singleURLRows(), routeRows()) }
+
+func singleURLRows() []row {
 	classic := []string{"byAge 6", "byRandom", "byLogWindow", "byLoad"}
 	return []row{
 		{key: oneHopRow, description: "4 members"},
@@ -132,6 +154,7 @@ func allTests() []test {
 		{"h2-idle", fmt.Sprintf("HTTP/2, %d idle connections", idleTLS.Conns), kindIdleMemory, idleTLS},
 		{"h3", "HTTP/3, 1 KiB, 16 connections of 16 streams", kindLoad, h3(h2(16, 16))},
 		{"h3-100k", "HTTP/3, 100 KiB, 16 connections of 4 streams", kindLoad, h3(long)},
+		{siteTest, "HTTP/2, 5,000 URLs, 8 connections of 6 streams", kindLoad, load.Spec{Path: "/1k", Site: true, TLS: true, Conns: 8, Streams: 6}},
 	}
 }
 
@@ -139,7 +162,7 @@ func (t test) name() string { return t.key }
 
 // reps returns how many of the repetitions run this test in row r.
 func (t test) reps(r row, all int) int {
-	if t.spec.TLS != r.tls || t.spec.HTTP3 != r.http3 {
+	if t.spec.TLS != r.tls || t.spec.HTTP3 != r.http3 || t.spec.Site != r.site {
 		return 0
 	}
 	if t.kind == kindLoad {

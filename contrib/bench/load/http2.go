@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"encoding/binary"
 	"errors"
+	"io"
+	"math/rand/v2"
 	"net"
 	"time"
 )
@@ -24,21 +26,30 @@ func appendFrame(b []byte, kind, flags byte, id uint32, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(append(b, flags), id), payload...)
 }
 
-// headerBlocks returns the HPACK blocks for a connection's first request and for later ones, which
-// take all but the path from the table. No string may exceed 126 bytes.
+// encodeString returns s as an HPACK string without Huffman coding.
+func encodeString(s string) string {
+	const maxPrefix = 127
+	length := []byte{byte(min(len(s), maxPrefix))}
+	if len(s) >= maxPrefix {
+		length = binary.AppendUvarint(length, uint64(len(s)-maxPrefix))
+	}
+	return string(length) + s
+}
+
+// headerBlocks returns the HPACK headers that follow the path in a connection's first request and
+// in later ones, which take them from the table.
 func (s Spec) headerBlocks() (first, later []byte) {
-	text := func(s string) string { return string(rune(len(s))) + s }
-	line := "\x82\x87\x04" + text(s.Path)
 	headers := s.requestHeaders()
-	first, later = []byte(line+"\x41"+text(host)), append([]byte(line), 0x80|byte(62+len(headers)))
+	first, later = []byte("\x41"+encodeString(host)), []byte{0x80 | byte(62+len(headers))}
 	for i, f := range headers {
-		first, later = append(first, "\x40"+text(f[0])+text(f[1])...), append(later, 0x80|byte(61+len(headers)-i))
+		first, later = append(first, "\x40"+encodeString(f[0])+encodeString(f[1])...), append(later, 0x80|byte(61+len(headers)-i))
 	}
 	return first, later
 }
 
 // stream is a request in flight.
 type stream struct {
+	target target
 	sentAt time.Time
 	is200  bool
 	length int64
@@ -51,10 +62,18 @@ func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 	out = appendFrame(out, settingsFrame, 0, 0, binary.BigEndian.AppendUint32([]byte{0, 4}, windowSize))
 	head, later := l.spec.headerBlocks()
 	in, streams := bufio.NewReaderSize(c, 17<<10), map[uint32]*stream{}
+	var block []byte
+	offset := rand.IntN(len(l.targets))
 	for next, windowCredit := uint32(1), windowSize; ; {
-		for ; len(streams) < l.spec.Streams; next += 2 {
-			out, head = appendFrame(out, headersFrame, endStream|endHeaders, next, head), later
-			streams[next] = &stream{sentAt: sentAt}
+		for ; len(streams) < l.spec.Streams && sentAt.Before(l.end); next += 2 {
+			t := l.targets[(offset+int(next/2))%len(l.targets)]
+			block = append(block[:0], "\x82\x87\x04"...) // GET, https and the name :path
+			block = append(append(block, encodeString(t.path)...), head...)
+			out, head = appendFrame(out, headersFrame, endStream|endHeaders, next, block), later
+			streams[next] = &stream{target: t, sentAt: sentAt}
+		}
+		if len(streams) == 0 {
+			return io.EOF
 		}
 		if windowCredit > windowSize/2 {
 			out, windowCredit = appendFrame(out, windowFrame, 0, 0, binary.BigEndian.AppendUint32(nil, uint32(windowCredit))), 0
@@ -82,7 +101,7 @@ func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 			s.length, windowCredit = s.length+int64(len(payload)), windowCredit+len(payload)
 		}
 		if s != nil && flags&endStream != 0 {
-			if l.recordResponse(s.sentAt, s.is200, s.length); l.spec.oneRequestPerConn() {
+			if l.recordResponse(s.target, s.sentAt, s.is200, s.length); l.spec.oneRequestPerConn() {
 				_, err := c.Write(out)
 				return err
 			}

@@ -49,7 +49,7 @@ func (l *tlsLoad) fetchHTTP3(client *http3.ClientConn, req *http.Request) error 
 	n, err := io.Copy(io.Discard, res.Body)
 	if err == nil {
 		l.updateResult(func(r *Result) { r.Bytes += n })
-		l.recordResponse(sentAt, res.StatusCode == http.StatusOK, n)
+		l.recordResponse(l.targets[0], sentAt, res.StatusCode == http.StatusOK, n)
 	}
 	return err
 }

@@ -36,6 +36,11 @@ type Spec struct {
 	Streams int  // HTTP/2 streams per connection; 0 uses HTTP/1.1 (TLS only)
 	HTTP3   bool // the streams use HTTP/3
 	Browser bool // send twelve headers instead of one (TLS only)
+
+	// Site replaces Path, Length and Browser with the requests of site.go (HTTP/2 only). Requests
+	// that are in flight after Duration are completed.
+	Site       bool
+	Compressed bool // the site's text may be shorter than the origin's
 }
 
 // Result is the outcome of a run. Latencies are in microseconds.
@@ -48,6 +53,8 @@ type Result struct {
 	P99      float64 `json:"p99"`
 	P999     float64 `json:"p999"`
 	Max      float64 `json:"max"`
+
+	BodyBytes int64 `json:"body_bytes,omitempty"` // of complete responses (TLS only)
 
 	Errors    int `json:"errors"` // connections refused, reset or closed early
 	BadStatus int `json:"status"` // responses with a status other than 200
@@ -87,6 +94,8 @@ func (s Spec) validate() error {
 		return errors.New("a rate and POST are not supported over TLS")
 	case s.HTTP3 && (!s.TLS || s.Streams < 1 || s.oneRequestPerConn()):
 		return errors.New("HTTP/3 needs TLS, streams and lasting connections")
+	case s.Site && (!s.TLS || s.Streams < 1 || s.HTTP3 || s.oneRequestPerConn()):
+		return errors.New("the site needs TLS, HTTP/2 and lasting connections")
 	case s.Rate > 0 && s.Idle:
 		return errors.New("a rate and idle connections are mutually exclusive")
 	}

@@ -21,10 +21,16 @@ func ClientTLS(protocol string) *tls.Config {
 	}
 }
 
-const host = "www.example.com"
+const (
+	host         = "www.example.com"
+	browserAgent = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"
+)
 
-// requestHeaders returns the headers of a TLS request other than Host: one, or a browser's twelve.
+// requestHeaders returns the headers of a TLS request other than Host: one, or a browser's.
 func (s Spec) requestHeaders() [][2]string {
+	if s.Site {
+		return siteHeaders()
+	}
 	if !s.Browser {
 		return [][2]string{{"user-agent", "bench/1"}}
 	}
@@ -32,7 +38,7 @@ func (s Spec) requestHeaders() [][2]string {
 		{"sec-ch-ua", `"Chromium";v="140", "Not=A?Brand";v="24"`},
 		{"sec-ch-ua-mobile", "?0"},
 		{"sec-ch-ua-platform", `"Linux"`},
-		{"user-agent", "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"},
+		{"user-agent", browserAgent},
 		{"accept", "image/avif,image/webp,image/apng,image/svg+xml,image/*,*/*;q=0.8"},
 		{"sec-fetch-site", "same-origin"},
 		{"sec-fetch-mode", "no-cors"},
@@ -47,6 +53,7 @@ func (s Spec) requestHeaders() [][2]string {
 // tlsLoad holds the state of one TLS run.
 type tlsLoad struct {
 	spec           Spec
+	targets        []target // one, except for the site
 	end            time.Time
 	handshakeSlots chan struct{} // limits concurrent handshakes
 
@@ -56,7 +63,7 @@ type tlsLoad struct {
 }
 
 func runTLS(s Spec) Result {
-	l := &tlsLoad{spec: s, end: time.Now().Add(s.Duration), handshakeSlots: make(chan struct{}, 64)}
+	l := &tlsLoad{spec: s, targets: s.targets(), end: time.Now().Add(s.Duration), handshakeSlots: make(chan struct{}, 64)}
 	var wg sync.WaitGroup
 	for range s.Conns {
 		wg.Go(func() {
@@ -70,6 +77,9 @@ func runTLS(s Spec) Result {
 		})
 	}
 	wg.Wait()
+	if s.Site {
+		s.Duration += max(0, time.Since(l.end))
+	}
 	return l.result.withLatencies(s.Duration.Seconds(), l.latencies)
 }
 
@@ -79,12 +89,13 @@ func (l *tlsLoad) updateResult(f func(*Result)) {
 	f(&l.result)
 }
 
-func (l *tlsLoad) recordResponse(sentAt time.Time, is200 bool, length int64) {
+func (l *tlsLoad) recordResponse(t target, sentAt time.Time, is200 bool, length int64) {
 	l.updateResult(func(r *Result) {
 		l.latencies = append(l.latencies, uint32(time.Since(sentAt)/latencyUnit))
+		r.BodyBytes += length
 		if !is200 {
 			r.BadStatus++
-		} else if length != l.spec.Length {
+		} else if length < t.minLength || length > t.maxLength {
 			r.BadLength++
 		}
 	})
@@ -122,7 +133,11 @@ func (l *tlsLoad) runConnection() error {
 	if !l.spec.Close {
 		sentAt = time.Now()
 	}
-	_ = c.SetDeadline(l.end)
+	deadline := l.end
+	if l.spec.Site {
+		deadline = deadline.Add(siteTimeout)
+	}
+	_ = c.SetDeadline(deadline)
 	if err := runProtocol(countingConn{c, l}, sentAt); err != nil || l.spec.Close {
 		return err
 	}
@@ -153,7 +168,7 @@ func (l *tlsLoad) runHTTP1(c net.Conn, sentAt time.Time) error {
 		if err != nil {
 			return err
 		}
-		if l.recordResponse(sentAt, res.StatusCode == http.StatusOK, n); l.spec.oneRequestPerConn() {
+		if l.recordResponse(l.targets[0], sentAt, res.StatusCode == http.StatusOK, n); l.spec.oneRequestPerConn() {
 			return nil
 		}
 	}
