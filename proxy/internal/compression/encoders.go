@@ -24,25 +24,42 @@ type encoder interface {
 	Reset(io.Writer)
 }
 
-// encoderPool holds the idle encoders of one coding.
+// encoderPool holds the idle encoders of one coding and level.
 type encoderPool struct {
 	sync.Pool
 	size int64 // of an encoder and its output buffer, in bytes
 }
 
 // The constructors fail only for invalid options.
-var encoderPools = map[string]*encoderPool{
-	Gzip: {size: 1152 << 10, Pool: sync.Pool{New: func() any {
-		// Lower levels discard their history when fewer than 128 bytes are flushed. This one also
-		// comes closest to level 6 of zlib.
-		e, _ := flate.NewWriter(nil, 7)
+var (
+	// Level 5 takes half the time of level 7, for a few percent more bytes. But levels below 7
+	// discard their history when fewer than 128 bytes are flushed, which streams often do.
+	gzipPool, gzipStreamPool = newGzipPool(5), newGzipPool(7)
+
+	zstdPool = &encoderPool{size: 2 << 20, Pool: sync.Pool{New: func() any {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
+			zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false),
+			zstd.WithAllLitEntropyCompression(true))
 		return e
-	}}},
-	Zstd: {size: 2 << 20, Pool: sync.Pool{New: func() any {
-		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow),
-			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+	}}}
+)
+
+func newGzipPool(level int) *encoderPool {
+	return &encoderPool{size: 1152 << 10, Pool: sync.Pool{New: func() any {
+		e, _ := flate.NewWriter(nil, level)
 		return e
-	}}},
+	}}}
+}
+
+// choosePool returns the encoders for a body of the given length, which is -1 if unknown.
+func choosePool(coding string, length int64) *encoderPool {
+	switch {
+	case coding == Zstd:
+		return zstdPool
+	case length < 0:
+		return gzipStreamPool
+	}
+	return gzipPool
 }
 
 // zstdWindow is far below the 8 MiB that browsers accept (RFC 9659), to keep encoders small.

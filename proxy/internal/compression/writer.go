@@ -48,6 +48,7 @@ func (o *output) Write(p []byte) (int, error) {
 // Writer encodes one body. The caller must call Close or Release.
 type Writer struct {
 	coding string
+	pool   *encoderPool
 	share  *memory.Share
 	send   func([]byte) error
 
@@ -64,11 +65,11 @@ type Writer struct {
 // NewWriter returns a writer for Gzip or Zstd, or nil if share has no memory for an encoder. length
 // is the body's, or -1 if unknown. send receives the output and must not retain it.
 func NewWriter(coding string, length int64, share *memory.Share, send func([]byte) error) *Writer {
-	pool := encoderPools[coding]
+	pool := choosePool(coding, length)
 	if !reserveEncoder(share, pool.size, length) {
 		return nil
 	}
-	w := &Writer{coding: coding, share: share, send: send, encoder: pool.Get().(encoder), out: new(output)}
+	w := &Writer{coding: coding, pool: pool, share: share, send: send, encoder: pool.Get().(encoder), out: new(output)}
 	w.encoder.Reset(w.out)
 	if coding == Gzip {
 		_, _ = w.out.Write(gzipHeader)
@@ -149,10 +150,9 @@ func (w *Writer) renewLease() {
 
 func (w *Writer) releaseEncoder() {
 	if w.encoder != nil {
-		pool := encoderPools[w.coding]
 		w.lease.Stop()
-		pool.Put(w.encoder)
-		w.share.Release(pool.size)
+		w.pool.Put(w.encoder)
+		w.share.Release(w.pool.size)
 		w.encoder = nil
 	}
 }

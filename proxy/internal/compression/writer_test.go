@@ -117,14 +117,14 @@ func TestEncodersFitTheirReservation(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	text := append(listItems(10_000), randomBytes(200_000)...)
-	for coding, pool := range encoderPools {
+	for i, coding := range []string{Gzip, Gzip, Zstd} {
 		before := liveHeap()
-		w := NewWriter(coding, -1, &memory.NewBudget(0).Encoders, discard)
+		w := NewWriter(coding, []int64{int64(len(text)), -1, -1}[i], &memory.NewBudget(0).Encoders, discard)
 		if err := w.Write(text); err != nil {
 			t.Fatal(err)
 		}
-		if used := liveHeap() - before; used > pool.size {
-			t.Errorf("%s uses %d bytes and reserves %d", coding, used, pool.size)
+		if used := liveHeap() - before; used > w.pool.size {
+			t.Errorf("%s uses %d bytes and reserves %d", coding, used, w.pool.size)
 		}
 		w.Release()
 	}
@@ -163,7 +163,7 @@ func TestOlderResponseGivesWay(t *testing.T) {
 		time.Sleep(time.Hour + leaseTime/2)
 		recent := NewWriter(Zstd, -1, share, discard)
 		defer recent.Release()
-		if share.Used() != 2*encoderPools[Zstd].size {
+		if share.Used() != 2*zstdPool.size {
 			t.Fatal("a response lost its encoder without a shortage")
 		}
 		time.Sleep(time.Hour)
