@@ -153,7 +153,7 @@ func (f *h1Downstream) readBody(p []byte) (int, error) {
 // readUnbuffered reads a body of known length directly into p.
 func (f *h1Downstream) readUnbuffered(p []byte) (int, error) {
 	b := &f.body
-	n, err := f.c.ReadInto(p[:min(int64(len(p)), b.remaining)])
+	n, err := f.c.Conn().Read(p[:min(int64(len(p)), b.remaining)])
 	b.remaining -= int64(n)
 	b.ended = b.remaining == 0
 	if b.ended {

@@ -40,7 +40,6 @@ type Stream struct {
 	peeker       *peeker       // created on first use
 
 	topUpFunc func(fd uintptr) // bound on first use
-	borrowed  *Buffer          // see ReadInto; created on first use
 }
 
 // WriteObserver is an observer that is notified when a write starts and stops waiting for the peer.
@@ -91,21 +90,6 @@ func (s *Stream) Fill() error {
 		return nil
 	}
 	return err
-}
-
-// ReadInto is Fill with p in place of the read buffer. The stream must not be Buffered.
-func (s *Stream) ReadInto(p []byte) (int, error) {
-	if s.raw == nil || len(p) == 0 {
-		return s.nc.Read(p)
-	}
-	if s.borrowed == nil {
-		s.borrowed = new(Buffer)
-	}
-	s.readBuf, s.borrowed.b = s.borrowed, p
-	err := s.Fill()
-	n := s.borrowed.w
-	s.readBuf, *s.borrowed = nil, Buffer{}
-	return n, err
 }
 
 var errBufferFull = errors.New("internal error: the read buffer is full")

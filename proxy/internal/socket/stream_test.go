@@ -43,19 +43,6 @@ func TestTopUpAddsInputWithoutWaiting(t *testing.T) {
 	}
 }
 
-func TestReadIntoKeepsNoReference(t *testing.T) {
-	s, peer := newStreamPair(t)
-	_, _ = io.WriteString(peer, "abcdef")
-	_ = peer.Close()
-	p := make([]byte, 4)
-	for _, want := range []string{"abcd", "ef", ""} {
-		n, err := s.ReadInto(p)
-		if string(p[:n]) != want || (err == io.EOF) != (want == "") || s.Buffered() {
-			t.Fatalf("ReadInto = %q, %v, and Buffered is %t; want %q", p[:n], err, s.Buffered(), want)
-		}
-	}
-}
-
 // Write must send several buffers completely and in order. They are larger than the socket buffer,
 // so the first system call sends only a part.
 func TestWriteSendsPiecesInOrder(t *testing.T) {
