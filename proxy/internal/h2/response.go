@@ -156,10 +156,12 @@ func (s *Stream) canWrite() bool {
 	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || s.sendWindow > 0 && s.c.sendWindow > 0)
 }
 
-// nextWriter returns the most urgent waiting stream that can write, oldest first, or nil.
+// nextWriter returns the most urgent waiting stream that can write, oldest first, or nil. On a
+// fair turn, urgency does not count.
 func (c *Conn) nextWriter() (first *Stream) {
+	isFairTurn := (c.writeTurns+1)%stream.FairTurnInterval == 0
 	for _, s := range c.waitingWriters {
-		if (first == nil || s.request.Urgency < first.request.Urgency) && s.canWrite() {
+		if (first == nil || !isFairTurn && s.request.Urgency < first.request.Urgency) && s.canWrite() {
 			first = s
 		}
 	}
@@ -219,6 +221,7 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 			s.reset(Cancel, os.ErrDeadlineExceeded)
 		}
 	}
+	c.writeTurns++
 	if s.err != nil {
 		c.flushAsync()
 	}

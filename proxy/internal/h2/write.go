@@ -21,6 +21,7 @@ type writeState struct {
 	initialSendWindow int64 // the client's SETTINGS_INITIAL_WINDOW_SIZE
 	bodyBytesSent     int64
 	waitingWriters    []*Stream // in arrival order
+	writeTurns        uint      // taken by streams that had to wait
 	// When a waiting stream last sent a full frame or the rest of a write.
 	lastProgress time.Time
 }

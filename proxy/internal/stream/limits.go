@@ -9,6 +9,10 @@ import (
 // DefaultMaxStreams is the default of Limits.MaxStreams.
 const DefaultMaxStreams = 250
 
+// FairTurnInterval keeps urgent responses from starving others. One in this many turns on a busy
+// connection goes to the response that has waited longest, whatever its urgency.
+const FairTurnInterval = 8
+
 // Limits holds the configurable limits.
 type Limits struct {
 	// MaxStreams limits a connection's open streams and its running handlers, including those of
