@@ -27,6 +27,8 @@ import (
 type memUDP struct {
 	sockets sync.Map                             // netip.AddrPort to *memSocket
 	drop    atomic.Pointer[func(memPacket) bool] // may be nil
+
+	up, down atomic.Pointer[link] // to and from the front; nil: a delay of 1 ms
 }
 
 type memPacket struct {
@@ -84,12 +86,21 @@ func (s *memSocket) WriteTo(b []byte, to net.Addr) (int, error) {
 		return len(b), nil
 	}
 	if dest, ok := s.network.sockets.Load(to.(*net.UDPAddr).AddrPort()); ok {
-		time.AfterFunc(time.Millisecond, func() {
+		deliver := func() {
 			select {
 			case dest.(*memSocket).in <- p:
 			default:
 			}
-		})
+		}
+		k := s.network.up.Load()
+		if p.from == netip.MustParseAddrPort(http3Addr) {
+			k = s.network.down.Load()
+		}
+		if k != nil {
+			k.sendPacket(len(b), deliver)
+		} else {
+			time.AfterFunc(time.Millisecond, deliver)
+		}
 	}
 	return len(b), nil
 }

@@ -121,7 +121,7 @@ const discardWindow = 1 << 30
 // a reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
 // all of it. curl reads no frame after the response, so the whole window is granted now.
 func (d *h2Downstream) discardRequestBody() {
-	if x := d.x; !x.body.isEmpty && !d.discardingBody && x.reason != failure.ClientTimeout && !x.isGRPC() {
+	if x := d.x; !x.body.isEmpty && !d.discardingBody && x.discardsUnreadBody() {
 		d.discardingBody = d.stream.DiscardBody(discardWindow)
 	}
 }

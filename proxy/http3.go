@@ -152,9 +152,13 @@ func (c *h3Conn) Serve(st *h3.Stream) {
 	d := &h3Downstream{c: c, x: x, stream: st}
 	if err := x.parseStreamRequest(st.HTTP1Headers()); err != nil {
 		x.rejectMalformed(d, c.currentInfo(), err)
-		return
+	} else {
+		x.serve(d, c.currentInfo())
 	}
-	x.serve(d, c.currentInfo())
+	// Chromium reads no response before it has sent the whole body, and hangs if told to stop.
+	if !d.isTunnel && x.discardsUnreadBody() {
+		st.DiscardBody(new(lingerTimer).deadline)
+	}
 }
 
 // currentInfo describes the connection for a new request. A QUIC client can move to another

@@ -34,6 +34,12 @@ func (x *exchange) parseStreamRequest(head []byte, rejected *h1.Error) error {
 	return err
 }
 
+// discardsUnreadBody reports whether the client may finish its upload after an early response.
+// Otherwise its stream is reset at once.
+func (x *exchange) discardsUnreadBody() bool {
+	return x.reason != failure.ClientTimeout && !x.isGRPC()
+}
+
 // mustSaveMemory reports whether the request is a multiplexed stream and the budget for those is in
 // demand. It should then prefer small buffers.
 func (x *exchange) mustSaveMemory() bool {

@@ -25,7 +25,10 @@ type memoryState struct {
 
 // openStream queues a new stream. If the queue is full, it rejects the stream and returns nil.
 func (c *Conn) openStream(str *quic.Stream) *Stream {
-	s := &Stream{c: c, quic: str, in: frameReader{src: str}}
+	s := &Stream{c: c, quic: str}
+	s.paced = pacedReader{src: str, conn: c.quic, window: baseWindow, owner: s}
+	s.in.src = &s.paced
+	c.scheduler.add(s)
 	s.stallTimeout = c.handler.Limits().StallTimeout
 	s.finalSize.Store(-1)
 	str.SetReceiveFinalSizeCallback(s.finalSize.Store)
@@ -49,9 +52,8 @@ func (s *Stream) reject() {
 	s.Reset(requestRejected)
 }
 
-// unreadLimit returns how much data the client can have sent that no one has read.
-func (s *Stream) unreadLimit() int {
-	window := initialStreamWindow + s.windowGrowth
+// unreadLimit returns how much unread data the stream can hold with the given window.
+func (s *Stream) unreadLimit(window int) int {
 	if size := s.finalSize.Load(); size >= 0 {
 		return int(min(size, int64(window)))
 	}
@@ -61,15 +63,22 @@ func (s *Stream) unreadLimit() int {
 // runningCost estimates the memory of the stream while its handler runs.
 func (s *Stream) runningCost() int {
 	n := stream.RunningCost + len(s.http1Headers) + s.handlerMemory
+	window := s.runningWindow()
 	switch length := s.request.ContentLength; {
 	case !s.isUpload:
-		return n
-	case s.request.IsDuplex():
-		return n + stream.OpenBodyCost + s.unreadLimit()
-	case length >= 0:
-		return n + stream.OpenBodyCost + int(min(length, int64(stream.ReplayCost+s.unreadLimit())))
+		return n + window - baseWindow
+	case length >= 0 && !s.request.IsDuplex():
+		window = int(min(length, int64(window)))
 	}
-	return n + stream.OpenBodyCost + stream.ReplayCost + s.unreadLimit()
+	return n + stream.OpenBodyCost + s.unreadLimit(window)
+}
+
+// runningWindow returns the window that the stream pays for while its handler runs.
+func (s *Stream) runningWindow() int {
+	if s.isUpload && !s.request.IsDuplex() {
+		return max(s.paced.window, uploadWindow)
+	}
+	return s.paced.window
 }
 
 // updateMemory brings the stream's charge up to date. Conn.mu must be held.
@@ -77,7 +86,8 @@ func (s *Stream) updateMemory() {
 	if s.started {
 		s.setMemory(s.runningCost())
 	} else {
-		s.setMemory(stream.QueuedCost + max(s.headerMemory, len(s.http1Headers)) + s.unreadLimit())
+		unread := s.unreadLimit(s.c.windows.initialStream + s.paced.window - baseWindow)
+		s.setMemory(stream.QueuedCost + max(s.headerMemory, len(s.http1Headers)) + unread)
 	}
 }
 
@@ -125,7 +135,7 @@ func (s *Stream) tryStart() bool {
 	if cost := s.runningCost(); *s.running() == 0 || c.runningMemory+cost <= stream.ConnAllowance ||
 		c.account.Allows(cost, quota) {
 		s.setMemory(0)
-		s.started = true
+		s.started, s.paced.window = true, s.runningWindow()
 		*s.running()++
 	}
 	s.updateMemory()
@@ -155,6 +165,7 @@ func (s *Stream) awaitMemory() bool {
 func (s *Stream) close() {
 	c := s.c
 	s.out.Release()
+	c.scheduler.remove(s)
 	s.quic.ReleaseStreamCredit()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -34,9 +33,8 @@ type Conn struct {
 	account   *stream.Account
 	goAway    context.Context // done once GOAWAY is due
 	setGoAway func()
-	bytesSent atomic.Int64 // on all request streams
-
-	maxStreamWindow int // for a request body
+	windows   windowSizes
+	scheduler scheduler
 
 	mu          sync.Mutex
 	streams     int
@@ -49,7 +47,8 @@ type Conn struct {
 
 // NewConn returns a connection whose streams are charged to account, which Serve closes.
 func NewConn(qc *quic.Conn, h Handler, account *stream.Account) *Conn {
-	c := &Conn{quic: qc, handler: h, account: account, idleSince: time.Now(), maxStreamWindow: handshakeOf(qc).maxStreamWindow}
+	c := &Conn{quic: qc, handler: h, account: account, idleSince: time.Now(), windows: handshakeOf(qc).windows}
+	c.scheduler = scheduler{streams: map[quic.StreamID]*Stream{}, early: map[quic.StreamID]uint8{}}
 	c.goAway, c.setGoAway = context.WithCancel(qc.Context())
 	return c
 }
@@ -120,6 +119,7 @@ func (c *Conn) runControlStream() {
 	if err != nil {
 		return
 	}
+	str.SetPriority(topUrgency, true)
 	lim := c.handler.Limits()
 	settings := quicvarint.Append([]byte{settingMaxFieldSection}, uint64(lim.MaxFieldSection()))
 	if lim.WebSocket {
@@ -206,7 +206,8 @@ func (c *Conn) readUniStream(str *quic.ReceiveStream) {
 	case repeated || kind == pushStream:
 		c.failOn(&connError{streamCreationError, "the client opened a forbidden stream"})
 	case kind == controlStream:
-		err := (&frameReader{src: str}).readControlStream()
+		in := frameReader{src: &pacedReader{src: str, conn: c.quic, window: baseWindow}}
+		err := in.readControlStream(c.scheduler.update)
 		if _, isReset := errors.AsType[*quic.StreamError](err); isReset || err == io.EOF {
 			err = &connError{closedCriticalStream, "the client closed its control stream"}
 		}

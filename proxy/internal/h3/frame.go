@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/quic-go/qpack"
+	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
 	"backhand/proxy/internal/stream"
@@ -19,10 +20,14 @@ const (
 	settingsFrame   = 0x4
 	goAwayFrame     = 0x7
 	maxPushIDFrame  = 0xd
+
+	priorityUpdateFrame = 0xf0700 // RFC 9218, section 7.2
 )
 
-// isDefinedFrame reports whether RFC 9114 defines or forbids a frame type. Others are skipped.
-func isDefinedFrame(kind uint64) bool { return kind <= 0x9 || kind == maxPushIDFrame }
+// isDefinedFrame reports whether a frame type is supported or forbidden. Others are skipped.
+func isDefinedFrame(kind uint64) bool {
+	return kind <= 0x9 || kind == maxPushIDFrame || kind == priorityUpdateFrame
+}
 
 // Types of unidirectional streams (RFC 9114, section 6.2, and RFC 9204, section 4.2).
 const (
@@ -55,6 +60,7 @@ const (
 	closedCriticalStream ErrCode = 0x104
 	frameUnexpected      ErrCode = 0x105
 	frameError           ErrCode = 0x106
+	idError              ErrCode = 0x108
 	settingsError        ErrCode = 0x109
 	missingSettings      ErrCode = 0x10a
 	requestRejected      ErrCode = 0x10b
@@ -195,18 +201,18 @@ func (r *frameReader) readFields(lim *stream.Limits) (*stream.FieldSection, erro
 	}
 }
 
-// maxSettingsSize limits the payload of a SETTINGS frame.
-const maxSettingsSize = 4 << 10
+// maxControlFrameSize limits the payload of a SETTINGS or PRIORITY_UPDATE frame.
+const maxControlFrameSize = 4 << 10
 
-// readControlStream validates the client's control stream until it fails. Nothing on it affects a
+// readControlStream validates the client's control stream until it fails. Only priorities affect a
 // server that neither pushes nor uses the dynamic table.
-func (r *frameReader) readControlStream() error {
+func (r *frameReader) readControlStream(setUrgency func(quic.StreamID, uint8)) error {
 	switch err := r.next(); {
 	case err != nil:
 		return err
 	case r.kind != settingsFrame:
 		return &connError{missingSettings, "the first frame is not SETTINGS"}
-	case r.remaining > maxSettingsSize:
+	case r.remaining > maxControlFrameSize:
 		return &connError{ExcessiveLoad, "the SETTINGS frame is too large"}
 	}
 	settings, err := r.readPayload()
@@ -214,12 +220,34 @@ func (r *frameReader) readControlStream() error {
 		err = checkSettings(settings)
 	}
 	for err == nil {
-		err = r.nextDefined()
-		if err == nil && r.kind != goAwayFrame && r.kind != maxPushIDFrame && r.kind != cancelPushFrame {
+		switch err = r.nextDefined(); {
+		case err != nil:
+		case r.kind == priorityUpdateFrame:
+			err = r.readPriorityUpdate(setUrgency)
+		case r.kind != goAwayFrame && r.kind != maxPushIDFrame && r.kind != cancelPushFrame:
 			return newUnexpectedFrameError(r.kind)
 		}
 	}
 	return err
+}
+
+func (r *frameReader) readPriorityUpdate(setUrgency func(quic.StreamID, uint8)) error {
+	if r.remaining > maxControlFrameSize {
+		return &connError{ExcessiveLoad, "the PRIORITY_UPDATE frame is too large"}
+	}
+	payload, err := r.readPayload()
+	if err != nil {
+		return err
+	}
+	id, n, err := quicvarint.Parse(payload)
+	switch {
+	case err != nil:
+		return &connError{frameError, "the PRIORITY_UPDATE frame is truncated"}
+	case id%4 != 0:
+		return &connError{idError, "PRIORITY_UPDATE does not name a request stream"}
+	}
+	setUrgency(quic.StreamID(id), stream.ParseUrgency(string(payload[n:])))
+	return nil
 }
 
 func checkSettings(payload []byte) error {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/quic-go/quic-go"
+
 	"backhand/proxy/internal/stream"
 )
 
@@ -26,7 +28,7 @@ func (h *haltingReader) Read(p []byte) (int, error) {
 
 // describeBody reads a request body, resuming after timeouts, and describes the result.
 func describeBody(src io.Reader, length int64) string {
-	s := &Stream{c: &Conn{handler: fixedLimits{}, maxStreamWindow: initialStreamWindow}, in: frameReader{src: src}}
+	s := &Stream{c: &Conn{handler: fixedLimits{}}, in: frameReader{src: src}}
 	s.request.ContentLength = length
 	var body []byte
 	for p := make([]byte, 100); ; {
@@ -62,8 +64,9 @@ func FuzzRequestBody(f *testing.F) {
 
 func FuzzControlStream(f *testing.F) {
 	f.Add([]byte("\x04\x02\x06\x01\x07\x01\x00\x21\x00"))
+	f.Add([]byte("\x04\x00\x80\x0f\x07\x00\x04\x00u=1"))
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		err := (&frameReader{src: bytes.NewReader(stream)}).readControlStream()
+		err := (&frameReader{src: bytes.NewReader(stream)}).readControlStream(func(quic.StreamID, uint8) {})
 		if _, ok := errors.AsType[*connError](err); !ok && err != io.EOF {
 			t.Errorf("got %v, want a connection error", err)
 		}
@@ -79,8 +82,12 @@ func TestControlStreamErrors(t *testing.T) {
 		"\x04\x7f\xff":             ExcessiveLoad,
 		"\x04\x00\x04\x00":         frameUnexpected,
 		"\x04\x00\x21\x00\x00\x00": frameUnexpected,
+
+		"\x04\x00\x80\x0f\x07\x00\x00":     frameError,
+		"\x04\x00\x80\x0f\x07\x00\x01\x02": idError,
+		"\x04\x00\x80\x0f\x07\x00\x7f\xff": ExcessiveLoad,
 	} {
-		err := (&frameReader{src: bytes.NewReader([]byte(stream))}).readControlStream()
+		err := (&frameReader{src: bytes.NewReader([]byte(stream))}).readControlStream(func(quic.StreamID, uint8) {})
 		if e, ok := errors.AsType[*connError](err); !ok || e.code != want {
 			t.Errorf("%q: got %v, want code %#x", stream, err, want)
 		}

@@ -23,15 +23,9 @@ const (
 	maxHandshakes = 1024
 )
 
-// Flow control windows for request bodies, in bytes.
-const (
-	initialStreamWindow = 32 << 10
-	largeStreamWindow   = 2 << 20
-	smallStreamWindow   = 128 << 10 // for a connection that opens while memory is in demand
-	// connWindow holds the initial windows of all streams, so that uploads that wait for a member
-	// do not block the others. Streams are charged for their own windows.
-	connWindow = 8 << 20
-)
+// initialPacketSize is the size that every QUIC path carries (RFC 9000, section 14). With its IP
+// and UDP headers, quic-go's default exceeds an MTU of 1280. Path MTU discovery raises the size.
+const initialPacketSize = 1200
 
 // A connection ends if the client is silent for deadPeerTimeout, although it is asked to
 // acknowledge a packet after half of that.
@@ -64,8 +58,8 @@ type Listener struct {
 
 // handshake is the state that a connection's context carries from its first packet.
 type handshake struct {
-	succeed         func() bool // ends the watch for a failure
-	maxStreamWindow int
+	succeed func() bool // ends the watch for a failure
+	windows windowSizes
 }
 
 type handshakeKey struct{}
@@ -75,20 +69,19 @@ func handshakeOf(qc *quic.Conn) *handshake { return qc.Context().Value(handshake
 // Listen starts reading from conn.
 func Listen(conn net.PacketConn, cfg ListenConfig) (_ *Listener, err error) {
 	l := &Listener{cfg: cfg}
-	var window int // quic-go makes the two calls for a client in turn, on one goroutine
+	var windows windowSizes // quic-go makes the two calls for a client in turn, on one goroutine
 	l.transport = &quic.Transport{
 		Conn: conn, ConnectionIDGenerator: connectionIDs(cfg.IDPrefix),
 		StatelessResetKey:   (*quic.StatelessResetKey)(&cfg.ResetKey),
 		VerifySourceAddress: func(net.Addr) bool { return l.Handshakes() >= validateAbove },
 		ConnContext: func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
-			return l.beginHandshake(ctx, client.RemoteAddr, window)
+			return l.beginHandshake(ctx, client.RemoteAddr, windows)
 		},
 	}
 	l.quic, err = l.transport.Listen(&tls.Config{GetConfigForClient: l.tlsConfig}, &quic.Config{
 		GetConfigForClient: func(*quic.ClientInfo) (*quic.Config, error) {
-			c := l.quicConfig()
-			window = int(c.MaxStreamReceiveWindow)
-			return c, nil
+			windows = chooseWindowSizes(cfg.Budget.Size())
+			return l.quicConfig(windows), nil
 		},
 	})
 	if err != nil {
@@ -99,19 +92,16 @@ func Listen(conn net.PacketConn, cfg ListenConfig) (_ *Listener, err error) {
 
 // quicConfig returns the settings for a new connection. 0-RTT stays off, because its requests can
 // be replayed and come from an unverified address.
-func (l *Listener) quicConfig() *quic.Config {
+func (l *Listener) quicConfig(w windowSizes) *quic.Config {
 	lim := l.cfg.Limits()
-	c := &quic.Config{
+	return &quic.Config{
+		InitialPacketSize:    initialPacketSize,
 		HandshakeIdleTimeout: lim.HeaderTimeout / 2, // the whole handshake may take twice as long
 		MaxIdleTimeout:       deadPeerTimeout, KeepAlivePeriod: deadPeerTimeout / 2,
 		MaxIncomingStreams: int64(maxStreams(lim)), MaxIncomingUniStreams: 8, RequireStreamCreditRelease: true,
-		InitialStreamReceiveWindow: initialStreamWindow, MaxStreamReceiveWindow: largeStreamWindow,
-		InitialConnectionReceiveWindow: connWindow, MaxConnectionReceiveWindow: connWindow,
+		InitialStreamReceiveWindow: uint64(w.initialStream), MaxStreamReceiveWindow: uint64(w.maxStream),
+		InitialConnectionReceiveWindow: uint64(w.conn), MaxConnectionReceiveWindow: uint64(w.conn),
 	}
-	if !l.cfg.Budget.IsPlentiful() {
-		c.MaxStreamReceiveWindow = smallStreamWindow
-	}
-	return c
 }
 
 var errRefused = errors.New("the listener accepts no further connections")
@@ -139,7 +129,7 @@ func (l *Listener) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return c, nil
 }
 
-func (l *Listener) beginHandshake(ctx context.Context, client net.Addr, window int) (context.Context, error) {
+func (l *Listener) beginHandshake(ctx context.Context, client net.Addr, windows windowSizes) (context.Context, error) {
 	if n := l.Handshakes(); n >= maxHandshakes || !l.cfg.Admit(AddrPort(client).Addr(), n) {
 		return nil, errRefused
 	}
@@ -148,7 +138,7 @@ func (l *Listener) beginHandshake(ctx context.Context, client net.Addr, window i
 		l.handshakes.Add(-1)
 		l.cfg.HandshakeFailed(client, context.Cause(ctx))
 	})
-	return context.WithValue(ctx, handshakeKey{}, &handshake{succeed, window}), nil
+	return context.WithValue(ctx, handshakeKey{}, &handshake{succeed, windows}), nil
 }
 
 // Handshakes returns the number of handshakes in progress.

@@ -124,6 +124,8 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 
 // send passes p to QUIC. It resets the stream if the client stalls.
 func (s *Stream) send(p []byte) error {
+	s.c.scheduler.beginWrite(s, len(p))
+	defer s.c.scheduler.endWrite(s)
 	n, err := s.sendFor(p, blockedAfter)
 	if !socket.TimedOut(err) {
 		return err
@@ -158,26 +160,29 @@ func (s *Stream) sendFor(p []byte, timeout time.Duration) (int, error) {
 	_ = s.quic.SetWriteDeadline(time.Now().Add(timeout))
 	n, err := s.quic.Write(p)
 	s.bytesSent += int64(n)
-	s.c.bytesSent.Add(int64(n))
+	s.c.scheduler.recordSent(s, n)
 	return n, err
 }
 
 // progressMark holds the byte counts of a blocked stream at one time.
 type progressMark struct {
-	at                       time.Time
-	sent, connSent, received int64
+	at                                  time.Time
+	sent, connSent, sentAhead, received int64
 }
 
 func (s *Stream) markProgress() *progressMark {
-	m := &progressMark{time.Now(), s.bytesSent, s.c.bytesSent.Load(), s.received.Load()}
+	total, ahead := s.c.scheduler.bytesSent(s)
+	m := &progressMark{time.Now(), s.bytesSent, total, ahead, s.received.Load()}
 	s.stalledSince.Store(&m.at)
 	return m
 }
 
-// progressedSince reports whether the client is still uploading, or is reading this stream and has
-// accepted enough on the whole connection, whose streams take turns.
+// progressedSince reports whether the client is still uploading, or has accepted enough on the
+// whole connection, including data of this stream or of a more urgent one.
 func (s *Stream) progressedSince(m *progressMark) bool {
-	return s.received.Load() > m.received || s.bytesSent > m.sent && s.c.bytesSent.Load()-m.connSent >= minProgress
+	total, ahead := s.c.scheduler.bytesSent(s)
+	return s.received.Load() > m.received ||
+		(s.bytesSent > m.sent || ahead > m.sentAhead) && total-m.connSent >= minProgress
 }
 
 // StalledFor returns for how long the client has made no progress with a blocked write.

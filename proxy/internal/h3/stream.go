@@ -26,6 +26,7 @@ type Stream struct {
 	isUpload     bool      // a body may follow the headers
 
 	// These belong to the goroutine that reads the body.
+	paced       pacedReader // its window changes under Conn.mu
 	in          frameReader
 	inFrame     bool         // the current frame has not been processed completely
 	received    atomic.Int64 // body bytes; a blocked write reads it too
@@ -34,11 +35,12 @@ type Stream struct {
 	readErr     error // final
 
 	responseState
+	priorityState
 
 	// These are guarded by Conn.mu.
-	started, isLongLived                      bool
-	memory                                    int // as charged
-	headerMemory, handlerMemory, windowGrowth int
+	started, isLongLived        bool
+	memory                      int // as charged
+	headerMemory, handlerMemory int
 }
 
 // run serves the stream.
@@ -130,7 +132,7 @@ func (s *Stream) BodyStarted() bool { return s.finalSize.Load() >= 0 }
 func (s *Stream) Trailers() []h1.Field { return s.trailers }
 
 // SetReadDeadline makes reads fail with os.ErrDeadlineExceeded at t. They can resume afterwards.
-func (s *Stream) SetReadDeadline(t time.Time) { _ = s.quic.SetReadDeadline(t) }
+func (s *Stream) SetReadDeadline(t time.Time) { s.paced.setDeadline(t) }
 
 // Read reads the request body. If its length differs from Content-Length, the error is an
 // *h1.Error, and no excess byte is returned.
@@ -171,20 +173,25 @@ func (s *Stream) readBody(p []byte) (int, error) {
 			return 0, stream.ErrBodyLength
 		case s.in.remaining > 0:
 			n, err := s.in.Read(p)
-			s.recordReceived(n)
+			s.received.Add(int64(n))
 			return n, err
 		}
 		s.inFrame = false
 	}
 }
 
-// recordReceived counts body bytes. quic-go enlarges the window of a stream that is read quickly,
-// by at most what has been read, and tells no one. So the stream is charged as if it had.
-func (s *Stream) recordReceived(n int) {
-	const step = 64 << 10
-	growth := int(min(s.received.Add(int64(n)), int64(s.c.maxStreamWindow-initialStreamWindow)))
-	if growth >= s.windowGrowth+step {
-		s.charge(&s.windowGrowth, growth)
+// DiscardBody drops the rest of the request after a finished response. It calls deadline before
+// each read. A request that violates the protocol is left to be reset.
+func (s *Stream) DiscardBody(deadline func() time.Time) {
+	if s.finalSize.Load() >= 0 || !s.finished.Load() || s.refused != nil && s.refused.Status == 400 {
+		return
+	}
+	buf := socket.NewBuffer(16 << 10)
+	defer buf.Release()
+	s.in.remaining = 0 // the framing no longer matters
+	for err := error(nil); err == nil; {
+		s.SetReadDeadline(deadline())
+		_, err = s.paced.Read(buf.Space())
 	}
 }
 

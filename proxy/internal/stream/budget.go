@@ -39,7 +39,8 @@ func (b *Budget) SetLimit(n int64) { b.limit.Store(n) }
 // Delayed returns how many streams have had to wait for memory.
 func (b *Budget) Delayed() int64 { return b.delayed.Load() }
 
-func (b *Budget) size() int64 {
+// Size returns the budget in bytes, or a huge number if there is no limit.
+func (b *Budget) Size() int64 {
 	if n := b.limit.Load(); n > 0 {
 		return n
 	}
@@ -55,7 +56,7 @@ func (b *Budget) Usage() (running, queued int64, accounts int) {
 
 // IsPlentiful reports whether so little is in use that a stream may take large buffers, which only
 // save CPU time, without being charged for them.
-func (b *Budget) IsPlentiful() bool { return b.used.Load() < b.size()/16 }
+func (b *Budget) IsPlentiful() bool { return b.used.Load() < b.Size()/16 }
 
 // Account is the part of a Budget that one client uses on all its connections.
 type Account struct {
@@ -100,13 +101,13 @@ func (a *Account) AddRunning(n int) {
 func (a *Account) AddQueued(n int) { a.budget.queued.Add(int64(n)) }
 
 // QueueIsFull reports whether the streams that have not started hold too much memory.
-func (a *Account) QueueIsFull() bool { return a.budget.queued.Load() > a.budget.size()/4 }
+func (a *Account) QueueIsFull() bool { return a.budget.queued.Load() > a.budget.Size()/4 }
 
 // CountDelay counts a stream that has to wait for memory.
 func (a *Account) CountDelay() { a.budget.delayed.Add(1) }
 
 // Free returns the part of the whole budget that no running stream uses.
-func (a *Account) Free() int64 { return a.budget.size() - a.budget.used.Load() }
+func (a *Account) Free() int64 { return a.budget.Size() - a.budget.used.Load() }
 
 // Quota is how much a client may hold, in multiples of half the free memory. The more a purpose
 // matters, the higher its quota.
@@ -123,4 +124,11 @@ const (
 // Allows reports whether the client stays within q if it takes n more bytes.
 func (a *Account) Allows(n int, q Quota) bool {
 	return 2*(a.used.Load()+int64(n)) <= int64(q)*(a.Free()-int64(n))
+}
+
+// AllowsLastingGrowth reports whether the client may add n bytes to a window that cannot shrink
+// again. It applies QuotaGrowWindow, but leaves a quarter of the budget for other requests.
+func (a *Account) AllowsLastingGrowth(n int) bool {
+	free := a.Free() - a.budget.Size()/4
+	return 2*(a.used.Load()+int64(n)) <= int64(QuotaGrowWindow)*(free-int64(n))
 }
