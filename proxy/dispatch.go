@@ -8,6 +8,7 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/waitqueue"
 )
 
 // upstream runs the dispatch phase of a request, and implements filter.Upstream. The methods for
@@ -18,6 +19,9 @@ type upstream struct {
 
 	// The attempts of earlier calls of Send that do not count toward Site.Tries.
 	attempts, refusals int
+
+	firstLoss time.Time // see recordLoss
+	backoff   waitqueue.Backoff
 
 	next     decision        // the result of Choose
 	first    *storedResponse // nil until Repeat
@@ -92,19 +96,25 @@ func (u *upstream) Send() error {
 	x, d := u.x, &u.dispatch
 	x.waiting.canWait, x.waiting.hasWaited = d.CanWait, !d.HeldSince.IsZero()
 	x.outcome.Held = d.Held
+	x.waiting.isSuspect = x.waiting.wasLost && d.Queues.HasServedSince(d.Farm, u.backoff.Since)
 	err := x.tryMembers()
 	x.waiting.canWait = false
-	if err == filter.ErrUnavailable {
+	switch o := &x.outcome; {
+	case err == filter.ErrUnavailable:
+		if x.unreached.hasLoss() {
+			u.recordLoss()
+		}
 		u.forgetAttempts()
+	case err == nil && x.res.Status < 500 && o.Empty == "" && o.Forward == "":
+		d.Queues.RecordServed(d.Farm, x.at.start)
 	}
 	return err
 }
 
-// forgetAttempts lets the next Send use all members again. Attempts that reached a member still
-// count toward Site.Tries.
+// forgetAttempts lets the next Send use all members again.
 func (u *upstream) forgetAttempts() {
 	x, o := u.x, &u.x.outcome
-	used := countUsedTries(x)
+	used := countKeptTries(x)
 	u.attempts, o.Attempts = u.attempts+o.Attempts-used, used
 	u.refusals, o.Refusals = u.refusals+o.Refusals, 0
 	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
@@ -144,7 +154,7 @@ func (u *upstream) Wait(wait func(context.Context)) error {
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)
 	if x.watchClient(); !t.clientGone.Load() {
-		wait(ctx)
+		wait(waitqueue.WithBackoff(ctx, u.backoff))
 	}
 	x.stopWatching()
 	// Each wait restarts the watch, and with it the grace period of a half-closed client.

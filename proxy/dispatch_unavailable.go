@@ -2,12 +2,15 @@ package proxy
 
 import (
 	"errors"
+	"math/rand/v2"
+	"net"
 	"slices"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/waitqueue"
 )
 
 // waitState lets the retry loop hand a request back to a filter.Dispatcher that can wait.
@@ -15,23 +18,65 @@ type waitState struct {
 	canWait   bool // see filter.Dispatch.CanWait
 	hasWaited bool
 	wasLost   bool // it has waited after a member had received it
+	isSuspect bool // since then, the farm has served a newer request
 }
 
 // unavailableOr returns filter.ErrUnavailable if the request should wait, and otherwise last. That
 // is the error of the last attempt, which the retry rules allow to be retried, or nil.
 func unavailableOr(x *exchange, last error) error {
 	w := &x.waiting
-	if !w.canWait || last != nil && !suggestsRestart(last) || countUsedTries(x) >= x.site.Tries {
+	if !w.canWait || last != nil && !suggestsRestart(last) || countKeptTries(x) >= x.site.Tries {
 		return last
 	}
 	// The request itself may have crashed the server, so it waits for only one restart.
-	if x.unreached.originErr != nil || last != nil && isLost(failure.ReasonOf(last)) {
-		if w.wasLost || x.site.Tries == 1 {
-			return last
-		}
-		w.wasLost = true
+	if x.unreached.hasLoss() && (x.site.Tries == 1 || w.wasLost && !mayBeStarting(x)) {
+		return last
 	}
 	return filter.ErrUnavailable
+}
+
+// mayBeStarting reports whether the request may have been lost at a container's published port,
+// which accepts and closes connections until the application listens.
+//
+// A request that crashes the application looks the same. So this is ruled out once the farm serves
+// other requests, and in a farm where repeats could crash more than Site.Tries members.
+func mayBeStarting(x *exchange) bool {
+	u := &x.unreached
+	wasClosed := u.closed > 0 || u.originErr != nil && u.originErr.Reason == failure.MemberClosedEarly
+	if !wasClosed || x.waiting.isSuspect {
+		return false
+	}
+	farm := x.h.cfg.Snapshot().Farm(x.outcome.Farm)
+	return x.route == nil || farm != nil && len(farm.Candidates) <= x.site.Tries
+}
+
+// countKeptTries returns the number of attempts that still count toward Site.Tries after a wait.
+func countKeptTries(x *exchange) int {
+	if mayBeStarting(x) {
+		return countUsedTries(x) - int(x.unreached.closed)
+	}
+	return countUsedTries(x)
+}
+
+// recordLoss sets the backoff of a request that waits after a member has received it. The delay
+// grows, so that a request is repeated about 20 times in five minutes. It varies, so that no
+// request always follows one that crashes the server.
+func (u *upstream) recordLoss() {
+	x := u.x
+	u.backoff = waitqueue.Backoff{Since: x.now}
+	if !x.waiting.wasLost {
+		x.waiting.wasLost, u.firstLoss = true, x.now
+		return
+	}
+	delay := max(time.Second, x.now.Sub(u.firstLoss)/2)
+	u.backoff.Until = time.Now().Add(delay - rand.N(delay/4))
+}
+
+// isClosedAtOrigin reports whether the response is an agent's error for a connection that its
+// origin has closed. An agent sends that in place of a refusal when its retry budget is used up.
+func (at *attempt) isClosedAtOrigin() bool {
+	e := at.reportedError()
+	return e != nil && e.reason == failure.MemberClosedEarly
 }
 
 func isLost(r failure.Reason) bool {
@@ -46,8 +91,18 @@ func suggestsRestart(err error) bool {
 	case failure.MembersRefused:
 		return !errors.Is(err, failure.ErrMemberFull)
 	default:
-		return isLost(r)
+		return isLost(r) || isClosed(err)
 	}
+}
+
+// isClosed reports whether a member closed the connection without a response or a TLS alert. Within
+// a handshake, that may have been classified as a rejection of the server name.
+func isClosed(err error) bool {
+	if r := failure.ReasonOf(err); r != failure.UnknownServerName {
+		return r == failure.MemberClosedEarly
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	return failure.IsConnLost(err) && (!ok || op.Op != "remote error")
 }
 
 // lacksUsableMember reports whether d is empty or a fallback because the farm has no usable member,

@@ -218,7 +218,7 @@ func TestHoldIgnoresChainThatRejectsUsableMember(t *testing.T) {
 
 func TestHoldKeepsRetryRulesOfSentRequests(t *testing.T) {
 	for _, kind := range []string{"self", "static", "agent"} {
-		for req, want := range map[string]int64{postOf(10): 1, rawRequest("GET", "/"): 2} {
+		for req, want := range map[string][2]int64{postOf(10): {1, 1}, rawRequest("GET", "/"): {8, 11}} {
 			inLab(t, func(t *testing.T, l *lab) {
 				newHoldFarm(l, kind)
 				var received atomic.Int64
@@ -227,7 +227,7 @@ func TestHoldKeepsRetryRulesOfSentRequests(t *testing.T) {
 					received.Add(1)
 					panic(http.ErrAbortHandler)
 				}))
-				if res := l.send(req); res.StatusCode != 502 || received.Load() != want {
+				if res := l.send(req); res.StatusCode != 502 || received.Load() < want[0] || received.Load() > want[1] {
 					t.Errorf("%s, %.4s: status %d after %d requests, want 502 after %d", kind, req, res.StatusCode, received.Load(), want)
 				}
 			})

@@ -48,6 +48,7 @@ type queue struct {
 	tickets  int       // including those that are released
 	releases int       // since a request last came back
 	since    time.Time
+	served   time.Time   // see RecordServed
 	timer    *time.Timer // runs releaseOldest while a request is waiting
 }
 
@@ -92,7 +93,8 @@ type Ticket struct {
 	set       *Set
 	key       Key
 	queue     *queue
-	arrival   time.Time
+	arrival   time.Time // or the end of its backoff
+	backoff   Backoff
 	size      int64
 	hasWaited bool
 	released  chan struct{}
@@ -130,10 +132,12 @@ func (t *Ticket) Leave() {
 	}
 }
 
-// Wait reports whether the request was released before the timeout, the end of ctx or Close.
+// Wait reports whether the request was released before the timeout, the end of ctx or Close. See
+// also WithBackoff.
 func (t *Ticket) Wait(ctx context.Context, timeout time.Duration) bool {
 	s := t.set
-	place := t.enqueue()
+	backoff, _ := ctx.Value(backoffKey{}).(Backoff)
+	place := t.enqueue(backoff)
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
 	timer := time.NewTimer(timeout)
@@ -152,11 +156,14 @@ func (t *Ticket) Wait(ctx context.Context, timeout time.Duration) bool {
 }
 
 // enqueue inserts the ticket in order of arrival.
-func (t *Ticket) enqueue() *list.Element {
+func (t *Ticket) enqueue(backoff Backoff) *list.Element {
 	t.set.mu.Lock()
 	defer t.set.mu.Unlock()
 	q, cameBack := t.queue, t.hasWaited
 	t.hasWaited, t.released = true, make(chan struct{})
+	if t.backoff = backoff; !backoff.Until.IsZero() {
+		t.arrival = backoff.Until
+	}
 	if cameBack || q.waiting.Len() == 0 {
 		q.releases = 0
 		q.timer.Reset(probeInterval)
@@ -181,6 +188,10 @@ func (s *Set) releaseOldest(q *queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if oldest := q.waiting.Front(); oldest != nil {
+		if b := oldest.Value.(*Ticket).backoff; time.Now().Before(b.Until) && !q.served.After(b.Since) {
+			q.timer.Reset(probeInterval)
+			return
+		}
 		close(q.waiting.Remove(oldest).(*Ticket).released)
 		q.releases++
 		q.timer.Reset(max(rampTime/time.Duration(rampStart+q.releases), minPause))
