@@ -105,7 +105,7 @@ func (at *attempt) memberPath() string {
 func (x *exchange) newURLMapper(rewrites bool) *urlmap.Mapper {
 	m := &urlmap.Mapper{
 		Upstream: x.upstreamAddr(), RewritesPaths: rewrites,
-		ClientScheme: x.client.Proto, ClientHost: x.clientAuthority(),
+		ClientScheme: x.client.Proto, ClientHost: x.clientAuthority(), ClientQuery: x.query,
 	}
 	if x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead {
 		m.RequestURI = string(x.pathForMember(x.at.member)) + headers.UnsafeString(x.upstreamQuery())

@@ -69,3 +69,21 @@ func TestRewriteLocationModes(t *testing.T) {
 		}
 	})
 }
+
+func TestCallbackKeepsItsLocation(t *testing.T) {
+	const callback = "http://localhost:8080/cb?code=1"
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
+		l.serve("127.0.0.1:8080", http.RedirectHandler(callback, http.StatusFound))
+		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Site{})
+		for _, member := range []string{"app1", "www1"} {
+			h.SetSite(l.webSite("order " + member))
+			if got := l.get("/?to=http%3A%2F%2Flocalhost%3A8080%2Fcb").Header.Get("Location"); got != callback {
+				t.Errorf("%s: got %q", member, got)
+			}
+		}
+	})
+}

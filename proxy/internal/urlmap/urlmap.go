@@ -35,6 +35,7 @@ type Mapper struct {
 	TargetPrefix string // replaces PublicPrefix after MemberPrefix, likewise
 	ClientScheme string // http or https
 	ClientHost   string // the host and port that the client requested; may be ""
+	ClientQuery  string // without the question mark
 
 	FarmNames [2]string // that members may use as a host
 	Members   []*node.Member
@@ -66,6 +67,8 @@ func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 		return "", false
 	case !hasHost:
 		return m.mapPathOnly(rest)
+	case m.isCallback(scheme, authority, pathOf(more)):
+		return "", false
 	}
 	origin, isUpstream := m.publicOrigin(scheme, authority, more)
 	switch {
@@ -79,6 +82,35 @@ func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 		more, ok = m.mapMemberPath(isUpstream, scheme, authority, more)
 	}
 	return origin + more, ok && m.ClientHost != ""
+}
+
+// isCallback reports whether a parameter of the request's query names the URL, like OAuth's
+// redirect_uri. That URL is in the client's terms, in which localhost is the user's computer. Its
+// query and fragment are not compared, because the server adds its result there.
+func (m *Mapper) isCallback(scheme, authority, path string) bool {
+	if scheme == "http" && m.ClientScheme == "https" &&
+		strings.EqualFold(stripDefaultPort(scheme, authority), stripDefaultPort("https", m.ClientHost)) {
+		return false // a server that is unaware of TLS has built the parameter, as for a login page
+	}
+	authority, path = stripDefaultPort(scheme, authority), unescape(path)
+	for parameter := range strings.SplitSeq(m.ClientQuery, "&") {
+		_, value, _ := strings.Cut(parameter, "=")
+		namedScheme, rest, _ := cutScheme(unescape(value))
+		named, more, hasHost := cutAuthority(rest)
+		if hasHost && namedScheme == scheme && unescape(pathOf(more)) == path &&
+			strings.EqualFold(stripDefaultPort(scheme, named), authority) {
+			return true
+		}
+	}
+	return false
+}
+
+// unescape decodes percent-encoding, or returns s if that is malformed.
+func unescape(s string) string {
+	if decoded, err := url.PathUnescape(s); err == nil {
+		return decoded
+	}
+	return s
 }
 
 // isClientHost reports whether authority is the client's host or the Host sent, with any scheme.

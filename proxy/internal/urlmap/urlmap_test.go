@@ -404,3 +404,25 @@ func (tc *mapCase) check(t *testing.T, by func(*Mapper, string) (string, bool)) 
 		t.Errorf("%s: %q is mapped to %q, want %q", tc.what, tc.in, got, tc.want)
 	}
 }
+
+func TestURLNamedByQuery(t *testing.T) {
+	for _, tt := range []struct{ query, location, want string }{ // want is "" if it stays
+		{"a=%&to=http%3a%2f%2flocalhost%3a8080%2fcb&b", "http://localhost:8080/cb?code=1", ""},
+		{"to=http://LOCALHOST:8080", "http://localhost:8080/#token=1", ""},
+		{"to=http://[::1]:8080/a%2520b%3Fx=1", "http://[::1]:8080/a%20b?code=1&x=1", ""},
+		{"to=https://site.test/shop/cb", "https://site.test/shop/cb?code=1", ""},
+		{"to=http://localhost:8080/", "http://localhost:8080/login", "https://site.test/id/login"},
+		{"to=http://localhost:80/cb", "http://localhost:8080/cb", "https://site.test/id/cb"},
+		{"to=http://site.test/cb", "http://site.test/cb", "https://site.test/id/cb"},
+		{"to=/cb", "/cb", "/id/cb"},
+	} {
+		m := Mapper{
+			Upstream:     Upstream{Scheme: "http", Host: "site.test", Port: "8080", Names: [2]string{"127.0.0.1"}},
+			ClientScheme: "https", ClientHost: "site.test", ClientQuery: tt.query,
+			RewritesPaths: true, PublicPrefix: "/id",
+		}
+		if got, ok := m.mapURL(tt.location); got != tt.want || ok != (tt.want != "") {
+			t.Errorf("%+v: got %q, %v", tt, got, ok)
+		}
+	}
+}
