@@ -49,10 +49,11 @@ func newForwards(f node.Forwards) *Forwards {
 	return &Forwards{Off: forwardText(f.Off), Down: forwardText(f.Down)}
 }
 
-// forwardText formats a fallback as configured, with any password redacted.
+// forwardText formats a fallback as configured, without a password or query, which may be secret.
 func forwardText(f node.Forward) string {
 	if f.URL != nil {
-		return sanitize(f.URL.Redacted())
+		text, _, _ := strings.Cut(f.URL.Redacted(), "?")
+		return sanitize(text)
 	}
 	return sanitize(f.Farm)
 }

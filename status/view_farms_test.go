@@ -315,7 +315,8 @@ func TestForwardsAreShownWithoutPasswords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all := string(render(t, v, "")) + string(text); strings.Contains(all, "secret") || !strings.Contains(all, "sorry.example.org/app02?x=1") {
+	if all := string(render(t, v, "")) + string(text); strings.Contains(all, "secret") || strings.Contains(all, "x=1") ||
+		!strings.Contains(all, "sorry.example.org/app02") {
 		t.Error("want the fallback URL shown without its password")
 	}
 }

@@ -63,6 +63,10 @@ func (c *Config) Hide(text string) string {
 // Hides reports whether [Config.Hide] has any values to redact.
 func (c *Config) Hides() bool { return c.redact != nil }
 
+// Redactor returns [Config.Hide] as a function that does not keep c in memory, or nil if there are
+// no values to redact.
+func (c *Config) Redactor() func(string) string { return c.redact }
+
 // publicSettingPattern matches settings whose values are announced, identifiers, enumerations or
 // the file names with which messages begin.
 var publicSettingPattern = regexp.MustCompile(`^(cluster|include|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)

@@ -302,7 +302,7 @@ func (p *parser) readFallback(s *section, key string) (f node.Forward) {
 		f.Farm = text
 	default:
 		p.Errorf(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
-			s.FullKey(key), text, exampleFallbackURL)
+			s.FullKey(key), hideQuery(text), exampleFallbackURL)
 	}
 	return f
 }
@@ -315,7 +315,7 @@ func (p *parser) parseFallbackURL(s *section, key, text string) *url.URL {
 	}
 	if !isRequestTarget(u.RequestURI()) {
 		s.Errorf(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
-			"request, such as non-ASCII letters", s.FullKey(key), text)
+			"request, such as non-ASCII letters", s.FullKey(key), hideQuery(text))
 		return nil
 	}
 	u.Host = strings.TrimSuffix(u.Host, ":")

@@ -427,3 +427,21 @@ func testWarnings(t *testing.T, text string, want []string) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
+
+func TestErrorsOmitFallbackQuery(t *testing.T) {
+	for _, to := range []string{"a/?secret", "ftp://a/?secret", "http://a:0/?secret", "http://a/?secreté"} {
+		text := "cluster = 'web'\n[[farm]]\nname = 'web'\nforward_down = '" + to + "'"
+		got := strings.Join(parseErrors(t, text, hostEnv()), "\n")
+		if !strings.Contains(got, "/?...") || strings.Contains(got, "secret") {
+			t.Errorf("%s: %s", to, got)
+		}
+	}
+}
+
+func TestURLFromVariableIsHiddenWithoutItsQuery(t *testing.T) {
+	c := mustParse(t, "cluster = 'web'\n[[farm]]\nname = 'web'\nforward_down = '${OTEL_U}'",
+		hostWithVariables("U=http://sorry/a?b"))
+	if got := c.Redactor()("http://sorry/a"); got != "${OTEL_U}" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -122,14 +122,22 @@ func parseURL(s *section, key, text, example string, schemes ...string) *url.URL
 		if u != nil && u.User != nil {
 			text = u.Redacted()
 		}
-		s.Errorf(s.LineOf(key), "%s is %q, %s", s.FullKey(key), text, reason)
+		s.Errorf(s.LineOf(key), "%s is %q, %s", s.FullKey(key), hideQuery(text), reason)
 		return nil
 	}
 	if port := u.Port(); port != "" {
 		if _, err := parsePort(port); err != nil {
-			s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
+			s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), hideQuery(text), err)
 			return nil
 		}
 	}
 	return u
+}
+
+// hideQuery shortens a URL for an error, which a failed reload shows on the status page.
+func hideQuery(text string) string {
+	if before, query, _ := strings.Cut(text, "?"); query != "" {
+		return before + "?..."
+	}
+	return text
 }

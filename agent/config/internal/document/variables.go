@@ -227,12 +227,15 @@ func (all Variables) redactorForLine(line int) func(string) string {
 // identifierPattern matches the parts of an expression that a message may quote.
 var identifierPattern = regexp.MustCompile(`\w{3,}`)
 
-// urlParts returns the parts of a URL or path that messages show separately: host:port, and the
-// path without trailing slashes.
+// urlParts returns the parts of a URL or path that messages show separately: host:port, the path
+// without trailing slashes, and the part before the query.
 func urlParts(value string) (pieces []string) {
+	if before, _, ok := strings.Cut(value, "?"); ok && len(before) >= longValueLen {
+		pieces = append(pieces, before)
+	}
 	u, err := url.Parse(value)
 	if err != nil {
-		return nil
+		return pieces
 	}
 	if u.Port() != "" {
 		pieces = append(pieces, u.Host)
