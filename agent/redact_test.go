@@ -36,6 +36,9 @@ path = "/${TOKEN}"
 farm = "web"
 chain = "byHash header:${TOKEN}"
 request_headers = { Authorization = "Bearer ${TOKEN}" }
+[tracing]
+endpoint = "http://${AT}"
+sample_ratio = 0
 `, Options{})
 	if _, got := f.get("/" + secret); got != "Bearer "+secret {
 		t.Errorf("the member received %q, want the unredacted token", got)
@@ -46,6 +49,10 @@ request_headers = { Authorization = "Bearer ${TOKEN}" }
 	}
 	f.Agent.log.With("to", secret).Warn(secret, "err", errors.New(secret))
 	explained, _ := json.Marshal(e)
+	tracing := f.Agent.tracing.ProxySettings(f.Agent.config.Load(), f.Agent.config.Load)
+	if got := tracing.Hide("/" + secret); got != "/${TOKEN}" {
+		t.Errorf("spans would have %q", got)
+	}
 	view, _ := json.Marshal(f.View())
 	_, page := f.get("/backhand/")
 	for name, text := range map[string]string{"explain": string(explained), "the view": string(view), "the map": page, "the log": f.logText()} {

@@ -2,8 +2,8 @@ package proxy
 
 import (
 	"encoding/hex"
+	"hash/maphash"
 	"log/slog"
-	"math/rand/v2"
 	"net/url"
 	"time"
 
@@ -15,13 +15,27 @@ import (
 // Tracing enables W3C Trace Context. Each request joins the trace in its traceparent header or
 // starts one, and members receive a traceparent with the sampling decision.
 type Tracing struct {
-	// Ratio is the share of requests to sample, from 0 to 1, unless another agent or a trusted
+	// Ratio is the share of traces to sample, from 0 to 1, unless another agent or a trusted
 	// proxy has decided.
 	Ratio float64
 	// IgnoreProxies applies Ratio to the requests of trusted proxies too.
 	IgnoreProxies bool
 	// Export receives the spans of a sampled request, and may keep them. It must not block.
 	Export func([]Span)
+	// Sample, if not nil, decides in place of Ratio, whose choice of trace IDs is the same only
+	// within one process. It is called concurrently, and must not block.
+	Sample func(traceID [16]byte) bool
+	// Hide, if not nil, redacts secrets from the strings of spans. It is called concurrently.
+	Hide func(string) string
+}
+
+var samplingSeed = maphash.MakeSeed()
+
+func (t *Tracing) shouldSample(traceID [16]byte) bool {
+	if t.Sample != nil {
+		return t.Sample(traceID)
+	}
+	return float64(maphash.Bytes(samplingSeed, traceID[:])>>11) < t.Ratio*(1<<53)
 }
 
 // Span is a finished span of a trace. Its strings may be invalid UTF-8.
@@ -40,7 +54,8 @@ type Span struct {
 
 // headerTrace marks a hop whose traceparent holds the front's own sampling decision. Without it,
 // the front does not trace and has passed on the client's header. The value is "1", followed for a
-// sampled request by a space and the escaped label of the route.
+// sampled request by a space and the escaped label of the route. It starts with "2" instead if the
+// request's host or path contains a secret, which the member's agent could not recognize.
 const headerTrace = "Backhand-Trace"
 
 // checkUserAgent is sent by the health checks of agents, whose static servers may be agents too.
@@ -59,12 +74,15 @@ type requestTrace struct {
 // startTrace sets the trace context of a request whose client or hop has been identified.
 //
 // An untrusted client keeps its trace ID, so that the traces of browsers and other services stay
-// connected. It chooses that ID, so the sampling decision is random instead of derived from it.
+// connected. That ID decides the sampling, so that all requests of a trace are treated alike.
 func startTrace(x *exchange) {
+	cfg := x.site.Tracing
 	if x.trace != nil { // the request is routed again after a reload
+		if r := x.trace.recording; r != nil {
+			r.addRedactor(cfg.Hide)
+		}
 		return
 	}
-	cfg := x.site.Tracing
 	parent, hasParent := tracecontext.Find(&x.req.Section)
 	isDecided := hasParent && x.hop == nil && x.client.PeerTrusted && !cfg.IgnoreProxies
 	var frontValue []byte
@@ -80,7 +98,13 @@ func startTrace(x *exchange) {
 		parent.TraceID = tracecontext.NewTraceID()
 	}
 	if !isDecided {
-		parent.Sampled = rand.Float64() < cfg.Ratio
+		isSampled := cfg.shouldSample(parent.TraceID)
+		if parent.Sampled && !isSampled {
+			// W3C Trace Context requires a new parent ID with a changed flag. A sampled request
+			// gets one for each attempt.
+			parent.SpanID = tracecontext.NewSpanID()
+		}
+		parent.Sampled = isSampled
 	}
 	t := attachTrace(x)
 	t.parent = parent
@@ -89,6 +113,8 @@ func startTrace(x *exchange) {
 		return
 	}
 	t.recording = &traceRecording{export: cfg.Export, spanID: tracecontext.NewSpanID()}
+	t.recording.addRedactor(cfg.Hide)
+	t.recording.hasSecretURL = len(frontValue) > 0 && frontValue[0] == '2'
 	if isDecided {
 		t.recording.state = tracecontext.State(&x.req.Section)
 	}
@@ -119,9 +145,9 @@ func (t *requestTrace) routeLabel(x *exchange) string {
 	case t.isSubrequest:
 		return "forward_auth"
 	case x.hop != nil:
-		return clipAttribute(t.recording.frontRoute)
+		return t.recording.sanitize(t.recording.frontRoute)
 	}
-	return clipAttribute(x.outcome.Route)
+	return t.recording.sanitize(x.outcome.Route)
 }
 
 // replaceHeaders replaces the caller's traceparent in the header lines b[from:] with the attempt's.
@@ -142,5 +168,9 @@ func (t *requestTrace) replaceHeaders(b []byte, from int, at *attempt) []byte {
 	case at.span == nil:
 		return h1.AppendField(b, headerTrace, "1")
 	}
-	return h1.AppendField(b, headerTrace, "1 "+url.PathEscape(t.routeLabel(at.x)))
+	prefix := "1 "
+	if sent := at.x.upstreamHost() + at.x.upstreamPath(); t.recording.redact(sent) != sent {
+		prefix = "2 "
+	}
+	return h1.AppendField(b, headerTrace, prefix+url.PathEscape(t.routeLabel(at.x)))
 }

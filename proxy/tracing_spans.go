@@ -30,6 +30,9 @@ type traceRecording struct {
 	state      string  // the tracestate of a trusted caller
 	frontRoute string  // the route of a request that came over a hop
 
+	redactors    []func(string) string // of each configuration that has routed the request
+	hasSecretURL bool                  // see headerTrace
+
 	mu       sync.Mutex // a hedge adds its attempt concurrently
 	attempts []*attemptSpan
 	omitted  int
@@ -55,17 +58,20 @@ func (t *requestTrace) startAttempt(at *attempt, d *decision) {
 		return
 	}
 	s := &attemptSpan{id: tracecontext.NewSpanID(), name: spanName(x, t.routeLabel(x)), start: at.start}
-	host, port, _ := net.SplitHostPort(at.dest.Addr)
-	portNumber, _ := strconv.Atoi(port)
-	member := at.memberName()
+	addr := r.redact(at.dest.Addr)
+	host, port, _ := net.SplitHostPort(addr)
+	member := r.redact(at.memberName())
 	if at.fallbackURL != nil {
 		member, _, _ = strings.Cut(member, "?") // it is named after the URL
 	}
 	s.attributes = append(make([]slog.Attr, 0, 12),
 		slog.String("http.request.method", knownMethod(x)),
-		slog.String("server.address", host), slog.Int("server.port", portNumber),
-		slog.String("backhand.farm", x.outcome.Farm), slog.String("backhand.member", member),
+		slog.String("server.address", cmp.Or(host, addr)),
+		slog.String("backhand.farm", r.redact(x.outcome.Farm)), slog.String("backhand.member", member),
 		slog.String("backhand.fallback", string(d.fallback)))
+	if number, err := strconv.Atoi(port); err == nil {
+		s.attributes = append(s.attributes, slog.Int("server.port", number))
+	}
 	if x.isHedgeCopy {
 		s.attributes = append(s.attributes, slog.String("backhand.retry.reason", "hedge"))
 	} else {
@@ -152,17 +158,21 @@ func (t *requestTrace) requestSpan(x *exchange) Span {
 	}
 	s.Attributes = append(make([]slog.Attr, 0, 16),
 		slog.String("http.request.method", knownMethod(x)),
-		slog.String("http.route", route),
+		slog.String("http.route", r.sanitize(routeTemplate(x))),
+		slog.String("backhand.route", route),
 		slog.Int("http.response.status_code", status),
 		slog.String("url.scheme", clipAttribute(x.client.Proto)),
-		slog.String("url.path", clipAttribute(urlpath.WithoutParameters(x.path.Raw))),
-		slog.String("server.address", clipAttribute(x.hostName)),
 		slog.String("network.protocol.version", protocolVersion(o.Proto)),
-		slog.String("user_agent.original", clipAttribute(o.UserAgent)),
-		slog.String("backhand.farm", o.Farm),
-		slog.String("backhand.request_id", clipAttribute(requestID(x))),
+		slog.String("user_agent.original", r.sanitize(o.UserAgent)),
+		slog.String("backhand.farm", r.redact(o.Farm)),
+		slog.String("backhand.request_id", r.sanitize(requestID(x))),
 		slog.String("backhand.reason", o.Reason),
 		millisAttr("backhand.queue.hold_ms", o.Held))
+	if !r.hasSecretURL {
+		s.Attributes = append(s.Attributes,
+			slog.String("url.path", clipAttribute(urlpath.WithoutParameters(r.redact(x.path.Raw)))),
+			slog.String("server.address", r.sanitize(x.hostName)))
+	}
 	if o.Client.IsValid() && !o.Client.IsUnspecified() {
 		s.Attributes = append(s.Attributes, slog.String("client.address", o.Client.String()))
 	}
@@ -212,7 +222,40 @@ func knownMethod(x *exchange) string {
 	return otherMethod
 }
 
-// clipAttribute returns a bounded copy of s, which may point into a request's buffer.
+// routeTemplate returns http.route, which the semantic conventions define as a template of the path
+// and so cannot be a route's name or hosts. It is "" if the path matched no prefix of this agent.
+func routeTemplate(x *exchange) string {
+	rt := x.route
+	// A request does not keep a route without a farm, such as a redirect.
+	if s := x.h.site.Load(); rt == nil && x.outcome.Route != "" && s.routed == x.site && s.Routes != nil {
+		all := s.Routes.all
+		if i := slices.IndexFunc(all, func(r *balancedRoute) bool { return r.label == x.outcome.Route }); i >= 0 {
+			rt = all[i]
+		}
+	}
+	if rt == nil || rt.PathRegex != "" {
+		return ""
+	}
+	return cmp.Or(rt.Path, "/")
+}
+
+func (r *traceRecording) addRedactor(hide func(string) string) {
+	if hide != nil {
+		r.redactors = append(r.redactors, hide)
+	}
+}
+
+func (r *traceRecording) redact(s string) string {
+	for _, hide := range r.redactors {
+		s = hide(s)
+	}
+	return s
+}
+
+// sanitize returns a redacted and bounded copy of s, which may point into a request's buffer. It
+// redacts first, because a part of a secret would not be recognized.
+func (r *traceRecording) sanitize(s string) string { return clipAttribute(r.redact(s)) }
+
 func clipAttribute(s string) string { return strings.Clone(s[:min(len(s), maxAttributeLen)]) }
 
 func millisAttr(key string, d time.Duration) slog.Attr {

@@ -148,6 +148,9 @@ func TestTracingThroughAgents(t *testing.T) {
 							if !ok || p.Sampled != sampled || (id == callerTrace) != hasParent || (state != "") != hasParent {
 								t.Fatalf("%s: got %q and %q, want sampled=%v", flags, got, state, sampled)
 							}
+							if hasParent && sampled != (flags == "01") && strings.Contains(got, callerSpan) {
+								t.Errorf("%s: %q has a new flag but the old parent ID", flags, got)
+							}
 							if logged := l.outcome().TraceID; frontRatio != off && logged != id {
 								t.Errorf("%s: logged trace %q, want %q", flags, logged, id)
 							}
@@ -443,4 +446,72 @@ func TestUnsampledRequestAllocatesNothing(t *testing.T) {
 			t.Errorf("with %q, a request allocates %v times", lines, n)
 		}
 	}
+}
+
+func TestSecondPassKeepsSamplingDecision(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addEchoMember()
+		l.serveAgent("front", frontAddr, new(spanLog).enable(l.webSite(), 0.5))
+		seen := map[string]bool{}
+		for range 40 {
+			first := receivedHeader(l.get("/"), "Traceparent")
+			second := receivedHeader(l.get("/", "Traceparent: "+first), "Traceparent")
+			seen[first[len(callerPrefix):]+" "+second[len(callerPrefix):]] = true
+		}
+		if len(seen) != 2 || !seen["00 00"] || !seen["01 01"] {
+			t.Errorf("pairs of flags: %v", seen)
+		}
+	})
+}
+
+func TestHTTPRouteIsPath(t *testing.T) {
+	for _, tt := range []struct {
+		route Route
+		want  string
+	}{
+		{Route{Name: "store", Path: "/shop"}, "/shop"},
+		{Route{Host: []string{"example.com"}}, "/"},
+		{Route{Path: "/shop", Files: []string{"*.php"}}, "/shop"},
+		{Route{Name: "moved", Path: "/shop", Redirect: "/store"}, "/shop"},
+		{Route{PathRegex: "^/shop/.*"}, ""},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addEchoMember()
+			if tt.route.Redirect == "" {
+				tt.route.Farm, tt.route.Chain = "web", l.chain()
+			}
+			log := l.tracedFront(&Site{Routes: l.routes(tt.route)})
+			l.get("/shop/a.php")
+			checkSpan(t, log.take()[0], "http.route="+tt.want, "backhand.route="+tt.route.Label())
+		})
+	}
+}
+
+// Only the front knows the secret, but the spans of the member's agent must not have it either.
+func TestSpansHideSecrets(t *testing.T) {
+	const secret = "s3cr3t-of-the-site"
+	inLab(t, func(t *testing.T, l *lab) {
+		var log spanLog
+		l.addNode("front", frontAddr)
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.serve(tracedOrigin, http.HandlerFunc(echo))
+		l.serveAgent("www1", "10.0.0.2:80", log.enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
+		site := log.enable(&Site{Routes: l.routes(
+			Route{Path: "/" + secret, Farm: "web", Chain: l.chain()},
+			Route{Path: "/hook", To: "/" + secret, Farm: "web", Chain: l.chain()},
+			Route{Farm: "web", Chain: l.chain()},
+		)}, 1)
+		site.Tracing.Hide = strings.NewReplacer(secret, "${TOKEN}", "10.0.0.2:80", "${AT}").Replace
+		l.serveAgent("front", frontAddr, site)
+		for _, path := range []string{"/" + secret, "/hook", "/" + strings.Repeat("x", maxAttributeLen-10) + secret} {
+			l.get(path)
+			if text := fmt.Sprint(log.takeExactly(t, 4)); strings.Contains(text, "s3cr3t") || strings.Contains(text, "10.0.0.2") {
+				t.Errorf("%s: %s", path, text)
+			}
+		}
+		l.get("/public")
+		if text := fmt.Sprint(log.take()); strings.Count(text, "url.path=/public") != 2 {
+			t.Errorf("both agents must report a public path: %s", text)
+		}
+	})
 }

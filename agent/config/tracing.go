@@ -13,7 +13,8 @@ import (
 type Tracing struct {
 	Endpoint    string  // the complete URL for OTLP/HTTP; "": tracing is off
 	SampleRatio float64 // from 0 to 1
-	// IgnoreProxies applies SampleRatio even if a trusted proxy has made a sampling decision.
+	// IgnoreProxies applies SampleRatio even if a trusted proxy has made a sampling decision. It
+	// is set for the SDK's samplers that ignore the parent, and selects the trace IDs that they do.
 	IgnoreProxies bool
 	ServiceName   string // "": from the environment, or "backhand"
 }
@@ -37,6 +38,8 @@ func (p *parser) readTracing(s *section) {
 	source := "tracing.endpoint"
 	if !hasEndpoint {
 		source, endpoint = p.tracingEndpointFromEnv()
+	} else {
+		endpoint = trimEndpointSlash(endpoint)
 	}
 	var err error
 	if t.Endpoint, err = parseTracingEndpoint(endpoint); err != nil {
@@ -100,7 +103,17 @@ func (p *parser) tracingEndpointFromEnv() (source, endpoint string) {
 		}
 		return complete, endpoint
 	}
-	return base, strings.TrimSuffix(cmp.Or(p.getenv(base), defaultTracingEndpoint), "/") + otlpTracesPath
+	return base, strings.TrimRight(cmp.Or(p.getenv(base), defaultTracingEndpoint), "/") + otlpTracesPath
+}
+
+// trimEndpointSlash removes slashes after the host or the standard path, where a collector would
+// respond with 404. Any other path may need its slash.
+func trimEndpointSlash(endpoint string) string {
+	trimmed := strings.TrimRight(endpoint, "/")
+	if u, err := url.Parse(trimmed); err == nil && (u.Path == "" || strings.HasSuffix(u.Path, otlpTracesPath)) {
+		return trimmed
+	}
+	return endpoint
 }
 
 // parseTracingEndpoint returns the URL, with the standard path if it has none. An error continues

@@ -39,6 +39,7 @@ type Exporter struct {
 	version   string
 	newSender func(settings) sender // replaced by tests
 	wake      chan struct{}         // signals the first span in the queue, and a full batch
+	budget    samplingBudget
 
 	mu         sync.Mutex
 	settings   *settings // nil if tracing is off; replaced by each reload
@@ -72,13 +73,17 @@ func New(version string) *Exporter {
 	}
 }
 
-// ProxySettings returns the value of [proxy.Site.Tracing] for cfg.
-func (e *Exporter) ProxySettings(cfg *config.Config) *proxy.Tracing {
+// ProxySettings returns the value of [proxy.Site.Tracing] for cfg. current returns the
+// configuration in use, whose keys change without a reload.
+func (e *Exporter) ProxySettings(cfg *config.Config, current func() *config.Config) *proxy.Tracing {
 	t := cfg.Tracing
 	if t.Endpoint == "" {
 		return nil
 	}
-	return &proxy.Tracing{Ratio: t.SampleRatio, IgnoreProxies: t.IgnoreProxies, Export: e.enqueue}
+	return &proxy.Tracing{
+		Ratio: t.SampleRatio, IgnoreProxies: t.IgnoreProxies, Export: e.enqueue,
+		Sample: newSampler(cfg, current, &e.budget), Hide: cfg.Redactor(),
+	}
 }
 
 // Prepare implements [component.Component]. Queued spans go to the new endpoint.
