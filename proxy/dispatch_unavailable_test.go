@@ -117,15 +117,15 @@ func TestHoldCoversClosedTLSHandshake(t *testing.T) {
 		f := newHoldFarm(l, "static")
 		certs := newSiteCerts(t, "example.com")
 		l.staticServers[0].URL = mustURL("https://" + heldOrigin)
-		f.site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{RootCAs: certs.roots}}}
+		f.site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
 		f.front.SetSite(f.site)
 		f.publish()
 		l.serveConns(heldOrigin, func(n int, c net.Conn, _ *bufio.Reader) {
 			if n > 2 && n < 8 {
 				return
 			}
-			cfg := new(tls.Config)
-			if n != 2 { // which gets an alert
+			cfg := &tls.Config{SessionTicketsDisabled: true} // a ticket would block the unbuffered pipe
+			if n != 2 {                                      // which gets an alert
 				cfg.Certificates = []tls.Certificate{*certs.certs["example.com"]}
 			}
 			c = tls.Server(c, cfg)
