@@ -68,6 +68,25 @@ func isIdentifierField(field, text string) bool {
 	return slices.Contains([]string{"Cluster", "ConfigHash", "Farm", "ID", "Kind", "Name", "State"}, field) && !strings.ContainsAny(text, ":/ ")
 }
 
+// trimURLQuery removes the query, which may hold a token, from a fallback URL. The proxy uses that
+// URL as the name of a member. Other names stay unchanged.
+func trimURLQuery(name string) string {
+	if before, _, ok := strings.Cut(name, "?"); ok && strings.Contains(before, "://") {
+		return before
+	}
+	return name
+}
+
+// redactExplanation is like redact, and also removes the queries of fallback URLs.
+func redactExplanation(cfg *config.Config, e Explanation) Explanation {
+	for _, f := range e.Forwards {
+		if shown := trimURLQuery(f.To); shown != f.To {
+			redactValue(reflect.ValueOf(&e).Elem(), strings.NewReplacer(f.To, shown).Replace)
+		}
+	}
+	return redact(cfg, e)
+}
+
 // redactError returns err unchanged unless its text needs redacting.
 func redactError(cfg *config.Config, err error) error {
 	if text := cfg.Hide(err.Error()); text != err.Error() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -55,8 +56,45 @@ sample_ratio = 0
 	}
 	view, _ := json.Marshal(f.View())
 	_, page := f.get("/backhand/")
+	if text := fmt.Sprint(f.explainForStatusPage("www.test", "/"+secret, netip.IPv6Loopback())); strings.Contains(text, "s3cr3t") {
+		t.Errorf("the status page explains: %s", text)
+	}
 	for name, text := range map[string]string{"explain": string(explained), "the view": string(view), "the map": page, "the log": f.logText()} {
 		if strings.Contains(text, "s3cr3t") || strings.Contains(text, os.Getenv("AT")) || !strings.Contains(text, "${TOKEN}") {
+			t.Errorf("%s: %s", name, text)
+		}
+	}
+}
+
+func TestFallbackQueryIsNotShown(t *testing.T) {
+	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusInternalServerError)
+		fmt.Fprint(w, r.URL.RawQuery)
+	}))
+	t.Cleanup(o.Close)
+	f := startAgent(t, `{head}
+[[farm]]
+name = "web"
+forward_down = "`+o.URL+`/sorry?key=s3cr3t"
+[[route]]
+path = "/"
+farm = "web"
+`, Options{})
+	for range 3 {
+		if _, got := f.get("/"); got != "key=s3cr3t" {
+			t.Fatalf("the fallback received %q", got)
+		}
+	}
+	e, err := f.client().Explain(t.Context(), Question{Host: "www.test", Target: "/"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	explained, _ := json.Marshal(e)
+	view, _ := json.Marshal(f.View())
+	_, page := f.get("/backhand/?url=/")
+	_, metrics := f.get("/backhand/metrics")
+	for name, text := range map[string]string{"explain": string(explained), "view": string(view), "page": page, "metrics": metrics} {
+		if strings.Contains(text, "s3cr3t") || !strings.Contains(text, "/sorry") {
 			t.Errorf("%s: %s", name, text)
 		}
 	}

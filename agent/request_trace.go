@@ -88,7 +88,7 @@ func describeOutcome(o *proxy.Outcome) Trial {
 	switch {
 	case o.Member != nil:
 		addr := cmp.Or(o.Member.Replica().Addr, o.Member.HostPort())
-		parts = append(parts, fmt.Sprintf("member %s (%s)", o.Member.Name, addr))
+		parts = append(parts, fmt.Sprintf("member %s (%s)", trimURLQuery(o.Member.Name), addr))
 	case o.Self:
 		parts = append(parts, "this host's web server")
 	default:

@@ -28,5 +28,5 @@ func presentExplanation(cfg *config.Config, e Explanation) Explanation {
 		}
 	}
 	e.Rules = append(sources, e.Rules...)
-	return redact(cfg, e)
+	return redactExplanation(cfg, e)
 }

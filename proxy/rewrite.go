@@ -61,7 +61,8 @@ func (d *decision) escapesMemberPath(path string) bool {
 //
 //go:noinline
 func (x *exchange) memberPathError(d *decision) error {
-	return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+d.member.Path()+" of "+d.member.Name)
+	name, _, _ := strings.Cut(d.member.Name, "?") // it may be a fallback URL
+	return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+d.member.Path()+" of "+name)
 }
 
 // rewriteResponseURLs maps Location, Content-Location, Refresh and Set-Cookie in a final or 101

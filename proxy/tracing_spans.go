@@ -61,9 +61,6 @@ func (t *requestTrace) startAttempt(at *attempt, d *decision) {
 	addr := r.redact(at.dest.Addr)
 	host, port, _ := net.SplitHostPort(addr)
 	member := r.redact(at.memberName())
-	if at.fallbackURL != nil {
-		member, _, _ = strings.Cut(member, "?") // it is named after the URL
-	}
 	s.attributes = append(make([]slog.Attr, 0, 12),
 		slog.String("http.request.method", knownMethod(x)),
 		slog.String("server.address", cmp.Or(host, addr)),
