@@ -114,7 +114,7 @@ func (u *upstream) Send() error {
 // forgetAttempts lets the next Send use all members again.
 func (u *upstream) forgetAttempts() {
 	x, o := u.x, &u.x.outcome
-	used := countKeptTries(x)
+	used := min(countKeptTries(x), x.site.Tries-1) // the farm may have grown since unavailableOr
 	u.attempts, o.Attempts = u.attempts+o.Attempts-used, used
 	u.refusals, o.Refusals = u.refusals+o.Refusals, 0
 	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
