@@ -155,9 +155,8 @@ func (c *h3Conn) Serve(st *h3.Stream) {
 	} else {
 		x.serve(d, c.currentInfo())
 	}
-	// Chromium reads no response before it has sent the whole body, and hangs if told to stop.
 	if !d.isTunnel && x.discardsUnreadBody() {
-		st.DiscardBody(new(lingerTimer).deadline)
+		st.DiscardBody(lingerIdleTimeout, lingerTotalTimeout)
 	}
 }
 

@@ -41,17 +41,24 @@ func TestHTTP3DiscardsRefusedUpload(t *testing.T) {
 				t.Errorf("status %s, want %s", got, want)
 			}
 		}
-		for pause, want := range map[time.Duration]time.Duration{time.Second: lingerTotalTimeout, time.Minute: lingerIdleTimeout} {
-			str, start := c.sendFrames(c.dial(), http3Request("POST", "/refuse")), time.Now()
-			for i := 0; i < 60 && str.Context().Err() == nil; i++ {
-				_, _ = str.Write(http3Frame(0, []byte("x")))
+		for _, tc := range []struct {
+			length      string
+			pause, want time.Duration
+		}{
+			{"1000000", time.Minute, lingerIdleTimeout},
+			{"1000000", time.Second, lingerTotalTimeout},
+			{"200000", time.Second, 5 * time.Minute}, // it could have ended in time, but goes on
+		} {
+			str, start := c.sendFrames(c.dial(), http3Request("POST", "/refuse", "content-length", tc.length)), time.Now()
+			for i := 0; i < 400 && str.Context().Err() == nil; i++ {
+				_, _ = str.Write(http3Frame(0, make([]byte, 1000)))
 				select {
-				case <-time.After(pause):
+				case <-time.After(tc.pause):
 				case <-str.Context().Done():
 				}
 			}
-			if got := time.Since(start); got < want || got > want+time.Second {
-				t.Errorf("an upload with pauses of %v was stopped after %v, want %v", pause, got, want)
+			if got := time.Since(start); got < tc.want || got > tc.want+time.Second {
+				t.Errorf("%s bytes with pauses of %v: stopped after %v, want %v", tc.length, tc.pause, got, tc.want)
 			}
 		}
 	})

@@ -44,6 +44,8 @@ func serveTransfers(w http.ResponseWriter, r *http.Request) {
 	case "/refuse":
 		w.Header().Set("Connection", "close")
 		http.Error(w, "refused", http.StatusForbidden)
+	case "/slow":
+		time.Sleep(4 * time.Second)
 	case "/pause":
 		_, _ = io.CopyN(io.Discard, r.Body, size)
 		time.Sleep(20 * time.Second)
@@ -108,6 +110,7 @@ func TestVersionsBehaveAlike(t *testing.T) {
 	for name, check := range map[string]func(*testing.T, *linkClient){
 		"transfers":               checkTransfers,
 		"refused upload":          checkRefusedUpload,
+		"memory shortage":         checkMemoryShortage,
 		"broken response":         checkBrokenResponse,
 		"urgent response":         checkUrgentResponse,
 		"endless urgent response": checkEndlessResponse,
@@ -142,6 +145,21 @@ func checkRefusedUpload(t *testing.T, c *linkClient) {
 		t.Errorf("status %d, %q", res.StatusCode, got)
 	}
 	c.upload(1000)
+}
+
+// Requests may wait for memory beyond the stall timeout while their queue advances.
+func checkMemoryShortage(t *testing.T, c *linkClient) {
+	c.front.SetRoom(Room{StreamMemory: 1})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for range 15 {
+		wg.Go(func() {
+			if res, got := fetch(c.transport, c.request("GET", "/slow", nil)); res.StatusCode != 200 {
+				t.Errorf("status %d, %q", res.StatusCode, got)
+			}
+		})
+		time.Sleep(time.Second / 5)
+	}
 }
 
 func checkBrokenResponse(t *testing.T, c *linkClient) {

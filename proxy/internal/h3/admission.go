@@ -21,6 +21,7 @@ var errNoMemory = errors.New("a request was rejected for lack of memory")
 type memoryState struct {
 	runningMemory, queuedMemory     int
 	runningUploads, runningRequests int
+	lastStart                       time.Time // of a stream that had to wait
 }
 
 // openStream queues a new stream. If the queue is full, it rejects the stream and returns nil.
@@ -142,22 +143,33 @@ func (s *Stream) tryStart() bool {
 	return s.started
 }
 
-// awaitMemory starts the stream, or rejects it if it has to wait for too long.
+// awaitMemory starts the stream, or rejects it if no waiting stream of the connection has started
+// for too long.
 func (s *Stream) awaitMemory() bool {
 	if s.tryStart() {
 		return true
 	}
 	s.c.account.CountDelay()
-	for end := time.Now().Add(s.stallTimeout); time.Now().Before(end); {
+	for since := time.Now(); time.Since(since) < s.stallTimeout || s.c.startedWithin(s.stallTimeout); {
 		if !sleep(s.quic.Context(), admissionInterval) {
 			return false
 		}
 		if s.tryStart() {
+			s.c.mu.Lock()
+			s.c.lastStart = time.Now()
+			s.c.mu.Unlock()
 			return true
 		}
 	}
 	s.reject()
 	return false
+}
+
+// startedWithin reports whether a waiting stream has started in the last d.
+func (c *Conn) startedWithin(d time.Duration) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.lastStart) < d
 }
 
 // close removes the stream from the connection. Only now may the client open another in its place,

@@ -180,18 +180,34 @@ func (s *Stream) readBody(p []byte) (int, error) {
 	}
 }
 
-// DiscardBody drops the rest of the request after a finished response. It calls deadline before
-// each read. A request that violates the protocol is left to be reset.
-func (s *Stream) DiscardBody(deadline func() time.Time) {
+// maxDiscardTime limits DiscardBody for an upload whose end is in sight.
+const maxDiscardTime = 5 * time.Minute
+
+// DiscardBody drops the rest of the request after a finished response, until the client pauses for
+// idle or total has passed. A request that violates the protocol is left to be reset.
+//
+// Chromium reads no response before it has sent the whole body. It hangs if it is told to stop, and
+// repeats the request after a reset. So an upload may exceed total while its length and its speed
+// show that it will end within maxDiscardTime.
+func (s *Stream) DiscardBody(idle, total time.Duration) {
 	if s.finalSize.Load() >= 0 || !s.finished.Load() || s.refused != nil && s.refused.Status == 400 {
 		return
 	}
 	buf := socket.NewBuffer(16 << 10)
 	defer buf.Release()
 	s.in.remaining = 0 // the framing no longer matters
-	for err := error(nil); err == nil; {
-		s.SetReadDeadline(deadline())
-		_, err = s.paced.Read(buf.Space())
+	start, expected := time.Now(), float64(s.request.ContentLength-s.received.Load())
+	for discarded := 0.0; ; {
+		limit := total
+		if discarded < 2*expected { // with a margin for the framing
+			limit = max(limit, time.Duration(min(discarded/expected, 1)*float64(maxDiscardTime)))
+		}
+		s.SetReadDeadline(time.Now().Add(min(idle, limit-time.Since(start))))
+		n, err := s.paced.Read(buf.Space())
+		if err != nil {
+			return
+		}
+		discarded += float64(n)
 	}
 }
 
