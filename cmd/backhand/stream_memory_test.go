@@ -16,28 +16,51 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/quic-go/quic-go"
+
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
-// An agent with a low memory limit must survive many stalled HTTP/2 transfers, and complete them
-// afterwards. Half of the transfers use routes with optional features, and some of those receive a
-// large rejection page from the authentication service.
-func TestHTTP2StaysWithinMemoryLimit(t *testing.T) {
+// An agent with a low memory limit must survive many stalled HTTP/2 or HTTP/3 transfers, and
+// complete them afterwards. Half of the transfers use routes with optional features, and some of
+// those receive a large rejection page from the authentication service. All are traced, and the
+// collector stalls too.
+func TestStreamsStayWithinMemoryLimit(t *testing.T) {
 	lab.Need(t, "root")
 	t.Parallel()
 	for _, tc := range []struct{ name, scheme, method string }{
 		{"uploads", "http", http.MethodPost},
 		{"downloads from h2c", "h2c", http.MethodGet},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			stallHTTP2Transfers(t, tc.scheme, tc.method)
-		})
+		for version := 2; version <= 3; version++ {
+			t.Run(fmt.Sprintf("HTTP%d %s", version, tc.name), func(t *testing.T) {
+				t.Parallel()
+				stallTransfers(t, version, tc.scheme, tc.method)
+			})
+		}
 	}
 }
 
-func stallHTTP2Transfers(t *testing.T, scheme, method string) {
+// dialMultiplexed opens one HTTP/2 or HTTP/3 connection with small receive windows.
+func (h *http3Host) dialMultiplexed(version int) (conn http.RoundTripper, url string) {
+	if version == 3 {
+		c := h.client()
+		c.transport.QUICConfig = &quic.Config{
+			InitialStreamReceiveWindow: 64 << 10, MaxStreamReceiveWindow: 64 << 10, InitialConnectionReceiveWindow: 15 << 20,
+		}
+		c.transport.TLSClientConfig.NextProtos = []string{"h3"}
+		qc, err := c.transport.Dial(h.t.Context(), h.tlsAddr, c.transport.TLSClientConfig, c.transport.QUICConfig)
+		h.must(err)
+		return c.transport.NewClientConn(qc), h.tlsURL
+	}
+	c, err := clientFrom(h.t, "127.0.0.1", true).Transport.(*http.Transport).NewClientConn(h.t.Context(), "http", h.addr)
+	h.must(err)
+	h.t.Cleanup(func() { _ = c.Close() })
+	return c, h.url
+}
+
+func stallTransfers(t *testing.T, version int, scheme, method string) {
 	const limit, conns, streams = 48 << 20, 4, 100
 	content, stalled := make([]byte, 350_000), make(chan struct{})
 	_, _ = rand.Read(content) // so that compressed downloads stall too
@@ -58,14 +81,22 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 	origin.Config.Protocols = cleartextProtocols()
 	origin.Start()
 	defer origin.Close()
-	text := "[proxy]\nconnect = \"30s\"\n" + featureSettings
+	var exports atomic.Int64
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		exports.Add(1)
+		<-stalled
+	}))
+	defer collector.Close()
+	text := fmt.Sprintf("http3 = true\n[tracing]\nendpoint = %q\nsample_ratio = 1.0\n", collector.URL)
+	text += "[proxy]\nconnect = \"30s\"\n" + featureSettings
 	for _, farm := range []string{"files", "auth"} {
 		text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = \"%s://%s\" }]\n", farm, scheme, origin.Listener.Addr())
 	}
 	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
 		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
-	h := install(t, "www1", text)
-	writeFeatureFiles(h, 0)
+	h := installHTTP3(t, reserveAddress())
+	h.configure(text)
+	writeFeatureFiles(h.installation, 0)
 	h.start(fmt.Sprintf(`unset GOMEMLIMIT; exec unshare -m sh -ec 'mount -t tmpfs limits /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory
 		touch cgroup.controllers; echo %d | tee memory.max memory/memory.limit_in_bytes; echo 0 | tee memory.current memory/memory.usage_in_bytes
 		exec "$0" run --config "$1" >>"$2/log" 2>&1' "$0" "$@"`, limit))
@@ -75,12 +106,10 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 	resume := sync.OnceFunc(func() { close(stalled); wg.Wait() })
 	defer resume()
 	for range conns {
-		conn, err := clientFrom(t, "127.0.0.1", true).Transport.(*http.Transport).NewClientConn(t.Context(), "http", h.addr)
-		h.must(err)
-		t.Cleanup(func() { _ = conn.Close() })
+		conn, url := h.dialMultiplexed(version)
 		for i := range streams {
 			wg.Go(func() {
-				req, _ := http.NewRequest(method, h.url, nil)
+				req, _ := http.NewRequest(method, url, nil)
 				want := http.StatusOK
 				if i%2 == 0 {
 					req.Host, req.Header = featuresHost, addFeatureHeaders(req.Header)
@@ -103,7 +132,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 				switch {
 				case err == nil && res.StatusCode == want:
 					served.Add(1)
-				case err != nil && strings.Contains(err.Error(), "REFUSED_STREAM"):
+				case err != nil && (strings.Contains(err.Error(), "REFUSED_STREAM") || strings.Contains(err.Error(), "H3_REQUEST_REJECTED")):
 					refused.Add(1)
 				default:
 					t.Errorf("a transfer failed: %v, %v", res, err)
@@ -127,6 +156,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 		}
 	}
 	resume()
+	h.waitUntil("it exports spans", func() bool { return exports.Load() > 0 })
 	t.Logf("peak %d MiB, %d served, %d refused", peak>>10, served.Load(), refused.Load())
 	if peak == 0 || peak<<10 > limit || refused.Load() > conns*streams/10 {
 		t.Error("want the agent to stay within its limit, and to delay transfers instead of refusing them")
