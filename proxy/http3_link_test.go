@@ -151,3 +151,18 @@ func TestHTTP3UploadWithPlentifulMemory(t *testing.T) {
 		time.Sleep(time.Minute)
 	})
 }
+
+// These responses wait for their turns for longer than the stall timeout, and must not be reset.
+func TestHTTP3WaitingForUrgentResponsesIsNoStall(t *testing.T) {
+	overLink(t, narrowLink, 3, func(t *testing.T, c *linkClient) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for range 8 {
+			wg.Go(func() { c.download(t.Context(), 300_000, "u=1") })
+			time.Sleep(7 * time.Millisecond)
+		}
+		for range 30 {
+			wg.Go(func() { c.download(t.Context(), 40_000, "u=5") })
+		}
+	})
+}

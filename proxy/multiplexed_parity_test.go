@@ -169,7 +169,6 @@ func checkBrokenResponse(t *testing.T, c *linkClient) {
 	c.upload(1000)
 }
 
-// On the narrow link, the images wait for longer than the timeout for stalled clients.
 func checkUrgentResponse(t *testing.T, c *linkClient) {
 	const images, imageSize, size = 6, 250_000, 500_000
 	var wg sync.WaitGroup
