@@ -8,7 +8,6 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/waitqueue"
 )
 
 // upstream runs the dispatch phase of a request, and implements filter.Upstream. The methods for
@@ -21,7 +20,6 @@ type upstream struct {
 	attempts, refusals int
 
 	firstLoss time.Time // see recordLoss
-	backoff   waitqueue.Backoff
 
 	next     decision        // the result of Choose
 	first    *storedResponse // nil until Repeat
@@ -71,7 +69,7 @@ func (u *upstream) run() error {
 // new route may lead to another farm or path.
 func (u *upstream) reroute() error {
 	x := u.x
-	x.rules.RemoveHeaders(x.rules.Reserved)
+	x.headerEditor.Restore(&x.req)
 	x.rules.Release()
 	x.h.memory.Replies.Release(x.replyMemory)
 	x.rules, x.route, x.routingCookies, x.replyMemory, x.cachedClassKey = nil, nil, nil, 0, 0
@@ -96,7 +94,7 @@ func (u *upstream) Send() error {
 	x, d := u.x, &u.dispatch
 	x.waiting.canWait, x.waiting.hasWaited = d.CanWait, !d.HeldSince.IsZero()
 	x.outcome.Held = d.Held
-	x.waiting.isSuspect = x.waiting.wasLost && d.Queues.HasServedSince(d.Farm, u.backoff.Since)
+	x.waiting.isSuspect = x.waiting.wasLost && d.Queues.HasServedSince(d.Farm, d.Backoff.Since)
 	err := x.tryMembers()
 	x.waiting.canWait = false
 	switch o := &x.outcome; {
@@ -154,7 +152,7 @@ func (u *upstream) Wait(wait func(context.Context)) error {
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)
 	if x.watchClient(); !t.clientGone.Load() {
-		wait(waitqueue.WithBackoff(ctx, u.backoff))
+		wait(ctx)
 	}
 	x.stopWatching()
 	// Each wait restarts the watch, and with it the grace period of a half-closed client.

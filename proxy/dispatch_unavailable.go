@@ -63,13 +63,13 @@ func countKeptTries(x *exchange) int {
 // request always follows one that crashes the server.
 func (u *upstream) recordLoss() {
 	x := u.x
-	u.backoff = waitqueue.Backoff{Since: x.now}
+	u.dispatch.Backoff = waitqueue.Backoff{Since: x.now}
 	if !x.waiting.wasLost {
 		x.waiting.wasLost, u.firstLoss = true, x.now
 		return
 	}
 	delay := max(time.Second, x.now.Sub(u.firstLoss)/2)
-	u.backoff.Until = time.Now().Add(delay - rand.N(delay/4))
+	u.dispatch.Backoff.Until = time.Now().Add(delay - rand.N(delay/4))
 }
 
 // isClosedAtOrigin reports whether the response is an agent's error for a connection that its

@@ -11,8 +11,9 @@ import (
 
 // memberReasonHeader tells the front why the member's agent, and not its origin, responded: the
 // label of a failure.Reason, optionally followed by a space and the label of an h1.Error. It only
-// affects logs and metrics, so it is not signed. Like all Backhand-* headers, it is never relayed
-// from an origin or to a client. Older agents drop it and never send it.
+// affects logs, metrics and whether a repeatable request is held, so it is not signed. Like all
+// Backhand-* headers, it is never relayed from an origin or to a client. Older agents drop it and
+// never send it.
 const memberReasonHeader = "Backhand-Reason"
 
 // memberReasons are the reasons that memberReasonHeader may name.

@@ -51,6 +51,9 @@ func (x *exchange) findRoute() error {
 	}
 	x.routes, x.accessRoutes = found.Split()
 	x.outcome.Route = x.routes.ServingLabel()
+	if x.trace != nil && x.trace.recording != nil {
+		x.trace.recording.setRoute(x.routes.Terminal())
+	}
 	hasRules := x.routes.HasRules() || x.site.rules != nil || identity != nil ||
 		x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
 	switch rt := x.routes.Terminal(); {

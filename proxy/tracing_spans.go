@@ -12,6 +12,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/tracecontext"
 	"backhand/proxy/internal/urlpath"
 )
@@ -29,6 +30,7 @@ type traceRecording struct {
 	spanID     [8]byte // of the request's own span
 	state      string  // the tracestate of a trusted caller
 	frontRoute string  // the route of a request that came over a hop
+	routePath  string  // see setRoute
 
 	redactors    []func(string) string // of each configuration that has routed the request
 	hasSecretURL bool                  // see headerTrace
@@ -155,7 +157,7 @@ func (t *requestTrace) requestSpan(x *exchange) Span {
 	}
 	s.Attributes = append(make([]slog.Attr, 0, 16),
 		slog.String("http.request.method", knownMethod(x)),
-		slog.String("http.route", r.sanitize(routeTemplate(x))),
+		slog.String("http.route", r.sanitize(r.routePath)),
 		slog.String("backhand.route", route),
 		slog.Int("http.response.status_code", status),
 		slog.String("url.scheme", clipAttribute(x.client.Proto)),
@@ -219,21 +221,12 @@ func knownMethod(x *exchange) string {
 	return otherMethod
 }
 
-// routeTemplate returns http.route, which the semantic conventions define as a template of the path
-// and so cannot be a route's name or hosts. It is "" if the path matched no prefix of this agent.
-func routeTemplate(x *exchange) string {
-	rt := x.route
-	// A request does not keep a route without a farm, such as a redirect.
-	if s := x.h.site.Load(); rt == nil && x.outcome.Route != "" && s.routed == x.site && s.Routes != nil {
-		all := s.Routes.all
-		if i := slices.IndexFunc(all, func(r *balancedRoute) bool { return r.label == x.outcome.Route }); i >= 0 {
-			rt = all[i]
-		}
+// setRoute records http.route, which the semantic conventions define as a template of the path, and
+// so cannot be a route's name or hosts. rt may be nil.
+func (r *traceRecording) setRoute(rt *router.Route) {
+	if r.routePath = ""; rt != nil && rt.PathRegex == "" {
+		r.routePath = cmp.Or(rt.Path, "/")
 	}
-	if rt == nil || rt.PathRegex != "" {
-		return ""
-	}
-	return cmp.Or(rt.Path, "/")
 }
 
 func (r *traceRecording) addRedactor(hide func(string) string) {

@@ -43,6 +43,8 @@ type Dispatch struct {
 
 	// CanWait makes Next return ErrUnavailable instead of using a fallback or failing.
 	CanWait bool
+	// Backoff is set by Next, for the wait after ErrUnavailable.
+	Backoff waitqueue.Backoff
 
 	// For logs and metrics:
 	HeldSince time.Time     // zero if the request has not waited

@@ -77,6 +77,3 @@ func (e *HeaderEditor) Restore(req *h1.Request) {
 		req.Fields = append(req.Fields[:0], e.original...)
 	}
 }
-
-// RemoveHeaders restores the headers of a request that is admitted again.
-func (r *Request) RemoveHeaders([]string) { r.Editor.Restore(r.Head) }

@@ -107,7 +107,7 @@ func (q *scheduler) recordSent(s *Stream, n int) {
 }
 
 // bytesSent returns how much the connection has sent in all, and in writes that are more urgent
-// than that of s.
+// than the current write of s.
 func (q *scheduler) bytesSent(s *Stream) (total, ahead int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -1,20 +1,12 @@
 package waitqueue
 
 import (
-	"context"
 	"time"
 )
 
 // Backoff delays a request that may harm the server, and lets other requests pass it. It ends early
 // if the farm serves a request that was sent after Since. A zero Until means no delay.
 type Backoff struct{ Since, Until time.Time }
-
-type backoffKey struct{}
-
-// WithBackoff returns a context under which [Ticket.Wait] applies b.
-func WithBackoff(ctx context.Context, b Backoff) context.Context {
-	return context.WithValue(ctx, backoffKey{}, b)
-}
 
 // RecordServed tells the farm's waiting requests that it has served one sent at the given time.
 func (s *Set) RecordServed(farm string, sent time.Time) {

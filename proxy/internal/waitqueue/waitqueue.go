@@ -132,11 +132,9 @@ func (t *Ticket) Leave() {
 	}
 }
 
-// Wait reports whether the request was released before the timeout, the end of ctx or Close. See
-// also WithBackoff.
-func (t *Ticket) Wait(ctx context.Context, timeout time.Duration) bool {
+// Wait reports whether the request was released before the timeout, the end of ctx or Close.
+func (t *Ticket) Wait(ctx context.Context, timeout time.Duration, backoff Backoff) bool {
 	s := t.set
-	backoff, _ := ctx.Value(backoffKey{}).(Backoff)
 	place := t.enqueue(backoff)
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)

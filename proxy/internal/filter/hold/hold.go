@@ -59,7 +59,7 @@ func (t Timeout) retry(r *filter.Request, d *filter.Dispatch) error {
 	deadline := d.HeldSince.Add(time.Duration(t))
 	for {
 		isReleased := false
-		err := d.Wait(func(ctx context.Context) { isReleased = ticket.Wait(ctx, deadline.Sub(d.Now())) })
+		err := d.Wait(func(ctx context.Context) { isReleased = ticket.Wait(ctx, deadline.Sub(d.Now()), d.Backoff) })
 		d.Held, d.Hold = d.Now().Sub(d.HeldSince), Released
 		switch {
 		case err != nil:
