@@ -218,7 +218,7 @@ func TestByTrafficArguments(t *testing.T) {
 }
 
 func ExampleBuiltin_auto() {
-	f := candidacytest.Cluster("www1 slots=4 mu=20 inflight=3\nwww2 slots=4 mu=10 inflight=5\nwww3 age=7s")
+	f := candidacytest.Cluster("www1 slots=4 mu=20 inflight=3\nwww2 slots=4 mu=10 inflight=5 dispatched=20\nwww3 age=7s")
 	recordLoad(f, loadReport{"www1", 5, 4, 20, 1, 50 * time.Millisecond, 1, 0}, loadReport{"www2", 3, 4, 10, 0, 0, 0, 1})
 	explainRequest(candidacytest.Request(f), "auto")
 	// Output:
@@ -233,11 +233,11 @@ func ExampleBuiltin_auto() {
 	//   www1 (hash d2de)
 	//   www2 (hash fbb8)
 	// byTraffic
-	//   www2 (cost 1.95, 4 busy of 4, reported 0s ago)
-	//   www1 (cost 5.36, 6 busy of 4, reported 50ms ago)
+	//   www2 (cost 3.38, 5 busy of 4, reported 0s ago)
+	//   www1 (cost 8, 7 busy of 4, reported 50ms ago)
 	// orElse 2
 	//   www2 (may refuse above 3 in flight)
-	//   www1 (may refuse above 3 in flight)
+	//   www1 (may refuse above 6 in flight)
 }
 
 func TestAutoIsLeastConnectionsForStaticServers(t *testing.T) {

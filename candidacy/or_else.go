@@ -14,6 +14,9 @@ const (
 	maxHops     = 8
 	// noLoadLimit is so high that a member refuses only if it has no free connection.
 	noLoadLimit = 1e6
+	// soleFrontShare is the share of the traffic from which a front counts as the only one. It
+	// allows for a standby or a member that gets a few requests, such as those of a monitor.
+	soleFrontShare = 0.95
 )
 
 func orElse() Spec {
@@ -26,7 +29,8 @@ func orElse() Spec {
 			"capacity, is busier than byTraffic expected, and costs more than KAPPA (default 1) " +
 			"times a member with a tenth more than the farm's average load. If weights differ, " +
 			"members do not refuse because of load, since a canary would receive those requests. " +
-			"Static servers never refuse.\n\n" +
+			"Nor do they after byTraffic if this host balances at least 95% of the cluster's " +
+			"requests, since it already knows their load. Static servers never refuse.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
 		Source: sourceBackhand, Example: "orElse 2",
 		Make: makeOrElse,
@@ -44,6 +48,10 @@ func makeOrElse(a *Args) Step {
 		case !m.Answers() || m.Self:
 			return 0, false
 		case req.digest <= 0 || farm.Weighted || farm.Uncertain || req.Stream || req.newSession:
+			return noLoadLimit, m.Detailed()
+		case req.rankedByTraffic && farm.Share >= soleFrontShare:
+			// byTraffic has seen all of the load. The member would exceed a limit only because
+			// later requests, which were placed with this one in mind, have overtaken it.
 			return noLoadLimit, m.Detailed()
 		}
 		s := scoring{req: req, farm: req.farm(), weight: 1, now: node.Nanos(req.Now)}

@@ -1,11 +1,15 @@
 package candidacy_test
 
 import (
+	"cmp"
 	"fmt"
+	"math"
+	"slices"
 	"testing"
 
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
 )
 
 func TestOrElse(t *testing.T) {
@@ -49,5 +53,58 @@ func TestOrElseSendsNothingToADemotedMember(t *testing.T) {
 	req := candidacytest.Request(f)
 	if selectFrom(req, "orElse"); req.Limit != 0 {
 		t.Errorf("got limit %v, want 0: the only healthy member must not refuse", req.Limit)
+	}
+}
+
+// The requests of a burst use separate connections, so they can reach a member in any order.
+func TestOrElseRefusesOnlyForUnknownLoad(t *testing.T) {
+	const burst = 48
+	for _, row := range []struct {
+		name, step  string
+		otherRate   int // of a second front; this one has 100
+		foreign     int // requests of that front at each member
+		connections int
+		older       bool // the members announce no LoadDetail
+		refused     int
+	}{
+		{name: "one front", step: "byTraffic"},
+		{name: "older members", step: "byTraffic", older: true},
+		{name: "a monitored standby", step: "byTraffic", otherRate: 2},
+		{name: "no free connection", step: "byTraffic", connections: 20, refused: burst - 2*20},
+		{name: "load from an equal front", step: "byTraffic", otherRate: 100, foreign: 60, refused: burst},
+		{name: "load from a small front", step: "byTraffic", otherRate: 10, foreign: 60, refused: burst},
+		{name: "a chain that ignores load", step: "byHash path", refused: burst - 4},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			f := candidacytest.Cluster(fmt.Sprintf(`
+				self front1 farm=other dispatched=100
+				front2 farm=other dispatched=%d
+				www1 slots=4 mu=10
+				www2 slots=4 mu=10`, row.otherRate))
+			now, meters := candidacytest.Now(), map[*node.Member]*node.Meter{}
+			for _, m := range f.Members {
+				m.Service.Detailed, meters[m] = !row.older, node.NewMeter(4, now)
+				meters[m].Configure(node.MeterOptions{Slots: 4, Connections: row.connections}, now)
+				for range row.foreign {
+					meters[m].Begin(now)
+				}
+			}
+			chosen, jobs := make([]*node.Member, burst), make([]node.Job, burst)
+			for i := range burst {
+				req := candidacytest.Request(f)
+				chosen[i] = selectFrom(req, row.step, "orElse")[0]
+				chosen[i].Live.Start()
+				jobs[i].Limit = cmp.Or(req.Limit, math.Inf(1))
+			}
+			refused := 0
+			for i, m := range slices.Backward(chosen) {
+				if !meters[m].Admit(new(node.Metered), now, jobs[i]) {
+					refused++
+				}
+			}
+			if refused != row.refused {
+				t.Errorf("got %d refusals, want %d", refused, row.refused)
+			}
+		})
 	}
 }
