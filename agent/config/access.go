@@ -110,7 +110,7 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 			cause = other + " sends it to " + b.Destination + ", which may have the same pages"
 			fix = "add a route with the same rule for that URL"
 		case b.Elsewhere && b.Destination != "":
-			cause, fix = cause+" for another host or port", "extend the rule to that host and port"
+			cause, fix = cause+" for another host or port", "add a route with the same rule for that URL"
 		case b.Elsewhere:
 			cause = other + " serves the same farm for another host or port"
 			fix = "extend the rule to that host and port"

@@ -65,7 +65,11 @@ func TestWarningsAboutDestinations(t *testing.T) {
 		{wholeSite + "path = '/admin', to = 'http://shop/'" + officeOnly + " | " + toRoot, shopServer, ""},
 
 		{intranet + "host = 'b.test', farm = 'web'", "", "GET http://b.test/intern/, because"},
-		{intranet + "host = 'b.test', farm = 'web', inherit = true", "", "extend the rule to that host"},
+		{intranet + "host = 'b.test', farm = 'web', inherit = true", "", "add a route with the same rule for that URL"},
+		{intranet + "host = '*.test', to = 'http://web/public/'", "", ""},
+		{intranet + "path = '/', to = 'http://web/intern/public/'", "", "for another host or port"},
+		{"host = 'a.test', to = 'http://web/a/' | host = 'a.test', path = '/admin'" + officeOnly + " | path = '/', to = 'http://web/b/'", "", ""},
+		{"host = 'a.test', path = '/admin'" + officeOnly + " | path = '/', to = 'http://web/b/'", "", "for another host or port"},
 		{intranet + "host = 'b.test', path = '/x', to = 'http://web/'", "", "GET http://b.test/x/intern/,"},
 		{intranet + "host = 'b.test', farm = 'web' | host = 'b.test', path = '/intern', answer = 404", "", ""},
 		{intranet + "host = 'b.test', farm = 'web' | host = 'b.test', path = '/intern', answer = 403", "", ""},

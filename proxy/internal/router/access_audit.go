@@ -229,7 +229,7 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 		return !slices.ContainsFunc(o.farms, func(farm string) bool {
 			_, found := slices.BinarySearch(farms, farm)
 			return found
-		})
+		}) || a.entersOtherDirectory(o, p)
 	})
 	for _, l := range a.listenersOf() {
 		if l.ToHTTPS && !a.table.mayBeHTTPS(l) {
@@ -255,6 +255,23 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 			}
 		}
 	}
+}
+
+// entersOtherDirectory reports whether o sends its hosts into a directory that is apart from all
+// destinations of p.
+func (a *accessAudit) entersOtherDirectory(o, p *Route) bool {
+	if !o.entersDirectory() {
+		return false
+	}
+	serving := a.table.Routes.servingRoutes(p)
+	return !slices.ContainsFunc(serving, func(via *Route) bool {
+		shadows := func(r *Route) bool {
+			loses := func(host string) bool { return !routePrecedes(r, via, host) }
+			return routeCovers(r, p) && !slices.ContainsFunc(p.hosts(), loses)
+		}
+		dir, _ := targetScope(p, via)
+		return (prefixCovers(dir, o.targetDir) || prefixCovers(o.targetDir, dir)) && !slices.ContainsFunc(serving, shadows)
+	})
 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
