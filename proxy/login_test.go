@@ -110,6 +110,7 @@ func TestRateByUserWithSessionsAndTokens(t *testing.T) {
 		respondWithStatus(http.StatusUnauthorized) // the tokens expire
 		l.wantAdmitted(10, 401, office, "Authorization: Bearer valid#")
 		service.respondWith(checkLogin)
+		l.wantAdmitted(2, 401, office, "Authorization: Basic eve:guess#")
 		l.wantAdmitted(2, 200, office, "Authorization: Bearer valid-new")
 
 		service.takeRequests()

@@ -110,6 +110,7 @@ func TestFail2banCountsOnlyWrongPasswords(t *testing.T) {
 				{"GET /browser", "", "", false},
 				{"GET /outage", "ann", "right", false},
 				{"POST /app/login?next=/", "", "", true},
+				{"POST /service/login", "", "", false},
 				{"GET /app/login", "", "", false},
 				{"POST /app/poll?next=/login", "", "", false},
 				{"GET /app/last", "", "", false},

@@ -28,10 +28,10 @@ func (l *Limiter) RecordLogin(account Client) {
 
 // FailureClient returns the client for which a failed login counts. An account that has logged in
 // has its own, so that others at its address cannot lock it out. All other accounts share one per
-// address, so that trying many names gains nothing.
+// address for passwords and one for tokens, so that trying many names gains nothing.
 //
 // Admitting a known password at the limit instead would let its address guess without any limit.
-func (l *Limiter) FailureClient(addr netip.Addr, account Client) Client {
+func (l *Limiter) FailureClient(addr netip.Addr, account Client, isPassword bool) Client {
 	s, key := &l.table.Attempts.logins, l.table.hash(l.id, account)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,5 +39,9 @@ func (l *Limiter) FailureClient(addr netip.Addr, account Client) Client {
 	if _, isPrevious := s.previous[key]; isCurrent || isPrevious {
 		return account
 	}
-	return Client{2, uint64(KeyOf(addr))} // neither an AddrClient nor a NamedClient
+	const passwords, tokens = 2, 4 // an AddrClient has 0, and a NamedClient an odd number
+	if isPassword {
+		return Client{passwords, uint64(KeyOf(addr))}
+	}
+	return Client{tokens, uint64(KeyOf(addr))}
 }

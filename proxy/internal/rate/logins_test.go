@@ -15,7 +15,7 @@ func TestRecentLoginsAreBounded(t *testing.T) {
 		l.RecordLogin(Client{1, i})
 	}
 	for i, want := range map[uint64]bool{0: false, total - maxRecentLogins: true, total - 1: true, total: false} {
-		if account := (Client{1, i}); (l.FailureClient(addr, account) == account) != want {
+		if account := (Client{1, i}); (l.FailureClient(addr, account, true) == account) != want {
 			t.Errorf("account %d has its own limit: got %t, want %t", i, !want, want)
 		}
 	}

@@ -83,9 +83,9 @@ func (l *Rate) applyQuota(r *filter.Request, q rate.Quota) error {
 func (l *Rate) admitUser(r *filter.Request) error {
 	limiter := r.Site.Limiters[l.Route]
 	var failures rate.Client
-	account, hasCredentials := findAccount(r)
+	account, hasPassword, hasCredentials := findAccount(r)
 	if hasCredentials {
-		failures = limiter.FailureClient(r.Client.Client, account)
+		failures = limiter.FailureClient(r.Client.Client, account, hasPassword)
 		if q := beginAttempt(r, limiter, failures); q.Wait > 0 {
 			r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
 			return l.applyQuota(r, q)
@@ -111,14 +111,15 @@ func (l *Rate) admitUser(r *filter.Request) error {
 
 // findAccount identifies the client's address together with the user names and tokens that it has
 // sent. ok is false if there are none.
-func findAccount(r *filter.Request) (_ rate.Client, ok bool) {
+func findAccount(r *filter.Request) (_ rate.Client, hasPassword, ok bool) {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), uint64(rate.KeyOf(r.Client.Client)))
 	for i := range r.Head.Fields {
-		if account, _, isSet := filter.ParseCredentials(&r.Head.Fields[i]); isSet {
+		if account, isPassword, isSet := filter.ParseCredentials(&r.Head.Fields[i]); isSet {
 			b, ok = append(append(b, '\n'), account...), true
+			hasPassword = hasPassword || isPassword
 		}
 	}
-	return rate.NamedClient(b), ok
+	return rate.NamedClient(b), hasPassword, ok
 }
 
 // beginAttempt waits until the client may try to authenticate, unless it returns a Wait.
