@@ -457,7 +457,7 @@ address = 'www:80'
 		[]string{
 			`3: listen.address "10.9.9.9:80" is not an address of this host: use ":80" for all ` +
 				"addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
-			`7: listen.address "10.58.4.1:80" conflicts with ":80": remove one`,
+			`7: listen.address "10.58.4.1:80" conflicts with ":80": use the same address, or remove one`,
 			`9: listen.address: "80" has no colon: use ":80" for all addresses of this host`,
 			`11: listen.address: "www" is not an IP address: use a numeric address`,
 			`12: listen.address is missing: add address = ":80"`,

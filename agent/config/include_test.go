@@ -132,7 +132,7 @@ func TestIncludeMessages(t *testing.T) {
 			"conf.d/b.toml:4: serve.default is set twice: set it in only one [[serve]]; the other is in conf.d/a.toml:4",
 		}},
 		{"overlapping listeners", "", listen, "[[listen]]\naddress = '10.58.4.1:80'", []string{
-			`conf.d/b.toml:2: listen.address "10.58.4.1:80" conflicts with ":80": remove one; the other is in conf.d/a.toml:2`,
+			`conf.d/b.toml:2: listen.address "10.58.4.1:80" conflicts with ":80": use the same address, or remove one; the other is in conf.d/a.toml:2`,
 		}},
 		{"mirror twice", "", mirror, mirror, []string{
 			"conf.d/b.toml:2: mirror.to http://10.58.4.9:4446/athena appears twice: remove one; the other is in conf.d/a.toml:2",

@@ -98,8 +98,9 @@ type listener struct {
 
 	section   *section
 	conf      Listen
-	certLines []int // line of each conf.Certificates
-	onlyAuto  bool  // no certificate file is listed, not even an unusable one
+	certLines []int    // line of each conf.Certificates
+	onlyAuto  bool     // no certificate file is listed, not even an unusable one
+	conflicts []string // the settings in which later entries differ
 }
 
 func (p *parser) readListeners(all []*section) {

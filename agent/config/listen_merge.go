@@ -22,13 +22,17 @@ func (p *parser) addListener(l listener) (address string) {
 	first := &p.listeners[i]
 	if l.conf.Key() != first.conf.Key() {
 		p.ReportDuplicate(l.section.LineOf("address"), first.section.LineOf("address"),
-			"listen.address %q conflicts with %q: remove one", l.text, first.text)
+			"listen.address %q conflicts with %q: use the same address, or remove one", l.text, first.text)
 		return l.conf.Address
 	}
 	for _, key := range l.differingSettings(*first) {
-		line, remedy := l.section.LineOf(key), "give it the same value in both"
+		if slices.Contains(first.conflicts, key) { // the first entry may be the wrong one of hundreds
+			continue
+		}
+		first.conflicts = append(first.conflicts, key)
+		line, remedy := l.section.LineOf(key), "give it the same value in all entries"
 		if key == "certificates" {
-			remedy = "set it in both or in neither"
+			remedy = "set it in all entries or in none"
 		}
 		p.Errorf(line, "listen.address %q conflicts with %q in %s, because listen.%s differs: %s",
 			l.text, first.text, p.Where(first.section.LineOf(key), line), key, remedy)

@@ -109,6 +109,9 @@ func TestListenEntriesConflict(t *testing.T) {
 		key, _, _ := strings.Cut(setting, "=")
 		cases[good+setting] = `b.toml:4: listen.address ":443" conflicts with ":443" in a.toml:1, because listen.` + key + " differs"
 	}
+	if _, err := parseSites(t, good+"http3 = true", good+good); strings.Count(fmt.Sprint(err), "differs") != 1 {
+		t.Errorf("got %v, want one error for one mistake", err)
+	}
 	for text, want := range cases {
 		if _, err := parseSites(t, good, text); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -95,7 +95,7 @@ address = 'unix:/` + strings.Repeat("a", 107) + `'`,
 					`use an absolute socket path, such as "unix:/run/backhand/http.sock"`,
 				`7: listen.address is "unix:/run/a/": not a valid file name`,
 				`12: listen.address "unix:/run/b/../a" conflicts with "unix:/run/a" in line 8, ` +
-					"because listen.mode differs: give it the same value in both",
+					"because listen.mode differs: give it the same value in all entries",
 				`14: listen.address is "unix:/` + strings.Repeat("a", 107) + `": the path has 108 bytes: the maximum is 107`,
 			},
 		},
