@@ -479,7 +479,8 @@ func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warn
 	for _, refused := range seen {
 		for _, open := range reached[refused.unprotected.destination] {
 			for _, rule := range c.protectingRules(refused) {
-				if !c.shouldProtect(rule, refused, open) || c.isOtherSite(seen, refused, open) {
+				if !c.shouldProtect(rule, refused, open) || c.isOtherSite(seen, refused, open) ||
+					c.inheritsFromOpenHost(rule, open) {
 					continue
 				}
 				if rt.bypasses++; !slices.Contains(warned, rule) {
@@ -547,6 +548,17 @@ func (c randomConfig) isOtherSite(seen []observation, refused, open observation)
 		return o.host == open.host && o.scheme == refused.scheme && o.target == refused.target &&
 			o.unprotected.destination != refused.unprotected.destination && c.terminalRoute(o.unprotected.routes)["host"] != ""
 	})
+}
+
+// inheritsFromOpenHost reports whether a request inherits from a route that opens its whole host
+// with inherit = false, and so deliberately drops a rule for all hosts.
+func (c randomConfig) inheritsFromOpenHost(rule accessRule, open observation) bool {
+	opensHost := func(r randomRoute) bool {
+		return r["inherit"] == "false" && r.path() == "/" && !r.isConditional() && r["listen"] == "" &&
+			strings.Contains(r["host"], open.host)
+	}
+	return c.terminalRoute(open.unprotected.routes)["inherit"] == "true" &&
+		!hasSetting("host", "listen")(c.routes[rule.route-1]) && slices.ContainsFunc(c.routes, opensHost)
 }
 
 var fixedTargetPath = regexp.MustCompile(`^'(?:http://\w+)?([\w/]*)`)
