@@ -92,7 +92,7 @@ func resolveAthenaURL(c *cli.Context) (string, error) {
 	file := c.String("config")
 	if c.IsSet("config") {
 		if _, err := os.Stat(file); err != nil {
-			return "", fmt.Errorf("find the engine: %w (--engine names it without a file)", err)
+			return "", fmt.Errorf("find the engine: %w (use --engine to give its URL)", err)
 		}
 	}
 	baseURL, err := config.EngineURL(file)
@@ -149,7 +149,7 @@ func (c *athenaClient) post(ctx context.Context, endpoint string, arguments any)
 
 func (c *athenaClient) do(ctx context.Context, endpoint string, body []byte) (athena.Reply, error) {
 	if c.target.URL == nil {
-		return athena.Reply{}, fmt.Errorf("%q is no URL: correct athena.path, or name the engine with --engine", c.baseURL)
+		return athena.Reply{}, fmt.Errorf("%q is not a URL: correct athena.path, or use --engine", c.baseURL)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -158,7 +158,7 @@ func (c *athenaClient) do(ctx context.Context, endpoint string, body []byte) (at
 	case err != nil:
 		return r, c.describeError(err)
 	case r.Refusal != "" && r.Status == http.StatusUnauthorized:
-		return r, fmt.Errorf("the engine at %s: %s (--token-file names the file with it)", c.baseURL, sanitizeRemoteText(r.Refusal))
+		return r, fmt.Errorf("the engine at %s: %s (use --token-file)", c.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Refusal != "":
 		return r, fmt.Errorf("the engine at %s: %s", c.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Status == http.StatusOK && (r.JSON || len(r.Body) == 0):
@@ -166,7 +166,8 @@ func (c *athenaClient) do(ctx context.Context, endpoint string, body []byte) (at
 	case r.Status == http.StatusServiceUnavailable && r.JSON: // valid reply: no eligible member
 		return r, nil
 	}
-	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", c.baseURL, r.Status, http.StatusText(r.Status))
+	return r, fmt.Errorf("the server at %s is not an engine: %d %s; use --engine for another URL",
+		c.baseURL, r.Status, http.StatusText(r.Status))
 }
 
 // describeError turns a transport error into a message that suggests a fix.
@@ -176,10 +177,11 @@ func (c *athenaClient) describeError(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &netErr) && netErr.Timeout():
-		return fmt.Errorf("the engine at %s did not answer within %v: is a firewall in between? (--timeout waits longer)", c.baseURL, c.timeout)
+		return fmt.Errorf("the engine at %s did not answer within %v: check the firewall, "+
+			"or raise --timeout", c.baseURL, c.timeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("no engine answers at %s: does an agent run there, with that address in [athena]? (--engine names another URL)",
-			c.baseURL)
+		return fmt.Errorf("no engine answers at %s: check that an agent has this address in "+
+			"[athena], or use --engine for another URL", c.baseURL)
 	}
 	// The error may quote names from an untrusted certificate.
 	return fmt.Errorf("the engine at %s: %s", c.baseURL, sanitizeRemoteText(err.Error()))
@@ -187,8 +189,8 @@ func (c *athenaClient) describeError(err error) error {
 
 func (c *athenaClient) decodeReply(r athena.Reply, into any) error {
 	if err := json.Unmarshal(r.Body, into); err != nil {
-		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", c.baseURL,
-			sanitizeRemoteText(err.Error()))
+		return fmt.Errorf("the engine at %s sent unexpected JSON, and may run another version: %s",
+			c.baseURL, sanitizeRemoteText(err.Error()))
 	}
 	return nil
 }

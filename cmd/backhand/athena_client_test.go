@@ -127,7 +127,7 @@ func TestAthenaURLComesFromConfig(t *testing.T) {
 		t.Errorf("got %d %q for the request %q", code, errs, a.request)
 	}
 	code, _, errs := runBackhand(t, "balance", "jobs", "--config", file+".not")
-	if code != exitError || !strings.Contains(errs, "find the engine: stat ") || !strings.Contains(errs, "--engine names it") {
+	if code != exitError || !strings.Contains(errs, "find the engine: stat ") || !strings.Contains(errs, "use --engine") {
 		t.Errorf("missing file: got %d %q, want a hint about --engine", code, errs)
 	}
 }
@@ -141,17 +141,17 @@ func TestAthenaClientErrorMessages(t *testing.T) {
 	}))
 	defer hangs.Close()
 	for _, tt := range []struct{ name, at, want string }{
-		{"nothing listens", nobodyThere, "no engine answers at " + nobodyThere + "/athena: does an agent run there"},
+		{"nothing listens", nobodyThere, "no engine answers at " + nobodyThere + "/athena: check that an agent"},
 		{"a timeout", hangs.URL, "did not answer within 100ms"},
-		{"a web server", startFakeAthena(t, 200, "text/html", "<html>").URL, "is no engine: 200 OK; --engine names another URL"},
-		{"a web server without that page", startFakeAthena(t, 404, "text/html", "<html>").URL, "is no engine: 404 Not Found"},
-		{"a redirect", startFakeAthena(t, 302, "text/plain", "").URL, "is no engine: 302 Found"},
+		{"a web server", startFakeAthena(t, 200, "text/html", "<html>").URL, "is not an engine: 200 OK; use --engine for another URL"},
+		{"a web server without that page", startFakeAthena(t, 404, "text/html", "<html>").URL, "is not an engine: 404 Not Found"},
+		{"a redirect", startFakeAthena(t, 302, "text/plain", "").URL, "is not an engine: 302 Found"},
 		{"an API error", startFakeAthena(t, 404, jsonType, `{"error":"there is no farm \"jobs\""}`).URL, `/athena: there is no farm "jobs"`},
-		{"a token is required", startFakeAthena(t, 401, jsonType, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
+		{"a token is required", startFakeAthena(t, 401, jsonType, `{"error":"this needs a token"}`).URL, "this needs a token (use --token-file)"},
 		{"terminal escapes in the error", startFakeAthena(t, 400, jsonType, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
 		{"a very long error", startFakeAthena(t, 400, jsonType, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
 		{"an endless response", startFakeAthena(t, 200, jsonType, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
-		{"other JSON", startFakeAthena(t, 200, jsonType, `{"x":1}`).URL, "answers with other JSON than this program reads"},
+		{"other JSON", startFakeAthena(t, 200, jsonType, `{"x":1}`).URL, "sent unexpected JSON"},
 		{"fewer farms", startFakeAthena(t, 200, jsonType, `[]`).URL, "returned 0 farms, want 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
