@@ -16,14 +16,15 @@ import (
 )
 
 const banHostsHelp = "Another host applies the change only if keys are enforced and its node.obey lists " +
-	"\"ban\" and \"unban\". The exit code is 1 if the change is refused or no load balancer applies it."
+	"\"ban\" and \"unban\". The exit code is 2 if ADDRESS is invalid, localhost or too large a " +
+	"network. It is 1 if the agent refuses the change, or no load balancer applies it."
 
 func banCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ban", Usage: "block a client's address or network on all load balancers", ArgsUsage: "ADDRESS",
 		Description: "Requests from ADDRESS get 403 on every site. An IPv6 address stands for its /64. " +
-			"Nodes, trusted proxies, localhost and networks larger than /16 (IPv6: /32) are " +
-			"refused.\n\n" + banHostsHelp,
+			"The largest network is a /16 (IPv6: /32). The agent refuses to ban nodes and trusted " +
+			"proxies.\n\n" + banHostsHelp,
 		Flags: agentClientFlags(
 			&cli.StringFlag{Name: "for", Value: "1h", Usage: "the `DURATION` of the ban, such as 10m, 7d or forever"},
 			&cli.StringFlag{Name: "reason", Aliases: []string{"r"}, Usage: "record `TEXT` as the reason, at most 128 bytes"},

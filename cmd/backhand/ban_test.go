@@ -73,7 +73,7 @@ func TestBanExitCode(t *testing.T) {
 func TestBansSurviveUpgrade(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	h := install(t, "lb", "[proxy]\ntrusted_proxies = [\"127.0.0.0/8\"]\n")
+	h := install(t, "lb", "[proxy]\ntrusted_proxies = [\"127.0.0.0/8\", \"192.0.2.1/32\"]\n")
 	h.start("")
 	for _, c := range []struct {
 		line, want string
@@ -87,6 +87,9 @@ func TestBansSurviveUpgrade(t *testing.T) {
 		{"explain --client 203.0.113.7 http://x/", "203.0.113.0/24", exitOK},
 		{"ban 203.0.113.7 --for 0s", "between 1s", exitUsage},
 		{"ban 203.0.113.7 --for 60", "invalid duration", exitUsage},
+		{"ban 127.0.0.1", "localhost", exitUsage},
+		{"ban 10.0.0.0/8", "too large", exitUsage},
+		{"ban 192.0.2.1", "prox", exitError},
 		{"ban", "missing argument", exitUsage},
 	} {
 		if code, out := h.command(strings.Fields(c.line)...); code != c.code || !strings.Contains(out, c.want) {
