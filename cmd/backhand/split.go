@@ -42,6 +42,8 @@ func runSplit(c *cli.Context) error {
 	}
 	hasShares := c.Args().Len() > 1
 	switch err := cmd.Check(); {
+	case hasShares && !cmd.Reset && cmd.Shares == "": // probably an unset shell variable
+		return usagef("split: the shares are empty")
 	case hasShares && err != nil && strings.Contains(cmd.Route, "="),
 		!hasShares && !cmd.Reset && strings.HasSuffix(cmd.Route, "=100"):
 		return usagef("split: name the route before the shares; 'backhand split' lists the routes")

@@ -27,3 +27,12 @@ web     0           -       -       -
 		t.Errorf("error %v, output:\n%s", err, &out)
 	}
 }
+
+// A script with an unset variable must not be told that its shares were applied.
+func TestSplitRejectsEmptyShares(t *testing.T) {
+	var out strings.Builder
+	args := []string{"backhand", "split", "--state-dir", t.TempDir(), "shop", ""}
+	if code := run(t.Context(), args, &out, &out); code != exitUsage || !strings.Contains(out.String(), "empty") {
+		t.Errorf("exit code %d: %s", code, &out)
+	}
+}
