@@ -102,7 +102,7 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 		return err
 	}
 	undrain := c.Command.Name == "undrain"
-	if undrain && name == "" {
+	if undrain && isLocalNode(c, a, name) {
 		if err := checkNoOrphan(c); err != nil {
 			return err
 		}
@@ -124,6 +124,16 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 		return nil
 	}
 	return waitUntilIdle(c, a, s)
+}
+
+// isLocalNode reports whether a NODE argument means this host.
+func isLocalNode(c *cli.Context, a *agent.Client, name string) bool {
+	if name == "" {
+		return true
+	}
+	named, namedErr := a.Command(c.Context, agent.Command{Node: name})
+	self, selfErr := a.Command(c.Context, agent.Command{})
+	return namedErr == nil && selfErr == nil && named.ID == self.ID
 }
 
 // sendNodeCommand drains or undrains the named node. An empty name means this host, which needs no
