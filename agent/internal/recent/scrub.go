@@ -46,11 +46,15 @@ func splitTarget(host, target string) (string, string) {
 
 // cutParameters returns s up to the first query, fragment or path parameter, even an encoded one.
 func cutParameters(s string) string {
+	hasAmpersand := false
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c > '?':
+		case c == '&' && !hasAmpersand: // one search covers all later ones
+			if hasAmpersand = true; strings.Contains(s[i:], "=") {
+				return s[:i] // a query that lacks its question mark
+			}
 		case c <= ' ', c == '?', c == '#', c == ';',
-			c == '&' && strings.Contains(s[i:], "="), // a query that lacks its question mark
 			c == '%' && i+2 < len(s) && s[i+1] == '3' && (s[i+2]|0x20 == 'f' || s[i+2]|0x20 == 'b'):
 			return s[:i]
 		}

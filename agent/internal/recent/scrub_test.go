@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"backhand/gossip/node"
 )
@@ -97,4 +98,19 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("error %v, stored %s", err, text)
 		}
 	})
+}
+
+// A search from each ampersand to the end of this path would take minutes.
+func TestManyAmpersandsTakeLinearTime(t *testing.T) {
+	path := "/=" + strings.Repeat("&", 4<<20)
+	done := make(chan string, 1)
+	go func() { done <- cutParameters(path) }()
+	select {
+	case got := <-done:
+		if got != path {
+			t.Errorf("the path was cut to %d bytes", len(got))
+		}
+	case <-time.After(20 * time.Second):
+		t.Fatal("cutParameters has not returned")
+	}
 }
