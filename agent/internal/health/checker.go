@@ -131,7 +131,7 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 		cfg := sampler.OriginConfig{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
 			Dial: Dialer(reach, m.url, cache), Timeout: min(max(check.Interval, minCheckTimeout), maxCheckTimeout),
-			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: hide,
+			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name
 			dial := Dialer(reach, &url.URL{Host: addr}, cache)

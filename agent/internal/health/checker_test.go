@@ -109,3 +109,37 @@ func listenOnLoopback(t *testing.T) net.Listener {
 	t.Cleanup(func() { ln.Close() })
 	return ln
 }
+
+func TestFailureReasonOmitsQuery(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == "token=secret" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer srv.Close()
+	t.Setenv("CHECK", "/private-path?token=secret")
+	for check, want := range map[string]string{
+		"/health?token=secret": "GET /health: 503",
+		"${CHECK}":             "GET ${CHECK}: 503",
+	} {
+		cfg := componenttest.LoadConfig(t, fmt.Sprintf(
+			"[[serve]]\nfarm = 'own'\norigin = %[1]q\ncheck = %[2]q\ncheck_timeout = '10s'\n"+
+				"[[farm]]\nname = 'web'\ncheck = %[2]q\nmember = [{ name = 'a', url = %[1]q }]", srv.URL, check))
+		f := &cfg.Farm[0]
+		f.Check.Interval = maxCheckTimeout
+		static, err := newMonitoredMember(f, f.Member[0], cfg.Hide, noDNS, nil).newOrigin("")
+		if err != nil {
+			t.Fatal(err)
+		}
+		local, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial })
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, o := range map[string]*sampler.Origin{"static server": static, "origin": local[0].Health} {
+			o.Probe(t.Context())
+			if _, got := o.Ready(); got != want {
+				t.Errorf("%s: got %q, want %q", name, got, want)
+			}
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,9 +117,21 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 // OriginConfig returns the settings for the health checks of one [[serve]].
 func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) sampler.OriginConfig {
 	return sampler.OriginConfig{
-		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
+		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
 		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
-		Timeout: c.CheckTimeout,
+		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
+	}
+}
+
+// newPathRedactor returns the function that prepares a path for a failure reason. It applies hide,
+// which may be nil, and then removes the query, which may hold a token.
+func newPathRedactor(hide func(string) string) func(string) string {
+	return func(path string) string {
+		if hide != nil {
+			path = hide(path) // first, because a variable's value may include the query
+		}
+		path, _, _ = strings.Cut(path, "?")
+		return path
 	}
 }
 
