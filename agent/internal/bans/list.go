@@ -85,6 +85,8 @@ type List struct {
 	commandMu sync.Mutex // serializes commands and changes of enforced; precedes the tables' locks
 	isStopped bool       // guarded by commandMu
 
+	isHandedOver atomic.Bool // the files belong to the new process of an upgrade
+
 	publishMu sync.Mutex // held to store the next three; follows the tables' locks
 	enforced  atomic.Pointer[replicated.Table]
 	set       atomic.Pointer[Set]
@@ -240,18 +242,21 @@ func (b *List) Run(ctx context.Context) {
 	b.commandMu.Lock()
 	defer b.commandMu.Unlock()
 	b.isStopped = true
-	b.flush()
+	if !b.isHandedOver.Load() {
+		b.saveTables()
+	}
 }
 
 // HandOver saves the tables, which the new process reads from state_dir.
 func (b *List) HandOver(*upgrade.Handover) (resume func()) {
-	b.flush()
-	return nil
+	b.saveTables()
+	b.isHandedOver.Store(true)
+	return func() { b.isHandedOver.Store(false) }
 }
 
-func (b *List) flush() {
-	b.local.Flush()
-	b.shared.Flush()
+func (b *List) saveTables() {
+	b.local.Checkpoint()
+	b.shared.Checkpoint()
 }
 
 // AddStatus reports the number of bans. Addresses and reasons are omitted, because scripts of the

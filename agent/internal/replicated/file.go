@@ -80,6 +80,18 @@ func (t *Table) Flush() {
 	}
 }
 
+// Checkpoint is like Flush, but also saves an unchanged table with entries that expire. The file
+// dates them by the wall clock, which may have been stepped since the last save.
+func (t *Table) Checkpoint() {
+	for e := range t.All {
+		if !e.Expires.IsZero() {
+			t.requestSave()
+			break
+		}
+	}
+	t.Flush()
+}
+
 // save requires saver.mu.
 func (t *Table) save() {
 	text := formatFile(t.current.Load(), time.Now())
