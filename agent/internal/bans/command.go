@@ -112,7 +112,8 @@ func (b *List) selectNetwork(c Command) (netip.Prefix, error) {
 	network, _ := Parse(c.Address)
 	single, _ := Parse(c.Address + "/128") // invalid unless Address is an IPv6 address
 	if c.Unban {
-		if single.IsValid() && b.find(Format(single)) != nil {
+		ban := b.find(Format(single))
+		if ban != nil && (c.Reason == "" || ban.Reason == component.TruncatePrintable(c.Reason, maxBanReason)) {
 			return single, nil
 		}
 		return network, nil
