@@ -37,7 +37,9 @@ var parseCases = map[string]string{
 
 func TestParse(t *testing.T) {
 	for text, want := range parseCases {
-		if p, err := Parse(text); err == nil && Format(p) != want || err != nil && !strings.Contains(err.Error(), want) {
+		p, err := Parse(text)
+		isValid := strings.ContainsAny(want, ".:") // errors quote the input, so they may contain it too
+		if (err == nil) != isValid || err == nil && Format(p) != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%q) = %v, %v; want %s", text, p, err, want)
 		}
 	}
@@ -71,15 +73,19 @@ func TestSetAgreesWithList(t *testing.T) {
 		if delete(list, c.Network); c.IsSet {
 			list[c.Network] = c.Expires
 		}
-		before, size := set, set.Len()
+		before := set
+		covering, _ := before.Find(c.Network.Addr(), now)
 		if set = set.With([]Change{c}); r.IntN(20) == 0 {
 			set = set.WithoutExpired(now)
+		}
+		if p, _ := before.Find(c.Network.Addr(), now); p != covering {
+			t.Fatalf("a change of %v has modified the previous set", c.Network)
 		}
 		client, want := address(), false
 		for p, expires := range list {
 			want = want || p.Contains(client) && now.Before(expires)
 		}
-		if _, got := set.Find(netip.AddrFrom16(client.As16()), now); got != want || before.Len() != size {
+		if _, got := set.Find(netip.AddrFrom16(client.As16()), now); got != want {
 			t.Fatalf("%v is banned: %v, want %v", client, got, want)
 		}
 	}
