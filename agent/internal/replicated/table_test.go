@@ -21,10 +21,10 @@ type cluster struct {
 	t     *testing.T
 	hosts []*host
 
-	mu                    sync.Mutex
-	lossPercent           int // of the notes
-	notes, calls, largest int
-	callBytes             int
+	mu           sync.Mutex
+	lossPercent  int // of the notes
+	notes, calls int
+	callBytes    int
 }
 
 type host struct {
@@ -95,7 +95,7 @@ func (c *cluster) transmit(m Message) (received Message) {
 	if err = errors.Join(err, json.Unmarshal(text, &received)); err != nil {
 		c.t.Error(err)
 	}
-	c.locked(func() { c.largest, c.callBytes = max(c.largest, len(text)), c.callBytes+len(text) })
+	c.locked(func() { c.callBytes += len(text) })
 	return received
 }
 
@@ -217,8 +217,8 @@ func TestLargeTable(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.wantAfter(5*time.Second, "")
-		if n := len(c.hosts[1].List(now)); n != len(records) || c.largest > maxMessageSize {
-			t.Errorf("%d entries arrived, in messages of up to %d bytes", n, c.largest)
+		if n := len(c.hosts[1].List(now)); n != len(records) {
+			t.Errorf("%d entries arrived", n)
 		}
 		c.locked(func() { c.callBytes = 0 })
 		c.set(0, "a", 0)
@@ -229,6 +229,21 @@ func TestLargeTable(t *testing.T) {
 			t.Errorf("a full table returned %v", err)
 		}
 	})
+}
+
+func TestLargeDifferenceIsSentInParts(t *testing.T) {
+	cfg := standaloneConfig(100)
+	cfg.SaveInterval = time.Hour
+	table := New(cfg)
+	for i := range 70 { // JSON needs six bytes for each <
+		if _, err := table.Set(fmt.Sprint(i), strings.Repeat("<", MaxValue), "", 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m, err := table.Serve(Message{Buckets: new([numBuckets]uint64)})
+	if text, _ := json.Marshal(m.Records); err != nil || !m.More || len(m.Records) == 0 || len(text) > maxMessageSize {
+		t.Errorf("%d entries in %d bytes, more: %v, error %v", len(m.Records), len(text), m.More, err)
+	}
 }
 
 func TestUncallableHostReachesEmptyTable(t *testing.T) {
