@@ -3,6 +3,7 @@ package sampler
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -131,12 +132,30 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	secure := tls.Client(conn, node.ClientTLS(o.cfg.TLS, name))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
-		if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			err = certErr.Err // the cause alone fits in a short reason
-		}
-		return nil, fmt.Errorf(reasonTLS+"%w", err)
+		return nil, fmt.Errorf(reasonTLS+"%w", shortenTLSError(err))
 	}
 	return secure, nil
+}
+
+// shortenTLSError rewords the handshake errors whose useful part would not fit in a reason.
+func shortenTLSError(err error) error {
+	if e, ok := errors.AsType[x509.HostnameError](err); ok {
+		return errors.New("certificate is not for " + e.Host)
+	}
+	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
+		const layout = "2006-01-02 15:04 MST"
+		if time.Now().Before(e.Cert.NotBefore) {
+			return errors.New("certificate not valid until " + e.Cert.NotBefore.UTC().Format(layout))
+		}
+		return errors.New("certificate expired " + e.Cert.NotAfter.UTC().Format(layout))
+	}
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		return errors.New("the server's response is not TLS")
+	}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return e.Err
+	}
+	return err
 }
 
 // get requests u and passes the response to read. It returns read's result, or the reason why there

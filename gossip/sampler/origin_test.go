@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -291,6 +292,9 @@ func startWebServer(t *testing.T, version int, secure bool) *httptest.Server {
 func TestCheckOverHTTPSAndH2C(t *testing.T) {
 	secure, h2c := startWebServer(t, 1, true), startWebServer(t, 2, false)
 	roots := secure.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+	expiry := secure.Certificate().NotAfter
+	plain := httptest.NewServer(nil)
+	defer plain.Close()
 	asH2C := strings.Replace(h2c.URL, "http://", "h2c://", 1)
 	for _, c := range []struct {
 		name, url, check string
@@ -301,8 +305,10 @@ func TestCheckOverHTTPSAndH2C(t *testing.T) {
 		{"trusted TLS, HTTP check", secure.URL, "/health", &tls.Config{RootCAs: roots}, ""},
 		{"trusted TLS, error status", secure.URL, "/other", &tls.Config{RootCAs: roots}, "GET /other: 418"},
 		{"unknown CA", secure.URL, "", nil, "connect: TLS: x509: certificate signed by unknown authority"},
-		{"wrong server name", secure.URL, "", &tls.Config{RootCAs: roots, ServerName: "www9"}, "connect: TLS: x509: certificate is valid for "},
+		{"wrong server name", secure.URL, "", &tls.Config{RootCAs: roots, ServerName: "www9"}, "connect: TLS: certificate is not for www9"},
+		{"expired", secure.URL, "", &tls.Config{RootCAs: roots, Time: func() time.Time { return expiry.Add(time.Hour) }}, "connect: TLS: certificate expired " + expiry.Format(time.DateOnly)},
 		{"plain text where TLS is expected", strings.Replace(h2c.URL, "http:", "https:", 1), "", nil, "connect: "},
+		{"HTTP/1 where TLS is expected", strings.Replace(plain.URL, "http:", "https:", 1), "", nil, "connect: TLS: the server's response is not TLS"},
 		{"h2c, TCP check", asH2C, "", nil, ""},
 		{"h2c, HTTP check", asH2C, "/health", nil, ""},
 		{"h2c, error status", asH2C, "/other", nil, "GET /other: 418"},
@@ -313,6 +319,14 @@ func TestCheckOverHTTPSAndH2C(t *testing.T) {
 		if ready, why := o.Ready(); ready != (c.why == "") || !strings.HasPrefix(why, c.why) {
 			t.Errorf("%s: %v, %q, want %q", c.name, ready, why, c.why)
 		}
+	}
+}
+
+func TestReasonForCertificateThatIsNotValidYet(t *testing.T) {
+	cert := &x509.Certificate{NotBefore: time.Date(2999, 1, 2, 3, 4, 0, 0, time.UTC)}
+	err := shortenTLSError(x509.CertificateInvalidError{Cert: cert, Reason: x509.Expired})
+	if got := truncateReason(reasonConnect + reasonTLS + err.Error()); !strings.HasSuffix(got, "until 2999-01-02 03:04 UTC") {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -47,8 +47,8 @@ func TestChecksOfServersWithSeveralSites(t *testing.T) {
 		why       string // "" means up
 	}{
 		{"an address that the certificate does not cover", "https://" + addr, config.Identity{Roots: roots}, ""},
-		{"the same, with another server_name", "https://" + addr, config.Identity{Roots: roots, ServerName: "x.test"}, "certificate is valid for"},
-		{"the same, with a password", "https://u:secret@" + addr, config.Identity{Roots: roots}, "certificate is valid for"},
+		{"the same, with another server_name", "https://" + addr, config.Identity{Roots: roots, ServerName: "x.test"}, "certificate is not for x.test"},
+		{"the same, with a password", "https://u:secret@" + addr, config.Identity{Roots: roots}, "certificate is not for 127.0.0.2"},
 		{"an untrusted CA", "https://" + addr, config.Identity{Roots: x509.NewCertPool()}, "unknown authority"},
 		{"a server that requires SNI", "https://" + picky, config.Identity{Roots: roots}, ""},
 	} {
