@@ -82,7 +82,7 @@ func anchors(text string) (list []string) {
 
 func TestManualLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]+))?\)`)
-	all := manualPages(t)
+	all, index := manualPages(t), readManualPage(t, "README.md")
 	for name, text := range all {
 		for _, m := range link.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
 			target := name
@@ -96,8 +96,8 @@ func TestManualLinksResolve(t *testing.T) {
 			}
 		}
 		base := filepath.Base(name)
-		if base != "README.md" && !strings.Contains(all["../../README.md"], "(contrib/docs/"+base+") |") {
-			t.Errorf("the README's table of pages lacks %s", base)
+		if base != "README.md" && !strings.Contains(index, "("+base+") |") {
+			t.Errorf("the index in contrib/docs/README.md lacks %s", base)
 		}
 	}
 }
