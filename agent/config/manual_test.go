@@ -69,6 +69,35 @@ func TestFilesInTheManualLoad(t *testing.T) {
 	}
 }
 
+// Parse warns about each route that comes before the maintenance route.
+func TestMaintenanceRecipeCoversSitesWithHost(t *testing.T) {
+	_, recipe, _ := strings.Cut(readManualPage(t, "error-pages.md"), "## Maintenance mode")
+	_, recipe, _ = strings.Cut(recipe, "```toml\n")
+	recipe, _, ok := strings.Cut(recipe, "```")
+	if !ok {
+		t.Fatal("error-pages.md has no maintenance recipe")
+	}
+	file := "cluster = 'web'\n" + recipe + `
+[[listen]]
+address = ":80"
+[[route]]
+host = "www.example.org"
+to   = "http://10.58.4.21:8080/"
+[[route]]
+host = "*.example.org"
+path = "/api/v1"
+to   = "http://10.58.4.22:8080/"
+`
+	env := withAnyFile(t, hostEnv("10.58.4.1/24"))
+	c, err := Parse("error-pages.md", []byte(file), env, candidacy.Builtin(), ForRun())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(c.Warnings) > 0 {
+		t.Errorf("got the warnings %v, want none", c.Warnings)
+	}
+}
+
 var codeBlock = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 
 // anchors returns the link targets that GitHub derives from the headings of a page.
