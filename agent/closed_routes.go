@@ -32,7 +32,7 @@ func (c *closedRoutes) refuseAllClients(cfg *config.Config, usersBroken bool) bo
 		if _, known := noUsers[file]; usersBroken && file != "" && !known {
 			noUsers[file] = !hasValidUser(file)
 		}
-		hasClosedRule = hasClosedRule || noUsers[file] || cfg.ClosedSettings(i) != nil
+		hasClosedRule = hasClosedRule || noUsers[file] || len(cfg.ClosedSettings(i)) > 0
 	}
 	if c.cfg != cfg || !maps.Equal(c.noUsers, noUsers) {
 		*c = closedRoutes{cfg, noUsers, hasClosedRule && closesAllRoutes(cfg, isClosed)}

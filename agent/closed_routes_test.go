@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"backhand/agent/internal/component/componenttest"
 )
@@ -87,4 +88,28 @@ func TestReadinessFollowsThePasswordFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.waitForReadiness(200)
+}
+
+// The agent rereads client_ca without parsing the configuration again.
+func TestRoutesOpenWhenTheClientCAAppears(t *testing.T) {
+	t.Parallel()
+	dir, caDir, ca := t.TempDir(), t.TempDir(), componenttest.NewCA(t)
+	ca.Write(t, dir, "site", 1, "a.test")
+	cfg := loadText(t, withRoutes("{path='/', farm='web', client_cert=true}")+fmt.Sprintf(`
+[[listen]]
+address = ':1'
+certificates = [{ cert = '%s/site.pem', key = '%[1]s/site.key' }]
+client_ca = '%s/ca.pem'`, dir, caDir), nil)
+	ca.Write(t, caDir, "client", 2, "client.test")
+	renewed, _, err := cfg.Renewed(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var closed closedRoutes
+	if !closed.refuseAllClients(cfg, false) {
+		t.Error("the routes are open without the CA file")
+	}
+	if closed.refuseAllClients(renewed, false) {
+		t.Error("the routes stay closed with the CA file")
+	}
 }
