@@ -70,7 +70,10 @@ func TestLongViewsFit100Columns(t *testing.T) {
 
 func TestWrappingKeepsCommandsUsable(t *testing.T) {
 	long := "backhand set " + strings.Repeat("name", 40) + " drain --reason " + strings.Repeat("x", 70)
-	for _, command := range []string{"backhand undrain www1", "systemctl restart backhand", long} {
+	for _, command := range []string{
+		"backhand undrain www1", "systemctl restart backhand", long, "backhand undrain or-web1",
+		"backhand unban 2001:db8::/64", "backhand forget [fd00::1]:80", "backhand why http://a.test/",
+	} {
 		for _, format := range []string{"run %s", "use '%s' there", "run %s to repair it"} {
 			for length := 0; length < 50; length += 3 {
 				text := strings.Repeat("a ", length) + fmt.Sprintf(format, command)

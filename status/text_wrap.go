@@ -59,9 +59,11 @@ func truncate(s string, columns int) string {
 }
 
 // wrapUnit matches the text that stays on one line. The first group is a command, which is quoted,
-// or begins with a known word and ends with its clause. Anything else is a single word.
+// or begins with a known word and ends with its clause. Anything else is a single word. A match
+// never ends inside a word, because the matches are joined with spaces.
 var wrapUnit = regexp.MustCompile(`('[^' ][^']* [^']*'\S*|` +
-	`(?:run|backhand|systemctl) (?:'[^']*'|"[^"]*"|\S)+?(?: (?:'[^']*'|"[^"]*"|\S)+?)*?(?:[,;:]\B|$| to\b| and\b| or\b| \(\S*))|\S+`)
+	`(?:run|backhand|systemctl) (?:'[^']*'|"[^"]*"|\S)+?(?: (?:'[^']*'|"[^"]*"|\S)+?)*?` +
+	`(?:(?:[,;:]| to| and| or) |$| \(\S*))|\S+`)
 
 // writeWrapped writes text wrapped at the given columns; 0 disables wrapping. It omits nothing. A
 // command that is longer than a line is continued with backslashes, so that it can be pasted into a
@@ -80,7 +82,7 @@ func writeWrapped(b *bufio.Writer, text string, columns int) {
 		line = indent
 	}
 	for _, match := range wrapUnit.FindAllStringSubmatch(text, -1) {
-		unit, isCommand := match[0], match[1] != ""
+		unit, isCommand := strings.TrimSuffix(match[0], " "), match[1] != ""
 		switch {
 		case line == "" || line == indent:
 			line += unit
