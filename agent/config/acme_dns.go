@@ -149,6 +149,10 @@ func (p *parser) readDNSProvider(s *section, sharing bool) {
 			s.ReportMissing(key, example)
 		}
 	}
+	if d.Provider == "hook" && d.Hook == "" && !sharing {
+		p.Warnf(s.LineOf("hook"), "acme.dns.hook is empty, so no certificates are ordered through "+
+			"DNS: use the path of a program, such as %s", exampleHook)
+	}
 	switch {
 	case d.Provider == "hook" && !p.checkDNSHook(s):
 		d.Provider = ""

@@ -128,3 +128,13 @@ func TestWeeklyLimitWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyDNSHookWarning(t *testing.T) {
+	sharing := autoCertConfig + "[acme.dns]\nprovider = 'hook'\nhook = ''"
+	for text, want := range map[string]bool{sharing: false, strings.Replace(sharing, `secret = "/secret"`, "", 1): true} {
+		got := fmt.Sprint(mustParse(t, text, dnsHookEnv(t), ForRun()).Warnings)
+		if strings.Contains(got, "acme.dns.hook is empty") != want {
+			t.Errorf("%s\nwarnings: %s", text, got)
+		}
+	}
+}
