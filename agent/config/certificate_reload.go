@@ -91,8 +91,10 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 		}
 	})
 	// Drop the warnings about the old contents.
+	names := n.certifiedNames()
 	n.Warnings = slices.DeleteFunc(slices.Clone(c.Warnings), func(w string) bool {
-		return slices.ContainsFunc(changed, func(file string) bool { return strings.Contains(w, " "+c.Hide(file)+" ") })
+		return slices.ContainsFunc(c.uncoveredHosts[w], names.covers) ||
+			slices.ContainsFunc(changed, func(file string) bool { return strings.Contains(w, " "+c.Hide(file)+" ") })
 	})
 	n.Absent = nil
 	for _, a := range c.Absent {

@@ -21,12 +21,12 @@ import (
 // testNow is the current time in these tests.
 func testNow() time.Time { return time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC) }
 
-// newKeyPair returns a self-signed certificate for a name, and its key. It is valid from a day ago
-// until the given number of days from now.
-func newKeyPair(t testing.TB, name string, days int) (cert, key []byte) {
+// newKeyPair returns a self-signed certificate for the names, and its key. It is valid from a day
+// ago until the given number of days from now.
+func newKeyPair(t testing.TB, name string, days int, moreNames ...string) (cert, key []byte) {
 	t.Helper()
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name},
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: append([]string{name}, moreNames...),
 		NotBefore: testNow().AddDate(0, 0, -1), NotAfter: testNow().AddDate(0, 0, days),
 	}
 	if days < 0 {
@@ -63,7 +63,7 @@ func withCertFiles(t testing.TB, e Env) Env {
 // withAnyFile makes every file exist on the simulated host e. A file contains a private key if its
 // name suggests one, and a certificate otherwise.
 func withAnyFile(t testing.TB, e Env) Env {
-	cert, key := newKeyPair(t, "www.example.com", 90)
+	cert, key := newKeyPair(t, "www.example.com", 90, "cloud.example.org", "erp.example.com", "old.example.com")
 	e.Now = testNow()
 	e.ReadFile = func(file string) ([]byte, error) {
 		if strings.HasSuffix(file, "/users") {

@@ -42,7 +42,8 @@ type Config struct {
 
 	Access Access
 
-	closedSettings map[int][]string // by route index; see ClosedSettings
+	closedSettings map[int][]string    // by route index; see ClosedSettings
+	uncoveredHosts map[string][]string // by their line in Warnings; see warnUncoveredSites
 
 	redact func(string) string // nil if there is nothing to redact
 

@@ -156,7 +156,8 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.routeTables {
 		p.readRoute(s)
 	}
-	p.readListeners(top.Sections("listen"))
+	listenTables := top.Sections("listen")
+	p.readListeners(listenTables)
 	p.readACME(top.Section("acme"))
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)
@@ -190,6 +191,7 @@ func (p *parser) parse(top *section) {
 	p.checkAccess()
 	p.closeClientCertRules()
 	p.addWarnings()
+	p.warnUncoveredSites(listenTables)
 	p.requireUsableListener()
 	p.disableGossipIfAddressAbsent()
 	p.disableUnprotected()

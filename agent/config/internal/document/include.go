@@ -57,6 +57,12 @@ func (f *Findings) locate(line int) (name string, lineInFile int) {
 	return file.name, line - file.offset
 }
 
+// FileOf returns the name of the file that has the line.
+func (f *Findings) FileOf(line int) string {
+	name, _ := f.locate(line)
+	return name
+}
+
 // Position formats a line as "site.toml:12".
 func (f *Findings) Position(line int) string {
 	name, line := f.locate(line)
