@@ -1,6 +1,9 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // The checks look up farms and routes by key, because a file may have thousands of each.
 
@@ -60,9 +63,16 @@ func (p *parser) checkDuplicateRoutes() {
 		}
 		if earliest < i && r.Path != "" {
 			line := p.routeTables[i].LineOf("path")
-			p.Errorf(line, "route.path %q duplicates %s for the same "+
-				"host and files: change or remove one of the routes", r.Path,
-				p.Where(p.routeTables[earliest].LineOf("path"), line))
+			hosts := "all hosts"
+			inBoth := func(host string) bool { return slices.Contains(p.cfg.Route[earliest].Host, host) }
+			if j := slices.IndexFunc(r.Host, inBoth); j >= 0 {
+				hosts = fmt.Sprintf("the host %q", r.Host[j])
+			} else if r.HostRegex != "" {
+				hosts = "the same host_regex"
+			}
+			p.Errorf(line, "route.path %q duplicates %s for %s: "+
+				"merge the two routes, or give one a different host or path", r.Path,
+				p.Where(p.routeTables[earliest].LineOf("path"), line), hosts)
 		}
 	}
 }

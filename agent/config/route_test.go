@@ -116,8 +116,8 @@ farm = 'a'
 [[route]]
 farm = 'b'
 path = '/'`,
-			[]string{`7: route.path "/" duplicates line 3 for the same host and files: ` +
-				"change or remove one of the routes"},
+			[]string{`7: route.path "/" duplicates line 3 for all hosts: ` +
+				"merge the two routes, or give one a different host or path"},
 		},
 		{
 			"the same path for overlapping hosts", `[[route]]
@@ -128,8 +128,8 @@ farm = 'a'
 host = ['c', 'B.']
 farm = 'b'
 path = '/x/'`,
-			[]string{`9: route.path "/x" duplicates line 4 for the same host and files: ` +
-				"change or remove one of the routes"},
+			[]string{`9: route.path "/x" duplicates line 4 for the host "b": ` +
+				"merge the two routes, or give one a different host or path"},
 		},
 		{
 			"the same path for other hosts and other files", `[[route]]
