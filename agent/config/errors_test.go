@@ -37,7 +37,7 @@ listen = 'x'
 			"agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, " +
 			"node, proxy, route, serve, status, tracing"},
 	},
-	{"a table's setting at the top level", "tries = 3", []string{"2: unknown setting tries: move it under proxy; " +
+	{"a table's setting at the top level", "tries = 3", []string{"2: unknown setting tries: move it under [proxy]; " +
 		"the top level accepts acme, addresses, agent_check, athena, cluster, cookie, farm, " +
 		"gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status, tracing"}},
 	{"an unknown quoted key", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +

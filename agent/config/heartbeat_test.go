@@ -80,7 +80,7 @@ func TestHeartbeatErrors(t *testing.T) {
 				`send = "239.0.1.1:27999" to report to mod_heartmonitor, or both`,
 		}},
 		{"unknown settings", heartbeatBaseConfig + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
-			"11: unknown setting heartbeat.interval: move it under gossip; heartbeat accepts capacity, farm, " +
+			"11: unknown setting heartbeat.interval: move it under [gossip]; heartbeat accepts capacity, farm, " +
 				"listen, port, send",
 		}},
 		{"no group", heartbeatBaseConfig + "[heartbeat]\nlisten = '10.58.4.1:27999'", []string{

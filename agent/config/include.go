@@ -37,8 +37,9 @@ func (p *parser) readIncludes(top *section) {
 			case "cluster":
 				p.Errorf(it.Line, "an included file cannot set cluster: set it in %s", p.file)
 			default:
-				p.Errorf(it.Line, "%s is not in a table, and an included file cannot continue "+
-					"another file's table: put it below a header such as [[route]]", it.Text)
+				const remedy = "put it below a header such as [[route]]"
+				top.ReportMisplaced(it.Line, it.Text, it.Text+" is not in a table, and an included "+
+					"file cannot continue another file's table: "+remedy, remedy)
 			}
 		}
 	}

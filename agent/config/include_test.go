@@ -306,3 +306,16 @@ func TestMisplacedIncludeIsToldToMove(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressWithoutItsHeader(t *testing.T) {
+	const address, want = "address = ':443'\n", ": move it under [[listen]], or under [node]"
+	for _, f := range []files{
+		{"main.toml": includingFile + address, "conf.d/a.toml": "#"},
+		{"main.toml": includingFile, "conf.d/a.toml": address},
+		{"main.toml": includingFile, "conf.d/a.toml": answerRoute("/") + address},
+	} {
+		if got := f.messages(); len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("%q: got %q, want %q", f, got, want)
+		}
+	}
+}

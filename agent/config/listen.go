@@ -104,6 +104,9 @@ type listener struct {
 }
 
 func (p *parser) readListeners(all []*section) {
+	for _, key := range []string{"address", "certificates"} {
+		p.None("listen").Get(key) // for the advice if the only [[listen]] header is missing
+	}
 	for _, s := range all {
 		p.readListen(s)
 	}

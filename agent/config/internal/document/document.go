@@ -16,8 +16,8 @@ import (
 // Read parses data and returns its top-level table, which holds the parsable parts even after a
 // syntax error. name is used only in messages. lookup reads environment variables and may be nil.
 func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
-	f := &Findings{lookupEnv: lookup, Asked: map[string]string{}, misplacedKeys: map[int]string{}}
-	f.keyIndexes = map[string]map[string]int{}
+	f := &Findings{lookupEnv: lookup, Asked: map[string]string{}, misplacedKeys: map[int]misplacedKey{}}
+	f.keyIndexes, f.isArray = map[string]map[string]int{}, map[string]bool{}
 	return &Section{Findings: f, table: f.parseFile(name, data)}
 }
 

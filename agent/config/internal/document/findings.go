@@ -30,7 +30,8 @@ type Findings struct {
 	keyIndexes map[string]map[string]int
 	// Instead, if not nil, returns advice for an unknown key, or "".
 	Instead       func(key string) string
-	misplacedKeys map[int]string // keys that may belong in another table, by index in errs
+	misplacedKeys map[int]misplacedKey // by index in errs
+	isArray       map[string]bool      // the tables whose header has double brackets
 
 	// Variables lists the variables expanded so far. Findings never show their values.
 	Variables     Variables
@@ -92,24 +93,36 @@ func (f *Findings) sortByLine(found []Finding) []Finding {
 	return slices.Compact(found)
 }
 
-// removeRemedy is the advice for an unknown key that no other table accepts either.
-const removeRemedy = ": remove it;"
+// misplacedKey is a key that may belong in another table, and the advice if it does not.
+type misplacedKey struct{ table, key, remedy string }
+
+// ReportMisplaced records the error text, which contains remedy. If some table accepts key,
+// [Findings.Mistakes] replaces remedy with the advice to move the key there.
+func (s *Section) ReportMisplaced(line int, key, text, remedy string) {
+	if !s.errorLimitReached() {
+		s.misplacedKeys[len(s.errs)] = misplacedKey{s.name, key, remedy}
+		s.Errorf(line, "%s", text)
+	}
+}
 
 // Mistakes returns the errors sorted by line. It also adds the hints about misplaced keys, which
 // requires that all tables have been read.
 func (f *Findings) Mistakes() []Finding {
-	for i, key := range f.misplacedKeys {
+	for i, m := range f.misplacedKeys {
 		var tables []string
 		for full := range f.Asked {
-			if table, ok := strings.CutSuffix(full, "."+key); ok {
-				tables = append(tables, "under "+table)
-			} else if full == key {
+			switch table, ok := strings.CutSuffix(full, "."+m.key); {
+			case ok && f.isArray[table]:
+				tables = append(tables, "under [["+table+"]]")
+			case ok:
+				tables = append(tables, "under ["+table+"]")
+			case full == m.key && m.table != "":
 				tables = append(tables, "to the top level, before any table")
 			}
 		}
 		if slices.Sort(tables); tables != nil {
-			remedy := ": move it " + strings.Join(tables, ", or ") + ";"
-			f.errs[i].Message = strings.Replace(f.errs[i].Message, removeRemedy, remedy, 1)
+			remedy := "move it " + strings.Join(tables, ", or ")
+			f.errs[i].Message = strings.Replace(f.errs[i].Message, m.remedy, remedy, 1)
 		}
 	}
 	clear(f.misplacedKeys)

@@ -1,6 +1,7 @@
 package document
 
 import (
+	"cmp"
 	"maps"
 	"math/big"
 	"reflect"
@@ -160,6 +161,7 @@ func (s *Section) Section(key string) *Section {
 
 // Sections returns the array of tables at key, joined from all files.
 func (s *Section) Sections(key string) (all []*Section) {
+	s.isArray[s.FullKey(key)] = true
 	for _, v := range s.Get(key).inAllFiles() {
 		all = append(all, s.sectionsIn(key, v)...)
 	}
@@ -201,13 +203,14 @@ func (s *Section) ReportUnknownKeys() {
 	for _, key := range s.Keys() {
 		for _, v := range s.table.keys[key].inAllFiles() {
 			if !s.isKnown(key) && !s.errorLimitReached() {
-				s.reportUnknownKey(key, v.line)
+				s.reportUnknownKey(key, v)
 			}
 		}
 	}
 }
 
-func (s *Section) reportUnknownKey(key string, line int) {
+func (s *Section) reportUnknownKey(key string, v *Value) {
+	problem := "unknown setting " + quoteKeyIfNeeded(s.FullKey(key)) + ": "
 	knownKeys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.keyIndexes[s.name])), func(k string) bool { return !s.isKnown(k) })
 	nearest := spelling.Nearest(key, knownKeys)
 	if s.Instead != nil && s.Instead(key) != "" && !equalIgnoringSeparators(key, nearest) {
@@ -215,20 +218,18 @@ func (s *Section) reportUnknownKey(key string, line int) {
 		if nearest != "" {
 			hint = "did you mean " + nearest + "? Otherwise, " + hint
 		}
-		s.Errorf(line, "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
+		s.Errorf(v.line, "%s%s", problem, hint)
 		return
 	}
-	if nearest != "" {
-		s.Errorf(line, "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
-		return
+	switch guess := "did you mean " + nearest + "?"; {
+	case nearest == "":
+		accepted := cmp.Or(s.name, "the top level") + " accepts " + strings.Join(knownKeys, ", ")
+		s.ReportMisplaced(v.line, key, problem+"remove it; "+accepted, "remove it")
+	case s.name == "" && !v.holdsTables(): // address lacks its header, and is not [addresses]
+		s.ReportMisplaced(v.line, key, problem+guess, guess)
+	default:
+		s.Errorf(v.line, "%s%s", problem, guess)
 	}
-	s.misplacedKeys[len(s.errs)] = key
-	where := "the top level"
-	if s.name != "" {
-		where = s.name
-	}
-	s.Errorf(line, "unknown setting %s%s %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), removeRemedy,
-		where, strings.Join(knownKeys, ", "))
 }
 
 func quoteKeyIfNeeded(key string) string {
