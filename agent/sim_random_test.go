@@ -53,6 +53,9 @@ func newRandomCluster(c *simCluster, seed uint64) *randomCluster {
 		fronts: 1 + r.rand.IntN(2), members: pickOne(r, 2, 2, 3, 4), check: r.rand.IntN(2) == 0,
 		announcing: kind < 2, symmetric: kind == 2,
 	}
+	if l.check && seed%2 == 1 {
+		l.checkTimeout = 10 * time.Second // as backhand setup writes it
+	}
 	c.unicast, r.hasFaults = r.rand.IntN(3) == 0, r.rand.IntN(5) > 0
 	c.logf("seed %d: %+v, unicast %v", seed, l, c.unicast)
 	_, l.frontSettings = c.addShop()

@@ -112,9 +112,10 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // siteLayout describes the hosts of the farm web.
 type siteLayout struct {
 	fronts, members int
-	announcing      bool // the members' agents do not proxy
-	symmetric       bool // the members are load balancers too
-	check           bool // [[serve]] has a health check
+	announcing      bool          // the members' agents do not proxy
+	symmetric       bool          // the members are load balancers too
+	check           bool          // [[serve]] has a health check
+	checkTimeout    time.Duration // 0 for the default
 	frontSettings   string
 }
 
@@ -160,6 +161,9 @@ func (s *simSite) addMember() *simHost {
 	h.settings += fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n", h.app.addr)
 	if s.layout.check {
 		h.settings += "check = '/health'\n"
+	}
+	if s.layout.checkTimeout > 0 {
+		h.settings += fmt.Sprintf("check_timeout = '%v'\n", s.layout.checkTimeout)
 	}
 	h.start()
 	s.members = append(s.members, h)
