@@ -57,7 +57,8 @@ func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
 		{get + "," + put, put + "," + get, false},
 	} {
 		content := map[string]string{"nets": "192.0.2.0/24", "a.html": "sorry"}
-		a, b := routeTable(loadText(t, withRoutes(tt.a), content)), routeTable(loadText(t, withRoutes(tt.b), content))
+		other := map[string]string{"nets": "198.51.100.0/24", "a.html": "back soon"}
+		a, b := routeTable(loadText(t, withRoutes(tt.a), content)), routeTable(loadText(t, withRoutes(tt.b), other))
 		if a == nil || reflect.DeepEqual(a, b) != tt.equal {
 			t.Errorf("%s and %s: want equal = %t", tt.a, tt.b, tt.equal)
 		}
