@@ -188,6 +188,8 @@ func (w *wizard) startAndVerify() error {
 	}
 	if w.startServices {
 		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
+			w.printStartCommands()
+			w.printOtherHostCommands()
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
