@@ -130,7 +130,7 @@ func (c *athenaClient) fetchState(ctx context.Context) (s athenaState, err error
 		err = c.decodeReply(r, &s)
 	}
 	if err == nil && s.Farms == nil {
-		err = fmt.Errorf("the engine at %s tells of no farms; is it of another version?", c.baseURL)
+		err = fmt.Errorf("the engine at %s lists no farms, and may run another version", c.baseURL)
 	}
 	return s, err
 }

@@ -135,7 +135,7 @@ func TestMonitorReportsUnknown(t *testing.T) {
 	for _, tt := range []struct{ name, args, says string }{
 		{"no response", "--engine http://127.0.0.1:" + freePort(t), "no engine answers at "},
 		{"an API error", "--engine " + refusing, "the engine at " + refusing + "/athena: 10.0.0.7 may not use status"},
-		{"another kind of server", "--engine " + other, "the engine at " + other + "/athena tells of no farms"},
+		{"another kind of server", "--engine " + other, "the engine at " + other + "/athena lists no farms"},
 		{"an unknown flag", "--nonsense", `monitor: unknown flag "--nonsense"`},
 		{"a threshold that is not a number", "--warning few", `monitor: --warning is "few", want an integer`},
 		{"thresholds in the wrong order", "-w 2 -c 1", "monitor: --warning is 2 and --critical 1"},
