@@ -114,7 +114,7 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 		f.capacity += m.Capacity()
 	}
 	keep := func(sent, rounds float64) float64 {
-		return math.Exp(-min(sent/float64(len(members))/rounds, seconds/minMemory))
+		return math.Exp(-min(sent/float64(max(len(members), 1))/rounds, seconds/minMemory))
 	}
 	keepPages := keep(float64(h.sent[allPages].Load()-h.sentBefore[allPages]), relativeTimeRounds)
 	for _, m := range members {

@@ -389,3 +389,17 @@ func TestStreamsAtAnOlderAgentMakeItsReportsUncertain(t *testing.T) {
 		t.Error("the farm trusts reports that count streams as work")
 	}
 }
+
+func TestCapacityIsCutAfterFarmHadNoCandidate(t *testing.T) {
+	f := newTestFarm(3)
+	for _, drain := range []bool{true, false} {
+		for i := range f.parts.Physicals {
+			f.parts.Physicals[i].Standing.Drain = drain
+		}
+		f.advance(time.Second)
+	}
+	f.runRounds(2*warmUpPages, "/", Completed, 400*time.Millisecond)
+	if slow, other := f.Members[0].Capacity(), f.Members[1].Capacity(); slow > other/2 {
+		t.Errorf("the slow member has the capacity %v, and another %v", slow, other)
+	}
+}
