@@ -214,6 +214,8 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		m.count = keep*m.count + float64(m.newCount.Swap(0))
 		if m.sum, m.sumSquare = keep*m.sum+sum, keep*m.sumSquare+sumSquare; m.count > 1 {
 			squares, degrees = squares+max(m.sumSquare-m.sum*m.sum/m.count, 0), degrees+m.count-1
+		} else if m.count < 1e-300 { // an underflow would distort the mean
+			m.count, m.sum, m.sumSquare = 0, 0, 0
 		}
 	}
 	typical := -lowerMedian(members, func(m classMember) float64 { return -m.sum / m.count })

@@ -403,3 +403,19 @@ func TestCapacityIsCutAfterFarmHadNoCandidate(t *testing.T) {
 		t.Errorf("the slow member has the capacity %v, and another %v", slow, other)
 	}
 }
+
+// The sums of the failing member's old response times decay until they underflow.
+func TestLongFailureDoesNotPenalizeTheOtherMember(t *testing.T) {
+	f := newTestFarm(2)
+	f.send(0, "/", Completed, 10*time.Millisecond)
+	for i := range 2000 {
+		f.send(0, "/", Failed, 0)
+		for range memoryRounds {
+			f.send(1, "/", Completed, 10*time.Millisecond)
+		}
+		f.advance(500 * time.Millisecond)
+		if p := f.Members[1].Penalty(ClassOf("GET", "shop", "/")); p != (Penalty{}) {
+			t.Fatalf("after %d s, the healthy member has the penalty %+v", i/2, p)
+		}
+	}
+}
