@@ -104,12 +104,15 @@ func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 			t.Errorf("got %s, want 502", got.Status)
 		}
 		synctest.Wait()
-		if n := h.InFlight(); n != 0 {
-			t.Errorf("got %d requests in flight, want 0", n)
+		if o := l.outcome(); o.Status != 502 || l.liveOf("web", "p").Outstanding() != 0 {
+			t.Errorf("the attempt has not ended; outcome %+v", o)
 		}
 		go func() { _, _ = io.WriteString(c, strings.Repeat("x", 1000)) }() // only one goroutine may read this
 		synctest.Wait()
 		_ = c.Close()
+		if synctest.Wait(); h.InFlight() != 0 {
+			t.Errorf("got %d requests in flight, want 0", h.InFlight())
+		}
 	})
 }
 

@@ -490,8 +490,14 @@ func TestTotalTimeout(t *testing.T) {
 			if res.StatusCode != tc.status || o.Reason != tc.reason || o.Took != total || o.Attempts > 1 {
 				t.Errorf("%s: %d, %q after %v and %d attempts", tc.what, res.StatusCode, o.Reason, o.Took, o.Attempts)
 			}
-			if p.Failed() != tc.failed || p.Outstanding() != 0 || h.InFlight() != 0 {
-				t.Errorf("%s: p failed %d, %d outstanding, %d in flight", tc.what, p.Failed(), p.Outstanding(), h.InFlight())
+			if p.Failed() != tc.failed || p.Outstanding() != 0 {
+				t.Errorf("%s: p failed %d, %d outstanding", tc.what, p.Failed(), p.Outstanding())
+			}
+			if o.Method != "GET" {
+				_ = c.Close() // the rest of the upload is being discarded
+			}
+			if synctest.Wait(); h.InFlight() != 0 {
+				t.Errorf("%s: %d in flight", tc.what, h.InFlight())
 			}
 		})
 	}

@@ -30,6 +30,7 @@ func (f serviceFarm) FarmName() string { return f.route.Farm }
 // fetch implements filter.Request.Fetch. The subrequest runs on an exchange of its own, which is
 // not reported to Config.Done.
 func (x *exchange) fetch(q *filter.Subrequest) (*filter.Reply, error) {
+	x.countInFlight()
 	sub := x.h.newExchange()
 	defer sub.release()
 	var reply *filter.Reply
@@ -38,7 +39,6 @@ func (x *exchange) fetch(q *filter.Subrequest) (*filter.Reply, error) {
 		reply, err = runSubrequest(sub, q, &x.replyMemory)
 	}
 	sub.timeouts.stopWatch()
-	sub.releaseCounters()
 	sub.finished = true
 	switch now, farm := x.updateNow(), q.Farm.FarmName(); {
 	case err == nil && reply.Status >= 500:
