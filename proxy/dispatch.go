@@ -16,8 +16,9 @@ type upstream struct {
 	x        *exchange
 	dispatch filter.Dispatch
 
-	// The attempts of earlier calls of Send that do not count toward Site.Tries.
-	attempts, refusals int
+	// The attempts of earlier calls of Send that reached a server, but do not count toward
+	// Site.Tries.
+	attempts int
 
 	firstLoss time.Time // see recordLoss
 
@@ -35,7 +36,7 @@ func forwardWithDispatchers(x *exchange) {
 	u.x, d.Upstream, d.Shared = x, u, &x.h.dispatchers
 	err := u.run()
 	o, first := &x.outcome, u.first
-	o.Attempts, o.Refusals = o.Attempts+u.attempts, o.Refusals+u.refusals
+	o.Attempts += u.attempts
 	o.Held, o.Hold, o.Retry404 = d.Held, d.Hold, d.Retry404
 	x.h.recordDispatch(d)
 	*u = upstream{}
@@ -109,19 +110,17 @@ func (u *upstream) Send() error {
 	return err
 }
 
-// forgetAttempts lets the next Send use all members again.
+// forgetAttempts lets the next Send use all members again. Failed dials and refusals are not
+// reported either, because a waiting request probes the farm ten times per second.
 func (u *upstream) forgetAttempts() {
 	x, o := u.x, &u.x.outcome
 	used := min(countKeptTries(x), x.site.Tries-1) // the farm may have grown since unavailableOr
-	u.attempts, o.Attempts = u.attempts+o.Attempts-used, used
-	u.refusals, o.Refusals = u.refusals+o.Refusals, 0
+	u.attempts += o.Attempts - x.unreached.failedDials - used
+	o.Attempts, o.Refusals = used, 0
 	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
 	x.tried, x.triedOrigins, x.busyMembers, x.unreached = nil, nil, nil, unreachedMembers{}
 	x.chosen, x.memberCrashed = decision{}, false
-	if x.holdsRetryBudget {
-		x.holdsRetryBudget = false
-		x.h.retriesInFlight.Add(-1)
-	}
+	x.releaseRetryBudget()
 }
 
 func (u *upstream) Now() time.Time   { return u.x.updateNow() }

@@ -352,3 +352,23 @@ func TestHoldEndsWithTotalTimeout(t *testing.T) {
 		}
 	})
 }
+
+// The port is closed at first, then closes the connections that it accepts, and finally responds.
+func TestHoldCountsOnlyAttemptsThatReachedServer(t *testing.T) {
+	for _, kind := range append([]string{"self", "default"}, memberKinds...) {
+		inLab(t, func(t *testing.T, l *lab) {
+			done := newHoldFarm(l, kind).start(rawRequest("GET", "/"))
+			time.Sleep(3 * time.Second)
+			var received atomic.Int64
+			l.serve(heldOrigin, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				if received.Add(1) < 4 {
+					panic(http.ErrAbortHandler)
+				}
+			}))
+			if res, o := <-done, l.outcome(); res.StatusCode != 200 || o.Attempts != 4 || o.Refusals != 0 {
+				t.Errorf("%s: status %d after %d attempts and %d refusals, want 200, 4 and 0",
+					kind, res.StatusCode, o.Attempts, o.Refusals)
+			}
+		})
+	}
+}
