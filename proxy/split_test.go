@@ -270,3 +270,27 @@ func FuzzParseSplit(f *testing.F) {
 		}
 	})
 }
+
+// A member's agent returns the request both if its origin is down and if the request crashed it.
+func TestSplitKeepsReceivedRequestInItsFarm(t *testing.T) {
+	for _, kind := range memberKinds {
+		for crashes, want := range map[bool]int{false: 200, true: 502} {
+			t.Run(fmt.Sprint(kind, " ", crashes), func(t *testing.T) {
+				inLab(t, func(t *testing.T, l *lab) {
+					f := newHoldFarm(l, kind)
+					l.addPhysical("spare", "s", "http://10.0.0.3:80")
+					l.serve("10.0.0.3:80", respondWithName("spare"))
+					f.publish()
+					route := Route{Split: Split{"web": 99, "spare": 1}, Chain: l.chain("shuffle")}
+					if f.front.SetSite(&Site{Routes: l.routes(route)}); crashes {
+						l.publishPort(heldOrigin)
+					}
+					if res := l.get("/"); res.StatusCode != want || l.net.dialCount(heldOrigin) != 1 {
+						t.Errorf("got %d %q after %d dials, want %d after 1", res.StatusCode, res.body,
+							l.net.dialCount(heldOrigin), want)
+					}
+				})
+			})
+		}
+	}
+}
