@@ -56,6 +56,7 @@ type Request struct {
 	AnswerBody    []byte
 	User          string        // verified by a password, for {user}
 	Login         Login         // for the log and for limits on guessing
+	AuthDelay     time.Duration // spent waiting for authentication
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
 	Buffer        string        // a proxy.Buffering
@@ -80,6 +81,9 @@ type Site struct {
 
 // IsAnyClient reports whether the request is hypothetical and names no client.
 func (r *Request) IsAnyClient() bool { return r.IsExplain && r.Client.Client.IsUnspecified() }
+
+// AddAuthDelay adds the time since start to AuthDelay.
+func (r *Request) AddAuthDelay(start time.Time) { r.AuthDelay += time.Since(start) }
 
 // AddAnswerHeader appends to AnswerHeaders.
 func (r *Request) AddAnswerHeader(name, value string) {

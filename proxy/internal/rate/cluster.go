@@ -122,12 +122,12 @@ func (r *record) paidUntil() time.Duration {
 	return r.estimate.paidUntil()
 }
 
-// count implements Limiter.Count.
-func (c *Cluster) count(l *Limiter, id Client, at time.Duration) Quota {
+// count implements Limiter.CountDelayed.
+func (c *Cluster) count(l *Limiter, id Client, at, delay time.Duration) Quota {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := c.records[id]
-	q, before := l.countLocally(id, at, r.paidUntil())
+	q, before := l.countLocally(id, at, delay, r.paidUntil())
 	isRefused := q.Wait > 0
 	if r != nil {
 		r.isSingle = false

@@ -63,23 +63,28 @@ func (l *Limiter) Take(addr netip.Addr, now time.Time) (wait time.Duration) {
 }
 
 // Count counts a request if it is allowed.
-func (l *Limiter) Count(c Client, now time.Time) Quota {
-	at := l.table.elapsed(now)
+func (l *Limiter) Count(c Client, now time.Time) Quota { return l.CountDelayed(c, now, 0) }
+
+// CountDelayed is like Count, for a request that has waited since its arrival. It judges the debt
+// as of now, because later requests may have been counted meanwhile. It charges the request as of
+// its arrival, so that requests whose waits end together do not look like a burst.
+func (l *Limiter) CountDelayed(c Client, arrival time.Time, delay time.Duration) Quota {
+	at := l.table.elapsed(arrival)
 	if l.isShared {
-		return l.table.Cluster.count(l, l.sharedID(c), at)
+		return l.table.Cluster.count(l, l.sharedID(c), at, delay)
 	}
-	q, _ := l.countLocally(c, at, 0)
+	q, _ := l.countLocally(c, at, delay, 0)
 	return q
 }
 
 // countLocally counts a request if both the table and sharedUntil, the time at which the client's
 // requests to all agents are paid off, allow it. It also returns the table's previous time, which
 // is 0 for an unknown client.
-func (l *Limiter) countLocally(c Client, at, sharedUntil time.Duration) (q Quota, before time.Duration) {
+func (l *Limiter) countLocally(c Client, at, delay, sharedUntil time.Duration) (q Quota, before time.Duration) {
 	s, slot := l.lockClient(c, at)
 	defer s.Unlock()
 	before = slot.paidUntil
-	if q = l.quota(max(before, sharedUntil), at); q.Wait == 0 {
+	if q = l.quota(max(before, sharedUntil), at+delay); q.Wait == 0 {
 		slot.paidUntil = max(before, at) + l.interval
 		q.Debt += l.interval
 	}

@@ -110,3 +110,16 @@ func TestClientsBehindNAT64HaveTheirOwnKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestDelayedRequestsKeepTheRateOfTheirArrival(t *testing.T) {
+	const stall = 10 * time.Second
+	l, client := newTable(0).NewLimiter("", time.Second, 1), NamedClient([]byte("ann"))
+	for at := time.Duration(0); at <= stall; at += time.Second {
+		if q := l.CountDelayed(client, start.Add(at), stall-at); q.Wait > 0 {
+			t.Errorf("the request that arrived at %v waits %v", at, q.Wait)
+		}
+	}
+	if q := l.CountDelayed(client, start, stall); q.Wait != time.Second {
+		t.Errorf("a request above the rate waits %v, want 1s", q.Wait)
+	}
+}

@@ -62,7 +62,7 @@ func (l *Rate) countAddress(r *filter.Request) error {
 }
 
 func (l *Rate) count(r *filter.Request, c rate.Client) error {
-	return l.applyQuota(r, r.Site.Limiters[l.Route].Count(c, r.Time))
+	return l.applyQuota(r, r.Site.Limiters[l.Route].CountDelayed(c, r.Time, r.AuthDelay))
 }
 
 func (l *Rate) applyQuota(r *filter.Request, q rate.Quota) error {
@@ -128,6 +128,7 @@ func beginAttempt(r *filter.Request, limiter *rate.Limiter, c rate.Client) rate.
 	if retry == nil {
 		return q
 	}
+	defer r.AddAuthDelay(time.Now())
 	ctx, done := r.Context()
 	defer done()
 	ctx, cancel := context.WithTimeout(ctx, maxAttemptWait)

@@ -3,6 +3,7 @@ package access
 import (
 	"errors"
 	"strings"
+	"time"
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
@@ -31,6 +32,7 @@ func (u Users) Admit(r *filter.Request) error {
 	if !one || !ok {
 		return askForPassword(r, failure.NoPassword, nil)
 	}
+	defer r.AddAuthDelay(time.Now())
 	file := r.Site.Users[string(u)]
 	err := file.Check(name, password, uint64(rate.KeyOf(r.Client.Client)), r.Time)
 	switch {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
@@ -58,6 +59,7 @@ func (g *Guard) Admit(r *filter.Request) error {
 	if r.IsExplain {
 		return nil
 	}
+	defer r.AddAuthDelay(time.Now())
 	reply := g.findEarlierReply(r)
 	if reply == nil {
 		var err error
