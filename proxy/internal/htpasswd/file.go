@@ -22,6 +22,7 @@ const (
 var (
 	ErrBadCredentials = errors.New("unknown user or wrong password")
 	ErrBusy           = errors.New("too many passwords are waiting to be checked")
+	ErrUnusable       = errors.New("the password file is unusable")
 )
 
 // File is an htpasswd file that is reloaded when it changes. While it is unreadable, all logins
@@ -91,13 +92,14 @@ func (f *File) currentSnapshot(now time.Time) *snapshot {
 // Err returns the error that makes the file or one of its lines unusable, or nil.
 func (f *File) Err(now time.Time) error { return f.currentSnapshot(now).err }
 
-// HasUsers reports whether the file had any user when it was last read.
-func (f *File) HasUsers() bool { return f.state.Load().decoy != nil }
-
-// Check returns nil, [ErrBadCredentials] or [ErrBusy]. client selects a queue.
+// Check returns nil, [ErrBadCredentials], [ErrBusy], or an error that wraps [ErrUnusable] if the
+// file is unreadable or has no valid line. client selects a queue.
 func (f *File) Check(name, password string, client uint64, now time.Time) error {
 	s := f.currentSnapshot(now)
-	if s.decoy == nil || len(password) > maxPasswordLen {
+	if s.decoy == nil {
+		return fmt.Errorf("%w: %w", ErrUnusable, s.err)
+	}
+	if len(password) > maxPasswordLen {
 		return ErrBadCredentials
 	}
 	u, sum := s.byName[name], sha256.Sum256([]byte(f.salt+password))

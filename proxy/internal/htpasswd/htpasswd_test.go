@@ -87,6 +87,17 @@ func TestFileIsReloaded(t *testing.T) {
 	want("a missing file rejects all users", false, false)
 }
 
+func TestUnusableFileIsNotAWrongPassword(t *testing.T) {
+	dir := t.TempDir()
+	for _, path := range []string{dir, dir + "/missing", write(t, dir+"/empty", ""), write(t, dir+"/invalid", "a")} {
+		now := time.Now()
+		f := Open(path, NewHashLimiter(1), now)
+		if err := f.Check("sha1", password, 1, now); !errors.Is(err, ErrUnusable) || !errors.Is(err, f.Err(now)) {
+			t.Errorf("%s: got %v, want the cause %v", path, err, f.Err(now))
+		}
+	}
+}
+
 // slowHash is a fake password hash that takes a second to verify.
 type slowHash struct{ calls atomic.Int32 }
 

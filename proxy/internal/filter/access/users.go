@@ -38,10 +38,10 @@ func (u Users) Admit(r *filter.Request) error {
 	switch {
 	case errors.Is(err, htpasswd.ErrBusy):
 		return failure.New(failure.PasswordChecksBusy, err)
+	case errors.Is(err, htpasswd.ErrUnusable): // not a failed login, for which clients get banned
+		return askForPassword(r, failure.WrongPassword, err)
 	case err != nil:
-		if file.HasUsers() { // otherwise every user would be banned while the file is unreadable
-			r.Login.Reject(&h1.Field{ID: h1.Authorization, Value: line})
-		}
+		r.Login.Reject(&h1.Field{ID: h1.Authorization, Value: line})
 		return askForPassword(r, failure.WrongPassword, err)
 	}
 	r.User = strings.Clone(name) // do not retain the password, which shares its memory
