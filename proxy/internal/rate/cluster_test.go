@@ -468,3 +468,19 @@ func FuzzReceive(f *testing.F) {
 		_ = a.table.Restore(b, start)
 	})
 }
+
+// The clock of a virtual machine stops while it is suspended, so all its later notes seem delayed.
+func TestNotesCountAgainAfterTheSenderWasSuspended(t *testing.T) {
+	s := newSimulation(t, 1, time.Second, 10)
+	s.loss = 0
+	s.send(0, 1, 10)
+	s.run(time.Second, nil)
+	s.at += time.Hour
+	s.agents[0].table.epoch = s.agents[0].table.epoch.Add(time.Hour)
+	s.send(0, 2, 10)
+	s.run(clockResetDelay+time.Second, nil)
+	s.send(0, 0, 10)
+	if s.run(100*ms, nil); s.send(1, 0, 10) != 0 {
+		t.Error("a burst on the resumed agent does not count on another")
+	}
+}
