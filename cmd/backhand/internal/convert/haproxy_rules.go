@@ -18,9 +18,11 @@ func (h haproxyConverter) frontendRules(s scope) []*rule {
 		_, when, acls, ok := splitHAProxyRule(s, d)
 		back := h.backends[d.arg(0)]
 		if ok {
+			noteACLDifferences(d, acls)
 			rules = append(rules, h.backendRules(s, d.arg(0), matchAll.and(when), append([]*directive{d}, acls...)...)...)
 		} else if back.findAll("server") == nil || slices.ContainsFunc(back.findAll("*"), haproxyCanDeny) {
 			r := newRule(matchAll.and(when), acls...)
+			noteACLDifferences(d, acls)
 			r.failClosed(d, "its backend denies requests, and "+reasonUnsupportedCondition)
 			rules = append(rules, r)
 		} else {
@@ -160,6 +162,7 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 					rest, passed = rest.and(not(when)), r.sources
 				}
 				allowed = when == ""
+				noteACLDifferences(d, acls)
 				continue
 			case verb == "monitor-uri":
 				r.match = rest.and("path == " + strconv.Quote(d.arg(0)))
@@ -179,6 +182,7 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 			default:
 				continue
 			}
+			noteACLDifferences(d, acls)
 			r.earlyResponder = d
 			rules = append(rules, r)
 		}
@@ -372,7 +376,7 @@ func aclCondition(words []string) string {
 	case m[1] == "ssl_fc" && len(words) == 1:
 		return `scheme == "https"`
 	case operand != "" && method == "found":
-		return operand + ` != ""`
+		return presenceCondition(operand, m[3])
 	case operand == "" || len(values) == 0:
 		return ""
 	case strings.HasPrefix(d.arg(0), "url_beg") && strings.Contains(strings.Join(values, ""), "?"):

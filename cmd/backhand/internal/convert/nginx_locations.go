@@ -164,8 +164,7 @@ func (n nginxConverter) rewriteRules(s scope, m match) (rules []*rule) {
 			if result := evaluateConstantIf(d); result == isFalse {
 				d.setDefaultNote(NotNeeded, "the condition is never true")
 			} else if when, ok := n.ifCondition(d); ok || result == isTrue {
-				d.isContainer, d.appliesTo.condition = true, when
-				rules = append(rules, n.rewriteRules(s.with(d), m.and(when))...)
+				rules = append(rules, n.ifRules(s, m, d, when)...)
 			} else {
 				d.addNote(NotConverted, reasonUnsupportedCondition)
 			}
