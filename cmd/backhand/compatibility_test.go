@@ -57,9 +57,7 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 				member.runCommand(t, "undrain")
 				front.waitForPeer(t, member.name, status.Up)
 			}
-			if shownAs != "v"+release { // equal until the next release gets its number
-				checkVersionFinding(t, now, shownAs)
-			}
+			checkVersionFinding(t, now, shownAs)
 			now.checkNewRules(t, old.name)
 			if gossip == "" {
 				now.checkOneSidedKeys(t, keys, old.name)
