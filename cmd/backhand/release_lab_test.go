@@ -13,9 +13,9 @@ import (
 )
 
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
-// built image, and upgrades hosts from earlier releases.
+// built image, upgrades hosts from earlier releases, and rolls a cluster back.
 func TestReleaseInUse(t *testing.T) {
-	lab.Need(t, "root", "ip", "curl", "nginx", "python3", "rpmbuild",
+	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "python3", "rpmbuild",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
 	lab.Lock(t)
 	dist := filepath.Join(t.TempDir(), "dist")
@@ -29,20 +29,36 @@ func TestReleaseInUse(t *testing.T) {
 	if !strings.Contains(out, "skipping the rpm") || !strings.Contains(out, " backhand_"+release+"_") {
 		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
 	}
-	upgradeFrom := func(t *testing.T, version string) {
-		// The suffix tells the packages apart while the source still has the old release's number.
-		old, debs := version+".0~old", filepath.Join(t.TempDir(), "dist")
+	// buildOld returns a directory with the current deb, and the packages of a release in "old".
+	buildOld := func(t *testing.T, version string) string {
+		debs := filepath.Join(t.TempDir(), "dist")
 		shellIn(t, agenttest.ExtractRelease(t, version),
 			`contrib/package/build "$OLD" "$DEBS/old"; cp "$DIST"/*.deb "$DEBS"`,
-			append([]string{"OLD=" + old, "DEBS=" + debs}, env...)...)
-		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION=v"+old, "VERSION=v"+release)
+			append([]string{"OLD=" + version + ".0", "DEBS=" + debs}, env...)...)
+		return debs
+	}
+	upgradeHost := func(t *testing.T, debs, oldVersion string) {
+		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION="+oldVersion, "VERSION=v"+release)
 	}
 	runConcurrently(t, map[string]func(*testing.T){
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
-		"upgrade from 1.2": func(t *testing.T) { upgradeFrom(t, "1.2") },
-		"upgrade from 1.3": func(t *testing.T) { upgradeFrom(t, "1.3") },
+		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },
+		"upgrade from 1.3": func(t *testing.T) {
+			debs := buildOld(t, "1.3")
+			runConcurrently(t, map[string]func(*testing.T){
+				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.3.0") },
+				"cluster": func(t *testing.T) {
+					testUpgradeAndRollback(t, debIn(debs+"/old", "1.3.0"), debIn(debs, release))
+				},
+			})
+		},
 	})
+}
+
+// debIn returns the deb of a version that contrib/package/build has written to dir.
+func debIn(dir, version string) debPackage {
+	return debPackage{filepath.Join(dir, "backhand_"+version+"_"+runtime.GOARCH+".deb"), "v" + version}
 }
 
 // pathWithout returns a PATH that has Go and the system's programs, except for the named ones.

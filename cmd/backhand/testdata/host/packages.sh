@@ -52,14 +52,6 @@ rotate
 soon test -e /var/log/backhand/access.log
 [ -s /var/log/backhand/access.log.2.gz ]
 
-: It is upgraded while the agent runs.
-dpkg-deb -R dist/*.deb next
-sed -i 's/^Version: .*/Version: 1.0.1/' next/DEBIAN/control
-dpkg-deb -Znone -b next next.deb
-exits 0 dpkg -i next.deb
-said '^upgraded'
-backhand status
-
 : It is removed, and purged.
 dpkg -r backhand
 [ ! -e /usr/bin/backhand ]

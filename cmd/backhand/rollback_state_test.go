@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// step calls do, and then compares the state of the cluster with the expected one. It waits only
+// for beats: a loss of other state is a failure even if a peer would repair it later.
+func (c *packagedCluster) step(name string, do func()) {
+	c.t.Helper()
+	c.t.Log(time.Now().Format(time.StampMilli), name)
+	do()
+	c.onAllHosts(c.checkStoredState)
+	c.waitForMembers(status.Draining)
+	for _, h := range c.balancers {
+		c.checkBannedClients(h)
+		if got := c.findCanaryClients(h); !slices.Equal(got, c.canaryClients) {
+			c.t.Errorf("%s sends the clients %v to the canary, want %v", h.name, got, c.canaryClients)
+		}
+	}
+	if got := c.ca.issued.Load(); got != c.orders {
+		c.t.Errorf("the CA has issued %d certificates, want %d", got, c.orders)
+	}
+	if c.load != nil {
+		c.waitForLoad()
+	}
+	if c.t.Failed() {
+		c.t.FailNow()
+	}
+}
+
+// waitOnAllHosts waits until check succeeds for every host.
+func (c *packagedCluster) waitOnAllHosts(check func(*packagedHost) error) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	c.onAllHosts(func(h *packagedHost) error {
+		return lab.Until(ctx, func() error { return check(h) })
+	})
+}
+
+func (c *packagedCluster) ban(from *packagedHost, client int, duration string) {
+	c.t.Helper()
+	out := from.run("backhand ban --json --reason abuse --for " + duration + " " + clientAddress(client))
+	var report agent.BanReport
+	c.must(json.Unmarshal([]byte(out), &report))
+	c.bans[clientAddress(client)] = *report.Ban
+	c.waitOnAllHosts(c.checkBans)
+}
+
+func (c *packagedCluster) unban(from *packagedHost, client int) {
+	c.t.Helper()
+	from.run("backhand unban " + clientAddress(client))
+	delete(c.bans, clientAddress(client))
+	c.waitOnAllHosts(c.checkBans)
+}
+
+// raiseCanary increases the canary's share, and records the clients that it then has.
+func (c *packagedCluster) raiseCanary(from *packagedHost, share int) {
+	c.t.Helper()
+	c.shares, c.splitBy = fmt.Sprintf("canary=%d web=%d", share, 100-share), "root@"+from.name
+	from.run("backhand split " + c.route + " " + c.shares)
+	c.waitOnAllHosts(c.checkSplit)
+	before := c.canaryClients
+	if c.canaryClients = c.findCanaryClients(c.lb1); len(c.canaryClients) <= len(before) {
+		c.t.Fatalf("with %s, the canary has the clients %v, want more than %v", c.shares, c.canaryClients, before)
+	}
+}
+
+func (c *packagedCluster) waitForNewCertificate() {
+	c.t.Helper()
+	c.certificate = c.ca.waitForCertificate(packagedSite, c.certificate, c.lb1.Host, c.lb2.Host)
+	c.orders = c.ca.issued.Load()
+}
+
+// waitForMembers waits until the load balancers list each host once, with its expected version. All
+// must be up, except that www2 must have the given state.
+func (c *packagedCluster) waitForMembers(www2 status.State) {
+	c.t.Helper()
+	var want []string
+	for _, h := range c.hosts {
+		state := status.Up
+		if h == c.www2 {
+			state = www2
+		}
+		want = append(want, fmt.Sprint(h.name, " ", h.version, " ", state))
+	}
+	slices.Sort(want)
+	for _, h := range c.balancers {
+		lab.Eventually(c.t, time.Minute, func() error {
+			view, err := h.control().View(c.t.Context())
+			var got []string
+			for _, r := range view.Rows {
+				got = append(got, fmt.Sprint(r.Name, " ", r.Version, " ", r.State))
+			}
+			if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+				err = fmt.Errorf("%s sees %q, want %q", h.name, got, want)
+			}
+			return err
+		})
+	}
+}
+
+// checkStoredState checks the state that a host must have even without its peers.
+func (c *packagedCluster) checkStoredState(h *packagedHost) error {
+	return errors.Join(c.checkBans(h), c.checkSplit(h), c.checkCertificate(h), c.checkDrain(h), h.checkEvents())
+}
+
+func (c *packagedCluster) checkBans(h *packagedHost) error {
+	if h == c.canary {
+		return nil // an announcing host has no clients
+	}
+	got, err := h.control().Bans(c.t.Context())
+	differs := func(b agent.Ban) bool {
+		// Hosts exchange the remaining time, so the end of a ban varies with the delay.
+		want := c.bans[b.Network]
+		return b.By != want.By || b.Reason != want.Reason || b.Expires.Sub(want.Expires).Abs() > 10*time.Second
+	}
+	if err == nil && (len(got) != len(c.bans) || slices.ContainsFunc(got, differs)) {
+		err = fmt.Errorf("got the bans %v, want %v", got, c.bans)
+	}
+	return err
+}
+
+func (c *packagedCluster) checkSplit(h *packagedHost) error {
+	if !slices.Contains(c.balancers, h) {
+		return nil
+	}
+	got, err := h.control().Split(c.t.Context(), agent.SplitCommand{Route: c.route})
+	isApplied := func(n agent.SplitNode) bool { return n.Name == h.name && n.Shares.String() == c.shares }
+	if err == nil && (len(got) != 1 || got[0].By != c.splitBy || !slices.ContainsFunc(got[0].Nodes, isApplied)) {
+		err = fmt.Errorf("got the split %+v, want %s by %s", got, c.shares, c.splitBy)
+	}
+	return err
+}
+
+func (c *packagedCluster) checkCertificate(h *packagedHost) error {
+	if !slices.Contains(c.balancers, h) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	conn, err := h.Dial(ctx, "tcp", "127.0.0.1:443")
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	client := tls.Client(conn, &tls.Config{ServerName: packagedSite, RootCAs: c.ca.roots})
+	if err := client.HandshakeContext(ctx); err != nil {
+		return fmt.Errorf("no valid certificate: %w", err)
+	}
+	if got := client.ConnectionState().PeerCertificates[0]; !got.Equal(c.certificate) {
+		return fmt.Errorf("got the certificate %x, want %x", got.SerialNumber, c.certificate.SerialNumber)
+	}
+	return nil
+}
+
+func (c *packagedCluster) checkDrain(h *packagedHost) error {
+	if h != c.www2 {
+		return nil
+	}
+	view, err := h.control().View(c.t.Context())
+	isDrained := func(r status.Row) bool {
+		return r.Self && r.State == status.Draining && strings.Contains(r.Why, drainReason)
+	}
+	if err == nil && !slices.ContainsFunc(view.Rows, isDrained) {
+		err = fmt.Errorf("not drained for %s: %+v", drainReason, view.Rows)
+	}
+	return err
+}
+
+// checkEvents checks that the host still lists all events of the previous check.
+func (h *packagedHost) checkEvents() error {
+	got, warnings, err := h.control().Events(h.t.Context(), time.Time{})
+	if err != nil {
+		return err
+	}
+	if len(got) == 0 || len(warnings) > 0 {
+		return fmt.Errorf("got %d events and the warnings %q", len(got), warnings)
+	}
+	for _, want := range h.events {
+		if !slices.ContainsFunc(got, func(e status.Event) bool {
+			canChange := !want.Until.Equal(want.At) // an outage develops, unlike an action
+			return e.ID == want.ID && e.At.Equal(want.At) && e.Member == want.Member &&
+				(canChange || e.State == want.State && e.Why == want.Why && e.Who == want.Who)
+		}) {
+			return fmt.Errorf("the event %+v is missing from %+v", want, got)
+		}
+	}
+	h.events = got
+	return nil
+}
