@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,10 +28,14 @@ import (
 // other drains.
 func TestReleasedAgentsInOneCluster(t *testing.T) {
 	lab.Need(t)
+	var wg sync.WaitGroup // the clusters mostly wait, and t.Parallel would allow only one per CPU
+	defer wg.Wait()
 	for _, r := range []struct{ version, shownAs string }{
 		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"},
 	} {
-		t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
+		wg.Go(func() {
+			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
+		})
 	}
 }
 
@@ -42,9 +47,10 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 	if out, err := exec.Command(programs["old"], "keygen", keys).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for name, gossip := range map[string]string{"without keys": "", "with keys": fmt.Sprintf("keys = %q\n", keys)} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		check := func(t *testing.T) {
 			group := net.JoinHostPort("239.255.221.20", freePort(t))
 			old := startVersion(t, programs["old"], "old", group, gossip)
 			now := startVersion(t, programs["new"], "new", group, gossip)
@@ -64,7 +70,8 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 			} else {
 				checkSplitIsIgnored(t, now, old)
 			}
-		})
+		}
+		wg.Go(func() { t.Run(name, check) })
 	}
 }
 
