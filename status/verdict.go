@@ -349,15 +349,11 @@ func (cs *clusterStatus) servesWithoutMembers(f *farmStatus) bool {
 
 // fallbackTarget returns where the farm's requests go while it has no available member, or "".
 func (f *farmStatus) fallbackTarget() string {
-	switch {
-	case f.info == nil:
+	if f.info == nil {
 		return ""
-	case f.info.Standing.Off:
-		return forwardText(f.info.Forwards.Off)
-	case len(f.members) > 0 && !slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.state() != Off }):
-		return cmp.Or(forwardText(f.info.Forwards.Off), forwardText(f.info.Forwards.Down))
 	}
-	return forwardText(f.info.Forwards.Down)
+	to, _ := f.info.Forward()
+	return forwardText(to)
 }
 
 func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {

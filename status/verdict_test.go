@@ -44,6 +44,14 @@ func TestVerdict(t *testing.T) {
 		{"a farm that is off has a fallback", func(s *simCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
+		{"a drained farm uses forward_off", func(s *simCluster) {
+			s.farms = []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Off: forwardTo("sorry")}}}
+			all(func(n string) { s.node(n).State = node.Draining })
+		}, "1 Requests to web go to sorry | www1, www2, www3: accepts no new requests"},
+		{"a drained farm does not use forward_down", func(s *simCluster) {
+			s.farms = []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: forwardTo("sorry")}}}
+			all(func(n string) { s.node(n).State = node.Draining })
+		}, "2 No member of web is available | www1, www2, www3: accepts no new requests"},
 		{"an origin returns errors", func(s *simCluster) {
 			s.setRates("www3", 20, 6)
 			s.setTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
