@@ -347,7 +347,8 @@ func (c *deployCluster) deployWithKills() {
 		return victim.Start(c.t, c.program, "undrain", "--wait", "-c", c.files[victim.Name])
 	}
 	byName := victim.Start(c.t, c.program, "undrain", victim.Name, "-c", c.files[victim.Name])
-	c.wantExit(1, "is still running as process", undrain(), byName, c.deploy(victim, "v1", "true"))
+	bySet := victim.Start(c.t, c.program, "set", victim.Name, "on", "-c", c.files[victim.Name])
+	c.wantExit(1, "is still running as process", undrain(), byName, bySet, c.deploy(victim, "v1", "true"))
 	for _, front := range c.fronts {
 		lab.Eventually(c.t, deployTimeout, func() error {
 			v, _ := agent.NewClient(filepath.Join(c.dir, front.Name)).View(c.t.Context())

@@ -102,11 +102,6 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 		return err
 	}
 	undrain := c.Command.Name == "undrain"
-	if undrain && isLocalNode(c, a, name) {
-		if err := checkNoOrphan(c); err != nil {
-			return err
-		}
-	}
 	s, err := sendNodeCommand(c, a, name, c.Command.Name)
 	if err != nil {
 		return err
@@ -139,6 +134,11 @@ func isLocalNode(c *cli.Context, a *agent.Client, name string) bool {
 // sendNodeCommand drains or undrains the named node. An empty name means this host, which needs no
 // --force if it is the only member of its farm: shutdown scripts of single servers rely on that.
 func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
+	if action == "undrain" && isLocalNode(c, a, name) {
+		if err := checkNoOrphan(c); err != nil {
+			return agent.Standing{}, err
+		}
+	}
 	s, err := a.Command(c.Context, agent.Command{
 		Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(),
 		Force: name == "" || c.Bool("force"), OnlyIfSole: !c.Bool("force"),
