@@ -14,16 +14,18 @@ var deployReason = regexp.MustCompile(`^(deploy(?: \S+)?): ` +
 	`(?:draining|running the command|checking health|returning to service|failed|ended)$`)
 
 const (
-	stepQueued   = "waiting for its turn"
-	stepSkipped  = "ended without a turn"
-	stepFailed   = "failed"
-	stepReturned = "back in service"
+	stepQueued    = "waiting for its turn"
+	stepSkipped   = "ended without a turn"
+	stepRetreated = "returned without running the command"
+	stepFailed    = "failed"
+	stepReturned  = "back in service"
 )
 
 // mergeDeploySteps replaces the events of each host's deployment with one that has its last step.
 // The events must be in the order of their IDs.
 func mergeDeploySteps(events []status.Event) (merged []status.Event) {
-	current := map[string]int{} // by host: the index of its last deployment
+	current := map[string]int{} // by host: the index of its last turn
+	queued := map[string]int{}  // by host: the index of its wait for the next turn
 	for _, e := range events {
 		var title, step string
 		switch reason := deployReason.FindStringSubmatch(e.Why); {
@@ -37,9 +39,20 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 			merged = append(merged, e)
 			continue
 		}
+		// A line begins with the turn, or with giving up. The return from the previous turn is
+		// sampled, so it may follow the start of the wait.
+		if i, waits := queued[e.Member]; waits && step != stepReturned {
+			merged[i].State = ""
+			delete(queued, e.Member)
+			delete(current, e.Member)
+		}
+		if step == stepQueued {
+			queued[e.Member], merged = len(merged), append(merged, e)
+			continue
+		}
 		i, exists := current[e.Member]
-		if exists && merged[i].Why == stepQueued { // the line begins with the turn, or with giving up
-			merged[i].State, exists = "", false
+		if exists && step == stepReturned && merged[i].Why == stepRetreated {
+			continue
 		}
 		if !exists || beginsDeployment(merged[i].Why, step) {
 			i = len(merged)
@@ -62,6 +75,6 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A
 // host returns to service once for each of its farms.
 func beginsDeployment(previous, step string) bool {
-	return step == stepQueued || previous == stepSkipped ||
-		previous == stepFailed && step != "" || previous == stepReturned && step != stepReturned
+	return previous == stepSkipped || previous == stepFailed && step != "" ||
+		previous == stepReturned && step != stepReturned
 }

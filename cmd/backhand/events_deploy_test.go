@@ -34,6 +34,11 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 		change(30, at(35), "www3", "draining", "deploy: by hand"),
 		change(40, time.Time{}, "www1", "draining", "deploy: draining"),
 		step(42, "www1", "running the command"),
+		step(43, "www2", stepQueued),
+		change(44, at(47), "www2", "draining", "deploy v3: draining"),
+		step(46, "www2", stepRetreated),
+		step(46, "www2", stepQueued),
+		change(47, at(47), "www2", "undrained", "deploy v3: ended"),
 	}) {
 		got.WriteString(e.Line(at(50))[len("2026-01-02 03:04:"):] + "\n")
 	}
@@ -43,6 +48,8 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 20  www2 deploy v1 (for 5 s): back in service, by root
 30  web/www3 draining (for 5 s): deploy: by hand, by root
 40  www1 deploy (10 s so far): running the command, by root
+44  www2 deploy v3 (for 2 s): returned without running the command, by root
+46  www2 deploy: waiting for its turn
 `
 	if got.String() != want {
 		t.Errorf("got\n%swant\n%s", &got, want)
