@@ -162,6 +162,46 @@ func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 	}
 }
 
+// The broken page is in the same class as pages that work.
+func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
+	lab.Long(t)
+	for members := 2; members <= 3; members++ {
+		simulateLayouts(t, fmt.Sprint(members), siteLayout{fronts: 1, members: members, check: true}, func(s *simSite) {
+			requests := 0
+			s.repeat(100*time.Millisecond, func() {
+				requests++
+				s.visitor.get(s.fronts[0], []string{"/", "/cart", "/", "/search", "/about"}[requests%5])
+			})
+			all := s.deployAll(brokenCart, Deployment{})
+			err := s.wait(all...)
+			s.wantRuns(1, all...)
+			s.wantError(err, "roll it back")
+			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+		})
+	}
+}
+
+func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
+	simulateSite(t, twoMembers, func(s *simSite) {
+		first := s.members[0]
+		s.must(s.wait(s.deploy(first, goodRelease, Deployment{})))
+		next := s.deploy(s.members[1], goodRelease, Deployment{Grace: 20 * time.Second})
+		next.host.waitForStep(rollout.Draining)
+		s.repeat(4*time.Second, func() {
+			first.app.set(map[release]release{goodRelease: deadRelease, deadRelease: goodRelease}[first.app.current()])
+		})
+		next.host.waitForStep(rollout.Waiting)
+		s.waitFor(time.Minute, "the end of deploy", func() bool { return next.ended.Load() || next.host.step().Drains() })
+		if next.host.step().Drains() {
+			s.errorf("the host drains again")
+		}
+		s.wantError(s.wait(next), "roll it back")
+		if events := fmt.Sprint(s.fronts[0].agent.View().Events); strings.Count(events, "without running the command") != 1 {
+			s.errorf("the events do not show one return: %s", events)
+		}
+	})
+}
+
 func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))

@@ -23,13 +23,14 @@ type release string
 
 const (
 	goodRelease     release = "good"
-	deadRelease     release = "dead"       // the web server responds with 502
-	hangingRelease  release = "hanging"    // the web server gives up after a minute
-	overloaded      release = "overloaded" // requests wait for a worker
-	brokenAPI       release = "broken-api" // only /api/ fails
-	missingAssets   release = "new-assets" // /assets/ is not found, which is no fault
-	stallingRelease release = "stalling"   // pages hang after their first part
-	installing      release = "installing" // like deadRelease, during a deployment
+	deadRelease     release = "dead"        // the web server responds with 502
+	hangingRelease  release = "hanging"     // the web server gives up after a minute
+	overloaded      release = "overloaded"  // requests wait for a worker
+	brokenAPI       release = "broken-api"  // only /api/ fails
+	brokenCart      release = "broken-cart" // only /cart fails
+	missingAssets   release = "new-assets"  // /assets/ is not found, which is no fault
+	stallingRelease release = "stalling"    // pages hang after their first part
+	installing      release = "installing"  // like deadRelease, during a deployment
 )
 
 // simApp is a web server with an application. It responds with the name of its host. The query
@@ -98,7 +99,8 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(8 * time.Second)
 	case release == deadRelease, release == installing:
 		w.WriteHeader(http.StatusBadGateway)
-	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"), r.URL.Query().Get("fail") == "true":
+	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"),
+		release == brokenCart && r.URL.Path == "/cart", r.URL.Query().Get("fail") == "true":
 		w.WriteHeader(http.StatusInternalServerError)
 	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"):
 		w.WriteHeader(http.StatusNotFound)

@@ -11,6 +11,7 @@ import (
 type failureScore struct {
 	points       atomic.Int32
 	lastFailedAt atomic.Int64 // see Nanos
+	gaps         errorGaps
 }
 
 const (
@@ -22,6 +23,7 @@ const (
 
 // add counts a result. Any response that is not an error removes credit points.
 func (s *failureScore) add(now time.Time, r Result, credit int32) {
+	s.gaps.add(r == Failed)
 	if points := s.points.Load(); r == Failed {
 		s.points.Store(min(points+pointsPerFailure, maxFailurePoints))
 		s.lastFailedAt.Store(Nanos(now))
@@ -38,11 +40,30 @@ func (s *failureScore) count(since time.Time) int {
 	return int(s.points.Load() / pointsPerFailure)
 }
 
+// countScattered is like count for errors between many successes, as from one broken page of a
+// class. It returns the highest score if they are far more frequent than at the other member. While
+// they may still turn out to be, it returns 1, or 2 if they have recurred.
+func (s *failureScore) countScattered(otherShare float64, since time.Time) int {
+	errors, latestGap, share := s.gaps.read()
+	switch limit := usualFailureShare + 4*otherShare; {
+	case errors == 0 || s.lastFailedAt.Load() < Nanos(since):
+	case errors == maxGapErrors && share > limit:
+		return maxFailurePoints / pointsPerFailure
+	case float64(latestGap)*limit >= 2:
+	case share > limit/2:
+		return 2
+	default:
+		return 1
+	}
+	return 0
+}
+
 // Failures counts the member's latest errors, up to four, unless they ended before since. Redirects
 // and 4xx responses are not errors.
 //
 // pages is the number of consecutive errors, except for static files. excess is the highest number
-// in any class that does not also fail at the other member; two successes offset one error.
+// in any class that does not also fail at the other member; two successes offset one error,
+// unless errors keep recurring.
 func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 	own, others := l.classes.Load(), other.classes.Load()
 	if own == nil {
@@ -53,6 +74,11 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 			others[c].health.failed.badShare() < usualFailureShare {
 			excess = max(excess, own[c].failures.count(since))
 		}
+		var otherShare float64
+		if others != nil {
+			_, _, otherShare = others[c].failures.gaps.read()
+		}
+		excess = max(excess, own[c].failures.countScattered(otherShare, since))
 	}
 	return own[allPages].failures.count(since), excess
 }

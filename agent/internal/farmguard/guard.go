@@ -24,9 +24,10 @@ const (
 	failureMemory = 2 * time.Minute
 	// probationTime is how long after its deployment a failing member stops other deployments.
 	probationTime = 10 * time.Minute
-	// suspicionTime is how long after a deployment fewer than minFailures errors delay the next one.
-	// Balancing avoids a member after its first error, so further evidence comes slowly.
-	suspicionTime = 30 * time.Second
+	// After a deployment, one error delays the next deployment for up to suspicionTime, and repeated
+	// errors for longer. Balancing avoids a member after each error, so evidence comes slowly.
+	suspicionTime         = 30 * time.Second
+	repeatedSuspicionTime = 2 * time.Minute
 )
 
 // Guard holds one agent's evidence. It is safe for concurrent use.
@@ -122,7 +123,8 @@ func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o 
 		case FailsHomePage(host, m): // host needs a repair more
 		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
-		case (excess > 0 || readBeat(m).HomePages.Pending) && now.Sub(since) < suspicionTime:
+		case (excess > 0 || readBeat(m).HomePages.Pending) && now.Sub(since) < suspicionTime,
+			excess > 1 && now.Sub(since) < repeatedSuspicionTime:
 			o = rollout.Undecided
 		}
 	}

@@ -98,12 +98,26 @@ func (h *Host) isSoleMemberConfirmed(v *View) bool {
 		len(v.Peers) > 0 && h.findObjection(v, SoleMember).IsSet() && !slices.ContainsFunc(v.Peers, knowsOthers)
 }
 
+// badReleaseHold is how long the objection BadRelease must be absent before the host takes a turn.
+// Otherwise each pause in the failures would drain it again.
+const badReleaseHold = 10 * time.Second
+
+// updateBadRelease updates and returns h.lastBad.
+func (h *Host) updateBadRelease(v *View) Delay {
+	if bad := h.findBindingObjection(v, BadRelease); bad.IsSet() {
+		h.lastBad, h.lastBadAt = bad, v.Now
+	} else if v.Now.Sub(h.lastBadAt) > badReleaseHold || h.isOut() {
+		h.lastBad = Delay{}
+	}
+	return h.lastBad
+}
+
 // findFailedRelease returns why the deployment must end because another member's has failed, or "".
 func (h *Host) findFailedRelease(v *View) string {
 	if h.PeerFailures == nil {
 		h.PeerFailures = map[string]uint64{}
 	}
-	bad := h.findBindingObjection(v, BadRelease)
+	bad := h.updateBadRelease(v)
 	for _, p := range v.members() {
 		before, seen := h.PeerFailures[p.ID]
 		if !seen && !p.Silent {
@@ -120,7 +134,7 @@ func (h *Host) findFailedRelease(v *View) string {
 				"deploy' or 'backhand undrain', and then try again", p.Name)
 		}
 		if p.Beat.Step.IsInstalling() {
-			h.deployedPeers[p.ID] = true
+			h.deployedPeers[p.ID], h.lastBad = true, Delay{}
 		}
 		if p.Beat.Step.HasTurn() { // possibly for the repair
 			h.badSince = time.Time{}

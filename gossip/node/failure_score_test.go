@@ -1,0 +1,67 @@
+package node
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// Both members get the same number of requests of one class, and fail a random share of them.
+func TestExcessFailuresByShareOfErrors(t *testing.T) {
+	for _, c := range []struct {
+		own, other      float64
+		atLeast, atMost float64 // fraction of the time with three or more excess errors
+	}{
+		{1, 0, 0.999, 1},
+		{0.25, 0, 0.99, 1},
+		{0.25, 0.01, 0.97, 1},
+		{0.1, 0, 0.85, 1},
+		{0.01, 0, 0, 0.001},
+		{0.003, 0.003, 0, 0.001},
+		{0.02, 0.02, 0, 0.001},
+		{0.04, 0.04, 0, 0.002},
+		{0.25, 0.25, 0, 0.002},
+		{1, 1, 0, 0},
+	} {
+		const requests = 100_000
+		var own, other Live
+		random, now, failing := rand.New(rand.NewPCG(1, 2)), time.Now(), 0.0
+		record := func(l *Live, share float64) {
+			s := Sample{Result: Completed}
+			if random.Float64() < share {
+				s.Result = Failed
+			}
+			l.Record(now, s)
+		}
+		for range requests {
+			record(&own, c.own)
+			record(&other, c.other)
+			if _, excess := own.Failures(&other, now); excess >= 3 {
+				failing++
+			}
+		}
+		if got := failing / requests; got < c.atLeast || got > c.atMost {
+			t.Errorf("%+v: the member counts as failing %.4f of the time", c, got)
+		}
+	}
+}
+
+// An application may fail its first requests, while it connects to its database.
+func TestBurstOfErrorsIsSoonForgotten(t *testing.T) {
+	for burst := 1; burst < 30; burst++ {
+		var own, other Live
+		now := time.Now()
+		for range burst {
+			own.Record(now, Sample{Result: Failed})
+		}
+		if _, excess := own.Failures(&other, now.Add(time.Second)); excess > 0 {
+			t.Errorf("%d errors of an earlier release count as %d", burst, excess)
+		}
+		for successes := 1; successes <= 40; successes++ {
+			own.Record(now, Sample{Result: Completed})
+			if _, excess := own.Failures(&other, now); successes >= 15 && excess >= 3 || successes == 40 && excess > 0 {
+				t.Errorf("%d errors and %d successes count as %d errors", burst, successes, excess)
+			}
+		}
+	}
+}
