@@ -66,6 +66,37 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	return nil
 }
 
+var errPermanent = errors.New("the address is already configured on this host, " +
+	"so it cannot move: remove it from the network configuration, or stop keepalived")
+
+// isPermanent reports whether a lasts too long to have been added by [Host.Hold].
+func isPermanent(a netlink.Addr) bool { return time.Duration(a.ValidLft)*time.Second > addrLifetime }
+
+// Lookup returns the index of the interface that has a, or 0 if none is known to, and whether a was
+// configured by something other than a [Manager]. It needs no capabilities.
+func Lookup(a netip.Addr) (index int, permanent bool) {
+	all, _ := netlink.AddrList(nil, netlink.FAMILY_ALL) // Prepare reports errors
+	for _, have := range all {
+		if toAddr(have.IP) == a {
+			index, permanent = have.LinkIndex, permanent || isPermanent(have)
+		}
+	}
+	return index, permanent
+}
+
+// CheckInterface returns an error if setting addresses.interface to device would take a from the
+// interface with the given index.
+func CheckInterface(a netip.Addr, device string, index int) error {
+	ifi, err := interfaceFor(a, device)
+	if err == nil && ifi.Index != index {
+		return fmt.Errorf("it would move to %s: check addresses.interface", ifi.Name)
+	}
+	if errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil
+	}
+	return err
+}
+
 // interfaceFor returns the interface for a, or an error if there is no usable one.
 func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	all, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
@@ -76,9 +107,8 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	for _, have := range all {
 		bits, _ := have.Mask.Size()
 		switch same := have.IP.Equal(a.AsSlice()); {
-		case same && time.Duration(have.ValidLft)*time.Second > addrLifetime:
-			return nil, errors.New("the address is already configured on this host, " +
-				"so it cannot move: remove it from the network configuration, or stop keepalived")
+		case same && isPermanent(have):
+			return nil, errPermanent
 		case !same && bits > longest && have.Contains(a.AsSlice()):
 			index, longest = have.LinkIndex, bits
 		}
@@ -121,6 +151,9 @@ func (h *Host) netlinkAddr(a netip.Addr) (netlink.Link, *netlink.Addr) {
 
 // Hold implements [Network].
 func (h *Host) Hold(a netip.Addr) error {
+	if _, permanent := Lookup(a); permanent {
+		return errPermanent // renewing it would make it expire
+	}
 	if err := netlink.AddrReplace(h.netlinkAddr(a)); err != nil {
 		return fmt.Errorf("add the address to %s: %w", h.conns[a].ifi.Name, err)
 	}
@@ -129,6 +162,9 @@ func (h *Host) Hold(a netip.Addr) error {
 
 // Drop implements [Network].
 func (h *Host) Drop(a netip.Addr) error {
+	if _, permanent := Lookup(a); permanent {
+		return nil
+	}
 	if err := netlink.AddrDel(h.netlinkAddr(a)); !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
 		return err
 	}
