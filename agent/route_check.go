@@ -35,8 +35,9 @@ func acceptsClients(cfg *config.Config) bool {
 }
 
 // RouteWarnings returns warnings about an agent that could serve nothing with cfg, and about routes
-// that have members now but would have none, or would lose the shares of 'backhand split'. The
-// latter need a running agent, of any version.
+// that have members now but would have none, or would lose the shares of 'backhand split'. It also
+// warns about shared addresses that the host would release. All but the first need a running agent,
+// of any version.
 func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
 	if reason := servesNothingReason(cfg); reason != "" {
 		warnings = append(warnings, cfg.Path+": "+reason)
@@ -46,6 +47,7 @@ func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warning
 	if view, err := c.View(ctx); err == nil {
 		warnings = append(warnings, lostMemberWarnings(cfg, &view)...)
 		warnings = append(warnings, c.splitWarnings(ctx, cfg, &view)...)
+		warnings = append(warnings, c.lostAddressWarnings(ctx, cfg, &view)...)
 	}
 	for i, text := range warnings {
 		warnings[i] = cfg.Hide(text)

@@ -172,6 +172,7 @@ func TestFailover(t *testing.T) {
 		"addresses move": testSharedAddressesMove, "one in use stays": testAddressInUse,
 		"holder without members": testYieldWithoutMembers, "holder without clients": testYieldWithoutClients,
 		"keepalived": testKeepalivedRecipe, "A records": testARecordsRecipe,
+		"back to one": testReturnToOneBalancer,
 	})
 }
 
