@@ -23,6 +23,9 @@ const (
 	findingRoutesDiffer = "routes_differ"
 	// maxRouteDriftFindings leaves room for other findings.
 	maxRouteDriftFindings = 8
+	// siteListPrefix and a shared address name an entry whose routes are the names of all sites.
+	// It sorts after the real sites.
+	siteListPrefix = "~sites at "
 )
 
 // routeComparer is the component that compares this agent's routes with those of its peers.
@@ -59,12 +62,15 @@ func (c *routeComparer) AddStatus(info *status.Info, now time.Time) {
 			peers = append(peers, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
 		}
 		slices.Sort(peers)
-		site := cmp.Or(d.Site, "the default site (routes without host)")
-		if i == maxRouteDriftFindings-1 && len(drifts) > maxRouteDriftFindings {
-			site += " and further sites"
+		subject := "the routes for " + cmp.Or(d.Site, "the default site (routes without host)")
+		if addr, ok := strings.CutPrefix(d.Site, siteListPrefix); ok {
+			subject = "the lists of sites (route.host) at the shared address " + addr
 		}
-		problem := fmt.Sprintf("the routes for %s differ between %s (%v) and %s",
-			site, self.Name, self.Address, component.JoinTruncated(peers))
+		if i == maxRouteDriftFindings-1 && len(drifts) > maxRouteDriftFindings {
+			subject += " and further sites"
+		}
+		problem := fmt.Sprintf("%s differ between %s (%v) and %s",
+			subject, self.Name, self.Address, component.JoinTruncated(peers))
 		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
 			"if the difference is intended"
 		info.Findings = append(info.Findings, component.NewFinding(findingRoutesDiffer, problem, remedy, d.Since))
@@ -113,6 +119,11 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 			site.Routes = fmt.Appendln(site.Routes, o.text)
 		}
 		sites = append(sites, site)
+	}
+	// Load balancers that share an address get the same requests, so they need the same sites.
+	names := fmt.Appendf(nil, "%q", slices.Sorted(maps.Keys(bySite)))
+	for _, addr := range cfg.Addresses.Shared {
+		sites = append(sites, routedrift.Site{Name: siteListPrefix + addr.String(), Routes: names})
 	}
 	if bySite[""] != nil {
 		for _, addr := range cfg.Addresses.Shared {

@@ -97,3 +97,19 @@ func TestRouteDriftAcrossTwoAgents(t *testing.T) {
 		other.wantFinding(findingRoutesDiffer, "")
 	})
 }
+
+func TestMissingSiteIsReportedOnlyAtASharedAddress(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		c.unicast, c.noKeys = true, true
+		const shared = routeToWeb + "[addresses]\nshared = ['10.0.0.100']\n"
+		const shop = "[[route]]\nhost = 'shop.test'\nfarm = 'web'\n"
+		active, standby := c.addAgent("lb1", shared+shop), c.addAgent("lb2", shared)
+		separate := c.addAgent("lb3", strings.Replace(shared, ".100", ".101", 1))
+		active.wantFinding(findingRoutesDiffer, "10.0.0.100 differ between lb1 (10.0.0.1:80) and lb2 (10.0.0.2:80);")
+		standby.wantFinding(findingRoutesDiffer, "the lists of sites")
+		separate.wantFinding(findingRoutesDiffer, "")
+		standby.reload(standby.settings + shop)
+		active.wantFinding(findingRoutesDiffer, "")
+		standby.wantFinding(findingRoutesDiffer, "")
+	})
+}
