@@ -68,10 +68,17 @@ func (w *wizard) printOtherHostCommands() {
 		keys = "--keys - < " + shellQuote(w.config.KeyFile)
 	}
 	origin, shared := flag("origin", cmp.Or(w.config.Origin, DefaultOriginURL)), flag("shared", w.config.Shared...)
+	tail, sharedHint := keys, ""
+	if w.hasSystemd { // --start needs it, and the other hosts are probably like this one
+		tail = "--start " + keys
+	}
+	if !w.config.Balancer { // a web server does not know the shared addresses
+		sharedHint = " (add --shared ADDRESS if they share one)"
+	}
 	switch {
 	case w.config.Announce:
-		fmt.Fprintf(w.out, "\nFor each other web server:\n%s --start %s\n", announceLine, keys)
-		fmt.Fprintf(w.out, "For each load balancer:\n%s --balancer --start %s\n", line, keys)
+		fmt.Fprintf(w.out, "\nFor each other web server:\n%s %s\n", announceLine, tail)
+		fmt.Fprintf(w.out, "For each load balancer%s:\n%s --balancer %s\n", sharedHint, line, tail)
 		fmt.Fprintln(w.out, "Then run 'backhand status', or open /backhand/ on a load balancer.")
 		return
 	case w.config.HTTPSOrigin != "":
@@ -79,10 +86,10 @@ func (w *wizard) printOtherHostCommands() {
 			"certificates:\n%s%s --balancer%s --move %s\n", line, origin, shared, keys)
 	default:
 		fmt.Fprintf(w.out, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
-			"otherwise --no-clients):\n%s%s --start %s\n", line, origin, keys)
+			"otherwise --no-clients):\n%s%s %s\n", line, origin, tail)
 		fmt.Fprintf(w.out, "Or, to let the web server keep port 80 (see concepts.md in the manual):\n"+
-			"%s --start %s\n", announceLine, keys)
-		fmt.Fprintf(w.out, "For each other load balancer:\n%s --balancer%s --start %s\n", line, shared, keys)
+			"%s %s\n", announceLine, tail)
+		fmt.Fprintf(w.out, "For each other load balancer%s:\n%s --balancer%s %s\n", sharedHint, line, shared, tail)
 	}
 	fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at "+
 		"http://%v/backhand/\n", w.config.Address)

@@ -19,3 +19,20 @@ func TestFailedStartPrintsTheNextSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestCommandsForOtherHosts(t *testing.T) {
+	for want, config := range map[string]hostConfig{
+		"--balancer --shared 10.58.4.100 ":          {Balancer: true, Shared: []string{"10.58.4.100"}},
+		"other load balancer (add --shared ADDRESS": {Origin: DefaultOriginURL},
+		"each load balancer (add --shared ADDRESS":  {Announce: true},
+	} {
+		for _, hasSystemd := range []bool{false, true} {
+			var out strings.Builder
+			w := &wizard{out: &out, config: config, hasSystemd: hasSystemd}
+			w.printOtherHostCommands()
+			if got := out.String(); !strings.Contains(got, want) || strings.Contains(got, "--start") != hasSystemd {
+				t.Errorf("systemd %t: got %s\nwant %q, and --start only with systemd", hasSystemd, got, want)
+			}
+		}
+	}
+}
