@@ -108,7 +108,7 @@ func printErrorReport(w io.Writer, r agent.ErrorReport, inFull bool, now time.Ti
 			lines = append(lines, formatFailedRequest(f, now.Location())...)
 		}
 	default:
-		lines = formatFailureTable(r.Failures, now)
+		lines = append(formatFailureTable(r.Failures, now), formatDroppedFailures(r.Hosts)...)
 	}
 	if r.Omitted > 0 {
 		lines = append(lines, fmt.Sprintf("%d more not shown: add a filter, or raise --limit.", r.Omitted))
@@ -156,6 +156,22 @@ func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string 
 	return lines
 }
 
+// formatDroppedFailures names the lists that have lost requests of the period that was asked for.
+func formatDroppedFailures(hosts []agent.QueriedHost) (lines []string) {
+	nouns := map[string]string{
+		"server": "5xx and cut-off responses", "rejected": "its own 4xx responses",
+		"application": "members' 4xx responses", classAbandoned: "abandoned requests", "canceled": "disconnects",
+	}
+	for _, h := range hosts {
+		for _, class := range h.Dropped {
+			lines = append(lines, wrapReportText("", fmt.Sprintf(
+				"%s dropped older entries: the list of %s is complete only for the last %s.",
+				h.Name, nouns[class], formatDuration(time.Duration(h.Complete[class])*time.Second)))...)
+		}
+	}
+	return lines
+}
+
 // formatFailedRequest describes one request in full.
 func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []string) {
 	add := func(label, text string) { lines = append(lines, wrapReportText(fmt.Sprintf("%-10s", label), text)...) }
@@ -175,10 +191,12 @@ func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []st
 	}
 	add("member", f.Member)
 	add("status", describeFailureStatus(f))
-	add("error", f.Error)
+	if f.Error != f.Reason {
+		add("error", f.Error)
+	}
 	for _, hop := range f.Hops {
 		text := "on " + hop.Node + ": " + describeFailureStatus(hop)
-		if hop.Error != "" {
+		if hop.Error != "" && hop.Error != hop.Reason {
 			text += ": " + strings.TrimPrefix(hop.Error, hop.Reason+": ")
 		}
 		add("hop", text)
@@ -190,6 +208,10 @@ func describeFailureStatus(f agent.FailedRequest) string {
 	switch {
 	case f.Class == classAbandoned:
 		return fmt.Sprintf("%d: the client left after waiting far longer than usual", f.Status)
+	case f.Reason == "client" && f.Hop:
+		return fmt.Sprintf("%d: the load balancer canceled the request", f.Status)
+	case f.Reason == "client":
+		return fmt.Sprintf("%d: the client disconnected before the response was complete", f.Status)
 	case f.Reason == "":
 		return fmt.Sprintf("%d, sent by the web server or application: see its log", f.Status)
 	case f.Status < 400:

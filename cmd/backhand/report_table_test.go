@@ -49,7 +49,7 @@ No answer from lb2, lb3: silent
 
 func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	bad := strings.Repeat("\x1b[2J\u202e\n", 60)
-	hosts := []agent.QueriedHost{{Name: bad}, {Name: bad, Problem: bad + " " + bad}}
+	hosts := []agent.QueriedHost{{Name: bad, Dropped: []string{"server"}}, {Name: bad, Problem: bad + " " + bad}}
 	f := agent.FailedRequest{
 		ID: bad, Node: bad, Client: bad, Method: bad, Host: bad, Path: bad, Route: bad, Farm: bad, Member: bad,
 		Reason: bad, Error: bad, Status: 1 << 30,
@@ -72,5 +72,30 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	}
 	if !strings.Contains(out.String(), "~1099511627776") {
 		t.Errorf("the estimate is not marked:\n%s", &out)
+	}
+}
+
+func TestErrorsAndTopExplainAHang(t *testing.T) {
+	hosts := []agent.QueriedHost{{Name: "lb1", Complete: map[string]float64{"abandoned": 58}, Dropped: []string{"abandoned"}}}
+	report := agent.ErrorReport{Hosts: hosts, Failures: []agent.FailedRequest{{
+		Class: classAbandoned, Status: 499, Reason: "client", Error: "client",
+		Hops: []agent.FailedRequest{{Node: "www1", Hop: true, Status: 499, Reason: "client", Error: "client"}},
+	}}}
+	row := agent.TopRow{Name: "/", Requests: 600, Errors: 4, Abandoned: 423}
+	var out strings.Builder
+	out.WriteString(formatTopReport(agent.TopReport{Total: row, Failing: []agent.TopRow{row}, Hosts: hosts}))
+	for _, inFull := range []bool{false, true} {
+		if err := printErrorReport(&out, report, inFull, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, want := range []string{
+		"4 errors, 423 abandoned during a hang\n", " ABANDONED\n", " 423\n",
+		"lb1 dropped older entries: the list of abandoned requests is complete only for the last 58s.\n",
+		"than usual\nhop       on www1: 499: the load balancer canceled the request\n",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("missing %q in:\n%s", want, &out)
+		}
 	}
 }

@@ -118,6 +118,9 @@ func formatTopReport(r agent.TopReport) string {
 		summary = fmt.Sprintf("Last %s on %s: %s (%.1f/s), %s",
 			formatDuration(time.Duration(max(r.Seconds, 1))*time.Second), hosts,
 			total(r.Total.Requests, "request"), r.Total.Rate, total(r.Total.Errors, "error"))
+		if r.Total.Abandoned > 0 {
+			summary += ", " + count(r.Total.Abandoned) + " abandoned during a hang"
+		}
 		if r.Estimated {
 			summary += "; ~ marks estimates"
 		}
@@ -131,6 +134,9 @@ func formatTopReport(r agent.TopReport) string {
 
 	// The lists form one table, so that their columns line up.
 	titles := []string{"REQUESTS", "PER SEC", "ERRORS", "4XX", "MEAN", "MAX"}
+	if r.Total.Abandoned > 0 {
+		titles = append(titles, "ABANDONED")
+	}
 	columns := []reportColumn{{minWidth: 20}}
 	for range titles {
 		columns = append(columns, reportColumn{isNumeric: true})
@@ -149,8 +155,8 @@ func formatTopReport(r agent.TopReport) string {
 			}
 			rows = append(rows, []string{
 				row.Name, count(row.Requests), fmt.Sprintf("%.1f", row.Rate), count(row.Errors), count(row.ClientErrors),
-				mean, most,
-			})
+				mean, most, count(row.Abandoned),
+			}[:len(columns)])
 		}
 	}
 	addList("BUSIEST PATHS", r.Busiest)

@@ -23,6 +23,8 @@ type failureList struct {
 	slots      []failureSlot // its capacity is fixed
 	groups     []failureGroup
 	lastLostAt time.Duration // the latest start of a dropped failure
+	// lastLostEnd is the latest end of a dropped failure other than a hop, or 0.
+	lastLostEnd time.Duration
 }
 
 // failureKind has the properties that the failures of a group share.
@@ -102,10 +104,21 @@ func (l *failureList) evict(now time.Duration) int {
 	g := &l.groups[victim]
 	i := g.oldest
 	l.lastLostAt = max(l.lastLostAt, l.slots[i].start)
+	if !g.hop {
+		l.lastLostEnd = max(l.lastLostEnd, l.slots[i].start+l.slots[i].took)
+	}
 	if g.oldest, g.size = l.slots[i].next, g.size-1; g.size == 0 {
 		l.groups = slices.Delete(l.groups, victim, victim+1)
 	}
 	return i
+}
+
+// hasDropped reports whether a client's request that ended in the given number of seconds before
+// now was dropped. Zero seconds mean any time.
+func (l *failureList) hasDropped(seconds float64, now time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastLostEnd > 0 && (seconds == 0 || (now-l.lastLostEnd).Seconds() <= seconds)
 }
 
 // list returns all failures, and the time for which the list has no gaps.

@@ -76,6 +76,7 @@ type FailureAnswer struct {
 	Failures []Failure          `json:"failures"`
 	Omitted  int                `json:"omitted"` // matches beyond the limit, without hops
 	Complete map[string]float64 `json:"complete_seconds"`
+	Dropped  []string           `json:"dropped,omitempty"` // see Host
 }
 
 // Failures returns the failures that match q. self is the name of this host.
@@ -97,6 +98,9 @@ func (r *Recorder) Failures(q FailureQuery, self string, now time.Time) FailureA
 		}
 		all, complete := r.failures[c].list(self, c, now.Sub(r.start))
 		answer.Complete[classes[c].name] = complete.Seconds()
+		if r.failures[c].hasDropped(q.Since, now.Sub(r.start)) {
+			answer.Dropped = append(answer.Dropped, classes[c].name)
+		}
 		for _, f := range all {
 			switch {
 			case !matches(&f):

@@ -40,6 +40,9 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 			if seconds, ok := r.Answer.Complete[c.name]; ok {
 				r.Host.Complete[c.name] = seconds
 			}
+			if slices.Contains(r.Answer.Dropped, c.name) {
+				r.Host.Dropped = append(r.Host.Dropped, c.name)
+			}
 		}
 		report.Hosts, report.Omitted = append(report.Hosts, r.Host), report.Omitted+r.Answer.Omitted
 		listsHops = listsHops || r.IsFront && r.Problem != ""

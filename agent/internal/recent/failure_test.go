@@ -151,3 +151,25 @@ func TestSinceAppliesToTheEndOfARequest(t *testing.T) {
 		}
 	}
 }
+
+func TestLongHangIsCountedAndItsGapReported(t *testing.T) {
+	r, now := NewRecorder(testStart), testStart.Add(250*time.Second)
+	for i := range 200 { // the last request to be dropped runs from 71 s to 91 s
+		o := failedOutcome(time.Duration(i)*time.Second, "cart", 499, "client")
+		o.Abandoned, o.Wait, o.Took = true, 0, 20*time.Second
+		r.Record(o)
+		o.Abandoned, o.Hop = false, true
+		r.Record(o)
+	}
+	for since, want := range map[float64]string{0: "abandoned", 160: "abandoned", 158: ""} {
+		q := FailureQuery{Since: since, All: true}
+		report := MergeFailures(q, []Reply[FailureAnswer]{{Answer: r.Failures(q, "lb", now), Received: now}}, now)
+		if got := strings.Join(report.Hosts[0].Dropped, " "); got != want {
+			t.Errorf("in the last %v s: dropped %q, want %q", since, got, want)
+		}
+	}
+	top := mergeTop(250*time.Second, r, r)
+	if top.Total.Abandoned != 400 || top.Total.Errors != 0 || findRow(top.Failing, "a.test/cart").Abandoned != 400 {
+		t.Errorf("want 400 abandoned requests and no errors, got %+v", top)
+	}
+}

@@ -100,6 +100,8 @@ type Host struct {
 	// Complete has, for each class of failures, the number of seconds back to which the host's list
 	// has no gaps. Only 'backhand errors' sets it.
 	Complete map[string]float64 `json:"complete_seconds,omitempty"`
+	// Dropped has the classes whose lists were too short for the query's period.
+	Dropped []string `json:"dropped,omitempty"`
 	// Partial is the number of seconds that a load balancer has counted, if that is less than the
 	// report's period, as after a restart. Only 'backhand top' sets it.
 	Partial float64 `json:"partial_seconds,omitempty"`

@@ -15,6 +15,7 @@ const (
 // counts are the statistics of some requests.
 type counts struct {
 	requests, errors, clientErrors uint32
+	abandoned                      uint32
 	timed                          uint32  // the requests that have a latency
 	maxWait                        float32 // in seconds
 	waitSum                        float64
@@ -22,7 +23,7 @@ type counts struct {
 
 func (c *counts) add(o counts) {
 	c.requests, c.errors, c.clientErrors = c.requests+o.requests, c.errors+o.errors, c.clientErrors+o.clientErrors
-	c.timed, c.waitSum = c.timed+o.timed, c.waitSum+o.waitSum
+	c.abandoned, c.timed, c.waitSum = c.abandoned+o.abandoned, c.timed+o.timed, c.waitSum+o.waitSum
 	if o.maxWait > c.maxWait {
 		c.maxWait = o.maxWait
 	}
@@ -62,7 +63,8 @@ func (t *table) add(key []byte, minute int, sample counts) {
 	if i == setSize {
 		// The first sample counts once. Otherwise each of a scanner's keys would look busy.
 		sample = counts{
-			1, min(sample.errors, 1), min(sample.clientErrors, 1), min(sample.timed, 1), sample.maxWait, sample.waitSum / float64(weight),
+			1, min(sample.errors, 1), min(sample.clientErrors, 1), min(sample.abandoned, 1),
+			min(sample.timed, 1), sample.maxWait, sample.waitSum / float64(weight),
 		}
 		i = chooseVictim(set)
 		e := &set[i]
@@ -99,7 +101,7 @@ func chooseVictim(set *[setSize]entry) int {
 			if c.requests >= v.requests {
 				asBusy++
 			}
-			if c.errors >= v.errors {
+			if c.errors+c.abandoned >= v.errors+v.abandoned {
 				asFailing++
 			}
 		}

@@ -29,18 +29,22 @@ type Row struct {
 	Timed        uint64  `json:"timed"`         // the requests with a latency; streams have none
 	Mean         float64 `json:"mean_seconds"`
 	Max          float64 `json:"max_seconds"`
+	// Abandoned counts the requests whose clients left during a hang. They are not Errors.
+	Abandoned uint64 `json:"abandoned,omitempty"`
 }
 
 func (c counts) row(name string) Row {
 	return Row{
 		Name: name, Requests: uint64(c.requests), Errors: uint64(c.errors), ClientErrors: uint64(c.clientErrors),
 		Timed: uint64(c.timed), Mean: c.waitSum / float64(max(c.timed, 1)), Max: float64(c.maxWait),
+		Abandoned: uint64(c.abandoned),
 	}
 }
 
 // add adds a row that covers the given number of seconds.
 func (r *Row) add(o Row, seconds float64) {
 	r.Requests, r.Errors, r.ClientErrors = r.Requests+o.Requests, r.Errors+o.Errors, r.ClientErrors+o.ClientErrors
+	r.Abandoned += o.Abandoned
 	r.Rate, r.Max = r.Rate+float64(o.Requests)/max(seconds, 1), max(r.Max, o.Max)
 	if r.Timed += o.Timed; r.Timed > 0 {
 		r.Mean += (min(max(o.Mean, 0), o.Max) - r.Mean) * (float64(o.Timed) / float64(r.Timed))
@@ -122,7 +126,7 @@ func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
 	byRequests := func(r Row) float64 { return float64(r.Requests) }
 	report.Busiest, report.Clients = rankRows(paths, limit, byRequests), rankRows(clients, limit, byRequests)
 	report.Slowest = rankSlowest(paths, limit)
-	report.Failing = rankRows(paths, limit, func(r Row) float64 { return float64(r.Errors) })
+	report.Failing = rankRows(paths, limit, func(r Row) float64 { return float64(r.Errors + r.Abandoned) })
 	return report
 }
 

@@ -51,7 +51,7 @@ func (t *traffic) init() {
 func (t *traffic) add(o *proxy.Outcome, c class, now time.Duration) {
 	wait, isTimed := latencyOf(o)
 	stratum := min(max(bits.Len64(uint64(wait)>>20)-1, 0)/2, numFastStrata+2)
-	if c == serverError {
+	if c == serverError || c == abandoned {
 		stratum = numFastStrata + 3
 	}
 	if stratum >= numFastStrata {
@@ -69,6 +69,8 @@ func (t *traffic) add(o *proxy.Outcome, c class, now time.Duration) {
 	switch c {
 	case serverError:
 		sample.errors = weight
+	case abandoned:
+		sample.abandoned = weight
 	case rejected, application:
 		sample.clientErrors = weight
 	}
