@@ -3,7 +3,10 @@ package status
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // Event is an entry in the event log, such as a member outage, client errors or an operator
@@ -170,6 +173,12 @@ func (m *memberStatus) eventState() string {
 	return string(m.state())
 }
 
+// isDoctor reports whether the member comes from the test beats of 'backhand doctor' or 'setup'.
+func (m *memberStatus) isDoctor() bool {
+	n := m.member.Node
+	return n != nil && n.State == node.Leaving && len(n.Services) == 0 && strings.HasPrefix(n.Name, "doctor on ")
+}
+
 // updateEvent refreshes the state and reason, as when an unreachable member later turns silent.
 func (e *incident) updateEvent(m *memberStatus, now time.Time) {
 	if e.event.Member == "" || e.event.Who != "" { // operator actions are never rewritten
@@ -198,6 +207,8 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 	byTransition := map[transition][]*memberStatus{}
 	for _, m := range changed {
 		switch p, e := m.history, m.history.incident; {
+		case m.isDoctor():
+			p.incident = nil
 		case p.condition == Well:
 			if n := m.member.Node; n != nil && n.By != "" && e != nil && e.event.State == string(Draining) && e.event.Until.Equal(cs.now) {
 				h.events.add(Event{At: cs.now, Until: cs.now, Member: n.Name, Farm: m.member.Farm, State: "undrained", Why: n.Why, Who: n.By})
@@ -244,7 +255,8 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 // recordOutages keeps an event open for each farm while its clients fail, and during maintenance.
 // Errors that stop and return are a new event. A short dip below the critical ratio is not, so that
 // a ratio near the threshold does not create an event every other second.
-func (h *History) recordOutages(now time.Time) {
+func (h *History) recordOutages(cs *clusterStatus) {
+	now := cs.now
 	isOutage := map[causeKey]bool{} // false during a dip
 	for _, c := range h.causes {
 		state := causeEventStates[c.kind]
@@ -253,7 +265,7 @@ func (h *History) recordOutages(now time.Time) {
 		}
 		isOutage[c.causeKey] = c.Level == LevelErrors || c.kind == causeMaintenance
 		if isOutage[c.causeKey] && h.outages[c.causeKey] == nil {
-			e := Event{At: now, Farm: c.Farm, State: state, Why: c.What}
+			e := Event{At: cs.causeStart(c.causeKey), Farm: c.Farm, State: state, Why: c.What}
 			if len(c.Members) > 0 || c.kind == causeFailedRequests {
 				e.Why = c.subjectText() + ": " + c.What
 			}

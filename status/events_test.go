@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 func describeEvents(s *simCluster) (all []string) {
@@ -70,5 +72,43 @@ func TestEventWithTheSameStartContinues(t *testing.T) {
 	old.Until, old.EndUnknown = now.Add(-time.Hour), true
 	if got := l.begin(e, now); *got != e {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestHangIsDatedFromItsEvidence(t *testing.T) {
+	for name, tt := range map[string]struct {
+		hang func(*simCluster)
+		age  time.Duration
+	}{
+		"full farm": {func(s *simCluster) { s.node("lb").Traffic = nil }, 10 * time.Second},
+		"pages":     {func(s *simCluster) { s.node("lb").Traffic[0].Hanging = 50 }, 10 * time.Second},
+		"abandoned": {func(s *simCluster) { s.setTraffic("lb", "web", 5, 0, 20*time.Second).Abandoned = 50 }, 19 * time.Second},
+		"long polls prove nothing": {func(s *simCluster) {
+			c := s.setTraffic("lb", "web", 20, 0, 25*time.Second)
+			c.Requests, c.Abandoned, c.Waits[node.WaitBucket(4*time.Second)] = 210, 10, 10
+		}, 4 * time.Second},
+	} {
+		s := newSimCluster(1)
+		s.setRates("www1", 80, 0)
+		tt.hang(s.advance(150))
+		want := s.advance(1).now.Add(-tt.age)
+		if v := s.advance(5).view(); !v.Events[0].At.Equal(want) || !v.Verdict.Causes[0].Since.Equal(want) {
+			t.Errorf("%s: event at %v, cause since %v, want %v", name, v.Events[0].At, v.Verdict.Causes[0].Since, want)
+		}
+		s.setTraffic("lb", "web", 20, 0, time.Millisecond)
+		tt.hang(s.advance(2))
+		if e := s.advance(1).view().Events; len(e) != 2 || e[0].At.Before(e[1].Until) {
+			t.Errorf("%s: want two events that do not overlap, got %+v", name, e)
+		}
+	}
+}
+
+func TestDoctorLeavesNoEvent(t *testing.T) {
+	s := newSimCluster(1).advance(5)
+	s.addNode("doctor on www1").State = node.Leaving
+	s.addNode("lb2").State = node.Leaving
+	s.advance(5).silent["doctor on www1"] = true
+	if e := s.advance(20).view().Events; len(e) != 1 || e[0].Member != "lb2" {
+		t.Errorf("got %+v, want only the event of lb2", e)
 	}
 }

@@ -6,6 +6,8 @@ type findingKind struct {
 	// headline follows the agent's name in the verdict. Only kinds that can affect users without
 	// showing in the request metrics have one.
 	headline string
+	// isClusterWide omits the agent's name, because the problem may be on another host.
+	isClusterWide bool
 	// isOutlook marks a risk that this package derives for [View.Outlook]. It has no metric.
 	isOutlook bool
 	// meaning and fix are Markdown for contrib/docs/findings.md, which is generated from them.
@@ -13,10 +15,14 @@ type findingKind struct {
 }
 
 // findingHeadline returns the verdict's text for a kind, or "" if the kind does not affect it.
-func findingHeadline(kind string) string {
+func findingHeadline(kind, agent string) string {
 	for _, k := range findingKinds {
-		if k.name == kind {
+		switch {
+		case k.name != kind || k.headline == "":
+		case k.isClusterWide:
 			return k.headline
+		default:
+			return agent + " " + k.headline
 		}
 	}
 	return ""
@@ -93,10 +99,11 @@ var findingKinds = []findingKind{
 		fix: "Check the application on that member.",
 	},
 	{
-		name:     "deployment",
-		headline: "reports a failed or stuck deployment",
-		meaning:  "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
-		fix:      "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
+		name:          "deployment",
+		headline:      "A deployment has failed or is stuck",
+		isClusterWide: true,
+		meaning:       "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
+		fix:           "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
 	},
 	{
 		name:    "error_page",

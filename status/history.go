@@ -191,7 +191,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	if cs.hasFailedRequests() {
 		h.lastErrorAt = now
 	}
-	h.recordOutages(now)
+	h.recordOutages(cs)
 	h.recordPoints(cs)
 }
 
@@ -243,7 +243,7 @@ func (h *History) recordConditions(cs *clusterStatus) {
 			p.leaveIncident(cs.now)
 			p.condition, p.conditionSince = m.condition.ignoringFull(), m.conditionSince
 			changed = append(changed, m)
-		} else if p.condition != Well {
+		} else if p.condition != Well && p.incident != nil {
 			p.incident.updateEvent(m, cs.snapshotClock)
 		}
 	}

@@ -126,12 +126,31 @@ func (cs *clusterStatus) causes() []trackedCause {
 		}
 	}
 	for i := range all {
-		all[i].Since = cmp.Or(all[i].Since, cs.now)
+		if all[i].Since.IsZero() {
+			all[i].Since = cs.causeStart(all[i].causeKey)
+		}
 	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())), cmp.Compare(a.kind, b.kind))
 	})
 	return all[:min(len(all), maxCauses)]
+}
+
+// causeStart returns when a cause that has just appeared began. A hang shows only after clients
+// have waited, so it is dated back by that wait, but not into the farm's previous hang.
+func (cs *clusterStatus) causeStart(key causeKey) time.Time {
+	i := slices.IndexFunc(cs.farms, func(f *farmStatus) bool { return key == causeKey{causeHangingFarm, f.name} })
+	if i < 0 {
+		return cs.now
+	}
+	_, waited := cs.describeHang(cs.farms[i])
+	start := cs.now.Add(-waited)
+	for _, e := range cs.history.events.list {
+		if e.State == eventStateHanging && e.Farm == key.subject && e.Until.After(start) && e.Until.Before(cs.now) {
+			start = e.Until
+		}
+	}
+	return start
 }
 
 // verdict summarizes causes, which must be sorted worst first.
@@ -174,8 +193,8 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		add(causeKey{kind: causeStaleSnapshot}, self+" has stale data", "its view of the cluster is out of date", cs.snapshot.Taken)
 	}
 	for _, f := range cs.info.Findings {
-		if text := findingHeadline(f.Kind); text != "" {
-			add(causeKey{causeSevereFinding, f.Kind}, self+" "+text, truncate(newFinding(f).problemText(), 90), f.Since)
+		if text := findingHeadline(f.Kind, self); text != "" {
+			add(causeKey{causeSevereFinding, f.Kind}, text, truncate(newFinding(f).problemText(), 90), f.Since)
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
@@ -195,8 +214,9 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.More = len(fronts) - len(c.Members)
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
-		add(causeKey{kind: causeLowTraffic}, "Traffic is unusually low",
-			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s", time.Time{})
+		// Requests count when they end, so the start of a hang looks like a loss of traffic.
+		add(causeKey{kind: causeLowTraffic}, "Unusually few requests are completing",
+			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
 	}
 	return all
 }
@@ -251,7 +271,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		c.Level = LevelErrors
 		all = append(all, c)
 	}
-	if detail := cs.describeHang(f); detail != "" {
+	if detail, _ := cs.describeHang(f); detail != "" {
 		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail)
 		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
 			c = c.withMembers(full) // naming only some would blame them for a common cause
@@ -271,19 +291,22 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	return all
 }
 
-// describeHang returns the evidence that a farm hangs, or "". No errors reveal a hang until requests
-// time out.
-func (cs *clusterStatus) describeHang(f *farmStatus) string {
+// describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No errors
+// reveal a hang until requests time out.
+func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited time.Duration) {
+	const pagePatience = 10 * time.Second // after which package proxy counts a page as hanging
 	switch {
 	case f.traffic.Abandoned > criticalErrorRatio*f.traffic.Requests:
-		return "clients give up waiting for a response"
+		// The longest waits may be long polls, so assume that these clients had the shortest.
+		median := f.traffic.Wait(f.traffic.Abandoned / f.traffic.Requests / 2)
+		return "clients give up waiting for a response", median.Truncate(time.Second)
 	case f.traffic.Hanging > criticalErrorRatio*f.traffic.Requests*rateWindow.Seconds():
-		return "clients wait far longer than usual for pages"
+		return "clients wait far longer than usual for pages", pagePatience
 	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
 		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate:
-		return "all slots are in use"
+		return "all slots are in use", rateWindow
 	}
-	return ""
+	return "", 0
 }
 
 // isClosed reports whether this agent denies most requests to a farm while an access rule has

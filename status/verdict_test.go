@@ -76,7 +76,13 @@ func TestVerdict(t *testing.T) {
 			"slow responses", func(s *simCluster) { s.setTraffic("lb", "web", 60, 0, time.Second) },
 			"1 Serving requests, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
-		{"low traffic", func(s *simCluster) { s.setTraffic("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
+		{
+			"requests arrive but few complete", func(s *simCluster) { s.setTraffic("lb", "web", 2, 0, usual) },
+			"1 Unusually few requests are completing | : 2.0/s, usually 60/s: requests hang, or fewer arrive",
+		},
+		{"a deployment fails on another host", func(s *simCluster) {
+			s.info.Findings = []Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
+		}, "1 A deployment has failed or is stuck | : a deployment failed on www2"},
 		{"agent receives no beats", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 lb receives no beats | : all fell silent"},

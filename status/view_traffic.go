@@ -114,11 +114,11 @@ func (cs *clusterStatus) riskFindings() []Finding {
 		}
 	}
 	for _, f := range cs.farms {
-		switch {
+		switch hang, _ := cs.describeHang(f); {
 		case f.availableMembers == 1 && f.memberCount() > 1:
 			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
-		case cs.describeHang(f) != "": // more members would not help
+		case hang != "": // more members would not help
 		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
 			add("spare", LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
 				f.name, formatPercent(*f.utilization)),
