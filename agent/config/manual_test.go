@@ -49,7 +49,7 @@ func TestFilesInTheManualLoad(t *testing.T) {
 				f = "cluster = \"web\"\n" + f
 			}
 			if !strings.Contains(f, "[[listen]]") {
-				f += "\n[[listen]]\naddress = \":80\"\n"
+				f += "\n[[listen]]\naddress = \":80\"\n[[listen]]\naddress = \":443\"\n"
 			}
 			if !strings.Contains(f, "[node]") {
 				f += "\n[node]\naddress = \"10.58.4.1:80\"\n"
@@ -80,6 +80,8 @@ func TestMaintenanceRecipeCoversSitesWithHost(t *testing.T) {
 	file := "cluster = 'web'\n" + recipe + `
 [[listen]]
 address = ":80"
+[[listen]]
+address = ":443"
 [[route]]
 host = "www.example.org"
 to   = "http://10.58.4.21:8080/"
@@ -95,6 +97,9 @@ to   = "http://10.58.4.22:8080/"
 	}
 	if len(c.Warnings) > 0 {
 		t.Errorf("got the warnings %v, want none", c.Warnings)
+	}
+	if got := c.Route[0].Listen; !slices.Contains(got, 80) || !slices.Contains(got, 443) {
+		t.Errorf("the recipe closes the ports %v, want 80 and 443", got)
 	}
 }
 
