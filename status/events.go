@@ -206,13 +206,11 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 	var transitions []transition
 	byTransition := map[transition][]*memberStatus{}
 	for _, m := range changed {
+		h.recordUndrain(m, cs.now)
 		switch p, e := m.history, m.history.incident; {
 		case m.isDoctor():
 			p.incident = nil
 		case p.condition == Well:
-			if n := m.member.Node; n != nil && n.By != "" && e != nil && e.event.State == string(Draining) && e.event.Until.Equal(cs.now) {
-				h.events.add(Event{At: cs.now, Until: cs.now, Member: n.Name, Farm: m.member.Farm, State: "undrained", Why: n.Why, Who: n.By})
-			}
 		case e != nil && e.condition == p.condition && e.condition != Aside && cs.now.Sub(e.event.Until) < eventReopenWindow:
 			e.activeMembers++
 			p.conditionSince = e.event.At
@@ -232,6 +230,15 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 		for members := range slices.Chunk(byTransition[w], groupSize) {
 			h.openIncident(members, cs)
 		}
+	}
+}
+
+// recordUndrain adds an event if a command has just ended the member's drain, even if the member is
+// failing now.
+func (h *History) recordUndrain(m *memberStatus, now time.Time) {
+	n, e := m.member.Node, m.history.incident
+	if n != nil && n.State == node.Up && n.By != "" && e != nil && e.event.State == string(Draining) && e.event.Until.Equal(now) {
+		h.events.add(Event{At: now, Until: now, Member: n.Name, Farm: m.member.Farm, State: "undrained", Why: n.Why, Who: n.By})
 	}
 }
 

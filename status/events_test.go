@@ -112,3 +112,14 @@ func TestDoctorLeavesNoEvent(t *testing.T) {
 		t.Errorf("got %+v, want only the event of lb2", e)
 	}
 }
+
+func TestUndrainOfAFailingMemberIsAnEvent(t *testing.T) {
+	s := newSimCluster(2).advance(2)
+	n := s.node("www1")
+	n.State, n.By = node.Draining, "root@lb"
+	s.advance(2).setDown("www1", "refused")
+	n.State = node.Up
+	if e := s.advance(2).view().Events; len(e) != 3 || e[0].State != "down" || e[1].State != "undrained" {
+		t.Errorf("got %+v, want a drain, an undrain and a failure", e)
+	}
+}
