@@ -259,9 +259,10 @@ var findingKinds = []findingKind{
 		fix: "Raise the limit. See [limits](limits.md).",
 	},
 	{
-		name:    "routes_differ",
-		meaning: "Another load balancer has had different routes for the same site for 30 s.",
-		fix:     "Give both the same routes, or set `proxy.compare_routes = false` on one.",
+		name: "routes_differ",
+		meaning: "Another load balancer has had different routes for the same site, or different sites " +
+			"at a shared address, for 30 s.",
+		fix: "Give both the same routes, or set `proxy.compare_routes = false` on one.",
 	},
 	{
 		name: "service",
