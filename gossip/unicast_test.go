@@ -21,7 +21,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// freeAddr returns a currently unused UDP address on host.
+// freeAddr reserves a UDP address on host. It skips the test if this machine lacks that address.
 func freeAddr(t *testing.T, host string) netip.AddrPort {
 	t.Helper()
 	c, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
@@ -29,7 +29,7 @@ func freeAddr(t *testing.T, host string) netip.AddrPort {
 		t.Skipf("no socket at %s: %v", host, err)
 	}
 	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort()
+	return netip.AddrPortFrom(netip.MustParseAddr(host), lab.Port(t))
 }
 
 func peersOf(t *testing.T, texts ...string) (out []gossip.Peer) {

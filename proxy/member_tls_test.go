@@ -241,12 +241,7 @@ func TestTLSNamesWithRealServers(t *testing.T) {
 		{"apache2", apache, func(file string) *exec.Cmd { return exec.Command("apache2", "-d", dir, "-f", file, "-DFOREGROUND") }},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			server, file := ln.Addr().String(), filepath.Join(dir, row.name+".conf")
-			_ = ln.Close()
+			server, file := fmt.Sprint("127.0.0.1:", hosts.Port(t)), filepath.Join(dir, row.name+".conf")
 			text := strings.ReplaceAll(row.file, "PORT", server[strings.LastIndex(server, ":")+1:])
 			if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 				t.Fatal(err)
