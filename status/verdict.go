@@ -49,6 +49,7 @@ const (
 	minMaintenanceRatio = 0.25 // of all requests
 	slowP99Factor       = 3    // times the baseline p99
 	minSlowP99Seconds   = 0.1  // users do not notice less
+	minSlowRequests     = 5    // per rateWindow; on a quiet site, the p99 is a single request
 	lowTrafficRatio     = 1.0 / 3
 	minSignificantRate  = 5    // requests per second; below this, percentiles and dips are noise
 	idleRequestRate     = 0.05 // announced rates approach 0 gradually
@@ -153,9 +154,26 @@ func (cs *clusterStatus) causeStart(key causeKey) time.Time {
 	return start
 }
 
+// mergeDips shows errors that continue at a lower level as one ongoing cause. It keeps the higher
+// level for as long as an ended cause would.
+func mergeDips(causes []trackedCause) (merged []trackedCause) {
+	for _, c := range causes {
+		i := slices.IndexFunc(merged, func(o trackedCause) bool {
+			return o.causeKey == c.causeKey && o.What == c.What && slices.Equal(o.Members, c.Members)
+		})
+		if i >= 0 && c.kind == causeFailedRequests && c.Until.IsZero() {
+			merged[i].Text, merged[i].Until = c.Text, time.Time{}
+		} else {
+			merged = append(merged, c)
+		}
+	}
+	return merged
+}
+
 // verdict summarizes causes, which must be sorted worst first.
 func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
+	causes = mergeDips(causes)
 	for i, c := range causes {
 		// A cause that faded through a lower level has ended twice.
 		if !c.Until.IsZero() && slices.ContainsFunc(causes[:i], func(o trackedCause) bool { return o.causeKey == c.causeKey }) {
@@ -283,7 +301,9 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 			formatPercent(*f.utilization)+" busy"))
 	}
 	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > minSlowP99Seconds && f.traffic.Requests >= minSignificantRate {
-		if baseline := baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.p99 }); baseline > 0 && p99 > slowP99Factor*baseline {
+		baseline := baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.p99 })
+		quantile := min(0.99, 1-minSlowRequests/(f.traffic.Requests*rateWindow.Seconds()))
+		if baseline > 0 && f.traffic.Wait(quantile).Seconds() > slowP99Factor*baseline {
 			all = append(all, warning(causeSlowFarm, name+" is slow", name+" was recently slow",
 				"p99 is "+formatLatency(p99)+", usually "+formatLatency(baseline)))
 		}

@@ -224,3 +224,26 @@ func TestRemedyDoesNotDependOnWording(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
+	s := newSimCluster(3).advance(5)
+	s.setTraffic("lb", "web", 100, 2, time.Millisecond)
+	s.advance(5).setTraffic("lb", "web", 100, 0.5, time.Millisecond)
+	v := s.advance(5).view().Verdict
+	if v.Level != LevelErrors || !strings.Contains(v.Text, "failing") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
+		t.Errorf("got %+v, want one ongoing cause", v)
+	}
+}
+
+func TestFewSlowRequestsOnAQuietSiteAreNoWarning(t *testing.T) {
+	s := newSimCluster(3)
+	s.setTraffic("lb", "web", 10, 0, 50*time.Millisecond)
+	s.advance(150).setTraffic("lb", "web", 10, 0, 50*time.Millisecond).Waits[node.WaitBucket(time.Second)] = 3
+	if v := s.advance(2).view().Verdict; v.Level != LevelWell {
+		t.Errorf("3 slow requests: got %+v", v)
+	}
+	s.node("lb").Traffic[0].Waits[node.WaitBucket(time.Second)] = 10
+	if v := s.advance(2).view().Verdict; !strings.Contains(v.Text, "slow") {
+		t.Errorf("10 slow requests: got %+v", v)
+	}
+}
