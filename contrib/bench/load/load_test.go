@@ -171,8 +171,8 @@ func TestConnectionRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := netip.MustParseAddrPort(ln.Addr().String())
-	ln.Close()
+	defer ln.Close() // so that no other test gets the port
+	addr := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), ln.Addr().(*net.TCPAddr).AddrPort().Port())
 	if r := run(t, Spec{Addr: addr, Path: "/", Conns: 2}); r.Errors == 0 || r.Requests > 0 {
 		t.Errorf("got %+v, want only errors", r)
 	}
