@@ -11,12 +11,16 @@ import (
 type errorGaps struct {
 	// Each error has a byte, the latest the lowest. It counts down from 255 with each success until
 	// the next error. The value is 0 once the errors have stopped.
-	packed atomic.Uint64
+	packed  atomic.Uint64
+	results atomic.Int32 // all so far, up to maxCountedResults
 }
 
-const maxGapErrors = 8
+const maxGapErrors, maxCountedResults = 8, 1000
 
 func (g *errorGaps) add(failed bool) {
+	if g.results.Load() < maxCountedResults {
+		g.results.Add(1)
+	}
 	switch v := g.packed.Load(); {
 	case failed:
 		g.packed.Store(v<<8 | 0xff)
@@ -36,6 +40,13 @@ func (g *errorGaps) read() (errors, latestGap int, share float64) {
 		return 0, 0, 0
 	}
 	return countErrors(v), countResults(v & 0xff), float64(countErrors(v)-1) / float64(countResults(v))
+}
+
+// baseline returns the share of errors to expect at other members. A few results without an error
+// do not prove that it is low.
+func (g *errorGaps) baseline() float64 {
+	_, _, share := g.read()
+	return max(share, 1/float64(g.results.Load()+1))
 }
 
 func countErrors(packed uint64) int { return (bits.Len64(packed) + 7) / 8 }

@@ -74,11 +74,11 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 			others[c].health.failed.badShare() < usualFailureShare {
 			excess = max(excess, own[c].failures.count(since))
 		}
-		var otherShare float64
 		if others != nil {
-			_, _, otherShare = others[c].failures.gaps.read()
+			// If errors are common on the site, some class will have more than its share by chance.
+			usual := max(others[c].failures.gaps.baseline(), others[allPages].failures.gaps.baseline())
+			excess = max(excess, own[c].failures.countScattered(usual, since))
 		}
-		excess = max(excess, own[c].failures.countScattered(otherShare, since))
 	}
 	return own[allPages].failures.count(since), excess
 }

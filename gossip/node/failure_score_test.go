@@ -46,11 +46,33 @@ func TestExcessFailuresByShareOfErrors(t *testing.T) {
 	}
 }
 
+func recordSuccesses(l *Live, now time.Time, n int) {
+	for range n {
+		l.Record(now, Sample{Result: Completed})
+	}
+}
+
+func TestScatteredErrorsNeedEnoughResultsAtTheOtherMember(t *testing.T) {
+	for results, want := range map[int]bool{0: false, 20: false, 200: true} {
+		var own, other Live
+		now := time.Now()
+		recordSuccesses(&other, now, results)
+		for range 10 {
+			recordSuccesses(&own, now, 9)
+			own.Record(now, Sample{Result: Failed})
+		}
+		if _, excess := own.Failures(&other, now); (excess >= 3) != want {
+			t.Errorf("%d results at the other member: got %d excess errors", results, excess)
+		}
+	}
+}
+
 // An application may fail its first requests, while it connects to its database.
 func TestBurstOfErrorsIsSoonForgotten(t *testing.T) {
 	for burst := 1; burst < 30; burst++ {
 		var own, other Live
 		now := time.Now()
+		recordSuccesses(&other, now, 1000)
 		for range burst {
 			own.Record(now, Sample{Result: Failed})
 		}
