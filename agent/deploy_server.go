@@ -84,7 +84,8 @@ func (d *deployer) attach(q deployAttachment) error {
 	case q.Resume:
 		return errDeploymentLost
 	case h.IsActive() && d.commands > 0 && h.Error == "":
-		return fmt.Errorf("%s is already deploying on this host", h.Request.User)
+		return fmt.Errorf("%s is already deploying on this host (%s): wait for that command, or interrupt it",
+			h.Request.User, describeDeployment(h.Request.Version, h.Step.String()))
 	case h.IsActive() || d.commands > 0: // its command has yet to read the result
 		return fmt.Errorf("%w: %s", errDeploymentEnding, cmp.Or(h.Delay.String(), h.Step.String()))
 	default:

@@ -172,6 +172,7 @@ func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 				requests++
 				s.visitor.get(s.fronts[0], []string{"/", "/cart", "/", "/search", "/about"}[requests%5])
 			})
+			time.Sleep(20 * time.Second)
 			all := s.deployAll(brokenCart, Deployment{})
 			err := s.wait(all...)
 			s.wantRuns(1, all...)
@@ -199,6 +200,25 @@ func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 		if events := fmt.Sprint(s.fronts[0].agent.View().Events); strings.Count(events, "without running the command") != 1 {
 			s.errorf("the events do not show one return: %s", events)
 		}
+	})
+}
+
+// The waiting hosts keep changing places, in case one of them can repair the farm.
+func TestBlockedQueueKeepsItsFinding(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
+		s.startTraffic(s.fronts[0], "/api/")
+		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
+		for _, h := range s.members[1:] {
+			s.deploy(h, brokenAPI, Deployment{Version: "v2", HealthTimeout: time.Hour})
+		}
+		const want = "www2, www3: www1 has been failing"
+		time.Sleep(40 * time.Second)
+		for range 20 {
+			if time.Sleep(time.Second); !strings.Contains(s.fronts[0].findings(findingDeployment), want) {
+				s.errorf("the finding is %q, want %q", s.fronts[0].findings(findingDeployment), want)
+			}
+		}
+		s.wantError(s.wait(s.deploy(s.members[1], goodRelease, Deployment{})), "(deploy v2: waiting for its turn)")
 	})
 }
 

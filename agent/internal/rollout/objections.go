@@ -128,8 +128,11 @@ func (h *Host) findFailedRelease(v *View) string {
 		// If a repair was started on all hosts at once, the member's command may be a little late.
 		staysFailed := h.isStoppedBy(&p, v) && h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
 		// A rollback would end the objection, and this host would install the release.
-		isRolledBack := bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram()
-		if failedMeanwhile || staysFailed || isRolledBack {
+		if bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram() {
+			return fmt.Sprintf("the deployment failed on %s, and another has begun there: if this "+
+				"host needs that release too, run 'backhand deploy' again", p.Name)
+		}
+		if failedMeanwhile || staysFailed {
 			return fmt.Sprintf("the deployment failed on %s: repair that host with 'backhand "+
 				"deploy' or 'backhand undrain', and then try again", p.Name)
 		}
