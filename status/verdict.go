@@ -311,8 +311,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	return all
 }
 
-// describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No errors
-// reveal a hang until requests time out.
+// describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No
+// errors reveal a hang until requests time out.
 func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited time.Duration) {
 	const pagePatience = 10 * time.Second // after which package proxy counts a page as hanging
 	switch {
