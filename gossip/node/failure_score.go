@@ -49,8 +49,8 @@ func (s *failureScore) countScattered(otherShare float64, since time.Time) int {
 	case errors == 0 || s.lastFailedAt.Load() < Nanos(since):
 	case errors == maxGapErrors && share > limit:
 		return maxFailurePoints / pointsPerFailure
-	case float64(latestGap)*limit >= 2:
-	case share > limit/2:
+	case float64(latestGap)*limit >= 2: // a broken page would have failed twice since
+	case share > limit/2: // a share from few errors is imprecise
 		return 2
 	default:
 		return 1
