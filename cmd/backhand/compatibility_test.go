@@ -31,7 +31,7 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 	var wg sync.WaitGroup // the clusters mostly wait, and t.Parallel would allow only one per CPU
 	defer wg.Wait()
 	for _, r := range []struct{ version, shownAs string }{
-		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"},
+		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"}, {"1.4", "v1.4.0"},
 	} {
 		wg.Go(func() {
 			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
@@ -63,7 +63,9 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 				member.runCommand(t, "undrain")
 				front.waitForPeer(t, member.name, status.Up)
 			}
-			checkVersionFinding(t, now, shownAs)
+			if shownAs != "v"+release {
+				checkVersionFinding(t, now, shownAs)
+			}
 			now.checkNewRules(t, old.name)
 			if gossip == "" {
 				now.checkOneSidedKeys(t, keys, old.name)

@@ -32,8 +32,8 @@ const (
 )
 
 // deployCluster is two load balancers and four members. The agents of the last load balancer and of
-// the last two members are of release 1.3. Each member's application is an HTTP handler in the test
-// process. It serves the version that is written in a file, and fails while that file is empty.
+// the last two members are of releases 1.3 and 1.4. Each member's application is an HTTP handler in
+// the test process. It serves the version that is written in a file, and fails while that is empty.
 type deployCluster struct {
 	*labCluster
 	fronts []*lab.Host
@@ -87,15 +87,16 @@ func startDeployCluster(t *testing.T) *deployCluster {
 	keys := filepath.Join(c.dir, "keys")
 	c.writeFile(keys, wire.NewKey(1).Line()+"\n")
 	c.gossip = fmt.Sprintf("interval = \"250ms\"\nkeys = %q\n", keys)
-	programs := []string{c.program, buildRelease(t, "1.3")}
-	for _, i := range []int{1, 0} { // the commands use the last program
-		c.program = programs[i]
-		for _, h := range c.members[2*i : 2*i+2] {
-			c.startApplication(h)
-			c.start(t, h, "run", deployMember)
-		}
-		c.start(t, c.fronts[i], "run", deployRoutes)
+	current, release13, release14 := c.program, buildRelease(t, "1.3"), buildRelease(t, "1.4")
+	for i, program := range []string{current, current, release13, release14} {
+		c.program = program
+		c.startApplication(c.members[i])
+		c.start(t, c.members[i], "run", deployMember)
 	}
+	c.program = release13
+	c.start(t, c.fronts[1], "run", deployRoutes)
+	c.program = current // also for the commands
+	c.start(t, c.fronts[0], "run", deployRoutes)
 	for _, h := range l.Hosts()[:6] {
 		lab.Eventually(t, deployTimeout, func() error {
 			if rows := c.rows(h); len(rows) != 6 || slices.ContainsFunc(rows, func(r status.Row) bool { return r.State != status.Up }) {
