@@ -21,6 +21,8 @@ type Listener struct {
 	ClientCAs *x509.CertPool
 	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
 	ResponseFields []Field
+	// Closed tells [Site.ReachableRoutes] that the port could not be opened.
+	Closed bool
 }
 
 // listener is a compiled Listener.

@@ -67,7 +67,7 @@ type requestClass struct {
 
 func (s *reachSearch) isReachable(r *Route) bool {
 	for _, l := range s.table.Listeners {
-		if l.NoClients || !r.listensOn(l.Port) {
+		if l.NoClients || l.Closed || !r.listensOn(l.Port) {
 			continue
 		}
 		for _, host := range r.hosts() {

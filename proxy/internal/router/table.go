@@ -28,6 +28,7 @@ type Config struct {
 type Listener struct {
 	Port                               uint16
 	TLS, BehindTLS, NoClients, ToHTTPS bool
+	Closed                             bool // only for ReachableRoutes
 }
 
 // Table routes the requests of a site, and analyzes its routes.
