@@ -41,6 +41,8 @@ type deployProgress struct {
 	Retreat string   // why the host is returning without having run the program
 	Drained bool     // the host is out of service
 	Legacy  []string // peers that do not know deployments
+
+	Warnings []string `json:",omitempty"`
 }
 
 // maxDeployProblem limits the description of a program's failure, in bytes.
@@ -73,6 +75,7 @@ func (d *deployer) serveAttachment(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *deployer) attach(q deployAttachment) error {
+	localRoutes := d.agent.describeLocalRoutes()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a, h := d.agent, d.host
@@ -95,7 +98,7 @@ func (d *deployer) attach(q deployAttachment) error {
 		q.Request.User = component.FormatActor(q.Request.User, a.config.Load().Node.Name)
 		h.Begin(q.Request, a.State() == node.Draining, time.Now())
 	}
-	d.commands, d.reattachBy = d.commands+1, time.Time{}
+	d.commands, d.reattachBy, d.localRoutes = d.commands+1, time.Time{}, localRoutes
 	d.commitStep()
 	return nil
 }
@@ -157,6 +160,7 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	return deployProgress{
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: d.legacy,
 		Drained: d.agent.State() == node.Draining, Retreat: h.Retreat,
+		Warnings: d.localRoutes,
 	}, nil
 }
 

@@ -32,6 +32,9 @@ type Config struct {
 	Explain Explainer
 	// Ready returns an error while an agent that is up cannot serve yet. Optional.
 	Ready func(context.Context) error
+	// KeepsClients reports whether a drain applies only to the agent's web server, so that the agent
+	// can still be ready. Optional.
+	KeepsClients func() bool
 	// Now returns the current time. Default: time.Now.
 	Now func() time.Time
 }
@@ -204,8 +207,9 @@ func (h *handler) serveLive(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) serveReady(w http.ResponseWriter, r *http.Request) {
+	keepsClients := h.cfg.KeepsClients != nil && h.cfg.KeepsClients()
 	_, info := h.cfg.Source()
-	if s := agentState(info.State); s != Up {
+	if s := agentState(info.State); s == Leaving || s == Draining && !keepsClients {
 		writeText(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
 		return
 	}

@@ -25,8 +25,8 @@ func drainCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "drain",
 		Usage: "stop sending new requests to a node (connection draining)", ArgsUsage: "[NODE]",
-		Description: "All load balancers stop choosing the node. It stays in the cluster, keeps " +
-			"working as a load balancer and serves any requests that still arrive. Use 'backhand " +
+		Description: "All load balancers stop choosing the node. It gives up its shared addresses " +
+			"and is not ready, but serves any requests that still arrive. Use 'backhand " +
 			"undrain' to put it back in service.\n\n" + nodeArgumentHelp,
 		Flags: agentClientFlags(
 			reasonFlag(), forceFlag(),
@@ -150,6 +150,9 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
 			"now\n", node.Printable(farm))
 	}
+	for _, warning := range s.Warnings {
+		fmt.Fprintln(c.App.ErrWriter, "backhand: warning:", node.Printable(warning))
+	}
 	return s, err
 }
 
@@ -161,11 +164,15 @@ func currentUserName() string {
 	return cmp.Or(os.Getenv("SUDO_USER"), name)
 }
 
+// clientWatchBeats is how long drain --wait looks for further clients at an idle load balancer.
+const clientWatchBeats = 5
+
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
 // period in which some load balancers may not have known about the drain.
 func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 	began, beats, limit := time.Now(), 0, c.Duration("timeout")
 	var lastReport time.Time
+	hasClients := false
 	for {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
@@ -185,14 +192,26 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		if s.Connections {
 			busy = fmt.Sprintf("%s has open connections: %d", s.Name, s.Requests)
 		}
-		switch settled := beats >= 2; {
+		settled, expired := beats >= 2, limit != 0 && time.Since(began) > limit
+		if beats > 2 && s.Clients > 0 && !hasClients { // a shared address has moved by then
+			hasClients = true
+			fmt.Fprintf(c.App.ErrWriter, "backhand: warning: clients are still arriving at %s, %.3g "+
+				"requests per second: before you stop the host, remove it from DNS or from the load "+
+				"balancer in front of it\n", s.Name, s.Clients)
+		}
+		switch idle := settled && s.Requests == 0 && s.Arrivals == 0; {
 		case s.State == "silent" || settled && s.State == node.Up.String():
 			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",
 				s.Name, s.State)
-		case settled && s.Requests == 0 && s.Arrivals == 0:
+		case idle && hasClients:
+			fmt.Fprintf(c.App.Writer, "drained: the web server of %s has no requests, but its load "+
+				"balancer still has clients\n", s.Name)
+			return nil
+		case idle && s.HadClients && beats < clientWatchBeats && !expired:
+		case idle:
 			fmt.Fprintf(c.App.Writer, "drained: %s has no requests\n", s.Name)
 			return nil
-		case limit != 0 && time.Since(began) > limit:
+		case expired:
 			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
 				"from sticky sessions or from clients that connect directly, and a download or "+
 				"event stream counts until it ends", formatDuration(limit), busy)

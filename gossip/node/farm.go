@@ -56,7 +56,13 @@ func (f *Farm) AllReachable(now time.Time) bool {
 // SilentBeats is the number of missed beats after which a node counts as gone.
 const SilentBeats = 6
 
-func (n *Node) isAlive(now time.Time) bool { return n.Age(now) <= n.Beats(SilentBeats) }
+// IsSilent reports whether the node has missed more than SilentBeats beats.
+func (n *Node) IsSilent(now time.Time) bool { return n.Age(now) > n.Beats(SilentBeats) }
+
+// IsSilent is like [Node.IsSilent]. This node and physicals are never silent.
+func (m *Member) IsSilent(now time.Time) bool { return m.Node != nil && !m.Self && m.Node.IsSilent(now) }
+
+func (n *Node) isAlive(now time.Time) bool { return !n.IsSilent(now) }
 
 // newFleet aggregates the nodes' announcements.
 func newFleet(p *Parts, nodes []*Node) Fleet {
