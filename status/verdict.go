@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // Level is the severity of a verdict, cause or finding.
@@ -377,16 +379,30 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	c.What = cmp.Or(cs.describeProblems(lost), "the farm has no members")
 	if to := f.fallbackTarget(); to != "" {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
-	} else if cs.servesWithoutMembers(f) {
+	} else if cs.failsChecks(f) {
+		c.Text = "All health checks of " + name + " are failing"
+		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.hasSettled(f) {
+			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
+		}
+	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.hasSettled(f) {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
 	}
 	return []trackedCause{c.withMembers(lost)}
 }
 
-// servesWithoutMembers reports whether requests have succeeded since the farm lost its last member,
-// as they do if only a health check is wrong.
-func (cs *clusterStatus) servesWithoutMembers(f *farmStatus) bool {
-	return f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && len(f.members) > 0 &&
+// failsChecks reports whether the farm has a last resort that responds to its health check.
+func (cs *clusterStatus) failsChecks(f *farmStatus) bool {
+	return f.info != nil && slices.ContainsFunc(f.info.LastResort(cs.snapshotClock), func(m *node.Member) bool {
+		if m.Physical != nil {
+			return !m.Physical.Standing.NoAnswer
+		}
+		return !node.NoAnswer(m.Service.Why)
+	})
+}
+
+// hasSettled reports whether all of the farm's traffic dates from after it lost its last member.
+func (cs *clusterStatus) hasSettled(f *farmStatus) bool {
+	return len(f.members) > 0 &&
 		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return cs.now.Sub(m.conditionSince) < 3*rateWindow/2 })
 }
 

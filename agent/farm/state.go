@@ -149,7 +149,7 @@ func (m *member) standing(now time.Time) node.Standing {
 	case isExplicit:
 	case m.check.failed:
 		s.Why, s.Since = m.check.reason, m.check.since
-		s.NoAnswer = node.NoAnswer(s.Why)
+		s.CheckFailed, s.NoAnswer = true, node.NoAnswer(s.Why)
 	case s.Out:
 		s.Since = m.waitingSince().Add(m.expectUpdate)
 	default:

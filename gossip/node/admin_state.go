@@ -28,6 +28,9 @@ type Standing struct {
 	NoAnswer bool
 	Why      string    // reason for Off, Drain or Down; untrusted; MaxWhy bytes plus a Replica.Addr
 	Since    time.Time // last change by the local clock; zero if none was seen
+
+	// CheckFailed means Down only because our health check fails. Never for a farm.
+	CheckFailed bool
 }
 
 // Fit reports whether the physical or farm is eligible for requests.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -49,8 +50,7 @@ const (
 )
 
 // NoAnswer reports whether a health check's failure reason is a failed connection or a timeout, in
-// which case the check itself may be at fault. A server that responds with an error is declining
-// requests, which is how operators take hosts out of service.
+// which case the check itself may be at fault.
 func NoAnswer(reason string) bool {
 	if detail, ok := strings.CutPrefix(reason, reasonConnectPrefix); ok {
 		return !strings.HasPrefix(detail, reasonTLSPrefix)
@@ -59,20 +59,33 @@ func NoAnswer(reason string) bool {
 	return strings.HasPrefix(reason, reasonGetPrefix) && strings.HasPrefix(cause, " "+reasonTimeoutPrefix)
 }
 
-// isOnlyUnresponsive reports whether m is ineligible only because a health check got no response.
-func (m *Member) isOnlyUnresponsive() bool {
+// isAccidentalStatus reports whether a health check's failure reason is 429 or a 5xx other than
+// 503. Operators use the other statuses to take hosts out of service.
+func isAccidentalStatus(reason string) bool {
+	if !strings.HasPrefix(reason, reasonGetPrefix) {
+		return false
+	}
+	code, ok := strings.CutPrefix(reason[max(len(reason)-len(": 500"), 0):], ": ")
+	status, _ := strconv.Atoi(code)
+	return ok && (status == 429 || status/100 == 5 && status != 503)
+}
+
+// mayStillWork reports whether m is ineligible only because of a health check that may be wrong.
+func (m *Member) mayStillWork() bool {
 	switch {
 	case m.Node != nil:
-		return m.Node.State == Up && !m.Service.Ready && NoAnswer(m.Service.Why)
+		s := m.Service
+		return m.Node.State == Up && !s.Ready && (NoAnswer(s.Why) || isAccidentalStatus(s.Why))
 	case m.Physical != nil:
 		s := &m.Physical.Standing
-		return s.NoAnswer && !s.Off && !s.Drain && !s.Out
+		reason := strings.TrimSuffix(s.Why, " ("+m.Replica().Addr+")")
+		return (s.NoAnswer || s.CheckFailed && isAccidentalStatus(reason)) && !s.Off && !s.Drain && !s.Out
 	}
 	return false
 }
 
-// LastResort returns the members that are down only because a health check got no response. It
-// returns nil while the farm has any candidate that is not silent.
+// LastResort returns the members that are down only because a health check got no response, 429,
+// or a 5xx other than 503. It returns nil while the farm has any candidate that is not silent.
 func (f *Farm) LastResort(now time.Time) []*Member {
 	if !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return nil
@@ -84,7 +97,7 @@ func (f *Farm) LastResort(now time.Time) []*Member {
 	}
 	var out []*Member
 	for _, m := range f.Members {
-		if m.isOnlyUnresponsive() && (m.Self || m.Node == nil || m.Node.isAlive(now)) {
+		if m.mayStillWork() && (m.Self || m.Node == nil || m.Node.isAlive(now)) {
 			out = append(out, m)
 		}
 	}

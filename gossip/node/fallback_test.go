@@ -3,6 +3,7 @@ package node
 import (
 	"net/netip"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -107,8 +108,8 @@ func TestNoAnswer(t *testing.T) {
 	}
 }
 
-// As a last resort, a farm may use members that are down only because a health check got no
-// response. It must never use members that an operator took out of service.
+// As a last resort, a farm may use members that are down only by a health check that may be
+// wrong. It must never use members that an operator took out of service.
 func TestLastResort(t *testing.T) {
 	now := start()
 	const refused = "connect: connection refused"
@@ -131,6 +132,9 @@ func TestLastResort(t *testing.T) {
 		{"all are down", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0)}, Physicals: []Physical{app("p", down)}}, "a p"},
 		{"others were taken out of service", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Draining, refused, 0), peer(3, "c", Leaving, refused, 0)}, Physicals: outside}, "a"},
 		{"others respond with an error", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
+		{"accidental errors", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 429", 0), peer(3, "c", Up, "GET /: 404", 0), peer(4, "d", Draining, "GET /: 500", 0)}}, "a b"},
+		{"an operator quotes a check", Parts{Physicals: []Physical{app("p", Standing{Down: true, CheckFailed: true, Why: "GET /: 502"}), app("q", Standing{Down: true, Why: "GET /: 502"})}}, "p"},
+		{"a replica", Parts{Physicals: []Physical{{Farm: "web", Name: "p", Replica: Replica{Addr: "[::1]:80"}, Standing: Standing{Down: true, CheckFailed: true, Why: "GET /: 500 ([::1]:80)"}}}}, "p"},
 		{"another member is healthy", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", 0)}}, ""},
 		{"the healthy member is silent", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", time.Minute)}}, "a"},
 		{"the only member is silent", Parts{Nodes: []*Node{peer(1, "a", Up, refused, time.Minute)}}, ""},
@@ -151,4 +155,17 @@ func TestLastResort(t *testing.T) {
 			t.Errorf("%s: %q, want %q", tc.what, got, tc.want)
 		}
 	}
+}
+
+func FuzzAccidentalStatus(f *testing.F) {
+	for _, seed := range []string{"GET /: 500", "GET /: 503", "GET /: 429", "GET /: 1500", "GET ", "x: 500"} {
+		f.Add(seed)
+	}
+	pattern := regexp.MustCompile(`(?s)^GET .*: (429|5\d\d)$`)
+	f.Fuzz(func(t *testing.T, reason string) {
+		want := pattern.MatchString(reason) && !strings.HasSuffix(reason, "503")
+		if got := isAccidentalStatus(reason); got != want {
+			t.Errorf("isAccidentalStatus(%q) = %v", reason, got)
+		}
+	})
 }

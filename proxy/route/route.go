@@ -53,7 +53,7 @@ type Route struct {
 	// then replaces the chain of the route that supplies the farm.
 	Chain *candidacy.Chain
 	// WhenEmpty is the fallback if the chain leaves no member: "self", "any" or "503". "" tries a
-	// healthy local origin, then a member whose health check got no response (see
+	// healthy local origin, then a member whose failed health check may be wrong (see
 	// [backhand/gossip/node.Farm.LastResort]), and then responds with 503.
 	WhenEmpty string
 	// RetryOn lists the statuses (500, 502, 503 or 504) on which an idempotent request is retried.

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,18 +36,27 @@ func newCheckPacer(allDown func() bool) *checkPacer {
 	return &checkPacer{allDown: allDown, recovered: make(chan struct{})}
 }
 
-// allDownFunc returns a function that reports whether a farm has only last-resort members, whose
-// checks get no response. It examines each snapshot once, and is not safe for concurrent use.
+// allDownFunc returns a function that reports whether a farm has only last-resort members, and
+// the checks of some get no response. Extra checks would only add to the load of a farm that
+// responds with errors. The function examines each snapshot once, and is not safe for concurrent
+// use.
 func allDownFunc(snapshot func() *node.Snapshot, farm string) func() bool {
 	var taken time.Time
 	var down bool
 	return func() bool {
 		if s := snapshot(); !s.Taken.Equal(taken) {
 			f := s.Farm(farm)
-			taken, down = s.Taken, f != nil && len(f.LastResort(time.Now())) > 0
+			taken, down = s.Taken, f != nil && slices.ContainsFunc(f.LastResort(time.Now()), isUnresponsive)
 		}
 		return down
 	}
+}
+
+func isUnresponsive(m *node.Member) bool {
+	if m.Physical != nil {
+		return m.Physical.Standing.NoAnswer
+	}
+	return node.NoAnswer(m.Service.Why)
 }
 
 // run calls check, which reports whether its member is down, until ctx is done. A random initial
