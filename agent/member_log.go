@@ -47,7 +47,7 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 				continue // with rotating DNS answers, this changes at every lookup
 			}
 			reason := unavailableReason(f, m, now)
-			if reason == "" && (m.Contact() == node.ContactFailed || m.Live.Unreachable(now)) {
+			if reason == "" && m.Health(now).Has(node.FaultUnreachable) {
 				reason = "unreachable"
 			}
 			before, seen := c.members[m.Key]

@@ -3,17 +3,12 @@ package candidacy
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"backhand/gossip/node"
 )
 
-const (
-	// overloadFactor times its capacity is the number of active requests that overload a member.
-	overloadFactor = 2
-	// failureMemory is how long a member that fails most requests is avoided after a failure.
-	failureMemory = 3 * time.Second
-)
+// overloadFactor times its capacity is the number of active requests that overload a member.
+const overloadFactor = 2
 
 // requestLoad is the load that brings a member's last beat up to date.
 type requestLoad struct {
@@ -65,7 +60,7 @@ func (s *scoring) health(m *node.Member) health {
 		return full
 	case p.Failing:
 		return partlyFailing
-	case m.StatusMix().Failed > 0.5 && m.Live.Pending(s.req.Now, failureMemory) > 0:
+	case m.Live.Failed() > 0 && m.Health(s.req.Now).Has(node.FaultErrorRate):
 		return partlyFailing // no member is demoted while most of the farm fails
 	}
 	return healthy

@@ -123,3 +123,31 @@ func (x *exchange) judgeWait(since time.Time) bool {
 	}
 	return x.h.hangs.Record(x.uptime(), &class.hang, d)
 }
+
+// checkMemberHang tells the member's health about a request that has waited far longer than is
+// usual for its path. That is a failure once the client leaves, or after hang.PagePatience.
+func (at *attempt) checkMemberHang(now time.Time) {
+	x, waited := at.x, now.Sub(at.sentAt)
+	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() {
+		return
+	}
+	class := x.class()
+	usual := class.worstWait()
+	if usual == 0 {
+		if !x.isPageLoad() && x.chosen.fallback != fallbackLastResort {
+			return // it may be a long poll
+		}
+		usual = time.Duration(x.route.latency.P90.Load())
+	}
+	if waited < class.hang.Patience(x.uptime(), usual) {
+		return
+	}
+	s := node.Sample{Class: at.class, Result: node.GaveUp}
+	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
+		at.hasHung, s.Result = true, node.Failed
+	}
+	class.describeFailure(x.uptime(), &s)
+	if at.live.RecordHang(now, s); !at.ended {
+		x.timeouts.scheduleCheck(now.Add(time.Second))
+	}
+}

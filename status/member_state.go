@@ -59,19 +59,20 @@ const (
 
 func detectFaults(m *node.Member, now time.Time) memberFaults {
 	var f memberFaults
-	if m.Live.Unreachable(now) || m.Contact() == node.ContactFailed {
+	health := m.Health(now)
+	if health.Has(node.FaultUnreachable) {
 		f |= faultUnreachable
 	}
 	if m.Node == nil {
 		return f | physicalFaults(m.Physical)
 	}
-	if !m.Service.Ready {
+	if health.Has(node.FaultCheck) {
 		f |= faultOriginDown
 	}
 	if m.Node.Kept {
 		f |= faultSilentButRetained
 	}
-	if isSilent(m, now) {
+	if health.Has(node.FaultSilent) {
 		if m.Node.State == node.Leaving {
 			return f | faultLeft // graceful shutdown
 		}

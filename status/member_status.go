@@ -15,7 +15,7 @@ const (
 	Well    Condition = "up"
 	Aside   Condition = "aside"   // in maintenance: draining, leaving, left, off or its farm is off
 	Full    Condition = "full"    // up, with utilization above fullThreshold
-	Failing Condition = "failing" // up, with an error ratio above failingThreshold
+	Failing Condition = "failing" // up, but failing by its node.Health, or above failingThreshold
 	Lost    Condition = "lost"    // unexpectedly unavailable
 )
 
@@ -23,7 +23,7 @@ func allConditions() []Condition { return []Condition{Well, Aside, Full, Failing
 
 const (
 	fullThreshold    = 0.92
-	failingThreshold = 0.02
+	failingThreshold = 0.02 // an error ratio that is worth showing although the member works
 )
 
 // memberStatus is the state of one member in a clusterStatus.
@@ -34,6 +34,7 @@ type memberStatus struct {
 
 	requestRate, errorRate float64  // per second, over rateWindow
 	utilization            *float64 // nil if unknown
+	health                 node.Health
 	condition              Condition
 	conditionSince         time.Time // changes between Well and Full do not count
 }
@@ -102,12 +103,13 @@ func (m *memberStatus) computeCondition(now time.Time) {
 		w = memberLoad{p.requests.mean(), max(p.errors.mean(), p.localFailures.mean()), p.busySlots.mean()}
 	}
 	m.requestRate, m.errorRate, m.utilization = w.requestRate, w.errorRate, m.utilizationFor(w.busySlots)
+	m.health = m.member.Health(now)
 	switch state := m.state(); {
 	case state == Draining, state == Leaving, state == Left, state == Off:
 		m.condition = Aside
 	case state != Up:
 		m.condition = Lost
-	case m.errorRate > failingThreshold*m.requestRate:
+	case m.health.State == node.HealthFailing, m.errorRate > failingThreshold*m.requestRate:
 		m.condition = Failing
 	case m.utilization != nil && *m.utilization > fullThreshold:
 		m.condition = Full
@@ -168,6 +170,9 @@ func (m *memberStatus) describeFailure() string {
 	name := m.member.Name
 	if reason := m.farmStatus.errorsByMember[name[:min(len(name), node.MaxBlamed)]]; reason != "" && name != "" {
 		return reason
+	}
+	if m.health.Has(node.FaultHangs | node.FaultRejections) {
+		return m.health.Reason()
 	}
 	if p := m.history; p != nil && p.condition == Failing && len(p.failures) > 0 {
 		return p.failures[0].Text // fronts report only their last error, maybe another member's

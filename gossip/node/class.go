@@ -99,6 +99,10 @@ type Sample struct {
 	Took               time.Duration // until the response headers; 0 if that is not meaningful
 	Pinned             bool          // the request could not have gone to another member
 	Status             int           // of the response; 0 if unknown
+
+	// For a failure, the history of its path on the whole farm:
+	FailingFor  time.Duration // how long all of its requests have been failing
+	NeverServed bool          // none is known to have succeeded
 }
 
 // Record adds a finished request to the member's history. The time and a bad result of a pinned
@@ -111,14 +115,9 @@ func (l *Live) Record(now time.Time, s Sample) {
 	if s.Result == GaveUp {
 		return
 	}
-	if l.classes.Load() == nil {
-		l.classes.CompareAndSwap(nil, new([numClasses]classHistory))
-	}
-	all := l.classes.Load()
+	all := l.histories()
 	h, pages := &all[s.Class], &all[allPages]
-	if h.failures.add(now, s.Result, 1); s.Class < pageClasses {
-		pages.failures.add(now, s.Result, maxFailurePoints)
-	}
+	l.score(now, &s, false)
 	if l.recordTrial(h, s.Class, &s); s.Class < pageClasses {
 		l.recordTrial(pages, allPages, &s)
 	}
@@ -139,6 +138,21 @@ func (l *Live) Record(now time.Time, s Sample) {
 		h.newSums.Store(packFloats(sum+t, sumSquare+t*t))
 		h.newRoots.Add(uint64(math.Sqrt(float64(s.Took + timeResolution))))
 		h.newCount.Add(1)
+	}
+}
+
+// histories returns the history of each class, which it allocates on first use.
+func (l *Live) histories() *[numClasses]classHistory {
+	if l.classes.Load() == nil {
+		l.classes.CompareAndSwap(nil, new([numClasses]classHistory))
+	}
+	return l.classes.Load()
+}
+
+// ForgetResults discards the history of all classes, because the member gets another release.
+func (l *Live) ForgetResults(now time.Time) {
+	if l.releasedAt.Store(Nanos(now)); l.classes.Load() != nil {
+		l.classes.Store(new([numClasses]classHistory))
 	}
 }
 

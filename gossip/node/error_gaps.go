@@ -17,10 +17,14 @@ type errorGaps struct {
 
 const maxGapErrors, maxCountedResults = 8, 1000
 
-func (g *errorGaps) add(failed bool) {
+func (g *errorGaps) countResult() {
 	if g.results.Load() < maxCountedResults {
 		g.results.Add(1)
 	}
+}
+
+func (g *errorGaps) add(failed bool) {
+	g.countResult()
 	switch v := g.packed.Load(); {
 	case failed:
 		g.packed.Store(v<<8 | 0xff)

@@ -60,7 +60,9 @@ const SilentBeats = 6
 func (n *Node) IsSilent(now time.Time) bool { return n.Age(now) > n.Beats(SilentBeats) }
 
 // IsSilent is like [Node.IsSilent]. This node and physicals are never silent.
-func (m *Member) IsSilent(now time.Time) bool { return m.Node != nil && !m.Self && m.Node.IsSilent(now) }
+func (m *Member) IsSilent(now time.Time) bool {
+	return m.Node != nil && !m.Self && m.Node.IsSilent(now)
+}
 
 func (n *Node) isAlive(now time.Time) bool { return !n.IsSilent(now) }
 
@@ -120,6 +122,7 @@ func (f *Farm) aggregateLoad(now time.Time) {
 	f.setCapacities(alive, now)
 	f.compareMembers(alive, now)
 	f.cutCapacities(alive)
+	f.assessMembers(alive, now)
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

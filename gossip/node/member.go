@@ -45,8 +45,9 @@ type Member struct {
 	// Demoted is since when the member has been failing in some class (see [Penalty]), or zero.
 	Demoted time.Time
 
-	capacity float64              // see Capacity
-	verdicts *[numClasses]verdict // nil if it has no penalty
+	capacity   float64              // see Capacity
+	assessment Health               // without the faults that Member.Health adds
+	verdicts   *[numClasses]verdict // nil if it has no penalty
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path

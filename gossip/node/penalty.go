@@ -84,8 +84,7 @@ func (m *Member) Penalty(c Class) (p Penalty) {
 func (m *Member) FailingRequests() (labels []string) {
 	for c := 0; m.verdicts != nil && m.Live.classes.Load() != nil && c < len(m.verdicts); c++ {
 		h := &m.Live.classes.Load()[c]
-		label, mix := h.label.Load(), h.health.statusMix()
-		if m.verdicts[c].Failing && label != nil && (mix.Failed+mix.Rejected > 0.1 || Class(c) == allPages) {
+		if label := h.label.Load(); label != nil && m.keepsFailing(Class(c), h) {
 			labels = append(labels, *label)
 		}
 	}

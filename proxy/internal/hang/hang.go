@@ -2,8 +2,8 @@
 // farms: they end long polls, cancel searches, or have short timeouts.
 //
 // A departure counts if the client has waited unusually long for that class of request, and if
-// other clients of the farm have recently done the same. The result is only reported. It never
-// affects balancing or health, so clients cannot use it against a member.
+// other clients of the farm have recently done the same. No result affects balancing, so clients
+// cannot move traffic away from a member.
 //
 // Times are in seconds since any fixed point in the past.
 package hang
@@ -76,6 +76,12 @@ func (c *Class) RecordSlowResponse(now int32, wait time.Duration) {
 		c.slowestMillis.Store(int32(min(max(wait, c.slowest(now)), time.Hour).Milliseconds()))
 		c.slowestUntil.Store(now + slowResponseMemory)
 	}
+}
+
+// Patience returns the wait from which a request counts as hanging at its member, given the usual
+// wait of its class.
+func (c *Class) Patience(now int32, usual time.Duration) time.Duration {
+	return max(MinWait, pageWaitFactor*max(usual, c.slowest(now)))
 }
 
 func (c *Class) slowest(now int32) time.Duration {

@@ -1,0 +1,223 @@
+package node
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+// Health is this agent's assessment of whether a member works. Chains, commands and the status all
+// read it; [Penalty] is its effect on one class of requests. An operator's drain is not part of it.
+type Health struct {
+	State  HealthState
+	Faults Fault // the evidence against the member, even if it is too weak or old for Failing
+
+	// AllPages is set if the latest pages have all failed, whatever their class.
+	AllPages bool
+	// LastResort is set if the member gets requests despite FaultCheck; see [Farm.LastResort].
+	LastResort bool
+}
+
+// HealthState summarizes a [Health].
+type HealthState uint8
+
+// The states of a member's health.
+const (
+	HealthUnknown HealthState = iota // there is no evidence, or it is inconclusive
+	HealthWorking
+	HealthFailing
+)
+
+// Fault is a set of reasons to doubt a member.
+type Fault uint8
+
+// The faults, beginning with the most fundamental.
+const (
+	FaultSilent      Fault = 1 << iota // its beats have stopped
+	FaultCheck                         // it is down, usually by its health check
+	FaultUnreachable                   // this agent's latest contact with it failed
+	FaultHangs                         // requests get no response; never moves traffic
+	FaultErrors                        // it is demoted for errors, or AllPages get them
+	FaultRejections                    // it is demoted for 4xx responses or redirects
+	FaultErrorRate                     // most requests fail, perhaps on the whole farm
+)
+
+var faultReasons = [...]string{
+	"silent", "fails its health check", "unreachable", "requests hang", "fails requests",
+	"returns 4xx or redirects where other members succeed", "fails requests",
+}
+
+// Has reports whether the member has any of the faults.
+func (h Health) Has(f Fault) bool { return h.Faults&f != 0 }
+
+// Reason describes the first fault, or returns "" if there is none.
+func (h Health) Reason() string {
+	for i, reason := range faultReasons {
+		if h.Has(1 << i) {
+			return reason
+		}
+	}
+	return ""
+}
+
+const (
+	// The results of requests decide the state for evidenceTime. Without further requests, failures
+	// then leave it unknown until failureMemory has passed.
+	evidenceTime  = 10 * time.Second
+	failureMemory = 2 * time.Minute
+	// minOutage without a page tells a broken application from a run of requests for a broken page.
+	minOutage = 3 * time.Second
+	// errorRateMemory is how long FaultErrorRate lasts after an error.
+	errorRateMemory = 3 * time.Second
+	// demotionDelay covers the moment when a farm-wide error has reached only one member.
+	demotionDelay = 2 * time.Second
+	// minDemotionShare is a share of bad results that three failures by chance do not reach.
+	minDemotionShare = 0.1
+	// idleClassRate is the rate of a class that has had no request for about half a minute.
+	idleClassRate = 1e-6
+)
+
+// Health returns the snapshot's assessment, updated with the faults that must take effect at once.
+func (m *Member) Health(now time.Time) Health {
+	h := m.assessment
+	if m.Live.Pending(now, errorRateMemory) > 0 && m.StatusMix().Failed > 0.5 {
+		h.Faults |= FaultErrorRate
+	}
+	if m.Service != nil && !m.Service.Ready || m.Physical != nil && m.Physical.Standing.Down {
+		h.Faults |= FaultCheck
+	}
+	if m.Live.Unreachable(now) || m.Contact() == ContactFailed {
+		h.Faults |= FaultUnreachable
+	}
+	switch {
+	case m.IsSilent(now):
+		h.State, h.Faults = HealthUnknown, h.Faults|FaultSilent
+	case h.Has(FaultUnreachable), h.Has(FaultCheck|FaultErrorRate) && !h.LastResort:
+		h.State = HealthFailing
+	case h.Faults == 0 && m.Contact() == ContactSucceeded:
+		h.State = HealthWorking
+	}
+	return h
+}
+
+// healthHistory is the part of an assessment that outlives its snapshot.
+type healthHistory struct {
+	demotedClasses  uint32 // one bit for each
+	demotedAmong    int    // the number of members that were compared then
+	lastResortSince time.Time
+}
+
+// assessMembers sets each member's health from the results of its requests. It must follow
+// compareMembers, with the same members.
+func (f *Farm) assessMembers(compared []*Member, now time.Time) {
+	for _, m := range f.LastResort(now) {
+		m.assessment.LastResort = true
+	}
+	for _, m := range f.Members {
+		if classes := m.Live.classes.Load(); classes != nil {
+			m.assessFailures(classes, compared, now)
+			f.assessDemotions(m, classes, len(compared), now)
+		} else if !m.Demoted.IsZero() { // by its own report
+			m.assessment.add(FaultErrors, now.Sub(m.Demoted) >= demotionDelay)
+		}
+		m.assessLastResort(now)
+	}
+}
+
+func (h *Health) add(f Fault, isConclusive bool) {
+	if h.Faults |= f; isConclusive {
+		h.State = HealthFailing
+	}
+}
+
+// assessFailures finds hangs and runs of errors. Clients also give up on healthy servers, so a hang
+// is conclusive only if another member serves the same class.
+func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*Member, now time.Time) {
+	for c := range numClasses {
+		s := &classes[c].failures
+		if s.points.Load() == 0 || s.count(now.Add(-failureMemory)) < minDownRun {
+			continue
+		}
+		if c == allPages && m.hasServedPage(now.Add(-minOutage)) {
+			continue
+		}
+		isRecent := s.count(now.Add(-evidenceTime)) > 0
+		switch m.assessment.AllPages = c == allPages; {
+		case s.lastHung.Load():
+			m.assessment.add(FaultHangs, isRecent && c != allPages && servesClass(compared, c))
+		case c == allPages:
+			m.assessment.add(FaultErrors, isRecent)
+		}
+	}
+}
+
+func (m *Member) hasServedPage(since time.Time) bool {
+	return m.Live.pageServedAt.Load() > Nanos(since)
+}
+
+// servesClass reports whether one of the members has served the class without failures.
+func servesClass(members []*Member, c Class) bool {
+	for _, m := range members {
+		if classes := m.Live.classes.Load(); classes != nil && classes[c].failures.isFlawless() {
+			return true
+		}
+	}
+	return false
+}
+
+// assessDemotions turns demotions into faults. A demotion ends when the members that it was
+// compared with leave. That repairs nothing, so the fault then lasts until a request succeeds.
+func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, compared int, now time.Time) {
+	past := &m.Live.assessed
+	before := *past
+	if m.Demoted.IsZero() && before.demotedClasses == 0 {
+		return
+	}
+	past.demotedClasses = 0
+	for c := range numClasses {
+		h := &classes[c]
+		switch {
+		case m.keepsFailing(c, h):
+			past.demotedAmong = compared
+		case before.demotedClasses&(1<<c) == 0, compared >= before.demotedAmong,
+			h.badRun.Load() < minDownRun, f.history.rate[c] < idleClassRate:
+			continue
+		}
+		fault := FaultErrors
+		if mix := h.health.statusMix(); mix.Rejected > mix.Failed {
+			fault = FaultRejections
+		}
+		past.demotedClasses |= 1 << c
+		m.assessment.add(fault, now.Sub(m.Demoted) >= demotionDelay)
+		m.assessment.AllPages = m.assessment.AllPages ||
+			classes[allPages].badRun.Load() >= minDownRun && !m.hasServedPage(now.Add(-minOutage))
+	}
+}
+
+// keepsFailing reports whether the member is demoted for class c, and not just by chance.
+func (m *Member) keepsFailing(c Class, h *classHistory) bool {
+	mix := h.health.statusMix()
+	return m.verdicts != nil && m.verdicts[c].Failing && (mix.Failed+mix.Rejected > minDemotionShare || c == allPages)
+}
+
+// assessLastResort lets the requests since the member became a last resort overrule its check. Some
+// errors are to be expected, at least from the page of that check.
+func (m *Member) assessLastResort(now time.Time) {
+	h, since := &m.assessment, &m.Live.assessed.lastResortSince
+	if !h.LastResort {
+		*since = time.Time{}
+		return
+	}
+	*since = cmp.Or(*since, now)
+	classes := m.Live.classes.Load()
+	seemsDead := h.AllPages || classes != nil && classes[allPages].failures.isOverdue(now) ||
+		m.Service != nil && strings.HasPrefix(m.Service.Why, reasonConnectPrefix)
+	switch {
+	case m.hasServedPage(*since) && (!seemsDead || m.hasServedPage(now.Add(-evidenceTime))):
+		h.State, h.AllPages = HealthWorking, false
+	case seemsDead:
+		h.State = HealthFailing
+	default:
+		h.State = HealthUnknown
+	}
+}
