@@ -44,13 +44,19 @@ func (a *Agent) describeLocalRoutes() (warnings []string) {
 	if err != nil || a.opt.Announce {
 		return nil
 	}
-	for i := range site.ReachableRoutes(nil) {
+	routes := slices.Collect(site.ReachableRoutes(nil))
+	for i := range cfg.Route {
+		if len(routes) > 0 && cfg.Route[i].InheritedFarms != nil { // it only replaces the chain
+			routes = append(routes, i)
+		}
+	}
+	for _, i := range routes {
 		for _, o := range cfg.Serve {
 			f := s.Farm(o.Farm)
 			switch {
 			case f == nil || len(f.Members)+f.Others.Members < 2:
 			case i >= 0:
-				if remedy := findLocalRouteRemedy(cfg.Route[i], o, s); remedy != "" {
+				if remedy := findLocalRouteRemedy(cfg, cfg.Route[i], o, s); remedy != "" {
 					warnings = append(warnings, fmt.Sprintf("route %s keeps using the web server of %s: %s",
 						cfg.Route[i].ProxyRoute().Label(), cfg.Node.Name, remedy))
 				}
@@ -68,15 +74,20 @@ func (a *Agent) describeLocalRoutes() (warnings []string) {
 
 // findLocalRouteRemedy says how to keep r away from the drained origin o, or returns "" if r
 // already avoids it.
-func findLocalRouteRemedy(r config.Route, o config.Serve, s *node.Snapshot) string {
+func findLocalRouteRemedy(cfg *config.Config, r config.Route, o config.Serve, s *node.Snapshot) string {
 	isOrigin := func(m *node.Member) bool { return m.URL != nil && m.HostPort() == node.HostPort(o.Origin) }
-	for _, name := range r.Farms() {
+	fallsBack := func(r config.Route) bool {
+		return slices.Contains(r.Farms(), o.Farm) && (r.WhenEmpty == "" || r.WhenEmpty == "self")
+	}
+	for _, name := range append(r.Farms(), r.InheritedFarms...) {
 		switch f := s.Farm(name); {
 		case f == nil:
 		case slices.ContainsFunc(f.Candidates, isOrigin):
 			return fmt.Sprintf("name the farm %s instead of the server's address", o.Farm)
-		case name != o.Farm, r.WhenEmpty != "" && r.WhenEmpty != "self", !f.Forwards.Down.IsZero():
-		case disablesBalancing(r.Chain) || dropsOtherMembers(r, f, s):
+		case name != o.Farm, !f.Forwards.Down.IsZero(), !disablesBalancing(r.Chain) && !dropsOtherMembers(r, f, s):
+		case r.InheritedFarms != nil && slices.ContainsFunc(cfg.Route, fallsBack):
+			return `set when_empty = "any" on the route that names its farm, and reload`
+		case fallsBack(r):
 			return `set when_empty = "any" on the route, and reload`
 		}
 	}
