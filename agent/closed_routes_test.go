@@ -113,3 +113,25 @@ client_ca = '%s/ca.pem'`, dir, caDir), nil)
 		t.Error("the routes stay closed with the CA file")
 	}
 }
+
+func TestClosedPortsThatKeepOutAllClients(t *testing.T) {
+	t.Parallel()
+	const (
+		web, toHTTPS = "{path='/', farm='web'}", "redirect = 'https'\n"
+		withoutKey   = "[[listen]]\naddress = ':1'\ncertificates = [{ cert = '{dir}/missing' }]\n"
+		inUse        = "[[listen]]\naddress = ':2'\n"
+	)
+	for text, want := range map[string]bool{
+		withRoutes(web) + toHTTPS + withoutKey:                       true,
+		withRoutes(web) + "clients = false\n" + withoutKey:           true,
+		withRoutes(web+", {host='a.test', farm='web'}") + withoutKey: false,
+		withRoutes("{farm='web', redirect='https'}") + withoutKey:    true,
+		withRoutes("{farm='web', listen=1}") + withoutKey:            true,
+		withRoutes(web) + "clients = false\n" + inUse:                true,
+		withRoutes(web) + inUse:                                      false,
+	} {
+		if got := new(closedRoutes).refuseAllClients(loadText(t, text, nil), false, "[::]:2"); got != want {
+			t.Errorf("got %t for:\n%s", got, text)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -124,7 +125,7 @@ func (d *deployer) validateRequest(r rollout.Request) error {
 // checkSaved returns an error if a restart of the agent could lose the turn.
 func (d *deployer) checkSaved() error {
 	if err := d.agent.state.FlushUnsaved(); err != nil {
-		return fmt.Errorf("cannot save the deployment in state_dir: %w", err)
+		return fmt.Errorf("cannot save the deployment in state_dir: %w: make the directory writable, or free disk space", err)
 	}
 	return nil
 }
@@ -160,7 +161,7 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	return deployProgress{
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: d.legacy,
 		Drained: d.agent.State() == node.Draining, Retreat: h.Retreat,
-		Warnings: d.localRoutes,
+		Warnings: slices.Concat(d.localRoutes, h.Warnings),
 	}, nil
 }
 

@@ -63,20 +63,17 @@ func newLastMemberError(farms []string) error {
 		strings.Join(farms, " and "))
 }
 
-// isUsable reports whether m is in service, and this agent's last contact with it did not fail.
-func isUsable(f *node.Farm, m *node.Member, now time.Time) bool {
-	return unavailableReason(f, m, now) == "" && m.Contact() != node.ContactFailed
-}
-
 // findLastMemberFarms returns the farms in which only the given node is available to this agent.
 func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 	for _, f := range s.Farms {
 		host := farmguard.FindMember(f, id)
 		replacesHost := func(m *node.Member) bool {
 			isLeaving := m.Node != nil && rollout.ParseBeat(m.Node.Deployment).WantsDrain
-			return m != host && !isLeaving && isUsable(f, m, s.Taken) && !farmguard.FailsHomePage(m, host)
+			h := m.Health(s.Taken)
+			mayServe := farmguard.IsAvailable(f, m, s.Taken) || h.LastResort && h.State == node.HealthUnknown
+			return m != host && !isLeaving && mayServe && !farmguard.FailsHomePage(m, host)
 		}
-		if host != nil && isUsable(f, host, s.Taken) && f.Others.Candidates == 0 &&
+		if host != nil && farmguard.IsAvailable(f, host, s.Taken) && f.Others.Candidates == 0 &&
 			!slices.ContainsFunc(f.Members, replacesHost) {
 			farms = append(farms, node.Printable(f.Name))
 		}
@@ -106,5 +103,5 @@ func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) e
 func hasAvailableMember(s *node.Snapshot, farm string) bool {
 	f := s.Farm(farm)
 	return f != nil && (f.Others.Candidates > 0 ||
-		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return isUsable(f, m, s.Taken) }))
+		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return farmguard.IsAvailable(f, m, s.Taken) }))
 }

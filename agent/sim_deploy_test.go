@@ -224,6 +224,9 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 
 func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
+		for range 2 { // one for each member
+			s.visitor.get(s.fronts[0], "/api/")
+		}
 		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
 		next := s.deploy(s.members[1], brokenAPI, Deployment{})
 		next.host.waitForStep(rollout.Draining)

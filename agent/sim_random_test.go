@@ -11,29 +11,48 @@ import (
 	"backhand/agent/internal/hostnet/hostnettest"
 )
 
-var simSeeds = flag.String("sim.seeds", "1-3", "the range of seeds for TestRandomClusters")
+var simSeeds = flag.String("sim.seeds", "1-3", "the range of seeds for the random clusters and rollouts")
 
-// TestRandomClusters draws a layout, commands and faults from each seed. simRules checks the
-// responses to clients all the time. In the end, the documented remedies must repair the cluster.
-func TestRandomClusters(t *testing.T) {
+// simulateSeeds runs a test on a new cluster for each seed of -sim.seeds.
+func simulateSeeds(t *testing.T, test func(c *simCluster, seed uint64)) {
 	var first, last uint64
 	if _, err := fmt.Sscanf(*simSeeds, "%d-%d", &first, &last); err != nil {
 		t.Fatalf("-sim.seeds: %v", err)
 	}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			simulate(t, seed, func(c *simCluster) {
-				r := newRandomCluster(c, seed)
-				for range 9 {
-					r.drawEvent()()
-					time.Sleep(time.Duration(r.rand.IntN(pickOne(r, 3000, 12_000))) * time.Millisecond)
-				}
-				time.Sleep(outageLimit + 5*time.Second) // no fault heals meanwhile
-				r.checkWaitingCommands()
-				r.repair()
-			})
+			simulate(t, seed, func(c *simCluster) { test(c, seed) })
 		})
 	}
+}
+
+// drawLayout returns a random layout. Even seeds have identical hosts.
+func drawLayout(seed uint64, random *rand.Rand) siteLayout {
+	l := siteLayout{members: pickOne(random, 2, 2, 3, 3, 4), check: random.IntN(2) == 0}
+	if kind := random.IntN(5); seed%2 == 0 {
+		l.identical, l.clientsAtOne = true, kind < 2
+	} else {
+		l.fronts, l.announcing, l.symmetric = 1+random.IntN(2), kind < 2, kind == 2
+	}
+	if l.chain = pickOne(random, "", "", classicChain); l.check && random.IntN(2) == 0 {
+		l.checkTimeout = 10 * time.Second // as backhand setup writes it
+	}
+	return l
+}
+
+// TestRandomClusters draws a layout, commands and faults from each seed. simRules checks the
+// responses to clients all the time. In the end, the documented remedies must repair the cluster.
+func TestRandomClusters(t *testing.T) {
+	simulateSeeds(t, func(c *simCluster, seed uint64) {
+		r := newRandomCluster(c, seed)
+		for range 9 {
+			r.drawEvent()()
+			time.Sleep(time.Duration(r.rand.IntN(pickOne(r.rand, 3000, 12_000))) * time.Millisecond)
+		}
+		time.Sleep(outageLimit + 5*time.Second) // no fault heals meanwhile
+		r.checkWaitingCommands()
+		r.repair()
+	})
 }
 
 // randomCluster generates events, and reports them to the rules.
@@ -48,14 +67,7 @@ type randomCluster struct {
 
 func newRandomCluster(c *simCluster, seed uint64) *randomCluster {
 	r := &randomCluster{rand: rand.New(rand.NewPCG(seed, 1))}
-	kind := r.rand.IntN(5)
-	l := siteLayout{
-		fronts: 1 + r.rand.IntN(2), members: pickOne(r, 2, 2, 3, 4), check: r.rand.IntN(2) == 0,
-		announcing: kind < 2, symmetric: kind == 2,
-	}
-	if l.check && seed%2 == 1 {
-		l.checkTimeout = 10 * time.Second // as backhand setup writes it
-	}
+	l := drawLayout(seed, r.rand)
 	c.unicast, r.hasFaults = r.rand.IntN(3) == 0, r.rand.IntN(5) > 0
 	c.logf("seed %d: %+v, unicast %v", seed, l, c.unicast)
 	_, l.frontSettings = c.addShop()
@@ -66,25 +78,23 @@ func newRandomCluster(c *simCluster, seed uint64) *randomCluster {
 	return r
 }
 
-func pickOne[T any](r *randomCluster, all ...T) T { return all[r.rand.IntN(len(all))] }
+func pickOne[T any](random *rand.Rand, all ...T) T { return all[random.IntN(len(all))] }
 
 func (r *randomCluster) drawEvent() func() {
 	if r.hasFaults && r.rand.IntN(2) == 0 {
-		return pickOne(r, r.loseDatagrams, r.partition, r.blockMember, r.blockMember, r.killApplication,
+		return pickOne(r.rand, r.loseDatagrams, r.partition, r.blockMember, r.blockMember, r.killApplication,
 			r.crashHost, r.rebootHost, r.restartAgent, r.retireHost, r.interruptDeploy, r.healNetwork)
 	}
-	return pickOne(r, r.deployEverywhere, r.toggleDrain, r.toggleDrain, r.split, r.ban, r.setServer,
+	return pickOne(r.rand, r.deployEverywhere, r.toggleDrain, r.toggleDrain, r.split, r.ban, r.setServer,
 		r.editRoutes, r.joinHost)
 }
 
 // withAgent calls f for one of the hosts whose agent is running, if there is one.
 func (r *randomCluster) withAgent(hosts []*simHost, f func(*simHost)) {
 	if running := r.running(hosts); len(running) > 0 {
-		f(pickOne(r, running...))
+		f(pickOne(r.rand, running...))
 	}
 }
-
-func (r *randomCluster) agents() []*simHost { return slices.Concat(r.fronts, r.members) }
 
 func (r *randomCluster) pendingDeploys() []*simDeploy {
 	return slices.DeleteFunc(slices.Clone(r.deploys), func(d *simDeploy) bool { return d.ended.Load() })
@@ -96,9 +106,9 @@ func (r *randomCluster) deployEverywhere() {
 	}
 	release := goodRelease
 	if r.hasFaults {
-		release = pickOne(r, goodRelease, goodRelease, goodRelease, deadRelease, hangingRelease, brokenAPI)
+		release = pickOne(r.rand, goodRelease, goodRelease, goodRelease, deadRelease, hangingRelease, brokenAPI, hangingAPI)
 	}
-	d := Deployment{MaxOut: pickOne(r, 1, 1, 2), Grace: pickOne(r, time.Second, 5*time.Second, 12*time.Second)}
+	d := Deployment{MaxOut: pickOne(r.rand, 1, 1, 2), Grace: pickOne(r.rand, time.Second, 5*time.Second, 12*time.Second)}
 	r.beginRollout(d.MaxOut)
 	for _, h := range r.running(r.members) {
 		r.deploys = append(r.deploys, r.deploy(h, release, d))
@@ -107,7 +117,7 @@ func (r *randomCluster) deployEverywhere() {
 
 func (r *randomCluster) interruptDeploy() {
 	if pending := r.pendingDeploys(); len(pending) > 0 {
-		d := pickOne(r, pending...)
+		d := pickOne(r.rand, pending...)
 		r.logf("%v: deploy is interrupted", d.host)
 		r.recordFault(func() { r.state(d.host).failed = d.ran.Load() || r.state(d.host).failed })
 		d.interrupt()
@@ -128,14 +138,14 @@ func (r *randomCluster) toggleDrain() {
 
 func (r *randomCluster) split() {
 	r.withAgent(r.fronts[:1], func(h *simHost) {
-		farm := pickOne(r, "green", "green", "blue")
+		farm := pickOne(r.rand, "green", "green", "blue")
 		r.decide(&r.shopFarm, farm, func() error { return h.splitShop(farm) })
 	})
 }
 
 func (r *randomCluster) ban() {
 	r.withAgent(r.fronts[:1], func(h *simHost) {
-		status := pickOne(r, "403", "403", "200")
+		status := pickOne(r.rand, "403", "403", "200")
 		r.decide(&r.bannedStatus, status, func() error {
 			_, err := h.client().Ban(r.ctx, BanCommand{Address: "203.0.113.2", Forever: true, Unban: status == "200"})
 			r.logf("%v: ban or unban, for the status %s: error %v", h, status, err)
@@ -147,7 +157,7 @@ func (r *randomCluster) ban() {
 // setServer turns a server of blue off. The rules notice if that succeeds for both.
 func (r *randomCluster) setServer() {
 	r.withAgent(r.fronts[:1], func(h *simHost) {
-		names := pickOne(r, [2]string{"blue1", "blue2"}, [2]string{"blue2", "blue1"})
+		names := pickOne(r.rand, [2]string{"blue1", "blue2"}, [2]string{"blue2", "blue1"})
 		r.decide(&r.blueServer, names[1], func() error { return h.setServer(names[0], "off") })
 	})
 }
@@ -157,7 +167,7 @@ func (r *randomCluster) editRoutes() {
 	r.edits++
 	r.layout.frontSettings = withShopHost(r.layout.frontSettings, fmt.Sprintf("shop%d.example", r.edits))
 	for _, h := range r.fronts {
-		h.settings = routeToWeb + r.layout.frontSettings
+		h.settings = r.settingsFor(h)
 	}
 	for _, h := range r.running(r.fronts) {
 		h.reload(h.settings)
@@ -169,7 +179,7 @@ func (r *randomCluster) joinHost() {
 	if len(r.hosts) == maxSimHosts || r.isPartitioned() { // no host would know of the other side
 		return
 	}
-	r.watchHost(pickOne(r, r.addFront, r.addMember)())
+	r.watchHost(pickOne(r.rand, r.addFront, r.addMember)())
 	time.Sleep(2 * time.Second)
 }
 
@@ -182,14 +192,14 @@ func (r *randomCluster) loseDatagrams() {
 func (r *randomCluster) partition() {
 	all := r.agents()
 	r.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	size, fault := 1+r.rand.IntN(2), pickOne(r, hostnettest.DropAll, hostnettest.DropAll, hostnettest.DropDatagrams)
+	size, fault := 1+r.rand.IntN(2), pickOne(r.rand, hostnettest.DropAll, hostnettest.DropAll, hostnettest.DropDatagrams)
 	for _, h := range all[:size] {
 		r.changeLinks(fault, h, all[size:]...)
 	}
 }
 
 func (r *randomCluster) blockMember() {
-	r.changeLinks(hostnettest.RejectTCP, pickOne(r, r.members...), pickOne(r, r.fronts...))
+	r.changeLinks(hostnettest.RejectTCP, pickOne(r.rand, r.members...), pickOne(r.rand, r.fronts...))
 }
 
 func (r *randomCluster) healNetwork() {
@@ -200,9 +210,9 @@ func (r *randomCluster) healNetwork() {
 }
 
 func (r *randomCluster) killApplication() {
-	if h := pickOne(r, r.members...); h.app.current() == goodRelease {
+	if h := pickOne(r.rand, r.members...); h.app.current() == goodRelease {
 		r.recordFault(func() {})
-		h.app.set(pickOne(r, deadRelease, deadRelease, hangingRelease))
+		h.app.set(pickOne(r.rand, deadRelease, deadRelease, hangingRelease))
 	}
 }
 
@@ -287,7 +297,9 @@ func (r *randomCluster) repair() {
 	r.must(r.wait(all...))
 	for _, front := range r.running(r.fronts) {
 		for _, h := range members {
-			r.wantServedBy(front, h)
+			if front != h || r.layout.chain != classicChain {
+				r.wantServedBy(front, h)
+			}
 		}
 	}
 }

@@ -67,7 +67,7 @@ func watchSite(s *simSite) *simRules {
 		states: map[*simHost]*hostState{}, links: map[[2]*simHost]hostnettest.Fault{},
 	}
 	s.beforeInstall = r.checkInstall
-	for _, h := range slices.Concat(s.members, s.fronts) {
+	for _, h := range s.agents() {
 		r.watchHost(h)
 	}
 	s.repeat(250*time.Millisecond, r.checkOutages)
@@ -83,7 +83,7 @@ func (r *simRules) watchHost(h *simHost) {
 	defer r.mu.Unlock()
 	state := &hostState{running: true}
 	r.states[h] = state
-	if h.app == nil {
+	if slices.Contains(r.fronts, h) {
 		for _, d := range []*decision{&r.shopFarm, &r.blueServer, &r.bannedStatus} {
 			if d.knownBy != nil && r.lastFault.IsZero() {
 				d.knownBy[h] = true // from the first request on
@@ -91,7 +91,8 @@ func (r *simRules) watchHost(h *simHost) {
 		}
 		r.tasks.Go(func() { r.checkDecisions(h) })
 		r.repeat(2*time.Second, func() { r.checkDecisions(h) })
-	} else if !r.layout.symmetric || h != r.members[0] {
+	}
+	if !slices.Contains(r.entrances(), h) {
 		return
 	}
 	state.servedAt = time.Now()
@@ -132,7 +133,7 @@ func (r *simRules) checkOutages() {
 			continue
 		}
 		release := h.app.current()
-		if release == goodRelease || release == brokenAPI {
+		if release == goodRelease || release == brokenAPI || release == hangingAPI {
 			member.goodAt = now
 		}
 		for front, f := range r.states {
@@ -187,7 +188,7 @@ func (r *simRules) checkInstall(h *simHost, next release) {
 	state := r.state(h)
 	wasWorking := h.app.current() == goodRelease && !state.drained && !state.failed
 	// Only requests show a broken API, so a fault can hide it.
-	isEvident := next != brokenAPI || r.lastFault.IsZero() && r.maxOut == 1
+	isEvident := next != brokenAPI && next != hangingAPI || r.lastFault.IsZero() && r.maxOut == 1
 	if state.failed = false; next == goodRelease {
 		return
 	}
@@ -266,7 +267,7 @@ func (r *simRules) changeLinks(f hostnettest.Fault, h *simHost, others ...*simHo
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, other := range others {
-		if r.links[[2]*simHost{h, other}] != f {
+		if other != h && r.links[[2]*simHost{h, other}] != f {
 			r.links[[2]*simHost{h, other}], r.links[[2]*simHost{other, h}], r.lastFault = f, f, time.Now()
 			r.setFault(f, h, other)
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/rollout"
 )
 
@@ -23,21 +25,26 @@ type release string
 
 const (
 	goodRelease     release = "good"
-	deadRelease     release = "dead"        // the web server responds with 502
-	hangingRelease  release = "hanging"     // the web server gives up after a minute
-	overloaded      release = "overloaded"  // requests wait for a worker
-	brokenAPI       release = "broken-api"  // only /api/ fails
-	brokenCart      release = "broken-cart" // only /cart fails
-	missingAssets   release = "new-assets"  // /assets/ is not found, which is no fault
-	stallingRelease release = "stalling"    // pages hang after their first part
-	installing      release = "installing"  // like deadRelease, during a deployment
+	deadRelease     release = "dead"         // the web server responds with 502
+	hangingRelease  release = "hanging"      // the web server gives up after a minute
+	overloaded      release = "overloaded"   // requests wait for a worker
+	brokenAPI       release = "broken-api"   // only /api/ fails
+	hangingAPI      release = "hanging-api"  // only /api/ hangs
+	brokenCheck     release = "broken-check" // only /health fails
+	slowCheck       release = "slow-check"   // only /health hangs
+	missingPages    release = "not-found"    // only /health is found
+	brokenCart      release = "broken-cart"  // only /cart fails
+	missingAssets   release = "new-assets"   // /assets/ is not found, which is no fault
+	stallingRelease release = "stalling"     // pages hang after their first part
+	installing      release = "installing"   // like deadRelease, during a deployment
 )
 
 // simApp is a web server with an application. It responds with the name of its host. The query
 // parameter wait sets the response time, status sets the status, and fail=true causes an error.
 type simApp struct {
-	host *simHost
-	addr string
+	host   *simHost
+	addr   string
+	server *http.Server
 
 	mu      sync.Mutex
 	release release
@@ -57,6 +64,7 @@ func (a *simApp) listen() {
 	ln, err := m.Listen(nil, "tcp", a.addr)
 	c.must(err)
 	server := &http.Server{Handler: a, IdleTimeout: 10 * time.Second}
+	a.server = server
 	context.AfterFunc(m.ctx, func() { server.Close() })
 	c.tasks.Go(func() { _ = server.Serve(ln) })
 }
@@ -92,7 +100,8 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "<html>")
 		_ = http.NewResponseController(w).Flush()
 		component.Sleep(r.Context(), time.Minute)
-	case release == hangingRelease:
+	case release == hangingRelease, release == hangingAPI && strings.HasPrefix(r.URL.Path, "/api/"),
+		release == slowCheck && r.URL.Path == "/health":
 		component.Sleep(r.Context(), time.Minute)
 		w.WriteHeader(http.StatusGatewayTimeout)
 	case release == overloaded:
@@ -100,9 +109,11 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case release == deadRelease, release == installing:
 		w.WriteHeader(http.StatusBadGateway)
 	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"),
+		release == brokenCheck && r.URL.Path == "/health",
 		release == brokenCart && r.URL.Path == "/cart", r.URL.Query().Get("fail") == "true":
 		w.WriteHeader(http.StatusInternalServerError)
-	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"):
+	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"),
+		release == missingPages && r.URL.Path != "/health":
 		w.WriteHeader(http.StatusNotFound)
 	case r.URL.Query().Has("status"):
 		code, _ := strconv.Atoi(r.URL.Query().Get("status"))
@@ -116,10 +127,18 @@ type siteLayout struct {
 	fronts, members int
 	announcing      bool          // the members' agents do not proxy
 	symmetric       bool          // the members are load balancers too
+	identical       bool          // they are the only ones, and fronts is ignored
+	clientsAtOne    bool          // clients use only the first of the identical hosts
+	chain           string        // a line for the route; "" for auto
 	check           bool          // [[serve]] has a health check
 	checkTimeout    time.Duration // 0 for the default
 	frontSettings   string
 }
+
+const (
+	classicChain = "chain = ['removeSelf', 'byAge', 'byRandom', 'byLogWindow', 'byLoad']\n"
+	stickyChain  = "chain = ['bySession', 'auto', 'addSession']\n"
+)
 
 // simSite is a cluster that serves the farm web.
 type simSite struct {
@@ -138,7 +157,7 @@ func (c *simCluster) startSite(l siteLayout) *simSite {
 	for range l.members {
 		s.addMember()
 	}
-	for range l.fronts {
+	for i := 0; i < l.fronts && !l.identical; i++ {
 		s.addFront()
 	}
 	time.Sleep(7 * time.Second)
@@ -146,7 +165,12 @@ func (c *simCluster) startSite(l siteLayout) *simSite {
 }
 
 func (s *simSite) addFront() *simHost {
-	h := s.addAgent(fmt.Sprint("lb", len(s.fronts)+1), routeToWeb+s.layout.frontSettings)
+	if s.layout.identical {
+		return s.addMember()
+	}
+	h := s.addHost(fmt.Sprint("lb", len(s.fronts)+1))
+	h.settings = s.settingsFor(h)
+	h.start()
 	s.fronts = append(s.fronts, h)
 	return h
 }
@@ -154,22 +178,55 @@ func (s *simSite) addFront() *simHost {
 func (s *simSite) addMember() *simHost {
 	h := s.addHost(fmt.Sprint("www", len(s.members)+1))
 	h.startApp(!s.layout.announcing)
-	switch h.announces = s.layout.announcing; {
-	case s.layout.symmetric:
-		h.settings = routeToWeb
-	case !h.announces:
-		h.settings = "clients = false\n"
-	}
-	h.settings += fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n", h.app.addr)
-	if s.layout.check {
-		h.settings += "check = '/health'\n"
-	}
-	if s.layout.checkTimeout > 0 {
-		h.settings += fmt.Sprintf("check_timeout = '%v'\n", s.layout.checkTimeout)
-	}
+	h.announces, h.settings = s.layout.announcing, s.settingsFor(h)
 	h.start()
-	s.members = append(s.members, h)
+	if s.members = append(s.members, h); s.layout.identical {
+		s.fronts = append(s.fronts, h)
+	}
 	return h
+}
+
+// settingsFor returns the settings that the layout gives to a host.
+func (s *simSite) settingsFor(h *simHost) (text string) {
+	l := s.layout
+	switch {
+	case h.app == nil, l.identical:
+		text = routeToWeb + l.chain + l.frontSettings
+	case l.symmetric:
+		text = routeToWeb + l.chain
+	case !l.announcing:
+		text = "clients = false\n"
+	}
+	if h.app == nil {
+		return text
+	}
+	text += fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n", h.app.addr)
+	if l.check {
+		text += "check = '/health'\n"
+	}
+	if l.checkTimeout > 0 {
+		text += fmt.Sprintf("check_timeout = '%v'\n", l.checkTimeout)
+	}
+	return text
+}
+
+// agents returns each load balancer and member once.
+func (s *simSite) agents() []*simHost {
+	if s.layout.identical {
+		return slices.Clone(s.members)
+	}
+	return slices.Concat(s.fronts, s.members)
+}
+
+// entrances returns the hosts to which clients connect.
+func (s *simSite) entrances() []*simHost {
+	switch {
+	case s.layout.clientsAtOne:
+		return s.fronts[:1]
+	case s.layout.symmetric:
+		return slices.Concat(s.fronts, s.members[:1])
+	}
+	return s.fronts
 }
 
 // startTraffic keeps sending requests that a load balancer cannot retry, and counts the failures.
@@ -203,6 +260,7 @@ type simDeploy struct {
 	ran       atomic.Bool
 	ended     atomic.Bool
 	err       error // valid once ended is set
+	output    componenttest.Buffer
 }
 
 const installTime = 2 * time.Second
@@ -215,7 +273,10 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 	cmd, client := &simDeploy{host: h, interrupt: cancel}, h.client()
 	d.Grace, d.HealthTimeout = cmp.Or(d.Grace, 5*time.Second), cmp.Or(d.HealthTimeout, 20*time.Second)
 	d.DrainTimeout = cmp.Or(d.DrainTimeout, 10*time.Minute)
-	d.Report = func(line string) { s.logf("%v: deploy: %s", h, line) }
+	d.Report = func(line string) {
+		s.logf("%v: deploy: %s", h, line)
+		fmt.Fprintln(&cmd.output, line)
+	}
 	d.Run = func(ctx context.Context) error {
 		if cmd.ran.Store(true); s.beforeInstall != nil {
 			s.beforeInstall(h, r)

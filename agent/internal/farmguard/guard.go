@@ -17,45 +17,27 @@ import (
 // WithdrawnReason is the Service.Why of a healthy origin that a deployment announces as down.
 const WithdrawnReason = "withdrawn by backhand deploy"
 
-const (
-	// minFailures is the number of errors from which a member counts as failing.
-	minFailures = 3
-	// failureMemory is how long errors count against a member that gets no further requests.
-	failureMemory = 2 * time.Minute
-	// probationTime is how long after its deployment a failing member stops other deployments.
-	probationTime = 10 * time.Minute
-	// After a deployment, one error delays the next deployment for up to suspicionTime, and repeated
-	// errors for longer. Balancing avoids a member after each error, so evidence comes slowly.
-	suspicionTime         = 30 * time.Second
-	repeatedSuspicionTime = 2 * time.Minute
-)
-
 // Guard holds one agent's evidence. It is safe for concurrent use.
 type Guard struct {
 	probe  func(context.Context, *node.Member) error
 	probes sync.WaitGroup
 
-	mu         sync.Mutex
-	deployedAt map[node.ID]time.Time // when each node was last seen installing a release
-	contacts   map[string]*contact   // by Member.Key
-	isClosed   bool
+	mu          sync.Mutex
+	deployments map[node.ID]deployment
+	contacts    map[string]*contact // by Member.Key
+	isClosed    bool
 }
 
 // New returns a Guard that tests connections to members with probe.
 func New(probe func(context.Context, *node.Member) error) *Guard {
-	return &Guard{probe: probe, deployedAt: map[node.ID]time.Time{}, contacts: map[string]*contact{}}
+	return &Guard{probe: probe, deployments: map[node.ID]deployment{}, contacts: map[string]*contact{}}
 }
 
 // Observe records the deployments in a snapshot, and discards old evidence.
 func (g *Guard) Observe(s *node.Snapshot, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, n := range s.Nodes {
-		if rollout.ParseBeat(n.Deployment).Step.IsInstalling() {
-			g.deployedAt[n.ID] = now
-		}
-	}
-	maps.DeleteFunc(g.deployedAt, func(_ node.ID, at time.Time) bool { return now.Sub(at) > probationTime })
+	g.recordDeployments(s, now)
 	maps.DeleteFunc(g.contacts, func(_ string, c *contact) bool { return now.Sub(c.probedAt) > failedProbeTTL })
 }
 
@@ -79,13 +61,13 @@ func (g *Guard) Judge(
 		if n.Direct && n.ID != s.Self && b.Step == rollout.Finishing {
 			r.Tunnels += uint32(max(host.Live.Streams(), 0))
 		}
-		if isOriginDown(host) || !f.Standing.Fit() {
+		if isOriginDown(host) && !IsAvailable(f, host, now) || !f.Standing.Fit() {
 			continue // its clients have nothing to lose
 		}
 		var objection rollout.Objection
-		if !b.WantsDrain {
+		if !b.WantsDrain && !isOriginDown(host) {
 			var failing *node.Node
-			if objection, failing = g.judgeRelease(f, host, now); failing != nil {
+			if objection, failing = g.judgeRelease(f, host, b.Step, now); failing != nil {
 				r.Member = rollout.HashID(failing.ID.String())
 			}
 		}
@@ -96,7 +78,43 @@ func (g *Guard) Judge(
 			r.Objection, r.Farm = objection, uint8(i)
 		}
 	}
+	if r.Objection == rollout.NoObjection {
+		r.Objection = judgeOutage(s, n, now)
+	}
 	return r
+}
+
+// judgeOutage tells a node whose origins are all down whether its farms still serve clients.
+func judgeOutage(s *node.Snapshot, n *node.Node, now time.Time) rollout.Objection {
+	for _, svc := range n.Services {
+		if host := FindMember(s.Farm(svc.Farm), n.ID); host == nil || !isOriginDown(host) {
+			return rollout.NoObjection
+		}
+	}
+	result := rollout.FarmDown
+	for _, svc := range n.Services {
+		f := s.Farm(svc.Farm)
+		for _, m := range f.Members {
+			h := m.Health(now)
+			switch isDraining := m.Node != nil && m.Node.State != node.Up; {
+			case IsAvailable(f, m, now) || f.Others.Candidates > 0:
+				return rollout.FarmServes
+			case isDraining && m.Node.ID == n.ID && !h.AllPages, !isDraining && h.State == node.HealthUnknown:
+				result = rollout.NoObjection
+			}
+		}
+	}
+	return result
+}
+
+// IsAvailable reports whether m is in service and this agent can send it requests. A last resort
+// must have served some.
+func IsAvailable(f *node.Farm, m *node.Member, now time.Time) bool {
+	h := m.Health(now)
+	if h.LastResort {
+		return h.State == node.HealthWorking
+	}
+	return f.Standing.Fit() && m.Unfit() == "" && !h.Has(node.FaultSilent|node.FaultUnreachable)
 }
 
 // FindMember returns the node's member in f, or nil. f may be nil.
@@ -107,28 +125,6 @@ func FindMember(f *node.Farm, id node.ID) *node.Member {
 		}
 	}
 	return nil
-}
-
-// judgeRelease looks for a member that was just deployed, and fails where host does not.
-func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o rollout.Objection, failing *node.Node) {
-	for _, m := range f.Members {
-		if m == host || m.Node == nil || hasLeft(m) || isSilent(m, now) {
-			continue
-		}
-		since, wasDeployed := g.deployedAt[m.Node.ID]
-		if !wasDeployed || readBeat(m).Step.IsInstalling() {
-			continue
-		}
-		switch _, excess := m.Live.Failures(host.Live, since); {
-		case FailsHomePage(host, m): // host needs a repair more
-		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
-			return rollout.BadRelease, m.Node
-		case (excess > 0 || readBeat(m).HomePages.Pending) && now.Sub(since) < suspicionTime,
-			excess > 1 && now.Sub(since) < repeatedSuspicionTime:
-			o = rollout.Undecided
-		}
-	}
-	return o, nil
 }
 
 // judgeRemoval objects if host works, and no other working member stays in service.
@@ -144,7 +140,7 @@ func (g *Guard) judgeRemoval(
 		other := readBeat(m)
 		isSole = isSole && m.Node == nil && !b.WantsDrain // a deployment counts only agents
 		switch {
-		case !g.seemsWorking(m, host, now):
+		case !g.canReplace(m, host, !b.WantsDrain, now):
 		case other.WantsDrain && !b.Step.Drains(): // otherwise that drain has to allow for host
 		case other.Step.IsQueued() && b.WantsDrain:
 			queued = append(queued, m)
@@ -153,10 +149,12 @@ func (g *Guard) judgeRemoval(
 			staying = append(staying, m)
 		}
 	}
-	if isSole {
+	switch {
+	case isSole && isOriginDown(host) && !b.WantsDrain: // there is no other way to repair it
+		return rollout.NoObjection
+	case isSole:
 		return rollout.SoleMember
-	}
-	if readBeat(host).HomePages.Pending {
+	case readBeat(host).HomePages.Pending:
 		return rollout.Undecided
 	}
 	// Of two members that wait for their turns, one stays in service.
@@ -179,7 +177,7 @@ func (g *Guard) judgeRemoval(
 // of the farm does. It waits for probes.
 func (g *Guard) WouldEmpty(ctx context.Context, f *node.Farm, isRemoved func(*node.Member) bool) bool {
 	removed := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
-		return !isRemoved(m) || m.Unfit() != ""
+		return !isRemoved(m) || m.Unfit() != "" && !IsAvailable(f, m, time.Now())
 	})
 	if len(removed) == 0 || !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return false
@@ -187,18 +185,43 @@ func (g *Guard) WouldEmpty(ctx context.Context, f *node.Farm, isRemoved func(*no
 	g.mu.Lock()
 	staying := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
 		return isRemoved(m) || slices.ContainsFunc(removed, func(r *node.Member) bool {
-			return !g.seemsWorking(m, r, time.Now())
+			return !g.canReplace(m, r, false, time.Now())
 		})
 	})
 	g.mu.Unlock()
 	return !g.reachesAny(ctx, staying) && g.reachesAny(ctx, removed)
 }
 
-// seemsWorking reports whether beats and requests suggest that m can replace the other member. If
-// both fail in the same way, it can, so that a broken farm can be repaired.
-func (g *Guard) seemsWorking(m, other *node.Member, now time.Time) bool {
-	return m.Unfit() == "" && !isSilent(m, now) && !FailsHomePage(m, other) &&
-		(!g.failsPages(m, now) || g.failsPages(other, now))
+// canReplace reports whether m works at least as well as host, apart from its reachability. If both
+// fail alike, it does, so that a broken farm can be repaired.
+func (g *Guard) canReplace(m, host *node.Member, isDeployment bool, now time.Time) bool {
+	isQueued := isDeployment && readBeat(m).Step.IsQueued()
+	switch h := m.Health(now); {
+	case h.LastResort:
+		return h.State != node.HealthFailing && host.Health(now).LastResort
+	case m.Unfit() != "" || h.Has(node.FaultSilent) || FailsHomePage(m, host):
+		return false
+	case isQueued && g.hasRelease(host, m):
+		return true // load balancers may disagree about which of them needs the rollback more
+	case h.AllPages && !isQueued && !(isDeployment && g.isOnProbation(m, now)):
+		return host.Health(now).AllPages // m is no part of a rollout that this could block
+	}
+	return rankDamage(m, host, isDeployment, now) <= rankDamage(host, m, isDeployment, now)
+}
+
+// rankDamage returns 0 if m serves all requests that the other member serves, 1 if it fails some of
+// them, and 2 if it fails all pages.
+func rankDamage(m, other *node.Member, isDeployment bool, now time.Time) int {
+	h := m.Health(now)
+	_, excess := m.Live.Failures(other.Live, now.Add(-probationTime))
+	fails, rejects := h.Has(node.FaultErrors|node.FaultHangs) && excess > 0, h.Has(node.FaultRejections)
+	switch {
+	case h.AllPages && (fails || rejects):
+		return 2
+	case fails && excess >= minFailures, rejects && !isDeployment: // releases add and remove pages
+		return 1
+	}
+	return 0
 }
 
 // FailsHomePage reports whether the home page fails at m but not at the other member. Some
@@ -220,19 +243,6 @@ func readBeat(m *node.Member) rollout.Beat {
 	return rollout.ParseBeat(m.Node.Deployment)
 }
 
-func (g *Guard) failsPages(m *node.Member, now time.Time) bool {
-	since := now.Add(-failureMemory)
-	if m.Node != nil && g.deployedAt[m.Node.ID].After(since) {
-		since = g.deployedAt[m.Node.ID]
-	}
-	pages, _ := m.Live.Failures(m.Live, since)
-	return pages >= minFailures
-}
-
 func isOriginDown(m *node.Member) bool { return !m.Service.Ready && m.Service.Why != WithdrawnReason }
 
 func hasLeft(m *node.Member) bool { return m.Node != nil && m.Node.State == node.Leaving }
-
-func isSilent(m *node.Member, now time.Time) bool {
-	return m.Node != nil && m.Age(now) > m.Node.Beats(node.SilentBeats)
-}

@@ -18,6 +18,11 @@ const (
 	SoleMember            // it knows no other member
 	LastMember            // it reaches no other working member that stays in service
 	BadRelease            // a member that was just deployed is unhealthy, or fails requests
+
+	// An agent without an objection tells a host whose origins are all down about its farms, if it
+	// has evidence. Release 1.4 ignores these values.
+	FarmServes // some member serves requests, if only as a last resort
+	FarmDown   // none does
 )
 
 // namedReport is a report about the current token, with the name of its sender.
@@ -53,16 +58,30 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 			}
 			return Delay{
 				fmt.Sprintf("%s has been failing or unreachable since its deployment, according to %s", member, r.from),
-				"see 'backhand status' there, and repair the host or roll it back with 'backhand deploy'",
+				"see 'backhand errors', and repair that host or roll it back with 'backhand deploy'; " +
+					"if its release is not at fault, use --force",
 			}
 		default:
 			return Delay{
 				fmt.Sprintf("%s reaches no other working member of farm %s", r.from, farm),
-				"run 'backhand status' and 'backhand doctor' there, and repair another member",
+				"run 'backhand status' and 'backhand doctor' there, and repair another member first; " +
+					"to accept an outage instead, use --force",
 			}
 		}
 	}
 	return Delay{}
+}
+
+// isFarmDown reports whether an agent has found that the host's farms serve nothing, and no other
+// contradicts it. Turns would then only prolong the outage.
+func (h *Host) isFarmDown(v *View) (isDown bool) {
+	for _, r := range h.currentReports(v) {
+		if r.Objection != NoObjection && r.Objection != FarmDown {
+			return false
+		}
+		isDown = isDown || r.Objection == FarmDown
+	}
+	return isDown && len(v.Unhealthy) == len(v.Farms)
 }
 
 // isOut reports whether the host is out of service regardless of this deployment.
@@ -80,14 +99,38 @@ func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
 // also protects farms behind load balancers that send no reports.
 func (h *Host) describeLastMember(v *View) Delay {
 	for _, farm := range v.Farms {
-		serves := func(p Peer) bool {
-			return !p.Silent && !p.Drained && slices.Contains(p.Farms, farm) && !slices.Contains(p.Unhealthy, farm)
-		}
-		if !h.Request.Force && !slices.Contains(v.Unhealthy, farm) && !slices.ContainsFunc(v.Peers, serves) {
+		if !h.Request.Force && !slices.Contains(v.Unhealthy, farm) && len(v.inService(farm)) == 0 {
 			return Delay{Cause: "no other member of farm " + farm + " is in service"}
 		}
 	}
 	return Delay{}
+}
+
+// inService returns the names of the farm's other members that are up and pass their checks.
+func (v *View) inService(farm string) (names []string) {
+	for _, p := range v.Peers {
+		if !p.Silent && !p.Drained && slices.Contains(p.Farms, farm) && !slices.Contains(p.Unhealthy, farm) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// findFarmsWithoutSpare returns a warning for each farm that this host's turn leaves without
+// redundancy.
+func (v *View) findFarmsWithoutSpare() (warnings []string) {
+	for _, farm := range v.Farms {
+		switch others := v.inService(farm); {
+		case slices.Contains(v.Unhealthy, farm):
+		case len(others) == 0:
+			warnings = append(warnings, fmt.Sprintf("farm %s has no spare member: no other host "+
+				"serves it during this deployment", farm))
+		case len(others) == 1:
+			warnings = append(warnings, fmt.Sprintf("farm %s has no spare member: during this "+
+				"deployment %s gets all requests, and its failure would be an outage", farm, others[0]))
+		}
+	}
+	return warnings
 }
 
 // isSoleMemberConfirmed reports whether the load balancers know no other member either. Otherwise

@@ -1,0 +1,265 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/farmguard"
+	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+// visitCounts holds the results of startVisits.
+type visitCounts struct{ served, failed atomic.Int64 }
+
+// startVisits requests a random path from each entrance ten times per second. A timeout of 0 means
+// a minute.
+func (s *simSite) startVisits(timeout time.Duration, paths ...string) *visitCounts {
+	counts, v := new(visitCounts), *s.visitor
+	v.Timeout = cmp.Or(timeout, v.Timeout)
+	for i, front := range s.entrances() {
+		random := rand.New(rand.NewPCG(1, uint64(i)))
+		s.repeat(100*time.Millisecond, func() {
+			path := pickOne(random, paths...)
+			s.tasks.Go(func() {
+				if code, _ := v.get(front, path+"?wait=20ms"); code == http.StatusOK {
+					counts.served.Add(1)
+				} else {
+					counts.failed.Add(1)
+				}
+			})
+		})
+	}
+	return counts
+}
+
+func (h *simHost) healthOf(member *simHost) node.Health {
+	return farmguard.FindMember(h.agent.Snapshot().Farm("web"), member.agent.state.ID()).Health(time.Now())
+}
+
+func (h *simHost) rowOf(member *simHost) status.Row {
+	rows := h.agent.View().Rows
+	return rows[slices.IndexFunc(rows, func(r status.Row) bool { return r.Name == member.name })]
+}
+
+// TestOneAssessmentOfEachFault breaks the second of two members. The chains, the commands and the
+// status must all act on the same assessment.
+func TestOneAssessmentOfEachFault(t *testing.T) {
+	lab.Long(t)
+	run := func(r release) func(*simSite) { return func(s *simSite) { s.members[1].app.set(r) } }
+	for name, tc := range map[string]struct {
+		inject    func(*simSite)
+		state     node.HealthState
+		fault     node.Fault
+		condition status.Condition
+	}{
+		"none":         {run(goodRelease), node.HealthWorking, 0, status.Well},
+		"scanner":      {func(s *simSite) { s.startVisits(0, "/wp/?status=404&") }, node.HealthWorking, 0, status.Well},
+		"crash":        {func(s *simSite) { s.members[1].crash() }, node.HealthUnknown, node.FaultSilent, status.Lost},
+		"failed check": {run(brokenCheck), node.HealthFailing, node.FaultCheck, status.Lost},
+		"firewall": {
+			func(s *simSite) { s.setFault(hostnettest.RejectTCP, s.members[1], s.fronts[0]) },
+			node.HealthFailing, node.FaultUnreachable, status.Lost,
+		},
+		"errors": {run(brokenAPI), node.HealthFailing, node.FaultErrors, status.Failing},
+		"404":    {run(missingPages), node.HealthFailing, node.FaultRejections, status.Failing},
+		"hang":   {run(hangingAPI), node.HealthFailing, node.FaultHangs, status.Failing},
+	} {
+		for layout, l := range map[string]siteLayout{
+			"auto": {fronts: 1}, "classic": {fronts: 1, chain: classicChain}, "identical": {identical: true, clientsAtOne: true},
+		} {
+			l.members, l.check = 2, true
+			t.Run(name+","+layout, func(t *testing.T) {
+				simulateSite(t, l, func(s *simSite) {
+					front, good, bad := s.fronts[0], s.members[0], s.members[1]
+					visits := s.startVisits(3*time.Second, "/page", "/api/")
+					time.Sleep(5 * time.Second)
+					tc.inject(s)
+					time.Sleep(35 * time.Second)
+					before := visits.failed.Load()
+					time.Sleep(10 * time.Second)
+					if n := visits.failed.Load() - before; n > 10 && tc.fault != node.FaultHangs {
+						s.errorf("the chain lets %d of 100 requests fail", n)
+					}
+					if h := front.healthOf(bad); h.State != tc.state || h.Faults&-h.Faults != tc.fault {
+						s.errorf("the assessment is %+v (%s)", h, h.Reason())
+					}
+					works, verdict := tc.state == node.HealthWorking, front.agent.View().Verdict
+					if got := front.rowOf(bad).Condition; got != tc.condition || (verdict.Level == status.LevelWell) != works {
+						s.errorf("the member is %s, and the status is %q", got, verdict.Text)
+					}
+					d := s.deploy(good, goodRelease, Deployment{TurnTimeout: 10 * time.Second})
+					if err := s.wait(d); (err == nil) != works {
+						s.errorf("deploy returns %v", err)
+					}
+					if err := good.command("drain", good); (err == nil) != works {
+						s.errorf("drain returns %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestFaultOutlastsTheDemotion(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
+		front, bad := s.fronts[0], s.members[1]
+		bad.app.set(missingPages)
+		s.startVisits(0, "/page")
+		time.Sleep(20 * time.Second)
+		s.must(s.members[0].agent.Drain())
+		time.Sleep(70 * time.Second)
+		if v := front.agent.View().Verdict; v.Level == status.LevelWell || !strings.Contains(fmt.Sprint(v), "4xx") {
+			s.errorf("the status is %+v", v)
+		}
+		bad.app.set(goodRelease)
+		s.waitFor(2*time.Second, "the recovery", func() bool { return front.healthOf(bad).State == node.HealthWorking })
+	})
+}
+
+// simulateThreeHosts runs a test on three members with checks, in each kind of layout.
+func simulateThreeHosts(t *testing.T, name string, test func(*simSite)) {
+	simulateLayouts(t, name, siteLayout{fronts: 1, members: 3, check: true}, test)
+	for chainName, chain := range map[string]string{"auto": "", "classic": classicChain} {
+		t.Run(name+",identical,"+chainName, func(t *testing.T) {
+			simulateSite(t, siteLayout{identical: true, members: 3, check: true, chain: chain}, test)
+		})
+	}
+}
+
+func (s *simSite) setAll(r release) {
+	for _, h := range s.members {
+		h.app.set(r)
+	}
+}
+
+func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
+	lab.Long(t)
+	for _, patience := range []time.Duration{3 * time.Second, time.Minute} {
+		simulateThreeHosts(t, patience.String(), func(s *simSite) {
+			s.startVisits(patience, "/page", "/api/")
+			time.Sleep(10 * time.Second)
+			all := s.deployAll(hangingAPI, Deployment{Grace: time.Millisecond})
+			err := s.wait(all...)
+			s.wantRuns(1, all...)
+			s.wantError(err, "roll it back")
+		})
+	}
+}
+
+// Long polls, a slow export and a cold cache all look like hangs for a while.
+func TestSlowRequestsDoNotStopARelease(t *testing.T) {
+	lab.Long(t)
+	simulateThreeHosts(t, "slow", func(s *simSite) {
+		s.startVisits(0, "/page", "/api/")
+		impatient := *s.visitor
+		impatient.Timeout = 6 * time.Second
+		for range 4 {
+			s.repeat(time.Second, func() { impatient.get(s.fronts[0], "/api/events?wait=7s") })
+			s.repeat(time.Second, func() {
+				s.visitor.get(s.fronts[0], "/api/poll")
+				s.visitor.get(s.fronts[0], "/api/poll?wait=12s")
+			})
+		}
+		time.Sleep(15 * time.Second)
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
+		for range 12 {
+			s.tasks.Go(func() { s.visitor.get(s.fronts[0], "/page?wait=8s") })
+		}
+		next := s.deploy(s.members[1], goodRelease, Deployment{})
+		if s.must(s.wait(next)); strings.Contains(next.output.String(), "failing") {
+			s.errorf("deploy reports:\n%s", next.output.String())
+		}
+	})
+}
+
+func TestLastResortsTakeTurns(t *testing.T) {
+	lab.Long(t)
+	for _, r := range []release{brokenCheck, slowCheck} {
+		simulateThreeHosts(t, string(r), func(s *simSite) {
+			s.setAll(r)
+			time.Sleep(10 * time.Second)
+			visits := s.startVisits(0, "/page")
+			time.Sleep(3 * time.Second)
+			s.must(s.members[0].command("drain", s.members[0]))
+			s.must(s.members[1].command("drain", s.members[1]))
+			s.wantError(s.members[2].command("drain", s.members[2]), "--force")
+			s.must(s.members[0].agent.Undrain())
+			s.must(s.members[1].agent.Undrain())
+			s.beforeInstall = func(h *simHost, _ release) {
+				if slices.ContainsFunc(s.members, func(o *simHost) bool { return o != h && o.step().Drains() }) {
+					s.errorf("%v is not the only host that is out", h)
+				}
+			}
+			if s.must(s.wait(s.deployAll(goodRelease, Deployment{})...)); visits.failed.Load() > 0 {
+				s.errorf("%d requests failed", visits.failed.Load())
+			}
+		})
+	}
+}
+
+func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
+	lab.Long(t)
+	for _, r := range []release{deadRelease, hangingRelease} {
+		simulateThreeHosts(t, string(r), func(s *simSite) {
+			s.startVisits(0, "/page")
+			time.Sleep(3 * time.Second)
+			s.setAll(r)
+			time.Sleep(15 * time.Second)
+			began := time.Now()
+			if s.must(s.wait(s.deployAll(goodRelease, Deployment{})...)); time.Since(began) > 20*time.Second {
+				s.errorf("the repair takes %v", time.Since(began))
+			}
+		})
+	}
+}
+
+// With a hash, each broken page stays on one member, and so looks like that member's fault.
+func TestPagesThatStayOnOneMemberBlockNoRelease(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true, chain: "chain = ['byHash path']\n"}, func(s *simSite) {
+		var paths []string
+		for _, name := range "abcdefghijkl" {
+			paths = append(paths, "/api/"+string(name))
+		}
+		s.startVisits(0, paths...)
+		s.startVisits(0, "/api/old?fail=true&")
+		time.Sleep(10 * time.Second)
+		for _, version := range []string{"v1", "v2"} {
+			s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: version})...))
+		}
+	})
+}
+
+func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
+		s.startTraffic(s.fronts[0], "/api/")
+		for _, h := range s.members[:2] {
+			s.must(s.wait(s.deploy(h, goodRelease, Deployment{Version: "v2", Grace: time.Millisecond})))
+		}
+		s.members[1].app.set(brokenAPI)
+		time.Sleep(10 * time.Second)
+		s.wantError(s.wait(s.deploy(s.members[2], goodRelease, Deployment{Version: "v2"})), "--force")
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{Version: "v1"})))
+	})
+}
+
+func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
+	for members, want := range map[int]int{1: 1, 2: 1, 3: 0} {
+		simulateSite(t, siteLayout{identical: true, members: members}, func(s *simSite) {
+			d := s.deploy(s.members[0], goodRelease, Deployment{Force: members == 1, Grace: time.Millisecond})
+			if s.must(s.wait(d)); strings.Count(d.output.String(), "no spare member") != want {
+				s.errorf("%d members: deploy reports:\n%s", members, d.output.String())
+			}
+		})
+	}
+}
