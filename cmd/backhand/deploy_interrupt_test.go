@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,6 +48,71 @@ func startOnTerminal(t *testing.T, cmd *exec.Cmd) *os.File {
 	return keyboard
 }
 
+// prepareDeploy starts a single server, and returns a command that deploys with the given script.
+// Its working directory is the agent's state_dir.
+func prepareDeploy(ctx context.Context, t *testing.T, script string) *exec.Cmd {
+	t.Helper()
+	dir, origin := t.TempDir(), httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(origin.Close)
+	file := filepath.Join(dir, "backhand.toml")
+	text := fmt.Sprintf("cluster = 'test'\n[node]\naddress = %q\nstate_dir = %q\n[[listen]]\naddress = %[1]q\n"+
+		"[[serve]]\nfarm = 'web'\norigin = %[3]q\n", "127.0.0.1:"+freePort(t), dir, origin.URL)
+	member := exec.CommandContext(ctx, "backhand", "run", "--config", file)
+	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), member.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = member.Wait() })
+	lab.Eventually(t, 30*time.Second, func() error {
+		_, err := agent.NewClient(dir).View(ctx)
+		return err
+	})
+	deploy := exec.CommandContext(ctx, "backhand", "deploy", "--config", file, "--force", "--grace", "0s",
+		"--", "sh", "-c", script)
+	deploy.Dir = dir
+	return deploy
+}
+
+// talkativeRelease gets the SIGHUP that a login shell forwards, and fails if its output does.
+const talkativeRelease = `set -e; echo started
+for i in $(seq 600); do [ -e disconnected ] && break; sleep 0.1; done
+kill -HUP $$ $PPID; seq 100000; seq 100000 >&2`
+
+func TestDeploySurvivesTheLossOfItsConnection(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T, *exec.Cmd) io.ReadCloser{
+		"terminal": func(t *testing.T, cmd *exec.Cmd) io.ReadCloser { return startOnTerminal(t, cmd) },
+		"pipe": func(t *testing.T, cmd *exec.Cmd) io.ReadCloser {
+			output, err := cmd.StdoutPipe()
+			cmd.Stderr = cmd.Stdout
+			if err = errors.Join(err, cmd.Start()); err != nil {
+				t.Fatal(err)
+			}
+			return output
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			deploy := prepareDeploy(ctx, t, talkativeRelease)
+			connection := start(t, deploy)
+			for lines := bufio.NewScanner(connection); lines.Text() != "started"; {
+				if !lines.Scan() {
+					t.Fatal("the command's output is missing")
+				}
+			}
+			err := errors.Join(connection.Close(), os.WriteFile(filepath.Join(deploy.Dir, "disconnected"), nil, 0o600))
+			if err = errors.Join(err, deploy.Wait()); err != nil {
+				t.Error(err)
+			}
+			if s, err := agent.NewClient(deploy.Dir).Command(ctx, agent.Command{}); err != nil || s.State != "up" {
+				t.Errorf("the host is %q, %v", s.State, err)
+			}
+		})
+	}
+}
+
 // promptingRelease prompts like read, and like sudo and ssh, and then starts several kinds of
 // processes. They ignore the SIGHUP that the end of the terminal's session causes.
 const promptingRelease = `trap '' HUP
@@ -62,22 +131,8 @@ func TestDeployPromptsAndInterruptsChildren(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			dir := t.TempDir()
-			file := filepath.Join(dir, "backhand.toml")
-			text := fmt.Sprintf("cluster = 'test'\n[node]\naddress = %q\nstate_dir = %q\n[[listen]]\naddress = %[1]q\n"+
-				"[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:%[3]s'\n", "127.0.0.1:"+freePort(t), dir, freePort(t))
-			member := exec.CommandContext(ctx, "backhand", "run", "--config", file)
-			if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), member.Start()); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = member.Wait() })
-			lab.Eventually(t, 30*time.Second, func() error {
-				_, err := agent.NewClient(dir).View(ctx)
-				return err
-			})
-			deploy := exec.CommandContext(ctx, "backhand", "deploy", "--config", file, "--force", "--grace", "0s",
-				"--", "sh", "-c", promptingRelease)
-			deploy.Dir = dir
+			deploy := prepareDeploy(ctx, t, promptingRelease)
+			dir := deploy.Dir
 			keyboard := startOnTerminal(t, deploy)
 			fmt.Fprint(keyboard, "ann\nsecret\n")
 			pids := map[string]int{}
