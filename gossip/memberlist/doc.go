@@ -9,16 +9,20 @@
 //
 // # Failure detection
 //
-// Memberlist never removes a node from the cluster. When a member leaves or is declared dead, we
-// stop sending it beats, but its node stays and ages until beats or byAge decide. A member wrongly
-// declared dead thus stays usable while its beats arrive. It is also rediscovered: as in Serf,
-// departed members are contacted periodically for a day, and so are the seeds.
+// Memberlist never removes a node from the cluster. When a member leaves or is declared dead, its
+// node stays and ages until beats or byAge decide. A member wrongly declared dead thus stays usable
+// while its beats arrive. It is also rediscovered: as in Serf, departed members are contacted
+// periodically for a day, and so are the seeds.
+//
+// Service after a partition does not wait for that. The 16 members that departed last keep getting
+// beats during that day. A datagram from a departed member resumes beats and notes, for a minute,
+// to all that departed at about the same time. So all pairs are in contact within three beats.
 //
 // # Cluster size
 //
 // A beat costs one datagram per member. Above 256 members the interval grows so that no node sends
-// more than 256 per second: 1,024 members beat every 4 s. This limits the transport, since beats
-// are never aggregated. Members beyond [MaxMembers] are rejected.
+// them more than 256 per second: 1,024 members beat every 4 s. This limits the transport, since
+// beats are never aggregated. Members beyond [MaxMembers] are rejected.
 //
 // # Trust
 //
@@ -32,4 +36,7 @@
 // withhold them from a member until that member refutes, which it does at once. Replaying old
 // messages that the library has forgotten can also do the latter, as memberlist has no replay
 // protection. None of this adds a node to the cluster or removes one.
+//
+// The source address of a departed member is not authenticated here. Forging it only resumes beats
+// to former members in Accept, within the same limit per second.
 package memberlist

@@ -23,7 +23,7 @@ func (t *Transport) HandOver() map[string]netip.AddrPort {
 func (t *Transport) TakeOver(members map[string]netip.AddrPort) error {
 	err := t.start()
 	if inst := t.instance.Load(); inst != nil {
-		inst.roster.inheritFrom(&roster{live: members, acceptsAddr: t.acceptsAddr, targetsStale: true})
+		inst.roster.inheritFrom(&roster{live: members, acceptsAddr: t.acceptsAddr, now: inst.roster.now})
 		t.wakeJoinLoop()
 	}
 	return err

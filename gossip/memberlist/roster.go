@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,6 +24,23 @@ const (
 	reconnectTimeout = 24 * time.Hour
 )
 
+// Beats also go to some departed members, so that service resumes before the library has rejoined.
+const (
+	// maxProbes is how many of the most recently departed members get beats although they are silent.
+	maxProbes = 16
+	// partitionSpread is the time between departures up to which they may have the same cause.
+	partitionSpread = 2 * time.Minute
+	// returnTimeout is how long departed members get beats after one of them has sent a datagram.
+	returnTimeout = time.Minute
+)
+
+// departure describes a member that is dead or has left. The library does not report which.
+type departure struct {
+	beatAddr    netip.AddrPort
+	at          time.Time
+	targetUntil time.Time // see recordDatagram
+}
+
 // roster tracks the current members. It implements the library's delegate interfaces, whose methods
 // the library calls from its own goroutines.
 type roster struct {
@@ -34,10 +52,13 @@ type roster struct {
 
 	mu               sync.Mutex
 	live             map[string]netip.AddrPort // beat address by member name
-	departedAt       map[string]time.Time      // by member name
+	departed         map[string]departure      // by member name
 	countByAddr      map[netip.Addr]int        // live members per IP
 	inheritedTargets []netip.AddrPort          // previous instance's targets, still in use
-	targets          []netip.AddrPort          // live and inherited addresses, deduplicated
+	targets          []netip.AddrPort          // live, inherited and returning addresses, deduplicated
+	probes           []netip.AddrPort          // see maxProbes; none is in targets
+	departedNames    map[netip.AddrPort]string // by beat address; rebuilt with targets
+	targetsExpire    time.Time                 // when to rebuild targets, because departures age
 	targetsStale     bool                      // targets must be rebuilt
 }
 
@@ -45,7 +66,7 @@ func newRoster(self string, beatPort uint16, accept func(netip.Addr) bool) *rost
 	return &roster{
 		selfName: self, meta: appendMeta(nil, beatPort), acceptsAddr: accept, now: time.Now,
 		emptinessChanged: make(chan struct{}, 1),
-		live:             map[string]netip.AddrPort{}, departedAt: map[string]time.Time{}, countByAddr: map[netip.Addr]int{},
+		live:             map[string]netip.AddrPort{}, departed: map[string]departure{}, countByAddr: map[netip.Addr]int{},
 	}
 }
 
@@ -74,11 +95,11 @@ func (r *roster) checkLimits(m member) error {
 	if r.countByAddr[m.beatAddr.Addr()] >= MaxAtAddress {
 		return fmt.Errorf("limit of %d members per address reached", MaxAtAddress)
 	}
-	if _, known := r.departedAt[m.name]; known || len(r.live)+len(r.departedAt) < maxKnownMembers {
+	if _, known := r.departed[m.name]; known || len(r.live)+len(r.departed) < maxKnownMembers {
 		return nil
 	}
 	r.pruneDeparted()
-	if len(r.live)+len(r.departedAt) >= maxKnownMembers {
+	if len(r.live)+len(r.departed) >= maxKnownMembers {
 		return fmt.Errorf("limit of %d members within %v reached", maxKnownMembers, r.deadRetention())
 	}
 	return nil
@@ -93,9 +114,10 @@ func (r *roster) deadRetention() time.Duration {
 // pruneDeparted removes the departed members that the library has forgotten.
 func (r *roster) pruneDeparted() {
 	now, after := r.now(), r.deadRetention()
-	for name, at := range r.departedAt {
-		if now.Sub(at) >= after {
-			delete(r.departedAt, name)
+	for name, d := range r.departed {
+		if now.Sub(d.at) >= after {
+			delete(r.departed, name)
+			r.targetsStale = true
 		}
 	}
 }
@@ -115,7 +137,7 @@ func (r *roster) addOrUpdate(n *hashicorp.Node) {
 	defer r.mu.Unlock()
 	if _, known := r.live[m.name]; !known {
 		r.countByAddr[m.beatAddr.Addr()]++
-		delete(r.departedAt, m.name)
+		delete(r.departed, m.name)
 	}
 	r.live[m.name] = m.beatAddr
 	r.targetsStale = true
@@ -143,7 +165,7 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 	if r.countByAddr[beats.Addr()]--; r.countByAddr[beats.Addr()] == 0 {
 		delete(r.countByAddr, beats.Addr())
 	}
-	r.departedAt[n.Name] = r.now()
+	r.departed[n.Name] = departure{beatAddr: beats, at: r.now()}
 	r.targetsStale = true
 	if len(r.live) == 0 {
 		r.signalEmptinessChanged()
@@ -154,8 +176,43 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 func (r *roster) destinations() []netip.AddrPort {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.targetsStale {
-		return r.targets
+	r.updateTargets()
+	return r.targets
+}
+
+// probeAddrs returns the addresses of the silent, departed members that also get beats. Callers
+// must not modify the slice.
+func (r *roster) probeAddrs() []netip.AddrPort {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.updateTargets()
+	return r.probes
+}
+
+// recordDatagram notes a datagram on the beat socket. If it is from a departed member, a partition
+// has probably healed, so all members that departed at about the same time become destinations.
+func (r *roster) recordDatagram(from netip.AddrPort) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	sender, ok := r.departed[r.departedNames[from]]
+	if !ok || sender.targetUntil.Sub(r.now()) > returnTimeout/2 {
+		return
+	}
+	until := r.now().Add(returnTimeout)
+	for name, d := range r.departed {
+		if d.at.Sub(sender.at).Abs() <= partitionSpread {
+			d.targetUntil = until
+			r.departed[name] = d
+		}
+	}
+	r.targetsStale = true
+}
+
+// updateTargets rebuilds targets, probes and departedNames if necessary. r.mu must be held.
+func (r *roster) updateTargets() {
+	now := r.now()
+	if !r.targetsStale && now.Before(r.targetsExpire) {
+		return
 	}
 	seen := make(map[netip.AddrPort]bool, len(r.live)+len(r.inheritedTargets))
 	targets := make([]netip.AddrPort, 0, len(r.live)+len(r.inheritedTargets))
@@ -171,8 +228,23 @@ func (r *roster) destinations() []netip.AddrPort {
 	for _, to := range r.inheritedTargets {
 		add(to)
 	}
-	r.targets, r.targetsStale = targets, false
-	return targets
+	var silent []departure
+	r.probes, r.departedNames = nil, map[netip.AddrPort]string{}
+	for name, d := range r.departed {
+		if now.Sub(d.at) >= reconnectTimeout || seen[d.beatAddr] || !r.acceptsAddr(d.beatAddr.Addr()) {
+			continue
+		}
+		if r.departedNames[d.beatAddr] = name; now.Before(d.targetUntil) {
+			add(d.beatAddr)
+		} else {
+			silent = append(silent, d)
+		}
+	}
+	slices.SortFunc(silent, func(a, b departure) int { return b.at.Compare(a.at) })
+	for _, d := range silent[:min(len(silent), maxProbes)] {
+		r.probes = append(r.probes, d.beatAddr)
+	}
+	r.targets, r.targetsStale, r.targetsExpire = targets, false, now.Add(returnTimeout/4)
 }
 
 // invalidateTargets forces the destinations to be rebuilt after the accept list changes.
@@ -191,10 +263,10 @@ func (r *roster) inheritFrom(old *roster) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.inheritedTargets, r.targetsStale = before, true
-	for name := range old.live {
-		r.departedAt[name] = r.now()
+	for name, addr := range old.live {
+		r.departed[name] = departure{beatAddr: addr, at: r.now()}
 	}
-	maps.Copy(r.departedAt, old.departedAt)
+	maps.Copy(r.departed, old.departed)
 }
 
 // dropInheritedTargets is called once the new instance has rejoined and knows the live members.
@@ -228,9 +300,9 @@ func (r *roster) isLive(name string) bool {
 func (r *roster) sampleDeparted(limit int) (total int, sample []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	names := make([]string, 0, len(r.departedAt))
-	for name, at := range r.departedAt {
-		if r.now().Sub(at) < reconnectTimeout {
+	names := make([]string, 0, len(r.departed))
+	for name, d := range r.departed {
+		if r.now().Sub(d.at) < reconnectTimeout {
 			names = append(names, name)
 		}
 	}

@@ -197,3 +197,68 @@ func TestRosterSignalsFirstJoinAndLastLeave(t *testing.T) {
 		t.Error("no signal after the last member left")
 	}
 }
+
+// The library never rejoins in this test, so beats alone must restore and keep the contact.
+func TestBeatsResumeAfterAPartition(t *testing.T) {
+	for _, tt := range []struct{ size, cutOff int }{{2, 1}, {4, 2}, {100, 1}, {100, 50}} {
+		now := time.Now()
+		name := func(i int) string { return fmt.Sprintf("10.0.%d.%d:4446", i/256, 1+i%256) }
+		rosters := map[netip.AddrPort]*roster{}
+		for i := range tt.size {
+			r := newRoster(name(i), 4447, acceptMost)
+			r.now = func() time.Time { return now }
+			rosters[netip.AddrPortFrom(netip.MustParseAddrPort(name(i)).Addr(), 4447)] = r
+			for j := range 2 * maxProbes { // hosts that were removed earlier
+				r.NotifyJoin(nodeAt(name(256 + j)))
+				r.NotifyLeave(nodeAt(name(256 + j)))
+			}
+			now = now.Add(2 * partitionSpread)
+			for j := range tt.size {
+				if r.NotifyJoin(nodeAt(name(j))); (i < tt.cutOff) != (j < tt.cutOff) {
+					now = now.Add(time.Second)
+					r.NotifyLeave(nodeAt(name(j)))
+				}
+			}
+		}
+		check := func(when string, wantTargets func(*roster) int, wantProbes int) {
+			t.Helper()
+			for _, r := range rosters {
+				if n, probes := len(r.destinations()), len(r.probeAddrs()); n != wantTargets(r) || probes != wantProbes {
+					t.Fatalf("%+v, %s: got %d destinations and %d probes, want %d and %d",
+						tt, when, n, probes, wantTargets(r), wantProbes)
+				}
+			}
+		}
+		check("in the partition", (*roster).liveCount, maxProbes)
+		for beat := 1; beat < 20; beat++ {
+			if now = now.Add(5 * time.Second); beat >= 3 {
+				check(fmt.Sprint("beat ", beat), func(*roster) int { return tt.size - 1 }, maxProbes)
+			}
+			sent := map[netip.AddrPort][]netip.AddrPort{}
+			for from, r := range rosters {
+				sent[from] = slices.Concat(r.destinations(), r.probeAddrs())
+			}
+			for from, all := range sent {
+				for _, to := range all {
+					if r := rosters[to]; r != nil {
+						r.recordDatagram(from)
+					}
+				}
+			}
+		}
+		now = now.Add(returnTimeout)
+		check("in another partition", (*roster).liveCount, maxProbes)
+		now = now.Add(reconnectTimeout)
+		check("a day later", (*roster).liveCount, 0)
+	}
+}
+
+func TestProbesStayWithinAccept(t *testing.T) {
+	r, _ := testRoster()
+	r.NotifyJoin(nodeAt("10.0.0.2:4446"))
+	r.NotifyLeave(nodeAt("10.0.0.2:4446"))
+	r.acceptsAddr = func(netip.Addr) bool { return false }
+	if got := r.probeAddrs(); len(got) > 0 {
+		t.Errorf("beats go to %v, which is no longer accepted", got)
+	}
+}

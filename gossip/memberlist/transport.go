@@ -223,12 +223,18 @@ func (t *Transport) newFilter(s encryptionConfig) *messageFilter {
 }
 
 // Send implements [gossip.Transport]. It sends b to each live member; having none is not an error.
-// Failures to send to some of the members are logged once.
+// Failures to send to some of the members are logged once. Beats also go to a few departed members.
 func (t *Transport) Send(b []byte) error {
 	if t.ctx.Err() != nil {
 		return net.ErrClosed
 	}
-	return t.beatSender.Send(t.beatConn, b, t.destinations())
+	err := t.beatSender.Send(t.beatConn, b, t.destinations())
+	if inst := t.instance.Load(); inst != nil && !wire.IsNote(b) {
+		for _, to := range inst.roster.probeAddrs() {
+			_, _ = t.beatConn.WriteToUDPAddrPort(b, to) // it is expected to be unreachable
+		}
+	}
+	return err
 }
 
 func (t *Transport) destinations() []netip.AddrPort {
@@ -238,8 +244,8 @@ func (t *Transport) destinations() []netip.AddrPort {
 	return nil
 }
 
-// Fanout returns the number of datagrams that one Send transmits. The beat interval grows with it
-// so that no node sends more than 256 per second; see the package documentation.
+// Fanout returns the number of datagrams that one Send transmits, apart from up to 16 for silent,
+// departed members. The beat interval grows with it; see the package documentation.
 func (t *Transport) Fanout() int { return len(t.destinations()) }
 
 // Receive implements [gossip.Transport]. Its first call starts the transport.
@@ -251,7 +257,11 @@ func (t *Transport) Receive(b []byte) (int, netip.AddrPort, error) {
 	if err != nil {
 		return 0, netip.AddrPort{}, err
 	}
-	return n, netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), nil
+	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+	if inst := t.instance.Load(); inst != nil {
+		inst.roster.recordDatagram(from)
+	}
+	return n, from, nil
 }
 
 // Close implements [gossip.Transport]. It spends up to 2 s announcing that this node leaves.

@@ -339,6 +339,18 @@ func TestLiveKeyRotation(t *testing.T) {
 	}
 }
 
+func TestDepartedMembersExchangeBeats(t *testing.T) {
+	net := newNetwork(t)
+	a, b := net.start(1, nil), net.start(2, net.seed(1))
+	waitForMesh(t, a, b)
+	// The library still counts them as alive, so it reports no join.
+	a.instance.Load().roster.NotifyLeave(nodeAt(b.selfName))
+	b.instance.Load().roster.NotifyLeave(nodeAt(a.selfName))
+	checkDelivery(t, a, b)
+	checkDelivery(t, a, b) // a departed sender is recognized only after a Send
+	waitForMesh(t, a, b)
+}
+
 func TestNetworkPartition(t *testing.T) {
 	lab.Long(t)
 	net := newNetwork(t)
