@@ -172,8 +172,11 @@ func (c *modelClient) sendRequest(ctx context.Context, path string, work float64
 			return false
 		}
 	}
+	c.run.mu.Lock()
+	c.run.sent[c.front]++
+	c.run.mu.Unlock()
 	conn, err := c.writeHeaders(ctx, fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nJob: %s %g %d %t %d\r\n%s%s\r\n",
-		method, path, c.drawHost(), c.kind, work, c.status, measured, c.front%2, extra, c.cookie))
+		method, path, c.drawHost(), c.kind, work, c.status, measured, c.front, extra, c.cookie))
 	if err != nil {
 		return false
 	}

@@ -35,12 +35,13 @@ func inLongSuite(names string) string {
 }
 
 // simulateSeeds runs the workload with n consecutive seeds. The result has the total number of
-// requests, and the averages of mean latency, p99 latency and failure rate.
+// requests, and the averages of mean latency, p99 latency, failure rate and local share.
 func (w workload) simulateSeeds(t *testing.T, first uint64, n int) (all workloadResult) {
 	for i := range n {
 		r := w.simulate(t, first+uint64(i))
 		all.requests += r.requests
 		all.mean += r.mean / float64(n)
+		all.local += r.local / float64(n)
 		all.p99 += r.p99 / float64(n)
 		all.failed += r.failed / float64(n)
 	}

@@ -38,6 +38,11 @@ type workload struct {
 	announce     bool // the members' agents only send heartbeats
 	memberFronts bool // the first members are the fronts
 
+	// clientsAt lists the fronts from which each client draws one, and may repeat them. If it is
+	// set, heartbeats have the measured request rates. By default, all fronts are equal.
+	clientsAt []int
+
+	classic     bool // use mod_backhand's classic chain instead of the default
 	leastConn   bool // balance by open connections, without agents on the members
 	randomTies  bool // with leastConn, break ties at random instead of in turn
 	tuned       bool // with leastConn, see workload_tuned_test.go
@@ -67,6 +72,7 @@ type workloadResult struct {
 	mean, p99       float64 // ms, of the requests that succeeded or timed out
 	failed          float64 // percent
 	lastFailure     float64 // when the last failed request began
+	local           float64 // percent served by the host that accepted them, with memberFronts
 	served, streams []int   // by server
 	capacities      []float64
 	maxQueue        int
@@ -91,6 +97,7 @@ type workloadRun struct {
 	result workloadResult
 	times  []float64      // ms
 	queues []backendQueue // by front
+	sent   []int          // by front: requests since its last heartbeat
 }
 
 // elapsed returns the seconds since the traffic began.
@@ -156,6 +163,8 @@ func (w *workloadRun) newChain() *candidacy.Chain {
 	steps := candidacy.DefaultChain()
 	if w.leastConn {
 		steps = []string{"leastConn"}
+	} else if w.classic {
+		steps = []string{"byAge", "byRandom", "byLogWindow", "byLoad"}
 	}
 	if w.sticky {
 		steps = slices.Concat([]string{"bySession"}, steps, []string{"addSession"})
@@ -196,9 +205,13 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 // sendBeat simulates a heartbeat: it updates node i with the current state of the given agent.
 func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 	n := *w.nodes[i]
+	period := time.Since(n.Heard).Seconds()
 	n.Sequence, n.Heard, w.nodes[i] = n.Sequence+1, time.Now(), &n
-	if a.chain != nil {
+	if a.chain != nil && w.clientsAt == nil {
 		n.Stats.Dispatched = 1
+	} else if a.chain != nil && period > 0 {
+		front := slices.Index(w.frontAddrs, n.Addr.String())
+		n.Stats.Dispatched, w.sent[front] = float64(w.sent[front])/period, 0
 	}
 	if a.server == nil {
 		return
@@ -219,7 +232,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 	w.reg = candidacy.Builtin()
 	w.reg.Add(w.leastConnections())
 	w.database = newWorkerPool(serverSpec{workers: 1e6, cores: w.databaseCores})
-	w.queues = make([]backendQueue, w.fronts)
+	w.queues, w.sent = make([]backendQueue, w.fronts), make([]int, w.fronts)
 	w.agentless = w.agentless || w.leastConn
 	var agents []*modelAgent // in the order of w.nodes
 	physicals := map[*modelServer]node.Physical{}
@@ -227,7 +240,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 		s := &modelServer{
 			workerPool: newWorkerPool(spec), second: newWorkerPool(serverSpec{workers: spec.secondPool}),
 			run: w, addr: originAt(i), meter: node.NewMeter(4, time.Now()),
-			zone: i % 2, busyWorkers: make(chan struct{}, spec.workers),
+			index: i, busyWorkers: make(chan struct{}, spec.workers),
 		}
 		s.absent.Store(spec.joinsLate)
 		s.startServer()
@@ -286,6 +299,13 @@ func (w *workloadRun) startCluster(seed uint64) {
 	}()
 }
 
+func (w *workloadRun) drawFront(rng *rand.Rand) int {
+	if w.clientsAt != nil {
+		return drawOne(rng, w.clientsAt...)
+	}
+	return rng.IntN(w.fronts)
+}
+
 // runClients starts the clients of all flows, and waits for all of them except those that hold
 // streams open.
 func (w *workloadRun) runClients(seed uint64) {
@@ -299,7 +319,7 @@ func (w *workloadRun) runClients(seed uint64) {
 			for at := f.from + rng.ExpFloat64()/f.rate; at < end; at += rng.ExpFloat64() / f.rate {
 				time.Sleep(seconds(at - w.elapsed()))
 				for range 1 + f.together {
-					c := &modelClient{flow: f, run: w, front: rng.IntN(w.fronts), rng: rand.New(rand.NewPCG(seed, rng.Uint64()))}
+					c := &modelClient{flow: f, run: w, front: w.drawFront(rng), rng: rand.New(rand.NewPCG(seed, rng.Uint64()))}
 					if staysOpen(f.kind) {
 						go c.holdStream()
 					} else {
@@ -342,6 +362,7 @@ func (w workload) simulate(t *testing.T, seed uint64) (result workloadResult) {
 			result.p99 = run.times[len(run.times)*99/100]
 		}
 		for _, s := range run.models {
+			result.local += 100 * float64(s.servedLocally.Load()) / float64(result.requests)
 			result.served = append(result.served, int(s.served.Load()))
 			result.streams = append(result.streams, int(s.streams.Load()))
 			result.capacities = append(result.capacities, s.meter.Load(time.Now()).Slots)

@@ -105,7 +105,7 @@ type modelServer struct {
 	run    *workloadRun
 	addr   string
 	meter  *node.Meter
-	zone   int
+	index  int
 
 	busyWorkers                chan struct{} // a semaphore; see runApplication
 	unhealthy, failedLastCheck bool          // see checkApplication
@@ -117,6 +117,7 @@ type modelServer struct {
 	absent          atomic.Bool  // the server is not a member of the farm
 	down            atomic.Bool  // the server refuses connections
 	streams, served atomic.Int64
+	servedLocally   atomic.Int64 // for the front with the same index
 
 	stop func() // set by startServer
 }
@@ -206,17 +207,20 @@ func (s *modelServer) faultStatus(kind string) int {
 }
 
 // ServeHTTP simulates the job in the request's Job header. The header gives the kind of request,
-// its amount of work, its status code, whether it is measured, and its front's zone.
+// its amount of work, its status code, whether it is measured, and its front's index.
 func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	job := strings.Fields(r.Header.Get("Job"))
 	kind := job[0]
 	work, _ := strconv.ParseFloat(job[1], 64)
 	status, _ := strconv.Atoi(job[2])
 	_, _ = io.Copy(io.Discard, r.Body)
+	front, _ := strconv.Atoi(job[4])
 	if job[3] == "true" {
-		s.served.Add(1)
+		if s.served.Add(1); front == s.index {
+			s.servedLocally.Add(1)
+		}
 	}
-	if s.run.zoneDelay > 0 && job[4] != strconv.Itoa(s.zone) {
+	if s.run.zoneDelay > 0 && front%2 != s.index%2 {
 		sleepCtx(r.Context(), s.run.zoneDelay)
 	}
 	if (kind == "app" || kind == "tokens") && s.applyFault(r, work) {

@@ -37,6 +37,13 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 	compareSites(t, first, last, 2, generateSite, nil)
 }
 
+// TestWorkloadGeneratedIdenticalHosts is like TestWorkloadGeneratedSites for hosts that are each
+// both load balancer and web server.
+func TestWorkloadGeneratedIdenticalHosts(t *testing.T) {
+	first, last := selectSites(t, 12)
+	compareSites(t, first, last, 2, generateIdenticalHosts, nil)
+}
+
 // compareSites runs generated sites in parallel subtests, and limits the losses to least
 // connections to maxPercent of them. If observe is not nil, it receives each site's results with
 // the first seed.
@@ -113,6 +120,34 @@ type siteGenerator struct {
 func generateSite(n uint64) (workload, string) {
 	g := &siteGenerator{workload: workload{from: 5, to: 30}, rng: rand.New(rand.NewPCG(n, 0x517e))}
 	g.drawFarm()
+	return g.drawTraffic()
+}
+
+// generateIdenticalHosts is like generateSite, but all hosts are equal and have both roles.
+func generateIdenticalHosts(n uint64) (workload, string) {
+	g := &siteGenerator{rng: rand.New(rand.NewPCG(n, 0x1de7))}
+	s := g.drawServer()
+	g.workload = identicalHosts(drawOne(g.rng, 2, 3, 3, 4, 6), s)
+	if g.rng.IntN(3) == 0 { // as with a shared address
+		g.clientsAt = []int{0}
+	}
+	g.classic = g.rng.IntN(4) == 0
+	g.addNote("%d hosts, CPUs/workers %d/%d, thrash %g; clients at %v; classic chain %v",
+		g.fronts, s.cpus, s.workers, s.thrash, g.clientsAt, g.classic)
+	return g.drawTraffic()
+}
+
+// identicalHosts returns n hosts that are both front and member, with clients at all of them.
+func identicalHosts(n int, s serverSpec, flows ...flow) workload {
+	w := workload{servers: equalServers(n, s), flows: flows, fronts: n, memberFronts: true, from: 5, to: 30}
+	for i := range n {
+		w.clientsAt = append(w.clientsAt, i)
+	}
+	return w
+}
+
+// drawTraffic adds clients and events to the farm, and returns the site and its description.
+func (g *siteGenerator) drawTraffic() (workload, string) {
 	g.drawRequests()
 	g.drawClients()
 	g.drawBackground()
@@ -135,11 +170,16 @@ func (g *siteGenerator) drawLogUniform(low, high float64) float64 {
 	return low * math.Pow(high/low, g.rng.Float64())
 }
 
-func (g *siteGenerator) drawFarm() {
+func (g *siteGenerator) drawServer() serverSpec {
 	base := serverSpec{cpus: drawOne(g.rng, 2, 4, 4, 8), workers: drawOne(g.rng, 1, 2, 4, 5, 8, 16), slowness: 1}
 	if g.rng.IntN(4) == 0 { // many processes share the CPUs
 		base.cores, base.workers, base.thrash = base.cpus, 150, drawOne(g.rng, 0, 0.01)
 	}
+	return base
+}
+
+func (g *siteGenerator) drawFarm() {
+	base := g.drawServer()
 	differ := drawOne(g.rng, "", "", "", "workers", "CPUs", "size", "speed")
 	var specs []string
 	for range 2 + g.rng.IntN(7) {
