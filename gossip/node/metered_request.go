@@ -87,6 +87,7 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 		m.waiting--
 		r.waitedLong = r.waitedLong || m.updatedAt-r.waitingSince > (m.updatedAt-r.startedAt)/4
 	}
+	m.publishLoad()
 }
 
 // End records the request's result and duration, even during Rest. forPeer means it came by a hop.

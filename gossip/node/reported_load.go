@@ -43,6 +43,8 @@ type atomicLoadReport struct {
 	chosen     atomic.Uint64 // Live.Chosen at the time of the report
 	rates      atomic.Uint64 // 1/Mu and 1/Slots, to avoid divisions when choosing a member
 	failed     atomic.Uint64 // Failed and Pending
+
+	meter atomic.Pointer[Meter] // of the local origin; nil for other members
 }
 
 // Heard records the load report from a response. It must be called before End.
@@ -66,14 +68,21 @@ func (l *Live) startedSinceReport(own int64) float64 {
 // unknown), and part is 1/Slots. at is as in Heard; if it is 0, the other results are meaningless.
 // Errors and overdue requests are not included: ok is false if there were any since the last
 // success.
+//
+// The load of the local origin is exact after [Meter.SetFarm]. It never ages, so at is
+// [math.MaxInt64].
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
 	own := l.Active()
 	inFlight, then := unpackFloats(l.report.counts.Load())
 	seconds, part = unpackFloats(l.report.rates.Load())
-	if busy = float64(own) + (weight-1)*l.startedSinceReport(own); inFlight > then {
+	at = l.report.receivedAt.Load()
+	if m := l.report.meter.Load(); m != nil {
+		// Requests that the Athena API assigns may bypass the meter.
+		at, busy = math.MaxInt64, float64(max(m.publishedLoad.Load(), own))
+	} else if busy = float64(own) + (weight-1)*l.startedSinceReport(own); inFlight > then {
 		busy += inFlight - then
 	}
-	return l.report.receivedAt.Load(), busy, seconds, part, l.failed.Load() == l.failedAtLastSuccess.Load() && l.overdue.Load() == 0
+	return at, busy, seconds, part, l.failed.Load() == l.failedAtLastSuccess.Load() && l.overdue.Load() == 0
 }
 
 // LastHeard returns the latest load report. Its At is 0 if there is none.
