@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -30,13 +31,29 @@ const (
 	lastResortPenalty = 1e12
 )
 
+// Parameters for a host that is both front and member.
+const (
+	// Clients count as spread over the hosts while this one gets at most spreadTolerance times an
+	// even share of them, and at most maxSpreadShare.
+	spreadTolerance, maxSpreadShare = 1.5, 0.6
+	// peerTurnInterval is the number of requests per hop on an idle farm. Outlier detection and the
+	// deployment guard need these hops, because each front compares members by its own requests.
+	peerTurnInterval = 6
+	// Above maxLocalErrorShare, members take turns: only equal samples show whether the local origin
+	// is at fault or the requests fail everywhere.
+	maxLocalErrorShare = 0.01
+	// maxLocalQueueBias bounds the requests that loadCost adds to a queue at the local origin.
+	maxLocalQueueBias = 2
+)
+
 func byTraffic() Spec {
 	return Spec{
 		Name: "byTraffic", Usage: "byTraffic [A [G [WEIGHT]]]",
 		Doc: "Sorts by active requests divided by capacity, lowest first. A member's agent reports " +
 			"its active requests with every response, and this host adds the requests that it has " +
-			"sent since. Members that tie take turns. A member that is slower than its farm, or " +
-			"implausibly quick, counts as busier.\n\n" +
+			"sent since. Members that tie take turns, but if clients are spread over the members' " +
+			"hosts, most requests stay on their host while it has spare capacity. A member that is " +
+			"slower than its farm, or implausibly quick, counts as busier.\n\n" +
 			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
 			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
 			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +
@@ -128,6 +145,10 @@ func (s *scoring) loadCost(m *node.Member, busy float64) float64 {
 		return s.streamCost(m)
 	case busy == 0 || busy+1 <= slots:
 		return s.costAt(idle + (1-idle)*busy/max(slots-1, 1))
+	case m.Self && !s.farm.Uncertain:
+		// This queue is certain. A peer that looked as busy has had no reason to report since, and
+		// can still refuse. That matters as far as other fronts cause the load.
+		busy += maxLocalQueueBias * (1 - 1/s.weight)
 	}
 	return s.costAt((busy + 1) / slots)
 }
@@ -185,7 +206,7 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 		}
 		if cost := s.penalize(m, loadCost); cost < minCost || cost == minCost && turn > maxTurn {
 			best, minCost, maxTurn = i, cost, turn
-			if cost == loadCost && s.slope > 0 && !s.req.Stream {
+			if cost == loadCost && s.slope > 0 && !s.req.Stream && !m.Self {
 				maxBusy, capacity = busy, m.Capacity()
 			}
 		}
@@ -206,8 +227,28 @@ func (s *scoring) choose(in []*node.Member, sessions *rotation) int {
 		if m := in[i]; s.req.penalty(m, s.class) == (node.Penalty{}) && s.req.errorLoad(m) == 0 && s.cost(m) <= max(cost, 1) {
 			return i
 		}
+	} else if s.farm.Self != nil && s.staysLocal(in[best], cost, len(in)) {
+		if i := slices.Index(in, s.farm.Self); i >= 0 {
+			return i
+		}
 	}
 	return best
+}
+
+// staysLocal reports whether a hop to best, the cheapest of n candidates, would gain nothing.
+func (s *scoring) staysLocal(best *node.Member, cost float64, n int) bool {
+	self := s.farm.Self
+	switch {
+	case s.req.Stream, s.farm.Share > min(spreadTolerance/float64(n), maxSpreadShare):
+		return false
+	case best.Live.Skipped(s.class) >= uint32(peerTurnInterval*(n-1)-1):
+		return false
+	case s.req.errorLoad(self) > 0, s.penalize(self, 1) > 1, self.StatusMix().Failed > maxLocalErrorShare:
+		return false
+	}
+	// The capacity may be a wrong guess, so allow only one request more than a tie.
+	busy := s.activeRequests(self)
+	return busy+1 <= max(self.Capacity(), 1) && s.loadCost(self, max(busy-1, 0)) <= cost
 }
 
 // nextSessionTurn returns the index of the member whose turn it is to get a new session. Sessions
@@ -251,7 +292,9 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	}
 	s := t.newScoring(req)
 	details := "this host's requests only"
-	if at := m.Live.LastHeard().At; at != 0 {
+	if at, _, _, _, _ := m.Live.Reckon(1); at == math.MaxInt64 {
+		details = "measured on this host"
+	} else if at != 0 {
 		details = "reported " + time.Duration(s.now-at).Round(time.Millisecond).String() + " ago"
 	}
 	if _, streams, queued := m.Counts(); streams+queued > 0 {
