@@ -1,6 +1,7 @@
 package sampler
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,19 +37,50 @@ const (
 	reasonTimeout   = "no answer within "
 )
 
-// checkOnce runs one health check and returns the reason for failure, or "" on success.
-func (o *Origin) checkOnce(ctx context.Context) (reason string) {
+// checkResult is the result of one request or connection of a health check.
+type checkResult struct {
+	reason     string // for failure; "" on success
+	status     int    // 0 without a response
+	wantsHTTPS bool   // the response redirects to the same URL over HTTPS
+}
+
+// checkOnce runs one health check. proto is the value of X-Forwarded-Proto, or "" for none.
+func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 	if o.checkURL == nil {
-		return o.checkConnect(ctx)
+		return checkResult{reason: o.checkConnect(ctx)}
 	}
-	return o.get(ctx, o.checkURL, func(resp *http.Response) (reason string) {
+	r.reason = o.get(ctx, o.checkURL, proto, func(resp *http.Response) (reason string) {
 		// Some servers log an error if the body is not read. Only the status decides the result.
 		_, _ = io.CopyN(io.Discard, resp.Body, maxCheckBodyBytes)
-		if !o.cfg.Good(resp.StatusCode) {
-			return o.formatGetFailure(o.checkURL, strconv.Itoa(resp.StatusCode))
+		r.status = resp.StatusCode
+		r.wantsHTTPS = r.status/100 == 3 && o.isCheckOverHTTPS(resp.Header.Get("Location"))
+		if !o.cfg.Good(r.status) {
+			return o.formatGetFailure(o.checkURL, strconv.Itoa(r.status))
 		}
 		return ""
 	})
+	return r
+}
+
+// isCheckOverHTTPS reports whether location is the check's own URL with the scheme https. Servers
+// differ in whether they keep the port and the query, so those are ignored.
+func (o *Origin) isCheckOverHTTPS(location string) bool {
+	to, err := url.Parse(location)
+	own := url.URL{Host: o.hostHeader(o.checkURL)}
+	return err == nil && to.Scheme == "https" && strings.EqualFold(to.Hostname(), own.Hostname()) &&
+		cmp.Or(to.Path, "/") == o.checkURL.Path
+}
+
+// repeatAsHTTPS repeats a redirected check as if a proxy had terminated TLS, so that it reaches the
+// application. If the redirect has passed, only a 5xx or a timeout fails the check: a working
+// application may well reject the check's path or host name.
+func (o *Origin) repeatAsHTTPS(ctx context.Context, redirect checkResult) checkResult {
+	r := o.checkOnce(ctx, "https")
+	deadline, _ := ctx.Deadline() // set by Probe
+	if redirect.reason != "" || r.status/100 == 5 || r.status == 0 && !time.Now().Before(deadline) {
+		return r
+	}
+	return redirect
 }
 
 // checkConnect runs a health check that only connects.
@@ -161,7 +193,7 @@ func shortenTLSError(err error) error {
 // get requests u and passes the response to read. It returns read's result, or the reason why there
 // was no response. It avoids http.Client because a check must identify each failure and needs no
 // proxies, redirects, reuse, compression, or dials that outlive ctx.
-func (o *Origin) get(ctx context.Context, u *url.URL, read func(*http.Response) (reason string)) (reason string) {
+func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*http.Response) (reason string)) (reason string) {
 	conn, err := o.dial(ctx, u)
 	if err != nil {
 		return truncateReason(reasonConnect + o.describeError(err))
@@ -172,6 +204,9 @@ func (o *Origin) get(ctx context.Context, u *url.URL, read func(*http.Response) 
 
 	req := &http.Request{
 		Method: http.MethodGet, URL: withoutSocketPath(u), Host: o.hostHeader(u), Close: true, Header: http.Header{"User-Agent": {"backhand-check"}},
+	}
+	if proto != "" {
+		req.Header.Set("X-Forwarded-Proto", proto)
 	}
 	if u.User != nil {
 		password, _ := u.User.Password()
@@ -213,7 +248,7 @@ func roundTripH2C(ctx context.Context, conn net.Conn, req *http.Request) (*http.
 func (o *Origin) readStatus(ctx context.Context) (workerCounts, error) {
 	u := o.cfg.StatusURL
 	var page []byte
-	reason := o.get(ctx, u, func(resp *http.Response) (reason string) {
+	reason := o.get(ctx, u, "", func(resp *http.Response) (reason string) {
 		if resp.StatusCode != http.StatusOK {
 			return o.formatGetFailure(u, fmt.Sprintf("%d, want 200", resp.StatusCode))
 		}

@@ -194,10 +194,19 @@ func (o *Origin) setOnChange(f func()) {
 
 // Probe runs one health check and, if it passes, reads the status page, all within Timeout. The
 // result is ignored if ctx ends or this host is out of file descriptors.
+//
+// A check that is redirected to its own URL over HTTPS is repeated with "X-Forwarded-Proto: https"
+// and a new Timeout.
 func (o *Origin) Probe(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
-	reason := o.checkOnce(probeCtx)
+	result := o.checkOnce(probeCtx, "")
+	if result.wantsHTTPS {
+		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
+		defer cancel()
+		result = o.repeatAsHTTPS(probeCtx, result)
+	}
+	reason := result.reason
 	// EMFILE's text is a prefix of ENFILE's, so this matches both.
 	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) {
 		return

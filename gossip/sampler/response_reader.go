@@ -21,7 +21,8 @@ type responseBody struct {
 	err       error
 }
 
-// readResponse reads the headers of the final response, skipping 1xx responses.
+// readResponse reads the headers of the final response, skipping 1xx responses. It keeps only
+// the status and Location.
 func readResponse(conn io.Reader) (*http.Response, error) {
 	var head h1.Response
 	body := &responseBody{conn: conn}
@@ -33,7 +34,11 @@ func readResponse(conn io.Reader) (*http.Response, error) {
 				continue // maxHeaderBytes limits their number (RFC 9110, section 15.2)
 			}
 			body.initFraming(&head.Head)
-			return &http.Response{StatusCode: head.Status, Body: io.NopCloser(body)}, nil
+			resp := &http.Response{StatusCode: head.Status, Body: io.NopCloser(body)}
+			if location, ok := head.Lookup("Location"); ok {
+				resp.Header = http.Header{"Location": {string(location)}}
+			}
+			return resp, nil
 		}
 		if e, ok := errors.AsType[*h1.Error](err); ok {
 			return nil, errors.New(e.Text)
