@@ -1,11 +1,13 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -23,8 +25,10 @@ const (
 	checkSearchTimeout = 10 * time.Second
 )
 
-// checkPaths begins with the home page, because the web server may answer the others by itself.
-var checkPaths = []string{"/", "/health", "/healthz", "/up"}
+var healthPaths = []string{"/health", "/healthz", "/up"}
+
+// missingPath reveals a server that responds to every path, as for a single-page application.
+const missingPath = "/backhand-no-such-page"
 
 // chooseChecks adds a health check for each origin that passes one. It asks no question, so that
 // scripted answers keep their order.
@@ -100,8 +104,12 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string)
 	isTemporaryRedirect := func(status int) bool {
 		return status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusTemporaryRedirect
 	}
+	origin.Good = isSuccess
+	if path, host := findHealthPage(ctx, origin, hosts); path != "" {
+		return healthCheck{Path: path, Host: host, IsSuggestion: hasSeveralSites}
+	}
 	for _, origin.Good = range []func(int) bool{isSuccess, isTemporaryRedirect} {
-		for _, origin.Check = range checkPaths {
+		for _, origin.Check = range append([]string{"/"}, healthPaths...) {
 			for _, origin.Host = range hosts {
 				if passesCheck(ctx, origin) {
 					return healthCheck{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
@@ -110,6 +118,52 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string)
 		}
 	}
 	return healthCheck{}
+}
+
+// findHealthPage returns a health page that passes and differs from a missing page, or "".
+func findHealthPage(ctx context.Context, origin sampler.OriginConfig, hosts []string) (path, host string) {
+	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout/2) // leaves time for the home page
+	defer cancel()
+	for _, origin.Check = range healthPaths {
+		for _, origin.Host = range hosts {
+			missing := origin
+			missing.Check = missingPath
+			if passesCheck(ctx, origin) && fetchPageKind(ctx, origin) != fetchPageKind(ctx, missing) && ctx.Err() == nil {
+				return origin.Check, origin.Host
+			}
+		}
+	}
+	return "", ""
+}
+
+// fetchPageKind returns the status and content type of a check's page, or "" without a response.
+// The body is of no use for a comparison, because it may contain the path or a nonce.
+func fetchPageKind(ctx context.Context, cfg sampler.OriginConfig) string {
+	if cfg.Dial == nil {
+		cfg.Dial = new(net.Dialer).DialContext
+	}
+	transport := &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: cfg.TLS,
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			address := node.HostPort(cfg.URL)
+			if file, isSocket := node.SocketPath(address); isSocket {
+				network, address = "unix", file
+			}
+			return cfg.Dial(ctx, network, address)
+		},
+	}
+	page := &url.URL{Scheme: cfg.URL.Scheme, Host: cmp.Or(cfg.Host, cfg.URL.Host), Path: cfg.Check}
+	if page.Scheme == "h2c" {
+		page.Scheme, transport.Protocols = "http", new(http.Protocols)
+		transport.Protocols.SetUnencryptedHTTP2(true)
+	}
+	req := &http.Request{URL: page, Header: http.Header{"User-Agent": {"backhand-check"}, "X-Forwarded-Proto": {"https"}}}
+	res, err := transport.RoundTrip(req.WithContext(ctx))
+	if err != nil {
+		return ""
+	}
+	defer res.Body.Close()
+	return res.Status + " " + res.Header.Get("Content-Type")
 }
 
 // passesCheck tries a check with the code that the agent uses.

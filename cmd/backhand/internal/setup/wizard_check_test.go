@@ -20,7 +20,8 @@ import (
 func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 	type pages = map[string]int
 	const timeout = `check_timeout = "10s"`
-	const root, slow, flaky = "127.0.0.1:8080/", -1, -2
+	const root, slow, flaky, json = "127.0.0.1:8080/", -1, -2, -3
+	const others, withoutHTTPS = "*", "http"
 	for name, c := range map[string]struct {
 		sites string
 		pages pages
@@ -28,6 +29,12 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 	}{
 		"home page":         {"", pages{root: 200}, `check = "/"`},
 		"API":               {"", pages{root: 401, root + "healthz": 204}, `check = "/healthz"`},
+		"health page":       {"", pages{root: 200, root + "up": 200}, `check = "/up"`},
+		"catch-all":         {"", pages{others: 200}, `check = "/"`},
+		"catch-all and API": {"", pages{others: 200, root + "healthz": json}, `check = "/healthz"`},
+		"login everywhere":  {"", pages{others: 302}, `check = "/"`},
+		"force_ssl":         {"", pages{withoutHTTPS: 301, root: 200, root + "up": 200}, `check = "/up"`},
+		"force_ssl, broken": {"", pages{withoutHTTPS: 302, others: 500}, ""},
 		"login":             {"", pages{root: 302}, `check = "/"`},
 		"allowed hosts":     {"", pages{root: 400, "localhost/": 200}, `check = "/"check_host = "localhost"`},
 		"virtual host":      {"a www.a", pages{root: 200, "a/": 302, "www.a/": 200}, `check = "/"check_host = "www.a"`},
@@ -45,15 +52,20 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 				if err != nil {
 					return
 				}
-				status := cmp.Or(c.pages[r.Host+r.URL.Path], 404)
+				status, header := cmp.Or(c.pages[r.Host+r.URL.Path], c.pages[others], 404), "Content-Type: text/html"
+				if c.pages[withoutHTTPS] != 0 && r.Header.Get("X-Forwarded-Proto") != "https" {
+					status, header = c.pages[withoutHTTPS], "Location: https://"+r.Host+r.URL.Path
+				}
 				switch status {
+				case json:
+					status, header = 200, "Content-Type: application/json"
 				case slow:
 					time.Sleep(900 * time.Millisecond)
 					status = 200
 				case flaky:
 					status = []int{500, 200}[requests.Add(1)%2]
 				}
-				fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
+				fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n%s\r\n\r\n", status, header)
 			}
 			origin := sampler.OriginConfig{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
 			origin.Dial = func(context.Context, string, string) (net.Conn, error) {
