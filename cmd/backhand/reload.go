@@ -24,10 +24,11 @@ func reloadCommand() *cli.Command {
 			"and the agent keeps the old configuration. The reload is also rejected if the new " +
 			"keys would cut this agent off from other nodes in either direction. Those nodes are " +
 			"listed; use --yes to reload anyway. Warnings, such as about a route that loses all " +
-			"its members, are printed to standard error.",
+			"its members, a new origin that does not work, or a gossip.accept that excludes a node " +
+			"in use, are printed to standard error.",
 		Flags: agentClientFlags(
-			&cli.BoolFlag{Name: "yes", Usage: "reload even if the new keys cut off other nodes"},
-			&cli.BoolFlag{Name: "strict", Usage: "do not reload, and exit with 2, if check has warnings"},
+			&cli.BoolFlag{Name: "yes", Usage: "reload even if the change cuts this host off"},
+			&cli.BoolFlag{Name: "strict", Usage: "do not reload, and exit with 2, if there are warnings"},
 		),
 		Action: noArgs(runReload),
 	}
@@ -50,11 +51,12 @@ func runReload(c *cli.Context) error {
 		warnings = client.RouteWarnings(c.Context, cfg)
 	}
 	debug.FreeOSMemory()
-	if err := client.Reload(c.Context, c.Bool("yes")); err != nil {
+	cutOff, err := client.ReloadChecked(c.Context, c.Bool("yes"), c.Bool("strict"))
+	if err != nil {
 		return err
 	}
 	fmt.Fprintln(c.App.Writer, "reloaded")
-	printWarnings(c.App.ErrWriter, append(agentWarnings(c.Context, client), warnings...))
+	printWarnings(c.App.ErrWriter, slices.Concat(agentWarnings(c.Context, client), warnings, cutOff))
 	return nil
 }
 

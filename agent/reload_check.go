@@ -1,0 +1,81 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/health"
+	"backhand/gossip/node"
+)
+
+// cutOffWarnings describes the web servers and nodes that the agent can use now, but could not with
+// cfg. A command cannot find out by itself, because it has another user and no sandbox.
+func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string {
+	old := a.config.Load()
+	if checkReloadable(old, cfg) != nil {
+		return nil
+	}
+	warnings := health.TryChanges(ctx, old, cfg, a.dnsCache, a.trackCheckDials)
+	if names := a.excludedNodes(old, cfg); len(names) > 0 {
+		warnings = append(warnings, "gossip.accept excludes live nodes that share a farm with this host ("+
+			component.JoinTruncated(names)+"): add their addresses, or stop their agents first")
+	}
+	for i, text := range warnings {
+		warnings[i] = node.Printable(old.Hide(cfg.Hide(cfg.Path + ": " + text)))
+	}
+	return warnings
+}
+
+// excludedNodes names the live nodes that this host needs with cfg, and that only old accepts.
+func (a *Agent) excludedNodes(old, cfg *config.Config) (names []string) {
+	if cfg.Gossip.Alone() || slices.Equal(old.Gossip.Accept, cfg.Gossip.Accept) {
+		return nil
+	}
+	isLost := func(addr netip.Addr) bool {
+		contains := func(p netip.Prefix) bool { return p.Contains(addr.Unmap().WithZone("")) }
+		return slices.ContainsFunc(old.Gossip.Accept, contains) && !slices.ContainsFunc(cfg.Gossip.Accept, contains)
+	}
+	farms, now := usedFarms(cfg), time.Now()
+	for _, n := range a.gossip.Matching(func(n *node.Node) bool {
+		return cluster.IsLive(n, now) && (isLost(n.From) || isLost(n.Addr.Addr()))
+	}) {
+		serves := slices.ContainsFunc(n.Services, func(s node.Service) bool { return farms[node.FarmHash(s.Farm)] })
+		balances := slices.ContainsFunc(n.Access, func(d node.AccessDigest) bool { return farms[d.Farm] }) ||
+			slices.ContainsFunc(n.Traffic, func(t node.Traffic) bool { return farms[node.FarmHash(t.Farm)] })
+		addr := n.From
+		if !isLost(addr) {
+			addr = n.Addr.Addr()
+		}
+		if serves || balances && !a.opt.Announce { // an announcing agent gets no hops
+			names = append(names, fmt.Sprintf("%s at %v", n.Name, addr))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// usedFarms returns the set of farms that cfg serves, balances or falls back to, by node.FarmHash.
+func usedFarms(cfg *config.Config) map[uint32]bool {
+	farms := map[uint32]bool{}
+	add := func(names ...string) {
+		for _, name := range names {
+			farms[node.FarmHash(name)] = name != ""
+		}
+	}
+	for r := range balancedRoutes(cfg) {
+		add(r.Farm)
+	}
+	for _, s := range cfg.Serve {
+		add(s.Farm)
+	}
+	for _, f := range cfg.Farm {
+		add(f.Name, f.Forwards.Off.Farm, f.Forwards.Down.Farm)
+	}
+	return farms
+}
