@@ -90,7 +90,7 @@ farm = "anonymous"
 				t.Errorf("a farm without client_cert got %d %q", status, body)
 			}
 
-			cert, key := ca.SignFor(t, "ecdsa", 2, -time.Hour, time.Hour, "lb.test")
+			cert, key := ca.SignFor(t, "ecdsa", 2, -24*time.Hour, time.Hour, "lb.test")
 			if err := os.WriteFile(dir+"/client.pem", cert, 0o600); err != nil {
 				t.Fatal(err)
 			}

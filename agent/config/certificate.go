@@ -19,8 +19,10 @@ type Certificate struct {
 	Pair      tls.Certificate
 }
 
-// expiryWarningPeriod is well below the 30 days before expiry at which Let's Encrypt renews.
-const expiryWarningPeriod = 14 * 24 * time.Hour
+// expiryWarningPeriod is below the last third of the lifetime, in which certificates are renewed.
+func expiryWarningPeriod(c *x509.Certificate) time.Duration {
+	return min(14*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/4)
+}
 
 // maxCertificates limits the certificates of one listener.
 const maxCertificates = 1000
@@ -119,7 +121,7 @@ func hasDNSName(c *x509.Certificate, name string) bool {
 
 // supersedes reports whether c is valid, does not expire soon, and covers all names of other.
 func supersedes(c, other *x509.Certificate, now time.Time) bool {
-	if c == other || now.Before(c.NotBefore) || c.NotAfter.Sub(now) < expiryWarningPeriod {
+	if c == other || now.Before(c.NotBefore) || c.NotAfter.Sub(now) < expiryWarningPeriod(c) {
 		return false
 	}
 	for _, name := range other.DNSNames {
@@ -173,7 +175,7 @@ func expiryWarning(subject string, c *x509.Certificate, now time.Time) string {
 		return fmt.Sprintf("%s is not valid before %s UTC: %s", subject, c.NotBefore.UTC().Format(day), remedy)
 	case left <= 0:
 		return fmt.Sprintf("%s expired at %s UTC: %s", subject, c.NotAfter.UTC().Format(day), remedy)
-	case left < expiryWarningPeriod:
+	case left < expiryWarningPeriod(c):
 		return fmt.Sprintf("%s expires at %s UTC: %s", subject, c.NotAfter.UTC().Format(day), remedy)
 	}
 	return ""
