@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/sampler"
 	"backhand/proxy"
 )
 
@@ -70,8 +71,8 @@ func (r *connLimiter) updateLimits(now time.Time) {
 		size.Files = int(min(files.Cur, math.MaxInt32))
 	}
 	open, delayed := r.agent.handler.Crowd()
-	if self := r.agent.self.Load(); self != nil && self.Stats.MemTotal > 0 {
-		r.setMemoryLimit(self.Stats.MemTotal)
+	if limit := r.usableMemory(); limit > 0 {
+		r.setMemoryLimit(limit)
 		size.Conns, size.Memory = r.maxConns(open), int64(r.memoryLimit)
 		size.StreamMemory = int64(r.memoryLimit / 8 * 3) // below the half at which connections wait
 	}
@@ -88,6 +89,19 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
 		"client connections were delayed or rejected because the agent is limited to "+limit,
 		"raise "+setting+", or set connections_per_address if a few clients hold most connections", now)
+}
+
+// usableMemory returns the host's memory or the limit of the agent's unit, or 0 if it is unknown.
+func (r *connLimiter) usableMemory() (limit uint64) {
+	if self := r.agent.self.Load(); self != nil {
+		limit = self.Stats.MemTotal
+	}
+	if host, ok := r.agent.opt.Sampler.(interface{ Distortion() sampler.Distortion }); ok {
+		if own := host.Distortion().Memory; own > 0 && (limit == 0 || own < limit) {
+			return own
+		}
+	}
+	return limit
 }
 
 func (r *connLimiter) reportDelayedStreams(now time.Time) {

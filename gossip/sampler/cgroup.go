@@ -48,7 +48,8 @@ func readOwnLimits(proc procfs.FS, cgroups fs.FS) (limits, systemdUnit, error) {
 	return l, readSystemdUnit(cgroups, groups), err
 }
 
-// readCgroupLimits returns the tightest limits among the groups and their ancestors.
+// readCgroupLimits returns the tightest limits among the groups and their ancestors. It omits the
+// memory limit of this process's own systemd service, which does not apply to the web server.
 //
 // A missing group is not an error. A container sees its own group as the file system root, while
 // /proc/self/cgroup may give its path on the host. Walking up to the root still finds the limits.
@@ -63,6 +64,9 @@ func readCgroupLimits(fsys fs.FS, groups []procfs.Cgroup) (limits, error) {
 			l, err := read(fsys, dir)
 			if err != nil {
 				return limits{}, err
+			}
+			if path.Ext(g.Path) == ".service" && dir == path.Join(mountDir(fsys, g), g.Path) {
+				l.memory, l.memoryAvailable = math.MaxUint64, math.MaxUint64
 			}
 			all = all.tightest(l)
 		}

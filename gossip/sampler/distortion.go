@@ -1,6 +1,7 @@
 package sampler
 
 import (
+	"cmp"
 	"io/fs"
 	"math"
 	"path"
@@ -15,7 +16,7 @@ type Distortion struct {
 	// Container and slice limits are ignored because they may apply to the web server too.
 	Unit   string
 	CPUs   float64 // the unit's CPU quota, or 0 if unlimited
-	Memory uint64  // the unit's memory limit in bytes, or 0 if unlimited
+	Memory uint64  // the unit's memory limit in bytes, or 0 if unlimited; Sample ignores it
 
 	Stolen float64 // fraction of CPU time stolen by the hypervisor, averaged over about 1 min
 }
@@ -28,7 +29,7 @@ func (h *Host) Distortion() Distortion {
 	if own.name != "" && own.cpus < h.last.cpus {
 		d.Unit, d.CPUs = own.name, own.cpus
 	}
-	if own.name != "" && own.memory < h.last.memTotal {
+	if own.name != "" && own.memory < cmp.Or(h.last.memTotal, noMemoryLimit) {
 		d.Unit, d.Memory = own.name, own.memory
 	}
 	return d

@@ -40,3 +40,14 @@ func TestOnlySustainedStealTimeCounts(t *testing.T) {
 		t.Errorf("after five minutes at 0.3: got steal average %.2f, want 0.3", got)
 	}
 }
+
+func TestOwnUnitDoesNotLimitAnnouncedMemory(t *testing.T) {
+	l, err := readCgroupLimits(fstest.MapFS{
+		"cgroup.controllers":                    {},
+		"web.slice/memory.max":                  {Data: []byte("4096")},
+		"web.slice/backhand.service/memory.max": {Data: []byte("1024")},
+	}, []procfs.Cgroup{{Path: "/web.slice/backhand.service"}})
+	if err != nil || l.memory != 4096 {
+		t.Errorf("got %d bytes and error %v, want the slice's 4096", l.memory, err)
+	}
+}
