@@ -17,6 +17,10 @@ import (
 // rateWindow is the period over which rates and percentiles are computed.
 const rateWindow = 10 * time.Second
 
+// A working server responds with 501 to a request for a feature that it lacks. So these responses
+// are errors only if they are most of a route's, and at least minUnimplemented per rateWindow.
+const minUnimplemented = 10
+
 // Package proxy reports these for a client that disconnected early and for an aborted response.
 const (
 	statusClientGone = 499
@@ -42,6 +46,7 @@ type clientCounters struct {
 	waitBuckets     [node.WaitBuckets]atomic.Uint64
 	untimedRequests atomic.Uint64 // requests that are in no bucket
 	errors          atomic.Uint64
+	unimplemented   atomic.Uint64 // responses with 501, which are not in errors
 	abandoned       atomic.Uint64
 	lastError       atomic.Pointer[errorSource]
 }
@@ -67,6 +72,10 @@ func (c *clientCounters) observe(o *Observation) {
 		}
 		return
 	}
+	if o.Status == http.StatusNotImplemented && o.Reason != reasonAborted {
+		c.unimplemented.Add(1)
+		return
+	}
 	member, reason := o.Member, o.Reason
 	if reason == "empty" {
 		member = "" // an empty chain is not the fault of the member that was tried before
@@ -87,10 +96,12 @@ func (c *clientCounters) observe(o *Observation) {
 type clientTotals struct {
 	waitBuckets                 [node.WaitBuckets]uint64
 	requests, errors, abandoned uint64
+	unimplemented               uint64
 }
 
 func (c *clientCounters) totals() clientTotals {
 	t := clientTotals{errors: c.errors.Load(), abandoned: c.abandoned.Load(), requests: c.untimedRequests.Load()}
+	t.unimplemented = c.unimplemented.Load()
 	for i := range c.waitBuckets {
 		t.waitBuckets[i] = c.waitBuckets[i].Load()
 		t.requests += t.waitBuckets[i]
@@ -159,11 +170,15 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 // addTraffic adds the difference between two samples of a route to its farm's traffic.
 func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSource) {
 	add := func(to *uint32, n uint64) { *to = uint32(min(uint64(*to)+n, math.MaxUint32)) }
-	errors := min(current.errors-previous.errors, current.requests-previous.requests)
+	requests, errors := current.requests-previous.requests, current.errors-previous.errors
+	if n := current.unimplemented - previous.unimplemented; n >= minUnimplemented && n > requests/2 {
+		errors, last = errors+n, &errorSource{status: http.StatusNotImplemented}
+	}
+	errors = min(errors, requests)
 	if errors > uint64(t.Errors) {
 		t.Blamed, t.Reason = last.member, cmp.Or(last.reason, strconv.Itoa(last.status))
 	}
-	add(&t.Requests, current.requests-previous.requests)
+	add(&t.Requests, requests)
 	add(&t.Errors, errors)
 	add(&t.Abandoned, current.abandoned-previous.abandoned)
 	for i := range t.Waits {
