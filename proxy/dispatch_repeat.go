@@ -150,7 +150,7 @@ func storeResponse(x *exchange) *storedResponse {
 	x.timeouts.nextCheck = at.start.Add(hedging.FirstCheckDelay)
 	at.startResponseBody()
 	body := replyBody{max: maxStoredBody, keep: true, share: &x.h.memory.Replies, reserved: &x.replyMemory}
-	err := x.relayBody(&body)
+	err := x.relayBody(&body, pausesNever)
 	x.updateNow()
 	if err == nil && at.body.framingFaults() == 0 {
 		at.releaseConn()

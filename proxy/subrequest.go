@@ -108,7 +108,7 @@ func runSubrequest(sub *exchange, q *filter.Subrequest, reserved *int64) (*filte
 	sub.status = res.Status
 	at.startResponseBody()
 	body := replyBody{max: q.MaxBody, keep: q.NeedsBody(res.Status), share: &sub.h.memory.Replies, reserved: reserved}
-	if err := sub.endAttempt(sub.relayBody(&body)); err != nil {
+	if err := sub.endAttempt(sub.relayBody(&body, pausesNever)); err != nil {
 		at.closeConn()
 		return nil, err
 	}

@@ -71,6 +71,7 @@ const (
 	ForwardAuthRejected
 	ServiceFailed
 	ClientBanned
+	StreamIdle
 	numReasons
 )
 
@@ -195,6 +196,8 @@ var responses = [numReasons]struct {
 	GRPCDeadline: {"deadline", http.StatusOK, ""}, // gRPC reports errors with 200
 	TotalTimeout: {"total", http.StatusGatewayTimeout, "The request did not complete in time " +
 		"(proxy.total)."},
+	StreamIdle: {"idle", http.StatusGatewayTimeout, "The stream from farm {farm} was idle for too " +
+		"long (response_idle)."},
 	IncompleteResponse: {"broken", http.StatusBadGateway, "The member of farm {farm} sent an " +
 		"incomplete response."},
 }
