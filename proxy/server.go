@@ -498,13 +498,17 @@ func (s *Server) readProxyHeader(t *trackedConn, cfg *serverConfig) (early []byt
 
 // handshake replaces t.nc with a TLS connection.
 func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
-	tc := tls.Server(socket.NewTLSTransport(t.socket, early, t.client, t.local), cfg)
+	transport := socket.NewTLSTransport(t.socket, early, t.client, t.local)
+	tc := tls.Server(transport, cfg)
 	err := tc.Handshake()
+	state := tc.ConnectionState()
+	if cert := transport.TakeCertificate(); !state.DidResume {
+		s.h.recordHandshake(t, state.ServerName, cert, err)
+	}
 	if err == nil {
 		t.nc, t.info.cert, t.info.tlsServer = tc, filter.ClientCertOf(tc), s
 		return true
 	}
-	state := tc.ConnectionState()
 	if errors.Is(err, io.EOF) && state.Version == 0 {
 		return false // a TCP health check
 	}

@@ -17,8 +17,8 @@ type Event struct {
 	Until  time.Time `json:"until,omitzero"` // zero while ongoing; At if instantaneous
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
-	// State is a [State], "failing", "errors", "hanging", "denied", "maintenance", or an action
-	// such as "drain" or "reload".
+	// State is a [State], "failing", "errors", "hanging", "denied", "handshake", "maintenance",
+	// or an action such as "drain" or "reload".
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
@@ -151,10 +151,11 @@ const (
 
 // causeEventStates has the Event.State of the causes that are not the state of a member.
 var causeEventStates = map[causeKind]string{
-	causeFailedRequests: eventStateErrors,
-	causeClosedFarm:     "denied",
-	causeHangingFarm:    eventStateHanging,
-	causeMaintenance:    "maintenance",
+	causeFailedRequests:   eventStateErrors,
+	causeClosedFarm:       "denied",
+	causeHangingFarm:      eventStateHanging,
+	causeFailedHandshakes: "handshake",
+	causeMaintenance:      "maintenance",
 }
 
 // incident tracks an event of one or more members. It ends when the last leaves the condition.
@@ -293,7 +294,7 @@ func (h *History) recordOutages(cs *clusterStatus) {
 
 // isUnplanned reports whether the event is a failure rather than an operator action.
 func (e Event) isUnplanned() bool {
-	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors, eventStateHanging, "denied"}, State(e.State))
+	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors, eventStateHanging, "denied", "handshake"}, State(e.State))
 }
 
 // durationText returns text such as "for 34 s" or "2 min so far", or "" for an instantaneous event.

@@ -132,6 +132,12 @@ var findingKinds = []findingKind{
 		fix:     "Copy the intended file to each host and reload.",
 	},
 	{
+		name:     "handshake",
+		headline: "fails most TLS handshakes of a site",
+		meaning:  "Most clients of a site that was being served fail the TLS handshake.",
+		fix:      "Install a valid certificate with its intermediates. See [TLS](tls.md#rejected-certificates).",
+	},
+	{
 		name:    "heartbeat",
 		meaning: "The socket for Apache mod_heartbeat messages cannot be opened.",
 		fix:     "Check the addresses in `[heartbeat]`.",

@@ -72,6 +72,7 @@ const (
 	causeFailedRequests
 	causeHangingFarm
 	causeClosedFarm
+	causeFailedHandshakes
 	causeMaintenance
 	causeSevereFinding
 	causeFrontsUnavailable
@@ -205,8 +206,12 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	self := sanitize(cs.info.Name)
 	add := func(key causeKey, text, detail string, since time.Time) {
+		level := LevelLook
+		if key.kind == causeFailedHandshakes {
+			level = LevelErrors
+		}
 		if !slices.ContainsFunc(all, func(c trackedCause) bool { return c.causeKey == key }) {
-			all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: detail, Since: since}})
+			all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: level, Text: text, What: detail, Since: since}})
 		}
 	}
 	if cs.now.Sub(cs.snapshot.Taken) > maxSnapshotAge {
@@ -214,7 +219,11 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	}
 	for _, f := range cs.info.Findings {
 		if text := findingHeadline(f.Kind, self); text != "" {
-			add(causeKey{causeSevereFinding, f.Kind}, text, truncate(newFinding(f).problemText(), 90), f.Since)
+			key := causeKey{causeSevereFinding, f.Kind}
+			if f.Kind == "handshake" {
+				key.kind = causeFailedHandshakes
+			}
+			add(key, text, truncate(newFinding(f).problemText(), 90), f.Since)
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {

@@ -28,6 +28,14 @@ groups:
           summary: "Clients give up on {{ $value | humanizePercentage }} of requests to {{ $labels.farm }}"
           description: Run backhand errors for the paths and members, then check the application and its database.
 
+      - alert: BackhandHandshakesFail
+        expr: backhand_finding{kind="handshake"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Most clients of a site fail the TLS handshake at {{ $labels.instance }}"
+          description: Run backhand status there for the site, then check its certificate and intermediates.
+
       - alert: BackhandNobodyServes
         expr: max by (job, farm) (backhand_farm_members_serving) == 0 and on (job) max by (job) (backhand_verdict_level) == 2
         for: 30s
@@ -87,7 +95,7 @@ groups:
           description: Add a member, or bring one back into service.
 
       - alert: BackhandFinding
-        expr: backhand_finding{kind!="map"} == 1
+        expr: backhand_finding{kind!~"map|handshake"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:

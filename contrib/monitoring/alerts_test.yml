@@ -30,6 +30,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="BackhandRequestsHang"}', value: 1 }
 
+  - name: failed handshakes raise one alert
+    interval: 10s
+    input_series:
+      - { series: 'backhand_verdict_level', values: 2+0x100 }
+      - { series: 'backhand_finding{kind="handshake"}', values: 1+0x100 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="BackhandHandshakesFail"}', value: 1 }
+
   - name: errors reported by two agents raise one alert
     interval: 10s
     input_series:

@@ -37,7 +37,7 @@ type certificateSet struct {
 
 func newCertSelector(auto AutoCertFunc, list []config.Certificate) *certSelector {
 	c := &certSelector{}
-	c.tls = &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: c.getCertificate}
+	c.tls = &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: c.presentCertificate}
 	c.tls.GetConfigForClient = c.refuseUnknownName
 	c.replace(auto, list)
 	return c
@@ -72,6 +72,16 @@ func shareSubject(a, b *x509.Certificate) bool {
 	return slices.ContainsFunc(a.DNSNames, func(name string) bool {
 		return slices.ContainsFunc(b.DNSNames, func(other string) bool { return strings.EqualFold(name, other) })
 	}) || slices.ContainsFunc(a.IPAddresses, func(ip net.IP) bool { return slices.ContainsFunc(b.IPAddresses, ip.Equal) })
+}
+
+// presentCertificate selects a certificate and reports it to the proxy's connection, which watches
+// for certificates that clients reject.
+func (c *certSelector) presentCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	pair, err := c.getCertificate(hello)
+	if conn, ok := hello.Conn.(interface{ SetCertificate(*tls.Certificate) }); ok && pair != nil && pair.Leaf != nil {
+		conn.SetCertificate(pair)
+	}
+	return pair, err
 }
 
 // getCertificate selects by SNI: exact names before wildcards, and files before ACME. Without a

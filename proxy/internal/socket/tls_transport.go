@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -18,6 +19,7 @@ type TLSTransport struct {
 	stream        Stream // wraps Conn
 	prefetched    []byte
 	remote, local netip.AddrPort
+	certificate   *tls.Certificate
 
 	readFunc func(fd uintptr) bool // readNonblocking, bound once to avoid allocation
 	readBuf  []byte
@@ -37,6 +39,16 @@ func NewTLSTransport(nc net.Conn, early []byte, remote, local netip.AddrPort) *T
 	b.stream.Init(nc)
 	b.readFunc = b.readNonblocking
 	return b
+}
+
+// SetCertificate lets a tls.Config.GetCertificate report its choice, which crypto/tls does not
+// reveal. The certificate must have a Leaf.
+func (b *TLSTransport) SetCertificate(c *tls.Certificate) { b.certificate = c }
+
+// TakeCertificate returns the argument of SetCertificate, or nil, and releases it.
+func (b *TLSTransport) TakeCertificate() (c *tls.Certificate) {
+	c, b.certificate = b.certificate, nil
+	return c
 }
 
 // NetConn returns the underlying connection.

@@ -1,0 +1,34 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/internal/handshake"
+	"backhand/proxy/internal/rate"
+)
+
+// recordHandshake shows a full TLS handshake to the monitor. cert may be nil.
+func (h *Handler) recordHandshake(t *trackedConn, serverName string, cert *tls.Certificate, err error) {
+	if serverName == "" {
+		serverName = t.local.Addr().Unmap().String()
+	}
+	h.handshakes.Record(handshake.Result{
+		Site:   handshake.Site{Listener: t.info.listener, Name: serverName},
+		Client: uint64(rate.KeyOf(t.client.Addr())), Certificate: cert, Err: err,
+	}, h.cfg.Now())
+}
+
+// handshakeFindings reports the first few sites where most TLS handshakes fail.
+func (h *Handler) handshakeFindings(now time.Time) (out []Finding) {
+	const maxFindings = 8
+	const remedy = "install a valid certificate for that name, with its intermediate certificates"
+	all := h.handshakes.Outages(now)
+	for _, o := range all[:min(len(all), maxFindings)] {
+		problem := fmt.Sprintf("most clients of %s fail the TLS handshake at %s", node.Printable(o.Name), o.Listener)
+		out = append(out, newFinding(findingHandshake, problem, remedy, o.Since))
+	}
+	return out
+}
