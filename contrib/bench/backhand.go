@@ -42,8 +42,12 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 	if err != nil {
 		return subject{}, err
 	}
-	s := subject{name: name, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, clustered: r.member != ""}
+	s := subject{name: name, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, clustered: r.member != "", hosts: r.hosts}
 	conf := "backhand.toml"
+	configure := func(v templateData) (command, error) {
+		file, err := renderConfig(conf, v)
+		return command{argv: []string{binary, "run", "--config", file}}, err
+	}
 	v.ExtraRoutes = r.extraRoutes()
 	if s.clustered {
 		if err := b.configureTwoHops(&v); err != nil {
@@ -58,16 +62,20 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 				return subject{}, err
 			}
 		}
+		conf = "hop-front.toml"
+		if r.hosts > 0 {
+			s.commands, err = b.configureHosts(r, v, configure)
+			return s, err
+		}
 		if s.commands, err = b.configureMembers(r, v, binary); err != nil {
 			return subject{}, err
 		}
-		conf = "hop-front.toml"
 	}
 	if r.accessLog {
 		s.useLogFile(v.LogFile)
 	}
-	file, err := renderConfig(conf, v)
-	s.commands = append(s.commands, command{argv: []string{binary, "run", "--config", file}})
+	c, err := configure(v)
+	s.commands = append(s.commands, c)
 	return s, err
 }
 

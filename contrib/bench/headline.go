@@ -21,6 +21,7 @@ type headline struct {
 	// Shares has the percentage of the busier member of each measurement, and that of the other.
 	// Grouping by name would hide an imbalance that changes sides when the agents restart.
 	Shares [2]stats.Spread `json:"shares"`
+	Hops   stats.Spread    `json:"hops"` // per 100 requests to identical hosts
 }
 
 type headlineRow struct {
@@ -28,6 +29,8 @@ type headlineRow struct {
 	CPU         stats.Spread `json:"cpu"`  // relative to HAProxy
 	Body        int          `json:"body"` // bytes per response
 	HAProxyBody int          `json:"haproxy_body"`
+	// Run has the command and the conditions if the row was measured apart from the others.
+	Run string `json:"run,omitempty"`
 }
 
 var headlineLayouts = []struct{ title, row, metric string }{
@@ -35,6 +38,7 @@ var headlineLayouts = []struct{ title, row, metric string }{
 	{"Load balancer alone, forwarding to agents", siteAgentsRow, "front"},
 	{"Load balancer and members' agents", siteAgentsRow, "cpu"},
 	{"Compression, against HAProxy's gzip", siteCompressRow, "cpu"},
+	{"Three identical hosts, against three HAProxies", siteHostsRow, "cpu"},
 }
 
 // headline summarizes the samples. It omits the layouts that were not compared with HAProxy.
@@ -47,7 +51,7 @@ func (b *bench) headline() headline {
 	for _, l := range headlineLayouts {
 		mine, theirs := series{l.row, siteTest, backhandName}, series{l.row, siteTest, "haproxy"}
 		if cpu := ratio(b.samples, mine, theirs, l.metric); cpu.N > 0 {
-			h.Rows = append(h.Rows, headlineRow{l.title, cpu, body(mine), body(theirs)})
+			h.Rows = append(h.Rows, headlineRow{Layout: l.title, CPU: cpu, Body: body(mine), HAProxyBody: body(theirs)})
 		}
 	}
 	var refusals, busier, other []float64
@@ -58,19 +62,23 @@ func (b *bench) headline() headline {
 		}
 	}
 	h.Refusals, h.Shares = stats.SpreadOf(refusals), [2]stats.Spread{stats.SpreadOf(busier), stats.SpreadOf(other)}
+	h.Hops = metricSpread(b.samples, series{siteHostsRow, siteTest, backhandName}, "hops")
 	return h
 }
 
 // formatTable returns the result as Markdown.
 func (h headline) formatTable() string {
 	var w strings.Builder
-	w.WriteString("| Layout | CPU per request / one HAProxy | Mean body, bytes | HAProxy's |\n| --- | --- | --- | --- |\n")
+	w.WriteString("| Layout | CPU per request / HAProxy | Mean body, bytes | HAProxy's |\n| --- | --- | --- | --- |\n")
 	for _, r := range h.Rows {
 		fmt.Fprintf(&w, "| %s | %v | %d | %d |\n", r.Layout, r.CPU, r.Body, r.HAProxyBody)
 	}
 	if h.Refusals.N > 0 {
 		fmt.Fprintf(&w, "\nPer 100 requests to the members' agents, there were %v refusals.\n"+
 			"The busier member served %v, and the other %v.\n", h.Refusals, h.Shares[0], h.Shares[1])
+	}
+	if h.Hops.N > 0 {
+		fmt.Fprintf(&w, "\nPer 100 requests to the identical hosts, %v went to another host.\n", h.Hops)
 	}
 	return w.String()
 }

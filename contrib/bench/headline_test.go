@@ -63,14 +63,42 @@ func TestHeadlineTable(t *testing.T) {
 	add(siteAgentsRow, 0, values{"cpu": 20, "front": 11, "refusals": 0, "share-a": 60, "share-b": 40}, plain)
 	add(siteAgentsRow, 1, values{"cpu": 30, "front": 13, "refusals": 4, "share-a": 30, "share-b": 70}, plain)
 	add(siteCompressRow, 0, values{"cpu": 30, "body": 700}, values{"cpu": 20, "body": 800})
+	add(siteHostsRow, 0, values{"cpu": 13, "hops": 17}, plain)
 	got := b.headline().formatTable()
 	for _, want := range []string{
 		"static servers | 0.90 ", "to agents | 1.20 [1.10-1.30]", "members' agents | 2.50 [2.00-3.00]",
 		"gzip | 1.50 [1.50-1.50] | 700 | 800 |", "2.00 [0.00-4.00] refusals", "served 65.0 ", "other 35.0 ",
+		"HAProxies | 1.30 ", "identical hosts, 17.00 ",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, got)
 		}
+	}
+
+	published, hosts := b.headline(), []row{{key: siteHostsRow}}
+	b.samples = nil
+	if n := len(published.replaceRows(b.headline(), hosts).Rows); n == len(headlineLayouts) {
+		t.Error("a row that could not be measured again keeps its old result")
+	}
+	add(siteHostsRow, 0, values{"cpu": 12, "hops": 20}, plain)
+	got = published.replaceRows(b.headline(), hosts).formatSection()
+	for _, want := range []string{"static servers | 0.90 ", "served 65.0 ", "HAProxies | 1.20 ", "hosts, 20.0 ", "-rows site-hosts"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("after replacing a row, no %q in:\n%s", want, got)
+		}
+	}
+}
+
+func TestRecordHops(t *testing.T) {
+	const after = decisions + `{member="host0"} 30` + "\n" + decisions + `{member="host1"} 10`
+	s := sample{Values: map[string]float64{}}
+	s.Load.Requests = 40
+	err := s.recordHops([]string{"", decisions + `{member="host0"} 30`}, []string{after, after})
+	if got := s.Values["hops"]; err != nil || got != 25 {
+		t.Errorf("got %v hops, %v; want 25", got, err)
+	}
+	if s.recordHops([]string{"", after}, []string{after, after}) == nil {
+		t.Error("no error although a host had no requests")
 	}
 }
 
@@ -121,8 +149,8 @@ func TestDefaultRun(t *testing.T) {
 	var out strings.Builder
 	err = b.finish(b.run(t.Context()), "", &out, nil)
 	h := b.headline()
-	if err != nil || len(h.Rows) != 4 || !strings.Contains(out.String(), h.formatTable()) {
-		t.Fatalf("got error %v and this report, want four layouts:\n%s", err, &out)
+	if err != nil || len(h.Rows) != 5 || !strings.Contains(out.String(), h.formatTable()) {
+		t.Fatalf("got error %v and this report, want five layouts:\n%s", err, &out)
 	}
 	plain, front, both, compressed := h.Rows[0], h.Rows[1], h.Rows[2], h.Rows[3]
 	if front.CPU.Median >= both.CPU.Median {
@@ -130,6 +158,9 @@ func TestDefaultRun(t *testing.T) {
 	}
 	if compressed.Body > plain.Body*9/10 || compressed.HAProxyBody > plain.HAProxyBody*9/10 {
 		t.Errorf("a proxy did not compress:\n%s", &out)
+	}
+	if hops := h.Hops.Median; hops <= 0 || hops >= 100 {
+		t.Errorf("got %v hops per 100 requests to identical hosts, want some but not all", h.Hops)
 	}
 	if busier, other := h.Shares[0].Median, h.Shares[1].Median; other == 0 || math.Abs(busier+other-100) > .01 {
 		t.Errorf("got the shares %v, want two that add up to 100", h.Shares)

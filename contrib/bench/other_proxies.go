@@ -92,6 +92,7 @@ type templateData struct {
 	MemberName, FrontAddr      string // the same
 	KeyFile                    string // the same; "" disables keys
 	Announce                   bool   // the same; the member's agent does not proxy
+	Origin                     string // the local web server of an identical host
 }
 
 // renderConfig writes the named template of conf/ to v.Run and returns the file's path.
@@ -115,6 +116,7 @@ type subject struct {
 	tls           bool
 	threads       int  // 0 means 1
 	clustered     bool // a load balancer, which is the last command, and its members
+	hosts         int  // if not 0, each of so many commands accepts clients; see hostAddr
 	compress      bool
 	slow          bool // runs under callgrind
 	commands      []command
@@ -148,7 +150,7 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
 	v.Threads, v.HTTP3 = max(1, r.threads), r.http3
 	if r.site {
-		v.Site, v.Compress, v.Members = true, r.compress, b.largeFarm[:len(siteMembers)]
+		v.Site, v.Compress, v.Members = true, r.compress, b.largeFarm[:max(r.hosts, len(siteMembers))]
 		v.Log, v.LogFile = true, os.DevNull
 	}
 	if r.tls {
@@ -173,12 +175,33 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 		}
 		b.syslogs, v.Syslog = append(b.syslogs, log), log.path
 	}
-	conf, err := renderConfig(p.conf, v)
+	s := subject{name: p.key, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, hosts: r.hosts}
+	if r.hosts > 0 {
+		s.commands, err = b.configureHosts(r, v, p.configure)
+	} else {
+		s.commands = make([]command, 1)
+		s.commands[0], err = p.configure(v)
+	}
 	if err != nil {
 		return subject{}, err
 	}
+	if r.accessLog {
+		s.useLogFile(v.LogFile)
+		if log != nil {
+			s.countLogLines, s.clearLog = func() int { return int(log.lines.Load()) }, func() { log.lines.Store(0) }
+		}
+	}
+	return s, nil
+}
+
+// configure writes the configuration of one process and returns its command.
+func (p otherProxy) configure(v templateData) (command, error) {
+	conf, err := renderConfig(p.conf, v)
+	if err != nil {
+		return command{}, err
+	}
 	c := command{argv: []string{p.program}}
-	if r.site { // the access log goes to stdout
+	if v.Site { // the access log goes to stdout
 		c.argv = []string{"sh", "-c", `exec "$@" >"$0"`, v.LogFile, p.program}
 	}
 	for _, a := range p.args {
@@ -187,14 +210,27 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 	for _, home := range []string{"HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"} {
 		c.env = append(c.env, home+"="+v.Run)
 	}
-	s := subject{name: p.key, addr: addr, tls: r.tls, compress: r.compress, threads: r.threads, commands: []command{c}}
-	if r.accessLog {
-		s.useLogFile(v.LogFile)
-		if log != nil {
-			s.countLogLines, s.clearLog = func() int { return int(log.lines.Load()) }, func() { log.lines.Store(0) }
+	return c, nil
+}
+
+// configureHosts calls configure for each identical host of a row, and returns their commands.
+func (b *bench) configureHosts(r row, first templateData, configure func(templateData) (command, error)) (commands []command, err error) {
+	commands = make([]command, r.hosts)
+	for i := range commands {
+		v := first
+		v.MemberName, v.Origin = hostName(i), v.Members[i]
+		v.Addr = hostAddr(netip.MustParseAddrPort(v.Addr), i).String()
+		if v.FrontAddr != "" {
+			v.FrontAddr = hostAddr(netip.MustParseAddrPort(v.FrontAddr), i).String()
+		}
+		if v.Run, err = b.makeDir(filepath.Base(first.Run) + "-" + v.MemberName); err != nil {
+			return nil, err
+		}
+		if commands[i], err = configure(v); err != nil {
+			return nil, err
 		}
 	}
-	return s, nil
+	return commands, nil
 }
 
 // useLogFile makes the subject count and clear the access log in file.

@@ -58,7 +58,7 @@ func TestParseRollup(t *testing.T) {
 
 func TestDefaultRowsAndTests(t *testing.T) {
 	for args, want := range map[string][2]string{
-		"":           {"site,site-agents,site-compress", "site"},
+		"":           {"site,site-agents,site-compress,site-hosts", "site"},
 		"-tests h1":  {"tls", "h1"},
 		"-rows four": {"four", joinNames(allTests())},
 		"-rows all":  {joinNames(append(siteRows(), singleURLRows()...)), joinNames(allTests())},
@@ -82,11 +82,12 @@ func TestFlags(t *testing.T) {
 		{"-rows many -against iis", `-against: unknown name "iis"`},
 		{"-tests=", "want at least one"},
 		{"-rows hop", ""},
+		{"-rows site-hosts -publish", ""},
 		{"-precision 5", "-precision is 5: want 0 to 1"},
 		{"-reps 0", "-reps is 0: want 1 to 100"},
 		{"-secs 0.01", "-secs is 0.01"},
 		{"-cpu guess", `-cpu is "guess"`},
-		{"-publish -rows site", "-publish needs the default run"},
+		{"-publish -rows four", "-publish needs the default run"},
 		{"-rows site -tests browser", "no test applies"},
 		{"k64", "unexpected arguments"},
 	} {
@@ -100,7 +101,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	opt, file, err := parseFlags([]string{"-against", "nginx,haproxy,nginx", "-json", "x"}, &strings.Builder{})
-	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 3 {
+	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 4 {
 		t.Errorf("%+v, %q, %v", opt, file, err)
 	}
 }

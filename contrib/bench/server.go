@@ -36,6 +36,7 @@ type server struct {
 	tls            bool
 	clustered      bool
 	compress       bool
+	hosts          int    // as in subject
 	outputPath     string // file for stdout and stderr
 	account        cpuAccount
 	children       []*proc.Process
@@ -45,7 +46,7 @@ type server struct {
 // startServer starts the commands in order and returns once /1k responds.
 func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*server, error) {
 	name := sub.name
-	s := &server{name: name, addr: sub.addr, tls: sub.tls, clustered: sub.clustered, compress: sub.compress, outputPath: filepath.Join(b.dir, name+".out")}
+	s := &server{name: name, addr: sub.addr, tls: sub.tls, clustered: sub.clustered, compress: sub.compress, hosts: sub.hosts, outputPath: filepath.Join(b.dir, name+".out")}
 	s.account = procAccount{&s.sessionLeaders}
 	if b.cpuacctDir != "" {
 		var err error
@@ -63,12 +64,29 @@ func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*ser
 	if sub.slow {
 		timeout = slowTimeout
 	}
-	if err := s.waitReady(ctx, timeout); err != nil {
-		s.stop()
-		return nil, err
+	for i := range max(s.hosts, 1) {
+		if err := s.host(i).waitReady(ctx, timeout); err != nil {
+			s.stop()
+			return nil, err
+		}
 	}
 	return s, nil
 }
+
+// host returns a copy of s that sends its requests to host i.
+func (s server) host(i int) *server {
+	s.addr = hostAddr(s.addr, i)
+	return &s
+}
+
+// hostAddr returns the address of host i, given that of host 0.
+func hostAddr(first netip.AddrPort, i int) netip.AddrPort {
+	ip := first.Addr().As4()
+	ip[3] += byte(i)
+	return netip.AddrPortFrom(netip.AddrFrom4(ip), first.Port())
+}
+
+func hostName(i int) string { return fmt.Sprint("host", i) }
 
 func (s *server) start(self string, cores []int, threads int, c command) error {
 	cmd := exec.Command(self, launchArgs(cores, s.account.cgroup(), c.argv...)...)

@@ -25,6 +25,7 @@ type row struct {
 	keys         bool   // the two agents sign their requests and responses
 	site         bool   // two members serve the site, and the access log is discarded
 	compress     bool   // the proxy compresses text; site only
+	hosts        int    // if not 0, so many identical hosts each accept clients and serve the site
 }
 
 // oneHopRow is the baseline for the rows with two agents.
@@ -32,6 +33,7 @@ const oneHopRow = "four"
 
 // The keys of the headline's rows and of their test.
 const (
+	siteHostsRow    = "site-hosts"
 	siteRow         = "site"
 	siteAgentsRow   = "site-agents"
 	siteCompressRow = "site-compress"
@@ -43,6 +45,7 @@ func siteRows() []row {
 		{key: siteRow, description: "2 static servers", site: true, tls: true},
 		{key: siteAgentsRow, description: "2 members with agents and keys", site: true, tls: true, member: "run", keys: true},
 		{key: siteCompressRow, description: "2 static servers, compression", site: true, tls: true, compress: true},
+		{key: siteHostsRow, description: "3 identical hosts with keys", site: true, tls: true, member: "run", keys: true, hosts: 3},
 	}
 }
 

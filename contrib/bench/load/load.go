@@ -32,6 +32,10 @@ type Spec struct {
 	Rate      float64       // requests per second in an open loop; 0 runs a closed loop
 	Idle      bool          // send one request per connection, 16 every 5 ms, then stay idle
 
+	// Hosts spreads the connections evenly over so many consecutive addresses from Addr (TLS over
+	// TCP only). 0 means 1.
+	Hosts int
+
 	TLS     bool
 	Streams int  // HTTP/2 streams per connection; 0 uses HTTP/1.1 (TLS only)
 	HTTP3   bool // the streams use HTTP/3

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -65,11 +66,15 @@ type tlsLoad struct {
 func runTLS(s Spec) Result {
 	l := &tlsLoad{spec: s, targets: s.targets(), end: time.Now().Add(s.Duration), handshakeSlots: make(chan struct{}, 64)}
 	var wg sync.WaitGroup
-	for range s.Conns {
+	for i := range s.Conns {
+		ip := s.Addr.Addr()
+		for range i % max(s.Hosts, 1) {
+			ip = ip.Next()
+		}
 		wg.Go(func() {
 			var err error
 			for err == nil {
-				err = l.runConnection()
+				err = l.runConnection(netip.AddrPortFrom(ip, s.Addr.Port()))
 			}
 			if time.Now().Before(l.end) {
 				l.updateResult(func(r *Result) { r.Errors++ })
@@ -114,7 +119,7 @@ func (c countingConn) Read(p []byte) (int, error) {
 }
 
 // runConnection dials and uses one connection. It returns nil if another should follow.
-func (l *tlsLoad) runConnection() error {
+func (l *tlsLoad) runConnection(addr netip.AddrPort) error {
 	if l.spec.HTTP3 {
 		return l.runHTTP3Connection()
 	}
@@ -124,7 +129,7 @@ func (l *tlsLoad) runConnection() error {
 	}
 	sentAt := time.Now()
 	l.handshakeSlots <- struct{}{}
-	c, err := tls.DialWithDialer(&net.Dialer{Deadline: l.end, KeepAlive: -1}, "tcp4", l.spec.Addr.String(), ClientTLS(protocol))
+	c, err := tls.DialWithDialer(&net.Dialer{Deadline: l.end, KeepAlive: -1}, "tcp4", addr.String(), ClientTLS(protocol))
 	<-l.handshakeSlots
 	if err != nil {
 		return err
