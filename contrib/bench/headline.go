@@ -29,8 +29,6 @@ type headlineRow struct {
 	CPU         stats.Spread `json:"cpu"`  // relative to HAProxy
 	Body        int          `json:"body"` // bytes per response
 	HAProxyBody int          `json:"haproxy_body"`
-	// Run has the command and the conditions if the row was measured apart from the others.
-	Run string `json:"run,omitempty"`
 }
 
 var headlineLayouts = []struct{ title, row, metric string }{

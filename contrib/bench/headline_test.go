@@ -74,19 +74,6 @@ func TestHeadlineTable(t *testing.T) {
 			t.Errorf("no %q in:\n%s", want, got)
 		}
 	}
-
-	published, hosts := b.headline(), []row{{key: siteHostsRow}}
-	b.samples = nil
-	if n := len(published.replaceRows(b.headline(), hosts).Rows); n == len(headlineLayouts) {
-		t.Error("a row that could not be measured again keeps its old result")
-	}
-	add(siteHostsRow, 0, values{"cpu": 12, "hops": 20}, plain)
-	got = published.replaceRows(b.headline(), hosts).formatSection()
-	for _, want := range []string{"static servers | 0.90 ", "served 65.0 ", "HAProxies | 1.20 ", "hosts, 20.0 ", "-rows site-hosts"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("after replacing a row, no %q in:\n%s", want, got)
-		}
-	}
 }
 
 func TestRecordHops(t *testing.T) {

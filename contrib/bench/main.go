@@ -81,7 +81,7 @@ func (b *bench) finish(failed error, file string, out io.Writer, args []string) 
 		return errBadResponses
 	}
 	if failed == nil && b.opt.publish {
-		return b.headline().publishRows(b.opt.rows)
+		return b.headline().publish()
 	}
 	return failed
 }
@@ -140,8 +140,8 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 			err = errors.New("-tests: no test applies to these -rows; the tls, http3 and site rows have their own tests")
 		}
 	}
-	if opt.publish && (given["tests"] || given["against"] || slices.ContainsFunc(opt.rows, func(r row) bool { return !r.site })) {
-		err = errors.Join(err, errors.New("-publish needs the default run or its site rows: remove other -rows, -tests and -against"))
+	if opt.publish && (given["rows"] || given["tests"] || given["against"]) {
+		err = errors.Join(err, errors.New("-publish needs the default run: remove -rows, -tests and -against"))
 	}
 	if opt.precision < 0 || opt.precision > 1 {
 		err = errors.Join(err, fmt.Errorf("-precision is %v: want 0 to 1", opt.precision))

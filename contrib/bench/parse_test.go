@@ -82,12 +82,11 @@ func TestFlags(t *testing.T) {
 		{"-rows many -against iis", `-against: unknown name "iis"`},
 		{"-tests=", "want at least one"},
 		{"-rows hop", ""},
-		{"-rows site-hosts -publish", ""},
 		{"-precision 5", "-precision is 5: want 0 to 1"},
 		{"-reps 0", "-reps is 0: want 1 to 100"},
 		{"-secs 0.01", "-secs is 0.01"},
 		{"-cpu guess", `-cpu is "guess"`},
-		{"-publish -rows four", "-publish needs the default run"},
+		{"-publish -rows site", "-publish needs the default run"},
 		{"-rows site -tests browser", "no test applies"},
 		{"k64", "unexpected arguments"},
 	} {

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"html"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"backhand/contrib/internal/repo"
@@ -23,47 +21,6 @@ const (
 	beginMarker = "<!-- Begin headline, generated from " + headlineFile + " -->\n"
 	endMarker   = "<!-- End headline -->\n"
 )
-
-// publishRows publishes the result of the given site rows, and keeps that of the others.
-func (h headline) publishRows(rows []row) error {
-	if len(rows) == len(siteRows()) {
-		return h.publish()
-	}
-	root, err := repo.FindRoot()
-	if err != nil {
-		return err
-	}
-	data, err := os.ReadFile(filepath.Join(root, headlineFile))
-	if err != nil {
-		return err
-	}
-	var published headline
-	if err := json.Unmarshal(data, &published); err != nil {
-		return fmt.Errorf("%s: %w", headlineFile, err)
-	}
-	return published.replaceRows(h, rows).publish()
-}
-
-// replaceRows returns h with the results of the given rows taken from newer.
-func (h headline) replaceRows(newer headline, rows []row) headline {
-	merged := h
-	merged.Rows = nil
-	for _, l := range headlineLayouts {
-		source, run := h, ""
-		if slices.ContainsFunc(rows, func(r row) bool { return r.key == l.row }) {
-			source, run = newer, newer.describeRun(" -rows "+joinNames(rows))
-		}
-		for _, r := range source.Rows {
-			if r.Layout == l.title {
-				r.Run = cmp.Or(run, r.Run)
-				merged.Rows = append(merged.Rows, r)
-			}
-		}
-	}
-	merged.Hops = cmp.Or(newer.Hops, h.Hops)
-	merged.Refusals, merged.Shares = cmp.Or(newer.Refusals, h.Refusals), cmp.Or(newer.Shares, h.Shares)
-	return merged
-}
 
 // publish writes the data file, the manual's table and the chart.
 func (h headline) publish() error {
@@ -102,25 +59,15 @@ func (h headline) renderFiles(root string) (map[string]string, error) {
 
 func (h headline) formatSection() string {
 	const fence = "```\n"
-	runs := []string{h.describeRun("")}
-	for _, r := range h.Rows {
-		if !slices.Contains(runs, r.Run) {
-			runs = append(runs, r.Run)
-		}
-	}
+	conditions := append([]string{h.Machine, h.HAProxy}, h.Notes...)
 	return `
 The [headline load](../bench/README.md#the-headline-load) has TLS, HTTP/2, a browser's headers,
 5,000 URLs of mixed size and an access log. All proxies run on one core, and agents use keys.
 Figures are medians with 95% confidence intervals. Below 1, backhand is cheaper than HAProxy.
 
 ` + h.formatTable() + "\n![Bar chart of the CPU ratios in the table](" + filepath.Base(chartFile) + ")\n\n" + fence +
-		strings.Join(runs, "") + fence + "\n"
-}
-
-// describeRun returns the command, with further flags, and the conditions as comments.
-func (h headline) describeRun(flags string) string {
-	command := fmt.Sprintf("go run -C contrib/bench . -reps %d -secs %v%s", h.Reps, h.Secs, flags)
-	return strings.Join(append([]string{command, h.Machine, h.HAProxy}, h.Notes...), "\n# ") + "\n"
+		fmt.Sprintf("go run -C contrib/bench . -reps %d -secs %v\n", h.Reps, h.Secs) +
+		"# " + strings.Join(conditions, "\n# ") + "\n" + fence + "\n"
 }
 
 // drawChart returns an SVG bar chart. It has its own background, because the theme of the page
