@@ -229,7 +229,9 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		// within the typical time of this class, or within the noise of widely varying times.
 		reported := min(m.reportedSlowness(f), 1/(m.Mu()*math.Exp(typical))) / math.Exp(max(squares/degrees-1, 0))
 		f.setSlowness(m.Member, c, min(max(reported, math.Exp(excess-margin)), math.Exp(excess+margin)))
-		if m.quick.setBaseline(quickShare); m.quick.isOutlier() {
+		// Only the other members' times include the network, but no announced service rate does.
+		isNearer := m.Self && m.Mu() < 2*f.Mu
+		if m.quick.setBaseline(quickShare); m.quick.isOutlier() && !isNearer {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
 			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
 		}

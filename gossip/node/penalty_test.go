@@ -278,6 +278,23 @@ func TestImplausiblyQuickMemberGetsHalfItsShare(t *testing.T) {
 	}
 }
 
+func TestDistantPeersDoNotMakeTheLocalOriginImplausiblyQuick(t *testing.T) {
+	for peerRate, want := range map[float64]bool{1000: false, 10: true} {
+		f := newTestFarm(1)
+		f.parts.Physicals, f.parts.Self = nil, ID{1}
+		for i, rate := range []float64{1000, peerRate, peerRate} {
+			f.parts.Nodes = append(f.parts.Nodes, &Node{
+				ID: ID{byte(i + 1)}, State: Up, Heard: at(0), Interval: time.Minute,
+				Services: []Service{{Farm: "web", Ready: true, Mu: rate}},
+			})
+		}
+		f.advance(0)
+		if f.runRounds(6, "/", Completed, time.Millisecond); f.penalty("/").Quick != want {
+			t.Errorf("the peers serve %v requests/s: got %+v", peerRate, f.penalty("/"))
+		}
+	}
+}
+
 func TestLearnedCapacityIsBounded(t *testing.T) {
 	f := newTestFarm(1)
 	f.parts.Physicals = nil
