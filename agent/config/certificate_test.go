@@ -27,9 +27,9 @@ func newKeyPair(t testing.TB, name string, days int, moreNames ...string) (cert,
 	t.Helper()
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: append([]string{name}, moreNames...),
-		NotBefore: testNow().AddDate(0, 0, -80), NotAfter: testNow().AddDate(0, 0, days),
+		NotBefore: testNow().AddDate(0, 0, -1), NotAfter: testNow().AddDate(0, 0, days),
 	}
-	if days < 0 {
+	if days < 14 {
 		template.NotBefore = testNow().AddDate(-1, 0, 0)
 	}
 	pair := certtest.Issue(template, nil, nil)
