@@ -168,3 +168,11 @@ func TestUnreadableHostMetricsFinding(t *testing.T) {
 		t.Errorf("findings remain after recovery: %+v", list)
 	}
 }
+
+func TestUnitMemoryLimitIsNoFinding(t *testing.T) {
+	a := &Agent{log: discardLogger}
+	a.reportDistortion(limitedUnit{}.Distortion(), time.Now())
+	if list := a.problems.List(time.Now()); len(list) != 0 {
+		t.Errorf("findings %+v", list)
+	}
+}

@@ -407,7 +407,7 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	case "", "forward":
 	case "down":
 		fmt.Fprintln(p.w, "(no other member is available; this one is down only because its "+
-			"health check got no connection or no response, so it may still work)")
+			"health check fails, so it may still work)")
 	default:
 		fmt.Fprintf(p.w, "(the chain left no member; when_empty applied: %s)\n", e.Action)
 	}

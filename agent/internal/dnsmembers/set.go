@@ -183,7 +183,7 @@ func (s *Set) Expand(out []node.Physical, p *node.Physical) []node.Physical {
 		v.Replica, v.URL = r.Replica, URL(p.URL, r.Addr)
 		v.Weight = cmp.Or(p.Weight, 1) * r.share() / total
 		if r.Failure != "" && applyFailure(&v.Standing, r.Failure+" ("+r.Addr+")", r.Since) {
-			v.Standing.NoAnswer = node.NoAnswer(r.Failure)
+			v.Standing.CheckFailed, v.Standing.NoAnswer = true, node.NoAnswer(r.Failure)
 		}
 		if r.isMissing() && v.Standing.Fit() {
 			v.Standing.Drain, v.Standing.Why = true, missingReason

@@ -86,7 +86,7 @@ func TestOperatorStateTakesPrecedence(t *testing.T) {
 	setAddrs(s, "10.0.0.1 10.0.0.2")
 	s.Report("10.0.0.1:80", "connect: connection refused", time.Now())
 	p := node.Physical{URL: &url.URL{Host: "app:80"}}
-	if got := s.Expand(nil, &p)[0].Standing; !got.NoAnswer {
+	if got := s.Expand(nil, &p)[0].Standing; !got.NoAnswer || !got.CheckFailed {
 		t.Errorf("a refused replica is no last resort: %+v", got)
 	}
 	p.Standing = node.Standing{Down: true, Why: "night"}

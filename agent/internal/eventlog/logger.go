@@ -17,7 +17,7 @@ const (
 )
 
 // outageStates are the states of events in which a farm's clients fail.
-var outageStates = []string{"errors", "hanging", "denied"}
+var outageStates = []string{"errors", "hanging", "denied", "handshake"}
 
 // Logger logs events when they begin and end. It is safe for concurrent use.
 type Logger struct {

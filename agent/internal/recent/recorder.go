@@ -82,7 +82,7 @@ func classify(o *proxy.Outcome) class {
 		return serverError
 	case o.Abandoned && o.Reason == "client":
 		return abandoned
-	case o.Reason == "client", o.Reason == "slow" && o.Status < http.StatusBadRequest:
+	case o.Reason == "client", o.Reason == "idle", o.Reason == "slow" && o.Status < http.StatusBadRequest:
 		return canceled
 	case o.Status < http.StatusBadRequest:
 		return serverError
