@@ -113,7 +113,7 @@ func unavailableReason(f *node.Farm, m *node.Member, now time.Time) string {
 	if reason := m.Unfit(); reason != "" {
 		return reason
 	}
-	if !m.Self && m.Node != nil && m.Age(now) > m.Node.Beats(node.SilentBeats) {
+	if m.IsSilent(now) {
 		return "silent"
 	}
 	return ""

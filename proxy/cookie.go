@@ -481,7 +481,7 @@ func (s *site) acceptsPinned(m *node.Member, farm *node.Farm) bool {
 
 // isReachable reports whether the member has neither a recent failed dial nor missing beats.
 func isReachable(m *node.Member, sc *decisionScratch) bool {
-	silent := m.Node != nil && m.Age(sc.req.Now) > m.Node.Beats(node.SilentBeats)
+	silent := m.IsSilent(sc.req.Now)
 	return !silent && !m.Live.Unreachable(sc.req.Now)
 }
 

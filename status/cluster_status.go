@@ -138,7 +138,7 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 	for _, n := range s.Nodes {
 		self := n.ID == s.Self
 		switch {
-		case !self && (n.Kept || n.Age(cs.snapshotClock) > n.Beats(node.SilentBeats)):
+		case !self && (n.Kept || n.IsSilent(cs.snapshotClock)):
 			continue
 		case !self && n.Uncounted() && n.State != node.Leaving:
 			cs.uncountedNodes.count++

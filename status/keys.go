@@ -192,7 +192,7 @@ func newKeyUsage(s *node.Snapshot, localKeys *Keys, now time.Time) *keyUsage {
 		self := n.ID == s.Self
 		switch {
 		case n.Untrusted:
-		case self || n.Age(now) <= n.Beats(staleAfterBeats):
+		case self || !n.IsSilent(now):
 			c.addNode(n.Name, newSeal(n, self, localKeys))
 		case n.State != node.Leaving:
 			c.silentNodes.count++
@@ -431,7 +431,7 @@ func (g *nodeGroup) String() string {
 func CutOff(s *node.Snapshot, old, new *Keys, now time.Time) string {
 	var lost nodeGroup
 	for _, n := range s.Nodes {
-		if n.ID == s.Self || n.Untrusted || n.State == node.Leaving || n.Age(now) > n.Beats(node.SilentBeats) {
+		if n.ID == s.Self || n.Untrusted || n.State == node.Leaving || n.IsSilent(now) {
 			continue
 		}
 		if new.disconnectsNode(n, old) && !old.disconnectsNode(n, old) {

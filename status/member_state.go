@@ -22,22 +22,13 @@ const (
 	Down        State = "down"        // the origin is down, or a physical or farm was marked down
 	Unreachable State = "unreachable" // a connection failed, and none has succeeded since
 	Out         State = "out"         // a physical whose pushed statistics are overdue
-	Stale       State = "stale"       // has missed more than staleAfterBeats beats
+	Stale       State = "stale"       // has missed more than node.SilentBeats beats
 	Unknown     State = "unknown"     // announces a state that this version does not know
 )
 
 // allStates returns the states from best to worst.
 func allStates() []State {
 	return []State{Up, Draining, Leaving, Left, Off, Down, Unreachable, Out, Stale, Unknown}
-}
-
-// staleAfterBeats is how many beats a node may miss. It matches the default of byAge.
-const staleAfterBeats = 6
-
-// isSilent reports whether the member has missed too many beats. This node and physicals never
-// have.
-func isSilent(m *node.Member, now time.Time) bool {
-	return m.Node != nil && m.Age(now) > m.Node.Beats(staleAfterBeats)
 }
 
 // memberFaults is a bit set of a member's problems. The lowest set bit determines its State.

@@ -190,7 +190,7 @@ func requestsPerBeat(f *node.Farm, now time.Time) (k float64, ok bool) {
 	sum, nodes := 0.0, 0
 	for _, m := range f.Members {
 		// Untrusted nodes do not report arrivals.
-		if m.Node != nil && !m.Node.Untrusted && !isSilent(m, now) {
+		if m.Node != nil && !m.Node.Untrusted && !m.IsSilent(now) {
 			sum += finiteOrZero(m.Service.Arrivals) * m.Node.Interval.Seconds()
 			nodes++
 		}

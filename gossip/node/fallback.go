@@ -91,13 +91,13 @@ func (f *Farm) LastResort(now time.Time) []*Member {
 		return nil
 	}
 	for _, m := range f.Candidates {
-		if m.Self || m.Node == nil || m.Node.isAlive(now) {
+		if !m.IsSilent(now) {
 			return nil
 		}
 	}
 	var out []*Member
 	for _, m := range f.Members {
-		if m.mayStillWork() && (m.Self || m.Node == nil || m.Node.isAlive(now)) {
+		if m.mayStillWork() && !m.IsSilent(now) {
 			out = append(out, m)
 		}
 	}

@@ -64,8 +64,6 @@ func (m *Member) IsSilent(now time.Time) bool {
 	return m.Node != nil && !m.Self && m.Node.IsSilent(now)
 }
 
-func (n *Node) isAlive(now time.Time) bool { return !n.IsSilent(now) }
-
 // newFleet aggregates the nodes' announcements.
 func newFleet(p *Parts, nodes []*Node) Fleet {
 	f := Fleet{Front: FrontOf(p.Self), Fronts: 1, Share: 1, HighWater: p.HighWater}
@@ -77,13 +75,13 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 		if n.ID == p.Self {
 			f.Zone = n.Zone
 		}
-		if n.ID == p.Self || n.isAlive(p.Taken) {
+		if n.ID == p.Self || !n.IsSilent(p.Taken) {
 			f.Fastest = max(f.Fastest, n.Stats.Speed)
 		}
 		switch {
 		case n.ID == p.Self:
 			own = n.Stats.Dispatched
-		case n.Stats.Dispatched > 0 && n.isAlive(p.Taken):
+		case n.Stats.Dispatched > 0 && !n.IsSilent(p.Taken):
 			f.Fronts++
 		default:
 			continue
@@ -102,7 +100,7 @@ func (f *Farm) aggregateLoad(now time.Time) {
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
-		if m.Node != nil && !m.Self && !m.Node.isAlive(now) {
+		if m.IsSilent(now) {
 			continue
 		}
 		alive = append(alive, m)

@@ -32,7 +32,7 @@ func (h *HighWater) Update(nodes []*Node, others *Others, now time.Time) float64
 	}
 	load := max(1, others.Load, others.SpeedLoad*fastest)
 	for _, n := range nodes {
-		if !n.isAlive(now) {
+		if n.IsSilent(now) {
 			continue
 		}
 		l := n.Stats.Load1

@@ -42,7 +42,7 @@ func (o *Others) Add(n *Node, services []Service, now time.Time) {
 		o.States, o.Keys, o.Held, o.Farms = map[State]int{}, map[uint8]int{}, map[KeyMark]int{}, map[string]*OtherMembers{}
 	}
 	o.Nodes++
-	live := n.isAlive(now)
+	live := !n.IsSilent(now)
 	for i := range services {
 		o.getOrAddFarm(services[i].Farm).add(n, &services[i], live)
 	}

@@ -173,7 +173,7 @@ func ineligibleReason(own string, farmFit bool) string {
 // origin is down, and a silent one is out.
 func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 	n, s := m.Node, m.Service
-	silent := !m.Self && m.Age(now) > n.Beats(node.SilentBeats)
+	silent := m.IsSilent(now)
 	out := athena.Phys{
 		Name: m.Name, Farm: m.Farm, URL: memberURL(m), Node: true, Capacity: s.Slots, Weight: 1, Labels: n.Labels, Stats: s.Pushed,
 		Updated: n.Heard, Chosen: m.Live.Chosen(), Under: m.Live.Outstanding(),

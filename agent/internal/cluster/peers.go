@@ -39,7 +39,7 @@ func Handle[In, Out any](p Peers, messageType string, answer func(In) (Out, erro
 
 // IsLive reports whether a peer is neither silent nor leaving.
 func IsLive(n *node.Node, now time.Time) bool {
-	return n.Age(now) <= n.Beats(node.SilentBeats) && n.State != node.Leaving
+	return !n.IsSilent(now) && n.State != node.Leaving
 }
 
 // IsCallable reports whether an agent listens on the node's address.

@@ -95,5 +95,5 @@ func needsProbes(m *node.Member, now time.Time) bool {
 	if m.Node == nil {
 		return m.Unfit() == ""
 	}
-	return m.Age(now) <= m.Node.Beats(node.SilentBeats) && IsSafeToProbe(m)
+	return !m.IsSilent(now) && IsSafeToProbe(m)
 }
