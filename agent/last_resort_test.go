@@ -76,6 +76,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 	routes := ""
 	for path, setting := range map[string]string{
 		"closed": "when_empty = '503'",
+		"local":  "chain = ['off']\nwhen_empty = 'any'",
 		"held":   "hold = '3s'",
 		"page":   fmt.Sprintf("error_pages = { 503 = %q }", page),
 		"retry":  fmt.Sprintf("error_pages = { 503 = %q }\nretry_on = [502]", page),
@@ -117,6 +118,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				s.set(500, 200)
 				want("/cart", 200, "www")
 				want("/page", 200, "www")
+				want("/local", 200, "www")
 				want("/closed", 503, "")
 
 				s.set(502, 502)
@@ -133,4 +135,15 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestartedAgentBecomesReadyWithALastResort(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := startCheckedSite(c, "symmetric", "")
+		s.set(500, 200)
+		s.front.stop()
+		s.front.start()
+		time.Sleep(maxReadinessWait)
+		s.front.wantStatus("/backhand/ready", http.StatusOK)
+	})
 }

@@ -144,3 +144,17 @@ func testExampleRoutes(s *simSite, routes string) {
 		s.errorf("%d requests failed, and %d succeeded", visits.failed.Load(), visits.served.Load())
 	}
 }
+
+func TestLocalRouteFallsBackToALiveHost(t *testing.T) {
+	simulateSite(t, siteLayout{identical: true, members: 3, chain: "chain = ['off']\nwhen_empty = 'any'\n"}, func(s *simSite) {
+		s.must(s.members[0].agent.Drain())
+		s.members[1].crash()
+		time.Sleep(10 * time.Second)
+		for range 20 {
+			began := time.Now()
+			if _, body := s.members[0].get("/"); body != "www3" || time.Since(began) > 100*time.Millisecond {
+				t.Fatalf("got %q after %v", body, time.Since(began))
+			}
+		}
+	})
+}

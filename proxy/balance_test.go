@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -267,6 +268,7 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 						mu.Unlock()
 					}
 				})
+				synctest.Wait() // decisions take no lock, so parallel ones may all find the member idle
 			}
 			wg.Wait()
 			return ok

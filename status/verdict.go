@@ -402,10 +402,7 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 // failsChecks reports whether the farm has a last resort that responds to its health check.
 func (cs *clusterStatus) failsChecks(f *farmStatus) bool {
 	return f.info != nil && slices.ContainsFunc(f.info.LastResort(cs.snapshotClock), func(m *node.Member) bool {
-		if m.Physical != nil {
-			return !m.Physical.Standing.NoAnswer
-		}
-		return !node.NoAnswer(m.Service.Why)
+		return !m.Health(cs.snapshotClock).NoAnswer
 	})
 }
 

@@ -16,6 +16,8 @@ type Health struct {
 	AllPages bool
 	// LastResort is set if the member gets requests despite FaultCheck; see [Farm.LastResort].
 	LastResort bool
+	// NoAnswer is set if its check fails without a response; see [NoAnswer].
+	NoAnswer bool
 }
 
 // HealthState summarizes a [Health].
@@ -85,6 +87,7 @@ func (m *Member) Health(now time.Time) Health {
 	}
 	if m.Service != nil && !m.Service.Ready || m.Physical != nil && m.Physical.Standing.Down {
 		h.Faults |= FaultCheck
+		h.NoAnswer = m.Service != nil && NoAnswer(m.Service.Why) || m.Physical != nil && m.Physical.Standing.NoAnswer
 	}
 	if m.Live.Unreachable(now) || m.Contact() == ContactFailed {
 		h.Faults |= FaultUnreachable

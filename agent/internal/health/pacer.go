@@ -46,17 +46,11 @@ func allDownFunc(snapshot func() *node.Snapshot, farm string) func() bool {
 	return func() bool {
 		if s := snapshot(); !s.Taken.Equal(taken) {
 			f := s.Farm(farm)
+			isUnresponsive := func(m *node.Member) bool { return m.Health(s.Taken).NoAnswer }
 			taken, down = s.Taken, f != nil && slices.ContainsFunc(f.LastResort(time.Now()), isUnresponsive)
 		}
 		return down
 	}
-}
-
-func isUnresponsive(m *node.Member) bool {
-	if m.Physical != nil {
-		return m.Physical.Standing.NoAnswer
-	}
-	return node.NoAnswer(m.Service.Why)
 }
 
 // run calls check, which reports whether its member is down, until ctx is done. A random initial
