@@ -189,7 +189,7 @@ func waitForMesh(t *testing.T, nodes ...*node) {
 func checkDelivery(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
-		text := fmt.Sprintf("%x", rand.Uint64())
+		text := fmt.Sprintf("%s%x", make([]byte, 16), rand.Uint64()) // without the flag of a note
 		if err := n.Send([]byte(text)); err != nil {
 			t.Fatalf("%v: %v", n, err)
 		}
