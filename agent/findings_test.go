@@ -135,16 +135,21 @@ func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 }
 
 func TestLoadFindingsNameTheMembers(t *testing.T) {
-	now := time.Now()
-	member := func(name string, demoted time.Time, queued int) *node.Member {
-		s := &node.Service{LoadDetail: node.LoadDetail{Detailed: true, Queued: queued}}
-		s.Mix.Rejected = 0.5
-		return &node.Member{Name: name, Node: &node.Node{}, Service: s, Demoted: demoted}
+	parts := node.Parts{Taken: time.Now(), Live: node.NewLiveSet()}
+	add := func(name string, failed float64, queued int) {
+		detail := node.LoadDetail{Detailed: true, Queued: queued, Outlier: failed > 0, Mix: node.StatusMix{Failed: failed}}
+		parts.Nodes = append(parts.Nodes, &node.Node{
+			ID: node.ID{byte(len(parts.Nodes) + 1)}, Name: name, State: node.Up, Heard: parts.Taken, Interval: time.Hour,
+			Services: []node.Service{{Farm: "web", Ready: true, LoadDetail: detail}},
+		})
 	}
-	found := loadFindings(&node.Snapshot{Taken: now, Farms: []*node.Farm{{Candidates: []*node.Member{
-		member("healthy", time.Time{}, 0), member("recent", now, 0),
-		member("broken", now.Add(-time.Minute), 0), member("busy", time.Time{}, 5),
-	}}}})
+	add("healthy", 0, 0)
+	add("broken", 0.5, 0)
+	add("busy", 0, 5)
+	node.NewSnapshot(parts)
+	parts.Taken = parts.Taken.Add(time.Minute)
+	add("recent", 0.5, 0)
+	found := loadFindings(node.NewSnapshot(parts))
 	if len(found) != 2 || !strings.HasPrefix(found[0].Text, "demoted broken for") ||
 		!strings.Contains(found[1].Text, "queued at busy because") {
 		t.Errorf("got %+v", found)

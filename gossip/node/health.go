@@ -199,8 +199,9 @@ func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, com
 
 // keepsFailing reports whether the member is demoted for class c, and not just by chance.
 func (m *Member) keepsFailing(c Class, h *classHistory) bool {
-	mix := h.health.statusMix()
-	return m.verdicts != nil && m.verdicts[c].Failing && (mix.Failed+mix.Rejected > minDemotionShare || c == allPages)
+	own, all := h.health.statusMix(), m.StatusMix()
+	return m.verdicts != nil && m.verdicts[c].Failing &&
+		(max(own.Failed+own.Rejected, all.Failed+all.Rejected) > minDemotionShare || c == allPages)
 }
 
 // assessLastResort lets the requests since the member became a last resort overrule its check. Some
