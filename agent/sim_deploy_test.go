@@ -182,6 +182,21 @@ func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 	}
 }
 
+// Each host sends the others only a few requests, with which it must compare its own.
+func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
+	lab.Long(t)
+	for _, l := range []siteLayout{{members: 3}, {members: 2, chain: classicChain}} {
+		l.identical, l.check = true, true
+		simulateSite(t, l, func(s *simSite) {
+			s.startVisits(0, "/", "/cart", "/search")
+			time.Sleep(30 * time.Second)
+			all := s.deployAll(brokenCart, Deployment{})
+			s.wantError(s.wait(all...), "roll it back")
+			s.wantRuns(1, all...)
+		})
+	}
+}
+
 func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		first := s.members[0]

@@ -223,6 +223,19 @@ func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 	}
 }
 
+func TestOutageDuringARolloutDoesNotEndTheTurns(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
+		s.startTraffic(s.fronts[0], "/")
+		s.beforeInstall = func(*simHost, release) { // a migration that stops the old release
+			s.setAll(deadRelease)
+			time.Sleep(time.Minute)
+		}
+		all := s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})
+		time.Sleep(30 * time.Second)
+		s.wantRuns(1, all...)
+	})
+}
+
 // With a hash, each broken page stays on one member, and so looks like that member's fault.
 func TestPagesThatStayOnOneMemberBlockNoRelease(t *testing.T) {
 	lab.Long(t)

@@ -73,7 +73,8 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 }
 
 // isFarmDown reports whether an agent has found that the host's farms serve nothing, and no other
-// contradicts it. Turns would then only prolong the outage.
+// contradicts it. Turns would then only prolong the outage. An outage that begins in the middle of a
+// rollout does not count: the release may have caused it, as with a migration that locks a table.
 func (h *Host) isFarmDown(v *View) (isDown bool) {
 	for _, r := range h.currentReports(v) {
 		if r.Objection != NoObjection && r.Objection != FarmDown {
@@ -81,7 +82,7 @@ func (h *Host) isFarmDown(v *View) (isDown bool) {
 		}
 		isDown = isDown || r.Objection == FarmDown
 	}
-	return isDown && len(v.Unhealthy) == len(v.Farms)
+	return isDown && len(v.Unhealthy) == len(v.Farms) && !h.followsRelease
 }
 
 // isOut reports whether the host is out of service regardless of this deployment.
@@ -181,6 +182,7 @@ func (h *Host) findFailedRelease(v *View) string {
 		}
 		if p.Beat.Step.IsInstalling() {
 			h.deployedPeers[p.ID], h.lastBad = true, Delay{}
+			h.followsRelease = h.followsRelease || len(v.Unhealthy) < len(v.Farms)
 		}
 		if p.Beat.Step.HasTurn() { // possibly for the repair
 			h.badSince = time.Time{}
