@@ -303,7 +303,7 @@ func TestLastResortOverAHop(t *testing.T) {
 	}{
 		{"the health check timed out", checkFailed, false, false, 200},
 		{"the health check got an error response", "GET /health: 503", false, false, 503},
-		{"another member looks healthy", checkFailed, true, false, 503},
+		{"the front has yet to learn of a healthy member", checkFailed, true, false, 200},
 		{"an older agent", checkFailed, false, true, 503},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {

@@ -40,8 +40,9 @@ const (
 const HeaderID = "Backhand-Id"
 
 // HeaderKind tells the member's agent what the front knows about a request: "work", "stream",
-// "pinned" or the last two. It only affects statistics, so it is not signed. Older agents drop it
-// and never send it. Without it, the member reports its errors as load, so "work" is sent only for
+// "pinned" or the last two. "last-resort" adds that the front knows of the failed health check. It
+// is read only in a trusted hop and grants no access, so it is not signed. Older agents drop it and
+// never send it. Without it, the member reports its errors as load, so "work" is sent only for
 // chains with byError.
 const HeaderKind = "Backhand-Kind"
 
