@@ -53,14 +53,15 @@ func checkDrain(c Command, last []string, q rollout.Inquiry) error {
 	case len(last) > 0:
 		return newLastMemberError(last)
 	case objection.IsSet():
-		return fmt.Errorf("%s: repair one, or use --force to drain the node anyway", objection.Cause)
+		return fmt.Errorf("%s: see 'backhand status' there and repair one, or use --force to drain "+
+			"the node anyway", objection.Cause)
 	}
 	return nil
 }
 
 func newLastMemberError(farms []string) error {
-	return fmt.Errorf("the node is the last available member of %s: use --force to drain it anyway",
-		strings.Join(farms, " and "))
+	return fmt.Errorf("the node is the last available member of %s: use --force to drain it anyway, "+
+		"or first undrain or repair another member", strings.Join(farms, " and "))
 }
 
 // findLastMemberFarms returns the farms in which only the given node is available to this agent.

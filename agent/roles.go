@@ -57,8 +57,8 @@ func (a *Agent) describeLocalRoutes() (warnings []string) {
 			case f == nil || len(f.Members)+f.Others.Members < 2:
 			case i >= 0:
 				if remedy := findLocalRouteRemedy(cfg, cfg.Route[i], o, s); remedy != "" {
-					warnings = append(warnings, fmt.Sprintf("route %s keeps using the web server of %s: %s",
-						cfg.Route[i].ProxyRoute().Label(), cfg.Node.Name, remedy))
+					warnings = append(warnings, fmt.Sprintf("route %s keeps using the web server of %s, and "+
+						"fails while that is stopped: %s", cfg.Route[i].ProxyRoute().Label(), cfg.Node.Name, remedy))
 				}
 			case (o.Default || len(cfg.Serve) == 1) && a.dispatch.count.Load() > 0: // it has clients
 				warnings = append(warnings, fmt.Sprintf("requests without a route keep using the web "+

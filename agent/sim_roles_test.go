@@ -58,7 +58,8 @@ func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {
 }
 
 func TestCommandsNameTheRoutesThatStayLocal(t *testing.T) {
-	const route, remedy = "[[route]]\npath = '/a'\nfarm = 'web'\n", `route /a keeps using the web server of www1: set when_empty = "any"`
+	const route = "[[route]]\npath = '/a'\nfarm = 'web'\n"
+	const remedy = `route /a keeps using the web server of www1, and fails while that is stopped: set when_empty = "any"`
 	simulateSite(t, siteLayout{identical: true, members: 2}, func(s *simSite) {
 		h := s.members[0]
 		for routes, want := range map[string]string{

@@ -57,9 +57,9 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 				member = v.Peers[i].Name
 			}
 			return Delay{
-				fmt.Sprintf("%s has been failing or unreachable since its deployment, according to %s", member, r.from),
-				"see 'backhand errors', and repair that host or roll it back with 'backhand deploy'; " +
-					"if its release is not at fault, use --force",
+				fmt.Sprintf("%s has been failing, hanging or unreachable since its deployment, according to %s", member, r.from),
+				"see 'backhand status' and 'backhand errors' on " + r.from + ", and repair the failing " +
+					"host or roll it back with 'backhand deploy'; if its release is not at fault, use --force",
 			}
 		default:
 			return Delay{
