@@ -59,6 +59,7 @@ func simulate(t *testing.T, seed uint64, test func(*simCluster)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	env.CPUs = 2 // as idleSampler reports, whatever machine runs the test
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "keys"), []byte(wire.NewKey(1).Line()+"\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -82,6 +82,8 @@ func TestOneAssessmentOfEachFault(t *testing.T) {
 				simulateSite(t, l, func(s *simSite) {
 					front, good, bad := s.fronts[0], s.members[0], s.members[1]
 					visits := s.startVisits(3*time.Second, "/page", "/api/")
+					s.visitor = s.newVisitor(2) // one client's hangs prove nothing
+					s.startVisits(3*time.Second, "/page", "/api/")
 					time.Sleep(5 * time.Second)
 					tc.inject(s)
 					time.Sleep(35 * time.Second)
@@ -136,12 +138,6 @@ func simulateThreeHosts(t *testing.T, name string, test func(*simSite)) {
 	}
 }
 
-func (s *simSite) setAll(r release) {
-	for _, h := range s.members {
-		h.app.set(r)
-	}
-}
-
 func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 	lab.Long(t)
 	for _, patience := range []time.Duration{3 * time.Second, time.Minute} {
@@ -186,7 +182,7 @@ func TestLastResortsTakeTurns(t *testing.T) {
 	lab.Long(t)
 	for _, r := range []release{brokenCheck, slowCheck} {
 		simulateThreeHosts(t, string(r), func(s *simSite) {
-			s.setAll(r)
+			s.setAllApps(r)
 			time.Sleep(10 * time.Second)
 			visits := s.startVisits(0, "/page")
 			time.Sleep(3 * time.Second)
@@ -213,7 +209,7 @@ func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 		simulateThreeHosts(t, string(r), func(s *simSite) {
 			s.startVisits(0, "/page")
 			time.Sleep(3 * time.Second)
-			s.setAll(r)
+			s.setAllApps(r)
 			time.Sleep(15 * time.Second)
 			began := time.Now()
 			if s.must(s.wait(s.deployAll(goodRelease, Deployment{})...)); time.Since(began) > 20*time.Second {
@@ -227,7 +223,7 @@ func TestOutageDuringARolloutDoesNotEndTheTurns(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/")
 		s.beforeInstall = func(*simHost, release) { // a migration that stops the old release
-			s.setAll(deadRelease)
+			s.setAllApps(deadRelease)
 			time.Sleep(time.Minute)
 		}
 		all := s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})
@@ -275,4 +271,44 @@ func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStatusShowsADirectoryThatHangsOnOneHost(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{identical: true, clientsAtOne: true, members: 3, check: true}, func(s *simSite) {
+		rolloutSite{rate: 10}.startVisitors(s, 1, new(atomic.Bool))
+		time.Sleep(20 * time.Second)
+		s.members[2].app.set(hangingAPI)
+		time.Sleep(time.Minute)
+		for range 90 {
+			if time.Sleep(time.Second); s.fronts[0].rowOf(s.members[2]).Condition != status.Failing {
+				t.Fatalf("the status is %q", s.fronts[0].agent.View().Verdict.Text)
+			}
+		}
+		if !s.fronts[0].hasEvent("hanging") {
+			s.errorf("no request counts as abandoned")
+		}
+	})
+}
+
+func TestHangsOfOneClientLeaveAMemberUnknown(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
+		s.startVisits(3*time.Second, "/api/")
+		time.Sleep(3 * time.Second)
+		s.members[1].app.set(hangingAPI)
+		time.Sleep(30 * time.Second)
+		if h := s.fronts[0].healthOf(s.members[1]); h.State != node.HealthUnknown || h.Faults != node.FaultHangs {
+			s.errorf("the assessment is %+v", h)
+		}
+	})
+}
+
+func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
+		s.startVisits(5*time.Second, "/page", "/static/a.css")
+		time.Sleep(3 * time.Second)
+		s.setAllApps(hangingRelease)
+		time.Sleep(55 * time.Second)
+		s.fronts[0].wantVerdict(status.LevelErrors, "No member")
+	})
 }

@@ -108,17 +108,25 @@ func (at *attempt) stopHanging() {
 	}
 }
 
+func (x *exchange) hangClient() hang.Client {
+	return hang.Client{Addr: x.outcome.Client, UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))}
+}
+
 // judgeWait reports whether a hang explains that nothing has arrived since the given time.
 func (x *exchange) judgeWait(since time.Time) bool {
 	class := x.class()
 	d := hang.Departure{
 		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),
-		Client:     hang.Client{Addr: x.outcome.Client, UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))},
+		Client:     x.hangClient(),
 		ClassUsual: cmp.Or(time.Duration(class.meanDuration.Load())*meanUnit, class.worstWait()),
 	}
 	if x.route != nil {
 		members := x.site.farmOf(x.h.cfg.Snapshot(), d.Farm).Members
 		d.FarmStalled = !slices.ContainsFunc(members, func(m *node.Member) bool { return m.Live.InTimeSince(since) })
+		d.MemberHangs = x.at.hasHung && slices.ContainsFunc(members, func(m *node.Member) bool {
+			h := m.Health(x.now)
+			return m.Live == x.at.live && h.State == node.HealthFailing && h.Has(node.FaultHangs)
+		})
 		d.RouteUsual = time.Duration(x.route.latency.Median.Load())
 	}
 	return x.h.hangs.Record(x.uptime(), &class.hang, d)
@@ -134,7 +142,7 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	class := x.class()
 	usual := class.worstWait()
 	if usual == 0 {
-		if !x.isPageLoad() && x.chosen.fallback != fallbackLastResort {
+		if !x.isPageLoad() && !at.isLastResort {
 			return // it may be a long poll
 		}
 		usual = time.Duration(x.route.latency.P90.Load())
@@ -147,7 +155,7 @@ func (at *attempt) checkMemberHang(now time.Time) {
 		at.hasHung, s.Result = true, node.Failed
 	}
 	class.describeFailure(x.uptime(), &s)
-	if at.live.RecordHang(now, s); !at.ended {
+	if at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient()))); !at.ended {
 		x.timeouts.scheduleCheck(now.Add(time.Second))
 	}
 }

@@ -390,10 +390,10 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
 	} else if cs.failsChecks(f) {
 		c.Text = "All health checks of " + name + " are failing"
-		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.hasSettled(f) {
+		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
 		}
-	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.hasSettled(f) {
+	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
 	}
 	return []trackedCause{c.withMembers(lost)}
@@ -406,9 +406,10 @@ func (cs *clusterStatus) failsChecks(f *farmStatus) bool {
 	})
 }
 
-// hasSettled reports whether all of the farm's traffic dates from after it lost its last member.
-func (cs *clusterStatus) hasSettled(f *farmStatus) bool {
-	return len(f.members) > 0 &&
+// maySucceed reports whether a lack of errors means that the farm serves: all of its traffic dates
+// from after it lost its last member, and the pages of some member do not hang.
+func (cs *clusterStatus) maySucceed(f *farmStatus) bool {
+	return slices.ContainsFunc(f.members, func(m *memberStatus) bool { return !m.health.AllPages }) &&
 		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return cs.now.Sub(m.conditionSince) < 3*rateWindow/2 })
 }
 

@@ -10,10 +10,12 @@ import (
 // Balancing ignores it. Concurrent updates may be lost, which does no harm.
 type failureScore struct {
 	points       atomic.Int32
-	lastFailedAt atomic.Int64 // see Nanos
-	lastHung     atomic.Bool  // the last failure was a hang
-	lastWasNew   atomic.Bool  // its path had never been served
-	overdueAt    atomic.Int64 // when a request was last seen waiting too long
+	lastFailedAt atomic.Int64  // see Nanos
+	lastHung     atomic.Bool   // the last failure was a hang
+	lastWasNew   atomic.Bool   // its path had never been served
+	hungClient   atomic.Uint32 // of the last hang
+	severalHung  atomic.Bool   // the current hangs have more than one client
+	overdueAt    atomic.Int64  // when a request was last seen waiting too long
 	gaps         errorGaps
 }
 
@@ -46,7 +48,8 @@ func (l *Live) RecordHop(now time.Time, s Sample) {
 
 // RecordHang adds a request that has waited far longer than usual for its response. It must be
 // called every second while the wait lasts, and once with the result Failed if it is given up.
-func (l *Live) RecordHang(now time.Time, s Sample) {
+// client is a hash that tells clients apart.
+func (l *Live) RecordHang(now time.Time, s Sample, client uint32) {
 	all := l.histories()
 	if !l.predatesRelease(now, &s) {
 		all[s.Class].failures.overdueAt.Store(Nanos(now))
@@ -54,7 +57,9 @@ func (l *Live) RecordHang(now time.Time, s Sample) {
 	if s.Class < pageClasses {
 		all[allPages].failures.overdueAt.Store(Nanos(now))
 	}
-	if s.Result == Failed {
+	if class := &all[s.Class].failures; s.Result == Failed {
+		isAnother := class.hungClient.Swap(client) != client
+		class.severalHung.Store(class.points.Load() > 0 && class.lastHung.Load() && (isAnother || class.severalHung.Load()))
 		l.score(now, &s, true)
 	}
 }

@@ -63,8 +63,8 @@ func (h Health) Reason() string {
 }
 
 const (
-	// The results of requests decide the state for evidenceTime. Without further requests, failures
-	// then leave it unknown until failureMemory has passed.
+	// Without further requests, failures count for failureMemory. Those that no other member's
+	// results confirm decide the state only for evidenceTime.
 	evidenceTime  = 10 * time.Second
 	failureMemory = 2 * time.Minute
 	// minOutage without a page tells a broken application from a run of requests for a broken page.
@@ -134,7 +134,7 @@ func (h *Health) add(f Fault, isConclusive bool) {
 }
 
 // assessFailures finds hangs and runs of errors. Clients also give up on healthy servers, so a hang
-// is conclusive only if another member serves the same class.
+// is conclusive only if another member serves the same class, and if it affects several clients.
 func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*Member, now time.Time) {
 	for c := range numClasses {
 		s := &classes[c].failures
@@ -144,12 +144,11 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 		if c == allPages && m.hasServedPage(now.Add(-minOutage)) {
 			continue
 		}
-		isRecent := s.count(now.Add(-evidenceTime)) > 0
 		switch m.assessment.AllPages = c == allPages; {
 		case s.lastHung.Load():
-			m.assessment.add(FaultHangs, isRecent && c != allPages && servesClass(compared, c))
+			m.assessment.add(FaultHangs, s.severalHung.Load() && c != allPages && servesClass(compared, c))
 		case c == allPages:
-			m.assessment.add(FaultErrors, isRecent)
+			m.assessment.add(FaultErrors, s.count(now.Add(-evidenceTime)) > 0)
 		}
 	}
 }

@@ -103,6 +103,8 @@ type Departure struct {
 	ClassUsual, RouteUsual time.Duration
 	// FarmStalled means that no member sent a timely response during the wait.
 	FarmStalled bool
+	// MemberHangs means that such requests hang at this member, while others serve them.
+	MemberHangs bool
 }
 
 // Client tells clients apart, to some degree also behind one proxy.
@@ -187,7 +189,7 @@ func (h *Detector) Record(now int32, c *Class, d Departure) bool {
 			isUnusual = isUnusual && isLongest
 		}
 	}
-	if !isUnusual || !h.confirm(now, d) {
+	if !isUnusual && !d.MemberHangs || !h.confirm(now, d) {
 		return false
 	}
 	if c.score.Load() > 0 {
