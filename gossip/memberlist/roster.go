@@ -26,7 +26,7 @@ const (
 
 // Beats also go to some departed members, so that service resumes before the library has rejoined.
 const (
-	// maxProbes is how many of the most recently departed members get beats although they are silent.
+	// maxProbes is how many of the most recently departed members get beats while silent.
 	maxProbes = 16
 	// partitionSpread is the time between departures up to which they may have the same cause.
 	partitionSpread = 2 * time.Minute

@@ -73,7 +73,7 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 }
 
 // isFarmDown reports whether an agent has found that the host's farms serve nothing, and no other
-// contradicts it. Turns would then only prolong the outage. An outage that begins in the middle of a
+// contradicts it. Turns would then only prolong the outage. An outage that begins during a
 // rollout does not count: the release may have caused it, as with a migration that locks a table.
 func (h *Host) isFarmDown(v *View) (isDown bool) {
 	for _, r := range h.currentReports(v) {
