@@ -106,9 +106,12 @@ func TestDeploySurvivesTheLossOfItsConnection(t *testing.T) {
 			if err = errors.Join(err, deploy.Wait()); err != nil {
 				t.Error(err)
 			}
-			if s, err := agent.NewClient(deploy.Dir).Command(ctx, agent.Command{}); err != nil || s.State != "up" {
-				t.Errorf("the host is %q, %v", s.State, err)
-			}
+			lab.Eventually(t, 30*time.Second, func() error { // the state is from the last beat
+				if s, err := agent.NewClient(deploy.Dir).Command(ctx, agent.Command{}); err != nil || s.State != "up" {
+					return fmt.Errorf("the host is %q, %v", s.State, err)
+				}
+				return nil
+			})
 		})
 	}
 }

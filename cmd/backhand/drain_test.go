@@ -142,7 +142,8 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 		return s.checkCommand(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
 	})
 	finish <- true
-	s.wantCommand(1, "drain "+address+" --wait --reason kernel", `0 draining.*drained: www3 has no requests`)
+	s.wantCommand(1, "drain "+address+" --wait --reason kernel",
+		`0 (backhand: warning: requests without a route[^\n]*\n)?draining.*drained: www3 has no requests`)
 	s.waitForStates(two, "up", "up", "draining "+by+" kernel")
 	lab.Eventually(t, time.Minute, func() error { return s.checkCommand(2, "events", `0 .*www3[^\n]*`+regexp.QuoteMeta(by)) })
 	for _, file := range []string{"/1.toml.log", "/3.toml.log"} {
