@@ -262,6 +262,26 @@ func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
 	})
 }
 
+func TestUndecidedHostLetsTheRollbackPass(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
+		visitBoth := func() {
+			for range 2 {
+				s.visitor.get(s.fronts[0], "/api/")
+			}
+		}
+		visitBoth()
+		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
+		visitBoth()
+		ahead := s.deploy(s.members[1], goodRelease, Deployment{})
+		time.Sleep(2 * time.Second)
+		rollback := s.deploy(s.members[0], goodRelease, Deployment{})
+		s.waitFor(18*time.Second, "the rollback", rollback.ran.Load)
+		s.wantRuns(0, ahead)
+		s.must(s.wait(ahead, rollback))
+	})
+}
+
 func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 	for members, want := range map[int]int{1: 1, 2: 1, 3: 0} {
 		simulateSite(t, siteLayout{identical: true, members: members}, func(s *simSite) {
