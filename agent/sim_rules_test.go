@@ -143,7 +143,9 @@ func (r *simRules) checkOutages() {
 			if r.isReachable(front, h) || member.running && r.links[[2]*simHost{front, h}] == hostnettest.DropDatagrams {
 				f.reachableAt[h] = now
 			}
-			if !r.isReachable(front, h) || release != goodRelease || member.drained || member.failed || f.unusableAt[h].IsZero() {
+			isExcluded := front == h && r.layout.chain == classicChain // by removeSelf
+			if isExcluded || !r.isReachable(front, h) || release != goodRelease ||
+				member.drained || member.failed || f.unusableAt[h].IsZero() {
 				f.unusableAt[h] = now
 			}
 			if now.Sub(f.servedAt) > outageLimit && now.Sub(f.unusableAt[h]) > outageLimit {
