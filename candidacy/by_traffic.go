@@ -63,7 +63,7 @@ func byTraffic() Spec {
 			"are spread by capacity. " +
 			"WebSockets, event streams and long polls go to the member with the fewest open " +
 			"connections. If members have different weights, each gets its share unless it fails " +
-			"or falls behind.",
+			"or falls behind, and a full member swaps its turn with another.",
 		Source: sourceBackhand, Example: "byTraffic",
 		Make: makeByTraffic,
 	}
@@ -94,6 +94,7 @@ type trafficScorer struct {
 	costCurve
 	requestWeight float64 // the WEIGHT argument; 0 derives it from this node's traffic share
 	sessions      rotation
+	owed          owedTurns
 }
 
 // scoring holds the inputs of one decision.
@@ -215,15 +216,15 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 }
 
 // choose returns the index of the member for the request.
-func (s *scoring) choose(in []*node.Member, sessions *rotation) int {
+func (s *scoring) choose(in []*node.Member, t *trafficScorer) int {
 	if s.farm.Weighted && !s.req.Stream {
-		return s.chooseByWeight(in)
+		return s.chooseByWeight(in, &t.owed)
 	}
 	best, cost := s.cheapest(in, 0)
 	if s.req.newSession && !s.req.Stream {
 		// The load of the moment says little about a session's lifetime, so spread sessions by
 		// capacity while the member has no queue.
-		i := s.nextSessionTurn(in, sessions)
+		i := s.nextSessionTurn(in, &t.sessions)
 		if m := in[i]; s.req.penalty(m, s.class) == (node.Penalty{}) && s.req.errorLoad(m) == 0 && s.cost(m) <= max(cost, 1) {
 			return i
 		}
@@ -272,7 +273,7 @@ func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 func (t *trafficScorer) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
 	if s := t.newScoring(req); len(in) > 1 {
 		s.salt, req.rankedByTraffic = req.Rand.Uint64(), true
-		best := s.choose(in, &t.sessions)
+		best := s.choose(in, t)
 		in[0], in[best] = in[best], in[0]
 	}
 	return in
@@ -309,40 +310,4 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 		details += fmt.Sprintf(", %.1f times slower than the farm", p.Slowness)
 	}
 	return fmt.Sprintf("cost %.3g, %.3g busy of %.3g, %s", s.cost(m), s.activeRequests(m), m.Capacity(), details)
-}
-
-// weightedCapacity returns the member's capacity times its weight: its relative traffic share.
-func weightedCapacity(m *node.Member) float64 {
-	if m.Physical != nil {
-		return m.Capacity() // already includes the weight
-	}
-	return m.Capacity() * m.Weight()
-}
-
-// chooseByWeight returns the index of the candidate to use in a farm with unequal weights. By cost
-// alone, a canary would get no traffic while the others have spare capacity. So it draws a weight
-// at random and picks the cheapest member with that weight, unless it fails or falls behind.
-func (s scoring) chooseByWeight(in []*node.Member) int {
-	weight := in[max(findTurn(s.salt>>32, in, weightedCapacity), 0)].Weight()
-	best, _ := s.cheapest(in, weight)
-	s.weight = 1
-	leastLoaded, minLoad := 0, math.Inf(1) // relative to weighted capacity
-	var othersBusy, othersCapacity float64
-	for i, m := range in {
-		busy := s.activeRequests(m)
-		if load := s.penalize(m, (busy+1)/weightedCapacity(m)); load < minLoad {
-			leastLoaded, minLoad = i, load
-		}
-		if m.Weight() != weight {
-			othersBusy, othersCapacity = othersBusy+busy, othersCapacity+weightedCapacity(m)
-		}
-	}
-	// Allow twice the load that the others' load predicts, with slack for noise in small counts.
-	const slack = 2
-	if m := in[best]; othersCapacity > 0 && (s.req.penalty(m, s.class).Failing || m.Full() ||
-		m.Live.RecentErrors(s.req.Now, s.req.ErrorWindow) > slack ||
-		s.activeRequests(m) > slack+2*(othersBusy+slack)*weightedCapacity(m)/othersCapacity) {
-		return leastLoaded
-	}
-	return best
 }
