@@ -149,9 +149,8 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 	node.NewSnapshot(parts)
 	parts.Taken = parts.Taken.Add(time.Minute)
 	add("recent", 0.5, 0)
-	found := loadFindings(node.NewSnapshot(parts))
-	if len(found) != 2 || !strings.HasPrefix(found[0].Text, "demoted broken for") ||
-		!strings.Contains(found[1].Text, "queued at busy because") {
+	found := demotionFindings(node.NewSnapshot(parts))
+	if len(found) != 1 || !strings.HasPrefix(found[0].Text, "demoted broken for") {
 		t.Errorf("got %+v", found)
 	}
 }

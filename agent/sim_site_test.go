@@ -41,10 +41,12 @@ const (
 
 // simApp is a web server with an application. It responds with the name of its host. The query
 // parameter wait sets the response time, status sets the status, and fail=true causes an error.
+// work is like wait, but takes one of two workers.
 type simApp struct {
-	host   *simHost
-	addr   string
-	server *http.Server
+	host    *simHost
+	addr    string
+	server  *http.Server
+	workers chan struct{} // a semaphore
 
 	mu      sync.Mutex
 	release release
@@ -52,7 +54,7 @@ type simApp struct {
 
 // startApp starts an application on the host's own port 80, or behind its agent.
 func (h *simHost) startApp(behindAgent bool) {
-	h.app = &simApp{host: h, addr: h.addr.String() + ":80", release: goodRelease}
+	h.app = &simApp{host: h, addr: h.addr.String() + ":80", release: goodRelease, workers: make(chan struct{}, 2)}
 	if behindAgent {
 		h.app.addr = "127.0.0.1:8080"
 	}
@@ -89,6 +91,11 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(io.Discard, conn)
 		return
+	}
+	if work, err := time.ParseDuration(r.URL.Query().Get("work")); err == nil {
+		a.workers <- struct{}{}
+		component.Sleep(a.host.cluster.ctx, work/2+rand.N(work))
+		<-a.workers
 	}
 	wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
 	for ; wait > 0 && a.current() != installing; wait -= time.Second {

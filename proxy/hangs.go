@@ -112,8 +112,14 @@ func (x *exchange) hangClient() hang.Client {
 	return hang.Client{Addr: x.outcome.Client, UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))}
 }
 
-// judgeWait reports whether a hang explains that nothing has arrived since the given time.
+// judgeWait reports whether a hang or an overload explains that nothing has arrived since then.
 func (x *exchange) judgeWait(since time.Time) bool {
+	if at := &x.at; at.metQueue && !at.isStream {
+		// In an overload, long waits soon become usual, but are no more acceptable.
+		if s := x.h.overloads.Summarize(x.now, x.outcome.Farm); len(s.Members) > 0 {
+			return !s.IsCrawler(at.source(), x.isPageLoad())
+		}
+	}
 	class := x.class()
 	d := hang.Departure{
 		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),

@@ -2,10 +2,8 @@ package proxy
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -106,62 +104,6 @@ func (at *attempt) appendLoadLimit(b []byte) (head, value []byte) {
 func (x *exchange) retryBusyMembers() {
 	x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return slices.Contains(x.busyMembers, m) })
 	x.busyMembers, x.ignoreLoadLimits = nil, true
-}
-
-// admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
-func (at *attempt) admitAtOrigin() bool {
-	job := node.Job{Class: at.x.classKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
-	if limit, ok := at.x.hopLoadLimit(); ok {
-		job.Limit = limit
-	}
-	return at.origin.Meter.Admit(&at.metered, at.start, job)
-}
-
-// awaitAdmission waits in the queue of an overloaded origin, for as long as the origin itself would
-// have had to answer. The request leaves the queue if its client disconnects.
-func (at *attempt) awaitAdmission() error {
-	x := at.x
-	if x.clientInCluster() {
-		at.metered.SkipQueue()
-		return nil
-	}
-	if at.span != nil {
-		defer at.span.recordOverloadQueue(x)
-	}
-	admitted := make(chan struct{})
-	at.metered.OnAdmit(func() { close(admitted) })
-	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())
-	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
-	defer cancel()
-	x.timeouts.waker.setTarget(nil, cancel)
-	x.watchClient()
-	defer x.stopWatching()
-	defer x.timeouts.waker.setTarget(nil, nil)
-	// The meter has no timer, and must notice a stalled origin even if no other request arrives.
-	poll := time.NewTicker(250 * time.Millisecond)
-	defer poll.Stop()
-	for {
-		select {
-		case <-poll.C:
-			at.origin.Meter.WorkLoad(x.updateNow())
-		case <-admitted:
-			x.updateNow()
-			return nil
-		case <-ctx.Done():
-			at.undelivered = true
-			return failure.New(failure.Overloaded, nil)
-		}
-	}
-}
-
-// clientInCluster reports whether the client runs on a host of the cluster. It may be the
-// application calling itself, and must not queue behind the requests that wait for its result.
-func (x *exchange) clientInCluster() bool {
-	client := x.client.Client
-	return slices.ContainsFunc(x.h.cfg.Snapshot().Nodes, func(n *node.Node) bool {
-		// In a cluster on loopback addresses, all clients are local.
-		return !n.Addr.Addr().IsLoopback() && (client == n.Addr.Addr() || client.IsLoopback())
-	})
 }
 
 // hopLoadLimit returns the load limit of a trusted hop. A malformed one is ignored.

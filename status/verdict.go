@@ -302,6 +302,9 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	}
 	if detail, _ := cs.describeHang(f); detail != "" {
 		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail)
+		if f.isOverloaded() {
+			c.Text, c.resolvedText = name+" is overloaded", name+" was recently overloaded"
+		}
 		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
 			c = c.withMembers(full) // naming only some would blame them for a common cause
 		}
@@ -320,6 +323,14 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		}
 	}
 	return all
+}
+
+// isOverloaded reports whether a member has a queue although its web server responds.
+func (f *farmStatus) isOverloaded() bool {
+	return slices.ContainsFunc(f.members, func(m *memberStatus) bool {
+		s := m.member.Service
+		return m.canServe() && s != nil && s.Queued > 0 && s.Completions > 0
+	})
 }
 
 // describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No

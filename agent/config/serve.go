@@ -24,6 +24,8 @@ type Serve struct {
 	// OverloadProtection makes the agent queue requests that an overloaded origin cannot take.
 	// Default: true, unless Reach.Connections is set.
 	OverloadProtection bool
+	// OverloadQueue limits the wait of such a request. It is Reach.Queue if that is set, or else 0.
+	OverloadQueue time.Duration
 	// Weight multiplies its share of requests. It is above 0 and at most 1e6. Default: 1.
 	Weight float64
 	// Workers is its process or thread limit, used only for display and by byBusyChildren.
@@ -64,6 +66,9 @@ func (p *parser) readServe(s *section) {
 	v.Reach = p.readConnectionSettings(s, v.Origin)
 	v.LearnCapacity = !s.Has("capacity")
 	v.OverloadProtection = s.BoolOr("overload_protection", !s.Has("connections"))
+	if s.Has("queue") {
+		v.OverloadQueue = v.Reach.Queue
+	}
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
 		p.Errorf(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)

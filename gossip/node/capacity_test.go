@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 	"testing"
-	"time"
 )
 
 // recordBatch records a batch of requests that all start at the given time, one for each duration
@@ -148,9 +147,9 @@ func TestStallIsNotLearnedAsCapacity(t *testing.T) {
 }
 
 func TestNothingIsLearnedDuringAStallOrCollapse(t *testing.T) {
-	for _, l := range []limiter{{suspendedUntil: time.Hour}, {abandoned: 1e9}} {
+	for state, abandoned := range map[limitState]float64{limitSuspended: 0, limitOpen: 1e9} {
 		m, now := learningMeter(4), 0.0
-		m.limiter.suspendedUntil, m.limiter.abandoned = l.suspendedUntil, l.abandoned
+		m.limiter.state, m.evidence.abandoned = state, abandoned
 		for range 40 {
 			now = recordBatch(m, recordBatch(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
 		}

@@ -39,6 +39,9 @@ func ClassOf(method, host, path string) Class {
 	return Class(h % pageClasses)
 }
 
+// IsFile reports whether the requests have the extension of a static file.
+func (c Class) IsFile() bool { return c >= pageClasses && c < allPages }
+
 // splitClassPath returns "/api/" and ".json" for "/api/items/7.json". Either may be empty.
 func splitClassPath(path string) (dir, ext string) {
 	if i := strings.LastIndexByte(path, '.'); i > strings.LastIndexByte(path, '/') && len(path)-i <= len(".woff2") {

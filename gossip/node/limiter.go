@@ -5,240 +5,251 @@ import (
 	"time"
 )
 
+// limitState is the state of a limiter. A limit costs a saturated origin no throughput, and the
+// limiter keeps testing that: it halves or doubles the limit, and compares the throughputs.
+//
+//	open       No limit. An overload (see detectOverload) leads to lowering, a stall to suspended.
+//	lowering   A lower limit is on trial. It holds if the throughput stays; otherwise it is raised.
+//	holding    The limit has passed a trial. The next begins after a period, or if throughput drops.
+//	raising    A doubled limit is on trial. If the throughput rises, it doubles again, and is
+//	           suspended once the queue is empty. Otherwise the previous limit holds.
+//	suspended  No limit, because the origin uses its high concurrency. While it stays slow, lowering
+//	           follows at growing intervals.
+//
+// Any limit doubles if responses stop, and ends when it is no longer reached. No limit ends while
+// requests are queued.
+type limitState uint8
+
 const (
-	// minBacklogDuration is how long the active requests must take to finish for a limit to apply.
-	minBacklogDuration = time.Second
-	// minBaselineSamples is how many responses it takes to know the origin's normal behaviour.
-	minBaselineSamples = 24
-	// calmPeriod is how long the origin must stay below the limit for the limit to be lifted.
-	calmPeriod = 2 * time.Second
-	// maxLimitSuspension is how long the limit can stay suspended while concurrency stays high.
-	maxLimitSuspension = time.Minute
+	limitOpen limitState = iota
+	limitLowering
+	limitHolding
+	limitRaising
+	limitSuspended
 )
 
-// limiter protects an origin from more concurrent requests than it can use. It has no limit until
-// there is evidence of overload, and lowers only a loose one. The Meter's mutex guards it.
+const (
+	// calmPeriod is how long the origin must stay below the limit for the limit to end.
+	calmPeriod = 2 * time.Second
+	// A limit holds for holdPeriod after a clear result, and otherwise for shortHoldPeriod.
+	holdPeriod, shortHoldPeriod = time.Minute, 10 * time.Second
+	// The first suspension in a backlog lasts minSuspension, and the next four times as long.
+	minSuspension, maxSuspension = 30 * time.Second, 30 * time.Minute
+	// A trial takes between minTrial and maxTrial responses, until its result is clear.
+	minTrial, maxTrial = 12, 64
+)
+
+// limiter protects an origin from more concurrent requests than it can use. The Meter's mutex
+// guards it.
 type limiter struct {
-	limit int // maximum active requests; 0 means no limit
-	queue waitQueue
-	// isLoose says that the limit is twice what the origin needs. Queueing delays cheap requests
-	// behind costly ones, which pays only if the origin thrashes or clients give up.
-	isLoose bool
+	state limitState
+	since time.Duration // when the state began
+	until time.Duration // when holding or suspended ends
+	limit int           // of the working requests; 0 while open or suspended
+	base  int           // the limit that suits the origin's capacity before its backlog
 
-	// The origin's state when it last had no backlog.
-	slots           float64
-	baselineSamples float64 // completions seen without a backlog
-	throughput      float64 // requests per second, averaged over several seconds
+	pageSeconds float64 // the typical response time before the backlog
 
-	// Evidence collected since then; old events lose weight.
-	elapsed, arrivals, completions float64
-	work                           float64 // sum of the arrivals' typical times
-	slowdown                       average // logarithms of response times relative to the typical ones
+	current, previous round
+	recent            round         // while holding, the end of current
+	previousLimit     int           // to return to from a trial
+	unsettled         int           // responses until the origin has adjusted to the limit
+	suspension        time.Duration // the length of the last one
+	tolerated         int           // while suspended, the concurrency that was of use; 0 in a stall
+	abandoned         int           // requests at this limit whose clients gave up
 
-	// The limit is suspended when the origin contradicts the model of a saturated server.
-	suspendedAt, suspendedUntil time.Duration
-
-	calmAt             time.Duration // when the origin last had no backlog
-	unlimited, limited average       // slowdowns since then, see isIneffective
-	busiest            *classState   // the class with the most requests in flight
-
-	abandoned   float64       // recent share of requests whose clients gave up after a long wait
-	collapsedAt time.Duration // when that share rose above a half
-	timeout     float64       // the last such wait in seconds
-
-	expectedThroughput float64 // throughput that the limit must sustain
-	deficit            float64 // completions short of expectedThroughput
-	limitReachedAt     time.Duration
+	reachedAt   time.Duration // when the limit was last reached
+	respondedAt time.Duration // the last response, or the last time at which none was awaited
+	responseGap float64       // recent mean of the seconds between responses
+	isSilent    bool          // the limit was raised because responses stopped
+	deadlocks   int           // silences that such a step has ended at once
 }
-
-// addSample records the slowdown of a successful request.
-func (l *limiter) addSample(r *Metered, c *classState, slowdown float64) {
-	if l.limit == 0 || r.waiter != nil {
-		l.slowdown.add(slowdown)
-	}
-	if c.backlogSince != l.calmAt {
-		c.backlogSince, c.backlog = l.calmAt, average{}
-	}
-	if r.waiter != nil {
-		l.limited.add(slowdown - math.Log(float64(r.concurrency))/2)
-	} else if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
-		l.unlimited.add(slowdown - math.Log(float64(r.concurrency))/2)
-		c.backlog.add(slowdown)
-	}
-}
-
-// addEnd records whether the client of a request at the origin gave up after a long wait.
-func (l *limiter) addEnd(now time.Duration, abandoned bool, seconds float64) {
-	const memory = 16 // requests
-	if !l.isCollapsed() {
-		l.collapsedAt = now
-	}
-	if l.abandoned -= l.abandoned / memory; abandoned {
-		l.abandoned, l.timeout = l.abandoned+1.0/memory, seconds
-	}
-}
-
-// isCollapsed reports whether the origin mostly works for clients that have left.
-func (l *limiter) isCollapsed() bool { return l.abandoned > 0.5 }
 
 // limitForCapacity returns a limit that keeps an origin with that many slots busy. The margin
 // allows for an estimate that is too low, and for requests in transit.
-func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
+func limitForCapacity(slots float64) int { return max(int(math.Ceil(1.5*slots)), 3) }
 
-// adjustLimit updates the limit after dt seconds without an event.
-func (m *Meter) adjustLimit(dt float64) {
-	const throughputMemory, evidenceMemory = 8, 4 // seconds
-	l, active := &m.limiter, m.active()
-	switch {
-	case !m.options.Protect:
-	case l.limit > 0:
-		m.checkLimit(dt)
-	case active <= limitForCapacity(min(l.slots, m.slots)) && !m.limitSuspended() || l.slots == 0:
-		if l.slots = m.slots; l.elapsed == 0 {
-			l.baselineSamples += l.completions
+// enter changes the state and the limit, and begins a round.
+func (l *limiter) enter(state limitState, limit int, now time.Duration) {
+	l.state, l.since, l.reachedAt, l.respondedAt = state, now, now, max(l.respondedAt, now)
+	l.previous, l.current, l.recent = l.current, round{}, round{}
+	l.previousLimit, l.limit, l.unsettled, l.abandoned = l.limit, limit, max(l.limit, limit, l.unsettled), 0
+}
+
+func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, 2*l.limit, now) }
+
+func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/2, now) }
+
+// hold keeps a limit at which the given round was measured.
+func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
+	l.enter(limitHolding, limit, now)
+	l.current, l.until = measured, now+period
+}
+
+// suspend ends a limit that a trial has refuted.
+func (l *limiter) suspend(now time.Duration, working int) {
+	l.tolerated = max(working, l.previousLimit)
+	l.enter(limitSuspended, 0, now)
+	l.unsettled = 0
+	l.suspension = min(max(4*l.suspension, minSuspension), maxSuspension)
+	l.until = now + l.suspension
+}
+
+// rounds iterates over the rounds that measure the present moment.
+func (l *limiter) rounds(yield func(r *round, memory float64) bool) {
+	switch memory := float64(4 * max(maxTrial, l.limit, l.previousLimit)); {
+	case l.unsettled > 0 && l.state == limitLowering:
+		yield(&l.previous, memory)
+	case l.unsettled == 0 && yield(&l.current, memory) && l.state == limitHolding:
+		yield(&l.recent, float64(max(minTrial, l.limit)))
+	}
+}
+
+// advance adds a time without an event to the measurements.
+func (l *limiter) advance(seconds float64, working int) {
+	for r := range l.rounds {
+		r.advance(seconds, working)
+	}
+}
+
+// recordEnd records the end of a request at the origin.
+func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result, abandoned bool) {
+	sent := start.startedAt
+	if result == Completed || result == Rejected {
+		for r, n := range l.rounds {
+			r.addResponse((now - sent).Seconds(), n)
 		}
-		l.throughput += (l.completions - l.throughput*(l.elapsed+dt)) /
-			(min((m.updatedAt-m.firstRequestAt).Seconds(), throughputMemory) + l.elapsed + dt)
-		l.decayEvidence(0)
-		l.unlimited, l.limited, l.calmAt = average{}, average{}, m.updatedAt
+	}
+	if sent < l.since || start.concurrency <= l.limit { // not one that has passed the queue
+		l.unsettled = max(l.unsettled-1, 0)
+	}
+	if abandoned {
+		// The origin may still work on the request, which explains some silence.
+		l.respondedAt += time.Duration(4 * l.responseGap * float64(time.Second))
+		if sent >= l.since {
+			l.abandoned++
+		}
+	}
+	if result == GaveUp || l.limit == 0 {
+		return
+	}
+	gap := (now - l.respondedAt).Seconds()
+	if l.isSilent && sent >= l.since && (now-l.since).Seconds() < 2*float64(l.base)*l.responseGap {
+		l.deadlocks++
+	}
+	if gap > 0 {
+		l.responseGap += (gap - l.responseGap) / float64(2*max(minTrial, l.limit, l.previousLimit))
+	}
+	l.respondedAt, l.isSilent = now, false
+}
+
+// hasFallenSilent reports whether responses have stopped. The admitted requests may be waiting for
+// queued ones, as when the application calls itself. It takes so long that an origin which has
+// merely paused gets fewer requests from the doubling than it usually serves.
+func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
+	const minGaps, minSeconds = 10, 0.25
+	gaps := 1.25 * float64(working)
+	if l.deadlocks > 0 && !l.isSilent {
+		gaps = 0
+	}
+	return (now - l.respondedAt).Seconds() > max(max(gaps, minGaps)*l.responseGap, minSeconds)
+}
+
+// review moves a limiter that has a limit to its next state, if that is due.
+func (l *limiter) review(now time.Duration, working, queued int) {
+	if working >= l.limit || l.state == limitRaising && working > l.previousLimit {
+		l.reachedAt = max(l.reachedAt, now)
+	}
+	if working < l.limit {
+		l.respondedAt = max(l.respondedAt, now)
+	}
+	if working > 3*l.limit { // requests that are never queued would spoil the measurement
+		l.current = round{}
+	}
+	isCalm := queued == 0 && now-l.reachedAt > calmPeriod
+	switch n := l.current.responses(); {
+	case isCalm && l.limit <= 2*l.base:
+		l.enter(limitOpen, 0, now)
+	case isCalm, l.deadlocks >= 2 && queued == 0:
+		l.suspend(now, working)
+	case l.deadlocks >= 2: // the limit itself stops the responses
+		if l.respondedAt > l.since || l.hasFallenSilent(now, 0) {
+			l.raise(now)
+		}
+	case queued > 0 && l.hasFallenSilent(now, working):
+		l.raiseInSilence(now)
+	case queued > 0 && (l.current.isBlocked() || l.recent.isBlocked()):
+		l.deadlocks++
+		l.raise(now)
+	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)):
+		l.hold(l.base, round{}, now, shortHoldPeriod)
+	case l.state == limitHolding:
+		l.judgeHolding(now, queued)
+	case l.state == limitLowering && n >= float64(max(minTrial/2, l.limit)):
+		l.judgeLowering(now)
+	case l.state == limitRaising && n >= float64(max(minTrial, working)):
+		l.judgeRaising(now, working, queued)
+	}
+}
+
+// raiseInSilence doubles the limit. The steps of one pause are all compared with the time before it.
+func (l *limiter) raiseInSilence(now time.Duration) {
+	if l.isSilent {
+		l.current, l.previousLimit, l.limit = l.previous, l.limit, l.previousLimit
+		l.enter(limitRaising, 2*l.previousLimit, now)
+	} else {
+		l.raise(now)
+	}
+	l.isSilent = true
+}
+
+func (l *limiter) judgeLowering(now time.Duration) {
+	switch effect := compareRounds(l.current, l.previous, l.current.responses() >= min(maxTrial/2, l.previous.responses())); {
+	case effect == undecided, effect != gain && l.current.responses() < minTrial:
+	case effect == gain && l.previous.rate() > 2*l.current.rate():
+		l.enter(limitRaising, min(max(2*l.limit, l.previousLimit), 4*l.limit), now)
+	case effect != noGain:
+		l.raise(now)
+	case l.limit >= 2*l.base:
+		l.lower(now)
 	default:
-		if l.elapsed += dt; l.elapsed > max(evidenceMemory, 16*m.meanCost) {
-			l.decayEvidence(0.5)
-		}
-		m.detectOverload(active)
+		l.hold(l.limit, l.current, now, l.holdPeriodAfter(effect, l.limit))
 	}
 }
 
-// detectOverload sets a limit if the origin's high concurrency is an overload. It takes twice the
-// limit, about three times the capacity, so that an ordinary burst is not queued.
-func (m *Meter) detectOverload(active int) {
-	l := &m.limiter
-	limit := limitForCapacity(min(l.slots, m.slots))
+func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
+	switch effect := compareRounds(l.previous, l.current, l.current.responses() >= maxTrial); {
+	case effect == undecided:
+	case effect == noGain, effect == probablyNoGain:
+		l.hold(l.previousLimit, l.previous, now, l.holdPeriodAfter(effect, l.previousLimit))
+	case queued == 0:
+		l.suspend(now, working)
+	default:
+		l.raise(now)
+	}
+}
+
+// holdPeriodAfter returns how long a limit holds. One far above the capacity is suspect.
+func (l *limiter) holdPeriodAfter(e effect, limit int) time.Duration {
+	if e == noGain && limit <= 2*l.base {
+		return holdPeriod
+	}
+	return shortHoldPeriod
+}
+
+func (l *limiter) judgeHolding(now time.Duration, queued int) {
+	const minLimit, maxSlowdown = 3, 3
+	mayBeTooHigh := l.limit > l.base || now-l.since >= holdPeriod && l.current.logTimes.clearlyExceeds(maxSlowdown*l.pageSeconds)
 	switch {
-	case l.isCollapsed() && (l.arrivals > 1.5*l.throughput*l.elapsed || (m.updatedAt-l.collapsedAt).Seconds() > l.timeout):
-		// After a long stall, the origin may never catch up with the work of clients that have left.
-		l.expectedThroughput, l.suspendedUntil, l.unlimited = 0, 0, average{}
-		l.setLimit(limit, m.updatedAt)
-	case l.baselineSamples < minBaselineSamples || m.updatedAt-m.firstRequestAt < calmPeriod:
-		l.slots = m.slots
-	case m.limitSuspended():
-		if active > limit {
-			l.suspendedUntil = min(m.updatedAt+2*calmPeriod, l.suspendedAt+maxLimitSuspension)
-		}
-	case l.stalled() || m.hasIdleCrowd():
-		m.suspendLimit()
-	case active >= 2*limit && l.saturated(active):
-		l.expectedThroughput = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
-		keptThroughput := l.completions >= l.throughput*l.elapsed
-		if l.setLimit(limit, m.updatedAt); keptThroughput {
-			l.limit, l.isLoose = 2*limit, true
-		}
+	case queued == 0 && l.limit <= l.base, l.recent.responses() < float64(max(minTrial, l.limit))-1:
+	case queued > 0 && l.recent.rate() < l.current.rate()/2:
+		l.enter(limitHolding, l.limit, now) // measure the new throughput for the trial
+		l.until = now
+	case now < l.until:
+	case mayBeTooHigh && l.limit >= 2*minLimit && l.previousLimit != l.limit:
+		l.lower(now)
+	case queued > 0:
+		l.deadlocks = 0
+		l.raise(now)
 	}
-}
-
-func (l *limiter) setLimit(limit int, now time.Duration) {
-	l.limit, l.isLoose, l.deficit, l.limitReachedAt = limit, false, 0, now
-	l.decayEvidence(0)
-}
-
-// suspendLimit lifts the limit, and keeps it off until the backlog is gone.
-func (m *Meter) suspendLimit() {
-	l := &m.limiter
-	l.limit, l.suspendedAt, l.suspendedUntil = 0, m.updatedAt, m.updatedAt+2*calmPeriod
-}
-
-func (m *Meter) limitSuspended() bool { return m.updatedAt < m.limiter.suspendedUntil }
-
-// decayEvidence multiplies the weight of the evidence by keep.
-func (l *limiter) decayEvidence(keep float64) {
-	l.elapsed, l.arrivals, l.completions = keep*l.elapsed, keep*l.arrivals, keep*l.completions
-	l.work, l.slowdown = keep*l.work, average{keep * l.slowdown.count, keep * l.slowdown.sum}
-}
-
-// stalled reports whether throughput has dropped without a rise in arrivals, as it does when a
-// database slows down. Such an origin needs more concurrency, not less.
-func (l *limiter) stalled() bool {
-	usual := l.throughput * l.elapsed
-	return usual-l.completions > max(6, usual/2) && l.arrivals+l.completions <= 2*usual
-}
-
-// saturated reports whether more demand has raised response times instead of throughput.
-func (l *limiter) saturated(active int) bool {
-	slow := l.slowdown.count >= 6 && l.slowdown.exceeds(1.3*math.Exp(0.7/math.Sqrt(l.slowdown.count)))
-	// An origin that thrashes returns too few responses to measure. Half would be back by now.
-	overdue := l.elapsed*l.arrivals >= 2*l.work && l.completions < l.arrivals/3 &&
-		(l.slowdown.count < 3 || l.slowdown.exceeds(1.2))
-	return (slow || overdue) && l.arrivals+l.completions > 2*l.throughput*l.elapsed &&
-		float64(active) >= l.completions/l.elapsed*minBacklogDuration.Seconds()
-}
-
-// checkLimit raises or lifts a limit that costs throughput or is no longer needed.
-func (m *Meter) checkLimit(dt float64) {
-	l := &m.limiter
-	if l.queue.Len() > 0 && !l.isCollapsed() {
-		l.deficit += 0.7 * l.expectedThroughput * dt
-	}
-	l.deficit, l.completions = max(l.deficit-l.completions, 0), 0
-	switch measured := l.slowdown.count >= 8; {
-	case l.deficit > max(8, l.expectedThroughput/4), l.isIneffective() && !l.isCollapsed():
-		m.suspendLimit()
-	case l.isLoose && l.abandoned > 0.05:
-		l.setLimit(l.limit/2, m.updatedAt)
-	case measured && l.queue.Len() > 0 && !l.slowdown.exceeds(1.15): // the origin has idle workers
-		l.setLimit(l.limit+l.limit/2+1, m.updatedAt)
-	case measured:
-		l.decayEvidence(0)
-	case m.active() >= l.limit:
-		l.limitReachedAt = m.updatedAt
-	case m.updatedAt-l.limitReachedAt > calmPeriod:
-		l.limit = 0
-	}
-	m.admitQueued()
-}
-
-// isAtLimit reports whether the origin has as many requests as the limit allows.
-func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.active() >= m.limiter.limit }
-
-// mustQueue reports whether a new request has to wait. If one class makes up most of the backlog,
-// it may have workers of its own, so the others pass until they are a crowd themselves.
-func (m *Meter) mustQueue(c *classState) bool {
-	l := &m.limiter
-	keptSpeed := c.backlogSince == l.calmAt && c.backlog.count >= 6 && !c.backlog.exceeds(1.35)
-	if !m.isAtLimit() || keptSpeed {
-		return false
-	}
-	others := m.inFlight - m.waiting - l.busiest.inFlight
-	return c == l.busiest || 2*others > l.busiest.inFlight || others >= 2*l.limit
-}
-
-// admitQueued starts as many queued requests as the limit allows.
-func (m *Meter) admitQueued() {
-	for l := &m.limiter; l.queue.Len() > 0 && !m.isAtLimit(); {
-		m.admitWaiter(l.queue.next(m.updatedAt))
-	}
-}
-
-// admitWaiter moves a request from the queue to the origin.
-func (m *Meter) admitWaiter(w *waiter) {
-	m.limiter.queue.remove(w)
-	w.requestStart = requestStart{m.updatedAt, m.active(), m.ended}
-	if w.wake != nil {
-		w.wake()
-	}
-}
-
-// average is a mean with the number of its samples.
-type average struct{ count, sum float64 }
-
-func (a *average) add(v float64) { a.count, a.sum = a.count+1, a.sum+v }
-
-// exceeds reports whether the mean, which is a logarithm, is above that of factor.
-func (a average) exceeds(factor float64) bool { return a.sum > a.count*math.Log(factor) }
-
-// isIneffective reports whether the origin is slow for a reason other than its concurrency. Under a
-// limit, a saturated origin responds faster in proportion to the drop in concurrency. This one has
-// gained clearly less than half of that.
-func (l *limiter) isIneffective() bool {
-	a, b := l.unlimited, l.limited
-	return a.count >= 6 && b.count >= 8 && b.sum/b.count > a.sum/a.count+0.2*math.Sqrt(1/a.count+1/b.count)
 }

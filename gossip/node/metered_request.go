@@ -16,30 +16,38 @@ import (
 type Metered struct {
 	_ [0]sync.Mutex // makes go vet report copies
 	requestStart
-	meter           *Meter      // nil if there is no request
-	class           *classState // nil for a stream
-	waiter          *waiter     // nil if it was not queued
-	pinned, waiting bool
-	waitedLong      bool // its response time is therefore meaningless
-	waitingSince    time.Duration
+	meter                    *Meter              // nil if there is no request
+	path, typical            *pathTime           // see pathTable.find; path is nil for a stream
+	entry                    *QueueEntry[waiter] // nil if it was not queued
+	pinned, waiting          bool
+	isFile, light, mayBePoll bool
+	waitedLong               bool // its response time is therefore meaningless
+	waitingSince             time.Duration
 }
 
 // requestStart is the state of the origin when a request began.
 type requestStart struct {
 	startedAt    time.Duration
-	concurrency  int    // active requests, including this one
+	concurrency  int    // working requests, including this one
 	endedAtStart uint64 // Meter.ended
 }
 
 // Queued reports whether the request must wait for OnAdmit before it is sent to the origin.
-func (r *Metered) Queued() bool { return r.waiter != nil }
+func (r *Metered) Queued() bool { return r.entry != nil }
+
+// SetGroups gives a Queued request its place in the order of a [FairQueue].
+func (r *Metered) SetGroups(g QueueGroups) {
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
+	r.entry.groups = g
+}
 
 // OnAdmit calls wake when a Queued request may be sent, at once if it already may. wake must not
 // block or use the meter. End removes a request from the queue.
 func (r *Metered) OnAdmit(wake func()) {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if r.waiter.wake = wake; r.waiter.elem == nil {
+	if r.entry.Value.wake = wake; r.entry.Value.admitted {
 		wake()
 	}
 }
@@ -48,20 +56,20 @@ func (r *Metered) OnAdmit(wake func()) {
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if r.waiter.elem != nil {
-		r.meter.admitWaiter(r.waiter)
+	if !r.entry.Value.admitted {
+		r.meter.admitEntry(r.entry)
 	}
 }
 
 // MarkStream says that the request has turned out to be a stream, so its duration is not measured.
 func (r *Metered) MarkStream(time.Time) {
-	if r.class == nil {
+	if r.path == nil {
 		return
 	}
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	r.class.inFlight--
-	r.class = nil
+	r.meter.releasePath(r)
+	r.path = nil
 }
 
 // Rest marks the request as waiting for the client or for an event. Until Work or End, it counts as
@@ -79,6 +87,11 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
+	if r.light && resting {
+		m.light--
+	} else if r.light {
+		m.light++
+	}
 	if r.waiting = resting; resting {
 		m.waiting++
 		r.waitingSince = m.updatedAt

@@ -18,6 +18,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
@@ -29,9 +30,23 @@ type Origins struct {
 	WrapDial DialWrapper
 	OnChange func()
 
-	active   atomic.Pointer[[]*Origin]
-	prepared []*Origin
+	active    atomic.Pointer[[]*Origin]
+	prepared  []*Origin
+	inherited map[string]node.MeterState // by farm, from the old process of an upgrade
 }
+
+// HandOver passes on the learned capacities and the overload limits.
+func (o *Origins) HandOver(e *upgrade.Handover) (resume func()) {
+	states := map[string]node.MeterState{}
+	for _, s := range o.List() {
+		states[s.Config.Farm] = s.Meter.State()
+	}
+	e.Put("meters", states)
+	return nil
+}
+
+// TakeOver implements [component.Component].
+func (o *Origins) TakeOver(e *upgrade.Handover) { e.Get("meters", &o.inherited) }
 
 // Prepare implements [component.Component].
 func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -57,6 +72,9 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 				Slots: s.Config.Capacity, Learn: s.Config.LearnCapacity,
 				Protect: s.Config.OverloadProtection, Connections: s.Config.Reach.Connections,
 			}, time.Now())
+			if old == nil {
+				s.Meter.Restore(o.inherited[s.Config.Farm])
+			}
 			if s.stopChecks == nil {
 				s.stopChecks = g.Go(func(ctx context.Context) { s.Health.Run(ctx, cfg.Gossip.Interval, o.OnChange) })
 			}

@@ -2,7 +2,6 @@ package pool
 
 import (
 	"cmp"
-	"container/list"
 	"slices"
 	"time"
 )
@@ -101,22 +100,13 @@ func (p *Pool) fairShare() int { return fairShareOf(p.settings.Load().maxConns) 
 // client below its share. p.mu must be held.
 func (p *Pool) excess(client uint64) int { return p.shares.clients[client].conns - p.fairShare() }
 
-// nextWaiter returns the oldest waiter whose client is below its share, or else the oldest of the
-// client that holds the fewest connections. It returns nil without waiters. p.mu must be held.
-func (p *Pool) nextWaiter() (next *list.Element) {
-	var least int
-	var previous uint64
-	for e := p.waiters.Front(); e != nil && least >= 0; e = e.Next() {
-		client := e.Value.(*waiter).Client
-		if next != nil && client == previous {
-			continue
-		}
-		previous = client
-		if n := p.excess(client); next == nil || n < least {
-			next, least = e, n
-		}
+// nextWaiter returns the next waiter whose client is below its share, or else the next of the
+// clients that hold the fewest connections. It returns nil without waiters. p.mu must be held.
+func (p *Pool) nextWaiter() *queueEntry {
+	if p.waiters.Len() == 0 {
+		return nil
 	}
-	return next
+	return p.waiters.Next(p.set.Config.Now(), func(w *waiter) int { return max(p.excess(w.Client), -1) })
 }
 
 // reclaimStalled arranges for evictStalled to run regularly while requests wait. The delay lets
@@ -140,8 +130,8 @@ func (p *Pool) reclaimStalled() {
 func (p *Pool) evictStalled(now time.Time) {
 	s := &p.shares
 	wanted, granted := -s.evicting, map[uint64]int{}
-	for e := p.waiters.Front(); e != nil; e = e.Next() {
-		if client := e.Value.(*waiter).Client; p.excess(client)+granted[client] < 0 {
+	for w := range p.waiters.All {
+		if client := w.Client; p.excess(client)+granted[client] < 0 {
 			granted[client]++
 			wanted++
 		}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // ErrQueueFull means that no connection to the member became free within the queue timeout.
@@ -33,8 +35,8 @@ type Pool struct {
 	numConns   int        // includes idle connections and dials in progress
 	idle       []*Conn    // oldest first; all match the current settings
 	idlePinned list.List  // idle *Conns that are pinned to a client, oldest first
-	waiters    list.List  // of *waiter, oldest first
-	removed    bool       // no longer in the Set, and so no longer swept
+	waiters    node.FairQueue[*waiter]
+	removed    bool // no longer in the Set, and so no longer swept
 	shares     shareState
 }
 
@@ -58,12 +60,16 @@ type ConnRequest struct {
 
 	// QueueTime, if not nil, is increased by the wait for a free connection.
 	QueueTime *time.Duration
+	// OnQueue, if not nil, is called if the request has to wait, with the pool locked.
+	OnQueue func() node.QueueGroups
 }
 
 // canReuse reports whether an existing connection satisfies w.
 func (w *ConnRequest) canReuse(c *Conn) bool {
 	return w.ProxyHeader == nil && w.ServerName == c.serverName
 }
+
+type queueEntry = node.QueueEntry[*waiter]
 
 type waiter struct {
 	ConnRequest
@@ -199,14 +205,18 @@ func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
 		p.schedulePinnedEviction(s)
 	}
 	queued := &waiter{ConnRequest: w, ready: make(chan *Conn, 1)}
-	elem := p.waiters.PushBack(queued)
+	var groups node.QueueGroups
+	if w.OnQueue != nil {
+		groups = w.OnQueue()
+	}
+	elem := p.waiters.Add(now, queued, groups)
 	p.reclaimStalled()
 	p.mu.Unlock()
 	return p.waitForSlot(ctx, queued, elem, s.QueueTimeout)
 }
 
 // waitForSlot blocks until w is served, and returns its connection, or nil if it may dial.
-func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, limit time.Duration) (*Conn, error) {
+func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *queueEntry, limit time.Duration) (*Conn, error) {
 	t := time.NewTimer(limit)
 	defer t.Stop()
 	var err error
@@ -221,7 +231,7 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, l
 	p.mu.Lock()
 	served := w.served
 	if !served {
-		p.waiters.Remove(elem)
+		p.waiters.Abandon(p.set.Config.Now(), elem)
 	}
 	p.mu.Unlock()
 	if !served {
@@ -240,8 +250,9 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, l
 }
 
 // serveWaiter hands c to the waiter in elem; nil lets it dial. p.mu must be held.
-func (p *Pool) serveWaiter(elem *list.Element, c *Conn) {
-	w := p.waiters.Remove(elem).(*waiter)
+func (p *Pool) serveWaiter(elem *queueEntry, c *Conn) {
+	p.waiters.Admit(elem)
+	w := elem.Value
 	w.served = true
 	w.ready <- c
 }
@@ -283,7 +294,7 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 	c.idleSince = now
 	switch {
 	case p.removed, p.numConns > s.maxConns, !s.canReuse(c), c.server != nil && !c.server.allowsKeepAlive(now),
-		first != nil && !first.Value.(*waiter).canReuse(c):
+		first != nil && !first.Value.canReuse(c):
 		p.mu.Unlock()
 		c.Drop()
 	case first != nil:

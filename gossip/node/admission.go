@@ -1,0 +1,88 @@
+package node
+
+// waiter is a request in a Meter's queue.
+type waiter struct {
+	requestStart // when it was admitted
+	admitted     bool
+	wake         func()
+}
+
+// Pages and files up to these values of relativeCost are light: they probably need no worker, so
+// they are never queued, and count neither toward the limit nor in learning the capacity.
+const lightPageCost, lightFileCost = 0.1, 0.5
+
+// maxWorkSeconds is the typical time above which a path may be a long poll, unless browsers load
+// it as a page. Its own response times then set no limit, but its effect on other paths does.
+const maxWorkSeconds = 2
+
+// relativeCost returns the typical time of a path relative to the mean of the pages, up to 1.
+func (m *Meter) relativeCost(p *pathTime) float64 {
+	if p.seconds == 0 || p.seconds >= m.meanCost {
+		return 1
+	}
+	return p.seconds / m.meanCost
+}
+
+// working returns the number of active requests that are not light.
+func (m *Meter) working() int { return m.active() - m.light }
+
+// countArrival counts a request that is not a stream, and queues it if necessary.
+func (m *Meter) countArrival(r *Metered, job *Job) {
+	r.path, r.typical = m.paths.find(job)
+	cost := m.relativeCost(r.typical)
+	r.light = cost <= lightPageCost || job.File && (cost <= lightFileCost || r.typical.samples == 0) ||
+		m.limiter.limit > 0 && r.path != m.busiest && r.typical.hasOwnWorkers()
+	if r.light {
+		m.light++
+		r.path.inFlight++
+		return
+	}
+	if m.busiest == nil || r.path.inFlight >= m.busiest.inFlight {
+		m.busiest = r.path
+	}
+	r.mayBePoll = !job.Page && r.typical.seconds > maxWorkSeconds
+	if r.typical.seconds > 0 || job.Page { // otherwise it is probably a long poll
+		expected := r.typical.seconds
+		if r.mayBePoll || r.typical.samples < minPathSamples {
+			expected += 4 * maxWorkSeconds
+		}
+		m.evidence.addArrival(m.updatedAt, expected)
+		if m.isAtLimit() && m.mustQueue(r) {
+			r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
+		}
+	}
+	if r.path.inFlight++; r.isFile {
+		m.costlyFiles++
+	}
+}
+
+// isAtLimit reports whether the origin has as many requests as the limit allows.
+func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= m.limiter.limit }
+
+// mustQueue reports whether a new request has to wait at the limit. A file does so only if costly
+// files, such as generated thumbnails, fill the limit by themselves. If one path makes up most of
+// the backlog, it may have workers of its own, so the others pass until they are a crowd too.
+func (m *Meter) mustQueue(r *Metered) bool {
+	limit, others := m.limiter.limit, m.working()+m.queue.Len()-m.busiest.inFlight
+	if r.isFile {
+		return m.costlyFiles >= 2*limit
+	}
+	return r.path == m.busiest || m.busiest == &m.paths.rarePages || 2*others > m.busiest.inFlight || others >= 2*limit
+}
+
+// admitQueued starts as many queued requests as the limit allows.
+func (m *Meter) admitQueued() {
+	for m.queue.Len() > 0 && !m.isAtLimit() {
+		m.admitEntry(m.queue.Next(m.createdAt.Add(m.updatedAt), nil))
+	}
+}
+
+// admitEntry moves a request from the queue to the origin.
+func (m *Meter) admitEntry(e *QueueEntry[waiter]) {
+	m.queue.Admit(e)
+	w := &e.Value
+	w.requestStart, w.admitted = requestStart{m.updatedAt, m.working(), m.ended}, true
+	if w.wake != nil {
+		w.wake()
+	}
+}

@@ -1,0 +1,157 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// FairQueue orders the requests that wait for an overloaded server. The network and the kind of
+// request with the most recent admissions go last, and otherwise the oldest request goes first.
+// The zero value is an empty queue. It is not safe for concurrent use.
+type FairQueue[T any] struct {
+	entries []*QueueEntry[T] // in order of arrival
+	added   uint64
+	shares  *admissionShares // nil until a request has waited
+
+	// Recent means over the requests that have waited:
+	gaveUp   float64       // the share whose clients gave up
+	timeout  time.Duration // how long those clients waited
+	atServer time.Duration // how long they needed once they were admitted; 0 if unknown
+}
+
+// QueueEntry is a request in a FairQueue.
+type QueueEntry[T any] struct {
+	Value  T
+	groups QueueGroups
+	number uint64
+	since  time.Time
+}
+
+// QueueGroups identifies the requests with which a queued request shares its turns.
+type QueueGroups struct {
+	Network, Kind uint32 // hashes
+	File          bool   // a static file, which counts as a small part of a page
+}
+
+// Len returns the number of waiting requests.
+func (q *FairQueue[T]) Len() int { return len(q.entries) }
+
+// All iterates over the waiting requests, oldest first.
+func (q *FairQueue[T]) All(yield func(T) bool) {
+	for _, e := range q.entries {
+		if !yield(e.Value) {
+			return
+		}
+	}
+}
+
+// Add appends a request, which must later be passed to Admit or Abandon.
+func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEntry[T] {
+	if q.added++; q.shares == nil {
+		q.shares = new(admissionShares)
+	}
+	e := &QueueEntry[T]{value, groups, q.added, now}
+	q.entries = append(q.entries, e)
+	return e
+}
+
+// Admit removes a request that goes to the server.
+func (q *FairQueue[T]) Admit(e *QueueEntry[T]) {
+	q.remove(e)
+	q.shares.add(e.groups)
+	q.gaveUp -= q.gaveUp / queueMemory
+}
+
+// queueMemory is the number of requests over which a FairQueue averages.
+const queueMemory = 32
+
+// Abandon removes a request, if it is still waiting, and records that its client gave up.
+func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
+	q.remove(e)
+	q.gaveUp += (1 - q.gaveUp) / queueMemory
+	q.timeout += time.Duration(float64(now.Sub(e.since)-q.timeout) / (q.gaveUp * queueMemory))
+}
+
+func (q *FairQueue[T]) remove(e *QueueEntry[T]) {
+	i, found := slices.BinarySearchFunc(q.entries, e.number, func(e *QueueEntry[T], n uint64) int {
+		return cmp.Compare(e.number, n)
+	})
+	switch {
+	case !found:
+	case len(q.entries) == 1:
+		q.entries = nil
+	case i == 0:
+		q.entries[0], q.entries = nil, q.entries[1:]
+	default:
+		q.entries = slices.Delete(q.entries, i, i+1)
+	}
+}
+
+// Next returns the request to admit, or nil if there is none. If rank is not nil, a lower rank
+// takes precedence over the queue's own order.
+func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T]) {
+	// Of a long queue, examine the newest requests and an equally large sample of the others.
+	const scanned = 256
+	older := len(q.entries) - scanned
+	var bestRank, bestExcess int
+	var oldest time.Duration // of the requests that tie with best
+	for i := 0; i < len(q.entries); i++ {
+		e, r := q.entries[i], 0
+		if rank != nil {
+			r = rank(e.Value)
+		}
+		excess := q.shares.excess(e.groups)
+		if order := cmp.Or(r-bestRank, excess-bestExcess); best == nil || order < 0 {
+			best, bestRank, bestExcess, oldest = e, r, excess, now.Sub(e.since)
+		} else if order == 0 && q.shouldPassOver(now.Sub(best.since), oldest) {
+			best = e
+		}
+		if i < older {
+			i = min(i+older/scanned, older-1)
+		}
+	}
+	return best
+}
+
+// shouldPassOver reports whether a request of that age yields to a newer one. While clients are
+// giving up, it does so if it would time out at the server, which would otherwise work only for
+// clients that leave. If only crawlers would wait as long as the oldest, the newest goes first.
+func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
+	const minShare, visitorPatience = 0.05, 15 * time.Second
+	margin := cmp.Or(3*q.atServer, q.timeout/2)
+	return q.gaveUp >= minShare && (oldest > visitorPatience || age >= q.timeout-margin && age <= q.timeout*6/5)
+}
+
+// admissionShares counts each group's recent admissions. Counting its waiting requests instead
+// would starve a page with many API calls behind a small crawler.
+type admissionShares struct {
+	networks, kinds [queueBuckets]uint16
+	total           uint16
+}
+
+const queueBuckets = 1024
+
+func (s *admissionShares) add(g QueueGroups) {
+	const pageWeight, fileWeight, halfLife = 32, 1, 64 // the latter in pages
+	weight := uint16(pageWeight)
+	if g.File {
+		weight = fileWeight
+	}
+	s.networks[g.Network%queueBuckets] += weight
+	s.kinds[g.Kind%queueBuckets] += weight
+	if s.total += weight; s.total >= 2*halfLife*pageWeight {
+		s.total /= 2
+		for i := range queueBuckets {
+			s.networks[i] /= 2
+			s.kinds[i] /= 2
+		}
+	}
+}
+
+// excess returns how far a request's groups are above an eighth of the admissions. Without that
+// allowance, a visitor would come after a crawler that uses each address only once.
+func (s *admissionShares) excess(g QueueGroups) int {
+	free := int(s.total) / 8
+	return max(int(s.networks[g.Network%queueBuckets])-free, 0) + max(int(s.kinds[g.Kind%queueBuckets])-free, 0)
+}

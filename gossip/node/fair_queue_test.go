@@ -1,0 +1,63 @@
+package node
+
+import "testing"
+
+func TestQueueOrderWithinAGroup(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		gaveUp int       // clients that gave up after 10 s
+		waits  []float64 // seconds
+		want   float64
+	}{
+		{"the oldest goes first", 0, []float64{20, 9, 1}, 20},
+		{"unless its client is about to give up", 5, []float64{9, 4, 1}, 4},
+		{"a client with a longer timeout keeps its place", 5, []float64{13, 9, 1}, 13},
+		{"no visitor would wait as long as the oldest", 5, []float64{20, 4, 1}, 1},
+		{"no worker stays idle", 5, []float64{9}, 9},
+	} {
+		var q FairQueue[float64]
+		for range tc.gaveUp {
+			q.Abandon(at(10), q.Add(at(0), 0, QueueGroups{}))
+		}
+		for _, wait := range tc.waits {
+			q.Add(at(60-wait), wait, QueueGroups{})
+		}
+		if got := q.Next(at(60), nil).Value; got != tc.want {
+			t.Errorf("%s: admitted a request that has waited %v s, want %v", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestQueueSharesTurnsWithACrawler(t *testing.T) {
+	for _, tc := range []struct {
+		name           string
+		crawler        func(uint32) QueueGroups
+		visitor        QueueGroups
+		requests, want int // the visitor's, and the admissions within which they must pass
+	}{
+		{"one network", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{}, 5, 5},
+		{"many networks", func(i uint32) QueueGroups { return QueueGroups{Network: i, Kind: 1} }, QueueGroups{}, 5, 5},
+		{"a page with many calls", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{}, 200, 400},
+		{"a page with many files", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{File: true}, 200, 200},
+	} {
+		var q FairQueue[bool]
+		for i := range uint32(10_000) {
+			if q.Add(at(0), false, tc.crawler(i)); i < 100 {
+				q.Admit(q.Next(at(0), nil))
+			}
+		}
+		for range tc.requests {
+			q.Add(at(0), true, tc.visitor)
+		}
+		examined := 0
+		for range tc.want {
+			e := q.Next(at(0), func(bool) int { examined++; return 0 })
+			if q.Admit(e); e.Value {
+				tc.requests--
+			}
+		}
+		if tc.requests > 0 || examined > 512*tc.want {
+			t.Errorf("%s: %d requests still wait, and %d were examined", tc.name, tc.requests, examined)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package node
+
+import "testing"
+
+const otherPath = 1 << 20
+
+// startCrawler starts a crawler whose requests would take 8 s without a limit.
+func (s *modelSite) startCrawler(onset float64) *modelClients {
+	return s.loop(8*s.capacity(), onset, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
+}
+
+// checkVisitorsAreServed measures a site that has a crawler.
+func (s *modelSite) checkVisitorsAreServed(t *testing.T, seconds float64, visitors, crawler *modelClients) {
+	t.Helper()
+	s.measure(seconds, visitors, crawler)
+	wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+	wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
+	wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/seconds/s.capacity(), 0.12)
+}
+
+func TestLimitHoldsForHours(t *testing.T) {
+	periods := 1 // of ten minutes
+	if isFullSuite() {
+		periods = 12
+	}
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.3})
+		s.runFor(60)
+		crawler := s.startCrawler([]float64{0.01, 10, 600}[s.rng.IntN(3)])
+		s.runFor(600)
+		for range periods {
+			s.meter.Configure(s.options, at(s.now)) // a reload
+			s.checkVisitorsAreServed(t, 600, visitors, crawler)
+		}
+		wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
+	})
+}
+
+func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.3})
+		s.runFor(40)
+		crawler := s.startCrawler(0.01)
+		crawler.path = otherPath * s.rng.Uint64N(2)
+		s.runFor(25)
+		s.checkVisitorsAreServed(t, 120, visitors, crawler)
+	})
+}
+
+// The crawler's searches share their paths with cheaper pages, so the throughput drops.
+func TestCostlyCrawlerIsLimited(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.1})
+		s.runFor(200)
+		crawler := s.startCrawler(5)
+		crawler.serve = func(done func()) { s.compute(4*s.drawTime(), done) }
+		s.runFor(200)
+		s.measure(900, visitors)
+		wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.15)
+	})
+}
+
+func TestLimitSurvivesEvents(t *testing.T) {
+	for name, event := range map[string]func(*modelSite){
+		"upgrade": func(s *modelSite) {
+			state := s.meter.State()
+			s.startAgent()
+			s.meter.Restore(state)
+		},
+		"restart": func(s *modelSite) {
+			s.meter.Configure(MeterOptions{Slots: 1}, at(s.now)) // its queue is flushed
+			s.startAgent()
+			s.meter.evidence.farmIsOverloaded = true
+			s.runFor(20)
+		},
+		"pause": func(s *modelSite) {
+			s.speed = 0
+			s.runFor(4)
+			s.speed = 1
+			s.runFor(10)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				visitors := s.arrive(modelClients{load: 0.3})
+				s.runFor(60)
+				crawler := s.startCrawler(5)
+				s.runFor(60)
+				event(s)
+				s.checkVisitorsAreServed(t, 200, visitors, crawler)
+			})
+		})
+	}
+}
+
+func TestCrowdWastesNoCapacity(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.6})
+		files := s.arrive(modelClients{load: 2, groups: QueueGroups{File: true}, serve: func(done func()) {
+			s.after(s.drawTime()/8, done)
+		}})
+		s.runFor(30)
+		for step := []float64{1, 0.05, 0.002}[s.rng.IntN(3)]; visitors.load < 1.5; s.runFor(1) {
+			visitors.load += step
+		}
+		s.measure(600, visitors)
+		wantAtMost(t, "unused capacity", 1-visitors.served/600/s.capacity(), 0.12)
+		wantAtMost(t, "files' time in the queue", files.queued, 0)
+		wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
+		visitors.load = 0.5
+		s.runFor(15)
+		s.measure(200, visitors)
+		wantAtMost(t, "failed share in the recovery", visitors.failedShare(), 0.01)
+	})
+}
+
+// After the stall, the origin has a long backlog of requests whose clients have left.
+func TestCrowdAfterALongStall(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.6})
+		s.runFor(60)
+		s.speed = 0
+		s.runFor(60)
+		s.speed, visitors.load = 1, 1.5
+		s.runFor(120)
+		s.measure(300, visitors)
+		wantAtMost(t, "unused capacity", 1-visitors.served/300/s.capacity(), 0.2)
+	})
+}
+
+func TestCrawlerWithManyAddressesGoesLast(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.3})
+		s.runFor(60)
+		crawler := s.arrive(modelClients{load: 2, groups: QueueGroups{Kind: 1}, patience: 30})
+		s.runFor(20)
+		s.checkVisitorsAreServed(t, 600, visitors, crawler)
+	})
+}
+
+// The origin only waits for its database, so any time in the queue is lost.
+func TestSlowDatabaseIsNotHarmed(t *testing.T) {
+	for name, rise := range map[string]float64{"alone": 1, "with more traffic": 3} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				slowness := 1.0
+				visitors := s.arrive(modelClients{load: 0.6, patience: 120, serve: func(done func()) {
+					s.after(slowness*s.drawTime(), done)
+				}})
+				s.runFor(60)
+				slowness, visitors.load = 9/rise, rise*visitors.load
+				s.measure(900, visitors)
+				wantAtMost(t, "share of the time in the queue", visitors.queued/visitors.seconds, 0.1)
+				wantAtMost(t, "longest wait in response times", visitors.maxQueued/slowness/s.pageTime, 6)
+			})
+		})
+	}
+}
+
+func TestShortLongPollsAreNotQueued(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{load: 0.3})
+		s.runFor(60)
+		polls := s.loop(100, []float64{1, 300}[s.rng.IntN(2)], modelClients{path: otherPath, serve: func(done func()) {
+			s.after(min(2*s.rng.ExpFloat64(), 4), done)
+		}})
+		s.runFor(400)
+		wantAtMost(t, "longest wait", max(polls.maxQueued, visitors.maxQueued), 0)
+	})
+}
+
+// Each message ends the poll of its sender and of its recipient, so polls take longer with each
+// user, as pages do at a saturated origin.
+func TestChatIsNotQueued(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		var held []func()
+		users := 2
+		messages := s.arrive(modelClients{load: 0.5, path: otherPath, patience: 3600, serve: func(done func()) {
+			if len(held) < users {
+				held = append(held, done)
+				return
+			}
+			i := s.rng.IntN(users)
+			s.after(0.001, held[i])
+			held[i] = done
+		}})
+		for s.runFor(60); users < 100; users++ {
+			s.runFor(1)
+		}
+		s.runFor(300)
+		wantAtMost(t, "longest wait", messages.maxQueued, 0)
+	})
+}
+
+// The outer requests can use up the limit while their inner requests are queued.
+func TestSelfCallsDoNotDeadlock(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		inner := &modelClients{site: s, groups: QueueGroups{Network: 1, Kind: 1}, path: otherPath * s.rng.Uint64N(2)}
+		visitors := s.arrive(modelClients{load: 0.5, serve: func(done func()) {
+			s.after(0.005, func() { inner.request(done) })
+		}})
+		s.runFor(60)
+		visitors.load = 1.5
+		s.measure(5, visitors)
+		visitors.load = 0.5
+		s.runFor(120)
+		wantAtMost(t, "failed share", visitors.failedShare(), 0.03)
+	})
+}

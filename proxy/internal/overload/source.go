@@ -1,0 +1,85 @@
+// Package overload describes the requests that wait for an overloaded farm, and finds the network
+// or the kind of request that causes most of the waiting.
+package overload
+
+import (
+	"hash/maphash"
+	"net/netip"
+	"strings"
+
+	"backhand/gossip/node"
+)
+
+// Source holds the two groups to which a request belongs.
+type Source struct {
+	Network netip.Prefix
+	Kind    Kind
+}
+
+// Kind is equal for requests that look alike, wherever they come from. No header earns a
+// preference: the kind that takes most of a server goes last, whichever it is.
+type Kind struct {
+	Host           string
+	IsGet, IsFile  bool
+	HasCredentials bool // a cookie or an Authorization header
+	Referer        Referer
+}
+
+// Referer classifies a Referer header.
+type Referer uint8
+
+// The classes of Referer.
+const (
+	NoReferer Referer = iota
+	OwnReferer
+	ForeignReferer
+)
+
+// ClassifyReferer compares the value of a Referer header with the request's host name.
+func ClassifyReferer(value, host string) Referer {
+	if value == "" {
+		return NoReferer
+	}
+	_, rest, _ := strings.Cut(value, "://")
+	if rest, ok := strings.CutPrefix(rest, host); ok && (rest == "" || rest[0] == '/' || rest[0] == ':') {
+		return OwnReferer
+	}
+	return ForeignReferer
+}
+
+// NetworkOf returns the /16 of an IPv4 address, or the /32 of an IPv6 address.
+func NetworkOf(client netip.Addr) netip.Prefix {
+	bits := 32
+	if client = client.Unmap(); client.Is4() {
+		bits = 16
+	}
+	network, _ := client.Prefix(bits) // the length is valid
+	return network
+}
+
+// seed keeps clients from choosing which other groups share their counters.
+var seed = maphash.MakeSeed()
+
+// Groups returns the request's groups for a queue.
+func (s Source) Groups() node.QueueGroups {
+	return node.QueueGroups{
+		Network: uint32(maphash.Comparable(seed, s.Network)),
+		Kind:    uint32(maphash.Comparable(seed, s.Kind)), File: s.Kind.IsFile,
+	}
+}
+
+// String returns a description for the operator.
+func (k Kind) String() string {
+	method, credentials := "GET requests", "without cookies"
+	if !k.IsGet {
+		method = "requests other than GET"
+	}
+	if k.IsFile {
+		method += " of files"
+	}
+	if k.HasCredentials {
+		credentials = "with cookies or credentials"
+	}
+	referer := [...]string{"no Referer", "a Referer of that site", "a Referer of another site"}[k.Referer]
+	return method + " for " + node.Printable(k.Host) + " " + credentials + " and with " + referer
+}
