@@ -73,7 +73,7 @@ func (u *upstream) reroute() error {
 	x.headerEditor.Restore(&x.req)
 	x.rules.Release()
 	x.h.memory.Replies.Release(x.replyMemory)
-	x.rules, x.route, x.routingCookies, x.replyMemory, x.cachedClassKey = nil, nil, nil, 0, 0
+	x.rules, x.route, x.routingCookies, x.replyMemory, x.cachedEndpointKey = nil, nil, nil, 0, 0
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = "", nil, nil
 	x.routeLimits, x.buffersRequest, x.buffersResponse = hop.RouteLimits{}, false, false
 	x.outcome.Route, x.outcome.Farm, x.isRerouted = "", "", true

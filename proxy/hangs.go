@@ -21,7 +21,7 @@ func (h *Handler) HangingPages() map[string]int { return h.hangs.Waiting() }
 
 // recordUsualWait adds a response to the history with which long waits are compared. It must
 // precede c.recordWait.
-func (x *exchange) recordUsualWait(c *requestClass, wait time.Duration) {
+func (x *exchange) recordUsualWait(c *endpoint, wait time.Duration) {
 	if c.hang.RecordResponse(); wait >= hang.MinWait {
 		c.hang.RecordSlowResponse(x.uptime(), wait)
 	}
@@ -120,11 +120,11 @@ func (x *exchange) judgeWait(since time.Time) bool {
 			return !s.IsCrawler(at.source(), x.isPageLoad())
 		}
 	}
-	class := x.class()
+	e := x.endpoint()
 	d := hang.Departure{
 		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),
 		Client:     x.hangClient(),
-		ClassUsual: cmp.Or(time.Duration(class.meanDuration.Load())*meanUnit, class.worstWait()),
+		ClassUsual: cmp.Or(time.Duration(e.meanDuration.Load())*meanUnit, e.worstWait()),
 	}
 	if x.route != nil {
 		members := x.site.farmOf(x.h.cfg.Snapshot(), d.Farm).Members
@@ -135,7 +135,7 @@ func (x *exchange) judgeWait(since time.Time) bool {
 		})
 		d.RouteUsual = time.Duration(x.route.latency.Median.Load())
 	}
-	return x.h.hangs.Record(x.uptime(), &class.hang, d)
+	return x.h.hangs.Record(x.uptime(), &e.hang, d)
 }
 
 // checkMemberHang tells the member's health about a request that has waited far longer than is
@@ -145,22 +145,22 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() {
 		return
 	}
-	class := x.class()
-	usual := class.worstWait()
+	e := x.endpoint()
+	usual := e.worstWait()
 	if usual == 0 {
 		if !x.isPageLoad() && !at.isLastResort {
 			return // it may be a long poll
 		}
 		usual = time.Duration(x.route.latency.P90.Load())
 	}
-	if waited < class.hang.Patience(x.uptime(), usual) {
+	if waited < e.hang.Patience(x.uptime(), usual) {
 		return
 	}
 	s := node.Sample{Class: at.class, Result: node.GaveUp}
 	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
 		at.hasHung, s.Result = true, node.Failed
 	}
-	class.describeFailure(x.uptime(), &s)
+	e.describeFailure(x.uptime(), &s)
 	if at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient()))); !at.ended {
 		x.timeouts.scheduleCheck(now.Add(time.Second))
 	}

@@ -18,7 +18,7 @@ import (
 
 // admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
 func (at *attempt) admitAtOrigin() bool {
-	job := node.Job{Class: at.x.classKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
+	job := node.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
@@ -112,7 +112,7 @@ func (at *attempt) recordOverload(result node.Result) {
 
 // overloadFindings reports the farms at whose members requests are queued.
 func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
-	const maxNames, namingDelay = 5, 10*time.Second
+	const maxNames, namingDelay = 5, 10 * time.Second
 	snap := h.cfg.Snapshot()
 	if snap == nil {
 		return nil

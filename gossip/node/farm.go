@@ -94,9 +94,10 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 	return f
 }
 
-// aggregateLoad computes the farm-wide values from the members' announcements.
-func (f *Farm) aggregateLoad(now time.Time) {
-	alive := make([]*Member, 0, len(f.Candidates))
+// aggregateLoad computes the farm-wide values from the members' announcements, and returns the
+// candidates that are not silent.
+func (f *Farm) aggregateLoad(now time.Time) (alive []*Member) {
+	alive = make([]*Member, 0, len(f.Candidates))
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
@@ -116,6 +117,12 @@ func (f *Farm) aggregateLoad(now time.Time) {
 	if f.Mu = lowerMedian(mus, func(mu float64) float64 { return mu }); len(mus) > 0 {
 		f.Level = inFlight / capacity
 	}
+	return alive
+}
+
+// judgeMembers compares the members, and sets their capacities, penalties and health. It updates
+// the history that successive snapshots share.
+func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.assessLingering(alive)
 	f.setCapacities(alive, now)
 	f.compareMembers(alive, now)

@@ -77,7 +77,7 @@ func NewSnapshot(p Parts) *Snapshot {
 	fleet := newFleet(&p, s.Nodes)
 	for _, f := range s.Farms {
 		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.forFarm(f.Name)
-		f.aggregateLoad(p.Taken)
+		f.judgeMembers(f.aggregateLoad(p.Taken), p.Taken)
 	}
 	return s
 }

@@ -1,0 +1,137 @@
+package proxy
+
+import (
+	"sync/atomic"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/internal/hang"
+	"backhand/proxy/internal/hedging"
+)
+
+// endpoint is the history of requests that probably behave alike, see endpointKey. Concurrent
+// updates may be lost, which does no harm. Fast requests rarely write to it.
+type endpoint struct {
+	key             atomic.Uint32
+	worstWaitMillis atomic.Int32 // recent longest wait for response headers; 0: unknown
+	meanDuration    atomic.Int32 // of the whole request, in units of meanUnit; 0: unknown
+	lingering       atomic.Int32 // open requests that have been silent for lingerThreshold
+
+	// In seconds since the handler was created:
+	workUntil    atomic.Int32 // until then the endpoint is known to be work
+	streamUntil  atomic.Int32 // until then it is known to be long polls or idle streams
+	failingSince atomic.Int32 // no request has succeeded since; 0 if the last one has
+
+	hang hang.Class
+}
+
+// endpointCache is a lossy cache of endpoints.
+type endpointCache [4096]endpoint
+
+// endpointKey identifies requests with the same farm, method and path. Path segments that contain a
+// digit are taken for IDs and all count as equal.
+func (x *exchange) endpointKey() uint64 {
+	if x.cachedEndpointKey != 0 {
+		return x.cachedEndpointKey
+	}
+	const prime = 1099511628211 // FNV-1a
+	key, farm := uint64(x.req.MethodID), x.outcome.Farm
+	if x.route != nil {
+		farm = x.route.Farm
+	}
+	for _, c := range []byte(farm) {
+		key = (key ^ uint64(c)) * prime
+	}
+	segment, isID := uint64(0), false
+	for _, c := range []byte(x.path.Normalized) {
+		switch {
+		case c == '/':
+			key, segment, isID = (key^segment)*prime, 0, false
+		case isID || '0' <= c && c <= '9':
+			segment, isID = 1, true
+		default:
+			segment = (segment ^ uint64(c)) * prime
+		}
+	}
+	x.cachedEndpointKey = node.Mix(key ^ segment)
+	return x.cachedEndpointKey
+}
+
+// endpoint returns the request's endpoint. It replaces another endpoint in the cache, unless that one has
+// lingering requests: then the request gets an endpoint without history.
+func (x *exchange) endpoint() *endpoint {
+	key := x.endpointKey()
+	e := &x.h.endpoints[key%uint64(len(x.h.endpoints))]
+	if e.key.Load() == uint32(key>>32) {
+		return e
+	}
+	if e.lingering.Load() > 0 {
+		e = &x.spareEndpoint
+	}
+	e.key.Store(uint32(key >> 32))
+	for _, field := range [...]*atomic.Int32{&e.worstWaitMillis, &e.meanDuration, &e.workUntil, &e.streamUntil, &e.failingSince} {
+		field.Store(0)
+	}
+	e.hang.Reset()
+	return e
+}
+
+// uptime returns the clock of workUntil and streamUntil.
+func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.epoch) / time.Second) }
+
+// storeIfChanged avoids needless writes, so that the cache line stays shared between processors.
+func storeIfChanged(field *atomic.Int32, v int32) {
+	if field.Load() != v {
+		field.Store(v)
+	}
+}
+
+func (e *endpoint) worstWait() time.Duration {
+	return time.Duration(e.worstWaitMillis.Load()) * time.Millisecond
+}
+
+// recordWait adds a wait for response headers. worstWait rises at once and falls slowly, so that a
+// long poll that sometimes returns immediately is still known to be slow.
+func (e *endpoint) recordWait(took time.Duration) {
+	storeIfChanged(&e.worstWaitMillis, int32(max(min(took, time.Hour), e.worstWait()/32*31,
+		hedging.MinLatency).Milliseconds()))
+}
+
+const (
+	meanUnit = 100 * time.Millisecond
+	// maxWorkMean is the mean duration up to which an endpoint counts as work, however many requests
+	// of it are open. That keeps the pages on a hung or overloaded member from passing as polls.
+	maxWorkMean       = 5 * time.Second
+	verdictTTLSeconds = 30 // how long an endpointification holds
+)
+
+// recordEnd adds a successful request. A response that flowed until its end was work.
+func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
+	mean := int32(min(took, time.Hour)/meanUnit) + 1
+	old := e.meanDuration.Load()
+	if old == 0 && e.isStream(now) { // the first of a crowd to end are not typical of it
+		old = int32(4 * maxWorkMean / meanUnit)
+	}
+	if old != 0 {
+		mean = (15*old + mean) / 16
+	}
+	storeIfChanged(&e.meanDuration, mean)
+	storeIfChanged(&e.failingSince, 0)
+	if flowed || mean <= int32(maxWorkMean/meanUnit) {
+		storeIfChanged(&e.workUntil, now+verdictTTLSeconds)
+	}
+}
+
+// describeFailure adds the history of the endpoint to the sample of an error or a hang.
+func (e *endpoint) describeFailure(now int32, s *node.Sample) {
+	if since := e.failingSince.Load(); since != 0 {
+		s.FailingFor = time.Duration(max(now-since, 0)) * time.Second
+	}
+	s.NeverServed = e.worstWait() == 0 && e.meanDuration.Load() == 0
+}
+
+func (e *endpoint) isStream(now int32) bool {
+	return now < e.streamUntil.Load() && !e.isWork(now)
+}
+
+func (e *endpoint) isWork(now int32) bool { return now < e.workUntil.Load() }
