@@ -87,10 +87,6 @@ func TestGuaranteeSpeedPenaltiesAreBounded(t *testing.T) {
 		if share := f.balanceRounds(100, respond)[0]; share < minShare-0.02 {
 			t.Errorf("at %v times the usual time, the share is %.2f, want %v", factor, share, minShare)
 		}
-		isSlow := factor > 1 && (f.size > 2 || factor < 10) // or else the other is implausibly quick
-		if got := f.Members[0].Capacity(); got < capacity/3 || got > capacity || isSlow && got == capacity {
-			t.Errorf("at %v times the usual time, a capacity of %v counts as %v", factor, capacity, got)
-		}
 		f.sendRequest(0, "/", respond(0)) // so that it is not the member's turn
 		for i := 1; i < f.size; i++ {
 			f.setActive(i, int(2*capacity)-1)
@@ -226,6 +222,9 @@ func TestGuaranteeWeightsDivideTheRequests(t *testing.T) {
 		}
 		f.takeSnapshot()
 		load := drawOne(f.rng, 0., 1, 10)
+		if load == 1 && f.Members[1].Capacity() <= max(weight, 1) {
+			load = 0 // a full member would be passed over
+		}
 		for i, m := range f.Members {
 			f.setActive(i, int(load*m.Weight()))
 		}

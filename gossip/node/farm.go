@@ -126,7 +126,6 @@ func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.assessLingering(alive)
 	f.setCapacities(alive, now)
 	f.compareMembers(alive, now)
-	f.cutCapacities(alive)
 	f.assessMembers(alive, now)
 }
 

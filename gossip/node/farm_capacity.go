@@ -3,19 +3,11 @@ package node
 import (
 	"cmp"
 	"math"
-	"slices"
 	"time"
 )
 
-const (
-	// capacityTolerance is the factor up to which learned capacities differ mostly by noise.
-	capacityTolerance = 1.55
-	// maxCapacityCut bounds the factor by which slow responses lower a member's capacity.
-	maxCapacityCut = 3
-	// warmUpPages is how many pages a slow member serves, for all fronts together, before its
-	// capacity is cut below the median. A restarted member must be warm when the next one restarts.
-	warmUpPages = 140
-)
+// capacityTolerance is the factor up to which learned capacities differ mostly by noise.
+const capacityTolerance = 1.55
 
 // setCapacities gives the members the farm's history, and sets their Capacity. A learned capacity
 // may still be a guess, so it counts as at least half of the median.
@@ -46,36 +38,6 @@ func (f *Farm) setCapacities(alive []*Member, now time.Time) {
 			m.capacity = max(m.Slots(), f.LearnedSlots/2)
 		}
 	}
-}
-
-// cutCapacities lowers the estimated capacities of members that respond more slowly than the median
-// member. It follows compareMembers, so that a slow member keeps its share for warming up.
-func (f *Farm) cutCapacities(alive []*Member) {
-	typical := lowerMedian(alive, (*Member).plausibleTime)
-	for _, m := range alive {
-		isEstimate := m.Service != nil && m.Service.Learned || m.Physical != nil && m.Physical.Capacity == 0
-		l := m.Live
-		excess, pages := l.times.excessOver(typical), l.newPages/f.Share
-		if l.newPages = 0; excess <= 0 || !isEstimate || f.Weighted { // weights promise fixed shares
-			l.slowPages = max(l.slowPages-pages/2, 0)
-			continue
-		}
-		// The square of the slowness, because moving load away hides a part of it.
-		cut := m.capacity / min(math.Exp(2*excess), maxCapacityCut)
-		if l.slowPages = min(l.slowPages+pages, 2*warmUpPages); l.slowPages >= warmUpPages {
-			m.capacity = cut
-		} else if f.LearnedSlots > 0 {
-			m.capacity = max(cut, min(m.capacity, f.LearnedSlots))
-		}
-	}
-}
-
-// plausibleTime returns the member's relativeTime, or NaN if it may be serving a default page.
-func (m *Member) plausibleTime() float64 {
-	if m.verdicts != nil && slices.ContainsFunc(m.verdicts[:pageClasses], func(v verdict) bool { return v.Quick }) {
-		return math.NaN()
-	}
-	return m.Live.times.logRatio()
 }
 
 func (f *Farm) hasMedianSlots(m *Member) bool {

@@ -73,7 +73,7 @@ func (m *Member) Slots() float64 {
 }
 
 // Capacity returns Slots as balancing uses it, without the differences within the farm that are
-// probably noise or guesses. Unless it is configured, it is lower while the member is slow.
+// probably noise or guesses.
 func (m *Member) Capacity() float64 {
 	if m.capacity > 0 {
 		return m.capacity

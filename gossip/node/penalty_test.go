@@ -319,15 +319,6 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 	}
 }
 
-func TestSlowMemberWarmsUpBeforeItsCapacityIsCut(t *testing.T) {
-	f := newTestFarm(2)
-	for _, want := range []float64{4, 4.0 / maxCapacityCut} {
-		if f.runRounds(warmUpPages*3/4, "/", Completed, 400*time.Millisecond); f.Members[0].Capacity() != want {
-			t.Errorf("capacity is %v, want %v", f.Members[0].Capacity(), want)
-		}
-	}
-}
-
 func TestUnknownCapacityFollowsTheUsualLoad(t *testing.T) {
 	f := newTestFarm(2)
 	for range 100 {
@@ -407,7 +398,7 @@ func TestStreamsAtAnOlderAgentMakeItsReportsUncertain(t *testing.T) {
 	}
 }
 
-func TestCapacityIsCutAfterFarmHadNoCandidate(t *testing.T) {
+func TestTimesAreComparedAfterFarmHadNoCandidate(t *testing.T) {
 	f := newTestFarm(3)
 	for _, drain := range []bool{true, false} {
 		for i := range f.parts.Physicals {
@@ -415,9 +406,9 @@ func TestCapacityIsCutAfterFarmHadNoCandidate(t *testing.T) {
 		}
 		f.advance(time.Second)
 	}
-	f.runRounds(2*warmUpPages, "/", Completed, 400*time.Millisecond)
-	if slow, other := f.Members[0].Capacity(), f.Members[1].Capacity(); slow > other/2 {
-		t.Errorf("the slow member has the capacity %v, and another %v", slow, other)
+	f.runRounds(100, "/", Completed, 400*time.Millisecond)
+	if got := f.Members[0].Live.times.logRatio(); !(got > 0) {
+		t.Errorf("the slow member has the relative time %v, want more than 0", got)
 	}
 }
 

@@ -43,7 +43,6 @@ func (f *Farm) addRelativeTimes(c Class, members []classMember, keep float64) {
 	for _, m := range members {
 		if n := float64(m.newCount.Load()); n > 0 && all.count > 0 {
 			m.Live.times.add(float64(m.newRoots.Swap(0)), n*all.sum/all.count, n)
-			m.Live.newPages += n
 		}
 	}
 }
