@@ -228,8 +228,8 @@ var findingKinds = []findingKind{
 	},
 	{
 		name:    "overload",
-		meaning: "Requests are queued because a farm is overloaded.",
-		fix:     "Add servers if this lasts.",
+		meaning: "Requests are queued because a farm is overloaded. It names the heaviest group of clients.",
+		fix:     "If this lasts, add servers, or [ban](bans.md) unwanted clients.",
 	},
 	{
 		name:    "paused",

@@ -46,7 +46,7 @@ func (q *FairQueue[T]) All(yield func(T) bool) {
 	}
 }
 
-// Add appends a request, which must later be passed to Admit or Abandon.
+// Add appends a request, which must later be passed to Admit, Abandon or Remove.
 func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEntry[T] {
 	if q.added++; q.shares == nil {
 		q.shares = new(admissionShares)
@@ -58,7 +58,7 @@ func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEnt
 
 // Admit removes a request that goes to the server.
 func (q *FairQueue[T]) Admit(e *QueueEntry[T]) {
-	q.remove(e)
+	q.Remove(e)
 	q.shares.add(e.groups)
 	q.gaveUp -= q.gaveUp / queueMemory
 }
@@ -68,12 +68,15 @@ const queueMemory = 32
 
 // Abandon removes a request, if it is still waiting, and records that its client gave up.
 func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
-	q.remove(e)
+	if q.Remove(e); now.Sub(e.since) < time.Second {
+		return // it was canceled, and did not time out
+	}
 	q.gaveUp += (1 - q.gaveUp) / queueMemory
 	q.timeout += time.Duration(float64(now.Sub(e.since)-q.timeout) / (q.gaveUp * queueMemory))
 }
 
-func (q *FairQueue[T]) remove(e *QueueEntry[T]) {
+// Remove removes a request, if it is still waiting.
+func (q *FairQueue[T]) Remove(e *QueueEntry[T]) {
 	i, found := slices.BinarySearchFunc(q.entries, e.number, func(e *QueueEntry[T], n uint64) int {
 		return cmp.Compare(e.number, n)
 	})
@@ -119,7 +122,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 // clients that leave. If only crawlers would wait as long as the oldest, the newest goes first.
 func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 	const minShare, visitorPatience = 0.05, 15 * time.Second
-	margin := cmp.Or(3*q.atServer, q.timeout/2)
+	margin := cmp.Or(3*q.atServer, q.timeout/4)
 	return q.gaveUp >= minShare && (oldest > visitorPatience || age >= q.timeout-margin && age <= q.timeout*6/5)
 }
 

@@ -41,7 +41,7 @@ func ClassifyReferer(value, host string) Referer {
 		return NoReferer
 	}
 	_, rest, _ := strings.Cut(value, "://")
-	if rest, ok := strings.CutPrefix(rest, host); ok && (rest == "" || rest[0] == '/' || rest[0] == ':') {
+	if rest, ok := strings.CutPrefix(rest, host); ok && (rest == "" || strings.Contains("/:?#", rest[:1])) {
 		return OwnReferer
 	}
 	return ForeignReferer

@@ -230,7 +230,9 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *queueEntry, lim
 	}
 	p.mu.Lock()
 	served := w.served
-	if !served {
+	if err == ErrQueueFull {
+		p.waiters.Remove(elem)
+	} else if !served {
 		p.waiters.Abandon(p.set.Config.Now(), elem)
 	}
 	p.mu.Unlock()
