@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"time"
+)
+
+const (
+	visitorTimeout = 10 * time.Second
+	crawlerTimeout = 30 * time.Second
+)
+
+// visit is a visitor's planned request and, after send, its outcome.
+type visit struct {
+	at     time.Duration // since the start of the phase
+	source net.IP
+	path   string
+	isFile bool
+
+	late, latency time.Duration // from the planned time to the start and to the end
+	member        string        // empty if the request failed
+}
+
+func (v *visit) send(phaseStart time.Time) {
+	due := phaseStart.Add(v.at)
+	time.Sleep(time.Until(due))
+	v.late = time.Since(due)
+	if res, err := fetchFrom(v.source, frontAddress, v.path, visitorTimeout); err == nil {
+		v.member = res.member
+	}
+	v.latency = time.Since(due)
+}
+
+// crawlUntil requests random paths, one at a time, and ignores failures.
+func crawlUntil(end time.Time, paths []string, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 1))
+	for time.Now().Before(end) {
+		path := paths[random.IntN(len(paths))]
+		_, _ = fetchFrom(net.IPv4(127, 2, 0, 1), frontAddress, path, crawlerTimeout)
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+type response struct {
+	member string
+	body   []byte
+}
+
+// fetchFrom sends a GET request on a new connection. Any status but 200 is an error.
+func fetchFrom(source net.IP, address, path string, timeout time.Duration) (response, error) {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Deadline: time.Now().Add(timeout)}
+	conn, err := dialer.Dial("tcp", address)
+	if err != nil {
+		return response{}, err
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(dialer.Deadline) // fails only on a closed connection
+	const headers = "Host: site.test\r\nAccept: text/html,application/xhtml+xml,*/*\r\n"
+	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\n%s\r\n", path, headers); err != nil {
+		return response{}, err
+	}
+	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		return response{}, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("GET %s%s: %s: %s", address, path, res.Status, body[max(0, len(body)-500):])
+	}
+	return response{res.Header.Get("Member"), body}, err
+}
+
+// fetch sends a request that is not measured.
+func fetch(address, path string) (response, error) {
+	return fetchFrom(net.IPv4(127, 1, 0, 1), address, path, 2*time.Minute)
+}
+
+func fetchAll(address string, paths ...string) error {
+	for _, path := range paths {
+		if _, err := fetch(address, path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runClients runs count(h) concurrent clients for every host h, and returns the first error.
+func (f farm) runClients(count func(*host) int, client func(*host) error) (err error) {
+	results, started := make(chan error), 0
+	for _, h := range f {
+		for range count(h) {
+			started++
+			go func() { results <- client(h) }()
+		}
+	}
+	for range started {
+		err = cmp.Or(err, <-results)
+	}
+	return err
+}

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"math"
+	"math/rand/v2"
+	"net"
+	"time"
+)
+
+type scenario struct {
+	name   string
+	hosts  []hardware
+	phases []phase // the first is a warm-up, which is not reported
+}
+
+type phase struct {
+	name     string
+	duration time.Duration
+	load     float64 // share of the farm's capacity
+	jobs     int     // batch jobs that start on the first host
+	searches int     // requests that a crawler keeps open
+}
+
+func allScenarios() []scenario {
+	const s = time.Second
+	equal := []hardware{{2, 1}, {2, 1}, {2, 1}, {2, 1}}
+	steady := func() []phase {
+		return []phase{{duration: 15 * s, load: .75}, {name: "steady", duration: 40 * s, load: .75}}
+	}
+	return []scenario{
+		{"equal", equal, steady()},
+		{"sizes", []hardware{{1, 1}, {1, 1}, {2, 1}, {4, 1}}, steady()},
+		{"speeds", []hardware{{2, 2. / 3}, {2, 2. / 3}, {2, 4. / 3}, {2, 4. / 3}}, steady()},
+		{"batch", equal, []phase{
+			{duration: 15 * s, load: .6},
+			{name: "batch", duration: 40 * s, load: .6, jobs: 6},
+		}},
+		{"overload", equal, []phase{
+			{duration: 20 * s, load: .6},
+			{name: "overload", duration: 40 * s, load: 1.5},
+			{name: "recovery", duration: 20 * s, load: .6},
+		}},
+		{"crawler", equal, []phase{
+			{duration: 20 * s, load: .3},
+			{name: "crawler", duration: 25 * s, load: .3, searches: 100},
+		}},
+	}
+}
+
+// planVisits returns the phase's pages and as many static files, all at random times.
+func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
+	visitors := 250
+	if p.searches > 0 {
+		visitors = 20
+	}
+	visits := make([]visit, 2*int(math.Round(p.load*capacity*p.duration.Seconds())))
+	for i := range visits {
+		v := &visits[i]
+		v.at = time.Duration(random.Int64N(int64(p.duration)))
+		v.source = net.IPv4(127, 1, 0, byte(1+random.IntN(visitors)))
+		if v.isFile = i%2 == 1; v.isFile {
+			v.path = s.Files[random.IntN(len(s.Files))]
+		} else {
+			v.path = s.drawPage(random)
+		}
+	}
+	return visits
+}
