@@ -69,7 +69,7 @@ func (p *parser) readFarm(s *section) {
 	f.Forwards = p.readFallbacks(s)
 	f.Chain = p.readSharedChain(s)
 	f.Check = p.readHealthCheck(s)
-	members := s.Sections("member")
+	members := s.SectionsOrStrings("member", "url")
 	p.checkMembers(s)
 	for _, ms := range members {
 		p.readMember(ms, &f)

@@ -36,6 +36,11 @@ type Gossip struct {
 	Keys    []wire.Key // contents of KeyFile
 	// KeyMode is "receive-only", "permissive" or "enforce". Default with keys: enforce.
 	KeyMode wire.Mode
+	// TLS encrypts the connections that this agent opens to other agents, with identities derived
+	// from Keys. It requires enforced keys. Default: false.
+	TLS bool
+	// ClearText reports that the file has tls = false, so that unencrypted hops are intended.
+	ClearText bool
 }
 
 // Alone reports whether beats have no destination, so that the agent knows no other nodes.
@@ -268,7 +273,7 @@ func (p *parser) acceptsFamily(a netip.Addr) bool {
 	return slices.ContainsFunc(p.cfg.Gossip.Accept, func(n netip.Prefix) bool { return n.Addr().Is4() == a.Is4() })
 }
 
-// readKeys reads gossip.keys, the file that it names, and gossip.key_mode.
+// readKeys reads gossip.keys, the file that it names, and the settings that depend on it.
 func (p *parser) readKeys(s *section) {
 	g := &p.cfg.Gossip
 	mode := s.Enum("key_mode", "enforce", "receive-only", "permissive", "enforce")
@@ -282,6 +287,17 @@ func (p *parser) readKeys(s *section) {
 	if s.Has("key_mode") && !s.Has("keys") {
 		p.Errorf(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
 			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`)
+	}
+	g.TLS = s.Bool("tls")
+	g.ClearText = s.Has("tls") && !g.TLS
+	switch {
+	case !g.TLS:
+	case !s.Has("keys"):
+		p.Errorf(s.LineOf("tls"), "gossip.tls requires gossip.keys: run 'backhand keygen "+
+			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove tls`)
+	case mode != "enforce":
+		p.Errorf(s.LineOf("tls"), "gossip.tls requires enforced keys, because with key_mode = %q a "+
+			`host without keys can still join: set tls once all hosts have reached "enforce"`, mode)
 	}
 }
 

@@ -1,7 +1,10 @@
 package config
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +16,7 @@ import (
 // Physical is a backend server without an agent. Its state and statistics are stored by name, so
 // all farms that list the same name share them.
 type Physical struct {
-	Name string
+	Name string // default: derived from URL
 	// URL is a [node.SocketURL] or an http, https or h2c URL with an explicit port, or without
 	// one if its host is the name of SRV records. Its optional path has no trailing slash and is
 	// prepended to each request path.
@@ -32,10 +35,9 @@ type Physical struct {
 }
 
 func (p *parser) readMember(s *section, f *Farm) {
-	m := Physical{Name: p.readFarmName(s, "name")}
-	if slices.ContainsFunc(f.Member, func(o Physical) bool { return m.Name != "" && o.Name == m.Name }) {
-		p.Errorf(s.LineOf("name"),
-			"farm.member.name %q appears twice in the farm: give each member its own name", m.Name)
+	var m Physical
+	if s.Get("name") != nil {
+		m.Name = p.readFarmName(s, "name")
 	}
 	if m.URL = readServerURLWithPath(s, "url"); !s.Has("url") {
 		s.ReportMissing("url", `"http://10.58.4.21:8080"`)
@@ -45,6 +47,18 @@ func (p *parser) readMember(s *section, f *Farm) {
 		if !strings.Contains(text, m.URL.Host) { // the port is the default, not from the file
 			m.URL.Host = m.URL.Hostname()
 		}
+	}
+	if !s.Has("name") && m.URL != nil {
+		m.Name = deriveMemberName(m.URL)
+	}
+	switch {
+	case m.Name == "" || !slices.ContainsFunc(f.Member, func(o Physical) bool { return o.Name == m.Name }):
+	case s.Has("name"):
+		p.Errorf(s.LineOf("name"),
+			"farm.member.name %q appears twice in the farm: give each member its own name", m.Name)
+	default:
+		p.Errorf(s.LineOf("url"), "farm.member %v appears twice in the farm: remove one, "+
+			`or name it with { name = "app02", url = "..." }`, m.URL)
 	}
 	m.Capacity = s.PositiveFloat("capacity", 0, maxCapacity)
 	m.Weight = s.PositiveFloat("weight", 1, maxCapacity)
@@ -57,6 +71,22 @@ func (p *parser) readMember(s *section, f *Farm) {
 	}
 	f.Member = append(f.Member, m)
 	s.ReportUnknownKeys()
+}
+
+// deriveMemberName returns HOST-PORT, shortened and followed by a hash if that is not a valid name
+// or omits a path. State is stored by name, so the result for a URL must never change.
+func deriveMemberName(u *url.URL) string {
+	address := strings.ToLower(u.Host)
+	name := strings.Replace(address, ":", "-", 1)
+	if file, isSocket := node.SocketPath(node.HostPort(u)); isSocket {
+		address, name = file, path.Base(file)
+	} else if isFarmName(name) && u.Path == "" {
+		return name
+	}
+	sum := sha256.Sum256([]byte(address + " " + u.Path))
+	suffix := "-" + hex.EncodeToString(sum[:4])
+	name = strings.Join(strings.FieldsFunc(name, func(r rune) bool { return !isAlnumOr(string(r), "._") }), "-")
+	return strings.TrimPrefix(name[:min(len(name), node.MaxFarm-len(suffix))]+suffix, "-")
 }
 
 // isServiceName reports whether host has the form of an SRV name: _service._tcp.domain.

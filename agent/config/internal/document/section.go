@@ -168,6 +168,27 @@ func (s *Section) Sections(key string) (all []*Section) {
 	return all
 }
 
+// SectionsOrStrings is like Sections, but a string stands for a table with that string at
+// stringKey. A single string needs no brackets.
+func (s *Section) SectionsOrStrings(key, stringKey string) []*Section {
+	s.isArray[s.FullKey(key)] = true
+	v := s.Get(key)
+	if v == nil {
+		return nil
+	}
+	if _, isString := v.Raw.(string); !isString && !v.IsList {
+		return s.sectionsIn(key, v)
+	}
+	list := &Value{line: v.line, IsList: true}
+	for _, e := range v.Elements() {
+		if _, isString := e.Raw.(string); isString {
+			e = &Value{line: e.line, table: &table{line: e.line, keys: map[string]*Value{stringKey: e}}}
+		}
+		list.List = append(list.List, e)
+	}
+	return s.sectionsIn(key, list)
+}
+
 // sectionsIn returns the tables in v, the value of key in one file.
 func (s *Section) sectionsIn(key string, v *Value) []*Section {
 	if v.table != nil && v.table.implied && s.name == "" && s.isIncluded(v.line) {
