@@ -21,7 +21,8 @@ func checkCommand() *cli.Command {
 			"are any. Warnings point out settings that are valid but probably unintended. If an " +
 			"agent is running with this configuration, check also warns about routes that would " +
 			"lose all their members, and about nodes that the configured keys would cut off. As " +
-			"root, it warns about files that the user of backhand.service cannot read.",
+			"root, it warns about files, Unix sockets and log paths that backhand.service " +
+			"cannot use.",
 		Flags: []cli.Flag{
 			configFlag(), &cli.BoolFlag{
 				Name:  "announce",

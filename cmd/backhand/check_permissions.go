@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -11,9 +12,10 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/cmd/backhand/internal/setup"
+	"backhand/gossip/node"
 )
 
-// serviceAccessWarnings warns root about files that it can read but the agent's service cannot.
+// serviceAccessWarnings warns root about files that it can use but the agent's service cannot.
 func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
 	if os.Geteuid() != 0 {
 		return nil
@@ -49,7 +51,52 @@ func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []
 		}
 		warnings = append(warnings, fmt.Sprintf("backhand.service cannot read %s: %s", shown, remedy))
 	}
+	return append(warnings, socketAndLogWarnings(service, cfg)...)
+}
+
+func socketAndLogWarnings(service *setup.ServiceUser, cfg *config.Config) (warnings []string) {
+	warn := func(action, file, remedy string) {
+		if remedy == "" {
+			return
+		}
+		if shown := cfg.Hide(file); shown != file { // the remedy may name a part of the hidden value
+			file, remedy = shown, "write the path without a variable to see the fix"
+		}
+		warnings = append(warnings, fmt.Sprintf("backhand.service cannot %s %s: %s", action, file, remedy))
+	}
+	for _, socket := range serverSockets(cfg) {
+		warn("connect to", socket, service.ConnectRemedy(socket))
+	}
+	for _, l := range cfg.Listen {
+		if socket, ok := strings.CutPrefix(l.Address, "unix:"); ok {
+			warn("listen on", socket, service.ListenRemedy(socket))
+		}
+	}
+	warn("write", cfg.Log.Access, service.LogRemedy(cfg.Log.Access))
 	return warnings
+}
+
+// serverSockets returns the Unix sockets to which the agent connects.
+func serverSockets(cfg *config.Config) (sockets []string) {
+	add := func(u *url.URL) {
+		if u == nil {
+			return
+		}
+		if socket, ok := node.SocketPath(node.HostPort(u)); ok {
+			sockets = append(sockets, socket)
+		}
+	}
+	for _, s := range cfg.Serve {
+		add(s.Origin)
+		add(s.StatusURL)
+	}
+	for _, f := range cfg.Farm {
+		for _, m := range f.Member {
+			add(m.URL)
+		}
+	}
+	slices.Sort(sockets)
+	return slices.Compact(sockets)
 }
 
 // referencedFiles returns the files that are read when a configuration is loaded. Included files and

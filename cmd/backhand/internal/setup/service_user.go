@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"os/user"
-	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -23,9 +23,15 @@ type ServiceUser struct {
 	groups []int    // the first is the primary group
 	hidden []string // directories that the service's sandbox hides
 
+	readOnly, writable []string // directories that the sandbox protects, and the exceptions
+	provided           []string // paths that systemd creates or mounts, which look different from outside
+
 	// Group is a group through which the service can be given access to a file. It may be empty.
 	Group string
 }
+
+// homeDirs are the directories that ProtectHome covers.
+var homeDirs = []string{"/home/", "/root/", "/run/user/"}
 
 // unassignedID stands for a dynamic user that is not running. It owns no files.
 const unassignedID = 65519
@@ -36,12 +42,14 @@ func FindServiceUser(ctx context.Context) *ServiceUser {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	properties, err := runCommand(ctx, "systemctl", "show", "backhand.service",
-		"--property=LoadState,User,Group,UID,GID,DynamicUser,SupplementaryGroups,ProtectHome,PrivateTmp")
+		"--property=LoadState,User,Group,UID,GID,DynamicUser,SupplementaryGroups,ProtectHome,PrivateTmp,"+
+			"ProtectSystem,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory,LogsDirectory,RuntimeDirectory,CacheDirectory")
 	if err != nil {
 		if _, err := user.LookupGroup(keyGroup); err != nil {
 			return nil
 		}
-		properties = "LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + keyGroup
+		properties = "LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + keyGroup +
+			"\nStateDirectory=backhand\nLogsDirectory=backhand\nRuntimeDirectory=backhand"
 	}
 	return parseServiceUser(properties)
 }
@@ -51,6 +59,9 @@ func parseServiceUser(properties string) *ServiceUser {
 	unit := map[string]string{}
 	for line := range strings.Lines(properties) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		if strings.HasPrefix(key, "Bind") { // may have a line for each mount
+			value += " " + unit[key]
+		}
 		unit[key] = value
 	}
 	if unit["LoadState"] != "loaded" || unit["User"] == "" && unit["DynamicUser"] != "yes" {
@@ -70,13 +81,44 @@ func parseServiceUser(properties string) *ServiceUser {
 		s.groups = append(s.groups, firstNumber(groupID(group)))
 	}
 	s.Group, _, _ = strings.Cut(cmp.Or(unit["SupplementaryGroups"], unit["Group"]), " ")
-	if unit["ProtectHome"] == "yes" {
-		s.hidden = append(s.hidden, "/home/", "/root/", "/run/user/")
+	s.readSandbox(unit)
+	return s
+}
+
+// listEntry matches an entry of a list, which systemctl quotes if it has spaces.
+var listEntry = regexp.MustCompile(`"[^"]+"|\S+`)
+
+func (s *ServiceUser) readSandbox(unit map[string]string) {
+	switch unit["ProtectSystem"] {
+	case "strict":
+		s.readOnly = []string{"/"}
+	case "full":
+		s.readOnly = []string{"/usr", "/boot", "/etc"}
+	case "yes":
+		s.readOnly = []string{"/usr", "/boot"}
+	}
+	switch unit["ProtectHome"] {
+	case "yes", "tmpfs":
+		s.hidden = append(s.hidden, homeDirs...)
+	case "read-only":
+		s.readOnly = append(s.readOnly, homeDirs...)
 	}
 	if cmp.Or(unit["PrivateTmp"], "no") != "no" {
 		s.hidden = append(s.hidden, "/tmp/", "/var/tmp/")
 	}
-	return s
+	for _, path := range listEntry.FindAllString(unit["ReadWritePaths"], -1) {
+		s.writable = append(s.writable, resolveLinks(strings.TrimLeft(strings.Trim(path, `"`), "-+")))
+	}
+	for mount := range strings.FieldsSeq(unit["BindPaths"] + " " + unit["BindReadOnlyPaths"]) {
+		if parts := strings.Split(mount, ":"); len(parts) > 1 { // source:destination:options
+			s.provided = append(s.provided, parts[1])
+		}
+	}
+	for kind, parent := range map[string]string{"State": "/var/lib/", "Logs": "/var/log/", "Runtime": "/run/", "Cache": "/var/cache/"} {
+		for name := range strings.FieldsSeq(unit[kind+"Directory"]) {
+			s.provided = append(s.provided, parent+name, parent+"private/"+name)
+		}
+	}
 }
 
 func groupID(nameOrID string) string {
@@ -97,7 +139,10 @@ func firstNumber(texts ...string) int {
 
 // HiddenDir returns the directory of file that the service's sandbox hides, or "".
 func (s *ServiceUser) HiddenDir(file string) string {
-	target, _ := filepath.EvalSymlinks(file)
+	if s.isProvided(file) {
+		return ""
+	}
+	target := resolveLinks(file)
 	for _, dir := range s.hidden {
 		if strings.HasPrefix(file, dir) || strings.HasPrefix(target, dir) {
 			return dir
@@ -108,22 +153,29 @@ func (s *ServiceUser) HiddenDir(file string) string {
 
 // Unreadable returns the files that the user may not open. It asks the kernel, so that directories,
 // symbolic links and ACLs count. It needs root, and otherwise returns nothing.
-func (s *ServiceUser) Unreadable(files []string) []string {
-	result := make(chan []string)
+func (s *ServiceUser) Unreadable(files []string) (denied []string) {
+	s.runAsUser(func() {
+		for _, file := range files {
+			if f, err := os.OpenFile(file, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
+				f.Close()
+			} else if errors.Is(err, fs.ErrPermission) {
+				denied = append(denied, file)
+			}
+		}
+	})
+	return denied
+}
+
+// runAsUser calls f with the user's file permissions. Without root, it does nothing.
+func (s *ServiceUser) runAsUser(f func()) {
+	done := make(chan struct{})
 	go func() {
+		defer close(done)
 		// These credentials belong to the thread, which is never unlocked and so never reused.
 		runtime.LockOSThread()
-		if unix.Setgroups(s.groups) != nil || unix.Setfsgid(s.groups[0]) != nil || unix.Setfsuid(s.uid) != nil {
-			result <- nil
-			return
+		if unix.Setgroups(s.groups) == nil && unix.Setfsgid(s.groups[0]) == nil && unix.Setfsuid(s.uid) == nil {
+			f()
 		}
-		result <- slices.DeleteFunc(slices.Clone(files), func(file string) bool {
-			f, err := os.OpenFile(file, os.O_RDONLY|unix.O_NONBLOCK, 0)
-			if err == nil {
-				f.Close()
-			}
-			return !errors.Is(err, fs.ErrPermission)
-		})
 	}()
-	return <-result
+	<-done
 }

@@ -12,9 +12,11 @@ func TestParseServiceUser(t *testing.T) {
 		"LoadState=not-found\nDynamicUser=no":            "<nil>",
 		"LoadState=loaded\nDynamicUser=no\nUser=":        "<nil>",
 		"LoadState=loaded\nUser=root":                    "<nil>",
-		"LoadState=loaded\nUser=4321\nGroup=4322":        "&{4321 [4322] [] 4322}",
-		dynamicUserUnit:                                  "&{65519 [65519 7 8] [] 7}",
-		dynamicUserUnit + "UID=5\nGID=6\nPrivateTmp=yes": "&{5 [6 7 8] [/tmp/ /var/tmp/] 7}",
+		"LoadState=loaded\nUser=4321\nGroup=4322":        "&{4321 [4322] [] [] [] [] 4322}",
+		dynamicUserUnit:                                  "&{65519 [65519 7 8] [] [] [] [] 7}",
+		dynamicUserUnit + "UID=5\nGID=6\nPrivateTmp=yes": "&{5 [6 7 8] [/tmp/ /var/tmp/] [] [] [] 7}",
+
+		dynamicUserUnit + "ProtectSystem=strict\nReadWritePaths=-/a \"/b c\"\nBindPaths=/d:/e:rbind": "&{65519 [65519 7 8] [] [/] [/a /b c] [/e] 7}",
 	} {
 		if got := fmt.Sprint(parseServiceUser(properties)); got != want {
 			t.Errorf("%q: %s, want %s", properties, got, want)
