@@ -24,8 +24,12 @@ func setupCommand() *cli.Command {
 		Name: "setup", Usage: "inspect this host and write its first configuration file",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
-			"asks for the host's role, unless you give --balancer, --origin or --announce. It " +
+			"asks for the host's role, unless you give --balancer, --origin, --server or " +
+			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
+			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
+			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
+			"--peer has a public address, requests between agents use TLS.\n\n" +
 			"With --announce, the web server is not changed, and load balancers connect to it " +
 			"directly.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
@@ -39,6 +43,20 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{
 				Name:  "origin",
 				Usage: "make this host a member, with its web server at `URL`, such as " + setup.DefaultOriginURL,
+			},
+			&cli.StringSliceFlag{
+				Name:  "server",
+				Usage: "balance the existing server at `URL`, which needs no agent; may be repeated",
+			},
+			&cli.StringSliceFlag{
+				Name:  "domain",
+				Usage: "balance HTTPS for `NAME`, with an automatic certificate; may be repeated",
+			},
+			&cli.StringFlag{Name: "email", Usage: "the contact `ADDRESS` for the certificate authority (CA)"},
+			&cli.StringFlag{Name: "acme-directory", Usage: "the directory `URL` of the CA", DefaultText: "Let's Encrypt"},
+			&cli.StringFlag{
+				Name: "acme-ca", Usage: "verify the CA's own server with the certificates in `FILE`",
+				DefaultText: "the system's",
 			},
 			&cli.BoolFlag{
 				Name:  "announce",
@@ -73,7 +91,9 @@ func setupCommand() *cli.Command {
 					"for each host",
 			},
 			&cli.StringFlag{
-				Name: "keys", Usage: "copy the cluster's keys from `FILE`; - is standard input",
+				Name: "keys",
+				Usage: "copy the cluster's keys from `FILE`, followed by acme.secret for --domain; " +
+					"- is standard input",
 				DefaultText: "the file named keys next to the configuration file, created if missing",
 			},
 			&cli.BoolFlag{Name: "no-keys", Usage: "set up a cluster without keys"},
@@ -101,6 +121,8 @@ func runSetup(c *cli.Context) error {
 		Address: c.String("address"), Port: c.Int("port"), Peers: c.StringSlice("peer"),
 		Balancer: c.Bool("balancer"), Shared: c.StringSlice("shared"),
 		Origin: c.String("origin"), Announce: c.Bool("announce"), NoClients: c.Bool("no-clients"),
+		Servers: c.StringSlice("server"), Domains: c.StringSlice("domain"), Email: c.String("email"),
+		ACMEDirectory: c.String("acme-directory"), ACMECA: c.String("acme-ca"),
 		Keys: c.String("keys"), NoKeys: c.Bool("no-keys"),
 		Move: c.Bool("move"), Start: c.Bool("start"), DryRun: c.Bool("dry-run"),
 		HasCluster: c.IsSet("cluster"), HasFarm: c.IsSet("farm"),

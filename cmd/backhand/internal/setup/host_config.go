@@ -3,11 +3,13 @@ package setup
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -17,6 +19,9 @@ import (
 type hostConfig struct {
 	Cluster, Farm string
 	Address       netip.AddrPort
+	AddressFilter string // selects Address in a template; empty to write it literally
+	Standalone    bool   // the host is in no cluster
+	HopTLS        bool
 	Accept        []netip.Prefix
 	Peers         []string // empty to use multicast
 	KeyFile       string   // empty for a cluster without keys
@@ -27,6 +32,12 @@ type hostConfig struct {
 	Shared        []string
 	Announce      bool // the web server keeps Address, and the agent opens no TCP port
 
+	Servers     []string // URLs of static servers
+	ServerCheck healthCheck
+
+	Domains []string // the names that get automatic certificates
+	ACME    acmeConfig
+
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
 
@@ -35,6 +46,21 @@ type hostConfig struct {
 	// Trial is set while the web server still has the public ports. The agent then listens on these
 	// addresses, and stays out of the cluster so that only this host's web server is tested.
 	Trial *endpoint
+}
+
+type acmeConfig struct{ Directory, Email, CAFile, SecretFile string }
+
+// NodeAddress returns the value of node.address in TOML.
+func (c hostConfig) NodeAddress() string {
+	if c.AddressFilter == "" {
+		return strconv.Quote(c.Address.String())
+	}
+	return fmt.Sprintf(`'{{ GetAllInterfaces | %s | attr "address" }}:%d'`, c.AddressFilter, c.Address.Port())
+}
+
+// SecretFiles returns the files that another host with the same roles needs.
+func (c hostConfig) SecretFiles() []string {
+	return slices.DeleteFunc([]string{c.KeyFile, c.ACME.SecretFile}, func(file string) bool { return file == "" })
 }
 
 // healthCheck is a health check that an origin has passed. Path is empty if there is none.
@@ -53,16 +79,16 @@ cluster = {{toml .Cluster}}
 {{if and .IncludeDir (not .Trial) -}}
 # Further files, such as one for each site.
 include = [{{toml (print .IncludeDir "/*.toml")}}]
-{{end}}
+{{end}}{{if not .Standalone}}
 [node]
 {{if .Announce -}}
 # The agent only reports this host's load and health. It does not proxy.
 announce_only = true
 # The address at which load balancers reach the web server.
 {{else -}}
-# The address at which other agents reach this one.
+# The address at which other agents reach this one.{{if .AddressFilter}} Each host selects its own.{{end}}
 {{end -}}
-address = {{with .Trial}}{{toml .HTTP}}{{else}}{{toml .Address}}{{end}}
+address = {{with .Trial}}{{toml .HTTP}}{{else}}{{.NodeAddress}}{{end}}
 {{if and .KeyFile (not .Announce) -}}
 # The commands that this host accepts from other hosts with the cluster's keys.
 obey = ["drain", "undrain", "ban", "unban"]
@@ -82,7 +108,10 @@ accept = {{toml .Accept}}
 {{with .KeyFile -}}
 # The keys that authenticate beats. Use the same keys on all hosts.
 keys = {{toml .}}
-{{end}}{{if not .Announce}}
+{{end}}{{if and .HopTLS (not .Trial) -}}
+# Encrypt requests between agents with these keys.
+tls = true
+{{end}}{{end}}{{if not .Announce}}
 [[listen]]
 address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
 {{if .NoClients -}}
@@ -91,6 +120,40 @@ clients = false
 {{else if not .Balancer -}}
 # Clients that connect here bypass the access rules of the load balancers. To reject them:
 # clients = false
+{{end}}{{end -}}
+{{with .Domains -}}
+redirect = "https"
+
+[[listen]]
+address = ":443"
+certificates = ["auto"]
+
+[acme]
+directory = {{toml $.ACME.Directory}}
+{{with $.ACME.Email}}email = {{toml .}}
+{{end}}{{with $.ACME.CAFile}}ca = {{toml .}}
+{{end -}}
+# Load balancers with this secret share the certificates. Give it to no other host.
+secret = {{toml $.ACME.SecretFile}}
+
+# Each host in any route gets a certificate. This route only lists the names; add no rules to it.
+[[route]]
+name = "certificates"
+host = {{toml .}}
+path = "/.well-known/acme-challenge"
+{{end -}}
+{{with .Servers}}
+# Servers without an agent.
+[[farm]]
+name = {{toml $.Farm}}
+member = [
+{{- range .}}
+  {{toml .}},
+{{- end}}
+]
+# The health check: a page that fails when the application does, or "tcp" to only connect.
+check = {{toml (or $.ServerCheck.Path "tcp")}}
+{{with $.ServerCheck.Host}}check_host = {{toml .}}
 {{end}}{{end -}}
 {{with .Certificates}}
 [[listen]]
@@ -114,6 +177,7 @@ farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
 {{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
+# If an example in the manual has its own route for "/", it replaces this one.
 [[route]]
 path = "/"
 farm = {{toml .Farm}}
@@ -132,7 +196,7 @@ shared = {{toml .Shared}}
 {{end}}{{if not .Announce}}
 [status]
 # The addresses that may view the status page at /backhand/.
-allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
+allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if or .Addr.IsPrivate .IsSingleIP}}, {{toml .}}{{end}}{{end}}]
 {{end}}
 {{- define "check" -}}
 # The health check: a page that fails when the application does. The host then gets no requests.

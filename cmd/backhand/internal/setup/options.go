@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"backhand/agent/config"
@@ -26,6 +27,10 @@ type Options struct {
 	Shared              []string
 	Origin              string
 	Announce, NoClients bool
+	Servers             []string
+
+	Domains                      []string
+	Email, ACMEDirectory, ACMECA string
 
 	Keys   string
 	NoKeys bool
@@ -34,6 +39,12 @@ type Options struct {
 
 	// These report whether the flag was given, even with its default value.
 	HasCluster, HasFarm, HasOrigin, HasKeys bool
+}
+
+// isStandalone reports whether the host only balances static servers, and shares nothing.
+func (o Options) isStandalone() bool {
+	return len(o.Servers) > 0 && len(o.Peers)+len(o.Shared)+len(o.Domains) == 0 &&
+		!o.HasOrigin && !o.HasKeys && !o.HasCluster && o.Address == ""
 }
 
 // Env connects the wizard to the terminal and to the other commands. No field may be nil.
@@ -71,4 +82,20 @@ func parsePort(text string) uint16 {
 		return 0
 	}
 	return uint16(n)
+}
+
+// splitList splits an answer at spaces and commas.
+func splitList(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
+
+// completeURL turns a port, or a host with a port, into a URL.
+func completeURL(text string) string {
+	switch {
+	case parsePort(text) != 0:
+		return "http://127.0.0.1:" + text
+	case strings.HasPrefix(text, "/"):
+		return "unix:" + text
+	case text != "" && !strings.Contains(text, ":/"):
+		return "http://" + text
+	}
+	return text
 }

@@ -126,11 +126,11 @@ func waitForSites(ctx context.Context, probes []siteProbe, at endpoint) error {
 // checkOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
 // the client uses HTTPS. Behind a load balancer, that is an endless redirect. It tries the origin's
 // own name and the names of certbot's certificates, and accepts an origin that is not running.
-func checkOrigin(ctx context.Context, origin *url.URL) error {
+func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error {
 	if origin.Scheme != "http" {
 		return nil
 	}
-	names := []string{origin.Hostname()}
+	names := append([]string{origin.Hostname()}, domains...)
 	if c, err := readCertbot(certbotDir); err == nil {
 		for _, l := range c.lineages {
 			names = append(names, l.names...)

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"net/netip"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -16,18 +18,18 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
-	"backhand/gossip/wire"
 )
 
 // Run sets up this host. It returns the errors of env's functions unchanged.
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
+	w.newSecrets = map[string]string{}
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
-	// These steps change nothing on the host; only applyChanges and startAndVerify do.
+	// These steps change nothing on the host; only the calls after them do.
 	for _, step := range []func() error{
 		w.checkPreconditions, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
-		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.chooseChecks,
-		w.chooseMove,
+		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
+		w.chooseMove, w.chooseDomains, w.chooseChecks,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -38,6 +40,9 @@ func Run(ctx context.Context, opt Options, env Env) error {
 		return nil
 	}
 	if err := w.applyChanges(); err != nil {
+		return err
+	}
+	if err := w.enableHTTPSAfterMove(); err != nil {
 		return err
 	}
 	return w.startAndVerify()
@@ -52,60 +57,21 @@ type wizard struct {
 	input *bufio.Scanner // nil if not interactive
 
 	address       interfaceAddress
-	portOwner     string // the program that uses the agent's port, if any
+	network       netip.Prefix // contains the addresses of all hosts; may be unset
+	hosts         []netip.Addr // the peers and this host, sorted; empty with multicast
+	portOwner     string       // the program that uses the agent's port, if any
 	hasSystemd    bool
 	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
 	parsed        *config.Config
-	newKeyFile    string         // contents of the key file to create, if any
-	generatedKey  bool           // the key is new, so this is the first host
-	hasPeers      bool           // other hosts of the cluster are running
-	move          *webServerMove // nil if no move is needed or possible
-	moveErr       error          // why the web server must be moved by hand
+	newSecrets    map[string]string // contents of the secret files to create, by path
+	givenSecret   string            // the ACME secret that came with the keys, if any
+	generatedKey  bool              // the key is new, so this is the first host
+	runningPeers  []netip.Addr      // the other hosts whose beats arrive
+	move          *webServerMove    // nil if no move is needed or possible
+	moveErr       error             // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
-}
-
-// chooseKeys uses the keys from --keys or the existing key file, or else generates a key.
-func (w *wizard) chooseKeys() (err error) {
-	if w.opt.NoKeys {
-		return nil
-	}
-	w.config.KeyFile = filepath.Join(filepath.Dir(w.opt.ConfigPath), "keys")
-	existing, readErr := os.ReadFile(w.config.KeyFile)
-	from := w.opt.Keys
-	if from == "" && readErr != nil {
-		if from, err = w.prompt("Path of the cluster's key file (leave empty on the first host):",
-			""); err != nil {
-			return err
-		}
-	}
-	var text []byte
-	switch {
-	case from == "" && readErr == nil:
-		return nil
-	case from == "":
-		text, w.generatedKey = []byte(w.env.KeyFileHeader+wire.NewKey(1).Line()+"\n"), true
-	case from == "-":
-		text, err = io.ReadAll(io.LimitReader(w.env.Stdin, wire.MaxKeyFile+1))
-	default:
-		if _, err = config.ReadKeys(from); err == nil { // rejects a world-readable file
-			text, err = os.ReadFile(from)
-		}
-	}
-	if err == nil {
-		_, err = wire.ParseKeys(text)
-	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("setup: --keys %s: %w", from, err)
-	case readErr != nil:
-		w.newKeyFile = string(text)
-	case string(existing) != string(text):
-		return fmt.Errorf("setup: %s already exists with different keys: move it away, or omit --keys",
-			w.config.KeyFile)
-	}
-	return nil
 }
 
 func (w *wizard) validateConfig() error {
@@ -116,8 +82,8 @@ func (w *wizard) validateConfig() error {
 	// Substitute what setup will create. Files that are already in IncludeDir are validated too.
 	readSecret, readFile, readDir := env.ReadSecret, env.ReadFile, env.ReadDir
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
-		if w.newKeyFile != "" && file == w.config.KeyFile {
-			return []byte(w.newKeyFile), 0o640, nil
+		if text, isNew := w.newSecrets[file]; isNew {
+			return []byte(text), 0o640, nil
 		}
 		return readSecret(file)
 	}
@@ -158,25 +124,29 @@ func (w *wizard) applyChanges() (err error) {
 			}
 		}
 	}()
-	if w.newKeyFile != "" {
-		if err := createFile(w.config.KeyFile, w.newKeyFile, 0o640); err != nil {
+	for _, file := range slices.Sorted(maps.Keys(w.newSecrets)) {
+		if err := createFile(file, w.newSecrets[file], 0o640); err != nil {
 			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
-		created = append(created, w.config.KeyFile)
+		created = append(created, file)
 	}
-	if err := createFile(w.opt.ConfigPath, w.config.TOML(), 0o644); err != nil {
+	cfg := w.config
+	if w.moveApproved {
+		cfg.Domains = nil // see enableHTTPSAfterMove
+	}
+	if err := createFile(w.opt.ConfigPath, cfg.TOML(), 0o644); err != nil {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
 	created = append(created, w.opt.ConfigPath)
 	if err := createDir(w.config.IncludeDir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
-	fmt.Fprintf(w.out, "\nWrote %s.\n", strings.Join(created, " and "))
+	fmt.Fprintf(w.out, "\nWrote %s.\n", strings.Join(created, ", "))
 	if !w.moveApproved {
 		return nil
 	}
 	return w.env.GuardMove(w.ctx, func(ctx context.Context) error {
-		return w.move.Run(ctx, w.out, w.opt.ConfigPath, w.config)
+		return w.move.Run(ctx, w.out, w.opt.ConfigPath, cfg)
 	})
 }
 
@@ -184,7 +154,7 @@ func (w *wizard) applyChanges() (err error) {
 func (w *wizard) startAndVerify() error {
 	if _, err := user.LookupGroup(keyGroup); err != nil && w.config.KeyFile != "" {
 		fmt.Fprintf(w.out, "The agent's user must be able to read %s: see install.md in the "+
-			"manual.\n", w.config.KeyFile)
+			"manual.\n", strings.Join(w.config.SecretFiles(), " and "))
 	}
 	if w.startServices {
 		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
@@ -200,6 +170,7 @@ func (w *wizard) startAndVerify() error {
 	if err := w.runDoctorChecks(); err != nil {
 		return err
 	}
+	w.retryFailedOrders()
 	if !w.startServices {
 		w.printStartCommands()
 	}
@@ -225,12 +196,15 @@ func (w *wizard) checkPreconditions() error {
 	case w.startServices && w.opt.ConfigPath != w.env.ServiceConfigPath:
 		return usagef("setup: the service reads %s: omit --config, or omit --start and --move",
 			w.env.ServiceConfigPath)
-	case w.opt.Balancer || w.opt.HasOrigin || w.opt.Announce:
+	case w.opt.Balancer || w.opt.HasOrigin || w.opt.Announce || len(w.opt.Servers) > 0:
+		if len(w.opt.Domains) == 0 && w.opt.Email+w.opt.ACMEDirectory+w.opt.ACMECA != "" {
+			return usagef("setup: --email, --acme-directory and --acme-ca are for certificates: add --domain")
+		}
 		return nil
 	}
 	if !w.env.IsTerminal {
-		return usagef("setup: use --balancer, --origin %s or both, or --announce, or run setup in "+
-			"a terminal", DefaultOriginURL)
+		return usagef("setup: use --balancer, --origin %s or both, or --server or --announce, "+
+			"or run setup in a terminal", DefaultOriginURL)
 	}
 	w.input = bufio.NewScanner(w.env.Stdin)
 	return nil

@@ -35,8 +35,8 @@ func (w *wizard) configureAnnouncing() error {
 	cfg := &w.config
 	switch {
 	case cfg.Balancer || len(cfg.Shared) > 0:
-		return usagef("setup: an announcing agent cannot be a load balancer: remove --balancer " +
-			"and --shared, or use --origin instead")
+		return usagef("setup: an announcing agent cannot be a load balancer: remove --balancer, " +
+			"--domain, --server and --shared, or use --origin instead")
 	case w.opt.HasOrigin || w.opt.Move:
 		return usagef("setup: an announced web server stays at its address: remove --origin and " +
 			"--move, and give its port with --port")
@@ -48,7 +48,8 @@ func (w *wizard) configureAnnouncing() error {
 			"web-servers.md in the manual")
 	}
 	cfg.Origin = "http://" + cfg.Address.String()
-	w.portOwner = "" // the agent needs no TCP port
+	cfg.AddressFilter, cfg.HopTLS = "", false // an origin cannot be a template, and there are no hops
+	w.portOwner = ""                          // the agent needs no TCP port
 	switch owner := w.env.Sanitize(findPortOwner(cfg.Address)); {
 	case owner == "":
 		fmt.Fprintf(w.out, "\nNo web server listens on %v yet. This host gets no requests until "+

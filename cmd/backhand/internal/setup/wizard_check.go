@@ -50,10 +50,28 @@ func (w *wizard) chooseChecks() error {
 				return new(net.Dialer).DialContext(ctx, network, address)
 			}
 		}
-		*check = findCheck(w.ctx, origin, siteNamesAt(w.ctx, address))
+		*check = findCheck(w.ctx, origin, siteNamesAt(w.ctx, address), w.parsed.ACME.Names...)
 		fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
 	}
+	if len(w.config.Servers) > 0 {
+		w.chooseServerCheck()
+	}
 	return w.validateConfig()
+}
+
+// chooseServerCheck adds a health check that all static servers pass.
+func (w *wizard) chooseServerCheck() {
+	members := w.parsed.Farm[0].Member
+	check := findCheck(w.ctx, sampler.OriginConfig{URL: members[0].URL}, nil, w.parsed.ACME.Names...)
+	for _, m := range members {
+		if check.Path == "" || !passesCheck(w.ctx, sampler.OriginConfig{URL: m.URL, Check: check.Path, Host: check.Host}) {
+			fmt.Fprintf(w.out, "\nHealth check for the servers: found no page that %s passes.\nThe agent will "+
+				"only connect. Set check in [[farm]], so that it notices a broken application.\n", m.Name)
+			return
+		}
+	}
+	w.config.ServerCheck = check
+	fmt.Fprintf(w.out, "\nHealth check for the servers: GET %s passes.\n", check.Path)
 }
 
 // siteNamesAt returns the host names of the local web server that has the port of address.
@@ -84,13 +102,14 @@ func describeCheck(c healthCheck) string {
 }
 
 // findCheck returns a check that the origin passes, or the zero value. If the web server has named
-// sites, it tries only those, because the default site is then rarely the application.
-func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) healthCheck {
+// sites, it tries only those, because the default site is then rarely the application. Otherwise it
+// begins with the domains.
+func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string, domains ...string) healthCheck {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
 	hosts := sites
 	if len(hosts) == 0 {
-		hosts = []string{"", "localhost"}
+		hosts = append(slices.Clone(domains), "", "localhost")
 		if name, err := os.Hostname(); err == nil && shellSafeWord.MatchString(name) {
 			hosts = append(hosts, name)
 		}

@@ -22,19 +22,22 @@ const discoveryDuration = 2500 * time.Millisecond
 // compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any load
 // balancer may get a request for any site and send it to any member, so all need the same sites.
 func (w *wizard) compareWithCluster() error {
-	if w.generatedKey {
+	if w.generatedKey || w.config.Standalone {
 		return nil
 	}
 	peers, err := w.discoverPeers()
 	if err != nil {
 		return err
 	}
-	if w.hasPeers = len(peers) > 0; !w.hasPeers && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
+	for _, peer := range peers {
+		w.runningPeers = append(w.runningPeers, peer.Addr.Addr())
+	}
+	if len(peers) == 0 && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
 		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
 			"be compared: check --cluster, that the firewalls allow UDP port 4445 and, with --peer, " +
 			"that the other hosts have this one in gossip.peers; or omit --keys on the first host"))
 	}
-	if !w.hasPeers && w.config.HTTPSOrigin == "" {
+	if len(peers) == 0 && w.config.HTTPSOrigin == "" {
 		peers = w.listedPeers()
 	}
 	for _, peer := range peers {
@@ -73,8 +76,8 @@ func (w *wizard) discoverPeers() ([]doctor.Answer, error) {
 // listedPeers returns the other hosts of --peer. They may be running although no beats arrive,
 // because an agent sends beats only to the hosts in its own gossip.peers.
 func (w *wizard) listedPeers() (peers []doctor.Answer) {
-	for _, text := range w.opt.Peers {
-		if ip, err := netip.ParseAddr(text); err == nil && ip != w.config.Address.Addr() {
+	for _, ip := range w.hosts {
+		if ip != w.config.Address.Addr() {
 			peers = append(peers, doctor.Answer{Name: "the peer", Addr: netip.AddrPortFrom(ip, w.config.Address.Port())})
 		}
 	}

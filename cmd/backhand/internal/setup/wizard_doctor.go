@@ -8,6 +8,8 @@ import (
 	"backhand/gossip/doctor"
 )
 
+const fixVerdict = "Fix the failed checks, and run 'backhand doctor' again."
+
 // runDoctorChecks prints the report of 'backhand doctor'. Failed checks are not an error, because
 // the host is already set up.
 func (w *wizard) runDoctorChecks() error {
@@ -17,10 +19,24 @@ func (w *wizard) runDoctorChecks() error {
 	if err != nil {
 		return err
 	}
-	if !w.hasPeers {
+	if len(w.runningPeers) == 0 {
 		excuseMissingPeers(report, w.config.Origin != "", w.generatedKey)
+	} else if len(w.runningPeers) < len(w.hosts)-1 {
+		excuseLaterHosts(report)
 	}
 	return report.WriteText(w.out)
+}
+
+// excuseLaterHosts turns the silence of some listed peers into a note, which keeps its remedy.
+func excuseLaterHosts(report *doctor.Report) {
+	for i := range report.Checks {
+		if c := &report.Checks[i]; c.Check == "answers" && c.State == doctor.Fail {
+			c.State, report.Verdict = doctor.Note, fixVerdict
+			if report.Failed--; report.Failed == 0 {
+				report.Verdict = "Some hosts have not joined yet. Run 'backhand doctor' again when all are up."
+			}
+		}
+	}
 }
 
 // excuseMissingPeers turns the failures that may only mean "no other host yet" into notes. Only a
@@ -49,7 +65,7 @@ func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey bool) {
 	switch {
 	case report.Failed == failed:
 	case report.Failed > 0:
-		report.Verdict = "Fix the failed checks, and run 'backhand doctor' again."
+		report.Verdict = fixVerdict
 	case hasNewKey:
 		report.Verdict = "This is the first host. Run 'backhand doctor' again when the others are up."
 	default:

@@ -11,6 +11,7 @@ import (
 
 func TestDoctorReportWithoutPeers(t *testing.T) {
 	const remedy = "enable a querier"
+	hosts, _ := parsePeers([]string{"192.0.2.1", "192.0.2.2", "192.0.2.3"})
 	maybeJoining := []string{remedy, "has NOT joined"}
 	for _, tt := range []struct {
 		name        string
@@ -25,7 +26,8 @@ func TestDoctorReportWithoutPeers(t *testing.T) {
 		{"existing key file", wizard{}, "peers", false, maybeJoining},
 		{"no keys", wizard{opt: Options{NoKeys: true}}, "peers", false, maybeJoining},
 		{"wrong keys", wizard{opt: Options{HasKeys: true}}, "keys", true, []string{remedy}},
-		{"some peers are running", wizard{hasPeers: true}, "answers", true, []string{remedy}},
+		{"a running peer falls silent", wizard{hosts: hosts, runningPeers: hosts[1:]}, "answers", true, []string{remedy}},
+		{"second of three hosts", wizard{hosts: hosts, runningPeers: hosts[2:]}, "answers", true, []string{remedy, "note "}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out strings.Builder

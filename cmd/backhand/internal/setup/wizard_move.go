@@ -50,7 +50,7 @@ func (w *wizard) checkOrigin() error {
 	if w.config.Origin == "" || w.move != nil {
 		return nil
 	}
-	if err := checkOrigin(w.ctx, w.parsed.Serve[0].Origin); err != nil {
+	if err := checkOrigin(w.ctx, w.parsed.Serve[0].Origin, w.parsed.ACME.Names...); err != nil {
 		return httpsRefusal(err)
 	}
 	return nil
@@ -106,8 +106,10 @@ func (w *wizard) describeMove() {
 	fmt.Fprintf(w.out, "\nThese changes move %s to %s (%s):\n", w.portOwner, addresses, how)
 	w.move.WriteDiff(w.out)
 	if to.HTTPS != "" {
-		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\nRequests between the "+
-			"hosts are not encrypted: use a private network, or see tls.md in the manual.\n",
-			strings.Join(w.move.HTTPSNames, ", "))
+		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\n", strings.Join(w.move.HTTPSNames, ", "))
+		if !w.config.HopTLS {
+			fmt.Fprintln(w.out, "Requests between the hosts are not encrypted: use a private network, "+
+				"or see tls.md in the manual.")
+		}
 	}
 }

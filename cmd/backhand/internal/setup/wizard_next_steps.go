@@ -41,61 +41,121 @@ func (w *wizard) printStartCommands() {
 
 // printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (w *wizard) printOtherHostCommands() {
-	flag := func(name string, values ...string) (text string) {
-		for _, v := range values {
-			text += " --" + name + " " + shellQuote(shellQuote(v)) // local and remote shell
-		}
-		return text
-	}
-	line, keys := "  ssh root@HOST backhand setup"+flag("peer", w.opt.Peers...), "--no-keys"
-	if w.opt.HasCluster {
-		line += flag("cluster", w.opt.Cluster)
-	}
-	if w.opt.HasFarm {
-		line += flag("farm", w.opt.Farm)
-	}
-	if len(w.config.Peers) == 0 {
-		line += flag("address", w.address.Masked().String())
-	}
-	// The port is either the agent's or the web server's, so it applies only to hosts of this kind.
-	announceLine := line + " --announce"
-	if port := w.config.Address.Port(); port != 80 && w.config.Announce {
-		announceLine += flag("port", fmt.Sprint(port))
-	} else if port != 80 {
-		line += flag("port", fmt.Sprint(port))
-	}
-	if w.config.KeyFile != "" {
-		keys = "--keys - < " + shellQuote(w.config.KeyFile)
-	}
-	origin, shared := flag("origin", cmp.Or(w.config.Origin, DefaultOriginURL)), flag("shared", w.config.Shared...)
-	tail, sharedHint := keys, ""
+	cfg := &w.config
+	start, port := "", ""
 	if w.hasSystemd { // --start needs it, and the other hosts are probably like this one
-		tail = "--start " + keys
+		start = " --start"
 	}
-	if !w.config.Balancer { // a web server does not know the shared addresses
-		sharedHint = " (add --shared ADDRESS if they share one)"
+	if cfg.Address.Port() != 80 {
+		port = formatFlag("port", fmt.Sprint(cfg.Address.Port()))
+	}
+	same := w.roleFlags() + port + start
+	if w.moveApproved {
+		same = w.roleFlags() + " --move"
+	}
+	fmt.Fprintln(w.out)
+	w.printCommand("For each other host with the same roles", same, cfg.SecretFiles()...)
+	const sharedHint = " (add --shared ADDRESS if they share one)"
+	switch {
+	case cfg.Announce: // the port is the web server's, so it does not apply to load balancers
+		w.printCommand("For each load balancer"+sharedHint, " --balancer"+start, cfg.KeyFile)
+	case cfg.HTTPSOrigin != "":
+		fmt.Fprintln(w.out, "It must have the same sites and its own certificates.")
+	case len(cfg.Servers) == 0:
+		member := formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL)) + port + start
+		if len(cfg.Domains) > 0 { // its clients would bypass the redirect to HTTPS
+			w.printCommand("For each web server that is not a load balancer", member+" --no-clients", cfg.KeyFile)
+		} else {
+			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
+				"otherwise --no-clients)", member, cfg.KeyFile)
+		}
+		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
+			w.printCommand("Or, to let the web server keep port 80 (see concepts.md in the manual)",
+				" --announce"+start, cfg.KeyFile)
+		}
+		if !cfg.Balancer {
+			w.printCommand("For each other load balancer"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
+		} else if cfg.Origin != "" {
+			w.printCommand("For each load balancer without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
+		}
+	}
+	if len(w.hosts) > 0 {
+		fmt.Fprintln(w.out, "To add a host that --peer does not list, see three-servers.md in the manual.")
 	}
 	switch {
-	case w.config.Announce:
-		fmt.Fprintf(w.out, "\nFor each other web server:\n%s %s\n", announceLine, tail)
-		fmt.Fprintf(w.out, "For each load balancer%s:\n%s --balancer %s\n", sharedHint, line, tail)
+	case cfg.Announce:
 		fmt.Fprintln(w.out, "Then run 'backhand status', or open /backhand/ on a load balancer.")
-		return
-	case w.config.HTTPSOrigin != "":
-		fmt.Fprintf(w.out, "\nFor each other web server, which must have the same sites and its own "+
-			"certificates:\n%s%s --balancer%s --move %s\n", line, origin, shared, keys)
+	case isPublic(cfg.Address.Addr()): // status.allow has only the hosts themselves
+		fmt.Fprintln(w.out, "Then run 'backhand status'.")
 	default:
-		fmt.Fprintf(w.out, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
-			"otherwise --no-clients):\n%s%s %s\n", line, origin, tail)
-		fmt.Fprintf(w.out, "Or, to let the web server keep port 80 (see concepts.md in the manual):\n"+
-			"%s %s\n", announceLine, tail)
-		fmt.Fprintf(w.out, "For each other load balancer%s:\n%s --balancer%s %s\n", sharedHint, line, shared, tail)
+		fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at http://%v/backhand/\n", cfg.Address)
 	}
-	fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at "+
-		"http://%v/backhand/\n", w.config.Address)
 }
 
-var shellSafeWord = regexp.MustCompile(`^[\w./:-]+$`)
+// printCommand prints a command that runs setup on another host, and pipes the secret files to it.
+// A redirection would not do, because the user's shell cannot open those files.
+func (w *wizard) printCommand(title, flags string, secretFiles ...string) {
+	command := "ssh HOST sudo backhand setup" + w.clusterFlags() + flags
+	if w.config.KeyFile != "" {
+		files := ""
+		for _, file := range secretFiles {
+			files += " " + shellQuote(file)
+		}
+		command = "sudo cat" + files + " | " + command + " --keys -"
+	} else if !w.config.Standalone {
+		command += " --no-keys"
+	}
+	fmt.Fprintf(w.out, "%s:\n  %s\n", title, command)
+}
+
+func (w *wizard) clusterFlags() string {
+	flags := formatFlag("peer", formatAddresses(w.hosts)...)
+	if w.opt.HasCluster {
+		flags += formatFlag("cluster", w.opt.Cluster)
+	}
+	if w.opt.HasFarm {
+		flags += formatFlag("farm", w.opt.Farm)
+	}
+	if w.network.IsValid() {
+		flags += formatFlag("address", w.network.String())
+	}
+	return flags
+}
+
+func (w *wizard) roleFlags() string {
+	switch origin := formatFlag("origin", w.config.Origin); {
+	case w.config.Announce:
+		return " --announce"
+	case w.config.Balancer:
+		return origin + w.balancerFlags()
+	case w.config.NoClients:
+		return origin + " --no-clients"
+	default:
+		return origin
+	}
+}
+
+func (w *wizard) balancerFlags() string {
+	cfg := &w.config
+	flags := " --balancer" + formatFlag("shared", cfg.Shared...) + formatFlag("server", cfg.Servers...)
+	if len(cfg.Domains) > 0 {
+		flags += formatFlag("domain", cfg.Domains...) + formatFlag("email", w.opt.Email) +
+			formatFlag("acme-directory", w.opt.ACMEDirectory) + formatFlag("acme-ca", w.opt.ACMECA)
+	}
+	return flags
+}
+
+// formatFlag repeats a flag for each value that is not empty.
+func formatFlag(name string, values ...string) (text string) {
+	for _, v := range values {
+		if v != "" {
+			text += " --" + name + " " + shellQuote(shellQuote(v)) // local and remote shell
+		}
+	}
+	return text
+}
+
+var shellSafeWord = regexp.MustCompile(`^[\w./:@-]+$`)
 
 func shellQuote(s string) string {
 	if shellSafeWord.MatchString(s) {

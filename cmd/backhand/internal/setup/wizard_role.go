@@ -3,63 +3,18 @@ package setup
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 )
-
-func (w *wizard) chooseAddress() error {
-	all, err := interfaceAddresses()
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, a := range all {
-		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
-	}
-	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), w.opt.Address
-	if guess, _ := guessAddress(all); wanted == "" && len(all) > 1 {
-		if wanted, err = w.prompt("This host has "+available+". Which address do other hosts use to reach it?",
-			guess.Addr().String()); err != nil {
-			return err
-		}
-	}
-	if wanted != "" {
-		network, _ := netip.ParsePrefix(wanted)
-		addr, _ := netip.ParseAddr(wanted)
-		all = slices.DeleteFunc(all, func(a interfaceAddress) bool { return a.Addr() != addr && !network.Contains(a.Addr()) })
-	}
-	var ok bool
-	if w.address, ok = guessAddress(all); !ok {
-		return usagef("setup: set --address to one of this host's addresses: %s", available)
-	}
-	w.config.Address = netip.AddrPortFrom(w.address.Addr(), uint16(w.opt.Port))
-	w.config.Accept = []netip.Prefix{w.address.Masked()}
-	for _, text := range w.opt.Peers {
-		peer, err := netip.ParseAddr(text)
-		if err != nil {
-			return usagef("setup: --peer is %q, want an IP address; you can add host names to "+
-				"the configuration later", text)
-		}
-		w.config.Peers = append(w.config.Peers, netip.AddrPortFrom(peer, 4445).String())
-		if !w.address.Contains(peer) {
-			w.config.Accept = append(w.config.Accept, netip.PrefixFrom(peer, peer.BitLen()))
-		}
-	}
-	if len(w.config.Peers) == 0 && (!w.address.Multicast || w.address.IsSingleIP()) {
-		return usagef(
-			"setup: cannot use multicast from %v on %s: list each host of the cluster with --peer",
-			w.address.Prefix, w.address.Interface)
-	}
-	return nil
-}
 
 // inspectHost detects and prints the host's address, port usage and firewall status.
 func (w *wizard) inspectHost() error {
 	printRow := func(label, value string) { fmt.Fprintf(w.out, "  %-10s %s\n", label, value) }
 	fmt.Fprintln(w.out, "This host:")
-	printRow("address", fmt.Sprintf("%v on %s", w.address.Prefix, w.address.Interface))
-	if len(w.config.Peers) == 0 {
+	if !w.config.Standalone {
+		printRow("address", fmt.Sprintf("%v on %s", w.address.Prefix, w.address.Interface))
+	}
+	if len(w.config.Peers) == 0 && !w.config.Standalone {
 		printRow("multicast", w.address.Interface+" supports it; if the network does not, as in most "+
 			"clouds, use --peer")
 	}
@@ -86,6 +41,7 @@ func (w *wizard) chooseRole() error {
 			return err
 		}
 	}
+	cfg.Balancer = cfg.Balancer || len(w.opt.Domains)+len(w.opt.Servers) > 0
 	switch {
 	case cfg.Announce:
 		return w.configureAnnouncing()
@@ -96,13 +52,18 @@ func (w *wizard) chooseRole() error {
 	case cfg.NoClients && w.opt.Move:
 		return usagef("setup: --move keeps the site available on this host: remove --no-clients, " +
 			"and set clients = false in [[listen]] when all clients use the load balancers")
+	case slices.Contains(cfg.Shared, cfg.Address.Addr().String()):
+		return usagef("setup: this host's own address %v is in addresses.shared: give --shared an "+
+			"unused address", cfg.Address.Addr())
 	case !cfg.Balancer && len(cfg.Shared) > 0:
 		return usagef("setup: only load balancers can share addresses: add --balancer")
-	case parsePort(cfg.Origin) != 0:
-		cfg.Origin = "http://127.0.0.1:" + cfg.Origin
-	case cfg.Origin != "" && !strings.Contains(cfg.Origin, ":/"):
-		cfg.Origin = "http://" + cfg.Origin
 	}
+	cfg.Origin = completeURL(cfg.Origin)
+	for _, server := range w.opt.Servers {
+		cfg.Servers = append(cfg.Servers, completeURL(server))
+	}
+	slices.Sort(cfg.Servers)
+	cfg.Servers = slices.Compact(cfg.Servers)
 	return nil
 }
 
@@ -132,6 +93,6 @@ func (w *wizard) promptForRole() error {
 		return err
 	}
 	shared, err := w.prompt("Which unused IP addresses do the load balancers share, if any?", "")
-	cfg.Shared = strings.Fields(strings.ReplaceAll(shared, ",", " "))
+	cfg.Shared = splitList(shared)
 	return err
 }

@@ -30,10 +30,23 @@ exits 0 backhand setup -n --origin 8080 --no-clients
 said '^clients = false'
 exits 0 script -qec 'backhand setup -n' /dev/null <<<$'y\n\nn\n\n\nno'
 said '^clients = false'
+for domain in '*.example.com' https://example.com 192.0.2.1 www 'a"b.example.com'; do
+	exits 2 backhand setup --balancer --domain "$domain"
+done
+exits 2 backhand setup --balancer --email ops@example.com
+exits 2 backhand setup --balancer --domain example.com --keys - <theirs
+said 'also needs the secret'
+exits 0 script -qec 'backhand setup -n' /dev/null <<<$'n\n\n\n\nno\nwww\nb.example.com, A.example.com\nops@example.com'
+said '^host = ."a.example.com","b.example.com".'
+said '^email = "ops@example.com"'
 ip addr add fd00::1/64 dev eth0 nodad
 exits 0 backhand setup -n --balancer --address fd00::/64
-said 'address = ".fd00::1.:80"'
+said 'address = .*include "network" "fd00::/64"'
 [ ! -e /etc/backhand ]
+
+: The route to the peers selects the address.
+exits 0 backhand setup -n --balancer --peer fd00::2
+said 'address +fd00::1/64'
 
 : A further host takes its keys from standard input.
 backhand setup --origin 8080 --keys - -c other/backhand.toml <theirs >other.said &
@@ -43,7 +56,7 @@ exits 0 script -qec 'backhand setup' /dev/null <<<$'\nperhaps\nn\n\n10.58.4.100\
 said 'backhand.toml is good'
 said '^ok +'
 said 'systemctl enable --now backhand.service backhand-addresses.service'
-said '--balancer --shared 10.58.4.100 --start --keys - < /etc/backhand/keys'
+said 'sudo cat /etc/backhand/keys . ssh HOST sudo .*--balancer --shared 10.58.4.100 --start --keys -$'
 [ "$(grep -cF -- "$(awk '$1 == 1 { print $2 }' /etc/backhand/keys)" said)" = 0 ]
 [ "$(stat -c '%a %G' /etc/backhand{,/backhand.toml,/keys} | xargs)" = '755 root 644 root 640 backhand-keys' ]
 grep -Fx 'include = ["/etc/backhand/conf.d/*.toml"]' /etc/backhand/backhand.toml
@@ -103,3 +116,17 @@ mkdir /run/systemd/system
 exits 0 backhand setup --balancer --start --peer 10.58.4.1 --peer 10.58.4.2
 said 'This is the first host'
 ! said FAIL || false
+
+: A load balancer for existing servers needs no cluster.
+systemctl disable --now backhand.service
+rm -r /etc/backhand
+echo 'events {} http { server { listen 8081; listen 8082; return 200 $server_port; } }' >nginx.conf
+nginx -c /tmp/nginx.conf
+exits 0 backhand setup --server http://10.58.4.1:8082 --server 10.58.4.1:8081 --start
+! said 'FAIL|warning' || false
+grep -x 'check = "/"' /etc/backhand/backhand.toml
+backhand setup -n --server 10.58.4.1:8081 --server 10.58.4.1:8082 --port 81 |
+	sed -n 's/":81"/":80"/; /^# Written/,$p' | diff - /etc/backhand/backhand.toml
+reaches() { [ "$(curl -s 10.58.4.1)" = "$1" ]; }
+soon reaches 8081
+soon reaches 8082

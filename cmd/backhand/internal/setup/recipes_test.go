@@ -1,0 +1,121 @@
+package setup
+
+import (
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"backhand/agent"
+	"backhand/agent/config"
+	"backhand/candidacy"
+	"backhand/gossip/wire"
+)
+
+// parseOnHost parses a file on a host that has the addresses and every file that it names.
+func parseOnHost(t *testing.T, text string, addresses ...string) (*config.Config, error) {
+	t.Helper()
+	env := hostEnv(t, addresses)
+	env.ReadFile = func(file string) ([]byte, error) {
+		if strings.HasSuffix(file, "users") {
+			return []byte("joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"), nil
+		}
+		return []byte("192.0.2.7\n"), nil
+	}
+	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
+		if file == "/keys" {
+			return []byte(wire.NewKey(1).Line()), 0o600, nil
+		}
+		return []byte(testSecret), 0o600, nil
+	}
+	return config.Parse("backhand.toml", []byte(text), env, candidacy.Builtin(), config.ForRun())
+}
+
+// TestRecipesWorkWithDomain appends the routes and farms of each example in the manual to the file
+// of 'setup --domain'.
+func TestRecipesWorkWithDomain(t *testing.T) {
+	pages, _ := filepath.Glob("../../../../contrib/docs/*.md")
+	tableStart, recipeTable := regexp.MustCompile(`(?m)^\[`), regexp.MustCompile(`^\[?(route|farm|cookie)\b`)
+	tested := 0
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, example := range strings.Split(string(text), "```toml\n")[1:] {
+			example, _, _ = strings.Cut(example, "```")
+			recipe := ""
+			for _, table := range tableStart.Split(example, -1)[1:] {
+				if recipeTable.MatchString(table) {
+					recipe += "[" + table
+				}
+			}
+			// Client certificates also need a change to the listener.
+			if strings.Contains(recipe, "[[route]]") && !strings.Contains(recipe, "client_cert") {
+				tested++
+				t.Run(fmt.Sprint(filepath.Base(page), "-", i+1), func(t *testing.T) { testRecipe(t, recipe) })
+			}
+		}
+	}
+	if tested < 30 {
+		t.Errorf("found %d recipes, want at least 30", tested)
+	}
+}
+
+// testRecipe requires that HTTPS requests are routed as without --domain, and that plain HTTP
+// requests are redirected or refused.
+func testRecipe(t *testing.T, recipe string) {
+	file := hostConfig{
+		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), KeyFile: "/keys",
+		Peers: []string{"192.0.2.1:4445"}, Accept: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")},
+		Balancer: true, Origin: DefaultOriginURL, Domains: []string{"example.com", "www.example.com"},
+		ACME: acmeConfig{Directory: letsEncryptURL, SecretFile: "/acme.secret"},
+	}
+	cfg, err := parseOnHost(t, file.TOML()+recipe, "192.0.2.1/32")
+	if err != nil && strings.Contains(err.Error(), `route.path "/" duplicates`) {
+		t.Log(`the recipe replaces the route for "/"`)
+		file.Balancer = false
+		cfg, err = parseOnHost(t, file.TOML()+recipe, "192.0.2.1/32")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	hosts, paths := append(file.Domains, "192.0.2.1"), []string{"/", "/a.sql"}
+	file.Domains = nil
+	reference, err := parseOnHost(t, file.TOML()+recipe+"[[listen]]\naddress = ':443'\nbehind_tls = true", "192.0.2.1/32")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(cfg.Access.Warnings) > 0 {
+		t.Errorf("check warns: %q", cfg.Access.Warnings)
+	}
+	for _, r := range cfg.Route {
+		hosts, paths = append(hosts, r.Host...), append(paths, r.Path, r.Path+"/7/x")
+	}
+	for _, host := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
+		for _, path := range paths {
+			explain := func(cfg *config.Config, scheme string) (status int, summary string) {
+				e, err := agent.ExplainFile(cfg, agent.Question{
+					Method: "GET", Scheme: scheme, Host: strings.Replace(host, "*", "a", 1), Target: path,
+					Client: netip.MustParseAddr("198.18.0.1"),
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				return e.Status, fmt.Sprintln(e.Status, e.Redirect, e.Farm, e.To, e.Chain)
+			}
+			_, want := explain(reference, "https")
+			if _, got := explain(cfg, "https"); got != want {
+				t.Errorf("https://%s%s: %s, want %s", host, path, got, want)
+			}
+			if status, got := explain(cfg, "http"); !strings.HasPrefix(got, "308 https://") && status != 503 {
+				t.Errorf("http://%s%s: %s, want a redirect or the maintenance page", host, path, got)
+			}
+		}
+	}
+}

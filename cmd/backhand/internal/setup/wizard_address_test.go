@@ -1,0 +1,68 @@
+package setup
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-sockaddr"
+
+	"backhand/agent/config"
+)
+
+func hostEnv(t *testing.T, addresses []string) config.Env {
+	t.Helper()
+	env, err := config.System()
+	if err != nil {
+		t.Fatal(err)
+	}
+	env.Interfaces, env.Writable = nil, func(string) error { return nil }
+	for _, text := range addresses {
+		a := sockaddr.IfAddr{SockAddr: sockaddr.MustIPAddr(text)}
+		a.Name = "eth0"
+		env.Interfaces = append(env.Interfaces, a)
+	}
+	return env
+}
+
+func TestHostsGetTheSameFile(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts, peers, address string // each host must select its first address
+		wantTLS               bool
+	}{
+		"multicast":      {"10.0.0.1/24 10.0.0.100/32, 10.0.0.2/24", "", "", false},
+		"IPv6 multicast": {"fd00::1/64 fd00::100/128 10.0.0.1/24, fd00::2/64", "", "fd00::/64", false},
+		"private /32":    {"10.0.0.1/32 192.0.2.1/24, 10.0.0.2/32 192.0.2.2/24", "10.0.0.1 10.0.0.2", "", false},
+		"two subnets":    {"10.0.1.1/24, 10.0.2.1/24", "10.0.1.1 10.0.2.1", "", false},
+		"wider network":  {"10.0.1.1/24, 10.0.2.1/24", "10.0.1.1 10.0.2.1", "10.0.0.0/16", false},
+		"public":         {"192.0.2.1/32 192.0.2.11/32, 192.0.2.2/24 10.0.0.1/8", "192.0.2.1 192.0.2.2", "", true},
+		"public IPv6":    {"2001:db8::1/64 192.0.2.1/24, 2001:db8:1::1/128", "2001:db8::1 2001:db8:1::1", "", true},
+	} {
+		var files []string
+		peers, _ := parsePeers(strings.Fields(c.peers))
+		for host := range strings.SplitSeq(c.hosts, ",") {
+			var all []interfaceAddress
+			for text := range strings.FieldsSeq(host) {
+				all = append(all, interfaceAddress{Prefix: netip.MustParsePrefix(text)})
+			}
+			w := &wizard{opt: Options{Port: 80, Address: c.address}, config: hostConfig{Cluster: "web", Farm: "web", Balancer: true, KeyFile: "/keys"}}
+			slices.Reverse(peers)
+			if err := w.chooseInterface(all, peers); err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			w.configureNetwork(all, peers)
+			files = append(files, w.config.TOML())
+			cfg, err := parseOnHost(t, w.config.TOML(), strings.Fields(host)...)
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if cfg.Node.Address.Addr() != all[0].Addr() || cfg.Gossip.TLS != c.wantTLS || len(cfg.Warnings) > 0 {
+				t.Errorf("%s, %s: address %v, TLS %t, warnings %q", name, host, cfg.Node.Address, cfg.Gossip.TLS, cfg.Warnings)
+			}
+		}
+		if files[0] != files[1] {
+			t.Errorf("%s: the files differ:\n%s\n%s", name, files[0], files[1])
+		}
+	}
+}

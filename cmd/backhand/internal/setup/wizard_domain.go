@@ -1,0 +1,183 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/status"
+)
+
+const letsEncryptURL = "https://acme-v02.api.letsencrypt.org/directory"
+
+// chooseDomains adds HTTPS with automatic certificates to the configuration.
+func (w *wizard) chooseDomains() (err error) {
+	cfg := &w.config
+	if len(w.opt.Domains) == 0 && cfg.Balancer && w.checkHTTPSPossible() == nil {
+		w.promptForDomains()
+	}
+	if len(w.opt.Domains) == 0 {
+		return nil
+	}
+	if cfg.Domains, err = parseDomains(w.opt.Domains); err != nil {
+		return err
+	}
+	cfg.ACME = acmeConfig{Directory: cmp.Or(w.opt.ACMEDirectory, letsEncryptURL), Email: w.opt.Email, CAFile: w.opt.ACMECA}
+	for _, step := range []func() error{
+		w.checkHTTPSPossible, w.chooseACMESecret, w.validateConfig, w.checkOrigin, w.checkMovedSites,
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(w.out, "\nCertificates will come from %s.\nStarting the agent accepts that CA's terms of "+
+		"service. Allow TCP ports 80 and 443 from everywhere.\n", cfg.ACME.Directory)
+	w.reportDNS(net.DefaultResolver.LookupNetIP)
+	return nil
+}
+
+// promptForDomains asks the last questions. They may go unanswered, so that scripted answers for
+// earlier releases keep working.
+func (w *wizard) promptForDomains() {
+	for {
+		answer, _ := w.prompt("Which domain names should get HTTPS with automatic certificates?", "none")
+		if slices.Contains([]string{"", "n", "no", "none"}, strings.ToLower(answer)) {
+			return
+		}
+		var err error
+		if w.opt.Domains, err = parseDomains(splitList(answer)); err == nil {
+			break
+		}
+		fmt.Fprintln(w.out, err)
+	}
+	if w.opt.Email == "" {
+		w.opt.Email, _ = w.prompt("At which email address may the CA contact you, if any?", "")
+	}
+}
+
+// parseDomains returns the names in a canonical form and order. It rejects hosts that are valid in
+// a route, but that a CA cannot validate on port 80.
+func parseDomains(texts []string) (names []string, err error) {
+	for _, text := range texts {
+		name := strings.TrimRight(strings.ToLower(strings.TrimSpace(text)), ".")
+		switch _, notIP := netip.ParseAddr(name); {
+		case strings.Contains(name, "*"):
+			return nil, usagef("setup: the domain %q is a wildcard, which needs the DNS-01 challenge: "+
+				"list each name, or see certificates.md in the manual", text)
+		case notIP == nil, strings.Index(name, ".") < 1, strings.ContainsAny(name, ":/ "), strings.HasSuffix(name, ".localhost"):
+			return nil, usagef("setup: the domain is %q, want a full name such as www.example.com, "+
+				"without a scheme or port", text)
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+func (w *wizard) checkHTTPSPossible() error {
+	switch {
+	case w.opt.NoKeys:
+		return usagef("setup: --domain needs keys to share the certificates: remove --no-keys")
+	case w.opt.Port == 443:
+		return usagef("setup: --port is for plain HTTP, and --domain adds port 443: remove --port")
+	case w.config.HTTPSOrigin != "":
+		return httpsRefusal(errors.New("certbot already manages this host's certificates: remove --domain"))
+	}
+	owner := findPortOwner(netip.AddrPortFrom(w.config.Address.Addr(), 443))
+	if owner != "" && !w.opt.DryRun {
+		return fmt.Errorf("setup: nothing was changed, because --domain needs port 443: stop %s from "+
+			"using it", w.env.Sanitize(owner))
+	}
+	return nil
+}
+
+// checkMovedSites refuses to redirect a working site to HTTPS without a certificate.
+func (w *wizard) checkMovedSites() error {
+	if w.move == nil {
+		return nil
+	}
+	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), func(name string) bool {
+		names, err := parseDomains([]string{name})
+		return err != nil || slices.Contains(w.parsed.ACME.Names, names[0])
+	})
+	if len(missing) > 0 {
+		return usagef("setup: nothing was changed, because %s also serves %s, which would be redirected to "+
+			"HTTPS without a certificate: add --domain for each name", w.portOwner, strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+// reportDNS prints a note for each name that the CA may be unable to validate.
+func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string) ([]netip.Addr, error)) {
+	ctx, cancel := context.WithTimeout(w.ctx, 3*time.Second)
+	defer cancel()
+	names := w.parsed.ACME.Names
+	addresses := make([][]netip.Addr, len(names))
+	var lookups sync.WaitGroup
+	for i, name := range names {
+		lookups.Go(func() { addresses[i], _ = lookup(ctx, "ip", name) })
+	}
+	lookups.Wait()
+	for i, name := range names {
+		var absent, foreign []string
+		for _, a := range addresses[i] {
+			switch a = a.Unmap(); {
+			case a == w.address.Addr(), slices.Contains(w.runningPeers, a), slices.Contains(w.config.Shared, a.String()):
+			case slices.Contains(w.hosts, a):
+				absent = append(absent, a.String())
+			case isPublic(a) && isPublic(w.address.Addr()) && a.Is4() == w.address.Addr().Is4():
+				foreign = append(foreign, a.String())
+			}
+		}
+		switch {
+		case len(addresses[i]) == 0:
+			fmt.Fprintf(w.out, "note: %s does not resolve yet, so it gets no certificate: point it at the "+
+				"load balancers, then run 'backhand reload'\n", name)
+		case len(foreign) > 0:
+			fmt.Fprintf(w.out, "note: %s resolves to %s, outside the cluster: unless that leads to a load "+
+				"balancer, correct the record, then run 'backhand reload'\n", name, strings.Join(foreign, ", "))
+		case len(absent) > 0:
+			fmt.Fprintf(w.out, "note: %s resolves to %s, where no agent runs yet: its certificate may "+
+				"arrive only after setup has run there\n", name, strings.Join(absent, ", "))
+		}
+	}
+}
+
+// enableHTTPSAfterMove applies the full configuration. The move runs without HTTPS, because it
+// requires each site to respond as before, which rules out the redirect.
+func (w *wizard) enableHTTPSAfterMove() error {
+	if !w.moveApproved || len(w.config.Domains) == 0 {
+		return nil
+	}
+	err := os.WriteFile(w.opt.ConfigPath, []byte(w.config.TOML()), 0o644)
+	if err == nil {
+		err = runSystemctl(w.ctx, "reload", "backhand.service")
+	}
+	if err != nil {
+		w.printOtherHostCommands()
+		return fmt.Errorf("setup: moved %s, but could not turn on HTTPS: %w: run 'backhand check', "+
+			"then 'backhand reload'", w.portOwner, err)
+	}
+	return nil
+}
+
+// retryFailedOrders makes the last host of a cluster repeat orders that have failed, probably
+// because the CA contacted a host before its setup. The agents would wait up to hours.
+func (w *wizard) retryFailedOrders() {
+	if !w.startServices || len(w.config.Domains) == 0 || len(w.runningPeers) < max(1, len(w.hosts)-1) {
+		return
+	}
+	view, err := fetchPeerView(w.ctx, netip.AddrPortFrom(loopback, w.config.Address.Port()))
+	if err == nil && slices.ContainsFunc(view.Certificates, func(c status.Certificate) bool { return c.Error != "" }) &&
+		runSystemctl(w.ctx, "reload", "backhand.service") == nil {
+		fmt.Fprintln(w.out, "\nRetrying the certificate orders that failed before this host joined; see 'backhand status'.")
+	}
+}

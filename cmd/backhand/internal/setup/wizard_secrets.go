@@ -1,0 +1,107 @@
+package setup
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"backhand/agent/config"
+	"backhand/gossip/node"
+	"backhand/gossip/wire"
+)
+
+// chooseKeys uses the keys from --keys or the existing key file, or else generates a key.
+func (w *wizard) chooseKeys() (err error) {
+	if w.opt.NoKeys || w.config.Standalone {
+		return nil
+	}
+	w.config.KeyFile = filepath.Join(filepath.Dir(w.opt.ConfigPath), "keys")
+	existing, readErr := os.ReadFile(w.config.KeyFile)
+	from := w.opt.Keys
+	if from == "" && readErr != nil {
+		if from, err = w.prompt("Path of the cluster's key file (leave empty on the first host):",
+			""); err != nil {
+			return err
+		}
+	}
+	var text []byte
+	switch {
+	case from == "" && readErr == nil:
+		return nil
+	case from == "":
+		text, w.generatedKey = []byte(w.env.KeyFileHeader+wire.NewKey(1).Line()+"\n"), true
+	case from == "-":
+		text, err = io.ReadAll(io.LimitReader(w.env.Stdin, wire.MaxKeyFile+1))
+	default:
+		text, err = readPrivateFile(from)
+	}
+	if text, w.givenSecret = cutACMESecret(text); err == nil {
+		_, err = wire.ParseKeys(text)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("setup: --keys %s: %w", from, err)
+	case readErr != nil:
+		w.newSecrets[w.config.KeyFile] = string(text)
+	case string(existing) != string(text):
+		return fmt.Errorf("setup: %s already exists with different keys: move it away, or omit --keys",
+			w.config.KeyFile)
+	}
+	return nil
+}
+
+func readPrivateFile(name string) ([]byte, error) {
+	env, err := config.System()
+	if err != nil {
+		return nil, err
+	}
+	text, mode, err := env.ReadSecret(name)
+	if err == nil && mode&0o027 != 0 {
+		err = fmt.Errorf("the file has mode %04o, which lets other users read it or its group write it: "+
+			"run chmod 640 %s; if it may have been exposed, create a new key", mode.Perm(), name)
+	}
+	return text, err
+}
+
+// acmeSecretLine matches a line with one long word. The line of a key has at least two words.
+var acmeSecretLine = regexp.MustCompile(`(?m)^[ \t]*[\w+/=-]{32,}[ \t\r]*$\n?`)
+
+// cutACMESecret splits the output of 'cat keys acme.secret'. The secret is optional.
+func cutACMESecret(text []byte) (keys []byte, secret string) {
+	plain := node.PlainText(text)
+	lines := acmeSecretLine.FindAll(plain, 2)
+	if len(lines) != 1 || len(text) > wire.MaxKeyFile {
+		return text, ""
+	}
+	return acmeSecretLine.ReplaceAll(plain, nil), strings.TrimSpace(string(lines[0]))
+}
+
+// chooseACMESecret uses the secret from --keys or the existing file. It generates one only with a
+// new key, because a load balancer with its own secret would break the orders of the others. The
+// secret is not derived from the keys, which plain web servers have too.
+func (w *wizard) chooseACMESecret() error {
+	file := filepath.Join(filepath.Dir(w.opt.ConfigPath), "acme.secret")
+	w.config.ACME.SecretFile = file
+	switch existing, err := os.ReadFile(file); {
+	case err == nil:
+		if _, secret := cutACMESecret(existing); w.givenSecret != "" && secret != w.givenSecret {
+			return fmt.Errorf("setup: %s already exists with a different secret: move it away", file)
+		}
+	case !errors.Is(err, fs.ErrNotExist) && !w.opt.DryRun:
+		return fmt.Errorf("setup: %w: run as root", err)
+	case w.givenSecret != "", w.generatedKey, w.opt.DryRun:
+		w.newSecrets[file] = cmp.Or(w.givenSecret, rand.Text()+rand.Text()) + "\n"
+	default:
+		return usagef("setup: nothing was changed, because --domain also needs the secret with which the " +
+			"load balancers share certificates: pipe 'cat keys acme.secret' from one of them to --keys -; " +
+			"if none has that file yet, create it once with '(umask 077; openssl rand -hex 32 >acme.secret)'")
+	}
+	return nil
+}
