@@ -13,9 +13,9 @@ import (
 )
 
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
-// built image, upgrades hosts from earlier releases, and rolls a cluster back.
+// built image, sets up a new site, upgrades hosts from earlier releases, and rolls a cluster back.
 func TestReleaseInUse(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "python3", "rpmbuild",
+	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "python3", "rpmbuild", "systemd-analyze",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
 	lab.Lock(t)
 	dist := filepath.Join(t.TempDir(), "dist")
@@ -41,6 +41,7 @@ func TestReleaseInUse(t *testing.T) {
 		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION="+oldVersion, "VERSION=v"+release)
 	}
 	runConcurrently(t, map[string]func(*testing.T){
+		"three servers":    func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },

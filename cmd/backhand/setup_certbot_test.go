@@ -34,7 +34,8 @@ type scratchHost struct {
 	*lab.Host
 	t            *testing.T
 	name, server string
-	init         *lab.Process
+	init         *lab.Process // nil with systemd
+	pid          int          // of its first process
 }
 
 func startScratchHost(t *testing.T, h *lab.Host, name, server string) *scratchHost {
@@ -43,8 +44,9 @@ func startScratchHost(t *testing.T, h *lab.Host, name, server string) *scratchHo
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS, Unshareflags: syscall.CLONE_NEWNS,
 	}
-	s := &scratchHost{h, t, name, server, lab.Start(t, cmd)}
-	if err := s.init.WaitFor(t.Context(), "host is up\n"); err != nil {
+	first := lab.Start(t, cmd)
+	s := &scratchHost{h, t, name, server, first, first.Pid()}
+	if err := first.WaitFor(t.Context(), "host is up\n"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -59,7 +61,7 @@ func startScratchHost(t *testing.T, h *lab.Host, name, server string) *scratchHo
 func (h *scratchHost) tryRun(script, input string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(h.init.Pid()), "-m", "-u", "-i", "-n", "-p", "-r", "-w",
+	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(h.pid), "-m", "-u", "-i", "-n", "-p", "-r", "-w",
 		"bash", "-ec", script)
 	cmd.Env, cmd.Stdin, cmd.WaitDelay = scratchHostEnv, strings.NewReader(input), 10*time.Second
 	out, err := cmd.CombinedOutput()
@@ -104,15 +106,8 @@ type certbotLab struct {
 func newCertbotLab(t *testing.T) *certbotLab {
 	l := &certbotLab{Lab: lab.New(t, 4), t: t, caDir: t.TempDir(), roots: x509.NewCertPool()}
 	l.client = l.Host(3)
-	self, err := os.Executable()
-	l.must(err)
-	pebble := l.client.Start(t, "env", "-i", pebbleDirVariable+"="+l.caDir,
-		"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", self)
+	_, roots := l.startPebble()
 	l.www1, l.www2 = startScratchHost(t, l.Host(1), "www1", "nginx"), startScratchHost(t, l.Host(2), "www2", "apache2")
-	l.must(pebble.WaitFor(t.Context(), "pebble is up"))
-	roots, err := os.ReadFile(filepath.Join(l.caDir, "roots.pem"))
-	l.must(err)
-	l.roots.AppendCertsFromPEM(roots)
 	sites, err := os.ReadFile("testdata/host/sites.sh")
 	l.must(err)
 	l.onBothHosts(func(h *scratchHost) error {
@@ -133,6 +128,19 @@ func newCertbotLab(t *testing.T) *certbotLab {
 		})
 	}
 	return l
+}
+
+// startPebble runs the CA on the client's host, and returns the certificates to trust.
+func (l *certbotLab) startPebble() (*lab.Process, []byte) {
+	self, err := os.Executable()
+	l.must(err)
+	pebble := l.client.Start(l.t, "env", "-i", pebbleDirVariable+"="+l.caDir,
+		"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", self)
+	l.must(pebble.WaitFor(l.t.Context(), "pebble is up"))
+	roots, err := os.ReadFile(filepath.Join(l.caDir, "roots.pem"))
+	l.must(err)
+	l.roots.AppendCertsFromPEM(roots)
+	return pebble, roots
 }
 
 func (l *certbotLab) must(err error) {

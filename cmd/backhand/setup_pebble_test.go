@@ -1,10 +1,15 @@
 package main
 
 import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"log"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -41,7 +46,7 @@ func runPebble(dir string) error {
 	signer := ca.New(logger, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: ninetyDays}})
 	validator := va.New(logger, 80, 443, false, nameServer.Addr().String(), store)
 	web := wfe.New(logger, store, validator, signer, []string{"ca.example.com"}, false, false, 0, 0)
-	server := httptest.NewUnstartedServer(web.Handler())
+	server := httptest.NewUnstartedServer(logOrders(web.Handler()))
 	if server.Listener, err = net.Listen("tcp", ":14000"); err != nil {
 		return err
 	}
@@ -52,4 +57,21 @@ func runPebble(dir string) error {
 	}
 	fmt.Println("pebble is up")
 	select {}
+}
+
+// logOrders prints "ordered NAME" for each name in a new order.
+func logOrders(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var signed struct{ Payload string }
+		var order struct{ Identifiers []struct{ Value string } }
+		body, _ := io.ReadAll(r.Body)
+		_ = json.Unmarshal(body, &signed) // other requests leave order empty
+		payload, _ := base64.RawURLEncoding.DecodeString(signed.Payload)
+		_ = json.Unmarshal(payload, &order)
+		for _, name := range order.Identifiers {
+			fmt.Println("ordered", name.Value)
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		next.ServeHTTP(w, r)
+	})
 }
