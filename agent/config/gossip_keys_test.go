@@ -59,6 +59,14 @@ func TestGossipKeyErrors(t *testing.T) {
 		want       []string
 	}{
 		{"a valid file, enforced by default", "keys = '/k/good'", nil},
+		{"TLS", "keys = '/k/good'\ntls = true", nil},
+		{"intended clear text without keys", "tls = false", nil},
+		{"TLS without keys", "tls = true", []string{"f:3: gossip.tls requires gossip.keys: run 'backhand keygen " +
+			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove tls`}},
+		{"TLS without enforced keys", "keys = '/k/good'\nkey_mode = 'permissive'\ntls = true", []string{
+			`f:5: gossip.tls requires enforced keys, because with key_mode = "permissive" a host ` +
+				`without keys can still join: set tls once all hosts have reached "enforce"`,
+		}},
 		{"every mode by its name", "keys = '/k/good'\nkey_mode = 'permissive'", nil},
 		{"a receive-only key in a mode that does not encrypt", "keys = '/k/early'\nkey_mode = 'receive-only'", nil},
 		{

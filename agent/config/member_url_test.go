@@ -103,3 +103,39 @@ func quoteTOML(s string) string {
 	}
 	return `"` + b.String() + `"`
 }
+
+// Stored state refers to these names, so they must never change.
+func TestDerivedMemberNames(t *testing.T) {
+	for in, want := range map[string]string{
+		"http://10.58.4.21:8080/":                    "10.58.4.21-8080",
+		"10.58.4.21:8080":                            "10.58.4.21-8080",
+		"https://App.example":                        "app.example-443",
+		"http://_web._tcp.example":                   "_web._tcp.example",
+		"http://a:1/app":                             "a-1-18f4b060",
+		"http://[fd00::21]:80":                       "fd00-21-80-d5c1fb00",
+		"unix:/run/app.sock":                         "app.sock-45dd7977",
+		"http://application-server.internal.example": "application-server.inte-1aff0699",
+	} {
+		for _, form := range []string{"%q", "[%q]", "['b:1', { name = 'c', url = 'c:1' }, %q]", "[{ url = %q, weight = 2 }]"} {
+			text := "cluster = 'web'\n[[farm]]\nname = 'jobs'\nmember = " + fmt.Sprintf(form, in)
+			all := mustParse(t, text, hostEnv("10.58.4.1/24")).Farm[0].Member
+			if got := all[len(all)-1].Name; got != want {
+				t.Errorf("%s\ngot the name %q, want %q", text, got, want)
+			}
+		}
+	}
+}
+
+func TestInvalidPlainMembers(t *testing.T) {
+	for in, want := range map[string]string{
+		"http://a":   "f:5: farm.member http://a:80 appears twice",
+		"app01":      `f:5: farm.member.url is "app01", which is not a URL`,
+		"${MISSING}": "f:5: farm.member: ",
+	} {
+		text := fmt.Sprintf("cluster = 'web'\n[[farm]]\nname = 'jobs'\nmember = ['a:80',\n%q]", in)
+		_, err := Parse("f", []byte(text), hostEnv("10.58.4.1/24"), candidacy.Builtin())
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", in, err, want)
+		}
+	}
+}
