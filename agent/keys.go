@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -29,12 +30,14 @@ type keyManager struct {
 	pollInterval time.Duration                // 0 means keyPollInterval
 	ring         atomic.Pointer[wire.Keyring] // nil without keys
 	keysMissing  atomic.Bool                  // keys are configured but not loaded yet
+	clientTLS    atomic.Pointer[tls.Config]   // nil without gossip.tls
+	appliedKeys  []wire.Key                   // the source of ring
 }
 
 func (k *keyManager) Prepare(old, cfg *config.Config) (component.Change, error) {
 	ring, err := cfg.Keyring()
 	commit := func(*component.Group) {
-		k.applyKeyring(ring)
+		k.applyKeyring(ring, &cfg.Gossip)
 		k.keysMissing.Store(cfg.LacksKeys())
 	}
 	if old == nil {
@@ -50,7 +53,16 @@ func (k *keyManager) acceptsHop(addr netip.Addr) bool {
 }
 
 // applyKeyring starts using ring for beats and hops. reloadMu must be held.
-func (k *keyManager) applyKeyring(ring *wire.Keyring) {
+func (k *keyManager) applyKeyring(ring *wire.Keyring, g *config.Gossip) {
+	switch {
+	case !g.TLS:
+		k.clientTLS.Store(nil)
+	case k.clientTLS.Load() == nil || !slices.Equal(g.Keys, k.appliedKeys):
+		// This retires the pooled connections, whose servers may have only a removed key.
+		k.clientTLS.Store(ring.ClientTLS())
+	}
+	k.appliedKeys = g.Keys
+	k.agent.handler.SetAgentTLS(k.clientTLS.Load(), ring.ServerTLS())
 	k.ring.Store(ring)
 	k.agent.problems.Resolve(findingKeys, "")
 	k.agent.selfStale.Store(true)
@@ -108,7 +120,7 @@ func (k *keyManager) reloadKeyFile(file string) error {
 			return err
 		}
 		k.agent.config.Store(&cfg)
-		k.applyKeyring(ring)
+		k.applyKeyring(ring, &cfg.Gossip)
 		k.agent.log.Info("reloaded the key file", "file", file, "keys", fmt.Sprint(ring))
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/clienttls"
+	"backhand/agent/internal/probes"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/proxy"
@@ -94,13 +95,19 @@ func (a *Agent) newChannel() *channel.Channel {
 func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) {
 	d := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
 	conn, err := a.network.Dial(ctx, d, "tcp", to.Addr.String())
-	if err != nil || !to.TLS {
+	cfg := a.keys.clientTLS.Load()
+	if to.TLS {
+		cfg = node.ClientTLS(clienttls.New(a.config.Load().Node.Identity), to.Addr.Addr().String())
+	}
+	if err != nil || cfg == nil {
 		return conn, err
 	}
-	cfg := node.ClientTLS(clienttls.New(a.config.Load().Node.Identity), to.Addr.Addr().String())
 	secure := tls.Client(conn, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
+		if probes.RefusesAgentTLS(to, err) {
+			err = errors.New("it does not accept TLS from this host: " + probes.AgentTLSRemedy)
+		}
 		return nil, err
 	}
 	return secure, nil

@@ -21,6 +21,8 @@ import (
 var topologies = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
 	"one agent":  startOneAgent,
 	"two agents": startTwoAgents,
+
+	"two agents with TLS": startTwoAgentsWithTLS,
 }
 
 // startOneAgent starts a front whose local origin is the given server.
@@ -34,6 +36,22 @@ func startOneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string
 // startTwoAgents starts a front that forwards to a member's agent, whose origin is the given
 // server.
 func startTwoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
+	t.Helper()
+	addr, _, _ := startAgentPair(t, server, cfg)
+	return addr
+}
+
+func startTwoAgentsWithTLS(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
+	t.Helper()
+	addr, front, member := startAgentPair(t, server, cfg)
+	identity, trust := testTLS(t)
+	front.SetAgentTLS(trust, identity)
+	member.SetAgentTLS(nil, identity)
+	return addr
+}
+
+// startAgentPair returns the front's address, and the handlers of the front and the member.
+func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Handler, *proxy.Handler) {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
 	agent := func(name string, ln net.Listener, farms ...node.Service) *node.Node {
@@ -51,9 +69,8 @@ func startTwoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	runAgent(t, "front", front, cfg, nodes, &proxy.Site{Routes: routes})
-	runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
-	return front.Addr().String()
+	return front.Addr().String(), runAgent(t, "front", front, cfg, nodes, &proxy.Site{Routes: routes}),
+		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
 }
 
 func nodeID(name string) (id node.ID) {
@@ -75,7 +92,7 @@ func listenAt(t *testing.T, addr string) net.Listener {
 }
 
 // runAgent runs an agent with the given node name on the listener ln until the test ends.
-func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) {
+func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) *proxy.Handler {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: nodeID(name), Nodes: nodes, Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{
@@ -93,6 +110,7 @@ func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig
 			t.Errorf("%s: %v", name, err)
 		}
 	})
+	return h
 }
 
 // testTLS returns a server TLS configuration and a client configuration that trusts it.

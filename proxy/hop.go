@@ -250,8 +250,8 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 }
 
 func (h *Handler) probeAgent(conn net.Conn, m *node.Member) error {
-	if m.Node.TLS {
-		conn = tls.Client(conn, node.ClientTLS(h.site.Load().Agents.TLS, m.Node.Addr.Addr().String()))
+	if reach, useTLS := h.reachNode(h.site.Load(), m.Node); useTLS {
+		conn = tls.Client(conn, node.ClientTLS(reach.TLS, m.Node.Addr.Addr().String()))
 	}
 	c := &Claim{Sender: h.cfg.Self, Method: []byte(http.MethodOptions), Target: []byte("/")}
 	c.Hop = hop.Info{Sender: h.cfg.Self, Farm: m.Farm, Client: netip.IPv4Unspecified(), Proto: "http"}.Append(nil)

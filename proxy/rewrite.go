@@ -134,7 +134,7 @@ func (x *exchange) upstreamAddr() urlmap.Upstream {
 	at := &x.at
 	host, port, _ := net.SplitHostPort(headers.Authority(at.dest.Addr))
 	a := urlmap.Upstream{Scheme: "http", Host: x.upstreamHost(), Port: port, Names: [2]string{headers.HostName(host)}}
-	if at.dest.TLS {
+	if at.dest.TLS && (!at.toAgent || at.member.Node.TLS) { // SetAgentTLS does not change URLs
 		a.Scheme = "https"
 	}
 	if a.Host == "" {

@@ -75,6 +75,12 @@ var findingKinds = []findingKind{
 		fix: "Follow the remedy in the finding. See [TLS](tls.md).",
 	},
 	{
+		name:    "clear_text",
+		meaning: "Requests travel unencrypted to a node with a public address outside the local network.",
+		fix: "Turn on [TLS between agents](tls.md#tls-between-agents). If the network encrypts them, " +
+			"set `gossip.tls = false`.",
+	},
+	{
 		name:     "clone",
 		headline: "sees a duplicate node id",
 		meaning:  "Two agents have the same node id, usually because a disk was copied.",

@@ -133,6 +133,7 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 // doctorOptions returns the duration, the keys and the callbacks that query the local agent.
 func doctorOptions(c *cli.Context, cfg *config.Config) (opt doctor.Options, err error) {
 	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: peerTLSConfig(cfg.Node.Identity)}
+	opt.AgentTLS = cfg.Gossip.TLS
 	if !c.IsSet("for") {
 		opt.For = min(max(defaultListenDuration, defaultListenBeats*cfg.Gossip.Interval), maxListenDuration)
 	}

@@ -28,6 +28,8 @@ type Options struct {
 	Try   func(context.Context) ([]Trial, error) // has the agent test connectivity; may be nil
 	Page  string                                 // path of the peers' status page
 	TLS   *tls.Config                            // for HTTPS peers; nil means the default
+
+	AgentTLS bool // query the other peers with TLS from Keys, as gossip.tls requires
 }
 
 const (

@@ -76,7 +76,7 @@ func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	client := ex.newHTTPClient(p)
 	defer client.CloseIdleConnections()
 	scheme := "http://"
-	if p.TLS {
+	if p.TLS || ex.opt.AgentTLS {
 		scheme = "https://"
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+p.Addr.String()+ex.opt.Page+"view.json", nil)
@@ -109,9 +109,13 @@ func (ex *examination) newHTTPClient(p Heard) *http.Client {
 	if a := ex.facts.Address.Addr(); a.IsValid() && ex.sys.dialerFrom != nil {
 		dial = ex.sys.dialerFrom(a)
 	}
+	cfg := node.ClientTLS(ex.opt.TLS, p.Addr.Addr().String())
+	if ex.opt.AgentTLS && !p.TLS {
+		cfg = ex.opt.Keys.ClientTLS()
+	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, TLSClientConfig: node.ClientTLS(ex.opt.TLS, p.Addr.Addr().String()),
+			DialContext: dial, TLSClientConfig: cfg,
 			DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

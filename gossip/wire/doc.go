@@ -206,6 +206,7 @@
 //	backhand v1 field       32 bytes: the MAC key for hop signatures
 //	backhand v1 memberlist  32 bytes: memberlist's encryption key
 //	backhand v1 channel     32 bytes: encrypts the channel between agents
+//	backhand v1 tls         32 bytes: the seed of the Ed25519 key for TLS between agents
 //	backhand v1 mark         4 bytes: the key's mark
 //
 // To rotate keys, first add the new key to all nodes as receive-only. When the marks show that all

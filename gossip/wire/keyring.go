@@ -3,6 +3,7 @@ package wire
 import (
 	"cmp"
 	"crypto/cipher"
+	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
@@ -74,6 +75,7 @@ type derivedKeys struct {
 	macKey        []byte
 	memberlistKey []byte
 	channelKey    []byte
+	tlsSeed       []byte
 	signers       sync.Pool // of *signer
 }
 
@@ -114,7 +116,7 @@ func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 // deriveKeys derives one subkey per purpose with HKDF-SHA256 (RFC 5869), using the cluster name as
 // the salt and the purpose as the info.
 func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
-	var subkeys [5][]byte
+	var subkeys [6][]byte
 	for i, want := range [...]struct {
 		purpose string
 		size    int
@@ -124,6 +126,7 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 		{"backhand v1 memberlist", 32},
 		{"backhand v1 mark", 4},
 		{"backhand v1 channel", chacha20poly1305.KeySize},
+		{"backhand v1 tls", ed25519.SeedSize},
 	} {
 		var err error
 		if subkeys[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size); err != nil {
@@ -134,7 +137,7 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 	if err != nil {
 		return nil, node.KeyMark{}, err // only in FIPS 140-only mode, which lacks this cipher
 	}
-	rk := &derivedKeys{id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4]}
+	rk := &derivedKeys{id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4], tlsSeed: subkeys[5]}
 	return rk, node.KeyMark{ID: key.ID, Mark: binary.BigEndian.Uint32(subkeys[3])}, nil
 }
 

@@ -139,6 +139,9 @@ func TestDerivation(t *testing.T) {
 	for _, id := range []uint8{1, 5, 6} {
 		marks = append(marks, node.KeyMark{ID: id, Mark: binary.BigEndian.Uint32(output(id, "backhand v1 mark", 4))})
 		members = append(members, output(id, "backhand v1 memberlist", 32))
+		if got := k.findKey(id).tlsSeed; !bytes.Equal(got, output(id, "backhand v1 tls", 32)) {
+			t.Errorf("key %d: wrong TLS seed %x", id, got)
+		}
 		if got := k.findKey(id).macKey; !bytes.Equal(got, output(id, "backhand v1 field", 32)) {
 			t.Errorf("key %d: wrong MAC key %x", id, got)
 		}

@@ -6,6 +6,7 @@ package probes
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -150,6 +151,15 @@ func (p *Prober) AddStatus(info *status.Info, _ time.Time) {
 	info.Findings = append(info.Findings, all[:min(len(all), maxFindings)]...)
 }
 
+// AgentTLSRemedy is the fix for [RefusesAgentTLS].
+const AgentTLSRemedy = "gossip.tls requires that the node runs a release after 1.4, " +
+	"and that its gossip.accept and listen.peers admit this host"
+
+// RefusesAgentTLS reports whether err means that n responded in clear text to gossip.tls.
+func RefusesAgentTLS(n *node.Node, err error) bool {
+	return !n.TLS && errors.As(err, new(tls.RecordHeaderError))
+}
+
 // Explain describes a failed probe and how to fix it.
 func Explain(m *node.Member, err error) (problem, remedy string) {
 	reason, remedy := err.Error(), "check that the node's node.address points to its agent (with "+
@@ -159,7 +169,10 @@ func Explain(m *node.Member, err error) (problem, remedy string) {
 	case errors.Is(err, proxy.ErrHopRefused):
 		remedy = "check that the node lists this host in gossip.accept, " +
 			"receives this host's beats, and has the same gossip.keys"
-	case errors.Is(err, proxy.ErrHopUnproved):
+	case m.Answers() && RefusesAgentTLS(m.Node, err):
+		reason, remedy = "it does not accept TLS from this host", AgentTLSRemedy
+	case errors.Is(err, proxy.ErrHopUnproved),
+		m.Answers() && !m.Node.TLS && errors.As(err, new(*tls.CertificateVerificationError)):
 		remedy = "give both nodes the same gossip.keys"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		reason, remedy = "connection refused", "check that the node has a [[listen]] on the port of "+

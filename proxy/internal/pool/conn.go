@@ -93,7 +93,7 @@ func (c *Conn) ClosedByPeer() bool {
 		return false
 	case socket.PeekData:
 		// With TLS, data before the first response may be session tickets.
-		return c.TCP() != nil || c.uses > 0
+		return c.TCP() != nil || c.uses > 0 || c.tlsConfig != nil && c.tlsConfig.SessionTicketsDisabled
 	case socket.PeekClosed:
 		return true
 	}

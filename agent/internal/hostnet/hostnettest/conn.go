@@ -109,6 +109,9 @@ func (c *conn) Write(b []byte) (int, error) {
 	case c.reset, c.peer.closed && !c.host.network.isCut(c.host, c.peer.host):
 		return 0, &net.OpError{Op: "write", Err: syscall.EPIPE}
 	}
+	if capture := c.host.network.capture; capture != nil && c.host != c.peer.host {
+		capture(c.addr.Addr(), c.peer.addr.Addr(), b)
+	}
 	c.peer.changed.Broadcast()
 	return c.peer.received.Write(b)
 }

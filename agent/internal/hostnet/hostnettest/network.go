@@ -25,6 +25,7 @@ type Network struct {
 	conns      map[*conn]bool
 	transports map[*transport]bool
 	lastPort   uint16
+	capture    func(from, to netip.Addr, data []byte)
 }
 
 type link struct{ from, to netip.Addr }
@@ -53,6 +54,13 @@ func (n *Network) SetLoss(probability float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.loss = probability
+}
+
+// Capture calls f for each write to a connection between two hosts, with the network locked.
+func (n *Network) Capture(f func(from, to netip.Addr, data []byte)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.capture = f
 }
 
 // SetFault sets the state of one direction of a link.
