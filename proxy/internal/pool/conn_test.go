@@ -131,6 +131,9 @@ func TestClosedByPeerOfANewTLSConnection(t *testing.T) {
 	if waitReadable(t, c); c.ClosedByPeer() {
 		t.Error("session tickets made the connection look closed")
 	}
+	if c.tlsConfig = (&tls.Config{SessionTicketsDisabled: true}); !c.ClosedByPeer() {
+		t.Error("without session tickets, a record such as close_notify must count as closed")
+	}
 }
 
 func TestClosedByPeerReadsNothing(t *testing.T) {
