@@ -8,6 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/hashicorp/go-sockaddr"
+
 	"backhand/gossip/node"
 )
 
@@ -121,9 +123,14 @@ func (p *parser) readNodeAddress(text string) {
 			"node.address %v is in addresses.shared, so it can move to another host: use one of %s",
 			a, formatInterfaces(p.env.Interfaces))
 	case !p.env.isLocalAddr(a):
+		hint := ""
+		isPublic := func(i sockaddr.IfAddr) bool { return node.IsPublicAddr(interfaceAddr(i)) }
+		if a.Is4() && node.IsPublicAddr(a) && !slices.ContainsFunc(p.env.addrsOfFamily(true), isPublic) {
+			hint = `; if a router translates that address, see "Hosts behind NAT" in networking.md`
+		}
 		p.reportAbsentAddress("node.address", line, text,
-			"node.address %v is not an address of this host: use one of %s", a,
-			formatInterfaces(p.env.Interfaces))
+			"node.address %v is not an address of this host: use one of %s%s", a,
+			formatInterfaces(p.env.Interfaces), hint)
 	case isLinkLocal(a):
 		p.Errorf(line,
 			"node.address %v is link-local, so other hosts cannot use it: use another address from %s",

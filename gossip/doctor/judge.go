@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"slices"
 
 	"backhand/gossip/node"
 )
@@ -146,8 +145,7 @@ func (r *Report) verdict(f *Facts) string {
 		return "No problem found, but checking for peers needs a running agent on this host."
 	}
 	// A fetched status page that lists this host shows that a hop would connect and be trusted.
-	failedQuery := slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" })
-	if f.TrialError != "" && (failedQuery || len(f.Answers) == 0) {
+	if f.TrialError != "" && (f.hasFailedQuery() || len(f.Answers) == 0) {
 		return "Beats work: " + f.successSummary() + "; requests were not tested."
 	}
 	return "All checks passed: " + f.successSummary() + "."
@@ -167,7 +165,7 @@ func (f *Facts) checkTree() []check {
 		top.children = []check{findings, requests}
 		return []check{top}
 	}
-	top.children = append(top.children, check{name: "agent", run: f.checkAgent})
+	top.children = append(top.children, check{name: "agent", run: f.checkAgent}, check{name: "nat", run: f.checkNAT})
 	iface := check{name: "interface", run: f.checkInterface}
 	iface.children = append(iface.children, check{name: "mtu", run: f.checkMTU}, check{name: "buffer", run: f.checkReceiveBuffer})
 	for i := range f.Links {

@@ -18,6 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
 
+var publicPeer = []Place{{Name: "203.0.113.12:4445", Addrs: []netip.AddrPort{addrPort("203.0.113.12:4445")}}}
+
 // judgeCases holds the test cases for Judge. Each case modifies the Facts of a healthy host
 // and lists the checks that must then fail. The expected reports are in testdata/judge.txt.
 var judgeCases = []struct {
@@ -196,6 +198,20 @@ var judgeCases = []struct {
 		f.Links[0].Sent = 0
 	}, "names"},
 	{"unicast: one peer does not respond", func(f *Facts) { f.withUnicast().PeerPlaces[1].Addrs = []netip.AddrPort{addrPort("10.58.4.9:4445")} }, "answers"},
+	{"unicast: this host is behind NAT", func(f *Facts) {
+		f.withUnicast().withoutPeers().PeerPlaces = publicPeer
+	}, "nat answers"},
+	{"unicast: a peer is behind NAT", func(f *Facts) {
+		far := Heard{ID: node.ID{9}, Name: "far", Addr: addrPort("172.31.0.5:80"), State: node.Up, From: addr("203.0.113.12")}
+		l := &f.withUnicast().Links[0]
+		l.Sources = append(l.Sources, beatSource("203.0.113.12", kindAccepted, 5, far))
+		f.Accept = append(f.Accept, prefix("203.0.113.0/24"))
+	}, "nat address"},
+	{"unicast: the agent drops the beats of a peer behind NAT", func(f *Facts) {
+		f.withUnicast().withAgent().PeerPlaces = publicPeer
+		f.Agent.Rejected = []Count{{"address", 5}}
+	}, "nat answers"},
+	{"unicast: a public peer is down in a working cluster", func(f *Facts) { f.withUnicast().PeerPlaces = publicPeer }, "answers"},
 	{"unicast: a firewall drops the peers' beats", func(f *Facts) { f.withUnicast().Links[0].Sources, f.Answers = nil, nil }, "firewall"},
 	{"unicast: a CIDR excludes one peer", func(f *Facts) {
 		f.withUnicast().Accept = []netip.Prefix{prefix("10.58.4.0/31"), prefix("10.58.4.2/32")}

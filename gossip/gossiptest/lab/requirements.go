@@ -58,6 +58,8 @@ func requirements() []requirement {
 		{"python3-h2", requireFile("/usr/lib/python3/dist-packages/h2/connection.py"), "python3-h2"},
 		{"systemd-analyze", requireProgram("systemd-analyze"), "systemd"},
 		{"systemd-socket-activate", requireProgram("systemd-socket-activate"), "systemd"},
+		{"wg-quick", requireProgram("wg-quick"), "wireguard-tools"},
+		{"wireguard-go", requireProgram("wireguard-go"), "wireguard-go"}, // if the kernel lacks WireGuard
 	}
 }
 
