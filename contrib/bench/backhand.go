@@ -54,7 +54,7 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 			return subject{}, err
 		}
 		if r.keys {
-			v.KeyFile = filepath.Join(v.Run, "keys")
+			v.KeyFile, v.AgentTLS = filepath.Join(v.Run, "keys"), r.agentTLS
 			key := make([]byte, 32)
 			_, _ = cryptorand.Read(key) // never fails
 			line := "1 " + base64.StdEncoding.EncodeToString(key) + "\n"

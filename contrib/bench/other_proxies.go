@@ -91,6 +91,7 @@ type templateData struct {
 	Cluster, Group, MemberAddr string // two-hop rows only
 	MemberName, FrontAddr      string // the same
 	KeyFile                    string // the same; "" disables keys
+	AgentTLS                   bool   // the same; sets gossip.tls
 	Announce                   bool   // the same; the member's agent does not proxy
 	Origin                     string // the local web server of an identical host
 }

@@ -23,6 +23,7 @@ type row struct {
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
+	agentTLS     bool   // they also set gossip.tls
 	site         bool   // two members serve the site, and the access log is discarded
 	compress     bool   // the proxy compresses text; site only
 	hosts        int    // if not 0, so many identical hosts each accept clients and serve the site
@@ -50,7 +51,21 @@ func siteRows() []row {
 }
 
 // knownRows returns every row that can be selected by name.
-func knownRows() []row { return slices.Concat(siteRows(), singleURLRows(), routeRows()) }
+func knownRows() []row {
+	return slices.Concat(siteRows(), singleURLRows(), routeRows(), agentTLSRows())
+}
+
+// agentTLSRows returns each row that has keys with gossip.tls added. They run only on request.
+func agentTLSRows() (rows []row) {
+	for _, r := range slices.Concat(siteRows(), singleURLRows()) {
+		if r.keys {
+			r.baseline, r.key, r.agentTLS = r.key, r.key+"-tls", true
+			r.description += ", TLS between agents"
+			rows = append(rows, r)
+		}
+	}
+	return rows
+}
 
 func singleURLRows() []row {
 	classic := []string{"byAge 6", "byRandom", "byLogWindow", "byLoad"}
