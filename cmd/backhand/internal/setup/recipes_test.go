@@ -51,7 +51,8 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 			example, _, _ = strings.Cut(example, "```")
 			recipe := ""
 			for _, table := range tableStart.Split(example, -1)[1:] {
-				if recipeTable.MatchString(table) {
+				// certificates.md shows a route that the file already has.
+				if recipeTable.MatchString(table) && !strings.Contains(table, `name = "certificates"`) {
 					recipe += "[" + table
 				}
 			}

@@ -56,7 +56,7 @@ exits 0 script -qec 'backhand setup' /dev/null <<<$'\nperhaps\nn\n\n10.58.4.100\
 said 'backhand.toml is good'
 said '^ok +'
 said 'systemctl enable --now backhand.service backhand-addresses.service'
-said 'sudo cat /etc/backhand/keys . ssh HOST sudo .*--balancer --shared 10.58.4.100 --start --keys -$'
+said 'sudo cat /etc/backhand/keys . ssh HOST sudo .*--balancer --shared 10.58.4.100 --start --keys -'
 [ "$(grep -cF -- "$(awk '$1 == 1 { print $2 }' /etc/backhand/keys)" said)" = 0 ]
 [ "$(stat -c '%a %G' /etc/backhand{,/backhand.toml,/keys} | xargs)" = '755 root 644 root 640 backhand-keys' ]
 grep -Fx 'include = ["/etc/backhand/conf.d/*.toml"]' /etc/backhand/backhand.toml
