@@ -12,11 +12,16 @@ spec:
     spec:
       terminationGracePeriodSeconds: 45 # longer than proxy.shutdown_delay plus proxy.drain
       securityContext:
+        runAsNonRoot: true
+        seccompProfile: { type: RuntimeDefault }
         fsGroup: 65532 # lets the agent read the keys
       containers:
         - name: backhand
           image: backhand
           args: [run, --config, /etc/backhand/front.toml]
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           envFrom:
             - configMapRef: { name: backhand-networks }
           env:

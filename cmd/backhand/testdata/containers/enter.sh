@@ -88,8 +88,9 @@ under_load() {
 	if grep -v '^200 ' responses; then return 1; fi
 }
 
-# This machine's nginx stands in for the examples' nginx:stable. It reports its container's name.
+# This machine's nginx stands in for the examples' nginx images. It reports its container's name.
 mkdir -p app/{etc,tmp,var/lib/nginx}
+chmod 1777 app/{tmp,var/lib/nginx}
 cp -L --parents /usr/sbin/nginx $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') app
 echo 'nobody:x:65534:65534::/:' >app/etc/passwd
 echo 'nogroup:x:65534:' >app/etc/group
@@ -102,8 +103,14 @@ http {
     server { listen 80; add_header X-Host $hostname; return 200; }
 }
 END
-tar -c -C app . | podman import --quiet \
-	--change 'CMD ["/usr/sbin/nginx", "-e", "stderr", "-c", "/etc/nginx.conf"]' - docker.io/library/nginx:stable
+# import_nginx USER IMAGE
+import_nginx() {
+	tar -c -C app . | podman import --quiet --change "USER $1" \
+		--change 'CMD ["/usr/sbin/nginx", "-e", "stderr", "-c", "/etc/nginx.conf"]' - "docker.io/$2"
+}
+import_nginx 0 library/nginx:stable
+sed -i 's/listen 80;/listen 8080;/' app/etc/nginx.conf
+import_nginx 101 nginxinc/nginx-unprivileged:stable
 
 set -x
 ln -s "$DIST" dist

@@ -6,17 +6,20 @@ podman run --rm --network none --user 0 -v ./secret:/secret backhand keygen /sec
 chown 0:65532 secret/keys # as fsGroup and defaultMode do
 chmod 440 secret/keys
 
+restricted=(--cap-drop all --security-opt no-new-privileges)
+
 # start_agent NAME ADDRESS FILE FLAG...
 start_agent() {
 	mkdir -m 777 "$1" # an emptyDir
-	podman run -d --name "$1" "${@:4}" \
+	podman run -d --name "$1" "${restricted[@]}" "${@:4}" \
 		-e "POD_IP=$2" -e POD_NETWORK=10.244.0.0/16 -e NODE_NETWORK=10.58.4.0/24 \
 		-v "$examples/kubernetes:/etc/backhand:ro" -v ./secret:/run/secrets/backhand:ro \
 		-v "./$1:/var/lib/backhand" backhand run --config "/etc/backhand/$3"
 }
 # start_pod NUMBER starts the application, and an agent in its network namespace.
 start_pod() {
-	podman run -d --name "app$1" --network "pods:ip=10.244.0.1$1,alias=backhand-peers" nginx:stable
+	podman run -d --name "app$1" --network "pods:ip=10.244.0.1$1,alias=backhand-peers" \
+		"${restricted[@]}" nginxinc/nginx-unprivileged:stable
 	start_agent "web$1" "10.244.0.1$1" member.toml --network "container:app$1"
 }
 # responds STATUS URL
@@ -31,10 +34,10 @@ responds 503 $url/backhand/ready
 : Pods join, and accept requests only from the load balancer.
 start_pod 1
 start_pod 2
-for host in 2 11 12; do soon responds 200 http://10.244.0.$host:8080/backhand/ready; done
+for host in 2:8080 11:8081 12:8081; do soon responds 200 http://10.244.0.$host/backhand/ready; done
 soon is_served_by 2 $url
 podman exec front backhand status -c /etc/backhand/front.toml
-responds 403 http://10.244.0.11:8080/
+responds 403 http://10.244.0.11:8081/
 
 : No request fails when a pod stops.
 stop_pod() {
