@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"net/netip"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -31,6 +34,7 @@ func (a *Agent) newCertificates() *acmeComponent {
 	c := &acmeComponent{agent: a}
 	cfg := acme.Config{
 		Self: a.state.ID(), Log: a.log, ReadFile: readCertificateFile,
+		AbsentPeers: c.absentPeers, Lookup: net.DefaultResolver.LookupNetIP,
 		Peers: func() ([]*node.Node, bool) {
 			if !a.channel.Enabled() {
 				return nil, false
@@ -73,6 +77,26 @@ func (c *acmeComponent) hasSilentPeer() bool {
 	return len(c.agent.gossip.Matching(func(n *node.Node) bool {
 		return n.ACME && n.State != node.Leaving && !isAlive(s, n, now)
 	})) > 0
+}
+
+// absentPeers returns the addresses of the other hosts in gossip.peers that have no live agent.
+func (c *acmeComponent) absentPeers(ctx context.Context) (absent []netip.Addr) {
+	cfg, s, now := c.agent.config.Load(), c.agent.snapshot.Load(), time.Now()
+	local := cfg.Gossip.Listen.Addr()
+	running := map[netip.Addr]bool{local: true, cfg.Node.Address.Addr(): true}
+	for _, n := range c.agent.gossip.Matching(func(n *node.Node) bool { return isAlive(s, n, now) }) {
+		running[n.From.Unmap()], running[n.Addr.Addr()] = true, true
+	}
+	for _, peer := range cfg.Gossip.Peers {
+		addrs, _ := peer.LookUp(ctx, net.DefaultResolver, gossip.MaxPeers) // the transport reports errors
+		for _, addr := range addrs {
+			// Beats use one address family, and /etc/hosts may map this host's name to loopback.
+			if a := addr.Addr(); !running[a] && a.Is4() == local.Is4() && !a.IsLoopback() {
+				absent = append(absent, a)
+			}
+		}
+	}
+	return absent
 }
 
 func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error) {

@@ -40,6 +40,7 @@ type simCluster struct {
 	orderTime   time.Duration              // the duration of an order
 	backdate    time.Duration              // how far the CA's clock is behind
 	revoked     time.Time                  // older certificates must be renewed
+	inDNS       []int                      // the nodes to which every name resolves
 	attempts    []orderAttempt
 	messages    [][]byte
 
@@ -85,6 +86,7 @@ func (w *simCluster) start(fronts ...int) {
 		m := New(Config{Self: node.ID{byte(i)}, Dir: w.dirs[i], Log: slog.New(slog.DiscardHandler), Peers: me.fronts, Send: me.ask})
 		m.pollInterval, m.newCA = 10*time.Second, func(*activeSettings) certAuthority { return me }
 		m.cfg.ReadFile = func(cert, _ string) *tls.Certificate { return w.onDisk[cert] }
+		m.cfg.AbsentPeers, m.cfg.Lookup = w.absentPeers, w.lookup
 		m.TakeOver(w.handover)
 		w.handover = Handover{}
 		w.locked(func() { w.running[i] = m; w.boots[i]++ })

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +31,10 @@ type Config struct {
 	Send func(ctx context.Context, to *node.Node, message []byte) ([]byte, error)
 	// ReadFile loads a certificate file and its key, or returns nil.
 	ReadFile func(cert, key string) *tls.Certificate
+	// AbsentPeers returns the addresses of configured peers that send no beats. It may be nil.
+	AbsentPeers func(context.Context) []netip.Addr
+	// Lookup resolves a name. It is called only if there are absent peers.
+	Lookup func(ctx context.Context, network, name string) ([]netip.Addr, error)
 }
 
 // Settings holds the reloadable settings. The zero value disables the Manager.
@@ -82,6 +87,8 @@ type Manager struct {
 	served       sync.Map      // name to *tls.Certificate; lets handshakes avoid mu
 	syncWanted   chan struct{} // signals that a sync is due
 	syncSlots    chan struct{} // semaphore for concurrent syncs
+
+	nextPeerCheck time.Time // used only by findAbsentPeers
 
 	mu            sync.Mutex
 	records       map[string]*record
@@ -181,6 +188,7 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 	wg.Go(func() { every(m.syncWanted, func(ctx context.Context) { m.startDueSyncs(ctx, &wg) }) })
 	wg.Go(func() { every(nil, m.refreshRenewalInfo) })
+	wg.Go(func() { every(nil, m.findAbsentPeers) })
 	every(nil, m.orderAll)
 	wg.Wait()
 }
@@ -249,7 +257,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 			problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
 		}
 	}
-	problems = append(problems, m.dnsFindings(s)...)
+	problems = slices.Concat(problems, m.dnsFindings(s), m.peerWaitFindings(s))
 	slices.SortFunc(problems, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return states, problems
 }

@@ -141,7 +141,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 		r.dueSince = now
 		m.scheduleSyncAll() // a peer may already have the certificate
 	}
-	if !s.canOrder(name) {
+	if !s.canOrder(name) || m.delayForAbsentPeers(s, name, r, now) {
 		return nil
 	}
 	if s.sharingEnabled() && now.Sub(r.dueSince) < s.DiscoveryDelay+staggerDelay*time.Duration(m.queuePosition(name, r)) {

@@ -35,6 +35,7 @@ type record struct {
 	suggestedRenewal time.Time    // from the CA; zero if unknown
 	nextInfoQuery    time.Time    // when to query the renewal info again
 	challenge        dns01.Record // of the last attempt; see cacheExpiry
+	wait             peerWait
 }
 
 // certificate is an immutable parsed certificate with its key.
