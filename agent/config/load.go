@@ -152,6 +152,7 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.farmTables {
 		p.readFarm(s)
 	}
+	p.routeTables = dropRestatedRoutes(p.routeTables)
 	p.cfg.Route = slices.Grow(p.cfg.Route, len(p.routeTables))
 	for _, s := range p.routeTables {
 		p.readRoute(s)

@@ -101,7 +101,7 @@ func (p *parser) readRoute(s *section) {
 	}
 	text, ok := s.String("path", `"/"`)
 	switch err := checkPath(text); {
-	case !s.Has("path") && slices.ContainsFunc(append([]string{"host", "files", "listen", "when", "path_regex", "host_regex"}, ruleKeys...), s.Has):
+	case !s.Has("path") && slices.ContainsFunc(slices.Concat(criteriaKeys, ruleKeys), s.Has):
 		r.Path = "/"
 	case !ok && !s.Has("path"):
 		s.ReportMissing("path", `"/"`)
@@ -570,6 +570,9 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 			r.Redirect, r.Path)
 	}
 }
+
+// criteriaKeys are the settings besides path that select a route's requests.
+var criteriaKeys = []string{"host", "files", "listen", "when", "path_regex", "host_regex"}
 
 // ruleKeys are the settings that make a route useful without a farm.
 var ruleKeys = []string{

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"backhand/agent"
 	"backhand/agent/config"
@@ -20,8 +21,18 @@ import (
 // parseOnHost parses a file on a host that has the addresses and every file that it names.
 func parseOnHost(t *testing.T, text string, addresses ...string) (*config.Config, error) {
 	t.Helper()
+	return parseWithSiteFile(t, text, "", addresses...)
+}
+
+// parseWithSiteFile is like parseOnHost, with site as the only file in an included directory.
+func parseWithSiteFile(t *testing.T, text, site string, addresses ...string) (*config.Config, error) {
+	t.Helper()
 	env := hostEnv(t, addresses)
+	env.ReadDir = func(string) ([]fs.DirEntry, error) { return fstest.MapFS{"site.toml": {}}.ReadDir(".") }
 	env.ReadFile = func(file string) ([]byte, error) {
+		if strings.HasSuffix(file, "site.toml") {
+			return []byte("# a site\n" + site), nil
+		}
 		if strings.HasSuffix(file, "users") {
 			return []byte("joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"), nil
 		}
@@ -36,8 +47,8 @@ func parseOnHost(t *testing.T, text string, addresses ...string) (*config.Config
 	return config.Parse("backhand.toml", []byte(text), env, candidacy.Builtin(), config.ForRun())
 }
 
-// TestRecipesWorkWithDomain appends the routes and farms of each example in the manual to the file
-// of 'setup --domain'.
+// TestRecipesWorkWithDomain adds each example in the manual that has a route, verbatim, to the file
+// of 'setup --domain'. Of examples with their own listeners, it adds only the routes and farms.
 func TestRecipesWorkWithDomain(t *testing.T) {
 	pages, _ := filepath.Glob("../../../../contrib/docs/*.md")
 	tableStart, recipeTable := regexp.MustCompile(`(?m)^\[`), regexp.MustCompile(`^\[?(route|farm|cookie)\b`)
@@ -56,10 +67,15 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 					recipe += "[" + table
 				}
 			}
+			if !strings.Contains(example, "[[listen]]") && !strings.Contains(example, "[athena]") {
+				recipe = example
+			}
 			// Client certificates also need a change to the listener.
 			if strings.Contains(recipe, "[[route]]") && !strings.Contains(recipe, "client_cert") {
 				tested++
-				t.Run(fmt.Sprint(filepath.Base(page), "-", i+1), func(t *testing.T) { testRecipe(t, recipe) })
+				name := fmt.Sprint(filepath.Base(page), "-", i+1)
+				t.Run(name+" appended", func(t *testing.T) { testRecipe(t, recipe, "") })
+				t.Run(name+" in conf.d", func(t *testing.T) { testRecipe(t, "", recipe) })
 			}
 		}
 	}
@@ -70,25 +86,38 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 
 // testRecipe requires that HTTPS requests are routed as without --domain, and that plain HTTP
 // requests are redirected or refused.
-func testRecipe(t *testing.T, recipe string) {
+func testRecipe(t *testing.T, appended, included string) {
 	file := hostConfig{
-		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), KeyFile: "/keys",
+		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), KeyFile: "/keys", IncludeDir: "/conf.d",
 		Peers: []string{"192.0.2.1:4445"}, Accept: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")},
 		Balancer: true, Origin: DefaultOriginURL, Domains: []string{"example.com", "www.example.com"},
 		ACME: acmeConfig{Directory: letsEncryptURL, SecretFile: "/acme.secret"},
 	}
-	cfg, err := parseOnHost(t, file.TOML()+recipe, "192.0.2.1/32")
-	if err != nil && strings.Contains(err.Error(), `route.path "/" duplicates`) {
-		t.Log(`the recipe replaces the route for "/"`)
-		file.Balancer = false
-		cfg, err = parseOnHost(t, file.TOML()+recipe, "192.0.2.1/32")
+	parse := func(extra string) (*config.Config, error) {
+		return parseWithSiteFile(t, file.TOML()+appended+extra, included, "192.0.2.1/32")
+	}
+	cfg, err := parse("")
+	file.Balancer = false
+	alone, aloneErr := parse("")
+	root := -1 // the recipe's own route for all requests
+	if aloneErr == nil {
+		root = slices.IndexFunc(alone.Route, func(r config.Route) bool {
+			return r.Path == "/" && len(r.Host)+len(r.Files)+len(r.Listen) == 0 && !r.ProxyRoute().IsConditional()
+		})
+	}
+	if root >= 0 && (alone.Route[root].Farm != file.Farm || alone.Route[root].Split != nil) {
+		if err == nil || !strings.Contains(err.Error(), `route.path "/" duplicates`) {
+			t.Fatalf(`the recipe has another destination for "/": got %v, want a conflict`, err)
+		}
+		t.Log(`the file's route for "/" must be removed`)
+		cfg, err = alone, nil
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	hosts, paths := append(file.Domains, "192.0.2.1"), []string{"/", "/a.sql"}
-	file.Domains = nil
-	reference, err := parseOnHost(t, file.TOML()+recipe+"[[listen]]\naddress = ':443'\nbehind_tls = true", "192.0.2.1/32")
+	file.Domains, file.Balancer = nil, root < 0
+	reference, err := parse("[[listen]]\naddress = ':443'\nbehind_tls = true")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,57 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"backhand/candidacy"
+)
+
+// dropRestatedRoutes removes each bare route if another route sends the same requests to the same
+// farm. No setting is lost, and an example with its own route for "/" can be added to a file.
+func dropRestatedRoutes(tables []*section) []*section {
+	type mapping struct{ path, farm string }
+	kept, dropped := map[mapping]*section{}, map[*section]bool{}
+	for _, s := range tables {
+		if slices.ContainsFunc(criteriaKeys, s.Has) {
+			continue
+		}
+		path, farm := "/", peekString(s, "farm")
+		if s.Has("path") {
+			path = peekString(s, "path")
+		}
+		if farm == "" || checkPath(path) != nil {
+			continue
+		}
+		m := mapping{strings.TrimSuffix(path, "/"), farm}
+		switch other := kept[m]; {
+		case other == nil:
+			kept[m] = s
+		case isBareRoute(s):
+			dropped[s] = true
+		case isBareRoute(other):
+			kept[m], dropped[other] = s, true
+		}
+	}
+	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] })
+}
+
+// isBareRoute reports whether s has only a path, a farm and possibly the default chain.
+func isBareRoute(s *section) bool {
+	return s.Has("path") && !slices.ContainsFunc(s.Keys(), func(key string) bool {
+		return key != "path" && key != "farm" && (key != "chain" || !hasAutoChain(s))
+	})
+}
+
+func hasAutoChain(s *section) bool {
+	v := s.Get("chain")
+	return v != nil && len(v.Elements()) == 1 && v.Elements()[0].Raw == candidacy.Auto
+}
+
+// peekString returns the string at key, or "". It leaves reporting a wrong type to readRoute.
+func peekString(s *section, key string) (text string) {
+	if v := s.Get(key); v != nil {
+		text, _ = v.Raw.(string)
+	}
+	return text
+}
