@@ -91,11 +91,17 @@ func (a *Agent) newChannel() *channel.Channel {
 	})
 }
 
+var errRefusesTLS = errors.New("it does not accept TLS from this host: " + probes.AgentTLSRemedy)
+
 // dialAgent connects to another agent with the same source address and TLS settings as a hop.
 func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) {
+	return a.dialAgentWith(ctx, to, a.keys.clientTLS.Load())
+}
+
+// dialAgentWith is like dialAgent, but uses cfg, which may be nil, for gossip.tls.
+func (a *Agent) dialAgentWith(ctx context.Context, to *node.Node, cfg *tls.Config) (net.Conn, error) {
 	d := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
 	conn, err := a.network.Dial(ctx, d, "tcp", to.Addr.String())
-	cfg := a.keys.clientTLS.Load()
 	if to.TLS {
 		cfg = node.ClientTLS(clienttls.New(a.config.Load().Node.Identity), to.Addr.Addr().String())
 	}
@@ -106,7 +112,7 @@ func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) 
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
 		if probes.RefusesAgentTLS(to, err) {
-			err = errors.New("it does not accept TLS from this host: " + probes.AgentTLSRemedy)
+			err = errRefusesTLS
 		}
 		return nil, err
 	}

@@ -2,15 +2,18 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/health"
+	"backhand/agent/internal/probes"
 	"backhand/gossip/node"
 )
 
@@ -26,10 +29,46 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 		warnings = append(warnings, "gossip.accept excludes live nodes that share a farm with this host ("+
 			component.JoinTruncated(names)+"): add their addresses, or stop their agents first")
 	}
+	if cfg.Gossip.TLS {
+		if text := a.tryAgentTLS(ctx); text != "" {
+			warnings = append(warnings, text)
+		}
+	}
 	for i, text := range warnings {
 		warnings[i] = node.Printable(old.Hide(cfg.Hide(cfg.Path + ": " + text)))
 	}
 	return warnings
+}
+
+// tryAgentTLS describes the live agents that turning on gossip.tls would cut off, or returns "".
+// Beats do not show whether an agent accepts TLS, so it attempts handshakes.
+func (a *Agent) tryAgentTLS(ctx context.Context) string {
+	const maxHandshakes = 64
+	ring, now := a.keys.ring.Load(), time.Now()
+	if ring == nil || a.opt.Announce || a.config.Load().Gossip.TLS {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	nodes := a.gossip.Matching(func(n *node.Node) bool { return cluster.IsLive(n, now) && !n.Direct && !n.TLS })
+	names, cfg := make([]string, min(len(nodes), maxHandshakes)), ring.ClientTLS()
+	var wg sync.WaitGroup
+	for i := range names {
+		wg.Go(func() {
+			if conn, err := a.dialAgentWith(ctx, nodes[i], cfg); err == nil {
+				_ = conn.Close()
+			} else if errors.Is(err, errRefusesTLS) {
+				names[i] = node.Printable(nodes[i].Name)
+			}
+		})
+	}
+	wg.Wait()
+	if names = slices.DeleteFunc(names, func(name string) bool { return name == "" }); len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return "this host would be cut off from live nodes that do not accept TLS (" +
+		component.JoinTruncated(names) + "): " + probes.AgentTLSRemedy
 }
 
 // excludedNodes names the live nodes that this host needs with cfg, and that only old accepts.

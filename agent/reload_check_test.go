@@ -81,3 +81,23 @@ func TestStrictReloadKeepsNeededNodes(t *testing.T) {
 		s.members[0].wantCutOff("", all, "accept = ['10.0.0.1/32']")
 	})
 }
+
+func TestStrictReloadTriesAgentTLS(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		front := c.addHost("front")
+		front.settings = routeToWeb
+		front.start()
+		member := c.addWebAgent("www", "")
+		front.wantStatus("/", 200)
+		front.wantCutOff("", "[gossip]", "[gossip]\ntls = true")
+
+		const want = "do not accept TLS (www)"
+		member.agent.handler.SetAgentTLS(nil, nil) // as in release 1.4
+		cfg := *front.agent.config.Load()
+		cfg.Gossip.TLS = true
+		if text, err := front.client().CutOff(c.ctx, &cfg); err != nil || !strings.Contains(text, want) {
+			c.errorf("CutOff = %q, %v, want %q", text, err, want)
+		}
+		front.wantCutOff(want, "[gossip]", "[gossip]\ntls = true")
+	})
+}

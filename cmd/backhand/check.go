@@ -20,8 +20,8 @@ func checkCommand() *cli.Command {
 		Description: "Prints every error with its line number and fix, and exits with 2 if there " +
 			"are any. Warnings point out settings that are valid but probably unintended. If an " +
 			"agent is running with this configuration, check also warns about routes that would " +
-			"lose all their members, and about nodes that the configured keys would cut off. As " +
-			"root, it warns about files, Unix sockets and log paths that backhand.service " +
+			"lose all their members, and about nodes that the keys or gossip.tls would cut off. " +
+			"As root, it warns about files, Unix sockets and log paths that backhand.service " +
 			"cannot use.",
 		Flags: []cli.Flag{
 			configFlag(), &cli.BoolFlag{
@@ -89,8 +89,8 @@ func fileWarnings(ctx context.Context, cfg *config.Config) []string {
 	return slices.Concat(cfg.Warnings, serviceAccessWarnings(ctx, cfg))
 }
 
-// keyWarnings warns about nodes that the keys in cfg would cut off. It returns nothing if no agent
-// is running, or if the agent is too old for this query.
+// keyWarnings warns about nodes that the keys or gossip.tls would cut off. It returns nothing if no
+// agent is running, or if the agent is too old for this query.
 func keyWarnings(ctx context.Context, client *agent.Client, cfg *config.Config) []string {
 	if text, err := client.CutOff(ctx, cfg); err == nil && text != "" {
 		return []string{text}
