@@ -57,13 +57,18 @@ func (h *scratchHost) runUntilSuccess(script string) {
 	})
 }
 
-// captureScript writes all packets in its network namespace to standard output.
+// captureScript writes all packets in its network namespace to standard output. It marks HTTP
+// text that is neither from nor to the network of the CA and the clients.
 const captureScript = `
 import os, socket
 s = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
 s.setsockopt(socket.SOL_SOCKET, 33, 32 << 20) # SO_RCVBUFFORCE
 os.write(1, b"capturing")
-for _ in range(200000): os.write(1, s.recv(65536))`
+for _ in range(200000):
+    p = s.recv(65536)
+    if p[12:14] == b"\x08\x00" and bytes([198, 18]) not in (p[26:28], p[30:32]):
+        os.write(1, b"HTTP between hosts: %r\n" % p[54:200] if b"HTTP/1." in p else b"opaque between hosts")
+    os.write(1, p)`
 
 // testThreeServers follows contrib/docs/three-servers.md. Each host, and the CA with the clients,
 // has its own link to a router.
@@ -82,26 +87,36 @@ func testThreeServers(t *testing.T, deb string) {
 	var hosts []*scratchHost
 	for i, network := range networks[:3] {
 		h := bootRentedHost(t, network.Host(1), fmt.Sprint("www", i+1), deb)
-		_, err := h.tryRun(fmt.Sprintf(`cat >/etc/roots.pem; echo %v ca.example.com >>/etc/hosts
+		_, err := h.tryRun(fmt.Sprintf(`cat >/root/roots.pem; echo %v ca.example.com >>/etc/hosts
 			dpkg --no-triggers -i /mnt/*.deb`, l.client.Addr), string(roots))
 		l.must(err)
 		hosts = append(hosts, h)
 	}
-	l.setDNS("www", hosts[0].Addr.String())
-	l.must(os.WriteFile(filepath.Join(l.caDir, "example.com"), []byte(hosts[0].Addr.String()), 0o644))
-	l.setDNS("early", hosts[2].Addr.String()) // the CA contacts this host before its setup
+	// DNS lists all hosts from the start. The CA uses the first address, whose host is set up last.
+	all := fmt.Sprint(hosts[2].Addr, " ", hosts[1].Addr, " ", hosts[0].Addr)
+	l.setDNS("www", all)
+	l.must(os.WriteFile(filepath.Join(l.caDir, "example.com"), []byte(all), 0o644))
+	for _, h := range hosts {
+		h.run(`printf '%s example.com www.example.com\n' ` + all + " >>/etc/hosts")
+	}
+	l.setDNS("early", all) // the hosts cannot resolve this name, so its first order fails
 
 	_, command, _ := strings.Cut(strings.TrimSpace(manualBlock(t, "three-servers.md", "sh")), "sudo backhand")
-	out := hosts[0].run("backhand" + command +
-		" --domain early.example.com --acme-directory https://ca.example.com:14000/dir --acme-ca /etc/roots.pem")
+	out := hosts[0].run("cd /root; backhand" + command +
+		" --domain early.example.com --acme-directory https://ca.example.com:14000/dir --acme-ca roots.pem")
 	printed := regexp.MustCompile(`same roles:\n  sudo (cat .*) \| ssh HOST sudo (.*)`).FindStringSubmatch(out)
-	if printed == nil || !strings.Contains(out, "www.example.com does not resolve yet") {
+	if printed == nil || !strings.Contains(out, "early.example.com does not resolve yet") {
 		t.Fatalf("want a command for the other hosts, and a note about DNS:\n%s", out)
 	}
 	hosts[0].runUntilSuccess("journalctl -u backhand | grep 'cannot obtain.*early'")
 	const readFiles = "cat /etc/backhand/backhand.toml; sha256sum /etc/backhand/{keys,acme.secret}"
 	for _, h := range hosts[1:] {
-		more, err := h.tryRun(printed[2], hosts[0].run(printed[1]))
+		hosts[0].runUntilSuccess("backhand status --json >/root/status; grep 'send no beats (" + h.Addr.String() + "' /root/status")
+		setup := printed[2]
+		if h == hosts[2] { // as if sudo needed a password
+			setup = "(umask 077; cat >secrets); " + strings.Replace(setup, "--keys -", "--keys secrets", 1)
+		}
+		more, err := h.tryRun("cd /root; "+setup, hosts[0].run(printed[1]))
 		l.must(err)
 		out += more
 		if got, want := h.run(readFiles), hosts[0].run(readFiles); got != want {
@@ -129,7 +144,8 @@ func testThreeServers(t *testing.T, deb string) {
 	}
 	l.waitForResponse(hosts[1], "http://www.example.com/plain-text", "308 https://www.example.com/plain-text")
 	l.must(capture.WaitFor(t.Context(), "GET /plain-text"))
-	if text := regexp.MustCompile(`private-(word|page)`).FindString(capture.Output()); text != "" {
+	l.must(capture.WaitFor(t.Context(), "opaque between hosts"))
+	if text := regexp.MustCompile(`private-(word|page)|HTTP between hosts.*`).FindString(capture.Output()); text != "" {
 		t.Errorf("the router saw %q", text)
 	}
 

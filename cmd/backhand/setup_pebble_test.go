@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/letsencrypt/pebble/v2/ca"
 	"github.com/letsencrypt/pebble/v2/db"
@@ -26,7 +27,7 @@ import (
 const pebbleDirVariable = "BACKHAND_TEST_PEBBLE"
 
 // runPebble serves ACME on port 14000 until the process is killed. It writes the certificates that
-// clients must trust to dir/roots.pem, and resolves each name to the address in the file dir/NAME.
+// clients must trust to dir/roots.pem, and resolves each name to the addresses in dir/NAME.
 func runPebble(dir string) error {
 	nameServer, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -34,10 +35,12 @@ func runPebble(dir string) error {
 	}
 	go dns.ActivateAndServe(nameServer, nil, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		response, name := new(dns.Msg).SetReply(q), q.Question[0].Name
-		address, err := os.ReadFile(filepath.Join(dir, name[:len(name)-1]))
+		addresses, err := os.ReadFile(filepath.Join(dir, name[:len(name)-1]))
 		if err == nil && q.Question[0].Qtype == dns.TypeA {
-			record, _ := dns.NewRR(name + " 1 IN A " + string(address))
-			response.Answer = []dns.RR{record}
+			for address := range strings.FieldsSeq(string(addresses)) {
+				record, _ := dns.NewRR(name + " 1 IN A " + address)
+				response.Answer = append(response.Answer, record)
+			}
 		}
 		_ = w.WriteMsg(response)
 	}))

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"text/template"
+
+	"backhand/gossip/node"
 )
 
 // hostConfig holds the choices from which a host's first configuration file is generated.
@@ -73,7 +75,7 @@ type healthCheck struct {
 // server's own virtual hosts, redirects and TLS variables keep working.
 func (c hostConfig) HTTPSFarm() string { return c.Farm + "-https" }
 
-var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
+var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue, "isPublic": node.IsPublicAddr}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
 {{if and .IncludeDir (not .Trial) -}}
@@ -177,7 +179,7 @@ farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
 {{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
-# If an example in the manual has its own route for "/", it replaces this one.
+# While this route is unchanged, another one for the same path and farm replaces it.
 [[route]]
 path = "/"
 farm = {{toml .Farm}}
@@ -196,7 +198,7 @@ shared = {{toml .Shared}}
 {{end}}{{if not .Announce}}
 [status]
 # The addresses that may view the status page at /backhand/.
-allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if or .Addr.IsPrivate .IsSingleIP}}, {{toml .}}{{end}}{{end}}]
+allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if or (not (isPublic .Addr)) .IsSingleIP}}, {{toml .}}{{end}}{{end}}]
 {{end}}
 {{- define "check" -}}
 # The health check: a page that fails when the application does. The host then gets no requests.

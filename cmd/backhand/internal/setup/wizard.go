@@ -23,7 +23,7 @@ import (
 // Run sets up this host. It returns the errors of env's functions unchanged.
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
-	w.newSecrets = map[string]string{}
+	w.newFiles = map[string]string{}
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
 	// These steps change nothing on the host; only the calls after them do.
 	for _, step := range []func() error{
@@ -64,7 +64,7 @@ type wizard struct {
 	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
 	parsed        *config.Config
-	newSecrets    map[string]string // contents of the secret files to create, by path
+	newFiles      map[string]string // contents of the secret and CA files to create, by path
 	givenSecret   string            // the ACME secret that came with the keys, if any
 	generatedKey  bool              // the key is new, so this is the first host
 	runningPeers  []netip.Addr      // the other hosts whose beats arrive
@@ -82,12 +82,15 @@ func (w *wizard) validateConfig() error {
 	// Substitute what setup will create. Files that are already in IncludeDir are validated too.
 	readSecret, readFile, readDir := env.ReadSecret, env.ReadFile, env.ReadDir
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
-		if text, isNew := w.newSecrets[file]; isNew {
+		if text, isNew := w.newFiles[file]; isNew {
 			return []byte(text), 0o640, nil
 		}
 		return readSecret(file)
 	}
 	env.ReadFile = func(file string) ([]byte, error) {
+		if text, isNew := w.newFiles[file]; isNew {
+			return []byte(text), nil
+		}
 		if w.move != nil && slices.Contains(w.config.Certificates, file) {
 			return []byte(w.move.Certificates[file]), nil
 		}
@@ -124,8 +127,8 @@ func (w *wizard) applyChanges() (err error) {
 			}
 		}
 	}()
-	for _, file := range slices.Sorted(maps.Keys(w.newSecrets)) {
-		if err := createFile(file, w.newSecrets[file], 0o640); err != nil {
+	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
+		if err := createFile(file, w.newFiles[file], 0o640); err != nil {
 			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
 		created = append(created, file)

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 const beatPort = 4445
@@ -107,8 +109,6 @@ func leadingTo(peers []netip.Addr, all []interfaceAddress) []interfaceAddress {
 	return all
 }
 
-func isPublic(a netip.Addr) bool { return a.IsGlobalUnicast() && !a.IsPrivate() }
-
 // configureNetwork derives settings that are the same on every host, whatever the order of the
 // peers, and whether or not they include this host.
 func (w *wizard) configureNetwork(all []interfaceAddress, peers []netip.Addr) {
@@ -123,7 +123,7 @@ func (w *wizard) configureNetwork(all []interfaceAddress, peers []netip.Addr) {
 		cfg.Peers = append(cfg.Peers, netip.AddrPortFrom(host, beatPort).String())
 		cfg.Accept = append(cfg.Accept, netip.PrefixFrom(host, host.BitLen()))
 	}
-	hasPublicHost := slices.ContainsFunc(w.hosts, isPublic)
+	hasPublicHost := slices.ContainsFunc(w.hosts, node.IsPublicAddr)
 	cfg.HopTLS = hasPublicHost && !w.opt.NoKeys
 	containsHosts := func(p netip.Prefix) bool {
 		return !p.IsSingleIP() && !slices.ContainsFunc(w.hosts, func(a netip.Addr) bool { return !p.Contains(a) })
@@ -166,7 +166,7 @@ func formatAddresses(all []netip.Addr) (texts []string) {
 func (w *wizard) describeEncryption() error {
 	const clearText = "\nwarning: requests between the hosts will cross public networks in clear text: "
 	switch {
-	case !slices.ContainsFunc(w.hosts, isPublic):
+	case !slices.ContainsFunc(w.hosts, node.IsPublicAddr):
 		return nil
 	case w.config.Announce:
 		fmt.Fprintln(w.out, clearText+"use --origin instead of --announce")
@@ -176,7 +176,7 @@ func (w *wizard) describeEncryption() error {
 		fmt.Fprintln(w.out, "\nThe cluster has public addresses, so requests between agents will use TLS.\n"+
 			"Agents of version 1.4 or older do not accept them: upgrade those first.")
 	}
-	if w.address.Addr().IsPrivate() {
+	if !node.IsPublicAddr(w.address.Addr()) {
 		fmt.Fprintf(w.out, "The other hosts must reach this one at %v. If it is behind NAT, see "+
 			"networking.md in the manual.\n", w.address.Addr())
 	}

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/doctor"
+	"backhand/gossip/wire"
 	"backhand/status"
 )
 
@@ -25,7 +27,15 @@ func (w *wizard) compareWithCluster() error {
 	if w.generatedKey || w.config.Standalone {
 		return nil
 	}
-	peers, err := w.discoverPeers()
+	keys, err := w.parsed.Keyring()
+	if err != nil {
+		return err
+	}
+	var agentTLS *tls.Config
+	if w.config.HopTLS {
+		agentTLS = keys.ClientTLS()
+	}
+	peers, err := w.discoverPeers(keys)
 	if err != nil {
 		return err
 	}
@@ -41,7 +51,7 @@ func (w *wizard) compareWithCluster() error {
 		peers = w.listedPeers()
 	}
 	for _, peer := range peers {
-		view, err := fetchPeerView(w.ctx, peer.Addr)
+		view, err := fetchPeerView(w.ctx, peer.Addr, agentTLS)
 		if err == nil {
 			err = w.compareWithPeer(peer.Addr, view)
 		} else if w.config.HTTPSOrigin == "" {
@@ -58,13 +68,9 @@ func (w *wizard) compareWithCluster() error {
 	return nil
 }
 
-func (w *wizard) discoverPeers() ([]doctor.Answer, error) {
-	keys, err := w.parsed.Keyring()
-	if err != nil {
-		return nil, err
-	}
+func (w *wizard) discoverPeers(keys *wire.Keyring) ([]doctor.Answer, error) {
 	facts, err := doctor.Examine(w.ctx, w.env.DoctorConfig(w.parsed), doctor.Options{
-		For: discoveryDuration, Page: w.parsed.Status.Path, Keys: keys,
+		For: discoveryDuration, Page: w.parsed.Status.Path, Keys: keys, AgentTLS: w.config.HopTLS,
 		Agent: func(context.Context) (*doctor.Agent, error) { return nil, errors.New("not started yet") },
 	})
 	if err != nil {
@@ -84,7 +90,8 @@ func (w *wizard) listedPeers() (peers []doctor.Answer) {
 	return peers
 }
 
-func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, error) {
+// fetchPeerView gets an agent's status, in clear text if agentTLS is nil.
+func fetchPeerView(ctx context.Context, peer netip.AddrPort, agentTLS *tls.Config) (*status.View, error) {
 	const maxViewSize = 16 << 20
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -92,7 +99,10 @@ func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, erro
 	if err != nil {
 		return nil, err
 	}
-	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if agentTLS != nil {
+		req.URL.Scheme = "https"
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: agentTLS}).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

@@ -8,11 +8,13 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -32,7 +34,7 @@ func (w *wizard) chooseDomains() (err error) {
 	}
 	cfg.ACME = acmeConfig{Directory: cmp.Or(w.opt.ACMEDirectory, letsEncryptURL), Email: w.opt.Email, CAFile: w.opt.ACMECA}
 	for _, step := range []func() error{
-		w.checkHTTPSPossible, w.chooseACMESecret, w.validateConfig, w.checkOrigin, w.checkMovedSites,
+		w.checkHTTPSPossible, w.chooseACMESecret, w.copyRelativeCA, w.validateConfig, w.checkOrigin, w.checkMovedSites,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -41,6 +43,26 @@ func (w *wizard) chooseDomains() (err error) {
 	fmt.Fprintf(w.out, "\nCertificates will come from %s.\nStarting the agent accepts that CA's terms of "+
 		"service. Allow TCP ports 80 and 443 from everywhere.\n", cfg.ACME.Directory)
 	w.reportDNS(net.DefaultResolver.LookupNetIP)
+	return nil
+}
+
+// copyRelativeCA plans a copy of a relative --acme-ca next to the configuration. An absolute path
+// to the original would often lead to a home directory, which the service cannot see.
+func (w *wizard) copyRelativeCA() error {
+	if w.opt.ACMECA == "" || filepath.IsAbs(w.opt.ACMECA) {
+		return nil
+	}
+	text, err := os.ReadFile(w.opt.ACMECA)
+	if err != nil {
+		return usagef("setup: --acme-ca: %v: copy the file to this host, or correct the path", err)
+	}
+	file := filepath.Join(filepath.Dir(w.opt.ConfigPath), "acme-ca.pem")
+	w.config.ACME.CAFile = file
+	if existing, err := os.ReadFile(file); err != nil {
+		w.newFiles[file] = string(text)
+	} else if string(existing) != string(text) {
+		return fmt.Errorf("setup: %s already exists with different certificates: move it away", file)
+	}
 	return nil
 }
 
@@ -133,7 +155,7 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 			case a == w.address.Addr(), slices.Contains(w.runningPeers, a), slices.Contains(w.config.Shared, a.String()):
 			case slices.Contains(w.hosts, a):
 				absent = append(absent, a.String())
-			case isPublic(a) && isPublic(w.address.Addr()) && a.Is4() == w.address.Addr().Is4():
+			case node.IsPublicAddr(a) && node.IsPublicAddr(w.address.Addr()) && a.Is4() == w.address.Addr().Is4():
 				foreign = append(foreign, a.String())
 			}
 		}
@@ -145,8 +167,8 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 			fmt.Fprintf(w.out, "note: %s resolves to %s, outside the cluster: unless that leads to a load "+
 				"balancer, correct the record, then run 'backhand reload'\n", name, strings.Join(foreign, ", "))
 		case len(absent) > 0:
-			fmt.Fprintf(w.out, "note: %s resolves to %s, where no agent runs yet: its certificate may "+
-				"arrive only after setup has run there\n", name, strings.Join(absent, ", "))
+			fmt.Fprintf(w.out, "note: %s resolves to %s, where no agent runs yet: its certificate order "+
+				"waits up to 10 minutes for setup to run there\n", name, strings.Join(absent, ", "))
 		}
 	}
 }
@@ -170,12 +192,13 @@ func (w *wizard) enableHTTPSAfterMove() error {
 }
 
 // retryFailedOrders makes the last host of a cluster repeat orders that have failed, probably
-// because the CA contacted a host before its setup. The agents would wait up to hours.
+// because the CA contacted a host before its setup. The agents prevent that only for a limited
+// time, and only if DNS has the addresses of gossip.peers, which rules out a private network.
 func (w *wizard) retryFailedOrders() {
 	if !w.startServices || len(w.config.Domains) == 0 || len(w.runningPeers) < max(1, len(w.hosts)-1) {
 		return
 	}
-	view, err := fetchPeerView(w.ctx, netip.AddrPortFrom(loopback, w.config.Address.Port()))
+	view, err := fetchPeerView(w.ctx, netip.AddrPortFrom(loopback, w.config.Address.Port()), nil)
 	if err == nil && slices.ContainsFunc(view.Certificates, func(c status.Certificate) bool { return c.Error != "" }) &&
 		runSystemctl(w.ctx, "reload", "backhand.service") == nil {
 		fmt.Fprintln(w.out, "\nRetrying the certificate orders that failed before this host joined; see 'backhand status'.")

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 // canUseService reports whether backhand.service can run the new configuration.
@@ -79,13 +81,17 @@ func (w *wizard) printOtherHostCommands() {
 			w.printCommand("For each load balancer without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
 		}
 	}
+	if w.opt.ACMECA != "" && len(cfg.Domains) > 0 {
+		fmt.Fprintf(w.out, "Copy %s to each load balancer first.\n", w.opt.ACMECA)
+	}
+	fmt.Fprintln(w.out, "If sudo needs a password on HOST, see three-servers.md in the manual.")
 	if len(w.hosts) > 0 {
 		fmt.Fprintln(w.out, "To add a host that --peer does not list, see three-servers.md in the manual.")
 	}
 	switch {
 	case cfg.Announce:
 		fmt.Fprintln(w.out, "Then run 'backhand status', or open /backhand/ on a load balancer.")
-	case isPublic(cfg.Address.Addr()): // status.allow has only the hosts themselves
+	case node.IsPublicAddr(cfg.Address.Addr()): // status.allow has only the hosts themselves
 		fmt.Fprintln(w.out, "Then run 'backhand status'.")
 	default:
 		fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at http://%v/backhand/\n", cfg.Address)

@@ -49,7 +49,7 @@ func (w *wizard) chooseKeys() (err error) {
 	case err != nil:
 		return fmt.Errorf("setup: --keys %s: %w", from, err)
 	case readErr != nil:
-		w.newSecrets[w.config.KeyFile] = string(text)
+		w.newFiles[w.config.KeyFile] = string(text)
 	case string(existing) != string(text):
 		return fmt.Errorf("setup: %s already exists with different keys: move it away, or omit --keys",
 			w.config.KeyFile)
@@ -97,7 +97,7 @@ func (w *wizard) chooseACMESecret() error {
 	case !errors.Is(err, fs.ErrNotExist) && !w.opt.DryRun:
 		return fmt.Errorf("setup: %w: run as root", err)
 	case w.givenSecret != "", w.generatedKey, w.opt.DryRun:
-		w.newSecrets[file] = cmp.Or(w.givenSecret, rand.Text()+rand.Text()) + "\n"
+		w.newFiles[file] = cmp.Or(w.givenSecret, rand.Text()+rand.Text()) + "\n"
 	default:
 		return usagef("setup: nothing was changed, because --domain also needs the secret with which the " +
 			"load balancers share certificates: pipe 'cat keys acme.secret' from one of them to --keys -; " +
