@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/doctor"
+	"backhand/gossip/wire"
 	"backhand/status"
 )
 
@@ -22,23 +24,34 @@ const discoveryDuration = 2500 * time.Millisecond
 // compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any load
 // balancer may get a request for any site and send it to any member, so all need the same sites.
 func (w *wizard) compareWithCluster() error {
-	if w.generatedKey {
+	if w.generatedKey || w.config.Standalone {
 		return nil
 	}
-	peers, err := w.discoverPeers()
+	keys, err := w.parsed.Keyring()
 	if err != nil {
 		return err
 	}
-	if w.hasPeers = len(peers) > 0; !w.hasPeers && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
+	var agentTLS *tls.Config
+	if w.config.HopTLS {
+		agentTLS = keys.ClientTLS()
+	}
+	peers, err := w.discoverPeers(keys)
+	if err != nil {
+		return err
+	}
+	for _, peer := range peers {
+		w.runningPeers = append(w.runningPeers, peer.Addr.Addr())
+	}
+	if len(peers) == 0 && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
 		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
 			"be compared: check --cluster, that the firewalls allow UDP port 4445 and, with --peer, " +
 			"that the other hosts have this one in gossip.peers; or omit --keys on the first host"))
 	}
-	if !w.hasPeers && w.config.HTTPSOrigin == "" {
+	if len(peers) == 0 && w.config.HTTPSOrigin == "" {
 		peers = w.listedPeers()
 	}
 	for _, peer := range peers {
-		view, err := fetchPeerView(w.ctx, peer.Addr)
+		view, err := fetchPeerView(w.ctx, peer.Addr, agentTLS)
 		if err == nil {
 			err = w.compareWithPeer(peer.Addr, view)
 		} else if w.config.HTTPSOrigin == "" {
@@ -55,13 +68,9 @@ func (w *wizard) compareWithCluster() error {
 	return nil
 }
 
-func (w *wizard) discoverPeers() ([]doctor.Answer, error) {
-	keys, err := w.parsed.Keyring()
-	if err != nil {
-		return nil, err
-	}
+func (w *wizard) discoverPeers(keys *wire.Keyring) ([]doctor.Answer, error) {
 	facts, err := doctor.Examine(w.ctx, w.env.DoctorConfig(w.parsed), doctor.Options{
-		For: discoveryDuration, Page: w.parsed.Status.Path, Keys: keys,
+		For: discoveryDuration, Page: w.parsed.Status.Path, Keys: keys, AgentTLS: w.config.HopTLS,
 		Agent: func(context.Context) (*doctor.Agent, error) { return nil, errors.New("not started yet") },
 	})
 	if err != nil {
@@ -73,15 +82,16 @@ func (w *wizard) discoverPeers() ([]doctor.Answer, error) {
 // listedPeers returns the other hosts of --peer. They may be running although no beats arrive,
 // because an agent sends beats only to the hosts in its own gossip.peers.
 func (w *wizard) listedPeers() (peers []doctor.Answer) {
-	for _, text := range w.opt.Peers {
-		if ip, err := netip.ParseAddr(text); err == nil && ip != w.config.Address.Addr() {
+	for _, ip := range w.hosts {
+		if ip != w.config.Address.Addr() {
 			peers = append(peers, doctor.Answer{Name: "the peer", Addr: netip.AddrPortFrom(ip, w.config.Address.Port())})
 		}
 	}
 	return peers
 }
 
-func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, error) {
+// fetchPeerView gets an agent's status, in clear text if agentTLS is nil.
+func fetchPeerView(ctx context.Context, peer netip.AddrPort, agentTLS *tls.Config) (*status.View, error) {
 	const maxViewSize = 16 << 20
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -89,7 +99,10 @@ func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, erro
 	if err != nil {
 		return nil, err
 	}
-	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if agentTLS != nil {
+		req.URL.Scheme = "https"
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: agentTLS}).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
