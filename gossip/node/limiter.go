@@ -178,7 +178,7 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 		}
 	case queued > 0 && l.hasFallenSilent(now, working):
 		l.raiseInSilence(now)
-	case queued > 0 && (l.current.isBlocked() || l.recent.isBlocked()):
+	case queued > 0 && 2*l.abandoned > l.limit && (l.current.isBlocked() || l.recent.isBlocked()):
 		l.deadlocks++
 		l.raise(now)
 	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)):
@@ -192,13 +192,11 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 	}
 }
 
-// raiseInSilence doubles the limit. The steps of one pause are all compared with the time before it.
+// raiseInSilence doubles the limit. The steps of one pause are compared with the time before it.
 func (l *limiter) raiseInSilence(now time.Duration) {
-	if l.isSilent {
-		l.current, l.previousLimit, l.limit = l.previous, l.limit, l.previousLimit
-		l.enter(limitRaising, 2*l.previousLimit, now)
-	} else {
-		l.raise(now)
+	before, limit, isFurtherStep := l.previous, l.previousLimit, l.isSilent && l.state == limitRaising
+	if l.raise(now); isFurtherStep {
+		l.previous, l.previousLimit = before, limit
 	}
 	l.isSilent = true
 }
@@ -247,6 +245,7 @@ func (l *limiter) judgeHolding(now time.Duration, queued int) {
 		l.until = now
 	case now < l.until:
 	case mayBeTooHigh && l.limit >= 2*minLimit && l.previousLimit != l.limit:
+		l.deadlocks = 0
 		l.lower(now)
 	case queued > 0:
 		l.deadlocks = 0

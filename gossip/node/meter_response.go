@@ -52,7 +52,8 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	if typical.isCacheHit(took) || result != Completed {
 		return
 	}
-	if !r.isFile && (typical.samples > 0 || e.baselineSamples < minBaselineSamples) {
+	isWork := typical.samples >= minPathSamples && !r.mayBePoll
+	if !r.isFile && (isWork || e.baselineSamples < minBaselineSamples) {
 		m.costSamples = min(m.costSamples+1, 64)
 		m.meanCost += (min(typical.seconds, 20*cmp.Or(m.meanCost, typical.seconds)) - m.meanCost) / m.costSamples
 	}
@@ -64,7 +65,7 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	}
 	ended := float64(m.ended - r.endedAtStart)
 	e.idleCrowd += (level - 2.5*min(ended, 8*level) - e.idleCrowd) * weight / 8
-	if e.elapsed > 0 && typical.samples >= minPathSamples && !r.mayBePoll && (typical == r.path || r.path.inFlight < normal) {
+	if e.elapsed > 0 && isWork && (typical == r.path || r.path.inFlight < normal) {
 		e.slowdowns.add(slowdown-typical.uncertainty(), weight)
 	}
 	// Responses are not typical in an overload or a stall, or beside a crowd of long polls.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -10,6 +11,8 @@ const (
 	minBacklogDuration = time.Second
 	// minBaselineSamples is how many responses it takes to know the origin's normal behaviour.
 	minBaselineSamples = 24
+	// clearSlowdown is beyond any error in the typical times.
+	clearSlowdown = 2.5
 )
 
 // backlogEvidence tells an overload from the other causes of a high concurrency: a burst, a stall
@@ -138,15 +141,15 @@ func (m *Meter) adjustLimit(dt float64) {
 	}
 }
 
-// detectOverload sets a limit if the origin's high concurrency is an overload. It takes
-// about three times the capacity, so that an ordinary burst is not queued.
+// detectOverload sets a limit if the origin's high concurrency is an overload. It takes about three
+// times the capacity, so that an ordinary burst is not queued.
 func (m *Meter) detectOverload(working int) {
 	l, e, now := &m.limiter, &m.evidence, m.updatedAt
 	l.base = limitForCapacity(min(e.slots, m.slots))
 	normal := normalConcurrency(min(e.slots, m.slots))
 	isLong := working >= 2*normal && float64(working) >= e.completions/e.elapsed*minBacklogDuration.Seconds() &&
-		!e.hasIdleCrowd() && !e.respondsToArrivals()
-	staysSlow := isLong && l.current.level() > 3*float64(normal) && e.slowdowns.clearlyExceeds(2.5)
+		(!e.hasIdleCrowd() || e.slowdowns.clearlyExceeds(clearSlowdown)) && !e.respondsToArrivals()
+	staysSlow := isLong && l.current.level() > 3*float64(normal) && e.slowdowns.clearlyExceeds(clearSlowdown)
 	switch {
 	case e.isCollapsed() && (e.arrivals > 1.5*e.throughput*e.elapsed || (now-e.collapsedAt).Seconds() > 1.5*e.timeout):
 		// After a long stall, the origin may never catch up with the work of clients that have left.
@@ -157,12 +160,12 @@ func (m *Meter) detectOverload(working int) {
 		// Only a trial can tell whether the slowness is the cause of the backlog or its effect.
 		if staysSlow && now > l.until {
 			m.startLimit(working / 2)
-		} else if l.tolerated > 0 && working > 3*l.tolerated && isLong && e.slowdowns.clearlyExceeds(2.5) {
+		} else if l.tolerated > 0 && working > 3*l.tolerated && isLong && e.slowdowns.clearlyExceeds(clearSlowdown) {
 			m.startLimit(l.tolerated)
 		}
 	case e.baselineSamples < minBaselineSamples || now-m.firstRequestAt < calmPeriod:
 		// The agent has just started, or its site is very quiet.
-		if e.slots = m.slots; isLong && now-e.calmAt > calmPeriod && (e.farmIsOverloaded || e.slowdowns.clearlyExceeds(3)) {
+		if e.slots = m.slots; isLong && now-e.calmAt > calmPeriod && (e.farmIsOverloaded || e.slowdowns.clearlyExceeds(clearSlowdown)) {
 			m.startLimit(l.base)
 		}
 	case e.isStalled() && working >= 2*normal:
@@ -179,7 +182,10 @@ func (m *Meter) startLimit(limit int) {
 	l, e := &m.limiter, &m.evidence
 	l.enter(limitLowering, limit, m.updatedAt)
 	l.respondedAt = m.updatedAt
-	l.pageSeconds, l.responseGap = m.meanCost, min(m.meanCost/m.slots, e.elapsed/e.completions)
+	l.pageSeconds = cmp.Or(m.meanCost, m.paths.rareFiles.seconds) // it may serve only files
+	if l.responseGap = l.pageSeconds / m.slots; l.previous.responses() >= 4 {
+		l.responseGap = 1 / l.previous.rate()
+	}
 	l.previousLimit, l.unsettled = m.working(), m.working()
 	l.isSilent, l.deadlocks, e.slowdowns = false, 0, moments{}
 }

@@ -60,6 +60,21 @@ func TestCostlyCrawlerIsLimited(t *testing.T) {
 	})
 }
 
+// Pages are so much quicker than the crawler's reports that those could pass for long polls.
+func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		s.pageTime, s.workers = s.pageTime/10, 50*s.cores
+		visitors := s.arrive(modelClients{load: 0.02})
+		s.runFor(200)
+		s.loop(25*s.cores, 20, modelClients{path: otherPath, patience: 600, groups: QueueGroups{Network: 1}, serve: func(done func()) {
+			s.compute(100*s.drawTime(), done)
+		}})
+		s.runFor(400)
+		s.measure(1800, visitors)
+		wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
+	})
+}
+
 func TestLimitSurvivesEvents(t *testing.T) {
 	for name, event := range map[string]func(*modelSite){
 		"upgrade": func(s *modelSite) {
