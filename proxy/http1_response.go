@@ -81,7 +81,7 @@ func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 		a.closeDelimited = true
 	}
 	c.isLastRequest = c.isLastRequest || a.closeDelimited || !req.Persistent() || c.s.isLeaving() ||
-		c.s.h.connLimiter.isFull()
+		c.s.h.connLimiter.isFull() || req.ExpectContinue && f.mayOmitBody(res)
 	switch {
 	case c.isLastRequest:
 		return append(b, "Connection: close\r\n"...)
@@ -89,6 +89,13 @@ func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 		return append(b, "Connection: keep-alive\r\n"...)
 	}
 	return b
+}
+
+// mayOmitBody reports whether the client is still waiting for 100 Continue when it gets res. Its
+// next bytes could then be the body or another request (RFC 9110, section 10.1.1). The exception is
+// the middle of an NTLM handshake, where a client sends the body because it needs the connection.
+func (f *h1Downstream) mayOmitBody(res *h1.Response) bool {
+	return !f.x.body.hasStarted() && !f.x.continuesHandshake(res)
 }
 
 // write sends a part of the body, or buffers it if it is short.

@@ -15,6 +15,22 @@ func (x *exchange) hasConnAuth() bool {
 	return x.req.Has(h1.Authorization) && headers.HasConnAuth(&x.req.Section, h1.Authorization)
 }
 
+// continuesHandshake reports whether res is a challenge that is valid only on this connection.
+// Unlike a first offer or a rejection, it has a token after the scheme.
+func (x *exchange) continuesHandshake(res *h1.Response) bool {
+	if res.Status != 401 || res.Close || !x.hasConnAuth() {
+		return false
+	}
+	for _, line := range headers.Values(&res.Section, h1.WWWAuthenticate) {
+		for offer := range bytes.SplitSeq([]byte(line), []byte(",")) {
+			if headers.ListsConnAuth(offer) && len(bytes.Fields(offer)) > 1 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // loginNeedsHTTP1 reports whether a 401 requires a handshake of several requests on one connection:
 // one is in progress, or NTLM is offered and no per-request scheme is. Negotiate alone is usually
 // Kerberos, which takes one request in any HTTP version, and not every client can fall back.
@@ -88,7 +104,12 @@ func (at *attempt) awaitRequestBody() {
 	if p == nil || p.ended.Load() {
 		return
 	}
-	t := time.NewTimer(discardTimeout)
+	timeout := discardTimeout
+	if p.continueGate != nil && at.conn.Pin.MidHandshake { // the body follows the challenge
+		p.releaseGate()
+		timeout = expectContinueTimeout
+	}
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-p.done:

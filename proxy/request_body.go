@@ -171,6 +171,14 @@ func (b *requestBody) isComplete() bool {
 	return b.isEmpty || (b.pump == nil || b.pump.ended.Load()) && b.err == io.EOF && b.isReplayable()
 }
 
+// hasStarted reports whether the client has been asked for the body, or has begun to send it.
+func (b *requestBody) hasStarted() bool {
+	if b.pump != nil {
+		return b.clientSending || b.pump.hasInput.Load()
+	}
+	return b.clientSending || b.bytesRead > 0 || b.err == io.EOF
+}
+
 // inMemory reports whether buffered returns the whole body.
 func (b *requestBody) inMemory() bool { return b.isComplete() && b.spooled == nil }
 
@@ -212,6 +220,7 @@ type bodyPump struct {
 	start         time.Time
 	progressAt    atomic.Int64 // time of the last progress, in ns after start
 	readingClient atomic.Bool  // blocked on the client
+	hasInput      atomic.Bool  // the client has sent some of the body
 	isDuplex      atomic.Bool  // the client may pause, see startDuplex
 
 	endObserved bool  // by the exchange
@@ -229,6 +238,7 @@ func (x *exchange) startPump(m *pool.Conn) {
 	p := &bodyPump{x: x, conn: m, done: make(chan struct{}), start: x.now}
 	if !b.clientSending {
 		p.continueGate = make(chan struct{})
+		p.hasInput.Store(b.bytesRead > 0)
 	}
 	x.stopWatching()
 	x.timeouts.wakeable, b.pump = true, p
@@ -453,6 +463,9 @@ func (p *bodyPump) readClient(space []byte, now time.Time) (n int, err error) {
 			p.x.downstream.setBodyDeadline(socket.LongAgo) // it may have been set just before
 		}
 		n, err = p.x.downstream.readBody(space)
+		if n > 0 || err == io.EOF {
+			p.hasInput.Store(true)
+		}
 		if n > 0 {
 			p.recordProgress()
 		}
