@@ -2,10 +2,10 @@ package headers
 
 import (
 	"bytes"
-	"cmp"
 	"hash/maphash"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"backhand/proxy/h1"
@@ -19,9 +19,10 @@ type Forwarding struct {
 	Host   string     // the host that the client requested
 
 	peer         netip.Addr
-	PeerTrusted  bool     // the peer is a trusted proxy
-	ForwardedFor []string // the entries of X-Forwarded-For, without the peer
-	elements     []string // the elements of Forwarded, without the peer
+	PeerTrusted  bool              // the peer is a trusted proxy
+	port         uint16            // an unusual X-Forwarded-Port of that proxy, if Host has no port
+	ForwardedFor []string          // the entries of X-Forwarded-For, without the peer
+	elements     []rfc7239.Element // the elements of Forwarded, without the peer
 }
 
 // Init fills in f for a request from peer. Forwarding headers count only if peer is a trusted
@@ -44,11 +45,10 @@ func (f *Forwarding) Init(
 // proxy may pass on the client's own X-Forwarded-For, so that header is never used. The element
 // that names the client also gives the scheme and host, because a trusted proxy wrote it.
 func (f *Forwarding) adoptForwarded(s *h1.Section, trusted []netip.Prefix) {
-	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), nil, f.Proto, f.Host,
-		Values(s, h1.XForwardedHost))
-	elements, texts := rfc7239.ParseTail(Values(s, h1.Forwarded))
+	f.adoptProtoAndHost(s, 1)
+	elements := rfc7239.ParseTail(Values(s, h1.Forwarded))
 	for i, e := range slices.Backward(elements) {
-		f.Proto, f.Host, f.elements = knownProto(e.Proto, f.Proto), cmp.Or(e.Host, f.Host), texts[i:]
+		f.Proto, f.Host, f.elements = knownProto(e.Proto, f.Proto), validHost(e.Host, f.Host), elements[i:]
 		addr, ok := rfc7239.ParseNode(e.For)
 		if !ok {
 			break
@@ -76,22 +76,62 @@ func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientH
 	if len(f.ForwardedFor) == 0 {
 		f.ForwardedFor = splitList(Values(s, h1.XForwardedFor))
 	}
-	if len(f.ForwardedFor) == 0 {
+	onlyForwarded := len(f.ForwardedFor) == 0
+	if onlyForwarded {
 		f.ForwardedFor = withoutObfuscated(forwardedFor)
 	}
-	f.Client = rightmostUntrusted(f.ForwardedFor, f.peer, trusted)
-	if len(forwarded) > 0 && rightmostUntrusted(forwardedFor, f.peer, trusted) == f.Client {
-		f.elements = rfc7239.Split(strings.Join(Values(s, h1.Forwarded), ","))
+	var proxies int
+	f.Client, proxies = rightmostUntrusted(f.ForwardedFor, f.peer, trusted)
+	if client, n := rightmostUntrusted(forwardedFor, f.peer, trusted); n > 0 && client == f.Client {
+		e := forwarded[len(forwarded)-n] // the client has written the elements before it
+		f.elements, f.Proto = forwarded, knownProto(e.Proto, f.Proto)
+		if onlyForwarded { // otherwise the proxy may have passed on the client's whole header
+			f.Host = validHost(e.Host, f.Host)
+		}
 	} else {
-		forwarded = nil // it contradicts X-Forwarded-For
-		for _, a := range f.ForwardedFor {
-			if ip, ok := rfc7239.ParseNode(a); ok {
-				f.elements = append(f.elements, string(rfc7239.AppendElement(nil, ip, "", "")))
-			}
+		f.elements = elementsFor(f.ForwardedFor)
+	}
+	f.adoptProtoAndHost(s, max(proxies, 1))
+	if text, ok := s.Lookup("X-Forwarded-Port"); ok && f.Host != "" && Port(f.Host) == "" {
+		f.port = parseUnusualPort(UnsafeString(text))
+	}
+}
+
+// adoptProtoAndHost reads X-Forwarded-Proto and X-Forwarded-Host. Apache appends to the client's
+// X-Forwarded-Host, so only one entry counts for each of the trusted proxies on the way.
+func (f *Forwarding) adoptProtoAndHost(s *h1.Section, proxies int) {
+	if l := splitList(Values(s, h1.XForwardedProto)); len(l) > 0 {
+		f.Proto = knownProto(l[0], f.Proto)
+	}
+	if l := splitList(Values(s, h1.XForwardedHost)); len(l) > 0 {
+		f.Host = validHost(l[max(len(l)-proxies, 0)], f.Host)
+	}
+}
+
+// elementsFor returns an element of Forwarded for each address in X-Forwarded-For.
+func elementsFor(forwardedFor []string) (elements []rfc7239.Element) {
+	for _, a := range forwardedFor {
+		if ip, ok := rfc7239.ParseNode(a); ok {
+			elements = append(elements, rfc7239.Element{For: rfc7239.FormatNode(ip)})
 		}
 	}
-	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), forwarded, f.Proto, f.Host,
-		Values(s, h1.XForwardedHost))
+	return elements
+}
+
+// parseUnusualPort returns 0 for an invalid port, and for 80 and 443, which the scheme implies.
+func parseUnusualPort(text string) uint16 {
+	if n, err := strconv.ParseUint(text, 10, 16); err == nil && n != 80 && n != 443 {
+		return uint16(n)
+	}
+	return 0
+}
+
+// withPort appends a port to host, unless it is 0.
+func withPort(host string, port uint16) string {
+	if port == 0 {
+		return host
+	}
+	return StripPort(host) + ":" + strconv.Itoa(int(port))
 }
 
 // PassesThrough reports whether a forwarding header is copied unchanged: it comes from a trusted
@@ -118,30 +158,39 @@ func (f *Forwarding) Append(b []byte, by string) []byte {
 		b = append(b, f.Host...)
 	}
 	b = append(b, "\r\nForwarded: "...)
-	for _, e := range f.elements {
-		b = append(append(b, e...), ", "...)
+	host := f.Host
+	if f.PeerTrusted {
+		host = withPort(host, f.port)
+		b = appendElements(b, f.elements, host, f.Proto)
 	}
-	b = rfc7239.AppendElement(b, f.peer, f.Host, f.Proto)
+	b = rfc7239.AppendElement(b, f.peer, host, f.Proto)
 	b = append(append(b, ";by=_"...), by...)
 	return append(b, "\r\n"...)
 }
 
-// forwardedProtoHost prefers X-Forwarded-*, then the first element of Forwarded, then proto and
-// host.
-func forwardedProtoHost(xProto []string, forwarded []rfc7239.Element, proto, host string, xHost []string) (string, string) {
-	if len(forwarded) > 0 {
-		proto = knownProto(forwarded[0].Proto, proto)
-		if forwarded[0].Host != "" {
-			host = forwarded[0].Host
+// appendElements appends the elements of earlier proxies, each followed by a comma. Applications
+// read the first element, so it always gets host and proto. No other element contradicts them.
+func appendElements(b []byte, elements []rfc7239.Element, host, proto string) []byte {
+	for i, e := range elements {
+		if i == 0 {
+			e.Host, e.Proto = host, proto
 		}
+		if e.Host != host {
+			e.Host = "" // replacing it would let a client multiply a long host
+		}
+		if e.Proto != "" {
+			e.Proto = proto
+		}
+		b = append(e.Append(b), ", "...)
 	}
-	if l := splitList(xProto); len(l) > 0 {
-		proto = knownProto(l[0], proto)
+	return b
+}
+
+func validHost(s, otherwise string) string {
+	if s == "" || !h1.ValidHost([]byte(s)) {
+		return otherwise
 	}
-	if l := splitList(xHost); len(l) > 0 {
-		host = l[0]
-	}
-	return proto, host
+	return s
 }
 
 func knownProto(s, otherwise string) string {
@@ -155,20 +204,22 @@ func knownProto(s, otherwise string) string {
 }
 
 // rightmostUntrusted returns the rightmost address that is not a trusted proxy. It stops at an
-// entry that is not an address, because nothing vouches for the entries to its left.
-func rightmostUntrusted(list []string, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
-	client := peer
+// entry that is not an address, because nothing vouches for the entries to its left. n is the
+// number of entries that trusted proxies have written.
+func rightmostUntrusted(list []string, peer netip.Addr, trusted []netip.Prefix) (client netip.Addr, n int) {
+	client = peer
 	for _, s := range slices.Backward(list) {
 		if !ContainsAddr(trusted, client) {
 			break
 		}
+		n++
 		a, ok := rfc7239.ParseNode(s)
 		if !ok {
 			break
 		}
 		client = a
 	}
-	return client
+	return client, n
 }
 
 // withoutObfuscated drops the Forwarded nodes that are not addresses, such as "unknown" or "_gate".

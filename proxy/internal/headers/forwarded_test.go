@@ -33,37 +33,37 @@ var forwardingCases = []forwardingCase{
 		"a trusted proxy is appended", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: https", "X-Forwarded-Host: www.example:8443"},
 		"192.0.2.7", "192.0.2.7, 10.9.0.1", "https", "www.example:8443",
-		`for=192.0.2.7, for=10.9.0.1;host="www.example:8443";proto=https`,
+		`for=192.0.2.7;host="www.example:8443";proto=https, for=10.9.0.1;host="www.example:8443";proto=https`,
 	},
 	{
 		"the rightmost that is not trusted is the client", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 1.2.3.4, 192.0.2.7", "X-Forwarded-For: 10.9.0.2"},
 		"192.0.2.7", "1.2.3.4, 192.0.2.7, 10.9.0.2, 10.9.0.1", "http", "example.com",
-		"for=1.2.3.4, for=192.0.2.7, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
+		"for=1.2.3.4;host=example.com;proto=http, for=192.0.2.7, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
 		"all trusted: the leftmost", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 10.9.0.3, 10.9.0.2"},
 		"10.9.0.3", "10.9.0.3, 10.9.0.2, 10.9.0.1", "http", "example.com",
-		"for=10.9.0.3, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
+		"for=10.9.0.3;host=example.com;proto=http, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
 		"entries left of an invalid address are not trusted", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 192.0.2.7, unknown, 10.9.0.2"},
 		"10.9.0.2", "192.0.2.7, unknown, 10.9.0.2, 10.9.0.1", "http", "example.com",
-		"for=192.0.2.7, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
+		"for=192.0.2.7;host=example.com;proto=http, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
 		"Forwarded alone", "2001:db8:9::1", false,
 		[]string{`Forwarded: for="[2001:db8::7]:4711";proto=HTTPS;host="a.example:1", for=10.9.0.2;by=_x`},
 		"2001:db8::7", "2001:db8::7, 10.9.0.2, 2001:db8:9::1", "https", "a.example:1",
-		`for="[2001:db8::7]:4711";proto=HTTPS;host="a.example:1", for=10.9.0.2;by=_x, for="[2001:db8:9::1]";host="a.example:1";proto=https`,
+		`for="[2001:db8::7]:4711";host="a.example:1";proto=https, for=10.9.0.2;by=_x, for="[2001:db8:9::1]";host="a.example:1";proto=https`,
 	},
 	{
 		"a conflicting Forwarded is rebuilt", "10.9.0.1", false,
 		[]string{"Forwarded: for=1.2.3.4;proto=https;host=evil", "X-Forwarded-For: 192.0.2.7"},
 		"192.0.2.7", "192.0.2.7, 10.9.0.1", "http", "example.com",
-		"for=192.0.2.7, for=10.9.0.1;host=example.com;proto=http",
+		"for=192.0.2.7;host=example.com;proto=http, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
 		"a malformed Forwarded is ignored", "10.9.0.1", false,
@@ -76,10 +76,33 @@ var forwardingCases = []forwardingCase{
 		"10.9.0.1", "10.9.0.1", "http", "example.com", "for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
+		"a proxy passes on the client's Forwarded", "10.9.0.1", false,
+		[]string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: https", "Forwarded: for=192.0.2.7;xhost=evil;host=evil;proto=http"},
+		"192.0.2.7", "192.0.2.7, 10.9.0.1", "https", "example.com",
+		"for=192.0.2.7;host=example.com;proto=https, for=10.9.0.1;host=example.com;proto=https",
+	},
+	{
+		"a proxy appends to the client's Forwarded", "10.9.0.1", false,
+		[]string{`Forwarded: for="host=evil";host=evil;proto=http, for=192.0.2.7;host=a;proto=https`},
+		"192.0.2.7", "192.0.2.7, 10.9.0.1", "https", "a",
+		"host=a;proto=https, for=192.0.2.7;host=a;proto=https, for=10.9.0.1;host=a;proto=https",
+	},
+	{
+		"a proxy appends to the client's X-Forwarded-Host, and sends its port", "10.9.0.1", false,
+		[]string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Host: evil, a", "X-Forwarded-Port: 81"},
+		"192.0.2.7", "192.0.2.7, 10.9.0.1", "http", "a",
+		`for=192.0.2.7;host="a:81";proto=http, for=10.9.0.1;host="a:81";proto=http`,
+	},
+	{
+		"a host imitates a parameter", "10.9.0.1", false,
+		[]string{"X-Forwarded-Host: a;proto=https"},
+		"10.9.0.1", "10.9.0.1", "http", "a;proto=https", "for=10.9.0.1;proto=http",
+	},
+	{
 		"an unknown protocol", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: javascript"},
 		"192.0.2.7", "192.0.2.7, 10.9.0.1", "http", "example.com",
-		"for=192.0.2.7, for=10.9.0.1;host=example.com;proto=http",
+		"for=192.0.2.7;host=example.com;proto=http, for=10.9.0.1;host=example.com;proto=http",
 	},
 }
 

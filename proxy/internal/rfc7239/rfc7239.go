@@ -9,7 +9,7 @@ import (
 )
 
 // Element is one proxy's entry in a Forwarded header (RFC 7239).
-type Element struct{ For, Host, Proto string }
+type Element struct{ For, Host, Proto, By string }
 
 var errForwarded = errors.New("malformed Forwarded header")
 
@@ -26,9 +26,9 @@ func Parse(lines []string) ([]Element, error) {
 	return out, nil
 }
 
-// ParseTail parses the elements that follow the last malformed one, and also returns their text. It
-// reads from the right, so that a client cannot hide a proxy's element behind an open quote.
-func ParseTail(lines []string) (elements []Element, texts []string) {
+// ParseTail parses the elements that follow the last malformed one. It reads from the right, so
+// that a client cannot hide a proxy's element behind an open quote.
+func ParseTail(lines []string) (elements []Element) {
 	for rest := strings.Join(lines, ","); rest != ""; {
 		comma := lastUnquotedComma(rest)
 		if text := strings.Trim(rest[comma+1:], " \t"); text != "" {
@@ -36,13 +36,12 @@ func ParseTail(lines []string) (elements []Element, texts []string) {
 			if err != nil {
 				break
 			}
-			elements, texts = append(elements, e), append(texts, text)
+			elements = append(elements, e)
 		}
 		rest = rest[:max(comma, 0)]
 	}
 	slices.Reverse(elements)
-	slices.Reverse(texts)
-	return elements, texts
+	return elements
 }
 
 // lastUnquotedComma returns the index of the comma before the last element of s, or -1.
@@ -89,7 +88,7 @@ func splitQuoted(s string, sep byte) []string {
 
 func parseElement(text string) (Element, error) {
 	var e Element
-	fields := map[string]*string{"for": &e.For, "host": &e.Host, "proto": &e.Proto, "by": new(string)}
+	fields := map[string]*string{"for": &e.For, "host": &e.Host, "proto": &e.Proto, "by": &e.By}
 	seen := map[string]bool{}
 	for _, pair := range splitQuoted(text, ';') {
 		if pair = strings.Trim(pair, " \t"); pair == "" {
@@ -135,22 +134,24 @@ func unquote(s string) (string, bool) {
 	return "", false
 }
 
-// appendQuoted appends s as a token if it is one, else as a quoted string.
-func appendQuoted(b []byte, s string) []byte {
-	if isToken(s) {
-		return append(b, s...)
+// appendParameter appends prefix and a value, in quotes if necessary. It appends nothing if the
+// value contains a delimiter.
+func appendParameter(b []byte, prefix, value string) []byte {
+	if isToken(value) {
+		return append(append(b, prefix...), value...)
 	}
-	b = append(b, '"')
-	for i := range len(s) {
-		if s[i] == '"' || s[i] == '\\' {
-			b = append(b, '\\')
+	for i := range len(value) {
+		if delimiters[value[i]] {
+			return b
 		}
-		b = append(b, s[i])
 	}
-	return append(b, '"')
+	return append(append(append(append(b, prefix...), '"'), value...), '"')
 }
 
-// AppendElement appends one Forwarded element. It omits host and proto if they are empty.
+var delimiters = [256]bool{',': true, ';': true, '=': true, '"': true, '\\': true}
+
+// AppendElement appends one Forwarded element. It omits host and proto if they are empty, and
+// like [Element.Append], a host with a delimiter.
 func AppendElement(b []byte, client netip.Addr, host, proto string) []byte {
 	b = append(b, "for="...)
 	if client.Is6() {
@@ -159,12 +160,39 @@ func AppendElement(b []byte, client netip.Addr, host, proto string) []byte {
 		b = client.AppendTo(b)
 	}
 	if host != "" {
-		b = appendQuoted(append(b, ";host="...), host)
+		b = appendParameter(b, ";host=", host)
 	}
 	if proto != "" {
 		b = append(append(b, ";proto="...), proto...)
 	}
 	return b
+}
+
+// Append appends e without its empty parameters. It also omits values that contain a delimiter,
+// because many applications search the header without regard to quotes.
+func (e Element) Append(b []byte) []byte {
+	start := len(b)
+	for _, p := range [...][2]string{{";for=", e.For}, {";host=", e.Host}, {";proto=", e.Proto}, {";by=", e.By}} {
+		prefix, value := p[0], p[1]
+		if len(b) == start {
+			prefix = prefix[1:]
+		}
+		if value != "" {
+			b = appendParameter(b, prefix, value)
+		}
+	}
+	if len(b) == start {
+		return append(b, "for=unknown"...)
+	}
+	return b
+}
+
+// FormatNode returns an address as the value of Element.For.
+func FormatNode(a netip.Addr) string {
+	if a.Is6() {
+		return "[" + a.String() + "]"
+	}
+	return a.String()
 }
 
 // isToken reports whether s is a token (RFC 9110, section 5.6.2).

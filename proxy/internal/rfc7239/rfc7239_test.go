@@ -2,6 +2,7 @@ package rfc7239
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -10,7 +11,7 @@ import (
 func TestParseForwarded(t *testing.T) {
 	good := []string{`For="_a\"b";Proto=http;by=1.2.3.4;ext=1 ,`, ` , for=unknown`}
 	got, err := Parse(good)
-	if d := cmp.Diff([]Element{{For: `_a"b`, Proto: "http"}, {For: "unknown"}}, got); d != "" || err != nil {
+	if d := cmp.Diff([]Element{{For: `_a"b`, Proto: "http", By: "1.2.3.4"}, {For: "unknown"}}, got); d != "" || err != nil {
 		t.Errorf("Parse(%q): %v (-want +got):\n%s", good, err, d)
 	}
 	for _, s := range []string{`for`, `for=`, `=x`, `for=a;for=b`, `for="a`, `for="a"b`, `f r=a`, `for=a b`, `for=[::1]`, "for=\"\x01\"", `for="\`} {
@@ -33,8 +34,6 @@ func TestParseNodeName(t *testing.T) {
 	}
 }
 
-func quoted(s string) string { return string(appendQuoted(nil, s)) }
-
 func FuzzForwarded(f *testing.F) {
 	for _, s := range []string{`for=192.0.2.1;proto=http, for="[2001:db8::1]:80"`, `for="a\"b;c,d";host=x`, `for=`, `"`, `;,;`, `for=a;FOR=b`} {
 		f.Add(s)
@@ -42,7 +41,7 @@ func FuzzForwarded(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		// Whatever the client put in the header, the element that a proxy appends must parse
 		// unchanged.
-		tail, _ := ParseTail([]string{s, `for="[::1]";host="a,\"\\"`})
+		tail := ParseTail([]string{s, `for="[::1]";host="a,\"\\"`})
 		if n := len(tail); n == 0 || tail[n-1] != (Element{For: "[::1]", Host: `a,"\`}) {
 			t.Fatalf("%q and a proxy's element give %+v", s, tail)
 		}
@@ -56,21 +55,17 @@ func FuzzForwarded(f *testing.F) {
 		if n := len(Split(s)); n != len(list) {
 			t.Errorf("%q: %d elements of %d", s, len(list), n)
 		}
-		var again []string
 		for _, e := range list {
-			if e != (Element{}) {
-				again = append(again, "for="+quoted(e.For)+";host="+quoted(e.Host)+";proto="+quoted(e.Proto))
+			e.Proto = "https"
+			text := string(e.Append(nil))
+			for _, value := range []*string{&e.For, &e.Host, &e.By} {
+				if strings.ContainsAny(*value, `,;="\`) {
+					*value = ""
+				}
 			}
-		}
-		back, err := Parse(again)
-		var want []Element
-		for _, e := range list {
-			if e != (Element{}) {
-				want = append(want, e)
+			if back, err := Parse([]string{text}); err != nil || !slices.Equal(back, []Element{e}) {
+				t.Errorf("%+v, written as %q, is %+v, %v", e, text, back, err)
 			}
-		}
-		if err != nil || !cmp.Equal(want, back) {
-			t.Errorf("%q is %+v; written as %q it is %+v, %v", s, want, again, back, err)
 		}
 	})
 }
