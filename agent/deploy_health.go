@@ -139,6 +139,9 @@ func (a *Agent) findUnhealthyOrigin(ctx context.Context, answered []string) stri
 // checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
 // page. It uses a new checker, because the regular one's result may date from before the program.
 func (a *Agent) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
+	if homePageTimeout != 0 && s.Check == "" {
+		s.CheckPort = 0 // the home page is on the origin's own port
+	}
 	check := health.OriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
 	if homePageTimeout != 0 {
 		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout

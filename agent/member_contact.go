@@ -18,7 +18,7 @@ func (a *Agent) newVerifier() *probes.Verifier {
 		Unchecked: func(s *node.Snapshot) func(string) bool {
 			isRouted, isChecked := a.routedFarmFilter(s), map[string]bool{}
 			for _, f := range a.config.Load().Farm {
-				isChecked[f.Name] = f.Check.On()
+				isChecked[f.Name] = f.Check.On() && f.Check.Port == 0
 			}
 			return func(farm string) bool { return isRouted(farm) && !isChecked[farm] }
 		},

@@ -187,3 +187,19 @@ func readCheckHost(s *section) string {
 	}
 	return text
 }
+
+// readCheckPort reads the port for the health checks of servers, whose invalid URLs are nil.
+func readCheckPort(s *section, servers ...*url.URL) int {
+	port := s.Integer("check_port", 0, 1, 65535)
+	for _, u := range servers {
+		if port == 0 || u == nil {
+			continue
+		}
+		if _, isSocket := node.SocketPath(node.HostPort(u)); isSocket {
+			s.Errorf(s.LineOf("check_port"), "%s does not apply to a Unix socket: remove it, or use "+
+				"the server's TCP address", s.FullKey("check_port"))
+			break
+		}
+	}
+	return port
+}

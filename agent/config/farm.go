@@ -78,6 +78,7 @@ func (p *parser) readFarm(s *section) {
 	for i, m := range f.Member {
 		urls[i] = m.URL
 	}
+	f.Check.Port = readCheckPort(s, urls...)
 	f.Reach = p.readConnectionSettings(s, urls...)
 	p.readForwardStatus(s, &f)
 	p.cfg.Farm = append(p.cfg.Farm, f)
@@ -137,6 +138,8 @@ type Check struct {
 	Interval time.Duration // 100ms to 1h. Default: 1s
 	Rise     int           // consecutive successes that mark a member up, 1 to 100. Default: 2
 	Fall     int           // consecutive failures that mark a member down, 1 to 100. Default: 2
+	Port     int           // 0: the member's port
+	Timeout  time.Duration // 1s to 1m. 0: Interval, but between 1s and 10s
 }
 
 // On reports whether the health check is enabled.
@@ -150,6 +153,7 @@ const maxRiseFall = 100
 func (p *parser) readHealthCheck(s *section) (c Check) {
 	text, ok := s.String("check", `"/health" or "tcp"`)
 	c.Interval = s.Duration("check_interval", time.Second, 100*time.Millisecond, time.Hour)
+	c.Timeout = s.Duration("check_timeout", 0, time.Second, time.Minute)
 	c.Host = readCheckHost(s)
 	c.Status = p.readCheckStatus(s)
 	c.Rise = s.Integer("rise", 2, 1, maxRiseFall)
@@ -170,7 +174,7 @@ func (p *parser) readHealthCheck(s *section) (c Check) {
 			"%s applies only to HTTP health checks, and %s is %q: remove it, or check a path",
 			s.FullKey("check_status"), s.FullKey("check"), tcpHealthCheck)
 	}
-	for _, key := range []string{"check_interval", "check_status", "rise", "fall"} {
+	for _, key := range []string{"check_interval", "check_timeout", "check_port", "check_status", "rise", "fall"} {
 		if s.Has(key) && !s.Has("check") {
 			p.Warnf(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
 				s.FullKey(key), s.FullKey("check"))

@@ -32,6 +32,8 @@ type Serve struct {
 	Check string
 	// CheckHost is the Host header of the health check. Default: the host of Origin.
 	CheckHost string
+	// CheckPort is the port of the health check. Default: the port of Origin.
+	CheckPort int
 	// CheckTimeout limits one health check. Default: one second.
 	CheckTimeout time.Duration
 	// StatusURL is a mod_status (?auto), stub_status or php-fpm page that reports busy workers.
@@ -58,6 +60,7 @@ func (p *parser) readServe(s *section) {
 			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}
 	v.CheckHost = readCheckHost(s)
+	v.CheckPort = readCheckPort(s, v.Origin)
 	v.CheckTimeout = s.Duration("check_timeout", time.Second, time.Second, time.Minute)
 	v.StatusURL = readPageURL(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Bool("default")

@@ -20,6 +20,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
@@ -87,7 +88,7 @@ type healthCheckKey struct {
 	sendProxy                   int
 }
 
-// The timeout of a check is its interval, clamped to this range.
+// The default timeout of a check is its interval, clamped to this range.
 const (
 	minCheckTimeout = time.Second
 	maxCheckTimeout = 10 * time.Second
@@ -127,23 +128,39 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 	if check.Path == "" {
 		hide = nil // there is no path to redact, and hide would retain the whole configuration
 	}
+	timeout := cmp.Or(check.Timeout, min(max(check.Interval, minCheckTimeout), maxCheckTimeout))
 	m.newOrigin = func(addr string) (*sampler.Origin, error) {
 		cfg := sampler.OriginConfig{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
-			Dial: Dialer(reach, m.url, cache), Timeout: min(max(check.Interval, minCheckTimeout), maxCheckTimeout),
+			Dial: Dialer(reach, m.url, cache), Timeout: timeout,
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name
 			dial := Dialer(reach, &url.URL{Host: addr}, cache)
 			cfg.URL = dnsmembers.URL(m.url, addr)
+			addr = withCheckPort(&url.URL{Host: addr}, check.Port).Host
 			cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, addr) }
 		}
+		cfg.URL = withCheckPort(cfg.URL, check.Port)
 		if wrap != nil {
 			cfg.Dial = wrap(cfg.Dial)
 		}
 		return sampler.NewOrigin(cfg)
 	}
 	return m
+}
+
+// withCheckPort returns the URL at which a server is checked. Another port usually belongs to a
+// plain management server, so it gets HTTP/1.1 in place of h2c, and Dialer sends it no PROXY header.
+func withCheckPort(server *url.URL, port int) *url.URL {
+	u := *server
+	if u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port)); port == 0 || u.Host == node.HostPort(server) {
+		return server
+	}
+	if u.Scheme == "h2c" {
+		u.Scheme = "http"
+	}
+	return &u
 }
 
 // CheckOnce runs the check of f on the replica of p at addr or, for "", on p as a whole.
@@ -267,7 +284,8 @@ func (cs *Checker) reportResult(m *monitoredMember, addr string, c *healthCheck)
 	}
 	now := time.Now()
 	m.replicas.Report(addr, c.failReason, now)
-	if f := cs.Snapshot().Farm(m.key.farm); f != nil && c.failReason == "" {
+	// A check on another port does not show that requests can connect.
+	if f := cs.Snapshot().Farm(m.key.farm); f != nil && c.failReason == "" && m.key.check.Port == 0 {
 		for _, o := range f.Members {
 			if o.Node == nil && o.Name == m.key.name && o.Replica().Addr == addr {
 				o.Live.SetContact(node.ContactSucceeded)

@@ -117,7 +117,7 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 // OriginConfig returns the settings for the health checks of one [[serve]].
 func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) sampler.OriginConfig {
 	return sampler.OriginConfig{
-		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
+		Farm: c.Farm, URL: withCheckPort(c.Origin, c.CheckPort), Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
 		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
 		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
 	}

@@ -81,7 +81,10 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 
 // checkSettings returns the settings of s that affect its health check.
 func checkSettings(s config.Serve) config.Serve {
-	return config.Serve{Origin: s.Origin, Check: s.Check, CheckHost: s.CheckHost, CheckTimeout: s.CheckTimeout, Reach: s.Reach}
+	return config.Serve{
+		Origin: s.Origin, Check: s.Check, CheckHost: s.CheckHost, CheckPort: s.CheckPort,
+		CheckTimeout: s.CheckTimeout, Reach: s.Reach,
+	}
 }
 
 // keepsMembers reports whether f has all static servers of old, and checks them in the same way.
