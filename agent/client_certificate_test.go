@@ -2,6 +2,7 @@ package agent
 
 import (
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -130,4 +131,40 @@ func TestMissingClientCertificateIsUsedOnceItAppears(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestClientCertPlaceholder(t *testing.T) {
+	t.Parallel()
+	ca, dir, addr := componenttest.NewCA(t), t.TempDir(), freePort(t)
+	ca.Write(t, dir, "site", 1, "127.0.0.1")
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Got", r.Header.Get("Client-Cert")+r.Header.Get("Client-Cert-Chain"))
+	}))
+	t.Cleanup(origin.Close)
+	startAgent(t, fmt.Sprintf(`{head}[[listen]]
+address = %q
+certificates = [{ cert = "%s/site.pem", key = "%[2]s/site.key" }]
+client_ca = "%[2]s/ca.pem"
+[[route]]
+to = %q
+request_headers = { Client-Cert = "{client_cert}" }
+`, addr, dir, origin.URL), Options{})
+	valid := ca.Pair(t, "ecdsa", 2, "ann.test").Pair
+	for want, cert := range map[string]tls.Certificate{
+		":" + base64.StdEncoding.EncodeToString(valid.Certificate[0]) + ":": valid,
+		"": componenttest.NewCA(t).Pair(t, "ecdsa", 3, "ann.test").Pair,
+	} {
+		transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
+			RootCAs: ca.Pool(), GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil },
+		}}
+		req, _ := http.NewRequest("GET", "https://"+addr, nil)
+		req.Header = http.Header{"Client-Cert": {"forged"}, "Client-Cert-Chain": {"forged"}}
+		res, err := transport.RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res.Body.Close(); res.StatusCode != 200 || res.Header.Get("Got") != want {
+			t.Errorf("got %d %q, want %q", res.StatusCode, res.Header.Get("Got"), want)
+		}
+	}
 }

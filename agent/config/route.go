@@ -525,7 +525,9 @@ func (p *parser) checkRoutesAgainstListeners() {
 }
 
 func usesClientCert(r Route) bool {
-	return r.ClientCert || slices.ContainsFunc(r.RequestFields, func(f proxy.Field) bool { return strings.Contains(f.Value, "{client_subject}") })
+	return r.ClientCert || slices.ContainsFunc(r.RequestFields, func(f proxy.Field) bool {
+		return strings.Contains(f.Value, "{client_subject}") || strings.Contains(f.Value, "{client_cert}")
+	})
 }
 
 func (p *parser) checkRoutePorts(s *section) {
@@ -672,62 +674,4 @@ func (p *parser) readUsers(s *section) string {
 		p.Errorf(line, "%s %s: %v", key, file, err)
 	}
 	return file
-}
-
-// readHeaderEdits reads a table of headers. TOML tables are unordered, so additions come last.
-func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
-	if v := s.Get(key); v != nil && (v.Raw != nil || v.IsList) {
-		s.ReportWrongType(key, v, `a table, such as { "X-Frame-Options" = "DENY", "Server" = "" }`)
-		return nil
-	}
-	var set, added []proxy.Field
-	table := s.Section(key)
-	for _, written := range table.Keys() {
-		reportError := func(problem any) { p.Errorf(table.LineOf(written), "%s %q: %v", table.Name(), written, problem) }
-		name, add := strings.CutPrefix(strings.TrimSpace(written), "+")
-		name = strings.TrimSpace(name)
-		for i, value := range headerValues(table, written) {
-			f := proxy.Field{Name: name, Value: value, Add: add || i > 0}
-			switch err := f.Check(key == "response_headers"); {
-			case strings.HasPrefix(name, "-"):
-				reportError(fmt.Sprintf(`use %q = "" to remove the header`, name[1:]))
-			case strings.Contains(name, "*"):
-				reportError("wildcards are not supported: list each header name")
-			case err != nil:
-				reportError(err)
-			case f.Add:
-				added = append(added, f)
-			case slices.ContainsFunc(set, func(o proxy.Field) bool { return strings.EqualFold(o.Name, name) }):
-				reportError("duplicate header (names are case-insensitive): " +
-					"remove one, or use a list for several values")
-			default:
-				set = append(set, f)
-			}
-		}
-	}
-	return append(set, added...)
-}
-
-var lineBreak = regexp.MustCompile(`\s*\n\s*`)
-
-// headerValues returns a header's values, each a string (with line breaks folded), integer or true.
-func headerValues(table *section, key string) (values []string) {
-	v := table.Get(key)
-	if v == nil {
-		return nil
-	}
-	if table.IsEmptyList(key) {
-		return []string{""}
-	}
-	for _, e := range v.Elements() {
-		_, isNumber := e.Raw.(int64)
-		if text, isString := e.Raw.(string); isString {
-			values = append(values, lineBreak.ReplaceAllString(strings.TrimSpace(text), " "))
-		} else if isNumber || e.Raw == true { // false is ambiguous: it may mean removal
-			values = append(values, fmt.Sprint(e.Raw))
-		} else {
-			table.ReportWrongType(key, e, `a quoted value, or "" to remove the header`)
-		}
-	}
-	return values
 }

@@ -64,12 +64,16 @@ type Rules struct {
 
 // Field is a rule that sets, adds or removes a request or response header.
 type Field struct {
+	// Name may end in * if Value is empty. The rule then removes all headers with that prefix.
 	Name string
 	// Value replaces all values of the header. If it expands to nothing, the header is removed.
 	// Placeholders such as {client} refer to the original request. With {value}, each line of a
 	// response header is rewritten separately.
 	Value string
 	Add   bool // add a line and keep the existing ones
+	// Regex, if set, makes Value replace each match in the header's lines. Value can then use the
+	// groups, as in {value.1}.
+	Regex string
 }
 
 // Check validates the rule for requests or, if response is set, for responses.

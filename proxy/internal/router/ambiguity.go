@@ -165,7 +165,7 @@ func requestFields(r *Route) []route.Field  { return r.RequestFields }
 func responseFields(r *Route) []route.Field { return r.ResponseFields }
 
 func editsSameHeader(a, b route.Field) bool {
-	return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add
+	return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add && a.Regex == b.Regex
 }
 
 // editsAll reports whether the routes of a have a counterpart of each header rule of b.

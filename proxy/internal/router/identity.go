@@ -8,13 +8,14 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/header"
 	"backhand/proxy/internal/filter/template"
 	"backhand/proxy/route"
 )
 
-// An identity header carries {user}, {client_subject} or a value from forward_auth. Members trust
-// it, so clients must not send it to any route of its virtual host, or of another virtual host that
-// leads to the same farm.
+// An identity header carries {user}, {client_subject}, {client_cert} or a value from forward_auth.
+// Members trust it, so clients must not send it to any route of its virtual host, or of another
+// virtual host that leads to the same farm.
 
 // IdentityHeaders lists the headers that clients cannot send to one virtual host, in lower case.
 type IdentityHeaders struct {
@@ -151,9 +152,12 @@ func derivedHeaders(fields []route.Field, copied []string) (names []string) {
 		return p.Placeholder == template.Header && filter.HasName(copied, []byte(p.Text))
 	}
 	for _, f := range fields {
-		value, _ := template.Parse(f.Value) // Compile has validated it
-		if value.Has(template.User, template.ClientSubject) || slices.ContainsFunc(value, isCopied) {
+		rule, _ := header.Compile(header.Field(f), false) // Compile has validated it
+		if value := rule.Template(); value.HasIdentity() || slices.ContainsFunc(value, isCopied) {
 			names = append(names, strings.ToLower(f.Name))
+			if strings.EqualFold(f.Name, "client-cert") { // RFC 9440, section 2.4
+				names = append(names, "client-cert-chain")
+			}
 		}
 	}
 	return names

@@ -34,6 +34,24 @@ type Value struct {
 // Line returns the value's line number.
 func (v *Value) Line() int { return v.line }
 
+// StringTable returns the contents of a table that has only strings, and nil for any other value.
+// v is the value of key, or one of its elements.
+func (s *Section) StringTable(key string, v *Value) map[string]string {
+	if v.table == nil {
+		return nil
+	}
+	all := map[string]string{}
+	for name, e := range v.table.keys {
+		s.expandVariables(key, e)
+		text, ok := e.Raw.(string)
+		if !ok {
+			return nil
+		}
+		all[name] = text
+	}
+	return all
+}
+
 // parseTree returns the tree of the parsable parts of text and the first syntax error, if any.
 // It adds offset to the lines in the tree, but not to that of the error.
 func parseTree(text string, offset int) (*table, *toml.ParseError) {

@@ -60,7 +60,10 @@ func newGuard(s Settings) (g *Guard, setting string, err error) {
 			return g, "request_headers", fmt.Errorf("%q: %w", f.Name, err)
 		}
 		if g.edits = append(g.edits, rule); strings.EqualFold(f.Name, "host") {
-			g.host, _ = template.Parse(f.Value) // header.Compile has validated it
+			if f.Regex != "" {
+				return g, "request_headers", errors.New("the service's Host is fixed: set it without regex")
+			}
+			g.host = rule.Template()
 		}
 	}
 	if g.login, err = parseLoginURL(s.Login); err != nil {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -19,6 +20,17 @@ import (
 type Field struct {
 	Name, Value string
 	Add         bool
+	Regex       string
+}
+
+// GoString omits an empty Regex, because access digests include this text and must be the same in
+// all versions.
+func (f Field) GoString() string {
+	text := fmt.Sprintf("header.Field{Name:%q, Value:%q, Add:%t", f.Name, f.Value, f.Add)
+	if f.Regex != "" {
+		text += fmt.Sprintf(", Regex:%q", f.Regex)
+	}
+	return text + "}"
 }
 
 // Rule is a compiled Field.
@@ -28,6 +40,10 @@ type Rule struct {
 	lowerName    string // in the form that headers.SameName expects
 	value        template.Template
 	usesOldValue bool // the value contains {value}
+	hasPattern   bool // it has a prefix or a regex
+	forwarding   headers.ForwardingEdits
+	prefix       string // lowerName without its final *; "" for a whole name
+	regex        *regexp.Regexp
 }
 
 // Compile compiles a rule for requests or, if response is set, for responses.
@@ -36,12 +52,18 @@ func Compile(f Field, response bool) (e Rule, err error) {
 	if !h1.ValidToken(e.name) {
 		return e, errors.New("invalid header name: use letters, digits and hyphens, without a colon")
 	}
-	e.value, err = template.Parse(f.Value)
-	e.usesOldValue = e.value.Has(template.Value)
+	if err := e.compilePattern(); err != nil {
+		return e, err
+	}
+	e.value, err = template.ParseReplacement(f.Value, e.regex)
+	e.usesOldValue = e.value.Has(template.Value) || e.regex != nil
+	if f.Value != "" || e.regex != nil {
+		e.forwarding = headers.ForwardingEditOf(e.lowerName)
+	}
 	switch id := h1.IDOf(e.lowerName); {
-	case id.Ours(), id == h1.CDNLoop, id == h1.MaxForwards:
+	case isSetByAgent(id):
 		err = errors.New("the agent sets this header itself: remove it")
-	case id.HopByHop(), id == h1.ContentLength, id == h1.Trailer, id == h1.Expect:
+	case isFraming(id):
 		err = errors.New("framing and hop-by-hop headers cannot be changed: remove it; " +
 			"keep-alive and WebSocket work without it")
 	case err != nil:
@@ -51,6 +73,10 @@ func Compile(f Field, response bool) (e Rule, err error) {
 		err = errors.New("an added header needs its own value: omit the + to remove or rewrite " +
 			"the header")
 	case response:
+	case e.regex != nil && e.value.HasIdentity():
+		err = errors.New("a replacement would mix an identity with the client's text: set the " +
+			"whole header instead")
+	case e.regex != nil:
 	case e.usesOldValue:
 		err = fmt.Errorf("{value} works only in response headers: use {header.%s}", f.Name)
 	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) ||
@@ -60,6 +86,15 @@ func Compile(f Field, response bool) (e Rule, err error) {
 	}
 	return e, err
 }
+
+func isSetByAgent(id h1.ID) bool { return id.Ours() || id == h1.CDNLoop || id == h1.MaxForwards }
+
+func isFraming(id h1.ID) bool {
+	return id.HopByHop() || id == h1.ContentLength || id == h1.Trailer || id == h1.Expect
+}
+
+// Template returns the rule's parsed value.
+func (e *Rule) Template() template.Template { return e.value }
 
 // expand returns the rule's value in r.Scratch.
 func (e *Rule) expand(r *filter.Request, o template.Options) []byte {
@@ -76,7 +111,7 @@ func (rules Request) Admit(r *filter.Request) error {
 	for i := range rules {
 		e := &rules[i]
 		if e.lowerName == "host" {
-			if host := e.expand(r, template.Options{}); h1.ValidHost(host) {
+			if host := e.expandHost(r); h1.ValidHost(host) {
 				r.UpstreamHost = headers.UnsafeString(host)
 			}
 		}
@@ -84,10 +119,22 @@ func (rules Request) Admit(r *filter.Request) error {
 	return nil
 }
 
+func (e *Rule) expandHost(r *filter.Request) []byte {
+	if e.regex != nil {
+		return e.replace(r, "", []byte(cmp.Or(r.UpstreamHost, r.Host)))
+	}
+	return e.expand(r, template.Options{})
+}
+
 func (rules Request) EditRequest(r *filter.Request, member string, b []byte, from int) []byte {
+	var edits headers.ForwardingEdits
 	for i := range rules {
 		e := &rules[i]
 		if e.lowerName == "host" {
+			continue
+		}
+		if edits |= e.forwarding; e.hasPattern {
+			b = e.editLines(r, member, b, from)
 			continue
 		}
 		if !e.Add {
@@ -104,7 +151,21 @@ func (rules Request) EditRequest(r *filter.Request, member string, b []byte, fro
 			b = b[:line]
 		}
 	}
+	if edits != 0 {
+		return r.Client.Align(b, from, edits|forwardingEditsOf(r))
+	}
 	return b
+}
+
+// forwardingEditsOf returns the forwarding headers that any of the request's routes sets.
+func forwardingEditsOf(r *filter.Request) (edits headers.ForwardingEdits) {
+	for _, rule := range r.Rules {
+		rules, _ := rule.Filter.(Request)
+		for i := range rules {
+			edits |= rules[i].forwarding
+		}
+	}
+	return edits
 }
 
 // Response edits the headers of every response.
@@ -114,6 +175,10 @@ func (rules Response) EditResponse(r *filter.Request, res *filter.Response) {
 	head := res.Head
 	for i := range rules {
 		e := &rules[i]
+		if e.hasPattern {
+			e.editFields(r, res)
+			continue
+		}
 		if e.lowerName == "via" && !e.Add {
 			res.Via = nil
 		}
@@ -145,7 +210,7 @@ func (rules Response) Overrides(name []byte, inResponse bool) bool {
 
 func overrides(rules []Rule, name []byte) bool {
 	return slices.ContainsFunc(rules, func(e Rule) bool {
-		return !e.Add && !e.usesOldValue && headers.SameName(name, e.lowerName)
+		return !e.Add && !e.usesOldValue && e.matches(name)
 	})
 }
 
@@ -158,13 +223,17 @@ func (rules Request) Explain(e *filter.Explanation) {
 // Explain adds the rules, and removes the earlier ones that they override.
 func (rules Response) Explain(e *filter.Explanation) {
 	for _, rule := range rules {
+		if rule.regex != nil {
+			e.Add(fmt.Sprintf("%s: (%#q replaced with %#q)", rule.Name, rule.Regex, rule.Value))
+			continue
+		}
 		text := rule.Name + ": " + cmp.Or(string(rule.expand(e.Request, template.Options{})), "(removed)")
 		if rule.Add {
 			text = "+" + text
 		} else if !rule.usesOldValue {
 			e.Lines = slices.DeleteFunc(e.Lines, func(l filter.Line) bool {
 				name, _, _ := strings.Cut(strings.TrimPrefix(l.Value, "+"), ":")
-				return l.Key == e.Rule.Setting && headers.SameName([]byte(name), rule.lowerName)
+				return l.Key == e.Rule.Setting && rule.matches([]byte(name))
 			})
 		}
 		e.Add(text)

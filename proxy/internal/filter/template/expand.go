@@ -1,6 +1,7 @@
 package template
 
 import (
+	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,7 +17,7 @@ type Options struct {
 	Member string // the value of {member}
 	Old    []byte // the value of {value}
 
-	Capture  func(Part) string // returns a PathGroup or HostGroup
+	Capture  func(Part) string // returns a PathGroup, HostGroup or ValueGroup
 	Escaping Escaping
 }
 
@@ -69,7 +70,7 @@ func (t Template) Append(b []byte, r *filter.Request, o Options) []byte {
 // isUnknownToExplain reports whether only a real request has a value for the placeholder.
 func isUnknownToExplain(r *filter.Request, n Placeholder) bool {
 	switch n {
-	case ClientPort, ClientSubject, ID, User, Time, Member, Value:
+	case ClientPort, ClientSubject, ClientCert, ID, User, Time, Member, Value:
 		return true
 	}
 	return n == Client && r.IsAnyClient()
@@ -86,6 +87,10 @@ func (p Part) appendValue(b []byte, r *filter.Request, o Options) []byte {
 	case ClientSubject:
 		if cert, err := r.VerifyClientCert(); err == nil {
 			return appendValid(b, cert.Subject.String())
+		}
+	case ClientCert: // RFC 9440, section 2.1
+		if cert, err := r.VerifyClientCert(); err == nil {
+			return append(base64.StdEncoding.AppendEncode(append(b, ':'), cert.Raw), ':')
 		}
 	case Host:
 		return append(b, headers.StripPort(r.Host)...)
@@ -114,7 +119,7 @@ func (p Part) appendValue(b []byte, r *filter.Request, o Options) []byte {
 		return appendValid(b, o.Member)
 	case Value:
 		return append(b, o.Old...)
-	case PathGroup, HostGroup:
+	case PathGroup, HostGroup, ValueGroup:
 		return append(b, o.Capture(p)...)
 	case Header:
 		return appendHeaderValues(b, r, p.Text)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -21,6 +22,7 @@ const (
 	Client
 	ClientPort
 	ClientSubject
+	ClientCert
 	Host
 	HostPort
 	Port
@@ -39,13 +41,14 @@ const (
 	QueryArg
 	PathGroup // this and the following are captures, which only Lookup accepts
 	HostGroup
+	ValueGroup // only ParseReplacement accepts it
 )
 
 var placeholderNames = [...]string{
 	Client: "client", ClientPort: "client_port", ClientSubject: "client_subject", Host: "host", HostPort: "hostport", Port: "port",
 	Scheme: "scheme", Method: "method", Path: "path", Query: "query", URI: "uri", ID: "id", User: "user", Time: "time",
 	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", QueryArg: "query.NAME",
-	PathGroup: "path.NAME", HostGroup: "host.NAME",
+	ClientCert: "client_cert", PathGroup: "path.NAME", HostGroup: "host.NAME",
 }
 
 // String returns the placeholder in template syntax.
@@ -75,7 +78,11 @@ const namePattern = `[A-Za-z][\w.-]*`
 var placeholderRegexp = regexp.MustCompile(`\{\{` + namePattern + `\}\}|%?\{` + namePattern + `\}|\$\w+|%\[\w+\]`)
 
 // Parse parses a template. It rejects other proxies' variables, which would be sent literally.
-func Parse(text string) (t Template, err error) {
+func Parse(text string) (Template, error) { return ParseReplacement(text, nil) }
+
+// ParseReplacement is like Parse. Unless re is nil, it also accepts the groups of re, as in
+// {value.1} and {value.NAME}.
+func ParseReplacement(text string, re *regexp.Regexp) (t Template, err error) {
 	from := 0
 	for _, at := range placeholderRegexp.FindAllStringIndex(text, -1) {
 		t = t.appendText(text[from:at[0]])
@@ -86,6 +93,15 @@ func Parse(text string) (t Template, err error) {
 		switch equivalent := otherProxyVariables[strings.ToLower(inner)]; {
 		case strings.HasPrefix(match, "{{"):
 			t = t.appendText(match[1 : len(match)-1])
+		case re != nil && strings.HasPrefix(match, "{value."):
+			group, err := strconv.Atoi(part.Text)
+			if err != nil {
+				group = re.SubexpIndex(part.Text)
+			}
+			if group < 0 || group > re.NumSubexp() {
+				return nil, fmt.Errorf("regex has no group for %s: put that part in parentheses", match)
+			}
+			t = append(t, Part{Placeholder: ValueGroup, Group: group})
 		case known && match[0] == '{' && part.Placeholder < PathGroup:
 			t = append(t, part)
 		case equivalent != Text:
@@ -126,3 +142,6 @@ func (t Template) appendText(text string) Template {
 func (t Template) Has(names ...Placeholder) bool {
 	return slices.ContainsFunc(t, func(p Part) bool { return slices.Contains(names, p.Placeholder) })
 }
+
+// HasIdentity reports whether the template contains an identity that the agent has verified.
+func (t Template) HasIdentity() bool { return t.Has(User, ClientSubject, ClientCert) }
