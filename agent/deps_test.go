@@ -140,7 +140,7 @@ var allowedImports = map[string]string{
 		"proxy status status/athena",
 
 	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
-	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node",
+	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node proxy",
 	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent/config candidacy gossip/doctor gossip/node gossip/sampler gossip/wire status",
 	"cmd/backhand/internal/webconf":  "",
 

@@ -277,6 +277,7 @@ func (c *converter) convertApacheGlobals(s scope) {
 	}
 	for _, d := range s.findAll("timeout") {
 		c.getOrAddTable("[proxy]").set("response_head", tomlDuration(d.arg(0), time.Second), d)
+		c.raiseTimeouts(d, parseDuration(d.arg(0), time.Second), "response_idle", "client_idle", "tunnel_idle")
 	}
 	for _, d := range s.findAll("customlog transferlog") {
 		c.enableAccessLog(d)
@@ -342,20 +343,17 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 		if !isNew {
 			break
 		}
-		reportUnknownOptions(d, "loadfactor status route retry hcuri hcmethod hcinterval")
+		reportUnknownOptions(d, "loadfactor status route retry hcuri hcmethod hcinterval hcpasses hcfails")
 		status := strings.ToUpper(d.optionValue("status"))
 		if strings.ContainsAny(status, "DS") && status[0] != '-' {
 			d.addNote(Approximated, "this server is omitted")
 			continue
 		}
 		a.addMember(f, d.optionValue("route"), withHTTPScheme(d.arg(0)), d.optionValue("loadfactor"), strings.ContainsAny(status, "HR") && status[0] != '-', d)
-		if method := d.optionValue("hcmethod"); strings.EqualFold(method, "tcp") {
-			f.set("check", `"tcp"`, d)
-		} else if method != "" {
-			f.set("check", tomlString(cmp.Or(d.optionValue("hcuri"), "/")), d)
-		}
-		if every := d.optionValue("hcinterval"); every != "" {
-			f.set("check_interval", tomlDuration(every, time.Second), d)
+		if strings.ContainsAny(status, "HR") && status[0] != '-' {
+			convertApacheHealthCheck(f.backup, d)
+		} else {
+			convertApacheHealthCheck(f, d)
 		}
 	}
 	for _, d := range append(s.findAll("proxyset"), pass) {
@@ -372,6 +370,22 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 		}
 	}
 	return f
+}
+
+// convertApacheHealthCheck converts the check of a BalancerMember, with mod_proxy_hcheck's defaults.
+func convertApacheHealthCheck(f *farm, d *directive) {
+	switch strings.ToLower(d.optionValue("hcmethod")) {
+	case "", "none":
+		return
+	case "tcp":
+		f.set("check", `"tcp"`, d)
+	default:
+		f.set("check", tomlString(cmp.Or(d.optionValue("hcuri"), "/")), d)
+		f.set("check_timeout", `"1m"`, d) // Apache's default Timeout
+	}
+	f.set("check_interval", tomlDuration(cmp.Or(d.optionValue("hcinterval"), "30"), time.Second), d)
+	f.set("rise", tomlNumber(cmp.Or(d.optionValue("hcpasses"), "1")), d)
+	f.set("fall", tomlNumber(cmp.Or(d.optionValue("hcfails"), "1")), d)
 }
 
 // reportUnknownOptions adds a note for each name=value option of d that is not in known.

@@ -427,26 +427,24 @@ func (a *apacheConverter) convertProxySettings(r *rule, s scope, pass *directive
 	}
 	if t, d := pass.optionValue("timeout"), s.findEffective("proxytimeout"); t != "" {
 		r.set("response_head", tomlDuration(t, time.Second), pass)
+		a.raiseTimeouts(pass, parseDuration(t, time.Second), "response_idle", "tunnel_idle")
 	} else if d != nil {
 		r.set("response_head", tomlDuration(d.arg(0), time.Second), d)
+		a.raiseTimeouts(d, parseDuration(d.arg(0), time.Second), "response_idle", "tunnel_idle")
 	}
 	if d := s.findEffective("limitrequestbody"); d != nil {
 		r.set("max_body", tomlSize(d.arg(0)), d)
 	}
 	for _, d := range s.findAll("header requestheader") {
-		direction, words := responseHeadersKey, &directive{args: d.args}
-		if d.name == "requestheader" {
-			direction = requestHeadersKey
-		}
-		if d.matches("*/always */onsuccess") {
-			words.args = d.argsFrom(1)
-		}
-		value, known := translateApacheVariables(strings.TrimPrefix(words.arg(2), "expr="))
-		if words.matches("/set /add /append /merge") && len(words.args) == 3 || words.matches("/unset") && len(words.args) == 2 {
-			r.editHeader(direction, strings.TrimSuffix(words.arg(1), ":"), value, !words.matches("/*set"), known && !strings.Contains(value, "%"), d)
-		} else {
-			d.addNote(NotConverted, reasonHeadersPerRoute)
-		}
+		convertApacheHeader(r, d, false)
+	}
+	for _, block := range s.findAll("<if <else*") {
+		block.containsFunc(func(d *directive) bool {
+			if d.name == "requestheader" {
+				convertApacheHeader(r, d, true)
+			}
+			return false
+		})
 	}
 	a.convertAccessControl(s, r)
 }

@@ -2,14 +2,11 @@ package convert
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 const haproxyIgnoredDirectives = "daemon user group uid gid chroot pidfile master-worker nbthread nbproc cpu-map log tune.* ca-base crt-base stats/socket stats/timeout " +
@@ -182,9 +179,9 @@ func (h haproxyConverter) convertBind(s scope, st *site, d *directive) {
 				t.set("strict_sni", "true", all)
 			}
 		}
-		if maxconn := h.global.with(s...).findEffective("maxconn"); maxconn != nil {
-			t.set("connections", tomlNumber(maxconn.arg(0)), maxconn)
-		}
+		h.global.with(s...).findEffective("maxconn").addNote(Approximated, "clients are not limited, "+
+			"because listen.connections would refuse them instead of making them wait: "+
+			"to protect the servers, set connections and queue in [[farm]]")
 	}
 }
 
@@ -225,11 +222,7 @@ func (h haproxyConverter) addCertificates(t *table, name string, d *directive) {
 
 // convertGlobals converts the directives whose equivalents apply to all sites.
 func (h haproxyConverter) convertGlobals(s scope) {
-	for _, k := range [][2]string{{"connect", "connect"}, {"client", "client_idle"}, {"http-request", "client_head"}, {"http-keep-alive", "idle"}, {"tunnel", "tunnel_idle"}} {
-		if d := s.findEffective("timeout/" + k[0]); d != nil {
-			h.getOrAddTable("[proxy]").set(k[1], tomlDuration(d.arg(1), time.Millisecond), d)
-		}
-	}
+	h.convertTimeouts(s)
 	s.findEffective("retries").addNote(Approximated, "a request that cannot be sent is retried on other members")
 	if d := s.findEffective("option/httplog"); d != nil {
 		h.enableAccessLog(d)
@@ -239,125 +232,4 @@ func (h haproxyConverter) convertGlobals(s scope) {
 		}
 	}
 	s.findEffective("stats/uri").addNote(Approximated, "the status page is at /backhand/, for addresses in status.allow")
-}
-
-func (h haproxyConverter) backendFarm(s scope) *farm {
-	in := s[len(s)-1]
-	f, isNew := h.converter.getOrAddFarm(in.arg(0), in.arg(0), in)
-	if !isNew {
-		return f
-	}
-	h.convertGlobals(s)
-	d := s.findEffective("balance")
-	switch method, name, _ := strings.Cut(strings.TrimSuffix(d.arg(0), ")"), "("); method {
-	case "roundrobin", "static-rr":
-		f.addChainSteps(d, "byRoundRobin")
-	case "leastconn":
-		d.addNote(NotNeeded, reasonDefaultChain)
-	case "random":
-		f.addChainSteps(d, "byCapacity")
-	case "source", "uri", "hdr", "url_param":
-		f.addChainSteps(d, "byHash "+map[string]string{"source": "client", "uri": "path", "hdr": "header:" + name, "url_param": "query:" + d.arg(1)}[method])
-	}
-	if d := s.findEffective("cookie"); d != nil {
-		f.enableStickySessions(d)
-	}
-	common := map[string]serverOption{}
-	for _, d := range s.findAll("default-server server") {
-		if d.name == "default-server" {
-			parseServerOptions(common, d, 0)
-			d.setDefaultNote(NotNeeded, "")
-			continue
-		}
-		own := maps.Clone(common)
-		parseServerOptions(own, d, 2)
-		h.convertServer(s, f, d, own)
-	}
-	if d := s.findEffective("timeout/queue"); d != nil {
-		f.set("queue", tomlDuration(d.arg(1), time.Millisecond), d)
-	}
-	return f
-}
-
-type serverOption struct {
-	value  string
-	source *directive // nil if the option is not set
-}
-
-func parseServerOptions(into map[string]serverOption, d *directive, first int) {
-	var unknown []string
-	for i := first; i < len(d.args); i++ {
-		switch name := d.args[i]; name {
-		case "check", "ssl", "backup", "disabled", "send-proxy", "send-proxy-v2":
-			into[name] = serverOption{source: d}
-		case "weight", "inter", "rise", "fall", "maxconn", "cookie", "verify", "verifyhost", "ca-file", "proto", "resolvers", "init-addr", "id":
-			i++
-			into[name] = serverOption{d.arg(i), d}
-		default:
-			unknown = append(unknown, name)
-		}
-	}
-	if unknown != nil {
-		d.addNote(NotConverted, reasonUnsupportedOption(strings.Join(unknown, " ")))
-	}
-}
-
-func (h haproxyConverter) convertServer(s scope, f *farm, d *directive, options map[string]serverOption) {
-	has := func(name string) bool { return options[name].source != nil }
-	address := strings.TrimPrefix(d.arg(1), "unix@")
-	url := "http://" + address
-	switch {
-	case has("disabled") || options["weight"].value == "0":
-		d.addNote(Approximated, "this server is omitted")
-		return
-	case path.IsAbs(address):
-		url = "unix:" + address
-	case has("ssl"):
-		url = "https://" + address
-		d.addNote(Approximated, reasonAlwaysVerified)
-	case options["proto"].value == "h2":
-		url = "h2c://" + address
-	}
-	if !strings.ContainsAny(address, ":/") {
-		d.addNote(Approximated, "the scheme's default port is used, not the port to which the client connected")
-	}
-	if h.addMember(f, d.arg(0), url, options["weight"].value, has("backup"), d); has("backup") {
-		f = f.backup
-	}
-	set := func(name, key, value string) {
-		if has(name) {
-			f.set(key, value, options[name].source)
-		}
-	}
-	set("maxconn", "connections", tomlNumber(options["maxconn"].value))
-	set("send-proxy", "send_proxy", `"v1"`)
-	set("send-proxy-v2", "send_proxy", `"v2"`)
-	set("ca-file", "ca", tomlString(h.resolvePath("ca-base", options["ca-file"].value)))
-	set("verifyhost", "server_name", tomlString(options["verifyhost"].value))
-	if has("check") {
-		convertHealthCheck(s, f, options["check"].source)
-		set("inter", "check_interval", tomlDuration(options["inter"].value, time.Millisecond))
-		set("rise", "rise", tomlNumber(options["rise"].value))
-		set("fall", "fall", tomlNumber(options["fall"].value))
-	}
-}
-
-func convertHealthCheck(s scope, f *farm, check *directive) {
-	d, send := s.findEffective("option/httpchk"), s.findEffective("http-check/send")
-	if d == nil {
-		f.set("check", `"tcp"`, check)
-		return
-	}
-	f.set("check", tomlString(cmp.Or(send.argAfter("uri"), d.arg(2), d.arg(1), "/")), d, send)
-	_, host, _ := strings.Cut(strings.ToLower(strings.Join(d.args, " ")), "\nhost:")
-	host, _, _ = strings.Cut(host, "\n")
-	if host = cmp.Or(send.argAfter("Host"), send.argAfter("host"), strings.TrimSpace(host)); host != "" {
-		f.set("check_host", tomlString(host), d, send)
-	}
-	if more := strings.Count(fmt.Sprint(send.argsFrom(0)), " hdr "); more > min(len(host), 1) || send.argAfter("body") != "" {
-		send.addNote(Approximated, "a health check is a GET with only the Host header")
-	}
-	if expect := s.findEffective("http-check/expect"); expect.arg(1) == "status" {
-		f.set("check_status", formatList(strings.Split(expect.arg(2), ","), tomlNumber), expect)
-	}
 }

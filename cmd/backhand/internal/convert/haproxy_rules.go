@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
@@ -58,33 +57,16 @@ func (h haproxyConverter) backendRules(front scope, name string, m match, from .
 		return append(rules, r)
 	}
 	r.forwardTo(h.backendFarm(back), "")
-	if d := back.findEffective("timeout/server"); d != nil {
-		r.set("response_head", tomlDuration(d.arg(1), time.Millisecond), d)
+	timeout := back.findEffective("timeout/server")
+	r.setTimeout("response_head", haproxyTimeout(timeout), timeout)
+	for _, variant := range convertHAProxyHeaders(front, back, r) {
+		rules = append(rules, h.replacePathRules(back, variant)...)
 	}
-	for _, d := range slices.Concat(front.with(back...).findAll("http-request/???-header"), back.with(front...).findAll("http-*response/???-header")) {
-		words, when, _, ok := splitHAProxyRule(nil, d)
-		direction, action := responseHeadersKey, &directive{args: words}
-		if d.name == "http-request" {
-			direction = requestHeadersKey
-		}
-		value, known := translateHAProxyVariables(action.arg(2))
-		switch {
-		case ok && when == "" && len(words) <= 3:
-			r.editHeader(direction, action.arg(1), value, action.arg(0) == "add-header", known, d)
-		case strings.EqualFold(action.arg(1), "X-Forwarded-Proto"):
-			r.editHeader(direction, action.arg(1), "{scheme}", false, true, d)
-		default:
-			d.addNote(NotConverted, "headers are changed for a whole route: add a route with this condition")
-		}
-	}
-	for _, d := range front.with(back...).findAll("option/forwardfor") {
-		if name := d.argAfter("header"); name != "" {
-			r.editHeader(requestHeadersKey, name, "{client}", false, true, d)
-		}
-		if slices.Contains(d.args, "if-none") || d.argAfter("except") != "" {
-			d.addNote(Approximated, "the client's address is always sent: see proxy.trusted_proxies")
-		}
-	}
+	return rules
+}
+
+// replacePathRules returns r, preceded by the rules for the backend's replace-path.
+func (h haproxyConverter) replacePathRules(back scope, r *rule) (rules []*rule) {
 	if d := convertibleReplacePath(back); d != nil {
 		_, when, acls, _ := splitHAProxyRule(back, d)
 		url := "/" + strings.TrimPrefix(backslashGroup.ReplaceAllString(d.arg(2), "{path.$1}"), "/")
@@ -240,6 +222,7 @@ func translateHAProxyVariables(s string) (string, bool) {
 	if variableReference.MatchString(s) {
 		return "", false
 	}
+	s = strings.ReplaceAll(s, ":"+haproxyClientCert+":", "{client_cert}")
 	return translateVariables(s, haproxyVariable, func(name string) string {
 		if m := haproxyFetch.FindStringSubmatch(name); m != nil && m[2]+m[4] == "" {
 			return fetchPlaceholder(m[1], m[3])
@@ -323,7 +306,13 @@ func testsChangedHeader(s scope, d *directive, when string) bool {
 	when = strings.ToLower(when)
 	return slices.ContainsFunc(s.findAll("http-request/*-header http-request/replace-value"), func(e *directive) bool {
 		name := strings.ToLower(e.arg(1))
-		return (d.name != "http-request" || e.order < d.order) && (strings.Contains(when, "header("+strconv.Quote(name)) ||
+		operand := "header(" + strconv.Quote(name)
+		if e.arg(2) == "-m" {
+			pattern, _ := deletedHeaders(name, e.arg(3))
+			operand = `header("` + strings.TrimSuffix(pattern, "*")
+		}
+		isEarlier := d.name != "http-request" || e.order < d.order || e.parent != d.parent && d.parent.name == "backend"
+		return isEarlier && (strings.Contains(when, operand) ||
 			name == "host" && strings.Contains(when, "host "))
 	})
 }

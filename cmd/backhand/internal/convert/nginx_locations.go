@@ -268,6 +268,7 @@ func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	}
 	if d := s.findEffective("*_read_timeout"); d != nil && !r.deniesAll {
 		r.set("response_head", tomlDuration(d.arg(0), time.Second), d)
+		n.raiseTimeouts(d, parseDuration(d.arg(0), time.Second), "response_idle", "tunnel_idle")
 	}
 	own := scope{in}
 	if in.name == "limit_except" {
@@ -387,10 +388,13 @@ func (n nginxConverter) socketFarm(socket string, d *directive) func(base string
 func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, host string) {
 	if d.name == "proxy_pass" {
 		setBuffering(s, r, d)
-		if off := s.findEffective("proxy_redirect"); off.matches("*/off") {
-			r.set("rewrite_location", "false", off)
-		}
+		n.convertProxyRedirect(s, r)
 	}
+	// For a single site file, the main file may have another limit than nginx's default.
+	if r.get("max_body") == "" && n.httpBlock.name == "http" {
+		r.set("max_body", `"1MiB"`, d)
+	}
+	convertClearHeaders(s, r)
 	headers := s.findInnermost("proxy_set_header grpc_set_header")
 	if !slices.ContainsFunc(headers, func(d *directive) bool { return d.matches("*/host") }) {
 		r.editHeader(requestHeadersKey, "Host", host, false, true, d)

@@ -3,7 +3,6 @@ package convert
 import (
 	"cmp"
 	"errors"
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -345,47 +344,6 @@ func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, 
 	}
 	r.redirectToURL(strings.TrimSuffix(url, "?"), status, d)
 	return []*rule{r}
-}
-
-// agentManagedHeaders maps request headers that the agent handles to their redundant values.
-var agentManagedHeaders = map[string][]string{
-	"Host": {"{hostport}"}, "X-Forwarded-For": {"{client}"}, "X-Forwarded-Proto": {"{scheme}"},
-	"X-Forwarded-Host": {"{hostport}"}, "X-Forwarded-Port": {"{port}"}, "Proxy": {""},
-}
-
-const (
-	requestHeadersKey  = "request_headers"
-	responseHeadersKey = "response_headers"
-)
-
-// editHeader sets a header, removes it if value is empty, or appends a value if add is true. known
-// reports whether all variables in value were translated.
-func (r *rule) editHeader(direction, name, value string, add, known bool, d *directive) {
-	canonical := http.CanonicalHeaderKey(name)
-	key := direction + "." + tomlString(name)
-	switch {
-	case direction == requestHeadersKey && (canonical == "Connection" || canonical == "Upgrade" || known && slices.Contains(agentManagedHeaders[canonical], value)):
-		d.addNote(NotNeeded, "the agent handles this header itself")
-		return
-	case !known && direction == requestHeadersKey && !add && agentManagedHeaders[canonical] == nil:
-		d.addNote(NotConverted, "there is no placeholder for that value; the header is removed, so that no "+
-			"client can set it")
-		value = ""
-	case !known:
-		d.addNote(NotConverted, "there is no placeholder for that value")
-		return
-	case add:
-		r.addToList(direction+"."+tomlString("+"+name), tomlString(value), d)
-		return
-	}
-	r.entries = slices.DeleteFunc(r.entries, func(e *tableEntry) bool {
-		same := strings.EqualFold(strings.Replace(e.key, `."+`, `."`, 1), key)
-		if same {
-			e.sources[0].setDefaultNote(NotNeeded, reasonOverridden)
-		}
-		return same
-	})
-	r.set(key, tomlString(value), d)
 }
 
 // translateVariables replaces variables with placeholders, and reports whether all were known.
