@@ -97,9 +97,12 @@ var routeSettings = []routeSetting{
 
 	{key: "request_headers", percent: 20, values: []string{
 		`{ X-User = "{user}", X-Gone = "" }`, `{ "+X-User" = "cn={client_subject}" }`,
-		`{ X-Renamed = "{header.Remote-User}" }`,
+		`{ X-Renamed = "{header.Remote-User}" }`, `{ X-User = "{client_cert}", "X-Go*" = "" }`,
+		`{ X-Gone = "{client}" }`, `{ X-Gone = { regex = '^(f)', replace = "{n}{value.1}" } }`,
 	}},
-	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
+	{key: "response_headers", percent: 7, values: []string{
+		`{ "+X-Route" = "{n}" }`, `{ "X-R*" = "", Content-Type = { regex = 'plain', replace = "html" } }`,
+	}},
 	{key: "rewrite_location", percent: 5, values: []string{"true", "false", `"always"`}},
 	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},
 	{key: "response_head", percent: 5, values: quoted("10m")},
@@ -221,6 +224,8 @@ member = [{ name = "web1", url = "{web}" }]
 [[farm]]
 name = "api"
 member = [{ name = "api1", url = "{api}" }]
+check = "tcp"
+check_port = {check_port}
 [[farm]]
 name = "auth"
 member = [{ name = "auth1", url = "{auth}" }]
@@ -230,6 +235,7 @@ forward_down = %q
 [[serve]]
 farm = "own"
 origin = "{own}"
+check_port = {check_port}
 default = %v
 [[serve]]
 farm = "unused"

@@ -129,6 +129,7 @@ func newRouteFiles(t *testing.T) *routeTester {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Destination", farm+" "+r.RequestURI)
 			w.Header()["Route"] = r.Header["Route"]
+			w.Header()["X-Gone"] = r.Header["X-Gone"]
 			reportIdentities(w, r)
 			_, _ = io.WriteString(w, "page")
 		}))
@@ -144,7 +145,7 @@ func newRouteFiles(t *testing.T) *routeTester {
 		}
 	}))
 	t.Cleanup(auth.Close)
-	rt.placeholders = append(rt.placeholders, "{auth}", auth.URL)
+	rt.placeholders = append(rt.placeholders, "{auth}", auth.URL, "{check_port}", portOfAddr(auth.Listener.Addr().String()))
 	var err error
 	if rt.env, err = config.System(); err != nil {
 		t.Fatal(err)
@@ -277,6 +278,7 @@ type testResponse struct {
 	routes      []int  // see withoutAccessRules
 	// The identity headers that the origin received from the agent and from the client.
 	genuine, forged []string
+	hasForgedGone   bool // the origin received the client's X-Gone
 }
 
 func (rt *routeTester) send(q testRequest, c testClient) testResponse {
@@ -299,6 +301,7 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 		rt.t.Fatalf("%v: %v", q, err)
 	}
 	r := testResponse{status: res.StatusCode, location: res.Header.Get("Location"), destination: res.Header.Get("Destination")}
+	r.hasForgedGone = strings.Contains(res.Header.Get("X-Gone"), "forged")
 	r.genuine, r.forged = res.Header["Genuine"], res.Header["Forged"]
 	for text := range strings.SplitSeq(strings.Join(res.Header["Route"], ","), ",") {
 		if n, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {
@@ -351,6 +354,9 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 		seen = append(seen, o)
 	}
 	if err := rt.findForgedIdentity(c, cfg, requests); err != nil {
+		return err
+	}
+	if err := rt.checkOpenings(c, cfg, requests); err != nil {
 		return err
 	}
 	warnings, err := rt.checkExamples(c, cfg)
@@ -419,7 +425,7 @@ var (
 // warnings name.
 func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned []accessRule, _ error) {
 	for _, w := range cfg.Access.Warnings {
-		if isConditionWarning(w) {
+		if isConditionWarning(w) || openingWarning.MatchString(w.Text) {
 			continue
 		}
 		m := bypassWarning.FindStringSubmatch(w.Text)

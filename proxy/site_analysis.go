@@ -60,3 +60,23 @@ func (s *Site) ReachableRoutes(isClosed func(route int, setting string) bool) it
 // IdentityConditions returns, by route index, an identity header that the route's condition reads.
 // Such a header is always absent during routing, because the client's value has been removed.
 func (s *Site) IdentityConditions() map[int]string { return s.newTable(true).IdentityConditions() }
+
+// Opening describes requests that escape a header rule, or that an exemption for files admits
+// although they name no such file.
+type Opening struct {
+	Route   int    // index of the route with the header rule or the access rule
+	By      int    // index of the route that admits the requests, or -1 for the local origin
+	Example string // as in [Bypass]
+	// Header is the rule that does not apply. It is zero for an exemption.
+	Header Field
+	// FilesRegex matches only the paths that end in one of the exempt files.
+	FilesRegex string
+}
+
+// Openings returns at most ten openings for each header rule, and one for each exemption.
+func (s *Site) Openings() (all []Opening) {
+	for _, o := range s.newTable(true).Openings(s.ClientHeader) {
+		all = append(all, Opening(o))
+	}
+	return all
+}

@@ -51,6 +51,9 @@ func (p *parser) checkAccess() {
 	for _, b := range site.Bypasses() {
 		p.warnBypass(b)
 	}
+	for _, o := range site.Openings() {
+		p.warnOpening(o)
+	}
 	hasClients := func(l proxy.Listener) bool { return !l.NoClients }
 	onlyHops := len(site.Listeners) > 0 && !slices.ContainsFunc(site.Listeners, hasClients)
 	identityConditions := site.IdentityConditions()
@@ -124,6 +127,30 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 		warn = p.warnAccess
 	}
 	warn(s.LineOf(key), problem+", because "+cause, fix)
+}
+
+func (p *parser) warnOpening(o proxy.Opening) {
+	if o.FilesRegex != "" {
+		line := p.routeTables[o.By].LineOf("files")
+		fix := fmt.Sprintf("add path_regex = '%s' to this route", o.FilesRegex)
+		if r := p.cfg.Route[o.By]; r.To != "" || r.PathRegex != "" { // path_regex would change to
+			fix = fmt.Sprintf("add when = 'path matches `%s`' to this route", o.FilesRegex)
+		}
+		p.warnAccess(line, fmt.Sprintf("route.files matches any segment of a path, so it also exempts "+
+			"%s from the access rules of the route in %s", o.Example, p.Where(p.routeTables[o.Route].Line(), line)), fix)
+		return
+	}
+	line, name := p.routeTables[o.Route].LineOf("request_headers"), o.Header.Name
+	cause, place := "no route matches and the local origin serves it", `a route with path = "/"`
+	if o.By >= 0 {
+		cause, place = "the route in "+p.Where(p.routeTables[o.By].Line(), line)+" serves it", "that route"
+	}
+	fix := fmt.Sprintf("add request_headers = { %q = %q } to %s", name, o.Header.Value, place)
+	if !strings.HasSuffix(name, "*") {
+		fix += fmt.Sprintf(`, or use the value "{header.%s}" there if this is intended`, name)
+	}
+	p.warnAccess(line, fmt.Sprintf("route.request_headers discards the client's %s, but it reaches "+
+		"the same farm with %s, because %s", name, o.Example, cause), fix)
 }
 
 // AccessWarning is a warning about an access rule.

@@ -1,0 +1,83 @@
+package router
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
+)
+
+// A file pattern matches any segment of a path. That is safe in an access rule, but an exemption
+// for *.css also opens /users/1.css/edit.
+
+// exemptsFiles reports whether a route may open its files to all clients.
+func exemptsFiles(r *Route) bool {
+	allowsAll := slices.ContainsFunc(r.Allow, func(p netip.Prefix) bool { return p.Bits() == 0 })
+	return len(r.files) > 0 && !r.Responds() && (allowsAll || r.Inherit == route.InheritNothing && !admitsKnownClients(r))
+}
+
+// checkExemption looks for a request that loses an access rule only because one of its directories
+// matches the files of e.
+func (a *accessAudit) checkExemption(e *Route) (_ Opening, found bool) {
+	var patterns []string
+	for _, f := range e.files {
+		patterns = append(patterns, urlpath.PatternRegexp(f))
+	}
+	endsInFile := "/(" + strings.Join(patterns, "|") + ")"
+	for _, p := range a.table.Routes.scopes().overlapping(e) {
+		if p == e || !routesOverlap(p, e) || !slices.ContainsFunc(auditKindsOf(p), auditKind.inheritable) {
+			continue
+		}
+		paths := samplePaths(p, e)
+		for i := range paths {
+			paths[i] += "/edit"
+		}
+		condition := when.All(a.pathCondition(p), a.pathCondition(e), when.Not(when.Matches("path", endsInFile+"/?$")))
+		query := bypassQuery{kind: otherRules, protected: p, servedBy: e, condition: condition}
+		example := a.findExample(query, paths, func(req *when.Request, l Listener, ls Matches) (bool, *Route) {
+			plain := *req
+			plain.Path = e.replaceFileSegments(req.Path)
+			if slices.Contains(ls, e) && a.table.losesRule(p, a.route(&plain, l), ls) {
+				return true, nil
+			}
+			return false, ls.first(func(r *Route) bool { return r != e && r != p && r.isTerminal })
+		})
+		if example != "" {
+			return Opening{Route: p.index, By: e.index, Example: example, FilesRegex: endsInFile + "$"}, true
+		}
+	}
+	return Opening{}, false
+}
+
+// replaceFileSegments returns path with another name for each segment that matches r's files.
+func (r *Route) replaceFileSegments(path string) string {
+	segments := strings.Split(path, "/")
+	for i, s := range segments {
+		if s != "" && r.matchesFile(s) {
+			segments[i] = "-"
+		}
+	}
+	return strings.Join(segments, "/")
+}
+
+// losesRule reports whether an access rule of p guards the requests with the routes guarded, while
+// those with the routes open reach the same farm without it.
+func (t *Table) losesRule(p *Route, guarded, open Matches) bool {
+	resolve := func(ls Matches) (*Route, []*filter.Rule) {
+		routing, access := ls.Split()
+		return cmp.Or(routing.Terminal(), t.originRoute), AppendRules(nil, routing, access, len(routing))
+	}
+	from, before := resolve(guarded)
+	to, after := resolve(open)
+	if from == nil || to == nil || to.Farm == "" {
+		return false
+	}
+	return from == p && deniesAccess(p) || t.reachesAny(to, from.farms) && slices.ContainsFunc(before, func(rule *filter.Rule) bool {
+		return rule.Access && slices.Contains(p.rules, rule) && !slices.Contains(after, rule)
+	})
+}
