@@ -28,6 +28,7 @@ type hostConfig struct {
 	IncludeDir    string   // the directory for further files; empty for none
 	Origin        string   // empty if the host has no web server
 	Balancer      bool
+	Buffer        bool // the web server needs the length of each request body
 	NoClients     bool // only other agents may send requests
 	Shared        []string
 	Announce      bool // the web server keeps Address, and the agent opens no TCP port
@@ -182,14 +183,14 @@ origin = {{toml .}}
 path = "/"
 farm = {{toml .Farm}}
 chain = ["auto"]
-{{end}}{{if .HTTPSOrigin}}
+{{template "buffer" .}}{{end}}{{if .HTTPSOrigin}}
 [[route]]
 name = "https"
 path = "/"
 when = 'scheme == "https"'
 farm = {{toml .HTTPSFarm}}
 chain = ["auto"]
-{{end}}{{if and .Shared (not .Trial)}}
+{{template "buffer" .}}{{end}}{{if and .Shared (not .Trial)}}
 # Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
 shared = {{toml .Shared}}
@@ -198,6 +199,10 @@ shared = {{toml .Shared}}
 # The addresses that may view the status page at /backhand/.
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if or .Addr.IsPrivate .IsSingleIP}}, {{toml .}}{{end}}{{end}}]
 {{end}}
+{{- define "buffer"}}{{if .Buffer -}}
+# Without this, Apache with php-fpm reads a chunked upload as empty.
+buffer = true
+{{end}}{{end}}
 {{- define "check" -}}
 # The health check: a page that fails when the application does. The host then gets no requests.
 {{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}

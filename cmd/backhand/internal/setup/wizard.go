@@ -29,7 +29,7 @@ func Run(ctx context.Context, opt Options, env Env) error {
 	for _, step := range []func() error{
 		w.checkPreconditions, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
 		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
-		w.chooseMove, w.chooseDomains, w.chooseChecks,
+		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseChecks,
 	} {
 		if err := step(); err != nil {
 			return err
