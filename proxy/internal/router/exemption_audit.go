@@ -21,16 +21,27 @@ func exemptsFiles(r *Route) bool {
 	return len(r.files) > 0 && !r.Responds() && (allowsAll || r.Inherit == route.InheritNothing && !admitsKnownClients(r))
 }
 
+// indexGuards indexes the routes that have an access rule.
+func (t *Table) indexGuards() scopeIndex {
+	ix := scopeIndex{}
+	for _, r := range t.Routes.All() {
+		if slices.ContainsFunc(auditKindsOf(r), auditKind.inheritable) {
+			ix.add(r)
+		}
+	}
+	return ix
+}
+
 // checkExemption looks for a request that loses an access rule only because one of its directories
 // matches the files of e.
-func (a *accessAudit) checkExemption(e *Route) (_ Opening, found bool) {
+func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ Opening, found bool) {
 	var patterns []string
 	for _, f := range e.files {
 		patterns = append(patterns, urlpath.PatternRegexp(f))
 	}
 	endsInFile := "/(" + strings.Join(patterns, "|") + ")"
-	for _, p := range a.table.Routes.scopes().overlapping(e) {
-		if p == e || !routesOverlap(p, e) || !slices.ContainsFunc(auditKindsOf(p), auditKind.inheritable) {
+	for _, p := range guards.overlapping(e) {
+		if !routesOverlap(p, e) {
 			continue
 		}
 		paths := samplePaths(p, e)

@@ -19,13 +19,14 @@ type Opening struct {
 // Openings implements [backhand/proxy.Site.Openings].
 func (t *Table) Openings(clientHeader string) (all []Opening) {
 	audit := sync.OnceValue(func() *accessAudit { return newAccessAudit(t) })
+	guards := sync.OnceValue(t.indexGuards)
 	h := headerAudit{t, audit, sync.OnceValue(t.IndexIdentities), clientHeader, map[string]bool{}}
 	for _, r := range t.Routes.All() {
 		for _, f := range r.RequestFields {
 			all = append(all, h.findOpenings(r, f)...)
 		}
 		if exemptsFiles(r) {
-			if o, ok := audit().checkExemption(r); ok {
+			if o, ok := audit().checkExemption(r, guards()); ok {
 				all = append(all, o)
 			}
 		}
