@@ -31,6 +31,8 @@ func requirements() []requirement {
 		{"haproxy", requireProgram("haproxy"), "haproxy"},
 		{"php", requireFile("/usr/lib/apache2/modules/libphp*.so"), "libapache2-mod-php"},
 		{"php-fpm", requireFile("/usr/sbin/php-fpm*"), "php-fpm"},
+		{"svn", requireProgram("svn"), "subversion"},
+		{"mod_dav_svn", requireFile("/usr/lib/apache2/modules/mod_dav_svn.so"), "libapache2-mod-svn"},
 		{"chromium", requireProgram("chromium"), "chromium"},
 		{"firefox", requireProgram("firefox-esr"), "firefox-esr"},
 		{"java", requireProgram("javac"), "default-jdk-headless"},
