@@ -74,7 +74,7 @@ address = ":80"
 
 	svn := func(args ...string) error {
 		return run("svn", append(args, "--non-interactive", "--config-dir", dir+"/svn",
-			"--config-option", "servers:global:ssl-authority-files="+dir+"/ca.pem")...)
+			"--trust-server-cert-failures=unknown-ca")...)
 	}
 	const edited, plain = "https://localhost/svn/edited", "https://localhost/svn/plain"
 	lab.Eventually(t, 30*time.Second, func() error { return svn("info", edited) })
