@@ -151,7 +151,7 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 }
 
 // withCheckPort returns the URL at which a server is checked. Another port usually belongs to a
-// plain management server, so it gets HTTP/1.1 in place of h2c, and Dialer sends it no PROXY header.
+// management server, so it gets HTTP/1.1 in place of h2c, and Dialer sends it no PROXY header.
 func withCheckPort(server *url.URL, port int) *url.URL {
 	u := *server
 	if u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port)); port == 0 || u.Host == node.HostPort(server) {

@@ -372,7 +372,7 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 	return f
 }
 
-// convertApacheHealthCheck converts the check of a BalancerMember, with mod_proxy_hcheck's defaults.
+// convertApacheHealthCheck converts the check of a BalancerMember, with Apache's defaults.
 func convertApacheHealthCheck(f *farm, d *directive) {
 	switch strings.ToLower(d.optionValue("hcmethod")) {
 	case "", "none":

@@ -222,7 +222,7 @@ func (g generator) apacheSection() string {
 }
 
 func (g generator) haproxy() string {
-	text := "global\nmaxconn 100\ndefaults base\nmode http\ntimeout connect 30s\ntimeout client 30s\ntimeout server 30s\n" +
+	text := "global\ndefaults base\nmode http\ntimeout connect 30s\ntimeout client 30s\ntimeout server 30s\n" +
 		"frontend www\nbind :80,:81\n" + g.haproxyACLs() + g.haproxyRules() +
 		g.repeat(4, func() string { return "use_backend b" + g.pick("0", "1", "2") + g.haproxyCondition() }) +
 		g.maybe(4, "redirect prefix http://new.test code 301"+g.haproxyCondition()) +

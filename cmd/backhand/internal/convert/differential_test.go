@@ -29,7 +29,7 @@ func programCommand(program, dir string) []string {
 	case "nginx":
 		return []string{"nginx", "-p", dir, "-e", os.DevNull, "-g", "master_process off;", "-c"}
 	case "haproxy":
-		return []string{"haproxy", "-db", "-f"}
+		return []string{"haproxy", "-n", "100", "-db", "-f"}
 	}
 	command := []string{"apache2", "-X", "-d", dir, "-C", "User nobody", "-C", "Group nogroup", "-C", "DefaultRuntimeDir " + dir}
 	for module := range strings.FieldsSeq("mpm_event authz_core authz_host access_compat alias headers " +

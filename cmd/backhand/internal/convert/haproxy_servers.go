@@ -149,7 +149,7 @@ func (h haproxyConverter) convertServer(s scope, f *farm, d *directive, options 
 	return f
 }
 
-// convertConnectionLimit converts maxconn. Requests wait for timeout queue, or else timeout connect.
+// convertConnectionLimit converts maxconn. Requests wait for timeout queue or timeout connect.
 func convertConnectionLimit(s scope, f *farm, servers []haproxyServer) {
 	isLimited := func(v haproxyServer) bool { return v.has("maxconn") && v.options["maxconn"].value != "0" }
 	queue := s.findEffective("timeout/queue")
