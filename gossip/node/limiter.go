@@ -53,6 +53,7 @@ type limiter struct {
 	current, previous round
 	recent            round         // while holding, the end of current
 	previousLimit     int           // to return to from a trial
+	lostRate          float64       // the throughput before a lowering that cost most of it; otherwise 0
 	unsettled         int           // responses until the origin has adjusted to the limit
 	suspension        time.Duration // the length of the last one
 	tolerated         int           // while suspended, the concurrency that was of use; 0 in a stall
@@ -83,7 +84,7 @@ func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/
 // hold keeps a limit at which the given round was measured.
 func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 	l.enter(limitHolding, limit, now)
-	l.current, l.until = measured, now+period
+	l.current, l.until, l.lostRate = measured, now+period, 0
 }
 
 // suspend ends a limit that a trial has refuted.
@@ -205,6 +206,7 @@ func (l *limiter) judgeLowering(now time.Duration) {
 	switch effect := compareRounds(l.current, l.previous, l.current.responses() >= min(maxTrial/2, l.previous.responses())); {
 	case effect == undecided, effect != gain && l.current.responses() < minTrial:
 	case effect == gain && l.previous.rate() > 2*l.current.rate():
+		l.lostRate = l.previous.rate()
 		l.enter(limitRaising, min(max(2*l.limit, l.previousLimit), 4*l.limit), now)
 	case effect != noGain:
 		l.raise(now)
@@ -217,6 +219,8 @@ func (l *limiter) judgeLowering(now time.Duration) {
 
 func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
 	switch effect := compareRounds(l.previous, l.current, l.current.responses() >= maxTrial); {
+	case queued > 0 && l.current.rate() < l.lostRate/2:
+		l.raise(now)
 	case effect == undecided:
 	case effect == noGain, effect == probablyNoGain:
 		l.hold(l.previousLimit, l.previous, now, l.holdPeriodAfter(effect, l.previousLimit))

@@ -187,5 +187,5 @@ func (m *Meter) startLimit(limit int) {
 		l.responseGap = 1 / l.previous.rate()
 	}
 	l.previousLimit, l.unsettled = m.working(), m.working()
-	l.isSilent, l.deadlocks, e.slowdowns = false, 0, moments{}
+	l.isSilent, l.deadlocks, l.lostRate, e.slowdowns = false, 0, 0, moments{}
 }
