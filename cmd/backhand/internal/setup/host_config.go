@@ -180,7 +180,9 @@ farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
 {{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
+{{if not .Buffer -}}
 # While this route is unchanged, another one for the same path and farm replaces it.
+{{end -}}
 [[route]]
 path = "/"
 farm = {{toml .Farm}}
