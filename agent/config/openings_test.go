@@ -37,7 +37,7 @@ func TestWarningsAboutOpenings(t *testing.T) {
 		{site + api + ", request_headers = { Cookie = '', Accept-Encoding = '', Proxy = '' }", "", ""},
 
 		{site + office + css, "", "f:4: route.files matches any segment of a path, so it also exempts GET http://example.com/x.css/edit"},
-		{site + office + css + ", farm = 'web'", "", "add path_regex = "},
+		{site + office + css + ", farm = 'web'", "", `add path_regex = '/([^/]*\.css)$'`},
 		{site + office + css + ", to = 'http://web/a/'", "", "add when = "},
 		{site + office + " | files = 'robots.txt', allow = '0.0.0.0/0'", "", "/robots.txt/edit"},
 		{site + " | path = '/a'" + office + css + ", path = '/a'", "", "/a/x.css/edit"},

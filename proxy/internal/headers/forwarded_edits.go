@@ -9,7 +9,7 @@ import (
 	"backhand/proxy/internal/rfc7239"
 )
 
-// ForwardingEdits is a set of X-Forwarded-* headers that rules have given a value.
+// ForwardingEdits is a set of X-Forwarded-* headers that rules have given a value, or removed.
 type ForwardingEdits uint8
 
 // The members of ForwardingEdits.
@@ -17,6 +17,8 @@ const (
 	EditsProtoOrHost ForwardingEdits = 1 << iota
 	EditsPort
 	EditsFor
+	RemovesHost
+	RemovesPort
 )
 
 // ForwardingEditOf returns the set for a header name in lower case. It is empty for other headers.
@@ -33,21 +35,24 @@ func ForwardingEditOf(name string) ForwardingEdits {
 }
 
 // Align makes the X-Forwarded-Port and Forwarded in b[from:] agree with the edited headers. It
-// leaves either alone if a rule has set or removed it.
-func (f *Forwarding) Align(b []byte, from int, edits ForwardingEdits) []byte {
+// leaves either alone if a rule has set or removed it. ownHost is the request's Host header.
+func (f *Forwarding) Align(b []byte, from int, edits ForwardingEdits, ownHost string) []byte {
 	firstEntry := func(name string) string {
 		entry, _, _ := strings.Cut(findLine(b[from:], name), ",")
 		return strings.TrimSpace(entry)
 	}
 	proto := knownProto(firstEntry("x-forwarded-proto"), f.Proto)
-	host := validHost(firstEntry("x-forwarded-host"), f.Host)
+	if edits&RemovesHost == 0 {
+		ownHost = f.Host
+	}
+	host := validHost(firstEntry("x-forwarded-host"), ownHost)
 	switch port := firstEntry("x-forwarded-port"); {
 	case port == "" || host == "":
 	case edits&EditsPort != 0:
 		host = withPort(StripPort(host), parseUnusualPort(port))
 	case f.port != 0 && Port(host) == "":
 		host = withPort(host, f.port)
-	case edits&EditsProtoOrHost != 0 && port != PortOrDefault(host, proto):
+	case edits&(EditsProtoOrHost|RemovesHost) != 0 && port != PortOrDefault(host, proto):
 		// A rule that only strips the host's port, like nginx's $host, does not change the port.
 		if host == StripPort(f.Host) && parseUnusualPort(port) != 0 && proto == f.Proto {
 			host = withPort(host, parseUnusualPort(port))

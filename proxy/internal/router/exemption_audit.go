@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,7 +38,7 @@ func (t *Table) indexGuards() scopeIndex {
 func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ Opening, found bool) {
 	var patterns []string
 	for _, f := range e.files {
-		patterns = append(patterns, urlpath.PatternRegexp(f))
+		patterns = append(patterns, readableRegexp(f))
 	}
 	endsInFile := "/(" + strings.Join(patterns, "|") + ")"
 	for _, p := range guards.overlapping(e) {
@@ -63,6 +64,14 @@ func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ Opening, fo
 		}
 	}
 	return Opening{}, false
+}
+
+// readableRegexp translates a file pattern to a regular expression for the operator.
+func readableRegexp(pattern string) string {
+	if strings.ContainsAny(pattern, "[\\'`") {
+		return urlpath.PatternRegexp(pattern)
+	}
+	return strings.NewReplacer(`\*`, "[^/]*", `\?`, "[^/]").Replace(regexp.QuoteMeta(pattern))
 }
 
 // replaceFileSegments returns path with another name for each segment that matches r's files.

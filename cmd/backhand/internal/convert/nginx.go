@@ -258,12 +258,19 @@ func (n nginxConverter) convertUpstreamServer(f *farm, scheme, base string, d *d
 			return
 		case "max_fails", "fail_timeout":
 			d.addNote(Approximated, "byError avoids failing members for a few seconds")
-		case "backup", "resolve":
+		case "backup", "resolve", "max_conns":
 		default:
 			d.addNote(NotConverted, reasonUnsupportedOption(option))
 		}
 	}
-	n.addMember(f, "", url, weight, slices.Contains(d.args, "backup"), d)
+	isBackup := slices.Contains(d.args, "backup")
+	if n.addMember(f, "", url, weight, isBackup, d); isBackup {
+		f = f.backup
+	}
+	if limit := d.optionValue("max_conns"); limit != "" && limit != "0" {
+		f.set("connections", tomlNumber(limit), d)
+		d.addNote(Approximated, "one limit applies to each server of the farm, and further requests wait for queue")
+	}
 }
 
 var (

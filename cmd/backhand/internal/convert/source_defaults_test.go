@@ -35,6 +35,7 @@ func TestDefaultsOfTheSourceAreKept(t *testing.T) {
 		{server("ssl check port 81\noption httpchk"), `check = "tcp"...one check_port`, "check_port ="},
 		{server("ssl check check-ssl port 81"), "check_port = 81", lost},
 		{"http {" + nginxProxyConfig("proxy_read_timeout 1d;") + "}", `max_body = "1MiB"...tunnel_idle = "86400s"`, lost},
+		{"upstream u { server 10.0.0.2 max_conns=5; }\n" + nginxServerBlock("location / { proxy_pass http://u; }"), "connections = 5", lost},
 		{nginxProxyConfig(""), "farm = ", "max_body"},
 		{"<Proxy balancer://b>\nBalancerMember http://10.0.0.1 hcmethod=GET\n</Proxy>\nProxyPass / balancer://b/", `check_interval = "30s"...fall = 1`, lost},
 	})

@@ -57,8 +57,13 @@ func Compile(f Field, response bool) (e Rule, err error) {
 	}
 	e.value, err = template.ParseReplacement(f.Value, e.regex)
 	e.usesOldValue = e.value.Has(template.Value) || e.regex != nil
-	if f.Value != "" || e.regex != nil {
+	switch {
+	case f.Value != "" || e.regex != nil:
 		e.forwarding = headers.ForwardingEditOf(e.lowerName)
+	case e.matches([]byte("X-Forwarded-Host")):
+		e.forwarding = headers.RemovesHost
+	case e.matches([]byte("X-Forwarded-Port")):
+		e.forwarding = headers.RemovesPort
 	}
 	switch id := h1.IDOf(e.lowerName); {
 	case isSetByAgent(id):
@@ -152,7 +157,7 @@ func (rules Request) EditRequest(r *filter.Request, member string, b []byte, fro
 		}
 	}
 	if edits != 0 {
-		return r.Client.Align(b, from, edits|forwardingEditsOf(r))
+		return r.Client.Align(b, from, edits|forwardingEditsOf(r), r.Host)
 	}
 	return b
 }

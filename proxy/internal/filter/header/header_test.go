@@ -87,6 +87,26 @@ func TestForwardedFollowsRules(t *testing.T) {
 	}
 }
 
+// A trusted proxy may pass on its client's headers. Removing them must clear Forwarded too.
+func TestForwardedForgetsRemovedHeaders(t *testing.T) {
+	for name, want := range map[string]string{
+		"X-Forwarded-*": "host=a.test;", "X-Forwarded-Host": `host="a.test:81";`, "X-Forwarded-Port": "host=b.test;",
+	} {
+		r := newRequest(t)
+		const head = "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-Host: b.test\r\nX-Forwarded-Port: 81\r\n\r\n"
+		if _, err := h1.ParseRequest([]byte(head), &h1.Limits{}, r.Head); err != nil {
+			t.Fatal(err)
+		}
+		proxy := netip.MustParsePrefix("10.0.0.1/32")
+		r.Client.Init(r.Head, proxy.Addr(), "http", []netip.Prefix{proxy}, "")
+		r.Attach(Request(mustCompile(t, Field{Name: name})))
+		got := string(r.EditRequest("", r.Client.Append([]byte("X-Forwarded-Port: 81\r\n"), "backhand-1"), 0))
+		if !strings.Contains(got, want) {
+			t.Errorf("without %s: got\n%s\nwant %s", name, got, want)
+		}
+	}
+}
+
 func TestDigestTextIsThatOfEarlierReleases(t *testing.T) {
 	const want = `[]header.Field{header.Field{Name:"A", Value:"\"b", Add:true}}`
 	if got := fmt.Sprintf("%#v", []Field{{Name: "A", Value: `"b`, Add: true}}); got != want {
