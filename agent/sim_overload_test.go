@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -88,6 +89,29 @@ func TestOverloadStaysRedWhileVisitorsGiveUp(t *testing.T) {
 			time.Sleep(3 * time.Second)
 		}
 		s.entryHosts()[0].wantFinding("overload", "203.0.0.0/16")
+	})
+}
+
+// A flood of patient clients is shed with 503. That is no fault of the members.
+func TestSheddingBlamesNoMember(t *testing.T) {
+	lab.Long(t)
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startSite(siteLayout{members: 3, identical: true, symmetric: true})
+		s.startCrowd(crowd{20, 300 * time.Millisecond, 2 * time.Minute, "*/*", oneOf(costlyPage)})
+		time.Sleep(40 * time.Second)
+		flood := s.startCrowd(crowd{20, 50 * time.Millisecond, 2 * time.Minute, "*/*", oneOf(costlyPage)})
+		time.Sleep(110 * time.Second)
+		if flood.failed.Load() == 0 {
+			c.errorf("no request was shed")
+		}
+		for _, h := range s.members {
+			for _, m := range s.members {
+				if got := h.healthOf(m); got.State == node.HealthFailing {
+					c.errorf("%v judges %v: %s", h, m, got.Reason())
+				}
+			}
+		}
+		c.must(s.members[0].command("drain", s.members[0]))
 	})
 }
 

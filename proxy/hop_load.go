@@ -212,11 +212,16 @@ func (at *attempt) recordRefusal() {
 	at.end(node.GaveUp)
 }
 
-// discardResponse drops a response whose status is in retry_on, and counts it as a failure.
+// discardResponse drops a response whose status is in retry_on, and counts it as a failure unless
+// the member sheds load.
 func (at *attempt) discardResponse() {
+	result := node.Failed
+	if e := at.reportedError(); e != nil && e.reason == failure.Overloaded {
+		result = node.GaveUp
+	}
 	at.discardBody()
 	at.x.updateNow()
-	at.end(node.Failed)
+	at.end(result)
 }
 
 // discardBody briefly drains a short response, so that the connection can be reused.

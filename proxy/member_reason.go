@@ -11,9 +11,9 @@ import (
 
 // memberReasonHeader tells the front why the member's agent, and not its origin, responded: the
 // label of a failure.Reason, optionally followed by a space and the label of an h1.Error. It only
-// affects logs, metrics and whether a repeatable request is held, so it is not signed. Like all
-// Backhand-* headers, it is never relayed from an origin or to a client. Older agents drop it and
-// never send it.
+// affects logs, metrics, whether a repeatable request is held and whether a 503 counts against the
+// member, so it is not signed. Like all Backhand-* headers, it is never relayed from an origin or
+// to a client. Older agents drop it and never send it.
 const memberReasonHeader = "Backhand-Reason"
 
 // memberReasons are the reasons that memberReasonHeader may name.
@@ -102,7 +102,7 @@ func (at *attempt) reportedError() *memberError {
 }
 
 // recordReportedError makes the failure that the member's agent reports the reason of the request.
-// The response is still relayed, and counts for the member by its status.
+// The response is still relayed, and counts for the member as resultOfStatus says.
 //
 //go:noinline
 func (at *attempt) recordReportedError() {

@@ -26,8 +26,8 @@ func (at *attempt) admitAtOrigin() bool {
 	return at.origin.Meter.Admit(&at.metered, at.start, job)
 }
 
-// awaitAdmission waits in the queue of an overloaded origin, by default for as long as the origin
-// itself would have had to answer. The request leaves the queue if its client disconnects.
+// awaitAdmission waits in the queue of an overloaded origin. It gives up early enough for the
+// origin to respond before the front times out, and if the client disconnects.
 func (at *attempt) awaitAdmission() error {
 	x := at.x
 	if x.clientInCluster() {
@@ -44,9 +44,8 @@ func (at *attempt) awaitAdmission() error {
 	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())
 	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
 	defer cancel()
-	if limit := at.origin.QueueTimeout; limit > 0 {
-		defer time.AfterFunc(limit, cancel).Stop()
-	}
+	limit := x.responseHeaderTimeout() * 3 / 4
+	defer time.AfterFunc(min(limit, cmp.Or(at.origin.QueueTimeout, limit)), cancel).Stop()
 	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
 	defer x.stopWatching()
@@ -120,7 +119,7 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 	for _, f := range snap.Farms {
 		summary := h.overloads.Summarize(now, f.Name)
 		var names []string
-		for _, m := range f.Candidates {
+		for _, m := range f.Members {
 			if hasQueue(m) && !m.IsSilent(snap.Taken) || slices.Contains(summary.Members, m.Name) {
 				names = append(names, m.Name)
 			}

@@ -310,7 +310,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		}
 		c.Level = LevelErrors
 		all = append(all, c)
-	} else if f.utilization != nil && *f.utilization > warningUtilization && !f.mayHoldLongPolls() {
+	} else if f.utilization != nil && *f.utilization > warningUtilization && (f.isOverloaded() || !f.mayHoldLongPolls()) {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
 			formatPercent(*f.utilization)+" busy"))
 	}

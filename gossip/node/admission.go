@@ -48,6 +48,9 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 		}
 		m.evidence.addArrival(m.updatedAt, expected)
 		if m.isAtLimit() && m.mustQueue(r) {
+			if m.queue == nil {
+				m.queue = new(FairQueue[waiter])
+			}
 			r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
 		}
 	}

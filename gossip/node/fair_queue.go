@@ -34,8 +34,13 @@ type QueueGroups struct {
 	File          bool   // a static file, which counts as a small part of a page
 }
 
-// Len returns the number of waiting requests.
-func (q *FairQueue[T]) Len() int { return len(q.entries) }
+// Len returns the number of waiting requests. q may be nil.
+func (q *FairQueue[T]) Len() int {
+	if q == nil {
+		return 0
+	}
+	return len(q.entries)
+}
 
 // All iterates over the waiting requests, oldest first.
 func (q *FairQueue[T]) All(yield func(T) bool) {

@@ -35,6 +35,8 @@ const (
 	holdPeriod, shortHoldPeriod = time.Minute, 10 * time.Second
 	// The first suspension in a backlog lasts minSuspension, and the next four times as long.
 	minSuspension, maxSuspension = 30 * time.Second, 30 * time.Minute
+	// proofPeriod is how long an origin is known to saturate after a limit has held.
+	proofPeriod = time.Hour
 	// A trial takes between minTrial and maxTrial responses, until its result is clear.
 	minTrial, maxTrial = 12, 64
 )
@@ -59,6 +61,7 @@ type limiter struct {
 	tolerated         int           // while suspended, the concurrency that was of use; 0 in a stall
 	abandoned         int           // requests at this limit whose clients gave up
 
+	provenUntil time.Duration // until then, a new backlog needs no further evidence
 	reachedAt   time.Duration // when the limit was last reached
 	respondedAt time.Duration // the last response, or the last time at which none was awaited
 	responseGap float64       // recent mean of the seconds between responses
@@ -91,7 +94,7 @@ func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 func (l *limiter) suspend(now time.Duration, working int) {
 	l.tolerated = max(working, l.previousLimit)
 	l.enter(limitSuspended, 0, now)
-	l.unsettled = 0
+	l.unsettled, l.provenUntil = 0, 0
 	l.suspension = min(max(4*l.suspension, minSuspension), maxSuspension)
 	l.until = now + l.suspension
 }
@@ -185,6 +188,9 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)):
 		l.hold(l.base, round{}, now, shortHoldPeriod)
 	case l.state == limitHolding:
+		if queued > 0 && now-l.since > shortHoldPeriod {
+			l.provenUntil = now + proofPeriod
+		}
 		l.judgeHolding(now, queued)
 	case l.state == limitLowering && n >= float64(max(minTrial/2, l.limit)):
 		l.judgeLowering(now)

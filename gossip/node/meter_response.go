@@ -7,13 +7,16 @@ import (
 
 // recordWork records the end of a request that the origin has worked on.
 func (m *Meter) recordWork(r *Metered, result Result) {
+	const hitMemory = 64 // requests
 	l, e, took := &m.limiter, &m.evidence, (m.updatedAt - r.startedAt).Seconds()
 	responded := result == Completed || result == Rejected
 	switch typical := r.typical.seconds; {
 	case r.light:
 	case r.typical.isCacheHit(took):
+		e.cacheHits += (1 - e.cacheHits) / hitMemory
 		e.arrivals, e.work = max(e.arrivals-1, 0), max(e.work-typical, 0)
 	default:
+		e.cacheHits -= e.cacheHits / hitMemory
 		if m.ended++; responded {
 			e.addCompletion(m.updatedAt)
 		}

@@ -33,6 +33,7 @@ type backlogEvidence struct {
 	collapsedAt time.Duration // when that share rose above a half
 	timeout     float64       // the last such wait in seconds
 
+	cacheHits float64 // their recent share of the requests that a limit would queue
 	idleCrowd float64 // see hasIdleCrowd
 
 	// See respondsToArrivals.
@@ -154,6 +155,8 @@ func (m *Meter) detectOverload(working int) {
 	case e.isCollapsed() && (e.arrivals > 1.5*e.throughput*e.elapsed || (now-e.collapsedAt).Seconds() > 1.5*e.timeout):
 		// After a long stall, the origin may never catch up with the work of clients that have left.
 		m.startLimit(l.base)
+	case e.cacheHits > 0.25 && e.abandoned < 0.05 && now-e.calmAt <= minSuspension:
+		// A queue would delay the cache hits too. That pays only if the backlog lasts.
 	case l.state == limitSuspended && l.tolerated == 0 && isLong && e.isSaturated() && e.hasMoreArrivals():
 		m.startLimit(l.base)
 	case l.state == limitSuspended:
@@ -171,6 +174,8 @@ func (m *Meter) detectOverload(working int) {
 	case e.isStalled() && working >= 2*normal:
 		l.enter(limitSuspended, 0, now)
 		l.tolerated, l.until = 0, now+minSuspension
+	case now < l.provenUntil && isLong && working >= 3*normal && e.hasMoreArrivals():
+		m.startLimit(l.base) // before the whole flood is at the origin
 	case isLong && now-e.calmAt <= minSuspension && e.isSaturated() && (e.hasMoreArrivals() || working >= 4*normal):
 		m.startLimit(l.base)
 	case staysSlow && now-e.calmAt > max(minSuspension, l.suspension):

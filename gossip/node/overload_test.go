@@ -47,6 +47,18 @@ func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 	})
 }
 
+func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		visitors := s.arrive(modelClients{})
+		for _, visitors.load = range []float64{0.3, 2, 0.3} {
+			s.runFor(120)
+		}
+		s.loop(500, 0.1, modelClients{})
+		s.measure(0.2)
+		wantAtMost(t, "requests at the origin", float64(s.peak), 100)
+	})
+}
+
 // The crawler's searches share their paths with cheaper pages, so the throughput drops.
 func TestCostlyCrawlerIsLimited(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
@@ -150,6 +162,24 @@ func TestCrawlerWithManyAddressesGoesLast(t *testing.T) {
 		crawler := s.arrive(modelClients{load: 2, groups: QueueGroups{Kind: 1}, patience: 30})
 		s.runFor(20)
 		s.checkVisitorsAreServed(t, 600, visitors, crawler)
+	})
+}
+
+func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		s.paths = 1
+		misses := s.arrive(modelClients{load: 0.4, patience: 120})
+		hits := s.arrive(modelClients{load: 1, serve: func(done func()) { s.after(0.001, done) }})
+		s.runFor(60)
+		misses.load = 2
+		s.runFor(4)
+		misses.load = 0.4
+		s.runFor(60)
+		wantAtMost(t, "longest wait", hits.maxQueued, 0)
+		s.startCrawler(1)
+		s.runFor(120)
+		s.measure(120, misses)
+		wantAtMost(t, "with a crawler, visitors' time in pages", misses.mean()/s.pageTime, 10)
 	})
 }
 
