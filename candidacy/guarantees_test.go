@@ -222,15 +222,28 @@ func TestGuaranteeWeightsDivideTheRequests(t *testing.T) {
 		}
 		f.takeSnapshot()
 		load := drawOne(f.rng, 0., 1, 10)
-		if load == 1 && f.Members[1].Capacity() <= max(weight, 1) {
-			load = 0 // a full member would be passed over
-		}
 		for i, m := range f.Members {
 			f.setActive(i, int(load*m.Weight()))
 		}
 		got := f.balanceRounds(rounds, f.respondOddly(1, f.replyAfter(drawOne(f.rng, 0.5, 1, 2))))[0]
-		if want := weight * float64(f.size) / (weight + float64(f.size-1)); math.Abs(got-want) > 4*math.Sqrt(want/rounds) {
-			t.Errorf("the weight %v gives the share %.2f, want %.2f", weight, got, want)
+		want := weight * float64(f.size) / (weight + float64(f.size-1))
+		low, high := want-4*math.Sqrt(want/rounds), want+4*math.Sqrt(want/rounds)
+
+		// The active requests never end here, so a full member may pass on every turn.
+		isFull := func(m *node.Member) bool {
+			workers := m.Capacity()
+			if m.Physical != nil {
+				workers = m.Physical.Capacity
+			}
+			return workers > 0 && math.Floor(load*m.Weight()) >= workers
+		}
+		if full := f.countMembers(isFull); isFull(f.Members[0]) && full < f.size {
+			low = 0
+		} else if !isFull(f.Members[0]) && full > 0 {
+			high = math.Inf(1)
+		}
+		if got < low || got > high {
+			t.Errorf("the weight %v gives the share %.2f at the load %v, want %.2f to %.2f", weight, got, load, low, high)
 		}
 	})
 }
