@@ -56,7 +56,7 @@ func TestAutoAvoidsHerding(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := parseScenario(t, string(text))
-	s.WarmUp, s.Measure, s.Fronts.Count = 4*time.Second, 3*time.Second, []int{10}
+	s.WarmUp, s.Measure, s.Fronts.Count = 10*time.Second, 3*time.Second, []int{10}
 	means := map[string]float64{}
 	for _, r := range runScenario(t, s).Rows {
 		means[r.Policy] = r.Mean
