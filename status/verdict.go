@@ -302,9 +302,6 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	}
 	if detail, _ := cs.describeHang(f); detail != "" {
 		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail)
-		if f.isOverloaded() {
-			c.Text, c.resolvedText = name+" is overloaded", name+" was recently overloaded"
-		}
 		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
 			c = c.withMembers(full) // naming only some would blame them for a common cause
 		}
