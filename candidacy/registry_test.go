@@ -79,11 +79,20 @@ func TestEachFunctionMeetsFuncContract(t *testing.T) {
 			if err != nil {
 				t.Fatalf("the example %q: %v", s.Example, err)
 			}
-			if s.Name == "byRoundRobin" {
-				// candidacytest.Check runs the step twice and expects the same result. byRoundRobin
-				// remembers its position between calls, so create a new step for each call.
+			// candidacytest.Check repeats a call and expects the same result. These functions
+			// remember turns between calls, so create a new step for each call.
+			if s.Name == "byRoundRobin" || s.Name == "byTraffic" {
+				newStep := func() candidacy.Step {
+					step, _ := r.Step(s.Example) // checked above
+					return step
+				}
 				step.Run = func(req *candidacy.Request, in []*node.Member) []*node.Member {
-					return s.Make(nil).Run(req, in)
+					return newStep().Run(req, in)
+				}
+				if step.First != nil {
+					step.First = func(req *candidacy.Request, in []*node.Member) []*node.Member {
+						return newStep().First(req, in)
+					}
 				}
 			}
 			var opts []candidacytest.Option
