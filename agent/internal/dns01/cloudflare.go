@@ -21,11 +21,12 @@ const cloudflareTTL = time.Minute
 type cloudflareAPI struct {
 	token     string
 	transport http.RoundTripper
+	session   cloudflareSession
 }
 
 // NewCloudflare returns a provider that uses Cloudflare's API with the given token.
 func NewCloudflare(token []byte) Provider {
-	return &cloudflareAPI{string(token), &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
+	return &cloudflareAPI{token: string(token), transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
 }
 
 func (p *cloudflareAPI) add(ctx context.Context, r Record) error {
@@ -39,8 +40,8 @@ func (p *cloudflareAPI) remove(ctx context.Context, r Record) error {
 	return p.call(ctx, r, (*cloudflare.Provider).DeleteRecords)
 }
 
-func (p *cloudflareAPI) remedy() string {
-	return "check that the API token in acme.dns.key_file has the permissions Zone:Read and " +
+func (p *cloudflareAPI) remedy(table string) string {
+	return "check that the API token in " + table + ".key_file has the permissions Zone:Read and " +
 		"DNS:Edit for this zone, then reload"
 }
 
@@ -53,6 +54,10 @@ func (p *cloudflareAPI) call(ctx context.Context, r Record, method cloudflareMet
 	if client.err != nil {
 		err = client.err
 	}
+	return p.hideToken(err)
+}
+
+func (p *cloudflareAPI) hideToken(err error) error {
 	if err != nil && strings.Contains(err.Error(), p.token) {
 		return errors.New(strings.ReplaceAll(err.Error(), p.token, "(secret)"))
 	}
@@ -63,8 +68,9 @@ func (p *cloudflareAPI) call(ctx context.Context, r Record, method cloudflareMet
 // responses, and keeps the last error, because the library reports a failed search for a TXT record
 // as a successful removal.
 type cloudflareClient struct {
-	transport http.RoundTripper
-	err       error
+	transport  http.RoundTripper
+	err        error
+	retryAfter time.Duration
 }
 
 const maxAPIResponse = 1 << 20
@@ -74,6 +80,7 @@ func (c *cloudflareClient) Do(req *http.Request) (res *http.Response, err error)
 	if res, err = c.transport.RoundTrip(req); err != nil {
 		return nil, err
 	}
+	c.retryAfter = parseRetryAfter(res)
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxAPIResponse))
 	_ = res.Body.Close()
 	if err == nil {
@@ -86,7 +93,10 @@ func (c *cloudflareClient) Do(req *http.Request) (res *http.Response, err error)
 	return res, nil
 }
 
-var errRecordExists = errors.New("the record already exists")
+var (
+	errRecordExists  = errors.New("the record already exists")
+	errRecordMissing = errors.New("the record does not exist")
+)
 
 // checkAPIResponse returns the error that a response reports.
 func checkAPIResponse(status int, body []byte) error {
@@ -102,8 +112,11 @@ func checkAPIResponse(status int, body []byte) error {
 	}
 	text := fmt.Sprintf("the Cloudflare API returned status %d", status)
 	for _, e := range res.Errors {
-		if e.Code == 81057 || e.Code == 81058 {
+		switch e.Code {
+		case 81057, 81058:
 			return errRecordExists
+		case 81044:
+			return errRecordMissing
 		}
 		text += fmt.Sprintf(": %s (%d)", e.Message, e.Code)
 	}

@@ -21,6 +21,7 @@ type apiRecord struct {
 	Name    string `json:"name"`
 	Content string `json:"content"`
 	TTL     int    `json:"ttl"`
+	Proxied bool   `json:"proxied"`
 }
 
 // mockCloudflare implements the documented requests for zones and DNS records.
@@ -59,6 +60,11 @@ func (c *mockCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		added.ID, added.Name = rand.Text(), added.Name+".example.test"
 		c.records, result = append(c.records, added), added
+	case route == "POST "+records+"/batch":
+		if !c.applyBatch(r.Body) {
+			fail(400, 81044, "Record does not exist.")
+			return
+		}
 	case route == "GET "+records && c.searchFails:
 		fail(429, 971, "Please wait and consider throttling your request speed")
 		return
@@ -97,7 +103,7 @@ func TestCloudflare(t *testing.T) {
 	}
 	withToken := func(token string) *Solver {
 		transport := &http.Transport{DialContext: dial, DialTLSContext: dial, DisableKeepAlives: true}
-		return &Solver{Provider: &cloudflareAPI{token, transport}, Timeout: time.Minute}
+		return &Solver{Provider: &cloudflareAPI{token: token, transport: transport}, Timeout: time.Minute}
 	}
 	s := withToken("good-token")
 	checkSingleValues(t, s, api.values)

@@ -33,17 +33,26 @@ func (s *Solver) Locate(ctx context.Context, host, value string) (Record, error)
 	if err != nil {
 		return Record{}, err
 	}
+	zone, err := findZone(ctx, name, s.resolve)
+	if err != nil {
+		return Record{}, err
+	}
+	return Record{Name: name, Zone: zone, Value: value}, nil
+}
+
+// findZone returns the zone that contains name.
+func findZone(ctx context.Context, name string, ask func(context.Context, string, uint16) (*dns.Msg, error)) (string, error) {
 	for _, i := range dns.Split(name) {
 		zone := name[i:]
-		res, err := s.resolve(ctx, zone, dns.TypeSOA)
+		res, err := ask(ctx, zone, dns.TypeSOA)
 		if err != nil {
-			return Record{}, err
+			return "", err
 		}
 		if len(answers[*dns.SOA](res, zone)) > 0 {
-			return Record{Name: name, Zone: zone, Value: value}, nil
+			return zone, nil
 		}
 	}
-	return Record{}, &Error{"no DNS zone contains " + trimDot(name), lookupRemedy}
+	return "", &Error{"no DNS zone contains " + trimDot(name), lookupRemedy}
 }
 
 // followAliases returns the name at which the CA looks for the challenge record of domain.
@@ -146,7 +155,7 @@ func (s *Solver) resolve(ctx context.Context, name string, kind uint16) (res *dn
 	resolvers = s.deadResolvers.sortLast(resolvers)
 	for range 2 { // a datagram may be lost
 		for i, addr := range resolvers {
-			if res, err = query(ctx, addr, name, kind, true); err == nil {
+			if res, err = query(ctx, "udp", addr, name, kind, true); err == nil {
 				s.deadResolvers.add(resolvers[:i]...)
 				s.deadResolvers.remove(addr)
 				return res, nil
@@ -171,10 +180,10 @@ func readSystemResolvers() (addrs []string, _ error) {
 }
 
 // query asks one server. A name that does not exist is not an error.
-func query(ctx context.Context, addr, name string, kind uint16, recursive bool) (*dns.Msg, error) {
+func query(ctx context.Context, network, addr, name string, kind uint16, recursive bool) (*dns.Msg, error) {
 	req := new(dns.Msg).SetQuestion(name, kind).SetEdns0(1232, false)
 	req.RecursionDesired = recursive
-	res, err := exchange(ctx, &dns.Client{Timeout: queryTimeout}, addr, req)
+	res, err := exchange(ctx, &dns.Client{Net: network, Timeout: queryTimeout}, addr, req)
 	if res != nil && res.Truncated {
 		res, err = exchange(ctx, &dns.Client{Net: "tcp", Timeout: queryTimeout}, addr, req)
 	}

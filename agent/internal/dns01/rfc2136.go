@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/miekg/dns"
@@ -26,8 +28,48 @@ func (p *rfc2136) remove(ctx context.Context, r Record) error {
 	return p.update(ctx, r, (*dns.Msg).Remove)
 }
 
-func (p *rfc2136) remedy() string {
-	return "check acme.dns.server, key_name, key_algorithm and key_file, and that the server " +
+// replaceAddresses makes the old set a prerequisite (RFC 2136, section 2.4). It also inserts the
+// remaining records, which updates their TTL.
+func (p *rfc2136) replaceAddresses(ctx context.Context, c Change) error {
+	req := new(dns.Msg).SetUpdate(c.zone)
+	if req.Used(c.newRecords(c.Old...)); len(c.Old) == 0 {
+		req.RRsetNotUsed(c.newRecords(c.New[0]))
+	}
+	req.Insert(c.newRecords(c.Own...))
+	for _, addr := range c.Old {
+		if !slices.Contains(c.New, addr) {
+			req.Remove(c.newRecords(addr))
+		}
+	}
+	return p.send(ctx, req)
+}
+
+// checkCredentials removes a record that cannot exist, so that the server applies its access rules.
+func (p *rfc2136) checkCredentials(ctx context.Context, c Change) error {
+	unused := netip.IPv6LinkLocalAllNodes()
+	if c.kind == dns.TypeA {
+		unused = netip.AddrFrom4([4]byte{224, 0, 0, 1})
+	}
+	req := new(dns.Msg).SetUpdate(c.zone)
+	req.Used(c.newRecords(c.Old...))
+	req.Remove(c.newRecords(unused))
+	return p.send(ctx, req)
+}
+
+func (c Change) newRecords(addrs ...netip.Addr) (records []dns.RR) {
+	h := dns.RR_Header{Name: c.name, Rrtype: c.kind, Class: dns.ClassINET, Ttl: uint32(c.TTL.Seconds())}
+	for _, addr := range addrs {
+		if c.kind == dns.TypeA {
+			records = append(records, &dns.A{Hdr: h, A: addr.AsSlice()})
+		} else {
+			records = append(records, &dns.AAAA{Hdr: h, AAAA: addr.AsSlice()})
+		}
+	}
+	return records
+}
+
+func (p *rfc2136) remedy(table string) string {
+	return "check " + table + ".server, key_name, key_algorithm and key_file, and that the server " +
 		"lets this key update the record, then reload"
 }
 
@@ -40,11 +82,17 @@ func (p *rfc2136) update(ctx context.Context, r Record, edit func(*dns.Msg, []dn
 		Hdr: dns.RR_Header{Name: r.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: 0}, // not to be cached
 		Txt: []string{r.Value},
 	}})
+	return p.send(ctx, req)
+}
+
+func (p *rfc2136) send(ctx context.Context, req *dns.Msg) error {
 	req.SetTsig(p.keyName, p.algorithm, maxClockSkew, time.Now().Unix())
 	// The client's own timeout must not come before that of ctx.
 	client := &dns.Client{Net: "tcp", Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
 	res, err := exchange(ctx, client, p.server, req)
 	switch {
+	case res != nil && (res.Rcode == dns.RcodeNXRrset || res.Rcode == dns.RcodeYXRrset):
+		return ErrConflict
 	case res != nil && res.Rcode != dns.RcodeSuccess:
 		code := dns.RcodeToString[res.Rcode]
 		if t := res.IsTsig(); t != nil && t.Error != 0 {

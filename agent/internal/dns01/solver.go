@@ -1,12 +1,15 @@
-// Package dns01 publishes the TXT records of ACME dns-01 challenges (RFC 8555, section 8.4).
+// Package dns01 changes DNS zones: the TXT records of ACME dns-01 challenges (RFC 8555, section
+// 8.4), and the address records of DNS failover.
 //
-//	solver.go       adding and removing a record
-//	propagation.go  waiting until it is visible, and its TTL
-//	dead_servers.go servers that recently failed to respond
-//	lookup.go       the name and zone of a record, and the zone's name servers
-//	rfc2136.go      the provider for dynamic updates
-//	cloudflare.go   the provider for Cloudflare's API
-//	hook.go         the provider that runs a program
+//	solver.go         adding and removing a TXT record
+//	propagation.go    waiting until it is visible, and its TTL
+//	address_set.go    reading address records
+//	address_change.go replacing them
+//	dead_servers.go   servers that recently failed to respond
+//	lookup.go         the name and zone of a record, and the zone's name servers
+//	rfc2136.go        the provider for dynamic updates
+//	cloudflare*.go    the provider for Cloudflare's API
+//	hook.go           the provider that runs a program
 //
 // Errors are shown to operators and sent to other agents, so they never contain credentials.
 package dns01
@@ -30,12 +33,14 @@ type Record struct {
 const SplitHorizonHint = "; if this host sees an internal version of the zone, " +
 	"set acme.dns.resolvers to resolvers that see the public one"
 
-// Provider changes a zone. A name and its wildcard use the same record name, so both methods must
-// leave other values alone. They succeed if the change has already been made.
+// Provider changes a zone. A name and its wildcard use the same record name, so add and remove
+// must leave other values alone. They succeed if the change has already been made.
 type Provider interface {
 	add(context.Context, Record) error
 	remove(context.Context, Record) error
-	remedy() string
+	replaceAddresses(context.Context, Change) error
+	checkCredentials(context.Context, Change) error
+	remedy(table string) string // table is the provider's table in the configuration file
 }
 
 // Error is a failure with advice for the operator.
@@ -81,7 +86,7 @@ func (s *Solver) change(ctx context.Context, verb string, apply func(context.Con
 		err = fmt.Errorf("no result within acme.dns.timeout (%v)", s.Timeout)
 	}
 	cause := fmt.Sprintf("cannot %s the TXT record %s in the zone %s: %v", verb, trimDot(r.Name), trimDot(r.Zone), err)
-	return &Error{cause, s.Provider.remedy() + SplitHorizonHint}
+	return &Error{cause, s.Provider.remedy("acme.dns") + SplitHorizonHint}
 }
 
 func trimDot(name string) string { return strings.TrimSuffix(name, ".") }
