@@ -115,7 +115,7 @@ func (p *parser) readACME(s *section) {
 	default:
 		p.readACMESecret(s)
 		p.readEABKey(s)
-		p.readDNSProvider(dns.section, s.Has("secret"))
+		p.readACMEDNSProvider(dns.section, s.Has("secret"))
 		p.collectACMEHosts(p.listeners[i], dns)
 		p.warnACME(s)
 	}

@@ -24,12 +24,13 @@ type Config struct {
 	Proxy  Proxy
 	ACME   ACME
 
-	Tracing    Tracing
-	Addresses  Addresses
-	Heartbeat  Heartbeat
-	AgentCheck AgentCheck
-	Athena     Athena
-	Mirror     []Mirror // Athena APIs to which this agent forwards updates
+	Tracing     Tracing
+	Addresses   Addresses
+	DNSFailover DNSFailover
+	Heartbeat   Heartbeat
+	AgentCheck  AgentCheck
+	Athena      Athena
+	Mirror      []Mirror // Athena APIs to which this agent forwards updates
 
 	// Cookie is the signed cookie with which applications route their clients, or nil if disabled.
 	Cookie *Cookie

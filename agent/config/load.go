@@ -160,6 +160,7 @@ func (p *parser) parse(top *section) {
 	listenTables := top.Sections("listen")
 	p.readListeners(listenTables)
 	p.readACME(top.Section("acme"))
+	p.readDNSFailover(top.Section("dns_failover"))
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)
 	p.readLog(top.Section("log"))

@@ -115,6 +115,9 @@ var securityFiles = map[string]securityFile{
 	"acme.eab_key_file": {consequence: "no account can be registered at the CA"},
 	"acme.dns.key_file": {consequence: "this host orders no certificates through DNS"},
 	"acme.dns.hook":     {consequence: "this host orders no certificates through DNS"},
+
+	"dns_failover.key_file": {consequence: "this host changes no address records"},
+	"dns_failover.hook":     {consequence: "this host changes no address records"},
 }
 
 // reportUnreadable records an unreadable secret or CA file. For a setting that is not in

@@ -1,0 +1,131 @@
+package config
+
+import (
+	"encoding/base64"
+	"errors"
+	"net"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
+
+var dnsKeyFile = secretKind{noun: "key", examplePath: "/etc/backhand/dns.key"}
+
+const exampleHook = `"/etc/backhand/dns-hook"`
+
+// dnsProviderKeys lists the settings of each provider.
+var dnsProviderKeys = map[string][]string{
+	"rfc2136":    {"server", "key_name", "key_algorithm", "key_file"},
+	"cloudflare": {"key_file"},
+	"hook":       {"hook"},
+}
+
+// readDNSProviderSettings reads the settings that [acme.dns] and [dns_failover] have in common.
+func (p *parser) readDNSProviderSettings(s *section, d *ACMEDNS) {
+	for _, it := range s.SplitStrings("resolvers", `"10.58.4.53"`) {
+		if a, err := netip.ParseAddrPort(addDNSPort(it.Text)); err == nil && a.Port() != 0 {
+			d.Resolvers = append(d.Resolvers, a.String())
+		} else {
+			p.Errorf(it.Line, `%s.resolvers has %q: use an IP address, with a port if it is not 53`, s.Name(), it.Text)
+		}
+	}
+	d.Provider = s.Enum("provider", "", "rfc2136", "cloudflare", "hook")
+	if text, ok := s.String("server", `"ns1.example.com"`); ok {
+		d.Server = addDNSPort(text)
+		host, port, _ := net.SplitHostPort(d.Server)
+		if _, err := parsePort(port); err != nil || !isHost(host) {
+			p.Errorf(s.LineOf("server"), "%s.server is not a host name or IP address: "+
+				`use the zone's primary name server, such as "ns1.example.com" or "10.58.4.53:5353"`, s.Name())
+		}
+	}
+	var ok bool
+	if d.KeyName, ok = s.String("key_name", `"acme"`); ok && !isHost(d.KeyName) {
+		p.Errorf(s.LineOf("key_name"), `%s.key_name is not a DNS name: use the name of the TSIG key, such as "acme"`, s.Name())
+	}
+	d.KeyAlgorithm = s.Enum("key_algorithm", "hmac-sha256", "hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1")
+	s.Get("key_file")
+	d.Hook, _ = s.String("hook", exampleHook)
+	d.Timeout = s.Duration("timeout", time.Minute, time.Second, 30*time.Minute)
+}
+
+// addDNSPort adds the default port to a host without one.
+func addDNSPort(text string) string {
+	if _, _, err := net.SplitHostPort(text); err == nil {
+		return text
+	}
+	return net.JoinHostPort(strings.Trim(text, "[]"), "53")
+}
+
+// readDNSProvider checks the provider's settings and reads its files. It clears the provider if
+// they are unusable.
+func (p *parser) readDNSProvider(s *section, d *ACMEDNS, isOptional bool) {
+	if !s.Exists() || d.Provider == "" && s.Has("provider") {
+		return
+	}
+	needed := dnsProviderKeys[d.Provider]
+	if d.Provider == "" && (!isOptional || slices.ContainsFunc([]string{"server", "key_name", "key_file", "hook"}, s.Has)) {
+		s.ReportMissing("provider", `"rfc2136", "cloudflare" or "hook"`)
+		return
+	}
+	for _, k := range [][2]string{
+		{"server", `"ns1.example.com"`},
+		{"key_name", `"acme"`},
+		{"key_algorithm", ""},
+		{"key_file", `"` + dnsKeyFile.examplePath + `"`},
+		{"hook", exampleHook},
+	} {
+		switch key, example := k[0], k[1]; {
+		case !slices.Contains(needed, key) && s.Has(key):
+			p.Errorf(s.LineOf(key), "%s.%s does not apply to the provider %q: remove it", s.Name(), key, d.Provider)
+		case slices.Contains(needed, key) && !s.Has(key) && example != "":
+			s.ReportMissing(key, example)
+		}
+	}
+	switch {
+	case d.Provider == "hook" && !p.checkDNSHook(s, d.Hook):
+		d.Provider = ""
+	case slices.Contains(needed, "key_file") && p.readSecretSetting(s, "key_file", dnsKeyFile, d.parseKey) == "":
+		d.Provider = ""
+	}
+}
+
+func (d *ACMEDNS) parseKey(_ string, text []byte) (err error) {
+	d.Key = compactSecret(text)
+	if d.Provider == "cloudflare" {
+		if len(d.Key) == 0 || !isAlnumOr(string(d.Key), "-_.") {
+			return errors.New("the file does not contain an API token: put only the token from Cloudflare in it")
+		}
+		return nil
+	}
+	if d.Key, err = base64.StdEncoding.DecodeString(string(d.Key)); err != nil || len(d.Key) == 0 {
+		return errors.New("the file does not contain a base64 key: put only the secret of the TSIG key in it")
+	}
+	return nil
+}
+
+// checkDNSHook reports whether the hook can be run. Reading it through the Env also makes
+// 'backhand check' warn if the service's sandbox hides it. The value is never shown, because a
+// command line given by mistake may contain credentials.
+func (p *parser) checkDNSHook(s *section, hook string) bool {
+	line := s.LineOf("hook")
+	if hook == "" {
+		return false
+	}
+	if !path.IsAbs(hook) || strings.ContainsAny(hook, " \t") {
+		p.Errorf(line, "%s.hook must be an absolute path without arguments, such as %s", s.Name(), exampleHook)
+		return false
+	}
+	switch _, perm, err := p.env.ReadSecret(hook); {
+	case err != nil:
+		p.reportUnreadable(s, "hook", hook, err)
+	case perm&0o111 == 0:
+		p.reportUnusable(s, "hook", hook, "%s.hook is not executable: run chmod +x %s", s.Name(), hook)
+	case perm&0o002 != 0:
+		p.reportUnusable(s, "hook", hook, "%s.hook can be changed by any user: run chmod o-w %s", s.Name(), hook)
+	default:
+		return true
+	}
+	return false
+}
