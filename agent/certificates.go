@@ -107,17 +107,21 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 			files = append(files, acme.File{Cert: f.Cert, Key: f.Key, Pair: &f.Pair})
 		}
 	}
+	var solver *dns01.Solver
+	if x.DNS.Provider != "" {
+		solver = newDNSSolver(x.DNS)
+	}
 	return component.Change{Commit: func(*component.Group) {
 		c.manager.Configure(acme.Settings{
 			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, ServeOnly: !c.agent.ordersCertificates(cfg),
 			EABKeyID: x.EABKeyID, EABKey: x.EABKey, Files: files, Profile: x.Profile,
-			DNSNames: x.DNS.Names, Covered: x.DNS.Covered, Solver: newDNSSolver(x.DNS),
+			DNSNames: x.DNS.Names, Covered: x.DNS.Covered, Solver: solver,
 			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
 		})
 	}}, nil
 }
 
-// newDNSSolver returns nil if this host has no DNS credentials.
+// newDNSSolver returns a solver without a provider if this host has no DNS credentials.
 func newDNSSolver(d config.ACMEDNS) *dns01.Solver {
 	s := &dns01.Solver{
 		Timeout: d.Timeout, Resolvers: d.Resolvers,
@@ -130,8 +134,6 @@ func newDNSSolver(d config.ACMEDNS) *dns01.Solver {
 		s.Provider = dns01.NewCloudflare(d.Key)
 	case "hook":
 		s.Provider = dns01.NewHook(d.Hook)
-	default:
-		return nil
 	}
 	return s
 }

@@ -112,6 +112,13 @@ var findingKinds = []findingKind{
 		fix:           "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
 	},
 	{
+		name:     "dns_failover",
+		headline: "reports a DNS problem",
+		meaning: "A published address does not respond, the records cannot be read or changed, the " +
+			"name points elsewhere, or its TTL is too long.",
+		fix: "Follow the remedy in the finding. See [DNS failover](dns-failover.md).",
+	},
+	{
 		name:    "error_page",
 		meaning: "The file of an error page is unreadable or too large, so the page is not used.",
 		fix:     "Fix the file. See [error pages](error-pages.md).",

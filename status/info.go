@@ -47,6 +47,7 @@ type Info struct {
 
 	Certificates    []Certificate
 	SharedAddresses []SharedAddress
+	DNSAddresses    []DNSAddress // grouped by name
 
 	// History is the result of [Metrics.History]. It may be nil.
 	History *History

@@ -13,7 +13,7 @@ type alertingMetrics struct {
 
 	verdictLevel, fronts, uncountedNodes, certStart, certExpiry, certFailing         *prometheus.Desc
 	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
-	abandoned, outOfServiceSince, memberFailing                                      *prometheus.Desc
+	abandoned, outOfServiceSince, memberFailing, dnsPublished, dnsSilent             *prometheus.Desc
 }
 
 func newAlertingMetrics() *alertingMetrics {
@@ -64,6 +64,11 @@ func newAlertingMetrics() *alertingMetrics {
 	u.memberFailing = d("backhand_member_failing",
 		"1 while the member is up but more than 2% of its requests fail. Absent otherwise.",
 		"farm", "member", "id")
+	u.dnsPublished = d("backhand_dns_address_published",
+		"1 if the name has this address of dns_failover.hosts, else 0. Absent while the zone is "+
+			"unreadable.", "name", "host", "address")
+	u.dnsSilent = d("backhand_dns_address_silent",
+		"1 if the address has failed this agent's probes for 10 s, else 0.", "name", "host", "address")
 	return u
 }
 
@@ -72,6 +77,12 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	e.gauge(u.fronts, float64(cs.activeFronts))
 	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
 	u.collectCertificates(e, cs.info.Certificates)
+	for _, a := range newDNSAddresses(cs.info.DNSAddresses) {
+		if a.Host != "" {
+			e.gauge(u.dnsPublished, boolToFloat(a.Published), a.Name, a.Host, a.Address)
+			e.gauge(u.dnsSilent, boolToFloat(a.Silent), a.Name, a.Host, a.Address)
+		}
+	}
 	for _, f := range cs.farms {
 		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
 		e.gauge(u.abandoned, f.traffic.Abandoned, sanitize(f.name))

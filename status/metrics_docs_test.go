@@ -21,6 +21,7 @@ var metricSections = []struct{ title, names string }{
 	{"Requests and routes", `request|attempts|refusals|answer|decision|hedges|cookies|unproved|chain|route`},
 	{"Farms", `farm_|fronts|verdict`},
 	{"Members", `member_`},
+	{"DNS failover", `dns_address`},
 	{"Connections and TLS", `connections|http2|tls|certificate`},
 	{"Nodes, beats and keys", `node|peer|beat|load_|snapshot|unauthenticated`},
 	{"Mirroring", `mirror_`},
@@ -34,6 +35,7 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	s, info := farmsCluster()
 	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
+	info.DNSAddresses = []DNSAddress{{Name: "example.com", Address: "192.0.2.1", Host: "www1"}}
 	info.Routes[0].Split = &Split{Shares: map[string]int{"web": 100}}
 	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow)
 	o := sampleObservation()
@@ -113,7 +115,7 @@ func TestMetricsPage(t *testing.T) {
 }
 
 func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
-	metrics := scrape(t, newEventfulCluster(14, 30).metrics)
+	metrics := gatherAllMetrics(t)
 	for _, file := range []string{"monitoring/alerts.yml", "monitoring/grafana.json", "docs/monitoring.md"} {
 		text, err := os.ReadFile("../contrib/" + file)
 		names := regexp.MustCompile(`backhand_\w+`).FindAllString(string(text), -1)
@@ -121,7 +123,7 @@ func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
 			t.Fatalf("%s: %d names, %v", file, len(names), err)
 		}
 		for _, name := range names {
-			if !strings.Contains(metrics, "# TYPE "+name+" ") {
+			if metrics[name] == nil {
 				t.Errorf("%s uses %s, which is not in a scrape", file, name)
 			}
 		}

@@ -20,7 +20,7 @@ var assets embed.FS
 
 func parseTemplates() (*template.Template, error) {
 	t, err := template.New("page.html.tmpl").Funcs(template.FuncMap{
-		"clock": formatTimeOfDay, "holder": SharedAddress.holderText, "join": strings.Join, "number": formatCount, "percent": formatPercent, "plural": pluralize, "rate": formatRate,
+		"clock": formatTimeOfDay, "dns": describeDNSAddresses, "holder": SharedAddress.holderText, "join": strings.Join, "number": formatCount, "percent": formatPercent, "plural": pluralize, "rate": formatRate,
 		"brief": shortenName, "cells": renderCells, "span": formatSeconds, "since": formatSince, "count": func(n int) string { return formatCount(uint64(n)) },
 
 		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "who": Cause.subjectText, "fault": Finding.problemText, "forHow": View.findingAgeText,

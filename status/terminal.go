@@ -81,6 +81,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	for _, a := range v.SharedAddresses {
 		line("shared address: %s", a.holderText())
 	}
+	for _, text := range describeDNSAddresses(v.DNSAddresses) {
+		line("dns: %s", text)
+	}
 	if v.Bans > 0 {
 		line("bans: %d; see backhand ban --list", v.Bans)
 	}
@@ -323,6 +326,9 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	writeWrapped(b, sanitize(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
 	for _, a := range v.SharedAddresses {
 		writeWrapped(b, sanitize("shared address: "+a.holderText()), width)
+	}
+	for _, text := range describeDNSAddresses(v.DNSAddresses) {
+		writeWrapped(b, sanitize("dns: "+text), width)
 	}
 	for _, f := range v.Findings {
 		writeFinding(b, "finding", f, "", width)

@@ -56,6 +56,7 @@ type View struct {
 	Abandoned float64 `json:"abandoned_per_second,omitempty"`
 
 	SharedAddresses []SharedAddress `json:"shared_addresses,omitempty"`
+	DNSAddresses    []DNSAddress    `json:"dns_addresses,omitempty"`
 }
 
 // Agent describes the agent that serves the page.
@@ -134,6 +135,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		v.Routes = append(v.Routes, rv)
 	}
 	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
+	v.DNSAddresses = newDNSAddresses(info.DNSAddresses)
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()
 		cs.fillView(&v)

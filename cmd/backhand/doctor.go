@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/doctor"
@@ -33,7 +34,8 @@ func doctorCommand() *cli.Command {
 			"that it finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +
 			"skipped if the step depends on one that failed. It works whether or not the local " +
 			"agent is running. As root it also shows which process holds a port and which " +
-			"packets a firewall drops.\n\n" +
+			"packets a firewall drops. With DNS failover, it also tests the provider's " +
+			"credentials, and changes no address record.\n\n" +
 			"With a URL, sends a real GET request instead and follows its redirects. Prints one line " +
 			"for each step: DNS, connection, TLS, certificate, the route and member that the local " +
 			"agent used, and the response. Any final status other than 2xx fails. Credentials in " +
@@ -113,7 +115,11 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	if err != nil {
 		return nil, nil, err
 	}
-	opt, err := doctorOptions(c, cfg)
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	opt, err := doctorOptions(c, cfg, client)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -124,24 +130,22 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 		defer fmt.Fprint(c.App.ErrWriter, "\r\x1b[K")
 	}
 	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
-		facts, err = doctor.Examine(ctx, conf, opt)
+		if facts, err = doctor.Examine(ctx, conf, opt); err == nil {
+			facts.Extra = client.CheckDNSFailover(ctx, cfg)
+		}
 		return err
 	})
 	return facts, nil, err
 }
 
 // doctorOptions returns the duration, the keys and the callbacks that query the local agent.
-func doctorOptions(c *cli.Context, cfg *config.Config) (opt doctor.Options, err error) {
+func doctorOptions(c *cli.Context, cfg *config.Config, client *agent.Client) (opt doctor.Options, err error) {
 	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: peerTLSConfig(cfg.Node.Identity)}
 	opt.AgentTLS = cfg.Gossip.TLS
 	if !c.IsSet("for") {
 		opt.For = min(max(defaultListenDuration, defaultListenBeats*cfg.Gossip.Interval), maxListenDuration)
 	}
 	if opt.Keys, err = cfg.Keyring(); err != nil {
-		return opt, err
-	}
-	client, err := agentClientFromFlags(c)
-	if err != nil {
 		return opt, err
 	}
 	opt.Agent = func(ctx context.Context) (*doctor.Agent, error) {

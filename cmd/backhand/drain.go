@@ -26,13 +26,14 @@ func drainCommand() *cli.Command {
 		Name:  "drain",
 		Usage: "stop sending new requests to a node (connection draining)", ArgsUsage: "[NODE]",
 		Description: "All load balancers stop choosing the node. It gives up its shared addresses " +
-			"and is not ready, but serves any requests that still arrive. Use 'backhand " +
+			"and, with DNS failover, its address records. It " +
+			"is not ready, but serves any requests that still arrive. Use 'backhand " +
 			"undrain' to put it back in service.\n\n" + nodeArgumentHelp,
 		Flags: agentClientFlags(
 			reasonFlag(), forceFlag(),
 			&cli.BoolFlag{
 				Name: "wait", Aliases: []string{"w"},
-				Usage: "wait until the node has no requests in flight and no new ones for one beat",
+				Usage: "wait until the node has no requests and, with DNS failover, until caches expire",
 			},
 			waitTimeoutFlag(),
 		),
@@ -50,7 +51,7 @@ func undrainCommand() *cli.Command {
 			reasonFlag(),
 			&cli.BoolFlag{
 				Name: "wait", Aliases: []string{"w"},
-				Usage: "wait until the node's web servers pass their health checks",
+				Usage: "wait until the node's web servers pass their health checks, and it is back in DNS",
 			},
 			waitTimeoutFlag(),
 		),
@@ -106,8 +107,12 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	if undrain && c.Bool("wait") {
 		if err := waitUntilHealthy(c, a, s); err != nil {
+			return err
+		}
+		if _, err := waitForDNS(c, a, s.ID, node.Up, began); err != nil {
 			return err
 		}
 	} else if undrain && s.Unhealthy != "" {
@@ -118,7 +123,11 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	if undrain || !c.Bool("wait") {
 		return nil
 	}
-	return waitUntilIdle(c, a, s)
+	hasLeftDNS, err := waitForDNS(c, a, s.ID, node.Draining, began)
+	if err != nil {
+		return err
+	}
+	return waitUntilIdle(c, a, s, began, hasLeftDNS)
 }
 
 // isLocalNode reports whether a NODE argument means this host.
@@ -150,10 +159,14 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
 			"now\n", node.Printable(farm))
 	}
+	printNodeWarnings(c, s)
+	return s, err
+}
+
+func printNodeWarnings(c *cli.Context, s agent.Standing) {
 	for _, warning := range s.Warnings {
 		fmt.Fprintln(c.App.ErrWriter, "backhand: warning:", node.Printable(warning))
 	}
-	return s, err
 }
 
 func currentUserName() string {
@@ -164,13 +177,40 @@ func currentUserName() string {
 	return cmp.Or(os.Getenv("SUDO_USER"), name)
 }
 
+// waitForDNS polls until DNS failover has followed the node's new state. It reports whether records
+// have changed.
+func waitForDNS(c *cli.Context, a *agent.Client, id string, want node.State, began time.Time) (changed bool, _ error) {
+	var lastReport time.Time
+	for limit := c.Duration("timeout"); ; time.Sleep(500 * time.Millisecond) {
+		s, err := a.Command(c.Context, agent.Command{Node: id, DNS: true})
+		switch hasWaited := !lastReport.IsZero(); {
+		case err != nil:
+			return false, err
+		case hasWaited && s.State != want.String():
+			return false, fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'", s.Name, s.State)
+		case s.DNSWait == "":
+			printNodeWarnings(c, s)
+			return hasWaited && len(s.Warnings) == 0, nil
+		case limit != 0 && time.Since(began) > limit:
+			return false, fmt.Errorf("timed out after %s, and %s stays %s: %s", formatDuration(limit), s.Name, s.State, s.DNSWait)
+		case time.Since(lastReport) > 10*time.Second:
+			fmt.Fprintln(c.App.ErrWriter, "waiting:", s.DNSWait)
+			lastReport = time.Now()
+		}
+	}
+}
+
 // clientWatchBeats is how long drain --wait looks for further clients at an idle load balancer.
 const clientWatchBeats = 5
 
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
 // period in which some load balancers may not have known about the drain.
-func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
-	began, beats, limit := time.Now(), 0, c.Duration("timeout")
+func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time.Time, hasLeftDNS bool) error {
+	beats, limit := 0, c.Duration("timeout")
+	advice := "before you stop the host, remove it from DNS or from the load balancer in front of it"
+	if hasLeftDNS {
+		advice = "they use open connections, which a shutdown closes, or a name outside dns_failover.names"
+	}
 	var lastReport time.Time
 	hasClients := false
 	for {
@@ -196,8 +236,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		if beats > 2 && s.Clients > 0 && !hasClients { // a shared address has moved by then
 			hasClients = true
 			fmt.Fprintf(c.App.ErrWriter, "backhand: warning: clients are still arriving at %s, %.3g "+
-				"requests per second: before you stop the host, remove it from DNS or from the load "+
-				"balancer in front of it\n", s.Name, s.Clients)
+				"requests per second: %s\n", s.Name, s.Clients, advice)
 		}
 		switch idle := settled && s.Requests == 0 && s.Arrivals == 0; {
 		case s.State == "silent" || settled && s.State == node.Up.String():

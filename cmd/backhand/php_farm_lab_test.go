@@ -112,7 +112,7 @@ func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	lab.Eventually(t, 30*time.Second, func() error { return runLoop(share * 9 / 10) })
 }
 
-// readExampleFrom returns one of the README's configuration files, starting at the given table.
+// readExampleFrom returns one of the example configuration files, starting at the given table.
 func readExampleFrom(t *testing.T, name, table string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/examples/" + name)

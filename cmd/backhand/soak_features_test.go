@@ -118,6 +118,13 @@ client_cert = true
 answer = 204
 `
 
+// featureDNSFailover returns a [dns_failover] table whose resolver is down. The agent probes its
+// own listener as if that were another host.
+func featureDNSFailover(h *installation) string {
+	return fmt.Sprintf("[dns_failover]\nnames = [%q]\nhosts = { %s = '::1', other = '{host}' }\nresolvers = [%q]\n",
+		featuresHost, h.name, h.addr)
+}
+
 // writeFeatureFiles writes the files that the optional features read. Each value of generation
 // gives a different deny list.
 func writeFeatureFiles(h *installation, generation int) {

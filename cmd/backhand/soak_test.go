@@ -99,7 +99,9 @@ func (c *soakCluster) writeConfig(h *installation) {
 	} {
 		text += fmt.Sprintf("[[route]]\n%s\nresponse_headers = { X-Generation = \"%d\" }\n", route, c.generation)
 	}
-	h.writeConfig(text + c.config)
+	// Every reload restarts DNS failover, and turns TLS between agents on or off.
+	text += featureDNSFailover(h) + fmt.Sprintf("ttl = \"%ds\"\n", 60+c.generation%2)
+	h.writeConfig(text + c.config + fmt.Sprintf("tls = %v\n", c.generation%2 == 0))
 	h.obeyBans()
 }
 

@@ -95,7 +95,7 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
 		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
 	h := installHTTP3(t, reserveAddress())
-	h.configure(text)
+	h.configure(text + featureDNSFailover(h.installation))
 	writeFeatureFiles(h.installation, 0)
 	h.start(fmt.Sprintf(`unset GOMEMLIMIT; exec unshare -m sh -ec 'mount -t tmpfs limits /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory
 		touch cgroup.controllers; echo %d | tee memory.max memory/memory.limit_in_bytes; echo 0 | tee memory.current memory/memory.usage_in_bytes

@@ -69,7 +69,7 @@ acl:
   - id: acme
     key: acme
     action: update
-    update-type: TXT
+    update-type: [TXT, A]
 zone:
   - domain: example.com
     file: %[2]s/zone
@@ -84,12 +84,13 @@ ns  A     %s
 *   CNAME lb.example.net.
 `
 
-func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
+// startWildcardCA adds records, in zone file syntax, to the zone.
+func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardCA {
 	t.Helper()
 	c := &wildcardCA{t: t, host: host, dir: t.TempDir(), roots: x509.NewCertPool(), store: db.NewMemoryStore()}
 	c.write("secret", "a secret that only the load balancers have")
 	c.write("dns.key", wildcardTSIGKey+"\n")
-	c.write("zone", fmt.Sprintf(knotZone, host.Addr))
+	c.write("zone", fmt.Sprintf(knotZone, host.Addr)+strings.Join(records, "\n")+"\n")
 	c.write("knot.conf", fmt.Sprintf(knotConfig, host.Addr, c.dir, wildcardTSIGKey))
 	knot := host.Start(t, "knotd", "--config", c.dir+"/knot.conf")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -94,6 +94,14 @@ groups:
           summary: "{{ $labels.farm }} cannot afford to lose its largest member"
           description: Add a member, or bring one back into service.
 
+      - alert: BackhandDeadAddressInDNS
+        expr: max by (job, name, host, address) (backhand_dns_address_published * backhand_dns_address_silent) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} points at {{ $labels.address }} ({{ $labels.host }}), which does not respond"
+          description: Repair that host or remove its record. backhand status shows any error from the DNS provider.
+
       - alert: BackhandFinding
         expr: backhand_finding{kind!~"map|handshake"} == 1
         for: 5m

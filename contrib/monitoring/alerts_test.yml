@@ -161,3 +161,19 @@ tests:
           - { labels: '{names="24h, overdue"}', value: 1 }
           - { labels: '{names="90d, last day"}', value: 1 }
           - { labels: '{names="expired"}', value: 1 }
+
+  - name: a dead address is critical only while it is published
+    interval: 1m
+    input_series:
+      - { series: 'backhand_verdict_level', values: 0+0x10 }
+      - { series: 'backhand_dns_address_published{host="live"}', values: 1+0x10 }
+      - { series: 'backhand_dns_address_silent{host="live"}', values: 0+0x10 }
+      - { series: 'backhand_dns_address_published{host="removed"}', values: 1 0+0x9 }
+      - { series: 'backhand_dns_address_silent{host="removed"}', values: 1+0x10 }
+      - { series: 'backhand_dns_address_published{host="stuck"}', values: 1+0x10 }
+      - { series: 'backhand_dns_address_silent{host="stuck"}', values: 1+0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="BackhandDeadAddressInDNS", host="stuck"}', value: 1 }

@@ -28,6 +28,8 @@ type Facts struct {
 
 	Trials     []Trial
 	TrialError string // why Trials is empty
+
+	Extra []Result // of checks that the caller has made
 }
 
 // Interface describes a local network interface.

@@ -110,6 +110,11 @@ func (r *Report) addResult(name string, f outcome) {
 func Judge(f *Facts) *Report {
 	r := &Report{Checks: []Result{}}
 	r.runChecks(f.checkTree(), "")
+	for _, c := range f.Extra {
+		if r.Checks = append(r.Checks, c); c.State == Fail {
+			r.Failed++
+		}
+	}
 	r.Verdict = node.Printable(r.verdict(f))
 	return r
 }

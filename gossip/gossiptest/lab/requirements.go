@@ -38,6 +38,7 @@ func requirements() []requirement {
 		{"java", requireProgram("javac"), "default-jdk-headless"},
 		{"keepalived", requireProgram("keepalived"), "keepalived"},
 		{"knot", requireProgram("knotd"), "knot"},
+		{"unbound", requireProgram("unbound"), "unbound"},
 		{"dnsmasq", requireProgram("dnsmasq"), "dnsmasq-base"},
 		{"fail2ban", requireProgram("fail2ban-server"), "fail2ban"},
 		{"lintian", requireProgram("lintian"), "lintian"},

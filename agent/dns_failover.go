@@ -1,0 +1,122 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnsfailover"
+	"backhand/agent/internal/listeners"
+	"backhand/gossip/doctor"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	// dnsProgressMessage is the channel message that asks a node for its dnsfailover.Progress.
+	dnsProgressMessage = "dns_progress"
+
+	// The agent counts as able to serve until maxFailedPolls polls in a row have failed.
+	readinessPollInterval = 500 * time.Millisecond
+	maxFailedPolls        = 4
+)
+
+func (a *Agent) newDNSFailover() *dnsfailover.Component {
+	var pollsLeft atomic.Int32
+	c := &dnsfailover.Component{
+		NewSolver: newDNSSolver,
+		Condition: func(name string) dnsfailover.Condition { return a.describeCondition(name, pollsLeft.Load() > 0) },
+		Watch: func(ctx context.Context) {
+			for ok := true; ok; ok = component.Tick(ctx, readinessPollInterval) {
+				if a.readiness.canServe() {
+					pollsLeft.Store(maxFailedPolls)
+				} else if pollsLeft.Load() > 0 {
+					pollsLeft.Add(-1)
+				}
+			}
+		},
+		SendsBeats: func(name string) bool {
+			now := time.Now()
+			return len(a.gossip.Matching(func(n *node.Node) bool { return n.Name == name && cluster.IsLive(n, now) })) > 0
+		},
+		AddEvent: func(e status.Event) {
+			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
+			a.metrics.History().Add(e)
+		},
+	}
+	cluster.Handle(a.peers, dnsProgressMessage, func(struct{}) (dnsfailover.Progress, error) {
+		return redact(a.config.Load(), c.Progress()), nil
+	})
+	return c
+}
+
+// describeCondition returns this host's fitness for the clients of name.
+func (a *Agent) describeCondition(name string, canServe bool) dnsfailover.Condition {
+	cfg, state := a.config.Load(), a.State()
+	isDeploying := a.commands.deployer.announced.Load().keepsClients
+	c := dnsfailover.Condition{
+		Drained:  state == node.Draining && !isDeploying,
+		CanServe: canServe && state != node.Leaving && a.isListening(cfg, cfg.DNSFailover.Port),
+	}
+	c.InTransition = state == node.Leaving || isDeploying && !c.CanServe
+	for _, host := range cfg.ACME.Names {
+		if pair := a.certs.manager.Certificate(host); pair == nil || time.Now().After(pair.Leaf.NotAfter) {
+			_, parent, _ := strings.Cut(name, ".")
+			c.MissingCertificates++
+			c.LacksCertificate = c.LacksCertificate || host == name || host == "*."+parent
+		}
+	}
+	for _, x := range cfg.Absent {
+		if x.Certificate && x.Listen != "" {
+			c.MissingCertificates++
+		}
+	}
+	return c
+}
+
+// isListening reports whether a listener on port is open.
+func (a *Agent) isListening(cfg *config.Config, port uint16) bool {
+	return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool {
+		return strings.HasSuffix(l.Address, ":"+strconv.Itoa(int(port))) &&
+			!a.problems.Has(listeners.FindingKind, listeners.Listen+" "+l.Key())
+	})
+}
+
+// addDNSProgress tells a waiting command how far DNS has followed the state of n.
+func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (err error) {
+	var p dnsfailover.Progress
+	if n.ID == a.state.ID() {
+		p = redact(a.config.Load(), a.dnsFailover.Progress())
+	} else if !n.Direct && n.Counts && cluster.IsLive(n, time.Now()) {
+		p, err = askNode[dnsfailover.Progress](ctx, a, n, dnsProgressMessage)
+	}
+	s.DNSWait, s.Warnings = node.Printable(p.Wait), append(s.Warnings, p.Warnings...)
+	return err
+}
+
+// checkDNSFailover returns nil unless the agent runs the configuration with that hash.
+func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Result, error) {
+	if cfg := a.config.Load(); cfg.Hash == hash {
+		return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS)), nil
+	}
+	return nil, nil
+}
+
+// CheckDNSFailover tests the zone and the credentials of [config.DNSFailover], and changes no
+// address record. If the agent runs cfg, the test runs there, with the service's user and sandbox.
+func (c *Client) CheckDNSFailover(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
+	if len(cfg.DNSFailover.Names) == 0 {
+		return nil
+	}
+	if c.call(ctx, http.MethodPost, "/dns_failover/check", cfg.Hash, &results) == nil && results != nil {
+		return results
+	}
+	return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS))
+}

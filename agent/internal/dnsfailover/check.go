@@ -1,0 +1,52 @@
+package dnsfailover
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/dns01"
+	"backhand/gossip/doctor"
+	"backhand/gossip/node"
+)
+
+// checkTimeout is shorter than the timeout of the control socket's clients.
+const checkTimeout = 25 * time.Second
+
+// Check reads each record set and tests the provider's credentials. It changes no address record.
+func Check(ctx context.Context, cfg *config.Config, solver *dns01.Solver) []doctor.Result {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	keepers := newKeepers(cfg.DNSFailover, cfg.Node.Name, solver)
+	results := make([]doctor.Result, len(keepers))
+	var wg sync.WaitGroup
+	for i, k := range keepers {
+		wg.Go(func() {
+			state, text, remedy := k.check(ctx)
+			results[i] = doctor.Result{Check: "dns", State: state, Text: node.Printable(cfg.Hide(text)), Do: remedy}
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy string) {
+	h := &k.history
+	var err error
+	if h.answer, err = k.set.Read(ctx); err != nil {
+		return doctor.Fail, fmt.Sprintf("cannot read %s: %v", k.describeSet(), err), readRemedy
+	}
+	text = fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
+	switch {
+	case h.pointsElsewhere():
+		return doctor.Fail, k.describeElsewhere(), elsewhereRemedy
+	case !k.canWrite():
+		return doctor.Note, text + "; without a usable provider, dead hosts are only reported", ""
+	}
+	if err := k.set.CheckCredentials(ctx, h.answer); err != nil {
+		return doctor.Fail, fmt.Sprintf("cannot change %s: %v", k.describeSet(), err), findRemedy(err)
+	}
+	return doctor.OK, text + ", and the provider accepts the credentials", ""
+}

@@ -1,0 +1,222 @@
+package dnsfailover
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"backhand/agent/internal/dns01"
+)
+
+const (
+	// A host that returns to the set without passing a probe is alive beyond a partition. It is
+	// left there for a time that doubles, until it passes recoveredRounds probes in a row.
+	minHold, maxHold = time.Minute, 15 * time.Minute
+	recoveredRounds  = 10
+
+	minRetryDelay, maxRetryDelay = 10 * time.Second, time.Minute
+	// propagationTime is how long name servers may take to show a write before it is repeated.
+	propagationTime = time.Minute
+)
+
+// Condition is this host's fitness for the clients of one name.
+type Condition struct {
+	Drained  bool // by an operator
+	CanServe bool // its ports are open, and it reaches a member
+	// InTransition is set while the host cannot serve because it is shutting down or deploying.
+	InTransition        bool
+	LacksCertificate    bool // for this name
+	MissingCertificates int  // for all names
+}
+
+func (c Condition) isAble() bool { return c.CanServe && !c.LacksCertificate }
+
+// peer is another host's address in one record set.
+type peer struct {
+	name string
+	addr netip.Addr
+
+	response                       // the last one
+	hasResponded                   bool
+	silentRounds, respondingRounds int // in a row
+	hold                           time.Duration
+	heldUntil                      time.Time
+}
+
+func (p *peer) responds() bool    { return p.kind != silent }
+func (p *peer) sendsProbes() bool { return p.kind == serving || p.kind == drained || p.kind == unable }
+
+// beginHold protects p from another removal.
+func (p *peer) beginHold(now time.Time) {
+	if !now.Before(p.heldUntil) {
+		p.hold = min(max(2*p.hold, minHold), maxHold)
+	}
+	p.heldUntil = now.Add(p.hold)
+}
+
+// observation is the result of one round.
+type observation struct {
+	self      Condition
+	responses []response // parallel to history.peers
+	answer    dns01.Answer
+	askedAll  bool  // the answer covers all name servers
+	err       error // the zone cannot be read
+}
+
+// history is one host's knowledge of one record set. It reads no clock and does no I/O.
+type history struct {
+	own   netip.Addr // zero if this host has no address in the set
+	peers []*peer
+	ours  []netip.Addr // the addresses of all hosts, in both IP versions
+	began time.Time
+
+	answer       dns01.Answer
+	hasAnswer    bool
+	readErr      error
+	unreadRounds int
+
+	self           Condition
+	ableSince      time.Time
+	drainedRounds  int
+	inferiorRounds int  // in which this host could not serve, and a published one could
+	isOwnConfirmed bool // own has been published, or has received a probe
+
+	isOwnGone   bool          // from all name servers
+	ownTTL      time.Duration // when own was last published
+	cachedUntil time.Time     // resolvers may return own until then
+
+	writes       [maxWrites]time.Time // newest first
+	removedAt    time.Time
+	pendingSince time.Time // of a write that answer does not show yet
+	writeErr     error
+	retryDelay   time.Duration
+	retryAt      time.Time
+}
+
+func (h *history) isCurrent() bool               { return h.hasAnswer && h.readErr == nil }
+func (h *history) isPublished(a netip.Addr) bool { return slices.Contains(h.answer.Addrs, a) }
+func (h *history) isOurs(a netip.Addr) bool      { return slices.Contains(h.ours, a) }
+
+func (h *history) anyPublished(f func(*peer) bool) bool {
+	return slices.ContainsFunc(h.peers, func(p *peer) bool { return h.isPublished(p.addr) && f(p) })
+}
+
+// pointsElsewhere reports whether the name is an alias or has only foreign addresses.
+func (h *history) pointsElsewhere() bool {
+	addrs := h.answer.Addrs
+	if len(addrs) == 0 {
+		addrs = h.answer.OtherVersion
+	}
+	return h.answer.IsAlias || len(addrs) > 0 && !slices.ContainsFunc(addrs, h.isOurs)
+}
+
+func (h *history) isPropagating(now time.Time) bool { return now.Sub(h.pendingSince) < propagationTime }
+
+// countRound returns the new length of a run of rounds.
+func countRound(n int, continues bool) int {
+	if continues {
+		return n + 1
+	}
+	return 0
+}
+
+// recordRound adds o. If the zone was unreadable, this host may be the one that is cut off, so its
+// probes prove nothing.
+func (h *history) recordRound(o observation, now time.Time) {
+	isValid := o.err == nil
+	if !isValid || !o.self.isAble() || h.ableSince.IsZero() {
+		h.ableSince = now
+	}
+	h.self, h.readErr, h.unreadRounds = o.self, o.err, countRound(h.unreadRounds, !isValid)
+	for i, p := range h.peers {
+		p.response = o.responses[i]
+		p.hasResponded = p.hasResponded || p.responds()
+		p.silentRounds = countRound(p.silentRounds, isValid && !p.responds())
+		if p.respondingRounds = countRound(p.respondingRounds, p.responds()); p.respondingRounds >= recoveredRounds {
+			p.hold, p.heldUntil = 0, time.Time{}
+		}
+	}
+	if isValid {
+		h.recordAnswer(o.answer, o.askedAll, now)
+	}
+	h.drainedRounds = countRound(h.drainedRounds, o.self.Drained)
+	h.inferiorRounds = countRound(h.inferiorRounds, isValid && !o.self.isAble() && !o.self.InTransition &&
+		h.anyPublished(func(p *peer) bool { return p.kind == serving }))
+	if isValid && !decide(h, now).addr.IsValid() && !now.Before(h.retryAt) {
+		h.writeErr, h.retryDelay = nil, 0 // the write is no longer needed
+	}
+}
+
+func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
+	if !slices.Equal(a.Addrs, h.answer.Addrs) {
+		h.pendingSince = time.Time{}
+	}
+	for _, p := range h.peers {
+		if !p.responds() && h.hasAnswer && h.isPublished(p.addr) != slices.Contains(a.Addrs, p.addr) {
+			p.beginHold(now) // another host has removed it, or it has shown that it is alive
+		}
+	}
+	if !h.hasAnswer || slices.Contains(a.Addrs, h.own) {
+		h.ownTTL = a.TTL
+	}
+	h.answer, h.hasAnswer = a, true
+	isListed := h.isPublished(h.own) || slices.Contains(a.Anywhere, h.own)
+	if until := now.Add(h.ownTTL); (isListed || !h.isOwnGone) && until.After(h.cachedUntil) {
+		h.cachedUntil = until
+	}
+	h.isOwnGone = !isListed && (h.isOwnGone || askedAll)
+	h.isOwnConfirmed = h.isOwnConfirmed || isListed
+}
+
+var errNotVisible = &dns01.Error{
+	Cause: "the name servers have not shown the change for a minute",
+	Remedy: "check that the provider changes the public zone, that the name has its own records " +
+		"instead of a wildcard, and that a hook implements \"set\"",
+}
+
+// recordWrite adds the result of writing d.
+func (h *history) recordWrite(d decision, err error, now time.Time) {
+	copy(h.writes[1:], h.writes[:])
+	h.writes[0] = now
+	if d.add {
+		h.isOwnGone = false
+	}
+	if err != nil && !errors.Is(err, dns01.ErrConflict) {
+		h.retryDelay = min(max(2*h.retryDelay, minRetryDelay), maxRetryDelay)
+		h.writeErr, h.retryAt = err, now.Add(h.retryDelay)
+		return
+	}
+	h.writeErr, h.retryDelay = nil, 0
+	if now.Sub(h.pendingSince) < budgetPeriod {
+		h.writeErr = errNotVisible
+	}
+	if h.pendingSince = now; err == nil && h.answer.FromPrimary {
+		h.pendingSince, h.writeErr = time.Time{}, nil
+	}
+	for _, p := range h.peers {
+		if p.addr == d.addr && err == nil {
+			h.removedAt = now
+			p.beginHold(now)
+		}
+	}
+}
+
+// newChange returns the write for d. All records of a set share one TTL, so it stays as it is if
+// some of them are foreign.
+func (h *history) newChange(d decision, ttl time.Duration) dns01.Change {
+	c := dns01.Change{Old: h.answer.Addrs, TTL: ttl}
+	c.New = slices.DeleteFunc(slices.Clone(c.Old), func(a netip.Addr) bool { return a == d.addr })
+	if d.add {
+		c.New = append(c.New, d.addr)
+		slices.SortFunc(c.New, netip.Addr.Compare)
+	}
+	for _, a := range c.New {
+		if h.isOurs(a) {
+			c.Own = append(c.Own, a)
+		} else {
+			c.TTL = h.answer.TTL
+		}
+	}
+	return c
+}

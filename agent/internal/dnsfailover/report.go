@@ -1,0 +1,248 @@
+package dnsfailover
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"backhand/agent/internal/dns01"
+	"backhand/status"
+)
+
+const (
+	findingKind = "dns_failover"
+	// clientCacheTime is how long Java keeps an address beyond its TTL.
+	clientCacheTime = 30 * time.Second
+	maxForeignShown = 8
+
+	readRemedy = "allow DNS queries to the zone's name servers, and check dns_failover.names, " +
+		"server and resolvers"
+	elsewhereRemedy = "point it at an address in dns_failover.hosts, or remove it from dns_failover.names"
+	conflictRemedy  = "give the name its own records instead of a wildcard, or try again"
+)
+
+// describeSet returns text such as "the IPv4 addresses of example.com".
+func (k *keeper) describeSet() string { return "the " + k.ipVersion + " addresses of " + k.name }
+
+func (k *keeper) describeElsewhere() string {
+	return k.name + " is a CNAME, is proxied or points only at other hosts, so its " + k.ipVersion +
+		" addresses are left alone"
+}
+
+func findRemedy(err error) string {
+	if e, ok := errors.AsType[*dns01.Error](err); ok {
+		return e.Remedy
+	}
+	return conflictRemedy
+}
+
+// describeFault says why p should not be published, or returns "".
+func (p *peer) describeFault() string {
+	switch p.kind {
+	case silent:
+		return reasonSilent
+	case drained:
+		return reasonDrained
+	case unable:
+		return reasonCannotServe
+	}
+	return ""
+}
+
+// reportChanges adds an event for each change that this host has not made itself.
+func (k *keeper) reportChanges(before []netip.Addr) {
+	h := &k.history
+	report := func(addr netip.Addr, reason string) {
+		switch add := h.isPublished(addr); {
+		case add == slices.Contains(before, addr):
+		case k.written.addr == addr && k.written.add == add:
+			k.written = decision{}
+		default:
+			reason = cmp.Or(reason, "another host or an operator changed the zone")
+			k.reportChange(decision{addr: addr, add: add, reason: reason}, "")
+		}
+	}
+	report(h.own, "")
+	for _, p := range h.peers {
+		switch {
+		case !h.isPublished(p.addr):
+			report(p.addr, p.describeFault())
+		case p.kind == serving:
+			report(p.addr, reasonServing)
+		default:
+			report(p.addr, "")
+		}
+	}
+}
+
+func (k *keeper) reportChange(d decision, by string) {
+	e := status.Event{Member: k.node, State: "dns", Who: by}
+	for _, p := range k.history.peers {
+		if p.addr == d.addr {
+			e.Member = p.name
+		}
+	}
+	if e.Why = fmt.Sprintf("removed %v from %s: %s", d.addr, k.name, d.reason); d.add {
+		e.Why = fmt.Sprintf("added %v to %s: %s", d.addr, k.name, d.reason)
+	}
+	k.addEvent(e)
+}
+
+func (k *keeper) addStatus(info *status.Info, now time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	h := &k.history
+	report := func(remedy, format string, args ...any) {
+		info.Findings = append(info.Findings, status.Finding{Kind: findingKind, Text: fmt.Sprintf(format, args...), Remedy: remedy})
+	}
+	if h.unreadRounds >= failedRounds/2 {
+		report(readRemedy, "cannot read %s, so this host does not change them: %v", k.describeSet(), h.readErr)
+		return
+	}
+	if !h.hasAnswer {
+		return
+	}
+	d := decide(h, now)
+	info.DNSAddresses = append(info.DNSAddresses, k.listAddresses(d)...)
+	switch {
+	case h.pointsElsewhere():
+		report(elsewhereRemedy, "%s", k.describeElsewhere())
+	case !k.canWrite():
+	case h.writeErr != nil:
+		report(findRemedy(h.writeErr), "cannot change %s: %v", k.describeSet(), h.writeErr)
+	case d.reason == reasonNotProbed:
+		report("give all hosts the same dns_failover.hosts, and check this address and the firewall",
+			"%v is not added to %s, because no probe from another host has arrived there", h.own, k.name)
+	case h.answer.TTL > k.settings.TTL:
+		report("lower the TTL in the zone, or raise dns_failover.ttl",
+			"%s have a TTL of %v, so clients would keep a dead host for that long", k.describeSet(), h.answer.TTL)
+	}
+	for _, p := range h.peers {
+		remedy := "check that host, and the firewalls on the way to it"
+		switch {
+		case k.isResponding(p):
+		case h.isPublished(p.addr):
+			if !k.canWrite() {
+				remedy = "repair that host, or remove its record; with dns_failover.provider, agents remove it"
+			}
+			report(remedy, "%s points at %v (%s), which does not respond on port %d", k.name, p.addr, p.name, k.settings.Port)
+		case p.sendsBeats: // so nothing else reports it
+			report(remedy, "%s omits %v (%s), which sends beats but does not respond on port %d", k.name, p.addr, p.name, k.settings.Port)
+		}
+	}
+}
+
+// isResponding gives p the benefit of the doubt if this host may lack the IP version.
+func (k *keeper) isResponding(p *peer) bool {
+	return p.silentRounds < failedRounds || k.ipVersion == "IPv6" && !k.history.own.IsValid() && !p.hasResponded
+}
+
+func (k *keeper) listAddresses(d decision) (list []status.DNSAddress) {
+	h := &k.history
+	add := func(host string, addr netip.Addr, responds bool, reason string) {
+		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: host, Published: h.isPublished(addr), Silent: !responds}
+		if !a.Published {
+			a.Reason = reason
+		}
+		list = append(list, a)
+	}
+	if h.own.IsValid() {
+		add(k.node, h.own, true, k.explainAbsence(d))
+	}
+	for _, p := range h.peers {
+		add(p.name, p.addr, k.isResponding(p), p.describeFault())
+	}
+	slices.SortFunc(list, func(a, b status.DNSAddress) int { return cmp.Compare(a.Host, b.Host) })
+	foreign := slices.DeleteFunc(slices.Clone(h.answer.Addrs), h.isOurs)
+	for _, addr := range foreign[:min(len(foreign), maxForeignShown)] {
+		add("", addr, true, "")
+	}
+	return list
+}
+
+// explainAbsence says why this host is not published.
+func (k *keeper) explainAbsence(d decision) string {
+	switch {
+	case !k.canWrite():
+		return "it has no DNS provider"
+	case d.add:
+		return "it is being added"
+	}
+	return d.reason
+}
+
+// Progress tells 'drain --wait' and 'undrain --wait' how far DNS has followed the command. Agents
+// exchange it as JSON.
+type Progress struct {
+	Wait     string   `json:"wait"`     // the reason to keep waiting, or ""
+	Warnings []string `json:"warnings"` // about records that will not follow
+}
+
+// describeWithdrawal returns a reason to wait, or a warning, or else the time until clients have
+// dropped this host's address.
+func (k *keeper) describeWithdrawal(now time.Time) (wait, warning string, left time.Duration) {
+	h := &k.history
+	stays := fmt.Sprintf("%s still points at %v", k.name, h.own)
+	switch isPublished := h.isPublished(h.own); {
+	case !k.canWrite() && isPublished:
+		return "", stays + ", and that host has no usable dns_failover.provider", 0
+	case len(h.peers) == 0 && isPublished:
+		return "", stays + ", because no other host has an " + k.ipVersion + " address", 0
+	case !h.isCurrent() && !k.canWrite(), h.pointsElsewhere():
+		return "", "", 0
+	case h.readErr != nil:
+		return fmt.Sprintf("cannot read %s: %v", k.describeSet(), h.readErr), "", 0
+	case isPublished && h.writeErr != nil:
+		return fmt.Sprintf("%s: %v", stays, h.writeErr), "", 0
+	case isPublished && !h.anyPublished(h.canReplaceDrained):
+		return stays + ", because no other published host can take its clients", "", 0
+	case isPublished || !h.hasAnswer:
+		return fmt.Sprintf("removing %v from %s", h.own, k.name), "", 0
+	case !h.isOwnGone:
+		return stays + " on some name servers", "", 0
+	}
+	return "", "", h.cachedUntil.Add(clientCacheTime).Sub(now)
+}
+
+// describeReturn returns a reason to wait, or a warning, until this host is published.
+func (k *keeper) describeReturn(now time.Time) (wait, warning string) {
+	h := &k.history
+	absent := fmt.Sprintf("%s does not point at %v yet: ", k.name, h.own)
+	switch err := cmp.Or(h.readErr, h.writeErr); {
+	case h.isPublished(h.own) && !h.isPropagating(now), h.pointsElsewhere():
+		return "", ""
+	case err != nil:
+		return "", absent + err.Error()
+	case !k.canWrite():
+		return "", absent + k.explainAbsence(decision{})
+	}
+	return absent + cmp.Or(k.explainAbsence(decide(h, now)), "waiting for the name servers"), ""
+}
+
+func describeProgress(keepers []*keeper, now time.Time) (p Progress) {
+	var longest time.Duration
+	for _, k := range keepers {
+		if !k.history.own.IsValid() {
+			continue
+		}
+		var wait, warning string
+		var left time.Duration
+		isDrained := k.condition(k.name).Drained
+		if k.mu.Lock(); isDrained {
+			wait, warning, left = k.describeWithdrawal(now)
+		} else {
+			wait, warning = k.describeReturn(now)
+		}
+		k.mu.Unlock()
+		if p.Wait, longest = cmp.Or(p.Wait, wait), max(longest, left); warning != "" {
+			p.Warnings = append(p.Warnings, warning)
+		}
+	}
+	if p.Wait == "" && longest > 0 {
+		p.Wait = fmt.Sprintf("the host has left DNS, and caches expire in %v", (longest + time.Second - 1).Truncate(time.Second))
+	}
+	return p
+}
