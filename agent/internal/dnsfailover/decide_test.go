@@ -82,6 +82,18 @@ func TestDeadHostLeavesAndReturns(t *testing.T) {
 	})
 }
 
+func TestHostThatDiesRightAfterItsReturn(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, _, _, c *host) {
+		c.isFirewalled = true
+		w.expectZone(20*time.Second, "123")
+		w.expectWrites(2, 4)
+		c.isFirewalled = false
+		w.wait(3 * time.Second)
+		c.stop()
+		w.expectZone(15*time.Second, "12")
+	})
+}
+
 func TestRemovalsAreSpaced(t *testing.T) {
 	testCluster(t, "rfc2136", func(w *world, _, b, c *host) {
 		b.stop()

@@ -11,9 +11,8 @@ import (
 
 const (
 	// A host that returns to the set without passing a probe is alive beyond a partition. It is
-	// left there for a time that doubles, until it passes recoveredRounds probes in a row.
+	// left there for a time that doubles, until it passes a probe.
 	minHold, maxHold = time.Minute, 15 * time.Minute
-	recoveredRounds  = 10
 
 	minRetryDelay, maxRetryDelay = 10 * time.Second, time.Minute
 	// propagationTime is how long name servers may take to show a write before it is repeated.
@@ -37,11 +36,11 @@ type peer struct {
 	name string
 	addr netip.Addr
 
-	response                       // the last one
-	hasResponded                   bool
-	silentRounds, respondingRounds int // in a row
-	hold                           time.Duration
-	heldUntil                      time.Time
+	response     // the last one
+	hasResponded bool
+	silentRounds int // in a row
+	hold         time.Duration
+	heldUntil    time.Time
 }
 
 func (p *peer) responds() bool    { return p.kind != silent }
@@ -131,10 +130,9 @@ func (h *history) recordRound(o observation, now time.Time) {
 	h.self, h.readErr, h.unreadRounds = o.self, o.err, countRound(h.unreadRounds, !isValid)
 	for i, p := range h.peers {
 		p.response = o.responses[i]
-		p.hasResponded = p.hasResponded || p.responds()
 		p.silentRounds = countRound(p.silentRounds, isValid && !p.responds())
-		if p.respondingRounds = countRound(p.respondingRounds, p.responds()); p.respondingRounds >= recoveredRounds {
-			p.hold, p.heldUntil = 0, time.Time{}
+		if p.responds() {
+			p.hasResponded, p.hold, p.heldUntil = true, 0, time.Time{}
 		}
 	}
 	if isValid {
@@ -153,7 +151,8 @@ func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
 		h.pendingSince = time.Time{}
 	}
 	for _, p := range h.peers {
-		if !p.responds() && h.hasAnswer && h.isPublished(p.addr) != slices.Contains(a.Addrs, p.addr) {
+		was, is := h.isPublished(p.addr), slices.Contains(a.Addrs, p.addr)
+		if !p.responds() && was != is && (was || p.hold > 0) {
 			p.beginHold(now) // another host has removed it, or it has shown that it is alive
 		}
 	}
