@@ -86,6 +86,7 @@ func TestPackages(t *testing.T) {
 	// git tag, and both override the version in the source.
 	shellIn(t, dir, "diff dist/SHA256SUMS backhand/dist/SHA256SUMS")
 	runConcurrently(t, map[string]func(*testing.T){
+		"links":     func(t *testing.T) { checkPackagedLinks(t, filepath.Join(dir, "dist")) },
 		"installed": func(t *testing.T) { onScratchHost(t, "packages.sh", "BRING="+filepath.Join(dir, "dist")) },
 		// Fetch the module as a program that embeds the agent would, but offline and into a new cache.
 		"as a module": func(t *testing.T) {
