@@ -31,6 +31,8 @@ type debPackage struct{ path, version string }
 type packagedHost struct {
 	*scratchHost
 	version string         // that its agent must run
+	route   string         // its name for the split route; "" if it has none
+	cluster string         // the owner of its stored state, as of the first check
 	events  []status.Event // as of the last check
 }
 
@@ -47,7 +49,6 @@ type packagedCluster struct {
 
 	// The expected state.
 	bans          map[string]agent.Ban // by network
-	route         string
 	shares        string
 	splitBy       string
 	canaryClients []int
@@ -58,7 +59,7 @@ type packagedCluster struct {
 // startPackagedCluster installs the package on all hosts, and configures them with its setup
 // command. It adds the split and the certificates by hand, as the manual describes.
 func startPackagedCluster(t *testing.T, deb debPackage) *packagedCluster {
-	c := &packagedCluster{Lab: lab.New(t, 6), t: t, bans: map[string]agent.Ban{}, route: "/"}
+	c := &packagedCluster{Lab: lab.New(t, 6), t: t, bans: map[string]agent.Ban{}}
 	addHost := func(name string) *packagedHost {
 		h := &packagedHost{scratchHost: startScratchHost(t, c.Host(len(c.hosts)+1), name, ""), version: deb.version}
 		h.run("rm /usr/bin/backhand; groupdel backhand-keys") // the package must provide both
@@ -94,6 +95,7 @@ func startPackagedCluster(t *testing.T, deb debPackage) *packagedCluster {
 		}
 		_, err := h.tryRun("cat >>"+packagedConfig, https)
 		c.must(err)
+		h.route = "/"
 		h.run(`sed -i 's/^farm = .*/split = { web = 100, canary = 0 }/' ` + packagedConfig + "; backhand reload")
 	}
 	c.waitForNewCertificate()
@@ -177,5 +179,10 @@ func (h *packagedHost) stopAgent() error {
 
 // control returns a client for the agent's control socket, which costs less than a command.
 func (h *packagedHost) control() *agent.Client {
-	return agent.NewClient(fmt.Sprintf("/proc/%d/root/var/lib/backhand", h.init.Pid()))
+	return agent.NewClient(h.stateDir())
+}
+
+// stateDir returns the path of the agent's state directory, as seen from this machine.
+func (h *packagedHost) stateDir() string {
+	return fmt.Sprintf("/proc/%d/root/var/lib/backhand", h.init.Pid())
 }

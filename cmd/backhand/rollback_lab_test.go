@@ -8,11 +8,11 @@ import (
 )
 
 // testUpgradeAndRollback follows contrib/docs/upgrading.md to take a cluster from the deb of
-// release 1.3 to the current one and back, one host at a time and under load. Every step ends with
+// release 1.4 to the current one and back, one host at a time and under load. Every step ends with
 // a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.3", func() {
+	c.step("create state on 1.4", func() {
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
 		c.ban(c.lb1, bannedClient, "forever")
@@ -39,21 +39,20 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 			c.raiseCanary(h, canary)
 		})
 	}
-	renameRoute := func(name string, upgraded, other *packagedHost) {
-		c.step("rename the split route, first on "+upgraded.name, func() {
-			edit := fmt.Sprintf(`sed -i '/^name =/d; /^split =/a name = %q' %s; backhand reload`, name, packagedConfig)
-			upgraded.run(edit)
-			// Release 1.3 needs the override under its new name. The query fetches it at once.
-			other.run("backhand split " + name)
-			other.run(edit)
-			c.route = name
+	renameRoute := func(h *packagedHost, name string) {
+		c.step(fmt.Sprintf("rename the split route on %s with %s", h.name, h.version), func() {
+			h.run(fmt.Sprintf(`sed -i '/^name =/d; /^split =/a name = %q' %s; backhand reload`, name, packagedConfig))
+			h.route = name
 		})
 	}
 
+	// lb1 changes its version while lb2 still has the route's former name. It follows the commands
+	// of lb2 only if it has kept that name.
+	renameRoute(c.lb1, "shop")
 	install(newDeb, c.www1, c.lb1)
-	changeState(c.lb1, 4, 1, 30)
-	renameRoute("shop", c.lb1, c.lb2)
-	changeState(c.lb2, 5, 2, 45)
+	changeState(c.lb2, 4, 1, 30)
+	renameRoute(c.lb2, "shop")
+	changeState(c.lb1, 5, 2, 45)
 	install(newDeb, c.www2, c.canary, c.lb2)
 	changeState(c.www1, 6, 3, 60)
 	c.step("renew the certificate", func() {
@@ -61,18 +60,19 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.3 rejects", func() {
-		c.www1.run(`sed -i '/^origin =/a check = "/"\ncheck_timeout = "10s"' ` + packagedConfig + "; backhand reload")
-		c.www1.install(oldDeb, "check_timeout", "The old agent is still serving")
+	c.step("try to roll back with a setting that 1.4 rejects", func() {
+		c.www1.run(`sed -i '/^origin =/a check_port = 8080' ` + packagedConfig + "; backhand reload")
+		c.www1.install(oldDeb, "check_port", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^check_timeout/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run("sed -i /^check_port/d " + packagedConfig + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
+	renameRoute(c.lb1, "store")
 	install(oldDeb, c.lb1)
-	changeState(c.lb1, 7, 4, 75)
-	changeState(c.lb2, 1, 7, 90)
-	renameRoute("store", c.lb2, c.lb1)
+	changeState(c.lb2, 7, 4, 75)
+	renameRoute(c.lb2, "store")
+	changeState(c.lb1, 1, 7, 90)
 	install(oldDeb, c.lb2, c.www2, c.canary)
 	c.stopLoad()
 
@@ -83,6 +83,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 			c.Cut(h.Number)
 		}
 		c.onAllHosts((*packagedHost).startAgent)
+		c.waitOnAllHosts(c.checkDrain) // a new agent needs a moment to list itself
 		c.onAllHosts(c.checkStoredState)
 		for _, h := range c.hosts {
 			c.Heal(h.Number)

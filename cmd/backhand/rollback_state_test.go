@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -70,7 +72,7 @@ func (c *packagedCluster) unban(from *packagedHost, client int) {
 func (c *packagedCluster) raiseCanary(from *packagedHost, share int) {
 	c.t.Helper()
 	c.shares, c.splitBy = fmt.Sprintf("canary=%d web=%d", share, 100-share), "root@"+from.name
-	from.run("backhand split " + c.route + " " + c.shares)
+	from.run("backhand split " + cmp.Or(from.route, c.lb1.route) + " " + c.shares)
 	c.waitOnAllHosts(c.checkSplit)
 	before := c.canaryClients
 	if c.canaryClients = c.findCanaryClients(c.lb1); len(c.canaryClients) <= len(before) {
@@ -114,7 +116,17 @@ func (c *packagedCluster) waitForMembers(www2 status.State) {
 
 // checkStoredState checks the state that a host must have even without its peers.
 func (c *packagedCluster) checkStoredState(h *packagedHost) error {
-	return errors.Join(c.checkBans(h), c.checkSplit(h), c.checkCertificate(h), c.checkDrain(h), h.checkEvents())
+	return errors.Join(c.checkBans(h), c.checkSplit(h), c.checkCertificate(h), c.checkDrain(h),
+		h.checkEvents(), h.checkStateOwner())
+}
+
+// checkStateOwner checks that the state directory still names the cluster that it belongs to.
+func (h *packagedHost) checkStateOwner() error {
+	got, err := os.ReadFile(h.stateDir() + "/cluster")
+	if h.cluster = cmp.Or(h.cluster, string(got)); err == nil && string(got) != h.cluster {
+		err = fmt.Errorf("the state belongs to the cluster %q, want %q", got, h.cluster)
+	}
+	return err
 }
 
 func (c *packagedCluster) checkBans(h *packagedHost) error {
@@ -137,7 +149,7 @@ func (c *packagedCluster) checkSplit(h *packagedHost) error {
 	if !slices.Contains(c.balancers, h) {
 		return nil
 	}
-	got, err := h.control().Split(c.t.Context(), agent.SplitCommand{Route: c.route})
+	got, err := h.control().Split(c.t.Context(), agent.SplitCommand{Route: h.route})
 	isApplied := func(n agent.SplitNode) bool { return n.Name == h.name && n.Shares.String() == c.shares }
 	if err == nil && (len(got) != 1 || got[0].By != c.splitBy || !slices.ContainsFunc(got[0].Nodes, isApplied)) {
 		err = fmt.Errorf("got the split %+v, want %s by %s", got, c.shares, c.splitBy)
