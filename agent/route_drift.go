@@ -166,6 +166,9 @@ func appendSettings(b []byte, cfg *config.Config, v reflect.Value) []byte {
 		if f.Value != "" && (f.Value == cfg.Node.Name || f.Value == cfg.Node.Zone) {
 			f.Value = "{node}"
 		}
+		if f.Regex != "" { // other rules keep the description of earlier versions
+			b = fmt.Appendf(b, "regex %q ", cfg.Hide(f.Regex))
+		}
 		return fmt.Appendf(b, "%q %q %t", strings.ToLower(f.Name), cfg.Hide(f.Value), f.Add)
 	}
 	b = append(b, '(')

@@ -51,6 +51,8 @@ func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
 		{root, "{path='/', farm='web', max_body='1MB'}", false},
 		{root, "{path='/', farm='web', forward_auth={url='http://auth/'}}", false},
 		{"{path='/', farm='web', request_headers={A='1'}}", "{path='/', farm='web', request_headers={A='2'}}", false},
+		{"{request_headers={A={regex='a', replace=''}}}", "{request_headers={A={regex='b', replace=''}}}", false},
+		{"{request_headers={A={regex='a', replace=''}}}", "{request_headers={A=''}}", false},
 		{"{answer=200, body='a'}", "{answer=200, body='b'}", false},
 		{"{intercept_errors=[404, 410]}", "{intercept_errors=[410, 404]}", true},
 		{"{intercept_errors=[404]}", "{intercept_errors=true}", false},
