@@ -51,6 +51,7 @@ func TestNewSessionsAreSpreadByCapacity(t *testing.T) {
 }
 
 func TestFailingStaticServerShedsAnOverload(t *testing.T) {
+	class := node.ClassOf("GET", "www.example.com", "/") // of candidacytest.Request
 	for outstanding, want := range map[int]string{6: "good", 14: "broken"} {
 		p := node.Parts{Taken: candidacytest.Now(), Live: node.NewLiveSet()}
 		for _, m := range candidacytest.Cluster("physical broken\nphysical good").Members {
@@ -59,8 +60,8 @@ func TestFailingStaticServerShedsAnOverload(t *testing.T) {
 		members := node.NewSnapshot(p).Farm("web").Members
 		for range 4 {
 			for i, result := range []node.Result{node.Rejected, node.Completed} {
-				members[i].Live.Start()
-				members[i].Live.RecordResult(p.Taken, result, false)
+				members[i].Live.StartClass(class)
+				members[i].Live.Record(p.Taken, node.Sample{Class: class, Result: result})
 				members[i].Live.End()
 			}
 		}

@@ -86,7 +86,7 @@ func TestOrElseRefusesOnlyForUnknownLoad(t *testing.T) {
 				m.Service.Detailed, meters[m] = !row.older, node.NewMeter(4, now)
 				meters[m].Configure(node.MeterOptions{Slots: 4, Connections: row.connections}, now)
 				for range row.foreign {
-					meters[m].Begin(now)
+					meters[m].Admit(new(node.Metered), now, node.Job{Limit: math.Inf(1)})
 				}
 			}
 			chosen, jobs := make([]*node.Member, burst), make([]node.Job, burst)

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// Metered tracks one request at the origin from [Meter.Begin] to End, so that it is counted exactly
+// Metered tracks one request at the origin from [Meter.Admit] to End, so that it is counted exactly
 // once. The methods do nothing on the zero value or after End. A Metered is not safe for concurrent
 // use and must not be copied after first use.
 //
-//	r := meter.Begin(now)
+//	var r node.Metered
+//	meter.Admit(&r, now, node.Job{Limit: math.Inf(1)})
 //	r.Rest(now) // the origin is blocked on a slow client
 //	r.Work(now) // the client has caught up
 //	r.End(now, node.Completed, took, forPeer)

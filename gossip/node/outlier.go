@@ -97,6 +97,8 @@ func (h *outlierDetector) setBaseline(baseline StatusMix) {
 }
 
 // RecordResult is [Live.Record] for a page of an unknown class and duration.
+//
+// Deprecated: Use [Live.Record], with the request's class from [ClassOf].
 func (l *Live) RecordResult(now time.Time, r Result, pinned bool) {
 	l.Record(now, Sample{Class: allPages, Result: r, Pinned: pinned})
 }
@@ -112,6 +114,8 @@ func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
 }
 
 // ProbeDue reports whether a demoted member was due for a trial request at the last snapshot.
+//
+// Deprecated: Use [Member.Penalty], which is not Failing while a trial request is due.
 func (l *Live) ProbeDue() bool { return l.probeDue.Load() }
 
 // StatusMix returns the member's own measurement if it announces one, and otherwise this agent's.

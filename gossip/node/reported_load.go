@@ -26,6 +26,8 @@ type Heard struct {
 
 // Since returns how many of the member's failures in the window before now occurred after the
 // report, and how many of the failures in h.Pending have since left the window.
+//
+// Deprecated: Use [Live.RecentErrors].
 func (h *Heard) Since(l *Live, now time.Time, window time.Duration) (failed, forgotten float64) {
 	pending := uint32(l.Pending(now, window))
 	since := min(uint32(l.Failed())-h.Failed, pending)

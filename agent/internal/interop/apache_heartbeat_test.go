@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"math"
 	"net/netip"
 	"net/url"
 	"testing"
@@ -29,7 +30,7 @@ func TestWorkers(t *testing.T) {
 	} {
 		o := &Origin{Health: health, Meter: node.NewMeter(2.5, now), Workers: row.workers}
 		for range row.requests {
-			_ = o.Meter.Begin(now)
+			o.Meter.Admit(new(node.Metered), now, node.Job{Limit: math.Inf(1)})
 		}
 		if got := heartbeat.Announce(o.workers(now)); got != row.want {
 			t.Errorf("%s: %+v, want %+v", row.what, got, row.want)
