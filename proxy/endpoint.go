@@ -57,8 +57,8 @@ func (x *exchange) endpointKey() uint64 {
 	return x.cachedEndpointKey
 }
 
-// endpoint returns the request's endpoint. It replaces another endpoint in the cache, unless that one has
-// lingering requests: then the request gets an endpoint without history.
+// endpoint returns the request's endpoint. It replaces another endpoint in the cache, unless that
+// one has lingering requests: then the request gets an endpoint without history.
 func (x *exchange) endpoint() *endpoint {
 	key := x.endpointKey()
 	e := &x.h.endpoints[key%uint64(len(x.h.endpoints))]
@@ -76,7 +76,7 @@ func (x *exchange) endpoint() *endpoint {
 	return e
 }
 
-// uptime returns the clock of workUntil and streamUntil.
+// uptime returns the clock of an endpoint's times.
 func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.epoch) / time.Second) }
 
 // storeIfChanged avoids needless writes, so that the cache line stays shared between processors.
@@ -102,7 +102,7 @@ const (
 	// maxWorkMean is the mean duration up to which an endpoint counts as work, however many requests
 	// of it are open. That keeps the pages on a hung or overloaded member from passing as polls.
 	maxWorkMean       = 5 * time.Second
-	verdictTTLSeconds = 30 // how long an endpointification holds
+	verdictTTLSeconds = 30 // how long an endpoint counts as work or as a stream
 )
 
 // recordEnd adds a successful request. A response that flowed until its end was work.

@@ -40,10 +40,10 @@ const (
 const HeaderID = "Backhand-Id"
 
 // HeaderKind tells the member's agent what the front knows about a request: "work", "stream",
-// "pinned" or the last two. "last-resort" adds that the front knows of the failed health check. It
-// is read only in a trusted hop and grants no access, so it is not signed. Older agents drop it and
-// never send it. Without it, the member reports its errors as load, so "work" is sent only for
-// chains with byError.
+// "pinned" or the last two. "last-resort" adds that the front knows of the failed health check. The
+// header is read only in a trusted hop and grants no access, so it is not signed. Older agents drop
+// it and never send it. Without it, the member reports its errors as load, so "work" is sent only
+// for chains with byError.
 const HeaderKind = "Backhand-Kind"
 
 // HeaderLength carries a body's length beside chunked encoding, because HTTP/2 allows both a length
