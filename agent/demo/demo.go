@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -17,152 +19,180 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/internal/component"
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/wire"
 )
 
 // Options configures the demo.
 type Options struct {
 	For     time.Duration // run time; 0 runs until the context is done
-	Rate    int           // generated requests per second; 0 for none
+	Rate    int           // visitors' requests per second; 0 for no visitors and no crawler
 	Out     io.Writer     // receives the narration
 	Log     *slog.Logger  // receives the agents' logs
 	Version string
 }
 
-// demoNodes lists the nodes. The first is the load balancer. Speeds vary, as in a real fleet.
-var demoNodes = []struct {
-	name string
-	work time.Duration
-}{
-	{"www1", 30 * time.Millisecond},
-	{"www2", 20 * time.Millisecond},
-	{"www3", 30 * time.Millisecond},
-	{"www4", 45 * time.Millisecond},
-	{"www5", 90 * time.Millisecond},
-}
-
 const (
-	crashingNode     = "www3"
-	crashInterval    = 20 * time.Second
-	firstCrashDelay  = 6 * time.Second
-	crashDuration    = 6 * time.Second
-	progressInterval = 2 * time.Second
-	maxPortAttempts  = 50
-	minServingNodes  = 3  // the demo fails if fewer nodes served requests
-	minRequests      = 50 // needed before that check applies
+	numNodes        = 4 // the first is the load balancer
+	maxPortAttempts = 50
+	minServingNodes = 3  // the demo fails if fewer nodes served requests
+	minRequests     = 50 // needed before that check applies
 )
 
-// ports holds the port for beats, and the first ports to try for the proxy and the Athena API.
-type ports struct{ gossip, proxy, athena int }
+// ports holds the port for beats, and the first port to try for the proxy.
+type ports struct{ gossip, proxy int }
 
 // cluster is the running demo.
 type cluster struct {
-	opt        Options
-	ports      ports
-	dir        string
-	port       string // proxy port of every agent
-	athenaPort string // Athena API port of every agent
-	origins    []*fakeOrigin
-	servers    []*fakeOrigin // servers without an agent
-	agents     []*agent.Agent
-	load       *loadGenerator
+	opt     Options
+	ports   ports
+	name    string
+	dir     string
+	program string // the path of this binary in printed commands
+	port    string // proxy port of every agent
+	origins []*fakeOrigin
+	agents  []*agent.Agent
+	load    *loadGenerator
 
-	outputMu sync.Mutex // serializes writes to opt.Out
+	clients, running sync.WaitGroup // the goroutines of the load generator, and of the agents
+	agentStops       []context.CancelFunc
+	agentErrs        [numNodes]error
+	abort            context.CancelFunc // ends the demo
 }
 
 // Run runs the demo until ctx is done or opt.For has elapsed. It returns an error unless requests
 // were spread over at least three members.
 func Run(ctx context.Context, opt Options) error {
-	return runOnPorts(ctx, opt, ports{gossip: 4445, proxy: 8080, athena: 4446})
-}
-
-func runOnPorts(ctx context.Context, opt Options, p ports) (err error) {
+	c := &cluster{opt: opt, ports: ports{gossip: 4445, proxy: 8080}}
 	if opt.For > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, opt.For)
 		defer cancel()
 	}
-	c := &cluster{opt: opt, ports: p}
+	return c.run(ctx, func(ctx context.Context) { c.playScenes(ctx, c.scenes()) })
+}
+
+// run starts the cluster and its visitors, calls play, and stops them again.
+func (c *cluster) run(ctx context.Context, play func(context.Context)) (err error) {
 	if c.dir, err = os.MkdirTemp(chooseTempDir(), "backhand-demo-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.dir)
-	defer c.stopOrigins()
-	if err := c.build(); err != nil {
+	if c.port, err = c.pickPort(c.ports.proxy); err != nil {
 		return err
 	}
-	return c.run(ctx)
+	if err := os.WriteFile(c.keyPath(), []byte(wire.NewKey(1).Line()+"\n"), 0o600); err != nil {
+		return err
+	}
+	c.name = "demo-" + node.NewID().Short() // keeps concurrent demos apart
+	c.program, c.load = linkProgram(c.dir), newLoadGenerator(c.url(""))
+	ctx, c.abort = context.WithCancel(ctx)
+	for i := range joiningNode {
+		c.startAgent(i)
+	}
+	if ctx.Err() == nil {
+		c.printIntro()
+		c.waitForDiscovery(ctx)
+		if c.opt.Rate > 0 {
+			c.clients.Go(func() { c.load.runVisitors(ctx, c.opt.Rate) })
+		}
+		play(ctx)
+	}
+	if err := c.stop(); err != nil {
+		return err
+	}
+	return c.checkResult()
+}
+
+// stop stops the clients, agents and origins, in that order so that no request fails.
+func (c *cluster) stop() error {
+	c.abort()
+	c.clients.Wait()
+	for _, stop := range c.agentStops {
+		stop()
+	}
+	c.running.Wait()
+	for _, t := range c.origins {
+		t.stop()
+	}
+	return cmp.Or(c.agentErrs[:]...)
 }
 
 // chooseTempDir returns the temporary directory, or /tmp if the paths of the agents' control
-// sockets would exceed the kernel's limit there.
+// sockets would exceed the kernel's limit there, or if the printed commands would need quoting.
 func chooseTempDir() string {
 	const maxLen = 107 - len("/backhand-demo-4294967295/www1/"+agent.ControlSocket)
-	if dir, err := filepath.Abs(os.TempDir()); err == nil && len(dir) <= maxLen {
+	dir, err := filepath.Abs(os.TempDir())
+	if err == nil && len(dir) <= maxLen && regexp.MustCompile(`^[\w/.-]+$`).MatchString(dir) {
 		return dir
 	}
 	return "/tmp"
 }
 
-// build performs all setup that can fail. It starts only the simulated servers.
-func (c *cluster) build() (err error) {
-	if c.port, err = c.pickPort(c.ports.proxy); err != nil {
-		return err
+// startAgent runs node i until stop is called. An error ends the demo.
+func (c *cluster) startAgent(i int) {
+	a, err := c.newAgent(i)
+	if err != nil {
+		c.agentErrs[i] = err
+		c.abort()
+		return
 	}
-	if c.athenaPort, err = c.pickPort(c.ports.athena); err != nil {
-		return err
-	}
-	if err := c.addServers(); err != nil {
-		return err
-	}
-	name := "demo-" + node.NewID().Short() // keeps concurrent demos apart
-	for i := range demoNodes {
-		if err := c.addAgent(name, i); err != nil {
-			return err
+	ctx, stop := context.WithCancel(context.Background())
+	c.agents, c.agentStops = append(c.agents, a), append(c.agentStops, stop)
+	c.running.Go(func() {
+		if c.agentErrs[i] = a.Run(ctx); c.agentErrs[i] != nil {
+			c.abort()
 		}
-	}
-	c.load = newLoadGenerator(max(1, c.opt.Rate), c.url("/"), c.url("/classic/"), c.url(reportsPath))
-	return nil
+	})
 }
 
-// addAgent creates node i's simulated origin, configuration file and agent.
-func (c *cluster) addAgent(cluster string, i int) error {
-	spec, registry := demoNodes[i], candidacy.Builtin()
-	t, err := newFakeOrigin(spec.name, spec.work, nodeIP(i))
+// newAgent creates node i's simulated origin, configuration file and agent.
+func (c *cluster) newAgent(i int) (*agent.Agent, error) {
+	// Pages are quicker at high rates, so that visitors alone need only one host's slots.
+	t, err := startOrigin(i, originSlots*time.Second/time.Duration(max(c.opt.Rate, 50)))
 	if err != nil {
-		return fmt.Errorf("simulated origin of %s: %w", spec.name, err)
+		return nil, fmt.Errorf("simulated origin of %s: %w", nodeName(i), err)
 	}
 	c.origins = append(c.origins, t)
-	file := c.configPath(spec.name)
-	if err := os.WriteFile(file, []byte(c.nodeConfig(cluster, i)), 0o600); err != nil {
-		return err
+	file, registry := c.configPath(i), candidacy.Builtin()
+	if err := os.WriteFile(file, []byte(c.nodeConfig(i, t.addr)), 0o600); err != nil {
+		return nil, err
 	}
-	load := func() (*config.Config, error) {
-		cfg, err := config.Load(file, registry, config.ForRun())
-		if err == nil {
-			cfg.Warnings = nil // trusting loopback is intended here
-		}
-		return cfg, err
-	}
+	load := func() (*config.Config, error) { return loadConfig(file, registry) }
 	cfg, err := load()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	a, err := agent.New(cfg, agent.Options{
-		Load: load, Registry: registry, Sampler: t, Log: c.opt.Log.With("node", spec.name), Version: c.opt.Version,
+	return agent.New(cfg, agent.Options{
+		Load: load, Registry: registry, Sampler: t,
+		Log: c.opt.Log.With("node", t.name), Version: c.opt.Version,
 		Note: "Single-machine demo: each node reports the load of its simulated origin, " +
 			"not of this host.",
 	})
+}
+
+// loadConfig is config.Load for a simulated host, which has one CPU per slot on any machine.
+func loadConfig(file string, registry *candidacy.Registry) (*config.Config, error) {
+	env, err := config.System()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c.agents = append(c.agents, a)
-	return nil
+	env.CPUs = originSlots
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := config.Parse(file, text, env, registry, config.ForRun())
+	if err == nil {
+		cfg.Path, cfg.Warnings = file, nil // trusting loopback is intended here
+	}
+	return cfg, err
 }
 
 // nodeConfig returns node i's configuration file, as it would be on a real host.
-func (c *cluster) nodeConfig(cluster string, i int) string {
+func (c *cluster) nodeConfig(i int, origin string) string {
 	text := fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
 cluster = %[2]q
 
@@ -172,19 +202,18 @@ name      = %[1]q
 state_dir = %[5]q
 
 [gossip]
-send   = ["239.255.221.20:%[9]d,0"] # TTL 0: nothing leaves this machine
+send   = ["239.255.221.20:%[7]d,0"] # TTL 0: nothing leaves this machine
 accept = ["127.0.0.0/8"]
-interval = "250ms" # the default of 1s is too slow for sorting by load at this request rate
+keys   = %[8]q
 
 [[serve]]
-farm     = "web"
-origin   = "http://%[6]s"
-capacity = %[7]d
+farm   = "web"
+origin = "http://%[6]s"
 
 [[listen]]
 address = "%[3]s:%[4]s"
-%[8]s`, demoNodes[i].name, cluster, nodeIP(i), c.port, filepath.Join(c.dir, demoNodes[i].name), c.origins[i].addr, originSlots, c.reportsConfig(i),
-		c.ports.gossip)
+`, nodeName(i), c.name, nodeIP(i), c.port, filepath.Join(c.dir, nodeName(i)), origin,
+		c.ports.gossip, c.keyPath())
 	if i == 0 {
 		text += `
 [[route]]
@@ -192,56 +221,29 @@ path  = "/" # no chain, so the default (auto) applies; this node also serves req
 farm  = "web"
 
 [[route]]
+path  = "/shop/" # only so that the status page lists this directory's traffic separately
+farm  = "web"
+
+[[route]]
 path  = "/classic/" # uses the example chain from mod_backhand
 farm  = "web"
 chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
-` + reportsRoute
+`
 	}
 	return text
 }
 
-func (c *cluster) run(ctx context.Context) error {
-	runCtx, cancel := context.WithCancel(ctx)
+// waitForDiscovery waits until all agents know each other, so that no request meets an empty farm
+// or a member that does not yet trust the load balancer. It gives up after a timeout and leaves the
+// diagnosis to checkResult.
+func (c *cluster) waitForDiscovery(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	var wg sync.WaitGroup
-	runErrs := make(chan error, len(c.agents))
-	for _, a := range c.agents {
-		wg.Go(func() {
-			if err := a.Run(runCtx); err != nil {
-				runErrs <- err
-				cancel()
-			}
-		})
+	lacksMembers := func(a *agent.Agent) bool {
+		web := a.Snapshot().Farm("web")
+		return web == nil || len(web.Candidates) != len(c.agents)
 	}
-	c.printIntro()
-	for i, t := range c.servers { // at once, because expect_update already applies
-		wg.Go(func() { c.pushStats(runCtx, t, c.athenaURL(i)) })
-	}
-	c.waitForDiscovery(runCtx)
-	loading, stopLoad := context.WithCancel(runCtx)
-	var loads sync.WaitGroup
-	if c.opt.Rate > 0 {
-		loads.Go(func() { c.load.run(loading) })
-	}
-	wg.Go(func() { c.simulateCrashes(runCtx) })
-	wg.Go(func() { c.runBackgroundJobs(runCtx) })
-	c.printProgress(runCtx)
-	// Stop the load first, or the agents would wait for its requests.
-	stopLoad()
-	loads.Wait()
-	wg.Wait()
-	select {
-	case err := <-runErrs:
-		return err
-	default:
-		return c.checkResult()
-	}
-}
-
-// stopOrigins stops all simulated servers.
-func (c *cluster) stopOrigins() {
-	for _, t := range slices.Concat(c.origins, c.servers) {
-		t.crash()
+	for slices.ContainsFunc(c.agents, lacksMembers) && component.Sleep(ctx, 20*time.Millisecond) {
 	}
 }
 
@@ -260,13 +262,13 @@ func (c *cluster) pickPort(first int) (string, error) {
 		return strconv.Itoa(p), nil
 	}
 	return "", fmt.Errorf("no free port between %d and %d on 127.0.0.1 to 127.0.0.%d",
-		first, first+maxPortAttempts-1, len(demoNodes))
+		first, first+maxPortAttempts-1, numNodes)
 }
 
 var errAddress = errors.New("127.0.0.2 is not available on this system; the demo requires Linux")
 
 func checkPortFree(port int) error {
-	for i := range demoNodes {
+	for i := range numNodes {
 		ln, err := net.Listen("tcp", net.JoinHostPort(nodeIP(i), strconv.Itoa(port)))
 		if err != nil {
 			if i > 0 && !isInUse(err) {
@@ -281,11 +283,15 @@ func checkPortFree(port int) error {
 
 func isInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
 
+func nodeName(i int) string { return "www" + strconv.Itoa(i+1) }
+
 func nodeIP(i int) string { return "127.0.0." + strconv.Itoa(i+1) }
 
 func (c *cluster) url(path string) string { return "http://" + nodeIP(0) + ":" + c.port + path }
 
-func (c *cluster) configPath(name string) string { return filepath.Join(c.dir, name+".toml") }
+func (c *cluster) configPath(i int) string { return filepath.Join(c.dir, nodeName(i)+".toml") }
+
+func (c *cluster) keyPath() string { return filepath.Join(c.dir, "keys") }
 
 func sumCounts(m map[string]int) (n int) {
 	for _, v := range m {

@@ -4,63 +4,125 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"net"
 	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"backhand/gossip/gossiptest/lab"
 )
 
-// stoppingWriter is an output buffer that stops the demo once the demo has printed which servers
-// handled requests.
-type stoppingWriter struct {
-	bytes.Buffer
-	stop func()
-}
-
-func (u *stoppingWriter) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("served in 2s")) {
-		u.stop()
-	}
-	return u.Buffer.Write(p)
-}
-
 // reservePorts returns ports that no other test or running demo uses.
 func reservePorts(t *testing.T) ports {
-	return ports{gossip: int(lab.Port(t)), proxy: int(lab.Port(t)), athena: int(lab.Port(t))}
+	return ports{gossip: int(lab.Port(t)), proxy: int(lab.Port(t))}
 }
 
-// TestDemo runs a shortened demo as a new user would, with real sockets and multicast on loopback.
-// Its TMPDIR is too long for a Unix socket.
-func TestDemo(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), strings.Repeat("x", 110))
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
+// waitForEffect waits for a batch of requests that shows the effect of a scene.
+func waitForEffect(t *testing.T, c *cluster, s scene, shows func(results) bool) {
+	t.Helper()
+	const batchSize = 100
+	var batch results
+	c.load.takeResults()
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		if batch = append(batch, c.load.takeResults()...); len(batch) < batchSize {
+			continue
+		}
+		t.Log(s.describe(batch))
+		if shows(batch) {
+			return
+		}
+		batch = nil
 	}
-	t.Setenv("TMPDIR", dir)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	out := stoppingWriter{stop: stop}
-	err := runOnPorts(ctx, Options{
-		For: time.Minute, Rate: 100, Out: &out, Log: slog.New(slog.DiscardHandler), Version: "test",
-	}, reservePorts(t))
-	if err != nil {
-		t.Fatalf("%v:\n%s", err, &out)
+	t.Errorf("the scene lacks its effect: %s", s.event)
+}
+
+// TestScenes uses real sockets and multicast on loopback. It ends each scene once clients see its
+// effect.
+func TestScenes(t *testing.T) {
+	var out bytes.Buffer
+	c := &cluster{
+		opt:   Options{Rate: 50, Out: &out, Log: slog.New(slog.DiscardHandler), Version: "test"},
+		ports: reservePorts(t),
 	}
-	for _, want := range []string{
-		`status page +http://127\.0\.0\.1:\d+/backhand/`, `classic chain +http://[\d.:]+/classic/ `, `default chain +http://[\d.:]+/ `, `curl http`, `static servers +http`, `served in 2s:.* app01 +\d+  app02 +\d+ `, `curl 'http://127\.0\.0\.1:\d+/athena/balance\?reports'`,
-		`total: \d+ requests served by [567] members, 0 failed`,
+	flooded := false
+	effects := []func(results) bool{
+		func(all results) bool { return all.countAt(joiningNode) > len(all)/10 && all.countFailed() == 0 },
+		func(all results) bool {
+			shop, other := all.splitByPath(shopPath)
+			return shop.countFailed() > 0 && shop.countFailed() < len(shop)/12 &&
+				other.countFailed() == 0 && other.countAt(brokenNode) > len(other)/10
+		},
+		func(all results) bool {
+			if !flooded { // the first batch has visitors that arrived before the crawler
+				flooded = true
+				return false
+			}
+			// Without overload protection, both would wait equally long for a slot.
+			crawler, visitors := all.splitByPath(searchPath)
+			return crawler.percentile(50) > max(time.Second, 3*visitors.percentile(50)) &&
+				visitors.countFailed() < len(visitors)/20
+		},
+	}
+	err := c.run(t.Context(), func(ctx context.Context) {
+		for i, s := range c.scenes() {
+			s.start(ctx)
+			waitForEffect(t, c, s, effects[i])
+		}
+	})
+	if err != nil || !strings.Contains(out.String(), "requests served by 4 members") {
+		t.Errorf("got error %v, want none and 4 members in:\n%s", err, &out)
+	}
+	if _, err := os.Stat(c.dir); !os.IsNotExist(err) {
+		t.Errorf("%s was not removed: %v", c.dir, err)
+	}
+}
+
+func TestNarrationReportsMeasurements(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		c := &cluster{
+			opt: Options{Rate: 1, Out: &out}, load: newLoadGenerator(""), program: "backhand", port: "80",
+		}
+		scenes := c.scenes()
+		for i := range scenes {
+			scenes[i].start = func(context.Context) {
+				c.load.record(result{shopPath, "www3", "500", time.Millisecond})
+				c.load.record(result{shopPath, "www4", "", 20 * time.Millisecond})
+				c.load.record(result{"/", "", "503", 30 * time.Millisecond})
+				c.load.record(result{searchPath, "www1", "", 2 * time.Second})
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c.playScenes(ctx, scenes)
+		for _, want := range []string{
+			"www4 got 1 of 4 requests; 2 failed",
+			"See: backhand explain http://127.0.0.1:80/shop/ --config www1.toml\n",
+			"www3 got 1 of 2 requests for /shop/ and 0 of 2 for other pages; 2 failed",
+			"2s for the crawler and 20ms for visitors (slowest 30ms)",
+			"Of 3 requests from visitors, 2 failed, 1 of them at the broken /shop/",
+		} {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("the first minute lacks %q:\n%s", want, &out)
+			}
+		}
+	})
+}
+
+func TestChooseTempDir(t *testing.T) {
+	for dir, want := range map[string]string{
+		"/var/tmp": "/var/tmp", "/var/my files": "/tmp", "/" + strings.Repeat("x", 110): "/tmp",
 	} {
-		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("no match for %q in:\n%s", want, &out)
+		t.Setenv("TMPDIR", dir)
+		if got := chooseTempDir(); got != want {
+			t.Errorf("TMPDIR=%s: got %s, want %s", dir, got, want)
 		}
 	}
 }
 
-func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
+func TestCheckResultNeedsThreeNodes(t *testing.T) {
 	for _, row := range []struct {
 		served   []string
 		requests int
@@ -71,20 +133,15 @@ func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
 		{[]string{"www1", "www2"}, minRequests - 1, false},
 		{[]string{"www1", "www2", "www3"}, minRequests, false},
 		{nil, minRequests, true}, // all failed
-		// app01 and app02 run no agent, so they do not count as nodes.
-		{[]string{"www1", "www2", "app01", "app02"}, minRequests, true},
-		{[]string{"www1", "www2", "www3", "app02"}, 4 * minRequests, true},
-		{[]string{"www1", "www2", "www3", "app02"}, 4*minRequests - 4, false}, // may be chance
-		{[]string{"www1", "www2", "www3", "app01", "app02"}, 9 * minRequests, false},
 	} {
 		var out bytes.Buffer
-		c := &cluster{opt: Options{Rate: 1, Out: &out}, load: newLoadGenerator(1)}
+		c := &cluster{opt: Options{Rate: 1, Out: &out}, load: newLoadGenerator("")}
 		for i := range row.requests {
 			if len(row.served) == 0 {
-				c.load.increment(c.load.failed, "503")
+				c.load.record(result{failure: "503"})
 				continue
 			}
-			c.load.increment(c.load.served, row.served[i%len(row.served)])
+			c.load.record(result{member: row.served[i%len(row.served)]})
 		}
 		if err := c.checkResult(); (err != nil) != row.bad {
 			t.Errorf("%d requests served by %v: %v", row.requests, row.served, err)
@@ -100,16 +157,11 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	toy, err := newFakeOrigin("squatter", 0, nodeIP(2))
+	ln, err := net.Listen("tcp", nodeIP(2)+":"+first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	toy.crash()
-	toy.addr = nodeIP(2) + ":" + first
-	if err := toy.start(); err != nil {
-		t.Fatal(err)
-	}
-	defer toy.crash()
+	defer ln.Close()
 	second, err := c.pickPort(firstPort)
 	if err != nil {
 		t.Fatal(err)

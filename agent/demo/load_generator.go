@@ -5,42 +5,60 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
+	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
+
+	"backhand/agent/internal/component"
 )
 
-// maxInFlight keeps requests from piling up if the cluster stalls.
-const maxInFlight = 256
+const (
+	maxInFlight  = 4096 // keeps visitors' requests from piling up if the cluster stalls
+	numVisitors  = 8
+	crawlerConns = 120
+	crawlerNet   = 66
+)
 
-// loadGenerator sends requests at a fixed rate (open loop) and counts the results.
+// loadGenerator simulates the site's clients and records their results.
 type loadGenerator struct {
-	urls []string
-	rate int
-	http http.Client
+	baseURL string
 
 	mu     sync.Mutex
+	recent results        // since the last takeResults
 	served map[string]int // by member
 	failed map[string]int // by reason
 }
 
-func newLoadGenerator(rate int, urls ...string) *loadGenerator {
-	return &loadGenerator{
-		urls: urls, rate: rate, served: map[string]int{}, failed: map[string]int{},
-		http: http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: maxInFlight}},
+func newLoadGenerator(baseURL string) *loadGenerator {
+	return &loadGenerator{baseURL: baseURL, served: map[string]int{}, failed: map[string]int{}}
+}
+
+// newClient returns a client that connects from 127.network.0.1, so that agents can tell the
+// clients apart.
+func newClient(network byte) *http.Client {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, network, 0, 1)}}
+	return &http.Client{
+		Timeout:   30 * time.Second,
+		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: crawlerConns},
 	}
 }
 
-// run sends requests until ctx is done, and then waits for them to finish.
-func (l *loadGenerator) run(ctx context.Context) {
-	defer l.http.CloseIdleConnections()
+// runVisitors requests random pages at a fixed rate (open loop) until ctx is done.
+func (l *loadGenerator) runVisitors(ctx context.Context, rate int) {
+	var visitors [numVisitors]*http.Client
+	for i := range visitors {
+		visitors[i] = newClient(byte(1 + i))
+		defer visitors[i].CloseIdleConnections()
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	paths := []string{"/", shopPath}
 	slots := make(chan struct{}, maxInFlight)
-	tick := time.NewTicker(time.Second / time.Duration(l.rate))
+	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
-	for i := 0; ; i++ {
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -49,52 +67,73 @@ func (l *loadGenerator) run(ctx context.Context) {
 		select {
 		case slots <- struct{}{}:
 		default:
-			l.increment(l.failed, "not sent: too many requests in flight")
+			l.record(result{failure: "not sent: too many requests in flight"})
 			continue
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			l.sendRequest(ctx, l.urls[i%len(l.urls)])
+			l.record(l.fetchPage(visitors[rand.N(numVisitors)], paths[rand.N(len(paths))]))
 		})
 	}
 }
 
-// sendRequest ignores the cancellation of ctx, since aborted requests would count as failures.
-func (l *loadGenerator) sendRequest(ctx context.Context, url string) {
-	req, err := http.NewRequestWithContext(context.WithoutCancel(ctx), http.MethodGet, url, nil)
-	if err != nil {
-		l.increment(l.failed, err.Error())
-		return
+// runCrawler keeps crawlerConns searches in flight until ctx is done.
+func (l *loadGenerator) runCrawler(ctx context.Context) {
+	crawler := newClient(crawlerNet)
+	defer crawler.CloseIdleConnections()
+	var wg sync.WaitGroup
+	for range crawlerConns {
+		wg.Go(func() {
+			// The pause bounds the request rate if searches fail at once.
+			for component.Sleep(ctx, searchTime) {
+				l.record(l.fetchPage(crawler, searchPath))
+			}
+		})
 	}
-	res, err := l.http.Do(req)
-	if err != nil {
-		l.increment(l.failed, err.Error())
-		return
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, 64<<10))
-	switch {
-	case err != nil:
-		l.increment(l.failed, err.Error())
-	case res.StatusCode != http.StatusOK:
-		l.increment(l.failed, fmt.Sprintf("%d %s", res.StatusCode, strings.TrimSpace(string(body))))
-	default:
-		l.increment(l.served, res.Header.Get("X-Served-By"))
-	}
+	wg.Wait()
 }
 
-func (l *loadGenerator) increment(counts map[string]int, key string) {
+// fetchPage sends one request. It takes no context, since aborted requests would count as failures.
+func (l *loadGenerator) fetchPage(client *http.Client, path string) result {
+	r, start := result{path: path}, time.Now()
+	res, err := client.Get(l.baseURL + path)
+	if err == nil {
+		defer res.Body.Close()
+		r.member = res.Header.Get("X-Served-By")
+		_, err = io.Copy(io.Discard, io.LimitReader(res.Body, 64<<10))
+	}
+	if err != nil {
+		r.failure = err.Error()
+	} else if res.StatusCode != http.StatusOK {
+		r.failure = fmt.Sprintf("%s for %s", res.Status, path)
+	}
+	r.took = time.Since(start)
+	return r
+}
+
+func (l *loadGenerator) record(r result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	counts[key]++
+	l.recent = append(l.recent, r)
+	if r.failure != "" {
+		l.failed[r.failure]++
+	} else {
+		l.served[r.member]++
+	}
 }
 
-// counts returns copies of the counters.
+// takeResults returns the results since its last call.
+func (l *loadGenerator) takeResults() results {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	recent := l.recent
+	l.recent = nil
+	return recent
+}
+
+// counts returns copies of the totals.
 func (l *loadGenerator) counts() (served, failed map[string]int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	served, failed = map[string]int{}, map[string]int{}
-	maps.Copy(served, l.served)
-	maps.Copy(failed, l.failed)
-	return served, failed
+	return maps.Clone(l.served), maps.Clone(l.failed)
 }

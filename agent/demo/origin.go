@@ -1,35 +1,42 @@
 package demo
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 )
 
-// fakeOrigin is a simulated web server with a fixed service time and a few worker slots. It also
+// fakeOrigin is a simulated web server with fixed service times and a few worker slots. It also
 // supplies the load metrics of its simulated host.
 type fakeOrigin struct {
-	name        string
-	serviceTime time.Duration // per request, once it has a slot
-	addr        string        // listen address, kept across restarts
-	slots       chan struct{}
+	name       string
+	pageTime   time.Duration // per request other than a search, once it has a slot
+	addr       string
+	slots      chan struct{}
+	server     *http.Server
+	serving    sync.WaitGroup
+	shopBroken atomic.Bool
 
 	mu        sync.Mutex
-	server    *http.Server  // nil while crashed
-	stopped   chan struct{} // closed when Serve returns
-	inFlight  int           // requests plus slots used by background jobs
-	busy      float64       // busy slots, averaged over busyWindow
-	load      float64       // inFlight, averaged over loadWindow
+	inFlight  int
+	busy      float64 // busy slots, averaged over busyWindow
+	load      float64 // inFlight, averaged over loadWindow
 	updatedAt time.Time
 }
 
 const (
+	shopPath   = "/shop/"
+	searchPath = "/search/"
+	searchTime = 250 * time.Millisecond
+
 	originSlots      = 4
 	originMemory     = 2 << 30
 	memoryPerRequest = 24 << 20
@@ -37,42 +44,34 @@ const (
 	loadWindow       = 5 * time.Second // shorter than a real load average, to suit a demo
 )
 
-func newFakeOrigin(name string, work time.Duration, ip string) (*fakeOrigin, error) {
-	t := &fakeOrigin{name: name, serviceTime: work, addr: net.JoinHostPort(ip, "0"), slots: make(chan struct{}, originSlots), updatedAt: time.Now()}
-	return t, t.start()
-}
-
-// start starts the HTTP server.
-func (t *fakeOrigin) start() error {
-	ln, err := net.Listen("tcp", t.addr)
+// startOrigin starts the simulated web server of node i.
+func startOrigin(i int, pageTime time.Duration) (*fakeOrigin, error) {
+	ln, err := net.Listen("tcp", nodeIP(i)+":0")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.addr = ln.Addr().String()
-	t.server, t.stopped = &http.Server{Handler: t, ReadHeaderTimeout: 5 * time.Second}, make(chan struct{})
-	go func(s *http.Server, ended chan struct{}) {
-		defer close(ended)
-		_ = s.Serve(ln) // until crash closes it
-	}(t.server, t.stopped)
-	return nil
+	t := &fakeOrigin{
+		name: nodeName(i), pageTime: pageTime, addr: ln.Addr().String(),
+		slots: make(chan struct{}, originSlots), updatedAt: time.Now(),
+	}
+	t.server = &http.Server{Handler: t, ReadHeaderTimeout: 5 * time.Second}
+	t.serving.Go(func() { _ = t.server.Serve(ln) }) // until stop closes it
+	return t, nil
 }
 
-// crash closes the listener and aborts in-flight requests.
-func (t *fakeOrigin) crash() {
-	t.mu.Lock()
-	s, ended := t.server, t.stopped
-	t.server = nil
-	t.mu.Unlock()
-	if s != nil {
-		_ = s.Close()
-		<-ended
-	}
+// stop closes the listener and aborts in-flight requests.
+func (t *fakeOrigin) stop() {
+	_ = t.server.Close()
+	t.serving.Wait()
 }
 
 // ServeHTTP waits for a slot and for the service time, then responds with the server's name.
 func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Served-By", t.name)
+	if t.shopBroken.Load() && strings.HasPrefix(r.URL.Path, shopPath) {
+		http.Error(w, "the shop is broken on "+t.name, http.StatusInternalServerError)
+		return
+	}
 	t.addInFlight(+1)
 	defer t.addInFlight(-1)
 	select {
@@ -81,39 +80,15 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-r.Context().Done():
 		return
 	}
-	work := time.NewTimer(t.serviceTime)
-	defer work.Stop()
-	select {
-	case <-work.C:
-	case <-r.Context().Done():
+	work := t.pageTime
+	if r.URL.Path == searchPath {
+		work = searchTime
+	}
+	if !component.Sleep(r.Context(), work) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.Header().Set("X-Served-By", t.name)
 	fmt.Fprintf(w, "%s served %s for %s\n", t.name, r.URL.Path, r.Header.Get("X-Forwarded-For"))
-}
-
-// occupySlots simulates a background job that uses the given number of slots until ctx is done.
-func (t *fakeOrigin) occupySlots(ctx context.Context, slots int) {
-	t.addInFlight(+slots)
-	defer t.addInFlight(-slots)
-	for range slots {
-		select {
-		case t.slots <- struct{}{}:
-			defer func() { <-t.slots }()
-		case <-ctx.Done():
-			return
-		}
-	}
-	<-ctx.Done()
-}
-
-// stats returns the number of requests and jobs in flight, and the load average.
-func (t *fakeOrigin) stats(now time.Time) (jobs int, load float64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.updateAverages(now)
-	return t.inFlight, t.load
 }
 
 func (t *fakeOrigin) addInFlight(by int) {
