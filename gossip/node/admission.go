@@ -1,5 +1,7 @@
 package node
 
+import "time"
+
 // waiter is a request in a Meter's queue.
 type waiter struct {
 	requestStart // when it was admitted
@@ -64,13 +66,15 @@ func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= 
 
 // mustQueue reports whether a new request has to wait at the limit. A file does so only if costly
 // files, such as generated thumbnails, fill the limit by themselves. If one path makes up most of
-// the backlog, it may have workers of its own, so the others pass until they are a crowd too.
+// the backlog, it may have workers of its own, so the others pass until they are a crowd too. Far
+// costlier ones do not, because a few of them would fill the limit.
 func (m *Meter) mustQueue(r *Metered) bool {
 	limit, others := m.limiter.limit, m.working()+m.queue.Len()-m.busiest.inFlight
 	if r.isFile {
 		return m.costlyFiles >= 2*limit
 	}
-	return r.path == m.busiest || m.busiest == &m.paths.rarePages || 2*others > m.busiest.inFlight || others >= 2*limit
+	return r.path == m.busiest || m.busiest == &m.paths.rarePages || 2*others > m.busiest.inFlight || others >= 2*limit ||
+		r.typical.seconds > 4*m.busiest.seconds
 }
 
 // admitQueued starts as many queued requests as the limit allows.
@@ -88,4 +92,11 @@ func (m *Meter) admitEntry(e *QueueEntry[waiter]) {
 	if w.wake != nil {
 		w.wake()
 	}
+}
+
+// estimateWorkTime returns the time of a request that is ending, without its wait for a worker. It
+// had one once enough of the requests before it had ended.
+func (m *Meter) estimateWorkTime(r *Metered) time.Duration {
+	ended, ahead := float64(m.ended-r.endedAtStart)+1, max(float64(r.concurrency)-m.slots, 0)
+	return time.Duration(float64(m.updatedAt-r.startedAt) * max(ended-ahead, 0.1) / ended)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // FairQueue orders the requests that wait for an overloaded server. The network and the kind of
-// request with the most recent admissions go last, and otherwise the oldest request goes first.
+// request that have recently used the server most go last, and otherwise the oldest goes first.
 // The zero value is an empty queue. It is not safe for concurrent use.
 type FairQueue[T any] struct {
 	entries []*QueueEntry[T] // in order of arrival
@@ -64,8 +64,24 @@ func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEnt
 // Admit removes a request that goes to the server.
 func (q *FairQueue[T]) Admit(e *QueueEntry[T]) {
 	q.Remove(e)
-	q.shares.add(e.groups)
+	if e.groups.File {
+		q.shares.add(e.groups, 1.0/32)
+	} else {
+		q.shares.add(e.groups, 1)
+	}
 	q.gaveUp -= q.gaveUp / queueMemory
+}
+
+// Finish replaces the charge for an admitted page by its time at the server. Otherwise many cheap
+// pages of visitors would count for more than a crawler's few costly ones.
+func (q *FairQueue[T]) Finish(e *QueueEntry[T], took time.Duration) {
+	const maxPages = 32 // for one request, such as a download
+	if s, seconds := q.shares, took.Seconds(); !e.groups.File && seconds > 0 {
+		mean := cmp.Or(s.pageSeconds, seconds)
+		seconds = min(seconds, maxPages*mean)
+		s.pageSeconds = mean + (seconds-mean)/(2*queueMemory)
+		s.add(e.groups, float32(seconds/mean-1))
+	}
 }
 
 // queueMemory is the number of requests over which a FairQueue averages.
@@ -102,7 +118,8 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 	// Of a long queue, examine the newest requests and an equally large sample of the others.
 	const scanned = 256
 	older := len(q.entries) - scanned
-	var bestRank, bestExcess int
+	var bestRank int
+	var bestExcess float32
 	var oldest time.Duration // of the requests that tie with best
 	for i := 0; i < len(q.entries); i++ {
 		e, r := q.entries[i], 0
@@ -110,7 +127,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 			r = rank(e.Value)
 		}
 		excess := q.shares.excess(e.groups)
-		if order := cmp.Or(r-bestRank, excess-bestExcess); best == nil || order < 0 {
+		if order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess)); best == nil || order < 0 {
 			best, bestRank, bestExcess, oldest = e, r, excess, now.Sub(e.since)
 		} else if order == 0 && q.shouldPassOver(now.Sub(best.since), oldest) {
 			best = e
@@ -131,24 +148,23 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 	return q.gaveUp >= minShare && (oldest > visitorPatience || age >= q.timeout-margin && age <= q.timeout*6/5)
 }
 
-// admissionShares counts each group's recent admissions. Counting its waiting requests instead
-// would starve a page with many API calls behind a small crawler.
+// admissionShares holds each group's recent use of the server, in average pages. Counting its
+// waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
-	networks, kinds [queueBuckets]uint16
-	total           uint16
+	networks, kinds [queueBuckets]float32
+	total           float32
+	pageSeconds     float64 // recent mean time at the server
 }
 
 const queueBuckets = 1024
 
-func (s *admissionShares) add(g QueueGroups) {
-	const pageWeight, fileWeight, halfLife = 32, 1, 64 // the latter in pages
-	weight := uint16(pageWeight)
-	if g.File {
-		weight = fileWeight
+// add charges the groups for so many pages. A negative number corrects an earlier charge.
+func (s *admissionShares) add(g QueueGroups, pages float32) {
+	const halfLife = 64 // pages
+	for _, share := range [...]*float32{&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.total} {
+		*share = max(*share+pages, 0)
 	}
-	s.networks[g.Network%queueBuckets] += weight
-	s.kinds[g.Kind%queueBuckets] += weight
-	if s.total += weight; s.total >= 2*halfLife*pageWeight {
+	if s.total >= 2*halfLife {
 		s.total /= 2
 		for i := range queueBuckets {
 			s.networks[i] /= 2
@@ -157,9 +173,11 @@ func (s *admissionShares) add(g QueueGroups) {
 	}
 }
 
-// excess returns how far a request's groups are above an eighth of the admissions. Without that
-// allowance, a visitor would come after a crawler that uses each address only once.
-func (s *admissionShares) excess(g QueueGroups) int {
-	free := int(s.total) / 8
-	return max(int(s.networks[g.Network%queueBuckets])-free, 0) + max(int(s.kinds[g.Kind%queueBuckets])-free, 0)
+// excess returns how far a request's groups are above an eighth of the total. Without that
+// allowance, a visitor would come after a crawler that uses each address only once. The network
+// weighs more, because all visitors may be of one kind.
+func (s *admissionShares) excess(g QueueGroups) float32 {
+	const networkWeight = 4
+	free := s.total / 8
+	return networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
 }

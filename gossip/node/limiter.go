@@ -65,6 +65,7 @@ type limiter struct {
 	reachedAt   time.Duration // when the limit was last reached
 	respondedAt time.Duration // the last response, or the last time at which none was awaited
 	responseGap float64       // recent mean of the seconds between responses
+	gaps        moments       // those seconds, over a longer time
 	isSilent    bool          // the limit was raised because responses stopped
 	deadlocks   int           // silences that such a step has ended at once
 }
@@ -105,9 +106,23 @@ func (l *limiter) rounds(yield func(r *round, memory float64) bool) {
 	case l.unsettled > 0 && l.state == limitLowering:
 		yield(&l.previous, memory)
 	case l.unsettled == 0 && yield(&l.current, memory) && l.state == limitHolding:
-		yield(&l.recent, float64(max(minTrial, l.limit)))
+		yield(&l.recent, l.recentMemory())
 	}
 }
+
+// burstiness returns how many responses come at a time, which is 1 if they come at random. Cheap
+// pages among costly ones come in bursts, and the lulls between those are no loss of throughput.
+func (l *limiter) burstiness() float64 {
+	const maxBurstiness = 8
+	g := &l.gaps
+	if g.count < minTrial {
+		return 1
+	}
+	return min(max(g.squares*g.weight/(g.sum*g.sum)-1, 1), maxBurstiness)
+}
+
+// recentMemory returns the number of responses that show a change in throughput.
+func (l *limiter) recentMemory() float64 { return max(minTrial*l.burstiness(), float64(l.limit)) }
 
 // advance adds a time without an event to the measurements.
 func (l *limiter) advance(seconds float64, working int) {
@@ -143,6 +158,8 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 	}
 	if gap > 0 {
 		l.responseGap += (gap - l.responseGap) / float64(2*max(minTrial, l.limit, l.previousLimit))
+		l.gaps.decay(1 - 1.0/(4*maxTrial))
+		l.gaps.add(gap, 1)
 	}
 	l.respondedAt, l.isSilent = now, false
 }
@@ -156,7 +173,7 @@ func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
 	if l.deadlocks > 0 && !l.isSilent {
 		gaps = 0
 	}
-	return (now - l.respondedAt).Seconds() > max(max(gaps, minGaps)*l.responseGap, minSeconds)
+	return (now - l.respondedAt).Seconds() > max(max(gaps, minGaps*l.burstiness())*l.responseGap, minSeconds)
 }
 
 // review moves a limiter that has a limit to its next state, if that is due.
@@ -249,7 +266,7 @@ func (l *limiter) judgeHolding(now time.Duration, queued int) {
 	const minLimit, maxSlowdown = 3, 3
 	mayBeTooHigh := l.limit > l.base || now-l.since >= holdPeriod && l.current.logTimes.clearlyExceeds(maxSlowdown*l.pageSeconds)
 	switch {
-	case queued == 0 && l.limit <= l.base, l.recent.responses() < float64(max(minTrial, l.limit))-1:
+	case queued == 0 && l.limit <= l.base, l.recent.responses() < l.recentMemory()-1:
 	case queued > 0 && l.recent.rate() < l.current.rate()/2:
 		l.enter(limitHolding, l.limit, now) // measure the new throughput for the trial
 		l.until = now

@@ -1,6 +1,9 @@
 package node
 
-import "testing"
+import (
+	"cmp"
+	"testing"
+)
 
 const otherPath = 1 << 20
 
@@ -60,6 +63,37 @@ func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 }
 
 // The crawler's searches share their paths with cheaper pages, so the throughput drops.
+// The visitors make most of the requests, and the crawler causes most of the work.
+func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
+	for name, c := range map[string]struct {
+		load    float64
+		paths   int // of the visitors; 0 for any
+		crawler modelClients
+	}{
+		"half of the capacity": {0.5, 0, modelClients{groups: QueueGroups{Network: 1, Kind: 1}}},
+		"one popular page":     {0.25, 1, modelClients{groups: QueueGroups{Network: 1, Kind: 1}, path: otherPath}},
+		"many addresses":       {0.25, 0, modelClients{groups: QueueGroups{Kind: 1}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var failed, times moments // single sites vary widely
+			forSites(t, func(_ *testing.T, s *modelSite) {
+				const cost = 15
+				s.pageTime, s.paths = s.pageTime/10, cmp.Or(c.paths, s.paths)
+				visitors := s.arrive(modelClients{load: c.load})
+				s.runFor(60)
+				crawler := s.loop(6*s.capacity()/cost, 0.3, c.crawler)
+				crawler.patience, crawler.serve = 60, func(done func()) { s.compute(cost*s.drawTime(), done) }
+				s.runFor(120)
+				s.measure(180, visitors, crawler)
+				failed.add(visitors.failedShare(), 1)
+				times.add(visitors.mean()/crawler.mean(), 1)
+			})
+			wantAtMost(t, "failed share of the visitors", failed.mean(), 0.03)
+			wantAtMost(t, "visitors' time relative to the crawler's", times.mean(), 0.2)
+		})
+	}
+}
+
 func TestCostlyCrawlerIsLimited(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.1})

@@ -29,6 +29,7 @@ type Conn struct {
 	localAddr netip.Addr
 	hostDead  atomic.Bool // set by deadHostDetector
 	hold      hold        // guarded by pool.mu
+	queued    *queueEntry // of its request, if that had to wait
 }
 
 func newConn(p *Pool, s *Settings, nc net.Conn, w *ConnRequest) *Conn {

@@ -58,7 +58,10 @@ func (c *Conn) Hold(client uint64, farm string, h Holder) {
 	p, s := c.pool, &c.pool.shares
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.endHold(c); c.closed {
+	if c.hold.holder != nil {
+		p.endHold(c)
+	}
+	if c.closed {
 		return
 	}
 	if s.clients == nil {
@@ -70,8 +73,12 @@ func (c *Conn) Hold(client uint64, farm string, h Holder) {
 	s.clients[client] = share
 }
 
-// endHold undoes Hold, if it was called. p.mu must be held.
+// endHold charges a request that has waited for its time, and undoes Hold. p.mu must be held.
 func (p *Pool) endHold(c *Conn) {
+	if e := c.queued; e != nil {
+		c.queued = nil
+		p.waiters.Finish(e, p.set.Config.Now().Sub(e.Value.servedAt))
+	}
 	if c.hold.holder == nil {
 		return
 	}

@@ -2,10 +2,13 @@ package pool
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // testHolder is a request that holds a pooled connection. Its client either stalls from the start
@@ -57,6 +60,35 @@ func countHolders(all []*testHolder) (served, evicted int) {
 		}
 	}
 	return served, evicted
+}
+
+func TestKindsShareTheTimeAtTheServer(t *testing.T) {
+	inPoolLab(t, func(t *testing.T, l *poolLab) {
+		l.options = &Options{Conns: 2, Queue: time.Minute}
+		p, end := l.pool(), time.Now().Add(time.Minute)
+		var served [2]atomic.Int32
+		var wg sync.WaitGroup
+		for i := range 16 {
+			kind := i % 2
+			w := ConnRequest{OnQueue: func() node.QueueGroups { return node.QueueGroups{Kind: uint32(kind)} }}
+			wg.Go(func() {
+				for time.Now().Before(end) {
+					c, err := p.Open(t.Context(), w, func(error) {})
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					time.Sleep([]time.Duration{30 * time.Millisecond, 300 * time.Millisecond}[kind])
+					served[kind].Add(1)
+					c.Release(time.Now())
+				}
+			})
+		}
+		wg.Wait()
+		if cheap, costly := served[0].Load(), served[1].Load(); cheap < 7*costly || cheap > 14*costly {
+			t.Errorf("served %d cheap and %d costly requests, want about 10 to 1", cheap, costly)
+		}
+	})
 }
 
 func TestClientAboveItsShareGoesLast(t *testing.T) {

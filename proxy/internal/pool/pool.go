@@ -62,6 +62,8 @@ type ConnRequest struct {
 	QueueTime *time.Duration
 	// OnQueue, if not nil, is called if the request has to wait, with the pool locked.
 	OnQueue func() node.QueueGroups
+
+	queued *queueEntry // set by acquireSlot
 }
 
 // canReuse reports whether an existing connection satisfies w.
@@ -73,8 +75,9 @@ type queueEntry = node.QueueEntry[*waiter]
 
 type waiter struct {
 	ConnRequest
-	ready  chan *Conn // receives a connection, or nil as permission to dial
-	served bool       // a value was sent on ready
+	ready    chan *Conn // receives a connection, or nil as permission to dial
+	served   bool       // a value was sent on ready
+	servedAt time.Time
 }
 
 // TakeIdle returns the most recently used idle connection for a TLS server name, or nil if none.
@@ -108,10 +111,15 @@ func (p *Pool) TakeIdle(now time.Time, name string) *Conn {
 // The error is ctx's error, ErrQueueFull or a *DialError.
 func (p *Pool) Open(ctx context.Context, w ConnRequest, report func(error)) (c *Conn, err error) {
 	if c = w.Candidate; c == nil {
-		if c, err = p.acquireSlot(ctx, w); err != nil {
+		if c, err = p.acquireSlot(ctx, &w); err != nil {
 			return nil, err
 		}
 	}
+	defer func() {
+		if c != nil {
+			c.queued = w.queued
+		}
+	}()
 	if c != nil {
 		if !w.NoRetry || c.verifyReusable(ctx) {
 			return c, nil
@@ -168,7 +176,7 @@ func (p *Pool) openConn(ctx context.Context, s *Settings, w *ConnRequest) (c *Co
 }
 
 // acquireSlot returns an existing connection, or nil after reserving a slot for a new one.
-func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
+func (p *Pool) acquireSlot(ctx context.Context, w *ConnRequest) (*Conn, error) {
 	now := p.set.Config.Now()
 	if total := w.QueueTime; total != nil {
 		defer func() { *total += p.set.Config.Now().Sub(now) }()
@@ -204,15 +212,15 @@ func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
 	if p.idlePinned.Len() > 0 {
 		p.schedulePinnedEviction(s)
 	}
-	queued := &waiter{ConnRequest: w, ready: make(chan *Conn, 1)}
+	queued := &waiter{ConnRequest: *w, ready: make(chan *Conn, 1)}
 	var groups node.QueueGroups
 	if w.OnQueue != nil {
 		groups = w.OnQueue()
 	}
-	elem := p.waiters.Add(now, queued, groups)
+	w.queued = p.waiters.Add(now, queued, groups)
 	p.reclaimStalled()
 	p.mu.Unlock()
-	return p.waitForSlot(ctx, queued, elem, s.QueueTimeout)
+	return p.waitForSlot(ctx, queued, w.queued, s.QueueTimeout)
 }
 
 // waitForSlot blocks until w is served, and returns its connection, or nil if it may dial.
@@ -255,7 +263,7 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *queueEntry, lim
 func (p *Pool) serveWaiter(elem *queueEntry, c *Conn) {
 	p.waiters.Admit(elem)
 	w := elem.Value
-	w.served = true
+	w.served, w.servedAt = true, p.set.Config.Now()
 	w.ready <- c
 }
 
