@@ -178,8 +178,13 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
 	causes = mergeDips(causes)
 	for i, c := range causes {
-		// A cause that faded through a lower level has ended twice.
-		if !c.Until.IsZero() && slices.ContainsFunc(causes[:i], func(o trackedCause) bool { return o.causeKey == c.causeKey }) {
+		// A cause that faded through a lower level has ended twice. One whose members still have
+		// the same fault has not ended.
+		isRepeated := func(o trackedCause) bool {
+			return o.causeKey == c.causeKey ||
+				o.Until.IsZero() && o.Farm == c.Farm && o.What == c.What && slices.Equal(o.Members, c.Members)
+		}
+		if !c.Until.IsZero() && slices.ContainsFunc(causes[:i], isRepeated) {
 			continue
 		}
 		c.Since, c.Until = toWallClock(c.Since, cs.now), toWallClock(c.Until, cs.now)

@@ -235,6 +235,19 @@ func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
 	}
 }
 
+func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
+	ongoing := trackedCause{
+		Cause:    Cause{Level: LevelLook, Farm: "web", Members: []string{"www3"}, What: "returns 500"},
+		causeKey: causeKey{causeFailingMembers, "web"},
+	}
+	ended := ongoing
+	ended.kind, ended.Until = causeFailedRequests, now
+	cs := &clusterStatus{now: now, history: &History{}}
+	if v := cs.verdict([]trackedCause{ongoing, ended}); len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
+		t.Errorf("got %+v, want one ongoing cause", v.Causes)
+	}
+}
+
 func TestFewSlowRequestsOnAQuietSiteAreNoWarning(t *testing.T) {
 	s := newSimCluster(3)
 	s.setTraffic("lb", "web", 10, 0, 50*time.Millisecond)
