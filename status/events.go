@@ -186,6 +186,9 @@ func (e *incident) updateEvent(m *memberStatus, now time.Time) {
 		return
 	}
 	state, why := m.eventState(), cleanEventText(m.describeProblem(now))
+	if e.event.State == string(Stale) && state == string(Down) {
+		return // the host is booting, and its origin did not cause the outage
+	}
 	if state != e.event.State || why != e.event.Why {
 		e.event.State, e.event.Why = state, why
 		e.log.publish(e.event)

@@ -36,6 +36,17 @@ func TestSeparateErrorsAreSeparateEvents(t *testing.T) {
 	}
 }
 
+func TestBootDoesNotReplaceTheCauseOfAnOutage(t *testing.T) {
+	s := newSimCluster(3).advance(5)
+	s.silent["www1"] = true
+	s.advance(30).setDown("www1", "refused")
+	s.silent["www1"] = false
+	s.advance(2).setDown("www1", "")
+	if events := s.advance(2).view().Events; len(events) != 1 || events[0].State != string(Stale) {
+		t.Errorf("got %+v, want one event of a silent member", events)
+	}
+}
+
 func TestInterruptedEventsContinue(t *testing.T) {
 	s := newSimCluster(3)
 	interrupted := func(id uint64, member string, ago time.Duration) Event {
