@@ -94,6 +94,24 @@ func TestHostThatDiesRightAfterItsReturn(t *testing.T) {
 	})
 }
 
+func TestFailedRemovalStaysVisible(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, b, c *host) {
+		w.providerErr = errors.New("BADSIG")
+		c.stop()
+		w.wait(15 * time.Second)
+		w.setZone(a.addr, b.addr)
+		w.wait(30 * time.Second)
+		w.expectText(a.keeper.listAddresses(decision{}, time.Now())[2].Reason, "can fail for another 3")
+		w.wait(6 * time.Minute)
+		w.expectText(a.findings(), "BADSIG")
+		w.wait(6 * time.Minute)
+		w.expectText(a.findings(), "")
+		c.start()
+		w.wait(65 * time.Second)
+		w.expectText(a.findings(), "www3 is serving, but has not updated")
+	})
+}
+
 func TestRemovalsAreSpaced(t *testing.T) {
 	testCluster(t, "rfc2136", func(w *world, _, b, c *host) {
 		b.stop()
@@ -225,6 +243,7 @@ func TestProviderOutage(t *testing.T) {
 		w.expectWrites(30, 65)
 		w.expectText(a.findings(), "cannot change the IPv4 addresses of example.com: status 500")
 		w.expectText(a.progress().Wait, "status 500")
+		w.expectText(b.findings(), "www1 is drained, but has not updated")
 
 		b.mu.Unlock()
 		state, text, _ := (&keeper{set: b.keeper.set, settings: w.settings, history: history{ours: []netip.Addr{b.addr}}}).check(t.Context())

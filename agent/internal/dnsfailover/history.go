@@ -15,6 +15,8 @@ const (
 	minHold, maxHold = time.Minute, 15 * time.Minute
 
 	minRetryDelay, maxRetryDelay = 10 * time.Second, time.Minute
+	// errorMemory keeps a failed write visible if another host has made the change instead.
+	errorMemory = 10 * time.Minute
 	// propagationTime is how long name servers may take to show a write before it is repeated.
 	propagationTime = time.Minute
 )
@@ -41,6 +43,8 @@ type peer struct {
 	silentRounds int // in a row
 	hold         time.Duration
 	heldUntil    time.Time
+	cachedUntil  time.Time // resolvers may return addr until then
+	lateRounds   int       // in which it should have added or withdrawn itself
 }
 
 func (p *peer) responds() bool    { return p.kind != silent }
@@ -141,7 +145,7 @@ func (h *history) recordRound(o observation, now time.Time) {
 	h.drainedRounds = countRound(h.drainedRounds, o.self.Drained)
 	h.inferiorRounds = countRound(h.inferiorRounds, isValid && !o.self.isAble() && !o.self.InTransition &&
 		h.anyPublished(func(p *peer) bool { return p.kind == serving }))
-	if isValid && !decide(h, now).addr.IsValid() && !now.Before(h.retryAt) {
+	if isValid && !decide(h, now).addr.IsValid() && now.Sub(h.retryAt) >= errorMemory {
 		h.writeErr, h.retryDelay = nil, 0 // the write is no longer needed
 	}
 }
@@ -155,6 +159,11 @@ func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
 		if !p.responds() && was != is && (was || p.hold > 0) {
 			p.beginHold(now) // another host has removed it, or it has shown that it is alive
 		}
+		if was {
+			p.cachedUntil = now.Add(h.answer.TTL)
+		}
+		canReplace := h.self.isAble() && !h.self.Drained && h.isPublished(h.own)
+		p.lateRounds = countRound(p.lateRounds, !is && p.kind == serving || is && p.kind == drained && canReplace)
 	}
 	if !h.hasAnswer || slices.Contains(a.Addrs, h.own) {
 		h.ownTTL = a.TTL

@@ -17,6 +17,8 @@ const (
 	// clientCacheTime is how long Java keeps an address beyond its TTL.
 	clientCacheTime = 30 * time.Second
 	maxForeignShown = 8
+	// maxLateRounds is how long another host may take to add or withdraw itself.
+	maxLateRounds = int(2 * riseTime / roundInterval)
 
 	readRemedy = "allow DNS queries to the zone's name servers, and check dns_failover.names, " +
 		"server and resolvers"
@@ -106,7 +108,7 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 		return
 	}
 	d := decide(h, now)
-	info.DNSAddresses = append(info.DNSAddresses, k.listAddresses(d)...)
+	info.DNSAddresses = append(info.DNSAddresses, k.listAddresses(d, now)...)
 	switch {
 	case h.pointsElsewhere():
 		report(elsewhereRemedy, "%s", k.describeElsewhere())
@@ -123,6 +125,9 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 	for _, p := range h.peers {
 		remedy := "check that host, and the firewalls on the way to it"
 		switch {
+		case p.lateRounds >= maxLateRounds && k.canWrite() && !h.pointsElsewhere():
+			report("run backhand status and backhand doctor on "+p.name,
+				"%s is %s, but has not updated %s", p.name, p.kind, k.describeSet())
 		case k.isResponding(p):
 		case h.isPublished(p.addr):
 			if !k.canWrite() {
@@ -140,7 +145,7 @@ func (k *keeper) isResponding(p *peer) bool {
 	return p.silentRounds < failedRounds || k.ipVersion == "IPv6" && !k.history.own.IsValid() && !p.hasResponded
 }
 
-func (k *keeper) listAddresses(d decision) (list []status.DNSAddress) {
+func (k *keeper) listAddresses(d decision, now time.Time) (list []status.DNSAddress) {
 	h := &k.history
 	add := func(host string, addr netip.Addr, responds bool, reason string) {
 		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: host, Published: h.isPublished(addr), Silent: !responds}
@@ -153,7 +158,11 @@ func (k *keeper) listAddresses(d decision) (list []status.DNSAddress) {
 		add(k.node, h.own, true, k.explainAbsence(d))
 	}
 	for _, p := range h.peers {
-		add(p.name, p.addr, k.isResponding(p), p.describeFault())
+		reason := p.describeFault()
+		if left := p.cachedUntil.Sub(now); !p.responds() && left > time.Second {
+			reason += fmt.Sprintf(", and clients that have cached it can fail for another %v", left.Round(time.Second))
+		}
+		add(p.name, p.addr, k.isResponding(p), reason)
 	}
 	slices.SortFunc(list, func(a, b status.DNSAddress) int { return cmp.Compare(a.Host, b.Host) })
 	foreign := slices.DeleteFunc(slices.Clone(h.answer.Addrs), h.isOurs)
@@ -196,7 +205,7 @@ func (k *keeper) describeWithdrawal(now time.Time) (wait, warning string, left t
 	case h.readErr != nil:
 		return fmt.Sprintf("cannot read %s: %v", k.describeSet(), h.readErr), "", 0
 	case isPublished && h.writeErr != nil:
-		return fmt.Sprintf("%s: %v", stays, h.writeErr), "", 0
+		return fmt.Sprintf("%s: %v: %s", stays, h.writeErr, findRemedy(h.writeErr)), "", 0
 	case isPublished && !h.anyPublished(h.canReplaceDrained):
 		return stays + ", because no other published host can take its clients", "", 0
 	case isPublished || !h.hasAnswer:
