@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/agent/internal/certtest"
+	"backhand/gossip/wire"
 )
 
 // testNow is the current time in these tests.
@@ -74,7 +75,10 @@ func withAnyFile(t testing.TB, e Env) Env {
 		}
 		return cert, nil
 	}
-	e.ReadSecret = func(string) ([]byte, fs.FileMode, error) {
+	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
+		if file == "/etc/backhand/keys" {
+			return []byte(wire.NewKey(1).Line() + "\n"), 0o600, nil
+		}
 		return []byte("a-secret-of-more-than-16-bytes\n"), 0o600, nil
 	}
 	return e
