@@ -152,6 +152,26 @@ func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 	}
 }
 
+// One hanging request keeps further ones away from its host, so it may be the only evidence. Its
+// end must leave time for more.
+func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
+	lab.Long(t)
+	simulateLayouts(t, "hang", siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
+		front, first, visitor := s.fronts[0], s.members[0], *s.visitor
+		visitor.Timeout = 40 * time.Second
+		s.repeat(100*time.Millisecond, func() {
+			if code, _ := visitor.get(front, "/api/?wait=20ms"); code != http.StatusOK {
+				time.Sleep(10 * time.Second)
+			}
+		})
+		time.Sleep(10 * time.Second)
+		s.must(s.wait(s.deploy(first, hangingAPI, Deployment{})))
+		next := s.deploy(s.members[1], hangingAPI, Deployment{})
+		s.wantError(s.wait(next), "roll it back")
+		s.wantRuns(0, next)
+	})
+}
+
 // Long polls, a slow export and a cold cache all look like hangs for a while.
 func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 	lab.Long(t)

@@ -28,6 +28,7 @@ const (
 type deployment struct {
 	seenAt       time.Time // in any step
 	installedAt  time.Time // when it was last seen installing; zero if never
+	hungAt       time.Time // when a request to its release was last seen hanging
 	isInstalling bool
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
@@ -83,16 +84,21 @@ func (g *Guard) judgeRelease(
 			hasLeft(m) || m.IsSilent(now) || readBeat(m).Step.IsInstalling() {
 			continue
 		}
-		since := g.deployments[m.Node.ID].installedAt
-		age, mayHang := now.Sub(since), m.Live.MayHang(host.Live, now)
-		switch _, excess := m.Live.Failures(host.Live, since); {
+		d := g.deployments[m.Node.ID]
+		age, mayHang := now.Sub(d.installedAt), m.Live.MayHang(host.Live, now)
+		_, excess := m.Live.Failures(host.Live, d.installedAt)
+		if excess > 0 && mayHang {
+			d.hungAt = now
+			g.deployments[m.Node.ID] = d
+		}
+		switch {
 		case FailsHomePage(host, m): // host needs a repair more
 		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
 		case age < hangDetectionTime && step == rollout.Stopped && m.Live.Active() > 0,
 			age < suspicionTime && (excess > 0 || readBeat(m).HomePages.Pending || mayHang),
 			age < repeatedSuspicionTime && excess > 1,
-			excess > 0 && mayHang: // that request keeps further ones away
+			excess > 0 && now.Sub(d.hungAt) < suspicionTime: // that request kept further ones away
 			o = rollout.Undecided
 		}
 	}
