@@ -180,16 +180,21 @@ func (m *memberStatus) isDoctor() bool {
 	return n != nil && n.State == node.Leaving && len(n.Services) == 0 && strings.HasPrefix(n.Name, "doctor on ")
 }
 
+// isBooting reports whether the member's beats have resumed, but its origin is not up yet. The
+// origin then did not cause the outage.
+func (m *memberStatus) isBooting() bool {
+	p := m.history
+	return m.state() == Down && p != nil && p.incident != nil &&
+		p.incident.event.State == string(Stale) && p.incident.event.Until.IsZero()
+}
+
 // updateEvent refreshes the state and reason, as when an unreachable member later turns silent.
 func (e *incident) updateEvent(m *memberStatus, now time.Time) {
 	if e.event.Member == "" || e.event.Who != "" { // operator actions are never rewritten
 		return
 	}
 	state, why := m.eventState(), cleanEventText(m.describeProblem(now))
-	if e.event.State == string(Stale) && state == string(Down) {
-		return // the host is booting, and its origin did not cause the outage
-	}
-	if state != e.event.State || why != e.event.Why {
+	if !m.isBooting() && (state != e.event.State || why != e.event.Why) {
 		e.event.State, e.event.Why = state, why
 		e.log.publish(e.event)
 	}

@@ -45,6 +45,9 @@ func TestBootDoesNotReplaceTheCauseOfAnOutage(t *testing.T) {
 	if events := s.advance(2).view().Events; len(events) != 1 || events[0].State != string(Stale) {
 		t.Errorf("got %+v, want one event of a silent member", events)
 	}
+	if causes := s.view().Verdict.Causes; len(causes) != 1 || causes[0].What != "no beats received, then origin down: refused" {
+		t.Errorf("got %+v, want one cause that names both faults", causes)
+	}
 }
 
 func TestInterruptedEventsContinue(t *testing.T) {

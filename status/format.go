@@ -172,6 +172,8 @@ func (r *Row) inFlight() int64 {
 		return r.Outstanding
 	case r.Service == nil:
 		return -1
+	case r.State == Stale, r.State == Left: // its last beat is outdated
+		return r.Outstanding
 	case !r.Direct && !r.Untrusted:
 		return int64(r.Service.InFlight)
 	case r.Chosen == 0 && r.Service.InFlight == 0:

@@ -67,10 +67,15 @@ type memberLoad struct {
 	busySlots              float64
 }
 
+// hasOutdatedLoad reports whether the member's last beat no longer describes its load.
+func (e memberEntry) hasOutdatedLoad() bool {
+	return e.faults&(faultSilent|faultLeft|faultSilentButRetained) != 0
+}
+
 // announcedLoad returns the load from all fronts, as measured by the member's agent.
 func (e memberEntry) announcedLoad() memberLoad {
 	s := e.member.Service
-	if !e.member.Answers() || e.faults&(faultSilent|faultLeft|faultSilentButRetained) != 0 {
+	if !e.member.Answers() || e.hasOutdatedLoad() {
 		return memberLoad{}
 	}
 	w := memberLoad{requestRate: finiteOrZero(s.Arrivals), errorRate: finiteOrZero(s.Errors), busySlots: finiteOrZero(s.Average)}
@@ -152,6 +157,8 @@ func (m *memberStatus) describeProblem(now time.Time) string {
 		return withReason("its farm is "+string(m.state()), &node.Standing{Why: m.farm.info.Standing.Why}, now)
 	case first == faultSilent:
 		return "no beats received"
+	case p == nil && m.isBooting():
+		return "no beats received, then " + first.describeOne(m.member, now)
 	case first == faultDraining && p == nil:
 		return cmp.Or(sanitize(m.member.Node.Why), "accepts no new requests")
 	case first == faultStatsOverdue:

@@ -122,6 +122,9 @@ func (e memberEntry) newRow(now time.Time) Row {
 		Latency: m.Live.Latency().Seconds(), Stats: newStats(m, now),
 	}
 	r.Active, r.Streams, r.Queued = m.Counts()
+	if e.hasOutdatedLoad() {
+		r.Active, r.Streams, r.Queued = int(m.Live.Active()), int(m.Live.Streams()), 0
+	}
 	r.Demoted = !m.Demoted.IsZero()
 	if m.Node == nil {
 		r.ID, r.Address = memberID(m), sanitize(cmp.Or(m.Replica().Addr, m.HostPort()))

@@ -343,3 +343,15 @@ func TestUnreachableCandidatesAreShownAsLast(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentMemberShowsNoOldRequests(t *testing.T) {
+	s := newSimCluster(1)
+	service := &s.node("www1").Services[0]
+	service.Detailed, service.InFlight, service.Working, service.Queued = true, 5, 2, 3
+	for _, want := range []int{5, 0} {
+		if r := s.advance(30).view().Rows[1]; r.inFlight() != int64(want) || r.Active+r.Queued != want {
+			t.Errorf("%s member: %d in flight (%s), want %d", r.State, r.inFlight(), r.loadCell(), want)
+		}
+		s.silent["www1"] = true
+	}
+}
