@@ -73,7 +73,7 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 			_, err := last.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
 			s.wantError(err, "member of")
 			d := s.deploy(last, goodRelease, Deployment{})
-			s.fronts[0].wantFinding(findingDeployment, "backhand deploy is waiting on www1")
+			s.fronts[0].wantFinding(findingDeployment, "backhand deploy on www1 is waiting")
 			if s.wantRuns(0, d); !last.step().IsQueued() {
 				s.errorf("the last member is %v", last.step())
 			}
