@@ -60,6 +60,7 @@ type limiter struct {
 	suspension        time.Duration // the length of the last one
 	tolerated         int           // while suspended, the concurrency that was of use; 0 in a stall
 	abandoned         int           // requests at this limit whose clients gave up
+	hasOrphans        bool          // the origin may still work on earlier requests without a client
 
 	provenUntil time.Duration // until then, a new backlog needs no further evidence
 	reachedAt   time.Duration // when the limit was last reached
@@ -77,7 +78,7 @@ func limitForCapacity(slots float64) int { return max(int(math.Ceil(1.5*slots)),
 // enter changes the state and the limit, and begins a round.
 func (l *limiter) enter(state limitState, limit int, now time.Duration) {
 	l.state, l.since, l.reachedAt, l.respondedAt = state, now, now, max(l.respondedAt, now)
-	l.previous, l.current, l.recent = l.current, round{}, round{}
+	l.previous, l.current, l.recent, l.hasOrphans = l.current, round{}, round{}, false
 	l.previousLimit, l.limit, l.unsettled, l.abandoned = l.limit, limit, max(l.limit, limit, l.unsettled), 0
 }
 
@@ -138,6 +139,9 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 		for r, n := range l.rounds {
 			r.addResponse((now - sent).Seconds(), n)
 		}
+		if l.hasOrphans && sent >= l.since { // the trial has measured them, and not the limit
+			l.current, l.hasOrphans, l.unsettled = round{}, false, max(l.unsettled, l.limit+1)
+		}
 	}
 	if sent < l.since || start.concurrency <= l.limit { // not one that has passed the queue
 		l.unsettled = max(l.unsettled-1, 0)
@@ -147,6 +151,8 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 		l.respondedAt += time.Duration(4 * l.responseGap * float64(time.Second))
 		if sent >= l.since {
 			l.abandoned++
+		} else if l.state == limitLowering {
+			l.hasOrphans = true
 		}
 	}
 	if result == GaveUp || l.limit == 0 {

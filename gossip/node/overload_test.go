@@ -50,6 +50,22 @@ func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 	})
 }
 
+// The flood times out, but the origin still works on it while the first limit is on trial.
+func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		s.workers = s.cores
+		s.arrive(modelClients{load: 0.3})
+		s.runFor(60)
+		s.loop(20*s.capacity(), 0.01, modelClients{groups: QueueGroups{Network: 1}, patience: 15})
+		highest := 0
+		for range 60 {
+			s.runFor(1)
+			highest = max(highest, s.meter.limiter.limit)
+		}
+		wantAtMost(t, "highest limit", float64(highest), 4*float64(s.meter.limiter.base))
+	})
+}
+
 func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{})
@@ -62,7 +78,6 @@ func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 	})
 }
 
-// The crawler's searches share their paths with cheaper pages, so the throughput drops.
 // The visitors make most of the requests, and the crawler causes most of the work.
 func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -94,6 +109,7 @@ func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 	}
 }
 
+// The crawler's searches share their paths with cheaper pages, so the throughput drops.
 func TestCostlyCrawlerIsLimited(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.1})
