@@ -30,19 +30,19 @@ type crowd struct {
 	interval time.Duration // between two requests of the whole crowd
 	timeout  time.Duration
 	accept   string
-	path     func() string
+	path     func(*rand.Rand) string
 }
 
 type crowdResults struct{ served, failed atomic.Int64 }
 
-func oneOf(paths ...string) func() string {
-	return func() string { return paths[rand.N(len(paths))] }
+func oneOf(paths ...string) func(*rand.Rand) string {
+	return func(random *rand.Rand) string { return pickOne(random, paths...) }
 }
 
 // uniquePath fills format with a word that does not look like an ID.
-func uniquePath(format string) func() string {
-	return func() string {
-		return fmt.Sprintf(format, strings.Map(func(rune) rune { return 'a' + rand.N[rune](26) }, "12345678"))
+func uniquePath(format string) func(*rand.Rand) string {
+	return func(random *rand.Rand) string {
+		return fmt.Sprintf(format, strings.Map(func(rune) rune { return 'a' + random.Int32N(26) }, "12345678"))
 	}
 }
 
@@ -60,15 +60,15 @@ func (s *simSite) startCrowd(c crowd) *crowdResults {
 		s.crowdClients++
 		clients[i] = s.newVisitor(10 + s.crowdClients)
 	}
-	visit := func() {
-		time.Sleep(rand.N(c.interval))
+	visit := func(random *rand.Rand) {
+		time.Sleep(time.Duration(random.Int64N(int64(c.interval))))
 		ctx, cancel := context.WithTimeout(s.ctx, c.timeout)
 		defer cancel()
-		front := s.entryHosts()[rand.N(len(s.entryHosts()))]
-		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%v%s", front.addr, c.path()), nil)
+		front := pickOne(random, s.entryHosts()...)
+		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%v%s", front.addr, c.path(random)), nil)
 		req.Host = "www.example"
 		req.Header.Set("Accept", c.accept)
-		res, err := clients[rand.N(c.size)].Do(req)
+		res, err := pickOne(random, clients...).Do(req)
 		if err == nil {
 			defer res.Body.Close()
 			_, err = io.Copy(io.Discard, res.Body)
@@ -79,7 +79,11 @@ func (s *simSite) startCrowd(c crowd) *crowdResults {
 			results.failed.Add(1)
 		}
 	}
-	s.repeat(c.interval, func() { s.tasks.Go(visit) })
+	seeds := rand.NewPCG(1, uint64(s.crowdClients))
+	s.repeat(c.interval, func() {
+		random := rand.New(rand.NewPCG(seeds.Uint64(), seeds.Uint64()))
+		s.tasks.Go(func() { visit(random) })
+	})
 	return results
 }
 
