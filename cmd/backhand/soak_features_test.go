@@ -38,7 +38,7 @@ burst = 2000
 rate_by = "header:Forwarded"
 rate_scope = "cluster"
 rate_headers = true
-request_headers = { X-Request-Id = "{id}", "Sec-Fetch-*" = "", User-Agent = { regex = "^Go", replace = "go" } }
+request_headers = { X-Request-Id = "{id}", Client-Cert = "{client_cert}", "Sec-Fetch-*" = "", User-Agent = { regex = "^Go", replace = "go" } }
 response_headers = { X-Client = "{client}" }
 max_body = "10MiB"
 response_head = "5m"
