@@ -144,7 +144,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 // clients that leave. If only crawlers would wait as long as the oldest, the newest goes first.
 func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 	const minShare, visitorPatience = 0.05, 15 * time.Second
-	margin := cmp.Or(3*q.atServer, q.timeout/4)
+	margin := max(3*q.atServer, q.timeout/4) // some pages take far longer than the mean
 	return q.gaveUp >= minShare && (oldest > visitorPatience || age >= q.timeout-margin && age <= q.timeout*6/5)
 }
 

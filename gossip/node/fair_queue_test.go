@@ -1,6 +1,9 @@
 package node
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestQueueOrderWithinAGroup(t *testing.T) {
 	for _, tc := range []struct {
@@ -11,11 +14,12 @@ func TestQueueOrderWithinAGroup(t *testing.T) {
 	}{
 		{"the oldest goes first", 0, []float64{20, 9, 1}, 20},
 		{"unless its client is about to give up", 5, []float64{9, 4, 1}, 4},
+		{"a costly page needs more than the mean time", 5, []float64{8, 7, 1}, 7},
 		{"a client with a longer timeout keeps its place", 5, []float64{13, 9, 1}, 13},
 		{"no visitor would wait as long as the oldest", 5, []float64{20, 4, 1}, 1},
 		{"no worker stays idle", 5, []float64{9}, 9},
 	} {
-		var q FairQueue[float64]
+		q := FairQueue[float64]{atServer: 400 * time.Millisecond}
 		for range tc.gaveUp {
 			q.Abandon(at(10), q.Add(at(0), 0, QueueGroups{}))
 		}
