@@ -226,7 +226,7 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 		for _, h := range s.members[1:] {
 			s.deploy(h, brokenAPI, Deployment{Version: "v2", HealthTimeout: time.Hour})
 		}
-		const want = "www2, www3: www1 has been failing"
+		const want = "www2, www3 is waiting: www1 has been failing"
 		time.Sleep(40 * time.Second)
 		for range 20 {
 			if time.Sleep(time.Second); !strings.Contains(s.fronts[0].findings(findingDeployment), want) {
@@ -436,7 +436,7 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 		s.startTraffic(s.fronts[0], "/")
 		s.network.SetLoss(0.1)
 		all := s.deployAll(goodRelease, Deployment{})
-		s.members[0].wantFinding(findingDeployment, "www1, www2: www3 is silent")
+		s.members[0].wantFinding(findingDeployment, "www1, www2 is waiting: www3 is silent")
 		s.wantRuns(0, all...)
 		s.setFault(hostnettest.None, s.members[2], s.members...)
 		if s.must(s.wait(all...)); s.failures.Load() > 0 {
