@@ -172,6 +172,31 @@ func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
 	})
 }
 
+func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
+		bad, suspect := s.members[0], s.members[1]
+		visitCart := func() { // until the first error
+			for range 60 {
+				if code, _ := s.visitor.get(s.fronts[0], "/cart?wait=20ms"); code != http.StatusOK {
+					return
+				}
+			}
+		}
+		s.startVisits(0, "/api/")
+		time.Sleep(10 * time.Second)
+		s.must(s.wait(s.deploy(bad, brokenAPI, Deployment{})))
+		visitCart()
+		s.wantError(s.wait(s.deploy(suspect, brokenCart, Deployment{})), "roll it back")
+		s.must(s.wait(s.deploy(suspect, brokenCart, Deployment{Force: true})))
+		visitCart()
+		began := time.Now()
+		if s.must(s.wait(s.deploy(bad, goodRelease, Deployment{}))); time.Since(began) > 20*time.Second {
+			s.errorf("the rollback took %v", time.Since(began))
+		}
+	})
+}
+
 // Long polls, a slow export and a cold cache all look like hangs for a while.
 func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 	lab.Long(t)

@@ -30,6 +30,7 @@ type deployment struct {
 	installedAt  time.Time // when it was last seen installing; zero if never
 	hungAt       time.Time // when a request to its release was last seen hanging
 	isInstalling bool
+	isBlamed     bool   // some agent has reported its release as bad
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
 }
@@ -37,7 +38,9 @@ type deployment struct {
 // recordDeployments updates g.deployments, and discards the results of replaced releases.
 func (g *Guard) recordDeployments(s *node.Snapshot, now time.Time) {
 	for _, n := range s.Nodes {
-		step := rollout.ParseBeat(n.Deployment).Step
+		beat := rollout.ParseBeat(n.Deployment)
+		g.recordBlame(beat.Reports)
+		step := beat.Step
 		if !step.IsBeforeProgram() && !step.IsInstalling() {
 			continue
 		}
@@ -56,9 +59,25 @@ func (g *Guard) recordDeployments(s *node.Snapshot, now time.Time) {
 		default:
 			d.installedAt, d.newVersion = now, ""
 		}
+		d.isBlamed = d.isBlamed && !d.isInstalling
 		g.deployments[n.ID] = d
 	}
 	maps.DeleteFunc(g.deployments, func(_ node.ID, d deployment) bool { return now.Sub(d.seenAt) > probationTime })
+}
+
+// recordBlame marks the deployments that the reports name as bad.
+func (g *Guard) recordBlame(reports []rollout.Report) {
+	for _, r := range reports {
+		if r.Objection != rollout.BadRelease {
+			continue
+		}
+		for id, d := range g.deployments {
+			if rollout.HashID(id.String()) == r.Member {
+				d.isBlamed = true
+				g.deployments[id] = d
+			}
+		}
+	}
 }
 
 func (g *Guard) isOnProbation(m *node.Member, now time.Time) bool {
@@ -95,6 +114,7 @@ func (g *Guard) judgeRelease(
 		case FailsHomePage(host, m): // host needs a repair more
 		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
+		case g.deployments[host.Node.ID].isBlamed: // a mere suspicion must not delay its repair
 		case age < hangDetectionTime && step == rollout.Stopped && m.Live.Active() > 0,
 			age < suspicionTime && (excess > 0 || readBeat(m).HomePages.Pending || mayHang),
 			age < repeatedSuspicionTime && excess > 1,
