@@ -59,8 +59,7 @@ func NewHandler(cfg Config) http.Handler {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	h := &handler{cfg: cfg}
-	h.pageTemplate, h.templateErr = parseTemplates()
+	h := &handler{cfg: cfg, pageTemplate: sync.OnceValues(parseTemplates)}
 	h.endpoints = map[string]http.HandlerFunc{
 		"": h.servePage, "view.json": h.serveJSON, "live": h.serveLive, "ready": h.serveReady,
 		"style.css": assetHandler("style.css", "text/css; charset=utf-8"),
@@ -75,8 +74,7 @@ func NewHandler(cfg Config) http.Handler {
 
 type handler struct {
 	cfg          Config
-	pageTemplate *template.Template
-	templateErr  error // a template parse error, which would be a bug
+	pageTemplate func() (*template.Template, error) // parses on first use; an error would be a bug
 	endpoints    map[string]http.HandlerFunc
 
 	mu         sync.Mutex
@@ -181,10 +179,10 @@ func (h *handler) newPage(r *http.Request) page {
 }
 
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
-	err := h.templateErr
+	tmpl, err := h.pageTemplate()
 	var body []byte
 	if err == nil {
-		body, err = h.newPage(r).render(h.pageTemplate)
+		body, err = h.newPage(r).render(tmpl)
 	}
 	if err != nil {
 		writeText(w, http.StatusInternalServerError, "Cannot render the status page: "+sanitize(err.Error())+".")

@@ -167,7 +167,11 @@ func TestPageShowsClientAddress(t *testing.T) {
 
 func TestRenderErrorReturns500(t *testing.T) {
 	h := NewHandler(Config{Source: sampleSource}).(*handler)
-	h.pageTemplate.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
+	tmpl, err := h.pageTemplate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tmpl.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
 	w := serveRequest(h, "GET", "/backhand/")
 	if w.Code != 500 || strings.Contains(w.Body.String(), "<h1") {
 		t.Errorf("got status %d, want 500 without a partial page:\n%s", w.Code, w.Body)
