@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 
 	"backhand/gossip/node"
 )
@@ -133,11 +134,15 @@ func (r *Report) verdict(f *Facts) string {
 	case len(failed) > 1:
 		var others []string
 		for _, c := range failed[1:] {
-			others = append(others, c.Check)
+			if c.Check != failed[0].Check && !slices.Contains(others, c.Check) {
+				others = append(others, c.Check)
+			}
 		}
-		return fmt.Sprintf("%d checks failed. The first is %s: %s. Also failed: %s.", len(failed),
-			failed[0].Check, failed[0].Text,
-			formatList(others))
+		text := fmt.Sprintf("%d checks failed. The first is %s: %s.", len(failed), failed[0].Check, failed[0].Text)
+		if len(others) > 0 {
+			text += " Also failed: " + formatList(others) + "."
+		}
+		return text
 	case f.Agent != nil && f.Agent.Doubles:
 		return "No check failed, but several hosts share a node id or name: " +
 			"run backhand status to list them."

@@ -402,3 +402,18 @@ func TestReportHasNoControlCharacters(t *testing.T) {
 		}
 	}
 }
+
+func TestVerdictNamesEachCheckOnce(t *testing.T) {
+	for checks, want := range map[string]string{
+		"dns dns":     "2 checks failed. The first is dns: broken.",
+		"nat dns dns": "3 checks failed. The first is nat: broken. Also failed: dns.",
+	} {
+		var r Report
+		for name := range strings.FieldsSeq(checks) {
+			r.Checks = append(r.Checks, Result{Check: name, State: Fail, Text: "broken"})
+		}
+		if got := r.verdict(&Facts{}); got != want {
+			t.Errorf("%s: got %q, want %q", checks, got, want)
+		}
+	}
+}
