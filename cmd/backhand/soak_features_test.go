@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -123,6 +125,16 @@ answer = 204
 func featureDNSFailover(h *installation) string {
 	return fmt.Sprintf("[dns_failover]\nnames = [%q]\nhosts = { %s = '::1', other = '{host}' }\nresolvers = [%q]\n",
 		featuresHost, h.name, h.addr)
+}
+
+// startHealthPort serves a health page on its own port, and returns the settings that check it.
+func startHealthPort(t *testing.T) string {
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s.Config.Protocols = cleartextProtocols()
+	s.Start()
+	t.Cleanup(s.Close)
+	port := s.Listener.Addr().(*net.TCPAddr).Port
+	return fmt.Sprintf("check = '/health'\ncheck_port = %d\ncheck_timeout = '10s'\n", port)
 }
 
 // writeFeatureFiles writes the files that the optional features read. Each value of generation

@@ -52,6 +52,9 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	c.frontOnly += strings.ReplaceAll(soakFeatureRoutes, "{port}", port)
 	for farm, url := range c.origins.urls {
 		c.config += fmt.Sprintf("[[serve]]\nfarm = %q\norigin = %q\nidle = \"300ms\"\n", farm, url)
+		if farm == "h1" {
+			c.config += startHealthPort(t)
+		}
 	}
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)

@@ -91,6 +91,7 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 	text += "[proxy]\nconnect = \"30s\"\n" + featureSettings
 	for _, farm := range []string{"files", "auth"} {
 		text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = \"%s://%s\" }]\n", farm, scheme, origin.Listener.Addr())
+		text += startHealthPort(t)
 	}
 	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
 		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
