@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -169,7 +170,12 @@ func (f *fixture) logText() string { return f.log.String() }
 // freePort returns a loopback address whose port is currently free.
 func freePort(t *testing.T) string { return freeUDP(t).String() }
 
-func TestMain(m *testing.M) { lab.MostlyWaiting(m) }
+func TestMain(m *testing.M) {
+	if os.Getenv("BACKHAND_TEST") != "all" {
+		debug.SetGCPercent(400) // the live heap is small, and each test allocates its own agents
+	}
+	lab.MostlyWaiting(m)
+}
 
 // startOrigin starts a web server that responds with its name.
 func startOrigin(t *testing.T, name string) *httptest.Server {

@@ -5,13 +5,17 @@ package proxy
 import (
 	"runtime/debug"
 	"testing"
+
+	hosts "backhand/gossip/gossiptest/lab"
 )
 
 // TestMain collects garbage less often. The live heap is small and each test allocates its own
-// agents, so the collector would take a sixth of the time.
+// agents, so the collector would take a sixth of the time. Most parallel tests wait for a timeout.
 func TestMain(m *testing.M) {
-	if !isFullSuite() {
-		debug.SetGCPercent(400)
+	if isFullSuite() {
+		m.Run()
+		return
 	}
-	m.Run()
+	debug.SetGCPercent(400)
+	hosts.MostlyWaiting(m)
 }

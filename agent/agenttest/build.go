@@ -38,10 +38,10 @@ var cachedBuild = sync.OnceValues(func() (path string, err error) {
 	return build(dir)
 })
 
-// build builds the binary in dir.
+// build builds the binary in dir. It omits DWARF, which is slow to link.
 func build(dir string) (path string, err error) {
 	path = filepath.Join(dir, "backhand")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/backhand")
 	if cmd.Dir, err = moduleRoot(); err != nil {
 		return "", err
 	}

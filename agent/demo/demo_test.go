@@ -65,8 +65,12 @@ func TestScenes(t *testing.T) {
 				visitors.countFailed() < len(visitors)/20
 		},
 	}
+	scenes := c.scenes()
+	if os.Getenv("BACKHAND_TEST") != "all" {
+		scenes = scenes[:1] // the others take ten seconds
+	}
 	err := c.run(t.Context(), func(ctx context.Context) {
-		for i, s := range c.scenes() {
+		for i, s := range scenes {
 			s.start(ctx)
 			waitForEffect(t, c, s, effects[i])
 		}

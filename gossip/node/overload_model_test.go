@@ -18,7 +18,7 @@ func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 // forSites runs f with generated sites. Unlike the workloads of package proxy, they have one real
 // Meter and no HTTP, so they are deterministic and can run for hours.
 func forSites(t *testing.T, f func(*testing.T, *modelSite)) {
-	seeds := 3
+	seeds := 1
 	if isFullSuite() {
 		seeds = 6
 	}

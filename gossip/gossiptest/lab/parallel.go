@@ -21,7 +21,11 @@ func Long(t testing.TB) {
 // MostlyWaiting runs a package's tests with at least six in parallel, for tests that mostly wait
 // for beats and timers. Call it from TestMain. An explicit -parallel flag takes precedence.
 func MostlyWaiting(m *testing.M) int {
-	_ = flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0)))) // cannot fail
+	parallel := 16
+	if allTestsEnabled() { // these tests also start servers and browsers
+		parallel = 6
+	}
+	_ = flag.Set("test.parallel", strconv.Itoa(max(parallel, runtime.GOMAXPROCS(0)))) // cannot fail
 	return m.Run()
 }
 
