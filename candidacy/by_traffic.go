@@ -309,5 +309,9 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	} else if p.Slowness > 1 {
 		details += fmt.Sprintf(", %.1f times slower than the farm", p.Slowness)
 	}
-	return fmt.Sprintf("cost %.3g, %.3g busy of %.3g, %s", s.cost(m), s.activeRequests(m), m.Capacity(), details)
+	cost := "last resort"
+	if s.penalize(m, 1) < lastResortPenalty {
+		cost = fmt.Sprintf("cost %.3g", s.cost(m))
+	}
+	return fmt.Sprintf("%s, %.3g busy of %.3g, %s", cost, s.activeRequests(m), m.Capacity(), details)
 }

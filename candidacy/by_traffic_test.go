@@ -217,6 +217,18 @@ func TestByTrafficArguments(t *testing.T) {
 	})
 }
 
+func TestByTrafficExplainsALastResort(t *testing.T) {
+	f := candidacytest.Cluster("www1 slots=4 inflight=500\nwww2 slots=4")
+	candidacytest.Member(f, "www2").Service.Full = true
+	req := candidacytest.Request(f)
+	stages := candidacytest.Chain(candidacy.Builtin(), "byTraffic").Explain(req, candidacy.AppendCandidates(nil, req, nil))
+	for i, want := range []string{"cost ", "last resort, "} {
+		if got := stages[len(stages)-1].Kept[i]; !strings.HasPrefix(got.Note, want) {
+			t.Errorf("%s: got %q, want the prefix %q", got.Member.Name, got.Note, want)
+		}
+	}
+}
+
 func ExampleBuiltin_auto() {
 	f := candidacytest.Cluster("www1 slots=4 mu=20 inflight=3\nwww2 slots=4 mu=10 inflight=5 dispatched=20\nwww3 age=7s")
 	recordLoad(f, loadReport{"www1", 5, 4, 20, 1, 50 * time.Millisecond, 1, 0}, loadReport{"www2", 3, 4, 10, 0, 0, 0, 1})
