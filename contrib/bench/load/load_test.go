@@ -58,13 +58,8 @@ func okResponse(n int) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", n, strings.Repeat("x", n))
 }
 
-const shortDuration = 100 * time.Millisecond
-
 func run(t *testing.T, s Spec) Result {
 	t.Helper()
-	if s.Duration == 0 {
-		s.Duration = shortDuration
-	}
 	r, err := Run(s)
 	if err != nil {
 		t.Fatal(err)
@@ -72,19 +67,33 @@ func run(t *testing.T, s Spec) Result {
 	return r
 }
 
+// runUntil returns the first run that has n responses or any failure. Each run is longer than the
+// previous one, because a busy machine may complete nothing in a short run.
+func runUntil(t *testing.T, s Spec, n int) (r Result) {
+	t.Helper()
+	for s.Duration = 100 * time.Millisecond; s.Duration < time.Minute; s.Duration *= 3 {
+		if r = run(t, s); r.Requests >= n || r.Bad() > 0 {
+			return r
+		}
+	}
+	t.Fatalf("got %+v, want at least %d responses", r, n)
+	return r
+}
+
 func TestGoodResponses(t *testing.T) {
 	var posted, closing atomic.Int64
+	response := okResponse(700_000)
 	addr := serve(t, func(r *http.Request, _ int) string {
 		posted.Add(r.ContentLength)
 		if r.Close {
 			closing.Add(1)
 		}
-		return okResponse(700_000)
+		return response
 	})
 	spec := Spec{Addr: addr, Path: "/x", Length: 700_000, Conns: 4}
 	t.Run("keep-alive", func(t *testing.T) {
-		r := run(t, spec)
-		if r.Requests == 0 || r.Bad() > 0 || r.Open != 4 {
+		r := runUntil(t, spec, 8)
+		if r.Bad() > 0 || r.Open != 4 {
 			t.Errorf("got %+v, want only good responses and 4 open connections", r)
 		}
 		if r.P50 <= 0 || r.P50 > r.P99 || r.P99 > r.P999 || r.P999 > r.Max {
@@ -97,21 +106,21 @@ func TestGoodResponses(t *testing.T) {
 	t.Run("connection per request", func(t *testing.T) {
 		s := spec
 		s.Close = true
-		if r := run(t, s); r.Requests == 0 || r.Bad() > 0 || int(closing.Load()) < r.Requests {
+		if r := runUntil(t, s, 8); r.Bad() > 0 || int(closing.Load()) < r.Requests {
 			t.Errorf("got %+v and %d requests with Connection: close, want it on all", r, closing.Load())
 		}
 	})
 	t.Run("post", func(t *testing.T) {
 		s := spec
 		s.PostBytes = 300_000
-		if r := run(t, s); r.Requests == 0 || r.Bad() > 0 || posted.Load() < int64(r.Requests)*300_000 {
+		if r := runUntil(t, s, 8); r.Bad() > 0 || posted.Load() < int64(r.Requests)*300_000 {
 			t.Errorf("got %+v and %d body bytes, want 300000 per request", r, posted.Load())
 		}
 	})
 	t.Run("idle", func(t *testing.T) {
 		small := serve(t, func(*http.Request, int) string { return okResponse(2) })
-		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, Duration: 3 * shortDuration}
-		if r := run(t, s); r.Requests != 20 || r.Open != 20 || r.Bad() > 0 {
+		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true}
+		if r := runUntil(t, s, 20); r.Requests != 20 || r.Open != 20 || r.Bad() > 0 {
 			t.Errorf("got %+v, want 20 good responses and 20 open connections", r)
 		}
 	})
@@ -140,7 +149,7 @@ func TestBadResponsesAreCounted(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			addr := serve(t, func(*http.Request, int) string { return row.answer })
-			r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 2})
+			r := runUntil(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 2}, 1)
 			if n := row.count(r); n == 0 || n < r.Requests {
 				t.Errorf("got count %d, want every request counted: %+v", n, r)
 			}
@@ -161,7 +170,9 @@ func TestOneBadResponseAmongMany(t *testing.T) {
 		}
 		return okResponse(2)
 	})
-	if r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 2}); r.Requests < 10 || r.Bad() != 1 {
+	// An open loop waits for its responses, so the tenth cannot be in flight at the end.
+	s := Spec{Addr: addr, Path: "/", Length: 2, Conns: 2, Rate: 500, Duration: 100 * time.Millisecond}
+	if r := run(t, s); r.Requests < 10 || r.Bad() != 1 {
 		t.Errorf("got %+v, want at least 10 requests and exactly 1 bad response", r)
 	}
 }
@@ -173,7 +184,7 @@ func TestConnectionRefused(t *testing.T) {
 	}
 	defer ln.Close() // so that no other test gets the port
 	addr := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), ln.Addr().(*net.TCPAddr).AddrPort().Port())
-	if r := run(t, Spec{Addr: addr, Path: "/", Conns: 2}); r.Errors == 0 || r.Requests > 0 {
+	if r := runUntil(t, Spec{Addr: addr, Path: "/", Conns: 2}, 1); r.Errors == 0 || r.Requests > 0 {
 		t.Errorf("got %+v, want only errors", r)
 	}
 }
