@@ -18,3 +18,15 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return context.Cause(ctx)
 	}
 }
+
+// Until calls check at the given interval until it succeeds. If ctx is done first, Until returns
+// the error of the last complete check, because an interrupted check reports only the interruption.
+func Until(ctx context.Context, interval time.Duration, check func() error) error {
+	err := check()
+	for err != nil && Sleep(ctx, interval) == nil {
+		if next := check(); next == nil || ctx.Err() == nil {
+			err = next
+		}
+	}
+	return err
+}

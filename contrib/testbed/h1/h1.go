@@ -5,6 +5,7 @@ package h1
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -79,6 +80,7 @@ func readResponse(r *bufio.Reader) (a Response, err error) {
 // Pool is an unbounded pool of keep-alive connections to one address.
 type Pool struct {
 	Addr string
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // optional
 
 	mu   sync.Mutex
 	idle []*conn // most recently used last
@@ -100,7 +102,11 @@ func (p *Pool) Do(request []byte, timeout time.Duration) (Response, error) {
 			return a, err
 		}
 	}
-	c, err := net.DialTimeout("tcp", p.Addr, dialTimeout)
+	dial := p.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
+	}
+	c, err := dial(context.Background(), "tcp", p.Addr)
 	if err != nil {
 		return Response{}, err
 	}

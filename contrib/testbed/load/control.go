@@ -66,28 +66,27 @@ func (r *runner) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for _, addr := range append(append([]string(nil), r.spec.Members...), r.spec.Fronts...) {
-		for {
+		err := wait.Until(ctx, 50*time.Millisecond, func() error {
 			_, err := r.fetch(ctx, http.MethodGet, addr, "/ready")
-			if err == nil {
-				break
-			}
-			if wait.Sleep(ctx, 50*time.Millisecond) != nil {
-				return fmt.Errorf("not ready within %v: %w", readyTimeout, err)
-			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("not ready within %v: %w", readyTimeout, err)
 		}
 	}
 	if r.spec.ExpectedMembers == 0 {
 		return nil
 	}
 	for _, addr := range r.spec.Fronts {
-		for {
+		err := wait.Until(ctx, 200*time.Millisecond, func() error {
 			up, err := r.fetchMetricSum(ctx, addr, "backhand_member_candidate{")
-			if err == nil && int(up) >= r.spec.ExpectedMembers {
-				break
+			if err == nil && int(up) < r.spec.ExpectedMembers {
+				err = fmt.Errorf("%s sees %v members of %d", addr, up, r.spec.ExpectedMembers)
 			}
-			if wait.Sleep(ctx, 200*time.Millisecond) != nil {
-				return fmt.Errorf("within %v %s saw %v members of %d (%v)", readyTimeout, addr, up, r.spec.ExpectedMembers, err)
-			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("not ready within %v: %w", readyTimeout, err)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,7 +44,7 @@ func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, strings.Repeat("# more than fits in one piece\n", 1000))
 	case "/work":
 		m.works++
-		if m.works%10 == 0 {
+		if strings.HasSuffix(r.Header.Get("X-Work"), "0") { // a tenth, in any order of arrival
 			http.Error(w, "no", http.StatusServiceUnavailable)
 		}
 	}
@@ -73,15 +74,19 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, failed := 0, 0
+	want := 0
 	for _, q := range drawn.Requests {
 		if q.At >= s.Warmup && q.At < s.Warmup+s.Duration {
 			want++
 		}
 	}
 	for _, q := range r.Records {
-		if q.Status != 200 {
-			failed++
+		wantStatus := http.StatusOK
+		if q.Work.Microseconds()%10 == 0 {
+			wantStatus = http.StatusServiceUnavailable
+		}
+		if q.Status != wantStatus {
+			t.Errorf("request at %v: got status %d, want %d", q.At, q.Status, wantStatus)
 		}
 		if q.Member != 1 || q.Latency <= 0 {
 			t.Errorf("got member %d, latency %v; want member 1 and a positive latency", q.Member, q.Latency)
@@ -90,8 +95,8 @@ func TestRun(t *testing.T) {
 	if len(r.Records) != want || front.works != len(drawn.Requests) {
 		t.Errorf("got %d records, want %d; %d requests were sent, want %d", len(r.Records), want, front.works, len(drawn.Requests))
 	}
-	if failed < want/10-1 || failed > want/10+1 || !strings.Contains(r.FirstError, "503") {
-		t.Errorf("%d of %d requests failed, first error %q; want a tenth and 503", failed, want, r.FirstError)
+	if !strings.Contains(r.FirstError, "503") {
+		t.Errorf("got first error %q, want 503", r.FirstError)
 	}
 	// The fake load balancer reports every request as refused in its metrics, so expect about one
 	// refusal per request.
@@ -104,12 +109,22 @@ func TestRun(t *testing.T) {
 	}
 }
 
+// The error must give the reason for waiting, even if the wait ends during a poll.
 func TestFrontNotReady(t *testing.T) {
-	front, a, b, ideal := newFakeMember(t), newFakeMember(t), newFakeMember(t), newFakeMember(t)
-	s := spec(front, a, b, ideal)
-	s.ExpectedMembers = 3
-	ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	front := &fakeMember{}
+	var polls atomic.Int64
+	front.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/backhand/metrics" && polls.Add(1) == 2 {
+			cancel()
+			<-r.Context().Done()
+		}
+		front.ServeHTTP(w, r)
+	}))
+	defer front.Close()
+	s := spec(front, newFakeMember(t), newFakeMember(t), newFakeMember(t))
+	s.ExpectedMembers = 3
 	if _, err := Run(ctx, s); err == nil || !strings.Contains(err.Error(), "2 members of 3") {
 		t.Errorf("got %v, want an error about 2 members of 3", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"backhand/contrib/internal/wait"
 	"backhand/contrib/testbed/load"
 )
 
@@ -190,21 +189,19 @@ func (o *observer) get(ctx context.Context, target string) ([]byte, error) {
 	return body, err
 }
 
-// waitReady waits until the agent sees all nodes as candidates and serves requests.
-func (o *observer) waitReady(ctx context.Context) error {
-	for {
-		v, err := o.fetchView(ctx)
-		serve := 0
-		for _, r := range v.Rows {
-			serve += boolToInt(r.Candidate)
-		}
-		if err == nil && serve == o.nodes {
-			if _, err = o.get(ctx, "/ready"); err == nil {
-				return nil
-			}
-		}
-		if wait.Sleep(ctx, readyPollInterval) != nil {
-			return fmt.Errorf("%s is not ready: it sees %d serving nodes, want %d (%v)", o.addr, serve, o.nodes, err)
-		}
+// checkReady returns an error unless the agent sees all nodes as candidates and serves requests.
+func (o *observer) checkReady(ctx context.Context) error {
+	v, err := o.fetchView(ctx)
+	if err != nil {
+		return err
 	}
+	serving := 0
+	for _, r := range v.Rows {
+		serving += boolToInt(r.Candidate)
+	}
+	if serving != o.nodes {
+		return fmt.Errorf("it sees %d serving nodes, want %d", serving, o.nodes)
+	}
+	_, err = o.get(ctx, "/ready")
+	return err
 }

@@ -4,10 +4,13 @@ package watch
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"backhand/contrib/internal/wait"
 	"backhand/contrib/testbed/h1"
 )
 
@@ -18,6 +21,8 @@ type Spec struct {
 	RequestInterval time.Duration // per node
 	Warmup          time.Duration // load before the measured period
 	Duration        time.Duration // measured period
+
+	dial func(ctx context.Context, network, addr string) (net.Conn, error) // replaces TCP in tests
 }
 
 // Result is the outcome of the measured period.
@@ -49,7 +54,7 @@ const (
 
 // Run waits until all agents see each other, then monitors them.
 func Run(ctx context.Context, s Spec) (Result, error) {
-	client := &http.Client{Transport: &http.Transport{}, Timeout: pollTimeout}
+	client := &http.Client{Transport: &http.Transport{DialContext: s.dial}, Timeout: pollTimeout}
 	defer client.CloseIdleConnections()
 	observers := make([]*observer, len(s.Nodes))
 	for i, addr := range s.Nodes {
@@ -65,8 +70,8 @@ func waitAllReady(ctx context.Context, observers []*observer) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for _, e := range observers {
-		if err := e.waitReady(ctx); err != nil {
-			return err
+		if err := wait.Until(ctx, readyPollInterval, func() error { return e.checkReady(ctx) }); err != nil {
+			return fmt.Errorf("%s is not ready: %w", e.addr, err)
 		}
 	}
 	return nil
@@ -78,17 +83,17 @@ func (s Spec) measure(ctx context.Context, observers []*observer) (all Result, e
 	from := time.Now().Add(s.Warmup)
 	to := from.Add(s.Duration)
 	requesters := make([]*requester, len(observers))
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, e := range observers {
-		requesters[i] = &requester{pool: &h1.Pool{Addr: e.addr}}
-		wait.Go(func() { requesters[i].sendRequests(ctx, from, to, s.RequestInterval) })
-		wait.Go(func() {
+		requesters[i] = &requester{pool: &h1.Pool{Addr: e.addr, Dial: s.dial}}
+		wg.Go(func() { requesters[i].sendRequests(ctx, from, to, s.RequestInterval) })
+		wg.Go(func() {
 			if err := e.pollLoop(ctx, from, to, s.BeatInterval/pollsPerBeat); err != nil {
 				cancel(err)
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	if err := context.Cause(ctx); err != nil {
 		return all, err
 	}

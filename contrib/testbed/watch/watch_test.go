@@ -5,19 +5,33 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 const beatEvery = 100 * time.Millisecond
 
+// pipeListener accepts in-memory connections, so that the tests can use a simulated clock.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if c, ok := <-l; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l pipeListener) Close() error   { close(l); return nil }
+func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
 // fakeAgent is a fake agent that lists itself and one peer. Every tenth request to it fails.
 type fakeAgent struct {
-	*httptest.Server
+	listener           pipeListener
 	began              time.Time
 	lossStart, lossEnd time.Duration // the agent receives no beats between these times
 	rows               int           // number of peers that the agent lists
@@ -29,12 +43,20 @@ type fakeAgent struct {
 
 func newFakeAgent(t *testing.T, deaf, hears time.Duration) *fakeAgent {
 	a := &fakeAgent{began: time.Now(), lossStart: deaf, lossEnd: hears, rows: 1}
-	a.Server = httptest.NewServer(a)
-	t.Cleanup(a.Close)
+	a.listener = make(pipeListener)
+	server := &http.Server{Handler: a}
+	go server.Serve(a.listener)
+	t.Cleanup(func() {
+		synctest.Wait() // for dials of cancelled requests
+		server.Close()
+	})
 	return a
 }
 
 func (a *fakeAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/work" {
+		time.Sleep(requestWork)
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch r.URL.Path {
@@ -80,60 +102,75 @@ func (a *fakeAgent) view(now time.Time) (v view) {
 
 func spec(all ...*fakeAgent) Spec {
 	s := Spec{BeatInterval: beatEvery, RequestInterval: 20 * time.Millisecond, Warmup: 300 * time.Millisecond, Duration: 1700 * time.Millisecond}
-	for _, a := range all {
-		s.Nodes = append(s.Nodes, a.Listener.Addr().String())
+	agents := map[string]*fakeAgent{}
+	for i, a := range all {
+		addr := fmt.Sprintf("agent%d.test:80", i)
+		s.Nodes, agents[addr] = append(s.Nodes, addr), a
+	}
+	s.dial = func(_ context.Context, _, addr string) (net.Conn, error) {
+		client, server := net.Pipe()
+		agents[addr].listener <- server
+		return client, nil
 	}
 	return s
 }
 
 func TestRun(t *testing.T) {
-	r, err := Run(t.Context(), spec(newFakeAgent(t, 500*time.Millisecond, 1500*time.Millisecond), newFakeAgent(t, 0, 0)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r.Pairs != 2 || r.Alarms+r.UncertainAlarms != 1 || r.Dropped != 6 || r.MaxSendDelay != 3*time.Millisecond || r.FailedPolls != 0 {
-		t.Errorf("got %+v, want 2 pairs, 1 alarm, 6 dropped and a send delay of 3 ms", r)
-	}
-	if r.BeatsDue < 30 || r.BeatsDue > 40 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 || r.UnobservedBeats > r.BeatsReceived/2 {
-		t.Errorf("got %d of %d beats, %d unobserved; want about 34 due and 10 lost", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
-	}
-	if r.Requests < 100 || r.Failed < r.Requests/10-3 || r.Failed > r.Requests/10+3 || !strings.Contains(r.FirstError, "503") {
-		t.Errorf("%d of %d requests failed, first error %q; want a tenth and 503", r.Failed, r.Requests, r.FirstError)
-	}
-	if r.Slowest <= 0 || r.Slowest > responseTimeout {
-		t.Errorf("got Slowest %v, want a positive time within the timeout", r.Slowest)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r, err := Run(t.Context(), spec(newFakeAgent(t, 500*time.Millisecond, 1500*time.Millisecond), newFakeAgent(t, 0, 0)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Pairs != 2 || r.Alarms != 1 || r.UncertainAlarms != 0 || r.Dropped != 6 || r.MaxSendDelay != 3*time.Millisecond || r.FailedPolls != 0 {
+			t.Errorf("got %+v, want 2 pairs, 1 alarm, 6 dropped and a send delay of 3 ms", r)
+		}
+		if r.BeatsDue < 30 || r.BeatsDue > 40 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 || r.UnobservedBeats > r.BeatsReceived/2 {
+			t.Errorf("got %d of %d beats, %d unobserved; want about 34 due and 10 lost", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
+		}
+		if r.Requests != 170 || r.Failed != 18 || !strings.Contains(r.FirstError, "503") {
+			t.Errorf("%d of %d requests failed, first error %q; want 18 of 170 and 503", r.Failed, r.Requests, r.FirstError)
+		}
+		if r.Slowest != requestWork {
+			t.Errorf("got Slowest %v, want %v", r.Slowest, requestWork)
+		}
+	})
 }
 
 func TestIncompleteCluster(t *testing.T) {
-	a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
-	b.rows = 0
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	if _, err := Run(ctx, spec(a, b)); err == nil || !strings.Contains(err.Error(), "sees 1 serving nodes, want 2") {
-		t.Errorf("got %v, want an error that the agent sees only itself", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
+		b.rows = 0
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		if _, err := Run(ctx, spec(a, b)); err == nil || !strings.Contains(err.Error(), "sees 1 serving nodes, want 2") {
+			t.Errorf("got %v, want an error that the agent sees only itself", err)
+		}
+	})
 }
 
 func TestNodeDisappearsFromView(t *testing.T) {
-	a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
-	time.AfterFunc(500*time.Millisecond, func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.rows = 0
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0)
+		time.AfterFunc(500*time.Millisecond, func() {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.rows = 0
+		})
+		if _, err := Run(t.Context(), spec(a, b)); err == nil || !strings.Contains(err.Error(), "lists 0 other nodes") {
+			t.Errorf("got %v, want an error that a node has disappeared", err)
+		}
 	})
-	if _, err := Run(t.Context(), spec(a, b)); err == nil || !strings.Contains(err.Error(), "lists 0 other nodes") {
-		t.Errorf("got %v, want an error that a node has disappeared", err)
-	}
 }
 
 func TestInterrupt(t *testing.T) {
-	s := spec(newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0))
-	s.Duration = time.Minute
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	began := time.Now()
-	if _, err := Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 10*time.Second {
-		t.Errorf("got %v after %v, want a deadline error within 10s", err, time.Since(began))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := spec(newFakeAgent(t, 0, 0), newFakeAgent(t, 0, 0))
+		s.Duration = time.Minute
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		if _, err := Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 10*time.Second {
+			t.Errorf("got %v after %v, want a deadline error within 10s", err, time.Since(began))
+		}
+	})
 }
