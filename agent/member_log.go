@@ -100,7 +100,7 @@ func isDeliberatelyOut(f *node.Farm, m *node.Member) bool {
 	case f.Standing.Reason() != "":
 		return f.Standing.Off || f.Standing.Drain
 	case m.Node != nil:
-		return m.Node.State == node.Draining || m.Node.State == node.Leaving
+		return m.IsDraining() || m.Node.State == node.Leaving
 	}
 	return m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain)
 }

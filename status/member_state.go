@@ -57,7 +57,7 @@ func detectFaults(m *node.Member, now time.Time) memberFaults {
 	if m.Node == nil {
 		return f | physicalFaults(m.Physical)
 	}
-	if health.Has(node.FaultCheck) {
+	if health.Has(node.FaultCheck) && (m.Node.State != node.Up || !m.IsDraining()) {
 		f |= faultOriginDown
 	}
 	if m.Node.Kept {
@@ -71,6 +71,9 @@ func detectFaults(m *node.Member, now time.Time) memberFaults {
 	}
 	switch m.Node.State {
 	case node.Up:
+		if m.IsDraining() {
+			f |= faultDraining
+		}
 	case node.Draining:
 		f |= faultDraining
 	case node.Leaving:
@@ -142,6 +145,9 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	case faultDraining:
 		if m.Physical != nil {
 			return withReason("accepts no new requests", &m.Physical.Standing, now)
+		}
+		if m.Node.State != node.Draining {
+			return sanitize(m.Service.Why)
 		}
 		return strings.TrimSpace("accepts no new requests " + parenthesize(drainReason(m.Node)))
 	case faultLeaving:

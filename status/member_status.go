@@ -159,7 +159,7 @@ func (m *memberStatus) describeProblem(now time.Time) string {
 		return "no beats received"
 	case p == nil && m.isBooting():
 		return "no beats received, then " + first.describeOne(m.member, now)
-	case first == faultDraining && p == nil:
+	case first == faultDraining && p == nil && m.member.Node.State == node.Draining:
 		return cmp.Or(sanitize(m.member.Node.Why), "accepts no new requests")
 	case first == faultStatsOverdue:
 		return "no statistics received"

@@ -188,7 +188,7 @@ func newService(s *node.Service) *Service {
 }
 
 // versionLabel returns the version of the member's application, as set by 'backhand deploy'.
-func (r Row) versionLabel() string { return r.Labels["version"] }
+func (r Row) versionLabel() string { return cmp.Or(r.Labels["version."+r.Farm], r.Labels["version"]) }
 
 // zoneAndLabelsCell returns text such as "zone north, weight 2, gpu, rack=r1", or "".
 func (r Row) zoneAndLabelsCell() string {

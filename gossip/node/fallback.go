@@ -32,7 +32,7 @@ func (f *Farm) allMembersOff() bool {
 	for _, m := range f.Members {
 		switch {
 		case m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain):
-		case m.Node != nil && m.Node.State == Draining:
+		case m.IsDraining():
 		default:
 			return false
 		}

@@ -15,6 +15,9 @@ type Farm struct {
 	Weighted   bool         // the candidates' weights differ
 	Others     OtherMembers // aggregates of the members that are not listed
 
+	// MixedVersions says that the live candidates and draining members differ in [Member.Version].
+	MixedVersions bool
+
 	// Aggregates of the live nodes' beats. They change slowly, so sharing them causes no herding.
 	Level float64 // requests in flight divided by total capacity in requests/s; 0 if unknown
 	Mu    float64 // median service rate of one busy slot in requests/s; 0 if unknown

@@ -85,7 +85,7 @@ func (m *Member) Health(now time.Time) Health {
 	if m.Live.Pending(now, errorRateMemory) > 0 && m.StatusMix().Failed > 0.5 {
 		h.Faults |= FaultErrorRate
 	}
-	if m.Service != nil && !m.Service.Ready || m.Physical != nil && m.Physical.Standing.Down {
+	if m.Service != nil && !m.Service.Ready && !m.Service.isDrained() || m.Physical != nil && m.Physical.Standing.Down {
 		h.Faults |= FaultCheck
 		h.NoAnswer = m.Service != nil && NoAnswer(m.Service.Why) || m.Physical != nil && m.Physical.Standing.NoAnswer
 	}

@@ -181,6 +181,8 @@ func (m *Member) Unfit() string {
 		return m.Node.State.String()
 	case m.Node.State != Up:
 		return "state unknown"
+	case m.IsDraining():
+		return Draining.String()
 	case !m.Service.Ready && m.Service.Why != "":
 		return "origin down: " + m.Service.Why
 	case !m.Service.Ready:
@@ -189,11 +191,33 @@ func (m *Member) Unfit() string {
 	return ""
 }
 
+// A deployment of one farm cannot drain the whole node. It announces the service as not ready, with
+// one of these reasons, so that older agents stop using it too.
+const (
+	reasonDrained   = "drained by backhand deploy"   // it keeps its sticky sessions
+	reasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests
+	// reasonDeployingPrefix precedes the reason of an origin that also fails its health check.
+	reasonDeployingPrefix = "deploying: "
+)
+
+func (s *Service) isDrained() bool { return !s.Ready && s.Why == reasonDrained }
+
+// IsDraining reports whether the member is a node that is draining, or that a deployment has taken
+// out of this farm.
+func (m *Member) IsDraining() bool {
+	if m.Node == nil {
+		return false
+	}
+	why := m.Service.Why
+	return m.Node.State == Draining ||
+		!m.Service.Ready && (why == reasonDrained || why == reasonWithdrawn || strings.HasPrefix(why, reasonDeployingPrefix))
+}
+
 // eligibleExceptDraining reports whether the member is draining but otherwise eligible.
 func (m *Member) eligibleExceptDraining() bool {
 	switch {
 	case m.Node != nil:
-		return m.Node.State == Draining && m.Service.Ready
+		return m.Node.State == Draining && m.Service.Ready || m.Node.State != Leaving && m.Service.isDrained()
 	case m.Physical != nil:
 		return m.Physical.Standing.Drain && m.Physical.Standing.eligibleExceptDraining()
 	}

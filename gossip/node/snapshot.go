@@ -18,6 +18,8 @@ type Snapshot struct {
 	Farms     []*Farm // sorted by name
 	HighWater float64 // load that counts as full, see type [HighWater]
 
+	MixedVersions bool // some farm has Farm.MixedVersions
+
 	byName map[string]*Farm
 	byID   map[ID]*Node
 }
@@ -78,6 +80,8 @@ func NewSnapshot(p Parts) *Snapshot {
 	for _, f := range s.Farms {
 		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.forFarm(f.Name)
 		f.judgeMembers(f.aggregateLoad(p.Taken), p.Taken)
+		f.MixedVersions = f.hasMixedVersions(p.Taken)
+		s.MixedVersions = s.MixedVersions || f.MixedVersions
 	}
 	return s
 }
