@@ -27,7 +27,7 @@ func addSelf() Spec {
 			"serve the farm, have a healthy origin and not be draining. The farm must not be off " +
 			"or down.",
 		Source: sourceBuiltinsH, Example: "addSelf",
-		Make: func(*Args) Step { return Step{Run: appendSelf} },
+		Make: func(*Args) Step { return Step{Run: appendSelf, addsSelf: true} },
 	}
 }
 

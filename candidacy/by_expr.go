@@ -50,7 +50,7 @@ func makeByExpr(a *Args) Step {
 		return Step{}
 	}
 	if e.resultType == typeBool {
-		return Step{Run: e.filter, Note: e.explain, Why: "condition is false", Ahead: e.precomputeMode()}
+		return Step{Run: e.filter, Note: e.explain, Why: "condition is false", Ahead: e.precomputeMode(), accepts: e.accepts}
 	}
 	return Step{Run: e.sort, First: e.moveBestToFront, Note: e.explain, Sorts: e.causesHerding()}
 }
@@ -61,6 +61,9 @@ type expression struct {
 	program     *vm.Program
 	memberVars  []exprVar // member variables that it uses
 	requestVars []exprVar // request variables that it uses
+
+	// accepts is set for a condition on a member's name, zone or labels; see Chain.Accepts.
+	accepts func(*Request, *node.Member) bool
 
 	evaluators sync.Pool // of *evaluator
 }

@@ -33,10 +33,7 @@ func compileExpr(source string) (*expression, error) {
 		return nil, errors.New("EXPRESSION is not valid UTF-8")
 	}
 	names := exprVars()
-	options := []expr.Option{expr.Env(exprTypes(names)), expr.MaxNodes(maxExprNodes), expr.DisableAllBuiltins()}
-	for _, f := range allowedExprFuncs() {
-		options = append(options, expr.EnableBuiltin(f))
-	}
+	options := exprOptions(names)
 	// Validate the unoptimized tree, because the optimizer rewrites the expression.
 	asWritten, err := expr.Compile(source, append(slices.Clone(options), expr.Optimize(false))...)
 	if err != nil {
@@ -61,7 +58,21 @@ func compileExpr(source string) (*expression, error) {
 		}
 	}
 	e.evaluators.New = e.newEvaluator
+	if e.resultType == typeBool && slices.ContainsFunc(e.memberVars, func(v exprVar) bool { return v.isIdentity }) {
+		if e.accepts, err = compileIdentityTest(e, source, c.numberComparisons); err != nil {
+			return nil, exprError(source, err)
+		}
+	}
 	return e, nil
+}
+
+// exprOptions returns the library's options for an expression with the given variables.
+func exprOptions(vars []exprVar) []expr.Option {
+	options := []expr.Option{expr.Env(exprTypes(vars)), expr.MaxNodes(maxExprNodes), expr.DisableAllBuiltins()}
+	for _, f := range allowedExprFuncs() {
+		options = append(options, expr.EnableBuiltin(f))
+	}
+	return options
 }
 
 // exprError rewords a library error and adds its position, counted in characters.
@@ -111,6 +122,8 @@ type exprChecker struct {
 	letTypes map[string]exprType // types of the variables declared with let
 	usedVars []exprVar
 	err      *file.Error // first error
+
+	numberComparisons []file.Location
 }
 
 func (c *exprChecker) rejectf(n ast.Node, format string, args ...any) exprType {
@@ -209,6 +222,7 @@ func (c *exprChecker) checkBinary(n *ast.BinaryNode) exprType {
 	case "+", "-", "*", "/", "**", "^":
 		return both(typeNumber, typeNumber)
 	case "<", "<=", ">", ">=":
+		c.recordComparison(n, typeNumber)
 		return both(typeNumber, typeBool)
 	case "&&", "and", "||", "or":
 		return both(typeBool, typeBool)
@@ -223,6 +237,7 @@ func (c *exprChecker) checkBinary(n *ast.BinaryNode) exprType {
 	case "==", "!=":
 		left := c.check(n.Left)
 		c.expectType(n.Right, left)
+		c.recordComparison(n, left)
 		return typeBool
 	case "in":
 		return c.checkInOperator(n)
@@ -243,7 +258,14 @@ func (c *exprChecker) checkInOperator(n *ast.BinaryNode) exprType {
 	for _, v := range list.Nodes {
 		c.expectType(v, left)
 	}
+	c.recordComparison(n, left)
 	return typeBool
+}
+
+func (c *exprChecker) recordComparison(n *ast.BinaryNode, operands exprType) {
+	if operands == typeNumber {
+		c.numberComparisons = append(c.numberComparisons, n.Location())
+	}
 }
 
 // describeArgument describes the argument of stat, label or has for error messages.

@@ -38,6 +38,7 @@ type exprVar struct {
 	fromRequest     bool // describes the request, so c may be nil
 	isLocal         bool // known only to this agent
 	isTimeDependent bool // changes between snapshots
+	isIdentity      bool // the member's name, zone or label
 	rarelyChanges   bool
 	isCall          bool // the result of a call with a constant argument, such as label("gpu")
 }
@@ -52,8 +53,8 @@ const (
 // exprVars returns all predeclared variables and functions.
 func exprVars() []exprVar {
 	names := []exprVar{
-		{name: "name", typ: typeString, rarelyChanges: true, stringValue: func(_ *Request, c *node.Member) string { return c.Name }},
-		{name: "zone", typ: typeString, rarelyChanges: true, stringValue: zoneOf},
+		{name: "name", typ: typeString, isIdentity: true, rarelyChanges: true, stringValue: func(_ *Request, c *node.Member) string { return c.Name }},
+		{name: "zone", typ: typeString, isIdentity: true, rarelyChanges: true, stringValue: zoneOf},
 		{name: "self", typ: typeBool, rarelyChanges: true, boolValue: func(_ *Request, c *node.Member) bool { return c.Self }},
 		{name: labelFuncName, typ: typeFunc},
 		{name: hasFuncName, typ: typeFunc},
@@ -77,7 +78,7 @@ func exprVars() []exprVar {
 
 // labelCallVar returns the variable that represents label(key) or has(key).
 func labelCallVar(fn, key string) exprVar {
-	n := exprVar{name: fmt.Sprintf("%s(%q)", fn, key), typ: typeString, rarelyChanges: true, isCall: true}
+	n := exprVar{name: fmt.Sprintf("%s(%q)", fn, key), typ: typeString, isIdentity: true, rarelyChanges: true, isCall: true}
 	n.stringValue = func(_ *Request, c *node.Member) string {
 		value, _ := c.Label(key)
 		return value

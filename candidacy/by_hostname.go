@@ -37,6 +37,7 @@ func makeByHostname(a *Args) Step {
 		Run: func(_ *Request, in []*node.Member) []*node.Member {
 			return slices.DeleteFunc(in, func(m *node.Member) bool { return !re.MatchString(m.Name) })
 		},
-		Why: "does not match",
+		accepts: func(_ *Request, m *node.Member) bool { return re.MatchString(m.Name) },
+		Why:     "does not match",
 	}
 }

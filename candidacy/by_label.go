@@ -25,13 +25,14 @@ func makeByLabel(a *Args) Step {
 	if text != "" && (key == "" || len(key) > node.MaxLabel || len(value) > node.MaxLabel) {
 		a.Fail("the label is %q, want KEY or KEY=VALUE, each at most %d bytes", text, node.MaxLabel)
 	}
+	accepts := func(_ *Request, m *node.Member) bool {
+		v, ok := m.Label(key)
+		return ok && (!exact || v == value)
+	}
 	return Step{
-		Ahead: Once,
-		Run: func(_ *Request, in []*node.Member) []*node.Member {
-			return slices.DeleteFunc(in, func(m *node.Member) bool {
-				v, ok := m.Label(key)
-				return !ok || exact && v != value
-			})
+		Ahead: Once, accepts: accepts,
+		Run: func(req *Request, in []*node.Member) []*node.Member {
+			return slices.DeleteFunc(in, func(m *node.Member) bool { return !accepts(req, m) })
 		},
 		Note: func(_ *Request, m *node.Member) string {
 			if v, ok := m.Label(key); ok {

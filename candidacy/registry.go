@@ -63,6 +63,12 @@ type Step struct {
 	sessionStats *sessionStats // set by bySession
 
 	findSessionOwner func(*Request, []*node.Member) *node.Member // set by bySession
+	// accepts is set for a step that drops members by their identity; see Chain.Accepts.
+	accepts func(*Request, *node.Member) bool
+	// balances marks a step for which any candidate would do; see Request.Preferred.
+	balances bool
+	// addsSelf marks addSelf.
+	addsSelf bool
 	// maxAge is the limit of a byAge step.
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.

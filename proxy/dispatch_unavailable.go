@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
@@ -105,9 +106,9 @@ func isClosed(err error) bool {
 	return failure.IsConnLost(err) && (!ok || op.Op != "remote error")
 }
 
-// lacksUsableMember reports whether d is empty or a fallback because the farm has no usable member,
-// and not because of the chain or the request. A farm that an operator has switched off is not
-// expected back.
+// lacksUsableMember reports whether d is empty or a fallback because no member that the chain
+// accepts is usable, and not because of the chain or the request. A farm that an operator has
+// switched off is not expected back.
 func lacksUsableMember(x *exchange, d *decision) bool {
 	if d.fallback == noFallback && !d.isEmpty() {
 		return false
@@ -119,8 +120,14 @@ func lacksUsableMember(x *exchange, d *decision) bool {
 	if farm.Standing.Off {
 		return false
 	}
+	req := candidacy.Request{Method: x.outcome.Method, Host: x.hostName, Path: x.path.Normalized, Client: x.client.Client, Now: x.now}
+	isAccepted := func(m *node.Member) bool { return x.route.Chain.Accepts(&req, m) }
+	if !slices.ContainsFunc(farm.Members, isAccepted) { // there is no particular member to wait for
+		isAccepted = func(*node.Member) bool { return true }
+	}
 	own := x.site.origin(farm.Name)
-	isOwnUsable := own != nil && !slices.Contains(x.triedOrigins, own) && isOriginUsable(own, farm.Self)
+	isOwnUsable := own != nil && !slices.Contains(x.triedOrigins, own) && isOriginUsable(own, farm.Self) &&
+		isAccepted(farm.Self)
 	if isOwnUsable && d.origin == own {
 		return false
 	}
@@ -130,7 +137,7 @@ func lacksUsableMember(x *exchange, d *decision) bool {
 		}
 		// Chains differ in how soon they drop a silent node, so one that is late does not count.
 		isLate := m.Node != nil && m.Age(x.now) > m.Node.Beats(2)
-		return !isLate && !m.Live.Unreachable(x.now) &&
+		return isAccepted(m) && !isLate && !m.Live.Unreachable(x.now) &&
 			!slices.ContainsFunc(x.tried, func(t *node.Member) bool { return t.Key == m.Key })
 	})
 }
@@ -138,7 +145,7 @@ func lacksUsableMember(x *exchange, d *decision) bool {
 // isOriginUsable reports whether the local origin is up and not drained. self may be nil. The
 // origin of an agent that is shutting down is usable, because waiting for it would be futile.
 func isOriginUsable(own *Origin, self *node.Member) bool {
-	return own.downReason() == "" && (self == nil || self.Node.State != node.Draining)
+	return own.downReason() == "" && (self == nil || !self.IsDraining())
 }
 
 // refusalDelay returns how long an upload to an agent pauses when its replay buffer is full. If the
