@@ -24,6 +24,7 @@ func byCapacity() Spec {
 
 func makeByCapacity(*Args) Step {
 	return Step{
+		balances: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			return sortBy(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })
 		},

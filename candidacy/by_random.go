@@ -8,7 +8,7 @@ func byRandom() Spec {
 		Doc:    "Shuffles the candidates. Every order is equally likely, regardless of weights.",
 		Source: sourceWhitePaper, Example: "byRandom",
 		Make: func(*Args) Step {
-			return Step{Shuffles: true, Run: func(req *Request, in []*node.Member) []*node.Member {
+			return Step{Shuffles: true, balances: true, Run: func(req *Request, in []*node.Member) []*node.Member {
 				return shuffle(req, in, len(in))
 			}}
 		},

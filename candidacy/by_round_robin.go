@@ -30,6 +30,7 @@ func byRoundRobin() Spec {
 func makeByRoundRobin(*Args) Step {
 	r := new(rotation)
 	return Step{
+		balances: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			if i := r.next(req, in, (*node.Member).Weight); i > 0 {
 				// Rotate the list, so that the members after the chosen one follow it.

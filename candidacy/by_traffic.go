@@ -74,7 +74,7 @@ func makeByTraffic(a *Args) Step {
 	if t.slope > 1 {
 		a.Fail("A is %v, want a number from 0 to 1", t.slope)
 	}
-	return Step{Run: t.sort, First: t.moveBestToFront, Note: t.explain}
+	return Step{Run: t.sort, First: t.moveBestToFront, Note: t.explain, balances: true}
 }
 
 // costCurve maps utilization (in-flight requests per slot) to cost.

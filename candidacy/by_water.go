@@ -37,7 +37,8 @@ func makeByWater(a *Args) Step {
 		a.Fail("H is %v, want at most %d beats", w.horizonBeats, maxHorizonBeats)
 	}
 	return Step{
-		Digest: w.targetLevel,
+		balances: true,
+		Digest:   w.targetLevel,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			if !w.anyBelowLevel(req, in) {
 				return sortBy(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })

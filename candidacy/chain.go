@@ -168,9 +168,19 @@ func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
 		default:
 			in = s.Run(req, in)
 		}
+		if req.Preferred != nil && s.balances {
+			moveToFront(in, req.Preferred)
+		}
 		c.countDropped(i, before-len(in))
 	}
 	return in
+}
+
+// moveToFront makes m the first member of list, if it is in the list.
+func moveToFront(list []*node.Member, m *node.Member) {
+	if i := slices.Index(list, m); i > 0 {
+		list[0], list[i] = m, list[0]
+	}
 }
 
 // countDropped avoids the atomic write for the many steps that only reorder.

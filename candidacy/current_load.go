@@ -77,7 +77,7 @@ type loadSorter struct {
 }
 
 func (l *loadSorter) step() Step {
-	return Step{Run: l.sort, First: l.moveBestToFront, Note: l.explain, loadSorter: l}
+	return Step{Run: l.sort, First: l.moveBestToFront, Note: l.explain, loadSorter: l, balances: true}
 }
 
 // sort orders by health and then by load. An added penalty would not do, because the load average

@@ -28,6 +28,10 @@ type Request struct {
 	Rand *rand.Rand // never nil
 	Farm *node.Farm // nil only if there are no candidates
 
+	// Preferred, if not nil, is put first by the steps that balance by load, chance or turn. It
+	// overrules no filter, session, hash or explicit order.
+	Preferred *node.Member
+
 	// Redirect is set by a step to redirect the client to the chosen member.
 	Redirect Redirect
 

@@ -15,6 +15,10 @@ import (
 
 func (u *upstream) Status() int { return u.x.res.Status }
 
+func (u *upstream) IsHTML() bool {
+	return bytes.HasPrefix(u.x.res.Value(h1.ContentType), []byte("text/html"))
+}
+
 func (u *upstream) Responder() (*node.Member, *node.Farm, bool) {
 	x, at := u.x, &u.x.at
 	byCookie := x.routingCookies != nil && x.routingCookies.pinned

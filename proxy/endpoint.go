@@ -21,6 +21,7 @@ type endpoint struct {
 	workUntil    atomic.Int32 // until then the endpoint is known to be work
 	streamUntil  atomic.Int32 // until then it is known to be long polls or idle streams
 	failingSince atomic.Int32 // no request has succeeded since; 0 if the last one has
+	failedAt     atomic.Int32 // of the last failure; 0 if there was none
 
 	hang hang.Class
 }
@@ -69,7 +70,7 @@ func (x *exchange) endpoint() *endpoint {
 		e = &x.spareEndpoint
 	}
 	e.key.Store(uint32(key >> 32))
-	for _, field := range [...]*atomic.Int32{&e.worstWaitMillis, &e.meanDuration, &e.workUntil, &e.streamUntil, &e.failingSince} {
+	for _, field := range [...]*atomic.Int32{&e.worstWaitMillis, &e.meanDuration, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt} {
 		field.Store(0)
 	}
 	e.hang.Reset()
@@ -78,6 +79,14 @@ func (x *exchange) endpoint() *endpoint {
 
 // uptime returns the clock of an endpoint's times.
 func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.epoch) / time.Second) }
+
+// timeOfMark converts the value of failingSince or failedAt, which is rounded up.
+func (x *exchange) timeOfMark(mark int32) time.Time {
+	if mark == 0 {
+		return time.Time{}
+	}
+	return x.h.hedging.epoch.Add(time.Duration(mark-1) * time.Second)
+}
 
 // storeIfChanged avoids needless writes, so that the cache line stays shared between processors.
 func storeIfChanged(field *atomic.Int32, v int32) {

@@ -156,6 +156,7 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	if waited < e.hang.Patience(x.uptime(), usual) {
 		return
 	}
+	at.reportHang(waited)
 	s := node.Sample{Class: at.class, Result: node.GaveUp}
 	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
 		at.hasHung, s.Result = true, node.Failed

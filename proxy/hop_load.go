@@ -180,6 +180,7 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 	x.updateNow()
 	if hasCause || reported.reachedOrigin() {
 		x.unreached.failedAtOrigin++
+		at.reportResult(node.Failed)
 		at.end(node.GaveUp)
 	} else {
 		at.recordRefusal()

@@ -30,9 +30,15 @@ func (x *exchange) expectedPauses() pauseKind {
 
 var errStreamIdle = failure.New(failure.StreamIdle, errors.New("the stream reached response_idle"))
 
-// excuseIdleStream replaces the error of a stream that has ended at Site.ResponseIdle, so that it
-// does not count against the member.
+var errStreamDeployed = failure.New(failure.StreamIdle, errors.New("a deployment ended the event stream"))
+
+// excuseIdleStream replaces the error of a stream that has ended at Site.ResponseIdle, or because a
+// deployment did not wait for it, so that it does not count against the member.
 func (x *exchange) excuseIdleStream(err error) error {
+	isDeploying := x.h.releaseObserver.Load() != nil
+	if failure.ReasonOf(err) == failure.IncompleteResponse && x.at.isIdleEventStream && isDeploying {
+		return errStreamDeployed
+	}
 	limit := x.site.ResponseIdle
 	if x.at.toAgent {
 		// The member's agent times out first and can only close the connection. It may have our

@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/retry404"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/urlpath"
@@ -72,7 +73,8 @@ func (x *exchange) findRoute() error {
 	if err := checkLoop(x); err != nil {
 		return err
 	}
-	if hasRules {
+	mayLackFile := x.route != nil && x.h.cfg.Snapshot().MixedVersions && x.isAssetOfMixedFarm()
+	if hasRules || mayLackFile {
 		if err := x.applyRules(identity); err != nil {
 			if rejection, ok := err.(*filter.Rejection); ok {
 				x.outcome.Route = cmp.Or(found.RejectingLabel(rejection.Rule), x.outcome.Route)
@@ -81,10 +83,18 @@ func (x *exchange) findRoute() error {
 			return err
 		}
 	}
+	if mayLackFile {
+		retry404.ApplyDefault(x.rules)
+	}
 	if x.route == nil && x.site.defaultOrigin == nil {
 		return failure.Newf(failure.NoRoute, "host %q, path %q", x.hostName, x.path.Normalized)
 	}
 	return x.checkMaxForwards()
+}
+
+// isAssetOfMixedFarm reports whether the request is for a file that only some versions may have.
+func (x *exchange) isAssetOfMixedFarm() bool {
+	return x.site.farmOf(x.h.cfg.Snapshot(), x.route.Farm).MixedVersions && retry404.IsAsset(&x.req, x.path.Normalized)
 }
 
 // newArrival describes a request that its own rules have admitted. s must have its routes.

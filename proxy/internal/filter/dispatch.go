@@ -22,7 +22,7 @@ type Dispatcher interface {
 // StatusExcuser is a Dispatcher under which a 404 may say nothing about a member's health.
 type StatusExcuser interface {
 	// Excuses404 runs for each attempt, concurrently in a hedge, so it must not change r.
-	Excuses404(r *Request, farm *node.Farm, now time.Time) bool
+	Excuses404(r *Request, farm *node.Farm) bool
 }
 
 // Errors of the dispatch phase. Neither reaches the client.
@@ -81,6 +81,8 @@ type Upstream interface {
 
 	// Status returns the status of the current response.
 	Status() int
+	// IsHTML reports whether the current response has the type text/html.
+	IsHTML() bool
 	// Responder returns the member that sent the first response, and its farm. Both are nil if the
 	// request may not go to another member. isSticky reports that the member holds its session.
 	Responder() (m *node.Member, farm *node.Farm, isSticky bool)
@@ -116,9 +118,9 @@ func (d *Dispatch) Next() error {
 }
 
 // Excuses404 reports whether a 404 from a member of the farm must not count against that member.
-func (r *Request) Excuses404(farm *node.Farm, now time.Time) bool {
+func (r *Request) Excuses404(farm *node.Farm) bool {
 	for _, rule := range r.Rules {
-		if f, ok := rule.Filter.(StatusExcuser); ok && f.Excuses404(r, farm, now) {
+		if f, ok := rule.Filter.(StatusExcuser); ok && f.Excuses404(r, farm) {
 			return true
 		}
 	}

@@ -1,0 +1,127 @@
+package proxy
+
+import (
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// ReleaseObserver collects the results of requests during a deployment, and directs some requests
+// to the members whose new release is being judged. Its methods are called concurrently, and must
+// not block.
+type ReleaseObserver interface {
+	// Recruit returns a member of the farm that should get a request for the page, or nil. If the
+	// request has a sticky session, owner is the member that holds it, and otherwise nil. The
+	// route's chain may overrule the result.
+	Recruit(farm *node.Farm, page uint64, owner *node.Member) *node.Member
+	// Record adds the result of an attempt. A slow one is first reported with the result
+	// node.GaveUp.
+	Record(ReleaseSample)
+}
+
+// ReleaseSample describes an attempt to a [ReleaseObserver].
+type ReleaseSample struct {
+	node.Sample
+	Member *node.Member
+	Sender node.ID   // the agent that chose the member
+	Start  time.Time // of the attempt
+	// Page is equal for requests with the same farm, method and path, apart from path segments that
+	// contain digits.
+	Page uint64
+	// FailedAt is when an earlier request for the page last failed, and FailingSince is since when
+	// none has succeeded. Either may be zero.
+	FailedAt, FailingSince time.Time
+}
+
+// SetReleaseObserver installs o, or removes the observer if o is nil.
+func (h *Handler) SetReleaseObserver(o ReleaseObserver) {
+	if o == nil {
+		h.releaseObserver.Store(nil)
+	} else {
+		h.releaseObserver.Store(&o)
+	}
+}
+
+// releasePatience is the wait after which a hanging request counts as a failure of a release even
+// if its client stays. It allows for the first requests to an application that starts slowly.
+const releasePatience = 20 * time.Second
+
+// releaseReport is how much of an attempt the observer knows.
+type releaseReport uint8
+
+const (
+	reportedNothing releaseReport = iota
+	reportedSlow
+	reportedResult
+)
+
+// reportResult passes the attempt's result to the observer, if there is one. It must precede the
+// update of the endpoint's history.
+func (at *attempt) reportResult(result node.Result) {
+	// A member that cannot be reached says nothing about its release.
+	if o := at.x.h.releaseObserver.Load(); o != nil && result != node.GaveUp && !at.undelivered {
+		at.reportTo(*o, result, reportedResult)
+	}
+}
+
+// reportHang tells the observer about an attempt that has waited far longer than usual.
+func (at *attempt) reportHang(waited time.Duration) {
+	switch o := at.x.h.releaseObserver.Load(); {
+	case o == nil, at.metQueue: // an overload is no fault of the release
+	case at.ended || waited >= releasePatience:
+		at.reportTo(*o, node.Failed, reportedResult)
+	default:
+		at.reportTo(*o, node.GaveUp, reportedSlow)
+	}
+}
+
+//go:noinline
+func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releaseReport) {
+	if at.reported >= report || at.member == nil || at.member.Node == nil {
+		return
+	}
+	at.reported = report
+	x := at.x
+	e := x.endpoint()
+	s := ReleaseSample{
+		Sample: at.sample(result), Member: at.member, Sender: x.h.cfg.Self, Start: at.start, Page: x.endpointKey(),
+		FailedAt: x.timeOfMark(e.failedAt.Load()), FailingSince: x.timeOfMark(e.failingSince.Load()),
+	}
+	e.describeFailure(x.uptime(), &s.Sample)
+	if x.hop != nil {
+		s.Sender = x.hop.Sender
+	}
+	o.Record(s)
+}
+
+// offerToNewRelease replaces the first decision about a request if the observer recruits it, and
+// the chain agrees.
+//
+//go:noinline
+func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
+	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil
+	if d.member == nil || d.fallback != noFallback || len(x.tried) > 0 || isBoundOtherwise ||
+		x.isStream || node.ClassOf(sc.req.Method, sc.req.Host, sc.req.Path).IsFile() {
+		return
+	}
+	var owner *node.Member
+	if d.pinned {
+		if !isSafeMethod(sc.req.Method) { // a submitted form would be lost with its session
+			return
+		}
+		owner = d.member
+	}
+	recruiter := o.Recruit(d.farm, x.endpointKey(), owner)
+	if recruiter == nil || recruiter == d.member {
+		return
+	}
+	if owner != nil {
+		sc.tried = append(sc.tried, owner)
+	}
+	var other decision
+	sc.req.Preferred, sc.req.Bound = recruiter, false
+	x.site.chooseInFarm(&other, d.farm, x.route, sc, runChainCached)
+	if other.member == recruiter {
+		*d = other
+	}
+}
