@@ -25,31 +25,37 @@ const (
 	homePageInterval      = 2 * time.Second // see watchHomePages
 )
 
-// checkOrigins runs the checks that the current step needs, if any.
-func (d *deployer) checkOrigins(ctx context.Context) {
+// checkOrigins runs the checks that the deployment's step needs, if any, and clears h.isChecking.
+func (d *deployer) checkOrigins(ctx context.Context, h *deployment) {
+	a := d.agent
 	d.mu.Lock()
-	step, needsBaseline, answered := d.host.Step, d.host.NeedsBaseline(), d.host.Answered
+	step, needsBaseline, answered := h.Step, h.NeedsBaseline(), h.Answered
+	farms, _ := a.listFarms(h.farm)
+	required := slices.DeleteFunc(slices.Clone(farms), func(farm string) bool { return !h.Requires(farm, farms) })
 	began := time.Now()
 	d.mu.Unlock()
-	switch a := d.agent; {
+	switch {
 	case needsBaseline:
-		answered, _ = a.requestHomePages(ctx, homePageTimeoutBefore)
+		answered, _ = a.requestHomePages(ctx, farms, homePageTimeoutBefore)
 		d.mu.Lock()
-		d.host.RecordBaseline(began, answered)
+		h.RecordBaseline(began, answered)
 		d.mu.Unlock()
 	case step == rollout.Checking:
-		problem := a.findUnhealthyOrigin(ctx, answered)
+		problem := a.findUnhealthyOrigin(ctx, required, answered)
 		d.mu.Lock()
-		d.host.RecordCheck(began, problem)
+		h.RecordCheck(began, problem)
 		d.mu.Unlock()
 		component.Sleep(ctx, min(a.config.Load().Gossip.Interval, time.Second))
 	}
+	d.mu.Lock()
+	h.isChecking = false
+	d.mu.Unlock()
 }
 
 // watchHomePages keeps d.homePages current while a member is about to leave one of this host's
 // farms, so that it does not rely on a dead application. d.mu must be held.
 func (d *deployer) watchHomePages(ctx context.Context, v *rollout.View) {
-	own := d.host.Beat()
+	own := d.announced.Load().beat
 	isNeeded := !own.Step.IsInstalling() &&
 		slices.ContainsFunc(d.agent.config.Load().Serve, mayHangUnnoticed) &&
 		slices.ContainsFunc(v.Peers, func(p rollout.Peer) bool {
@@ -80,7 +86,8 @@ func (d *deployer) pollHomePages(ctx context.Context) {
 			d.homePages = result
 		}
 	}
-	_, failing := d.agent.requestHomePages(ctx, homePageTimeoutBefore)
+	farms, _ := d.agent.listFarms("")
+	_, failing := d.agent.requestHomePages(ctx, farms, homePageTimeoutBefore)
 	for {
 		publish(ctx, rollout.HomePages{Failing: failing})
 		if !component.Sleep(ctx, homePageInterval) {
@@ -93,18 +100,21 @@ func (d *deployer) pollHomePages(ctx context.Context) {
 				publish(request, rollout.HomePages{Pending: true})
 			})
 		}
-		_, failing = d.agent.requestHomePages(request, homePageTimeoutAfter)
+		_, failing = d.agent.requestHomePages(request, farms, homePageTimeoutAfter)
 		cancel()
 	}
 }
 
-// requestHomePages requests the home page of each origin that may hang unnoticed, or the page of
-// its check. It returns the farms that answer, and the others in the format of rollout.HomePages.
-func (a *Agent) requestHomePages(ctx context.Context, timeout time.Duration) (answered []string, failing uint64) {
+// requestHomePages requests the home page of each of the farms whose origin may hang unnoticed, or
+// the page of its check. It returns the farms that answer, and the others in the format of
+// rollout.HomePages.
+func (a *Agent) requestHomePages(
+	ctx context.Context, farms []string, timeout time.Duration,
+) (answered []string, failing uint64) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	for i, s := range a.config.Load().Serve {
-		if !mayHangUnnoticed(s) {
+		if !mayHangUnnoticed(s) || !slices.Contains(farms, s.Farm) {
 			continue
 		}
 		requests.Go(func() {
@@ -122,14 +132,22 @@ func (a *Agent) requestHomePages(ctx context.Context, timeout time.Duration) (an
 	return answered, failing
 }
 
-// findUnhealthyOrigin checks all origins once and describes the first failure, or returns "".
-func (a *Agent) findUnhealthyOrigin(ctx context.Context, answered []string) string {
+// findUnhealthyOrigin checks the farms' origins once and describes the first failure, or returns "".
+func (a *Agent) findUnhealthyOrigin(ctx context.Context, farms, answered []string) string {
 	for _, s := range a.config.Load().Serve {
+		if !slices.Contains(farms, s.Farm) {
+			continue
+		}
 		var homePageTimeout time.Duration
 		if s.Check == "" && slices.Contains(answered, s.Farm) {
 			homePageTimeout = homePageTimeoutAfter
 		}
-		if problem := a.checkOrigin(ctx, s, homePageTimeout); problem != "" {
+		problem := a.checkOrigin(ctx, s, homePageTimeout)
+		if problem == "" && s.CheckPort != 0 { // the port for requests must be open too
+			s.Check, s.CheckPort = "", 0
+			problem = a.checkOrigin(ctx, s, 0)
+		}
+		if problem != "" {
 			return fmt.Sprintf("farm %s: %s", s.Farm, problem)
 		}
 	}

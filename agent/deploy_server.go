@@ -40,10 +40,15 @@ type deployProgress struct {
 	Reason  string   // what the step is waiting for
 	Error   string   // why the deployment did not succeed
 	Retreat string   // why the host is returning without having run the program
-	Drained bool     // the host is out of service
+	Drained bool     // the host is out of service in the farms of the deployment
 	Legacy  []string // peers that do not know deployments
 
 	Warnings []string `json:",omitempty"`
+
+	// Since 1.6:
+	HasVerdicts bool            `json:",omitempty"` // always set
+	Verdict     rollout.Verdict `json:",omitempty"`
+	Evidence    string          `json:",omitempty"` // for Verdict
 }
 
 // maxDeployProblem limits the description of a program's failure, in bytes.
@@ -60,7 +65,8 @@ func (d *deployer) serveAttachment(w http.ResponseWriter, r *http.Request) {
 	if !readJSON(w, r, &q) {
 		return
 	}
-	if err := d.attach(q); err != nil {
+	h, err := d.attach(q)
+	if err != nil {
 		writeError(w, markTransient(err))
 		return
 	}
@@ -71,53 +77,113 @@ func (d *deployer) serveAttachment(w http.ResponseWriter, r *http.Request) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.commands--
+	h.commands--
 	d.requestUpdate()
 }
 
-func (d *deployer) attach(q deployAttachment) error {
-	localRoutes := d.agent.describeLocalRoutes()
+func (d *deployer) attach(q deployAttachment) (*deployment, error) {
+	var localRoutes []string
+	if !q.Request.InPlace {
+		localRoutes = d.agent.describeLocalRoutes(q.Request.Farm)
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a, h := d.agent, d.host
 	if err := d.checkWritable(); err != nil {
-		return err
+		return nil, err
 	}
-	switch {
-	case q.Request.ID == h.Request.ID && q.Request.ID != 0:
-	case q.Resume:
-		return errDeploymentLost
-	case h.IsActive() && d.commands > 0 && h.Error == "":
-		return fmt.Errorf("%s is already deploying on this host (%s): wait for that command, or interrupt it",
-			h.Request.User, describeDeployment(h.Request.Version, h.Step.String()))
-	case h.IsActive() || d.commands > 0: // its command has yet to read the result
-		return fmt.Errorf("%w: %s", errDeploymentEnding, cmp.Or(h.Delay.String(), h.Step.String()))
-	default:
-		if err := d.validateRequest(q.Request); err != nil {
-			return err
+	h := d.findDeployment(q.Request.ID)
+	if h == nil && q.Resume {
+		return nil, errDeploymentLost
+	}
+	if h == nil {
+		if err := cmp.Or(d.checkRoom(q.Request.Farm), d.validateRequest(q.Request)); err != nil {
+			return nil, err
 		}
-		q.Request.User = component.FormatActor(q.Request.User, a.config.Load().Node.Name)
-		h.Begin(q.Request, a.State() == node.Draining, time.Now())
+		h = d.begin(q.Request)
 	}
-	d.commands, d.reattachBy, d.localRoutes = d.commands+1, time.Time{}, localRoutes
+	h.commands, h.reattachBy, h.warnings = h.commands+1, time.Time{}, localRoutes
 	d.commitStep()
+	return h, nil
+}
+
+// findDeployment returns the deployment with the given Request.ID, or nil.
+func (d *deployer) findDeployment(id uint64) *deployment {
+	for _, h := range d.deployments {
+		if h.Request.ID == id && id != 0 {
+			return h
+		}
+	}
 	return nil
+}
+
+// checkRoom returns an error if other deployments on this host keep one of the farm from beginning.
+// farm is "" for all farms.
+func (d *deployer) checkRoom(farm string) error {
+	active := 0
+	for _, h := range d.deployments {
+		switch {
+		case farm != "" && !h.covers(farm):
+			if h.IsActive() {
+				active++
+			}
+		case h.commands > 0 && h.Error == "" && (h.IsActive() || h.Verdict == rollout.Pending):
+			step := h.Step.String()
+			if !h.IsActive() {
+				step = stepJudging
+			}
+			return fmt.Errorf("%s is already deploying on this host (%s): wait for that command, or interrupt it",
+				h.Request.User, describeDeployment(h.Request.Version, step))
+		case h.IsActive() || h.commands > 0: // its command has yet to read the result
+			return fmt.Errorf("%w: %s", errDeploymentEnding, cmp.Or(h.Delay.String(), h.Step.String()))
+		case h.farm == "" && farm != "" && eventStep(h.Announce()) == rollout.Failed:
+			return errors.New("a deployment of all farms has failed on this host: repair it without " +
+				"--farm, or run 'backhand undrain' first")
+		}
+	}
+	if active >= rollout.MaxActive {
+		return fmt.Errorf("%w: this host deploys at most %d farms at once", errDeploymentEnding, rollout.MaxActive)
+	}
+	return nil
+}
+
+// begin starts a deployment that has passed checkRoom and validateRequest.
+func (d *deployer) begin(r rollout.Request) *deployment {
+	a, now := d.agent, time.Now()
+	i := slices.IndexFunc(d.deployments, func(h *deployment) bool { return h.farm == r.Farm })
+	if i < 0 {
+		i = len(d.deployments)
+		d.addDeployment(r.Farm, rollout.Record{}).SetInquiry(d.wantsDrain, now)
+	}
+	r.User = component.FormatActor(r.User, a.config.Load().Node.Name)
+	_, unhealthy := a.listFarms(r.Farm)
+	d.deployments[i].Begin(r, a.State() == node.Draining, unhealthy, now)
+	return d.deployments[i]
 }
 
 func (d *deployer) validateRequest(r rollout.Request) error {
 	cfg := d.agent.config.Load()
 	isInvalid := func(c rune) bool { return c == ' ' || !unicode.IsPrint(c) }
-	_, fits := withVersionLabel(cfg.Node.Labels, r.Version)
-	switch {
+	labels := cfg.Node.Labels
+	for _, l := range d.announced.Load().labels {
+		labels, _ = withLabel(labels, l)
+	}
+	label := node.Label{Key: versionLabelOf(r.Farm), Value: r.Version}
+	_, fits := withLabel(labels, label)
+	switch farms, _ := d.agent.listFarms(""); {
 	case r.ID == 0 || r.MaxOut < 1:
 		return errors.New("invalid deployment request")
 	case len(cfg.Serve) == 0:
 		return errors.New("this host has no [[serve]]: run backhand deploy on the web servers")
+	case r.Farm != "" && !slices.Contains(farms, r.Farm):
+		return fmt.Errorf("this host does not serve the farm %q: use one of %s", r.Farm, strings.Join(farms, ", "))
 	case len(r.Version) > node.MaxLabel || !utf8.ValidString(r.Version) || strings.ContainsFunc(r.Version, isInvalid):
 		return fmt.Errorf("invalid version %q: use at most %d bytes, without spaces or control "+
 			"characters", r.Version, node.MaxLabel)
-	case !fits:
-		return errors.New("node.labels has no room for the label version: remove a label")
+	case r.Version != "" && len(label.Key) > node.MaxLabel:
+		return fmt.Errorf("the label %s would be longer than %d bytes: give the farm a shorter name, "+
+			"or omit --version", label.Key, node.MaxLabel)
+	case r.Version != "" && !fits:
+		return fmt.Errorf("node.labels has no room for the label %s: remove a label", label.Key)
 	}
 	return d.checkSaved()
 }
@@ -140,16 +206,19 @@ func (d *deployer) answerPoll(_ context.Context, q deployPoll) (deployProgress, 
 func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	h, now := d.host, time.Now()
+	h, now := d.findDeployment(q.ID), time.Now()
 	if err := d.checkWritable(); err != nil {
 		return deployProgress{}, err
 	}
-	if q.ID != h.Request.ID {
+	if h == nil {
 		return deployProgress{}, errDeploymentLost
 	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
 		h.End(component.TruncatePrintable(q.Problem, maxDeployProblem), now)
+		if q.Problem == "" {
+			d.supersedeOthers(h, now)
+		}
 		d.commitStep()
 	case h.Step == rollout.Stopped:
 		if err := d.checkSaved(); err != nil {
@@ -159,10 +228,35 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 		d.commitStep()
 	}
 	return deployProgress{
-		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: d.legacy,
-		Drained: d.agent.State() == node.Draining, Retreat: h.Retreat,
-		Warnings: slices.Concat(d.localRoutes, h.Warnings),
+		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: h.legacy,
+		Drained: d.agent.State() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
+		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),
+		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason,
 	}, nil
+}
+
+// supersedeOthers discards what other deployments know about the releases that h has replaced.
+func (d *deployer) supersedeOthers(h *deployment, now time.Time) {
+	if h.farm != "" {
+		return // the deployment of all farms still describes the other farms
+	}
+	for _, other := range d.deployments[1:] {
+		other.Supersede(now)
+		if h.Request.Version != "" {
+			other.Version = ""
+		}
+	}
+}
+
+// describeStoppedFarms warns about the farms that a deployment has left down, as it found them.
+func (d *deployer) describeStoppedFarms(h *deployment) (warnings []string) {
+	farms, unhealthy := d.agent.listFarms(h.farm)
+	for _, farm := range unhealthy {
+		if h.Verdict != rollout.NoVerdict && !h.Step.IsBeforeProgram() && !h.Requires(farm, farms) {
+			warnings = append(warnings, "farm "+farm+" is down on this host, as it was before the deployment")
+		}
+	}
+	return warnings
 }
 
 // markTransient gives the status 503 to an error after which the command should try again.

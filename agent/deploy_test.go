@@ -102,7 +102,8 @@ func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
 	now := time.Now()
 	nodes := []*node.Node{{
 		ID: node.NewID(), State: node.Draining, Direct: true, Heard: now, Interval: time.Second,
-		Services: []node.Service{{Farm: "web"}}, Deployment: rollout.Beat{Step: rollout.Finishing, Token: 7}.Encode(),
+		Services:   []node.Service{{Farm: "web"}},
+		Deployment: rollout.NewBeat([]rollout.Deployment{{Step: rollout.Finishing, Token: 7}}, false).Encode(),
 	}}
 	s := node.NewSnapshot(node.Parts{Taken: now, Nodes: nodes, Live: node.NewLiveSet()})
 	live := s.Farm("web").Members[0].Live

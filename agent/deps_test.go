@@ -109,6 +109,7 @@ var allowedImports = map[string]string{
 	"agent/internal/upgrade":    "",
 
 	"agent/internal/farmguard":  "agent/internal/component agent/internal/probes agent/internal/rollout gossip/node",
+	"agent/internal/trial":      "agent/internal/component agent/internal/rollout gossip/node proxy",
 	"agent/internal/routedrift": "gossip/node",
 
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
@@ -136,7 +137,7 @@ var allowedImports = map[string]string{
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports " +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
+		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout agent/internal/trial " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/dnsfailover gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent/internal/component agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +

@@ -30,6 +30,16 @@ func (a *Agent) measureWork(n *node.Node, s *Standing) {
 	}
 }
 
+// countIdleEventStreams returns how many requests of this process are idle event streams.
+func (a *Agent) countIdleEventStreams() (total int) {
+	for _, f := range a.snapshot.Load().Farms {
+		for _, m := range f.Members {
+			total += int(m.Live.IdleEventStreams())
+		}
+	}
+	return total
+}
+
 // drainWait remembers the polls of drain --wait, in order to report a long wait as a finding.
 type drainWait struct {
 	mu              sync.Mutex

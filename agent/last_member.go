@@ -23,8 +23,11 @@ func (d *deployer) inquire() (q rollout.Inquiry, end func()) {
 	setInquiry := func(active bool) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.inquiry = rollout.Inquiry{}
-		if d.host.SetInquiry(active, time.Now()); d.checkWritable() == nil {
+		d.inquiry, d.wantsDrain = rollout.Inquiry{}, active
+		for _, h := range d.deployments {
+			h.SetInquiry(active, time.Now())
+		}
+		if d.checkWritable() == nil {
 			d.commitStep()
 		}
 	}

@@ -37,8 +37,8 @@ const (
 )
 
 // describeLocalRoutes returns a warning for each route that keeps using this host's web server
-// while it is out of service, although other members could take the requests.
-func (a *Agent) describeLocalRoutes() (warnings []string) {
+// while it is out of service, although other members could take the requests. farm may be "" for all.
+func (a *Agent) describeLocalRoutes(farm string) (warnings []string) {
 	cfg, s := a.config.Load(), a.snapshot.Load()
 	site, err := cfg.Site()
 	if err != nil || a.opt.Announce {
@@ -54,7 +54,7 @@ func (a *Agent) describeLocalRoutes() (warnings []string) {
 		for _, o := range cfg.Serve {
 			f := s.Farm(o.Farm)
 			switch {
-			case f == nil || len(f.Members)+f.Others.Members < 2:
+			case farm != "" && farm != o.Farm, f == nil || len(f.Members)+f.Others.Members < 2:
 			case i >= 0:
 				if remedy := findLocalRouteRemedy(cfg, cfg.Route[i], o, s); remedy != "" {
 					warnings = append(warnings, fmt.Sprintf("route %s keeps using the web server of %s, and "+

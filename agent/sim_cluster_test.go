@@ -158,6 +158,7 @@ type simHost struct {
 	name    string
 	addr    netip.Addr
 	app     *simApp // may be nil
+	wiki    *simApp // of the second farm; may be nil
 
 	clusterName string
 	announces   bool

@@ -173,10 +173,10 @@ func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 				s.visitor.get(s.fronts[0], []string{"/", "/cart", "/", "/search", "/about"}[requests%5])
 			})
 			time.Sleep(20 * time.Second)
-			all := s.deployAll(brokenCart, Deployment{})
+			all := s.deployAll(brokenCart, Deployment{AwaitVerdict: true})
 			err := s.wait(all...)
 			s.wantRuns(1, all...)
-			s.wantError(err, "roll it back")
+			s.wantError(err, "requests for GET /cart;")
 			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
 		})
 	}
@@ -191,7 +191,7 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 			s.startVisits(0, "/", "/cart", "/search")
 			time.Sleep(30 * time.Second)
 			all := s.deployAll(brokenCart, Deployment{})
-			s.wantError(s.wait(all...), "roll it back")
+			s.wantError(s.wait(all...), "the deployment failed on")
 			s.wantRuns(1, all...)
 		})
 	}
@@ -200,7 +200,7 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		first := s.members[0]
-		s.must(s.wait(s.deploy(first, goodRelease, Deployment{})))
+		s.must(s.wait(s.deploy(first, goodRelease, Deployment{AwaitVerdict: true})))
 		next := s.deploy(s.members[1], goodRelease, Deployment{Grace: 20 * time.Second})
 		next.host.waitForStep(rollout.Draining)
 		s.repeat(4*time.Second, func() {
@@ -222,7 +222,9 @@ func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/api/")
-		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})))
+		s.members[0].app.set(brokenAPI) // after the verdict
+		s.waitFor(time.Minute, "errors", func() bool { return s.failures.Load() >= 4 })
 		for _, h := range s.members[1:] {
 			s.deploy(h, brokenAPI, Deployment{Version: "v2", HealthTimeout: time.Hour})
 		}
@@ -277,7 +279,7 @@ func TestDeploymentOnABusyFarm(t *testing.T) {
 func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 	for _, check := range []bool{false, true} {
 		simulateSite(t, siteLayout{members: 3, check: check}, func(s *simSite) {
-			s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
+			s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})))
 			next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
 			next.host.waitForStep(rollout.Draining)
 			s.members[0].app.set(deadRelease)
@@ -292,9 +294,11 @@ func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/", "/api/")
-		first := s.deploy(s.members[0], brokenAPI, Deployment{})
+		first := s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})
 		first.host.waitForStep(rollout.Draining)
-		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour})
+		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour, Grace: 10 * time.Second})
+		s.must(s.wait(first))
+		first.host.app.set(brokenAPI)
 		second.host.wantFinding(findingDeployment, "www1 has been failing")
 		s.must(s.wait(s.deploy(first.host, goodRelease, Deployment{})))
 		s.wantError(s.wait(second), "the deployment failed on www1")

@@ -109,6 +109,7 @@ func (r *randomCluster) deployEverywhere() {
 		release = pickOne(r.rand, goodRelease, goodRelease, goodRelease, deadRelease, hangingRelease, brokenAPI, hangingAPI)
 	}
 	d := Deployment{MaxOut: pickOne(r.rand, 1, 1, 2), Grace: pickOne(r.rand, time.Second, 5*time.Second, 12*time.Second)}
+	d.AwaitVerdict = true
 	r.beginRollout(d.MaxOut)
 	for _, h := range r.running(r.members) {
 		r.deploys = append(r.deploys, r.deploy(h, release, d))
@@ -292,7 +293,7 @@ func (r *randomCluster) repair() {
 	r.beginRollout(1)
 	var all []*simDeploy
 	for _, h := range members {
-		all = append(all, r.deploy(h, goodRelease, Deployment{Grace: time.Millisecond}))
+		all = append(all, r.deploy(h, goodRelease, Deployment{Grace: time.Millisecond, AwaitVerdict: true}))
 	}
 	r.must(r.wait(all...))
 	for _, front := range r.running(r.fronts) {

@@ -31,7 +31,7 @@ func TestRandomRollouts(t *testing.T) {
 				version = ""
 			}
 			began := time.Now()
-			err := s.wait(s.deployAll(r, Deployment{Version: version})...)
+			err := s.wait(s.deployAll(r, Deployment{Version: version, AwaitVerdict: true})...)
 			return time.Since(began), err
 		}
 		usual, err := rollOut(goodRelease, "v1")

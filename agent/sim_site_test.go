@@ -41,7 +41,7 @@ const (
 
 // simApp is a web server with an application. It responds with the name of its host. The query
 // parameter wait sets the response time, status sets the status, and fail=true causes an error.
-// work is like wait, but takes one of two workers.
+// work is like wait, but takes one of two workers. every requests an event stream with such pauses.
 type simApp struct {
 	host    *simHost
 	addr    string
@@ -90,6 +90,14 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer conn.Close()
 		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(io.Discard, conn)
+		return
+	}
+	if every, err := time.ParseDuration(r.URL.Query().Get("every")); err == nil {
+		w.Header().Set("Content-Type", "text/event-stream")
+		for end := time.Now().Add(eventStreamTime); time.Now().Before(end) && component.Sleep(r.Context(), every); {
+			fmt.Fprint(w, ": ping\n\n")
+			_ = http.NewResponseController(w).Flush()
+		}
 		return
 	}
 	if work, err := time.ParseDuration(r.URL.Query().Get("work")); err == nil {
@@ -270,7 +278,10 @@ type simDeploy struct {
 	output    componenttest.Buffer
 }
 
-const installTime = 2 * time.Second
+const (
+	installTime     = 2 * time.Second
+	eventStreamTime = 40 * time.Second
+)
 
 // deploy starts to deploy a release. The zero values in d stand for the command's defaults, except
 // for a shorter health timeout.
@@ -288,12 +299,21 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 		if cmd.ran.Store(true); s.beforeInstall != nil {
 			s.beforeInstall(h, r)
 		}
-		if h.app.set(installing); !component.Sleep(ctx, installTime) {
-			h.app.set(deadRelease)
-			return ctx.Err()
+		app := h.app
+		if d.Farm == "wiki" {
+			app = h.wiki
 		}
-		h.app.set(r)
-		return nil
+		if !d.InPlace {
+			app.set(installing)
+		}
+		switch {
+		case component.Sleep(ctx, installTime):
+			app.set(r)
+			return nil
+		case !d.InPlace:
+			app.set(deadRelease)
+		}
+		return ctx.Err()
 	}
 	s.tasks.Go(func() {
 		if cmd.err = client.Deploy(ctx, d); cmd.err != nil {

@@ -216,6 +216,11 @@ var findingKinds = []findingKind{
 		fix: "Add the operators' network to `status.allow`.",
 	},
 	{
+		name:    "mixed_releases",
+		meaning: "A farm's hosts have had different `version` labels for 30 s, and no deployment is in progress.",
+		fix:     "Deploy to the hosts that have the wrong version, or drain them. See [two versions at once](deploying.md#two-versions-at-once).",
+	},
+	{
 		name:    "name",
 		meaning: "Two nodes have the same name.",
 		fix:     "Give each a unique `node.name` or host name.",

@@ -173,7 +173,7 @@ func TestDeployPromptsAndInterruptsChildren(t *testing.T) {
 func TestAnyRecordedProcessCanBeAnOrphan(t *testing.T) {
 	const ended = 1 << 30
 	dir := t.TempDir()
-	if err := recordDeployProcesses(dir, []int{ended, os.Getpid()}); err != nil {
+	if err := recordDeployProcesses(dir, "web", []int{ended, os.Getpid()}); err != nil {
 		t.Fatal(err)
 	}
 	if got := findOrphan(dir); got != os.Getpid() {

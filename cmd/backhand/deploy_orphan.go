@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -21,7 +22,8 @@ import (
 // would inherit it.
 
 // deployProcessFile, in state_dir, has a line for the command or, after an interruption, for each
-// of its processes: the process ID, the start time and the ID of deploy.
+// of its processes: the process ID, the start time and the ID of deploy. A deployment of one farm
+// adds a dot and the farm's name to the file's name.
 const deployProcessFile = "deployment_process"
 
 // orphanWait is how long a command may take to end before it is reported.
@@ -44,8 +46,11 @@ func readProcess(pid int) processInfo {
 }
 
 // recordDeployProcesses writes deployProcessFile for descendants of this process.
-func recordDeployProcesses(dir string, pids []int) error {
+func recordDeployProcesses(dir, farm string, pids []int) error {
 	path := filepath.Join(dir, deployProcessFile)
+	if farm != "" {
+		path += "." + url.PathEscape(farm)
+	}
 	_ = os.Remove(path) // O_EXCL then keeps root from following a link of the agent's user
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
@@ -64,7 +69,18 @@ func recordDeployProcesses(dir string, pids []int) error {
 
 // findOrphan returns the ID of a recorded process that has outlived its deploy, or else 0.
 func findOrphan(dir string) (pid int) {
-	f, err := os.OpenFile(filepath.Join(dir, deployProcessFile), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	pid = findOrphanInFile(filepath.Join(dir, deployProcessFile))
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		if pid == 0 && strings.HasPrefix(entry.Name(), deployProcessFile+".") {
+			pid = findOrphanInFile(filepath.Join(dir, entry.Name()))
+		}
+	}
+	return pid
+}
+
+func findOrphanInFile(path string) (pid int) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return 0
 	}

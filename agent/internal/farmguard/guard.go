@@ -14,8 +14,20 @@ import (
 	"backhand/gossip/node"
 )
 
-// WithdrawnReason is the Service.Why of a healthy origin that a deployment announces as down.
-const WithdrawnReason = "withdrawn by backhand deploy"
+// The values of Service.Why for an origin that a deployment announces as down. Package node knows
+// them too; see [node.Member.IsDraining].
+const (
+	DrainedReason   = "drained by backhand deploy" // only in deployments of one farm
+	WithdrawnReason = "withdrawn by backhand deploy"
+	// DeployingPrefix precedes the origin's own reason if it is down anyway, and its node is up. It
+	// keeps the origin from being used as a last resort.
+	DeployingPrefix = "deploying: "
+)
+
+// IsDown reports whether the origin fails its health check.
+func IsDown(s *node.Service) bool {
+	return !s.Ready && s.Why != DrainedReason && s.Why != WithdrawnReason
+}
 
 // Guard holds one agent's evidence. It is safe for concurrent use.
 type Guard struct {
@@ -23,14 +35,14 @@ type Guard struct {
 	probes sync.WaitGroup
 
 	mu          sync.Mutex
-	deployments map[node.ID]deployment
-	contacts    map[string]*contact // by Member.Key
+	deployments map[string]deployment // by Member.Key
+	contacts    map[string]*contact   // by Member.Key
 	isClosed    bool
 }
 
 // New returns a Guard that tests connections to members with probe.
 func New(probe func(context.Context, *node.Member) error) *Guard {
-	return &Guard{probe: probe, deployments: map[node.ID]deployment{}, contacts: map[string]*contact{}}
+	return &Guard{probe: probe, deployments: map[string]deployment{}, contacts: map[string]*contact{}}
 }
 
 // Observe records the deployments in a snapshot, and discards old evidence.
@@ -41,7 +53,7 @@ func (g *Guard) Observe(s *node.Snapshot, now time.Time) {
 	maps.DeleteFunc(g.contacts, func(_ string, c *contact) bool { return now.Sub(c.probedAt) > failedProbeTTL })
 }
 
-// Judge returns the report about a node that has announced b. isRouted selects the farms to which
+// Judge returns the report about b.Deployment, which n has announced. isRouted selects the farms to which
 // this agent sends requests. It may start probes, which end with ctx.
 func (g *Guard) Judge(
 	ctx context.Context, s *node.Snapshot, n *node.Node, b rollout.Beat, isRouted func(farm string) bool,
@@ -55,7 +67,7 @@ func (g *Guard) Judge(
 	for i, svc := range n.Services {
 		f := s.Farm(svc.Farm)
 		host := FindMember(f, n.ID)
-		if host == nil {
+		if host == nil || !b.Covers(svc.Farm) {
 			continue
 		}
 		if n.Direct && n.ID != s.Self && b.Step == rollout.Finishing {
@@ -64,39 +76,37 @@ func (g *Guard) Judge(
 		if isOriginDown(host) && !IsAvailable(f, host, now) || !f.Standing.Fit() {
 			continue // its clients have nothing to lose
 		}
-		var objection rollout.Objection
-		if !b.WantsDrain && !isOriginDown(host) {
-			var failing *node.Node
-			if objection, failing = g.judgeRelease(f, host, b.Step, now); failing != nil {
-				r.Member = rollout.HashID(failing.ID.String())
+		if !b.WantsDrain && !isOriginDown(host) && b.Verdict != rollout.Bad {
+			if objection, m := g.judgeReleases(f, host, b.Step, now); objection > r.Objection {
+				r.Objection, r.Farm, r.Member = objection, uint8(i), rollout.HashID(m.Node.ID.String())
 			}
 		}
-		if isRouted(f.Name) && f.Others.Candidates == 0 {
-			objection = max(objection, g.judgeRemoval(ctx, f, host, b, now))
-		}
-		if objection > r.Objection {
-			r.Objection, r.Farm = objection, uint8(i)
+		if isRouted(f.Name) && f.Others.Candidates == 0 && (b.WantsDrain || !b.InPlace) {
+			if objection := g.judgeRemoval(ctx, f, host, b, now); objection > r.Objection {
+				r.Objection, r.Farm, r.Member = objection, uint8(i), 0
+			}
 		}
 	}
 	if r.Objection == rollout.NoObjection {
-		r.Objection = judgeOutage(s, n, now)
+		r.Objection = judgeOutage(s, n, b.Deployment, now)
 	}
 	return r
 }
 
 // judgeOutage tells a node whose origins are all down whether its farms still serve clients.
-func judgeOutage(s *node.Snapshot, n *node.Node, now time.Time) rollout.Objection {
-	for _, svc := range n.Services {
+func judgeOutage(s *node.Snapshot, n *node.Node, d rollout.Deployment, now time.Time) rollout.Objection {
+	services := slices.DeleteFunc(slices.Clone(n.Services), func(svc node.Service) bool { return !d.Covers(svc.Farm) })
+	for _, svc := range services {
 		if host := FindMember(s.Farm(svc.Farm), n.ID); host == nil || !isOriginDown(host) {
 			return rollout.NoObjection
 		}
 	}
 	result := rollout.FarmDown
-	for _, svc := range n.Services {
+	for _, svc := range services {
 		f := s.Farm(svc.Farm)
 		for _, m := range f.Members {
 			h := m.Health(now)
-			switch isDraining := m.Node != nil && m.Node.State != node.Up; {
+			switch isDraining := m.IsDraining() || hasLeft(m); {
 			case IsAvailable(f, m, now) || f.Others.Candidates > 0:
 				return rollout.FarmServes
 			case isDraining && m.Node.ID == n.ID && !h.AllPages, !isDraining && h.State == node.HealthUnknown:
@@ -142,9 +152,11 @@ func (g *Guard) judgeRemoval(
 		switch {
 		case !g.canReplace(m, host, !b.WantsDrain, now):
 		case other.WantsDrain && !b.Step.Drains(): // otherwise that drain has to allow for host
+		case other.InPlace:
+			staying = append(staying, m)
 		case other.Step.IsQueued() && b.WantsDrain:
 			queued = append(queued, m)
-		case other.Step.IsQueued() && b.Step.IsQueued() && other.MayPrecede(m.Node.ID.String(), b, host.Node.ID.String()):
+		case other.Step.IsQueued() && b.Step.IsQueued() && other.MayPrecede(m.Node.ID.String(), b.Deployment, host.Node.ID.String()):
 		default:
 			staying = append(staying, m)
 		}
@@ -213,7 +225,7 @@ func (g *Guard) canReplace(m, host *node.Member, isDeployment bool, now time.Tim
 // them, and 2 if it fails all pages.
 func rankDamage(m, other *node.Member, isDeployment bool, now time.Time) int {
 	h := m.Health(now)
-	_, excess := m.Live.Failures(other.Live, now.Add(-probationTime))
+	_, excess := m.Live.Failures(other.Live, now.Add(-rollout.Probation))
 	fails, rejects := h.Has(node.FaultErrors|node.FaultHangs) && excess > 0, h.Has(node.FaultRejections)
 	switch {
 	case h.AllPages && (fails || rejects):
@@ -235,14 +247,14 @@ func FailsHomePage(m, other *node.Member) bool {
 	return fails(m) && !fails(other) && !readBeat(other).HomePages.Pending
 }
 
-// readBeat returns the zero value for a static server.
+// readBeat returns the member's beat for its farm, or the zero value for a static server.
 func readBeat(m *node.Member) rollout.Beat {
 	if m.Node == nil {
 		return rollout.Beat{}
 	}
-	return rollout.ParseBeat(m.Node.Deployment)
+	return rollout.ParseBeat(m.Node.Deployment).For(m.Farm)
 }
 
-func isOriginDown(m *node.Member) bool { return !m.Service.Ready && m.Service.Why != WithdrawnReason }
+func isOriginDown(m *node.Member) bool { return IsDown(m.Service) }
 
 func hasLeft(m *node.Member) bool { return m.Node != nil && m.Node.State == node.Leaving }

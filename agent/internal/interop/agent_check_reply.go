@@ -35,7 +35,7 @@ func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
 	if ready, reason := s.Health.Ready(); !ready {
 		return "down #origin down: " + asciiLine(reason)
 	}
-	if state == node.Draining {
+	if state == node.Draining || s.IsDrained {
 		c.replies.recordDrain(now, c.pollers.longestInterval(now))
 		return "0% up"
 	}

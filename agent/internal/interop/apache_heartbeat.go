@@ -149,7 +149,7 @@ func HeartbeatWait(cfg *config.Config) time.Duration {
 func (a *Agent) heartbeatMessage(now time.Time) heartbeat.Message {
 	cfg := a.Config()
 	var m heartbeat.Message
-	if s := a.Origin(cfg.Heartbeat.Farm); s != nil && a.State() == node.Up {
+	if s := a.Origin(cfg.Heartbeat.Farm); s != nil && a.State() == node.Up && !s.IsDrained {
 		if ready, _ := s.Health.Ready(); ready {
 			m = heartbeat.Announce(s.workers(now))
 		}

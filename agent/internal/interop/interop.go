@@ -24,4 +24,6 @@ type Origin struct {
 	Health  *sampler.Origin
 	Meter   *node.Meter
 	Workers int // configured limit; 0 if unset
+
+	IsDrained bool // by a deployment, which may apply only to this farm
 }

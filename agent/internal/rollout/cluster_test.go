@@ -76,7 +76,7 @@ func (c *modelCluster) now() time.Time {
 
 func (c *modelCluster) begin(n *modelNode, r Request) {
 	r.ID, r.MaxOut = c.rand.Uint64(), max(r.MaxOut, 1)
-	n.host.Begin(r, n.drained, c.now())
+	n.host.Begin(r, n.drained, n.unhealthy, c.now())
 }
 
 // restart simulates a restart of node n, which loses all state that an agent does not save to disk.
@@ -111,7 +111,7 @@ func (c *modelCluster) tick() {
 }
 
 func (c *modelCluster) advance(n *modelNode) {
-	v := &View{Now: c.now(), Farms: n.farms, Unhealthy: n.unhealthy, Keys: !c.noKeys, Silence: silentTicks * tickLength}
+	v := &View{Now: c.now(), AllFarms: n.farms, Farms: n.farms, Unhealthy: n.unhealthy, Keys: !c.noKeys, Silence: silentTicks * tickLength}
 	if !c.busy {
 		v.IdleAt = v.Now
 	}
@@ -133,7 +133,7 @@ func (c *modelCluster) advance(n *modelNode) {
 	n.host.Advance(v)
 	self := Peer{
 		Identity: Identity{ID: n.name, Name: n.name, Addr: n.name, Farms: n.farms, Balancer: n.farms == nil},
-		Beat:     n.host.Beat(), Proxies: n.farms == nil, Legacy: n.legacy,
+		Beat:     NewBeat([]Deployment{n.host.Announce()}, false), Proxies: n.farms == nil, Legacy: n.legacy,
 		Drained: n.drained || n.host.Step.Drains(), Unhealthy: n.unhealthy,
 	}
 	self.Beat.Acks = acks

@@ -32,4 +32,15 @@
 // does the same if it cannot finish draining because a load balancer is silent.
 //
 // A host needs every acknowledgment to leave its farms, but none to return to them.
+//
+// # Verdicts
+//
+// Once a host has returned, package trial judges its release by real requests. The host announces
+// the [Verdict], and all agents turn it into objections, which older hosts understand too. While it
+// is [Pending], the next host may drain, but neither moves its sessions nor runs its program.
+//
+// # Farms
+//
+// A [Host] deploys either all farms or one. An agent runs one for each, and gives it a [View] of
+// only its farms. A beat lists their announcements; see [NewBeat].
 package rollout

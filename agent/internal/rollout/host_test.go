@@ -182,7 +182,7 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 		"expired":              {before: Peer{Identity: old}, kept: true},
 		"left":                 {before: Peer{Identity: left}},
 		"left, then restart":   {before: Peer{Identity: left}, restart: true},
-		"left while deploying": {before: Peer{Identity: left, Beat: Beat{Step: Running}}, kept: true},
+		"left while deploying": {before: Peer{Identity: left, Beat: Beat{Deployment: Deployment{Step: Running}}}, kept: true},
 		"address reused":       {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Addr: "a"}}}},
 		"name reused":          {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Name: "www"}}}},
 	} {
@@ -236,8 +236,9 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 }
 
 func FuzzParseBeat(f *testing.F) {
-	f.Add(Beat{Step: Waiting, Ticket: 1, Token: 2, Failure: 3, Acks: []uint64{4, 5}}.Encode())
+	f.Add(Beat{Deployment: Deployment{Step: Waiting, Ticket: 1, Token: 2, Failure: 3}, Acks: []uint64{4, 5}}.Encode())
 	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2, 3}}, Stall: Delay{"a", "b"}}.Encode())
+	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Wanted: 2}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)

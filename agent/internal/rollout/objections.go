@@ -14,7 +14,7 @@ type Objection uint8
 // The objections of an agent to a host's leaving a farm.
 const (
 	NoObjection Objection = iota
-	Undecided             // it needs a moment to probe the other members
+	Undecided             // it needs a moment to probe the other members, or waits for a verdict
 	SoleMember            // it knows no other member
 	LastMember            // it reaches no other working member that stays in service
 	BadRelease            // a member that was just deployed is unhealthy, or fails requests
@@ -45,19 +45,29 @@ func (h *Host) currentReports(v *View) (all []namedReport) {
 // findObjection describes the first report with one of the given objections.
 func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 	for _, r := range h.currentReports(v) {
-		if !slices.Contains(kinds, r.Objection) || int(r.Farm) >= len(v.Farms) {
+		// An agent before 1.6 also objects for the farms that are not being deployed.
+		if !slices.Contains(kinds, r.Objection) || int(r.Farm) >= len(v.AllFarms) ||
+			!slices.Contains(v.Farms, v.AllFarms[r.Farm]) {
 			continue
 		}
-		switch farm := v.Farms[r.Farm]; r.Objection {
-		case Undecided:
+		farm := v.AllFarms[r.Farm]
+		member := Peer{Identity: Identity{Name: "a member of farm " + farm}}
+		if i := slices.IndexFunc(v.Peers, func(p Peer) bool { return HashID(p.ID) == r.Member }); i >= 0 {
+			member = v.Peers[i]
+		}
+		switch {
+		case r.Objection == Undecided && r.Member != 0:
+			return Delay{Cause: fmt.Sprintf("the release on %s is being judged", member.Name)}
+		case r.Objection == Undecided:
 			return Delay{Cause: fmt.Sprintf("%s is checking the other members of farm %s", r.from, farm)}
-		case BadRelease:
-			member := "a member of farm " + farm
-			if i := slices.IndexFunc(v.Peers, func(p Peer) bool { return HashID(p.ID) == r.Member }); i >= 0 {
-				member = v.Peers[i].Name
-			}
+		case r.Objection == BadRelease && member.Beat.Verdict == Bad:
 			return Delay{
-				fmt.Sprintf("%s has been failing, hanging or unreachable since its deployment, according to %s", member, r.from),
+				"the release on " + member.Name + " is bad",
+				"roll it back there with 'backhand deploy'; if the release is not at fault, run 'backhand undrain' there",
+			}
+		case r.Objection == BadRelease:
+			return Delay{
+				fmt.Sprintf("%s has been failing, hanging or unreachable since its deployment, according to %s", member.Name, r.from),
 				"see 'backhand status' and 'backhand errors' on " + r.from + ", and repair the failing " +
 					"host or roll it back with 'backhand deploy'; if its release is not at fault, use --force",
 			}
@@ -93,14 +103,33 @@ func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
 	if h.Request.Force || h.isOut() {
 		return Delay{}
 	}
-	return h.findObjection(v, kinds...)
+	return h.findObjection(v, slices.DeleteFunc(slices.Clone(kinds), func(o Objection) bool {
+		return o == LastMember && h.Request.InPlace || o == SoleMember && h.mayBeSoleMember()
+	})...)
+}
+
+// mayBeSoleMember reports whether the deployment needs no other member: it takes nothing out of
+// service, or there is no other way to replace a bad release.
+func (h *Host) mayBeSoleMember() bool {
+	return h.Request.Force || h.Request.InPlace || h.Verdict == Bad
+}
+
+// findPendingVerdict names a member whose release is being judged, if that delays this host.
+func (h *Host) findPendingVerdict(v *View) Delay {
+	if !slices.ContainsFunc(h.currentReports(v), func(r namedReport) bool { return r.Objection == Undecided && r.Member != 0 }) {
+		return Delay{}
+	}
+	return h.findBindingObjection(v, Undecided)
 }
 
 // describeLastMember says which farm has no other member in service, according to the beats. That
 // also protects farms behind load balancers that send no reports.
 func (h *Host) describeLastMember(v *View) Delay {
 	for _, farm := range v.Farms {
-		if !h.Request.Force && !slices.Contains(v.Unhealthy, farm) && len(v.inService(farm)) == 0 {
+		if h.Request.Force || h.Request.InPlace || h.mayBeSoleMember() && !v.hasOtherMember(farm) {
+			continue
+		}
+		if !slices.Contains(v.Unhealthy, farm) && len(v.inService(farm)) == 0 {
 			return Delay{Cause: "no other member of farm " + farm + " is in service"}
 		}
 	}
@@ -110,7 +139,7 @@ func (h *Host) describeLastMember(v *View) Delay {
 // inService returns the names of the farm's other members that are up and pass their checks.
 func (v *View) inService(farm string) (names []string) {
 	for _, p := range v.Peers {
-		if !p.Silent && !p.Drained && slices.Contains(p.Farms, farm) && !slices.Contains(p.Unhealthy, farm) {
+		if p.isInService(farm) {
 			names = append(names, p.Name)
 		}
 	}
@@ -163,12 +192,8 @@ func (h *Host) findFailedRelease(v *View) string {
 	}
 	bad := h.updateBadRelease(v)
 	for _, p := range v.members() {
-		before, seen := h.PeerFailures[p.ID]
-		if !seen && !p.Silent {
-			h.PeerFailures[p.ID] = p.Beat.Failure
-		}
 		// A script may roll the member back before a beat with the step Failed arrives.
-		failedMeanwhile := seen && p.Beat.Failure != 0 && p.Beat.Failure != before
+		failedMeanwhile := h.hasNewFailure(&p)
 		// If a repair was started on all hosts at once, the member's command may be a little late.
 		staysFailed := h.isStoppedBy(&p, v) && h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
 		// A rollback would end the objection, and this host would install the release.
@@ -198,7 +223,30 @@ func (h *Host) findFailedRelease(v *View) string {
 	return ""
 }
 
+// hasNewFailure reports whether a deployment of p has failed since this host began to wait. The
+// first call for p records its earlier failures.
+func (h *Host) hasNewFailure(p *Peer) (isNew bool) {
+	_, isKnown := h.PeerFailures[p.ID]
+	if !isKnown && p.Silent {
+		return false
+	}
+	if !isKnown {
+		h.PeerFailures[p.ID] = 0
+	}
+	for _, d := range p.Beat.Deployments() {
+		key := p.ID
+		if d.Scope != 0 {
+			key = fmt.Sprint(p.ID, "/", d.Scope)
+		}
+		if !isKnown {
+			h.PeerFailures[key] = d.Failure
+		}
+		isNew = isNew || d.Failure != 0 && d.Failure != h.PeerFailures[key]
+	}
+	return isNew
+}
+
 // isStoppedBy reports whether p has failed, and this host does not need a repair itself.
 func (h *Host) isStoppedBy(p *Peer, v *View) bool {
-	return p.Beat.Step == Failed && !h.isOut() && len(v.Unhealthy) == 0
+	return p.Beat.Step == Failed && !h.isOut() && !h.isUnhealthy(v) && h.Verdict != Bad
 }

@@ -39,7 +39,7 @@ func TestRandomFaults(t *testing.T) {
 			n.side = 0
 			n.host.Abort("killed", c.now())
 			if n.host.Step == Failed {
-				_ = n.host.SetDrained(false, c.now())
+				n.host.SetDrained(false, c.now())
 			}
 		}
 		c.finish(seed, maxOut)
@@ -86,7 +86,7 @@ func (c *modelCluster) injectEvent(n *modelNode, maxOut int) {
 	case dice < 8:
 		h.End("exit status 1", c.now())
 	case dice < 20 && h.Step == Failed:
-		_ = h.SetDrained(false, c.now())
+		h.SetDrained(false, c.now())
 	case dice < 50 && !h.IsActive():
 		c.begin(n, Request{MaxOut: maxOut})
 	case dice > 100:

@@ -27,6 +27,24 @@ type Peer struct {
 	Proxies   bool     // its agent is able to send requests
 	Drained   bool     // is not up
 	Unhealthy []string // the farms whose origin is down
+
+	HasRelease bool // its version is this host's Record.Release
+}
+
+// For returns p as it concerns a deployment of the given farms.
+func (p Peer) For(farms []string) Peer {
+	p.Farms = slices.DeleteFunc(slices.Clone(p.Farms), func(f string) bool { return !slices.Contains(farms, f) })
+	p.Beat = p.Beat.For(p.Farms...)
+	return p
+}
+
+// isInService reports whether p is a member of the farm that is up and passes its checks.
+func (p *Peer) isInService(farm string) bool {
+	return !p.Silent && !p.Drained && slices.Contains(p.Farms, farm) && !slices.Contains(p.Unhealthy, farm)
+}
+
+func (v *View) hasOtherMember(farm string) bool {
+	return slices.ContainsFunc(v.Peers, func(p Peer) bool { return slices.Contains(p.Farms, farm) })
 }
 
 // isMember reports whether p shares one of the farms.

@@ -1,0 +1,84 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"backhand/agent/internal/cluster"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/trial"
+	"backhand/gossip/node"
+)
+
+const (
+	// trialMessage is the channel message that asks a load balancer for its trial.Report.
+	trialMessage = "trial"
+	// maxTrialReporters limits the load balancers that are asked. The busiest come first.
+	maxTrialReporters = 32
+	// trialPollsPerBeat is how often they are asked.
+	trialPollsPerBeat  = 4
+	trialReportTimeout = time.Second
+)
+
+// answerTrialQuery returns the results of the requests that this agent has balanced.
+func (d *deployer) answerTrialQuery(q trial.Query) (trial.Report, error) {
+	return d.observer.Reports(q.Round, time.Now())[d.agent.state.ID()], nil
+}
+
+// observeReleases lets the proxy count requests while a deployment needs that.
+func (d *deployer) observeReleases(s *node.Snapshot, now time.Time) {
+	h := d.agent.handler
+	if h == nil { // the first snapshot precedes it
+		return
+	}
+	if d.observer.Update(s, now) {
+		h.SetReleaseObserver(&d.observer)
+	} else {
+		h.SetReleaseObserver(nil)
+	}
+}
+
+// runTrial judges the release of a deployment until the round has ended.
+func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
+	a, began := d.agent, time.Now()
+	healthyAt, beat := began, min(a.config.Load().Gossip.Interval, time.Second)
+	// A load balancer's own report replaces what this agent has seen of its requests.
+	received := map[node.ID]trial.Report{}
+	for isOpen := true; isOpen && component.Sleep(ctx, beat/trialPollsPerBeat); {
+		d.collectTrialReports(ctx, round, received)
+		now := time.Now()
+		reports := d.observer.Reports(round, now)
+		maps.Copy(reports, received)
+		evidence := trial.Merge(slices.Collect(maps.Values(reports))...)
+
+		d.mu.Lock()
+		farms, unhealthy := a.listFarms(h.farm)
+		if !slices.ContainsFunc(unhealthy, func(farm string) bool { return h.Requires(farm, farms) }) {
+			healthyAt = now
+		}
+		if d.checkWritable() == nil {
+			h.RecordJudgment(round, trial.Judge(evidence, trial.Progress{
+				Elapsed: now.Sub(began), Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout),
+				Beat: beat, UnhealthyFor: now.Sub(healthyAt),
+			}))
+			d.commitStep()
+		}
+		isOpen = h.TrialRound() == round
+		d.mu.Unlock()
+	}
+}
+
+// collectTrialReports updates reports with the answers of the other agents.
+func (d *deployer) collectTrialReports(ctx context.Context, round uint32, reports map[node.ID]trial.Report) {
+	a, now := d.agent, time.Now()
+	peers := slices.DeleteFunc(a.peers.Callable(), func(n *node.Node) bool { return !cluster.IsLive(n, now) })
+	question := cluster.Question[trial.Query]{Type: trialMessage, Body: trial.Query{Round: round}, Timeout: trialReportTimeout}
+	for reply := range cluster.Ask[trial.Report](ctx, a.peers, peers[:min(len(peers), maxTrialReporters)], question) {
+		if len(reply.Answer.Pages) > 0 {
+			reports[reply.Node.ID] = reply.Answer
+		}
+	}
+}

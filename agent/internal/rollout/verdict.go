@@ -1,0 +1,121 @@
+package rollout
+
+import (
+	"slices"
+	"time"
+)
+
+// Verdict says what real requests have shown about a host's release. The values are sent in beats
+// and stored on disk.
+type Verdict uint8
+
+// The verdicts.
+const (
+	NoVerdict Verdict = iota // the release has not been judged
+	Pending                  // its trial is in progress
+	Good                     // it has served the pages that the site usually gets requests for
+	Thin                     // there were too few requests to tell
+	Bad                      // it fails requests; stops other deployments until an operator acts
+)
+
+// Judgment is the state of a trial, according to package trial.
+type Judgment struct {
+	Verdict   Verdict
+	Reason    string // for operators
+	HoldsTurn bool   // see Deployment
+	Wanted    uint64 // likewise
+	// MayResume says that a Thin verdict lacks requests that other members have received, probably
+	// because of sticky sessions.
+	MayResume bool
+}
+
+const (
+	// Probation is how long after its deployment a release can still stop other deployments.
+	Probation = 10 * time.Minute
+	// maxOfferGrace is the longest Request.Grace with which a host offers its sessions before it has
+	// passed. A longer one is meant to let the sessions end.
+	maxOfferGrace = 10 * time.Second
+	// maxBadGrace limits Request.Grace for a host that leaves service because of a bad release. It
+	// only has to deliver the scripts of the pages that it has just served.
+	maxBadGrace = 5 * time.Second
+)
+
+// trialState is the part of a trial that is not saved. After a restart, the trial begins again.
+type trialState struct {
+	judgment    Judgment
+	round       uint32
+	returnedAt  time.Time       // when the release entered service
+	offered     map[string]bool // the members that have offered their sessions during a round
+	withdrawsAt time.Time       // when a host that has Failed stops serving its existing clients
+}
+
+func (h *Host) beginTrial() {
+	h.Verdict, h.Reason = Pending, ""
+	h.round = max(uint32(h.newToken()), 1)
+	h.judgment = Judgment{HoldsTurn: true, Wanted: ^uint64(0)}
+}
+
+// TrialRound returns the Round of the trial that needs a Judgment, or 0 if none does.
+func (h *Host) TrialRound() uint32 {
+	if h.Verdict != Pending || h.Step != Idle {
+		return 0
+	}
+	return h.round
+}
+
+// RecordJudgment applies j, unless its round has ended.
+func (h *Host) RecordJudgment(round uint32, j Judgment) {
+	if round != h.TrialRound() {
+		return
+	}
+	h.judgment, h.Verdict, h.Reason = j, j.Verdict, j.Reason
+	if j.Verdict == Bad {
+		h.Failure = h.Request.ID
+	}
+}
+
+// advanceTrial acts on the verdict between deployments.
+func (h *Host) advanceTrial(v *View) {
+	if v.Now.Sub(h.returnedAt) > Probation {
+		h.judgment.MayResume = false
+	}
+	if h.Request.Farm != "" && h.Step == Idle && v.Now.Sub(h.since) > Probation {
+		h.Failure = 0 // a beat has no room for the history of all farms
+	}
+	hasNewOffer := false
+	for _, p := range v.members() {
+		if p.Beat.OffersSessions && !p.Silent && !p.HasRelease && !h.offered[p.ID] {
+			h.offered[p.ID], hasNewOffer = true, true
+		}
+	}
+	switch {
+	case h.Verdict == Thin && h.judgment.MayResume && hasNewOffer:
+		h.beginTrial()
+	case h.Verdict != Bad || h.KeepDrained:
+	case h.Step == Idle && h.isDispensable(v):
+		h.enter(Failed, v.Now)
+		h.withdrawsAt = v.Now.Add(min(h.Request.Grace, maxBadGrace))
+	case h.Step == Failed && !h.isDispensable(v):
+		h.enter(Idle, v.Now)
+	}
+}
+
+// isDispensable reports whether clients are better off without this host's bad release. It serves
+// some pages, so the host stays out only while its farms have members with another release. If one
+// has the same, the host stays in service so that their rollbacks can come in any order.
+func (h *Host) isDispensable(v *View) bool {
+	if h.Request.InPlace || slices.ContainsFunc(v.members(), func(p Peer) bool { return p.HasRelease }) {
+		return false
+	}
+	for _, farm := range h.requiredFarms(v.Farms) {
+		if !slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.isInService(farm) && p.Beat.Verdict != Bad }) {
+			return false
+		}
+	}
+	return true
+}
+
+// Withdraws reports whether the host announces the deployment's origins as down.
+func (h *Host) Withdraws(now time.Time) bool {
+	return h.Step.Withdraws() && !h.Request.InPlace && !(h.Step == Failed && now.Before(h.withdrawsAt))
+}

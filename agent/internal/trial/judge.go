@@ -1,0 +1,202 @@
+package trial
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/rollout"
+)
+
+// DefaultTimeout is the default of Progress.Timeout.
+const DefaultTimeout = 30 * time.Second
+
+// Times in units of Progress.Beat.
+const (
+	// warmUpBeats lets a release recover from errors in its first moments.
+	warmUpBeats = 3
+	// holdBeats is how long the next host waits before it drains, unless there is a suspicion.
+	holdBeats = 2
+	// minPeriodBeats of counting show which pages are in regular use.
+	minPeriodBeats = 10
+	// idleBeats is the wait on a site without any requests.
+	idleBeats = 8
+	// pageBeats is the wait for a page in regular use.
+	pageBeats = 15
+	// maxUnhealthyBeats is how long the health check may fail.
+	maxUnhealthyBeats = 6
+)
+
+const (
+	// minSuccesses is the number of requests that a good release must have served.
+	minSuccesses = 10
+	// A page is in regular use with minRegularRequests, at regularRate per second or more.
+	minRegularRequests, regularRate = 3, 0.25
+	// Further requests would not help if the farm has had maxFutileRequests during the trial without
+	// minSuccesses at the release, or maxFutilePageRequests for a page without one success. Then
+	// sessions or the chain keep them elsewhere, or the release redirects them.
+	maxFutileRequests, maxFutilePageRequests = 30, 8
+	// repeatedSuspicionFactor multiplies Progress.Timeout for a suspicion with several failures.
+	repeatedSuspicionFactor = 4
+	maxNamedPages           = 3
+)
+
+// Progress describes a trial, apart from the results of its requests.
+type Progress struct {
+	Elapsed      time.Duration
+	Timeout      time.Duration // of the wait for requests
+	Beat         time.Duration // the beat interval, at most a second
+	UnhealthyFor time.Duration // how long a health check has been failing; 0 if none is
+}
+
+func (t Progress) hasPassed(beats time.Duration) bool { return t.Elapsed >= beats*t.Beat }
+
+// wantedBit returns the page's bit in rollout.Deployment.Wanted.
+func wantedBit(page uint64) uint64 { return 1 << (page % 64) }
+
+const allPages = ^uint64(0)
+
+// Judge returns the state of a trial, given the merged reports.
+func Judge(r Report, t Progress) rollout.Judgment {
+	if t.UnhealthyFor >= maxUnhealthyBeats*t.Beat {
+		return rollout.Judgment{Verdict: rollout.Bad, Reason: "it passed its health checks and then failed them"}
+	}
+	groups := groupPages(r.Pages)
+	// Of equal groups this is the first, which names a page rather than its class.
+	worst := slices.MinFunc(groups, func(a, b group) int { return cmp.Compare(max(a.chance(), badChance/2), max(b.chance(), badChance/2)) })
+	if worst.chance() < badChance && t.hasPassed(warmUpBeats) {
+		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
+	}
+	j := judgeSuccesses(r, t)
+	suspects := slices.DeleteFunc(groups, func(g group) bool { return !g.isSuspect() })
+	switch {
+	case len(suspects) > 0:
+		return judgeSuspects(suspects, j, t)
+	case t.UnhealthyFor > 0 && t.Elapsed < repeatedSuspicionFactor*t.Timeout:
+		return rollout.Judgment{Verdict: rollout.Pending, Reason: "its health check is failing", HoldsTurn: true, Wanted: j.Wanted}
+	}
+	return j
+}
+
+// judgeSuspects keeps the trial open until the suspects succeed, fail clearly, or get no requests
+// in time. j is the result of judgeSuccesses.
+func judgeSuspects(suspects []group, j rollout.Judgment, t Progress) rollout.Judgment {
+	limit := t.Timeout
+	for _, g := range suspects {
+		if g.Trial.Failed+g.Trial.Slow > 1 {
+			limit = repeatedSuspicionFactor * t.Timeout
+		}
+		if g.isSinglePage {
+			j.Wanted |= wantedBit(g.Key)
+		} else {
+			j.Wanted = allPages
+		}
+	}
+	worst := slices.MinFunc(suspects, func(a, b group) int { return cmp.Compare(a.chance(), b.chance()) })
+	switch {
+	case t.Elapsed < limit:
+		return rollout.Judgment{
+			Verdict: rollout.Pending, HoldsTurn: true, Wanted: j.Wanted,
+			Reason: "the new release has failed or delayed requests for " + worst.Label,
+		}
+	case worst.chance() < finalBadChance:
+		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
+	}
+	return rollout.Judgment{Verdict: rollout.Thin, Reason: worst.describeFailures() + ", which is too few to tell"}
+}
+
+func (g *group) describeFailures() string {
+	if g.Trial.Failed == 0 {
+		return "requests for " + g.Label + " have had no response yet"
+	}
+	return fmt.Sprintf("it failed %d of %s for %s", g.Trial.Failed, formatRequests(g.Trial.total()), g.Label)
+}
+
+func formatRequests(n int) string {
+	if n == 1 {
+		return "1 request"
+	}
+	return fmt.Sprint(n, " requests")
+}
+
+// judgeSuccesses decides whether the release has served enough, or can still do so.
+func judgeSuccesses(r Report, t Progress) rollout.Judgment {
+	// A web server delivers files without its application.
+	pages := slices.DeleteFunc(slices.Clone(r.Pages), func(p Page) bool { return p.Class.IsFile() })
+	if len(pages) == 0 {
+		pages = r.Pages
+	}
+	var sum Page
+	var unserved, broken []string
+	var wanted uint64
+	isStarved, hasSettled := false, t.hasPassed(holdBeats)
+	for _, p := range pages {
+		sum.add(&p)
+		if p.wasBroken() && p.Trial.Failed > 0 && p.Trial.answered() == 0 {
+			broken = append(broken, p.Label)
+		}
+		if !p.isRegular(r.Period) || p.isServed() {
+			continue
+		}
+		unserved, isStarved = append(unserved, p.Label), isStarved || p.Others.total() > 0
+		isFutile := hasSettled && p.Others.total()+p.Trial.total() >= maxFutilePageRequests && p.Trial.Failed == 0
+		switch {
+		case isFutile, t.hasPassed(pageBeats):
+		case strings.HasPrefix(p.Label, "GET "):
+			wanted |= wantedBit(p.Key)
+		default: // a sticky session can bring this request only after a GET has moved it
+			wanted = allPages
+		}
+	}
+	lacksSuccesses := sum.Trial.Succeeded < minSuccesses
+	isFutile := hasSettled && sum.Others.total()+sum.Trial.total() >= maxFutileRequests
+	isIdle := t.hasPassed(idleBeats) && sum.reference().total()+sum.Trial.total() == 0
+	switch {
+	case isFutile && sum.Trial.total() == 0, isIdle:
+		wanted = 0
+	case lacksSuccesses && !isFutile:
+		wanted = allPages
+	}
+	isLearning := r.Period < minPeriodBeats*t.Beat
+	if (wanted != 0 || isLearning) && t.Elapsed < t.Timeout {
+		return rollout.Judgment{
+			Verdict: rollout.Pending, Reason: "the new release has not served enough requests yet",
+			HoldsTurn: !hasSettled, Wanted: wanted,
+		}
+	}
+	j := rollout.Judgment{Verdict: rollout.Good, Reason: "it served " + formatRequests(sum.Trial.Succeeded)}
+	if lacksSuccesses || len(unserved) > 0 {
+		j.Verdict, j.MayResume = rollout.Thin, isStarved || lacksSuccesses && sum.Others.total() > 0
+	}
+	if len(unserved) > 0 && sum.Trial.Succeeded > 0 {
+		j.Reason += ", but none for " + joinLabels(unserved)
+	}
+	if len(broken) > 0 {
+		j.Reason += "; " + joinLabels(broken) + " failed, as without this release"
+	}
+	return j
+}
+
+// isRegular reports whether a good release is expected to serve the page during its trial. The names
+// of files change with each release.
+func (p *Page) isRegular(period time.Duration) bool {
+	requests := p.reference().total() + p.Trial.total()
+	return !p.Class.IsFile() && p.reference().answered() > 0 &&
+		requests >= minRegularRequests && float64(requests) >= regularRate*period.Seconds()
+}
+
+// isServed reports whether the release has responded to the page as the reference usually does. A
+// redirect to the login page says nothing about the page behind it.
+func (p *Page) isServed() bool {
+	return p.Trial.Succeeded > 0 || p.Trial.Rejected > 0 && p.reference().Rejected >= p.reference().Succeeded
+}
+
+func joinLabels(labels []string) string {
+	slices.Sort(labels)
+	if more := len(labels) - maxNamedPages; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(labels[:maxNamedPages], ", "), more)
+	}
+	return strings.Join(labels, ", ")
+}
