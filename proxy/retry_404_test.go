@@ -24,7 +24,7 @@ var memberKinds = []string{"static", "agent", "announce"}
 
 // newVersionFarm starts a member for each word in spec. A word has the form
 // VERSION:RESPONSE[:draining]. VERSION is the member's version label, or "-" for none. RESPONSE is
-// a status code, "refuses", "closes", or "big" for a 404 with a 2 MiB body.
+// a status code, "refuses", "closes", "html" for a page, or "big" for a 404 with a 2 MiB body.
 func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 	f, order := new(versionFarm), "order"
 	for i, word := range strings.Fields(spec) {
@@ -75,6 +75,8 @@ func (f *versionFarm) handler(name, response string) http.HandlerFunc {
 		switch response {
 		case "closes":
 			panic(http.ErrAbortHandler)
+		case "html":
+			status, body = http.StatusOK, "<html>"+name
 		case "big":
 			w.Header().Set("Content-Encoding", "gzip")
 			body = strings.Repeat("x", 2<<20)
@@ -221,5 +223,44 @@ func TestRetry404LimitsFutileRepeats(t *testing.T) {
 				t.Errorf("%s: status %d, result %q at the overall limit", spec, res.StatusCode, l.outcome().Retry404)
 			}
 		})
+	}
+}
+
+func TestAssetsAreRetriedByDefault(t *testing.T) {
+	const navigation = "Accept: text/html,application/xhtml+xml"
+	for _, tc := range []struct {
+		spec, request string
+		want          string
+	}{
+		{"1:404 2:200", rawRequest("GET", "/app.js?v=1"), "200 m1"},
+		{"1:404 -:200", rawRequest("GET", "/logo.PNG"), "200 m1"},
+		{"1:404 2:200:draining", rawRequest("GET", "/font.woff2"), "200 m1"},
+		{"1:404 2:200", rawRequest("GET", "/thumbnail/7", "Sec-Fetch-Dest: image"), "200 m1"},
+		{"1:html 2:200", rawRequest("GET", "/app.css"), "200 m1"},
+		{"1:404 2:html 3:200", rawRequest("GET", "/app.mjs"), "200 m2"},
+		{"1:html 2:html", rawRequest("GET", "/app.js"), "200 <html>m0"},
+		{"1:html 2:404", rawRequest("GET", "/app.js"), "200 <html>m0"},
+		{"1:404 2:200", rawRequest("GET", "/rewritten/app.js"), "200 m1"},
+
+		{"1:404 1:200", rawRequest("GET", "/app.js"), "404 m0"},
+		{"1:404 2:200", rawRequest("GET", "/off/app.js"), "404 m0"},
+		{"1:404 2:200", rawRequest("GET", "/orders/7"), "404 m0"},
+		{"1:404 2:200", rawRequest("DELETE", "/logo.png"), "404 m0"},
+		{"1:html 2:200", rawRequest("GET", "/logo.png"), "200 <html>m0"},
+		{"1:html 2:200", rawRequest("GET", "/blob/main/app.js", navigation), "200 <html>m0"},
+		{"1:html 2:200", rawRequest("GET", "/counter.php", "Sec-Fetch-Dest: script"), "200 <html>m0"},
+	} {
+		for _, kind := range memberKinds {
+			inLab(t, func(t *testing.T, l *lab) {
+				newVersionFarm(l, kind, tc.spec)
+				chain := l.chain("order m0 m1 m2")
+				l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain},
+					Route{Path: "/rewritten/", To: "/", Farm: "web", Chain: chain},
+					Route{Path: "/off/", Rules: Rules{Retry404: new(false)}})})
+				if res := l.send(tc.request); fmt.Sprint(res.StatusCode, " ", res.body) != tc.want {
+					t.Errorf("%s, %s, %.24q: got %d %q, want %s", tc.spec, kind, tc.request, res.StatusCode, res.body, tc.want)
+				}
+			})
+		}
 	}
 }

@@ -247,3 +247,28 @@ func FuzzParseBeat(f *testing.F) {
 		}
 	})
 }
+
+func TestBeatWithSeveralDeployments(t *testing.T) {
+	all := []Deployment{
+		{Failure: 1},
+		{Scope: ScopeOf("web"), Step: Waiting, Ticket: 1, Token: 11},
+		{Scope: ScopeOf("wiki"), Step: Running, Ticket: 2, Failure: 2},
+	}
+	for i := range uint32(2 * maxAnnounced) {
+		all = append(all, Deployment{Scope: 1 + i, Verdict: Thin})
+	}
+	b := NewBeat(all, false)
+	b.Stall = Delay{strings.Repeat("x", 300), "wait"}
+	b.AddReplies(slices.Repeat([]Reply{{Report{Token: 5, Objection: LastMember}, true, true}}, MaxAcks), 0)
+	data := b.Encode()
+	b = ParseBeat(data)
+	if len(data) > maxBeatSize || len(b.Reports) < 7 {
+		t.Errorf("the beat has %d bytes and %d reports", len(data), len(b.Reports))
+	}
+	if want := (Deployment{Step: Running, Ticket: 2, Failure: 3}); b.Deployment != want {
+		t.Errorf("older agents see %+v, want %+v", b.Deployment, want)
+	}
+	if b.For("web").Deployment != all[1] || b.For("web", "wiki").Deployment != all[2] || b.For("shop").Step != Idle {
+		t.Errorf("the farms see %+v", b.All)
+	}
+}

@@ -93,7 +93,7 @@ func (g *group) chance() float64 {
 		good += minCredit
 	}
 	scale := min(1, maxReference/(good+bad))
-	return fisherTest(float64(g.Trial.answered()), float64(g.Trial.Failed), math.Round(good*scale), math.Ceil(bad*scale))
+	return fisherTest(float64(g.Trial.answered()), float64(g.Trial.Failed), math.Round(good*scale), min(math.Ceil(bad*scale), maxReference))
 }
 
 // fisherTest returns the one-sided p-value of Fisher's exact test that the first pair of counts has

@@ -2,9 +2,8 @@ package trial
 
 import (
 	"maps"
-	"math/rand/v2"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/internal/rollout"
@@ -12,25 +11,14 @@ import (
 	"backhand/proxy"
 )
 
-const (
-	// retention keeps a farm's counts between the deployments of a tool that goes host by host.
-	retention = time.Minute
-
-	// An agent recruits a request for each bit of Wanted at most once per recruitInterval, and none
-	// while the member has its capacity, or at least minRecruitLoad, of this agent's requests.
-	recruitInterval = 250 * time.Millisecond
-	minRecruitLoad  = 4
-	// One request in controlInterval is balanced as usual, to show whether it fails elsewhere too.
-	controlInterval = 4
-	// Moving a sticky session logs its user out, so an agent moves one per moveInterval, and at most
-	// maxMoves in a trial.
-	moveInterval = 500 * time.Millisecond
-	maxMoves     = 16
-)
+// retention keeps a farm's counts between the deployments of a tool that goes host by host.
+const retention = time.Minute
 
 // Observer implements [proxy.ReleaseObserver]. It is safe for concurrent use, and the zero value is
 // ready.
 type Observer struct {
+	recruiters atomic.Pointer[[]recruiter] // nil without a trial
+
 	mu    sync.Mutex
 	farms map[string]*farm // those with a recent deployment
 }
@@ -46,13 +34,11 @@ type farm struct {
 
 // trial is an agent's part in the trial of one member.
 type trial struct {
-	round       uint32
-	since       time.Time
-	results     map[pageID]Counts // of the member
-	before      map[pageID]Counts // the farm's counts at the beginning
-	recruitedAt [64]time.Time     // by the bit of Wanted
-	movedAt     time.Time
-	moves       int
+	round   uint32
+	since   time.Time
+	results map[pageID]Counts // of the member
+	before  map[pageID]Counts // the farm's counts at the beginning
+	limits  recruitLimits
 }
 
 // Update reads the deployments from a snapshot, and reports whether the proxy should call o.
@@ -77,6 +63,7 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 			delete(o.farms, name)
 		}
 	}
+	o.publishRecruiters()
 	return len(o.farms) > 0
 }
 
@@ -147,60 +134,4 @@ func (f *farm) addToReports(reports map[node.ID]Report, t *trial, now time.Time)
 		page.Before, page.Others, page.Trial = t.before[id], p.counts.minus(t.before[id]), t.results[id]
 		reports[id.sender] = Report{Period: period, Pages: append(reports[id.sender].Pages, page)}
 	}
-}
-
-// Recruit implements [proxy.ReleaseObserver].
-func (o *Observer) Recruit(members *node.Farm, page uint64, owner *node.Member) *node.Member {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	f := o.farms[members.Name]
-	if f == nil || len(f.trials) == 0 {
-		return nil
-	}
-	now := time.Now()
-	for id, t := range f.trials {
-		i := slices.IndexFunc(members.Candidates, func(m *node.Member) bool { return m.Node != nil && m.Node.ID == id })
-		if i < 0 || f.beats[id].Wanted&wantedBit(page) == 0 {
-			continue
-		}
-		m := members.Candidates[i]
-		if hasRoom(m, now) && (owner == nil || f.mayMoveSession(owner, m)) && t.admit(page, owner != nil, now) {
-			return m
-		}
-	}
-	return nil
-}
-
-// mayMoveSession reports whether the rollout of m's release is going to move the sessions of owner.
-// If a tool goes host by host, only the next host offers its sessions, but the others will follow.
-func (f *farm) mayMoveSession(owner, m *node.Member) bool {
-	for id, beat := range f.beats {
-		if beat.OffersSessions && owner.Node != nil && (id == owner.Node.ID || owner.Version() != m.Version()) {
-			return true
-		}
-	}
-	return false
-}
-
-func hasRoom(m *node.Member, now time.Time) bool {
-	return float64(m.Live.Active()) < max(m.Capacity(), minRecruitLoad) && !m.Live.Unreachable(now) &&
-		!m.Full() && m.Service.Queued == 0
-}
-
-// admit applies the limits on recruiting a request.
-func (t *trial) admit(page uint64, isSticky bool, now time.Time) bool {
-	last := &t.recruitedAt[page%uint64(len(t.recruitedAt))]
-	switch {
-	case now.Sub(*last) < recruitInterval:
-		return false
-	case !isSticky && rand.IntN(controlInterval) == 0:
-		return false
-	case !isSticky:
-	case t.moves == maxMoves || now.Sub(t.movedAt) < moveInterval:
-		return false
-	default:
-		t.moves, t.movedAt = t.moves+1, now
-	}
-	*last = now
-	return true
 }

@@ -1,0 +1,111 @@
+package trial
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/agent/internal/rollout"
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// observe updates o with a farm whose members announce the deployments, and returns that farm.
+func observe(o *Observer, deployments ...rollout.Deployment) (_ *node.Farm, isActive bool) {
+	var nodes []*node.Node
+	for i, d := range deployments {
+		nodes = append(nodes, &node.Node{
+			ID: node.ID{byte(i + 1)}, State: node.Up, Heard: time.Now(), Interval: time.Second,
+			Services:   []node.Service{{Farm: "web", Ready: true}},
+			Deployment: rollout.NewBeat([]rollout.Deployment{d}, false).Encode(),
+		})
+	}
+	s := node.NewSnapshot(node.Parts{Taken: time.Now(), Nodes: nodes, Live: node.NewLiveSet()})
+	return s.Farm("web"), o.Update(s, time.Now())
+}
+
+var (
+	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Wanted: allPages}
+	offering = rollout.Deployment{Step: rollout.Waiting, OffersSessions: true}
+	idle     = rollout.Deployment{}
+)
+
+func TestObserverSeparatesTheReleases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, sender := new(Observer), node.ID{9}
+		record := func(m *node.Member, result node.Result, start time.Time) {
+			s := proxy.ReleaseSample{Member: m, Sender: sender, Start: start, Page: 1}
+			s.Result, s.Method, s.Path = result, "GET", "/reset/t0ken/form"
+			o.Record(s)
+		}
+		f, _ := observe(o, offering, idle)
+		record(f.Members[0], node.Completed, time.Now())
+		observe(o, rollout.Deployment{Step: rollout.Running, InPlace: true}, idle)
+		record(f.Members[0], node.Failed, time.Now())
+		duringProgram := time.Now()
+		time.Sleep(time.Second)
+		observe(o, onTrial, idle)
+		record(f.Members[0], node.Failed, duringProgram)
+		record(f.Members[0], node.Rejected, time.Now())
+		record(f.Members[1], node.Failed, time.Now())
+		want := Page{Key: 1, Label: "GET /reset/*/form", Served: true, Before: ok(1), Others: failed(1), Trial: Counts{Rejected: 1}}
+		if got := o.Reports(1, time.Now())[sender].Pages; len(got) != 1 || got[0] != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+
+		for page := range uint64(10 * maxPages) {
+			o.Record(proxy.ReleaseSample{Member: f.Members[0], Sender: sender, Start: time.Now(), Page: 2 + page})
+		}
+		var sum Page
+		pages := o.Reports(1, time.Now())[sender].Pages
+		for _, p := range pages {
+			sum.add(&p)
+		}
+		if len(pages) > maxPages+1 || sum.Trial.Succeeded != 10*maxPages {
+			t.Errorf("a crawler leaves %d pages with %+v", len(pages), sum.Trial)
+		}
+
+		time.Sleep(retention + time.Second)
+		if _, isActive := observe(o, idle, idle); isActive {
+			t.Error("the observer stays active")
+		}
+	})
+}
+
+func TestRecruitingIsBounded(t *testing.T) {
+	const duration = 30 * time.Second
+	narrow := onTrial
+	narrow.Wanted = wantedBit(2)
+	for name, tc := range map[string]struct {
+		member, other rollout.Deployment
+		isSticky      bool
+		active        int
+		least, most   int
+	}{
+		"requests":           {member: onTrial, least: 60, most: int(duration / recruitInterval)},
+		"other pages":        {member: narrow},
+		"busy member":        {member: onTrial, active: minRecruitLoad},
+		"sessions":           {member: onTrial, other: offering, isSticky: true, least: maxMoves, most: maxMoves},
+		"sessions that stay": {member: onTrial, isSticky: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o, recruited := new(Observer), 0
+			f, _ := observe(o, tc.member, tc.other)
+			var owner *node.Member
+			if tc.isSticky {
+				owner = f.Members[1]
+			}
+			for range tc.active {
+				f.Members[0].Live.Start()
+			}
+			for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+				if o.Recruit(f, 1, owner) == f.Members[0] {
+					recruited++
+				}
+			}
+			if recruited < tc.least || recruited > tc.most {
+				t.Errorf("%s: %d requests were recruited, want %d to %d", name, recruited, tc.least, tc.most)
+			}
+		})
+	}
+}
