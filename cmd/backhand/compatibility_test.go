@@ -31,7 +31,7 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 	var wg sync.WaitGroup // the clusters mostly wait, and t.Parallel would allow only one per CPU
 	defer wg.Wait()
 	for _, r := range []struct{ version, shownAs string }{
-		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"}, {"1.4", "v1.4.0"},
+		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"}, {"1.4", "v1.4.0"}, {"1.5", "v1.5.0"},
 	} {
 		wg.Go(func() {
 			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
@@ -78,18 +78,22 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 }
 
 // versionedAgent is an agent of a particular version, with an origin that responds with the
-// agent's name.
-type versionedAgent struct{ name, program, file, dir, url string }
+// agent's name. The path /account fails while brokenFile exists.
+type versionedAgent struct{ name, program, file, dir, url, brokenFile string }
 
 func startVersion(t *testing.T, program, name, group, gossip string) *versionedAgent {
 	t.Helper()
+	dir := t.TempDir()
+	brokenFile := filepath.Join(dir, "broken")
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := os.Stat(brokenFile); err == nil && r.URL.Path == "/account" {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
 		fmt.Fprint(w, name+r.Header.Get("X-Rule")+r.Header.Get("Backhand-Terms")+r.Header.Get("Backhand-Id"))
 	}))
 	t.Cleanup(origin.Close)
-	dir := t.TempDir()
 	addr := "127.0.0.1:" + freePort(t)
-	v := &versionedAgent{name, program, filepath.Join(dir, "backhand.toml"), filepath.Join(dir, "state"), "http://" + addr}
+	v := &versionedAgent{name, program, filepath.Join(dir, "backhand.toml"), filepath.Join(dir, "state"), "http://" + addr, brokenFile}
 	text := fmt.Sprintf(`cluster = "versions"
 [node]
 name      = %q

@@ -1,0 +1,67 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// All clients come through an agent of release 1.5, which neither reports results nor knows
+// verdicts, farms or deployments in place.
+func TestDeployBesideRelease15(t *testing.T) {
+	lab.Need(t)
+	t.Parallel()
+	keys, program := filepath.Join(t.TempDir(), "keys"), agenttest.BuildAgent(t)
+	if out, err := exec.Command(program, "keygen", keys).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	group, gossip := net.JoinHostPort("239.255.221.20", freePort(t)), fmt.Sprintf("keys = %q\n", keys)
+	old := startVersion(t, buildRelease(t, "1.5"), "old", group, gossip)
+	current := startVersion(t, program, "new", group, gossip)
+	old.waitForOrigin(t, "new")
+	current.waitForPeer(t, "old", status.Up)
+
+	ctx, stop := context.WithTimeout(t.Context(), 3*deployTimeout)
+	var visitor sync.WaitGroup
+	defer visitor.Wait()
+	defer stop()
+	visitor.Go(func() {
+		for client := (http.Client{Timeout: time.Minute}); sleepContext(ctx, 50*time.Millisecond) == nil; {
+			if res, err := client.Get(old.url + "/account"); err == nil {
+				res.Body.Close()
+			}
+		}
+	})
+	for _, step := range []struct {
+		program string
+		host    *versionedAgent
+		args    string
+		isOK    bool
+		want    string
+	}{
+		{program, old, "--in-place -- true", false, "too old"},
+		{program, current, "--farm web --grace 0s --version v2 -- touch " + current.brokenFile, false, "the release is bad"},
+		{old.program, old, "--health-timeout 1s -- true", false, "the command was not run"},
+		{program, current, "--farm web --version v1 -- rm " + current.brokenFile, true, "the release is good"},
+		{old.program, current, "--grace 0s -- true", true, "in service again"},
+	} {
+		args := append([]string{"deploy", "--config", step.host.file}, strings.Fields(step.args)...)
+		out, err := exec.CommandContext(ctx, step.program, args...).CombinedOutput()
+		if (err == nil) != step.isOK || !strings.Contains(string(out), step.want) {
+			t.Fatalf("deploy %s on the %s agent: %v, want %q:\n%s", step.args, step.host.name, err, step.want, out)
+		}
+	}
+}
