@@ -18,7 +18,9 @@ const (
 	// warmUpBeats lets a release recover from errors in its first moments.
 	warmUpBeats = 3
 	// holdBeats is how long the next host waits before it drains, unless there is a suspicion.
-	holdBeats = 2
+	holdBeats = 1
+	// settleBeats lets all load balancers begin to recruit requests.
+	settleBeats = 2
 	// minPeriodBeats of counting show which pages are in regular use.
 	minPeriodBeats = 10
 	// idleBeats is the wait on a site without any requests.
@@ -34,10 +36,10 @@ const (
 	minSuccesses = 10
 	// A page is in regular use with minRegularRequests, at regularRate per second or more.
 	minRegularRequests, regularRate = 3, 0.25
-	// Further requests would not help if the farm has had maxFutileRequests during the trial without
-	// minSuccesses at the release, or maxFutilePageRequests for a page without one success. Then
-	// sessions or the chain keep them elsewhere, or the release redirects them.
-	maxFutileRequests, maxFutilePageRequests = 30, 8
+	// Further requests would not help once maxFutileRequests of the farm, or maxFutilePageRequests
+	// for one page, have not become successes of the release. Then sessions or the chain keep them
+	// elsewhere, or the release redirects them.
+	maxFutileRequests, maxFutilePageRequests = 20, 8
 	// repeatedSuspicionFactor multiplies Progress.Timeout for a suspicion with several failures.
 	repeatedSuspicionFactor = 4
 	maxNamedPages           = 3
@@ -131,7 +133,7 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 	var sum Page
 	var unserved, broken []string
 	var wanted uint64
-	isStarved, hasSettled := false, t.hasPassed(holdBeats)
+	isStarved, hasSettled := false, t.hasPassed(settleBeats)
 	for _, p := range pages {
 		sum.add(&p)
 		if p.wasBroken() && p.Trial.Failed > 0 && p.Trial.answered() == 0 {
@@ -151,7 +153,7 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 		}
 	}
 	lacksSuccesses := sum.Trial.Succeeded < minSuccesses
-	isFutile := hasSettled && sum.Others.total()+sum.Trial.total() >= maxFutileRequests
+	isFutile := hasSettled && sum.Others.total()+sum.Trial.Rejected+sum.Trial.Failed >= maxFutileRequests
 	isIdle := t.hasPassed(idleBeats) && sum.reference().total()+sum.Trial.total() == 0
 	switch {
 	case isFutile && sum.Trial.total() == 0, isIdle:
@@ -163,7 +165,7 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 	if (wanted != 0 || isLearning) && t.Elapsed < t.Timeout {
 		return rollout.Judgment{
 			Verdict: rollout.Pending, Reason: "the new release has not served enough requests yet",
-			HoldsTurn: !hasSettled, Wanted: wanted,
+			HoldsTurn: !t.hasPassed(holdBeats), Wanted: wanted,
 		}
 	}
 	j := rollout.Judgment{Verdict: rollout.Good, Reason: "it served " + formatRequests(sum.Trial.Succeeded)}
