@@ -55,10 +55,11 @@ func TestRandomTrials(t *testing.T) {
 		all := site.rollOut(s, site.bad, "v3")
 		err := s.wait(all...)
 		s.wantRuns(1, all...)
-		if isFirstUnaware := site.isSerial && l.chain == stickyChain; isFirstUnaware {
-			s.wantError(err, "www1")
-		} else {
+		// The first host may get sticky sessions only when the second begins to deploy.
+		if !site.isSerial || l.chain != stickyChain {
 			s.wantError(err, "the release is bad")
+		} else if err == nil {
+			s.errorf("the bad release fails no command")
 		}
 		s.must(s.wait(site.rollOut(s, goodRelease, "v2")...))
 	})
@@ -258,7 +259,7 @@ func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
 
 		_, err := s.deployAndWait(h, brokenCheck, Deployment{InPlace: true})
 		s.wantError(err, "was not drained")
-		_, err = s.deployAndWait(s.members[1], brokenCheck, Deployment{InPlace: true})
+		_, err = s.deployAndWait(s.members[1], brokenCheck, Deployment{InPlace: true, HealthTimeout: time.Hour})
 		s.wantError(err, "the release on www1 is bad")
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{InPlace: true})...))
 	})

@@ -195,7 +195,11 @@ func (h *Host) findFailedRelease(v *View) string {
 		// A script may roll the member back before a beat with the step Failed arrives.
 		failedMeanwhile := h.hasNewFailure(&p)
 		// If a repair was started on all hosts at once, the member's command may be a little late.
-		staysFailed := h.isStoppedBy(&p, v) && h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
+		hasWaitedForRepair := h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
+		staysFailed := hasWaitedForRepair && h.isStoppedBy(&p, v)
+		if hasWaitedForRepair && bad.IsSet() && p.Beat.Step == Idle && p.Beat.Verdict == Bad {
+			return bad.String()
+		}
 		// A rollback would end the objection, and this host would install the release.
 		if bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram() {
 			return fmt.Sprintf("the deployment failed on %s, and another has begun there: if this "+
