@@ -31,8 +31,8 @@ type deployAnnouncement struct {
 	beat    rollout.Beat
 	replies []rollout.Reply
 	labels  []node.Label
-	// outOfService has the Service.Why for the farms that are drained or withdrawn. The key "" stands
-	// for all farms.
+	// outOfService has the Service.Why for the farms that are drained or withdrawn. The key ""
+	// stands for all farms.
 	outOfService map[string]string
 	failures     []string // what has failed here, and why
 

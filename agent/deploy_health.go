@@ -132,7 +132,8 @@ func (a *Agent) requestHomePages(
 	return answered, failing
 }
 
-// findUnhealthyOrigin checks the farms' origins once and describes the first failure, or returns "".
+// findUnhealthyOrigin checks the farms' origins once and describes the first failure, or returns
+// "".
 func (a *Agent) findUnhealthyOrigin(ctx context.Context, farms, answered []string) string {
 	for _, s := range a.config.Load().Serve {
 		if !slices.Contains(farms, s.Farm) {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -17,8 +18,8 @@ const (
 	findingDeployment    = "deployment"
 	findingMixedReleases = "mixed_releases"
 
-	// A wait that has a remedy becomes a finding after these times. During a turn, it is normal that
-	// requests take a while to end, and the application to start.
+	// A wait that has a remedy becomes a finding after these times. During a turn, it is normal
+	// that requests take a while to end, and the application to start.
 	queueStallTime   = 5 * time.Second
 	turnStallTime    = 30 * time.Second
 	maxStallFindings = 4
@@ -98,12 +99,16 @@ func describeStepEvent(before, now rollout.Deployment) string {
 	return ""
 }
 
-func (d *deployer) logStep(h *deployment, before rollout.Step) {
+func (d *deployer) logFor(h *deployment) *slog.Logger {
 	log := d.agent.log.With("step", h.Step.String(), "version", h.Request.Version, "by", h.Request.User)
 	if h.farm != "" {
 		log = log.With("farm", h.farm)
 	}
-	switch {
+	return log
+}
+
+func (d *deployer) logStep(h *deployment, before rollout.Step) {
+	switch log := d.logFor(h); {
 	case h.Verdict == rollout.Bad && !h.IsActive():
 		log.Warn("the release is bad", "reason", h.Reason)
 	case h.Step == rollout.Idle && before == rollout.Failed:
@@ -205,8 +210,8 @@ func (d *deployer) trackMixedReleases(s *node.Snapshot, now time.Time) {
 	d.mixedSince.Store(&since)
 }
 
-// groupByVersion returns the names of the farm's hosts in service. It omits those without a version,
-// such as a new host that has not been deployed to yet.
+// groupByVersion returns the names of the farm's hosts in service. It omits those without a
+// version, such as a new host that has not been deployed to yet.
 func groupByVersion(f *node.Farm, now time.Time) map[string][]string {
 	names := map[string][]string{}
 	for _, m := range f.Candidates {

@@ -9,6 +9,7 @@ import (
 
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/rollout"
 	"backhand/agent/internal/trial"
 	"backhand/gossip/node"
 )
@@ -59,15 +60,27 @@ func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		if !slices.ContainsFunc(unhealthy, func(farm string) bool { return h.Requires(farm, farms) }) {
 			healthyAt = now
 		}
-		if d.checkWritable() == nil {
-			h.RecordJudgment(round, trial.Judge(evidence, trial.Progress{
-				Elapsed: now.Sub(began), Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout),
-				Beat: beat, UnhealthyFor: now.Sub(healthyAt),
-			}))
-			d.commitStep()
-		}
+		d.applyJudgment(h, round, trial.Judge(evidence, trial.Progress{
+			Elapsed: now.Sub(began), Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout),
+			Beat: beat, UnhealthyFor: now.Sub(healthyAt),
+		}))
 		isOpen = h.TrialRound() == round
 		d.mu.Unlock()
+	}
+}
+
+// applyJudgment records and announces j, unless its round has ended. d.mu must be held.
+func (d *deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment) {
+	if d.checkWritable() != nil || h.TrialRound() != round {
+		return
+	}
+	h.RecordJudgment(j)
+	d.commitStep()
+	switch log := d.logFor(h); j.Verdict { // recordEvents logs a bad release
+	case rollout.Good:
+		log.Info("the release is good", "evidence", j.Reason)
+	case rollout.Thin:
+		log.Info("the evidence about the release is thin", "evidence", j.Reason)
 	}
 }
 

@@ -37,7 +37,8 @@ const (
 )
 
 // describeLocalRoutes returns a warning for each route that keeps using this host's web server
-// while it is out of service, although other members could take the requests. farm may be "" for all.
+// while it is out of service, although other members could take the requests. farm may be "" for
+// all.
 func (a *Agent) describeLocalRoutes(farm string) (warnings []string) {
 	cfg, s := a.config.Load(), a.snapshot.Load()
 	site, err := cfg.Site()

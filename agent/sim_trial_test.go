@@ -26,8 +26,8 @@ type trialSite struct {
 	bad        release
 }
 
-// TestRandomTrials deploys a good release, a bad one and its rollback on identical hosts with clients
-// at all of them. The page that breaks gets one request per second.
+// TestRandomTrials deploys a good release, a bad one and its rollback on identical hosts with
+// clients at all of them. The page that breaks gets one request per second.
 func TestRandomTrials(t *testing.T) {
 	lab.Long(t)
 	simulateSeeds(t, func(c *simCluster, seed uint64) {
@@ -199,7 +199,8 @@ func TestLastHostIsJudgedAndRollbackGoesInAnyOrder(t *testing.T) {
 	})
 }
 
-// startUsers starts clients with cookies, and counts how often one reaches another host than before.
+// startUsers starts clients with cookies, and counts how often one reaches another host than
+// before.
 func (s *simSite) startUsers(count int) (moves *atomic.Int32) {
 	moves = new(atomic.Int32)
 	for i := range count {

@@ -9,7 +9,8 @@ import (
 // The labels that backhand deploy sets.
 const (
 	versionLabel = "version"
-	// farmVersionPrefix and the name of a farm form a label that replaces versionLabel in that farm.
+	// farmVersionPrefix and the name of a farm form a label that replaces versionLabel in that
+	// farm.
 	farmVersionPrefix = versionLabel + "."
 	// deployingLabel marks a node that serves requests while its application is being replaced.
 	deployingLabel = "deploying"

@@ -50,8 +50,8 @@ type Rules struct {
 	// error pages apply. 0: inherit; <0: no wait.
 	Hold time.Duration
 	// Retry404 repeats a GET or HEAD that got 404 on a member of each other version, which is the
-	// label "version". nil: inherit; if no route sets it, only scripts, styles, images and fonts are
-	// repeated.
+	// label "version". nil: inherit; if no route sets it, only scripts, styles, images and fonts
+	// are repeated.
 	Retry404 *bool
 
 	RequestFields, ResponseFields []Field

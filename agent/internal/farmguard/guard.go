@@ -53,8 +53,8 @@ func (g *Guard) Observe(s *node.Snapshot, now time.Time) {
 	maps.DeleteFunc(g.contacts, func(_ string, c *contact) bool { return now.Sub(c.probedAt) > failedProbeTTL })
 }
 
-// Judge returns the report about b.Deployment, which n has announced. isRouted selects the farms to which
-// this agent sends requests. It may start probes, which end with ctx.
+// Judge returns the report about b.Deployment, which n has announced. isRouted selects the farms to
+// which this agent sends requests. It may start probes, which end with ctx.
 func (g *Guard) Judge(
 	ctx context.Context, s *node.Snapshot, n *node.Node, b rollout.Beat, isRouted func(farm string) bool,
 ) rollout.Report {

@@ -19,8 +19,8 @@ type Deployment struct {
 	Failure uint64 // identifies the last failure, even after its repair; 0 if none
 
 	InPlace bool // the host stays in service
-	// OffersSessions says that the deployment is about to move the host's sticky sessions anyway, so
-	// that some may move to a new release a little earlier.
+	// OffersSessions says that the deployment is about to move the host's sticky sessions anyway,
+	// so that some may move to a new release a little earlier.
 	OffersSessions bool
 
 	Verdict       Verdict // Pending, Bad, Thin while its trial may be resumed, or else NoVerdict

@@ -32,8 +32,8 @@ type Judgment struct {
 const (
 	// Probation is how long after its deployment a release can still stop other deployments.
 	Probation = 10 * time.Minute
-	// maxOfferGrace is the longest Request.Grace with which a host offers its sessions before it has
-	// passed. A longer one is meant to let the sessions end.
+	// maxOfferGrace is the longest Request.Grace with which a host offers its sessions before it
+	// has passed. A longer one is meant to let the sessions end.
 	maxOfferGrace = 10 * time.Second
 	// maxBadGrace limits Request.Grace for a host that leaves service because of a bad release. It
 	// only has to deliver the scripts of the pages that it has just served.
@@ -63,11 +63,8 @@ func (h *Host) TrialRound() uint32 {
 	return h.round
 }
 
-// RecordJudgment applies j, unless its round has ended.
-func (h *Host) RecordJudgment(round uint32, j Judgment) {
-	if round != h.TrialRound() {
-		return
-	}
+// RecordJudgment applies a Judgment of the current TrialRound.
+func (h *Host) RecordJudgment(j Judgment) {
 	h.judgment, h.Verdict, h.Reason = j, j.Verdict, j.Reason
 	if j.Verdict == Bad {
 		h.Failure = h.Request.ID
@@ -91,7 +88,7 @@ func (h *Host) advanceTrial(v *View) {
 	switch {
 	case h.Verdict == Thin && h.judgment.MayResume && hasNewOffer:
 		h.beginTrial()
-	case h.Verdict != Bad || h.KeepDrained:
+	case h.Verdict != Bad, h.KeepDrained, v.Starting: // a starting agent knows no other member yet
 	case h.Step == Idle && h.isDispensable(v):
 		h.enter(Failed, v.Now)
 		h.withdrawsAt = v.Now.Add(min(h.Request.Grace, maxBadGrace))

@@ -9,6 +9,6 @@
 // collects their [Report]s over the channel, and [Judge] turns these into a verdict.
 //
 // A release is bad if it fails requests significantly more often than the rest of its farm has. It
-// is good once it has served each page that is in regular use. Time alone makes it neither: when the
-// wait ends without enough requests, the evidence is thin.
+// is good once it has served each page that is in regular use. Time alone makes it neither: when
+// the wait ends without enough requests, the evidence is thin.
 package trial

@@ -43,7 +43,7 @@ func (p *Page) wasBroken() bool {
 	return p.reference().answered() == 0 && (p.reference().Failed > 0 || p.WasFailing)
 }
 
-// groupPages returns the groups to test.
+// groupPages returns the groups to test, the single pages first.
 func groupPages(pages []Page) (all []group) {
 	classes, site := map[node.Class]*group{}, group{}
 	for _, p := range pages {
@@ -93,7 +93,8 @@ func (g *group) chance() float64 {
 		good += minCredit
 	}
 	scale := min(1, maxReference/(good+bad))
-	return fisherTest(float64(g.Trial.answered()), float64(g.Trial.Failed), math.Round(good*scale), min(math.Ceil(bad*scale), maxReference))
+	good, bad = math.Round(good*scale), min(math.Ceil(bad*scale), maxReference)
+	return fisherTest(float64(g.Trial.answered()), float64(g.Trial.Failed), good, bad)
 }
 
 // fisherTest returns the one-sided p-value of Fisher's exact test that the first pair of counts has

@@ -66,10 +66,9 @@ func Judge(r Report, t Progress) rollout.Judgment {
 		return rollout.Judgment{Verdict: rollout.Bad, Reason: "it passed its health checks and then failed them"}
 	}
 	groups := groupPages(r.Pages)
-	// Of equal groups this is the first, which names a page rather than its class.
-	worst := slices.MinFunc(groups, func(a, b group) int { return cmp.Compare(max(a.chance(), badChance/2), max(b.chance(), badChance/2)) })
-	if worst.chance() < badChance && t.hasPassed(warmUpBeats) {
-		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
+	failing := slices.IndexFunc(groups, func(g group) bool { return g.chance() < badChance })
+	if failing >= 0 && t.hasPassed(warmUpBeats) {
+		return rollout.Judgment{Verdict: rollout.Bad, Reason: groups[failing].describeFailures()}
 	}
 	j := judgeSuccesses(r, t)
 	suspects := slices.DeleteFunc(groups, func(g group) bool { return !g.isSuspect() })
@@ -181,8 +180,8 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 	return j
 }
 
-// isRegular reports whether a good release is expected to serve the page during its trial. The names
-// of files change with each release.
+// isRegular reports whether a good release is expected to serve the page during its trial. The
+// names of files change with each release.
 func (p *Page) isRegular(period time.Duration) bool {
 	requests := p.reference().total() + p.Trial.total()
 	return !p.Class.IsFile() && p.reference().answered() > 0 &&

@@ -16,8 +16,8 @@ const (
 	minRecruitLoad  = 4
 	// One request in controlInterval is balanced as usual, to show whether it fails elsewhere too.
 	controlInterval = 4
-	// Moving a sticky session logs its user out, so an agent moves one per moveInterval, and at most
-	// maxMoves in a trial.
+	// Moving a sticky session logs its user out, so an agent moves one per moveInterval, and at
+	// most maxMoves in a trial.
 	moveInterval = 500 * time.Millisecond
 	maxMoves     = 16
 )

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxPages limits the pages of a farm. Further ones are counted by class, up to twice that limit.
+	// maxPages limits the pages of a farm. Further ones are counted by class, up to twice that
+	// limit.
 	maxPages = 512
 	// recentFailure is how long a failure keeps a page from counting as reliable.
 	recentFailure = 10 * time.Minute
