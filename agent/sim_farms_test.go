@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/rollout"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -38,6 +39,7 @@ func (s *simSite) wantVersions(farm, want string) {
 }
 
 func TestTwoFarmsDeployAtOnce(t *testing.T) {
+	lab.Long(t)
 	simulateTwoSites(t, 3, func(s *simSite) {
 		s.startTraffic(s.members[0], "/", "/wiki/")
 		s.startTraffic(s.members[1], "/", "/wiki/")
@@ -80,6 +82,7 @@ func TestFarmKeepsItsSessionsDuringItsGrace(t *testing.T) {
 }
 
 func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
+	lab.Long(t)
 	simulateTwoSites(t, 2, func(s *simSite) {
 		h := s.members[0]
 		s.startTraffic(h, "/")
@@ -103,6 +106,7 @@ func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 }
 
 func TestOnlyAFarmThatWasDownMayStayDown(t *testing.T) {
+	lab.Long(t)
 	for _, stopped := range []int{1, 3} {
 		simulateTwoSites(t, 3, func(s *simSite) {
 			for _, h := range s.members[:stopped] {
@@ -135,6 +139,7 @@ func TestDeployChecksTheOriginBesideItsCheckPort(t *testing.T) {
 
 // All members are last resorts, but the one that is being repaired must become idle.
 func TestFarmWhoseChecksFailCanBeRepaired(t *testing.T) {
+	lab.Long(t)
 	simulateTwoSites(t, 2, func(s *simSite) {
 		s.startTraffic(s.members[0], "/wiki/")
 		for _, h := range s.members {

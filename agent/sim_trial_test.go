@@ -159,6 +159,7 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 }
 
 func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
+	lab.Long(t)
 	simulateLayouts(t, "two", twoMembers, func(s *simSite) {
 		bad, other := s.members[0], s.members[1]
 		s.startTraffic(s.fronts[0], "/", "/api/")
@@ -184,6 +185,7 @@ func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 
 // The release fails only on the last host, as with a file that is missing there.
 func TestLastHostIsJudgedAndRollbackGoesInAnyOrder(t *testing.T) {
+	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
 		s.startTraffic(s.members[0], "/", "/api/")
 		for _, h := range s.members[:2] {
@@ -220,6 +222,7 @@ func (s *simSite) startUsers(count int) (moves *atomic.Int32) {
 }
 
 func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
+	lab.Long(t)
 	l := threeHosts
 	l.chain = stickyChain
 	simulateSite(t, l, func(s *simSite) {
@@ -243,6 +246,7 @@ func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
 }
 
 func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
+	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
 		h := s.members[0]
 		s.repeat(20*time.Millisecond, func() {
@@ -267,6 +271,7 @@ func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
 }
 
 func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
+	lab.Long(t)
 	for request, isAwaited := range map[string]bool{
 		"GET /events?every=1s": false, "GET /events?every=100ms": true, "POST /events?every=1s": true,
 	} {
@@ -291,6 +296,7 @@ func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 }
 
 func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
+	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
 		deploy := func(h *simHost, d Deployment) { s.must(s.wait(s.deploy(h, goodRelease, d))) }
 		observer := s.members[0]
