@@ -10,7 +10,7 @@ import (
 // for each farm that it deploys separately.
 //
 // Its encoding has the scope, a byte each for the step, the verdict and the flags, and then Ticket,
-// Token, Failure, Round and Wanted.
+// Token, Failure, Round, Wanted and WantedSessions.
 type Deployment struct {
 	Scope   uint32 // the HashID of its farm, or 0 for all farms
 	Step    Step
@@ -23,17 +23,17 @@ type Deployment struct {
 	// so that some may move to a new release a little earlier.
 	OffersSessions bool
 
-	Verdict       Verdict // Pending, Bad, Thin while its trial may be resumed, or else NoVerdict
-	HoldsTurn     bool    // other hosts must not drain for the time being
-	HasOwnVersion bool    // the program has changed the version, so that identifies the release
-	Round         uint32  // identifies the trial
-	Wanted        uint64  // the pages that the trial needs requests for; see package trial
+	// The fields below are set while the verdict is Pending or Bad, and otherwise during Probation.
+	Verdict       Verdict
+	HasOwnVersion bool   // the program has changed the version, so that identifies the release
+	Round         uint32 // identifies the trial
+	Needs
 }
 
 const (
-	deploymentSize = 4 + 3 + 3*8 + 4 + 8
-	// maxAnnounced limits the deployments in a beat. It leaves room for seven reports.
-	maxAnnounced = 8
+	deploymentSize = 4 + 3 + 3*8 + 4 + 2*8
+	// maxAnnounced limits the deployments in a beat. It leaves room for eight reports.
+	maxAnnounced = 6
 	// MaxActive is the number of farms that a host can deploy at once.
 	MaxActive = 4
 )
@@ -43,6 +43,7 @@ const (
 	flagOffersSessions
 	flagHoldsTurn
 	flagHasOwnVersion
+	flagMayResume
 )
 
 func bitIf(isSet bool, bit byte) byte {
@@ -55,10 +56,10 @@ func bitIf(isSet bool, bit byte) byte {
 func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
 	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.OffersSessions, flagOffersSessions) |
-		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion)
+		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.MayResume, flagMayResume)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
-	return be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted)
+	return be.AppendUint64(be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted), d.WantedSessions)
 }
 
 func parseDeployment(data []byte) Deployment {
@@ -66,9 +67,13 @@ func parseDeployment(data []byte) Deployment {
 	return Deployment{
 		Scope: be.Uint32(data), Step: Step(data[4]), Verdict: Verdict(data[5]),
 		InPlace: flags&flagInPlace != 0, OffersSessions: flags&flagOffersSessions != 0,
-		HoldsTurn: flags&flagHoldsTurn != 0, HasOwnVersion: flags&flagHasOwnVersion != 0,
-		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
-		Round: be.Uint32(data[31:]), Wanted: be.Uint64(data[35:]),
+		HasOwnVersion: flags&flagHasOwnVersion != 0,
+		Ticket:        be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
+		Round: be.Uint32(data[31:]),
+		Needs: Needs{
+			HoldsTurn: flags&flagHoldsTurn != 0, MayResume: flags&flagMayResume != 0,
+			Wanted: be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
+		},
 	}
 }
 
@@ -84,7 +89,7 @@ func (d Deployment) Drains() bool { return d.Step.Drains() && !d.InPlace }
 
 // IsActive reports whether the deployment is in progress, or its release is still being judged.
 func (d Deployment) IsActive() bool {
-	return d.Step != Idle && d.Step != Failed || d.Verdict == Pending || d.Verdict == Thin
+	return d.Step != Idle && d.Step != Failed || d.Verdict == Pending || d.MayResume
 }
 
 // compareUrgency puts first the deployment that restricts other hosts most.
@@ -92,7 +97,7 @@ func compareUrgency(a, b Deployment) int {
 	rank := func(d Deployment) int {
 		return slices.Index([]bool{
 			d.Step.HasTurn(), d.Step == Waiting, d.Step == Choosing, d.Step == Failed,
-			d.Verdict == Bad, d.Verdict == Pending, true,
+			d.Verdict == Bad, d.Verdict == Pending, d.MayResume, true,
 		}, true)
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Ticket, b.Ticket), cmp.Compare(a.Scope, b.Scope))

@@ -238,7 +238,7 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 func FuzzParseBeat(f *testing.F) {
 	f.Add(Beat{Deployment: Deployment{Step: Waiting, Ticket: 1, Token: 2, Failure: 3}, Acks: []uint64{4, 5}}.Encode())
 	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2, 3}}, Stall: Delay{"a", "b"}}.Encode())
-	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Wanted: 2}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
+	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Needs: Needs{Wanted: 2}}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)
@@ -262,7 +262,7 @@ func TestBeatWithSeveralDeployments(t *testing.T) {
 	b.AddReplies(slices.Repeat([]Reply{{Report{Token: 5, Objection: LastMember}, true, true}}, MaxAcks), 0)
 	data := b.Encode()
 	b = ParseBeat(data)
-	if len(data) > maxBeatSize || len(b.Reports) < 7 {
+	if len(data) > maxBeatSize || len(b.Reports) < 8 {
 		t.Errorf("the beat has %d bytes and %d reports", len(data), len(b.Reports))
 	}
 	if want := (Deployment{Step: Running, Ticket: 2, Failure: 3}); b.Deployment != want {

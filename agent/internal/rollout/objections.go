@@ -61,10 +61,7 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 		case r.Objection == Undecided:
 			return Delay{Cause: fmt.Sprintf("%s is checking the other members of farm %s", r.from, farm)}
 		case r.Objection == BadRelease && member.Beat.Verdict == Bad:
-			return Delay{
-				"the release on " + member.Name + " is bad",
-				"roll it back there with 'backhand deploy'; if the release is not at fault, run 'backhand undrain' there",
-			}
+			return describeBadRelease(&member)
 		case r.Objection == BadRelease:
 			return Delay{
 				fmt.Sprintf("%s has been failing, hanging or unreachable since its deployment, according to %s", member.Name, r.from),
@@ -80,6 +77,13 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 		}
 	}
 	return Delay{}
+}
+
+func describeBadRelease(p *Peer) Delay {
+	return Delay{
+		"the release on " + p.Name + " is bad",
+		"deploy the previous version there or, if the release is not at fault, run 'backhand undrain' there",
+	}
 }
 
 // isFarmDown reports whether an agent has found that the host's farms serve nothing, and no other
@@ -196,14 +200,15 @@ func (h *Host) findFailedRelease(v *View) string {
 		failedMeanwhile := h.hasNewFailure(&p)
 		// If a repair was started on all hosts at once, the member's command may be a little late.
 		hasWaitedForRepair := h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
-		staysFailed := hasWaitedForRepair && h.isStoppedBy(&p, v)
-		if hasWaitedForRepair && bad.IsSet() && p.Beat.Step == Idle && p.Beat.Verdict == Bad {
-			return bad.String()
-		}
+		isBadInService := bad.IsSet() && p.Beat.Step == Idle && p.Beat.Verdict == Bad
+		staysFailed := hasWaitedForRepair && (h.isStoppedBy(&p, v) || isBadInService)
 		// A rollback would end the objection, and this host would install the release.
 		if bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram() {
 			return fmt.Sprintf("the deployment failed on %s, and another has begun there: if this "+
 				"host needs that release too, run 'backhand deploy' again", p.Name)
+		}
+		if (failedMeanwhile || staysFailed) && p.Beat.Verdict == Bad {
+			return describeBadRelease(&p).String()
 		}
 		if failedMeanwhile || staysFailed {
 			return fmt.Sprintf("the deployment failed on %s: repair that host with 'backhand "+

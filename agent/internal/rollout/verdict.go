@@ -20,10 +20,17 @@ const (
 
 // Judgment is the state of a trial, according to package trial.
 type Judgment struct {
-	Verdict   Verdict
-	Reason    string // for operators
-	HoldsTurn bool   // see Deployment
-	Wanted    uint64 // likewise
+	Verdict Verdict
+	Reason  string // for operators
+	Needs
+}
+
+// Needs says what a trial needs from other agents.
+type Needs struct {
+	HoldsTurn bool // other hosts must not drain for the time being
+	// Wanted has a bit for each page that the release needs requests for; see package trial.
+	// WantedSessions has those for which it is worth moving a sticky session.
+	Wanted, WantedSessions uint64
 	// MayResume says that a Thin verdict lacks requests that other members have received, probably
 	// because of sticky sessions.
 	MayResume bool
@@ -37,7 +44,7 @@ const (
 	maxOfferGrace = 10 * time.Second
 	// maxBadGrace limits Request.Grace for a host that leaves service because of a bad release. It
 	// only has to deliver the scripts of the pages that it has just served.
-	maxBadGrace = 5 * time.Second
+	maxBadGrace = 2 * time.Second
 )
 
 // trialState is the part of a trial that is not saved. After a restart, the trial begins again.
@@ -52,7 +59,7 @@ type trialState struct {
 func (h *Host) beginTrial() {
 	h.Verdict, h.Reason = Pending, ""
 	h.round = max(uint32(h.newToken()), 1)
-	h.judgment = Judgment{HoldsTurn: true, Wanted: ^uint64(0)}
+	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true, Wanted: ^uint64(0)}}
 }
 
 // TrialRound returns the Round of the trial that needs a Judgment, or 0 if none does.
@@ -73,8 +80,8 @@ func (h *Host) RecordJudgment(j Judgment) {
 
 // advanceTrial acts on the verdict between deployments.
 func (h *Host) advanceTrial(v *View) {
-	if v.Now.Sub(h.returnedAt) > Probation {
-		h.judgment.MayResume = false
+	if v.Now.Sub(h.returnedAt) > Probation && h.Verdict != Pending {
+		h.judgment = Judgment{}
 	}
 	if h.Request.Farm != "" && h.Step == Idle && v.Now.Sub(h.since) > Probation {
 		h.Failure = 0 // a beat has no room for the history of all farms

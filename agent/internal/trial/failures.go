@@ -12,9 +12,10 @@ import (
 // of a test is the chance of so many failures if the release were as good as its reference.
 const (
 	// badChance is low because a trial has many tests, and repeats them several times per second.
-	// Five failures in a row reach it on a page that has never failed.
+	// Three to five failures in a row reach it on a page that has always worked.
 	badChance = 1e-6
-	// finalBadChance replaces badChance once a suspicion has lasted as long as it may.
+	// finalBadChance replaces badChance once a suspicion has lasted as long as it may. It does not
+	// apply to a page that may never have worked.
 	finalBadChance = 1e-3
 	// suspectChance keeps a suspicion alive although some requests succeed.
 	suspectChance = 0.01
@@ -22,6 +23,8 @@ const (
 	// A page that is known to work counts as having had reliableCredit further successes. One that
 	// has failed, but not since counting began, or that is unknown gets minCredit.
 	reliableCredit, minCredit = 50, 5
+	// minUnknownFailures make a page suspect that has never been seen to work.
+	minUnknownFailures = 5
 	// maxReference scales a larger reference down. So on a site without errors, a release is never
 	// bad for a page that fails less than one request in 15.
 	maxReference = 200
@@ -31,6 +34,15 @@ const (
 type group struct {
 	Page
 	isSinglePage bool
+	triedPages   int // that the release has received
+}
+
+// name describes the group for operators.
+func (g *group) name() string {
+	if g.triedPages > 1 {
+		return g.Label + " and other pages"
+	}
+	return g.Label
 }
 
 // isKnownToWork reports whether some request has worked without the new release.
@@ -50,7 +62,7 @@ func groupPages(pages []Page) (all []group) {
 		if p.wasBroken() {
 			p.Trial = Counts{}
 		} else {
-			all = append(all, group{p, true})
+			all = append(all, group{Page: p, isSinglePage: true})
 		}
 		// One URL that has never worked must not condemn its neighbors, however often it is tried.
 		if !p.isKnownToWork() {
@@ -61,7 +73,10 @@ func groupPages(pages []Page) (all []group) {
 		}
 		for _, g := range []*group{classes[p.Class], &site} {
 			if p.Trial.Failed+p.Trial.Slow > 0 && g.Label == "" {
-				g.Label = p.Label + " and other pages"
+				g.Label = p.Label
+			}
+			if p.Trial != (Counts{}) {
+				g.triedPages++
 			}
 			g.add(&p)
 		}
@@ -118,7 +133,9 @@ func fisherTest(good, bad, otherGood, otherBad float64) (p float64) {
 func (g *group) isSuspect() bool {
 	symptoms := max(g.Trial.Failed, g.Trial.Slow)
 	switch {
-	case symptoms == 0, g.isSinglePage && symptoms == 1, !g.isSinglePage && !g.isKnownToWork():
+	case symptoms == 0, g.isSinglePage && symptoms == 1:
+		return false
+	case !g.isKnownToWork() && (!g.isSinglePage || symptoms < minUnknownFailures):
 		return false
 	case g.Trial.answered() == 0:
 		return true

@@ -36,10 +36,12 @@ const (
 	minSuccesses = 10
 	// A page is in regular use with minRegularRequests, at regularRate per second or more.
 	minRegularRequests, regularRate = 3, 0.25
-	// Further requests would not help once maxFutileRequests of the farm, or maxFutilePageRequests
-	// for one page, have not become successes of the release. Then sessions or the chain keep them
-	// elsewhere, or the release redirects them.
+	// Further requests would not help once maxFutileRequests of the farm have not become successes
+	// of the release, or maxFutilePageRequests for one page have all gone elsewhere. Then sessions
+	// or the chain keep them away.
 	maxFutileRequests, maxFutilePageRequests = 20, 8
+	// maxLoginRedirects is how many moved users may be asked to log in before one gets the page.
+	maxLoginRedirects = 2
 	// repeatedSuspicionFactor multiplies Progress.Timeout for a suspicion with several failures.
 	repeatedSuspicionFactor = 4
 	maxNamedPages           = 3
@@ -55,7 +57,7 @@ type Progress struct {
 
 func (t Progress) hasPassed(beats time.Duration) bool { return t.Elapsed >= beats*t.Beat }
 
-// wantedBit returns the page's bit in rollout.Deployment.Wanted.
+// wantedBit returns the page's bit in rollout.Needs.
 func wantedBit(page uint64) uint64 { return 1 << (page % 64) }
 
 const allPages = ^uint64(0)
@@ -76,7 +78,7 @@ func Judge(r Report, t Progress) rollout.Judgment {
 	case len(suspects) > 0:
 		return judgeSuspects(suspects, j, t)
 	case t.UnhealthyFor > 0 && t.Elapsed < repeatedSuspicionFactor*t.Timeout:
-		return rollout.Judgment{Verdict: rollout.Pending, Reason: "its health check is failing", HoldsTurn: true, Wanted: j.Wanted}
+		return holdTurn(j, "its health check is failing")
 	}
 	return j
 }
@@ -89,30 +91,36 @@ func judgeSuspects(suspects []group, j rollout.Judgment, t Progress) rollout.Jud
 		if g.Trial.Failed+g.Trial.Slow > 1 {
 			limit = repeatedSuspicionFactor * t.Timeout
 		}
-		if g.isSinglePage {
+		switch {
+		case !g.isKnownToWork(): // only the other members can show whether it should
+		case g.isSinglePage:
 			j.Wanted |= wantedBit(g.Key)
-		} else {
+			j.WantedSessions |= g.wantedSessions()
+		default:
 			j.Wanted = allPages
 		}
 	}
 	worst := slices.MinFunc(suspects, func(a, b group) int { return cmp.Compare(a.chance(), b.chance()) })
 	switch {
 	case t.Elapsed < limit:
-		return rollout.Judgment{
-			Verdict: rollout.Pending, HoldsTurn: true, Wanted: j.Wanted,
-			Reason: "the new release has failed or delayed requests for " + worst.Label,
-		}
-	case worst.chance() < finalBadChance:
+		return holdTurn(j, "the new release has failed or delayed requests for "+worst.name())
+	case worst.chance() < finalBadChance && worst.isKnownToWork():
 		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
 	}
 	return rollout.Judgment{Verdict: rollout.Thin, Reason: worst.describeFailures() + ", which is too few to tell"}
 }
 
+// holdTurn returns j as the judgment of a release under suspicion.
+func holdTurn(j rollout.Judgment, reason string) rollout.Judgment {
+	j.Verdict, j.Reason, j.HoldsTurn, j.MayResume = rollout.Pending, reason, true, false
+	return j
+}
+
 func (g *group) describeFailures() string {
 	if g.Trial.Failed == 0 {
-		return "requests for " + g.Label + " have had no response yet"
+		return "requests for " + g.name() + " have had no response yet"
 	}
-	return fmt.Sprintf("it failed %d of %s for %s", g.Trial.Failed, formatRequests(g.Trial.total()), g.Label)
+	return fmt.Sprintf("it failed %d of %s for %s", g.Trial.Failed, formatRequests(g.Trial.total()), g.name())
 }
 
 func formatRequests(n int) string {
@@ -131,7 +139,7 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 	}
 	var sum Page
 	var unserved, broken []string
-	var wanted uint64
+	var needs rollout.Needs
 	isStarved, hasSettled := false, t.hasPassed(settleBeats)
 	for _, p := range pages {
 		sum.add(&p)
@@ -142,13 +150,10 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 			continue
 		}
 		unserved, isStarved = append(unserved, p.Label), isStarved || p.Others.total() > 0
-		isFutile := hasSettled && p.Others.total()+p.Trial.total() >= maxFutilePageRequests && p.Trial.Failed == 0
-		switch {
-		case isFutile, t.hasPassed(pageBeats):
-		case strings.HasPrefix(p.Label, "GET "):
-			wanted |= wantedBit(p.Key)
-		default: // a sticky session can bring this request only after a GET has moved it
-			wanted = allPages
+		isFutile := hasSettled && p.Trial.total() == 0 && p.Others.total() >= maxFutilePageRequests
+		if !isFutile && !t.hasPassed(pageBeats) {
+			needs.Wanted |= wantedBit(p.Key)
+			needs.WantedSessions |= p.wantedSessions()
 		}
 	}
 	lacksSuccesses := sum.Trial.Succeeded < minSuccesses
@@ -156,16 +161,16 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 	isIdle := t.hasPassed(idleBeats) && sum.reference().total()+sum.Trial.total() == 0
 	switch {
 	case isFutile && sum.Trial.total() == 0, isIdle:
-		wanted = 0
+		needs = rollout.Needs{}
+	case sum.Trial.total() == 0:
+		needs.Wanted, needs.WantedSessions = allPages, allPages
 	case lacksSuccesses && !isFutile:
-		wanted = allPages
+		needs.Wanted = allPages
 	}
 	isLearning := r.Period < minPeriodBeats*t.Beat
-	if (wanted != 0 || isLearning) && t.Elapsed < t.Timeout {
-		return rollout.Judgment{
-			Verdict: rollout.Pending, Reason: "the new release has not served enough requests yet",
-			HoldsTurn: !t.hasPassed(holdBeats), Wanted: wanted,
-		}
+	if (needs.Wanted != 0 || isLearning) && t.Elapsed < t.Timeout {
+		needs.HoldsTurn = !t.hasPassed(holdBeats)
+		return rollout.Judgment{Verdict: rollout.Pending, Reason: "the new release has not served enough requests yet", Needs: needs}
 	}
 	j := rollout.Judgment{Verdict: rollout.Good, Reason: "it served " + formatRequests(sum.Trial.Succeeded)}
 	if lacksSuccesses || len(unserved) > 0 {
@@ -178,6 +183,19 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 		j.Reason += "; " + joinLabels(broken) + " failed, as without this release"
 	}
 	return j
+}
+
+// wantedSessions returns the bits of the requests whose sticky sessions should move, so that the
+// release gets a page that it has not served. A user who has moved will probably request it again.
+// A failed request moves no session, because it gets no cookie.
+func (p *Page) wantedSessions() uint64 {
+	switch {
+	case p.Trial.Succeeded > 0, p.Trial.Rejected >= maxLoginRedirects:
+		return 0
+	case strings.HasPrefix(p.Label, "GET "):
+		return wantedBit(p.Key)
+	}
+	return allPages // only a GET can move the session
 }
 
 // isRegular reports whether a good release is expected to serve the page during its trial. The

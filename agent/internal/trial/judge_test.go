@@ -76,6 +76,8 @@ func TestJudge(t *testing.T) {
 		"broken before":          {3, []Page{home, page("/feed", failed(1), none, failed(99))}, rollout.Good, "GET /feed failed, as without"},
 		"broken elsewhere":       {3, []Page{home, page("/feed", none, failed(1), failed(99))}, rollout.Good, ""},
 		"one new URL fails":      {3, []Page{home, page("/probe", none, none, failed(9))}, rollout.Pending, ""},
+		"and may be old":         {120, []Page{home, page("/probe", none, none, failed(20))}, rollout.Thin, "too few to tell"},
+		"a new page is broken":   {3, []Page{home, page("/new", none, none, failed(40))}, rollout.Bad, ""},
 		"a client sends garbage": {3, []Page{page("/", ok(999), Counts{Succeeded: 5, Failed: 9}, Counts{Succeeded: 12, Failed: 30})}, rollout.Good, ""},
 	} {
 		if got := judgeAfter(tc.seconds, tc.pages...); got.Verdict != tc.want || !strings.Contains(got.Reason, tc.reason) {
@@ -149,4 +151,17 @@ func FuzzJudgeReport(f *testing.F) {
 			t.Errorf("the trial does not end: %+v", j)
 		}
 	})
+}
+
+func TestSessionsMoveOnlyForAPageThatWasNotServed(t *testing.T) {
+	home := page("/", ok(50), none, ok(1))
+	for trial, want := range map[Counts]bool{
+		none: true, {Rejected: 1}: true, {Rejected: maxLoginRedirects}: false, failed(1): true, ok(1): false,
+	} {
+		account := page("/account", ok(20), none, trial)
+		got := judgeAfter(1, home, account).WantedSessions
+		if got&^wantedBit(account.Key) != 0 || got != 0 != want {
+			t.Errorf("after %+v, the wanted sessions are %b", trial, got)
+		}
+	}
 }

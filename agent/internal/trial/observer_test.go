@@ -25,7 +25,7 @@ func observe(o *Observer, deployments ...rollout.Deployment) (_ *node.Farm, isAc
 }
 
 var (
-	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Wanted: allPages}
+	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Needs: rollout.Needs{Wanted: allPages, WantedSessions: allPages}}
 	offering = rollout.Deployment{Step: rollout.Waiting, OffersSessions: true}
 	idle     = rollout.Deployment{}
 )

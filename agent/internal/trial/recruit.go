@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/agent/internal/rollout"
 	"backhand/gossip/node"
 )
 
@@ -18,7 +19,7 @@ const (
 	controlInterval = 4
 	// Moving a sticky session logs its user out, so an agent moves one per moveInterval, and at
 	// most maxMoves in a trial.
-	moveInterval = 500 * time.Millisecond
+	moveInterval = time.Second
 	maxMoves     = 16
 )
 
@@ -27,7 +28,7 @@ const (
 type recruiter struct {
 	farm     string
 	member   node.ID
-	wanted   uint64
+	needs    rollout.Needs
 	offering []node.ID // the members that offer their sessions
 	limits   *recruitLimits
 }
@@ -51,7 +52,7 @@ func (o *Observer) publishRecruiters() {
 			}
 		}
 		for id, t := range f.trials {
-			all = append(all, recruiter{name, id, f.beats[id].Wanted, offering, &t.limits})
+			all = append(all, recruiter{name, id, f.beats[id].Needs, offering, &t.limits})
 		}
 	}
 	if all == nil {
@@ -68,7 +69,11 @@ func (o *Observer) Recruit(farm *node.Farm, page uint64, owner *node.Member) *no
 		return nil
 	}
 	for _, r := range *all {
-		if r.farm != farm.Name || r.wanted&wantedBit(page) == 0 {
+		wanted := r.needs.Wanted
+		if owner != nil {
+			wanted = r.needs.WantedSessions
+		}
+		if r.farm != farm.Name || wanted&wantedBit(page) == 0 {
 			continue
 		}
 		i := slices.IndexFunc(farm.Candidates, func(m *node.Member) bool { return m.Node != nil && m.Node.ID == r.member })
