@@ -102,6 +102,12 @@ func (d *deployer) attach(q deployAttachment) (*deployment, error) {
 		h = d.begin(q.Request)
 	}
 	h.commands, h.reattachBy, h.warnings = h.commands+1, time.Time{}, localRoutes
+	for _, other := range d.deployments[1:] {
+		if h.farm == "" && h.Request.Version != "" && other.Version != "" {
+			h.warnings = append(h.warnings, fmt.Sprintf("without --farm, this also replaces the version %s of farm %s",
+				other.Version, other.farm))
+		}
+	}
 	d.commitStep()
 	return h, nil
 }

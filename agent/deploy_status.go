@@ -30,8 +30,8 @@ const (
 
 // deploymentKey identifies a deployment in the cluster.
 type deploymentKey struct {
-	nodeID string
-	scope  uint32
+	node  node.ID
+	scope uint32
 }
 
 // eventStep returns the step that events show for a deployment. A bad release counts as failed.
@@ -42,50 +42,79 @@ func eventStep(d rollout.Deployment) rollout.Step {
 	return d.Step
 }
 
-// recordEvents adds an event for each step of this host and of others, except for the drain and
-// the return, which the status page records as changes of state. d.mu must be held.
-func (d *deployer) recordEvents(peers []rollout.Peer) {
-	a, steps := d.agent, map[deploymentKey]rollout.Deployment{}
-	record := func(key deploymentKey, name string, now rollout.Deployment) (changed bool) {
-		before := d.steps[key]
-		if eventStep(now) != rollout.Idle {
+// recordEvents adds an event for each step and verdict of this host and of others, except for the
+// drain and the return of a whole host, which the status page records as changes of state. d.mu
+// must be held.
+func (d *deployer) recordEvents(nodes []*node.Node) {
+	steps := map[deploymentKey]rollout.Deployment{}
+	record := func(n *node.Node, now rollout.Deployment) (before rollout.Deployment) {
+		key := deploymentKey{n.ID, now.Scope}
+		if eventStep(now) != rollout.Idle || now.Verdict == rollout.Pending {
 			steps[key] = now
 		}
-		if eventStep(now).String() == eventStep(before).String() {
-			return false
-		}
-		if why := describeStepEvent(before, now); why != "" {
-			a.metrics.History().Add(status.Event{Member: name, State: "deploy", Why: why})
-		}
-		return true
+		d.addEvents(n, d.steps[key], now)
+		return d.steps[key]
 	}
-	for _, p := range peers {
-		all := map[uint32]rollout.Deployment{}
+	for _, n := range nodes {
+		all := rollout.ParseBeat(n.Deployment).Deployments()
 		for key := range d.steps {
-			if key.nodeID == p.ID {
-				all[key.scope] = rollout.Deployment{} // unless the beat still lists it
+			if key.node == n.ID && !slices.ContainsFunc(all, func(d rollout.Deployment) bool { return d.Scope == key.scope }) {
+				all = append(all, rollout.Deployment{Scope: key.scope}) // it has ended
 			}
 		}
-		for _, announced := range p.Beat.Deployments() {
-			all[announced.Scope] = announced
-		}
-		for scope, announced := range all {
-			record(deploymentKey{p.ID, scope}, p.Name, announced)
+		for _, announced := range all {
+			record(n, announced)
 		}
 	}
-	for _, h := range d.deployments {
-		key := deploymentKey{a.state.ID().String(), rollout.ScopeOf(h.farm)}
-		if record(key, a.config.Load().Node.Name, h.Announce()) {
-			d.logStep(h, eventStep(d.steps[key]))
+	if self := d.agent.self.Load(); self != nil {
+		for _, h := range d.deployments {
+			if before := eventStep(record(self, h.Announce())); before.String() != eventStep(h.Announce()).String() {
+				d.logStep(h, before)
+			}
 		}
 	}
 	d.steps = steps
 }
 
+// addEvents adds the events for a change in one deployment of n.
+func (d *deployer) addEvents(n *node.Node, before, now rollout.Deployment) {
+	var verdict, step string
+	if before.Verdict == rollout.Pending {
+		verdict = verdictEvents[now.Verdict]
+	}
+	if eventStep(now).String() != eventStep(before).String() {
+		step = describeStepEvent(before, now)
+	}
+	if verdict == "" && step == "" {
+		return
+	}
+	e := status.Event{Member: node.Printable(n.Name), State: "deploy"}
+	for _, s := range n.Services {
+		if rollout.ScopeOf(s.Farm) == now.Scope {
+			e.Farm = s.Farm
+		}
+	}
+	if verdict != "" {
+		version, _ := (&node.Member{Node: n, Farm: e.Farm}).Label(versionLabel)
+		e.Why = strings.TrimSpace("release "+version) + " " + verdict
+		d.agent.metrics.History().Add(e)
+	}
+	if step != "" {
+		e.Why = step
+		d.agent.metrics.History().Add(e)
+	}
+}
+
+// verdictEvents has the text that follows "release VERSION" in the event for a verdict.
+var verdictEvents = map[rollout.Verdict]string{
+	rollout.Good: "is good", rollout.Thin: "has thin evidence", rollout.Bad: "is bad",
+}
+
 // describeStepEvent returns the text of the event for a change of step, or "" if there is none.
 func describeStepEvent(before, now rollout.Deployment) string {
 	switch step := eventStep(now); {
-	case step.IsQueued(), step == rollout.Running, step == rollout.Checking, step == rollout.Failed:
+	case step.IsQueued(), step == rollout.Running, step == rollout.Checking, step == rollout.Failed,
+		step.IsBeforeProgram() && now.Scope != 0 && !now.InPlace:
 		return step.String()
 	case step == rollout.Idle && before.Step.IsQueued():
 		return "ended without a turn"
@@ -93,7 +122,9 @@ func describeStepEvent(before, now rollout.Deployment) string {
 		return "returned without running the command"
 	case step == rollout.Idle && before.InPlace && now.Failure != before.Failure:
 		return rollout.Failed.String()
-	case step == rollout.Idle && before.InPlace: // its state has not changed
+	case step == rollout.Idle && before.InPlace:
+		return "finished in place"
+	case step == rollout.Idle && now.Scope != 0:
 		return "back in service"
 	}
 	return ""
@@ -131,9 +162,9 @@ func (h *deployment) describeFailure() string {
 	switch {
 	case h.IsActive():
 	case h.Verdict == rollout.Bad && h.Step == rollout.Idle:
-		return subject + " has a bad release, and stops other deployments: " + h.Reason
+		return subject + " has a bad release: " + h.Reason + "; it stops other deployments"
 	case h.Verdict == rollout.Bad:
-		return subject + " is out of service and stops other deployments, because its release is bad: " + h.Reason
+		return subject + " has a bad release: " + h.Reason + "; it is out of service and stops other deployments"
 	case h.Step == rollout.Failed:
 		return subject + " is out of service and stops other deployments: " + h.Error
 	}
@@ -149,12 +180,20 @@ func (d *deployer) AddStatus(info *status.Info, now time.Time) {
 		info.Findings = append(info.Findings, newFinding(findingDeployment, failure,
 			"run backhand deploy here to repair it or roll back, or run backhand undrain"))
 	}
-	var failed []string
-	hasFailed := func(d rollout.Deployment) bool { return eventStep(d) == rollout.Failed }
+	var failed, bad []string
 	for _, n := range s.Nodes {
-		if n.ID != s.Self && slices.ContainsFunc(rollout.ParseBeat(n.Deployment).Deployments(), hasFailed) {
+		switch all := rollout.ParseBeat(n.Deployment).Deployments(); {
+		case n.ID == s.Self:
+		case slices.ContainsFunc(all, func(d rollout.Deployment) bool { return d.Verdict == rollout.Bad && !d.Step.HasTurn() }):
+			bad = append(bad, node.Printable(n.Name))
+		case slices.ContainsFunc(all, func(d rollout.Deployment) bool { return d.Step == rollout.Failed }):
 			failed = append(failed, node.Printable(n.Name))
 		}
+	}
+	if bad != nil {
+		info.Findings = append(info.Findings, newFinding(findingDeployment,
+			"the release on "+rollout.JoinNames(bad)+" is bad, which stops other deployments",
+			"see backhand status there, and deploy the previous version there"))
 	}
 	if failed != nil {
 		info.Findings = append(info.Findings, newFinding(findingDeployment,

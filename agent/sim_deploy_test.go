@@ -191,7 +191,7 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 			s.startVisits(0, "/", "/cart", "/search")
 			time.Sleep(30 * time.Second)
 			all := s.deployAll(brokenCart, Deployment{})
-			s.wantError(s.wait(all...), "the deployment failed on")
+			s.wantError(s.wait(all...), "is bad: deploy the previous version")
 			s.wantRuns(1, all...)
 		})
 	}

@@ -59,6 +59,14 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 		if s.failures.Load() > 0 || !overlapped {
 			s.errorf("%d requests failed; some host deployed both farms at once: %v", s.failures.Load(), overlapped)
 		}
+		time.Sleep(2 * time.Second)
+		var events []string
+		for _, e := range s.members[0].agent.View().Events {
+			events = append(events, e.Farm+"/"+e.Member+" "+e.Why)
+		}
+		for _, want := range []string{"web/www1 release v2 is good", "wiki/www3 release w7 is good", "wiki/www2 back in service"} {
+			s.wantText(strings.Join(events, "\n"), want)
+		}
 		s.wantVersions("web", "v2 v2 v2")
 		s.wantVersions("wiki", "w7 w7 w7")
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "all"})...))

@@ -163,7 +163,8 @@ type incident struct {
 	log           *eventLog
 	event         *Event
 	condition     Condition
-	activeMembers int // members still in the condition
+	activeMembers int  // members still in the condition
+	nodeWasUp     bool // so a drain applied to only one of its farms
 }
 
 // eventState returns the Event.State for the member's current condition.
@@ -246,7 +247,8 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 // failing now.
 func (h *History) recordUndrain(m *memberStatus, now time.Time) {
 	n, e := m.member.Node, m.history.incident
-	if n != nil && n.State == node.Up && n.By != "" && e != nil && e.event.State == string(Draining) && e.event.Until.Equal(now) {
+	if n != nil && n.State == node.Up && n.By != "" && e != nil && e.event.State == string(Draining) &&
+		!e.nodeWasUp && e.event.Until.Equal(now) {
 		h.events.add(Event{At: now, Until: now, Member: n.Name, Farm: m.member.Farm, State: "undrained", Why: n.Why, Who: n.By})
 	}
 }
@@ -254,7 +256,7 @@ func (h *History) recordUndrain(m *memberStatus, now time.Time) {
 func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	first := members[0]
 	e := Event{At: first.conditionSince, Member: first.member.Name, Farm: first.member.Farm, State: first.eventState(), Why: cs.describeProblems(members)}
-	if n := first.member.Node; n != nil && first.state() == Draining {
+	if n := first.member.Node; n != nil && first.state() == Draining && n.State == node.Draining {
 		e.Who = n.By
 	}
 	if len(members) > 1 {
@@ -262,6 +264,7 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	}
 	all := &incident{
 		log: &h.events, event: h.events.begin(e, cs.now), condition: first.condition, activeMembers: len(members),
+		nodeWasUp: first.member.Node != nil && first.member.Node.State == node.Up,
 	}
 	for _, m := range members {
 		m.history.incident = all

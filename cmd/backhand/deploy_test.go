@@ -8,12 +8,15 @@ import (
 
 func TestDeployUsageErrors(t *testing.T) {
 	for args, want := range map[string]string{
-		"deploy":                      "missing argument",
-		"deploy --version= -- true":   "--version is empty",
-		"deploy --max-out 0 -- true":  "want at least 1",
-		"deploy --grace -1s -- true":  "want at least 0s",
-		"deploy -- ./missing-program": "missing-program",
-		"undrain --timeout 1s":        "undrain: --timeout requires --wait",
+		"deploy":                              "missing argument",
+		"deploy --version= -- true":           "--version is empty",
+		"deploy --version -- true":            "--version is empty",
+		"deploy --farm a --farm b -- true":    "one farm",
+		"deploy --verdict-timeout 0s -- true": "--no-verdict",
+		"deploy --max-out 0 -- true":          "want at least 1",
+		"deploy --grace -1s -- true":          "want at least 0s",
+		"deploy -- ./missing-program":         "missing-program",
+		"undrain --timeout 1s":                "undrain: --timeout requires --wait",
 	} {
 		var out strings.Builder
 		words := append([]string{"backhand"}, strings.Fields(args)...)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 
 	"backhand/status"
 )
@@ -13,7 +14,14 @@ import (
 var deployReason = regexp.MustCompile(`^(deploy(?: \S+)?): ` +
 	`(?:draining|running the command|checking health|returning to service|failed|ended)$`)
 
+// farmDrainReason matches the reason of a member that a deployment of its farm has drained.
+var farmDrainReason = regexp.MustCompile(`^(?:deploying: |(?:drained|withdrawn) by backhand deploy$)`)
+
+// verdictPrefix begins the event for a verdict, which keeps its own line.
+const verdictPrefix = "release "
+
 const (
+	stepInPlace   = "finished in place"
 	stepQueued    = "waiting for its turn"
 	stepSkipped   = "ended without a turn"
 	stepRetreated = "returned without running the command"
@@ -24,13 +32,17 @@ const (
 // mergeDeploySteps replaces the events of each host's deployment with one that has its last step.
 // The events must be in the order of their IDs.
 func mergeDeploySteps(events []status.Event) (merged []status.Event) {
-	current := map[string]int{} // by host: the index of its last turn
-	queued := map[string]int{}  // by host: the index of its wait for the next turn
+	type deployment struct{ host, farm string } // farm is "" for all
+	current := map[deployment]int{}             // the index of its last turn
+	queued := map[deployment]int{}              // the index of its wait for the next turn
 	for _, e := range events {
 		var title, step string
+		key := deployment{host: e.Member}
 		switch reason := deployReason.FindStringSubmatch(e.Why); {
-		case e.State == "deploy":
-			step = e.Why
+		case e.State == "deploy" && !strings.HasPrefix(e.Why, verdictPrefix):
+			step, key.farm = e.Why, e.Farm
+		case e.State == string(status.Draining) && e.Who == "" && farmDrainReason.MatchString(e.Why):
+			continue // the steps cover it
 		case reason != nil && e.State == "undrained":
 			title, step = reason[1], stepReturned
 		case reason != nil && e.State == string(status.Draining):
@@ -41,23 +53,23 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 		}
 		// A line begins with the turn, or with giving up. The return from the previous turn is
 		// sampled, so it may follow the start of the wait.
-		if i, waits := queued[e.Member]; waits && step != stepReturned {
+		if i, waits := queued[key]; waits && step != stepReturned {
 			merged[i].State = ""
-			delete(queued, e.Member)
-			delete(current, e.Member)
+			delete(queued, key)
+			delete(current, key)
 		}
 		if step == stepQueued {
-			queued[e.Member], merged = len(merged), append(merged, e)
+			queued[key], merged = len(merged), append(merged, e)
 			continue
 		}
-		i, exists := current[e.Member]
+		i, exists := current[key]
 		if exists && step == stepReturned && merged[i].Why == stepRetreated {
 			continue
 		}
 		if !exists || beginsDeployment(merged[i].Why, step) {
 			i = len(merged)
-			current[e.Member] = i
-			merged = append(merged, status.Event{ID: e.ID, At: e.At, Until: e.At, Member: e.Member, State: "deploy", Why: stepQueued})
+			current[key] = i
+			merged = append(merged, status.Event{ID: e.ID, At: e.At, Until: e.At, Member: e.Member, Farm: key.farm, State: "deploy", Why: stepQueued})
 		}
 		d := &merged[i]
 		d.State, d.Who = cmp.Or(title, d.State), cmp.Or(e.Who, d.Who)
@@ -75,6 +87,6 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A
 // host returns to service once for each of its farms.
 func beginsDeployment(previous, step string) bool {
-	return previous == stepSkipped || previous == stepFailed && step != "" ||
+	return previous == stepSkipped || previous == stepInPlace || previous == stepFailed && step != "" ||
 		previous == stepReturned && step != stepReturned
 }

@@ -16,6 +16,9 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 	change := func(second int, until time.Time, host, state, why string) status.Event {
 		return status.Event{At: at(second), Until: until, Member: host, Farm: "web", State: state, Why: why, Who: "root"}
 	}
+	farmStep := func(second int, farm, name string) status.Event {
+		return status.Event{At: at(second), Until: at(second), Member: "www4", Farm: farm, State: "deploy", Why: name}
+	}
 	var got strings.Builder
 	for _, e := range mergeDeploySteps([]status.Event{
 		step(0, "www1", stepQueued),
@@ -39,6 +42,12 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 		step(46, "www2", stepRetreated),
 		step(46, "www2", stepQueued),
 		change(47, at(47), "www2", "undrained", "deploy v3: ended"),
+		farmStep(47, "web", "draining"),
+		{At: at(47), Until: at(49), Member: "www4", Farm: "web", State: "draining", Why: "drained by backhand deploy"},
+		farmStep(48, "wiki", "running the command"),
+		farmStep(49, "web", stepReturned),
+		farmStep(49, "wiki", stepInPlace),
+		farmStep(50, "web", "release v4 is good"),
 	}) {
 		got.WriteString(e.Line(at(50))[len("2026-01-02 03:04:"):] + "\n")
 	}
@@ -50,6 +59,9 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 40  www1 deploy (10 s so far): running the command, by root
 44  www2 deploy v3 (for 2 s): returned without running the command, by root
 46  www2 deploy: waiting for its turn
+47  web/www4 deploy (for 2 s): back in service
+48  wiki/www4 deploy (for 1 s): finished in place
+50  web/www4 deploy: release v4 is good
 `
 	if got.String() != want {
 		t.Errorf("got\n%swant\n%s", &got, want)
