@@ -90,9 +90,10 @@ func cutKey(full string) (table, key string) {
 // default as a TOML value in backquotes, and describes other defaults in words, such as "the host
 // name".
 func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
-	// These defaults depend on the host or on another setting.
+	// These defaults depend on the host, on another setting or on the request.
 	computed := []string{
 		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.inherit",
+		"route.retry_404",
 	}
 	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
