@@ -62,6 +62,22 @@ func (h *Host) beginTrial() {
 	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true, Wanted: ^uint64(0)}}
 }
 
+// holdsTurn reports whether a trial keeps other hosts from draining.
+func (h *Host) holdsTurn() bool { return h.Verdict == Pending && h.judgment.HoldsTurn }
+
+// maxHeldSilences limits, in units of View.Silence, how long a queued host holds the turn. A host
+// ahead of it goes to the end of the queue after one.
+const maxHeldSilences = 3
+
+// releaseHeldTurn ends a trial that a new deployment has interrupted. That deployment is probably
+// the rollback, so the trial keeps other hosts from taking their turns first.
+func (h *Host) releaseHeldTurn(v *View) {
+	isOverdue := v.Now.Sub(h.began) > maxHeldSilences*v.Silence
+	if h.holdsTurn() && h.IsActive() && (isOverdue || !h.Step.IsQueued()) {
+		h.Verdict, h.Reason = NoVerdict, ""
+	}
+}
+
 // TrialRound returns the Round of the trial that needs a Judgment, or 0 if none does.
 func (h *Host) TrialRound() uint32 {
 	if h.Verdict != Pending || h.Step != Idle {
