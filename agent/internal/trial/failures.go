@@ -14,8 +14,8 @@ const (
 	// badChance is low because a trial has many tests, and repeats them several times per second.
 	// Three to five failures in a row reach it on a page that has always worked.
 	badChance = 1e-6
-	// finalBadChance replaces badChance once a suspicion has lasted as long as it may. It does not
-	// apply to a page that may never have worked.
+	// finalBadChance replaces badChance once a suspicion has lasted as long as it may. It applies
+	// only to a page that has worked, and whose requests now mostly fail.
 	finalBadChance = 1e-3
 	// suspectChance keeps a suspicion alive although some requests succeed.
 	suspectChance = 0.01

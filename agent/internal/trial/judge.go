@@ -19,8 +19,9 @@ const (
 	warmUpBeats = 3
 	// holdBeats is how long the next host waits before it drains, unless there is a suspicion.
 	holdBeats = 1
-	// settleBeats lets all load balancers begin to recruit requests.
-	settleBeats = 2
+	// settleBeats lets all load balancers begin to recruit requests, and report the first that hang.
+	// Until then, a page that hangs looks like a page that gets no requests.
+	settleBeats = 4
 	// minPeriodBeats of counting show which pages are in regular use.
 	minPeriodBeats = 10
 	// idleBeats is the wait on a site without any requests.
@@ -104,7 +105,7 @@ func judgeSuspects(suspects []group, j rollout.Judgment, t Progress) rollout.Jud
 	switch {
 	case t.Elapsed < limit:
 		return holdTurn(j, "the new release has failed or delayed requests for "+worst.name())
-	case worst.chance() < finalBadChance && worst.isKnownToWork():
+	case worst.chance() < finalBadChance && worst.isKnownToWork() && worst.Trial.Failed > worst.Trial.answered():
 		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
 	}
 	return rollout.Judgment{Verdict: rollout.Thin, Reason: worst.describeFailures() + ", which is too few to tell"}
@@ -150,7 +151,7 @@ func judgeSuccesses(r Report, t Progress) rollout.Judgment {
 			continue
 		}
 		unserved, isStarved = append(unserved, p.Label), isStarved || p.Others.total() > 0
-		isFutile := hasSettled && p.Trial.total() == 0 && p.Others.total() >= maxFutilePageRequests
+		isFutile := hasSettled && p.Trial == (Counts{}) && p.Others.total() >= maxFutilePageRequests
 		if !isFutile && !t.hasPassed(pageBeats) {
 			needs.Wanted |= wantedBit(p.Key)
 			needs.WantedSessions |= p.wantedSessions()

@@ -55,7 +55,8 @@ func TestJudge(t *testing.T) {
 		"an old file":         {1, []Page{home, page("/old.js", ok(99), none, none)}, rollout.Good, ""},
 		"a page is missing":   {14, []Page{home, page("/cart", ok(10), none, none)}, rollout.Pending, "not served enough"},
 		"it never comes":      {15, []Page{home, page("/cart", ok(10), none, none)}, rollout.Thin, "none for GET /cart"},
-		"it stays elsewhere":  {2, []Page{home, page("/cart", ok(10), ok(8), none)}, rollout.Thin, "none for GET /cart"},
+		"it may be hanging":   {3, []Page{home, page("/cart", ok(10), ok(8), none)}, rollout.Pending, "not served enough"},
+		"it stays elsewhere":  {4, []Page{home, page("/cart", ok(10), ok(8), none)}, rollout.Thin, "none for GET /cart"},
 		"it asks for a login": {2, []Page{home, page("/cart", ok(10), none, Counts{Rejected: 2})}, rollout.Pending, ""},
 		"it always redirects": {2, []Page{home, page("/go", Counts{Rejected: 9}, none, Counts{Rejected: 1})}, rollout.Good, ""},
 
@@ -69,6 +70,7 @@ func TestJudge(t *testing.T) {
 
 		"a suspicion lasts":      {119, []Page{home, page("/api/a", ok(1), none, failed(2))}, rollout.Pending, "GET /api/a"},
 		"and then convicts":      {120, []Page{home, page("/api/a", ok(1), none, failed(2))}, rollout.Bad, ""},
+		"unless most succeed":    {120, []Page{home, page("/api/a", ok(20), none, Counts{Succeeded: 22, Failed: 6})}, rollout.Thin, "too few"},
 		"one failure":            {29, []Page{home, page("/api/a", ok(1), none, failed(1))}, rollout.Pending, ""},
 		"is no proof":            {30, []Page{home, page("/api/a", ok(1), none, failed(1))}, rollout.Thin, "too few to tell"},
 		"its class succeeds":     {2, []Page{home, page("/api/a", ok(1), none, failed(1)), page("/api/b", none, none, ok(1))}, rollout.Good, ""},
