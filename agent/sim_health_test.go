@@ -147,7 +147,7 @@ func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 			all := s.deployAll(hangingAPI, Deployment{Grace: time.Millisecond})
 			err := s.wait(all...)
 			s.wantRuns(1, all...)
-			s.wantError(err, "roll it back")
+			s.wantError(err, "is bad: deploy the previous version")
 		})
 	}
 }
@@ -167,7 +167,7 @@ func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s.must(s.wait(s.deploy(first, hangingAPI, Deployment{})))
 		next := s.deploy(s.members[1], hangingAPI, Deployment{})
-		s.wantError(s.wait(next), "roll it back")
+		s.wantError(s.wait(next), "www1 is bad")
 		s.wantRuns(0, next)
 	})
 }
@@ -185,13 +185,12 @@ func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
 		}
 		s.startVisits(0, "/api/")
 		time.Sleep(10 * time.Second)
-		s.must(s.wait(s.deploy(bad, brokenAPI, Deployment{})))
 		visitCart()
-		s.wantError(s.wait(s.deploy(suspect, brokenCart, Deployment{})), "roll it back")
-		s.must(s.wait(s.deploy(suspect, brokenCart, Deployment{Force: true})))
+		s.must(s.wait(s.deploy(suspect, brokenCart, Deployment{Version: "v2"})))
 		visitCart()
+		s.wantError(s.wait(s.deploy(bad, brokenAPI, Deployment{Version: "v3", Force: true, AwaitVerdict: true})), "/api/")
 		began := time.Now()
-		if s.must(s.wait(s.deploy(bad, goodRelease, Deployment{}))); time.Since(began) > 20*time.Second {
+		if s.must(s.wait(s.deploy(bad, goodRelease, Deployment{Version: "v1"}))); time.Since(began) > 20*time.Second {
 			s.errorf("the rollback took %v", time.Since(began))
 		}
 	})
@@ -302,7 +301,7 @@ func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
 		}
 		s.members[1].app.set(brokenAPI)
 		time.Sleep(10 * time.Second)
-		s.wantError(s.wait(s.deploy(s.members[2], goodRelease, Deployment{Version: "v2"})), "--force")
+		s.wantError(s.wait(s.deploy(s.members[2], goodRelease, Deployment{Version: "v2"})), "www2 is bad")
 		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{Version: "v1"})))
 	})
 }

@@ -83,7 +83,8 @@ func (g *Guard) judgeReleases(
 		}
 		switch beat := readBeat(m); {
 		case beat.Verdict == rollout.Pending:
-			if beat.HoldsTurn || !step.IsQueued() {
+			needsRepair := readBeat(host).Verdict == rollout.Bad
+			if (beat.HoldsTurn || !step.IsQueued()) && !needsRepair {
 				o, cause = rollout.Undecided, m
 			}
 		case beat.Step.IsInstalling():
