@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -25,6 +26,7 @@ import (
 	"time"
 
 	"github.com/letsencrypt/pebble/v2/ca"
+	"github.com/letsencrypt/pebble/v2/core"
 	"github.com/letsencrypt/pebble/v2/db"
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
@@ -120,7 +122,8 @@ func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardC
 			c.issued.Add(1)
 		}
 		if strings.Contains(r.URL.Path, "renewalInfo") {
-			w = shortRetryWriter{w}
+			serveRenewalInfo(pebble, w, r)
+			return
 		}
 		pebble.ServeHTTP(w, r)
 	})}}
@@ -135,13 +138,22 @@ func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardC
 	return c
 }
 
-// shortRetryWriter is a ResponseWriter that shortens pebble's Retry-After header, which would make
-// clients wait six hours between queries for renewal information (ARI).
-type shortRetryWriter struct{ http.ResponseWriter }
-
-func (w shortRetryWriter) WriteHeader(status int) {
+// serveRenewalInfo adapts pebble's renewal information (ARI) to short-lived certificates. Clients
+// would wait six hours between queries. And the window would span the whole lifetime, so that an
+// agent could rightly renew a certificate a few seconds after it was issued.
+func serveRenewalInfo(pebble http.Handler, w http.ResponseWriter, r *http.Request) {
+	original := httptest.NewRecorder()
+	pebble.ServeHTTP(original, r)
+	var info core.RenewalInfo
+	if original.Code != http.StatusOK || json.Unmarshal(original.Body.Bytes(), &info) != nil {
+		http.Error(w, original.Body.String(), original.Code)
+		return
+	}
+	window := &info.SuggestedWindow
+	window.Start = window.End.Add(-window.End.Sub(window.Start) / 3)
+	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Retry-After", "1")
-	w.ResponseWriter.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(info) // fails only if the client has gone
 }
 
 func selfSignedFor(t *testing.T, ip net.IP) tls.Certificate {
