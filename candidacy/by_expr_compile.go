@@ -59,7 +59,8 @@ func compileExpr(source string) (*expression, error) {
 	}
 	e.evaluators.New = e.newEvaluator
 	if e.resultType == typeBool && slices.ContainsFunc(e.memberVars, func(v exprVar) bool { return v.isIdentity }) {
-		if e.accepts, err = compileIdentityTest(e, source, c.numberComparisons); err != nil {
+		e.accepts, err = compileIdentityTest(e, source, c.numberComparisons)
+		if err != nil {
 			return nil, exprError(source, err)
 		}
 	}
