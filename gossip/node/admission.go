@@ -17,6 +17,10 @@ const lightPageCost, lightFileCost = 0.1, 0.5
 // it as a page. Its own response times then set no limit, but its effect on other paths does.
 const maxWorkSeconds = 2
 
+// unknownSeconds is added to the typical time of such a path, or of one with few samples, before
+// its responses count as overdue.
+const unknownSeconds = 4 * maxWorkSeconds
+
 // relativeCost returns the typical time of a path relative to the mean of the pages, up to 1.
 func (m *Meter) relativeCost(p *pathTime) float64 {
 	if p.seconds == 0 || p.seconds >= m.meanCost {
@@ -31,6 +35,7 @@ func (m *Meter) working() int { return m.active() - m.light }
 // countArrival counts a request that is not a stream, and queues it if necessary.
 func (m *Meter) countArrival(r *Metered, job *Job) {
 	r.path, r.typical = m.paths.find(job)
+	r.isSolo = r.path.inFlight == 0
 	cost := m.relativeCost(r.typical)
 	r.light = cost <= lightPageCost || job.File && (cost <= lightFileCost || r.typical.samples == 0) ||
 		m.limiter.limit > 0 && r.path != m.busiest && r.typical.hasOwnWorkers()
@@ -46,7 +51,7 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 	if r.typical.seconds > 0 || job.Page { // otherwise it is probably a long poll
 		expected := r.typical.seconds
 		if r.mayBePoll || r.typical.samples < minPathSamples {
-			expected += 4 * maxWorkSeconds
+			expected += unknownSeconds
 		}
 		m.evidence.addArrival(m.updatedAt, expected)
 		if m.isAtLimit() && m.mustQueue(r) {
@@ -56,7 +61,8 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 			r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
 		}
 	}
-	if r.path.inFlight++; r.isFile {
+	r.path.inFlight++
+	if r.isFile {
 		m.costlyFiles++
 	}
 }
@@ -69,12 +75,17 @@ func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= 
 // the backlog, it may have workers of its own, so the others pass until they are a crowd too. Far
 // costlier ones do not, because a few of them would fill the limit.
 func (m *Meter) mustQueue(r *Metered) bool {
-	limit, others := m.limiter.limit, m.working()+m.queue.Len()-m.busiest.inFlight
+	const (
+		crowdLimits = 2   // a crowd, as a multiple of the limit
+		maxMinority = 0.5 // the other paths' requests, relative to those of the busiest
+		maxCost     = 4   // of another path, likewise
+	)
+	crowd, others := crowdLimits*m.limiter.limit, m.working()+m.queue.Len()-m.busiest.inFlight
 	if r.isFile {
-		return m.costlyFiles >= 2*limit
+		return m.costlyFiles >= crowd
 	}
-	return r.path == m.busiest || m.busiest == &m.paths.rarePages || 2*others > m.busiest.inFlight || others >= 2*limit ||
-		r.typical.seconds > 4*m.busiest.seconds
+	hasMainPath := m.busiest != &m.paths.rarePages && float64(others) <= maxMinority*float64(m.busiest.inFlight)
+	return !hasMainPath || r.path == m.busiest || others >= crowd || r.typical.seconds > maxCost*m.busiest.seconds
 }
 
 // admitQueued starts as many queued requests as the limit allows.
@@ -97,6 +108,7 @@ func (m *Meter) admitEntry(e *QueueEntry[waiter]) {
 // estimateWorkTime returns the time of a request that is ending, without its wait for a worker. It
 // had one once enough of the requests before it had ended.
 func (m *Meter) estimateWorkTime(r *Metered) time.Duration {
+	const minOwnTurns = 0.1
 	ended, ahead := float64(m.ended-r.endedAtStart)+1, max(float64(r.concurrency)-m.slots, 0)
-	return time.Duration(float64(m.updatedAt-r.startedAt) * max(ended-ahead, 0.1) / ended)
+	return time.Duration(float64(m.updatedAt-r.startedAt) * max(ended-ahead, minOwnTurns) / ended)
 }

@@ -155,6 +155,42 @@ func TestOverloadIsDetected(t *testing.T) {
 	}
 }
 
+func TestLimitHasAReason(t *testing.T) {
+	for want, prepare := range map[limitReason]func(*Meter){
+		"":               func(m *Meter) { m.evidence.cacheHits = 1 },
+		reasonSaturated:  func(*Meter) {},
+		reasonCollapsed:  func(m *Meter) { m.evidence.abandoned = 1 },
+		reasonFarmQueues: func(m *Meter) { m.evidence.baselineSamples, m.evidence.farmIsOverloaded = 0, true },
+		reasonInherited:  func(m *Meter) { m.Restore(limitedMeter().State()) },
+	} {
+		m := openMeter()
+		prepare(m)
+		for step := range 30 {
+			admit(m, at(float64(step)/10), 1, 8)
+		}
+		if got := m.LimitReason(); got != string(want) {
+			t.Errorf("got the reason %q, want %q", got, want)
+		}
+	}
+}
+
+// A crawler that waits for each response arrives no faster than visitors did before.
+func TestHugeBacklogNeedsNoMoreArrivals(t *testing.T) {
+	for open, want := range map[int]limitReason{10: "", 30: reasonHuge} {
+		m := openMeter()
+		admit(m, at(0), 1, open)
+		e := &m.evidence
+		e.throughput, e.elapsed, e.arrivals, e.completions = 2, 3, 7, 7
+		for range 10 {
+			e.slowdowns.add(2, 1)
+		}
+		m.WorkLoad(at(0.01))
+		if got := m.LimitReason(); got != string(want) {
+			t.Errorf("with %d open requests, got the reason %q, want %q", open, got, want)
+		}
+	}
+}
+
 func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 	m := openMeter()
 	if recordBatch(m, 0, 0.001, 0.001); m.evidence.completions > 0 {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// FairQueue orders the requests that wait for an overloaded server. The network and the kind of
-// request that have recently used the server most go last, and otherwise the oldest goes first.
-// The zero value is an empty queue. It is not safe for concurrent use.
+// FairQueue orders the requests that wait for an overloaded server. The groups that have recently
+// used the server most go last. Among equal requests the oldest goes first, except for navigations
+// in a standing queue. The zero value is an empty queue. It is not safe for concurrent use.
 type FairQueue[T any] struct {
 	entries []*QueueEntry[T] // in order of arrival
 	added   uint64
@@ -32,6 +32,10 @@ type QueueEntry[T any] struct {
 type QueueGroups struct {
 	Network, Kind uint32 // hashes
 	File          bool   // a static file, which counts as a small part of a page
+	Navigation    bool   // a browser loads a page, so a person is probably waiting
+	// Standing, from 1 to 3, is a further group for clients that have not yet behaved like visitors.
+	// 0 is no group: in a crowd, the visits that have begun would otherwise go last.
+	Standing uint8
 }
 
 // Len returns the number of waiting requests. q may be nil.
@@ -84,13 +88,24 @@ func (q *FairQueue[T]) Finish(e *QueueEntry[T], took time.Duration) {
 	}
 }
 
-// queueMemory is the number of requests over which a FairQueue averages.
-const queueMemory = 32
+const (
+	// queueMemory is the number of requests over which a FairQueue averages.
+	queueMemory = 32
+	// minClientTimeout is the wait from which a client that leaves has probably timed out.
+	minClientTimeout = time.Second
+	// maxNavigationWait is the wait from which the newest of equal navigations goes first. As many
+	// succeed as before, but those are quick.
+	maxNavigationWait = 2 * time.Second
+	// minStandingQueue is how many navigations must have waited that long. If there are fewer, the
+	// server can catch up, so none is left to time out.
+	minStandingQueue = 4
+)
 
 // Abandon removes a request, if it is still waiting, and records that its client gave up.
 func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
-	if q.Remove(e); now.Sub(e.since) < time.Second {
-		return // it was canceled, and did not time out
+	q.Remove(e)
+	if wait := now.Sub(e.since); wait < minClientTimeout || e.groups.Navigation && wait < maxNavigationWait {
+		return // it was canceled or asked to reload, and did not time out
 	}
 	q.gaveUp += (1 - q.gaveUp) / queueMemory
 	q.timeout += time.Duration(float64(now.Sub(e.since)-q.timeout) / (q.gaveUp * queueMemory))
@@ -121,16 +136,25 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 	var bestRank int
 	var bestExcess float32
 	var oldest time.Duration // of the requests that tie with best
+	overdue := 0             // of those, the navigations that have waited too long
 	for i := 0; i < len(q.entries); i++ {
 		e, r := q.entries[i], 0
 		if rank != nil {
 			r = rank(e.Value)
 		}
 		excess := q.shares.excess(e.groups)
-		if order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess)); best == nil || order < 0 {
-			best, bestRank, bestExcess, oldest = e, r, excess, now.Sub(e.since)
-		} else if order == 0 && q.shouldPassOver(now.Sub(best.since), oldest) {
-			best = e
+		order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess))
+		if best == nil || order < 0 {
+			best, bestRank, bestExcess, oldest, overdue, order = e, r, excess, now.Sub(e.since), 0, 0
+		}
+		if order == 0 {
+			if e.groups.Navigation && now.Sub(e.since) > maxNavigationWait {
+				overdue++
+			}
+			isNewerPage := overdue >= minStandingQueue && best.groups.Navigation && e.groups.Navigation
+			if isNewerPage || q.shouldPassOver(now.Sub(best.since), oldest) {
+				best = e
+			}
 		}
 		if i < older {
 			i = min(i+older/scanned, older-1)
@@ -152,16 +176,19 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 // waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
 	networks, kinds [queueBuckets]float32
+	standings       [numStandings]float32
 	total           float32
 	pageSeconds     float64 // recent mean time at the server
 }
 
-const queueBuckets = 1024
+const queueBuckets, numStandings = 1024, 4
 
 // add charges the groups for so many pages. A negative number corrects an earlier charge.
 func (s *admissionShares) add(g QueueGroups, pages float32) {
 	const halfLife = 64 // pages
-	for _, share := range [...]*float32{&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.total} {
+	for _, share := range [...]*float32{
+		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.standings[g.Standing%numStandings], &s.total,
+	} {
 		*share = max(*share+pages, 0)
 	}
 	if s.total >= 2*halfLife {
@@ -169,6 +196,9 @@ func (s *admissionShares) add(g QueueGroups, pages float32) {
 		for i := range queueBuckets {
 			s.networks[i] /= 2
 			s.kinds[i] /= 2
+		}
+		for i := range s.standings {
+			s.standings[i] /= 2
 		}
 	}
 }
@@ -179,5 +209,9 @@ func (s *admissionShares) add(g QueueGroups, pages float32) {
 func (s *admissionShares) excess(g QueueGroups) float32 {
 	const networkWeight = 4
 	free := s.total / 8
-	return networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
+	excess := networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
+	if g.Standing != 0 {
+		excess += max(s.standings[g.Standing%numStandings]-free, 0)
+	}
+	return excess
 }

@@ -32,6 +32,41 @@ func TestQueueOrderWithinAGroup(t *testing.T) {
 	}
 }
 
+func TestNewestNavigationGoesFirstInAStandingQueue(t *testing.T) {
+	for _, tc := range []struct {
+		name         string
+		overdue, new string // p is a page, and c an API call
+		want         int
+	}{
+		{"a short queue", "", "pppppp", 0},
+		{"a standing queue", "pppp", "pp", 5},
+		{"a few pages are not left to time out", "ppp", "ppp", 0},
+		{"API calls", "cccc", "cc", 0},
+		{"an API call keeps its place", "cpppp", "p", 0},
+		{"and passes no page", "pppp", "pc", 4},
+	} {
+		var q FairQueue[int]
+		for i, kind := range tc.overdue + tc.new {
+			arrival := at(57)
+			if i >= len(tc.overdue) {
+				arrival = at(59)
+			}
+			q.Add(arrival, i, QueueGroups{Navigation: kind == 'p'})
+		}
+		if got := q.Next(at(60), nil).Value; got != tc.want {
+			t.Errorf("%s: admitted request %d, want %d", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestReloadIsNoTimeout(t *testing.T) {
+	var q FairQueue[int]
+	q.Abandon(at(1.2), q.Add(at(0), 0, QueueGroups{Navigation: true}))
+	if q.gaveUp != 0 {
+		t.Errorf("a share of %v has given up, want 0", q.gaveUp)
+	}
+}
+
 func TestQueueSharesTurnsWithACrawler(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
@@ -41,6 +76,7 @@ func TestQueueSharesTurnsWithACrawler(t *testing.T) {
 	}{
 		{"one network", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{}, 5, 5},
 		{"many networks", func(i uint32) QueueGroups { return QueueGroups{Network: i, Kind: 1} }, QueueGroups{}, 5, 5},
+		{"strangers of any kind", func(i uint32) QueueGroups { return QueueGroups{Network: i, Kind: i, Standing: 1} }, QueueGroups{}, 5, 5},
 		{"a page with many calls", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{}, 200, 400},
 		{"a page with many files", func(uint32) QueueGroups { return QueueGroups{Network: 1} }, QueueGroups{File: true}, 200, 200},
 	} {

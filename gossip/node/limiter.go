@@ -8,7 +8,7 @@ import (
 // limitState is the state of a limiter. A limit costs a saturated origin no throughput, and the
 // limiter keeps testing that: it halves or doubles the limit, and compares the throughputs.
 //
-//	open       No limit. An overload (see detectOverload) leads to lowering, a stall to suspended.
+//	open       No limit. An overload (see judgeBacklog) leads to lowering, a stall to suspended.
 //	lowering   A lower limit is on trial. It holds if the throughput stays; otherwise it is raised.
 //	holding    The limit has passed a trial. The next begins after a period, or if throughput drops.
 //	raising    A doubled limit is on trial. If the throughput rises, it doubles again, and is
@@ -33,22 +33,30 @@ const (
 	calmPeriod = 2 * time.Second
 	// A limit holds for holdPeriod after a clear result, and otherwise for shortHoldPeriod.
 	holdPeriod, shortHoldPeriod = time.Minute, 10 * time.Second
-	// The first suspension in a backlog lasts minSuspension, and the next four times as long.
-	minSuspension, maxSuspension = 30 * time.Second, 30 * time.Minute
+	// The first suspension in a backlog lasts minSuspension. Each further one is longer by a factor.
+	minSuspension, maxSuspension, suspensionFactor = 30 * time.Second, 30 * time.Minute, 4
 	// proofPeriod is how long an origin is known to saturate after a limit has held.
 	proofPeriod = time.Hour
 	// A trial takes between minTrial and maxTrial responses, until its result is clear.
 	minTrial, maxTrial = 12, 64
+	// roundMemory is the number of trials' responses over which a round that goes on averages.
+	roundMemory = 4
+	// trialStep is the factor by which a trial changes the limit.
+	trialStep = 2
+	// capacityMargin allows for an estimated capacity that is too low, and for requests in transit.
+	capacityMargin = 1.5
+	minLimit       = 3
 )
 
 // limiter protects an origin from more concurrent requests than it can use. The Meter's mutex
 // guards it.
 type limiter struct {
-	state limitState
-	since time.Duration // when the state began
-	until time.Duration // when holding or suspended ends
-	limit int           // of the working requests; 0 while open or suspended
-	base  int           // the limit that suits the origin's capacity before its backlog
+	state  limitState
+	reason limitReason   // for the first limit of this overload
+	since  time.Duration // when the state began
+	until  time.Duration // when holding or suspended ends
+	limit  int           // of the working requests; 0 while open or suspended
+	base   int           // the limit that suits the origin's capacity before its backlog
 
 	pageSeconds float64 // the typical response time before the backlog
 
@@ -68,12 +76,10 @@ type limiter struct {
 	responseGap float64       // recent mean of the seconds between responses
 	gaps        moments       // those seconds, over a longer time
 	isSilent    bool          // the limit was raised because responses stopped
-	deadlocks   int           // silences that such a step has ended at once
 }
 
-// limitForCapacity returns a limit that keeps an origin with that many slots busy. The margin
-// allows for an estimate that is too low, and for requests in transit.
-func limitForCapacity(slots float64) int { return max(int(math.Ceil(1.5*slots)), 3) }
+// limitForCapacity returns a limit that keeps an origin with that many slots busy.
+func limitForCapacity(slots float64) int { return max(int(math.Ceil(capacityMargin*slots)), minLimit) }
 
 // enter changes the state and the limit, and begins a round.
 func (l *limiter) enter(state limitState, limit int, now time.Duration) {
@@ -82,9 +88,9 @@ func (l *limiter) enter(state limitState, limit int, now time.Duration) {
 	l.previousLimit, l.limit, l.unsettled, l.abandoned = l.limit, limit, max(l.limit, limit, l.unsettled), 0
 }
 
-func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, 2*l.limit, now) }
+func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, trialStep*l.limit, now) }
 
-func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/2, now) }
+func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/trialStep, now) }
 
 // hold keeps a limit at which the given round was measured.
 func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
@@ -97,13 +103,22 @@ func (l *limiter) suspend(now time.Duration, working int) {
 	l.tolerated = max(working, l.previousLimit)
 	l.enter(limitSuspended, 0, now)
 	l.unsettled, l.provenUntil = 0, 0
-	l.suspension = min(max(4*l.suspension, minSuspension), maxSuspension)
+	l.suspension = min(max(suspensionFactor*l.suspension, minSuspension), maxSuspension)
 	l.until = now + l.suspension
 }
 
+// suspendForStall keeps limits away from an origin that has slowed down without more demand.
+func (l *limiter) suspendForStall(now time.Duration) {
+	l.enter(limitSuspended, 0, now)
+	l.tolerated, l.until = 0, now+minSuspension
+}
+
+// isNearCapacity reports whether a limit is at most one step above the one that suits the capacity.
+func (l *limiter) isNearCapacity(limit int) bool { return limit <= trialStep*l.base }
+
 // rounds iterates over the rounds that measure the present moment.
 func (l *limiter) rounds(yield func(r *round, memory float64) bool) {
-	switch memory := float64(4 * max(maxTrial, l.limit, l.previousLimit)); {
+	switch memory := float64(roundMemory * max(maxTrial, l.limit, l.previousLimit)); {
 	case l.unsettled > 0 && l.state == limitLowering:
 		yield(&l.previous, memory)
 	case l.unsettled == 0 && yield(&l.current, memory) && l.state == limitHolding:
@@ -134,6 +149,10 @@ func (l *limiter) advance(seconds float64, working int) {
 
 // recordEnd records the end of a request at the origin.
 func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result, abandoned bool) {
+	const (
+		gapsPerOrphan = 4 // the silence that an abandoned request explains, in response gaps
+		gapMemory     = 2 // of responseGap, in trials
+	)
 	sent := start.startedAt
 	if result == Completed || result == Rejected {
 		for r, n := range l.rounds {
@@ -148,7 +167,7 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 	}
 	if abandoned {
 		// The origin may still work on the request, which explains some silence.
-		l.respondedAt += time.Duration(4 * l.responseGap * float64(time.Second))
+		l.respondedAt += time.Duration(gapsPerOrphan * l.responseGap * float64(time.Second))
 		if sent >= l.since {
 			l.abandoned++
 		} else if l.state == limitLowering {
@@ -159,12 +178,9 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 		return
 	}
 	gap := (now - l.respondedAt).Seconds()
-	if l.isSilent && sent >= l.since && (now-l.since).Seconds() < 2*float64(l.base)*l.responseGap {
-		l.deadlocks++
-	}
 	if gap > 0 {
-		l.responseGap += (gap - l.responseGap) / float64(2*max(minTrial, l.limit, l.previousLimit))
-		l.gaps.decay(1 - 1.0/(4*maxTrial))
+		l.responseGap += (gap - l.responseGap) / float64(gapMemory*max(minTrial, l.limit, l.previousLimit))
+		l.gaps.decay(1 - 1.0/(roundMemory*maxTrial))
 		l.gaps.add(gap, 1)
 	}
 	l.respondedAt, l.isSilent = now, false
@@ -174,48 +190,40 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 // queued ones, as when the application calls itself. It takes so long that an origin which has
 // merely paused gets fewer requests from the doubling than it usually serves.
 func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
-	const minGaps, minSeconds = 10, 0.25
-	gaps := 1.25 * float64(working)
-	if l.deadlocks > 0 && !l.isSilent {
-		gaps = 0
-	}
-	return (now - l.respondedAt).Seconds() > max(max(gaps, minGaps*l.burstiness())*l.responseGap, minSeconds)
+	const gapsPerRequest, minGaps, minSeconds = 1.25, 10, 0.25
+	gaps := max(gapsPerRequest*float64(working), minGaps*l.burstiness())
+	return (now - l.respondedAt).Seconds() > max(gaps*l.responseGap, minSeconds)
 }
 
 // review moves a limiter that has a limit to its next state, if that is due.
 func (l *limiter) review(now time.Duration, working, queued int) {
+	// Requests that are never queued spoil the measurement if they exceed the limit by this factor.
+	const maxUnqueued = 3
 	if working >= l.limit || l.state == limitRaising && working > l.previousLimit {
 		l.reachedAt = max(l.reachedAt, now)
 	}
 	if working < l.limit {
 		l.respondedAt = max(l.respondedAt, now)
 	}
-	if working > 3*l.limit { // requests that are never queued would spoil the measurement
+	if working > maxUnqueued*l.limit {
 		l.current = round{}
 	}
 	isCalm := queued == 0 && now-l.reachedAt > calmPeriod
 	switch n := l.current.responses(); {
-	case isCalm && l.limit <= 2*l.base:
+	case isCalm && l.isNearCapacity(l.limit):
 		l.enter(limitOpen, 0, now)
-	case isCalm, l.deadlocks >= 2 && queued == 0:
+	case isCalm: // the origin has needed that concurrency
 		l.suspend(now, working)
-	case l.deadlocks >= 2: // the limit itself stops the responses
-		if l.respondedAt > l.since || l.hasFallenSilent(now, 0) {
-			l.raise(now)
-		}
 	case queued > 0 && l.hasFallenSilent(now, working):
 		l.raiseInSilence(now)
-	case queued > 0 && 2*l.abandoned > l.limit && (l.current.isBlocked() || l.recent.isBlocked()):
-		l.deadlocks++
-		l.raise(now)
-	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)):
+	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)): // clients time out at the origin
 		l.hold(l.base, round{}, now, shortHoldPeriod)
 	case l.state == limitHolding:
 		if queued > 0 && now-l.since > shortHoldPeriod {
 			l.provenUntil = now + proofPeriod
 		}
 		l.judgeHolding(now, queued)
-	case l.state == limitLowering && n >= float64(max(minTrial/2, l.limit)):
+	case l.state == limitLowering && n >= float64(max(minComparedResponses, l.limit)):
 		l.judgeLowering(now)
 	case l.state == limitRaising && n >= float64(max(minTrial, working)):
 		l.judgeRaising(now, working, queued)
@@ -225,21 +233,27 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 // raiseInSilence doubles the limit. The steps of one pause are compared with the time before it.
 func (l *limiter) raiseInSilence(now time.Duration) {
 	before, limit, isFurtherStep := l.previous, l.previousLimit, l.isSilent && l.state == limitRaising
-	if l.raise(now); isFurtherStep {
+	l.raise(now)
+	if isFurtherStep {
 		l.previous, l.previousLimit = before, limit
 	}
 	l.isSilent = true
 }
 
 func (l *limiter) judgeLowering(now time.Duration) {
-	switch effect := compareRounds(l.current, l.previous, l.current.responses() >= min(maxTrial/2, l.previous.responses())); {
+	const (
+		maxLoweringTrial = maxTrial / 2 // responses; this trial can cost throughput
+		maxRecovery      = trialStep * trialStep
+	)
+	isFinal := l.current.responses() >= min(maxLoweringTrial, l.previous.responses())
+	switch effect := compareRounds(l.current, l.previous, isFinal); {
 	case effect == undecided, effect != gain && l.current.responses() < minTrial:
-	case effect == gain && l.previous.rate() > 2*l.current.rate():
+	case effect == gain && l.current.hasLostMostOf(l.previous.rate()):
 		l.lostRate = l.previous.rate()
-		l.enter(limitRaising, min(max(2*l.limit, l.previousLimit), 4*l.limit), now)
+		l.enter(limitRaising, min(max(trialStep*l.limit, l.previousLimit), maxRecovery*l.limit), now)
 	case effect != noGain:
 		l.raise(now)
-	case l.limit >= 2*l.base:
+	case l.limit >= trialStep*l.base:
 		l.lower(now)
 	default:
 		l.hold(l.limit, l.current, now, l.holdPeriodAfter(effect, l.limit))
@@ -248,7 +262,7 @@ func (l *limiter) judgeLowering(now time.Duration) {
 
 func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
 	switch effect := compareRounds(l.previous, l.current, l.current.responses() >= maxTrial); {
-	case queued > 0 && l.current.rate() < l.lostRate/2:
+	case queued > 0 && l.current.hasLostMostOf(l.lostRate):
 		l.raise(now)
 	case effect == undecided:
 	case effect == noGain, effect == probablyNoGain:
@@ -262,26 +276,24 @@ func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
 
 // holdPeriodAfter returns how long a limit holds. One far above the capacity is suspect.
 func (l *limiter) holdPeriodAfter(e effect, limit int) time.Duration {
-	if e == noGain && limit <= 2*l.base {
+	if e == noGain && l.isNearCapacity(limit) {
 		return holdPeriod
 	}
 	return shortHoldPeriod
 }
 
 func (l *limiter) judgeHolding(now time.Duration, queued int) {
-	const minLimit, maxSlowdown = 3, 3
+	const maxSlowdown = 3 // at a limit that suits the capacity
 	mayBeTooHigh := l.limit > l.base || now-l.since >= holdPeriod && l.current.logTimes.clearlyExceeds(maxSlowdown*l.pageSeconds)
 	switch {
 	case queued == 0 && l.limit <= l.base, l.recent.responses() < l.recentMemory()-1:
-	case queued > 0 && l.recent.rate() < l.current.rate()/2:
+	case queued > 0 && l.recent.hasLostMostOf(l.current.rate()):
 		l.enter(limitHolding, l.limit, now) // measure the new throughput for the trial
 		l.until = now
 	case now < l.until:
-	case mayBeTooHigh && l.limit >= 2*minLimit && l.previousLimit != l.limit:
-		l.deadlocks = 0
+	case mayBeTooHigh && l.limit >= trialStep*minLimit && l.previousLimit != l.limit:
 		l.lower(now)
 	case queued > 0:
-		l.deadlocks = 0
 		l.raise(now)
 	}
 }

@@ -7,7 +7,11 @@ import (
 
 // recordWork records the end of a request that the origin has worked on.
 func (m *Meter) recordWork(r *Metered, result Result) {
-	const hitMemory = 64 // requests
+	const (
+		hitMemory = 64 // requests
+		// A client has given up on a slow origin if it waited so many typical times.
+		minAbandonedTimes = 2
+	)
 	l, e, took := &m.limiter, &m.evidence, (m.updatedAt - r.startedAt).Seconds()
 	responded := result == Completed || result == Rejected
 	switch typical := r.typical.seconds; {
@@ -17,10 +21,11 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 		e.arrivals, e.work = max(e.arrivals-1, 0), max(e.work-typical, 0)
 	default:
 		e.cacheHits -= e.cacheHits / hitMemory
-		if m.ended++; responded {
+		m.ended++
+		if responded {
 			e.addCompletion(m.updatedAt)
 		}
-		abandoned := result == GaveUp && typical > 0 && !r.mayBePoll && took > max(2*typical, 1)
+		abandoned := result == GaveUp && typical > 0 && !r.mayBePoll && took > max(minAbandonedTimes*typical, minClientTimeout.Seconds())
 		e.addEnd(m.updatedAt, abandoned, took)
 		if l.limit > 0 || e.elapsed > 0 {
 			l.recordEnd(m.updatedAt, r.requestStart, result, abandoned)
@@ -36,11 +41,15 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 
 // recordResponseTime learns from the time that the origin took to respond.
 func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
+	const (
+		costMemory  = 64 // responses
+		maxCostJump = 20 // bounds the effect of one path on meanCost, as a factor
+	)
 	l, e, typical := &m.limiter, &m.evidence, r.typical
 	level, logTime, normal := float64(r.concurrency), math.Log(took), normalConcurrency(m.slots)
 	slowdown, weight := logTime-typical.logTime, m.relativeCost(typical)
 	known, isGuess := typical.seconds > 0, typical.samples == 0
-	if result == Completed && r.concurrency <= normal && m.working() < 2*normal && !r.path.isNewCrowd() && l.limit == 0 {
+	if result == Completed && r.concurrency <= normal && m.working() < largeBacklog*normal && !r.path.isNewCrowd() && l.limit == 0 {
 		if level > m.slots && !r.light {
 			logTime -= math.Log(level / m.slots)
 		}
@@ -55,10 +64,13 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	if typical.isCacheHit(took) || result != Completed {
 		return
 	}
+	if r.isSolo && r.concurrency <= normal {
+		r.path.soloSeconds = took
+	}
 	isWork := typical.samples >= minPathSamples && !r.mayBePoll
 	if !r.isFile && (isWork || e.baselineSamples < minBaselineSamples) {
-		m.costSamples = min(m.costSamples+1, 64)
-		m.meanCost += (min(typical.seconds, 20*cmp.Or(m.meanCost, typical.seconds)) - m.meanCost) / m.costSamples
+		m.costSamples = min(m.costSamples+1, costMemory)
+		m.meanCost += (min(typical.seconds, maxCostJump*cmp.Or(m.meanCost, typical.seconds)) - m.meanCost) / m.costSamples
 	}
 	if r.concurrency > max(normal, l.limit) {
 		typical.addBacklogSample(slowdown)
@@ -67,9 +79,15 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 		return
 	}
 	ended := float64(m.ended - r.endedAtStart)
-	e.idleCrowd += (level - 2.5*min(ended, 8*level) - e.idleCrowd) * weight / 8
-	if e.elapsed > 0 && isWork && (typical == r.path || r.path.inFlight < normal) {
+	e.addTurnover(level, ended, weight)
+	switch {
+	case e.elapsed == 0:
+	case isWork && (typical == r.path || r.path.inFlight < normal):
 		e.slowdowns.add(slowdown-typical.uncertainty(), weight)
+	case r.path.samples < minPathSamples && r.concurrency > largeBacklog*normal:
+		if slowdown, ok := r.path.crowdSlowdown(took, level, ended, m.slots); ok {
+			e.slowdowns.add(slowdown, weight)
+		}
 	}
 	// Responses are not typical in an overload or a stall, or beside a crowd of long polls.
 	if m.options.Learn && !isGuess && l.state == limitOpen && !e.isCollapsed() && !e.hasIdleCrowd() {

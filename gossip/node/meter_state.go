@@ -27,6 +27,7 @@ func (m *Meter) Restore(s MeterState) {
 		m.meanCost, l.pageSeconds = s.PageSeconds, s.PageSeconds
 		m.paths.rarePages.guessTime(s.PageSeconds)
 		l.hold(s.Limit, round{}, m.updatedAt, holdPeriod)
+		l.reason = reasonInherited
 		// The old process uses the origin too, and clients arrive only as its queue empties.
 		l.base, l.responseGap, l.reachedAt = limitForCapacity(m.slots), 2*s.PageSeconds/m.slots, m.updatedAt+shortHoldPeriod
 	}

@@ -22,6 +22,7 @@ type Metered struct {
 	entry                    *QueueEntry[waiter] // nil if it was not queued
 	pinned, waiting          bool
 	isFile, light, mayBePoll bool
+	isSolo                   bool // no other request for its path was in flight when it began
 	waitedLong               bool // its response time is therefore meaningless
 	waitingSince             time.Duration
 }

@@ -6,191 +6,165 @@ import (
 	"time"
 )
 
+// limitReason says why a limit began. It completes a sentence that ends with "because".
+type limitReason string
+
+const (
+	reasonCollapsed  limitReason = "its web server was mostly working for clients that had left"
+	reasonSaturated  limitReason = "more requests than usual had slowed its web server"
+	reasonHuge       limitReason = "many open requests had slowed its web server"
+	reasonRecurring  limitReason = "requests surged, and a limit had held within the last hour"
+	reasonStaysSlow  limitReason = "its web server had stayed slow with a long backlog"
+	reasonOutgrown   limitReason = "the backlog of its slow web server had tripled"
+	reasonEarlySlow  limitReason = "a backlog slowed its web server before its normal load was known"
+	reasonFarmQueues limitReason = "its web server had a backlog while other members were overloaded"
+	reasonInherited  limitReason = "the agent had a limit before its upgrade"
+)
+
 const (
 	// minBacklogDuration is how long the active requests must take to finish for a limit to apply.
 	minBacklogDuration = time.Second
 	// minBaselineSamples is how many responses it takes to know the origin's normal behaviour.
 	minBaselineSamples = 24
-	// clearSlowdown is beyond any error in the typical times.
-	clearSlowdown = 2.5
+	// A backlog is large from largeBacklog times the normal concurrency, which is about three times
+	// the capacity, so that an ordinary burst is not queued. The others are multiples too.
+	largeBacklog, floodBacklog, hugeBacklog = 2, 3, 4
+	// outgrownBacklog is how far the concurrency may exceed one that a trial found useful.
+	outgrownBacklog = 3
+	// youngBacklog is how long the state before a backlog is a valid comparison.
+	youngBacklog = 30 * time.Second
+	// backlogEndPeriod is how long a backlog must be gone for a suspension to end.
+	backlogEndPeriod = 2 * calmPeriod
 )
 
-// backlogEvidence tells an overload from the other causes of a high concurrency: a burst, a stall
-// and long polls. It counts only the requests that need a worker.
-type backlogEvidence struct {
-	// The origin's state when it last had no backlog.
-	calmAt          time.Duration
-	slots           float64
-	baselineSamples float64
-	throughput      float64 // requests per second, averaged over several seconds
-
-	// Since then; old events lose weight.
-	elapsed, arrivals, completions float64
-	work                           float64 // sum of the arrivals' typical times
-	slowdowns                      moments // lower bounds, as logarithms, of times relative to the typical ones
-
-	abandoned   float64       // recent share of requests whose clients gave up after a long wait
-	collapsedAt time.Duration // when that share rose above a half
-	timeout     float64       // the last such wait in seconds
-
-	cacheHits float64 // their recent share of the requests that a limit would queue
-	idleCrowd float64 // see hasIdleCrowd
-
-	// See respondsToArrivals.
-	arrivedAt              time.Duration
-	hasResponded           bool          // since then
-	arrivalGap, arrivalLag time.Duration // recent mean time to the next arrival, and response
-
-	farmIsOverloaded bool // another member has a queue
-}
-
-func (e *backlogEvidence) addArrival(now time.Duration, typicalSeconds float64) {
-	e.arrivals, e.work = e.arrivals+1, e.work+typicalSeconds
-	e.arrivalGap += (min(now-e.arrivedAt, time.Second) - e.arrivalGap) / 8
-	e.arrivedAt, e.hasResponded = now, false
-}
-
-func (e *backlogEvidence) addCompletion(now time.Duration) {
-	if e.completions++; !e.hasResponded {
-		e.arrivalLag += (now - e.arrivedAt - e.arrivalLag) / 8
-		e.hasResponded = true
-	}
-}
-
-// addEnd records whether the client of a request at the origin gave up after a long wait.
-func (e *backlogEvidence) addEnd(now time.Duration, abandoned bool, seconds float64) {
-	const memory = 16 // requests
-	if !e.isCollapsed() {
-		e.collapsedAt = now
-	}
-	if e.abandoned -= e.abandoned / memory; abandoned {
-		e.abandoned, e.timeout = e.abandoned+1.0/memory, seconds
-	}
-}
-
-// decay multiplies the weight of the events in the backlog by keep.
-func (e *backlogEvidence) decay(keep float64) {
-	e.elapsed, e.arrivals, e.completions, e.work = keep*e.elapsed, keep*e.arrivals, keep*e.completions, keep*e.work
-}
-
-// isCollapsed reports whether the origin mostly works for clients that have left.
-func (e *backlogEvidence) isCollapsed() bool { return e.abandoned > 0.5 }
-
-// hasIdleCrowd reports whether most active requests are unrecognised long polls. If they were work,
-// about as many requests would end during a request as were active at its start (Little's law).
-func (e *backlogEvidence) hasIdleCrowd() bool { return e.idleCrowd > 3 }
-
-// respondsToArrivals reports whether responses come right after other requests arrive, as when a
-// chat message ends a long poll. Such polls take longer with each user, although nothing is busy.
-func (e *backlogEvidence) respondsToArrivals() bool { return 8*e.arrivalLag < e.arrivalGap }
-
-// isStalled reports whether throughput has dropped without a rise in arrivals, as it does when a
-// database slows down. Such an origin needs more concurrency, not less.
-func (e *backlogEvidence) isStalled() bool {
-	usual := e.throughput * e.elapsed
-	return usual-e.completions > max(6, usual/2) && e.arrivals+e.completions <= 2*usual
-}
-
-// isSaturated reports whether more demand has raised the response times.
-func (e *backlogEvidence) isSaturated() bool {
-	r := &e.slowdowns
-	// An origin that thrashes returns too few responses to measure. Half would be back by now.
-	overdue := e.elapsed*e.arrivals >= 2*e.work && e.completions < e.arrivals/3 && (r.count < 3 || r.mean() > 0.1)
-	// The first responses in a backlog are the least delayed.
-	return (overdue || r.clearlyExceeds(min(1.1+r.count/32, 1.6))) && e.arrivals+e.completions > 2*e.throughput*e.elapsed
-}
-
-// hasMoreArrivals reports whether the arrivals exceed the usual ones by more than chance.
-func (e *backlogEvidence) hasMoreArrivals() bool {
-	usual := e.throughput * e.elapsed
-	return e.arrivals > 1.2*usual+2.5*math.Sqrt(usual)
-}
-
 // normalConcurrency returns the number of working requests up to which an origin has no backlog.
-func normalConcurrency(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
+func normalConcurrency(slots float64) int { return int(math.Ceil(capacityMargin*slots)) + 1 }
+
+// LimitReason returns why the meter began to limit the origin's concurrent requests, as a clause
+// that follows "because". It returns "" if there is no limit.
+func (m *Meter) LimitReason() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.limiter.limit == 0 {
+		return ""
+	}
+	return string(m.limiter.reason)
+}
 
 // adjustLimit updates the limiter after dt seconds without an event.
 func (m *Meter) adjustLimit(dt float64) {
-	const throughputMemory, evidenceMemory = 8, 4 // seconds
 	l, e, now, working := &m.limiter, &m.evidence, m.updatedAt, m.working()
-	switch {
+	switch slots := min(e.slots, m.slots); {
 	case !m.options.Protect:
 	case l.limit > 0:
 		e.decay(0)
 		l.advance(dt, working)
 		l.review(now, working, m.queue.Len())
 		m.admitQueued()
-	case e.slots > 0 && working > normalConcurrency(min(e.slots, m.slots)):
-		if e.elapsed += dt; e.elapsed > max(evidenceMemory, 16*m.meanCost) {
-			e.decay(0.5)
-			e.slowdowns.decay(min(16/e.slowdowns.count, 1))
-		}
-		l.reachedAt = now
+	case e.slots > 0 && working > normalConcurrency(slots):
+		e.advanceBacklog(dt, m.meanCost)
+		l.reachedAt, l.base = now, limitForCapacity(slots)
 		l.advance(dt, working)
-		m.detectOverload(working)
-	case l.state == limitOpen || now-l.reachedAt > 2*calmPeriod:
-		if e.calmAt, e.slots = now, m.slots; e.elapsed == 0 {
-			e.baselineSamples += e.completions
-		}
-		e.throughput += (e.completions - e.throughput*(e.elapsed+dt)) /
-			(min((now-m.firstRequestAt).Seconds(), throughputMemory) + e.elapsed + dt)
-		e.decay(0)
-		l.state, l.unsettled, l.current, e.slowdowns = limitOpen, 0, round{}, moments{}
+		m.judgeBacklog(backlog{m, working, normalConcurrency(slots)})
+	case l.state == limitOpen || now-l.reachedAt > backlogEndPeriod:
+		e.advanceCalm(now, now-m.firstRequestAt, dt, m.slots)
+		l.state, l.unsettled, l.current = limitOpen, 0, round{}
 		if now > l.until+holdPeriod {
 			l.suspension = 0
 		}
 	}
 }
 
-// detectOverload sets a limit if the origin's high concurrency is an overload. It takes about three
-// times the capacity, so that an ordinary burst is not queued.
-func (m *Meter) detectOverload(working int) {
+// backlog describes an origin without a limit that has more than its normal concurrency.
+type backlog struct {
+	meter           *Meter
+	working, normal int
+}
+
+func (b backlog) age() time.Duration { return b.meter.updatedAt - b.meter.evidence.calmAt }
+func (b backlog) isLarge() bool      { return b.working >= largeBacklog*b.normal }
+func (b backlog) isFlood() bool      { return b.working >= floodBacklog*b.normal }
+func (b backlog) isHuge() bool       { return b.working >= hugeBacklog*b.normal }
+
+// isLong reports whether the backlog is large, takes long to finish, and is not one of long polls.
+func (b backlog) isLong() bool {
+	e := &b.meter.evidence
+	mayBePolls := e.hasIdleCrowd() && !e.isClearlySlow() || e.respondsToArrivals()
+	return b.isLarge() && float64(b.working) >= e.completions/e.elapsed*minBacklogDuration.Seconds() && !mayBePolls
+}
+
+// isSaturating reports whether a rise in demand has caused a long backlog and slow responses.
+func (b backlog) isSaturating() bool {
+	return b.isLong() && b.meter.evidence.isSaturated() && b.meter.evidence.hasMoreArrivals()
+}
+
+// staysSlow reports whether the backlog has been a flood on average, with slow responses.
+func (b backlog) staysSlow() bool {
+	return b.isLong() && b.meter.limiter.current.level() > float64(floodBacklog*b.normal) && b.meter.evidence.isClearlySlow()
+}
+
+// judgeBacklog starts a limit if the backlog is an overload, and suspends limits in a stall.
+func (m *Meter) judgeBacklog(b backlog) {
 	l, e, now := &m.limiter, &m.evidence, m.updatedAt
-	l.base = limitForCapacity(min(e.slots, m.slots))
-	normal := normalConcurrency(min(e.slots, m.slots))
-	isLong := working >= 2*normal && float64(working) >= e.completions/e.elapsed*minBacklogDuration.Seconds() &&
-		(!e.hasIdleCrowd() || e.slowdowns.clearlyExceeds(clearSlowdown)) && !e.respondsToArrivals()
-	staysSlow := isLong && l.current.level() > 3*float64(normal) && e.slowdowns.clearlyExceeds(clearSlowdown)
 	switch {
-	case e.isCollapsed() && (e.arrivals > 1.5*e.throughput*e.elapsed || (now-e.collapsedAt).Seconds() > 1.5*e.timeout):
-		// After a long stall, the origin may never catch up with the work of clients that have left.
-		m.startLimit(l.base)
-	case e.cacheHits > 0.25 && e.abandoned < 0.05 && now-e.calmAt <= minSuspension:
+	case e.staysCollapsed(now):
+		m.startLimit(l.base, reasonCollapsed)
+	case e.servesFromCache() && b.age() <= youngBacklog:
 		// A queue would delay the cache hits too. That pays only if the backlog lasts.
-	case l.state == limitSuspended && l.tolerated == 0 && isLong && e.isSaturated() && e.hasMoreArrivals():
-		m.startLimit(l.base)
 	case l.state == limitSuspended:
-		// Only a trial can tell whether the slowness is the cause of the backlog or its effect.
-		if staysSlow && now > l.until {
-			m.startLimit(working / 2)
-		} else if l.tolerated > 0 && working > 3*l.tolerated && isLong && e.slowdowns.clearlyExceeds(clearSlowdown) {
-			m.startLimit(l.tolerated)
-		}
+		m.judgeSuspendedBacklog(b)
 	case e.baselineSamples < minBaselineSamples || now-m.firstRequestAt < calmPeriod:
-		// The agent has just started, or its site is very quiet.
-		if e.slots = m.slots; isLong && now-e.calmAt > calmPeriod && (e.farmIsOverloaded || e.slowdowns.clearlyExceeds(clearSlowdown)) {
-			m.startLimit(l.base)
-		}
-	case e.isStalled() && working >= 2*normal:
-		l.enter(limitSuspended, 0, now)
-		l.tolerated, l.until = 0, now+minSuspension
-	case now < l.provenUntil && isLong && working >= 3*normal && e.hasMoreArrivals():
-		m.startLimit(l.base) // before the whole flood is at the origin
-	case isLong && now-e.calmAt <= minSuspension && e.isSaturated() && (e.hasMoreArrivals() || working >= 4*normal):
-		m.startLimit(l.base)
-	case staysSlow && now-e.calmAt > max(minSuspension, l.suspension):
-		m.startLimit(working / 2) // demand has grown too slowly to show
+		m.judgeBacklogWithoutBaseline(b)
+	case e.isStalled() && b.isLarge():
+		l.suspendForStall(now)
+	case now < l.provenUntil && b.isLong() && b.isFlood() && e.hasMoreArrivals():
+		m.startLimit(l.base, reasonRecurring) // before the whole flood is at the origin
+	case b.age() <= youngBacklog && b.isSaturating():
+		m.startLimit(l.base, reasonSaturated)
+	case b.age() <= youngBacklog && b.isHuge() && b.isLong() && e.isSaturated():
+		m.startLimit(l.base, reasonHuge) // clients that wait for each response soon arrive no faster
+	case b.age() > max(youngBacklog, l.suspension) && b.staysSlow():
+		m.startLimit(b.working/2, reasonStaysSlow) // demand has grown too slowly to show
 	}
 }
 
-func (m *Meter) startLimit(limit int) {
-	l, e := &m.limiter, &m.evidence
+// judgeSuspendedBacklog is judgeBacklog after a stall, or after a trial has refuted a limit.
+func (m *Meter) judgeSuspendedBacklog(b backlog) {
+	l := &m.limiter
+	switch wasStall := l.tolerated == 0; {
+	case wasStall && b.isSaturating():
+		m.startLimit(l.base, reasonSaturated)
+	case m.updatedAt > l.until && b.staysSlow():
+		// Only a trial can tell whether the slowness is the cause of the backlog or its effect.
+		m.startLimit(b.working/2, reasonStaysSlow)
+	case !wasStall && b.working > outgrownBacklog*l.tolerated && b.isLong() && m.evidence.isClearlySlow():
+		m.startLimit(l.tolerated, reasonOutgrown)
+	}
+}
+
+// judgeBacklogWithoutBaseline is judgeBacklog if the agent has just started, or its site is very
+// quiet.
+func (m *Meter) judgeBacklogWithoutBaseline(b backlog) {
+	e := &m.evidence
+	e.slots = m.slots
+	switch {
+	case !b.isLong() || b.age() <= calmPeriod:
+	case e.isClearlySlow():
+		m.startLimit(m.limiter.base, reasonEarlySlow)
+	case e.farmIsOverloaded:
+		m.startLimit(m.limiter.base, reasonFarmQueues)
+	}
+}
+
+func (m *Meter) startLimit(limit int, reason limitReason) {
+	l := &m.limiter
 	l.enter(limitLowering, limit, m.updatedAt)
-	l.respondedAt = m.updatedAt
+	l.reason, l.respondedAt = reason, m.updatedAt
 	l.pageSeconds = cmp.Or(m.meanCost, m.paths.rareFiles.seconds) // it may serve only files
-	if l.responseGap = l.pageSeconds / m.slots; l.previous.responses() >= 4 {
+	l.responseGap = l.pageSeconds / m.slots
+	if l.previous.responses() >= minMeanSamples {
 		l.responseGap = 1 / l.previous.rate()
 	}
 	l.previousLimit, l.unsettled = m.working(), m.working()
-	l.isSilent, l.deadlocks, l.lostRate, e.slowdowns = false, 0, 0, moments{}
+	l.isSilent, l.lostRate, m.evidence.slowdowns = false, 0, moments{}
 }

@@ -33,6 +33,14 @@ func forSites(t *testing.T, f func(*testing.T, *modelSite)) {
 	}
 }
 
+// wantMeanAtMost checks the mean of a figure that varies widely between sites.
+func wantMeanAtMost(t *testing.T, name string, limit float64, figure func(*modelSite) float64) {
+	t.Helper()
+	var all moments
+	forSites(t, func(_ *testing.T, s *modelSite) { all.add(figure(s), 1) })
+	wantAtMost(t, name, all.mean(), limit)
+}
+
 // modelSite is an origin, its Meter and its clients. Workers share the cores, and finish a request
 // even if its client has left.
 type modelSite struct {
@@ -42,6 +50,7 @@ type modelSite struct {
 	cores, workers, pageTime, sigma float64
 	paths                           int
 	speed                           float64 // 0 during a pause
+	waste                           float64 // the share of a core that each job beyond the cores costs
 
 	now, progress    float64      // progress is the work done for each running job
 	events           []modelEvent // latest first
@@ -91,6 +100,7 @@ func (s *modelSite) runFor(seconds float64) {
 		}
 		s.peak = max(s.peak, len(s.running)+len(s.backlog))
 		speed := s.speed * s.cores / max(float64(len(s.running)), s.cores)
+		speed /= 1 + s.waste*max(float64(len(s.running))-s.cores, 0)/s.cores
 		list, next := &s.events, s.events[len(s.events)-1].at
 		if n := len(s.running); n > 0 && speed > 0 && s.now+(s.running[n-1].at-s.progress)/speed < next {
 			list, next = &s.running, s.now+(s.running[n-1].at-s.progress)/speed
@@ -182,7 +192,9 @@ func (c *modelClients) request(then func()) {
 		send()
 		return
 	}
-	r.SetGroups(QueueGroups{cmp.Or(c.groups.Network, s.rng.Uint32()), c.groups.Kind, c.groups.File})
+	groups := c.groups
+	groups.Network = cmp.Or(groups.Network, s.rng.Uint32())
+	r.SetGroups(groups)
 	r.OnAdmit(func() { s.after(0, send) })
 }
 

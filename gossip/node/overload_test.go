@@ -50,6 +50,22 @@ func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 	})
 }
 
+// An origin that swaps gets slower with each request, so the limit must begin before it responds.
+func TestOnsetOfAFlood(t *testing.T) {
+	for name, waste := range map[string]float64{"steady origin": 0, "thrashing origin": 0.2} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.waste = waste
+				visitors := s.arrive(modelClients{load: 0.3})
+				s.runFor(60)
+				s.arrive(modelClients{load: []float64{1, 2, 5}[s.rng.IntN(3)], groups: QueueGroups{Kind: 1}})
+				s.measure(60, visitors)
+				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.1)
+			})
+		})
+	}
+}
+
 // The flood times out, but the origin still works on it while the first limit is on trial.
 func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
@@ -191,6 +207,33 @@ func TestCrowdWastesNoCapacity(t *testing.T) {
 	})
 }
 
+// The agent knows neither the usual load nor, with few responses, the usual times.
+func TestCrawlerOnAQuietSite(t *testing.T) {
+	forSites(t, func(t *testing.T, s *modelSite) {
+		s.paths = 1
+		visitors := s.arrive(modelClients{load: 0.01})
+		s.runFor(10 / visitors.load / s.capacity())
+		visitors.load = 0.1
+		s.loop(20*s.capacity(), 10, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
+		s.runFor(40)
+		s.measure(120, visitors)
+		wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.05)
+	})
+}
+
+// Without a limit, the origin would take minutes to work off the requests whose clients have left.
+func TestUsualLoadAfterALongStall(t *testing.T) {
+	wantMeanAtMost(t, "failed share", 0.3, func(s *modelSite) float64 {
+		visitors := s.arrive(modelClients{load: 0.8})
+		s.runFor(60)
+		s.speed = 0
+		s.runFor(60)
+		s.speed = 1
+		s.measure(300, visitors)
+		return visitors.failedShare()
+	})
+}
+
 // After the stall, the origin has a long backlog of requests whose clients have left.
 func TestCrowdAfterALongStall(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
@@ -264,6 +307,31 @@ func TestShortLongPollsAreNotQueued(t *testing.T) {
 	})
 }
 
+// The first poll returns early, so the others look slowed down by the crowd.
+func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
+	for name, c := range map[string]struct {
+		first float64 // seconds
+		wait  func(*modelSite) float64
+	}{
+		"ending at random":    {0.5, func(s *modelSite) float64 { return min(10*s.rng.ExpFloat64(), 30) }},
+		"ending by a timeout": {0.06, func(*modelSite) float64 { return 25 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				visitors := s.arrive(modelClients{load: 0.3})
+				s.runFor(60)
+				first := c.first
+				polls := s.loop(20*s.cores, 3, modelClients{path: otherPath, patience: 60, serve: func(done func()) {
+					s.after(cmp.Or(first, c.wait(s)), done)
+					first = 0
+				}})
+				s.runFor(120)
+				wantAtMost(t, "longest wait", max(polls.maxQueued, visitors.maxQueued), 0)
+			})
+		})
+	}
+}
+
 // Each message ends the poll of its sender and of its recipient, so polls take longer with each
 // user, as pages do at a saturated origin.
 func TestChatIsNotQueued(t *testing.T) {
@@ -300,5 +368,88 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 		visitors.load = 0.5
 		s.runFor(120)
 		wantAtMost(t, "failed share", visitors.failedShare(), 0.03)
+	})
+}
+
+// maxUnusedCapacity is what a limit can waste, because a trial does not detect a smaller gain.
+const maxUnusedCapacity = 0.3
+
+// The agent guesses the capacity from the CPUs, but the application mostly waits, or has few workers.
+func TestMisjudgedCapacity(t *testing.T) {
+	for name, c := range map[string]struct{ guess, workers float64 }{"too low": {2, 16}, "too high": {8, 2}} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.options.Slots, s.cores, s.workers = c.guess, c.workers, c.workers
+				s.startAgent()
+				visitors := s.arrive(modelClients{load: 0.3 * min(c.guess/c.workers, 1)})
+				s.runFor(60)
+				crawler := s.startCrawler(5)
+				s.runFor(120)
+				s.measure(180, visitors, crawler)
+				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
+				wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/180/s.capacity(), maxUnusedCapacity)
+			})
+		})
+	}
+}
+
+// During an overload, the application gets more or fewer workers.
+func TestLimitFollowsTheCapacity(t *testing.T) {
+	for name, workers := range map[string]struct{ before, after float64 }{"up": {2, 8}, "down": {8, 2}} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.options.Slots, s.cores, s.workers = workers.before, workers.before, workers.before
+				s.startAgent()
+				visitors := s.arrive(modelClients{load: 0.3})
+				s.runFor(60)
+				crawler := s.startCrawler(5)
+				s.runFor(60)
+				s.cores, s.workers = workers.after, workers.after
+				s.runFor(300)
+				s.measure(300, visitors, crawler)
+				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
+				wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/300/s.capacity(), maxUnusedCapacity)
+			})
+		})
+	}
+}
+
+// A slow database suspends the limit. A crawler that comes before the backlog ends needs one again.
+func TestCrawlerAfterASlowDatabase(t *testing.T) {
+	for name, slowSeconds := range map[string]float64{"brief": 10, "lasting": 200} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				slowness := 0.0
+				visitors := s.arrive(modelClients{load: 0.4, patience: 30, serve: func(done func()) {
+					s.after(slowness*s.drawTime(), func() { s.compute(s.drawTime(), done) })
+				}})
+				s.runFor(60)
+				slowness = 9
+				s.runFor(slowSeconds)
+				slowness = 0
+				s.loop(20*s.capacity(), 2, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
+				s.runFor(30)
+				s.measure(120, visitors)
+				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
+			})
+		})
+	}
+}
+
+// The database slows down while a limit applies, and the crawler leaves.
+func TestSlowDatabaseEndsALimit(t *testing.T) {
+	wantMeanAtMost(t, "share of the time in the queue", 0.45, func(s *modelSite) float64 {
+		slowness := 0.0
+		visitors := s.arrive(modelClients{load: 0.6, patience: 120, serve: func(done func()) {
+			s.after(slowness*s.drawTime(), func() { s.compute(s.drawTime(), done) })
+		}})
+		s.runFor(60)
+		crawler := s.arrive(modelClients{load: 1.5, groups: QueueGroups{Network: 1}})
+		s.runFor(75)
+		slowness, crawler.load = 5, 0
+		s.runFor(20)
+		s.measure(120, visitors)
+		return visitors.queued / visitors.seconds
 	})
 }

@@ -24,6 +24,7 @@ type pathTime struct {
 	variance         float64 // of their logarithms
 	missSeconds      float64 // their recent mean without cache hits
 
+	soloSeconds    float64 // the time of the last request that found the path idle; see crowdSlowdown
 	quickInBacklog float64 // recent share of the responses in a backlog that were as quick as usual
 }
 
@@ -118,6 +119,27 @@ func (p *pathTime) guessTime(seconds float64) {
 		p.seconds += (seconds - p.seconds) / 8
 		p.logTime = math.Log(p.seconds)
 	}
+}
+
+// crowdSlowdown returns a lower bound, as a logarithm, for the slowdown of a response from a path
+// that has too few samples. A crowd on such a path may be long polls, so ok is true only if the crowd
+// behaves like a queue for workers: responses keep their order, and the concurrency explains their
+// time. level is the concurrency at the start of the request, and ended counts the requests that
+// have ended since.
+func (p *pathTime) crowdSlowdown(seconds, level, ended, slots float64) (slowdown float64, ok bool) {
+	const (
+		maxError  = 4    // of a single sample, as a factor
+		minWaited = 0.25 // the share of the requests ahead of it that a response must wait for
+	)
+	if ahead := level - maxError*slots; ended < minWaited*ahead {
+		p.soloSeconds = 0
+	}
+	if p.soloSeconds == 0 || p.soloSeconds > maxWorkSeconds || seconds > maxError*p.soloSeconds*level/slots {
+		return 0, false
+	}
+	// A smaller bound shows nothing, and would only dilute the evidence from other paths.
+	factor := seconds / p.soloSeconds / maxError
+	return math.Log(factor), factor > clearSlowdown
 }
 
 // addBacklogSample adds the slowdown of a response that began far beyond the origin's capacity.
