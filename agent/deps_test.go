@@ -40,7 +40,7 @@ var allowedImports = map[string]string{
 
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/h3 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
-		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload " +
+		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
 		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/route proxy/internal/router",
@@ -70,6 +70,7 @@ var allowedImports = map[string]string{
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
 	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/overload":     "gossip/node",
+	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/headers",
 	"proxy/internal/handshake":    "",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 

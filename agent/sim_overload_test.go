@@ -2,8 +2,12 @@ package agent
 
 import (
 	"fmt"
+	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/netip"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,6 +84,75 @@ func TestVisitorsPassACrawler(t *testing.T) {
 	})
 }
 
+// navigate requests a page as a browser does, and reports whether it arrived. A person's browser
+// follows the reload page, and a crawler does not.
+func (v *simClient) navigate(front *simHost, isPerson bool) (ok, reloaded bool) {
+	req, _ := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%v/shop/%d?work=250ms", front.addr, rand.Int()), nil)
+	req.Host = "www.example"
+	req.Header = http.Header{"Accept": {browserAccept}, "Sec-Fetch-Dest": {"document"}, "Sec-Fetch-Site": {"none"}}
+	for {
+		res, err := v.Do(req)
+		if err != nil {
+			return false, reloaded
+		}
+		_, _ = io.Copy(io.Discard, res.Body)
+		res.Body.Close()
+		if res.Header.Get("Refresh") == "" || !isPerson || reloaded {
+			return res.StatusCode == http.StatusOK, reloaded
+		}
+		reloaded = true
+		req.Header.Set("Cache-Control", "max-age=0")
+	}
+}
+
+// The crawler has a browser's headers and a new address for each request, as each visitor has.
+func TestNewVisitorsPassACrawlerWithManyAddresses(t *testing.T) {
+	forOverloadLayouts(t, func(s *simSite, regulars *crowdResults) {
+		var clients, served, failed, reloads atomic.Int64
+		arrive := func(isPerson bool) {
+			n := clients.Add(1)
+			client := s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{100, byte(n), byte(n >> 8), 1})))
+			s.tasks.Go(func() {
+				defer client.CloseIdleConnections()
+				began := time.Now()
+				ok, reloaded := client.navigate(s.entryHosts()[rand.N(len(s.entryHosts()))], isPerson)
+				switch {
+				case !isPerson:
+				case ok && time.Since(began) < 4*time.Second:
+					served.Add(1)
+				default:
+					failed.Add(1)
+				}
+				if reloaded {
+					reloads.Add(1)
+				}
+			})
+		}
+		s.repeat(time.Second, func() { arrive(true) })
+		time.Sleep(20 * time.Second)
+		if reloads.Load() > 0 {
+			s.errorf("without a queue, %d visitors got the reload page", reloads.Load())
+		}
+		s.repeat(time.Second/25, func() { arrive(false) }) // twice the free capacity
+		time.Sleep(30 * time.Second)
+		served.Store(0)
+		before := failed.Load() + regulars.failed.Load()
+		time.Sleep(40 * time.Second)
+		if n := failed.Load() + regulars.failed.Load() - before; n > 4 || served.Load() < 36 || reloads.Load() == 0 {
+			s.errorf("%d pages failed or were slow, %d first pages were served, and %d reloaded", n, served.Load(), reloads.Load())
+		}
+		for _, h := range s.entryHosts() {
+			h.wantFinding("overload", "come from many new addresses")
+			if v := h.agent.View().Verdict; v.Level == status.LevelErrors || strings.Contains(v.Text, "fail") {
+				s.errorf("%v has the verdict %+v", h, v)
+			}
+		}
+		for _, h := range s.members {
+			h.wantFinding("overload", "began to limit concurrent requests because ")
+		}
+	})
+}
+
 func TestOverloadStaysRedWhileVisitorsGiveUp(t *testing.T) {
 	forOverloadLayouts(t, func(s *simSite, _ *crowdResults) {
 		s.startCrowd(crowd{20, 100 * time.Millisecond, 8 * time.Second, browserAccept, uniquePath("/%s?work=500ms")})
@@ -137,4 +210,42 @@ func TestQueueSettingBoundsTheWaitInAnOverload(t *testing.T) {
 			c.errorf("no request was refused")
 		}
 	})
+}
+
+// One tenant keeps API calls open on a path with almost no history, which could pass for long polls.
+func TestPagesPassOpenAPICalls(t *testing.T) {
+	for name, layout := range map[string]siteLayout{
+		"proxying": {fronts: 1, members: 1}, "one host": {members: 1, identical: true}, "three hosts": {members: 3, identical: true},
+	} {
+		for _, earlierCalls := range []int{0, 1, 10} {
+			t.Run(fmt.Sprint(name, " ", earlierCalls), func(t *testing.T) {
+				if name != "proxying" || earlierCalls != 1 {
+					lab.Long(t)
+				}
+				simulate(t, 1, func(c *simCluster) {
+					s := c.startSite(layout)
+					tenant := c.newClientOn(c.network.Boot(netip.MustParseAddr("198.51.100.7")))
+					call := func(front *simHost) {
+						tenant.send(http.MethodPost, fmt.Sprintf("http://%v/api/export/1?work=400ms", front.addr))
+					}
+					for range 30 * layout.members {
+						s.visitor.get(s.fronts[0], costlyPage)
+					}
+					for range earlierCalls {
+						call(s.fronts[0])
+					}
+					for i := range 60 * layout.members {
+						s.repeat(10*time.Millisecond, func() { call(s.fronts[i%len(s.fronts)]) })
+						time.Sleep(50 * time.Millisecond)
+					}
+					time.Sleep(55 * time.Second)
+					visitors := s.startCrowd(crowd{10, time.Second, 4 * time.Second, "*/*", oneOf(costlyPage)})
+					time.Sleep(time.Minute)
+					if failed := visitors.failed.Load(); failed > 6 {
+						c.errorf("%d of 60 pages took over 4 s", failed)
+					}
+				})
+			})
+		}
+	}
 }

@@ -81,6 +81,20 @@ func browserCommand(t *testing.T, browser, profile, addr string, cert []byte) []
 	return []string{"firefox-esr", "--headless", "--no-remote", "--profile", profile}
 }
 
+// startBrowser opens the root of a site, and runs until the test ends. cert may be nil.
+func startBrowser(t *testing.T, browser, site string, cert []byte) {
+	profile := t.TempDir()
+	_, addr, _ := strings.Cut(site, "://")
+	args := browserCommand(t, browser, profile, addr, cert)
+	cmd := exec.Command(args[0], append(args[1:], site+"/")...)
+	cmd.Env, cmd.SysProcAttr = append(os.Environ(), "HOME="+profile), &syscall.SysProcAttr{Setpgid: true}
+	cmd.Stderr, cmd.WaitDelay = io.Discard, 5*time.Second // Wait then waits for child processes too
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL), cmd.Wait() })
+}
+
 func TestBrowsersCloseWebSocketsAndSeeEarlyResponses(t *testing.T) {
 	lab.Need(t, "firefox", "chromium")
 	for _, tc := range []string{"firefox http", "firefox https", "chromium https"} {
@@ -92,15 +106,7 @@ func TestBrowsersCloseWebSocketsAndSeeEarlyResponses(t *testing.T) {
 			if scheme == "https" {
 				cfg.TLS = serverTLS
 			}
-			front, profile := startTwoAgents(t, site, cfg), t.TempDir()
-			args := browserCommand(t, browser, profile, front, serverTLS.Certificates[0].Certificate[0])
-			cmd := exec.Command(args[0], append(args[1:], scheme+"://"+front+"/")...)
-			cmd.Env, cmd.SysProcAttr = append(os.Environ(), "HOME="+profile), &syscall.SysProcAttr{Setpgid: true}
-			cmd.Stderr, cmd.WaitDelay = io.Discard, 5*time.Second // Wait then waits for child processes too
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _, _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL), cmd.Wait() }()
+			startBrowser(t, browser, scheme+"://"+startTwoAgents(t, site, cfg), serverTLS.Certificates[0].Certificate[0])
 			select {
 			case got := <-result:
 				if got != "ok" {

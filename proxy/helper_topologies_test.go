@@ -54,13 +54,7 @@ func startTwoAgentsWithTLS(t *testing.T, server *url.URL, cfg proxy.ServerConfig
 func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Handler, *proxy.Handler) {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
-	agent := func(name string, ln net.Listener, farms ...node.Service) *node.Node {
-		return &node.Node{
-			ID: nodeID(name), Name: name, Addr: netip.MustParseAddrPort(ln.Addr().String()), State: node.Up, Interval: time.Minute,
-			Heard: time.Now(), Services: farms,
-		}
-	}
-	nodes := []*node.Node{agent("front", front), agent("www1", member, node.Service{Farm: "web", Ready: true})}
+	nodes := []*node.Node{newNode("front", front), newNode("www1", member, node.Service{Farm: "web", Ready: true})}
 	chain, errs := candidacy.Builtin().Parse(nil)
 	if errs != nil {
 		t.Fatal(errs)
@@ -71,6 +65,13 @@ func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (stri
 	}
 	return front.Addr().String(), runAgent(t, "front", front, cfg, nodes, &proxy.Site{Routes: routes}),
 		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
+}
+
+func newNode(name string, ln net.Listener, farms ...node.Service) *node.Node {
+	return &node.Node{
+		ID: nodeID(name), Name: name, Addr: netip.MustParseAddrPort(ln.Addr().String()), State: node.Up, Interval: time.Minute,
+		Heard: time.Now(), Services: farms,
+	}
 }
 
 func nodeID(name string) (id node.ID) {
@@ -94,12 +95,21 @@ func listenAt(t *testing.T, addr string) net.Listener {
 // runAgent runs an agent with the given node name on the listener ln until the test ends.
 func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) *proxy.Handler {
 	t.Helper()
+	h := proxy.New(newAgentConfig(name, ln, nodes), s)
+	serveAgent(t, ln, h, cfg)
+	return h
+}
+
+func newAgentConfig(name string, ln net.Listener, nodes []*node.Node) proxy.Config {
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: nodeID(name), Nodes: nodes, Live: node.NewLiveSet()})
-	h := proxy.New(proxy.Config{
+	return proxy.Config{
 		Self: nodeID(name), Snapshot: func() *node.Snapshot { return snap },
 		LocalAddr: netip.MustParseAddrPort(ln.Addr().String()).Addr,
 		Accept:    netip.MustParsePrefix("127.0.0.0/8").Contains,
-	}, s)
+	}
+}
+
+func serveAgent(t *testing.T, ln net.Listener, h *proxy.Handler, cfg proxy.ServerConfig) {
 	srv := h.NewServer(cfg)
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() {
@@ -107,10 +117,9 @@ func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig
 		ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 		defer cancel()
 		if err := h.Drain(ctx); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%v: %v", ln.Addr(), err)
 		}
 	})
-	return h
 }
 
 // testTLS returns a server TLS configuration and a client configuration that trusts it.

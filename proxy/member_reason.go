@@ -11,9 +11,9 @@ import (
 
 // memberReasonHeader tells the front why the member's agent, and not its origin, responded: the
 // label of a failure.Reason, optionally followed by a space and the label of an h1.Error. It only
-// affects logs, metrics, whether a repeatable request is held and whether a 503 counts against the
-// member, so it is not signed. Like all Backhand-* headers, it is never relayed from an origin or
-// to a client. Older agents drop it and never send it.
+// affects logs, metrics, whether a repeatable request is held, and whether a 503 counts against the
+// member or becomes the reload page, so it is not signed. Like all Backhand-* headers, it is never
+// relayed from an origin or to a client. Older agents drop it and never send it.
 const memberReasonHeader = "Backhand-Reason"
 
 // memberReasons are the reasons that memberReasonHeader may name.
@@ -23,7 +23,7 @@ var memberReasons = []failure.Reason{
 	failure.TotalTimeout, failure.GRPCDeadline, failure.UnknownServerName, failure.NoResources,
 	failure.QueueFull, failure.Overloaded, failure.RefusedTooLate, failure.BadMethod, failure.Loop,
 	failure.BadBody, failure.BodyTooLarge, failure.ClientTimeout, failure.TooLargeToBuffer,
-	failure.BufferFailed,
+	failure.BufferFailed, failure.ReloadPage,
 }
 
 // memberError is a failure that a member's agent has reported. It unwraps to nothing, so that it

@@ -14,6 +14,7 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/overload"
+	"backhand/proxy/internal/reloadpage"
 )
 
 // admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
@@ -45,7 +46,11 @@ func (at *attempt) awaitAdmission() error {
 	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
 	defer cancel()
 	limit := x.responseHeaderTimeout() * 3 / 4
-	defer time.AfterFunc(min(limit, cmp.Or(at.origin.QueueTimeout, limit)), cancel).Stop()
+	limit, reason := min(limit, cmp.Or(at.origin.QueueTimeout, limit)), failure.Overloaded
+	if limit > reloadDelay && x.mayReload() {
+		limit, reason = reloadDelay, failure.ReloadPage
+	}
+	defer time.AfterFunc(limit, cancel).Stop()
 	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
 	defer x.stopWatching()
@@ -62,7 +67,7 @@ func (at *attempt) awaitAdmission() error {
 			return nil
 		case <-ctx.Done():
 			at.undelivered = true
-			return failure.New(failure.Overloaded, nil)
+			return failure.New(reason, nil)
 		}
 	}
 }
@@ -80,8 +85,10 @@ func (x *exchange) clientInCluster() bool {
 // source returns the groups that decide the request's place in a queue. They refer to its headers.
 func (at *attempt) source() overload.Source {
 	x := at.x
-	return overload.Source{Network: overload.NetworkOf(x.client.Client), Kind: overload.Kind{
+	isNavigation := reloadpage.IsNavigation(&x.req)
+	return overload.Source{Network: overload.NetworkOf(x.client.Client), Standing: x.standing, Kind: overload.Kind{
 		Host: x.hostName, IsGet: x.req.MethodID == h1.MethodGet, IsFile: at.class.IsFile(),
+		IsNavigation: isNavigation, IsReload: isNavigation && reloadpage.IsReload(&x.req),
 		HasCredentials: x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization),
 		Referer:        overload.ClassifyReferer(headers.UnsafeString(x.req.Value(h1.Referer)), x.hostName),
 	}}
@@ -104,9 +111,11 @@ func (at *attempt) recordOverload(result node.Result) {
 	if at.isStream || wait < overload.MinWait && (at.class.IsFile() || isRefusal) {
 		return
 	}
-	x.h.overloads.Record(x.now, x.outcome.Farm, overload.Request{
-		Source: at.source(), Member: at.memberName(), Wait: wait, Served: result == node.Completed,
-	})
+	r := overload.Request{Source: at.source(), Member: at.memberName(), Wait: wait, Served: result == node.Completed}
+	if r.Kind.IsGet {
+		r.URL = overload.NewURL(x.hostName, x.path.Raw, x.query)
+	}
+	x.h.overloads.Record(x.now, x.outcome.Farm, r)
 }
 
 // overloadFindings reports the farms at whose members requests are queued.
@@ -136,8 +145,22 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 		if heaviest := summary.Heaviest(); heaviest != "" {
 			problem += ", and " + heaviest
 		}
-		const remedy = "if this lasts, add servers, or find unwanted clients with backhand top and ban them"
-		out = append(out, newFinding(findingOverload, problem, remedy, since))
+		if o := h.site.Load().origin(f.Name); o != nil {
+			if reason := o.Meter.LimitReason(); reason != "" {
+				problem += "; this host began to limit concurrent requests because " + reason
+			}
+		}
+		out = append(out, newFinding(findingOverload, problem, overloadRemedy(summary), since))
 	}
 	return out
+}
+
+func overloadRemedy(s overload.Summary) string {
+	switch {
+	case s.HotURL() != "":
+		return `cache that URL (see "Caching with nginx" in behind-proxy.md), or ban unwanted clients`
+	case s.HasManyAddresses():
+		return "if visitors are affected, add servers"
+	}
+	return "if this lasts, add servers, or find unwanted clients with backhand top and ban them"
 }

@@ -100,7 +100,7 @@ func (s *attemptSpan) recordResponse(at *attempt, errp *error) {
 	case err == nil:
 		s.status = at.x.res.Status
 		s.attributes = append(s.attributes, millisAttr("backhand.wait_ms", at.respondedAt.Sub(at.sentAt)))
-	case err == errHedgeWon, failure.ReasonOf(err) == failure.ClientGone:
+	case err == errHedgeWon, failure.ReasonOf(err) == failure.ClientGone, failure.ReasonOf(err) == failure.ReloadPage:
 		s.isCanceled, s.errorLabel = true, ""
 	default:
 		s.errorLabel = underlyingReason(err).Label()
@@ -148,7 +148,7 @@ func (t *requestTrace) requestSpan(x *exchange) Span {
 		Name: spanName(x, route), Start: o.Start, End: x.now,
 	}
 	switch {
-	case status >= 500:
+	case status >= 500 && x.reason != failure.ReloadPage:
 		s.Error = cmp.Or(o.Reason, strconv.Itoa(status))
 	case x.at.grpcStatus >= 500:
 		s.Error = "grpc_error"

@@ -32,6 +32,10 @@ func (o *Observation) isMaintenance() bool {
 	return o.Status == http.StatusServiceUnavailable && o.Reason == "answer"
 }
 
+// isReloadPage reports whether the agent has asked a browser to repeat the request. The repetition
+// shows whether the visitor is served, so the page counts neither as a success nor as an error.
+func (o *Observation) isReloadPage() bool { return o.Reason == "reload" }
+
 // isDenied reports whether the request was rejected by an access rule that may depend on a file.
 func (o *Observation) isDenied() bool {
 	switch o.Reason {

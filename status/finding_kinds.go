@@ -245,9 +245,11 @@ var findingKinds = []findingKind{
 		fix:      "Check the interface and its routes.",
 	},
 	{
-		name:    "overload",
-		meaning: "Requests are queued because a farm is overloaded. It names the heaviest group of clients.",
-		fix:     "If this lasts, add servers, or [ban](bans.md) unwanted clients.",
+		name: "overload",
+		meaning: "Requests are queued because a farm is overloaded. It names the heaviest group of clients " +
+			"or URL, and why this host's limit began.",
+		fix: "If this lasts, add servers, [ban](bans.md) unwanted clients, or " +
+			"[cache](behind-proxy.md#caching-with-nginx) the URL.",
 	},
 	{
 		name:    "paused",

@@ -19,6 +19,7 @@ type Proxy struct {
 	ClientHeader   string         // client address header of trusted proxies; "": X-Forwarded-For
 	ClientIP       bool           // also send the Client-IP header (mod_athena's client-ip)
 	Via            bool           // send Via to web servers too; many then stop compressing
+	ReloadPage     bool           // in an overload, ask browsers at unknown addresses to reload
 	Tries          int            // maximum number of members tried per request
 	Upgrade        []string       // protocols allowed in Upgrade; empty allows none
 
@@ -61,6 +62,7 @@ func (p *parser) readProxy(s *section) {
 	x.ClientHeader = p.readClientHeader(s)
 	x.ClientIP = s.Bool("client_ip")
 	x.Via = s.Bool("via")
+	x.ReloadPage = s.BoolOr("reload_page", true)
 	x.NoCompareAccess = !s.BoolOr("compare_access", true)
 	x.NoCompareRoutes = !s.BoolOr("compare_routes", true)
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
@@ -112,7 +114,7 @@ func (x *Proxy) Site() *proxy.Site {
 		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
-		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader,
+		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader, ReloadPage: x.ReloadPage,
 		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal, Responses: x.Responses,
 		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}

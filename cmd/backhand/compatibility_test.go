@@ -86,6 +86,8 @@ func startVersion(t *testing.T, program, name, group, gossip string) *versionedA
 	dir := t.TempDir()
 	brokenFile := filepath.Join(dir, "broken")
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		wait, _ := time.ParseDuration(r.FormValue("wait"))
+		time.Sleep(wait)
 		if _, err := os.Stat(brokenFile); err == nil && r.URL.Path == "/account" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}

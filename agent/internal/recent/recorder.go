@@ -76,7 +76,7 @@ var classes = [numClasses]struct {
 
 func classify(o *proxy.Outcome) class {
 	switch {
-	case o.Status < http.StatusBadRequest && o.Err == nil:
+	case o.Status < http.StatusBadRequest && o.Err == nil, o.Reason == "reload":
 		return succeeded
 	case o.Status >= http.StatusInternalServerError, o.Reason == "broken":
 		return serverError

@@ -72,12 +72,14 @@ const (
 	ServiceFailed
 	ClientBanned
 	StreamIdle
+	ReloadPage
 	numReasons
 )
 
 // IsIntended reports whether the reason is a deliberate response rather than an error.
 func (r Reason) IsIntended() bool {
-	return r == RedirectToMember || r == ServerOptions || r == RouteRedirect || r == RouteResponse || r == HTTP1Required
+	return r == RedirectToMember || r == ServerOptions || r == RouteRedirect || r == RouteResponse ||
+		r == HTTP1Required || r == ReloadPage
 }
 
 // Label returns the reason's name in metrics and logs.
@@ -156,6 +158,8 @@ var responses = [numReasons]struct {
 	Overloaded: {"overload", http.StatusServiceUnavailable, "The member of farm {farm} is " +
 		"overloaded, and the request timed out in its queue (serve.overload_protection, " +
 		"response_head)."},
+	// Only a front sees this text. Its client gets the page of package reloadpage.
+	ReloadPage: {"reload", http.StatusServiceUnavailable, "Farm {farm} is busy; reload the page."},
 
 	NoRoute:  {"route", http.StatusNotFound, "No route matches this host and path."},
 	NoMember: {"empty", http.StatusServiceUnavailable, "No member of farm {farm} is available."},

@@ -21,7 +21,16 @@ import (
 // to requests that have it. So web servers get only the Via entries of other proxies.
 
 // Pseudonym returns a node's name in the loop detection headers.
-func Pseudonym(id node.ID) string { return "backhand-" + id.Short() }
+func Pseudonym(id node.ID) string { return pseudonymPrefix + id.Short() }
+
+const pseudonymPrefix = "backhand-"
+
+// HasPassedAgent reports whether any agent has forwarded the request.
+func HasPassedAgent(s *h1.Section) bool {
+	return slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
+		return (f.ID == h1.CDNLoop || f.ID == h1.Via) && strings.Contains(UnsafeString(f.Value), pseudonymPrefix)
+	})
+}
 
 // MaxPasses is how often one request may pass through an agent.
 const MaxPasses = 8
@@ -198,7 +207,7 @@ func receivedBy(element string) string {
 
 // isPseudonym reports whether name belongs to an agent of any cluster.
 func isPseudonym(name string) bool {
-	const prefix = "backhand-"
+	const prefix = pseudonymPrefix
 	if len(name) != len(prefix)+8 || name[:len(prefix)] != prefix && !strings.EqualFold(name[:len(prefix)], prefix) {
 		return false
 	}

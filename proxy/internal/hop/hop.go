@@ -46,6 +46,20 @@ const HeaderID = "Backhand-Id"
 // for chains with byError.
 const HeaderKind = "Backhand-Kind"
 
+// HeaderStanding tells the member's agent how the client has behaved, because only the front sees
+// all of its requests. It is absent for a regular. The header is read only in a trusted hop and
+// only orders a queue, so it is not signed. Older agents drop it and never send it.
+const HeaderStanding = "Backhand-Standing"
+
+// The values of HeaderStanding.
+const (
+	StandingStranger  = "stranger"
+	StandingRepeating = "repeating"
+	// StandingMayReload is a stranger to which the front can send the reload page. The member's
+	// agent may return the request from its queue, with 503 and the reason "reload".
+	StandingMayReload = "stranger may-reload"
+)
+
 // HeaderLength carries a body's length beside chunked encoding, because HTTP/2 allows both a length
 // and (unannounced) trailers, but hops use HTTP/1.1. A front with an HTTP/2 client sends "?", and
 // an agent with an HTTP/2 origin responds with the length. Older agents drop the header. It never

@@ -1,5 +1,5 @@
-// Package overload describes the requests that wait for an overloaded farm, and finds the network
-// or the kind of request that causes most of the waiting.
+// Package overload describes the requests that wait for an overloaded farm. It remembers which
+// clients have behaved like visitors, and finds the group that causes most of the waiting.
 package overload
 
 import (
@@ -10,10 +10,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// Source holds the two groups to which a request belongs.
+// Source holds the groups to which a request belongs.
 type Source struct {
-	Network netip.Prefix
-	Kind    Kind
+	Network  netip.Prefix
+	Kind     Kind
+	Standing Standing
 }
 
 // Kind is equal for requests that look alike, wherever they come from. No header earns a
@@ -21,6 +22,8 @@ type Source struct {
 type Kind struct {
 	Host           string
 	IsGet, IsFile  bool
+	IsNavigation   bool // it has the headers with which a browser loads a page
+	IsReload       bool // a navigation with Cache-Control
 	HasCredentials bool // a cookie or an Authorization header
 	Referer        Referer
 }
@@ -64,7 +67,8 @@ var seed = maphash.MakeSeed()
 func (s Source) Groups() node.QueueGroups {
 	return node.QueueGroups{
 		Network: uint32(maphash.Comparable(seed, s.Network)),
-		Kind:    uint32(maphash.Comparable(seed, s.Kind)), File: s.Kind.IsFile,
+		Kind:    uint32(maphash.Comparable(seed, s.Kind)),
+		File:    s.Kind.IsFile, Navigation: s.Kind.IsNavigation, Standing: uint8(s.Standing),
 	}
 }
 
@@ -74,8 +78,11 @@ func (k Kind) String() string {
 	if !k.IsGet {
 		method = "requests other than GET"
 	}
-	if k.IsFile {
+	switch {
+	case k.IsFile:
 		method += " of files"
+	case k.IsNavigation:
+		method = "page loads"
 	}
 	if k.HasCredentials {
 		credentials = "with cookies or credentials"

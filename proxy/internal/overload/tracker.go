@@ -2,11 +2,14 @@ package overload
 
 import (
 	"fmt"
+	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 const (
@@ -16,17 +19,32 @@ const (
 	memory     = 10 * time.Second
 	maxRecords = 128 // per farm
 	minDelayed = 8   // fewer requests are a burst
-	maxHostLen = 100
+	minServed  = 3   // fewer requests may be a monitor's
+	maxTextLen = 100 // of a host name or path
 )
 
 // Request is a finished request to a member that had a queue.
 type Request struct {
 	Source
+	URL    URL
 	Member string
 	Wait   time.Duration // for the response headers
 	Served bool
 	at     time.Time
 }
+
+// URL identifies the resource of a GET. It is the zero value for other methods.
+type URL struct {
+	host, path string
+	hash       uint64 // includes the query, which may be secret and is not stored
+}
+
+// NewURL returns the URL with that host, raw path and query. It copies the strings.
+func NewURL(host, path, query string) URL {
+	return URL{truncatedCopy(host), truncatedCopy(path), maphash.Comparable(seed, [...]string{path, query})}
+}
+
+func truncatedCopy(s string) string { return strings.Clone(s[:min(len(s), maxTextLen)]) }
 
 // Tracker remembers each farm's latest requests in an overload. The zero value is ready to use, and
 // it is safe for concurrent use.
@@ -53,7 +71,7 @@ func (t *Tracker) QueuedSince(now time.Time, farm string, hasQueue bool) time.Ti
 
 // Record adds a request. It copies the host name.
 func (t *Tracker) Record(now time.Time, farm string, r Request) {
-	r.at, r.Kind.Host = now, strings.Clone(r.Kind.Host[:min(len(r.Kind.Host), maxHostLen)])
+	r.at, r.Kind.Host = now, truncatedCopy(r.Kind.Host)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.farms == nil {
@@ -67,16 +85,40 @@ func (t *Tracker) Record(now time.Time, farm string, r Request) {
 type Summary struct {
 	Members []string // at which requests were delayed
 
-	// The network or, if there is none, the kind with most of the waiting time, and its share.
-	network netip.Prefix
-	kind    Kind
-	share   float64
+	network  heaviest[netip.Prefix]
+	kind     heaviest[Kind]
+	standing heaviest[Standing]
+	url      heaviest[URL]
 
-	othersAreServed bool
+	othersAreServed bool // requests outside the heaviest group
+	hasNavigations  bool // browsers can be told from other clients, which takes HTTPS
+}
+
+// heaviest is the group with the most waiting time.
+type heaviest[Group comparable] struct {
+	group Group
+	share float64
+}
+
+func (h heaviest[Group]) isMajority() bool { return h.share > 0.5 }
+
+func findHeaviest[Group comparable](delayed []Request, groupOf func(Request) Group) (h heaviest[Group]) {
+	waits := map[Group]time.Duration{}
+	var total time.Duration
+	for _, r := range delayed {
+		g := groupOf(r)
+		waits[g] += r.Wait
+		total += r.Wait
+		if waits[g] > waits[h.group] {
+			h.group = g
+		}
+	}
+	h.share = float64(waits[h.group]) / float64(total)
+	return h
 }
 
 // Summarize describes the farm's recent requests.
-func (t *Tracker) Summarize(now time.Time, farm string) (s Summary) {
+func (t *Tracker) Summarize(now time.Time, farm string) Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := t.farms[farm]
@@ -85,63 +127,80 @@ func (t *Tracker) Summarize(now time.Time, farm string) (s Summary) {
 	}
 	if len(all) == 0 {
 		delete(t.farms, farm)
-		return s
 	}
-	networks, kinds, total, delayed := map[netip.Prefix]float64{}, map[Kind]float64{}, 0.0, 0
-	for _, r := range all {
-		if r.Wait < MinWait {
-			continue
-		}
-		wait := r.Wait.Seconds()
-		if networks[r.Network] += wait; networks[r.Network] > networks[s.network] {
-			s.network = r.Network
-		}
-		if kinds[r.Kind] += wait; kinds[r.Kind] > kinds[s.kind] {
-			s.kind = r.Kind
-		}
-		if total, delayed = total+wait, delayed+1; !slices.Contains(s.Members, r.Member) {
-			s.Members = append(s.Members, r.Member)
-		}
-	}
-	if delayed < minDelayed {
+	delayed := slices.DeleteFunc(slices.Clone(all), func(r Request) bool { return r.Wait < MinWait })
+	if len(delayed) < minDelayed {
 		return Summary{}
 	}
-	if s.share = networks[s.network] / total; s.share <= 0.5 {
-		s.network, s.share = netip.Prefix{}, kinds[s.kind]/total
+	s := Summary{
+		network:  findHeaviest(delayed, func(r Request) netip.Prefix { return r.Network }),
+		kind:     findHeaviest(delayed, func(r Request) Kind { return r.Kind }),
+		standing: findHeaviest(delayed, func(r Request) Standing { return r.Standing }),
+		url:      findHeaviest(delayed, func(r Request) URL { return r.URL }),
 	}
 	served := 0
 	for _, r := range all {
+		if r.Wait >= MinWait && !slices.Contains(s.Members, r.Member) {
+			s.Members = append(s.Members, r.Member)
+		}
 		if r.Served && !s.isHeaviest(r.Source) {
 			served++
 		}
+		s.hasNavigations = s.hasNavigations || r.Kind.IsNavigation
 	}
-	s.othersAreServed = served >= 3 // more than a monitor
+	s.othersAreServed = served >= minServed
 	return s
 }
 
+// HasManyAddresses reports whether most of the waiting comes from strangers in many networks, so
+// that a ban would not help.
+func (s Summary) HasManyAddresses() bool {
+	return !s.network.isMajority() && s.standing.isMajority() && s.standing.group == Stranger
+}
+
+// isHeaviest reports whether a request belongs to the group that causes most of the waiting.
 func (s Summary) isHeaviest(source Source) bool {
-	if s.network.IsValid() {
-		return source.Network == s.network
+	switch {
+	case s.network.isMajority():
+		return source.Network == s.network.group
+	case s.kind.isMajority():
+		return source.Kind == s.kind.group
 	}
-	return source.Kind == s.kind
+	return s.HasManyAddresses() && source.Standing == Stranger
 }
 
 // IsCrawler reports whether a request belongs to the heaviest group, while other clients are
-// served. A browser's page load counts only by its network, because a crowd of new visitors is one
-// kind too.
-func (s Summary) IsCrawler(source Source, isPageLoad bool) bool {
-	return s.share > 0.5 && s.othersAreServed && s.isHeaviest(source) && (s.network.IsValid() || !isPageLoad)
+// served. A request that may be a browser's page load counts only by its network, because a crowd
+// of new visitors looks like a crawler with many addresses.
+func (s Summary) IsCrawler(source Source, acceptsHTML bool) bool {
+	mayBeVisitor := source.Kind.IsNavigation || acceptsHTML && !s.hasNavigations
+	return s.othersAreServed && s.isHeaviest(source) && (s.network.isMajority() || !mayBeVisitor)
+}
+
+// HotURL returns the host and path of the URL that causes most of the waiting, or "".
+func (s Summary) HotURL() string {
+	if !s.url.isMajority() {
+		return ""
+	}
+	return node.Printable(s.url.group.host + s.url.group.path)
 }
 
 // Heaviest names the heaviest group, or returns "" if there is no overload.
 func (s Summary) Heaviest() string {
-	switch {
-	case s.network.IsValid():
-		return fmt.Sprintf("most of the waiting requests come from %v", s.network)
-	case s.share > 0.5:
-		return fmt.Sprintf("most of the waiting requests are %v", s.kind)
-	case s.share > 0:
-		return fmt.Sprintf("the largest group of waiting requests is %v", s.kind)
+	const most = "most of the waiting requests "
+	switch url := s.HotURL(); {
+	case s.network.isMajority() && url != "":
+		return fmt.Sprintf(most+"come from %v and are for %s", s.network.group, url)
+	case s.network.isMajority():
+		return fmt.Sprintf(most+"come from %v", s.network.group)
+	case url != "":
+		return most + "are for " + url
+	case s.HasManyAddresses():
+		return most + "come from many new addresses, which go last"
+	case s.kind.isMajority():
+		return fmt.Sprintf(most+"are %v", s.kind.group)
+	case s.kind.share > 0:
+		return fmt.Sprintf("the largest group of waiting requests is %v", s.kind.group)
 	}
 	return ""
 }

@@ -3,6 +3,7 @@ package overload
 import (
 	"net/netip"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -10,12 +11,22 @@ import (
 
 func TestHeaviestGroup(t *testing.T) {
 	anywhere := func(i int) Source {
-		return Source{NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)})), Kind{Host: "a.test", IsGet: true}}
+		return Source{Network: NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)})), Kind: Kind{Host: "a.test", IsGet: true}}
+	}
+	strangers := func(i int) Source {
+		s := anywhere(i)
+		s.Standing, s.Kind.Referer = Stranger, Referer(i%3)
+		return s
+	}
+	browsers := func(i int) Source {
+		s := strangers(i)
+		s.Kind.IsNavigation = true
+		return s
 	}
 	oneNetwork := func(i int) Source {
 		return Source{Network: NetworkOf(netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, byte(i)}))}
 	}
-	visitor := Source{NetworkOf(netip.MustParseAddr("::ffff:192.0.2.1")), Kind{HasCredentials: true}}
+	visitor := Source{Network: NetworkOf(netip.MustParseAddr("::ffff:192.0.2.1")), Kind: Kind{HasCredentials: true}}
 	for _, tc := range []struct {
 		name                  string
 		heavy                 func(int) Source
@@ -27,6 +38,9 @@ func TestHeaviestGroup(t *testing.T) {
 		{"all clients behind one proxy", oneNetwork, 50, 1, true, false, "come from 2001:db8::/32"},
 		{"many networks", anywhere, 50, 5, false, true, "GET requests for a.test without cookies and with no Referer"},
 		{"a crowd of new visitors", anywhere, 50, 5, true, false, "without cookies"},
+		{"many addresses and kinds", strangers, 50, 5, false, true, "come from many new addresses"},
+		{"those could be browsers without HTTPS", strangers, 50, 5, true, false, "come from many new addresses"},
+		{"those could be new visitors", browsers, 50, 5, true, false, "come from many new addresses"},
 		{"a burst", oneNetwork, 5, 5, true, false, ""},
 	} {
 		var tracker Tracker
@@ -46,6 +60,35 @@ func TestHeaviestGroup(t *testing.T) {
 		}
 		if got := tracker.Summarize(now.Add(time.Minute), "web").Heaviest(); got != "" {
 			t.Errorf("%s: a minute later, got %q", tc.name, got)
+		}
+	}
+}
+
+func TestRequestWithoutBrowserHeadersIsNoVisitorBesideBrowsers(t *testing.T) {
+	var tracker Tracker
+	now, crawler := time.Now(), Source{Standing: Stranger}
+	for i := range 50 {
+		crawler.Network = NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)}))
+		tracker.Record(now, "web", Request{Source: crawler, Wait: 5 * time.Second})
+		tracker.Record(now, "web", Request{Source: Source{Kind: Kind{IsNavigation: true}}, Served: true})
+	}
+	if !tracker.Summarize(now, "web").IsCrawler(crawler, true) {
+		t.Error("the crawler's timeouts count as a visitor's")
+	}
+}
+
+func TestHotURL(t *testing.T) {
+	for want, url := range map[string]func(i int) URL{
+		"a.test/story": func(i int) URL { return NewURL("a.test", "/story", "secret="+strconv.Itoa(i/15)) },
+		"":             func(i int) URL { return NewURL("a.test", "/search", "q="+strconv.Itoa(i)) },
+	} {
+		var tracker Tracker
+		now := time.Now()
+		for i := range 20 {
+			tracker.Record(now, "web", Request{URL: url(i), Wait: time.Second})
+		}
+		if s := tracker.Summarize(now, "web"); s.HotURL() != want || !strings.HasSuffix(s.Heaviest(), want) {
+			t.Errorf("got %q and %q, want %q", s.HotURL(), s.Heaviest(), want)
 		}
 	}
 }

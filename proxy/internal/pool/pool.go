@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -60,6 +61,8 @@ type ConnRequest struct {
 
 	// QueueTime, if not nil, is increased by the wait for a free connection.
 	QueueTime *time.Duration
+	// QueueTimeout, if not 0, replaces Settings.QueueTimeout.
+	QueueTimeout time.Duration
 	// OnQueue, if not nil, is called if the request has to wait, with the pool locked.
 	OnQueue func() node.QueueGroups
 
@@ -220,7 +223,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w *ConnRequest) (*Conn, error) {
 	w.queued = p.waiters.Add(now, queued, groups)
 	p.reclaimStalled()
 	p.mu.Unlock()
-	return p.waitForSlot(ctx, queued, w.queued, s.QueueTimeout)
+	return p.waitForSlot(ctx, queued, w.queued, cmp.Or(w.QueueTimeout, s.QueueTimeout))
 }
 
 // waitForSlot blocks until w is served, and returns its connection, or nil if it may dial.

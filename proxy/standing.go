@@ -1,0 +1,99 @@
+package proxy
+
+import (
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/overload"
+	"backhand/proxy/internal/reloadpage"
+)
+
+// A client's standing decides its place in a queue. The front learns it from the client's requests,
+// and a stranger's browser can improve it by way of the reload page. Only the front writes that
+// page, so that no error page or header rule of another agent can change it.
+
+// reloadDelay is how long a stranger's navigation waits in a queue before it gets the reload page.
+const reloadDelay = 900 * time.Millisecond
+
+// findStanding sets x.standing.
+func (x *exchange) findStanding() {
+	if x.hop == nil {
+		x.standing = x.h.clients.Record(x.now.Sub(x.h.hedging.epoch), x.clientKey(), x.req.Target, x.path.Normalized)
+		return
+	}
+	switch x.standingHeader() {
+	case hop.StandingStranger, hop.StandingMayReload:
+		x.standing = overload.Stranger
+	case hop.StandingRepeating:
+		x.standing = overload.Repeating
+	}
+}
+
+// standingHeader returns the hop's hop.HeaderStanding, or "".
+func (x *exchange) standingHeader() string {
+	if !x.req.Has(h1.BackhandOther) {
+		return ""
+	}
+	value, _ := x.req.Lookup(hop.HeaderStanding)
+	return headers.UnsafeString(value)
+}
+
+func (x *exchange) appendStandingHeader(b []byte) []byte {
+	switch {
+	case x.standing == overload.Regular:
+		return b
+	case x.standing == overload.Repeating:
+		return h1.AppendField(b, hop.HeaderStanding, hop.StandingRepeating)
+	case x.mayReload():
+		return h1.AppendField(b, hop.HeaderStanding, hop.StandingMayReload)
+	}
+	return h1.AppendField(b, hop.HeaderStanding, hop.StandingStranger)
+}
+
+// mayReload reports whether a wait in a queue may end with the reload page. The page would replace
+// the one that links to a file, and a repeated request already has a response to fall back on.
+func (x *exchange) mayReload() bool {
+	switch {
+	case x.standing != overload.Stranger:
+		return false
+	case x.hop != nil:
+		return x.standingHeader() == hop.StandingMayReload
+	}
+	return x.site.ReloadPage && !x.at.class.IsFile() && !x.isRepeat && reloadpage.CanReload(&x.req)
+}
+
+// isReturnedForReload reports whether the member's agent has returned the request from its queue.
+func (at *attempt) isReturnedForReload() bool {
+	e := at.reportedError()
+	return e != nil && e.reason == failure.ReloadPage && at.x.mayReload()
+}
+
+// endForReload ends such an attempt, and returns its error.
+func (at *attempt) endForReload() error {
+	at.metQueue, at.awaitingHeaders = true, false
+	at.recordLoad()
+	at.discardBody()
+	at.x.updateNow()
+	at.fail(failure.ReloadPage)
+	return failure.New(failure.ReloadPage, nil)
+}
+
+// writeReloadPage sends the reload page. No rule applies to it, because a rule could remove its
+// sandbox or let a cache store it.
+func (x *exchange) writeReloadPage() {
+	if x.res == nil {
+		x.res = getResponse()
+	}
+	behindProxy := x.client.PeerTrusted || x.connInfo.peer != x.connInfo.socketPeer ||
+		x.listener != nil && x.listener.BehindTLS
+	body := reloadpage.Build(x.res, &x.req, behindProxy)
+	x.status = x.res.Status
+	rules := x.rules
+	x.rules = nil
+	x.writeWholeResponse(filter.FromAgent, nil, body)
+	x.rules = rules
+}
