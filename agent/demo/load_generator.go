@@ -18,7 +18,8 @@ const (
 	maxInFlight  = 4096 // keeps visitors' requests from piling up if the cluster stalls
 	numVisitors  = 8
 	crawlerConns = 120
-	crawlerNet   = 66
+	// The crawler uses the networks from 127.firstCrawlerNet.0.0/16 on, and visitors those below.
+	firstCrawlerNet = 32
 )
 
 // loadGenerator simulates the site's clients and records their results.
@@ -35,10 +36,10 @@ func newLoadGenerator(baseURL string) *loadGenerator {
 	return &loadGenerator{baseURL: baseURL, served: map[string]int{}, failed: map[string]int{}}
 }
 
-// newClient returns a client that connects from 127.network.0.1, so that agents can tell the
-// clients apart.
-func newClient(network byte) *http.Client {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, network, 0, 1)}}
+// newClient returns a client that connects from a loopback address of its own, so that agents can
+// tell the clients apart.
+func newClient(address net.IP) *http.Client {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: address}}
 	return &http.Client{
 		Timeout:   30 * time.Second,
 		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: crawlerConns},
@@ -49,7 +50,7 @@ func newClient(network byte) *http.Client {
 func (l *loadGenerator) runVisitors(ctx context.Context, rate int) {
 	var visitors [numVisitors]*http.Client
 	for i := range visitors {
-		visitors[i] = newClient(byte(1 + i))
+		visitors[i] = newClient(net.IPv4(127, byte(1+i), 0, 1))
 		defer visitors[i].CloseIdleConnections()
 	}
 	var wg sync.WaitGroup
@@ -77,16 +78,18 @@ func (l *loadGenerator) runVisitors(ctx context.Context, rate int) {
 	}
 }
 
-// runCrawler keeps crawlerConns searches in flight until ctx is done.
+// runCrawler keeps crawlerConns searches in flight until ctx is done. Each has the visitors'
+// headers, and comes from a new address.
 func (l *loadGenerator) runCrawler(ctx context.Context) {
-	crawler := newClient(crawlerNet)
-	defer crawler.CloseIdleConnections()
 	var wg sync.WaitGroup
 	for range crawlerConns {
 		wg.Go(func() {
 			// The pause bounds the request rate if searches fail at once.
 			for component.Sleep(ctx, searchTime) {
+				network := byte(firstCrawlerNet + rand.N(255-firstCrawlerNet))
+				crawler := newClient(net.IPv4(127, network, byte(rand.N(256)), byte(1+rand.N(254))))
 				l.record(l.fetchPage(crawler, searchPath))
+				crawler.CloseIdleConnections()
 			}
 		})
 	}

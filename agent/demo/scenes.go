@@ -43,7 +43,7 @@ func (c *cluster) scenes() []scene {
 		return scenes
 	}
 	return append(scenes, scene{
-		event:   fmt.Sprintf("A crawler floods %s over %d connections", searchPath, crawlerConns),
+		event:   "A crawler floods " + searchPath + " from a new address each time",
 		command: "top", duration: 25 * time.Second,
 		start:    func(ctx context.Context) { c.clients.Go(func() { c.load.runCrawler(ctx) }) },
 		describe: describeCrawl,

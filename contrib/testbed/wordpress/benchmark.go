@@ -142,6 +142,12 @@ func (b *benchmark) runTrial(phases []phase, balancer string, seed uint64) ([]re
 		for i := range visits {
 			clients.Go(func() { visits[i].send(start) })
 		}
+		for _, v := range p.planCrawl(b.site, b.capacity, random) {
+			clients.Go(func() {
+				time.Sleep(time.Until(start.Add(v.at)))
+				_, _ = fetchFrom(v.source, frontAddress, v.path, navigationHeaders, crawlerTimeout)
+			})
+		}
 		for i := range uint64(p.searches) {
 			clients.Go(func() {
 				time.Sleep(time.Until(start))

@@ -14,6 +14,11 @@ import (
 const (
 	visitorTimeout = 10 * time.Second
 	crawlerTimeout = 30 * time.Second
+
+	plainHeaders = "Accept: text/html,application/xhtml+xml,*/*\r\n"
+	// A browser sends these for a page over HTTPS.
+	navigationHeaders = plainHeaders + "Sec-Fetch-Dest: document\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Site: none\r\n"
+	reloadHeaders     = navigationHeaders + "Cache-Control: max-age=0\r\n"
 )
 
 // visit is a visitor's planned request and, after send, its outcome.
@@ -31,7 +36,15 @@ func (v *visit) send(phaseStart time.Time) {
 	due := phaseStart.Add(v.at)
 	time.Sleep(time.Until(due))
 	v.late = time.Since(due)
-	if res, err := fetchFrom(v.source, frontAddress, v.path, visitorTimeout); err == nil {
+	headers := navigationHeaders
+	if v.isFile {
+		headers = plainHeaders
+	}
+	res, err := fetchFrom(v.source, frontAddress, v.path, headers, visitorTimeout)
+	if res.asksForReload {
+		res, err = fetchFrom(v.source, frontAddress, v.path, reloadHeaders, visitorTimeout-time.Since(due))
+	}
+	if err == nil {
 		v.member = res.member
 	}
 	v.latency = time.Since(due)
@@ -42,18 +55,19 @@ func crawlUntil(end time.Time, paths []string, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	for time.Now().Before(end) {
 		path := paths[random.IntN(len(paths))]
-		_, _ = fetchFrom(net.IPv4(127, 2, 0, 1), frontAddress, path, crawlerTimeout)
+		_, _ = fetchFrom(net.IPv4(127, 2, 0, 1), frontAddress, path, plainHeaders, crawlerTimeout)
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
 type response struct {
-	member string
-	body   []byte
+	member        string
+	body          []byte
+	asksForReload bool
 }
 
 // fetchFrom sends a GET request on a new connection. Any status but 200 is an error.
-func fetchFrom(source net.IP, address, path string, timeout time.Duration) (response, error) {
+func fetchFrom(source net.IP, address, path, headers string, timeout time.Duration) (response, error) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Deadline: time.Now().Add(timeout)}
 	conn, err := dialer.Dial("tcp", address)
 	if err != nil {
@@ -61,8 +75,7 @@ func fetchFrom(source net.IP, address, path string, timeout time.Duration) (resp
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(dialer.Deadline) // fails only on a closed connection
-	const headers = "Host: site.test\r\nAccept: text/html,application/xhtml+xml,*/*\r\n"
-	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\n%s\r\n", path, headers); err != nil {
+	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: site.test\r\n%s\r\n", path, headers); err != nil {
 		return response{}, err
 	}
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -74,12 +87,12 @@ func fetchFrom(source net.IP, address, path string, timeout time.Duration) (resp
 	if res.StatusCode != http.StatusOK {
 		err = fmt.Errorf("GET %s%s: %s: %s", address, path, res.Status, body[max(0, len(body)-500):])
 	}
-	return response{res.Header.Get("Member"), body}, err
+	return response{res.Header.Get("Member"), body, res.Header.Get("Refresh") != ""}, err
 }
 
 // fetch sends a request that is not measured.
 func fetch(address, path string) (response, error) {
-	return fetchFrom(net.IPv4(127, 1, 0, 1), address, path, 2*time.Minute)
+	return fetchFrom(net.IPv4(127, 1, 0, 1), address, path, plainHeaders, 2*time.Minute)
 }
 
 func fetchAll(address string, paths ...string) error {

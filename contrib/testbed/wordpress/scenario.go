@@ -18,7 +18,8 @@ type phase struct {
 	duration time.Duration
 	load     float64 // share of the farm's capacity
 	jobs     int     // batch jobs that start on the first host
-	searches int     // requests that a crawler keeps open
+	searches int     // requests that a crawler with one address keeps open
+	crawl    float64 // the load of a crawler with a new address for each post, like load
 }
 
 func allScenarios() []scenario {
@@ -42,7 +43,12 @@ func allScenarios() []scenario {
 		}},
 		{"crawler", equal, []phase{
 			{duration: 20 * s, load: .3},
-			{name: "crawler", duration: 25 * s, load: .3, searches: 100},
+			{name: "onset", duration: 15 * s, load: .3, crawl: 2},
+			{name: "crawler", duration: 25 * s, load: .3, crawl: 2},
+		}},
+		{"greedy", equal, []phase{
+			{duration: 20 * s, load: .3},
+			{name: "greedy", duration: 25 * s, load: .3, searches: 100},
 		}},
 	}
 }
@@ -50,7 +56,7 @@ func allScenarios() []scenario {
 // planVisits returns the phase's pages and as many static files, all at random times.
 func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 	visitors := 250
-	if p.searches > 0 {
+	if p.searches > 0 || p.crawl > 0 {
 		visitors = 20
 	}
 	visits := make([]visit, 2*int(math.Round(p.load*capacity*p.duration.Seconds())))
@@ -62,7 +68,30 @@ func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 			v.path = s.Files[random.IntN(len(s.Files))]
 		} else {
 			v.path = s.drawPage(random)
+			if p.crawl > 0 && random.Float64() < firstPageShare {
+				v.source = drawNewAddress(random)
+			}
 		}
 	}
 	return visits
+}
+
+// firstPageShare is the share of the visitors' pages that look exactly like the crawler's.
+const firstPageShare = 0.5
+
+// planCrawl returns the requests of the crawler with many addresses.
+func (p phase) planCrawl(s site, capacity float64, random *rand.Rand) []visit {
+	visits := make([]visit, int(math.Round(p.crawl*capacity*p.duration.Seconds())))
+	for i := range visits {
+		visits[i] = visit{
+			at: time.Duration(random.Int64N(int64(p.duration))), source: drawNewAddress(random),
+			path: s.Posts[random.IntN(len(s.Posts))],
+		}
+	}
+	return visits
+}
+
+// drawNewAddress returns an address in one of 240 networks that no other client uses.
+func drawNewAddress(random *rand.Rand) net.IP {
+	return net.IPv4(127, byte(10+random.IntN(240)), byte(random.IntN(256)), byte(1+random.IntN(254)))
 }
