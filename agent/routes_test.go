@@ -53,6 +53,7 @@ retry_on = [502]
 [proxy]
 client_ip = true
 via = true
+reload_page = false
 tries = 2
 upgrade = ["mqtt"]
 connect = "1s"

@@ -76,7 +76,8 @@ func TestVisitorsPassACrawler(t *testing.T) {
 			s.errorf("%d of 160 visitors gave up", n)
 		}
 		for _, h := range s.entryHosts() {
-			h.wantFinding("overload", "most of the waiting requests come from 198.51.0.0/16")
+			h.wantFinding("overload", "most of the waiting requests come from 198.51.0.0/16 and are for www.example/shop/1")
+			h.wantFinding("overload", "Caching with nginx")
 			if v := h.agent.View().Verdict; v.Level == status.LevelErrors {
 				s.errorf("%v has the verdict %+v", h, v)
 			}
@@ -143,6 +144,7 @@ func TestNewVisitorsPassACrawlerWithManyAddresses(t *testing.T) {
 		}
 		for _, h := range s.entryHosts() {
 			h.wantFinding("overload", "come from many new addresses")
+			h.wantFinding("overload", "a page that reloads itself")
 			if v := h.agent.View().Verdict; v.Level == status.LevelErrors || strings.Contains(v.Text, "fail") {
 				s.errorf("%v has the verdict %+v", h, v)
 			}
@@ -212,7 +214,7 @@ func TestQueueSettingBoundsTheWaitInAnOverload(t *testing.T) {
 	})
 }
 
-// One tenant keeps API calls open on a path with almost no history, which could pass for long polls.
+// One tenant keeps API calls open on a path with almost no history. They could pass for long polls.
 func TestPagesPassOpenAPICalls(t *testing.T) {
 	for name, layout := range map[string]siteLayout{
 		"proxying": {fronts: 1, members: 1}, "one host": {members: 1, identical: true}, "three hosts": {members: 3, identical: true},

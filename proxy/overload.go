@@ -121,7 +121,7 @@ func (at *attempt) recordOverload(result node.Result) {
 // overloadFindings reports the farms at whose members requests are queued.
 func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 	const maxNames, namingDelay = 5, 10 * time.Second
-	snap := h.cfg.Snapshot()
+	snap, site := h.cfg.Snapshot(), h.site.Load()
 	if snap == nil {
 		return nil
 	}
@@ -145,22 +145,27 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 		if heaviest := summary.Heaviest(); heaviest != "" {
 			problem += ", and " + heaviest
 		}
-		if o := h.site.Load().origin(f.Name); o != nil {
+		if o := site.origin(f.Name); o != nil {
 			if reason := o.Meter.LimitReason(); reason != "" {
 				problem += "; this host began to limit concurrent requests because " + reason
 			}
 		}
-		out = append(out, newFinding(findingOverload, problem, overloadRemedy(summary), since))
+		out = append(out, newFinding(findingOverload, problem, overloadRemedy(summary, site), since))
 	}
 	return out
 }
 
-func overloadRemedy(s overload.Summary) string {
+func overloadRemedy(s overload.Summary, site *site) string {
+	const cache = `cache that URL (see "Caching with nginx" in behind-proxy.md)`
 	switch {
+	case s.HotURL() != "" && s.HasOneNetwork():
+		return "ban those clients if they are unwanted, or " + cache
 	case s.HotURL() != "":
-		return `cache that URL (see "Caching with nginx" in behind-proxy.md), or ban unwanted clients`
+		return "if this lasts, add servers, or " + cache
+	case s.HasManyAddresses() && site.ReloadPage:
+		return "add servers if visitors still fail; new ones may briefly see a page that reloads itself"
 	case s.HasManyAddresses():
-		return "if visitors are affected, add servers"
+		return "set proxy.reload_page = true, so that new visitors pass them, or add servers"
 	}
 	return "if this lasts, add servers, or find unwanted clients with backhand top and ban them"
 }

@@ -32,8 +32,8 @@ func (o *Observation) isMaintenance() bool {
 	return o.Status == http.StatusServiceUnavailable && o.Reason == "answer"
 }
 
-// isReloadPage reports whether the agent has asked a browser to repeat the request. The repetition
-// shows whether the visitor is served, so the page counts neither as a success nor as an error.
+// isReloadPage reports whether the agent has asked a browser to repeat the request. That is no
+// error, and the repetition shows whether the visitor is served.
 func (o *Observation) isReloadPage() bool { return o.Reason == "reload" }
 
 // isDenied reports whether the request was rejected by an access rule that may depend on a file.
@@ -62,6 +62,9 @@ type errorSource struct {
 
 func (c *clientCounters) observe(o *Observation) {
 	switch {
+	case o.isReloadPage():
+		c.untimedRequests.Add(1)
+		return
 	case o.Wait > 0:
 		c.waitBuckets[node.WaitBucket(o.Wait)].Add(1)
 	case o.Attempts > 0, o.Status == statusClientGone:

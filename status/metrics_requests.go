@@ -174,7 +174,7 @@ func (s *requestMetrics) observe(o Observation) {
 	r := s.metricsForRoute(o.Route, o.Farm)
 	r.total.Add(1)
 	r.byStatusClass[statusClass(o.Status)].Inc()
-	if !o.Hop && (o.Farm != "" || o.isMaintenance()) && !o.isReloadPage() {
+	if !o.Hop && (o.Farm != "" || o.isMaintenance()) {
 		r.clients.observe(&o)
 	}
 	if o.Attempts > 0 {

@@ -154,7 +154,7 @@ farm = "web"
 	proxy := Proxy{
 		Tries: 3, Upgrade: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
 		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, Idle: 75 * time.Second, Drain: 30 * time.Second,
-		MaxHead: 64 << 10, MaxFields: 128,
+		MaxHead: 64 << 10, MaxFields: 128, ReloadPage: true,
 		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250, MaxLine: 16 << 10,
 	}
 	if d := cmp.Diff(proxy, c.Proxy, byText); d != "" {

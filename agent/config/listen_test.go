@@ -224,6 +224,7 @@ max_head = '8KiB'
 max_fields = 50
 max_line = 1000
 upgrade = ['WebSocket', 'mqtt/5']
+reload_page = false
 `, hostEnv())
 	want := Proxy{
 		Tries: 3, Upgrade: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,

@@ -38,7 +38,7 @@ func TestReloadPageBesideRelease15(t *testing.T) {
 			member.addToServe(t, "connections = 1\nqueue = '1m'\n")
 			front.waitForOrigin(t, "member")
 
-			// The requests of known clients keep a queue, in which each stranger's page has to wait.
+			// A known client keeps a queue, in which each stranger's page has to wait.
 			var regulars sync.WaitGroup
 			defer regulars.Wait()
 			done := make(chan struct{})

@@ -33,7 +33,7 @@ type QueueGroups struct {
 	Network, Kind uint32 // hashes
 	File          bool   // a static file, which counts as a small part of a page
 	Navigation    bool   // a browser loads a page, so a person is probably waiting
-	// Standing, from 1 to 3, is a further group for clients that have not yet behaved like visitors.
+	// Standing, from 1 to 3, is a further group for clients that are not known as visitors.
 	// 0 is no group: in a crowd, the visits that have begun would otherwise go last.
 	Standing uint8
 }
@@ -104,11 +104,12 @@ const (
 // Abandon removes a request, if it is still waiting, and records that its client gave up.
 func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
 	q.Remove(e)
-	if wait := now.Sub(e.since); wait < minClientTimeout || e.groups.Navigation && wait < maxNavigationWait {
+	wait := now.Sub(e.since)
+	if wait < minClientTimeout || e.groups.Navigation && wait < maxNavigationWait {
 		return // it was canceled or asked to reload, and did not time out
 	}
 	q.gaveUp += (1 - q.gaveUp) / queueMemory
-	q.timeout += time.Duration(float64(now.Sub(e.since)-q.timeout) / (q.gaveUp * queueMemory))
+	q.timeout += time.Duration(float64(wait-q.timeout) / (q.gaveUp * queueMemory))
 }
 
 // Remove removes a request, if it is still waiting.

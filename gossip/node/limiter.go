@@ -33,7 +33,7 @@ const (
 	calmPeriod = 2 * time.Second
 	// A limit holds for holdPeriod after a clear result, and otherwise for shortHoldPeriod.
 	holdPeriod, shortHoldPeriod = time.Minute, 10 * time.Second
-	// The first suspension in a backlog lasts minSuspension. Each further one is longer by a factor.
+	// The first suspension in a backlog lasts minSuspension, and each further one is longer.
 	minSuspension, maxSuspension, suspensionFactor = 30 * time.Second, 30 * time.Minute, 4
 	// proofPeriod is how long an origin is known to saturate after a limit has held.
 	proofPeriod = time.Hour

@@ -374,7 +374,7 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 // maxUnusedCapacity is what a limit can waste, because a trial does not detect a smaller gain.
 const maxUnusedCapacity = 0.3
 
-// The agent guesses the capacity from the CPUs, but the application mostly waits, or has few workers.
+// The agent guesses the capacity from the CPUs, but the application waits or has few workers.
 func TestMisjudgedCapacity(t *testing.T) {
 	for name, c := range map[string]struct{ guess, workers float64 }{"too low": {2, 16}, "too high": {8, 2}} {
 		t.Run(name, func(t *testing.T) {

@@ -122,10 +122,10 @@ func (p *pathTime) guessTime(seconds float64) {
 }
 
 // crowdSlowdown returns a lower bound, as a logarithm, for the slowdown of a response from a path
-// that has too few samples. A crowd on such a path may be long polls, so ok is true only if the crowd
-// behaves like a queue for workers: responses keep their order, and the concurrency explains their
-// time. level is the concurrency at the start of the request, and ended counts the requests that
-// have ended since.
+// that has too few samples. A crowd on such a path may be long polls, so ok is true only if the
+// crowd behaves like a queue for workers: responses keep their order, and the concurrency explains
+// their time. A response out of order clears soloSeconds. level is the concurrency at the start of
+// the request, and ended counts the requests that have ended since.
 func (p *pathTime) crowdSlowdown(seconds, level, ended, slots float64) (slowdown float64, ok bool) {
 	const (
 		maxError  = 4    // of a single sample, as a factor

@@ -50,6 +50,7 @@ func TestFailureFilters(t *testing.T) {
 		other, failedOutcome(0, "ok", 200, ""), failedOutcome(0, "app", 500, ""), failedOutcome(0, "cut", 200, "broken"),
 		failedOutcome(0, "denied", 403, "deny"), failedOutcome(0, "missing", 404, ""), failedOutcome(0, "gone", 499, "client"),
 		failedOutcome(0, "stalled", 200, "slow"), failedOutcome(0, "ready", 503, "status"),
+		failedOutcome(0, "reload", 503, "reload"),
 	} {
 		o.Start = testStart.Add(time.Duration(i) * time.Second)
 		r.Record(o)

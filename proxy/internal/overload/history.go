@@ -31,7 +31,7 @@ const (
 // one in its slot, whose address becomes a stranger again. Strangers have their own table, so no
 // number of them displaces a regular.
 //
-// The zero value is ready to use. It is safe for concurrent use, but concurrent updates may be lost.
+// The zero value is ready to use. It is safe for concurrent use, but an update may be lost.
 type History struct {
 	regulars  [1 << 16]atomic.Uint32 // a stamp
 	strangers [1 << 15]atomic.Uint64 // a stamp, above a 24-bit hash of the last URL and an 8-bit count

@@ -152,6 +152,9 @@ func (t *Tracker) Summarize(now time.Time, farm string) Summary {
 	return s
 }
 
+// HasOneNetwork reports whether most of the waiting comes from one network.
+func (s Summary) HasOneNetwork() bool { return s.network.isMajority() }
+
 // HasManyAddresses reports whether most of the waiting comes from strangers in many networks, so
 // that a ban would not help.
 func (s Summary) HasManyAddresses() bool {
