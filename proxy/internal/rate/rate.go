@@ -152,13 +152,15 @@ var localNAT64 = netip.MustParsePrefix("64:ff9b:1::/48")
 // KeyOf returns the key for an IPv4 address or an IPv6 /64, because a client can use any address
 // of its /64. IPv4 clients behind a NAT64 gateway share a /64, but count separately.
 func KeyOf(addr netip.Addr) Key {
-	addr = netset.BehindNAT64(addr)
-	b := addr.As16()
-	if localNAT64.Contains(addr) { // the position of the IPv4 address depends on the prefix length
-		return Key(binary.BigEndian.Uint64(b[:8]) ^ binary.BigEndian.Uint64(b[8:])*0x9e3779b97f4a7c15)
+	if !addr.Is4() {
+		addr = netset.BehindNAT64(addr)
 	}
+	b := addr.As16()
 	if addr.Unmap().Is4() {
 		return 0xff<<56 | Key(binary.BigEndian.Uint32(b[12:])) // multicast is never a source
+	}
+	if localNAT64.Contains(addr) { // the position of the IPv4 address depends on the prefix length
+		return Key(binary.BigEndian.Uint64(b[:8]) ^ binary.BigEndian.Uint64(b[8:])*0x9e3779b97f4a7c15)
 	}
 	return Key(binary.BigEndian.Uint64(b[:8]))
 }
