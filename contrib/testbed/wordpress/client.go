@@ -15,8 +15,7 @@ const (
 	visitorTimeout = 10 * time.Second
 	crawlerTimeout = 30 * time.Second
 
-	plainHeaders = "Accept: text/html,application/xhtml+xml,*/*\r\n"
-	// A browser sends these for a page over HTTPS.
+	plainHeaders      = "Accept: text/html,application/xhtml+xml,*/*\r\n"
 	navigationHeaders = plainHeaders + "Sec-Fetch-Dest: document\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Site: none\r\n"
 	reloadHeaders     = navigationHeaders + "Cache-Control: max-age=0\r\n"
 )
@@ -27,6 +26,8 @@ type visit struct {
 	source net.IP
 	path   string
 	isFile bool
+	// isNavigation adds the headers that a browser sends only over HTTPS.
+	isNavigation bool
 
 	late, latency time.Duration // from the planned time to the start and to the end
 	member        string        // empty if the request failed
@@ -36,9 +37,9 @@ func (v *visit) send(phaseStart time.Time) {
 	due := phaseStart.Add(v.at)
 	time.Sleep(time.Until(due))
 	v.late = time.Since(due)
-	headers := navigationHeaders
-	if v.isFile {
-		headers = plainHeaders
+	headers := plainHeaders
+	if v.isNavigation {
+		headers = navigationHeaders
 	}
 	res, err := fetchFrom(v.source, frontAddress, v.path, headers, visitorTimeout)
 	if res.asksForReload {

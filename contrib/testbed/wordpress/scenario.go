@@ -67,8 +67,8 @@ func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 		if v.isFile = i%2 == 1; v.isFile {
 			v.path = s.Files[random.IntN(len(s.Files))]
 		} else {
-			v.path = s.drawPage(random)
-			if p.crawl > 0 && random.Float64() < firstPageShare {
+			v.path, v.isNavigation = s.drawPage(random), p.crawl > 0
+			if v.isNavigation && random.Float64() < firstPageShare {
 				v.source = drawNewAddress(random)
 			}
 		}

@@ -64,6 +64,21 @@ func TestPlanVisits(t *testing.T) {
 	}
 }
 
+func TestCrawlerAndFirstPagesComeFromNewAddresses(t *testing.T) {
+	s, random := site{Posts: []string{"post"}, Files: []string{"file"}}, rand.New(rand.NewPCG(1, 0))
+	s.Home, s.Categories, s.Searches, s.API = s.Posts, s.Posts, s.Posts, s.Posts
+	p := phase{duration: 100 * time.Second, load: .5, crawl: 2}
+	for want, visits := range map[float64][]visit{2000: p.planCrawl(s, 10, random), 270: p.planVisits(s, 10, random)} {
+		sources := map[string]bool{}
+		for _, v := range visits {
+			sources[v.source.String()] = true
+		}
+		if got := float64(len(sources)); math.Abs(got-want) > math.Sqrt(want)*2 {
+			t.Errorf("got %v addresses, want about %v", got, want)
+		}
+	}
+}
+
 func TestCostModelFollowsDriftButNotTheMix(t *testing.T) {
 	kinds := []pageKind{{90, []string{"/a"}}, {10, []string{"/b"}}}
 	m := newCostModel(kinds, []pageCost{{"/a", .01}, {"/b", .11}}, .18)
