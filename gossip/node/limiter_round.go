@@ -85,7 +85,7 @@ func compareRounds(low, high round, isFinal bool) effect {
 		clearShare, unclearShare = 0.25, 0.5
 		// noGainErrors is stricter than clearErrors, because a wrong limit would hold for long.
 		noGainErrors = 3
-		// The bounds on the variance of a count, and its ratio to that of the times.
+		// A count's variance grows with the variance of the response times, within these bounds.
 		minVariance, maxVariance, varianceFactor = 0.1, 1.2, 2
 	)
 	possible, gained := math.Log(high.level()/low.level()), math.Log(high.rate()/low.rate())
