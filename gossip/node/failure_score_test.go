@@ -87,3 +87,18 @@ func TestBurstOfErrorsIsSoonForgotten(t *testing.T) {
 		}
 	}
 }
+
+// A client on a slow link, or one that waits for a long poll, also gives up on healthy servers.
+func TestHangsOfOneClientDoNotMakeAMemberFailing(t *testing.T) {
+	for clients, want := range map[uint32]bool{1: false, 2: true} {
+		hanging, other, now := &Member{Live: new(Live)}, &Member{Live: new(Live)}, time.Now()
+		recordSuccesses(other.Live, now, 50)
+		for i := range uint32(10) {
+			hanging.Live.RecordHang(now, Sample{Result: Failed}, 1+i%clients)
+		}
+		hanging.assessFailures(hanging.Live.histories(), []*Member{hanging, other}, now)
+		if h := hanging.assessment; !h.Has(FaultHangs) || (h.State == HealthFailing) != want {
+			t.Errorf("hangs of %d clients give %+v", clients, h)
+		}
+	}
+}

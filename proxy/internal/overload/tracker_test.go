@@ -105,3 +105,13 @@ func FuzzClassifyReferer(f *testing.F) {
 		}
 	})
 }
+
+func TestNetworkOf(t *testing.T) {
+	for addr, want := range map[string]string{
+		"198.51.100.7": "198.51.0.0/16", "::ffff:198.51.100.7": "198.51.0.0/16", "2001:db8:1:2::7": "2001:db8::/32",
+	} {
+		if got := NetworkOf(netip.MustParseAddr(addr)); got.String() != want {
+			t.Errorf("%s is in %v, want %s", addr, got, want)
+		}
+	}
+}
