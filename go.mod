@@ -17,11 +17,9 @@ require (
 	github.com/hashicorp/memberlist v0.7.0 // membership and failure detection on networks without multicast
 	github.com/klauspost/compress v1.20.1 // gzip and zstd compression of responses
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: an ACME certificate authority
-	github.com/libdns/cloudflare v0.2.2 // DNS-01 challenges through Cloudflare's API
-	github.com/libdns/libdns v1.1.0 // DNS record types for libdns/cloudflare
 	github.com/mdlayher/packet v1.2.0 // sends ARP and neighbour discovery packets for shared addresses
 	github.com/mholt/acmez/v3 v3.1.7 // ACME client, with renewal information (ARI)
-	github.com/miekg/dns v1.1.73 // reads resolv.conf; lookups and RFC 2136 updates for DNS-01 challenges
+	github.com/miekg/dns v1.1.73 // reads resolv.conf; queries to name servers, and RFC 2136 updates
 	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol headers
 	github.com/prometheus/client_golang v1.25.0 // Prometheus metrics; imported only under status
 	github.com/prometheus/client_model v0.6.3 // filters out the per-member metrics

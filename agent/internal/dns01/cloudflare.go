@@ -8,36 +8,35 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
-
-	"github.com/libdns/cloudflare"
-	"github.com/libdns/libdns"
 )
 
-// cloudflareTTL is the lowest that Cloudflare accepts.
-const cloudflareTTL = time.Minute
+const (
+	cloudflareZonesURL = "https://api.cloudflare.com/client/v4/zones"
+	maxAPIResponse     = 1 << 20
+	// The pause after status 429 without Retry-After, and the longest pause.
+	defaultRetryAfter, maxRetryAfter = 5 * time.Minute, time.Hour
+)
 
+// cloudflareAPI is a client of Cloudflare's API. It follows no redirects.
 type cloudflareAPI struct {
 	token     string
 	transport http.RoundTripper
-	session   cloudflareSession
+
+	mu      sync.Mutex
+	zoneIDs map[string]string // of active zones
+	retryAt time.Time
 }
 
 // NewCloudflare returns a provider that uses Cloudflare's API with the given token.
 func NewCloudflare(token []byte) Provider {
-	return &cloudflareAPI{token: string(token), transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
-}
-
-func (p *cloudflareAPI) add(ctx context.Context, r Record) error {
-	if err := p.call(ctx, r, (*cloudflare.Provider).AppendRecords); !errors.Is(err, errRecordExists) {
-		return err
-	}
-	return nil
-}
-
-func (p *cloudflareAPI) remove(ctx context.Context, r Record) error {
-	return p.call(ctx, r, (*cloudflare.Provider).DeleteRecords)
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	return &cloudflareAPI{token: string(token), transport: transport, zoneIDs: map[string]string{}}
 }
 
 func (p *cloudflareAPI) remedy(table string) string {
@@ -45,16 +44,74 @@ func (p *cloudflareAPI) remedy(table string) string {
 		"DNS:Edit for this zone, then reload"
 }
 
-type cloudflareMethod func(*cloudflare.Provider, context.Context, string, []libdns.Record) ([]libdns.Record, error)
+type cloudflareZone struct{ ID, Status string }
 
-func (p *cloudflareAPI) call(ctx context.Context, r Record, method cloudflareMethod) error {
-	client := &cloudflareClient{transport: p.transport}
-	record := libdns.TXT{Name: libdns.RelativeName(r.Name, r.Zone), TTL: cloudflareTTL, Text: r.Value}
-	_, err := method(&cloudflare.Provider{APIToken: p.token, HTTPClient: client}, ctx, trimDot(r.Zone), []libdns.Record{record})
-	if client.err != nil {
-		err = client.err
+// findRecordsPath returns the API path of a zone's records. A domain that has changed accounts has
+// a moved or pending zone beside the active one, and a new domain has only a pending one.
+func (p *cloudflareAPI) findRecordsPath(ctx context.Context, zone string) (string, error) {
+	zone = trimDot(zone)
+	p.mu.Lock()
+	id := p.zoneIDs[zone]
+	p.mu.Unlock()
+	if id == "" {
+		zones, err := listItems[cloudflareZone](ctx, p, "?name="+url.QueryEscape(zone))
+		active := slices.IndexFunc(zones, func(z cloudflareZone) bool { return z.Status == "active" })
+		switch {
+		case err != nil:
+			return "", err
+		case active >= 0:
+			id = zones[active].ID
+			p.mu.Lock()
+			p.zoneIDs[zone] = id
+			p.mu.Unlock()
+		case len(zones) == 1:
+			id = zones[0].ID
+		default:
+			return "", fmt.Errorf("the API token gives access to no active zone named %s", zone)
+		}
 	}
-	return p.hideToken(err)
+	return "/" + url.PathEscape(id) + "/dns_records", nil
+}
+
+func listItems[T cloudflareZone | cloudflareRecord](ctx context.Context, p *cloudflareAPI, path string) ([]T, error) {
+	body, err := p.request(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	var list struct{ Result []T }
+	err = json.Unmarshal(body, &list)
+	return list.Result, err
+}
+
+// request calls the API unless it has asked for a pause, and returns the body of the response.
+func (p *cloudflareAPI) request(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	p.mu.Lock()
+	wait := time.Until(p.retryAt)
+	p.mu.Unlock()
+	if wait > 0 {
+		return nil, fmt.Errorf("the rate limit of the Cloudflare API lasts for another %v", wait.Round(time.Second))
+	}
+	req, err := http.NewRequestWithContext(ctx, method, cloudflareZonesURL+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Authorization", "Bearer "+p.token)
+	req.Header.Set("Content-Type", "application/json")
+	res, err := p.transport.RoundTrip(req)
+	if err != nil {
+		return nil, p.hideToken(err)
+	}
+	defer res.Body.Close()
+	if pause := parseRetryAfter(res); pause > 0 {
+		p.mu.Lock()
+		p.retryAt = time.Now().Add(pause)
+		p.mu.Unlock()
+	}
+	body, err = io.ReadAll(io.LimitReader(res.Body, maxAPIResponse))
+	if err == nil {
+		err = checkAPIResponse(res.StatusCode, body)
+	}
+	return body, p.hideToken(err)
 }
 
 func (p *cloudflareAPI) hideToken(err error) error {
@@ -64,33 +121,16 @@ func (p *cloudflareAPI) hideToken(err error) error {
 	return err
 }
 
-// cloudflareClient is the HTTP client for one call. It follows no redirects, limits the size of
-// responses, and keeps the last error, because the library reports a failed search for a TXT record
-// as a successful removal.
-type cloudflareClient struct {
-	transport  http.RoundTripper
-	err        error
-	retryAfter time.Duration
-}
-
-const maxAPIResponse = 1 << 20
-
-func (c *cloudflareClient) Do(req *http.Request) (res *http.Response, err error) {
-	defer func() { c.err = err }()
-	if res, err = c.transport.RoundTrip(req); err != nil {
-		return nil, err
+// parseRetryAfter returns the pause that a response asks for, or 0.
+func parseRetryAfter(res *http.Response) time.Duration {
+	seconds, err := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 32)
+	switch {
+	case err == nil && res.StatusCode >= 400:
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+	case res.StatusCode == http.StatusTooManyRequests:
+		return defaultRetryAfter
 	}
-	c.retryAfter = parseRetryAfter(res)
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxAPIResponse))
-	_ = res.Body.Close()
-	if err == nil {
-		err = checkAPIResponse(res.StatusCode, body)
-	}
-	if err != nil {
-		return nil, err
-	}
-	res.Body = io.NopCloser(bytes.NewReader(body))
-	return res, nil
+	return 0
 }
 
 var (

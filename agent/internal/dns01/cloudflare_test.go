@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -24,11 +25,20 @@ type apiRecord struct {
 	Proxied bool   `json:"proxied"`
 }
 
+// isValid applies the documented rules for a new or changed record.
+func (r apiRecord) isValid() bool {
+	addr, _ := netip.ParseAddr(r.Content)
+	hasContent := r.Type == "A" && addr.Is4() || r.Type == "AAAA" && addr.Is6() ||
+		r.Type == "TXT" && strings.HasPrefix(r.Content, `"`) && strings.HasSuffix(r.Content, `"`)
+	return hasContent && strings.HasSuffix("."+r.Name, ".example.test") && (r.TTL == 1 || r.TTL >= 60 && r.TTL <= 86400)
+}
+
 // mockCloudflare implements the documented requests for zones and DNS records.
 type mockCloudflare struct {
 	mu          sync.Mutex
 	records     []apiRecord
 	searchFails bool
+	zones       []string // the status of each zone named example.test; only the last has records
 }
 
 func (c *mockCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -45,12 +55,16 @@ func (c *mockCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(403, 9109, "Invalid access token "+r.Header.Get("Authorization"))
 		return
 	case route == "GET /client/v4/zones":
-		if result = []string{}; q.Get("name") == "example.test" {
-			result = []map[string]string{{"id": "z1", "name": "example.test"}}
+		zones := []map[string]string{}
+		for i, status := range c.zones {
+			if q.Get("name") == "example.test" {
+				zones = append(zones, map[string]string{"id": fmt.Sprint("z", len(c.zones)-i), "status": status})
+			}
 		}
+		result = zones
 	case route == "POST "+records:
 		var added apiRecord
-		if json.NewDecoder(r.Body).Decode(&added) != nil || added.Type != "TXT" || added.TTL < 60 {
+		if json.NewDecoder(r.Body).Decode(&added) != nil || !added.isValid() {
 			fail(400, 1004, "DNS Validation Error")
 			return
 		}
@@ -58,11 +72,11 @@ func (c *mockCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			fail(400, 81058, "An identical record already exists.")
 			return
 		}
-		added.ID, added.Name = rand.Text(), added.Name+".example.test"
+		added.ID = rand.Text()
 		c.records, result = append(c.records, added), added
 	case route == "POST "+records+"/batch":
-		if !c.applyBatch(r.Body) {
-			fail(400, 81044, "Record does not exist.")
+		if code := c.applyBatch(r.Body); code != 0 {
+			fail(400, code, "The batch has failed.")
 			return
 		}
 	case route == "GET "+records && c.searchFails:
@@ -94,7 +108,7 @@ func (c *mockCloudflare) values() (values []string) {
 
 func TestCloudflare(t *testing.T) {
 	t.Parallel()
-	api := &mockCloudflare{}
+	api := &mockCloudflare{zones: []string{"pending"}}
 	server := httptest.NewServer(api)
 	defer server.Close()
 	// Every connection goes to the mock, whatever the URL.
@@ -103,12 +117,12 @@ func TestCloudflare(t *testing.T) {
 	}
 	withToken := func(token string) *Solver {
 		transport := &http.Transport{DialContext: dial, DialTLSContext: dial, DisableKeepAlives: true}
-		return &Solver{Provider: &cloudflareAPI{token: token, transport: transport}, Timeout: time.Minute}
+		return &Solver{Provider: &cloudflareAPI{token: token, transport: transport, zoneIDs: map[string]string{}}, Timeout: time.Minute}
 	}
 	s := withToken("good-token")
 	checkSingleValues(t, s, api.values)
 
-	wantError(t, s.Add(t.Context(), Record{"a.other.test.", "other.test.", "v"}), "got 0 for other.test", "Zone:Read")
+	wantError(t, s.Add(t.Context(), Record{"a.other.test.", "other.test.", "v"}), "no active zone named other.test", "Zone:Read")
 	wantError(t, withToken("hunter2").Add(t.Context(), testRecord), "status 403: Invalid access token Bearer (secret) (9109)", "key_file")
 	api.mu.Lock()
 	api.searchFails = true
