@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,16 +17,39 @@ type Certificate struct {
 	Source    string    `json:"source,omitempty"`     // file name or issuing CA
 	OrderedBy string    `json:"ordered_by,omitempty"` // ordering node; empty if from a file
 	Error     string    `json:"error,omitempty"`      // from the last order or load, if any
+	// Missing is set if an automatic certificate is not issued yet, or has expired.
+	Missing bool `json:"missing,omitempty"`
 }
 
 func newCertificates(all []Certificate) (out []Certificate) {
 	for _, c := range all {
 		out = append(out, Certificate{
 			Names: sanitizeAll(c.Names), From: c.From.Round(0), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
-			Source: sanitize(c.Source), OrderedBy: sanitize(c.OrderedBy), Error: sanitize(c.Error),
+			Source: sanitize(c.Source), OrderedBy: sanitize(c.OrderedBy), Error: sanitize(c.Error), Missing: c.Missing,
 		})
 	}
 	return out
+}
+
+// missingCertificateCause returns the cause for names whose automatic certificate is not issued or
+// has expired, or nil.
+func (cs *clusterStatus) missingCertificateCause() []trackedCause {
+	var names []string
+	for _, c := range cs.info.Certificates {
+		if c.Missing {
+			names = append(names, c.Names...)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	text := shortenName(sanitize(names[0])) + " has no certificate"
+	if len(names) > 1 {
+		text = fmt.Sprintf("%s and %d more have no certificate", shortenName(sanitize(names[0])), len(names)-1)
+	}
+	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
+		Level: LevelErrors, Text: text, Finding: findingCertificate, What: "clients fail the TLS handshake",
+	}}}
 }
 
 // urgentCertificates returns the first few certificates: those with errors, then by expiry.

@@ -6,14 +6,19 @@ import (
 	"strings"
 )
 
-// DNSAddress is an address that a name with DNS failover has, or could have.
+// DNSAddress is an address that a name has in DNS, or could have through DNS failover.
 type DNSAddress struct {
 	Name      string `json:"name"`
 	Address   string `json:"address"`
-	Host      string `json:"host,omitempty"` // the node's name; empty for a foreign address
+	Host      string `json:"host,omitempty"` // the node's name, if known
 	Published bool   `json:"published"`
 	Silent    bool   `json:"silent,omitempty"` // it has failed this agent's probes for 10 s
 	Reason    string `json:"reason,omitempty"` // why it is not published, if known
+	// Failing is set if the address is published, and clients that choose it get no page.
+	Failing bool `json:"failing,omitempty"`
+	// State is serving, failing, foreign, dead or unknown. It is empty for the hosts of DNS
+	// failover.
+	State string `json:"state,omitempty"`
 }
 
 func newDNSAddresses(all []DNSAddress) []DNSAddress {
@@ -21,8 +26,40 @@ func newDNSAddresses(all []DNSAddress) []DNSAddress {
 	for i := range out {
 		a := &out[i]
 		a.Name, a.Address, a.Host, a.Reason = sanitize(a.Name), sanitize(a.Address), sanitize(a.Host), sanitize(a.Reason)
+		a.State = sanitize(a.State)
 	}
 	return out
+}
+
+// label names the address's host, and any state but serving.
+func (a DNSAddress) label() string {
+	if a.Host == "" || a.State == "" || a.State == "serving" {
+		return cmp.Or(a.Host, a.State, "not managed")
+	}
+	return a.Host + ", " + a.State
+}
+
+// failingAddressCause returns the cause for published addresses at which clients fail, or nil. No
+// agent sees those errors. Many clients try another address, so it is critical only without one.
+func (cs *clusterStatus) failingAddressCause() (all []trackedCause) {
+	addrs := newDNSAddresses(cs.info.DNSAddresses)
+	for _, a := range addrs {
+		if !a.Failing {
+			continue
+		}
+		c := trackedCause{causeKey: causeKey{kind: causeFailingAddress}, Cause: Cause{
+			Level: LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: findingDNS,
+			What: a.Name + " points at " + a.Address + " (" + a.label() + "), where requests fail without reaching the site",
+		}}
+		if !slices.ContainsFunc(addrs, func(o DNSAddress) bool { return o.Name == a.Name && o.Published && !o.Failing }) {
+			return []trackedCause{c}
+		}
+		if all == nil {
+			c.Level, c.Text = LevelLook, "Clients of "+shortenName(a.Name)+" can fail"
+			all = append(all, c)
+		}
+	}
+	return all
 }
 
 // describeDNSAddresses returns a line for each name, such as "example.com points at 192.0.2.1
@@ -30,7 +67,7 @@ func newDNSAddresses(all []DNSAddress) []DNSAddress {
 func describeDNSAddresses(all []DNSAddress) (lines []string) {
 	var published, others []string
 	for i, a := range all {
-		text := a.Address + " (" + cmp.Or(a.Host, "not managed") + ")"
+		text := a.Address + " (" + a.label() + ")"
 		if a.Published {
 			published = append(published, text)
 		} else {

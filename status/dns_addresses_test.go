@@ -3,6 +3,9 @@ package status
 import (
 	"slices"
 	"testing"
+	"time"
+
+	"backhand/gossip/node"
 )
 
 func TestDescribeDNSAddresses(t *testing.T) {
@@ -20,5 +23,28 @@ func TestDescribeDNSAddresses(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestVerdictIncludesWhatClientsSee(t *testing.T) {
+	alive := DNSAddress{Name: "a.test", Address: "192.0.2.1", Published: true}
+	dead := DNSAddress{Name: "a.test", Address: "192.0.2.2", Published: true, Failing: true}
+	unpublished := DNSAddress{Name: "a.test", Address: "192.0.2.3", Silent: true}
+	for _, c := range []struct {
+		info  Info
+		level Level
+		text  string
+	}{
+		{Info{DNSAddresses: []DNSAddress{alive, unpublished}}, LevelWell, "Healthy"},
+		{Info{DNSAddresses: []DNSAddress{alive, dead}}, LevelLook, "Clients of a.test can fail"},
+		{Info{DNSAddresses: []DNSAddress{dead, unpublished}}, LevelErrors, "Clients cannot reach a.test"},
+		{Info{Certificates: []Certificate{{Names: []string{"a.test"}, Missing: true}}}, LevelErrors, "a.test has no certificate"},
+		{Info{Name: "www1", Findings: []Finding{{Kind: "certificate", Level: LevelErrors}}}, LevelErrors, "www1 has a certificate problem"},
+	} {
+		now := time.Now()
+		c.info.Routes = []Route{{Name: "/"}}
+		if v := NewView(&node.Snapshot{Taken: now}, c.info, now).Verdict; v.Level != c.level || v.Text != c.text {
+			t.Errorf("got %+v, want level %d and %q", v, c.level, c.text)
+		}
 	}
 }

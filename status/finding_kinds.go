@@ -114,9 +114,10 @@ var findingKinds = []findingKind{
 	{
 		name:     "dns_failover",
 		headline: "reports a DNS problem",
-		meaning: "A published address does not respond, the records cannot be read or changed, the " +
-			"name points elsewhere, or its TTL is too long.",
-		fix: "Follow the remedy in the finding. See [DNS failover](dns-failover.md).",
+		meaning: "Clients fail at a published address, a host has left DNS without a drain, or a name " +
+			"server is behind. Or DNS failover cannot maintain the records.",
+		fix: "Follow the remedy in the finding. See [the outside check](monitoring.md#the-outside-check) " +
+			"and [DNS failover](dns-failover.md).",
 	},
 	{
 		name:    "error_page",
@@ -237,6 +238,11 @@ var findingKinds = []findingKind{
 		headline: "receives no beats",
 		meaning:  "Gossip is configured, but no other agent has been seen.",
 		fix:      "Compare `cluster`, `gossip.accept` and the keys. Run `backhand doctor`.",
+	},
+	{
+		name:    "notify",
+		meaning: "The last notification could not be delivered. This lasts a day, or until one is.",
+		fix:     "Follow the remedy, and run `backhand doctor --notify`. See [notifications](monitoring.md#notifications).",
 	},
 	{
 		name:     "outage",

@@ -25,6 +25,9 @@ type Finding struct {
 // FindingMap is the kind of the finding that the status page is reachable only from its own host.
 const FindingMap = "map"
 
+// The kinds of findings that explain a cause of their own.
+const findingCertificate, findingDNS = "certificate", "dns_failover"
+
 func newFinding(f Finding) Finding {
 	f.Kind, f.Text, f.Remedy, f.Since = sanitize(f.Kind), sanitize(f.Text), sanitize(f.Remedy), f.Since.Round(0)
 	if f.Kind != FindingMap {

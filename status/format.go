@@ -264,7 +264,7 @@ func (v View) clusterSummary() string {
 		} else {
 			text.WriteString(", ")
 		}
-		text.WriteString(formatCount(c.N) + " " + c.Name)
+		text.WriteString(formatCount(c.N) + " " + State(c.Name).label())
 	}
 	return text.String()
 }

@@ -38,7 +38,7 @@ func TestEventsAndTimelines(t *testing.T) {
 		got = append(got, r.Beats)
 	}
 	if d := cmp.Diff([]string{
-		"33:47  web/www1 stale (20 s so far): no beats received",
+		"33:47  web/www1 silent (20 s so far): no beats received",
 		"33:57  web/www2 down (for 5 s): origin down: refused",
 		"34:03  web/www3 draining (for 2 s): new disks, by root@lb",
 		"34:05  web/www3 undrained, by deploy@lb",

@@ -26,6 +26,14 @@ const (
 	Unknown     State = "unknown"     // announces a state that this version does not know
 )
 
+// label returns the state's name in text for people, who read "silent" wherever beats are missing.
+func (s State) label() string {
+	if s == Stale {
+		return "silent"
+	}
+	return string(s)
+}
+
 // allStates returns the states from best to worst.
 func allStates() []State {
 	return []State{Up, Draining, Leaving, Left, Off, Down, Unreachable, Out, Stale, Unknown}

@@ -65,8 +65,8 @@ func newAlertingMetrics() *alertingMetrics {
 		"1 while the member is up but more than 2% of its requests fail. Absent otherwise.",
 		"farm", "member", "id")
 	u.dnsPublished = d("backhand_dns_address_published",
-		"1 if the name has this address of dns_failover.hosts, else 0. Absent while the zone is "+
-			"unreadable.", "name", "host", "address")
+		"1 if the name has this address of dns_failover.hosts, else 0. Other addresses appear only "+
+			"while they are dead. Absent while no name server responds.", "name", "host", "address")
 	u.dnsSilent = d("backhand_dns_address_silent",
 		"1 if the address has failed this agent's probes for 10 s, else 0.", "name", "host", "address")
 	return u
@@ -78,7 +78,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
 	u.collectCertificates(e, cs.info.Certificates)
 	for _, a := range newDNSAddresses(cs.info.DNSAddresses) {
-		if a.Host != "" {
+		if a.Host != "" && a.State == "" || a.Silent {
 			e.gauge(u.dnsPublished, boolToFloat(a.Published), a.Name, a.Host, a.Address)
 			e.gauge(u.dnsSilent, boolToFloat(a.Silent), a.Name, a.Host, a.Address)
 		}

@@ -25,7 +25,7 @@ func parseTemplates() (*template.Template, error) {
 
 		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "who": Cause.subjectText, "fault": Finding.problemText, "forHow": View.findingAgeText,
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
-		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": Condition.label, "ends": Certificate.expiryText,
+		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
 		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "census": View.clusterSummary, "remarks": formatRemarks,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
@@ -122,17 +122,26 @@ func (p page) PeerLinks() (out []link) {
 type conditionCount struct {
 	Condition Condition
 	N         int
+	Label     string
 }
 
 // ConditionCounts counts the members in each condition that occurs or is selected as the filter.
 func (p page) ConditionCounts() (out []conditionCount) {
 	n := map[Condition]int{}
+	silent := 0
 	for i := range p.Rows {
 		n[p.Rows[i].Condition]++
+		if p.Rows[i].State == Stale {
+			silent++
+		}
 	}
 	for _, c := range allConditions() {
+		label := c.label()
+		if c == Lost && silent > 0 && silent == n[c] {
+			label = Stale.label()
+		}
 		if n[c] > 0 || c == p.Options.ConditionFilter {
-			out = append(out, conditionCount{c, n[c]})
+			out = append(out, conditionCount{c, n[c], label})
 		}
 	}
 	return out

@@ -117,7 +117,7 @@ func (c *pageOptions) matchesRow(r *Row) bool {
 	if c.Search == "" {
 		return true
 	}
-	text := strings.ToLower(strings.Join([]string{r.Name, r.Farm, r.Zone, r.Address, string(r.State)}, " "))
+	text := strings.ToLower(strings.Join([]string{r.Name, r.Farm, r.Zone, r.Address, string(r.State), r.State.label()}, " "))
 	for word := range strings.FieldsSeq(strings.ToLower(c.Search)) {
 		if !strings.Contains(text, word) {
 			return false

@@ -222,7 +222,7 @@ func checkTablesAccessible(t *testing.T, v View) {
 	}
 	for _, tr := range all["tr"] {
 		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).label()
-		if state != "" && !strings.Contains(textContent(tr), state) && !strings.Contains(textContent(tr), condition) {
+		if state != "" && !strings.Contains(textContent(tr), State(state).label()) && !strings.Contains(textContent(tr), condition) {
 			t.Errorf("row %q shows the state %s only by colour", attr(tr, "data-name"), state)
 		}
 	}

@@ -160,7 +160,7 @@ func (r Row) stateLabel() string {
 	if r.State == Up && r.Condition != "" {
 		return r.Condition.label()
 	}
-	return string(r.State)
+	return r.State.label()
 }
 
 // capacity returns the number of slots, which determines the tile's width. It is always positive.

@@ -38,7 +38,7 @@ func (v *View) memberColumns() []memberColumn {
 	}
 	return []memberColumn{
 		text("FARM", 0, "", func(r Row) string { return orMissing(r.Farm) }),
-		text("STATE", 0, "", func(r Row) string { return string(r.State) }),
+		text("STATE", 0, "", func(r Row) string { return r.State.label() }),
 		text("VERSION", 1, "", func(r Row) string { return orMissing(r.versionLabel()) }),
 		text("CANDIDATE", 6, helpCandidate, Row.candidateCell),
 		number("AGE", optionalColumn+1, helpAge, Row.ageCell),
@@ -385,7 +385,7 @@ func (v *View) timelineTable(width int) textTable {
 
 // Line formats the event as one terminal line, with its duration as of now.
 func (e Event) Line(now time.Time) string {
-	text := e.At.Format(time.DateTime) + "  " + strings.TrimSpace(strings.Trim(e.Farm+"/"+e.Member, "/")+" "+e.State+" "+parenthesize(e.durationText(now)))
+	text := e.At.Format(time.DateTime) + "  " + strings.TrimSpace(strings.Trim(e.Farm+"/"+e.Member, "/")+" "+State(e.State).label()+" "+parenthesize(e.durationText(now)))
 	if e.Why != "" {
 		text += ": " + e.Why
 	}

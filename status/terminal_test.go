@@ -67,7 +67,7 @@ func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
 		if err := v.WriteTable(&b, width); err != nil {
 			t.Fatal(err)
 		}
-		for _, word := range []string{"HOSTNAME", "STATE", "IN FLIGHT", "www3", "stale", "2 d 23 h"} {
+		for _, word := range []string{"HOSTNAME", "STATE", "IN FLIGHT", "www3", "silent", "2 d 23 h"} {
 			if !strings.Contains(b.String(), word) {
 				t.Errorf("width %d: no %q in\n%s", width, word, b.String())
 			}

@@ -41,6 +41,8 @@ type Cause struct {
 	What    string    `json:"what"`
 	Since   time.Time `json:"since"`
 	Until   time.Time `json:"until,omitzero"` // zero while ongoing
+	// Finding is the kind of the findings that have the details and the remedy, if there is one.
+	Finding string `json:"finding,omitempty"`
 }
 
 // Thresholds and limits for causes.
@@ -72,7 +74,9 @@ const (
 	causeFailedRequests
 	causeHangingFarm
 	causeClosedFarm
+	causeMissingCertificate
 	causeFailedHandshakes
+	causeFailingAddress
 	causeMaintenance
 	causeSevereFinding
 	causeFrontsUnavailable
@@ -211,24 +215,22 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	self := sanitize(cs.info.Name)
 	add := func(key causeKey, text, detail string, since time.Time) {
-		level := LevelLook
-		if key.kind == causeFailedHandshakes {
-			level = LevelErrors
-		}
-		if !slices.ContainsFunc(all, func(c trackedCause) bool { return c.causeKey == key }) {
-			all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: level, Text: text, What: detail, Since: since}})
-		}
+		all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: detail, Since: since}})
 	}
+	all = append(cs.missingCertificateCause(), cs.failingAddressCause()...)
 	if cs.now.Sub(cs.snapshot.Taken) > maxSnapshotAge {
-		add(causeKey{kind: causeStaleSnapshot}, self+" has stale data", "its view of the cluster is out of date", cs.snapshot.Taken)
+		add(causeKey{kind: causeStaleSnapshot}, self+" has outdated data", "its view of the cluster is out of date", cs.snapshot.Taken)
 	}
 	for _, f := range cs.info.Findings {
-		if text := findingHeadline(f.Kind, self); text != "" {
-			key := causeKey{causeSevereFinding, f.Kind}
-			if f.Kind == "handshake" {
-				key.kind = causeFailedHandshakes
-			}
-			add(key, text, truncate(newFinding(f).problemText(), 90), f.Since)
+		text := findingHeadline(f.Kind, self)
+		if text == "" || slices.ContainsFunc(all, func(c trackedCause) bool { return c.Finding == f.Kind && c.Level >= f.Level }) {
+			continue
+		}
+		add(causeKey{causeSevereFinding, f.Kind}, text, truncate(newFinding(f).problemText(), 90), f.Since)
+		c := &all[len(all)-1]
+		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
+		if f.Kind == "handshake" {
+			c.kind, c.Level = causeFailedHandshakes, LevelErrors
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
@@ -437,9 +439,13 @@ func (f *farmStatus) fallbackTarget() string {
 
 func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {
 	c := trackedCause{Cause: Cause{Level: LevelLook, Farm: sanitize(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
+	word := Stale.label()
+	if slices.ContainsFunc(lost, func(m *memberStatus) bool { return m.state() != Stale }) {
+		word = "unavailable"
+	}
 	if len(lost) > 1 {
-		c.Text = fmt.Sprintf("%d %s are unavailable", len(lost), pluralNoun)
-		c.resolvedText = fmt.Sprintf("%d %s were recently unavailable", len(lost), pluralNoun)
+		c.Text = fmt.Sprintf("%d %s are %s", len(lost), pluralNoun, word)
+		c.resolvedText = fmt.Sprintf("%d %s were recently %s", len(lost), pluralNoun, word)
 		return c
 	}
 	phrases := map[State]string{
@@ -449,7 +455,7 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	if lost[0].member.Replica().Addr != "" {
 		name = "an address of " + name
 	}
-	c.Text, c.resolvedText = name+" "+cmp.Or(phrases[lost[0].state()], "is unavailable"), name+" was recently unavailable"
+	c.Text, c.resolvedText = name+" "+cmp.Or(phrases[lost[0].state()], "is unavailable"), name+" was recently "+word
 	return c
 }
 
@@ -467,7 +473,7 @@ func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
 	var words []string
 	for _, s := range allStates() {
 		if n[s] > 0 {
-			words = append(words, fmt.Sprintf("%d %s", n[s], s))
+			words = append(words, fmt.Sprintf("%d %s", n[s], s.label()))
 		}
 	}
 	return strings.Join(words, ", ")

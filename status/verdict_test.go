@@ -33,7 +33,7 @@ func TestVerdict(t *testing.T) {
 		{"an origin dies", func(s *simCluster) { s.setDown("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
 		{
 			"both", func(s *simCluster) { s.setDown("www2", "refused"); s.silent["www3"] = true },
-			"1 Serving requests, but 2 members of web are unavailable | www2, www3: 1 down, 1 stale",
+			"1 Serving requests, but 2 members of web are unavailable | www2, www3: 1 down, 1 silent",
 		},
 		{"all die", func(s *simCluster) { all(func(n string) { s.silent[n] = true }) }, "2 No member of web is available | www1, www2, www3: no beats received"},
 		{
@@ -180,7 +180,7 @@ func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
 	s := newSimCluster(3).advance(5)
 	s.now = s.now.Add(30 * time.Second)
 	s.info.History.recordSample(s.snapshot, &s.info, s.now)
-	if v := s.view(); v.Verdict.Text != "lb has stale data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
+	if v := s.view(); v.Verdict.Text != "lb has outdated data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
 	if v := s.advance(1).view(); verdictSummary(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {

@@ -81,7 +81,7 @@ func TestEventsSurviveACrash(t *testing.T) {
 			synctest.Wait()
 		}
 		c := newStore(dir).Load()
-		want := "started; down (for at least 20 s); errors (for 19 s); stale (end unknown)"
+		want := "started; down (for at least 20 s); errors (for 19 s); silent (end unknown)"
 		if got := summarize(c); got != want || !c.EndedUncleanly() {
 			t.Errorf("got %q, unclean: %v", got, c.EndedUncleanly())
 		}
