@@ -15,6 +15,7 @@ import (
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/node"
@@ -64,6 +65,13 @@ func (a *Agent) ordersCertificates(cfg *config.Config) bool {
 	return len(cfg.ACME.Names) > 0 && !cfg.ACME.Idle && !a.opt.Announce
 }
 
+// hasCertificate reports whether an automatic certificate for name is being served and has not
+// expired.
+func (c *acmeComponent) hasCertificate(name string) bool {
+	pair := c.manager.Certificate(name)
+	return pair != nil && time.Now().Before(pair.Leaf.NotAfter)
+}
+
 // acmePeers returns the other live nodes that order certificates.
 func (c *acmeComponent) acmePeers() []*node.Node {
 	s, now := c.agent.snapshot.Load(), time.Now()
@@ -109,27 +117,31 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 	}
 	var solver *dns01.Solver
 	if x.DNS.Provider != "" {
-		solver = newDNSSolver(x.DNS)
+		solver = newDNSSolver(x.DNS, c.agent.network)
 	}
 	return component.Change{Commit: func(*component.Group) {
-		c.manager.Configure(acme.Settings{
+		s := acme.Settings{
 			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, ServeOnly: !c.agent.ordersCertificates(cfg),
 			EABKeyID: x.EABKeyID, EABKey: x.EABKey, Files: files, Profile: x.Profile,
 			DNSNames: x.DNS.Names, Covered: x.DNS.Covered, Solver: solver,
 			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
-		})
+		}
+		if !cfg.Status.NoOutsideCheck {
+			s.Precheck = c.agent.outside.checker.TestChallenge
+		}
+		c.manager.Configure(s)
 	}}, nil
 }
 
 // newDNSSolver returns a solver without a provider if this host has no DNS credentials.
-func newDNSSolver(d config.ACMEDNS) *dns01.Solver {
+func newDNSSolver(d config.ACMEDNS, network hostnet.Network) *dns01.Solver {
 	s := &dns01.Solver{
-		Timeout: d.Timeout, Resolvers: d.Resolvers,
+		Timeout: d.Timeout, Resolvers: d.Resolvers, Dial: network.Dial,
 		PropagationTimeout: d.PropagationTimeout, PropagationDelay: d.PropagationDelay,
 	}
 	switch d.Provider {
 	case "rfc2136":
-		s.Provider = dns01.NewRFC2136(d.Server, d.KeyName, d.KeyAlgorithm, d.Key)
+		s.Provider = dns01.NewRFC2136(s, d.Server, d.KeyName, d.KeyAlgorithm, d.Key)
 	case "cloudflare":
 		s.Provider = dns01.NewCloudflare(d.Key)
 	case "hook":
@@ -164,7 +176,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	for _, s := range states {
 		info.Certificates = append(info.Certificates, status.Certificate{
 			Names: []string{s.Name}, From: s.NotBefore, Until: s.NotAfter, Renew: s.NextOrder,
-			Source: s.Source, OrderedBy: s.OrderedBy, Error: s.LastError,
+			Source: s.Source, OrderedBy: s.OrderedBy, Error: s.LastError, Missing: !c.hasCertificate(s.Name),
 		})
 		if s.LastError != "" && failing < maxOrderFindings {
 			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,6 +30,8 @@ address = %q
 peers = false
 [gossip]
 accept = ["127.0.0.1"]
+[status]
+outside_check = false
 [acme]
 directory = "https://%s/dir"
 [[serve]]
@@ -41,6 +44,7 @@ answer = 403
 	const challenge = "/.well-known/acme-challenge/evaGxfADs6pSRb2LAv9IZf17Dt3juxGJ"
 	for _, c := range []struct{ what, method, url, host, hop, want string }{
 		{"a challenge for a configured name", "GET", f.url + challenge, "WWW.example.test:80", "", `^200 evaG\w+\.[\w-]{43}$`},
+		{"a precheck", "GET", f.url + path.Dir(challenge) + "/backhand-test-0123456789", "www.example.test", "", `^200 backhand-test-\d+\.`},
 		{"a challenge for another name", "GET", f.url + challenge, "other.test", "", "^200 certbot"},
 		{"a message without keys", "POST", f.url, "", "channel", "^412 $"},
 		{"a message on a listener that does not trust peers", "POST", "http://" + closed, "", "channel", "^421 "},
@@ -172,7 +176,8 @@ func TestFileCertificateIsServedAfterRestartWithAuto(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := &fixture{t: t, dir: f.dir, file: f.file, url: f.url, log: f.log, done: make(chan error, 1)}
-	next.writeConfig(fmt.Sprintf("{head}%s[[listen]]\naddress = %q\ncertificates = ['auto']\n[acme]\n"+
+	next.writeConfig(fmt.Sprintf("{head}%s[[listen]]\naddress = %q\ncertificates = ['auto']\n"+
+		"[status]\noutside_check = false\n[acme]\n"+
 		"directory = 'https://%s/dir'\neab_key_id = 'kid'\neab_key_file = '%s/eab'\n",
 		route, addr, startOrigin(t, "not a CA").Listener.Addr(), dir))
 	if err := next.open(Options{}); err != nil {

@@ -96,7 +96,7 @@ var allowedImports = map[string]string{
 
 	"agent/internal/bans":       "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
 	"agent/internal/channel":    "gossip/node",
-	"agent/internal/acme":       "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 gossip/node status",
+	"agent/internal/acme":       "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 agent/internal/outside gossip/node status",
 	"agent/internal/dns01":      "agent/internal/component gossip/node",
 	"agent/internal/dnscache":   "agent/internal/component agent/internal/hostnet",
 	"agent/internal/hostnet":    "agent/internal/tcptable gossip",
@@ -133,14 +133,16 @@ var allowedImports = map[string]string{
 	"agent/farm":                     "agent/internal/statedir gossip/node",
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
-	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 gossip/doctor gossip/node status",
+	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
+	"agent/internal/outside":     "agent/internal/component gossip/doctor gossip/node status",
+	"agent/internal/notify":      "agent/config agent/internal/component agent/internal/hostnet gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports " +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout agent/internal/trial " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
-		"agent/internal/dnsfailover gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
+		"agent/internal/dnsfailover agent/internal/notify agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent/internal/component agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 

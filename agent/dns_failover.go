@@ -3,17 +3,22 @@ package agent
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/dnsfailover"
+	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/doctor"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -22,6 +27,7 @@ import (
 const (
 	// dnsProgressMessage is the channel message that asks a node for its dnsfailover.Progress.
 	dnsProgressMessage = "dns_progress"
+	dnsFailoverFile    = "dns_failover.json"
 
 	// The agent counts as able to serve until maxFailedPolls polls in a row have failed.
 	readinessPollInterval = 500 * time.Millisecond
@@ -31,7 +37,10 @@ const (
 func (a *Agent) newDNSFailover() *dnsfailover.Component {
 	var pollsLeft atomic.Int32
 	c := &dnsfailover.Component{
-		NewSolver: newDNSSolver,
+		NewSolver: func(d config.ACMEDNS) *dns01.Solver { return newDNSSolver(d, a.network) },
+		Dial:      a.network.Dial, LocalAddrs: a.network.LocalAddrs,
+		Load:      func() dnsfailover.Saved { return statedir.ReadJSON[dnsfailover.Saved](a.state, dnsFailoverFile) },
+		Save:      func(s dnsfailover.Saved) { statedir.SaveJSON(a.state, dnsFailoverFile, s) },
 		Condition: func(name string) dnsfailover.Condition { return a.describeCondition(name, pollsLeft.Load() > 0) },
 		Watch: func(ctx context.Context) {
 			for ok := true; ok; ok = component.Tick(ctx, readinessPollInterval) {
@@ -42,13 +51,17 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 				}
 			}
 		},
-		SendsBeats: func(name string) bool {
+		SendsBeats: func(name string, addrs []netip.Addr) bool {
 			now := time.Now()
-			return len(a.gossip.Matching(func(n *node.Node) bool { return n.Name == name && cluster.IsLive(n, now) })) > 0
+			return len(a.gossip.Matching(func(n *node.Node) bool {
+				isHost := n.Name == name || slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return hasAddress(n, addr) })
+				return isHost && cluster.IsLive(n, now)
+			})) > 0
 		},
 		AddEvent: func(e status.Event) {
 			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
 			a.metrics.History().Add(e)
+			a.outside.checker.Recheck()
 		},
 	}
 	cluster.Handle(a.peers, dnsProgressMessage, func(struct{}) (dnsfailover.Progress, error) {
@@ -67,7 +80,7 @@ func (a *Agent) describeCondition(name string, canServe bool) dnsfailover.Condit
 	}
 	c.InTransition = state == node.Leaving || isDeploying && !c.CanServe
 	for _, host := range cfg.ACME.Names {
-		if pair := a.certs.manager.Certificate(host); pair == nil || time.Now().After(pair.Leaf.NotAfter) {
+		if !a.certs.hasCertificate(host) {
 			_, parent, _ := strings.Cut(name, ".")
 			c.MissingCertificates++
 			c.LacksCertificate = c.LacksCertificate || host == name || host == "*."+parent
@@ -103,20 +116,27 @@ func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (
 
 // checkDNSFailover returns nil unless the agent runs the configuration with that hash.
 func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Result, error) {
-	if cfg := a.config.Load(); cfg.Hash == hash {
-		return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS)), nil
+	cfg := a.config.Load()
+	if cfg.Hash != hash {
+		return nil, nil
 	}
-	return nil, nil
+	var addresses []doctor.Result
+	var wg sync.WaitGroup
+	wg.Go(func() { addresses = redact(cfg, a.outside.checker.Diagnose(ctx)) })
+	records := dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, a.network))
+	wg.Wait()
+	return append(records, addresses...), nil
 }
 
 // CheckDNSFailover tests the zone and the credentials of [config.DNSFailover], and changes no
 // address record. If the agent runs cfg, the test runs there, with the service's user and sandbox.
+// The agent then also checks the published addresses of all names with an automatic certificate.
 func (c *Client) CheckDNSFailover(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
-	if len(cfg.DNSFailover.Names) == 0 {
+	if len(publishedNames(cfg)) == 0 {
 		return nil
 	}
 	if c.call(ctx, http.MethodPost, "/dns_failover/check", cfg.Hash, &results) == nil && results != nil {
 		return results
 	}
-	return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS))
+	return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, hostnet.System))
 }

@@ -25,6 +25,11 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 		case x.Closes != "":
 			out = append(out, newFinding(findingClosed, x.String()+"; until then "+x.Closes,
 				"fix the file that this setting names"))
+		case x.Certificate && x.Listen != "" && !slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Address == x.Listen }):
+			f := newFinding(findingCertificate, x.Message+"; the listener has no other certificate, so it is closed",
+				"fix the certificate's files, which the agent keeps retrying")
+			f.Level = status.LevelErrors
+			out = append(out, f)
 		case x.Certificate:
 			out = append(out, newFinding(findingCertificate, x.Message+"; other certificates are not affected",
 				"fix the certificate's files, which the agent keeps retrying"))

@@ -18,7 +18,7 @@ import (
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
 	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, rosterFile}, decisionFiles...)
+	clusterFiles  = append([]string{splits.RoutesFile, rosterFile, notifyFile}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

@@ -79,6 +79,9 @@ func withAnyFile(t testing.TB, e Env) Env {
 		if file == "/etc/backhand/keys" {
 			return []byte(wire.NewKey(1).Line() + "\n"), 0o600, nil
 		}
+		if strings.HasSuffix(file, ".url") {
+			return []byte("https://ntfy.example/topic\n"), 0o600, nil
+		}
 		return []byte("a-secret-of-more-than-16-bytes\n"), 0o600, nil
 	}
 	return e

@@ -24,6 +24,7 @@ type Config struct {
 	Proxy  Proxy
 	ACME   ACME
 
+	Notify      Notify
 	Tracing     Tracing
 	Addresses   Addresses
 	DNSFailover DNSFailover

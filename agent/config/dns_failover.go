@@ -12,7 +12,8 @@ import (
 type DNSFailover struct {
 	// Names are in lowercase, without a final dot. There are none if this host takes no part.
 	Names []string
-	// Hosts has the public addresses of each node name, at most one per IP version.
+	// Hosts has the public addresses of each host, at most one per IP version. A host is known by
+	// its addresses or, behind NAT, by its node name.
 	Hosts map[string][]netip.Addr
 	TTL   time.Duration
 	// DNS has the settings of the provider. Without a provider, problems are only reported.
@@ -30,7 +31,7 @@ func (p *parser) readDNSFailover(s *section) {
 	const exampleName, exampleHosts = `"example.com"`, `{ www1 = "192.0.2.1", www2 = "198.51.100.1" }`
 	f := &p.cfg.DNSFailover
 	for _, it := range s.SplitStrings("names", exampleName) {
-		switch name := normalizeDNSName(it.Text); {
+		switch name := normalizeDNSName(toPunycode(it.Text)); {
 		case !isPlainDNSName(name):
 			p.Errorf(it.Line, "dns_failover.names has %q: use a name such as %s, and make wildcards "+
 				"CNAME records for it", it.Text, exampleName)
@@ -72,9 +73,11 @@ func (p *parser) readDNSFailover(s *section) {
 	}
 	f.Port, f.TLS = l.port, l.usesTLS()
 	p.readDNSProvider(s, &f.DNS, true)
-	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && !hosts.Has(name) {
-		p.Warnf(s.LineOf("hosts"), "dns_failover.hosts has %s, but this node is named %q, so it changes "+
-			"no records: add it, or set node.name", strings.Join(slices.Sorted(maps.Keys(f.Hosts)), ", "), name)
+	isLocal := func(a netip.Addr) bool { return !a.IsLoopback() && p.env.isLocalAddr(a) }
+	hasLocalAddr := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(f.Hosts))...), isLocal)
+	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && !hosts.Has(name) && !hasLocalAddr {
+		p.Warnf(s.LineOf("hosts"), "dns_failover.hosts has %s, but this node is named %q and has none of "+
+			"their addresses: add it, or set node.name", strings.Join(slices.Sorted(maps.Keys(f.Hosts)), ", "), name)
 	}
 }
 
@@ -92,6 +95,9 @@ func (p *parser) readFailoverHosts(s *section) map[string][]netip.Addr {
 		case slices.Contains([]string{"provider", "key_name", "key_algorithm", "key_file", "hook", "ttl"}, name):
 			p.Errorf(s.LineOf(name), "%s is in the list of hosts: move the settings above [dns_failover.hosts]", name)
 			continue
+		case name == "resolvers" || name == "server": // these were valid names of hosts in release 1.5
+			p.Warnf(s.LineOf(name), "%s is in the list of hosts: move the setting above "+
+				"[dns_failover.hosts], or give the host another name", name)
 		case s.IsEmptyList(name):
 			p.Errorf(s.LineOf(name), "%s is empty: use the host's public address, such as %s", key, example)
 		}

@@ -50,6 +50,9 @@ key_file = "/key"
 		{"2001:db8::1", "192.0.2.9", "two addresses of one IP version"},
 		{`"192.0.2.2"`, "[]", "dns_failover.hosts.www2 is empty"},
 		{"www2 =", "provider = 'hook', www2 =", "move the settings above"},
+		{"www2 =", "resolvers =", "f:11: resolvers is in the list of hosts"},
+		{"Example", "bücher.example", "[xn--bcher-kva.example.com]"},
+		{`www1 = ["192.0.2.1"`, `renamed = ["10.58.4.1"`, `"cloudflare" []`},
 		{"{ www1", "{ web1", `has web1, www2, but this node is named "www1"`},
 	} {
 		cfg, err := Parse("f", []byte(strings.Replace(file, c.old, c.new, 1)), env, candidacy.Builtin(), Lenient())

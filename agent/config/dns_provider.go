@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -84,7 +83,7 @@ func (p *parser) readDNSProvider(s *section, d *ACMEDNS, isOptional bool) {
 		}
 	}
 	switch {
-	case d.Provider == "hook" && !p.checkDNSHook(s, d.Hook):
+	case d.Provider == "hook" && !p.checkProgram(s, "hook", d.Hook, exampleHook):
 		d.Provider = ""
 	case slices.Contains(needed, "key_file") && p.readSecretSetting(s, "key_file", dnsKeyFile, d.parseKey) == "":
 		d.Provider = ""
@@ -103,29 +102,4 @@ func (d *ACMEDNS) parseKey(_ string, text []byte) (err error) {
 		return errors.New("the file does not contain a base64 key: put only the secret of the TSIG key in it")
 	}
 	return nil
-}
-
-// checkDNSHook reports whether the hook can be run. Reading it through the Env also makes
-// 'backhand check' warn if the service's sandbox hides it. The value is never shown, because a
-// command line given by mistake may contain credentials.
-func (p *parser) checkDNSHook(s *section, hook string) bool {
-	line := s.LineOf("hook")
-	if hook == "" {
-		return false
-	}
-	if !path.IsAbs(hook) || strings.ContainsAny(hook, " \t") {
-		p.Errorf(line, "%s.hook must be an absolute path without arguments, such as %s", s.Name(), exampleHook)
-		return false
-	}
-	switch _, perm, err := p.env.ReadSecret(hook); {
-	case err != nil:
-		p.reportUnreadable(s, "hook", hook, err)
-	case perm&0o111 == 0:
-		p.reportUnusable(s, "hook", hook, "%s.hook is not executable: run chmod +x %s", s.Name(), hook)
-	case perm&0o002 != 0:
-		p.reportUnusable(s, "hook", hook, "%s.hook can be changed by any user: run chmod o-w %s", s.Name(), hook)
-	default:
-		return true
-	}
-	return false
 }

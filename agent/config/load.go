@@ -163,6 +163,7 @@ func (p *parser) parse(top *section) {
 	p.readDNSFailover(top.Section("dns_failover"))
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)
+	p.readNotify(top.Section("notify"))
 	p.readLog(top.Section("log"))
 	p.readTracing(top.Section("tracing"))
 	p.proxyTable = top.Section("proxy")

@@ -118,6 +118,8 @@ var securityFiles = map[string]securityFile{
 
 	"dns_failover.key_file": {consequence: "this host changes no address records"},
 	"dns_failover.hook":     {consequence: "this host changes no address records"},
+	"notify.url_file":       {consequence: "this host sends no notifications"},
+	"notify.program":        {consequence: "this host sends no notifications"},
 }
 
 // reportUnreadable records an unreadable secret or CA file. For a setting that is not in

@@ -12,6 +12,8 @@ type Status struct {
 	Users string         // htpasswd file for basic auth, required in addition to Allow; "": none
 	// NoRecentRequests turns off the data of 'backhand errors' and 'backhand top'.
 	NoRecentRequests bool
+	// NoOutsideCheck turns off the check of the site's published addresses.
+	NoOutsideCheck bool
 }
 
 const defaultStatusPath = "/backhand/"
@@ -38,5 +40,6 @@ func (p *parser) readStatus(s *section) {
 	}
 	st.Users = p.readUsers(s)
 	st.NoRecentRequests = !s.BoolOr("recent_requests", true)
+	st.NoOutsideCheck = !s.BoolOr("outside_check", true)
 	s.ReportUnknownKeys()
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -58,6 +59,9 @@ server = "192.0.2.4"
 resolvers = ["192.0.2.5"]
 key_name = "acme"
 key_file = "{dir}/dns.key"
+[notify]
+url_file = "{dir}/notify.url"
+format = "ntfy"
 `
 
 const unboundConfig = `server:
@@ -74,14 +78,15 @@ stub-zone:
   stub-addr: 192.0.2.4
 `
 
-// dnsLab has three identical HTTPS hosts. Knot and the CA run on host 4, and Unbound and the
-// clients on host 5.
+// dnsLab has three identical HTTPS hosts. Knot and the CA run on host 4, and Unbound, the
+// webhook and the clients on host 5.
 type dnsLab struct {
 	*lab.Lab
-	t       *testing.T
-	program string
-	ca      *wildcardCA
-	agents  map[int]*lab.Process
+	t        *testing.T
+	program  string
+	ca       *wildcardCA
+	agents   map[int]*lab.Process
+	messages chan string
 }
 
 func TestDNSFailover(t *testing.T) {
@@ -101,6 +106,7 @@ func startDNSLab(t *testing.T, program string) *dnsLab {
 	l.ca.write("unbound.conf", unboundConfig)
 	l.Host(5).Start(t, "unbound", "-dc", l.ca.dir+"/unbound.conf")
 	shellIn(t, l.ca.dir, program+" keygen keys")
+	l.startWebhook()
 	for i := 1; i <= 3; i++ {
 		ln, err := l.Host(i).Listen(t.Context(), "tcp", "127.0.0.1:8080")
 		if err != nil {
@@ -118,6 +124,43 @@ func startDNSLab(t *testing.T, program string) *dnsLab {
 	}
 	l.waitForAddresses(5, time.Minute, "123")
 	return l
+}
+
+func (l *dnsLab) startWebhook() {
+	l.ca.write("notify.url", "http://192.0.2.5:8000/topic\n")
+	ln, err := l.Host(5).Listen(l.t.Context(), "tcp", "192.0.2.5:8000")
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.messages = make(chan string, 100)
+	webhook := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		l.messages <- r.Header.Get("Title") + "\n" + string(body)
+	})}
+	go webhook.Serve(ln)
+	l.t.Cleanup(func() { webhook.Close() })
+}
+
+// expectMessage requires that the next message arrives within two minutes, and contains want.
+func (l *dnsLab) expectMessage(want string) {
+	l.t.Helper()
+	began := time.Now()
+	select {
+	case got := <-l.messages:
+		l.t.Logf("after %.0f s: %s", time.Since(began).Seconds(), got)
+		if !strings.Contains(got, want) {
+			l.t.Errorf("got the message %q, want %q", got, want)
+		}
+	case <-time.After(2 * time.Minute):
+		l.t.Fatalf("no message with %q", want)
+	}
+}
+
+func (l *dnsLab) expectNoMessage() {
+	l.t.Helper()
+	if len(l.messages) > 0 {
+		l.t.Errorf("got the message %q", <-l.messages)
+	}
 }
 
 func (l *dnsLab) configFile(i int) string { return fmt.Sprint(l.ca.dir, "/", i, ".toml") }
@@ -220,6 +263,9 @@ func (l *dnsLab) startClient() (stop func()) {
 
 func (l *dnsLab) testFaults() {
 	l.expect(1, "doctor --for 3s", "the provider accepts the credentials")
+	l.expect(1, "doctor --for 1s", "agents serve at all published addresses of example.com")
+	l.expect(2, "doctor --notify", "has sent a test message")
+	l.expectMessage("web: test")
 	l.expect(1, "reload --strict", "")
 	l.expect(2, "upgrade", "")
 	l.expect(1, "deploy --version v2 -- sleep 12", "")
@@ -248,13 +294,16 @@ func (l *dnsLab) testFaults() {
 			l.t.Errorf("/backhand/%s lacks %s (%v)", page, want, err)
 		}
 	}
+	l.expectMessage("web: www3 is silent")
 	l.boot(3)
 	l.waitForAddresses(5, time.Minute, "123")
+	l.expectMessage("web has recovered")
 	stop()
 
 	_ = l.agents[3].Signal(syscall.SIGSTOP) // its kernel still accepts connections
 	defer l.agents[3].Signal(syscall.SIGCONT)
 	l.waitForAddresses(4, 30*time.Second, "12")
+	l.expectNoMessage()
 }
 
 func (l *dnsLab) testReboots() {
@@ -270,4 +319,5 @@ func (l *dnsLab) testReboots() {
 	}
 	l.expect(3, "undrain --wait --timeout 2m", "")
 	l.waitForAddresses(4, time.Second, "123")
+	l.expectNoMessage()
 }

@@ -34,7 +34,8 @@ func doctorCommand() *cli.Command {
 			"that it finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +
 			"skipped if the step depends on one that failed. It works whether or not the local " +
 			"agent is running. As root it also shows which process holds a port and which " +
-			"packets a firewall drops. With DNS failover, it also tests the provider's " +
+			"packets a firewall drops. A running agent also contacts the site's published " +
+			"addresses. With DNS failover, it tests the provider's " +
 			"credentials, and changes no address record.\n\n" +
 			"With a URL, sends a real GET request instead and follows its redirects. Prints one line " +
 			"for each step: DNS, connection, TLS, certificate, the route and member that the local " +
@@ -46,6 +47,7 @@ func doctorCommand() *cli.Command {
 				Name:  "for",
 				Usage: "listen for `DURATION`", DefaultText: "5s, or three intervals if that is longer",
 			},
+			&cli.BoolFlag{Name: "notify", Usage: "only make the agent send a test notification"},
 			&cli.StringFlag{
 				Name:  "resolve",
 				Usage: "connect to this IP `ADDRESS` instead of looking up the URL's host",
@@ -62,6 +64,9 @@ func doctorCommand() *cli.Command {
 }
 
 func runDoctor(c *cli.Context) error {
+	if c.Bool("notify") {
+		return runNotifyTest(c)
+	}
 	if c.Args().Present() {
 		return runURLDoctor(c)
 	}
@@ -79,6 +84,24 @@ func runDoctor(c *cli.Context) error {
 		return err
 	}
 	return printDoctorReport(c, doctor.Judge(facts), configErrs)
+}
+
+func runNotifyTest(c *cli.Context) error {
+	if c.Args().Present() {
+		return usagef("doctor: --notify takes no URL")
+	}
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	result := doctor.Result{Check: "notify", State: doctor.OK, Text: "the agent has sent a test message"}
+	report := &doctor.Report{Verdict: "Check that the message has arrived."}
+	if err := client.SendTestNotification(c.Context); err != nil {
+		result.State, result.Text = doctor.Fail, err.Error()
+		report.Failed, report.Verdict = 1, "No message was sent."
+	}
+	report.Checks = []doctor.Result{result}
+	return printDoctorReport(c, report, nil)
 }
 
 // printDoctorReport prints the report. It returns configErrs, or else an error if a check failed.

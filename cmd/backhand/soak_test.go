@@ -62,6 +62,7 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	}))
 	t.Cleanup(collector.Close)
 	c.config += fmt.Sprintf("[tracing]\nendpoint = %q\nsample_ratio = 0.05\n", collector.URL)
+	c.config += "[notify]\nprogram = \"/bin/true\"\n"
 	c.config += "[proxy]\nconnect = \"10s\"\n" + featureSettings + "[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + signedHopConfig(t, "1s") + unicastGossip(c.agents...)
 	for _, h := range c.agents {
 		c.writeConfig(h)

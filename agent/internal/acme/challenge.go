@@ -2,6 +2,7 @@ package acme
 
 import (
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -16,6 +17,9 @@ func (m *Manager) Challenge(host, token string) string {
 	s := m.settings.Load()
 	if s.keys == nil || !s.wanted[host] && !s.covered[host] || !tokenPattern.MatchString(token) {
 		return ""
+	}
+	if strings.HasPrefix(token, precheckTokenPrefix) {
+		return token + "." + s.keys.thumbprint
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -45,11 +45,9 @@ func newDNSFixture(t *testing.T, names ...string) *dnsFixture {
 	t.Cleanup(server.Close)
 	f.settings = Settings{
 		Names: names, DNSNames: names, Directory: server.URL + "/dir", Roots: x509.NewCertPool(), Secret: []byte("shared"),
-		Solver: &dns01.Solver{
-			Provider: dns01.NewRFC2136(f.zone.Addr, dnstest.KeyName, "hmac-sha256", []byte(dnstest.Key)),
-			Timeout:  time.Minute, Resolvers: []string{f.zone.Addr}, PropagationTimeout: time.Minute, Port: port,
-		},
+		Solver: &dns01.Solver{Timeout: time.Minute, Resolvers: []string{f.zone.Addr}, PropagationTimeout: time.Minute, Port: port},
 	}
+	f.settings.Solver.Provider = dns01.NewRFC2136(f.settings.Solver, f.zone.Addr, dnstest.KeyName, "hmac-sha256", []byte(dnstest.Key))
 	f.settings.Roots.AddCert(server.Certificate())
 	return f
 }

@@ -13,6 +13,7 @@
 //	files.go         certificate files that stay in use until a certificate is issued
 //	handover.go      the state that an upgrade passes to the new process
 //	order.go         which node orders and when: renewal windows and backoff
+//	precheck.go      the test of a challenge at the published addresses before an order
 //	absent_peers.go  the delay of a first order while the name resolves to a peer without an agent
 //	rate_limit.go    Retry-After, and the names that it applies to
 //	replication.go   exchange of records with peers

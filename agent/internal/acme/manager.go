@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -54,6 +55,8 @@ type Settings struct {
 	ServeOnly      bool           // serve stored certificates but order none
 	Node           string         // this node's name
 	DiscoveryDelay time.Duration  // time needed to discover all peers
+	// Precheck, if not nil, requests an http-01 challenge at the published addresses of a name.
+	Precheck func(ctx context.Context, name, token, want string) outside.ChallengeResult
 }
 
 // activeSettings is an immutable copy of the current Settings with derived values.
@@ -146,7 +149,7 @@ func (m *Manager) Configure(to Settings) {
 	findFile := func(name string) *certificate { return copyFromFiles(oldFiles(), name) }
 	for _, name := range s.Names {
 		if r := m.records[name]; r != nil && s.Directory == old.Directory {
-			r.retryNow = r.attempts.Failures > 0
+			r.retryNow, r.precheck.next = r.attempts.Failures > 0, time.Time{}
 			continue
 		}
 		m.records[name] = m.load(name, s.Directory, findFile)
@@ -189,6 +192,7 @@ func (m *Manager) Run(ctx context.Context) {
 	wg.Go(func() { every(m.syncWanted, func(ctx context.Context) { m.startDueSyncs(ctx, &wg) }) })
 	wg.Go(func() { every(nil, m.refreshRenewalInfo) })
 	wg.Go(func() { every(nil, m.findAbsentPeers) })
+	wg.Go(func() { every(nil, m.runPrechecks) })
 	every(nil, m.orderAll)
 	wg.Wait()
 }
@@ -257,7 +261,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 			problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
 		}
 	}
-	problems = slices.Concat(problems, m.dnsFindings(s), m.peerWaitFindings(s))
+	problems = slices.Concat(problems, m.dnsFindings(s), m.precheckFindings(s), m.peerWaitFindings(s))
 	slices.SortFunc(problems, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return states, problems
 }

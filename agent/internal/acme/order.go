@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/agent/internal/outside"
 )
 
 // Let's Encrypt allows 5 failed validations per name and hour, and 5 certificates for the same
@@ -64,8 +66,12 @@ func (r *record) nextOrderTime() time.Time {
 	if !r.retryNow || r.attempts.MustWait {
 		at = later(at, r.attempts.Next)
 	}
-	if orders := r.attempts.Orders; len(orders) >= maxOrdersPerHour && !r.attempts.hasOrder() {
-		at = later(at, orders[len(orders)-maxOrdersPerHour].Add(time.Hour))
+	limit := maxOrdersPerHour
+	if r.retryNow && r.precheck.Outcome == outside.Passed {
+		limit++ // the CA's last one is kept for an order that is known to work
+	}
+	if orders := r.attempts.Orders; len(orders) >= limit && !r.attempts.hasOrder() {
+		at = later(at, orders[len(orders)-limit].Add(time.Hour))
 	}
 	return at
 }
@@ -141,7 +147,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 		r.dueSince = now
 		m.scheduleSyncAll() // a peer may already have the certificate
 	}
-	if !s.canOrder(name) || m.delayForAbsentPeers(s, name, r, now) {
+	if !s.canOrder(name) || s.waitsForPrecheck(name, r, now) || m.delayForAbsentPeers(s, name, r, now) {
 		return nil
 	}
 	if s.sharingEnabled() && now.Sub(r.dueSince) < s.DiscoveryDelay+staggerDelay*time.Duration(m.queuePosition(name, r)) {

@@ -31,11 +31,12 @@ type record struct {
 	// Local state, not replicated.
 	serving          *certificate // as in Manager.served
 	dueSince         time.Time    // zero if no order is due
-	retryNow         bool         // after a reload, or a restart during an order
+	retryNow         bool         // after a reload, a restart during an order, or a precheck that passes again
 	suggestedRenewal time.Time    // from the CA; zero if unknown
 	nextInfoQuery    time.Time    // when to query the renewal info again
 	challenge        dns01.Record // of the last attempt; see cacheExpiry
 	wait             peerWait
+	precheck         precheck
 }
 
 // certificate is an immutable parsed certificate with its key.
@@ -176,7 +177,7 @@ func (t orderAttempts) rebase(from, to time.Time) orderAttempts {
 	} else {
 		t.Order, t.OrderUntil = nil, time.Time{}
 	}
-	t.Orders = slices.Clone(t.Orders[max(len(t.Orders)-maxOrdersPerHour, 0):])
+	t.Orders = slices.Clone(t.Orders[max(len(t.Orders)-maxOrdersPerHour-1, 0):])
 	for i, at := range t.Orders {
 		t.Orders[i] = to.Add(min(max(at.Sub(from), -time.Hour), 0))
 	}

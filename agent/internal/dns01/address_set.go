@@ -1,9 +1,10 @@
 package dns01
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -15,9 +16,11 @@ import (
 )
 
 const (
-	readTimeout    = 2 * time.Second  // for one authoritative server
-	locateTimeout  = 10 * time.Second // for finding the zone or its name servers
-	locateInterval = 10 * time.Minute // between lookups of the name servers
+	readTimeout   = 2 * time.Second  // for one authoritative server
+	locateTimeout = 10 * time.Second // for finding the zone or its name servers
+	// secondaryTimeout is for finding and reading the public servers if there is a primary.
+	secondaryTimeout = 3 * time.Second
+	locateInterval   = 10 * time.Minute // between lookups of the name servers
 )
 
 // AddressSet reads and changes the A or AAAA records of one name. It reads only from authoritative
@@ -26,13 +29,14 @@ type AddressSet struct {
 	solver  *Solver
 	name    string
 	kind    uint16
-	private bool   // the addresses are not public
-	primary string // host:port; only for RFC 2136
+	private bool     // the addresses are not public
+	primary *rfc2136 // nil for other providers
 
 	zone      string
-	servers   []string // IP:port
+	servers   map[string]string // names by IP:port
 	locatedAt time.Time
 	preferred string // the server with the newest zone in the last ReadAll
+	primaryAt string // IP:port of the last connection to the primary
 }
 
 // NewAddressSet returns the record set of name that can hold addr.
@@ -41,9 +45,7 @@ func NewAddressSet(s *Solver, name string, addr netip.Addr) *AddressSet {
 	if addr.Is4() {
 		a.kind = dns.TypeA
 	}
-	if p, ok := s.Provider.(*rfc2136); ok {
-		a.primary = p.server
-	}
+	a.primary, _ = s.Provider.(*rfc2136)
 	return a
 }
 
@@ -54,104 +56,144 @@ type Answer struct {
 	IsAlias      bool         // the name is a CNAME
 	OtherVersion []netip.Addr // the addresses of the other IP version, if Addrs is empty
 	FromPrimary  bool         // so it shows every change at once
-	Anywhere     []netip.Addr // the addresses that any server has; only from ReadAll
+	// PrimaryErr is set if the primary cannot be read. The answer is then from a public server, and
+	// must not be the basis of a change.
+	PrimaryErr error
+	// ByServer has the addresses of each public server that has responded. Only ReadAll sets it.
+	ByServer map[string][]netip.Addr
 
 	serial uint32
 }
 
-// Read asks one server. It stays with that server, so that the answers do not go back in time.
-func (a *AddressSet) Read(ctx context.Context) (Answer, error) {
-	if a.primary != "" {
-		answer, err := a.readFrom(ctx, "tcp", a.primary)
-		answer.FromPrimary = true
-		return answer, err
+// Lists reports whether any server has addr.
+func (a Answer) Lists(addr netip.Addr) bool {
+	for _, addrs := range a.ByServer {
+		if slices.Contains(addrs, addr) {
+			return true
+		}
 	}
-	if a.preferred != "" {
-		if answer, err := a.readFrom(ctx, "udp", a.preferred); err == nil {
+	return slices.Contains(a.Addrs, addr)
+}
+
+// Read asks one server. It stays with that server, so that the answers seldom go back in time.
+func (a *AddressSet) Read(ctx context.Context) (Answer, error) { return a.read(ctx, false) }
+
+// ReadAll asks all servers, and returns the newest answer. It ignores servers that do not respond.
+func (a *AddressSet) ReadAll(ctx context.Context) (Answer, error) { return a.read(ctx, true) }
+
+func (a *AddressSet) read(ctx context.Context, askAll bool) (Answer, error) {
+	if a.primary == nil {
+		return a.readPublic(ctx, askAll)
+	}
+	answer, err := a.readFrom(ctx, func(ctx context.Context, name string, kind uint16) (*dns.Msg, error) {
+		return a.askPrimary(ctx, "tcp", name, kind)
+	})
+	answer.FromPrimary = true
+	if err == nil && !askAll {
+		return answer, nil
+	}
+	// A broken resolver must not delay the changes that need only the primary.
+	ctx, cancel := context.WithTimeout(ctx, secondaryTimeout)
+	defer cancel()
+	public, publicErr := a.readPublic(ctx, askAll)
+	if err != nil && publicErr == nil {
+		public.PrimaryErr = err
+		return public, nil
+	}
+	answer.ByServer = public.ByServer
+	return answer, err
+}
+
+func (a *AddressSet) readPublic(ctx context.Context, askAll bool) (Answer, error) {
+	if a.preferred != "" && !askAll {
+		if answer, err := a.readFrom(ctx, a.askServer(a.preferred)); err == nil {
 			return answer, nil
 		}
 	}
-	return a.ReadAll(ctx)
-}
-
-// ReadAll asks all servers, and returns the newest answer. It ignores servers that do not respond.
-func (a *AddressSet) ReadAll(ctx context.Context) (newest Answer, err error) {
-	if err := a.locateServers(ctx); err != nil && a.primary == "" {
+	if err := a.locateServers(ctx); err != nil {
 		return Answer{}, err
 	}
-	all, errs := make([]Answer, len(a.servers)), make([]error, len(a.servers))
+	servers := slices.Sorted(maps.Keys(a.servers))
+	all, errs := make([]Answer, len(servers)), make([]error, len(servers))
 	var wg sync.WaitGroup
-	for i, server := range a.servers {
-		wg.Go(func() {
-			var serial uint32
-			if serial, errs[i] = a.readSerial(ctx, server); errs[i] == nil {
-				all[i], errs[i] = a.readFrom(ctx, "udp", server)
-				all[i].serial = serial
-			}
-		})
+	for i, server := range servers {
+		wg.Go(func() { all[i], errs[i] = a.readWithSerial(ctx, server) })
 	}
 	wg.Wait()
-	var anywhere []netip.Addr
+	var newest Answer
+	byServer := map[string][]netip.Addr{}
 	a.preferred = ""
 	for i, answer := range all {
-		anywhere = append(anywhere, answer.Addrs...)
-		if errs[i] == nil && (a.preferred == "" || int32(answer.serial-newest.serial) > 0) { // RFC 1982
-			a.preferred, newest = a.servers[i], answer
+		if errs[i] != nil {
+			continue
+		}
+		name := a.servers[servers[i]]
+		byServer[name] = sortAddrs(append(byServer[name], answer.Addrs...))
+		if a.preferred == "" || int32(answer.serial-newest.serial) > 0 { // RFC 1982
+			a.preferred, newest = servers[i], answer
 		}
 	}
-	if a.primary != "" {
-		newest, err = a.Read(ctx)
-	} else if a.preferred == "" {
-		err = fmt.Errorf("no name server of %s responds: %w", trimDot(a.zone), errs[0])
+	if a.preferred == "" {
+		return Answer{}, fmt.Errorf("no name server of %s responds: %w", trimDot(a.zone), errs[0])
 	}
-	newest.Anywhere = sortAddrs(append(anywhere, newest.Addrs...))
-	return newest, err
+	newest.ByServer = byServer
+	return newest, nil
+}
+
+// askFunc sends one query.
+type askFunc func(ctx context.Context, name string, kind uint16) (*dns.Msg, error)
+
+// askPrimary records the primary's address, so it must not be called concurrently.
+func (a *AddressSet) askPrimary(ctx context.Context, network, name string, kind uint16) (*dns.Msg, error) {
+	res, from, err := a.primary.query(ctx, network, name, kind)
+	if err == nil {
+		a.primaryAt = from
+	}
+	return res, err
+}
+
+// askServer returns the function for a public server, which may be the primary.
+func (a *AddressSet) askServer(server string) askFunc {
+	return func(ctx context.Context, name string, kind uint16) (*dns.Msg, error) {
+		if server == a.primaryAt {
+			res, _, err := a.primary.query(ctx, "tcp", name, kind)
+			return res, err
+		}
+		return a.solver.askAuthority(ctx, "udp", server, name, kind)
+	}
 }
 
 // IsReachable reports whether a name server responds over the set's own IP version. A primary on a
 // private network says nothing about public addresses.
 func (a *AddressSet) IsReachable(ctx context.Context) bool {
-	version := "6"
-	if a.kind == dns.TypeA {
-		version = "4"
-	}
-	primary, err := netip.ParseAddrPort(a.primary)
-	if a.primary != "" && (err != nil || a.private || node.IsPublicAddr(primary.Addr())) {
-		if _, err := askAuthority(ctx, "tcp"+version, a.primary, a.name, a.kind); err == nil {
-			return true
+	is4 := a.kind == dns.TypeA
+	if a.primary != nil {
+		addr, err := netip.ParseAddrPort(a.primary.server)
+		if err != nil || a.private || node.IsPublicAddr(addr.Addr()) {
+			if _, _, err := a.primary.query(ctx, withIPVersion("tcp", is4), a.name, a.kind); err == nil {
+				return true
+			}
 		}
 	}
-	if a.locateServers(ctx) != nil {
-		return false
-	}
-	responded := errors.New("a server has responded")
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
-	for _, server := range a.servers {
-		wg.Go(func() {
-			if _, err := askAuthority(ctx, "udp"+version, server, a.name, a.kind); err == nil {
-				cancel(responded)
-			}
-		})
-	}
-	wg.Wait()
-	return context.Cause(ctx) == responded
+	return a.locateServers(ctx) == nil && a.solver.anyResponds(ctx, slices.Collect(maps.Keys(a.servers)), is4, a.name)
 }
 
 // locateZone asks the primary if there is one, because the resolver may have died with a host.
 func (a *AddressSet) locateZone(ctx context.Context) (err error) {
+	if a.zone == "" && a.primary != nil {
+		a.zone, err = findZone(ctx, a.name, func(ctx context.Context, name string, kind uint16) (*dns.Msg, error) {
+			return a.askPrimary(ctx, "tcp", name, kind)
+		})
+	}
 	if a.zone != "" {
 		return nil
 	}
-	ask := a.solver.resolve
-	if a.primary != "" {
-		ask = func(ctx context.Context, name string, kind uint16) (*dns.Msg, error) {
-			return askAuthority(ctx, "tcp", a.primary, name, kind)
-		}
+	zone, resolverErr := findZone(ctx, a.name, a.solver.resolve)
+	if resolverErr != nil {
+		return cmp.Or(err, resolverErr)
 	}
-	a.zone, err = findZone(ctx, a.name, ask)
-	return err
+	a.zone = zone
+	return nil
 }
 
 // locateServers looks up the name servers when that is due. After an error, the known ones stay.
@@ -166,9 +208,11 @@ func (a *AddressSet) locateServers(ctx context.Context) error {
 	}
 	a.locatedAt = time.Now()
 	servers, err := a.solver.findNameServers(ctx, a.zone)
-	var addrs []string
+	addrs := map[string]string{}
 	for _, server := range servers {
-		addrs = append(addrs, server.addrs...)
+		for _, addr := range server.addrs {
+			addrs[addr] = server.name
+		}
 	}
 	switch {
 	case len(addrs) > 0:
@@ -182,19 +226,23 @@ func (a *AddressSet) locateServers(ctx context.Context) error {
 	return nil
 }
 
-func (a *AddressSet) readSerial(ctx context.Context, server string) (uint32, error) {
-	res, err := askAuthority(ctx, "udp", server, a.zone, dns.TypeSOA)
+func (a *AddressSet) readWithSerial(ctx context.Context, server string) (Answer, error) {
+	ask := a.askServer(server)
+	res, err := ask(ctx, a.zone, dns.TypeSOA)
 	if err != nil {
-		return 0, err
+		return Answer{}, err
 	}
-	if records := answers[*dns.SOA](res, a.zone); len(records) > 0 {
-		return records[0].Serial, nil
+	records := answers[*dns.SOA](res, a.zone)
+	if len(records) == 0 {
+		return Answer{}, fmt.Errorf("%s does not have the zone", server)
 	}
-	return 0, fmt.Errorf("%s does not have the zone", server)
+	answer, err := a.readFrom(ctx, ask)
+	answer.serial = records[0].Serial
+	return answer, err
 }
 
-func (a *AddressSet) readFrom(ctx context.Context, network, server string) (Answer, error) {
-	res, err := askAuthority(ctx, network, server, a.name, a.kind)
+func (a *AddressSet) readFrom(ctx context.Context, ask askFunc) (Answer, error) {
+	res, err := ask(ctx, a.name, a.kind)
 	if err != nil {
 		return Answer{}, err
 	}
@@ -206,7 +254,7 @@ func (a *AddressSet) readFrom(ctx context.Context, network, server string) (Answ
 	if a.kind == other {
 		other = dns.TypeAAAA
 	}
-	if res, err = askAuthority(ctx, network, server, a.name, other); err != nil {
+	if res, err = ask(ctx, a.name, other); err != nil {
 		return Answer{}, err
 	}
 	return Answer{OtherVersion: parseAnswer(res, a.name, other).Addrs}, nil
@@ -234,18 +282,4 @@ func parseAnswer(res *dns.Msg, name string, kind uint16) (answer Answer) {
 func sortAddrs(addrs []netip.Addr) []netip.Addr {
 	slices.SortFunc(addrs, netip.Addr.Compare)
 	return slices.Compact(addrs)
-}
-
-// askAuthority is like query, but requires an authoritative answer.
-func askAuthority(ctx context.Context, network, server, name string, kind uint16) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	res, err := query(ctx, network, server, name, kind, false)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return nil, fmt.Errorf("%s does not respond", server)
-	case err == nil && !res.Authoritative:
-		return nil, fmt.Errorf("%s is not authoritative for %s", server, trimDot(name))
-	}
-	return res, err
 }

@@ -42,23 +42,52 @@ func TestReadPrefersTheNewestZone(t *testing.T) {
 	expect := func(set *AddressSet, want string) {
 		t.Helper()
 		a, err := set.Read(t.Context())
-		if got := fmt.Sprint(a.Addrs, a.TTL, a.IsAlias, a.OtherVersion, a.Anywhere, err); got != want {
+		if got := fmt.Sprint(a.Addrs, a.TTL, a.IsAlias, a.OtherVersion, a.ByServer, err); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 	v4, v6 := NewAddressSet(s, "example.test", testAddrs("1")[0]), NewAddressSet(s, "example.test", netip.IPv6Loopback())
-	expect(v4, "[192.0.2.2] 1m30s false [] [192.0.2.1 192.0.2.2] <nil>")
-	expect(v4, "[192.0.2.2] 1m30s false [] [] <nil>")
-	expect(v6, "[] 0s false [192.0.2.2] [] <nil>")
-	expect(NewAddressSet(s, "www.example.test", testAddrs("1")[0]), "[] 0s true [] [] <nil>")
+	expect(v4, "[192.0.2.2] 1m30s false [] map[ns-127-0-0-1.example.test:[192.0.2.1 192.0.2.2] ns-127-0-0-2.example.test:[192.0.2.2]] <nil>")
+	expect(v4, "[192.0.2.2] 1m30s false [] map[] <nil>")
+	expect(v6, "[] 0s false [192.0.2.2] map[ns-127-0-0-1.example.test:[] ns-127-0-0-2.example.test:[]] <nil>")
+	expect(NewAddressSet(s, "www.example.test", testAddrs("1")[0]), "[] 0s true [] map[ns-127-0-0-1.example.test:[] ns-127-0-0-2.example.test:[]] <nil>")
 	if !v4.IsReachable(t.Context()) || v6.IsReachable(t.Context()) {
 		t.Error("want the name servers to be reachable only over IPv4")
 	}
 	fresh.Refuse(func(*dns.Msg) bool { return true })
-	expect(v4, "[192.0.2.1 192.0.2.2] 1m30s false [] [192.0.2.1 192.0.2.2] <nil>")
+	expect(v4, "[192.0.2.1 192.0.2.2] 1m30s false [] map[ns-127-0-0-1.example.test:[192.0.2.1 192.0.2.2]] <nil>")
 	stale.Refuse(func(*dns.Msg) bool { return true })
 	if a, err := v4.Read(t.Context()); err == nil {
 		t.Errorf("refusals are read as %+v", a)
+	}
+}
+
+// A server with views selects one by the key, so it must never get an unsigned query.
+func TestReadFromThePrimary(t *testing.T) {
+	t.Parallel()
+	port := fmt.Sprint(lab.Port(t))
+	zone := append(dnstest.Zone("example.test.", "127.0.0.1", "127.0.0.2"), "example.test. A 192.0.2.1")
+	primary := dnstest.Start(t, "127.0.0.1:"+port, zone...)
+	secondary := dnstest.Start(t, "127.0.0.2:"+port, append(zone, "example.test. A 192.0.2.2")...)
+	primary.Refuse(func(req *dns.Msg) bool { return req.IsTsig() == nil })
+	newSet := func(key string) *AddressSet {
+		s := &Solver{Resolvers: []string{secondary.Addr}, Port: port}
+		s.Provider = NewRFC2136(s, primary.Addr, dnstest.KeyName, "hmac-sha256", []byte(key))
+		return NewAddressSet(s, "example.test", testAddrs("1")[0])
+	}
+	set := newSet(dnstest.Key)
+	a, err := set.ReadAll(t.Context())
+	if err != nil || !a.FromPrimary || !slices.Equal(a.Addrs, testAddrs("1")) || len(a.ByServer) != 2 || !a.Lists(testAddrs("2")[0]) {
+		t.Errorf("got %+v, %v", a, err)
+	}
+	a, err = newSet("wrong").Read(t.Context())
+	if err != nil || a.FromPrimary || !strings.Contains(fmt.Sprint(a.PrimaryErr), "NOTAUTH") {
+		t.Errorf("with a wrong key, got %+v, %v", a, err)
+	}
+	primary.Refuse(func(*dns.Msg) bool { return true })
+	a, err = set.Read(t.Context())
+	if err != nil || a.FromPrimary || a.PrimaryErr == nil || !slices.Equal(a.Addrs, testAddrs("12")) {
+		t.Errorf("without the primary, got %+v, %v", a, err)
 	}
 }
 
@@ -101,7 +130,8 @@ func TestReplaceAddressesInKnot(t *testing.T) {
 	lab.Start(t, exec.Command("knotd", "--config", dir+"/conf"))
 	ctx, server := t.Context(), fmt.Sprint("127.0.0.1:", port)
 	newSet := func(key, name string, addr netip.Addr) *AddressSet {
-		s := &Solver{Provider: NewRFC2136(server, key, "hmac-sha256", []byte("secret")), Timeout: time.Minute}
+		s := &Solver{Timeout: time.Minute, Resolvers: []string{server}, Port: fmt.Sprint(port)}
+		s.Provider = NewRFC2136(s, server, key, "hmac-sha256", []byte("secret"))
 		return NewAddressSet(s, name+".example.test", addr)
 	}
 	set := newSet("all", "www", testAddrs("1")[0])
@@ -114,8 +144,8 @@ func TestReplaceAddressesInKnot(t *testing.T) {
 	if err := set.CheckCredentials(ctx, current); err != nil {
 		t.Error(err)
 	}
-	if serial, err := set.readSerial(ctx, server); serial != 1 {
-		t.Errorf("after the checks, the serial is %d (%v), want 1", serial, err)
+	if a, err := set.readWithSerial(ctx, server); a.serial != 1 {
+		t.Errorf("after the checks, the serial is %d (%v), want 1", a.serial, err)
 	}
 	checkRacingChanges(t, set, func() []netip.Addr {
 		current, _ = set.Read(ctx)

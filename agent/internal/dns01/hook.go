@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
-	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/miekg/dns"
+
+	"backhand/agent/internal/component"
 )
 
 type hook string
@@ -58,15 +57,9 @@ func (h hook) remedy(table string) string {
 	return "run " + table + ".hook by hand as the agent's user to see its output, correct it, then reload"
 }
 
-// run discards the program's output, which may contain credentials that the agent does not know.
 func (h hook) run(ctx context.Context, zone string, env []string, args ...string) error {
-	cmd := exec.CommandContext(ctx, string(h), args...)
-	cmd.Env = append(append(os.Environ(), env...), "BACKHAND_DNS_ZONE="+zone)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	runtime.LockOSThread() // Pdeathsig is sent when the thread ends
-	defer runtime.UnlockOSThread()
-	if err := cmd.Run(); err != nil {
+	program := component.Program{Path: string(h), Args: args, Env: append(append(os.Environ(), env...), "BACKHAND_DNS_ZONE="+zone)}
+	if err := program.Run(ctx); err != nil {
 		return fmt.Errorf("the hook failed: %w", err)
 	}
 	return nil

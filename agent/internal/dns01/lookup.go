@@ -41,7 +41,7 @@ func (s *Solver) Locate(ctx context.Context, host, value string) (Record, error)
 }
 
 // findZone returns the zone that contains name.
-func findZone(ctx context.Context, name string, ask func(context.Context, string, uint16) (*dns.Msg, error)) (string, error) {
+func findZone(ctx context.Context, name string, ask askFunc) (string, error) {
 	for _, i := range dns.Split(name) {
 		zone := name[i:]
 		res, err := ask(ctx, zone, dns.TypeSOA)
@@ -155,7 +155,7 @@ func (s *Solver) resolve(ctx context.Context, name string, kind uint16) (res *dn
 	resolvers = s.deadResolvers.sortLast(resolvers)
 	for range 2 { // a datagram may be lost
 		for i, addr := range resolvers {
-			if res, err = query(ctx, "udp", addr, name, kind, true); err == nil {
+			if res, err = s.query(ctx, "udp", addr, name, kind, true); err == nil {
 				s.deadResolvers.add(resolvers[:i]...)
 				s.deadResolvers.remove(addr)
 				return res, nil
@@ -180,12 +180,12 @@ func readSystemResolvers() (addrs []string, _ error) {
 }
 
 // query asks one server. A name that does not exist is not an error.
-func query(ctx context.Context, network, addr, name string, kind uint16, recursive bool) (*dns.Msg, error) {
+func (s *Solver) query(ctx context.Context, network, addr, name string, kind uint16, recursive bool) (*dns.Msg, error) {
 	req := new(dns.Msg).SetQuestion(name, kind).SetEdns0(1232, false)
 	req.RecursionDesired = recursive
-	res, err := exchange(ctx, &dns.Client{Net: network, Timeout: queryTimeout}, addr, req)
+	res, _, err := s.exchange(ctx, &dns.Client{Net: network, Timeout: queryTimeout}, addr, req)
 	if res != nil && res.Truncated {
-		res, err = exchange(ctx, &dns.Client{Net: "tcp", Timeout: queryTimeout}, addr, req)
+		res, _, err = s.exchange(ctx, &dns.Client{Net: "tcp", Timeout: queryTimeout}, addr, req)
 	}
 	if err != nil {
 		return nil, err
@@ -196,16 +196,67 @@ func query(ctx context.Context, network, addr, name string, kind uint16, recursi
 	return res, nil
 }
 
-// exchange is like client.ExchangeContext, but also returns when ctx is canceled.
-func exchange(ctx context.Context, client *dns.Client, addr string, req *dns.Msg) (*dns.Msg, error) {
-	conn, err := client.DialContext(ctx, addr)
+// askAuthority is like query, but requires an authoritative answer.
+func (s *Solver) askAuthority(ctx context.Context, network, server, name string, kind uint16) (*dns.Msg, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	res, err := s.query(ctx, network, server, name, kind, false)
+	return res, checkAuthority(ctx, res, err, server, name)
+}
+
+// checkAuthority returns an error unless a query has received an authoritative answer.
+func checkAuthority(ctx context.Context, res *dns.Msg, err error, server, name string) error {
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%s does not respond", server)
+	case err == nil && !res.Authoritative:
+		return fmt.Errorf("%s is not authoritative for %s", server, trimDot(name))
+	}
+	return err
+}
+
+// anyResponds reports whether one of the servers responds over the given IP version.
+func (s *Solver) anyResponds(ctx context.Context, servers []string, is4 bool, name string) bool {
+	responded := errors.New("a server has responded")
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	for _, server := range servers {
+		wg.Go(func() {
+			if _, err := s.askAuthority(ctx, withIPVersion("udp", is4), server, name, dns.TypeA); err == nil {
+				cancel(responded)
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx) == responded
+}
+
+func withIPVersion(network string, is4 bool) string {
+	if is4 {
+		return network + "4"
+	}
+	return network + "6"
+}
+
+// exchange is like client.ExchangeContext, but also returns when ctx is canceled. It returns the
+// server's IP address and port with the response.
+func (s *Solver) exchange(ctx context.Context, client *dns.Client, addr string, req *dns.Msg) (*dns.Msg, string, error) {
+	conn, err := s.dial(ctx, &net.Dialer{Timeout: client.Timeout}, client.Net, addr)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	res, _, err := client.ExchangeWithConn(req, conn)
-	return res, err
+	res, _, err := client.ExchangeWithConn(req, &dns.Conn{Conn: conn})
+	return res, conn.RemoteAddr().String(), err
+}
+
+func (s *Solver) dial(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
+	if s.Dial != nil {
+		return s.Dial(ctx, d, network, addr)
+	}
+	return d.DialContext(ctx, network, addr)
 }
 
 // answers returns the records of type T that name itself has, without those of an alias's target.

@@ -122,7 +122,7 @@ func (s *Solver) poll(ctx context.Context, servers []nameServer, r Record, brief
 			wg.Go(func() {
 				ctx, cancel := limitIfDead(ctx, brief && s.deadServers.has(addr))
 				defer cancel()
-				responses[i][j], _ = query(ctx, "udp", addr, r.Name, dns.TypeTXT, false)
+				responses[i][j], _ = s.query(ctx, "udp", addr, r.Name, dns.TypeTXT, false)
 			})
 		}
 	}

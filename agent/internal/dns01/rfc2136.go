@@ -12,12 +12,15 @@ import (
 	"github.com/miekg/dns"
 )
 
-type rfc2136 struct{ server, keyName, algorithm, secret string }
+type rfc2136 struct {
+	server, keyName, algorithm, secret string
+	solver                             *Solver // opens the connections
+}
 
-// NewRFC2136 returns a provider that sends dynamic updates to server, a host:port, and signs them
-// with a TSIG key. algorithm is a name such as "hmac-sha256".
-func NewRFC2136(server, keyName, algorithm string, key []byte) Provider {
-	return &rfc2136{server, dns.CanonicalName(keyName), dns.CanonicalName(algorithm), base64.StdEncoding.EncodeToString(key)}
+// NewRFC2136 returns a provider for s that sends dynamic updates to server, a host:port, and signs
+// them with a TSIG key. algorithm is a name such as "hmac-sha256".
+func NewRFC2136(s *Solver, server, keyName, algorithm string, key []byte) Provider {
+	return &rfc2136{server, dns.CanonicalName(keyName), dns.CanonicalName(algorithm), base64.StdEncoding.EncodeToString(key), s}
 }
 
 func (p *rfc2136) add(ctx context.Context, r Record) error {
@@ -86,21 +89,38 @@ func (p *rfc2136) update(ctx context.Context, r Record, edit func(*dns.Msg, []dn
 }
 
 func (p *rfc2136) send(ctx context.Context, req *dns.Msg) error {
+	_, _, err := p.exchange(ctx, "tcp", req)
+	return err
+}
+
+// query is signed, because a server with several views of the zone may select one by the key.
+func (p *rfc2136) query(ctx context.Context, network, name string, kind uint16) (res *dns.Msg, from string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	req := new(dns.Msg).SetQuestion(name, kind)
+	req.RecursionDesired = false
+	res, from, err = p.exchange(ctx, network, req)
+	return res, from, checkAuthority(ctx, res, err, p.server, name)
+}
+
+// exchange sends a signed message, and requires a signed response.
+func (p *rfc2136) exchange(ctx context.Context, network string, req *dns.Msg) (res *dns.Msg, from string, err error) {
 	req.SetTsig(p.keyName, p.algorithm, maxClockSkew, time.Now().Unix())
 	// The client's own timeout must not come before that of ctx.
-	client := &dns.Client{Net: "tcp", Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
-	res, err := exchange(ctx, client, p.server, req)
+	client := &dns.Client{Net: network, Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
+	res, from, err = p.solver.exchange(ctx, client, p.server, req)
 	switch {
-	case res != nil && (res.Rcode == dns.RcodeNXRrset || res.Rcode == dns.RcodeYXRrset):
-		return ErrConflict
-	case res != nil && res.Rcode != dns.RcodeSuccess:
+	case res == nil:
+	case res.Rcode == dns.RcodeNXRrset || res.Rcode == dns.RcodeYXRrset:
+		err = ErrConflict
+	case res.Rcode != dns.RcodeSuccess && (res.Rcode != dns.RcodeNameError || res.Opcode != dns.OpcodeQuery):
 		code := dns.RcodeToString[res.Rcode]
 		if t := res.IsTsig(); t != nil && t.Error != 0 {
 			code += " (" + dns.RcodeToString[int(t.Error)] + ")"
 		}
-		return fmt.Errorf("%s responded with %s", p.server, code)
+		err = fmt.Errorf("%s responded with %s", p.server, code)
 	case err == nil && res.IsTsig() == nil:
-		return errors.New("the response is not signed")
+		err = errors.New("the response is not signed")
 	}
-	return err
+	return res, from, err
 }

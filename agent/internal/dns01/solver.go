@@ -5,6 +5,7 @@
 //	propagation.go    waiting until it is visible, and its TTL
 //	address_set.go    reading address records
 //	address_change.go replacing them
+//	published.go      reading the addresses of a name as clients resolve it
 //	dead_servers.go   servers that recently failed to respond
 //	lookup.go         the name and zone of a record, and the zone's name servers
 //	rfc2136.go        the provider for dynamic updates
@@ -18,6 +19,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 )
@@ -56,6 +58,8 @@ type Solver struct {
 	PropagationTimeout time.Duration // for the record to reach all name servers; 0 skips the check
 	PropagationDelay   time.Duration // after that
 	Port               string        // of authoritative name servers; "" for 53
+	// Dial opens the connections for queries. If it is nil, the operating system does.
+	Dial func(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error)
 
 	deadServers, deadResolvers deadSet
 }

@@ -25,10 +25,9 @@ const testTXT = "_acme-challenge.example.test. TXT one"
 func newSolver(t *testing.T, records ...string) (*Solver, *dnstest.Server) {
 	port := fmt.Sprint(lab.Port(t))
 	server := dnstest.Start(t, "127.0.0.1:"+port, records...)
-	return &Solver{
-		Provider: NewRFC2136(server.Addr, "Acme", "hmac-sha256", []byte(dnstest.Key)),
-		Timeout:  time.Minute, Resolvers: []string{server.Addr}, PropagationTimeout: time.Minute, Port: port,
-	}, server
+	s := &Solver{Timeout: time.Minute, Resolvers: []string{server.Addr}, PropagationTimeout: time.Minute, Port: port}
+	s.Provider = NewRFC2136(s, server.Addr, "Acme", "hmac-sha256", []byte(dnstest.Key))
+	return s, server
 }
 
 func waitForRecord(ctx context.Context, s *Solver) error {
@@ -192,7 +191,7 @@ func TestRFC2136(t *testing.T) {
 	t.Parallel()
 	s, server := newSolver(t)
 	checkSingleValues(t, s, server.Values)
-	s.Provider = NewRFC2136(server.Addr, "acme", "hmac-sha256", []byte("hunter2"))
+	s.Provider = NewRFC2136(s, server.Addr, "acme", "hmac-sha256", []byte("hunter2"))
 	wantError(t, s.Add(t.Context(), testRecord), "responded with NOTAUTH", "key_file")
 }
 

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -19,7 +20,7 @@ const checkTimeout = 25 * time.Second
 func Check(ctx context.Context, cfg *config.Config, solver *dns01.Solver) []doctor.Result {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	keepers := newKeepers(cfg.DNSFailover, cfg.Node.Name, solver)
+	keepers := newKeepers(cfg.DNSFailover, "", solver)
 	results := make([]doctor.Result, len(keepers))
 	var wg sync.WaitGroup
 	for i, k := range keepers {
@@ -35,11 +36,14 @@ func Check(ctx context.Context, cfg *config.Config, solver *dns01.Solver) []doct
 func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy string) {
 	h := &k.history
 	var err error
-	if h.answer, err = k.set.Read(ctx); err != nil {
+	h.answer, err = k.set.ReadAll(ctx)
+	if err := cmp.Or(err, h.answer.PrimaryErr); err != nil {
 		return doctor.Fail, fmt.Sprintf("cannot read %s: %v", k.describeSet(), err), readRemedy
 	}
 	text = fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
-	switch {
+	switch stale := h.findStaleRecords(h.answer); {
+	case len(stale) > 0:
+		return doctor.Fail, k.describeStale(stale[0]), "if this lasts for a minute, " + staleRemedy
 	case h.pointsElsewhere():
 		return doctor.Fail, k.describeElsewhere(), elsewhereRemedy
 	case !k.canWrite():

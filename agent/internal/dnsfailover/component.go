@@ -2,25 +2,36 @@ package dnsfailover
 
 import (
 	"context"
+	"fmt"
+	"net/netip"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 	"backhand/status"
 )
 
 // Component runs DNS failover in an agent. Without [config.DNSFailover.Names], it does nothing.
 type Component struct {
 	component.Base
-	Condition  func(name string) Condition
-	Watch      func(context.Context) // keeps Condition up to date while the feature is on
-	SendsBeats func(node string) bool
+	Condition func(name string) Condition
+	Watch     func(context.Context) // keeps Condition up to date while the feature is on
+	// SendsBeats reports whether a live node has the name or one of the addresses.
+	SendsBeats func(name string, addrs []netip.Addr) bool
 	NewSolver  func(config.ACMEDNS) *dns01.Solver
+	Dial       outside.DialFunc
+	LocalAddrs func() []netip.Addr
 	AddEvent   func(status.Event)
+	Load       func() Saved
+	Save       func(Saved)
 
+	memory  *memory // nil until the feature is on
+	host    string
 	keepers atomic.Pointer[[]*keeper]
 	stops   []func()
 }
@@ -28,29 +39,57 @@ type Component struct {
 // Prepare restarts the keepers only if their settings change, so that other reloads neither delay
 // a removal nor reset the limits on writes.
 func (c *Component) Prepare(old, cfg *config.Config) (component.Change, error) {
-	f := cfg.DNSFailover
-	if old != nil && old.Node.Name == cfg.Node.Name && reflect.DeepEqual(old.DNSFailover, f) {
-		return component.Change{}, nil
-	}
 	return component.Change{Commit: func(g *component.Group) {
-		for _, stop := range c.stops {
-			stop()
+		f, host := cfg.DNSFailover, ""
+		if len(f.Names) > 0 {
+			if c.memory == nil {
+				c.memory = &memory{save: c.Save, state: c.Load()}
+			}
+			host = c.memory.identify(f, cfg.Node.Name, c.LocalAddrs())
 		}
-		c.stops = nil
-		keepers := newKeepers(f, cfg.Node.Name, c.NewSolver(f.DNS))
-		if len(keepers) > 0 {
-			c.stops = append(c.stops, g.Go(c.Watch))
+		if old == nil || host != c.host || !reflect.DeepEqual(old.DNSFailover, f) {
+			c.host = host
+			c.restartKeepers(g, f)
 		}
-		for _, k := range keepers {
-			p := newProber(k.name, f.Port, f.TLS, c.SendsBeats)
-			k.probeAll, k.condition, k.addEvent = p.probeAll, c.Condition, c.AddEvent
-			c.stops = append(c.stops, g.Go(func(ctx context.Context) {
-				defer p.transport.CloseIdleConnections()
-				k.run(ctx)
-			}))
-		}
-		c.keepers.Store(&keepers)
 	}}, nil
+}
+
+func (c *Component) restartKeepers(g *component.Group, f config.DNSFailover) {
+	for _, stop := range c.stops {
+		stop()
+	}
+	c.stops = nil
+	keepers := newKeepers(f, c.host, c.NewSolver(f.DNS))
+	if len(keepers) > 0 {
+		c.stops = append(c.stops, g.Go(c.Watch))
+		c.memory.forget(func(addr netip.Addr) bool { return !keepers[0].history.isOurs(addr) })
+	}
+	sendsBeats := func(host string) bool { return c.SendsBeats(host, f.Hosts[host]) }
+	for _, k := range keepers {
+		p := prober{outside.NewProber(k.name, c.Dial), f.Port, f.TLS, sendsBeats}
+		k.probeAll, k.condition, k.addEvent, k.localAddrs, k.memory = p.probeAll, c.Condition, c.AddEvent, c.LocalAddrs, c.memory
+		c.stops = append(c.stops, g.Go(func(ctx context.Context) {
+			defer p.Close()
+			k.run(ctx)
+		}))
+	}
+	c.keepers.Store(&keepers)
+}
+
+// Forget stops reporting the missing hosts that match by name or address, and describes them.
+func (c *Component) Forget(matches func(name string, addr netip.Addr) bool) (forgotten []string) {
+	for _, k := range c.listKeepers() {
+		k.mu.Lock()
+		for _, p := range k.history.peers {
+			addrs := k.settings.Hosts[p.name]
+			isNamed := slices.ContainsFunc(addrs, func(a netip.Addr) bool { return matches(p.name, a) })
+			if isNamed && !p.responds() && k.memory.forget(func(a netip.Addr) bool { return a == p.addr }) {
+				forgotten = append(forgotten, fmt.Sprintf("%s (%v in DNS)", p.name, p.addr))
+			}
+		}
+		k.mu.Unlock()
+	}
+	return forgotten
 }
 
 func (c *Component) listKeepers() []*keeper {

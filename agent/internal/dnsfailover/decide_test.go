@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/agent/config"
+	"backhand/agent/internal/outside"
 	"backhand/gossip/doctor"
 	"backhand/status"
 )
@@ -105,6 +107,7 @@ func TestFailedRemovalStaysVisible(t *testing.T) {
 		w.wait(6 * time.Minute)
 		w.expectText(a.findings(), "BADSIG")
 		w.wait(6 * time.Minute)
+		a.memory.forget(func(netip.Addr) bool { return true })
 		w.expectText(a.findings(), "")
 		c.start()
 		w.wait(65 * time.Second)
@@ -278,4 +281,199 @@ func TestWithoutProvider(t *testing.T) {
 		w.expectText(a.progress().Wait, "")
 		w.expectText(fmt.Sprint(a.progress().Warnings), "still points at 192.0.2.1")
 	})
+}
+
+func TestAnycastLagGivesOneEvent(t *testing.T) {
+	testCluster(t, "cloudflare", func(w *world, a, b, c *host) {
+		w.isAnycast, a.lag, b.lag = true, 30*time.Second, 30*time.Second
+		c.stop()
+		w.expectZone(2*time.Minute, "12")
+		w.expectWrites(1, 2)
+		if a.events != 1 || b.events != 1 {
+			t.Errorf("the hosts report %d and %d changes, want 1 each", a.events, b.events)
+		}
+		b.Drained = true
+		w.expectZone(38*time.Second, "1")
+		b.Drained = false
+		w.expectZone(20*time.Second, "12")
+	})
+}
+
+func TestExhaustedWritesAreReported(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, _, _ *host) {
+		for range maxWrites + 1 {
+			a.Drained = !a.Drained
+			w.wait(10 * time.Second)
+		}
+		w.expectText(a.findings(), "used up its writes to the IPv4 addresses of example.com, so the change of 192.0.2.1 waits")
+		w.expectZone(budgetPeriod, "23")
+		w.expectText(a.findings(), "")
+	})
+}
+
+func TestStaleNameServerIsNamed(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, _, c *host) {
+		w.stuck = w.zone(0)
+		c.stop()
+		w.expectZone(15*time.Second, "12")
+		a.memory.forget(func(netip.Addr) bool { return true })
+		w.wait(50 * time.Second)
+		w.expectText(a.findings(), "")
+		w.wait(15 * time.Second)
+		w.expectText(a.findings(), "the name server stuck still gives clients 192.0.2.3 for example.com")
+		if row := a.keeper.listAddresses(decision{}, time.Now())[2]; !row.Failing {
+			t.Errorf("got %+v, want a failing address", row)
+		}
+		w.stuck = nil
+		w.wait(15 * time.Second)
+		w.expectText(a.findings(), "")
+	})
+}
+
+func TestDeadPrimaryHidesNoDeadAddress(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, _, c *host) {
+		w.primaryErr = errors.New("the primary does not respond")
+		c.stop()
+		w.expectZone(time.Minute, "123")
+		w.expectText(a.findings(), "the primary does not respond; allow DNS queries")
+		w.expectText(a.findings(), "example.com points at 192.0.2.3 (www3), which does not respond")
+		w.primaryErr = nil
+		w.expectZone(5*time.Second, "12")
+	})
+}
+
+func TestHookIsNotRunWithAnOutdatedSet(t *testing.T) {
+	testCluster(t, "hook", func(w *world, a, b, _ *host) {
+		w.wait(10 * time.Second) // past the periodic comparison
+		w.newest, a.Drained = []netip.Addr{a.addr, b.addr}, true
+		w.wait(20 * time.Second)
+		w.expectWrites(0, 0)
+		w.newest = nil
+		w.expectZone(30*time.Second, "23")
+	})
+}
+
+func TestOnlyAProbeForItsAddressConfirmsAHost(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, b, c *host) {
+		w.setZone(a.addr, b.addr)
+		c.isFirewalled = true
+		c.start()
+		component := &Component{}
+		component.keepers.Store(&[]*keeper{c.keeper})
+		probe := func(name string, addr netip.Addr) bool {
+			w.mu.Unlock()
+			defer w.mu.Lock()
+			_, ok := component.AnswerProbe(name, addr)
+			return ok
+		}
+		if probe("example.com", foreignAddr) || probe("example.com", netip.Addr{}) || probe("example.org", c.addr) {
+			t.Error("the host responds for another address or name")
+		}
+		w.expectZone(time.Minute, "12")
+		probe("example.com", c.addr)
+		w.expectZone(5*time.Second, "123")
+	})
+}
+
+func TestLostAddressIsNeverPublished(t *testing.T) {
+	for name, local := range map[string]string{"renumbered": "198.51.100.7", "NAT has changed": "10.0.0.3"} {
+		t.Run(name, func(t *testing.T) {
+			testCluster(t, "rfc2136", func(w *world, _, _, c *host) {
+				c.local, c.isFirewalled = []netip.Addr{netip.MustParseAddr(local)}, true
+				c.start()
+				w.expectZone(time.Hour, "12")
+				w.expectWrites(1, 2)
+				w.expectText(c.findings(), "dns_failover.hosts")
+			})
+		})
+	}
+	testCluster(t, "rfc2136", func(w *world, a, b, c *host) {
+		c.local, c.isFirewalled = []netip.Addr{foreignAddr}, true
+		for _, h := range w.hosts { // the others never reach it, but receive its beats
+			h.start()
+		}
+		w.expectZone(time.Minute, "12")
+		a.stop()
+		b.stop()
+		w.expectZone(time.Hour, "12")
+	})
+}
+
+func TestTranslatedAddressIsPublished(t *testing.T) {
+	for name, local := range map[string]string{"floating": "198.51.100.7", "NAT": "10.0.0.3"} {
+		t.Run(name, func(t *testing.T) {
+			testCluster(t, "rfc2136", func(w *world, a, b, c *host) {
+				c.local = []netip.Addr{netip.MustParseAddr(local)}
+				w.expectZone(time.Hour, "123")
+				w.expectText(c.findings(), "")
+				c.Drained = true
+				w.expectZone(10*time.Second, "12")
+				a.stop()
+				b.stop()
+				w.expectZone(time.Minute, "3")
+			})
+		})
+	}
+}
+
+func TestAnotherServerKeepsNoHostPublished(t *testing.T) {
+	for _, kind := range []outside.Kind{outside.Foreign, outside.Connected, outside.OtherSite} {
+		testCluster(t, "rfc2136", func(w *world, _, _, c *host) {
+			c.stop()
+			c.successor = kind
+			w.expectZone(15*time.Second, "12")
+		})
+	}
+	// A released agent, one at its connection limit, and one that lacks [dns_failover].
+	for _, kind := range []outside.Kind{outside.Unmanaged, outside.Connected, outside.OtherSite} {
+		testCluster(t, "rfc2136", func(w *world, _, _, c *host) {
+			c.successor = kind
+			w.expectZone(time.Hour, "123")
+			w.expectWrites(0, 0)
+		})
+	}
+}
+
+func TestMissingHostIsReportedUntilForgotten(t *testing.T) {
+	const text = "www3 (192.0.2.3) has left DNS without a drain"
+	testCluster(t, "rfc2136", func(w *world, a, b, c *host) {
+		b.Drained = true
+		w.wait(10 * time.Second)
+		b.stop()
+		c.stop()
+		w.wait(2 * time.Hour)
+		a.start()
+		w.wait(time.Minute)
+		if got := a.findings(); !strings.Contains(got, text) || strings.Contains(got, "www2") {
+			t.Errorf("got %q, want only %q", got, text)
+		}
+		component := &Component{}
+		component.keepers.Store(&[]*keeper{a.keeper})
+		w.expectText(fmt.Sprint(component.Forget(func(name string, _ netip.Addr) bool { return name == "www3" })), "www3")
+		a.start()
+		w.wait(time.Minute)
+		w.expectText(a.findings(), "")
+	})
+}
+
+func TestHostIsKnownByAddress(t *testing.T) {
+	one, two, private := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("10.0.0.1")
+	f := config.DNSFailover{Hosts: map[string][]netip.Addr{"www1": {one}, "www2": {two}}}
+	for _, c := range []struct {
+		name, previous string
+		local          []netip.Addr
+		want           string
+	}{
+		{"vps-4711", "", []netip.Addr{two}, "www2"},
+		{"www1", "www1", []netip.Addr{two}, "www2"},
+		{"www2", "", []netip.Addr{one, two}, "www2"},
+		{"www2", "www1", []netip.Addr{private}, "www2"}, // a copy of a disk
+		{"vps-4711", "www2", []netip.Addr{private}, "www2"},
+		{"vps-4711", "www9", []netip.Addr{private}, ""},
+	} {
+		m := memory{save: func(Saved) {}, state: Saved{Host: c.previous}}
+		if got := m.identify(f, c.name, c.local); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
 }

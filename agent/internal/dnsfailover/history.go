@@ -1,12 +1,14 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
 	"time"
 
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	errorMemory = 10 * time.Minute
 	// propagationTime is how long name servers may take to show a write before it is repeated.
 	propagationTime = time.Minute
+	// probeMemory is how long a probe that has arrived shows that an address leads to this host.
+	probeMemory = 10 * time.Second
 )
 
 // Condition is this host's fitness for the clients of one name.
@@ -47,9 +51,6 @@ type peer struct {
 	lateRounds   int       // in which it should have added or withdrawn itself
 }
 
-func (p *peer) responds() bool    { return p.kind != silent }
-func (p *peer) sendsProbes() bool { return p.kind == serving || p.kind == drained || p.kind == unable }
-
 // beginHold protects p from another removal.
 func (p *peer) beginHold(now time.Time) {
 	if !now.Before(p.heldUntil) {
@@ -58,9 +59,19 @@ func (p *peer) beginHold(now time.Time) {
 	p.heldUntil = now.Add(p.hold)
 }
 
+// location says how this host's address relates to its interfaces.
+type location int
+
+const (
+	onInterface location = iota
+	behindNAT            // the host has no public address of that IP version
+	elsewhere            // it has another one, so this one is lost or is a floating address
+)
+
 // observation is the result of one round.
 type observation struct {
 	self      Condition
+	location  location
 	responses []response // parallel to history.peers
 	answer    dns01.Answer
 	askedAll  bool  // the answer covers all name servers
@@ -77,8 +88,16 @@ type history struct {
 	answer       dns01.Answer
 	hasAnswer    bool
 	readErr      error
-	unreadRounds int
+	unreadRounds int // in which readErr was set
+	blindRounds  int // in which no server at all could be read
+	lag          lagFilter
+	changedAt    time.Time // of answer
+	comparedAt   time.Time // all servers
+	stale        []staleRecord
 
+	location       location
+	probedAt       time.Time // when a probe last arrived at own
+	lostRounds     int
 	self           Condition
 	ableSince      time.Time
 	drainedRounds  int
@@ -104,6 +123,15 @@ func (h *history) isOurs(a netip.Addr) bool      { return slices.Contains(h.ours
 func (h *history) anyPublished(f func(*peer) bool) bool {
 	return slices.ContainsFunc(h.peers, func(p *peer) bool { return h.isPublished(p.addr) && f(p) })
 }
+
+// holdsOwn reports whether this host's address is known to lead to it.
+func (h *history) holdsOwn(now time.Time) bool {
+	return h.location == onInterface || now.Sub(h.probedAt) < probeMemory
+}
+
+// isOwnLost reports whether this host's address is known not to lead to it. Behind NAT, it can tell
+// only from the probes of the other hosts.
+func (h *history) isOwnLost(now time.Time) bool { return h.location == elsewhere && !h.holdsOwn(now) }
 
 // pointsElsewhere reports whether the name is an alias or has only foreign addresses.
 func (h *history) pointsElsewhere() bool {
@@ -131,7 +159,10 @@ func (h *history) recordRound(o observation, now time.Time) {
 	if !isValid || !o.self.isAble() || h.ableSince.IsZero() {
 		h.ableSince = now
 	}
-	h.self, h.readErr, h.unreadRounds = o.self, o.err, countRound(h.unreadRounds, !isValid)
+	h.self, h.location, h.readErr = o.self, o.location, cmp.Or(o.err, o.answer.PrimaryErr)
+	h.unreadRounds = countRound(h.unreadRounds, h.readErr != nil)
+	h.blindRounds = countRound(h.blindRounds, !isValid)
+	h.lostRounds = countRound(h.lostRounds, h.isOwnLost(now))
 	for i, p := range h.peers {
 		p.response = o.responses[i]
 		p.silentRounds = countRound(p.silentRounds, isValid && !p.responds())
@@ -144,15 +175,19 @@ func (h *history) recordRound(o observation, now time.Time) {
 	}
 	h.drainedRounds = countRound(h.drainedRounds, o.self.Drained)
 	h.inferiorRounds = countRound(h.inferiorRounds, isValid && !o.self.isAble() && !o.self.InTransition &&
-		h.anyPublished(func(p *peer) bool { return p.kind == serving }))
-	if isValid && !decide(h, now).addr.IsValid() && now.Sub(h.retryAt) >= errorMemory {
+		h.anyPublished(func(p *peer) bool { return p.Kind == outside.Serving }))
+	if h.isCurrent() && !decide(h, now).addr.IsValid() && now.Sub(h.retryAt) >= errorMemory {
 		h.writeErr, h.retryDelay = nil, 0 // the write is no longer needed
 	}
 }
 
 func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
-	if !slices.Equal(a.Addrs, h.answer.Addrs) {
-		h.pendingSince = time.Time{}
+	isListed := a.Lists(h.own)
+	if h.hasAnswer && !a.FromPrimary && !h.lag.accepts(h.answer.Addrs, a.Addrs, now) {
+		a.Addrs, a.OtherVersion = h.answer.Addrs, h.answer.OtherVersion
+	}
+	if !h.hasAnswer || !slices.Equal(a.Addrs, h.answer.Addrs) {
+		h.pendingSince, h.changedAt = time.Time{}, now
 	}
 	for _, p := range h.peers {
 		was, is := h.isPublished(p.addr), slices.Contains(a.Addrs, p.addr)
@@ -163,13 +198,17 @@ func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
 			p.cachedUntil = now.Add(h.answer.TTL)
 		}
 		canReplace := h.self.isAble() && !h.self.Drained && h.isPublished(h.own)
-		p.lateRounds = countRound(p.lateRounds, !is && p.kind == serving || is && p.kind == drained && canReplace)
+		p.lateRounds = countRound(p.lateRounds, !is && p.Kind == outside.Serving || is && p.Kind == outside.Drained && canReplace)
 	}
 	if !h.hasAnswer || slices.Contains(a.Addrs, h.own) {
 		h.ownTTL = a.TTL
 	}
 	h.answer, h.hasAnswer = a, true
-	isListed := h.isPublished(h.own) || slices.Contains(a.Anywhere, h.own)
+	if askedAll {
+		h.recordComparison(a, now)
+	}
+	h.stale = slices.DeleteFunc(h.stale, func(r staleRecord) bool { return h.isPublished(r.addr) })
+	isListed = isListed || h.isPublished(h.own)
 	if until := now.Add(h.ownTTL); (isListed || !h.isOwnGone) && until.After(h.cachedUntil) {
 		h.cachedUntil = until
 	}
@@ -183,8 +222,8 @@ var errNotVisible = &dns01.Error{
 		"instead of a wildcard, and that a hook implements \"set\"",
 }
 
-// recordWrite adds the result of writing d.
-func (h *history) recordWrite(d decision, err error, now time.Time) {
+// recordWrite adds the result of writing c for d.
+func (h *history) recordWrite(d decision, c dns01.Change, err error, now time.Time) {
 	copy(h.writes[1:], h.writes[:])
 	h.writes[0] = now
 	if d.add {
@@ -199,7 +238,11 @@ func (h *history) recordWrite(d decision, err error, now time.Time) {
 	if now.Sub(h.pendingSince) < budgetPeriod {
 		h.writeErr = errNotVisible
 	}
-	if h.pendingSince = now; err == nil && h.answer.FromPrimary {
+	if err == nil {
+		h.lag.expect(c.New)
+	}
+	h.pendingSince = now
+	if err == nil && h.answer.FromPrimary {
 		h.pendingSince, h.writeErr = time.Time{}, nil
 	}
 	for _, p := range h.peers {

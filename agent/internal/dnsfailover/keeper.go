@@ -12,6 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 	"backhand/status"
 )
 
@@ -29,26 +30,28 @@ type recordSet interface {
 
 // keeper maintains the records of one name and IP version.
 type keeper struct {
-	name, ipVersion, node string
-	settings              config.DNSFailover
+	name, ipVersion string
+	host            string // this host's key in settings.Hosts, or ""
+	settings        config.DNSFailover
 
-	set       recordSet
-	probeAll  func(context.Context, []*peer) []response
-	condition func(name string) Condition
-	addEvent  func(status.Event)
+	set        recordSet
+	probeAll   func(context.Context, []*peer) []response
+	condition  func(name string) Condition
+	addEvent   func(status.Event)
+	localAddrs func() []netip.Addr
+	memory     *memory
 
-	comparedAt time.Time
-	written    decision // the last one, until the name servers show it
+	written decision // the last one, until the name servers show it
 
 	mu      sync.Mutex // not held during I/O
 	history history
 }
 
 // newKeepers returns a keeper for each record set. The caller sets their functions.
-func newKeepers(f config.DNSFailover, node string, solver *dns01.Solver) (all []*keeper) {
+func newKeepers(f config.DNSFailover, self string, solver *dns01.Solver) (all []*keeper) {
 	for _, name := range f.Names {
 		for _, version := range []string{"IPv4", "IPv6"} {
-			k := &keeper{name: name, ipVersion: version, node: node, settings: f}
+			k := &keeper{name: name, ipVersion: version, host: self, settings: f}
 			h := &k.history
 			for _, host := range slices.Sorted(maps.Keys(f.Hosts)) {
 				h.ours = append(h.ours, f.Hosts[host]...)
@@ -57,13 +60,15 @@ func newKeepers(f config.DNSFailover, node string, solver *dns01.Solver) (all []
 					continue
 				}
 				addr := f.Hosts[host][i]
-				if k.set = dns01.NewAddressSet(solver, name, addr); host == node {
-					h.own = addr // never probed, because NAT may not loop back
+				k.set = dns01.NewAddressSet(solver, name, addr)
+				if host == self {
+					h.own = addr
 				} else {
 					h.peers = append(h.peers, &peer{name: host, addr: addr})
 				}
 			}
-			if h.began = time.Now(); k.set != nil {
+			h.began = time.Now()
+			if k.set != nil {
 				all = append(all, k)
 			}
 		}
@@ -87,31 +92,63 @@ func (k *keeper) runRound(ctx context.Context) {
 		return
 	}
 	k.mu.Lock()
-	now, before, hadAnswer := time.Now(), h.answer.Addrs, h.hasAnswer
+	now, before, wasReliable := time.Now(), h.answer.Addrs, h.hasAnswer && h.answer.PrimaryErr == nil
 	h.recordRound(o, now)
 	d := decide(h, now)
 	k.mu.Unlock()
-	if hadAnswer {
+	if wasReliable && h.isCurrent() {
 		k.reportChanges(before)
 	}
+	k.updateExpected()
 	if k.canWrite() && mayWrite(h, d, now) {
 		k.write(ctx, d)
 	}
 }
 
+// updateExpected records which hosts are missing if they leave the set.
+func (k *keeper) updateExpected() {
+	h := &k.history
+	for _, p := range h.peers {
+		switch {
+		case p.Kind == outside.Drained:
+			k.memory.forget(func(addr netip.Addr) bool { return addr == p.addr })
+		case h.isPublished(p.addr) && (p.responds() || !p.hasResponded):
+			k.memory.expect(p.addr)
+		}
+	}
+}
+
+// locate returns the location of this host's address.
+func (k *keeper) locate() location {
+	own := k.history.own
+	if !own.IsValid() || own.IsLoopback() {
+		return onInterface
+	}
+	switch local := k.localAddrs(); {
+	case slices.Contains(local, own):
+		return onInterface
+	case outside.HasPublicAddr(local, own):
+		return elsewhere
+	}
+	return behindNAT
+}
+
 func (k *keeper) observe(ctx context.Context) (o observation) {
 	h := &k.history
-	o.responses = k.probeAll(ctx, h.peers)
-	o.askedAll = h.hasAnswer && !h.answer.FromPrimary && time.Since(k.comparedAt) >= compareInterval ||
-		h.self.Drained && !h.isOwnGone && !h.isPublished(h.own)
+	o.location = k.locate()
+	targets := h.peers
+	if o.location == elsewhere { // the probe confirms a floating address if it arrives
+		targets = append(slices.Clip(targets), &peer{name: k.host, addr: h.own})
+	}
+	o.responses = k.probeAll(ctx, targets)[:len(h.peers)]
+	o.askedAll = h.needsComparison(time.Now())
 	if o.askedAll {
-		k.comparedAt = time.Now()
 		o.answer, o.err = k.set.ReadAll(ctx)
 	} else {
 		o.answer, o.err = k.set.Read(ctx)
 	}
 	// A host that has lost one IP version can still read and write the zone over the other.
-	responded := slices.ContainsFunc(o.responses, func(r response) bool { return r.kind != silent })
+	responded := slices.ContainsFunc(o.responses, func(r response) bool { return r.Kind != outside.Silent })
 	if o.err == nil && h.own.IsValid() && !responded && !k.set.IsReachable(ctx) {
 		o.err = errors.New("neither a name server nor another host responds over " + k.ipVersion)
 	}
@@ -129,10 +166,10 @@ func (k *keeper) write(ctx context.Context, d decision) {
 	}
 	err := k.set.Replace(ctx, c)
 	k.mu.Lock()
-	h.recordWrite(d, err, time.Now())
+	h.recordWrite(d, c, err, time.Now())
 	k.mu.Unlock()
 	if err == nil {
 		k.written = d
-		k.reportChange(d, k.node)
+		k.reportChange(d, k.host)
 	}
 }

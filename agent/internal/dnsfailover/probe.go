@@ -2,136 +2,107 @@ package dnsfailover
 
 import (
 	"context"
-	"crypto/tls"
-	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptrace"
 	"net/netip"
-	"net/url"
-	"strconv"
-	"strings"
 	"sync"
-	"sync/atomic"
-)
+	"time"
 
-// A probe is "OPTIONS *" on the clients' port. Agents of all versions respond to it themselves, so
-// it does not depend on routes, limits or the application.
-const (
-	probeUserAgent = "backhand-probe"
-	// probeHeader has the probed address in a request, and text such as "serving 0" in a response:
-	// a responseKind and the number of missing certificates. Readers ignore further words.
-	probeHeader = "Backhand-Probe"
-)
-
-type responseKind string
-
-const (
-	silent    responseKind = ""
-	busy      responseKind = "busy"      // alive, but it sent no HTTP response
-	unmanaged responseKind = "unmanaged" // it responded, but takes no part in DNS failover
-	serving   responseKind = "serving"
-	drained   responseKind = "drained"
-	unable    responseKind = "unable"
+	"backhand/agent/internal/outside"
 )
 
 // response is the result of a probe.
 type response struct {
-	kind                responseKind
-	missingCertificates int
-	sendsBeats          bool // only determined if the probe failed
+	outside.Response
+	sendsBeats bool
 }
 
-func (r response) String() string { return fmt.Sprint(r.kind, " ", r.missingCertificates) }
-
-func parseResponse(text string) response {
-	if words := strings.Fields(text); len(words) >= 2 {
-		kind := responseKind(words[0])
-		n, err := strconv.ParseUint(words[1], 10, 31)
-		if err == nil && (kind == serving || kind == drained || kind == unable) {
-			return response{kind: kind, missingCertificates: int(n)}
-		}
+// responds reports whether the host itself has responded. The kernel accepts connections for a
+// frozen agent too, and another server may have the address, but neither sends beats.
+func (r response) responds() bool {
+	switch r.Kind {
+	case outside.Silent, outside.Foreign:
+		return false
+	case outside.Connected, outside.OtherSite:
+		return r.sendsBeats
 	}
-	return response{kind: unmanaged}
+	return true
 }
 
-// prober keeps its connections open. So probes pass while a host is at its connection limit, and
-// their handshakes do not hide the failed ones of clients.
+// sendsProbes reports whether the host takes part in DNS failover.
+func (r response) sendsProbes() bool {
+	return r.Kind == outside.Serving || r.Kind == outside.Drained || r.Kind == outside.Unable
+}
+
+// prober probes the hosts for one name.
 type prober struct {
-	name, scheme string
-	port         uint16
-	transport    *http.Transport
-	sendsBeats   func(node string) bool
+	*outside.Prober
+	port       uint16
+	useTLS     bool
+	sendsBeats func(host string) bool
 }
 
-func newProber(name string, port uint16, useTLS bool, sendsBeats func(node string) bool) *prober {
-	p := &prober{name: name, scheme: "http", port: port, sendsBeats: sendsBeats, transport: &http.Transport{
-		DialContext: (&net.Dialer{Timeout: roundInterval}).DialContext,
-		// Probes carry no secrets, and a private CA must not make every host look dead.
-		TLSClientConfig:     &tls.Config{ServerName: name, InsecureSkipVerify: true},
-		TLSHandshakeTimeout: 2 * roundInterval, MaxResponseHeaderBytes: 16 << 10,
-	}}
-	if useTLS {
-		p.scheme = "https"
-	}
-	return p
-}
-
-func (p *prober) probeAll(ctx context.Context, peers []*peer) []response {
+func (p prober) probeAll(ctx context.Context, peers []*peer) []response {
 	ctx, cancel := context.WithTimeout(ctx, roundInterval)
 	defer cancel()
 	responses := make([]response, len(peers))
 	var wg sync.WaitGroup
 	for i, peer := range peers {
-		wg.Go(func() { responses[i] = p.probe(ctx, peer.name, peer.addr) })
+		wg.Go(func() {
+			responses[i] = response{p.Probe(ctx, netip.AddrPortFrom(peer.addr, p.port), p.useTLS), p.sendsBeats(peer.name)}
+		})
 	}
 	wg.Wait()
 	return responses
 }
 
-func (p *prober) probe(ctx context.Context, node string, addr netip.Addr) response {
-	var isConnected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		ConnectDone: func(_, _ string, err error) { isConnected.Store(err == nil) },
-	})
-	req := &http.Request{
-		Method: http.MethodOptions, Host: p.name,
-		URL:    &url.URL{Scheme: p.scheme, Host: netip.AddrPortFrom(addr, p.port).String(), Opaque: "*"},
-		Header: http.Header{"User-Agent": {probeUserAgent}, probeHeader: {addr.String()}},
-	}
-	res, err := p.transport.RoundTrip(req.WithContext(ctx))
-	if err == nil {
-		_ = res.Body.Close()
-		return parseResponse(res.Header.Get(probeHeader))
-	}
-	// The kernel accepts connections for a frozen agent too, but that agent sends no beats, and
-	// neither closes a connection nor rejects a handshake.
-	r := response{sendsBeats: p.sendsBeats(node)}
-	if isConnected.Load() && (r.sendsBeats || ctx.Err() == nil) {
-		r.kind = busy
-	}
-	return r
-}
-
-// ServeHTTP responds to a probe.
-func (c *Component) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	addr, _ := netip.ParseAddr(r.Header.Get(probeHeader))
+// AnswerProbe returns the response to a probe, if this host manages that address of name.
+func (c *Component) AnswerProbe(name string, addr netip.Addr) (_ outside.Response, ok bool) {
 	for _, k := range c.listKeepers() {
-		if k.name == r.Host && addr.IsValid() && k.history.own == addr {
-			w.Header().Set(probeHeader, k.answerProbe(k.condition(k.name)).String())
+		if k.name == name && addr.IsValid() && k.history.own == addr {
+			return k.answerProbe(k.condition(name)), true
 		}
 	}
+	return outside.Response{}, false
 }
 
-func (k *keeper) answerProbe(c Condition) response {
+func (k *keeper) answerProbe(c Condition) outside.Response {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.history.isOwnConfirmed = true
-	r := response{kind: serving, missingCertificates: c.MissingCertificates}
+	k.history.isOwnConfirmed, k.history.probedAt = true, time.Now()
+	return c.response()
+}
+
+func (c Condition) response() outside.Response {
+	r := outside.Response{Kind: outside.Serving, MissingCertificates: c.MissingCertificates}
 	if c.Drained {
-		r.kind = drained
+		r.Kind = outside.Drained
 	} else if !c.isAble() {
-		r.kind = unable
+		r.Kind = outside.Unable
 	}
 	return r
+}
+
+// Listed returns the last result for each address of the first name.
+func (c *Component) Listed() map[netip.Addr]outside.Listed {
+	all, keepers := map[netip.Addr]outside.Listed{}, c.listKeepers()
+	for _, k := range keepers {
+		if k.name == keepers[0].name {
+			k.addListed(all)
+		}
+	}
+	return all
+}
+
+func (k *keeper) addListed(all map[netip.Addr]outside.Listed) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	h := &k.history
+	if !h.hasAnswer {
+		return
+	}
+	if h.own.IsValid() && !h.isOwnLost(time.Now()) {
+		all[h.own] = outside.Listed{Response: h.self.response(), Host: k.host, IsSelf: true}
+	}
+	for _, p := range h.peers {
+		all[p.addr] = outside.Listed{Response: p.Response, Host: p.name}
+	}
 }

@@ -8,21 +8,23 @@ import (
 	"slices"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 	"backhand/status"
 )
 
 const (
-	findingKind = "dns_failover"
 	// clientCacheTime is how long Java keeps an address beyond its TTL.
 	clientCacheTime = 30 * time.Second
 	maxForeignShown = 8
 	// maxLateRounds is how long another host may take to add or withdraw itself.
-	maxLateRounds = int(2 * riseTime / roundInterval)
+	maxLateRounds = 2 * riseRounds
 
 	readRemedy = "allow DNS queries to the zone's name servers, and check dns_failover.names, " +
-		"server and resolvers"
+		"server, resolvers and the key"
 	elsewhereRemedy = "point it at an address in dns_failover.hosts, or remove it from dns_failover.names"
+	staleRemedy     = "repair the zone transfers to that server, or remove it from the zone's NS records"
 	conflictRemedy  = "give the name its own records instead of a wildcard, or try again"
 )
 
@@ -43,12 +45,14 @@ func findRemedy(err error) string {
 
 // describeFault says why p should not be published, or returns "".
 func (p *peer) describeFault() string {
-	switch p.kind {
-	case silent:
+	switch {
+	case p.Kind == outside.Foreign, p.Kind == outside.OtherSite && !p.responds():
+		return reasonForeign
+	case !p.responds():
 		return reasonSilent
-	case drained:
+	case p.Kind == outside.Drained:
 		return reasonDrained
-	case unable:
+	case p.Kind == outside.Unable:
 		return reasonCannotServe
 	}
 	return ""
@@ -72,7 +76,7 @@ func (k *keeper) reportChanges(before []netip.Addr) {
 		switch {
 		case !h.isPublished(p.addr):
 			report(p.addr, p.describeFault())
-		case p.kind == serving:
+		case p.Kind == outside.Serving:
 			report(p.addr, reasonServing)
 		default:
 			report(p.addr, "")
@@ -81,40 +85,69 @@ func (k *keeper) reportChanges(before []netip.Addr) {
 }
 
 func (k *keeper) reportChange(d decision, by string) {
-	e := status.Event{Member: k.node, State: "dns", Who: by}
+	e := status.Event{Member: k.host, State: "dns", Who: by}
 	for _, p := range k.history.peers {
 		if p.addr == d.addr {
 			e.Member = p.name
 		}
 	}
-	if e.Why = fmt.Sprintf("removed %v from %s: %s", d.addr, k.name, d.reason); d.add {
+	e.Why = fmt.Sprintf("removed %v from %s: %s", d.addr, k.name, d.reason)
+	if d.add {
 		e.Why = fmt.Sprintf("added %v to %s: %s", d.addr, k.name, d.reason)
 	}
 	k.addEvent(e)
 }
+
+// reportFunc adds a finding.
+type reportFunc func(remedy, format string, args ...any)
 
 func (k *keeper) addStatus(info *status.Info, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	h := &k.history
 	report := func(remedy, format string, args ...any) {
-		info.Findings = append(info.Findings, status.Finding{Kind: findingKind, Text: fmt.Sprintf(format, args...), Remedy: remedy})
+		f := component.NewFinding(outside.FindingKind, fmt.Sprintf(format, args...), remedy, time.Time{})
+		if !slices.Contains(info.Findings, f) { // some apply to several names
+			info.Findings = append(info.Findings, f)
+		}
 	}
-	if h.unreadRounds >= failedRounds/2 {
+	isUnread := h.unreadRounds >= failedRounds/2
+	if isUnread {
 		report(readRemedy, "cannot read %s, so this host does not change them: %v", k.describeSet(), h.readErr)
-		return
 	}
-	if !h.hasAnswer {
+	if !h.hasAnswer || h.blindRounds >= failedRounds/2 {
 		return
 	}
 	d := decide(h, now)
 	info.DNSAddresses = append(info.DNSAddresses, k.listAddresses(d, now)...)
-	switch {
+	k.reportPeers(report)
+	for _, r := range h.stale {
+		report(staleRemedy, "%s", k.describeStale(r))
+	}
+	if !isUnread {
+		k.reportSet(report, d, now)
+	}
+}
+
+func (k *keeper) describeStale(r staleRecord) string {
+	return fmt.Sprintf("the name server %s still gives clients %v for %s, which the zone no longer has", r.server, r.addr, k.name)
+}
+
+// reportSet reports the first problem that keeps this host from maintaining the record set.
+func (k *keeper) reportSet(report reportFunc, d decision, now time.Time) {
+	switch h := &k.history; {
 	case h.pointsElsewhere():
 		report(elsewhereRemedy, "%s", k.describeElsewhere())
+	case h.lostRounds >= riseRounds:
+		report("correct the address in dns_failover.hosts on all hosts, and reload",
+			"dns_failover.hosts has %v for %s, but this host does not have that address", h.own, k.host)
 	case !k.canWrite():
 	case h.writeErr != nil:
 		report(findRemedy(h.writeErr), "cannot change %s: %v", k.describeSet(), h.writeErr)
+	case d.addr.IsValid() && !h.isPropagating(now) && now.Before(h.budgetReturnsAt(d)):
+		report("find the host that keeps failing with backhand events, or change the record by hand",
+			"this host has used up its writes to %s, so the change of %v waits until %s",
+			k.describeSet(), d.addr, h.budgetReturnsAt(d).UTC().Format("15:04:05 UTC"))
 	case d.reason == reasonNotProbed:
 		report("give all hosts the same dns_failover.hosts, and check this address and the firewall",
 			"%v is not added to %s, because no probe from another host has arrived there", h.own, k.name)
@@ -122,20 +155,30 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 		report("lower the TTL in the zone, or raise dns_failover.ttl",
 			"%s have a TTL of %v, so clients would keep a dead host for that long", k.describeSet(), h.answer.TTL)
 	}
+}
+
+func (k *keeper) reportPeers(report reportFunc) {
+	h := &k.history
 	for _, p := range h.peers {
-		remedy := "check that host, and the firewalls on the way to it"
+		remedy, fault := "check that host, and the firewalls on the way to it", "does not respond"
+		if p.describeFault() == reasonForeign {
+			remedy, fault = "check the address in dns_failover.hosts", "is another server"
+		}
 		switch {
 		case p.lateRounds >= maxLateRounds && k.canWrite() && !h.pointsElsewhere():
 			report("run backhand status and backhand doctor on "+p.name,
-				"%s is %s, but has not updated %s", p.name, p.kind, k.describeSet())
+				"%s is %s, but has not updated %s", p.name, p.Kind, k.describeSet())
 		case k.isResponding(p):
 		case h.isPublished(p.addr):
 			if !k.canWrite() {
 				remedy = "repair that host, or remove its record; with dns_failover.provider, agents remove it"
 			}
-			report(remedy, "%s points at %v (%s), which does not respond on port %d", k.name, p.addr, p.name, k.settings.Port)
-		case p.sendsBeats: // so nothing else reports it
-			report(remedy, "%s omits %v (%s), which sends beats but does not respond on port %d", k.name, p.addr, p.name, k.settings.Port)
+			report(remedy, "%s points at %v (%s), which %s on port %d", k.name, p.addr, p.name, fault, k.settings.Port)
+		case p.sendsBeats:
+			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, p.name, fault, k.settings.Port)
+		case k.memory.expects(p.addr):
+			report("start that host, or run backhand forget "+p.name+" if it is gone for good",
+				"%s (%v) has left DNS without a drain, and has not returned", p.name, p.addr)
 		}
 	}
 }
@@ -148,14 +191,16 @@ func (k *keeper) isResponding(p *peer) bool {
 func (k *keeper) listAddresses(d decision, now time.Time) (list []status.DNSAddress) {
 	h := &k.history
 	add := func(host string, addr netip.Addr, responds bool, reason string) {
-		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: host, Published: h.isPublished(addr), Silent: !responds}
+		isStale := slices.ContainsFunc(h.stale, func(r staleRecord) bool { return r.addr == addr })
+		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: host, Published: h.isPublished(addr) || isStale, Silent: !responds}
+		a.Failing = a.Published && a.Silent
 		if !a.Published {
 			a.Reason = reason
 		}
 		list = append(list, a)
 	}
 	if h.own.IsValid() {
-		add(k.node, h.own, true, k.explainAbsence(d))
+		add(k.host, h.own, h.lostRounds < riseRounds, k.explainAbsence(d))
 	}
 	for _, p := range h.peers {
 		reason := p.describeFault()
@@ -240,13 +285,15 @@ func describeProgress(keepers []*keeper, now time.Time) (p Progress) {
 		var wait, warning string
 		var left time.Duration
 		isDrained := k.condition(k.name).Drained
-		if k.mu.Lock(); isDrained {
+		k.mu.Lock()
+		if isDrained {
 			wait, warning, left = k.describeWithdrawal(now)
 		} else {
 			wait, warning = k.describeReturn(now)
 		}
 		k.mu.Unlock()
-		if p.Wait, longest = cmp.Or(p.Wait, wait), max(longest, left); warning != "" {
+		p.Wait, longest = cmp.Or(p.Wait, wait), max(longest, left)
+		if warning != "" {
 			p.Warnings = append(p.Warnings, warning)
 		}
 	}

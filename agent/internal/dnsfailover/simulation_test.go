@@ -27,6 +27,7 @@ func TestRandomFaults(t *testing.T) {
 					w.versions[0].addrs, w.template.TTL = append(w.zone(0), foreignAddr), 50*time.Second
 				}
 				maxLag := randomDuration(r, 30*time.Second)
+				w.isAnycast = r.IntN(2) == 0
 				for _, h := range w.hosts {
 					h.lag = randomDuration(r, maxLag)
 					h.start()

@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/dns01"
+	"backhand/agent/internal/outside"
 	"backhand/status"
 )
 
@@ -33,6 +34,10 @@ type world struct {
 	maxWriteDelay time.Duration
 	providerErr   error
 	ignoresWrites bool
+	isAnycast     bool         // each read has its own lag, up to that of its host
+	stuck         []netip.Addr // the records of a public server that gets no updates, if not nil
+	primaryErr    error
+	newest        []netip.Addr // if not nil, only a read of all servers finds it
 	writes        int
 	log           []string
 }
@@ -57,6 +62,10 @@ type host struct {
 	isFirewalled bool          // probes do not arrive, but beats do
 	isOffline    bool          // its public network is down, but it can still read and write the zone
 	cannotRead   bool
+	local        []netip.Addr // of its interfaces
+	successor    outside.Kind // of another server that has its address
+	memory       *memory
+	events       int
 }
 
 func newWorld(t *testing.T, provider string, hosts int, seed uint64) *world {
@@ -71,6 +80,7 @@ func newWorld(t *testing.T, provider string, hosts int, seed uint64) *world {
 			world: w, Condition: Condition{CanServe: true}, name: fmt.Sprint("www", i+1),
 			addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), rand: rand.New(rand.NewPCG(seed, uint64(i+1))),
 		}
+		h.local, h.memory = []netip.Addr{h.addr}, &memory{save: func(Saved) {}}
 		w.hosts, w.settings.Hosts[h.name] = append(w.hosts, h), []netip.Addr{h.addr}
 		w.versions[0].addrs = append(w.versions[0].addrs, h.addr)
 	}
@@ -121,7 +131,12 @@ func (h *host) start() {
 	h.stop()
 	ctx, cancel := context.WithCancel(h.t.Context())
 	k := newKeepers(h.settings, h.name, &dns01.Solver{})[0]
-	k.set, k.probeAll = &modelSet{host: h}, h.probeAll
+	k.set, k.probeAll, k.memory = &modelSet{host: h}, h.probeAll, h.memory
+	k.localAddrs = func() []netip.Addr {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return h.local
+	}
 	k.condition = func(string) Condition {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -130,6 +145,7 @@ func (h *host) start() {
 	k.addEvent = func(e status.Event) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+		h.events++
 		h.logf("%s reports: %s", h.name, e.Why)
 	}
 	h.keeper, h.cancel = k, cancel
@@ -163,11 +179,15 @@ func (h *host) probeAll(_ context.Context, peers []*peer) []response {
 	for i, p := range peers {
 		to := h.hosts[p.addr.As4()[3]-1]
 		responses[i].sendsBeats = to.keeper != nil && to.side == h.side
+		if to.successor != outside.Silent {
+			responses[i].Kind = to.successor
+			continue
+		}
 		if !responses[i].sendsBeats || to.isFirewalled || to.isOffline || h.isOffline {
 			delay = roundInterval
 			continue
 		}
-		responses[i] = to.keeper.answerProbe(to.Condition)
+		responses[i].Response = to.keeper.answerProbe(to.Condition)
 	}
 	h.wait(delay)
 	return responses
@@ -186,8 +206,15 @@ func (s *modelSet) Read(context.Context) (dns01.Answer, error) {
 	if s.cannotRead {
 		return dns01.Answer{}, errors.New("the name server does not respond")
 	}
-	if a.Addrs = s.zone(s.lag); a.FromPrimary {
+	switch {
+	case s.primaryErr != nil:
+		a.Addrs, a.FromPrimary, a.PrimaryErr = s.zone(s.lag), false, s.primaryErr
+	case a.FromPrimary:
 		a.Addrs = s.zone(0)
+	case s.isAnycast:
+		a.Addrs = s.zone(randomDuration(s.rand, s.lag))
+	default:
+		a.Addrs = s.zone(s.lag)
 	}
 	return a, nil
 }
@@ -197,8 +224,12 @@ func (s *modelSet) ReadAll(ctx context.Context) (dns01.Answer, error) {
 	a, err := s.Read(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	a.ByServer = map[string][]netip.Addr{"stuck": s.stuck}
 	for _, h := range s.hosts {
-		a.Anywhere = append(a.Anywhere, s.zone(h.lag)...)
+		a.ByServer["near "+h.name] = s.zone(h.lag)
+	}
+	if s.newest != nil {
+		a.Addrs = s.newest
 	}
 	return a, err
 }
@@ -216,6 +247,9 @@ func (s *modelSet) Replace(_ context.Context, c dns01.Change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes++
+	if s.primaryErr != nil {
+		s.t.Errorf("%s writes on the strength of a secondary's answer", s.name)
+	}
 	s.writeTimes = append(s.writeTimes, time.Now())
 	if n := len(s.writeTimes); n > 8 && time.Since(s.writeTimes[n-9]) < 5*time.Minute {
 		s.t.Errorf("%s writes for the ninth time in five minutes", s.name)

@@ -1,7 +1,8 @@
 // Package hostnet is the agent's interface to the network of its host, which tests replace in order
-// to run whole clusters in memory. It covers requests, health checks, commands, and gossip by
-// multicast and unicast. HTTP/3, memberlist, DNS, shared addresses and the clients of external
-// services always use the operating system.
+// to run whole clusters in memory. It covers requests, health checks, commands, probes, queries to
+// name servers, webhooks, and gossip by multicast and unicast. HTTP/3, memberlist, the system's
+// resolver, shared addresses and the clients of other external services always use the operating
+// system.
 package hostnet
 
 import (
@@ -20,6 +21,8 @@ type Network interface {
 	Dial(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error)
 	// Listen is lc.Listen.
 	Listen(lc *net.ListenConfig, network, addr string) (net.Listener, error)
+	// LocalAddrs returns the addresses of the interfaces.
+	LocalAddrs() []netip.Addr
 	// ProxyDialer returns the dial function for requests, or nil for the proxy's own.
 	ProxyDialer() ProxyDial
 	// OpenGroup opens a transport for a multicast or broadcast destination.
@@ -44,6 +47,16 @@ func (system) Dial(ctx context.Context, d *net.Dialer, network, addr string) (ne
 
 func (system) Listen(lc *net.ListenConfig, network, addr string) (net.Listener, error) {
 	return lc.Listen(context.Background(), network, addr)
+}
+
+func (system) LocalAddrs() (all []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs() // without any, the host counts as behind NAT
+	for _, a := range addrs {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			all = append(all, prefix.Addr())
+		}
+	}
+	return all
 }
 
 func (system) ProxyDialer() ProxyDial { return nil }

@@ -244,6 +244,12 @@ func ReadJSON[T any](d *Dir, name string) T {
 	return v
 }
 
+// SaveJSON is the counterpart of [ReadJSON]. T must be a type whose encoding cannot fail.
+func SaveJSON[T any](d *Dir, name string, v T) {
+	text, _ := json.Marshal(v)
+	d.Save(name, string(text))
+}
+
 // read implements Read. d.mu must be held.
 func read[T any](d *Dir, name string, parse func(string) (T, error)) (v T, ok bool) {
 	if d.dir == "" {

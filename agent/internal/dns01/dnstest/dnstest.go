@@ -1,4 +1,4 @@
-// Package dnstest provides a name server for tests of dns-01 challenges.
+// Package dnstest provides a name server for tests.
 package dnstest
 
 import (
@@ -31,8 +31,6 @@ type Server struct {
 // Start serves records, in zone file syntax, over UDP and TCP at addr until the test ends.
 func Start(t testing.TB, addr string, records ...string) *Server {
 	t.Helper()
-	s := &Server{Addr: addr}
-	s.Add(t, records...)
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +39,18 @@ func Start(t testing.TB, addr string, records ...string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, server := range []*dns.Server{{Listener: ln}, {PacketConn: conn}} {
+	return serve(t, addr, records, &dns.Server{Listener: ln}, &dns.Server{PacketConn: conn})
+}
+
+// Serve is like [Start], but serves only the connections of ln.
+func Serve(t testing.TB, ln net.Listener, records ...string) *Server {
+	return serve(t, ln.Addr().String(), records, &dns.Server{Listener: ln})
+}
+
+func serve(t testing.TB, addr string, records []string, servers ...*dns.Server) *Server {
+	s := &Server{Addr: addr}
+	s.Add(t, records...)
+	for _, server := range servers {
 		started := make(chan struct{})
 		server.Handler, server.NotifyStartedFunc = s, func() { close(started) }
 		server.TsigSecret = map[string]string{KeyName: base64.StdEncoding.EncodeToString([]byte(Key))}
@@ -84,6 +93,27 @@ func (s *Server) Refuse(f func(*dns.Msg) bool) {
 	s.refuse = f
 }
 
+// Remove removes a record in zone file syntax.
+func (s *Server) Remove(t testing.TB, record string) {
+	rr, err := dns.NewRR(record)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.records = slices.DeleteFunc(s.records, func(o dns.RR) bool { return dns.IsDuplicate(o, rr) })
+}
+
+// Addresses returns the A records of a name, sorted and separated by spaces.
+func (s *Server) Addresses(name string) string {
+	var all []string
+	for _, rr := range s.lookUp(name, dns.TypeA) {
+		all = append(all, dns.Field(rr, 1))
+	}
+	slices.Sort(all)
+	return strings.Join(all, " ")
+}
+
 // Values returns the values of all TXT records.
 func (s *Server) Values() (values []string) {
 	s.mu.Lock()
@@ -105,12 +135,14 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, req *dns.Msg) {
 	switch {
 	case len(req.Question) != 1 || refuse != nil && refuse(req):
 		res.Rcode = dns.RcodeRefused
-	case req.Opcode != dns.OpcodeUpdate:
-		res.Authoritative, res.Answer = true, s.lookUp(req.Question[0].Name, req.Question[0].Qtype)
-	case req.IsTsig() == nil || w.TsigStatus() != nil:
+	case w.TsigStatus() != nil, req.Opcode == dns.OpcodeUpdate && req.IsTsig() == nil:
 		res.Rcode = dns.RcodeNotAuth
+	case req.Opcode == dns.OpcodeUpdate:
+		res.Rcode = s.update(req.Answer, req.Ns)
 	default:
-		s.update(req.Ns)
+		res.Authoritative, res.Answer = true, s.lookUp(req.Question[0].Name, req.Question[0].Qtype)
+	}
+	if req.IsTsig() != nil && w.TsigStatus() == nil {
 		res.SetTsig(KeyName, dns.HmacSHA256, 300, time.Now().Unix())
 	}
 	if w.LocalAddr().Network() == "udp" {
@@ -147,10 +179,23 @@ func (s *Server) lookUp(name string, kind uint16) (answer []dns.RR) {
 	return answer
 }
 
-// update applies changes as in RFC 2136, section 2.5.
-func (s *Server) update(changes []dns.RR) {
+// update applies changes as in RFC 2136, section 2.5. The prerequisites are either none, or all
+// records of one set, or its absence.
+func (s *Server) update(prerequisites, changes []dns.RR) (rcode int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(prerequisites) > 0 {
+		h := prerequisites[0].Header()
+		set := slices.DeleteFunc(slices.Clone(s.records), func(rr dns.RR) bool {
+			return rr.Header().Name != h.Name || rr.Header().Rrtype != h.Rrtype
+		})
+		isUnexpected := func(rr dns.RR) bool {
+			return !slices.ContainsFunc(prerequisites, func(p dns.RR) bool { return dns.IsDuplicate(p, rr) })
+		}
+		if slices.ContainsFunc(set, isUnexpected) || h.Class != dns.ClassNONE && len(set) != len(prerequisites) {
+			return dns.RcodeNXRrset
+		}
+	}
 	for _, change := range changes {
 		class := change.Header().Class
 		change.Header().Class = dns.ClassINET
@@ -161,4 +206,5 @@ func (s *Server) update(changes []dns.RR) {
 			s.records = append(s.records, change)
 		}
 	}
+	return dns.RcodeSuccess
 }

@@ -169,6 +169,9 @@ func (h *Host) connect(addr string) (*conn, error) {
 	return near, nil
 }
 
+// LocalAddrs implements [hostnet.Network].
+func (h *Host) LocalAddrs() []netip.Addr { return []netip.Addr{h.addr} }
+
 // ProxyDialer implements [hostnet.Network].
 func (h *Host) ProxyDialer() hostnet.ProxyDial {
 	return func(ctx context.Context, _ netip.Addr, addr string) (net.Conn, error) {

@@ -20,7 +20,7 @@ func (w *wizard) runDoctorChecks() error {
 		return err
 	}
 	if len(w.runningPeers) == 0 {
-		excuseMissingPeers(report, w.config.Origin != "", w.generatedKey)
+		excuseMissingPeers(report, w.config.Origin != "", w.generatedKey, len(w.hosts) > 1)
 	} else if len(w.runningPeers) < len(w.hosts)-1 {
 		excuseLaterHosts(report)
 	}
@@ -30,7 +30,7 @@ func (w *wizard) runDoctorChecks() error {
 // excuseLaterHosts turns the silence of some listed peers into a note, which keeps its remedy.
 func excuseLaterHosts(report *doctor.Report) {
 	for i := range report.Checks {
-		if c := &report.Checks[i]; c.Check == "answers" && c.State == doctor.Fail {
+		if c := &report.Checks[i]; (c.Check == "answers" || c.Check == "addresses") && c.State == doctor.Fail {
 			c.State, report.Verdict = doctor.Note, fixVerdict
 			if report.Failed--; report.Failed == 0 {
 				report.Verdict = "Some hosts have not joined yet. Run 'backhand doctor' again when all are up."
@@ -42,7 +42,7 @@ func excuseLaterHosts(report *doctor.Report) {
 // excuseMissingPeers turns the failures that may only mean "no other host yet" into notes. Only a
 // new key proves that this host is the first. Any other may have failed to join, so it keeps the
 // diagnosis and the remedy.
-func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey bool) {
+func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey, hasOtherHosts bool) {
 	failed := report.Failed
 	for i := range report.Checks {
 		c := &report.Checks[i]
@@ -56,6 +56,7 @@ func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey bool) {
 		case c.Check == "requests" && !hasOrigin && strings.Contains(c.Text, "has no members") &&
 			!strings.Contains(c.Text, "also problems"):
 			c.Text, c.Do = "no web server has joined yet", ""
+		case c.Check == "addresses" && hasOtherHosts: // DNS may already list them
 		default:
 			continue
 		}

@@ -1,0 +1,320 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	// FindingKind is the kind of the finding about a failed delivery.
+	FindingKind = "notify"
+
+	tickInterval = 5 * time.Second
+	// minDuration is how long a problem must last. Gaps up to maxGap do not interrupt it.
+	minDuration, maxGap = time.Minute, 30 * time.Second
+	// claimTime lets the other agents hear that this one wants to send, even if a note is lost.
+	claimTime = 2 * tickInterval
+	// peerTimeout is how long a peer's note counts. It exceeds deliveryTimeout plus one tick.
+	peerTimeout = 20 * time.Second
+	maxPeers    = 256
+	// repeatTime is how long a new record is announced.
+	repeatTime = time.Minute
+
+	// The cluster must be healthy for minRecovery. That time doubles, at most maxFlaps times, with
+	// each incident that begins within flapWindow of a recovery.
+	minRecovery = 30 * time.Second
+	maxFlaps    = 6
+	flapWindow  = time.Hour
+	// keyMemory is how long a problem that has ended during an incident still counts as reported.
+	keyMemory = time.Hour
+
+	minRetryDelay, maxRetryDelay = 30 * time.Second, 15 * time.Minute
+	// failureMemory is how long a failed delivery stays a finding without a successful one.
+	failureMemory = 24 * time.Hour
+)
+
+// Config holds the settings that are fixed for a Notifier's lifetime.
+type Config struct {
+	Self node.ID
+	Log  *slog.Logger
+	View func() status.View
+	// Away returns the names of the nodes that an operator has recently drained and shut down.
+	Away func() []string
+	// Tell sends a gossip note to the other agents.
+	Tell func([]byte) error
+	Load func() Saved
+	Save func(Saved)
+}
+
+// Saved is the state that outlives a restart. Its JSON keys are part of the state directory.
+type Saved struct {
+	Last record   `json:"last"`
+	Lost []string `json:"lost,omitempty"` // the members that were lost during the incident
+}
+
+// Notifier sends the messages of one agent. It is safe for concurrent use.
+type Notifier struct {
+	cfg Config
+
+	// Only tick uses these.
+	problems    map[key]*problem
+	latest      status.View // the last one with a problem
+	assessment  assessment  // of latest
+	lost        []string    // during this incident
+	intent      intent
+	waitingFrom time.Time
+	troubledAt  time.Time // any agent last saw a problem
+	retryAt     time.Time
+	retryDelay  time.Duration
+
+	mu          sync.Mutex
+	record      record
+	isLoaded    bool
+	isUnsaved   bool
+	seenAt      map[key]time.Time // by any agent, for the keys in record
+	recoveredAt time.Time
+	repeatUntil time.Time
+	peers       map[node.ID]peerNote
+	failure     *DeliveryError
+	failedAt    time.Time
+}
+
+type problem struct{ since, seenAt time.Time }
+
+type peerNote struct {
+	note
+	at time.Time
+}
+
+// New returns a Notifier that has not started.
+func New(cfg Config) *Notifier {
+	return &Notifier{cfg: cfg, problems: map[key]*problem{}, seenAt: map[key]time.Time{}, peers: map[node.ID]peerNote{}}
+}
+
+// Run sends messages until ctx is done. Calls must not overlap. deliver may change between them.
+func (n *Notifier) Run(ctx context.Context, deliver DeliverFunc) {
+	n.mu.Lock()
+	if !n.isLoaded {
+		saved := n.cfg.Load()
+		n.adopt(saved.Last, time.Now())
+		n.lost = saved.Lost
+		n.isLoaded, n.isUnsaved, n.repeatUntil = true, false, time.Time{}
+		n.troubledAt = time.Now()
+	}
+	n.failure, n.retryAt, n.retryDelay = nil, time.Time{}, 0
+	n.mu.Unlock()
+	for component.Tick(ctx, tickInterval) {
+		n.tick(ctx, deliver)
+	}
+}
+
+// Receive processes another agent's note.
+func (n *Notifier) Receive(from node.ID, b []byte, now time.Time) error {
+	received, err := parseNote(b)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err != nil || !n.isLoaded || from == n.cfg.Self {
+		return err
+	}
+	if _, isKnown := n.peers[from]; isKnown || len(n.peers) < maxPeers {
+		n.peers[from] = peerNote{received, now}
+	}
+	theirs := received.record
+	switch lead := int32(theirs.Sequence - n.record.Sequence); { // the sequence may wrap
+	case lead < 0:
+		n.repeatUntil = now.Add(repeatTime)
+	case lead > 0:
+		n.adopt(theirs, now)
+	case len(theirs.Reported) > 0 && len(n.record.Reported) == 0: // both sides of a partition have sent
+		n.adopt(theirs, now)
+	}
+	return nil
+}
+
+// adopt makes r the current record. n.mu must be held.
+func (n *Notifier) adopt(r record, now time.Time) {
+	if len(r.Reported) == 0 && len(n.record.Reported) > 0 {
+		n.recoveredAt = now
+	}
+	n.record, n.isUnsaved, n.repeatUntil = r, true, now.Add(repeatTime)
+	clear(n.seenAt)
+	for _, k := range r.Reported {
+		n.seenAt[k] = now
+	}
+}
+
+func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
+	view, now := n.cfg.View(), time.Now()
+	current := n.trackProblems(&view, now)
+	n.mu.Lock()
+	n.trackPeers(current, now)
+	message, next, isDue := n.findDueMessage(&view, now)
+	n.updateIntent(isDue, now)
+	n.mu.Unlock()
+	n.announce(current, now)
+	if n.intent != sending {
+		return
+	}
+	err := n.deliver(ctx, deliver, message)
+	n.intent, now = idle, time.Now()
+	if err != nil {
+		n.retryDelay = min(max(2*n.retryDelay, minRetryDelay), maxRetryDelay)
+		n.retryAt = now.Add(n.retryDelay)
+	} else {
+		n.mu.Lock()
+		next.Sequence = n.record.Sequence + 1
+		n.adopt(next, now)
+		n.mu.Unlock()
+		n.retryDelay = 0
+	}
+	n.announce(current, now)
+}
+
+// trackProblems updates n.problems from a view, and returns their keys.
+func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
+	a := assess(view, n.cfg.Away())
+	if len(a.keys) > 0 {
+		n.latest, n.assessment = *view, a
+	}
+	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
+	for _, k := range a.keys {
+		if n.problems[k] == nil {
+			n.problems[k] = &problem{since: now}
+		}
+		n.problems[k].seenAt = now
+	}
+	for _, name := range a.lost {
+		if !slices.Contains(n.lost, name) && len(n.lost) < maxLostKeys {
+			n.lost = append(n.lost, name)
+		}
+	}
+	return slices.Sorted(maps.Keys(n.problems))
+}
+
+// trackPeers combines this agent's problems with those of its peers. n.mu must be held.
+func (n *Notifier) trackPeers(current []key, now time.Time) {
+	maps.DeleteFunc(n.peers, func(_ node.ID, p peerNote) bool { return now.Sub(p.at) > peerTimeout })
+	all := slices.Clone(current)
+	for _, p := range n.peers {
+		all = append(all, p.current...)
+	}
+	if len(all) > 0 {
+		n.troubledAt = now
+	} else if len(n.record.Reported) == 0 {
+		n.lost, n.latest = nil, status.View{}
+	}
+	for _, k := range all {
+		if n.isReported(k, now) {
+			n.seenAt[k] = now
+		}
+	}
+}
+
+// isReported reports whether the operator knows of a problem. n.mu must be held.
+func (n *Notifier) isReported(k key, now time.Time) bool { return now.Sub(n.seenAt[k]) < keyMemory }
+
+// findDueMessage returns the message to send, and the record after it. n.mu must be held.
+func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, next record, isDue bool) {
+	isOpen := len(n.record.Reported) > 0
+	next.Flaps = min(n.record.Flaps, maxFlaps)
+	if isOpen && now.Sub(n.troubledAt) >= minRecovery<<next.Flaps {
+		return describeRecovery(view, n.lost), next, true
+	}
+	for k, p := range n.problems {
+		isDue = isDue || p.seenAt.Sub(p.since) >= minDuration && !n.isReported(k, now)
+	}
+	if !isDue {
+		return Message{}, record{}, false
+	}
+	// The message covers all current problems, even those that have only just begun.
+	next.Reported = slices.Clone(n.assessment.keys)
+	for k, p := range n.problems {
+		if p.seenAt.Sub(p.since) >= minDuration {
+			next.Reported = append(next.Reported, k)
+		}
+	}
+	for _, k := range n.record.Reported {
+		if n.isReported(k, now) {
+			next.Reported = append(next.Reported, k)
+		}
+	}
+	slices.Sort(next.Reported)
+	next.Reported = slices.Compact(next.Reported)
+	switch {
+	case isOpen:
+	case now.Sub(n.recoveredAt) < flapWindow:
+		next.Flaps = min(next.Flaps+1, maxFlaps)
+	default:
+		next.Flaps = 0
+	}
+	return n.assessment.describe(&n.latest, isOpen), next, true
+}
+
+// updateIntent decides whether this agent sends now. n.mu must be held.
+func (n *Notifier) updateIntent(isDue bool, now time.Time) {
+	mustYield := false
+	for id, p := range n.peers {
+		mustYield = mustYield || p.intent == sending || p.intent == waiting && bytes.Compare(id[:], n.cfg.Self[:]) < 0
+	}
+	switch {
+	case !isDue || now.Before(n.retryAt):
+		n.intent = idle
+	case n.intent == idle:
+		n.intent, n.waitingFrom = waiting, now
+	case !mustYield && now.Sub(n.waitingFrom).Round(tickInterval) >= claimTime:
+		n.intent = sending
+	}
+}
+
+// announce sends a note unless all is quiet, and saves a new record.
+func (n *Notifier) announce(current []key, now time.Time) {
+	n.mu.Lock()
+	last, isUnsaved := n.record, n.isUnsaved
+	isQuiet := len(current) == 0 && len(last.Reported) == 0 && now.After(n.repeatUntil)
+	n.isUnsaved = false
+	n.mu.Unlock()
+	if !isQuiet {
+		_ = n.cfg.Tell(note{n.intent, last, current}.marshal()) // gossip reports its own failures
+	}
+	if isUnsaved {
+		n.cfg.Save(Saved{last, n.lost})
+	}
+}
+
+// deliver sends one message, and records the result.
+func (n *Notifier) deliver(ctx context.Context, deliver DeliverFunc, m Message) *DeliveryError {
+	err := deliver(ctx, m)
+	n.mu.Lock()
+	n.failure, n.failedAt = err, time.Now()
+	n.mu.Unlock()
+	if err == nil {
+		n.cfg.Log.Info("sent a notification", "title", node.Printable(m.Title))
+	}
+	return err
+}
+
+// SendTest sends a test message. Its result counts like that of any other.
+func (n *Notifier) SendTest(ctx context.Context, deliver DeliverFunc) *DeliveryError {
+	v := n.cfg.View()
+	return n.deliver(ctx, deliver, Message{Title: v.Cluster + ": test", Body: "Notifications work.\n" + signature(&v)})
+}
+
+// Findings returns the finding about a failed delivery, if any.
+func (n *Notifier) Findings(now time.Time) []status.Finding {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.failure == nil || now.Sub(n.failedAt) > failureMemory {
+		return nil
+	}
+	remedy := n.failure.Remedy + ", then run backhand doctor --notify"
+	return []status.Finding{component.NewFinding(FindingKind, "cannot send a notification: "+n.failure.Cause, remedy, time.Time{})}
+}
