@@ -161,6 +161,19 @@ func TestSimulatedSecondLossIsNotified(t *testing.T) {
 	})
 }
 
+func TestSimulatedHostThatWasCutOffSendsNothing(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{100 * time.Second, 115 * time.Second, 190 * time.Second} {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startNotifiedSite(3, true)
+			s.isolate(s.members[2], hostnettest.DropAll)
+			s.wantMessages(outage, "sim: www3 is silent")
+			s.isolate(s.members[2], hostnettest.None)
+			s.wantMessages(3*time.Minute, "sim has recovered")
+		})
+	}
+}
+
 func TestSimulatedFailedDeliveryIsTakenOver(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {

@@ -14,12 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-const (
-	// maxServersRead limits the name servers that are asked about one name.
-	maxServersRead = 4
-	// serverCacheTime is how long the name servers of a name are not looked up again.
-	serverCacheTime = time.Hour
-)
+// maxServersRead limits the name servers that are asked about one name.
+const maxServersRead = 4
 
 var errPrivateZone = errors.New("its name servers have only private addresses")
 
@@ -70,7 +66,7 @@ func (p *PublicName) IsReachable(ctx context.Context, addr netip.Addr) bool {
 }
 
 func (p *PublicName) locate(ctx context.Context, name string) ([]nameServer, error) {
-	if p.servers == nil || len(p.servers) > maxAliases || time.Since(p.locatedAt) > serverCacheTime {
+	if p.servers == nil || len(p.servers) > maxAliases || time.Since(p.locatedAt) > locateInterval {
 		p.servers, p.locatedAt = map[string][]nameServer{}, time.Now()
 	}
 	if servers := p.servers[name]; servers != nil {

@@ -210,7 +210,7 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	if len(all) > 0 {
 		n.troubledAt = now
 	} else if len(n.record.Reported) == 0 {
-		n.lost, n.latest = nil, status.View{}
+		n.lost, n.latest, n.retryDelay = nil, status.View{}, 0
 	}
 	for _, k := range all {
 		if n.isReported(k, now) {
@@ -230,7 +230,9 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 		return describeRecovery(view, n.lost), next, true
 	}
 	for k, p := range n.problems {
-		isDue = isDue || p.seenAt.Sub(p.since) >= minDuration && !n.isReported(k, now)
+		// A host that was cut off must not report afterwards what it saw meanwhile.
+		isOutdated := n.retryDelay > 0 && p.seenAt.Before(now)
+		isDue = isDue || p.seenAt.Sub(p.since) >= minDuration && !isOutdated && !n.isReported(k, now)
 	}
 	if !isDue {
 		return Message{}, record{}, false

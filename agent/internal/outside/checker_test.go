@@ -2,6 +2,7 @@ package outside
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -130,5 +131,21 @@ func TestManyNames(t *testing.T) {
 		}
 		w.set(other, peer)
 		w.wantFinding(15*time.Second, "")
+	})
+}
+
+func TestResultsOfFailoverAreReused(t *testing.T) {
+	runWorld(t, layout{local: own, published: addrs{own: off, other: off}}, nil, func(w *world) {
+		for kind, want := range map[Kind]string{
+			Serving: "", Unable: "example.com, api.example.com point at", Silent: "api.example.com points at",
+		} {
+			w.stop()
+			w.listed = map[netip.Addr]Listed{
+				netip.MustParseAddr(own):   {Response: Response{Kind: Serving}, Host: "www1", IsSelf: true},
+				netip.MustParseAddr(other): {Response: Response{Kind: kind}, Host: "www2"},
+			}
+			w.start([]string{site, "api." + site})
+			w.wantFinding(time.Minute, want)
+		}
 	})
 }

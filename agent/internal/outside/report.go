@@ -67,9 +67,10 @@ func (f fault) describe() string {
 	return fmt.Sprintf("%s %s at %s, %s", names, verb, f.address.describe(), f.problem)
 }
 
-// isReportedByFailover reports whether DNS failover has its own status for the address of a name.
+// isReportedByFailover reports whether DNS failover has its own findings for the address of a name.
+// It has none for an agent that responds but cannot serve.
 func (c *Checker) isReportedByFailover(name string, a address) bool {
-	return a.isListed && slices.Contains(c.settings.FailoverNames, name)
+	return a.isListed && a.state != stateFailing && slices.Contains(c.settings.FailoverNames, name)
 }
 
 // listFaults returns the confirmed faults that include accepts. c.mu must be held.
@@ -139,11 +140,15 @@ func (c *Checker) newRow(name string, a address) status.DNSAddress {
 	return row
 }
 
-// insertAddress adds or replaces a row, and keeps the rows of each name together.
+// insertAddress adds a row or completes one from DNS failover, and keeps the rows of each name
+// together.
 func insertAddress(rows []status.DNSAddress, row status.DNSAddress) []status.DNSAddress {
 	at := len(rows)
 	for i, o := range rows {
 		switch {
+		case o.Name == row.Name && o.Address == row.Address && o.Host != "":
+			rows[i].Failing = o.Failing || o.Published && row.Failing
+			return rows
 		case o.Name == row.Name && o.Address == row.Address:
 			rows[i] = row
 			return rows

@@ -66,6 +66,7 @@ type world struct {
 	network *hostnettest.Network
 	hosts   map[string]*hostnettest.Host
 	stop    func()
+	listed  map[netip.Addr]Listed // by DNS failover, for the first name
 
 	mu         sync.Mutex
 	layout     layout
@@ -97,12 +98,15 @@ func (w *world) start(names []string) {
 			}
 			return ""
 		},
-		Listed:     func() map[netip.Addr]Listed { return nil },
+		Listed:     func() map[netip.Addr]Listed { return w.listed },
 		Remembered: w.remembered, Remember: func(addrs []netip.Addr) { w.remembered = addrs },
 	})
 	s := Settings{Names: names, NewZone: func(string) Zone { return w }, Port: l.port, TLS: true, ListensOn80: l.port == 0}
 	if l.port == 0 {
 		s.Port = httpsPort
+	}
+	if w.listed != nil {
+		s.FailoverNames = names[:1]
 	}
 	c.Configure(s)
 	w.mu.Lock()
