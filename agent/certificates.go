@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
+	"backhand/gossip/doctor"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -70,6 +72,18 @@ func (a *Agent) ordersCertificates(cfg *config.Config) bool {
 func (c *acmeComponent) hasCertificate(name string) bool {
 	pair := c.manager.Certificate(name)
 	return pair != nil && time.Now().Before(pair.Leaf.NotAfter)
+}
+
+// diagnose returns a failure for 'backhand doctor' if a name has no valid certificate.
+func (c *acmeComponent) diagnose() []doctor.Result {
+	missing := slices.DeleteFunc(slices.Clone(c.agent.config.Load().ACME.Names), c.hasCertificate)
+	if len(missing) == 0 {
+		return nil
+	}
+	return []doctor.Result{{
+		Check: "certificates", State: doctor.Fail, Text: "there is no certificate yet for " + component.JoinTruncated(missing),
+		Do: "run backhand status, which shows why if the order has failed or waits",
+	}}
 }
 
 // acmePeers returns the other live nodes that order certificates.

@@ -125,7 +125,7 @@ func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Res
 	wg.Go(func() { addresses = redact(cfg, a.outside.checker.Diagnose(ctx)) })
 	records := dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, a.network))
 	wg.Wait()
-	return append(records, addresses...), nil
+	return slices.Concat(records, addresses, a.certs.diagnose()), nil
 }
 
 // CheckDNSFailover tests the zone and the credentials of [config.DNSFailover], and changes no

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"backhand/agent/config"
@@ -33,7 +34,8 @@ type notifyComponent struct {
 	stop     func()
 	runMu    component.Mutex // held while the notifier runs
 
-	drained map[node.ID]drainedNode // guarded by runMu
+	mu      sync.Mutex
+	drained map[node.ID]drainedNode
 }
 
 type drainedNode struct {
@@ -73,29 +75,44 @@ func (c *notifyComponent) Leave(context.Context) time.Duration {
 	return 0
 }
 
-// listAwayNodes returns the nodes that were drained when they stopped. A node's last beats say only
-// that it is leaving, so this remembers the earlier ones.
-func (c *notifyComponent) listAwayNodes() (names []string) {
-	now, live := time.Now(), map[node.ID]bool{}
-	for _, n := range c.agent.snapshot.Load().Nodes {
-		live[n.ID] = cluster.IsLive(n, now)
+// recordDrains must see every snapshot, because the last beats of a drained node that shuts down
+// say only that it is leaving.
+func (c *notifyComponent) recordDrains(s *node.Snapshot) {
+	if !c.isOn() {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range s.Nodes {
 		if n.State == node.Draining {
 			c.drained[n.ID] = drainedNode{n.Name, n.Heard}
 		} else if n.State != node.Leaving {
 			delete(c.drained, n.ID)
 		}
 	}
+}
+
+// listAwayNodes returns the nodes that were drained when they stopped.
+func (c *notifyComponent) listAwayNodes() (names []string) {
+	s, now := c.agent.snapshot.Load(), time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	maps.DeleteFunc(c.drained, func(_ node.ID, d drainedNode) bool { return now.Sub(d.heardAt) > maxPlannedAbsence })
 	for id, d := range c.drained {
-		if !live[id] {
+		if n := s.Node(id); n == nil || !cluster.IsLive(n, now) {
 			names = append(names, d.name)
 		}
 	}
 	return names
 }
 
+func (c *notifyComponent) isOn() bool {
+	n := &c.agent.config.Load().Notify
+	return n.URL != nil || n.Program != ""
+}
+
 func (c *notifyComponent) AddStatus(info *status.Info, now time.Time) {
-	if n := c.agent.config.Load().Notify; n.URL != nil || n.Program != "" {
+	if c.isOn() {
 		info.Findings = slices.Concat(info.Findings, c.notifier.Findings(now))
 	}
 }

@@ -105,7 +105,7 @@ func (o *outsideCheck) Repair(*component.Group) {
 	var hash uint64
 	now := time.Now()
 	for _, n := range o.agent.snapshot.Load().Nodes {
-		if cluster.IsLive(n, now) {
+		if !n.IsSilent(now) { // a node that is leaving still serves
 			hash ^= maphash.Comparable(o.seed, identity{n.ID, n.Addr})
 		}
 	}

@@ -240,6 +240,35 @@ func TestSimulatedDeadAddressIsNeverHealthy(t *testing.T) {
 	})
 }
 
+// The zone keeps the host's address here, so its shutdown affects clients.
+func TestSimulatedShutdownRightAfterADrainIsQuiet(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startNotifiedSite(3, true)
+		for _, h := range s.members {
+			h.reload(strings.Replace(h.settings, "www3 = '10.0.0.3'\n", "", 1))
+		}
+		time.Sleep(time.Minute + time.Second)
+		c.must(s.members[2].command("drain", s.members[2]))
+		time.Sleep(time.Second)
+		s.members[2].stop()
+		s.members[0].wantFinding("dns_failover", "10.0.0.3, which does not respond")
+		s.wantMessages(3 * time.Minute)
+	})
+}
+
+func TestSimulatedHostThatListsOnlyItselfIsHealthy(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(c *simCluster) {
+		h := c.addHost("www1")
+		h.edits = []string{"send = ['239.255.221.20:4445,0']", "peers = ['10.0.0.1:4445']"}
+		h.settings = routeToWeb + h.serve(func(http.ResponseWriter, *http.Request) {})
+		h.start()
+		time.Sleep(time.Minute)
+		h.wantVerdict(status.LevelWell, "Healthy")
+	})
+}
+
 // TestSimulatedWeekIsQuiet runs the routine of a week. Without -sim.week, it omits the idle hours.
 func TestSimulatedWeekIsQuiet(t *testing.T) {
 	lab.Long(t)

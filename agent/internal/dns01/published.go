@@ -36,6 +36,14 @@ func NewPublicName(s *Solver, name string) *PublicName {
 
 // Read returns the sorted A and AAAA addresses that any name server has. It follows CNAME records.
 func (p *PublicName) Read(ctx context.Context) ([]netip.Addr, error) {
+	addrs, err := p.read(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("the resolver or the name servers do not respond in time")
+	}
+	return addrs, err
+}
+
+func (p *PublicName) read(ctx context.Context) ([]netip.Addr, error) {
 	name := p.name
 	for range maxAliases + 1 {
 		servers, err := p.locate(ctx, name)

@@ -102,7 +102,7 @@ func (a assessment) describe(v *status.View, isWorse bool) Message {
 	}
 	var lines []string
 	for _, c := range causes[:min(len(causes), maxCausesInMessage)] {
-		detail, remedy := a.explain(v, c)
+		detail, remedy := explain(v, c)
 		lines = append(lines, "- "+component.TruncatePrintable(c.Text+": "+detail, maxLineBytes),
 			"  Fix: "+component.TruncatePrintable(remedy, maxLineBytes))
 	}
@@ -110,7 +110,7 @@ func (a assessment) describe(v *status.View, isWorse bool) Message {
 	return m
 }
 
-func (a assessment) explain(v *status.View, c status.Cause) (detail, remedy string) {
+func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	for _, f := range v.Findings {
 		if f.Kind == c.Finding && f.Remedy != "" {
 			return strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. "), f.Remedy
@@ -120,9 +120,13 @@ func (a assessment) explain(v *status.View, c status.Cause) (detail, remedy stri
 	if len(c.Members) > 0 {
 		detail += " (" + strings.Join(c.Members, ", ") + ")"
 	}
+	isLost := func(r status.Row) bool { return r.Condition == status.Lost && slices.Contains(c.Members, r.Name) }
+	silent := slices.IndexFunc(v.Rows, func(r status.Row) bool { return isLost(r) && r.State == status.Stale })
 	switch {
-	case slices.ContainsFunc(c.Members, func(name string) bool { return slices.Contains(a.lost, name) }):
-		return detail, "start the host, its agent or its web server; if the host is gone for good, run backhand forget " + c.Members[0]
+	case silent >= 0:
+		return detail, "start the host and its agent; if it is gone for good, run backhand forget " + v.Rows[silent].Name
+	case slices.ContainsFunc(v.Rows, isLost):
+		return detail, "check the web server and the application's log, and roll back if a release caused this"
 	case c.Level == status.LevelErrors && c.Farm != "":
 		return detail, "run backhand errors to see the failing requests, and roll back if a release caused them"
 	case c.Farm != "":

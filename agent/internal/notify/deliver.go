@@ -85,7 +85,8 @@ type slackMessage struct {
 }
 
 func post(ctx context.Context, cfg config.Notify, network hostnet.Network, m Message) *DeliveryError {
-	const remedy = "check the URL in notify.url_file, notify.format, and that this host may connect there"
+	const remedy = "check the URL in notify.url_file, notify.format, and that this host may connect there, " +
+		"and reload after a change"
 	body, header := m.Body, http.Header{
 		"Content-Type": {"text/plain; charset=utf-8"}, "Priority": {ntfyPriorities[m.Level]},
 		"Title": {mime.BEncoding.Encode("utf-8", m.Title)},

@@ -96,8 +96,11 @@ type nameResult struct {
 	zone      Zone
 	addresses []address
 	err       error // the addresses cannot be read
-	beganAt   time.Time
-	dueAt     time.Time
+	// hasVanished is set if the name has no address, although it has led to an agent before.
+	hasVanished bool
+	hadOurs     bool // in this or an earlier check
+	beganAt     time.Time
+	dueAt       time.Time
 }
 
 type address struct {
@@ -127,7 +130,7 @@ func (c *Checker) Configure(s Settings) {
 	for _, name := range s.Names {
 		names[name] = &nameResult{zone: s.NewZone(name)}
 		if old := c.names[name]; old != nil {
-			names[name].addresses = old.addresses
+			names[name].addresses, names[name].hadOurs = old.addresses, old.hadOurs
 		}
 	}
 	c.settings, c.names = &s, names
@@ -145,6 +148,11 @@ func (c *Checker) Recheck() {
 			r.dueAt = c.changedAt
 		}
 	}
+	c.wakeLoop()
+}
+
+// wakeLoop tells Run that a name may be due sooner.
+func (c *Checker) wakeLoop() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -222,6 +230,8 @@ func (c *Checker) check(ctx context.Context, name string) (result nameResult, ok
 	cancel()
 	result.addresses, result.err = c.contactAll(ctx, s, name, addrs[:min(len(addrs), maxAddressesPerName)]), err
 	c.addEvidence(ctx, s, &result)
+	result.hadOurs = r.hadOurs || slices.ContainsFunc(result.addresses, address.isOurs)
+	result.hasVanished = result.hadOurs && err == nil && len(addrs) == 0
 	if ctx.Err() != nil {
 		return nameResult{}, false
 	}
@@ -299,7 +309,7 @@ func HasPublicAddr(local []netip.Addr, addr netip.Addr) bool {
 
 // record replaces old with r, and schedules the next check. c.mu must be held.
 func (c *Checker) record(name string, old, r *nameResult) {
-	now, wasRechecked, hasFault := time.Now(), c.changedAt.After(r.beganAt), false
+	now, wasRechecked, hasFault := time.Now(), c.changedAt.After(r.beganAt), r.hasVanished
 	for i := range r.addresses {
 		a := &r.addresses[i]
 		c.continueFault(a, old.addresses)
@@ -324,6 +334,7 @@ func (c *Checker) record(name string, old, r *nameResult) {
 		c.names[name] = r
 	}
 	c.updateMemory(r)
+	c.wakeLoop() // the check may have come from TestChallenge
 }
 
 // continueFault dates the fault of a back to the first check that found it. c.mu must be held.

@@ -149,3 +149,27 @@ func TestResultsOfFailoverAreReused(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedRecordsAreReported(t *testing.T) {
+	runWorld(t, layout{local: own, published: addrs{own: self}}, []string{site}, func(w *world) {
+		for _, published := range []addrs{nil, {own: self}} {
+			time.Sleep(time.Minute)
+			w.mu.Lock()
+			w.layout.published = published
+			w.mu.Unlock()
+			got, want := w.Diagnose(w.t.Context()), 1-len(published)
+			if f := w.status().Findings; len(f) != want || (got[0].State == doctor.Fail) != (want > 0) {
+				t.Errorf("with the addresses %v, got %+v and %+v", published, f, got)
+			}
+		}
+	})
+}
+
+func TestFaultFromAChallengeTestIsConfirmed(t *testing.T) {
+	runWorld(t, layout{local: own, published: addrs{own: self, other: peer}}, []string{site}, func(w *world) {
+		time.Sleep(time.Minute)
+		w.set(other, off)
+		w.TestChallenge(w.t.Context(), site, "token", "token.key")
+		w.wantFinding(30*time.Second, "does not respond")
+	})
+}

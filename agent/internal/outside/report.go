@@ -18,6 +18,8 @@ const (
 	// FindingKind is the kind of all findings about the addresses in DNS.
 	FindingKind = "dns_failover"
 
+	vanishedRemedy = "restore the records, or remove the name from the configuration"
+
 	maxFindings      = 8 // one for each address and fault
 	maxNamesInText   = 3
 	maxNamesInStatus = 8
@@ -41,7 +43,7 @@ func (a address) explainFault(port uint16) (problem, remedy string) {
 		return "which does not respond", "repair that host, or remove the address from DNS"
 	case a.state == stateForeign:
 		return "where another server responds without a certificate for the name", "remove the address from DNS"
-	case a.onOtherPort:
+	case a.onOtherPort && a.Kind != Down && a.Kind != Unable:
 		return fmt.Sprint("which fails on port ", port), "check the firewall of that host, and run backhand status there"
 	case a.Kind == OtherSite:
 		return "whose agent does not have the name", "give that host the current configuration, and reload"
@@ -92,12 +94,31 @@ func (c *Checker) listFaults(include func(name string, a address) bool) (all []f
 	return all
 }
 
-// isNews reports whether a fault is worth a finding. If all agents of a name fail, the cause is a
-// certificate or a farm, which the status already shows. c.mu must be held.
+// isNews reports whether a fault is worth a finding. c.mu must be held.
 func (c *Checker) isNews(name string, a address) bool {
+	return !c.isReportedByFailover(name, a) && c.isOfOneAddress(name, a)
+}
+
+// isOfOneAddress is false if all agents of a name fail. The cause is then a certificate or a farm,
+// which has its own report. c.mu must be held.
+func (c *Checker) isOfOneAddress(name string, a address) bool {
 	isServing := func(o address) bool { return o.state == stateServing }
-	return !c.isReportedByFailover(name, a) &&
-		(a.state != stateFailing || slices.ContainsFunc(c.names[name].addresses, isServing))
+	return a.state != stateFailing || slices.ContainsFunc(c.names[name].addresses, isServing)
+}
+
+// describeVanished reports the names that have lost all their records, or returns "". c.mu must be
+// held.
+func (c *Checker) describeVanished() string {
+	var names []string
+	for _, name := range c.settings.Names {
+		if c.names[name].hasVanished {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "DNS no longer has an address for " + component.JoinTruncated(names)
 }
 
 // AddStatus adds the findings and addresses. It must be called after DNS failover has added its
@@ -105,6 +126,11 @@ func (c *Checker) isNews(name string, a address) bool {
 func (c *Checker) AddStatus(info *status.Info) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if text := c.describeVanished(); text != "" {
+		f := component.NewFinding(FindingKind, text, vanishedRemedy, time.Time{})
+		f.Level = status.LevelErrors
+		info.Findings = append(info.Findings, f)
+	}
 	var names []string // those with faults come first
 	for _, f := range c.listFaults(c.isNews) {
 		info.Findings = append(info.Findings, component.NewFinding(FindingKind, f.describe(), f.remedy, f.faultySince))
@@ -172,15 +198,18 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 	add := func(state doctor.State, text, remedy string) {
 		results = append(results, doctor.Result{Check: "addresses", State: state, Text: node.Printable(text), Do: remedy})
 	}
-	for _, f := range c.listFaults(func(string, address) bool { return true }) {
+	for _, f := range c.listFaults(c.isOfOneAddress) {
 		add(doctor.Fail, f.describe(), f.remedy)
+	}
+	if text := c.describeVanished(); text != "" {
+		add(doctor.Fail, text, vanishedRemedy)
 	}
 	var serving, unknown []string
 	for _, name := range c.settings.Names {
 		r := c.names[name]
 		i := slices.IndexFunc(r.addresses, func(a address) bool { return a.state != stateServing })
 		switch {
-		case slices.ContainsFunc(r.addresses, c.isFaulty):
+		case r.hasVanished, slices.ContainsFunc(r.addresses, c.isFaulty):
 		case r.beganAt.IsZero():
 			unknown = append(unknown, name+" has not been checked yet")
 		case r.err != nil:

@@ -19,12 +19,27 @@ func (w *wizard) runDoctorChecks() error {
 	if err != nil {
 		return err
 	}
+	excusePendingCertificates(report)
 	if len(w.runningPeers) == 0 {
 		excuseMissingPeers(report, w.config.Origin != "", w.generatedKey, len(w.hosts) > 1)
 	} else if len(w.runningPeers) < len(w.hosts)-1 {
 		excuseLaterHosts(report)
 	}
 	return report.WriteText(w.out)
+}
+
+// excusePendingCertificates turns missing certificates into a note, because their orders have only
+// just begun.
+func excusePendingCertificates(report *doctor.Report) {
+	for i := range report.Checks {
+		if c := &report.Checks[i]; c.Check == "certificates" && c.State == doctor.Fail {
+			c.State, report.Verdict = doctor.Note, fixVerdict
+			report.Failed--
+			if report.Failed == 0 {
+				report.Verdict = "The certificates have not arrived yet. Run 'backhand doctor' again in a minute."
+			}
+		}
+	}
 }
 
 // excuseLaterHosts turns the silence of some listed peers into a note, which keeps its remedy.
