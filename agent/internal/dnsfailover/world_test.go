@@ -34,7 +34,7 @@ type world struct {
 	maxWriteDelay time.Duration
 	providerErr   error
 	ignoresWrites bool
-	isAnycast     bool         // each read has its own lag, up to that of its host
+	isAnycast     bool         // each read has its own lag, up to host.lag
 	stuck         []netip.Addr // the records of a public server that gets no updates, if not nil
 	primaryErr    error
 	newest        []netip.Addr // if not nil, only a read of all servers finds it

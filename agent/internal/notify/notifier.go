@@ -304,7 +304,7 @@ func (n *Notifier) deliver(ctx context.Context, deliver DeliverFunc, m Message) 
 	return err
 }
 
-// SendTest sends a test message. Its result counts like that of any other.
+// SendTest sends a test message. A failure is a finding, as for any other message.
 func (n *Notifier) SendTest(ctx context.Context, deliver DeliverFunc) *DeliveryError {
 	v := n.cfg.View()
 	return n.deliver(ctx, deliver, Message{Title: v.Cluster + ": test", Body: "Notifications work.\n" + signature(&v)})
