@@ -418,17 +418,19 @@ address = "{listen}"
 		t.Fatal(err)
 	}
 	front.run()
-	served := func(want int) {
+	served := func(want int) (body string) {
 		t.Helper()
 		front.eventually(func() error {
-			if status, body := front.get("/"); status != want {
+			var status int
+			status, body = front.get("/")
+			if status != want {
 				return fmt.Errorf("got %d %q, want %d", status, body, want)
 			}
 			return nil
 		})
+		return body
 	}
-	served(200)
-	if _, body := front.get("/"); body != "o2 127.0.0.1" {
+	if body := served(200); body != "o2 127.0.0.1" {
 		t.Errorf("the origin saw %q, want the client and nobody else", body)
 	}
 	if err := member.Drain(); err != nil {
