@@ -50,7 +50,8 @@ func (p *parser) readNotify(s *section) {
 func (n *Notify) parseURL(_ string, text []byte) error {
 	var lines []string
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			lines = append(lines, line)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 // checkProgram reports whether the program that key names can be run. Reading it through the Env
 // also makes 'backhand check' warn if the service's sandbox hides it. A value that is not a path is
-// never shown, because a command line given by mistake may contain credentials.
+// never shown, because it may be a command line with credentials.
 func (p *parser) checkProgram(s *section, key, program, example string) bool {
 	name := s.FullKey(key)
 	if program == "" {

@@ -254,7 +254,8 @@ func (a *AddressSet) readFrom(ctx context.Context, ask askFunc) (Answer, error) 
 	if a.kind == other {
 		other = dns.TypeAAAA
 	}
-	if res, err = ask(ctx, a.name, other); err != nil {
+	res, err = ask(ctx, a.name, other)
+	if err != nil {
 		return Answer{}, err
 	}
 	return Answer{OtherVersion: parseAnswer(res, a.name, other).Addrs}, nil

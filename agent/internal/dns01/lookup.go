@@ -155,7 +155,8 @@ func (s *Solver) resolve(ctx context.Context, name string, kind uint16) (res *dn
 	resolvers = s.deadResolvers.sortLast(resolvers)
 	for range 2 { // a datagram may be lost
 		for i, addr := range resolvers {
-			if res, err = s.query(ctx, "udp", addr, name, kind, true); err == nil {
+			res, err = s.query(ctx, "udp", addr, name, kind, true)
+			if err == nil {
 				s.deadResolvers.add(resolvers[:i]...)
 				s.deadResolvers.remove(addr)
 				return res, nil
