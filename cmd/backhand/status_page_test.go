@@ -140,7 +140,7 @@ func TestStatusPage(t *testing.T) {
 		prometheus.check(t, "UsersGetErrors", "MemberLost", "MemberFailing", "AgentDown")
 
 		www1.command(t, "reload")
-		if out := www1.command(t, "events"); !regexp.MustCompile(`(?s)www1 started.* stale \(.*: no beats received.*www1 reloaded`).MatchString(out) {
+		if out := www1.command(t, "events"); !regexp.MustCompile(`(?s)www1 started.* silent \(.*: no beats received.*www1 reloaded`).MatchString(out) {
 			t.Errorf("events after a reload:\n%s", out)
 		}
 		if first, _, _ := strings.Cut(www1.command(t, "status"), "\n"); !regexp.MustCompile(`requests to web (is|are) failing`).MatchString(first) {
