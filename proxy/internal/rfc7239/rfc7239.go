@@ -211,10 +211,13 @@ func isToken(s string) bool {
 }
 
 // ParseNode parses an address from X-Forwarded-For or Forwarded (RFC 7239, section 6). The port is
-// optional, and an IPv6 address may be bracketed or, as in X-Forwarded-For, bare.
+// optional and may be obfuscated. An IPv6 address may be bracketed or, as in X-Forwarded-For, bare.
 func ParseNode(s string) (netip.Addr, bool) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return a.Unmap().WithZone(""), true
+	}
+	if host, port, ok := strings.Cut(s, ":_"); ok && isObfuscatedPort(port) {
+		s = host + ":0"
 	}
 	if ap, err := netip.ParseAddrPort(s); err == nil {
 		return ap.Addr().Unmap().WithZone(""), true
@@ -226,4 +229,10 @@ func ParseNode(s string) (netip.Addr, bool) {
 		}
 	}
 	return netip.Addr{}, false
+}
+
+// isObfuscatedPort reports whether s may follow the underscore of an obfuscated port.
+func isObfuscatedPort(s string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	return s != "" && strings.Trim(s, allowed) == ""
 }
