@@ -3,7 +3,9 @@ package proxy
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
+	"net/textproto"
 	"strings"
 	"testing"
 
@@ -73,6 +75,42 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 				if check.got != check.want {
 					t.Errorf("%s: %s: got %v, want %v in %v", tc.source, check.name, check.got, check.want, h)
 				}
+			}
+		}
+	})
+}
+
+func TestHeaderRulesApplyToEarlyHints(t *testing.T) {
+	site := func(l *lab) *Site {
+		return l.siteWithRoutes(Route{Path: "/", Farm: "web", Rules: Rules{ResponseFields: []Field{
+			{Name: "Link", Regex: "http://localhost"},
+			{Name: "X-Removed"},
+			{Name: "X-Debug-*"},
+			{Name: "X-Set", Value: "new"},
+			{Name: "X-Extended", Value: "{value}; b"},
+			{Name: "X-Extended", Value: "added", Add: true},
+		}}})
+	}
+	origin := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Link", "<http://localhost/a.css>")
+		for _, name := range []string{"X-Removed", "X-Debug-Host", "X-Set", "X-Extended"} {
+			w.Header().Set(name, "a")
+		}
+		w.WriteHeader(http.StatusEarlyHints)
+	}
+	forEachTopology(t, site, origin, func(t *testing.T, l *lab) {
+		for _, protocols := range []*http.Protocols{nil, onlyH2C} {
+			var got string
+			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
+				Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
+					got = fmt.Sprint(h)
+					return nil
+				},
+			})
+			req, _ := http.NewRequestWithContext(ctx, "GET", "http://example.com/", nil)
+			fetch(l.transport(frontAddr, protocols), req)
+			if want := "map[Link:[</a.css>] X-Extended:[a; b]]"; got != want {
+				t.Errorf("protocols %v: got %s, want %s", protocols, got, want)
 			}
 		}
 	})

@@ -176,6 +176,7 @@ func (at *attempt) relayInterim() error {
 		}
 		x.body.clientSending = true
 	}
+	x.rules.EditInterim(at.memberName(), x.res)
 	return failure.WrapClientError(x.downstream.writeInterim(x.res))
 }
 

@@ -2,8 +2,9 @@
 //
 // A filter is the compiled form of one setting of one route. It is immutable, serves concurrent
 // requests, and sees each only as a [Request]. It implements the phases that it needs, which run in
-// this order: [Admitter], [Dispatcher], [RequestEditor], [PageFinder] and [ResponseEditor]. The
-// subpackages hold the filters, and the router's table ruleKinds orders them within a phase.
+// this order: [Admitter], [Dispatcher], [RequestEditor], [InterimEditor], [PageFinder] and
+// [ResponseEditor]. The subpackages hold the filters, and the router's table ruleKinds orders them
+// within a phase.
 package filter
 
 import (
@@ -41,6 +42,12 @@ type RequestEditor interface {
 	// EditRequest edits the header lines in b[from:], from which hop-by-hop headers have already
 	// been removed. It runs once per attempt, concurrently in a hedge, so it must not change r.
 	EditRequest(r *Request, member string, b []byte, from int) []byte
+}
+
+// InterimEditor is a filter that changes the headers of a member's 1xx responses, other than 101.
+type InterimEditor interface {
+	// EditInterim may run while a hedge edits its request, so it must not change r.
+	EditInterim(r *Request, member string, head *h1.Response)
 }
 
 // PageFinder is a filter that replaces the body of an error response.

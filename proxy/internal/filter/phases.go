@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
 )
 
@@ -49,6 +50,15 @@ func (r *Request) EditRequest(member string, b []byte, from int) []byte {
 		}
 	}
 	return b
+}
+
+// EditInterim runs the interim editors. r may be nil.
+func (r *Request) EditInterim(member string, head *h1.Response) {
+	for i := 0; r != nil && i < len(r.Rules); i++ {
+		if f, ok := r.Rules[i].Filter.(InterimEditor); ok {
+			f.EditInterim(r, member, head)
+		}
+	}
 }
 
 // FindPage returns the first page that a filter finds, or nil. r may be nil.

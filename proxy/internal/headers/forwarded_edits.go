@@ -16,7 +16,7 @@ type ForwardingEdits uint8
 const (
 	EditsProtoOrHost ForwardingEdits = 1 << iota
 	EditsPort
-	EditsFor
+	EditsFor // also for a removal
 	RemovesHost
 	RemovesPort
 )
@@ -65,7 +65,7 @@ func (f *Forwarding) Align(b []byte, from int, edits ForwardingEdits, ownHost st
 }
 
 // alignForwarded rewrites the Forwarded line that Append has written. It stays in its place, before
-// any line that a rule has added.
+// any line that a rule has added. With copiesAddresses, it has only those of X-Forwarded-For.
 func alignForwarded(b []byte, from int, host, proto string, copiesAddresses bool) []byte {
 	old, offset := locateLine(b[from:], "forwarded")
 	by := strings.LastIndex(old, ";by=_backhand-")
@@ -73,14 +73,16 @@ func alignForwarded(b []byte, from int, host, proto string, copiesAddresses bool
 		return b
 	}
 	var elements []rfc7239.Element
-	if copiesAddresses {
+	last := rfc7239.Element{Host: host, Proto: proto}
+	switch {
+	case copiesAddresses:
 		elements = elementsFor(splitList([]string{findLine(b[from:], "x-forwarded-for")}))
-	}
-	if elements == nil && strings.Contains(old, ",") {
+	case strings.Contains(old, ","):
 		elements = rfc7239.ParseTail([]string{old})
+	case strings.HasPrefix(old, "for="): // a single element needs no parser
+		peer, _, _ := strings.Cut(old[len("for="):], ";")
+		last.For = strings.Trim(peer, `"`)
 	}
-	peer, _, _ := strings.Cut(strings.TrimPrefix(old, "for="), ";") // a single element needs no parser
-	last := rfc7239.Element{For: strings.Trim(peer, `"`), Host: host, Proto: proto}
 	if n := len(elements); n > 0 {
 		elements, last.For = elements[:n-1], elements[n-1].For
 	}

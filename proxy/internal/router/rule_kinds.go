@@ -101,7 +101,7 @@ var ruleKinds = []ruleKind{
 		return retry404.Enabled(r.Retry404 != nil && *r.Retry404), r.Retry404 != nil
 	}},
 	{"request_headers", false, allRoutesReversed, 0, func(r *ruleInput) (filter.Filter, bool) {
-		return header.Request(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0
+		return header.NewRequest(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0
 	}},
 	{"to", false, firstRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		if r.template != nil {

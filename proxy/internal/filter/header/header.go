@@ -65,6 +65,9 @@ func Compile(f Field, response bool) (e Rule, err error) {
 	case e.matches([]byte("X-Forwarded-Port")):
 		e.forwarding = headers.RemovesPort
 	}
+	if e.matches([]byte("X-Forwarded-For")) {
+		e.forwarding |= headers.EditsFor
+	}
 	switch id := h1.IDOf(e.lowerName); {
 	case isSetByAgent(id):
 		err = errors.New("the agent sets this header itself: remove it")
@@ -165,7 +168,13 @@ func (rules Request) EditRequest(r *filter.Request, member string, b []byte, fro
 // forwardingEditsOf returns the forwarding headers that any of the request's routes sets.
 func forwardingEditsOf(r *filter.Request) (edits headers.ForwardingEdits) {
 	for _, rule := range r.Rules {
-		rules, _ := rule.Filter.(Request)
+		var rules Request
+		switch f := rule.Filter.(type) {
+		case Request:
+			rules = f
+		case certRequest:
+			rules = f.Request
+		}
 		for i := range rules {
 			edits |= rules[i].forwarding
 		}
@@ -181,7 +190,10 @@ func (rules Response) EditResponse(r *filter.Request, res *filter.Response) {
 	for i := range rules {
 		e := &rules[i]
 		if e.hasPattern {
-			e.editFields(r, res)
+			if e.regex == nil && strings.HasPrefix("via", e.prefix) {
+				res.Via = nil
+			}
+			e.editFields(r, res.Member, head)
 			continue
 		}
 		if e.lowerName == "via" && !e.Add {
@@ -201,6 +213,28 @@ func (rules Response) EditResponse(r *filter.Request, res *filter.Response) {
 		}
 		if value := e.expand(r, template.Options{Member: res.Member}); len(value) > 0 {
 			head.Fields = append(head.Fields, h1.Field{Name: e.name, Value: value})
+		}
+	}
+}
+
+// EditInterim removes and rewrites headers, but adds none. As in trailers, a header that a rule
+// sets is removed.
+func (rules Response) EditInterim(r *filter.Request, member string, head *h1.Response) {
+	for i := range rules {
+		e := &rules[i]
+		if e.hasPattern {
+			e.editFields(r, member, head)
+			continue
+		}
+		for i := range head.Fields {
+			switch f := &head.Fields[i]; {
+			case e.Add || !e.matches(f.Name):
+			case e.usesOldValue: // r.Scratch would grow with each interim response
+				value := e.value.Append(nil, r, template.Options{Member: member, Old: f.Value})
+				f.Value = bytes.Trim(value, " \t")
+			default:
+				f.Named = true
+			}
 		}
 	}
 }

@@ -75,6 +75,11 @@ func TestForwardedFollowsRules(t *testing.T) {
 		{[]Field{{Name: "X-Forwarded-Port", Value: "81"}, https}, `for=192.0.2.7;host="a.test:81";proto=https;by=_backhand-1`, "81"},
 		{[]Field{{Name: "X-Forwarded-For", Value: "::1, 10.0.0.1"}}, `for="[::1]";host=a.test;proto=http, for=10.0.0.1;host=a.test;proto=http;by=_backhand-1`, "80"},
 		{[]Field{{Name: "Forwarded", Value: "for=_x"}, https}, "for=_x", "443"},
+		{[]Field{{Name: "X-Forwarded-For"}}, "host=a.test;proto=http;by=_backhand-1", "80"},
+		{[]Field{{Name: "X-Forwarded-F*"}, https}, "host=a.test;proto=https;by=_backhand-1", "443"},
+		{[]Field{{Name: "X-Forwarded-For", Value: "{header.Absent}"}}, "host=a.test;proto=http;by=_backhand-1", "80"},
+		{[]Field{{Name: "X-Forwarded-For", Value: "hidden"}}, "host=a.test;proto=http;by=_backhand-1", "80"},
+		{[]Field{{Name: "X-Forwarded-For"}, {Name: "X-Forwarded-For", Value: "{client}"}}, "for=192.0.2.7;host=a.test;proto=http;by=_backhand-1", "80"},
 	} {
 		r := newRequest(t)
 		for _, f := range tc.routes {
@@ -103,6 +108,37 @@ func TestForwardedForgetsRemovedHeaders(t *testing.T) {
 		got := string(r.EditRequest("", r.Client.Append([]byte("X-Forwarded-Port: 81\r\n"), "backhand-1"), 0))
 		if !strings.Contains(got, want) {
 			t.Errorf("without %s: got\n%s\nwant %s", name, got, want)
+		}
+	}
+}
+
+func TestVaryOfAClientCertificate(t *testing.T) {
+	cert := Field{Name: "Client-Cert", Value: "{client_cert}"}
+	for _, tc := range []struct {
+		rule     Field
+		in, want string
+	}{
+		{cert, "Vary: Client-Cert|", "Vary: *|"},
+		{cert, "Vary: Origin|A: b|vary: Cookie, client-cert|", "A: b|Vary: *|"},
+		{cert, "Vary: Origin|A: Client-Cert|", "Vary: Origin|A: Client-Cert|"},
+		{Field{Name: "X-DN", Value: "{client_subject}"}, "Vary: X-DN|", "Vary: *|"},
+		{Field{Name: "X-Host", Value: "{host}"}, "Vary: X-Host|", "Vary: X-Host|"},
+	} {
+		r, head := newRequest(t), new(h1.Response)
+		text := strings.ReplaceAll("HTTP/1.1 204 X|"+tc.in+"|", "|", "\r\n")
+		if _, err := h1.ParseResponse([]byte(text), &h1.Limits{}, h1.MethodGet, head); err != nil {
+			t.Fatal(err)
+		}
+		r.Attach(NewRequest(mustCompile(t, tc.rule)))
+		r.EditResponse(filter.Response{Head: head})
+		var got []byte
+		for _, f := range head.Fields {
+			if !f.Named {
+				got = f.Append(got)
+			}
+		}
+		if want := strings.ReplaceAll(tc.want, "|", "\r\n"); string(got) != want {
+			t.Errorf("%+v: got %q, want %q", tc.rule, got, want)
 		}
 	}
 }

@@ -97,14 +97,11 @@ func (e *Rule) editLines(r *filter.Request, member string, b []byte, from int) [
 }
 
 // editFields applies the rule to a response.
-func (e *Rule) editFields(r *filter.Request, res *filter.Response) {
-	if e.regex == nil && strings.HasPrefix("via", e.prefix) {
-		res.Via = nil
-	}
-	for i := range res.Head.Fields {
-		if f := &res.Head.Fields[i]; !f.Named && e.matches(f.Name) {
+func (e *Rule) editFields(r *filter.Request, member string, head *h1.Response) {
+	for i := range head.Fields {
+		if f := &head.Fields[i]; !f.Named && e.matches(f.Name) {
 			if e.regex != nil {
-				f.Value = e.replace(r, res.Member, f.Value)
+				f.Value = e.replace(r, member, f.Value)
 			}
 			f.Named = e.regex == nil || len(f.Value) == 0 // drops it
 		}
