@@ -9,6 +9,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/socket"
 )
 
@@ -164,6 +165,10 @@ func (f *h1Downstream) finish(trailers []h1.Field) error {
 // abort ends an incomplete response. If closing would look like the end of the body, it resets the
 // connection, without a TLS close_notify.
 func (f *h1Downstream) abort() {
+	if f.x.reason == failure.StreamIdle && f.x.hop != nil && f.response.chunked {
+		b := h1.AppendLastChunk(f.pendingOutput())
+		f.out.SetData(append(b, hop.IdleTrailer...))
+	}
 	_ = f.flush()
 	if f.response.closeDelimited {
 		below := f.c.tracked.socket

@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hop"
 )
 
 // pauseKind says where a working server may pause in a response body for any length of time.
@@ -32,20 +33,27 @@ var errStreamIdle = failure.New(failure.StreamIdle, errors.New("the stream reach
 
 var errStreamDeployed = failure.New(failure.StreamIdle, errors.New("a deployment ended the event stream"))
 
-// excuseIdleStream replaces the error of a stream that has ended at Site.ResponseIdle, or because a
-// deployment did not wait for it, so that it does not count against the member.
+var errStreamIdleAtMember = failure.New(failure.StreamIdle,
+	errors.New("the member's agent ended the idle stream"))
+
+// excuseIdleStream replaces the error of a stream that has ended at either agent's
+// Site.ResponseIdle, or because a deployment did not wait for it, so that it does not count against
+// the member.
 func (x *exchange) excuseIdleStream(err error) error {
-	isDeploying := x.h.releaseObserver.Load() != nil
-	if failure.ReasonOf(err) == failure.IncompleteResponse && x.at.isIdleEventStream && isDeploying {
-		return errStreamDeployed
+	if failure.ReasonOf(err) != failure.IncompleteResponse {
+		return err
 	}
 	limit := x.site.ResponseIdle
 	if x.at.toAgent {
-		// The member's agent times out first and can only close the connection. It may have our
-		// setting or the default.
+		// An agent before 1.6 only closes the connection. It may have our setting or the default.
 		limit = min(limit, DefaultResponseIdle) / 10 * 9
 	}
-	if failure.ReasonOf(err) == failure.IncompleteResponse && x.updateNow().Sub(x.timeouts.phaseStart) >= limit {
+	switch {
+	case x.at.isIdleEventStream && x.h.releaseObserver.Load() != nil:
+		return errStreamDeployed
+	case x.at.toAgent && string(x.at.conn.Data()) == hop.IdleTrailer:
+		return errStreamIdleAtMember
+	case x.updateNow().Sub(x.timeouts.phaseStart) >= limit:
 		return errStreamIdle
 	}
 	return err

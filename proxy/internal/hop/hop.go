@@ -39,6 +39,11 @@ const (
 // never send it. It is read only in a trusted hop and only labels the request, so it is not signed.
 const HeaderID = "Backhand-Id"
 
+// IdleTrailer follows the last chunk of a stream that the member's agent has ended because it was
+// idle. The connection then closes without the final empty line, so the response is incomplete for
+// agents of all versions. It only excuses that, so it is not signed.
+const IdleTrailer = "Backhand-Idle: 1\r\n"
+
 // HeaderKind tells the member's agent what the front knows about a request: "work", "stream",
 // "pinned" or the last two. "last-resort" adds that the front knows of the failed health check. The
 // header is read only in a trusted hop and grants no access, so it is not signed. Older agents drop
