@@ -290,9 +290,9 @@ func (c *keyUsage) summary() []string {
 	switch {
 	case c.localKeys == nil:
 		out = append(out, c.describeGroup(c.nodesWithKeys(), "has keys", "have keys", ", but this agent has none"))
-	case c.nodeCount < 2 && c.localKeys.isEnforcing():
-		out = append(out, "no beats from other nodes: if there are any, they lack the key or do not "+
-			`encrypt yet; set key_mode = "receive-only" to exchange beats with them`)
+	case c.nodeCount < 2 && c.silentNodes.count == 0 && c.localKeys.isEnforcing():
+		out = append(out, "no beats from other nodes: if any are running, check that they have "+
+			"the key and encrypt with it")
 	case c.nodeCount < 2:
 		out = append(out, "no beats from other nodes, so their keys are unknown")
 	default:

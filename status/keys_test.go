@@ -145,8 +145,15 @@ func TestKeySummary(t *testing.T) {
 		{
 			"isolated by enforcing too early", keys("enforce", 1, 1),
 			[]*node.Node{withKeys(healthyNode(1, "www1"), 1, 1)},
-			[]string{`no beats from other nodes: if there are any, they lack the key or do not encrypt yet; ` +
-				`set key_mode = "receive-only" to exchange beats with them`},
+			[]string{"no beats from other nodes: if any are running, check that they have the key and encrypt with it"},
+		},
+		{
+			"survivor of two hosts", keys("enforce", 1, 1), func() []*node.Node {
+				list := all(1, 1)[:2]
+				list[1].Heard = now.Add(-time.Minute)
+				return list
+			}(),
+			[]string{"no beats from other nodes, so their keys are unknown", "1 silent node is not counted: www1"},
 		},
 		{
 			"silent node is reported as not counted", keys("enforce", 1, 1), func() []*node.Node {
