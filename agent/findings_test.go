@@ -149,9 +149,16 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 	node.NewSnapshot(parts)
 	parts.Taken = parts.Taken.Add(time.Minute)
 	add("recent", 0.5, 0)
-	found := demotionFindings(node.NewSnapshot(parts))
+	snap := node.NewSnapshot(parts)
+	found := demotionFindings(snap)
 	if len(found) != 1 || !strings.HasPrefix(found[0].Text, "demoted broken for") {
 		t.Errorf("got %+v", found)
+	}
+	for _, m := range snap.Farms[0].Members {
+		m.Live.SetContact(node.ContactFailed)
+	}
+	if found := demotionFindings(snap); found != nil {
+		t.Errorf("got %+v for an unreachable member", found)
 	}
 }
 

@@ -122,9 +122,14 @@ func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	}
 	isLost := func(r status.Row) bool { return r.Condition == status.Lost && slices.Contains(c.Members, r.Name) }
 	silent := slices.IndexFunc(v.Rows, func(r status.Row) bool { return isLost(r) && r.State == status.Stale })
+	isCutOff := func(r status.Row) bool {
+		return isLost(r) && r.State == status.Unreachable && !r.Physical && !r.Direct
+	}
 	switch {
 	case silent >= 0:
 		return detail, "start the host and its agent; if it is gone for good, run backhand forget " + v.Rows[silent].Name
+	case slices.ContainsFunc(v.Rows, isCutOff): // its beats would report a broken application
+		return detail, "run backhand doctor, and check the network and the firewalls between the hosts"
 	case slices.ContainsFunc(v.Rows, isLost):
 		return detail, "check the web server and the application's log, and roll back if a release caused this"
 	case c.Level == status.LevelErrors && c.Farm != "":
