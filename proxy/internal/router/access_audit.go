@@ -147,7 +147,8 @@ type accessAudit struct {
 	notStatusPage  *when.Condition
 	conditions     map[*Route]*when.Condition // see matchCondition
 	pathConditions map[*Route]*when.Condition
-	found          []Bypass // for the current route
+	pathSamples    map[*Route]string // see pathSample
+	found          []Bypass          // for the current route
 
 	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
 	samples     map[[2]*Route]*when.Request // see sampleRequest
@@ -158,6 +159,7 @@ func newAccessAudit(t *Table) *accessAudit {
 	a := &accessAudit{
 		table: t, conditions: map[*Route]*when.Condition{}, pathConditions: map[*Route]*when.Condition{},
 		samples: map[[2]*Route]*when.Request{}, keptMatches: map[[2]*Route]bool{}, notStatusPage: when.All(),
+		pathSamples: map[*Route]string{},
 	}
 	if t.StatusPath != "" {
 		a.notStatusPage = when.Not(prefixCondition(t.StatusPath))
@@ -295,6 +297,7 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 		return
 	}
 	if req, verdict := a.findRequest(pr); verdict != when.Impossible {
+		req = a.withoutInventedPath(req, pr.protected, pr.servedBy)
 		b.Example, b.Unproven = describeRequest(req, pr.listener), verdict == when.Unknown
 		a.record(b)
 	}
@@ -480,7 +483,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0 || pr.servedBy == nil {
 		hints["host"] = []string{"192.0.2.1"}
 	}
-	hints["path"] = samplePaths(pr.protected, by)
+	hints["path"] = a.examplePaths(pr.protected, by)
 	return goals, hints
 }
 

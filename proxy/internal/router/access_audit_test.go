@@ -129,8 +129,8 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 				unproven++
 				continue
 			}
-			if strings.Contains(b.Example, " with ") {
-				continue // the value of the cookie is not shown
+			if strings.Contains(b.Example, " with ") || strings.Contains(b.Example, "/...") {
+				continue // the value of the cookie, or the path, is not shown
 			}
 			words := strings.Fields(b.Example)
 			u, err := url.Parse(words[1])
@@ -163,4 +163,23 @@ func TestInheritClosesEveryBypassByARoute(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestExamplesHaveRecognizablePaths(t *testing.T) {
+	for _, tc := range []struct{ open, protected, want string }{
+		{`/.well-known`, `wp-login.php`, "/.well-known/wp-login.php"},
+		{`\.php$`, `^/wp-admin`, "/wp-admin/x.php"},
+		{`(?i)\.(js|css)$`, `^/user/\d+/`, "/user/1/x.js"},
+		{`^/[a-z]+-old$`, `^/report`, "/..."},
+	} {
+		matching := func(pattern string) route.Route {
+			return route.Route{Path: "/", When: "path matches `" + pattern + "`", Farm: "web", Chain: router.AnyChain(t)}
+		}
+		protected := matching(tc.protected)
+		protected.Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+		got := siteWith(t, false, matching(tc.open), protected).Bypasses()
+		if len(got) != 1 || !strings.HasSuffix(got[0].Example, "example.com"+tc.want) {
+			t.Errorf("%s before %s: got %+v, want the path %s", tc.open, tc.protected, got, tc.want)
+		}
+	}
 }
