@@ -42,6 +42,8 @@ type nginxConverter struct {
 	site      *site
 	locations []*rule // the rules of all locations, once they are converted
 
+	internalTimeout *directive // the longest read timeout of findInternalTargets, or nil
+
 	assigned assignedValues  // by this server
 	computed map[string]bool // see findComputedVariables
 
@@ -75,6 +77,8 @@ func convertNginx(c *converter, top *directive) {
 		n.convertServerNames(server)
 		n.convertListen(s)
 		n.convertGlobals(s)
+		targets := findInternalTargets(s)
+		n.internalTimeout = longestReadTimeout(targets)
 		final, tentative := n.nestedLocationRules(s, matchAll)
 		n.locations = slices.Concat(final, tentative)
 		n.site.rules = slices.Concat(n.rewriteRules(s, matchAll), n.locations)
@@ -82,6 +86,7 @@ func convertNginx(c *converter, top *directive) {
 			n.site.rules = append(n.site.rules, n.contentRules(s, matchAll, "")...)
 		}
 		n.convertVerifyClient(s)
+		n.noteMovedVariables(targets)
 		c.sites = append(c.sites, n.site)
 	}
 	c.finishNginxListeners()

@@ -266,7 +266,7 @@ func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	if d := s.findEffective("client_max_body_size"); d != nil && !r.deniesAll {
 		r.set("max_body", tomlSize(d.arg(0)), d)
 	}
-	if d := s.findEffective("*_read_timeout"); d != nil && !r.deniesAll {
+	if d := n.findReadTimeout(s); d != nil && !r.deniesAll {
 		r.set("response_head", tomlDuration(d.arg(0), time.Second), d)
 		n.raiseTimeouts(d, parseDuration(d.arg(0), time.Second), "response_idle", "tunnel_idle")
 	}
