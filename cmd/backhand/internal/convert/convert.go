@@ -17,6 +17,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/agent/config"
 )
 
 // Options configures a conversion.
@@ -127,6 +129,9 @@ type converter struct {
 	farms             map[string]*farm
 	listeners         map[netip.AddrPort]*table
 	routeBytes        int // minimum size of the routes so far; limited to config.MaxFileSize
+
+	parsed        *config.Config // the latest result, without hostDependentSettings
+	hasExceptions bool           // declareExceptions has marked a route
 }
 
 // Convert converts text, the contents of file, and the files that it includes. Unsupported
@@ -153,6 +158,9 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	c.dialect.convert(c, top)
 	c.convertResponseRules(top)
 	if err := c.finalizeRoutes(top); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if err := c.declareExceptions(); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	r := &Result{Format: c.Format, Remarks: []Remark{}}

@@ -134,6 +134,10 @@ func (c *converter) renderTOML(file string, r *Result) string {
 			"# X-Forwarded-For. Until then, its own access rules treat every client as local.\n",
 			node.Printable(r.Origin))
 	}
+	if c.hasExceptions {
+		b.WriteString("# As in the source, a route with inherit = false skips the rules of the lines " +
+			"that it cites.\n")
+	}
 	b.WriteString("\n")
 	quoted := map[*directive]bool{}
 	for _, l := range c.outputLines() {
@@ -142,7 +146,7 @@ func (c *converter) renderTOML(file string, r *Result) string {
 		for _, d := range l.sources {
 			switch {
 			case d == nil || d.line == 0 || cited[d]:
-			case quoted[d]:
+			case quoted[d] || l.entry != nil && l.entry.key == "inherit": // it cites other routes
 				references = append(references, fmt.Sprintf("%s:%d", d.file, d.line))
 			default:
 				comments, quoted[d] = append(comments, fmt.Sprintf("%s:%d: %s", d.file, d.line, d.text)), true

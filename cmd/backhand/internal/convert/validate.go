@@ -34,7 +34,8 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 		}
 		b.WriteString("\n")
 	}
-	_, err := config.Parse("", []byte(b.String()), validationEnv, candidacy.Builtin(), config.Lenient())
+	var err error
+	c.parsed, err = config.Parse("", []byte(b.String()), validationEnv, candidacy.Builtin(), config.Lenient())
 	configErrs, found := errors.AsType[*config.Errors](err)
 	if !found {
 		return false, err

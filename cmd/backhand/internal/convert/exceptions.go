@@ -1,0 +1,60 @@
+package convert
+
+import (
+	"slices"
+
+	"backhand/proxy"
+)
+
+// declareExceptions adds inherit = false to the routes about which 'backhand check' would warn,
+// because they serve some requests of another route without its rules. The source does the same.
+func (c *converter) declareExceptions() error {
+	routes := slices.DeleteFunc(slices.Clone(c.tables), func(t *table) bool { return t.sourceRule == nil })
+	for i, t := range routes { // see hostDependentSettings
+		c.parsed.Route[i].Users, c.parsed.Route[i].ClientCert = t.get("users"), t.get("client_cert") != ""
+	}
+	for changed := true; changed; { // each audit reports only a few bypasses of a route
+		bypasses, err := c.findBypasses()
+		if err != nil {
+			return err
+		}
+		mustWarn := map[int]bool{-1: true}
+		for _, b := range bypasses {
+			mustWarn[b.By] = mustWarn[b.By] || !isAsInSource(b, routes)
+		}
+		changed = false
+		for _, b := range bypasses {
+			if !mustWarn[b.By] {
+				routes[b.By].set("inherit", "false", routes[b.Route].sources...)
+				changed = changed || c.parsed.Route[b.By].Inherit != proxy.InheritNothing
+				c.parsed.Route[b.By].Inherit, c.hasExceptions = proxy.InheritNothing, true
+			}
+		}
+	}
+	return nil
+}
+
+func (c *converter) findBypasses() ([]proxy.Bypass, error) {
+	site, err := c.parsed.Site()
+	if err != nil {
+		return nil, err
+	}
+	for at, t := range c.listeners {
+		for i := range site.Listeners {
+			l := &site.Listeners[i]
+			l.TLS = l.TLS || l.Port == at.Port() && t.usesTLS()
+		}
+	}
+	return site.Bypasses(), nil
+}
+
+// isAsInSource reports whether the source certainly has the bypass too. The local web server moves
+// to a single port and no longer checks passwords or certificates, so a request for another host or
+// port may reach a site that it used to protect.
+func isAsInSource(b proxy.Bypass, routes []*table) bool {
+	if b.By < 0 || b.Destination != "" {
+		return false
+	}
+	movesToAgent := slices.Contains(b.Settings, "users") || slices.Contains(b.Settings, "client_cert")
+	return !(b.Elsewhere && movesToAgent && routes[b.By].sourceRule.viaLocalServer)
+}
