@@ -23,7 +23,7 @@ const (
 
 func addSession() Spec {
 	return Spec{
-		Name: "addSession", Usage: "addSession [NAME [ATTRIBUTE ...]]",
+		Name: "addSession", Usage: "addSession [NAME [ATTRIBUTE ...]] [after=COOKIE,...]",
 		Doc: "Sets a sticky session cookie that identifies the member that served the request. " +
 			"NAME is the cookie name (default BACKHAND). Put `bySession NAME` before the steps " +
 			"that choose a member, so that the cookie is read. The application needs no " +
@@ -34,6 +34,11 @@ func addSession() Spec {
 			"ATTRIBUTE is `Secure`, `SameSite=Lax`, `SameSite=Strict`, `SameSite=None`, " +
 			"`Partitioned`, `Max-Age=SECONDS` (at most 400 days), `Path=PATH` or " +
 			"`Domain=DOMAIN`.\n\n" +
+			"With `after=`, only clients that have one of the listed cookies of the application " +
+			"are pinned, from the response that sets it. Others get no cookie, and are balanced " +
+			"as if the chain had no sessions. The sticky cookie then copies the lifetime, domain, " +
+			"`SameSite`, `Secure` and `Partitioned` of the application's, unless an ATTRIBUTE sets " +
+			"them. There can be up to 32 names, which are case-sensitive.\n\n" +
 			"An application's cookie is never overwritten. If the application uses NAME, the " +
 			"agent derives another name (" + fallbackCookieName(defaultSessionName) + " for PHPSESSID), which " +
 			"`bySession NAME` also reads.\n\n" +
@@ -57,13 +62,18 @@ func makeAddSession(a *Args) Step {
 		},
 		Note: func(req *Request, m *node.Member) string {
 			pair, _, _ := strings.Cut(line(req, m), ";")
-			if pair == "" {
-				return "the client already has the cookie"
+			switch {
+			case pair != "":
+				return "cookie " + pair
+			case c.forMember(req, m).awaitsSession:
+				return "no cookie unless the response begins a session"
 			}
-			return "cookie " + pair
+			return "the client already has the cookie"
 		},
 		OnlyFirst: true,
 		Gives:     c.name,
+
+		pinsOnlySessions: c.sessionCookies != nil,
 	}
 }
 
@@ -74,20 +84,37 @@ type stickyCookie struct {
 	attributes    string      // the text after the value in Set-Cookie
 	customHeader  string      // the whole Set-Cookie value, if a custom function supplied it
 	nameUsedByApp atomic.Bool // name is in appCookies, or the application has set it
+
+	sessionCookies  []string          // the names in after=; nil to pin all clients
+	givenAttributes map[string]string // by lowercase name
 }
 
 func parseCookieArgs(a *Args) *stickyCookie {
-	c := &stickyCookie{name: strings.TrimSuffix(a.Word(defaultCookieName), "=")}
+	c := &stickyCookie{name: defaultCookieName}
+	var words []string
+	for w := a.Word(""); w != ""; w = a.Word("") {
+		if len(w) > len(afterOption) && strings.EqualFold(w[:len(afterOption)], afterOption) {
+			c.sessionCookies = append(c.sessionCookies, parseSessionCookies(a, w[len(afterOption):])...)
+		} else {
+			words = append(words, w)
+		}
+	}
+	if len(words) > 0 {
+		c.name, words = strings.TrimSuffix(words[0], "="), words[1:]
+	}
 	if !isHTTPToken(c.name) || len(c.name) > maxSessionNameLen {
 		a.Fail("NAME is %q, want a cookie name of at most %d bytes", c.name, maxSessionNameLen)
 	}
 	c.fallbackName = fallbackCookieName(c.name)
 	c.nameUsedByApp.Store(CookieOwner(c.name) != "")
-	attrs := map[string]string{"path": "/", "samesite": "Lax"}
+	attrs := map[string]string{"path": "/"}
+	if c.sessionCookies == nil { // otherwise it must go wherever the application's cookie goes
+		attrs["samesite"] = "Lax"
+	}
 	if prefix := strings.ToLower(c.name); strings.HasPrefix(prefix, "__host-") || strings.HasPrefix(prefix, "__secure-") {
 		attrs["secure"] = "" // required for these prefixes (RFC 6265bis, section 4.1.3)
 	}
-	for w := a.Word(""); w != ""; w = a.Word("") {
+	for _, w := range words {
 		key, value, _ := strings.Cut(w, "=")
 		if key = strings.ToLower(key); key == "samesite" && value != "" {
 			value = strings.ToUpper(value[:1]) + strings.ToLower(value[1:])
@@ -105,19 +132,23 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	case partitioned && !secure:
 		a.Fail("browsers reject Partitioned without Secure: add Secure")
 	}
-	for _, key := range []string{"Path", "Domain", "Max-Age", "SameSite"} {
-		if v, ok := attrs[strings.ToLower(key)]; ok {
-			c.attributes += "; " + key + "=" + v
+	c.givenAttributes, c.attributes = attrs, formatCookieAttributes(attrs)
+	return c
+}
+
+// formatCookieAttributes returns the text after the value in Set-Cookie. The keys are in lowercase.
+func formatCookieAttributes(attrs map[string]string) (text string) {
+	for _, key := range []string{"Path", "Domain", "Max-Age", "Expires", "SameSite"} {
+		if v := attrs[strings.ToLower(key)]; v != "" {
+			text += "; " + key + "=" + v
 		}
 	}
-	if secure {
-		c.attributes += "; Secure"
+	for _, key := range []string{"Secure", "Partitioned"} {
+		if _, ok := attrs[strings.ToLower(key)]; ok {
+			text += "; " + key
+		}
 	}
-	if partitioned {
-		c.attributes += "; Partitioned"
-	}
-	c.attributes += "; HttpOnly"
-	return c
+	return text + "; HttpOnly"
 }
 
 // fallbackCookieName returns the name to use if the application uses name. It does not contain
@@ -203,6 +234,8 @@ type MemberCookie struct {
 	cookie     *stickyCookie
 	memberHash uint64
 	clientHas  cookieFlags
+
+	awaitsSession bool // only LineAfter returns the cookie
 }
 
 // cookieFlags records which cookies the client sent.
@@ -233,6 +266,7 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 			g.clientHas |= hasStaleFallbackCookie
 		}
 	}
+	g.awaitsSession = c.sessionCookies != nil && !c.continuesSession(req)
 	return g
 }
 
@@ -254,17 +288,24 @@ func (g MemberCookie) Line(setByApp bool) string {
 		return ""
 	case c.customHeader != "":
 		return c.customHeader
-	case setByApp && !c.nameUsedByApp.Load():
-		c.nameUsedByApp.Store(true)
 	}
-	name, has := c.name, hasMemberCookie
-	if c.nameUsedByApp.Load() || g.clientHas&(hasAppCookie|hasFallbackCookie|hasStaleFallbackCookie) != 0 {
-		name, has = c.fallbackName, hasFallbackCookie
-	}
-	if g.clientHas&has != 0 {
+	name, clientHasIt := g.chooseName(setByApp)
+	if clientHasIt || g.awaitsSession {
 		return ""
 	}
 	return name + "=" + formatMemberToken(g.memberHash) + c.attributes
+}
+
+// chooseName returns the cookie's final name, and whether the client has sent it for this member.
+func (g MemberCookie) chooseName(setByApp bool) (name string, clientHasIt bool) {
+	c := g.cookie
+	if setByApp && !c.nameUsedByApp.Load() {
+		c.nameUsedByApp.Store(true)
+	}
+	if c.nameUsedByApp.Load() || g.clientHas&(hasAppCookie|hasFallbackCookie|hasStaleFallbackCookie) != 0 {
+		return c.fallbackName, g.clientHas&hasFallbackCookie != 0
+	}
+	return c.name, g.clientHas&hasMemberCookie != 0
 }
 
 // Hides returns the names of the chain's cookies that applications must not see: PHP would accept

@@ -85,7 +85,7 @@ func TestAddSessionAttributes(t *testing.T) {
 }
 
 func TestAddSessionRejectsInvalidArguments(t *testing.T) {
-	const usage = " (usage: addSession [NAME [ATTRIBUTE ...]])"
+	const usage = " (usage: addSession [NAME [ATTRIBUTE ...]] [after=COOKIE,...])"
 	wants := map[string]string{"addSession s SameSite=None": "addSession: browsers reject SameSite=None without Secure: add Secure" + usage}
 	wants["addSession ="] = `addSession: NAME is "", want a cookie name of at most 64 bytes` + usage
 	for _, name := range []string{"a=b", "a;b", "ä", strings.Repeat("a", 65)} {

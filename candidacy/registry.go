@@ -67,6 +67,8 @@ type Step struct {
 	accepts func(*Request, *node.Member) bool
 	// balances marks a step for which any candidate would do; see Request.Preferred.
 	balances bool
+	// pinsOnlySessions marks addSession with the option after=.
+	pinsOnlySessions bool
 	// addsSelf marks addSelf.
 	addsSelf bool
 	// maxAge is the limit of a byAge step.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -612,7 +613,14 @@ func (x *exchange) addSessionCookie() {
 	if name == "" || x.res.Status >= 500 && !x.res.Has(h1.SetCookie) {
 		return // no session has begun, so do not tie the client to a failing member
 	}
-	if line := c.Line(setsCookie(&x.res.Section, name)); line != "" {
+	setByApp := setsCookie(&x.res.Section, name)
+	line := c.Line(setByApp)
+	for i := range x.res.Fields {
+		if f := &x.res.Fields[i]; f.ID == h1.SetCookie && !f.Named {
+			line = cmp.Or(c.LineAfter(headers.UnsafeString(f.Value), setByApp), line)
+		}
+	}
+	if line != "" {
 		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
 	}
 }

@@ -1,0 +1,106 @@
+package candidacy
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"backhand/gossip/node"
+)
+
+// This file implements the option after= of addSession, which pins only the clients that have a
+// session of the application.
+
+const (
+	afterOption       = "after="
+	maxSessionCookies = 32
+)
+
+// parseSessionCookies parses the value of after=.
+func parseSessionCookies(a *Args, list string) []string {
+	names := strings.Split(list, ",")
+	isInvalid := func(name string) bool {
+		return !isHTTPToken(name) || len(name) > maxSessionNameLen || strings.Contains(name, "*")
+	}
+	if len(names) > maxSessionCookies || slices.ContainsFunc(names, isInvalid) {
+		a.Fail("after= is %q, want up to %d exact cookie names, with commas and no spaces between them",
+			list, maxSessionCookies)
+	}
+	return names
+}
+
+// adaptToSessionCookies tells bySession that most clients will never get the sticky cookie. Their
+// requests are then balanced as in a chain without sessions, and are no sign of a broken setup.
+func (c *Chain) adaptToSessionCookies() {
+	if !slices.ContainsFunc(c.steps, func(s Step) bool { return s.pinsOnlySessions }) {
+		return
+	}
+	for i := range c.steps {
+		s := &c.steps[i]
+		if s.findSessionOwner == nil {
+			continue
+		}
+		run := s.Run
+		s.sessionStats = nil
+		s.Run = func(req *Request, in []*node.Member) []*node.Member {
+			out := run(req, in)
+			req.newSession = false
+			return out
+		}
+	}
+}
+
+// continuesSession reports whether a request must pin its client although the response begins no
+// session. The session is then older than the agent, or its member is gone. Files are exempt,
+// because a shared cache may store their responses.
+func (c *stickyCookie) continuesSession(req *Request) bool {
+	return slices.ContainsFunc(c.sessionCookies, func(name string) bool { return len(req.cookieValues(name)) > 0 }) &&
+		!node.ClassOf(req.Method, req.Host, req.Path).IsFile()
+}
+
+// LineAfter is like [MemberCookie.Line], for a response that has the header Set-Cookie with the
+// given value. It returns "" unless that begins or extends a session which addSession's option
+// after= names. The sticky cookie takes over the scope and lifetime of the session's cookie, so
+// that a browser never sends the session without it.
+func (g MemberCookie) LineAfter(setCookie string, setByApp bool) string {
+	if g.cookie == nil {
+		return ""
+	}
+	pair, attributes, _ := strings.Cut(setCookie, ";")
+	name, value, _ := strings.Cut(pair, "=")
+	if !slices.Contains(g.cookie.sessionCookies, strings.Trim(name, " \t")) {
+		return ""
+	}
+	session := parseSessionAttributes(attributes)
+	seconds, err := strconv.Atoi(session["max-age"])
+	if isDeleted := strings.Trim(value, " \t\"") == "" || err == nil && seconds <= 0; isDeleted {
+		return ""
+	}
+	name, clientHasIt := g.chooseName(setByApp)
+	if isPersistent := session["max-age"]+session["expires"] != ""; clientHasIt && !isPersistent {
+		return ""
+	}
+	if _, ok := g.cookie.givenAttributes["max-age"]; ok {
+		delete(session, "expires")
+	}
+	if strings.HasPrefix(strings.ToLower(name), "__host-") {
+		delete(session, "domain") // RFC 6265bis, section 4.1.3
+	}
+	maps.Copy(session, g.cookie.givenAttributes)
+	return name + "=" + formatMemberToken(g.memberHash) + formatCookieAttributes(session)
+}
+
+// parseSessionAttributes returns the attributes of a cookie by their lowercase names. Path is left
+// out, so that one sticky cookie serves all applications of a site.
+func parseSessionAttributes(text string) map[string]string {
+	all := map[string]string{}
+	for attribute := range strings.SplitSeq(text, ";") {
+		key, value, _ := strings.Cut(attribute, "=")
+		switch key = strings.ToLower(strings.Trim(key, " \t")); key {
+		case "domain", "max-age", "expires", "samesite", "secure", "partitioned":
+			all[key] = strings.Trim(value, " \t")
+		}
+	}
+	return all
+}
