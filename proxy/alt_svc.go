@@ -23,7 +23,7 @@ func advertiseHTTP3(x *exchange, s *Server) {
 	}
 	x.res.Fields = slices.DeleteFunc(x.res.Fields, func(f h1.Field) bool { return headers.EqualFold(f.Name, "alt-svc") })
 	port := headers.PortOrDefault(x.host, "https")
-	if s.http3.listener.Load() == nil || s.isLeaving() || x.client.PeerTrusted || len(port) > len("65535") {
+	if s.http3.listener.Load() == nil || s.isLeaving() || x.client.PeerTrusted || x.client.ViaCDN || len(port) > len("65535") {
 		return
 	}
 	value := append(append(append(x.altSvcBuf[:0], `h3=":`...), port...), `"; ma=86400`...)

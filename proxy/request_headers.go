@@ -16,7 +16,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	b = x.appendTarget(b, at)
 	headerStart := len(b)
 	fromHop := x.hop != nil
-	trusted := !fromHop && x.client.PeerTrusted
+	trusted := !fromHop && (x.client.PeerTrusted || x.client.ViaCDN)
 	hasPort := fromHop // the front has set it, unless its route removed it
 	for i := range req.Fields {
 		f := &req.Fields[i]
@@ -87,6 +87,10 @@ func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 
 // passesForwardingHeader reports whether a trusted proxy's header is copied unchanged.
 func (x *exchange) passesForwardingHeader(f *h1.Field) bool {
+	if x.client.ViaCDN {
+		isAccepted := x.client.Client != x.connInfo.peer
+		return isAccepted && f.ID == h1.Unknown && headers.EqualFold(f.Name, x.site.ClientHeader)
+	}
 	return x.client.PassesThrough(f) && !(x.site.ClientIP && headers.SameName(f.Name, "client-ip"))
 }
 
@@ -192,6 +196,9 @@ func (x *exchange) requestedUpgrade() string {
 // identifyClient determines the client's address, scheme and host, unless there was a hop.
 func (x *exchange) identifyClient() {
 	x.client.Init(&x.req, x.connInfo.peer, x.connectionScheme(), x.site.Trusted, x.site.ClientHeader)
+	if x.client.PeerTrusted && x.isFromCloudflare() {
+		x.client.KeepOnlyClient(&x.req)
+	}
 	x.outcome.Client = x.client.Client
 }
 

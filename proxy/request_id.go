@@ -29,7 +29,7 @@ func receivedRequestID(x *exchange) string {
 		return headers.ReceivedRequestID(&x.req.Section, hop.HeaderID)
 	case x.req.Has(h1.BackhandHop): // a front passes its client's X-Request-Id on unchecked
 		return ""
-	case headers.ContainsAddr(x.site.Trusted, x.connInfo.peer):
+	case headers.ContainsAddr(x.site.Trusted, x.connInfo.peer) && !x.isFromCloudflare():
 		return headers.ReceivedRequestID(&x.req.Section, headers.RequestIDHeader)
 	}
 	return ""

@@ -88,7 +88,7 @@ func (x *exchange) writeReloadPage() {
 	if x.res == nil {
 		x.res = getResponse()
 	}
-	behindProxy := x.client.PeerTrusted || x.connInfo.peer != x.connInfo.socketPeer ||
+	behindProxy := x.client.PeerTrusted || x.client.ViaCDN || x.connInfo.peer != x.connInfo.socketPeer ||
 		x.listener != nil && x.listener.BehindTLS
 	body := reloadpage.Build(x.res, &x.req, behindProxy)
 	x.status = x.res.Status

@@ -20,6 +20,7 @@ type Forwarding struct {
 
 	peer         netip.Addr
 	PeerTrusted  bool              // the peer is a trusted proxy
+	ViaCDN       bool              // see KeepOnlyClient
 	port         uint16            // an unusual X-Forwarded-Port of that proxy, if Host has no port
 	ForwardedFor []string          // the entries of X-Forwarded-For, without the peer
 	elements     []rfc7239.Element // the elements of Forwarded, without the peer

@@ -171,7 +171,7 @@ func (l *Rate) Outline() string  { return l.Text }
 // clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
 func clientIsProxy(r *filter.Request) bool {
 	if len(r.Client.ForwardedFor) == 0 {
-		return !r.Client.PeerTrusted && r.Head.Has(h1.XForwardedFor)
+		return !r.Client.PeerTrusted && !r.Client.ViaCDN && r.Head.Has(h1.XForwardedFor)
 	}
 	first, ok := rfc7239.ParseNode(r.Client.ForwardedFor[0])
 	return ok && first != r.Client.Client
