@@ -12,6 +12,7 @@ type Config struct {
 	Path    string // "" if not loaded from a file
 	Hash    uint64 // hash of the contents of the file and of those that it includes
 	Cluster string // bound into every beat, so that clusters on one network never mix
+	Hosts   []Host // the cluster's hosts, from which several defaults follow; may be empty
 
 	Node   Node
 	Gossip Gossip

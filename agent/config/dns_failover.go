@@ -13,7 +13,8 @@ type DNSFailover struct {
 	// Names are in lowercase, without a final dot. There are none if this host takes no part.
 	Names []string
 	// Hosts has the public addresses of each host, at most one per IP version. A host is known by
-	// its addresses or, behind NAT, by its node name.
+	// its addresses or, behind NAT, by its node name. By default, they follow from [Config.Hosts],
+	// and each key is a host's first address there.
 	Hosts map[string][]netip.Addr
 	TTL   time.Duration
 	// DNS has the settings of the provider. Without a provider, problems are only reported.
@@ -55,12 +56,16 @@ func (p *parser) readDNSFailover(s *section) {
 	} else if s.IsEmptyList("names") {
 		p.Errorf(s.LineOf("names"), "dns_failover.names is empty: list the site's name, such as %s", exampleName)
 	}
-	if !s.Has("hosts") {
+	switch {
+	case !s.Has("hosts") && p.hasHosts:
+		f.Hosts = p.impliedFailoverHosts(s)
+	case !s.Has("hosts"):
 		s.ReportMissing("hosts", exampleHosts)
-	} else if hosts.Exists() && len(hosts.Keys()) == 0 {
+	case hosts.Exists() && len(hosts.Keys()) == 0:
 		p.Errorf(s.LineOf("hosts"), "dns_failover.hosts is empty: list the load balancers, as in %s", exampleHosts)
+	default:
+		f.Hosts = p.readFailoverHosts(hosts)
 	}
-	f.Hosts = p.readFailoverHosts(hosts)
 	if f.DNS.Provider == "cloudflare" && f.TTL < time.Minute {
 		p.Errorf(s.LineOf("ttl"), `dns_failover.ttl is below Cloudflare's minimum: use "1m"`)
 	}
@@ -75,7 +80,7 @@ func (p *parser) readDNSFailover(s *section) {
 	p.readDNSProvider(s, &f.DNS, true)
 	isLocal := func(a netip.Addr) bool { return !a.IsLoopback() && p.env.isLocalAddr(a) }
 	hasLocalAddr := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(f.Hosts))...), isLocal)
-	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && !hosts.Has(name) && !hasLocalAddr {
+	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && s.Has("hosts") && !hosts.Has(name) && !hasLocalAddr {
 		p.Warnf(s.LineOf("hosts"), "dns_failover.hosts has %s, but this node is named %q and has none of "+
 			"their addresses: add it, or set node.name", strings.Join(slices.Sorted(maps.Keys(f.Hosts)), ", "), name)
 	}

@@ -34,15 +34,15 @@ name = 'a'
 listen = 'x'
 `,
 		[]string{"5: unknown setting mod_perl: remove it; the top level accepts acme, addresses, " +
-			"agent_check, athena, cluster, cookie, dns_failover, farm, gossip, heartbeat, listen, log, mirror, " +
+			"agent_check, athena, cluster, cookie, dns_failover, farm, gossip, heartbeat, hosts, listen, log, mirror, " +
 			"node, notify, proxy, route, serve, status, tracing"},
 	},
 	{"a table's setting at the top level", "tries = 3", []string{"2: unknown setting tries: move it under [proxy]; " +
 		"the top level accepts acme, addresses, agent_check, athena, cluster, cookie, dns_failover, farm, " +
-		"gossip, heartbeat, listen, log, mirror, node, notify, proxy, route, serve, status, tracing"}},
+		"gossip, heartbeat, hosts, listen, log, mirror, node, notify, proxy, route, serve, status, tracing"}},
 	{"an unknown quoted key", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +
 		"remove it; the top level accepts acme, addresses, agent_check, athena, cluster, cookie, " +
-		"dns_failover, farm, gossip, heartbeat, listen, log, mirror, node, notify, proxy, route, serve, status, tracing"}},
+		"dns_failover, farm, gossip, heartbeat, hosts, listen, log, mirror, node, notify, proxy, route, serve, status, tracing"}},
 	{"an unknown dotted key", "proxy.triess = 3", []string{"2: unknown setting " +
 		"proxy.triess: did you mean tries?"}},
 	{"a number for a string", "[node]\nname = 7", []string{"3: node.name is a number: " +

@@ -37,7 +37,8 @@ type Gossip struct {
 	// KeyMode is "receive-only", "permissive" or "enforce". Default with keys: enforce.
 	KeyMode wire.Mode
 	// TLS encrypts the connections that this agent opens to other agents, with identities derived
-	// from Keys. It requires enforced keys. Default: false.
+	// from Keys. It requires enforced keys. Default: true if it has them and [Config.Hosts] lists
+	// a host at a public address.
 	TLS bool
 	// ClearText reports that the file has tls = false, so that unencrypted hops are intended.
 	ClearText bool
@@ -288,7 +289,7 @@ func (p *parser) readKeys(s *section) {
 		p.Errorf(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
 			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`)
 	}
-	g.TLS = s.Bool("tls")
+	g.TLS = s.BoolOr("tls", p.hasPublicHost() && !p.announceOnly && s.Has("keys") && mode == "enforce")
 	g.ClearText = s.Has("tls") && !g.TLS
 	switch {
 	case !g.TLS:

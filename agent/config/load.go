@@ -107,6 +107,8 @@ type parser struct {
 	lenient             bool
 	gossipAddressAbsent bool // an address that gossip needs is not assigned yet
 	hasUnixListener     bool // some [[listen]] is a Unix socket
+	hasHosts            bool // the file has the setting hosts, which may be invalid
+	hostsLine           int
 	cfg                 *Config
 	listeners           []listener
 
@@ -143,6 +145,7 @@ func (p *parser) parse(top *section) {
 	addresses := top.Section("addresses")
 	p.readAddresses(addresses)
 	p.nodeTable, p.gossipTable = top.Section("node"), top.Section("gossip")
+	p.readHosts(top)
 	p.readNode(p.nodeTable)
 	p.readGossip(p.gossipTable)
 	p.serveTables, p.farmTables, p.routeTables = top.Sections("serve"), top.Sections("farm"), top.Sections("route")
@@ -153,6 +156,7 @@ func (p *parser) parse(top *section) {
 		p.readFarm(s)
 	}
 	p.routeTables = dropRestatedRoutes(p.routeTables)
+	shareSessionChains(p.routeTables)
 	p.cfg.Route = slices.Grow(p.cfg.Route, len(p.routeTables))
 	for _, s := range p.routeTables {
 		p.readRoute(s)

@@ -46,6 +46,12 @@ func (p *parser) readNetworksWithLines(s *section, key string) (out []netip.Pref
 // parseNetworks parses the entries of a setting, and returns the line of each network.
 func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.Prefix, lines []int) {
 	for _, it := range items {
+		if strings.EqualFold(it.Text, hostsKeyword) {
+			for _, x := range p.hostNetworks(key, it.Line) {
+				out, lines = append(out, x), append(lines, it.Line)
+			}
+			continue
+		}
 		words := []string{it.Text}
 		if isTemplate(it.Text) {
 			words = p.evalTemplate(key, it.Line, it.Text)

@@ -17,6 +17,7 @@ import (
 type Node struct {
 	// Address is where peers reach this agent. It is written as host:port, prefixed by https:// for
 	// TLS; host may be a go-sockaddr template. It is required with [[serve]] or gossip.send.
+	// With [Config.Hosts], an empty host is this host's entry, and the default port is 80.
 	Address netip.AddrPort
 	TLS     bool
 	// Name is displayed and matched by byHostname. At most 255 bytes. Default: the host name.
@@ -112,6 +113,9 @@ func (p *parser) readNodeAddress(text string) {
 		n.TLS, rest = strings.EqualFold(scheme, "https"), strings.TrimSuffix(suffix, "/")
 	}
 	a, port, ok := p.resolveHostPort("node.address", line, rest)
+	if ok && !a.IsValid() && p.hasHosts {
+		a, ok = p.findOwnHost()
+	}
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified():

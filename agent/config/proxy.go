@@ -16,6 +16,7 @@ import (
 // packages proxy and h1.
 type Proxy struct {
 	TrustedProxies []netip.Prefix // their X-Forwarded-* and Forwarded headers are kept
+	Cloudflare     bool           // trusted_proxies has "cloudflare"; see [proxy.Site.Cloudflare]
 	ClientHeader   string         // client address header of trusted proxies; "": X-Forwarded-For
 	ClientIP       bool           // also send the Client-IP header (mod_athena's client-ip)
 	Via            bool           // send Via to web servers too; many then stop compressing
@@ -58,7 +59,7 @@ const maxHeaderBytesLimit = 1 << 20
 func (p *parser) readProxy(s *section) {
 	const day = 24 * time.Hour
 	x := &p.cfg.Proxy
-	x.TrustedProxies = p.readNetworks(s, "trusted_proxies")
+	p.readTrustedProxies(s)
 	x.ClientHeader = p.readClientHeader(s)
 	x.ClientIP = s.Bool("client_ip")
 	x.Via = s.Bool("via")
@@ -114,7 +115,7 @@ func (x *Proxy) Site() *proxy.Site {
 		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
-		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader, ReloadPage: x.ReloadPage,
+		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader, Cloudflare: x.Cloudflare, ReloadPage: x.ReloadPage,
 		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal, Responses: x.Responses,
 		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}

@@ -24,10 +24,15 @@ func dropRestatedRoutes(tables []*section) []*section {
 			continue
 		}
 		m := mapping{strings.TrimSuffix(path, "/"), farm}
-		switch other := kept[m]; {
+		other := kept[m]
+		if other != nil {
+			keepSessions(s, other)
+			keepSessions(other, s)
+		}
+		switch {
 		case other == nil:
 			kept[m] = s
-		case isBareRoute(s):
+		case isBareRoute(s) && (hasAutoChain(s) || !s.Has("chain") || hasSameSessions(s, other)):
 			dropped[s] = true
 		case isBareRoute(other):
 			kept[m], dropped[other] = s, true
@@ -36,10 +41,11 @@ func dropRestatedRoutes(tables []*section) []*section {
 	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] })
 }
 
-// isBareRoute reports whether s has only a path, a farm and possibly the default chain.
+// isBareRoute reports whether s has only a path, a farm and possibly the default chain, with or
+// without the pinning of sessions.
 func isBareRoute(s *section) bool {
 	return s.Has("path") && !slices.ContainsFunc(s.Keys(), func(key string) bool {
-		return key != "path" && key != "farm" && (key != "chain" || !hasAutoChain(s))
+		return key != "path" && key != "farm" && (key != "chain" || !hasAutoChain(s) && plainSessionChain(s) == nil)
 	})
 }
 

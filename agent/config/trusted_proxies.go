@@ -1,0 +1,52 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"backhand/agent/config/internal/document"
+	"backhand/proxy"
+)
+
+// readTrustedProxies reads proxy.trusted_proxies. Besides networks, it accepts "cloudflare" and
+// files. Routes must have been read.
+func (p *parser) readTrustedProxies(s *section) {
+	const key = "trusted_proxies"
+	x := &p.cfg.Proxy
+	var inline, files []document.Item
+	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
+		if strings.HasPrefix(it.Text, "/") {
+			files = append(files, it)
+		} else {
+			inline = append(inline, it.Split()...)
+		}
+	}
+	isCloudflare := func(it document.Item) bool { return strings.EqualFold(it.Text, "cloudflare") }
+	x.Cloudflare = slices.ContainsFunc(inline, isCloudflare)
+	x.TrustedProxies, _ = p.parseNetworks(s.FullKey(key), slices.DeleteFunc(inline, isCloudflare))
+	if x.Cloudflare {
+		x.TrustedProxies = append(x.TrustedProxies, proxy.CloudflareNetworks()...)
+	}
+	for _, it := range files {
+		f := p.readNetworkFile(s.FullKey(key), it)
+		x.TrustedProxies = append(x.TrustedProxies, f.networks...)
+		const format = "%s: %v: correct the file or its path"
+		switch {
+		case f.err == nil:
+		case p.routesUseClientAddress(): // they would judge the proxy instead of its clients
+			p.Errorf(it.Line, format, s.FullKey(key), f.err)
+		default:
+			a := Absent{What: s.FullKey(key) + " " + it.Text, Closes: "those proxies count as clients"}
+			p.reportAbsent(it.Line, a, format, s.FullKey(key), f.err)
+		}
+	}
+}
+
+func (p *parser) routesUseClientAddress() bool {
+	for i, r := range p.cfg.Route {
+		if clientAddressSetting(p.routeTables[i], r) != "" {
+			return true
+		}
+	}
+	return false
+}
