@@ -193,7 +193,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 			Source: s.Source, OrderedBy: s.OrderedBy, Error: s.LastError, Missing: !c.hasCertificate(s.Name),
 		})
 		if s.LastError != "" && failing < maxOrderFindings {
-			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1
+			problems, failing = append(problems, orderFailureFinding(s, cfg, now)), failing+1
 		}
 	}
 	problems = append(problems, clientCertificateFindings(cfg, now)...)
@@ -222,7 +222,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	}
 }
 
-func orderFailureFinding(s acme.State, now time.Time) status.Finding {
+func orderFailureFinding(s acme.State, cfg *config.Config, now time.Time) status.Finding {
 	const minute = "2006-01-02 15:04 UTC"
 	problem := "there is no certificate for " + s.Name
 	if s.NotAfter.After(now) {
@@ -232,5 +232,10 @@ func orderFailureFinding(s acme.State, now time.Time) status.Finding {
 		problem += " (next attempt: " + s.NextOrder.UTC().Format(minute) + ")"
 	}
 	cause, remedy := s.Failure()
-	return newFinding(findingCertificate, problem+": "+cause, cmp.Or(remedy, "see the agent's log"))
+	remedy = cmp.Or(remedy, "see the agent's log")
+	if cfg.Proxy.Cloudflare && !s.NotAfter.After(now) && !slices.Contains(cfg.ACME.DNS.Names, s.Name) {
+		remedy += `; if Cloudflare has "Always Use HTTPS", use its SSL mode "Full" instead of ` +
+			`"Full (strict)" until the certificate has arrived`
+	}
+	return newFinding(findingCertificate, problem+": "+cause, remedy)
 }

@@ -58,6 +58,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 				return isHost && cluster.IsLive(n, now)
 			})) > 0
 		},
+		FindNode: func(addr netip.Addr) string { return node.Printable(a.findLiveNode(addr)) },
 		AddEvent: func(e status.Event) {
 			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
 			a.metrics.History().Add(e)

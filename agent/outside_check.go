@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
@@ -38,18 +37,22 @@ type outsideCheck struct {
 func (a *Agent) newOutsideCheck() *outsideCheck {
 	return &outsideCheck{agent: a, seed: maphash.MakeSeed(), checker: outside.New(outside.Config{
 		Dial: a.network.Dial, LocalAddrs: a.network.LocalAddrs, LookUp: net.DefaultResolver.LookupNetIP,
-		Listed: a.dnsFailover.Listed,
-		FindNode: func(addr netip.Addr) string {
-			for _, n := range a.snapshot.Load().Nodes {
-				if hasAddress(n, addr) && cluster.IsLive(n, time.Now()) {
-					return n.Name
-				}
-			}
-			return ""
-		},
+		Listed:     a.dnsFailover.Listed,
+		FindNode:   a.findLiveNode,
 		Remembered: statedir.ReadJSON[[]netip.Addr](a.state, publishedAddressesFile),
 		Remember:   func(addrs []netip.Addr) { statedir.SaveJSON(a.state, publishedAddressesFile, addrs) },
 	})}
+}
+
+// findLiveNode returns the name of the live node that has addr, or "".
+func (a *Agent) findLiveNode(addr netip.Addr) string {
+	s := a.snapshot.Load()
+	for _, n := range s.Nodes {
+		if hasAddress(n, addr) && isAlive(s, n, time.Now()) {
+			return n.Name
+		}
+	}
+	return ""
 }
 
 // hasAddress reports whether n announces addr, or sends its beats from there.

@@ -263,6 +263,12 @@ var findingKinds = []findingKind{
 		fix:     "Check for VM migration, `SIGSTOP` or CPU starvation.",
 	},
 	{
+		name: "proxy",
+		meaning: "Most recent requests come from Cloudflare, which is not a trusted proxy. This needs " +
+			"`status.recent_requests`.",
+		fix: "Run `backhand setup --behind cloudflare`. See [Cloudflare](behind-proxy.md#cloudflare).",
+	},
+	{
 		name: "rate",
 		meaning: "Most rate-limited requests come from one proxy, so its clients share a limit; " +
 			"or a cluster-wide limit lacks enforced keys.",

@@ -26,7 +26,7 @@ import (
 const featuresHost = "features.test"
 
 // featureSettings holds the [proxy] settings that the optional features need.
-const featureSettings = `trusted_proxies = ["127.0.0.0/8"]
+const featureSettings = `trusted_proxies = ["127.0.0.0/8", "cloudflare"]
 real_ip_header = "Forwarded"
 `
 

@@ -151,6 +151,9 @@ func (r *Report) verdict(f *Facts) string {
 	case f.isStandalone():
 		return "Nothing to check: this agent does not send or receive beats."
 	}
+	if f.livePeerCount() == 0 && f.Agent != nil {
+		return "All checks passed. This host is the only one."
+	}
 	if f.livePeerCount() == 0 {
 		return "No problem found, but checking for peers needs a running agent on this host."
 	}

@@ -91,6 +91,8 @@ type Manager struct {
 	syncWanted   chan struct{} // signals that a sync is due
 	syncSlots    chan struct{} // semaphore for concurrent syncs
 
+	temporary func() *tls.Certificate // see HandshakeCertificate
+
 	nextPeerCheck time.Time // used only by findAbsentPeers
 
 	mu            sync.Mutex
@@ -115,7 +117,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, newCA: newClient, pollInterval: time.Second / 2, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
 		records: map[string]*record{}, peers: map[node.ID]*peer{}, unsaved: map[string][]byte{}, limitedNames: map[string]bool{},
-		cachedTXT: map[string]cachedTXT{},
+		cachedTXT: map[string]cachedTXT{}, temporary: sync.OnceValue(newTemporaryCertificate),
 	}
 	m.settings.Store(&activeSettings{})
 	return m

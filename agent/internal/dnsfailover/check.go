@@ -3,6 +3,7 @@ package dnsfailover
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -45,12 +46,22 @@ func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy st
 	case len(stale) > 0:
 		return doctor.Fail, k.describeStale(stale[0]), "if this lasts for a minute, " + staleRemedy
 	case h.pointsElsewhere():
+		if k.canWrite() { // the name may be about to move here, or only match a wildcard so far
+			err = k.set.CheckCredentials(ctx, h.answer)
+		}
+		if err != nil && !errors.Is(err, dns01.ErrConflict) {
+			return k.describeRefusal(err)
+		}
 		return doctor.Fail, k.describeElsewhere(), elsewhereRemedy
 	case !k.canWrite():
 		return doctor.Note, text + "; without a usable provider, dead hosts are only reported", ""
 	}
 	if err := k.set.CheckCredentials(ctx, h.answer); err != nil {
-		return doctor.Fail, fmt.Sprintf("cannot change %s: %v", k.describeSet(), err), findRemedy(err)
+		return k.describeRefusal(err)
 	}
 	return doctor.OK, text + ", and the provider accepts the credentials", ""
+}
+
+func (k *keeper) describeRefusal(err error) (state doctor.State, text, remedy string) {
+	return doctor.Fail, fmt.Sprintf("cannot change %s: %v", k.describeSet(), err), findRemedy(err)
 }

@@ -23,6 +23,7 @@ type Component struct {
 	Watch     func(context.Context) // keeps Condition up to date while the feature is on
 	// SendsBeats reports whether a live node has the name or one of the addresses.
 	SendsBeats func(name string, addrs []netip.Addr) bool
+	FindNode   func(netip.Addr) string // returns the name of a live node, or ""
 	NewSolver  func(config.ACMEDNS) *dns01.Solver
 	Dial       outside.DialFunc
 	LocalAddrs func() []netip.Addr
@@ -31,6 +32,7 @@ type Component struct {
 	Save       func(Saved)
 
 	memory  *memory // nil until the feature is on
+	names   *hostNames
 	host    string
 	keepers atomic.Pointer[[]*keeper]
 	stops   []func()
@@ -44,6 +46,7 @@ func (c *Component) Prepare(old, cfg *config.Config) (component.Change, error) {
 		if len(f.Names) > 0 {
 			if c.memory == nil {
 				c.memory = &memory{save: c.Save, state: c.Load()}
+				c.names = &hostNames{findNode: c.FindNode, known: map[string]string{}}
 			}
 			host = c.memory.identify(f, cfg.Node.Name, c.LocalAddrs())
 		}
@@ -64,10 +67,11 @@ func (c *Component) restartKeepers(g *component.Group, f config.DNSFailover) {
 		c.stops = append(c.stops, g.Go(c.Watch))
 		c.memory.forget(func(addr netip.Addr) bool { return !keepers[0].history.isOurs(addr) })
 	}
-	sendsBeats := func(host string) bool { return c.SendsBeats(host, f.Hosts[host]) }
+	sendsBeats := func(host string) bool { return c.SendsBeats(host, allAddresses(f, host)) }
 	for _, k := range keepers {
 		p := prober{outside.NewProber(k.name, c.Dial), f.Port, f.TLS, sendsBeats}
 		k.probeAll, k.condition, k.addEvent, k.localAddrs, k.memory = p.probeAll, c.Condition, c.AddEvent, c.LocalAddrs, c.memory
+		k.names = c.names
 		c.stops = append(c.stops, g.Go(func(ctx context.Context) {
 			defer p.Close()
 			k.run(ctx)
@@ -81,10 +85,10 @@ func (c *Component) Forget(matches func(name string, addr netip.Addr) bool) (for
 	for _, k := range c.listKeepers() {
 		k.mu.Lock()
 		for _, p := range k.history.peers {
-			addrs := k.settings.Hosts[p.name]
-			isNamed := slices.ContainsFunc(addrs, func(a netip.Addr) bool { return matches(p.name, a) })
+			addrs, name := allAddresses(k.settings, p.name), k.names.of(p.name)
+			isNamed := slices.ContainsFunc(addrs, func(a netip.Addr) bool { return matches(name, a) })
 			if isNamed && !p.responds() && k.memory.forget(func(a netip.Addr) bool { return a == p.addr }) {
-				forgotten = append(forgotten, fmt.Sprintf("%s (%v in DNS)", p.name, p.addr))
+				forgotten = append(forgotten, fmt.Sprintf("%s (%v in DNS)", name, p.addr))
 			}
 		}
 		k.mu.Unlock()

@@ -383,7 +383,7 @@ func TestLostAddressIsNeverPublished(t *testing.T) {
 				c.start()
 				w.expectZone(time.Hour, "12")
 				w.expectWrites(1, 2)
-				w.expectText(c.findings(), "dns_failover.hosts")
+				w.expectText(c.findings(), "list of hosts")
 			})
 		})
 	}

@@ -40,6 +40,7 @@ type keeper struct {
 	addEvent   func(status.Event)
 	localAddrs func() []netip.Addr
 	memory     *memory
+	names      *hostNames
 
 	written decision // the last one, until the name servers show it
 
@@ -170,6 +171,6 @@ func (k *keeper) write(ctx context.Context, d decision) {
 	k.mu.Unlock()
 	if err == nil {
 		k.written = d
-		k.reportChange(d, k.host)
+		k.reportChange(d, k.names.of(k.host))
 	}
 }

@@ -32,7 +32,7 @@ func (m *memory) identify(f config.DNSFailover, nodeName string, local []netip.A
 	defer m.mu.Unlock()
 	candidates := slices.Sorted(maps.Keys(f.Hosts))
 	byAddress := slices.DeleteFunc(slices.Clone(candidates), func(host string) bool {
-		return !slices.ContainsFunc(f.Hosts[host], func(a netip.Addr) bool { return slices.Contains(local, a) && !a.IsLoopback() })
+		return !slices.ContainsFunc(allAddresses(f, host), func(a netip.Addr) bool { return slices.Contains(local, a) && !a.IsLoopback() })
 	})
 	host := ""
 	if len(byAddress) > 0 {

@@ -100,9 +100,9 @@ func (k *keeper) addListed(all map[netip.Addr]outside.Listed) {
 		return
 	}
 	if h.own.IsValid() && !h.isOwnLost(time.Now()) {
-		all[h.own] = outside.Listed{Response: h.self.response(), Host: k.host, IsSelf: true}
+		all[h.own] = outside.Listed{Response: h.self.response(), Host: k.names.of(k.host), IsSelf: true}
 	}
 	for _, p := range h.peers {
-		all[p.addr] = outside.Listed{Response: p.Response, Host: p.name}
+		all[p.addr] = outside.Listed{Response: p.Response, Host: k.names.of(p.name)}
 	}
 }

@@ -23,7 +23,7 @@ const (
 
 	readRemedy = "allow DNS queries to the zone's name servers, and check dns_failover.names, " +
 		"server, resolvers and the key"
-	elsewhereRemedy = "point it at an address in dns_failover.hosts, or remove it from dns_failover.names"
+	elsewhereRemedy = "point it at one of the listed hosts, or remove it from dns_failover.names"
 	staleRemedy     = "repair the zone transfers to that server, or remove it from the zone's NS records"
 	conflictRemedy  = "give the name its own records instead of a wildcard, or try again"
 )
@@ -85,10 +85,10 @@ func (k *keeper) reportChanges(before []netip.Addr) {
 }
 
 func (k *keeper) reportChange(d decision, by string) {
-	e := status.Event{Member: k.host, State: "dns", Who: by}
+	e := status.Event{Member: k.names.of(k.host), State: "dns", Who: by}
 	for _, p := range k.history.peers {
 		if p.addr == d.addr {
-			e.Member = p.name
+			e.Member = k.names.of(p.name)
 		}
 	}
 	e.Why = fmt.Sprintf("removed %v from %s: %s", d.addr, k.name, d.reason)
@@ -139,8 +139,8 @@ func (k *keeper) reportSet(report reportFunc, d decision, now time.Time) {
 	case h.pointsElsewhere():
 		report(elsewhereRemedy, "%s", k.describeElsewhere())
 	case h.lostRounds >= riseRounds:
-		report("correct the address in dns_failover.hosts on all hosts, and reload",
-			"dns_failover.hosts has %v for %s, but this host does not have that address", h.own, k.host)
+		report("correct the address on all hosts, and reload",
+			"the list of hosts has %v for %s, but this host does not have that address", h.own, k.names.of(k.host))
 	case !k.canWrite():
 	case h.writeErr != nil:
 		report(findRemedy(h.writeErr), "cannot change %s: %v", k.describeSet(), h.writeErr)
@@ -149,7 +149,7 @@ func (k *keeper) reportSet(report reportFunc, d decision, now time.Time) {
 			"this host has used up its writes to %s, so the change of %v waits until %s",
 			k.describeSet(), d.addr, h.budgetReturnsAt(d).UTC().Format("15:04:05 UTC"))
 	case d.reason == reasonNotProbed:
-		report("give all hosts the same dns_failover.hosts, and check this address and the firewall",
+		report("give all hosts the same list of hosts, and check this address and the firewall",
 			"%v is not added to %s, because no probe from another host has arrived there", h.own, k.name)
 	case h.answer.TTL > k.settings.TTL:
 		report("lower the TTL in the zone, or raise dns_failover.ttl",
@@ -160,25 +160,26 @@ func (k *keeper) reportSet(report reportFunc, d decision, now time.Time) {
 func (k *keeper) reportPeers(report reportFunc) {
 	h := &k.history
 	for _, p := range h.peers {
+		name := k.names.of(p.name)
 		remedy, fault := "check that host, and the firewalls on the way to it", "does not respond"
 		if p.describeFault() == reasonForeign {
-			remedy, fault = "check the address in dns_failover.hosts", "is another server"
+			remedy, fault = "check the address in the list of hosts", "is another server"
 		}
 		switch {
 		case p.lateRounds >= maxLateRounds && k.canWrite() && !h.pointsElsewhere():
-			report("run backhand status and backhand doctor on "+p.name,
-				"%s is %s, but has not updated %s", p.name, p.Kind, k.describeSet())
+			report("run backhand status and backhand doctor on "+name,
+				"%s is %s, but has not updated %s", name, p.Kind, k.describeSet())
 		case k.isResponding(p):
 		case h.isPublished(p.addr):
 			if !k.canWrite() {
 				remedy = "repair that host, or remove its record; with dns_failover.provider, agents remove it"
 			}
-			report(remedy, "%s points at %v (%s), which %s on port %d", k.name, p.addr, p.name, fault, k.settings.Port)
+			report(remedy, "%s points at %v (%s), which %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
 		case p.sendsBeats:
-			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, p.name, fault, k.settings.Port)
+			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
 		case k.memory.expects(p.addr):
-			report("start that host, or run backhand forget "+p.name+" if it is gone for good",
-				"%s (%v) has left DNS without a drain, and has not returned", p.name, p.addr)
+			report("start that host, or run backhand forget "+name+" if it is gone for good",
+				"%s (%v) has left DNS without a drain, and has not returned", name, p.addr)
 		}
 	}
 }
@@ -192,7 +193,7 @@ func (k *keeper) listAddresses(d decision, now time.Time) (list []status.DNSAddr
 	h := &k.history
 	add := func(host string, addr netip.Addr, responds bool, reason string) {
 		isStale := slices.ContainsFunc(h.stale, func(r staleRecord) bool { return r.addr == addr })
-		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: host, Published: h.isPublished(addr) || isStale, Silent: !responds}
+		a := status.DNSAddress{Name: k.name, Address: addr.String(), Host: k.names.of(host), Published: h.isPublished(addr) || isStale, Silent: !responds}
 		a.Failing = a.Published && a.Silent
 		if !a.Published {
 			a.Reason = reason

@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/recent"
+	"backhand/proxy"
+	"backhand/status"
+)
+
+const (
+	findingProxy = "proxy"
+
+	proxyCheckInterval = 30 * time.Second
+	// With fewer recent requests than minProxySample, the last result stands, so that the finding
+	// does not come and go on a quiet site.
+	minProxySample = 20
+)
+
+// untrustedProxy is the component that reports when the agent takes Cloudflare's proxy for most of
+// its clients. It reads the data of 'backhand top', and so adds nothing to a request.
+type untrustedProxy struct {
+	component.Base
+	agent *Agent
+
+	mu               sync.Mutex
+	checkedAt, since time.Time // since is zero without a finding
+}
+
+func (u *untrustedProxy) AddStatus(info *status.Info, now time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	recorder, networks := u.agent.recent.recorder.Load(), u.agent.config.Load().Proxy
+	switch {
+	case recorder == nil || networks.Cloudflare:
+		u.since = time.Time{}
+	case now.Sub(u.checkedAt) >= proxyCheckInterval:
+		u.checkedAt = now
+		u.update(recorder.Top(recent.TopQuery{}, now).Clients, networks.TrustedProxies, now)
+	}
+	if !u.since.IsZero() {
+		info.Findings = append(info.Findings, component.NewFinding(findingProxy,
+			"most requests come from Cloudflare, which is not trusted, so limits, bans and the queue "+
+				"treat its visitors as a few clients",
+			`run backhand setup --behind cloudflare, or add "cloudflare" to proxy.trusted_proxies`, u.since))
+	}
+}
+
+func (u *untrustedProxy) update(clients []recent.Row, trusted []netip.Prefix, now time.Time) {
+	var total, proxied uint64
+	cloudflare := proxy.CloudflareNetworks()
+	for _, row := range clients {
+		text, _, _ := strings.Cut(row.Name, "/") // IPv6 clients are networks
+		addr, _ := netip.ParseAddr(text)
+		contains := func(p netip.Prefix) bool { return p.Contains(addr) }
+		total += row.Requests
+		if slices.ContainsFunc(cloudflare, contains) && !slices.ContainsFunc(trusted, contains) {
+			proxied += row.Requests
+		}
+	}
+	switch {
+	case total < minProxySample:
+	case 2*proxied <= total:
+		u.since = time.Time{}
+	case u.since.IsZero():
+		u.since = now
+	}
+}
