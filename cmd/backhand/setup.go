@@ -15,18 +15,24 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"backhand/agent"
+	"backhand/agent/config"
 	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
+	"backhand/status"
 )
 
 func setupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "setup", Usage: "inspect this host and write its first configuration file",
+		Name: "setup", Usage: "write this host's first configuration file, or add a host to it",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
 			"asks for the host's role, unless you give --balancer, --origin, --server or " +
 			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
+			"On a host that is set up, --add-peer, --remove-peer, --behind and the --dns flags " +
+			"change the file, keep your edits, reload the agent, and print the commands that copy " +
+			"the file and the secrets to the other hosts.\n\n" +
 			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
 			"--peer has a public address, requests between agents use TLS.\n\n" +
@@ -88,12 +94,23 @@ func setupCommand() *cli.Command {
 			&cli.StringSliceFlag{
 				Name: "peer",
 				Usage: "the `ADDRESS` of a cluster host, for networks without multicast; repeat " +
-					"for each host",
+					"for each host; PRIVATE+PUBLIC also gives its address for DNS failover",
+			},
+			&cli.StringSliceFlag{Name: "add-peer", Usage: "add the host at `ADDRESS` to the existing file; may be repeated"},
+			&cli.StringSliceFlag{Name: "remove-peer", Usage: "remove the host at `ADDRESS` from the existing file; may be repeated"},
+			&cli.StringFlag{Name: "behind", Usage: "trust the `PROXY` in front of the site, which must be cloudflare"},
+			&cli.StringFlag{Name: "dns-provider", Usage: "keep dead hosts out of DNS at `PROVIDER`: cloudflare or rfc2136"},
+			&cli.StringFlag{Name: "dns-key", Usage: "copy the provider's API token or TSIG secret from `FILE`; - is standard input"},
+			&cli.StringFlag{Name: "dns-server", Usage: "the zone's primary name `SERVER`, for rfc2136"},
+			&cli.StringFlag{Name: "dns-key-name", Usage: "the `NAME` of the TSIG key, for rfc2136"},
+			&cli.StringSliceFlag{
+				Name: "dns-name", Usage: "maintain the address records of `NAME`; may be repeated",
+				DefaultText: "each --domain that is no CNAME, or a random name with --behind",
 			},
 			&cli.StringFlag{
 				Name: "keys",
-				Usage: "copy the cluster's keys from `FILE`, followed by acme.secret for --domain; " +
-					"- is standard input",
+				Usage: "copy the cluster's keys from `FILE`, followed by acme.secret for --domain " +
+					"and dns.key for --dns-provider; - is standard input",
 				DefaultText: "the file named keys next to the configuration file, created if missing",
 			},
 			&cli.BoolFlag{Name: "no-keys", Usage: "set up a cluster without keys"},
@@ -123,10 +140,13 @@ func runSetup(c *cli.Context) error {
 		Origin: c.String("origin"), Announce: c.Bool("announce"), NoClients: c.Bool("no-clients"),
 		Servers: c.StringSlice("server"), Domains: c.StringSlice("domain"), Email: c.String("email"),
 		ACMEDirectory: c.String("acme-directory"), ACMECA: c.String("acme-ca"),
+		AddPeers: c.StringSlice("add-peer"), RemovePeers: c.StringSlice("remove-peer"), Behind: c.String("behind"),
+		DNSProvider: c.String("dns-provider"), DNSKey: c.String("dns-key"), DNSServer: c.String("dns-server"),
+		DNSKeyName: c.String("dns-key-name"), DNSNames: c.StringSlice("dns-name"),
 		Keys: c.String("keys"), NoKeys: c.Bool("no-keys"),
 		Move: c.Bool("move"), Start: c.Bool("start"), DryRun: c.Bool("dry-run"),
 		HasCluster: c.IsSet("cluster"), HasFarm: c.IsSet("farm"),
-		HasOrigin: c.IsSet("origin"), HasKeys: c.IsSet("keys"),
+		HasOrigin: c.IsSet("origin"), HasKeys: c.IsSet("keys"), HasPort: c.IsSet("port"),
 	}
 	err = setup.Run(c.Context, opt, setupEnv(c.App))
 	if errors.As(err, new(setup.UsageError)) {
@@ -137,16 +157,28 @@ func runSetup(c *cli.Context) error {
 
 func setupEnv(app *cli.App) setup.Env {
 	_, terminalErr := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS)
+	command := func(name string) func(context.Context, string) error {
+		return func(ctx context.Context, file string) error {
+			if code := run(ctx, []string{"backhand", name, "--config", file}, app.Writer, app.Writer); code != exitOK {
+				return exitCode(code)
+			}
+			return nil
+		}
+	}
 	return setup.Env{
 		Stdin: app.Reader, Stdout: app.Writer, IsTerminal: terminalErr == nil,
 		ServiceConfigPath: defaultConfigPath, KeyFileHeader: keyFileHeader,
 		Sanitize: sanitizeRemoteText, Doctor: fetchDoctorReport, DoctorConfig: doctorConfig,
-		Check: func(ctx context.Context, file string) error {
-			words := []string{"backhand", "check", "--config", file}
-			if code := run(ctx, words, app.Writer, app.Writer); code != exitOK {
-				return exitCode(code)
+		Check: command("check"), Reload: command("reload"),
+		View: func(ctx context.Context, file string) (status.View, error) {
+			client, err := newAgentClient("", file)
+			if err != nil {
+				return status.View{}, err
 			}
-			return nil
+			return fetchView(ctx, client)
+		},
+		CheckDNS: func(ctx context.Context, cfg *config.Config) []doctor.Result {
+			return agent.NewClient(cfg.Node.StateDir).CheckDNSFailover(ctx, cfg)
 		},
 		GuardMove: func(ctx context.Context, move func(context.Context) error) error {
 			signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // finish even if the terminal disconnects

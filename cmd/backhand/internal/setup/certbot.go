@@ -14,7 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const certbotDir = "/etc/letsencrypt"
+const (
+	certbotDir     = "/etc/letsencrypt"
+	deployHookFile = "renewal-hooks/deploy/backhand" // in certbot's directory
+)
 
 // certbot is certbot's configuration on this host.
 type certbot struct {
@@ -198,7 +201,7 @@ systemctl try-reload-or-restart %[4]s.service
 // permissions of certbot's files alone, on which other services may depend.
 func (c *certbot) deployHook(certificateDir, serverName string) fileEdit {
 	text := fmt.Sprintf(deployHookTemplate, certificateDir, c.dir, keyGroup, serverName)
-	return newFileEdit(filepath.Join(c.dir, "renewal-hooks/deploy/backhand"), text, 0o755)
+	return newFileEdit(filepath.Join(c.dir, deployHookFile), text, 0o755)
 }
 
 // lock takes certbot's own lock, because a renewal edits and then restores the web server's files.

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"text/template"
 
+	"backhand/agent/config"
 	"backhand/gossip/node"
 )
 
@@ -22,13 +23,14 @@ type hostConfig struct {
 	Cluster, Farm string
 	Address       netip.AddrPort
 	AddressFilter string // selects Address in a template; empty to write it literally
+	AddressListed bool   // Address follows from Hosts
 	Standalone    bool   // the host is in no cluster
 	HopTLS        bool
-	Accept        []netip.Prefix
-	Peers         []string // empty to use multicast
-	KeyFile       string   // empty for a cluster without keys
-	IncludeDir    string   // the directory for further files; empty for none
-	Origin        string   // empty if the host has no web server
+	Hosts         []config.Host // empty to use multicast
+	Subnet        netip.Prefix  // is accepted besides Hosts; may be unset
+	KeyFile       string        // empty for a cluster without keys
+	IncludeDir    string        // the directory for further files; empty for none
+	Origin        string        // empty if the host has no web server
 	Balancer      bool
 	Buffer        bool // the web server needs the length of each request body
 	NoClients     bool // only other agents may send requests
@@ -40,6 +42,7 @@ type hostConfig struct {
 
 	Domains []string // the names that get automatic certificates
 	ACME    acmeConfig
+	Edge    edgeConfig
 
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
@@ -55,6 +58,9 @@ type acmeConfig struct{ Directory, Email, CAFile, SecretFile string }
 
 // NodeAddress returns the value of node.address in TOML.
 func (c hostConfig) NodeAddress() string {
+	if c.AddressListed {
+		return fmt.Sprintf(`":%d"`, c.Address.Port())
+	}
 	if c.AddressFilter == "" {
 		return strconv.Quote(c.Address.String())
 	}
@@ -63,7 +69,36 @@ func (c hostConfig) NodeAddress() string {
 
 // SecretFiles returns the files that another host with the same roles needs.
 func (c hostConfig) SecretFiles() []string {
-	return slices.DeleteFunc([]string{c.KeyFile, c.ACME.SecretFile}, func(file string) bool { return file == "" })
+	return slices.DeleteFunc([]string{c.KeyFile, c.ACME.SecretFile, c.Edge.KeyFile}, func(file string) bool { return file == "" })
+}
+
+// Accept returns the value of gossip.accept.
+func (c hostConfig) Accept() (networks []string) {
+	if len(c.Hosts) > 0 && c.Trial == nil {
+		networks = []string{"hosts"}
+	}
+	if c.Subnet.IsValid() {
+		networks = append(networks, c.Subnet.String())
+	}
+	return networks
+}
+
+// StatusAllow returns the value of status.allow. A public subnet has other tenants.
+func (c hostConfig) StatusAllow() []string {
+	if node.IsPublicAddr(c.Subnet.Addr()) {
+		c.Subnet = netip.Prefix{}
+	}
+	return append([]string{"localhost"}, c.Accept()...)
+}
+
+// sessionCookies usually name a session in the memory or the files of one host. Rails, Django and
+// WordPress keep theirs in the cookie or in the database.
+const sessionCookies = "PHPSESSID,JSESSIONID,connect.sid,ASP.NET_SessionId,laravel_session,ci_session"
+
+// Chain returns a route's chain. cookie is the name of its sticky cookie, or "" for the default.
+func (c hostConfig) Chain(cookie string) string {
+	name := strings.TrimRight(" "+cookie, " ")
+	return fmt.Sprintf(`[%q, "auto", %q]`, "bySession"+name, "addSession"+name+" after="+sessionCookies)
 }
 
 // healthCheck is a health check that an origin has passed. Path is empty if there is none.
@@ -76,7 +111,7 @@ type healthCheck struct {
 // server's own virtual hosts, redirects and TLS variables keep working.
 func (c hostConfig) HTTPSFarm() string { return c.Farm + "-https" }
 
-var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue, "isPublic": node.IsPublicAddr}).Parse(
+var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
 {{if and .IncludeDir (not .Trial) -}}
@@ -89,7 +124,7 @@ include = [{{toml (print .IncludeDir "/*.toml")}}]
 announce_only = true
 # The address at which load balancers reach the web server.
 {{else -}}
-# The address at which other agents reach this one.{{if .AddressFilter}} Each host selects its own.{{end}}
+# The address at which other agents reach this one.{{if or .AddressFilter .AddressListed}} Each host selects its own.{{end}}
 {{end -}}
 address = {{with .Trial}}{{toml .HTTP}}{{else}}{{.NodeAddress}}{{end}}
 {{if and .KeyFile (not .Announce) -}}
@@ -99,21 +134,18 @@ obey = ["drain", "undrain", "ban", "unban"]
 [gossip]
 {{if .Trial -}}
 # No beats (heartbeats) until the web server has moved.
-{{- else if .Peers -}}
-# Send beats (heartbeats) by unicast to these peers. List all hosts of the cluster.
-peers = {{toml .Peers}}
-{{- else -}}
+{{else if not .Hosts -}}
 # Send beats (heartbeats) to this multicast group and port, with this TTL.
 send = ["{{if .Address.Addr.Is4}}239.255.221.20{{else}}[ff15::4445]{{end}}:4445,1"]
-{{- end}}
-# Accept beats from these networks.
-accept = {{toml .Accept}}
-{{with .KeyFile -}}
+{{end}}{{with .Accept -}}
+# Accept beats{{if $.Hosts}} (heartbeats){{end}} from these networks.
+accept = {{toml .}}
+{{end}}{{with .KeyFile -}}
 # The keys that authenticate beats. Use the same keys on all hosts.
+{{if and $.Hosts (not $.Announce) -}}
+# If a host is listed at a public address, they also encrypt the requests between agents.
+{{end -}}
 keys = {{toml .}}
-{{end}}{{if and .HopTLS (not .Trial) -}}
-# Encrypt requests between agents with these keys.
-tls = true
 {{end}}{{end}}{{if not .Announce}}
 [[listen]]
 address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
@@ -186,14 +218,16 @@ origin = {{toml .}}
 [[route]]
 path = "/"
 farm = {{toml .Farm}}
-chain = ["auto"]
+# A client stays on its host once the application sets one of the cookies after "after=". If all
+# hosts share their sessions, as in a database or Redis, use chain = ["auto"] instead.
+chain = {{.Chain ""}}
 {{template "buffer" .}}{{end}}{{if .HTTPSOrigin}}
 [[route]]
 name = "https"
 path = "/"
 when = 'scheme == "https"'
 farm = {{toml .HTTPSFarm}}
-chain = ["auto"]
+chain = {{.Chain "BACKHAND_HTTPS"}}
 {{template "buffer" .}}{{end}}{{if and .Shared (not .Trial)}}
 # Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
@@ -201,7 +235,7 @@ shared = {{toml .Shared}}
 {{end}}{{if not .Announce}}
 [status]
 # The addresses that may view the status page at /backhand/.
-allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if or (not (isPublic .Addr)) .IsSingleIP}}, {{toml .}}{{end}}{{end}}]
+allow = {{toml .StatusAllow}}
 {{end}}
 {{- define "buffer"}}{{if .Buffer -}}
 # Without this, Apache with php-fpm reads a chunked upload as empty.
@@ -221,11 +255,21 @@ func tomlValue(v any) (string, error) {
 	return string(text), err
 }
 
+func tomlList(words []string) string {
+	text, _ := tomlValue(words) // this type cannot fail
+	return text
+}
+
 // TOML returns the contents of the configuration file.
 func (c hostConfig) TOML() string {
 	var b strings.Builder
 	_ = configTemplate.Execute(&b, c) // writing to a strings.Builder cannot fail
-	return b.String()
+	text := configText(b.String())
+	if len(c.Hosts) > 0 && c.Trial == nil {
+		text.editHosts(c.Hosts, nil)
+	}
+	c.Edge.applyTo(&text)
+	return string(text)
 }
 
 // keyGroup is the Unix group that may read the key file. Packages create it for the agent's user.

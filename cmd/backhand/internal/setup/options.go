@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"backhand/agent/config"
 	"backhand/gossip/doctor"
+	"backhand/status"
 )
 
 // DefaultOriginURL is where setup looks for a web server, and where it offers to move one.
@@ -32,19 +34,38 @@ type Options struct {
 	Domains                      []string
 	Email, ACMEDirectory, ACMECA string
 
+	AddPeers, RemovePeers []string
+
+	Behind                                     string
+	DNSProvider, DNSKey, DNSServer, DNSKeyName string
+	DNSNames                                   []string
+
 	Keys   string
 	NoKeys bool
 
 	Move, Start, DryRun bool
 
 	// These report whether the flag was given, even with its default value.
-	HasCluster, HasFarm, HasOrigin, HasKeys bool
+	HasCluster, HasFarm, HasOrigin, HasKeys, HasPort bool
 }
 
 // isStandalone reports whether the host only balances static servers, and shares nothing.
 func (o Options) isStandalone() bool {
 	return len(o.Servers) > 0 && len(o.Peers)+len(o.Shared)+len(o.Domains) == 0 &&
-		!o.HasOrigin && !o.HasKeys && !o.HasCluster && o.Address == ""
+		!o.HasOrigin && !o.HasKeys && !o.HasCluster && o.Address+o.DNSProvider == ""
+}
+
+// changesFile reports whether the flags ask for a change to an existing configuration.
+func (o Options) changesFile() bool {
+	_, err := os.Lstat(o.ConfigPath)
+	return len(o.AddPeers)+len(o.RemovePeers) > 0 || err == nil && o.Behind+o.DNSProvider != "" && !o.hasFlagsForNewFile()
+}
+
+// hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.
+func (o Options) hasFlagsForNewFile() bool {
+	return o.Balancer || o.HasOrigin || o.Announce || o.NoClients || o.HasCluster || o.HasFarm || o.HasKeys ||
+		o.NoKeys || o.Move || o.Start || o.HasPort || o.Address+o.Email+o.ACMEDirectory+o.ACMECA != "" ||
+		len(o.Peers)+len(o.Shared)+len(o.Servers)+len(o.Domains) > 0
 }
 
 // Env connects the wizard to the terminal and to the other commands. No field may be nil.
@@ -62,6 +83,12 @@ type Env struct {
 	Check func(ctx context.Context, file string) error
 	// Doctor runs 'backhand doctor' for the duration d.
 	Doctor func(ctx context.Context, file string, d time.Duration) (*doctor.Report, error)
+	// Reload runs 'backhand reload' and prints its output.
+	Reload func(ctx context.Context, file string) error
+	// View returns the status of the agent that runs the file.
+	View func(ctx context.Context, file string) (status.View, error)
+	// CheckDNS tests the zone and the credentials of DNS failover.
+	CheckDNS func(context.Context, *config.Config) []doctor.Result
 	// DoctorConfig extracts the settings that are needed to look for other hosts.
 	DoctorConfig func(*config.Config) doctor.Config
 	// GuardMove calls move. A signal must cancel its context and let it roll back.

@@ -89,7 +89,7 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 func testRecipe(t *testing.T, appended, included string) {
 	file := hostConfig{
 		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), KeyFile: "/keys", IncludeDir: "/conf.d",
-		Peers: []string{"192.0.2.1:4445"}, Accept: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")},
+		Hosts: mustParseHosts(t, "192.0.2.1"), AddressListed: true,
 		Balancer: true, Origin: DefaultOriginURL, Domains: []string{"example.com", "www.example.com"},
 		ACME: acmeConfig{Directory: letsEncryptURL, SecretFile: "/acme.secret"},
 	}
@@ -136,6 +136,9 @@ func testRecipe(t *testing.T, appended, included string) {
 				})
 				if err != nil {
 					t.Fatal(err)
+				}
+				if n := len(e.Chain); n > 0 && strings.HasSuffix(e.Chain[n-1], sessionCookies) {
+					e.Chain = e.Chain[1 : n-1] // a recipe's default chain keeps the file's pinning
 				}
 				return e.Status, fmt.Sprintln(e.Status, e.Redirect, e.Farm, e.To, e.Chain)
 			}

@@ -102,9 +102,12 @@ func TestGuessAddress(t *testing.T) {
 }
 
 func TestStatusPageIsNotOpenedToPublicNetwork(t *testing.T) {
-	w := hostConfig{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
-	if text := w.TOML(); !strings.HasSuffix(text, `allow = ["127.0.0.0/8", "::1/128", "10.58.4.0/24"]`+"\n") {
-		t.Error(text)
+	for subnet, want := range map[string]string{
+		"203.0.113.0/24": `["localhost"]`, "10.58.4.0/24": `["localhost","10.58.4.0/24"]`,
+	} {
+		if text := (hostConfig{Subnet: netip.MustParsePrefix(subnet)}).TOML(); !strings.HasSuffix(text, "allow = "+want+"\n") {
+			t.Error(text)
+		}
 	}
 }
 

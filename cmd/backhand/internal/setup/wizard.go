@@ -24,12 +24,15 @@ import (
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
 	w.newFiles = map[string]string{}
+	if opt.changesFile() {
+		return w.amend()
+	}
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
 	// These steps change nothing on the host; only the calls after them do.
 	for _, step := range []func() error{
-		w.checkPreconditions, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
+		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
 		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
-		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseChecks,
+		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseChecks, w.validateConfig, w.configureEdge,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -63,9 +66,11 @@ type wizard struct {
 	hasSystemd    bool
 	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
+	text          configText // what parsed was made from
 	parsed        *config.Config
 	newFiles      map[string]string // contents of the secret and CA files to create, by path
 	givenSecret   string            // the ACME secret that came with the keys, if any
+	givenDNSKey   string            // likewise
 	generatedKey  bool              // the key is new, so this is the first host
 	runningPeers  []netip.Addr      // the other hosts whose beats arrive
 	move          *webServerMove    // nil if no move is needed or possible
@@ -75,6 +80,12 @@ type wizard struct {
 }
 
 func (w *wizard) validateConfig() error {
+	w.text = configText(w.config.TOML())
+	return w.parseText()
+}
+
+// parseText sets w.parsed.
+func (w *wizard) parseText(opts ...config.Option) error {
 	env, err := config.System()
 	if err != nil {
 		return err
@@ -102,7 +113,7 @@ func (w *wizard) validateConfig() error {
 		}
 		return readDir(dir)
 	}
-	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.config.TOML()), env, candidacy.Builtin(), config.ForRun())
+	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
 		for _, m := range *list {
@@ -135,7 +146,7 @@ func (w *wizard) applyChanges() (err error) {
 	}
 	cfg := w.config
 	if w.moveApproved {
-		cfg.Domains = nil // see enableHTTPSAfterMove
+		cfg.Domains, cfg.Edge = nil, edgeConfig{Cloudflare: cfg.Edge.Cloudflare} // see enableHTTPSAfterMove
 	}
 	if err := createFile(w.opt.ConfigPath, cfg.TOML(), 0o644); err != nil {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
@@ -180,6 +191,7 @@ func (w *wizard) startAndVerify() error {
 	if w.config.Announce {
 		fmt.Fprint(w.out, announceAdvice)
 	}
+	w.printEdgeSteps()
 	w.printOtherHostCommands()
 	return nil
 }
@@ -188,7 +200,8 @@ func (w *wizard) startAndVerify() error {
 func (w *wizard) checkPreconditions() error {
 	if _, err := os.Lstat(w.opt.ConfigPath); err == nil && !w.opt.DryRun {
 		return fmt.Errorf(
-			"setup: %s already exists: edit it or move it away; --dry-run shows a new configuration",
+			"setup: %s already exists: edit it or move it away; --add-peer adds a host, and "+
+				"--dry-run shows a new configuration",
 			w.opt.ConfigPath)
 	}
 	switch {

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
+	"backhand/agent/config"
 	"backhand/gossip/node"
 )
 
@@ -23,14 +25,18 @@ func (w *wizard) chooseAddress() error {
 	if err != nil {
 		return err
 	}
-	peers, err := parsePeers(w.opt.Peers)
+	peers, err := parseHosts("--peer", w.opt.Peers)
 	if err != nil {
 		return err
 	}
-	if err := w.chooseInterface(all, peers); err != nil {
+	if err := w.chooseInterface(all, firstAddresses(peers)); err != nil {
 		return err
 	}
-	if len(peers) == 0 && (!w.address.Multicast || w.address.IsSingleIP()) {
+	switch self := (config.Host{w.address.Addr()}); {
+	case len(peers) > 0:
+	case w.isFirstOfList():
+		peers = []config.Host{self}
+	case !w.address.Multicast || w.address.IsSingleIP():
 		if w.input == nil && len(w.opt.Domains) == 0 {
 			return usagef(
 				"setup: cannot use multicast from %v on %s: list each host of the cluster with --peer",
@@ -40,7 +46,7 @@ func (w *wizard) chooseAddress() error {
 		if err != nil {
 			return err
 		}
-		if peers, err = parsePeers(append(splitList(answer), w.address.Addr().String())); err != nil {
+		if peers, err = parseHosts("--peer", append(splitList(answer), self.String())); err != nil {
 			return err
 		}
 	}
@@ -48,16 +54,11 @@ func (w *wizard) chooseAddress() error {
 	return nil
 }
 
-func parsePeers(texts []string) (peers []netip.Addr, err error) {
-	for _, text := range texts {
-		peer, err := netip.ParseAddr(text)
-		if err != nil || peer.Zone() != "" {
-			return nil, usagef("setup: --peer is %q, want an IP address; you can add host names to "+
-				"the configuration later", text)
-		}
-		peers = append(peers, peer.Unmap())
-	}
-	return peers, nil
+// isFirstOfList reports whether a host without --peer begins a list of hosts, although its
+// interface claims to support multicast. A rented server's public network does not deliver it.
+func (w *wizard) isFirstOfList() bool {
+	isRented := len(w.opt.Domains) > 0 && node.IsPublicAddr(w.address.Addr()) && len(w.opt.Shared) == 0
+	return w.opt.DNSProvider != "" || isRented && !w.opt.HasKeys && !w.network.IsValid()
 }
 
 // chooseInterface sets w.address to one of all.
@@ -111,17 +112,12 @@ func leadingTo(peers []netip.Addr, all []interfaceAddress) []interfaceAddress {
 
 // configureNetwork derives settings that are the same on every host, whatever the order of the
 // peers, and whether or not they include this host.
-func (w *wizard) configureNetwork(all []interfaceAddress, peers []netip.Addr) {
+func (w *wizard) configureNetwork(all []interfaceAddress, peers []config.Host) {
 	cfg, subnet := &w.config, w.address.Masked()
 	cfg.Address = netip.AddrPortFrom(w.address.Addr(), uint16(w.opt.Port))
 	if len(peers) > 0 {
-		w.hosts = append(slices.Clone(peers), w.address.Addr())
-		slices.SortFunc(w.hosts, netip.Addr.Compare)
-		w.hosts = slices.Compact(w.hosts)
-	}
-	for _, host := range w.hosts {
-		cfg.Peers = append(cfg.Peers, netip.AddrPortFrom(host, beatPort).String())
-		cfg.Accept = append(cfg.Accept, netip.PrefixFrom(host, host.BitLen()))
+		cfg.Hosts = sortHosts(append(slices.Clone(peers), config.Host{w.address.Addr()}))
+		w.hosts = firstAddresses(cfg.Hosts)
 	}
 	hasPublicHost := slices.ContainsFunc(w.hosts, node.IsPublicAddr)
 	cfg.HopTLS = hasPublicHost && !w.opt.NoKeys
@@ -132,41 +128,46 @@ func (w *wizard) configureNetwork(all []interfaceAddress, peers []netip.Addr) {
 		w.network = netip.Prefix{}
 	}
 	if !hasPublicHost && containsHosts(subnet) { // a public subnet has other tenants
-		cfg.Accept, w.network = []netip.Prefix{subnet}, cmp.Or(w.network, subnet)
+		cfg.Subnet = subnet
+		if len(cfg.Hosts) == 0 {
+			w.network = cmp.Or(w.network, subnet)
+		}
 	}
 	cfg.AddressFilter = w.addressFilter(all)
+	listed := filterAddresses(all, func(a netip.Addr) bool { return slices.Contains(w.hosts, a) })
+	cfg.AddressListed = cfg.AddressFilter == "" && len(listed) == 1
 }
 
-// addressFilter returns a go-sockaddr filter that selects each host's own address, or "" if it would
-// match several on this host.
+// addressFilter returns a go-sockaddr filter that selects each host's own address in w.network, or
+// "" if it would not match exactly one on this host.
 func (w *wizard) addressFilter(all []interfaceAddress) string {
 	filter, matches := fmt.Sprintf(`include "network" "%v"`, w.network), filterAddresses(all, w.network.Contains)
 	if !w.address.IsSingleIP() { // keepalived may add a virtual address later
 		filter += fmt.Sprintf(` | exclude "size" "%d"`, w.address.Addr().BitLen())
 		matches = slices.DeleteFunc(matches, interfaceAddress.IsSingleIP)
 	}
-	if len(matches) == 1 {
-		return filter
+	if len(matches) != 1 {
+		return ""
 	}
-	if len(filterAddresses(all, func(a netip.Addr) bool { return slices.Contains(w.hosts, a) })) == 1 {
-		// The pattern sees the prefix length too. Its dots can match only the dots of an address.
-		return `include "address" "^(` + strings.Join(formatAddresses(w.hosts), "|") + `)(/|$)"`
-	}
-	return ""
-}
-
-func formatAddresses(all []netip.Addr) (texts []string) {
-	for _, a := range all {
-		texts = append(texts, a.String())
-	}
-	return texts
+	return filter
 }
 
 // describeEncryption reports whether requests between public addresses are encrypted.
 func (w *wizard) describeEncryption() error {
 	const clearText = "\nwarning: requests between the hosts will cross public networks in clear text: "
+	for _, server := range w.config.Servers {
+		u, err := url.Parse(server)
+		if err != nil {
+			continue
+		}
+		addr, _ := netip.ParseAddr(u.Hostname())
+		if u.Scheme != "https" && node.IsPublicAddr(addr) && addr != w.address.Addr() {
+			fmt.Fprintf(w.out, "\nwarning: requests to %s will cross public networks in clear text: use "+
+				"https://, a private network, or an agent on that host\n", server)
+		}
+	}
 	switch {
-	case !slices.ContainsFunc(w.hosts, node.IsPublicAddr):
+	case len(w.hosts) < 2 || !slices.ContainsFunc(w.hosts, node.IsPublicAddr):
 		return nil
 	case w.config.Announce:
 		fmt.Fprintln(w.out, clearText+"use --origin instead of --announce")

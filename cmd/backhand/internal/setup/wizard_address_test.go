@@ -26,6 +26,15 @@ func hostEnv(t *testing.T, addresses []string) config.Env {
 	return env
 }
 
+func mustParseHosts(t testing.TB, list string) []config.Host {
+	t.Helper()
+	hosts, err := parseHosts("--peer", strings.Fields(list))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return hosts
+}
+
 func TestHostsGetTheSameFile(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts, peers, address string // each host must select its first address
@@ -37,10 +46,11 @@ func TestHostsGetTheSameFile(t *testing.T) {
 		"two subnets":    {"10.0.1.1/24, 10.0.2.1/24", "10.0.1.1 10.0.2.1", "", false},
 		"wider network":  {"10.0.1.1/24, 10.0.2.1/24", "10.0.1.1 10.0.2.1", "10.0.0.0/16", false},
 		"public":         {"192.0.2.1/32 192.0.2.11/32, 192.0.2.2/24 10.0.0.1/8", "192.0.2.1 192.0.2.2", "", true},
+		"with public":    {"10.0.0.1/24 192.0.2.1/32, 10.0.0.2/24", "10.0.0.1+192.0.2.1 10.0.0.2+192.0.2.2", "", false},
 		"public IPv6":    {"2001:db8::1/64 192.0.2.1/24, 2001:db8:1::1/128", "2001:db8::1 2001:db8:1::1", "", true},
 	} {
 		var files []string
-		peers, _ := parsePeers(strings.Fields(c.peers))
+		peers := mustParseHosts(t, c.peers)
 		for host := range strings.SplitSeq(c.hosts, ",") {
 			var all []interfaceAddress
 			for text := range strings.FieldsSeq(host) {
@@ -48,7 +58,7 @@ func TestHostsGetTheSameFile(t *testing.T) {
 			}
 			w := &wizard{opt: Options{Port: 80, Address: c.address}, config: hostConfig{Cluster: "web", Farm: "web", Balancer: true, KeyFile: "/keys"}}
 			slices.Reverse(peers)
-			if err := w.chooseInterface(all, peers); err != nil {
+			if err := w.chooseInterface(all, firstAddresses(peers)); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
 			w.configureNetwork(all, peers)
@@ -59,6 +69,11 @@ func TestHostsGetTheSameFile(t *testing.T) {
 			}
 			if cfg.Node.Address.Addr() != all[0].Addr() || cfg.Gossip.TLS != c.wantTLS || len(cfg.Warnings) > 0 {
 				t.Errorf("%s, %s: address %v, TLS %t, warnings %q", name, host, cfg.Node.Address, cfg.Gossip.TLS, cfg.Warnings)
+			}
+			w.config.Trial = &endpoint{HTTP: "127.0.0.1:8000"}
+			cfg, err = parseOnHost(t, w.config.TOML(), strings.Fields(host)...)
+			if err != nil || !cfg.Gossip.Alone() {
+				t.Errorf("%s: during a move, the host is in the cluster, or: %v", name, err)
 			}
 		}
 		if files[0] != files[1] {

@@ -48,8 +48,9 @@ func (w *wizard) configureAnnouncing() error {
 			"web-servers.md in the manual")
 	}
 	cfg.Origin = "http://" + cfg.Address.String()
-	cfg.AddressFilter, cfg.HopTLS = "", false // an origin cannot be a template, and there are no hops
-	w.portOwner = ""                          // the agent needs no TCP port
+	cfg.AddressFilter, cfg.AddressListed = "", false // an origin cannot be a template
+	cfg.HopTLS = false                               // there are no hops
+	w.portOwner = ""                                 // the agent needs no TCP port
 	switch owner := w.env.Sanitize(findPortOwner(cfg.Address)); {
 	case owner == "":
 		fmt.Fprintf(w.out, "\nNo web server listens on %v yet. This host gets no requests until "+

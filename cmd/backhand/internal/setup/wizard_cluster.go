@@ -45,7 +45,7 @@ func (w *wizard) compareWithCluster() error {
 	if len(peers) == 0 && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
 		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
 			"be compared: check --cluster, that the firewalls allow UDP port 4445 and, with --peer, " +
-			"that the other hosts have this one in gossip.peers; or omit --keys on the first host"))
+			"that the other hosts list this one (setup --add-peer); or omit --keys on the first host"))
 	}
 	if len(peers) == 0 && w.config.HTTPSOrigin == "" {
 		peers = w.listedPeers()

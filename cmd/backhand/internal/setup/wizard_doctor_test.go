@@ -11,7 +11,7 @@ import (
 
 func TestDoctorReportWithoutPeers(t *testing.T) {
 	const remedy = "enable a querier"
-	hosts, _ := parsePeers([]string{"192.0.2.1", "192.0.2.2", "192.0.2.3"})
+	hosts := firstAddresses(mustParseHosts(t, "192.0.2.1 192.0.2.2 192.0.2.3"))
 	maybeJoining := []string{remedy, "has NOT joined"}
 	for _, tt := range []struct {
 		name        string

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
+	"backhand/agent/config"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -139,7 +139,7 @@ func (w *wizard) checkMovedSites() error {
 
 // reportDNS prints a note for each name that the CA may be unable to validate.
 func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string) ([]netip.Addr, error)) {
-	ctx, cancel := context.WithTimeout(w.ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(w.ctx, lookupTimeout)
 	defer cancel()
 	names := w.parsed.ACME.Names
 	addresses := make([][]netip.Addr, len(names))
@@ -153,6 +153,7 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 		for _, a := range addresses[i] {
 			switch a = a.Unmap(); {
 			case a == w.address.Addr(), slices.Contains(w.runningPeers, a), slices.Contains(w.config.Shared, a.String()):
+			case containsHost(w.config.Hosts, config.Host{a}) && !slices.Contains(w.hosts, a): // public, for a private host
 			case slices.Contains(w.hosts, a):
 				absent = append(absent, a.String())
 			case node.IsPublicAddr(a) && node.IsPublicAddr(w.address.Addr()) && a.Is4() == w.address.Addr().Is4():
@@ -160,12 +161,16 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 			}
 		}
 		switch {
+		case w.opt.Behind != "", w.opt.DNSProvider != "" && len(addresses[i]) == 0: // see printEdgeSteps
+		case slices.ContainsFunc(addresses[i], isCloudflareAddr):
+			fmt.Fprintf(w.out, "note: %s resolves to Cloudflare's proxy: afterwards, run 'backhand setup "+
+				"--behind cloudflare', or the agent takes the proxy for the visitors\n", name)
 		case len(addresses[i]) == 0:
-			fmt.Fprintf(w.out, "note: %s does not resolve yet, so it gets no certificate: point it at the "+
-				"load balancers, then run 'backhand reload'\n", name)
+			fmt.Fprintf(w.out, "note: %s does not resolve yet, so it gets no certificate until you point it "+
+				"at the load balancers\n", name)
 		case len(foreign) > 0:
 			fmt.Fprintf(w.out, "note: %s resolves to %s, outside the cluster: unless that leads to a load "+
-				"balancer, correct the record, then run 'backhand reload'\n", name, strings.Join(foreign, ", "))
+				"balancer, correct the record\n", name, strings.Join(foreign, ", "))
 		case len(absent) > 0:
 			fmt.Fprintf(w.out, "note: %s resolves to %s, where no agent runs yet: its certificate order "+
 				"waits up to 10 minutes for setup to run there\n", name, strings.Join(absent, ", "))
@@ -174,9 +179,10 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 }
 
 // enableHTTPSAfterMove applies the full configuration. The move runs without HTTPS, because it
-// requires each site to respond as before, which rules out the redirect.
+// requires each site to respond as before, which rules out the redirect. DNS failover must not
+// publish a host whose move may be rolled back.
 func (w *wizard) enableHTTPSAfterMove() error {
-	if !w.moveApproved || len(w.config.Domains) == 0 {
+	if !w.moveApproved || len(w.config.Domains)+len(w.config.Edge.Names) == 0 {
 		return nil
 	}
 	err := os.WriteFile(w.opt.ConfigPath, []byte(w.config.TOML()), 0o644)

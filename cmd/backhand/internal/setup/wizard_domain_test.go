@@ -14,18 +14,19 @@ import (
 const testSecret = "0123456789abcdef0123456789abcdef"
 
 func TestDNSNotes(t *testing.T) {
-	hosts, _ := parsePeers([]string{"192.0.2.1", "192.0.2.2", "192.0.2.3"})
+	hosts := firstAddresses(mustParseHosts(t, "192.0.2.1 192.0.2.2 192.0.2.3"))
 	for records, want := range map[string]string{
 		"":                    "does not resolve yet",
 		"192.0.2.1 192.0.2.2": "",
 		"192.0.2.1 192.0.2.3": "192.0.2.3, where no agent runs yet",
+		"104.21.0.1":          "--behind cloudflare",
 		"203.0.113.9":         "203.0.113.9, outside the cluster",
 	} {
 		var out strings.Builder
 		w := &wizard{ctx: t.Context(), out: &out, hosts: hosts, runningPeers: hosts[1:2], parsed: new(config.Config)}
 		w.address.Prefix, w.parsed.ACME.Names = netip.PrefixFrom(hosts[0], 32), []string{"example.com"}
 		w.reportDNS(func(context.Context, string, string) ([]netip.Addr, error) {
-			return parsePeers(strings.Fields(records))
+			return firstAddresses(mustParseHosts(t, records)), nil
 		})
 		if got := out.String(); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", records, got, want)

@@ -44,6 +44,11 @@ func (w *wizard) printStartCommands() {
 // printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (w *wizard) printOtherHostCommands() {
 	cfg := &w.config
+	if len(cfg.Hosts) == 1 && w.generatedKey {
+		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a host later, run "+
+			"'backhand setup --add-peer ADDRESS'\nhere; three-servers.md in the manual says what the application needs first.")
+		return
+	}
 	start, port := "", ""
 	if w.hasSystemd { // --start needs it, and the other hosts are probably like this one
 		start = " --start"
@@ -86,7 +91,7 @@ func (w *wizard) printOtherHostCommands() {
 	}
 	fmt.Fprintln(w.out, "If sudo needs a password on HOST, see three-servers.md in the manual.")
 	if len(w.hosts) > 0 {
-		fmt.Fprintln(w.out, "To add a host that --peer does not list, see three-servers.md in the manual.")
+		fmt.Fprintln(w.out, "To add a host that --peer does not list, run 'backhand setup --add-peer ADDRESS'.")
 	}
 	switch {
 	case cfg.Announce:
@@ -115,7 +120,10 @@ func (w *wizard) printCommand(title, flags string, secretFiles ...string) {
 }
 
 func (w *wizard) clusterFlags() string {
-	flags := formatFlag("peer", formatAddresses(w.hosts)...)
+	flags := ""
+	for _, h := range w.config.Hosts {
+		flags += formatFlag("peer", h.String())
+	}
 	if w.opt.HasCluster {
 		flags += formatFlag("cluster", w.opt.Cluster)
 	}
@@ -148,7 +156,7 @@ func (w *wizard) balancerFlags() string {
 		flags += formatFlag("domain", cfg.Domains...) + formatFlag("email", w.opt.Email) +
 			formatFlag("acme-directory", w.opt.ACMEDirectory) + formatFlag("acme-ca", w.opt.ACMECA)
 	}
-	return flags
+	return flags + cfg.Edge.flags()
 }
 
 // formatFlag repeats a flag for each value that is not empty.
@@ -161,7 +169,7 @@ func formatFlag(name string, values ...string) (text string) {
 	return text
 }
 
-var shellSafeWord = regexp.MustCompile(`^[\w./:@-]+$`)
+var shellSafeWord = regexp.MustCompile(`^[\w./:@+-]+$`)
 
 func shellQuote(s string) string {
 	if shellSafeWord.MatchString(s) {

@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -14,9 +15,9 @@ func (w *wizard) inspectHost() error {
 	if !w.config.Standalone {
 		printRow("address", fmt.Sprintf("%v on %s", w.address.Prefix, w.address.Interface))
 	}
-	if len(w.config.Peers) == 0 && !w.config.Standalone {
-		printRow("multicast", w.address.Interface+" supports it; if the network does not, as in most "+
-			"clouds, use --peer")
+	if len(w.config.Hosts) == 0 && !w.config.Standalone {
+		printRow("multicast", w.address.Interface+" supports it; in most clouds, or for a single "+
+			"host, use --peer "+w.address.Addr().String()+" instead")
 	}
 	w.hasSystemd = isSystemdRunning()
 	w.portOwner = w.env.Sanitize(findPortOwner(w.config.Address))
@@ -58,7 +59,7 @@ func (w *wizard) chooseRole() error {
 	case !cfg.Balancer && len(cfg.Shared) > 0:
 		return usagef("setup: only load balancers can share addresses: add --balancer")
 	}
-	cfg.Origin = completeURL(cfg.Origin)
+	cfg.Origin = completeOrigin(cfg.Origin)
 	for _, server := range w.opt.Servers {
 		cfg.Servers = append(cfg.Servers, completeURL(server))
 	}
@@ -95,4 +96,15 @@ func (w *wizard) promptForRole() error {
 	shared, err := w.prompt("Which unused IP addresses do the load balancers share, if any?", "")
 	cfg.Shared = splitList(shared)
 	return err
+}
+
+// completeOrigin is like completeURL, but finds a web server that listens only on ::1, as Node.js
+// does for "localhost".
+func completeOrigin(text string) string {
+	port := parsePort(text)
+	onIPv6 := netip.AddrPortFrom(netip.IPv6Loopback(), port)
+	if port != 0 && !acceptsConnections(netip.AddrPortFrom(loopback, port)) && acceptsConnections(onIPv6) {
+		return "http://" + onIPv6.String()
+	}
+	return completeURL(text)
 }

@@ -42,7 +42,11 @@ func (w *wizard) chooseKeys() (err error) {
 	default:
 		text, err = readPrivateFile(from)
 	}
-	if text, w.givenSecret = cutACMESecret(text); err == nil {
+	if w.opt.DNSProvider != "" && w.opt.DNSKey == "" {
+		text, w.givenDNSKey = cutDNSKey(text)
+	}
+	text, w.givenSecret = cutACMESecret(text)
+	if err == nil {
 		_, err = wire.ParseKeys(text)
 	}
 	switch {
@@ -81,6 +85,18 @@ func cutACMESecret(text []byte) (keys []byte, secret string) {
 		return text, ""
 	}
 	return acmeSecretLine.ReplaceAll(plain, nil), strings.TrimSpace(string(lines[0]))
+}
+
+// lastWord matches a last line with one word, which is therefore no key of the cluster.
+var lastWord = regexp.MustCompile(`(?m)^[ \t]*([\w+/=.-]+)\s*\z`)
+
+// cutDNSKey splits off the last part of 'cat keys acme.secret dns.key', if there is one.
+func cutDNSKey(text []byte) (rest []byte, key string) {
+	m := lastWord.FindSubmatchIndex(text)
+	if m == nil {
+		return text, ""
+	}
+	return text[:m[0]], string(text[m[2]:m[3]])
 }
 
 // chooseACMESecret uses the secret from --keys or the existing file. It generates one only with a

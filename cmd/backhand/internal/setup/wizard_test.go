@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"net"
 	"strings"
 	"testing"
 )
@@ -33,6 +34,28 @@ func TestCommandsForOtherHosts(t *testing.T) {
 			if got := out.String(); !strings.Contains(got, want) || strings.Contains(got, "--start") != hasSystemd {
 				t.Errorf("systemd %t: got %s\nwant %q, and --start only with systemd", hasSystemd, got, want)
 			}
+		}
+	}
+}
+
+func TestOriginOnIPv6Loopback(t *testing.T) {
+	ln, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip(err) // this machine has no IPv6
+	}
+	defer ln.Close()
+	_, port, _ := net.SplitHostPort(ln.Addr().String())
+	if got := completeOrigin(port); got != "http://"+ln.Addr().String() {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestClearTextToAPublicServerIsAWarning(t *testing.T) {
+	for server, want := range map[string]bool{"http://192.0.2.1:80": true, "https://192.0.2.1": false, "http://10.0.0.1": false} {
+		var out strings.Builder
+		w := &wizard{out: &out, config: hostConfig{Servers: []string{server}}}
+		if err := w.describeEncryption(); err != nil || strings.Contains(out.String(), "clear text") != want {
+			t.Errorf("%s: got %q, %v", server, &out, err)
 		}
 	}
 }

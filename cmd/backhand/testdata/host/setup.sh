@@ -22,7 +22,7 @@ exits 1 backhand setup --balancer --keys theirs
 nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }; add rule inet t c tcp dport 23 drop'
 exits 0 backhand setup -n --origin 8080 --peer 10.58.9.2
 said 'firewall .*UDP port 4445'
-said 'accept = .*10.58.9.2/32'
+said '^  "10.58.9.2",'
 said '^# clients = false'
 exits 2 backhand setup --balancer --no-clients
 exits 2 backhand setup --origin 8080 --move --no-clients

@@ -1,0 +1,166 @@
+package setup
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"backhand/agent/config"
+)
+
+// configText is a configuration file. Its methods change single settings, and keep the comments
+// and the layout of all others. They know the TOML that setup writes and that people usually add,
+// so the caller must parse the result before it saves it.
+type configText string
+
+const (
+	stringPattern = `"(?:[^"\\\n]|\\.)*"|'[^'\n]*'`
+	listPattern   = `\[(?:[^\]#"']|` + stringPattern + `|#.*)*\]`
+)
+
+var (
+	tableHeader = regexp.MustCompile(`(?m)^[ \t]*(\[\[?)[ \t]*([\w.]+)[ \t]*\]\]?[ \t]*(?:#.*)?\r?$`)
+	listToken   = regexp.MustCompile(stringPattern + `|#.*|\n`)
+)
+
+// findTable returns the bounds of the text below a table's header. "" is the top of the file.
+func (t configText) findTable(name string) (start, end int, ok bool) {
+	ok = name == ""
+	for _, m := range tableHeader.FindAllStringSubmatchIndex(string(t), -1) {
+		if ok {
+			return start, m[0], true
+		}
+		if t[m[2]:m[3]] == "[" && string(t[m[4]:m[5]]) == name {
+			start, ok = m[1], true
+		}
+	}
+	return start, len(t), ok
+}
+
+// settingBounds are offsets in a configText.
+type settingBounds struct {
+	start, end           int // of its lines, with the comments directly above them
+	valueStart, valueEnd int
+}
+
+func (t configText) findSetting(table, key string) (_ settingBounds, ok bool) {
+	start, end, ok := t.findTable(table)
+	pattern := `(?m)^(?:#.*\n)*[ \t]*` + key + `[ \t]*=[ \t]*(` + listPattern + `|` + stringPattern + `).*\n?`
+	m := regexp.MustCompile(pattern).FindStringSubmatchIndex(string(t[start:end]))
+	if !ok || m == nil {
+		return settingBounds{}, false
+	}
+	return settingBounds{start + m[0], start + m[1], start + m[2], start + m[3]}, true
+}
+
+// value returns the text of a string or list, or "".
+func (t configText) value(table, key string) string {
+	b, _ := t.findSetting(table, key)
+	return string(t[b.valueStart:b.valueEnd])
+}
+
+// set replaces a value. A new setting follows the last one of its table, with the comment above it.
+func (t *configText) set(table, key, value, comment string) {
+	if b, ok := t.findSetting(table, key); ok {
+		*t = (*t)[:b.valueStart] + configText(value) + (*t)[b.valueEnd:]
+		return
+	}
+	if _, _, ok := t.findTable(table); !ok {
+		*t += configText("\n[" + table + "]\n")
+	}
+	start, end, _ := t.findTable(table)
+	lines := slices.Collect(strings.Lines(string((*t)[start:end])))
+	for _, line := range slices.Backward(lines[min(1, len(lines)):]) {
+		if text := strings.TrimSpace(line); text != "" && text[0] != '#' {
+			break
+		}
+		end -= len(line)
+	}
+	added := key + " = " + value + "\n"
+	if comment != "" {
+		added = "# " + strings.ReplaceAll(comment, "\n", "\n# ") + "\n" + added
+	}
+	if !strings.HasSuffix(string((*t)[:end]), "\n") {
+		added = "\n" + added
+	}
+	*t = (*t)[:end] + configText(added) + (*t)[end:]
+}
+
+// remove removes a setting with its comments.
+func (t *configText) remove(table, key string) {
+	b, _ := t.findSetting(table, key)
+	*t = (*t)[:b.start] + (*t)[b.end:]
+}
+
+// addToList makes word the first element of a list, unless the list has it.
+func (t *configText) addToList(table, key, word, comment string) {
+	value, element := t.value(table, key), strconv.Quote(word)
+	switch rest, isList := strings.CutPrefix(value, "["); {
+	case slices.Contains(listToken.FindAllString(value, -1), element):
+	case value == "":
+		t.set(table, key, "["+element+"]", comment)
+	case isList:
+		t.set(table, key, "["+element+", "+rest, "")
+	default:
+		t.set(table, key, "["+element+", "+value+"]", "")
+	}
+}
+
+// removeFromList removes each occurrence of word from a list.
+func (t *configText) removeFromList(table, key, word string) {
+	element := regexp.MustCompile(regexp.QuoteMeta(strconv.Quote(word)) + `(?:[ \t]*,)?[ \t]*`)
+	if value := t.value(table, key); strings.HasPrefix(value, "[") {
+		value = element.ReplaceAllString(value, "")
+		t.set(table, key, strings.Replace(value, ", ]", "]", 1), "")
+	}
+}
+
+const hostsComment = "All hosts of the cluster. The addresses of [node], [gossip] and DNS failover follow from this\n" +
+	"list. 'backhand setup --add-peer ADDRESS' extends it."
+
+// editHosts rewrites the setting hosts with one entry per line. An added host replaces the entries
+// with which it shares an address. A comment stays with the entry on its line.
+func (t *configText) editHosts(added, removed []config.Host) {
+	type line struct{ entry, comment string }
+	var lines []line
+	isNewLine := true
+	for _, token := range listToken.FindAllString(t.value("", "hosts"), -1) {
+		switch {
+		case token == "\n":
+		case token[0] != '#':
+			for _, word := range splitList(token[1 : len(token)-1]) {
+				lines = append(lines, line{entry: word})
+			}
+		case isNewLine:
+			lines = append(lines, line{comment: token})
+		default:
+			lines[len(lines)-1].comment = token
+		}
+		isNewLine = token == "\n" || len(lines) == 0
+	}
+	matches := func(h config.Host) func(line) bool {
+		return func(l line) bool {
+			listed, _ := config.ParseHost(l.entry) // a comment or a variable matches nothing
+			return shareAddress(listed, h)
+		}
+	}
+	for _, h := range removed {
+		lines = slices.DeleteFunc(lines, matches(h))
+	}
+	for _, h := range added {
+		if i := slices.IndexFunc(lines, matches(h)); i >= 0 {
+			lines[i].entry = h.String()
+		} else {
+			lines = append(lines, line{entry: h.String()})
+		}
+	}
+	value := "[\n"
+	for _, l := range lines {
+		if l.entry != "" {
+			l.entry = strconv.Quote(l.entry) + ","
+		}
+		value += "  " + strings.TrimSpace(l.entry+" "+l.comment) + "\n"
+	}
+	t.set("", "hosts", value+"]", hostsComment)
+}
