@@ -15,7 +15,7 @@ import (
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
 // built image, sets up a new site, upgrades hosts from earlier releases, and rolls a cluster back.
 func TestReleaseInUse(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "python3", "rpmbuild", "systemd-analyze",
+	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "php-fpm", "python3", "rpmbuild", "systemd-analyze",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
 	lab.Lock(t)
 	dist := filepath.Join(t.TempDir(), "dist")
@@ -42,6 +42,8 @@ func TestReleaseInUse(t *testing.T) {
 	}
 	runConcurrently(t, map[string]func(*testing.T){
 		"three servers":    func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
+		"growth":           func(t *testing.T) { testGrowth(t, debIn(dist, release).path) },
+		"growth, proxied":  func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },

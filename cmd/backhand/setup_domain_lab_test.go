@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// bootRentedHost starts a host with systemd, a /32 address, and a web server that returns its name.
+// bootRentedHost starts a host with systemd and a /32 address.
 func bootRentedHost(t *testing.T, h *lab.Host, name, deb string) *scratchHost {
 	dir := t.TempDir()
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+h.Namespace, "bash", "testdata/host/systemd.sh", dir, name)
@@ -28,25 +28,33 @@ func bootRentedHost(t *testing.T, h *lab.Host, name, deb string) *scratchHost {
 	s := &scratchHost{Host: h, t: t, name: name}
 	s.pid, _ = strconv.Atoi(strings.TrimSpace(shellIn(t, dir, "cat pid")))
 	s.runUntilSuccess("systemctl is-active multi-user.target")
-	s.run(fmt.Sprintf(`a=%v; ip addr flush dev eth0; ip addr add $a/32 dev eth0
-		ip route add default via ${a%%.*}.254 dev eth0 onlink`, h.Addr))
-	ln, err := h.Listen(t.Context(), "tcp", "127.0.0.1:8080")
-	if err != nil {
-		t.Fatal(err)
-	}
-	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		time.Sleep(20 * time.Millisecond)
-		fmt.Fprint(w, "private-page of ", name)
-	})}
-	go origin.Serve(ln)
+	s.setRentedAddress(h.Addr)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := s.tryRun("journalctl -o cat -n 40 -u backhand; backhand status", "")
 			t.Logf("%s:\n%s", name, out)
 		}
-		origin.Close()
 	})
 	return s
+}
+
+func (h *scratchHost) setRentedAddress(addr netip.Addr) {
+	h.run(fmt.Sprintf(`a=%v; ip addr flush dev eth0; ip addr add $a/32 dev eth0
+		ip route replace default via ${a%%.*}.254 dev eth0 onlink`, addr))
+}
+
+// serveName starts a web server that returns the host's name.
+func (h *scratchHost) serveName() {
+	ln, err := h.Listen(h.t.Context(), "tcp", "127.0.0.1:8080")
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		time.Sleep(20 * time.Millisecond)
+		fmt.Fprint(w, "private-page of ", h.name)
+	})}
+	go origin.Serve(ln)
+	h.t.Cleanup(func() { origin.Close() })
 }
 
 func (h *scratchHost) runUntilSuccess(script string) {
@@ -70,8 +78,8 @@ for _ in range(200000):
         os.write(1, b"HTTP between hosts: %r\n" % p[54:200] if b"HTTP/1." in p else b"opaque between hosts")
     os.write(1, p)`
 
-// testThreeServers follows contrib/docs/three-servers.md. Each host, and the CA with the clients,
-// has its own link to a router.
+// testThreeServers sets up three hosts at once, as in contrib/docs/three-servers.md. Each host, and
+// the CA with the clients, has its own link to a router.
 func testThreeServers(t *testing.T, deb string) {
 	var networks []*lab.Lab
 	for _, subnet := range []string{"192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "198.18.0.0/24"} {
@@ -87,6 +95,7 @@ func testThreeServers(t *testing.T, deb string) {
 	var hosts []*scratchHost
 	for i, network := range networks[:3] {
 		h := bootRentedHost(t, network.Host(1), fmt.Sprint("www", i+1), deb)
+		h.serveName()
 		_, err := h.tryRun(fmt.Sprintf(`cat >/root/roots.pem; echo %v ca.example.com >>/etc/hosts
 			dpkg --no-triggers -i /mnt/*.deb`, l.client.Addr), string(roots))
 		l.must(err)
@@ -103,6 +112,7 @@ func testThreeServers(t *testing.T, deb string) {
 
 	_, command, _ := strings.Cut(strings.TrimSpace(manualBlock(t, "three-servers.md", "sh")), "sudo backhand")
 	out := hosts[0].run("cd /root; backhand" + command +
+		" --peer 192.0.2.1 --peer 198.51.100.1 --peer 203.0.113.1 --email ops@example.com" +
 		" --domain early.example.com --acme-directory https://ca.example.com:14000/dir --acme-ca roots.pem")
 	printed := regexp.MustCompile(`same roles:\n  sudo (cat .*) \| ssh HOST sudo (.*)`).FindStringSubmatch(out)
 	if printed == nil || !strings.Contains(out, "early.example.com does not resolve yet") {
@@ -151,8 +161,8 @@ func testThreeServers(t *testing.T, deb string) {
 
 	_, err := hosts[0].tryRun("cat >>/etc/backhand/backhand.toml; backhand reload --strict", manualBlock(t, "three-servers.md", "toml"))
 	l.must(err)
-	l.waitForResponse(hosts[0], "https://www.example.com/admin", "403")
-	l.waitForResponse(hosts[0], "http://www.example.com/admin", "308 https:")
+	l.waitForResponse(hosts[0], "https://www.example.com/reports", "403")
+	l.waitForResponse(hosts[0], "http://www.example.com/reports", "308 https:")
 
 	script, err := os.ReadFile("testdata/host/drop_in.sh")
 	l.must(err)
