@@ -35,13 +35,13 @@ type untrustedProxy struct {
 func (u *untrustedProxy) AddStatus(info *status.Info, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	recorder, networks := u.agent.recent.recorder.Load(), u.agent.config.Load().Proxy
+	recorder, cfg := u.agent.recent.recorder.Load(), u.agent.config.Load().Proxy
 	switch {
-	case recorder == nil || networks.Cloudflare:
+	case recorder == nil || cfg.Cloudflare:
 		u.since = time.Time{}
 	case now.Sub(u.checkedAt) >= proxyCheckInterval:
 		u.checkedAt = now
-		u.update(recorder.Top(recent.TopQuery{}, now).Clients, networks.TrustedProxies, now)
+		u.update(recorder.Top(recent.TopQuery{}, now).Clients, cfg.TrustedProxies, now)
 	}
 	if !u.since.IsZero() {
 		info.Findings = append(info.Findings, component.NewFinding(findingProxy,

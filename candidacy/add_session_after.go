@@ -74,11 +74,13 @@ func (g MemberCookie) LineAfter(setCookie string, setByApp bool) string {
 	}
 	session := parseSessionAttributes(attributes)
 	seconds, err := strconv.Atoi(session["max-age"])
-	if isDeleted := strings.Trim(value, " \t\"") == "" || err == nil && seconds <= 0; isDeleted {
+	isDeleted := strings.Trim(value, " \t\"") == "" || err == nil && seconds <= 0
+	if isDeleted {
 		return ""
 	}
 	name, clientHasIt := g.chooseName(setByApp)
-	if isPersistent := session["max-age"]+session["expires"] != ""; clientHasIt && !isPersistent {
+	isPersistent := session["max-age"]+session["expires"] != ""
+	if clientHasIt && !isPersistent {
 		return ""
 	}
 	if _, ok := g.cookie.givenAttributes["max-age"]; ok {
@@ -97,7 +99,8 @@ func parseSessionAttributes(text string) map[string]string {
 	all := map[string]string{}
 	for attribute := range strings.SplitSeq(text, ";") {
 		key, value, _ := strings.Cut(attribute, "=")
-		switch key = strings.ToLower(strings.Trim(key, " \t")); key {
+		key = strings.ToLower(strings.Trim(key, " \t"))
+		switch key {
 		case "domain", "max-age", "expires", "samesite", "secure", "partitioned":
 			all[key] = strings.Trim(value, " \t")
 		}

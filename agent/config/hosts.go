@@ -22,7 +22,8 @@ func ParseHost(text string) (Host, error) {
 	var h Host
 	for word := range strings.SplitSeq(text, "+") {
 		a, err := netip.ParseAddr(strings.TrimSpace(word))
-		if a = a.Unmap(); err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
+		a = a.Unmap()
+		if err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
 			return nil, fmt.Errorf("%q is not the IP address of a host: use one such as 192.0.2.1, "+
 				"without a port, or a private and a public one, as in 10.58.4.1+192.0.2.1", text)
 		}

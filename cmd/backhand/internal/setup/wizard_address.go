@@ -32,7 +32,8 @@ func (w *wizard) chooseAddress() error {
 	if err := w.chooseInterface(all, firstAddresses(peers)); err != nil {
 		return err
 	}
-	switch self := (config.Host{w.address.Addr()}); {
+	self := config.Host{w.address.Addr()}
+	switch {
 	case len(peers) > 0:
 	case w.isFirstOfList():
 		peers = []config.Host{self}
