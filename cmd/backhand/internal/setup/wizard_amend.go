@@ -16,6 +16,8 @@ import (
 	"backhand/gossip/node"
 )
 
+var toLineFeeds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
 // amend changes the existing configuration: its hosts, the proxy in front, or DNS failover.
 func (w *wizard) amend() error {
 	if w.opt.hasFlagsForNewFile() {
@@ -26,7 +28,7 @@ func (w *wizard) amend() error {
 	if err != nil {
 		return fmt.Errorf("setup: %w: run this on a host that is already set up", err)
 	}
-	w.text, w.hasSystemd = configText(strings.ReplaceAll(string(before), "\r\n", "\n")), isSystemdRunning()
+	w.text, w.hasSystemd = configText(toLineFeeds.Replace(string(before))), isSystemdRunning()
 	if err := w.parseText(config.Lenient()); err != nil { // this host may have a new address
 		return err
 	}

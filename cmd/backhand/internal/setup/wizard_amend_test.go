@@ -108,7 +108,8 @@ allow = ["127.0.0.0/8", "203.0.113.202/32"]
 )
 
 func TestAddPeerConvertsOlderFiles(t *testing.T) {
-	out, text := newAmendedHost(t, releasedFile).run(Options{AddPeers: []string{"203.0.113.203"}})
+	withOldLineEnds := strings.ReplaceAll(releasedFile, "\n", "\r")
+	out, text := newAmendedHost(t, withOldLineEnds).run(Options{AddPeers: []string{"203.0.113.203"}})
 	var got struct {
 		Hosts  []string
 		Gossip struct{ Peers, Accept []string }
