@@ -43,7 +43,7 @@ func TestReleaseInUse(t *testing.T) {
 	runConcurrently(t, map[string]func(*testing.T){
 		"three servers":    func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
 		"growth":           func(t *testing.T) { testGrowth(t, debIn(dist, release).path) },
-		"growth, proxied":  func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
+		"proxied growth":   func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },
