@@ -73,11 +73,8 @@ address = %q
 	ask(500) // warm up, so that fixed costs are not counted
 	before := memoryOf(t, p.Pid())
 	ask(conns)
-	grown := memoryOf(t, p.Pid()) - before
-	t.Logf("%d idle connections take %d KiB more, %d bytes each", conns, grown>>10, grown/conns)
-	if grown/conns > most {
-		t.Errorf("an idle connection takes %d bytes, want at most %d", grown/conns, most)
-	}
+	// Stacks shrink in a garbage collection, and the runtime returns their memory after that.
+	var grown int
 	lab.Eventually(t, 30*time.Second, func() error {
 		res, err := http.Get("http://" + addr + "/backhand/metrics")
 		if err != nil {
@@ -90,8 +87,13 @@ address = %q
 		if _, err := fmt.Sscan(figure, &stacks); err != nil || stacks/conns > 3600 {
 			return fmt.Errorf("an idle connection has %.0f bytes of stack, want about 2048 (%v)", stacks/conns, err)
 		}
+		grown = memoryOf(t, p.Pid()) - before
+		if grown/conns > most {
+			return fmt.Errorf("an idle connection takes %d bytes, want at most %d", grown/conns, most)
+		}
 		return nil
 	})
+	t.Logf("%d idle connections take %d KiB more, %d bytes each", conns, grown>>10, grown/conns)
 	for _, c := range open[:100] {
 		getHello(t, c) // the connections still work
 	}
