@@ -232,7 +232,9 @@ func FuzzConvert(f *testing.F) {
 	for _, text := range variableSources {
 		f.Add(text)
 	}
-	for seed := range uint64(8) {
+	// Some other seeds give files whose access rules take seconds to analyze, and the fuzzer stops
+	// at an input that takes ten.
+	for _, seed := range []uint64{0, 3, 4, 5, 7} {
 		g := newGenerator(seed)
 		f.Add(g.nginx())
 		f.Add(g.apache())
