@@ -32,14 +32,7 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	if s.Get(key); !s.Has(key) {
 		return nil, true
 	}
-	var inline, files []document.Item
-	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
-		if strings.HasPrefix(it.Text, "/") {
-			files = append(files, it)
-		} else {
-			inline = append(inline, it.Split()...)
-		}
-	}
+	inline, files := splitNetworkFiles(s, key)
 	networks, _ = p.parseNetworks(s.FullKey(key), inline)
 	ok = true
 	sources, hasBlankFile := fmt.Sprint(networks), false
@@ -68,6 +61,18 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 		p.closeRule(len(p.cfg.Route), key) // of the route that is being read
 	}
 	return networks, ok
+}
+
+// splitNetworkFiles separates the entries of a list of networks from those that name a file.
+func splitNetworkFiles(s *section, key string) (inline, files []document.Item) {
+	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
+		if strings.HasPrefix(it.Text, "/") {
+			files = append(files, it)
+		} else {
+			inline = append(inline, it.Split()...)
+		}
+	}
+	return inline, files
 }
 
 // readNetworkFile reads the file that an entry of the setting key names. A file is read once, and

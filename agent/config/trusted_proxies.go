@@ -13,14 +13,7 @@ import (
 func (p *parser) readTrustedProxies(s *section) {
 	const key = "trusted_proxies"
 	x := &p.cfg.Proxy
-	var inline, files []document.Item
-	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
-		if strings.HasPrefix(it.Text, "/") {
-			files = append(files, it)
-		} else {
-			inline = append(inline, it.Split()...)
-		}
-	}
+	inline, files := splitNetworkFiles(s, key)
 	isCloudflare := func(it document.Item) bool { return strings.EqualFold(it.Text, "cloudflare") }
 	x.Cloudflare = slices.ContainsFunc(inline, isCloudflare)
 	x.TrustedProxies, _ = p.parseNetworks(s.FullKey(key), slices.DeleteFunc(inline, isCloudflare))

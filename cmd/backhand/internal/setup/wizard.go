@@ -127,22 +127,35 @@ func (w *wizard) parseText(opts ...config.Option) error {
 	return err
 }
 
+// createNewFiles creates w.newFiles. It returns the ones that it has created, even with an error.
+func (w *wizard) createNewFiles() (created []string, _ error) {
+	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
+		if err := createFile(file, w.newFiles[file], 0o640); err != nil {
+			return created, fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
+		}
+		created = append(created, file)
+	}
+	return created, nil
+}
+
+func removeFiles(names []string) {
+	for _, name := range names {
+		_ = os.Remove(name)
+	}
+}
+
 // applyChanges writes the files and moves the web server. On failure it removes the new files, so
 // that setup can be run again.
 func (w *wizard) applyChanges() (err error) {
 	var created []string
 	defer func() {
 		if err != nil {
-			for _, name := range created {
-				_ = os.Remove(name)
-			}
+			removeFiles(created)
 		}
 	}()
-	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
-		if err := createFile(file, w.newFiles[file], 0o640); err != nil {
-			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
-		}
-		created = append(created, file)
+	created, err = w.createNewFiles()
+	if err != nil {
+		return err
 	}
 	cfg := w.config
 	if w.moveApproved {

@@ -47,7 +47,8 @@ func (w *wizard) chooseAddress() error {
 		if err != nil {
 			return err
 		}
-		if peers, err = parseHosts("--peer", append(splitList(answer), self.String())); err != nil {
+		peers, err = parseHosts("--peer", append(splitList(answer), self.String()))
+		if err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package setup
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -87,7 +86,8 @@ func (w *wizard) amendHosts() error {
 	}
 	listed := w.parsed.Hosts
 	if len(listed) == 0 {
-		if listed, err = w.introduceHostList(); err != nil {
+		listed, err = w.introduceHostList()
+		if err != nil {
 			return err
 		}
 	}
@@ -181,16 +181,12 @@ func (w *wizard) saveAndReload(before []byte) (err error) {
 	var created []string
 	defer func() {
 		if err != nil {
-			for _, name := range created {
-				_ = os.Remove(name)
-			}
+			removeFiles(created)
 		}
 	}()
-	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
-		if err := createFile(file, w.newFiles[file], 0o640); err != nil {
-			return fmt.Errorf("setup: %w: run as root", err)
-		}
-		created = append(created, file)
+	created, err = w.createNewFiles()
+	if err != nil {
+		return err
 	}
 	target, err := filepath.EvalSymlinks(w.opt.ConfigPath)
 	if err != nil {

@@ -68,17 +68,19 @@ func (w *wizard) configureEdge() (err error) {
 	edge := edgeConfig{Cloudflare: w.opt.Behind != ""}
 	isProxied := edge.Cloudflare || w.parsed.Proxy.Cloudflare
 	if w.opt.DNSProvider != "" || len(w.parsed.DNSFailover.Names) > 0 {
-		if edge.Names, err = w.chooseFailoverNames(isProxied); err != nil {
+		edge.Names, err = w.chooseFailoverNames(isProxied)
+		if err != nil {
 			return err
 		}
 	}
 	if w.opt.DNSProvider != "" {
 		edge.Provider, edge.Server, edge.KeyName = w.opt.DNSProvider, w.opt.DNSServer, w.opt.DNSKeyName
-		if edge.KeyFile, err = w.chooseDNSKey(); err != nil {
+		edge.KeyFile, err = w.chooseDNSKey()
+		if err != nil {
 			return err
 		}
 	}
-	// A token may be valid for only one zone, and the test below covers only that of the target.
+	// A token may be valid for only one zone, and setup tests only the target's zone.
 	hasToken := cmp.Or(edge.Provider, w.parsed.DNSFailover.DNS.Provider) == cloudflare
 	if isProxied && hasToken && len(w.parsed.ACME.Names) > 0 && len(w.parsed.ACME.DNS.Names) == 0 {
 		zone, _ := publicsuffix.EffectiveTLDPlusOne(edge.Names[0]) // an invalid name is reported below
