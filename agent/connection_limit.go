@@ -59,9 +59,17 @@ func (r *connLimiter) Prepare(old, _ *config.Config) (c component.Change, _ erro
 }
 
 func (r *connLimiter) Run(ctx context.Context) {
-	for component.Tick(ctx, connLimitInterval) {
+	for component.Tick(ctx, r.updateInterval()) {
 		r.updateLimits(time.Now())
 	}
+}
+
+// updateInterval is longer while the open connections are far below the lowest possible limit.
+func (r *connLimiter) updateInterval() time.Duration {
+	if r.prevConns < minConnLimit/2 {
+		return idleSnapshotInterval
+	}
+	return connLimitInterval
 }
 
 func (r *connLimiter) updateLimits(now time.Time) {

@@ -100,8 +100,8 @@ func configuredPhysicals(cfg *config.Config) []node.Physical {
 const (
 	// minBroadcastInterval is the minimum time between two checks for updates to send.
 	minBroadcastInterval = 5 * time.Millisecond
-	// standalonePollInterval is how often an agent without gossip checks whether that has changed.
-	standalonePollInterval = time.Second
+	// idleBroadcastInterval is the time between checks if nothing is due, or gossip is off.
+	idleBroadcastInterval = time.Second
 )
 
 // broadcastFarmUpdates sends changes of farm and physical state to the other agents and triggers
@@ -125,7 +125,7 @@ func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
 // sendFarmUpdates sends the updates that are due and returns the maximum delay until the next call.
 func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.Duration {
 	if a.config.Load().Gossip.Alone() {
-		return component.UntilTick(standalonePollInterval)
+		return component.UntilTick(idleBroadcastInterval)
 	}
 	nodes, datagrams := a.gossip.Audience()
 	a.farmStore.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})
@@ -136,6 +136,9 @@ func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.
 	}
 	if notes != nil {
 		errLog.Record(a.log, "cannot send farm and physical updates to the other agents; retrying", err)
+	}
+	if again >= idleBroadcastInterval {
+		return component.UntilTick(idleBroadcastInterval)
 	}
 	return max(again, minBroadcastInterval)
 }

@@ -189,7 +189,11 @@ func (l *link) rejoinGroup(now time.Time) error {
 }
 
 // networkCheckInterval is short enough to recover from a network change within two beat intervals.
-const networkCheckInterval = 250 * time.Millisecond
+// With beats at least slowBeatInterval apart, half as many checks achieve that.
+const (
+	networkCheckInterval = 250 * time.Millisecond
+	slowBeatInterval     = time.Second
+)
 
 // maxNetworkCheckGap is the gap between checks above which this process is assumed to have stalled.
 const maxNetworkCheckGap = time.Second
@@ -200,8 +204,12 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 	defer changes.close()
 	logger := findingLogger{active: map[string]bool{}, nextLogAt: map[string]time.Time{}}
 	for last := time.Now(); ; {
+		interval := networkCheckInterval
+		if time.Duration(g.interval.Load()) >= slowBeatInterval {
+			interval *= 2
+		}
 		// Multiples of the interval coincide with the agent's other timers, which saves wakeups.
-		next := time.Now().Truncate(networkCheckInterval).Add(networkCheckInterval)
+		next := time.Now().Truncate(interval).Add(interval)
 		if !sleepContext(ctx, time.Until(next)) {
 			return
 		}

@@ -169,12 +169,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 	m.mu.Unlock()
 
-	tick := time.NewTicker(Interval)
-	defer tick.Stop()
 	for ctx.Err() == nil {
 		m.announce()
+		// Multiples of the interval coincide with the agent's other timers, which saves a wakeup.
+		next := time.Now().Truncate(Interval).Add(Interval)
 		select {
-		case <-tick.C:
+		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 		}
 	}

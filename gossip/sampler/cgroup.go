@@ -31,7 +31,7 @@ func (l limits) tightest(o limits) limits {
 	}
 }
 
-// readOwnLimits returns this process's limits. It never caches: limits change and processes move.
+// readOwnLimits returns this process's limits, from the groups that it is in now.
 func readOwnLimits(proc procfs.FS, cgroups fs.FS) (limits, systemdUnit, error) {
 	self, err := proc.Self()
 	if err != nil {
@@ -176,7 +176,7 @@ type memoryFiles struct{ limit, usage, inactiveStatKey string }
 func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	l := noLimits()
 	limit, err := readByteCount(fsys, dir, f.limit, "max")
-	if err != nil || limit == math.MaxUint64 {
+	if err != nil || limit >= noMemoryLimit {
 		return l, err
 	}
 	usage, err := readByteCount(fsys, dir, f.usage, "0")

@@ -53,7 +53,7 @@ func TestReadCgroupLimits(t *testing.T) {
 		},
 		{
 			"v1 reports no limit as the largest number", "hybrid", "4:memory:/\n2:cpu,cpuacct:/\n0::/",
-			limits{inf, 9223372036854771712, 9223372036854771712 - 3*gib},
+			limits{inf, none, none},
 		},
 		{"combined CPU and memory hierarchy is not mounted", "hybrid", "3:cpu,memory:/web", limits{inf, gib, 3 * gib / 4}},
 		{"no control groups at all", "absent", "0::/system.slice", limits{inf, none, none}},

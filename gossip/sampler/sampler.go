@@ -52,6 +52,8 @@ type reading struct {
 	cpuTimes               procfs.CPUStat
 	memTotal, memAvailable uint64 // for the whole machine
 	limits                 limits
+	limitsAt               time.Time // when limits was read
+	takenAt                time.Time
 	systemdUnit            systemdUnit
 	cpus, capacity         float64 // CPUs of the machine, and this process's share of them
 }
@@ -76,7 +78,7 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 }
 
 func (h *Host) takeFirstReading() (err error) {
-	h.last, err = h.readAll(reading{limits: noLimits()})
+	h.last, err = h.readAll(reading{limits: noLimits()}, time.Time{})
 	h.last.stats.CPUIdle = h.last.idleFractionSince(procfs.CPUStat{}, 0)
 	return err
 }
@@ -88,7 +90,7 @@ func (h *Host) takeFirstReading() (err error) {
 func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r, err := h.readAll(h.last)
+	r, err := h.readAll(h.last, now)
 	if period := now.Sub(h.baselineTime); period >= minIdlePeriod || period < 0 {
 		r.stats.CPUIdle = r.idleFractionSince(h.baselineCPU, h.last.stats.CPUIdle)
 		h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
@@ -118,8 +120,9 @@ func (h *Host) Capacity() float64 {
 }
 
 // readAll reads all metrics. The error names those that could not be read.
-func (h *Host) readAll(last reading) (r reading, err error) {
+func (h *Host) readAll(last reading, now time.Time) (r reading, err error) {
 	r = last
+	r.takenAt = now
 	for _, part := range []struct {
 		name string
 		read func(*reading) error
@@ -215,10 +218,20 @@ func (h *Host) readMemory(r *reading) error {
 	return nil
 }
 
+// limitsInterval is how long cgroup limits are cached. They rarely change, and reading them takes
+// dozens of system calls.
+const limitsInterval = 5 * time.Second
+
+// readLimits reads the cgroup limits if they are due. With a memory limit they always are, because
+// they include the memory that is still available.
 func (h *Host) readLimits(r *reading) error {
+	isFresh := !r.limitsAt.IsZero() && r.takenAt.Sub(r.limitsAt).Abs() < limitsInterval
+	if isFresh && r.limits.memory >= noMemoryLimit {
+		return nil
+	}
 	l, own, err := readOwnLimits(h.proc, h.cgroups)
 	if err == nil {
-		r.limits, r.systemdUnit = l, own
+		r.limits, r.systemdUnit, r.limitsAt = l, own, r.takenAt
 	}
 	return err
 }

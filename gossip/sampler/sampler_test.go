@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -327,6 +328,30 @@ func TestFixtureSymlinksResolve(t *testing.T) {
 	for _, name := range []string{"idle", "busy", "container", "128cpus"} {
 		if _, err := fs.ReadFile(os.DirFS("testdata/proc/"+name), "self/cgroup"); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+// A changed CPU quota may wait for limitsInterval, but the memory left under a limit may not.
+func TestLimitsAreCachedOnlyWithoutMemoryLimit(t *testing.T) {
+	h := newHost(t, "idle", "v2", 4)
+	cgroups := fstest.MapFS{"cgroup.controllers": {}}
+	h.cgroups = cgroups
+	for _, step := range []struct {
+		at         time.Duration
+		file, text string
+		cpus       int
+		available  uint64 // 0 if it is the machine's
+	}{
+		{0, "cpu.max", "300000", 3, 0},
+		{limitsInterval - time.Second, "cpu.max", "200000", 3, 0},
+		{limitsInterval, "memory.max", "4096", 2, 4096},
+		{limitsInterval + time.Second, "memory.current", "1024", 2, 3072},
+	} {
+		cgroups[step.file] = &fstest.MapFile{Data: []byte(step.text)}
+		got, err := h.Sample(start.Add(step.at))
+		if err != nil || got.CPUs != step.cpus || step.available != 0 && got.MemAvailable != step.available {
+			t.Errorf("%+v: got %d CPUs and %d bytes, error %v", step, got.CPUs, got.MemAvailable, err)
 		}
 	}
 }

@@ -56,6 +56,7 @@ func (t *Table) Receive(from node.ID, note []byte) error {
 		t.isAnnounced.Store(true)
 	default:
 		t.isContested.Store(true)
+		t.wakeSender()
 		select {
 		case t.differing <- from:
 		default: // that node repeats its note
@@ -125,14 +126,31 @@ func (t *Table) Run(ctx context.Context, report func(peer node.ID, err error)) {
 	}
 }
 
+// wakeSender makes sendNotes resume its periodic notes, if it has stopped them.
+func (t *Table) wakeSender() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+// sendNotes sends the digest after a local change and at random intervals. It sets no timer while
+// the table is empty and uncontested, as it is on most sites.
 func (t *Table) sendNotes(ctx context.Context) {
 	for {
+		var due <-chan time.Time
+		wake := t.wake
+		if t.current.Load().size > 0 || t.isContested.Load() {
+			due, wake = time.After(noteInterval/2-notePause+rand.N(noteInterval)), nil
+		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-wake:
+			continue
 		case <-t.announce:
 			t.isAnnounced.Store(false)
-		case <-time.After(noteInterval/2 - notePause + rand.N(noteInterval)):
+		case <-due:
 		}
 		t.dropExpired(time.Now())
 		// An empty table responds to a note, because it may be unable to call the sender.

@@ -58,6 +58,7 @@ type Table struct {
 	saver    saver
 
 	announce    chan struct{} // requests a note
+	wake        chan struct{} // see wakeSender
 	differing   chan node.ID  // a node whose digest differs
 	isAnnounced atomic.Bool   // another node has sent our digest since the last tick
 	isContested atomic.Bool   // another node has sent another digest since the last tick
@@ -68,7 +69,9 @@ var ErrFull = errors.New("the table is full")
 
 // New returns an empty table.
 func New(cfg Config) *Table {
-	t := &Table{cfg: cfg, announce: make(chan struct{}, 1), differing: make(chan node.ID, 1)}
+	t := &Table{
+		cfg: cfg, announce: make(chan struct{}, 1), wake: make(chan struct{}, 1), differing: make(chan node.ID, 1),
+	}
 	t.current.Store(&contents{})
 	return t
 }
@@ -183,6 +186,7 @@ func (t *Table) change(edit func(*draft) error) error {
 func (t *Table) publish(d *draft) {
 	d.trim(2 * t.cfg.MaxEntries)
 	t.current.Store(new(d.contents))
+	t.wakeSender()
 }
 
 // dropExpired removes the entries that need not be kept any longer.

@@ -208,6 +208,9 @@ func (s *server) removeUnanswered(a *arrival) {
 			s.virtual--
 		}
 		s.updateWatching()
+		if s.unanswered.Len() == 0 && s.timer != nil && s.timer.Stop() {
+			s.timer = nil // the check would only wake an idle agent
+		}
 	}
 }
 
