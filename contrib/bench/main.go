@@ -51,6 +51,8 @@ func dispatch(ctx context.Context, args []string, out, progress io.Writer) error
 			return runGenerator(args[1:])
 		case instructionsCommand:
 			return runInstructions(ctx, args[1:], out, progress)
+		case quietCommand:
+			return runQuiet(ctx, args[1:], out, progress)
 		case pgoCommand:
 			return runPGO(ctx, args[1:], progress)
 		case mutexCommand:

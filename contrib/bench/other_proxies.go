@@ -81,7 +81,7 @@ type templateData struct {
 	Cert    string // see writeCertificate; "" disables TLS
 	HTTP3   bool
 
-	Site, Compress bool // as in row
+	Site, Compress, Checks bool // as in row
 
 	Root, Body string   // origin only
 	Addrs      []string // origin only
@@ -150,6 +150,9 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 	}
 	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
 	v.Threads, v.HTTP3 = max(1, r.threads), r.http3
+	if r.checks {
+		v.Checks, v.Members = true, b.largeFarm[:r.hosts]
+	}
 	if r.site {
 		v.Site, v.Compress, v.Members = true, r.compress, b.largeFarm[:max(r.hosts, len(siteMembers))]
 		v.Log, v.LogFile = true, os.DevNull

@@ -27,6 +27,7 @@ type row struct {
 	site         bool   // two members serve the site, and the access log is discarded
 	compress     bool   // the proxy compresses text; site only
 	hosts        int    // if not 0, so many identical hosts each accept clients and serve the site
+	checks       bool   // the proxies check the health of the identical hosts' web servers
 }
 
 // oneHopRow is the baseline for the rows with two agents.

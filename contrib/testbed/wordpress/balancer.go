@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 )
@@ -14,20 +16,41 @@ const (
 	tuned         = "tuned"
 	agents        = "agents"
 	agentsOutside = "agents-outside"
+
+	// With these, each host runs its own load balancer within its quota.
+	hostsAgents    = "hosts"
+	hostsLeastconn = "hosts-leastconn"
+	hostsDNS       = "hosts-dns"
 )
 
-func allBalancers() []string { return []string{leastconn, agents, agentsOutside, tuned} }
+func allBalancers() []string {
+	return []string{leastconn, agents, agentsOutside, tuned, hostsLeastconn, hostsAgents, hostsDNS}
+}
 
-func isHAProxy(balancer string) bool { return balancer == leastconn || balancer == tuned }
+func isHAProxy(balancer string) bool {
+	return balancer != agents && balancer != agentsOutside && balancer != hostsAgents
+}
+
+func isOnEachHost(balancer string) bool { return strings.HasPrefix(balancer, hostsAgents) }
+
+// entryPoints are the addresses that clients connect to.
+type entryPoints []string
+
+// forClient returns the address that round-robin DNS has given to a client.
+func (e entryPoints) forClient(source net.IP) string { return e[int(source.To4()[3])%len(e)] }
 
 // startBalancer starts a load balancer without any state, and waits until it uses every host.
 func (b *benchmark) startBalancer(name string) error {
+	if isOnEachHost(name) {
+		return b.startOnEachHost(name)
+	}
+	b.entries = entryPoints{frontAddress}
 	front, err := b.cgroups.createHost("front", b.cores)
 	if err != nil {
 		return err
 	}
 	if isHAProxy(name) {
-		err = b.startHAProxy(front, name == tuned)
+		err = b.startHAProxy(front, haproxyConfig{Name: "front", Address: frontAddress, Hosts: b.farm, Tuned: name == tuned})
 	} else {
 		err = b.startAgents(front, name == agentsOutside)
 	}
@@ -47,20 +70,47 @@ func (b *benchmark) startBalancer(name string) error {
 	})
 }
 
-func (b *benchmark) startHAProxy(front cgroup, isTuned bool) error {
-	data := struct {
-		Address string
-		Hosts   farm
-		Tuned   bool
-	}{frontAddress, b.farm, isTuned}
-	if err := writeConfig("haproxy.cfg", "haproxy.cfg", data); err != nil {
+// startOnEachHost starts a load balancer on each host, and waits until each one serves its clients.
+func (b *benchmark) startOnEachHost(name string) (err error) {
+	b.entries = nil
+	for _, h := range b.farm {
+		b.entries = append(b.entries, h.address())
+		switch name {
+		case hostsAgents:
+			err = b.startMemberAgent(h, h.agent, true)
+		case hostsLeastconn:
+			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Checks: true})
+		case hostsDNS:
+			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: farm{h}})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return b.processes.waitFor(func() (err error) {
+		for _, address := range b.entries {
+			err = errors.Join(err, fetchAll(address, b.site.Files[0]))
+		}
+		return err
+	})
+}
+
+type haproxyConfig struct {
+	Name, Address string
+	Hosts         farm
+	Tuned, Checks bool
+}
+
+func (b *benchmark) startHAProxy(g cgroup, c haproxyConfig) error {
+	path := c.Name + ".cfg"
+	if err := writeConfig(path, "haproxy.cfg", c); err != nil {
 		return err
 	}
-	return b.processes.start("haproxy", front, "haproxy", "-db", "-f", "haproxy.cfg")
+	return b.processes.start(c.Name+"-haproxy", g, "haproxy", "-db", "-f", path)
 }
 
 func (b *benchmark) startAgents(front cgroup, outside bool) error {
-	if err := b.startAgent(front, agentConfig{Name: "front", Address: frontAddress}); err != nil {
+	if err := b.startAgent(front, agentConfig{Name: "front", Address: frontAddress, HasRoute: true}); err != nil {
 		return err
 	}
 	for _, h := range b.farm {
@@ -68,18 +118,24 @@ func (b *benchmark) startAgents(front cgroup, outside bool) error {
 		if outside {
 			g = front
 		}
-		// GOMAXPROCS gives the agent its number of CPUs, from which it first estimates its capacity.
-		if err := b.startAgent(g, agentConfig{Name: h.Name, Address: h.IP + ":80", Origin: h.Origin()},
-			"env", fmt.Sprint("GOMAXPROCS=", h.CPUs),
-			"unshare", "-m", "sh", "-ec", `mount --bind "$0" /proc/loadavg; exec "$@"`, h.Name+".load",
-		); err != nil {
+		if err := b.startMemberAgent(h, g, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-type agentConfig struct{ Name, Address, Origin, StateDir string }
+func (b *benchmark) startMemberAgent(h *host, g cgroup, hasRoute bool) error {
+	// GOMAXPROCS gives the agent its number of CPUs, from which it first estimates its capacity.
+	return b.startAgent(g, agentConfig{Name: h.Name, Address: h.address(), Origin: h.Origin(), HasRoute: hasRoute},
+		"env", fmt.Sprint("GOMAXPROCS=", h.CPUs),
+		"unshare", "-m", "sh", "-ec", `mount --bind "$0" /proc/loadavg; exec "$@"`, h.Name+".load")
+}
+
+type agentConfig struct {
+	Name, Address, Origin, StateDir string
+	HasRoute                        bool // the agent accepts clients
+}
 
 func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err error) {
 	if c.StateDir, err = os.MkdirTemp(workDir, c.Name); err != nil {
@@ -93,8 +149,8 @@ func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err 
 }
 
 // fetchCapacities returns the capacities that the agents have learned, such as 2/2/3/2.
-func (f farm) fetchCapacities() (string, error) {
-	res, err := fetch(frontAddress, "/backhand/view.json")
+func (f farm) fetchCapacities(agent string) (string, error) {
+	res, err := fetch(agent, "/backhand/view.json")
 	if err != nil {
 		return "", err
 	}

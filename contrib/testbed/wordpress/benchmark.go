@@ -25,7 +25,8 @@ type benchmark struct {
 	cgroups      cgroupTree
 	processes    processStack
 	site         site
-	farm         farm // of the current scenario
+	farm         farm        // of the current scenario
+	entries      entryPoints // of the current trial
 	hostsStarted int
 	costLog      io.Reader
 	costs        *costModel
@@ -132,6 +133,7 @@ func (b *benchmark) runTrial(phases []phase, balancer string, seed uint64) ([]re
 
 	// All requests are scheduled first, so that nothing below can delay them.
 	var clients sync.WaitGroup
+	entries := b.entries
 	random := rand.New(rand.NewPCG(seed, 0))
 	results, starts := make([]result, len(phases)), []time.Time{time.Now()}
 	for i, p := range phases {
@@ -140,18 +142,18 @@ func (b *benchmark) runTrial(phases []phase, balancer string, seed uint64) ([]re
 		visits := p.planVisits(b.site, b.capacity, random)
 		results[i] = result{balancer: balancer, phase: p.name, seed: seed, visits: visits}
 		for i := range visits {
-			clients.Go(func() { visits[i].send(start) })
+			clients.Go(func() { visits[i].send(entries, start) })
 		}
 		for _, v := range p.planCrawl(b.site, b.capacity, random) {
 			clients.Go(func() {
 				time.Sleep(time.Until(start.Add(v.at)))
-				_, _ = fetchFrom(v.source, frontAddress, v.path, navigationHeaders, crawlerTimeout)
+				_, _ = fetchFrom(v.source, entries.forClient(v.source), v.path, navigationHeaders, crawlerTimeout)
 			})
 		}
 		for i := range uint64(p.searches) {
 			clients.Go(func() {
 				time.Sleep(time.Until(start))
-				crawlUntil(end, b.site.Searches, i)
+				crawlUntil(end, entries[0], b.site.Searches, i)
 			})
 		}
 	}
@@ -181,7 +183,7 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 	quota := r.cores * p.duration.Seconds()
 	r.cpuShare, r.agentShare, r.lacksCores = total/quota, agents/quota, r.cores > .99*b.cores
 	if !isHAProxy(r.balancer) {
-		r.capacities, err = b.farm.fetchCapacities()
+		r.capacities, err = b.farm.fetchCapacities(b.entries[0])
 	}
 	return err
 }

@@ -33,7 +33,8 @@ type visit struct {
 	member        string        // empty if the request failed
 }
 
-func (v *visit) send(phaseStart time.Time) {
+func (v *visit) send(entries entryPoints, phaseStart time.Time) {
+	address := entries.forClient(v.source)
 	due := phaseStart.Add(v.at)
 	time.Sleep(time.Until(due))
 	v.late = time.Since(due)
@@ -41,9 +42,9 @@ func (v *visit) send(phaseStart time.Time) {
 	if v.isNavigation {
 		headers = navigationHeaders
 	}
-	res, err := fetchFrom(v.source, frontAddress, v.path, headers, visitorTimeout)
+	res, err := fetchFrom(v.source, address, v.path, headers, visitorTimeout)
 	if res.asksForReload {
-		res, err = fetchFrom(v.source, frontAddress, v.path, reloadHeaders, visitorTimeout-time.Since(due))
+		res, err = fetchFrom(v.source, address, v.path, reloadHeaders, visitorTimeout-time.Since(due))
 	}
 	if err == nil {
 		v.member = res.member
@@ -52,11 +53,11 @@ func (v *visit) send(phaseStart time.Time) {
 }
 
 // crawlUntil requests random paths, one at a time, and ignores failures.
-func crawlUntil(end time.Time, paths []string, seed uint64) {
+func crawlUntil(end time.Time, address string, paths []string, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	for time.Now().Before(end) {
 		path := paths[random.IntN(len(paths))]
-		_, _ = fetchFrom(net.IPv4(127, 2, 0, 1), frontAddress, path, plainHeaders, crawlerTimeout)
+		_, _ = fetchFrom(net.IPv4(127, 2, 0, 1), address, path, plainHeaders, crawlerTimeout)
 		time.Sleep(50 * time.Millisecond)
 	}
 }

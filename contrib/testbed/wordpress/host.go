@@ -39,6 +39,9 @@ type host struct {
 
 func (h *host) Origin() string { return h.IP + ":8080" }
 
+// address returns the address of the host's agent or HAProxy.
+func (h *host) address() string { return h.IP + ":80" }
+
 // ping waits for a free PHP worker, and therefore for any backlog.
 func (h *host) ping() error {
 	_, err := fetch(h.Origin(), "/ping")

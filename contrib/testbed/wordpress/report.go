@@ -12,9 +12,9 @@ import (
 
 const (
 	figuresHeader = " failed%  mean   p50   p95   p99  file"
-	trialHeader   = "balancer       phase     seed" + figuresHeader +
+	trialHeader   = "balancer        phase     seed" + figuresHeader +
 		"  cpu% agent% cores  shares%      capacities"
-	meansHeader = "balancer       phase    seeds" + figuresHeader + "  mean/leastconn"
+	meansHeader = "balancer        phase    seeds" + figuresHeader + "  mean/leastconn"
 
 	maxClientDelay = 500 * time.Millisecond
 )
@@ -84,7 +84,7 @@ func (r result) write(out io.Writer, f farm) {
 	for _, v := range served {
 		shares[v.member] += 100 / float64(len(served))
 	}
-	fmt.Fprintf(out, "%-15s%-9s%5d%v%6.0f%7.1f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
+	fmt.Fprintf(out, "%-16s%-9s%5d%v%6.0f%7.1f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
 		computeFigures(r), 100*r.cpuShare, 100*r.agentShare, r.cores,
 		f.formatByHost(shares), r.capacities, formatVoidNote(r))
 }
@@ -101,11 +101,14 @@ func writeMeans(out io.Writer, all []result, phases []phase, balancers []string)
 		}
 		for _, name := range balancers {
 			results, baseline := byBalancer[name], byBalancer[leastconn]
+			if isOnEachHost(name) {
+				baseline = byBalancer[hostsLeastconn]
+			}
 			f, ratio := computeFigures(results...), "-"
 			if baseline != nil {
 				ratio = fmt.Sprintf("%.2f", f.mean/computeFigures(baseline...).mean)
 			}
-			fmt.Fprintf(out, "%-15s%-9s%5d%v%16s%s\n",
+			fmt.Fprintf(out, "%-16s%-9s%5d%v%16s%s\n",
 				name, p.name, len(results), f, ratio, formatVoidNote(results...))
 		}
 	}

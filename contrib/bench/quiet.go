@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"backhand/contrib/internal/stats"
+	"backhand/contrib/internal/wait"
+)
+
+// quietCommand is the subcommand that measures identical hosts at a small site's request rates.
+const quietCommand = "quiet"
+
+const (
+	quietHosts          = 3
+	quietClientsPerHost = 4
+)
+
+// quietRates returns the requests per second that each host receives.
+func quietRates() []float64 { return []float64{0, 10, 100} }
+
+// quietCost is the mean cost of one host's proxy per second.
+type quietCost struct{ cpuSeconds, wakeups float64 }
+
+func runQuiet(ctx context.Context, args []string, out, progress io.Writer) error {
+	f := flag.NewFlagSet(quietCommand, flag.ContinueOnError)
+	binary := f.String("backhand", "", "a binary to measure, instead of one built from this clone")
+	reps := f.Int("reps", 6, "measurements of each rate")
+	duration := f.Duration("time", 10*time.Second, "length of one measurement, and of the warm-up")
+	if err := parseOnlyFlags(f, args, progress); err != nil {
+		return err
+	}
+	if *reps < 1 || *duration <= 0 {
+		return errors.New("-reps and -time must be positive")
+	}
+	b, err := newBench(options{binary: *binary, useProcStat: true}, progress)
+	if err != nil {
+		return err
+	}
+	defer b.close()
+	servers, err := b.startQuietHosts(ctx)
+	for _, s := range servers {
+		defer s.stop()
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := measureQuiet(ctx, servers, quietRates()[1], *duration); err != nil {
+		return err
+	}
+	fmt.Fprintln(out, "requests/s  CPU/HAProxy           ms of CPU/s  HAProxy's  wakeups/s  HAProxy's")
+	for _, rate := range quietRates() {
+		var ratios []float64
+		var agent, haproxy quietCost
+		for range *reps {
+			costs, err := measureQuiet(ctx, servers, rate, *duration)
+			if err != nil {
+				return err
+			}
+			ratios = append(ratios, costs[0].cpuSeconds/costs[1].cpuSeconds)
+			agent.addShare(costs[0], float64(*reps))
+			haproxy.addShare(costs[1], float64(*reps))
+		}
+		fmt.Fprintf(out, "%10.0f  %-20v%13.1f%11.1f%11.0f%11.0f\n", rate, stats.SpreadOf(ratios),
+			1000*agent.cpuSeconds, 1000*haproxy.cpuSeconds, agent.wakeups, haproxy.wakeups)
+	}
+	return nil
+}
+
+// addShare adds other/divisor to c.
+func (c *quietCost) addShare(other quietCost, divisor float64) {
+	c.cpuSeconds += other.cpuSeconds / divisor
+	c.wakeups += other.wakeups / divisor
+}
+
+// startQuietHosts starts the agents and then the HAProxies. It returns those that run, even if it
+// fails. Both may use all cores, as they do by default.
+func (b *bench) startQuietHosts(ctx context.Context) (servers []*server, err error) {
+	haproxy := allOtherProxies()[0]
+	if err := haproxy.checkInstalled(); err != nil {
+		return nil, err
+	}
+	if err := b.ensureBinary(ctx); err != nil {
+		return nil, err
+	}
+	if err := b.startOrigin(ctx); err != nil {
+		return nil, err
+	}
+	r := row{key: quietCommand, member: "run", keys: true, hosts: quietHosts, checks: true, threads: len(b.cores)}
+	agents, agentsErr := b.backhandSubject(r, backhandName, b.binary)
+	haproxies, haproxiesErr := b.otherProxySubject(r, haproxy)
+	if err := errors.Join(agentsErr, haproxiesErr); err != nil {
+		return nil, err
+	}
+	for _, sub := range []subject{agents, haproxies} {
+		s, err := b.startServer(ctx, sub, b.cores)
+		if err != nil {
+			return servers, err
+		}
+		servers = append(servers, s)
+	}
+	return servers, nil
+}
+
+// measureQuiet loads all servers at once, so that both see the same state of the machine.
+func measureQuiet(ctx context.Context, servers []*server, rate float64, d time.Duration) ([]quietCost, error) {
+	costs := make([]quietCost, len(servers))
+	divisor := quietHosts * d.Seconds()
+	for i, s := range servers {
+		costs[i].addShare(s.readQuietTotals(), -divisor)
+	}
+	loadCtx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	if err := errors.Join(sendQuietLoad(loadCtx, servers, rate), ctx.Err()); err != nil {
+		return nil, err
+	}
+	for i, s := range servers {
+		if err := s.checkRunning(); err != nil {
+			return nil, err
+		}
+		costs[i].addShare(s.readQuietTotals(), divisor)
+	}
+	return costs, nil
+}
+
+// sendQuietLoad sends requests at random times on keep-alive connections, until ctx is done.
+func sendQuietLoad(ctx context.Context, servers []*server, rate float64) error {
+	if rate == 0 {
+		<-ctx.Done()
+		return nil
+	}
+	var clients [quietClientsPerHost]http.Client
+	for i := range clients {
+		clients[i] = http.Client{Timeout: readyTimeout, Transport: &http.Transport{}}
+		defer clients[i].CloseIdleConnections()
+	}
+	meanGap := float64(time.Second) / (rate * quietHosts * float64(len(servers)))
+	for due := time.Now(); wait.Sleep(ctx, time.Until(due)) == nil; {
+		due = due.Add(time.Duration(rand.ExpFloat64() * meanGap))
+		host := servers[rand.N(len(servers))].host(rand.N(quietHosts))
+		res, err := clients[rand.N(len(clients))].Get(fmt.Sprintf("http://%v/1k", host.addr))
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, res.Body)
+		_ = res.Body.Close()
+		if err != nil {
+			return err
+		}
+		if res.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s responded with %s", host.name, res.Status)
+		}
+	}
+	return nil
+}
+
+// readQuietTotals returns the CPU time and wakeups of the server's processes since they started.
+func (s *server) readQuietTotals() (total quietCost) {
+	for _, pid := range s.sessionLeaders {
+		total.cpuSeconds += readProcessCPU(pid)
+		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
+		for _, file := range files {
+			var running, waiting, timeslices float64
+			text, _ := os.ReadFile(file) // a thread that has exited counts as 0
+			_, _ = fmt.Sscan(string(text), &running, &waiting, &timeslices)
+			total.wakeups += timeslices
+		}
+	}
+	return total
+}
