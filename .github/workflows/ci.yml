@@ -14,10 +14,15 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
+  check:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [static, tests, simulations, readme, bench] # together, all of .ci/run
     # Pull requests get root on the runner, so use only disposable runners, and no secrets.
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
       # The tests create network namespaces, and cgroups for systemd and podman. --init reaps the
@@ -26,10 +31,23 @@ jobs:
       volumes:
         - /tmp # the container's own overlay cannot be the writable layer of another
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the tests build earlier releases
           persist-credentials: false
       - name: Take ownership of the clone, as git requires
         run: chown -R root:root .
-      - run: bash .ci/run
+      # A saved cache never changes, so a weekly key lets it follow the source. The part "readme"
+      # builds as another user, and so always starts without one, like a new user.
+      - name: Choose the cache key
+        id: cache
+        run: echo "key=$(go env GOVERSION)-$(date +%G-%V)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v5
+        if: matrix.part != 'readme'
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/staticcheck
+            /go/pkg/mod
+          key: ${{ matrix.part }}-${{ steps.cache.outputs.key }}-${{ hashFiles('**/go.sum') }}
+      - run: bash .ci/run ${{ matrix.part }}

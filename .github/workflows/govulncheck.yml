@@ -17,7 +17,7 @@ jobs:
       CGO_ENABLED: "0"
       GOFLAGS: -buildvcs=false # git rejects a clone that another user owns
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...

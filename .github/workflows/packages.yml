@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 30
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Take ownership of the clone, as git requires
@@ -26,7 +26,7 @@ jobs:
         run: contrib/package/build "$(echo "$GITHUB_REF_NAME" | tr - '~')"
         env:
           MAINTAINER: ${{ vars.MAINTAINER }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: backhand-${{ github.ref_name }}
           path: |
