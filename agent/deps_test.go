@@ -172,14 +172,13 @@ func tableName(pkg string) string {
 
 // allowedTestImports lists the allowed imports of the packages that exist only to support tests.
 var allowedTestImports = map[string]string{
-	"proxy/internal/certtest":                "",
+	"proxy/internal/certtest":                "gossip/gossiptest/lab",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",
 	"agent/internal/dns01/dnstest":           "",
 	"agent/internal/hostnet/hostnettest":     "agent/internal/hostnet gossip",
-	"agent/internal/certtest":                "",
-	"agent/internal/component/componenttest": "candidacy agent/config agent/internal/certtest agent/internal/component",
+	"agent/internal/component/componenttest": "candidacy agent/config agent/internal/component gossip/gossiptest/lab",
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 

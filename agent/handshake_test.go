@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
 func TestRejectedCertificateIsAnOutage(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
-		issue := func(name string, issuer *certtest.Pair) *certtest.Pair {
-			return certtest.Issue(&x509.Certificate{
+		issue := func(name string, issuer *lab.KeyPair) *lab.KeyPair {
+			return lab.IssueCertificate(&x509.Certificate{
 				Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, IsCA: true, BasicConstraintsValid: true,
 				NotBefore: time.Now(), NotAfter: time.Now().AddDate(0, 0, 6),
 			}, nil, issuer)

@@ -24,7 +24,7 @@ func TestHTTP2FaultsAreCountedAndExplained(t *testing.T) {
 	if want := `backhand_http2_faults_total{listener="` + addr + `",reason="protocol"} 1`; !strings.Contains(metrics, want) {
 		t.Errorf("no %s in\n%s", want, metrics)
 	}
-	manual, err := os.ReadFile("../contrib/docs/http2.md")
+	manual, err := os.ReadFile("../contrib/docs/reference/http2.md")
 	if err != nil {
 		t.Fatal(err)
 	}

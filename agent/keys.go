@@ -226,4 +226,4 @@ func (w *keyFileWatcher) shouldRead(file string, now fileStamp) bool {
 	return w.file != ""
 }
 
-const keyRolloutAdvice = "add or rotate keys in three steps, as keys.md in the manual describes"
+const keyRolloutAdvice = "add or rotate keys in three steps, as cluster.md in the manual describes"

@@ -25,19 +25,19 @@ if (isset($_GET['user'])) $_SESSION['user'] = $_GET['user'];
 $_SESSION['n'] = ($_SESSION['n'] ?? 0) + 1;
 echo getenv('SITE_LABEL'), ' ', $_SESSION['user'] ?? 'nobody', ' ', $_SESSION['n'], ' ', $_SERVER['HTTPS'] ?? 'off', ' ', $_SERVER['REMOTE_ADDR'];`
 
-// manualBlock returns the first code block in the given language from a page of the manual.
-func manualBlock(t *testing.T, page, language string) string {
+// manualBlock returns the first code block in the given language from a page of the manual. With
+// "PAGE#HEADING", it starts at that heading.
+func manualBlock(t *testing.T, section, language string) string {
 	t.Helper()
+	page, heading, _ := strings.Cut(section, "#")
 	text, err := os.ReadFile("../contrib/docs/" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, found := strings.Cut(string(text), "```"+language+"\n")
-	piece, _, _ := strings.Cut(rest, "```")
+	_, rest, _ := strings.Cut(string(text), "# "+heading)
+	_, rest, found := strings.Cut(rest, "```"+language+"\n")
 	if !found {
-		t.Fatalf("%s has no %s code block", page, language)
+		t.Fatalf("%s has no %s code block: %v", section, language, err)
 	}
-	return piece
+	block, _, _ := strings.Cut(rest, "```")
+	return block
 }
 
 // PHP sessions that are stored in local files must survive load balancing. Two hosts each run an
@@ -61,7 +61,7 @@ func TestPHPSessionsInFiles(t *testing.T) {
 		agenttest.StartApache(t, h, agenttest.Site{
 			Addr: netip.MustParseAddrPort("127.0.0.1:8080"), Label: h.Name,
 			Pages: map[string]string{"who.php": sessionPHP, "style.css": "b {}"},
-			Config: "LoadModule setenvif_module /usr/lib/apache2/modules/mod_setenvif.so\n" + manualBlock(t, "php.md", "apache") +
+			Config: "LoadModule setenvif_module /usr/lib/apache2/modules/mod_setenvif.so\n" + manualBlock(t, "applications.md#PHP and WordPress", "apache") +
 				"RemoteIPInternalProxy 10.58.4.3\nphp_admin_value session.save_path " + sessions + "\n",
 		})
 	}
@@ -79,7 +79,7 @@ func TestPHPSessionsInFiles(t *testing.T) {
 
 func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	t.Helper()
-	text := manualBlock(t, "php.md", "toml")
+	text := manualBlock(t, "applications.md#PHP and WordPress", "toml")
 	secure, _, _ := strings.Cut(text[strings.Index(text, "[[listen]]\naddress      ="):], "[proxy]")
 	state := filepath.Join(dir, h.Name+"-state")
 	text = strings.NewReplacer(

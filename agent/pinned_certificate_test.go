@@ -16,14 +16,14 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
 // No server_name is set, so each kind of connection has to supply the host to verify.
 func TestPinnedCertificateOnEveryConnection(t *testing.T) {
 	t.Parallel()
-	pair := certtest.Issue(&x509.Certificate{Subject: pkix.Name{CommonName: "appliance"}, NotAfter: time.Now().AddDate(1, 0, 0)}, nil, nil)
+	pair := lab.IssueCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: "appliance"}, NotAfter: time.Now().AddDate(1, 0, 0)}, nil, nil)
 	ca := t.TempDir() + "/ca.pem"
 	if err := os.WriteFile(ca, pair.CertPEM, 0o600); err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func describeOutcome(o *proxy.Outcome) Trial {
 			t.Problem = "reason: " + o.Err.Error()
 		}
 		t.Remedy = cmp.Or(remedyByReason[o.Reason],
-			fmt.Sprintf("look up the reason %q in troubleshooting.md", o.Reason))
+			fmt.Sprintf("look up the reason %q in reference/reasons.md", o.Reason))
 	case o.Forward != "":
 		t.Problem, t.Harmless = "the route's farm has no available member, so its fallback was used", true
 		t.Remedy = remedyByReason["empty"]

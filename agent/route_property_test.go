@@ -570,7 +570,8 @@ func (c randomConfig) inheritsFromOpenHost(rule accessRule, open observation) bo
 var fixedTargetPath = regexp.MustCompile(`^'(?:http://\w+)?([\w/]*)`)
 
 // shouldProtect reports whether a rule that refused one request should also have refused another
-// request (open) to the same destination. The exceptions are listed in contrib/docs/security.md.
+// request (open) to the same destination. The exceptions are listed in
+// contrib/docs/reference/access-rules.md.
 func (c randomConfig) shouldProtect(rule accessRule, refused, open observation) bool {
 	guard, by := c.routes[rule.route-1], c.terminalRoute(open.unprotected.routes)
 	isHidden := guard["answer"] == "404" && !guard.isConditional()

@@ -70,7 +70,7 @@ func startOIDCProvider(t *testing.T) (issuer string) {
 }
 
 // Single sign-on must work in a real browser. The load balancer uses the routes from
-// single-sign-on.md, and a second agent serves the application and oauth2-proxy.
+// access.md, and a second agent serves the application and oauth2-proxy.
 func TestSingleSignOnInABrowser(t *testing.T) {
 	lab.Need(t, "chromium", "oauth2-proxy")
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,7 +83,7 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 		"--cookie-secret="+strings.Repeat("s", 32), "--cookie-secure=false", "--email-domain=example.com",
 		"--reverse-proxy", "--set-xauthrequest", "--redirect-url="+front.url+"/oauth2/callback"))
 
-	guide := manualBlock(t, "single-sign-on.md", "toml")
+	guide := manualBlock(t, "access.md#Single sign-on", "toml")
 	serves := fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = %q\n[[serve]]\nfarm = 'auth'\norigin = 'http://%s'\n", app.URL, serviceAddr)
 	gossip := []string{freePort(t), freePort(t)}
 	front.eventually(func() error {

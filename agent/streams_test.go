@@ -16,11 +16,11 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// streamingExample returns the example configuration in contrib/docs/streaming.md that contains the
-// text.
+// streamingExample returns the example configuration in contrib/docs/applications.md that contains
+// the text.
 func streamingExample(t *testing.T, with string) string {
 	t.Helper()
-	page, err := os.ReadFile("../contrib/docs/streaming.md")
+	page, err := os.ReadFile("../contrib/docs/applications.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// These tests check the list of guarantees in contrib/docs/load-balancing.md, in its order.
+// These tests check the list of guarantees in contrib/docs/reference/balancing.md, in its order.
 
 func TestGuaranteeEqualMembersGetLeastConnections(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {

@@ -64,7 +64,7 @@ var manualExamples = map[string][]string{
 	"removeSelf":         {"removeSelf", "auto"},
 }
 
-const manualPage = "../contrib/docs/candidacy-functions.md"
+const manualPage = "../contrib/docs/reference/candidacy-functions.md"
 
 func readText(t *testing.T, name string) string {
 	t.Helper()
@@ -203,7 +203,7 @@ func TestManualExamplesCompile(t *testing.T) {
 // Chains and expressions that appear inline in the manual's text and tables must compile.
 func TestManualInlineChainsCompile(t *testing.T) {
 	inline := regexp.MustCompile("`(?:chain = )?(\\[\"[^`]*\\])`|`(byExpr [^`A-Z][^`]*)`")
-	for _, page := range []string{"candidacy-functions.md", "load-balancing.md", "sticky-sessions.md"} {
+	for _, page := range []string{"reference/candidacy-functions.md", "reference/balancing.md", "load-balancing.md"} {
 		matches := inline.FindAllStringSubmatch(readText(t, "../contrib/docs/"+page), -1)
 		if len(matches) == 0 {
 			t.Errorf("%s has no inline chains", page)

@@ -14,8 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/net/dns/dnsmessage"
-
+	"backhand/agent/agenttest"
 	"backhand/gossip"
 	"backhand/gossip/gossiptest"
 	"backhand/gossip/gossiptest/lab"
@@ -330,105 +329,12 @@ func TestUnicastAllocatesNothing(t *testing.T) {
 	}
 }
 
-// nameServer is a DNS server on a real socket that runs until the test ends.
-type nameServer struct {
-	conn net.PacketConn
-
-	mu sync.Mutex
-	a  map[string][]string // records by name, with the trailing dot
-}
-
-func newNameServer(t *testing.T) *nameServer {
-	t.Helper()
-	c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &nameServer{conn: c, a: map[string][]string{}}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.serve()
-	}()
-	t.Cleanup(func() {
-		c.Close()
-		<-done
-	})
-	return s
-}
-
-func (s *nameServer) set(name string, addrs ...string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.a[name] = addrs
-}
-
-// resolver returns a pure Go resolver that queries only this server.
-func (s *nameServer) resolver() *net.Resolver {
-	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "udp", s.conn.LocalAddr().String())
-	}}
-}
-
-func (s *nameServer) serve() {
-	b := make([]byte, 1500)
-	for {
-		n, from, err := s.conn.ReadFrom(b)
-		if err != nil {
-			return
-		}
-		var m dnsmessage.Message
-		if m.Unpack(b[:n]) != nil || len(m.Questions) != 1 {
-			continue
-		}
-		m.Response, m.Authoritative, m.Additionals = true, true, nil
-		q := m.Questions[0]
-		m.Answers = s.answers(q)
-		if m.Answers == nil && !s.hasName(q.Name.String()) {
-			m.RCode = dnsmessage.RCodeNameError
-		}
-		if answer, err := m.Pack(); err == nil {
-			_, _ = s.conn.WriteTo(answer, from) // the resolver retries lost responses
-		}
-	}
-}
-
-func (s *nameServer) hasName(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.a[name] != nil
-}
-
-func (s *nameServer) answers(q dnsmessage.Question) (out []dnsmessage.Resource) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, text := range s.a[q.Name.String()] {
-		r := dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class, TTL: 1}}
-		ap, err := netip.ParseAddr(text)
-		switch target, port, isSRV := strings.Cut(text, " "); {
-		case isSRV && q.Type == dnsmessage.TypeSRV:
-			var n uint16
-			fmt.Sscan(port, &n)
-			r.Body = &dnsmessage.SRVResource{Port: n, Target: dnsmessage.MustNewName(target)}
-		case err == nil && ap.Is4() && q.Type == dnsmessage.TypeA:
-			r.Body = &dnsmessage.AResource{A: ap.As4()}
-		case err == nil && ap.Is6() && q.Type == dnsmessage.TypeAAAA:
-			r.Body = &dnsmessage.AAAAResource{AAAA: ap.As16()}
-		default:
-			continue
-		}
-		out = append(out, r)
-	}
-	return out
-}
-
 func TestPeersByDNS(t *testing.T) {
-	server := newNameServer(t)
+	server := agenttest.StartNameServer(t)
 	one, two := freeAddr(t, "127.0.0.2"), freeAddr(t, "127.0.0.3")
-	server.set("web.example.", "127.0.0.2", "2001:db8::2")
-	server.set("two.example.", "127.0.0.3")
-	server.set("_backhand._udp.example.", fmt.Sprintf("web.example. %d", one.Port()), fmt.Sprintf("two.example. %d", two.Port()))
+	server.Set("web.example", "127.0.0.2", "2001:db8::2")
+	server.Set("two.example", "127.0.0.3")
+	server.Set("_backhand._udp.example", fmt.Sprint("web.example:", one.Port()), fmt.Sprint("two.example:", two.Port()))
 	for name, tc := range map[string]struct {
 		peers []string
 		both  bool
@@ -439,7 +345,7 @@ func TestPeersByDNS(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := listenUnicast(t, gossip.UnicastConfig{
-				Listen: freeAddr(t, "127.0.0.1"), Peers: peersOf(t, tc.peers...), Resolver: server.resolver(),
+				Listen: freeAddr(t, "127.0.0.1"), Peers: peersOf(t, tc.peers...),
 			})
 			receivers := []*gossip.Unicast{listenUnicast(t, gossip.UnicastConfig{Listen: one})}
 			if tc.both {

@@ -156,7 +156,7 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 }
 
 func overloadRemedy(s overload.Summary, site *site) string {
-	const cache = `cache that URL (see "Caching with nginx" in behind-proxy.md)`
+	const cache = `cache that URL (see "Caching with nginx" in headers.md)`
 	switch {
 	case s.HotURL() != "" && s.HasOneNetwork():
 		return "ban those clients if they are unwanted, or " + cache

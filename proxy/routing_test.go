@@ -105,7 +105,7 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 // The manual has a table of examples of URL normalization. Each path in it must be routed as the
 // table says.
 func TestSpellingsInTheManual(t *testing.T) {
-	text, err := os.ReadFile("../contrib/docs/routing.md")
+	text, err := os.ReadFile("../contrib/docs/reference/routes.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,8 @@ type findingKind struct {
 	isClusterWide bool
 	// isOutlook marks a risk that this package derives for [View.Outlook]. It has no metric.
 	isOutlook bool
-	// meaning and fix are Markdown for contrib/docs/findings.md, which is generated from them.
+	// meaning and fix are Markdown for contrib/docs/reference/findings.md, which is generated from
+	// them.
 	meaning, fix string
 }
 
@@ -33,7 +34,7 @@ var findingKinds = []findingKind{
 	{
 		name:    "access",
 		meaning: "A request can bypass an access rule, or a file of networks is empty.",
-		fix:     "Follow the warning that `backhand check` prints. See [security](security.md).",
+		fix:     "Follow the warning that `backhand check` prints. See [security](../access.md).",
 	},
 	{
 		name:    "access_differs",
@@ -60,7 +61,7 @@ var findingKinds = []findingKind{
 	{
 		name:    "ban",
 		meaning: "The table of bans is full, or cannot be exchanged with another agent.",
-		fix:     "Follow the remedy in the finding. See [bans](bans.md).",
+		fix:     "Follow the remedy in the finding. See [bans](../access.md#bans).",
 	},
 	{
 		name:    "buffer",
@@ -72,12 +73,12 @@ var findingKinds = []findingKind{
 		headline: "has a certificate problem",
 		meaning: "A certificate is unusable, expires soon, or could not be ordered, stored or " +
 			"shared.",
-		fix: "Follow the remedy in the finding. See [TLS](tls.md).",
+		fix: "Follow the remedy in the finding. See [TLS](../https.md).",
 	},
 	{
 		name:    "clear_text",
 		meaning: "Requests travel unencrypted to a node with a public address outside the local network.",
-		fix: "Turn on [TLS between agents](tls.md#tls-between-agents). If the network encrypts them, " +
+		fix: "Turn on [TLS between agents](../https.md#tls-between-agents). If the network encrypts them, " +
 			"set `gossip.tls = false`.",
 	},
 	{
@@ -109,26 +110,26 @@ var findingKinds = []findingKind{
 		headline:      "A deployment has failed or is stuck",
 		isClusterWide: true,
 		meaning:       "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
-		fix:           "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
+		fix:           "See [failed hosts](../deploying.md#rolling-back) and [waits](../deploying.md#when-deploy-waits).",
 	},
 	{
 		name:     "dns_failover",
 		headline: "reports a DNS problem",
 		meaning: "Clients fail at a published address, a host has left DNS without a drain, or a name " +
 			"server is behind. Or DNS failover cannot maintain the records.",
-		fix: "Follow the remedy in the finding. See [the outside check](monitoring.md#the-outside-check) " +
-			"and [DNS failover](dns-failover.md).",
+		fix: "Follow the remedy in the finding. See [the outside check](status.md#the-outside-check) " +
+			"and [DNS failover](../cluster.md#dns-failover).",
 	},
 	{
 		name:    "error_page",
 		meaning: "The file of an error page is unreadable or too large, so the page is not used.",
-		fix:     "Fix the file. See [error pages](error-pages.md).",
+		fix:     "Fix the file. See [error pages](../routing.md#error-pages).",
 	},
 	{
 		name: "events",
 		meaning: "Events cannot be saved in `state_dir`, or the event file was damaged or from a " +
 			"newer release when the agent started.",
-		fix: "Check disk space and permissions. See [event history](operations.md#event-history).",
+		fix: "Check disk space and permissions. See [event history](agent.md#event-history).",
 	},
 	{
 		name:    "farm",
@@ -149,7 +150,7 @@ var findingKinds = []findingKind{
 		name:     "handshake",
 		headline: "fails most TLS handshakes of a site",
 		meaning:  "Most clients of a site that was being served fail the TLS handshake.",
-		fix:      "Install a valid certificate with its intermediates. See [TLS](tls.md#rejected-certificates).",
+		fix:      "Install a valid certificate with its intermediates. See [TLS](certificates.md#rejected-certificates).",
 	},
 	{
 		name:    "heartbeat",
@@ -160,7 +161,7 @@ var findingKinds = []findingKind{
 		name: "hold",
 		meaning: "Requests are waiting for a usable member (`hold`), or in the last minute some " +
 			"expired or exceeded the limit.",
-		fix: "Start or undrain a member. See [timeouts and retries](timeouts-and-retries.md#holding-requests).",
+		fix: "Start or undrain a member. See [timeouts and retries](../failures.md#holding-requests).",
 	},
 	{
 		name:     "hop",
@@ -176,12 +177,12 @@ var findingKinds = []findingKind{
 	{
 		name:    "igmp",
 		meaning: "A switch stops delivering multicast, typically IGMP snooping without a querier.",
-		fix:     "Enable a querier, or use unicast. See [networking](networking.md).",
+		fix:     "Enable a querier, or use unicast. See [networking](../cluster.md#connecting-the-hosts).",
 	},
 	{
 		name:    "keys",
 		meaning: "The key file changed but is invalid, or would cut this agent off from its peers.",
-		fix:     "Correct the file. See [cluster keys](keys.md).",
+		fix:     "Correct the file. See [cluster keys](../cluster.md#keys).",
 	},
 	{
 		name:    "late",
@@ -219,7 +220,7 @@ var findingKinds = []findingKind{
 	{
 		name:    "mixed_releases",
 		meaning: "A farm's hosts have had different `version` labels for 30 s, and no deployment is in progress.",
-		fix:     "Deploy to the hosts that have the wrong version, or drain them. See [two versions at once](deploying.md#two-versions-at-once).",
+		fix:     "Deploy to the hosts that have the wrong version, or drain them. See [two versions at once](../deploying.md#two-versions-at-once).",
 	},
 	{
 		name:    "name",
@@ -242,7 +243,7 @@ var findingKinds = []findingKind{
 	{
 		name:    "notify",
 		meaning: "The last notification could not be delivered. This lasts a day, or until one is.",
-		fix:     "Follow the remedy, and run `backhand doctor --notify`. See [notifications](monitoring.md#notifications).",
+		fix:     "Follow the remedy, and run `backhand doctor --notify`. See [notifications](../monitoring.md#notifications).",
 	},
 	{
 		name:     "outage",
@@ -254,8 +255,8 @@ var findingKinds = []findingKind{
 		name: "overload",
 		meaning: "Requests are queued because a farm is overloaded. It names the heaviest group of clients " +
 			"or URL, and why this host's limit began.",
-		fix: "If this lasts, add servers, [ban](bans.md) unwanted clients, or " +
-			"[cache](behind-proxy.md#caching-with-nginx) the URL.",
+		fix: "If this lasts, add servers, [ban](../access.md#bans) unwanted clients, or " +
+			"[cache](../headers.md#caching-with-nginx) the URL.",
 	},
 	{
 		name:    "paused",
@@ -266,7 +267,7 @@ var findingKinds = []findingKind{
 		name: "proxy",
 		meaning: "Most recent requests come from Cloudflare, which is not a trusted proxy. This needs " +
 			"`status.recent_requests`.",
-		fix: "Run `backhand setup --behind cloudflare`. See [Cloudflare](behind-proxy.md#cloudflare).",
+		fix: "Run `backhand setup --behind cloudflare`. See [Cloudflare](../headers.md#cloudflare).",
 	},
 	{
 		name: "rate",
@@ -278,7 +279,7 @@ var findingKinds = []findingKind{
 		name:     "redirect",
 		headline: "sees a redirect loop",
 		meaning:  "A site redirects requests to their own URL, so clients get no page.",
-		fix:      "See [redirect loops](troubleshooting.md#redirect-loops).",
+		fix:      "See [redirect loops](../troubleshooting.md#redirect-loops).",
 	},
 	{
 		name:    "reload",
@@ -306,14 +307,14 @@ var findingKinds = []findingKind{
 		name: "service",
 		meaning: "The authentication service of a route failed in the last minute, so requests " +
 			"were rejected.",
-		fix: "Start the service, or check its log. See [single sign-on](single-sign-on.md).",
+		fix: "Start the service, or check its log. See [single sign-on](../access.md#single-sign-on).",
 	},
 	{
 		name:     "shared",
 		headline: "reports a shared address problem",
 		meaning:  "A shared address has no holder or no standby, or cannot be configured.",
 		fix: "Run `backhand addresses` on each balancer. See [high " +
-			"availability](high-availability.md).",
+			"availability](../cluster.md#surviving-the-loss-of-a-load-balancer).",
 	},
 	{
 		name:      "spare",
@@ -324,18 +325,18 @@ var findingKinds = []findingKind{
 	{
 		name:    "split",
 		meaning: "A load balancer cannot apply or fetch the shares that `backhand split` has set.",
-		fix:     "Run `backhand split`. See [traffic splitting](routing.md#traffic-splitting).",
+		fix:     "Run `backhand split`. See [traffic splitting](routes.md#traffic-splitting).",
 	},
 	{
 		name:    "stalled",
 		meaning: "A client lost connections to a member because it stalled while others waited.",
-		fix:     "See [fair shares](rate-limiting.md#fair-shares).",
+		fix:     "See [fair shares](access-rules.md#fair-shares).",
 	},
 	{
 		name: "state",
 		meaning: "`state_dir` is missing or not writable. A restart may lose the node id and drain " +
 			"state. Or it holds the state of another cluster.",
-		fix: "Check disk space and permissions, or see [renaming](operations.md#renaming-a-cluster).",
+		fix: "Check disk space and permissions, or see [renaming](../operations.md#renaming-a-cluster).",
 	},
 	{
 		name:    "statistic",
@@ -345,7 +346,7 @@ var findingKinds = []findingKind{
 	{
 		name:    "tracing",
 		meaning: "The collector is unreachable, rejects spans or is too slow, so spans are lost.",
-		fix:     "Check the collector and `tracing.endpoint`. See [tracing](tracing.md).",
+		fix:     "Check the collector and `tracing.endpoint`. See [tracing](../monitoring.md#tracing).",
 	},
 	{
 		name:    "udp_buffers",

@@ -40,7 +40,7 @@ func TestFindingsPage(t *testing.T) {
 	for _, k := range findingKinds {
 		table += "| `" + k.name + "` | " + k.meaning + " | " + k.fix + " |\n"
 	}
-	checkGeneratedPage(t, "findings.md", table)
+	checkGeneratedPage(t, "reference/findings.md", table)
 }
 
 // The list of finding kinds must match the source code, where each kind is declared as a constant

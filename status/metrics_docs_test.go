@@ -15,8 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// metricSections lists the sections of metrics.md. Each metric is documented in the first section
-// whose regular expression matches its name.
+// metricSections lists the sections of reference/metrics.md. Each metric is documented in the first
+// section whose regular expression matches its name.
 var metricSections = []struct{ title, names string }{
 	{"Requests and routes", `request|attempts|refusals|answer|decision|hedges|cookies|unproved|chain|route`},
 	{"Farms", `farm_|fronts|verdict`},
@@ -111,7 +111,7 @@ func TestMetricsPage(t *testing.T) {
 				strings.Join(labels, ", "), f.GetHelp())
 		}
 	}
-	checkGeneratedPage(t, "metrics.md", page.String())
+	checkGeneratedPage(t, "reference/metrics.md", page.String())
 }
 
 func TestMonitoringFilesUseExistingMetrics(t *testing.T) {

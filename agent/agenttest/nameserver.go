@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -16,7 +17,7 @@ type NameServer struct {
 	conn *net.UDPConn
 
 	mu           sync.Mutex
-	addrs        map[string][]netip.Addr
+	records      map[string][]string // see Set
 	failingTypes []dnsmessage.Type
 }
 
@@ -28,7 +29,7 @@ func StartNameServer(t *testing.T) *NameServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &NameServer{conn: conn, addrs: map[string][]netip.Addr{}}
+	s := &NameServer{conn: conn, records: map[string][]string{}}
 	before := net.DefaultResolver
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", conn.LocalAddr().String())
@@ -43,14 +44,12 @@ func StartNameServer(t *testing.T) *NameServer {
 	return s
 }
 
-// Set sets the addresses of a name such as "app.test". With none, the name gets NXDOMAIN.
+// Set sets the addresses of a name such as "app.test". With none, the name gets NXDOMAIN. An
+// entry such as "web.test:80" is an SRV record.
 func (s *NameServer) Set(name string, addrs ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.addrs, name+".")
-	for _, a := range addrs {
-		s.addrs[name+"."] = append(s.addrs[name+"."], netip.MustParseAddr(a))
-	}
+	s.records[name+"."] = slices.Clone(addrs)
 }
 
 // Fail makes all later queries for the given record types return SERVFAIL.
@@ -81,29 +80,36 @@ func (s *NameServer) respond(question []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := m.Questions[0]
-	addrs, known := s.addrs[q.Name.String()]
+	records := s.records[q.Name.String()]
 	m.Response, m.RecursionAvailable, m.Additionals = true, true, nil
 	switch {
 	case slices.Contains(s.failingTypes, q.Type):
-		m.RCode, addrs = dnsmessage.RCodeServerFailure, nil
-	case !known:
+		m.RCode, records = dnsmessage.RCodeServerFailure, nil
+	case len(records) == 0:
 		m.RCode = dnsmessage.RCodeNameError
 	}
-	for _, a := range addrs {
-		r := dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: 1}}
-		switch {
-		case a.Is4() && q.Type == dnsmessage.TypeA:
-			r.Body = &dnsmessage.AResource{A: a.As4()}
-		case a.Is6() && q.Type == dnsmessage.TypeAAAA:
-			r.Body = &dnsmessage.AAAAResource{AAAA: a.As16()}
-		default:
-			continue
+	for _, text := range records {
+		if kind, body := parseRecord(text); kind == q.Type {
+			header := dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: 1}
+			m.Answers = append(m.Answers, dnsmessage.Resource{Header: header, Body: body})
 		}
-		m.Answers = append(m.Answers, r)
 	}
 	out, err := m.Pack()
 	if err != nil {
 		return nil
 	}
 	return out
+}
+
+// parseRecord parses an argument of [NameServer.Set], and panics if it is invalid.
+func parseRecord(text string) (dnsmessage.Type, dnsmessage.ResourceBody) {
+	target, portText, _ := net.SplitHostPort(text)
+	if port, err := strconv.ParseUint(portText, 10, 16); err == nil {
+		return dnsmessage.TypeSRV, &dnsmessage.SRVResource{Target: dnsmessage.MustNewName(target + "."), Port: uint16(port)}
+	}
+	addr := netip.MustParseAddr(text)
+	if addr.Is4() {
+		return dnsmessage.TypeA, &dnsmessage.AResource{A: addr.As4()}
+	}
+	return dnsmessage.TypeAAAA, &dnsmessage.AAAAResource{AAAA: addr.As16()}
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 )
 
@@ -33,7 +33,7 @@ func newKeyPair(t testing.TB, name string, days int, moreNames ...string) (cert,
 	if days < 14 {
 		template.NotBefore = testNow().AddDate(-1, 0, 0)
 	}
-	pair := certtest.Issue(template, nil, nil)
+	pair := lab.IssueCertificate(template, nil, nil)
 	return pair.CertPEM, pair.KeyPEM
 }
 

@@ -22,10 +22,10 @@ func settingNames() map[string]string {
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
 // When a user writes an nginx or HAProxy directive, the error has a hint that names the equivalent
-// settings. The tables in nginx-haproxy.md must recommend the same settings as each hint.
+// settings. The tables in reference/nginx-haproxy.md must recommend the same settings as each hint.
 func TestEquivalentsPageCoversHints(t *testing.T) {
 	rows := map[string]string{} // by hint
-	for row := range strings.Lines(readManualPage(t, "nginx-haproxy.md")) {
+	for row := range strings.Lines(readManualPage(t, "reference/nginx-haproxy.md")) {
 		if !strings.HasPrefix(row, "|") {
 			continue
 		}
@@ -64,7 +64,7 @@ func TestEquivalentsPageNamesRealSettings(t *testing.T) {
 		functions = append(functions, s.Name)
 	}
 	function := regexp.MustCompile(`^(by|add)[A-Z]`)
-	text := strings.ReplaceAll(readManualPage(t, "nginx-haproxy.md"), "```", "")
+	text := strings.ReplaceAll(readManualPage(t, "reference/nginx-haproxy.md"), "```", "")
 	for _, m := range codeSpan.FindAllStringSubmatch(text, -1) {
 		name := m[1]
 		table, _, isDotted := strings.Cut(name, ".")

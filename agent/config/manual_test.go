@@ -1,6 +1,7 @@
 package config
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,12 +16,13 @@ import (
 // manualPages returns the README and the manual, by file name.
 func manualPages(t *testing.T) map[string]string {
 	t.Helper()
-	files, err := filepath.Glob("../../contrib/docs/*.md")
-	if err != nil || len(files) < 5 {
-		t.Fatalf("got the manual pages %q, %v, want at least 5", files, err)
+	guide, _ := filepath.Glob("../../contrib/docs/*.md") // the patterns are valid
+	others, _ := filepath.Glob("../../contrib/docs/*/*.md")
+	if len(guide) < 5 || len(others) < 5 {
+		t.Fatalf("got the manual pages %q and %q, want at least 5 of each", guide, others)
 	}
 	all := map[string]string{}
-	for _, f := range append(files, "../../README.md") {
+	for _, f := range slices.Concat(guide, others, []string{"../../README.md"}) {
 		text, err := os.ReadFile(f)
 		if err != nil {
 			t.Fatal(err)
@@ -71,11 +73,11 @@ func TestFilesInTheManualLoad(t *testing.T) {
 
 // Parse warns about each route that comes before the maintenance route.
 func TestMaintenanceRecipeCoversSitesWithHost(t *testing.T) {
-	_, recipe, _ := strings.Cut(readManualPage(t, "error-pages.md"), "## Maintenance mode")
+	_, recipe, _ := strings.Cut(readManualPage(t, "routing.md"), "## Maintenance mode")
 	_, recipe, _ = strings.Cut(recipe, "```toml\n")
 	recipe, _, ok := strings.Cut(recipe, "```")
 	if !ok {
-		t.Fatal("error-pages.md has no maintenance recipe")
+		t.Fatal("routing.md has no maintenance recipe")
 	}
 	file := "cluster = 'web'\n" + recipe + `
 [[listen]]
@@ -91,7 +93,7 @@ path = "/api/v1"
 to   = "http://10.58.4.22:8080/"
 `
 	env := withAnyFile(t, hostEnv("10.58.4.1/24"))
-	c, err := Parse("error-pages.md", []byte(file), env, candidacy.Builtin(), ForRun())
+	c, err := Parse("routing.md", []byte(file), env, candidacy.Builtin(), ForRun())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,15 +131,40 @@ func TestManualLinksResolve(t *testing.T) {
 				t.Errorf("%s: %s has no heading #%s", name, target, m[2])
 			}
 		}
-		base := filepath.Base(name)
-		if base != "README.md" && !strings.Contains(index, "("+base+") |") {
-			t.Errorf("the index in contrib/docs/README.md lacks %s", base)
+		page := strings.TrimPrefix(name, "../../contrib/docs/")
+		if filepath.Base(page) != "README.md" && !strings.Contains(index, "("+page+") |") {
+			t.Errorf("the index in contrib/docs/README.md lacks %s", page)
 		}
 	}
 }
 
+// Messages, comments and examples name pages by their path in the manual.
+func TestPagesNamedInTheSourceExist(t *testing.T) {
+	pageName := regexp.MustCompile(`(?:\b(?i:see|in|as|to) |contrib/docs/)((?:\w+/)?[a-z][a-z0-9-]+\.md)\b`)
+	source, found := os.DirFS("../.."), 0
+	err := fs.WalkDir(source, ".", func(file string, _ fs.DirEntry, err error) error {
+		isSource := slices.Contains([]string{".go", ".toml", ".yaml", ".conf"}, filepath.Ext(file))
+		if err != nil || !isSource || strings.HasSuffix(file, "_test.go") {
+			return err
+		}
+		text, err := fs.ReadFile(source, file)
+		for _, m := range pageName.FindAllStringSubmatch(string(text), -1) {
+			found++
+			_, manualErr := fs.Stat(source, "contrib/docs/"+m[1])
+			_, siblingErr := fs.Stat(source, filepath.Join(filepath.Dir(file), m[1]))
+			if manualErr != nil && siblingErr != nil {
+				t.Errorf("%s names the page %s, which does not exist", file, m[1])
+			}
+		}
+		return err
+	})
+	if err != nil || found < 30 {
+		t.Errorf("found %d page names and the error %v, want at least 30", found, err)
+	}
+}
+
 func TestManualNamesEveryFigure(t *testing.T) {
-	_, table, _ := strings.Cut(readManualPage(t, "candidacy-functions.md"), "| Metric | Meaning")
+	_, table, _ := strings.Cut(readManualPage(t, "reference/candidacy-functions.md"), "| Metric | Meaning")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, f := range node.Figures() {
 		if !strings.Contains(table, "`"+f.Name+"`") {
@@ -147,7 +174,7 @@ func TestManualNamesEveryFigure(t *testing.T) {
 }
 
 func TestManualNamesEveryFunction(t *testing.T) {
-	table := readManualPage(t, "candidacy-functions.md")
+	table := readManualPage(t, "reference/candidacy-functions.md")
 	for _, s := range candidacy.Builtin().Specs() {
 		if !strings.Contains(table, "`"+s.Name) {
 			t.Errorf("the manual does not name %s", s.Name)

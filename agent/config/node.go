@@ -130,7 +130,7 @@ func (p *parser) readNodeAddress(text string) {
 		hint := ""
 		isPublic := func(i sockaddr.IfAddr) bool { return node.IsPublicAddr(interfaceAddr(i)) }
 		if a.Is4() && node.IsPublicAddr(a) && !slices.ContainsFunc(p.env.addrsOfFamily(true), isPublic) {
-			hint = `; if a router translates that address, see "Hosts behind NAT" in networking.md`
+			hint = `; if a router translates that address, see "Hosts behind NAT" in cluster.md`
 		}
 		p.reportAbsentAddress("node.address", line, text,
 			"node.address %v is not an address of this host: use one of %s%s", a,

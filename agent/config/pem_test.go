@@ -14,15 +14,15 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 )
 
 // newCertChain returns a server certificate, its issuer, the root and the server's key, in PEM.
 func newCertChain() (leaf, issuer, root, key string) {
-	var last *certtest.Pair
+	var last *lab.KeyPair
 	next := func(name string) string {
 		_, private, _ := ed25519.GenerateKey(nil)
-		last = certtest.Issue(&x509.Certificate{Subject: pkix.Name{CommonName: name}}, private, last)
+		last = lab.IssueCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: name}}, private, last)
 		return string(last.CertPEM)
 	}
 	root, issuer, leaf = next("root"), next("issuer"), next("leaf")

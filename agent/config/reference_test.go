@@ -27,12 +27,12 @@ address = "10.58.4.1:80"
 [[mirror]]
 `
 
-// referenceRow is the description of one setting in configuration.md.
+// referenceRow is the description of one setting in reference/configuration.md.
 type referenceRow struct{ kind, def string }
 
-// loadReference returns the rows of the tables in configuration.md and the parser's actual
-// defaults. Both maps are keyed by the full setting name. A TOML table that the page mentions only
-// in a heading has an empty row, and a default that is a zero value is "".
+// loadReference returns the rows of the tables in reference/configuration.md and the parser's
+// actual defaults. Both maps are keyed by the full setting name. A TOML table that the page
+// mentions only in a heading has an empty row, and a default that is a zero value is "".
 func loadReference(t *testing.T) (rows map[string]referenceRow, defaults map[string]string) {
 	t.Helper()
 	top := document.Read("every table", []byte(everyTable), nil)
@@ -52,7 +52,7 @@ func referenceRows(t *testing.T) map[string]referenceRow {
 	heading := regexp.MustCompile("^#+ `\\[+([\\w.]+)\\]+`$")
 	rows := map[string]referenceRow{}
 	prefix, inSettings := "", false
-	for line := range strings.SplitSeq(readManualPage(t, "configuration.md"), "\n") {
+	for line := range strings.SplitSeq(readManualPage(t, "reference/configuration.md"), "\n") {
 		switch m := heading.FindStringSubmatch(line); {
 		case m != nil:
 			prefix = m[1] + "."
@@ -68,11 +68,11 @@ func referenceRows(t *testing.T) map[string]referenceRow {
 		case inSettings && !strings.HasPrefix(line, "| ---"):
 			cells := strings.Split(strings.Trim(line, "| "), " | ")
 			if len(cells) != 4 || slices.Contains(cells, "") {
-				t.Fatalf("configuration.md: want a setting, type, default and meaning in %q", line)
+				t.Fatalf("reference/configuration.md: want a setting, type, default and meaning in %q", line)
 			}
 			name := prefix + strings.Trim(cells[0], "`")
 			if _, listed := rows[name]; listed {
-				t.Errorf("configuration.md lists %s twice", name)
+				t.Errorf("reference/configuration.md lists %s twice", name)
 			}
 			rows[name] = referenceRow{kind: cells[1], def: cells[2]}
 		}
@@ -86,9 +86,9 @@ func cutKey(full string) (table, key string) {
 	return full[:max(i, 0)], full[i+1:]
 }
 
-// configuration.md must list every setting with its correct default. The page writes a fixed
-// default as a TOML value in backquotes, and describes other defaults in words, such as "the host
-// name".
+// reference/configuration.md must list every setting with its correct default. The page writes a
+// fixed default as a TOML value in backquotes, and describes other defaults in words, such as "the
+// host name".
 func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 	// These defaults depend on the host, on another setting or on the request.
 	computed := []string{
@@ -107,11 +107,11 @@ func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 		}
 		switch {
 		case !listed:
-			t.Errorf("configuration.md does not list %s", name)
+			t.Errorf("reference/configuration.md does not list %s", name)
 		case want != "" && row.def != "`"+want+"`":
-			t.Errorf("configuration.md: the default of %s is %s, want `%s`", name, row.def, want)
+			t.Errorf("reference/configuration.md: the default of %s is %s, want `%s`", name, row.def, want)
 		case want == "" && strings.HasPrefix(row.def, "`"):
-			t.Errorf("configuration.md: the default of %s is %s, but the parser has no fixed default",
+			t.Errorf("reference/configuration.md: the default of %s is %s, but the parser has no fixed default",
 				name, row.def)
 		}
 	}
@@ -121,7 +121,7 @@ func TestReferenceListsNoUnknownSetting(t *testing.T) {
 	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		if _, known := defaults[name]; !known {
-			t.Errorf("configuration.md lists %s, which the parser does not know", name)
+			t.Errorf("reference/configuration.md lists %s, which the parser does not know", name)
 		}
 	}
 }

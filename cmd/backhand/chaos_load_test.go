@@ -58,25 +58,22 @@ func (r *chaosResult) target() string { return r.kind.path + "&" + r.id }
 type chaosLoad struct {
 	host    *lab.Host
 	addr    string
-	stop    context.CancelFunc
-	wait    sync.WaitGroup
+	clients *loadClients
 	ids     atomic.Int64
 	mu      sync.Mutex
 	results []chaosResult
 }
 
 func startChaosLoad(t *testing.T, h *lab.Host, addr string) *chaosLoad {
-	ctx, cancel := context.WithCancel(t.Context())
-	l := &chaosLoad{host: h, addr: addr, stop: cancel}
-	t.Cleanup(func() { cancel(); l.wait.Wait() })
+	l := &chaosLoad{host: h, addr: addr, clients: newLoadClients(t)}
 	for w := range 12 {
-		l.wait.Go(func() { l.work(ctx, w) })
+		l.startClient(w)
 	}
 	return l
 }
 
-// work sends requests sequentially, 40 per second.
-func (l *chaosLoad) work(ctx context.Context, worker int) {
+// startClient starts a client that sends requests sequentially, 40 per second.
+func (l *chaosLoad) startClient(worker int) {
 	ask := &chaosClient{load: l, kind: "kept"}
 	switch worker % 4 {
 	case 1:
@@ -84,29 +81,27 @@ func (l *chaosLoad) work(ctx context.Context, worker int) {
 	case 2:
 		ask.kind, ask.h2 = "HTTP/2", &http.Transport{DialContext: l.host.Dial, Protocols: new(http.Protocols), DisableCompression: true}
 		ask.h2.Protocols.SetUnencryptedHTTP2(true)
-		defer ask.h2.CloseIdleConnections()
 	}
-	defer ask.close()
-	tick := time.NewTicker(25 * time.Millisecond)
-	defer tick.Stop()
-	for i := worker; ; i++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		r := ask.do(&chaosKinds[i%len(chaosKinds)])
+	next := worker
+	l.clients.start(25*time.Millisecond, func() bool {
+		r := ask.do(&chaosKinds[next%len(chaosKinds)])
 		r.end = time.Now()
+		next++
 		l.mu.Lock()
+		defer l.mu.Unlock()
 		l.results = append(l.results, r)
-		l.mu.Unlock()
-	}
+		return true
+	}, func() {
+		ask.close()
+		if ask.h2 != nil {
+			ask.h2.CloseIdleConnections()
+		}
+	})
 }
 
 // finish stops the load and returns all results.
 func (l *chaosLoad) finish() []chaosResult {
-	l.stop()
-	l.wait.Wait()
+	l.clients.stop()
 	return l.results
 }
 

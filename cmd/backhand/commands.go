@@ -9,7 +9,7 @@ type commandGroup struct {
 }
 
 // commandGroups lists all commands. The help, man pages, shell completion and
-// contrib/docs/commands.md are generated from these definitions.
+// contrib/docs/reference/commands.md are generated from these definitions.
 func commandGroups() []commandGroup {
 	return []commandGroup{
 		{"Getting started", []*cli.Command{

@@ -9,7 +9,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// TestDeployTools follows the recipes in contrib/docs/deploy-tools.md. Each starts at release v1,
+// TestDeployTools follows the recipes in contrib/docs/deploying.md. Each starts at release v1,
 // deploys v2, fails to deploy v3, and returns to v2.
 func TestDeployTools(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "curl", "nginx", "ssh", "sshd", "sudo", "ansible", "capistrano",

@@ -88,12 +88,12 @@ func (s *recipeSite) installFile(h *scratchHost, name, text string) {
 // comment. The only change is a shorter --grace.
 func (s *recipeSite) installRecipe(h *scratchHost, names ...string) {
 	s.t.Helper()
-	page, err := os.ReadFile("../../contrib/docs/deploy-tools.md")
+	page, err := os.ReadFile("../../contrib/docs/deploying.md")
 	s.must(err)
 	for _, name := range names {
 		at := strings.Index(string(page), "\n# "+name+"\n")
 		if at < 0 {
-			s.t.Fatalf("deploy-tools.md has no code block for %s", name)
+			s.t.Fatalf("deploying.md has no code block for %s", name)
 		}
 		fence := strings.LastIndex(string(page[:at]), "```")
 		_, block, _ := strings.Cut(string(page[fence:]), "\n")

@@ -28,13 +28,16 @@ type twoBalancers struct {
 	agents, addrManagers [4]*lab.Process
 }
 
-// manualBlock returns the first code block in the given language from a page of the manual.
-func manualBlock(t *testing.T, page, language string) string {
+// manualBlock returns the first code block in the given language from a page of the manual. With
+// "PAGE#HEADING", it starts at that heading.
+func manualBlock(t *testing.T, section, language string) string {
 	t.Helper()
+	page, heading, _ := strings.Cut(section, "#")
 	text, err := os.ReadFile("../../contrib/docs/" + page)
-	_, rest, found := strings.Cut(string(text), "```"+language+"\n")
+	_, rest, _ := strings.Cut(string(text), "# "+heading)
+	_, rest, found := strings.Cut(rest, "```"+language+"\n")
 	if !found {
-		t.Fatalf("%s has no %s code block: %v", page, language, err)
+		t.Fatalf("%s has no %s code block: %v", section, language, err)
 	}
 	block, _, _ := strings.Cut(rest, "```")
 	return block
@@ -100,7 +103,7 @@ func (b *twoBalancers) start(i int, command string) *lab.Process {
 }
 
 func (b *twoBalancers) startKeepalived(i int, address string) *lab.Process {
-	recipe := strings.Replace(manualBlock(b.t, "high-availability.md", "keepalived"), sharedV4+"/32", map[string]string{sharedV4: sharedV4 + "/32", sharedV6: sharedV6 + "/128"}[address], 1)
+	recipe := strings.Replace(manualBlock(b.t, "cluster.md", "keepalived"), sharedV4+"/32", map[string]string{sharedV4: sharedV4 + "/32", sharedV6: sharedV6 + "/128"}[address], 1)
 	return b.Host(i).Start(b.t, "keepalived", "-nlGP", "-f", b.write(b.file(i, "conf"), recipe), "-p", b.file(i, "pid"), "-r", b.file(i, "vrrp"))
 }
 
@@ -177,7 +180,7 @@ func TestFailover(t *testing.T) {
 }
 
 func testSharedAddressesMove(t *testing.T) {
-	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
+	b := newTwoBalancers(t, manualBlock(t, "cluster.md#Shared addresses", "toml"))
 	both := func(holder int) {
 		t.Helper()
 		b.waitForHolder(holder, sharedV4)
@@ -215,7 +218,7 @@ func testSharedAddressesMove(t *testing.T) {
 }
 
 func testAddressInUse(t *testing.T) {
-	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
+	b := newTwoBalancers(t, manualBlock(t, "cluster.md#Shared addresses", "toml"))
 	b.mustRun(2, "ip", "addr", "add", sharedV4+"/24", "dev", "eth0")
 	b.mustRun(2, "ip", "addr", "add", sharedV6+"/128", "dev", "eth0", "nodad")
 	ifi, err := b.Host(2).Interface()
@@ -255,7 +258,7 @@ func testKeepalivedRecipe(t *testing.T) {
 // client host, with dnsmasq as the only name server.
 func (b *twoBalancers) startDNS() func(command string) string {
 	dns := b.Host(3).Start(b.t, "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "--local=/example.com/", "--no-round-robin",
-		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "high-availability.md", "dnsmasq")))
+		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "cluster.md", "dnsmasq")))
 	if err := dns.WaitFor(b.t.Context(), "started"); err != nil {
 		b.t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func (b *twoBalancers) longestGap(address string, during func()) (gap time.Durat
 }
 
 // TestMeasureFailover measures the failover times for the table in
-// contrib/docs/high-availability.md.
+// contrib/docs/cluster.md.
 func TestMeasureFailover(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	for name, mishap := range map[string]func(b *twoBalancers, i int){
@@ -123,7 +123,7 @@ func TestMeasureYield(t *testing.T) {
 }
 
 // TestMeasureARecords measures failover with several DNS A records, for the table in
-// contrib/docs/high-availability.md.
+// contrib/docs/cluster.md.
 func TestMeasureARecords(t *testing.T) {
 	lab.Need(t, "dnsmasq", "curl", "python3", "chromium")
 	for program, command := range map[string]string{

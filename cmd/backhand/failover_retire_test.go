@@ -11,7 +11,7 @@ import (
 // testReturnToOneBalancer tries the edits that take an address from its holder, and then follows
 // the manual's way to keep the addresses without sharing them.
 func testReturnToOneBalancer(t *testing.T) {
-	shared := manualBlock(t, "high-availability.md", "toml")
+	shared := manualBlock(t, "cluster.md#Shared addresses", "toml")
 	b := newTwoBalancers(t, shared)
 	keys := b.file(0, "keys") // --strict requires them
 	b.mustRun(1, agenttest.BuildAgent(t), "keygen", keys)
@@ -51,7 +51,7 @@ func testReturnToOneBalancer(t *testing.T) {
 	reload(1, shared+"interface = 'eth0'\n", "--strict", exitOK, "reloaded")
 	b.waitForListing(1, sharedV6+": holder: host1")
 
-	b.mustRun(1, "sh", "-ec", manualBlock(t, "high-availability.md", "sh"))
+	b.mustRun(1, "sh", "-ec", manualBlock(t, "cluster.md#Going back to one load balancer", "sh"))
 	for _, a := range []string{sharedV4, sharedV6} {
 		b.waitForListing(1, a+": the address is already configured on this host")
 	}

@@ -3,9 +3,7 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"sync"
 	"testing"
@@ -16,8 +14,7 @@ import (
 
 // faultLoad repeats the same request and records which origin responded.
 type faultLoad struct {
-	stop    context.CancelFunc
-	wait    sync.WaitGroup
+	clients *loadClients
 	mu      sync.Mutex
 	results []faultResult
 	begun   [faultClients]time.Time // start of each client's current request; zero if idle
@@ -36,28 +33,15 @@ const (
 )
 
 func startFaultLoad(t *testing.T, from *lab.Host, url string) *faultLoad {
-	ctx, cancel := context.WithCancel(t.Context())
-	l := &faultLoad{stop: cancel}
-	t.Cleanup(func() { cancel(); l.wait.Wait() })
+	l := &faultLoad{clients: newLoadClients(t)}
 	for i := range faultClients {
-		l.wait.Go(func() {
-			// Each client has its own connections, so that it never gets one that another has
-			// broken.
-			client := &http.Client{Transport: &http.Transport{DialContext: from.Dial, DisableCompression: true}, Timeout: 20 * time.Second}
-			defer client.CloseIdleConnections()
-			tick := time.NewTicker(faultPause)
-			defer tick.Stop()
-			for {
-				select {
-				case <-ctx.Done():
-					return
-				case <-tick.C:
-				}
-				l.recordStart(i, time.Now())
-				r := faultRequest(client, url)
-				l.recordResult(i, r)
-			}
-		})
+		// Each client has its own connections, so that it never gets one that another has broken.
+		client := &http.Client{Transport: &http.Transport{DialContext: from.Dial, DisableCompression: true}, Timeout: 20 * time.Second}
+		l.clients.start(faultPause, func() bool {
+			l.recordStart(i, time.Now())
+			l.recordResult(i, faultRequest(client, url))
+			return true
+		}, client.CloseIdleConnections)
 	}
 	return l
 }
@@ -92,13 +76,8 @@ func faultRequest(client *http.Client, url string) faultResult {
 	r := faultResult{at: time.Now()}
 	res, err := client.Get(url)
 	if err == nil {
-		var body []byte
-		body, err = io.ReadAll(res.Body)
-		res.Body.Close()
 		r.label = res.Header.Get("X-Label")
-		if err == nil && res.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", res.Status, body)
-		}
+		_, err = readLoadResponse(res)
 	}
 	r.err = err
 	return r
@@ -145,8 +124,7 @@ func (l *faultLoad) summarize(from, to time.Time) loadSummary {
 // finish stops the clients, and fails the test if they made fewer than 1,000 requests.
 func (l *faultLoad) finish(t *testing.T) {
 	t.Helper()
-	l.stop()
-	l.wait.Wait()
+	l.clients.stop()
 	if len(l.results) < 1000 {
 		t.Errorf("only %d requests were made, want at least 1000", len(l.results))
 	}

@@ -96,7 +96,7 @@ func TestHTTP3InChromium(t *testing.T) {
 func TestHTTP3OnASharedAddress(t *testing.T) {
 	lab.Need(t, "root", "gtlsclient", "chromium")
 	t.Parallel()
-	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
+	b := newTwoBalancers(t, manualBlock(t, "cluster.md#Shared addresses", "toml"))
 	certFile := filepath.Join(b.dir, "site.pem")
 	cert := writeBrowserCertificate(t, certFile, "example.com")
 	for i := 1; i <= 2; i++ {

@@ -40,7 +40,7 @@ func TestDeploymentOnIdenticalHosts(t *testing.T) {
 		},
 		"keepalived": func(t *testing.T) {
 			c := startIdenticalHosts(t, "")
-			recipe := c.write("keepalived.conf", manualBlock(t, "high-availability.md", "keepalived"))
+			recipe := c.write("keepalived.conf", manualBlock(t, "cluster.md", "keepalived"))
 			for _, h := range c.hosts {
 				pid := filepath.Join(c.dir, h.Name)
 				h.Start(t, "keepalived", "-nlGP", "-f", recipe, "-p", pid+".pid", "-r", pid+".vrrp")

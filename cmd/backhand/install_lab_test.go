@@ -54,7 +54,7 @@ func TestSetup(t *testing.T) {
 		"announce": func(t *testing.T) { onScratchHost(t, "announce.sh", program) },
 		"certbot":  followCertbotGuide,
 		"deploy": func(t *testing.T) {
-			onScratchHost(t, "deploy.sh", program, "PLAY="+manualBlock(t, "deploy-tools.md", "yaml"))
+			onScratchHost(t, "deploy.sh", program, "PLAY="+manualBlock(t, "deploying.md#Ansible", "yaml"))
 		},
 		"files":  func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
 		"nginx":  func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },

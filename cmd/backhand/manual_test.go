@@ -13,12 +13,12 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-var rewrite = flag.Bool("rewrite", false, "regenerate contrib/docs/commands.md")
+var rewrite = flag.Bool("rewrite", false, "regenerate commands.md and linked_packages.txt")
 
 const generatedMarker = "<!-- Generated from here on: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
 
 func TestPageOfCommandsMatchesHelp(t *testing.T) {
-	const file = "../../contrib/docs/commands.md"
+	const file = "../../contrib/docs/reference/commands.md"
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

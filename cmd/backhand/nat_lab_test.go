@@ -13,5 +13,5 @@ func TestWireGuardRecipe(t *testing.T) {
 	lab.Lock(t)
 	runInNamespaces(t, exec.CommandContext(t.Context(), "bash", "testdata/nat.sh", t.TempDir()),
 		"BACKHAND="+agenttest.BuildAgent(t),
-		"CREATE_KEY="+manualBlock(t, "networking.md", "sh"), "WG_CONF="+manualBlock(t, "networking.md", "ini"))
+		"CREATE_KEY="+manualBlock(t, "cluster.md#Hosts behind NAT", "sh"), "WG_CONF="+manualBlock(t, "cluster.md#Hosts behind NAT", "ini"))
 }

@@ -56,13 +56,7 @@ func startCacheRecipe(t *testing.T, h *lab.Host) {
 	go origin.Serve(ln)
 	t.Cleanup(func() { _ = origin.Close() })
 
-	page, err := os.ReadFile("../../contrib/docs/behind-proxy.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, agentConf, _ := strings.Cut(string(page), "## Caching with nginx")
-	_, agentConf, _ = strings.Cut(agentConf, "```toml\n")
-	agentConf, _, _ = strings.Cut(agentConf, "```")
+	agentConf := manualBlock(t, "headers.md#Caching with nginx", "toml")
 	agentConf += `
 [[serve]]
 farm   = "web"
@@ -77,7 +71,7 @@ inherit = true
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		nginxConf += fmt.Sprintf("%s_temp_path %[1]s;\n", module)
 	}
-	nginxConf += manualBlock(t, "behind-proxy.md", "nginx") + "}\n"
+	nginxConf += manualBlock(t, "headers.md", "nginx") + "}\n"
 
 	dir := t.TempDir()
 	paths := strings.NewReplacer("/var/cache", dir, "/etc/ssl", dir,

@@ -30,10 +30,11 @@ func TestReleaseInUse(t *testing.T) {
 		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
 	}
 	// buildOld returns a directory with the current deb, and the packages of a release in "old".
+	// It omits the release's profile, with which Go would compile all dependencies again.
 	buildOld := func(t *testing.T, version string) string {
 		debs := filepath.Join(t.TempDir(), "dist")
 		shellIn(t, agenttest.ExtractRelease(t, version),
-			`contrib/package/build "$OLD" "$DEBS/old"; cp "$DIST"/*.deb "$DEBS"`,
+			`sed -i 's/-pgo=[^ ]*//' contrib/package/build; contrib/package/build "$OLD" "$DEBS/old"; cp "$DIST"/*.deb "$DEBS"`,
 			append([]string{"OLD=" + version + ".0", "DEBS=" + debs}, env...)...)
 		return debs
 	}
@@ -47,12 +48,12 @@ func TestReleaseInUse(t *testing.T) {
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },
-		"upgrade from 1.4": func(t *testing.T) {
-			debs := buildOld(t, "1.4")
+		"upgrade from 1.5": func(t *testing.T) {
+			debs := buildOld(t, "1.5")
 			runConcurrently(t, map[string]func(*testing.T){
-				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.4.0") },
+				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.5.0") },
 				"cluster": func(t *testing.T) {
-					testUpgradeAndRollback(t, debIn(debs+"/old", "1.4.0"), debIn(debs, release))
+					testUpgradeAndRollback(t, debIn(debs+"/old", "1.5.0"), debIn(debs, release))
 				},
 			})
 		},
@@ -78,5 +79,5 @@ func runWithPodman(t *testing.T, script, dist string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", "testdata/containers/enter.sh", t.TempDir(), script)
 	goroot := strings.TrimSpace(shellIn(t, ".", "go env GOROOT"))
-	runInNamespaces(t, cmd, "DIST="+dist, "GOROOT="+goroot, "BUILD_IMAGE="+manualBlock(t, "containers.md", "sh"))
+	runInNamespaces(t, cmd, "DIST="+dist, "GOROOT="+goroot, "BUILD_IMAGE="+manualBlock(t, "layouts.md#Containers", "sh"))
 }

@@ -4,11 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,14 +53,13 @@ func postToSite(transport *http.Transport, scheme, path string) string {
 	if err != nil {
 		return err.Error()
 	}
-	defer res.Body.Close()
-	switch body, err := io.ReadAll(res.Body); {
+	switch body, err := readLoadResponse(res); {
 	case res.StatusCode == http.StatusForbidden:
 		return "banned"
-	case err != nil || res.StatusCode != http.StatusOK:
-		return fmt.Sprintf("%s: %q, %v", res.Status, body, err)
+	case err != nil:
+		return err.Error()
 	default:
-		return string(body)
+		return body
 	}
 }
 
@@ -93,16 +90,13 @@ func (c *packagedCluster) findCanaryClients(h *packagedHost) (clients []int) {
 // clusterLoad is a set of clients that send requests continuously.
 type clusterLoad struct {
 	responses []*atomic.Int64 // by client
-	stop      func()
+	*loadClients
 }
 
 // startLoad sends requests to both load balancers and their shared address. Each client must always
 // get the same result, so even a brief loss of the bans, the split or the drain fails the test.
 func (c *packagedCluster) startLoad() {
-	ctx, cancel := context.WithCancel(c.t.Context())
-	var wg sync.WaitGroup
-	c.load = &clusterLoad{stop: func() { cancel(); wg.Wait() }}
-	c.t.Cleanup(c.load.stop)
+	c.load = &clusterLoad{loadClients: newLoadClients(c.t)}
 	for _, address := range []string{c.lb1.Addr.String(), c.lb2.Addr.String(), sharedV4} {
 		lab.Eventually(c.t, time.Minute, func() error { // the shared address may not be assigned yet
 			if got := postToSite(c.newTransport(webClient, address), "http", "/"); got != "www1" {
@@ -125,16 +119,14 @@ func (c *packagedCluster) startLoad() {
 			transport, responses := c.newTransport(kind.client, address), new(atomic.Int64)
 			transport.DisableKeepAlives, transport.ForceAttemptHTTP2 = !kind.keepAlive, kind.http2
 			c.load.responses = append(c.load.responses, responses)
-			wg.Go(func() {
-				defer transport.CloseIdleConnections()
-				for tick := time.Tick(loadInterval); ctx.Err() == nil; <-tick {
-					if got := postToSite(transport, kind.scheme, "/slow"); got != kind.want {
-						c.t.Errorf("%s %s: %+v got %s", time.Now().Format(time.StampMilli), address, kind, got)
-						return
-					}
-					responses.Add(1)
+			c.load.start(loadInterval, func() bool {
+				if got := postToSite(transport, kind.scheme, "/slow"); got != kind.want {
+					c.t.Errorf("%s %s: %+v got %s", time.Now().Format(time.StampMilli), address, kind, got)
+					return false
 				}
-			})
+				responses.Add(1)
+				return true
+			}, transport.CloseIdleConnections)
 		}
 	}
 }

@@ -163,7 +163,7 @@ func (l *certbotLab) onBothHosts(f func(*scratchHost) error) {
 	l.must(err)
 }
 
-// guideCommand is a command from contrib/docs/certbot.md, with the host that runs it.
+// guideCommand is a command from contrib/docs/migrating.md, with the host that runs it.
 type guideCommand struct {
 	host          *scratchHost
 	script, input string
@@ -171,13 +171,13 @@ type guideCommand struct {
 
 var sshCommand = regexp.MustCompile(`^ssh root@(\w+) (.*) < (\S+)$`)
 
-// guideCommands returns the commands in a numbered section of contrib/docs/certbot.md. It turns an
-// ssh command into a command that runs directly on the target host.
+// guideCommands returns the commands in a numbered section of contrib/docs/migrating.md. It turns
+// an ssh command into a command that runs directly on the target host.
 func (l *certbotLab) guideCommands(section int) (commands []guideCommand) {
 	l.t.Helper()
-	page, err := os.ReadFile("../../contrib/docs/certbot.md")
+	page, err := os.ReadFile("../../contrib/docs/migrating.md")
 	l.must(err)
-	block := regexp.MustCompile(fmt.Sprintf("(?s)\n## %d\\. .*?```console\n(.*?)\n```", section)).FindSubmatch(page)
+	block := regexp.MustCompile(fmt.Sprintf("(?s)\n### %d\\. .*?```console\n(.*?)\n```", section)).FindSubmatch(page)
 	if block == nil {
 		l.t.Fatalf("section %d of the guide has no commands", section)
 	}
@@ -306,7 +306,7 @@ func (l *certbotLab) step(name string, addresses []string, do func()) {
 	l.expectSites(addresses...)
 }
 
-// followCertbotGuide follows contrib/docs/certbot.md to turn two web servers with certbot
+// followCertbotGuide follows contrib/docs/migrating.md to turn two web servers with certbot
 // certificates into a cluster. It polls every 0.1 s, so it cannot detect shorter outages.
 func followCertbotGuide(t *testing.T) {
 	lab.Need(t, "certbot", "certbot-nginx", "certbot-apache", "php", "php-fpm")
@@ -378,10 +378,10 @@ func (l *certbotLab) refuseSecondHost() {
 	l.failLastStep(move)
 }
 
-// drainInTurn drains each web server in turn, using the first example in draining.md, and checks
+// drainInTurn drains each web server in turn, using the example in deploying.md, and checks
 // that the other one serves the requests.
 func (l *certbotLab) drainInTurn() {
-	example := strings.Split(manualBlock(l.t, "draining.md", "sh"), "\n")
+	example := strings.Split(manualBlock(l.t, "deploying.md#Draining a host", "sh"), "\n")
 	for remaining, drained := range map[*scratchHost]*scratchHost{l.www1: l.www2, l.www2: l.www1} {
 		remaining.run(strings.ReplaceAll(example[0], "www3", drained.name))
 		l.expectSites(sharedV4)

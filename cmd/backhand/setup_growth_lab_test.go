@@ -75,15 +75,7 @@ func startGrowingSite(t *testing.T, deb, siteAddress string) *growingSite {
 
 // guide returns the commands below a heading of the guide.
 func (s *growingSite) guide(heading string) string {
-	text, err := os.ReadFile("../../contrib/docs/three-servers.md")
-	s.must(err)
-	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	_, block, found := strings.Cut(section, "```sh\n")
-	if !found {
-		s.t.Fatalf("the guide has no commands below %q", heading)
-	}
-	block, _, _ = strings.Cut(block, "\n```")
-	return block
+	return strings.TrimSuffix(manualBlock(s.t, "three-servers.md#"+heading+"\n", "sh"), "\n")
 }
 
 const withoutSudo = `cd /root; sudo() { "$@"; }; `

@@ -232,10 +232,10 @@ func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error 
 }
 
 // The soak test must use every route setting, or a leak in a feature could go unnoticed. This test
-// takes the list of settings from contrib/docs/configuration.md. A test in package config checks
-// that the list is complete.
+// takes the list of settings from contrib/docs/reference/configuration.md. A test in package config
+// checks that the list is complete.
 func TestSoakUsesEveryRouteSetting(t *testing.T) {
-	reference, err := os.ReadFile("../../contrib/docs/configuration.md")
+	reference, err := os.ReadFile("../../contrib/docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

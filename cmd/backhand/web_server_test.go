@@ -19,20 +19,24 @@ import (
 	"backhand/status"
 )
 
-// webServerExample returns the example from the manual's web server page that is in the given
-// language and contains the words. This way the test runs exactly what users copy.
+// webServerExample returns the manual's example for another server that is in the given language
+// and contains the words. This way the test runs exactly what users copy.
 func webServerExample(t *testing.T, language, words string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../contrib/docs/web-servers.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, name := range []string{"applications.md", "reference/interop.md"} {
+		page, err := os.ReadFile("../../contrib/docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, page...)
 	}
 	for _, block := range strings.Split(string(text), "```"+language+"\n")[1:] {
 		if block, _, _ = strings.Cut(block, "```"); strings.Contains(block, words) {
 			return block
 		}
 	}
-	t.Fatalf("contrib/docs/web-servers.md has no example in %s with %q", language, words)
+	t.Fatalf("the manual has no example in %s with %q", language, words)
 	return ""
 }
 

@@ -4,9 +4,6 @@ package main
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -131,7 +128,8 @@ func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardC
 	if server.Listener, err = host.Listen(t.Context(), "tcp", host.Addr.String()+":443"); err != nil {
 		t.Fatal(err)
 	}
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{selfSignedFor(t, host.Addr.AsSlice())}}
+	template := &x509.Certificate{IPAddresses: []net.IP{host.Addr.AsSlice()}, NotBefore: time.Now(), NotAfter: time.Now().Add(24 * time.Hour)}
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{lab.IssueCertificate(template, nil, nil).TLS()}}
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	c.write("ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
@@ -154,20 +152,6 @@ func serveRenewalInfo(pebble http.Handler, w http.ResponseWriter, r *http.Reques
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Retry-After", "1")
 	_ = json.NewEncoder(w).Encode(info) // fails only if the client has gone
-}
-
-func selfSignedFor(t *testing.T, ip net.IP) tls.Certificate {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{IPAddresses: []net.IP{ip}, NotBefore: time.Now(), NotAfter: time.Now().Add(24 * time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
 func (c *wildcardCA) write(name, text string) {

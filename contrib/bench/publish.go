@@ -15,7 +15,7 @@ import (
 // The published files, relative to the repository, and the bounds of the page's generated part.
 const (
 	headlineFile = "contrib/bench/headline.json"
-	pageFile     = "contrib/docs/benchmarks.md"
+	pageFile     = "contrib/docs/internals/benchmarks.md"
 	chartFile    = "contrib/docs/benchmarks.svg"
 
 	beginMarker = "<!-- Begin headline, generated from " + headlineFile + " -->\n"
@@ -61,7 +61,7 @@ func (h headline) formatSection() string {
 	const fence = "```\n"
 	conditions := append([]string{h.Machine, h.HAProxy}, h.Notes...)
 	return `
-The [headline load](../bench/README.md#the-headline-load) has TLS, HTTP/2, a browser's headers,
+The [headline load](../../bench/README.md#the-headline-load) has TLS, HTTP/2, a browser's headers,
 5,000 URLs of mixed size and an access log. All proxies run on one core, and agents use keys.
 Figures are medians with 95% confidence intervals. Below 1, backhand is cheaper than HAProxy.
 

@@ -9,7 +9,7 @@ import (
 )
 
 const natRemedy = "agents must reach each other at their own addresses: connect the hosts by a " +
-	`private network or WireGuard (see "Hosts behind NAT" in networking.md)`
+	`private network or WireGuard (see "Hosts behind NAT" in cluster.md)`
 
 // checkNAT names address translation as the cause of other failures. It reports nothing in a
 // working cluster, because some networks route between private and public addresses.

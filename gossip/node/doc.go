@@ -3,7 +3,7 @@
 //
 // A [Meter] measures the local web server, learns its capacity and limits it in an overload. [Live]
 // records this agent's requests to a member, and [NewSnapshot] compares the members of each farm.
-// contrib/docs/architecture.md maps these mechanisms to files.
+// contrib/docs/internals/architecture.md maps these mechanisms to files.
 //
 // # Terms
 //

@@ -31,7 +31,7 @@ const (
 
 // Steps explains how to enable keys in a running cluster. Its value is part of the released API.
 //
-// Deprecated: Refer to keys.md in the manual, which also covers the rotation of keys.
+// Deprecated: Refer to cluster.md in the manual, which also covers the rotation of keys.
 const Steps = "keys take three steps, each on all hosts before the next one begins: " +
 	`key_mode = "receive-only", then "permissive", then "enforce"`
 

@@ -14,7 +14,7 @@ import (
 // The manual's HTTP page must list exactly the error reasons that the test cases produce, each
 // under the right heading.
 func TestManualMatchesCases(t *testing.T) {
-	page, err := os.ReadFile("../../contrib/docs/http.md")
+	page, err := os.ReadFile("../../contrib/docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

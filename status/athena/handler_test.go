@@ -95,14 +95,14 @@ func TestConcurrentRequests(t *testing.T) {
 }
 
 func TestTheManualHasAllCodes(t *testing.T) {
-	text, err := os.ReadFile("../../contrib/docs/athena-api.md")
+	text, err := os.ReadFile("../../contrib/docs/reference/athena-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, table := range []string{newPhysTable().helpText(), newFarmTable().helpText(), newEngineTable().helpText()} {
 		want := "```\n" + table + "```"
 		if !strings.Contains(string(text), want) {
-			t.Errorf("athena-api.md lacks this table:\n%s", want)
+			t.Errorf("reference/athena-api.md lacks this table:\n%s", want)
 		}
 	}
 	h, _ := newHandler()

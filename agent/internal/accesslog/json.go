@@ -12,8 +12,8 @@ import (
 	"backhand/proxy"
 )
 
-// jsonFormatter renders one JSON object per line, as described in contrib/docs/logging.md. New keys
-// must be added at the end.
+// jsonFormatter renders one JSON object per line, as described in contrib/docs/reference/logs.md.
+// New keys must be added at the end.
 type jsonFormatter struct {
 	handler slog.Handler
 	fields  proxy.LogFields

@@ -23,8 +23,6 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
-
-	"backhand/agent/internal/certtest"
 )
 
 // runCA runs the test CA pebble on lab host 5, and prints each certificate order. The CA
@@ -37,7 +35,7 @@ func runCA(dir string) error {
 		return err
 	}
 	own := &x509.Certificate{IPAddresses: []net.IP{{10, 58, 4, 5}}, NotBefore: time.Now(), NotAfter: time.Now().Add(365 * day)}
-	pair := certtest.Issue(own, nil, nil)
+	pair := lab.IssueCertificate(own, nil, nil)
 	ln, err := tls.Listen("tcp", "10.58.4.5:443", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{pair.Leaf.Raw}, PrivateKey: pair.Key}}})
 	if err := errors.Join(err, os.WriteFile(dir+"/ca.pem", pair.CertPEM, 0o600), os.WriteFile(dir+"/root.pem", root, 0o600)); err != nil {
 		return err

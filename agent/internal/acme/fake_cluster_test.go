@@ -15,7 +15,7 @@ import (
 
 	"backhand/gossip/node"
 
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 )
 
 const (
@@ -229,6 +229,6 @@ func (w simNode) renewalInfo(_ context.Context, leaf *x509.Certificate) (a renew
 }
 
 func issueCert(name string, from time.Time) string {
-	pair := certtest.Issue(&x509.Certificate{DNSNames: []string{name}, NotBefore: from, NotAfter: from.Add(90 * day)}, nil, nil)
+	pair := lab.IssueCertificate(&x509.Certificate{DNSNames: []string{name}, NotBefore: from, NotAfter: from.Add(90 * day)}, nil, nil)
 	return string(pair.KeyPEM) + string(pair.CertPEM)
 }

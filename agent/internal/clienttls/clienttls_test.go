@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
 // handshake connects to a server that has the key of chain[0].
-func handshake(t *testing.T, cfg *tls.Config, chain ...*certtest.Pair) error {
+func handshake(t *testing.T, cfg *tls.Config, chain ...*lab.KeyPair) error {
 	cert := tls.Certificate{PrivateKey: chain[0].Key}
 	for _, c := range chain {
 		cert.Certificate = append(cert.Certificate, c.Leaf.Raw)
@@ -40,12 +40,12 @@ func handshake(t *testing.T, cfg *tls.Config, chain ...*certtest.Pair) error {
 
 func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 	roots := x509.NewCertPool()
-	trust := func(p *certtest.Pair) *certtest.Pair { roots.AddCert(p.Leaf); return p }
-	issue := func(name string, c x509.Certificate, issuer *certtest.Pair) *certtest.Pair {
+	trust := func(p *lab.KeyPair) *lab.KeyPair { roots.AddCert(p.Leaf); return p }
+	issue := func(name string, c x509.Certificate, issuer *lab.KeyPair) *lab.KeyPair {
 		if c.Subject = (pkix.Name{CommonName: name}); c.NotAfter.IsZero() {
 			c.NotAfter = time.Now().Add(time.Hour)
 		}
-		return certtest.Issue(&c, nil, issuer)
+		return lab.IssueCertificate(&c, nil, issuer)
 	}
 	asCA := x509.Certificate{IsCA: true, BasicConstraintsValid: true} // as from "openssl req -x509"
 	pinned, ca := trust(issue("app.test", asCA, nil)), trust(issue("ca", asCA, nil))
@@ -53,7 +53,7 @@ func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 		return x509.Certificate{DNSNames: []string{name}, IPAddresses: []net.IP{{127, 0, 0, ip}}}
 	}
 	for name, c := range map[string]struct {
-		leaf *certtest.Pair
+		leaf *lab.KeyPair
 		ok   bool
 	}{
 		"pinned":               {pinned, true},
@@ -63,7 +63,7 @@ func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 		"issued without names": {issue("app.test", x509.Certificate{}, ca), false},
 		"issued by the pinned": {issue("app.test", x509.Certificate{}, pinned), false},
 		"same subject":         {issue("app.test", asCA, nil), false},
-		"same key":             {certtest.Issue(pinned.Leaf, pinned.Key, nil), false},
+		"same key":             {lab.IssueCertificate(pinned.Leaf, pinned.Key, nil), false},
 		"not self-signed":      {trust(issue("x", x509.Certificate{}, ca)), false},
 		"with other names":     {trust(issue("x", named("other.test", 2), nil)), false},
 		"with an email":        {trust(issue("x", x509.Certificate{EmailAddresses: []string{"a@app.test"}}, nil)), false},
@@ -83,7 +83,7 @@ func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 			}
 		}
 	}
-	if handshake(t, New(config.Identity{Roots: roots, ServerName: "app.test"}), &certtest.Pair{Leaf: pinned.Leaf, Key: ca.Key}) == nil {
+	if handshake(t, New(config.Identity{Roots: roots, ServerName: "app.test"}), &lab.KeyPair{Leaf: pinned.Leaf, Key: ca.Key}) == nil {
 		t.Error("a server without the private key is accepted")
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/agent/internal/certtest"
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
@@ -151,7 +151,7 @@ func (w *world) set(text string, s server) {
 	if s == parked {
 		name = "parking.example"
 	}
-	pair := certtest.Issue(&x509.Certificate{DNSNames: []string{name}, NotAfter: time.Now().AddDate(1, 0, 0)}, nil, nil)
+	pair := lab.IssueCertificate(&x509.Certificate{DNSNames: []string{name}, NotAfter: time.Now().AddDate(1, 0, 0)}, nil, nil)
 	cert, err := tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)
 	if err != nil {
 		w.t.Fatal(err)

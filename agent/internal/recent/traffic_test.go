@@ -188,7 +188,7 @@ func TestMemoryIsFixed(t *testing.T) {
 		size += cap(r.failures[c].slots) * int(unsafe.Sizeof(failureSlot{}))
 	}
 	if size > 2<<20 {
-		t.Errorf("a recorder has %d bytes, more than limits.md says", size)
+		t.Errorf("a recorder has %d bytes, more than reference/limits.md says", size)
 	}
 	for _, status := range []int{200, 404, 500} {
 		o := newOutcome(0, "/users/1?a=b")

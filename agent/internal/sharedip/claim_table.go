@@ -222,7 +222,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	case len(s.Holders)+len(s.Spares) == 1:
 		s.Problem = fmt.Sprintf("no second node could take over the shared address %v", a)
 		s.Remedy += "; to keep only one load balancer, make the address permanent as described " +
-			"in high-availability.md in the manual"
+			"in cluster.md in the manual"
 		if unable {
 			s.Remedy = "a standby reaches no member or is cut off from the clients: " +
 				"run 'backhand doctor' there"

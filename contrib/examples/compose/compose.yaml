@@ -1,4 +1,4 @@
-# One load balancer in front of three replicas. See contrib/docs/containers.md.
+# One load balancer in front of three replicas. See contrib/docs/layouts.md.
 services:
   backhand:
     image: backhand

@@ -1,5 +1,5 @@
 # Two load balancers in front of an application whose pods each have an agent.
-# See contrib/docs/containers.md.
+# See contrib/docs/layouts.md.
 resources: [services.yaml, front.yaml, web.yaml]
 
 images:

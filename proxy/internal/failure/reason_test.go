@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestTroubleshootingPageListsEveryErrorReason(t *testing.T) {
-	page, err := os.ReadFile("../../../contrib/docs/troubleshooting.md")
+func TestManualListsEveryErrorReason(t *testing.T) {
+	page, err := os.ReadFile("../../../contrib/docs/reference/reasons.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@
 // Routes match the most common interpretation, which [Normalize] returns. Some servers have parsing
 // quirks that could bypass a route's access rules, so the proxy rejects a path that another
 // interpretation would give another farm or other access rules (see [Path.FindAmbiguity]).
-// contrib/docs/routing.md has examples.
+// contrib/docs/reference/routes.md has examples.
 package urlpath
 
 import (

@@ -17,12 +17,11 @@ import (
 	"time"
 
 	"backhand/agent/config"
-
-	"backhand/agent/internal/certtest"
+	"backhand/gossip/gossiptest/lab"
 )
 
 // CA is a certificate authority for tests.
-type CA struct{ root *certtest.Pair }
+type CA struct{ root *lab.KeyPair }
 
 // NewCA returns a CA with a new self-signed root.
 func NewCA(t testing.TB) *CA {
@@ -31,7 +30,7 @@ func NewCA(t testing.TB) *CA {
 		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	return &CA{certtest.Issue(template, nil, nil)}
+	return &CA{lab.IssueCertificate(template, nil, nil)}
 }
 
 func newKey(t testing.TB, kind string) crypto.Signer {
@@ -72,7 +71,7 @@ func (a *CA) SignFor(t testing.TB, kind string, serial int64, from, to time.Dura
 			template.DNSNames = append(template.DNSNames, n)
 		}
 	}
-	pair := certtest.Issue(template, newKey(t, kind), a.root)
+	pair := lab.IssueCertificate(template, newKey(t, kind), a.root)
 	return pair.CertPEM, pair.KeyPEM
 }
 

@@ -125,7 +125,7 @@ func movedVariableReason(name string, hadTLS bool) string {
 		return `behind the agent, $scheme is always "http": use $http_x_forwarded_proto`
 	case name == "https":
 		return "behind the agent, $https is empty, so the application does not see HTTPS: " +
-			"set it from $http_x_forwarded_proto, as in php.md"
+			"set it from $http_x_forwarded_proto, as in applications.md"
 	case strings.HasPrefix(name, "ssl_"):
 		return "behind the agent, $" + name + " is empty: use request_headers to send what is needed"
 	}

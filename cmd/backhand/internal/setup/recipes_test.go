@@ -51,9 +51,10 @@ func parseWithSiteFile(t *testing.T, text, site string, addresses ...string) (*c
 // of 'setup --domain'. Of examples with their own listeners, it adds only the routes and farms.
 func TestRecipesWorkWithDomain(t *testing.T) {
 	pages, _ := filepath.Glob("../../../../contrib/docs/*.md")
+	referencePages, _ := filepath.Glob("../../../../contrib/docs/reference/*.md")
 	tableStart, recipeTable := regexp.MustCompile(`(?m)^\[`), regexp.MustCompile(`^\[?(route|farm|cookie)\b`)
 	tested := 0
-	for _, page := range pages {
+	for _, page := range append(pages, referencePages...) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -62,7 +63,7 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 			example, _, _ = strings.Cut(example, "```")
 			recipe := ""
 			for _, table := range tableStart.Split(example, -1)[1:] {
-				// certificates.md shows a route that the file already has.
+				// https.md shows a route that the file already has.
 				if recipeTable.MatchString(table) && !strings.Contains(table, `name = "certificates"`) {
 					recipe += "[" + table
 				}

@@ -181,7 +181,7 @@ func (w *wizard) describeEncryption() error {
 	}
 	if !node.IsPublicAddr(w.address.Addr()) {
 		fmt.Fprintf(w.out, "The other hosts must reach this one at %v. If it is behind NAT, see "+
-			"networking.md in the manual.\n", w.address.Addr())
+			"cluster.md in the manual.\n", w.address.Addr())
 	}
 	return nil
 }

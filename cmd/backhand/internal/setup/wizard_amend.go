@@ -66,7 +66,7 @@ func (w *wizard) warnAboutPrivateHosts() {
 	private := slices.DeleteFunc(slices.Clone(addrs), node.IsPublicAddr)
 	if len(private) > 0 && len(private) < len(addrs) {
 		fmt.Fprintf(w.out, "warning: the hosts with public addresses may not reach %v: list all hosts as "+
-			"PRIVATE+PUBLIC if they share a network, or see \"Hosts behind NAT\" in networking.md\n", private[0])
+			"PRIVATE+PUBLIC if they share a network, or see \"Hosts behind NAT\" in cluster.md\n", private[0])
 	}
 }
 
@@ -129,7 +129,7 @@ func chooseOwnEntry(own config.Host, added []config.Host, all []interfaceAddress
 // from release 1.5 or older, or is for multicast.
 func (w *wizard) introduceHostList() ([]config.Host, error) {
 	cfg, g := w.parsed, &w.parsed.Gossip
-	const byHand = "setup: nothing was changed, because %s; see hosts in configuration.md in the manual"
+	const byHand = "setup: nothing was changed, because %s; see hosts in reference/configuration.md in the manual"
 	if !cfg.Node.Address.IsValid() || cfg.Node.TLS || g.Memberlist != nil {
 		return nil, fmt.Errorf(byHand, "the [node] and [gossip] tables are not those of setup")
 	}

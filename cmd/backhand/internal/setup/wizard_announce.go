@@ -11,7 +11,7 @@ the web server then keeps its port, and load balancers connect to it directly, w
 `
 
 const announceAdvice = `
-The web server is unchanged, and load balancers connect to it directly. See web-servers.md in the
+The web server is unchanged, and load balancers connect to it directly. See layouts.md in the
 manual to:
   - read the client address from X-Forwarded-For, trusting only the load balancers;
   - block other clients, which bypass the access rules of the load balancers.
@@ -45,7 +45,7 @@ func (w *wizard) configureAnnouncing() error {
 			"and use a firewall")
 	case cfg.Address.Port() == 443:
 		return usagef("setup: --announce sets up plain HTTP, and port 443 is for HTTPS: see " +
-			"web-servers.md in the manual")
+			"layouts.md in the manual")
 	}
 	cfg.Origin = "http://" + cfg.Address.String()
 	cfg.AddressFilter, cfg.AddressListed = "", false // an origin cannot be a template

@@ -160,6 +160,6 @@ func (w *wizard) compareWithPeer(peer netip.AddrPort, view *status.View) error {
 
 // httpsRefusal explains that setup has stopped to protect HTTPS sites.
 func httpsRefusal(reason error) error {
-	return fmt.Errorf("setup: nothing was changed: %w\nSee certbot.md in the manual for the "+
+	return fmt.Errorf("setup: nothing was changed: %w\nSee reference/setup.md in the manual for the "+
 		"layouts that setup supports", reason)
 }

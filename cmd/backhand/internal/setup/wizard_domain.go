@@ -93,7 +93,7 @@ func parseDomains(texts []string) (names []string, err error) {
 		switch _, notIP := netip.ParseAddr(name); {
 		case strings.Contains(name, "*"):
 			return nil, usagef("setup: the domain %q is a wildcard, which needs the DNS-01 challenge: "+
-				"list each name, or see certificates.md in the manual", text)
+				"list each name, or see https.md in the manual", text)
 		case notIP == nil, strings.Index(name, ".") < 1, strings.ContainsAny(name, ":/ "), strings.HasSuffix(name, ".localhost"):
 			return nil, usagef("setup: the domain is %q, want a full name such as www.example.com, "+
 				"without a scheme or port", text)

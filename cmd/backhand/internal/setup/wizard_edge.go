@@ -40,7 +40,7 @@ func (w *wizard) checkEdgeFlags() error {
 	o.Behind, o.DNSProvider = strings.ToLower(o.Behind), strings.ToLower(o.DNSProvider)
 	switch {
 	case o.Behind != "" && o.Behind != cloudflare:
-		return usagef("setup: --behind is %q, want cloudflare; for another proxy, see behind-proxy.md in the manual", o.Behind)
+		return usagef("setup: --behind is %q, want cloudflare; for another proxy, see headers.md in the manual", o.Behind)
 	case o.DNSProvider == "" && (o.DNSKey+o.DNSServer+o.DNSKeyName != "" || len(o.DNSNames) > 0):
 		return usagef("setup: the --dns flags need --dns-provider cloudflare or rfc2136")
 	case o.DNSProvider == cloudflare && o.DNSServer+o.DNSKeyName != "":
@@ -50,7 +50,7 @@ func (w *wizard) checkEdgeFlags() error {
 			"--dns-key-name with the name of the TSIG key")
 	case !slices.Contains([]string{"", cloudflare, "rfc2136"}, o.DNSProvider):
 		return usagef("setup: --dns-provider is %q, want cloudflare or rfc2136; for other providers, "+
-			"see dns-failover.md in the manual", o.DNSProvider)
+			"see cluster.md in the manual", o.DNSProvider)
 	case o.DNSKey == "-" && o.Keys == "-":
 		return usagef("setup: --keys - also reads the DNS key, from its last line: remove --dns-key")
 	}

@@ -67,7 +67,7 @@ func (w *wizard) chooseMove() (err error) {
 	case w.move == nil:
 		fmt.Fprintf(w.out, "\nMove %s off port %d manually: %v.\n"+
 			"Make it listen on loopback and read the client address from X-Forwarded-For (see "+
-			"web-servers.md in the manual).\n", w.portOwner, w.config.Address.Port(), w.moveErr)
+			"applications.md in the manual).\n", w.portOwner, w.config.Address.Port(), w.moveErr)
 	default:
 		w.describeMove()
 		if w.moveApproved = w.opt.Move; !w.moveApproved && w.canUseService() {
@@ -109,7 +109,7 @@ func (w *wizard) describeMove() {
 		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\n", strings.Join(w.move.HTTPSNames, ", "))
 		if !w.config.HopTLS {
 			fmt.Fprintln(w.out, "Requests between the hosts are not encrypted: use a private network, "+
-				"or see tls.md in the manual.")
+				"or see https.md in the manual.")
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (w *wizard) printOtherHostCommands() {
 				"otherwise --no-clients)", member, cfg.KeyFile)
 		}
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
-			w.printCommand("Or, to let the web server keep port 80 (see concepts.md in the manual)",
+			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
 				" --announce"+start, cfg.KeyFile)
 		}
 		if !cfg.Balancer {
