@@ -34,6 +34,9 @@ type packagedHost struct {
 	route   string         // its name for the split route; "" if it has none
 	cluster string         // the owner of its stored state, as of the first check
 	events  []status.Event // as of the last check
+
+	release         string // the version of its application; "" if it has not deployed
+	hasFailedDeploy bool
 }
 
 // packagedCluster has two load balancers with a shared address. They split a route between the farm

@@ -7,12 +7,13 @@ import (
 	"backhand/status"
 )
 
-// testUpgradeAndRollback follows contrib/docs/upgrading.md to take a cluster from the deb of
-// release 1.4 to the current one and back, one host at a time and under load. Every step ends with
+// testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of
+// release 1.5 to the current one and back, one host at a time and under load. Every step ends with
 // a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.4", func() {
+	c.step("create state on 1.5", func() {
+		c.deploy(c.www1, "v41", "--grace 0s")
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
 		c.ban(c.lb1, bannedClient, "forever")
@@ -55,17 +56,21 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	changeState(c.lb1, 5, 2, 45)
 	install(newDeb, c.www2, c.canary, c.lb2)
 	changeState(c.www1, 6, 3, 60)
+	c.step("deploy with the current version", func() {
+		c.deploy(c.www1, "v42", "--in-place --max-out 2 --verdict-timeout 3s")
+		c.failDeployment(c.www2)
+	})
 	c.step("renew the certificate", func() {
 		c.ca.renew(c.certificate)
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.4 rejects", func() {
-		c.www1.run(`sed -i '/^origin =/a check_port = 8080' ` + packagedConfig + "; backhand reload")
-		c.www1.install(oldDeb, "check_port", "The old agent is still serving")
+	c.step("try to roll back with a setting that 1.5 rejects", func() {
+		c.www1.run(`echo "notify.program = '/bin/true'" | sed -i '1r /dev/stdin' ` + packagedConfig + "; backhand reload")
+		c.www1.install(oldDeb, "notify", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^check_port/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run("sed -i /^notify/d " + packagedConfig + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
 	renameRoute(c.lb1, "store")

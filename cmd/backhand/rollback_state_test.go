@@ -80,6 +80,38 @@ func (c *packagedCluster) raiseCanary(from *packagedHost, share int) {
 	}
 }
 
+func (c *packagedCluster) deploy(h *packagedHost, release, flags string) {
+	c.t.Helper()
+	h.run("backhand deploy --timeout 2m --version " + release + " " + flags + " -- true")
+	h.release = release
+	c.waitOnAllHosts((*packagedHost).checkDeployment)
+}
+
+func (c *packagedCluster) failDeployment(h *packagedHost) {
+	c.t.Helper()
+	h.run("! backhand deploy --timeout 2m --force --grace 0s --version broken -- false")
+	h.hasFailedDeploy = true
+	c.waitOnAllHosts((*packagedHost).checkDeployment)
+}
+
+// checkDeployment checks that the host's agent knows its release, and reports a failed deployment.
+func (h *packagedHost) checkDeployment() error {
+	view, err := h.control().View(h.t.Context())
+	if err != nil {
+		return err
+	}
+	for _, r := range view.Rows {
+		if r.Self && r.Labels["version"] != h.release {
+			return fmt.Errorf("got the release %q, want %q", r.Labels["version"], h.release)
+		}
+	}
+	isOwnFailure := func(f status.Finding) bool { return f.Kind == "deploy" && strings.Contains(f.Text, h.name) }
+	if h.hasFailedDeploy && !slices.ContainsFunc(view.Findings, isOwnFailure) {
+		return fmt.Errorf("the failed deployment is missing from the findings %+v", view.Findings)
+	}
+	return nil
+}
+
 func (c *packagedCluster) waitForNewCertificate() {
 	c.t.Helper()
 	c.certificate = c.ca.waitForCertificate(packagedSite, c.certificate, c.lb1.Host, c.lb2.Host)
@@ -117,7 +149,7 @@ func (c *packagedCluster) waitForMembers(www2 status.State) {
 // checkStoredState checks the state that a host must have even without its peers.
 func (c *packagedCluster) checkStoredState(h *packagedHost) error {
 	return errors.Join(c.checkBans(h), c.checkSplit(h), c.checkCertificate(h), c.checkDrain(h),
-		h.checkEvents(), h.checkStateOwner())
+		h.checkEvents(), h.checkStateOwner(), h.checkDeployment())
 }
 
 // checkStateOwner checks that the state directory still names the cluster that it belongs to.
