@@ -16,7 +16,7 @@ import (
 const (
 	headlineFile = "contrib/bench/headline.json"
 	pageFile     = "contrib/docs/internals/benchmarks.md"
-	chartFile    = "contrib/docs/benchmarks.svg"
+	chartFile    = "contrib/docs/internals/benchmarks.svg"
 
 	beginMarker = "<!-- Begin headline, generated from " + headlineFile + " -->\n"
 	endMarker   = "<!-- End headline -->\n"
