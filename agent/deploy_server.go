@@ -175,7 +175,8 @@ func (d *deployer) validateRequest(r rollout.Request) error {
 	}
 	label := node.Label{Key: versionLabelOf(r.Farm), Value: r.Version}
 	_, fits := withLabel(labels, label)
-	switch farms, _ := d.agent.listFarms(""); {
+	farms, _ := d.agent.listFarms("")
+	switch {
 	case r.ID == 0 || r.MaxOut < 1:
 		return errors.New("invalid deployment request")
 	case len(cfg.Serve) == 0:

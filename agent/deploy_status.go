@@ -68,7 +68,8 @@ func (d *deployer) recordEvents(nodes []*node.Node) {
 	}
 	if self := d.agent.self.Load(); self != nil {
 		for _, h := range d.deployments {
-			if before := eventStep(record(self, h.Announce())); before.String() != eventStep(h.Announce()).String() {
+			before := eventStep(record(self, h.Announce()))
+			if before.String() != eventStep(h.Announce()).String() {
 				d.logStep(h, before)
 			}
 		}
@@ -139,7 +140,8 @@ func (d *deployer) logFor(h *deployment) *slog.Logger {
 }
 
 func (d *deployer) logStep(h *deployment, before rollout.Step) {
-	switch log := d.logFor(h); {
+	log := d.logFor(h)
+	switch {
 	case h.Verdict == rollout.Bad && !h.IsActive():
 		log.Warn("the release is bad", "reason", h.Reason)
 	case h.Step == rollout.Idle && before == rollout.Failed:

@@ -65,6 +65,9 @@ func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 			Beat: beat, UnhealthyFor: now.Sub(healthyAt),
 		}))
 		isOpen = h.TrialRound() == round
+		if !isOpen && h.judgedRound == round {
+			h.judgedRound = 0 // the round resumes if the next deployment ends before its program
+		}
 		d.mu.Unlock()
 	}
 }
@@ -76,7 +79,8 @@ func (d *deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 	}
 	h.RecordJudgment(j)
 	d.commitStep()
-	switch log := d.logFor(h); j.Verdict { // recordEvents logs a bad release
+	log := d.logFor(h)
+	switch j.Verdict { // recordEvents logs a bad release
 	case rollout.Good:
 		log.Info("the release is good", "evidence", j.Reason)
 	case rollout.Thin:

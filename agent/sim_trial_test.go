@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/cookiejar"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -313,5 +314,22 @@ func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 		observer.wantFinding(findingMixedReleases, "(v1 on www1; v2 on www2, www3)")
 		s.must(observer.command("drain", observer))
 		observer.wantFinding(findingMixedReleases, "")
+	})
+}
+
+// A rollback interrupts the trial of a release. If it then ends in the queue, that trial
+// must still reach a verdict, because it keeps other hosts from deploying.
+func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
+	simulateSite(t, siteLayout{identical: true, members: 2, check: true}, func(s *simSite) {
+		h, other := s.members[0], s.members[1]
+		s.must(other.command("drain", other))
+		s.must(s.wait(s.deploy(h, goodRelease, Deployment{InPlace: true, MaxOut: 2})))
+		_, err := s.deployAndWait(h, goodRelease, Deployment{TurnTimeout: 2 * time.Second})
+		s.wantError(err, "turn")
+		time.Sleep(time.Minute)
+		isPending := func(d rollout.Deployment) bool { return d.Verdict == rollout.Pending }
+		if slices.ContainsFunc(h.agent.commands.deployer.announced.Load().beat.All, isPending) {
+			s.errorf("the release is still being judged")
+		}
 	})
 }
