@@ -138,8 +138,17 @@ func (p *parser) hostNetworks(key string, line int) (networks []netip.Prefix) {
 // address, by which it also finds itself behind NAT.
 func (p *parser) impliedFailoverHosts(s *section) map[string][]netip.Addr {
 	hosts := map[string][]netip.Addr{}
+	var private []netip.Addr
 	for _, h := range p.cfg.Hosts {
 		hosts[h[0].String()] = h.published()
+		if !slices.ContainsFunc(h, node.IsPublicAddr) {
+			private = append(private, h[0])
+		}
+	}
+	if len(private) > 0 && len(private) < len(hosts) {
+		p.Errorf(s.Line(), "DNS failover would publish the private address %v beside public ones: list that "+
+			"host with its public address too, as in %[1]v+192.0.2.1, or list only the others in "+
+			"dns_failover.hosts", private[0])
 	}
 	if len(hosts) > maxFailoverHosts {
 		p.Errorf(s.Line(), "hosts has %d entries, and DNS failover publishes at most %d: list some of "+

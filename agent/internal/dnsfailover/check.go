@@ -42,22 +42,21 @@ func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy st
 		return doctor.Fail, fmt.Sprintf("cannot read %s: %v", k.describeSet(), err), readRemedy
 	}
 	text = fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
-	switch stale := h.findStaleRecords(h.answer); {
+	if k.canWrite() {
+		// A name that points elsewhere may be about to move here, or only match a wildcard so far.
+		err = k.set.CheckCredentials(ctx, h.answer)
+	}
+	stale := h.findStaleRecords(h.answer)
+	expectsConflict := len(stale) > 0 || h.pointsElsewhere()
+	switch {
+	case err != nil && !(expectsConflict && errors.Is(err, dns01.ErrConflict)):
+		return k.describeRefusal(err)
 	case len(stale) > 0:
 		return doctor.Fail, k.describeStale(stale[0]), "if this lasts for a minute, " + staleRemedy
 	case h.pointsElsewhere():
-		if k.canWrite() { // the name may be about to move here, or only match a wildcard so far
-			err = k.set.CheckCredentials(ctx, h.answer)
-		}
-		if err != nil && !errors.Is(err, dns01.ErrConflict) {
-			return k.describeRefusal(err)
-		}
 		return doctor.Fail, k.describeElsewhere(), elsewhereRemedy
 	case !k.canWrite():
 		return doctor.Note, text + "; without a usable provider, dead hosts are only reported", ""
-	}
-	if err := k.set.CheckCredentials(ctx, h.answer); err != nil {
-		return k.describeRefusal(err)
 	}
 	return doctor.OK, text + ", and the provider accepts the credentials", ""
 }

@@ -9,6 +9,7 @@
 //	history.go   the observations and writes that the rules depend on
 //	lag.go       name servers that are behind the zone
 //	memory.go    this host's entry, and the hosts that are expected, across restarts
+//	host_names.go which entry of the list is this host
 //	keeper.go    the loop for one record set
 //	probe.go     probes and their responses
 //	report.go    status, findings, events and the progress of a drain

@@ -189,13 +189,20 @@ func TestFirstPeersSelectTheOwnAddress(t *testing.T) {
 	}
 }
 
+func TestACMESecretIsNotTakenForTheDNSKey(t *testing.T) {
+	text := "1 key\n" + testSecret + "\n"
+	if rest, key := cutDNSKey([]byte(text), true); string(rest) != text || key != "" {
+		t.Errorf("got %q and the DNS key %q, want no key", rest, key)
+	}
+}
+
 func FuzzCutDNSKey(f *testing.F) {
 	f.Add("# keys\n" + wire.NewKey(1).Line() + "\n")
 	f.Fuzz(func(t *testing.T, keys string) {
 		if _, err := wire.ParseKeys([]byte(keys)); err != nil {
 			return
 		}
-		rest, key := cutDNSKey([]byte(keys + "\n" + testSecret + "\nc2hvcnQ=\n"))
+		rest, key := cutDNSKey([]byte(keys + "\n" + testSecret + "\nc2hvcnQ=\n"), true)
 		if key != "c2hvcnQ=" || string(rest) != keys+"\n"+testSecret+"\n" {
 			t.Errorf("got %q and %q", rest, key)
 		}

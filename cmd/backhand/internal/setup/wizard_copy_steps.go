@@ -20,9 +20,11 @@ func (w *wizard) printCopySteps(old *config.Config) {
 			others = append(others, h[len(h)-1])
 		}
 	}
-	switch _, err := os.Stat(filepath.Join(certbotDir, deployHookFile)); {
+	_, err := os.Stat(filepath.Join(certbotDir, deployHookFile))
+	usesCertbot := err == nil
+	switch {
 	case len(cfg.Hosts) == 1, cfg.Gossip.Alone():
-	case err == nil || cfg.Node.AnnounceOnly:
+	case usesCertbot || cfg.Node.AnnounceOnly:
 		fmt.Fprintln(w.out, "\nThe files of this host do not fit the others. Repeat this command on each "+
 			"running host,\nand set up a new one with a --peer for each entry of hosts.")
 	case !w.canUseService():

@@ -43,7 +43,7 @@ func (w *wizard) chooseKeys() (err error) {
 		text, err = readPrivateFile(from)
 	}
 	if w.opt.DNSProvider != "" && w.opt.DNSKey == "" {
-		text, w.givenDNSKey = cutDNSKey(text)
+		text, w.givenDNSKey = cutDNSKey(text, len(w.opt.Domains) > 0)
 	}
 	text, w.givenSecret = cutACMESecret(text)
 	if err == nil {
@@ -90,10 +90,11 @@ func cutACMESecret(text []byte) (keys []byte, secret string) {
 // lastWord matches a last line with one word, which is therefore no key of the cluster.
 var lastWord = regexp.MustCompile(`(?m)^[ \t]*([\w+/=.-]+)\s*\z`)
 
-// cutDNSKey splits off the last part of 'cat keys acme.secret dns.key', if there is one.
-func cutDNSKey(text []byte) (rest []byte, key string) {
+// cutDNSKey splits off the last part of 'cat keys acme.secret dns.key', if there is one. If the
+// text must have an ACME secret, a single word is that secret, and must not reach the DNS provider.
+func cutDNSKey(text []byte, needsSecret bool) (rest []byte, key string) {
 	m := lastWord.FindSubmatchIndex(text)
-	if m == nil {
+	if m == nil || needsSecret && !acmeSecretLine.Match(text[:m[0]]) {
 		return text, ""
 	}
 	return text[:m[0]], string(text[m[2]:m[3]])
