@@ -109,7 +109,7 @@ var findingKinds = []findingKind{
 		name:          "deployment",
 		headline:      "A deployment has failed or is stuck",
 		isClusterWide: true,
-		meaning:       "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
+		meaning:       "`backhand deploy` failed on a host or found a bad release, or `deploy` or `drain --wait` is stuck.",
 		fix:           "See [failed hosts](../deploying.md#rolling-back) and [waits](../deploying.md#when-deploy-waits).",
 	},
 	{

@@ -138,8 +138,13 @@ func (cs *clusterStatus) causes() []trackedCause {
 			all[i].Since = cs.causeStart(all[i].causeKey)
 		}
 	}
+	// A DNS problem is usually the result of a lost host, which must be the headline.
+	isAboutDNS := func(c trackedCause) float64 { return boolToFloat(c.Finding == "dns_failover" && c.Level < LevelErrors) }
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
-		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())), cmp.Compare(a.kind, b.kind))
+		return cmp.Or(
+			cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())),
+			cmp.Compare(isAboutDNS(a), isAboutDNS(b)), cmp.Compare(a.kind, b.kind),
+		)
 	})
 	return all[:min(len(all), maxCauses)]
 }

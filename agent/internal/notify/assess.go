@@ -113,7 +113,10 @@ func (a assessment) describe(v *status.View, isWorse bool) Message {
 func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	for _, f := range v.Findings {
 		if f.Kind == c.Finding && f.Remedy != "" {
-			return strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. "), f.Remedy
+			// The reader of a message is not logged in to the host that has the finding.
+			nameHost := strings.NewReplacer("this host", v.Agent.Name, " here ", " on "+v.Agent.Name+" ")
+			problem := strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. ")
+			return nameHost.Replace(problem), nameHost.Replace(f.Remedy)
 		}
 	}
 	detail = c.What
@@ -125,6 +128,7 @@ func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	isCutOff := func(r status.Row) bool {
 		return isLost(r) && r.State == status.Unreachable && !r.Physical && !r.Direct
 	}
+	overload := slices.IndexFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "overload" })
 	switch {
 	case silent >= 0:
 		return detail, "start the host and its agent; if it is gone for good, run backhand forget " + v.Rows[silent].Name
@@ -134,6 +138,8 @@ func explain(v *status.View, c status.Cause) (detail, remedy string) {
 		return detail, "check the web server and the application's log, and roll back if a release caused this"
 	case c.Level == status.LevelErrors && c.Farm != "":
 		return detail, "run backhand errors to see the failing requests, and roll back if a release caused them"
+	case c.Farm != "" && overload >= 0:
+		return detail, "requests are queued, and backhand status shows whose; " + v.Findings[overload].Remedy
 	case c.Farm != "":
 		return detail, "run backhand top to see the busiest clients and paths, and backhand errors for failures"
 	}

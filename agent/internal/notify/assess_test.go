@@ -23,3 +23,19 @@ func TestRemedyForALostMember(t *testing.T) {
 		}
 	}
 }
+
+func TestExplanationsStandAlone(t *testing.T) {
+	v := &status.View{Findings: []status.Finding{
+		{Kind: "deployment", Text: "this host has a bad release; run deploy here again", Remedy: "run deploy here again"},
+		{Kind: "overload", Text: "most come from 192.0.2.7", Remedy: "add servers"},
+	}}
+	v.Agent.Name = "www3"
+	for want, cause := range map[string]status.Cause{
+		"www3 has a bad release: run deploy on www3 again":                        {Finding: "deployment"},
+		"busy: requests are queued, and backhand status shows whose; add servers": {Farm: "web", What: "busy"},
+	} {
+		if detail, remedy := explain(v, cause); detail+": "+remedy != want {
+			t.Errorf("got %q and %q, want %q", detail, remedy, want)
+		}
+	}
+}
