@@ -65,7 +65,7 @@ func (u *untrustedProxy) update(clients []recent.Row, trusted []netip.Prefix, no
 	}
 	switch {
 	case total < minProxySample:
-	case 2*proxied <= total:
+	case proxied <= total-proxied: // no majority
 		u.since = time.Time{}
 	case u.since.IsZero():
 		u.since = now

@@ -8,7 +8,7 @@ import (
 
 // ReleaseObserver collects the results of requests during a deployment, and directs some requests
 // to the members whose new release is being judged. Its methods are called concurrently, and must
-// not block.
+// return quickly.
 type ReleaseObserver interface {
 	// Recruit returns a member of the farm that should get a request for the page, or nil. If the
 	// request has a sticky session, owner is the member that holds it, and otherwise nil. The

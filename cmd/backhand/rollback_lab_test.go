@@ -89,6 +89,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		}
 		c.onAllHosts((*packagedHost).startAgent)
 		c.waitOnAllHosts(c.checkDrain) // a new agent needs a moment to list itself
+		c.waitOnAllHosts((*packagedHost).checkDeployment)
 		c.onAllHosts(c.checkStoredState)
 		for _, h := range c.hosts {
 			c.Heal(h.Number)

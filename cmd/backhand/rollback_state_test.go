@@ -105,7 +105,7 @@ func (h *packagedHost) checkDeployment() error {
 			return fmt.Errorf("got the release %q, want %q", r.Labels["version"], h.release)
 		}
 	}
-	isOwnFailure := func(f status.Finding) bool { return f.Kind == "deploy" && strings.Contains(f.Text, h.name) }
+	isOwnFailure := func(f status.Finding) bool { return strings.HasPrefix(f.Text, "this host is out of service") }
 	if h.hasFailedDeploy && !slices.ContainsFunc(view.Findings, isOwnFailure) {
 		return fmt.Errorf("the failed deployment is missing from the findings %+v", view.Findings)
 	}
@@ -215,11 +215,15 @@ func (c *packagedCluster) checkDrain(h *packagedHost) error {
 		return nil
 	}
 	view, err := h.control().View(c.t.Context())
+	reason := drainReason
+	if h.hasFailedDeploy {
+		reason = "deploy broken"
+	}
 	isDrained := func(r status.Row) bool {
-		return r.Self && r.State == status.Draining && strings.Contains(r.Why, drainReason)
+		return r.Self && r.State == status.Draining && strings.Contains(r.Why, reason)
 	}
 	if err == nil && !slices.ContainsFunc(view.Rows, isDrained) {
-		err = fmt.Errorf("not drained for %s: %+v", drainReason, view.Rows)
+		err = fmt.Errorf("not drained for %s: %+v", reason, view.Rows)
 	}
 	return err
 }

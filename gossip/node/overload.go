@@ -124,9 +124,13 @@ func (m *Meter) judgeBacklog(b backlog) {
 	case b.age() <= youngBacklog && b.isHuge() && b.isLong() && e.isSaturated():
 		m.startLimit(l.base, reasonHuge) // clients that wait for each response soon arrive no faster
 	case b.age() > max(youngBacklog, l.suspension) && b.staysSlow():
-		m.startLimit(b.working/2, reasonStaysSlow) // demand has grown too slowly to show
+		m.startLimit(b.trialLimit(), reasonStaysSlow) // demand has grown too slowly to show
 	}
 }
+
+// trialLimit is the limit to try for a backlog without a known cause. It is low enough to show
+// whether the origin recovers.
+func (b backlog) trialLimit() int { return b.working / 2 }
 
 // judgeSuspendedBacklog is judgeBacklog after a stall, or after a trial has refuted a limit.
 func (m *Meter) judgeSuspendedBacklog(b backlog) {
@@ -136,7 +140,7 @@ func (m *Meter) judgeSuspendedBacklog(b backlog) {
 		m.startLimit(l.base, reasonSaturated)
 	case m.updatedAt > l.until && b.staysSlow():
 		// Only a trial can tell whether the slowness is the cause of the backlog or its effect.
-		m.startLimit(b.working/2, reasonStaysSlow)
+		m.startLimit(b.trialLimit(), reasonStaysSlow)
 	case !wasStall && b.working > outgrownBacklog*l.tolerated && b.isLong() && m.evidence.isClearlySlow():
 		m.startLimit(l.tolerated, reasonOutgrown)
 	}

@@ -11,6 +11,7 @@
 //	record.go        the state of one name, and which of two records wins
 //	store.go         records on disk, per CA
 //	files.go         certificate files that stay in use until a certificate is issued
+//	temporary.go     the self-signed certificate of a name that awaits its first one
 //	handover.go      the state that an upgrade passes to the new process
 //	order.go         which node orders and when: renewal windows and backoff
 //	precheck.go      the test of a challenge at the published addresses before an order
