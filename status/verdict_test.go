@@ -85,7 +85,7 @@ func TestVerdict(t *testing.T) {
 		}, "1 A deployment has failed or is stuck | : a deployment failed on www2"},
 		{"a dead node has left DNS", func(s *simCluster) {
 			s.silent["www2"], s.info.Findings = true, []Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
-		}, "1 Serving requests, but www2 is silent | www2: no beats received | : www2 has left DNS"},
+		}, "1 Serving requests, but www2 is silent | www2: no beats received"},
 		{"agent receives no beats", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 lb receives no beats | : all fell silent"},

@@ -202,7 +202,7 @@ func FuzzCutDNSKey(f *testing.F) {
 		if _, err := wire.ParseKeys([]byte(keys)); err != nil {
 			return
 		}
-		rest, key := cutDNSKey([]byte(keys + "\n" + testSecret + "\nc2hvcnQ=\n"), true)
+		rest, key := cutDNSKey([]byte(keys+"\n"+testSecret+"\nc2hvcnQ=\n"), true)
 		if key != "c2hvcnQ=" || string(rest) != keys+"\n"+testSecret+"\n" {
 			t.Errorf("got %q and %q", rest, key)
 		}
