@@ -22,7 +22,7 @@ jobs:
         part: [static, tests, simulations, readme, bench] # together, all of .ci/run
     # Pull requests get root on the runner, so use only disposable runners, and no secrets.
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
       # The tests create network namespaces, and cgroups for systemd and podman. --init reaps the
