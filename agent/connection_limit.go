@@ -22,10 +22,11 @@ import (
 const findingConnLimit = "room"
 
 const (
-	connLimitInterval   = 250 * time.Millisecond
-	connLimitFindingTTL = 10 * time.Minute
-	memoryPerConn       = 128 << 10 // estimate: buffers on both sides, TLS, stacks, kernel
-	minConnLimit        = 64        // allowed regardless of free memory
+	connLimitInterval     = 250 * time.Millisecond
+	idleConnLimitInterval = 2 * connLimitInterval // see updateInterval
+	connLimitFindingTTL   = 10 * time.Minute
+	memoryPerConn         = 128 << 10 // estimate: buffers on both sides, TLS, stacks, kernel
+	minConnLimit          = 64        // allowed regardless of free memory
 )
 
 // connLimiter derives the proxy's connection limit and HTTP/2 memory budget from the process's file
@@ -67,7 +68,7 @@ func (r *connLimiter) Run(ctx context.Context) {
 // updateInterval is longer while the open connections are far below the lowest possible limit.
 func (r *connLimiter) updateInterval() time.Duration {
 	if r.prevConns < minConnLimit/2 {
-		return idleSnapshotInterval
+		return idleConnLimitInterval
 	}
 	return connLimitInterval
 }

@@ -139,7 +139,7 @@ func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	case c.Level == status.LevelErrors && c.Farm != "":
 		return detail, "run backhand errors to see the failing requests, and roll back if a release caused them"
 	case c.Farm != "" && overload >= 0:
-		return detail, "requests are queued, and backhand status shows whose; " + v.Findings[overload].Remedy
+		return detail, "requests are queued, and backhand status names the clients; " + v.Findings[overload].Remedy
 	case c.Farm != "":
 		return detail, "run backhand top to see the busiest clients and paths, and backhand errors for failures"
 	}

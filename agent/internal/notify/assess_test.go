@@ -31,8 +31,8 @@ func TestExplanationsStandAlone(t *testing.T) {
 	}}
 	v.Agent.Name = "www3"
 	for want, cause := range map[string]status.Cause{
-		"www3 has a bad release: run deploy on www3 again":                        {Finding: "deployment"},
-		"busy: requests are queued, and backhand status shows whose; add servers": {Farm: "web", What: "busy"},
+		"www3 has a bad release: run deploy on www3 again":                              {Finding: "deployment"},
+		"busy: requests are queued, and backhand status names the clients; add servers": {Farm: "web", What: "busy"},
 	} {
 		if detail, remedy := explain(v, cause); detail+": "+remedy != want {
 			t.Errorf("got %q and %q, want %q", detail, remedy, want)
