@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -62,6 +63,15 @@ func (h *host) findings() (text string) {
 		text += f.Text + "\n"
 	}
 	return text
+}
+
+// check runs the check of backhand doctor on the host.
+func (h *host) check(ctx context.Context) (state doctor.State, text string) {
+	k := &keeper{set: h.keeper.set, settings: h.settings, history: history{ours: h.keeper.history.ours}}
+	h.mu.Unlock()
+	defer h.mu.Lock()
+	state, text, _ = k.check(ctx)
+	return state, text
 }
 
 func TestDeadHostLeavesAndReturns(t *testing.T) {
@@ -248,9 +258,7 @@ func TestProviderOutage(t *testing.T) {
 		w.expectText(a.progress().Wait, "status 500")
 		w.expectText(b.findings(), "www1 is drained, but has not updated")
 
-		b.mu.Unlock()
-		state, text, _ := (&keeper{set: b.keeper.set, settings: w.settings, history: history{ours: []netip.Addr{b.addr}}}).check(t.Context())
-		b.mu.Lock()
+		state, text := b.check(t.Context())
 		w.expectText(string(state), string(doctor.Fail))
 		w.expectText(text, "status 500")
 
@@ -327,6 +335,19 @@ func TestStaleNameServerIsNamed(t *testing.T) {
 		w.stuck = nil
 		w.wait(15 * time.Second)
 		w.expectText(a.findings(), "")
+	})
+}
+
+func TestStaleNameServerHidesNoRefusedKey(t *testing.T) {
+	testCluster(t, "rfc2136", func(w *world, a, _, c *host) {
+		w.stuck = w.zone(0)
+		c.stop()
+		w.expectZone(15*time.Second, "12")
+		_, text := a.check(t.Context())
+		w.expectText(text, "the name server stuck still gives clients 192.0.2.3")
+		w.providerErr = errors.New("the key is refused")
+		_, text = a.check(t.Context())
+		w.expectText(text, "the key is refused")
 	})
 }
 
