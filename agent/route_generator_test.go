@@ -63,7 +63,9 @@ var routeSettings = []routeSetting{
 		"http://{farm}/", "http://{farm}/a/", "http://{farm}/b/", "http://{farm}/a/b/")},
 	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(both(lacksSetting("to"), lacksSetting("split")), reachesFarm)},
 
-	{key: "chain", percent: 10, values: []string{`["byRandom"]`, `["byHash client"]`}, applies: reachesFarm},
+	{key: "chain", percent: 10, applies: reachesFarm, values: []string{
+		`["byRandom"]`, `["byHash client"]`, `["bySession", "byRandom", "addSession after=c"]`,
+	}},
 	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: hasSetting("farm", "to", "split")},
 	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: hasSetting("farm", "to", "split")},
 	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: hasSetting("farm", "to", "split")},

@@ -74,6 +74,7 @@ chain = ["bySession", "byAge 6b", "byRandom", "addSession"]
 host = "features.test"
 path = "/prefix"
 to = "http://h2c/"
+chain = ["bySession", "byAge 6b", "byRandom", "addSession after=session"]
 inherit = true
 buffer = true
 hold = "2s"
