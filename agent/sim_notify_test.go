@@ -116,6 +116,7 @@ func (s *notifiedSite) isolate(h *simHost, f hostnettest.Fault) {
 }
 
 func TestSimulatedPowerLossIsNotified(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for _, hosts := range []int{2, 3} {
 		for _, hasFailover := range []bool{false, true} {
@@ -162,6 +163,7 @@ func TestSimulatedSecondLossIsNotified(t *testing.T) {
 }
 
 func TestSimulatedHostThatWasCutOffSendsNothing(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for _, outage := range []time.Duration{100 * time.Second, 115 * time.Second, 190 * time.Second} {
 		simulate(t, 1, func(c *simCluster) {
