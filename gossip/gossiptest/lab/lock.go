@@ -28,9 +28,9 @@ type testLock struct {
 	refCount int
 }
 
-// Lock acquires a machine-wide lock, shared by all packages and processes, until the test ends.
-// Integration tests use it to avoid slowing each other down; [New] calls it. It is reentrant within
-// a test and its subtests.
+// Lock acquires a machine-wide lock until the test ends. All processes with the same [os.TempDir]
+// share it. Integration tests use it to avoid slowing each other down; [New] calls it. It is
+// reentrant within a test and its subtests.
 func Lock(t testing.TB) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
