@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
@@ -173,6 +174,11 @@ func freePort(t *testing.T) string { return freeUDP(t).String() }
 func TestMain(m *testing.M) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		debug.SetGCPercent(400) // the live heap is small, and each test allocates its own agents
+	}
+	// The first TLS handshake would otherwise read the system's roots. While other tests keep the
+	// processor busy, that takes longer than the handshake's timeout.
+	if _, err := x509.SystemCertPool(); err != nil {
+		fmt.Println("cannot read the system's root certificates:", err)
 	}
 	lab.MostlyWaiting(m)
 }
