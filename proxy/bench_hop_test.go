@@ -34,10 +34,11 @@ func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 	frontLn, agentLn, idleLn := listenAt(tb, "127.0.0.2"), listenAt(tb, "127.0.0.3"), listenAt(tb, "127.0.0.4")
 	addr := func(ln net.Listener) netip.AddrPort { return netip.MustParseAddrPort(ln.Addr().String()) }
 	now := time.Now()
-	nodes := []*node.Node{{ID: idOf("front"), Name: "front", Addr: addr(frontLn), State: node.Up, Interval: time.Second, Heard: now}}
+	// The nodes send no further beats, so a short interval would make them silent.
+	nodes := []*node.Node{{ID: idOf("front"), Name: "front", Addr: addr(frontLn), State: node.Up, Interval: time.Minute, Heard: now}}
 	for name, ln := range map[string]net.Listener{"www1": agentLn, "www2": idleLn} {
 		nodes = append(nodes, &node.Node{
-			ID: idOf(name), Name: name, Addr: addr(ln), State: node.Up, Interval: time.Second, Heard: now,
+			ID: idOf(name), Name: name, Addr: addr(ln), State: node.Up, Interval: time.Minute, Heard: now,
 			Services: []node.Service{{Farm: "web", Ready: true}},
 		})
 	}

@@ -87,10 +87,11 @@ func TestAgentsOverTCP(t *testing.T) {
 	frontLn, memberLn := listen("127.0.0.2"), listen("127.0.0.3")
 	addr := func(l net.Listener) netip.AddrPort { return netip.MustParseAddrPort(l.Addr().String()) }
 	now := time.Now()
+	// The nodes send no further beats, so a short interval would make them silent.
 	nodes := []*node.Node{
-		{ID: idOf("front"), Name: "front", Addr: addr(frontLn), State: node.Up, Interval: time.Second, Heard: now},
+		{ID: idOf("front"), Name: "front", Addr: addr(frontLn), State: node.Up, Interval: time.Minute, Heard: now},
 		{
-			ID: idOf("www1"), Name: "www1", Addr: addr(memberLn), State: node.Up, Interval: time.Second, Heard: now,
+			ID: idOf("www1"), Name: "www1", Addr: addr(memberLn), State: node.Up, Interval: time.Minute, Heard: now,
 			Services: []node.Service{{Farm: "web", Ready: true}},
 		},
 	}
