@@ -3,6 +3,8 @@ package memberlist
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"log"
 	"slices"
 	"time"
 
@@ -35,6 +37,7 @@ type instance struct {
 	list       *hashicorp.Memberlist
 	keyring    *hashicorp.Keyring
 	encryption encryptionConfig
+	log        *log.Logger
 	startedAt  time.Time
 }
 
@@ -63,7 +66,8 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 		}
 	}
 	inst := &instance{
-		transport: newLibraryTransport(t), roster: newRoster(t.selfName, t.cfg.BeatPort, t.acceptsAddr), keyring: ring, encryption: s, startedAt: time.Now(),
+		transport: newLibraryTransport(t), roster: newRoster(t.selfName, t.cfg.BeatPort, t.acceptsAddr),
+		keyring: ring, encryption: s, log: t.throttledLog.stdLogger(), startedAt: time.Now(),
 	}
 	cfg := hashicorp.DefaultLANConfig()
 	cfg.Name, cfg.Label = t.selfName, t.label
@@ -78,7 +82,7 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	cfg.EnableCompression = false // messageFilter rejects compressed messages
 	cfg.UDPBufferSize, cfg.TCPTimeout, cfg.HandoffQueueDepth = udpBufferSize, streamTimeout, handoffQueueDepth
 	cfg.DNSConfigPath = "" // resolveSeeds does the DNS lookups
-	cfg.Logger = t.throttledLog.stdLogger()
+	cfg.Logger = inst.log
 	var err error
 	if inst.list, err = hashicorp.Create(cfg); err != nil {
 		_ = inst.transport.Shutdown()
@@ -114,6 +118,9 @@ func (inst *instance) tryUpdateKeys(s encryptionConfig) bool {
 // leave announces our departure to the other members, if any.
 func (inst *instance) leave() error { return inst.list.Leave(leaveTimeout) }
 
-// shutdown stops the library. Pending probes may linger for a few seconds but have no effect.
-// It ignores the error because libraryTransport.Shutdown never fails.
-func (inst *instance) shutdown() { _ = inst.list.Shutdown() }
+// shutdown stops the library and its log. Pending probes linger for a few seconds, and would report
+// working members as failed.
+func (inst *instance) shutdown() {
+	inst.log.SetOutput(io.Discard)
+	_ = inst.list.Shutdown() // libraryTransport.Shutdown never fails
+}

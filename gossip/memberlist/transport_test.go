@@ -339,6 +339,23 @@ func TestLiveKeyRotation(t *testing.T) {
 	}
 }
 
+// A change of keys replaces the library's instance. The old one can no longer send, so its errors
+// say nothing about the other members.
+func TestReplacedInstanceLogsNothing(t *testing.T) {
+	net := newNetwork(t)
+	a, b := net.start(1, nil), net.start(2, net.seed(1))
+	waitForMesh(t, a, b)
+	old := a.instance.Load()
+	a.SetKeys(newKeyring(t, wire.Permissive, key(1, 7)))
+	other := net.start(3, nil)
+	if _, err := old.list.Join([]string{other.selfName}); err == nil {
+		t.Fatal("the old instance is still running")
+	}
+	if strings.Contains(a.log.String(), other.selfName) {
+		t.Error("the old instance logged its failure")
+	}
+}
+
 func TestDepartedMembersExchangeBeats(t *testing.T) {
 	net := newNetwork(t)
 	a, b := net.start(1, nil), net.start(2, net.seed(1))
