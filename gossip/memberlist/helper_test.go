@@ -77,7 +77,8 @@ func newSerialNetwork(t *testing.T) *network {
 	if testing.Short() {
 		t.Skip("slow test with real sockets, skipped by -short")
 	}
-	return &network{t, [4]byte{127, byte(1 + rand.IntN(250)), byte(rand.IntN(256)), 0}}
+	id := lab.Port(t) // no other test has this number, even in another process
+	return &network{t, [4]byte{127, byte(id >> 8), byte(id), 0}}
 }
 
 func (n *network) addr(host int) netip.Addr {

@@ -81,12 +81,12 @@ func TestTransport(t *testing.T) {
 
 func TestIPv6(t *testing.T) {
 	net := newNetwork(t)
-	first := uint16(20000 + 100*int(net.base[1]))
+	ports := []uint16{lab.Port(t), lab.Port(t), lab.Port(t)}
 	six := func(i int) func(*Config) {
 		return func(c *Config) {
-			c.Bind = netip.AddrPortFrom(netip.IPv6Loopback(), first+2*uint16(i))
+			c.Bind, c.BeatPort = netip.AddrPortFrom(netip.IPv6Loopback(), ports[i]), lab.Port(t)
 			c.Accept = append(c.Accept, netip.MustParsePrefix("::1/128"))
-			c.Join = []gossip.Peer{{Host: "::1", Port: first}}
+			c.Join = []gossip.Peer{{Host: "::1", Port: ports[0]}}
 		}
 	}
 	nodes := []*node{net.start(1, nil, six(0)), net.start(1, nil, six(1)), net.start(1, nil, six(2))}
@@ -427,9 +427,10 @@ func TestTransportReplacement(t *testing.T) {
 		checkDelivery(t, a, after)
 	})
 	t.Run("different advertised address", func(t *testing.T) {
+		port, beatPort := lab.Port(t), lab.Port(t)
 		everywhere := func(host int, before *Transport) func(*Config) {
 			return func(c *Config) {
-				c.Bind = netip.AddrPortFrom(netip.IPv4Unspecified(), 20000+uint16(net.base[1])*2)
+				c.Bind, c.BeatPort = netip.AddrPortFrom(netip.IPv4Unspecified(), port), beatPort
 				c.Advertise, c.Before = netip.AddrPortFrom(net.addr(host), c.Bind.Port()), before
 			}
 		}
