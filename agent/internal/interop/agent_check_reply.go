@@ -71,8 +71,10 @@ type replyState struct {
 	mu              sync.Mutex
 	drained         bool      // by an operator
 	baseWeightUntil time.Time // zero before the first poll
-	readySince      time.Time // zero until "ready" is first sent
-	readySent       bool      // no more "ready" is needed
+
+	readyMu    sync.Mutex // held while the disk is used, so beats must not need it
+	readySince time.Time  // zero until "ready" is first sent
+	readySent  bool       // no more "ready" is needed
 }
 
 // recordState records whether the node is draining. It ignores Leaving.
@@ -116,8 +118,8 @@ func (w *replyState) finalWeight() int {
 
 // shouldSendReady reports whether the reply should include "ready".
 func (w *replyState) shouldSendReady(now time.Time, markers MarkerStore) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.readyMu.Lock()
+	defer w.readyMu.Unlock()
 	if w.readySent {
 		return false
 	}

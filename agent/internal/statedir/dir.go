@@ -7,6 +7,8 @@
 //   - A load balancer works without a disk. Unreadable files count as missing, and the only fatal
 //     error is a directory that another agent has locked. Without a directory nothing is saved, and
 //     each start gets a new ID.
+//   - Writes hold the mutex until the disk responds. Beats need only [Dir.ID] and [Dir.BootNumber],
+//     which never wait, so that a slow disk does not make a working host look dead.
 //   - A read returns the last saved text, whether or not it has reached the disk.
 //   - The directory stays locked during an upgrade.
 //   - Names, formats and permissions stay compatible with released agents, in both directions.
@@ -29,6 +31,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -41,10 +44,10 @@ type Dir struct {
 	id            node.ID
 	log           *slog.Logger
 	otherClusters []OtherCluster
+	boot          atomic.Uint64 // changed only with mu held
 
 	mu           sync.Mutex
-	locks        []*os.File // exclude other agents
-	boot         uint64
+	locks        []*os.File        // exclude other agents
 	contents     map[string]string // every file read or written, by name
 	reacquireErr error             // the removed directory cannot be recreated; blocks writes
 	unsaved      map[string]string // files whose write failed, by name
@@ -54,7 +57,7 @@ type Dir struct {
 // Open locks dir and loads or initializes its files. If possible, the new boot number is on
 // disk before it returns, so that no two starts announce the same one.
 func Open(dir string, now time.Time, log *slog.Logger) (*Dir, error) {
-	d := &Dir{dir: dir, log: log, boot: uint64(now.UnixMilli()), unsaved: map[string]string{}, contents: map[string]string{}}
+	d := newDir(dir, uint64(now.UnixMilli()), log)
 	if dir == "" {
 		d.id = node.NewID()
 		return d, nil
@@ -72,6 +75,12 @@ func Open(dir string, now time.Time, log *slog.Logger) (*Dir, error) {
 	return d, nil
 }
 
+func newDir(dir string, boot uint64, log *slog.Logger) *Dir {
+	d := &Dir{dir: dir, log: log, unsaved: map[string]string{}, contents: map[string]string{}}
+	d.boot.Store(boot)
+	return d
+}
+
 // ID returns the node's ID.
 func (d *Dir) ID() node.ID { return d.id }
 
@@ -82,17 +91,19 @@ func (d *Dir) Path() string { return d.dir }
 func (d *Dir) RaiseBootNumber(cloneBoot uint64, now time.Time) uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.boot = max(d.boot, cloneBoot+1, uint64(now.UnixMilli()))
-	d.write("boot", strconv.FormatUint(d.boot, 10))
-	return d.boot
+	return d.raiseBoot(max(cloneBoot+1, uint64(now.UnixMilli())))
+}
+
+// raiseBoot saves and returns a boot number of at least minimum. d.mu must be held.
+func (d *Dir) raiseBoot(minimum uint64) uint64 {
+	boot := max(d.BootNumber(), minimum)
+	d.write("boot", strconv.FormatUint(boot, 10))
+	d.boot.Store(boot)
+	return boot
 }
 
 // BootNumber returns the current boot number.
-func (d *Dir) BootNumber() uint64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.boot
-}
+func (d *Dir) BootNumber() uint64 { return d.boot.Load() }
 
 // lockDir locks the directory with flock, so the locks end with the process. It locks both the
 // directory, because a full disk has no space for a lock file, and the lock file, because older
@@ -138,7 +149,7 @@ func (d *Dir) Recreate() (recreated bool, err error) {
 	}
 	maps.Copy(d.unsaved, d.contents)
 	// After an upgrade these two are not in contents.
-	d.unsaved["id"], d.unsaved["boot"] = d.id.String(), strconv.FormatUint(d.boot, 10)
+	d.unsaved["id"], d.unsaved["boot"] = d.id.String(), strconv.FormatUint(d.BootNumber(), 10)
 	return true, nil
 }
 
@@ -187,8 +198,7 @@ func (d *Dir) load() {
 	d.id = id
 	last, _ := read(d, "boot", parseBoot)
 	// A clock that was set back must not make this start look older than the previous one.
-	d.boot = max(d.boot, last+1)
-	d.write("boot", strconv.FormatUint(d.boot, 10))
+	d.raiseBoot(last + 1)
 }
 
 func parseBoot(text string) (uint64, error) { return strconv.ParseUint(text, 10, 48) }

@@ -35,8 +35,8 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 	if second.id != first.id || third.id != first.id {
 		t.Errorf("ids differ: %v, %v, %v", first.id, second.id, third.id)
 	}
-	if !(first.boot < second.boot && second.boot < third.boot) {
-		t.Errorf("boot numbers do not increase: %d, %d, %d", first.boot, second.boot, third.boot)
+	if !(first.BootNumber() < second.BootNumber() && second.BootNumber() < third.BootNumber()) {
+		t.Errorf("boot numbers do not increase: %d, %d, %d", first.BootNumber(), second.BootNumber(), third.BootNumber())
 	}
 }
 
@@ -57,8 +57,8 @@ func TestStateRenamesCorruptFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := openTestState(t, dir, time.Now())
-			if s.id == (node.ID{}) || s.boot == 0 {
-				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.boot)
+			if s.id == (node.ID{}) || s.BootNumber() == 0 {
+				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.BootNumber())
 			}
 			if _, ok := s.LoadSpeed(); ok {
 				t.Error("a corrupt or missing speed counts as measured")
@@ -119,8 +119,8 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	}
 	s.Close()
 	again := openTestState(t, dir, time.UnixMilli(1))
-	if again.LoadMemberState() != node.Draining || again.boot <= s.boot {
-		t.Errorf("after a restart: %v, boot %d, before %d", again.LoadMemberState(), again.boot, s.boot)
+	if again.LoadMemberState() != node.Draining || again.BootNumber() <= s.BootNumber() {
+		t.Errorf("after a restart: %v, boot %d, before %d", again.LoadMemberState(), again.BootNumber(), s.BootNumber())
 	}
 }
 

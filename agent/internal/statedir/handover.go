@@ -22,7 +22,7 @@ type stateHandover struct {
 func (d *Dir) HandOver(e *upgrade.Handover) (resume func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	e.Put("state", stateHandover{d.id.String(), d.boot, len(d.locks), d.unsaved})
+	e.Put("state", stateHandover{d.id.String(), d.BootNumber(), len(d.locks), d.unsaved})
 	for i, f := range d.locks {
 		e.PutFile(fmt.Sprint("lock ", i), f)
 	}
@@ -37,7 +37,8 @@ func Inherit(dir string, e *upgrade.Handover, log *slog.Logger) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid node id from the old process: %w", err)
 	}
-	d := &Dir{dir: dir, log: log, id: id, boot: saved.Boot, unsaved: map[string]string{}, contents: map[string]string{}}
+	d := newDir(dir, saved.Boot, log)
+	d.id = id
 	maps.Copy(d.unsaved, saved.Unkept)
 	for i := range saved.Locks {
 		d.locks = append(d.locks, e.TakeFile(fmt.Sprint("lock ", i)))
