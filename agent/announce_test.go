@@ -56,9 +56,15 @@ func listenForBeats(t *testing.T, to string) <-chan node.Node {
 func TestEachChangeIsAnnouncedImmediately(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }))
+	at := freePort(t) // stays reserved while the origin is down
+	ln, err := net.Listen("tcp", at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hello := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })
+	origin := &httptest.Server{Listener: ln, Config: &http.Server{Handler: hello}}
+	origin.Start()
 	defer origin.Close()
-	at := strings.TrimPrefix(origin.URL, "http://")
 	_, port, _ := net.SplitHostPort(freePort(t))
 	to := "239.255.58.4:" + port + ",0"
 	file := fmt.Sprintf(`{head}
@@ -105,7 +111,6 @@ capacity = CAPACITY
 	do(f.Reload)
 	next("after a capacity change", "the new capacity", func(n *node.Node) bool { return n.Services[0].Slots == 7 })
 
-	ln := origin.Listener
 	_ = ln.Close()
 	if status, _ := f.get("/"); status != http.StatusBadGateway && status != http.StatusServiceUnavailable {
 		t.Errorf("without an origin: got status %d, want 502 or 503", status)

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // stepTimeout is the timeout for events that should happen at once. It is generous, to
@@ -124,7 +126,8 @@ func (s *recordedConn) reset() {
 // listen accepts connections as an origin until the test ends.
 func (l *connRecorder) listen(t *testing.T) net.Addr {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	// The port is reserved, so that no other test gets it after originStops.
+	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", lab.Port(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
