@@ -32,6 +32,7 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 	defer wg.Wait()
 	for _, r := range []struct{ version, shownAs string }{
 		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"}, {"1.4", "v1.4.0"}, {"1.5", "v1.5.0"},
+		{"1.6", "v1.6.0"},
 	} {
 		wg.Go(func() {
 			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
