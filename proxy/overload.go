@@ -21,6 +21,9 @@ import (
 func (at *attempt) admitAtOrigin() bool {
 	job := node.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
+	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
+		job.Class = node.Mix(job.Class)
+	}
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}

@@ -6,6 +6,8 @@ import "time"
 type waiter struct {
 	requestStart // when it was admitted
 	admitted     bool
+	isEarly      bool    // see Meter.admitEarly
+	seconds      float64 // the typical time of its path
 	wake         func()
 }
 
@@ -34,17 +36,20 @@ func (m *Meter) working() int { return m.active() - m.light }
 
 // countArrival counts a request that is not a stream, and queues it if necessary.
 func (m *Meter) countArrival(r *Metered, job *Job) {
+	m.paths.keepsKnown = m.limiter.limit > 0 || m.evidence.elapsed > 0
 	r.path, r.typical = m.paths.find(job)
 	r.isSolo = r.path.inFlight == 0
 	cost := m.relativeCost(r.typical)
-	r.light = cost <= lightPageCost || job.File && (cost <= lightFileCost || r.typical.samples == 0) ||
-		m.limiter.limit > 0 && r.path != m.busiest && r.typical.hasOwnWorkers()
+	r.path.inFlight++
+	r.light = cost <= lightPageCost || job.File && (cost <= lightFileCost || r.typical.samples == 0)
+	if !r.light && m.limiter.limit > 0 && r.typical.ownWorkers.take() {
+		r.light, r.hasOwnWorker = true, true
+	}
 	if r.light {
 		m.light++
-		r.path.inFlight++
 		return
 	}
-	if m.busiest == nil || r.path.inFlight >= m.busiest.inFlight {
+	if m.busiest == nil || r.path.inFlight > m.busiest.inFlight {
 		m.busiest = r.path
 	}
 	r.mayBePoll = !job.Page && r.typical.seconds > maxWorkSeconds
@@ -54,43 +59,33 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 			expected += unknownSeconds
 		}
 		m.evidence.addArrival(m.updatedAt, expected)
-		if m.isAtLimit() && m.mustQueue(r) {
-			if m.queue == nil {
-				m.queue = new(FairQueue[waiter])
-			}
-			r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
+		if m.isAtLimit() {
+			m.enqueue(r)
 		}
 	}
-	r.path.inFlight++
-	if r.isFile {
-		m.costlyFiles++
+}
+
+// enqueue adds a request to the queue. Rare paths count as one, unless one has a backlog of its own.
+func (m *Meter) enqueue(r *Metered) {
+	if m.queue == nil {
+		m.queue = new(FairQueue[waiter])
 	}
+	path := r.typical
+	if r.path.inFlight > m.limiter.limit {
+		path = r.path
+	}
+	r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{seconds: path.seconds}, QueueGroups{})
+	r.entry.path = path.key
 }
 
 // isAtLimit reports whether the origin has as many requests as the limit allows.
 func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= m.limiter.limit }
 
-// mustQueue reports whether a new request has to wait at the limit. A file does so only if costly
-// files, such as generated thumbnails, fill the limit by themselves. If one path makes up most of
-// the backlog, it may have workers of its own, so the others pass until they are a crowd too. Far
-// costlier ones do not, because a few of them would fill the limit.
-func (m *Meter) mustQueue(r *Metered) bool {
-	const (
-		crowdLimits = 2   // a crowd, as a multiple of the limit
-		maxMinority = 0.5 // the other paths' requests, relative to those of the busiest
-		maxCost     = 4   // of another path, likewise
-	)
-	crowd, others := crowdLimits*m.limiter.limit, m.working()+m.queue.Len()-m.busiest.inFlight
-	if r.isFile {
-		return m.costlyFiles >= crowd
-	}
-	hasMainPath := m.busiest != &m.paths.rarePages && float64(others) <= maxMinority*float64(m.busiest.inFlight)
-	return !hasMainPath || r.path == m.busiest || others >= crowd || r.typical.seconds > maxCost*m.busiest.seconds
-}
-
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
 	for m.queue.Len() > 0 && !m.isAtLimit() {
+		// A limit that fails its trial soon ends, and until then no path should wait longest.
+		m.queue.comparesPaths = m.limiter.hasHeld
 		m.admitEntry(m.queue.Next(m.createdAt.Add(m.updatedAt), nil))
 	}
 }

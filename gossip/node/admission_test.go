@@ -43,30 +43,112 @@ func admitJobs(m *Meter, now time.Time, job Job, n int) (all []Metered, queued i
 	return all, queued
 }
 
-func TestBacklogOfOneClassDoesNotQueueOthers(t *testing.T) {
-	m := limitedMeter()
-	if _, queued := admit(m, at(0), 1, 30); queued != 26 {
-		t.Errorf("%d of 30 logins were queued, want 26", queued)
+// learnTime gives a class a typical time.
+func learnTime(m *Meter, job Job, seconds float64) *pathTime {
+	own, _ := m.paths.find(&job)
+	for range 100 {
+		own.addSample(seconds, math.Log(seconds), false)
 	}
-	if _, queued := admit(m, at(0), 2, 10); queued != 2 {
-		t.Errorf("%d of 10 pages were queued, want those beyond twice the limit", queued)
+	return own
+}
+
+func TestOtherPathWaitsButGoesFirst(t *testing.T) {
+	m := limitedMeter()
+	learnTime(m, Job{Class: Mix(1)}, 0.1)
+	learnTime(m, Job{Class: Mix(2)}, 0.1)
+	logins, _ := admit(m, at(0), Mix(1), 30)
+	logins[0].End(at(0.1), Completed, 0, false)
+	pages, queued := admit(m, at(0.1), Mix(2), 10)
+	if queued != 10 {
+		t.Fatalf("%d of 10 pages were queued, want all", queued)
+	}
+	logins[1].End(at(0.1), Completed, 0, false)
+	if !pages[0].entry.Value.admitted {
+		t.Error("a login has got the free place, want the first page")
 	}
 }
 
-func TestClassThatKeepsItsSpeedIsNotQueued(t *testing.T) {
-	for took, want := range map[float64]int{0.1: 0, 0.3: 20} {
+// Logins take three times as long as usual.
+func TestPathEarnsPlacesByKeepingItsSpeed(t *testing.T) {
+	pages, logins := Mix(1), Mix(2)
+	m := limitedMeter()
+	path := learnTime(m, Job{Class: pages}, 0.1)
+	learnTime(m, Job{Class: logins}, 0.1)
+	admit(m, at(0), logins, 30)
+	places := func(slowdown float64, responses int) int {
+		for range responses {
+			m.congestion.add(math.Log(3), 0.1)
+			m.compareWithOtherPaths(&Metered{typical: path, light: true}, math.Log(slowdown))
+		}
+		all, queued := admit(m, at(0), pages, 50)
+		for i := range all {
+			all[i].End(at(0), GaveUp, 0, false)
+		}
+		return len(all) - queued
+	}
+	for _, step := range []struct {
+		name            string
+		slowdown        float64
+		responses, want int
+	}{
+		{"as slow as the logins", 3, 100, 0},
+		{"a few very quick responses", 0.2, 4, 0},
+		{"many at the usual speed, of which few are open at once", 1, 1000, 3},
+		{"one slow response", 3, 1, 0},
+	} {
+		if got := places(step.slowdown, step.responses); got != step.want {
+			t.Errorf("%s: %d requests passed the queue, want %d", step.name, got, step.want)
+		}
+	}
+}
+
+// Searches of 0.1 s fill the limit of 4 and the queue. Their clients have used the server most.
+func TestCheapPageTakesItsTurnInAdvance(t *testing.T) {
+	crawler, visitor := QueueGroups{Kind: 1}, QueueGroups{Network: 2, Kind: 2}
+	for _, tc := range []struct {
+		name           string
+		seconds        float64
+		groups, waiter QueueGroups // of the pages, and of one of the searches
+		earlier, want  int         // pages that are waiting, and that start of 20
+	}{
+		{"up to twice the limit", 0.03, visitor, crawler, 0, 8},
+		{"a first page that looks like the crawler", 0.03, crawler, crawler, 0, 8},
+		{"as costly as the searches", 0.1, visitor, crawler, 0, 0},
+		{"a visitor's search is waiting", 0.03, crawler, visitor, 0, 0},
+		{"its own path has a backlog", 0.03, crawler, crawler, 8, 0},
+	} {
 		m := limitedMeter()
-		admit(m, at(0), 1, 30)
-		for round := range 2 {
-			pages, _ := admit(m, at(float64(round)*took), 2, 7)
-			for i := range pages {
-				pages[i].End(at(float64(round+1)*took), Completed, 0, false)
-			}
+		learnTime(m, Job{Class: Mix(1)}, 0.1)
+		learnTime(m, Job{Class: Mix(2)}, tc.seconds)
+		searches, _ := admit(m, at(0), Mix(1), 100)
+		m.queue.shares.add(crawler, 0, 50)
+		for i := 4; i < len(searches); i++ {
+			searches[i].SetGroups(crawler)
 		}
-		admit(m, at(2*took), 0, 30) // the backlog now has two classes
-		if _, queued := admit(m, at(2*took), 2, 20); queued != want {
-			t.Errorf("after pages of %v s, %d were queued, want %d", took, queued, want)
+		searches[50].SetGroups(tc.waiter)
+		earlier, _ := admit(m, at(0), Mix(2), tc.earlier)
+		for i := range earlier {
+			earlier[i].entry.groups = tc.groups
 		}
+		for range 20 {
+			page, _ := admit(m, at(0), Mix(2), 1)
+			page[0].SetGroups(tc.groups)
+		}
+		if got := m.working() - 4; got != tc.want {
+			t.Errorf("%s: %d pages have started, want %d", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestCrawlerDisplacesNoKnownPathDuringALimit(t *testing.T) {
+	m := limitedMeter()
+	home := Job{Class: Mix(0)}
+	learnTime(m, home, 0.1)
+	for i := range uint64(1000) {
+		admitJobs(m, at(0), Job{Class: Mix(i + 1), Page: true}, 1)
+	}
+	if own, _ := m.paths.find(&home); own.samples == 0 {
+		t.Error("the home page's typical time is lost")
 	}
 }
 
@@ -108,7 +190,7 @@ func TestOnlyRequestsThatNeedAWorkerAreQueued(t *testing.T) {
 		{"a new page in a browser", Job{Page: true}, 0, 20},
 		{"a new file", Job{File: true}, 0, 0},
 		{"a file from a slow disk", Job{File: true}, 0.04, 0},
-		{"generated thumbnails", Job{File: true}, 0.3, 12},
+		{"generated thumbnails", Job{File: true}, 0.3, 20},
 	} {
 		m := limitedMeter()
 		admit(m, at(0), 1, 10)

@@ -14,6 +14,8 @@ type FairQueue[T any] struct {
 	added   uint64
 	shares  *admissionShares // nil until a request has waited
 
+	comparesPaths bool // see QueueEntry.path
+
 	// Recent means over the requests that have waited:
 	gaveUp   float64       // the share whose clients gave up
 	timeout  time.Duration // how long those clients waited
@@ -24,6 +26,7 @@ type FairQueue[T any] struct {
 type QueueEntry[T any] struct {
 	Value  T
 	groups QueueGroups
+	path   uint32 // a hash; of requests in equally heavy groups, a heavy path goes last
 	number uint64
 	since  time.Time
 }
@@ -60,7 +63,7 @@ func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEnt
 	if q.added++; q.shares == nil {
 		q.shares = new(admissionShares)
 	}
-	e := &QueueEntry[T]{value, groups, q.added, now}
+	e := &QueueEntry[T]{Value: value, groups: groups, number: q.added, since: now}
 	q.entries = append(q.entries, e)
 	return e
 }
@@ -69,9 +72,9 @@ func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEnt
 func (q *FairQueue[T]) Admit(e *QueueEntry[T]) {
 	q.Remove(e)
 	if e.groups.File {
-		q.shares.add(e.groups, 1.0/32)
+		q.shares.add(e.groups, e.path, 1.0/32)
 	} else {
-		q.shares.add(e.groups, 1)
+		q.shares.add(e.groups, e.path, 1)
 	}
 	q.gaveUp -= q.gaveUp / queueMemory
 }
@@ -84,13 +87,15 @@ func (q *FairQueue[T]) Finish(e *QueueEntry[T], took time.Duration) {
 		mean := cmp.Or(s.pageSeconds, seconds)
 		seconds = min(seconds, maxPages*mean)
 		s.pageSeconds = mean + (seconds-mean)/(2*queueMemory)
-		s.add(e.groups, float32(seconds/mean-1))
+		s.add(e.groups, e.path, float32(seconds/mean-1))
 	}
 }
 
 const (
 	// queueMemory is the number of requests over which a FairQueue averages.
 	queueMemory = 32
+	// scannedEntries bounds the work in a long queue.
+	scannedEntries = 256
 	// minClientTimeout is the wait from which a client that leaves has probably timed out.
 	minClientTimeout = time.Second
 	// maxNavigationWait is the wait from which the newest of equal navigations goes first. As many
@@ -132,9 +137,8 @@ func (q *FairQueue[T]) Remove(e *QueueEntry[T]) {
 // takes precedence over the queue's own order.
 func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T]) {
 	// Of a long queue, examine the newest requests and an equally large sample of the others.
-	const scanned = 256
-	older := len(q.entries) - scanned
-	var bestRank int
+	older := len(q.entries) - scannedEntries
+	var bestRank, bestPathRank int
 	var bestExcess float32
 	var oldest time.Duration // of the requests that tie with best
 	overdue := 0             // of those, the navigations that have waited too long
@@ -143,10 +147,14 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 		if rank != nil {
 			r = rank(e.Value)
 		}
-		excess := q.shares.excess(e.groups)
-		order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess))
+		excess, pathRank := q.shares.excess(e.groups), 0
+		if q.comparesPaths {
+			pathRank = q.shares.rankPath(e.path)
+		}
+		order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess), pathRank-bestPathRank)
 		if best == nil || order < 0 {
-			best, bestRank, bestExcess, oldest, overdue, order = e, r, excess, now.Sub(e.since), 0, 0
+			best, bestRank, bestExcess, bestPathRank = e, r, excess, pathRank
+			oldest, overdue, order = now.Sub(e.since), 0, 0
 		}
 		if order == 0 {
 			if e.groups.Navigation && now.Sub(e.since) > maxNavigationWait {
@@ -158,7 +166,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 			}
 		}
 		if i < older {
-			i = min(i+older/scanned, older-1)
+			i = min(i+older/scannedEntries, older-1)
 		}
 	}
 	return best
@@ -176,19 +184,21 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 // admissionShares holds each group's recent use of the server, in average pages. Counting its
 // waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
-	networks, kinds [queueBuckets]float32
-	standings       [numStandings]float32
-	total           float32
-	pageSeconds     float64 // recent mean time at the server
+	networks, kinds, paths [queueBuckets]float32
+	standings              [numStandings]float32
+	total                  float32
+	pageSeconds            float64 // recent mean time at the server
 }
 
 const queueBuckets, numStandings = 1024, 4
 
-// add charges the groups for so many pages. A negative number corrects an earlier charge.
-func (s *admissionShares) add(g QueueGroups, pages float32) {
+// add charges the groups and the path for so many pages. A negative number corrects an earlier
+// charge.
+func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 	const halfLife = 64 // pages
 	for _, share := range [...]*float32{
-		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.standings[g.Standing%numStandings], &s.total,
+		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.standings[g.Standing%numStandings],
+		&s.paths[path%queueBuckets], &s.total,
 	} {
 		*share = max(*share+pages, 0)
 	}
@@ -197,11 +207,25 @@ func (s *admissionShares) add(g QueueGroups, pages float32) {
 		for i := range queueBuckets {
 			s.networks[i] /= 2
 			s.kinds[i] /= 2
+			s.paths[i] /= 2
 		}
 		for i := range s.standings {
 			s.standings[i] /= 2
 		}
 	}
+}
+
+// rankPath sorts paths into light (0), medium and heavy ones. A finer order would keep changing the
+// mix of requests, which spoils the limiter's trials.
+func (s *admissionShares) rankPath(path uint32) int {
+	const mediumShare, heavyShare = 1.0 / 16, 1.0 / 4
+	switch pages := s.paths[path%queueBuckets]; {
+	case pages > heavyShare*s.total:
+		return 2
+	case pages > mediumShare*s.total:
+		return 1
+	}
+	return 0
 }
 
 // excess returns how far a request's groups are above an eighth of the total. Without that

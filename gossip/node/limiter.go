@@ -70,6 +70,7 @@ type limiter struct {
 	abandoned         int           // requests at this limit whose clients gave up
 	hasOrphans        bool          // the origin may still work on earlier requests without a client
 
+	hasHeld     bool          // a limit has passed a trial in this overload
 	provenUntil time.Duration // until then, a new backlog needs no further evidence
 	reachedAt   time.Duration // when the limit was last reached
 	respondedAt time.Duration // the last response, or the last time at which none was awaited
@@ -96,6 +97,7 @@ func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/
 func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 	l.enter(limitHolding, limit, now)
 	l.current, l.until, l.lostRate = measured, now+period, 0
+	l.hasHeld = true
 }
 
 // suspend ends a limit that a trial has refuted.

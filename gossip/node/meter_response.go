@@ -72,8 +72,8 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 		m.costSamples = min(m.costSamples+1, costMemory)
 		m.meanCost += (min(typical.seconds, maxCostJump*cmp.Or(m.meanCost, typical.seconds)) - m.meanCost) / m.costSamples
 	}
-	if r.concurrency > max(normal, l.limit) {
-		typical.addBacklogSample(slowdown)
+	if isWork && (l.limit > 0 || e.elapsed > 0) {
+		m.compareWithOtherPaths(r, slowdown)
 	}
 	if !known || r.light {
 		return

@@ -22,6 +22,7 @@ type Metered struct {
 	entry                    *QueueEntry[waiter] // nil if it was not queued
 	pinned, waiting          bool
 	isFile, light, mayBePoll bool
+	hasOwnWorker             bool // it is light only because of typical.ownWorkers
 	isSolo                   bool // no other request for its path was in flight when it began
 	waitedLong               bool // its response time is therefore meaningless
 	waitingSince             time.Duration
@@ -41,7 +42,9 @@ func (r *Metered) Queued() bool { return r.entry != nil }
 func (r *Metered) SetGroups(g QueueGroups) {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
+	g.File = false // a file waits here only if it costs about as much as a page
 	r.entry.groups = g
+	r.meter.admitEarly()
 }
 
 // OnAdmit calls wake when a Queued request may be sent, at once if it already may. wake must not

@@ -164,6 +164,7 @@ func (m *Meter) startLimit(limit int, reason limitReason) {
 	l := &m.limiter
 	l.enter(limitLowering, limit, m.updatedAt)
 	l.reason, l.respondedAt = reason, m.updatedAt
+	l.hasHeld = false
 	l.pageSeconds = cmp.Or(m.meanCost, m.paths.rareFiles.seconds) // it may serve only files
 	l.responseGap = l.pageSeconds / m.slots
 	if l.previous.responses() >= minMeanSamples {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"fmt"
 	"testing"
 )
 
@@ -121,6 +122,81 @@ func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 			})
 			wantAtMost(t, "failed share of the visitors", failed.mean(), 0.03)
 			wantAtMost(t, "visitors' time relative to the crawler's", times.mean(), 0.2)
+		})
+	}
+}
+
+// A crawler asks for the visitors' pages, and for up to two other paths with the same workers. A
+// monitor looks like the crawler, but has a path of its own.
+func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
+	for name, c := range map[string]struct {
+		costs  []float64 // of the other paths, in pages
+		isFile bool
+	}{
+		"searches":                 {costs: []float64{1}},
+		"costly searches":          {costs: []float64{3}},
+		"cheap and costly reports": {costs: []float64{0.3, 2}},
+		"thumbnails":               {costs: []float64{1}, isFile: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.paths = []int{1, s.paths}[s.rng.IntN(2)]
+				stranger := QueueGroups{Kind: 1, Standing: 1}
+				visitors := s.arrive(modelClients{load: 0.35})
+				monitor := s.arrive(modelClients{load: 0.02, path: 2 * otherPath, groups: stranger})
+				var others []*modelClients
+				for i, cost := range c.costs {
+					other := s.arrive(modelClients{load: 0.03 / cost, path: otherPath + uint64(i), groups: stranger, patience: 30})
+					other.groups.File, other.serve = c.isFile, func(done func()) { s.compute(cost*s.drawTime(), done) }
+					others = append(others, other)
+				}
+				s.runFor(120)
+				s.arrive(modelClients{load: 3, groups: stranger, patience: 30})
+				s.runFor([]float64{0, 60}[s.rng.IntN(2)])
+				for i, other := range others {
+					other.load = 1.2 / c.costs[i]
+				}
+				s.runFor(60)
+				s.measure(120, visitors, monitor)
+				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
+				if s.paths == 1 { // otherwise many of the crawler's paths are as light as the monitor's
+					wantAtMost(t, "failed share of the monitor", monitor.failedShare(), 0.1)
+				}
+			})
+		})
+	}
+}
+
+// Logins flood their pool. The pages need none of its workers, and their clients look the same.
+func TestPathWithOwnWorkersPassesABacklog(t *testing.T) {
+	for _, c := range []struct {
+		cost        float64 // of a page, in logins
+		concurrency float64 // of the pages, relative to the pool
+		isLate      bool    // the pages pause while the limit begins
+	}{
+		{0.4, 0.2, true}, {0.4, 4, false}, {0.4, 2, true}, {1, 0.2, true}, {1, 4, false}, {3, 0.2, true},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			wantMeanAtMost(t, "time in the queue, in logins", 0.5, func(s *modelSite) float64 {
+				s.paths = 1
+				logins := s.arrive(modelClients{load: 0.3, patience: 30})
+				pages := s.arrive(modelClients{load: 0.2 / c.cost, path: otherPath, serve: func(done func()) {
+					s.after(c.cost*s.drawTime(), done)
+				}})
+				s.runFor(120)
+				if c.isLate {
+					pages.load = 0
+					s.runFor(5)
+				}
+				logins.load = 3
+				s.runFor(30)
+				pages.load = c.concurrency / c.cost
+				s.runFor(60)
+				s.measure(60, pages)
+				wantAtMost(t, "failed share", pages.failedShare(), 0.01)
+				return pages.queued / pages.served / s.pageTime
+			})
 		})
 	}
 }

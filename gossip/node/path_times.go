@@ -11,6 +11,9 @@ type pathTable struct {
 	pages                [96]pathTime
 	files                [32]pathTime
 	rarePages, rareFiles pathTime
+	// keepsKnown is set during a backlog or a limit. A crawler's requests then hold most entries,
+	// and no typical time can be learned again.
+	keepsKnown bool
 }
 
 // pathTime is an entry of a pathTable.
@@ -24,8 +27,8 @@ type pathTime struct {
 	variance         float64 // of their logarithms
 	missSeconds      float64 // their recent mean without cache hits
 
-	soloSeconds    float64 // the time of the last request that found the path idle; see crowdSlowdown
-	quickInBacklog float64 // recent share of the responses in a backlog that were as quick as usual
+	soloSeconds float64 // the time of the last request that found the path idle; see crowdSlowdown
+	ownWorkers  ownWorkers
 }
 
 func (t *pathTable) rare(isFile bool) *pathTime {
@@ -43,7 +46,7 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	}
 	const ways = 4
 	first := int(uint32(job.Class) % uint32(len(entries)-ways+1))
-	if own = claimEntry(entries[first:first+ways], uint32(job.Class>>32)); own == nil {
+	if own = claimEntry(entries[first:first+ways], uint32(job.Class>>32), t.keepsKnown); own == nil {
 		return rare, rare
 	}
 	// A crowd on a new path may be long polls, about which other paths say nothing.
@@ -56,8 +59,8 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 }
 
 // claimEntry returns the entry with the key. If there is none, it replaces the least used one. It
-// returns nil if all have requests in flight.
-func claimEntry(entries []pathTime, key uint32) (least *pathTime) {
+// returns nil if all have requests in flight, or are known and must be kept.
+func claimEntry(entries []pathTime, key uint32, keepKnown bool) (least *pathTime) {
 	const maxCredit = 64
 	for i := range entries {
 		p := &entries[i]
@@ -65,7 +68,8 @@ func claimEntry(entries []pathTime, key uint32) (least *pathTime) {
 			p.credit = min(p.credit+1, maxCredit)
 			return p
 		}
-		if p.inFlight == 0 && (least == nil || p.credit < least.credit) {
+		isKept := p.inFlight > 0 || (keepKnown && p.samples >= minPathSamples)
+		if !isKept && (least == nil || p.credit < least.credit) {
 			least = p
 		}
 	}
@@ -141,14 +145,3 @@ func (p *pathTime) crowdSlowdown(seconds, level, ended, slots float64) (slowdown
 	factor := seconds / p.soloSeconds / maxError
 	return math.Log(factor), factor > clearSlowdown
 }
-
-// addBacklogSample adds the slowdown of a response that began far beyond the origin's capacity.
-func (p *pathTime) addBacklogSample(slowdown float64) {
-	const memory = 16 // responses
-	if p.quickInBacklog -= p.quickInBacklog / memory; slowdown < math.Ln2/2 && p.samples >= 6 {
-		p.quickInBacklog += 1.0 / memory
-	}
-}
-
-// hasOwnWorkers reports whether the path keeps its speed while the origin has a backlog.
-func (p *pathTime) hasOwnWorkers() bool { return p.quickInBacklog > 0.5 }
