@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/internal/headers"
 )
 
 // ErrAdmitted ends admission successfully. An Admitter that needs the results of the later rules
@@ -71,15 +72,30 @@ func (r *Request) FindPage(status int, byAgent bool) (page *errorpage.Page) {
 	return page
 }
 
-// EditResponse runs the response editors, and returns the resulting Via and Body.
+// EditResponse runs the response editors, and returns the resulting Via and Body. Before that,
+// it makes a guarded response private, because a cache in front would give it to everybody.
 func (r *Request) EditResponse(res Response) (via []byte, body Body) {
 	r.response = res
+	if (r.Client.PeerTrusted || r.Client.ViaCDN) && res.Source != FromTunnel && r.isGuarded() {
+		headers.MakePrivate(res.Head)
+	}
 	for _, rule := range r.Rules {
 		if f, ok := rule.Filter.(ResponseEditor); ok {
 			f.EditResponse(r, &r.response)
 		}
 	}
 	return r.response.Via, r.response.Body
+}
+
+// isGuarded reports whether a rule admits only known clients.
+func (r *Request) isGuarded() bool {
+	return slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
+		if !rule.Has(KnownClients) {
+			return false
+		}
+		list, isList := rule.Filter.(interface{ HasEverybody() bool })
+		return !isList || !list.HasEverybody()
+	})
 }
 
 // Overrides reports whether a filter sets or removes a header. r may be nil.

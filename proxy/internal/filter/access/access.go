@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"backhand/proxy/internal/failure"
@@ -19,6 +20,7 @@ type Networks struct {
 	route    int // the index of its sets in filter.Site
 	checksum [sha256.Size]byte
 	text     string
+	hasAll   bool // it has a network /0
 }
 
 // NewNetworks describes the list of a route, and retains neither the list nor its set. Explain
@@ -29,8 +31,12 @@ func NewNetworks(route int, list []netip.Prefix, set *netset.Set) Networks {
 	if len(list) > maxShown {
 		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
 	}
-	return Networks{route, set.Checksum(), text}
+	hasAll := slices.ContainsFunc(list, func(p netip.Prefix) bool { return p.Bits() == 0 })
+	return Networks{route, set.Checksum(), text, hasAll}
 }
+
+// HasEverybody reports whether the list has all of IPv4 or IPv6, as one that opens a path does.
+func (n Networks) HasEverybody() bool { return n.hasAll }
 
 func (n Networks) Identity() string              { return string(n.checksum[:]) }
 func (n Networks) Outline() string               { return fmt.Sprint(n.checksum) }
