@@ -43,9 +43,9 @@ func IsReload(req *h1.Request) bool {
 // A reload never does, because it may arrive at another load balancer or from another address.
 // Neither does a link from a sibling domain: a plain reload would be same-origin, and a sandboxed
 // one would lose the SameSite=Strict cookies. An agent that uses this one as a static server would
-// count the page as an error, and retry the request.
+// count the page as an error, and retry the request. A download would leave the page in the tab.
 func CanReload(req *h1.Request) bool {
-	if !IsNavigation(req) || IsReload(req) {
+	if !IsNavigation(req) || IsReload(req) || mayBeDownload(headers.UnsafeString(req.Target)) {
 		return false
 	}
 	switch fetchSite(req) {
@@ -71,7 +71,8 @@ const (
 <link rel="icon" href="data:,">
 <body style="font: 1.1rem/1.5 system-ui, sans-serif; margin: 30vh 1.5rem 0; text-align: center">
 <h1 style="font-size: 1.5rem">One moment, please</h1>
-<p>This site is busy. If the page does not appear in a few seconds, reload it.</p>
+<p>This site is busy. If the page does not appear in a few seconds, reload it.
+If a download has begun, go back.</p>
 `
 	plainBody     = markup + "<script>location.reload(true)</script>\n"
 	sandboxedBody = markup + "<script>if (origin === 'null') location.reload(true)</script>\n"
