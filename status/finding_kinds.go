@@ -133,7 +133,7 @@ var findingKinds = []findingKind{
 	},
 	{
 		name:    "farm",
-		meaning: "A route's farm has no members, or none is available.",
+		meaning: "A route's farm has no members, none is available, or its application is in maintenance.",
 		fix:     "Check the farm name, the health checks and the drain state.",
 	},
 	{

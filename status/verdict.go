@@ -410,6 +410,9 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
 	} else if cs.failsChecks(f) {
 		c.Text = "All health checks of " + name + " are failing"
+		if slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance }) {
+			c.Text = "The application of " + name + " is in maintenance"
+		}
 		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
 		}

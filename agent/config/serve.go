@@ -38,6 +38,9 @@ type Serve struct {
 	CheckPort int
 	// CheckTimeout limits one health check. Default: one second.
 	CheckTimeout time.Duration
+	// CheckMaintenance says that a 503 from Check on all members is the application's maintenance
+	// mode, so that they still get requests. That always holds for the check "/".
+	CheckMaintenance bool
 	// StatusURL is a mod_status (?auto), stub_status or php-fpm page that reports busy workers.
 	StatusURL *url.URL
 	// Default selects this origin, among several, for requests that match no route.
@@ -64,6 +67,7 @@ func (p *parser) readServe(s *section) {
 	v.CheckHost = readCheckHost(s)
 	v.CheckPort = readCheckPort(s, v.Origin)
 	v.CheckTimeout = s.Duration("check_timeout", time.Second, time.Second, time.Minute)
+	v.CheckMaintenance = s.Bool("check_maintenance")
 	v.StatusURL = readPageURL(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Bool("default")
 	v.Reach = p.readConnectionSettings(s, v.Origin)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,6 +48,9 @@ const (
 	reasonTLSPrefix     = "TLS: " // follows reasonConnectPrefix
 	reasonGetPrefix     = "GET "
 	reasonTimeoutPrefix = "no answer within "
+
+	reasonUnavailable = ": 503"
+	reasonMaintenance = " (maintenance)" // follows it with serve.check_maintenance
 )
 
 // NoAnswer reports whether a health check's failure reason is a failed connection or a timeout, in
@@ -70,22 +74,38 @@ func isAccidentalStatus(reason string) bool {
 	return ok && (status == 429 || status/100 == 5 && status != 503)
 }
 
-// mayStillWork reports whether m is ineligible only because of a health check that may be wrong.
-func (m *Member) mayStillWork() bool {
-	switch {
-	case m.Node != nil:
-		s := m.Service
-		return m.Node.State == Up && !s.Ready && (NoAnswer(s.Why) || isAccidentalStatus(s.Why))
-	case m.Physical != nil:
-		s := &m.Physical.Standing
-		reason := strings.TrimSuffix(s.Why, " ("+m.Replica().Addr+")")
-		return (s.NoAnswer || s.CheckFailed && isAccidentalStatus(reason)) && !s.Off && !s.Drain && !s.Out
+// showsMaintenance reports whether a health check's failure reason is a 503 that the application
+// sends to its visitors too. From a dedicated health page, 503 takes a host out of service instead.
+func showsMaintenance(reason string) bool {
+	target, isGet := strings.CutPrefix(reason, reasonGetPrefix)
+	if strings.HasSuffix(target, reasonUnavailable+reasonMaintenance) {
+		return isGet
 	}
-	return false
+	return isGet && target == "/"+reasonUnavailable
+}
+
+// checkFailure returns the reason if m is ineligible only because of its health check.
+func (m *Member) checkFailure() (reason string, noAnswer bool) {
+	switch {
+	case m.Node != nil && m.Node.State == Up && !m.Service.Ready:
+		return m.Service.Why, NoAnswer(m.Service.Why)
+	case m.Node != nil, m.Physical == nil:
+		return "", false
+	}
+	s := &m.Physical.Standing
+	switch {
+	case s.Off, s.Drain, s.Out:
+		return "", false
+	case s.CheckFailed:
+		reason = strings.TrimSuffix(s.Why, " ("+m.Replica().Addr+")")
+	}
+	return reason, s.NoAnswer
 }
 
 // LastResort returns the members that are down only because a health check got no response, 429,
-// or a 5xx other than 503. It returns nil while the farm has any candidate that is not silent.
+// or a 5xx other than 503. If none got such a status, it includes those whose application is in
+// maintenance; see [Health.Maintenance]. It returns nil while the farm has any candidate that is
+// not silent.
 func (f *Farm) LastResort(now time.Time) []*Member {
 	if !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return nil
@@ -95,9 +115,15 @@ func (f *Farm) LastResort(now time.Time) []*Member {
 			return nil
 		}
 	}
+	hasOtherStatus := slices.ContainsFunc(f.Members, func(m *Member) bool {
+		reason, _ := m.checkFailure()
+		return isAccidentalStatus(reason) && !m.IsSilent(now)
+	})
 	var out []*Member
 	for _, m := range f.Members {
-		if m.mayStillWork() && !m.IsSilent(now) {
+		reason, noAnswer := m.checkFailure()
+		mayWork := noAnswer || isAccidentalStatus(reason) || (showsMaintenance(reason) && !hasOtherStatus)
+		if mayWork && !m.IsSilent(now) {
 			out = append(out, m)
 		}
 	}

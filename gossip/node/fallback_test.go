@@ -131,7 +131,12 @@ func TestLastResort(t *testing.T) {
 	}{
 		{"all are down", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0)}, Physicals: []Physical{app("p", down)}}, "a p"},
 		{"others were taken out of service", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Draining, refused, 0), peer(3, "c", Leaving, refused, 0)}, Physicals: outside}, "a"},
-		{"others respond with an error", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
+		{"others respond with an error", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /health: 503", 0)}}, "a"},
+		{"maintenance", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 503", 0), peer(2, "b", Up, "GET /up: 503 (maintenance)", 0), peer(3, "c", Draining, "GET /: 503", 0)}}, "a b"},
+		{"maintenance and a stopped server", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a b"},
+		{"maintenance of a static server", Parts{Physicals: []Physical{app("p", Standing{Down: true, CheckFailed: true, Why: "GET /: 503"}), app("q", Standing{Down: true, Why: "GET /: 503"})}}, "p"},
+		{"503 from one of two", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
+		{"503 beside a healthy member", Parts{Nodes: []*Node{peer(1, "a", Up, "", 0), peer(2, "b", Up, "GET /: 503", 0)}}, ""},
 		{"accidental errors", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 429", 0), peer(3, "c", Up, "GET /: 404", 0), peer(4, "d", Draining, "GET /: 500", 0)}}, "a b"},
 		{"an operator quotes a check", Parts{Physicals: []Physical{app("p", Standing{Down: true, CheckFailed: true, Why: "GET /: 502"}), app("q", Standing{Down: true, Why: "GET /: 502"})}}, "p"},
 		{"a replica", Parts{Physicals: []Physical{{Farm: "web", Name: "p", Replica: Replica{Addr: "[::1]:80"}, Standing: Standing{Down: true, CheckFailed: true, Why: "GET /: 500 ([::1]:80)"}}}}, "p"},
@@ -166,6 +171,18 @@ func FuzzAccidentalStatus(f *testing.F) {
 		want := pattern.MatchString(reason) && !strings.HasSuffix(reason, "503")
 		if got := isAccidentalStatus(reason); got != want {
 			t.Errorf("isAccidentalStatus(%q) = %v", reason, got)
+		}
+	})
+}
+
+func FuzzShowsMaintenance(f *testing.F) {
+	for _, seed := range []string{"GET /: 503", "GET /a/: 503", "GET /up: 503 (maintenance)", "/: 503"} {
+		f.Add(seed)
+	}
+	pattern := regexp.MustCompile(`(?s)^GET (/: 503|.*: 503 \(maintenance\))$`)
+	f.Fuzz(func(t *testing.T, reason string) {
+		if got := showsMaintenance(reason); got != pattern.MatchString(reason) {
+			t.Errorf("showsMaintenance(%q) = %v", reason, got)
 		}
 	})
 }

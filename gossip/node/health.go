@@ -18,6 +18,9 @@ type Health struct {
 	LastResort bool
 	// NoAnswer is set if its check fails without a response; see [NoAnswer].
 	NoAnswer bool
+	// Maintenance is set for a last resort whose check gets the application's own 503: from the home
+	// page, or from any page with serve.check_maintenance.
+	Maintenance bool
 }
 
 // HealthState summarizes a [Health].
@@ -114,7 +117,8 @@ type healthHistory struct {
 // compareMembers, with the same members.
 func (f *Farm) assessMembers(compared []*Member, now time.Time) {
 	for _, m := range f.LastResort(now) {
-		m.assessment.LastResort = true
+		reason, _ := m.checkFailure()
+		m.assessment.LastResort, m.assessment.Maintenance = true, showsMaintenance(reason)
 	}
 	for _, m := range f.Members {
 		if classes := m.Live.classes.Load(); classes != nil {

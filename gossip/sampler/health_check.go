@@ -198,7 +198,12 @@ func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*h
 	if err != nil {
 		return truncateReason(reasonConnect + o.describeError(err))
 	}
-	defer conn.Close()
+	isKept := false
+	defer func() {
+		if !isKept {
+			_ = conn.Close()
+		}
+	}()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 
@@ -214,7 +219,13 @@ func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*h
 	}
 	resp, err := roundTrip(ctx, conn, req)
 	if err != nil {
-		return o.formatGetFailure(u, o.describeError(err))
+		reason = o.formatGetFailure(u, o.describeError(err))
+		canAwait := u == o.checkURL && u.Scheme != "h2c" && o.cfg.IsServing != nil
+		isKept = canAwait && errors.Is(ctx.Err(), context.DeadlineExceeded)
+		if isKept {
+			o.setUnanswered(&unansweredCheck{conn: conn, reason: reason, failedAt: time.Now()})
+		}
+		return reason
 	}
 	defer resp.Body.Close()
 	return read(resp)

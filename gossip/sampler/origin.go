@@ -39,6 +39,11 @@ type OriginConfig struct {
 	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
+	// IsServing, if not nil, reports whether the origin has lately completed requests. A check that
+	// has timed out is then awaited for up to a minute, and fails again with each Timeout, before
+	// the next one is sent. It requires Run.
+	IsServing func() bool
+
 	// Dial opens connections. Default: a zero [net.Dialer].
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -48,6 +53,8 @@ type OriginConfig struct {
 type Origin struct {
 	cfg      OriginConfig
 	checkURL *url.URL // nil for a connect-only check
+
+	unanswered atomic.Pointer[unansweredCheck]
 
 	health       atomic.Pointer[health]
 	workerStatus atomic.Pointer[workerStatus]
@@ -168,6 +175,7 @@ const SoonAgain = 200 * time.Millisecond
 func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()) {
 	o.setOnChange(changed)
 	defer o.setOnChange(nil)
+	defer o.setUnanswered(nil)
 	tick := time.NewTicker(max(interval, minProbeInterval))
 	defer tick.Stop()
 	for {
@@ -198,6 +206,10 @@ func (o *Origin) setOnChange(f func()) {
 // A check that is redirected to its own URL over HTTPS is repeated with "X-Forwarded-Proto: https"
 // and a new Timeout.
 func (o *Origin) Probe(ctx context.Context) {
+	if reason := o.awaitUnanswered(ctx); reason != "" {
+		o.recordCheck(reason)
+		return
+	}
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
 	result := o.checkOnce(probeCtx, "")

@@ -105,6 +105,14 @@ type Origin struct {
 	statusErrLog component.ErrorLog // for the origin's status page
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
+	servedAt     atomic.Int64       // of the last beat with responses; see node.Nanos
+}
+
+// isServing reports whether the origin has lately responded to a client without an error.
+func (s *Origin) isServing() bool {
+	const memory = 15 * time.Second
+	at := s.servedAt.Load()
+	return at != 0 && time.Since(node.FromNanos(at)) < memory
 }
 
 // newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
@@ -117,11 +125,14 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 			out = append(out, before)
 			continue
 		}
-		origin, err := sampler.NewOrigin(OriginConfig(cfg, c, cache, wrap))
+		s := &Origin{Config: c}
+		check := OriginConfig(cfg, c, cache, wrap)
+		check.IsServing = s.isServing
+		var err error
+		s.Health, err = sampler.NewOrigin(check)
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
-		s := &Origin{Config: c, Health: origin}
 		if before != nil {
 			s.Meter = before.Meter
 		} else {
@@ -210,8 +221,14 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 		s.Meter.SetFarm(snap.Farm(s.Config.Farm))
 	}
 	s.Meter.Read(&svc, now)
+	if svc.Completions > 0 {
+		s.servedAt.Store(node.Nanos(now))
+	}
 	svc.Ready, svc.Why = s.Health.Ready()
 	s.logHealth(&svc, log)
+	if s.Config.CheckMaintenance {
+		svc.Why = markMaintenance(svc.Why)
+	}
 	if busy, workers, ok := s.Health.Busy(); ok {
 		svc.Busy = busy
 		if svc.Workers == 0 {
@@ -219,6 +236,17 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 		}
 	}
 	return svc
+}
+
+// markMaintenance marks a check's 503 as the application's maintenance mode, and shortens the path
+// if necessary. Package node parses the result on all agents, so do not reword it.
+func markMaintenance(reason string) string {
+	const status, mark = ": 503", " (maintenance)"
+	request, ok := strings.CutSuffix(reason, status)
+	if !ok {
+		return reason
+	}
+	return component.TruncatePrintable(request, node.MaxWhy-len(status+mark)) + status + mark
 }
 
 // logHealth logs when the origin or its status page fails or recovers.

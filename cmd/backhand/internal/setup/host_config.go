@@ -246,6 +246,10 @@ buffer = true
 {{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}
 # The check may have to wait for a worker.
 {{if or .IsSuggestion (not .Path)}}# {{end}}check_timeout = "10s"
+{{if and .Path (ne .Path "/") -}}
+# If the check gets 503 on all hosts, as in a maintenance mode, requests still reach them.
+{{if .IsSuggestion}}# {{end}}check_maintenance = true
+{{end -}}
 {{if .Host}}{{if .IsSuggestion}}# {{end}}check_host = {{toml .Host}}
 {{end}}{{end}}`))
 

@@ -79,6 +79,12 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 					got += strings.TrimSpace(line)
 				}
 			}
+			isHealthPage := got != "" && !strings.Contains(got, `check = "/"`)
+			if before, after, found := strings.Cut(got, "check_maintenance = true"); found == isHealthPage {
+				got = before + after
+			} else {
+				t.Errorf("%s: the file has %q, want check_maintenance only with a health page", name, got)
+			}
 			if got, hasTimeout := strings.Replace(got, timeout, "", 1), strings.Contains(got, timeout); got != c.want || hasTimeout != (got != "") {
 				t.Errorf("%s: the file has %q, want %q", name, got, c.want)
 			}
