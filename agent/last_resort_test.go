@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -128,13 +129,97 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				time.AfterFunc(time.Second, func() { s.other.Store(200) })
 				want("/held", 200, "www")
 
-				for _, deliberate := range []int32{503, 404} {
-					s.set(deliberate, 200)
-					want("/cart", 503, "")
-				}
+				s.set(404, 200)
+				want("/cart", 503, "")
+
+				s.set(503, 200)
+				want("/cart", 200, "www")
+				want("/sticky", 200, owner, "Cookie: "+cookie)
+				want("/closed", 503, "")
+				s.set(503, 503)
+				want("/cart", 503, "www")
+				want("/page", 503, "sorry")
+				s.front.wantVerdict(status.LevelErrors, "The application of web is in maintenance")
+				s.front.wantFinding(findingFarm, "end the maintenance mode")
 			})
 		})
 	}
+}
+
+// The hosts leave the maintenance mode one after the other, and each user stays logged in.
+func TestMaintenanceWithAHealthPage(t *testing.T) {
+	for setting, wantAdmin := range map[string]int{"": 503, "check_maintenance = true\n": 200} {
+		simulate(t, 1, func(c *simCluster) {
+			var hosts []*simHost
+			var isClosed [2]atomic.Bool
+			for i := range isClosed {
+				h := c.addHost(fmt.Sprint("www", i+1))
+				h.settings = routeToWeb + stickyChain + h.serve(func(w http.ResponseWriter, r *http.Request) {
+					if isClosed[i].Load() && r.URL.Path != "/admin" {
+						w.WriteHeader(http.StatusServiceUnavailable)
+					}
+					fmt.Fprint(w, h.name)
+				}) + "check = '/health'\n" + setting
+				h.start()
+				hosts = append(hosts, h)
+			}
+			time.Sleep(7 * time.Second)
+			cookies := map[string]string{} // by member
+			for range 4 {
+				res, owner := hosts[0].request(hosts[0].addr.String()+":80", "/")
+				cookies[owner], _, _ = strings.Cut(res.Header.Get("Set-Cookie"), ";")
+			}
+			check := func(want int) {
+				for _, owner := range hosts {
+					got, body := hosts[0].get("/admin", "Cookie: "+cookies[owner.name])
+					if got != want || (got == http.StatusOK && body != owner.name) {
+						c.errorf("with %q, a user of %v gets %d %q, want %d", setting, owner, got, body, want)
+					}
+				}
+			}
+			for first := range isClosed {
+				isClosed[0].Store(true)
+				isClosed[1].Store(true)
+				time.Sleep(20 * time.Second)
+				check(wantAdmin)
+				isClosed[first].Store(false)
+				time.Sleep(5 * time.Second)
+				if wantAdmin == http.StatusOK {
+					check(http.StatusOK)
+				}
+			}
+		})
+	}
+}
+
+// A hanging check keeps a worker, so further checks must not take the others.
+func TestHangingCheckLeavesWorkersForPages(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		h, workers, repaired := c.addHost("www1"), make(chan struct{}, 3), make(chan struct{})
+		var hangs atomic.Bool
+		h.settings = routeToWeb + h.serve(func(_ http.ResponseWriter, r *http.Request) {
+			workers <- struct{}{}
+			defer func() { <-workers }()
+			if r.URL.Path == "/health" && hangs.Load() {
+				<-repaired
+			}
+		}) + "check = '/health'\n"
+		h.start()
+		visitor, failed := c.newVisitor(1), 0
+		visitor.Timeout = time.Second
+		for second := range 100 {
+			time.Sleep(time.Second)
+			hangs.Store(second >= 5)
+			if code, _ := visitor.get(h, "/page"); code != http.StatusOK {
+				failed++
+			}
+		}
+		if failed > 0 || h.healthOf(h).Faults&node.FaultCheck == 0 {
+			c.errorf("%d pages failed, and the health is %+v; want none, and a failing check", failed, h.healthOf(h))
+		}
+		close(repaired)
+		c.waitFor(4*time.Second, "a passing check", func() bool { return !h.healthOf(h).Has(node.FaultCheck) })
+	})
 }
 
 func TestRestartedAgentBecomesReadyWithALastResort(t *testing.T) {

@@ -38,7 +38,8 @@ func addSession() Spec {
 			"are pinned, from the response that sets it. Others get no cookie, and are balanced " +
 			"as if the chain had no sessions. The sticky cookie then copies the lifetime, domain, " +
 			"`SameSite`, `Secure` and `Partitioned` of the application's, unless an ATTRIBUTE sets " +
-			"them. There can be up to 32 names, which are case-sensitive.\n\n" +
+			"them. A second cookie, NAME_SCOPE, keeps those attributes for when the session moves. " +
+			"There can be up to 32 names, which are case-sensitive.\n\n" +
 			"An application's cookie is never overwritten. If the application uses NAME, the " +
 			"agent derives another name (" + fallbackCookieName(defaultSessionName) + " for PHPSESSID), which " +
 			"`bySession NAME` also reads.\n\n" +
@@ -87,6 +88,7 @@ type stickyCookie struct {
 
 	sessionCookies  []string          // the names in after=; nil to pin all clients
 	givenAttributes map[string]string // by lowercase name
+	scopeName       string            // of the cookie for formatScope
 }
 
 func parseCookieArgs(a *Args) *stickyCookie {
@@ -107,6 +109,10 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	}
 	c.fallbackName = fallbackCookieName(c.name)
 	c.nameUsedByApp.Store(CookieOwner(c.name) != "")
+	c.scopeName = c.name + scopeCookieSuffix
+	if c.nameUsedByApp.Load() {
+		c.scopeName = c.fallbackName + scopeCookieSuffix
+	}
 	attrs := map[string]string{"path": "/"}
 	if c.sessionCookies == nil { // otherwise it must go wherever the application's cookie goes
 		attrs["samesite"] = "Lax"
@@ -235,7 +241,8 @@ type MemberCookie struct {
 	memberHash uint64
 	clientHas  cookieFlags
 
-	awaitsSession bool // only LineAfter returns the cookie
+	scope         string // the client's; see formatScope
+	awaitsSession bool   // only LineAfter returns the cookie
 }
 
 // cookieFlags records which cookies the client sent.
@@ -246,12 +253,13 @@ const (
 	hasMemberCookie                                // the sticky cookie for this member
 	hasFallbackCookie                              // the same, under the fallback name
 	hasStaleFallbackCookie                         // the fallback name, for another member
+	hasSeveralCookies                              // more than one sticky cookie with the same name
 )
 
 // forMember returns the cookie for m and records which cookies the client already has.
 func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	g := MemberCookie{cookie: c, memberHash: m.Hash}
-	for _, value := range req.cookieValues(c.name) {
+	for _, value := range c.findCookies(req, c.name, &g) {
 		switch hash, isToken := parseMemberToken(value); {
 		case !isToken:
 			g.clientHas |= hasAppCookie
@@ -259,15 +267,30 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 			g.clientHas |= hasMemberCookie
 		}
 	}
-	for _, value := range req.cookieValues(c.fallbackName) {
+	for _, value := range c.findCookies(req, c.fallbackName, &g) {
 		if hash, _ := parseMemberToken(value); hash == m.Hash {
 			g.clientHas |= hasFallbackCookie
 		} else {
 			g.clientHas |= hasStaleFallbackCookie
 		}
 	}
-	g.awaitsSession = c.sessionCookies != nil && !c.continuesSession(req)
+	if c.sessionCookies != nil {
+		g.scope = c.findScope(req)
+		g.awaitsSession = !c.continuesSession(req)
+	}
 	return g
+}
+
+// findCookies returns the values of the named cookie. With after=, only the newest of several
+// sticky cookies counts (see sessionMatcher.prefersNewest), and g records that there are others.
+func (c *stickyCookie) findCookies(req *Request, name string, g *MemberCookie) []string {
+	values := req.cookieValues(name)
+	isAppCookie := func(value string) bool { return !IsMark(value) }
+	if c.sessionCookies == nil || len(values) < 2 || slices.ContainsFunc(values, isAppCookie) {
+		return values
+	}
+	g.clientHas |= hasSeveralCookies
+	return values[len(values)-1:]
 }
 
 // Name returns the cookie's configured name, or "" if there is no cookie.

@@ -38,11 +38,12 @@ func (c *Chain) adaptToSessionCookies() {
 	}
 	for i := range c.steps {
 		s := &c.steps[i]
-		if s.findSessionOwner == nil {
+		if s.sessionMatcher == nil {
 			continue
 		}
 		run := s.Run
 		s.sessionStats = nil
+		s.sessionMatcher.prefersNewest = true
 		s.Run = func(req *Request, in []*node.Member) []*node.Member {
 			out := run(req, in)
 			req.newSession = false
@@ -64,33 +65,87 @@ func (c *stickyCookie) continuesSession(req *Request) bool {
 // after= names. The sticky cookie takes over the scope and lifetime of the session's cookie, so
 // that a browser never sends the session without it.
 func (g MemberCookie) LineAfter(setCookie string, setByApp bool) string {
-	if g.cookie == nil {
-		return ""
-	}
-	pair, attributes, _ := strings.Cut(setCookie, ";")
-	name, value, _ := strings.Cut(pair, "=")
-	if !slices.Contains(g.cookie.sessionCookies, strings.Trim(name, " \t")) {
-		return ""
-	}
-	session := parseSessionAttributes(attributes)
-	seconds, err := strconv.Atoi(session["max-age"])
-	isDeleted := strings.Trim(value, " \t\"") == "" || err == nil && seconds <= 0
-	if isDeleted {
+	session := g.parseSession(setCookie)
+	if session == nil {
 		return ""
 	}
 	name, clientHasIt := g.chooseName(setByApp)
-	isPersistent := session["max-age"]+session["expires"] != ""
-	if clientHasIt && !isPersistent {
+	if clientHasIt && !isPersistent(session) {
 		return ""
 	}
-	if _, ok := g.cookie.givenAttributes["max-age"]; ok {
+	return name + "=" + formatMemberToken(g.memberHash) + formatCookieAttributes(g.cookie.adopt(name, session))
+}
+
+// Lines returns all Set-Cookie values to add to a response in which the application has set
+// appCookies. They are those of [MemberCookie.Line] and [MemberCookie.LineAfter] and, with after=,
+// a second cookie that keeps the scope of the first for when the session moves.
+func (g MemberCookie) Lines(appCookies []string, setByApp bool) (lines []string) {
+	var session map[string]string
+	for _, setCookie := range appCookies {
+		if s := g.parseSession(setCookie); s != nil {
+			session = s
+		}
+	}
+	line := g.Line(setByApp)
+	switch {
+	case session == nil && line == "":
+		return nil
+	case session == nil && g.scope == "":
+		return []string{line}
+	}
+	name, clientHasIt := g.chooseName(setByApp)
+	switch {
+	case session == nil: // the session has moved
+		session = parseScope(g.scope)
+	case clientHasIt && !isPersistent(session) && g.scope == formatScope(session):
+		return nil
+	}
+	scope := formatScope(session)
+	attrs := g.cookie.adopt(name, session)
+	if attrs["domain"] != "" && g.clientHas&hasSeveralCookies != 0 { // one is only for this host
+		expired := maps.Clone(attrs)
+		delete(expired, "domain")
+		delete(expired, "expires")
+		expired["max-age"] = "0"
+		lines = append(lines, name+"="+formatCookieAttributes(expired))
+	}
+	attributes := formatCookieAttributes(attrs)
+	lines = append(lines, name+"="+formatMemberToken(g.memberHash)+attributes)
+	if scope != "" || g.scope != "" {
+		lines = append(lines, g.cookie.scopeName+"="+scope+attributes)
+	}
+	return lines
+}
+
+// parseSession returns the attributes of a Set-Cookie value that begins or extends a session which
+// after= names, and otherwise nil.
+func (g MemberCookie) parseSession(setCookie string) map[string]string {
+	pair, attributes, _ := strings.Cut(setCookie, ";")
+	name, value, _ := strings.Cut(pair, "=")
+	if g.cookie == nil || !slices.Contains(g.cookie.sessionCookies, strings.Trim(name, " \t")) {
+		return nil
+	}
+	session := parseSessionAttributes(attributes)
+	seconds, err := strconv.Atoi(session["max-age"])
+	isDeleted := strings.Trim(value, " \t\"") == "" || (err == nil && seconds <= 0)
+	if isDeleted {
+		return nil
+	}
+	return session
+}
+
+func isPersistent(attrs map[string]string) bool { return attrs["max-age"]+attrs["expires"] != "" }
+
+// adopt turns the attributes of a session's cookie into those of the sticky cookie, in place.
+func (c *stickyCookie) adopt(name string, session map[string]string) map[string]string {
+	if _, ok := c.givenAttributes["max-age"]; ok {
 		delete(session, "expires")
 	}
 	if strings.HasPrefix(strings.ToLower(name), "__host-") {
 		delete(session, "domain") // RFC 6265bis, section 4.1.3
 	}
-	maps.Copy(session, g.cookie.givenAttributes)
-	return name + "=" + formatMemberToken(g.memberHash) + formatCookieAttributes(session)
+	maps.Copy(session, c.givenAttributes)
+	return session
 }
 
 // parseSessionAttributes returns the attributes of a cookie by their lowercase names. Path is left

@@ -32,6 +32,7 @@ func bySession() Spec {
 			"- A value that starts with the member's IP address in hexadecimal: 8 digits for " +
 			"IPv4 (`0a000005` is 10.0.0.5) or 32 for IPv6. The rest is ignored. If several " +
 			"members have that address, the first is used.\n\n" +
+			"A member that fails most pages while another serves them loses its sessions. " +
 			"A draining member keeps its sessions. If the member is a static server that is off, " +
 			"down or out, the request goes to its `forward_off` or `forward_down`, if set. If " +
 			"there is no session, or it identifies no candidate, the candidates do not change.",
@@ -47,7 +48,7 @@ func makeBySession(a *Args) Step {
 	if name == "" || len(name) > maxSessionNameLen || strings.ContainsAny(name, `=;,&"\`) {
 		a.Fail("NAME is %q, want a cookie name of at most %d bytes", name, maxSessionNameLen)
 	}
-	s := sessionMatcher{name: name, cookieNames: []string{fallbackCookieName(name), name}, stats: new(sessionStats)}
+	s := &sessionMatcher{name: name, cookieNames: []string{fallbackCookieName(name), name}, stats: new(sessionStats)}
 	reads := []string{name}
 	if given == "" { // also read addSession's default cookie
 		s.cookieNames = append(s.cookieNames, fallbackCookieName(defaultCookieName), defaultCookieName)
@@ -55,7 +56,7 @@ func makeBySession(a *Args) Step {
 	}
 	return Step{
 		Run: s.keepOwner, Note: s.explain, Why: "the session is on another member",
-		Reads: reads, sessionStats: s.stats, findSessionOwner: s.findOwner, isPreference: true,
+		Reads: reads, sessionStats: s.stats, sessionMatcher: s, isPreference: true,
 	}
 }
 
@@ -64,11 +65,19 @@ type sessionMatcher struct {
 	name        string // of the query parameter and the path parameter
 	stats       *sessionStats
 	cookieNames []string // in order of precedence; a fallback name precedes its original
+
+	// prefersNewest is set if the sticky cookie follows the application's. A browser may then have
+	// two with different domains, and sends the newer one last (RFC 6265, section 5.4).
+	prefersNewest bool
 }
 
-func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
+func (s *sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
 	m := s.findOwner(req, in)
 	s.stats.recordLookup(m != nil, req, s.cookieNames)
+	if m != nil && m.LosesSession(req.Client) && slices.ContainsFunc(in, func(o *node.Member) bool { return o != m }) {
+		req.newSession = true
+		return slices.DeleteFunc(in, func(o *node.Member) bool { return o == m })
+	}
 	if m != nil {
 		req.Bound = true
 		return append(in[:0], m)
@@ -81,7 +90,7 @@ func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Membe
 }
 
 // findFallback returns the fallback, if any, for a session on a physical that is off, down or out.
-func (s sessionMatcher) findFallback(req *Request) node.Forward {
+func (s *sessionMatcher) findFallback(req *Request) node.Forward {
 	members := req.farm().Members
 	for i, m := range members {
 		if f := activeFallback(m); !f.IsZero() && s.findOwner(req, members[i:i+1]) == m {
@@ -107,9 +116,13 @@ func activeFallback(m *node.Member) node.Forward {
 }
 
 // findOwner returns the first member identified by a cookie, query or path parameter, or nil.
-func (s sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
+func (s *sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
 	for _, name := range s.cookieNames {
-		if m := firstSessionOwner(req.cookieValues(name), req, in); m != nil {
+		values := req.cookieValues(name)
+		if s.prefersNewest {
+			slices.Reverse(values)
+		}
+		if m := firstSessionOwner(values, req, in); m != nil {
 			return m
 		}
 	}
@@ -128,7 +141,7 @@ func firstSessionOwner(values []string, req *Request, in []*node.Member) *node.M
 	return nil
 }
 
-func (s sessionMatcher) explain(req *Request, m *node.Member) string {
+func (s *sessionMatcher) explain(req *Request, m *node.Member) string {
 	if s.findOwner(req, []*node.Member{m}) != m {
 		return ""
 	}

@@ -62,7 +62,7 @@ type Step struct {
 
 	sessionStats *sessionStats // set by bySession
 
-	findSessionOwner func(*Request, []*node.Member) *node.Member // set by bySession
+	sessionMatcher *sessionMatcher // set by bySession
 	// accepts is set for a step that drops members by their identity; see Chain.Accepts.
 	accepts func(*Request, *node.Member) bool
 	// balances marks a step for which any candidate would do; see Request.Preferred.

@@ -6,8 +6,8 @@ import "backhand/gossip/node"
 // the chain finds the request's session, or nil. It does not run the chain.
 func (c *Chain) SessionOwner(req *Request) *node.Member {
 	for i := range c.steps {
-		if find := c.steps[i].findSessionOwner; find != nil {
-			if m := find(req, req.farm().Candidates); m != nil {
+		if s := c.steps[i].sessionMatcher; s != nil {
+			if m := s.findOwner(req, req.farm().Candidates); m != nil {
 				return m
 			}
 		}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -610,17 +609,16 @@ func (a *routingCookie) targetsAttempt(at *attempt) bool {
 func (x *exchange) addSessionCookie() {
 	c := &x.at.cookie
 	name := c.Name()
-	if name == "" || x.res.Status >= 500 && !x.res.Has(h1.SetCookie) {
-		return // no session has begun, so do not tie the client to a failing member
+	if name == "" || x.res.Status >= 500 {
+		return // do not tie the client to a failing member
 	}
-	setByApp := setsCookie(&x.res.Section, name)
-	line := c.Line(setByApp)
+	appCookies := make([]string, 0, 8) // on the stack
 	for i := range x.res.Fields {
 		if f := &x.res.Fields[i]; f.ID == h1.SetCookie && !f.Named {
-			line = cmp.Or(c.LineAfter(headers.UnsafeString(f.Value), setByApp), line)
+			appCookies = append(appCookies, headers.UnsafeString(f.Value))
 		}
 	}
-	if line != "" {
+	for _, line := range c.Lines(appCookies, setsCookie(&x.res.Section, name)) {
 		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
 	}
 }

@@ -14,6 +14,9 @@ func TestOnlyClientsWithASessionArePinned(t *testing.T) {
 	const expires = "Expires=Wed, 01 Jan 2031 00:00:00 GMT"
 	token := regexp.MustCompile(`=m[0-9a-f]{16}`)
 	origin := func(w http.ResponseWriter, r *http.Request) { w.Header()["Set-Cookie"] = r.URL.Query()["set"] }
+	withScope := func(scope, attributes string) string {
+		return attributes + "|BACKHAND_SCOPE=" + scope + "; " + attributes
+	}
 	for _, tc := range []struct {
 		name, step, path, sent string // in sent, PIN stands for the member's sticky cookie
 		set                    []string
@@ -31,11 +34,27 @@ func TestOnlyClientsWithASessionArePinned(t *testing.T) {
 		{name: "extended", sent: "connect.sid=1; PIN", set: []string{"connect.sid=1; " + expires}, want: "Path=/; " + expires + "; HttpOnly"},
 		{
 			name: "scope", set: []string{"PHPSESSID=1; domain=example.com; max-age=60; samesite=None; secure; Priority=High"},
-			want: "Path=/; Domain=example.com; Max-Age=60; SameSite=None; Secure; HttpOnly",
+			want: withScope("secure|none|.example.com", "Path=/; Domain=example.com; Max-Age=60; SameSite=None; Secure; HttpOnly"),
+		},
+		{
+			name: "a move keeps the scope", sent: "PHPSESSID=1; BACKHAND=m0000000000000000; BACKHAND_SCOPE=secure|none|.example.com",
+			want: withScope("secure|none|.example.com", "Path=/; Domain=example.com; SameSite=None; Secure; HttpOnly"),
+		},
+		{name: "new ID in the same scope", sent: "PHPSESSID=1; PIN; BACKHAND_SCOPE=lax", set: []string{"PHPSESSID=2; SameSite=Lax"}},
+		{
+			name: "a login restores the scope", sent: "PHPSESSID=1; PIN", set: []string{"PHPSESSID=2; Secure"},
+			want: withScope("secure", "Path=/; Secure; HttpOnly"),
+		},
+		{name: "the newest of two cookies", sent: "PHPSESSID=1; BACKHAND=m0000000000000000; PIN"},
+		{name: "the older one is renewed", sent: "PHPSESSID=1; PIN; BACKHAND=m0000000000000000", want: "Path=/; HttpOnly"},
+		{
+			name: "a cookie for the domain replaces both", sent: "PHPSESSID=1; BACKHAND=m0000000000000000; PIN",
+			set:  []string{"PHPSESSID=2; Domain=example.com"},
+			want: "BACKHAND=; Path=/; Max-Age=0; HttpOnly|BACKHAND; " + withScope(".example.com", "Path=/; Domain=example.com; HttpOnly"),
 		},
 		{
 			name: "given attributes win", step: "BACKHAND Max-Age=9 SameSite=Strict", set: []string{"PHPSESSID=1; SameSite=Lax; " + expires},
-			want: "Path=/; Max-Age=9; SameSite=Strict; HttpOnly",
+			want: withScope("lax", "Path=/; Max-Age=9; SameSite=Strict; HttpOnly"),
 		},
 	} {
 		site := func(l *lab) *Site {

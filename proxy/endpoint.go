@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"hash/maphash"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -56,6 +58,16 @@ func (x *exchange) endpointKey() uint64 {
 	}
 	x.cachedEndpointKey = node.Mix(key ^ segment)
 	return x.cachedEndpointKey
+}
+
+// pageKey extends endpointKey by the first query parameter, unless that is an ID. Many applications
+// name their pages there, as in /index.php?route=cart.
+func (x *exchange) pageKey() uint64 {
+	first, _, _ := strings.Cut(x.query, "&")
+	if first == "" || strings.ContainsAny(first, "0123456789") {
+		return x.endpointKey()
+	}
+	return x.endpointKey() ^ maphash.String(hangSeed, first)
 }
 
 // endpoint returns the request's endpoint. It replaces another endpoint in the cache, unless that

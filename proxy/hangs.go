@@ -160,6 +160,9 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	s := node.Sample{Class: at.class, Result: node.GaveUp}
 	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
 		at.hasHung, s.Result = true, node.Failed
+		if at.isSticky && !at.metQueue { // in an overload, moving would only add logins
+			at.recordPage(now, true)
+		}
 	}
 	e.describeFailure(x.uptime(), &s)
 	if at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient()))); !at.ended {

@@ -40,7 +40,7 @@ func TestGRPCStatusCountsForTheMember(t *testing.T) {
 }
 
 func TestServerErrorBeginsNoStickySession(t *testing.T) {
-	for target, want := range map[string]bool{"/": true, "/error": false, "/error?session": true} {
+	for target, want := range map[string]bool{"/": true, "/error": false, "/error?session": false} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.reg = candidacy.Builtin()
 			l.addNode("front", frontAddr)

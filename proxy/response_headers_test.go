@@ -68,7 +68,7 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 				{"Date", len(h["Date"]) == 1, tc.hasDate},
 				{"Via", h.Get("Via") != "", tc.isRelayed},
 				{"mapped Location", h.Get("Location") == "/public/next", tc.isRelayed},
-				{"session cookie", strings.Contains(fmt.Sprint(h["Set-Cookie"]), "BACKHAND="), tc.isRelayed},
+				{"session cookie", strings.Contains(fmt.Sprint(h["Set-Cookie"]), "BACKHAND="), tc.isRelayed && tc.status < 500},
 				{"hop headers", h.Get("X-Private")+h.Get(hop.HeaderLoad) != "", false},
 				{"header rules", h.Get("X-Listener") == "1" && h.Get("X-Route") == "GET", true},
 			} {

@@ -154,7 +154,9 @@ func (l *Live) histories() *[numClasses]classHistory {
 
 // ForgetResults discards the history of all classes, because the member gets another release.
 func (l *Live) ForgetResults(now time.Time) {
-	if l.releasedAt.Store(Nanos(now)); l.classes.Load() != nil {
+	l.releasedAt.Store(Nanos(now))
+	l.pages.Store(nil)
+	if l.classes.Load() != nil {
 		l.classes.Store(new([numClasses]classHistory))
 	}
 }

@@ -36,6 +36,7 @@ type Farm struct {
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
 	mix          StatusMix // of the median member
 	capacity     float64   // of the live candidates
+	doubted      []*Member
 	history      *farmHistory
 	live         *LiveSet // the members' Live values; may be nil
 }
@@ -130,6 +131,10 @@ func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.setCapacities(alive, now)
 	f.compareMembers(alive, now)
 	f.assessMembers(alive, now)
+	if slices.ContainsFunc(f.Members, func(m *Member) bool { return m.Live.pages.Load() != nil }) {
+		f.findBrokenMembers(alive, now)
+		f.findDoubtedMembers(alive, now)
+	}
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

@@ -48,6 +48,7 @@ type Member struct {
 	capacity   float64              // see Capacity
 	assessment Health               // without the faults that Member.Health adds
 	verdicts   *[numClasses]verdict // nil if it has no penalty
+	isBroken   bool                 // see LosesSession
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path
