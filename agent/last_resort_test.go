@@ -146,7 +146,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 	}
 }
 
-// The hosts leave the maintenance mode one after the other, and each user stays logged in.
+// The hosts enter and leave the maintenance mode in turn, and each user stays logged in.
 func TestMaintenanceWithAHealthPage(t *testing.T) {
 	for setting, wantAdmin := range map[string]int{"": 503, "check_maintenance = true\n": 200} {
 		simulate(t, 1, func(c *simCluster) {
@@ -177,16 +177,24 @@ func TestMaintenanceWithAHealthPage(t *testing.T) {
 					}
 				}
 			}
+			play := func(d time.Duration) {
+				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+					if wantAdmin == http.StatusOK {
+						check(http.StatusOK)
+					}
+				}
+			}
 			for first := range isClosed {
-				isClosed[0].Store(true)
-				isClosed[1].Store(true)
-				time.Sleep(20 * time.Second)
+				isClosed[first].Store(true)
+				play(time.Second)
+				isClosed[1-first].Store(true)
+				play(5 * time.Second)
 				check(wantAdmin)
 				isClosed[first].Store(false)
-				time.Sleep(5 * time.Second)
-				if wantAdmin == http.StatusOK {
-					check(http.StatusOK)
-				}
+				play(4 * time.Second)
+				isClosed[1-first].Store(false)
+				play(4 * time.Second)
+				time.Sleep(15 * time.Second)
 			}
 		})
 	}

@@ -31,7 +31,11 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 	var wg sync.WaitGroup // the clusters mostly wait, and t.Parallel would allow only one per CPU
 	defer wg.Wait()
 	for _, r := range []struct{ version, shownAs string }{
-		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"}, {"1.4", "v1.4.0"}, {"1.5", "v1.5.0"},
+		{"1.0", "an unknown version"},
+		{"1.2", "(devel)"},
+		{"1.3", "v1.3.0"},
+		{"1.4", "v1.4.0"},
+		{"1.5", "v1.5.0"},
 		{"1.6", "v1.6.0"},
 	} {
 		wg.Go(func() {

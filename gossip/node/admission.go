@@ -65,7 +65,7 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 	}
 }
 
-// enqueue adds a request to the queue. Rare paths count as one, unless one has a backlog of its own.
+// enqueue adds a request to the queue. Rare paths count as one, unless one has its own backlog.
 func (m *Meter) enqueue(r *Metered) {
 	if m.queue == nil {
 		m.queue = new(FairQueue[waiter])

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -12,6 +13,9 @@ import (
 const (
 	// maxDoubt bounds how long sessions stay on a member that is really the only one to fail.
 	maxDoubt = 10 * time.Second
+	// maintenanceDoubt is how long they stay on the first member to enter maintenance. Its quick 503
+	// is no danger, and the others may show no sign of it before their own checks fail.
+	maintenanceDoubt = 3 * time.Second
 	// minSharedFailures is the share of failed pages from which another member fails too.
 	minSharedFailures = 0.1
 )
@@ -23,12 +27,12 @@ type checkHistory struct {
 }
 
 // Doubted returns the members that keep their sticky sessions although their health check fails,
-// because all candidates have just been failing too. The caller must not modify the result.
+// because the fault may be the whole farm's. The caller must not modify the result.
 func (f *Farm) Doubted() []*Member { return f.doubted }
 
 // findDoubtedMembers sets f.doubted. It must follow assessMembers and findBrokenMembers.
 func (f *Farm) findDoubtedMembers(alive []*Member, now time.Time) {
-	var down []*Member
+	isServing := func(m *Member) bool { return !m.hasFailedLately(now) }
 	for _, m := range f.Members {
 		h := &m.Live.checks
 		if !m.mayFailWithFarm() || m.IsSilent(now) {
@@ -39,17 +43,12 @@ func (f *Farm) findDoubtedMembers(alive []*Member, now time.Time) {
 		if h.doubtedFrom.IsZero() || m.assessment.LastResort {
 			h.doubtedFrom = now
 		}
-		if now.Sub(h.doubtedFrom) < maxDoubt && !m.isBroken {
-			down = append(down, m)
+		reason, _ := m.checkFailure()
+		switch age := now.Sub(h.doubtedFrom); {
+		case len(alive) == 0, m.isBroken, age >= maxDoubt:
+		case age < maintenanceDoubt && showsMaintenance(reason), !slices.ContainsFunc(alive, isServing):
+			f.doubted = append(f.doubted, m)
 		}
-	}
-	for _, m := range alive {
-		if len(down) > 0 && !m.hasFailedLately(now) {
-			return
-		}
-	}
-	if len(alive) > 0 {
-		f.doubted = down
 	}
 }
 
@@ -64,7 +63,10 @@ func (m *Member) hasFailedLately(now time.Time) bool {
 	if now.Sub(m.Live.checks.failedAt) < maxDoubt {
 		return true
 	}
-	h := m.Live.pageHistory()
+	h := m.Live.pages.Load()
+	if h == nil {
+		return false
+	}
 	var failed, all float64
 	for _, r := range append(h.own.recent(now), h.announced.recent(now)...) {
 		if r.at < Nanos(now.Add(-maxDoubt)) {

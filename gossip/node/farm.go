@@ -36,7 +36,7 @@ type Farm struct {
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
 	mix          StatusMix // of the median member
 	capacity     float64   // of the live candidates
-	doubted      []*Member
+	doubted      []*Member // see Doubted
 	history      *farmHistory
 	live         *LiveSet // the members' Live values; may be nil
 }
@@ -133,8 +133,8 @@ func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.assessMembers(alive, now)
 	if slices.ContainsFunc(f.Members, func(m *Member) bool { return m.Live.pages.Load() != nil }) {
 		f.findBrokenMembers(alive, now)
-		f.findDoubtedMembers(alive, now)
 	}
+	f.findDoubtedMembers(alive, now)
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

@@ -160,7 +160,7 @@ func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
 				s.measure(120, visitors, monitor)
 				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
 				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
-				if s.paths == 1 { // otherwise many of the crawler's paths are as light as the monitor's
+				if s.paths == 1 { // otherwise many of the crawler's paths are light too
 					wantAtMost(t, "failed share of the monitor", monitor.failedShare(), 0.1)
 				}
 			})

@@ -74,6 +74,7 @@ func TestSessionsStayWhileChecksFailInTurn(t *testing.T) {
 	}{
 		{"only a fails", [2]Standing{}, [2]Standing{failing("GET /: 500")}, "abc", false},
 		{"b fails pages", [2]Standing{}, [2]Standing{failing("GET /: 500")}, "aBC", true},
+		{"a enters maintenance first", [2]Standing{}, [2]Standing{failing("GET /: 503")}, "abc", true},
 		{"b recovers first", [2]Standing{failing("GET /: 503"), failing("GET /: 503")}, [2]Standing{failing("GET /: 503")}, "abc", true},
 		{"a is taken out on purpose", [2]Standing{}, [2]Standing{failing("GET /health: 503")}, "aBC", false},
 	} {

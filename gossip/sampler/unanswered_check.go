@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// A check that hangs keeps a worker, even after its connection is closed. A new one for each timeout
-// would soon take them all from an origin that still serves its other pages. So such an origin gets
-// its next check when the last one has ended.
+// A check that hangs keeps a worker, even after its connection is closed. A new one for each
+// timeout would soon take them all from an origin that still serves its other pages. So such an
+// origin gets its next check when the last one has ended.
 
 // maxUnansweredAge bounds the wait for a check that never ends, while a new one would pass.
 const maxUnansweredAge = time.Minute
