@@ -37,7 +37,8 @@ type QueueGroups struct {
 	File          bool   // a static file, which counts as a small part of a page
 	Navigation    bool   // a browser loads a page, so a person is probably waiting
 	// Standing, from 1 to 3, is a further group for clients that are not known as visitors.
-	// 0 is no group: in a crowd, the visits that have begun would otherwise go last.
+	// 0 is no group: in a crowd, the visits that have begun would otherwise go last. 1 is for a
+	// stranger, and 2 for one that repeats its request, as after a reload page.
 	Standing uint8
 }
 
@@ -122,8 +123,11 @@ func (q *FairQueue[T]) Remove(e *QueueEntry[T]) {
 	i, found := slices.BinarySearchFunc(q.entries, e.number, func(e *QueueEntry[T], n uint64) int {
 		return cmp.Compare(e.number, n)
 	})
+	if !found {
+		return
+	}
+	q.shares.countStanding(e.groups.Standing)
 	switch {
-	case !found:
 	case len(q.entries) == 1:
 		q.entries = nil
 	case i == 0:
@@ -187,10 +191,14 @@ type admissionShares struct {
 	networks, kinds, paths [queueBuckets]float32
 	standings              [numStandings]float32
 	total                  float32
+	returning              float32 // the recent share of standingReturning, beside standingStranger
 	pageSeconds            float64 // recent mean time at the server
 }
 
 const queueBuckets, numStandings = 1024, 4
+
+// The values of QueueGroups.Standing that have a meaning here.
+const standingStranger, standingReturning = 1, 2
 
 // add charges the groups and the path for so many pages. A negative number corrects an earlier
 // charge.
@@ -236,7 +244,29 @@ func (s *admissionShares) excess(g QueueGroups) float32 {
 	free := s.total / 8
 	excess := networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
 	if g.Standing != 0 {
-		excess += max(s.standings[g.Standing%numStandings]-free, 0)
+		excess += max(s.useOfStanding(g.Standing)-free, 0)
 	}
 	return excess
+}
+
+// useOfStanding returns the pages that count against a standing. If hardly any strangers return,
+// they are a crawler, which would otherwise get as much of the server as the visitors who do.
+func (s *admissionShares) useOfStanding(standing uint8) float32 {
+	const minReturning = 1.0 / 6
+	use := s.standings[standing%numStandings]
+	if standing == standingStranger && s.returning < minReturning {
+		use += s.standings[standingReturning]
+	}
+	return use
+}
+
+// countStanding adds a request that has left the queue to s.returning.
+func (s *admissionShares) countStanding(standing uint8) {
+	const memory = 64 // requests
+	switch standing {
+	case standingStranger:
+		s.returning -= s.returning / memory
+	case standingReturning:
+		s.returning += (1 - s.returning) / memory
+	}
 }

@@ -168,6 +168,21 @@ func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
 	}
 }
 
+// Visitors alone need most of the server. Their first pages come back from the reload page, so they
+// are as much a group as the crawler's requests are.
+func TestBusySiteGivesStrangersLittle(t *testing.T) {
+	wantMeanAtMost(t, "failed share of the first pages", 0.02, func(s *modelSite) float64 {
+		s.paths = 1
+		s.arrive(modelClients{load: 0.3, groups: QueueGroups{Navigation: true}, patience: 15})
+		first := s.arrive(modelClients{load: 0.4, groups: QueueGroups{Kind: 2, Standing: 2, Navigation: true}, patience: 15})
+		s.runFor(60)
+		s.arrive(modelClients{load: 5, groups: QueueGroups{Kind: 1, Standing: 1, Navigation: true}, patience: 30})
+		s.runFor(60)
+		s.measure(120, first)
+		return first.failedShare()
+	})
+}
+
 // Logins flood their pool. The pages need none of its workers, and their clients look the same.
 func TestPathWithOwnWorkersPassesABacklog(t *testing.T) {
 	for _, c := range []struct {
