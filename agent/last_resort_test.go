@@ -211,7 +211,7 @@ func TestHangingCheckLeavesWorkersForPages(t *testing.T) {
 			if r.URL.Path == "/health" && hangs.Load() {
 				<-repaired
 			}
-		}) + "check = '/health'\n"
+		}) + "check = '/health'\ncheck_timeout = '10s'\n"
 		h.start()
 		visitor, failed := c.newVisitor(1), 0
 		visitor.Timeout = time.Second

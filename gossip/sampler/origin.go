@@ -40,8 +40,8 @@ type OriginConfig struct {
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
 	// IsServing, if not nil, reports whether the origin has lately completed requests. A check that
-	// has timed out is then awaited for up to a minute, and fails again with each Timeout, before
-	// the next one is sent. It requires Run.
+	// has timed out is then awaited for up to five more Timeouts, and fails again with each,
+	// before the next one is sent. It requires Run.
 	IsServing func() bool
 
 	// Dial opens connections. Default: a zero [net.Dialer].

@@ -12,8 +12,8 @@ import (
 // timeout would soon take them all from an origin that still serves its other pages. So such an
 // origin gets its next check when the last one has ended.
 
-// maxUnansweredAge bounds the wait for a check that never ends, while a new one would pass.
-const maxUnansweredAge = time.Minute
+// maxUnansweredTimeouts bounds the wait for a check that never ends, while a new one would pass.
+const maxUnansweredTimeouts = 5
 
 // unansweredCheck is a check that has timed out, and whose connection is still open.
 type unansweredCheck struct {
@@ -33,7 +33,7 @@ func (o *Origin) setUnanswered(c *unansweredCheck) {
 // serves requests. If that check still hangs, it returns the reason for its failure.
 func (o *Origin) awaitUnanswered(ctx context.Context) (reason string) {
 	c := o.unanswered.Load()
-	if c != nil && time.Since(c.failedAt) < maxUnansweredAge && o.cfg.IsServing() {
+	if c != nil && time.Since(c.failedAt) < maxUnansweredTimeouts*o.cfg.Timeout && o.cfg.IsServing() {
 		_ = c.conn.SetDeadline(time.Now().Add(o.cfg.Timeout))
 		stop := context.AfterFunc(ctx, func() { _ = c.conn.Close() })
 		defer stop()
