@@ -46,7 +46,8 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	}
 	const ways = 4
 	first := int(uint32(job.Class) % uint32(len(entries)-ways+1))
-	if own = claimEntry(entries[first:first+ways], uint32(job.Class>>32), t.keepsKnown); own == nil {
+	own = claimEntry(entries[first:first+ways], uint32(job.Class>>32), t.keepsKnown)
+	if own == nil {
 		return rare, rare
 	}
 	// A crowd on a new path may be long polls, about which other paths say nothing.
