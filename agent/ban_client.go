@@ -64,7 +64,7 @@ type Ban struct {
 func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err error) {
 	for tries := 1; ; tries++ {
 		err = c.call(ctx, http.MethodPost, "/ban", cmd, &report)
-		if !errors.Is(err, errUpgrading) || tries == 100 || !component.Sleep(ctx, 200*time.Millisecond) {
+		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !component.Sleep(ctx, 200*time.Millisecond) {
 			return report, err
 		}
 	}

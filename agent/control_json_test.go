@@ -12,12 +12,13 @@ import (
 	"testing"
 
 	"backhand/agent/internal/bans"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/splits"
 )
 
 func TestHandleJSON(t *testing.T) {
 	errs := map[string]error{
-		"refused": errors.New("no\x1b"), "upgrade": errUpgrading, "deploy": markTransient(errUpgrading),
+		"refused": errors.New("no\x1b"), "upgrade": component.ErrUpgrading, "deploy": markTransient(component.ErrUpgrading),
 	}
 	handler := handleJSON(func(_ context.Context, in string) (int, error) { return len(in), errs[in] })
 	const upgrading = "an upgrade is in progress: try again in a moment" // as in released agents
@@ -38,7 +39,7 @@ func TestHandleJSON(t *testing.T) {
 		if w.Code != c.code || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%.20s: got %d %q, want %d %q", c.body, w.Code, w.Body, c.code, c.want)
 		}
-		if got := errors.Is(responseError(w.Result()), errUpgrading); got != (c.want == upgrading) {
+		if got := errors.Is(responseError(w.Result()), component.ErrUpgrading); got != (c.want == upgrading) {
 			t.Errorf("%.20s: the client sees an upgrade: %v", c.body, got)
 		}
 	}

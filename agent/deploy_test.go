@@ -6,13 +6,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -29,7 +31,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	f := startSoleMember(t, func(http.ResponseWriter, *http.Request) {})
-	deploy := func(d Deployment, result error, want string) {
+	mustEnd := func(d Deployment, result error, want string) {
 		t.Helper()
 		d.Run = func(context.Context) error {
 			if err := f.Undrain(); err == nil {
@@ -51,15 +53,15 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 		f.waitForSnapshot()
 		return f.View()
 	}
-	deploy(Deployment{Version: "two words"}, nil, "invalid version")
-	deploy(Deployment{}, nil, "only member of farm web")
-	deploy(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
+	mustEnd(Deployment{Version: "two words"}, nil, "invalid version")
+	mustEnd(Deployment{}, nil, "only member of farm web")
+	mustEnd(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
 	v := restart()
 	if r := v.Rows[0]; r.State != status.Draining || r.Labels != nil || !strings.Contains(r.Why, "deploy v1: failed") ||
-		!slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == findingDeployment }) {
+		!slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == deploy.FindingKind }) {
 		t.Errorf("after a failure: %+v, %v", r, v.Findings)
 	}
-	deploy(Deployment{Version: "v2"}, nil, "<nil>")
+	mustEnd(Deployment{Version: "v2"}, nil, "<nil>")
 	if !slices.ContainsFunc(f.metrics.History().Events(time.Now()), func(e status.Event) bool { return e.State == "deploy" }) {
 		t.Error("the deployment left no event")
 	}
@@ -96,33 +98,21 @@ func TestDeployWaitsForRequestsAndKeepsAManualDrain(t *testing.T) {
 	}
 }
 
-// During a deployment, a load balancer tells a draining member that it may proceed only after the
-// last request to that member has ended. An announce-only member cannot count requests itself.
-func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
-	now := time.Now()
-	nodes := []*node.Node{{
-		ID: node.NewID(), State: node.Draining, Direct: true, Heard: now, Interval: time.Second,
-		Services:   []node.Service{{Farm: "web"}},
-		Deployment: rollout.NewBeat([]rollout.Deployment{{Step: rollout.Finishing, Token: 7}}, false).Encode(),
-	}}
-	s := node.NewSnapshot(node.Parts{Taken: now, Nodes: nodes, Live: node.NewLiveSet()})
-	live := s.Farm("web").Members[0].Live
-	live.Start()
-	judge := func(_ *node.Node, b rollout.Beat) rollout.Report { return rollout.Report{Token: b.Token} }
-	during := replyToTokens(s, nodes, judge, now)[0]
-	live.End()
-	if after := replyToTokens(s, nodes, judge, now)[0]; during.Acked || !after.Acked || after.Token != 7 {
-		t.Errorf("acknowledged %v during the request and %v after it", during, after)
-	}
-}
-
 func TestForgetRemovesANodeKnownOnlyFromDisk(t *testing.T) {
 	t.Parallel()
 	f := startSoleMember(t, func(http.ResponseWriter, *http.Request) {})
-	d := f.commands.deployer
-	d.mu.Lock()
-	d.roster = rollout.NewRoster([]rollout.Identity{{ID: node.NewID().String(), Name: "www9", Addr: "10.0.0.9:80"}})
-	d.mu.Unlock()
+	f.stop()
+	if err := f.waitForExit(); err != nil {
+		t.Fatal(err)
+	}
+	roster := fmt.Sprintf(`[{"id":%q,"name":"www9","addr":"10.0.0.9:80"}]`, node.NewID())
+	path := filepath.Join(f.state.Path(), deploy.RosterFile)
+	if err := errors.Join(os.WriteFile(path, []byte(roster), 0o600), f.open(Options{})); err != nil {
+		t.Fatal(err)
+	}
+	<-f.done
+	f.run()
+	f.waitForSnapshot()
 	if report, err := f.client().Forget(t.Context(), "www9", "root"); !strings.Contains(report, "forgot www9") {
 		t.Errorf("got %q, %v", report, err)
 	}

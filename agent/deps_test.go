@@ -94,24 +94,26 @@ var allowedImports = map[string]string{
 
 	"agent/internal/replicated": "agent/internal/component gossip/node",
 
-	"agent/internal/bans":       "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
-	"agent/internal/channel":    "gossip/node",
-	"agent/internal/acme":       "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 agent/internal/outside gossip/node status",
-	"agent/internal/dns01":      "agent/internal/component gossip/node",
-	"agent/internal/dnscache":   "agent/internal/component agent/internal/hostnet",
-	"agent/internal/hostnet":    "agent/internal/tcptable gossip",
-	"agent/internal/probes":     "agent/internal/component gossip/node proxy status",
-	"agent/internal/dnsmembers": "gossip/node",
-	"agent/internal/rollout":    "",
-	"agent/internal/sharedip":   "gossip/node",
-	"agent/internal/spelling":   "",
-	"agent/internal/statedir":   "agent/internal/upgrade gossip/node",
-	"agent/internal/tcptable":   "",
-	"agent/internal/upgrade":    "",
+	"agent/internal/bans":           "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
+	"agent/internal/channel":        "gossip/node",
+	"agent/internal/acme":           "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 agent/internal/outside gossip/node status",
+	"agent/internal/dns01":          "agent/internal/component gossip/node",
+	"agent/internal/dnscache":       "agent/internal/component agent/internal/hostnet",
+	"agent/internal/hostnet":        "agent/internal/tcptable gossip",
+	"agent/internal/probes":         "agent/internal/component gossip/node proxy status",
+	"agent/internal/dnsmembers":     "gossip/node",
+	"agent/internal/deploy/rollout": "",
+	"agent/internal/sharedip":       "gossip/node",
+	"agent/internal/spelling":       "",
+	"agent/internal/statedir":       "agent/internal/upgrade gossip/node",
+	"agent/internal/tcptable":       "",
+	"agent/internal/upgrade":        "",
 
-	"agent/internal/farmguard":  "agent/internal/component agent/internal/probes agent/internal/rollout gossip/node",
-	"agent/internal/trial":      "agent/internal/component agent/internal/rollout gossip/node proxy",
-	"agent/internal/routedrift": "gossip/node",
+	"agent/internal/deploy": "agent/config agent/internal/cluster agent/internal/component agent/internal/health agent/internal/statedir agent/internal/upgrade " +
+		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
+	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node",
+	"agent/internal/deploy/trial":     "agent/internal/component agent/internal/deploy/rollout gossip/node proxy",
+	"agent/internal/routedrift":       "gossip/node",
 
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
 	"agent/internal/recent":   "gossip/node proxy",
@@ -140,7 +142,7 @@ var allowedImports = map[string]string{
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports " +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout agent/internal/trial " +
+		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/dnsfailover agent/internal/notify agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent/internal/component agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +

@@ -74,7 +74,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 // describeCondition returns this host's fitness for the clients of name.
 func (a *Agent) describeCondition(name string, canServe bool) dnsfailover.Condition {
 	cfg, state := a.config.Load(), a.State()
-	isDeploying := a.commands.deployer.announced.Load().keepsClients
+	isDeploying := a.deployer.Announced().KeepsClients()
 	c := dnsfailover.Condition{
 		Drained:  state == node.Draining && !isDeploying,
 		CanServe: canServe && state != node.Leaving && a.isListening(cfg, cfg.DNSFailover.Port),

@@ -29,8 +29,9 @@
 //
 // An agent is a list of components (see internal/component), which components.go gives in start
 // order. Components with few dependencies are internal packages: accesslog, athenaapi, bans,
-// health, interop, listeners, mirror, splits and transports. They receive the values that they use,
-// never the Agent. Package internal/cluster asks peers, and internal/statedir owns node.state_dir.
+// deploy, health, interop, listeners, mirror, splits and transports. They receive the values that
+// they use, never the Agent. Package internal/cluster asks peers, and internal/statedir owns
+// node.state_dir.
 //
 // [New] opens everything that can fail and starts nothing. [Agent.Run] starts the components and
 // returns when all have stopped. On shutdown the agent announces that it is leaving, asks clients

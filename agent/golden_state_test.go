@@ -15,7 +15,8 @@ import (
 	"time"
 
 	"backhand/agent/agenttest"
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -45,8 +46,8 @@ func TestStateDirOfRelease13(t *testing.T) {
 		t.Errorf("the bans are %+v, %v", bans, err)
 	}
 	r.wantOverride("blue=30 web=70")
-	wantRoundTrip[rollout.Record](r, r.files[deploymentFile].Text)
-	wantRoundTrip[[]rollout.Identity](r, r.files[rosterFile].Text)
+	wantRoundTrip[rollout.Record](r, r.files[deploy.StateFile].Text)
+	wantRoundTrip[[]rollout.Identity](r, r.files[deploy.RosterFile].Text)
 	wantRoundTrip[stateChange](r, r.files[stateChangeFile].Text)
 
 	// Changes make the agent encode the files again.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/internal/deploy"
 	"backhand/gossip/node"
 )
 
@@ -60,8 +61,8 @@ func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
 	if now.Sub(w.lastPoll) > drainPollTTL {
 		w.since = now
 	}
-	if w.lastPoll = now; now.Sub(w.since) > turnStallTime {
-		a.problems.ReportUntil(now.Add(drainPollTTL), findingDeployment,
+	if w.lastPoll = now; now.Sub(w.since) > deploy.TurnStallTime {
+		a.problems.ReportUntil(now.Add(drainPollTTL), deploy.FindingKind,
 			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
 			"end its downloads, event streams and sticky sessions, and move clients that connect directly",
 			w.since)

@@ -6,41 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"backhand/agent/internal/farmguard"
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy"
+	"backhand/agent/internal/deploy/farmguard"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
-
-// inquiryTimeout limits the wait for objections to a drain. It allows for a lost beat and a hanging
-// home page, and is below the timeout of a command from another host.
-const inquiryTimeout = 8 * time.Second
-
-// inquire asks the members and load balancers whether this host may be drained. They count it as
-// out until end is called.
-func (d *deployer) inquire() (q rollout.Inquiry, end func()) {
-	setInquiry := func(active bool) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.inquiry, d.wantsDrain = rollout.Inquiry{}, active
-		for _, h := range d.deployments {
-			h.SetInquiry(active, time.Now())
-		}
-		if d.checkWritable() == nil {
-			d.commitStep()
-		}
-	}
-	setInquiry(true)
-	for began, canWait := time.Now(), true; canWait && !q.Complete; {
-		time.Sleep(20 * time.Millisecond)
-		d.mu.Lock()
-		q, canWait = d.inquiry, time.Since(began) < inquiryTimeout && d.checkWritable() == nil
-		q.Complete = q.Complete && !d.homePages.Pending
-		d.mu.Unlock()
-	}
-	return q, func() { setInquiry(false) }
-}
 
 // checkDrain returns an error if c would remove the last working member of a farm. last is the
 // result of findLastMemberFarms.
@@ -88,7 +59,7 @@ func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 // checkStaticUpdates returns an error if the updates would take the last working members of a farm
 // out of service.
 func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) error {
-	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, deploy.InquiryTimeout)
 	defer cancel()
 	removed := map[string]bool{}
 	for _, u := range updates {
@@ -97,7 +68,7 @@ func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) e
 	}
 	isRemoved := func(m *node.Member) bool { return m.Node == nil && removed[m.Name] }
 	for _, f := range a.snapshot.Load().Farms {
-		if a.commands.deployer.guard.WouldEmpty(ctx, f, isRemoved) {
+		if a.deployer.WouldEmpty(ctx, f, isRemoved) {
 			return fmt.Errorf("farm %s would have no working member left", f.Name)
 		}
 	}

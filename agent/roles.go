@@ -17,7 +17,7 @@ import (
 // balancesDuringDeployment reports whether the host should keep its clients although it is
 // draining. A host that cannot pass requests on has no role besides its web server.
 func (a *Agent) balancesDuringDeployment() bool {
-	if !a.commands.deployer.announced.Load().keepsClients {
+	if !a.deployer.Announced().KeepsClients() {
 		return false
 	}
 	for r := range farmRoutes(a.config.Load()) {

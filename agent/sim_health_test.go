@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/farmguard"
+	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/hostnet/hostnettest"
 )
 
@@ -261,7 +262,7 @@ func (r *randomCluster) retireHost() {
 func (r *randomCluster) checkWaitingCommands() {
 	for _, d := range r.pendingDeploys() {
 		r.waitFor(3*time.Minute, "progress or a finding on "+d.host.name, func() bool {
-			return d.ended.Load() || d.host.findings(findingDeployment) != ""
+			return d.ended.Load() || d.host.findings(deploy.FindingKind) != ""
 		})
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/sharedip"
 	"backhand/gossip/gossiptest/lab"
 )

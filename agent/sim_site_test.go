@@ -17,7 +17,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 )
 
 // release is the behavior of an application. Its web server accepts connections in any case.
@@ -355,7 +355,7 @@ func (s *simSite) wantRuns(want int, all ...*simDeploy) {
 	}
 }
 
-func (h *simHost) step() rollout.Step { return h.agent.commands.deployer.announced.Load().beat.Step }
+func (h *simHost) step() rollout.Step { return h.agent.deployer.Announced().Beat().Step }
 
 func (h *simHost) waitForStep(step rollout.Step) {
 	h.cluster.t.Helper()

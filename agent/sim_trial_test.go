@@ -12,7 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
@@ -147,14 +148,14 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 			s.startTraffic(h, "/", "/api/")
 			_, err = s.deployAndWait(h, brokenAPI, d)
 			s.wantError(err, "requests for POST /api/")
-			h.wantFinding(findingDeployment, "has a bad release")
+			h.wantFinding(deploy.FindingKind, "has a bad release")
 			time.Sleep(10 * time.Second)
 			s.wantServedBy(h, h)
 
 			output, err = s.deployAndWait(h, goodRelease, Deployment{InPlace: d.InPlace})
 			s.must(err)
 			s.wantText(output, "the release is good")
-			h.wantFinding(findingDeployment, "")
+			h.wantFinding(deploy.FindingKind, "")
 		})
 	}
 }
@@ -179,7 +180,7 @@ func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 		other.reboot()
 		bad.waitForStep(rollout.Failed)
 		s.must(bad.command("undrain", bad))
-		bad.wantFinding(findingDeployment, "")
+		bad.wantFinding(deploy.FindingKind, "")
 		s.wantServedBy(s.fronts[0], bad)
 	})
 }
@@ -299,21 +300,21 @@ func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
-		deploy := func(h *simHost, d Deployment) { s.must(s.wait(s.deploy(h, goodRelease, d))) }
+		install := func(h *simHost, d Deployment) { s.must(s.wait(s.deploy(h, goodRelease, d))) }
 		observer := s.members[0]
-		deploy(s.members[0], Deployment{Version: "v1"})
-		time.Sleep(2 * mixedReleasesDelay) // the others have no version
-		deploy(s.members[1], Deployment{Version: "v2"})
-		slow := s.deploy(s.members[2], goodRelease, Deployment{Version: "v2", Grace: 2 * mixedReleasesDelay})
+		install(s.members[0], Deployment{Version: "v1"})
+		time.Sleep(2 * deploy.MixedReleasesDelay) // the others have no version
+		install(s.members[1], Deployment{Version: "v2"})
+		slow := s.deploy(s.members[2], goodRelease, Deployment{Version: "v2", Grace: 2 * deploy.MixedReleasesDelay})
 		for !slow.ended.Load() {
-			if text := observer.findings(findingMixedReleases); text != "" {
+			if text := observer.findings(deploy.FindingMixedReleases); text != "" {
 				s.t.Fatal(text)
 			}
 			time.Sleep(time.Second)
 		}
-		observer.wantFinding(findingMixedReleases, "(v1 on www1; v2 on www2, www3)")
+		observer.wantFinding(deploy.FindingMixedReleases, "(v1 on www1; v2 on www2, www3)")
 		s.must(observer.command("drain", observer))
-		observer.wantFinding(findingMixedReleases, "")
+		observer.wantFinding(deploy.FindingMixedReleases, "")
 	})
 }
 
@@ -328,7 +329,7 @@ func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 		s.wantError(err, "turn")
 		time.Sleep(time.Minute)
 		isPending := func(d rollout.Deployment) bool { return d.Verdict == rollout.Pending }
-		if slices.ContainsFunc(h.agent.commands.deployer.announced.Load().beat.All, isPending) {
+		if slices.ContainsFunc(h.agent.deployer.Announced().Beat().All, isPending) {
 			s.errorf("the release is still being judged")
 		}
 	})

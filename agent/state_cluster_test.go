@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/statedir"
 )
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
 func TestStateBelongsToItsCluster(t *testing.T) {
-	dir, files := t.TempDir(), []string{"splits", "split_routes", "bans", "bans_local", "states.json", rosterFile}
+	dir, files := t.TempDir(), []string{"splits", "split_routes", "bans", "bans_local", "states.json", deploy.RosterFile}
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"backhand/agent/farm"
 	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/splits"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
@@ -18,7 +19,7 @@ import (
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
 	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, rosterFile, notifyFile}, decisionFiles...)
+	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notifyFile}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

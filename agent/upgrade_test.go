@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"runtime"
 	"testing"
+
+	"backhand/agent/internal/component"
 )
 
 // On a host with fail2ban, a ban may be in the middle of being stored at any moment.
@@ -33,7 +35,7 @@ func TestUpgradeWaitsForAChangeInProgress(t *testing.T) {
 		case err := <-ended:
 			t.Fatalf("the upgrade did not wait: %v", err)
 		case result := <-a.upgradeRequests:
-			if err := requestUpgrade(); !errors.Is(err, errUpgrading) {
+			if err := requestUpgrade(); !errors.Is(err, component.ErrUpgrading) {
 				t.Errorf("a second upgrade returned %v", err)
 			}
 			result <- upgradeResult{err: errors.New("bad binary")}

@@ -166,7 +166,7 @@
 //	2  digest of the access rules that apply to it; 0 if there are none
 //
 // Type 8 holds at most 576 bytes with the node's state in deployments, which package
-// agent/internal/rollout defines. It is in any one part that has room, and is omitted if empty.
+// agent/internal/deploy/rollout defines. It is in any one part that has room, and is omitted if empty.
 // Agents that support it set bit 5 at offset 43 of the node block.
 //
 // Type 9 has digests of a load balancer's routes, in at most 700 bytes and in any one part that has

@@ -1,11 +1,10 @@
-package agent
+package deploy
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 
@@ -21,21 +20,21 @@ import (
 // /deploy/progress. Both can be repeated after a restart or an upgrade of the agent. The field
 // names are part of the protocol.
 
-// deployAttachment begins a deployment, or reconnects its command.
-type deployAttachment struct {
+// Attachment begins a deployment, or reconnects its command.
+type Attachment struct {
 	Request rollout.Request
 	Resume  bool
 }
 
-// deployPoll reports the state of the command.
-type deployPoll struct {
+// Poll reports the state of the command.
+type Poll struct {
 	ID      uint64
 	Ended   bool   // the program has ended
 	Problem string // why it failed
 }
 
-// deployProgress is the response to a deployPoll.
-type deployProgress struct {
+// Progress is the response to a Poll.
+type Progress struct {
 	Step    rollout.Step
 	Reason  string   // what the step is waiting for
 	Error   string   // why the deployment did not succeed
@@ -54,37 +53,44 @@ type deployProgress struct {
 // maxDeployProblem limits the description of a program's failure, in bytes.
 const maxDeployProblem = 200
 
+// StepJudging describes a deployment whose host is back in service, and has no verdict yet.
+const StepJudging = "judging the release by its requests"
+
 var (
 	errDeploymentEnding = errors.New("the previous deployment on this host has not ended yet")
 	errDeploymentLost   = errors.New("the agent no longer knows this deployment: " +
 		"check the host with 'backhand status'")
 )
 
-func (d *deployer) serveAttachment(w http.ResponseWriter, r *http.Request) {
-	var q deployAttachment
-	if !readJSON(w, r, &q) {
-		return
-	}
-	h, err := d.attach(q)
+// IsTransient reports whether a command should try again after an error of Attach or Poll.
+func IsTransient(err error) bool {
+	return errors.Is(err, component.ErrUpgrading) || errors.Is(err, component.ErrStopping) ||
+		errors.Is(err, errDeploymentEnding)
+}
+
+// Attach begins or resumes the deployment of a command. It calls attached once that has succeeded,
+// and then blocks until ctx is done or the Deployer has stopped.
+func (d *Deployer) Attach(ctx context.Context, q Attachment, attached func()) error {
+	h, err := d.addCommand(q)
 	if err != nil {
-		writeError(w, markTransient(err))
-		return
+		return err
 	}
-	_ = http.NewResponseController(w).Flush() // a failure cancels the context
+	attached()
 	select {
-	case <-r.Context().Done():
+	case <-ctx.Done():
 	case <-d.stopped:
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h.commands--
-	d.requestUpdate()
+	d.RequestUpdate()
+	return nil
 }
 
-func (d *deployer) attach(q deployAttachment) (*deployment, error) {
+func (d *Deployer) addCommand(q Attachment) (*deployment, error) {
 	var localRoutes []string
 	if !q.Request.InPlace {
-		localRoutes = d.agent.describeLocalRoutes(q.Request.Farm)
+		localRoutes = d.opt.DescribeLocalRoutes(q.Request.Farm)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -113,7 +119,7 @@ func (d *deployer) attach(q deployAttachment) (*deployment, error) {
 }
 
 // findDeployment returns the deployment with the given Request.ID, or nil.
-func (d *deployer) findDeployment(id uint64) *deployment {
+func (d *Deployer) findDeployment(id uint64) *deployment {
 	for _, h := range d.deployments {
 		if h.Request.ID == id && id != 0 {
 			return h
@@ -124,7 +130,7 @@ func (d *deployer) findDeployment(id uint64) *deployment {
 
 // checkRoom returns an error if other deployments on this host keep one of the farm from beginning.
 // farm is "" for all farms.
-func (d *deployer) checkRoom(farm string) error {
+func (d *Deployer) checkRoom(farm string) error {
 	active := 0
 	for _, h := range d.deployments {
 		switch {
@@ -135,7 +141,7 @@ func (d *deployer) checkRoom(farm string) error {
 		case h.commands > 0 && h.Error == "" && (h.IsActive() || h.Verdict == rollout.Pending):
 			step := h.Step.String()
 			if !h.IsActive() {
-				step = stepJudging
+				step = StepJudging
 			}
 			return fmt.Errorf("%s is already deploying on this host (%s): wait for that command, or interrupt it",
 				h.Request.User, describeDeployment(h.Request.Version, step))
@@ -153,21 +159,21 @@ func (d *deployer) checkRoom(farm string) error {
 }
 
 // begin starts a deployment that has passed checkRoom and validateRequest.
-func (d *deployer) begin(r rollout.Request) *deployment {
-	a, now := d.agent, time.Now()
+func (d *Deployer) begin(r rollout.Request) *deployment {
+	now := time.Now()
 	i := slices.IndexFunc(d.deployments, func(h *deployment) bool { return h.farm == r.Farm })
 	if i < 0 {
 		i = len(d.deployments)
 		d.addDeployment(r.Farm, rollout.Record{}).SetInquiry(d.wantsDrain, now)
 	}
-	r.User = component.FormatActor(r.User, a.config.Load().Node.Name)
-	_, unhealthy := a.listFarms(r.Farm)
-	d.deployments[i].Begin(r, a.State() == node.Draining, unhealthy, now)
+	r.User = component.FormatActor(r.User, d.opt.Config().Node.Name)
+	_, unhealthy := d.listFarms(r.Farm)
+	d.deployments[i].Begin(r, d.nodeState() == node.Draining, unhealthy, now)
 	return d.deployments[i]
 }
 
-func (d *deployer) validateRequest(r rollout.Request) error {
-	cfg := d.agent.config.Load()
+func (d *Deployer) validateRequest(r rollout.Request) error {
+	cfg := d.opt.Config()
 	isInvalid := func(c rune) bool { return c == ' ' || !unicode.IsPrint(c) }
 	labels := cfg.Node.Labels
 	for _, l := range d.announced.Load().labels {
@@ -175,7 +181,7 @@ func (d *deployer) validateRequest(r rollout.Request) error {
 	}
 	label := node.Label{Key: versionLabelOf(r.Farm), Value: r.Version}
 	_, fits := withLabel(labels, label)
-	farms, _ := d.agent.listFarms("")
+	farms, _ := d.listFarms("")
 	switch {
 	case r.ID == 0 || r.MaxOut < 1:
 		return errors.New("invalid deployment request")
@@ -196,29 +202,24 @@ func (d *deployer) validateRequest(r rollout.Request) error {
 }
 
 // checkSaved returns an error if a restart of the agent could lose the turn.
-func (d *deployer) checkSaved() error {
-	if err := d.agent.state.FlushUnsaved(); err != nil {
+func (d *Deployer) checkSaved() error {
+	if err := d.opt.Dir.FlushUnsaved(); err != nil {
 		return fmt.Errorf("cannot save the deployment in state_dir: %w: make the directory writable, or free disk space", err)
 	}
 	return nil
 }
 
-func (d *deployer) answerPoll(_ context.Context, q deployPoll) (deployProgress, error) {
-	progress, err := d.poll(q)
-	return progress, markTransient(err)
-}
-
-// poll applies the command's report. The step becomes Running only here, so that a command that
+// Poll applies the command's report. The step becomes Running only here, so that a command that
 // dies before its poll leaves the host in service.
-func (d *deployer) poll(q deployPoll) (deployProgress, error) {
+func (d *Deployer) Poll(q Poll) (Progress, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h, now := d.findDeployment(q.ID), time.Now()
 	if err := d.checkWritable(); err != nil {
-		return deployProgress{}, err
+		return Progress{}, err
 	}
 	if h == nil {
-		return deployProgress{}, errDeploymentLost
+		return Progress{}, errDeploymentLost
 	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
@@ -234,16 +235,16 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 		h.Start(now)
 		d.commitStep()
 	}
-	return deployProgress{
+	return Progress{
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: h.legacy,
-		Drained: d.agent.State() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
+		Drained: d.nodeState() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
 		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),
 		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason,
 	}, nil
 }
 
 // supersedeOthers discards what other deployments know about the releases that h has replaced.
-func (d *deployer) supersedeOthers(h *deployment, now time.Time) {
+func (d *Deployer) supersedeOthers(h *deployment, now time.Time) {
 	if h.farm != "" {
 		return // the deployment of all farms still describes the other farms
 	}
@@ -256,20 +257,12 @@ func (d *deployer) supersedeOthers(h *deployment, now time.Time) {
 }
 
 // describeStoppedFarms warns about the farms that a deployment has left down, as it found them.
-func (d *deployer) describeStoppedFarms(h *deployment) (warnings []string) {
-	farms, unhealthy := d.agent.listFarms(h.farm)
+func (d *Deployer) describeStoppedFarms(h *deployment) (warnings []string) {
+	farms, unhealthy := d.listFarms(h.farm)
 	for _, farm := range unhealthy {
 		if h.Verdict != rollout.NoVerdict && !h.Step.IsBeforeProgram() && !h.Requires(farm, farms) {
 			warnings = append(warnings, "farm "+farm+" is down on this host, as it was before the deployment")
 		}
 	}
 	return warnings
-}
-
-// markTransient gives the status 503 to an error after which the command should try again.
-func markTransient(err error) error {
-	if errors.Is(err, errUpgrading) || errors.Is(err, errStopping) || errors.Is(err, errDeploymentEnding) {
-		return statusError{err, http.StatusServiceUnavailable}
-	}
-	return err
 }

@@ -1,4 +1,4 @@
-package agent
+package deploy
 
 import (
 	"cmp"
@@ -9,31 +9,29 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/farmguard"
+	"backhand/agent/internal/deploy/farmguard"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
-	"backhand/agent/internal/rollout"
 	"backhand/gossip/node"
-	"backhand/gossip/wire"
 )
 
 // buildView updates the roster, and returns the input for package rollout and the nodes of the
 // gossip table. d.mu must be held.
-func (d *deployer) buildView(now time.Time) (*rollout.View, []*node.Node) {
-	a := d.agent
-	cfg := a.config.Load()
+func (d *Deployer) buildView(now time.Time) (*rollout.View, []*node.Node) {
+	cfg := d.opt.Config()
 	v := &rollout.View{
-		Now: now, Keys: a.keys.ring.Load().Mode() == wire.Enforce,
+		Now: now, Keys: d.opt.EnforcesKeys(),
 		Silence: node.Beats(cfg.Gossip.Interval, node.SilentBeats),
 		Name:    cfg.Node.Name, Alone: cfg.Gossip.Alone(),
 	}
-	v.Starting = !v.Alone && now.Sub(a.started) < v.Silence
-	v.Farms, v.Unhealthy = a.listFarms("")
+	v.Starting = !v.Alone && now.Sub(d.opt.Started) < v.Silence
+	v.Farms, v.Unhealthy = d.listFarms("")
 	v.AllFarms = v.Farms
 	wasDeploying := map[node.ID]bool{} // for recordEvents
 	for key := range d.steps {
 		wasDeploying[key.node] = true
 	}
-	nodes := a.gossip.Matching(func(n *node.Node) bool {
+	nodes := d.opt.Gossip.Matching(func(n *node.Node) bool {
 		return len(v.Farms) > 0 || len(n.Deployment) > 0 || wasDeploying[n.ID]
 	})
 	slices.SortFunc(nodes, func(a, b *node.Node) int { return slices.Compare(a.ID[:], b.ID[:]) })
@@ -50,8 +48,8 @@ func (d *deployer) buildView(now time.Time) (*rollout.View, []*node.Node) {
 
 // listFarms returns the farms that this host serves, and those whose origin is down. Unless only is
 // "", it omits all other farms.
-func (a *Agent) listFarms(only string) (farms, unhealthy []string) {
-	for _, o := range a.origins.List() {
+func (d *Deployer) listFarms(only string) (farms, unhealthy []string) {
+	for _, o := range d.opt.Origins.List() {
 		if only != "" && only != o.Config.Farm {
 			continue
 		}
@@ -64,9 +62,9 @@ func (a *Agent) listFarms(only string) (farms, unhealthy []string) {
 }
 
 // narrowView returns the result of buildView as it applies to one deployment. d.mu must be held.
-func (d *deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *rollout.View {
-	v.Farms, v.Unhealthy = d.agent.listFarms(h.farm)
-	v.Hung = !slices.ContainsFunc(d.agent.origins.List(), func(o *health.Origin) bool {
+func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *rollout.View {
+	v.Farms, v.Unhealthy = d.listFarms(h.farm)
+	v.Hung = !slices.ContainsFunc(d.opt.Origins.List(), func(o *health.Origin) bool {
 		ready, reason := o.Health.Ready()
 		return h.covers(o.Config.Farm) && (ready || !node.NoAnswer(reason))
 	})
@@ -87,18 +85,18 @@ func (d *deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 		p.HasRelease = hasRelease[p.ID]
 		v.Peers[i] = p.For(v.Farms)
 	}
-	if self := d.agent.self.Load(); h.Step == rollout.Finishing && self != nil {
+	if self := d.opt.Self(); h.Step == rollout.Finishing && self != nil {
 		d.measureIdleness(h, *self, s, &v)
 	}
 	return &v
 }
 
 // measureIdleness sets v.IdleAt and v.Connections from this host's last beat.
-func (d *deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapshot, v *rollout.View) {
+func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapshot, v *rollout.View) {
 	if !h.measuredAt.Equal(self.Heard) { // once per beat, because counting connections is expensive
-		h.measuredAt, h.work = self.Heard, Standing{}
+		h.measuredAt = self.Heard
 		self.Services = slices.DeleteFunc(slices.Clone(self.Services), func(s node.Service) bool { return !h.covers(s.Farm) })
-		d.agent.measureWork(&self, &h.work)
+		h.work = d.opt.MeasureWork(&self)
 		for _, service := range self.Services {
 			if f := s.Farm(service.Farm); f != nil && f.Self != nil {
 				h.work.Requests -= int(f.Self.Live.IdleEventStreams())
@@ -143,12 +141,9 @@ func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 // Deployment at its beginning.
 type judgeFunc func(*node.Node, rollout.Beat) rollout.Report
 
-func (d *deployer) newJudge(ctx context.Context, s *node.Snapshot) judgeFunc {
-	a := d.agent
-	chains := sync.OnceValue(func() []farmChain { return farmChains(d.balancing.reduce(a.config.Load()), s) })
-	isRouted := func(farm string) bool {
-		return !a.opt.Announce && slices.ContainsFunc(chains(), func(c farmChain) bool { return c.farm == farm })
-	}
+func (d *Deployer) newJudge(ctx context.Context, s *node.Snapshot) judgeFunc {
+	routed := sync.OnceValue(func() []string { return d.opt.RoutedFarms(s) })
+	isRouted := func(farm string) bool { return slices.Contains(routed(), farm) }
 	return func(n *node.Node, b rollout.Beat) rollout.Report { return d.guard.Judge(ctx, s, n, b, isRouted) }
 }
 
@@ -189,23 +184,23 @@ func isStepInEffect(s *node.Snapshot, n *node.Node, d rollout.Deployment, now ti
 	return true
 }
 
-// forget removes the nodes with the given name, address or ID from the roster, unless the gossip
-// table lists them, and describes them.
-func (d *deployer) forget(name string) (forgotten []string) {
+// Forget removes the matching nodes from the roster, unless the gossip table lists them, and
+// describes them. The nodes have only an ID, a name and an address.
+func (d *Deployer) Forget(matches func(*node.Node) bool) (forgotten []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	removed := d.roster.Forget(func(peer rollout.Identity) bool {
 		id, _ := node.ParseID(peer.ID) // an invalid value matches nothing
 		addr, _ := netip.ParseAddrPort(peer.Addr)
-		return identifiesNode(name, &node.Node{ID: id, Name: peer.Name, Addr: addr}) &&
-			d.agent.gossip.Find(id, time.Now()) == nil
+		return matches(&node.Node{ID: id, Name: peer.Name, Addr: addr}) &&
+			d.opt.Gossip.Find(id, time.Now()) == nil
 	})
 	for _, peer := range removed {
 		forgotten = append(forgotten, fmt.Sprintf("%s (%s)", peer.Name, peer.Addr))
 	}
 	if len(removed) > 0 {
 		d.savedRoster = formatJSON(d.roster.List())
-		d.agent.state.Save(rosterFile, d.savedRoster)
+		d.opt.Dir.Save(RosterFile, d.savedRoster)
 	}
 	return forgotten
 }

@@ -1,4 +1,4 @@
-package agent
+package deploy
 
 import (
 	"cmp"
@@ -9,8 +9,8 @@ import (
 
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/rollout"
-	"backhand/agent/internal/trial"
+	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/deploy/trial"
 	"backhand/gossip/node"
 )
 
@@ -25,27 +25,23 @@ const (
 )
 
 // answerTrialQuery returns the results of the requests that this agent has balanced.
-func (d *deployer) answerTrialQuery(q trial.Query) (trial.Report, error) {
-	return d.observer.Reports(q.Round, time.Now())[d.agent.state.ID()], nil
+func (d *Deployer) answerTrialQuery(q trial.Query) (trial.Report, error) {
+	return d.observer.Reports(q.Round, time.Now())[d.opt.Dir.ID()], nil
 }
 
 // observeReleases lets the proxy count requests while a deployment needs that.
-func (d *deployer) observeReleases(s *node.Snapshot, now time.Time) {
-	h := d.agent.handler
-	if h == nil { // the first snapshot precedes it
-		return
-	}
+func (d *Deployer) observeReleases(s *node.Snapshot, now time.Time) {
 	if d.observer.Update(s, now) {
-		h.SetReleaseObserver(&d.observer)
+		d.opt.SetObserver(&d.observer)
 	} else {
-		h.SetReleaseObserver(nil)
+		d.opt.SetObserver(nil)
 	}
 }
 
 // runTrial judges the release of a deployment until the round has ended.
-func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
-	a, began := d.agent, time.Now()
-	healthyAt, beat := began, min(a.config.Load().Gossip.Interval, time.Second)
+func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
+	began := time.Now()
+	healthyAt, beat := began, min(d.opt.Config().Gossip.Interval, time.Second)
 	// A load balancer's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
 	for isOpen := true; isOpen && component.Sleep(ctx, beat/trialPollsPerBeat); {
@@ -56,7 +52,7 @@ func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		evidence := trial.Merge(slices.Collect(maps.Values(reports))...)
 
 		d.mu.Lock()
-		farms, unhealthy := a.listFarms(h.farm)
+		farms, unhealthy := d.listFarms(h.farm)
 		if !slices.ContainsFunc(unhealthy, func(farm string) bool { return h.Requires(farm, farms) }) {
 			healthyAt = now
 		}
@@ -73,7 +69,7 @@ func (d *deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 }
 
 // applyJudgment records and announces j, unless its round has ended. d.mu must be held.
-func (d *deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment) {
+func (d *Deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment) {
 	if d.checkWritable() != nil || h.TrialRound() != round {
 		return
 	}
@@ -89,11 +85,11 @@ func (d *deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 }
 
 // collectTrialReports updates reports with the answers of the other agents.
-func (d *deployer) collectTrialReports(ctx context.Context, round uint32, reports map[node.ID]trial.Report) {
-	a, now := d.agent, time.Now()
-	peers := slices.DeleteFunc(a.peers.Callable(), func(n *node.Node) bool { return !cluster.IsLive(n, now) })
+func (d *Deployer) collectTrialReports(ctx context.Context, round uint32, reports map[node.ID]trial.Report) {
+	now := time.Now()
+	peers := slices.DeleteFunc(d.opt.Peers.Callable(), func(n *node.Node) bool { return !cluster.IsLive(n, now) })
 	question := cluster.Question[trial.Query]{Type: trialMessage, Body: trial.Query{Round: round}, Timeout: trialReportTimeout}
-	for reply := range cluster.Ask[trial.Report](ctx, a.peers, peers[:min(len(peers), maxTrialReporters)], question) {
+	for reply := range cluster.Ask[trial.Report](ctx, d.opt.Peers, peers[:min(len(peers), maxTrialReporters)], question) {
 		if len(reply.Answer.Pages) > 0 {
 			reports[reply.Node.ID] = reply.Answer
 		}

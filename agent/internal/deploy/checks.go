@@ -1,4 +1,4 @@
-package agent
+package deploy
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
-	"backhand/agent/internal/rollout"
 	"backhand/gossip/sampler"
 )
 
@@ -26,26 +26,25 @@ const (
 )
 
 // checkOrigins runs the checks that the deployment's step needs, if any, and clears h.isChecking.
-func (d *deployer) checkOrigins(ctx context.Context, h *deployment) {
-	a := d.agent
+func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 	d.mu.Lock()
 	step, needsBaseline, answered := h.Step, h.NeedsBaseline(), h.Answered
-	farms, _ := a.listFarms(h.farm)
+	farms, _ := d.listFarms(h.farm)
 	required := slices.DeleteFunc(slices.Clone(farms), func(farm string) bool { return !h.Requires(farm, farms) })
 	began := time.Now()
 	d.mu.Unlock()
 	switch {
 	case needsBaseline:
-		answered, _ = a.requestHomePages(ctx, farms, homePageTimeoutBefore)
+		answered, _ = d.requestHomePages(ctx, farms, homePageTimeoutBefore)
 		d.mu.Lock()
 		h.RecordBaseline(began, answered)
 		d.mu.Unlock()
 	case step == rollout.Checking:
-		problem := a.findUnhealthyOrigin(ctx, required, answered)
+		problem := d.findUnhealthyOrigin(ctx, required, answered)
 		d.mu.Lock()
 		h.RecordCheck(began, problem)
 		d.mu.Unlock()
-		component.Sleep(ctx, min(a.config.Load().Gossip.Interval, time.Second))
+		component.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second))
 	}
 	d.mu.Lock()
 	h.isChecking = false
@@ -54,10 +53,10 @@ func (d *deployer) checkOrigins(ctx context.Context, h *deployment) {
 
 // watchHomePages keeps d.homePages current while a member is about to leave one of this host's
 // farms, so that it does not rely on a dead application. d.mu must be held.
-func (d *deployer) watchHomePages(ctx context.Context, v *rollout.View) {
+func (d *Deployer) watchHomePages(ctx context.Context, v *rollout.View) {
 	own := d.announced.Load().beat
 	isNeeded := !own.Step.IsInstalling() &&
-		slices.ContainsFunc(d.agent.config.Load().Serve, mayHangUnnoticed) &&
+		slices.ContainsFunc(d.opt.Config().Serve, mayHangUnnoticed) &&
 		slices.ContainsFunc(v.Peers, func(p rollout.Peer) bool {
 			return len(p.Farms) > 0 && !p.Silent && (own.IsAboutToLeave() || p.Beat.IsAboutToLeave())
 		})
@@ -78,7 +77,7 @@ func mayHangUnnoticed(s config.Serve) bool { return s.Check == "" || s.CheckTime
 
 // pollHomePages updates d.homePages until ctx is done. An application that has answered may become
 // slow under the load of the leaving member. That delays the command, but is not yet a failure.
-func (d *deployer) pollHomePages(ctx context.Context) {
+func (d *Deployer) pollHomePages(ctx context.Context) {
 	publish := func(ctx context.Context, result rollout.HomePages) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -86,8 +85,8 @@ func (d *deployer) pollHomePages(ctx context.Context) {
 			d.homePages = result
 		}
 	}
-	farms, _ := d.agent.listFarms("")
-	_, failing := d.agent.requestHomePages(ctx, farms, homePageTimeoutBefore)
+	farms, _ := d.listFarms("")
+	_, failing := d.requestHomePages(ctx, farms, homePageTimeoutBefore)
 	for {
 		publish(ctx, rollout.HomePages{Failing: failing})
 		if !component.Sleep(ctx, homePageInterval) {
@@ -100,7 +99,7 @@ func (d *deployer) pollHomePages(ctx context.Context) {
 				publish(request, rollout.HomePages{Pending: true})
 			})
 		}
-		_, failing = d.agent.requestHomePages(request, farms, homePageTimeoutAfter)
+		_, failing = d.requestHomePages(request, farms, homePageTimeoutAfter)
 		cancel()
 	}
 }
@@ -108,17 +107,17 @@ func (d *deployer) pollHomePages(ctx context.Context) {
 // requestHomePages requests the home page of each of the farms whose origin may hang unnoticed, or
 // the page of its check. It returns the farms that answer, and the others in the format of
 // rollout.HomePages.
-func (a *Agent) requestHomePages(
+func (d *Deployer) requestHomePages(
 	ctx context.Context, farms []string, timeout time.Duration,
 ) (answered []string, failing uint64) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	for i, s := range a.config.Load().Serve {
+	for i, s := range d.opt.Config().Serve {
 		if !mayHangUnnoticed(s) || !slices.Contains(farms, s.Farm) {
 			continue
 		}
 		requests.Go(func() {
-			problem := a.checkOrigin(ctx, s, timeout)
+			problem := d.checkOrigin(ctx, s, timeout)
 			mu.Lock()
 			defer mu.Unlock()
 			if problem == "" {
@@ -134,8 +133,8 @@ func (a *Agent) requestHomePages(
 
 // findUnhealthyOrigin checks the farms' origins once and describes the first failure, or returns
 // "".
-func (a *Agent) findUnhealthyOrigin(ctx context.Context, farms, answered []string) string {
-	for _, s := range a.config.Load().Serve {
+func (d *Deployer) findUnhealthyOrigin(ctx context.Context, farms, answered []string) string {
+	for _, s := range d.opt.Config().Serve {
 		if !slices.Contains(farms, s.Farm) {
 			continue
 		}
@@ -143,10 +142,10 @@ func (a *Agent) findUnhealthyOrigin(ctx context.Context, farms, answered []strin
 		if s.Check == "" && slices.Contains(answered, s.Farm) {
 			homePageTimeout = homePageTimeoutAfter
 		}
-		problem := a.checkOrigin(ctx, s, homePageTimeout)
+		problem := d.checkOrigin(ctx, s, homePageTimeout)
 		if problem == "" && s.CheckPort != 0 { // the port for requests must be open too
 			s.Check, s.CheckPort = "", 0
-			problem = a.checkOrigin(ctx, s, 0)
+			problem = d.checkOrigin(ctx, s, 0)
 		}
 		if problem != "" {
 			return fmt.Sprintf("farm %s: %s", s.Farm, problem)
@@ -157,11 +156,11 @@ func (a *Agent) findUnhealthyOrigin(ctx context.Context, farms, answered []strin
 
 // checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
 // page. It uses a new checker, because the regular one's result may date from before the program.
-func (a *Agent) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
+func (d *Deployer) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
 	if homePageTimeout != 0 && s.Check == "" {
 		s.CheckPort = 0 // the home page is on the origin's own port
 	}
-	check := health.OriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
+	check := health.OriginConfig(d.opt.Config(), s, d.opt.Origins.DNSCache, d.opt.Origins.WrapDial)
 	if homePageTimeout != 0 {
 		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout
 		check.Good = func(status int) bool { return status < http.StatusInternalServerError }

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 

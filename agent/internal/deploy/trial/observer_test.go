@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )

@@ -1,4 +1,4 @@
-package agent
+package deploy
 
 import (
 	"maps"
@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/farmguard"
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/farmguard"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 
@@ -26,8 +26,8 @@ func versionLabelOf(farm string) string {
 	return versionLabel + "." + farm
 }
 
-// deployAnnouncement is the immutable contribution of a deployer to this node's beats.
-type deployAnnouncement struct {
+// Announcement is the immutable contribution of a Deployer to this node's beats.
+type Announcement struct {
 	beat    rollout.Beat
 	replies []rollout.Reply
 	labels  []node.Label
@@ -37,13 +37,25 @@ type deployAnnouncement struct {
 	failures     []string // what has failed here, and why
 
 	// For a deployment of all farms:
-	change       stateChange // zero unless it drains the node
-	keepsClients bool        // there is one, and no operator has drained the host
+	by, why      string // empty unless it drains the node
+	keepsClients bool   // there is one, and no operator has drained the host
 }
 
+// Announced returns the current announcement.
+func (d *Deployer) Announced() *Announcement { return d.announced.Load() }
+
+// Beat returns the announced deployments.
+func (m *Announcement) Beat() rollout.Beat { return m.beat }
+
+// KeepsClients reports whether all farms are being deployed, and no operator has drained the host.
+func (m *Announcement) KeepsClients() bool { return m.keepsClients }
+
+// IsDrained reports whether a deployment has taken the farm's origin out of service.
+func (m *Announcement) IsDrained(farm string) bool { return m.reasonFor(farm) != "" }
+
 // newAnnouncement describes the current state. d.mu must be held.
-func (d *deployer) newAnnouncement(replies []rollout.Reply) *deployAnnouncement {
-	m, now := &deployAnnouncement{replies: replies, outOfService: map[string]string{}}, time.Now()
+func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
+	m, now := &Announcement{replies: replies, outOfService: map[string]string{}}, time.Now()
 	var all []rollout.Deployment
 	var stall rollout.Delay
 	for _, h := range d.deployments {
@@ -63,7 +75,7 @@ func (d *deployer) newAnnouncement(replies []rollout.Reply) *deployAnnouncement 
 			m.failures = append(m.failures, failure)
 		}
 		waited := now.Sub(h.progressAt)
-		if h.Delay.Remedy != "" && (waited > turnStallTime || waited > queueStallTime && h.Step.IsQueued()) {
+		if h.Delay.Remedy != "" && (waited > TurnStallTime || waited > queueStallTime && h.Step.IsQueued()) {
 			stall = h.Delay
 		}
 	}
@@ -72,13 +84,14 @@ func (d *deployer) newAnnouncement(replies []rollout.Reply) *deployAnnouncement 
 	whole := d.wholeHost()
 	m.keepsClients = whole.Step != rollout.Idle && !whole.KeepDrained
 	if whole.Announce().Drains() {
-		m.change = stateChange{By: whole.Request.User, Reason: describeDeployment(whole.Request.Version, whole.Step.String())}
+		m.by = whole.Request.User
+		m.why = describeDeployment(whole.Request.Version, whole.Step.String())
 	}
 	return m
 }
 
 // differsInState reports whether other agents must learn of m at once, if they know last.
-func (m *deployAnnouncement) differsInState(last *deployAnnouncement) bool {
+func (m *Announcement) differsInState(last *Announcement) bool {
 	return !slices.Equal(m.beat.All, last.beat.All) || !maps.Equal(m.outOfService, last.outOfService)
 }
 
@@ -87,9 +100,9 @@ func describeDeployment(version, step string) string {
 	return strings.TrimSpace("deploy "+version) + ": " + step
 }
 
-// applyTo adds the deployments to this node's description. The announcement must have been loaded
+// ApplyTo adds the deployments to this node's description. The announcement must have been loaded
 // before the node's state, so that no token is sent with the state of the step before it.
-func (m *deployAnnouncement) applyTo(n *node.Node) {
+func (m *Announcement) ApplyTo(n *node.Node) {
 	beat := m.beat
 	beat.AddReplies(m.replies, n.Sequence)
 	n.Deploys, n.Deployment = true, beat.Encode()
@@ -98,8 +111,8 @@ func (m *deployAnnouncement) applyTo(n *node.Node) {
 			n.Labels = labels
 		}
 	}
-	if m.change.Reason != "" && n.State == node.Draining {
-		n.By, n.Why = m.change.By, m.change.Reason
+	if m.why != "" && n.State == node.Draining {
+		n.By, n.Why = m.by, m.why
 	}
 	for i := range n.Services {
 		// A draining node still receives sticky sessions, but in no version one that is down.
@@ -115,7 +128,7 @@ func (m *deployAnnouncement) applyTo(n *node.Node) {
 }
 
 // reasonFor returns why a deployment has taken the farm's origin out of service, or "".
-func (m *deployAnnouncement) reasonFor(farm string) string {
+func (m *Announcement) reasonFor(farm string) string {
 	if reason, ok := m.outOfService[""]; ok {
 		return reason
 	}

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 

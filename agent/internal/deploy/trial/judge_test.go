@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 

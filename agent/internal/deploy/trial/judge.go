@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 )
 
 // DefaultTimeout is the default of Progress.Timeout.

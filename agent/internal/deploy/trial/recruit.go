@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/rollout"
+	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
 
