@@ -37,6 +37,18 @@ const (
 	missingAssets   release = "new-assets"   // /assets/ is not found, which is no fault
 	stallingRelease release = "stalling"     // pages hang after their first part
 	installing      release = "installing"   // like deadRelease, during a deployment
+
+	// The health page of these works.
+	refusingRelease release = "refusing"      // responds with 400
+	loopingRelease  release = "looping"       // redirects each URL to itself
+	brokenPages     release = "broken-pages"  // responds with 500
+	brokenSearch    release = "broken-search" // only /search fails
+
+	// These are good.
+	removedCart    release = "removed-cart"    // /cart is not found
+	redirectedShop release = "redirected-shop" // /shop/ has moved to /store/
+	newLogins      release = "new-logins"      // clients must visit /login once
+	warmingUp      release = "warming-up"      // fails for 2 s from its first page
 )
 
 // simApp is a web server with an application. It responds with the name of its host. The query
@@ -48,8 +60,10 @@ type simApp struct {
 	server  *http.Server
 	workers chan struct{} // a semaphore
 
-	mu      sync.Mutex
-	release release
+	mu        sync.Mutex
+	release   release
+	outage    release   // of a service that the application needs; replaces release unless it is ""
+	firstPage time.Time // of the release; zero until then
 }
 
 // startApp starts an application on the host's own port 80, or behind its agent.
@@ -74,14 +88,38 @@ func (a *simApp) listen() {
 func (a *simApp) current() release {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.release
+	return cmp.Or(a.outage, a.release)
+}
+
+// age returns the time since the release got its first request for a page. With isPage, it counts
+// the current request.
+func (a *simApp) age(isPage bool) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if isPage && a.firstPage.IsZero() {
+		a.firstPage = time.Now()
+	}
+	if a.firstPage.IsZero() {
+		return 0
+	}
+	return time.Since(a.firstPage)
+}
+
+// setOutage makes the applications of all hosts behave like r, until it is called with "".
+func (s *simSite) setOutage(r release) {
+	s.logf("the outage of all hosts is %q", r)
+	for _, h := range s.members {
+		h.app.mu.Lock()
+		h.app.outage = r
+		h.app.mu.Unlock()
+	}
 }
 
 func (a *simApp) set(r release) {
 	a.host.cluster.logf("the application on %v is %s", a.host, r)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.release = r
+	a.release, a.firstPage = r, time.Time{}
 }
 
 func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -109,6 +147,8 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for ; wait > 0 && a.current() != installing; wait -= time.Second {
 		time.Sleep(min(wait, time.Second))
 	}
+	isPage := r.URL.Path != "/health"
+	age := a.age(isPage)
 	switch release := a.current(); {
 	case strings.HasPrefix(r.URL.Path, "/static/"): // needs no application
 	case release == stallingRelease:
@@ -125,11 +165,23 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadGateway)
 	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"),
 		release == brokenCheck && r.URL.Path == "/health",
-		release == brokenCart && r.URL.Path == "/cart", r.URL.Query().Get("fail") == "true":
+		release == brokenCart && r.URL.Path == "/cart",
+		release == brokenSearch && r.URL.Path == "/search", release == brokenPages && isPage,
+		release == warmingUp && isPage && age < 2*time.Second, r.URL.Query().Get("fail") == "true":
 		w.WriteHeader(http.StatusInternalServerError)
 	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"),
-		release == missingPages && r.URL.Path != "/health":
+		release == missingPages && isPage, release == removedCart && r.URL.Path == "/cart":
 		w.WriteHeader(http.StatusNotFound)
+	case release == refusingRelease && isPage:
+		w.WriteHeader(http.StatusBadRequest)
+	case release == loopingRelease && isPage:
+		http.Redirect(w, r, r.URL.RequestURI(), http.StatusFound)
+	case release == redirectedShop && strings.HasPrefix(r.URL.Path, "/shop/"):
+		http.Redirect(w, r, "/store/", http.StatusMovedPermanently)
+	case release == newLogins && r.URL.Path == "/login":
+		http.SetCookie(w, &http.Cookie{Name: "login", Value: "new"})
+	case release == newLogins && isPage && len(r.CookiesNamed("login")) == 0:
+		http.Redirect(w, r, "/login", http.StatusFound)
 	case r.URL.Query().Has("status"):
 		code, _ := strconv.Atoi(r.URL.Query().Get("status"))
 		w.WriteHeader(code)

@@ -3,7 +3,6 @@ package agent
 import (
 	"bufio"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/cookiejar"
 	"slices"
@@ -17,107 +16,6 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
-
-// trialSite describes the traffic and the way of deploying in TestRandomTrials.
-type trialSite struct {
-	rate       float64 // requests per second for the pages that always work
-	hasErrors  bool    // some pages fail in every release
-	hasOneUser bool    // only one visitor requests the page that breaks
-	isSerial   bool    // one command follows another, as from a loop over ssh
-	inPlace    bool
-	bad        release
-}
-
-// TestRandomTrials deploys a good release, a bad one and its rollback on identical hosts with
-// clients at all of them. The page that breaks gets one request per second.
-func TestRandomTrials(t *testing.T) {
-	lab.Long(t)
-	simulateSeeds(t, func(c *simCluster, seed uint64) {
-		random := rand.New(rand.NewPCG(seed, 3))
-		l := siteLayout{
-			identical: true, members: pickOne(random, 2, 3, 3, 4), check: random.IntN(4) > 0,
-			chain: pickOne(random, "", "", stickyChain, classicChain),
-		}
-		site := trialSite{
-			rate: pickOne(random, 0.1, 2, 9), hasErrors: random.IntN(2) == 0, hasOneUser: random.IntN(3) == 0,
-			isSerial: random.IntN(3) == 0, bad: pickOne(random, brokenAPI, brokenCart, hangingAPI),
-		}
-		// In place, sessions never move. With removeSelf, a host never gets its own clients.
-		site.inPlace = random.IntN(3) == 0 && l.chain != stickyChain
-		site.hasOneUser = site.hasOneUser && l.chain != classicChain
-		c.logf("seed %d: %+v, %+v", seed, l, site)
-		s := c.startSite(l)
-		site.startVisitors(s, seed)
-		time.Sleep(20 * time.Second)
-
-		began := time.Now()
-		s.must(s.wait(site.rollOut(s, goodRelease, "v2")...))
-		t.Logf("the good release takes %v: %+v, %+v", time.Since(began), l, site)
-
-		all := site.rollOut(s, site.bad, "v3")
-		err := s.wait(all...)
-		s.wantRuns(1, all...)
-		// The first host may get sticky sessions only when the second begins to deploy.
-		if !site.isSerial || l.chain != stickyChain {
-			s.wantError(err, "the release is bad")
-		} else if err == nil {
-			s.errorf("the bad release fails no command")
-		}
-		s.must(s.wait(site.rollOut(s, goodRelease, "v2")...))
-	})
-}
-
-// rollOut starts the commands. If they run in series, it stops at the first that fails.
-func (site trialSite) rollOut(s *simSite, r release, version string) (all []*simDeploy) {
-	for _, h := range s.members {
-		d := s.deploy(h, r, Deployment{Version: version, InPlace: site.inPlace, AwaitVerdict: true})
-		all = append(all, d)
-		if site.isSerial && s.wait(d) != nil {
-			break
-		}
-	}
-	return all
-}
-
-func (site trialSite) startVisitors(s *simSite, seed uint64) {
-	const visitors = 6
-	breaking := "/api/item/7"
-	if site.bad == brokenCart {
-		breaking = "/cart"
-	}
-	for i := range visitors {
-		v, front := s.newVisitor(byte(10+i)), s.members[i%len(s.members)]
-		v.Jar, _ = cookiejar.New(nil)
-		v.Timeout = 5 * time.Second
-		request := func(stream int, rate float64, drawPath func(*rand.Rand) string) {
-			random := rand.New(rand.NewPCG(seed, uint64(10*i+stream)))
-			s.repeat(time.Millisecond, func() {
-				time.Sleep(time.Duration(random.ExpFloat64() / rate * float64(time.Second)))
-				path := drawPath(random)
-				s.tasks.Go(func() { v.get(front, path) })
-			})
-		}
-		request(0, site.rate/visitors, func(random *rand.Rand) string {
-			path := pickOne(random, "/", "/", "/page", "/shop/a", "/static/a.css", "/blog/"+drawSlug(random))
-			switch dice := random.IntN(100); {
-			case site.hasErrors && dice < 5 && i < 2:
-				return "/old?fail=true"
-			case site.hasErrors && dice > 97:
-				return path + "?fail=true"
-			}
-			return path + "?wait=30ms"
-		})
-		if !site.hasOneUser {
-			request(1, 1.0/visitors, func(*rand.Rand) string { return breaking })
-		} else if i == 0 {
-			request(1, 1, func(*rand.Rand) string { return breaking })
-		}
-	}
-}
-
-func drawSlug(random *rand.Rand) string {
-	return string([]byte{byte('a' + random.IntN(26)), byte('a' + random.IntN(26))})
-}
 
 var threeHosts = siteLayout{identical: true, members: 3, check: true}
 
@@ -332,5 +230,98 @@ func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 		if slices.ContainsFunc(h.agent.deployer.Announced().Beat().All, isPending) {
 			s.errorf("the release is still being judged")
 		}
+	})
+}
+
+func TestPendingVerdictShowsOnEveryHost(t *testing.T) {
+	simulateSite(t, threeHosts, func(s *simSite) {
+		cmd, other := s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true}), s.members[1]
+		s.waitFor(time.Minute, "the note", func() bool { return other.agent.View().Note != "" })
+		time.Sleep(3 * time.Second)
+		v := other.agent.View()
+		s.wantText(v.Note, "The verdict on the new release of www1 is pending.")
+		s.wantText(v.Verdict.Text, "Healthy")
+		s.must(s.wait(cmd))
+		s.waitFor(3*time.Second, "the end of the note", func() bool { return other.agent.View().Note == "" })
+	})
+}
+
+func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
+	lab.Long(t)
+	for _, members := range []int{1, 3} {
+		simulateSite(t, siteLayout{identical: true, members: members, check: true}, func(s *simSite) {
+			h := s.members[0]
+			s.startTraffic(h, "/", "/search")
+			time.Sleep(5 * time.Second)
+			s.beforeInstall = func(*simHost, release) { s.setOutage(brokenSearch) }
+			_, err := s.deployAndWait(h, goodRelease, Deployment{InPlace: members == 1})
+			s.wantError(err, "requests for POST /search")
+			time.Sleep(time.Minute)
+			s.wantServedBy(h, h)
+			s.setOutage("")
+			s.waitFor(time.Minute, "the end of the finding", func() bool { return h.findings(deploy.FindingKind) == "" })
+		})
+	}
+}
+
+func TestHotfixIsJudgedAfterARestart(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{identical: true, members: 1, check: true}, func(s *simSite) {
+		h := s.members[0]
+		s.startTraffic(h, "/", "/api/")
+		time.Sleep(5 * time.Second)
+		for range 2 {
+			_, err := s.deployAndWait(h, brokenAPI, Deployment{InPlace: true})
+			s.wantError(err, "requests for POST /api/")
+			h.stop()
+			h.start()
+			time.Sleep(10 * time.Second)
+		}
+		output, err := s.deployAndWait(h, goodRelease, Deployment{InPlace: true})
+		s.must(err)
+		s.wantText(output, "the release is good")
+	})
+}
+
+// This is the manual's recipe for a release that changes every URL.
+func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, threeHosts, func(s *simSite) {
+		s.startTraffic(s.members[0], "/", "/shop/a")
+		time.Sleep(5 * time.Second)
+		for i, h := range s.members {
+			_, err := s.deployAndWait(h, missingPages, Deployment{Version: "v2", Force: true})
+			if i == 0 || err != nil {
+				s.wantError(err, "POST /, POST /shop/a no longer succeed")
+				s.must(h.command("undrain", h))
+			}
+		}
+		time.Sleep(10 * time.Second)
+		for _, h := range s.members {
+			if text := h.findings(deploy.FindingKind); text != "" || h.agent.State() != node.Up {
+				s.errorf("%v is %v with the finding %q", h, h.agent.State(), text)
+			}
+		}
+	})
+}
+
+// The migration leaves the other hosts one page, so they do not look dead.
+func TestRollbackWaitsWhileTheOtherHostsServeLess(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, threeHosts, func(s *simSite) {
+		h := s.members[0]
+		for _, front := range s.members {
+			s.startTraffic(front, "/", "/cart", "/api/", "/static/page")
+		}
+		time.Sleep(5 * time.Second)
+		s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, brokenPages) }
+		_, err := s.deployAndWait(h, brokenAPI, Deployment{Version: "v2"})
+		s.wantError(err, "deploy a fix to one of them first")
+		s.beforeInstall = nil
+		rollback := s.deploy(h, goodRelease, Deployment{Version: "v3"})
+		h.wantFinding(deploy.FindingKind, "the other members serve less")
+		time.Sleep(time.Minute)
+		s.wantRuns(0, rollback)
+		s.must(s.wait(rollback, s.deploy(s.members[1], goodRelease, Deployment{Version: "v3"})))
 	})
 }

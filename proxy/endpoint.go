@@ -18,6 +18,7 @@ type endpoint struct {
 	worstWaitMillis atomic.Int32 // recent longest wait for response headers; 0: unknown
 	meanDuration    atomic.Int32 // of the whole request, in units of meanUnit; 0: unknown
 	lingering       atomic.Int32 // open requests that have been silent for lingerThreshold
+	rejections      atomic.Int32 // recent redirects and 4xx, less the successes since
 
 	// In seconds since the handler was created:
 	workUntil    atomic.Int32 // until then the endpoint is known to be work
@@ -82,7 +83,9 @@ func (x *exchange) endpoint() *endpoint {
 		e = &x.spareEndpoint
 	}
 	e.key.Store(uint32(key >> 32))
-	for _, field := range [...]*atomic.Int32{&e.worstWaitMillis, &e.meanDuration, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt} {
+	for _, field := range [...]*atomic.Int32{
+		&e.worstWaitMillis, &e.meanDuration, &e.rejections, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt,
+	} {
 		field.Store(0)
 	}
 	e.hang.Reset()
@@ -138,9 +141,21 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	}
 	storeIfChanged(&e.meanDuration, mean)
 	storeIfChanged(&e.failingSince, 0)
+	if n := e.rejections.Load(); n > 0 {
+		e.rejections.Store(n - 1)
+	}
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
 		storeIfChanged(&e.workUntil, now+verdictTTLSeconds)
 	}
+}
+
+// maxRejections limits endpoint.rejections, so that a few successes outweigh a scanner's visit.
+const maxRejections = 8
+
+// recordRejection adds a response with a redirect or a 4xx.
+func (e *endpoint) recordRejection() {
+	storeIfChanged(&e.failingSince, 0)
+	storeIfChanged(&e.rejections, min(e.rejections.Load()+1, maxRejections))
 }
 
 // describeFailure adds the history of the endpoint to the sample of an error or a hang.

@@ -31,6 +31,9 @@ type ReleaseSample struct {
 	// FailedAt is when an earlier request for the page last failed, and FailingSince is since when
 	// none has succeeded. Either may be zero.
 	FailedAt, FailingSince time.Time
+	// Succeeds is set if earlier requests for the page have succeeded, and lately few have had a
+	// redirect or a 4xx.
+	Succeeds bool
 }
 
 // SetReleaseObserver installs o, or removes the observer if o is nil.
@@ -86,6 +89,7 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 	s := ReleaseSample{
 		Sample: at.sample(result), Member: at.member, Sender: x.h.cfg.Self, Start: at.start, Page: x.endpointKey(),
 		FailedAt: x.timeOfMark(e.failedAt.Load()), FailingSince: x.timeOfMark(e.failingSince.Load()),
+		Succeeds: e.meanDuration.Load() != 0 && e.rejections.Load() <= 1,
 	}
 	e.describeFailure(x.uptime(), &s.Sample)
 	if x.hop != nil {

@@ -228,7 +228,7 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 			d.supersedeOthers(h, now)
 		}
 		d.commitStep()
-	case h.Step == rollout.Stopped:
+	case h.Step == rollout.Stopped && d.isObserved(h): // or the first errors would seem old
 		if err := d.checkSaved(); err != nil {
 			h.Abort(err.Error(), now)
 		}

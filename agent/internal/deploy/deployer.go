@@ -95,6 +95,7 @@ type Deployer struct {
 	wake       chan struct{}
 	stopped    chan struct{} // closed when Run has returned
 	checkers   sync.WaitGroup
+	observed   atomic.Pointer[node.Snapshot] // the last that observer has read
 	announced  atomic.Pointer[Announcement]
 	mixedSince atomic.Pointer[map[string]time.Time] // see trackMixedReleases
 

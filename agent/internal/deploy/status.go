@@ -44,7 +44,7 @@ func (h *deployment) describeFailure() string {
 	switch {
 	case h.IsActive():
 	case h.Verdict == rollout.Bad && h.Step == rollout.Idle:
-		return subject + " has a bad release: " + h.Reason + "; it stops other deployments"
+		return subject + " has a bad release: " + h.Reason + "; it stays in service and stops other deployments"
 	case h.Verdict == rollout.Bad:
 		return subject + " has a bad release: " + h.Reason + "; it is out of service and stops other deployments"
 	case h.Step == rollout.Failed:
@@ -53,8 +53,8 @@ func (h *deployment) describeFailure() string {
 	return ""
 }
 
-// AddStatus reports the stalled and the failed deployments of this host and of others, and the
-// farms that they have left with several versions.
+// AddStatus reports the pending verdicts and the stalled and failed deployments of this host and of
+// others, and the farms that they have left with several versions.
 func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 	s := d.opt.Snapshot()
 	info.Findings = slices.Concat(info.Findings, d.findStalls(now), d.findMixedReleases(s, now))
@@ -62,6 +62,7 @@ func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 		info.Findings = append(info.Findings, newFinding(failure,
 			"run backhand deploy here to repair it or roll back, or run backhand undrain"))
 	}
+	info.Note = strings.TrimSpace(info.Note + " " + describePendingVerdicts(s, now))
 	var failed, bad []string
 	for _, n := range s.Nodes {
 		switch all := rollout.ParseBeat(n.Deployment).Deployments(); {
@@ -82,6 +83,23 @@ func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 			"a deployment failed on "+rollout.JoinNames(failed)+", which stops other deployments",
 			"run backhand deploy there to repair it or roll back, or run backhand undrain"))
 	}
+}
+
+// describePendingVerdicts names the hosts whose release is being judged, or returns "". That is no
+// finding, because nothing is wrong.
+func describePendingVerdicts(s *node.Snapshot, now time.Time) string {
+	isPending := func(d rollout.Deployment) bool { return d.Verdict == rollout.Pending }
+	var names []string
+	for _, n := range s.Nodes {
+		isAlive := n.ID == s.Self || cluster.IsLive(n, now)
+		if isAlive && slices.ContainsFunc(rollout.ParseBeat(n.Deployment).Deployments(), isPending) {
+			names = append(names, node.Printable(n.Name))
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "The verdict on the new release of " + rollout.JoinNames(names) + " is pending."
 }
 
 // findStalls returns a finding for each reason for which deployments are waiting for an operator.

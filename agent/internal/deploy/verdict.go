@@ -5,10 +5,12 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/deploy/trial"
 	"backhand/gossip/node"
@@ -31,6 +33,7 @@ func (d *Deployer) answerTrialQuery(q trial.Query) (trial.Report, error) {
 
 // observeReleases lets the proxy count requests while a deployment needs that.
 func (d *Deployer) observeReleases(s *node.Snapshot, now time.Time) {
+	defer d.observed.Store(s)
 	if d.observer.Update(s, now) {
 		d.opt.SetObserver(&d.observer)
 	} else {
@@ -38,34 +41,97 @@ func (d *Deployer) observeReleases(s *node.Snapshot, now time.Time) {
 	}
 }
 
+// isObserved reports whether this agent's own observer knows the deployment's step.
+func (d *Deployer) isObserved(h *deployment) bool {
+	s, own := d.observed.Load(), h.Announce()
+	if s == nil || s.Node(s.Self) == nil {
+		return false
+	}
+	return slices.ContainsFunc(rollout.ParseBeat(s.Node(s.Self).Deployment).Deployments(),
+		func(seen rollout.Deployment) bool { return seen.Scope == own.Scope && seen.Step == own.Step })
+}
+
 // runTrial judges the release of a deployment until the round has ended.
 func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
-	began := time.Now()
-	healthyAt, beat := began, min(d.opt.Config().Gossip.Interval, time.Second)
+	began, beat := time.Now(), min(d.opt.Config().Gossip.Interval, time.Second)
+	judge, pause := d.newTrialJudge(h, beat), beat/trialPollsPerBeat
 	// A load balancer's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
-	for isOpen := true; isOpen && component.Sleep(ctx, beat/trialPollsPerBeat); {
+	for isOpen := true; isOpen && component.Sleep(ctx, pause); {
 		d.collectTrialReports(ctx, round, received)
 		now := time.Now()
 		reports := d.observer.Reports(round, now)
 		maps.Copy(reports, received)
-		evidence := trial.Merge(slices.Collect(maps.Values(reports))...)
+		situation := d.describeSituation(h, now)
+		situation.Elapsed = now.Sub(began)
+		judgment := judge.Update(trial.Merge(slices.Collect(maps.Values(reports))...), situation)
+		if judgment.Verdict == rollout.Bad {
+			pause = beat
+		}
 
 		d.mu.Lock()
-		farms, unhealthy := d.listFarms(h.farm)
-		if !slices.ContainsFunc(unhealthy, func(farm string) bool { return h.Requires(farm, farms) }) {
-			healthyAt = now
-		}
-		d.applyJudgment(h, round, trial.Judge(evidence, trial.Progress{
-			Elapsed: now.Sub(began), Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout),
-			Beat: beat, UnhealthyFor: now.Sub(healthyAt),
-		}))
+		d.applyJudgment(h, round, judgment)
 		isOpen = h.TrialRound() == round
 		if !isOpen && h.judgedRound == round {
 			h.judgedRound = 0 // the round resumes if the next deployment ends before its program
 		}
 		d.mu.Unlock()
 	}
+}
+
+func (d *Deployer) newTrialJudge(h *deployment, beat time.Duration) *trial.Judge {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	opt := trial.Options{
+		Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout), Beat: beat, BrokenPages: h.BrokenPages,
+	}
+	for _, s := range d.opt.Config().Serve {
+		if path, _, _ := strings.Cut(s.Check, "?"); path != "/" {
+			opt.HealthPaths = append(opt.HealthPaths, path)
+		}
+	}
+	if h.Verdict == rollout.Bad {
+		return trial.ResumeJudge(opt, h.Step == rollout.Failed)
+	}
+	return trial.NewJudge(opt)
+}
+
+// describeSituation compares the health checks of this host with those of the other members.
+func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situation {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	farms, unhealthy := d.listFarms(h.farm)
+	s, failsAlone := trial.Situation{IsAlone: true}, false
+	for _, farm := range farms {
+		f := d.opt.Snapshot().Farm(farm)
+		if f == nil || f.Self == nil { // a reload has just added it
+			continue
+		}
+		others := listReferences(f, now)
+		s.IsBusy = s.IsBusy || f.Self.Live.Active() > 0
+		s.IsAlone = s.IsAlone && len(others) == 0
+		servesPages := func(m *node.Member) bool { return !m.Health(now).AllPages }
+		s.OthersFailAll = s.OthersFailAll || (len(others) > 0 && !slices.ContainsFunc(others, servesPages))
+		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) {
+			isHealthy := func(m *node.Member) bool { return !farmguard.IsDown(m.Service) }
+			s.IsUnhealthy = true
+			failsAlone = failsAlone || len(others) == 0 || slices.ContainsFunc(others, isHealthy)
+		}
+	}
+	s.OthersUnhealthy = s.IsUnhealthy && !failsAlone
+	return s
+}
+
+// listReferences returns the other members with which a release can be compared, healthy or not.
+func listReferences(f *node.Farm, now time.Time) []*node.Member {
+	return slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
+		if m.Self || m.Node == nil || !cluster.IsLive(m.Node, now) {
+			return true
+		}
+		beat := rollout.ParseBeat(m.Node.Deployment).For(f.Name)
+		isWaitingForVerdict := beat.Step == rollout.Draining
+		return beat.Verdict == rollout.Bad || (m.IsDraining() && !isWaitingForVerdict)
+	})
 }
 
 // applyJudgment records and announces j, unless its round has ended. d.mu must be held.

@@ -18,7 +18,9 @@ const minFailures = 3
 type deployment struct {
 	seenAt       time.Time // in any step
 	installedAt  time.Time // when it was last seen installing; zero if never
+	judgedAt     time.Time // when its verdict was last seen pending
 	isInstalling bool
+	isPending    bool
 	wasDown      bool   // before the program
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
@@ -36,10 +38,17 @@ func (g *Guard) recordDeployments(s *node.Snapshot, now time.Time) {
 
 func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 	beat := readBeat(m)
+	d, isKnown := g.deployments[m.Key]
+	if isKnown && (d.isPending || beat.Verdict == rollout.Pending) {
+		if beat.Verdict == rollout.Good { // its errors were a warm-up, or those of all hosts
+			m.Live.ForgetResults(now)
+		}
+		d.judgedAt, d.isPending = now, beat.Verdict == rollout.Pending
+		g.deployments[m.Key] = d
+	}
 	if !beat.Step.IsBeforeProgram() && !beat.Step.IsInstalling() {
 		return
 	}
-	d := g.deployments[m.Key]
 	// In place, the old release serves until some moment of the program.
 	if beat.Step.IsInstalling() && (!d.isInstalling || beat.InPlace) {
 		m.Live.ForgetResults(now)
@@ -87,7 +96,7 @@ func (g *Guard) judgeReleases(
 			if (beat.HoldsTurn || !step.IsQueued()) && !needsRepair {
 				o, cause = rollout.Undecided, m
 			}
-		case beat.Step.IsInstalling():
+		case beat.Step.IsInstalling(), beat.ServesMost:
 		case beat.Verdict == rollout.Bad, g.failsOnProbation(m, host, now):
 			return rollout.BadRelease, m
 		}
@@ -102,6 +111,10 @@ func (g *Guard) failsOnProbation(m, host *node.Member, now time.Time) bool {
 		return false
 	}
 	d := g.deployments[m.Key]
-	_, excess := m.Live.Failures(host.Live, d.installedAt)
+	since := d.installedAt
+	if d.judgedAt.After(since) { // the verdict has weighed the earlier failures
+		since = d.judgedAt
+	}
+	_, excess := m.Live.Failures(host.Live, since)
 	return isOriginDown(m) && !d.wasDown || FailsHomePage(m, host) || excess >= minFailures
 }

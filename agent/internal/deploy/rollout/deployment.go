@@ -26,6 +26,7 @@ type Deployment struct {
 	// The fields below are set while the verdict is Pending or Bad, and otherwise during Probation.
 	Verdict       Verdict
 	HasOwnVersion bool   // the program has changed the version, so that identifies the release
+	ServesMost    bool   // the release is Bad, but the other members are no better, and may deploy
 	Round         uint32 // identifies the trial
 	Needs
 }
@@ -44,6 +45,8 @@ const (
 	flagHoldsTurn
 	flagHasOwnVersion
 	flagMayResume
+	flagNeedsReference // since 1.7
+	flagServesMost     // since 1.7
 )
 
 func bitIf(isSet bool, bit byte) byte {
@@ -56,7 +59,8 @@ func bitIf(isSet bool, bit byte) byte {
 func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
 	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.OffersSessions, flagOffersSessions) |
-		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.MayResume, flagMayResume)
+		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) |
+		bitIf(d.MayResume, flagMayResume) | bitIf(d.NeedsReference, flagNeedsReference) | bitIf(d.ServesMost, flagServesMost)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
 	return be.AppendUint64(be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted), d.WantedSessions)
@@ -67,12 +71,13 @@ func parseDeployment(data []byte) Deployment {
 	return Deployment{
 		Scope: be.Uint32(data), Step: Step(data[4]), Verdict: Verdict(data[5]),
 		InPlace: flags&flagInPlace != 0, OffersSessions: flags&flagOffersSessions != 0,
-		HasOwnVersion: flags&flagHasOwnVersion != 0,
-		Ticket:        be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
+		HasOwnVersion: flags&flagHasOwnVersion != 0, ServesMost: flags&flagServesMost != 0,
+		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
 		Round: be.Uint32(data[31:]),
 		Needs: Needs{
 			HoldsTurn: flags&flagHoldsTurn != 0, MayResume: flags&flagMayResume != 0,
-			Wanted: be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
+			NeedsReference: flags&flagNeedsReference != 0,
+			Wanted:         be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
 		},
 	}
 }

@@ -38,6 +38,7 @@
 // Once a host has returned, package trial judges its release by real requests. The host announces
 // the [Verdict], and all agents turn it into objections, which older hosts understand too. While it
 // is [Pending], the next host may drain, but neither moves its sessions nor runs its program.
+// After the verdict [Bad], the host is [Failed] for as long as the other members serve more.
 //
 // # Farms
 //

@@ -49,6 +49,8 @@ type Record struct {
 	Reason  string  `json:"reason,omitempty"`  // for Verdict
 	// Release is Version if the last program has changed it, and otherwise "".
 	Release string `json:"release,omitempty"`
+	// BrokenPages is that of the last Bad judgment, until a release is Good or an operator accepts it.
+	BrokenPages []uint64 `json:"broken_pages,omitempty"`
 }
 
 // Delay is the reason why a step is waiting. The zero value means that it is not.
@@ -157,7 +159,9 @@ func (h *Host) Announce() Deployment {
 	switch h.Verdict {
 	case NoVerdict:
 	case Bad:
-		d.Verdict, d.HasOwnVersion = Bad, h.Release != ""
+		d.Verdict, d.Round = Bad, h.round
+		d.HasOwnVersion = h.Release != ""
+		d.ServesMost = h.judgment.OthersAreNoBetter
 	case h.judgment.Verdict:
 		d.Verdict, d.Round, d.Needs = h.Verdict, h.round, h.judgment.Needs
 	}
@@ -264,6 +268,7 @@ func (h *Host) End(problem string, now time.Time) {
 			h.Release = ""
 		}
 		h.Verdict, h.Reason = NoVerdict, ""
+		h.round = 0
 		h.enter(Checking, now)
 	}
 }
@@ -348,6 +353,7 @@ func (h *Host) ClearFailure(now time.Time) {
 	}
 	if h.Verdict == Bad {
 		h.Verdict, h.Reason = NoVerdict, ""
+		h.BrokenPages = nil
 	}
 }
 
@@ -373,6 +379,8 @@ func (h *Host) Advance(v *View) {
 			return
 		}
 	}
+	isInstalling := func(p Peer) bool { return p.Beat.Step.IsInstalling() }
+	h.sawRepair = h.Verdict == Bad && (h.sawRepair || slices.ContainsFunc(v.members(), isInstalling))
 	switch h.Step {
 	case Choosing, Waiting:
 		h.advanceQueue(v)
@@ -443,7 +451,7 @@ func (h *Host) findRetreat(v *View) Delay {
 	if h.Step != Finishing && v.Now.Sub(h.since) > 2*v.Silence {
 		deaf = h.describeMissingAcks(v)
 	}
-	return cmp.Or(h.describeSilentPeers(v), deaf, h.describeLastMember(v),
+	return cmp.Or(h.describeSilentPeers(v), deaf, h.describeLastMember(v), h.describeMissingReference(v),
 		h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
 }
 

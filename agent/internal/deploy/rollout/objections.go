@@ -57,7 +57,7 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 		}
 		switch {
 		case r.Objection == Undecided && r.Member != 0:
-			return Delay{Cause: fmt.Sprintf("the release on %s is being judged", member.Name)}
+			return describePendingVerdict(&member)
 		case r.Objection == Undecided:
 			return Delay{Cause: fmt.Sprintf("%s is checking the other members of farm %s", r.from, farm)}
 		case r.Objection == BadRelease && member.Beat.Verdict == Bad:
@@ -77,6 +77,10 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 		}
 	}
 	return Delay{}
+}
+
+func describePendingVerdict(p *Peer) Delay {
+	return Delay{Cause: "the release on " + p.Name + " is being judged"}
 }
 
 func describeBadRelease(p *Peer) Delay {
@@ -120,10 +124,58 @@ func (h *Host) mayBeSoleMember() bool {
 
 // findPendingVerdict names a member whose release is being judged, if that delays this host.
 func (h *Host) findPendingVerdict(v *View) Delay {
+	// Agents do not object if this host is down, but the release may be the cause of that.
+	if judged := h.listJudgedPeers(v); h.followsRelease && len(judged) > 0 {
+		return describePendingVerdict(&judged[0])
+	}
 	if !slices.ContainsFunc(h.currentReports(v), func(r namedReport) bool { return r.Objection == Undecided && r.Member != 0 }) {
 		return Delay{}
 	}
 	return h.findBindingObjection(v, Undecided)
+}
+
+// listJudgedPeers returns the members with another release whose verdict this host has to await.
+func (h *Host) listJudgedPeers(v *View) []Peer {
+	return slices.DeleteFunc(v.members(), func(p Peer) bool {
+		isExempt := h.Request.Force || h.isOut() || h.Verdict == Bad
+		return isExempt || p.Silent || p.HasRelease || p.Beat.Verdict != Pending
+	})
+}
+
+// findHeldTurn names a member whose trial keeps this host in the queue although no agent objects.
+func (h *Host) findHeldTurn(v *View) Delay {
+	for _, p := range h.listJudgedPeers(v) {
+		if p.Beat.HoldsTurn && (h.followsRelease || p.Beat.NeedsReference) {
+			return describePendingVerdict(&p)
+		}
+	}
+	return Delay{}
+}
+
+// describeMissingReference names a member whose failing release can only be compared with this
+// host, if this host is waiting for that verdict.
+func (h *Host) describeMissingReference(v *View) Delay {
+	for _, p := range h.listJudgedPeers(v) {
+		hasNoOther := func(farm string) bool {
+			return !slices.ContainsFunc(v.inService(farm), func(name string) bool { return name != p.Name })
+		}
+		if h.Step == Draining && p.Beat.NeedsReference && slices.ContainsFunc(p.Farms, hasNoOther) {
+			return Delay{Cause: "the release on " + p.Name + " fails requests, and has to be compared with this host"}
+		}
+	}
+	return Delay{}
+}
+
+// describeWorseMembers keeps a bad release in service while it serves most. A repaired member
+// may get no requests to show that it serves, so its deployment is enough.
+func (h *Host) describeWorseMembers() Delay {
+	if h.Verdict != Bad || !h.judgment.OthersServeLess || h.sawRepair || h.Request.Force || h.Request.InPlace {
+		return Delay{}
+	}
+	return Delay{
+		"the other members serve less than this host's bad release",
+		"deploy a fix to one of them first; to accept an outage instead, use --force",
+	}
 }
 
 // describeLastMember says which farm has no other member in service, according to the beats. That
@@ -198,6 +250,9 @@ func (h *Host) findFailedRelease(v *View) string {
 	for _, p := range v.members() {
 		// A script may roll the member back before a beat with the step Failed arrives.
 		failedMeanwhile := h.hasNewFailure(&p)
+		if p.HasRelease && p.Beat.HasOwnVersion { // this is the rollback, and was quicker than the beat
+			failedMeanwhile = false
+		}
 		// If a repair was started on all hosts at once, the member's command may be a little late.
 		hasWaitedForRepair := h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
 		isBadInService := bad.IsSet() && p.Beat.Step == Idle && p.Beat.Verdict == Bad

@@ -34,10 +34,10 @@ func (h *Host) advanceQueue(v *View) {
 		return
 	}
 	full := cmp.Or(h.describeSilentPeers(v), h.describeFullFarm(v, members))
-	obstacle := cmp.Or(full, h.lastBad, h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
+	obstacle := cmp.Or(full, h.lastBad, h.describeWorseMembers(), h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
 	// LastMember may be due only to the hosts ahead, so it counts only at the head of the queue.
 	// So does Undecided, which can last for minutes.
-	undecided := h.findBindingObjection(v, Undecided)
+	undecided := cmp.Or(h.findBindingObjection(v, Undecided), h.findHeldTurn(v))
 	if cmp.Or(obstacle, undecided) == full && !h.findBindingObjection(v, BadRelease).IsSet() {
 		h.unopposedAt = v.Now
 	}

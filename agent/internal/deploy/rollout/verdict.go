@@ -15,7 +15,7 @@ const (
 	Pending                  // its trial is in progress
 	Good                     // it has served the pages that the site usually gets requests for
 	Thin                     // there were too few requests to tell
-	Bad                      // it fails requests; stops other deployments until an operator acts
+	Bad                      // it serves clearly less than the old one, and stops other deployments
 )
 
 // Judgment is the state of a trial, according to package trial.
@@ -23,11 +23,20 @@ type Judgment struct {
 	Verdict Verdict
 	Reason  string // for operators
 	Needs
+
+	// For a Bad release:
+	OthersServeMore   bool     // so clients are better off without it
+	OthersAreNoBetter bool     // they fail at least as much, so they may deploy
+	OthersServeLess   bool     // they fail clearly more, so they need a repair first
+	BrokenPages       []uint64 // that it does not serve, by their keys
 }
 
 // Needs says what a trial needs from other agents.
 type Needs struct {
 	HoldsTurn bool // other hosts must not drain for the time being
+	// NeedsReference says that the release fails requests, so some other member has to show whether
+	// it serves them.
+	NeedsReference bool
 	// Wanted has a bit for each page that the release needs requests for; see package trial.
 	// WantedSessions has those for which it is worth moving a sticky session.
 	Wanted, WantedSessions uint64
@@ -53,14 +62,17 @@ type trialState struct {
 	round       uint32
 	returnedAt  time.Time       // when the release entered service
 	offered     map[string]bool // the members that have offered their sessions during a round
+	sawRepair   bool            // another member has run its program since the verdict Bad
 	withdrawsAt time.Time       // when a host that has Failed stops serving its existing clients
 }
 
 func (h *Host) beginTrial() {
 	h.Verdict, h.Reason = Pending, ""
-	h.round = max(uint32(h.newToken()), 1)
+	h.beginRound()
 	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true, Wanted: ^uint64(0)}}
 }
+
+func (h *Host) beginRound() { h.round = max(uint32(h.newToken()), 1) }
 
 // holdsTurn reports whether a trial keeps other hosts from draining.
 func (h *Host) holdsTurn() bool { return h.Verdict == Pending && h.judgment.HoldsTurn }
@@ -78,26 +90,38 @@ func (h *Host) releaseHeldTurn(v *View) {
 	}
 }
 
-// TrialRound returns the Round of the trial that needs a Judgment, or 0 if none does.
+// TrialRound returns the Round of the trial that needs a Judgment, or 0 if none does. The trial
+// of a bad release goes on, because the other members may get worse.
 func (h *Host) TrialRound() uint32 {
-	if h.Verdict != Pending || h.Step != Idle {
-		return 0
+	if (h.Verdict == Pending && !h.IsActive()) || (h.Verdict == Bad && !h.Step.HasTurn()) {
+		return h.round
 	}
-	return h.round
+	return 0
 }
 
 // RecordJudgment applies a Judgment of the current TrialRound.
 func (h *Host) RecordJudgment(j Judgment) {
-	h.judgment, h.Verdict, h.Reason = j, j.Verdict, j.Reason
-	if j.Verdict == Bad {
-		h.Failure = h.Request.ID
+	h.judgment = j
+	if j.Verdict == Bad && h.Verdict == Bad {
+		return
+	}
+	h.Verdict, h.Reason = j.Verdict, j.Reason
+	switch j.Verdict {
+	case Good:
+		h.BrokenPages = nil
+	case Bad:
+		h.Failure, h.BrokenPages = h.Request.ID, j.BrokenPages
 	}
 }
 
 // advanceTrial acts on the verdict between deployments.
 func (h *Host) advanceTrial(v *View) {
-	if v.Now.Sub(h.returnedAt) > Probation && h.Verdict != Pending {
+	if v.Now.Sub(h.returnedAt) > Probation && h.TrialRound() == 0 {
 		h.judgment = Judgment{}
+	}
+	if h.Verdict == Bad && h.round == 0 { // after a restart, or a failed check
+		h.beginRound()
+		h.judgment = Judgment{Verdict: Bad, OthersServeMore: h.Step == Failed}
 	}
 	if h.Request.Farm != "" && h.Step == Idle && v.Now.Sub(h.since) > Probation {
 		h.Failure = 0 // a beat has no room for the history of all farms
@@ -120,11 +144,12 @@ func (h *Host) advanceTrial(v *View) {
 	}
 }
 
-// isDispensable reports whether clients are better off without this host's bad release. It serves
-// some pages, so the host stays out only while its farms have members with another release. If one
-// has the same, the host stays in service so that their rollbacks can come in any order.
+// isDispensable reports whether clients are better off without this host's bad release: other
+// members are in service, and serve more. If one has the same release, the host stays in service so
+// that their rollbacks can come in any order.
 func (h *Host) isDispensable(v *View) bool {
-	if h.Request.InPlace || slices.ContainsFunc(v.members(), func(p Peer) bool { return p.HasRelease }) {
+	isShared := slices.ContainsFunc(v.members(), func(p Peer) bool { return p.HasRelease })
+	if h.Request.InPlace || isShared || !h.judgment.OthersServeMore {
 		return false
 	}
 	for _, farm := range h.requiredFarms(v.Farms) {

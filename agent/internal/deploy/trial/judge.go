@@ -1,222 +1,222 @@
 package trial
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
 )
 
-// DefaultTimeout is the default of Progress.Timeout.
+// DefaultTimeout is the default of Options.Timeout.
 const DefaultTimeout = 30 * time.Second
 
-// Times in units of Progress.Beat.
+// Times in units of Options.Beat.
 const (
-	// warmUpBeats lets a release recover from errors in its first moments.
+	// warmUpBeats after a release's first response, its failures do not count.
 	warmUpBeats = 3
-	// holdBeats is how long the next host waits before it drains, unless there is a suspicion.
-	holdBeats = 1
-	// settleBeats lets all load balancers begin to recruit requests, and report the first that hang.
-	// Until then, a page that hangs looks like a page that gets no requests.
-	settleBeats = 4
-	// minPeriodBeats of counting show which pages are in regular use.
-	minPeriodBeats = 10
-	// idleBeats is the wait on a site without any requests.
-	idleBeats = 8
-	// pageBeats is the wait for a page in regular use.
-	pageBeats = 15
-	// maxUnhealthyBeats is how long the health check may fail.
+	// maxUnhealthyBeats is how long the health check may fail on this host alone.
 	maxUnhealthyBeats = 6
+	// refusalBeats lets users follow a redirect, or log in again.
+	refusalBeats = 15
+	// minDoubtBeats extends a shorter Options.Timeout for a release that fails requests. It allows
+	// for hanging requests to count as failures, and for a short outage of all hosts to end.
+	minDoubtBeats = 30
+	// recentBeats after a failure, its cause is presumed to last.
+	recentBeats = 10
 )
 
-const (
-	// minSuccesses is the number of requests that a good release must have served.
-	minSuccesses = 10
-	// A page is in regular use with minRegularRequests, at regularRate per second or more.
-	minRegularRequests, regularRate = 3, 0.25
-	// Further requests would not help once maxFutileRequests of the farm have not become successes
-	// of the release, or maxFutilePageRequests for one page have all gone elsewhere. Then sessions
-	// or the chain keep them away.
-	maxFutileRequests, maxFutilePageRequests = 20, 8
-	// maxLoginRedirects is how many moved users may be asked to log in before one gets the page.
-	maxLoginRedirects = 2
-	// repeatedSuspicionFactor multiplies Progress.Timeout for a suspicion with several failures.
-	repeatedSuspicionFactor = 4
-	maxNamedPages           = 3
-)
+// hangFactor extends the wait once a request has hung, because that keeps others away from the
+// release, and each takes long to fail.
+const hangFactor = 4
 
-// Progress describes a trial, apart from the results of its requests.
-type Progress struct {
-	Elapsed      time.Duration
-	Timeout      time.Duration // of the wait for requests
-	Beat         time.Duration // the beat interval, at most a second
-	UnhealthyFor time.Duration // how long a health check has been failing; 0 if none is
+// Options describes a trial.
+type Options struct {
+	Timeout time.Duration // of the wait for requests
+	Beat    time.Duration // the beat interval, at most a second
+	// HealthPaths are the paths of health pages, which work even if the site does not.
+	HealthPaths []string
+	// BrokenPages is the Judgment.BrokenPages of the bad release that this one replaces.
+	BrokenPages []uint64
 }
 
-func (t Progress) hasPassed(beats time.Duration) bool { return t.Elapsed >= beats*t.Beat }
+// Situation describes the hosts at one moment of a trial.
+type Situation struct {
+	Elapsed         time.Duration
+	IsAlone         bool // no other host could serve as a reference
+	IsBusy          bool // this agent has requests in flight at this host
+	IsUnhealthy     bool // a health check of this host is failing
+	OthersUnhealthy bool // and so is that of all others
+	OthersFailAll   bool // balancing has found that all others fail all pages
+}
 
-// wantedBit returns the page's bit in rollout.Needs.
-func wantedBit(page uint64) uint64 { return 1 << (page % 64) }
+// Judge follows the trial of one release. It is not safe for concurrent use.
+type Judge struct {
+	opt      Options
+	evidence evidence
+	// The last Situation.Elapsed at which the health check passed, or failed everywhere.
+	healthyAt time.Duration
 
-const allPages = ^uint64(0)
+	fault *fault // nil unless the release is bad
+}
 
-// Judge returns the state of a trial, given the merged reports.
-func Judge(r Report, t Progress) rollout.Judgment {
-	if t.UnhealthyFor >= maxUnhealthyBeats*t.Beat {
-		return rollout.Judgment{Verdict: rollout.Bad, Reason: "it passed its health checks and then failed them"}
-	}
-	groups := groupPages(r.Pages)
-	failing := slices.IndexFunc(groups, func(g group) bool { return g.chance() < badChance })
-	if failing >= 0 && t.hasPassed(warmUpBeats) {
-		return rollout.Judgment{Verdict: rollout.Bad, Reason: groups[failing].describeFailures()}
-	}
-	j := judgeSuccesses(r, t)
-	suspects := slices.DeleteFunc(groups, func(g group) bool { return !g.isSuspect() })
-	switch {
-	case len(suspects) > 0:
-		return judgeSuspects(suspects, j, t)
-	case t.UnhealthyFor > 0 && t.Elapsed < repeatedSuspicionFactor*t.Timeout:
-		return holdTurn(j, "its health check is failing")
-	}
+// fault is a reason why a release is bad.
+type fault struct {
+	reason string
+	// isWorse says that other hosts serve what the release does not. Otherwise only the past does,
+	// and the cause may be something else that has changed.
+	isWorse bool
+	// group has failed, if errors are the reason. So many responses in a row show that it works again.
+	group    *group
+	cleanRun int
+}
+
+// NewJudge returns the Judge of a new release.
+func NewJudge(opt Options) *Judge {
+	return &Judge{opt: opt, evidence: newEvidence(opt)}
+}
+
+// ResumeJudge returns the Judge of a release that is known to be bad. isOut says that its host has
+// left service for that reason.
+func ResumeJudge(opt Options, isOut bool) *Judge {
+	j := NewJudge(opt)
+	j.fault = &fault{isWorse: isOut}
 	return j
 }
 
-// judgeSuspects keeps the trial open until the suspects succeed, fail clearly, or get no requests
-// in time. j is the result of judgeSuccesses.
-func judgeSuspects(suspects []group, j rollout.Judgment, t Progress) rollout.Judgment {
-	limit := t.Timeout
-	for _, g := range suspects {
-		if g.Trial.Failed+g.Trial.Slow > 1 {
-			limit = repeatedSuspicionFactor * t.Timeout
-		}
-		switch {
-		case !g.isKnownToWork(): // only the other members can show whether it should
-		case g.isSinglePage:
-			j.Wanted |= wantedBit(g.Key)
-			j.WantedSessions |= g.wantedSessions()
-		default:
-			j.Wanted = allPages
-		}
+// Update returns the state of the trial, given the merged reports of all requests so far. Calls go
+// on after the verdict Bad.
+func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
+	j.evidence.update(r, s)
+	if !s.IsUnhealthy || s.OthersUnhealthy {
+		j.healthyAt = s.Elapsed
 	}
-	worst := slices.MinFunc(suspects, func(a, b group) int { return cmp.Compare(a.chance(), b.chance()) })
+	deadline := max(j.opt.Timeout, minDoubtBeats*j.opt.Beat)
+	if j.fault == nil {
+		j.fault = j.findClearFault(s)
+	}
+	if j.fault == nil && s.Elapsed >= deadline {
+		j.fault = j.findLastingFault(s)
+	}
+	if j.fault != nil {
+		return j.reviewBadRelease(s)
+	}
+	result := j.judgeCoverage(r.Period, s)
+	if slices.ContainsFunc(j.evidence.groups, (*group).hasHung) {
+		deadline *= hangFactor
+	}
+	d := j.findDoubt(s)
 	switch {
-	case t.Elapsed < limit:
-		return holdTurn(j, "the new release has failed or delayed requests for "+worst.name())
-	case worst.chance() < finalBadChance && worst.isKnownToWork() && worst.Trial.Failed > worst.Trial.answered():
-		return rollout.Judgment{Verdict: rollout.Bad, Reason: worst.describeFailures()}
+	case d == nil:
+		return result
+	case s.Elapsed >= deadline:
+		result.Verdict, result.Reason = rollout.Thin, d.reason+", which is too little to tell"
+		return result
 	}
-	return rollout.Judgment{Verdict: rollout.Thin, Reason: worst.describeFailures() + ", which is too few to tell"}
+	if !d.hasSeenEnough {
+		d.Wanted |= result.Wanted
+		d.WantedSessions |= result.WantedSessions
+	}
+	d.HoldsTurn = true
+	d.NeedsReference = d.NeedsReference && j.evidence.isWarm
+	return rollout.Judgment{
+		Verdict: rollout.Pending,
+		Reason:  fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
+		Needs:   d.Needs,
+	}
 }
 
-// holdTurn returns j as the judgment of a release under suspicion.
-func holdTurn(j rollout.Judgment, reason string) rollout.Judgment {
-	j.Verdict, j.Reason, j.HoldsTurn, j.MayResume = rollout.Pending, reason, true, false
-	return j
-}
-
-func (g *group) describeFailures() string {
-	if g.Trial.Failed == 0 {
-		return "requests for " + g.name() + " have had no response yet"
+// findClearFault applies the rules for a release that does clearly worse than the other hosts in
+// the same seconds or, without other hosts, than the past.
+func (j *Judge) findClearFault(s Situation) *fault {
+	if s.Elapsed-j.healthyAt >= maxUnhealthyBeats*j.opt.Beat {
+		return &fault{reason: "it passed its health checks and then failed them", isWorse: true}
 	}
-	return fmt.Sprintf("it failed %d of %s for %s", g.Trial.Failed, formatRequests(g.Trial.total()), g.name())
-}
-
-func formatRequests(n int) string {
-	if n == 1 {
-		return "1 request"
+	if !j.evidence.isWarm {
+		return nil
 	}
-	return fmt.Sprint(n, " requests")
-}
-
-// judgeSuccesses decides whether the release has served enough, or can still do so.
-func judgeSuccesses(r Report, t Progress) rollout.Judgment {
-	// A web server delivers files without its application.
-	pages := slices.DeleteFunc(slices.Clone(r.Pages), func(p Page) bool { return p.Class.IsFile() })
-	if len(pages) == 0 {
-		pages = r.Pages
-	}
-	var sum Page
-	var unserved, broken []string
-	var needs rollout.Needs
-	isStarved, hasSettled := false, t.hasPassed(settleBeats)
-	for _, p := range pages {
-		sum.add(&p)
-		if p.wasBroken() && p.Trial.Failed > 0 && p.Trial.answered() == 0 {
-			broken = append(broken, p.Label)
-		}
-		if !p.isRegular(r.Period) || p.isServed() {
-			continue
-		}
-		unserved, isStarved = append(unserved, p.Label), isStarved || p.Others.total() > 0
-		isFutile := hasSettled && p.Trial == (Counts{}) && p.Others.total() >= maxFutilePageRequests
-		if !isFutile && !t.hasPassed(pageBeats) {
-			needs.Wanted |= wantedBit(p.Key)
-			needs.WantedSessions |= p.wantedSessions()
+	for _, g := range j.evidence.groups {
+		if g.chance() < badChance && (s.IsAlone || g.strikes >= minStrikes) {
+			return g.newFault(!s.IsAlone)
 		}
 	}
-	lacksSuccesses := sum.Trial.Succeeded < minSuccesses
-	isFutile := hasSettled && sum.Others.total()+sum.Trial.Rejected+sum.Trial.Failed >= maxFutileRequests
-	isIdle := t.hasPassed(idleBeats) && sum.reference().total()+sum.Trial.total() == 0
-	switch {
-	case isFutile && sum.Trial.total() == 0, isIdle:
-		needs = rollout.Needs{}
-	case sum.Trial.total() == 0:
-		needs.Wanted, needs.WantedSessions = allPages, allPages
-	case lacksSuccesses && !isFutile:
-		needs.Wanted = allPages
+	r := j.evidence.findRefusal()
+	if r.isProven() && (s.IsAlone || r.othersServe()) && s.Elapsed >= refusalBeats*j.opt.Beat {
+		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}
-	isLearning := r.Period < minPeriodBeats*t.Beat
-	if (needs.Wanted != 0 || isLearning) && t.Elapsed < t.Timeout {
-		needs.HoldsTurn = !t.hasPassed(holdBeats)
-		return rollout.Judgment{Verdict: rollout.Pending, Reason: "the new release has not served enough requests yet", Needs: needs}
-	}
-	j := rollout.Judgment{Verdict: rollout.Good, Reason: "it served " + formatRequests(sum.Trial.Succeeded)}
-	if lacksSuccesses || len(unserved) > 0 {
-		j.Verdict, j.MayResume = rollout.Thin, isStarved || lacksSuccesses && sum.Others.total() > 0
-	}
-	if len(unserved) > 0 && sum.Trial.Succeeded > 0 {
-		j.Reason += ", but none for " + joinLabels(unserved)
-	}
-	if len(broken) > 0 {
-		j.Reason += "; " + joinLabels(broken) + " failed, as without this release"
-	}
-	return j
+	return nil
 }
 
-// wantedSessions returns the bits of the requests whose sticky sessions should move, so that the
-// release gets a page that it has not served. A user who has moved will probably request it again.
-// A failed request moves no session, because it gets no cookie.
-func (p *Page) wantedSessions() uint64 {
-	switch {
-	case p.Trial.Succeeded > 0, p.Trial.Rejected >= maxLoginRedirects:
-		return 0
-	case strings.HasPrefix(p.Label, "GET "):
-		return wantedBit(p.Key)
+// findLastingFault applies the rules for the end of the wait: a release is bad if it has not once
+// served what worked before it, even if the other hosts fail too. A migration can do that.
+func (j *Judge) findLastingFault(s Situation) *fault {
+	for _, g := range j.evidence.groups {
+		// An outage of all hosts may have ended without another request for the page.
+		mayBeOver := j.evidence.othersHaveFailed && !j.hasJustFailed(g, s)
+		if j.evidence.isWarm && g.hasStoppedWorking() && !mayBeOver {
+			return g.newFault(!s.IsAlone && !g.failsEverywhere())
+		}
 	}
-	return allPages // only a GET can move the session
-}
-
-// isRegular reports whether a good release is expected to serve the page during its trial. The
-// names of files change with each release.
-func (p *Page) isRegular(period time.Duration) bool {
-	requests := p.reference().total() + p.Trial.total()
-	return !p.Class.IsFile() && p.reference().answered() > 0 &&
-		requests >= minRegularRequests && float64(requests) >= regularRate*period.Seconds()
-}
-
-// isServed reports whether the release has responded to the page as the reference usually does. A
-// redirect to the login page says nothing about the page behind it.
-func (p *Page) isServed() bool {
-	return p.Trial.Succeeded > 0 || p.Trial.Rejected > 0 && p.reference().Rejected >= p.reference().Succeeded
-}
-
-func joinLabels(labels []string) string {
-	slices.Sort(labels)
-	if more := len(labels) - maxNamedPages; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(labels[:maxNamedPages], ", "), more)
+	if r := j.evidence.findRefusal(); r.isProven() {
+		if r.others.total() > 0 && !r.othersServe() {
+			return &fault{reason: r.describe() + onAllHosts}
+		}
+		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}
-	return strings.Join(labels, ", ")
+	if s.OthersUnhealthy && j.evidence.site.own().answered() == 0 {
+		return &fault{reason: "its health check fails" + onAllHosts}
+	}
+	return nil
+}
+
+// doubt is a reason to keep a trial open.
+type doubt struct {
+	progress string // for the wait
+	reason   string // for a Thin verdict
+	rollout.Needs
+	hasSeenEnough bool // so other pages in regular use would only cost visitors
+}
+
+// findDoubt returns what may still turn out to be a fault, or nil.
+func (j *Judge) findDoubt(s Situation) *doubt {
+	if d := j.evidence.findSuspects(); d != nil {
+		return d
+	}
+	if r := j.evidence.findRefusal(); r.isSuspect() {
+		return &doubt{
+			progress: "the new release refuses or redirects most requests", reason: r.describe(),
+			Needs: r.needs(), hasSeenEnough: r.isProven(),
+		}
+	}
+	if s.IsUnhealthy {
+		return &doubt{progress: "its health check is failing", reason: "its health check has just failed"}
+	}
+	return nil
+}
+
+// reviewBadRelease says whether the host should be in service. If only the past speaks against the
+// release, it withdraws the verdict once the pages work again.
+func (j *Judge) reviewBadRelease(s Situation) rollout.Judgment {
+	f := j.fault
+	if now := j.findClearFault(s); now != nil && now.isWorse {
+		f.isWorse = true
+	}
+	isStillFailing := func(g *group) bool { return g.hasStoppedWorking() && j.hasJustFailed(g, s) }
+	if !f.isWorse && f.group != nil && f.group.run >= f.cleanRun && !slices.ContainsFunc(j.evidence.groups, isStillFailing) {
+		return rollout.Judgment{Verdict: rollout.Thin, Reason: "it now serves " + f.group.name()}
+	}
+	gain, othersFail := j.evidence.compareService(s.OthersFailAll)
+	result := rollout.Judgment{
+		Verdict: rollout.Bad, Reason: f.reason, BrokenPages: j.evidence.listBrokenPages(),
+		OthersAreNoBetter: othersFail && gain >= 0, OthersServeLess: othersFail && gain >= minClearGain,
+	}
+	result.OthersServeMore = f.isWorse && !result.OthersAreNoBetter
+	if result.OthersServeLess {
+		result.Reason += "; the other hosts serve even less, so deploy a fix to one of them first"
+	}
+	return result
+}
+
+func (j *Judge) hasJustFailed(g *group, s Situation) bool {
+	return s.Elapsed-g.failedAt <= recentBeats*j.opt.Beat
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,120 +14,307 @@ import (
 	"backhand/gossip/node"
 )
 
-// page returns a page that the agent has never seen before its counts.
-func page(path string, before, others, trial Counts) Page {
-	return Page{
-		Key: uint64(node.FarmHash(path)), Class: node.ClassOf("GET", "", path), Label: "GET " + path,
-		Before: before, Others: others, Trial: trial,
-	}
+// A stream describes the requests for one page. Its texts have a character for each second, and the
+// last one repeats: "." is a success, "x" an error, "4" a refusal, "3" a redirect, "1" a sticky
+// session's 401, "p" its success, "s" a slow request, and " " no request.
+type stream struct {
+	path        string // # is a new name in each second
+	before      string // all at once, before the program
+	others, own string
+	perSecond   int // 0 stands for 1
+	history     History
+	farm        string
+}
+
+var resultsByCharacter = map[byte]Counts{
+	'.': ok(1), 'x': failed(1), 's': {Slow: 1}, '3': {Rejected: 1}, '4': {Rejected: 1, Refused: 1},
+	'1': {Rejected: 1, LoggedOut: 1}, 'p': {Succeeded: 1, Pinned: 1},
 }
 
 func ok(n int) Counts     { return Counts{Succeeded: n} }
 func failed(n int) Counts { return Counts{Failed: n} }
 
-var none Counts
-
-func judgeAfter(seconds time.Duration, pages ...Page) rollout.Judgment {
-	elapsed := seconds * time.Second
-	return Judge(Report{Period: 10*time.Second + elapsed, Pages: pages},
-		Progress{Elapsed: elapsed, Timeout: DefaultTimeout, Beat: time.Second})
+func newPage(path string) Page {
+	return Page{Key: uint64(node.FarmHash(path)), Class: node.ClassOf("GET", "", path), Label: "GET " + path}
 }
 
-func TestJudge(t *testing.T) {
-	home := page("/", ok(50), none, ok(20))
-	served := func(p Page) Page { p.Served = true; return p }
-	var articles []Page
-	for i := range 8 {
-		articles = append(articles, page("/blog/"+strings.Repeat("a", i+1), none, none, failed(1)))
+// reportAfter returns the report for so many seconds of the streams.
+func reportAfter(seconds int, streams []stream) Report {
+	var pages []Page
+	for _, s := range streams {
+		past := newPage(s.path)
+		past.History, past.Farm = s.history, s.farm
+		for _, c := range []byte(s.before) {
+			past.Before = past.Before.plus(resultsByCharacter[c])
+		}
+		past.WasFailing = past.WasFailing || strings.HasSuffix(s.before, "xx")
+		pages = append(pages, past)
+		for second := range seconds {
+			resultOf := func(text string) Counts {
+				return resultsByCharacter[(text + " ")[min(second, max(len(text)-1, 0))]]
+			}
+			name := strings.Repeat("a", second+1)
+			own, others := newPage(strings.ReplaceAll(s.path, "#", name)), newPage(strings.ReplaceAll(s.path, "#", name+"b"))
+			own.Trial, others.Others = resultOf(s.own), resultOf(s.others)
+			for range max(s.perSecond, 1) {
+				pages = append(pages, own, others)
+			}
+		}
 	}
+	return Merge(Report{Period: time.Duration(10+seconds) * time.Second, Pages: pages})
+}
+
+var testOptions = Options{Timeout: DefaultTimeout, Beat: time.Second, HealthPaths: []string{"/health"}}
+
+// follow updates j each second until isDone, or for at most two minutes. A site is alone if its
+// streams have no other hosts.
+func follow(j *Judge, from int, streams []stream, isDone func(rollout.Judgment) bool) (got rollout.Judgment, second int) {
+	isAlone := !slices.ContainsFunc(streams, func(s stream) bool { return s.others != "" })
+	for second = from; second < from+120; second++ {
+		got = j.Update(reportAfter(second, streams), Situation{Elapsed: time.Duration(second) * time.Second, IsAlone: isAlone})
+		if isDone(got) {
+			break
+		}
+	}
+	return got, second
+}
+
+func isFinal(j rollout.Judgment) bool { return j.Verdict != rollout.Pending }
+
+func times(n int, text string) string { return strings.Repeat(text, n) }
+
+var (
+	worked    = times(10, ".")
+	home      = stream{path: "/", before: worked, others: ".", own: ".", perSecond: 10}
+	homeAlone = stream{path: "/", before: worked, own: ".", perSecond: 10}
+	reliable  = History{Served: true, Succeeds: true}
+)
+
+// cart and api return a page that has worked, in the class of the home page or in another.
+func cart(others, own string) stream {
+	return stream{path: "/cart", before: worked, others: others, own: own}
+}
+
+func api(others, own string) stream {
+	return stream{path: "/api/a", before: ".", others: others, own: own}
+}
+
+func TestVerdicts(t *testing.T) {
+	const good, thin, bad = rollout.Good, rollout.Thin, rollout.Bad
+	outage := times(15, "x") + "."
 	for name, tc := range map[string]struct {
-		seconds time.Duration
-		pages   []Page
+		streams []stream
 		want    rollout.Verdict
+		seconds int
 		reason  string
 	}{
-		"enough successes":    {1, []Page{home}, rollout.Good, "it served 20 requests"},
-		"too few so far":      {29, []Page{page("/", ok(2), none, ok(3))}, rollout.Pending, "not served enough"},
-		"too few":             {30, []Page{page("/", ok(2), none, ok(3))}, rollout.Thin, "it served 3 requests"},
-		"no requests so far":  {7, nil, rollout.Pending, "not served enough"},
-		"no requests":         {8, nil, rollout.Thin, "it served 0 requests"},
-		"only files succeed":  {5, []Page{page("/", ok(1), none, none), page("/a.css", none, none, ok(99))}, rollout.Pending, ""},
-		"a farm of files":     {1, []Page{page("/a.css", none, none, ok(99))}, rollout.Good, ""},
-		"an old file":         {1, []Page{home, page("/old.js", ok(99), none, none)}, rollout.Good, ""},
-		"a page is missing":   {14, []Page{home, page("/cart", ok(10), none, none)}, rollout.Pending, "not served enough"},
-		"it never comes":      {15, []Page{home, page("/cart", ok(10), none, none)}, rollout.Thin, "none for GET /cart"},
-		"it may be hanging":   {3, []Page{home, page("/cart", ok(10), ok(8), none)}, rollout.Pending, "not served enough"},
-		"it stays elsewhere":  {4, []Page{home, page("/cart", ok(10), ok(8), none)}, rollout.Thin, "none for GET /cart"},
-		"it asks for a login": {2, []Page{home, page("/cart", ok(10), none, Counts{Rejected: 2})}, rollout.Pending, ""},
-		"it always redirects": {2, []Page{home, page("/go", Counts{Rejected: 9}, none, Counts{Rejected: 1})}, rollout.Good, ""},
+		"enough successes":    {[]stream{home}, good, 1, "it served 10 requests"},
+		"too few":             {[]stream{{path: "/", before: "..", own: "... "}}, thin, 30, "it served 3 requests"},
+		"no requests":         {nil, thin, 8, "it served 0 requests"},
+		"only files succeed":  {[]stream{{path: "/", before: "."}, {path: "/a.css", own: "."}}, thin, 30, "0 requests"},
+		"a farm of files":     {[]stream{{path: "/a.css", own: ".", perSecond: 10}}, good, 1, ""},
+		"an old file":         {[]stream{home, {path: "/old.js", before: worked, own: "4"}}, good, 1, ""},
+		"a page never comes":  {[]stream{home, cart("", "")}, thin, 15, "none for GET /cart"},
+		"it stays elsewhere":  {[]stream{home, cart(".", "")}, thin, 8, "none for GET /cart"},
+		"so do all sessions":  {[]stream{{path: "/", before: worked, others: "p", perSecond: 9}}, thin, 4, "0 requests"},
+		"so does a crawler":   {[]stream{{path: "/blog/#", others: ".", perSecond: 2}, {path: "/tag/#", others: ".", perSecond: 2}, {path: "/x/#", others: ".", perSecond: 2}, cart("", "      x")}, bad, 30, "GET /cart"},
+		"it always redirects": {[]stream{home, {path: "/go", before: "3333", own: "3"}}, good, 1, ""},
 
-		"a broken page":       {3, []Page{home, page("/cart", ok(1), none, failed(5))}, rollout.Bad, "5 of 5 requests for GET /cart"},
-		"known from history":  {3, []Page{home, served(page("/cart", none, none, failed(5)))}, rollout.Bad, "GET /cart"},
-		"half of a page":      {3, []Page{home, page("/cart", ok(50), ok(9), Counts{Succeeded: 9, Failed: 9})}, rollout.Bad, ""},
-		"rare broken pages":   {3, append(articles, home, page("/blog/b", ok(1), none, none)), rollout.Bad, "and other pages"},
-		"it breaks all hosts": {3, []Page{page("/", ok(50), failed(20), failed(9))}, rollout.Bad, ""},
-		"still warming up":    {2, []Page{page("/", ok(50), none, failed(50))}, rollout.Pending, "has failed"},
-		"has warmed up":       {3, []Page{page("/", ok(9999), none, Counts{Succeeded: 2000, Failed: 20})}, rollout.Good, ""},
+		"a broken page":          {[]stream{home, cart(".", "x")}, bad, 9, "9 of 9 requests for GET /cart"},
+		"on the only host":       {[]stream{homeAlone, cart("", "x")}, bad, 9, "GET /cart"},
+		"known from history":     {[]stream{homeAlone, {path: "/api/a", own: "x", history: reliable}}, bad, 9, "GET /api/a"},
+		"two in three":           {[]stream{home, cart(".", times(20, "xxx."))}, bad, 11, "GET /cart"},
+		"rare broken pages":      {[]stream{home, {path: "/blog/#", others: ".", own: "x"}}, bad, 9, "and other pages"},
+		"a rare page":            {[]stream{cart(".", "."), api("     . ", "     x x ")}, bad, 30, "GET /api/a"},
+		"one failure":            {[]stream{home, api("", "x ")}, thin, 30, "too little to tell"},
+		"a request hangs":        {[]stream{home, api("", "s ")}, thin, 30, "no response yet"},
+		"a warm-up":              {[]stream{{path: "/", before: worked, others: ".", own: "xxx.", perSecond: 50}}, good, 5, ""},
+		"at the first request":   {[]stream{{path: "/", before: worked, own: "     xxx.", perSecond: 50}}, good, 10, ""},
+		"a warm-up that goes on": {[]stream{home, cart("", "xxxx"+times(20, ".x"))}, thin, 30, "too little to tell"},
 
-		"a suspicion lasts":      {119, []Page{home, page("/api/a", ok(1), none, failed(2))}, rollout.Pending, "GET /api/a"},
-		"and then convicts":      {120, []Page{home, page("/api/a", ok(1), none, failed(2))}, rollout.Bad, ""},
-		"unless most succeed":    {120, []Page{home, page("/api/a", ok(20), none, Counts{Succeeded: 22, Failed: 6})}, rollout.Thin, "too few"},
-		"one failure":            {29, []Page{home, page("/api/a", ok(1), none, failed(1))}, rollout.Pending, ""},
-		"is no proof":            {30, []Page{home, page("/api/a", ok(1), none, failed(1))}, rollout.Thin, "too few to tell"},
-		"its class succeeds":     {2, []Page{home, page("/api/a", ok(1), none, failed(1)), page("/api/b", none, none, ok(1))}, rollout.Good, ""},
-		"a request hangs":        {20, []Page{home, page("/api/a", ok(1), none, Counts{Slow: 1})}, rollout.Pending, "delayed"},
-		"broken before":          {3, []Page{home, page("/feed", failed(1), none, failed(99))}, rollout.Good, "GET /feed failed, as without"},
-		"broken elsewhere":       {3, []Page{home, page("/feed", none, failed(1), failed(99))}, rollout.Good, ""},
-		"one new URL fails":      {3, []Page{home, page("/probe", none, none, failed(9))}, rollout.Pending, ""},
-		"and may be old":         {120, []Page{home, page("/probe", none, none, failed(20))}, rollout.Thin, "too few to tell"},
-		"a new page is broken":   {3, []Page{home, page("/new", none, none, failed(40))}, rollout.Bad, ""},
-		"a client sends garbage": {3, []Page{page("/", ok(999), Counts{Succeeded: 5, Failed: 9}, Counts{Succeeded: 12, Failed: 30})}, rollout.Good, ""},
+		"broken before":           {[]stream{home, {path: "/feed", before: "x", own: "x"}}, good, 1, "GET /feed failed, as without"},
+		"broken elsewhere":        {[]stream{home, {path: "/feed", others: "x", own: "x"}}, good, 1, ""},
+		"an outage began before":  {[]stream{homeAlone, {path: "/cart", before: worked + "xx", own: "x"}}, thin, 15, "as without"},
+		"an outage of all hosts":  {[]stream{home, cart(outage, outage)}, good, 23, "GET /cart failed, as without"},
+		"that the others miss":    {[]stream{home, cart(times(15, " ")+".", outage)}, thin, 30, ""},
+		"with pages that are new": {[]stream{home, api("", "x "), {path: "/api/x#", others: outage, own: outage}}, good, 25, ""},
+		"a page not asked again":  {[]stream{home, cart(outage, outage), api("", "     xxx ")}, thin, 30, ""},
+		"it hides a broken page":  {[]stream{home, cart(outage, "x")}, bad, 20, "GET /cart"},
+		"it breaks all hosts":     {[]stream{home, cart("x", "x")}, bad, 30, "as on all hosts"},
+		"one new URL fails":       {[]stream{homeAlone, {path: "/probe", own: times(9, "x") + " ", perSecond: 5}, cart("", "")}, thin, 30, "too little"},
+		"a new page is broken":    {[]stream{homeAlone, {path: "/new", own: "x", perSecond: 5}}, bad, 12, "GET /new"},
+
+		"it refuses everybody":    {[]stream{cart(".", "4"), {path: "/health", before: worked, own: "."}}, bad, 15, "GET /cart no longer succeeds"},
+		"a redirect loop":         {[]stream{{path: "/", own: "3", history: reliable}}, bad, 15, "served 0 requests"},
+		"in one farm":             {[]stream{home, {path: "/wiki", farm: "wiki", before: worked, others: ".", own: "4", perSecond: 3}}, bad, 15, "/wiki"},
+		"on all hosts":            {[]stream{cart("4", "4")}, bad, 30, "as on all hosts"},
+		"it removes a page":       {[]stream{home, cart(".", "4")}, thin, 10, "GET /cart no longer succeeds"},
+		"the busiest page":        {[]stream{cart(".", "."), {path: "/poll", before: worked, others: ".", own: "4", perSecond: 99}}, thin, 4, "GET /poll no longer"},
+		"it moves all pages":      {[]stream{cart(".", "3"), api(".", "3"), {path: "/en/", own: "."}}, thin, 10, "no longer succeed"},
+		"it logs everybody out":   {[]stream{cart(".", times(12, "3")+".")}, thin, 13, ""},
+		"a script stays out":      {[]stream{cart(".", "331")}, thin, 10, "no longer succeeds"},
+		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 20, ""},
 	} {
-		if got := judgeAfter(tc.seconds, tc.pages...); got.Verdict != tc.want || !strings.Contains(got.Reason, tc.reason) {
-			t.Errorf("%s: got %+v, want the verdict %d and %q", name, got, tc.want, tc.reason)
+		got, seconds := follow(NewJudge(testOptions), 1, tc.streams, isFinal)
+		if got.Verdict != tc.want || seconds != tc.seconds || !strings.Contains(got.Reason, tc.reason) {
+			t.Errorf("%s: got the verdict %d after %d s with %q, want %d after %d s with %q",
+				name, got.Verdict, seconds, got.Reason, tc.want, tc.seconds, tc.reason)
 		}
 	}
 }
 
-// Each page fails by chance, equally often with and without the release.
+func TestFailingHealthCheckIsComparedWithTheOtherHosts(t *testing.T) {
+	for name, tc := range map[string]struct {
+		own, others, want int // the seconds of the failure on each side, and of the verdict Bad
+	}{
+		"alone": {99, 0, 6}, "with the others": {15, 12, 0}, "longer than the others": {99, 12, 18}, "for good": {99, 99, 30},
+	} {
+		j, got := NewJudge(testOptions), 0
+		for second := 1; second <= 40 && got == 0; second++ {
+			s := Situation{Elapsed: time.Duration(second) * time.Second, IsUnhealthy: second <= tc.own, OthersUnhealthy: second <= tc.others}
+			if j.Update(Report{}, s).Verdict == rollout.Bad {
+				got = second
+			}
+		}
+		if got != tc.want {
+			t.Errorf("%s: the release is bad after %d s, want %d", name, got, tc.want)
+		}
+	}
+}
+
+func TestTimeoutBoundsTheWait(t *testing.T) {
+	for _, tc := range []struct {
+		timeout time.Duration
+		own     string
+		want    int
+	}{
+		{5 * time.Second, " ", 5},
+		{5 * time.Second, "xx ", 30},
+		{time.Minute, "xx ", 60},
+		{DefaultTimeout, "s" + times(20, " ") + "x ", 120},
+	} {
+		opt, progress := testOptions, ""
+		opt.Timeout = tc.timeout
+		_, got := follow(NewJudge(opt), 1, []stream{api("", tc.own)}, func(j rollout.Judgment) bool {
+			if !isFinal(j) {
+				progress = j.Reason
+			}
+			return isFinal(j)
+		})
+		if got != tc.want || !strings.HasSuffix(progress, (time.Duration(tc.want)*time.Second).String()) {
+			t.Errorf("%+v: the verdict takes %d s, after the message %q", tc, got, progress)
+		}
+	}
+}
+
+func TestBadReleaseIsNoReference(t *testing.T) {
+	first, _ := follow(NewJudge(testOptions), 1, []stream{homeAlone, cart("", "x")}, isFinal)
+	opt := testOptions
+	opt.BrokenPages = first.BrokenPages
+	for own, want := range map[string]rollout.Verdict{"x": rollout.Bad, "   x": rollout.Bad, ".": rollout.Good, "": rollout.Thin} {
+		hotfix := stream{path: "/cart", before: "xxxx", own: own}
+		if got, _ := follow(NewJudge(opt), 1, []stream{homeAlone, hotfix}, isFinal); got.Verdict != want {
+			t.Errorf("%q: got %+v, want the verdict %d", own, got, want)
+		}
+	}
+}
+
+func TestBadReleaseIsOutOnlyWhileTheOthersServeMore(t *testing.T) {
+	withOthers := func(s stream, others string) stream { s.others = others; return s }
+	later := times(40, ".")
+	for name, tc := range map[string]struct {
+		streams []stream
+		want    string // the changes of OthersServeMore
+	}{
+		"they work":           {[]stream{home, cart(".", "x")}, "out"},
+		"they have errors":    {[]stream{withOthers(home, later), api(times(12, "....x....."), times(12, ".....x....")), cart(".", "x")}, "out"},
+		"they fail all":       {[]stream{withOthers(home, "x"), cart("x", "x")}, "in"},
+		"they fail more":      {[]stream{withOthers(home, "x"), cart(".", "x")}, "in"},
+		"they refuse more":    {[]stream{withOthers(home, "4"), cart(".", "x")}, "in"},
+		"they fail less":      {[]stream{api("x", "."), {path: "/", before: worked, others: ".", own: "x", perSecond: 9}}, "out"},
+		"they fail for a bit": {[]stream{withOthers(home, later+times(20, "x")+"."), cart(".", "x")}, "out in out"},
+	} {
+		j, changes := NewJudge(testOptions), []string{}
+		follow(j, 1, tc.streams, func(got rollout.Judgment) bool {
+			if got.Verdict == rollout.Bad {
+				changes = append(changes, map[bool]string{true: "out", false: "in"}[got.OthersServeMore])
+			}
+			return false
+		})
+		if got := strings.Join(slices.Compact(changes), " "); got != tc.want {
+			t.Errorf("%s: the host is %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestVerdictByThePastEndsWithTheOutage(t *testing.T) {
+	outage := times(50, "x")
+	for name, tc := range map[string]struct {
+		streams []stream
+		want    rollout.Verdict
+	}{
+		"on all hosts":       {[]stream{home, cart(outage+".", outage+".")}, rollout.Thin},
+		"on the only host":   {[]stream{homeAlone, cart("", outage+".")}, rollout.Thin},
+		"half of it remains": {[]stream{homeAlone, cart("", outage+times(99, ".x"))}, rollout.Bad},
+		"it remains here":    {[]stream{home, cart(outage+".", "x")}, rollout.Bad},
+		"the others served":  {[]stream{home, cart(".", outage+".")}, rollout.Bad},
+	} {
+		j := NewJudge(testOptions)
+		first, second := follow(j, 1, tc.streams, isFinal)
+		last, _ := follow(j, second+1, tc.streams, func(got rollout.Judgment) bool { return got.Verdict != rollout.Bad })
+		if first.Verdict != rollout.Bad || last.Verdict != tc.want {
+			t.Errorf("%s: got %+v, and then %+v", name, first, last)
+		}
+	}
+}
+
+// Each page fails by chance, equally often with and without the release. On some sites, all hosts
+// also have an outage of up to 15 s, during which the release gets another share of the requests.
 func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for site := range 1000 {
 		pages, shares := make([]Page, 1+random.IntN(12)), []float64{}
-		draw := func(i int) Counts {
-			if random.Float64() < shares[i] {
+		draw := func(share float64) Counts {
+			if random.Float64() < share {
 				return failed(1)
 			}
 			return ok(1)
 		}
 		for i := range pages {
 			shares = append(shares, []float64{0, 0, 0.01, 0.05, 0.3, 0.6, 1}[random.IntN(7)])
-			pages[i] = page(fmt.Sprintf("/%c/%c", 'a'+i%3, 'a'+i), none, none, none)
+			pages[i] = newPage(fmt.Sprintf("/%c/%c", 'a'+i%3, 'a'+i))
 			for range 20 { // before the deployment
-				pages[i].WasFailing = draw(i).Failed > 0
+				pages[i].WasFailing = draw(shares[i]).Failed > 0
 				pages[i].HasFailed = pages[i].HasFailed || pages[i].WasFailing
 				pages[i].Served = pages[i].Served || !pages[i].WasFailing
 			}
 		}
-		perSecond := 1 + random.IntN(20)
-		j := rollout.Judgment{Verdict: rollout.Pending}
-		for second := time.Duration(-10); j.Verdict == rollout.Pending; second++ {
+		perSecond, outagePages := 1+random.IntN(20), site%2*random.IntN(len(pages)+1)
+		outageStart := random.IntN(5)
+		outageEnd := outageStart + random.IntN(16)
+		judge, j := NewJudge(testOptions), rollout.Judgment{Verdict: rollout.Pending}
+		for second := -10; j.Verdict == rollout.Pending; second++ {
 			for range perSecond {
-				switch i := random.IntN(len(pages)); {
+				i := random.IntN(len(pages))
+				result, control := draw(shares[i]), 2
+				if i < outagePages && second > outageStart && second <= outageEnd {
+					result, control = failed(1), controlInterval
+				}
+				switch {
 				case second <= 0:
-					pages[i].Before = pages[i].Before.plus(draw(i))
-				case random.IntN(controlInterval) == 0:
-					pages[i].Others = pages[i].Others.plus(draw(i))
+					pages[i].Before = pages[i].Before.plus(result)
+				case random.IntN(control) == 0:
+					pages[i].Others = pages[i].Others.plus(result)
 				default:
-					pages[i].Trial = pages[i].Trial.plus(draw(i))
+					pages[i].Trial = pages[i].Trial.plus(result)
 				}
 			}
-			if second > 0 {
-				j = judgeAfter(second, pages...)
+			if elapsed := time.Duration(second) * time.Second; second > 0 {
+				j = judge.Update(Report{Period: 10*time.Second + elapsed, Pages: pages}, Situation{Elapsed: elapsed})
 			}
 		}
 		if j.Verdict == rollout.Bad {
-			t.Errorf("site %d with the shares %v: %s\n%+v", site, shares, j.Reason, pages)
+			t.Errorf("site %d with the shares %v and an outage of %d pages from %d to %d: %s", site, shares, outagePages, outageStart, outageEnd, j.Reason)
 		}
 	}
 }
@@ -141,7 +329,7 @@ func TestFisherTest(t *testing.T) {
 }
 
 func FuzzJudgeReport(f *testing.F) {
-	seed, _ := json.Marshal(Report{time.Minute, []Page{page("/", ok(3), failed(1), Counts{1, 2, 3, 4})}})
+	seed, _ := json.Marshal(reportAfter(2, []stream{cart(".x", "x4")}))
 	f.Add(seed)
 	f.Add([]byte(`{"pages":[{"before":{"succeeded":-9000000000000,"failed":9000000000001},"trial":{"failed":9000000000000000}}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -149,21 +337,23 @@ func FuzzJudgeReport(f *testing.F) {
 		if json.Unmarshal(data, &r) != nil {
 			return
 		}
-		if j := Judge(Merge(r), Progress{Elapsed: time.Hour, Timeout: time.Second, Beat: time.Second}); j.Verdict == rollout.Pending {
-			t.Errorf("the trial does not end: %+v", j)
+		judge := NewJudge(testOptions)
+		for _, elapsed := range []time.Duration{0, time.Minute, time.Hour} {
+			j := judge.Update(Merge(r), Situation{Elapsed: elapsed})
+			if elapsed > 0 && j.Verdict == rollout.Pending {
+				t.Errorf("the trial does not end: %+v", j)
+			}
+			r = Merge(r, r)
 		}
 	})
 }
 
 func TestSessionsMoveOnlyForAPageThatWasNotServed(t *testing.T) {
-	home := page("/", ok(50), none, ok(1))
-	for trial, want := range map[Counts]bool{
-		none: true, {Rejected: 1}: true, {Rejected: maxLoginRedirects}: false, failed(1): true, ok(1): false,
-	} {
-		account := page("/account", ok(20), none, trial)
-		got := judgeAfter(1, home, account).WantedSessions
-		if got&^wantedBit(account.Key) != 0 || got != 0 != want {
-			t.Errorf("after %+v, the wanted sessions are %b", trial, got)
+	for own, want := range map[string]bool{"": true, "3 ": true, "33": false, "44": true, "x ": true, ". ": false} {
+		streams := []stream{{path: "/", before: worked, own: "."}, cart("", own)}
+		got := NewJudge(testOptions).Update(reportAfter(2, streams), Situation{Elapsed: 2 * time.Second}).WantedSessions
+		if got&^wantedBit(newPage("/cart").Key) != 0 || (got != 0) != want {
+			t.Errorf("after %q, the wanted sessions are %b", own, got)
 		}
 	}
 }

@@ -30,14 +30,17 @@ type farm struct {
 	// By the IDs of the members' nodes:
 	beats  map[node.ID]rollout.Deployment
 	trials map[node.ID]*trial
+	// pasts has the counts from before each member's program, which may break the other members. They
+	// also serve for the releases that replace a bad one.
+	pasts map[node.ID]moment
 }
 
-// trial is an agent's part in the trial of one member.
+// trial is an agent's part in the trial of one member, which goes on while its release is bad.
 type trial struct {
 	round   uint32
 	since   time.Time
 	results map[pageID]Counts // of the member
-	before  map[pageID]Counts // the farm's counts at the beginning
+	start   moment            // of the farm
 	limits  recruitLimits
 }
 
@@ -58,7 +61,8 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 		}
 	}
 	for name, f := range o.farms {
-		maps.DeleteFunc(f.trials, func(id node.ID, _ *trial) bool { return f.beats[id].Verdict != rollout.Pending })
+		maps.DeleteFunc(f.trials, func(id node.ID, _ *trial) bool { return !isJudged(f.beats[id]) })
+		maps.DeleteFunc(f.pasts, func(id node.ID, _ moment) bool { return !needsPast(f.beats[id]) })
 		if now.Sub(f.activeAt) > retention {
 			delete(o.farms, name)
 		}
@@ -67,24 +71,38 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 	return len(o.farms) > 0
 }
 
+func isJudged(d rollout.Deployment) bool {
+	return d.Verdict == rollout.Pending || d.Verdict == rollout.Bad
+}
+
+func needsPast(d rollout.Deployment) bool {
+	return d.Step == rollout.Stopped || d.Step.IsInstalling() || isJudged(d) || d.MayResume
+}
+
 func (o *Observer) updateMember(name string, id node.ID, d rollout.Deployment, now time.Time) {
-	f := o.farms[name]
+	f, isActive := o.farms[name], d.IsActive() || isJudged(d)
 	switch {
-	case f == nil && !d.IsActive():
+	case f == nil && !isActive:
 		return
 	case f == nil:
-		f = &farm{tallies: newTallies(now), beats: map[node.ID]rollout.Deployment{}, trials: map[node.ID]*trial{}}
+		f = &farm{
+			tallies: newTallies(now), beats: map[node.ID]rollout.Deployment{},
+			trials: map[node.ID]*trial{}, pasts: map[node.ID]moment{},
+		}
 		if o.farms == nil {
 			o.farms = map[string]*farm{}
 		}
 		o.farms[name] = f
 	}
 	f.beats[id] = d
-	if d.IsActive() {
+	if isActive {
 		f.activeAt = now
 	}
-	if t := f.trials[id]; d.Verdict == rollout.Pending && (t == nil || t.round != d.Round) {
-		f.trials[id] = &trial{round: d.Round, since: now, results: map[pageID]Counts{}, before: f.tallies.copyCounts()}
+	if needsPast(d) && f.pasts[id] == nil {
+		f.pasts[id] = f.tallies.now()
+	}
+	if t := f.trials[id]; isJudged(d) && (t == nil || t.round != d.Round) {
+		f.trials[id] = &trial{round: d.Round, since: now, results: map[pageID]Counts{}, start: f.tallies.now()}
 	}
 }
 
@@ -100,13 +118,21 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 	beat, t := f.beats[s.Member.Node.ID], f.trials[s.Member.Node.ID]
 	switch {
 	case p == nil:
+	case t != nil && s.Start.Before(t.since): // it may have reached the old release
 	case t != nil:
-		if !s.Start.Before(t.since) { // otherwise it may have reached the old release
-			t.results[id] = t.results[id].plus(countOf(s.Result))
+		t.results[id] = t.results[id].plus(countOf(&s.Sample))
+		switch s.Result {
+		case node.Failed:
+			t.limits.needsControl.Or(wantedBit(s.Page))
+		case node.Completed:
+			p.run = 0
 		}
-	case beat.Step.IsInstalling(), beat.Step == rollout.Failed, beat.Verdict == rollout.Bad: // no reference
+	case beat.Step.IsInstalling(), beat.Step == rollout.Failed: // no reference
 	default:
-		p.counts = p.counts.plus(countOf(s.Result))
+		p.add(countOf(&s.Sample))
+		if s.Pinned {
+			p.counts.Pinned++
+		}
 	}
 }
 
@@ -117,21 +143,26 @@ func (o *Observer) Reports(round uint32, now time.Time) map[node.ID]Report {
 	defer o.mu.Unlock()
 	reports := map[node.ID]Report{}
 	for _, f := range o.farms {
-		for _, t := range f.trials {
+		for id, t := range f.trials {
 			if t.round == round {
-				f.addToReports(reports, t, now)
+				f.addToReports(reports, t, f.pasts[id], now)
 			}
 		}
 	}
 	return reports
 }
 
-func (f *farm) addToReports(reports map[node.ID]Report, t *trial, now time.Time) {
+func (f *farm) addToReports(reports map[node.ID]Report, t *trial, past moment, now time.Time) {
 	period := now.Sub(f.tallies.since)
 	reports[node.ID{}] = Report{Period: period} // even without any request
 	for id, p := range f.tallies.pages {
 		page := p.Page
-		page.Before, page.Others, page.Trial = t.before[id], p.counts.minus(t.before[id]), t.results[id]
+		page.Before = past[id].Counts
+		page.Others = p.counts.since(t.start[id].Counts)
+		page.Trial = t.results[id]
+		if page.Before.total() > 0 {
+			page.WasFailing = past[id].isFailing
+		}
 		reports[id.sender] = Report{Period: period, Pages: append(reports[id.sender].Pages, page)}
 	}
 }

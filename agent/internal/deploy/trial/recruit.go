@@ -16,6 +16,7 @@ const (
 	recruitInterval = 250 * time.Millisecond
 	minRecruitLoad  = 4
 	// One request in controlInterval is balanced as usual, to show whether it fails elsewhere too.
+	// So is the next request for a page that the release has just failed.
 	controlInterval = 4
 	// Moving a sticky session logs its user out, so an agent moves one per moveInterval, and at
 	// most maxMoves in a trial.
@@ -37,6 +38,7 @@ type recruiter struct {
 // exceed a limit slightly, which does no harm.
 type recruitLimits struct {
 	nextRequestAt [64]atomic.Int64 // by the bit of Wanted
+	needsControl  atomic.Uint64    // has the same bits
 	nextMoveAt    atomic.Int64
 	moves         atomic.Int32
 }
@@ -52,7 +54,9 @@ func (o *Observer) publishRecruiters() {
 			}
 		}
 		for id, t := range f.trials {
-			all = append(all, recruiter{name, id, f.beats[id].Needs, offering, &t.limits})
+			if beat := f.beats[id]; beat.Verdict == rollout.Pending {
+				all = append(all, recruiter{name, id, beat.Needs, offering, &t.limits})
+			}
 		}
 	}
 	if all == nil {
@@ -104,8 +108,9 @@ func hasRoom(m *node.Member, now time.Time) bool {
 func (l *recruitLimits) admit(page uint64, isSticky bool, now time.Time) bool {
 	next := &l.nextRequestAt[page%uint64(len(l.nextRequestAt))]
 	isEarly := func(at *atomic.Int64) bool { return at.Load() != 0 && node.Nanos(now) < at.Load() }
+	needsControl := l.needsControl.And(^wantedBit(page))&wantedBit(page) != 0
 	switch {
-	case isEarly(next), !isSticky && rand.IntN(controlInterval) == 0:
+	case needsControl, isEarly(next), !isSticky && rand.IntN(controlInterval) == 0:
 		return false
 	case !isSticky:
 	case l.moves.Load() >= maxMoves || isEarly(&l.nextMoveAt):

@@ -1,6 +1,8 @@
 package trial
 
 import (
+	"cmp"
+	"net/http"
 	"time"
 
 	"backhand/gossip/node"
@@ -22,16 +24,21 @@ type Report struct {
 type Page struct {
 	Key   uint64     `json:"key"`
 	Class node.Class `json:"class"`
-	Label string     `json:"label"` // such as "GET /orders/*"
+	Label string     `json:"label"`          // such as "GET /orders/*"
+	Farm  string     `json:"farm,omitempty"` // since 1.7
+	History
 
-	// What the agent knew about the page when it began to count:
-	Served     bool `json:"served,omitempty"`      // it has worked
-	HasFailed  bool `json:"has_failed,omitempty"`  // it has failed recently
-	WasFailing bool `json:"was_failing,omitempty"` // its last request has failed
-
-	Before Counts `json:"before,omitzero"` // on all members, before the trial
+	Before Counts `json:"before,omitzero"` // on all members, before the program ran
 	Others Counts `json:"others,omitzero"` // on the other members, during the trial
 	Trial  Counts `json:"trial,omitzero"`  // on the new release
+}
+
+// History is what an agent knew about a page when it began to count.
+type History struct {
+	Served     bool `json:"served,omitempty"`      // it has had a response
+	Succeeds   bool `json:"succeeds,omitempty"`    // its last responses were successes; since 1.7
+	HasFailed  bool `json:"has_failed,omitempty"`  // it has failed recently
+	WasFailing bool `json:"was_failing,omitempty"` // it was failing; as of the program if Before is set
 }
 
 // Counts are numbers of requests.
@@ -40,25 +47,48 @@ type Counts struct {
 	Rejected  int `json:"rejected,omitempty"` // with a redirect or a 4xx
 	Failed    int `json:"failed,omitempty"`   // with an error or a hang
 	Slow      int `json:"slow,omitempty"`     // took far longer than usual; also counted when they end
+
+	// Since 1.7:
+	Refused   int `json:"refused,omitempty"`    // of Rejected: with a 4xx that does not ask for a login
+	LoggedOut int `json:"logged_out,omitempty"` // of Rejected: a sticky session got 401 or 403
+	Pinned    int `json:"pinned,omitempty"`     // of all: with a sticky session; not in Page.Trial
 }
 
 func (c Counts) answered() int { return c.Succeeded + c.Rejected }
 func (c Counts) total() int    { return c.answered() + c.Failed }
 
+func (c Counts) mostlySucceed() bool   { return 2*c.Succeeded > c.total() }
+func (c Counts) successShare() float64 { return float64(c.Succeeded) / float64(c.total()) }
+
 func (c Counts) plus(o Counts) Counts {
-	return Counts{c.Succeeded + o.Succeeded, c.Rejected + o.Rejected, c.Failed + o.Failed, c.Slow + o.Slow}
+	return Counts{
+		c.Succeeded + o.Succeeded, c.Rejected + o.Rejected, c.Failed + o.Failed, c.Slow + o.Slow,
+		c.Refused + o.Refused, c.LoggedOut + o.LoggedOut, c.Pinned + o.Pinned,
+	}
 }
 
-func (c Counts) minus(o Counts) Counts {
-	return c.plus(Counts{-o.Succeeded, -o.Rejected, -o.Failed, -o.Slow})
+// since returns what c has gained over earlier counts. A restart of an agent can make them larger.
+func (c Counts) since(o Counts) Counts {
+	return Counts{
+		max(c.Succeeded-o.Succeeded, 0), max(c.Rejected-o.Rejected, 0), max(c.Failed-o.Failed, 0),
+		max(c.Slow-o.Slow, 0), max(c.Refused-o.Refused, 0), max(c.LoggedOut-o.LoggedOut, 0),
+		max(c.Pinned-o.Pinned, 0),
+	}
 }
 
-func countOf(r node.Result) Counts {
-	switch r {
+func countOf(s *node.Sample) Counts {
+	switch s.Result {
 	case node.Completed:
 		return Counts{Succeeded: 1}
 	case node.Rejected:
-		return Counts{Rejected: 1}
+		c := Counts{Rejected: 1}
+		switch asksForLogin := s.Status == http.StatusUnauthorized || s.Status == http.StatusForbidden; {
+		case asksForLogin && s.Pinned:
+			c.LoggedOut = 1
+		case !asksForLogin && s.Status >= http.StatusBadRequest:
+			c.Refused = 1
+		}
+		return c
 	case node.Failed:
 		return Counts{Failed: 1}
 	}
@@ -69,8 +99,14 @@ func countOf(r node.Result) Counts {
 func (p *Page) reference() Counts { return p.Before.plus(p.Others) }
 
 func (p *Page) add(o *Page) {
-	p.Served, p.HasFailed, p.WasFailing = p.Served || o.Served, p.HasFailed || o.HasFailed, p.WasFailing || o.WasFailing
-	p.Before, p.Others, p.Trial = p.Before.plus(o.Before), p.Others.plus(o.Others), p.Trial.plus(o.Trial)
+	p.Farm = cmp.Or(p.Farm, o.Farm)
+	p.History = History{
+		Served: p.Served || o.Served, Succeeds: p.Succeeds || o.Succeeds,
+		HasFailed: p.HasFailed || o.HasFailed, WasFailing: p.WasFailing || o.WasFailing,
+	}
+	p.Before = p.Before.plus(o.Before)
+	p.Others = p.Others.plus(o.Others)
+	p.Trial = p.Trial.plus(o.Trial)
 }
 
 // Merge returns the sum of the reports.

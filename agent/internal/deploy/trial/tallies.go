@@ -15,6 +15,12 @@ const (
 	maxPages = 512
 	// recentFailure is how long a failure keeps a page from counting as reliable.
 	recentFailure = 10 * time.Minute
+	// A page is failing after minFailingRun failures, which tells that from an occasional error,
+	// until maxFailingAge has passed. Other agents may have seen it recover by then.
+	minFailingRun, maxFailingAge = 2, 10 * time.Second
+	// historyMargin allows for times that are rounded down. The first failures of a new release must
+	// not count as those of the old one.
+	historyMargin = time.Second
 	maxLabelSize  = 80
 )
 
@@ -32,8 +38,21 @@ type pageID struct {
 }
 
 type tally struct {
-	Page   // without counts
-	counts Counts
+	Page     // without counts
+	counts   Counts
+	run      int // consecutive failures up to now
+	failedAt time.Time
+}
+
+func (p *tally) add(c Counts) {
+	p.counts = p.counts.plus(c)
+	if c.Failed > 0 {
+		p.run++
+		p.failedAt = time.Now()
+	}
+	if c.answered() > 0 {
+		p.run = 0
+	}
 }
 
 func newTallies(now time.Time) *tallies { return &tallies{since: now, pages: map[pageID]*tally{}} }
@@ -48,24 +67,33 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	if p := t.pages[id]; p != nil || len(t.pages) >= 2*maxPages {
 		return id, p
 	}
-	p := &tally{Page: Page{Key: id.key, Class: s.Class, Label: describePage(s.Method, s.Path)}}
+	p := &tally{Page: Page{Key: id.key, Class: s.Class, Farm: s.Member.Farm, Label: describePage(s.Method, s.Path)}}
 	if isOverflow {
 		p.Label += " and other pages"
 	} else {
-		isEarlier := func(at time.Time) bool { return !at.IsZero() && at.Before(t.since) }
-		p.Served, p.WasFailing = !s.NeverServed, isEarlier(s.FailingSince)
+		isEarlier := func(at time.Time) bool { return !at.IsZero() && at.Before(t.since.Add(-historyMargin)) }
+		p.Served, p.Succeeds = !s.NeverServed, s.Succeeds
+		p.WasFailing = isEarlier(s.FailingSince)
 		p.HasFailed = isEarlier(s.FailedAt) && t.since.Sub(s.FailedAt) < recentFailure
 	}
 	t.pages[id] = p
 	return id, p
 }
 
-func (t *tallies) copyCounts() map[pageID]Counts {
-	counts := make(map[pageID]Counts, len(t.pages))
+// moment is the state of the tallies at some time.
+type moment map[pageID]pageMoment
+
+type pageMoment struct {
+	Counts
+	isFailing bool
+}
+
+func (t *tallies) now() moment {
+	m := make(moment, len(t.pages))
 	for id, p := range t.pages {
-		counts[id] = p.counts
+		m[id] = pageMoment{p.counts, p.run >= minFailingRun && time.Since(p.failedAt) < maxFailingAge}
 	}
-	return counts
+	return m
 }
 
 // describePage returns a Page.Label. It hides the segments with digits, which may be secret tokens.

@@ -1,0 +1,184 @@
+package trial
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/deploy/rollout"
+)
+
+// Times in units of Options.Beat.
+const (
+	// holdBeats is how long the next host waits before it drains, unless there is a doubt.
+	holdBeats = 1
+	// settleBeats lets all load balancers begin to recruit requests, and report the first that hang.
+	// Until then, a page that hangs looks like a page that gets no requests.
+	settleBeats = 4
+	// minPeriodBeats of counting show which pages are in regular use.
+	minPeriodBeats = 10
+	// idleBeats is the wait on a site without any requests.
+	idleBeats = 8
+	// pageBeats is the wait for a page in regular use.
+	pageBeats = 15
+)
+
+const (
+	// minSuccesses is the number of requests that a good release must have served.
+	minSuccesses = 10
+	// A page is in regular use with minRegularRequests, at regularRate per second or more.
+	minRegularRequests, regularRate = 3, 0.25
+	// Further requests would not help once maxFutileRequests of the farm have not become successes
+	// of the release, or maxFutilePageRequests for one page have all gone elsewhere. Then sessions
+	// or the chain keep them away.
+	maxFutileRequests, maxFutilePageRequests = 20, 8
+	// maxLoginRedirects is how many moved users may be asked to log in before one gets the page.
+	maxLoginRedirects = 2
+	maxNamedPages     = 3
+)
+
+// wantedBit returns the page's bit in rollout.Needs.
+func wantedBit(page uint64) uint64 { return 1 << (page % 64) }
+
+const allPages = ^uint64(0)
+
+// coverage sums up what a release has served.
+type coverage struct {
+	sum      Page
+	unserved []*group // in regular use
+	lost     []string // labels
+	shared   []string // those that have failed on the other hosts too, or before
+}
+
+func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
+	pages := slices.DeleteFunc(slices.Clone(e.pages), func(g *group) bool { return g.Class.IsFile() })
+	if len(pages) == 0 { // a farm of files
+		pages = e.pages
+	}
+	for _, g := range pages {
+		p := g.Page
+		p.Trial.Failed = g.failures()
+		c.sum.add(&p)
+		if (g.mustBeRepaired || g.isRegular(period)) && !g.isServed() {
+			c.unserved = append(c.unserved, g)
+		}
+		switch {
+		case g.isLost() && e.isPage(&p) && (p.Trial.Refused > 0 || p.Trial.Rejected > 1): // one may be a login
+			c.lost = append(c.lost, p.Label)
+		case g.sharedFailures > 0, g.wasBroken() && g.Trial.Failed > 0 && g.Trial.answered() == 0:
+			c.shared = append(c.shared, p.Label)
+		}
+	}
+	return c
+}
+
+// judgeCoverage decides whether the release has served enough, or can still do so. period is that
+// of the reports.
+func (j *Judge) judgeCoverage(period time.Duration, s Situation) rollout.Judgment {
+	c, beats := j.evidence.measureCoverage(period), int(s.Elapsed/j.opt.Beat)
+	needs := c.findNeeds(beats)
+	isLearning := period < minPeriodBeats*j.opt.Beat
+	// The only host has had no requests while it was out, so a page that hangs is still unknown.
+	mayHang := s.IsAlone && s.IsBusy && beats < settleBeats
+	if (needs.Wanted != 0 || isLearning || mayHang) && s.Elapsed < j.opt.Timeout {
+		needs.HoldsTurn = beats < holdBeats
+		reason := fmt.Sprintf("the new release has not served enough requests yet; the wait for them ends after %v", j.opt.Timeout)
+		return rollout.Judgment{Verdict: rollout.Pending, Reason: reason, Needs: needs}
+	}
+	result := rollout.Judgment{Verdict: rollout.Good, Reason: c.describe()}
+	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses
+	if lacksSuccesses || len(c.unserved) > 0 {
+		isStarved := slices.ContainsFunc(c.unserved, func(g *group) bool { return g.Others.total() > 0 })
+		result.Verdict = rollout.Thin
+		result.MayResume = isStarved || (lacksSuccesses && c.sum.Others.total() > 0)
+	}
+	return result
+}
+
+// findNeeds returns the requests that are still worth waiting for after so many beats.
+func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
+	own, others, hasSettled := c.sum.Trial, c.sum.Others, beats >= settleBeats
+	isFutile := hasSettled && others.total()+own.Rejected+own.Failed >= maxFutileRequests
+	// Without sticky sessions, the chain may only keep one busy client away from this host.
+	getsNothing := own.total() == 0 && isFutile && (2*others.Pinned > others.total() || beats >= pageBeats)
+	isIdle := beats >= idleBeats && c.sum.reference().total()+own.total() == 0
+	switch {
+	case isIdle, getsNothing:
+		return needs
+	case own.total() == 0:
+		return rollout.Needs{Wanted: allPages, WantedSessions: allPages}
+	case own.Succeeded < minSuccesses && !isFutile:
+		needs.Wanted = allPages
+	}
+	for _, g := range c.unserved {
+		staysElsewhere := hasSettled && g.Trial == Counts{} && g.Others.total() >= maxFutilePageRequests
+		if !staysElsewhere && g.Trial.Rejected < minRefusals && beats < pageBeats {
+			needs.Wanted |= wantedBit(g.Key)
+			needs.WantedSessions |= g.wantedSessions()
+		}
+	}
+	return needs
+}
+
+func (c *coverage) describe() string {
+	text := "it served " + formatRequests(c.sum.Trial.Succeeded)
+	var untried []string
+	for _, g := range c.unserved {
+		if !slices.Contains(c.lost, g.Label) {
+			untried = append(untried, g.Label)
+		}
+	}
+	if len(untried) > 0 && c.sum.Trial.Succeeded > 0 {
+		text += ", but none for " + joinLabels(untried)
+	}
+	if len(c.lost) > 0 {
+		text += "; " + describeLost(c.lost)
+	}
+	if len(c.shared) > 0 {
+		text += "; " + joinLabels(c.shared) + " failed, as without this release"
+	}
+	return text
+}
+
+// wantedSessions returns the bits of the requests whose sticky sessions should move, so that the
+// release gets a page that it has not served. A user who has moved will probably request it again.
+// A failed request moves no session, because it gets no cookie.
+func (p *Page) wantedSessions() uint64 {
+	switch {
+	case p.Trial.Succeeded > 0, p.Trial.Rejected-p.Trial.Refused >= maxLoginRedirects:
+		return 0
+	case strings.HasPrefix(p.Label, "GET "):
+		return wantedBit(p.Key)
+	}
+	return allPages // only a GET can move the session
+}
+
+// isRegular reports whether a good release is expected to serve the page during its trial. The
+// names of files change with each release.
+func (p *Page) isRegular(period time.Duration) bool {
+	requests := p.reference().total() + p.Trial.total()
+	return !p.Class.IsFile() && p.reference().answered() > 0 &&
+		requests >= minRegularRequests && float64(requests) >= regularRate*period.Seconds()
+}
+
+// isServed reports whether the release has responded to the page as the reference usually does. A
+// redirect to the login page says nothing about the page behind it.
+func (p *Page) isServed() bool {
+	return p.Trial.Succeeded > 0 || p.Trial.Rejected > 0 && p.reference().Rejected >= p.reference().Succeeded
+}
+
+func joinLabels(labels []string) string {
+	slices.Sort(labels)
+	if more := len(labels) - maxNamedPages; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(labels[:maxNamedPages], ", "), more)
+	}
+	return strings.Join(labels, ", ")
+}
+
+func formatRequests(n int) string {
+	if n == 1 {
+		return "1 request"
+	}
+	return fmt.Sprint(n, " requests")
+}

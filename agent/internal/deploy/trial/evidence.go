@@ -1,0 +1,151 @@
+package trial
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/node"
+)
+
+// maxBrokenPages limits Judgment.BrokenPages.
+const maxBrokenPages = 32
+
+// evidence holds the results of a trial. Errors are tested page by page, class by class, and all
+// together, because on many sites no page is requested often.
+type evidence struct {
+	opt     Options
+	pages   []*group
+	byKey   map[uint64]*group
+	classes map[node.Class]*group
+	site    *group
+	groups  []*group // all of the above, the single pages first
+
+	hasResult bool
+	warmAt    time.Duration // the Situation.Elapsed at which the warm-up ends, once hasResult is set
+	isWarm    bool
+	// othersHaveFailed is set once the other hosts have failed a check, or a page that used to work.
+	othersHaveFailed bool
+}
+
+func newEvidence(opt Options) evidence {
+	return evidence{opt: opt, byKey: map[uint64]*group{}, classes: map[node.Class]*group{}, site: new(group)}
+}
+
+// update adds the results that r has gained since the last call.
+func (e *evidence) update(r Report, s Situation) {
+	for _, pool := range e.classes {
+		pool.Page = Page{Label: pool.Label}
+	}
+	e.site.Page = Page{Label: e.site.Label}
+	for _, p := range r.Pages {
+		e.updatePage(p, s)
+	}
+	e.groups = append(e.groups[:0], e.pages...)
+	for _, g := range e.pages {
+		if pool := e.classes[g.Class]; !slices.Contains(e.groups[len(e.pages):], pool) {
+			e.groups = append(e.groups, pool)
+		}
+	}
+	e.groups = append(e.groups, e.site)
+	for _, g := range e.groups {
+		g.compare()
+	}
+	e.othersHaveFailed = e.othersHaveFailed || s.OthersUnhealthy || e.site.Others.Failed > 0
+	if e.hasResult && !e.isWarm && s.Elapsed >= e.warmAt {
+		e.isWarm = true
+		for _, g := range e.groups {
+			g.forgiveFailures()
+		}
+	}
+	if !e.hasResult {
+		e.hasResult = slices.ContainsFunc(r.Pages, func(p Page) bool { return p.Trial != Counts{} })
+		e.warmAt = s.Elapsed + warmUpBeats*e.opt.Beat
+	}
+}
+
+func (e *evidence) updatePage(p Page, s Situation) {
+	mustBeRepaired := slices.Contains(e.opt.BrokenPages, p.Key)
+	if mustBeRepaired { // a bad release is no reference
+		p.Before, p.History = Counts{}, History{Served: true, Succeeds: true}
+	}
+	g := e.byKey[p.Key]
+	if g == nil {
+		g = &group{isSinglePage: true, mustBeRepaired: mustBeRepaired}
+		e.byKey[p.Key] = g
+		e.pages = append(e.pages, g)
+	}
+	if e.classes[p.Class] == nil {
+		e.classes[p.Class] = new(group)
+	}
+	own, others := p.Trial.since(g.Trial), p.Others.since(g.Others)
+	pooledOwn, pooledOthers := g.limitForPools(own, others, s.IsAlone)
+	isNewlyTried := g.Trial == Counts{} && own != Counts{}
+	g.Page = p
+	g.record(own, others, s.Elapsed)
+	if p.wasBroken() && (p.WasFailing || p.Before.Failed > 0) {
+		return
+	}
+	pools := []*group{e.classes[p.Class]}
+	pools[0].recordOthers(g.countService(others))
+	if !p.Class.IsFile() { // only pages are recruited, so files would flatter the other hosts
+		pools = append(pools, e.site)
+	}
+	for _, pool := range pools {
+		pool.add(&p)
+		pool.WasFailing = false // says nothing about its other pages
+		pool.record(pooledOwn, pooledOthers, s.Elapsed)
+		if isNewlyTried {
+			pool.triedPages++
+		}
+		if own.Failed+own.Slow > 0 && pool.Label == "" {
+			pool.Label = p.Label
+		}
+	}
+}
+
+// isPage reports whether the page shows that the application works. A web server delivers files
+// without it.
+func (e *evidence) isPage(p *Page) bool {
+	_, path, _ := strings.Cut(p.Label, " ")
+	return !p.Class.IsFile() && !slices.Contains(e.opt.HealthPaths, path)
+}
+
+// findSuspects describes the failures and hangs that still need an explanation, or returns nil.
+func (e *evidence) findSuspects() *doubt {
+	suspects := slices.DeleteFunc(slices.Clone(e.groups), func(g *group) bool { return !g.isSuspect() })
+	if len(suspects) == 0 {
+		return nil
+	}
+	var needs rollout.Needs
+	for _, g := range suspects {
+		needs.NeedsReference = needs.NeedsReference || g.failures() > 1
+		switch {
+		case !g.isKnownToWork(): // only the other members can show whether it should
+		case g.isSinglePage:
+			needs.Wanted |= wantedBit(g.Key)
+			needs.WantedSessions |= g.wantedSessions()
+		default:
+			needs.Wanted = allPages
+		}
+	}
+	worst := slices.MinFunc(suspects, func(a, b *group) int { return cmp.Compare(a.chance(), b.chance()) })
+	progress := "the new release has failed or delayed requests for " + worst.name()
+	if worst.failsEverywhere() {
+		progress = "requests for " + worst.name() + " fail on all hosts"
+	}
+	return &doubt{progress: progress, reason: worst.describeFailures(), Needs: needs}
+}
+
+// listBrokenPages returns the keys of the pages that worked, and that the release does not serve.
+func (e *evidence) listBrokenPages() (keys []uint64) {
+	for _, g := range e.pages {
+		isBroken := g.isKnownToWork() && (g.own().Failed > g.own().answered() || g.isLost())
+		if isBroken && len(keys) < maxBrokenPages {
+			keys = append(keys, g.Key)
+		}
+	}
+	return keys
+}
