@@ -158,7 +158,7 @@ func (p *Page) wantedSessions() uint64 {
 // names of files change with each release.
 func (p *Page) isRegular(period time.Duration) bool {
 	requests := p.reference().total() + p.Trial.total()
-	return !p.Class.IsFile() && p.reference().answered() > 0 &&
+	return !p.Class.IsFile() && p.isKnownToWork() &&
 		requests >= minRegularRequests && float64(requests) >= regularRate*period.Seconds()
 }
 

@@ -152,7 +152,7 @@ func (j *Judge) findClearFault(s Situation) *fault {
 func (j *Judge) findLastingFault(s Situation) *fault {
 	for _, g := range j.evidence.groups {
 		// An outage of all hosts may have ended without another request for the page.
-		mayBeOver := j.evidence.othersHaveFailed && !j.hasJustFailed(g, s)
+		mayBeOver := j.evidence.othersHaveFailed && (!j.hasJustFailed(g, s) || g.failures() < minStrikes)
 		if j.evidence.isWarm && g.hasStoppedWorking() && !mayBeOver {
 			return g.newFault(!s.IsAlone && !g.failsEverywhere())
 		}

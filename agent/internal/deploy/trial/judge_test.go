@@ -134,12 +134,13 @@ func TestVerdicts(t *testing.T) {
 
 		"broken before":           {[]stream{home, {path: "/feed", before: "x", own: "x"}}, good, 1, "GET /feed failed, as without"},
 		"broken elsewhere":        {[]stream{home, {path: "/feed", others: "x", own: "x"}}, good, 1, ""},
-		"an outage began before":  {[]stream{homeAlone, {path: "/cart", before: worked + "xx", own: "x"}}, thin, 15, "as without"},
+		"an outage began before":  {[]stream{homeAlone, {path: "/cart", before: worked + "xx", own: "x"}}, good, 1, "as without"},
 		"an outage of all hosts":  {[]stream{home, cart(outage, outage)}, good, 23, "GET /cart failed, as without"},
 		"that the others miss":    {[]stream{home, cart(times(15, " ")+".", outage)}, thin, 30, ""},
 		"with pages that are new": {[]stream{home, api("", "x "), {path: "/api/x#", others: outage, own: outage}}, good, 25, ""},
 		"a page not asked again":  {[]stream{home, cart(outage, outage), api("", "     xxx ")}, thin, 30, ""},
 		"it hides a broken page":  {[]stream{home, cart(outage, "x")}, bad, 20, "GET /cart"},
+		"before any count":        {[]stream{home, {path: "/cart", others: "x", own: "   x", perSecond: 3, history: reliable}}, bad, 30, "as on all hosts"},
 		"it breaks all hosts":     {[]stream{home, cart("x", "x")}, bad, 30, "as on all hosts"},
 		"one new URL fails":       {[]stream{homeAlone, {path: "/probe", own: times(9, "x") + " ", perSecond: 5}, cart("", "")}, thin, 30, "too little"},
 		"a new page is broken":    {[]stream{homeAlone, {path: "/new", own: "x", perSecond: 5}}, bad, 12, "GET /new"},
@@ -293,6 +294,7 @@ func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
 		outageStart := random.IntN(5)
 		outageEnd := outageStart + random.IntN(16)
 		judge, j := NewJudge(testOptions), rollout.Judgment{Verdict: rollout.Pending}
+		needsControl := make([]bool, len(pages)) // as in recruitLimits
 		for second := -10; j.Verdict == rollout.Pending; second++ {
 			for range perSecond {
 				i := random.IntN(len(pages))
@@ -303,10 +305,12 @@ func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
 				switch {
 				case second <= 0:
 					pages[i].Before = pages[i].Before.plus(result)
-				case random.IntN(control) == 0:
+				case needsControl[i], random.IntN(control) == 0:
+					needsControl[i] = false
 					pages[i].Others = pages[i].Others.plus(result)
 				default:
 					pages[i].Trial = pages[i].Trial.plus(result)
+					needsControl[i] = result.Failed > 0
 				}
 			}
 			if elapsed := time.Duration(second) * time.Second; second > 0 {
