@@ -159,6 +159,8 @@ func (f *farm) addToReports(reports map[node.ID]Report, t *trial, past moment, n
 		page := p.Page
 		page.Before = past[id].Counts
 		page.Others = p.counts.since(t.start[id].Counts)
+		// If the program has broken the other members, their users may be gone by now.
+		page.Others.Failed = p.counts.since(past[id].Counts).Failed
 		page.Trial = t.results[id]
 		if page.Before.total() > 0 {
 			page.WasFailing = past[id].isFailing

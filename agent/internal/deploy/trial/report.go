@@ -29,7 +29,7 @@ type Page struct {
 	History
 
 	Before Counts `json:"before,omitzero"` // on all members, before the program ran
-	Others Counts `json:"others,omitzero"` // on the other members, during the trial
+	Others Counts `json:"others,omitzero"` // on the other members, during the trial; Failed since Before
 	Trial  Counts `json:"trial,omitzero"`  // on the new release
 }
 
