@@ -30,7 +30,10 @@ func (g *group) recordOthers(c Counts) {
 // other hosts, and whether those are clearly failing. failAll says that they serve no page.
 func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) {
 	// The release gets another mix of pages than the site, so each page has the site's weight.
-	type service struct{ demand, tried, served float64 }
+	type service struct {
+		demand, tried, served float64
+		usual                 Counts // a crawler, for one, gets 404 from every release
+	}
 	classes := map[node.Class]service{}
 	for _, g := range e.pages {
 		if g.wasBroken() {
@@ -39,6 +42,7 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 		c := classes[g.Class]
 		demand := float64(g.countService(g.reference().plus(g.Trial)).total())
 		c.demand += demand
+		c.usual = c.usual.plus(g.countService(g.Before))
 		if own := g.countService(g.Trial); own.total() > 0 {
 			c.tried += demand
 			c.served += demand * own.successShare()
@@ -48,7 +52,8 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 	demand := 0.0
 	for class, c := range classes {
 		pool := e.classes[class]
-		others, own := 1.0, 1.0 // without evidence, a side gets its chance
+		usual := c.usual.plus(Counts{Succeeded: 1}).successShare()
+		others, own := usual, usual // without evidence, a side gets its chance
 		if failAll && !class.IsFile() {
 			others = 0
 		} else if pool.latestOthers.total() > 0 {
@@ -59,7 +64,7 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 		}
 		gain += c.demand * (own - others)
 		demand += c.demand
-		othersFail = othersFail || pool.chanceAgainst(pool.latestOthers, pool.Before) < finalBadChance
+		othersFail = othersFail || pool.chanceAgainst(pool.latestOthers, c.usual) < finalBadChance
 	}
 	return gain / max(demand, 1), othersFail || failAll
 }
