@@ -40,8 +40,8 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 	beat := readBeat(m)
 	d, isKnown := g.deployments[m.Key]
 	if isKnown && (d.isPending || beat.Verdict == rollout.Pending) {
-		if beat.Verdict == rollout.Good { // its errors were a warm-up, or those of all hosts
-			m.Live.ForgetResults(now)
+		if beat.Verdict == rollout.Good || beat.Verdict == rollout.Thin {
+			m.Live.ForgetResults(now) // its errors were a warm-up, those of all hosts, or too few
 		}
 		d.judgedAt, d.isPending = now, beat.Verdict == rollout.Pending
 		g.deployments[m.Key] = d
