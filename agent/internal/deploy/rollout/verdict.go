@@ -132,8 +132,10 @@ func (h *Host) advanceTrial(v *View) {
 			h.offered[p.ID], hasNewOffer = true, true
 		}
 	}
+	// The migration of a bad release may have broken this one, which must not stop the repair.
+	isRepair := slices.ContainsFunc(v.members(), func(p Peer) bool { return p.Beat.Verdict == Bad })
 	switch {
-	case h.Verdict == Thin && h.judgment.MayResume && hasNewOffer:
+	case h.Verdict == Thin && h.judgment.MayResume && hasNewOffer && !isRepair:
 		h.beginTrial()
 	case h.Verdict != Bad, h.KeepDrained, v.Starting: // a starting agent knows no other member yet
 	case h.Step == Idle && h.isDispensable(v):
