@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -118,12 +119,12 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 		const msg = "a certificate file changed and is unusable, so the previous certificate stays in use"
 		if errLog.Record(a.log, msg, err); err == nil {
 			a.certs.fileErr.Store("")
-			a.problems.Resolve(findingCertificate, "files")
+			a.problems.Resolve(finding.Certificate, "files")
 			continue
 		}
 		a.certs.fileErr.Store(err.Error())
 		problem := fmt.Sprintf("%s: %.1000s", msg, strings.ReplaceAll(err.Error(), "\n", "; "))
-		a.problems.Report(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
+		a.problems.Report(finding.Certificate, "files", problem, "install a valid certificate and key", time.Now())
 	}
 }
 

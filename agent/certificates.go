@@ -20,6 +20,7 @@ import (
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/doctor"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -204,15 +205,15 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	switch {
 	case !c.agent.ordersCertificates(cfg) || c.manager.SharingEnabled() && c.agent.channel.Enabled() || len(c.acmePeers()) == 0:
 	case cfg.ACME.Secret == nil && len(cfg.ACME.DNS.Names) == len(cfg.ACME.Names):
-		problems = append(problems, newFinding(findingCertificate, "each load balancer orders its own "+
+		problems = append(problems, newFinding(finding.Certificate, "each load balancer orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",
 			"give all load balancers the same acme.secret"))
 	case cfg.ACME.Secret == nil:
-		problems = append(problems, newFinding(findingCertificate, "other load balancers also order "+
+		problems = append(problems, newFinding(finding.Certificate, "other load balancers also order "+
 			"certificates, and an order fails if the CA's challenge reaches one of them",
 			"give all load balancers the same acme.secret"))
 	default:
-		problems = append(problems, newFinding(findingCertificate, "each load balancer orders its own "+
+		problems = append(problems, newFinding(finding.Certificate, "each load balancer orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",
 			`set gossip.keys with key_mode = "enforce", so that they can share certificates`))
 	}
@@ -237,5 +238,5 @@ func orderFailureFinding(s acme.State, cfg *config.Config, now time.Time) status
 		remedy += `; if Cloudflare has "Always Use HTTPS", use its SSL mode "Full" instead of ` +
 			`"Full (strict)" until the certificate has arrived`
 	}
-	return newFinding(findingCertificate, problem+": "+cause, remedy)
+	return newFinding(finding.Certificate, problem+": "+cause, remedy)
 }

@@ -9,13 +9,11 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/probes"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
-
-// findingClearText reports requests that leave the local network unencrypted for a public address.
-const findingClearText = "clear_text"
 
 // clearTextFindings checks the nodes to which this agent routes requests.
 func (a *Agent) clearTextFindings(s *node.Snapshot, now time.Time) []status.Finding {
@@ -49,7 +47,7 @@ func findClearText(g *config.Gossip, members []*node.Member, localNetworks func(
 	report := func(names []string, remedy string) {
 		if len(names) > 0 {
 			slices.Sort(names)
-			out = append(out, newFinding(findingClearText,
+			out = append(out, newFinding(finding.ClearText,
 				"requests travel in clear text to public addresses ("+component.JoinTruncated(names)+")",
 				remedy+"; if the network encrypts them, as IPsec does, set tls = false in [gossip]"))
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -30,7 +31,7 @@ func clientCertificateFindings(cfg *config.Config, now time.Time) (found []statu
 	for _, c := range clientCertificates(cfg) {
 		if text := c.Expiry(nil, now); text != "" {
 			text = "client_cert" + strings.TrimPrefix(text, "listen.certificates")
-			found = append(found, status.Finding{Kind: findingCertificate, Text: text, Remedy: c.ExpiryRemedy(now)})
+			found = append(found, status.Finding{Kind: finding.Certificate.Name, Text: text, Remedy: c.ExpiryRemedy(now)})
 		}
 	}
 	return found

@@ -11,12 +11,10 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
-
-// findingConfigDrift reports hosts whose configuration differs from most with the same role.
-const findingConfigDrift = "file"
 
 const (
 	// driftSettleDelay is how long all configurations must be unchanged before they are compared,
@@ -91,7 +89,7 @@ func configDriftFindings(s *node.Snapshot, now, since time.Time) (out []status.F
 		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
 			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
 		const remedy = "if this is not intended, copy the file to them and reload"
-		out = append(out, component.NewFinding(findingConfigDrift, problem, remedy, since))
+		out = append(out, component.NewFinding(finding.File, problem, remedy, since))
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out
@@ -113,9 +111,6 @@ func describeRole(n *node.Node) string {
 	}
 	return role
 }
-
-// findingVersion reports hosts that run a different version than most.
-const findingVersion = "version"
 
 // versionDriftFindings lists the hosts that do not run the most common version.
 func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
@@ -142,12 +137,10 @@ func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
 	}
 	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
 		component.JoinTruncated(others), commonest)
-	return []status.Finding{newFinding(findingVersion, problem, "finish the upgrade before using new settings")}
+	return []status.Finding{newFinding(finding.Version, problem, "finish the upgrade before using new settings")}
 }
 
 const (
-	findingAccess        = "access"         // a request can bypass an access rule of this agent
-	findingAccessDiffers = "access_differs" // another agent serves a farm under other rules
 
 	// maxAccessFindings limits each kind, to leave room for other findings.
 	maxAccessFindings = 8
@@ -157,10 +150,10 @@ const (
 func bypassFindings(cfg *config.Config) (found []status.Finding) {
 	for i, w := range cfg.Access.Warnings {
 		if i == maxAccessFindings {
-			return append(found, newFinding(findingAccess, "more access rules can be bypassed",
+			return append(found, newFinding(finding.Access, "more access rules can be bypassed",
 				"run backhand check to list them"))
 		}
-		found = append(found, status.Finding{Kind: findingAccess, Text: w.Text, Remedy: w.Remedy})
+		found = append(found, status.Finding{Kind: finding.Access.Name, Text: w.Text, Remedy: w.Remedy})
 	}
 	return found
 }
@@ -204,7 +197,7 @@ func accessDriftFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (f
 		const remedy = "set clients = false on the listeners of hosts that clients must not use, give " +
 			"all other hosts the same rules, or set proxy.compare_access = false if the difference is intended"
 		problem := fmt.Sprintf("%s and %s accept clients for farm %s with different access rules", self, other, farm)
-		found = append(found, newFinding(findingAccessDiffers, problem, remedy))
+		found = append(found, newFinding(finding.AccessDiffers, problem, remedy))
 	}
 	return found
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -92,22 +93,22 @@ farm = "web"
 		front.wantStatus("/admin", 403)
 		front.wantStatus("/admin/health", 200)
 		front.wantStatus("/admin/export", 200)
-		front.wantFinding(findingAccess, "route.allow does not apply to GET http://example.com/admin/export")
+		front.wantFinding(finding.Access.Name, "route.allow does not apply to GET http://example.com/admin/export")
 		front.reload(routes + "inherit = true\n")
 		front.wantStatus("/admin/export", 403)
-		front.wantFinding(findingAccess, "")
+		front.wantFinding(finding.Access.Name, "")
 		if e, err := ExplainFile(front.agent.config.Load(), Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {
 			c.errorf("/cart goes to %s by %v: %v", e.Farm, e.Chain, err)
 		}
 
 		member.wantStatus("/admin", 200)
-		front.wantFinding(findingAccessDiffers, "10.0.0.2:80, no rules")
-		member.wantFinding(findingAccessDiffers, "10.0.0.1:80")
+		front.wantFinding(finding.AccessDiffers.Name, "10.0.0.2:80, no rules")
+		member.wantFinding(finding.AccessDiffers.Name, "10.0.0.1:80")
 		member.reload("clients = false\n" + member.settings)
 		member.wantStatus("/admin", 403)
 		member.wantStatus("/backhand/", 200)
 		front.wantStatus("/cart", 200)
-		front.wantFinding(findingAccessDiffers, "")
-		member.wantFinding(findingAccessDiffers, "")
+		front.wantFinding(finding.AccessDiffers.Name, "")
+		member.wantFinding(finding.AccessDiffers.Name, "")
 	})
 }

@@ -14,12 +14,10 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/gossip/sampler"
 	"backhand/proxy"
 )
-
-// findingConnLimit reports clients delayed or rejected for lack of file descriptors or memory.
-const findingConnLimit = "room"
 
 const (
 	connLimitInterval     = 250 * time.Millisecond
@@ -95,7 +93,7 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	if size.Most(r.agent.handler.InFlight()) == size.Conns {
 		limit, setting = fmt.Sprintf("%d MiB of memory", r.memoryLimit>>20), "MemoryMax, MemoryHigh or the container's limit"
 	}
-	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
+	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), finding.Room,
 		"client connections were delayed or rejected because the agent is limited to "+limit,
 		"raise "+setting+", or set connections_per_address if a few clients hold most connections", now)
 }
@@ -119,7 +117,7 @@ func (r *connLimiter) reportDelayedStreams(now time.Time) {
 		return
 	}
 	r.delayedStreams = delayed
-	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
+	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), finding.Room,
 		fmt.Sprintf("HTTP/2 or HTTP/3 requests were delayed or refused because the agent is limited to %d MiB of memory", r.memoryLimit>>20),
 		"raise MemoryMax or the container's limit", now)
 }

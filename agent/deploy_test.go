@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -58,7 +59,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	mustEnd(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
 	v := restart()
 	if r := v.Rows[0]; r.State != status.Draining || r.Labels != nil || !strings.Contains(r.Why, "deploy v1: failed") ||
-		!slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == deploy.FindingKind }) {
+		!slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == finding.Deployment.Name }) {
 		t.Errorf("after a failure: %+v, %v", r, v.Findings)
 	}
 	mustEnd(Deployment{Version: "v2"}, nil, "<nil>")

@@ -27,6 +27,7 @@ const module = "backhand"
 // table enforces three rules: balancing decisions never touch a socket, proxy and gossip are
 // independent, and only the command line imports the agent.
 var allowedImports = map[string]string{
+	"gossip/finding":    "", // any package may import it
 	"gossip/node":       "",
 	"gossip/wire":       "gossip/node",
 	"gossip/sampler":    "gossip/node proxy/h1", // health checks parse responses with the proxy's codec
@@ -241,7 +242,7 @@ func checkModuleImports(p listedPackage) (complaints []string) {
 		to, ours := strings.CutPrefix(i, module+"/")
 		_, onlyForTests := allowedTestImports[to]
 		switch {
-		case !ours:
+		case !ours, to == "gossip/finding":
 		case onlyForTests && !isTest:
 			complaints = append(complaints, fmt.Sprintf("%s imports %s, which is for tests only", p.relativePath(), to))
 		case !slices.Contains(allowed, tableName(to)):

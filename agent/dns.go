@@ -10,6 +10,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -49,9 +50,6 @@ func configuredHosts(cfg *config.Config) (hosts []string) {
 	return hosts
 }
 
-// findingLookup reports host names for which no DNS server responds.
-const findingLookup = "lookup"
-
 // dnsFindings reports host names whose lookups fail.
 func dnsFindings(cache *dnscache.Cache) []status.Finding {
 	all := cache.Failures()
@@ -85,5 +83,5 @@ func dnsFindings(cache *dnscache.Cache) []status.Finding {
 		strings.Join(list, ", "), more, summarizeError(all[0].Err))
 	const remedy = "check the name servers and search domains in /etc/resolv.conf, or configure " +
 		"full names with a final dot, or IP addresses"
-	return []status.Finding{component.NewFinding(findingLookup, problem, remedy, since)}
+	return []status.Finding{component.NewFinding(finding.Lookup, problem, remedy, since)}
 }

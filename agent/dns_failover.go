@@ -20,6 +20,7 @@ import (
 	"backhand/agent/internal/listeners"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/doctor"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -99,7 +100,7 @@ func (a *Agent) describeCondition(name string, canServe bool) dnsfailover.Condit
 func (a *Agent) isListening(cfg *config.Config, port uint16) bool {
 	return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool {
 		return strings.HasSuffix(l.Address, ":"+strconv.Itoa(int(port))) &&
-			!a.problems.Has(listeners.FindingKind, listeners.Listen+" "+l.Key())
+			!a.problems.Has(finding.Listen, listeners.Listen+" "+l.Key())
 	})
 }
 

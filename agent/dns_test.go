@@ -12,6 +12,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -63,7 +64,7 @@ farm = "jobs"
 	}
 	finding := func() string {
 		for _, v := range f.View().Findings {
-			if v.Kind == findingLookup {
+			if v.Kind == finding.Lookup.Name {
 				return v.Text
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -28,7 +29,7 @@ error_pages = { 503 = %q }
 	check := func(wantBody string, wantFinding bool) {
 		t.Helper()
 		code, body := f.get("/")
-		found := slices.ContainsFunc(f.View().Findings, func(f status.Finding) bool { return f.Kind == findingErrorPage })
+		found := slices.ContainsFunc(f.View().Findings, func(f status.Finding) bool { return f.Kind == finding.ErrorPage.Name })
 		if code != 503 || body != wantBody || found != wantFinding {
 			t.Errorf("got %d %q and finding %v, want %q and %v", code, body, found, wantBody, wantFinding)
 		}

@@ -17,6 +17,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/eventlog"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -141,7 +142,7 @@ func hasOwnLogLine(e status.Event, self string) bool {
 		return e.Farm != "" || e.Member == self
 	}
 	isCommand := strings.HasPrefix(e.State, "set ") || e.Who != "" && e.Until.Equal(e.At)
-	return isCommand || slices.Contains(eventFindingKinds, e.State)
+	return isCommand || finding.ByName(e.State).IsEvent
 }
 
 // Run records the end of the process, which comes after the last request.

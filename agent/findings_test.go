@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -118,7 +119,8 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 }
 
 func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
-	kinds, logged := append(proxy.FindingKinds(), findingRoutesDiffer), findingLog{}
+	const eventKinds = 3 // with hold and retry_404
+	kinds, logged := append(proxy.FindingKinds(), finding.RoutesDiffer.Name), findingLog{}
 	var all []status.Finding
 	for _, kind := range kinds {
 		all = append(all, status.Finding{Kind: kind, Text: "problem"})
@@ -126,7 +128,7 @@ func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 	for i, step := range []struct {
 		findings []status.Finding
 		want     int
-	}{{all, len(eventFindingKinds)}, {all, 0}, {nil, 0}, {all, len(eventFindingKinds)}} {
+	}{{all, eventKinds}, {all, 0}, {nil, 0}, {all, eventKinds}} {
 		if got := logged.newEvents(step.findings); len(got) != step.want {
 			t.Errorf("step %d: got the events %+v, want %d", i, got, step.want)
 		}

@@ -20,6 +20,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -136,7 +137,7 @@ func (f *fixture) client() *Client { return NewClient(f.dir) }
 
 // findingsExceptPauses returns the agent's findings. A busy machine can pause any test.
 func (f *fixture) findingsExceptPauses() []status.Finding {
-	return slices.DeleteFunc(f.View().Findings, func(x status.Finding) bool { return x.Kind == findingPaused })
+	return slices.DeleteFunc(f.View().Findings, func(x status.Finding) bool { return x.Kind == finding.Paused.Name })
 }
 
 func (f *fixture) eventually(holds func() error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -62,7 +63,7 @@ func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
 		w.since = now
 	}
 	if w.lastPoll = now; now.Sub(w.since) > deploy.TurnStallTime {
-		a.problems.ReportUntil(now.Add(drainPollTTL), deploy.FindingKind,
+		a.problems.ReportUntil(now.Add(drainPollTTL), finding.Deployment,
 			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
 			"end its downloads, event streams and sticky sessions, and move clients that connect directly",
 			w.since)

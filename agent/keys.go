@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -64,7 +65,7 @@ func (k *keyManager) applyKeyring(ring *wire.Keyring, g *config.Gossip) {
 	k.appliedKeys = g.Keys
 	k.agent.handler.SetAgentTLS(k.clientTLS.Load(), ring.ServerTLS())
 	k.ring.Store(ring)
-	k.agent.problems.Resolve(findingKeys, "")
+	k.agent.problems.Resolve(finding.Keys, "")
 	k.agent.selfStale.Store(true)
 	k.agent.gossip.SetKeys(ring)
 	k.agent.transports.SetMemberlistKeys(ring)
@@ -103,19 +104,19 @@ func (k *keyManager) reloadKeyFile(file string) error {
 	}
 	if err == nil && k.agent.opt.Load != nil {
 		if now, err := k.agent.loadConfig(); err == nil && now.Hash == old.Hash {
-			k.agent.problems.Resolve(findingReload, "") // it failed only because of the keys
+			k.agent.problems.Resolve(finding.Reload, "") // it failed only because of the keys
 		}
 	}
 	switch {
 	case err != nil:
 		k.reportInvalidFile(file, err, time.Now())
 	case slices.Equal(cfg.Gossip.Keys, old.Gossip.Keys):
-		if k.agent.problems.Resolve(findingKeys, "") {
+		if k.agent.problems.Resolve(finding.Keys, "") {
 			k.agent.log.Info("the key file is valid again and matches the keys in use", "file", file)
 		}
 	default:
 		if err := k.checkConfigKeys(&cfg); err != nil {
-			k.agent.problems.Report(findingKeys, "", "the key file "+file+" changed but was not applied: "+err.Error(),
+			k.agent.problems.Report(finding.Keys, "", "the key file "+file+" changed but was not applied: "+err.Error(),
 				"correct the key file", time.Now())
 			return err
 		}
@@ -151,7 +152,7 @@ func (k *keyManager) checkKeysCompatible(keys *status.Keys) error {
 
 // reportInvalidFile logs and records a finding that the changed key file is unusable.
 func (k *keyManager) reportInvalidFile(file string, err error, now time.Time) {
-	k.agent.problems.Report(findingKeys, "", "the key file "+file+" changed and is invalid, so the previous "+
+	k.agent.problems.Report(finding.Keys, "", "the key file "+file+" changed and is invalid, so the previous "+
 		"keys stay in use: "+summarizeError(err), "correct the key file", now)
 	k.agent.log.Warn("the key file changed and is invalid; keeping the previous keys until it is fixed",
 		"file", file, "err", summarizeError(err))

@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -153,7 +154,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	// ofKeys returns only the findings about keys, leaving out the separate finding about a failed
 	// reload.
 	ofKeys := func() []status.Finding {
-		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != findingKeys })
+		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != finding.Keys.Name })
 	}
 	found := func(want int) {
 		t.Helper()
@@ -265,7 +266,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 				c.t.Errorf("reload by %s: got %v, want the hosts that would be lost", name, err)
 			}
 		}
-		host.wantFinding(findingReload, lost)
+		host.wantFinding(finding.Reload.Name, lost)
 		c.waitForKeySummary("nobody has keys", all...)
 
 		c.logf("step by step, as the error advises")
@@ -282,7 +283,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 
 		c.logf("a new sending key waits until the other hosts have it")
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
-		host.wantFinding(findingKeys, lost)
+		host.wantFinding(finding.Keys.Name, lost)
 		c.waitForKeySummary("all 3 nodes encrypt with key 1", all...)
 		coming := two
 		coming.ReceiveOnly = true

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -114,7 +115,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 					c.t.Errorf("got %d checks in 20 s and responses from %v, want 40 and both members", n, used)
 				}
 				s.front.wantVerdict(status.LevelLook, "succeed, but all health checks are failing")
-				s.front.wantFinding(findingFarm, "last resort")
+				s.front.wantFinding(finding.Farm.Name, "last resort")
 
 				s.set(500, 200)
 				want("/cart", 200, "www")
@@ -140,7 +141,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				want("/cart", 503, "www")
 				want("/page", 503, "sorry")
 				s.front.wantVerdict(status.LevelErrors, "The application of web is in maintenance")
-				s.front.wantFinding(findingFarm, "end the maintenance mode")
+				s.front.wantFinding(finding.Farm.Name, "end the maintenance mode")
 			})
 		})
 	}

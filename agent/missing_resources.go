@@ -7,15 +7,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
-)
-
-// Kinds of findings about configured resources that this host lacks.
-const (
-	findingAddress     = "address"     // no interface has the address yet
-	findingCertificate = "certificate" // unusable or about to expire
-	findingClosed      = "closed"      // a feature's secret or CA file is unreadable
-	findingErrorPage   = "error_page"  // a page's file is unusable
 )
 
 // missingResourceFindings reports configured resources that are missing, and expiring certificates.
@@ -23,28 +17,28 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 	for _, x := range cfg.Absent {
 		switch {
 		case x.Closes != "":
-			out = append(out, newFinding(findingClosed, x.String()+"; until then "+x.Closes,
-				"fix the file that this setting names"))
+			out = append(out, component.About(x.What, newFinding(finding.Closed, x.String()+"; until then "+x.Closes,
+				"fix the file that this setting names")))
 		case x.Certificate && x.Listen != "" && !slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Address == x.Listen }):
-			f := newFinding(findingCertificate, x.Message+"; the listener has no other certificate, so it is closed",
+			f := newFinding(finding.Certificate, x.Message+"; the listener has no other certificate, so it is closed",
 				"fix the certificate's files, which the agent keeps retrying")
-			f.Level = status.LevelErrors
+			f.Subject, f.Level = x.Listen, status.LevelErrors
 			out = append(out, f)
 		case x.Certificate:
-			out = append(out, newFinding(findingCertificate, x.Message+"; other certificates are not affected",
+			out = append(out, newFinding(finding.Certificate, x.Message+"; other certificates are not affected",
 				"fix the certificate's files, which the agent keeps retrying"))
 		case strings.HasPrefix(x.What, "error_pages "):
-			out = append(out, newFinding(findingErrorPage, x.Message+"; until then the page is not used",
+			out = append(out, newFinding(finding.ErrorPage, x.Message+"; until then the page is not used",
 				"fix the file, which the agent keeps retrying"))
 		case x.Listen == "": // otherwise the listener reports it
-			out = append(out, newFinding(findingAddress, x.Message+"; the agent runs without the address "+
+			out = append(out, newFinding(finding.Address, x.Message+"; the agent runs without the address "+
 				"until it appears", "add the address to an interface, or correct the setting"))
 		}
 	}
 	for _, l := range cfg.Listen {
 		for _, c := range l.Certificates {
 			if text := c.Expiry(l.Certificates, now); text != "" {
-				out = append(out, status.Finding{Kind: findingCertificate, Text: text, Remedy: c.ExpiryRemedy(now)})
+				out = append(out, status.Finding{Kind: finding.Certificate.Name, Subject: c.Cert, Text: text, Remedy: c.ExpiryRemedy(now)})
 			}
 		}
 	}

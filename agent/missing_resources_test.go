@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -41,7 +42,7 @@ func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 	finds := func(want bool) error {
 		v, err := f.client().View(t.Context())
 		for _, x := range v.Findings {
-			if x.Kind == findingCertificate && strings.Contains(x.Text, "shop.pem") {
+			if x.Kind == finding.Certificate.Name && strings.Contains(x.Text, "shop.pem") {
 				return errors.Join(err, checkFindings(want, v.Findings))
 			}
 		}

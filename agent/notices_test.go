@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // A failed reload must be reported on the status page and in the metrics until a later reload
@@ -18,7 +20,7 @@ func TestFailedReloadFinding(t *testing.T) {
 		t.Fatal("an invalid file was accepted")
 	}
 	found := f.findingsExceptPauses()
-	if len(found) != 1 || found[0].Kind != findingReload || !strings.Contains(found[0].Text, "nonsense") {
+	if len(found) != 1 || found[0].Kind != finding.Reload.Name || !strings.Contains(found[0].Text, "nonsense") {
 		t.Errorf("findings: %+v", found)
 	}
 	if _, page := f.get("/backhand/metrics"); !strings.Contains(page, `backhand_finding{kind="reload"} 1`) {

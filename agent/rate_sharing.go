@@ -11,12 +11,12 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
 
 const (
-	findingRate   = "rate"
 	handoverRates = "rates"
 )
 
@@ -87,7 +87,7 @@ func (s *rateSharer) AddStatus(info *status.Info, _ time.Time) {
 	a := s.agent
 	if a.keys.ring.Load().Mode() != wire.Enforce && !a.opt.Announce &&
 		slices.ContainsFunc(a.config.Load().Route, func(r config.Route) bool { return r.RateShared }) {
-		info.Findings = append(info.Findings, newFinding(findingRate,
+		info.Findings = append(info.Findings, newFinding(finding.Rate,
 			`limits with rate_scope = "cluster" count on each agent separately, because keys are not enforced`,
 			`set gossip.keys with key_mode = "enforce"`))
 	}

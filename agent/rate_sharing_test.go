@@ -6,6 +6,7 @@ import (
 
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -22,7 +23,7 @@ func TestSharedRateNeedsEnforcedKeys(t *testing.T) {
 				c.errorf("keys: %v, but a secret for counts: %v", hasKeys, hasSecret)
 			}
 			time.Sleep(10 * time.Second)
-			if got := h.findings(findingRate); (got == "") != hasKeys {
+			if got := h.findings(finding.Rate.Name); (got == "") != hasKeys {
 				c.errorf("keys: %v, but the findings are %q", hasKeys, got)
 			}
 		})

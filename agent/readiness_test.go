@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -69,7 +70,7 @@ func TestReadinessOfANewAgent(t *testing.T) {
 				t.Error(err)
 			}
 			found := f.View().Findings
-			if slices.ContainsFunc(found, func(f status.Finding) bool { return f.Kind == findingNoRoutes }) != tt.noRoutes {
+			if slices.ContainsFunc(found, func(f status.Finding) bool { return f.Kind == finding.NoRoutes.Name }) != tt.noRoutes {
 				t.Errorf("findings: %+v", found)
 			}
 		})

@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/interop"
 	"backhand/agent/internal/listeners"
 	"backhand/agent/internal/statedir"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
@@ -86,7 +86,7 @@ func TestListenerThatOpensLater(t *testing.T) {
 	if status, body := f.get("/"); status != 200 {
 		t.Errorf("on the other address: got %d %q, want 200", status, body)
 	}
-	if found := f.findingsExceptPauses(); len(found) != 1 || found[0].Kind != listeners.FindingKind || !strings.Contains(found[0].Text, addr) {
+	if found := f.findingsExceptPauses(); len(found) != 1 || found[0].Kind != finding.Listen.Name || !strings.Contains(found[0].Text, addr) {
 		t.Errorf("findings: %+v", found)
 	}
 	other.Close()
@@ -258,7 +258,7 @@ farm = "secure"
 	}
 	closed := f.config.Load()
 	for _, x := range missingResourceFindings(closed, time.Now()) {
-		if x.Kind != findingClosed || !strings.Contains(x.Text, "correct the path") {
+		if x.Kind != finding.Closed.Name || !strings.Contains(x.Text, "correct the path") {
 			t.Errorf("unexpected finding %+v", x)
 		}
 	}
@@ -326,7 +326,7 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 		fmt.Sprintf("[heartbeat]\nlisten = \"239.255.221.%d:%d\"\n", 1+rand.IntN(254), apache.LocalAddr().(*net.UDPAddr).Port)
 	f := startAgent(t, text, Options{})
 	finds := func() error {
-		if !f.hasGossipOutage() || !f.problems.Has(interop.FindingHeartbeat, "") {
+		if !f.hasGossipOutage() || !f.problems.Has(finding.Heartbeat, "") {
 			return fmt.Errorf("got findings %+v, want gossip and heartbeat outages", f.findings(time.Now()))
 		}
 		return nil
@@ -341,7 +341,7 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 	apache.Close()
 	hearer.wantBeatFrom(listen)
 	lab.Eventually(t, 10*time.Second, func() error {
-		if f.hasGossipOutage() || f.problems.Has(interop.FindingHeartbeat, "") {
+		if f.hasGossipOutage() || f.problems.Has(finding.Heartbeat, "") {
 			return errors.New("the features are still reported as disabled")
 		}
 		return nil

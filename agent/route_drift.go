@@ -13,14 +13,13 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/routedrift"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 const (
-	// findingRoutesDiffer reports that another load balancer has other routes for a site.
-	findingRoutesDiffer = "routes_differ"
 	// maxRouteDriftFindings leaves room for other findings.
 	maxRouteDriftFindings = 8
 	// siteListPrefix and a shared address name an entry whose routes are the names of all sites.
@@ -73,7 +72,7 @@ func (c *routeComparer) AddStatus(info *status.Info, now time.Time) {
 			subject, self.Name, self.Address, component.JoinTruncated(peers))
 		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
 			"if the difference is intended"
-		info.Findings = append(info.Findings, component.NewFinding(findingRoutesDiffer, problem, remedy, d.Since))
+		info.Findings = append(info.Findings, component.NewFinding(finding.RoutesDiffer, problem, remedy, d.Since))
 	}
 }
 

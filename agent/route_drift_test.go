@@ -9,6 +9,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 )
 
 // loadText loads a configuration as a starting agent does. It writes the given files to a new
@@ -89,14 +90,14 @@ func TestRouteDriftAcrossTwoAgents(t *testing.T) {
 		c.unicast, c.noKeys = true, true
 		const routes = routeToWeb + "[[route]]\nhost = 'shop.test'\n"
 		one, other := c.addAgent("lb", routes+"farm = 'blue'\n"), c.addAgent("lb", routes+"farm = 'green'\n")
-		one.wantFinding(findingRoutesDiffer, "the routes for shop.test differ between lb (10.0.0.1:80) and lb (10.0.0.2:80);")
-		if got := one.findings(findingRoutesDiffer); strings.Count(got, "\n") != 1 {
+		one.wantFinding(finding.RoutesDiffer.Name, "the routes for shop.test differ between lb (10.0.0.1:80) and lb (10.0.0.2:80);")
+		if got := one.findings(finding.RoutesDiffer.Name); strings.Count(got, "\n") != 1 {
 			c.t.Errorf("got %q, want one finding", got)
 		}
-		other.wantFinding(findingRoutesDiffer, "shop.test")
+		other.wantFinding(finding.RoutesDiffer.Name, "shop.test")
 		other.reload(other.settings + "[proxy]\ncompare_routes = false\n")
-		one.wantFinding(findingRoutesDiffer, "")
-		other.wantFinding(findingRoutesDiffer, "")
+		one.wantFinding(finding.RoutesDiffer.Name, "")
+		other.wantFinding(finding.RoutesDiffer.Name, "")
 	})
 }
 
@@ -107,11 +108,11 @@ func TestMissingSiteIsReportedOnlyAtASharedAddress(t *testing.T) {
 		const shop = "[[route]]\nhost = 'shop.test'\nfarm = 'web'\n"
 		active, standby := c.addAgent("lb1", shared+shop), c.addAgent("lb2", shared)
 		separate := c.addAgent("lb3", strings.Replace(shared, ".100", ".101", 1))
-		active.wantFinding(findingRoutesDiffer, "10.0.0.100 differ between lb1 (10.0.0.1:80) and lb2 (10.0.0.2:80);")
-		standby.wantFinding(findingRoutesDiffer, "the lists of sites")
-		separate.wantFinding(findingRoutesDiffer, "")
+		active.wantFinding(finding.RoutesDiffer.Name, "10.0.0.100 differ between lb1 (10.0.0.1:80) and lb2 (10.0.0.2:80);")
+		standby.wantFinding(finding.RoutesDiffer.Name, "the lists of sites")
+		separate.wantFinding(finding.RoutesDiffer.Name, "")
 		standby.reload(standby.settings + shop)
-		active.wantFinding(findingRoutesDiffer, "")
-		standby.wantFinding(findingRoutesDiffer, "")
+		active.wantFinding(finding.RoutesDiffer.Name, "")
+		standby.wantFinding(finding.RoutesDiffer.Name, "")
 	})
 }

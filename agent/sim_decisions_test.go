@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 )
 
 // simulateShop runs a test with two load balancers for the farms of addShop.
@@ -175,7 +176,7 @@ func TestStateOfAnotherClusterAppliesOnlyOnceAdopted(t *testing.T) {
 			return body == blue[0].name
 		})
 		dir := lb.machine().stateDir
-		lb.wantFinding(findingState, fmt.Sprintf("mv %s/cluster.sim/* %[1]s", dir))
+		lb.wantFinding(finding.State.Name, fmt.Sprintf("mv %s/cluster.sim/* %[1]s", dir))
 
 		lb.stop()
 		files, err := filepath.Glob(dir + "/cluster.sim/*")
@@ -190,6 +191,6 @@ func TestStateOfAnotherClusterAppliesOnlyOnceAdopted(t *testing.T) {
 			s.errorf("the banned client got %d", status)
 		}
 		time.Sleep(10 * time.Second)
-		lb.wantFinding(findingState, "")
+		lb.wantFinding(finding.State.Name, "")
 	})
 }

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
@@ -37,7 +37,7 @@ func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
 		s.startTraffic(s.fronts[0], "/", "/api/")
 		s.repeat(200*time.Millisecond, func() { s.visitor.get(s.fronts[0], "/assets/old.js") })
 		s.repeat(time.Second, func() {
-			if text := s.fronts[0].findings(deploy.FindingKind); text != "" {
+			if text := s.fronts[0].findings(finding.Deployment.Name); text != "" {
 				s.errorf("finding: %s", text)
 			}
 		})
@@ -74,7 +74,7 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 			_, err := last.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
 			s.wantError(err, "member of")
 			d := s.deploy(last, goodRelease, Deployment{})
-			s.fronts[0].wantFinding(deploy.FindingKind, "backhand deploy on www1 is waiting")
+			s.fronts[0].wantFinding(finding.Deployment.Name, "backhand deploy on www1 is waiting")
 			if s.wantRuns(0, d); !last.step().IsQueued() {
 				s.errorf("the last member is %v", last.step())
 			}
@@ -232,8 +232,8 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 		const want = "www2, www3 is waiting: www1 has been failing"
 		time.Sleep(40 * time.Second)
 		for range 20 {
-			if time.Sleep(time.Second); !strings.Contains(s.fronts[0].findings(deploy.FindingKind), want) {
-				s.errorf("the finding is %q, want %q", s.fronts[0].findings(deploy.FindingKind), want)
+			if time.Sleep(time.Second); !strings.Contains(s.fronts[0].findings(finding.Deployment.Name), want) {
+				s.errorf("the finding is %q, want %q", s.fronts[0].findings(finding.Deployment.Name), want)
 			}
 		}
 		s.wantError(s.wait(s.deploy(s.members[1], goodRelease, Deployment{})), "(deploy v2: waiting for its turn)")
@@ -284,7 +284,7 @@ func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 			next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
 			next.host.waitForStep(rollout.Draining)
 			s.members[0].app.set(deadRelease)
-			next.host.wantFinding(deploy.FindingKind, "www1 has been failing")
+			next.host.wantFinding(finding.Deployment.Name, "www1 has been failing")
 			s.wantRuns(0, next)
 			s.members[0].app.set(goodRelease)
 			s.must(s.wait(next))
@@ -300,7 +300,7 @@ func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour, Grace: 10 * time.Second})
 		s.must(s.wait(first))
 		first.host.app.set(brokenAPI)
-		second.host.wantFinding(deploy.FindingKind, "www1 has been failing")
+		second.host.wantFinding(finding.Deployment.Name, "www1 has been failing")
 		s.must(s.wait(s.deploy(first.host, goodRelease, Deployment{})))
 		s.wantError(s.wait(second), "the deployment failed on www1")
 		s.wantRuns(0, second)
@@ -405,10 +405,10 @@ func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
 				s.wantServedBy(s.fronts[0], h)
 				switch {
 				case !crashes:
-					h.wantFinding(deploy.FindingKind, "no acknowledgment yet from lb2")
+					h.wantFinding(finding.Deployment.Name, "no acknowledgment yet from lb2")
 					s.setFault(hostnettest.None, h, standby)
 				case step == rollout.Draining:
-					h.wantFinding(deploy.FindingKind, "backhand forget lb2")
+					h.wantFinding(finding.Deployment.Name, "backhand forget lb2")
 					_, err := h.client().Forget(s.ctx, "lb2", "root")
 					s.must(err)
 				}
@@ -441,7 +441,7 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 		s.startTraffic(s.fronts[0], "/")
 		s.network.SetLoss(0.1)
 		all := s.deployAll(goodRelease, Deployment{})
-		s.members[0].wantFinding(deploy.FindingKind, "www1, www2 is waiting: www3 is silent")
+		s.members[0].wantFinding(finding.Deployment.Name, "www1, www2 is waiting: www3 is silent")
 		s.wantRuns(0, all...)
 		s.setFault(hostnettest.None, s.members[2], s.members...)
 		if s.must(s.wait(all...)); s.failures.Load() > 0 {
@@ -465,8 +465,8 @@ func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
 		if status, _ := s.visitor.get(h, "/download?wait=50s"); status != http.StatusOK {
 			s.errorf("the download ends with %d", status)
 		}
-		h.wantFinding(deploy.FindingKind, "--cut-requests")
-		h.wantFinding(deploy.FindingKind, "backhand drain is waiting")
+		h.wantFinding(finding.Deployment.Name, "--cut-requests")
+		h.wantFinding(finding.Deployment.Name, "backhand drain is waiting")
 		s.must(s.wait(d)) // although the WebSocket is open
 	})
 }

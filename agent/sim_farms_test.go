@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -99,18 +99,18 @@ func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 		s.wantError(err, "use one of web, wiki")
 		_, err = s.deployAndWait(h, deadRelease, Deployment{Farm: "wiki"})
 		s.wantError(err, "farm wiki: GET /health")
-		s.members[1].wantFinding(deploy.FindingKind, "a deployment failed on www1")
+		s.members[1].wantFinding(finding.Deployment.Name, "a deployment failed on www1")
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "web", AwaitVerdict: true})...))
 		if s.failures.Load() > 0 || h.agent.State() != node.Up {
 			s.errorf("%d requests to the other farm failed, and the host is %v", s.failures.Load(), h.agent.State())
 		}
 		h.stop()
 		h.start()
-		h.wantFinding(deploy.FindingKind, "farm wiki on this host is out of service")
+		h.wantFinding(finding.Deployment.Name, "farm wiki on this host is out of service")
 		_, err = s.deployAndWait(s.members[1], deadRelease, Deployment{Farm: "wiki"})
 		s.wantError(err, "failed on www1")
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "wiki"})...))
-		h.wantFinding(deploy.FindingKind, "")
+		h.wantFinding(finding.Deployment.Name, "")
 	})
 }
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 )
 
 var simSeeds = flag.String("sim.seeds", "1-3", "the range of seeds for the random clusters and rollouts")
@@ -262,7 +262,7 @@ func (r *randomCluster) retireHost() {
 func (r *randomCluster) checkWaitingCommands() {
 	for _, d := range r.pendingDeploys() {
 		r.waitFor(3*time.Minute, "progress or a finding on "+d.host.name, func() bool {
-			return d.ended.Load() || d.host.findings(deploy.FindingKind) != ""
+			return d.ended.Load() || d.host.findings(finding.Deployment.Name) != ""
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
@@ -46,14 +47,14 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 			s.startTraffic(h, "/", "/api/")
 			_, err = s.deployAndWait(h, brokenAPI, d)
 			s.wantError(err, "requests for POST /api/")
-			h.wantFinding(deploy.FindingKind, "has a bad release")
+			h.wantFinding(finding.Deployment.Name, "has a bad release")
 			time.Sleep(10 * time.Second)
 			s.wantServedBy(h, h)
 
 			output, err = s.deployAndWait(h, goodRelease, Deployment{InPlace: d.InPlace})
 			s.must(err)
 			s.wantText(output, "the release is good")
-			h.wantFinding(deploy.FindingKind, "")
+			h.wantFinding(finding.Deployment.Name, "")
 		})
 	}
 }
@@ -78,7 +79,7 @@ func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 		other.reboot()
 		bad.waitForStep(rollout.Failed)
 		s.must(bad.command("undrain", bad))
-		bad.wantFinding(deploy.FindingKind, "")
+		bad.wantFinding(finding.Deployment.Name, "")
 		s.wantServedBy(s.fronts[0], bad)
 	})
 }
@@ -205,14 +206,14 @@ func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 		install(s.members[1], Deployment{Version: "v2"})
 		slow := s.deploy(s.members[2], goodRelease, Deployment{Version: "v2", Grace: 2 * deploy.MixedReleasesDelay})
 		for !slow.ended.Load() {
-			if text := observer.findings(deploy.FindingMixedReleases); text != "" {
+			if text := observer.findings(finding.MixedReleases.Name); text != "" {
 				s.t.Fatal(text)
 			}
 			time.Sleep(time.Second)
 		}
-		observer.wantFinding(deploy.FindingMixedReleases, "(v1 on www1; v2 on www2, www3)")
+		observer.wantFinding(finding.MixedReleases.Name, "(v1 on www1; v2 on www2, www3)")
 		s.must(observer.command("drain", observer))
-		observer.wantFinding(deploy.FindingMixedReleases, "")
+		observer.wantFinding(finding.MixedReleases.Name, "")
 	})
 }
 
@@ -259,7 +260,7 @@ func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
 			time.Sleep(time.Minute)
 			s.wantServedBy(h, h)
 			s.setOutage("")
-			s.waitFor(time.Minute, "the end of the finding", func() bool { return h.findings(deploy.FindingKind) == "" })
+			s.waitFor(time.Minute, "the end of the finding", func() bool { return h.findings(finding.Deployment.Name) == "" })
 		})
 	}
 }
@@ -298,7 +299,7 @@ func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		for _, h := range s.members {
-			if text := h.findings(deploy.FindingKind); text != "" || h.agent.State() != node.Up {
+			if text := h.findings(finding.Deployment.Name); text != "" || h.agent.State() != node.Up {
 				s.errorf("%v is %v with the finding %q", h, h.agent.State(), text)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/splits"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
 )
 
 // The files in state_dir that apply to one cluster. The others describe the host.
@@ -36,7 +37,7 @@ func (d stateSaver) Repair(*component.Group) {
 	d.reportOtherClusters()
 	recreated, err := d.state.Recreate()
 	if err != nil {
-		d.notices.Report(findingState, "", "state_dir was removed and cannot be recreated, so commands cannot "+
+		d.notices.Report(finding.State, "", "state_dir was removed and cannot be recreated, so commands cannot "+
 			"reach this agent: "+err.Error(), "create it for the agent's user, or restart the agent", time.Now())
 		return
 	}
@@ -47,14 +48,14 @@ func (d stateSaver) Repair(*component.Group) {
 	err = cmp.Or(d.state.FlushUnsaved(), d.store.Keep())
 	if err == nil {
 		d.state.RefillReserve()
-		d.notices.Resolve(findingState, "")
+		d.notices.Resolve(finding.State, "")
 		return
 	}
 	remedy := "check that the disk is not full or read-only and that the agent's user can write there"
 	if d.state.Path() == "" {
 		remedy += ", then restart the agent so that commands can reach it"
 	}
-	d.notices.Report(findingState, "", "cannot use state_dir, so a restart may lose this node's id, its drain "+
+	d.notices.Report(finding.State, "", "cannot use state_dir, so a restart may lose this node's id, its drain "+
 		"state and the states of physicals: "+err.Error(), remedy, time.Now())
 }
 
@@ -77,10 +78,10 @@ func (d stateSaver) HandOver(e *upgrade.Handover) (resume func()) { return d.sta
 func (d stateSaver) reportOtherClusters() {
 	for _, c := range d.state.OtherClusters() {
 		if !slices.ContainsFunc(decisionFiles, c.Has) {
-			d.notices.Resolve(findingState, c.Path)
+			d.notices.Resolve(finding.State, c.Path)
 			continue
 		}
-		d.notices.Report(findingState, c.Path,
+		d.notices.Report(finding.State, c.Path,
 			fmt.Sprintf("the splits, bans and states of static servers that were saved in cluster %q "+
 				"are not applied", c.Name),
 			fmt.Sprintf("remove %s or, to adopt them after renaming the cluster, stop the agent, "+

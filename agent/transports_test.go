@@ -11,6 +11,7 @@ import (
 
 	"backhand/agent/internal/routedrift"
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 	"backhand/status"
@@ -158,7 +159,7 @@ func TestUnicastPeersOnRealSockets(t *testing.T) {
 	a.eventually(func() error {
 		info := status.Info{Findings: a.View().Findings}
 		a.routeDrift.AddStatus(&info, time.Now().Add(routedrift.ReportDelay))
-		if got := fmt.Sprint(info.Findings); !strings.Contains(got, findingRoutesDiffer) || !strings.Contains(got, findingAccessDiffers) {
+		if got := fmt.Sprint(info.Findings); !strings.Contains(got, finding.RoutesDiffer.Name) || !strings.Contains(got, finding.AccessDiffers.Name) {
 			return fmt.Errorf("the findings are %s", got)
 		}
 		if r, err := a.client().Errors(t.Context(), ErrorQuery{Status: 403}); len(r.Failures) != 1 {

@@ -9,13 +9,12 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/recent"
+	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 const (
-	findingProxy = "proxy"
-
 	proxyCheckInterval = 30 * time.Second
 	// With fewer recent requests than minProxySample, the last result stands, so that the finding
 	// does not come and go on a quiet site.
@@ -44,7 +43,7 @@ func (u *untrustedProxy) AddStatus(info *status.Info, now time.Time) {
 		u.update(recorder.Top(recent.TopQuery{}, now).Clients, cfg.TrustedProxies, now)
 	}
 	if !u.since.IsZero() {
-		info.Findings = append(info.Findings, component.NewFinding(findingProxy,
+		info.Findings = append(info.Findings, component.NewFinding(finding.Proxy,
 			"most requests come from Cloudflare, which is not trusted, so limits, bans and the queue "+
 				"treat its visitors as a few clients",
 			`run backhand setup --behind cloudflare, or add "cloudflare" to proxy.trusted_proxies`, u.since))

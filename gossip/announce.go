@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 )
@@ -249,6 +250,6 @@ func (l *latenessTracker) finding() (Finding, bool) {
 	}
 	problem := fmt.Sprintf("this host is short of CPU and sends beats up to %v late, more than half "+
 		"an interval, so peers may consider it silent", l.worstDelay.Round(time.Millisecond))
-	return newFinding(FindingLate, problem, "reduce the load on this host, or raise the agent's "+
+	return newFinding(finding.Late, problem, "reduce the load on this host, or raise the agent's "+
 		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.lateSince), true
 }

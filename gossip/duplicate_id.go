@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 )
@@ -82,7 +83,7 @@ func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
 	}
 	problem := fmt.Sprintf("another agent has this node's id %s: %q at %v, sending beats from %v; "+
 		"other agents treat the two as one node", id.Short(), t.name, t.addr, t.from)
-	return newFinding(FindingClone, problem, cloneRemedy, t.firstSeen), true
+	return newFinding(finding.Clone, problem, cloneRemedy, t.firstSeen), true
 }
 
 const cloneRemedy = "if one host is a disk copy of the other, stop the agent on one of them, " +
@@ -162,7 +163,7 @@ func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
 		}
 		problem := fmt.Sprintf("two agents have the node id %s, so only one of them gets requests: "+
 			"%s at %v, and %q, sending beats from %v", key.id.Short(), name, e.addr, r.name, key.from)
-		all = append(all, newFinding(FindingClone, problem, cloneRemedy, r.firstSeen))
+		all = append(all, newFinding(finding.Clone, problem, cloneRemedy, r.firstSeen))
 	}
 	slices.SortFunc(all, func(a, b Finding) int { return a.Since.Compare(b.Since) })
 	return all

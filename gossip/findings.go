@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // Finding is a problem with the network, or with this host's connection to it.
@@ -16,8 +18,8 @@ type Finding struct {
 	Remedy string    // how to fix the problem
 }
 
-func newFinding(kind, problem, remedy string, since time.Time) Finding {
-	return Finding{Kind: kind, Text: problem + "; " + remedy, Since: since, Remedy: remedy}
+func newFinding(kind *finding.Kind, problem, remedy string, since time.Time) Finding {
+	return Finding{Kind: kind.Name, Text: problem + "; " + remedy, Since: since, Remedy: remedy}
 }
 
 // The kinds of findings.
@@ -49,11 +51,11 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 	for _, l := range links {
 		if since, err := l.health.sendOutage(); err != nil {
 			problem := fmt.Sprintf("cannot send beats to %v (retrying): %v", l, err)
-			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
+			all = append(all, newFinding(finding.Outage, problem, outageRemedy, since))
 		}
 		if since, err := l.health.receiveOutage(); err != nil {
 			problem := fmt.Sprintf("cannot receive beats on %v (retrying): %v", l, err)
-			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
+			all = append(all, newFinding(finding.Outage, problem, outageRemedy, since))
 		}
 	}
 	for _, l := range links {
@@ -83,13 +85,13 @@ func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) Fi
 	}
 	problem := fmt.Sprintf("this host does not receive its own beats to %v, so it probably does not "+
 		"receive beats from other hosts either", l)
-	return newFinding(FindingLoopback, problem, remedy, since)
+	return newFinding(finding.Loopback, problem, remedy, since)
 }
 
 func aloneFinding(nodes int, since time.Time) Finding {
 	problem := fmt.Sprintf("all %d peers went silent at once, so this host is probably cut off; "+
 		"peers that still accept TCP connections stay in use", nodes)
-	return newFinding(FindingAlone, problem, "check this host's cable and switch port and any "+
+	return newFinding(finding.Alone, problem, "check this host's cable and switch port and any "+
 		"firewall on the gossip port, and run backhand doctor", since)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -146,5 +147,5 @@ func (s *snoopingDetector) finding(to string) Finding {
 		peers = "the only peer"
 	}
 	problem := fmt.Sprintf(format, verdict, peers, s.silentAfter.Round(time.Second), to)
-	return newFinding(FindingIGMP, problem, remedy, s.since)
+	return newFinding(finding.IGMP, problem, remedy, s.since)
 }

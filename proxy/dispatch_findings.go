@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/filter/retry404"
@@ -38,19 +39,22 @@ func (h *Handler) StopHolding() { h.dispatchers.Queues.Close() }
 const dispatchFindingDuration = time.Minute
 
 // dispatchProblem is a way in which a dispatcher can fail to protect a request.
-type dispatchProblem struct{ kind, text, remedy string }
+type dispatchProblem struct {
+	kind         *finding.Kind
+	text, remedy string
+}
 
 var (
 	holdExpired = dispatchProblem{
-		findingHold, "held requests expired before a member was usable",
+		finding.Hold, "held requests expired before a member was usable",
 		"start or undrain a member, or raise hold",
 	}
 	holdFull = dispatchProblem{
-		findingHold, "requests were not held, because too many were waiting",
+		finding.Hold, "requests were not held, because too many were waiting",
 		"start or undrain a member, or raise the memory and file limits",
 	}
 	repeatsLimited = dispatchProblem{
-		findingRetry404, "requests that got 404 were not repeated, because of the rate limit",
+		finding.Retry404, "requests that got 404 were not repeated, because of the rate limit",
 		"finish the deployment, or block the client that requests missing files",
 	}
 )
@@ -106,14 +110,14 @@ func (h *Handler) dispatchFindings(now time.Time) (out []Finding) {
 	backlogs := h.dispatchers.Queues.Backlogs()
 	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
 		problem := fmt.Sprintf("farm %q: requests are held until a member is usable (%d now)", farm, backlogs[farm].Requests)
-		out = append(out, newFinding(findingHold, problem, "start or undrain a member", backlogs[farm].Since))
+		out = append(out, newFinding(finding.Hold, problem, "start or undrain a member", backlogs[farm].Since))
 	}
 	s := &h.dispatchProblems
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropOld(now)
 	for _, f := range s.recent {
-		out = append(out, newFinding(f.kind, fmt.Sprintf("farm %q: %s (%d so far)", f.farm, f.text, f.requests), f.remedy, f.since))
+		out = append(out, newFinding(f.kind, fmt.Sprintf("farm %q: %s (%d so far)", f.farm, f.text, f.requests), f.remedy, f.since).about(f.farm))
 	}
 	return out
 }

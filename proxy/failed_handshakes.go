@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/handshake"
 	"backhand/proxy/internal/rate"
@@ -28,7 +29,7 @@ func (h *Handler) handshakeFindings(now time.Time) (out []Finding) {
 	all := h.handshakes.Outages(now)
 	for _, o := range all[:min(len(all), maxFindings)] {
 		problem := fmt.Sprintf("most clients of %s fail the TLS handshake at %s", node.Printable(o.Name), o.Listener)
-		out = append(out, newFinding(findingHandshake, problem, remedy, o.Since))
+		out = append(out, newFinding(finding.Handshake, problem, remedy, o.Since).about(o.Name))
 	}
 	return out
 }

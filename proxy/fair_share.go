@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
@@ -122,5 +123,5 @@ func (h *Handler) evictionFindings() []Finding {
 	problem := "stalled requests from " + e.client.String() + " were aborted because a member had " +
 		"no free connection for other clients"
 	const remedy = "raise connections in [[farm]] or [[serve]], or block that client"
-	return []Finding{newFinding(findingStalled, problem, remedy, time.Time{})}
+	return []Finding{newFinding(finding.Stalled, problem, remedy, time.Time{})}
 }

@@ -3,6 +3,8 @@ package proxy
 import (
 	"sync"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // shortageFindingDuration is how long a finding outlasts the last shortage of memory.
@@ -49,7 +51,7 @@ func (h *Handler) shortageFindings(now time.Time) (out []Finding) {
 			s.count, s.last = f.count, now
 		}
 		if now.Sub(s.last) < shortageFindingDuration {
-			out = append(out, newFinding(findingRoom, f.effect+" for lack of memory", f.remedy, s.since))
+			out = append(out, newFinding(finding.Room, f.effect+" for lack of memory", f.remedy, s.since))
 		}
 	}
 	return out

@@ -10,11 +10,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 func connLimitFindings(h *Handler) (text string) {
 	for _, f := range h.Findings() {
-		if f.Kind == findingRoom {
+		if f.Kind == finding.Room.Name {
 			text += f.Text
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
@@ -153,7 +154,7 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 				problem += "; this host began to limit concurrent requests because " + reason
 			}
 		}
-		out = append(out, newFinding(findingOverload, problem, overloadRemedy(summary, site), since))
+		out = append(out, newFinding(finding.Overload, problem, overloadRemedy(summary, site), since).about(f.Name))
 	}
 	return out
 }

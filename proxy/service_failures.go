@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -51,7 +52,7 @@ func (s *serviceFailures) findings(now time.Time) (out []Finding) {
 	for _, farm := range slices.Sorted(maps.Keys(s.byFarm)) {
 		f := s.byFarm[farm]
 		problem := fmt.Sprintf("requests are rejected because the service in farm %q fails (%s)", farm, f.cause)
-		out = append(out, newFinding(findingService, problem, "start the service, or check its log", f.since))
+		out = append(out, newFinding(finding.Service, problem, "start the service, or check its log", f.since))
 	}
 	return out
 }

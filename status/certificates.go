@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // Certificate is a TLS certificate that this agent uses or is waiting for.
@@ -48,7 +50,7 @@ func (cs *clusterStatus) missingCertificateCause() []trackedCause {
 		text = fmt.Sprintf("%s and %d more have no certificate", shortenName(sanitize(names[0])), len(names)-1)
 	}
 	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
-		Level: LevelErrors, Text: text, Finding: findingCertificate, What: "clients fail the TLS handshake",
+		Level: LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
 	}}}
 }
 

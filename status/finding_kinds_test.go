@@ -6,9 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+
+	"backhand/gossip/finding"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -37,37 +38,34 @@ func checkGeneratedPage(t *testing.T, page, want string) {
 
 func TestFindingsPage(t *testing.T) {
 	table := "\n| Kind | Meaning | Fix |\n| --- | --- | --- |\n"
-	for _, k := range findingKinds {
-		table += "| `" + k.name + "` | " + k.meaning + " | " + k.fix + " |\n"
+	for k := range finding.All() {
+		table += "| `" + k.Name + "` | " + k.Meaning + " | " + k.Fix + " |\n"
 	}
 	checkGeneratedPage(t, "reference/findings.md", table)
 }
 
-// The list of finding kinds must match the source code, where each kind is declared as a constant
-// whose name begins with "finding" or "notice".
-func TestFindingKindsMatchSource(t *testing.T) {
-	constant := regexp.MustCompile(`(?m)^(?:const |\t)(?:[fF]inding|notice)\w* += "(\w+)"`)
-	var declared, listed []string
+// Each declared kind must be reported somewhere, and the exported constants must be declared.
+func TestFindingKindsAreInUse(t *testing.T) {
+	var source strings.Builder
 	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
 		text, err := os.ReadFile(path)
-		for _, m := range constant.FindAllSubmatch(text, -1) {
-			declared = append(declared, string(m[1]))
-		}
+		source.Write(text)
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, k := range findingKinds {
-		if !k.isOutlook {
-			listed = append(listed, k.name)
+	for _, m := range regexp.MustCompile(`(\w+) = declare\(Kind`).FindAllStringSubmatch(source.String(), -1) {
+		if !strings.Contains(source.String(), "finding."+m[1]) {
+			t.Errorf("no code reports finding.%s", m[1])
 		}
 	}
-	slices.Sort(declared)
-	if diff := cmp.Diff(slices.Compact(declared), listed); diff != "" {
-		t.Errorf("finding kinds (-declared +listed):\n%s", diff)
+	for _, m := range regexp.MustCompile(`\bFinding\w+ += "(\w+)"`).FindAllStringSubmatch(source.String(), -1) {
+		if finding.ByName(m[1]).Meaning == "" {
+			t.Errorf("%s is not declared", m[0])
+		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // maxFindings limits how many findings a view shows.
@@ -12,7 +14,7 @@ const maxFindings = 64
 // Finding is a problem with the cluster, its network or this agent that was detected at run time.
 // Problems in the configuration file are reported as warnings instead.
 type Finding struct {
-	Kind  string    `json:"kind"` // a stable identifier for alerts
+	Kind  string    `json:"kind"` // a stable identifier for alerts; see package finding
 	Text  string    `json:"text"` // the problem, followed by Remedy
 	Since time.Time `json:"since,omitzero"`
 
@@ -20,17 +22,17 @@ type Finding struct {
 	Level Level `json:"level"`
 	// Remedy says how to fix the problem. The code that creates the finding sets it.
 	Remedy string `json:"remedy,omitempty"`
+	// Subject tells findings of one kind apart, such as by their farm or name. It may be empty.
+	Subject string `json:"subject,omitempty"`
 }
 
 // FindingMap is the kind of the finding that the status page is reachable only from its own host.
 const FindingMap = "map"
 
-// The kinds of findings that explain a cause of their own.
-const findingCertificate, findingDNS = "certificate", "dns_failover"
-
 func newFinding(f Finding) Finding {
 	f.Kind, f.Text, f.Remedy, f.Since = sanitize(f.Kind), sanitize(f.Text), sanitize(f.Remedy), f.Since.Round(0)
-	if f.Kind != FindingMap {
+	f.Subject = sanitize(f.Subject)
+	if !finding.ByName(f.Kind).IsInformation {
 		f.Level = max(f.Level, LevelLook)
 	}
 	return f
@@ -56,4 +58,13 @@ func (v View) findingAgeText(f Finding) string {
 		return ""
 	}
 	return "for " + formatSeconds(max(0, v.Now.Sub(f.Since)).Seconds())
+}
+
+// findingHeadline returns the verdict's text for a kind, or "" if the kind does not affect it.
+func findingHeadline(kind, agent string) string {
+	k := finding.ByName(kind)
+	if k.Headline == "" || k.IsClusterWide {
+		return k.Headline
+	}
+	return agent + " " + k.Headline
 }

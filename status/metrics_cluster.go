@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -267,9 +268,9 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 		e.gauge(c.finding, 1, f.Kind)
 	}
 	// Kinds without a current finding are exported as 0.
-	for _, kind := range findingKinds {
-		if !kind.isOutlook {
-			e.gauge(c.finding, 0, kind.name)
+	for kind := range finding.All() {
+		if !kind.IsOutlook {
+			e.gauge(c.finding, 0, kind.Name)
 		}
 	}
 	for _, kind := range info.FindingKinds {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
+
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -151,12 +153,12 @@ func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 		}
 		const remedy = "fix the server or script that generates them"
 		problem := fmt.Sprintf(format, first.Member, first.Farm, strings.Join(kinds, ", "), path)
-		out = append(out, Finding{Kind: FindingAnswers, Text: problem + "; " + remedy, Remedy: remedy})
+		out = append(out, Finding{Kind: finding.Answers.Name, Text: problem + "; " + remedy, Remedy: remedy})
 	}
 	if more > 0 {
 		const remedy = "see view.json for the list"
 		text := fmt.Sprintf("%d more members send malformed responses; %s", more, remedy)
-		out = append(out, Finding{Kind: FindingAnswers, Text: text, Remedy: remedy})
+		out = append(out, Finding{Kind: finding.Answers.Name, Text: text, Remedy: remedy})
 	}
 	return out
 }

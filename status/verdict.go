@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -139,7 +140,9 @@ func (cs *clusterStatus) causes() []trackedCause {
 		}
 	}
 	// A DNS problem is usually the result of a lost host, which must be the headline.
-	isAboutDNS := func(c trackedCause) float64 { return boolToFloat(c.Finding == "dns_failover" && c.Level < LevelErrors) }
+	isAboutDNS := func(c trackedCause) float64 {
+		return boolToFloat(c.Finding == finding.DNSFailover.Name && c.Level < LevelErrors)
+	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(
 			cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())),
@@ -234,7 +237,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		add(causeKey{causeSevereFinding, f.Kind}, text, truncate(newFinding(f).problemText(), 90), f.Since)
 		c := &all[len(all)-1]
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
-		if f.Kind == "handshake" {
+		if f.Kind == finding.Handshake.Name {
 			c.kind, c.Level = causeFailedHandshakes, LevelErrors
 		}
 	}
@@ -365,7 +368,7 @@ func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited ti
 func (cs *clusterStatus) isClosed(f *farmStatus) bool {
 	denied := cs.history.denied[f.name]
 	return denied != nil && f.localRequestRate > 0 && denied.mean() > f.localRequestRate/2 &&
-		slices.ContainsFunc(cs.info.Findings, func(f Finding) bool { return f.Kind == "closed" || f.Kind == "users" })
+		slices.ContainsFunc(cs.info.Findings, func(f Finding) bool { return finding.ByName(f.Kind).DeniesClients })
 }
 
 // withErrorSources names the members behind a farm's errors: the failing ones, or else those that

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // FarmFigures holds a farm's client traffic across all fronts, and its spare capacity. Rates and
@@ -108,25 +110,25 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 // riskFindings returns the findings for View.Outlook: risks that are not yet problems.
 func (cs *clusterStatus) riskFindings() []Finding {
 	out := []Finding{}
-	add := func(kind string, level Level, problem, remedy string) {
+	add := func(kind *finding.Kind, level Level, problem, remedy string) {
 		if len(out) < maxFindings {
-			out = append(out, Finding{Kind: kind, Level: level, Text: sanitize(problem + "; " + remedy), Remedy: remedy})
+			out = append(out, Finding{Kind: kind.Name, Level: level, Text: sanitize(problem + "; " + remedy), Remedy: remedy})
 		}
 	}
 	for _, f := range cs.farms {
 		switch hang, _ := cs.describeHang(f); {
 		case f.availableMembers == 1 && f.memberCount() > 1:
-			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
+			add(finding.Spare, LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
 		case hang != "": // more members would not help
 		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
-			add("spare", LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
+			add(finding.Spare, LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
 				f.name, formatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
 	}
 	if cs.uncountedNodes.count > 0 {
-		add("uncounted", LevelWell, "request, error and latency totals omit "+cs.uncountedNodes.String()+
+		add(finding.Uncounted, LevelWell, "request, error and latency totals omit "+cs.uncountedNodes.String()+
 			", where the agent is too old to report its traffic", "upgrade backhand there")
 	}
 	return out

@@ -15,6 +15,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/doctor"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -219,8 +220,8 @@ func doctorAgentFromView(v *status.View) *doctor.Agent {
 		a.Rejected = append(a.Rejected, doctor.Count{Name: c.Name, N: c.N})
 	}
 	for _, f := range v.Findings {
-		a.Doubles = a.Doubles || f.Kind == "clone" || f.Kind == "name"
-		if f.Kind != status.FindingMap { // this kind does not affect requests
+		a.Doubles = a.Doubles || f.Kind == finding.Clone.Name || f.Kind == finding.Name.Name
+		if !finding.ByName(f.Kind).IsInformation {
 			a.Findings = append(a.Findings, f.Text)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -117,7 +118,7 @@ func agentWarnings(ctx context.Context, client *agent.Client) []string {
 		return nil
 	}
 	for _, f := range view.Findings {
-		if f.Kind == "access" {
+		if f.Kind == finding.Access.Name {
 			view.Warnings = append(view.Warnings, f.Text)
 		}
 	}

@@ -9,6 +9,7 @@ type Trial struct {
 	Problem  string // a complete sentence, or "" on success
 	Remedy   string
 	Harmless bool // no local route uses the target
+	Code     Code `json:",omitempty"`
 }
 
 // checkRequests checks that the local agent can forward requests to its members.
@@ -25,11 +26,14 @@ func (f *Facts) checkRequests() outcome {
 		if len(failed) == 0 {
 			continue
 		}
-		text := failed[0].Problem
+		text, code := failed[0].Problem, failed[0].Code
 		if len(failed) > 1 {
 			text += "; there are also problems with " + formatListFunc(failed[1:], Trial.target)
+			code = ""
 		}
-		return fail(failed[0].Remedy, "%s", text).downgradeIf(harmless)
+		result := fail(failed[0].Remedy, "%s", text)
+		result.code = code
+		return result.downgradeIf(harmless)
 	}
 	if len(f.Trials) == 0 {
 		return outcome{}

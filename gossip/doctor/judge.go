@@ -24,7 +24,19 @@ type Result struct {
 	State State  `json:"state"`
 	Text  string `json:"text"`         // what was observed
 	Do    string `json:"do,omitempty"` // suggested remedy
+	Code  Code   `json:"code,omitempty"`
 }
+
+// Code identifies a failure that a program treats specially. Most results have none.
+type Code string
+
+// The codes.
+const (
+	CodeNoMembers   Code = "no_members"   // a farm is empty, and nothing else is wrong
+	CodeDNSUnusable Code = "dns_unusable" // the records of DNS failover are unreadable, or a wildcard
+	CodeDNSRefused  Code = "dns_refused"  // the provider does not let the key change them
+	CodeDNSProxied  Code = "dns_proxied"  // they are proxied, or are a CNAME
+)
 
 // Report is the result of [Judge].
 type Report struct {
@@ -37,6 +49,7 @@ type Report struct {
 type outcome struct {
 	state        State
 	text, remedy string
+	code         Code
 	isPartial    bool // the check failed, but its children are still meaningful
 }
 
@@ -104,7 +117,9 @@ func (r *Report) addResult(name string, f outcome) {
 	if f.state == Fail {
 		r.Failed++
 	}
-	r.Checks = append(r.Checks, Result{Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.remedy)})
+	r.Checks = append(r.Checks, Result{
+		Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.remedy), Code: f.code,
+	})
 }
 
 // Judge runs the tree of checks on f. The report depends only on f.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 )
 
 // stallSeconds is how long the log may accept nothing before it counts as blocked.
@@ -44,7 +45,7 @@ func (l *writer) run(context.Context) {
 			continue
 		}
 		if l.stall.Load() == nil {
-			l.stall.Store(new(component.NewFinding(findingKind,
+			l.stall.Store(new(component.NewFinding(finding.Log,
 				"writing to the access log is blocked, so lines are lost once the buffer is full",
 				"restart the program that reads the log, or check its file system",
 				time.Now().Add(-stallSeconds*time.Second))))

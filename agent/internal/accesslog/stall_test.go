@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -46,7 +47,7 @@ func TestBlockedReaderIsAFindingUntilItResumes(t *testing.T) {
 			t.Errorf("idle log: %+v", got)
 		}
 		l.Log(sampleOutcome())
-		if got := findingsAfter(15 * time.Second); len(got) != 1 || got[0].Kind != findingKind {
+		if got := findingsAfter(15 * time.Second); len(got) != 1 || got[0].Kind != finding.Log.Name {
 			t.Errorf("blocked log: %+v", got)
 		}
 		go func() { _, _ = io.Copy(io.Discard, r) }()

@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -74,9 +75,6 @@ func openWriter(cfg config.Log, log *slog.Logger) *writer {
 	return l
 }
 
-// findingKind is the kind of the finding about lost log lines.
-const findingKind = "log"
-
 // recordResult sets or clears the finding after an open or write.
 func (l *writer) recordResult(err error) {
 	switch {
@@ -84,7 +82,7 @@ func (l *writer) recordResult(err error) {
 		l.failure.Store(nil)
 	case l.failure.Load() == nil:
 		problem := fmt.Sprintf("cannot write the access log, so lines are being lost: %v", err)
-		l.failure.Store(new(component.NewFinding(findingKind, problem, "check that the disk is not full or "+
+		l.failure.Store(new(component.NewFinding(finding.Log, problem, "check that the disk is not full or "+
 			"read-only, that the agent's user can write the file, and that a pipe has a reader", time.Now())))
 	}
 }

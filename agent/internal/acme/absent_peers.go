@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -122,5 +123,5 @@ func (m *Manager) peerWaitFindings(s *activeSettings) []status.Finding {
 		"may contact peers that send no beats (%s)", component.JoinTruncated(names),
 		until.UTC().Format("15:04 UTC"), component.JoinTruncated(slices.Compact(peers)))
 	const remedy = "start their agents, or remove their addresses from DNS"
-	return []status.Finding{component.NewFinding(FindingKind, problem, remedy, time.Time{})}
+	return []status.Finding{component.NewFinding(finding.Certificate, problem, remedy, time.Time{})}
 }

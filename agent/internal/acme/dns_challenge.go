@@ -10,6 +10,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -203,7 +204,7 @@ func (m *Manager) dnsFindings(s *activeSettings) (problems []status.Finding) {
 	for _, t := range m.txtRecords {
 		if t.err != nil && len(problems) < maxTXTFindings {
 			remedy := fmt.Sprintf("correct [acme.dns], or delete the value %s by hand, then reload", t.Value)
-			problems = append(problems, component.NewFinding(FindingKind, t.err.Error(), remedy, time.Time{}))
+			problems = append(problems, component.NewFinding(finding.Certificate, t.err.Error(), remedy, time.Time{}))
 		}
 	}
 	for _, name := range s.Names {
@@ -213,7 +214,7 @@ func (m *Manager) dnsFindings(s *activeSettings) (problems []status.Finding) {
 		}
 		problem := "a certificate for " + name + " is due, but no load balancer with DNS credentials shares it with this one"
 		const remedy = "set acme.dns.provider here, or on a load balancer with the same acme.secret and enforced keys"
-		return append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
+		return append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
 	}
 	return problems
 }

@@ -16,6 +16,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -234,9 +235,6 @@ func (s State) Failure() (cause, remedy string) {
 	return cause, remedy
 }
 
-// FindingKind is the kind of findings about certificates.
-const FindingKind = "certificate"
-
 // Report returns each name's state, and findings about storage and sharing. Texts are untrusted.
 func (m *Manager) Report() (states []State, problems []status.Finding) {
 	m.mu.Lock()
@@ -254,13 +252,13 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 		problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
 			"which CAs allow only a few times per week", m.saveErr)
 		const remedy = "let the agent write to node.state_dir"
-		problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
+		problems = append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
 	}
 	for _, f := range m.peers {
 		if f.err != nil && time.Since(f.failingSince) > staggerDelay {
 			problem := fmt.Sprintf("certificates are not shared with %s: %v", f.node.Name, f.err)
 			const remedy = "check that it is reachable and has the same gossip.keys and acme.secret"
-			problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
+			problems = append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
 		}
 	}
 	problems = slices.Concat(problems, m.dnsFindings(s), m.precheckFindings(s), m.peerWaitFindings(s))

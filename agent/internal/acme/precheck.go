@@ -7,6 +7,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/outside"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -116,7 +117,7 @@ func (m *Manager) precheckFindings(s *activeSettings) (all []status.Finding) {
 			}
 			problem = "the certificate order may have failed because " + r.precheck.Problem
 		}
-		all = append(all, component.NewFinding(FindingKind, problem, remedy, r.precheck.since))
+		all = append(all, component.NewFinding(finding.Certificate, problem, remedy, r.precheck.since))
 	}
 	return all
 }

@@ -26,13 +26,12 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
 
 const (
-	findingBan = "ban"
-
 	bansTableID = 2
 
 	maxBans         = 20_000
@@ -263,10 +262,10 @@ func (b *List) saveTables() {
 // site can read the status page.
 func (b *List) AddStatus(info *status.Info, now time.Time) {
 	if info.Bans = b.set.Load().Len(); info.Bans >= maxBans {
-		info.Findings = append(info.Findings, component.NewFinding(findingBan,
+		info.Findings = append(info.Findings, component.NewFinding(finding.Ban,
 			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy, time.Time{}))
 	}
 	if b.obeysBans() && !b.opt.Announce {
-		info.Findings = append(info.Findings, b.shared.Findings(findingBan, "bans", now)...)
+		info.Findings = append(info.Findings, b.shared.Findings(finding.Ban, "bans", now)...)
 	}
 }

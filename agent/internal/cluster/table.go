@@ -13,6 +13,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/statedir"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -169,7 +170,7 @@ func (t *SharedTable) recordExchange(peer node.ID, err error) {
 }
 
 // Findings reports exchanges that keep failing. contents names the entries, as in "bans".
-func (t *SharedTable) Findings(kind, contents string, now time.Time) []status.Finding {
+func (t *SharedTable) Findings(kind *finding.Kind, contents string, now time.Time) []status.Finding {
 	f := t.failure.Load()
 	if f == nil || f.last.Sub(f.first) < tableSyncGrace || now.Sub(f.last) >= tableSyncGrace {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -18,30 +19,35 @@ type Problems struct {
 
 type activeProblem struct {
 	status.Finding
-	subject string    // distinguishes problems of one kind, such as by file name
 	expires time.Time // zero for never
 }
 
 // NewFinding returns a finding whose text is the problem followed by the remedy. A zero since
 // means that the start of the problem is unknown.
-func NewFinding(kind, problem, remedy string, since time.Time) status.Finding {
-	return status.Finding{Kind: kind, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
+func NewFinding(kind *finding.Kind, problem, remedy string, since time.Time) status.Finding {
+	return status.Finding{Kind: kind.Name, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
+}
+
+// About returns f with a subject, which tells it from other findings of its kind.
+func About(subject string, f status.Finding) status.Finding {
+	f.Subject = subject
+	return f
 }
 
 // Report records a problem and its remedy, replacing any earlier one of the same kind and subject.
-func (n *Problems) Report(kind, subject, problem, remedy string, now time.Time) {
-	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, now), subject: subject})
+func (n *Problems) Report(kind *finding.Kind, subject, problem, remedy string, now time.Time) {
+	n.put(activeProblem{Finding: About(subject, NewFinding(kind, problem, remedy, now))})
 }
 
 // ReportUntil records a problem that has already ended but stays visible until the given time.
-func (n *Problems) ReportUntil(until time.Time, kind, problem, remedy string, since time.Time) {
+func (n *Problems) ReportUntil(until time.Time, kind *finding.Kind, problem, remedy string, since time.Time) {
 	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, since), expires: until})
 }
 
 func (n *Problems) put(v activeProblem) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if i := n.find(v.Kind, v.subject); i >= 0 {
+	if i := n.find(v.Kind, v.Subject); i >= 0 {
 		if v.expires.IsZero() {
 			v.Since = n.active[i].Since
 		}
@@ -52,10 +58,10 @@ func (n *Problems) put(v activeProblem) {
 }
 
 // Resolve removes a problem and reports whether it existed.
-func (n *Problems) Resolve(kind, subject string) bool {
+func (n *Problems) Resolve(kind *finding.Kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	i := n.find(kind, subject)
+	i := n.find(kind.Name, subject)
 	if i < 0 {
 		return false
 	}
@@ -64,22 +70,22 @@ func (n *Problems) Resolve(kind, subject string) bool {
 }
 
 // Has reports whether the problem is recorded.
-func (n *Problems) Has(kind, subject string) bool {
+func (n *Problems) Has(kind *finding.Kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.find(kind, subject) >= 0
+	return n.find(kind.Name, subject) >= 0
 }
 
 // Retain removes the problems of the given kind whose subject keep rejects.
-func (n *Problems) Retain(kind string, keep func(subject string) bool) {
+func (n *Problems) Retain(kind *finding.Kind, keep func(subject string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && !keep(o.subject) })
+	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return o.Kind == kind.Name && !keep(o.Subject) })
 }
 
 // find returns the index of a problem, or -1. n.mu must be held.
 func (n *Problems) find(kind, subject string) int {
-	return slices.IndexFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && o.subject == subject })
+	return slices.IndexFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && o.Subject == subject })
 }
 
 // List returns the problems that have not expired.

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
+
 	"github.com/google/go-cmp/cmp"
 )
 
@@ -24,16 +26,16 @@ func TestProblemsLastUntilResolved(t *testing.T) {
 		}
 	}
 	check(0)
-	n.Report("file", "a", "a is broken", "fix it", start)
-	n.Report("file", "b", "b is broken", "fix it", start)
-	n.ReportUntil(start.Add(time.Minute), "pause", "it was long", "fix it", start)
-	check(59*time.Second, "file: a is broken; fix it", "file: b is broken; fix it", "pause: it was long; fix it")
-	n.Report("file", "a", "a is broken otherwise", "fix it", start.Add(time.Second))
+	n.Report(finding.File, "a", "a is broken", "fix it", start)
+	n.Report(finding.File, "b", "b is broken", "fix it", start)
+	n.ReportUntil(start.Add(time.Minute), finding.Paused, "it was long", "fix it", start)
+	check(59*time.Second, "file: a is broken; fix it", "file: b is broken; fix it", "paused: it was long; fix it")
+	n.Report(finding.File, "a", "a is broken otherwise", "fix it", start.Add(time.Second))
 	if since := n.List(start)[0].Since; !since.Equal(start) {
 		t.Errorf("Since = %v, want the start time", since)
 	}
 	check(time.Minute, "file: a is broken otherwise; fix it", "file: b is broken; fix it")
-	if !n.Resolve("file", "a") || n.Resolve("file", "a") {
+	if !n.Resolve(finding.File, "a") || n.Resolve(finding.File, "a") {
 		t.Error("Resolve must return true exactly once")
 	}
 	check(time.Hour, "file: b is broken; fix it")

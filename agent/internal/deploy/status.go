@@ -10,14 +10,9 @@ import (
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
-)
-
-// The kinds of this package's findings.
-const (
-	FindingKind          = "deployment"
-	FindingMixedReleases = "mixed_releases"
 )
 
 const (
@@ -32,7 +27,7 @@ const (
 )
 
 func newFinding(problem, remedy string) status.Finding {
-	return component.NewFinding(FindingKind, problem, remedy, time.Time{})
+	return component.NewFinding(finding.Deployment, problem, remedy, time.Time{})
 }
 
 // describeFailure returns the problem for a finding, or "" unless the deployment stops others.
@@ -174,7 +169,7 @@ func (d *Deployer) findMixedReleases(s *node.Snapshot, now time.Time) (found []s
 		}
 		problem := fmt.Sprintf("farm %s runs several versions, and no deployment is in progress (%s)",
 			f.Name, component.JoinTruncated(versions))
-		found = append(found, component.NewFinding(FindingMixedReleases, node.Printable(problem),
+		found = append(found, component.NewFinding(finding.MixedReleases, node.Printable(problem),
 			"run backhand deploy on the hosts that have the wrong version, or drain them", (*mixed)[f.Name]))
 	}
 	return found

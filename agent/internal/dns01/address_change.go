@@ -45,7 +45,7 @@ func (a *AddressSet) callProvider(ctx context.Context, call func(context.Context
 		c.name, c.zone, c.kind = a.name, a.zone, a.kind
 		err = call(ctx, c)
 	}
-	if err == nil || errors.Is(err, ErrConflict) {
+	if err == nil || errors.Is(err, ErrConflict) || errors.Is(err, ErrProxied) {
 		return err
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -109,13 +109,19 @@ func (p *cloudflareAPI) checkCredentials(ctx context.Context, c Change) error {
 	return p.remove(ctx, r)
 }
 
+// ErrProxied says that a name has no addresses of its own to change.
+var ErrProxied = &Error{
+	"the name is proxied by Cloudflare or is a CNAME",
+	"give it unproxied records of its own, or remove it from dns_failover.names",
+}
+
 // listAddresses returns the API path of the zone's records, and the id of each address in the set.
 func (p *cloudflareAPI) listAddresses(ctx context.Context, c Change) (path string, ids map[netip.Addr]string, _ error) {
 	path, records, err := p.listRecords(ctx, c.zone, c.name)
 	ids = map[netip.Addr]string{}
 	for _, r := range records {
 		if r.Proxied || r.Type == "CNAME" {
-			return "", nil, errors.New("the name is proxied by Cloudflare or is a CNAME")
+			return "", nil, ErrProxied
 		}
 		if addr, err := netip.ParseAddr(r.Content); err == nil && r.Type == dns.TypeToString[c.kind] {
 			ids[addr] = r.ID

@@ -26,22 +26,24 @@ func Check(ctx context.Context, cfg *config.Config, solver *dns01.Solver) []doct
 	var wg sync.WaitGroup
 	for i, k := range keepers {
 		wg.Go(func() {
-			state, text, remedy := k.check(ctx)
-			results[i] = doctor.Result{Check: "dns", State: state, Text: node.Printable(cfg.Hide(text)), Do: remedy}
+			r := k.check(ctx)
+			r.Check, r.Text = "dns", node.Printable(cfg.Hide(r.Text))
+			results[i] = r
 		})
 	}
 	wg.Wait()
 	return results
 }
 
-func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy string) {
+func (k *keeper) check(ctx context.Context) doctor.Result {
 	h := &k.history
 	var err error
 	h.answer, err = k.set.ReadAll(ctx)
 	if err := cmp.Or(err, h.answer.PrimaryErr); err != nil {
-		return doctor.Fail, fmt.Sprintf("cannot read %s: %v", k.describeSet(), err), readRemedy
+		text := fmt.Sprintf("cannot read %s: %v", k.describeSet(), err)
+		return doctor.Result{State: doctor.Fail, Text: text, Do: readRemedy, Code: doctor.CodeDNSUnusable}
 	}
-	text = fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
+	text := fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
 	if k.canWrite() {
 		// A name that points elsewhere may be about to move here, or only match a wildcard so far.
 		err = k.set.CheckCredentials(ctx, h.answer)
@@ -52,15 +54,23 @@ func (k *keeper) check(ctx context.Context) (state doctor.State, text, remedy st
 	case err != nil && !(expectsConflict && errors.Is(err, dns01.ErrConflict)):
 		return k.describeRefusal(err)
 	case len(stale) > 0:
-		return doctor.Fail, k.describeStale(stale[0]), "if this lasts for a minute, " + staleRemedy
+		return doctor.Result{State: doctor.Fail, Text: k.describeStale(stale[0]), Do: "if this lasts for a minute, " + staleRemedy}
 	case h.pointsElsewhere():
-		return doctor.Fail, k.describeElsewhere(), elsewhereRemedy
+		return doctor.Result{State: doctor.Fail, Text: k.describeElsewhere(), Do: elsewhereRemedy}
 	case !k.canWrite():
-		return doctor.Note, text + "; without a usable provider, dead hosts are only reported", ""
+		return doctor.Result{State: doctor.Note, Text: text + "; without a usable provider, dead hosts are only reported"}
 	}
-	return doctor.OK, text + ", and the provider accepts the credentials", ""
+	return doctor.Result{State: doctor.OK, Text: text + ", and the provider accepts the credentials"}
 }
 
-func (k *keeper) describeRefusal(err error) (state doctor.State, text, remedy string) {
-	return doctor.Fail, fmt.Sprintf("cannot change %s: %v", k.describeSet(), err), findRemedy(err)
+func (k *keeper) describeRefusal(err error) doctor.Result {
+	code := doctor.CodeDNSRefused
+	switch {
+	case errors.Is(err, dns01.ErrProxied):
+		code = doctor.CodeDNSProxied
+	case errors.Is(err, dns01.ErrConflict):
+		code = doctor.CodeDNSUnusable
+	}
+	text := fmt.Sprintf("cannot change %s: %v", k.describeSet(), err)
+	return doctor.Result{State: doctor.Fail, Text: text, Do: findRemedy(err), Code: code}
 }

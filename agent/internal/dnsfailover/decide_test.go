@@ -70,8 +70,8 @@ func (h *host) check(ctx context.Context) (state doctor.State, text string) {
 	k := &keeper{set: h.keeper.set, settings: h.settings, history: history{ours: h.keeper.history.ours}}
 	h.mu.Unlock()
 	defer h.mu.Lock()
-	state, text, _ = k.check(ctx)
-	return state, text
+	r := k.check(ctx)
+	return r.State, r.Text
 }
 
 func TestDeadHostLeavesAndReturns(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -106,7 +107,7 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 	defer k.mu.Unlock()
 	h := &k.history
 	report := func(remedy, format string, args ...any) {
-		f := component.NewFinding(outside.FindingKind, fmt.Sprintf(format, args...), remedy, time.Time{})
+		f := component.NewFinding(finding.DNSFailover, fmt.Sprintf(format, args...), remedy, time.Time{})
 		if !slices.Contains(info.Findings, f) { // some apply to several names
 			info.Findings = append(info.Findings, f)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -26,8 +27,6 @@ const (
 	hangTimeout = 10 * time.Second
 	// damageReportDuration is how long an unreadable file is reported.
 	damageReportDuration = 10 * time.Minute
-
-	findingEvents = "events"
 )
 
 // Store holds the most recent events in memory and copies them to the event file in the background.
@@ -87,7 +86,7 @@ func (s *Store) Load() Contents {
 	if errors.As(err, new(versionError)) {
 		s.keepAs = ".newer"
 	}
-	s.damage = component.NewFinding(findingEvents,
+	s.damage = component.NewFinding(finding.Events,
 		fmt.Sprintf("earlier events are missing because %s cannot be read: %v", s.file.path, err),
 		"look for them in "+FileName+s.keepAs+", where the file is kept", time.Now())
 	return c
@@ -275,10 +274,10 @@ func (s *Store) Findings(now time.Time) (all []status.Finding) {
 	switch {
 	case s.paused:
 	case s.writeDone != nil && now.Sub(s.writeStart) >= hangTimeout:
-		all = append(all, component.NewFinding(findingEvents, problem+"the disk does not respond",
+		all = append(all, component.NewFinding(finding.Events, problem+"the disk does not respond",
 			"check the disk of state_dir", s.writeStart))
 	case s.writeErr != nil:
-		all = append(all, component.NewFinding(findingEvents, problem+s.writeErr.Error(),
+		all = append(all, component.NewFinding(finding.Events, problem+s.writeErr.Error(),
 			"check that state_dir has free space and is writable", s.failingSince))
 	}
 	return all

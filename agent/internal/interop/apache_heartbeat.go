@@ -11,13 +11,11 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/heartbeat"
 	"backhand/gossip/node"
 	"backhand/status"
 )
-
-// FindingHeartbeat is the kind of the finding that the [heartbeat] sockets cannot be opened.
-const FindingHeartbeat = "heartbeat"
 
 // Heartbeat is the component that exchanges heartbeats with Apache's mod_heartbeat and
 // mod_heartmonitor. It does nothing unless [heartbeat] is configured.
@@ -52,13 +50,13 @@ func (h *Heartbeat) Prepare(old, cfg *config.Config) (component.Change, error) {
 // applyLinks starts using the sockets, or reports the error from opening them.
 func (h *Heartbeat) applyLinks(cfg *config.Config, links heartbeat.Links, err error) {
 	if err != nil {
-		h.notices.Report(FindingHeartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
+		h.notices.Report(finding.Heartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
 			err.Error(), "check the addresses in [heartbeat] and the network interface", time.Now())
 		return
 	}
 	h.Monitor.Set(heartbeatService(cfg.Heartbeat), links)
 	h.handover.GetRaw("heartbeat", h.Monitor.TakeOver)
-	h.notices.Resolve(FindingHeartbeat, "")
+	h.notices.Resolve(finding.Heartbeat, "")
 }
 
 // Run sends and receives heartbeats. Monitor.Run fails only if called twice.
@@ -66,7 +64,7 @@ func (h *Heartbeat) Run(ctx context.Context) { _ = h.Monitor.Run(ctx) }
 
 // Repair retries sockets that could not be opened at startup.
 func (h *Heartbeat) Repair(*component.Group) {
-	if h.notices.Has(FindingHeartbeat, "") {
+	if h.notices.Has(finding.Heartbeat, "") {
 		cfg := h.agent.Config()
 		links, err := openLinks(cfg)
 		h.applyLinks(cfg, links, err)

@@ -13,12 +13,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
-)
-
-// Kinds of the findings about HTTP/3.
-const (
-	findingHTTP3      = "http3"
-	findingUDPBuffers = "udp_buffers"
+	"backhand/gossip/finding"
 )
 
 // udpPort is the UDP side of a listener with HTTP/3. A failure never affects its TCP side.
@@ -55,7 +50,7 @@ func (ss *Servers) syncHTTP3(g *component.Group) {
 			delete(ss.udpPorts, key)
 		}
 	}
-	for _, kind := range []string{findingHTTP3, findingUDPBuffers} {
+	for _, kind := range []*finding.Kind{finding.HTTP3, finding.UDPBuffers} {
 		ss.Ports.Problems.Retain(kind, func(key string) bool { return wanted[key] != nil })
 	}
 	for key, s := range wanted {
@@ -63,7 +58,7 @@ func (ss *Servers) syncHTTP3(g *component.Group) {
 			ss.reportHTTP3Error(key, s, err)
 			continue
 		}
-		ss.Ports.Problems.Resolve(findingHTTP3, key)
+		ss.Ports.Problems.Resolve(finding.HTTP3, key)
 	}
 }
 
@@ -83,7 +78,7 @@ func (ss *Servers) serveHTTP3(g *component.Group, key string, s *server) error {
 		if p.server != s {
 			return errStillDraining
 		}
-		if ss.Ports.Problems.Has(findingUDPBuffers, key) {
+		if ss.Ports.Problems.Has(finding.UDPBuffers, key) {
 			ss.reportUDPBuffers(s.port, p.growBuffers())
 		}
 		return nil
@@ -132,7 +127,7 @@ func (ss *Servers) reportHTTP3Error(key string, s *server, err error) {
 	case err == errStillDraining:
 		remedy = "wait until they end"
 	}
-	ss.Ports.Problems.Report(findingHTTP3, key,
+	ss.Ports.Problems.Report(finding.HTTP3, key,
 		fmt.Sprintf("not serving HTTP/3 on %s (retrying): %v", s.port.Address(), err), remedy, time.Now())
 }
 
@@ -140,10 +135,10 @@ func (ss *Servers) reportHTTP3Error(key string, s *server, err error) {
 func (ss *Servers) reportUDPBuffers(port *Port, size int) {
 	key := port.conf.Key()
 	if size >= minUDPBuffer {
-		ss.Ports.Problems.Resolve(findingUDPBuffers, key)
+		ss.Ports.Problems.Resolve(finding.UDPBuffers, key)
 		return
 	}
-	ss.Ports.Problems.Report(findingUDPBuffers, key,
+	ss.Ports.Problems.Report(finding.UDPBuffers, key,
 		fmt.Sprintf("the UDP buffers for HTTP/3 on %s are limited to %d KiB, so fast transfers lose packets",
 			port.Address(), size>>10),
 		fmt.Sprintf("run sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", wantedUDPBuffer), time.Now())

@@ -17,6 +17,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
+	"backhand/gossip/finding"
 )
 
 // Port is a configured listening socket. All components get their sockets from [Ports], so that a
@@ -45,9 +46,6 @@ func (p *Port) Address() string { return p.conf.Address }
 // Socket returns the port's listener, which stays the same while the port is configured, whether or
 // not it is bound. The component that accepts from it must close it.
 func (p *Port) Socket() net.Listener { return p.sock }
-
-// FindingKind is the kind of the finding that a port is not open.
-const FindingKind = "listen"
 
 // Ports is the component that opens the listening sockets for all others.
 type Ports struct {
@@ -267,12 +265,12 @@ func (ps *Ports) resetBroken() {
 // openPending opens ports whose address has become available, and recreates Unix sockets whose file
 // was removed.
 func (ps *Ports) openPending() {
-	ps.Problems.Retain(FindingKind, func(key string) bool { return ps.byKey[key] != nil })
+	ps.Problems.Retain(finding.Listen, func(key string) bool { return ps.byKey[key] != nil })
 	for key, p := range ps.byKey {
 		path, isUnix := p.conf.UnixPath()
 		removed := isUnix && !p.inherited && !p.sock.paused() && IsMissing(path)
 		if !removed && !p.sock.paused() {
-			ps.Problems.Resolve(FindingKind, key)
+			ps.Problems.Resolve(finding.Listen, key)
 			continue
 		}
 		ln, err := ps.listen(p.conf)
@@ -280,12 +278,12 @@ func (ps *Ports) openPending() {
 			err = p.sock.replaceUnlinked(ln)
 		}
 		if err != nil {
-			ps.Problems.Report(FindingKind, key, "not listening on "+p.conf.Address+" (retrying): "+
+			ps.Problems.Report(finding.Listen, key, "not listening on "+p.conf.Address+" (retrying): "+
 				p.wrapError(err).Error(), "make the address available, or change listen.address", time.Now())
 			continue
 		}
 		ps.logListening(p)
-		ps.Problems.Resolve(FindingKind, key)
+		ps.Problems.Resolve(finding.Listen, key)
 	}
 }
 

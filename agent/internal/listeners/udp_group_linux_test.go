@@ -12,6 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
 )
 
 // openTestGroup opens a group of UDP sockets on a free port, and takes the first socket for this
@@ -105,7 +106,7 @@ func TestSmallUDPBuffersAreAFinding(t *testing.T) {
 		want bool
 	}{{208 << 10, true}, {wantedUDPBuffer, false}} {
 		ss.reportUDPBuffers(port, tc.size)
-		if got := ss.Ports.Problems.Has(findingUDPBuffers, port.conf.Key()); got != tc.want {
+		if got := ss.Ports.Problems.Has(finding.UDPBuffers, port.conf.Key()); got != tc.want {
 			t.Errorf("with %d bytes, the finding exists: %v", tc.size, got)
 		}
 	}

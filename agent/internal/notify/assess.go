@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -128,7 +129,7 @@ func explain(v *status.View, c status.Cause) (detail, remedy string) {
 	isCutOff := func(r status.Row) bool {
 		return isLost(r) && r.State == status.Unreachable && !r.Physical && !r.Direct
 	}
-	overload := slices.IndexFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "overload" })
+	overload := slices.IndexFunc(v.Findings, func(f status.Finding) bool { return f.Kind == finding.Overload.Name })
 	switch {
 	case silent >= 0:
 		return detail, "start the host and its agent; if it is gone for good, run backhand forget " + v.Rows[silent].Name

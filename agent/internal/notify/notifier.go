@@ -10,14 +10,12 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
 
 const (
-	// FindingKind is the kind of the finding about a failed delivery.
-	FindingKind = "notify"
-
 	tickInterval = 5 * time.Second
 	// minDuration is how long a problem must last. Gaps up to maxGap do not interrupt it.
 	minDuration, maxGap = time.Minute, 30 * time.Second
@@ -318,5 +316,5 @@ func (n *Notifier) Findings(now time.Time) []status.Finding {
 		return nil
 	}
 	remedy := n.failure.Remedy + ", then run backhand doctor --notify"
-	return []status.Finding{component.NewFinding(FindingKind, "cannot send a notification: "+n.failure.Cause, remedy, time.Time{})}
+	return []status.Finding{component.NewFinding(finding.Notify, "cannot send a notification: "+n.failure.Cause, remedy, time.Time{})}
 }

@@ -10,14 +10,12 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/gossip/doctor"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
 
 const (
-	// FindingKind is the kind of all findings about the addresses in DNS.
-	FindingKind = "dns_failover"
-
 	vanishedRemedy = "restore the records, or remove the name from the configuration"
 
 	maxFindings      = 8 // one for each address and fault
@@ -127,13 +125,13 @@ func (c *Checker) AddStatus(info *status.Info) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if text := c.describeVanished(); text != "" {
-		f := component.NewFinding(FindingKind, text, vanishedRemedy, time.Time{})
+		f := component.NewFinding(finding.DNSFailover, text, vanishedRemedy, time.Time{})
 		f.Level = status.LevelErrors
 		info.Findings = append(info.Findings, f)
 	}
 	var names []string // those with faults come first
 	for _, f := range c.listFaults(c.isNews) {
-		info.Findings = append(info.Findings, component.NewFinding(FindingKind, f.describe(), f.remedy, f.faultySince))
+		info.Findings = append(info.Findings, component.NewFinding(finding.DNSFailover, f.describe(), f.remedy, f.faultySince))
 		if !slices.Contains(names, f.names[0]) {
 			names = append(names, f.names[0])
 		}

@@ -17,13 +17,11 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
 )
-
-// FindingKind is the kind of the findings about unreachable nodes.
-const FindingKind = "hop"
 
 const (
 	probeInterval = 10 * time.Second // per probe, regardless of cluster size
@@ -132,7 +130,7 @@ func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool)
 	if present && ctx.Err() == nil { // a dead node is reported elsewhere
 		m.Live.SetContact(node.ContactFailed)
 		problem, remedy := Explain(m, err)
-		p.failed[id] = component.NewFinding(FindingKind, problem, remedy, since)
+		p.failed[id] = component.NewFinding(finding.Hop, problem, remedy, since)
 	}
 	return failed && err == nil
 }

@@ -27,14 +27,13 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/statedir"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 const (
-	findingSplit = "split"
-
 	splitsTableID     = 1
 	maxSplitOverrides = 4096 // routes
 )
@@ -292,7 +291,7 @@ func (s *Overrides) AddStatus(info *status.Info, now time.Time) {
 	for _, label := range slices.Sorted(maps.Keys(routes)) {
 		e, _ := s.table.Get(label)
 		if shares, file := sharesIn(e.Record(now)), routes[label].Split; shares != nil && !file.Allows(shares) {
-			info.Findings = append(info.Findings, component.NewFinding(findingSplit,
+			info.Findings = append(info.Findings, component.NewFinding(finding.Split,
 				fmt.Sprintf("route %s ignores %v, set by %s, because it names a farm that is not in "+
 					"the file's split, %v", label, shares, node.Printable(e.By), file),
 				"add the farm to route.split and reload, or run backhand split --reset; if the "+
@@ -300,7 +299,7 @@ func (s *Overrides) AddStatus(info *status.Info, now time.Time) {
 		}
 	}
 	if len(routes) > 0 {
-		info.Findings = append(info.Findings, s.table.Findings(findingSplit, "shares from backhand split", now)...)
+		info.Findings = append(info.Findings, s.table.Findings(finding.Split, "shares from backhand split", now)...)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -26,8 +27,6 @@ const (
 	flushTimeout = 500 * time.Millisecond
 	// overflowReported is how long the finding for a full queue lasts.
 	overflowReported = time.Minute
-
-	findingKind = "tracing"
 )
 
 // Exporter is the component that queues spans and sends them in batches.
@@ -227,7 +226,7 @@ func (e *Exporter) sendBatch(ctx context.Context, current *activeSender) bool {
 		if e.failure != nil {
 			since = e.failure.Since
 		}
-		e.failure = new(component.NewFinding(findingKind, fmt.Sprintf("spans cannot be exported: %v", err),
+		e.failure = new(component.NewFinding(finding.Tracing, fmt.Sprintf("spans cannot be exported: %v", err),
 			"check the collector, tracing.endpoint and the OTEL_EXPORTER_OTLP variables", since))
 	}
 	return true
@@ -242,7 +241,7 @@ func (e *Exporter) AddStatus(info *status.Info, now time.Time) {
 	case e.failure != nil:
 		info.Findings = append(info.Findings, *e.failure)
 	case now.Sub(e.lastOverflow) < overflowReported:
-		info.Findings = append(info.Findings, component.NewFinding(findingKind,
+		info.Findings = append(info.Findings, component.NewFinding(finding.Tracing,
 			"spans are dropped, because the collector accepts them too slowly",
 			"lower tracing.sample_ratio, or check the collector", e.overflowStart))
 	}

@@ -78,7 +78,7 @@ func (h *amendedHost) run(opt Options) (out, file string) {
 			if h.dnsErr == nil {
 				return nil
 			}
-			return []doctor.Result{{State: doctor.Fail, Text: "cannot change it: " + h.dnsErr.Error()}}
+			return []doctor.Result{{State: doctor.Fail, Text: "cannot change it: " + h.dnsErr.Error(), Code: doctor.CodeDNSRefused}}
 		},
 	})
 	text, _ := os.ReadFile(h.file)

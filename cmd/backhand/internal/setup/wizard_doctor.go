@@ -2,7 +2,6 @@ package setup
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"backhand/gossip/doctor"
@@ -68,8 +67,7 @@ func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey, hasOtherHos
 			if hasNewKey {
 				c.Text, c.Do = "no other host has joined yet", ""
 			}
-		case c.Check == "requests" && !hasOrigin && strings.Contains(c.Text, "has no members") &&
-			!strings.Contains(c.Text, "also problems"):
+		case c.Code == doctor.CodeNoMembers && !hasOrigin:
 			c.Text, c.Do = "no web server has joined yet", ""
 		case c.Check == "addresses" && hasOtherHosts: // DNS may already list them
 		default:

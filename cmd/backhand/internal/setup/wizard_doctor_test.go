@@ -36,7 +36,7 @@ func TestDoctorReportWithoutPeers(t *testing.T) {
 			w.env.Doctor = func(context.Context, string, time.Duration) (*doctor.Report, error) {
 				return &doctor.Report{Failed: 2, Checks: []doctor.Result{
 					{Check: tt.failedCheck, State: doctor.Fail, Text: "no beats", Do: remedy},
-					{Check: "requests", State: doctor.Fail, Text: `farm "web" has no members`},
+					{Check: "requests", State: doctor.Fail, Text: `farm "web" has no members`, Code: doctor.CodeNoMembers},
 				}}, nil
 			}
 			if err := w.runDoctorChecks(); err != nil || strings.Contains(out.String(), "FAIL") != tt.wantFail {

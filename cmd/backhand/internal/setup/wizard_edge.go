@@ -212,18 +212,29 @@ func (w *wizard) testDNSKey() error {
 	for _, r := range w.env.CheckDNS(w.ctx, w.parsed) {
 		switch {
 		case r.State != doctor.Fail:
-		case strings.HasPrefix(r.Text, "cannot "): // read or change the records
-			r.Do = strings.NewReplacer("dns_failover.key_file", "--dns-key", "then reload", "then run setup again").Replace(r.Do)
-			if strings.Contains(r.Text, "proxied") {
-				r.Do = "add --behind cloudflare if the name is proxied, or else give its target with --dns-name"
-			}
-			return fmt.Errorf("setup: nothing was changed, because DNS failover %s: %s", r.Text, r.Do)
+		case r.Code != "":
+			return fmt.Errorf("setup: nothing was changed, because DNS failover %s: %s", r.Text, w.describeDNSRemedy(r))
 		case !w.parsed.Proxy.Cloudflare: // otherwise see printEdgeSteps
 			fmt.Fprintf(w.out, "note: %s: %s\n", r.Text, r.Do)
 		}
 	}
 	fmt.Fprintln(w.out, "The DNS provider accepts the key.")
 	return nil
+}
+
+// describeDNSRemedy returns the remedy in terms of setup's flags.
+func (w *wizard) describeDNSRemedy(r doctor.Result) string {
+	switch {
+	case r.Code == doctor.CodeDNSProxied:
+		return "add --behind cloudflare if the name is proxied, or else give its target with --dns-name"
+	case r.Code != doctor.CodeDNSRefused:
+		return r.Do
+	case w.parsed.DNSFailover.DNS.Provider == "cloudflare":
+		return "check that the API token in --dns-key has the permissions Zone:Read and DNS:Edit for " +
+			"this zone, then run setup again"
+	}
+	return "check the name server, the key in --dns-key with its name and algorithm, and that the " +
+		"server lets this key update the record, then run setup again"
 }
 
 // printEdgeSteps prints the records and settings that the operator must create.
