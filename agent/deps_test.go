@@ -112,7 +112,7 @@ var allowedImports = map[string]string{
 
 	"agent/internal/deploy": "agent/config agent/internal/cluster agent/internal/component agent/internal/health agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
-	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node",
+	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node status",
 	"agent/internal/deploy/trial":     "agent/internal/component agent/internal/deploy/rollout gossip/node proxy",
 	"agent/internal/routedrift":       "gossip/node",
 

@@ -77,7 +77,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", unanswered, "web"), peer(2, "www2", drains, "web")}},
 			[]string{`all members of farm "web" fail their health check ` +
 				`(1 draining (until backhand undrain), 1 origin down: GET /health: no answer within 1s), ` +
-				`so requests are sent to them as a last resort; if the members are healthy, fix the health check`},
+				`so requests are sent to them as a last resort; check the application and its database`},
 		},
 		{
 			"two hosts have the same name",

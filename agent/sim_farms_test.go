@@ -106,7 +106,7 @@ func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 		}
 		h.stop()
 		h.start()
-		h.wantFinding(finding.Deployment.Name, "farm wiki on this host is out of service")
+		h.wantFinding(finding.Deployment.Name, "farm wiki on www1 is out of service")
 		_, err = s.deployAndWait(s.members[1], deadRelease, Deployment{Farm: "wiki"})
 		s.wantError(err, "failed on www1")
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "wiki"})...))

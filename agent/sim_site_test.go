@@ -43,6 +43,8 @@ const (
 	loopingRelease  release = "looping"       // redirects each URL to itself
 	brokenPages     release = "broken-pages"  // responds with 500
 	brokenSearch    release = "broken-search" // only /search fails
+	hangingPages    release = "hanging-pages" // until the release changes
+	inMaintenance   release = "maintenance"   // responds with 503
 
 	// These are good.
 	removedCart    release = "removed-cart"    // /cart is not found
@@ -159,6 +161,11 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		release == slowCheck && r.URL.Path == "/health":
 		component.Sleep(r.Context(), time.Minute)
 		w.WriteHeader(http.StatusGatewayTimeout)
+	case release == hangingPages && isPage:
+		for a.current() == hangingPages && component.Sleep(r.Context(), time.Second) {
+		}
+	case release == inMaintenance && isPage:
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case release == overloaded:
 		time.Sleep(8 * time.Second)
 	case release == deadRelease, release == installing:

@@ -320,7 +320,7 @@ func TestRollbackWaitsWhileTheOtherHostsServeLess(t *testing.T) {
 		s.wantError(err, "deploy a fix to one of them first")
 		s.beforeInstall = nil
 		rollback := s.deploy(h, goodRelease, Deployment{Version: "v3"})
-		h.wantFinding(deploy.FindingKind, "the other members serve less")
+		h.wantFinding(finding.Deployment.Name, "the other members serve less")
 		time.Sleep(time.Minute)
 		s.wantRuns(0, rollback)
 		s.must(s.wait(rollback, s.deploy(s.members[1], goodRelease, Deployment{Version: "v3"})))

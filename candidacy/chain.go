@@ -17,6 +17,7 @@ const MaxSteps = 64
 // and safe for concurrent use.
 type Chain struct {
 	stepTexts        []string
+	autoAt           []int // the indexes at which Auto was expanded
 	steps            []Step
 	dropCounts       []atomic.Uint64 // per step
 	numPrecomputed   int             // number of leading steps that can be precomputed
@@ -55,6 +56,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 		steps := []string{r.canonicalizeStep(line)}
 		if isAuto(line) {
 			steps = DefaultChain()
+			c.autoAt = append(c.autoAt, len(c.steps))
 		}
 		for _, text := range steps {
 			s, err := r.Step(text)
@@ -126,6 +128,9 @@ func (c *Chain) planShortcuts() {
 
 // Text returns the text of the steps, with [Auto] expanded.
 func (c *Chain) Text() []string { return slices.Clone(c.stepTexts) }
+
+// AutoAt returns the indexes in Text at which the steps of [Auto] begin.
+func (c *Chain) AutoAt() []int { return slices.Clone(c.autoAt) }
 
 // reordersAfter reports whether the step after step i is byTraffic, which replaces its order.
 func (c *Chain) reordersAfter(i int) bool {

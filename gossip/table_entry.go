@@ -28,6 +28,7 @@ type tableEntry struct {
 	acme           bool
 	reportsTraffic bool
 	deploys        bool
+	diskFull       bool
 	leaving        bool // irreversible until the node restarts
 	wantDetail     bool // in focus: the next beat fills in detail
 
@@ -76,6 +77,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 	e.addr, e.from, e.receivedAt, e.sampleAge, e.interval = n.Addr, from, at, n.SampleAge, n.Interval
 	e.state, e.keyID, e.tls, e.direct = n.State, n.Key, n.TLS, n.Direct
 	e.name, e.acme = n.Name, n.ACME
+	e.diskFull = n.DiskFull
 	e.speed, e.load, e.dispatched = n.Stats.Speed, n.Stats.Load1, n.Stats.Dispatched
 	e.reportsTraffic, e.deploys, e.nextDeployment = n.Counts, n.Deploys, nil
 	if e.keyID != 0 {
@@ -133,7 +135,7 @@ func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
 		Interval: e.interval, Stats: node.Stats{Speed: e.speed, Load1: e.load, Dispatched: e.dispatched},
 		Heard: e.receivedAt, SampleAge: e.sampleAge, From: e.from, Key: e.keyID, Keys: e.keys, Counts: e.reportsTraffic, Name: e.name, ACME: e.acme,
-		Deploys: e.deploys, Deployment: e.deployment,
+		DiskFull: e.diskFull, Deploys: e.deploys, Deployment: e.deployment,
 	}
 }
 

@@ -142,6 +142,9 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 		if len(names) == 0 || len(summary.Members) == 0 && now.Sub(since) < namingDelay {
 			continue
 		}
+		if !h.overloads.IsMoving(now, f.Name) || !completesRequests(f, snap.Taken) { // the application hangs, and more servers would too
+			continue
+		}
 		if len(names) > maxNames {
 			names = append(names[:maxNames], "others")
 		}
@@ -154,13 +157,23 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 				problem += "; this host began to limit concurrent requests because " + reason
 			}
 		}
-		out = append(out, newFinding(finding.Overload, problem, overloadRemedy(summary, site), since).about(f.Name))
+		found := newFinding(finding.Overload, problem, overloadRemedy(summary, site), since).about(f.Name)
+		found.Urgent = summary.HotURL() != "" && !summary.HasOneNetwork() // a crowd, which waits itself
+		out = append(out, found)
 	}
 	return out
 }
 
+// completesRequests reports whether a member has served a request lately, for any agent.
+func completesRequests(f *node.Farm, now time.Time) bool {
+	const lately = 10 * time.Second
+	return slices.ContainsFunc(f.Members, func(m *node.Member) bool {
+		return m.Service == nil || m.Service.Completions > 0 || m.Live.InTimeSince(now.Add(-lately))
+	})
+}
+
 func overloadRemedy(s overload.Summary, site *site) string {
-	const cache = `cache that URL (see "Caching with nginx" in headers.md)`
+	cache := "cache " + s.HotURL() + ` (see "Caching with nginx" in headers.md)`
 	switch {
 	case s.HotURL() != "" && s.HasOneNetwork():
 		return "ban those clients if they are unwanted, or " + cache

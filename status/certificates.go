@@ -51,6 +51,7 @@ func (cs *clusterStatus) missingCertificateCause() []trackedCause {
 	}
 	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
 		Level: LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
+		Subject: sanitize(slices.Min(names)),
 	}}}
 }
 

@@ -44,6 +44,11 @@ type farmStatus struct {
 	traffic          node.TrafficSum
 	localRequestRate float64           // requests per second from this agent's clients
 	errorsByMember   map[string]string // error text by member name; key "" if no member is at fault
+	// The kinds of the fronts' last errors: their own, a member's, and a member's other than 503.
+	hasOwnError, hasMemberError, hasOtherThan503 bool
+
+	history   *farmHistory // nil if not sampled yet
+	diagnosis diagnosis    // set by causes
 
 	utilization  *float64 // nil if unknown
 	spareMembers *int
@@ -77,6 +82,7 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	cs.addTraffic(farms)
 	cs.farms = slices.SortedFunc(maps.Values(farms), func(a, b *farmStatus) int { return cmp.Compare(a.name, b.name) })
 	for _, f := range cs.farms {
+		f.history = history.farms[f.name]
 		cs.requestRate += f.traffic.Requests
 		cs.errorRate += f.traffic.Errors
 		cs.abandonedRate += f.traffic.Abandoned
@@ -155,6 +161,9 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 	}
 }
 
+// ownErrorReasons are the values of node.Traffic.Reason that say nothing about the members.
+var ownErrorReasons = []string{"empty", "service", "resources"}
+
 func (f *farmStatus) addTraffic(t *node.Traffic, own bool) {
 	before := f.traffic.Requests
 	f.traffic.Add(t)
@@ -166,6 +175,10 @@ func (f *farmStatus) addTraffic(t *node.Traffic, own bool) {
 			f.errorsByMember = map[string]string{}
 		}
 		f.errorsByMember[t.Blamed[:min(len(t.Blamed), node.MaxBlamed)]] = describeErrorReason(t.Reason)
+		isOwn := slices.Contains(ownErrorReasons, t.Reason)
+		f.hasOwnError = f.hasOwnError || isOwn
+		f.hasMemberError = f.hasMemberError || !isOwn
+		f.hasOtherThan503 = f.hasOtherThan503 || t.Reason != "503"
 	}
 }
 

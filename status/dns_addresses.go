@@ -50,7 +50,7 @@ func (cs *clusterStatus) failingAddressCause() (all []trackedCause) {
 			continue
 		}
 		c := trackedCause{causeKey: causeKey{kind: causeFailingAddress}, Cause: Cause{
-			Level: LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: finding.DNSFailover.Name,
+			Level: LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
 			What: a.Name + " points at " + a.Address + " (" + a.label() + "), where requests fail without reaching the site",
 		}}
 		if !slices.ContainsFunc(addrs, func(o DNSAddress) bool { return o.Name == a.Name && o.Published && !o.Failing }) {

@@ -24,6 +24,8 @@ type Finding struct {
 	Remedy string `json:"remedy,omitempty"`
 	// Subject tells findings of one kind apart, such as by their farm or name. It may be empty.
 	Subject string `json:"subject,omitempty"`
+	// Urgent is set if visitors are affected although their requests may not fail.
+	Urgent bool `json:"urgent,omitempty"`
 }
 
 // FindingMap is the kind of the finding that the status page is reachable only from its own host.

@@ -38,6 +38,7 @@ type History struct {
 
 	clusterPoints []historyPoint // oldest first; the last is the current step
 	farmPoints    map[string][]historyPoint
+	farms         map[string]*farmHistory
 	members       map[memberKey]*memberHistory
 	routes        map[string]*routeHistory
 	denied        map[string]*counterRate // by farm; see Observation.isDenied
@@ -78,10 +79,32 @@ type memberHistory struct {
 	timeline                    []byte
 	failures                    []Failure // newest first
 
+	results
+	askedAt, servedAt         time.Time // the last samples in which it got a request, and served one
+	unansweredSince, failedAt time.Time
+
 	condition      Condition
 	conditionSince time.Time
 	lostAt         time.Time // the last sample that began with the condition Lost
 	incident       *incident // the most recent incident, if any
+}
+
+// isUnanswered reports whether the member has been getting requests for a while, and served none.
+func (p *memberHistory) isUnanswered() bool {
+	return !p.unansweredSince.IsZero() && p.lastSampleAt.Sub(p.unansweredSince) > rateWindow
+}
+
+func (p *memberHistory) recordResults(w memberLoad, failureRate float64, elapsed time.Duration) {
+	p.add(w.successRate, max(w.errorRate, failureRate), elapsed)
+	if w.requestRate > 0 {
+		p.askedAt, p.unansweredSince = p.lastSampleAt, cmp.Or(p.unansweredSince, p.lastSampleAt)
+	}
+	if max(w.errorRate, failureRate) > 0 {
+		p.failedAt = p.lastSampleAt
+	}
+	if w.successRate > 0 {
+		p.servedAt, p.unansweredSince = p.lastSampleAt, time.Time{}
+	}
 }
 
 // slidingWindow is a ring buffer of the samples within rateWindow.
@@ -184,6 +207,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.denied[farm] = cmp.Or(h.denied[farm], new(counterRate))
 		h.denied[farm].record(total, elapsed.Seconds())
 	}
+	h.recordFarms(cs, elapsed)
 	h.causes = cs.causes()
 	if level := cs.verdict(h.causes).Level; level != h.level || h.levelSince.IsZero() {
 		h.level, h.levelSince = level, now
@@ -219,6 +243,10 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	if m.state() == Up && h.lastSampleAt.Sub(p.lostAt) < outageEcho {
 		failureRate, w.errorRate = 0, 0
 	}
+	if !m.member.Answers() && m.member.Live.InTimeSince(h.lastSampleAt.Add(-sampleInterval)) {
+		w.successRate = max(sentRate-failureRate, 0)
+	}
+	p.recordResults(w, failureRate, time.Duration(seconds*float64(time.Second)))
 	p.localFailures.add(failureRate)
 	p.requests.add(w.requestRate)
 	p.errors.add(w.errorRate)

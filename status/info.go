@@ -49,6 +49,8 @@ type Info struct {
 	SharedAddresses []SharedAddress
 	DNSAddresses    []DNSAddress // grouped by name
 
+	Releases []Release // of the last few minutes
+
 	// History is the result of [Metrics.History]. It may be nil.
 	History *History
 
@@ -63,7 +65,8 @@ type Info struct {
 type Route struct {
 	Name      string // host, path and files, as in [Observation.Route]
 	Farm      string
-	Chain     []string // the steps as configured
+	Chain     []string // the steps as configured, with auto expanded
+	AutoAt    []int    // see candidacy.Chain.AutoAt
 	Dropped   []uint64 // candidates dropped by each step; see candidacy.Chain.Dropped
 	Sorts     bool     // a step sorts by load that all nodes share; see candidacy.Chain.Sorts
 	WhenEmpty string   // action if the chain selects no member: self, any or 503

@@ -65,6 +65,7 @@ func (e memberEntry) capacity() float64 {
 type memberLoad struct {
 	requestRate, errorRate float64
 	busySlots              float64
+	successRate            float64
 }
 
 // hasOutdatedLoad reports whether the member's last beat no longer describes its load.
@@ -79,6 +80,7 @@ func (e memberEntry) announcedLoad() memberLoad {
 		return memberLoad{}
 	}
 	w := memberLoad{requestRate: finiteOrZero(s.Arrivals), errorRate: finiteOrZero(s.Errors), busySlots: finiteOrZero(s.Average)}
+	w.successRate = finiteOrZero(s.Completions)
 	if s.Mu > 0 && s.Completions > 0 {
 		// Requests that are queued or wait for a slow client do not occupy a slot.
 		w.busySlots = min(w.busySlots, finiteOrZero(s.Arrivals/s.Mu))
@@ -105,7 +107,9 @@ func (m *memberStatus) utilizationFor(slots float64) *float64 {
 func (m *memberStatus) computeCondition(now time.Time) {
 	w := m.announcedLoad()
 	if p := m.history; p != nil {
-		w = memberLoad{p.requests.mean(), max(p.errors.mean(), p.localFailures.mean()), p.busySlots.mean()}
+		w = memberLoad{
+			requestRate: p.requests.mean(), errorRate: max(p.errors.mean(), p.localFailures.mean()), busySlots: p.busySlots.mean(),
+		}
 	}
 	m.requestRate, m.errorRate, m.utilization = w.requestRate, w.errorRate, m.utilizationFor(w.busySlots)
 	m.health = m.member.Health(now)

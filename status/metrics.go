@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -29,12 +30,13 @@ type Observation struct {
 	Retry404 string        // result of the route's retry_404, such as "found"; likewise
 	Cookies  []string      // one-word result for each routing cookie
 	Faults   []Fault       // protocol errors in members' responses
-	Path     string        // request path; needed only with Faults
+	Path     string        // request path; needed only with Faults and failures
 	Hop      bool          // forwarded by another agent, which counts it as client traffic
 	Wait     time.Duration // from request headers to response headers; 0 without a response
 	Took     time.Duration // from request headers to the last byte of the response
 
-	Abandoned bool // the client left because the farm hangs
+	Abandoned bool       // the client left because the farm hangs
+	Client    netip.Addr // needed only with failures
 }
 
 // Totals are request counts since the agent started.

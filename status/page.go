@@ -208,9 +208,12 @@ func (p page) FindingsAndWarnings() truncatedList[Finding] {
 	return truncateList(all, 12, p.Options, "findings")
 }
 
-// VisibleRoutes returns the first routes in configuration order.
+// VisibleRoutes returns the first routes in configuration order, those with a farm first.
 func (p page) VisibleRoutes() truncatedList[RouteView] {
-	return truncateList(p.Routes, 12, p.Options, "routes")
+	sorted := slices.SortedStableFunc(slices.Values(p.Routes), func(a, b RouteView) int {
+		return cmp.Compare(boolToFloat(a.Farm == ""), boolToFloat(b.Farm == ""))
+	})
+	return truncateList(sorted, 12, p.Options, "routes")
 }
 
 // VisibleCertificates returns the most urgent certificates.

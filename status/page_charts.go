@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/candidacy"
 )
 
 // Time charts are maxHistorySteps units wide, and their right edge is the present.
@@ -139,27 +141,40 @@ func (e Event) timelinePath(now time.Time) string {
 	return fmt.Sprintf("M%d 0H%d", x(e.At), x(cmp.Or(e.Until, now))+1)
 }
 
+// maxStepArguments keeps a list of cookie names on one line.
+const maxStepArguments = 24
+
 // funnelStage shows how many candidates remain after one step of a chain.
 type funnelStage struct {
 	Step, Remaining string
-	Width           int // 0 to 8
+	Width           int    // 0 to 8
+	Arguments       string // of Step, abbreviated
+	Text            string // both in full
+	IsAuto          bool   // it stands for several steps
 }
 
-// chainFunnel returns the farm's candidates and then a stage per step.
-func (r RouteView) chainFunnel() []funnelStage {
+// chainFunnel returns the farm's candidates and then a stage per step. Unless expandsAuto is set,
+// auto is one step, as in the configuration file.
+func (r RouteView) chainFunnel(expandsAuto bool) []funnelStage {
 	if r.Farm == "" { // the agent itself responds
 		return []funnelStage{{Step: strings.Join(r.Chain, ", ")}}
 	}
 	width := func(left int) int {
 		return max(min(left, 1), int(8*math.Sqrt(float64(left)/float64(max(r.Members, left, 1)))))
 	}
-	out := []funnelStage{{"candidates", fmt.Sprintf("%d of %d", r.Candidates, r.Members), width(r.Candidates)}}
-	for i, step := range r.Chain {
-		if i < len(r.Left) {
-			out = append(out, funnelStage{step, strconv.Itoa(r.Left[i]) + " left", width(r.Left[i])})
-		} else {
-			out = append(out, funnelStage{step, "idle", width(r.Candidates)})
+	out := []funnelStage{{Step: "candidates", Remaining: fmt.Sprintf("%d of %d", r.Candidates, r.Members), Width: width(r.Candidates)}}
+	for i := 0; i < len(r.Chain); i++ {
+		name, arguments, _ := strings.Cut(r.Chain[i], " ")
+		stage := funnelStage{Step: name, Arguments: truncate(arguments, maxStepArguments), Text: r.Chain[i]}
+		if !expandsAuto && slices.Contains(r.AutoAt, i) {
+			stage = funnelStage{Step: candidacy.Auto, IsAuto: true}
+			i += len(candidacy.DefaultChain()) - 1
 		}
+		stage.Remaining, stage.Width = "idle", width(r.Candidates)
+		if i < len(r.Left) {
+			stage.Remaining, stage.Width = strconv.Itoa(r.Left[i])+" left", width(r.Left[i])
+		}
+		out = append(out, stage)
 	}
 	return out
 }

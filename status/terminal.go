@@ -267,6 +267,11 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	}
 	writeWrapped(b, sanitize(v.Verdict.Text), width)
 	for _, c := range v.Verdict.Causes {
+		if c.Diagnosis != "" {
+			writeWrapped(b, sanitize(strings.TrimSuffix(c.Explanation+": "+c.Remedy, ": ")+"."), width)
+		}
+	}
+	for _, c := range v.Verdict.Causes {
 		when := formatSince(c.Since, v.Now)
 		if !c.Until.IsZero() {
 			when = "ended at " + formatTimeOfDay(c.Until, v.Now)

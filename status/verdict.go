@@ -44,6 +44,21 @@ type Cause struct {
 	Until   time.Time `json:"until,omitzero"` // zero while ongoing
 	// Finding is the kind of the findings that have the details and the remedy, if there is one.
 	Finding string `json:"finding,omitempty"`
+
+	// Alert is empty unless the cause needs an operator. Together with Subject, it identifies the
+	// problem on all agents. It is AlertOutage, AlertFarm, AlertMember, or another word such as
+	// the kind of a finding.
+	Alert   string `json:"alert,omitempty"`
+	Subject string `json:"subject,omitempty"`
+	// AlertSince is when the problem became that of Alert, if that is known better than Since.
+	AlertSince time.Time `json:"alert_since,omitzero"`
+	// Diagnosis is set for the first cause of a farm that fails or hangs: "host", "release", "shared",
+	// "overload", "maintenance" or "unclear".
+	Diagnosis string `json:"diagnosis,omitempty"`
+	// Explanation words the diagnosis, or is the problem of the finding. Remedy is empty if the
+	// evidence allows no advice.
+	Explanation string `json:"explanation,omitempty"`
+	Remedy      string `json:"remedy,omitempty"`
 }
 
 // Thresholds and limits for causes.
@@ -63,6 +78,7 @@ const (
 	causeHoldDuration = 30 * time.Second // how long a resolved cause stays visible
 	maxCauses         = 32
 	maxNamedMembers   = 3
+	maxCausesPerKind  = 4 // of findings
 )
 
 // causeKind orders causes of the same level. From causeMembersUnavailable on, clients are known to
@@ -118,7 +134,9 @@ func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 func (cs *clusterStatus) causes() []trackedCause {
 	all := cs.clusterCauses()
 	for _, f := range cs.farms {
-		all = append(all, cs.farmCauses(f)...)
+		causes := cs.farmCauses(f)
+		cs.explainCauses(f, causes)
+		all = append(all, causes...)
 	}
 	for _, old := range cs.history.causes {
 		old.Until = cmp.Or(old.Until, cs.now)
@@ -131,6 +149,9 @@ func (cs *clusterStatus) causes() []trackedCause {
 		}
 		if old.resolvedText != "" && (i < 0 || all[i].Level < old.Level) {
 			old.Text = old.resolvedText
+			old.Alert, old.Subject = "", ""
+			old.AlertSince = time.Time{}
+			old.Diagnosis, old.Explanation, old.Remedy = "", "", ""
 			all = append(all, old)
 		}
 	}
@@ -177,7 +198,8 @@ func mergeDips(causes []trackedCause) (merged []trackedCause) {
 			return o.causeKey == c.causeKey && o.What == c.What && slices.Equal(o.Members, c.Members)
 		})
 		if i >= 0 && c.kind == causeFailedRequests && c.Until.IsZero() {
-			merged[i].Text, merged[i].Until = c.Text, time.Time{}
+			c.Level, c.Since = merged[i].Level, merged[i].Since
+			merged[i] = c
 		} else {
 			merged = append(merged, c)
 		}
@@ -200,6 +222,7 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 			continue
 		}
 		c.Since, c.Until = toWallClock(c.Since, cs.now), toWallClock(c.Until, cs.now)
+		c.AlertSince = toWallClock(c.AlertSince, cs.now)
 		v.Causes = append(v.Causes, c.Cause)
 	}
 	switch {
@@ -226,17 +249,29 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: detail, Since: since}})
 	}
 	all = append(cs.missingCertificateCause(), cs.failingAddressCause()...)
+	for i := range all {
+		all[i].explainBy(cs.info.Findings)
+	}
+	explained, countsByKind := len(all), map[string]int{}
 	if cs.now.Sub(cs.snapshot.Taken) > maxSnapshotAge {
 		add(causeKey{kind: causeStaleSnapshot}, self+" has outdated data", "its view of the cluster is out of date", cs.snapshot.Taken)
+		all[len(all)-1].Alert = alertStale
 	}
 	for _, f := range cs.info.Findings {
-		text := findingHeadline(f.Kind, self)
-		if text == "" || slices.ContainsFunc(all, func(c trackedCause) bool { return c.Finding == f.Kind && c.Level >= f.Level }) {
+		f = newFinding(f)
+		text, key := findingHeadline(f.Kind, self), causeKey{causeSevereFinding, f.Kind + " " + f.Subject}
+		isCovered := func(c trackedCause) bool { return c.Finding == f.Kind && c.Level >= f.Level }
+		hasSubject := func(c trackedCause) bool { return isCovered(c) && c.subject == key.subject }
+		if text == "" || slices.ContainsFunc(all[:explained], isCovered) || slices.ContainsFunc(all, hasSubject) ||
+			countsByKind[f.Kind] == maxCausesPerKind {
 			continue
 		}
-		add(causeKey{causeSevereFinding, f.Kind}, text, truncate(newFinding(f).problemText(), 90), f.Since)
+		countsByKind[f.Kind]++
+		add(key, text, truncate(f.problemText(), 90), f.Since)
 		c := &all[len(all)-1]
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
+		c.Alert, c.Subject = f.Kind, f.Subject
+		c.Explanation, c.Remedy = f.problemText(), f.Remedy
 		if f.Kind == finding.Handshake.Name {
 			c.kind, c.Level = causeFailedHandshakes, LevelErrors
 		}
@@ -246,6 +281,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		if cs.hasLostAllClients(lost) {
 			c.Level, c.Text = LevelErrors, "No load balancer is available"
 		}
+		c.Alert = AlertMember
 		all = append(all, c)
 	}
 	// A route that turns away a few clients, such as crawlers, is not maintenance.
@@ -255,7 +291,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 			"a route answers with 503"+strings.TrimRight(" "+parenthesize(routes), " "), time.Time{})
 		c, fronts := &all[len(all)-1], slices.Sorted(slices.Values(cs.maintenanceFronts))
 		c.Members = sanitizeAll(fronts[:min(len(fronts), maxNamedMembers)])
-		c.More = len(fronts) - len(c.Members)
+		c.More, c.Alert = len(fronts)-len(c.Members), alertMaintenance
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
 		// Requests count when they end, so the start of a hang looks like a loss of traffic.
@@ -263,6 +299,17 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
 	}
 	return all
+}
+
+// explainBy adds the alert, and the problem and remedy of the finding that c refers to.
+func (c *trackedCause) explainBy(all []Finding) {
+	c.Alert = c.Finding
+	for _, f := range all {
+		if f.Kind == c.Finding && f.Remedy != "" && (c.Remedy == "" || sanitize(f.Subject) == c.Subject) {
+			f = newFinding(f)
+			c.Explanation, c.Remedy = f.problemText(), f.Remedy
+		}
+	}
 }
 
 // hasLostAllClients reports whether the lost load balancers were the only ones and had clients. The
@@ -287,7 +334,8 @@ func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
 func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	name := sanitize(f.name)
 	warning := func(kind causeKind, text, resolvedText, detail string) trackedCause {
-		return trackedCause{Cause{Level: LevelLook, Text: text, Farm: name, What: detail}, causeKey{kind, f.name}, resolvedText}
+		c := Cause{Level: LevelLook, Text: text, Farm: name, What: detail}
+		return trackedCause{Cause: c, causeKey: causeKey{kind, f.name}, resolvedText: resolvedText}
 	}
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
 	if f.availableMembers == 0 {
@@ -301,6 +349,10 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		if share >= criticalErrorRatio {
 			c.Level = LevelErrors
 		}
+		all = append(all, c)
+	} else if f.availableMembers > 0 && f.failureRate()+f.traffic.Requests == 0 && f.history != nil && f.history.hasLastingOutage(cs.now) {
+		c := warning(causeFailedRequests, "The last requests to "+name+" have all failed", "Requests to "+name+" failed recently", "")
+		c.Level, c.What = LevelErrors, "none has succeeded since, and visits are rare"
 		all = append(all, c)
 	} else if len(failing) > 0 {
 		text := shortenName(sanitize(failing[0].member.Name)) + " is failing"
@@ -396,7 +448,7 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []trackedCause {
 	name := sanitize(f.name)
 	text := "No member of " + name + " is available"
-	c := trackedCause{Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey{causeNoMemberAvailable, f.name}, ""}
+	c := trackedCause{Cause: Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
 	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
 	case !f.hasRoute && f.memberCount() == 0: // another front configures and reports its physicals
 		return nil
@@ -418,9 +470,13 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		}
 		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
+			c.Remedy = "fix the health check"
 		}
 	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
+	}
+	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
+		c.Remedy = lost[i].describeRemedy()
 	}
 	return []trackedCause{c.withMembers(lost)}
 }
@@ -450,6 +506,9 @@ func (f *farmStatus) fallbackTarget() string {
 
 func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {
 	c := trackedCause{Cause: Cause{Level: LevelLook, Farm: sanitize(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
+	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
+		c.Remedy = lost[i].describeRemedy()
+	}
 	word := Stale.label()
 	if slices.ContainsFunc(lost, func(m *memberStatus) bool { return m.state() != Stale }) {
 		word = "unavailable"

@@ -79,6 +79,7 @@ type RouteView struct {
 	Farm       string   `json:"farm"`
 	FarmState  State    `json:"farm_state,omitempty"` // off or down; empty if up
 	Chain      []string `json:"chain"`
+	AutoAt     []int    `json:"auto_at,omitempty"` // the indexes in Chain at which auto was expanded
 	WhenEmpty  string   `json:"when_empty"`
 	Requests   uint64   `json:"requests"`
 	Empty      uint64   `json:"empty"`
@@ -172,7 +173,7 @@ func newBeats(b Beats) Beats {
 func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	rv := RouteView{
 		Name: sanitize(r.Name), Farm: sanitize(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: sanitize(r.WhenEmpty),
-		Requests: r.Requests, Empty: r.Empty, Split: r.Split,
+		Requests: r.Requests, Empty: r.Empty, Split: r.Split, AutoAt: r.AutoAt,
 	}
 	if f == nil {
 		return rv // no known members

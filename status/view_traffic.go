@@ -47,6 +47,7 @@ const maxUncountedNames = 64
 func (cs *clusterStatus) fillView(v *View) {
 	history := cs.history
 	v.Verdict = cs.verdict(cs.causes())
+	v.Findings = cs.removeSymptoms(v.Findings)
 	v.History = mapPoints(history.clusterPoints, func(p historyPoint) Level { return Level(p.worstLevel) })
 	v.Rate, v.Errors, v.Fronts = cs.requestRate, cs.errorRate, cs.activeFronts
 	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
@@ -120,7 +121,7 @@ func (cs *clusterStatus) riskFindings() []Finding {
 		case f.availableMembers == 1 && f.memberCount() > 1:
 			add(finding.Spare, LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
-		case hang != "": // more members would not help
+		case hang != "", f.diagnosis.code == diagnosisShared: // more members would not help
 		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
 			add(finding.Spare, LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
 				f.name, formatPercent(*f.utilization)),

@@ -150,7 +150,10 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 		}
 		switch m.assessment.AllPages = c == allPages; {
 		case s.lastHung.Load():
-			m.assessment.add(FaultHangs, s.severalHung.Load() && c != allPages && servesClass(compared, c))
+			// After a hang of all pages, it may be minutes until each class has had a request.
+			isOver := s.count(now.Add(-evidenceTime)) == 0 && !s.isOverdue(now) &&
+				m.hasServedPage(FromNanos(s.lastFailedAt.Load()))
+			m.assessment.add(FaultHangs, s.severalHung.Load() && c != allPages && servesClass(compared, c) && !isOver)
 		case c == allPages:
 			m.assessment.add(FaultErrors, s.count(now.Add(-evidenceTime)) > 0)
 		}

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"math"
 	"math/bits"
 	"time"
 )
@@ -27,6 +29,9 @@ type Traffic struct {
 	Abandoned uint32
 	// Hanging is the number of clients that are still waiting for a page because the farm hangs.
 	Hanging uint32
+	// FailedClients has a bit for each client that has recently had an error or abandoned a request,
+	// by a hash of its address. It is 0 if that is unknown, as for agents before 1.7.
+	FailedClients uint64
 }
 
 // Limits of a [Traffic].
@@ -61,6 +66,7 @@ type TrafficSum struct {
 	Waits            [WaitBuckets]float64
 	Abandoned        float64
 	Hanging          float64 // a number, not a rate
+	FailedClients    uint64  // has all bits if a front does not know its clients
 }
 
 // Add adds one front's traffic to the sum.
@@ -73,6 +79,9 @@ func (s *TrafficSum) Add(t *Traffic) {
 	s.Errors += each * float64(t.Errors)
 	s.Abandoned += each * float64(t.Abandoned)
 	s.Hanging += float64(t.Hanging)
+	if t.Errors > 0 || t.Abandoned > 0 {
+		s.FailedClients |= cmp.Or(t.FailedClients, math.MaxUint64)
+	}
 	for i, n := range &t.Waits {
 		s.Waits[i] += each * float64(n)
 	}

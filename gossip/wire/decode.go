@@ -153,6 +153,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	flags := r.u8()
 	n.TLS, n.Direct, n.ACME = flags&tlsBit != 0, flags&directBit != 0, flags&acmeBit != 0
 	n.Counts, n.Deploys = flags&reportsTrafficBit != 0, flags&deploysBit != 0
+	n.DiskFull = flags&diskFullBit != 0
 	n.ConfigHash = r.u64()
 	st := &n.Stats
 	st.CPUs = int(r.u16())

@@ -52,7 +52,8 @@
 //	40   1  state: 1 up, 2 draining, 3 leaving; readers treat any other value as draining
 //	41   1  lowest version that the agent supports, at least 1
 //	42   1  highest version
-//	43   1  flags: bit 0 TLS, bit 1 direct (announce-only), bit 2 ACME, bits 3 to 5 see below
+//	43   1  flags: bit 0 TLS, bit 1 direct (announce-only), bit 2 ACME, bits 3 to 5 see below,
+//	        bit 6 the disk is full
 //	44   8  hash of the configuration
 //	52   2  CPUs, at least 1
 //	54   8  speed of one CPU, metric
@@ -144,10 +145,12 @@
 //	   its status, or a word for the cause, string of at most 32 bytes
 //	8  bitmap of the non-empty buckets of [backhand/gossip/node.WaitBucket], bit 0 for the first
 //	   for each of those: requests whose time to the response headers fell into it, count
-//	   abandoned requests and hanging page loads, two counts; omitted if both are 0
+//	   abandoned requests and hanging page loads, two counts
+//	8  bitmap of the clients that have failed
 //
-// A record with an empty farm counts maintenance pages, and has their route in place of the member.
-// Releases up to 1.3 skip that record and the last two counts.
+// The last two lines are omitted from the end while they are 0. A record with an empty farm counts
+// maintenance pages, and has their route in place of the member. Releases up to 1.3 skip that
+// record and the two counts, and those up to 1.6 the bitmap of clients.
 //
 // Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
 // It is omitted from a part that a single farm fills.
@@ -166,8 +169,8 @@
 //	2  digest of the access rules that apply to it; 0 if there are none
 //
 // Type 8 holds at most 576 bytes with the node's state in deployments, which package
-// agent/internal/deploy/rollout defines. It is in any one part that has room, and is omitted if empty.
-// Agents that support it set bit 5 at offset 43 of the node block.
+// agent/internal/deploy/rollout defines. It is in any one part that has room, and is omitted if
+// empty. Agents that support it set bit 5 at offset 43 of the node block.
 //
 // Type 9 has digests of a load balancer's routes, in at most 700 bytes and in any one part that has
 // room. Its sites are divided into 64 buckets:

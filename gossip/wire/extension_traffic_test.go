@@ -30,7 +30,12 @@ func TestAbandonedRequestsAndMaintenancePages(t *testing.T) {
 	n := largestNode()
 	n.Traffic = []node.Traffic{sampleTraffic("web"), sampleTraffic("")}
 	n.Traffic[0].Abandoned, n.Traffic[0].Hanging = 200, 500
-	got := parseAllWithKeys(t, mustSeal(t, n, nil), nil).Traffic
+	n.Traffic[1].FailedClients, n.DiskFull = 1<<63|1, true
+	parsed := parseAllWithKeys(t, mustSeal(t, n, nil), nil)
+	if !parsed.DiskFull {
+		t.Error("the full disk is lost")
+	}
+	got := parsed.Traffic
 	if len(got) != 2 || !slices.Contains(got, n.Traffic[0]) || !slices.Contains(got, n.Traffic[1]) {
 		t.Errorf("got %+v, want %+v", got, n.Traffic)
 	}

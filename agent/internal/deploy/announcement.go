@@ -71,7 +71,7 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 		} else if h.farm != "" && h.Announce().Drains() {
 			m.outOfService[h.farm] = farmguard.DrainedReason
 		}
-		if failure := h.describeFailure(); failure != "" {
+		if failure := h.describeFailure(d.opt.Config().Node.Name); failure != "" {
 			m.failures = append(m.failures, failure)
 		}
 		waited := now.Sub(h.progressAt)

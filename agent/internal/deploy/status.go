@@ -31,10 +31,10 @@ func newFinding(problem, remedy string) status.Finding {
 }
 
 // describeFailure returns the problem for a finding, or "" unless the deployment stops others.
-func (h *deployment) describeFailure() string {
-	subject := "this host"
+func (h *deployment) describeFailure(host string) string {
+	subject := host
 	if h.farm != "" {
-		subject = "farm " + h.farm + " on this host"
+		subject = "farm " + h.farm + " on " + host
 	}
 	switch {
 	case h.IsActive():
@@ -55,8 +55,9 @@ func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 	info.Findings = slices.Concat(info.Findings, d.findStalls(now), d.findMixedReleases(s, now))
 	for _, failure := range d.announced.Load().failures {
 		info.Findings = append(info.Findings, newFinding(failure,
-			"run backhand deploy here to repair it or roll back, or run backhand undrain"))
+			"run backhand deploy on that host to repair it or roll back, or run backhand undrain"))
 	}
+	info.Releases = d.guard.Releases(s)
 	info.Note = strings.TrimSpace(info.Note + " " + describePendingVerdicts(s, now))
 	var failed, bad []string
 	for _, n := range s.Nodes {

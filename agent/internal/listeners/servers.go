@@ -22,7 +22,7 @@ type Servers struct {
 	component.Base
 	Ports    *Ports
 	New      func(proxy.ServerConfig) *proxy.Server
-	OnAccept func(from net.Addr) // called for each connection
+	OnAccept func(from, to net.Addr) // called for each connection
 	Log      *slog.Logger
 	Auto     AutoCertFunc
 	// ResetSecret returns the secret from which the keys for QUIC's stateless resets are derived.

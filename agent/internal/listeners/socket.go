@@ -15,7 +15,7 @@ import (
 // pausableListener is a net.Listener whose socket can be reopened without Accept failing.
 type pausableListener struct {
 	addr     net.Addr
-	onAccept func(from net.Addr) // optional; set before the first Accept
+	onAccept func(from, to net.Addr) // optional; set before the first Accept
 	state    atomic.Pointer[listenerState]
 	mu       sync.Mutex // serializes state changes
 }
@@ -71,7 +71,7 @@ func (s *pausableListener) Accept() (net.Conn, error) {
 			continue
 		}
 		if err == nil && s.onAccept != nil {
-			s.onAccept(conn.RemoteAddr())
+			s.onAccept(conn.RemoteAddr(), conn.LocalAddr())
 		}
 		return conn, err
 	}

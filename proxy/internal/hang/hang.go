@@ -209,6 +209,9 @@ func (h *Detector) confirm(now int32, d Departure) bool {
 	for _, p := range f.departures {
 		clients[p.client] = true
 	}
+	if d.IsPage && d.FarmStalled && d.Wait >= PagePatience { // on a quiet site, no other visitor may come
+		return true
+	}
 	// A service may have only one caller.
 	return len(clients) >= minClients || len(f.departures) == maxDepartures && d.FarmStalled
 }

@@ -81,6 +81,24 @@ func (t *Tracker) Record(now time.Time, farm string, r Request) {
 	t.farms[strings.Clone(farm)] = append(all[max(len(all)+1-maxRecords, 0):], r)
 }
 
+// IsMoving reports whether a farm's queue leads anywhere. It is false only if requests for pages
+// have ended in it, and none of the recent ones was served.
+func (t *Tracker) IsMoving(now time.Time, farm string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	hasPages := false
+	for _, r := range t.farms[farm] {
+		if r.Kind.IsFile || now.Sub(r.at) > memory {
+			continue
+		}
+		if r.Served {
+			return true
+		}
+		hasPages = true
+	}
+	return !hasPages
+}
+
 // Summary describes an overload. The zero value means none.
 type Summary struct {
 	Members []string // at which requests were delayed

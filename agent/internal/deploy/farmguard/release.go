@@ -6,6 +6,7 @@ import (
 
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 // VersionLabel is the label that a deployment sets.
@@ -17,6 +18,7 @@ const minFailures = 3
 // deployment is this agent's memory of a member's latest deployment.
 type deployment struct {
 	seenAt       time.Time // in any step
+	startedAt    time.Time // when it was first seen installing
 	installedAt  time.Time // when it was last seen installing; zero if never
 	judgedAt     time.Time // when its verdict was last seen pending
 	isInstalling bool
@@ -53,6 +55,9 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 	if beat.Step.IsInstalling() && (!d.isInstalling || beat.InPlace) {
 		m.Live.ForgetResults(now)
 	}
+	if beat.Step.IsInstalling() && !d.isInstalling {
+		d.startedAt = now
+	}
 	d.seenAt, d.isInstalling = now, beat.Step.IsInstalling()
 	switch version, _ := m.Label(VersionLabel); {
 	case !d.isInstalling:
@@ -63,6 +68,27 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 		d.installedAt, d.newVersion = now, ""
 	}
 	g.deployments[m.Key] = d
+}
+
+// Releases returns the deployments that the members in s have run within rollout.Probation.
+func (g *Guard) Releases(s *node.Snapshot) (all []status.Release) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.deployments) == 0 {
+		return nil
+	}
+	for _, f := range s.Farms {
+		for _, m := range f.Members {
+			if d := g.deployments[m.Key]; !d.installedAt.IsZero() {
+				r := status.Release{Farm: f.Name, Member: m.Name, Began: d.startedAt, Ended: d.installedAt}
+				if d.newVersion != "" && d.newVersion != d.oldVersion {
+					r.Version, r.Previous = d.newVersion, d.oldVersion
+				}
+				all = append(all, r)
+			}
+		}
+	}
+	return all
 }
 
 func (g *Guard) isOnProbation(m *node.Member, now time.Time) bool {

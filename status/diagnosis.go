@@ -1,0 +1,355 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/node"
+)
+
+// The values of [Cause.Diagnosis].
+const (
+	diagnosisHost        = "host"
+	diagnosisRelease     = "release"
+	diagnosisShared      = "shared"
+	diagnosisOverload    = "overload"
+	diagnosisMaintenance = "maintenance"
+	diagnosisUnclear     = "unclear"
+)
+
+const (
+	// releaseWindow is how long after a deployment a problem still counts as having begun with it.
+	releaseWindow = time.Minute
+	// Requests have risen above riseFactor times their usual rate, and are level up to levelFactor.
+	// rateNoise, per second, is added to both.
+	riseFactor, levelFactor, rateNoise = 1.4, 1.2, 0.5
+	// maxServingShare of failures lets a member count as serving, despite a broken page.
+	maxServingShare = 0.3
+	// outlierFactor is how many times more of its requests a member must fail to take the blame.
+	outlierFactor = 3
+)
+
+const unclearCause = "The cause is unclear"
+
+// Release is a recent deployment on one member.
+type Release struct {
+	Farm, Member string
+	// Version and Previous are the member's versions after and before it. Either may be empty.
+	Version, Previous string
+	Began, Ended      time.Time // from the start of its program until it returned to service
+}
+
+// onset is what was known when a farm's problem began. The zero value means no problem.
+type onset struct {
+	at        time.Time
+	usualRate float64 // of requests; valid if hasUsual is set
+	hasUsual  bool
+	releases  []Release // that it may have begun with
+}
+
+// diagnosis is the likely cause of a farm's problem.
+type diagnosis struct{ code, explanation, remedy string }
+
+// recordOnset keeps p.onset current. An outage or an overload begins a new problem, even if an
+// older one is open.
+func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
+	var severe, mild []time.Time
+	if overload := cs.findOverload(f); overload != nil {
+		severe = append(severe, overload.Since)
+		if cs.now.Sub(p.busyAt) <= errorGap { // a queue can take minutes to form
+			severe = append(severe, p.busySince)
+		}
+	}
+	if !p.outage.since.IsZero() {
+		severe = append(severe, p.outage.since)
+	}
+	if cs.now.Sub(p.failedAt) <= errorGap {
+		mild = append(mild, p.failingSince)
+	}
+	hasLost := false
+	for _, m := range f.members {
+		switch {
+		case m.condition == Lost && f.availableMembers == 0:
+			severe, hasLost = append(severe, m.conditionSince), true
+		case m.condition == Lost, m.condition == Failing:
+			mild, hasLost = append(mild, m.conditionSince), hasLost || m.condition == Lost
+		}
+	}
+	var at time.Time
+	switch {
+	case severe != nil:
+		at = slices.MinFunc(severe, time.Time.Compare)
+	case mild != nil:
+		at = slices.MaxFunc(mild, time.Time.Compare)
+	}
+	if at.IsZero() {
+		p.onset = onset{}
+	}
+	if at.IsZero() || at.Equal(p.onset.at) {
+		return
+	}
+	p.onset = onset{at: at}
+	p.onset.usualRate, p.onset.hasUsual = cs.usualRate(f, at, func(p historyPoint) float32 { return p.requests })
+	for _, r := range cs.info.Releases {
+		// On a quiet site, the first visit may come much later. Health checks do not wait for that.
+		isFirstVisit := !hasLost && !p.outage.since.IsZero() && p.outage.servedThen.Sub(r.Ended) <= releaseWindow
+		if r.Farm == f.name && !at.Before(r.Began) && (at.Sub(r.Ended) <= releaseWindow || isFirstVisit) {
+			p.onset.releases = append(p.onset.releases, r)
+		}
+	}
+}
+
+// findOverload returns the finding that a farm's queue is moving, or nil.
+func (cs *clusterStatus) findOverload(f *farmStatus) *Finding {
+	i := slices.IndexFunc(cs.info.Findings, func(o Finding) bool { return o.Kind == finding.Overload.Name && o.Subject == f.name })
+	if i < 0 {
+		return nil
+	}
+	return &cs.info.Findings[i]
+}
+
+// memberEvidence sorts the members in service by what they have shown since a problem began.
+type memberEvidence struct {
+	all     []*memberStatus
+	failing []*memberStatus // lost, or failing most of their requests
+	serving []*memberStatus
+	cutOff  int // of failing: no beats or connections arrive, which says nothing about the application
+}
+
+func (f *farmStatus) compareMembers(since time.Time) (e memberEvidence) {
+	for _, m := range f.members {
+		if m.condition == Aside || m.history == nil {
+			continue
+		}
+		e.all = append(e.all, m)
+		p := m.history
+		// An onset shows only once clients have waited, or earlier successes have faded.
+		wasAsked := p.askedAt.After(since.Add(-resultMemory))
+		switch {
+		case m.condition == Lost:
+			e.failing = append(e.failing, m)
+			if m.isCutOff() {
+				e.cutOff++
+			}
+		case !wasAsked:
+		case p.failedShare() >= outageShare, m.health.AllPages, m.isFailingAlone(), p.isUnanswered():
+			e.failing = append(e.failing, m)
+		case p.failedShare() <= maxServingShare && !p.servedAt.Before(since):
+			e.serving = append(e.serving, m)
+		}
+	}
+	return e
+}
+
+// diagnose returns the likely cause of a farm's problem. An overload stays the cause for a moment,
+// because its last errors outlast its queue.
+func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
+	if p := f.history; p != nil && cs.now.Sub(p.overloadedAt) <= errorGap {
+		return p.overload
+	}
+	return cs.diagnoseNow(f)
+}
+
+// diagnoseNow tells the causes apart. Where the evidence is unclear, it gives no advice.
+func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
+	p := f.history
+	if p == nil || p.onset.at.IsZero() {
+		return diagnosis{}
+	}
+	e, overload := f.compareMembers(p.onset.at), cs.findOverload(f)
+	hang, _ := cs.describeHang(f)
+	isOutage := !p.outage.since.IsZero() || f.availableMembers == 0
+	isLost := func(m *memberStatus) bool { return m.condition == Lost }
+	failsOnSomeHosts := slices.ContainsFunc(e.failing, e.standsOut) && overload == nil &&
+		(len(e.serving) > 0 || (!isOutage && hang == "" && slices.ContainsFunc(e.failing, isLost)))
+	rate := p.rate
+	hasRisen := p.onset.hasUsual && rate > riseFactor*p.onset.usualRate+rateNoise
+	isLevel := p.onset.hasUsual && rate <= levelFactor*p.onset.usualRate+rateNoise
+
+	switch releases := p.onset.releases; {
+	case len(e.all) == 0 || f.blamesNoMember():
+		return diagnosis{}
+	case failsOnSomeHosts:
+		releases = slices.DeleteFunc(slices.Clone(releases), func(r Release) bool {
+			return !slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return m.member.Name == r.Member && !m.isCutOff() })
+		})
+		if len(releases) > 0 {
+			return diagnoseRelease(releases, false)
+		}
+		return diagnoseHosts(e.failing)
+	case e.cutOff > 0 && e.cutOff == len(e.failing) && overload == nil:
+		return diagnosis{} // their cause has the remedy
+	case f.isInMaintenance():
+		return diagnosis{
+			diagnosisMaintenance, "The application of " + sanitize(f.name) + " answers with 503 everywhere, as in maintenance",
+			"end the maintenance mode when you are done; if there is none, check that the application runs",
+		}
+	case overload != nil && cs.now.Sub(p.downAt) <= errorGap: // it may be the backlog of that outage
+		return diagnosis{}
+	case overload != nil && (hasRisen || !p.onset.hasUsual):
+		return diagnosis{diagnosisOverload, "This is an overload: " + newFinding(*overload).problemText(), sanitize(overload.Remedy)}
+	case len(releases) > 0:
+		hasRelease := func(m *memberStatus) bool {
+			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
+		}
+		return diagnoseRelease(releases, slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return !hasRelease(m) }))
+	case overload != nil && isLevel:
+		return diagnoseShared(f, e.all, "slow")
+	case overload != nil, hasRisen:
+		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
+			formatRate(p.onset.usualRate), formatRate(rate))
+		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
+	case (isOutage || hang != "") && len(e.serving) == 0 && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff):
+		return diagnoseShared(f, e.all, "failing")
+	case p.failedAt.Before(cs.now.Add(-errorGap)) && !isOutage:
+		return diagnosis{}
+	}
+	return diagnosis{code: diagnosisUnclear, explanation: unclearCause + "; backhand errors lists the failed requests"}
+}
+
+// blamesNoMember reports whether all errors are the load balancers' own, such as those of an
+// authentication service, while members are available.
+func (f *farmStatus) blamesNoMember() bool {
+	return f.availableMembers > 0 && f.hasOwnError && !f.hasMemberError
+}
+
+// isInMaintenance reports whether the application itself sends 503 for its check, or for all pages.
+func (f *farmStatus) isInMaintenance() bool {
+	if slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance }) {
+		return true
+	}
+	return !f.history.outage.since.IsZero() && f.history.sendsOnly503
+}
+
+func diagnoseHosts(failing []*memberStatus) diagnosis {
+	first := failing[0]
+	subject := trackedCause{}.withMembers(failing).subjectText()
+	explanation := "Only " + subject + " is affected, and the others serve"
+	if len(failing) > 1 {
+		explanation = "Only " + subject + " are affected, and the others serve"
+	}
+	if first.hasFullDisk() {
+		return diagnosis{
+			diagnosisHost, explanation + "; the disk of " + shortenName(sanitize(first.member.Name)) + " is full",
+			"free disk space there, and restart the application if it does not recover",
+		}
+	}
+	return diagnosis{diagnosisHost, explanation, first.describeRemedy()}
+}
+
+// diagnoseRelease blames the releases. hitsOthers says that hosts without them fail too.
+func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
+	first := slices.MinFunc(releases, func(a, b Release) int { return a.Began.Compare(b.Began) })
+	var names []string
+	for _, r := range releases[:min(len(releases), maxNamedMembers)] {
+		names = append(names, shortenName(sanitize(r.Member)))
+	}
+	hosts := Cause{Members: names, More: len(releases) - len(names)}.subjectText()
+	d := diagnosis{
+		code:        diagnosisRelease,
+		explanation: "This began with the deployment of " + cmp.Or(sanitize(first.Version), "a release") + " on " + hosts,
+		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(sanitize(first.Previous), "the previous version"),
+	}
+	if hitsOthers {
+		d.explanation += ", and the other hosts fail too"
+		d.remedy = "check what the hosts share, such as the database; if the release has changed it, " +
+			"undo that and " + d.remedy
+	}
+	return d
+}
+
+// diagnoseShared blames what the members have in common. state is "failing" or "slow".
+func diagnoseShared(f *farmStatus, all []*memberStatus, state string) diagnosis {
+	const without = ", without a deployment or a rise in requests"
+	name := sanitize(f.name)
+	d := diagnosis{diagnosisShared, "All hosts of " + name + " are " + state + without, "check what they share, such as the database"}
+	if len(all) == 1 {
+		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state + without, "check the application and its database"}
+	}
+	if full := slices.DeleteFunc(slices.Clone(all), func(m *memberStatus) bool { return !m.hasFullDisk() }); len(full) > 0 {
+		d.explanation += "; the disk of " + trackedCause{}.withMembers(full).subjectText() + " is full"
+		d.remedy = "free disk space, and " + d.remedy
+	}
+	return d
+}
+
+// isCutOff reports whether the member's beats or connections fail. An agent would report a broken
+// application in its beats.
+func (m *memberStatus) isCutOff() bool {
+	return m.state() == Stale || (m.state() == Unreachable && m.member.Answers())
+}
+
+// isFailingAlone reports whether balancing has found that others serve what the member does not.
+func (m *memberStatus) isFailingAlone() bool {
+	isDemoted := m.condition == Failing && !m.member.Demoted.IsZero()
+	return isDemoted || (m.health.State == node.HealthFailing && m.health.Has(node.FaultHangs))
+}
+
+// isStillFailing is isFailingAlone without the members that serve again. Their demotion lasts until
+// each class has had a trial request.
+func (m *memberStatus) isStillFailing() bool {
+	p := m.history
+	hasRecovered := p != nil && m.health.Faults == node.FaultErrors && m.errorRate == 0 && p.servedAt.After(p.failedAt)
+	return m.isFailingAlone() && !hasRecovered
+}
+
+// standsOut reports whether a failing member does clearly worse than the others. With a page that
+// is broken everywhere, some member fails most by chance.
+func (e memberEvidence) standsOut(m *memberStatus) bool {
+	if m.condition == Lost || m.history.isUnanswered() || m.health.Has(node.FaultHangs|node.FaultRejections) {
+		return true
+	}
+	return !slices.ContainsFunc(e.serving, func(o *memberStatus) bool {
+		return outlierFactor*o.history.failedShare() > m.history.failedShare()
+	})
+}
+
+func (m *memberStatus) hasFullDisk() bool {
+	return m.member.Node != nil && m.member.Node.DiskFull && !m.isCutOff()
+}
+
+// describeRemedy returns the advice for a member that fails while others serve.
+func (m *memberStatus) describeRemedy() string {
+	name := shortenName(sanitize(m.member.Name))
+	switch {
+	case m.state() == Stale:
+		return "start the host and its agent; if it is gone for good, run backhand forget " + name
+	case m.isCutOff():
+		return "run backhand doctor, and check the network and the firewalls between the hosts"
+	}
+	return "check the web server and the application's log on " + name
+}
+
+// explainCauses adds the diagnosis and the alerts to the causes of one farm.
+func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
+	f.diagnosis = cs.diagnose(f)
+	lead := -1
+	for i := range causes {
+		c := &causes[i]
+		cs.setAlert(f, c)
+		isAbout := c.kind != causeClosedFarm && (c.kind < causeNearCapacity || cs.findOverload(f) != nil)
+		if isAbout && (lead < 0 || cmp.Or(cmp.Compare(causes[lead].Level, c.Level), cmp.Compare(c.kind, causes[lead].kind)) < 0) {
+			lead = i
+		}
+	}
+	// A farm whose requests succeed despite its checks has that in its finding.
+	if lead < 0 || (causes[lead].kind == causeNoMemberAvailable && causes[lead].Level < LevelErrors) {
+		f.diagnosis = diagnosis{}
+	}
+	if d := f.diagnosis; d.code != "" {
+		c := &causes[lead]
+		c.Diagnosis, c.Explanation, c.Remedy = d.code, d.explanation, d.remedy
+	}
+}
+
+// removeSymptoms removes the findings that would send the operator after the wrong cause.
+func (cs *clusterStatus) removeSymptoms(all []Finding) []Finding {
+	return slices.DeleteFunc(all, func(o Finding) bool {
+		return finding.ByName(o.Kind).IsSymptom && slices.ContainsFunc(cs.farms, func(f *farmStatus) bool {
+			return f.name == o.Subject && f.diagnosis.code == diagnosisShared
+		})
+	})
+}
