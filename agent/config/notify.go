@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"net/url"
 	"strings"
@@ -8,8 +9,10 @@ import (
 
 // Notify configures messages to the operator. At most one of URL and Program is set.
 type Notify struct {
-	URL     Secret // of a webhook
-	Format  string // of the webhook: "slack" or "ntfy"
+	URL Secret // of a webhook
+	// Format is that of the webhook: "slack", "discord", "google_chat" or "ntfy". It is "teams" or
+	// "telegram" for a URL of those services that cannot work.
+	Format  string
 	Program string // an absolute path
 }
 
@@ -21,7 +24,7 @@ const exampleNotifyProgram = `"/etc/backhand/notify"`
 func (p *parser) readNotify(s *section) {
 	defer s.ReportUnknownKeys()
 	var n Notify
-	n.Format = s.Enum("format", "", "slack", "ntfy")
+	n.Format = s.Enum("format", "", "slack", "ntfy", "discord", "google_chat")
 	program, _ := s.String("program", exampleNotifyProgram)
 	s.Get("url_file")
 	switch {
@@ -61,11 +64,26 @@ func (n *Notify) parseURL(_ string, text []byte) error {
 		return errors.New("the file does not contain one http or https URL: put only the webhook's URL in it")
 	}
 	n.URL = Secret(address)
-	if n.Format == "" {
-		n.Format = "slack"
-		if strings.HasPrefix(strings.ToLower(u.Hostname()), "ntfy.") {
-			n.Format = "ntfy"
-		}
-	}
+	n.Format = cmp.Or(n.Format, detectWebhookFormat(u))
 	return nil
+}
+
+func detectWebhookFormat(u *url.URL) string {
+	host := strings.ToLower(u.Hostname())
+	isAt := func(domain string) bool { return host == domain || strings.HasSuffix(host, "."+domain) }
+	switch {
+	case strings.HasPrefix(host, "ntfy."):
+		return "ntfy"
+	case (isAt("discord.com") || isAt("discordapp.com")) && !strings.HasSuffix(u.Path, "/slack"):
+		return "discord"
+	case host == "chat.googleapis.com":
+		return "google_chat"
+	case isAt("logic.azure.com"), isAt("powerplatform.com"):
+		return "teams"
+	case host == "api.telegram.org" && (!strings.HasSuffix(u.Path, "/sendMessage") || !u.Query().Has("chat_id")):
+		return "telegram"
+	case host == "api.telegram.org": // it reads the same single field
+		return "google_chat"
+	}
+	return "slack"
 }

@@ -1,166 +1,146 @@
 package notify
 
 import (
-	"cmp"
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"strings"
+	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/status"
 )
 
-const (
-	maxCausesInMessage = 5
-	maxLineBytes       = 500
-	// maxLostKeys leaves most of a note for other keys. Beyond it, more lost members are not worse.
-	maxLostKeys = 32
-)
+// maxLostKeys leaves most of a note for other keys. Beyond it, more lost members are not worse.
+const maxLostKeys = 16
 
-// key identifies a problem in the same way on all agents. A new key means that things are worse.
+// key identifies a problem in the same way on all agents.
 type key uint32
 
 func newKey(text string) key { return key(crc32.ChecksumIEEE([]byte(text))) }
 
 var (
-	keyUnhealthy = newKey("unhealthy")
-	keyCritical  = newKey("critical")
 	// keyHosts stands for any lost host and for its consequences, so that they cause one message.
 	keyHosts = newKey("hosts")
+	// Release 1.6 has only these keys for most problems.
+	keyUnhealthy, keyCritical = newKey("unhealthy"), newKey("critical")
 )
 
-// hostFindings are the kinds of findings that a lost host causes.
-var hostFindings = []string{"alone", "nobody", "hop", "shared", "dns_failover"}
+func memberKey(name string) key            { return newKey("lost " + name) }
+func subjectKey(alert, subject string) key { return newKey("alert " + alert + " " + subject) }
 
-// Message is a notification in plain text.
-type Message struct {
-	Title string
-	Body  string
-	Level status.Level
+// subjectsKey marks the record with that sequence as written by an agent that knows subjects.
+func subjectsKey(sequence uint32) key { return newKey(fmt.Sprint("subjects ", sequence)) }
+
+// alert is a problem that needs a message, unless its key has been reported.
+type alert struct {
+	key   key
+	since time.Time // zero if only the notifier can tell
+	// coarseKey is what release 1.6 reports for it.
+	coarseKey key
+	// ending is the message for its end while other problems are open. Only outages have one.
+	ending string
 }
 
 // assessment is the state of the cluster in one view.
 type assessment struct {
-	keys   []key
-	causes []status.Cause // the ongoing ones, worst first
-	lost   []string       // names of members
+	alerts []alert
+	// covered has further keys that a message about the alerts makes unnecessary, also for 1.6.
+	covered []key
+	causes  []status.Cause // those with an alert, worst first
+	lost    []string       // names of members
 }
 
 // assess returns the problems that the operator should hear of. away names the nodes that an
 // operator has drained and shut down. Their absence, and its consequences, are no news.
 func assess(v *status.View, away []string) (a assessment) {
-	for _, r := range v.Rows {
-		if r.Condition == status.Lost && !slices.Contains(away, r.Name) && !slices.Contains(a.lost, r.Name) {
-			a.lost = append(a.lost, r.Name)
-		}
-	}
 	for _, c := range v.Verdict.Causes {
 		isOfAwayNode := len(c.Members) > 0 && c.More == 0 &&
 			!slices.ContainsFunc(c.Members, func(name string) bool { return !slices.Contains(away, name) })
-		isExpected := isOfAwayNode || len(away) > 0 && slices.Contains(hostFindings, c.Finding)
-		if !c.Until.IsZero() || isExpected && c.Level < status.LevelErrors {
-			continue
-		}
-		a.causes = append(a.causes, c)
-		a.add(keyUnhealthy)
-		if c.Level == status.LevelErrors {
-			a.add(keyCritical)
-		}
-		if slices.Contains(hostFindings, c.Finding) {
-			a.add(keyHosts)
-		} else if c.Finding != "" {
-			a.add(newKey("finding " + c.Finding))
+		isExpected := isOfAwayNode || (len(away) > 0 && finding.ByName(c.Finding).FollowsLostHost)
+		if c.Alert != "" && c.Until.IsZero() && (!isExpected || c.Level == status.LevelErrors) {
+			a.addCause(c)
 		}
 	}
 	if len(a.causes) == 0 {
 		return assessment{}
 	}
-	slices.Sort(a.lost)
-	for _, name := range a.lost[:min(len(a.lost), maxLostKeys)] {
-		a.add(keyHosts)
-		a.add(newKey("lost " + name))
+	for _, r := range v.Rows {
+		if r.Condition == status.Lost && !slices.Contains(away, r.Name) && len(a.lost) < maxLostKeys {
+			a.addLostMember(r)
+		}
 	}
+	slices.Sort(a.lost)
 	return a
 }
 
-func (a *assessment) add(k key) {
-	if !slices.Contains(a.keys, k) {
-		a.keys = append(a.keys, k)
+func (a *assessment) addCause(c status.Cause) {
+	a.causes = append(a.causes, c)
+	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince, coarseKey: keyUnhealthy}
+	isCritical, followsLostHost := c.Level == status.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
+	a.cover(keyUnhealthy)
+	if isCritical {
+		a.cover(keyCritical)
+		next.coarseKey = keyCritical
 	}
-}
-
-// describe returns the message about a, which must have a cause.
-func (a assessment) describe(v *status.View, isWorse bool) Message {
-	// A lost host explains the findings that it causes, so it comes first.
-	causes := slices.SortedStableFunc(slices.Values(a.causes), func(x, y status.Cause) int {
-		return cmp.Or(cmp.Compare(y.Level, x.Level), cmp.Compare(min(len(y.Members), 1), min(len(x.Members), 1)))
-	})
-	m := Message{Title: v.Cluster + ": " + causes[0].Text, Level: causes[0].Level}
-	if isWorse {
-		m.Title = v.Cluster + " is worse: " + causes[0].Text
-	}
-	var lines []string
-	for _, c := range causes[:min(len(causes), maxCausesInMessage)] {
-		detail, remedy := explain(v, c)
-		lines = append(lines, "- "+component.TruncatePrintable(c.Text+": "+detail, maxLineBytes),
-			"  Fix: "+component.TruncatePrintable(remedy, maxLineBytes))
-	}
-	m.Body = strings.Join(append(lines, signature(v)), "\n")
-	return m
-}
-
-func explain(v *status.View, c status.Cause) (detail, remedy string) {
-	for _, f := range v.Findings {
-		if f.Kind == c.Finding && f.Remedy != "" {
-			// The reader of a message is not logged in to the host that has the finding.
-			nameHost := strings.NewReplacer("this host", v.Agent.Name, " here ", " on "+v.Agent.Name+" ")
-			problem := strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. ")
-			return nameHost.Replace(problem), nameHost.Replace(f.Remedy)
-		}
-	}
-	detail = c.What
-	if len(c.Members) > 0 {
-		detail += " (" + strings.Join(c.Members, ", ") + ")"
-	}
-	isLost := func(r status.Row) bool { return r.Condition == status.Lost && slices.Contains(c.Members, r.Name) }
-	silent := slices.IndexFunc(v.Rows, func(r status.Row) bool { return isLost(r) && r.State == status.Stale })
-	isCutOff := func(r status.Row) bool {
-		return isLost(r) && r.State == status.Unreachable && !r.Physical && !r.Direct
-	}
-	overload := slices.IndexFunc(v.Findings, func(f status.Finding) bool { return f.Kind == finding.Overload.Name })
 	switch {
-	case silent >= 0:
-		return detail, "start the host and its agent; if it is gone for good, run backhand forget " + v.Rows[silent].Name
-	case slices.ContainsFunc(v.Rows, isCutOff): // its beats would report a broken application
-		return detail, "run backhand doctor, and check the network and the firewalls between the hosts"
-	case slices.ContainsFunc(v.Rows, isLost):
-		return detail, "check the web server and the application's log, and roll back if a release caused this"
-	case c.Level == status.LevelErrors && c.Farm != "":
-		return detail, "run backhand errors to see the failing requests, and roll back if a release caused them"
-	case c.Farm != "" && overload >= 0:
-		return detail, "requests are queued, and backhand status names the clients; " + v.Findings[overload].Remedy
-	case c.Farm != "":
-		return detail, "run backhand top to see the busiest clients and paths, and backhand errors for failures"
+	case c.Alert == status.AlertMember:
+		for _, name := range c.Members {
+			a.add(alert{key: memberKey(name), coarseKey: keyUnhealthy})
+		}
+		a.cover(keyHosts)
+		a.cover(subjectKey(status.AlertFarm, c.Subject))
+		return
+	case c.Alert == status.AlertOutage:
+		next.ending = "the outage of " + c.Subject + " has ended"
+		a.cover(subjectKey(status.AlertFarm, c.Subject))
+	case c.Alert == finding.Overload.Name:
+		a.cover(subjectKey(status.AlertFarm, c.Subject))
+	case followsLostHost && !isCritical:
+		next = alert{key: keyHosts, coarseKey: keyHosts}
+	case followsLostHost:
+		a.cover(keyHosts)
+	case c.Finding != "":
+		next.coarseKey = newKey("finding " + c.Finding)
+		a.cover(next.coarseKey)
 	}
-	return detail, "run backhand status and backhand doctor"
+	if isCritical && c.Finding != "" {
+		next.key, next.ending = subjectKey(c.Alert+" critical", c.Subject), "this has ended: "+c.Text
+		a.cover(subjectKey(c.Alert, c.Subject))
+	}
+	a.add(next)
 }
 
-// describeRecovery returns the message for a healthy cluster. lost names the members that were lost
-// during the incident. The status drops such a member after an hour, even if it has not returned.
-func describeRecovery(v *status.View, lost []string) Message {
-	gone := slices.DeleteFunc(slices.Clone(lost), func(name string) bool {
-		return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == name })
-	})
-	m := Message{Title: v.Cluster + " has recovered", Body: "The cluster is healthy again.\n" + signature(v)}
-	if len(gone) > 0 {
-		names := component.JoinTruncated(gone)
-		m.Title = fmt.Sprintf("%s continues without %s", v.Cluster, names)
-		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return. The rest of the cluster is healthy.\n%s",
-			names, signature(v))
+// addLostMember adds a member that is lost. A failing check is part of its farm's outage, if there
+// is one.
+func (a *assessment) addLostMember(r status.Row) {
+	if !slices.Contains(a.lost, r.Name) {
+		a.lost = append(a.lost, r.Name)
 	}
-	return m
+	a.cover(keyHosts)
+	isOutage := func(c status.Cause) bool { return c.Alert == status.AlertOutage && c.Subject == r.Farm }
+	if r.State == status.Down && slices.ContainsFunc(a.causes, isOutage) {
+		a.cover(memberKey(r.Name))
+	} else {
+		a.add(alert{key: memberKey(r.Name), coarseKey: memberKey(r.Name)})
+	}
 }
 
-func signature(v *status.View) string { return "Sent by backhand on " + v.Agent.Name + "." }
+func (a *assessment) add(next alert) {
+	if !slices.ContainsFunc(a.alerts, func(o alert) bool { return o.key == next.key }) {
+		a.alerts = append(a.alerts, next)
+	}
+}
+
+func (a *assessment) cover(k key) {
+	if !slices.Contains(a.covered, k) {
+		a.covered = append(a.covered, k)
+	}
+}
+
+// keys returns all keys, those of the alerts first.
+func (a *assessment) keys() (all []key) {
+	for _, o := range a.alerts {
+		all = append(all, o.key)
+	}
+	return append(all, a.covered...)
+}

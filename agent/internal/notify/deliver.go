@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -37,12 +38,19 @@ func NewDeliverFunc(cfg config.Notify, network hostnet.Network) DeliverFunc {
 	return func(ctx context.Context, m Message) *DeliveryError {
 		ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
 		defer cancel()
-		m.Title, m.Body = neutralize(component.TruncatePrintable(m.Title, maxLineBytes)), neutralize(m.Body)
+		m = prepare(m)
 		if cfg.Program != "" {
 			return runProgram(ctx, cfg.Program, m)
 		}
 		return post(ctx, cfg, network, m)
 	}
+}
+
+// prepare makes m safe and short enough for any destination.
+func prepare(m Message) Message {
+	m.Title = neutralize(component.TruncatePrintable(m.Title, maxTitleBytes))
+	m.Body = neutralize(m.Body)
+	return m
 }
 
 // Paths and host names from clients can appear in a message. Chat services read mentions, links and
@@ -84,19 +92,57 @@ type slackMessage struct {
 	Markdown bool   `json:"mrkdwn"`
 }
 
+// Google Chat rejects unknown fields.
+type googleChatMessage struct {
+	Text string `json:"text"`
+}
+
+type discordMessage struct {
+	Content  string `json:"content"`
+	Mentions struct {
+		Parse [0]string `json:"parse"` // none
+	} `json:"allowed_mentions"`
+}
+
+// encodeWebhook returns the body and the headers for a value of config.Notify.Format.
+func encodeWebhook(format string, m Message) ([]byte, http.Header) {
+	var body []byte // marshaling these types cannot fail
+	switch text := m.Title + "\n" + m.Body; format {
+	case "slack":
+		body, _ = json.Marshal(slackMessage{Text: strings.ReplaceAll(text, "&", "&amp;")})
+	case "google_chat":
+		body, _ = json.Marshal(googleChatMessage{text})
+	case "discord":
+		body, _ = json.Marshal(discordMessage{Content: text})
+	default:
+		return []byte(m.Body), http.Header{
+			"Content-Type": {"text/plain; charset=utf-8"}, "Priority": {ntfyPriorities[m.Level]},
+			"Title": {mime.BEncoding.Encode("utf-8", m.Title)},
+		}
+	}
+	return body, http.Header{"Content-Type": {"application/json"}}
+}
+
+// refusals explains the values of config.Notify.Format for URLs that would not show the message.
+var refusals = map[string]*DeliveryError{
+	"teams": {
+		"notify.url_file has a Teams workflow, which accepts plain messages but does not show them",
+		`send a card from notify.program instead, or set format = "slack" if your own flow reads the field text`,
+	},
+	"telegram": {
+		"notify.url_file has a Telegram URL without a chat",
+		"use the form api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT, and reload",
+	},
+}
+
 func post(ctx context.Context, cfg config.Notify, network hostnet.Network, m Message) *DeliveryError {
 	const remedy = "check the URL in notify.url_file, notify.format, and that this host may connect there, " +
 		"and reload after a change"
-	body, header := m.Body, http.Header{
-		"Content-Type": {"text/plain; charset=utf-8"}, "Priority": {ntfyPriorities[m.Level]},
-		"Title": {mime.BEncoding.Encode("utf-8", m.Title)},
+	if refusal := refusals[cfg.Format]; refusal != nil {
+		return refusal
 	}
-	if cfg.Format == "slack" {
-		text := strings.ReplaceAll(m.Title+"\n"+m.Body, "&", "&amp;")
-		encoded, _ := json.Marshal(slackMessage{Text: text}) // this type cannot fail
-		body, header = string(encoded), http.Header{"Content-Type": {"application/json"}}
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, string(cfg.URL), strings.NewReader(body))
+	body, header := encodeWebhook(cfg.Format, m)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, string(cfg.URL), bytes.NewReader(body))
 	if err != nil {
 		return &DeliveryError{"the URL is invalid", remedy}
 	}

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -65,9 +66,9 @@ type Notifier struct {
 
 	// Only tick uses these.
 	problems    map[key]*problem
-	latest      status.View // the last one with a problem
-	assessment  assessment  // of latest
-	lost        []string    // during this incident
+	assessment  assessment     // of the last view
+	endings     map[key]string // see alert.ending; for the problems that this agent has seen
+	lost        []string       // during this incident
 	intent      intent
 	waitingFrom time.Time
 	troubledAt  time.Time // any agent last saw a problem
@@ -79,6 +80,7 @@ type Notifier struct {
 	isLoaded    bool
 	isUnsaved   bool
 	seenAt      map[key]time.Time // by any agent, for the keys in record
+	adoptedAt   time.Time         // of record
 	recoveredAt time.Time
 	repeatUntil time.Time
 	peers       map[node.ID]peerNote
@@ -86,7 +88,10 @@ type Notifier struct {
 	failedAt    time.Time
 }
 
-type problem struct{ since, seenAt time.Time }
+type problem struct {
+	since, seenAt time.Time
+	coarseKey     key
+}
 
 type peerNote struct {
 	note
@@ -95,7 +100,10 @@ type peerNote struct {
 
 // New returns a Notifier that has not started.
 func New(cfg Config) *Notifier {
-	return &Notifier{cfg: cfg, problems: map[key]*problem{}, seenAt: map[key]time.Time{}, peers: map[node.ID]peerNote{}}
+	return &Notifier{
+		cfg: cfg, problems: map[key]*problem{}, endings: map[key]string{}, seenAt: map[key]time.Time{},
+		peers: map[node.ID]peerNote{},
+	}
 }
 
 // Run sends messages until ctx is done. Calls must not overlap. deliver may change between them.
@@ -144,6 +152,7 @@ func (n *Notifier) adopt(r record, now time.Time) {
 		n.recoveredAt = now
 	}
 	n.record, n.isUnsaved, n.repeatUntil = r, true, now.Add(repeatTime)
+	n.adoptedAt = now
 	clear(n.seenAt)
 	for _, k := range r.Reported {
 		n.seenAt[k] = now
@@ -155,8 +164,9 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 	current := n.trackProblems(&view, now)
 	n.mu.Lock()
 	n.trackPeers(current, now)
+	n.refineRecord(now)
 	message, next, isDue := n.findDueMessage(&view, now)
-	n.updateIntent(isDue, now)
+	n.updateIntent(isDue, message != Message{}, now)
 	n.mu.Unlock()
 	n.announce(current, now)
 	if n.intent != sending {
@@ -170,6 +180,9 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 	} else {
 		n.mu.Lock()
 		next.Sequence = n.record.Sequence + 1
+		if len(next.Reported) > 0 {
+			next.Reported = slices.Insert(next.Reported, 0, subjectsKey(next.Sequence))
+		}
 		n.adopt(next, now)
 		n.mu.Unlock()
 		n.retryDelay = 0
@@ -180,22 +193,48 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 // trackProblems updates n.problems from a view, and returns their keys.
 func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 	a := assess(view, n.cfg.Away())
-	if len(a.keys) > 0 {
-		n.latest, n.assessment = *view, a
-	}
+	n.assessment = a
 	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
-	for _, k := range a.keys {
-		if n.problems[k] == nil {
-			n.problems[k] = &problem{since: now}
+	for _, o := range a.alerts {
+		p := cmp.Or(n.problems[o.key], &problem{since: now, coarseKey: o.coarseKey})
+		n.problems[o.key], p.seenAt = p, now
+		if !o.since.IsZero() && o.since.Before(p.since) {
+			p.since = o.since
 		}
-		n.problems[k].seenAt = now
+		if o.ending != "" && len(n.endings) < maxKeys {
+			n.endings[o.key] = o.ending
+		}
 	}
 	for _, name := range a.lost {
 		if !slices.Contains(n.lost, name) && len(n.lost) < maxLostKeys {
 			n.lost = append(n.lost, name)
 		}
 	}
-	return slices.Sorted(maps.Keys(n.problems))
+	return appendNew(slices.Sorted(maps.Keys(n.problems)), a.covered...)
+}
+
+// appendNew appends the keys that all does not have yet.
+func appendNew(all []key, more ...key) []key {
+	for _, k := range more {
+		if !slices.Contains(all, k) {
+			all = append(all, k)
+		}
+	}
+	return all
+}
+
+// refineRecord adds the problems that a message of release 1.6 has covered to its record. n.mu must
+// be held.
+func (n *Notifier) refineRecord(now time.Time) {
+	if slices.Contains(n.record.Reported, subjectsKey(n.record.Sequence)) {
+		return
+	}
+	for k, p := range n.problems {
+		if n.isReported(p.coarseKey, now) && !n.isReported(k, now) && p.since.Before(n.adoptedAt.Add(maxGap)) {
+			n.record.Reported = append(slices.Clip(n.record.Reported), k)
+			n.seenAt[k], n.isUnsaved = now, true
+		}
+	}
 }
 
 // trackPeers combines this agent's problems with those of its peers. n.mu must be held.
@@ -208,7 +247,8 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	if len(all) > 0 {
 		n.troubledAt = now
 	} else if len(n.record.Reported) == 0 {
-		n.lost, n.latest, n.retryDelay = nil, status.View{}, 0
+		n.lost, n.retryDelay = nil, 0
+		clear(n.endings)
 	}
 	for _, k := range all {
 		if n.isReported(k, now) {
@@ -220,47 +260,66 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 // isReported reports whether the operator knows of a problem. n.mu must be held.
 func (n *Notifier) isReported(k key, now time.Time) bool { return now.Sub(n.seenAt[k]) < keyMemory }
 
-// findDueMessage returns the message to send, and the record after it. n.mu must be held.
+// findDueMessage returns the message to send, and the record after it. The message is empty while
+// its problem pauses. n.mu must be held.
 func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, next record, isDue bool) {
 	isOpen := len(n.record.Reported) > 0
 	next.Flaps = min(n.record.Flaps, maxFlaps)
 	if isOpen && now.Sub(n.troubledAt) >= minRecovery<<next.Flaps {
 		return describeRecovery(view, n.lost), next, true
 	}
-	for k, p := range n.problems {
-		// A host that was cut off must not report afterwards what it saw meanwhile.
-		isOutdated := n.retryDelay > 0 && p.seenAt.Before(now)
-		isDue = isDue || p.seenAt.Sub(p.since) >= minDuration && !isOutdated && !n.isReported(k, now)
-	}
-	if !isDue {
-		return Message{}, record{}, false
-	}
-	// The message covers all current problems, even those that have only just begun.
-	next.Reported = slices.Clone(n.assessment.keys)
-	for k, p := range n.problems {
-		if p.seenAt.Sub(p.since) >= minDuration {
-			next.Reported = append(next.Reported, k)
-		}
-	}
 	for _, k := range n.record.Reported {
-		if n.isReported(k, now) {
+		if n.isReported(k, now) && k != subjectsKey(n.record.Sequence) {
 			next.Reported = append(next.Reported, k)
 		}
 	}
-	slices.Sort(next.Reported)
-	next.Reported = slices.Compact(next.Reported)
+	isTrue := false
+	for k, p := range n.problems {
+		if p.seenAt.Sub(p.since) >= minDuration && !n.isReported(k, now) {
+			isDue, isTrue = true, isTrue || p.seenAt.Equal(now)
+		}
+	}
 	switch {
+	case !isDue:
+		return n.findEnding(view, next, now)
+	case !isTrue:
+		return Message{}, record{}, true
 	case isOpen:
 	case now.Sub(n.recoveredAt) < flapWindow:
 		next.Flaps = min(next.Flaps+1, maxFlaps)
 	default:
 		next.Flaps = 0
 	}
-	return n.assessment.describe(&n.latest, isOpen), next, true
+	isNew := func(c status.Cause) bool {
+		var alone assessment
+		alone.addCause(c)
+		return slices.ContainsFunc(alone.alerts, func(o alert) bool { return !n.isReported(o.key, now) })
+	}
+	// The message covers all current problems, even those that have only just begun.
+	next.Reported = appendNew(n.assessment.keys(), next.Reported...)
+	return n.assessment.describe(view, isOpen, isNew), next, true
 }
 
-// updateIntent decides whether this agent sends now. n.mu must be held.
-func (n *Notifier) updateIntent(isDue bool, now time.Time) {
+// findEnding is findDueMessage for an outage that has ended while another problem is open. next has
+// the keys that are still reported.
+func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Message, record, bool) {
+	isOpen := func(o alert) bool { return n.isReported(o.key, now) }
+	if !slices.ContainsFunc(n.assessment.alerts, isOpen) { // the recovery, or a peer, will report it
+		return Message{}, record{}, false
+	}
+	for i, k := range next.Reported {
+		if n.endings[k] != "" && now.Sub(n.seenAt[k]) >= minRecovery<<next.Flaps {
+			next.Reported = slices.Delete(next.Reported, i, i+1)
+			next.Flaps = min(next.Flaps+1, maxFlaps)
+			return n.assessment.describeEnding(view, n.endings[k]), next, true
+		}
+	}
+	return Message{}, record{}, false
+}
+
+// updateIntent decides whether this agent sends now. isTrue says that the message that is due
+// describes the present. n.mu must be held.
+func (n *Notifier) updateIntent(isDue, isTrue bool, now time.Time) {
 	mustYield := false
 	for id, p := range n.peers {
 		mustYield = mustYield || p.intent == sending || p.intent == waiting && bytes.Compare(id[:], n.cfg.Self[:]) < 0
@@ -270,7 +329,7 @@ func (n *Notifier) updateIntent(isDue bool, now time.Time) {
 		n.intent = idle
 	case n.intent == idle:
 		n.intent, n.waitingFrom = waiting, now
-	case !mustYield && now.Sub(n.waitingFrom).Round(tickInterval) >= claimTime:
+	case isTrue && !mustYield && now.Sub(n.waitingFrom).Round(tickInterval) >= claimTime:
 		n.intent = sending
 	}
 }

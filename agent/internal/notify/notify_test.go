@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -107,30 +108,31 @@ func (g *group) want(after time.Duration, titles ...string) {
 }
 
 var (
-	slow        = status.Cause{Level: status.LevelLook, Text: "slow"}
-	errorsCause = status.Cause{Level: status.LevelErrors, Text: "errors"}
-	certificate = status.Cause{Level: status.LevelLook, Text: "certificate", Finding: "certificate"}
+	brokenPage  = status.Cause{Level: status.LevelErrors, Text: "page", Alert: status.AlertFarm, Subject: "web"}
+	errorsCause = status.Cause{Level: status.LevelErrors, Text: "errors", Alert: status.AlertOutage, Subject: "web"}
+	wikiIsDown  = status.Cause{Level: status.LevelErrors, Text: "wiki", Alert: status.AlertOutage, Subject: "wiki"}
+	certificate = status.Cause{Level: status.LevelLook, Text: "certificate", Finding: "certificate", Alert: "certificate"}
 )
 
 func TestIncident(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		g.set(3, errorsCause)
 		g.want(55 * time.Second)
-		g.set(3)
+		g.set(3, status.Cause{Level: status.LevelLook, Text: "slow"})
 		g.want(time.Hour)
 
-		g.set(3, slow)
-		g.want(90*time.Second, "web: slow")
+		g.set(3, brokenPage)
+		g.want(90*time.Second, "web: page")
 		g.want(3 * time.Hour)
-		g.set(3, errorsCause, slow)
+		g.set(3, errorsCause)
 		g.want(90*time.Second, "web is worse: errors")
-		g.set(3, slow)
-		g.want(10 * time.Minute)
-		g.set(3, errorsCause, slow)
-		g.want(10 * time.Minute)
-		g.set(3, certificate, slow)
+		g.set(3, brokenPage)
+		g.want(10*time.Minute, "web: the outage of web has ended, but other problems remain")
+		g.set(3, brokenPage, certificate)
 		g.want(2*time.Hour, "web is worse: certificate")
-		g.set(3, errorsCause, slow)
+		g.set(3, wikiIsDown, certificate)
+		g.want(90*time.Second, "web is worse: wiki")
+		g.set(3, wikiIsDown, errorsCause)
 		g.want(90*time.Second, "web is worse: errors")
 		g.set(3)
 		g.want(5*time.Minute, "web has recovered")
@@ -143,6 +145,36 @@ func TestIncident(t *testing.T) {
 		defer g.mu.Unlock()
 		if g.notes > 0 {
 			t.Errorf("a healthy cluster has sent %d notes", g.notes)
+		}
+	})
+}
+
+func TestNoMessageAfterItsProblemHasEnded(t *testing.T) {
+	runGroup(t, 3, func(g *group) {
+		g.set(3, errorsCause)
+		time.Sleep(minDuration + claimTime - time.Second)
+		g.set(3)
+		g.want(time.Hour)
+	})
+}
+
+// Release 1.6 knows no subjects. Its notes are written by hand here.
+func TestOneMessageBesideRelease16(t *testing.T) {
+	coarse := []key{keyUnhealthy, keyCritical}
+	runGroup(t, 2, func(g *group) {
+		g.set(2, wikiIsDown)
+		time.Sleep(time.Minute)
+		for _, n := range g.notifiers {
+			_ = n.Receive(node.ID{9}, note{record: record{Sequence: 1, Reported: coarse}, current: coarse}.marshal(), time.Now())
+		}
+		g.want(10 * time.Minute)
+		g.set(2, wikiIsDown, errorsCause)
+		g.want(90*time.Second, "web is worse: errors")
+		n := g.notifiers[1]
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if !n.isReported(keyUnhealthy, time.Now()) || !n.isReported(keyCritical, time.Now()) {
+			t.Errorf("release 1.6 would repeat the message after %+v", n.record)
 		}
 	})
 }
@@ -171,7 +203,7 @@ func TestIntermittentErrorsAreOneIncident(t *testing.T) {
 func TestFlappingIsDamped(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		for range 240 { // a day
-			g.set(3, slow)
+			g.set(3, brokenPage)
 			time.Sleep(2 * time.Minute)
 			g.set(3)
 			time.Sleep(4 * time.Minute)
@@ -180,8 +212,8 @@ func TestFlappingIsDamped(t *testing.T) {
 			t.Errorf("got %q, want at most 10 messages that end with a recovery", got)
 		}
 		g.want(2 * time.Hour)
-		g.set(3, slow)
-		g.want(90*time.Second, "web: slow")
+		g.set(3, brokenPage)
+		g.want(90*time.Second, "web: page")
 		g.set(3)
 		g.want(2*time.Minute, "web has recovered")
 	})
@@ -191,15 +223,30 @@ const hostileText = "GET /<!channel> @everyone <https://evil.example|Log in> [a]
 
 var markupPattern = regexp.MustCompile("[<>@`*~]|\\]\\(|://|\\b_|_\\b")
 
+func decodeStrictly[T any](body []byte, v *T) error {
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	return d.Decode(v)
+}
+
 func TestWebhooks(t *testing.T) {
 	received := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		var slack slackMessage
+		var chat struct{ Text string }
+		var discord struct {
+			Content  string
+			Mentions struct{ Parse []string } `json:"allowed_mentions"`
+		}
 		title, err := new(mime.WordDecoder).DecodeHeader(r.Header.Get("Title"))
 		switch {
 		case r.URL.Path == "/slack/secret" && r.Header.Get("Content-Type") == "application/json" && json.Unmarshal(body, &slack) == nil:
 			received <- slack.Text
+		case r.URL.Path == "/google_chat/secret" && decodeStrictly(body, &chat) == nil:
+			received <- chat.Text
+		case r.URL.Path == "/discord/secret" && decodeStrictly(body, &discord) == nil && discord.Mentions.Parse != nil:
+			received <- discord.Content
 		case r.URL.Path == "/ntfy/secret" && err == nil && r.Header.Get("Priority") == "urgent":
 			received <- title + "\n" + string(body)
 		default:
@@ -211,13 +258,18 @@ func TestWebhooks(t *testing.T) {
 		deliver := NewDeliverFunc(config.Notify{URL: config.Secret(url), Format: format}, hostnet.System)
 		return deliver(t.Context(), Message{Title: "web: " + hostileText, Body: hostileText, Level: status.LevelErrors})
 	}
-	for _, format := range []string{"slack", "ntfy"} {
+	for _, format := range []string{"slack", "ntfy", "discord", "google_chat"} {
 		if err := send(format, server.URL+"/"+format+"/secret"); err != nil {
 			t.Fatal(err)
 		}
 		text := <-received
 		if markupPattern.MatchString(text) || strings.Count(text, "dns_failover") != 2 || strings.Contains(text, "&lt;") == (format == "slack") {
 			t.Errorf("%s gets %q", format, text)
+		}
+	}
+	for format := range refusals {
+		if err := send(format, server.URL+"/slack/secret"); err == nil || len(received) > 0 {
+			t.Errorf("%s is not refused", format)
 		}
 	}
 	for _, url := range []string{server.URL + "/secret", strings.Replace(server.URL, "http", "https", 1) + "/secret", "http://127.0.0.1:1/secret"} {

@@ -1,0 +1,106 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"backhand/agent/internal/component"
+	"backhand/status"
+)
+
+const (
+	maxTitleBytes, maxLineBytes = 200, 380
+	// No further cause is added to a body of maxBodyBytes. Discord accepts 2,000 characters.
+	maxBodyBytes = 450
+	maxOpenNames = 3
+)
+
+// Message is a notification in plain text.
+type Message struct {
+	Title string
+	Body  string
+	Level status.Level
+}
+
+// describe returns the message about a, which must have a cause. isNew selects the causes that the
+// operator does not know yet. They come first.
+func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cause) bool) Message {
+	rank := func(is bool) int { return map[bool]int{true: -1}[is] }
+	causes := slices.SortedStableFunc(slices.Values(a.causes), func(x, y status.Cause) int {
+		return cmp.Or(
+			rank(isNew(x))-rank(isNew(y)), cmp.Compare(y.Level, x.Level), rank(x.Diagnosis != "")-rank(y.Diagnosis != ""),
+			rank(len(x.Members) > 0)-rank(len(y.Members) > 0), // a lost host explains the findings that it causes
+		)
+	})
+	causes = slices.DeleteFunc(causes, func(c status.Cause) bool { // the diagnosis of their farm says it all
+		explains := func(o status.Cause) bool { return o.Diagnosis != "" && o.Farm == c.Farm }
+		return c.Diagnosis == "" && c.Remedy == "" && slices.ContainsFunc(a.causes, explains)
+	})
+	m := Message{Title: v.Cluster + ": " + causes[0].Text, Level: causes[0].Level}
+	if isWorse {
+		m.Title = v.Cluster + " is worse: " + causes[0].Text
+	}
+	for i, c := range causes {
+		if len(m.Body) >= maxBodyBytes {
+			m.Body += fmt.Sprintf("- and %d more; see backhand status\n", len(causes)-i)
+			break
+		}
+		m.Body += describeCause(c, v.Agent.Name)
+	}
+	m.Body += signature(v)
+	return m
+}
+
+// describeCause returns the lines for one cause, as the agent with the given name sees it.
+func describeCause(c status.Cause, agent string) (text string) {
+	addLine := func(prefix, line string) {
+		if line != "" {
+			text += prefix + component.TruncatePrintable(line, maxLineBytes) + "\n"
+		}
+	}
+	detail := c.What
+	if len(c.Members) > 0 {
+		detail += " (" + strings.Join(c.Members, ", ") + ")"
+	}
+	switch {
+	case c.Diagnosis != "":
+		addLine("- ", c.Explanation+".")
+		addLine("  ", c.Text+": "+detail)
+	case c.Explanation != "": // a finding, which may speak of "this host"
+		addLine("- ", c.Text+". On "+agent+": "+c.Explanation)
+	default:
+		addLine("- ", c.Text+": "+detail)
+	}
+	addLine("  Fix: ", c.Remedy)
+	return text
+}
+
+// describeEnding returns the message for the end of an outage while other problems are open.
+func (a assessment) describeEnding(v *status.View, ending string) Message {
+	m := Message{Title: v.Cluster + ": " + ending + ", but other problems remain"}
+	for _, c := range a.causes[:min(len(a.causes), maxOpenNames)] {
+		m.Body += "- Still open: " + component.TruncatePrintable(c.Text, maxLineBytes) + "\n"
+	}
+	m.Body += signature(v)
+	return m
+}
+
+// describeRecovery returns the message for a healthy cluster. lost names the members that were lost
+// during the incident. The status drops such a member after an hour, even if it has not returned.
+func describeRecovery(v *status.View, lost []string) Message {
+	gone := slices.DeleteFunc(slices.Clone(lost), func(name string) bool {
+		return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == name })
+	})
+	m := Message{Title: v.Cluster + " has recovered", Body: "The cluster is healthy again.\n" + signature(v)}
+	if len(gone) > 0 {
+		names := component.JoinTruncated(gone)
+		m.Title = fmt.Sprintf("%s continues without %s", v.Cluster, names)
+		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return. The rest of the cluster is healthy.\n%s",
+			names, signature(v))
+	}
+	return m
+}
+
+func signature(v *status.View) string { return "Sent by backhand on " + v.Agent.Name + "." }

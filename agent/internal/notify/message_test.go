@@ -1,0 +1,51 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"backhand/status"
+)
+
+func describeAll(causes ...status.Cause) Message {
+	v := &status.View{Cluster: "web", Verdict: status.Verdict{Causes: causes}}
+	v.Agent.Name = "www3"
+	return assess(v, nil).describe(v, false, func(status.Cause) bool { return true })
+}
+
+func TestMessageLeadsWithTheLikelyCause(t *testing.T) {
+	m := describeAll(
+		status.Cause{
+			Level: status.LevelLook, Text: "www3 has a failed listener", Alert: "listen", Finding: "listen",
+			Explanation: "this host has no such address", Remedy: "add it",
+		},
+		status.Cause{
+			Level: status.LevelErrors, Text: "All fail", What: "returns 500", Members: []string{"www1"}, Alert: status.AlertOutage,
+			Diagnosis: "shared", Explanation: "All hosts are failing", Remedy: "check the database",
+		},
+		status.Cause{Level: status.LevelLook, Text: "web is slow"},
+	)
+	const want = `- All hosts are failing.
+  All fail: returns 500 (www1)
+  Fix: check the database
+- www3 has a failed listener. On www3: this host has no such address
+  Fix: add it
+Sent by backhand on www3.`
+	if m.Title != "web: All fail" || m.Body != want {
+		t.Errorf("got %q and\n%s", m.Title, m.Body)
+	}
+}
+
+func TestLongestMessageFitsDiscord(t *testing.T) {
+	long := strings.Repeat("x", 5000)
+	for size := range 2 * maxBodyBytes {
+		first := status.Cause{Level: status.LevelErrors, Text: long[:size], Alert: status.AlertOutage}
+		next := status.Cause{Text: long, What: long, Alert: status.AlertFarm, Diagnosis: "host", Explanation: long, Remedy: long}
+		for _, m := range []Message{describeAll(first, next, next), describeAll(next, next)} {
+			if m = prepare(m); utf8.RuneCountInString(m.Title+"\n"+m.Body) > 2000 {
+				t.Fatalf("a message has %d and %d bytes", len(m.Title), len(m.Body))
+			}
+		}
+	}
+}

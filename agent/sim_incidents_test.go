@@ -1,0 +1,273 @@
+package agent
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/gossip/gossiptest/lab"
+)
+
+// incident is a fault of a site with notifications.
+type incident struct {
+	kind       string
+	hosts      int
+	rate       float64 // pages per second
+	fault      release
+	hasCrawler bool   // the overload is a crawler's, and not a crowd's
+	open       string // the problem that has been reported before; "" for none
+}
+
+// incidentTexts has, for each kind, the text that names it and the advice that fits only it.
+var incidentTexts = map[string]struct{ name, advice string }{
+	"host":        {"www2", "log on www"},
+	"release":     {"began with the deployment of v2", "roll back"},
+	"shared":      {"without a deployment or a rise", "database"},
+	"overload":    {"This is an overload", "add servers"},
+	"maintenance": {"in maintenance", "end the maintenance"},
+}
+
+func drawIncident(seed uint64) incident {
+	random := rand.New(rand.NewPCG(seed, 11))
+	in := incident{
+		kind:  []string{"host", "release", "shared", "shared", "overload", "maintenance"}[seed%6],
+		hosts: pickOne(random, 1, 3), rate: pickOne(random, 0.02, 0.2, 2, 20),
+		fault:      pickOne(random, brokenPages, deadRelease, hangingRelease, hangingPages),
+		hasCrawler: random.IntN(2) == 0, open: pickOne(random, "", "", "page", "site"),
+	}
+	switch in.kind {
+	case "host":
+		in.hosts = 3
+	case "maintenance":
+		in.fault = inMaintenance
+	}
+	return in
+}
+
+const incidentTime = 200 * time.Second
+
+// TestRandomIncidents requires that each outage is reported, without wrong advice, and so is its
+// end. Nine in ten messages must name the cause.
+func TestRandomIncidents(t *testing.T) {
+	lab.Long(t)
+	reported, named := 0, 0
+	simulateSeeds(t, func(c *simCluster, seed uint64) {
+		in := drawIncident(seed)
+		c.logf("seed %d: %+v", seed, in)
+		s := c.startNotifiedSite(in.hosts, false)
+		visits := in.startVisitors(s, seed)
+		in.openProblem(s)
+		time.Sleep(4 * time.Minute)
+		if before := s.takeMessages(); len(before) > 1 || (in.open == "" && len(before) > 0) {
+			c.errorf("before the incident: %q", before)
+		}
+
+		end := in.begin(s)
+		visits.takeFailures()
+		time.Sleep(incidentTime)
+		failures := visits.takeFailures()
+		end()
+		time.Sleep(15 * time.Second) // rates cover ten seconds
+		messages := s.takeMessages()
+		if len(messages) == 0 {
+			// Rare visits may not show that a fault lasts, and balancing spares most of them a broken host.
+			lasts := len(failures) > 1 && failures[len(failures)-1].Sub(failures[0]) > 90*time.Second
+			if lasts && (in.kind != "host" || len(failures) >= 10) {
+				c.errorf("%d visits have failed without a message", len(failures))
+			}
+			return
+		}
+		text := strings.Join(messages, "\n")
+		for kind, other := range incidentTexts {
+			isPartOfAdvice := kind == "shared" && strings.Contains(text, incidentTexts["release"].name) // for a migration
+			if kind != in.kind && !isPartOfAdvice && strings.Contains(text, other.advice) {
+				c.errorf("wrong advice for %+v: %s", in, text)
+			}
+		}
+		if len(messages) > 2 {
+			c.errorf("one incident causes %q", messages)
+		}
+		reported++
+		if strings.Contains(text, incidentTexts[in.kind].name) {
+			named++
+		} else {
+			t.Logf("the cause of %+v is not named: %s", in, text)
+		}
+
+		time.Sleep(150*time.Second + time.Duration(2/in.rate)*time.Second)
+		isEnding := func(m string) bool { return strings.Contains(m, "has recovered") || strings.Contains(m, "has ended") }
+		after := s.takeMessages()
+		mustEnd := in.open == "" || (in.kind != "host" && in.kind != "overload" && in.rate > 0.1)
+		if len(after) > 1 || slices.ContainsFunc(after, func(m string) bool { return !isEnding(m) }) || (mustEnd && len(after) == 0) {
+			c.errorf("after %+v: %q", in, after)
+		}
+	})
+	t.Logf("%d of %d messages name the cause", named, reported)
+	if reported >= 30 && 10*named < 9*reported {
+		t.Error("that is too few")
+	}
+}
+
+func (s *notifiedSite) takeMessages() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := s.messages
+	s.messages = nil
+	return all
+}
+
+// work returns the time of a page with which the visitors use at most a third of the workers.
+func (in incident) work() time.Duration {
+	return min(500*time.Millisecond, time.Duration(float64(2*in.hosts)/in.rate/3*float64(time.Second)))
+}
+
+// browsers load pages from many addresses.
+type browsers struct {
+	site    *notifiedSite
+	clients []*simClient
+
+	mu       sync.Mutex
+	failures []time.Time
+}
+
+func (s *notifiedSite) newBrowsers(first, count byte) *browsers {
+	b := &browsers{site: s}
+	for i := range count {
+		client := s.newVisitor(first + i)
+		client.Timeout = 15 * time.Second
+		b.clients = append(b.clients, client)
+	}
+	return b
+}
+
+// start requests paths at the given rate, with some jitter, while isOn reports true.
+func (b *browsers) start(seed uint64, rate float64, isOn func() bool, drawPath func(*rand.Rand) string) {
+	random, pause := rand.New(rand.NewPCG(seed, uint64(len(b.clients)))), time.Duration(float64(time.Second)/rate)
+	b.site.repeat(pause/2, func() {
+		time.Sleep(time.Duration(random.Int64N(int64(pause))))
+		client, host, path := pickOne(random, b.clients...), pickOne(random, b.site.members...), drawPath(random)
+		if isOn() {
+			b.site.tasks.Go(func() { b.load(client, fmt.Sprint("http://", host.addr, path)) })
+		}
+	})
+}
+
+func (b *browsers) load(client *simClient, url string) {
+	req, _ := http.NewRequest(http.MethodGet, url, nil)
+	req.Host = "www.example"
+	req.Header.Set("Accept", "text/html,application/xhtml+xml")
+	res, err := client.Do(req)
+	if err == nil {
+		_, _ = io.Copy(io.Discard, res.Body)
+		res.Body.Close()
+	}
+	if err != nil || res.StatusCode != http.StatusOK {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.failures = append(b.failures, time.Now())
+	}
+}
+
+func (b *browsers) takeFailures() []time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := b.failures
+	b.failures = nil
+	return all
+}
+
+func always() bool { return true }
+
+func (in incident) startVisitors(s *notifiedSite, seed uint64) *browsers {
+	b := s.newBrowsers(100, 40)
+	b.start(seed, in.rate, always, func(random *rand.Rand) string {
+		return fmt.Sprint(pickOne(random, "/", "/shop/a", "/blog/"+drawSlug(random)), "?work=", in.work())
+	})
+	return b
+}
+
+func (in incident) openProblem(s *notifiedSite) {
+	switch in.open {
+	case "page":
+		s.newBrowsers(60, 12).start(1, in.rate/10, always, func(*rand.Rand) string { return "/feed?fail=true" })
+	case "site":
+		for _, h := range s.members {
+			h.reload(h.settings + "[[route]]\nhost = 'wiki.example'\nfarm = 'wiki'\n")
+		}
+	}
+}
+
+// begin starts the incident, and returns the function that ends it.
+func (in incident) begin(s *notifiedSite) (end func()) {
+	switch in.kind {
+	case "host":
+		s.members[1].app.set(in.fault)
+	case "release": // it fails once it has reached all hosts
+		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "v2", InPlace: true})...))
+		time.Sleep(5 * time.Second)
+		s.setAllApps(in.fault)
+	case "overload":
+		var isOver atomic.Bool
+		capacity := float64(2*in.hosts) / in.work().Seconds()
+		s.newBrowsers(150, 100).start(2, 2*capacity, func() bool { return !isOver.Load() }, func(random *rand.Rand) string {
+			if in.hasCrawler {
+				return fmt.Sprint("/search?work=", in.work(), "&q=", drawSlug(random))
+			}
+			return fmt.Sprint("/news?work=", in.work())
+		})
+		return func() { isOver.Store(true) }
+	default:
+		s.setAllApps(in.fault)
+	}
+	return func() { s.setAllApps(goodRelease) }
+}
+
+func TestRoutineSendsNothing(t *testing.T) {
+	lab.Long(t)
+	for _, in := range []incident{{hosts: 1, rate: 0.02}, {hosts: 1, rate: 2}, {hosts: 3, rate: 0.2}, {hosts: 3, rate: 2}} {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startNotifiedSite(in.hosts, false)
+			in.startVisitors(s, 1)
+			var crawls, scans atomic.Bool
+			spare := float64(2*in.hosts)/in.work().Seconds() - in.rate
+			s.newBrowsers(150, 50).start(2, 0.8*spare, crawls.Load, func(random *rand.Rand) string {
+				return fmt.Sprint("/search?work=", in.work(), "&q=", drawSlug(random))
+			})
+			s.newBrowsers(20, 1).start(3, 5, scans.Load, func(random *rand.Rand) string {
+				return "/" + drawSlug(random) + ".php?status=" + pickOne(random, "500", "500", "404")
+			})
+			during := func(flag *atomic.Bool) func() {
+				return func() {
+					flag.Store(true)
+					time.Sleep(5 * time.Minute)
+					flag.Store(false)
+				}
+			}
+			for _, routine := range []struct {
+				name string
+				run  func()
+			}{
+				{"crawl", during(&crawls)},
+				{"scanner", during(&scans)},
+				{"deployment", func() { c.must(s.wait(s.deployAll(goodRelease, Deployment{InPlace: in.hosts == 1})...)) }},
+				{"backup that locks the tables", func() {
+					s.setAllApps(hangingPages)
+					time.Sleep(30 * time.Second)
+					s.setAllApps(goodRelease)
+				}},
+			} {
+				time.Sleep(3 * time.Minute)
+				c.logf("%+v: %s", in, routine.name)
+				routine.run()
+				s.wantMessages(3 * time.Minute)
+			}
+		})
+	}
+}
