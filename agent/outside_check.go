@@ -20,7 +20,7 @@ import (
 	"backhand/status"
 )
 
-const publishedAddressesFile = "published.json"
+const publishedAddressesFile, publishedNamesFile = "published.json", "published_names.json"
 
 // outsideCheck is the component that checks the site's names as a visitor sees them. It also
 // responds to the probes of other agents.
@@ -37,10 +37,12 @@ type outsideCheck struct {
 func (a *Agent) newOutsideCheck() *outsideCheck {
 	return &outsideCheck{agent: a, seed: maphash.MakeSeed(), checker: outside.New(outside.Config{
 		Dial: a.network.Dial, LocalAddrs: a.network.LocalAddrs, LookUp: net.DefaultResolver.LookupNetIP,
-		Listed:     a.dnsFailover.Listed,
-		FindNode:   a.findLiveNode,
-		Remembered: statedir.ReadJSON[[]netip.Addr](a.state, publishedAddressesFile),
-		Remember:   func(addrs []netip.Addr) { statedir.SaveJSON(a.state, publishedAddressesFile, addrs) },
+		Listed:          a.dnsFailover.Listed,
+		FindNode:        a.findLiveNode,
+		Remembered:      statedir.ReadJSON[[]netip.Addr](a.state, publishedAddressesFile),
+		Remember:        func(addrs []netip.Addr) { statedir.SaveJSON(a.state, publishedAddressesFile, addrs) },
+		RememberedNames: statedir.ReadJSON[[]string](a.state, publishedNamesFile),
+		RememberNames:   func(names []string) { statedir.SaveJSON(a.state, publishedNamesFile, names) },
 	})}
 }
 

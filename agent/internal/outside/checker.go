@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/internal/component"
@@ -60,6 +61,9 @@ type Config struct {
 	Remembered []netip.Addr
 	// Remember stores the published addresses at which agents of this site have responded.
 	Remember func([]netip.Addr)
+	// RememberedNames and RememberNames do the same for the names that have led to an agent.
+	RememberedNames []string
+	RememberNames   func([]string)
 }
 
 // Settings holds the reloadable settings. Without names, the Checker does nothing.
@@ -81,12 +85,18 @@ type Checker struct {
 	checkMu   component.Mutex // held during a check
 	nextCheck time.Time       // see waitForTurn
 
+	port atomic.Uint32 // Settings.Port
+	// visitedAt is when another host last connected to that port, by IP version; see node.Nanos.
+	visitedAt [2]atomic.Int64
+
 	mu           sync.Mutex
 	settings     *Settings
 	names        map[string]*nameResult
 	ours         []netip.Addr             // oldest first
 	silentSince  map[netip.Addr]time.Time // of dead addresses; one response clears them for all names
 	changedAt    time.Time                // the last Recheck or new fault
+	requestedAt  time.Time                // the last Recheck
+	ourNames     []string                 // that have led to an agent
 	hasReadDNS   bool
 	isDNSBlocked bool // no lookup has succeeded, and the last one timed out
 }
@@ -107,6 +117,7 @@ type address struct {
 	evidence
 	host        string // the node's name, if known
 	isListed    bool
+	isLocal     bool // the probe never left this host
 	state       state
 	faultySince time.Time // zero without a fault
 	checkedAt   time.Time
@@ -116,7 +127,7 @@ type address struct {
 func New(cfg Config) *Checker {
 	return &Checker{
 		cfg: cfg, process: rand.Text()[:8], wake: make(chan struct{}, 1), settings: &Settings{},
-		ours: cfg.Remembered, silentSince: map[netip.Addr]time.Time{},
+		ours: cfg.Remembered, ourNames: cfg.RememberedNames, silentSince: map[netip.Addr]time.Time{},
 	}
 }
 
@@ -128,12 +139,13 @@ func (c *Checker) Configure(s Settings) {
 	c.mu.Lock()
 	names := make(map[string]*nameResult, len(s.Names))
 	for _, name := range s.Names {
-		names[name] = &nameResult{zone: s.NewZone(name)}
+		names[name] = &nameResult{zone: s.NewZone(name), hadOurs: slices.Contains(c.ourNames, name)}
 		if old := c.names[name]; old != nil {
 			names[name].addresses, names[name].hadOurs = old.addresses, old.hadOurs
 		}
 	}
 	c.settings, c.names = &s, names
+	c.port.Store(uint32(s.Port))
 	c.mu.Unlock()
 	c.Recheck()
 }
@@ -143,6 +155,7 @@ func (c *Checker) Recheck() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.changedAt = time.Now()
+	c.requestedAt = c.changedAt
 	for _, r := range c.names {
 		if r.dueAt.After(c.changedAt) {
 			r.dueAt = c.changedAt
@@ -229,6 +242,7 @@ func (c *Checker) check(ctx context.Context, name string) (result nameResult, ok
 	addrs, err := r.zone.Read(lookupCtx)
 	cancel()
 	result.addresses, result.err = c.contactAll(ctx, s, name, addrs[:min(len(addrs), maxAddressesPerName)]), err
+	result.hadOurs = r.hadOurs
 	c.addEvidence(ctx, s, &result)
 	result.hadOurs = r.hadOurs || slices.ContainsFunc(result.addresses, address.isOurs)
 	result.hasVanished = result.hadOurs && err == nil && len(addrs) == 0
@@ -253,7 +267,8 @@ func (c *Checker) contactAll(ctx context.Context, s *Settings, name string, addr
 		} else if addr.IsGlobalUnicast() { // a zone's owner must not reach services on loopback
 			wg.Go(func() {
 				a.contact = c.contactAddress(ctx, s, name, addr)
-				a.isSelf = a.isSelf || slices.Contains(local, addr)
+				a.isLocal = slices.Contains(local, addr)
+				a.isSelf = a.isSelf || a.isLocal
 			})
 		}
 	}
@@ -278,11 +293,13 @@ func (c *Checker) addEvidence(ctx context.Context, s *Settings, r *nameResult) {
 	}
 	c.mu.Unlock()
 	local, hasOurs := c.cfg.LocalAddrs(), slices.ContainsFunc(r.addresses, address.isOurs)
+	hasProxy := slices.ContainsFunc(r.addresses, func(a address) bool { return a.hasCertificate })
 	reachesServers := map[bool]bool{} // by Is4
 	for i := range r.addresses {
 		a := &r.addresses[i]
 		is4 := a.addr.Is4()
 		a.usesTLS, a.usesStandardPort, a.hasOurs = s.TLS, s.Port == httpPort || s.Port == httpsPort, hasOurs
+		a.hasMoved = r.hadOurs && !hasOurs && !hasProxy
 		a.reachesOthers = slices.ContainsFunc(r.addresses, func(o address) bool {
 			return o.addr.Is4() == is4 && o.Kind != Silent && !o.isSelf
 		})
@@ -291,7 +308,7 @@ func (c *Checker) addEvidence(ctx context.Context, s *Settings, r *nameResult) {
 		}
 		a.hasRoute = a.isSelf || a.reachesOthers || reachesServers[is4]
 		a.isNotSelf = slices.ContainsFunc(self, func(o netip.Addr) bool { return o.Is4() == is4 }) ||
-			len(self) > 0 && HasPublicAddr(local, a.addr)
+			((len(self) > 0 || a.hasMoved) && !a.isSelf && HasPublicAddr(local, a.addr))
 		var isFault bool
 		a.state, isFault = judge(a.evidence)
 		a.checkedAt = time.Now()
@@ -334,6 +351,10 @@ func (c *Checker) record(name string, old, r *nameResult) {
 		c.names[name] = r
 	}
 	c.updateMemory(r)
+	if r.hadOurs && !slices.Contains(c.ourNames, name) {
+		c.ourNames = slices.DeleteFunc(append(c.ourNames, name), func(name string) bool { return c.names[name] == nil })
+		c.cfg.RememberNames(c.ourNames)
+	}
 	c.wakeLoop() // the check may have come from TestChallenge
 }
 

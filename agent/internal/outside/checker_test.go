@@ -2,6 +2,7 @@ package outside
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -171,5 +172,52 @@ func TestFaultFromAChallengeTestIsConfirmed(t *testing.T) {
 		w.set(other, off)
 		w.TestChallenge(w.t.Context(), site, "token", "token.key")
 		w.wantFinding(30*time.Second, "does not respond")
+	})
+}
+
+// publish replaces the name's addresses.
+func (w *world) publish(servers addrs) {
+	for addr, s := range servers {
+		w.set(addr, s)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.layout.published = servers
+}
+
+func TestNameThatLeavesTheAgents(t *testing.T) {
+	for s, want := range map[server]string{off: "correct the record", parked: "domain has not expired", cdn: "", botFilter: ""} {
+		for _, restarts := range []bool{false, true} {
+			runWorld(t, layout{local: own, published: addrs{own: self}}, []string{site}, func(w *world) {
+				w.wantFinding(time.Minute, "")
+				w.publish(addrs{other: s})
+				if restarts {
+					w.start([]string{site})
+				}
+				w.wantFinding(routineInterval+time.Minute, want)
+				w.publish(addrs{own: self})
+				w.wantFinding(routineInterval+time.Minute, "")
+			})
+		}
+	}
+}
+
+func TestOnlyAnotherHostShowsThatThePortIsOpen(t *testing.T) {
+	runWorld(t, layout{local: own, published: addrs{own: self}}, []string{site}, func(w *world) {
+		for _, step := range []struct {
+			from string
+			port int
+			want state
+		}{{own, httpsPort, stateUnknown}, {other, httpPort, stateUnknown}, {other, httpsPort, stateServing}} {
+			time.Sleep(time.Minute)
+			w.RecordConn(&net.TCPAddr{IP: net.ParseIP(step.from)}, &net.TCPAddr{IP: net.ParseIP(own), Port: step.port})
+			if got := w.status().DNSAddresses[0].State; got != string(step.want) {
+				t.Errorf("after %+v, the address is %s", step, got)
+			}
+		}
+		w.wantFinding(visitMemory, "")
+		if got := w.Diagnose(w.t.Context()); len(got) != 1 || got[0].State != doctor.Note {
+			t.Errorf("without visits, doctor says %+v", got)
+		}
 	})
 }

@@ -34,6 +34,7 @@ func (c *Checker) contactAddress(ctx context.Context, s *Settings, name string, 
 			continue
 		}
 		if r := probe(port, port == httpsPort); r.isHTTP() {
+			r.hasCertificate = r.hasCertificate || result.hasCertificate
 			result = contact{Response: r, onOtherPort: true}
 		}
 	}

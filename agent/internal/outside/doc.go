@@ -10,6 +10,7 @@
 //	contact.go   the probes that one address gets
 //	judge.go     the state of an address, as a pure function of the evidence
 //	checker.go   when names are checked, and the results
+//	visits.go    the connections that show that this host's own port is open
 //	challenge.go the test of an ACME challenge before an order
 //	report.go    findings, status and the result for 'backhand doctor'
 package outside

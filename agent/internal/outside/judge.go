@@ -26,7 +26,10 @@ type evidence struct {
 
 	usesTLS, usesStandardPort bool // the main listener
 	hasOurs                   bool // some address of the name leads to an agent of this site
-	reachesOthers             bool // another host responds over this IP version
+	// hasMoved is set if the name has led to an agent before, and now has neither an agent nor
+	// another server with a certificate at any address.
+	hasMoved      bool
+	reachesOthers bool // another host responds over this IP version
 	// hasRoute is set if this host reaches other hosts over this IP version. isNotSelf is set if it
 	// knows that the address is not its own behind NAT. Only a silent address needs them.
 	hasRoute, isNotSelf bool
@@ -57,6 +60,8 @@ func judge(e evidence) (s state, isFault bool) {
 		return stateUnknown, false
 	case !e.isHTTP() && e.wasOurs && e.hasRoute:
 		return stateDead, true
+	case e.Kind != Silent && e.hasMoved && isPublic && e.usesTLS && e.usesStandardPort: // as when it is parked
+		return stateForeign, true
 	case e.Kind != Silent && !e.hasOurs: // a CDN or another proxy
 		return stateUnknown, false
 	case e.Kind != Silent: // with a certificate, it is the operator's own server or proxy

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -60,7 +61,7 @@ type Response struct {
 	MissingCertificates int
 	Process             string // random, so that an agent recognizes its own response
 
-	hasCertificate bool // of a Foreign server
+	hasCertificate bool // of a Foreign or Connected server
 }
 
 func (r Response) isHTTP() bool { return r.Kind != Silent && r.Kind != Connected }
@@ -119,6 +120,10 @@ func (p *Prober) Close() { p.transport.CloseIdleConnections() }
 func (p *Prober) Probe(ctx context.Context, to netip.AddrPort, useTLS bool) Response {
 	var isConnected atomic.Bool
 	ctx = context.WithValue(ctx, connectedKey{}, &isConnected)
+	var isCertified atomic.Bool // a CDN may complete the handshake, and then reject the request
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		TLSHandshakeDone: func(state tls.ConnectionState, _ error) { isCertified.Store(p.isCertified(&state)) },
+	})
 	res, err := p.send(ctx, to, useTLS, probeUserAgent)
 	if err == nil && res.StatusCode == http.StatusOK && res.Header.Get(ProbeHeader) == "" {
 		// Many servers respond like this, and so does release 1.5 for a name that it does not
@@ -127,7 +132,7 @@ func (p *Prober) Probe(ctx context.Context, to netip.AddrPort, useTLS bool) Resp
 	}
 	switch {
 	case err != nil && isConnected.Load():
-		return Response{Kind: Connected}
+		return Response{Kind: Connected, hasCertificate: isCertified.Load()}
 	case err != nil:
 		return Response{Kind: Silent}
 	case res.Header.Get(ProbeHeader) != "":

@@ -37,6 +37,11 @@ func (a address) describe() string {
 // explainFault returns what visitors find at a faulty address, and the remedy.
 func (a address) explainFault(port uint16) (problem, remedy string) {
 	switch {
+	case a.hasMoved && !a.wasOurs && a.state == stateDead:
+		return "which does not respond", "correct the record in DNS"
+	case a.hasMoved && a.state == stateForeign:
+		return "where another server responds without a certificate for the name",
+			"check the records in DNS, and that the domain has not expired"
 	case a.state == stateDead:
 		return "which does not respond", "repair that host, or remove the address from DNS"
 	case a.state == stateForeign:
@@ -131,7 +136,8 @@ func (c *Checker) AddStatus(info *status.Info) {
 	}
 	var names []string // those with faults come first
 	for _, f := range c.listFaults(c.isNews) {
-		info.Findings = append(info.Findings, component.NewFinding(finding.DNSFailover, f.describe(), f.remedy, f.faultySince))
+		found := component.NewFinding(finding.DNSFailover, f.describe(), f.remedy, f.faultySince)
+		info.Findings = append(info.Findings, component.About(f.names[0], found))
 		if !slices.Contains(names, f.names[0]) {
 			names = append(names, f.names[0])
 		}
@@ -156,7 +162,7 @@ func (c *Checker) AddStatus(info *status.Info) {
 // newRow returns the status of an address. c.mu must be held.
 func (c *Checker) newRow(name string, a address) status.DNSAddress {
 	row := status.DNSAddress{Name: name, Address: a.addr.String(), Host: a.host, Published: true, State: string(a.state)}
-	if c.isSuspect(a) {
+	if c.isSuspect(a) || c.isUnconfirmed(a) {
 		row.State = string(stateUnknown)
 	}
 	row.Failing = c.isFaulty(a) && c.isNews(name, a)
@@ -203,9 +209,11 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 		add(doctor.Fail, text, vanishedRemedy)
 	}
 	var serving, unknown []string
+	var visitedAt time.Time
 	for _, name := range c.settings.Names {
 		r := c.names[name]
 		i := slices.IndexFunc(r.addresses, func(a address) bool { return a.state != stateServing })
+		own := slices.IndexFunc(r.addresses, func(a address) bool { return a.isLocal })
 		switch {
 		case r.hasVanished, slices.ContainsFunc(r.addresses, c.isFaulty):
 		case r.beganAt.IsZero():
@@ -218,12 +226,23 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 			a := r.addresses[i]
 			reason := cmp.Or(unknownReasons[a.Kind], "an agent responds on another port, or has just failed")
 			unknown = append(unknown, fmt.Sprintf("%s points at %s, where %s", name, a.describe(), reason))
+		case own >= 0 && c.lastVisit(r.addresses[own].addr).IsZero():
+			unknown = append(unknown, fmt.Sprintf("%s points at this host, whose port %d no other host has used lately",
+				name, c.settings.Port))
 		default:
 			serving = append(serving, name)
+			if own >= 0 {
+				visitedAt = c.lastVisit(r.addresses[own].addr)
+			}
 		}
 	}
 	if len(serving) > 0 {
-		add(doctor.OK, "agents serve at all published addresses of "+component.JoinTruncated(serving), "")
+		text := "agents serve at all published addresses of " + component.JoinTruncated(serving)
+		if !visitedAt.IsZero() {
+			text += fmt.Sprintf("; this host cannot test its own firewall, but another connected %v ago",
+				time.Since(visitedAt).Round(time.Second))
+		}
+		add(doctor.OK, text, "")
 	}
 	if len(unknown) > 0 {
 		add(doctor.Note, "this host cannot tell what visitors see: "+component.JoinTruncated(unknown), "")

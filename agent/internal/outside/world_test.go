@@ -68,10 +68,11 @@ type world struct {
 	stop    func()
 	listed  map[netip.Addr]Listed // by DNS failover, for the first name
 
-	mu         sync.Mutex
-	layout     layout
-	remembered []netip.Addr
-	reads      int
+	mu              sync.Mutex
+	layout          layout
+	remembered      []netip.Addr
+	rememberedNames []string
+	reads           int
 }
 
 func runWorld(t *testing.T, l layout, names []string, f func(*world)) {
@@ -100,6 +101,7 @@ func (w *world) start(names []string) {
 		},
 		Listed:     func() map[netip.Addr]Listed { return w.listed },
 		Remembered: w.remembered, Remember: func(addrs []netip.Addr) { w.remembered = addrs },
+		RememberedNames: w.rememberedNames, RememberNames: func(names []string) { w.rememberedNames = names },
 	})
 	s := Settings{Names: names, NewZone: func(string) Zone { return w }, Port: l.port, TLS: true, ListensOn80: l.port == 0}
 	if l.port == 0 {
