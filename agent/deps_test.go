@@ -44,12 +44,12 @@ var allowedImports = map[string]string{
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/route proxy/internal/router",
+		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/internal/copies proxy/route proxy/internal/router",
 	"proxy/h1": "",
 
 	// The router knows neither connections nor the exchange.
 	"proxy/route":           "candidacy gossip/node proxy/internal/errorpage proxy/internal/filter/* proxy/internal/hop",
-	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop",
+	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop proxy/internal/copies",
 
 	"proxy/internal/h2":      "proxy/internal/stream proxy/h1 proxy/internal/socket",
 	"proxy/internal/h3":      "proxy/h1 proxy/internal/stream proxy/internal/socket",
@@ -71,12 +71,14 @@ var allowedImports = map[string]string{
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
 	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/overload":     "gossip/node",
-	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/headers",
+	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/errorpage proxy/internal/headers",
 	"proxy/internal/handshake":    "",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 
 	"proxy/internal/filter":   filterImports,
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
+
+	"proxy/internal/copies": filterImports + " proxy/internal/filter",
 
 	"proxy/internal/waitqueue": "proxy/internal/memory",
 

@@ -7,6 +7,7 @@ import (
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/hop"
 )
 
@@ -147,6 +148,9 @@ func (u *upstream) Wait(wait func(context.Context)) error {
 	if !t.totalDeadline.IsZero() {
 		ctx, cancel = context.WithDeadline(ctx, t.totalDeadline)
 		defer cancel()
+	}
+	if x.visit != nil {
+		x.visit.Hold(time.Duration(filter.Find[hold.Timeout](x.rules)))
 	}
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)

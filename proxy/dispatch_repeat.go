@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"net/http"
 	"slices"
 
 	"backhand/candidacy"
@@ -182,6 +183,9 @@ func storeResponse(x *exchange) *storedResponse {
 // relay sends the response to the client, after Revert.
 func (s *storedResponse) relay(x *exchange) {
 	x.stopWatching()
+	if x.visit != nil && x.res.Status == http.StatusNotFound {
+		x.visit.Observe(x.res, 0, false, x.now)
+	}
 	x.status = x.res.Status
 	body, page := s.body, x.rules.FindPage(x.status, isFromMemberAgent(x))
 	if page != nil {

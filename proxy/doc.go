@@ -29,6 +29,7 @@
 //	response_headers.go, rewrite.go    the headers of every response, and the URLs in them
 //	redirect_loop.go                   the finding for redirects to the request's own URL
 //	buffering.go, activity.go          slow clients, long polls and streams
+//	copies*.go                         saved pages instead of an error or a queue
 //	local_handler.go                   the status page and other local handlers
 //	tracing*.go                        trace headers, sampling and spans
 //	explain.go                         where a hypothetical request would go

@@ -1,10 +1,12 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
 	"log/slog"
+	"net/http"
 	"slices"
 
 	"backhand/gossip/node"
@@ -42,6 +44,9 @@ func (x *exchange) writeLocalResponse(err error) {
 		}
 	}
 	body, page := []byte(text), x.rules.FindPage(status, true)
+	if page == nil && text != "" {
+		page = x.findVisitorPage(status)
+	}
 	if x.rules != nil {
 		res.Fields = append(res.Fields, x.rules.AnswerHeaders...)
 	}
@@ -64,6 +69,21 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 }
 
+// findVisitorPage returns the page that shows an agent's error to a person, or nil for other
+// clients, and for the operator at the status page. Over HTTP, a browser only shows itself by Accept.
+//
+//go:noinline
+func (x *exchange) findVisitorPage(status int) *errorpage.Page {
+	isNavigation := bytes.HasPrefix(x.req.Value(h1.Accept), []byte("text/html,application/xhtml+xml"))
+	if mode, found := x.req.Lookup("Sec-Fetch-Dest"); found {
+		isNavigation = string(mode) == "document" || string(mode) == "iframe"
+	}
+	if !isNavigation || status < http.StatusBadRequest || x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop) {
+		return nil
+	}
+	return errorpage.ForVisitor(status, requestID(x))
+}
+
 // writeWholeResponse sends x.res with a body from memory, which is the page's unless that is nil.
 func (x *exchange) writeWholeResponse(source filter.Source, page *errorpage.Page, body []byte) {
 	out, writeErr := x.sendHeader(source, page)
@@ -72,10 +92,16 @@ func (x *exchange) writeWholeResponse(source filter.Source, page *errorpage.Page
 			writeErr = out.Write(part)
 		}
 	}
+	x.finishWholeResponse(out, writeErr)
+}
+
+// finishWholeResponse ends a body from memory. writeErr is the result of writing it.
+func (x *exchange) finishWholeResponse(out filter.Body, writeErr error) {
 	if writeErr == nil {
 		writeErr = out.Finish(nil)
 	}
-	if writeErr = failure.WrapClientError(writeErr); writeErr != nil && x.outcome.Err == nil {
+	writeErr = failure.WrapClientError(writeErr)
+	if writeErr != nil && x.outcome.Err == nil {
 		x.reason, x.outcome.Err = failure.ReasonOf(writeErr), writeErr
 	}
 }

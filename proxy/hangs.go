@@ -39,9 +39,9 @@ func (x *exchange) directoryKey() uint32 {
 }
 
 // mayHang reports whether a long wait says something about the farm. An upload's duration depends
-// on its client, and the front judges a hop.
+// on its client, the front judges a hop, and nobody waits for a copy.
 func (x *exchange) mayHang() bool {
-	return x.hop == nil && !x.isHedgeCopy && x.outcome.Farm != "" && x.body.inMemory() &&
+	return x.hop == nil && !x.isHedgeCopy && x.copier == nil && x.outcome.Farm != "" && x.body.inMemory() &&
 		!bytes.HasPrefix(x.req.Value(h1.Accept), eventStream)
 }
 

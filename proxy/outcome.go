@@ -35,6 +35,10 @@ type Outcome struct {
 	// Retry404 is the result of [Rules.Retry404]: "found", "missing", "limited" (by the rate), or ""
 	// if there was nothing to repeat.
 	Retry404 string
+	// Copy is "outage" or "crowd" if the client got a copy (see [Rules.KeepCopies]), and "fetch" for
+	// the handler's own request. In an outage, ReplacedStatus is what the client would have got.
+	Copy           string
+	ReplacedStatus int
 
 	Route string // its label; "" if no route applied
 	Farm  string // the route's farm, or the one at which forwards ended

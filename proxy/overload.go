@@ -12,6 +12,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/overload"
@@ -93,6 +94,7 @@ func (at *attempt) source() overload.Source {
 	return overload.Source{Network: overload.NetworkOf(x.client.Client), Standing: x.standing, Kind: overload.Kind{
 		Host: x.hostName, IsGet: x.req.MethodID == h1.MethodGet, IsFile: at.class.IsFile(),
 		IsNavigation: isNavigation, IsReload: isNavigation && reloadpage.IsReload(&x.req),
+		IsCopier:       strings.HasSuffix(x.outcome.UserAgent, copies.UserAgent),
 		HasCredentials: x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization),
 		Referer:        overload.ClassifyReferer(headers.UnsafeString(x.req.Value(h1.Referer)), x.hostName),
 	}}
@@ -173,12 +175,14 @@ func completesRequests(f *node.Farm, now time.Time) bool {
 }
 
 func overloadRemedy(s overload.Summary, site *site) string {
-	cache := "cache " + s.HotURL() + ` (see "Caching with nginx" in headers.md)`
 	switch {
 	case s.HotURL() != "" && s.HasOneNetwork():
-		return "ban those clients if they are unwanted, or " + cache
+		return "ban those clients if they are unwanted, or cache " + s.HotURL() + ` (see "Caching with nginx" in headers.md)`
+	case s.HotURL() != "" && site.hasCopies:
+		return "run backhand explain to see why " + s.HotURL() + " has no copy; if this lasts, add servers"
 	case s.HotURL() != "":
-		return "if this lasts, add servers, or " + cache
+		return "set keep_copies (backhand setup --keep-copies), so that the crowd gets a copy of " + s.HotURL() +
+			"; if this lasts, add servers"
 	case s.HasManyAddresses() && site.ReloadPage:
 		return "add servers if visitors still fail; new ones may briefly see a page that reloads itself"
 	case s.HasManyAddresses():

@@ -21,7 +21,8 @@ func (x *exchange) selectRules() {
 		Head: &x.req, Client: &x.client, Peer: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort),
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain, IsRerouted: x.isRerouted,
-		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
+		IsCopier: x.copier != nil,
+		Cert:     x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
 		Fetch: r.Fetch, RequestID: r.RequestID, Editor: &x.headerEditor, Memory: x.h.memory,
 	}
 	var buf [8]*router.Route

@@ -61,9 +61,13 @@ const (
 // reportResult passes the attempt's result to the observer, if there is one. It must precede the
 // update of the endpoint's history.
 func (at *attempt) reportResult(result node.Result) {
-	// A member that cannot be reached says nothing about its release.
-	if o := at.x.h.releaseObserver.Load(); o != nil && result != node.GaveUp && !at.undelivered {
+	o := at.x.h.releaseObserver.Load()
+	switch v := at.x.visit; {
+	case o == nil, at.undelivered: // a member that cannot be reached says nothing about its release
+	case result != node.GaveUp:
 		at.reportTo(*o, result, reportedResult)
+	case v != nil && v.Replacement() != nil: // the farm hangs
+		at.reportTo(*o, node.Failed, reportedResult)
 	}
 }
 
@@ -103,7 +107,7 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 //
 //go:noinline
 func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
-	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil
+	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
 	if d.member == nil || d.fallback != noFallback || len(x.tried) > 0 || isBoundOtherwise ||
 		x.isStream || node.ClassOf(sc.req.Method, sc.req.Host, sc.req.Path).IsFile() {
 		return

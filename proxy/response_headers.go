@@ -28,6 +28,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		if x.hop != nil { // the front drops it, unless it has asked an authentication service
 			headers.PassOn(&x.res.Section, h1.ProxyAuthenticate)
 		}
+		if x.copier != nil {
+			x.copier.isRelayed = !isFromMemberAgent(x)
+		}
 		via = x.responseVia()
 		x.rewriteResponseURLs()
 	}

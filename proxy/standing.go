@@ -21,6 +21,9 @@ const reloadDelay = 900 * time.Millisecond
 
 // findStanding sets x.standing.
 func (x *exchange) findStanding() {
+	if x.copier != nil {
+		return
+	}
 	if x.hop == nil {
 		x.standing = x.h.clients.Record(x.now.Sub(x.h.hedging.epoch), x.clientKey(), x.req.Target, x.path.Normalized)
 		return

@@ -203,7 +203,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 			formatRate(p.onset.usualRate), formatRate(rate))
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
 	case (isOutage || hang != "") && len(e.serving) == 0 && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff):
-		return diagnoseShared(f, e.all, "failing")
+		return diagnoseShared(f, e.all, "failing").mentionCopies(cs.info.Copies)
 	case p.failedAt.Before(cs.now.Add(-errorGap)) && !isOutage:
 		return diagnosis{}
 	}

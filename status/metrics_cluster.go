@@ -35,7 +35,9 @@ type clusterCollector struct {
 	mirrors   *mirrorMetrics
 	splits    *splitMetrics
 	bans      *prometheus.Desc
-	alerting  *alertingMetrics
+
+	copies, copyBytes, copiesServed, copyFetches *prometheus.Desc
+	alerting                                     *alertingMetrics
 }
 
 func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
@@ -131,7 +133,11 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 			"Access log lines that could not be written."),
 		spansLost: d("backhand_trace_spans_lost_total",
 			"Trace spans that were dropped, or that the collector did not accept."),
-		bans: d("backhand_bans", "Banned addresses and networks that this agent enforces."),
+		bans:         d("backhand_bans", "Banned addresses and networks that this agent enforces."),
+		copies:       d("backhand_copies", "Pages and files that this agent holds for keep_copies."),
+		copyBytes:    d("backhand_copies_bytes", "Memory that the copies occupy."),
+		copiesServed: d("backhand_copies_served_total", "Responses from a copy, by use: outage or crowd.", "use"),
+		copyFetches:  d("backhand_copy_fetches_total", "Requests that the agent has sent to make or check copies."),
 		held: d("backhand_held_requests",
 			"Requests that are waiting for a usable member on a route with hold."),
 		connsOpen: d("backhand_connections",
@@ -163,7 +169,8 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 	return append([]*prometheus.Desc{
 		c.peerAge, c.beatLateness, c.nodes, c.memberUp, c.candidate, c.outstanding, c.inFlight, c.memberRequests, c.memberFailures, c.memberRefusals, c.latency, c.seriesOmitted,
 		c.loadHighWater, c.beatsSent, c.beatsReceived, c.beatsRejected, c.ready, c.warnings, c.unauthenticated, c.snapshotAge, c.buildInfo,
-		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.bans, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
+		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.bans, c.copies, c.copyBytes, c.copiesServed, c.copyFetches,
+		c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
 		c.http3Open, c.http3Faults,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
@@ -288,6 +295,13 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 	e.counter(c.spansLost, info.SpansLost)
 	e.gauge(c.held, float64(info.Held))
 	e.gauge(c.bans, float64(info.Bans))
+	if copies := info.Copies; copies != nil {
+		e.gauge(c.copies, float64(copies.Held))
+		e.gauge(c.copyBytes, float64(copies.Bytes))
+		e.counter(c.copiesServed, copies.InOutage, "outage")
+		e.counter(c.copiesServed, copies.InCrowd, "crowd")
+		e.counter(c.copyFetches, copies.Fetches)
+	}
 	e.gauge(c.buildInfo, 1, sanitize(info.Version), sanitize(info.Build), runtime.Version())
 }
 

@@ -36,6 +36,7 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
 	info.DNSAddresses = []DNSAddress{{Name: "example.com", Address: "192.0.2.1", Host: "www1"}}
+	info.Copies = &Copies{}
 	info.Routes[0].Split = &Split{Shares: map[string]int{"web": 100}}
 	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow)
 	o := sampleObservation()

@@ -26,7 +26,8 @@ func parseTemplates() (*template.Template, error) {
 		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "who": Cause.subjectText, "fault": Finding.problemText, "forHow": View.findingAgeText,
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
 		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
-		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "census": View.clusterSummary, "remarks": formatRemarks,
+		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,
+		"census": View.clusterSummary, "remarks": formatRemarks,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
 		return nil, fmt.Errorf("page template: %w", err)

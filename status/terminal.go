@@ -87,6 +87,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	if v.Bans > 0 {
 		line("bans: %d; see backhand ban --list", v.Bans)
 	}
+	if v.Copies != nil {
+		line("copies: %s", describeCopies(v.Copies))
+	}
 	if v.Note != "" {
 		line("note: %s", v.Note)
 	}

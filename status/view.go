@@ -25,7 +25,8 @@ type View struct {
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 
-	Bans      int     `json:"bans,omitempty"` // banned addresses and networks
+	Bans      int     `json:"bans,omitempty"`   // banned addresses and networks
+	Copies    *Copies `json:"copies,omitempty"` // nil without keep_copies
 	Requests  uint64  `json:"requests"`
 	Beats     Beats   `json:"beats"`
 	HighWater float64 `json:"load_high_water"` // load average that counts as full
@@ -136,6 +137,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		v.Routes = append(v.Routes, rv)
 	}
 	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
+	v.Copies = info.Copies
 	v.DNSAddresses = newDNSAddresses(info.DNSAddresses)
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()

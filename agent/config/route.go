@@ -462,7 +462,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies"} {
 		if s.Has(key) && r.ProxyRoute().Responds() {
 			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
@@ -580,8 +580,10 @@ var criteriaKeys = []string{"host", "files", "listen", "when", "path_regex", "ho
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
-	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404",
+	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404", "keep_copies",
 }
+
+const maxKeepCopies = 30 * 24 * time.Hour
 
 // readRules reads a route's access rules, limits and header edits.
 func (p *parser) readRules(s *section) proxy.Rules {
@@ -608,6 +610,10 @@ func (p *parser) readRules(s *section) proxy.Rules {
 	}
 	if r.Hold = s.Duration("hold", 0, 0, 5*time.Minute); r.Hold == 0 && s.Has("hold") {
 		r.Hold = -1
+	}
+	r.KeepCopies = s.Duration("keep_copies", 0, 0, maxKeepCopies)
+	if r.KeepCopies == 0 && s.Has("keep_copies") {
+		r.KeepCopies = -1
 	}
 	if on := s.Bool("retry_404"); s.Has("retry_404") {
 		r.Retry404 = &on

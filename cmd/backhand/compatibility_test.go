@@ -93,6 +93,7 @@ func startVersion(t *testing.T, program, name, group, gossip string) *versionedA
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		wait, _ := time.ParseDuration(r.FormValue("wait"))
 		time.Sleep(wait)
+		w.Header().Set("Content-Type", "text/html")
 		if _, err := os.Stat(brokenFile); err == nil && r.URL.Path == "/account" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}

@@ -35,7 +35,7 @@ func TestReloadPageBesideRelease15(t *testing.T) {
 			group := net.JoinHostPort("239.255.221.20", freePort(t))
 			front := startVersion(t, tc.front, "front", group, "")
 			member := startVersion(t, tc.member, "member", group, "")
-			member.addToServe(t, "connections = 1\nqueue = '1m'\n")
+			member.addToTable(t, "[[serve]]", "connections = 1\nqueue = '1m'\n")
 			front.waitForOrigin(t, "member")
 
 			// A known client keeps a queue, in which each stranger's page has to wait.
@@ -71,13 +71,13 @@ func TestReloadPageBesideRelease15(t *testing.T) {
 	}
 }
 
-// addToServe adds settings to the agent's [[serve]], and reloads it.
-func (v *versionedAgent) addToServe(t *testing.T, settings string) {
+// addToTable adds settings to a table of the agent's file, and reloads it.
+func (v *versionedAgent) addToTable(t *testing.T, table, settings string) {
 	text, err := os.ReadFile(v.file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	changed := strings.Replace(string(text), "[[serve]]\n", "[[serve]]\n"+settings, 1)
+	changed := strings.Replace(string(text), table+"\n", table+"\n"+settings, 1)
 	if err := os.WriteFile(v.file, []byte(changed), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -86,13 +86,14 @@ func (v *versionedAgent) addToServe(t *testing.T, settings string) {
 	}
 }
 
-// navigateFrom follows a link as a browser at 127.0.0.host would. The status is 0 after an error.
+// navigateFrom follows a link as a browser in the network 127.host would. The status is 0 after an error.
 func navigateFrom(host byte, url string) (status int, body string) {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, host, 0, host)}}
 	client := http.Client{
 		Timeout: time.Minute, Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true},
 	}
 	req, _ := http.NewRequest(http.MethodGet, url, nil)
+	req.Header.Set("Accept", "text/html")
 	req.Header.Set("Sec-Fetch-Dest", "document")
 	req.Header.Set("Sec-Fetch-Site", "cross-site")
 	res, err := client.Do(req)

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -34,6 +35,7 @@ real_ip_header = "Forwarded"
 // addFeatureHeaders. The rules need the files from writeFeatureFiles, and a farm "auth" that is
 // served by serveSoakAuth.
 const featureRules = `deny = ["{dir}/denied"]
+keep_copies = "1h"
 allow = ["10.0.0.0/8"]
 rate = "1000/s"
 burst = 2000
@@ -86,6 +88,12 @@ host_regex = '^features\.'
 path_regex = '^/captures/(.*)'
 to = "http://h1/{path.1}"
 inherit = true
+[[route]]
+host = "features.test"
+path = "/copies"
+farm = "h1"
+inherit = false
+keep_copies = "1h"
 [[route]]
 host = "features.test"
 path = "/split"
@@ -228,6 +236,37 @@ func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error 
 	defer res.Body.Close()
 	if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != r.status {
 		return fmt.Errorf("%+v: got %s, %v", r, res.Status, err)
+	}
+	return nil
+}
+
+// serveCopiedPage serves a public page, unless its client asks for an error or a removal.
+func serveCopiedPage(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "text/html")
+	if status, err := strconv.Atoi(r.Header.Get("X-Status")); err == nil {
+		w.WriteHeader(status)
+	}
+	fmt.Fprint(w, strings.Repeat(r.URL.Path, 5000))
+}
+
+// requestCopiedPage requests a page whose copy is made, served and discarded all the time.
+func (s *soakSession) requestCopiedPage(ctx context.Context, _ string) error {
+	path := fmt.Sprint("/copies/", rand.N(5))
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
+	if err != nil {
+		return err
+	}
+	req.Host = featuresHost
+	addFeatureHeaders(req.Header).Set("Accept", "text/html")
+	req.Header.Set("X-Status", []string{"200", "200", "200", "200", "200", "200", "500", "410"}[rand.N(8)])
+	res, err := s.http.Transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	body, err := readDecoded(res, res.Body)
+	if err != nil || !strings.HasPrefix(string(body), strings.Repeat(path, 5000)) {
+		return fmt.Errorf("%s: got %s with %d bytes, %v", path, res.Status, len(body), err)
 	}
 	return nil
 }

@@ -57,6 +57,7 @@ var soakClients = []soakClient{
 	{"HTTP/3", (*soakSession).request},
 	{"HTTP/3", (*soakSession).abortRequest},
 	{"HTTP/3", (*soakSession).requestLocalResponse},
+	{"HTTP/3", (*soakSession).requestCopiedPage},
 	{"gRPC", (*soakSession).call},
 	{"gRPC", (*soakSession).call},
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -37,6 +38,8 @@ func startSoakOrigins(t *testing.T) *soakOrigins {
 		switch {
 		case r.URL.Path == "/verify":
 			serveSoakAuth(w, r)
+		case strings.HasPrefix(r.URL.Path, "/copies/"):
+			serveCopiedPage(w, r)
 		case r.Header.Get("Upgrade") != "":
 			echoWebSocket(w, r)
 		default:

@@ -53,6 +53,9 @@ type Rules struct {
 	// label "version". nil: inherit; if no route sets it, only scripts, styles, images and fonts
 	// are repeated.
 	Retry404 *bool
+	// KeepCopies makes the handler fetch copies of public pages, and is the age up to which one may
+	// replace an error. A fresh one may also replace a wait in a queue. 0: inherit; <0: no copies.
+	KeepCopies time.Duration
 
 	RequestFields, ResponseFields []Field
 	Responses                     *ResponseRules // may be nil

@@ -129,13 +129,13 @@ func TestJSONLine(t *testing.T) {
 	want := `{"time":"2026-11-21T21:33:45Z","client":"192.0.2.7","method":"GET","target":"/a?b=1","proto":"HTTP/1.1",` +
 		`"host":"www.example.org","status":200,"bytes":512,"referer":"","user_agent":"curl/7.88.1","route":"/a","farm":"web",` +
 		`"member":"www2","self":false,"hop":false,"attempts":1,"refusals":0,"wait_ms":11.2,"took_ms":12.345,` +
-		`"reason":"","error":"","forward":"","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":"","wrong_password":false}` + "\n"
+		`"reason":"","error":"","forward":"","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":"","wrong_password":false,"copy":""}` + "\n"
 	if d := cmp.Diff(want, jsonLine(t, sampleOutcome())); d != "" {
 		t.Errorf("a plain request (-want +got):\n%s", d)
 	}
 	want = `{"time":"2026-11-21T21:33:45.000000001Z","client":"","method":"","target":"","proto":"","host":"","status":503,` +
 		`"bytes":0,"referer":"","user_agent":"","route":"","farm":"","member":"","self":true,"hop":true,"attempts":0,` +
-		`"refusals":2,"wait_ms":0,"took_ms":3600000,"reason":"refused","error":"www1: \"no\"","forward":"spare","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":"","wrong_password":false}` + "\n"
+		`"refusals":2,"wait_ms":0,"took_ms":3600000,"reason":"refused","error":"www1: \"no\"","forward":"spare","user":"","id":"","hold":"","held_ms":0,"retry_404":"","trace_id":"","wrong_password":false,"copy":""}` + "\n"
 	got := jsonLine(t, &proxy.Outcome{
 		Start: sampleOutcome().Start.Add(1), Status: 503, Self: true, Hop: true, Refusals: 2, Took: time.Hour, Wait: -1,
 		Reason: "refused", Err: errors.New(`www1: "no"`), Forward: "spare",

@@ -20,7 +20,7 @@ type jsonFormatter struct {
 	attrs   sync.Pool // of *[numJSONAttrs]slog.Attr
 }
 
-const numJSONAttrs = 28 // excluding the time
+const numJSONAttrs = 29 // excluding the time
 
 // newJSONFormatter returns a formatter that passes lines to add. It must not block or retain them.
 func newJSONFormatter(add func(line []byte)) *jsonFormatter {
@@ -102,6 +102,7 @@ func outcomeAttrs(o *proxy.Outcome) [numJSONAttrs]slog.Attr {
 		slog.String("retry_404", o.Retry404),
 		slog.String("trace_id", o.TraceID),
 		slog.Bool("wrong_password", o.WrongPassword),
+		slog.String("copy", o.Copy),
 	}
 }
 

@@ -73,13 +73,25 @@ const (
 	ClientBanned
 	StreamIdle
 	ReloadPage
+	Copy
 	numReasons
 )
 
 // IsIntended reports whether the reason is a deliberate response rather than an error.
 func (r Reason) IsIntended() bool {
 	return r == RedirectToMember || r == ServerOptions || r == RouteRedirect || r == RouteResponse ||
-		r == HTTP1Required || r == ReloadPage
+		r == HTTP1Required || r == ReloadPage || r == Copy
+}
+
+// IsFaultOfFarm reports whether the request was admitted, and its farm has failed to respond.
+func (r Reason) IsFaultOfFarm() bool {
+	switch r {
+	case NoMember, PinnedMemberDown, OriginDown, OriginBusy, MembersRefused, MembersDistrustUs, NoResources,
+		QueueFull, ConnectFailed, ConnectTimeout, MemberClosedEarly, InvalidResponse, ResponseHeaderTimeout,
+		MemberUnreachable, TotalTimeout, Overloaded:
+		return true
+	}
+	return false
 }
 
 // Label returns the reason's name in metrics and logs.
@@ -97,6 +109,7 @@ var responses = [numReasons]struct {
 }{
 	None:       {"", 0, ""},
 	StatusPage: {"status", 0, ""},
+	Copy:       {"copy", 0, ""},
 	RedirectToMember: {"redirect", http.StatusFound, "This request is redirected to another " +
 		"server; see the Location header."},
 	ServerOptions: {"options", http.StatusNoContent, ""},

@@ -76,7 +76,7 @@ func (r *Request) FindPage(status int, byAgent bool) (page *errorpage.Page) {
 // it makes a guarded response private, because a cache in front would give it to everybody.
 func (r *Request) EditResponse(res Response) (via []byte, body Body) {
 	r.response = res
-	if (r.Client.PeerTrusted || r.Client.ViaCDN) && res.Source != FromTunnel && r.isGuarded() {
+	if (r.Client.PeerTrusted || r.Client.ViaCDN) && res.Source != FromTunnel && r.IsGuarded() {
 		headers.MakePrivate(res.Head)
 	}
 	for _, rule := range r.Rules {
@@ -87,8 +87,8 @@ func (r *Request) EditResponse(res Response) (via []byte, body Body) {
 	return r.response.Via, r.response.Body
 }
 
-// isGuarded reports whether a rule admits only known clients.
-func (r *Request) isGuarded() bool {
+// IsGuarded reports whether a rule admits only known clients.
+func (r *Request) IsGuarded() bool {
 	return slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
 		if !rule.Has(KnownClients) {
 			return false

@@ -33,6 +33,7 @@ type Request struct {
 	Memory    *memory.Budget // available in all phases; it may be retained
 
 	IsRerouted bool // it was admitted before, with an earlier configuration; see ErrReroute
+	IsCopier   bool // it is the agent's own request for a copy
 
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.
@@ -59,6 +60,7 @@ type Request struct {
 	AuthDelay     time.Duration // spent waiting for authentication
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
+	KeepCopies    time.Duration // not positive: no copies
 	Buffer        string        // a proxy.Buffering
 	UpstreamHost  string        // the Host for members; "": the client's
 	UpstreamPath  []byte        // nil: not rewritten

@@ -2,7 +2,8 @@
 //
 // The shares add up to 1/4 of the memory. With the 3/8 of HTTP/2 streams (see stream.Budget), that is
 // the 5/8 that the garbage collector targets. The connection limit follows the measured heap, so
-// connections use the memory that the features leave.
+// connections use the memory that the features leave. That includes the further 1/16 of copies, which
+// few sites keep.
 package memory
 
 import (
@@ -13,12 +14,16 @@ import (
 // defaultTotal is the memory that is assumed if the limit is unknown, as in an embedded agent.
 const defaultTotal = 1 << 30
 
+// maxCopies has room for about 10,000 compressed pages.
+const maxCopies = 128 << 20
+
 // Budget holds the share of each feature. It survives reloads, and is safe for concurrent use.
 type Budget struct {
 	Encoders Share // compression encoders
 	Rates    Share // the tables of rate limits
 	Replies  Share // responses of authentication services, and stored 404 responses
 	Held     Share // requests that wait for a member
+	Copies   Share // of pages, for keep_copies
 }
 
 // NewBudget returns a budget for total bytes. See [Budget.SetTotal].
@@ -36,6 +41,7 @@ func (b *Budget) SetTotal(total int64) {
 	b.Rates.limit.Store(total / 32)
 	b.Replies.limit.Store(total / 32)
 	b.Held.limit.Store(total / 16)
+	b.Copies.limit.Store(min(total/16, maxCopies))
 }
 
 // Share counts the bytes that one feature holds. It never blocks: the feature must be able to do

@@ -22,6 +22,7 @@ type Source struct {
 type Kind struct {
 	Host           string
 	IsGet, IsFile  bool
+	IsCopier       bool // it claims to be an agent's request for a copy
 	IsNavigation   bool // it has the headers with which a browser loads a page
 	IsReload       bool // a navigation with Cache-Control
 	HasCredentials bool // a cookie or an Authorization header

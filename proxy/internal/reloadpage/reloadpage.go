@@ -19,6 +19,7 @@ import (
 	"slices"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/headers"
 )
 
@@ -62,15 +63,7 @@ func fetchSite(req *h1.Request) string {
 
 // The page needs no other file. The argument of reload makes Firefox send Cache-Control.
 const (
-	markup = `<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta name="color-scheme" content="light dark">
-<title>One moment</title>
-<link rel="icon" href="data:,">
-<body style="font: 1.1rem/1.5 system-ui, sans-serif; margin: 30vh 1.5rem 0; text-align: center">
-<h1 style="font-size: 1.5rem">One moment, please</h1>
+	markup = errorpage.Markup + "<title>One moment</title>\n" + errorpage.BodyTag + `<h1 style="font-size: 1.5rem">One moment, please</h1>
 <p>This site is busy. If the page does not appear in a few seconds, reload it.
 If a download has begun, go back.</p>
 `

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"backhand/candidacy"
+	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
@@ -92,6 +93,9 @@ var ruleKinds = []ruleKind{
 	}},
 	{"buffer", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
+	}},
+	{"keep_copies", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
+		return copies.Keep(r.KeepCopies), r.KeepCopies != 0
 	}},
 	// hold precedes retry_404, so that a request that has waited can be repeated too.
 	{"hold", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {

@@ -28,7 +28,7 @@ type Rate struct {
 }
 
 func (l *Rate) Admit(r *filter.Request) error {
-	if r.IsExplain || r.IsRerouted { // a request counts once
+	if r.IsExplain || r.IsRerouted || r.IsCopier { // a client's request counts once
 		return nil
 	}
 	switch l.Key.Source {

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/deploy/rollout"
+	"backhand/status"
+)
+
+const keepCopies = "keep_copies = '24h'\n"
+
+// readers counts the responses of browsers in many networks.
+type readers struct{ pages, copies, errors atomic.Int32 }
+
+func (s *simSite) startReaders() *readers {
+	r := new(readers)
+	for i := range 12 {
+		client := s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{20, byte(i), 0, 1})))
+		client.Timeout = 6 * time.Second
+		front, visits := s.fronts[i%len(s.fronts)], i
+		s.repeat(3*time.Second, func() {
+			visits++
+			req, _ := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%v/%c?html&wait=50ms", front.addr, 'a'+visits%4), nil)
+			req.Host, req.Header["Accept"] = "www.example", []string{"text/html,application/xhtml+xml"}
+			counter := &r.errors
+			if res, err := client.Do(req); err == nil {
+				body, _ := io.ReadAll(res.Body)
+				res.Body.Close()
+				if res.StatusCode == http.StatusOK {
+					counter = &r.pages
+				} else if strings.Contains(string(body), "reading a copy") {
+					counter = &r.copies
+				}
+			}
+			counter.Add(1)
+		})
+	}
+	time.Sleep(time.Minute)
+	return r
+}
+
+// during returns the responses that arrive in the next period.
+func (r *readers) during(d time.Duration) (pages, copies, errors int32) {
+	pages, copies, errors = r.pages.Load(), r.copies.Load(), r.errors.Load()
+	time.Sleep(d)
+	return r.pages.Load() - pages, r.copies.Load() - copies, r.errors.Load() - errors
+}
+
+func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
+	for _, hosts := range []int{1, 3} {
+		for _, outage := range []release{brokenPages, deadRelease, hangingPages, hangingRelease} {
+			t.Run(fmt.Sprint(hosts, ",", outage), func(t *testing.T) {
+				simulateSite(t, siteLayout{identical: true, members: hosts, check: true, frontSettings: keepCopies}, func(s *simSite) {
+					r := s.startReaders()
+					s.setOutage(outage)
+					if _, copies, errors := r.during(2 * time.Minute); copies < 100 || errors > 0 {
+						s.errorf("readers got %d copies and %d errors", copies, errors)
+					}
+					view := s.fronts[0].agent.View()
+					if text := fmt.Sprint(view.Verdict); view.Verdict.Level == status.LevelWell || !strings.Contains(text, "database") ||
+						!strings.Contains(text, "readers get saved copies") || view.Copies.InOutage == 0 {
+						s.errorf("the status is %s, with the copies %+v", text, view.Copies)
+					}
+					s.setOutage("")
+					time.Sleep(65 * time.Second) // until the application's own timeout
+					if pages, copies, errors := r.during(30 * time.Second); pages == 0 || copies+errors > 0 {
+						s.errorf("afterwards, readers got %d pages, %d copies and %d errors", pages, copies, errors)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestCopiesHideNoBadRelease(t *testing.T) {
+	for _, hosts := range []int{1, 3} {
+		for _, bad := range []release{brokenPages, hangingPages} {
+			t.Run(fmt.Sprint(hosts, ",", bad), func(t *testing.T) {
+				l := siteLayout{identical: true, members: hosts, check: true, frontSettings: keepCopies + "hold = '30s'\n"}
+				simulateSite(t, l, func(s *simSite) {
+					r, options := s.startReaders(), Deployment{Force: hosts == 1, AwaitVerdict: true}
+					s.must(s.wait(s.deploy(s.members[0], goodRelease, options)))
+					if n := r.copies.Load(); n > 0 {
+						s.errorf("a good deployment has caused %d copies", n)
+					}
+					s.wantError(s.wait(s.deploy(s.members[0], bad, options)), "the release is bad")
+				})
+			})
+		}
+	}
+}
+
+func TestDrainedSiteShowsNoCopies(t *testing.T) {
+	simulateSite(t, siteLayout{identical: true, members: 1, check: true, frontSettings: keepCopies}, func(s *simSite) {
+		r := s.startReaders()
+		d := s.deploy(s.members[0], goodRelease, Deployment{Force: true})
+		s.waitFor(time.Minute, "the program", d.ran.Load)
+		s.waitFor(time.Minute, "its end", func() bool { return s.members[0].step() == rollout.Idle })
+		if r.copies.Load() > 0 || r.errors.Load() == 0 {
+			s.errorf("readers got %d copies and %d errors", r.copies.Load(), r.errors.Load())
+		}
+		s.must(s.wait(d))
+	})
+}

@@ -1,0 +1,205 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+
+	"backhand/gossip/node"
+	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/overload"
+)
+
+// CopyStats counts the copies of [Rules.KeepCopies], and their use since the handler was created.
+type CopyStats struct {
+	Held              int
+	Bytes             int64  // of memory
+	InOutage, InCrowd uint64 // responses
+	Fetches           uint64 // the handler's own requests
+}
+
+// Copies returns the current counts. Call it regularly, because it also frees expired copies.
+func (h *Handler) Copies() CopyStats { return CopyStats(h.copies.Stats()) }
+
+// keepsCopies reports whether the admitted request's route has keep_copies.
+func (x *exchange) keepsCopies() bool { return x.rules != nil && x.rules.KeepCopies > 0 }
+
+// findCopyObstacle returns why the request can never get a copy, or "".
+func (x *exchange) findCopyObstacle() string {
+	switch {
+	case x.connInfo.cert != nil:
+		return "the client has a certificate"
+	case x.req.Length > 0 || !x.body.isEmpty && !x.isExplain:
+		return "the request has a body"
+	case x.host == "" || x.client.Host != x.host:
+		return "the Host header is not the one that the client has sent"
+	}
+	return copies.FindObstacle(&x.req)
+}
+
+func (x *exchange) copyKey() copies.Key {
+	k := copies.Key{
+		Listener: x.connInfo.listener, Scheme: x.client.Proto, Host: x.host, Target: copies.Target(x.path.Raw, x.query),
+		Farm: x.outcome.Farm, Upstream: x.hostOverride, IsPage: copies.WantsPage(&x.req),
+	}
+	if x.rewrittenPath != nil || x.rewrittenQuery != nil {
+		k.Upstream += copies.Target(x.upstreamPath(), string(x.upstreamQuery()))
+	}
+	return k
+}
+
+func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
+	return copies.Request{
+		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: overload.NetworkOf(x.client.Client),
+		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
+		HasFileName: node.ClassOf(http.MethodGet, x.hostName, x.path.Normalized).IsFile(),
+		IsQueued:    slices.ContainsFunc(farm.Candidates, hasQueue),
+	}
+}
+
+// beginVisit sets x.visit. It reports whether it has sent a copy, because a crowd wants the page.
+//
+//go:noinline
+func (x *exchange) beginVisit() (isServed bool) {
+	if x.copier != nil {
+		x.copier.isRoutedAlike = x.copyKey() == x.copier.fetch.Key
+		return false
+	}
+	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)
+	if x.findCopyObstacle() != "" {
+		return false
+	}
+	var c *copies.Copy
+	x.visit, c = x.h.copies.Begin(x.describeForCopies(farm))
+	if c == nil || isOutOnPurpose(farm) {
+		return false
+	}
+	x.reason = failure.Copy
+	x.writeCopy(c, copies.InCrowd)
+	return true
+}
+
+// isOutOnPurpose reports whether an operator has switched the farm off, or drained all its members.
+func isOutOnPurpose(farm *node.Farm) bool {
+	isInService := func(m *node.Member) bool {
+		if p := m.Physical; p != nil {
+			return !p.Standing.Off && !p.Standing.Drain
+		}
+		return !m.IsDraining()
+	}
+	return farm.Standing.Off || len(farm.Members) > 0 && !slices.ContainsFunc(farm.Members, isInService)
+}
+
+// findCopyForOutage returns the copy that may replace an error, or nil. isEmpty says that no member
+// was chosen, which may be the result of the application's maintenance mode.
+func (x *exchange) findCopyForOutage(isEmpty bool) *copies.Copy {
+	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.visit.Key.Farm)
+	isInMaintenance := func(m *node.Member) bool { return m.Health(x.now).Maintenance }
+	if isOutOnPurpose(farm) || isEmpty && slices.ContainsFunc(farm.Members, isInMaintenance) {
+		return nil
+	}
+	return x.visit.FindForOutage(x.now)
+}
+
+// watchForHang extends the watch of the client. A hang ends the wait as a disconnect does, wherever
+// the request is waiting.
+//
+//go:noinline
+func (x *exchange) watchForHang(giveUp func()) {
+	h, site, farm, unwatch := x.h, x.site, x.visit.Key.Farm, x.timeouts.unwatch
+	stop := x.visit.WatchForHang(func() bool { return !isOutOnPurpose(site.farmOf(h.cfg.Snapshot(), farm)) }, giveUp)
+	x.timeouts.unwatch = func() {
+		stop()
+		unwatch()
+	}
+}
+
+var errFarmHangs = errors.New("the farm has stopped answering, and there is a copy")
+
+// replaceErrorByCopy sends a copy instead of the agent's own error, if it may.
+//
+//go:noinline
+func (x *exchange) replaceErrorByCopy(err error) (isServed bool) {
+	x.stopWatching()
+	c := x.visit.Replacement()
+	switch reason := failure.ReasonOf(err); {
+	case c != nil:
+		err = failure.New(failure.ResponseHeaderTimeout, errFarmHangs)
+	case reason.IsFaultOfFarm():
+		c = x.findCopyForOutage(reason == failure.NoMember)
+	}
+	if c == nil {
+		return false
+	}
+	x.reason, x.outcome.Err = underlyingReason(err), err
+	x.outcome.ReplacedStatus, _ = failure.Response(failure.ReasonOf(err), err, "")
+	x.writeCopy(c, copies.InOutage)
+	return true
+}
+
+// findCopyForResponse returns the copy that may replace x.res, or nil. The application's own 503 is
+// deliberate.
+func (x *exchange) findCopyForResponse() *copies.Copy {
+	switch status := x.res.Status; {
+	case x.visit == nil:
+		return nil
+	case x.at.forwardStatus >= http.StatusInternalServerError:
+		return x.findCopyForOutage(true)
+	case status == http.StatusInternalServerError, status == http.StatusBadGateway, status == http.StatusGatewayTimeout,
+		status == http.StatusServiceUnavailable && isFromMemberAgent(x):
+		return x.findCopyForOutage(false)
+	}
+	return nil
+}
+
+// observeResponse ends the visit with the member's response. It reports whether it has sent a copy
+// instead.
+//
+//go:noinline
+func (x *exchange) observeResponse() (isServed bool) {
+	if x.visit.Replacement() != nil { // the response has arrived just in time
+		x.timeouts.clientGone.Store(false)
+	}
+	if x.outcome.Forward == "" && !isFromMemberAgent(x) {
+		x.visit.Observe(x.res, x.outcome.Wait-x.outcome.Held, x.at.metQueue, x.now)
+	}
+	c := x.findCopyForResponse()
+	if c == nil {
+		x.visit = nil
+		return false
+	}
+	x.status, x.outcome.ReplacedStatus = x.res.Status, max(x.res.Status, x.at.forwardStatus)
+	x.at.endWithoutBody()
+	x.writeCopy(c, copies.InOutage)
+	return true
+}
+
+// writeCopy sends a copy. The route's rules were applied when it was fetched, and must not let a
+// cache store it now.
+func (x *exchange) writeCopy(c *copies.Copy, use copies.Use) {
+	if x.res == nil {
+		x.res = getResponse()
+	}
+	body, rules := x.visit.Respond(x.res, c, use, x.updateNow()), x.rules
+	x.status, x.outcome.Copy, x.rules = x.res.Status, string(use), nil
+	out, err := x.sendHeader(filter.FromAgent, nil)
+	for part := range body {
+		if err != nil {
+			break
+		}
+		err = out.Write(part)
+	}
+	x.finishWholeResponse(out, err)
+	x.rules = rules
+	x.updateNow()
+}
+
+// explainCopy describes the copy for a hypothetical request.
+func (x *exchange) explainCopy() string {
+	if why := x.findCopyObstacle(); why != "" {
+		return "none, because " + why
+	}
+	return x.h.copies.Explain(x.describeForCopies(x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)))
+}

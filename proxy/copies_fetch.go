@@ -1,0 +1,91 @@
+package proxy
+
+import (
+	"io"
+	"net/netip"
+	"runtime/debug"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/socket"
+)
+
+// copyFetch is the Outcome.Copy of the handler's own requests.
+const copyFetch = "fetch"
+
+// startFetch runs the handler's own requests for copies. They count as in flight, so Drain waits
+// for the goroutine.
+func (h *Handler) startFetch(f *copies.Fetch) {
+	h.inFlight.begin()
+	go func() {
+		defer h.inFlight.end()
+		for f != nil {
+			f = f.End(h.runFetch(f))
+		}
+	}()
+}
+
+// runFetch sends the request like a new client's, so that all routes and access rules apply.
+func (h *Handler) runFetch(f *copies.Fetch) (r copies.Result) {
+	defer func() {
+		if p := recover(); p != nil {
+			h.cfg.Log.Error("panic while fetching a copy", "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
+	x := h.newExchange()
+	defer x.release()
+	if _, err := h1.ParseRequest(f.Head, &x.site.agentLimits, &x.req); err != nil {
+		return r
+	}
+	x.copier = &copier{hedgeDownstream: hedgeDownstream{ctx: f.Context}, fetch: f}
+	x.outcome.Copy = copyFetch
+	x.serve(x.copier, newCopierConn(f.Key, f.Client, f.Local))
+	return copies.Result{
+		Status: x.status, IsRoutedAlike: x.copier.isRoutedAlike, MetQueue: x.at.metQueue,
+		IsFromFarm: x.copier.isRelayed && x.outcome.Forward == "",
+	}
+}
+
+func newCopierConn(k copies.Key, client netip.Addr, local netip.AddrPort) *connInfo {
+	return &connInfo{
+		peer: client, socketPeer: client, local: local, listener: k.Listener, proxiedTLS: k.Scheme == "https", noHops: true,
+	}
+}
+
+// mayKeepCopy reports whether the current routes would still let a stranger fetch the copy.
+func (h *Handler) mayKeepCopy(k copies.Key) bool {
+	x := h.newExchange()
+	defer x.release()
+	x.connInfo, x.isExplain = newCopierConn(k, copies.Stranger, netip.AddrPort{}), true
+	x.listener, x.client.Client = x.site.listener(k.Listener), copies.Stranger
+	x.updateNow()
+	if _, err := h1.ParseRequest(copies.RequestHead(k), &x.site.agentLimits, &x.req); err != nil {
+		return false
+	}
+	x.setHost()
+	return x.admit() == nil && x.keepsCopies() && x.copyKey() == k
+}
+
+// copier is the downstream of the handler's own request. It disconnects when the fetch's context ends.
+type copier struct {
+	hedgeDownstream
+	fetch         *copies.Fetch
+	isRoutedAlike bool // see copies.Result
+	isRelayed     bool // the response is an origin's
+}
+
+func (c *copier) writeHeader(res *h1.Response, _ []byte) error { return c.fetch.Header(res) }
+func (c *copier) write(p []byte) error                         { return c.fetch.Write(p) }
+func (c *copier) finish([]h1.Field) error                      { return c.fetch.Complete() }
+
+func (*copier) readBody([]byte) (int, error)                      { return 0, io.EOF }
+func (*copier) trailers() []h1.Field                              { return nil }
+func (*copier) setBodyDeadline(time.Time)                         {}
+func (*copier) hasBufferedBody() bool                             { return false }
+func (*copier) flush() error                                      { return nil }
+func (*copier) abort()                                            {}
+func (*copier) evict()                                            {}
+func (*copier) disableKeepAlive()                                 {}
+func (*copier) observeWrites(socket.WriteObserver)                {}
+func (*copier) stalledFor(time.Time, time.Duration) time.Duration { return 0 }

@@ -1,0 +1,223 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/proxy/internal/certtest"
+	"backhand/proxy/internal/copies"
+)
+
+// TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
+// gets the same from both, unless the farm fails. It may then get a body that the application has
+// sent to a stranger, for the URL that the client's own request would have reached.
+func TestRandomCopies(t *testing.T) {
+	seeds, served := uint64(3), 0
+	if isLongSuite() {
+		seeds = 20
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) { served += newCopyTrial(l, seed).run(t) })
+		})
+	}
+	if served < 10*int(seeds) {
+		t.Errorf("only %d copies were served", served)
+	}
+}
+
+const (
+	cdnAddr               = "203.0.113.9"
+	twinAddr, securedPort = "10.0.0.9:80", ":443"
+)
+
+var (
+	copyPaths   = []string{"/", "/a", "/a/b", "/b", "/b?x=1", "/admin", "/admin/x", "/a/../admin", "/old/admin", "/old/b", "/a.css"}
+	copyOffices = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/15")}
+)
+
+type copyTrial struct {
+	*lab
+	random *rand.Rand
+	// secrets holds the request headers that each path of the application puts into its page.
+	secrets map[string][]string
+
+	appMu     sync.Mutex
+	isFailing bool
+	public    map[string]bool // the bodies that a stranger has got
+	lastURL   string          // of a client's request at the application
+}
+
+func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+func newCopyTrial(l *lab, seed uint64) *copyTrial {
+	c := &copyTrial{lab: l, random: rand.New(rand.NewPCG(seed, 9)), secrets: map[string][]string{}, public: map[string]bool{}}
+	l.serve(localOriginAddr, c)
+	l.addAuthService()
+	l.addNode("front", frontAddr).Interval = time.Hour
+	l.addNode("twin", twinAddr).Interval = time.Hour
+	if c.random.IntN(2) == 0 {
+		l.addPhysical("web", "p", "http://"+localOriginAddr)
+	} else {
+		l.addNode("member", agentAt(0), "web").Interval = time.Hour
+		l.serveAgent("member", agentAt(0), &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+	}
+	cert := certtest.SelfSigned(l.t, "example.com")
+	for name, addr := range map[string]string{"front": frontAddr, "twin": twinAddr} {
+		h := l.serveAgent(name, addr, &Site{})
+		l.listen(strings.Replace(addr, ":80", securedPort, 1), h, ServerConfig{Name: "tls", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
+		l.t.Cleanup(func() { _ = h.Drain(context.Background()) })
+	}
+	for _, path := range []string{"/", "/a", "/a/b", "/b", "/admin", "/admin/x", "/a.css"} {
+		for _, name := range []string{"Cookie", "Authorization", "X-Api-Key", "X-Forwarded-For", "Remote-User", "Referer", "X-Forwarded-Host"} {
+			if c.random.IntN(3) == 0 {
+				c.secrets[path] = append(c.secrets[path], name)
+			}
+		}
+	}
+	return c
+}
+
+func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c.appMu.Lock()
+	defer c.appMu.Unlock()
+	url := fmt.Sprint(r.Header.Get("X-Forwarded-Proto"), " ", r.Host, copies.Target(r.URL.Path, r.URL.RawQuery), ";")
+	body := url
+	for _, name := range c.secrets[r.URL.Path] {
+		body += fmt.Sprint(" ", r.Header[name])
+	}
+	if r.UserAgent() != copies.UserAgent {
+		c.lastURL = url
+	} else if r.Header.Get("X-Forwarded-For") == copies.Stranger.String() && !strings.Contains(fmt.Sprint(r.Header), "secret") {
+		c.public[body] = true
+	}
+	w.Header().Set("Content-Type", map[bool]string{false: "text/html", true: "text/css"}[strings.HasSuffix(r.URL.Path, ".css")])
+	w.Header().Set("Set-Cookie", "session=secret")
+	if c.isFailing {
+		w.WriteHeader(http.StatusInternalServerError)
+		return
+	}
+	fmt.Fprint(w, body)
+}
+
+// reload gives both fronts new routes.
+func (c *copyTrial) reload() {
+	routes := []Route{{Farm: "web"}}
+	for _, path := range []string{"/a", "/b", "/admin", "/old"} {
+		r := Route{Path: path, Farm: oneOf(c.random, "", "web")}
+		switch c.random.IntN(8) {
+		case 0:
+			r.Allow = copyOffices
+		case 1:
+			r.Deny = copyOffices
+		case 2:
+			r.ForwardAuth = c.forwardAuth()
+		case 3:
+			r.Answer, r.Farm = http.StatusForbidden, ""
+		case 4:
+			r.Name, r.When, r.Farm, r.To = "when"+path, `header("X-Api-Key") == ""`, "web", "/admin/x"
+		case 5:
+			r.RequestFields = []Field{{Name: "X-Api-Key", Value: "{client}"}}
+		case 6:
+			continue
+		default:
+			r.Farm = "web"
+		}
+		if path == "/old" && r.Answer == 0 {
+			r.Farm, r.To = "web", "/"
+		}
+		routes = append(routes, r)
+	}
+	for _, name := range []string{"twin", "front"} {
+		site := c.siteWithRoutes(routes...)
+		site.Trusted = []netip.Prefix{netip.MustParsePrefix(cdnAddr + "/32")}
+		c.handler[name].SetSite(site)
+		for i := range routes {
+			routes[i].KeepCopies = time.Hour
+		}
+	}
+}
+
+// drawClient returns a function that sends one random request to a front.
+func (c *copyTrial) drawClient() (send func(front string) (*http.Response, string), description string) {
+	from, scheme, target := fmt.Sprintf("20.%d.0.1", c.random.IntN(5)), oneOf(c.random, "http", "https"), oneOf(c.random, copyPaths...)
+	header := http.Header{"Accept": {"text/html"}, "User-Agent": {"Mozilla/5.0"}}
+	if target == "/a.css" {
+		header = http.Header{"Accept": {"text/css"}, "Sec-Fetch-Dest": {"style"}, "User-Agent": {"Mozilla/5.0"}}
+	}
+	for _, name := range []string{"Cookie", "Authorization", "X-Api-Key", "Remote-User", "Referer", "X-Forwarded-Host"} {
+		if c.random.IntN(6) == 0 {
+			header.Set(name, map[bool]string{false: "secret", true: "session=secret"}[name == "Cookie"])
+		}
+	}
+	if c.random.IntN(4) == 0 {
+		header.Set("X-Forwarded-For", from)
+		header.Set("X-Forwarded-Proto", oneOf(c.random, "http", "https"))
+		from = cdnAddr
+	}
+	host, usesHTTP2 := oneOf(c.random, "example.com", "example.com", "other.example"), c.random.IntN(2) == 0
+	return func(front string) (*http.Response, string) {
+		if scheme == "https" {
+			front = strings.Replace(front, ":80", securedPort, 1)
+		}
+		tr := &http.Transport{
+			Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return c.net.dial(ctx, netip.MustParseAddr(from), front)
+			},
+		}
+		defer tr.CloseIdleConnections()
+		tr.Protocols.SetHTTP1(!usesHTTP2)
+		tr.Protocols.SetHTTP2(usesHTTP2)
+		tr.Protocols.SetUnencryptedHTTP2(usesHTTP2)
+		req, _ := http.NewRequest(http.MethodGet, scheme+"://"+host+target, nil)
+		req.Header = header.Clone()
+		return fetch(tr, req)
+	}, fmt.Sprint(from, " ", scheme, "://", host, target, " ", header, " HTTP/2: ", usesHTTP2)
+}
+
+// run returns the number of copies that clients have got.
+func (c *copyTrial) run(t *testing.T) (served int) {
+	for phase, requests := range []int{150, 50, 50} {
+		if phase != 1 {
+			c.reload()
+		}
+		c.appMu.Lock()
+		c.isFailing = phase > 0
+		c.appMu.Unlock()
+		for range requests {
+			time.Sleep(time.Second)
+			send, client := c.drawClient()
+			want, wantBody := send(twinAddr)
+			c.appMu.Lock()
+			url := c.lastURL
+			c.appMu.Unlock()
+			got, body := send(frontAddr)
+			if got.Header.Get("Cache-Status") == "" {
+				if got.StatusCode != want.StatusCode || got.StatusCode == 0 || got.StatusCode == http.StatusOK && body != wantBody {
+					t.Fatalf("%s: got %d with %q, but %d with %q without copies", client, got.StatusCode, body, want.StatusCode, wantBody)
+				}
+				continue
+			}
+			served++
+			body, _, _ = strings.Cut(body, "<p role=")
+			c.appMu.Lock()
+			isPublic := c.public[body]
+			c.appMu.Unlock()
+			if want.StatusCode != http.StatusInternalServerError || !isPublic || !strings.HasPrefix(body, url) ||
+				strings.Contains(fmt.Sprint(got.Header), "secret") {
+				t.Fatalf("%s: got the copy %q with %v, in place of %d for %s", client, body, got.Header, want.StatusCode, url)
+			}
+		}
+	}
+	return served
+}

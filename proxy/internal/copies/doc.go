@@ -1,0 +1,38 @@
+// Package copies implements keep_copies: saved pages that replace an error or a queue.
+//
+// No response to a client is stored, so a client's credentials, headers and address cannot get into
+// a copy. Clients only nominate a URL, by asking for it from two networks. The proxy then requests
+// it as a stranger, through all routes and access rules.
+//
+// The proxy describes each request that it has admitted as a [Visit], and runs each [Fetch].
+//
+//	request.go    which requests may use which copy
+//	copy.go       which responses become a copy, and how it is sent
+//	store.go      the entries and their memory
+//	fetch.go      the agent's own requests
+//	outage.go     when copies are made and renewed, and their use instead of an error
+//	hang.go       how a hang is told from a slow page
+//	crowd.go      the use instead of a queue, and the checks for hidden variants
+//	explain.go    why a URL has no copy
+package copies
+
+import (
+	"time"
+
+	"backhand/proxy/internal/filter"
+)
+
+// Keep is the filter for keep_copies: the age up to which a copy may replace an error. A negative
+// value overrides the setting of a broader route.
+type Keep time.Duration
+
+func (k Keep) Admit(r *filter.Request) error {
+	r.KeepCopies = time.Duration(k)
+	return nil
+}
+
+func (k Keep) Explain(e *filter.Explanation) {
+	if e.Forwarded && e.ToMember {
+		e.Add(max(time.Duration(k), 0).String())
+	}
+}

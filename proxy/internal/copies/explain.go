@@ -1,0 +1,62 @@
+package copies
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// Explain says whether a URL has a copy, and if not, why. It changes nothing.
+func (s *Store) Explain(r Request) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := r.Key
+	e := s.entries[k]
+	if e == nil { // the question rarely has a browser's Accept
+		k.IsPage = !k.IsPage
+		e = s.entries[k]
+	}
+	switch {
+	case e == nil && !s.isNominated(r.Key) && !s.isNominated(k):
+		return "none, because fewer than two networks have asked this agent for the URL"
+	case e == nil, e.copy == nil && e.whyMissing == "":
+		return "none yet; the agent fetches it after a browser has got it, as its share of the requests allows"
+	case e.copy == nil:
+		return "none, because " + e.whyMissing
+	}
+	age := r.Start.Sub(e.copy.at).Round(time.Second)
+	if age > r.Keep {
+		return fmt.Sprintf("none, because the last one is %v old", age)
+	}
+	if name := e.copy.findVariant(r.Head, toleratedInOutage...); name != "" {
+		return "none for this request, because the response has Vary: " + name
+	}
+	text := fmt.Sprintf("%v old", age)
+	if why := s.explainCrowd(e, r); why != "" {
+		return text + "; not for a crowd, because " + why
+	}
+	if name := s.farmOf(k).personalHeader; name != "" {
+		text += "; in the last queue, requests with the header " + name + " could not get a copy"
+	}
+	return text
+}
+
+func (s *Store) isNominated(k Key) bool {
+	if s.demand == nil {
+		return false
+	}
+	d, tag := s.findDemand(k)
+	return d.tag == tag && d.isNominated
+}
+
+func (s *Store) explainCrowd(e *entry, r Request) string {
+	switch name := findPersonalHeader(r.Head); {
+	case r.IsGuarded:
+		return "an access rule admits only known clients"
+	case name != "":
+		return "the request has the header " + name
+	case e.crowd != nil:
+		return cmp.Or(e.copy.whyPersonal, e.crowd.whyNot)
+	}
+	return e.copy.whyPersonal
+}

@@ -1,0 +1,187 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"backhand/proxy/h1"
+)
+
+// Stranger is the address of the agent's own requests. It belongs to nobody (RFC 7526). Some
+// libraries take the addresses for documentation for private ones.
+var Stranger = netip.MustParseAddr("192.88.99.1")
+
+// UserAgent ends the User-Agent of the agent's own requests.
+const UserAgent = "backhand-copy"
+
+// fetchTimeout limits a fetch, including its wait in a queue.
+const fetchTimeout = 30 * time.Second
+
+// purpose is the reason for a fetch.
+type purpose uint8
+
+const (
+	forOutage purpose = iota // makes a copy, after all earlier fetches of this kind
+	forCrowd                 // makes a copy at once
+	asCheck                  // compares a visitor's page with the copy
+	asProbe                  // shows whether the farm answers at all
+)
+
+// Fetch is a request of the agent itself. The proxy passes its response to Header, Write and
+// Complete, until one fails, and then calls End.
+type Fetch struct {
+	Key     Key
+	Client  netip.Addr
+	Local   netip.AddrPort
+	Head    []byte // in HTTP/1.1
+	Context context.Context
+
+	store    *Store
+	entry    *entry
+	purpose  purpose
+	removals int // of entry, at the start
+	check    check
+	// settlesDoubt is set if it has begun after a check differed; see crowd.isDoubted.
+	settlesDoubt bool
+
+	cancel   context.CancelFunc
+	began    time.Time
+	recorder recorder
+	copy     *Copy
+	err      error
+}
+
+// RequestHead returns a stranger's request for the key.
+func RequestHead(k Key) []byte {
+	accept := "*/*"
+	if k.IsPage {
+		accept = "text/html,application/xhtml+xml,*/*;q=0.8"
+	}
+	b := h1.AppendField(appendRequestStart(k), "User-Agent", UserAgent)
+	return h1.AppendEnd(h1.AppendField(b, "Accept", accept))
+}
+
+func appendRequestStart(k Key) []byte {
+	return h1.AppendField(h1.AppendRequestLine(nil, http.MethodGet, k.Target, ""), "Host", k.Host)
+}
+
+func (s *Store) newFetch(e *entry, p purpose) *Fetch {
+	e.isFetching = e.isFetching || p == forOutage || p == forCrowd
+	return &Fetch{Key: e.key, Client: Stranger, Local: e.local, Head: RequestHead(e.key), store: s, entry: e, purpose: p}
+}
+
+// begin returns f, ready to run.
+func (f *Fetch) begin() *Fetch {
+	s := f.store
+	s.stats.Fetches++
+	f.began, f.removals = s.opt.Now(), f.entry.removals
+	f.Context, f.cancel = context.WithTimeout(s.ctx, fetchTimeout)
+	return f
+}
+
+// CancelFetches ends the fetches that are running or waiting.
+func (s *Store) CancelFetches() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropBacklog()
+	s.cancel()
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+}
+
+var (
+	errNoEncoder = errors.New("no memory was left to compress it")
+	errBlank     = errors.New("the page was blank") // which is how PHP often fails
+)
+
+// Header receives the response's headers.
+func (f *Fetch) Header(res *h1.Response) error {
+	f.recorder.copy.at, f.recorder.copy.took = f.began, f.store.opt.Now().Sub(f.began)
+	f.err = f.recorder.readHeader(res)
+	storesBody := f.purpose == forOutage || f.purpose == forCrowd
+	if f.err == nil && storesBody && !f.recorder.keepBody(&f.store.opt.Memory.Encoders, res.Length) {
+		f.err = errNoEncoder
+	}
+	return f.err
+}
+
+// Write receives a part of the body.
+func (f *Fetch) Write(p []byte) error {
+	if f.err == nil {
+		f.err = f.recorder.write(p)
+	}
+	return f.err
+}
+
+// Complete receives the end of the body.
+func (f *Fetch) Complete() error {
+	if f.err == nil && f.recorder.copy.isHTML() && !f.recorder.hasText {
+		f.err = errBlank
+	}
+	if f.err == nil {
+		f.copy, f.err = f.recorder.finish()
+	}
+	return f.err
+}
+
+// Result is the proxy's account of a fetch.
+type Result struct {
+	Status int // 0 without a response
+	// IsRoutedAlike says that the request was admitted, and routed as the key describes.
+	IsRoutedAlike bool
+	IsFromFarm    bool // the response is the application's, and not an agent's or a fallback's
+	MetQueue      bool
+}
+
+// classify returns the response's copy, or a refusal, or another error if a later fetch may succeed.
+func (f *Fetch) classify(r Result) (*Copy, error) {
+	isFailure := r.Status == 0 || r.Status >= http.StatusInternalServerError || r.Status == http.StatusTooManyRequests
+	switch {
+	case isFailure, r.IsRoutedAlike && !r.IsFromFarm:
+		return nil, errors.New("the last request for it has failed")
+	case !r.IsRoutedAlike && r.Status < http.StatusMultipleChoices:
+		return nil, refusal("a stranger's request takes another route, or another side of a split")
+	case f.err != nil:
+		return nil, f.err
+	case f.copy == nil:
+		return nil, errors.New("its last response was incomplete")
+	}
+	return f.copy, nil
+}
+
+// End records the result. It returns a fetch to run next, or nil.
+func (f *Fetch) End(r Result) (next *Fetch) {
+	f.cancel()
+	f.recorder.release()
+	c, err := f.classify(r)
+	s, e := f.store, f.entry
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.opt.Now()
+	if f.Key.IsPage && r.IsFromFarm && r.Status < http.StatusInternalServerError && r.Status != 0 {
+		s.farmOf(f.Key).recordAnswer(now, f.recorder.copy.took)
+	}
+	isCurrent := e.element != nil && e.removals == f.removals
+	switch f.purpose {
+	case asProbe:
+		s.farmOf(f.Key).endProbe(now)
+		return nil
+	case asCheck:
+		e.crowd.endCheck(f, c, e.copy, isCurrent)
+	default:
+		e.isFetching = false
+		if isCurrent {
+			s.recordFetch(e, c, err, now)
+		}
+		if isCurrent && e.crowd != nil {
+			e.crowd.recordFetch(f, c, r, err, now)
+		}
+	}
+	s.resize(e)
+	if f.purpose == forOutage {
+		return s.nextInBacklog(r.MetQueue || r.Status == 0)
+	}
+	return nil
+}

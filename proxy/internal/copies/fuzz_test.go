@@ -1,0 +1,67 @@
+package copies
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/memory"
+)
+
+func FuzzTarget(f *testing.F) {
+	f.Add("a=1&utm_source=x&&fbclid&b")
+	f.Add("?utm_=1")
+	f.Fuzz(func(t *testing.T, query string) {
+		_, kept, _ := strings.Cut(Target("/", "?"+query), "?")
+		for parameter := range strings.SplitSeq(kept, "&") {
+			if kept != "" && !slices.Contains(strings.Split(query, "&"), parameter) || strings.HasPrefix(parameter, "utm_") {
+				t.Errorf("%q becomes %q", query, kept)
+			}
+		}
+	})
+}
+
+// FuzzCopy stores a response, and requires that each client decodes its body and the notice.
+func FuzzCopy(f *testing.F) {
+	f.Add("Vary", "Cookie, accept-encoding", bytes.Repeat([]byte("text "), 20_000), true)
+	f.Add("Set-Cookie", "a=b", []byte{}, false)
+	f.Fuzz(func(t *testing.T, name, value string, body []byte, acceptsGzip bool) {
+		member, r := h1.Response{Status: 200}, recorder{}
+		headers.Add(&member, name, value)
+		headers.Add(&member, "Content-Type", "text/html")
+		defer r.release()
+		if r.readHeader(&member) != nil || !r.keepBody(&memory.NewBudget(0).Encoders, -1) || r.write(body) != nil {
+			return
+		}
+		c, err := r.finish()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var res h1.Response
+		var req h1.Request
+		req.Minor = 1
+		if acceptsGzip {
+			req.Fields = []h1.Field{{Name: []byte("Accept-Encoding"), Value: []byte("gzip")}}
+		}
+		var got []byte
+		for part := range c.build(&res, &req, InOutage, time.Time{}) {
+			got = append(got, part...)
+		}
+		if _, setsCookie := res.Lookup("Set-Cookie"); setsCookie || int64(len(got)) != res.Length {
+			t.Fatalf("got %d bytes of %d, and a cookie: %v", len(got), res.Length, setsCookie)
+		}
+		if _, isEncoded := res.Lookup("Content-Encoding"); isEncoded {
+			decoder, _ := gzip.NewReader(bytes.NewReader(got))
+			got, err = io.ReadAll(decoder)
+		}
+		if notice, isWhole := bytes.CutPrefix(got, body); err != nil || !isWhole || !bytes.HasSuffix(notice, []byte("</p>")) {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}

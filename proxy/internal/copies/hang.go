@@ -1,0 +1,139 @@
+package copies
+
+import (
+	"sync"
+	"time"
+)
+
+// One long wait does not tell a hang from a slow page. So once the farm has answered no page for a
+// while, the agent requests another page, and waits as long again. Unlike a reader, this probe does
+// not give up for a copy. If the whole site has only become slow, its answer raises the patience.
+const (
+	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
+	// minWait gives each request its chance, even in a known hang.
+	minWait = time.Second
+	// usualFactor times an earlier wait is no sign of a hang.
+	usualFactor = 2
+	// probeMemory is how long a probe that has failed counts as one that is still waiting.
+	probeMemory  = 10 * time.Second
+	pollInterval = 200 * time.Millisecond
+)
+
+// hangEvidence says whether a farm answers requests for pages.
+type hangEvidence struct {
+	answeredAt time.Time
+	lastWait   time.Duration
+	pages      [2]*entry // the latest ones with a copy; either may be nil
+
+	isProbing    bool
+	probingSince time.Time // of the probes since the last answer; zero without one
+	probeEndedAt time.Time
+}
+
+func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
+	h.answeredAt, h.lastWait, h.probingSince = now, wait, time.Time{}
+	if h.isProbing {
+		h.probingSince = now
+	}
+}
+
+// recordPage remembers a page that has been answered, for probes. e may be nil.
+func (h *hangEvidence) recordPage(e *entry) {
+	if e != nil && e.copy != nil && e != h.pages[0] {
+		h.pages[0], h.pages[1] = e, h.pages[0]
+	}
+}
+
+func (h *hangEvidence) endProbe(now time.Time) {
+	h.isProbing, h.probeEndedAt = false, now
+	if h.answeredAt.Equal(now) {
+		h.probingSince = time.Time{}
+	}
+}
+
+// checkHang returns the copy if the visit should stop waiting, or nil. It may start a probe.
+func (v *Visit) checkHang(now time.Time) *Copy {
+	s := v.store
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, h := v.findForOutage(now), &s.farmOf(v.Key).hangEvidence
+	if c == nil {
+		return nil
+	}
+	if !h.isProbing && now.Sub(h.probeEndedAt) > probeMemory {
+		h.probingSince = time.Time{}
+	}
+	patience := min(max(minPatience, usualFactor*h.lastWait), maxPatience)
+	isSuspect := !h.probingSince.IsZero()
+	isSilent := min(now.Sub(v.Start), now.Sub(h.answeredAt)) >= patience
+	if !h.isProbing && now.Sub(h.probeEndedAt) >= minPatience && (isSuspect || isSilent && !v.hasProbed) {
+		v.startProbe(h, now)
+	}
+	isOverdue := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
+	if isSuspect && isOverdue && now.Sub(h.probingSince) >= patience+v.hold {
+		return c
+	}
+	return nil
+}
+
+func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
+	s := v.store
+	own := s.entries[v.Key]
+	page := own
+	for _, e := range h.pages {
+		if page == own && e != nil && e.copy != nil {
+			page = e
+		}
+	}
+	v.hasProbed, h.isProbing = true, true
+	if h.probingSince.IsZero() {
+		h.probingSince = now
+	}
+	s.debt = min(s.debt+fetchCost, maxDebt)
+	s.opt.Start(s.newFetch(page, asProbe).begin())
+}
+
+// Hold says that the request is being held for up to d, while its farm restarts. It then gets a
+// copy sooner only if the outage has already lasted longer.
+func (v *Visit) Hold(d time.Duration) {
+	v.store.mu.Lock()
+	defer v.store.mu.Unlock()
+	v.hold = d
+}
+
+// WatchForHang calls giveUp at most once, when the farm hangs, the visit has a copy, and isAllowed
+// agrees. stop ends the watch, and waits for those functions to return.
+func (v *Visit) WatchForHang(isAllowed func() bool, giveUp func()) (stop func()) {
+	now := v.store.opt.Now
+	var mu sync.Mutex
+	var timer *time.Timer
+	isStopped := false
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(v.Start.Add(minWait).Sub(now()), func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if isStopped {
+			return
+		}
+		var c *Copy
+		if isAllowed() {
+			c = v.checkHang(now())
+		}
+		if c == nil {
+			timer.Reset(pollInterval)
+			return
+		}
+		v.replacement.Store(c)
+		giveUp()
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		isStopped = true
+		timer.Stop()
+	}
+}
+
+// Replacement returns the copy for which the visit has given up waiting, or nil.
+func (v *Visit) Replacement() *Copy { return v.replacement.Load() }
