@@ -32,20 +32,32 @@ func dropRestatedRoutes(tables []*section) []*section {
 		switch {
 		case other == nil:
 			kept[m] = s
+		case isBareRoute(other) && s.Has("keep_copies"):
+			kept[m], dropped[other] = s, true
 		case isBareRoute(s) && (hasAutoChain(s) || !s.Has("chain") || hasSameSessions(s, other)):
 			dropped[s] = true
+			passOnKeepCopies(s, other)
 		case isBareRoute(other):
 			kept[m], dropped[other] = s, true
+			passOnKeepCopies(other, s)
 		}
 	}
 	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] })
 }
 
-// isBareRoute reports whether s has only a path, a farm and possibly the default chain, with or
-// without the pinning of sessions.
+// passOnKeepCopies gives the setting of a dropped route to the one that replaces it.
+func passOnKeepCopies(from, to *section) {
+	if text := peekString(from, "keep_copies"); text != "" {
+		to.Imply("keep_copies", from.LineOf("keep_copies"), text)
+	}
+}
+
+// isBareRoute reports whether s has only a path, a farm and possibly keep_copies and the default
+// chain, with or without the pinning of sessions.
 func isBareRoute(s *section) bool {
 	return s.Has("path") && !slices.ContainsFunc(s.Keys(), func(key string) bool {
-		return key != "path" && key != "farm" && (key != "chain" || !hasAutoChain(s) && plainSessionChain(s) == nil)
+		return key != "path" && key != "farm" && key != "keep_copies" &&
+			(key != "chain" || !hasAutoChain(s) && plainSessionChain(s) == nil)
 	})
 }
 

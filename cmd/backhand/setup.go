@@ -30,8 +30,8 @@ func setupCommand() *cli.Command {
 			"asks for the host's role, unless you give --balancer, --origin, --server or " +
 			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
-			"On a host that is set up, --add-peer, --remove-peer, --behind and the --dns flags " +
-			"change the file, keep your edits, reload the agent, and print the commands that copy " +
+			"On a host that is set up, --add-peer, --remove-peer, --behind, --keep-copies and the " +
+			"--dns flags change the file, keep your edits, reload the agent, and print the commands that copy " +
 			"the file and the secrets to the other hosts.\n\n" +
 			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
@@ -99,6 +99,10 @@ func setupCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "add-peer", Usage: "add the host at `ADDRESS` to the existing file; may be repeated"},
 			&cli.StringSliceFlag{Name: "remove-peer", Usage: "remove the host at `ADDRESS` from the existing file; may be repeated"},
 			&cli.StringFlag{Name: "behind", Usage: "trust the `PROXY` in front of the site, which must be cloudflare"},
+			&cli.BoolFlag{
+				Name:  "keep-copies",
+				Usage: "show readers saved copies of public pages while the application fails, or a crowd wants them",
+			},
 			&cli.StringFlag{Name: "dns-provider", Usage: "keep dead hosts out of DNS at `PROVIDER`: cloudflare or rfc2136"},
 			&cli.StringFlag{Name: "dns-key", Usage: "copy the provider's API token or TSIG secret from `FILE`; - is standard input"},
 			&cli.StringFlag{Name: "dns-server", Usage: "the zone's primary name `SERVER`, for rfc2136"},
@@ -143,7 +147,7 @@ func runSetup(c *cli.Context) error {
 		AddPeers: c.StringSlice("add-peer"), RemovePeers: c.StringSlice("remove-peer"), Behind: c.String("behind"),
 		DNSProvider: c.String("dns-provider"), DNSKey: c.String("dns-key"), DNSServer: c.String("dns-server"),
 		DNSKeyName: c.String("dns-key-name"), DNSNames: c.StringSlice("dns-name"),
-		Keys: c.String("keys"), NoKeys: c.Bool("no-keys"),
+		Keys: c.String("keys"), NoKeys: c.Bool("no-keys"), KeepCopies: c.Bool("keep-copies"),
 		Move: c.Bool("move"), Start: c.Bool("start"), DryRun: c.Bool("dry-run"),
 		HasCluster: c.IsSet("cluster"), HasFarm: c.IsSet("farm"),
 		HasOrigin: c.IsSet("origin"), HasKeys: c.IsSet("keys"), HasPort: c.IsSet("port"),

@@ -38,6 +38,24 @@ func (t configText) findTable(name string) (start, end int, ok bool) {
 	return start, len(t), ok
 }
 
+// span is the text below a table's header.
+type span struct{ start, end int }
+
+// findRoutes returns the tables [[route]].
+func (t configText) findRoutes() (routes []span) {
+	headers := tableHeader.FindAllStringSubmatchIndex(string(t), -1)
+	for i, m := range headers {
+		table := span{m[1], len(t)}
+		if i+1 < len(headers) {
+			table.end = headers[i+1][0]
+		}
+		if t[m[2]:m[3]] == "[[" && t[m[4]:m[5]] == "route" {
+			routes = append(routes, table)
+		}
+	}
+	return routes
+}
+
 // settingBounds are offsets in a configText.
 type settingBounds struct {
 	start, end           int // of its lines, with the comments directly above them
@@ -70,16 +88,22 @@ func (t *configText) set(table, key, value, comment string) {
 		*t += configText("\n[" + table + "]\n")
 	}
 	start, end, _ := t.findTable(table)
-	lines := slices.Collect(strings.Lines(string((*t)[start:end])))
+	added := key + " = " + value + "\n"
+	if comment != "" {
+		added = "# " + strings.ReplaceAll(comment, "\n", "\n# ") + "\n" + added
+	}
+	t.appendTo(span{start, end}, added)
+}
+
+// appendTo adds lines after the last setting of a table.
+func (t *configText) appendTo(table span, added string) {
+	end := table.end
+	lines := slices.Collect(strings.Lines(string((*t)[table.start:end])))
 	for _, line := range slices.Backward(lines[min(1, len(lines)):]) {
 		if text := strings.TrimSpace(line); text != "" && text[0] != '#' {
 			break
 		}
 		end -= len(line)
-	}
-	added := key + " = " + value + "\n"
-	if comment != "" {
-		added = "# " + strings.ReplaceAll(comment, "\n", "\n# ") + "\n" + added
 	}
 	if !strings.HasSuffix(string((*t)[:end]), "\n") {
 		added = "\n" + added

@@ -33,6 +33,7 @@ type hostConfig struct {
 	Origin        string        // empty if the host has no web server
 	Balancer      bool
 	Buffer        bool // the web server needs the length of each request body
+	KeepCopies    bool
 	NoClients     bool // only other agents may send requests
 	Shared        []string
 	Announce      bool // the web server keeps Address, and the agent opens no TCP port
@@ -221,14 +222,14 @@ farm = {{toml .Farm}}
 # A client stays on its host once the application sets one of the cookies after "after=". If all
 # hosts share their sessions, as in a database or Redis, use chain = ["auto"] instead.
 chain = {{.Chain ""}}
-{{template "buffer" .}}{{end}}{{if .HTTPSOrigin}}
+{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{if .HTTPSOrigin}}
 [[route]]
 name = "https"
 path = "/"
 when = 'scheme == "https"'
 farm = {{toml .HTTPSFarm}}
 chain = {{.Chain "BACKHAND_HTTPS"}}
-{{template "buffer" .}}{{end}}{{if and .Shared (not .Trial)}}
+{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{if and .Shared (not .Trial)}}
 # Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
 shared = {{toml .Shared}}

@@ -40,6 +40,8 @@ type Options struct {
 	DNSProvider, DNSKey, DNSServer, DNSKeyName string
 	DNSNames                                   []string
 
+	KeepCopies bool
+
 	Keys   string
 	NoKeys bool
 
@@ -58,7 +60,8 @@ func (o Options) isStandalone() bool {
 // changesFile reports whether the flags ask for a change to an existing configuration.
 func (o Options) changesFile() bool {
 	_, err := os.Lstat(o.ConfigPath)
-	return len(o.AddPeers)+len(o.RemovePeers) > 0 || err == nil && o.Behind+o.DNSProvider != "" && !o.hasFlagsForNewFile()
+	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies // a new file and an existing one
+	return len(o.AddPeers)+len(o.RemovePeers) > 0 || err == nil && fitsBoth && !o.hasFlagsForNewFile()
 }
 
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.

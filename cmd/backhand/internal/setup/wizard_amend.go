@@ -17,11 +17,11 @@ import (
 
 var toLineFeeds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// amend changes the existing configuration: its hosts, the proxy in front, or DNS failover.
+// amend changes the existing configuration: its hosts, the proxy in front, DNS failover, or copies.
 func (w *wizard) amend() error {
 	if w.opt.hasFlagsForNewFile() {
-		return usagef("setup: to change %s, use only --add-peer, --remove-peer, --behind and the "+
-			"--dns flags", w.opt.ConfigPath)
+		return usagef("setup: to change %s, use only --add-peer, --remove-peer, --behind, "+
+			"--keep-copies and the --dns flags", w.opt.ConfigPath)
 	}
 	before, err := os.ReadFile(w.opt.ConfigPath)
 	if err != nil {
@@ -32,7 +32,9 @@ func (w *wizard) amend() error {
 		return err
 	}
 	old := w.parsed
-	for _, step := range []func() error{w.checkEdgeFlags, w.amendHosts, w.parseAmended, w.configureEdge, w.parseAmended} {
+	for _, step := range []func() error{
+		w.checkEdgeFlags, w.amendHosts, w.parseAmended, w.configureEdge, w.parseAmended, w.amendCopies,
+	} {
 		if err := step(); err != nil {
 			return err
 		}
