@@ -39,7 +39,8 @@ func addSession() Spec {
 			"as if the chain had no sessions. The sticky cookie then copies the lifetime, domain, " +
 			"`SameSite`, `Secure` and `Partitioned` of the application's, unless an ATTRIBUTE sets " +
 			"them. A second cookie, NAME_SCOPE, keeps those attributes for when the session moves. " +
-			"There can be up to 32 names, which are case-sensitive.\n\n" +
+			"There can be up to 32 names, which are case-sensitive, and also match with the prefix " +
+			"`__Host-` or `__Secure-`.\n\n" +
 			"An application's cookie is never overwritten. If the application uses NAME, the " +
 			"agent derives another name (" + fallbackCookieName(defaultSessionName) + " for PHPSESSID), which " +
 			"`bySession NAME` also reads.\n\n" +
@@ -74,7 +75,7 @@ func makeAddSession(a *Args) Step {
 		OnlyFirst: true,
 		Gives:     c.name,
 
-		pinsOnlySessions: c.sessionCookies != nil,
+		pinsOnlySessions: c.sessionCookies.plain != nil,
 	}
 }
 
@@ -86,9 +87,9 @@ type stickyCookie struct {
 	customHeader  string      // the whole Set-Cookie value, if a custom function supplied it
 	nameUsedByApp atomic.Bool // name is in appCookies, or the application has set it
 
-	sessionCookies  []string          // the names in after=; nil to pin all clients
-	givenAttributes map[string]string // by lowercase name
-	scopeName       string            // of the cookie for formatScope
+	sessionCookies  sessionCookieNames // empty to pin all clients
+	givenAttributes map[string]string  // by lowercase name
+	scopeName       string             // of the cookie for formatScope
 }
 
 func parseCookieArgs(a *Args) *stickyCookie {
@@ -96,7 +97,7 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	var words []string
 	for w := a.Word(""); w != ""; w = a.Word("") {
 		if len(w) > len(afterOption) && strings.EqualFold(w[:len(afterOption)], afterOption) {
-			c.sessionCookies = append(c.sessionCookies, parseSessionCookies(a, w[len(afterOption):])...)
+			c.sessionCookies.add(parseSessionCookies(a, w[len(afterOption):]))
 		} else {
 			words = append(words, w)
 		}
@@ -114,7 +115,7 @@ func parseCookieArgs(a *Args) *stickyCookie {
 		c.scopeName = c.fallbackName + scopeCookieSuffix
 	}
 	attrs := map[string]string{"path": "/"}
-	if c.sessionCookies == nil { // otherwise it must go wherever the application's cookie goes
+	if c.sessionCookies.plain == nil { // otherwise it must go wherever the application's cookie goes
 		attrs["samesite"] = "Lax"
 	}
 	if prefix := strings.ToLower(c.name); strings.HasPrefix(prefix, "__host-") || strings.HasPrefix(prefix, "__secure-") {
@@ -274,7 +275,7 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 			g.clientHas |= hasStaleFallbackCookie
 		}
 	}
-	if c.sessionCookies != nil {
+	if c.sessionCookies.plain != nil {
 		g.scope = c.findScope(req)
 		g.awaitsSession = !c.continuesSession(req)
 	}
@@ -286,7 +287,7 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 func (c *stickyCookie) findCookies(req *Request, name string, g *MemberCookie) []string {
 	values := req.cookieValues(name)
 	isAppCookie := func(value string) bool { return !IsMark(value) }
-	if c.sessionCookies == nil || len(values) < 2 || slices.ContainsFunc(values, isAppCookie) {
+	if c.sessionCookies.plain == nil || len(values) < 2 || slices.ContainsFunc(values, isAppCookie) {
 		return values
 	}
 	g.clientHas |= hasSeveralCookies

@@ -30,6 +30,35 @@ func parseSessionCookies(a *Args, list string) []string {
 	return names
 }
 
+// securePrefixes are added to a cookie's name by applications that use HTTPS (RFC 6265bis, section
+// 4.1.3). A name in after= matches with and without them.
+var securePrefixes = []string{"__Host-", "__Secure-"}
+
+// sessionCookieNames holds the names in after=.
+type sessionCookieNames struct{ plain, prefixed []string }
+
+func (n *sessionCookieNames) add(names []string) {
+	n.plain = append(n.plain, names...)
+	for _, prefix := range securePrefixes {
+		for _, name := range names {
+			n.prefixed = append(n.prefixed, prefix+name)
+		}
+	}
+}
+
+func (n *sessionCookieNames) contains(name string) bool {
+	return slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name)
+}
+
+// isAnySent reports whether the request has one of the cookies. Each name costs a search, and few
+// requests have a prefix.
+func (n *sessionCookieNames) isAnySent(req *Request) bool {
+	isSent := func(name string) bool { return len(req.cookieValues(name)) > 0 }
+	mayHavePrefix := func(line string) bool { return strings.Contains(line, "__") }
+	return slices.ContainsFunc(n.plain, isSent) ||
+		slices.ContainsFunc(req.headerValues("Cookie"), mayHavePrefix) && slices.ContainsFunc(n.prefixed, isSent)
+}
+
 // adaptToSessionCookies tells bySession that most clients will never get the sticky cookie. Their
 // requests are then balanced as in a chain without sessions, and are no sign of a broken setup.
 func (c *Chain) adaptToSessionCookies() {
@@ -56,8 +85,7 @@ func (c *Chain) adaptToSessionCookies() {
 // session. The session is then older than the agent, or its member is gone. Files are exempt,
 // because a shared cache may store their responses.
 func (c *stickyCookie) continuesSession(req *Request) bool {
-	return slices.ContainsFunc(c.sessionCookies, func(name string) bool { return len(req.cookieValues(name)) > 0 }) &&
-		!node.ClassOf(req.Method, req.Host, req.Path).IsFile()
+	return c.sessionCookies.isAnySent(req) && !node.ClassOf(req.Method, req.Host, req.Path).IsFile()
 }
 
 // LineAfter is like [MemberCookie.Line], for a response that has the header Set-Cookie with the
@@ -122,7 +150,7 @@ func (g MemberCookie) Lines(appCookies []string, setByApp bool) (lines []string)
 func (g MemberCookie) parseSession(setCookie string) map[string]string {
 	pair, attributes, _ := strings.Cut(setCookie, ";")
 	name, value, _ := strings.Cut(pair, "=")
-	if g.cookie == nil || !slices.Contains(g.cookie.sessionCookies, strings.Trim(name, " \t")) {
+	if g.cookie == nil || !g.cookie.sessionCookies.contains(strings.Trim(name, " \t")) {
 		return nil
 	}
 	session := parseSessionAttributes(attributes)

@@ -25,6 +25,8 @@ func TestOnlyClientsWithASessionArePinned(t *testing.T) {
 		{name: "anonymous"},
 		{name: "Rails", sent: "_app_session=1", set: []string{"_app_session=2", "phpsessid=1", "XPHPSESSID=1"}},
 		{name: "login", set: []string{"a=1", "PHPSESSID=1; path=/app"}, want: "Path=/; HttpOnly"},
+		{name: "login over HTTPS", set: []string{"__Host-PHPSESSID=1"}, want: "Path=/; HttpOnly"},
+		{name: "older session over HTTPS", sent: "__Secure-connect.sid=1", want: "Path=/; HttpOnly"},
 		{name: "pinned", sent: "PHPSESSID=1; PIN"},
 		{name: "new ID", sent: "PHPSESSID=1; PIN", set: []string{"PHPSESSID=2"}},
 		{name: "older session", sent: "PHPSESSID=1", want: "Path=/; HttpOnly"},
