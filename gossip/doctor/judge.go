@@ -32,10 +32,11 @@ type Code string
 
 // The codes.
 const (
-	CodeNoMembers   Code = "no_members"   // a farm is empty, and nothing else is wrong
-	CodeDNSUnusable Code = "dns_unusable" // the records of DNS failover are unreadable, or a wildcard
-	CodeDNSRefused  Code = "dns_refused"  // the provider does not let the key change them
-	CodeDNSProxied  Code = "dns_proxied"  // they are proxied, or are a CNAME
+	CodeNoMembers   Code = "no_members"    // a farm is empty, and nothing else is wrong
+	CodeDNSUnusable Code = "dns_unusable"  // the records of DNS failover are unreadable, or a wildcard
+	CodeDNSRefused  Code = "dns_refused"   // the provider does not let the key change them
+	CodeDNSWrongKey Code = "dns_wrong_key" // the key is of another kind or algorithm; the text says which
+	CodeDNSProxied  Code = "dns_proxied"   // they are proxied, or are a CNAME
 )
 
 // Report is the result of [Judge].

@@ -51,5 +51,5 @@ func (a *AddressSet) callProvider(ctx context.Context, call func(context.Context
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("the provider did not respond in time (dns_failover.timeout is %v)", a.solver.Timeout)
 	}
-	return &Error{err.Error(), a.solver.Provider.remedy("dns_failover")}
+	return a.solver.newError(err.Error(), err, "dns_failover", "")
 }

@@ -111,7 +111,12 @@ func (p *cloudflareAPI) request(ctx context.Context, method, path string, body [
 	if err == nil {
 		err = checkAPIResponse(res.StatusCode, body)
 	}
-	return body, p.hideToken(err)
+	err = p.hideToken(err)
+	if slices.Contains([]int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden}, res.StatusCode) &&
+		!errors.Is(err, errRecordExists) && !errors.Is(err, errRecordMissing) {
+		err = explainRejectedToken(p.token, err)
+	}
+	return body, err
 }
 
 func (p *cloudflareAPI) hideToken(err error) error {

@@ -124,6 +124,10 @@ func TestCloudflare(t *testing.T) {
 
 	wantError(t, s.Add(t.Context(), Record{"a.other.test.", "other.test.", "v"}), "no active zone named other.test", "Zone:Read")
 	wantError(t, withToken("hunter2").Add(t.Context(), testRecord), "status 403: Invalid access token Bearer (secret) (9109)", "key_file")
+	wantError(t, withToken("Bearergood-token").Add(t.Context(), testRecord), `begins with "Bearer"`, "only an API token")
+	for _, key := range []string{strings.Repeat("c", 37), "cfk_" + strings.Repeat("K", 48)} {
+		wantError(t, withToken(key).Add(t.Context(), testRecord), "Global API Key", "only an API token")
+	}
 	api.mu.Lock()
 	api.searchFails = true
 	api.mu.Unlock()

@@ -105,10 +105,7 @@ func (p *rfc2136) query(ctx context.Context, network, name string, kind uint16) 
 
 // exchange sends a signed message, and requires a signed response.
 func (p *rfc2136) exchange(ctx context.Context, network string, req *dns.Msg) (res *dns.Msg, from string, err error) {
-	req.SetTsig(p.keyName, p.algorithm, maxClockSkew, time.Now().Unix())
-	// The client's own timeout must not come before that of ctx.
-	client := &dns.Client{Net: network, Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
-	res, from, err = p.solver.exchange(ctx, client, p.server, req)
+	res, from, err = p.exchangeWith(ctx, network, req, p.algorithm)
 	switch {
 	case res == nil:
 	case res.Rcode == dns.RcodeNXRrset || res.Rcode == dns.RcodeYXRrset:
@@ -119,8 +116,18 @@ func (p *rfc2136) exchange(ctx context.Context, network string, req *dns.Msg) (r
 			code += " (" + dns.RcodeToString[int(t.Error)] + ")"
 		}
 		err = fmt.Errorf("%s responded with %s", p.server, code)
+		if res.Rcode == dns.RcodeNotAuth {
+			err = p.explainRejectedKey(ctx, req.Question[0].Name, err)
+		}
 	case err == nil && res.IsTsig() == nil:
 		err = errors.New("the response is not signed")
 	}
 	return res, from, err
+}
+
+func (p *rfc2136) exchangeWith(ctx context.Context, network string, req *dns.Msg, algorithm string) (*dns.Msg, string, error) {
+	req.SetTsig(p.keyName, algorithm, maxClockSkew, time.Now().Unix())
+	// The client's own timeout must not come before that of ctx.
+	client := &dns.Client{Net: network, Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
+	return p.solver.exchange(ctx, client, p.server, req)
 }

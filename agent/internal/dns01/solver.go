@@ -90,7 +90,7 @@ func (s *Solver) change(ctx context.Context, verb string, apply func(context.Con
 		err = fmt.Errorf("no result within acme.dns.timeout (%v)", s.Timeout)
 	}
 	cause := fmt.Sprintf("cannot %s the TXT record %s in the zone %s: %v", verb, trimDot(r.Name), trimDot(r.Zone), err)
-	return &Error{cause, s.Provider.remedy("acme.dns") + SplitHorizonHint}
+	return s.newError(cause, err, "acme.dns", SplitHorizonHint)
 }
 
 func trimDot(name string) string { return strings.TrimSuffix(name, ".") }

@@ -193,6 +193,8 @@ func TestRFC2136(t *testing.T) {
 	checkSingleValues(t, s, server.Values)
 	s.Provider = NewRFC2136(s, server.Addr, "acme", "hmac-sha256", []byte("hunter2"))
 	wantError(t, s.Add(t.Context(), testRecord), "responded with NOTAUTH", "key_file")
+	s.Provider = NewRFC2136(s, server.Addr, "acme", "hmac-sha512", []byte(dnstest.Key))
+	wantError(t, s.Add(t.Context(), testRecord), "algorithm is hmac-sha256, not hmac-sha512", `acme.dns.key_algorithm = "hmac-sha256"`)
 }
 
 func FuzzPlainName(f *testing.F) {

@@ -41,7 +41,11 @@ func (k *keeper) check(ctx context.Context) doctor.Result {
 	h.answer, err = k.set.ReadAll(ctx)
 	if err := cmp.Or(err, h.answer.PrimaryErr); err != nil {
 		text := fmt.Sprintf("cannot read %s: %v", k.describeSet(), err)
-		return doctor.Result{State: doctor.Fail, Text: text, Do: readRemedy, Code: doctor.CodeDNSUnusable}
+		code := doctor.CodeDNSUnusable
+		if errors.As(err, new(*dns01.CredentialError)) {
+			code = doctor.CodeDNSWrongKey
+		}
+		return doctor.Result{State: doctor.Fail, Text: text, Do: findReadRemedy(err), Code: code}
 	}
 	text := fmt.Sprintf("%s are %v", k.describeSet(), h.answer.Addrs)
 	if k.canWrite() {
@@ -66,6 +70,8 @@ func (k *keeper) check(ctx context.Context) doctor.Result {
 func (k *keeper) describeRefusal(err error) doctor.Result {
 	code := doctor.CodeDNSRefused
 	switch {
+	case errors.As(err, new(*dns01.CredentialError)):
+		code = doctor.CodeDNSWrongKey
 	case errors.Is(err, dns01.ErrProxied):
 		code = doctor.CodeDNSProxied
 	case errors.Is(err, dns01.ErrConflict):

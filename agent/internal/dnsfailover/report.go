@@ -44,6 +44,13 @@ func findRemedy(err error) string {
 	return conflictRemedy
 }
 
+func findReadRemedy(err error) string {
+	if rejected, ok := errors.AsType[*dns01.CredentialError](err); ok {
+		return rejected.Remedy("dns_failover")
+	}
+	return readRemedy
+}
+
 // describeFault says why p should not be published, or returns "".
 func (p *peer) describeFault() string {
 	switch {
@@ -114,7 +121,7 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 	}
 	isUnread := h.unreadRounds >= failedRounds/2
 	if isUnread {
-		report(readRemedy, "cannot read %s, so this host does not change them: %v", k.describeSet(), h.readErr)
+		report(findReadRemedy(h.readErr), "cannot read %s, so this host does not change them: %v", k.describeSet(), h.readErr)
 	}
 	if !h.hasAnswer || h.blindRounds >= failedRounds/2 {
 		return

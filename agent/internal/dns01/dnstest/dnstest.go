@@ -132,17 +132,18 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, req *dns.Msg) {
 	refuse := s.refuse
 	s.mu.Unlock()
 	res := new(dns.Msg).SetReply(req)
+	isSigned := req.IsTsig() != nil && w.TsigStatus() == nil && req.IsTsig().Algorithm == dns.HmacSHA256
 	switch {
 	case len(req.Question) != 1 || refuse != nil && refuse(req):
 		res.Rcode = dns.RcodeRefused
-	case w.TsigStatus() != nil, req.Opcode == dns.OpcodeUpdate && req.IsTsig() == nil:
+	case req.IsTsig() != nil && !isSigned, req.Opcode == dns.OpcodeUpdate && req.IsTsig() == nil:
 		res.Rcode = dns.RcodeNotAuth
 	case req.Opcode == dns.OpcodeUpdate:
 		res.Rcode = s.update(req.Answer, req.Ns)
 	default:
 		res.Authoritative, res.Answer = true, s.lookUp(req.Question[0].Name, req.Question[0].Qtype)
 	}
-	if req.IsTsig() != nil && w.TsigStatus() == nil {
+	if isSigned {
 		res.SetTsig(KeyName, dns.HmacSHA256, 300, time.Now().Unix())
 	}
 	if w.LocalAddr().Network() == "udp" {
