@@ -199,6 +199,9 @@ func (x *exchange) identifyClient() {
 	if x.client.PeerTrusted && x.isFromCloudflare() {
 		x.client.KeepOnlyClient(&x.req)
 	}
+	if x.req.Has(h1.CDNLoop) && !x.client.PeerTrusted {
+		x.checkForTunnel()
+	}
 	x.outcome.Client = x.client.Client
 }
 

@@ -246,9 +246,9 @@ var (
 	})
 	Proxy = declare(Kind{
 		Name: "proxy",
-		Meaning: "Most recent requests come from Cloudflare, which is not a trusted proxy. This needs " +
-			"`status.recent_requests`.",
-		Fix: "Run `backhand setup --behind cloudflare`. See [Cloudflare](../headers.md#cloudflare).",
+		Meaning: "Most recent requests come from Cloudflare, which is not a trusted proxy; this needs " +
+			"`status.recent_requests`. Or requests arrive through a Cloudflare Tunnel whose address is not trusted.",
+		Fix: "Run `backhand setup --behind cloudflare`, or [trust the tunnel](../headers.md#cloudflare-tunnel).",
 	})
 	Rate = declare(Kind{
 		Name: "rate",
