@@ -107,6 +107,7 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "dns-key", Usage: "copy the provider's API token or TSIG secret from `FILE`; - is standard input"},
 			&cli.StringFlag{Name: "dns-server", Usage: "the zone's primary name `SERVER`, for rfc2136"},
 			&cli.StringFlag{Name: "dns-key-name", Usage: "the `NAME` of the TSIG key, for rfc2136"},
+			&cli.StringFlag{Name: "dns-key-algorithm", Usage: "the `ALGORITHM` of the TSIG key, for rfc2136", DefaultText: "hmac-sha256"},
 			&cli.StringSliceFlag{
 				Name: "dns-name", Usage: "maintain the address records of `NAME`; may be repeated",
 				DefaultText: "each --domain that is no CNAME, or a random name with --behind",
@@ -125,7 +126,7 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "start", Usage: "enable and start the services"},
 			&cli.BoolFlag{
 				Name: "dry-run", Aliases: []string{"n"},
-				Usage: "show the configuration and the web server changes without applying them",
+				Usage: "show the new file, or the changes to the existing one and the web server, without applying them",
 			},
 		},
 		Action: noArgs(runSetup),
@@ -146,8 +147,9 @@ func runSetup(c *cli.Context) error {
 		ACMEDirectory: c.String("acme-directory"), ACMECA: c.String("acme-ca"),
 		AddPeers: c.StringSlice("add-peer"), RemovePeers: c.StringSlice("remove-peer"), Behind: c.String("behind"),
 		DNSProvider: c.String("dns-provider"), DNSKey: c.String("dns-key"), DNSServer: c.String("dns-server"),
-		DNSKeyName: c.String("dns-key-name"), DNSNames: c.StringSlice("dns-name"),
-		Keys: c.String("keys"), NoKeys: c.Bool("no-keys"), KeepCopies: c.Bool("keep-copies"),
+		DNSKeyName: c.String("dns-key-name"), DNSKeyAlgorithm: c.String("dns-key-algorithm"),
+		DNSNames: c.StringSlice("dns-name"),
+		Keys:     c.String("keys"), NoKeys: c.Bool("no-keys"), KeepCopies: c.Bool("keep-copies"),
 		Move: c.Bool("move"), Start: c.Bool("start"), DryRun: c.Bool("dry-run"),
 		HasCluster: c.IsSet("cluster"), HasFarm: c.IsSet("farm"),
 		HasOrigin: c.IsSet("origin"), HasKeys: c.IsSet("keys"), HasPort: c.IsSet("port"),

@@ -45,6 +45,23 @@ func scanApache(text string, sites *siteInventory) error {
 	return nil
 }
 
+// trustsOnlyTheAgent reports whether a file's settings of mod_remoteip are those for an agent on
+// this host. Without a list of proxies, the module trusts everybody.
+func trustsOnlyTheAgent(text string) (hasList bool) {
+	for line := range strings.Lines(text) {
+		switch directive, args := splitApacheLine(line); {
+		case !strings.HasPrefix(directive, "remoteip"), len(args) == 0:
+		case directive == "remoteipheader" && strings.EqualFold(args[0], forwardedFor):
+		case (directive == "remoteipinternalproxy" || directive == "remoteiptrustedproxy") &&
+			!slices.ContainsFunc(args, func(a string) bool { return !isLoopbackNetwork(a) }):
+			hasList = true
+		default:
+			return false
+		}
+	}
+	return hasList
+}
+
 func rewriteApache(text string, to ports, keep bool) (string, error) {
 	var out strings.Builder
 	// Debian's ports.conf has a Listen 443 in each of two conditional sections.
@@ -56,7 +73,7 @@ func rewriteApache(text string, to ports, keep bool) (string, error) {
 		}
 		switch {
 		case len(args) == 0:
-		case strings.HasPrefix(directive, "remoteip"):
+		case strings.HasPrefix(directive, "remoteip") && !trustsOnlyTheAgent(text):
 			return "", errRealIPConfigured
 		case directive == "sslverifyclient" && !strings.EqualFold(args[0], "none") && to.https != 0:
 			return "", errClientCertificates

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -121,7 +122,7 @@ func (t *configText) remove(table, key string) {
 func (t *configText) addToList(table, key, word, comment string) {
 	value, element := t.value(table, key), strconv.Quote(word)
 	switch rest, isList := strings.CutPrefix(value, "["); {
-	case slices.Contains(listToken.FindAllString(value, -1), element):
+	case slices.ContainsFunc(listToken.FindAllString(value, -1), func(token string) bool { return strings.Trim(token, `"'`) == word }):
 	case value == "":
 		t.set(table, key, "["+element+"]", comment)
 	case isList:
@@ -131,13 +132,33 @@ func (t *configText) addToList(table, key, word, comment string) {
 	}
 }
 
-// removeFromList removes each occurrence of word from a list.
-func (t *configText) removeFromList(table, key, word string) {
-	element := regexp.MustCompile(regexp.QuoteMeta(strconv.Quote(word)) + `(?:[ \t]*,)?[ \t]*`)
-	if value := t.value(table, key); strings.HasPrefix(value, "[") {
-		value = element.ReplaceAllString(value, "")
-		t.set(table, key, strings.Replace(value, ", ]", "]", 1), "")
+var listElement = regexp.MustCompile(`(` + stringPattern + `)(?:[ \t]*,)?[ \t]*|#.*`)
+
+// removeAddress removes the elements of a list of networks that are only addr.
+func (t *configText) removeAddress(table, key string, addr netip.Addr) {
+	value := t.value(table, key)
+	if !strings.HasPrefix(value, "[") {
+		return
 	}
+	rest := listElement.ReplaceAllStringFunc(value, func(element string) string {
+		quoted := listElement.FindStringSubmatch(element)[1]
+		network, ok := parseNetwork(strings.Trim(quoted, `"'`))
+		if ok && network.IsSingleIP() && network.Addr() == addr {
+			return ""
+		}
+		return element
+	})
+	t.set(table, key, strings.Replace(rest, ", ]", "]", 1), "")
+}
+
+// hasHost reports whether the setting hosts spells out an address of h.
+func (t configText) hasHost(h config.Host) bool {
+	return slices.ContainsFunc(listToken.FindAllString(t.value("", "hosts"), -1), func(token string) bool {
+		return token[0] != '#' && slices.ContainsFunc(splitList(strings.Trim(token, `"'`)), func(word string) bool {
+			listed, _ := config.ParseHost(word)
+			return shareAddress(listed, h)
+		})
+	})
 }
 
 const hostsComment = "All hosts of the cluster. The addresses of [node], [gossip] and DNS failover follow from this\n" +

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	cloudflare = "cloudflare"
+	cloudflare       = "cloudflare"
+	cloudflareHeader = "CF-Connecting-IP"
 	// cloudflareIdle exceeds the 900 s for which Cloudflare reuses an idle connection.
 	cloudflareIdle = 16 * time.Minute
 )
@@ -18,6 +19,7 @@ type edgeConfig struct {
 
 	Names                              []string // of [dns_failover]
 	Provider, Server, KeyName, KeyFile string
+	KeyAlgorithm                       string   // "" keeps the file's
 	ChallengeZones                     []string // their certificates use the provider too
 }
 
@@ -25,7 +27,7 @@ type edgeConfig struct {
 func (e edgeConfig) applyTo(t *configText) {
 	if e.Cloudflare {
 		t.addToList("proxy", "trusted_proxies", cloudflare, "Cloudflare reports each visitor's address and scheme.")
-		t.set("proxy", "real_ip_header", `"CF-Connecting-IP"`, "")
+		t.set("proxy", "real_ip_header", strconv.Quote(cloudflareHeader), "")
 		if t.value("proxy", "idle") == "" {
 			t.set("proxy", "idle", fmt.Sprintf(`"%.0fm"`, cloudflareIdle.Minutes()), "Cloudflare reuses idle connections for 15 minutes.")
 		}
@@ -45,6 +47,9 @@ func (e edgeConfig) applyTo(t *configText) {
 
 func (e edgeConfig) applyProvider(t *configText) {
 	t.remove("dns_failover", "hook")
+	if e.Provider == cloudflare {
+		t.remove("dns_failover", "key_algorithm")
+	}
 	for _, setting := range [][2]string{{"provider", e.Provider}, {"server", e.Server}, {"key_name", e.KeyName}, {"key_file", e.KeyFile}} {
 		key, value := setting[0], setting[1]
 		if value == "" {
@@ -52,6 +57,9 @@ func (e edgeConfig) applyProvider(t *configText) {
 		} else {
 			t.set("dns_failover", key, strconv.Quote(value), "")
 		}
+	}
+	if e.KeyAlgorithm != "" {
+		t.set("dns_failover", "key_algorithm", strconv.Quote(e.KeyAlgorithm), "")
 	}
 }
 
@@ -61,5 +69,6 @@ func (e edgeConfig) flags() (text string) {
 		text = formatFlag("behind", cloudflare)
 	}
 	return text + formatFlag("dns-provider", e.Provider) + formatFlag("dns-server", e.Server) +
-		formatFlag("dns-key-name", e.KeyName) + formatFlag("dns-name", e.Names...)
+		formatFlag("dns-key-name", e.KeyName) + formatFlag("dns-key-algorithm", e.KeyAlgorithm) +
+		formatFlag("dns-name", e.Names...)
 }

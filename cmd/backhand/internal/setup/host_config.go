@@ -48,6 +48,8 @@ type hostConfig struct {
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
 
+	SessionCookies []string // that the application sets, besides sessionCookies
+
 	Check, HTTPSCheck healthCheck // of Origin and HTTPSOrigin
 
 	// Trial is set while the web server still has the public ports. The agent then listens on these
@@ -92,14 +94,11 @@ func (c hostConfig) StatusAllow() []string {
 	return append([]string{"localhost"}, c.Accept()...)
 }
 
-// sessionCookies usually name a session in the memory or the files of one host. Rails, Django and
-// WordPress keep theirs in the cookie or in the database.
-const sessionCookies = "PHPSESSID,JSESSIONID,connect.sid,ASP.NET_SessionId,laravel_session,ci_session"
-
 // Chain returns a route's chain. cookie is the name of its sticky cookie, or "" for the default.
 func (c hostConfig) Chain(cookie string) string {
 	name := strings.TrimRight(" "+cookie, " ")
-	return fmt.Sprintf(`[%q, "auto", %q]`, "bySession"+name, "addSession"+name+" after="+sessionCookies)
+	after := strings.Join(slices.Concat(sessionCookies, c.SessionCookies), ",")
+	return fmt.Sprintf(`[%q, "auto", %q]`, "bySession"+name, "addSession"+name+" after="+after)
 }
 
 // healthCheck is a health check that an origin has passed. Path is empty if there is none.

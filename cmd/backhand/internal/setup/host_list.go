@@ -45,3 +45,12 @@ func shareAddress(a, b config.Host) bool {
 func containsHost(hosts []config.Host, h config.Host) bool {
 	return slices.ContainsFunc(hosts, func(other config.Host) bool { return shareAddress(h, other) })
 }
+
+// parseNetwork parses a network or a single address.
+func parseNetwork(text string) (_ netip.Prefix, ok bool) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(addr, addr.BitLen()), true
+	}
+	network, err := netip.ParsePrefix(text)
+	return network, err == nil
+}

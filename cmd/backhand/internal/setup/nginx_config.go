@@ -155,7 +155,8 @@ func (b *nginxBlock) checkMovable(to ports) error {
 	for _, d := range b.directives {
 		switch {
 		case d.IsBlock, len(d.Words) < 2:
-		case d.Name() == "set_real_ip_from", d.Name() == "real_ip_header":
+		case d.Name() == "set_real_ip_from" && !isLoopbackNetwork(d.Args()[0]),
+			d.Name() == "real_ip_header" && !strings.EqualFold(d.Args()[0], forwardedFor):
 			return errRealIPConfigured
 		case d.Name() == "ssl_verify_client" && d.Args()[0] != "off" && to.https != 0:
 			return errClientCertificates
@@ -176,7 +177,13 @@ func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []text
 		}
 		byPort[port] = append(byPort[port], d)
 	}
-	settings := []string{"set_real_ip_from 127.0.0.1;", "real_ip_header X-Forwarded-For;"}
+	var settings []string
+	if !slices.ContainsFunc(b.find("set_real_ip_from"), func(d *webconf.Directive) bool { return slices.Contains(d.Args(), "127.0.0.1") }) {
+		settings = append(settings, "set_real_ip_from 127.0.0.1;")
+	}
+	if len(b.find("real_ip_header")) == 0 { // nginx rejects a second one
+		settings = append(settings, "real_ip_header "+forwardedFor+";")
+	}
 	if len(b.find("port_in_redirect")) == 0 {
 		settings = append(settings, "port_in_redirect off;")
 		for _, d := range byPort[0] {

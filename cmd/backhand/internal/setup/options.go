@@ -38,6 +38,7 @@ type Options struct {
 
 	Behind                                     string
 	DNSProvider, DNSKey, DNSServer, DNSKeyName string
+	DNSKeyAlgorithm                            string
 	DNSNames                                   []string
 
 	KeepCopies bool

@@ -107,3 +107,12 @@ func (p ports) replacementFor(address string) (uint16, error) {
 func leadingWhitespace(line string) string {
 	return line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 }
+
+const forwardedFor = "X-Forwarded-For"
+
+// isLoopbackNetwork reports whether a web server's trusted proxy can only be on this host.
+func isLoopbackNetwork(text string) bool {
+	network, ok := parseNetwork(text)
+	const loopbackBits = 8
+	return text == "localhost" || ok && network.Addr().IsLoopback() && (network.IsSingleIP() || network.Addr().Is4() && network.Bits() >= loopbackBits)
+}

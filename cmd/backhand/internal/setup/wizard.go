@@ -67,7 +67,8 @@ type wizard struct {
 	hasSystemd    bool
 	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
-	text          configText // what parsed was made from
+	original      *originalFile // nil for a new file
+	text          configText    // what parsed was made from
 	parsed        *config.Config
 	newFiles      map[string]string // contents of the secret and CA files to create, by path
 	givenSecret   string            // the ACME secret that came with the keys, if any
@@ -87,6 +88,9 @@ func (w *wizard) validateConfig() error {
 
 // parseText sets w.parsed.
 func (w *wizard) parseText(opts ...config.Option) error {
+	if err := w.original.checkForms(w.text); err != nil {
+		return err
+	}
 	env, err := config.System()
 	if err != nil {
 		return err
@@ -117,8 +121,14 @@ func (w *wizard) parseText(opts ...config.Option) error {
 	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
+		isUnchanged := w.original != nil && w.text == w.original.text
+		if isUnchanged {
+			text = "setup: nothing was changed, because the configuration has errors:"
+		} else if w.original != nil {
+			text = "setup: nothing was changed, because this change would make the configuration invalid:"
+		}
 		for _, m := range *list {
-			if m.File != w.opt.ConfigPath {
+			if m.File != w.opt.ConfigPath || isUnchanged { // other lines are not those of any file
 				m.Message = m.String()
 			}
 			text += "\n  " + m.Message

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/rogpeppe/go-internal/diff"
+
 	"backhand/agent/config"
 	"backhand/gossip"
 	"backhand/gossip/node"
@@ -28,29 +30,37 @@ func (w *wizard) amend() error {
 		return fmt.Errorf("setup: %w: run this on a host that is already set up", err)
 	}
 	w.text, w.hasSystemd = configText(toLineFeeds.Replace(string(before))), isSystemdRunning()
+	w.original = readOriginal(w.opt.ConfigPath, w.text)
 	if err := w.parseText(config.Lenient()); err != nil { // this host may have a new address
 		return err
 	}
 	old := w.parsed
+	w.original.parsed = old
 	for _, step := range []func() error{
-		w.checkEdgeFlags, w.amendHosts, w.parseAmended, w.configureEdge, w.parseAmended, w.amendCopies,
+		w.checkEdgeFlags, w.amendHosts, w.configureEdge, w.amendCopies,
 	} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
 	w.warnAboutPrivateHosts()
+	w.original.printReplacedValues(w.out, w.text)
 	if strings.Contains(string(before), "\r\n") {
 		w.text = configText(strings.ReplaceAll(string(w.text), "\n", "\r\n"))
 	}
-	if w.opt.DryRun {
-		fmt.Fprintf(w.out, "\nNothing was changed. %s would be:\n\n%s", w.opt.ConfigPath, w.text)
-		return nil
+	switch file := w.opt.ConfigPath; {
+	case string(w.text) == string(before) && len(w.newFiles) == 0:
+		fmt.Fprintf(w.out, "%s already has these settings.\n", file)
+	case w.opt.DryRun:
+		changes := diff.Diff(file, []byte(w.original.text), file, []byte(toLineFeeds.Replace(string(w.text))))
+		fmt.Fprintf(w.out, "\nNothing was changed. The change would be:\n\n%s", changes)
+	default:
+		if err := w.saveAndReload(before); err != nil {
+			return err
+		}
 	}
-	if string(w.text) == string(before) && len(w.newFiles) == 0 {
-		fmt.Fprintf(w.out, "%s already has these settings.\n", w.opt.ConfigPath)
-	} else if err := w.saveAndReload(before); err != nil {
-		return err
+	if w.opt.DryRun {
+		return nil
 	}
 	if len(old.Hosts) == 0 && len(w.parsed.Hosts) > 0 {
 		fmt.Fprintln(w.out, "The file now lists the hosts once, in hosts. Releases before 1.6 cannot read it.")
@@ -59,8 +69,6 @@ func (w *wizard) amend() error {
 	w.printCopySteps(old)
 	return nil
 }
-
-func (w *wizard) parseAmended() error { return w.parseText() }
 
 // warnAboutPrivateHosts warns if only some hosts are listed at a public address.
 func (w *wizard) warnAboutPrivateHosts() {
@@ -84,7 +92,7 @@ func (w *wizard) amendHosts() error {
 	}
 	needsList := w.opt.DNSProvider != "" && len(w.parsed.DNSFailover.Hosts) == 0
 	if len(added)+len(removed) == 0 && !needsList {
-		return nil
+		return w.parseText()
 	}
 	listed := w.parsed.Hosts
 	if len(listed) == 0 {
@@ -109,8 +117,34 @@ func (w *wizard) amendHosts() error {
 			removed, added = listed, append([]config.Host{own}, added...)
 		}
 	}
-	w.text.editHosts(added, removed)
-	return nil
+	isListed := func(h config.Host) bool {
+		return !containsHost(removed, h) && slices.ContainsFunc(listed, func(l config.Host) bool { return slices.Equal(l, h) })
+	}
+	changed := slices.DeleteFunc(slices.Clone(added), isListed)
+	for _, h := range slices.Concat(removed, changed) {
+		if containsHost(listed, h) && !w.text.hasHost(h) {
+			return w.original.refuse("hosts", fmt.Sprintf("does not spell out %v, as with a variable", h), "change it by hand")
+		}
+	}
+	if len(changed)+len(removed) > 0 {
+		w.text.editHosts(changed, removed)
+	}
+	var gone []netip.Addr
+	for _, h := range listed {
+		if containsHost(removed, h) {
+			gone = append(gone, slices.DeleteFunc(slices.Clone(h), func(a netip.Addr) bool { return containsHost(added, config.Host{a}) })...)
+		}
+	}
+	for _, addr := range gone {
+		for _, list := range trustLists {
+			w.text.removeAddress(list.table, list.key, addr)
+		}
+	}
+	if err := w.parseText(); err != nil {
+		return err
+	}
+	kept := slices.DeleteFunc(slices.Clone(listed), func(h config.Host) bool { return containsHost(removed, h) || containsHost(added, h) })
+	return w.verifyHosts(kept, added, gone)
 }
 
 // chooseOwnEntry returns the entry of a single host that gets its first peers. They may be on
@@ -165,14 +199,13 @@ func (w *wizard) introduceHostList() ([]config.Host, error) {
 	}
 	w.text.remove("gossip", "peers")
 	w.text.set("node", "address", strconv.Quote(fmt.Sprint(":", cfg.Node.Address.Port())), "")
-	for _, setting := range [][2]string{{"gossip", "accept"}, {"status", "allow"}} {
-		table, key := setting[0], setting[1]
-		if w.text.value(table, key) == "" {
+	for _, list := range trustLists {
+		if w.text.value(list.table, list.key) == "" {
 			continue
 		}
-		w.text.addToList(table, key, "hosts", "")
+		w.text.addToList(list.table, list.key, "hosts", "")
 		for _, h := range listed {
-			w.text.removeFromList(table, key, netip.PrefixFrom(h[0], h[0].BitLen()).String())
+			w.text.removeAddress(list.table, list.key, h[0])
 		}
 	}
 	return listed, nil

@@ -40,7 +40,7 @@ func FuzzConfigText(f *testing.F) {
 		text := configText(before)
 		text.editHosts([]config.Host{{netip.MustParseAddr("203.0.113.207")}}, nil)
 		edgeConfig{Cloudflare: true, Names: []string{"a.test"}, Provider: cloudflare}.applyTo(&text)
-		text.removeFromList("proxy", "trusted_proxies", "10.0.0.1")
+		text.removeAddress("proxy", "trusted_proxies", netip.MustParseAddr("10.0.0.1"))
 		if !strings.Contains(string(text), "203.0.113.207") {
 			t.Errorf("the host is missing:\n%s", text)
 		}

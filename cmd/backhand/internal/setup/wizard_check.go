@@ -50,8 +50,11 @@ func (w *wizard) chooseChecks() error {
 				return new(net.Dialer).DialContext(ctx, network, address)
 			}
 		}
-		*check = findCheck(w.ctx, origin, siteNamesAt(w.ctx, address), w.parsed.ACME.Names...)
+		sites := siteNamesAt(w.ctx, address)
+		*check = findCheck(w.ctx, origin, sites, w.parsed.ACME.Names...)
 		fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
+		origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, w.parsed.ACME.Names)...)
+		w.chooseSessionCookies(origin)
 	}
 	if len(w.config.Servers) > 0 {
 		w.chooseServerCheck()
@@ -63,6 +66,7 @@ func (w *wizard) chooseChecks() error {
 func (w *wizard) chooseServerCheck() {
 	members := w.parsed.Farm[0].Member
 	check := findCheck(w.ctx, sampler.OriginConfig{URL: members[0].URL}, nil, w.parsed.ACME.Names...)
+	w.chooseSessionCookies(sampler.OriginConfig{URL: members[0].URL, Host: check.Host})
 	for _, m := range members {
 		if check.Path == "" || !passesCheck(w.ctx, sampler.OriginConfig{URL: m.URL, Check: check.Path, Host: check.Host}) {
 			fmt.Fprintf(w.out, "\nHealth check for the servers: found no page that %s passes.\nThe agent will "+
@@ -158,6 +162,15 @@ func findHealthPage(ctx context.Context, origin sampler.OriginConfig, hosts []st
 // fetchPageKind returns the status and content type of a check's page, or "" without a response.
 // The body is of no use for a comparison, because it may contain the path or a nonce.
 func fetchPageKind(ctx context.Context, cfg sampler.OriginConfig) string {
+	res, err := fetchHeaders(ctx, cfg, &url.URL{Path: cfg.Check})
+	if err != nil {
+		return ""
+	}
+	return res.Status + " " + res.Header.Get("Content-Type")
+}
+
+// fetchHeaders requests the path and query of target from an origin. It closes the body.
+func fetchHeaders(ctx context.Context, cfg sampler.OriginConfig, target *url.URL) (*http.Response, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
@@ -171,7 +184,7 @@ func fetchPageKind(ctx context.Context, cfg sampler.OriginConfig) string {
 			return cfg.Dial(ctx, network, address)
 		},
 	}
-	page := &url.URL{Scheme: cfg.URL.Scheme, Host: cmp.Or(cfg.Host, cfg.URL.Host), Path: cfg.Check}
+	page := &url.URL{Scheme: cfg.URL.Scheme, Host: cmp.Or(cfg.Host, cfg.URL.Host), Path: target.Path, RawQuery: target.RawQuery}
 	if page.Scheme == "h2c" {
 		page.Scheme, transport.Protocols = "http", new(http.Protocols)
 		transport.Protocols.SetUnencryptedHTTP2(true)
@@ -179,10 +192,9 @@ func fetchPageKind(ctx context.Context, cfg sampler.OriginConfig) string {
 	req := &http.Request{URL: page, Header: http.Header{"User-Agent": {"backhand-check"}, "X-Forwarded-Proto": {"https"}}}
 	res, err := transport.RoundTrip(req.WithContext(ctx))
 	if err != nil {
-		return ""
+		return nil, err
 	}
-	defer res.Body.Close()
-	return res.Status + " " + res.Header.Get("Content-Type")
+	return res, res.Body.Close()
 }
 
 // passesCheck tries a check with the code that the agent uses.

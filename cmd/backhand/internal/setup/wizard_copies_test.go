@@ -1,9 +1,6 @@
 package setup
 
 import (
-	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -26,10 +23,7 @@ func TestKeepCopiesIsAddedOnce(t *testing.T) {
 		"no route for pages": {routes: "[[route]]\npath = '/api'\nfarm = 'web'\n", output: "nothing was changed"},
 	} {
 		h := newAmendedHost(t, head+tc.routes)
-		dir := filepath.Join(filepath.Dir(h.file), "conf.d")
-		if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "site.toml"), []byte(tc.included), 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		h.include(t, tc.included)
 		out, text := h.run(Options{KeepCopies: true})
 		if strings.Count(text, "\nkeep_copies") != tc.lines || strings.Contains(text, "# keep_copies") || !strings.Contains(out, tc.output) {
 			t.Errorf("%s: got\n%s\n%s", name, out, text)

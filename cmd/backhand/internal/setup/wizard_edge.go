@@ -41,10 +41,10 @@ func (w *wizard) checkEdgeFlags() error {
 	switch {
 	case o.Behind != "" && o.Behind != cloudflare:
 		return usagef("setup: --behind is %q, want cloudflare; for another proxy, see headers.md in the manual", o.Behind)
-	case o.DNSProvider == "" && (o.DNSKey+o.DNSServer+o.DNSKeyName != "" || len(o.DNSNames) > 0):
+	case o.DNSProvider == "" && (o.DNSKey+o.DNSServer+o.DNSKeyName+o.DNSKeyAlgorithm != "" || len(o.DNSNames) > 0):
 		return usagef("setup: the --dns flags need --dns-provider cloudflare or rfc2136")
-	case o.DNSProvider == cloudflare && o.DNSServer+o.DNSKeyName != "":
-		return usagef("setup: --dns-server and --dns-key-name are for rfc2136: remove them")
+	case o.DNSProvider == cloudflare && o.DNSServer+o.DNSKeyName+o.DNSKeyAlgorithm != "":
+		return usagef("setup: --dns-server, --dns-key-name and --dns-key-algorithm are for rfc2136: remove them")
 	case o.DNSProvider == "rfc2136" && (o.DNSServer == "" || o.DNSKeyName == ""):
 		return usagef("setup: rfc2136 needs --dns-server with the zone's primary name server, and " +
 			"--dns-key-name with the name of the TSIG key")
@@ -75,6 +75,7 @@ func (w *wizard) configureEdge() (err error) {
 	}
 	if w.opt.DNSProvider != "" {
 		edge.Provider, edge.Server, edge.KeyName = w.opt.DNSProvider, w.opt.DNSServer, w.opt.DNSKeyName
+		edge.KeyAlgorithm = strings.ToLower(w.opt.DNSKeyAlgorithm)
 		edge.KeyFile, err = w.chooseDNSKey()
 		if err != nil {
 			return err
@@ -91,8 +92,8 @@ func (w *wizard) configureEdge() (err error) {
 	if err := w.parseText(); err != nil {
 		return err
 	}
-	if edge.Provider == "" {
-		return nil
+	if err := w.verifyEdge(edge); err != nil || edge.Provider == "" {
+		return err
 	}
 	if err := w.checkPublishedAddresses(isProxied); err != nil {
 		return err
@@ -227,6 +228,10 @@ func (w *wizard) describeDNSRemedy(r doctor.Result) string {
 	switch {
 	case r.Code == doctor.CodeDNSProxied:
 		return "add --behind cloudflare if the name is proxied, or else give its target with --dns-name"
+	case r.Code == doctor.CodeDNSWrongKey && w.parsed.DNSFailover.DNS.Provider == cloudflare:
+		return "give --dns-key a file with only an API token that has Zone:Read and DNS:Edit"
+	case r.Code == doctor.CodeDNSWrongKey:
+		return "run setup again, and name the key's algorithm with --dns-key-algorithm"
 	case r.Code != doctor.CodeDNSRefused:
 		return r.Do
 	case w.parsed.DNSFailover.DNS.Provider == "cloudflare":

@@ -1,0 +1,83 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/gossip/sampler"
+)
+
+// sessionCookies usually name a session in the memory or the files of one host.
+var sessionCookies = []string{
+	"PHPSESSID", "JSESSIONID", "connect.sid", "ASP.NET_SessionId", ".AspNetCore.Session", "laravel_session", "ci_session",
+	"phpMyAdmin", "phpMyAdmin_https",
+}
+
+const (
+	cookieSearchTimeout = 5 * time.Second
+	maxCookieRedirects  = 4
+	maxFoundCookies     = 8
+)
+
+var (
+	// sharedCookie matches the names of cookies that any host can read. Rails, Django and WordPress
+	// keep their sessions in the cookie or in the database.
+	sharedCookie = regexp.MustCompile(`^(_.*_session|sessionid|(wordpress|wp|woocommerce)[_-].*)$|(?i:[cx]srf|antiforgery)`)
+	sessionName  = regexp.MustCompile(`(?i)sess|(^|[._-])sid$`)
+	// opaqueID matches a key to data on the server. A value that holds the data itself is longer, or has
+	// the dots of a signed token.
+	opaqueID = regexp.MustCompile(`^[\w,%:+/=-]{16,128}$`)
+	// laravelID begins the encrypted key of Laravel, whose cookie is named after the application.
+	laravelID  = "eyJpdiI6"
+	cookieName = regexp.MustCompile(`^[\w.-]{1,64}$`)
+)
+
+// chooseSessionCookies pins the clients that get a session cookie from the origin. It only names the
+// cookies that may be one.
+func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
+	for _, c := range findCookies(w.ctx, origin) {
+		name := strings.TrimPrefix(strings.TrimPrefix(c.Name, "__Host-"), "__Secure-")
+		isKnown := slices.Contains(sessionCookies, name) || slices.Contains(w.config.SessionCookies, name)
+		isKey := opaqueID.MatchString(c.Value) || strings.HasPrefix(c.Value, laravelID)
+		switch isSession := sessionName.MatchString(name); {
+		case isKnown, sharedCookie.MatchString(name), !cookieName.MatchString(name):
+		case isSession && isKey && w.config.Balancer && len(w.config.SessionCookies) < maxFoundCookies:
+			w.config.SessionCookies = append(w.config.SessionCookies, name)
+			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", name)
+		case isSession || isKey && c.HttpOnly:
+			fmt.Fprintf(w.out, "The application sets the cookie %s. If that is a session on one host, add its name to\n"+
+				"after= in the line chain of the load balancers' file, or users will be logged out.\n", name)
+		}
+	}
+}
+
+// findCookies returns the cookies that the home page, the login page and their redirects set.
+func findCookies(ctx context.Context, origin sampler.OriginConfig) (cookies []*http.Cookie) {
+	ctx, cancel := context.WithTimeout(ctx, cookieSearchTimeout)
+	defer cancel()
+	for _, path := range []string{"/", "/login"} {
+		target := &url.URL{Path: path}
+		for range 1 + maxCookieRedirects {
+			res, err := fetchHeaders(ctx, origin, target)
+			if err != nil {
+				break
+			}
+			for _, c := range res.Cookies() {
+				if !slices.ContainsFunc(cookies, func(other *http.Cookie) bool { return other.Name == c.Name }) {
+					cookies = append(cookies, c)
+				}
+			}
+			target, err = res.Location() // whatever its host, only the origin is asked
+			if err != nil {
+				break
+			}
+		}
+	}
+	return cookies
+}

@@ -1,0 +1,175 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"backhand/agent/config"
+	"backhand/gossip"
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// This file compares the meaning of a changed file with what was asked for. configText only edits
+// text, and a variable or another setting can undo its change.
+
+// trustLists are the lists of networks that name the cluster's hosts.
+var trustLists = []struct {
+	table, key string
+	networks   func(*config.Config) []netip.Prefix
+}{
+	{"gossip", "accept", func(c *config.Config) []netip.Prefix { return c.Gossip.Accept }},
+	{"status", "allow", func(c *config.Config) []netip.Prefix { return c.Status.Allow }},
+}
+
+const removePeers = "remove that line, so that hosts decides"
+
+func containsAddr(networks []netip.Prefix, addr netip.Addr) bool {
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+func getsBeats(cfg *config.Config, addr netip.Addr) bool {
+	return slices.ContainsFunc(cfg.Gossip.Peers, func(p gossip.Peer) bool { return p.AddrPort().Addr() == addr })
+}
+
+// verifyHosts requires that the added hosts are listed, trusted and get beats, that the kept ones
+// have lost none of that, and that the addresses which are gone have.
+func (w *wizard) verifyHosts(kept, added []config.Host, gone []netip.Addr) error {
+	cfg, old, refuse := w.parsed, w.original.parsed, w.original.refuse
+	for _, h := range slices.Concat(kept, added) {
+		isNew := containsHost(added, h)
+		// A name among the peers may stand for the host.
+		hasNames := slices.ContainsFunc(cfg.Gossip.Peers, func(p gossip.Peer) bool { return !p.AddrPort().IsValid() })
+		switch {
+		case !containsHost(cfg.Hosts, h):
+			return refuse("hosts", fmt.Sprint("would lack ", h), "change it by hand")
+		case h[0] == cfg.Node.Address.Addr():
+		case !getsBeats(cfg, h[0]) && (isNew || getsBeats(old, h[0])) && !hasNames && cfg.Gossip.Memberlist == nil:
+			return refuse("gossip.peers", fmt.Sprint("would send no beats to ", h[0]), removePeers)
+		case !containsAddr(cfg.Gossip.Accept, h[0]) && (isNew || containsAddr(old.Gossip.Accept, h[0])):
+			return refuse("gossip.accept", fmt.Sprint("would not trust ", h[0]), `add "hosts" to it`)
+		}
+	}
+	for _, addr := range gone {
+		if err := w.verifyRemoval(addr); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *wizard) verifyRemoval(addr netip.Addr) error {
+	cfg, only := w.parsed, netip.PrefixFrom(addr, addr.BitLen())
+	switch {
+	case containsHost(cfg.Hosts, config.Host{addr}):
+		return w.original.refuse("hosts", fmt.Sprint("would still list ", addr), "change it by hand")
+	case getsBeats(cfg, addr):
+		return w.original.refuse("gossip.peers", fmt.Sprint("would still send beats to ", addr), removePeers)
+	}
+	for _, list := range trustLists {
+		key := list.table + "." + list.key
+		switch networks := list.networks(cfg); {
+		case addr.IsLoopback():
+		case slices.Contains(networks, only):
+			return w.original.refuse(key, fmt.Sprint("would still trust ", addr), "remove it there by hand")
+		case containsAddr(networks, addr):
+			fmt.Fprintf(w.out, "%s (%s) stays in force, and has a network that includes %v.\n", key, w.original.locate(key), addr)
+		}
+	}
+	if slices.Contains(cfg.Proxy.TrustedProxies, only) {
+		fmt.Fprintf(w.out, "proxy.trusted_proxies (%s) still has %v.\n", w.original.locate("proxy.trusted_proxies"), addr)
+	}
+	for _, r := range cfg.Route {
+		if slices.Contains(r.Allow, only) {
+			fmt.Fprintf(w.out, "allow in the route %s still has %v.\n", r.ProxyRoute().Label(), addr)
+		}
+	}
+	return nil
+}
+
+// verifyEdge requires that the settings for the proxy and for DNS failover are in force.
+func (w *wizard) verifyEdge(e edgeConfig) error {
+	if w.original == nil {
+		return nil
+	}
+	cfg, dns := w.parsed, w.parsed.DNSFailover.DNS
+	for _, s := range []struct {
+		key       string
+		isInForce bool
+	}{
+		{"proxy.trusted_proxies", !e.Cloudflare || cfg.Proxy.Cloudflare},
+		{"proxy.real_ip_header", !e.Cloudflare || strings.EqualFold(cfg.Proxy.ClientHeader, cloudflareHeader)},
+		{"dns_failover.names", len(e.Names) == 0 || slices.Equal(slices.Sorted(slices.Values(e.Names)), slices.Sorted(slices.Values(cfg.DNSFailover.Names)))},
+		{"dns_failover.provider", dns.Provider == cmp.Or(e.Provider, dns.Provider)},
+	} {
+		if !s.isInForce {
+			return w.original.refuse(s.key, "would keep another value", "change it by hand")
+		}
+	}
+	if !e.Cloudflare {
+		return nil
+	}
+	if idle := cfg.Proxy.Site().KeepAlive; idle < cloudflareIdle {
+		fmt.Fprintf(w.out, "proxy.idle (%s) stays %v. Cloudflare can then get errors on the connections that it reuses; %v avoids that.\n",
+			w.original.locate("proxy.idle"), idle, cloudflareIdle)
+	}
+	return w.verifyVisitorsGetIn()
+}
+
+// verifyVisitorsGetIn requires that each route which admits a visitor through Cloudflare still does.
+// Until Cloudflare is trusted, rules judge its address, and afterwards the visitor's.
+func (w *wizard) verifyVisitorsGetIn() error {
+	before, err := newExplainer(w.original.parsed)
+	if err != nil {
+		return err
+	}
+	after, err := newExplainer(w.parsed)
+	if err != nil {
+		return err
+	}
+	const visitor = "198.51.100.77"
+	q := proxy.Question{
+		Scheme: "https", RouteOnly: true,
+		Header: http.Header{cloudflareHeader: {visitor}, "X-Forwarded-For": {visitor}, "X-Forwarded-Proto": {"https"}},
+	}
+	for _, r := range w.parsed.Route {
+		q.Host, q.Target = strings.Replace(cmp.Or(append(slices.Clone(r.Host), "example.com")...), "*", "www", 1), r.Path
+		for _, network := range proxy.CloudflareNetworks() {
+			q.Client = network.Addr().Next()
+			got := after.Explain(q)
+			if got.Status == http.StatusForbidden && before.Explain(q).Status != http.StatusForbidden {
+				return w.refuseLockout(got)
+			}
+		}
+	}
+	return nil
+}
+
+func (w *wizard) refuseLockout(e proxy.Explanation) error {
+	key := "route.allow"
+	if !slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return m.Key == "allow" }) {
+		key = "route.when"
+	}
+	var lines []string
+	for _, s := range w.original.settings {
+		if s.key == key {
+			lines = append(lines, fmt.Sprintf("%s:%d", s.file, s.line))
+		}
+	}
+	return fmt.Errorf("setup: nothing was changed, because every visitor would get 403 from the route %s. It admits "+
+		"Cloudflare's addresses, but would then judge the visitors': remove that %s (%s), and let the "+
+		"firewall admit only Cloudflare and the other hosts", e.Route, key, cmp.Or(strings.Join(lines, " or "), w.original.path))
+}
+
+func newExplainer(cfg *config.Config) (*proxy.Handler, error) {
+	site, err := cfg.Site()
+	if err != nil {
+		return nil, fmt.Errorf("setup: %w", err)
+	}
+	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+	return proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site), nil
+}
