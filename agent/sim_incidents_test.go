@@ -271,3 +271,26 @@ func TestRoutineSendsNothing(t *testing.T) {
 		})
 	}
 }
+
+// An outage of about a minute ends just as its message is due, and may then return.
+func TestShortOutagesSendNothingUntrue(t *testing.T) {
+	lab.Long(t)
+	for lasts := 60 * time.Second; lasts <= 90*time.Second; lasts += 5 * time.Second {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startNotifiedSite(1, false)
+			incident{kind: "shared", hosts: 1, rate: 2}.startVisitors(s, 1)
+			time.Sleep(2 * time.Minute)
+			for _, fault := range []release{brokenPages, hangingPages} {
+				s.setOutage(fault)
+				time.Sleep(lasts)
+				s.setOutage("")
+				time.Sleep(time.Minute)
+			}
+			for _, m := range s.takeMessages() {
+				if strings.Contains(m, "unclear") || strings.Contains(m, "other problems remain") {
+					c.errorf("outages of %v cause %q", lasts, m)
+				}
+			}
+		})
+	}
+}

@@ -35,8 +35,10 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	case causeMembersUnavailable:
 		c.Alert = AlertMember
 	case causeFailingMembers, causeFailedRequests, causeHangingFarm:
+		// The history takes longer than the current rates to show that an outage is over.
+		isEnding := f.failureRate() < f.traffic.Requests*outageShare/2
 		switch {
-		case hitsVisitors && !p.outage.since.IsZero() && c.Level == LevelErrors:
+		case hitsVisitors && !isEnding && !p.outage.since.IsZero() && c.Level == LevelErrors:
 			c.Alert, c.AlertSince = AlertOutage, p.outage.since
 			if end := p.overloadedAt.Add(errorGap); end.After(c.AlertSince) { // it was part of an overload
 				c.AlertSince = end
