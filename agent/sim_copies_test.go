@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/proxy"
 	"backhand/status"
 )
 
@@ -67,6 +68,10 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 					if text := fmt.Sprint(view.Verdict); view.Verdict.Level == status.LevelWell || !strings.Contains(text, "database") ||
 						!strings.Contains(text, "readers get saved copies") || view.Copies.InOutage == 0 {
 						s.errorf("the status is %s, with the copies %+v", text, view.Copies)
+					}
+					question := proxy.Question{Scheme: "http", Host: "www.example", Target: "/a?html&wait=50ms"}
+					if rules := fmt.Sprint(s.fronts[0].agent.handler.Explain(question).Rules); !strings.Contains(rules, "s old") {
+						s.errorf("explain finds no copy: %s", rules)
 					}
 					s.setOutage("")
 					time.Sleep(65 * time.Second) // until the application's own timeout

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/overload"
 )
 
@@ -59,7 +61,8 @@ func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
 	}
 }
 
-// beginVisit sets x.visit. It reports whether it has sent a copy, because a crowd wants the page.
+// beginVisit sets x.visit. It reports whether it has sent a copy, because a crowd wants the page or
+// the farm hangs.
 //
 //go:noinline
 func (x *exchange) beginVisit() (isServed bool) {
@@ -73,12 +76,23 @@ func (x *exchange) beginVisit() (isServed bool) {
 	}
 	var c *copies.Copy
 	x.visit, c = x.h.copies.Begin(x.describeForCopies(farm))
-	if c == nil || isOutOnPurpose(farm) {
+	switch {
+	case isOutOnPurpose(farm):
 		return false
+	case c == nil:
+		if len(farm.Candidates) == 0 {
+			x.announceHold()
+		}
+		return x.visit.SkipsFarm() && x.replaceErrorByCopy(nil)
 	}
 	x.reason = failure.Copy
 	x.writeCopy(c, copies.InCrowd)
 	return true
+}
+
+// announceHold tells the visit that the request may wait for a member.
+func (x *exchange) announceHold() {
+	x.visit.Hold(max(time.Duration(filter.Find[hold.Timeout](x.rules)), 0))
 }
 
 // isOutOnPurpose reports whether an operator has switched the farm off, or drained all its members.
@@ -118,17 +132,18 @@ func (x *exchange) watchForHang(giveUp func()) {
 
 var errFarmHangs = errors.New("the farm has stopped answering, and there is a copy")
 
-// replaceErrorByCopy sends a copy instead of the agent's own error, if it may.
+// replaceErrorByCopy sends a copy instead of the agent's own error, if it may. err is ignored if the
+// visit has given up.
 //
 //go:noinline
 func (x *exchange) replaceErrorByCopy(err error) (isServed bool) {
 	x.stopWatching()
 	c := x.visit.Replacement()
-	switch reason := failure.ReasonOf(err); {
+	switch {
 	case c != nil:
 		err = failure.New(failure.ResponseHeaderTimeout, errFarmHangs)
-	case reason.IsFaultOfFarm():
-		c = x.findCopyForOutage(reason == failure.NoMember)
+	case failure.ReasonOf(err).IsFaultOfFarm():
+		c = x.findCopyForOutage(failure.ReasonOf(err) == failure.NoMember)
 	}
 	if c == nil {
 		return false

@@ -2,12 +2,14 @@ package proxy
 
 import (
 	"io"
+	"net/http"
 	"net/netip"
 	"runtime/debug"
 	"time"
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
 )
 
@@ -53,7 +55,8 @@ func newCopierConn(k copies.Key, client netip.Addr, local netip.AddrPort) *connI
 	}
 }
 
-// mayKeepCopy reports whether the current routes would still let a stranger fetch the copy.
+// mayKeepCopy reports whether the current routes would still let a stranger fetch the copy. A
+// maintenance page hides that, so the reload that removes the page decides.
 func (h *Handler) mayKeepCopy(k copies.Key) bool {
 	x := h.newExchange()
 	defer x.release()
@@ -64,7 +67,11 @@ func (h *Handler) mayKeepCopy(k copies.Key) bool {
 		return false
 	}
 	x.setHost()
-	return x.admit() == nil && x.keepsCopies() && x.copyKey() == k
+	if err := x.admit(); err != nil {
+		status, _ := failure.Response(failure.ReasonOf(err), err, "")
+		return x.site.hasCopies && status == http.StatusServiceUnavailable
+	}
+	return x.keepsCopies() && x.copyKey() == k
 }
 
 // copier is the downstream of the handler's own request. It disconnects when the fetch's context ends.

@@ -301,6 +301,7 @@ func TestSlowPageIsNoHang(t *testing.T) {
 
 func TestHangEndsWithItsFirstAnswer(t *testing.T) {
 	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(after(100*time.Millisecond, servePath))
 		s.nominate("/page")
 		unlocked := make(chan struct{})
 		s.run(func(w http.ResponseWriter, r *http.Request) {
@@ -311,20 +312,71 @@ func TestHangEndsWithItsFirstAnswer(t *testing.T) {
 			}
 		})
 		s.visit("/page")
-		before := s.fetches.Load()
+		before, visits := s.fetches.Load(), s.visits.Load()
 		for range 100 {
+			time.Sleep(time.Second)
 			began := time.Now()
 			if r := s.visit("/page"); !isCopy(r) || time.Since(began) > 1100*time.Millisecond {
 				t.Fatalf("in a known hang, got %d after %v", r.StatusCode, time.Since(began))
 			}
 		}
-		if probes := s.fetches.Load() - before; probes > 4 {
-			t.Errorf("%d probes in 100 s", probes)
+		if probes, trials := s.fetches.Load()-before, s.visits.Load()-visits; probes > 4 || trials > 30 {
+			t.Errorf("the application is left with %d probes and %d abandoned requests", probes, trials)
 		}
 		close(unlocked)
 		time.Sleep(2 * time.Second)
 		if r := s.visit("/page"); r.StatusCode != 200 {
 			t.Errorf("after the hang, got %d", r.StatusCode)
+		}
+	})
+}
+
+func TestHangOfSomePagesSparesTheOthers(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(after(100*time.Millisecond, servePath))
+		for _, target := range []string{"/about", "/shop/a", "/shop/b", "/shop/a", "/shop/b"} {
+			s.nominate(target)
+		}
+		s.run(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/about" {
+				hangForever(w, r)
+			}
+		})
+		s.visit("/shop/a")
+		s.visit("/shop/b")
+		replaced := 0
+		for range 30 {
+			time.Sleep(time.Second)
+			if isCopy(s.visit("/about")) {
+				replaced++
+			}
+		}
+		if replaced > 5 {
+			t.Errorf("a page that works was replaced for %d s", replaced)
+		}
+	})
+}
+
+func TestCopySurvivesMaintenanceAndAUsersRedirect(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(func(w http.ResponseWriter, r *http.Request) {
+			if len(r.Cookies()) > 0 {
+				http.Redirect(w, r, "/me", http.StatusFound)
+			}
+			servePath(w, r)
+		})
+		s.nominate("/")
+		s.visit("/", readerHeaders, "Cookie: user=ann")
+		time.Sleep(time.Second)
+		s.run(failWith(500))
+		s.front.SetSite(s.siteWithRoutes(
+			Route{Name: "closed", When: `method == "GET"`, Answer: 503}, Route{Farm: "web", Rules: Rules{KeepCopies: time.Hour}}))
+		if isCopy(s.visit("/")) {
+			t.Error("a copy has replaced the maintenance page")
+		}
+		s.front.SetSite(s.copyingSite(nil))
+		if !isCopy(s.visit("/")) {
+			t.Error("the copy is lost")
 		}
 	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/hop"
 )
 
@@ -150,7 +149,7 @@ func (u *upstream) Wait(wait func(context.Context)) error {
 		defer cancel()
 	}
 	if x.visit != nil {
-		x.visit.Hold(time.Duration(filter.Find[hold.Timeout](x.rules)))
+		x.announceHold()
 	}
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)

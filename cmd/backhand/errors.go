@@ -206,6 +206,9 @@ func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []st
 
 func describeFailureStatus(f agent.FailedRequest) string {
 	switch {
+	case f.GotCopy:
+		f.GotCopy = false
+		return describeFailureStatus(f) + "; the client got a copy instead"
 	case f.Class == classAbandoned:
 		return fmt.Sprintf("%d: the client left after waiting far longer than usual", f.Status)
 	case f.Reason == "client" && f.Hop:

@@ -1,6 +1,7 @@
 package recent
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"sync"
@@ -30,7 +31,7 @@ type failureList struct {
 // failureKind has the properties that the failures of a group share.
 type failureKind struct {
 	status                      int
-	hop                         bool
+	hop, gotCopy                bool
 	reason, route, farm, member string
 }
 
@@ -51,7 +52,7 @@ type failureSlot struct {
 }
 
 func (l *failureList) add(o *proxy.Outcome, start time.Duration) {
-	kind := failureKind{status: o.Status, hop: o.Hop, reason: o.Reason, route: o.Route, farm: o.Farm}
+	kind := failureKind{status: cmp.Or(o.ReplacedStatus, o.Status), gotCopy: o.Copy != "", hop: o.Hop, reason: o.Reason, route: o.Route, farm: o.Farm}
 	if o.Member != nil {
 		kind.member = cleanURL(o.Member.Name)
 	} else if o.Self {
@@ -137,6 +138,7 @@ func (l *failureList) list(self string, c class, now time.Duration) (all []Failu
 				Age: (now - s.start).Seconds(), Took: s.took.Seconds(), Class: classes[c].name, Hop: g.hop,
 				ID: text[:e[0]], Method: text[e[0]:e[1]], Host: text[e[1]:e[2]], Path: text[e[2]:e[3]], Error: text[e[3]:],
 				Route: g.route, Farm: g.farm, Member: g.member, Status: g.status, Reason: g.reason, Attempts: s.attempts,
+				GotCopy: g.gotCopy,
 			}
 			if client := netip.AddrFrom16(s.client).Unmap(); !client.IsUnspecified() {
 				f.Client = client.String()

@@ -35,6 +35,8 @@ type Failure struct {
 	Error    string    `json:"error,omitempty"`
 	Attempts int       `json:"attempts"`
 	Took     float64   `json:"took_seconds"`
+	// GotCopy says that the client got a copy of the page instead of Status.
+	GotCopy bool `json:"got_copy,omitempty"`
 	// Hops are the records of the same request on the members' agents.
 	Hops []Failure `json:"hops,omitempty"`
 }
@@ -127,7 +129,7 @@ func selectFailures(all []Failure, limit int) []Failure {
 	seen, candidates := map[failureKind]int{}, make([]candidate, len(all))
 	for i := range all {
 		f := &all[i]
-		kind := failureKind{f.Status, f.Hop, f.Reason, f.Route, f.Farm, f.Member}
+		kind := failureKind{f.Status, f.Hop, f.GotCopy, f.Reason, f.Route, f.Farm, f.Member}
 		candidates[i] = candidate{f, 2 * seen[kind]}
 		if seen[kind]++; f.Class != classes[serverError].name && f.Class != classes[abandoned].name {
 			candidates[i].rank++

@@ -76,6 +76,8 @@ var classes = [numClasses]struct {
 
 func classify(o *proxy.Outcome) class {
 	switch {
+	case o.ReplacedStatus != 0:
+		return serverError
 	case o.Status < http.StatusBadRequest && o.Err == nil, o.Reason == "reload":
 		return succeeded
 	case o.Status >= http.StatusInternalServerError, o.Reason == "broken":

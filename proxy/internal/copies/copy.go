@@ -203,7 +203,7 @@ const (
 
 const noticeFormat = `<p role="status" style="all:initial;position:fixed;inset:auto 0 0;padding:.5em;` +
 	`background:#fe9;color:#000;font:16px/1.4 system-ui,sans-serif;text-align:center;z-index:2147483647">` +
-	`This site is having trouble. You are reading a copy from %s ago.</p>`
+	`This site is having trouble. You are reading a copy from %s ago, on which forms do not work.</p>`
 
 func describeAge(age time.Duration) string {
 	const day = 24 * time.Hour

@@ -10,8 +10,11 @@ import (
 // not give up for a copy. If the whole site has only become slow, its answer raises the patience.
 const (
 	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
-	// minWait gives each request its chance, even in a known hang.
-	minWait = time.Second
+	// In a known hang, the application would work through every abandoned request before it serves
+	// anybody again. So only one page per trialInterval gets its chance, for minWait. So do files, and
+	// pages that take less than maxCheapWait, which the web server may send by itself.
+	trialInterval, minWait = 5 * time.Second, time.Second
+	maxCheapWait           = 30 * time.Millisecond
 	// usualFactor times an earlier wait is no sign of a hang.
 	usualFactor = 2
 	// probeMemory is how long a probe that has failed counts as one that is still waiting.
@@ -27,7 +30,9 @@ type hangEvidence struct {
 
 	isProbing    bool
 	probingSince time.Time // of the probes since the last answer; zero without one
+	probedAt     time.Time // when the last one began
 	probeEndedAt time.Time
+	triedAt      time.Time // see trialInterval
 }
 
 func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
@@ -51,29 +56,50 @@ func (h *hangEvidence) endProbe(now time.Time) {
 	}
 }
 
-// checkHang returns the copy if the visit should stop waiting, or nil. It may start a probe.
+// checkHang returns the copy if the visit should stop waiting, or nil.
 func (v *Visit) checkHang(now time.Time) *Copy {
-	s := v.store
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c, h := v.findForOutage(now), &s.farmOf(v.Key).hangEvidence
-	if c == nil {
+	v.store.mu.Lock()
+	defer v.store.mu.Unlock()
+	c := v.findForOutage(now)
+	if c == nil || !v.probeFarm(now) || now.Sub(v.Start) < min(usualFactor*c.took, maxPatience) {
 		return nil
 	}
+	return c
+}
+
+// SkipsFarm reports whether the visit gets its Replacement at once, because the farm is known to hang.
+func (v *Visit) SkipsFarm() bool {
+	v.store.mu.Lock()
+	defer v.store.mu.Unlock()
+	h, now := &v.store.farmOf(v.Key).hangEvidence, v.Start
+	if h.probingSince.IsZero() || !v.Key.IsPage {
+		return false
+	}
+	c := v.findForOutage(now)
+	if c == nil || c.took < maxCheapWait || !v.probeFarm(now) {
+		return false
+	}
+	if now.Sub(h.triedAt) >= trialInterval || v.hasProbed { // the hang may have ended since the last probe
+		h.triedAt = now
+		return false
+	}
+	v.replacement.Store(c)
+	return true
+}
+
+// probeFarm reports whether the farm is known to hang. It starts a probe if one is due.
+func (v *Visit) probeFarm(now time.Time) (hangs bool) {
+	h := &v.store.farmOf(v.Key).hangEvidence
 	if !h.isProbing && now.Sub(h.probeEndedAt) > probeMemory {
 		h.probingSince = time.Time{}
 	}
 	patience := min(max(minPatience, usualFactor*h.lastWait), maxPatience)
 	isSuspect := !h.probingSince.IsZero()
 	isSilent := min(now.Sub(v.Start), now.Sub(h.answeredAt)) >= patience
-	if !h.isProbing && now.Sub(h.probeEndedAt) >= minPatience && (isSuspect || isSilent && !v.hasProbed) {
+	if !h.isProbing && now.Sub(h.probedAt) >= minPatience && (isSuspect || isSilent && !v.hasProbed) {
 		v.startProbe(h, now)
 	}
-	isOverdue := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
-	if isSuspect && isOverdue && now.Sub(h.probingSince) >= patience+v.hold {
-		return c
-	}
-	return nil
+	return isSuspect && now.Sub(h.probingSince) >= patience+v.hold
 }
 
 func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
@@ -85,7 +111,7 @@ func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 			page = e
 		}
 	}
-	v.hasProbed, h.isProbing = true, true
+	v.hasProbed, h.isProbing, h.probedAt = true, true, now
 	if h.probingSince.IsZero() {
 		h.probingSince = now
 	}

@@ -36,7 +36,11 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	case status == http.StatusTooManyRequests, status >= http.StatusInternalServerError:
 		return
 	case status >= http.StatusMultipleChoices && status != http.StatusNotModified:
+		hadCopy := v.findForOutage(now) != nil
 		s.recordRemoval(v.Key)
+		if hadCopy && v.Head.Has(h1.Cookie) && !v.IsQueued { // it may redirect only its users
+			v.considerFetch(true, now)
+		}
 		return
 	}
 	if v.Key.IsPage && !v.HasFileName {
