@@ -225,7 +225,8 @@ func (f *farmStatus) isInMaintenance() bool {
 }
 
 func diagnoseHosts(failing []*memberStatus) diagnosis {
-	first := failing[0]
+	// Balancing has already routed around a host that is cut off, so another one is more urgent.
+	first := failing[max(slices.IndexFunc(failing, func(m *memberStatus) bool { return !m.isCutOff() }), 0)]
 	subject := trackedCause{}.withMembers(failing).subjectText()
 	explanation := "Only " + subject + " is affected, and the others serve"
 	if len(failing) > 1 {
