@@ -56,8 +56,7 @@ func TestDeployBesideRelease16(t *testing.T) {
 	})
 }
 
-// deployBeside runs commands on an agent of an older release, which gets all clients, and on a
-// current one.
+// deployBeside runs commands on an agent of an older release, and on a current one.
 func deployBeside(t *testing.T, release string, steps func(old, current *versionedAgent) []deployStep) {
 	lab.Need(t)
 	t.Parallel()
@@ -72,13 +71,19 @@ func deployBeside(t *testing.T, release string, steps func(old, current *version
 	current.waitForPeer(t, "old", status.Up)
 
 	ctx, stop := context.WithTimeout(t.Context(), 4*deployTimeout)
+	fronts := []*versionedAgent{old}
+	if release != "1.5" { // each forwards only to the other, so the old one needs that for a verdict
+		fronts = append(fronts, current)
+	}
 	var visitor sync.WaitGroup
 	defer visitor.Wait()
 	defer stop()
 	visitor.Go(func() {
 		for client := (http.Client{Timeout: time.Minute}); sleepContext(ctx, 50*time.Millisecond) == nil; {
-			if res, err := client.Get(old.url + "/account"); err == nil {
-				res.Body.Close()
+			for _, front := range fronts {
+				if res, err := client.Get(front.url + "/account"); err == nil {
+					res.Body.Close()
+				}
 			}
 		}
 	})

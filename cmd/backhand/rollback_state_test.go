@@ -105,7 +105,7 @@ func (h *packagedHost) checkDeployment() error {
 			return fmt.Errorf("got the release %q, want %q", r.Labels["version"], h.release)
 		}
 	}
-	isOwnFailure := func(f status.Finding) bool { return strings.HasPrefix(f.Text, "this host is out of service") }
+	isOwnFailure := func(f status.Finding) bool { return strings.Contains(f.Text, " is out of service and stops") }
 	if h.hasFailedDeploy && !slices.ContainsFunc(view.Findings, isOwnFailure) {
 		return fmt.Errorf("the failed deployment is missing from the findings %+v", view.Findings)
 	}

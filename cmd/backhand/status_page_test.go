@@ -136,7 +136,7 @@ func TestStatusPage(t *testing.T) {
 		shows("#verdict", regexp.QuoteMeta(hostile)+` no beats received since \d\d:`, 3*time.Second)
 
 		www2.fails.Store(true)
-		shows("#verdict", `requests to web (is|are) failing www2 returns 500 since`, 4*time.Second)
+		shows("#verdict", `requests to web (is|are) failing .*www2 returns 500 since`, 4*time.Second)
 		prometheus.check(t, "UsersGetErrors", "MemberLost", "MemberFailing", "AgentDown")
 
 		www1.command(t, "reload")
