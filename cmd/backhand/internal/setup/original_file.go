@@ -107,10 +107,21 @@ func (f *originalFile) checkForms(text configText) error {
 		})
 		if counts[s.key] < 0 && isRepeated && !strings.HasPrefix(s.key, "route.") {
 			return f.refuse(s.key, "is in another file, or in a form that setup cannot edit",
-				"make the change by hand, or write it with plain headers and keys in "+f.path)
+				"add these settings by hand, or extend the existing ones:"+f.listAddedLines(text))
 		}
 	}
 	return nil
+}
+
+// listAddedLines returns the settings and headers that are new in text, each on an indented line.
+func (f *originalFile) listAddedLines(text configText) (list string) {
+	for line := range strings.Lines(string(text)) {
+		isComment := strings.HasPrefix(line, "#") || strings.TrimSpace(line) == ""
+		if !isComment && !slices.Contains(slices.Collect(strings.Lines(string(f.text))), line) {
+			list += "\n  " + strings.TrimSuffix(line, "\n")
+		}
+	}
+	return list
 }
 
 // printReplacedValues names the settings that have lost their value. A list that only grows has not.

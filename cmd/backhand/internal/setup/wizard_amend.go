@@ -106,12 +106,16 @@ func (w *wizard) amendHosts() error {
 			return usagef("setup: --remove-peer is %v, which hosts does not list: use one of %v", h, listed)
 		}
 	}
+	own := config.Host{w.parsed.Node.Address.Addr()}
+	if containsHost(removed, own) && len(added) == 0 {
+		return usagef("setup: --remove-peer is this host, %v: run the command on one that stays", own)
+	}
 	all, err := interfaceAddresses()
 	if err != nil {
 		return err
 	}
 	if len(listed) == 1 && len(added) > 0 && len(removed) == 0 {
-		own := chooseOwnEntry(listed[0], added, all)
+		own = chooseOwnEntry(listed[0], added, all)
 		if own[0] != listed[0][0] {
 			fmt.Fprintf(w.out, "The new hosts reach this one at %v, so its entry is now %v.\n", own[0], own)
 			removed, added = listed, append([]config.Host{own}, added...)

@@ -29,7 +29,7 @@ var (
 	// sharedCookie matches the names of cookies that any host can read. Rails, Django and WordPress
 	// keep their sessions in the cookie or in the database.
 	sharedCookie = regexp.MustCompile(`^(_.*_session|sessionid|(wordpress|wp|woocommerce)[_-].*)$|(?i:[cx]srf|antiforgery)`)
-	sessionName  = regexp.MustCompile(`(?i)sess|(^|[._-])sid$`)
+	sessionName  = regexp.MustCompile(`(?i)sess|sid$`)
 	// opaqueID matches a key to data on the server. A value that holds the data itself is longer, or has
 	// the dots of a signed token.
 	opaqueID = regexp.MustCompile(`^[\w,%:+/=-]{16,128}$`)
@@ -49,10 +49,10 @@ func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
 		case isKnown, sharedCookie.MatchString(name), !cookieName.MatchString(name):
 		case isSession && isKey && w.config.Balancer && len(w.config.SessionCookies) < maxFoundCookies:
 			w.config.SessionCookies = append(w.config.SessionCookies, name)
-			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", name)
-		case isSession || isKey && c.HttpOnly:
+			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", c.Name)
+		case isSession || isKey:
 			fmt.Fprintf(w.out, "The application sets the cookie %s. If that is a session on one host, add its name to\n"+
-				"after= in the line chain of the load balancers' file, or users will be logged out.\n", name)
+				"after= in the line chain of the load balancers' file, or users will be logged out.\n", c.Name)
 		}
 	}
 }

@@ -17,6 +17,8 @@ func TestSessionCookiesAreFoundByLooking(t *testing.T) {
 		"MoodleSession" + id:                               "added MoodleSession",
 		"__Secure-roundcube_sessid" + id:                   "added roundcube_sessid",
 		"shop_session=eyJpdiI6" + strings.Repeat("a", 300): "added shop_session",
+		"shopsid" + id:                                     "added shopsid",
+		"myapp=j8hd4g7jaqdntdrfutpfu1720l":                 "named",
 		"i_like_gitea" + id:                                "named",
 		"session=eyJ1c2VyIjoxfQ.ZlJ3.c2lnbmF0dXJl":         "named",
 		"__Host-PHPSESSID" + id:                            "",

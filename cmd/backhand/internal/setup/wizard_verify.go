@@ -117,7 +117,23 @@ func (w *wizard) verifyEdge(e edgeConfig) error {
 		fmt.Fprintf(w.out, "proxy.idle (%s) stays %v. Cloudflare can then get errors on the connections that it reuses; %v avoids that.\n",
 			w.original.locate("proxy.idle"), idle, cloudflareIdle)
 	}
+	if err := w.verifyOtherProxies(); err != nil {
+		return err
+	}
 	return w.verifyVisitorsGetIn()
+}
+
+// verifyOtherProxies protects the proxies that were trusted before. There is one real_ip_header for
+// all, and a proxy that does not set Cloudflare's lets its clients choose their addresses.
+func (w *wizard) verifyOtherProxies() error {
+	old := w.original.parsed.Proxy
+	i := slices.IndexFunc(old.TrustedProxies, func(p netip.Prefix) bool { return !isCloudflareAddr(p.Addr()) })
+	if i < 0 || strings.EqualFold(old.ClientHeader, cloudflareHeader) {
+		return nil
+	}
+	problem := fmt.Sprintf("also has %v, whose clients could then choose their addresses with %s", old.TrustedProxies[i], cloudflareHeader)
+	return w.original.refuse("proxy.trusted_proxies", problem, fmt.Sprintf("remove that proxy or, if only Cloudflare "+
+		"can reach it, set real_ip_header = %q", cloudflareHeader))
 }
 
 // verifyVisitorsGetIn requires that each route which admits a visitor through Cloudflare still does.
@@ -160,7 +176,7 @@ func (w *wizard) refuseLockout(e proxy.Explanation) error {
 			lines = append(lines, fmt.Sprintf("%s:%d", s.file, s.line))
 		}
 	}
-	return fmt.Errorf("setup: nothing was changed, because every visitor would get 403 from the route %s. It admits "+
+	return fmt.Errorf("setup: nothing was changed, because visitors would get 403 from the route %s. It admits "+
 		"Cloudflare's addresses, but would then judge the visitors': remove that %s (%s), and let the "+
 		"firewall admit only Cloudflare and the other hosts", e.Route, key, cmp.Or(strings.Join(lines, " or "), w.original.path))
 }

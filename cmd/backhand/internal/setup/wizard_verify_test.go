@@ -40,7 +40,7 @@ func rewriteEquivalently(t *testing.T, random *rand.Rand) rewrittenFile {
 	}
 	if happens(3) {
 		text.set("proxy", []string{"idle", "real_ip_header"}[random.IntN(2)], `"5m"`, "")
-		text.set("proxy", "trusted_proxies", `["10.58.5.1"]`, "")
+		text.set("proxy", "trusted_proxies", `["173.245.48.0/20"]`, "")
 	}
 	if happens(5) {
 		text.set("gossip", "accept", both, "")
@@ -170,7 +170,8 @@ func TestBehindCloudflareKeepsVisitorsIn(t *testing.T) {
 		"[[route]]\nname = 'direct'\nwhen = '!(client in [\"173.245.48.0/20\"])'\nanswer = 403": "route.when (DIR/b.toml:12)",
 		"[[route]]\npath = '/admin'\nallow = ['192.0.2.0/24']":                                  "Changed",
 		"[proxy]\nidle = '2m'": "proxy.idle (DIR/b.toml:11) stays 2m",
-		"[proxy]\ntrusted_proxies = ['10.58.5.1']\nreal_ip_header = 'X-Real-IP'":                      `real_ip_header was "X-Real-IP"`,
+		"[proxy]\ntrusted_proxies = ['10.58.5.1']\nreal_ip_header = 'X-Real-IP'":                      "trusted_proxies (DIR/b.toml:11) also has 10.58.5.1",
+		"[proxy]\ntrusted_proxies = ['173.245.48.0/20']\nreal_ip_header = 'True-Client-IP'":           `real_ip_header was "True-Client-IP"`,
 		"[[route]]\npath = '/admin'\nallow = ['192.0.2.0/24']\n[proxy]\nno_such_setting = 'anything'": "errors:\n  DIR/b.toml:14",
 	} {
 		h := newAmendedHost(t, head+more)
