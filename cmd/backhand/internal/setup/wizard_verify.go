@@ -132,6 +132,10 @@ func (w *wizard) verifyOtherProxies() error {
 		return nil
 	}
 	problem := fmt.Sprintf("also has %v, whose clients could then choose their addresses with %s", old.TrustedProxies[i], cloudflareHeader)
+	if old.ClientHeader == "" { // probably a load balancer that passes Cloudflare's headers on
+		fmt.Fprintf(w.out, "warning: proxy.trusted_proxies %s: let only Cloudflare reach that proxy\n", problem)
+		return nil
+	}
 	return w.original.refuse("proxy.trusted_proxies", problem, fmt.Sprintf("remove that proxy or, if only Cloudflare "+
 		"can reach it, set real_ip_header = %q", cloudflareHeader))
 }
