@@ -132,8 +132,8 @@ func (x *exchange) watchForHang(giveUp func()) {
 
 var errFarmHangs = errors.New("the farm has stopped answering, and there is a copy")
 
-// replaceErrorByCopy sends a copy instead of the agent's own error, if it may. err is ignored if the
-// visit has given up.
+// replaceErrorByCopy sends a copy instead of the agent's own error, if it may. err is ignored if
+// the visit has given up.
 //
 //go:noinline
 func (x *exchange) replaceErrorByCopy(err error) (isServed bool) {

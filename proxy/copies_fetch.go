@@ -74,7 +74,8 @@ func (h *Handler) mayKeepCopy(k copies.Key) bool {
 	return x.keepsCopies() && x.copyKey() == k
 }
 
-// copier is the downstream of the handler's own request. It disconnects when the fetch's context ends.
+// copier is the downstream of the handler's own request. It disconnects when the fetch's context
+// ends.
 type copier struct {
 	hedgeDownstream
 	fetch         *copies.Fetch

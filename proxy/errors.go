@@ -70,7 +70,8 @@ func (x *exchange) writeLocalResponse(err error) {
 }
 
 // findVisitorPage returns the page that shows an agent's error to a person, or nil for other
-// clients, and for the operator at the status page. Over HTTP, a browser only shows itself by Accept.
+// clients, and for the operator at the status page. Over HTTP, a browser only shows itself by
+// Accept.
 //
 //go:noinline
 func (x *exchange) findVisitorPage(status int) *errorpage.Page {

@@ -86,7 +86,8 @@ func (v *versionedAgent) addToTable(t *testing.T, table, settings string) {
 	}
 }
 
-// navigateFrom follows a link as a browser in the network 127.host would. The status is 0 after an error.
+// navigateFrom follows a link as a browser in the network 127.host would. The status is 0 after an
+// error.
 func navigateFrom(host byte, url string) (status int, body string) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, host, 0, host)}}
 	client := http.Client{

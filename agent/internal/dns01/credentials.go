@@ -37,7 +37,8 @@ func (s *Solver) newError(cause string, err error, table, hint string) error {
 	return &Error{cause, s.Provider.remedy(table) + hint}
 }
 
-// globalAPIKey matches the key to a whole Cloudflare account, which needs other headers than a token.
+// globalAPIKey matches the key to a whole Cloudflare account, which needs other headers than a
+// token.
 var globalAPIKey = regexp.MustCompile(`^([0-9a-f]{37}|cfk_\w+)$`)
 
 // explainRejectedToken adds the cause to err if the token is evidently something else.

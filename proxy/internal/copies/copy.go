@@ -49,7 +49,8 @@ func (c *Copy) isHTML() bool {
 	return c.mediaType == "text/html" || c.mediaType == "application/xhtml+xml"
 }
 
-// isCode reports whether the copy is a style sheet or a script, without which a page may be unreadable.
+// isCode reports whether the copy is a style sheet or a script, without which a page may be
+// unreadable.
 func (c *Copy) isCode() bool { return isCode(c.mediaType) }
 
 func isCode(mediaType string) bool {

@@ -135,7 +135,8 @@ type Result struct {
 	MetQueue      bool
 }
 
-// classify returns the response's copy, or a refusal, or another error if a later fetch may succeed.
+// classify returns the response's copy, or a refusal, or another error if a later fetch may
+// succeed.
 func (f *Fetch) classify(r Result) (*Copy, error) {
 	isFailure := r.Status == 0 || r.Status >= http.StatusInternalServerError || r.Status == http.StatusTooManyRequests
 	switch {

@@ -67,7 +67,8 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 	return c
 }
 
-// SkipsFarm reports whether the visit gets its Replacement at once, because the farm is known to hang.
+// SkipsFarm reports whether the visit gets its Replacement at once, because the farm is known to
+// hang.
 func (v *Visit) SkipsFarm() bool {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()

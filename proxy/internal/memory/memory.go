@@ -2,8 +2,8 @@
 //
 // The shares add up to 1/4 of the memory. With the 3/8 of HTTP/2 streams (see stream.Budget), that is
 // the 5/8 that the garbage collector targets. The connection limit follows the measured heap, so
-// connections use the memory that the features leave. That includes the further 1/16 of copies, which
-// few sites keep.
+// connections use the memory that the features leave. That includes the further 1/16 of copies,
+// which few sites keep.
 package memory
 
 import (

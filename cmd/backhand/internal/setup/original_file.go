@@ -124,7 +124,8 @@ func (f *originalFile) listAddedLines(text configText) (list string) {
 	return list
 }
 
-// printReplacedValues names the settings that have lost their value. A list that only grows has not.
+// printReplacedValues names the settings that have lost their value. A list that only grows has
+// not.
 func (f *originalFile) printReplacedValues(w io.Writer, text configText) {
 	before, after := decodeValues(f.text), decodeValues(text)
 	for _, key := range slices.Sorted(maps.Keys(before)) {
@@ -139,7 +140,8 @@ func (f *originalFile) printReplacedValues(w io.Writer, text configText) {
 	}
 }
 
-// decodeValues returns the elements of each setting outside the arrays of tables, as they are written.
+// decodeValues returns the elements of each setting outside the arrays of tables, as they are
+// written.
 func decodeValues(text configText) map[string][]string {
 	values := map[string][]string{}
 	var add func(key string, value any)

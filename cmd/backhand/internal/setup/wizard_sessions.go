@@ -30,16 +30,16 @@ var (
 	// keep their sessions in the cookie or in the database.
 	sharedCookie = regexp.MustCompile(`^(_.*_session|sessionid|(wordpress|wp|woocommerce)[_-].*)$|(?i:[cx]srf|antiforgery)`)
 	sessionName  = regexp.MustCompile(`(?i)sess|sid$`)
-	// opaqueID matches a key to data on the server. A value that holds the data itself is longer, or has
-	// the dots of a signed token.
+	// opaqueID matches a key to data on the server. A value that holds the data itself is longer, or
+	// has the dots of a signed token.
 	opaqueID = regexp.MustCompile(`^[\w,%:+/=-]{16,128}$`)
 	// laravelID begins the encrypted key of Laravel, whose cookie is named after the application.
 	laravelID  = "eyJpdiI6"
 	cookieName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 )
 
-// chooseSessionCookies pins the clients that get a session cookie from the origin. It only names the
-// cookies that may be one.
+// chooseSessionCookies pins the clients that get a session cookie from the origin. It only names
+// the cookies that may be one.
 func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
 	for _, c := range findCookies(w.ctx, origin) {
 		name := strings.TrimPrefix(strings.TrimPrefix(c.Name, "__Host-"), "__Secure-")

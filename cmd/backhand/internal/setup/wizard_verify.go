@@ -140,8 +140,8 @@ func (w *wizard) verifyOtherProxies() error {
 		"can reach it, set real_ip_header = %q", cloudflareHeader))
 }
 
-// verifyVisitorsGetIn requires that each route which admits a visitor through Cloudflare still does.
-// Until Cloudflare is trusted, rules judge its address, and afterwards the visitor's.
+// verifyVisitorsGetIn requires that each route which admits a visitor through Cloudflare still
+// does. Until Cloudflare is trusted, rules judge its address, and afterwards the visitor's.
 func (w *wizard) verifyVisitorsGetIn() error {
 	before, err := newExplainer(w.original.parsed)
 	if err != nil {

@@ -107,7 +107,8 @@ func (h *amendedHost) load() (*config.Config, error) {
 	return config.Parse(h.file, text, env, candidacy.Builtin())
 }
 
-// describeHost returns whether the file lists a host, trusts it, sends it beats and shows it the status.
+// describeHost returns whether the file lists a host, trusts it, sends it beats and shows it the
+// status.
 func describeHost(cfg *config.Config, host string) [4]bool {
 	addr := netip.MustParseAddr(host)
 	return [...]bool{
