@@ -116,6 +116,7 @@ func (s *copiedSite) nominate(target string, fields ...string) {
 	s.visit(target, fields...)
 	s.visit(target, fields...)
 	time.Sleep(5 * time.Second)
+	synctest.Wait()
 }
 
 func isCopy(r reply) bool { return r.Header.Get("Cache-Status") != "" }
