@@ -121,6 +121,7 @@ var allowedImports = map[string]string{
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
 	"agent/internal/recent":   "gossip/node proxy",
 
+	"agent/internal/redact":     "agent/config status",
 	"agent/internal/clienttls":  "agent/config gossip/node",
 	"agent/internal/cluster":    "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
 	"agent/internal/health":     "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler",
@@ -143,7 +144,7 @@ var allowedImports = map[string]string{
 	"agent/internal/notify":      "agent/config agent/internal/component agent/internal/hostnet gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports " +
+	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact" +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +

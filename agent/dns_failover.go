@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/dnsfailover"
 	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/redact"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
@@ -67,7 +68,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 		},
 	}
 	cluster.Handle(a.peers, dnsProgressMessage, func(struct{}) (dnsfailover.Progress, error) {
-		return redact(a.config.Load(), c.Progress()), nil
+		return redact.Value(a.config.Load(), c.Progress()), nil
 	})
 	return c
 }
@@ -108,7 +109,7 @@ func (a *Agent) isListening(cfg *config.Config, port uint16) bool {
 func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (err error) {
 	var p dnsfailover.Progress
 	if n.ID == a.state.ID() {
-		p = redact(a.config.Load(), a.dnsFailover.Progress())
+		p = redact.Value(a.config.Load(), a.dnsFailover.Progress())
 	} else if !n.Direct && n.Counts && cluster.IsLive(n, time.Now()) {
 		p, err = askNode[dnsfailover.Progress](ctx, a, n, dnsProgressMessage)
 	}
@@ -124,7 +125,7 @@ func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Res
 	}
 	var addresses []doctor.Result
 	var wg sync.WaitGroup
-	wg.Go(func() { addresses = redact(cfg, a.outside.checker.Diagnose(ctx)) })
+	wg.Go(func() { addresses = redact.Value(cfg, a.outside.checker.Diagnose(ctx)) })
 	records := dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, a.network))
 	wg.Wait()
 	return slices.Concat(records, addresses, a.certs.diagnose()), nil

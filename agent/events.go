@@ -16,6 +16,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/eventlog"
+	"backhand/agent/internal/redact"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/finding"
 	"backhand/status"
@@ -108,7 +109,7 @@ func (r *eventRecorder) loadEarlierEvents() eventlog.Contents {
 // record logs and stores a new or changed event.
 func (r *eventRecorder) record(e status.Event) {
 	cfg := r.agent.config.Load()
-	e = withoutQueries(redact(cfg, e))
+	e = withoutQueries(redact.Value(cfg, e))
 	r.store.Put(e)
 	r.logger.Record(e, hasOwnLogLine(e, cfg.Node.Name))
 }

@@ -13,6 +13,7 @@ import (
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/recent"
+	"backhand/agent/internal/redact"
 	"backhand/gossip/node"
 )
 
@@ -77,7 +78,7 @@ func (r *recentRequests) answerErrors(q ErrorQuery) (recent.FailureAnswer, error
 	if recorder == nil {
 		return recent.FailureAnswer{}, errRecentOff
 	}
-	return redact(cfg, recorder.Failures(q, cfg.Node.Name, time.Now())), nil
+	return redact.Value(cfg, recorder.Failures(q, cfg.Node.Name, time.Now())), nil
 }
 
 func (r *recentRequests) answerTop(q TopQuery) (recent.TopAnswer, error) {
@@ -85,7 +86,7 @@ func (r *recentRequests) answerTop(q TopQuery) (recent.TopAnswer, error) {
 	if recorder == nil {
 		return recent.TopAnswer{}, errRecentOff
 	}
-	return redact(r.agent.config.Load(), recorder.Top(q, time.Now())), nil
+	return redact.Value(r.agent.config.Load(), recorder.Top(q, time.Now())), nil
 }
 
 func (r *recentRequests) collectErrors(ctx context.Context, q ErrorQuery) (ErrorReport, error) {

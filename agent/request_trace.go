@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/redact"
 	"backhand/proxy"
 )
 
@@ -71,7 +72,7 @@ func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
 	userAgent := r.URL.Query().Get("agent")
 	for a.traces.find(userAgent).What == "" && component.Sleep(ctx, 10*time.Millisecond) {
 	}
-	writeJSON(w, redact(a.config.Load(), a.traces.find(userAgent)))
+	writeJSON(w, redact.Value(a.config.Load(), a.traces.find(userAgent)))
 }
 
 // describeOutcome names the route and member of a request, and the agent's error if there is one.

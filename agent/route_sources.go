@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/redact"
 	"backhand/proxy"
 )
 
@@ -29,4 +30,23 @@ func presentExplanation(cfg *config.Config, e Explanation) Explanation {
 	}
 	e.Rules = append(sources, e.Rules...)
 	return redactExplanation(cfg, e)
+}
+
+// trimURLQuery removes the query, which may hold a token, from a fallback URL. The proxy uses that
+// URL as the name of a member. Other names stay unchanged.
+func trimURLQuery(name string) string {
+	if before, _, ok := strings.Cut(name, "?"); ok && strings.Contains(before, "://") {
+		return before
+	}
+	return name
+}
+
+// redactExplanation is like redact.Value, and also removes the queries of fallback URLs.
+func redactExplanation(cfg *config.Config, e Explanation) Explanation {
+	for _, f := range e.Forwards {
+		if shown := trimURLQuery(f.To); shown != f.To {
+			e = redact.Strings(e, strings.NewReplacer(f.To, shown).Replace)
+		}
+	}
+	return redact.Value(cfg, e)
 }

@@ -1,4 +1,7 @@
-package agent
+// Package redact hides configuration values from environment variables, which may be secrets. They
+// are redacted where text leaves the agent, so that code that creates findings or logs need not
+// handle them.
+package redact
 
 import (
 	"context"
@@ -12,21 +15,24 @@ import (
 	"backhand/status"
 )
 
-// Configuration values from environment variables may be secrets. They are redacted centrally,
-// where text leaves the agent, so that code that creates findings or logs need not handle them.
-
-// redact returns a copy of tree in whose strings such values are replaced by ${NAME}.
-func redact[T any](cfg *config.Config, tree T) T {
+// Value returns a copy of tree in whose strings such values are replaced by ${NAME}.
+func Value[T any](cfg *config.Config, tree T) T {
 	if cfg.Hides() {
-		redactValue(reflect.ValueOf(&tree).Elem(), cfg.Hide)
+		return Strings(tree, cfg.Hide)
 	}
 	return tree
 }
 
-// redactView is like redact but keeps node addresses, which come from beats and which 'backhand
+// Strings returns a copy of tree in which replace was applied to each string but the identifiers.
+func Strings[T any](tree T, replace func(string) string) T {
+	redactValue(reflect.ValueOf(&tree).Elem(), replace)
+	return tree
+}
+
+// View is like Value but keeps node addresses, which come from beats and which 'backhand
 // doctor' connects to.
-func redactView(cfg *config.Config, v status.View) status.View {
-	out := redact(cfg, v)
+func View(cfg *config.Config, v status.View) status.View {
+	out := Value(cfg, v)
 	for i := range v.Rows {
 		if !v.Rows[i].Physical {
 			out.Rows[i].Address = v.Rows[i].Address
@@ -68,40 +74,26 @@ func isIdentifierField(field, text string) bool {
 	return slices.Contains([]string{"Cluster", "ConfigHash", "Farm", "ID", "Kind", "Name", "State"}, field) && !strings.ContainsAny(text, ":/ ")
 }
 
-// trimURLQuery removes the query, which may hold a token, from a fallback URL. The proxy uses that
-// URL as the name of a member. Other names stay unchanged.
-func trimURLQuery(name string) string {
-	if before, _, ok := strings.Cut(name, "?"); ok && strings.Contains(before, "://") {
-		return before
-	}
-	return name
-}
-
-// redactExplanation is like redact, and also removes the queries of fallback URLs.
-func redactExplanation(cfg *config.Config, e Explanation) Explanation {
-	for _, f := range e.Forwards {
-		if shown := trimURLQuery(f.To); shown != f.To {
-			redactValue(reflect.ValueOf(&e).Elem(), strings.NewReplacer(f.To, shown).Replace)
-		}
-	}
-	return redact(cfg, e)
-}
-
-// redactError returns err unchanged unless its text needs redacting.
-func redactError(cfg *config.Config, err error) error {
+// Error returns err unchanged unless its text needs redacting.
+func Error(cfg *config.Config, err error) error {
 	if text := cfg.Hide(err.Error()); text != err.Error() {
 		return errors.New(text)
 	}
 	return err
 }
 
-// redactingHandler is a slog.Handler that redacts messages and attributes.
-type redactingHandler struct {
-	slog.Handler
-	config func() *config.Config // returns nil before the first is loaded
+// Handler returns a handler that redacts messages and attributes, and passes them to next. current
+// returns the configuration, or nil before the first is loaded.
+func Handler(next slog.Handler, current func() *config.Config) slog.Handler {
+	return handler{next, current}
 }
 
-func (h redactingHandler) Handle(ctx context.Context, r slog.Record) error {
+type handler struct {
+	slog.Handler
+	config func() *config.Config
+}
+
+func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	cfg := h.config()
 	if cfg == nil || !cfg.Hides() {
 		return h.Handler.Handle(ctx, r)
@@ -113,18 +105,18 @@ func (h redactingHandler) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, out)
 }
 
-func (h redactingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for i := range attrs {
 		attrs[i] = h.redactAttr(attrs[i])
 	}
-	return redactingHandler{h.Handler.WithAttrs(attrs), h.config}
+	return handler{h.Handler.WithAttrs(attrs), h.config}
 }
 
-func (h redactingHandler) WithGroup(name string) slog.Handler {
-	return redactingHandler{h.Handler.WithGroup(name), h.config}
+func (h handler) WithGroup(name string) slog.Handler {
+	return handler{h.Handler.WithGroup(name), h.config}
 }
 
-func (h redactingHandler) redactAttr(attr slog.Attr) slog.Attr {
+func (h handler) redactAttr(attr slog.Attr) slog.Attr {
 	if cfg, text := h.config(), attr.Value.Resolve().String(); cfg != nil && cfg.Hide(text) != text {
 		return slog.String(attr.Key, cfg.Hide(text))
 	}
