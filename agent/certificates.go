@@ -14,6 +14,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/acme"
 	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/hostnet"
@@ -90,7 +91,7 @@ func (c *acmeComponent) diagnose() []doctor.Result {
 // acmePeers returns the other live nodes that order certificates.
 func (c *acmeComponent) acmePeers() []*node.Node {
 	s, now := c.agent.snapshot.Load(), time.Now()
-	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isAlive(s, n, now) })
+	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && cluster.IsAlive(s, n, now) })
 }
 
 // hasSilentPeer reports whether a node that orders certificates has gone silent without leaving. It
@@ -98,7 +99,7 @@ func (c *acmeComponent) acmePeers() []*node.Node {
 func (c *acmeComponent) hasSilentPeer() bool {
 	s, now := c.agent.snapshot.Load(), time.Now()
 	return len(c.agent.gossip.Matching(func(n *node.Node) bool {
-		return n.ACME && n.State != node.Leaving && !isAlive(s, n, now)
+		return n.ACME && n.State != node.Leaving && !cluster.IsAlive(s, n, now)
 	})) > 0
 }
 
@@ -107,7 +108,7 @@ func (c *acmeComponent) absentPeers(ctx context.Context) (absent []netip.Addr) {
 	cfg, s, now := c.agent.config.Load(), c.agent.snapshot.Load(), time.Now()
 	local := cfg.Gossip.Listen.Addr()
 	running := map[netip.Addr]bool{local: true, cfg.Node.Address.Addr(): true}
-	for _, n := range c.agent.gossip.Matching(func(n *node.Node) bool { return isAlive(s, n, now) }) {
+	for _, n := range c.agent.gossip.Matching(func(n *node.Node) bool { return cluster.IsAlive(s, n, now) }) {
 		running[n.From.Unmap()], running[n.Addr.Addr()] = true, true
 	}
 	for _, peer := range cfg.Gossip.Peers {

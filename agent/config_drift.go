@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
@@ -66,7 +67,7 @@ func (w *driftDetector) findings(s *node.Snapshot, now time.Time) []status.Findi
 func configDriftFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
 	byRole := map[string][]*node.Node{}
 	for _, n := range s.Nodes {
-		if isAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
+		if cluster.IsAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
 			role := describeRole(n)
 			byRole[role] = append(byRole[role], n)
 		}
@@ -116,7 +117,7 @@ func describeRole(n *node.Node) string {
 func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
 	hosts, commonest := map[string][]string{}, ""
 	for _, n := range s.Nodes {
-		if !isAlive(s, n, now) || n.Untrusted {
+		if !cluster.IsAlive(s, n, now) || n.Untrusted {
 			continue
 		}
 		v := cmp.Or(n.Release, "an unknown version")
@@ -179,7 +180,7 @@ func accessDriftFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (f
 	}
 	others := map[string][]string{}
 	for _, n := range s.Nodes {
-		if n.ID == s.Self || n.Untrusted || !isAlive(s, n, now) {
+		if n.ID == s.Self || n.Untrusted || !cluster.IsAlive(s, n, now) {
 			continue
 		}
 		for _, d := range n.Access {

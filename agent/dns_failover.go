@@ -56,11 +56,11 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 		SendsBeats: func(name string, addrs []netip.Addr) bool {
 			now := time.Now()
 			return len(a.gossip.Matching(func(n *node.Node) bool {
-				isHost := n.Name == name || slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return hasAddress(n, addr) })
+				isHost := n.Name == name || slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return cluster.HasAddress(n, addr) })
 				return isHost && cluster.IsLive(n, now)
 			})) > 0
 		},
-		FindNode: func(addr netip.Addr) string { return node.Printable(a.findLiveNode(addr)) },
+		FindNode: func(addr netip.Addr) string { return node.Printable(cluster.FindLiveNode(a.snapshot.Load(), addr)) },
 		AddEvent: func(e status.Event) {
 			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
 			a.metrics.History().Add(e)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/node"
@@ -61,7 +62,7 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 					next.since = now
 				}
 				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(reason)))
-				if !isDeliberatelyOut(f, m) {
+				if !cluster.IsDeliberatelyOut(f, m) {
 					level = slog.LevelWarn
 				}
 			case before.reason != "" && reason == "":
@@ -91,18 +92,6 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	case back != nil:
 		log.Info("members are available again", "back", component.JoinTruncated(back))
 	}
-}
-
-// isDeliberatelyOut reports whether an unavailable member was taken out of service on purpose. As
-// in unavailableReason, the farm's state takes precedence over the member's.
-func isDeliberatelyOut(f *node.Farm, m *node.Member) bool {
-	switch {
-	case f.Standing.Reason() != "":
-		return f.Standing.Off || f.Standing.Drain
-	case m.Node != nil:
-		return m.IsDraining() || m.Node.State == node.Leaving
-	}
-	return m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain)
 }
 
 // unavailableReason returns why m takes no requests, or "" if it does.

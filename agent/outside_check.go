@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
@@ -38,28 +39,12 @@ func (a *Agent) newOutsideCheck() *outsideCheck {
 	return &outsideCheck{agent: a, seed: maphash.MakeSeed(), checker: outside.New(outside.Config{
 		Dial: a.network.Dial, LocalAddrs: a.network.LocalAddrs, LookUp: net.DefaultResolver.LookupNetIP,
 		Listed:          a.dnsFailover.Listed,
-		FindNode:        a.findLiveNode,
+		FindNode:        func(addr netip.Addr) string { return cluster.FindLiveNode(a.snapshot.Load(), addr) },
 		Remembered:      statedir.ReadJSON[[]netip.Addr](a.state, publishedAddressesFile),
 		Remember:        func(addrs []netip.Addr) { statedir.SaveJSON(a.state, publishedAddressesFile, addrs) },
 		RememberedNames: statedir.ReadJSON[[]string](a.state, publishedNamesFile),
 		RememberNames:   func(names []string) { statedir.SaveJSON(a.state, publishedNamesFile, names) },
 	})}
-}
-
-// findLiveNode returns the name of the live node that has addr, or "".
-func (a *Agent) findLiveNode(addr netip.Addr) string {
-	s := a.snapshot.Load()
-	for _, n := range s.Nodes {
-		if hasAddress(n, addr) && isAlive(s, n, time.Now()) {
-			return n.Name
-		}
-	}
-	return ""
-}
-
-// hasAddress reports whether n announces addr, or sends its beats from there.
-func hasAddress(n *node.Node, addr netip.Addr) bool {
-	return n.Addr.Addr() == addr || n.From.Unmap() == addr
 }
 
 // publishedNames returns the names that have DNS failover or an automatic certificate. A wildcard

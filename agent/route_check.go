@@ -10,29 +10,11 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/spelling"
 	"backhand/proxy"
 	"backhand/status"
 )
-
-// routeFarms returns every farm that r names: in farm, to or split, and in forward_auth.
-func routeFarms(r *config.Route) []string {
-	farms := r.Farms()
-	if r.ForwardAuth != nil {
-		farms = append(farms, r.ForwardAuth.Farm)
-	}
-	return farms
-}
-
-func isConditional(r *config.Route) bool { return r.ProxyRoute().IsConditional() }
-
-func servesFarm(cfg *config.Config, farm string) bool {
-	return slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm })
-}
-
-func acceptsClients(cfg *config.Config) bool {
-	return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return !l.NoClients })
-}
 
 // RouteWarnings returns warnings about an agent that could serve nothing with cfg, and about routes
 // that have members now but would have none, or would lose the shares of 'backhand split'. It also
@@ -61,7 +43,7 @@ func servesNothingReason(cfg *config.Config) string {
 	case lacksRoutes(cfg):
 		return noRoutesProblem + ": " + noRoutesRemedy
 	case len(cfg.Route) == 0 || len(cfg.Serve) > 0 || cfg.Athena.On() || len(cfg.Listen) == 0:
-	case !acceptsClients(cfg):
+	case !component.AcceptsClients(cfg):
 		return "this agent has routes but serves no request, because every listener has " +
 			"clients = false: add a [[listen]] for clients"
 	case !hasUsefulRoute(cfg):
@@ -115,7 +97,7 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 	names, warned := slices.Sorted(maps.Keys(after)), map[string]bool{}
 	for i, r := range cfg.Route {
 		hadFarm, known := running[labels[i]]
-		for _, farm := range routeFarms(&r) {
+		for _, farm := range component.RouteFarms(&r) {
 			affected := hadMembers[labels[i]] ||
 				!known && len(removed) > 0 || // it may be one of those, with another host, path or name
 				!hadFarm && r.Farm == "" && len(hadMembers) > 0 // it guards other routes

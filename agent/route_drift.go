@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/routedrift"
 	"backhand/candidacy"
@@ -46,7 +47,7 @@ func (c *routeComparer) Prepare(_, cfg *config.Config) (component.Change, error)
 func (c *routeComparer) observe(s *node.Snapshot, now time.Time) {
 	var live []*node.Node
 	for _, n := range s.Nodes {
-		if len(n.RouteDigests) > 0 && n.ID != s.Self && isAlive(s, n, s.Clock(now)) {
+		if len(n.RouteDigests) > 0 && n.ID != s.Self && cluster.IsAlive(s, n, s.Clock(now)) {
 			live = append(live, n)
 		}
 	}
@@ -78,7 +79,7 @@ func (c *routeComparer) AddStatus(info *status.Info, now time.Time) {
 
 // routeTable returns the sites of cfg, or nil if it takes no part in the comparison.
 func routeTable(cfg *config.Config) *routedrift.Table {
-	if cfg.Proxy.NoCompareRoutes || !acceptsClients(cfg) {
+	if cfg.Proxy.NoCompareRoutes || !component.AcceptsClients(cfg) {
 		return nil
 	}
 	type outline struct{ scope, order, text string }
@@ -101,7 +102,7 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 		for _, host := range hosts {
 			bySite[host] = append(bySite[host], o)
 		}
-		for _, farm := range routeFarms(&r) {
+		for _, farm := range component.RouteFarms(&r) {
 			isMember = isMember || servesFarm(cfg, farm)
 			if isCatchAll(&r) && !isAuthFarm(&r, farm) {
 				signs = append(signs, "farm "+farm)
@@ -198,4 +199,10 @@ func appendSettings(b []byte, cfg *config.Config, v reflect.Value) []byte {
 		b = fmt.Appendf(b, "%#v", v)
 	}
 	return append(b, ')')
+}
+
+func isConditional(r *config.Route) bool { return r.ProxyRoute().IsConditional() }
+
+func servesFarm(cfg *config.Config, farm string) bool {
+	return slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm })
 }
