@@ -38,13 +38,13 @@ func TestRefusesAllClients(t *testing.T) {
 		closed + ", {path='/open', inherit=false}":                                                     false,
 		"{path='/', allow=['{dir}/bad']}, {path='/a', farm='web', inherit=true, allow=['{dir}/good']}": false,
 	} {
-		if got := new(closedRoutes).refuseAllClients(loadText(t, withRoutes(routes), files), true); got != want {
+		if got := new(closedRoutes).refuseAllClients(componenttest.LoadFile(t, componenttest.WithRoutes(routes), files), true); got != want {
 			t.Errorf("%s: got %t", routes, got)
 		}
 	}
 	for path, want := range map[string]bool{"/": true, "/admin": false} {
-		text := withRoutes("{path='"+path+"', deny=['{dir}/bad']}") + serveWeb("http://127.0.0.1:1")
-		if got := new(closedRoutes).refuseAllClients(loadText(t, text, files), false); got != want {
+		text := componenttest.WithRoutes("{path='"+path+"', deny=['{dir}/bad']}") + serveWeb("http://127.0.0.1:1")
+		if got := new(closedRoutes).refuseAllClients(componenttest.LoadFile(t, text, files), false); got != want {
 			t.Errorf("a member with a closed %s: got %t", path, got)
 		}
 	}
@@ -63,12 +63,12 @@ func TestRefusesAllClientsOfTheOnlyPort(t *testing.T) {
 		{"client_cert=true", "ca.pem", false},
 		{"client_cert=true", "missing", true},
 	} {
-		text := withRoutes("{path='/', farm='web'}, {listen=1, "+tc.rule+"}") + fmt.Sprintf(`clients = false
+		text := componenttest.WithRoutes("{path='/', farm='web'}, {listen=1, "+tc.rule+"}") + fmt.Sprintf(`clients = false
 [[listen]]
 address = ':1'
 certificates = [{ cert = '%s/site.pem', key = '%[1]s/site.key' }]
 client_ca = '%[1]s/%s'`, dir, tc.ca)
-		if got := closed.refuseAllClients(loadText(t, text, nil), false); got != tc.want {
+		if got := closed.refuseAllClients(componenttest.LoadFile(t, text, nil), false); got != tc.want {
 			t.Errorf("%s with %s: got %t", tc.rule, tc.ca, got)
 		}
 	}
@@ -77,7 +77,7 @@ client_ca = '%[1]s/%s'`, dir, tc.ca)
 func TestReadinessFollowsThePasswordFile(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
-	f := startAgent(t, withRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
+	f := startAgent(t, componenttest.WithRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
 	if code, body := f.get("/backhand/ready"); code != 503 || f.readiness.canServe() {
 		t.Errorf("without the password file: got %d %s, want 503", code, body)
 	}
@@ -95,7 +95,7 @@ func TestRoutesOpenWhenTheClientCAAppears(t *testing.T) {
 	t.Parallel()
 	dir, caDir, ca := t.TempDir(), t.TempDir(), componenttest.NewCA(t)
 	ca.Write(t, dir, "site", 1, "a.test")
-	cfg := loadText(t, withRoutes("{path='/', farm='web', client_cert=true}")+fmt.Sprintf(`
+	cfg := componenttest.LoadFile(t, componenttest.WithRoutes("{path='/', farm='web', client_cert=true}")+fmt.Sprintf(`
 [[listen]]
 address = ':1'
 certificates = [{ cert = '%s/site.pem', key = '%[1]s/site.key' }]
@@ -122,15 +122,15 @@ func TestClosedPortsThatKeepOutAllClients(t *testing.T) {
 		inUse        = "[[listen]]\naddress = ':2'\n"
 	)
 	for text, want := range map[string]bool{
-		withRoutes(web) + toHTTPS + withoutKey:                       true,
-		withRoutes(web) + "clients = false\n" + withoutKey:           true,
-		withRoutes(web+", {host='a.test', farm='web'}") + withoutKey: false,
-		withRoutes("{farm='web', redirect='https'}") + withoutKey:    true,
-		withRoutes("{farm='web', listen=1}") + withoutKey:            true,
-		withRoutes(web) + "clients = false\n" + inUse:                true,
-		withRoutes(web) + inUse:                                      false,
+		componenttest.WithRoutes(web) + toHTTPS + withoutKey:                       true,
+		componenttest.WithRoutes(web) + "clients = false\n" + withoutKey:           true,
+		componenttest.WithRoutes(web+", {host='a.test', farm='web'}") + withoutKey: false,
+		componenttest.WithRoutes("{farm='web', redirect='https'}") + withoutKey:    true,
+		componenttest.WithRoutes("{farm='web', listen=1}") + withoutKey:            true,
+		componenttest.WithRoutes(web) + "clients = false\n" + inUse:                true,
+		componenttest.WithRoutes(web) + inUse:                                      false,
 	} {
-		if got := new(closedRoutes).refuseAllClients(loadText(t, text, nil), false, "[::]:2"); got != want {
+		if got := new(closedRoutes).refuseAllClients(componenttest.LoadFile(t, text, nil), false, "[::]:2"); got != want {
 			t.Errorf("got %t for:\n%s", got, text)
 		}
 	}

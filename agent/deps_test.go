@@ -116,7 +116,7 @@ var allowedImports = map[string]string{
 		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
 	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node status",
 	"agent/internal/deploy/trial":     "agent/internal/component agent/internal/deploy/rollout gossip/node proxy",
-	"agent/internal/routedrift":       "gossip/node",
+	"agent/internal/routedrift":       "agent/config agent/internal/cluster agent/internal/component candidacy gossip/node proxy status",
 
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
 	"agent/internal/recent":   "gossip/node proxy",

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"backhand/agent/internal/component/componenttest"
 	"backhand/status"
 )
 
@@ -11,19 +12,19 @@ func TestServesNothingWarning(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{
 		"{head}": true,
-		withRoutes("{listen=1, farm='web'}") + "[[listen]]\naddress = ':1'\nclients = false": true,
-		withRoutes("{path='/', allow=['192.0.2.0/24']}"):                                     true,
-		withRoutes("{path='/', answer=404}"):                                                 true,
-		withRoutes("{path='/', farm='web'}") + "clients = false":                             true,
-		"{head}\nclients = false":                                                            false,
-		"{head}\nredirect = 'https'":                                                         false,
-		"{head}\n" + serveWeb("http://127.0.0.1:1"):                                          false,
-		withRoutes("{path='/', redirect='https://new.test'}"):                                false,
-		withRoutes("{path='/', redirect='https'}"):                                           false,
-		withRoutes("{path='/', answer=503}"):                                                 false,
-		withRoutes("{path='/', to='http://127.0.0.1:1/'}"):                                   false,
+		componenttest.WithRoutes("{listen=1, farm='web'}") + "[[listen]]\naddress = ':1'\nclients = false": true,
+		componenttest.WithRoutes("{path='/', allow=['192.0.2.0/24']}"):                                     true,
+		componenttest.WithRoutes("{path='/', answer=404}"):                                                 true,
+		componenttest.WithRoutes("{path='/', farm='web'}") + "clients = false":                             true,
+		"{head}\nclients = false":                                           false,
+		"{head}\nredirect = 'https'":                                        false,
+		"{head}\n" + serveWeb("http://127.0.0.1:1"):                         false,
+		componenttest.WithRoutes("{path='/', redirect='https://new.test'}"): false,
+		componenttest.WithRoutes("{path='/', redirect='https'}"):            false,
+		componenttest.WithRoutes("{path='/', answer=503}"):                  false,
+		componenttest.WithRoutes("{path='/', to='http://127.0.0.1:1/'}"):    false,
 	} {
-		if got := servesNothingReason(loadText(t, text, nil)); (got != "") != want {
+		if got := servesNothingReason(componenttest.LoadFile(t, text, nil)); (got != "") != want {
 			t.Errorf("%s\nwarning: %q", text, got)
 		}
 	}
@@ -63,7 +64,7 @@ func TestLostMemberWarnings(t *testing.T) {
 		{"{path='/', farm='web'}", serveWeb("http://127.0.0.1:1"), ""},
 		{blue + ", {path='/soon', farm='soon'}, {path='/new', farm='new'}", gossip, ""},
 	} {
-		got := strings.Join(lostMemberWarnings(loadText(t, withRoutes(tt.routes)+tt.rest, nil), view), "\n")
+		got := strings.Join(lostMemberWarnings(componenttest.LoadFile(t, componenttest.WithRoutes(tt.routes)+tt.rest, nil), view), "\n")
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%s: got %q, want %q", tt.routes, got, tt.want)
 		}

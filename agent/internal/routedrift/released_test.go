@@ -1,4 +1,4 @@
-package agent
+package routedrift
 
 import (
 	"flag"
@@ -12,15 +12,14 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/routedrift"
 	"backhand/candidacy"
 )
 
 // releasedDigests has a paragraph for each configuration: a line of routes, the route digests as a
 // beat carries them, and the access digests.
 //
-// Release 1.3 wrote the digests. This test file and the lines of routes were copied into a checkout
-// of commit 8c3fa37, and this command was run there:
+// Release 1.3 wrote the digests. This test file and the lines of routes were copied into the package
+// agent of commit 8c3fa37, and this command was run there:
 //
 //	go test ./agent -run TestDigestsMatchRelease -digests.write
 //
@@ -54,7 +53,7 @@ func TestDigestsMatchRelease(t *testing.T) {
 	for i, paragraph := range paragraphs {
 		routes, want, _ := strings.Cut(paragraph, "\n")
 		cfg := parse(routes)
-		var detector routedrift.Detector
+		var detector Detector
 		detector.SetTable(routeTable(cfg), time.Time{})
 		got := fmt.Sprintf("routes %x\naccess %v", detector.Announce(), cfg.Access.Digests)
 		if *writeDigests && want == "" {
@@ -81,7 +80,7 @@ func TestDigestsMatchRelease(t *testing.T) {
 func newDigestParser(t *testing.T) func(routes string) *config.Config {
 	dir := t.TempDir()
 	componenttest.NewCA(t).Write(t, dir, "site", 1, "a.test")
-	files := map[string]string{"nets": "192.0.2.0/24", "users": validUser, "page.html": "sorry"}
+	files := map[string]string{"nets": "192.0.2.0/24", "users": "joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n", "page.html": "sorry"}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package agent
+package routedrift
 
 import (
 	"cmp"
@@ -7,78 +7,19 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/routedrift"
 	"backhand/candidacy"
-	"backhand/gossip/finding"
-	"backhand/gossip/node"
 	"backhand/proxy"
-	"backhand/status"
 )
 
-const (
-	// maxRouteDriftFindings leaves room for other findings.
-	maxRouteDriftFindings = 8
-	// siteListPrefix and a shared address name an entry whose routes are the names of all sites.
-	// It sorts after the real sites.
-	siteListPrefix = "~sites at "
-)
-
-// routeComparer is the component that compares this agent's routes with those of its peers.
-type routeComparer struct {
-	component.Base
-	agent    *Agent
-	detector routedrift.Detector
-}
-
-func (c *routeComparer) Prepare(_, cfg *config.Config) (component.Change, error) {
-	var table *routedrift.Table
-	if !c.agent.opt.Announce && !cfg.Gossip.Alone() {
-		table = routeTable(cfg)
-	}
-	return component.Change{Commit: func(*component.Group) { c.detector.SetTable(table, time.Now()) }}, nil
-}
-
-// observe passes the beats in a new snapshot to the detector.
-func (c *routeComparer) observe(s *node.Snapshot, now time.Time) {
-	var live []*node.Node
-	for _, n := range s.Nodes {
-		if len(n.RouteDigests) > 0 && n.ID != s.Self && cluster.IsAlive(s, n, s.Clock(now)) {
-			live = append(live, n)
-		}
-	}
-	c.detector.Observe(live, now)
-}
-
-func (c *routeComparer) AddStatus(info *status.Info, now time.Time) {
-	self, drifts := c.agent.config.Load().Node, c.detector.Drifts(now)
-	for i, d := range drifts[:min(len(drifts), maxRouteDriftFindings)] {
-		var peers []string
-		for _, n := range d.Peers {
-			peers = append(peers, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
-		}
-		slices.Sort(peers)
-		subject := "the routes for " + cmp.Or(d.Site, "the default site (routes without host)")
-		if addr, ok := strings.CutPrefix(d.Site, siteListPrefix); ok {
-			subject = "the lists of sites (route.host) at the shared address " + addr
-		}
-		if i == maxRouteDriftFindings-1 && len(drifts) > maxRouteDriftFindings {
-			subject += " and further sites"
-		}
-		problem := fmt.Sprintf("%s differ between %s (%v) and %s",
-			subject, self.Name, self.Address, component.JoinTruncated(peers))
-		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
-			"if the difference is intended"
-		info.Findings = append(info.Findings, component.NewFinding(finding.RoutesDiffer, problem, remedy, d.Since))
-	}
-}
+// siteListPrefix and a shared address name an entry whose routes are the names of all sites. It
+// sorts after the real sites.
+const siteListPrefix = "~sites at "
 
 // routeTable returns the sites of cfg, or nil if it takes no part in the comparison.
-func routeTable(cfg *config.Config) *routedrift.Table {
+func routeTable(cfg *config.Config) *Table {
 	if cfg.Proxy.NoCompareRoutes || !component.AcceptsClients(cfg) {
 		return nil
 	}
@@ -109,12 +50,12 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 			}
 		}
 	}
-	var sites []routedrift.Site
+	var sites []Site
 	for name, routes := range bySite {
 		slices.SortStableFunc(routes, func(a, b outline) int {
 			return cmp.Or(cmp.Compare(a.scope, b.scope), cmp.Compare(a.order, b.order))
 		})
-		site := routedrift.Site{Name: name}
+		site := Site{Name: name}
 		for _, o := range routes {
 			site.Routes = fmt.Appendln(site.Routes, o.text)
 		}
@@ -123,17 +64,17 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 	// Load balancers that share an address get the same requests, so they need the same sites.
 	names := fmt.Appendf(nil, "%q", slices.Sorted(maps.Keys(bySite)))
 	for _, addr := range cfg.Addresses.Shared {
-		sites = append(sites, routedrift.Site{Name: siteListPrefix + addr.String(), Routes: names})
+		sites = append(sites, Site{Name: siteListPrefix + addr.String(), Routes: names})
 	}
 	if bySite[""] != nil {
 		for _, addr := range cfg.Addresses.Shared {
 			signs = append(signs, "address "+addr.String())
 		}
 		for _, sign := range signs {
-			sites = append(sites, routedrift.Site{Name: sign})
+			sites = append(sites, Site{Name: sign})
 		}
 	}
-	return routedrift.NewTable(sites, isMember)
+	return NewTable(sites, isMember)
 }
 
 // isCatchAll reports whether r matches every request to its ports.
