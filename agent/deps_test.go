@@ -119,7 +119,7 @@ var allowedImports = map[string]string{
 	"agent/internal/routedrift":       "agent/config agent/internal/cluster agent/internal/component candidacy gossip/node proxy status",
 
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
-	"agent/internal/recent":   "gossip/node proxy",
+	"agent/internal/recent":   "agent/config agent/internal/cluster agent/internal/component agent/internal/redact gossip/node proxy status",
 
 	"agent/internal/redact":     "agent/config status",
 	"agent/internal/clienttls":  "agent/config gossip/node",

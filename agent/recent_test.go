@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io/fs"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-
-	"backhand/agent/internal/channel"
 )
 
 // wantErrors queries the recent errors and checks the summary of the report.
@@ -107,16 +104,4 @@ func TestErrorsWithoutKeysShowsOnlyThisHost(t *testing.T) {
 		}
 		all[0].wantErrors(ErrorQuery{}, "lb1 /missing 404, lb1:, lb2:keys")
 	})
-}
-
-func TestDescribeCallError(t *testing.T) {
-	for err, want := range map[error]string{
-		fmt.Errorf("no response: %w", context.DeadlineExceeded):                                    "timed out",
-		channel.RemoteError(`the remote agent does not support message type "errors": upgrade it`): "too old",
-		channel.RemoteError("a\x1b[2J"):                                                            "a\uFFFD[2J",
-	} {
-		if got := describeCallError(err); !strings.Contains(got, want) {
-			t.Errorf("%q: got %q, want %q", err, got, want)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package agent
+package recent
 
 import (
 	"net/netip"
@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/config"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/recent"
 	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
@@ -21,26 +21,22 @@ const (
 	minProxySample = 20
 )
 
-// untrustedProxy is the component that reports when the agent takes Cloudflare's proxy for most of
-// its clients. It reads the data of 'backhand top', and so adds nothing to a request.
+// untrustedProxy reports when the agent takes Cloudflare's proxy for most of its clients.
+// It reads the data of 'backhand top', and so adds nothing to a request.
 type untrustedProxy struct {
-	component.Base
-	agent *Agent
-
 	mu               sync.Mutex
 	checkedAt, since time.Time // since is zero without a finding
 }
 
-func (u *untrustedProxy) AddStatus(info *status.Info, now time.Time) {
+func (u *untrustedProxy) addFinding(info *status.Info, recorder *Recorder, cfg *config.Proxy, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	recorder, cfg := u.agent.recent.recorder.Load(), u.agent.config.Load().Proxy
 	switch {
 	case recorder == nil || cfg.Cloudflare:
 		u.since = time.Time{}
 	case now.Sub(u.checkedAt) >= proxyCheckInterval:
 		u.checkedAt = now
-		u.update(recorder.Top(recent.TopQuery{}, now).Clients, cfg.TrustedProxies, now)
+		u.update(recorder.Top(TopQuery{}, now).Clients, cfg.TrustedProxies, now)
 	}
 	if !u.since.IsZero() {
 		info.Findings = append(info.Findings, component.NewFinding(finding.Proxy,
@@ -50,7 +46,7 @@ func (u *untrustedProxy) AddStatus(info *status.Info, now time.Time) {
 	}
 }
 
-func (u *untrustedProxy) update(clients []recent.Row, trusted []netip.Prefix, now time.Time) {
+func (u *untrustedProxy) update(clients []Row, trusted []netip.Prefix, now time.Time) {
 	var total, proxied uint64
 	cloudflare := proxy.CloudflareNetworks()
 	for _, row := range clients {
