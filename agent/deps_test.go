@@ -141,7 +141,7 @@ var allowedImports = map[string]string{
 
 	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
 	"agent/internal/outside":     "agent/internal/component gossip/doctor gossip/node status",
-	"agent/internal/notify":      "agent/config agent/internal/component agent/internal/hostnet gossip/node status",
+	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact" +

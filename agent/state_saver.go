@@ -11,6 +11,7 @@ import (
 	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy"
+	"backhand/agent/internal/notify"
 	"backhand/agent/internal/splits"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
@@ -20,7 +21,7 @@ import (
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
 	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notifyFile}, decisionFiles...)
+	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

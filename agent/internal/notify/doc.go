@@ -5,9 +5,10 @@
 // that want to send, the one with the lowest ID does, and the next one takes over if it fails. A
 // healthy cluster exchanges no notes.
 //
-//	assess.go   the keys of the alerts in a status view
-//	message.go  the text of messages
-//	notifier.go when a message is due, and which agent sends it
-//	note.go     the format of the notes
-//	deliver.go  webhooks and programs
+//	component.go starts and stops the notifier with the configuration
+//	assess.go    the keys of the alerts in a status view
+//	message.go   the text of messages
+//	notifier.go  when a message is due, and which agent sends it
+//	note.go      the format of the notes
+//	deliver.go   webhooks and programs
 package notify
