@@ -118,7 +118,7 @@ var allowedImports = map[string]string{
 	"agent/internal/deploy/trial":     "agent/internal/component agent/internal/deploy/rollout gossip/node proxy",
 	"agent/internal/routedrift":       "agent/config agent/internal/cluster agent/internal/component candidacy gossip/node proxy status",
 
-	"agent/internal/eventlog": "agent/internal/component gossip/node status",
+	"agent/internal/eventlog": "agent/config agent/internal/cluster agent/internal/component agent/internal/dnsmembers agent/internal/redact agent/internal/statedir agent/internal/upgrade gossip/node status",
 	"agent/internal/recent":   "agent/config agent/internal/cluster agent/internal/component agent/internal/redact gossip/node proxy status",
 
 	"agent/internal/redact":     "agent/config status",

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,7 +34,7 @@ func (f *fixture) waitForEvents(want string) {
 func TestEventsSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	f := startAgent(t, "{head}", Options{})
-	f.addOwnEvent("test", "GET /health?token=secret: 500")
+	f.events.AddOwn("test", "GET /health?token=secret: 500")
 	f.stopAndWait()
 	const first = "started; test GET /health: 500; stopped"
 	f.waitForEvents(first) // from the file
@@ -46,33 +47,16 @@ func TestEventsSurviveRestarts(t *testing.T) {
 
 	f = f.startAgain()
 	f.waitForEvents(first + "; started")
-	running := f.events.store.Text()
+	running := httptest.NewRecorder()
+	f.events.ServeEvents(running, nil)
 	f.stopAndWait()
 	f.waitForEvents(first + "; started; stopped")
-	if err := os.WriteFile(filepath.Join(f.dir, eventlog.FileName), running, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(f.dir, eventlog.FileName), running.Body.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	f = f.startAgain()
 	f.waitForEvents(first + "; started; started after an unclean exit (crash, kill or power loss)")
 	if events, _, err := f.client().Events(t.Context(), f.started); err != nil || len(events) != 1 {
 		t.Errorf("since the last start: %+v, %v", events, err)
-	}
-}
-
-func TestHasOwnLogLine(t *testing.T) {
-	for e, want := range map[status.Event]bool{
-		{State: "errors", Farm: "web"}:                      false,
-		{State: "failing", Farm: "web", Member: "www1"}:     false,
-		{State: "stale", Member: "lb2"}:                     false,
-		{State: "deploy", Member: "www1"}:                   false,
-		{State: "deploy", Member: "self"}:                   true,
-		{State: "unreachable", Farm: "web", Member: "www1"}: true,
-		{State: "set off", Member: "app1"}:                  true,
-		{State: "hold"}:                                     true,
-		{State: "ban"}:                                      true,
-	} {
-		if hasOwnLogLine(e, "self") != want {
-			t.Errorf("%+v: want %v", e, want)
-		}
 	}
 }

@@ -1,4 +1,4 @@
-package agent
+package eventlog
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// availabilityLog logs members that become unavailable or recover, with reason and duration. It
+// AvailabilityLog logs members that become unavailable or recover, with reason and duration. It
 // writes at most two lines per second, because a failed switch can take out hundreds at once.
-type availabilityLog struct {
+type AvailabilityLog struct {
 	lastCheck time.Time
 	members   map[string]availability // by Member.Key
 }
@@ -30,8 +30,8 @@ type availability struct {
 
 const availabilityLogInterval = time.Second
 
-// logChanges compares s with the last check, if one is due. Only snapshotLoop calls it.
-func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
+// LogChanges compares s with the last check, if one is due. Calls must not overlap.
+func (c *AvailabilityLog) LogChanges(log *slog.Logger, s *node.Snapshot) {
 	now := s.Taken
 	if now.Sub(c.lastCheck) < availabilityLogInterval {
 		return

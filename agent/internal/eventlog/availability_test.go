@@ -1,4 +1,4 @@
-package agent
+package eventlog
 
 import (
 	"fmt"
@@ -15,13 +15,13 @@ import (
 
 func TestUnreachableMemberIsLogged(t *testing.T) {
 	var out strings.Builder
-	var c availabilityLog
+	var c AvailabilityLog
 	log, live := slog.New(slog.NewTextHandler(&out, nil)), node.NewLiveSet()
 	physicals := []node.Physical{{Farm: "web", Name: "a", URL: &url.URL{Scheme: "http", Host: "a"}}}
 	for i, contact := range []node.Contact{node.ContactUnverified, node.ContactFailed, node.ContactSucceeded} {
 		s := node.NewSnapshot(node.Parts{Taken: time.Unix(int64(1e9+i), 0), Live: live, Physicals: physicals})
 		s.Farm("web").Members[0].Live.SetContact(contact)
-		c.logChanges(log, s)
+		c.LogChanges(log, s)
 	}
 	for _, want := range []string{`out="web/a: unreachable"`, `back="web/a after 1s: unreachable"`} {
 		if !strings.Contains(out.String(), want) {
@@ -34,7 +34,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 	var out strings.Builder
 	log := slog.New(slog.NewTextHandler(&out, nil))
 	start := time.Unix(1e9, 0)
-	var c availabilityLog
+	var c AvailabilityLog
 	states := make([]node.State, 100)
 	for i := range states {
 		states[i] = node.Up
@@ -53,7 +53,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 				Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, byte(i)}), 80), Services: []node.Service{{Farm: "web", Ready: true}},
 			})
 		}
-		c.logChanges(log, node.NewSnapshot(p))
+		c.LogChanges(log, node.NewSnapshot(p))
 		return regexp.MustCompile(`(?m)^time=\S+ |\n$`).ReplaceAllString(out.String(), "")
 	}
 	check := func(after time.Duration, want string) {
