@@ -143,7 +143,7 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
 		}
 		if !cfg.Status.NoOutsideCheck {
-			s.Precheck = c.agent.outside.checker.TestChallenge
+			s.Precheck = c.agent.outside.Checker.TestChallenge
 		}
 		c.manager.Configure(s)
 	}}, nil

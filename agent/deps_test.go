@@ -140,7 +140,7 @@ var allowedImports = map[string]string{
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
 	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
-	"agent/internal/outside":     "agent/internal/component gossip/doctor gossip/node status",
+	"agent/internal/outside":     "agent/config agent/internal/cluster agent/internal/component agent/internal/dns01 agent/internal/hostnet agent/internal/statedir gossip/doctor gossip/node status",
 	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",

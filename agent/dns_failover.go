@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/dnsfailover"
 	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/outside"
 	"backhand/agent/internal/redact"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/doctor"
@@ -64,7 +65,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 		AddEvent: func(e status.Event) {
 			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
 			a.metrics.History().Add(e)
-			a.outside.checker.Recheck()
+			a.outside.Checker.Recheck()
 		},
 	}
 	cluster.Handle(a.peers, dnsProgressMessage, func(struct{}) (dnsfailover.Progress, error) {
@@ -125,7 +126,7 @@ func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Res
 	}
 	var addresses []doctor.Result
 	var wg sync.WaitGroup
-	wg.Go(func() { addresses = redact.Value(cfg, a.outside.checker.Diagnose(ctx)) })
+	wg.Go(func() { addresses = redact.Value(cfg, a.outside.Checker.Diagnose(ctx)) })
 	records := dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, a.network))
 	wg.Wait()
 	return slices.Concat(records, addresses, a.certs.diagnose()), nil
@@ -135,7 +136,7 @@ func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Res
 // address record. If the agent runs cfg, the test runs there, with the service's user and sandbox.
 // The agent then also checks the published addresses of all names with an automatic certificate.
 func (c *Client) CheckDNSFailover(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
-	if len(publishedNames(cfg)) == 0 {
+	if len(outside.PublishedNames(cfg)) == 0 {
 		return nil
 	}
 	if c.call(ctx, http.MethodPost, "/dns_failover/check", cfg.Hash, &results) == nil && results != nil {

@@ -6,6 +6,7 @@
 // is reported only with evidence that the fault is not in this host's view, and is otherwise
 // unknown.
 //
+//	component.go applies the configuration, and responds to probes
 //	probe.go     the request that agents respond to, also for DNS failover
 //	contact.go   the probes that one address gets
 //	judge.go     the state of an address, as a pure function of the evidence
