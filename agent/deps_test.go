@@ -121,13 +121,14 @@ var allowedImports = map[string]string{
 	"agent/internal/eventlog": "agent/config agent/internal/cluster agent/internal/component agent/internal/dnsmembers agent/internal/redact agent/internal/statedir agent/internal/upgrade gossip/node status",
 	"agent/internal/recent":   "agent/config agent/internal/cluster agent/internal/component agent/internal/redact gossip/node proxy status",
 
-	"agent/internal/redact":     "agent/config status",
-	"agent/internal/connlimit":  "agent/config agent/internal/component gossip/node gossip/sampler proxy",
-	"agent/internal/clienttls":  "agent/config gossip/node",
-	"agent/internal/cluster":    "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
-	"agent/internal/health":     "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler",
-	"agent/internal/splits":     "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/spelling agent/internal/statedir gossip/node proxy status",
-	"agent/internal/transports": "agent/config agent/internal/component agent/internal/hostnet agent/internal/upgrade gossip gossip/memberlist gossip/wire",
+	"agent/internal/redact":      "agent/config status",
+	"agent/internal/connlimit":   "agent/config agent/internal/component gossip/node gossip/sampler proxy",
+	"agent/internal/ratesharing": "agent/config agent/internal/component agent/internal/upgrade gossip gossip/wire proxy status",
+	"agent/internal/clienttls":   "agent/config gossip/node",
+	"agent/internal/cluster":     "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
+	"agent/internal/health":      "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler",
+	"agent/internal/splits":      "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/spelling agent/internal/statedir gossip/node proxy status",
+	"agent/internal/transports":  "agent/config agent/internal/component agent/internal/hostnet agent/internal/upgrade gossip gossip/memberlist gossip/wire",
 
 	"agent/internal/component": "gossip/node agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
@@ -145,7 +146,7 @@ var allowedImports = map[string]string{
 	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit" +
+	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit agent/internal/ratesharing" +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +

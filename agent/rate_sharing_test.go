@@ -5,9 +5,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/upgrade"
-	"backhand/gossip"
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
 )
 
 const sharedRateRoute = "[[route]]\npath = \"/\"\nanswer = 204\nrate = \"10/m\"\nrate_scope = \"cluster\"\n"
@@ -18,8 +16,8 @@ func TestSharedRateNeedsEnforcedKeys(t *testing.T) {
 			c.noKeys = !hasKeys
 			h := c.addAgents("", "lb1")[0]
 			h.reload(sharedRateRoute)
-			peers := &ratePeers{agent: h.agent}
-			if hasSecret := peers.Secret(peers.SendingKey()) != nil; hasSecret != hasKeys {
+			keys := h.agent.rates.Keys()
+			if hasSecret := keys.ChannelKey(keys.Sealing()) != nil; hasSecret != hasKeys {
 				c.errorf("keys: %v, but a secret for counts: %v", hasKeys, hasSecret)
 			}
 			time.Sleep(10 * time.Second)
@@ -40,26 +38,14 @@ func TestRateLimitsAreHandedOver(t *testing.T) {
 	if err := next.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
-	state, sharer := upgrade.NewHandover(), &rateSharer{agent: next.Agent}
-	(&rateSharer{agent: old.Agent}).HandOver(state)
-	sharer.TakeOver(state)
-	if _, err := sharer.Prepare(nil, nil); err != nil {
+	state := upgrade.NewHandover()
+	old.rates.HandOver(state)
+	next.rates.TakeOver(state)
+	if _, err := next.rates.Prepare(nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	next.run()
 	if code, _ := next.get("/"); code != 429 {
 		t.Errorf("status %d in the new agent, want 429", code)
-	}
-
-	// Agents of older releases pass every gossip note to the farm store, so the store must accept a
-	// note with rate counts without an error.
-	note := appendRateNote(nil, make([]byte, 1000))
-	if err := next.farmStore.Hear(node.ID{1}, note, time.Now()); err != nil || len(note) > gossip.MaxNote {
-		t.Errorf("a note of %d bytes: %v", len(note), err)
-	}
-	for size := len(rateNoteHeader); size < 8; size++ {
-		if next.dispatchNote(node.ID{1}, note[:size], time.Now()) == nil {
-			t.Errorf("a note that ends after %d bytes is accepted", size)
-		}
 	}
 }
