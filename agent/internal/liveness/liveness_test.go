@@ -1,4 +1,4 @@
-package agent
+package liveness
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ func suspectsOf(numbers ...byte) map[node.ID]netip.AddrPort {
 }
 
 func TestLivenessTracker(t *testing.T) {
-	k := newLivenessTracker()
+	k := New(Options{})
 	steps := []struct {
 		name     string
 		nodes    []byte
@@ -95,7 +96,7 @@ func TestLivenessTracker(t *testing.T) {
 // To mark a silent but reachable node as Kept, the tracker copies it. It must reuse that copy until
 // there is newer data about the node.
 func TestKeptNodeIsCopiedOnce(t *testing.T) {
-	k := newLivenessTracker()
+	k := New(Options{})
 	again := func(nodes []*node.Node) *node.Node {
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -115,18 +116,29 @@ func TestKeptNodeIsCopiedOnce(t *testing.T) {
 	}
 }
 
-func TestProbePeers(t *testing.T) {
+func newLoopbackTracker() (k *Tracker, changes *atomic.Int32) {
+	cfg := &config.Config{}
+	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
+	changes = new(atomic.Int32)
+	return New(Options{
+		Network: hostnet.System, Config: func() *config.Config { return cfg }, OnChange: func() { changes.Add(1) },
+	}), changes
+}
+
+func listen(t *testing.T) net.Listener {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close()
+	t.Cleanup(func() { ln.Close() })
+	return ln
+}
+
+func TestProbePeers(t *testing.T) {
+	ln := listen(t)
 	here := netip.MustParseAddrPort(ln.Addr().String())
 	closed := netip.MustParseAddrPort(freePort(t))
-	a := &Agent{network: hostnet.System, liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
-	cfg := &config.Config{}
-	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
-	a.config.Store(cfg)
+	k, changes := newLoopbackTracker()
 	nodes, suspects := []*node.Node{}, map[node.ID]netip.AddrPort{}
 	for i := range 200 {
 		id := node.ID{14: 1, 15: byte(i)}
@@ -136,10 +148,10 @@ func TestProbePeers(t *testing.T) {
 		}
 		nodes = append(nodes, &node.Node{ID: id})
 	}
-	a.liveness.markReachable(nodes, suspects)
-	a.probePeers(t.Context(), suspects)
+	k.markReachable(nodes, suspects)
+	k.probePeers(t.Context(), suspects)
 	kept := 0
-	for _, n := range a.liveness.markReachable(nodes, suspects) {
+	for _, n := range k.markReachable(nodes, suspects) {
 		if n.Kept {
 			kept++
 		}
@@ -147,9 +159,7 @@ func TestProbePeers(t *testing.T) {
 			t.Errorf("node %d is kept: %v", n.ID[15], n.Kept)
 		}
 	}
-	select {
-	case <-a.mergeWanted:
-	default:
+	if changes.Load() == 0 {
 		t.Error("a successful probe was not signaled")
 	}
 	for range 100 { // each connection was closed at once
@@ -166,18 +176,15 @@ func TestProbePeers(t *testing.T) {
 }
 
 func TestProbePeersStopsOnCancel(t *testing.T) {
-	a := &Agent{network: hostnet.System, liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
-	cfg := &config.Config{}
-	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
-	a.config.Store(cfg)
+	k, _ := newLoopbackTracker()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	id, open := node.ID{15: 1}, listenOn(t, "tcp", "127.0.0.1:0").Addr().String()
+	id, open := node.ID{15: 1}, listen(t).Addr().String()
 	nodes := []*node.Node{{ID: id}}
 	suspects := map[node.ID]netip.AddrPort{id: netip.MustParseAddrPort(open)}
-	a.liveness.markReachable(nodes, suspects)
-	a.probePeers(ctx, suspects)
-	if a.liveness.markReachable(nodes, suspects)[0].Kept {
+	k.markReachable(nodes, suspects)
+	k.probePeers(ctx, suspects)
+	if k.markReachable(nodes, suspects)[0].Kept {
 		t.Error("the probe connected although its context was canceled")
 	}
 }

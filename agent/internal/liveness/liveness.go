@@ -1,4 +1,8 @@
-package agent
+// Package liveness keeps peers in use while only their beats are lost.
+//
+// If all peers fall silent at once, this host has more likely lost their beats than they have all
+// failed. Each is then probed by TCP once per beat interval, and kept if it accepts.
+package liveness
 
 import (
 	"cmp"
@@ -9,19 +13,30 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/hostnet"
 	"backhand/gossip/node"
 )
 
-// If all peers fall silent at once, this host has more likely lost their beats than they have all
-// failed. Each is then probed by TCP once per beat interval, and kept if it accepts.
 const (
-	maxLivenessProbes    = 64 // concurrent
-	livenessProbeTimeout = time.Second
+	maxProbes    = 64 // concurrent
+	probeTimeout = time.Second
 )
 
-// livenessTracker tracks which silent nodes still accept connections.
-type livenessTracker struct {
+// Options holds what a [Tracker] needs from its agent.
+type Options struct {
+	Network hostnet.Network
+	Config  func() *config.Config
+	// Suspects returns the nodes that may be silent only because of a local fault.
+	Suspects func(now time.Time) map[node.ID]netip.AddrPort
+	// OnChange is called when the result of a node's probes has changed.
+	OnChange func()
+}
+
+// Tracker tracks which silent nodes still accept connections.
+type Tracker struct {
+	opt         Options
 	probeWanted chan struct{} // signals that there are nodes to probe
 
 	mu        sync.Mutex
@@ -30,14 +45,15 @@ type livenessTracker struct {
 	kept      map[node.ID]*node.Node // the copies published in snapshots
 }
 
-func newLivenessTracker() *livenessTracker {
-	return &livenessTracker{probeWanted: make(chan struct{}, 1)}
+// New returns a tracker, which probes only while [Tracker.Run] runs.
+func New(opt Options) *Tracker {
+	return &Tracker{opt: opt, probeWanted: make(chan struct{}, 1)}
 }
 
-// keepReachablePeers sets Kept on nodes that seem silent only because of a local fault and that TCP
+// KeepReachable sets Kept on nodes that seem silent only because of a local fault and that TCP
 // still reaches. Such a node stays in the result even after gossip has dropped it.
-func (a *Agent) keepReachablePeers(nodes []*node.Node, now time.Time) []*node.Node {
-	k, suspects := a.liveness, a.gossip.Suspects(now)
+func (k *Tracker) KeepReachable(nodes []*node.Node, now time.Time) []*node.Node {
+	suspects := k.opt.Suspects(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(suspects) == 0 {
@@ -51,8 +67,8 @@ func (a *Agent) keepReachablePeers(nodes []*node.Node, now time.Time) []*node.No
 	return k.markReachable(nodes, suspects)
 }
 
-// markReachable implements keepReachablePeers. k.mu must be held.
-func (k *livenessTracker) markReachable(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
+// markReachable implements KeepReachable. k.mu must be held.
+func (k *Tracker) markReachable(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
 	before := k.kept
 	k.silent, k.kept = map[node.ID]bool{}, map[node.ID]*node.Node{}
 	seen := make(map[node.ID]bool, len(nodes))
@@ -82,22 +98,22 @@ func (k *livenessTracker) markReachable(nodes []*node.Node, suspects map[node.ID
 	return nodes
 }
 
-// probeSilentPeers probes silent nodes on demand until ctx is done.
-func (a *Agent) probeSilentPeers(ctx context.Context) {
+// Run probes silent nodes on demand until ctx is done.
+func (k *Tracker) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.liveness.probeWanted:
+		case <-k.probeWanted:
 		}
 		began := time.Now()
-		a.probePeers(ctx, a.liveness.probeTargets(a.gossip.Suspects(began)))
-		component.Sleep(ctx, a.config.Load().Gossip.Interval-time.Since(began))
+		k.probePeers(ctx, k.probeTargets(k.opt.Suspects(began)))
+		component.Sleep(ctx, k.opt.Config().Gossip.Interval-time.Since(began))
 	}
 }
 
 // probeTargets returns the addresses of the suspects that this agent uses.
-func (k *livenessTracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
+func (k *Tracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	targets := make(map[node.ID]netip.AddrPort, len(k.silent))
@@ -110,18 +126,18 @@ func (k *livenessTracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[
 }
 
 // probePeers connects to each node and records the results.
-func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
-	cfg := a.config.Load()
-	timeout := min(livenessProbeTimeout, cmp.Or(cfg.Proxy.Connect, livenessProbeTimeout))
-	slots := make(chan struct{}, maxLivenessProbes)
+func (k *Tracker) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
+	cfg := k.opt.Config()
+	timeout := min(probeTimeout, cmp.Or(cfg.Proxy.Connect, probeTimeout))
+	slots := make(chan struct{}, maxProbes)
 	var wg sync.WaitGroup
 	for id, addr := range nodes {
 		slots <- struct{}{}
 		wg.Go(func() {
-			accepted := a.acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
+			accepted := k.acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
 			<-slots
-			if a.liveness.recordProbe(id, accepted) {
-				a.requestSnapshot()
+			if k.recordProbe(id, accepted) {
+				k.opt.OnChange()
 			}
 		})
 	}
@@ -130,14 +146,14 @@ func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort
 
 // acceptsConnection reports whether addr accepts a TCP connection from the hop source address. It
 // tries twice, because TCP retransmits a lost SYN only after a second.
-func (a *Agent) acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
+func (k *Tracker) acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
 	d := net.Dialer{Timeout: timeout / 2, KeepAlive: -1}
 	if from.IsValid() && from.Is4() == addr.Addr().Is4() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	}
-	conn, err := a.network.Dial(ctx, &d, "tcp", addr.String())
+	conn, err := k.opt.Network.Dial(ctx, &d, "tcp", addr.String())
 	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
-		conn, err = a.network.Dial(ctx, &d, "tcp", addr.String())
+		conn, err = k.opt.Network.Dial(ctx, &d, "tcp", addr.String())
 	}
 	if err != nil {
 		return false
@@ -147,7 +163,7 @@ func (a *Agent) acceptsConnection(ctx context.Context, from netip.Addr, addr net
 }
 
 // recordProbe records a probe result and reports whether it has changed.
-func (k *livenessTracker) recordProbe(id node.ID, accepted bool) (changed bool) {
+func (k *Tracker) recordProbe(id node.ID, accepted bool) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.silent[id] {
