@@ -2,72 +2,10 @@ package agent
 
 import (
 	"fmt"
-	"net/netip"
-	"strings"
 	"testing"
-	"time"
 
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
 )
-
-func TestConfigDriftFinding(t *testing.T) {
-	now := time.Unix(1e9, 0)
-	// nodes creates a node for each configuration hash in a space-separated list. A hash that
-	// begins with "f" makes the node a load balancer.
-	nodes := func(hashes string) (all []*node.Node) {
-		for i, h := range strings.Fields(hashes) {
-			n := &node.Node{
-				ID: node.ID{byte(i + 1)}, Name: fmt.Sprintf("www%d", i+1), State: node.Up, Interval: time.Second, Heard: now,
-				Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, byte(i + 1)}), 80), ConfigHash: uint64(h[len(h)-1]),
-			}
-			if h[0] != 'f' {
-				n.Services = []node.Service{{Farm: "web", Ready: true}}
-			}
-			if h[0] == 's' {
-				n.Heard = now.Add(-time.Minute)
-			}
-			all = append(all, n)
-		}
-		return all
-	}
-	for _, row := range []struct{ name, hashes, want string }{
-		{"one of four", "1 1 2 1", "1 of 4 hosts that serve web use a different configuration file than the rest: " +
-			"www3 (10.58.4.3:80); if this is not intended, copy the file to them and reload"},
-		{"two nodes with different files", "1 1 2 1 3 1", "2 of 6 hosts that serve web"},
-		{"all alike", "1 1 1 1 1", ""},
-		{"a file for each host", "1 2 3 4 5", ""},
-		{"half and half", "1 1 2 2", ""},
-		{"too few nodes to judge", "1 1 2", ""},
-		{"load balancers have a separate file", "1 1 1 1 f2 f2", ""},
-		{"one balancer of four", "1 f2 f2 f2 f3", "1 of 4 hosts that serve no farm"},
-		{"a silent host", "1 1 1 1 s2", ""},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			s := node.NewSnapshot(node.Parts{Nodes: nodes(row.hashes), Taken: now, Live: node.NewLiveSet()})
-			got := strings.Join(findingTexts(configDriftFindings(s, now, now)), "\n")
-			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) {
-				t.Errorf("got  %s\nwant %s", got, row.want)
-			}
-		})
-	}
-
-	// Simulate a configuration change that reaches one more host every four minutes, but never the
-	// last host.
-	var w driftDetector
-	for i, hashes := range []string{"1 1 1 1 1", "2 1 1 1 1", "2 2 1 1 1", "2 2 2 1 1", "2 2 2 2 1", "2 2 2 2 1", "2 2 2 2 1"} {
-		then := now.Add(time.Duration(i) * 4 * time.Minute)
-		s := node.NewSnapshot(node.Parts{Nodes: nodes(hashes), Taken: now, Live: node.NewLiveSet()})
-		w.observe(s, then)
-		want := 0
-		if i == 6 {
-			want = 1
-		}
-		if got := w.findings(s, then); len(got) != want {
-			t.Errorf("unexpected findings after step %d: %+v", i, got)
-		}
-	}
-}
 
 func TestAccessRulesAcrossTwoAgents(t *testing.T) {
 	const routes = `

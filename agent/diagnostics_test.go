@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/configdrift"
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
@@ -89,7 +90,7 @@ func TestDiagnosticsFindExpiredCertificate(t *testing.T) {
 func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 	s, now := candidacytest.Snapshot("self a\nb\nc\ngone age=1m"), candidacytest.Now()
 	said := func() string {
-		return strings.Join(findingTexts(append(versionDriftFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
+		return strings.Join(findingTexts(append(configdrift.VersionFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
 	}
 	for _, n := range s.Nodes[:3] {
 		n.Release = "v2"

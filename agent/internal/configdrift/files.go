@@ -1,0 +1,113 @@
+// Package configdrift reports hosts that differ from the others in their configuration file, their
+// access rules or their version. Package routedrift compares the routes.
+package configdrift
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/agent/internal/cluster"
+	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	// driftSettleDelay is how long all configurations must be unchanged before they are compared,
+	// so that a rollout is not reported.
+	driftSettleDelay = 5 * time.Minute
+	// minDriftHosts is the smallest group of hosts in which a majority is meaningful.
+	minDriftHosts = 4
+)
+
+// Detector tracks when any host last changed its configuration.
+type Detector struct {
+	mu         sync.Mutex
+	hashes     map[node.ID]uint64
+	lastChange time.Time
+}
+
+// Observe records the configuration hash of each node.
+func (w *Detector) Observe(s *node.Snapshot, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.hashes == nil {
+		w.hashes = map[node.ID]uint64{}
+		w.lastChange = now
+	}
+	for _, n := range s.Nodes {
+		if before, known := w.hashes[n.ID]; !known || before != n.ConfigHash {
+			w.hashes[n.ID], w.lastChange = n.ConfigHash, now
+		}
+	}
+	if len(w.hashes) > 2*len(s.Nodes)+minDriftHosts { // most entries are for departed nodes
+		w.hashes = nil
+	}
+}
+
+// Findings reports configuration drift once it has lasted for driftSettleDelay.
+func (w *Detector) Findings(s *node.Snapshot, now time.Time) []status.Finding {
+	w.mu.Lock()
+	lastChange := w.lastChange
+	w.mu.Unlock()
+	if lastChange.IsZero() || now.Sub(lastChange) < driftSettleDelay {
+		return nil
+	}
+	return fileFindings(s, s.Clock(now), lastChange)
+}
+
+// fileFindings compares configurations among nodes with the same role, since a load
+// balancer's differs from a member's by design. If no configuration has a majority, hosts are
+// assumed to be configured individually and nothing is reported.
+func fileFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
+	byRole := map[string][]*node.Node{}
+	for _, n := range s.Nodes {
+		if cluster.IsAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
+			role := describeRole(n)
+			byRole[role] = append(byRole[role], n)
+		}
+	}
+	for role, nodes := range byRole {
+		count := map[uint64]int{}
+		for _, n := range nodes {
+			count[n.ConfigHash]++
+		}
+		var others []string
+		for _, n := range nodes {
+			if 2*count[n.ConfigHash] <= len(nodes) {
+				others = append(others, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
+			}
+		}
+		if len(nodes) < minDriftHosts || len(others) == 0 || 2*len(others) >= len(nodes) {
+			continue
+		}
+		slices.Sort(others)
+		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
+			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
+		const remedy = "if this is not intended, copy the file to them and reload"
+		out = append(out, component.NewFinding(finding.File, problem, remedy, since))
+	}
+	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
+	return out
+}
+
+// describeRole returns a phrase such as "serve api and web".
+func describeRole(n *node.Node) string {
+	var farms []string
+	for i := range n.Services {
+		farms = append(farms, n.Services[i].Farm)
+	}
+	slices.Sort(farms)
+	role := "serve " + strings.Join(farms, " and ")
+	if farms == nil {
+		role = "serve no farm"
+	}
+	if n.Direct {
+		role = "only announce and " + role
+	}
+	return role
+}
