@@ -16,6 +16,7 @@ import (
 
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 )
 
 // localNodeConfig is a configuration with settings for the local node. The %s stands for
@@ -175,4 +176,10 @@ func TestUnitMemoryLimitIsNoFinding(t *testing.T) {
 	if list := a.problems.List(time.Now()); len(list) != 0 {
 		t.Errorf("findings %+v", list)
 	}
+}
+
+type limitedUnit struct{ idleSampler }
+
+func (limitedUnit) Distortion() sampler.Distortion {
+	return sampler.Distortion{Unit: "backhand.service", Memory: 128 << 20}
 }

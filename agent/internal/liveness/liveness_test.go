@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/hostnet"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -137,7 +138,7 @@ func listen(t *testing.T) net.Listener {
 func TestProbePeers(t *testing.T) {
 	ln := listen(t)
 	here := netip.MustParseAddrPort(ln.Addr().String())
-	closed := netip.MustParseAddrPort(freePort(t))
+	closed := netip.AddrPortFrom(here.Addr(), lab.Port(t))
 	k, changes := newLoopbackTracker()
 	nodes, suspects := []*node.Node{}, map[node.ID]netip.AddrPort{}
 	for i := range 200 {
