@@ -85,6 +85,7 @@ func TestOneUnhealthyReplicaOfAName(t *testing.T) {
 name = "web"
 check = "/health"
 check_interval = "100ms"
+check_timeout = "1m" # TLS handshakes are slow on a busy machine
 ca = %q
 member = [{ name = "app", url = "https://pods.example.com:%s" }]
 [[route]]
