@@ -127,7 +127,8 @@ func (m *reportsLab) waitForOnly(want string) {
 func (m *reportsLab) testRotation(*testing.T) {
 	seen := map[string]bool{}
 	m.eventually(func() error {
-		if seen[m.servedBy()] = true; !seen["app01"] || !seen["app02"] || len(seen) != 2 {
+		seen[m.servedBy()] = true
+		if !seen["app01"] || !seen["app02"] || len(seen) != 2 {
 			return fmt.Errorf("served by %v, want app01 and app02", seen)
 		}
 		return nil

@@ -27,7 +27,8 @@ func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) 
 	}
 	listed := map[string]bool{}
 	add := func(c config.Certificate) {
-		if leaf := c.Pair.Leaf; !listed[c.Cert] {
+		leaf := c.Pair.Leaf
+		if !listed[c.Cert] {
 			listed[c.Cert] = true
 			all = append(all, status.Certificate{
 				Names: subjectNames(leaf, c.Cert), From: leaf.NotBefore, Until: leaf.NotAfter,
@@ -104,7 +105,8 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 	var errLog component.ErrorLog
 	var err error
 	for poll := 1; ; poll++ {
-		if component.Tick(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
+		component.Tick(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval))
+		if ctx.Err() != nil {
 			return
 		}
 		before := seen
@@ -117,7 +119,8 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 		}
 		read, err = seen, a.reloadCertificates()
 		const msg = "a certificate file changed and is unusable, so the previous certificate stays in use"
-		if errLog.Record(a.log, msg, err); err == nil {
+		errLog.Record(a.log, msg, err)
+		if err == nil {
 			a.certs.fileErr.Store("")
 			a.problems.Resolve(finding.Certificate, "files")
 			continue

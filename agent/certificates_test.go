@@ -50,7 +50,8 @@ answer = 403
 		{"a message on a listener that does not trust peers", "POST", "http://" + closed, "", "channel", "^421 "},
 	} {
 		req, _ := http.NewRequest(c.method, c.url, nil)
-		if req.Host, req.Close = c.host, true; c.hop != "" {
+		req.Host, req.Close = c.host, true
+		if c.hop != "" {
 			req.Header.Set("Backhand-Hop", c.hop)
 		}
 		res, err := new(http.Transport).RoundTrip(req)

@@ -163,7 +163,8 @@ request_headers = { Client-Cert = "{client_cert}" }
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.Body.Close(); res.StatusCode != 200 || res.Header.Get("Got") != want {
+		res.Body.Close()
+		if res.StatusCode != 200 || res.Header.Get("Got") != want {
 			t.Errorf("got %d %q, want %q", res.StatusCode, res.Header.Get("Got"), want)
 		}
 	}

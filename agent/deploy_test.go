@@ -68,7 +68,8 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	}
 	var table strings.Builder
 	v = restart()
-	if _ = v.WriteTable(&table, 80); v.Rows[0].State != status.Up || !strings.Contains(table.String(), " v2 ") {
+	_ = v.WriteTable(&table, 80)
+	if v.Rows[0].State != status.Up || !strings.Contains(table.String(), " v2 ") {
 		t.Errorf("after the repair:\n%s", &table)
 	}
 }

@@ -164,7 +164,8 @@ farm = "web"
 		f.awaitRows("one# one.test up, two#1 127.0.0.1 up, two#2 127.0.0.2 up")
 		weights := map[string]float64{}
 		for _, m := range f.Snapshot().Farm("web").Members {
-			if weights[m.Name] += m.Weight(); m.Live.Failed() > 0 {
+			weights[m.Name] += m.Weight()
+			if m.Live.Failed() > 0 {
 				t.Errorf("%s: requests to %s failed", check, m.Key)
 			}
 		}

@@ -47,7 +47,8 @@ func (c *Client) fetchEvents(ctx context.Context, mayReadFile bool) (stored even
 	defer res.Body.Close()
 	switch res.StatusCode {
 	case http.StatusOK:
-		if stored, err = eventlog.Read(res.Body); err != nil {
+		stored, err = eventlog.Read(res.Body)
+		if err != nil {
 			err = fmt.Errorf("cannot read the agent's list of events: %w", err)
 		}
 		return stored, nil, err

@@ -49,7 +49,8 @@ func restoreRecording(t *testing.T) *recording {
 	}
 	r.must(json.Unmarshal([]byte(r.read("state_dir.json")), &r.files))
 	for name, f := range r.files {
-		if path := filepath.Join(r.stateDir, name); f.Text != "" {
+		path := filepath.Join(r.stateDir, name)
+		if f.Text != "" {
 			r.must(os.MkdirAll(filepath.Dir(path), 0o700))
 			r.must(os.WriteFile(path, []byte(f.Text), 0o600))
 		}

@@ -51,7 +51,8 @@ func TestRejectedCertificateIsAnOutage(t *testing.T) {
 		visit(1, roots, status.LevelWell)
 		visit(10, x509.NewCertPool(), status.LevelWell) // scanners
 		install("www.example", nil)
-		if visit(3, roots, status.LevelErrors); !lb.hasEvent("handshake") {
+		visit(3, roots, status.LevelErrors)
+		if !lb.hasEvent("handshake") {
 			c.t.Error("there is no event")
 		}
 		install("www.example", middle.CertPEM)

@@ -116,7 +116,8 @@ func (f *fixture) waitForExit() error {
 
 func (f *fixture) stopAndWait() {
 	f.t.Helper()
-	if f.stop(); f.waitForExit() != nil {
+	f.stop()
+	if f.waitForExit() != nil {
 		f.t.Fatal(f.waitForExit())
 	}
 }

@@ -27,7 +27,8 @@ func (a *Agent) measureWork(n *node.Node, s *Standing) {
 	}
 	// An announcing agent sees no requests, so open connections are the only sign of them.
 	count, err := a.network.CountClients(a.config.Load().Node.Address)
-	if a.commands.countErrLog.Record(a.log, "cannot count the web server's connections", err); err == nil {
+	a.commands.countErrLog.Record(a.log, "cannot count the web server's connections", err)
+	if err == nil {
 		s.Requests, s.Connections = count, true
 	}
 }
@@ -62,7 +63,8 @@ func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
 	if now.Sub(w.lastPoll) > drainPollTTL {
 		w.since = now
 	}
-	if w.lastPoll = now; now.Sub(w.since) > deploy.TurnStallTime {
+	w.lastPoll = now
+	if now.Sub(w.since) > deploy.TurnStallTime {
 		a.problems.ReportUntil(now.Add(drainPollTTL), finding.Deployment,
 			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
 			"end its downloads, event streams and sticky sessions, and move clients that connect directly",

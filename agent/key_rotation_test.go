@@ -61,7 +61,8 @@ func (c *keyCluster) checkContact() {
 func (c *keyCluster) writeMode(i int, mode string) {
 	c.t.Helper()
 	h := c.hosts[i]
-	if h.edits = nil; mode != "" {
+	h.edits = nil
+	if mode != "" {
 		h.edits = []string{"[gossip]", fmt.Sprintf("[gossip]\nkeys = %q\nkey_mode = %q", c.keyFile(i), mode)}
 	}
 	h.writeConfig()

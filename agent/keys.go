@@ -99,7 +99,8 @@ func (k *keyManager) reloadKeyFile(file string) error {
 	cfg := *old
 	var ring *wire.Keyring
 	var err error
-	if cfg.Gossip.Keys, err = config.ReadKeys(file); err == nil {
+	cfg.Gossip.Keys, err = config.ReadKeys(file)
+	if err == nil {
 		ring, err = cfg.Keyring()
 	}
 	if err == nil && k.agent.opt.Load != nil {

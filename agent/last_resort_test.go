@@ -31,7 +31,8 @@ func startCheckedSite(c *simCluster, layout, routeSettings string) *checkedSite 
 	}
 	for _, name := range []string{"www1", "www2"} {
 		h, addr := c.addHost(name), "127.0.0.1:8080"
-		if h.announces = layout == "announcing"; h.announces || layout == "static" {
+		h.announces = layout == "announcing"
+		if h.announces || layout == "static" {
 			addr = h.addr.String() + ":80"
 		}
 		ln, err := h.machine().Listen(nil, "tcp", addr)

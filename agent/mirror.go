@@ -71,7 +71,8 @@ func mirrorTargets(configured []config.Mirror, urls []string) (all []config.Mirr
 	}
 	for _, text := range urls {
 		conf := config.Mirror{}
-		if conf.To, err = config.ParseMirror(text); err != nil {
+		conf.To, err = config.ParseMirror(text)
+		if err != nil {
 			return nil, err
 		}
 		for i := range configured {

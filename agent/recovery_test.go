@@ -133,7 +133,8 @@ func TestDrainOutlivesARestart(t *testing.T) {
 	if err := f.Undrain(); err != nil {
 		t.Fatal(err)
 	}
-	if f = again(); f.State() != node.Up {
+	f = again()
+	if f.State() != node.Up {
 		t.Errorf("after another restart the state is %v, want up", f.State())
 	}
 }

@@ -63,7 +63,8 @@ func (a *Agent) tryAgentTLS(ctx context.Context) string {
 		})
 	}
 	wg.Wait()
-	if names = slices.DeleteFunc(names, func(name string) bool { return name == "" }); len(names) == 0 {
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	if len(names) == 0 {
 		return ""
 	}
 	slices.Sort(names)

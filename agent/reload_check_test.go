@@ -15,7 +15,8 @@ func (h *simHost) wantCutOff(text string, edits ...string) {
 	h.writeConfig()
 	warnings, err := h.client().ReloadChecked(c.ctx, false, true)
 	if text != "" {
-		if c.wantError(err, text); !isConfigError(err) || h.agent.config.Load() != before {
+		c.wantError(err, text)
+		if !isConfigError(err) || h.agent.config.Load() != before {
 			c.t.Fatalf("%v: the configuration changed, or the error has the type %T", edits, err)
 		}
 		warnings, err = h.client().ReloadChecked(c.ctx, false, false)

@@ -61,7 +61,8 @@ farm = "web"
 		t.Fatal(err)
 	}
 	f.eventually(func() error {
-		switch runtime.GC(); {
+		runtime.GC()
+		switch {
 		case oldConfig.Value() != nil:
 			return errors.New("the old configuration is still in memory")
 		case otherChain.Value() != nil:

@@ -70,7 +70,8 @@ func (rt *routeTester) findForgedIdentity(c randomConfig, cfg *config.Config, re
 				if !trusts[[2]string{place, name}] {
 					continue
 				}
-				if rt.forgeries++; slices.Contains(r.forged, name) {
+				rt.forgeries++
+				if slices.Contains(r.forged, name) {
 					return fmt.Errorf("%v: the client's %s reaches %s", q, name, r.destination)
 				}
 				if want := expected[i]; name == "X-User" && (r.status != want.status || r.destination != want.destination) {

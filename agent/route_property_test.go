@@ -147,7 +147,8 @@ func newRouteFiles(t *testing.T) *routeTester {
 	t.Cleanup(auth.Close)
 	rt.placeholders = append(rt.placeholders, "{auth}", auth.URL, "{check_port}", portOfAddr(auth.Listener.Addr().String()))
 	var err error
-	if rt.env, err = config.System(); err != nil {
+	rt.env, err = config.System()
+	if err != nil {
 		t.Fatal(err)
 	}
 	ca := componenttest.NewCA(t)
@@ -168,7 +169,8 @@ func newRouteTester(t *testing.T) *routeTester {
 		t.Fatal(err)
 	}
 	reload := func() (*config.Config, error) { return rt.parse(config.Lenient()) }
-	if rt.Agent, err = New(cfg, Options{Log: slog.New(slog.DiscardHandler), Load: reload}); err != nil {
+	rt.Agent, err = New(cfg, Options{Log: slog.New(slog.DiscardHandler), Load: reload})
+	if err != nil {
 		t.Fatal(err)
 	}
 	rt.run()
@@ -392,7 +394,8 @@ func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) err
 		farm := strings.Replace(e.Farm, "down", c.fallback, 1)
 		want = testResponse{status: http.StatusOK, destination: farm + " " + cmp.Or(e.To, o.target)}
 	}
-	if want.genuine = got.genuine; !reflect.DeepEqual(got, want) {
+	want.genuine = got.genuine
+	if !reflect.DeepEqual(got, want) {
 		return fmt.Errorf("got %+v, but explain says %+v", got, e)
 	}
 	return nil
@@ -461,7 +464,8 @@ func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned
 		client := clientWithCredentials(line-1, keys...)
 		client.header.Set("X-Forwarded-Proto", u.Scheme)
 		applies := func(m proxy.Met) bool { return routeNumber(m.From) == line-1 && slices.Contains(keys, m.Key) }
-		if rt.examples++; !slices.ContainsFunc(cookies, func(cookie string) bool {
+		rt.examples++
+		if !slices.ContainsFunc(cookies, func(cookie string) bool {
 			q.cookie = cookie
 			return rt.send(q, client).destination != "" && !slices.ContainsFunc(rt.handler.Explain(rt.question(q)).Rules, applies)
 		}) {
@@ -489,7 +493,8 @@ func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warn
 					c.inheritsFromOpenHost(rule, open) {
 					continue
 				}
-				if rt.bypasses++; !slices.Contains(warned, rule) {
+				rt.bypasses++
+				if !slices.Contains(warned, rule) {
 					return fmt.Errorf("%s of route %d refuses %v, but %v reaches %s without a warning; warned of %v",
 						rule.key, rule.route, refused.testRequest, open.testRequest, open.anonymous.destination, warned)
 				}

@@ -27,7 +27,8 @@ func (c randomConfig) withUnusableFiles(rng *rand.Rand) randomConfig {
 	}
 	for i, r := range c.routes {
 		r = maps.Clone(r)
-		if key := []string{"allow", "users"}[rng.IntN(2)]; rng.IntN(2) == 0 {
+		key := []string{"allow", "users"}[rng.IntN(2)]
+		if rng.IntN(2) == 0 {
 			r[key] = "'{dir}/unusable-" + key + "'"
 		}
 		if isExact {
@@ -69,7 +70,8 @@ func (rt *routeTester) testReadiness(c randomConfig, sample testRequest) error {
 	if err := rt.Reload(); err != nil {
 		return err
 	}
-	if q, isServed = rt.findServedRequest(sample); isServed {
+	q, isServed = rt.findServedRequest(sample)
+	if isServed {
 		return fmt.Errorf("the agent is ready although unusable files refuse %v and all other requests", q)
 	}
 	return nil

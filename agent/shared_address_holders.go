@@ -46,10 +46,12 @@ func (s *sharedAddresses) recordMoves(now time.Time) {
 	holders, last := s.claims.Holders(now), map[netip.Addr][]node.ID{}
 	for _, addr := range s.agent.config.Load().Addresses.Shared {
 		from, to := s.lastHolders[addr], holders[addr]
-		if last[addr] = from; len(to) != 1 {
+		last[addr] = from
+		if len(to) != 1 {
 			continue
 		}
-		if last[addr] = to; from != nil && from[0] != to[0] {
+		last[addr] = to
+		if from != nil && from[0] != to[0] {
 			s.agent.metrics.History().Add(status.Event{
 				Member: s.nodeNames(to)[0], State: "address",
 				Why: "took over " + addr.String() + " from " + s.nodeNames(from)[0],

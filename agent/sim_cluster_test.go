@@ -352,7 +352,8 @@ func (h *simHost) crash() {
 
 // reboot starts a host after a crash.
 func (h *simHost) reboot() {
-	if h.boot(h.machine().stateDir + "+"); h.app != nil {
+	h.boot(h.machine().stateDir + "+")
+	if h.app != nil {
 		h.app.listen()
 	}
 	h.start()

@@ -41,7 +41,8 @@ func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
 				s.errorf("finding: %s", text)
 			}
 		})
-		if s.must(s.wait(s.deployAll(missingAssets, Deployment{})...)); s.failures.Load() > 0 {
+		s.must(s.wait(s.deployAll(missingAssets, Deployment{})...))
+		if s.failures.Load() > 0 {
 			s.errorf("%d requests failed", s.failures.Load())
 		}
 	}
@@ -75,7 +76,8 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 			s.wantError(err, "member of")
 			d := s.deploy(last, goodRelease, Deployment{})
 			s.fronts[0].wantFinding(finding.Deployment.Name, "backhand deploy on www1 is waiting")
-			if s.wantRuns(0, d); !last.step().IsQueued() {
+			s.wantRuns(0, d)
+			if !last.step().IsQueued() {
 				s.errorf("the last member is %v", last.step())
 			}
 		})
@@ -108,7 +110,8 @@ func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
 			for _, h := range s.members {
 				drains.Go(func() { _ = h.command("drain", h) })
 			}
-			if drains.Wait(); s.members[0].agent.State() != node.Up && s.members[1].agent.State() != node.Up {
+			drains.Wait()
+			if s.members[0].agent.State() != node.Up && s.members[1].agent.State() != node.Up {
 				s.errorf("both members are drained")
 			}
 		})
@@ -140,7 +143,8 @@ func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 			deaf := s.addMember()
 			time.Sleep(8 * time.Second)
 			for _, err := range []error{s.wait(s.deploy(deaf, goodRelease, Deployment{})), deaf.command("drain", deaf)} {
-				if s.wantError(err, "backhand doctor"); strings.Contains(err.Error(), "--force") {
+				s.wantError(err, "backhand doctor")
+				if strings.Contains(err.Error(), "--force") {
 					s.errorf("%v is advised to use --force", deaf)
 				}
 			}
@@ -232,7 +236,8 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 		const want = "www2, www3 is waiting: www1 has been failing"
 		time.Sleep(40 * time.Second)
 		for range 20 {
-			if time.Sleep(time.Second); !strings.Contains(s.fronts[0].findings(finding.Deployment.Name), want) {
+			time.Sleep(time.Second)
+			if !strings.Contains(s.fronts[0].findings(finding.Deployment.Name), want) {
 				s.errorf("the finding is %q, want %q", s.fronts[0].findings(finding.Deployment.Name), want)
 			}
 		}
@@ -396,7 +401,8 @@ func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
 			simulateSite(t, siteLayout{fronts: 2, members: 1}, func(s *simSite) {
 				h, standby := s.members[0], s.fronts[1]
 				d := s.deploy(h, goodRelease, Deployment{Force: true})
-				if h.waitForStep(step); crashes {
+				h.waitForStep(step)
+				if crashes {
 					standby.crash()
 				} else { // its beats still arrive
 					s.network.SetFault(h.addr, standby.addr, hostnettest.DropDatagrams)
@@ -444,7 +450,8 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 		s.members[0].wantFinding(finding.Deployment.Name, "www1, www2 is waiting: www3 is silent")
 		s.wantRuns(0, all...)
 		s.setFault(hostnettest.None, s.members[2], s.members...)
-		if s.must(s.wait(all...)); s.failures.Load() > 0 {
+		s.must(s.wait(all...))
+		if s.failures.Load() > 0 {
 			s.errorf("%d requests failed", s.failures.Load())
 		}
 	})
@@ -485,7 +492,8 @@ func TestBlueGreenOnTheSameHosts(t *testing.T) {
 		}
 		s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
 		_, err := front.client().Split(s.ctx, SplitCommand{Route: "/", Shares: "web=0 green=100"})
-		if s.must(err); s.failures.Load() > 0 {
+		s.must(err)
+		if s.failures.Load() > 0 {
 			s.errorf("%d requests failed", s.failures.Load())
 		}
 	})

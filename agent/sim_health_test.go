@@ -190,7 +190,8 @@ func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
 		visitCart()
 		s.wantError(s.wait(s.deploy(bad, brokenAPI, Deployment{Version: "v3", Force: true, AwaitVerdict: true})), "/api/")
 		began := time.Now()
-		if s.must(s.wait(s.deploy(bad, goodRelease, Deployment{Version: "v1"}))); time.Since(began) > 20*time.Second {
+		s.must(s.wait(s.deploy(bad, goodRelease, Deployment{Version: "v1"})))
+		if time.Since(began) > 20*time.Second {
 			s.errorf("the rollback took %v", time.Since(began))
 		}
 	})
@@ -216,7 +217,8 @@ func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 			s.tasks.Go(func() { s.visitor.get(s.fronts[0], "/page?wait=8s") })
 		}
 		next := s.deploy(s.members[1], goodRelease, Deployment{})
-		if s.must(s.wait(next)); strings.Contains(next.output.String(), "failing") {
+		s.must(s.wait(next))
+		if strings.Contains(next.output.String(), "failing") {
 			s.errorf("deploy reports:\n%s", next.output.String())
 		}
 	})
@@ -240,7 +242,8 @@ func TestLastResortsTakeTurns(t *testing.T) {
 					s.errorf("%v is not the only host that is out", h)
 				}
 			}
-			if s.must(s.wait(s.deployAll(goodRelease, Deployment{})...)); visits.failed.Load() > 0 {
+			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			if visits.failed.Load() > 0 {
 				s.errorf("%d requests failed", visits.failed.Load())
 			}
 		})
@@ -256,7 +259,8 @@ func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 			s.setAllApps(r)
 			time.Sleep(15 * time.Second)
 			began := time.Now()
-			if s.must(s.wait(s.deployAll(goodRelease, Deployment{})...)); time.Since(began) > 20*time.Second {
+			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			if time.Since(began) > 20*time.Second {
 				s.errorf("the repair takes %v", time.Since(began))
 			}
 		})
@@ -330,7 +334,8 @@ func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 	for members, want := range map[int]int{1: 1, 2: 1, 3: 0} {
 		simulateSite(t, siteLayout{identical: true, members: members}, func(s *simSite) {
 			d := s.deploy(s.members[0], goodRelease, Deployment{Force: members == 1, Grace: time.Millisecond})
-			if s.must(s.wait(d)); strings.Count(d.output.String(), "no spare member") != want {
+			s.must(s.wait(d))
+			if strings.Count(d.output.String(), "no spare member") != want {
 				s.errorf("%d members: deploy reports:\n%s", members, d.output.String())
 			}
 		})
@@ -345,7 +350,8 @@ func TestStatusShowsADirectoryThatHangsOnOneHost(t *testing.T) {
 		s.members[2].app.set(hangingAPI)
 		time.Sleep(time.Minute)
 		for range 90 {
-			if time.Sleep(time.Second); s.fronts[0].rowOf(s.members[2]).Condition != status.Failing {
+			time.Sleep(time.Second)
+			if s.fronts[0].rowOf(s.members[2]).Condition != status.Failing {
 				t.Fatalf("the status is %q", s.fronts[0].agent.View().Verdict.Text)
 			}
 		}

@@ -203,7 +203,8 @@ func TestQueueSettingBoundsTheWaitInAnOverload(t *testing.T) {
 		for range 20 {
 			start := time.Now()
 			if code, _ := neighbor.get(s.fronts[0], costlyPage); code == http.StatusServiceUnavailable {
-				if refused++; time.Since(start).Round(time.Second) != 2*time.Second {
+				refused++
+				if time.Since(start).Round(time.Second) != 2*time.Second {
 					c.errorf("a request was refused after %v, want 2s", time.Since(start))
 				}
 			}

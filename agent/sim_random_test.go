@@ -30,12 +30,14 @@ func simulateSeeds(t *testing.T, test func(c *simCluster, seed uint64)) {
 // drawLayout returns a random layout. Even seeds have identical hosts.
 func drawLayout(seed uint64, random *rand.Rand) siteLayout {
 	l := siteLayout{members: pickOne(random, 2, 2, 3, 3, 4), check: random.IntN(2) == 0}
-	if kind := random.IntN(5); seed%2 == 0 {
+	kind := random.IntN(5)
+	if seed%2 == 0 {
 		l.identical, l.clientsAtOne = true, kind < 2
 	} else {
 		l.fronts, l.announcing, l.symmetric = 1+random.IntN(2), kind < 2, kind == 2
 	}
-	if l.chain = pickOne(random, "", "", classicChain); l.check && random.IntN(2) == 0 {
+	l.chain = pickOne(random, "", "", classicChain)
+	if l.check && random.IntN(2) == 0 {
 		l.checkTimeout = 10 * time.Second // as backhand setup writes it
 	}
 	return l
@@ -130,9 +132,13 @@ func (r *randomCluster) toggleDrain() {
 	r.withAgent(r.members, func(h *simHost) {
 		if r.isDrained(h) {
 			r.recordDrain(h, h.command("undrain", h) != nil)
-		} else if wasOut := h.step().Drains(); h.command("drain", h) == nil {
-			if r.recordDrain(h, true); !wasOut {
-				r.checkNotLastMember(h, "drain")
+		} else {
+			wasOut := h.step().Drains()
+			if h.command("drain", h) == nil {
+				r.recordDrain(h, true)
+				if !wasOut {
+					r.checkNotLastMember(h, "drain")
+				}
 			}
 		}
 	})

@@ -148,7 +148,8 @@ func (site trialSite) checkService(s *simSite, bad *simHost, lostPages *atomic.I
 	switch {
 	case site.inPlace, len(s.members) == 1, site.migrates:
 		for range 200 {
-			if time.Sleep(100 * time.Millisecond); isOut() {
+			time.Sleep(100 * time.Millisecond)
+			if isOut() {
 				s.t.Fatal("the host that serves most has left service")
 			}
 		}

@@ -50,7 +50,8 @@ func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {
 	for _, l := range []siteLayout{{members: 2}, {members: 2, identical: true, chain: "chain = ['off']\n"}} {
 		simulateSite(t, l, func(s *simSite) {
 			d := s.deploy(s.members[0], goodRelease, Deployment{})
-			if d.host.waitForStep(rollout.Draining); d.host.attractsClients() {
+			d.host.waitForStep(rollout.Draining)
+			if d.host.attractsClients() {
 				s.errorf("%+v: the host is ready", l)
 			}
 		})
@@ -141,7 +142,8 @@ func testExampleRoutes(s *simSite, routes string) {
 	s.must(h.command("undrain", h))
 	s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Second})...))
 	s.must(h.app.server.Close())
-	if time.Sleep(15 * time.Second); visits.failed.Load() > 0 || visits.served.Load() == 0 {
+	time.Sleep(15 * time.Second)
+	if visits.failed.Load() > 0 || visits.served.Load() == 0 {
 		s.errorf("%d requests failed, and %d succeeded", visits.failed.Load(), visits.served.Load())
 	}
 }

@@ -191,11 +191,14 @@ func (r *simRules) checkInstall(h *simHost, next release) {
 	wasWorking := h.app.current() == goodRelease && !state.drained && !state.failed
 	// Only requests show a broken API, so a fault can hide it.
 	isEvident := next != brokenAPI && next != hangingAPI || r.lastFault.IsZero() && r.maxOut == 1
-	if state.failed = false; next == goodRelease {
+	state.failed = false
+	if next == goodRelease {
 		return
 	}
-	if r.hasBadApp = true; wasWorking && isEvident {
-		if r.badInstalls++; r.badInstalls > r.maxOut {
+	r.hasBadApp = true
+	if wasWorking && isEvident {
+		r.badInstalls++
+		if r.badInstalls > r.maxOut {
 			r.errorf("bad release: it is installed on %d working hosts", r.badInstalls)
 		}
 	}
@@ -210,7 +213,8 @@ func (r *simRules) decide(d *decision, want string, command func() error) {
 	err := command()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if *d = before; err == nil {
+	*d = before
+	if err == nil {
 		*d = decision{want, time.Now(), map[*simHost]bool{r.operator: true}}
 	}
 }

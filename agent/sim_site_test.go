@@ -258,7 +258,8 @@ func (s *simSite) addMember() *simHost {
 	h.startApp(!s.layout.announcing)
 	h.announces, h.settings = s.layout.announcing, s.settingsFor(h)
 	h.start()
-	if s.members = append(s.members, h); s.layout.identical {
+	s.members = append(s.members, h)
+	if s.layout.identical {
 		s.fronts = append(s.fronts, h)
 	}
 	return h
@@ -359,7 +360,8 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 		fmt.Fprintln(&cmd.output, line)
 	}
 	d.Run = func(ctx context.Context) error {
-		if cmd.ran.Store(true); s.beforeInstall != nil {
+		cmd.ran.Store(true)
+		if s.beforeInstall != nil {
 			s.beforeInstall(h, r)
 		}
 		app := h.app
@@ -379,7 +381,8 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 		return ctx.Err()
 	}
 	s.tasks.Go(func() {
-		if cmd.err = client.Deploy(ctx, d); cmd.err != nil {
+		cmd.err = client.Deploy(ctx, d)
+		if cmd.err != nil {
 			s.logf("%v: deploy exits: %v", h, cmd.err)
 		}
 		cmd.ended.Store(true)

@@ -56,7 +56,8 @@ func TestAgentTLSMigrationAndRotation(t *testing.T) {
 		peer := front.agent.nodeByID(c.hosts[1].agent.state.ID())
 		c.wantError(front.agent.channel.Call(c.ctx, peer, "test", nil, nil), "does not support message type")
 		pooled := front.agent.keys.clientTLS.Load()
-		if front.reload(front.settings + "\n"); front.agent.keys.clientTLS.Load() != pooled {
+		front.reload(front.settings + "\n")
+		if front.agent.keys.clientTLS.Load() != pooled {
 			c.errorf("a reload with the same keys retires the pooled connections")
 		}
 		if n := readable.Load(); n > 0 {

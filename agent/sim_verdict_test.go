@@ -233,7 +233,8 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 		}
 		s.fronts[0].stop()
 		s.fronts[0].start()
-		if time.Sleep(time.Second); !s.fronts[0].hasEvent("hanging") {
+		time.Sleep(time.Second)
+		if !s.fronts[0].hasEvent("hanging") {
 			t.Error("no event remains after a restart")
 		}
 	})
@@ -288,7 +289,8 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			s.must(os.Remove(file))
 			front.start()
 			time.Sleep(20 * time.Second)
-			if front.wantVerdict(status.LevelErrors, "denied"); !front.hasEvent("denied") {
+			front.wantVerdict(status.LevelErrors, "denied")
+			if !front.hasEvent("denied") {
 				s.t.Error("no event")
 			}
 		},
@@ -303,7 +305,8 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"crash": func(s *simSite, front *simHost) {
 			front.crash()
 			time.Sleep(20 * time.Second)
-			if s.members[0].wantVerdict(status.LevelErrors, "No load balancer"); !s.members[0].hasEvent("stale") {
+			s.members[0].wantVerdict(status.LevelErrors, "No load balancer")
+			if !s.members[0].hasEvent("stale") {
 				s.t.Error("no event")
 			}
 		},

@@ -50,7 +50,8 @@ func TestPrometheusUnderSubPath(t *testing.T) {
 		client := http.Client{
 			Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true},
 			CheckRedirect: func(r *http.Request, via []*http.Request) error {
-				if visited = append(visited, r.URL.RequestURI()); len(via) > 5 || !strings.HasPrefix(r.URL.String(), a.url+"/") {
+				visited = append(visited, r.URL.RequestURI())
+				if len(via) > 5 || !strings.HasPrefix(r.URL.String(), a.url+"/") {
 					return http.ErrUseLastResponse
 				}
 				return nil

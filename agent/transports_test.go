@@ -173,7 +173,8 @@ func TestUnicastPeersOnRealSockets(t *testing.T) {
 	})
 	b.stopAndWait()
 	a.eventually(func() error {
-		if _, err := a.client().Forget(t.Context(), b.state.ID().String(), "ann"); a.Snapshot().Node(b.state.ID()) != nil {
+		_, err := a.client().Forget(t.Context(), b.state.ID().String(), "ann")
+		if a.Snapshot().Node(b.state.ID()) != nil {
 			return fmt.Errorf("the forgotten node is still listed: %v", err)
 		}
 		return nil

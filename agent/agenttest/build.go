@@ -42,7 +42,8 @@ var cachedBuild = sync.OnceValues(func() (path string, err error) {
 func build(dir string) (path string, err error) {
 	path = filepath.Join(dir, "backhand")
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/backhand")
-	if cmd.Dir, err = moduleRoot(); err != nil {
+	cmd.Dir, err = moduleRoot()
+	if err != nil {
 		return "", err
 	}
 	// The full suite tests a static binary, like a release. Otherwise the build keeps the settings

@@ -111,7 +111,8 @@ func (o *Origin) Finish(t testing.TB) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := o.process.Wait(ctx); ctx.Err() != nil {
+	err := o.process.Wait(ctx)
+	if ctx.Err() != nil {
 		t.Fatalf("%s does not stop: %v", o.command[0], err)
 	}
 }

@@ -65,7 +65,8 @@ func (p *parser) checkAccess() {
 				"remove the condition, and let the authentication service or the application decide")
 		}
 		if r.Farm == "" && s.Has("chain") {
-			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
+			r.InheritedFarms = site.Routes.Farms(i)
+			if r.InheritedFarms == nil {
 				p.Errorf(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
 					`enclosing route names one: add farm = "NAME" to this route`)
 			}

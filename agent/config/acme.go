@@ -74,7 +74,8 @@ func removeAutoCertificate(s *section) bool {
 func (p *parser) readACME(s *section) {
 	a := &p.cfg.ACME
 	var ok bool
-	if a.Directory, ok = s.String("directory", letsEncryptURL); ok {
+	a.Directory, ok = s.String("directory", letsEncryptURL)
+	if ok {
 		if u, err := url.Parse(a.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
 			p.Errorf(s.LineOf("directory"),
 				"acme.directory must be an https:// URL without a user name, such as %s", letsEncryptURL)
@@ -158,7 +159,8 @@ func (p *parser) readACMESecret(s *section) {
 // compactSecret removes whitespace and comments, so that copies changed by an editor still match.
 func compactSecret(text []byte) (secret Secret) {
 	for line := range strings.Lines(string(text)) {
-		if line = strings.Join(strings.Fields(line), ""); !strings.HasPrefix(line, "#") {
+		line = strings.Join(strings.Fields(line), "")
+		if !strings.HasPrefix(line, "#") {
 			secret = append(secret, line...)
 		}
 	}
@@ -245,8 +247,11 @@ func (p *parser) applyWildcards(dns dnsTable) {
 	for _, name := range all {
 		if w := wildcardFor(name); w != name && listed[w] {
 			a.DNS.Covered = append(a.DNS.Covered, name)
-		} else if a.Names = append(a.Names, name); dns.validates(name) {
-			a.DNS.Names = append(a.DNS.Names, name)
+		} else {
+			a.Names = append(a.Names, name)
+			if dns.validates(name) {
+				a.DNS.Names = append(a.DNS.Names, name)
+			}
 		}
 	}
 }

@@ -99,7 +99,8 @@ func (p *parser) warnWeeklyLimit(s *section) {
 	names := map[string][]string{}
 	for _, name := range p.cfg.ACME.Names {
 		if domain, err := publicsuffix.EffectiveTLDPlusOne(name); err == nil {
-			if names[domain] = append(names[domain], name); len(names[domain]) == certificatesPerDomain+1 {
+			names[domain] = append(names[domain], name)
+			if len(names[domain]) == certificatesPerDomain+1 {
 				domains = append(domains, domain)
 			}
 		}
@@ -108,7 +109,8 @@ func (p *parser) warnWeeklyLimit(s *section) {
 		best, covers := "", map[string]int{}
 		for _, name := range names[domain] {
 			w := wildcardFor(name)
-			if covers[w]++; covers[w] > covers[best] && name != domain {
+			covers[w]++
+			if covers[w] > covers[best] && name != domain {
 				best = w
 			}
 		}

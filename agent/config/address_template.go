@@ -30,7 +30,8 @@ func (e Env) execTemplate(text string) (out string, virtual sockaddr.IfAddrs, er
 	ifs := e.Interfaces
 	attr := func(name string, in any) (string, error) {
 		all, _ := in.(sockaddr.IfAddrs)
-		if all = withoutLinkLocal(all); len(all) == 1 {
+		all = withoutLinkLocal(all)
+		if len(all) == 1 {
 			return template.Attr(name, all)
 		}
 		if len(all) > 1 {

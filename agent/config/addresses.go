@@ -43,7 +43,8 @@ func (p *parser) readAddresses(s *section) {
 	for _, it := range s.SplitStrings("shared", example) {
 		text, _, hasLength := strings.Cut(it.Text, "/")
 		a, err := netip.ParseAddr(text)
-		switch a = a.Unmap(); {
+		a = a.Unmap()
+		switch {
 		case err != nil || !a.IsGlobalUnicast() || a.Zone() != "":
 			p.Errorf(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
 				"balancers' network, without a port, such as %s", it.Text, example)

@@ -142,13 +142,15 @@ type athenaAllowList struct {
 // readAthenaAllow reads the allowlists. A setting for one part overrides athena.allow.
 func (p *parser) readAthenaAllow(s *section) {
 	all := loopbackNetworks()
-	if allow := p.readNetworks(s, "allow"); s.Has("allow") {
-		all = allow
+	common := p.readNetworks(s, "allow")
+	if s.Has("allow") {
+		all = common
 	}
 	anyAllowed := false
 	for _, part := range p.cfg.Athena.allowLists() {
 		*part.allow = all
-		if allow := p.readNetworks(s, part.key); s.Has(part.key) {
+		allow := p.readNetworks(s, part.key)
+		if s.Has(part.key) {
 			*part.allow = allow
 		}
 		anyAllowed = anyAllowed || len(*part.allow) > 0 || s.Has(part.key) && !s.IsEmptyList(part.key)

@@ -98,7 +98,8 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 func (p *parser) readClientCertificate(s *section) *Certificate {
 	const certExample, keyExample = `"/etc/backhand/client.pem"`, `"/etc/backhand/client.key"`
 	read := func(name, example string) (file string, text []byte, ok bool) {
-		if file, ok = s.String(name, example); !ok {
+		file, ok = s.String(name, example)
+		if !ok {
 			return "", nil, false
 		}
 		if !path.IsAbs(file) { // the value is not shown, because it may be the key itself

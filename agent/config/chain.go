@@ -48,7 +48,8 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 // readSharedChain is like readChain, for tables whose chain needs no counters of its own. Those of
 // one kind share the default, because a chain takes about 2 KiB.
 func (p *parser) readSharedChain(s *section) *candidacy.Chain {
-	if s.Get("chain"); s.Has("chain") {
+	s.Get("chain")
+	if s.Has("chain") {
 		return p.readChain(s)
 	}
 	if p.sharedChains[s.Name()] == nil {
@@ -89,7 +90,8 @@ func (p *parser) warnChains() {
 		}
 	}
 	for _, a := range candidacy.Advise(uses) {
-		if s := tables[a.Use]; a.Step == 0 {
+		s := tables[a.Use]
+		if a.Step == 0 {
 			p.Warnf(s.LineOf("chain"), "%s %s", s.FullKey("chain"), a.Text)
 		} else {
 			p.Warnf(p.lineOfStep(s, a.Step), "%s: %s", s.FullKey("chain"), a.Text)

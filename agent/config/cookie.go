@@ -96,7 +96,8 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 			keys = append(keys, []byte(key))
 			continue
 		}
-		if errs = append(errs, Mistake{File: file, Line: n, Message: problem}); len(errs) == maxCookieKeyErrors {
+		errs = append(errs, Mistake{File: file, Line: n, Message: problem})
+		if len(errs) == maxCookieKeyErrors {
 			break
 		}
 	}

@@ -108,7 +108,8 @@ func (p *parser) readFailoverHosts(s *section) map[string][]netip.Addr {
 		}
 		for _, it := range s.SplitStrings(name, example) {
 			a, err := netip.ParseAddr(it.Text)
-			switch a = a.Unmap(); {
+			a = a.Unmap()
+			switch {
 			case err != nil || !a.IsGlobalUnicast() && !a.IsLoopback() || a.Zone() != "":
 				p.Errorf(it.Line, "%s has %q: use the host's public address, without a port, such as %s",
 					key, it.Text, example)

@@ -40,7 +40,8 @@ func (p *parser) readDNSProviderSettings(s *section, d *ACMEDNS) {
 		}
 	}
 	var ok bool
-	if d.KeyName, ok = s.String("key_name", `"acme"`); ok && !isHost(d.KeyName) {
+	d.KeyName, ok = s.String("key_name", `"acme"`)
+	if ok && !isHost(d.KeyName) {
 		p.Errorf(s.LineOf("key_name"), `%s.key_name is not a DNS name: use the name of the TSIG key, such as "acme"`, s.Name())
 	}
 	d.KeyAlgorithm = s.Enum("key_algorithm", "hmac-sha256", "hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1")
@@ -98,7 +99,8 @@ func (d *ACMEDNS) parseKey(_ string, text []byte) (err error) {
 		}
 		return nil
 	}
-	if d.Key, err = base64.StdEncoding.DecodeString(string(d.Key)); err != nil || len(d.Key) == 0 {
+	d.Key, err = base64.StdEncoding.DecodeString(string(d.Key))
+	if err != nil || len(d.Key) == 0 {
 		return errors.New("the file does not contain a base64 key: put only the secret of the TSIG key in it")
 	}
 	return nil

@@ -64,7 +64,8 @@ func (p *parser) readGossip(s *section) {
 	g.Accept, p.acceptLines = p.readNetworksWithLines(s, "accept")
 	g.Interval = s.Duration("interval", time.Second, 100*time.Millisecond, time.Minute)
 	var ok bool
-	if g.Interface, ok = s.String("interface", `"eth0"`); ok && !p.hasInterface(g.Interface) {
+	g.Interface, ok = s.String("interface", `"eth0"`)
+	if ok && !p.hasInterface(g.Interface) {
 		p.reportAbsentAddress("gossip.interface", s.LineOf("interface"), g.Interface,
 			"gossip.interface %q does not exist on this host: use one of %s", g.Interface,
 			formatInterfaces(p.env.Interfaces))
@@ -94,12 +95,14 @@ func (p *parser) readGossipSource(text string) {
 	a, err := netip.ParseAddr(text)
 	if isTemplate(text) {
 		var ok bool
-		if a, ok = p.evalTemplateAddr("gossip.source", line, text); !ok {
+		a, ok = p.evalTemplateAddr("gossip.source", line, text)
+		if !ok {
 			return
 		}
 		err = nil
 	}
-	switch a = a.Unmap(); {
+	a = a.Unmap()
+	switch {
 	case err != nil || a.Zone() != "":
 		p.Errorf(line, "gossip.source is %q: use an address of this host, one of %s", text,
 			formatInterfaces(p.env.Interfaces))
@@ -188,7 +191,8 @@ func (p *parser) readPeersListen(text string) {
 	case !ok:
 		return
 	case !a.IsValid():
-		if a = p.cfg.Node.Address.Addr(); !a.IsValid() {
+		a = p.cfg.Node.Address.Addr()
+		if !a.IsValid() {
 			return // reported elsewhere
 		}
 	case a.IsUnspecified():
@@ -280,7 +284,8 @@ func (p *parser) readKeys(s *section) {
 	mode := s.Enum("key_mode", "enforce", "receive-only", "permissive", "enforce")
 	g.KeyFile = p.readSecretSetting(s, "keys", gossipKeyFile, func(file string, text []byte) (err error) {
 		g.KeyMode, _ = wire.ParseMode(mode) // validated by Enum
-		if g.Keys, err = parseKeys(file, text); err == nil && p.cfg.Cluster != "" {
+		g.Keys, err = parseKeys(file, text)
+		if err == nil && p.cfg.Cluster != "" {
 			_, err = wire.NewKeyring(p.cfg.Cluster, g.Keys, g.KeyMode)
 		}
 		return err

@@ -33,7 +33,8 @@ func parseAddrPort(s string) (netip.Addr, uint16, error) {
 		return netip.Addr{}, 0, fmt.Errorf("%q is not an address: "+
 			`use address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`, s)
 	}
-	if host = strings.TrimSpace(host); strings.EqualFold(host, "localhost") {
+	host = strings.TrimSpace(host)
+	if strings.EqualFold(host, "localhost") {
 		host = "127.0.0.1"
 	}
 	n, err := parsePort(strings.TrimSpace(port))

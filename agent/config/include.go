@@ -66,7 +66,8 @@ func (p *parser) includedFiles(top *section) iter.Seq2[string, []byte] {
 				}
 				seen[absolutePath(name)] = true
 				text, err := p.env.ReadFile(name)
-				switch size += len(text); {
+				size += len(text)
+				switch {
 				case err != nil:
 					fail(it.Line, fmt.Errorf("%w: correct or remove the file, "+
 						"or give the agent's user read access", err))

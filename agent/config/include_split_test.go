@@ -122,7 +122,8 @@ func TestSplitConfigurationBehavesAsTheWhole(t *testing.T) {
 		lines := strings.Split(whole["main.toml"], "\n")
 		last := 0
 		for i := range got.Route {
-			if at := got.Route[i].Source; len(split) > 1 {
+			at := got.Route[i].Source
+			if len(split) > 1 {
 				if wholeLine[at] <= last || lines[wholeLine[at]-1] != "[[route]]" {
 					t.Fatalf("seed %d: route %d is not at %s", seed, i, at)
 				}

@@ -243,7 +243,8 @@ func (p *parser) parseTCPAddress(l *listener, line int) (ok bool) {
 		return ok
 	}
 	var err error
-	if l.host, l.port, err = parseAddrPort(l.text); err == nil {
+	l.host, l.port, err = parseAddrPort(l.text)
+	if err == nil {
 		l.conf.Address = l.address()
 		return true
 	}

@@ -74,7 +74,8 @@ func TestListenEntriesMerge(t *testing.T) {
 				got = append(got, cert.Cert)
 			}
 		}
-		if got = append(got, cfg.ACME.Names...); strings.Join(got, " ") != c.want || !strings.Contains(fmt.Sprint(cfg.Warnings), c.warning) {
+		got = append(got, cfg.ACME.Names...)
+		if strings.Join(got, " ") != c.want || !strings.Contains(fmt.Sprint(cfg.Warnings), c.warning) {
 			t.Errorf("%s: got %q with the warnings %q, want %q and %q", name, got, cfg.Warnings, c.want, c.warning)
 		}
 		for _, a := range cfg.Absent { // a reload finds the previous certificates by this address

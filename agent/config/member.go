@@ -39,7 +39,8 @@ func (p *parser) readMember(s *section, f *Farm) {
 	if s.Get("name") != nil {
 		m.Name = p.readFarmName(s, "name")
 	}
-	if m.URL = readServerURLWithPath(s, "url"); !s.Has("url") {
+	m.URL = readServerURLWithPath(s, "url")
+	if !s.Has("url") {
 		s.ReportMissing("url", `"http://10.58.4.21:8080"`)
 	}
 	if m.URL != nil && isServiceName(m.URL.Hostname()) {

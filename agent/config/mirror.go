@@ -55,7 +55,8 @@ func (p *parser) readMirrors(all []*section) {
 			continue
 		}
 		var err error
-		if m.To, err = ParseMirror(text); err != nil {
+		m.To, err = ParseMirror(text)
+		if err != nil {
 			p.Errorf(s.LineOf("to"), "mirror.to: %v", err)
 			continue
 		}

@@ -74,7 +74,8 @@ func (p *parser) canListen(key string, line int, text string, l listener) bool {
 // parseListenAddress parses and checks "host:port", where host may be a template.
 func (p *parser) parseListenAddress(key string, line int, text string) (l listener, address string, ok bool) {
 	l.text = text
-	if l.host, l.port, ok = p.resolveHostPort(key, line, text); !ok || !p.canListen(key, line, text, l) {
+	l.host, l.port, ok = p.resolveHostPort(key, line, text)
+	if !ok || !p.canListen(key, line, text, l) {
 		return l, "", false
 	}
 	return l, l.address(), true

@@ -29,7 +29,8 @@ const (
 // names a file of networks. ok is false if a file cannot be used, and the route must then refuse
 // all clients. The result is nil only if the setting is absent.
 func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Prefix, ok bool) {
-	if s.Get(key); !s.Has(key) {
+	s.Get(key)
+	if !s.Has(key) {
 		return nil, true
 	}
 	inline, files := splitNetworkFiles(s, key)
@@ -39,7 +40,8 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	for _, it := range files {
 		f := p.readNetworkFile(s.FullKey(key), it)
 		hasBlankFile = hasBlankFile || f.isBlank
-		switch sources += "\x00" + it.Text; {
+		sources += "\x00" + it.Text
+		switch {
 		case f.err != nil:
 			ok = false
 			a := Absent{What: s.FullKey(key) + " " + it.Text, Closes: "the route rejects all clients"}
@@ -111,7 +113,8 @@ func (p *parser) parseNetworkFile(name, text string) (f networkFile) {
 		number++
 		line, _, _ = strings.Cut(line, "#")
 		line, comment, _ := strings.Cut(line, ";")
-		if line = strings.TrimSpace(line); line == "" {
+		line = strings.TrimSpace(line)
+		if line == "" {
 			continue
 		}
 		n, err := parseNetwork(line)

@@ -91,7 +91,8 @@ func asCIDR(s string) string {
 	for strings.HasSuffix(fixed, ".*") {
 		fixed = strings.TrimSuffix(fixed, ".*")
 	}
-	if n := strings.Count(fixed, ".") + 1; fixed != s && strings.Count(s, ".") <= 3 {
+	n := strings.Count(fixed, ".") + 1
+	if fixed != s && strings.Count(s, ".") <= 3 {
 		return fixed + strings.Repeat(".0", 4-n) + "/" + strconv.Itoa(8*n)
 	}
 	return s

@@ -54,7 +54,8 @@ const maxStateDirLen = 107 - len("/control.sock")
 
 func (p *parser) readNode(s *section) {
 	n := &p.cfg.Node
-	if n.AnnounceOnly = s.Bool("announce_only"); n.AnnounceOnly {
+	n.AnnounceOnly = s.Bool("announce_only")
+	if n.AnnounceOnly {
 		p.forRun, p.announceOnly = false, true
 	}
 	if text, ok := s.String("address", `"10.58.4.1:80"`); ok {
@@ -64,14 +65,16 @@ func (p *parser) readNode(s *section) {
 	n.Name = name
 	switch {
 	case !named:
-		if n.Name = p.env.Hostname; n.Name == "" && !p.Broken {
+		n.Name = p.env.Hostname
+		if n.Name == "" && !p.Broken {
 			p.Errorf(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
 		}
 	case name == "" || len(name) > node.MaxName:
 		p.Errorf(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
 			node.MaxName)
 	}
-	if n.Zone, _ = p.readTemplatedString(s, "zone", `"rack1"`); len(n.Zone) > node.MaxZone {
+	n.Zone, _ = p.readTemplatedString(s, "zone", `"rack1"`)
+	if len(n.Zone) > node.MaxZone {
 		p.Errorf(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
 			node.MaxZone)
 	}

@@ -103,7 +103,8 @@ func filesHint(text string) string {
 	}
 	var all []string
 	for one := range strings.FieldsFuncSeq(glob, func(r rune) bool { return strings.ContainsRune(",;| ", r) }) {
-		if one = before + one + suffix; commonFileExtension.MatchString(one) {
+		one = before + one + suffix
+		if commonFileExtension.MatchString(one) {
 			one = "*." + strings.TrimPrefix(one, ".")
 		}
 		all = append(all, strconv.Quote(one))

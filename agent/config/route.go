@@ -225,7 +225,8 @@ const (
 
 // readRouteFarm reads route.farm, route.split or, for a route that rewrites the path, route.to.
 func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
-	if s.Get("split"); s.Has("split") {
+	s.Get("split")
+	if s.Has("split") {
 		p.readSplit(s, r)
 		return g
 	}
@@ -238,7 +239,8 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 		p.Errorf(s.LineOf("farm"),
 			"route.farm and route.to are both set: remove farm, because the host in to names the farm")
 	}
-	if s.Get("farm"); !ok {
+	s.Get("farm")
+	if !ok {
 		return g
 	}
 	g, err := parseRewriteTarget(text, r.usesCaptures(text))
@@ -257,7 +259,8 @@ func parseRewriteTarget(text string, isTemplate bool) (g rewriteTarget, err erro
 		return g, fmt.Errorf("begin with the farm, as in %q", "http://FARM"+text)
 	}
 	scheme, rest, ok := strings.Cut(text, "://")
-	if scheme = strings.ToLower(scheme); !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
+	scheme = strings.ToLower(scheme)
+	if !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
 		return g, errors.New(farmTargetHint + serverTargetHint)
 	}
 	g = rewriteTarget{text: text, scheme: scheme, host: rest, path: "/"}
@@ -292,7 +295,8 @@ func (g *rewriteTarget) parseHost() error {
 	case !isServer:
 		return nil
 	}
-	if g.hasPort = u.Port() != ""; g.hasPort {
+	g.hasPort = u.Port() != ""
+	if g.hasPort {
 		if _, err := parsePort(u.Port()); err != nil {
 			return err
 		}
@@ -399,7 +403,8 @@ func (p *parser) readConditions(s *section, r *Route) {
 			`route.name is %q: use 1 to %d bytes of printable text, such as "uploads"`, r.Name,
 			maxRouteNameLen)
 	}
-	if r.When, ok = s.String("when", `'method == "POST"'`); ok {
+	r.When, ok = s.String("when", `'method == "POST"'`)
+	if ok {
 		if err := proxy.CheckWhen(r.When); err != nil {
 			p.Errorf(s.LineOf("when"), "route.when: %v", err)
 		}
@@ -428,7 +433,8 @@ func routeListenValues(s *section) (texts []string) {
 // readDirectResponse reads route.redirect and route.answer, and reports whether no farm is needed.
 func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	var ok bool
-	if r.Redirect, ok = s.String("redirect", `"https://example.com"`); strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
+	r.Redirect, ok = s.String("redirect", `"https://example.com"`)
+	if strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
 		r.Redirect = proxy.RedirectHTTPS
 	}
 	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil && (r.Redirect == "" || !r.usesCaptures(r.Redirect)) {
@@ -481,7 +487,8 @@ func (p *parser) nameRoutes() {
 	conditions, named := map[string]int{}, map[string]int{}
 	for i := range p.cfg.Route {
 		r := &p.cfg.Route[i]
-		if label := r.label(); r.Name == "" && r.ProxyRoute().IsConditional() {
+		if r.Name == "" && r.ProxyRoute().IsConditional() {
+			label := r.label()
 			conditions[label]++
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
@@ -608,14 +615,16 @@ func (p *parser) readRules(s *section) proxy.Rules {
 	if r.MaxBody == 0 && s.Has("max_body") {
 		r.MaxBody = -1
 	}
-	if r.Hold = s.Duration("hold", 0, 0, 5*time.Minute); r.Hold == 0 && s.Has("hold") {
+	r.Hold = s.Duration("hold", 0, 0, 5*time.Minute)
+	if r.Hold == 0 && s.Has("hold") {
 		r.Hold = -1
 	}
 	r.KeepCopies = s.Duration("keep_copies", 0, 0, maxKeepCopies)
 	if r.KeepCopies == 0 && s.Has("keep_copies") {
 		r.KeepCopies = -1
 	}
-	if on := s.Bool("retry_404"); s.Has("retry_404") {
+	on := s.Bool("retry_404")
+	if s.Has("retry_404") {
 		r.Retry404 = &on
 	}
 	return r
@@ -632,7 +641,8 @@ func (p *parser) readRate(s *section) proxy.Rate {
 	}
 	rate, err := parseRate(text)
 	rate.Burst = burst
-	if err = cmp.Or(err, rate.Check()); err != nil {
+	err = cmp.Or(err, rate.Check())
+	if err != nil {
 		p.Errorf(s.LineOf("rate"), "route.rate is %q: %v", text, err)
 	}
 	return rate

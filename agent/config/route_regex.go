@@ -40,7 +40,8 @@ var anchoredLiteral = regexp.MustCompile(`^\^([\w/-]+)(.?)`)
 func (r *Route) unmatchablePathRegex() string {
 	start := ""
 	if m := anchoredLiteral.FindStringSubmatch(r.PathRegex); m != nil && !strings.Contains(r.PathRegex, "|") {
-		if start = m[1]; strings.ContainsAny(m[2], "?*{") {
+		start = m[1]
+		if strings.ContainsAny(m[2], "?*{") {
 			start = start[:len(start)-1]
 		}
 	}

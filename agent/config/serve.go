@@ -53,14 +53,16 @@ func (p *parser) readServe(s *section) {
 		p.ReportDuplicate(s.LineOf("farm"), p.serveTables[i].LineOf("farm"),
 			"serve.farm %q is served twice: remove one [[serve]]", v.Farm)
 	}
-	if v.Origin = readServerURL(s, "origin"); !s.Has("origin") {
+	v.Origin = readServerURL(s, "origin")
+	if !s.Has("origin") {
 		s.ReportMissing("origin", `"http://127.0.0.1:8080"`)
 	}
 	v.Capacity = s.PositiveFloat("capacity", p.env.CPUs, maxCapacity)
 	v.Weight = s.PositiveFloat("weight", 1, maxCapacity)
 	v.Workers = s.Integer("workers", 0, 1, maxWorkers)
 	var ok bool
-	if v.Check, ok = s.String("check", `"/health"`); ok && !isRequestTarget(v.Check) {
+	v.Check, ok = s.String("check", `"/health"`)
+	if ok && !isRequestTarget(v.Check) {
 		p.Errorf(s.LineOf("check"),
 			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}

@@ -13,7 +13,8 @@ const exampleSplit = "{ web = 95, canary = 5 }"
 
 // readSplit reads route.split and, with it, a route.to that is only a path.
 func (p *parser) readSplit(s *section, r *Route) {
-	if s.Get("farm"); s.Has("farm") {
+	s.Get("farm")
+	if s.Has("farm") {
 		p.Errorf(s.LineOf("farm"),
 			"route.farm and route.split are both set: remove farm, because split names the farms")
 	}
@@ -22,11 +23,13 @@ func (p *parser) readSplit(s *section, r *Route) {
 			`use only a path, such as "/app/"`, text)
 	} else if ok {
 		target, err := parseRewriteTarget("http://farm"+text, r.usesCaptures(text))
-		if r.To = target.path; err != nil {
+		r.To = target.path
+		if err != nil {
 			p.Errorf(s.LineOf("to"), "route.to is %q: %v", text, err)
 		}
 	}
-	if r.Split = p.readShares(s); r.Split != nil {
+	r.Split = p.readShares(s)
+	if r.Split != nil {
 		r.Farm = r.Split.Farms()[0]
 	}
 	if n := len(r.label()); n > maxSplitLabelLen-len(" when#1000000") {
@@ -47,7 +50,8 @@ func (p *parser) readShares(s *section) proxy.Split {
 	}
 	table, shares, isValid := s.Section("split"), proxy.Split{}, true
 	for _, farm := range table.Keys() {
-		if shares[farm] = table.Integer(farm, -1, 0, 100); !isFarmName(farm) {
+		shares[farm] = table.Integer(farm, -1, 0, 100)
+		if !isFarmName(farm) {
 			p.Errorf(table.LineOf(farm), "route.split has the farm %q: "+
 				"use only letters, digits, dots, hyphens and underscores", farm)
 		}

@@ -97,7 +97,8 @@ func parseTokenLine(words []string) (t Token, problem string) {
 	opens := map[string]bool{}
 	parts, _, _ := strings.Cut(strings.ToLower(strings.Join(words[2:], " ")), " #")
 	for word := range strings.SplitSeq(parts, ",") {
-		switch word = strings.TrimSpace(word); {
+		word = strings.TrimSpace(word)
+		switch {
 		case word == "all":
 			for _, part := range tokenScopes() {
 				opens[part] = true

@@ -42,7 +42,8 @@ func (p *parser) readTracing(s *section) {
 		endpoint = trimEndpointSlash(endpoint)
 	}
 	var err error
-	if t.Endpoint, err = parseTracingEndpoint(endpoint); err != nil {
+	t.Endpoint, err = parseTracingEndpoint(endpoint)
+	if err != nil {
 		// The value is not shown, because it may contain credentials.
 		p.Errorf(s.LineOf("endpoint"), "%s %v", source, err)
 	}
@@ -97,7 +98,8 @@ func parseRatio(text string) (ratio float64, ok bool) {
 // tracingEndpointFromEnv returns the endpoint that applies without the setting, and its source.
 func (p *parser) tracingEndpointFromEnv() (source, endpoint string) {
 	const complete, base = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"
-	if endpoint = p.getenv(complete); endpoint != "" {
+	endpoint = p.getenv(complete)
+	if endpoint != "" {
 		if u, err := url.Parse(endpoint); err == nil && u.Path == "" {
 			endpoint += "/" // the specification adds no path to this variable
 		}
@@ -143,7 +145,8 @@ func (p *parser) applySamplerVariables(s *section, t *Tracing) {
 		t.SampleRatio = 0
 	case "traceidratio":
 		var ok bool
-		if t.SampleRatio, ok = parseRatio(cmp.Or(p.getenv("OTEL_TRACES_SAMPLER_ARG"), "1")); !ok {
+		t.SampleRatio, ok = parseRatio(cmp.Or(p.getenv("OTEL_TRACES_SAMPLER_ARG"), "1"))
+		if !ok {
 			p.Warnf(s.Line(), "OTEL_TRACES_SAMPLER_ARG is not a number from 0 to 1, "+
 				"so all requests are sampled: fix it, or set tracing.sample_ratio")
 		}

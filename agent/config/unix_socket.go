@@ -18,7 +18,8 @@ const unixPrefix = "unix:"
 func cutUnixPrefix(text string) (file string, isUnix bool) {
 	for _, prefix := range []string{unixPrefix + "//", unixPrefix, "unix@", "unix/"} {
 		if len(text) >= len(prefix) && strings.EqualFold(text[:len(prefix)], prefix) {
-			if file, isUnix = strings.TrimSpace(text[len(prefix):]), true; path.IsAbs(file) {
+			file, isUnix = strings.TrimSpace(text[len(prefix):]), true
+			if path.IsAbs(file) {
 				break
 			}
 		}
@@ -41,7 +42,8 @@ func checkSocketPath(file string) error {
 // cutSocketURL splits "unix:/run/app.sock", optionally preceded by a scheme. A host named unix,
 // followed by a port or nothing, is not a socket.
 func cutSocketURL(text string) (scheme, socket string, isSocket bool) {
-	if socket, isSocket = cutUnixPrefix(text); isSocket {
+	socket, isSocket = cutUnixPrefix(text)
+	if isSocket {
 		return "http", socket, true
 	}
 	if path.IsAbs(text) && strings.Contains(path.Base(text), "sock") || strings.HasSuffix(text, ".sock") && !strings.Contains(text, ":") {

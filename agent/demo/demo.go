@@ -76,11 +76,13 @@ func Run(ctx context.Context, opt Options) error {
 
 // run starts the cluster and its visitors, calls play, and stops them again.
 func (c *cluster) run(ctx context.Context, play func(context.Context)) (err error) {
-	if c.dir, err = os.MkdirTemp(chooseTempDir(), "backhand-demo-"); err != nil {
+	c.dir, err = os.MkdirTemp(chooseTempDir(), "backhand-demo-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.dir)
-	if c.port, err = c.pickPort(c.ports.proxy); err != nil {
+	c.port, err = c.pickPort(c.ports.proxy)
+	if err != nil {
 		return err
 	}
 	if err := os.WriteFile(c.keyPath(), []byte(wire.NewKey(1).Line()+"\n"), 0o600); err != nil {
@@ -142,7 +144,8 @@ func (c *cluster) startAgent(i int) {
 	ctx, stop := context.WithCancel(context.Background())
 	c.agents, c.agentStops = append(c.agents, a), append(c.agentStops, stop)
 	c.running.Go(func() {
-		if c.agentErrs[i] = a.Run(ctx); c.agentErrs[i] != nil {
+		c.agentErrs[i] = a.Run(ctx)
+		if c.agentErrs[i] != nil {
 			c.abort()
 		}
 	})

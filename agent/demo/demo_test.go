@@ -26,7 +26,8 @@ func waitForEffect(t *testing.T, c *cluster, s scene, shows func(results) bool) 
 	var batch results
 	c.load.takeResults()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if batch = append(batch, c.load.takeResults()...); len(batch) < batchSize {
+		batch = append(batch, c.load.takeResults()...)
+		if len(batch) < batchSize {
 			continue
 		}
 		t.Log(s.describe(batch))

@@ -52,7 +52,8 @@ func (w *simCluster) advance(rt *rapid.T) {
 func (w *simCluster) applyRandomUpdate(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	u := node.Update{Name: "app01", Why: rapid.SampledFrom([]string{"", "a", "b"}).Draw(rt, "why")}
-	if u.Farm = rapid.Bool().Draw(rt, "farm"); u.Farm {
+	u.Farm = rapid.Bool().Draw(rt, "farm")
+	if u.Farm {
 		u.Name = "jobs"
 	}
 	p, set := stateAxis(rapid.IntRange(0, 1).Draw(rt, "pair")), rapid.Bool().Draw(rt, "set")

@@ -56,7 +56,8 @@ func TestStateFileOwnershipDuringHandover(t *testing.T) {
 		if kept("third") {
 			t.Error("the old process overwrote the new process's file")
 		}
-		if resume(); !kept("fourth") {
+		resume()
+		if !kept("fourth") {
 			t.Error("the old process did not resume writing after the new process failed")
 		}
 	})

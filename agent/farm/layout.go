@@ -119,7 +119,8 @@ func (l *layout) ensureEntity(old *layout, farm bool, name string) *entity {
 	if e != nil {
 		return e
 	}
-	if e = old.entities[kind][name]; e == nil {
+	e = old.entities[kind][name]
+	if e == nil {
 		e = &entity{isFarm: farm, name: name}
 	}
 	l.entities[kind][name] = e

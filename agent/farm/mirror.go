@@ -96,7 +96,8 @@ func (l *layout) memberNamesByFarm() map[string][]string {
 func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, differences []string, err error) {
 	states := make([][numAxes]*state, len(said))
 	for i := range said {
-		if states[i], err = validateMirrored(&said[i], now); err != nil {
+		states[i], err = validateMirrored(&said[i], now)
+		if err != nil {
 			return 0, nil, fmt.Errorf("%s %.64q: %w", kindName(said[i].Farm), said[i].Name, err)
 		}
 	}

@@ -230,7 +230,8 @@ func (n *note) parseStatsRecord(s cryptobyte.String, now time.Time) (err error) 
 			err = errTruncated
 			break
 		}
-		switch st.Value = math.Float64frombits(bits); {
+		st.Value = math.Float64frombits(bits)
+		switch {
 		case len(v.stats) == node.MaxStats:
 			err = malformedError("number of statistics")
 		case validateStat(&st) != nil || math.Signbit(st.Value):

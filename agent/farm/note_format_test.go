@@ -175,7 +175,8 @@ func TestMalformedNotes(t *testing.T) {
 				t.Error("a malformed state was applied")
 			}
 			if both := slices.Concat(good, tc.note[min(1, len(tc.note)):]); len(both) > len(good) && len(both) <= MaxNote {
-				if hear(both); !s.Farms(start)[0].Standing.Down {
+				hear(both)
+				if !s.Farms(start)[0].Standing.Down {
 					t.Error("a valid state was ignored because a malformed record follows it")
 				}
 			}

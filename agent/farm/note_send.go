@@ -33,7 +33,8 @@ func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	s.repeatStates(&out, now)
 	s.statsQueue = drainQueue(s.statsQueue, func(e *entity) bool { return s.packStats(&out, e, false, now) })
 	s.repeatStats(&out, now)
-	if s.sendLimiter.tokens -= float64(len(out.notes)); out.notes != nil {
+	s.sendLimiter.tokens -= float64(len(out.notes))
+	if out.notes != nil {
 		s.lastNoteSent = now
 	}
 	if now.Sub(s.lastQueued) < idlePollInterval { // more changes may follow

@@ -102,7 +102,8 @@ func TestConsecutiveChangesAreBatched(t *testing.T) {
 			said[name] = now
 		}
 		notes, again := from.Notes(now)
-		if sent += len(notes); notes == nil && again > minSendInterval {
+		sent += len(notes)
+		if notes == nil && again > minSendInterval {
 			t.Fatalf("the next poll is in %v, want at most minSendInterval", again)
 		}
 		for _, n := range notes {

@@ -229,7 +229,8 @@ func (k *savedEntity) decodeStates(now time.Time) (all [numAxes]state, err error
 		if saved == nil {
 			continue
 		}
-		if all[p], err = saved.decode(stateAxis(p), now); err != nil {
+		all[p], err = saved.decode(stateAxis(p), now)
+		if err != nil {
 			return all, err
 		}
 	}

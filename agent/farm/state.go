@@ -172,7 +172,8 @@ func (s *Store) StoodStill(d time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.members {
-		if m.expectedSince = m.waitingSince().Add(d); m.expectedSince.After(now) {
+		m.expectedSince = m.waitingSince().Add(d)
+		if m.expectedSince.After(now) {
 			m.expectedSince = now
 		}
 	}

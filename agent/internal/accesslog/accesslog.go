@@ -83,7 +83,8 @@ func (l *Log) AddStatus(info *status.Info, _ time.Time) {
 	if f := cmp.Or(w.stall.Load(), w.failure.Load()); f != nil {
 		info.Findings = append(info.Findings, *f)
 	}
-	if info.LogLost = w.Lost(); info.LogLost > 0 {
+	info.LogLost = w.Lost()
+	if info.LogLost > 0 {
 		info.Warnings = append(info.Warnings, fmt.Sprintf("%d lines could not be written to the "+
 			"access log %s", info.LogLost, w.path))
 	}

@@ -25,7 +25,8 @@ func TestRequestFromBeforeReloadGetsID(t *testing.T) {
 	l, o, cfg := New(nil), sampleOutcome(), tempLogConfig(t)
 	cfg.Format = config.LogJSON
 	l.writer.Store(openLog(t, cfg, nil))
-	if l.Add(o); len(o.ID) != 32 {
+	l.Add(o)
+	if len(o.ID) != 32 {
 		t.Errorf("got ID %q, want 32 characters", o.ID)
 	}
 }

@@ -41,7 +41,8 @@ func (l *writer) run(context.Context) {
 			l.stall.Store(nil)
 			continue
 		}
-		if idleSeconds++; idleSeconds < stallSeconds {
+		idleSeconds++
+		if idleSeconds < stallSeconds {
 			continue
 		}
 		if l.stall.Load() == nil {

@@ -215,7 +215,8 @@ func (l *writer) writeChunks(chunks int) {
 func (l *writer) writeLines(lines []byte) {
 	written, err := 0, error(nil)
 	if l.partialLine {
-		if _, err = l.out.Write([]byte("\n")); err == nil {
+		_, err = l.out.Write([]byte("\n"))
+		if err == nil {
 			l.partialLine = false
 		}
 	}

@@ -201,14 +201,18 @@ func (s *orderSession) run(ctx context.Context, req orderRequest) (_ string, err
 		if err != nil && s.transport.wasRejected() {
 			s.fate = orderUnknown
 		}
-	} else if order, err = s.place(ctx, req.replaces); err == nil && order.Location != "" {
-		s.fate = orderOpen
-		req.onPlaced(s.placed)
+	} else {
+		order, err = s.place(ctx, req.replaces)
+		if err == nil && order.Location != "" {
+			s.fate = orderOpen
+			req.onPlaced(s.placed)
+		}
 	}
 	if err != nil {
 		return "", err
 	}
-	if order, err = s.complete(ctx, order); err != nil {
+	order, err = s.complete(ctx, order)
+	if err != nil {
 		// A problem in a successful response is the error of an authorization.
 		_, isProblem := errors.AsType[protocol.Problem](err)
 		if order.Status == protocol.StatusInvalid || isProblem && (s.transport.status/100 == 2 || s.transport.wasRejected()) {
@@ -290,7 +294,8 @@ func (s *orderSession) complete(ctx context.Context, order protocol.Order) (_ pr
 	}
 	if !finalized(order) && order.Status != protocol.StatusInvalid {
 		// An earlier request may have finalized the order, although its response was lost.
-		if order, err = s.finalize(ctx, order, s.placed.Key); err != nil && s.transport.retryAfter == 0 {
+		order, err = s.finalize(ctx, order, s.placed.Key)
+		if err != nil && s.transport.retryAfter == 0 {
 			first := *s.transport
 			if now, getErr := s.api.GetOrder(ctx, s.account, order); getErr == nil && finalized(now) {
 				order, err = now, nil

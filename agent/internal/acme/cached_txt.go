@@ -58,7 +58,8 @@ func (m *Manager) checkCache(name string, txt dns01.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if r := m.records[name]; r != nil {
-		if r.challenge = txt; time.Now().Before(m.cacheExpiry(r)) {
+		r.challenge = txt
+		if time.Now().Before(m.cacheExpiry(r)) {
 			return errTXTCached
 		}
 	}
@@ -103,7 +104,8 @@ func (m *Manager) pruneCachedTXT() {
 
 // queueCachedTXT adds the unexpired entries, if any, to m.unsaved. m.mu must be held.
 func (m *Manager) queueCachedTXT() {
-	if m.pruneCachedTXT(); len(m.cachedTXT) > 0 {
+	m.pruneCachedTXT()
+	if len(m.cachedTXT) > 0 {
 		m.unsaved[cachedTXTFile], _ = json.Marshal(m.cachedTXT) // has only strings and valid times
 	}
 }

@@ -16,7 +16,8 @@ func (w *simCluster) wantResponders(when string, want ...int) {
 			got = append(got, i)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		w.t.Errorf("%s: nodes %v answer challenges, want %v", when, got, want)
 	}
 }

@@ -147,8 +147,11 @@ func (m *Manager) removeTXT(ctx context.Context, t *txtRecord) {
 	absent := false
 	if solver == nil {
 		err = fmt.Errorf("cannot remove the TXT record %s without acme.dns.provider", t.Name)
-	} else if err = solver.Remove(ctx, t.Record); err != nil {
-		absent = solver.IsAbsent(ctx, t.Record) // never added, or removed by hand
+	} else {
+		err = solver.Remove(ctx, t.Record)
+		if err != nil {
+			absent = solver.IsAbsent(ctx, t.Record) // never added, or removed by hand
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -95,7 +95,8 @@ func TestDNSChallengeAtPebble(t *testing.T) {
 			f.zone.Add(t, "_acme-challenge.example.test. CNAME proof.example.test.", "proof.example.test. TXT foreign")
 			f.settings.Profile = "missing"
 			m := f.start(t.TempDir(), Handover{})
-			if m.orderAll(t.Context()); !strings.Contains(report(m), `"missing" (it offers default, short); correct or remove acme.profile`) {
+			m.orderAll(t.Context())
+			if !strings.Contains(report(m), `"missing" (it offers default, short); correct or remove acme.profile`) {
 				t.Errorf("with an unknown profile: %s", report(m))
 			}
 			f.settings.Profile = "short"
@@ -117,7 +118,8 @@ func TestTXTRecordIsRemovedAfterFailedValidation(t *testing.T) {
 	f.zone.Refuse(func(q *dns.Msg) bool { return q.Question[0].Qtype == dns.TypeTXT && q.RecursionDesired })
 	m := f.start(t.TempDir(), Handover{})
 	m.orderAll(t.Context())
-	if f.want("after the failure", m, 1, 0, false); !strings.Contains(report(m), dnsRemedy) {
+	f.want("after the failure", m, 1, 0, false)
+	if !strings.Contains(report(m), dnsRemedy) {
 		t.Errorf("report: %s", report(m))
 	}
 }
@@ -141,13 +143,15 @@ func TestFailedRemovalIsReportedAndRetried(t *testing.T) {
 	f.zone.Refuse(isRemoval)
 	m := f.start(t.TempDir(), Handover{})
 	m.orderAll(t.Context())
-	if f.want("after the order", m, 1, 1, true); !strings.Contains(report(m), "delete the value "+f.zone.Values()[0]) {
+	f.want("after the order", m, 1, 1, true)
+	if !strings.Contains(report(m), "delete the value "+f.zone.Values()[0]) {
 		t.Errorf("report: %s", report(m))
 	}
 	f.zone.Refuse(nil)
 	m.Configure(Settings{}) // even without the provider and the name
 	m.orderAll(t.Context())
-	if f.want("after a reload", m, 1, 0, false); strings.Contains(report(m), "TXT") {
+	f.want("after a reload", m, 1, 0, false)
+	if strings.Contains(report(m), "TXT") {
 		t.Errorf("report: %s", report(m))
 	}
 }

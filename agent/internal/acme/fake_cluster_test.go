@@ -183,7 +183,8 @@ func (w simNode) fronts() (out []*node.Node, complete bool) {
 
 func (w simNode) ask(_ context.Context, to *node.Node, message []byte) ([]byte, error) {
 	var m *Manager
-	if w.locked(func() { m = w.running[int(to.ID[0])] }); m == nil {
+	w.locked(func() { m = w.running[int(to.ID[0])] })
+	if m == nil {
 		return nil, errors.New("it does not answer")
 	}
 	answer, err := m.HandleSync(&node.Node{ID: node.ID{byte(w.i)}}, message)
@@ -203,7 +204,8 @@ func (w simNode) order(ctx context.Context, req orderRequest) (_ string, f *orde
 			return
 		}
 		placed = &placedOrder{URL: time.Now().Add(w.orderTime).Format(time.RFC3339Nano)}
-		if w.attempts = append(w.attempts, orderAttempt{w.i, time.Now(), req.replaces != nil, req.name}); w.fault != nil {
+		w.attempts = append(w.attempts, orderAttempt{w.i, time.Now(), req.replaces != nil, req.name})
+		if w.fault != nil {
 			f = w.fault(w.i)
 		}
 	})
@@ -221,7 +223,8 @@ func (w simNode) order(ctx context.Context, req orderRequest) (_ string, f *orde
 
 func (w simNode) renewalInfo(_ context.Context, leaf *x509.Certificate) (a renewalWindow, err error) {
 	w.locked(func() {
-		if a = (renewalWindow{from: w.revoked, until: w.revoked.Add(time.Minute)}); !leaf.NotBefore.Before(w.revoked) {
+		a = (renewalWindow{from: w.revoked, until: w.revoked.Add(time.Minute)})
+		if !leaf.NotBefore.Before(w.revoked) {
 			err = errors.New("no advice")
 		}
 	})

@@ -52,7 +52,8 @@ func (m *Manager) readRememberedFiles() (usable []File) {
 		return nil
 	}
 	for _, f := range files {
-		if f.Pair = m.cfg.ReadFile(f.Cert, f.Key); f.Pair != nil {
+		f.Pair = m.cfg.ReadFile(f.Cert, f.Key)
+		if f.Pair != nil {
 			usable = append(usable, f)
 		}
 	}

@@ -18,7 +18,8 @@ type derivedKeys struct {
 
 func deriveKeys(secret []byte, directory string) (_ *derivedKeys, err error) {
 	var k derivedKeys
-	if k.encryptionKey, err = hkdf.Key(sha256.New, secret, []byte(directory), "backhand v1 acme seal", 32); err != nil {
+	k.encryptionKey, err = hkdf.Key(sha256.New, secret, []byte(directory), "backhand v1 acme seal", 32)
+	if err != nil {
 		return nil, err
 	}
 	for i := 0; k.account == nil; i++ {

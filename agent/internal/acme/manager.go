@@ -136,7 +136,8 @@ func (m *Manager) Configure(to Settings) {
 			secret = m.loadLocalSecret()
 		}
 		var err error
-		if s.keys, err = deriveKeys(secret, s.Directory); err != nil {
+		s.keys, err = deriveKeys(secret, s.Directory)
+		if err != nil {
 			m.cfg.Log.Error("cannot derive a key from acme.secret; not ordering certificates",
 				"err", err)
 		}
@@ -268,7 +269,8 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 
 // installCertificate stores c and starts serving it. m.mu must be held.
 func (m *Manager) installCertificate(name string, r *record, c *certificate, t orderAttempts) {
-	if *r = (record{cert: c, attempts: t, fallback: r.fallback, serving: r.serving}); !r.needsFallback() {
+	*r = (record{cert: c, attempts: t, fallback: r.fallback, serving: r.serving})
+	if !r.needsFallback() {
 		r.fallback = nil
 	}
 	m.write(m.queueCertificate(name, c))

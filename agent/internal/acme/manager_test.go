@@ -50,7 +50,8 @@ func TestNextNodeRenewsForDeadNode(t *testing.T) {
 		w.start(1)
 		w.advance(time.Hour)
 		w.wantShared()
-		if w.wantOrders(1, 2); !w.allAttempts()[1].replaces {
+		w.wantOrders(1, 2)
+		if !w.allAttempts()[1].replaces {
 			w.t.Error("the renewal does not name the certificate that it replaces")
 		}
 	})
@@ -79,7 +80,8 @@ func TestPartitionCostsOneOrderPerSide(t *testing.T) {
 		w.advance(time.Hour)
 		w.locked(func() { w.partitioned = 0 })
 		w.advance(20 * time.Second)
-		if w.wantShared(); len(w.allAttempts()) != 3 {
+		w.wantShared()
+		if len(w.allAttempts()) != 3 {
 			w.t.Errorf("orders: %v", w.allAttempts())
 		}
 	})
@@ -195,11 +197,13 @@ func TestOldCertificateServesDuringCAChange(t *testing.T) {
 		w.advance(time.Minute)
 		old := w.running[1].Certificate(site)
 		w.settings.Directory = "https://other.test/dir"
-		if w.reload(1); !w.running[1].Certificate(site).Leaf.Equal(old.Leaf) {
+		w.reload(1)
+		if !w.running[1].Certificate(site).Leaf.Equal(old.Leaf) {
 			w.t.Error("the old certificate is no longer served")
 		}
 		w.advance(time.Minute)
-		if w.wantOrders(1, 1); w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allAttempts()[1].replaces {
+		w.wantOrders(1, 1)
+		if w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allAttempts()[1].replaces {
 			w.t.Error("the old certificate is still served, or the new CA was asked to replace it")
 		}
 	})

@@ -107,7 +107,8 @@ func (m *Manager) dueNames() (due []string) {
 	now, paused := time.Now(), m.pausedUntil()
 	for _, name := range m.settings.Load().Names {
 		r := m.records[name]
-		if m.serve(name, r); now.Before(later(m.nextAttemptTime(r), paused)) {
+		m.serve(name, r)
+		if now.Before(later(m.nextAttemptTime(r), paused)) {
 			r.dueSince = time.Time{}
 		} else {
 			due = append(due, name)
@@ -157,7 +158,8 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 		return nil
 	}
 	t := r.attempts.rebase(now, now)
-	if t.Failures, t.MustWait = t.Failures+1, t.Order == nil; t.Order == nil {
+	t.Failures, t.MustWait = t.Failures+1, t.Order == nil
+	if t.Order == nil {
 		t.Orders = append(t.Orders, now)
 	}
 	return m.announceOrder(name, r, t)
@@ -260,7 +262,8 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 	var cert *certificate
 	if failed == nil {
 		var err error
-		if cert, err = (pemBundle{text, c.settings.Node, c.settings.Directory}).parse(c.name); err != nil {
+		cert, err = (pemBundle{text, c.settings.Node, c.settings.Directory}).parse(c.name)
+		if err != nil {
 			failed = &orderFailure{
 				cause:  "the issued certificate is unusable: " + err.Error(),
 				remedy: "contact the CA's operator", ordered: true, retryAfter: duplicateCertInterval,

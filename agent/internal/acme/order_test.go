@@ -42,7 +42,8 @@ func TestOrderContinuesPromptlyAfterChange(t *testing.T) {
 		for _, fails := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " ", fails), func(t *testing.T) {
 				runSimCluster(t, func(w *simCluster) {
-					if w.orderTime = 30 * time.Second; fails {
+					w.orderTime = 30 * time.Second
+					if fails {
 						w.orderTime, w.fault = time.Second, failDownload
 					}
 					w.start(1)
@@ -74,7 +75,8 @@ func TestContinuedOrderHonorsRetryAfter(t *testing.T) {
 		w.start(1)
 		w.advance(time.Minute)
 		configChanges["restart"](w)
-		if w.advance(58 * time.Minute); w.running[1].Certificate(site) != nil {
+		w.advance(58 * time.Minute)
+		if w.running[1].Certificate(site) != nil {
 			w.t.Error("the order was continued too early")
 		}
 		w.advance(3 * time.Minute)

@@ -92,7 +92,8 @@ func TestOrdersAtPebble(t *testing.T) {
 	var limited atomic.Bool
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isOrder(r) {
-			if orders.Add(1); limited.Load() {
+			orders.Add(1)
+			if limited.Load() {
 				w.Header().Set("Content-Type", "application/problem+json")
 				w.Header().Set("Retry-After", "7200")
 				w.WriteHeader(http.StatusTooManyRequests)

@@ -75,7 +75,8 @@ func (m *Manager) pauseAfter(name string, f *orderFailure) time.Duration {
 	case limitOnAll:
 		return min(max(f.retryAfter, minPause), maxPause)
 	case limitUnknown:
-		if m.limitedNames[name] = true; len(m.limitedNames) >= unknownLimitsPerPause {
+		m.limitedNames[name] = true
+		if len(m.limitedNames) >= unknownLimitsPerPause {
 			clear(m.limitedNames)
 			return min(max(f.retryAfter, minPause), maxUnknownPause)
 		}

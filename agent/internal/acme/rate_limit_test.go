@@ -123,7 +123,8 @@ func TestLimitOnOtherNamesDoesNotBlockRenewal(t *testing.T) {
 				if left := time.Until(w.running[1].Certificate(site).Leaf.NotAfter); left < 80*day || len(w.allAttempts()) != wantOrders {
 					w.t.Errorf("the certificate expires in %v after the orders %v", left, w.allAttempts())
 				}
-				if w.advance(2 * maxUnknownPause); len(w.allAttempts()) != 8 {
+				w.advance(2 * maxUnknownPause)
+				if len(w.allAttempts()) != 8 {
 					w.t.Errorf("want one order for each name, got %v", w.allAttempts())
 				}
 			})

@@ -86,7 +86,8 @@ func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 			f = &peer{node: n}
 			f.ctx, f.cancel = context.WithCancel(ctx)
 		}
-		if live[n.ID] = f; f.syncing || time.Now().Before(f.nextSync) {
+		live[n.ID] = f
+		if f.syncing || time.Now().Before(f.nextSync) {
 			continue
 		}
 		f.syncing = true
@@ -94,7 +95,8 @@ func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 			m.syncPeer(f)
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			if f.syncing = false; f.nextSync.IsZero() {
+			f.syncing = false
+			if f.nextSync.IsZero() {
 				m.scheduleSync(f)
 			}
 		})
@@ -141,7 +143,8 @@ func (m *Manager) syncPeer(f *peer) {
 	if f.err == nil {
 		f.failingSince = time.Now()
 	}
-	if f.err = err; err != nil {
+	f.err = err
+	if err != nil {
 		f.nextSync = time.Now().Add(min(max(time.Since(f.failingSince)/2, time.Second/4), time.Minute))
 		return
 	}
@@ -197,7 +200,8 @@ func (m *Manager) exportRecords(theirs syncList) syncList {
 	errorBudget := maxSyncErrorBytes
 	for name, r := range m.records {
 		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch), ReceiveOnly: !m.settings.Load().canOrder(name)}, r.cert
-		if errorBudget -= len(e.Attempts.LastError); errorBudget < 0 {
+		errorBudget -= len(e.Attempts.LastError)
+		if errorBudget < 0 {
 			e.Attempts.LastError = truncate(e.Attempts.LastError)
 		}
 		if c == nil && r.fallback != nil && !r.fallback.isFile() {
@@ -230,7 +234,8 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 		if e.Version.Directory != directory {
 			// A certificate from another CA, such as a staging one, never replaces a local one.
 			if e.Certificate != nil && r.current() == nil {
-				if r.fallback = m.parseReceived(name, e); r.fallback != nil {
+				r.fallback = m.parseReceived(name, e)
+				if r.fallback != nil {
 					m.save(name, r)
 					m.serve(name, r)
 				}

@@ -83,7 +83,8 @@ func (m *Manager) load(name, directory string, findFile func(name string) *certi
 	r := &record{cert: ownCert, attempts: own.currentAttempts()}
 	r.retryNow = r.attempts.hasOrder() && r.attempts.By == m.cfg.Self.String()
 	if r.needsFallback() {
-		if r.fallback = findFile(name); r.fallback == nil && lastCert != nil && lastCert.Directory != directory {
+		r.fallback = findFile(name)
+		if r.fallback == nil && lastCert != nil && lastCert.Directory != directory {
 			r.fallback = lastCert
 		}
 		if r.fallback == nil && !m.settings.Load().covered[name] {
@@ -113,7 +114,8 @@ func (m *Manager) readRecord(file, name string) (k storedRecord, c *certificate)
 }
 
 func parseStoredRecord(text []byte, name string) (k storedRecord, c *certificate, err error) {
-	if err = json.Unmarshal(text, &k); err == nil && k.Certificate != nil {
+	err = json.Unmarshal(text, &k)
+	if err == nil && k.Certificate != nil {
 		c, err = k.Certificate.parse(name)
 	}
 	return k, c, err
@@ -160,7 +162,8 @@ func (m *Manager) queueAll() {
 		m.queueTXTRecords()
 	}
 	for name, r := range m.records {
-		if m.queueRecord(name, r); r.cert != nil {
+		m.queueRecord(name, r)
+		if r.cert != nil {
 			m.queueCertificate(name, r.cert)
 		}
 	}
@@ -215,7 +218,8 @@ func (m *Manager) SaveAll() {
 // loadLocalSecret loads or creates the secret to use if none is configured. m.mu must be held.
 func (m *Manager) loadLocalSecret() []byte {
 	if m.localSecret == nil {
-		if m.localSecret, _ = m.read(secretFile); len(m.localSecret) < 32 {
+		m.localSecret, _ = m.read(secretFile)
+		if len(m.localSecret) < 32 {
 			m.localSecret = []byte(rand.Text() + rand.Text())
 			m.unsaved[secretFile] = m.localSecret
 		}

@@ -70,7 +70,8 @@ func (e *Engine) Done(ended []athena.Ended) error {
 	members := make([][]*node.Member, len(ended))
 	for i := range ended {
 		var err error
-		if members[i], err = e.membersByName(snap, &ended[i]); err != nil {
+		members[i], err = e.membersByName(snap, &ended[i])
+		if err != nil {
 			return err
 		}
 	}

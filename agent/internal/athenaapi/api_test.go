@@ -103,7 +103,8 @@ func TestAssignmentsDropIdleMembers(t *testing.T) {
 	for range 1000 {
 		a.add(&node.Live{}, time.Second, now)
 	}
-	if a.expire(now.Add(time.Hour)); len(a.byMember) != 0 {
+	a.expire(now.Add(time.Hour))
+	if len(a.byMember) != 0 {
 		t.Errorf("%d members remain, want 0", len(a.byMember))
 	}
 }
@@ -211,7 +212,8 @@ func TestAthenaBoundsConnections(t *testing.T) {
 		s.trackConn(nil, http.StateClosed)
 	}
 	next := &closedConn{}
-	if s.trackConn(next, http.StateNew); next.closed {
+	s.trackConn(next, http.StateNew)
+	if next.closed {
 		t.Error("a connection was closed although the count is below the limit again")
 	}
 }

@@ -108,7 +108,8 @@ func (a *assignments) release(l *node.Live, v *memberAssignments, n int) {
 	for range n {
 		l.End()
 	}
-	if v.open -= n; v.open == 0 {
+	v.open -= n
+	if v.open == 0 {
 		delete(a.byMember, l) // the member may have left
 	}
 }

@@ -91,7 +91,8 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 			c.Forward = to.URL.String()
 			return c, nil
 		}
-		if f = snap.Farm(to.Farm); f == nil {
+		f = snap.Farm(to.Farm)
+		if f == nil {
 			return c, nil
 		}
 	}

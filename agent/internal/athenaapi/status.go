@@ -154,7 +154,8 @@ func combineStandings(p *node.Physical, members []*node.Member) node.Standing {
 	if slices.ContainsFunc(members, func(m *node.Member) bool { return !m.Physical.Standing.Down && !dnsmembers.IsMissing(m) }) {
 		return s
 	}
-	if s.Down = true; !s.Off && !s.Drain {
+	s.Down = true
+	if !s.Off && !s.Drain {
 		first := &members[0].Physical.Standing
 		s.Why, s.Since, s.NoAnswer = first.Why, first.Since, first.NoAnswer
 	}

@@ -70,12 +70,14 @@ func TestSetAgreesWithList(t *testing.T) {
 	for range 1000 {
 		now = now.Add(time.Second)
 		c := Change{netip.PrefixFrom(address(), 22+r.IntN(11)).Masked(), r.IntN(3) > 0, now.Add(time.Minute)}
-		if delete(list, c.Network); c.IsSet {
+		delete(list, c.Network)
+		if c.IsSet {
 			list[c.Network] = c.Expires
 		}
 		before := set
 		covering, _ := before.Find(c.Network.Addr(), now)
-		if set = set.With([]Change{c}); r.IntN(20) == 0 {
+		set = set.With([]Change{c})
+		if r.IntN(20) == 0 {
 			set = set.WithoutExpired(now)
 		}
 		if p, _ := before.Find(c.Network.Addr(), now); p != covering {

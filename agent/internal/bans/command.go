@@ -90,7 +90,8 @@ func (b *List) Execute(ctx context.Context, c Command) (report Report, err error
 			return report, err
 		}
 		report.Changed = report.Changed || changed
-		if report.IsBatched = round == 0 && !report.IsLocal && b.sender.queueInBurst(key); report.IsBatched {
+		report.IsBatched = round == 0 && !report.IsLocal && b.sender.queueInBurst(key)
+		if report.IsBatched {
 			break
 		}
 		peers, isOutdated = b.sender.send(ctx, []string{key})

@@ -189,7 +189,8 @@ func (b *List) applyChanges(table *replicated.Table, changed []replicated.Entry)
 
 // publish makes requests use set. publishMu must be held.
 func (b *List) publish(set *Set) {
-	if b.set.Store(set); set.Len() == 0 {
+	b.set.Store(set)
+	if set.Len() == 0 {
 		b.opt.Enforce(nil)
 		return
 	}
@@ -261,7 +262,8 @@ func (b *List) saveTables() {
 // AddStatus reports the number of bans. Addresses and reasons are omitted, because scripts of the
 // site can read the status page.
 func (b *List) AddStatus(info *status.Info, now time.Time) {
-	if info.Bans = b.set.Load().Len(); info.Bans >= maxBans {
+	info.Bans = b.set.Load().Len()
+	if info.Bans >= maxBans {
 		info.Findings = append(info.Findings, component.NewFinding(finding.Ban,
 			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy, time.Time{}))
 	}

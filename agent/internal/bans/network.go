@@ -27,7 +27,8 @@ var (
 // normalize returns the IPv4 address in an IPv4-mapped or NAT64 address, and removes any zone.
 func normalize(addr netip.Addr) netip.Addr {
 	addr = addr.Unmap().WithZone("")
-	if b := addr.As16(); nat64.Contains(addr) {
+	b := addr.As16()
+	if nat64.Contains(addr) {
 		return netip.AddrFrom4([4]byte(b[12:]))
 	}
 	return addr

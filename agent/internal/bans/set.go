@@ -66,7 +66,8 @@ func (s *Set) With(changes []Change) *Set {
 			maps.Copy(next.shards[i], s.shards[i])
 		}
 		before := len(next.shards[i])
-		if delete(next.shards[i], c.Network); c.IsSet {
+		delete(next.shards[i], c.Network)
+		if c.IsSet {
 			next.shards[i][c.Network] = c.Expires
 		}
 		*count += int32(len(next.shards[i]) - before)

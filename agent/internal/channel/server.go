@@ -61,7 +61,8 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 	if err != nil {
 		result, response = resultRejected, []byte(err.Error())
 	}
-	if body, err = Seal(key, append([]byte{result}, response...), ResponseContext(sealed)); err != nil {
+	body, err = Seal(key, append([]byte{result}, response...), ResponseContext(sealed))
+	if err != nil {
 		return nil, http.StatusInternalServerError
 	}
 	return body, http.StatusOK

@@ -42,7 +42,8 @@ func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 	roots := x509.NewCertPool()
 	trust := func(p *lab.KeyPair) *lab.KeyPair { roots.AddCert(p.Leaf); return p }
 	issue := func(name string, c x509.Certificate, issuer *lab.KeyPair) *lab.KeyPair {
-		if c.Subject = (pkix.Name{CommonName: name}); c.NotAfter.IsZero() {
+		c.Subject = (pkix.Name{CommonName: name})
+		if c.NotAfter.IsZero() {
 			c.NotAfter = time.Now().Add(time.Hour)
 		}
 		return lab.IssueCertificate(&c, nil, issuer)

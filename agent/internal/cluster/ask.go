@@ -82,7 +82,8 @@ func askPeer[Out, In any](ctx context.Context, c *channel.Channel, n *node.Node,
 	}
 	for tries := 1; ; tries++ {
 		var answer Out // a failed call may fill it in part
-		if err = c.Call(ctx, n, q.Type, q.Body, &answer); err == nil {
+		err = c.Call(ctx, n, q.Type, q.Body, &answer)
+		if err == nil {
 			return answer, nil
 		}
 		isFinal := !q.Retry || errors.Is(err, ErrNoKeys) || errors.Is(err, ErrTooOld)

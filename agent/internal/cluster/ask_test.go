@@ -57,7 +57,8 @@ func TestAskClassifiesAndBoundsFailures(t *testing.T) {
 				Addr: netip.MustParseAddrPort("127.0.0.1:1"), State: c.state, Heard: began.Add(-c.age), Interval: time.Second,
 			}}, maxConcurrentCalls+1)
 			for r := range Ask[int](t.Context(), peers, to, Question[int]{Timeout: c.timeout, Retry: c.retry}) {
-				if count++; !errors.Is(r.Err, c.want) {
+				count++
+				if !errors.Is(r.Err, c.want) {
 					t.Errorf("%s: got %v, want %v", name, r.Err, c.want)
 				}
 			}

@@ -143,7 +143,8 @@ func (t *SharedTable) syncWithAnyPeer(ctx context.Context) (peer node.ID, more b
 				}
 			})
 		}
-		if wg.Wait(); isDone || !component.Sleep(ctx, RetryInterval) {
+		wg.Wait()
+		if isDone || !component.Sleep(ctx, RetryInterval) {
 			break
 		}
 	}

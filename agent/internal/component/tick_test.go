@@ -15,7 +15,8 @@ func TestTicksCoincide(t *testing.T) {
 			{250 * time.Millisecond, 500 * time.Millisecond},
 			{time.Second, time.Second},
 		} {
-			if Tick(t.Context(), step.period); time.Since(start) != step.want {
+			Tick(t.Context(), step.period)
+			if time.Since(start) != step.want {
 				t.Errorf("Tick(%v) returned at %v, want %v", step.period, time.Since(start), step.want)
 			}
 		}

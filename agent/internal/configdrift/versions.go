@@ -20,7 +20,8 @@ func VersionFindings(s *node.Snapshot, now time.Time) []status.Finding {
 			continue
 		}
 		v := cmp.Or(n.Release, "an unknown version")
-		if hosts[v] = append(hosts[v], n.Name); len(hosts[v]) > len(hosts[commonest]) {
+		hosts[v] = append(hosts[v], n.Name)
+		if len(hosts[v]) > len(hosts[commonest]) {
 			commonest = v
 		}
 	}

@@ -124,7 +124,8 @@ func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 	}
 	for _, farm := range farms {
 		if i := slices.IndexFunc(n.Services, func(s node.Service) bool { return s.Farm == farm }); i >= 0 {
-			if p.Farms = append(p.Farms, farm); !n.Services[i].Ready {
+			p.Farms = append(p.Farms, farm)
+			if !n.Services[i].Ready {
 				p.Unhealthy = append(p.Unhealthy, farm)
 			}
 		}

@@ -160,7 +160,8 @@ func TestReplaceAddressesInKnot(t *testing.T) {
 	v6 := []netip.Addr{netip.MustParseAddr("2001:db8::1")}
 	set = newSet("all", "www", v6[0])
 	err := errors.Join(set.CheckCredentials(ctx, Answer{}), set.Replace(ctx, Change{New: v6, Own: v6, TTL: time.Minute}))
-	if current, _ = set.Read(ctx); err != nil || !slices.Equal(current.Addrs, v6) {
+	current, _ = set.Read(ctx)
+	if err != nil || !slices.Equal(current.Addrs, v6) {
 		t.Errorf("the first AAAA record: %v, %v", current.Addrs, err)
 	}
 }

@@ -28,7 +28,8 @@ func (c *mockCloudflare) applyBatch(body io.Reader) (code int) {
 		if i < 0 {
 			return 81044
 		}
-		if records[i] = r; n < len(batch.Deletes) {
+		records[i] = r
+		if n < len(batch.Deletes) {
 			records = slices.Delete(records, i, i+1)
 		}
 	}

@@ -41,7 +41,8 @@ func TestHookArguments(t *testing.T) {
 func TestHookOutputIsNotReported(t *testing.T) {
 	s, _ := newHook(t, "echo hunter2; echo hunter2 >&2; exit 3")
 	err := s.Add(t.Context(), testRecord)
-	if wantError(t, err, "exit status 3", "acme.dns.hook"); strings.Contains(fmt.Sprintf("%#v", err), "hunter2") {
+	wantError(t, err, "exit status 3", "acme.dns.hook")
+	if strings.Contains(fmt.Sprintf("%#v", err), "hunter2") {
 		t.Errorf("the error has the hook's output: %v", err)
 	}
 }

@@ -62,7 +62,8 @@ func TestOnlyFirstOrderWaitsForDeadServer(t *testing.T) {
 
 	queries.Store(0)
 	s.PropagationTimeout = time.Minute
-	if must(t, waitForRecord(t.Context(), s)); queries.Load() > 1 {
+	must(t, waitForRecord(t.Context(), s))
+	if queries.Load() > 1 {
 		t.Errorf("the second order sent %d queries to the dead server, want one", queries.Load())
 	}
 
@@ -84,7 +85,8 @@ func TestWaitReturnsServedTTL(t *testing.T) {
 	want := func(when string, want time.Duration) {
 		t.Helper()
 		ttl, err := s.Wait(t.Context(), testRecord)
-		if ttl = s.ConfirmTTL(t.Context(), testRecord, ttl); ttl != want || err != nil {
+		ttl = s.ConfirmTTL(t.Context(), testRecord, ttl)
+		if ttl != want || err != nil {
 			t.Errorf("%s: got %v, %v; want %v", when, ttl, err, want)
 		}
 	}

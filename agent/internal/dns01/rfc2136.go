@@ -35,7 +35,8 @@ func (p *rfc2136) remove(ctx context.Context, r Record) error {
 // remaining records, which updates their TTL.
 func (p *rfc2136) replaceAddresses(ctx context.Context, c Change) error {
 	req := new(dns.Msg).SetUpdate(c.zone)
-	if req.Used(c.newRecords(c.Old...)); len(c.Old) == 0 {
+	req.Used(c.newRecords(c.Old...))
+	if len(c.Old) == 0 {
 		req.RRsetNotUsed(c.newRecords(c.New[0]))
 	}
 	req.Insert(c.newRecords(c.Own...))

@@ -153,12 +153,14 @@ func TestWaitWithUnresponsiveServers(t *testing.T) {
 
 	s.PropagationTimeout, s.PropagationDelay = 0, 20*time.Millisecond
 	start := time.Now()
-	if must(t, waitForRecord(t.Context(), s)); time.Since(start) < s.PropagationDelay {
+	must(t, waitForRecord(t.Context(), s))
+	if time.Since(start) < s.PropagationDelay {
 		t.Error("Wait returned before the delay")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if s.PropagationDelay = time.Hour; !errors.Is(waitForRecord(ctx, s), context.Canceled) {
+	s.PropagationDelay = time.Hour
+	if !errors.Is(waitForRecord(ctx, s), context.Canceled) {
 		t.Error("Wait ignored the cancellation")
 	}
 }

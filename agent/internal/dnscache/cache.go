@@ -282,7 +282,8 @@ func (n *entry) isFailing() bool { return n.err != nil && !isNotFound(n.err) }
 func (n *entry) setAddrs(addrs []netip.Addr, now time.Time) {
 	n.addrs = make([]netip.Addr, 0, min(len(addrs), maxAddrsPerName))
 	for _, a := range addrs {
-		if a = a.Unmap(); !slices.Contains(n.addrs, a) && len(n.addrs) < maxAddrsPerName {
+		a = a.Unmap()
+		if !slices.Contains(n.addrs, a) && len(n.addrs) < maxAddrsPerName {
 			n.addrs = append(n.addrs, a)
 			n.addrStates[a] = addrState{lastSeen: now, lastFailed: n.addrStates[a].lastFailed}
 		}

@@ -293,7 +293,8 @@ func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
 		old := netip.MustParseAddr("::ffff:10.0.0.1")
 		for i := range 60 { // each response has a different subset of the addresses
 			w.change(func() { w.addrs = []string{fmt.Sprintf("10.0.0.%d", 1+i%2)} })
-			if time.Sleep(time.Second); !w.Leads("app.test:80", old) {
+			time.Sleep(time.Second)
+			if !w.Leads("app.test:80", old) {
 				t.Fatalf("connections are no longer reused after %d s", i)
 			}
 		}
@@ -415,7 +416,8 @@ func TestNamesAreBounded(t *testing.T) {
 		}
 		w.mu.Unlock()
 		synctest.Wait()
-		if w.wantDial("10.0", 0); len(w.entries["app.test"].addrs) != maxAddrsPerName {
+		w.wantDial("10.0", 0)
+		if len(w.entries["app.test"].addrs) != maxAddrsPerName {
 			t.Errorf("%d addresses", len(w.entries["app.test"].addrs))
 		}
 	}, "10.0.0.1")

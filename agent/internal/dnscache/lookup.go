@@ -89,7 +89,8 @@ func (c *Cache) queryAddrs(ctx context.Context, name string, known []netip.Addr)
 	v4, err4 := c.queryFamily(ctx, "ip4", name)
 	limit := time.AfterFunc(maxIPv6Delay, cancel)
 	defer limit.Stop()
-	if <-done; errors.Is(err6, context.Canceled) {
+	<-done
+	if errors.Is(err6, context.Canceled) {
 		err6 = &net.DNSError{Err: "no response to the AAAA query", Name: name, IsTimeout: true}
 	}
 	r := lookupResult{name: name, err: cmp.Or(err4, err6)}

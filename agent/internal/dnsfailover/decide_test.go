@@ -207,7 +207,8 @@ func TestCertificatesComeFirst(t *testing.T) {
 
 		a.LacksCertificate, b.LacksCertificate, c.LacksCertificate = true, true, true
 		w.setZone()
-		if w.wait(time.Minute); len(w.zone(0)) != 1 {
+		w.wait(time.Minute)
+		if len(w.zone(0)) != 1 {
 			t.Errorf("a new name has %v, want one address for the CA", w.zone(0))
 		}
 	})

@@ -33,7 +33,8 @@ func TestRandomFaults(t *testing.T) {
 					h.start()
 					w.wait(randomDuration(r, 6*time.Second))
 				}
-				if runRoutineOperations(w, r); w.writes > 0 {
+				runRoutineOperations(w, r)
+				if w.writes > 0 {
 					t.Fatalf("routine operations caused %d writes", w.writes)
 				}
 				runFaults(w, r)
@@ -79,7 +80,8 @@ func runFaults(w *world, r *rand.Rand) {
 		h, on := w.hosts[r.IntN(len(w.hosts))], r.IntN(3) == 0
 		switch r.IntN(10) {
 		case 0, 1:
-			if h.stop(); !on {
+			h.stop()
+			if !on {
 				h.start()
 			}
 		case 2, 3:
@@ -95,7 +97,8 @@ func runFaults(w *world, r *rand.Rand) {
 		case 8:
 			h.cannotRead = on
 		case 9:
-			if w.providerErr = nil; on {
+			w.providerErr = nil
+			if on {
 				w.providerErr = errors.New("status 500")
 			}
 		}
@@ -117,7 +120,8 @@ func checkSettles(w *world, r *rand.Rand) {
 		}
 	}
 	first := w.hosts[0]
-	if first.Drained = false; first.keeper == nil {
+	first.Drained = false
+	if first.keeper == nil {
 		first.start()
 	}
 	w.wait(20 * time.Minute)

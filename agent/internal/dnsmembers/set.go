@@ -71,7 +71,8 @@ func (s *Set) SetAddrs(addrs []netip.Addr, port string, now time.Time) {
 		next[i].Addr = net.JoinHostPort(a.String(), port)
 	}
 	if !isDualStack(addrs) {
-		if next = s.appendMissing(next, now); len(next) > 1 {
+		next = s.appendMissing(next, now)
+		if len(next) > 1 {
 			s.replace(next)
 			return
 		}
@@ -217,7 +218,8 @@ func (s *Set) inUse() (used []*Replica) {
 // operator gave takes precedence.
 func applyFailure(s *node.Standing, reason string, since time.Time) bool {
 	isExplicit := s.Off || s.Drain || s.Down
-	if s.Down = true; !isExplicit {
+	s.Down = true
+	if !isExplicit {
 		s.Why, s.Since = reason, since
 	}
 	return !isExplicit

@@ -61,7 +61,8 @@ func Parse(text []byte) (c Contents, err error) {
 	byID := map[uint64]status.Event{}
 	number, damaged, firstDamaged := 0, 0, 0
 	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\ufeff"))) {
-		if number++; len(bytes.TrimSpace(line)) == 0 {
+		number++
+		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
 		if e, ok := parseEvent(line); ok {

@@ -67,7 +67,8 @@ func (l *Logger) Record(e status.Event, hasOwnLine bool) {
 	if slices.Contains(outageStates, e.State) {
 		lines = &l.errorLines
 	}
-	if *lines++; *lines > maxLogLines {
+	*lines++
+	if *lines > maxLogLines {
 		l.suppressed++
 		return
 	}

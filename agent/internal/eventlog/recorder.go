@@ -109,7 +109,8 @@ func (r *Recorder) loadEarlierEvents() Contents {
 		lastID = earlier.Events[n-1].ID
 	}
 	for _, e := range slices.Backward(v.Events) {
-		if e.ID += lastID; e.Until.IsZero() {
+		e.ID += lastID
+		if e.Until.IsZero() {
 			e.Until, e.EndUnknown = v.Now, true
 		}
 		r.store.Put(withoutQueries(e))

@@ -154,7 +154,8 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 // management server, so it gets HTTP/1.1 in place of h2c, and Dialer sends it no PROXY header.
 func withCheckPort(server *url.URL, port int) *url.URL {
 	u := *server
-	if u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port)); port == 0 || u.Host == node.HostPort(server) {
+	u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port))
+	if port == 0 || u.Host == node.HostPort(server) {
 		return server
 	}
 	if u.Scheme == "h2c" {

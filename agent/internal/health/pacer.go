@@ -64,13 +64,16 @@ func (p *checkPacer) run(ctx context.Context, cfg config.Check, urgent bool, che
 	defer func() { p.updateSpeed(fast, false) }()
 	for ctx.Err() == nil {
 		recovered, wasDown := p.nextRecovery(), down
-		if down = check(); !down {
-			if recovered, extraChecks = nil, 0; wasDown && ctx.Err() == nil {
+		down = check()
+		if !down {
+			recovered, extraChecks = nil, 0
+			if wasDown && ctx.Err() == nil {
 				p.endOutage()
 			}
 		}
 		var soon <-chan time.Time
-		if fast = p.updateSpeed(fast, down); fast || extraChecks > 0 {
+		fast = p.updateSpeed(fast, down)
+		if fast || extraChecks > 0 {
 			soon = time.After(sampler.SoonAgain)
 			extraChecks = max(extraChecks-1, 0)
 		}

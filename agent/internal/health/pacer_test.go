@@ -30,7 +30,8 @@ func startPacedFarm(t *testing.T, size int) *pacedFarm {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				f.checks[i]++
-				if f.passes[i]++; !f.working[i] {
+				f.passes[i]++
+				if !f.working[i] {
 					f.passes[i] = 0
 				}
 				return f.passes[i] < 2
@@ -44,7 +45,8 @@ func (f *pacedFarm) count() (checks, up int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, n := range f.passes {
-		if checks += f.checks[i]; n >= 2 {
+		checks += f.checks[i]
+		if n >= 2 {
 			up++
 		}
 	}

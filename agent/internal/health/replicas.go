@@ -128,7 +128,8 @@ func (cs *Checker) refreshName(m *monitoredMember) (pending bool) {
 	now := time.Now()
 	changed := m.replicas.Expire(now, func(addr string) bool { return cs.isUnreachable(m, addr) })
 	if answer.Version != 0 && (changed || answer.Version != m.version) {
-		if m.version, changed = answer.Version, true; isSRV {
+		m.version, changed = answer.Version, true
+		if isSRV {
 			m.replicas.SetServices(answer.Services, now)
 		} else {
 			m.replicas.SetAddrs(answer.Addrs, m.url.Port(), now)
@@ -245,7 +246,8 @@ func (cs *Checker) TakeOver(e *upgrade.Handover) { e.Get("replicas", &cs.inherit
 func (cs *Checker) restoreReplicas() {
 	for _, saved := range cs.inherited {
 		if m := cs.members[physicalID{saved.Farm, saved.Name}]; m != nil && m.key.url == saved.URL {
-			if m.replicas = saved.Set; !m.isChecked() {
+			m.replicas = saved.Set
+			if !m.isChecked() {
 				m.replicas.ForgetResults()
 			}
 		}

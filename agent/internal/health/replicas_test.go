@@ -237,7 +237,8 @@ func TestSRVBackupWithoutCheck(t *testing.T) {
 	m.replicas.ForgetResults()
 	m.replicas.SetServices([]net.SRV{*primary}, time.Now())
 	m.replicas.Report("127.0.0.2:"+port, "refused", time.Now())
-	if f.checker.syncChecks(m); len(m.checks) > 0 {
+	f.checker.syncChecks(m)
+	if len(m.checks) > 0 {
 		t.Errorf("%d checks still run", len(m.checks))
 	}
 	f.checker.mu.Unlock()
@@ -255,7 +256,8 @@ func TestRotatingAddressesReuseNumbers(t *testing.T) {
 			for _, m := range f.farm().Candidates {
 				numbers = append(numbers, m.Replica().Number)
 			}
-			if slices.Sort(numbers); !slices.Equal(numbers, []int{0, 1, 2, 3}) {
+			slices.Sort(numbers)
+			if !slices.Equal(numbers, []int{0, 1, 2, 3}) {
 				t.Fatalf("the numbers are %v", numbers)
 			}
 		}

@@ -125,13 +125,15 @@ func (checks trialChecks) run(ctx context.Context) string {
 		if origin, err := newOrigin(); err == nil { // Prepare reports an error
 			probes.Go(func() {
 				origin.Probe(ctx)
-				if _, reasons[i] = origin.Ready(); reasons[i] == "" {
+				_, reasons[i] = origin.Ready()
+				if reasons[i] == "" {
 					cancel()
 				}
 			})
 		}
 	}
-	if probes.Wait(); slices.Contains(reasons, "") {
+	probes.Wait()
+	if slices.Contains(reasons, "") {
 		return ""
 	}
 	return reasons[0]

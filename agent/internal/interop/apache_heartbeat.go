@@ -101,7 +101,8 @@ func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
 		return t, nil
 	}
 	if h.Sends() {
-		if l.Send, err = open(h.Send, "send"); err != nil {
+		l.Send, err = open(h.Send, "send")
+		if err != nil {
 			return heartbeat.Links{}, err
 		}
 	}
@@ -112,7 +113,8 @@ func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
 		l.Listen = l.Send
 		return l, nil
 	}
-	if l.Listen, err = open(h.Listen, "listen"); err != nil {
+	l.Listen, err = open(h.Listen, "listen")
+	if err != nil {
 		l.Close()
 		return heartbeat.Links{}, err
 	}

@@ -87,7 +87,8 @@ func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	if l.TLS() {
 		s.certs.strictSNI.Store(l.StrictSNI)
 	}
-	if _, isUnix := l.UnixPath(); len(l.ProxyProtocol) > 0 {
+	_, isUnix := l.UnixPath()
+	if len(l.ProxyProtocol) > 0 {
 		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || component.ContainsAddr(l.ProxyProtocol, addr) }
 	}
 	return cfg

@@ -98,7 +98,8 @@ func TestUnixSocketFiles(t *testing.T) {
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false) // as if the process were killed
 	ln.Close()
-	if ln, err = open(); err != nil {
+	ln, err = open()
+	if err != nil {
 		t.Fatalf("stale socket: got %v, want no error", err)
 	}
 	ln.Close()

@@ -98,7 +98,8 @@ var errNoFreeSocket = errors.New("all sockets belong to old processes that still
 // claim chooses a socket for this process, unless it has one, and steers new connections to it.
 func (g *udpGroup) claim() error {
 	if g.own < 0 {
-		if g.own = slices.Index(g.readers, 0); g.own < 0 {
+		g.own = slices.Index(g.readers, 0)
+		if g.own < 0 {
 			return errNoFreeSocket
 		}
 	}

@@ -22,7 +22,8 @@ func openTestGroup(t *testing.T) (g *udpGroup, address string) {
 	err := error(syscall.EADDRINUSE)
 	for try := 0; try < 10 && errors.Is(err, syscall.EADDRINUSE); try++ {
 		var free net.PacketConn
-		if free, err = net.ListenPacket("udp", "127.0.0.1:0"); err == nil {
+		free, err = net.ListenPacket("udp", "127.0.0.1:0")
+		if err == nil {
 			address = free.LocalAddr().String()
 			_ = free.Close()
 			g, err = openUDPGroup(address)

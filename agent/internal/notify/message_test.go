@@ -43,7 +43,8 @@ func TestLongestMessageFitsDiscord(t *testing.T) {
 		first := status.Cause{Level: status.LevelErrors, Text: long[:size], Alert: status.AlertOutage}
 		next := status.Cause{Text: long, What: long, Alert: status.AlertFarm, Diagnosis: "host", Explanation: long, Remedy: long}
 		for _, m := range []Message{describeAll(first, next, next), describeAll(next, next)} {
-			if m = prepare(m); utf8.RuneCountInString(m.Title+"\n"+m.Body) > 2000 {
+			m = prepare(m)
+			if utf8.RuneCountInString(m.Title+"\n"+m.Body) > 2000 {
 				t.Fatalf("a message has %d and %d bytes", len(m.Title), len(m.Body))
 			}
 		}

@@ -63,7 +63,8 @@ func (r *Reach) Assume() { r.recordSuccess("") }
 func (r *Reach) recordSuccess(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.reachedAt = time.Now(); r.reached == "" {
+	r.reachedAt = time.Now()
+	if r.reached == "" {
 		r.reached = key // the fastest of its round
 	}
 }

@@ -25,7 +25,8 @@ func TestReachProbesFewMembersAndOnlyWhilePolled(t *testing.T) {
 		var cut atomic.Bool
 		r := NewReach(func() ([]*node.Member, bool) { return slices.Clone(members), false },
 			func(ctx context.Context, _ *node.Member) error {
-				if probes.Add(1); cut.Load() {
+				probes.Add(1)
+				if cut.Load() {
 					<-ctx.Done()
 				}
 				return ctx.Err()
@@ -42,7 +43,8 @@ func TestReachProbesFewMembersAndOnlyWhilePolled(t *testing.T) {
 				t.Errorf("reached: %v after %d probes, want %v after at most %d", got, probes.Load(), want, maxProbes)
 			}
 		}
-		if time.Sleep(time.Minute); r.Recent() || probes.Load() > 0 {
+		time.Sleep(time.Minute)
+		if r.Recent() || probes.Load() > 0 {
 			t.Errorf("%d probes without a poll", probes.Load())
 		}
 		poll(100*time.Millisecond, true, reachBatch)

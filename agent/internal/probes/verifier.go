@@ -78,7 +78,8 @@ func (v *Verifier) beginRound(s *node.Snapshot, now time.Time) (batch []*node.Me
 			case !isKnown && contact == node.ContactUnverified:
 				at = now.Add(verifyInterval)
 			}
-			if due[m.Key] = at; !at.After(now) {
+			due[m.Key] = at
+			if !at.After(now) {
 				batch = append(batch, m)
 			}
 		}

@@ -41,7 +41,8 @@ func TestVerifierFollowsIdleServers(t *testing.T) {
 			Probe: func(_ context.Context, m *node.Member) error {
 				mu.Lock()
 				defer mu.Unlock()
-				if probes[m.URL.Host]++; !isUp[m.URL.Host] {
+				probes[m.URL.Host]++
+				if !isUp[m.URL.Host] {
 					return errors.New("refused")
 				}
 				return nil

@@ -104,7 +104,8 @@ func collectReplies[Q, A any](
 	var replies []Reply[A]
 	for r := range cluster.Ask[A](ctx, opt.Peers, opt.Peers.Callable(), cluster.Question[Q]{Type: message, Body: q}) {
 		reply := Reply[A]{Answer: r.Answer, Received: time.Now(), IsFront: cluster.MayBeLoadBalancer(r.Node)}
-		if reply.Name = node.Printable(r.Node.Name); r.Err != nil {
+		reply.Name = node.Printable(r.Node.Name)
+		if r.Err != nil {
 			reply.Problem = describeCallError(r.Err)
 		}
 		replies = append(replies, reply)
@@ -112,7 +113,8 @@ func collectReplies[Q, A any](
 	if !opt.Announce {
 		answer, err := answerLocally(q)
 		own := Reply[A]{Answer: answer, Received: time.Now(), IsFront: true}
-		if own.Name = opt.Config().Node.Name; err != nil {
+		own.Name = opt.Config().Node.Name
+		if err != nil {
 			own.Problem = err.Error()
 		}
 		replies = append(replies, own)

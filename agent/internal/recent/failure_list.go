@@ -108,7 +108,8 @@ func (l *failureList) evict(now time.Duration) int {
 	if !g.hop {
 		l.lastLostEnd = max(l.lastLostEnd, l.slots[i].start+l.slots[i].took)
 	}
-	if g.oldest, g.size = l.slots[i].next, g.size-1; g.size == 0 {
+	g.oldest, g.size = l.slots[i].next, g.size-1
+	if g.size == 0 {
 		l.groups = slices.Delete(l.groups, victim, victim+1)
 	}
 	return i

@@ -131,7 +131,8 @@ func selectFailures(all []Failure, limit int) []Failure {
 		f := &all[i]
 		kind := failureKind{f.Status, f.Hop, f.GotCopy, f.Reason, f.Route, f.Farm, f.Member}
 		candidates[i] = candidate{f, 2 * seen[kind]}
-		if seen[kind]++; f.Class != classes[serverError].name && f.Class != classes[abandoned].name {
+		seen[kind]++
+		if f.Class != classes[serverError].name && f.Class != classes[abandoned].name {
 			candidates[i].rank++
 		}
 	}

@@ -28,7 +28,8 @@ func newOutcome(at time.Duration, target string) *proxy.Outcome {
 
 func failedOutcome(at time.Duration, id string, status int, reason string) *proxy.Outcome {
 	o := newOutcome(at, "/"+id+"?q=1")
-	if o.ID, o.Status, o.Reason = id, status, reason; reason != "" {
+	o.ID, o.Status, o.Reason = id, status, reason
+	if reason != "" {
 		o.Err = errors.New(reason + ": detail")
 	}
 	return o

@@ -51,7 +51,8 @@ func cutParameters(s string) string {
 		switch c := s[i]; {
 		case c > '?':
 		case c == '&' && !hasAmpersand: // one search covers all later ones
-			if hasAmpersand = true; strings.Contains(s[i:], "=") {
+			hasAmpersand = true
+			if strings.Contains(s[i:], "=") {
 				return s[:i] // a query that lacks its question mark
 			}
 		case c <= ' ', c == '?', c == '#', c == ';',

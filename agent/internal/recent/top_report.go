@@ -46,7 +46,8 @@ func (r *Row) add(o Row, seconds float64) {
 	r.Requests, r.Errors, r.ClientErrors = r.Requests+o.Requests, r.Errors+o.Errors, r.ClientErrors+o.ClientErrors
 	r.Abandoned += o.Abandoned
 	r.Rate, r.Max = r.Rate+float64(o.Requests)/max(seconds, 1), max(r.Max, o.Max)
-	if r.Timed += o.Timed; r.Timed > 0 {
+	r.Timed += o.Timed
+	if r.Timed > 0 {
 		r.Mean += (min(max(o.Mean, 0), o.Max) - r.Mean) * (float64(o.Timed) / float64(r.Timed))
 	}
 }
@@ -108,7 +109,8 @@ func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
 	}
 	for _, r := range replies {
 		a := r.Answer
-		if report.Hosts = append(report.Hosts, r.Host); a.Total.Requests > 0 {
+		report.Hosts = append(report.Hosts, r.Host)
+		if a.Total.Requests > 0 {
 			report.Seconds, report.Estimated = max(report.Seconds, a.Seconds), report.Estimated || a.Estimated
 			report.Total.add(a.Total, a.Seconds)
 			addRows(paths, a.Paths, a.Seconds)
@@ -151,7 +153,8 @@ func rankSlowest(paths map[string]Row, limit int) []Row {
 func rankRows(all map[string]Row, limit int, score func(Row) float64) []Row {
 	rows := []Row{}
 	for name, row := range all {
-		if row.Name = node.Printable(name); score(row) > 0 {
+		row.Name = node.Printable(name)
+		if score(row) > 0 {
 			rows = append(rows, row)
 		}
 	}

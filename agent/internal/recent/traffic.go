@@ -61,7 +61,8 @@ func (t *traffic) add(o *proxy.Outcome, c class, now time.Duration) {
 	}
 	weight := uint32(1)
 	if int64(now) < t.sampleUntil.Load() {
-		if weight = max(t.intervals[stratum].Load(), 1); !isSampled(now, weight) {
+		weight = max(t.intervals[stratum].Load(), 1)
+		if !isSampled(now, weight) {
 			return
 		}
 	}

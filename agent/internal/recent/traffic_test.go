@@ -171,7 +171,8 @@ func TestBusyFailingPathDoesNotHideARareOne(t *testing.T) {
 	r := NewRecorder(testStart)
 	for i := range 20000 {
 		o := newOutcome(time.Duration(i), fmt.Sprint("/api/v1/noisy/", i))
-		if o.Status = 500; i%4000 == 3999 {
+		o.Status = 500
+		if i%4000 == 3999 {
 			o.Target = "/api/v1/rare"
 		}
 		r.Record(o)

@@ -68,7 +68,8 @@ func (c *contents) differingRecords(theirs *[numBuckets]uint64, known []Record) 
 			if k := byKey[r.Key]; k != nil && k.Counter == r.Counter && k.Node == r.Node {
 				continue
 			}
-			if size += r.maxSize(); size > maxMessageSize {
+			size += r.maxSize()
+			if size > maxMessageSize {
 				return records, true
 			}
 			records = append(records, r)

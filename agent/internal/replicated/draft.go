@@ -70,7 +70,8 @@ func (d *draft) count(e Entry, sign int) {
 	hash := uint64(sign) * hashOf(e)
 	d.buckets[bucketOf(e.Key)] += hash
 	d.digest += hash
-	if d.size += sign; d.numSet >= 0 && e.IsSet(d.now) {
+	d.size += sign
+	if d.numSet >= 0 && e.IsSet(d.now) {
 		d.numSet += sign
 	}
 }
@@ -108,7 +109,8 @@ func (d *draft) trim(limit int) {
 		if e.IsSet(d.now) {
 			continue
 		}
-		if oldest = append(oldest, e); len(oldest) == 2*excess {
+		oldest = append(oldest, e)
+		if len(oldest) == 2*excess {
 			keepOldest()
 		}
 	}

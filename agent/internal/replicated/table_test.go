@@ -79,7 +79,8 @@ func (c *cluster) broadcast(from *host, note []byte) {
 
 func (c *cluster) call(from, to *host, m Message) (_ Message, err error) {
 	c.locked(func() {
-		if c.calls++; from.isOffline || to.isOffline || to.isUncallable {
+		c.calls++
+		if from.isOffline || to.isOffline || to.isUncallable {
 			err = errors.New("unreachable")
 		}
 	})
@@ -92,7 +93,8 @@ func (c *cluster) call(from, to *host, m Message) (_ Message, err error) {
 
 func (c *cluster) transmit(m Message) (received Message) {
 	text, err := json.Marshal(m)
-	if err = errors.Join(err, json.Unmarshal(text, &received)); err != nil {
+	err = errors.Join(err, json.Unmarshal(text, &received))
+	if err != nil {
 		c.t.Error(err)
 	}
 	c.locked(func() { c.callBytes += len(text) })
@@ -129,7 +131,8 @@ func TestChangeSpreadsDespiteLostNotes(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
 		time.Sleep(10 * time.Second)
 		c.locked(func() {
-			if c.lossPercent = 30; c.notes+c.calls > 0 {
+			c.lossPercent = 30
+			if c.notes+c.calls > 0 {
 				t.Errorf("empty tables sent %d notes and made %d calls", c.notes, c.calls)
 			}
 		})
@@ -222,7 +225,8 @@ func TestLargeTable(t *testing.T) {
 		}
 		c.locked(func() { c.callBytes = 0 })
 		c.set(0, "a", 0)
-		if c.wantAfter(2*time.Second, "a"); c.callBytes > 100_000 {
+		c.wantAfter(2*time.Second, "a")
+		if c.callBytes > 100_000 {
 			t.Errorf("one change took %d bytes", c.callBytes)
 		}
 		if _, err := c.hosts[0].Set("another", "a", "", 0); !errors.Is(err, ErrFull) {

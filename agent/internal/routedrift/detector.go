@@ -51,7 +51,8 @@ func (d *Detector) SetTable(t *Table, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	old := d.table
-	if d.table = t; t == nil {
+	d.table = t
+	if t == nil {
 		d.peers = nil
 	} else if old == nil || old.summary != t.summary {
 		for _, p := range d.peers {
@@ -96,7 +97,8 @@ func (d *Detector) Observe(live []*node.Node, now time.Time) {
 		d.peers = map[node.ID]*peer{}
 	}
 	for id, p := range d.peers {
-		if p.isLive = false; now.Sub(p.lastSeen) > peerRetention {
+		p.isLive = false
+		if now.Sub(p.lastSeen) > peerRetention {
 			delete(d.peers, id)
 		}
 	}

@@ -115,7 +115,8 @@ func TestRollingAndForgottenReloads(t *testing.T) {
 
 	p.reload(1, parseSites("=3"))
 	p.expect(35, "<>")
-	if p.d[0].Observe(nil, p.now); p.d[0].Drifts(p.now) != nil {
+	p.d[0].Observe(nil, p.now)
+	if p.d[0].Drifts(p.now) != nil {
 		t.Error("a silent peer is reported")
 	}
 	p.d[1].SetTable(NewTable(parseSites("=3"), true), p.now)

@@ -104,7 +104,8 @@ func newDigestParser(t *testing.T) func(routes string) *config.Config {
 // recordSetFields adds the exported fields within v to isSet, and marks those that are not zero.
 func recordSetFields(isSet map[string]bool, name string, v reflect.Value) {
 	isSet[name] = isSet[name] || !v.IsZero()
-	switch v = reflect.Indirect(v); v.Kind() {
+	v = reflect.Indirect(v)
+	switch v.Kind() {
 	case reflect.Struct:
 		for field, value := range v.Fields() {
 			if field.IsExported() {

@@ -140,7 +140,8 @@ func (b *ClaimTable) rankAbility(n *ClusterView, cutOff bool, now time.Time) Rea
 			replaceable++
 		}
 	}
-	if b.replaceableSince = cmp.Or(b.replaceableSince, now); replaceable == 0 {
+	b.replaceableSince = cmp.Or(b.replaceableSince, now)
+	if replaceable == 0 {
 		b.replaceableSince = time.Time{}
 	}
 	delay := min(minYieldDelay+b.replaceableSince.Sub(b.unableSince), maxYieldDelay)

@@ -30,7 +30,8 @@ func describeLink(ifi *net.Interface, shared, clients []netip.Addr) Link {
 	device := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifi.Index}}
 	own, _ := netlink.AddrList(device, netlink.FAMILY_ALL)
 	for _, have := range own {
-		if bits, _ := have.Mask.Size(); !slices.Contains(shared, toAddr(have.IP)) {
+		bits, _ := have.Mask.Size()
+		if !slices.Contains(shared, toAddr(have.IP)) {
 			l.Prefixes = append(l.Prefixes, netip.PrefixFrom(toAddr(have.IP), bits))
 		}
 	}

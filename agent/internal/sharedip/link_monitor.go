@@ -116,8 +116,11 @@ func (m *linkMonitor) step(network Network, round int, peers []Claim) {
 	}
 	if silent == "" || !slices.ContainsFunc(peers, func(p Claim) bool { return p.Connected }) {
 		m.isolatedRounds = 0
-	} else if m.isolatedRounds++; m.isolatedRounds >= cutOffRounds {
-		m.cutOff = silent
+	} else {
+		m.isolatedRounds++
+		if m.isolatedRounds >= cutOffRounds {
+			m.cutOff = silent
+		}
 	}
 }
 
@@ -154,7 +157,8 @@ func (l *linkState) solicit(network Network, peers []Claim) {
 	for _, p := range peers {
 		ask(maxPeersAsked, false, p.OwnAddrs...)
 	}
-	if l.peersAsked = len(l.asked); !l.peerReplied && len(peers) > 0 {
+	l.peersAsked = len(l.asked)
+	if !l.peerReplied && len(peers) > 0 {
 		ask(maxWitnesses, true, l.Witnesses...)
 		for _, p := range peers {
 			ask(maxWitnesses, false, p.Witnesses...)

@@ -165,7 +165,8 @@ func (m *Manager) step(ctx context.Context) {
 		return
 	}
 	m.monitorLinks()
-	if m.unableRounds++; !m.view.Self.CannotServe {
+	m.unableRounds++
+	if !m.view.Self.CannotServe {
 		m.unableRounds = 0
 	}
 	positions := m.view.queuePositions()
@@ -222,7 +223,8 @@ func (m *Manager) shouldYield(a *addressState) bool {
 func (m *Manager) refreshView(ctx context.Context) bool {
 	view, err := m.sendReport(ctx, m.report())
 	if err != nil {
-		if m.missedRounds++; m.missedRounds == agentTimeoutRounds {
+		m.missedRounds++
+		if m.missedRounds == agentTimeoutRounds {
 			m.Log.Warn("releasing all shared addresses until the agent responds", "err", err)
 			m.dropAll("the agent is not responding")
 		}
@@ -317,7 +319,8 @@ func (m *Manager) tryAcquire(a *addressState, position int) {
 		m.handleError(a, m.Network.Probe(a.Addr, !m.view.Self.CannotServe))
 		return
 	}
-	if m.hold(a); a.held {
+	m.hold(a)
+	if a.held {
 		m.Log.Info("acquired shared address", "address", a.Addr)
 		a.conflictMAC, a.announcesLeft = "", announceBurst
 		m.announce(a)
@@ -357,9 +360,12 @@ func (m *Manager) rebalance() {
 	i := slices.IndexFunc(m.addresses, func(a *addressState) bool { return a.held && m.view.isUnbalanced(a.Addr) })
 	if i < 0 || m.settings.Spread == 0 {
 		m.unbalancedRounds = 0
-	} else if m.unbalancedRounds++; time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread {
-		m.drop(m.addresses[i], "another node holds fewer addresses")
-		m.unbalancedRounds = 0
+	} else {
+		m.unbalancedRounds++
+		if time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread {
+			m.drop(m.addresses[i], "another node holds fewer addresses")
+			m.unbalancedRounds = 0
+		}
 	}
 }
 
@@ -396,7 +402,8 @@ func (m *Manager) handleError(a *addressState, err error) bool {
 }
 
 func (m *Manager) drop(a *addressState, reason string) {
-	if a.unansweredProbes = 0; !a.held {
+	a.unansweredProbes = 0
+	if !a.held {
 		return
 	}
 	a.held = false

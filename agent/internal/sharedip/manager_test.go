@@ -233,7 +233,8 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 		}},
 		{"one that leaves the file is dropped", 0, func(w *simNetwork, _, b, _ *host) {
 			w.settings.Shared = w.settings.Shared[:1]
-			if w.wantHoldersAfter(0.1, "a"); len(b.expiry) > 0 {
+			w.wantHoldersAfter(0.1, "a")
+			if len(b.expiry) > 0 {
 				w.t.Error("b keeps it")
 			}
 		}},
@@ -241,7 +242,8 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimNetwork(t, 2)
-				if tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2]); w.acquisitions != tt.takes {
+				tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2])
+				if w.acquisitions != tt.takes {
 					t.Errorf("addresses were acquired %d times, want %d", w.acquisitions, tt.takes)
 				}
 			})

@@ -33,7 +33,8 @@ type witnessConn struct {
 }
 
 func (w *witnessConn) close() {
-	if w.neighbor.close(); w.pings != nil {
+	w.neighbor.close()
+	if w.pings != nil {
 		w.pings.close()
 	}
 }
@@ -97,7 +98,8 @@ func (n *neighborConn) takeReply() (mac string) {
 func (w *witnessConn) ping(from netip.Addr) (err error) {
 	to := w.neighbor.addr
 	if w.pings == nil {
-		if w.pings, err = openNeighborConn(w.neighbor.ifi, to, pingReplyFilter); err != nil {
+		w.pings, err = openNeighborConn(w.neighbor.ifi, to, pingReplyFilter)
+		if err != nil {
 			return err
 		}
 	}

@@ -131,7 +131,8 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 			w.wantHoldersAfter(2, "a")
 			a.noMembers, a.segment, b.frozen = true, 1, true
 			clear(w.solicits)
-			if w.wantHoldersAfter(65, "a"); len(w.solicits) > 0 {
+			w.wantHoldersAfter(65, "a")
+			if len(w.solicits) > 0 {
 				w.t.Errorf("it sent requests: %v", w.solicits)
 			}
 		}},
@@ -162,7 +163,8 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 		"the gateway ignores requests": {0, func(w *simNetwork, a, b *host) {
 			w.gatewayReply = NoReply
 			clear(w.solicits)
-			if w.wantHoldersAfter(10, "a"); w.solicits[gateway] > 0 {
+			w.wantHoldersAfter(10, "a")
+			if w.solicits[gateway] > 0 {
 				w.t.Errorf("the gateway got %d requests while all was well", w.solicits[gateway])
 			}
 			for _, h := range []*host{a, b, a, b} {
@@ -188,7 +190,8 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 					w := newSimNetwork(t, 1)
 					w.hosts = w.hosts[:2]
 					w.advance(3*time.Second + time.Duration(phase)*RoundInterval)
-					if tt.scenario(w, w.hosts[0], w.hosts[1]); w.acquisitions != tt.moves {
+					tt.scenario(w, w.hosts[0], w.hosts[1])
+					if w.acquisitions != tt.moves {
 						t.Errorf("the address was acquired %d times, want %d", w.acquisitions, tt.moves)
 					}
 				})

@@ -93,7 +93,8 @@ func (r *trackedRoute) resolve(entries splitEntries) (copies []replicated.Record
 	}
 	for _, name := range names {
 		if e := r.Applied; r.fits(entries[name]) && isNewerRecord(e, entries[name]) {
-			if e.Key = name; name != r.Name {
+			e.Key = name
+			if name != r.Name {
 				e.By = e.By[:min(len(e.By), replicated.MaxBy-len(formerNameMark))] + formerNameMark
 			}
 			copies = append(copies, e)

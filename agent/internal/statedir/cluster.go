@@ -35,13 +35,16 @@ func (d *Dir) SelectCluster(cluster string, files []string, isUpgrade bool) {
 		d.write(clusterFile, name)
 	default:
 		// After a crash between any two steps, the next start continues.
-		if err = moveFiles(files, d.dir, d.path(otherClusterPrefix+url.QueryEscape(saved))); err == nil {
-			if d.write(clusterFile, name); d.unsaved[clusterFile] != "" {
+		err = moveFiles(files, d.dir, d.path(otherClusterPrefix+url.QueryEscape(saved)))
+		if err == nil {
+			d.write(clusterFile, name)
+			if d.unsaved[clusterFile] != "" {
 				err = d.lastErr
 			}
 		}
 	}
-	if own := d.path(otherClusterPrefix + name); err == nil && !isUpgrade {
+	own := d.path(otherClusterPrefix + name)
+	if err == nil && !isUpgrade {
 		err = moveFiles(files, own, d.dir)
 		_ = os.Remove(own) // only if it is empty
 	}

@@ -141,7 +141,8 @@ func (d *Dir) Recreate() (recreated bool, err error) {
 		return false, nil
 	}
 	d.unlockDir()
-	if d.reacquireErr = os.MkdirAll(d.dir, 0o750); d.reacquireErr == nil {
+	d.reacquireErr = os.MkdirAll(d.dir, 0o750)
+	if d.reacquireErr == nil {
 		d.reacquireErr = d.lockDir()
 	}
 	if d.reacquireErr != nil {
@@ -311,7 +312,8 @@ func (d *Dir) write(name, text string) {
 	if d.dir == "" {
 		return
 	}
-	if d.contents[name] = text; d.reacquireErr != nil {
+	d.contents[name] = text
+	if d.reacquireErr != nil {
 		d.unsaved[name] = text
 		return
 	}
@@ -319,7 +321,8 @@ func (d *Dir) write(name, text string) {
 		d.unsaved[name], d.lastErr = text, err
 		return
 	}
-	if delete(d.unsaved, name); len(d.unsaved) == 0 {
+	delete(d.unsaved, name)
+	if len(d.unsaved) == 0 {
 		d.lastErr = nil
 	}
 }

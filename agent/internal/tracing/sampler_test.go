@@ -28,7 +28,8 @@ func sampleIDs(sample func([16]byte) bool) (ids [][16]byte) {
 	source := rand.NewChaCha8([32]byte{})
 	for range 2000 {
 		var id [16]byte
-		if _, _ = source.Read(id[:]); sample(id) {
+		_, _ = source.Read(id[:])
+		if sample(id) {
 			ids = append(ids, id)
 		}
 	}

@@ -127,7 +127,8 @@ func TestShutdownWithHangingCollector(t *testing.T) {
 			f.addSpans(1, wait)
 			f.addSpans(3*maxBatch, 0)
 			start := time.Now()
-			if f.list.Stop(); time.Since(start) != want {
+			f.list.Stop()
+			if time.Since(start) != want {
 				t.Errorf("after %v, the shutdown took %v, want %v", wait, time.Since(start), want)
 			}
 		})

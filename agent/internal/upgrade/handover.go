@@ -58,7 +58,8 @@ func (h *Handover) PutFile(name string, c syscall.Conn) {
 	if err == nil {
 		err = raw.Control(func(fd uintptr) {
 			dup, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
-			if h.RecordError(name, err); err == nil {
+			h.RecordError(name, err)
+			if err == nil {
 				h.files[name] = os.NewFile(uintptr(dup), name)
 			}
 		})

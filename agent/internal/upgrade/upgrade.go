@@ -92,7 +92,8 @@ func Start(path string) (*Successor, error) {
 	theirs := os.NewFile(uintptr(fds[1]), "line")
 	defer theirs.Close()
 	s := &Successor{exited: make(chan struct{})}
-	if s.Conn, err = newConn(fds[0]); err != nil {
+	s.Conn, err = newConn(fds[0])
+	if err != nil {
 		return nil, err
 	}
 	attr := &os.ProcAttr{Env: append(os.Environ(), upgradeEnvVar+"=1"), Files: []*os.File{os.Stdin, os.Stdout, os.Stderr, connFD: theirs}}
@@ -100,7 +101,8 @@ func Start(path string) (*Successor, error) {
 		// systemd sees only its own children exit, and this process may stay for hours.
 		attr.Sys = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_PARENT}
 	}
-	if s.process, err = os.StartProcess(path, append([]string{path}, os.Args[1:]...), attr); err != nil {
+	s.process, err = os.StartProcess(path, append([]string{path}, os.Args[1:]...), attr)
+	if err != nil {
 		s.Close()
 		return nil, fmt.Errorf("cannot start %s: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}

@@ -29,7 +29,8 @@ func (f *Findings) parseFile(name string, data []byte) *table {
 	f.lastLine += strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1
 	root, syntaxErr := parseTree(text, offset)
 	if syntaxErr != nil && firstTooDeepLine(text) == 0 && !f.errorLimitReached() {
-		if repaired := f.repairSyntax(text); len(f.errs) > numErrs {
+		repaired := f.repairSyntax(text)
+		if len(f.errs) > numErrs {
 			root, syntaxErr = parseTree(repaired, offset)
 		}
 	}

@@ -177,7 +177,8 @@ func FuzzLineNumbers(f *testing.F) {
 			if v.line < 1 || v.line > 1+strings.Count(text, "\n") {
 				t.Fatalf("%q has a value in line %d", text, v.line)
 			}
-			if values = append(values, v.List...); v.table != nil {
+			values = append(values, v.List...)
+			if v.table != nil {
 				values = slices.AppendSeq(values, maps.Values(v.table.keys))
 			}
 		}

@@ -120,7 +120,8 @@ func (f *Findings) Mistakes() []Finding {
 				tables = append(tables, "to the top level, before any table")
 			}
 		}
-		if slices.Sort(tables); tables != nil {
+		slices.Sort(tables)
+		if tables != nil {
 			remedy := "move it " + strings.Join(tables, ", or ")
 			f.errs[i].Message = strings.Replace(f.errs[i].Message, m.remedy, remedy, 1)
 		}

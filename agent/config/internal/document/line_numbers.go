@@ -91,10 +91,12 @@ func (s *lineScanner) scanKey(t *table, isHeader bool) *Value {
 		if v == nil { // see inheritLines
 			v = &Value{}
 		}
-		if v.line = cmp.Or(v.line, s.line); !s.accept('.') {
+		v.line = cmp.Or(v.line, s.line)
+		if !s.accept('.') {
 			return v
 		}
-		if t = s.currentTable(v); t.line == 0 {
+		t = s.currentTable(v)
+		if t.line == 0 {
 			t.line, t.implied = s.line, isHeader
 		}
 	}
@@ -132,7 +134,8 @@ func (s *lineScanner) scanAssignment(t *table) {
 
 func (s *lineScanner) scanValue(v *Value) {
 	c := s.peek()
-	switch v.line = s.line; {
+	v.line = s.line
+	switch {
 	case s.accept('['):
 		for i := 0; s.peek() != 0 && !s.accept(']'); i++ {
 			if i < len(v.List) {

@@ -47,7 +47,8 @@ func (s *Section) Get(key string) *Value {
 		return nil
 	}
 	v := s.table.keys[key]
-	if s.expandVariables(key, v); v != nil && v.unresolved {
+	s.expandVariables(key, v)
+	if v != nil && v.unresolved {
 		return nil
 	}
 	return v

@@ -44,13 +44,15 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 	var n int64
 	switch raw := v.coerced().(type) {
 	case int64:
-		if n = raw; low <= 1 && 0 < n && n <= 1024 {
+		n = raw
+		if low <= 1 && 0 < n && n <= 1024 {
 			s.Warnf(v.line, "%s is %d without a unit, which means bytes: "+
 				`use "%[2]dMiB", or "%[2]dB" if you mean bytes`, s.FullKey(key), n)
 		}
 	case string:
 		var err error
-		if n, err = parseSize(raw); err != nil {
+		n, err = parseSize(raw)
+		if err != nil {
 			s.Errorf(v.line, "%s is %q: %v", s.FullKey(key), raw, err)
 			return def
 		}
@@ -83,7 +85,8 @@ func parseSize(text string) (int64, error) {
 		}
 		r, _ := new(big.Rat).SetString(m[1]) // validated by sizePattern
 		n := new(big.Int).Mul(r.Num(), big.NewInt(u.bytes))
-		if n.Quo(n, r.Denom()); !n.IsInt64() {
+		n.Quo(n, r.Denom())
+		if !n.IsInt64() {
 			return 0, errors.New("the size is too large")
 		}
 		return n.Int64(), nil

@@ -69,7 +69,8 @@ func insertCommas(line string) string {
 		if end >= 0 && end < len(out) && (isString || unicode.IsLetter(rune(piece[0]))) {
 			out = append(out[:end], ", "...)
 		}
-		if out = append(out, piece...); isString {
+		out = append(out, piece...)
+		if isString {
 			end = len(out)
 		} else if piece != " " && piece != ";" {
 			end = -1
@@ -136,7 +137,8 @@ func firstErrorLine(lines []string) int {
 // tryReplaceLine replaces lines[i] if that moves the first syntax error past errorLine.
 func tryReplaceLine(lines []string, i int, line string, errorLine int) bool {
 	original := lines[i]
-	if lines[i] = normalizeSource(line); firstErrorLine(lines) > errorLine {
+	lines[i] = normalizeSource(line)
+	if firstErrorLine(lines) > errorLine {
 		return true
 	}
 	lines[i] = original
@@ -152,7 +154,8 @@ func (f *Findings) repairLine(lines []string, at int) bool {
 		if fixed == line {
 			continue
 		}
-		if line, rules = fixed, append(rules, s.rule); tryReplaceLine(lines, at, line, at) {
+		line, rules = fixed, append(rules, s.rule)
+		if tryReplaceLine(lines, at, line, at) {
 			f.reportSyntax(at+1, "%s: write %s", strings.Join(slices.Compact(rules), ", and "),
 				redactLine(line))
 			return true

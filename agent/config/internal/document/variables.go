@@ -91,7 +91,8 @@ func (f *Findings) resolveVariable(ref string) (string, error) {
 			value, state = trimInvisible(v), "empty"
 		}
 	}
-	switch f.expandedBytes += len(value); {
+	f.expandedBytes += len(value)
+	switch {
 	case value == "" && def != "":
 		return def[len(":-"):], nil
 	case value == "":
@@ -119,7 +120,8 @@ func InQuotes(s string) bool {
 // converted to a number or boolean if it parses as one.
 func (v *Value) coerced() any {
 	text, _ := v.Raw.(string)
-	if text = strings.ToLower(trimInvisible(text)); !v.hasVariables {
+	text = strings.ToLower(trimInvisible(text))
+	if !v.hasVariables {
 		return v.Raw
 	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -151,7 +153,8 @@ func (ix *variableIndex) add(v Variable) {
 		ix.byLine, ix.byName = map[int]Variables{}, map[string]Variable{}
 	}
 	ix.byLine[v.line], ix.byName[v.Name] = append(ix.byLine[v.line], v), v
-	if ix.count++; len(v.value) < shortValueLen {
+	ix.count++
+	if len(v.value) < shortValueLen {
 		ix.short = append(ix.short, v)
 	}
 }

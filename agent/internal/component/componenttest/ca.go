@@ -37,7 +37,8 @@ func newKey(t testing.TB, kind string) crypto.Signer {
 	t.Helper()
 	var key crypto.Signer
 	var err error
-	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); kind == "rsa" {
+	key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if kind == "rsa" {
 		key, err = rsa.GenerateKey(rand.Reader, 2048)
 	}
 	if err != nil {

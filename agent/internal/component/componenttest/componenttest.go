@@ -54,7 +54,8 @@ func Run(t testing.TB, cfg *config.Config, components ...component.Component) *c
 func AllocsPerRun(f func()) float64 {
 	info, _ := debug.ReadBuildInfo()
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-	if n := testing.AllocsPerRun(2000, f); !race {
+	n := testing.AllocsPerRun(2000, f)
+	if !race {
 		return n
 	}
 	return 0

@@ -38,7 +38,8 @@ type contact struct {
 func (g *Guard) reach(ctx context.Context, members []*node.Member, want int, now time.Time) reachability {
 	var counts [reachable + 1]int
 	for _, m := range members {
-		if counts[g.reachMember(ctx, m, now)]++; counts[reachable] == want {
+		counts[g.reachMember(ctx, m, now)]++
+		if counts[reachable] == want {
 			return reachable
 		}
 		if counts[unknown] == maxOpenProbes {
@@ -80,7 +81,8 @@ func (g *Guard) runProbe(ctx context.Context, m *node.Member, c *contact) {
 	err := g.probe(probeCtx, m)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c.isProbing = false; err == nil {
+	c.isProbing = false
+	if err == nil {
 		c.result, c.expires = reachable, time.Now().Add(probeTTL)
 	} else if ctx.Err() == nil {
 		c.result, c.expires = unreachable, time.Now().Add(failedProbeTTL)

@@ -157,10 +157,12 @@ func (c *modelCluster) runProgram(n *modelNode) {
 func (c *modelCluster) runUntilStep(n *modelNode, s Step) {
 	c.t.Helper()
 	for range 200 {
-		if c.runProgram(n); n.host.Step == s {
+		c.runProgram(n)
+		if n.host.Step == s {
 			return
 		}
-		if c.tick(); n.host.Step == s {
+		c.tick()
+		if n.host.Step == s {
 			return
 		}
 	}

@@ -281,7 +281,8 @@ func (h *Host) RecordCheck(began time.Time, problem string) {
 	if h.Step != Checking || began.Before(h.since) {
 		return
 	}
-	if h.passes, h.Delay = h.passes+1, (Delay{}); problem != "" {
+	h.passes, h.Delay = h.passes+1, (Delay{})
+	if problem != "" {
 		h.passes, h.Delay = 0, Delay{problem, "see the application's log"}
 	}
 }
@@ -401,13 +402,15 @@ func (h *Host) Advance(v *View) {
 const maxRetreats = 5
 
 func (h *Host) advanceDrain(v *View) {
-	if h.Delay = h.describeMissingAcks(v); !h.Delay.IsSet() && h.ackedAt.IsZero() {
+	h.Delay = h.describeMissingAcks(v)
+	if !h.Delay.IsSet() && h.ackedAt.IsZero() {
 		h.ackedAt = v.Now
 	}
 	if reason := h.findRetreat(v); reason.IsSet() && !h.isOut() {
 		h.enter(Returning, v.Now)
 		h.Retreat = reason.Cause
-		if h.retreats++; h.retreats == maxRetreats {
+		h.retreats++
+		if h.retreats == maxRetreats {
 			h.Abort(joinReasons(
 				fmt.Sprintf("this host has returned to service %d times, last because %s", maxRetreats, reason),
 				"if the other members fail only from overload, deploy at a quieter time or raise serve.check_timeout",

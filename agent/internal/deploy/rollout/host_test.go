@@ -187,7 +187,8 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 		"name reused":          {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Name: "www"}}}},
 	} {
 		r := new(Roster)
-		if r.Update([]Peer{tc.before}); tc.restart {
+		r.Update([]Peer{tc.before})
+		if tc.restart {
 			r = NewRoster(r.List())
 		}
 		if kept := slices.ContainsFunc(r.Update(tc.table), func(p Peer) bool { return p.ID == "1" }); kept != tc.kept {
@@ -207,7 +208,8 @@ func TestRepliesReachEveryToken(t *testing.T) {
 			b := Beat{Stall: Delay{strings.Repeat("x", 300), "wait"}}
 			b.AddReplies(replies, sequence)
 			data := b.Encode()
-			if b = ParseBeat(data); len(data) > maxBeatSize || b.Acks[0] != 1 {
+			b = ParseBeat(data)
+			if len(data) > maxBeatSize || b.Acks[0] != 1 {
 				t.Fatalf("got %d bytes with %v", len(data), b.Acks)
 			}
 			for _, token := range b.Acks {

@@ -27,7 +27,8 @@ func TestRandomFaults(t *testing.T) {
 			}
 			for _, n := range members {
 				before := n.host.Step
-				if c.injectEvent(n, maxOut); before == Stopped && n.host.Step == Running {
+				c.injectEvent(n, maxOut)
+				if before == Stopped && n.host.Step == Running {
 					programs++
 				}
 			}
@@ -116,7 +117,8 @@ func (c *modelCluster) checkSafety(seed uint64, maxOut int) {
 			// A host also counts as out of service while the load balancer still considers it
 			// drained.
 			if n.host.Step.HasTurn() || n.host.Step == Failed || seen.peer.Drained {
-				if out[farm]++; out[farm] > maxOut {
+				out[farm]++
+				if out[farm] > maxOut {
 					c.t.Fatalf("seed %d, tick %d: %d members of %s are out", seed, c.ticks, out[farm], farm)
 				}
 			}

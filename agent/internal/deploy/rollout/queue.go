@@ -25,7 +25,8 @@ func (h *Host) advanceQueue(v *View) {
 	}
 	missing := h.describeMissingAcks(v)
 	if h.Step == Choosing {
-		if h.Delay = missing; v.Starting {
+		h.Delay = missing
+		if v.Starting {
 			h.Delay = Delay{Cause: "the agent has just started and may not know all members yet"}
 		}
 		if !h.Delay.IsSet() {
@@ -42,7 +43,8 @@ func (h *Host) advanceQueue(v *View) {
 		h.unopposedAt = v.Now
 	}
 	isBehindHost := func(p Peer) bool { return p.Beat.Step == Waiting && !h.isBehind(&p) }
-	switch h.Delay = cmp.Or(obstacle, missing, undecided); {
+	h.Delay = cmp.Or(obstacle, missing, undecided)
+	switch {
 	case v.Now.Sub(h.unopposedAt) > v.Silence && slices.ContainsFunc(members, isBehindHost):
 		h.requeuedFor = cmp.Or(h.lastBad, obstacle)
 		h.enter(Choosing, v.Now) // the member that needs a repair may be behind this host
@@ -128,7 +130,8 @@ func (h *Host) describeFullFarm(v *View, members []Peer) Delay {
 			if !slices.Contains(p.Farms, farm) {
 				continue
 			}
-			switch others++; {
+			others++
+			switch {
 			case h.isStoppedBy(&p, v):
 				return Delay{"the deployment failed on " + p.Name, "run 'backhand deploy' there to repair it"}
 			case p.Beat.Step.HasTurn():

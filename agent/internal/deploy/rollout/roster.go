@@ -104,7 +104,8 @@ func (r *Roster) Forget(match func(Identity) bool) (removed []Identity) {
 func (r *Roster) Update(table []Peer) []Peer {
 	liveAddrs, liveNames, listed := map[string]bool{}, map[string]bool{}, map[string]Step{}
 	for _, p := range table {
-		if listed[p.ID] = p.Beat.Step; !p.Silent {
+		listed[p.ID] = p.Beat.Step
+		if !p.Silent {
 			liveAddrs[p.Addr], liveNames[p.Name] = true, true
 		}
 	}

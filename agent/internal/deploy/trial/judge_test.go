@@ -313,7 +313,8 @@ func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
 					needsControl[i] = result.Failed > 0
 				}
 			}
-			if elapsed := time.Duration(second) * time.Second; second > 0 {
+			elapsed := time.Duration(second) * time.Second
+			if second > 0 {
 				j = judge.Update(Report{Period: 10*time.Second + elapsed, Pages: pages}, Situation{Elapsed: elapsed})
 			}
 		}

@@ -173,7 +173,8 @@ func (s *Server) lookUp(name string, kind uint16) (answer []dns.RR) {
 			rr = dns.Copy(rr)
 			rr.Header().Name, answer = name, append(answer, rr)
 		}
-		if name = next; name == "" {
+		name = next
+		if name == "" {
 			break
 		}
 	}
