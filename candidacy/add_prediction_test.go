@@ -53,7 +53,8 @@ func TestAddPredictionWorksAtAnyPosition(t *testing.T) {
 		}
 	}
 	req := candidacytest.Request(candidacytest.Cluster("www1"))
-	if selectFrom(req, "byLoad"); req.Predict {
+	selectFrom(req, "byLoad")
+	if req.Predict {
 		t.Error("byLoad alone: req.Predict = true, want false")
 	}
 	checkErrors(t, map[string]string{"addPrediction 1": `addPrediction: unexpected argument "1" (usage: addPrediction)`})

@@ -123,7 +123,8 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	}
 	for _, w := range words {
 		key, value, _ := strings.Cut(w, "=")
-		if key = strings.ToLower(key); key == "samesite" && value != "" {
+		key = strings.ToLower(key)
+		if key == "samesite" && value != "" {
 			value = strings.ToUpper(value[:1]) + strings.ToLower(value[1:])
 		}
 		if !validCookieAttribute(key, value, w) {

@@ -47,7 +47,8 @@ func compileExpr(source string) (*expression, error) {
 	if c.err != nil {
 		return nil, exprError(source, c.err)
 	}
-	if e.program, err = expr.Compile(source, options...); err != nil {
+	e.program, err = expr.Compile(source, options...)
+	if err != nil {
 		return nil, exprError(source, err)
 	}
 	for _, n := range c.usedVars {

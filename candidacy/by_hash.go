@@ -69,7 +69,8 @@ func parseHashKey(a *Args) hashKey {
 	k := hashKey{text: a.Need("KEY")}
 	hasName := false
 	k.kind, k.name, hasName = strings.Cut(k.text, ":")
-	switch k.kind = strings.ToLower(k.kind); k.kind {
+	k.kind = strings.ToLower(k.kind)
+	switch k.kind {
 	case "path", "host", "client":
 		if !hasName {
 			return k

@@ -271,7 +271,8 @@ func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 }
 
 func (t *trafficScorer) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
-	if s := t.newScoring(req); len(in) > 1 {
+	s := t.newScoring(req)
+	if len(in) > 1 {
 		s.salt, req.rankedByTraffic = req.Rand.Uint64(), true
 		best := s.choose(in, t)
 		in[0], in[best] = in[best], in[0]

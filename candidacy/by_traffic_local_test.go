@@ -61,7 +61,8 @@ func TestStreamsAndWeightsIgnoreTheLocalHost(t *testing.T) {
 	for stream, f := range map[bool]*node.Farm{true: threeHosts("", ""), false: threeHosts("weight=0.9", "")} {
 		req, local := candidacytest.Request(f), 0
 		for range 300 {
-			if req.Stream = stream; selectFrom(req, "auto")[0].Self {
+			req.Stream = stream
+			if selectFrom(req, "auto")[0].Self {
 				local++
 			}
 		}

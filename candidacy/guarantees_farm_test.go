@@ -59,7 +59,8 @@ func generateFarm(seed uint64) *generatedFarm {
 	service := node.Service{Farm: "web", Ready: true, Slots: drawOne(rng, 1., 2, 4, 8, 32)}
 	service.Learned = true
 	for i := range f.size {
-		if name := fmt.Sprint("m", i); i < nodes {
+		name := fmt.Sprint("m", i)
+		if i < nodes {
 			f.parts.Nodes = append(f.parts.Nodes, &node.Node{
 				ID: node.ID{byte(i + 1)}, Name: name, State: node.Up, Direct: direct,
 				Heard: f.parts.Taken, Interval: time.Hour, Services: []node.Service{service},
@@ -92,7 +93,8 @@ func (f *generatedFarm) sendRequest(member int, path string, r reply) {
 	live.StartClass(s.Class)
 	live.Record(f.parts.Taken, s)
 	live.End()
-	if f.parts.Taken = f.parts.Taken.Add(f.gap); f.rng.IntN(4) == 0 {
+	f.parts.Taken = f.parts.Taken.Add(f.gap)
+	if f.rng.IntN(4) == 0 {
 		f.takeSnapshot()
 	}
 }

@@ -158,7 +158,8 @@ func TestGuaranteeScannersDemoteNoMember(t *testing.T) {
 				if f.rng.Float64() < share {
 					r = reply{status: status}
 				}
-				if f.sendRequest(f.chooseMember(path), path, r); f.countMembers(isDemoted) > 0 {
+				f.sendRequest(f.chooseMember(path), path, r)
+				if f.countMembers(isDemoted) > 0 {
 					t.Fatalf("one of %d members is demoted while a share of %v gets %d at %s", f.size, share, status, pattern)
 				}
 			}

@@ -51,7 +51,8 @@ func TestOrElseSendsNothingToADemotedMember(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=4 mu=10 average=9\nwww2 slots=4 mu=10 average=9")
 	f.Members[1].Demoted = candidacytest.Now()
 	req := candidacytest.Request(f)
-	if selectFrom(req, "orElse"); req.Limit != 0 {
+	selectFrom(req, "orElse")
+	if req.Limit != 0 {
 		t.Errorf("got limit %v, want 0: the only healthy member must not refuse", req.Limit)
 	}
 }

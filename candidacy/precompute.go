@@ -96,7 +96,8 @@ func (c *Chain) AppendCandidates(dst []*node.Member, req *Request, tried []*node
 	}
 	if p, ok := req.Farm.Prepared[c.preparedKey].(*precomputed); ok {
 		start := len(dst)
-		if dst = appendReachableFirst(dst, req, p.candidates); len(dst) > start {
+		dst = appendReachableFirst(dst, req, p.candidates)
+		if len(dst) > start {
 			req.precomputed = p
 			return dst
 		}

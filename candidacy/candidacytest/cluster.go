@@ -353,13 +353,15 @@ func (l *liveState) setAttribute(key, value string) (known bool, err error) {
 func parseReportedLoad(text string, def node.Load) (load node.Load, own int, err error) {
 	reported, ownText, found := strings.Cut(text, "@")
 	if found {
-		if own, err = strconv.Atoi(ownText); err != nil {
+		own, err = strconv.Atoi(ownText)
+		if err != nil {
 			return load, 0, err
 		}
 	}
 	fields := []*float64{&def.InFlight, &def.Slots, &def.Mu}
 	for i, w := range strings.SplitN(reported, "/", len(fields)) {
-		if *fields[i], err = strconv.ParseFloat(w, 64); err != nil {
+		*fields[i], err = strconv.ParseFloat(w, 64)
+		if err != nil {
 			return load, 0, err
 		}
 	}

@@ -93,7 +93,8 @@ func (c *chainChooser) takeSnapshot(f *front, cf *chainFront, now time.Time) {
 	}
 	for i := range f.lastBeats {
 		// Start with the nodes that are only fronts: they sort first, and sorted input is faster.
-		if i += len(c.sim.members); i >= len(f.lastBeats) {
+		i += len(c.sim.members)
+		if i >= len(f.lastBeats) {
 			i -= len(f.lastBeats)
 		}
 		if n := f.lastBeats[i]; n != nil && int32(i) != f.nodeIndex {
@@ -105,7 +106,8 @@ func (c *chainChooser) takeSnapshot(f *front, cf *chainFront, now time.Time) {
 	})
 	cf.snapshotAt = c.sim.now
 	clear(cf.members)
-	if cf.farm = snap.Farm(farmName); cf.farm == nil {
+	cf.farm = snap.Farm(farmName)
+	if cf.farm == nil {
 		return
 	}
 	for _, m := range cf.farm.Members {

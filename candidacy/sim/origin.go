@@ -110,7 +110,8 @@ func (o *origin) popCompleted(now int64) *request {
 func (o *origin) dequeue() job {
 	j := o.queue[o.queueHead]
 	o.queue[o.queueHead] = job{}
-	if o.queueHead++; o.queueHead == len(o.queue) {
+	o.queueHead++
+	if o.queueHead == len(o.queue) {
 		o.queue, o.queueHead = o.queue[:0], 0
 	} else if o.queueHead > 64 && 2*o.queueHead > len(o.queue) {
 		o.queue, o.queueHead = append(o.queue[:0], o.queue[o.queueHead:]...), 0

@@ -41,7 +41,8 @@ func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each fu
 		}
 		_, numberErr := strconv.ParseFloat(words[0], 64)
 		isHeader := first && numberErr != nil && !strings.ContainsAny(line, "0123456789")
-		if first = false; isHeader {
+		first = false
+		if isHeader {
 			continue
 		}
 		v, err := parseNumbers(words, maxColumns)
@@ -131,7 +132,8 @@ func (p *parser) readTrace(t *tomlTable) (trace []Arrival) {
 		if v[0] < last {
 			return fmt.Errorf("the request is earlier than the previous one: sort by time")
 		}
-		if last = v[0]; last > maxSimulatedTime.Seconds() {
+		last = v[0]
+		if last > maxSimulatedTime.Seconds() {
 			return fmt.Errorf("the request time exceeds the limit of %v", maxSimulatedTime)
 		}
 		a := Arrival{At: time.Duration(v[0] * float64(time.Second))}

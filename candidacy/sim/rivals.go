@@ -160,7 +160,8 @@ func (k *rivalEnv) pickCheapest(in []int32, cost func(member int32) float64) int
 		case c < lowest:
 			best, lowest, equal = i, c, 1
 		case c == lowest:
-			if equal++; k.rand.IntN(equal) == 0 {
+			equal++
+			if k.rand.IntN(equal) == 0 {
 				best = i
 			}
 		}

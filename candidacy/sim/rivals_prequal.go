@@ -79,7 +79,8 @@ func (p *prequal) pick(f *front, _ *request, in []int32) int32 {
 	}
 	chosen := pf.pool[best].member
 	pf.pool[best].load++
-	if pf.pool[best].uses++; pf.pool[best].uses >= maxProbeUses(len(p.sim.members)) {
+	pf.pool[best].uses++
+	if pf.pool[best].uses >= maxProbeUses(len(p.sim.members)) {
 		pf.removeProbe(best)
 	}
 	pf.evictProbe(hot)

@@ -263,7 +263,8 @@ func TestRunCancellation(t *testing.T) {
 	s.Measure = time.Hour
 	shares := 0
 	_, err := Run(ctx, s, Options{Workers: 2, Progress: func(share float64) {
-		if shares++; shares == 3 {
+		shares++
+		if shares == 3 {
 			cancel()
 		}
 		if share < 0 || share > 1 {

@@ -88,7 +88,8 @@ func (t *tomlTable) table(key string) *tomlTable {
 	if !ok {
 		return sub
 	}
-	if sub.values, ok = v.(map[string]any); !ok {
+	sub.values, ok = v.(map[string]any)
+	if !ok {
 		t.keyErrorf(key, "want a table, [%s]", key)
 	}
 	return sub
