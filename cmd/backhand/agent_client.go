@@ -27,7 +27,8 @@ func agentClientFromFlags(c *cli.Context) (*agent.Client, error) {
 func newAgentClient(dir, file string) (*agent.Client, error) {
 	if dir == "" {
 		var err error
-		if dir, err = config.StateDir(file); err != nil {
+		dir, err = config.StateDir(file)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -73,7 +73,8 @@ func athenaClientFromFlags(c *cli.Context) (*athenaClient, error) {
 	}
 	token := ""
 	if file := c.String("token-file"); file != "" {
-		if token, err = config.ReadToken(file); err != nil {
+		token, err = config.ReadToken(file)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +117,8 @@ func parseAthenaURL(text string) (string, error) {
 	case u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(text, "#"):
 		return "", errors.New(want + ", without user, query or fragment (--token-file is for tokens)")
 	}
-	if u.Path = strings.TrimRight(u.Path, "/"); u.Path == "" {
+	u.Path = strings.TrimRight(u.Path, "/")
+	if u.Path == "" {
 		u.Path = defaultAthenaPath
 	}
 	u.RawPath = ""

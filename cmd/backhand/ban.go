@@ -64,9 +64,13 @@ func runBan(c *cli.Context) error {
 	text := c.String("for")
 	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
 		cmd.For = time.Duration(days) * 24 * time.Hour
-	} else if cmd.Forever = text == "forever"; !cmd.Forever {
-		if cmd.For, err = time.ParseDuration(text); err != nil {
-			return usagef("ban: invalid duration %q: write, for example, 10m, 12h, 7d or forever", text)
+	} else {
+		cmd.Forever = text == "forever"
+		if !cmd.Forever {
+			cmd.For, err = time.ParseDuration(text)
+			if err != nil {
+				return usagef("ban: invalid duration %q: write, for example, 10m, 12h, 7d or forever", text)
+			}
 		}
 	}
 	return sendBanCommand(c, cmd)

@@ -126,7 +126,8 @@ func startFail2ban(h *installation, bantime string) (client func(args ...string)
 		}
 	}
 	h.t.Cleanup(func() {
-		if stop(); h.t.Failed() {
+		stop()
+		if h.t.Failed() {
 			log, _ := os.ReadFile(dir + "/log")
 			h.t.Logf("fail2ban has logged:\n%s", log)
 		}

@@ -279,7 +279,8 @@ func (c *chaosCluster) checkResults(story *faultTimeline, results []chaosResult)
 		default:
 			outcome = "FAILED"
 		}
-		if counts[outcome]++; counts[outcome] <= 10 && strings.ToUpper(outcome) == outcome {
+		counts[outcome]++
+		if counts[outcome] <= 10 && strings.ToUpper(outcome) == outcome {
 			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe load balancer's log: %+v", outcome, r.kind.name, r.clientKind, story.faultAt(r.at),
 				r.end.Sub(r.at).Round(time.Millisecond), r.status, r.proxyResponse, r.err, r.mismatch, log[r.target()])
 		}

@@ -204,9 +204,11 @@ func (c *labCluster) request(client *http.Client, method string) loadResult {
 	req, err := http.NewRequest(method, c.url("/whoami.php?q=a;b"), body)
 	if err == nil {
 		var res *http.Response
-		if res, err = client.Do(req); err == nil {
+		res, err = client.Do(req)
+		if err == nil {
 			var a agenttest.Answer
-			if a, err = agenttest.ReadAnswer(res); err == nil && a.Method != method {
+			a, err = agenttest.ReadAnswer(res)
+			if err == nil && a.Method != method {
 				err = fmt.Errorf("the origin saw method %q", a.Method)
 			}
 			r.label = a.Label
@@ -335,7 +337,8 @@ func (c *labCluster) testClientAddress(t *testing.T) {
 		if a.Host != "shop.example" {
 			t.Errorf("%s saw Host %q", a.Label, a.Host)
 		}
-		if seen[a.Label] = true; len(seen) < len(c.members) {
+		seen[a.Label] = true
+		if len(seen) < len(c.members) {
 			return fmt.Errorf("only %v have responded", seen)
 		}
 		return nil

@@ -91,7 +91,8 @@ func completeArgs(ctx context.Context, words []string) []string {
 
 // completePlaceholder returns the possible values of a usage placeholder such as FARM.
 func (l *commandLine) completePlaceholder(ctx context.Context, word string) []string {
-	switch word = strings.Trim(word, "[]."); {
+	word = strings.Trim(word, "[].")
+	switch {
 	case strings.Contains(word, "|"):
 		return strings.Split(word, "|")
 	case word == "COMMAND" && l.pendingFlag == nil:

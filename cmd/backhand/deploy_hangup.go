@@ -27,7 +27,8 @@ const relayFlushTimeout = time.Second
 func relayOutput(cmd *exec.Cmd) (flush func()) {
 	var flushStdout, flushStderr func()
 	isShared := os.SameFile(statWriter(cmd.Stdout), statWriter(cmd.Stderr))
-	if cmd.Stdout, flushStdout = startRelay(cmd.Stdout); isShared {
+	cmd.Stdout, flushStdout = startRelay(cmd.Stdout)
+	if isShared {
 		cmd.Stderr = cmd.Stdout // keeps the lines in order
 		return flushStdout
 	}

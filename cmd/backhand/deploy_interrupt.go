@@ -72,7 +72,8 @@ func terminateCommand(command processSet, marker string, waiting func(pids []int
 			}
 		}
 		found.addDescendants(all)
-		if maps.Copy(signaled, found); len(signaled) == 0 {
+		maps.Copy(signaled, found)
+		if len(signaled) == 0 {
 			return
 		}
 		if pids := slices.Sorted(maps.Keys(signaled)); !slices.Equal(pids, reported) {

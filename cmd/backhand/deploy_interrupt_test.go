@@ -32,7 +32,8 @@ func startOnTerminal(t *testing.T, cmd *exec.Cmd) *os.File {
 	}
 	t.Cleanup(func() { keyboard.Close() })
 	number, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
-	if err = errors.Join(err, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0)); err != nil {
+	err = errors.Join(err, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
+	if err != nil {
 		t.Fatal(err)
 	}
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
@@ -85,7 +86,8 @@ func TestDeploySurvivesTheLossOfItsConnection(t *testing.T) {
 		"pipe": func(t *testing.T, cmd *exec.Cmd) io.ReadCloser {
 			output, err := cmd.StdoutPipe()
 			cmd.Stderr = cmd.Stdout
-			if err = errors.Join(err, cmd.Start()); err != nil {
+			err = errors.Join(err, cmd.Start())
+			if err != nil {
 				t.Fatal(err)
 			}
 			return output
@@ -103,7 +105,8 @@ func TestDeploySurvivesTheLossOfItsConnection(t *testing.T) {
 				}
 			}
 			err := errors.Join(connection.Close(), os.WriteFile(filepath.Join(deploy.Dir, "disconnected"), nil, 0o600))
-			if err = errors.Join(err, deploy.Wait()); err != nil {
+			err = errors.Join(err, deploy.Wait())
+			if err != nil {
 				t.Error(err)
 			}
 			lab.Eventually(t, 30*time.Second, func() error { // the state is from the last beat
@@ -153,8 +156,9 @@ func TestDeployPromptsAndInterruptsChildren(t *testing.T) {
 			} else if err := deploy.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
-			if err := deploy.Wait(); deploy.ProcessState.ExitCode() <= 128 {
-				t.Errorf("deploy ended with %v, want the code of a signal", err)
+			exit := deploy.Wait()
+			if deploy.ProcessState.ExitCode() <= 128 {
+				t.Errorf("deploy ended with %v, want the code of a signal", exit)
 			}
 			for name, pid := range pids {
 				if isRunning := readProcess(pid).start != ""; isRunning != (name == "daemon") {

@@ -269,7 +269,8 @@ func (c *deployCluster) wantExit(code int, text string, processes ...*lab.Proces
 	ctx, cancel := context.WithTimeout(c.t.Context(), deployTimeout)
 	defer cancel()
 	for _, p := range processes {
-		if err := p.Wait(ctx); p.ExitCode() != code || !strings.Contains(p.Output(), text) {
+		err := p.Wait(ctx)
+		if p.ExitCode() != code || !strings.Contains(p.Output(), text) {
 			c.t.Fatalf("%v ended with %v, want code %d and %q:\n%s", p, err, code, text, p.Output())
 		}
 	}

@@ -214,7 +214,8 @@ func (l *dnsLab) lookUp(ctx context.Context, i int) (string, error) {
 	for _, rr := range res.Answer {
 		digits = append(digits, '0'+rr.(*dns.A).A.To4()[3])
 	}
-	if slices.Sort(digits); digits == nil {
+	slices.Sort(digits)
+	if digits == nil {
 		return "", errors.New("the name has no address")
 	}
 	return string(digits), nil
@@ -251,8 +252,11 @@ func (l *dnsLab) startClient() (stop func()) {
 		for ; ctx.Err() == nil; n++ {
 			if res, err := client.Get("https://example.com/"); err != nil {
 				l.t.Error(err)
-			} else if res.Body.Close(); res.StatusCode != http.StatusOK {
-				l.t.Errorf("a request got %s", res.Status)
+			} else {
+				res.Body.Close()
+				if res.StatusCode != http.StatusOK {
+					l.t.Errorf("a request got %s", res.Status)
+				}
 			}
 			time.Sleep(150 * time.Millisecond)
 		}

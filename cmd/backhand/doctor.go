@@ -154,7 +154,8 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 		defer fmt.Fprint(c.App.ErrWriter, "\r\x1b[K")
 	}
 	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
-		if facts, err = doctor.Examine(ctx, conf, opt); err == nil {
+		facts, err = doctor.Examine(ctx, conf, opt)
+		if err == nil {
 			facts.Extra = client.CheckDNSFailover(ctx, cfg)
 		}
 		return err
@@ -169,7 +170,8 @@ func doctorOptions(c *cli.Context, cfg *config.Config, client *agent.Client) (op
 	if !c.IsSet("for") {
 		opt.For = min(max(defaultListenDuration, defaultListenBeats*cfg.Gossip.Interval), maxListenDuration)
 	}
-	if opt.Keys, err = cfg.Keyring(); err != nil {
+	opt.Keys, err = cfg.Keyring()
+	if err != nil {
 		return opt, err
 	}
 	opt.Agent = func(ctx context.Context) (*doctor.Agent, error) {

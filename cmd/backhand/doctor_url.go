@@ -45,7 +45,8 @@ func urlCheckOptions(c *cli.Context) (opt urlcheck.Options, err error) {
 		return opt, usagef("doctor: --timeout is %v, want a positive duration", opt.Timeout)
 	}
 	if c.IsSet("resolve") {
-		if opt.Resolve, err = netip.ParseAddr(c.String("resolve")); err != nil {
+		opt.Resolve, err = netip.ParseAddr(c.String("resolve"))
+		if err != nil {
 			return opt, usagef("doctor: --resolve is %q, want an IP address", c.String("resolve"))
 		}
 	}
@@ -54,7 +55,8 @@ func urlCheckOptions(c *cli.Context) (opt urlcheck.Options, err error) {
 		if err != nil {
 			return opt, usagef("doctor: --ca: %v", err)
 		}
-		if opt.Roots, err = x509.SystemCertPool(); err != nil {
+		opt.Roots, err = x509.SystemCertPool()
+		if err != nil {
 			opt.Roots = x509.NewCertPool()
 		}
 		if !opt.Roots.AppendCertsFromPEM(pem) {

@@ -217,7 +217,8 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
 		var err error
-		if s, err = a.Command(c.Context, agent.Command{Node: s.ID}); err != nil {
+		s, err = a.Command(c.Context, agent.Command{Node: s.ID})
+		if err != nil {
 			return err
 		}
 		if s.Direct && !s.Connections && s.State == node.Draining.String() {
@@ -277,7 +278,8 @@ func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
 		var err error
-		if s, err = a.Command(c.Context, agent.Command{Node: s.ID}); err != nil {
+		s, err = a.Command(c.Context, agent.Command{Node: s.ID})
+		if err != nil {
 			return err
 		}
 		if s.Beat != before {

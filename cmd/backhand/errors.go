@@ -52,7 +52,8 @@ func runErrors(c *cli.Context) error {
 		ID: strings.TrimSpace(cmp.Or(c.Args().First(), c.String("id"))), URL: c.String("url"), Farm: c.String("farm"),
 		Member: c.String("member"), Status: c.Int("status"), All: c.Bool("all"), Limit: c.Int("limit"),
 	}
-	if now := time.Now(); c.IsSet("since") {
+	now := time.Now()
+	if c.IsSet("since") {
 		since, err := parseSince(c.String("since"), now)
 		if err != nil {
 			return usagef("errors: %v", err)

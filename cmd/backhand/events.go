@@ -39,7 +39,8 @@ func eventsCommand() *cli.Command {
 func listEvents(c *cli.Context) (err error) {
 	p := &eventPrinter{w: c.App.Writer, asJSON: c.Bool("json"), watch: c.Bool("watch")}
 	if c.IsSet("since") {
-		if p.since, err = parseSince(c.String("since"), time.Now()); err != nil {
+		p.since, err = parseSince(c.String("since"), time.Now())
+		if err != nil {
 			return usagef("%v", err)
 		}
 	}

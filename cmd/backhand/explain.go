@@ -113,7 +113,8 @@ func parseExplainRequest(c *cli.Context) (agent.Question, error) {
 		Method: c.String("method"), Host: host, Target: target,
 		Client: netip.IPv4Unspecified(), Header: http.Header{}, Node: c.String("node"),
 	}
-	if scheme, _, _ := strings.Cut(c.Args().First(), "://"); host != "" {
+	scheme, _, _ := strings.Cut(c.Args().First(), "://")
+	if host != "" {
 		q.Scheme = strings.ToLower(scheme)
 	}
 	var err error
@@ -132,7 +133,8 @@ func parseExplainRequest(c *cli.Context) (agent.Question, error) {
 		q.Seed = &seed
 	}
 	if c.IsSet("client") {
-		if q.Client, err = netip.ParseAddr(c.String("client")); err != nil {
+		q.Client, err = netip.ParseAddr(c.String("client"))
+		if err != nil {
 			return q, usagef("explain: --client is %q, want an IP address", c.String("client"))
 		}
 	}

@@ -77,7 +77,8 @@ func TestFail2banCountsOnlyWrongPasswords(t *testing.T) {
 			clients := map[string]string{} // descriptions, by address
 			addClient := func(description string, counts bool) string {
 				addr := fmt.Sprint("203.0.113.", len(clients)+1)
-				if clients[addr] = description; counts {
+				clients[addr] = description
+				if counts {
 					want = append(want, description)
 				}
 				return addr
@@ -143,7 +144,8 @@ func TestFail2banCountsOnlyWrongPasswords(t *testing.T) {
 			}
 			slices.Sort(got)
 			slices.Sort(want)
-			if got = slices.Compact(got); err != nil || !slices.Equal(got, want) {
+			got = slices.Compact(got)
+			if err != nil || !slices.Equal(got, want) {
 				t.Errorf("error %v; the filter counts\n%q, want\n%q", err, got, want)
 			}
 		})

@@ -91,7 +91,8 @@ func TestMeasureFailover(t *testing.T) {
 					gap := b.longestGap(address, func() { do(b, holder); time.Sleep(7 * time.Second) })
 					t.Logf("%s, %s: gap %.2f s; host%d held it, now %v", what, program, gap.Seconds(), holder, b.holders(address))
 				}
-				if measure(name, mishap); name == "partition" {
+				measure(name, mishap)
+				if name == "partition" {
 					measure("healed", (*twoBalancers).Rejoin)
 				}
 			})

@@ -8,7 +8,8 @@ import (
 
 func TestEnvVarAndDurationNormalization(t *testing.T) {
 	t.Setenv(configEnvVar, "\"/etc/b.toml\"\r")
-	if trimEnvVars(); os.Getenv(configEnvVar) != "/etc/b.toml" {
+	trimEnvVars()
+	if os.Getenv(configEnvVar) != "/etc/b.toml" {
 		t.Errorf("got %q, want /etc/b.toml", os.Getenv(configEnvVar))
 	}
 	if got, err := normalizeArgs([]string{"demo", "--for", "1 day"}); err != nil || !slices.Contains(got, "--for=24h0m0s") {

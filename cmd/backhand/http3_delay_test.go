@@ -156,7 +156,8 @@ func delayUDP(h *http3Host) int {
 			}
 			server := servers[client.String()]
 			if server == nil {
-				if server, err = net.Dial("udp", h.tlsAddr); err != nil {
+				server, err = net.Dial("udp", h.tlsAddr)
+				if err != nil {
 					return
 				}
 				defer server.Close()

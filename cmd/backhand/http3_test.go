@@ -246,12 +246,14 @@ func checkHTTP3Upgrade(t *testing.T, released string) {
 	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
 	h.awaitHTTP3()
 	checkDownload := h.beginDownload()
-	if upgradeTo(released, ""); h.altSvc() != "" {
+	upgradeTo(released, "")
+	if h.altSvc() != "" {
 		t.Error("the release advertises HTTP/3")
 	}
 	// HTTP/3 cannot start yet after this upgrade. The older release did not pass the UDP sockets
 	// on, and the process that serves the download still has the port open.
-	if upgradeTo(agenttest.BuildAgent(t), "http3 = true\n"); h.altSvc() != "" || !h.hasFinding("http3") {
+	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
+	if h.altSvc() != "" || !h.hasFinding("http3") {
 		t.Errorf("Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
 	}
 	close(h.finish)

@@ -162,7 +162,8 @@ func (c *identicalHosts) deployUnderLoad(addresses ...string) {
 		if err := waiting[h].Wait(ctx); err != nil || strings.Contains(waiting[h].Output(), "keeps using") {
 			t.Fatalf("deploy on %s: %v:\n%s", h.Name, err, waiting[h].Output())
 		}
-		if delete(waiting, h); c.holder() != holder {
+		delete(waiting, h)
+		if c.holder() != holder {
 			t.Fatalf("the shared address has moved during the deployment on %s", h.Name)
 		}
 	}

@@ -54,7 +54,8 @@ func install(t *testing.T, name, text string) *installation {
 	}
 	h.url, h.origin = "http://"+h.addr, httptest.NewServer(h)
 	t.Cleanup(func() {
-		if text := h.logText(); t.Failed() {
+		text := h.logText()
+		if t.Failed() {
 			t.Logf("%s has logged:\n%s", name, text[max(0, len(text)-6000):])
 		}
 		h.origin.Close()

@@ -100,7 +100,8 @@ func appendKeyLine(file, line string) error {
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
 	}
-	if text = node.PlainText(text); len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
+	text = node.PlainText(text)
+	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
 		text = append(text, '\n')
 	}
 	text = append(text, line+"\n"...)

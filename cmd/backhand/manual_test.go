@@ -60,7 +60,8 @@ func findSharedFlags() (items []string) {
 		for _, cmd := range t.commands {
 			for _, f := range cmd.Flags {
 				item := formatFlagItem(f)
-				if uses[item]++; uses[item] == 3 {
+				uses[item]++
+				if uses[item] == 3 {
 					items = append(items, item)
 				}
 			}

@@ -236,7 +236,8 @@ func (m *memberState) describeProblem(farmDown bool) string {
 
 // reasonSuffix returns ": reason" without a leading repetition of state, or "" if nothing remains.
 func reasonSuffix(reason, state string) string {
-	if reason = strings.TrimPrefix(reason, state+": "); reason == "" || reason == state {
+	reason = strings.TrimPrefix(reason, state+": ")
+	if reason == "" || reason == state {
 		return ""
 	}
 	return ": " + reason

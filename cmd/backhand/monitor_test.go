@@ -233,7 +233,8 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 	says(nagiosOK, "1 farm off")
 
 	r, err := newAthenaClient(at, "", time.Second).get(t.Context(), "status/phys?E"+url.PathEscape(`h=silent,f=json`))
-	if err = errors.Join(err); err != nil || !strings.Contains(string(r.Body), `"queue":3`) {
+	err = errors.Join(err)
+	if err != nil || !strings.Contains(string(r.Body), `"queue":3`) {
 		t.Errorf("the sent statistic is missing: %s, %v", r.Body, err)
 	}
 }

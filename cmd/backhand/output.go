@@ -71,7 +71,8 @@ func wrapText(prefix, text string, width, maxWord int) (lines []string) {
 			}
 		}
 		lines = append(lines, prefix+string(rest[:end]))
-		if rest = rest[end:]; len(rest) > 0 && rest[0] == ' ' {
+		rest = rest[end:]
+		if len(rest) > 0 && rest[0] == ' ' {
 			rest = rest[1:]
 		}
 	}

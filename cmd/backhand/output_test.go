@@ -49,7 +49,8 @@ func TestExitCodesBySignals(t *testing.T) {
 			if err := p.Signal(tt.signal); err != nil {
 				t.Fatal(err)
 			}
-			if <-p.Done(); p.ExitCode() != tt.want {
+			<-p.Done()
+			if p.ExitCode() != tt.want {
 				t.Errorf("exit code %d, want %d", p.ExitCode(), tt.want)
 			}
 		})

@@ -103,7 +103,8 @@ func checkSharedRate(t *testing.T, client *http.Client, fronts []*lab.Host) {
 				for range 10 {
 					send(from, key)
 				}
-				if time.Sleep(60 * time.Millisecond); send(to, key) != 429 {
+				time.Sleep(60 * time.Millisecond)
+				if send(to, key) != 429 {
 					return fmt.Errorf("%s does not know the counts of %s", to.Name, from.Name)
 				}
 				return nil
@@ -127,7 +128,8 @@ func checkSharedRate(t *testing.T, client *http.Client, fronts []*lab.Host) {
 			time.Sleep(300 * time.Millisecond)
 		}
 	}
-	if t.Logf("%d requests were allowed", allowed); allowed > clients*limit*12/10 {
+	t.Logf("%d requests were allowed", allowed)
+	if allowed > clients*limit*12/10 {
 		t.Errorf("want at most 1.2 times %d", clients*limit)
 	}
 }

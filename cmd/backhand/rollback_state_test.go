@@ -75,7 +75,8 @@ func (c *packagedCluster) raiseCanary(from *packagedHost, share int) {
 	from.run("backhand split " + cmp.Or(from.route, c.lb1.route) + " " + c.shares)
 	c.waitOnAllHosts(c.checkSplit)
 	before := c.canaryClients
-	if c.canaryClients = c.findCanaryClients(c.lb1); len(c.canaryClients) <= len(before) {
+	c.canaryClients = c.findCanaryClients(c.lb1)
+	if len(c.canaryClients) <= len(before) {
 		c.t.Fatalf("with %s, the canary has the clients %v, want more than %v", c.shares, c.canaryClients, before)
 	}
 }
@@ -138,7 +139,8 @@ func (c *packagedCluster) waitForMembers(www2 status.State) {
 			for _, r := range view.Rows {
 				got = append(got, fmt.Sprint(r.Name, " ", r.Version, " ", r.State))
 			}
-			if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+			slices.Sort(got)
+			if err == nil && !slices.Equal(got, want) {
 				err = fmt.Errorf("%s sees %q, want %q", h.name, got, want)
 			}
 			return err
@@ -155,7 +157,8 @@ func (c *packagedCluster) checkStoredState(h *packagedHost) error {
 // checkStateOwner checks that the state directory still names the cluster that it belongs to.
 func (h *packagedHost) checkStateOwner() error {
 	got, err := os.ReadFile(h.stateDir() + "/cluster")
-	if h.cluster = cmp.Or(h.cluster, string(got)); err == nil && string(got) != h.cluster {
+	h.cluster = cmp.Or(h.cluster, string(got))
+	if err == nil && string(got) != h.cluster {
 		err = fmt.Errorf("the state belongs to the cluster %q, want %q", got, h.cluster)
 	}
 	return err

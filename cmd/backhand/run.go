@@ -56,7 +56,8 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	}
 	signals := catchSignals()
 	defer signals.stop()
-	if opt.Process, err = agent.ThisProcess(); err != nil {
+	opt.Process, err = agent.ThisProcess()
+	if err != nil {
 		return err
 	}
 	defer func() {
@@ -76,7 +77,8 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	if err != nil {
 		return err
 	}
-	if opt.Inherited, err = agent.Inherited(); err != nil {
+	opt.Inherited, err = agent.Inherited()
+	if err != nil {
 		return err
 	}
 	a, err := agent.New(cfg, opt)

@@ -121,12 +121,14 @@ func newStatsSender(c *cli.Context) (*statsSender, error) {
 	}
 	s.push = e.pushStats
 	if s.name == "" {
-		if s.name, err = os.Hostname(); err != nil {
+		s.name, err = os.Hostname()
+		if err != nil {
 			return nil, fmt.Errorf("get the host name: %w (set one with --name)", err)
 		}
 	}
 	if !c.Bool("only") {
-		if s.sampler, err = sampler.NewHost(sampler.ProcRoot, sampler.CgroupRoot); err != nil {
+		s.sampler, err = sampler.NewHost(sampler.ProcRoot, sampler.CgroupRoot)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -300,7 +302,8 @@ func parseStats(text string) (map[string]float64, error) {
 		if _, twice := out[name]; twice {
 			return nil, fmt.Errorf("line %d: %s is given twice", number, name)
 		}
-		if out[name] = value; len(out) > maxStats {
+		out[name] = value
+		if len(out) > maxStats {
 			return nil, fmt.Errorf("line %d: want at most %d statistics", number, maxStats)
 		}
 	}

@@ -289,7 +289,8 @@ func (l *certbotLab) step(name string, addresses []string, do func()) {
 			got, _ := l.get(address, polledURL, time.Second)
 			mu.Lock()
 			defer mu.Unlock()
-			if requests++; got != siteResponses[polledURL] {
+			requests++
+			if got != siteResponses[polledURL] {
 				failed++
 				return
 			}

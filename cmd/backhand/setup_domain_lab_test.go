@@ -193,7 +193,8 @@ func (l *certbotLab) waitForAllServers(h *scratchHost, n int) {
 		}
 		for range cap(responses) {
 			got := <-responses
-			if seen[got] = true; !strings.HasPrefix(got, "200 ") {
+			seen[got] = true
+			if !strings.HasPrefix(got, "200 ") {
 				l.t.Errorf("%s responds with %q", h.name, got)
 			}
 		}

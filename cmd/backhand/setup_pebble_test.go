@@ -50,7 +50,8 @@ func runPebble(dir string) error {
 	validator := va.New(logger, 80, 443, false, nameServer.Addr().String(), store)
 	web := wfe.New(logger, store, validator, signer, []string{"ca.example.com"}, false, false, 0, 0)
 	server := httptest.NewUnstartedServer(logOrders(web.Handler()))
-	if server.Listener, err = net.Listen("tcp", ":14000"); err != nil {
+	server.Listener, err = net.Listen("tcp", ":14000")
+	if err != nil {
 		return err
 	}
 	server.StartTLS() // its certificate covers *.example.com

@@ -192,7 +192,8 @@ func readDecoded(res *http.Response, r io.Reader) (_ []byte, err error) {
 	switch coding := res.Header.Get("Content-Encoding"); {
 	case res.Request.Method == http.MethodHead:
 	case coding == "gzip":
-		if r, err = gzip.NewReader(r); err != nil {
+		r, err = gzip.NewReader(r)
+		if err != nil {
 			return nil, err
 		}
 	case coding == "zstd":

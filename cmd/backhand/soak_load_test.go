@@ -193,7 +193,8 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 	if err != nil {
 		return err
 	}
-	if req.Host = site.host; req.Host == featuresHost {
+	req.Host = site.host
+	if req.Host == featuresHost {
 		addFeatureHeaders(req.Header)
 	}
 	req.Header.Set("X-Id", id)
@@ -223,7 +224,8 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 		body = io.MultiReader(io.LimitReader(body, 1000), iotest.ErrReader(context.Canceled))
 	}
 	got, err := readDecoded(res, body)
-	switch r.err = err; {
+	r.err = err
+	switch {
 	case res.StatusCode != http.StatusOK:
 		return fail(fmt.Sprintf("%s: %s", res.Status, got))
 	case err != nil && abort == abortNever:
@@ -245,12 +247,14 @@ func (s *soakSession) useWebSocket(ctx context.Context, id string) (err error) {
 		if rand.N(2) == 0 {
 			opts.Host, opts.HTTPHeader = featuresHost, addFeatureHeaders(http.Header{})
 		}
-		if s.socket, _, err = websocket.Dial(ctx, s.url+"/chunks", opts); err != nil {
+		s.socket, _, err = websocket.Dial(ctx, s.url+"/chunks", opts)
+		if err != nil {
 			return err
 		}
 	}
 	sent, got := chaosBody(id, rand.N(30_000)), []byte(nil)
-	if err = s.socket.Write(ctx, websocket.MessageBinary, sent); err == nil {
+	err = s.socket.Write(ctx, websocket.MessageBinary, sent)
+	if err == nil {
 		_, got, err = s.socket.Read(ctx)
 	}
 	if err != nil || !bytes.Equal(got, sent) {

@@ -123,7 +123,8 @@ func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 		time.Sleep(pause)
 		h.mustRun("unban", "203.0.113.0/24") // the previous agent's ban
 		h.mustRun("ban", "203.0.113.0/24", "--for", "1m")
-		if c.writeConfig(h); upgrade {
+		c.writeConfig(h)
+		if upgrade {
 			replaced = append(replaced, h.upgrade().OldPID)
 		} else {
 			h.mustRun("reload")
@@ -185,7 +186,8 @@ func (c *soakCluster) measure() []soakUsage {
 		u, m := soakUsage{math.MaxInt, math.MaxInt, math.MaxInt}, scrape(h)
 		hops := 0
 		for first, n := m[cycles], 0; m[cycles] < first+collections; n++ {
-			if m = scrape(h); n == 1000 {
+			m = scrape(h)
+			if n == 1000 {
 				c.t.Fatalf("%s does not collect garbage", h.name)
 			}
 			hops = int(m[fmt.Sprintf("backhand_connections{listener=%q}", h.addr)]) - 1 // and the scrape

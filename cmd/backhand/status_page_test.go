@@ -70,7 +70,8 @@ chain = ["byAge", "byRandom"]
 func (n *statusNode) waitForView(t *testing.T, what string, is func(status.View) bool) (v status.View) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() (err error) {
-		if v, err = agent.NewClient(n.dir).View(t.Context()); err != nil || !is(v) {
+		v, err = agent.NewClient(n.dir).View(t.Context())
+		if err != nil || !is(v) {
 			return fmt.Errorf("want %s: %v, %+v\n%s", what, err, v.Verdict, n.Output())
 		}
 		return nil
@@ -119,8 +120,10 @@ func TestStatusPage(t *testing.T) {
 				}
 				return nil
 			})
-			if took := time.Since(began); within > 0 {
-				if t.Logf("%q after %.1f s", pattern, took.Seconds()); *mapTimed && took > within {
+			took := time.Since(began)
+			if within > 0 {
+				t.Logf("%q after %.1f s", pattern, took.Seconds())
+				if *mapTimed && took > within {
 					t.Errorf("want it within %v", within)
 				}
 			}

@@ -18,7 +18,8 @@ func TestWatchReportsHungAgentAndRecovers(t *testing.T) {
 		var screen strings.Builder
 		asked := 0
 		err := newScreenViewer(&screen).watch(ctx, func(ctx context.Context) (status.View, error) {
-			if asked++; asked == 2 {
+			asked++
+			if asked == 2 {
 				<-ctx.Done()
 			}
 			return status.View{Verdict: status.Verdict{Text: "All well"}}, ctx.Err()

@@ -126,7 +126,8 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 					req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(content)), int64(len(content))
 				}
 				res, err := conn.RoundTrip(req)
-				if <-stalled; err == nil {
+				<-stalled
+				if err == nil {
 					_, err = io.Copy(io.Discard, res.Body)
 					_ = res.Body.Close()
 				}

@@ -134,7 +134,8 @@ func TestTracingWithRealCollector(t *testing.T) {
 
 			var parent string
 			lab.Eventually(t, 30*time.Second, func() (err error) {
-				if parent, err = fetchText(front.url + "/page?token=secret"); err == nil && len(parent) != 55 {
+				parent, err = fetchText(front.url + "/page?token=secret")
+				if err == nil && len(parent) != 55 {
 					err = fmt.Errorf("the application received %q", parent)
 				}
 				return err

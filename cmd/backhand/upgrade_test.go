@@ -210,7 +210,8 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 	}
 	stop(syscall.SIGTERM) // both
 	hears("STOPPING=1")
-	if got := <-download; !strings.Contains(h.logText(), "still in flight after proxy.drain") {
+	got := <-download
+	if !strings.Contains(h.logText(), "still in flight after proxy.drain") {
 		t.Errorf("the download is not cut off: %s", got)
 	}
 

@@ -32,7 +32,8 @@ func webServerExample(t *testing.T, language, words string) string {
 		text = append(text, page...)
 	}
 	for _, block := range strings.Split(string(text), "```"+language+"\n")[1:] {
-		if block, _, _ = strings.Cut(block, "```"); strings.Contains(block, words) {
+		block, _, _ = strings.Cut(block, "```")
+		if strings.Contains(block, words) {
 			return block
 		}
 	}

@@ -125,7 +125,8 @@ func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardC
 		pebble.ServeHTTP(w, r)
 	})}}
 	var err error
-	if server.Listener, err = host.Listen(t.Context(), "tcp", host.Addr.String()+":443"); err != nil {
+	server.Listener, err = host.Listen(t.Context(), "tcp", host.Addr.String()+":443")
+	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{IPAddresses: []net.IP{host.Addr.AsSlice()}, NotBefore: time.Now(), NotAfter: time.Now().Add(24 * time.Hour)}

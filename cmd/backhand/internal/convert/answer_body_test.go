@@ -171,7 +171,8 @@ func TestOwnResponsesMatchOriginalServers(t *testing.T) {
 					}
 					_ = conn.SetDeadline(time.Now().Add(time.Minute))
 					err = tls.Client(conn, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake()
-					if conn.Close(); (err == nil) != isKnown {
+					conn.Close()
+					if (err == nil) != isKnown {
 						t.Errorf("the handshake with %s for %q returns %v", address, name, err)
 					}
 				}

@@ -84,7 +84,8 @@ func convertApache(c *converter, top *directive) {
 	c.convertApacheGlobals(scope{top}.with(hosts...))
 	rest := slices.Clone(listenAddrs)
 	for _, d := range hosts {
-		if d.isContainer = true; isStatusOnlyVirtualHost(d) {
+		d.isContainer = true
+		if isStatusOnlyVirtualHost(d) {
 			continue
 		}
 		st := c.parseVirtualHost(d, listenAddrs, isMainConfig)
@@ -254,7 +255,8 @@ func (c *converter) convertStatusPage(d, handler *directive, accepts []*directiv
 	t.set("path", tomlString(strings.TrimSuffix(d.arg(0), "/")+"/"), d, handler)
 	// status.allow denies by default.
 	d.containsFunc(func(d *directive) bool { d.denyChecked = true; return false })
-	if (&apacheConverter{converter: c}).convertAccessControl(scope{d}, r); !r.deniesAll {
+	(&apacheConverter{converter: c}).convertAccessControl(scope{d}, r)
+	if !r.deniesAll {
 		t.sources = r.sources
 		for _, e := range r.entries {
 			t.addEntry(e)

@@ -104,7 +104,8 @@ func (a *apacheConverter) proxyPassLikeRules(r *rule, t captureTarget, origin st
 		return nil
 	}
 	target := proxyTarget{proxyPass: d, prefix: old, url: origin + to, path: to}
-	if target.farm, target.host, _ = a.farmForURL(origin, d); target.farm == nil {
+	target.farm, target.host, _ = a.farmForURL(origin, d)
+	if target.farm == nil {
 		return nil
 	}
 	points := []string{old}

@@ -16,7 +16,8 @@ func (a *apacheConverter) convertAccessControl(s scope, r *rule) {
 	a.convertRequire(s, r)
 	convertOrderAllowDeny(s.findInnermost("order allow deny"), r)
 	if d := s.findEffective("sslverifyclient"); d.matches("*/require") {
-		if r.set("client_cert", "true", d); a.server.findEffective("sslcacertificatefile") == nil {
+		r.set("client_cert", "true", d)
+		if a.server.findEffective("sslcacertificatefile") == nil {
 			r.failClosed(d, "there is no SSLCACertificateFile: set listen.client_ca and route.client_cert")
 		}
 	}
@@ -50,7 +51,8 @@ func (a *apacheConverter) convertRequire(s scope, r *rule) {
 		case d.matches("require/valid-user") && file != nil && s.findEffective("authtype").matches("*/basic") &&
 			(s.findEffective("authbasicprovider") == nil || s.findEffective("authbasicprovider").matches("*/file")):
 			r.set("users", tomlString(a.absPath(file.arg(0))), d, file, s.findEffective("authtype"), s.findEffective("authbasicprovider/file"))
-			if d.addNote(Approximated, reasonBasicAuth); len(list) > 1 && !all {
+			d.addNote(Approximated, reasonBasicAuth)
+			if len(list) > 1 && !all {
 				d.addNote(Approximated, "both the address and the password are required")
 			}
 		default:
@@ -131,7 +133,8 @@ func (a *apacheConverter) applyRedirect(r *rule) bool {
 			}
 			status, old, url := parseRedirect(d)
 			r.earlyResponder = d
-			if rest := strings.TrimPrefix(r.path, old); url == "" {
+			rest := strings.TrimPrefix(r.path, old)
+			if url == "" {
 				r.set("answer", status, d)
 			} else if rest == "" {
 				r.redirectPrefix(url, status, d)
@@ -202,7 +205,8 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		pattern, negated := strings.CutPrefix(d.arg(0), "!")
 		at, valid := regexpCondition("path", pattern, flags["nc"] != "")
 		target := apacheCaptureTarget(d.arg(0), d.arg(1), flags, conditions)
-		if conditions, d.appliesTo = nil, matchAll; !negated {
+		conditions, d.appliesTo = nil, matchAll
+		if !negated {
 			d.appliesTo = matchRegexpSuperset(pattern, flags["nc"] != "")
 		}
 		if !valid {
@@ -244,7 +248,8 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 			if ok && flags["p"] != "" {
 				found = a.proxyRewriteRules(newRule(rest.and(when), from...), target, d)
 			}
-			if rules = append(rules, found...); found == nil {
+			rules = append(rules, found...)
+			if found == nil {
 				d.addNote(NotConverted, reasonUnsupportedRewrite)
 			}
 		}
@@ -255,11 +260,15 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		if when, ok := regexpCondition("path", pattern, false); ok && url == "" {
 			found[0].condition = when
 			found[0].set("answer", status)
-		} else if found = regexpRedirectRules(matchAll, pattern, url, status, false, a.redirectMatchTarget(d), d); found == nil {
-			// A RedirectMatch never applies to proxied requests.
-			d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""}
+		} else {
+			found = regexpRedirectRules(matchAll, pattern, url, status, false, a.redirectMatchTarget(d), d)
+			if found == nil {
+				// A RedirectMatch never applies to proxied requests.
+				d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""}
+			}
 		}
-		if add(d, []*directive{d}, found...); found != nil && found[0].get("path_regex") == "" && a.server.findAll("proxypass") != nil {
+		add(d, []*directive{d}, found...)
+		if found != nil && found[0].get("path_regex") == "" && a.server.findAll("proxypass") != nil {
 			d.addNote(Approximated, "it also applies to the paths of ProxyPass")
 		}
 	}
@@ -304,7 +313,8 @@ func convertRewriteConds(conditions []*directive) (_ string, exact bool) {
 		if negated {
 			when = not(when)
 		}
-		if alternatives = append(alternatives, when); flags["or"] == "" || i == len(conditions)-1 {
+		alternatives = append(alternatives, when)
+		if flags["or"] == "" || i == len(conditions)-1 {
 			if !slices.Contains(alternatives, "") {
 				all = append(all, strings.Join(alternatives, " || "))
 			}

@@ -36,7 +36,8 @@ func (a *apacheConverter) pathRules() (rules []*rule) {
 	}
 	for _, d := range a.server.findAll("proxypass " + redirectDirectives) {
 		if _, old, _ := parseRedirect(d); strings.HasPrefix(old, "/") {
-			if points = append(points, old); d.name != "proxypass" {
+			points = append(points, old)
+			if d.name != "proxypass" {
 				a.redirectsAt[old] = append(a.redirectsAt[old], d)
 			}
 			d.setDefaultNote(NotNeeded, "an earlier rule matches all its requests")
@@ -132,7 +133,8 @@ func (a *apacheConverter) combineSections(m match, t proxyTarget, sections []apa
 			continue
 		}
 		if s.overlaps(m) && !isOverridden(s, sections[i+1:], t.farm != nil) {
-			if a.combinationsLeft--; a.combinationsLeft < 0 {
+			a.combinationsLeft--
+			if a.combinationsLeft < 0 {
 				s.requireFailClosed("too many patterns can match the same request: merge some of them")
 			} else {
 				rules = append(rules, a.combineSections(m.and(s.condition), t, sections, i)...)
@@ -185,7 +187,8 @@ func (a *apacheConverter) readSections() {
 		d.appliesTo = matchRegexpSuperset(d.arg(0), false)
 	}
 	for _, d := range a.server.findAll("<directory* <files* <location*") {
-		if d.isContainer = true; !d.matches("<location*") {
+		d.isContainer = true
+		if !d.matches("<location*") {
 			for _, e := range d.findAll("*") {
 				if !e.contains("backhand* " + apacheIgnoredDirectives) {
 					e.setDefaultNote(LeftToWebServer, "")
@@ -234,7 +237,8 @@ func newSection(m match, d *directive, rank int) apacheSection {
 		if slices.Contains(methods, "GET") || slices.Contains(methods, "HEAD") {
 			methods = append([]string{"GET", "HEAD"}, methods...)
 		}
-		if limit.appliesTo.condition = "method in " + formatList(methods, strconv.Quote); limit.name != "<limit" {
+		limit.appliesTo.condition = "method in " + formatList(methods, strconv.Quote)
+		if limit.name != "<limit" {
 			limit.appliesTo.condition = not(limit.appliesTo.condition)
 		}
 	}
@@ -287,8 +291,11 @@ func (a *apacheConverter) addPatternSection(d *directive, at string, rank int) {
 	if _, ok := pathRegexpCondition(pattern, false); ok {
 		m.path = at
 		a.sections = append(a.sections, newSection(m, d, rank))
-	} else if d.appliesTo = m; rank == rankLocation {
-		d.addNote(NotConverted, reasonNeedsPCRE)
+	} else {
+		d.appliesTo = m
+		if rank == rankLocation {
+			d.addNote(NotConverted, reasonNeedsPCRE)
+		}
 	}
 }
 
@@ -321,7 +328,8 @@ func (a *apacheConverter) proxyTargetFor(p string) (t proxyTarget) {
 		}
 	}
 	if t.proxyPass != nil && t.url != "!" {
-		if t.farm, t.host, t.path = a.farmForURL(t.url, t.proxyPass); t.farm == nil {
+		t.farm, t.host, t.path = a.farmForURL(t.url, t.proxyPass)
+		if t.farm == nil {
 			t.proxyPass.addNote(LeftToWebServer, "the agent connects to members only by HTTP")
 		}
 	}
@@ -333,7 +341,8 @@ func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSec
 	r := newRule(m)
 	r.scope = a.server
 	for _, s := range sections {
-		if r.scope = r.scope.with(s.directive); s.condition != "" || s.path == m.path && s.mergeRank != rankProxy {
+		r.scope = r.scope.with(s.directive)
+		if s.condition != "" || s.path == m.path && s.mergeRank != rankProxy {
 			r.sources = append(r.sources, s.directive)
 		}
 	}
@@ -354,10 +363,12 @@ func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSec
 		}
 		return r
 	}
-	if r.sources = append(r.sources, t.proxyPass); a.applyRedirect(r) {
+	r.sources = append(r.sources, t.proxyPass)
+	if a.applyRedirect(r) {
 		return r
 	}
-	if a.convertAccessControl(r.scope, r); !r.deniesAll {
+	a.convertAccessControl(r.scope, r)
+	if !r.deniesAll {
 		a.convertBackhandChain(r, r.scope)
 	}
 	for _, d := range r.scope.findAll("*header limitrequestbody") {
@@ -406,7 +417,8 @@ func (a *apacheConverter) convertBackhandChain(r *rule, s scope) {
 	if steps == nil {
 		f.addChainSteps(nil, "off")
 	}
-	if r.forwardTo(f, ""); serves {
+	r.forwardTo(f, "")
+	if serves {
 		r.viaLocalServer = true
 		a.getOrAddTable("[[serve]]").set("farm", `"web"`)
 		a.getOrAddTable("[[serve]]").set("origin", tomlString(a.Origin))

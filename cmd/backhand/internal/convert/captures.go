@@ -63,13 +63,15 @@ func (r *rule) withCaptures(t captureTarget, d *directive) (_ *rule, template st
 			continue
 		}
 		when, valid := regexpCondition(p[0], p[1], false)
-		if ok = ok && valid; !(p[0] == "host" && t.ofSiteHost) && !hasConjunct(r.condition, when) {
+		ok = ok && valid
+		if !(p[0] == "host" && t.ofSiteHost) && !hasConjunct(r.condition, when) {
 			r.match = r.and(when)
 		}
 		r.impliedConditions = append(slices.Clip(r.impliedConditions), when)
 		r.set(p[0]+"_regex", tomlString(patternEscaper.Replace(p[1])), d)
 	}
-	if r.needsSiteHost = t.ofSiteHost; !ok {
+	r.needsSiteHost = t.ofSiteHost
+	if !ok {
 		return nil, ""
 	}
 	return r, template

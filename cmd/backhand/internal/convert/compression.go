@@ -67,7 +67,8 @@ func convertApacheDeflate(r *rule) {
 		if len(filters) > 1 {
 			d.addNote(NotConverted, "only its DEFLATE filter is converted")
 		}
-		if from = append(from, d); d.name == "setoutputfilter" {
+		from = append(from, d)
+		if d.name == "setoutputfilter" {
 			types = append(types, "*/*")
 		}
 		types = append(types, d.argsFrom(1)...)

@@ -55,7 +55,8 @@ func (n nginxConverter) ifRules(s scope, m match, d *directive, when string) []*
 	if others == "" {
 		return rules
 	}
-	if d.appliesTo.condition += " || " + others; rules == nil {
+	d.appliesTo.condition += " || " + others
+	if rules == nil {
 		return nil
 	}
 	r := newRule(m.and(others), d)
@@ -68,7 +69,8 @@ func (n nginxConverter) ifRules(s scope, m match, d *directive, when string) []*
 // presenceCondition converts HAProxy's "-m found". Routes cannot tell an empty value from a missing
 // one, so it searches for the name where that is possible.
 func presenceCondition(operand, name string) (when string) {
-	switch name = regexp.QuoteMeta(name); {
+	name = regexp.QuoteMeta(name)
+	switch {
 	case strings.HasPrefix(operand, "query("):
 		when, _ = regexpCondition("query", "(^|[&;?])"+name+"=", false)
 	case strings.HasPrefix(operand, "cookie("): // HAProxy ignores an empty cookie at the end

@@ -143,11 +143,13 @@ func Convert(file string, text []byte, opt Options) (*Result, error) {
 func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	c.farms, c.listeners = map[string]*farm{}, map[netip.AddrPort]*table{}
 	c.firstTables, c.farmNames, c.memberNames = map[string]*table{}, map[string]bool{}, map[string]bool{}
-	if c.baseDir, err = filepath.Abs(filepath.Dir(file)); err != nil {
+	c.baseDir, err = filepath.Abs(filepath.Dir(file))
+	if err != nil {
 		return nil, err
 	}
 	top := &directive{}
-	if top.children, err = c.parseWithIncludes(filepath.Base(file), text, nil); err != nil {
+	top.children, err = c.parseWithIncludes(filepath.Base(file), text, nil)
+	if err != nil {
 		return nil, err
 	}
 	if c.Origin == "" {

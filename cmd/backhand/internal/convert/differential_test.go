@@ -58,7 +58,8 @@ func TestGeneratedConfigsBehaveLikeOriginalServers(t *testing.T) {
 		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 			t.Run(fmt.Sprint(p.name, "/", seed), func(t *testing.T) {
 				g := newGenerator(seed)
-				if ran++; compareWithProgram(t, l, agent, p.name, p.generate(g), g) {
+				ran++
+				if compareWithProgram(t, l, agent, p.name, p.generate(g), g) {
 					exact++
 				}
 			})

@@ -27,7 +27,8 @@ func (c *converter) convertResponseRules(top *directive) {
 		case "apache":
 			c.convertApacheErrorPages(r, proxied)
 		case "haproxy":
-			if c.convertHAProxyErrorPages(r, top); proxied {
+			c.convertHAProxyErrorPages(r, top)
+			if proxied {
 				c.convertHAProxyInterception(r)
 			}
 		}
@@ -79,7 +80,8 @@ func (r *rule) interceptErrors(d *directive, only []string) {
 			statuses = append(statuses, status)
 		}
 	}
-	switch slices.Sort(statuses); {
+	slices.Sort(statuses)
+	switch {
 	case statuses == nil:
 	case len(only) == 0 && statuses[0] >= "500":
 		r.set("intercept_errors", "true", d)
@@ -280,7 +282,8 @@ func (c *converter) convertHAProxyErrorPages(r *rule, top *directive) {
 }
 
 func (c *converter) convertErrorFile(r *rule, d *directive) {
-	if r.setErrorPage(d.arg(0), c.absPath(d.arg(1)), d); d.notes == nil {
+	r.setErrorPage(d.arg(0), c.absPath(d.arg(1)), d)
+	if d.notes == nil {
 		d.addNote(Approximated, "only the file's body and Content-Type are used")
 	}
 }

@@ -169,7 +169,8 @@ func describeScope(block *directive, partly bool) string {
 
 // failClosed makes r respond with 403 because d is not converted. r must match exactly d's scope.
 func (r *rule) failClosed(d *directive, reason string) {
-	if r.markFailedClosed(d); d != nil {
+	r.markFailedClosed(d)
+	if d != nil {
 		d.addNote(NotConverted, reason)
 		d.closedScope, d.denyChecked = cmp.Or(d.closedScope, describeScope(d.parent, true)), true
 	}

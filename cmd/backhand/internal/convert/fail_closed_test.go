@@ -166,8 +166,11 @@ func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 		}
 		if closed {
 			checkBlockedRoutes(t, r, "include", 1)
-		} else if checkBlockedRoutes(t, r, "", 2); !strings.Contains(r.TOML, `allow = ["192.0.2.0/24"]`) {
-			t.Errorf("%s: the included rule is missing in\n%s", name, r.TOML)
+		} else {
+			checkBlockedRoutes(t, r, "", 2)
+			if !strings.Contains(r.TOML, `allow = ["192.0.2.0/24"]`) {
+				t.Errorf("%s: the included rule is missing in\n%s", name, r.TOML)
+			}
 		}
 	}
 }

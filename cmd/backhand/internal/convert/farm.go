@@ -120,7 +120,8 @@ func (f *farm) enableStickySessions(d *directive) {
 	oldChain := f.chain
 	f.chain = nil
 	f.addChainSteps(d, "bySession "+f.name)
-	if f.chain = append(f.chain, oldChain...); oldChain == nil {
+	f.chain = append(f.chain, oldChain...)
+	if oldChain == nil {
 		f.addChainSteps(nil, "auto")
 	}
 	f.addChainSteps(d, "addSession "+f.name)

@@ -49,7 +49,8 @@ func convertHAProxy(c *converter, top *directive) {
 	defaults := map[string]scope{} // by name; "" is the most recent section
 	for _, d := range top.findAll("global defaults frontend backend listen") {
 		s := defaults[d.argAfter("from")].with(d)
-		switch d.isContainer = d.matches("global defaults frontend listen"); {
+		d.isContainer = d.matches("global defaults frontend listen")
+		switch {
 		case d.name == "defaults":
 			if d.argAfter("from") == "" {
 				s = scope{d}
@@ -80,7 +81,8 @@ func convertHAProxy(c *converter, top *directive) {
 		st := &site{}
 		var verifyBind *directive // a bind line that requires a client certificate
 		for _, d := range s.findAll("bind") {
-			if h.convertBind(s, st, d); d.argAfter("verify") == "required" {
+			h.convertBind(s, st, d)
+			if d.argAfter("verify") == "required" {
 				verifyBind = d
 			}
 		}
@@ -91,7 +93,8 @@ func convertHAProxy(c *converter, top *directive) {
 		h.convertGlobals(s)
 		st.rules = h.frontendRules(s)
 		for _, r := range st.rules {
-			if r.scope = s.with(r.scope...); verifyBind != nil && !r.returnsErrorStatus() {
+			r.scope = s.with(r.scope...)
+			if verifyBind != nil && !r.returnsErrorStatus() {
 				r.set("client_cert", "true", verifyBind)
 			}
 		}

@@ -33,7 +33,8 @@ func evaluateHAProxyCondition(text string, env haproxyEnv) truth {
 		return isFalse
 	}
 	p := conditionParser{rest: text, env: env}
-	if result := p.parseOr(0); !p.failed && p.rest == "" {
+	result := p.parseOr(0)
+	if !p.failed && p.rest == "" {
 		return result
 	}
 	return isUnknown

@@ -144,10 +144,13 @@ func (a headerAction) apply(r *rule) {
 	case a.matches("/del-header"):
 		if pattern, ok := deletedHeaders(name, a.argAfter("-m")); ok {
 			r.editHeader(a.direction, pattern, "", false, true, d)
-		} else if reason := "headers are removed only by name or prefix: list them"; a.direction == requestHeadersKey {
-			d.requireFailClosed(reason)
 		} else {
-			d.addNote(NotConverted, reason)
+			reason := "headers are removed only by name or prefix: list them"
+			if a.direction == requestHeadersKey {
+				d.requireFailClosed(reason)
+			} else {
+				d.addNote(NotConverted, reason)
+			}
 		}
 	case a.matches("/set-header") && text == haproxyClientCert:
 		r.editHeader(a.direction, name, "{client_cert}", false, true, d)

@@ -62,7 +62,8 @@ func (p *haproxyParser) parseLine(file string, number int, text string) error {
 		return err
 	}
 	d := newDirective(file, number, line.text, line.words)
-	if d.unresolved = line.unresolved; d.matches(".if .elif .else .endif") {
+	d.unresolved = line.unresolved
+	if d.matches(".if .elif .else .endif") {
 		return p.addConditional(d)
 	}
 	if d.unresolved != "" && mayUseDefaults(d) {

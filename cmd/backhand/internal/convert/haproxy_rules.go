@@ -140,7 +140,8 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 				}
 				continue
 			case verb == "allow" || verb == "accept":
-				if d.setDefaultNote(NotNeeded, ""); when != "" {
+				d.setDefaultNote(NotNeeded, "")
+				if when != "" {
 					rest, passed = rest.and(not(when)), r.sources
 				}
 				allowed = when == ""
@@ -271,7 +272,8 @@ func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls
 		all, ok, negated = append(all, term), ok && term != "", false
 	}
 	alternatives = append(alternatives, and(all...))
-	switch when = strings.Join(alternatives, " || "); {
+	when = strings.Join(alternatives, " || ")
+	switch {
 	case slices.Contains(alternatives, ""), !ok && d.args[i] == "unless":
 		when, ok = "", false
 	case d.args[i] == "unless":

@@ -134,7 +134,8 @@ func (h haproxyConverter) convertServer(s scope, f *farm, d *directive, options 
 			d.addNote(Approximated, "it shares the requests with the previous backup server")
 		}
 	}
-	if h.addMember(f, d.arg(0), url, options["weight"].value, has("backup"), d); has("backup") {
+	h.addMember(f, d.arg(0), url, options["weight"].value, has("backup"), d)
+	if has("backup") {
 		f = f.backup
 	}
 	set := func(name, key, value string) {
@@ -158,7 +159,8 @@ func convertConnectionLimit(s scope, f *farm, servers []haproxyServer) {
 		return
 	}
 	for _, v := range servers {
-		if o := v.options["maxconn"]; isLimited(v) {
+		o := v.options["maxconn"]
+		if isLimited(v) {
 			f.set("connections", tomlNumber(o.value), o.source)
 		} else {
 			v.addNote(Approximated, "the maxconn of the other servers applies to it too")
@@ -226,7 +228,8 @@ func findCheckPort(s scope, servers []haproxyServer) (port serverOption, ok bool
 			isOther && (v.has("check-send-proxy") || slices.Contains(connect.argsFrom(0), "send-proxy")) {
 			return port, false
 		}
-		if ports[cmp.Or(o.value, own)] = true; isOther {
+		ports[cmp.Or(o.value, own)] = true
+		if isOther {
 			port = o
 		}
 	}
@@ -244,12 +247,14 @@ func convertCheckRequest(s scope, f *farm, check *directive) {
 	if d.arg(2) != "" {
 		method = d.arg(1)
 	}
-	if method = cmp.Or(send.argAfter("meth"), method); method != "GET" && method != "HEAD" {
+	method = cmp.Or(send.argAfter("meth"), method)
+	if method != "GET" && method != "HEAD" {
 		d.addNote(Approximated, "the check uses GET instead of "+method+": make sure that the page allows it")
 	}
 	_, host, _ := strings.Cut(strings.ToLower(strings.Join(d.args, " ")), "\nhost:")
 	host, _, _ = strings.Cut(host, "\n")
-	if host = cmp.Or(send.argAfter("Host"), send.argAfter("host"), strings.TrimSpace(host)); host != "" {
+	host = cmp.Or(send.argAfter("Host"), send.argAfter("host"), strings.TrimSpace(host))
+	if host != "" {
 		f.set("check_host", tomlString(host), d, send)
 	}
 	if more := strings.Count(fmt.Sprint(send.argsFrom(0)), " hdr "); more > min(len(host), 1) || send.argAfter("body") != "" {

@@ -47,7 +47,8 @@ func splitHAProxyLine(text string, env haproxyEnv) (line haproxyLine, _ error) {
 	}
 	expand := func(name, fallback string) string {
 		value, known := env.lookup(name, fallback)
-		if expanded += len(value); !known || expanded > maxExpandedSize {
+		expanded += len(value)
+		if !known || expanded > maxExpandedSize {
 			line.unresolved = name
 			return "${" + strings.TrimPrefix(name, ".") + "}"
 		}

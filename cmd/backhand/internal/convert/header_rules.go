@@ -132,7 +132,8 @@ func convertApacheHeader(r *rule, d *directive, isConditional bool) {
 	name := strings.TrimSuffix(words.arg(1), ":")
 	value, known := translateApacheVariables(strings.TrimPrefix(words.arg(max(count-1, 2)), "expr="))
 	known = known && !strings.Contains(value, "%")
-	switch isConditional = isConditional || len(words.args) != count; {
+	isConditional = isConditional || len(words.args) != count
+	switch {
 	case isConditional && direction == requestHeadersKey && words.matches("/*set"):
 		r.removeForAllRequests(name, d)
 	case !isConditional && words.matches("/*set /add /append /merge"):

@@ -269,7 +269,8 @@ func (n nginxConverter) convertUpstreamServer(f *farm, scheme, base string, d *d
 		}
 	}
 	isBackup := slices.Contains(d.args, "backup")
-	if n.addMember(f, "", url, weight, isBackup, d); isBackup {
+	n.addMember(f, "", url, weight, isBackup, d)
+	if isBackup {
 		f = f.backup
 	}
 	if limit := d.optionValue("max_conns"); limit != "" && limit != "0" {

@@ -152,7 +152,8 @@ func (c constants) expand(text string) string {
 	size := 0
 	result := nginxVariable.ReplaceAllStringFunc(text, func(reference string) string {
 		set := c[variableName(reference)]
-		if size += len(set.arg(1)); set == nil || size > maxExpandedSize {
+		size += len(set.arg(1))
+		if set == nil || size > maxExpandedSize {
 			remaining = append(remaining, reference)
 			return reference
 		}

@@ -46,11 +46,14 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 				m := outer.and(and(when, spared))
 				first, rest := n.nestedLocationRules(in, m)
 				patterns = append(patterns, slices.Concat(first, rest, n.locationRules(in, m, ""))...)
-			} else if d.appliesTo = matchRegexpSuperset(path, kind == "~*"); s.findAll(nginxAccessDirectives) != nil {
-				// It inherits access rules that other locations may override.
-				d.requireFailClosed(reasonNeedsPCRE)
 			} else {
-				d.addNote(NotConverted, reasonNeedsPCRE)
+				d.appliesTo = matchRegexpSuperset(path, kind == "~*")
+				if s.findAll(nginxAccessDirectives) != nil {
+					// It inherits access rules that other locations may override.
+					d.requireFailClosed(reasonNeedsPCRE)
+				} else {
+					d.addNote(NotConverted, reasonNeedsPCRE)
+				}
 			}
 			continue
 		default:
@@ -209,7 +212,8 @@ func (n nginxConverter) returnRules(s scope, r *rule, d *directive) []*rule {
 		r.deny(d)
 		d.addNote(Approximated, "the response is 403")
 	default:
-		if r.set("answer", status, d); target != "" {
+		r.set("answer", status, d)
+		if target != "" {
 			n.convertReturnText(s, r, d)
 		}
 	}
@@ -248,7 +252,8 @@ func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
 		return "", false
 	}
 	op, negated := strings.CutPrefix(words[1], "!")
-	if when, ok = regexpCondition(operand, words[2], op == "~*"); op == "=" {
+	when, ok = regexpCondition(operand, words[2], op == "~*")
+	if op == "=" {
 		when, ok = operand+" == "+strconv.Quote(words[2]), !strings.Contains(words[2], "$")
 	}
 	if negated {
@@ -318,7 +323,8 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 	}
 	if d.hasConstants && to != "" && !keepsURI {
 		// With variables, the URI of proxy_pass replaces the whole path and query, not a prefix.
-		if target = (captureTarget{url: to, path: "^/"}); d.parent.findAll("rewrite") != nil {
+		target = (captureTarget{url: to, path: "^/"})
+		if d.parent.findAll("rewrite") != nil {
 			r.failClosed(d, reasonUnsupportedRewrite)
 		}
 	}
@@ -327,7 +333,8 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 	}
 	n.convertProxySettings(s, r, d, host)
 	if target.url != "" {
-		if rules = r.rewriteWithCaptures(target, farm(""), d); rules == nil {
+		rules = r.rewriteWithCaptures(target, farm(""), d)
+		if rules == nil {
 			r.failClosed(d, reasonUnsupportedRewrite)
 			return []*rule{r}
 		}
@@ -360,7 +367,8 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 		if e.arg(2) != "break" || keepsURI || strings.Contains(e.arg(1), "://") {
 			continue
 		}
-		if old, onto, _ := parsePrefixRewrite(e.arg(0), e.arg(1)); !isExactPrefixRewrite(e.arg(0), e.arg(1)) {
+		old, onto, _ := parsePrefixRewrite(e.arg(0), e.arg(1))
+		if !isExactPrefixRewrite(e.arg(0), e.arg(1)) {
 			rules = append(rules, n.breakRewriteRules(s, r, farm(""), e, d)...)
 		} else if replace(old, onto, e) {
 			return rules
@@ -488,7 +496,8 @@ func convertAllowDeny(list []*directive, r *rule) []*rule {
 			break
 		}
 	}
-	if flush(); refused == nil {
+	flush()
+	if refused == nil {
 		return nil
 	}
 	some := newRule(r.and(strings.Join(refused, " || ")), r.sources...)

@@ -17,7 +17,8 @@ import (
 // splitWords returns the words of a line, up to any comment.
 func splitWords(line, escaped string) (words []string) {
 	for rest := line; ; {
-		if rest = strings.TrimLeft(rest, " \t\n"); rest == "" || rest[0] == '#' {
+		rest = strings.TrimLeft(rest, " \t\n")
+		if rest == "" || rest[0] == '#' {
 			return words
 		}
 		var w string
@@ -31,7 +32,8 @@ type blockStack []*directive
 
 func (s *blockStack) add(d *directive, opens bool) error {
 	in := (*s)[len(*s)-1]
-	if in.children = append(in.children, d); opens {
+	in.children = append(in.children, d)
+	if opens {
 		*s = append(*s, d)
 	}
 	if len(*s) > maxNestingDepth {
@@ -42,7 +44,8 @@ func (s *blockStack) add(d *directive, opens bool) error {
 }
 
 func (s blockStack) finish() ([]*directive, error) {
-	if d := s[len(s)-1]; len(s) > 1 {
+	d := s[len(s)-1]
+	if len(s) > 1 {
 		return nil, fmt.Errorf("%s:%d: %s is never closed: add the closing tag or brace",
 			d.file, d.line, d.text)
 	}
@@ -196,7 +199,8 @@ func (c *converter) expandDirectives(block []*directive, includeChain []string) 
 			d.addNote(Approximated, "the condition is false according to these files, so the section is skipped")
 			d.children = nil
 		}
-		if d.children, err = c.expandDirectives(d.children, includeChain); err != nil {
+		d.children, err = c.expandDirectives(d.children, includeChain)
+		if err != nil {
 			return nil, err
 		}
 		switch d.name {
@@ -285,7 +289,8 @@ func (c *converter) resolveInclude(d *directive, includeChain []string) ([]*dire
 func (c *converter) readIncludedFiles(d *directive, files, includeChain []string) (out []*directive, _ error) {
 	for _, file := range files {
 		name := strings.TrimPrefix(file, c.baseDir+"/")
-		if c.includedFileCount++; c.includedFileCount > maxIncludedFiles || len(includeChain) > maxNestingDepth || slices.Contains(includeChain, name) {
+		c.includedFileCount++
+		if c.includedFileCount > maxIncludedFiles || len(includeChain) > maxNestingDepth || slices.Contains(includeChain, name) {
 			return nil, fmt.Errorf("%s:%d: %s includes itself, or there are more than %d files: include fewer", d.file, d.line, name, maxIncludedFiles)
 		}
 		var more []*directive

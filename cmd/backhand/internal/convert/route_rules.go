@@ -56,7 +56,8 @@ var anchoredPrefix = regexp.MustCompile(`^\^(/[\w/-]*)(?:$|[^?*{\w/-])`)
 func matchRegexpSuperset(pattern string, ignoreCase bool) match {
 	m := matchAll
 	if found := anchoredPrefix.FindStringSubmatch(pattern); found != nil && !hasTopLevelAlternation(pattern) {
-		if m.condition, _ = regexpCondition("path", "^"+found[1], ignoreCase); !ignoreCase {
+		m.condition, _ = regexpCondition("path", "^"+found[1], ignoreCase)
+		if !ignoreCase {
 			m.requiredPrefix = found[1]
 		}
 	}
@@ -181,7 +182,8 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 			continue
 		}
 		route := *r
-		if route.sourceRule = cmp.Or(r.sourceRule, r); r.deniesAll {
+		route.sourceRule = cmp.Or(r.sourceRule, r)
+		if r.deniesAll {
 			route.entries = r.entries[:1]
 		}
 		bare := strings.TrimSuffix(r.path, "/")
@@ -206,7 +208,8 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 				route.condition, excluded[i] = and(route.condition, not(and(pathCondition, e.condition))), true
 			}
 		}
-		if c.routeBytes += len(route.condition) + len("[[route]]\npath = \"/\""); c.routeBytes > config.MaxFileSize {
+		c.routeBytes += len(route.condition) + len("[[route]]\npath = \"/\"")
+		if c.routeBytes > config.MaxFileSize {
 			return nil, errors.New(
 				"too many routes for one configuration file: convert fewer sites at once")
 		}
@@ -314,7 +317,8 @@ func parsePrefixRewrite(pattern, with string) (old, to string, ok bool) {
 // the target with $1 for captures, and t is the same in the general form, or zero if there is none.
 func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, t captureTarget, d *directive) []*rule {
 	r := newRule(m, d)
-	if old, to, _ := parsePrefixRewrite(pattern, url); t.keepsQuery && t.host == "" && isExactPrefixRewrite(pattern, url) {
+	old, to, _ := parsePrefixRewrite(pattern, url)
+	if t.keepsQuery && t.host == "" && isExactPrefixRewrite(pattern, url) {
 		if len(old) <= 1 {
 			r.redirectToURL(strings.TrimSuffix(to, "/")+"{uri}", status, d)
 			return []*rule{r}

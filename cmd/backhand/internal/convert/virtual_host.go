@@ -264,7 +264,8 @@ func (c *converter) resolveAddressBasedSites() {
 			if s.restrictsAccess() && !a.IsLoopback() && b.source != nil {
 				stub := &site{hosts: s.hosts, addresses: []siteAddress{{addr: b.addr}}, isDenyStub: true}
 				stub.rules, b.source.closedScope = []*rule{newRule(matchAll)}, "its hosts on that port"
-				if stub.rules[0].markFailedClosed(b.source); s.hosts == nil {
+				stub.rules[0].markFailedClosed(b.source)
+				if s.hosts == nil {
 					stub.hostPatterns = []hostPattern{{source: b.source}}
 					b.source.closedScope = "all hosts on that port that no site names"
 				}
@@ -328,7 +329,8 @@ func (c *converter) writeSites() error {
 				add(nil, p, slices.Concat(byPattern[p], s.defaultSiteRules()))
 			}
 			for _, d := range s.nameDirectives {
-				if d.setDefaultNote(NotNeeded, "an earlier site has the same name"); isDefault {
+				d.setDefaultNote(NotNeeded, "an earlier site has the same name")
+				if isDefault {
 					d.setDefaultNote(NotNeeded,
 						"this is the default site, which gets all hosts that no other site names")
 				}
@@ -355,13 +357,15 @@ type routeGroup struct {
 func (c *converter) writeRoutes(s *site, rules []*rule, hosts []string, ports []uint16, byPort bool) {
 	for _, r := range rules {
 		t := c.addTable("[[route]]", r.sources...)
-		if t.sourceRule = r.sourceRule; byPort {
+		t.sourceRule = r.sourceRule
+		if byPort {
 			t.set("listen", formatList(ports, func(p uint16) string { return fmt.Sprint(p) }))
 		}
 		if hosts != nil {
 			t.set("host", formatList(hosts, tomlString), s.nameDirectives...)
 		}
-		if t.set("path", tomlString(r.path)); r.writtenCondition() != "" {
+		t.set("path", tomlString(r.path))
+		if r.writtenCondition() != "" {
 			t.set("when", tomlString(r.writtenCondition()))
 		}
 		t.entries = append(t.entries, r.entries...)

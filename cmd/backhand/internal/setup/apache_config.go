@@ -33,7 +33,8 @@ func scanApache(text string, sites *siteInventory) error {
 		case "<virtualhost", "</virtualhost":
 			inHTTPSSite = slices.ContainsFunc(args, isHTTPSAddress)
 		case "servername", "serveralias":
-			if sites.names = append(sites.names, args...); inHTTPSSite {
+			sites.names = append(sites.names, args...)
+			if inHTTPSSite {
 				sites.httpsNames = append(sites.httpsNames, args...)
 			}
 		case "sethandler", "addhandler", "proxypass", "proxypassmatch", "rewriterule", "balancermember", "define":
@@ -90,7 +91,8 @@ func rewriteApache(text string, to ports, keep bool) (string, error) {
 			default:
 				fmt.Fprintf(&out, "%sListen 127.0.0.1:%d https\n", leadingWhitespace(line), port)
 			}
-			if movedInSection = append(movedInSection, port); port != 0 && !keep {
+			movedInSection = append(movedInSection, port)
+			if port != 0 && !keep {
 				continue
 			}
 		case directive == "<virtualhost":

@@ -300,7 +300,8 @@ func createFile(name, text string, mode fs.FileMode) error {
 		gid, _ := strconv.Atoi(g.Gid)
 		err = errors.Join(err, f.Chown(-1, gid))
 	}
-	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
+	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
+	if err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
 	return nil

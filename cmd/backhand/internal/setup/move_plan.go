@@ -73,7 +73,8 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	if err != nil {
 		return nil, err
 	}
-	if m.certbot, err = readCertbot(certbotDir); err != nil {
+	m.certbot, err = readCertbot(certbotDir)
+	if err != nil {
 		return nil, err
 	}
 	if err := m.certbot.checkRenewable(sites); err != nil {
@@ -81,7 +82,8 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	}
 	var certbotEdits []fileEdit
 	if len(sites.certificateFiles) > 0 && usesHTTPSPort(program) {
-		if certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, "certificates")); err != nil {
+		certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, "certificates"))
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -34,7 +34,8 @@ func (m *webServerMove) Run(ctx context.Context, w io.Writer, file string, confi
 		return fmt.Errorf("back up the configuration of %s: %w; nothing was moved", m.serverName, err)
 	}
 	fmt.Fprintf(w, "Backed up the configuration of %s to %s.\n", m.serverName, backupDir)
-	if err = m.runSteps(ctx, w, file, config); err == nil {
+	err = m.runSteps(ctx, w, file, config)
+	if err == nil {
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
@@ -135,7 +136,8 @@ func (m *webServerMove) backUpFiles(in string) (string, error) {
 		if now, _ := os.ReadFile(e.file); string(now) != e.contentByStage[stageOriginal] {
 			err = errors.Join(err, fmt.Errorf("%s changed while setup was running", e.file))
 		}
-		if name := filepath.Join(dir, e.file); e.newFileMode == 0 {
+		name := filepath.Join(dir, e.file)
+		if e.newFileMode == 0 {
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), createFile(name, e.contentByStage[stageOriginal], 0o600))
 		}
 	}

@@ -93,7 +93,8 @@ func (s *ServiceUser) groupsForWriting(file string) (settings []string, ok bool)
 	path := "/"
 	for name := range strings.SplitSeq(file, "/") {
 		mode := uint32(unix.X_OK)
-		if path = filepath.Join(path, name); path == file {
+		path = filepath.Join(path, name)
+		if path == file {
 			mode = unix.W_OK
 		}
 		info, err := os.Stat(path)
@@ -101,7 +102,8 @@ func (s *ServiceUser) groupsForWriting(file string) (settings []string, ok bool)
 			continue
 		}
 		gid := int(info.Sys().(*syscall.Stat_t).Gid)
-		if trial.groups = append(trial.groups, gid); gid == 0 || trial.isDenied(path, mode) {
+		trial.groups = append(trial.groups, gid)
+		if gid == 0 || trial.isDenied(path, mode) {
 			return nil, false
 		}
 		group := strconv.Itoa(gid)

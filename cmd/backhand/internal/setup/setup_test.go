@@ -64,7 +64,8 @@ func TestRewriteWebServerConfig(t *testing.T) {
 			if err != nil {
 				got = err.Error()
 			}
-			if got = strings.Join(strings.Fields(got), " "); !strings.Contains(got, tt.want) {
+			got = strings.Join(strings.Fields(got), " ")
+			if !strings.Contains(got, tt.want) {
 				t.Errorf("%s, %s: %q, want %q", tt.server, tt.name, got, tt.want)
 			}
 		}

@@ -17,7 +17,8 @@ const beatPort = 4445
 
 // chooseAddress decides how the hosts of the cluster reach each other.
 func (w *wizard) chooseAddress() error {
-	if w.config.Standalone = w.opt.isStandalone(); w.config.Standalone {
+	w.config.Standalone = w.opt.isStandalone()
+	if w.config.Standalone {
 		w.config.Address = netip.AddrPortFrom(loopback, uint16(w.opt.Port))
 		return nil
 	}
@@ -70,9 +71,11 @@ func (w *wizard) chooseInterface(all []interfaceAddress, peers []netip.Addr) (er
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
 	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), w.opt.Address
-	if guess, _ := guessAddress(leadingTo(peers, all)); wanted == "" && len(all) > 1 {
-		if wanted, err = w.prompt("This host has "+available+". Which address do other hosts use to reach it?",
-			guess.Addr().String()); err != nil {
+	guess, _ := guessAddress(leadingTo(peers, all))
+	if wanted == "" && len(all) > 1 {
+		wanted, err = w.prompt("This host has "+available+". Which address do other hosts use to reach it?",
+			guess.Addr().String())
+		if err != nil {
 			return err
 		}
 	}
@@ -82,7 +85,8 @@ func (w *wizard) chooseInterface(all []interfaceAddress, peers []netip.Addr) (er
 		all = filterAddresses(all, func(a netip.Addr) bool { return a == addr || w.network.Contains(a) })
 	}
 	var ok bool
-	if w.address, ok = guessAddress(leadingTo(peers, all)); !ok {
+	w.address, ok = guessAddress(leadingTo(peers, all))
+	if !ok {
 		return usagef("setup: set --address to one of this host's addresses: %s", available)
 	}
 	return nil
@@ -126,7 +130,8 @@ func (w *wizard) configureNetwork(all []interfaceAddress, peers []config.Host) {
 	containsHosts := func(p netip.Prefix) bool {
 		return !p.IsSingleIP() && !slices.ContainsFunc(w.hosts, func(a netip.Addr) bool { return !p.Contains(a) })
 	}
-	if w.network = w.network.Masked(); w.network.Bits() > subnet.Bits() || !containsHosts(w.network) {
+	w.network = w.network.Masked()
+	if w.network.Bits() > subnet.Bits() || !containsHosts(w.network) {
 		w.network = netip.Prefix{}
 	}
 	if !hasPublicHost && containsHosts(subnet) { // a public subnet has other tenants

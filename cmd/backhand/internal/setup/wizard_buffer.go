@@ -22,7 +22,8 @@ func (w *wizard) chooseBuffering() error {
 }
 
 func (w *wizard) configureBuffering(sites *siteInventory) {
-	if w.config.Buffer = sites.usesProxyFCGI; !w.config.Buffer {
+	w.config.Buffer = sites.usesProxyFCGI
+	if !w.config.Buffer {
 		return
 	}
 	fmt.Fprintln(w.out, "\nApache with php-fpm reads a chunked upload as empty, unless the load balancer buffers it.")

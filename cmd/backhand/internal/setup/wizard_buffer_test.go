@@ -19,7 +19,8 @@ func TestApacheWithFPMGetsBuffering(t *testing.T) {
 		for routes, cfg := range []hostConfig{{}, {Balancer: true}, {Balancer: true, HTTPSOrigin: "https://127.0.0.1:8443"}} {
 			var out strings.Builder
 			w := &wizard{out: &out, config: cfg}
-			if w.configureBuffering(&sites); !usesFPM {
+			w.configureBuffering(&sites)
+			if !usesFPM {
 				routes = 0
 			}
 			if strings.Contains(out.String(), "buffer = true") != usesFPM || strings.Count(w.config.TOML(), "\nbuffer = true\n") != routes {

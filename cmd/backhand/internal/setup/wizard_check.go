@@ -43,7 +43,8 @@ func (w *wizard) chooseChecks() error {
 		}
 		origin, address := sampler.OriginConfig{URL: serve.Origin}, node.HostPort(serve.Origin)
 		if w.move != nil {
-			if address = w.move.CurrentEndpoint().HTTP; isHTTPS {
+			address = w.move.CurrentEndpoint().HTTP
+			if isHTTPS {
 				address = w.move.CurrentEndpoint().HTTPS
 			}
 			origin.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {

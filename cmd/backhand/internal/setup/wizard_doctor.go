@@ -46,7 +46,8 @@ func excuseLaterHosts(report *doctor.Report) {
 	for i := range report.Checks {
 		if c := &report.Checks[i]; (c.Check == "answers" || c.Check == "addresses") && c.State == doctor.Fail {
 			c.State, report.Verdict = doctor.Note, fixVerdict
-			if report.Failed--; report.Failed == 0 {
+			report.Failed--
+			if report.Failed == 0 {
 				report.Verdict = "Some hosts have not joined yet. Run 'backhand doctor' again when all are up."
 			}
 		}

@@ -29,7 +29,8 @@ func (w *wizard) chooseDomains() (err error) {
 	if len(w.opt.Domains) == 0 {
 		return nil
 	}
-	if cfg.Domains, err = parseDomains(w.opt.Domains); err != nil {
+	cfg.Domains, err = parseDomains(w.opt.Domains)
+	if err != nil {
 		return err
 	}
 	cfg.ACME = acmeConfig{Directory: cmp.Or(w.opt.ACMEDirectory, letsEncryptURL), Email: w.opt.Email, CAFile: w.opt.ACMECA}
@@ -75,7 +76,8 @@ func (w *wizard) promptForDomains() {
 			return
 		}
 		var err error
-		if w.opt.Domains, err = parseDomains(splitList(answer)); err == nil {
+		w.opt.Domains, err = parseDomains(splitList(answer))
+		if err == nil {
 			break
 		}
 		fmt.Fprintln(w.out, err)
@@ -151,7 +153,8 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 	for i, name := range names {
 		var absent, foreign []string
 		for _, a := range addresses[i] {
-			switch a = a.Unmap(); {
+			a = a.Unmap()
+			switch {
 			case a == w.address.Addr(), slices.Contains(w.runningPeers, a), slices.Contains(w.config.Shared, a.String()):
 			case containsHost(w.config.Hosts, config.Host{a}) && !slices.Contains(w.hosts, a): // public, for a private host
 			case slices.Contains(w.hosts, a):

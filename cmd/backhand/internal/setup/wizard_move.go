@@ -37,7 +37,8 @@ func (w *wizard) planMove() error {
 		}
 		return nil
 	}
-	if w.move = move; len(move.Certificates) > 0 {
+	w.move = move
+	if len(move.Certificates) > 0 {
 		w.config.HTTPSOrigin = "https://" + move.NewEndpoint().HTTPS
 		w.config.Certificates = slices.Sorted(maps.Keys(move.Certificates))
 		w.config.Balancer = true // only a route can pass on another host's ACME challenges
@@ -70,9 +71,11 @@ func (w *wizard) chooseMove() (err error) {
 			"applications.md in the manual).\n", w.portOwner, w.config.Address.Port(), w.moveErr)
 	default:
 		w.describeMove()
-		if w.moveApproved = w.opt.Move; !w.moveApproved && w.canUseService() {
+		w.moveApproved = w.opt.Move
+		if !w.moveApproved && w.canUseService() {
 			answer, err := w.prompt(`Apply the changes and start the agent? Type "yes".`, "no")
-			if w.moveApproved = answer == "yes"; err != nil {
+			w.moveApproved = answer == "yes"
+			if err != nil {
 				return err
 			}
 		}

@@ -23,7 +23,8 @@ func (w *wizard) inspectHost() error {
 	w.portOwner = w.env.Sanitize(findPortOwner(w.config.Address))
 	printRow(fmt.Sprint("port ", w.config.Address.Port()), cmp.Or(w.portOwner, "free"))
 	status, err := fetchHTTPStatus(w.ctx, DefaultOriginURL)
-	if w.hasWebServer = err == nil || w.portOwner != ""; err == nil {
+	w.hasWebServer = err == nil || w.portOwner != ""
+	if err == nil {
 		printRow("port 8080", fmt.Sprint("a web server responds with ", status))
 	} else {
 		printRow("port 8080", "no web server")

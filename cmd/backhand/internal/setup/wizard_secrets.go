@@ -26,8 +26,9 @@ func (w *wizard) chooseKeys() (err error) {
 	existing, readErr := os.ReadFile(w.config.KeyFile)
 	from := w.opt.Keys
 	if from == "" && readErr != nil {
-		if from, err = w.prompt("Path of the cluster's key file (leave empty on the first host):",
-			""); err != nil {
+		from, err = w.prompt("Path of the cluster's key file (leave empty on the first host):",
+			"")
+		if err != nil {
 			return err
 		}
 	}

@@ -205,7 +205,8 @@ func (c *checker) add(state doctor.State, check, text, remedy string) {
 	if state != doctor.Fail {
 		return
 	}
-	if c.report.Failed++; c.report.Failed == 1 {
+	c.report.Failed++
+	if c.report.Failed == 1 {
 		c.report.Verdict = fmt.Sprintf("The %s check failed: %s.", check, strings.TrimSuffix(text, "."))
 	}
 }
