@@ -67,7 +67,8 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 			s.commands, err = b.configureHosts(r, v, configure)
 			return s, err
 		}
-		if s.commands, err = b.configureMembers(r, v, binary); err != nil {
+		s.commands, err = b.configureMembers(r, v, binary)
+		if err != nil {
 			return subject{}, err
 		}
 	}
@@ -94,7 +95,8 @@ func (b *bench) configureMembers(r row, v templateData, binary string) (commands
 		if r.member == "announce" {
 			v.MemberAddr, v.Announce = v.Members[0], true
 		}
-		if v.Run, err = b.makeDir(fmt.Sprint(name, "-", port)); err != nil {
+		v.Run, err = b.makeDir(fmt.Sprint(name, "-", port))
+		if err != nil {
 			return nil, err
 		}
 		file, err := renderConfig("hop-member.toml", v)

@@ -67,10 +67,12 @@ type bench struct {
 // newBench does the setup that needs no external programs.
 func newBench(opt options, progress io.Writer) (b *bench, err error) {
 	b = &bench{opt: opt, progress: progress, originCommand: nginxOrigin, warmup: defaultWarmup, versions: map[string]string{}}
-	if b.executable, err = os.Executable(); err != nil {
+	b.executable, err = os.Executable()
+	if err != nil {
 		return nil, err
 	}
-	if b.cores, err = allowedCores(); err != nil {
+	b.cores, err = allowedCores()
+	if err != nil {
 		return nil, err
 	}
 	b.loadCores = []int{b.cores[min(1, len(b.cores)-1)]}
@@ -83,7 +85,8 @@ func newBench(opt options, progress io.Writer) (b *bench, err error) {
 	if !opt.useProcStat {
 		b.cpuacctDir = findCpuacctDir()
 	}
-	if b.dir, err = os.MkdirTemp("", "backhand-bench-"); err != nil {
+	b.dir, err = os.MkdirTemp("", "backhand-bench-")
+	if err != nil {
 		return nil, err
 	}
 	if err := b.prepare(); err != nil {
@@ -98,7 +101,8 @@ func (b *bench) prepare() (err error) {
 		return err
 	}
 	var location string
-	if b.logDir, location, err = makeLogDir(b.dir); err != nil {
+	b.logDir, location, err = makeLogDir(b.dir)
+	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.accessLog }) {
@@ -225,7 +229,8 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 			if err != nil {
 				return nil, err
 			}
-			if err := b.verifySubject(ctx, s); ctx.Err() != nil {
+			err = b.verifySubject(ctx, s)
+			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			} else if err != nil {
 				b.addNote(fmt.Sprintf("skipping %s in row %s: %v", p.key, r.key, err))

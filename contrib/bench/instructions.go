@@ -131,7 +131,8 @@ func (b *bench) countInstructions(ctx context.Context, r row, roles ...string) (
 	}
 	counts := make([]instructionCount, len(roles))
 	for i, role := range roles {
-		if counts[i], err = readWindows(b.dir, role); err != nil {
+		counts[i], err = readWindows(b.dir, role)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -151,10 +151,12 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	if opt.reps < 1 || opt.reps > 100 {
 		err = errors.Join(err, fmt.Errorf("-reps is %d: want 1 to 100", opt.reps))
 	}
-	if opt.duration = time.Duration(*secs * float64(time.Second)); *secs < .1 || *secs > 60 {
+	opt.duration = time.Duration(*secs * float64(time.Second))
+	if *secs < .1 || *secs > 60 {
 		err = errors.Join(err, fmt.Errorf("-secs is %v: want 0.1 to 60", *secs))
 	}
-	if opt.useProcStat = *cpu == "proc"; !opt.useProcStat && *cpu != "auto" {
+	opt.useProcStat = *cpu == "proc"
+	if !opt.useProcStat && *cpu != "auto" {
 		err = errors.Join(err, fmt.Errorf("-cpu is %q: want auto or proc", *cpu))
 	}
 	return opt, file, err

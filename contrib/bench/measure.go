@@ -100,9 +100,12 @@ func (b *bench) startSession(ctx context.Context, t test, s *session) (err error
 	}
 	if s.name == direct {
 		s.srv = b.origin
-	} else if s.srv, err = b.startProxy(ctx, s.subject); err != nil {
-		s.failAll(err)
-		return ctx.Err()
+	} else {
+		s.srv, err = b.startProxy(ctx, s.subject)
+		if err != nil {
+			s.failAll(err)
+			return ctx.Err()
+		}
 	}
 	if err := b.probe(s.srv, t.spec.Path); err != nil {
 		s.failAll(err)
@@ -200,13 +203,16 @@ func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample)
 func (b *bench) runMeteredLoad(ctx context.Context, srv *server, t test, s *sample) (before, after cpuSnapshot, err error) {
 	const maxAttempts = 3
 	for range maxAttempts {
-		if before, err = b.snapshotCPU(srv); err != nil {
+		before, err = b.snapshotCPU(srv)
+		if err != nil {
 			return before, after, err
 		}
-		if s.Load, err = b.runLoad(ctx, srv, t.spec, b.opt.duration, s); err != nil {
+		s.Load, err = b.runLoad(ctx, srv, t.spec, b.opt.duration, s)
+		if err != nil {
 			return before, after, err
 		}
-		if after, err = b.snapshotCPU(srv); err != nil || s.Load.Bytes > 0 || s.Load.Bad() > 0 {
+		after, err = b.snapshotCPU(srv)
+		if err != nil || s.Load.Bytes > 0 || s.Load.Bad() > 0 {
 			return before, after, err
 		}
 	}
@@ -228,12 +234,14 @@ func (s cpuSnapshot) otherSeconds() float64 {
 
 func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 	r.at = time.Now()
-	if r.proxy, err = srv.account.usage(); err != nil {
+	r.proxy, err = srv.account.usage()
+	if err != nil {
 		return r, err
 	}
 	r.front = readProcessCPU(srv.sessionLeaders[len(srv.sessionLeaders)-1])
 	if srv != b.origin {
-		if r.origin, err = b.origin.account.usage(); err != nil {
+		r.origin, err = b.origin.account.usage()
+		if err != nil {
 			return r, err
 		}
 	}

@@ -84,7 +84,8 @@ func (b *bench) startOrigin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCores); err != nil {
+	b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCores)
+	if err != nil {
 		return fmt.Errorf("the origin: %w", err)
 	}
 	return nil

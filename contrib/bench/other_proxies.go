@@ -140,7 +140,8 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 	if err != nil {
 		return v, addr, err
 	}
-	if v.Run, err = b.makeDir(fmt.Sprint(name, "-", port)); err != nil {
+	v.Run, err = b.makeDir(fmt.Sprint(name, "-", port))
+	if err != nil {
 		return v, addr, err
 	}
 	addr = netip.AddrPortFrom(loopback(0, 1), uint16(port))
@@ -174,7 +175,8 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 	v.Splice = p.key == "haproxy-splice"
 	var log *syslog
 	if r.accessLog && p.usesSyslog {
-		if log, err = openSyslog(v.Run); err != nil {
+		log, err = openSyslog(v.Run)
+		if err != nil {
 			return subject{}, err
 		}
 		b.syslogs, v.Syslog = append(b.syslogs, log), log.path
@@ -227,10 +229,12 @@ func (b *bench) configureHosts(r row, first templateData, configure func(templat
 		if v.FrontAddr != "" {
 			v.FrontAddr = hostAddr(netip.MustParseAddrPort(v.FrontAddr), i).String()
 		}
-		if v.Run, err = b.makeDir(filepath.Base(first.Run) + "-" + v.MemberName); err != nil {
+		v.Run, err = b.makeDir(filepath.Base(first.Run) + "-" + v.MemberName)
+		if err != nil {
 			return nil, err
 		}
-		if commands[i], err = configure(v); err != nil {
+		commands[i], err = configure(v)
+		if err != nil {
 			return nil, err
 		}
 	}

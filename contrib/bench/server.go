@@ -50,7 +50,8 @@ func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*ser
 	s.account = procAccount{&s.sessionLeaders}
 	if b.cpuacctDir != "" {
 		var err error
-		if s.account, err = newCgroupAccount(b.cpuacctDir, name); err != nil {
+		s.account, err = newCgroupAccount(b.cpuacctDir, name)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -118,7 +119,8 @@ func (s *server) waitReady(ctx context.Context, timeout time.Duration) error {
 			return err
 		}
 		var a response
-		if a, lastErr = s.fetch("/1k", 2*time.Second); lastErr == nil && a.status == http.StatusOK {
+		a, lastErr = s.fetch("/1k", 2*time.Second)
+		if lastErr == nil && a.status == http.StatusOK {
 			return nil
 		}
 		if lastErr == nil {

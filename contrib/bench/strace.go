@@ -98,8 +98,10 @@ func attachStrace(ctx context.Context, pids []int, out string) (*tracer, error) 
 	go func() {
 		pending, last := len(pids), ""
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
-			if last = lines.Text(); strings.Contains(last, " attached") && pending > 0 {
-				if pending--; pending == 0 {
+			last = lines.Text()
+			if strings.Contains(last, " attached") && pending > 0 {
+				pending--
+				if pending == 0 {
 					close(attached)
 				}
 			}

@@ -19,7 +19,8 @@ type syslog struct {
 func openSyslog(dir string) (*syslog, error) {
 	l := &syslog{path: filepath.Join(dir, "log")}
 	var err error
-	if l.conn, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Name: l.path, Net: "unixgram"}); err != nil {
+	l.conn, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Name: l.path, Net: "unixgram"})
+	if err != nil {
 		return nil, err
 	}
 	l.wg.Go(l.drain)

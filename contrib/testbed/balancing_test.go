@@ -101,7 +101,8 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 				t.Errorf("%s: %.2f %% failed: %s", s.Policy, 100*s.Failed, s.FirstError)
 			}
 		}
-		if err = check(auto, other); err == nil {
+		err = check(auto, other)
+		if err == nil {
 			return
 		}
 		if !auto.Void && !other.Void {
@@ -188,11 +189,13 @@ func buildPrograms(t *testing.T) (self, agent string) {
 	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	b := &programsBuilt
 	b.Do(func() {
-		if b.dir, b.err = os.MkdirTemp("", "backhand-testbed-test-"); b.err != nil {
+		b.dir, b.err = os.MkdirTemp("", "backhand-testbed-test-")
+		if b.err != nil {
 			return
 		}
 		var root string
-		if root, b.err = repo.FindRoot(); b.err != nil {
+		root, b.err = repo.FindRoot()
+		if b.err != nil {
 			return
 		}
 		for _, c := range [][]string{{root, "backhand", "./cmd/backhand"}, {".", "testbed", "."}} {

@@ -35,7 +35,8 @@ type lossyCluster struct {
 func (tb *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err error) {
 	all := []*lossyCluster{{nodes: 4, lossPercent: 10}, {nodes: 16, lossPercent: 30}}
 	for _, l := range all {
-		if l.testbed, err = tb.newLossTestbed(l.nodes); err != nil {
+		l.testbed, err = tb.newLossTestbed(l.nodes)
+		if err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, l.net.close()) }()
@@ -84,7 +85,8 @@ func (l *lossyCluster) measure(ctx context.Context) (r watch.Result, err error) 
 		}
 	}
 	spec := watch.Spec{BeatInterval: defaultBeatInterval, RequestInterval: lossRequestInterval, Warmup: l.opt.warmup, Duration: l.opt.lossDuration}
-	if spec.Nodes, err = l.start(p); err != nil {
+	spec.Nodes, err = l.start(p)
+	if err != nil {
 		return r, err
 	}
 	err = l.runOnClient(ctx, p, watchCommand, spec, &r)

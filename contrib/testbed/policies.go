@@ -100,7 +100,8 @@ func parseCustomChain(text string) (policy, error) {
 	name, steps, ok := strings.Cut(text, "=")
 	p := policy{key: name, kind: kindAgent, isCustom: true}
 	for s := range strings.SplitSeq(steps, ";") {
-		if s = strings.TrimSpace(s); s != "" {
+		s = strings.TrimSpace(s)
+		if s != "" {
 			p.chain = append(p.chain, s)
 		}
 	}

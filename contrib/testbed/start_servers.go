@@ -115,7 +115,8 @@ func (tb *testbed) startAgents(p *processSet, t measurement) error {
 
 // startAgent starts a host's agent. A member sees its origin's load average, not the machine's.
 func (tb *testbed) startAgent(p *processSet, t measurement, host int, role string, v templateData) (err error) {
-	if v.Run, err = tb.makeDir(v.Name); err != nil {
+	v.Run, err = tb.makeDir(v.Name)
+	if err != nil {
 		return err
 	}
 	v.Cluster, v.Interval = tb.net.prefix, t.Gossip
@@ -160,7 +161,8 @@ func (tb *testbed) startRivals(p *processSet, t measurement) (addrs []string, er
 		v := templateData{
 			Name: name, Addr: address(frontHost(i)), Members: tb.originAddrs(), Balance: t.policy.balance, Beats: apacheHeartbeatAddr,
 		}
-		if v.Run, err = tb.makeDir(name + "-" + t.policy.key); err != nil {
+		v.Run, err = tb.makeDir(name + "-" + t.policy.key)
+		if err != nil {
 			return nil, err
 		}
 		file, err := renderConfig(t.policy.conf, v.Run, v)

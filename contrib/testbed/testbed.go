@@ -28,10 +28,12 @@ type testbed struct {
 
 func newTestbed(ctx context.Context, opt options, measurements []measurement, progress io.Writer) (b *testbed, err error) {
 	b = &testbed{opt: opt, progress: progress}
-	if b.executable, err = os.Executable(); err != nil {
+	b.executable, err = os.Executable()
+	if err != nil {
 		return nil, err
 	}
-	if b.dir, err = os.MkdirTemp("", "backhand-testbed-"); err != nil {
+	b.dir, err = os.MkdirTemp("", "backhand-testbed-")
+	if err != nil {
 		return nil, err
 	}
 	if err := b.prepare(ctx, measurements); err != nil {
@@ -44,7 +46,8 @@ func (tb *testbed) prepare(ctx context.Context, measurements []measurement) (err
 	if err := os.Chmod(tb.dir, 0o755); err != nil { // for servers that drop root
 		return err
 	}
-	if tb.binary, tb.commit, err = repo.EnsureBinary(ctx, tb.opt.binary, tb.dir, tb.progress); err != nil {
+	tb.binary, tb.commit, err = repo.EnsureBinary(ctx, tb.opt.binary, tb.dir, tb.progress)
+	if err != nil {
 		return err
 	}
 	if len(measurements) > 0 {

@@ -39,7 +39,8 @@ func (g *generator) startRequest(c *conn, start int64) {
 	g.dialCount++
 	if err == nil {
 		ev := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | epollET, Fd: c.index}
-		if err = syscall.EpollCtl(g.epollFD, syscall.EPOLL_CTL_ADD, fd, &ev); err != nil {
+		err = syscall.EpollCtl(g.epollFD, syscall.EPOLL_CTL_ADD, fd, &ev)
+		if err != nil {
 			syscall.Close(fd)
 		}
 	}

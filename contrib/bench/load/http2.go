@@ -101,7 +101,8 @@ func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 			s.length, windowCredit = s.length+int64(len(payload)), windowCredit+len(payload)
 		}
 		if s != nil && flags&endStream != 0 {
-			if l.recordResponse(s.target, s.sentAt, s.is200, s.length); l.spec.oneRequestPerConn() {
+			l.recordResponse(s.target, s.sentAt, s.is200, s.length)
+			if l.spec.oneRequestPerConn() {
 				_, err := c.Write(out)
 				return err
 			}

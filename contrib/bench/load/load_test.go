@@ -72,7 +72,8 @@ func run(t *testing.T, s Spec) Result {
 func runUntil(t *testing.T, s Spec, n int) (r Result) {
 	t.Helper()
 	for s.Duration = 100 * time.Millisecond; s.Duration < time.Minute; s.Duration *= 3 {
-		if r = run(t, s); r.Requests >= n || r.Bad() > 0 {
+		r = run(t, s)
+		if r.Requests >= n || r.Bad() > 0 {
 			return r
 		}
 	}

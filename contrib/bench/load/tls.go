@@ -173,7 +173,8 @@ func (l *tlsLoad) runHTTP1(c net.Conn, sentAt time.Time) error {
 		if err != nil {
 			return err
 		}
-		if l.recordResponse(l.targets[0], sentAt, res.StatusCode == http.StatusOK, n); l.spec.oneRequestPerConn() {
+		l.recordResponse(l.targets[0], sentAt, res.StatusCode == http.StatusOK, n)
+		if l.spec.oneRequestPerConn() {
 			return nil
 		}
 	}

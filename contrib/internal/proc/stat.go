@@ -50,7 +50,8 @@ func ParseStat(text []byte) (s Stat, err error) {
 	}
 	var n [20]uint64
 	for _, i := range []int{1, 2, 3, 11, 12, 13, 14, 19} {
-		if n[i], err = strconv.ParseUint(f[i], 10, 64); err != nil {
+		n[i], err = strconv.ParseUint(f[i], 10, 64)
+		if err != nil {
 			return Stat{}, fmt.Errorf("field %d of /proc/PID/stat: %w", i+3, err)
 		}
 	}

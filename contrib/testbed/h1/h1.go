@@ -64,7 +64,8 @@ func (r Response) Status() int {
 }
 
 func readResponse(r *bufio.Reader) (a Response, err error) {
-	if a.Header, err = ReadHeader(r, nil); err != nil {
+	a.Header, err = ReadHeader(r, nil)
+	if err != nil {
 		return a, err
 	}
 	length := HeaderValue(a.Header, "Content-Length")
@@ -114,7 +115,8 @@ func (p *Pool) Do(request []byte, timeout time.Duration) (Response, error) {
 }
 
 func (p *Pool) roundTrip(c *conn, request []byte, end time.Time) (a Response, err error) {
-	if err = c.SetDeadline(end); err == nil {
+	err = c.SetDeadline(end)
+	if err == nil {
 		_, err = c.Write(request)
 	}
 	if err == nil {

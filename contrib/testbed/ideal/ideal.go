@@ -93,7 +93,8 @@ func (b *balancer) serveConn(c net.Conn) {
 	var head []byte
 	for {
 		var err error
-		if head, err = h1.ReadHeader(r, head[:0]); err != nil {
+		head, err = h1.ReadHeader(r, head[:0])
+		if err != nil {
 			return
 		}
 		m := b.choose()
@@ -125,7 +126,8 @@ func (b *balancer) choose() *member {
 		case best == nil || score < least:
 			best, least, equal = m, score, 1
 		case score == least:
-			if equal++; rand.IntN(equal) == 0 {
+			equal++
+			if rand.IntN(equal) == 0 {
 				best = m
 			}
 		}

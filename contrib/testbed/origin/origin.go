@@ -122,7 +122,8 @@ func (o *server) serveConn(c net.Conn) {
 	var head, out []byte
 	for {
 		var err error
-		if head, err = h1.ReadHeader(r, head[:0]); err != nil {
+		head, err = h1.ReadHeader(r, head[:0])
+		if err != nil {
 			return
 		}
 		status, body := o.handleRequest(head)

@@ -69,7 +69,8 @@ func (a *fakeAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"1 byAge 6b\"} %d\n", 3*a.requests)
 		fmt.Fprintf(w, "backhand_chain_dropped_total{route=\"/\",step=\"2 byRandom\"} %d\n", 50*a.requests)
 	case "/work":
-		if a.works++; a.works%10 == 0 {
+		a.works++
+		if a.works%10 == 0 {
 			http.Error(w, "no", http.StatusServiceUnavailable)
 		}
 	}

@@ -63,7 +63,8 @@ func (b *benchmark) startBalancer(name string) error {
 		if err != nil {
 			return err
 		}
-		if seen[res.member] = true; len(seen) < len(b.farm) {
+		seen[res.member] = true
+		if len(seen) < len(b.farm) {
 			return fmt.Errorf("only %d hosts receive requests", len(seen))
 		}
 		return nil
@@ -138,7 +139,8 @@ type agentConfig struct {
 }
 
 func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err error) {
-	if c.StateDir, err = os.MkdirTemp(workDir, c.Name); err != nil {
+	c.StateDir, err = os.MkdirTemp(workDir, c.Name)
+	if err != nil {
 		return err
 	}
 	path := c.StateDir + ".toml"

@@ -193,7 +193,8 @@ func (b *benchmark) regulateUntil(done <-chan time.Time) (float64, error) {
 	var quotas []float64
 	for tick := time.Tick(quotaInterval); ; {
 		cores, err := b.adjustQuota()
-		if quotas = append(quotas, cores); len(quotas)%int(loadAverageInterval/quotaInterval) == 0 {
+		quotas = append(quotas, cores)
+		if len(quotas)%int(loadAverageInterval/quotaInterval) == 0 {
 			for _, h := range b.farm {
 				err = errors.Join(err, h.updateLoadAverage(loadAverageInterval))
 			}

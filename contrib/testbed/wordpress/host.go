@@ -51,10 +51,12 @@ func (h *host) ping() error {
 func (b *benchmark) startHost(number int, hw hardware) (h *host, err error) {
 	h = &host{hardware: hw, Name: fmt.Sprint("h", number), IP: fmt.Sprint("127.0.0.", number)}
 	b.hostsStarted++ // an earlier scenario's cgroups still have their quotas
-	if h.group, err = b.cgroups.createHost(fmt.Sprint("host", b.hostsStarted), b.cores/2); err != nil {
+	h.group, err = b.cgroups.createHost(fmt.Sprint("host", b.hostsStarted), b.cores/2)
+	if err != nil {
 		return nil, err
 	}
-	if h.agent, err = h.group.createChild("agent"); err != nil {
+	h.agent, err = h.group.createChild("agent")
+	if err != nil {
 		return nil, err
 	}
 	servers, err := h.group.createChild("servers")

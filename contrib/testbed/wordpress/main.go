@@ -90,7 +90,8 @@ func runInNamespaces(opt options) (err error) {
 		Setsid:       true,
 		Pdeathsig:    syscall.SIGKILL,
 	}
-	if err = cmd.Run(); ctx.Err() != nil {
+	err = cmd.Run()
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err

@@ -78,7 +78,8 @@ func (s *processStack) waitFor(check func() error) (err error) {
 		if err := s.checkRunning(); err != nil {
 			return err
 		}
-		if err = check(); err == nil {
+		err = check()
+		if err == nil {
 			return nil
 		}
 	}

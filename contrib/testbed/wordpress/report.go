@@ -44,7 +44,8 @@ func computeFigures(results ...result) (f figures) {
 	for _, r := range results {
 		var pages, files []float64
 		for _, v := range r.visits {
-			if ms := 1000 * v.latency.Seconds(); v.isFile {
+			ms := 1000 * v.latency.Seconds()
+			if v.isFile {
 				files = append(files, ms)
 			} else if v.member != "" {
 				pages = append(pages, ms)

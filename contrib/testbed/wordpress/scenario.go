@@ -64,7 +64,8 @@ func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 		v := &visits[i]
 		v.at = time.Duration(random.Int64N(int64(p.duration)))
 		v.source = net.IPv4(127, 1, 0, byte(1+random.IntN(visitors)))
-		if v.isFile = i%2 == 1; v.isFile {
+		v.isFile = i%2 == 1
+		if v.isFile {
 			v.path = s.Files[random.IntN(len(s.Files))]
 		} else {
 			v.path, v.isNavigation = s.drawPage(random), p.crawl > 0
