@@ -195,7 +195,8 @@ func (g *Gossiper) countRecipients() (nodes, copies, groups int) {
 		if f, ok := l.Transport.(fanoutTransport); ok {
 			n = f.Fanout()
 		}
-		if copies += n; n == 0 { // also matches unicast without peers, which is harmless
+		copies += n
+		if n == 0 { // also matches unicast without peers, which is harmless
 			groups++
 		}
 	}

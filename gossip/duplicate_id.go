@@ -53,7 +53,8 @@ func (g *Gossiper) recoverFromClone(now time.Time) {
 	if !t.hasDisappeared(boot, now) {
 		return
 	}
-	if g.raiseBoot(t.boot); g.boot.Load() == boot { // it cannot be raised, so do not retry
+	g.raiseBoot(t.boot)
+	if g.boot.Load() == boot { // it cannot be raised, so do not retry
 		g.mu.Lock()
 		g.clone.boot = 0
 		g.mu.Unlock()

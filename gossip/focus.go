@@ -54,7 +54,8 @@ func (g *Gossiper) Matching(match func(*node.Node) bool) (out []*node.Node) {
 	defer g.mu.Unlock()
 	var n node.Node
 	for id, e := range g.table.nodes {
-		if e.fillSummary(id, &n); !e.isDoctor() && match(&n) {
+		e.fillSummary(id, &n)
+		if !e.isDoctor() && match(&n) {
 			out = append(out, e.publishedNode(id))
 		}
 	}

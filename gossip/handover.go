@@ -67,7 +67,8 @@ func (g *Gossiper) TakeOver(state []byte) error {
 			continue
 		}
 		entry := g.table.nodes[h.Node.ID]
-		if entry.firstHeardAt = (time.Time{}); h.Known > 0 {
+		entry.firstHeardAt = (time.Time{})
+		if h.Known > 0 {
 			entry.firstHeardAt = now.Add(-h.Known)
 		}
 		if h.Brief {

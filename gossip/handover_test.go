@@ -33,7 +33,8 @@ func TestHandOverPreservesPeers(t *testing.T) {
 				t.Fatalf("got node %+v, error %v; want the node from the handover state", n, err)
 			}
 			var resume func()
-			if text, resume, err = g.HandOver(); err != nil {
+			text, resume, err = g.HandOver()
+			if err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)

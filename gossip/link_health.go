@@ -110,7 +110,8 @@ func (h *linkHealth) recordReceiveError(err error, now time.Time) {
 	if h.recvFailures == 0 {
 		h.recvFailingSince = now
 	}
-	if h.recvFailures++; h.recvFailures >= maxConsecutiveFailures {
+	h.recvFailures++
+	if h.recvFailures >= maxConsecutiveFailures {
 		h.recvErr = err
 	}
 }

@@ -43,7 +43,8 @@ func TestListOfAddressesAdmitsNoNewcomers(t *testing.T) {
 	peers := []Peer{{Host: "127.0.0.2", Port: 1}}
 	u.peers.Store(newPeerResolver(&UnicastConfig{Listen: netip.MustParseAddrPort("127.0.0.1:1")}, peers, nil))
 	defer u.peers.Load().close()
-	if u.recordAcceptedBeat(netip.MustParseAddrPort("127.0.0.3:1"), 200, time.Second); u.Fanout() != 1 {
+	u.recordAcceptedBeat(netip.MustParseAddrPort("127.0.0.3:1"), 200, time.Second)
+	if u.Fanout() != 1 {
 		t.Errorf("beats go to %d addresses, want only the listed one", u.Fanout())
 	}
 }

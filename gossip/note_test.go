@@ -404,7 +404,8 @@ func TestNoNotePrecedesTheFirstBeat(t *testing.T) {
 		}
 		a.run(t, cfg)
 		<-isDescribing
-		if a.sendNote(t, "early"); a.Counters().Sent != 0 {
+		a.sendNote(t, "early")
+		if a.Counters().Sent != 0 {
 			t.Error("the note was sent")
 		}
 	})

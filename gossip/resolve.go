@@ -213,7 +213,8 @@ func (p Peer) LookUp(ctx context.Context, resolver Resolver, limit int) (addrs [
 	}
 	targets := []lookupTarget{{p.Host, p.Port}}
 	if p.IsSRV() {
-		if targets, err = lookUpSRV(ctx, resolver, p.Host); err != nil {
+		targets, err = lookUpSRV(ctx, resolver, p.Host)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -248,7 +249,8 @@ func (d *peerResolver) resolveHost(ctx context.Context, host string) ([]netip.Ad
 	}
 	var found []netip.Addr
 	for _, a := range all {
-		if a = a.Unmap(); a.Is4() == is4 && IsHostAddr(a) {
+		a = a.Unmap()
+		if a.Is4() == is4 && IsHostAddr(a) {
 			found = append(found, a)
 		}
 	}

@@ -67,7 +67,8 @@ func TestSourceAddressAvoidsVirtualIP(t *testing.T) {
 	var h hostInterface
 	for _, better := range []string{"fe80::1/64", "fd00::100/128", "fd00::1/64"} {
 		p := netip.MustParsePrefix(better)
-		if h.addrs = append(h.addrs, p); h.firstAddr(false) != p.Addr() {
+		h.addrs = append(h.addrs, p)
+		if h.firstAddr(false) != p.Addr() {
 			t.Errorf("addresses %v: got source %v, want the last one", h.addrs, h.firstAddr(false))
 		}
 	}

@@ -33,7 +33,8 @@ func newIGMPSniffer(t *testing.T, h *lab.Host) *igmpSniffer {
 		if err != nil {
 			return err
 		}
-		if r.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, int(all)); err != nil {
+		r.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, int(all))
+		if err != nil {
 			return err
 		}
 		return errors.Join(

@@ -256,7 +256,8 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	}
 	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return e.round-f.round > node.SilentBeats })
 	if state := b.Node.Deployment; len(state) > 0 {
-		if e.nextDeployment = e.deployment; !slices.Equal(e.deployment, state) {
+		e.nextDeployment = e.deployment
+		if !slices.Equal(e.deployment, state) {
 			e.nextDeployment = slices.Clone(state)
 		}
 	}
@@ -276,7 +277,8 @@ func (e *tableEntry) mergeAccess(digests []node.AccessDigest, whole bool) {
 	switch {
 	case e.detail == nil:
 	case len(digests) > 0:
-		if e.accessRound = e.round; !slices.Equal(e.detail.Access, digests) {
+		e.accessRound = e.round
+		if !slices.Equal(e.detail.Access, digests) {
 			e.detail.Access = slices.Clone(digests) // published nodes share the old slice
 		}
 	case whole && e.accessRound != e.round:

@@ -144,7 +144,8 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 			t.Errorf("%s: %v, want %v", s.name, got, s.want)
 		}
 	}
-	if table.Expire(start.Add(Shown)); len(table.unencryptedByAddr) != 0 {
+	table.Expire(start.Add(Shown))
+	if len(table.unencryptedByAddr) != 0 {
 		t.Errorf("the table is empty but still has the counts %v", table.unencryptedByAddr)
 	}
 }

@@ -314,7 +314,8 @@ func TestTrafficOverParts(t *testing.T) {
 	check("a complete beat replaces all traffic", withClients(beat(1, 9), "c"), "c9")
 	table.maxServices = 2
 	check("entries are limited", withClients(beat(1, 10), "c", "d", "e"), "c10 d10")
-	if table.Expire(start.Add(2 * Shown)); table.trafficCount != 0 {
+	table.Expire(start.Add(2 * Shown))
+	if table.trafficCount != 0 {
 		t.Errorf("trafficCount = %d after all nodes expired, want 0", table.trafficCount)
 	}
 }
@@ -323,7 +324,8 @@ func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(FocusFrom + 3) {
 		b := withID(id(2+i), beat(1, 2))
-		if b.Node.Key = 1; i >= 3 {
+		b.Node.Key = 1
+		if i >= 3 {
 			withClients(b, "web")
 		}
 		table.Observe(b, senderAddr, start)

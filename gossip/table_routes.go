@@ -8,7 +8,8 @@ func (e *tableEntry) mergeRouteDigests(digests []byte, whole bool) {
 	switch {
 	case e.detail == nil:
 	case len(digests) > 0:
-		if e.routesRound = e.round; !slices.Equal(e.detail.RouteDigests, digests) {
+		e.routesRound = e.round
+		if !slices.Equal(e.detail.RouteDigests, digests) {
 			e.detail.RouteDigests = slices.Clone(digests) // published nodes share the old slice
 		}
 	case whole && e.routesRound != e.round:

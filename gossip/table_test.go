@@ -471,7 +471,8 @@ func TestSilentNodesAreLimited(t *testing.T) {
 	for n := range uint64(3000) {
 		table.Observe(withID(id(1000+n), sealed(beat(7, 1))), senderAddr, burst.Add(time.Duration(n)*time.Microsecond))
 	}
-	if table.Expire(burst.Add(minEvictionAge - 1)); table.Len() != 3001 {
+	table.Expire(burst.Add(minEvictionAge - 1))
+	if table.Len() != 3001 {
 		t.Errorf("got %d nodes, want all 3001 because they may be alive", table.Len())
 	}
 	after := burst.Add(minEvictionAge + time.Second)

@@ -91,9 +91,12 @@ func (w *Watched) Send(b []byte) error {
 		}
 		if t == previous {
 			err = fmt.Errorf("gossip to %s: the socket was closed", w.name)
-		} else if err = t.Send(b); errors.Is(err, net.ErrClosed) {
-			previous = t // it is probably being replaced
-			continue
+		} else {
+			err = t.Send(b)
+			if errors.Is(err, net.ErrClosed) {
+				previous = t // it is probably being replaced
+				continue
+			}
 		}
 		updateFailureCount(&w.sendFailures, err)
 		return err
@@ -188,7 +191,8 @@ func (w *Watched) checkPath(now time.Time, changed bool) (reopened bool, err err
 	case w.pathErr == nil && path == w.path && !failing:
 		return false, nil
 	}
-	if w.nextReopenAt = now.Add(w.reopenDelay); failing {
+	w.nextReopenAt = now.Add(w.reopenDelay)
+	if failing {
 		w.reopenDelay = min(2*w.reopenDelay, maxReopenDelay)
 	}
 	w.pathErr = w.reopen()

@@ -50,7 +50,8 @@ func Examine(ctx context.Context, cfg Config, opt Options) (*Facts, error) {
 	}
 	if opt.Try != nil {
 		var err error
-		if x.facts.Trials, err = opt.Try(ctx); err != nil {
+		x.facts.Trials, err = opt.Try(ctx)
+		if err != nil {
 			x.facts.TrialError = err.Error()
 		}
 	}
@@ -97,14 +98,16 @@ type examination struct {
 func (ex *examination) run(ctx context.Context) (err error) {
 	f := ex.facts
 	if ex.opt.Agent != nil {
-		if f.Agent, err = ex.opt.Agent(ctx); err != nil {
+		f.Agent, err = ex.opt.Agent(ctx)
+		if err != nil {
 			f.Agent, f.NoAgent = nil, err.Error()
 		}
 	}
 	if f.isStandalone() {
 		return nil
 	}
-	if f.Interfaces, err = ex.sys.listInterfaces(); err != nil {
+	f.Interfaces, err = ex.sys.listInterfaces()
+	if err != nil {
 		return fmt.Errorf("list network interfaces: %w", err)
 	}
 	before := readKernel(ex.sys.procFS)
@@ -155,7 +158,8 @@ func (ex *examination) openLinks() {
 	}
 	if len(f.Config.Peers) > 0 && f.Agent == nil {
 		l := Link{To: "gossip.peers", Addr: f.Listen, Unicast: true, Holders: udpPortOwners(ex.sys.procFS, f.Listen.Port())}
-		if l.ByAgent = isBoundByAgent(ex.sys.procFS, f.Listen); l.ByAgent {
+		l.ByAgent = isBoundByAgent(ex.sys.procFS, f.Listen)
+		if l.ByAgent {
 			f.Links = append(f.Links, l)
 			return
 		}

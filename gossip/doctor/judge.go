@@ -128,7 +128,8 @@ func Judge(f *Facts) *Report {
 	r := &Report{Checks: []Result{}}
 	r.runChecks(f.checkTree(), "")
 	for _, c := range f.Extra {
-		if r.Checks = append(r.Checks, c); c.State == Fail {
+		r.Checks = append(r.Checks, c)
+		if c.State == Fail {
 			r.Failed++
 		}
 	}

@@ -44,7 +44,8 @@ func (ex *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var err error
-	if out.Addrs, err = p.LookUp(ctx, ex.sys.resolver, maxAddrsPerPeer); len(out.Addrs) == 0 {
+	out.Addrs, err = p.LookUp(ctx, ex.sys.resolver, maxAddrsPerPeer)
+	if len(out.Addrs) == 0 {
 		out.Error = lookupErrorText(err)
 	}
 	return out
@@ -70,7 +71,8 @@ func (ex *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 		p := &places[i]
 		p.Doors = map[string]string{}
 		for _, a := range p.Addrs {
-			if n++; n > maxSeedDials || a == ex.facts.Advertise {
+			n++
+			if n > maxSeedDials || a == ex.facts.Advertise {
 				continue
 			}
 			slots <- struct{}{}

@@ -41,7 +41,8 @@ func (c *Crowd) Beat(i int) ([]byte, error) {
 	n := &c.nodes[i]
 	n.Sequence++
 	var err error
-	if c.buffers, err = wire.Append(c.buffers[:0], n, c.cluster, c.keys); err != nil {
+	c.buffers, err = wire.Append(c.buffers[:0], n, c.cluster, c.keys)
+	if err != nil {
 		return nil, err
 	}
 	return c.buffers[0], nil

@@ -20,7 +20,8 @@ func TestHandOverAndTakeOver(t *testing.T) {
 				all[0].Age(time.Now()) != 2*time.Second {
 				t.Fatalf("got nodes %+v, error %v; want the host from the handover state", all, err)
 			}
-			if text, err = m.HandOver(); err != nil {
+			text, err = m.HandOver()
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -65,7 +65,8 @@ func (t *hostTable) setService(s Service) {
 func (t *hostTable) removeHost(h *host) {
 	delete(t.hosts, h.addr)
 	from := h.addr.Addr()
-	if t.hostsPerAddr[from]--; t.hostsPerAddr[from] == 0 {
+	t.hostsPerAddr[from]--
+	if t.hostsPerAddr[from] == 0 {
 		delete(t.hostsPerAddr, from)
 	}
 }

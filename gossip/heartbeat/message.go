@@ -85,7 +85,8 @@ func (m *Message) setField(key string, value []byte) (bit int, err error) {
 	var n int
 	switch key {
 	case "v":
-		if n, err = parseNumber(value, MaxWorkers); err != nil || n != 1 {
+		n, err = parseNumber(value, MaxWorkers)
+		if err != nil || n != 1 {
 			return 0, errVersion
 		}
 		return keyVersion, nil
@@ -96,7 +97,8 @@ func (m *Message) setField(key string, value []byte) (bit int, err error) {
 		m.Busy, err = parseNumber(value, MaxWorkers)
 		return keyBusy, err
 	case "port":
-		if n, err = parseNumber(value, 65535); n == 0 {
+		n, err = parseNumber(value, 65535)
+		if n == 0 {
 			err = errNumber
 		}
 		m.Port = uint16(n)

@@ -196,8 +196,11 @@ func (m *Monitor) announce() {
 	self := m.cfg.Self(time.Now())
 	if self.Ready+self.Busy > 0 {
 		m.zeroWorkerMessages = 0
-	} else if m.zeroWorkerMessages++; m.zeroWorkerMessages > maxZeroWorkerMessages {
-		return
+	} else {
+		m.zeroWorkerMessages++
+		if m.zeroWorkerMessages > maxZeroWorkerMessages {
+			return
+		}
 	}
 	m.buf = self.Append(m.buf[:0])
 	err := to.Send(m.buf)

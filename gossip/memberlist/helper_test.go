@@ -108,7 +108,8 @@ func (n *network) start(host int, join []gossip.Peer, with ...func(*Config)) *no
 		f(&cfg)
 	}
 	var err error
-	if out.Transport, err = Open(cfg); err != nil {
+	out.Transport, err = Open(cfg)
+	if err != nil {
 		n.t.Fatal(err)
 	}
 	go out.listen()

@@ -84,7 +84,8 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	cfg.DNSConfigPath = "" // resolveSeeds does the DNS lookups
 	cfg.Logger = inst.log
 	var err error
-	if inst.list, err = hashicorp.Create(cfg); err != nil {
+	inst.list, err = hashicorp.Create(cfg)
+	if err != nil {
 		_ = inst.transport.Shutdown()
 		return nil, fmt.Errorf("memberlist: start: %w", err)
 	}

@@ -200,7 +200,8 @@ func (p *connLimiter) acquire(from netip.Addr) (release func()) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.total--
-		if p.perAddr[from]--; p.perAddr[from] == 0 {
+		p.perAddr[from]--
+		if p.perAddr[from] == 0 {
 			delete(p.perAddr, from)
 		}
 	}

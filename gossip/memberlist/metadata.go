@@ -35,7 +35,8 @@ func parseMeta(b []byte) (beatPort uint16, err error) {
 	case b[0] != metaVersion:
 		return 0, fmt.Errorf("node metadata has version %d, want %d", b[0], metaVersion)
 	}
-	if beatPort = binary.BigEndian.Uint16(b[1:]); beatPort == 0 {
+	beatPort = binary.BigEndian.Uint16(b[1:])
+	if beatPort == 0 {
 		return 0, errors.New("node metadata has no beat port")
 	}
 	return beatPort, nil

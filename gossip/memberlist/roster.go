@@ -162,7 +162,8 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 		return
 	}
 	delete(r.live, n.Name)
-	if r.countByAddr[beats.Addr()]--; r.countByAddr[beats.Addr()] == 0 {
+	r.countByAddr[beats.Addr()]--
+	if r.countByAddr[beats.Addr()] == 0 {
 		delete(r.countByAddr, beats.Addr())
 	}
 	r.departed[n.Name] = departure{beatAddr: beats, at: r.now()}
@@ -234,7 +235,8 @@ func (r *roster) updateTargets() {
 		if now.Sub(d.at) >= reconnectTimeout || seen[d.beatAddr] || !r.acceptsAddr(d.beatAddr.Addr()) {
 			continue
 		}
-		if r.departedNames[d.beatAddr] = name; now.Before(d.targetUntil) {
+		r.departedNames[d.beatAddr] = name
+		if now.Before(d.targetUntil) {
 			add(d.beatAddr)
 		} else {
 			silent = append(silent, d)

@@ -214,7 +214,8 @@ func TestBeatsResumeAfterAPartition(t *testing.T) {
 			}
 			now = now.Add(2 * partitionSpread)
 			for j := range tt.size {
-				if r.NotifyJoin(nodeAt(name(j))); (i < tt.cutOff) != (j < tt.cutOff) {
+				r.NotifyJoin(nodeAt(name(j)))
+				if (i < tt.cutOff) != (j < tt.cutOff) {
 					now = now.Add(time.Second)
 					r.NotifyLeave(nodeAt(name(j)))
 				}
@@ -231,7 +232,8 @@ func TestBeatsResumeAfterAPartition(t *testing.T) {
 		}
 		check("in the partition", (*roster).liveCount, maxProbes)
 		for beat := 1; beat < 20; beat++ {
-			if now = now.Add(5 * time.Second); beat >= 3 {
+			now = now.Add(5 * time.Second)
+			if beat >= 3 {
 				check(fmt.Sprint("beat ", beat), func(*roster) int { return tt.size - 1 }, maxProbes)
 			}
 			sent := map[netip.AddrPort][]netip.AddrPort{}

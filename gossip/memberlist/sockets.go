@@ -28,15 +28,18 @@ func (t *Transport) openSockets() error {
 	}
 	addr := t.cfg.Bind
 	var err error
-	if t.tcpListener, err = listenTCP(addr, shared.tcpListener); err != nil {
+	t.tcpListener, err = listenTCP(addr, shared.tcpListener)
+	if err != nil {
 		return fmt.Errorf("memberlist: listen on TCP %v: %w", addr, err)
 	}
-	if t.packetConn, err = listenUDP(addr, shared.packetConn); err != nil {
+	t.packetConn, err = listenUDP(addr, shared.packetConn)
+	if err != nil {
 		t.closeSockets()
 		return fmt.Errorf("memberlist: listen on UDP %v: %w", addr, err)
 	}
 	addr = t.beatListenAddr()
-	if t.beatConn, err = listenUDP(addr, shared.beatConn); err != nil {
+	t.beatConn, err = listenUDP(addr, shared.beatConn)
+	if err != nil {
 		t.closeSockets()
 		return fmt.Errorf("memberlist: listen for beats on %v: %w", addr, err)
 	}

@@ -151,7 +151,8 @@ func (t *Transport) start() (err error) {
 			return
 		}
 		var inst *instance
-		if inst, err = t.newInstance(newEncryptionConfig(t.keys)); err != nil {
+		inst, err = t.newInstance(newEncryptionConfig(t.keys))
+		if err != nil {
 			return
 		}
 		if b := t.cfg.Before; b != nil {

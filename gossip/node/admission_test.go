@@ -36,7 +36,8 @@ func admit(m *Meter, now time.Time, class uint64, n int) (all []Metered, queued 
 func admitJobs(m *Meter, now time.Time, job Job, n int) (all []Metered, queued int) {
 	all, job.Limit = make([]Metered, n), math.Inf(1)
 	for i := range all {
-		if m.Admit(&all[i], now, job); all[i].Queued() {
+		m.Admit(&all[i], now, job)
+		if all[i].Queued() {
 			queued++
 		}
 	}
@@ -169,7 +170,8 @@ func TestLastingCollapseSetsALimit(t *testing.T) {
 	var all [][]Metered
 	for second := range 9 { // each client gives up after 3 s
 		batch, queued := admit(m, at(float64(second)), 1, 15)
-		if all = append(all, batch); second < 5 && queued > 0 || second == 8 && queued == 0 {
+		all = append(all, batch)
+		if second < 5 && queued > 0 || second == 8 && queued == 0 {
 			t.Errorf("after %d s, %d requests were queued", second, queued)
 		}
 		for i := 0; second >= 3 && i < len(batch); i++ {
@@ -195,7 +197,8 @@ func TestOnlyRequestsThatNeedAWorkerAreQueued(t *testing.T) {
 		m := limitedMeter()
 		admit(m, at(0), 1, 10)
 		admit(m, at(0), 2, 10)
-		if tc.job.Class = 3; tc.seconds > 0 {
+		tc.job.Class = 3
+		if tc.seconds > 0 {
 			own, _ := m.paths.find(&tc.job)
 			own.addSample(tc.seconds, math.Log(tc.seconds), false)
 		}
@@ -275,7 +278,8 @@ func TestHugeBacklogNeedsNoMoreArrivals(t *testing.T) {
 
 func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 	m := openMeter()
-	if recordBatch(m, 0, 0.001, 0.001); m.evidence.completions > 0 {
+	recordBatch(m, 0, 0.001, 0.001)
+	if m.evidence.completions > 0 {
 		t.Errorf("%v completions were counted", m.evidence.completions)
 	}
 }

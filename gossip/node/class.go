@@ -31,7 +31,8 @@ func ClassOf(method, host, path string) Class {
 			h = (h ^ uint32(s[i])) * 16777619 // FNV-1a
 		}
 	}
-	switch h ^= h >> 16; ext {
+	h ^= h >> 16
+	switch ext {
 	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif",
 		".ico", ".woff", ".woff2", ".ttf", ".mp4", ".webm", ".pdf", ".txt", ".wasm":
 		return Class(pageClasses + h%fileClasses)
@@ -78,7 +79,8 @@ func (l *Live) StartClass(c Class) {
 	l.outstanding.Add(1)
 	l.chosen.Add(1)
 	if farm := l.farm.Load(); farm != nil {
-		if l.lastSent[c].Store(farm.sent[c].Add(1)); c < pageClasses {
+		l.lastSent[c].Store(farm.sent[c].Add(1))
+		if c < pageClasses {
 			l.lastSent[allPages].Store(farm.sent[allPages].Add(1))
 		}
 	}
@@ -121,7 +123,8 @@ func (l *Live) Record(now time.Time, s Sample) {
 	all := l.histories()
 	h, pages := &all[s.Class], &all[allPages]
 	l.score(now, &s, false)
-	if l.recordTrial(h, s.Class, &s); s.Class < pageClasses {
+	l.recordTrial(h, s.Class, &s)
+	if s.Class < pageClasses {
 		l.recordTrial(pages, allPages, &s)
 	}
 	if s.Result != Completed && s.Pinned {
@@ -166,7 +169,8 @@ func (l *Live) recordTrial(h *classHistory, c Class, s *Sample) {
 	if s.Result == Completed {
 		h.trial.addSuccess()
 	} else if farm := l.farm.Load(); farm != nil {
-		if bad := farm.bad[c].Add(1); s.Result == Rejected && !s.Pinned {
+		bad := farm.bad[c].Add(1)
+		if s.Result == Rejected && !s.Pinned {
 			h.trial.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.isOutlier())
 		}
 	}
@@ -184,7 +188,8 @@ func (h *classHistory) add(now time.Time, s *Sample, isEvidence bool) {
 		return
 	}
 	h.badRun.Add(1)
-	if h.lastBadAt.Store(Nanos(now)); s.Method != "" && h.health.isOutlier() {
+	h.lastBadAt.Store(Nanos(now))
+	if s.Method != "" && h.health.isOutlier() {
 		dir, ext := splitClassPath(s.Path)
 		label := Printable(fmt.Sprintf("%.10s %.60s/%.30s*%s", s.Method, s.Host, strings.TrimPrefix(dir, "/"), ext))
 		h.label.Store(&label)

@@ -28,7 +28,8 @@ func ClientTLS(base *tls.Config, host string, otherNames ...string) *tls.Config 
 	next := cfg.VerifyConnection
 	cfg.InsecureSkipVerify = true
 	cfg.VerifyConnection = func(state tls.ConnectionState) (err error) {
-		if state.VerifiedChains, err = verifyServer(cfg, state.PeerCertificates, otherNames); err != nil {
+		state.VerifiedChains, err = verifyServer(cfg, state.PeerCertificates, otherNames)
+		if err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 		}
 		if next != nil {

@@ -35,7 +35,8 @@ func (l *Live) RecordHop(now time.Time, s Sample) {
 		return
 	}
 	all, class := l.histories(), ClassOf(s.Method, s.Host, s.Path)
-	if score := &all[class].failures; s.Result == Completed {
+	score := &all[class].failures
+	if s.Result == Completed {
 		score.gaps.countResult()
 		all[allPages].failures.gaps.countResult()
 	} else if s.Result == Failed && !score.hasErrors() {
@@ -57,7 +58,8 @@ func (l *Live) RecordHang(now time.Time, s Sample, client uint32) {
 	if s.Class < pageClasses {
 		all[allPages].failures.overdueAt.Store(Nanos(now))
 	}
-	if class := &all[s.Class].failures; s.Result == Failed {
+	class := &all[s.Class].failures
+	if s.Result == Failed {
 		isAnother := class.hungClient.Swap(client) != client
 		class.severalHung.Store(class.points.Load() > 0 && class.lastHung.Load() && (isAnother || class.severalHung.Load()))
 		l.score(now, &s, true)
@@ -80,21 +82,24 @@ func (l *Live) score(now time.Time, s *Sample, hung bool) {
 	}
 	all := l.histories()
 	all[s.Class].failures.add(now, s, hung, 1)
-	if all[s.Class].failures.gaps.add(s.Result == Failed); s.Class < pageClasses {
+	all[s.Class].failures.gaps.add(s.Result == Failed)
+	if s.Class < pageClasses {
 		all[allPages].failures.gaps.add(s.Result == Failed)
 	}
 }
 
 // scorePage continues or ends the run of failed pages.
 func (l *Live) scorePage(now time.Time, s *Sample, hung bool) {
-	if l.histories()[allPages].failures.add(now, s, hung, maxFailurePoints); s.Result == Completed {
+	l.histories()[allPages].failures.add(now, s, hung, maxFailurePoints)
+	if s.Result == Completed {
 		l.pageServedAt.Store(Nanos(now))
 	}
 }
 
 // add counts a result. Any response that is not an error removes credit points.
 func (s *failureScore) add(now time.Time, r *Sample, hung bool, credit int32) {
-	if points := s.points.Load(); r.Result == Failed {
+	points := s.points.Load()
+	if r.Result == Failed {
 		s.points.Store(min(points+pointsPerFailure, maxFailurePoints))
 		s.lastFailedAt.Store(Nanos(now))
 		s.lastHung.Store(hung)
@@ -173,7 +178,8 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 	if own == nil {
 		return 0, 0
 	}
-	if pages = own[allPages].failures.count(since); others == nil {
+	pages = own[allPages].failures.count(since)
+	if others == nil {
 		return pages, 0
 	}
 	// The classes of pages also count together, if the other serves each one that fails here.
@@ -183,7 +189,8 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 		if !s.hasErrors() {
 			continue
 		}
-		if excess = max(excess, s.countExcess(s.count(since), o, siteShare, since)); c < pageClasses {
+		excess = max(excess, s.countExcess(s.count(since), o, siteShare, since))
+		if c < pageClasses {
 			pooled, canPool = pooled+s.count(since), canPool && o.isFlawless()
 		}
 	}

@@ -61,7 +61,8 @@ func (q *FairQueue[T]) All(yield func(T) bool) {
 
 // Add appends a request, which must later be passed to Admit, Abandon or Remove.
 func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEntry[T] {
-	if q.added++; q.shares == nil {
+	q.added++
+	if q.shares == nil {
 		q.shares = new(admissionShares)
 	}
 	e := &QueueEntry[T]{Value: value, groups: groups, number: q.added, since: now}

@@ -82,7 +82,8 @@ func TestQueueSharesTurnsWithACrawler(t *testing.T) {
 	} {
 		var q FairQueue[bool]
 		for i := range uint32(10_000) {
-			if q.Add(at(0), false, tc.crawler(i)); i < 100 {
+			q.Add(at(0), false, tc.crawler(i))
+			if i < 100 {
 				q.Admit(q.Next(at(0), nil))
 			}
 		}
@@ -92,7 +93,8 @@ func TestQueueSharesTurnsWithACrawler(t *testing.T) {
 		examined := 0
 		for range tc.want {
 			e := q.Next(at(0), func(bool) int { examined++; return 0 })
-			if q.Admit(e); e.Value {
+			q.Admit(e)
+			if e.Value {
 				tc.requests--
 			}
 		}

@@ -92,7 +92,8 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 		}
 		all += n.Stats.Dispatched
 	}
-	if minShare := 1 / float64(f.Fronts); all > 0 {
+	minShare := 1 / float64(f.Fronts)
+	if all > 0 {
 		f.Share = max(own/all, minShare)
 	}
 	return f
@@ -118,7 +119,8 @@ func (f *Farm) aggregateLoad(now time.Time) (alive []*Member) {
 	}
 	learned := slices.DeleteFunc(slices.Clone(alive), func(m *Member) bool { return m.Service == nil || !m.Service.Learned })
 	f.LearnedSlots = lowerMedian(learned, (*Member).Slots)
-	if f.Mu = lowerMedian(mus, func(mu float64) float64 { return mu }); len(mus) > 0 {
+	f.Mu = lowerMedian(mus, func(mu float64) float64 { return mu })
+	if len(mus) > 0 {
 		f.Level = inFlight / capacity
 	}
 	return alive

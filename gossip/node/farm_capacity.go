@@ -50,7 +50,8 @@ func (f *Farm) hasMedianSlots(m *Member) bool {
 func (f *Farm) checkGuesses(alive []*Member) {
 	var median relativeTime
 	for _, m := range alive {
-		if t := m.Live.times; f.hasMedianSlots(m) {
+		t := m.Live.times
+		if f.hasMedianSlots(m) {
 			median.add(t.actual, t.expected, t.count)
 		}
 	}

@@ -88,10 +88,12 @@ func TestRestartDiscardsLoadReport(t *testing.T) {
 	}
 	l := see(1, 1)
 	l.Heard(Load{InFlight: 50, Slots: 4, Mu: 10}, at(1))
-	if see(2, 1); l.LastHeard().InFlight != 50 {
+	see(2, 1)
+	if l.LastHeard().InFlight != 50 {
 		t.Errorf("same boot: got report %+v, want it kept", l.LastHeard())
 	}
-	if see(3, 2); l.LastHeard().At != 0 {
+	see(3, 2)
+	if l.LastHeard().At != 0 {
 		t.Errorf("after a restart: got report %+v, want none", l.LastHeard())
 	}
 }

@@ -132,7 +132,8 @@ func (f *Farm) assessMembers(compared []*Member, now time.Time) {
 }
 
 func (h *Health) add(f Fault, isConclusive bool) {
-	if h.Faults |= f; isConclusive {
+	h.Faults |= f
+	if isConclusive {
 		h.State = HealthFailing
 	}
 }
@@ -148,7 +149,8 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 		if c == allPages && m.hasServedPage(now.Add(-minOutage)) {
 			continue
 		}
-		switch m.assessment.AllPages = c == allPages; {
+		m.assessment.AllPages = c == allPages
+		switch {
 		case s.lastHung.Load():
 			// After a hang of all pages, it may be minutes until each class has had a request.
 			isOver := s.count(now.Add(-evidenceTime)) == 0 && !s.isOverdue(now) &&

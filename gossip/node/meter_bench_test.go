@@ -36,7 +36,8 @@ func BenchmarkMeterLoad(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r, ok := m.BeginWithin(now, 4)
-		if now = now.Add(20 * time.Microsecond); !ok || m.Load(now).Mu == 0 {
+		now = now.Add(20 * time.Microsecond)
+		if !ok || m.Load(now).Mu == 0 {
 			b.Fatal("the request was refused or Mu is 0")
 		}
 		r.Rest(now)

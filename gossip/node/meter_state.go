@@ -23,7 +23,8 @@ func (m *Meter) Restore(s MeterState) {
 	if m.options.Learn && s.Guess == m.options.Slots && s.Slots >= 1 {
 		m.slots, m.fit = s.Slots, capacityFit{estimate: s.Slots, maxLevel: s.Slots}
 	}
-	if l := &m.limiter; m.options.Protect && s.Limit > 0 && s.PageSeconds > 0 {
+	l := &m.limiter
+	if m.options.Protect && s.Limit > 0 && s.PageSeconds > 0 {
 		m.meanCost, l.pageSeconds = s.PageSeconds, s.PageSeconds
 		m.paths.rarePages.guessTime(s.PageSeconds)
 		l.hold(s.Limit, round{}, m.updatedAt, holdPeriod)

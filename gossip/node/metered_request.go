@@ -52,7 +52,8 @@ func (r *Metered) SetGroups(g QueueGroups) {
 func (r *Metered) OnAdmit(wake func()) {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if r.entry.Value.wake = wake; r.entry.Value.admitted {
+	r.entry.Value.wake = wake
+	if r.entry.Value.admitted {
 		wake()
 	}
 }
@@ -97,7 +98,8 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 	} else if r.light {
 		m.light++
 	}
-	if r.waiting = resting; resting {
+	r.waiting = resting
+	if resting {
 		m.waiting++
 		r.waitingSince = m.updatedAt
 		m.admitQueued()

@@ -103,14 +103,16 @@ func TestMeteredNeverMiscounts(t *testing.T) {
 			},
 			"rest": func(rt *rapid.T) {
 				i := rapid.IntRange(0, 3).Draw(rt, "request")
-				if requests[i].Rest(now); working[i] {
+				requests[i].Rest(now)
+				if working[i] {
 					delete(working, i)
 					resting[i] = true
 				}
 			},
 			"work": func(rt *rapid.T) {
 				i := rapid.IntRange(0, 3).Draw(rt, "request")
-				if requests[i].Work(now); resting[i] {
+				requests[i].Work(now)
+				if resting[i] {
 					delete(resting, i)
 					working[i] = true
 				}

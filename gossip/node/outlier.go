@@ -44,12 +44,17 @@ func (t *outlierTest) add(bad bool) {
 	share, evidence := unpackFloats(state)
 	share -= share / shareWindow
 	// The alternative hypothesis is a member that also fails half of the otherwise good requests.
-	if baseline := max(t.baselineShare(), minBaselineShare); bad {
-		if share += 1.0 / shareWindow; baseline < maxBaselineShare {
+	baseline := max(t.baselineShare(), minBaselineShare)
+	if bad {
+		share += 1.0 / shareWindow
+		if baseline < maxBaselineShare {
 			evidence = min(evidence+math.Log((1+baseline)/2/baseline), evidenceThreshold)
 		}
-	} else if evidence = max(evidence-math.Ln2, 0); share < minBaselineShare/10 {
-		share = 0
+	} else {
+		evidence = max(evidence-math.Ln2, 0)
+		if share < minBaselineShare/10 {
+			share = 0
+		}
 	}
 	t.state.Store(packFloats(share, evidence))
 }

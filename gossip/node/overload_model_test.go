@@ -25,7 +25,8 @@ func forSites(t *testing.T, f func(*testing.T, *modelSite)) {
 	for seed := range cmp.Or(*overloadSeeds, seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newModelSite(uint64(seed))
-			if f(t, s); t.Failed() {
+			f(t, s)
+			if t.Failed() {
 				t.Logf("%v cores, %v workers, guess %v, pages of %v s with sigma %v, %d paths",
 					s.cores, s.workers, s.options.Slots, s.pageTime, s.sigma, s.paths)
 			}
@@ -170,7 +171,8 @@ func (c *modelClients) request(then func()) {
 		if ended {
 			return
 		}
-		if ended = true; result == Completed {
+		ended = true
+		if result == Completed {
 			c.served, c.seconds = c.served+1, c.seconds+s.now-began
 		} else {
 			c.failed++
@@ -180,7 +182,8 @@ func (c *modelClients) request(then func()) {
 	}
 	send := func() {
 		c.queued, c.maxQueued = c.queued+s.now-began, max(c.maxQueued, s.now-began)
-		if done := func() { end(Completed) }; c.serve != nil {
+		done := func() { end(Completed) }
+		if c.serve != nil {
 			c.serve(done)
 		} else {
 			s.compute(s.drawTime(), done)
@@ -188,7 +191,8 @@ func (c *modelClients) request(then func()) {
 	}
 	path := cmp.Or(c.path, uint64(math.Pow(float64(s.paths), s.rng.Float64())))
 	s.meter.Admit(r, at(s.now), Job{Class: Mix(path), Limit: math.Inf(1), File: c.groups.File})
-	if s.after(cmp.Or(c.patience, 10), func() { end(GaveUp) }); !r.Queued() {
+	s.after(cmp.Or(c.patience, 10), func() { end(GaveUp) })
+	if !r.Queued() {
 		send()
 		return
 	}

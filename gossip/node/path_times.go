@@ -74,7 +74,8 @@ func claimEntry(entries []pathTime, key uint32, keepKnown bool) (least *pathTime
 			least = p
 		}
 	}
-	if entries[0].credit = max(entries[0].credit-1, 0); least != nil {
+	entries[0].credit = max(entries[0].credit-1, 0)
+	if least != nil {
 		*least = pathTime{key: key}
 	}
 	return least

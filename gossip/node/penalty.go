@@ -73,7 +73,8 @@ func (m *Member) Penalty(c Class) (p Penalty) {
 	if skipped < v.errorSkips {
 		p.Failing, p.Down = true, v.Down
 	}
-	if v = &m.verdicts[allPages]; c < pageClasses && m.Live.Skipped(allPages) < v.errorSkips {
+	v = &m.verdicts[allPages]
+	if c < pageClasses && m.Live.Skipped(allPages) < v.errorSkips {
 		p.Failing, p.Down = true, p.Down || v.Down
 	}
 	return p
@@ -177,7 +178,8 @@ func lowerMedian[T any](all []T, value func(T) float64) float64 {
 			values = append(values, v)
 		}
 	}
-	if slices.Sort(values); len(values) == 0 {
+	slices.Sort(values)
+	if len(values) == 0 {
 		return 0
 	}
 	return values[(len(values)-1)/2]
@@ -211,7 +213,8 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 	for _, m := range members {
 		sum, sumSquare := unpackFloats(m.newSums.Swap(0))
 		m.count = keep*m.count + float64(m.newCount.Swap(0))
-		if m.sum, m.sumSquare = keep*m.sum+sum, keep*m.sumSquare+sumSquare; m.count > 1 {
+		m.sum, m.sumSquare = keep*m.sum+sum, keep*m.sumSquare+sumSquare
+		if m.count > 1 {
 			squares, degrees = squares+max(m.sumSquare-m.sum*m.sum/m.count, 0), degrees+m.count-1
 		} else if m.count < 1e-300 { // an underflow would distort the mean
 			m.count, m.sum, m.sumSquare = 0, 0, 0
@@ -231,7 +234,8 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		f.setSlowness(m.Member, c, min(max(reported, math.Exp(excess-margin)), math.Exp(excess+margin)))
 		// Only the other members' times include the network, but no announced service rate does.
 		isNearer := m.Self && m.Mu() < 2*f.Mu
-		if m.quick.setBaseline(quickShare); m.quick.isOutlier() && !isNearer {
+		m.quick.setBaseline(quickShare)
+		if m.quick.isOutlier() && !isNearer {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
 			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
 		}

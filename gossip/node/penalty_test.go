@@ -231,7 +231,8 @@ func TestSlowMemberOfAQuietFarmCanWarmUp(t *testing.T) {
 		f.runRounds(1, "/", Completed, time.Second)
 	}
 	slow := f.penalty("/")
-	if f.sendToSecond(4/maxSlowShare, "/"); slow.Slowness < 5 || f.penalty("/").Slowness != 0 {
+	f.sendToSecond(4/maxSlowShare, "/")
+	if slow.Slowness < 5 || f.penalty("/").Slowness != 0 {
 		t.Errorf("%+v at first, and %+v after three rounds", slow, f.penalty("/"))
 	}
 }
@@ -247,22 +248,26 @@ func TestOwnSamplesOverruleReportedSlowness(t *testing.T) {
 	}
 	f.advance(0)
 	reported := f.penalty("/")
-	if f.runRounds(10, "/", Completed, 100*time.Millisecond); reported.Slowness != 5 || f.penalty("/").Slowness != 0 {
+	f.runRounds(10, "/", Completed, 100*time.Millisecond)
+	if reported.Slowness != 5 || f.penalty("/").Slowness != 0 {
 		t.Errorf("%+v by its beats, and %+v after equal response times", reported, f.penalty("/"))
 	}
-	if f.runRounds(1, "/report/", Completed, 500*time.Millisecond); f.penalty("/report/").Slowness == 0 {
+	f.runRounds(1, "/report/", Completed, 500*time.Millisecond)
+	if f.penalty("/report/").Slowness == 0 {
 		t.Error("one slow sample does not confirm the beats")
 	}
 	for i := range f.Members {
 		f.send(i, "/search/", Completed, 500*time.Millisecond)
 	}
-	if f.advance(0); f.penalty("/search/").Slowness != 0 {
+	f.advance(0)
+	if f.penalty("/search/").Slowness != 0 {
 		t.Error("the member is penalized for a class that takes as long everywhere as it reports")
 	}
 	for i := range 4 * len(f.Members) {
 		f.send(2-i/4, "/graphql/", Completed, []time.Duration{time.Millisecond, time.Second}[i%2])
 	}
-	if f.advance(0); f.penalty("/graphql/").Slowness != 0 {
+	f.advance(0)
+	if f.penalty("/graphql/").Slowness != 0 {
 		t.Error("the member is penalized for a class whose times vary more than its reported speed")
 	}
 }
@@ -289,7 +294,8 @@ func TestDistantPeersDoNotMakeTheLocalOriginImplausiblyQuick(t *testing.T) {
 			})
 		}
 		f.advance(0)
-		if f.runRounds(6, "/", Completed, time.Millisecond); f.penalty("/").Quick != want {
+		f.runRounds(6, "/", Completed, time.Millisecond)
+		if f.penalty("/").Quick != want {
 			t.Errorf("the peers serve %v requests/s: got %+v", peerRate, f.penalty("/"))
 		}
 	}
@@ -314,7 +320,8 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 	if got := f.Members[0].Capacity(); got != 8 {
 		t.Errorf("a large member that falls behind has capacity %v, want the median", got)
 	}
-	if f.runRounds(200, "/", Completed, 50*time.Millisecond); f.Members[0].Capacity() != 64 {
+	f.runRounds(200, "/", Completed, 50*time.Millisecond)
+	if f.Members[0].Capacity() != 64 {
 		t.Errorf("its capacity is %v when it is quicker than the others, want 64", f.Members[0].Capacity())
 	}
 }
@@ -324,7 +331,8 @@ func TestUnknownCapacityFollowsTheUsualLoad(t *testing.T) {
 	for range 100 {
 		f.Members[0].Live.Start()
 	}
-	if f.advance(time.Minute); f.Members[1].Capacity() != 50 {
+	f.advance(time.Minute)
+	if f.Members[1].Capacity() != 50 {
 		t.Errorf("capacity is %v, want 50", f.Members[1].Capacity())
 	}
 }
@@ -348,7 +356,8 @@ func TestPinnedRequestsDoNotMakeAMemberQuick(t *testing.T) {
 	for range 10 {
 		f.Members[0].Live.Record(at(0), Sample{Class: ClassOf("GET", "shop", "/"), Took: 1, Pinned: true})
 	}
-	if f.advance(0); f.penalty("/") != (Penalty{}) {
+	f.advance(0)
+	if f.penalty("/") != (Penalty{}) {
 		t.Errorf("%+v after the polls of a sticky client", f.penalty("/"))
 	}
 }
@@ -362,7 +371,8 @@ func TestClassOfOneMemberIsNotCompared(t *testing.T) {
 	for range 10 {
 		f.send(0, "/favicon.ico", Rejected, 0)
 	}
-	if f.advance(0); !f.Members[0].Demoted.IsZero() {
+	f.advance(0)
+	if !f.Members[0].Demoted.IsZero() {
 		t.Error("the member is demoted")
 	}
 }
@@ -381,7 +391,8 @@ func TestAnnouncedFailuresNeedOneOwnFailureAndFewerProbes(t *testing.T) {
 	f.runRounds(1, "/", Failed, 0)
 	f.advance(probeInterval)
 	for _, want := range []bool{true, false} {
-		if f.sendToSecond(minRequestsPerProbe, "/"); f.penalty("/").Down != want {
+		f.sendToSecond(minRequestsPerProbe, "/")
+		if f.penalty("/").Down != want {
 			t.Errorf("%+v, want down: %v", f.penalty("/"), want)
 		}
 	}

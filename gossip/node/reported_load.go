@@ -81,8 +81,11 @@ func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok
 	if m := l.report.meter.Load(); m != nil {
 		// Requests that the Athena API assigns may bypass the meter.
 		at, busy = math.MaxInt64, float64(max(m.publishedLoad.Load(), own))
-	} else if busy = float64(own) + (weight-1)*l.startedSinceReport(own); inFlight > then {
-		busy += inFlight - then
+	} else {
+		busy = float64(own) + (weight-1)*l.startedSinceReport(own)
+		if inFlight > then {
+			busy += inFlight - then
+		}
 	}
 	return at, busy, seconds, part, l.failed.Load() == l.failedAtLastSuccess.Load() && l.overdue.Load() == 0
 }
@@ -90,7 +93,8 @@ func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok
 // LastHeard returns the latest load report. Its At is 0 if there is none.
 func (l *Live) LastHeard() Heard {
 	var h Heard
-	if h.At = l.report.receivedAt.Load(); h.At != 0 {
+	h.At = l.report.receivedAt.Load()
+	if h.At != 0 {
 		h.InFlight, h.Own = unpackFloats(l.report.counts.Load())
 		h.Begun = l.startedSinceReport(l.Active())
 		perRequest, perSlot := unpackFloats(l.report.rates.Load())

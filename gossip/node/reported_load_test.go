@@ -94,7 +94,8 @@ func TestPredictionsEndWithTheNextBeat(t *testing.T) {
 	if a, b := l.Predicted(7), l.Predicted(8); a != 0 || b != 1 {
 		t.Errorf("got %d predicted for the old beat and %d for the new one, want 0 and 1", a, b)
 	}
-	if l = (Live{}); l.Predicted(0) != 0 {
+	l = (Live{})
+	if l.Predicted(0) != 0 {
 		t.Error("the zero Live has predicted requests")
 	}
 }

@@ -91,7 +91,8 @@ func ParseDuration(s string) (time.Duration, error) {
 			return 0, fmt.Errorf("invalid duration %.64q: use a number and a unit, "+
 				"such as 500ms, 1.5s, 10m, 2h or 1d", s)
 		}
-		if sum += d * times; rest == "" {
+		sum += d * times
+		if rest == "" {
 			return sum, nil
 		}
 	}

@@ -99,7 +99,8 @@ func (s *TrafficSum) Wait(share float64) time.Duration {
 			continue
 		}
 		from := waitBucketStart(i)
-		if end = waitBucketStart(i + 1); rest <= n {
+		end = waitBucketStart(i + 1)
+		if rest <= n {
 			return from + time.Duration(rest/n*float64(end-from))
 		}
 		rest -= n

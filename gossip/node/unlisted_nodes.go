@@ -77,7 +77,8 @@ func (o *Others) addTraffic(n *Node) {
 	if len(n.Traffic) == 0 {
 		return
 	}
-	if o.Counted++; o.Traffic == nil {
+	o.Counted++
+	if o.Traffic == nil {
 		o.Traffic = map[string]*TrafficSum{}
 	}
 	for i := range n.Traffic {

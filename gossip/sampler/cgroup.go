@@ -132,7 +132,8 @@ func readLimitsV2(fsys fs.FS, dir string) (limits, error) {
 		return limits{}, err
 	}
 	l := noLimits()
-	if l.cpus, err = parseCPUMax(text); err != nil {
+	l.cpus, err = parseCPUMax(text)
+	if err != nil {
 		return limits{}, fmt.Errorf("%s/cpu.max: %w", dir, err)
 	}
 	// Above memory.high the kernel does not kill processes, but throttles them to a near halt.
@@ -157,7 +158,8 @@ func readCPULimitV1(fsys fs.FS, dir string) (limits, error) {
 	if err != nil {
 		return limits{}, err
 	}
-	if l.cpus, err = parseQuota(quota, period); err != nil {
+	l.cpus, err = parseQuota(quota, period)
+	if err != nil {
 		return limits{}, fmt.Errorf("%s/cpu.cfs_quota_us: %w", dir, err)
 	}
 	return l, nil

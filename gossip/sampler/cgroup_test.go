@@ -214,7 +214,8 @@ func FuzzCgroupAncestors(f *testing.F) {
 		}
 		last := ""
 		for d := range cgroupAncestors(mount, group) {
-			if last = d; mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/") || strings.HasPrefix(d, "../") {
+			last = d
+			if mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/") || strings.HasPrefix(d, "../") {
 				t.Fatalf("cgroupAncestors(%q, %q) leaves the mount: %q", mount, group, d)
 			}
 		}

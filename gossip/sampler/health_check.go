@@ -264,7 +264,8 @@ func (o *Origin) readStatus(ctx context.Context) (workerCounts, error) {
 			return o.formatGetFailure(u, fmt.Sprintf("%d, want 200", resp.StatusCode))
 		}
 		var err error
-		if page, err = io.ReadAll(io.LimitReader(resp.Body, maxStatusPageBytes+1)); err != nil {
+		page, err = io.ReadAll(io.LimitReader(resp.Body, maxStatusPageBytes+1))
+		if err != nil {
 			return o.formatGetFailure(u, o.describeError(err))
 		}
 		return ""

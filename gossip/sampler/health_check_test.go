@@ -232,14 +232,16 @@ func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			web, dials := &fakeOrigin{handler: respondWithStatus(200)}, 0
 			o := newOrigin(t, OriginConfig{Check: path, Fall: 1, Rise: 1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if dials++; dials%2 == 1 {
+				dials++
+				if dials%2 == 1 {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
 				return web.Dial(ctx, network, addr)
 			}})
 			for range 3 {
-				if o.Probe(t.Context()); dials%2 != 0 {
+				o.Probe(t.Context())
+				if dials%2 != 0 {
 					t.Errorf("check %q: got %d dials, want two per probe", path, dials)
 				}
 				if ready, why := o.Ready(); !ready {

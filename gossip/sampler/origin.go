@@ -104,7 +104,8 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 	o := &Origin{cfg: cfg, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
 	if cfg.Check != "" {
 		var err error
-		if o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check); err != nil {
+		o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -50,7 +50,8 @@ func readResponse(conn io.Reader) (*http.Response, error) {
 		space := body.buf[len(body.buf):cap(body.buf)]
 		n, err = conn.Read(space[:min(len(space), maxHeaderBytes-read)])
 		body.buf = body.buf[:len(body.buf)+n]
-		if read += n; n == 0 && err != nil {
+		read += n
+		if n == 0 && err != nil {
 			return nil, err
 		}
 	}
@@ -75,15 +76,18 @@ func (body *responseBody) Read(p []byte) (int, error) {
 		switch body.framing {
 		case h1.FramingLength:
 			b = b[:min(int64(len(b)), body.bytesLeft)]
-			if body.bytesLeft -= int64(len(b)); body.bytesLeft == 0 {
+			body.bytesLeft -= int64(len(b))
+			if body.bytesLeft == 0 {
 				body.err = io.EOF
 			}
 		case h1.FramingChunked:
 			n, part, err := body.chunks.Next(b)
-			if body.err = err; part == h1.Trailers {
+			body.err = err
+			if part == h1.Trailers {
 				body.err = io.EOF
 			}
-			if b = b[:n]; part != h1.Data {
+			b = b[:n]
+			if part != h1.Data {
 				body.buf = body.buf[n:]
 				continue
 			}
@@ -102,7 +106,8 @@ func (body *responseBody) fill() {
 	if n > 0 {
 		return
 	}
-	if body.err = err; err == io.EOF && body.framing != h1.FramingClose {
+	body.err = err
+	if err == io.EOF && body.framing != h1.FramingClose {
 		body.err = io.ErrUnexpectedEOF
 	}
 }

@@ -36,7 +36,8 @@ func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 func setProcRoot(t *testing.T, h *Host, procRoot string) {
 	t.Helper()
 	var err error
-	if h.proc, err = procfs.NewFS(procRoot); err != nil {
+	h.proc, err = procfs.NewFS(procRoot)
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -16,7 +16,8 @@ func TestSecondDialAfterSocketDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web, dials := &fakeOrigin{handler: respondWithStatus(200)}, 0
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if dials++; dials%2 == 1 {
+			dials++
+			if dials%2 == 1 {
 				deadline, _ := ctx.Deadline()
 				time.Sleep(time.Until(deadline))
 				return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}

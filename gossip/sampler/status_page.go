@@ -56,7 +56,8 @@ func parseStatusFields(page string) statusFields {
 	for line := range strings.Lines(page) {
 		name, value, ok := strings.Cut(line, ":")
 		// The first occurrence wins, because php-fpm's "full" page repeats names.
-		if name = strings.TrimSpace(name); ok && !f.has(name) {
+		name = strings.TrimSpace(name)
+		if ok && !f.has(name) {
 			f[name] = strings.TrimSpace(value)
 		}
 	}

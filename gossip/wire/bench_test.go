@@ -36,7 +36,8 @@ func BenchmarkAppend(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				var err error
-				if dst, err = Append(dst[:0], n, webCluster, nil); err != nil {
+				dst, err = Append(dst[:0], n, webCluster, nil)
+				if err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -55,7 +56,8 @@ func BenchmarkAppendEncrypted(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				var err error
-				if dst, err = Append(dst[:0], bc.n, webCluster, k); err != nil {
+				dst, err = Append(dst[:0], bc.n, webCluster, k)
+				if err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -60,7 +60,8 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 			copy(b[tc.at:], tc.bytes)
 			want := *n
 			want.Services = slices.Clone(n.Services)
-			if tc.want(&want); name == "farm that is there twice" {
+			tc.want(&want)
+			if name == "farm that is there twice" {
 				want.Services = []node.Service{n.Services[0]} // the first farm with the name wins
 				want.Services[0].Farm = "two"
 			}

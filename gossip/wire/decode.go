@@ -59,7 +59,8 @@ func (p *Parser) Parse(b []byte, keys *Keyring, beat *Beat) error {
 // extractBody validates the header and returns it with the body, decrypted if necessary. key is the
 // number of the key used, or 0 if the datagram is unencrypted.
 func (p *Parser) extractBody(b []byte, keys *Keyring) (header, body []byte, key uint8, err error) {
-	if header, body, err = cutHeader(b, p.cluster); err != nil {
+	header, body, err = cutHeader(b, p.cluster)
+	if err != nil {
 		return nil, nil, 0, err
 	}
 	switch sealed := header[flagsOffset]&encryptedFlag != 0; {
@@ -96,7 +97,8 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 		}
 		services = appendEmptyService(services)
 		s := &services[len(services)-1]
-		if p.parseFarmBlock(&block, s); !block.ok() || len(s.Farm) > node.MaxFarm || containsFarm(services[:len(services)-1], s.Farm) {
+		p.parseFarmBlock(&block, s)
+		if !block.ok() || len(s.Farm) > node.MaxFarm || containsFarm(services[:len(services)-1], s.Farm) {
 			s.Farm = ""
 		}
 		hasInvalidFarm = hasInvalidFarm || s.Farm == ""

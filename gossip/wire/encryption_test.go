@@ -88,7 +88,8 @@ func TestEachPartHasANonceOfItsOwn(t *testing.T) {
 	var parts [][]byte
 	for range 20 {
 		var err error
-		if parts, err = Append(parts[:0], largestNode(), webCluster, k); err != nil {
+		parts, err = Append(parts[:0], largestNode(), webCluster, k)
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range parts {
@@ -495,7 +496,8 @@ func TestKeyringConcurrentUse(t *testing.T) {
 			for range 100 {
 				var err error
 				var beat Beat
-				if parts, err = Append(parts[:0], sampleNode("web"), webCluster, k); err == nil {
+				parts, err = Append(parts[:0], sampleNode("web"), webCluster, k)
+				if err == nil {
 					err = p.Parse(parts[0], k, &beat)
 				}
 				if err == nil {

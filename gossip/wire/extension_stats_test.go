@@ -44,7 +44,8 @@ func drawStats(rt *rapid.T) (stats []node.Stat) {
 	slices.Sort(names)
 	size := 0
 	for _, name := range names {
-		if size += len(name); size > node.MaxFarmStatsSize {
+		size += len(name)
+		if size > node.MaxFarmStatsSize {
 			break
 		}
 		stats = append(stats, node.Stat{Name: name, Value: rapid.Float64Range(0, math.MaxFloat64).Draw(rt, "value") + 0})
@@ -268,7 +269,8 @@ func TestStatisticsAllocateNothing(t *testing.T) {
 	p, beats := NewParser(webCluster), make([]Beat, len(parts))
 	if got := testing.AllocsPerRun(100, func() {
 		var err error
-		if parts, err = Append(parts[:0], n, webCluster, nil); err != nil {
+		parts, err = Append(parts[:0], n, webCluster, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		for i := range parts {
@@ -283,7 +285,8 @@ func TestStatisticsAllocateNothing(t *testing.T) {
 
 func FuzzPushed(f *testing.F) {
 	for _, n := range pushedGolden() {
-		if n = firstFarms(n, 1); n.Services[0].Pushed != nil {
+		n = firstFarms(n, 1)
+		if n.Services[0].Pushed != nil {
 			f.Add(appendPushedStats(nil, n.Services)[3:])
 		}
 	}
@@ -302,7 +305,8 @@ func FuzzPushed(f *testing.F) {
 		for i := range beat.Node.Services {
 			names := 0
 			for _, s := range beat.Node.Services[i].Pushed {
-				if names += len(s.Name); !node.ValidStatName(s.Name) || !(s.Value >= 0 && s.Value <= math.MaxFloat64) {
+				names += len(s.Name)
+				if !node.ValidStatName(s.Name) || !(s.Value >= 0 && s.Value <= math.MaxFloat64) {
 					t.Fatalf("accepted the invalid statistic %q = %v", s.Name, s.Value)
 				}
 			}

@@ -25,7 +25,8 @@ func appendTraffic(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 		}
 		b := encodeTraffic(buffer[:0], t)
 		var part *[]byte
-		if dst, part = findOrAddPart(dst, first, len(b), n, cluster, key); part != nil {
+		dst, part = findOrAddPart(dst, first, len(b), n, cluster, key)
+		if part != nil {
 			*part = append(*part, b...)
 		}
 	}

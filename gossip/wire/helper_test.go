@@ -112,7 +112,8 @@ func parseAllWithKeys(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 		services := append(all.Services, beat.Node.Services...)
 		traffic := append(all.Traffic, beat.Node.Traffic...)
 		labels, held := beat.Node.Labels, beat.Node.Keys
-		if head := beat.Node; i > 0 {
+		head := beat.Node
+		if i > 0 {
 			if labels != nil || held != nil {
 				t.Fatalf("part %d has labels or keys: %v, %v", i+1, labels, held)
 			}
@@ -172,7 +173,8 @@ func drawNode(rt *rapid.T) *node.Node {
 	slices.SortFunc(keys, bytes.Compare)
 	for size := 0; len(keys) > 0; keys = keys[1:] {
 		l := node.Label{Key: string(keys[0]), Value: text("value", 0, node.MaxLabel)}
-		if size += len(l.Key) + len(l.Value); size > node.MaxLabelsSize {
+		size += len(l.Key) + len(l.Value)
+		if size > node.MaxLabelsSize {
 			break
 		}
 		n.Labels = append(n.Labels, l)

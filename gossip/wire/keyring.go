@@ -131,7 +131,8 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 		{"backhand v1 tls", ed25519.SeedSize},
 	} {
 		var err error
-		if subkeys[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size); err != nil {
+		subkeys[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size)
+		if err != nil {
 			return nil, node.KeyMark{}, err
 		}
 	}

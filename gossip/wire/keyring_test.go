@@ -162,7 +162,8 @@ func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
 	}
 	// In ReceiveOnly mode the keyring does not encrypt, but it must still provide a primary
 	// memberlist key for a later switch to encryption.
-	if primary, _ = mustKeyring(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys(); len(primary) != 32 {
+	primary, _ = mustKeyring(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys()
+	if len(primary) != 32 {
 		t.Errorf("got primary %x, want 32 bytes", primary)
 	}
 }

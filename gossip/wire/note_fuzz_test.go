@@ -122,7 +122,8 @@ func BenchmarkAppendNoteEncrypted(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		var err error
-		if dst, err = AppendNote(dst[:0], n, webCluster, k); err != nil {
+		dst, err = AppendNote(dst[:0], n, webCluster, k)
+		if err != nil {
 			b.Fatal(err)
 		}
 	}

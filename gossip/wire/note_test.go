@@ -92,7 +92,8 @@ func TestNoteAsDocumented(t *testing.T) {
 	want = append(append(want, 0), n.ID[:]...)
 	want = append(want, 0, 0, 0x01, 0xa0, 0xc4, 0x50, 0x6c, 0x00) // 1790000000000
 	want = append(want, 0, 0, 0, 0, 0, 0, 0, 42, 0x01, 0x2c)
-	if want = append(want, n.Payload...); !bytes.Equal(b, want) {
+	want = append(want, n.Payload...)
+	if !bytes.Equal(b, want) {
 		t.Errorf("%x, want %x", b, want)
 	}
 	sealed := mustNote(t, n, mustKeyring(t, "web", Enforce, keyOf(200)))
@@ -295,10 +296,12 @@ func TestNotesAllocateNothing(t *testing.T) {
 		b := mustNote(t, n, k)
 		if got := testing.AllocsPerRun(100, func() {
 			var err error
-			if b, err = AppendNote(b[:0], n, webCluster, k); err != nil {
+			b, err = AppendNote(b[:0], n, webCluster, k)
+			if err != nil {
 				t.Fatal(err)
 			}
-			if err = p.ParseNote(b, k, &note); err != nil {
+			err = p.ParseNote(b, k, &note)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}); got != 0 {

@@ -78,7 +78,8 @@ func TestAppendReusesBuffers(t *testing.T) {
 	want := parseAll(t, parts)
 	if got := testing.AllocsPerRun(100, func() {
 		var err error
-		if parts, err = Append(parts[:0], n, webCluster, nil); err != nil {
+		parts, err = Append(parts[:0], n, webCluster, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}); got != 0 {

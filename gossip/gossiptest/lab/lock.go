@@ -58,7 +58,8 @@ func Lock(t testing.TB) {
 func (h *testLock) release() {
 	h.Lock()
 	defer h.Unlock()
-	if h.refCount--; h.refCount == 0 {
+	h.refCount--
+	if h.refCount == 0 {
 		h.file.Close() // releases the flock
 	}
 }

@@ -59,7 +59,8 @@ func isPortFree(port int) bool {
 			return false
 		}
 		err = syscall.Bind(fd, &syscall.SockaddrInet4{Port: port})
-		if syscall.Close(fd); err != nil {
+		syscall.Close(fd)
+		if err != nil {
 			return false
 		}
 	}

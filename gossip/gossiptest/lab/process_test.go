@@ -73,7 +73,8 @@ func TestProcessHasOwnProcessGroup(t *testing.T) {
 func TestUntil(t *testing.T) {
 	tries := 0
 	third := func() error {
-		if tries++; tries < 3 {
+		tries++
+		if tries < 3 {
 			return errors.New("not yet")
 		}
 		return nil
