@@ -94,7 +94,8 @@ func (x *exchange) retryChallengeAfterError(last error) error {
 	}
 	x.markTried(&x.chosen)
 	x.recordUnreached(failure.ReasonOf(last))
-	if s := &x.challenge; !x.chooseUntriedMember() {
+	s := &x.challenge
+	if !x.chooseUntriedMember() {
 		x.chosen, s.isFinalAttempt = *s.best, true
 	}
 	return nil

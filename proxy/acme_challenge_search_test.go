@@ -32,7 +32,8 @@ func startChallengeFarm(l *lab, behindAgents bool, responses []string) *atomic.I
 			w.WriteHeader(status)
 			fmt.Fprint(w, name)
 		}
-		if l.net.blackholed[addr] = response == "hangs"; response != "refuses" {
+		l.net.blackholed[addr] = response == "hangs"
+		if response != "refuses" {
 			l.serve(addr, http.HandlerFunc(respond))
 		}
 		if behindAgents {

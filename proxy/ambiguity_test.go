@@ -134,7 +134,8 @@ func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 		for range 4 {
 			r := Route{Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain}
 			r.Inherit = Inheritance(rapid.IntRange(0, 2).Draw(t, "inherit"))
-			if r.To = oneOf("", "", "/", "/b"); oneOf("", "pattern") != "" {
+			r.To = oneOf("", "", "/", "/b")
+			if oneOf("", "pattern") != "" {
 				r.PathRegex, r.To = oneOf(`^/[ab]/([^/]+)$`, `^/[ab]/(.+)$`), oneOf("", "/{path.1}", "/b/{path.1}")
 			}
 			if oneOf("", "", "guard") != "" {

@@ -152,7 +152,8 @@ func TestLocalOriginDown(t *testing.T) {
 			t.Errorf("only member: got %d after %d attempts and %d reported failures", got.StatusCode, l.outcome().Attempts, failed)
 		}
 		h.SetSite(s)
-		if ready = false; l.get("/").body != "p" || failed != 2 || l.outcome().Attempts != 1 {
+		ready = false
+		if l.get("/").body != "p" || failed != 2 || l.outcome().Attempts != 1 {
 			t.Errorf("a request was sent to an origin that is down")
 		}
 		hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: l.outcome().Client, Proto: "http"}.Append(nil))
@@ -167,7 +168,8 @@ func TestLocalOriginDown(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		var m node.Service
-		if own.Meter.Read(&m, time.Now()); math.Round(m.Refusals) != 2 || math.Round(m.Errors) != 3 || m.Served != 0 {
+		own.Meter.Read(&m, time.Now())
+		if math.Round(m.Refusals) != 2 || math.Round(m.Errors) != 3 || m.Served != 0 {
 			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})
@@ -214,7 +216,8 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		l.net.mu.Lock()
 		l.net.blackholed["10.0.0.2:80"] = true
 		l.net.mu.Unlock()
-		if l.get("/"); l.outcome().Took != 5*time.Second {
+		l.get("/")
+		if l.outcome().Took != 5*time.Second {
 			t.Errorf("connecting was tried for %v, want 5s", l.outcome().Took)
 		}
 	})
@@ -232,7 +235,8 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 		defer near.Close()
 		dials := 0
 		h.pools.Config.Dial = func(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
-			if dials++; dials == 1 {
+			dials++
+			if dials == 1 {
 				return near, nil
 			}
 			<-ctx.Done()
@@ -252,7 +256,8 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 			synctest.Wait()
 		}
 		var m node.Service
-		if own.Meter.Read(&m, time.Now()); m.Served != 1 || dials != 2 {
+		own.Meter.Read(&m, time.Now())
+		if m.Served != 1 || dials != 2 {
 			t.Errorf("%d were served, want 1; %d dials", m.Served, dials)
 		}
 	})
@@ -431,7 +436,8 @@ func TestClientFaults(t *testing.T) {
 				t.Errorf("%s: failed %d, outstanding %d, chosen %d", tc.what, live.Failed(), live.Outstanding(), live.Chosen())
 			}
 			var m node.Service
-			if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.Completions != 0 || m.InFlight != 0 {
+			own.Meter.Read(&m, time.Now())
+			if m.Errors != 0 || m.Completions != 0 || m.InFlight != 0 {
 				t.Errorf("%s: unexpected meter reading %+v", tc.what, m)
 			}
 		})
@@ -463,7 +469,8 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 		}
 		// The dead member is now sorted last, so the default balancing chain must not try it again.
 		l.handler["front"].SetSite(l.webSite())
-		if l.get("/"); l.outcome().Attempts != 1 {
+		l.get("/")
+		if l.outcome().Attempts != 1 {
 			t.Error("the dead member was tried again within a second")
 		}
 	})
@@ -635,7 +642,8 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			var m node.Service
-			if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 0 || m.Served != 0 || m.Refusals != 1 || blamed != 0 {
+			own.Meter.Read(&m, time.Now())
+			if m.Errors != 0 || m.InFlight != 0 || m.Served != 0 || m.Refusals != 1 || blamed != 0 {
 				t.Errorf("%v: got meter reading %+v and %d origin failures", lack, m, blamed)
 			}
 			for farm, name := range map[string]string{"web": "one", "own": "front"} {

@@ -194,7 +194,8 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 		sc.setRequest("GET", "example.com", "/", netip.IPv4Unspecified())
 		d := new(decision)
 		if n := testing.AllocsPerRun(100, func() {
-			if st.choose(d, rs.all[0], snap, now, sc, runChainCached); d.isEmpty() {
+			st.choose(d, rs.all[0], snap, now, sc, runChainCached)
+			if d.isEmpty() {
 				t.Error("no member was chosen")
 			}
 		}); n != 0 {

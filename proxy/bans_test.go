@@ -60,7 +60,8 @@ func TestBanAppliesToEveryRequest(t *testing.T) {
 		if e.Status != 403 || !slices.Contains(e.Rules, Met{"ban", clientAddr + "/32", "backhand ban"}) {
 			t.Errorf("explain has the status %d and the rules %v", e.Status, e.Rules)
 		}
-		if front.SetBans(nil); onKeptConn() != 200 {
+		front.SetBans(nil)
+		if onKeptConn() != 200 {
 			t.Error("the ban outlasts its removal")
 		}
 	})
@@ -73,7 +74,8 @@ func TestBanAppliesToOpenHTTP2Connection(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if res.Body.Close(); res.StatusCode != want || res.ProtoMajor != 2 {
+			res.Body.Close()
+			if res.StatusCode != want || res.ProtoMajor != 2 {
 				t.Errorf("got %d in %s, want %d", res.StatusCode, res.Proto, want)
 			}
 			l.handler["front"].SetBans(banOnly(clientAddr))

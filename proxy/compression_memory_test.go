@@ -75,7 +75,8 @@ func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 		default:
 			_, _ = io.WriteString(w, long[:100])
 			w.(http.Flusher).Flush()
-			if time.Sleep(2 * time.Second); r.FormValue("kind") == "broken" {
+			time.Sleep(2 * time.Second)
+			if r.FormValue("kind") == "broken" {
 				panic(http.ErrAbortHandler)
 			}
 			_, _ = io.WriteString(w, long[100:])
@@ -114,7 +115,8 @@ func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 					}
 				}
 				time.Sleep(2 * time.Second)
-				if synctest.Wait(); h.memory.Encoders.Used() != 0 {
+				synctest.Wait()
+				if h.memory.Encoders.Used() != 0 {
 					t.Fatalf("%s %s: %d bytes are still reserved", version, target, h.memory.Encoders.Used())
 				}
 			}
@@ -129,7 +131,8 @@ func TestCompressedOutputCountsInStreamBudget(t *testing.T) {
 		h.SetRoom(Room{StreamMemory: 1 << 20})
 		for _, coding := range []string{"identity", "gzip"} {
 			first, second := l.getEncoded(client, coding, "/"), l.getEncoded(client, coding, "/")
-			if synctest.Wait(); h.connLimiter.streams.IsPlentiful() != (coding == "identity") {
+			synctest.Wait()
+			if h.connLimiter.streams.IsPlentiful() != (coding == "identity") {
 				t.Errorf("%s: two stalled streams are charged wrongly", coding)
 			}
 			_, _ = first.Body.Close(), second.Body.Close()

@@ -87,7 +87,8 @@ func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, n
 	}
 	s.Via = true // by default Via is not sent to web servers, contrary to RFC 9110, section 7.6.3
 	var err error
-	if s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain}}); err != nil {
+	s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	snap := node.NewSnapshot(node.Parts{
@@ -205,7 +206,8 @@ func (k *scriptRun) takeHeaders(from func() []*recordedConn, start string) (m *m
 			if e == nil && (n == 0 || k.partialAllowed && start != "" && got.start != start) {
 				continue
 			}
-			if m, s, err = got, c, e; e == nil {
+			m, s, err = got, c, e
+			if e == nil {
 				c.in = c.in[n:]
 			}
 			return true

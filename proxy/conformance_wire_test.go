@@ -201,7 +201,8 @@ func (m *message) values(name string) []string { return headerValues(m.fields, n
 // lower case.
 func (m *message) tokens(name string) (out []string) {
 	for e := range strings.SplitSeq(strings.Join(m.values(name), ","), ",") {
-		if e = strings.ToLower(strings.TrimSpace(e)); e != "" {
+		e = strings.ToLower(strings.TrimSpace(e))
+		if e != "" {
 			out = append(out, e)
 		}
 	}

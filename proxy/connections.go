@@ -170,7 +170,8 @@ func (cs *connSet) remove(t *trackedConn) {
 	cs.mu.Lock()
 	delete(cs.all, t)
 	if a := t.countedAddr; a.IsValid() {
-		if cs.perAddr[a]--; cs.perAddr[a] == 0 {
+		cs.perAddr[a]--
+		if cs.perAddr[a] == 0 {
 			delete(cs.perAddr, a)
 		}
 	}
@@ -196,7 +197,8 @@ func (cs *connSet) sample(limit int) (out []*trackedConn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for t := range cs.all {
-		if out = append(out, t); len(out) == limit {
+		out = append(out, t)
+		if len(out) == limit {
 			break
 		}
 	}

@@ -25,7 +25,8 @@ func startFrontAtLimit(l *lab, sent string) (*Handler, []net.Conn) {
 	var inside []net.Conn
 	for range 7 {
 		c := l.conn(clientAddr, frontAddr)
-		if inside = append(inside, c); sent != "" {
+		inside = append(inside, c)
+		if sent != "" {
 			_, _ = io.WriteString(c, sent)
 		}
 		if strings.HasSuffix(sent, "\r\n\r\n") {

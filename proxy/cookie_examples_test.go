@@ -62,7 +62,8 @@ func TestDocumentedCookieExamples(t *testing.T) {
 				}
 				got, err := appCookie().Verify(string(out), time.Now())
 				left := time.Until(got.Expires)
-				if got.Expires = in.Expires; got != in || err != nil || left < time.Hour-time.Minute || left > time.Hour {
+				got.Expires = in.Expires
+				if got != in || err != nil || left < time.Hour-time.Minute || left > time.Hour {
 					t.Errorf("%s printed %q, which verifies as %+v, %v", tc.language, out, got, err)
 				}
 			}

@@ -102,7 +102,8 @@ func TestInvalidCookies(t *testing.T) {
 	} {
 		_, err := testCookie().Verify(tc.value, cookieTime)
 		var got cookieResult
-		if errors.As(err, &got); got != tc.want {
+		errors.As(err, &got)
+		if got != tc.want {
 			t.Errorf("%s: %q gives %q, want %q", tc.what, tc.value, got, tc.want)
 		}
 	}

@@ -417,7 +417,8 @@ func TestFetchesStayWithinTheirShare(t *testing.T) {
 		s.get("/once", readerHeaders)
 		s.visit("/api", "Accept: application/json")
 		s.visit("/api", "Accept: application/json")
-		if synctest.Wait(); s.fetches.Load() != 0 {
+		synctest.Wait()
+		if s.fetches.Load() != 0 {
 			t.Errorf("%d fetches for one network's page and an API", s.fetches.Load())
 		}
 		for i := range requests {

@@ -118,7 +118,8 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 		list := []Route{{Farm: "web", Chain: emptyChain(t), Rules: Rules{Inherit: InheritAccess}}}
 		for _, n := range []string{"1", "2", "12", "21"} {
 			r := Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
-			if r.Allow = networks("10.0.0." + n + "/32"); strings.Contains(target, "{") {
+			r.Allow = networks("10.0.0." + n + "/32")
+			if strings.Contains(target, "{") {
 				r.PathRegex = "^" + r.Path + "/(.*)$"
 			}
 			list = append(list, r)

@@ -153,7 +153,8 @@ func (u *upstream) Wait(wait func(context.Context)) error {
 	}
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)
-	if x.watchClient(); !t.clientGone.Load() {
+	x.watchClient()
+	if !t.clientGone.Load() {
 		wait(ctx)
 	}
 	x.stopWatching()

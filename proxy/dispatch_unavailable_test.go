@@ -35,7 +35,8 @@ func TestHoldBehindPublishedPort(t *testing.T) {
 					if res := l.send(postOf(10)); res.StatusCode != 502 {
 						t.Errorf("POST: status %d", res.StatusCode)
 					}
-					if time.Sleep(6 * time.Second); l.net.dialCount(heldOrigin) > 21+70 {
+					time.Sleep(6 * time.Second)
+					if l.net.dialCount(heldOrigin) > 21+70 {
 						t.Errorf("%d connections in 7 s", l.net.dialCount(heldOrigin))
 					}
 					l.serve(heldOrigin, http.HandlerFunc(countBody))

@@ -22,7 +22,8 @@ func wantDrainToWait(t *testing.T, h *Handler, finish func()) {
 		t.Errorf("Drain returned %v with %d requests in flight, want an error and 1", err, h.InFlight())
 	}
 	finish()
-	if time.Sleep(time.Second); h.InFlight() != 0 {
+	time.Sleep(time.Second)
+	if h.InFlight() != 0 {
 		t.Errorf("%d requests remain in flight", h.InFlight())
 	}
 }
@@ -66,7 +67,8 @@ func TestBannedClientCannotProlongDrain(t *testing.T) {
 	inHTTP3(t, serveTransfers, nil, func(t *testing.T, l *http3Lab) {
 		l.front.SetBans(func(a netip.Addr, _ time.Time) (netip.Prefix, bool) { return netip.PrefixFrom(a, 32), true })
 		defer l.beginUpload(1)()
-		if time.Sleep(time.Second); l.outcome().Reason != "ban" || l.front.InFlight() != 0 {
+		time.Sleep(time.Second)
+		if l.outcome().Reason != "ban" || l.front.InFlight() != 0 {
 			t.Errorf("%d requests in flight, outcome %+v", l.front.InFlight(), l.outcome())
 		}
 	})

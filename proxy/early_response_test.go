@@ -135,7 +135,8 @@ print(c.getresponse().status)`
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			got, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
-			if cancel(); !strings.HasSuffix(string(got), want) {
+			cancel()
+			if !strings.HasSuffix(string(got), want) {
 				t.Errorf("%s through %s: %v\n%s", args[0], name, err, got)
 			}
 		}

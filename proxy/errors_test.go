@@ -367,7 +367,8 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 			for name := range l.last {
 				if h := l.handler[name].site.Load().origin("web"); h != nil {
 					var s node.Service
-					if h.Meter.Read(&s, l.nodes[0].Heard); s.Errors != 0 {
+					h.Meter.Read(&s, l.nodes[0].Heard)
+					if s.Errors != 0 {
 						t.Errorf("%s announces %v errors per second, want 0", name, s.Errors)
 					}
 				}

@@ -110,7 +110,8 @@ func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 		go func() { _, _ = io.WriteString(c, strings.Repeat("x", 1000)) }() // only one goroutine may read this
 		synctest.Wait()
 		_ = c.Close()
-		if synctest.Wait(); h.InFlight() != 0 {
+		synctest.Wait()
+		if h.InFlight() != 0 {
 			t.Errorf("got %d requests in flight, want 0", h.InFlight())
 		}
 	})
@@ -341,7 +342,8 @@ func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 		}
 		close(c.release)
 	}()
-	if conn.markBusy(); !c.set.Load() {
+	conn.markBusy()
+	if !c.set.Load() {
 		t.Error("a request began while Shutdown was about to interrupt the connection")
 	}
 	conn.closeIfIdle() // must not set a deadline, which would close begun twice

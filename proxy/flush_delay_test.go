@@ -27,7 +27,8 @@ func serveRows(w http.ResponseWriter, r *http.Request) {
 	rows, _ := strconv.Atoi(r.FormValue("rows"))
 	gap, err := time.ParseDuration(r.FormValue("gap"))
 	for i := range rows {
-		if _, _ = io.WriteString(w, jsonRow(i)); err == nil {
+		_, _ = io.WriteString(w, jsonRow(i))
+		if err == nil {
 			w.(http.Flusher).Flush()
 			time.Sleep(gap)
 		}
@@ -72,7 +73,8 @@ func TestCompressedSizeOfPieces(t *testing.T) {
 		var out bytes.Buffer
 		w, _ := gzip.NewWriterLevel(&out, 6)
 		for i := range rows {
-			if _, _ = io.WriteString(w, jsonRow(i)); flush {
+			_, _ = io.WriteString(w, jsonRow(i))
+			if flush {
 				_ = w.Flush()
 			}
 		}

@@ -351,7 +351,8 @@ func TestH2COriginBehindAHop(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		var m node.Service
-		if own.Meter.Read(&m, time.Now()); m.InFlight != 0 || m.Completions != 1 {
+		own.Meter.Read(&m, time.Now())
+		if m.InFlight != 0 || m.Completions != 1 {
 			t.Errorf("unexpected meter reading at the member: %+v", m)
 		}
 	})
@@ -389,7 +390,8 @@ type headerListener struct {
 }
 
 func (l *headerListener) Accept() (c net.Conn, err error) {
-	if c, err = l.memListener.Accept(); err != nil {
+	c, err = l.memListener.Accept()
+	if err != nil {
 		return nil, err
 	}
 	line, b := "", []byte{0}

@@ -22,7 +22,8 @@ func (h *Handler) HangingPages() map[string]int { return h.hangs.Waiting() }
 // recordUsualWait adds a response to the history with which long waits are compared. It must
 // precede c.recordWait.
 func (x *exchange) recordUsualWait(c *endpoint, wait time.Duration) {
-	if c.hang.RecordResponse(); wait >= hang.MinWait {
+	c.hang.RecordResponse()
+	if wait >= hang.MinWait {
 		c.hang.RecordSlowResponse(x.uptime(), wait)
 	}
 	if c.worstWait() == 0 && c.meanDuration.Load() == 0 {
@@ -165,7 +166,8 @@ func (at *attempt) checkMemberHang(now time.Time) {
 		}
 	}
 	e.describeFailure(x.uptime(), &s)
-	if at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient()))); !at.ended {
+	at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient())))
+	if !at.ended {
 		x.timeouts.scheduleCheck(now.Add(time.Second))
 	}
 }

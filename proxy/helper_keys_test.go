@@ -85,7 +85,8 @@ func (k *testSigner) Check(line string, c *Claim) error {
 	}
 	s := k.states.Get().(*macState)
 	defer k.states.Put(s)
-	if s.line = k.sign(s.line[:0], c); line != headers.UnsafeString(s.line) {
+	s.line = k.sign(s.line[:0], c)
+	if line != headers.UnsafeString(s.line) {
 		return errForged
 	}
 	return nil

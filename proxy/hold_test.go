@@ -39,7 +39,8 @@ func newHoldFarm(l *lab, kind string) *holdFarm {
 	switch kind {
 	case "self", "default":
 		l.addNode("front", frontAddr, "web")
-		if f.site.Origins = []*Origin{newTestOrigin("web", heldOrigin)}; kind == "default" {
+		f.site.Origins = []*Origin{newTestOrigin("web", heldOrigin)}
+		if kind == "default" {
 			route.Farm, route.Chain = "", nil
 		}
 	case "static":
@@ -65,7 +66,8 @@ func (f *holdFarm) setDraining(draining bool) {
 		f.staticServers[0].Standing.Drain = draining
 	} else {
 		n := *f.nodes[0]
-		if n.State = node.Up; draining {
+		n.State = node.Up
+		if draining {
 			n.State = node.Draining
 		}
 		f.nodes[0] = &n
@@ -83,7 +85,8 @@ func (f *holdFarm) start(request string) <-chan reply {
 
 func (f *holdFarm) wantHeld(n int) {
 	f.t.Helper()
-	if synctest.Wait(); f.front.Held() != n {
+	synctest.Wait()
+	if f.front.Held() != n {
 		f.t.Errorf("%d requests are held, want %d", f.front.Held(), n)
 	}
 }
@@ -105,12 +108,14 @@ func TestHoldCoversRestart(t *testing.T) {
 				t.Run(fmt.Sprint(kind, " ", drains, " ", size), func(t *testing.T) {
 					inLab(t, func(t *testing.T, l *lab) {
 						f := newHoldFarm(l, kind)
-						if f.setDraining(drains); drains {
+						f.setDraining(drains)
+						if drains {
 							l.serve(heldOrigin, http.HandlerFunc(countBody))
 						}
 						done := f.start(req)
 						time.Sleep(2950 * time.Millisecond)
-						if f.setDraining(false); !drains {
+						f.setDraining(false)
+						if !drains {
 							l.serve(heldOrigin, http.HandlerFunc(countBody))
 						}
 						res, o := <-done, l.outcome()
@@ -121,7 +126,8 @@ func TestHoldCoversRestart(t *testing.T) {
 						if took := o.Member.Live.Latency(); took > time.Second {
 							t.Errorf("the member's latency is %v", took)
 						}
-						if f.wantHeld(0); f.front.memory.Held.Used() != 0 {
+						f.wantHeld(0)
+						if f.front.memory.Held.Used() != 0 {
 							t.Error("memory is still reserved")
 						}
 					})
@@ -199,7 +205,8 @@ func TestHoldPrecedesFallbacks(t *testing.T) {
 			if hasFinding := len(f.front.Findings()) > 0; hasFinding != (tt.held > 0) {
 				t.Errorf("%s: findings %v", tt.name, f.front.Findings())
 			}
-			if time.Sleep(time.Minute); len(f.front.Findings()) > 0 {
+			time.Sleep(time.Minute)
+			if len(f.front.Findings()) > 0 {
 				t.Errorf("%s: findings remain: %v", tt.name, f.front.Findings())
 			}
 		})
@@ -245,10 +252,12 @@ func TestHoldReleasesGraduallyInOrder(t *testing.T) {
 			time.Sleep(7 * time.Millisecond)
 		}
 		before := l.net.dialCount(heldOrigin)
-		if time.Sleep(time.Second); l.net.dialCount(heldOrigin)-before > 11 {
+		time.Sleep(time.Second)
+		if l.net.dialCount(heldOrigin)-before > 11 {
 			t.Errorf("%d probes in a second", l.net.dialCount(heldOrigin)-before)
 		}
-		if f.wantHeld(n); !strings.Contains(fmt.Sprint(f.front.Findings()), "(30 now)") {
+		f.wantHeld(n)
+		if !strings.Contains(fmt.Sprint(f.front.Findings()), "(30 now)") {
 			t.Errorf("findings: %v", f.front.Findings())
 		}
 		var mu sync.Mutex
@@ -280,7 +289,8 @@ func TestHoldEndsWhenClientLeaves(t *testing.T) {
 			f.wantHeld(1)
 			_ = c.Close()
 			time.Sleep(1250 * time.Millisecond)
-			if f.wantHeld(0); l.outcome().Status != StatusClientGone || l.outcome().Hold != "canceled" {
+			f.wantHeld(0)
+			if l.outcome().Status != StatusClientGone || l.outcome().Hold != "canceled" {
 				t.Errorf("outcome %+v", l.outcome())
 			}
 		}

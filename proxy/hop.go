@@ -244,7 +244,8 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 	if !m.Answers() {
 		return nil
 	}
-	if err = h.probeAgent(conn, m); err != nil && ctx.Err() != nil {
+	err = h.probeAgent(conn, m)
+	if err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return err

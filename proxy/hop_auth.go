@@ -69,7 +69,8 @@ func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
 	before := len(b)
 	b = append(b, hop.HeaderProof+": "...)
 	from := len(b)
-	if b = x.h.cfg.Proof.Append(b, c); len(b) == from {
+	b = x.h.cfg.Proof.Append(b, c)
+	if len(b) == from {
 		return b[:before]
 	}
 	return append(b, "\r\n"...)

@@ -384,7 +384,8 @@ func TestProofOverHTTP2(t *testing.T) {
 				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
 			}}
 			req := newRequest(t, "GET", "/a?b", nil)
-			if req.Header.Set(hop.HeaderProof, tc.proof); tc.hop != "" {
+			req.Header.Set(hop.HeaderProof, tc.proof)
+			if tc.hop != "" {
 				req.Header.Set(hop.HeaderHop, tc.hop)
 			}
 			res, body := fetch(tr, req)
@@ -571,7 +572,8 @@ func FuzzHopProof(f *testing.F) {
 			Sender: seen.Sender, Method: []byte("GET"), Target: x.req.Target, Hop: hops[0], Limit: firstValue(limits),
 		})
 		if sign {
-			if x = z.request(head + "Backhand-Proof: " + want + "\r\n\r\n"); x == nil {
+			x = z.request(head + "Backhand-Proof: " + want + "\r\n\r\n")
+			if x == nil {
 				return // the header limit may be reached
 			}
 		}
@@ -621,7 +623,8 @@ func FuzzResponseProof(f *testing.F) {
 		proofs := headerLines(&x.res.Section, h1.BackhandProof)
 		says := len(loads)+len(refusals) > 0
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(loads) < 2 && len(refusals) < 2
-		if at.verifyHopResponse(); at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {
+		at.verifyHopResponse()
+		if at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {
 			t.Errorf("%q: got trusted %v and %d signature failures; want valid: %v", head, at.hopHeadersTrusted, x.outcome.Unproved, holds)
 		}
 		if _, heard := at.reportedLoad(); !holds && (heard || at.refusalReason() != failure.None) {

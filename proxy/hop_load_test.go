@@ -519,7 +519,8 @@ func TestFullQueueOnAHop(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		var m node.Service
-		if full.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 2 || m.Refusals == 0 {
+		full.Meter.Read(&m, time.Now())
+		if m.Errors != 0 || m.InFlight != 2 || m.Refusals == 0 {
 			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})

@@ -129,7 +129,8 @@ func (f *h1Downstream) readBody(p []byte) (int, error) {
 	c, b := f.c, &f.body
 	for n := 0; ; {
 		got, err := b.next(&c.Stream, len(p)-n)
-		if n += copy(p[n:], got); len(got) > 0 && n < len(p) && !b.ended {
+		n += copy(p[n:], got)
+		if len(got) > 0 && n < len(p) && !b.ended {
 			continue
 		}
 		c.ReleaseIfEmpty()

@@ -29,7 +29,8 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 		if err := c.Fill(); err != nil {
 			t.Fatal(err)
 		}
-		if sizes = append(sizes, cap(c.Data())); s == head {
+		sizes = append(sizes, cap(c.Data()))
+		if s == head {
 			n, err := h1.ParseRequest(c.Data(), nil, &x.req)
 			if err != nil {
 				t.Fatal(err)

@@ -55,7 +55,8 @@ func TestGRPCWithExhaustedBudget(t *testing.T) {
 			_ = stream.CloseSend()
 		})
 	}
-	if wg.Wait(); h.DelayedStreams() == 0 {
+	wg.Wait()
+	if h.DelayedStreams() == 0 {
 		t.Error("no stream had to wait")
 	}
 }

@@ -95,7 +95,8 @@ func (d *h2Downstream) write(p []byte) error {
 	if d.noBody {
 		return nil
 	}
-	if d.remaining -= int64(len(p)); d.remaining == 0 && len(p) > 0 {
+	d.remaining -= int64(len(p))
+	if d.remaining == 0 && len(p) > 0 {
 		d.discardRequestBody()
 	}
 	return wrapStreamWriteError(d.x, d.stream.Write(p))

@@ -559,7 +559,8 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 		if o := l.outcome(); o.Reason != "total" || o.Took != 3*time.Second || l.net.dialCount(frontAddr) != 1 {
 			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.dialCount(frontAddr))
 		}
-		if fetch(tr, newRequest(t, "GET", "/", nil)); l.net.dialCount(frontAddr) != 2 {
+		fetch(tr, newRequest(t, "GET", "/", nil))
+		if l.net.dialCount(frontAddr) != 2 {
 			t.Error("the idle connection stayed open")
 		}
 	})

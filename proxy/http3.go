@@ -65,7 +65,8 @@ func (s *Server) ServeHTTP3(conn net.PacketConn, idPrefix byte, resetKey [32]byt
 		defer cancel()
 		s.awaitHTTP3End(ctx, ln)
 	})
-	if err := ln.Serve(ctx, s.handleQUICConn); ctx.Err() == nil {
+	err = ln.Serve(ctx, s.handleQUICConn)
+	if ctx.Err() == nil {
 		return fmt.Errorf("serving HTTP/3 on %s: %w", conn.LocalAddr(), err)
 	}
 	return nil

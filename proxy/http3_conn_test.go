@@ -61,7 +61,8 @@ func TestHTTP3ConnectionLimits(t *testing.T) {
 			host string
 			want bool
 		}{{"192.0.2.1", true}, {"192.0.2.1", false}, {"192.0.2.2", true}, {"192.0.2.3", false}} {
-			if time.Sleep(time.Millisecond); connects(tc.host) != tc.want {
+			time.Sleep(time.Millisecond)
+			if connects(tc.host) != tc.want {
 				t.Errorf("connection %d: want success to be %v", i, tc.want)
 			}
 		}
@@ -163,7 +164,8 @@ func TestHTTP3MemoryBudget(t *testing.T) {
 		if got := readStatus(streams[0]); !strings.Contains(got, "267") { // H3_REQUEST_REJECTED
 			t.Errorf("a stream beyond the queue's memory: %s", got)
 		}
-		if time.Sleep(time.Minute); !l.front.connLimiter.streams.IsPlentiful() {
+		time.Sleep(time.Minute)
+		if !l.front.connLimiter.streams.IsPlentiful() {
 			t.Error("memory remains charged")
 		}
 	})
@@ -272,7 +274,8 @@ func TestHTTP3GracefulShutdown(t *testing.T) {
 				if got, err := io.ReadAll(str); !strings.HasSuffix(string(got), "done") {
 					t.Errorf("the late request returned %q, %v", got, err)
 				}
-				if wg.Wait(); time.Since(start) > 10*time.Second {
+				wg.Wait()
+				if time.Since(start) > 10*time.Second {
 					t.Errorf("it took %v", time.Since(start))
 				}
 			})

@@ -138,10 +138,12 @@ func TestHTTP3UploadWithPlentifulMemory(t *testing.T) {
 		c.transport = http3Client(conn)
 		var body blankBody
 		go fetch(c.transport, c.request("POST", fmt.Sprint("/pause?", accepted), &body))
-		if time.Sleep(14 * fastLink.roundTrip); body.read.Load() < accepted {
+		time.Sleep(14 * fastLink.roundTrip)
+		if body.read.Load() < accepted {
 			t.Errorf("%d bytes were sent in 14 round trips", body.read.Load())
 		}
-		if time.Sleep(5 * time.Second); body.read.Load() < accepted+4<<20 {
+		time.Sleep(5 * time.Second)
+		if body.read.Load() < accepted+4<<20 {
 			t.Errorf("the window holds only %d bytes", body.read.Load()-accepted)
 		}
 		if took := c.upload(60_000); took >= 2*fastLink.roundTrip {

@@ -149,7 +149,8 @@ func TestHTTP3InterimResponses(t *testing.T) {
 		got := []string{readStatus(str), readStatus(str)}
 		_, _ = str.Write(http3Frame(0, []byte("hi")))
 		_ = str.Close()
-		if got = append(got, readStatus(str)); !slices.Equal(got, []string{"103", "100", "200"}) {
+		got = append(got, readStatus(str))
+		if !slices.Equal(got, []string{"103", "100", "200"}) {
 			t.Errorf("statuses with Expect: %q", got)
 		}
 	})
@@ -287,7 +288,8 @@ func TestHTTP3Timeouts(t *testing.T) {
 		takes := func(what string, want time.Duration, f func()) {
 			t.Helper()
 			start := time.Now()
-			if f(); time.Since(start) < want-time.Second || time.Since(start) > want+3*time.Second {
+			f()
+			if time.Since(start) < want-time.Second || time.Since(start) > want+3*time.Second {
 				t.Errorf("%s took %v, want %v", what, time.Since(start), want)
 			}
 		}
@@ -396,7 +398,8 @@ func TestHTTP3ConnAuthFallsBack(t *testing.T) {
 		authenticated.Header.Set("Authorization", "NTLM TlRM")
 		fetch(l.client(), authenticated)
 		before := l.net.dialCount(localOriginAddr)
-		if fetch(l.client(), l.request("GET", "/", nil)); l.net.dialCount(localOriginAddr) != before+1 {
+		fetch(l.client(), l.request("GET", "/", nil))
+		if l.net.dialCount(localOriginAddr) != before+1 {
 			t.Error("another client got the authenticated connection to the member")
 		}
 	})

@@ -179,12 +179,14 @@ func TestClientThatReadsSlowly(t *testing.T) {
 			for range 40 {
 				<-tick.C
 				n, err := io.CopyN(io.Discard, res.Body, 12800)
-				if total += n; err != nil {
+				total += n
+				if err != nil {
 					t.Fatalf("cut off after %d bytes: %v; outcome %q", total, err, o.outcome(t).Reason)
 				}
 			}
 			n, err := io.Copy(io.Discard, res.Body)
-			if total += n; total != largeBodySize || err != nil {
+			total += n
+			if total != largeBodySize || err != nil {
 				t.Errorf("%d bytes, %v", total, err)
 			}
 			if got := o.outcome(t); got.Err != nil {

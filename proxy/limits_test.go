@@ -186,7 +186,8 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 				}
 				for {
 					n, err := io.WriteString(c, flood)
-					if sent += n; err != nil {
+					sent += n
+					if err != nil {
 						return
 					}
 				}
@@ -217,7 +218,8 @@ func countReads(r io.Reader) (n, times int, all []byte) {
 	for {
 		k, err := r.Read(buf)
 		b.Write(buf[:k])
-		if n += k; err != nil {
+		n += k
+		if err != nil {
 			return n, times, b.Bytes()
 		}
 		times++

@@ -163,7 +163,8 @@ func (b *localRequestBody) Close() error { return nil }
 
 // recordEnd starts watching for a disconnect after io.EOF, and cancels the request on other errors.
 func (b *localRequestBody) recordEnd(err error) {
-	if b.err = err; err == io.EOF {
+	b.err = err
+	if err == io.EOF {
 		b.unwatch = b.w.x.downstream.watchDisconnect(b.w.cancel)
 	} else {
 		b.w.cancel()
@@ -178,7 +179,8 @@ func (b *localRequestBody) stop() {
 	b.w.x.downstream.setBodyDeadline(socket.LongAgo)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.err = http.ErrBodyReadAfterClose; b.unwatch != nil {
+	b.err = http.ErrBodyReadAfterClose
+	if b.unwatch != nil {
 		b.unwatch()
 	}
 	b.w.x.downstream.setBodyDeadline(time.Time{})
@@ -270,7 +272,8 @@ func (w *localResponseWriter) bodyAllowed() bool {
 func (w *localResponseWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch w.freezeHeader(http.StatusOK); {
+	w.freezeHeader(http.StatusOK)
+	switch {
 	case w.err != nil:
 		return 0, w.err
 	case !w.bodyAllowed():
@@ -297,13 +300,15 @@ func (w *localResponseWriter) Write(p []byte) (int, error) {
 // sendHeader writes the headers and the buffered body to the downstream, once.
 func (w *localResponseWriter) sendHeader() {
 	res := &w.res
-	if w.freezeHeader(http.StatusOK); w.err != nil || w.x.status != 0 {
+	w.freezeHeader(http.StatusOK)
+	if w.err != nil || w.x.status != 0 {
 		return
 	}
 	if w.sniff && len(w.buf) > 0 {
 		headers.Add(res, "Content-Type", http.DetectContentType(w.buf))
 	}
-	if res.Framing = h1.FramingChunked; res.Length >= 0 {
+	res.Framing = h1.FramingChunked
+	if res.Length >= 0 {
 		res.Framing = h1.FramingLength
 	}
 	w.x.status = res.Status
@@ -342,7 +347,8 @@ func (w *localResponseWriter) Flush() { _ = w.FlushError() }
 func (w *localResponseWriter) FlushError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.sendHeader(); w.err == nil {
+	w.sendHeader()
+	if w.err == nil {
 		w.recordError(w.x.downstream.flush())
 	}
 	return w.err

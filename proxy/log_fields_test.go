@@ -38,7 +38,8 @@ func TestLogFieldsRecordNamedHeaders(t *testing.T) {
 		if d := cmp.Diff(want, []map[string]string{o.RequestHeaders, o.ResponseHeaders}); d != "" || o.ID == "" {
 			t.Errorf("ID %q, headers (-want +got):\n%s", o.ID, d)
 		}
-		if l.get("/status/"); l.outcome().ResponseHeaders["content-length"] != "2" || l.outcome().ID == "" {
+		l.get("/status/")
+		if l.outcome().ResponseHeaders["content-length"] != "2" || l.outcome().ID == "" {
 			t.Errorf("the status page has the outcome %+v", l.outcome())
 		}
 	})

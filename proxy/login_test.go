@@ -53,7 +53,8 @@ func (l *lab) wantAdmitted(n, status int, client, header string) {
 			got[r.StatusCode]++
 		})
 	}
-	if wg.Wait(); !maps.Equal(got, map[int]int{status: n, 429: 10 - n}) {
+	wg.Wait()
+	if !maps.Equal(got, map[int]int{status: n, 429: 10 - n}) {
 		l.t.Errorf("%s with %q: statuses %v, want %d times %d", client, header, got, n, status)
 	}
 }
@@ -65,7 +66,8 @@ func TestRateByUserLimitsOnlyWrongPasswords(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				rules, basic := hourlyRate(3, "user"), kind+": Basic "
 				l.addAuthService().respondWith(checkLogin)
-				if rules.ForwardAuth = l.forwardAuth(); kind == "users" {
+				rules.ForwardAuth = l.forwardAuth()
+				if kind == "users" {
 					rules.ForwardAuth, rules.Users, basic = nil, usersFile, "Authorization: Basic "
 				}
 				l.startHopWithSite(l.siteWithRoutes(Route{Answer: 200, Rules: rules}), echo)

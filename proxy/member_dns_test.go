@@ -64,7 +64,8 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 				synctest.Wait()
 				busy := func(seconds int) (last string) {
 					for range seconds * 10 {
-						if last = l.get("/").body; !strings.HasPrefix(last, "from ") {
+						last = l.get("/").body
+						if !strings.HasPrefix(last, "from ") {
 							t.Fatalf("got %q", last)
 						}
 						time.Sleep(100 * time.Millisecond)
@@ -78,7 +79,8 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 					t.Errorf("got %d connections without a DNS change", n)
 				}
 				name.move(movedAddr)
-				if busy(2); busy(1) != "from "+movedAddr {
+				busy(2)
+				if busy(1) != "from "+movedAddr {
 					t.Errorf("2 s after the DNS change: got %q", busy(1))
 				}
 				close(release)

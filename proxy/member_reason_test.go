@@ -26,7 +26,8 @@ func (l *lab) serveRaw(addr, response string) *atomic.Int64 {
 			return
 		}
 		_, _ = io.Copy(io.Discard, req.Body)
-		if received.Add(1); response == "hang" {
+		received.Add(1)
+		if response == "hang" {
 			_, _ = io.Copy(io.Discard, r)
 			return
 		}

@@ -72,7 +72,8 @@ func TestDisconnectAfterALongWaitIsNoticedAtOnce(t *testing.T) {
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: example.com\r\n\r\n")
 		time.Sleep(3 * time.Second)
 		c.Close()
-		if time.Sleep(halfCloseGrace / 10); l.liveOf("web", "m0").Outstanding() != 0 {
+		time.Sleep(halfCloseGrace / 10)
+		if l.liveOf("web", "m0").Outstanding() != 0 {
 			t.Error("the request is still in flight")
 		}
 	})

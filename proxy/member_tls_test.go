@@ -123,7 +123,8 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 				c := s.certs[hello.ServerName]
 				if c == nil {
 					var err error
-					if c, err = row.other(); err != nil {
+					c, err = row.other()
+					if err != nil {
 						return nil, err
 					}
 				}

@@ -89,7 +89,8 @@ func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
 		respond(401, long+1) // fails after it has reserved memory
 		synctest.Wait()
 		l.get("/admin")
-		if synctest.Wait(); h.memory.Replies.Used() != 0 || connLimitFindings(h) == "" {
+		synctest.Wait()
+		if h.memory.Replies.Used() != 0 || connLimitFindings(h) == "" {
 			t.Errorf("%d bytes are still reserved, and the finding is %q", h.memory.Replies.Used(), connLimitFindings(h))
 		}
 	})

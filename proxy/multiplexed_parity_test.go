@@ -134,7 +134,8 @@ func checkTransfers(t *testing.T, c *linkClient) {
 	p := c.udp.up.Load()
 	limit := 3*size*time.Second/time.Duration(p.bytesPerSecond) + 8*p.roundTrip
 	up, start := c.upload(size), time.Now()
-	if c.download(t.Context(), size, ""); max(up, time.Since(start)) > limit {
+	c.download(t.Context(), size, "")
+	if max(up, time.Since(start)) > limit {
 		t.Errorf("the upload took %v and the download %v, want at most %v", up, time.Since(start), limit)
 	}
 }
@@ -196,7 +197,8 @@ func checkEndlessResponse(t *testing.T, c *linkClient) {
 	time.Sleep(50 * time.Millisecond)
 	for _, size := range []int64{10, 20_000} {
 		before := c.received.Load()
-		if c.download(ctx, size, "u=7"); c.received.Load()-before > 2*endless {
+		c.download(ctx, size, "u=7")
+		if c.received.Load()-before > 2*endless {
 			t.Errorf("%d bytes waited for %d more urgent ones", size, c.received.Load()-before)
 		}
 	}
@@ -210,10 +212,12 @@ func checkStalledResponse(t *testing.T, c *linkClient) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if c.download(t.Context(), 100_000, "u=7"); c.outcomeCount() != 2 {
+	c.download(t.Context(), 100_000, "u=7")
+	if c.outcomeCount() != 2 {
 		t.Error("the other response waited until the stalled one had timed out")
 	}
-	if time.Sleep(5 * time.Minute); c.outcome().Reason != "slow" {
+	time.Sleep(5 * time.Minute)
+	if c.outcome().Reason != "slow" {
 		t.Errorf("the stalled response ended with the reason %q", c.outcome().Reason)
 	}
 }

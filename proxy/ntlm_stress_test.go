@@ -49,7 +49,8 @@ func (g *ntlmClient) run(ctx context.Context) {
 			if _, err := fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: x\r\n%sContent-Length: %d\r\n\r\n%s", fields, len(body), body); err != nil {
 				break
 			}
-			if asked, err = g.readChallenge(in); err != nil {
+			asked, err = g.readChallenge(in)
+			if err != nil {
 				break
 			}
 		}

@@ -107,7 +107,8 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 					member := *site
 					member.Origins = l.handler["a"].site.Load().Origins
 					l.handler["a"].SetSite(&member)
-					if l.startLongRequest(dir, kind, http2); kind != "idle" {
+					l.startLongRequest(dir, kind, http2)
+					if kind != "idle" {
 						open++
 					}
 				}
@@ -135,7 +136,8 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 // refers to the whole site.
 func TestReleasedExchangeHoldsNoSite(t *testing.T) {
 	x := newExplainHandler(t).newExchange()
-	if x.release(); x.site != nil {
+	x.release()
+	if x.site != nil {
 		t.Error("the pooled exchange retains its site")
 	}
 }

@@ -66,7 +66,8 @@ func (b *requestBody) prefetch() error {
 	case x.req.Length > maxReplayBytes:
 		return nil
 	}
-	if b.readIntoMemory(int(x.req.Length)); b.err == nil {
+	b.readIntoMemory(int(x.req.Length))
+	if b.err == nil {
 		b.err = io.EOF
 	}
 	return b.clientErr()

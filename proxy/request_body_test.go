@@ -252,7 +252,8 @@ func TestClientThatDoesNotRead(t *testing.T) {
 			t.Errorf("failed %d, outstanding %d", live.Failed(), live.Outstanding())
 		}
 		var m node.Service
-		if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 0 {
+		own.Meter.Read(&m, time.Now())
+		if m.Errors != 0 || m.InFlight != 0 {
 			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})

@@ -44,7 +44,8 @@ func TestForwardedPort(t *testing.T) {
 				{"a TLS proxy that sends no port", proxyAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Proto: https\n\n", "443"},
 				{"a port in X-Forwarded-Host", proxyAddr, "GET / HTTP/1.1\nHost: a:1\nX-Forwarded-Host: b:2\n\n", "2"},
 			} {
-				if l.sendTo(frontAddr, tc.from, tc.request); !slices.Equal(seen, []string{tc.want}) {
+				l.sendTo(frontAddr, tc.from, tc.request)
+				if !slices.Equal(seen, []string{tc.want}) {
 					t.Errorf("%s, at %s: %q, want %s", tc.what, member, seen, tc.want)
 				}
 			}
@@ -307,7 +308,8 @@ func TestViaOverAHop(t *testing.T) {
 			s.Via = tc.via
 			h.SetSite(s)
 			behind.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, Via: tc.via})
-			if l.get("/", "Via: 1.0 x"); !slices.Equal(seen, tc.want) {
+			l.get("/", "Via: 1.0 x")
+			if !slices.Equal(seen, tc.want) {
 				t.Errorf("%s: the server received Via %q, want %q", tc.what, seen, tc.want)
 			}
 		}
@@ -336,7 +338,8 @@ func TestLoopsOverOtherProxies(t *testing.T) {
 							}
 						}
 					}
-					if passes++; passes > 10 {
+					passes++
+					if passes > 10 {
 						w.WriteHeader(http.StatusTeapot)
 						return
 					}

@@ -15,7 +15,8 @@ import (
 // it, so a request whose ID nobody needs does not pay for one.
 func requestID(x *exchange) string {
 	if x.outcome.ID == "" {
-		if x.outcome.ID = receivedRequestID(x); x.outcome.ID == "" {
+		x.outcome.ID = receivedRequestID(x)
+		if x.outcome.ID == "" {
 			x.outcome.ID = headers.NewRequestID(&x.idBuf)
 		}
 	}

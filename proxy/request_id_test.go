@@ -144,7 +144,8 @@ func TestRequestIDIsKeptOnlyFromTrustedProxy(t *testing.T) {
 				t.Errorf("%+v: the origin received\n%s\nand the client %v", c, r.body, r.Header)
 			}
 		}
-		if l.sendTo(frontAddr, proxyAddr, rawRequest("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1")); l.requestIDAt("front") != "" {
+		l.sendTo(frontAddr, proxyAddr, rawRequest("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1"))
+		if l.requestIDAt("front") != "" {
 			t.Errorf("an ID was determined needlessly: %q", l.requestIDAt("front"))
 		}
 		// A front of an older version sends no request ID. A request that falsely claims to come

@@ -64,7 +64,8 @@ func (q *responseQueue) send() (err error) {
 			q.h.cfg.Log.Error("panic while sending a buffered response; please report it",
 				"panic", r, "stack", string(debug.Stack()))
 		}
-		if q.pipe.CloseRead(); err != nil {
+		q.pipe.CloseRead()
+		if err != nil {
 			q.timeouts.clientGone.Store(true)
 			q.timeouts.waker.wake()
 		}
@@ -81,7 +82,8 @@ func (q *responseQueue) send() (err error) {
 			return failure.New(failure.BufferFailed, err)
 		}
 		err = q.out.Write(block.Data())
-		if block.Release(); err != nil {
+		block.Release()
+		if err != nil {
 			return err
 		}
 		if delay == nil {

@@ -48,7 +48,8 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 			addr = strings.TrimSuffix(addr, "00")
 		}
 		n := l.addNode(name, addr, "web")
-		if n.Labels, n.Direct = labels, kind == "announce"; len(parts) > 2 {
+		n.Labels, n.Direct = labels, kind == "announce"
+		if len(parts) > 2 {
 			n.State = node.Draining
 		}
 	}
@@ -213,7 +214,8 @@ func TestRetry404LimitsFutileRepeats(t *testing.T) {
 			if got := l.outcome().Retry404; got != want || hasFinding != (want == "limited") {
 				t.Errorf("%s: result %q, finding %v; want %q", spec, got, hasFinding, want)
 			}
-			if l.sendTo(frontAddr, "192.0.2.8", rawRequest("GET", "/app.js")); l.outcome().Retry404 == "limited" {
+			l.sendTo(frontAddr, "192.0.2.8", rawRequest("GET", "/app.js"))
+			if l.outcome().Retry404 == "limited" {
 				t.Errorf("%s: another client is limited too", spec)
 			}
 			h.dispatchers.AllRepeats = h.rates.NewLimiter("test", time.Hour, 1)

@@ -496,7 +496,8 @@ func TestTotalTimeout(t *testing.T) {
 			if o.Method != "GET" {
 				_ = c.Close() // the rest of the upload is being discarded
 			}
-			if synctest.Wait(); h.InFlight() != 0 {
+			synctest.Wait()
+			if h.InFlight() != 0 {
 				t.Errorf("%s: %d in flight", tc.what, h.InFlight())
 			}
 		})
@@ -524,7 +525,8 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				for name, addr := range map[string]string{"p": "10.0.0.20:80", "q": "10.0.0.21:80", "dead": deadAddr} {
 					l.addPhysical("web", name, "http://"+addr)
-					if l.net.blackholed[addr] = name == "dead"; name != "dead" {
+					l.net.blackholed[addr] = name == "dead"
+					if name != "dead" {
 						l.serve(addr, respondWithName(name))
 					}
 				}

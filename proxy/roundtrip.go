@@ -89,7 +89,8 @@ func (at *attempt) sendLongRequest(out *socket.Buffer, now time.Time) (err error
 	case x.body.canSendWithHeaders():
 		err = m.Write(x.responseHeaderTimeout(), out.Data(), x.body.buffered())
 	default:
-		if err = m.Write(x.responseHeaderTimeout(), out.Data()); err == nil {
+		err = m.Write(x.responseHeaderTimeout(), out.Data())
+		if err == nil {
 			x.timeouts.startPhase(now, 0)
 			x.startPump(m)
 		}

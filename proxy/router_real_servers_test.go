@@ -35,7 +35,8 @@ var pathServers = []struct {
 		conf := ""
 		for _, p := range protectedPrefixes {
 			answer := fmt.Sprintf(" { add_header X-Place %s always; return 204; }\n", p)
-			if conf += "location " + strings.TrimSuffix(p, "/") + "/" + answer; p != "/" {
+			conf += "location " + strings.TrimSuffix(p, "/") + "/" + answer
+			if p != "/" {
 				conf += "location = " + p + answer
 			}
 		}
@@ -104,7 +105,8 @@ func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 					continue
 				}
 				if place != e.Route {
-					if differ++; differ < 20 {
+					differ++
+					if differ < 20 {
 						t.Errorf("%s goes to the route %s, and the server takes it for %q (%d)", p, e.Route, place, status)
 					}
 				}
@@ -151,7 +153,8 @@ func newPathFetcher(t *testing.T, h *lab.Host, addr string) func(path string) (s
 		t.Helper()
 		if conn == nil {
 			var err error
-			if conn, err = h.Dial(t.Context(), "tcp", addr); err != nil {
+			conn, err = h.Dial(t.Context(), "tcp", addr)
+			if err != nil {
 				t.Fatal(err)
 			}
 			in = bufio.NewReader(conn)

@@ -42,7 +42,8 @@ func (x *exchange) findRoute() error {
 	req := x.routerRequest(x.site)
 	var identity *router.IdentityHeaders
 	if ix := x.site.identities; ix != nil {
-		if identity = ix.Find(req.Port, req.Host); identity != nil {
+		identity = ix.Find(req.Port, req.Host)
+		if identity != nil {
 			x.headerEditor.Remove(&x.req, identity.Own)
 		}
 	}

@@ -461,7 +461,8 @@ func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (earl
 		_ = t.socket.SetDeadline(time.Now().Add(s.h.site.Load().ClientHead))
 	}
 	if header {
-		if early, ok = s.readProxyHeader(t, cfg); !ok {
+		early, ok = s.readProxyHeader(t, cfg)
+		if !ok {
 			return nil, false
 		}
 	}
@@ -502,8 +503,9 @@ func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	tc := tls.Server(transport, cfg)
 	err := tc.Handshake()
 	state := tc.ConnectionState()
-	if cert := transport.TakeCertificate(); !state.DidResume {
-		s.h.recordHandshake(t, state.ServerName, cert, err)
+	offered := transport.TakeCertificate()
+	if !state.DidResume {
+		s.h.recordHandshake(t, state.ServerName, offered, err)
 	}
 	if err == nil {
 		t.nc, t.info.cert, t.info.tlsServer = tc, filter.ClientCertOf(tc), s

@@ -167,7 +167,8 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 				client := s.clientOf("b")
 				empty(s)
 				s.wantFarm("a", "/", client)
-				if s.wantFarm("a", "/", client); s.outcome().Attempts != 1 {
+				s.wantFarm("a", "/", client)
+				if s.outcome().Attempts != 1 {
 					t.Errorf("the second request took %d attempts", s.outcome().Attempts)
 				}
 				// A farm with a share of 0% gets requests only if another farm names it as its
@@ -232,7 +233,8 @@ func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 				if len(site.Bypasses()) == 0 || site.AccessDigests()[farm] == 0 || len(site.AccessDigests()) != 2 {
 					t.Errorf("%s, farm %s: bypasses %v, digests %v", name, farm, site.Bypasses(), site.AccessDigests())
 				}
-				if routes[1].Inherit = InheritAccess; routes[1].To == "" {
+				routes[1].Inherit = InheritAccess
+				if routes[1].To == "" {
 					continue
 				}
 				site.Routes = l.routes(routes...)
@@ -282,7 +284,8 @@ func TestSplitKeepsReceivedRequestInItsFarm(t *testing.T) {
 					l.serve("10.0.0.3:80", respondWithName("spare"))
 					f.publish()
 					route := Route{Split: Split{"web": 99, "spare": 1}, Chain: l.chain("shuffle")}
-					if f.front.SetSite(&Site{Routes: l.routes(route)}); crashes {
+					f.front.SetSite(&Site{Routes: l.routes(route)})
+					if crashes {
 						l.publishPort(heldOrigin)
 					}
 					if res := l.get("/"); res.StatusCode != want || l.net.dialCount(heldOrigin) != 1 {

@@ -140,7 +140,8 @@ type replyBody struct {
 }
 
 func (b *replyBody) Write(p []byte) error {
-	if b.size += len(p); b.size > b.max {
+	b.size += len(p)
+	if b.size > b.max {
 		return failure.Newf(failure.InvalidResponse, "the body exceeds %s", filter.SizeText(int64(b.max)))
 	}
 	if b.keep && b.size > cap(b.data) {

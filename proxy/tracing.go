@@ -87,7 +87,8 @@ func startTrace(x *exchange) {
 	isDecided := hasParent && x.hop == nil && x.client.PeerTrusted && !cfg.IgnoreProxies
 	var frontValue []byte
 	if x.hop != nil {
-		if frontValue, isDecided = x.req.Lookup(headerTrace); isDecided && !hasParent {
+		frontValue, isDecided = x.req.Lookup(headerTrace)
+		if isDecided && !hasParent {
 			return // the front's route has removed the header
 		}
 	}

@@ -224,7 +224,8 @@ func knownMethod(x *exchange) string {
 // setRoute records http.route, which the semantic conventions define as a template of the path, and
 // so cannot be a route's name or hosts. rt may be nil.
 func (r *traceRecording) setRoute(rt *router.Route) {
-	if r.routePath = ""; rt != nil && rt.PathRegex == "" {
+	r.routePath = ""
+	if rt != nil && rt.PathRegex == "" {
 		r.routePath = cmp.Or(rt.Path, "/")
 	}
 }

@@ -297,7 +297,8 @@ func TestTracingEndsTunnelSpanAtHandshake(t *testing.T) {
 			checkSpan(t, s, "http.response.status_code=101", "error=")
 		}
 		_ = c.Close()
-		if log.takeExactly(t, 0); l.outcome().TraceID == "" {
+		log.takeExactly(t, 0)
+		if l.outcome().TraceID == "" {
 			t.Error("the tunnel is logged without its trace")
 		}
 	})

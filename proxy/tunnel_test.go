@@ -79,7 +79,8 @@ func TestUpgrade(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		var m node.Service
-		if own.Meter.Read(&m, time.Now()); m.InFlight != 0 || m.Completions != 1 {
+		own.Meter.Read(&m, time.Now())
+		if m.InFlight != 0 || m.Completions != 1 {
 			t.Errorf("unexpected meter reading at the member: %+v", m)
 		}
 		next := l.webSite("order nobody")

@@ -203,7 +203,8 @@ func TestBusyConnectionsDoNotStarveNewOnes(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				maxOpen = max(maxOpen, s.open.Load())
 			}
-			if wg.Wait(); maxOpen > int64(clients+12) {
+			wg.Wait()
+			if maxOpen > int64(clients+12) {
 				t.Errorf("%d clients caused %d open connections", clients, maxOpen)
 			}
 		})

@@ -150,7 +150,8 @@ func (g *applicationGenerator) drawLayout() {
 	for i := range g.servers {
 		g.servers[i].static = layout == "mixed" && i%3 == 1
 	}
-	if g.fronts = drawOne(g.rng, 1, 1, 2, 2, 3); g.memberFronts {
+	g.fronts = drawOne(g.rng, 1, 1, 2, 2, 3)
+	if g.memberFronts {
 		g.fronts = min(g.fronts, len(g.servers))
 	}
 	g.zoneDelay = drawOne(g.rng, 0, 0, 0, .002, .002, .03)
@@ -181,7 +182,8 @@ func (g *applicationGenerator) drawTraffic() {
 	}
 	for _, e := range applications[g.name] {
 		f := flow{kind: "app", rate: rate * e.share, work: g.work * e.cost / meanCost, sigma: sigma, maxWork: g.timeout / 4}
-		if f.paths = strings.TrimPrefix(e.paths, "POST "); f.paths != e.paths {
+		f.paths = strings.TrimPrefix(e.paths, "POST ")
+		if f.paths != e.paths {
 			f.body = 100
 		}
 		if g.name == "hosting" {
@@ -195,7 +197,8 @@ func (g *applicationGenerator) drawTraffic() {
 			g.flows = append(g.flows, f)
 		}
 	}
-	if g.flows = append(g.flows, g.pages...); files > 0 {
+	g.flows = append(g.flows, g.pages...)
+	if files > 0 {
 		f := staticFiles(files / 3)
 		f.together = 2
 		g.flows = append(g.flows, f)

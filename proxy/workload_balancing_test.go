@@ -25,7 +25,8 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 			if !ok {
 				w = mixedWorkloads[base]
 			}
-			if w.fronts, w.agentless = cmp.Or(w.fronts, 3), variant == "agentless"; variant == "older" {
+			w.fronts, w.agentless = cmp.Or(w.fronts, 3), variant == "agentless"
+			if variant == "older" {
 				w.released = 2
 			}
 			got := w.simulate(t, *workloadSeed)
@@ -77,7 +78,8 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 			w := workloads[name]
 			w.from, w.to = 7, 10
 			got := w.simulate(t, *workloadSeed)
-			if t.Log(got); got.failed > 0 || 2*slices.Min(got.served) < slices.Max(got.served) {
+			t.Log(got)
+			if got.failed > 0 || 2*slices.Min(got.served) < slices.Max(got.served) {
 				t.Error("a member did not get its share back")
 			}
 		})
@@ -146,7 +148,8 @@ func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
 	skipUnlessFullSuite(t)
 	names := "slow-database traffic-rise slow-uploads burst-of-posts rise-of-searches rare-reports"
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
-		if w.unprotected = true; got.maxQueue > 0 || got.failed > 0 {
+		w.unprotected = true
+		if got.maxQueue > 0 || got.failed > 0 {
 			checkMean(t, got, w, 1.15)
 		}
 	})

@@ -109,7 +109,8 @@ func (c *modelClient) visitSite() {
 		start := w.elapsed()
 		measured := !c.unmeasured && start >= w.from
 		ctx, cancel := context.WithTimeout(w.ctx, seconds(cmp.Or(w.timeout, 60)))
-		if ok := c.sendRequest(ctx, c.drawPath(), c.drawWork(), measured); measured {
+		ok := c.sendRequest(ctx, c.drawPath(), c.drawWork(), measured)
+		if measured {
 			w.recordRequest(start, ok, ctx.Err() != nil)
 		}
 		cancel()

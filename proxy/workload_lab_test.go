@@ -140,7 +140,8 @@ func (w *workloadRun) leastConnections() candidacy.Spec {
 			slices.SortStableFunc(in, func(a, b *node.Member) int {
 				return cmp.Or(cmp.Compare(open(a), open(b)), cmp.Compare(lastTurn[a.Key], lastTurn[b.Key]))
 			})
-			if turn++; !w.randomTies {
+			turn++
+			if !w.randomTies {
 				lastTurn[in[0].Key] = turn
 			}
 			return in
@@ -221,7 +222,8 @@ func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 	}
 	a.refused.Store(a.server.down.Load())
 	n.Services = []node.Service{{Farm: "web", Ready: !a.server.absent.Load() && !a.refused.Load()}}
-	if a.server.meter.Read(&n.Services[0], n.Heard); i < w.released {
+	a.server.meter.Read(&n.Services[0], n.Heard)
+	if i < w.released {
 		n.Services[0].LoadDetail = node.LoadDetail{}
 	}
 	w.result.maxQueue = max(w.result.maxQueue, n.Services[0].Queued)
@@ -250,7 +252,8 @@ func (w *workloadRun) startCluster(seed uint64) {
 			options.Slots, options.Learn = float64(cmp.Or(spec.cores, spec.workers)), false
 		}
 		s.meter.Configure(options, time.Now())
-		if name := fmt.Sprint("m", i); w.agentless || spec.static {
+		name := fmt.Sprint("m", i)
+		if w.agentless || spec.static {
 			physicals[s] = node.Physical{Farm: "web", Name: name, URL: mustURL("http://" + s.addr)}
 		} else {
 			agents = append(agents, w.startAgent(name, agentAt(i), s, w.memberFronts && i < w.fronts, seed))
@@ -350,7 +353,8 @@ func (w workload) simulate(t *testing.T, seed uint64) (result workloadResult) {
 		run.runClients(seed)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if result = run.result; result.requests == 0 {
+		result = run.result
+		if result.requests == 0 {
 			t.Fatal("no request was measured")
 		}
 		result.failed *= 100 / float64(result.requests)

@@ -138,7 +138,8 @@ func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 		}
 	}
 	c, confirmed := w.confirmLoss(t)
-	if t.Log("three more seeds:", c); confirmed {
+	t.Log("three more seeds:", c)
+	if confirmed {
 		t.Error("worse than least connections")
 	}
 }
@@ -157,7 +158,8 @@ func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	forWorkloads(t, names, func(t *testing.T, w workload, _ workloadResult) {
 		const seeds, maxRatio = 16, 1.25
 		c := w.compareWithLeastConn(t, w.simulateSeeds(t, *workloadSeed, seeds), *workloadSeed, seeds)
-		if t.Log(c); c.got.mean > maxRatio*c.averageBaselines().mean || c.got.failed > 0 {
+		t.Log(c)
+		if c.got.mean > maxRatio*c.averageBaselines().mean || c.got.failed > 0 {
 			t.Errorf("want no failures, and at most %v times the mean of least connections", maxRatio)
 		}
 	})

@@ -216,7 +216,8 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	front, _ := strconv.Atoi(job[4])
 	if job[3] == "true" {
-		if s.served.Add(1); front == s.index {
+		s.served.Add(1)
+		if front == s.index {
 			s.servedLocally.Add(1)
 		}
 	}

@@ -200,7 +200,8 @@ func (g *siteGenerator) drawFarm() {
 	}
 	layout := drawOne(g.rng, "proxied", "proxied", "proxied", "also fronts", "also fronts", "static", "static", "announcing")
 	g.memberFronts, g.agentless, g.announce = layout == "also fronts", layout == "static", layout == "announcing"
-	if g.fronts = drawOne(g.rng, 1, 1, 1, 2, 2, 3, 4, 6, 8); g.memberFronts {
+	g.fronts = drawOne(g.rng, 1, 1, 1, 2, 2, 3, 4, 6, 8)
+	if g.memberFronts {
 		g.fronts = min(g.fronts, len(g.servers))
 	}
 	g.addNote("%d fronts; %d members (%s), CPUs/workers/slowness %v, thrash %g",

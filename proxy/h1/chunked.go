@@ -101,7 +101,8 @@ func (c *Chunked) Next(b []byte) (n int, p Part, err error) {
 	}
 	for n < len(b) && c.state != inData && c.state != inTrailers {
 		if v := c.readFramingByte(b[n]); v != parseOK {
-			if v = c.tolerateFramingByte(b[n], v); v != parseOK {
+			v = c.tolerateFramingByte(b[n], v)
+			if v != parseOK {
 				c.failure = v
 				return 0, Frame, c.direction.errorFor(v)
 			}
@@ -180,7 +181,8 @@ func (c *Chunked) readFramingByte(b byte) parseResult {
 		c.state, c.sizeDigits, c.lineLen = inChunkSize, 0, 0
 		return parseOK
 	}
-	if c.lineLen++; c.lineLen > c.limits.maxChunkLine() {
+	c.lineLen++
+	if c.lineLen > c.limits.maxChunkLine() {
 		return chunkLineTooLong
 	}
 	switch {
@@ -189,7 +191,8 @@ func (c *Chunked) readFramingByte(b byte) parseResult {
 	case c.state == inChunkSize:
 		return c.readSizeByte(b)
 	}
-	if c.extensionBytes++; c.extensionBytes > c.limits.maxChunkExtensions() && c.direction == InRequest {
+	c.extensionBytes++
+	if c.extensionBytes > c.limits.maxChunkExtensions() && c.direction == InRequest {
 		return tooManyExtensions
 	}
 	return c.readExtensionByte(b)

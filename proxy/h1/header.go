@@ -172,7 +172,8 @@ func cutListElement(list []byte) (first, rest []byte, ok bool) {
 		if i := bytes.IndexByte(list, ','); i >= 0 {
 			first, rest = list[:i], list[i+1:]
 		}
-		if first = trimSpace(first); len(first) > 0 {
+		first = trimSpace(first)
+		if len(first) > 0 {
 			return first, rest, true
 		}
 		list = rest

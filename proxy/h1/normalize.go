@@ -83,7 +83,8 @@ func (p *lineParser) findStatusLine(buf []byte) parseResult {
 // 999 (RFC 9110, section 15), IIS substatus codes (403.1), and SHOUTcast's "ICY" for HTTP/1.0.
 func (r *Response) repairStatusLine(line []byte, v parseResult) parseResult {
 	if r.parser.trimExtraCR(&line) {
-		if v = r.parseStatusLine(line); v == parseOK {
+		v = r.parseStatusLine(line)
+		if v == parseOK {
 			return parseOK
 		}
 	}
@@ -111,7 +112,8 @@ func (r *Response) repairStatusLine(line []byte, v parseResult) parseResult {
 	if digits != 3 || r.Status < 100 {
 		return badStatus
 	}
-	if rest = rest[3:]; len(rest) > 1 && rest[0] == '.' && isDigit(rest[1]) {
+	rest = rest[3:]
+	if len(rest) > 1 && rest[0] == '.' && isDigit(rest[1]) {
 		for rest = rest[1:]; len(rest) > 0 && isDigit(rest[0]); {
 			rest = rest[1:]
 		}
@@ -165,7 +167,8 @@ func (s *Section) repairHeaderLine(buf, line []byte, v parseResult) (end bool, _
 		if len(line) == 0 {
 			return true, parseOK
 		}
-		if v = s.parseHeaderLine(line); v == parseOK {
+		v = s.parseHeaderLine(line)
+		if v == parseOK {
 			return false, parseOK
 		}
 	}
@@ -191,7 +194,8 @@ func (s *Section) repairHeaderLine(buf, line []byte, v parseResult) (end bool, _
 		return false, parseOK
 	}
 	value := trimSpace(line[colon+1:])
-	if p.recordFault(v); !ValidValue(value) {
+	p.recordFault(v)
+	if !ValidValue(value) {
 		p.recordFault(badHeaderValue)
 	}
 	id := lookupID(name)
@@ -302,7 +306,8 @@ func (h *Head) repairTransferEncoding(v parseResult) {
 	h.chunked = false
 	h.parser.recordFault(v)
 	for e := range h.listElements(TransferEncoding) {
-		switch e, _, _ = bytes.Cut(e, []byte(";")); { // chunked has no parameters
+		e, _, _ = bytes.Cut(e, []byte(";"))
+		switch { // chunked has no parameters
 		case equalName(trimSpace(e), "chunked"):
 			h.chunked = true
 		case !isIdentityCoding(e): // it would need decoding, since not all clients support it
@@ -324,7 +329,8 @@ func (r *Response) repairUpgrade() {
 	minor := r.Minor
 	r.Minor = 1
 	r.readUpgrade()
-	if r.Minor = minor; r.Upgrade != nil {
+	r.Minor = minor
+	if r.Upgrade != nil {
 		r.parser.recordFault(badConnectionHeader)
 	}
 }

@@ -60,7 +60,8 @@ func (h *head) appendTo(dst []byte) []byte {
 // drawFraming chooses a random body framing for h: none, Content-Length or chunked.
 func (h *head) drawFraming(t *rapid.T) {
 	h.Frame = rapid.SampledFrom([]Framing{FramingNone, FramingLength, FramingChunked}).Draw(t, "framing")
-	if h.Length = -1; h.Frame == FramingLength {
+	h.Length = -1
+	if h.Frame == FramingLength {
 		h.Length = rapid.Int64Min(0).Draw(t, "length")
 	}
 }
@@ -100,7 +101,8 @@ func TestHeaderRoundTrip(t *testing.T) {
 	t.Run("responses", rapid.MakeCheck(func(t *rapid.T) {
 		status := rapid.IntRange(205, 299).Draw(t, "status")
 		w := head{Start: []string{values.Draw(t, "reason")}, Fields: drawOtherHeaders(t)}
-		if w.drawFraming(t); w.Frame == FramingNone {
+		w.drawFraming(t)
+		if w.Frame == FramingNone {
 			w.Frame = FramingClose
 		}
 		buf := w.appendTo(AppendStatusLine(nil, status, []byte(w.Start[0])))
@@ -141,7 +143,8 @@ func TestChunkedRoundTrip(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v at %d\n%q", err, at, buf)
 			}
-			if part = p; part == Data {
+			part = p
+			if part == Data {
 				got = append(got, buf[at:at+n]...)
 				other := c.Left() / 2
 				got = append(got, buf[at+n:at+n+int(other)]...)

@@ -152,7 +152,8 @@ func (r *Request) readRequestLine(buf []byte, lim *Limits) parseResult {
 		return badStartLine
 	}
 	split := len(rest) - len(" HTTP/1.1")
-	if r.Minor, v = parseVersion(rest[split+1:]); v != parseOK {
+	r.Minor, v = parseVersion(rest[split+1:])
+	if v != parseOK {
 		return v
 	}
 	if rest[split] != ' ' {

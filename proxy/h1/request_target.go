@@ -196,13 +196,15 @@ func validIPv6(b []byte) bool {
 			return false
 		}
 		groups++
-		if b = b[n:]; len(b) == 0 {
+		b = b[n:]
+		if len(b) == 0 {
 			break
 		}
 		if b[0] != ':' || len(b) == 1 {
 			return false
 		}
-		if b = b[1:]; b[0] == ':' {
+		b = b[1:]
+		if b[0] == ':' {
 			if shortened {
 				return false
 			}

@@ -80,7 +80,8 @@ func (r *Response) readStatusLine(buf []byte, lim *Limits) parseResult {
 	if v != parseOK {
 		return v
 	}
-	if v = r.parseStatusLine(line); v != parseOK {
+	v = r.parseStatusLine(line)
+	if v != parseOK {
 		return r.repairStatusLine(line, v)
 	}
 	return parseOK
@@ -92,7 +93,8 @@ func (r *Response) parseStatusLine(line []byte) (v parseResult) {
 	if len(line) < len(form) {
 		return badStartLine
 	}
-	if r.Minor, v = parseVersion(line[:8]); v != parseOK {
+	r.Minor, v = parseVersion(line[:8])
+	if v != parseOK {
 		return v
 	}
 	if line[8] != ' ' {

@@ -21,7 +21,8 @@ func (s *Settings) ChooseCoding(req *h1.Request, res *h1.Response) (coding strin
 		return ""
 	}
 	addVary(res)
-	if coding = s.Negotiate(req); coding == "" || isPartial {
+	coding = s.Negotiate(req)
+	if coding == "" || isPartial {
 		return "" // ranges refer to the uncompressed body
 	}
 	return coding

@@ -158,7 +158,8 @@ func (w *Writer) releaseEncoder() {
 }
 
 func (w *Writer) encode(p []byte) error {
-	if w.size += int64(len(p)); w.coding == Gzip {
+	w.size += int64(len(p))
+	if w.coding == Gzip {
 		w.crc = crc32.Update(w.crc, crc32.IEEETable, p)
 	}
 	if w.encoder == nil {
@@ -198,7 +199,8 @@ const lastBlock = 1
 
 // writeRawBlock writes up to stepSize bytes as an uncompressed block.
 func (w *Writer) writeRawBlock(p []byte, flags byte) {
-	if n := len(p); w.coding == Gzip { // RFC 1951, section 3.2.4
+	n := len(p)
+	if w.coding == Gzip { // RFC 1951, section 3.2.4
 		_, _ = w.out.Write([]byte{flags, byte(n), byte(n >> 8), ^byte(n), ^byte(n >> 8)})
 	} else { // RFC 8878, section 3.1.1.2
 		_, _ = w.out.Write([]byte{flags | byte(n<<3), byte(n >> 5), byte(n >> 13)})

@@ -107,7 +107,8 @@ func (c *Conn) startStreams() {
 		case c.canAfford(s):
 			c.startStream(s)
 		default:
-			if waiting = true; !s.delayed {
+			waiting = true
+			if !s.delayed {
 				s.delayed = true
 				c.account.CountDelay()
 			}

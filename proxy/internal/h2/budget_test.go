@@ -75,7 +75,8 @@ func (u *uploader) open(n, size int, headers ...string) (last *upload) {
 func (u *uploader) send() (total int) {
 	for i, s := range u.streams {
 		for n := 0; ; total += n {
-			if n = min(s.window, s.remaining, u.connWindow, maxFrameSize); n <= 0 {
+			n = min(s.window, s.remaining, u.connWindow, maxFrameSize)
+			if n <= 0 {
 				break
 			}
 			s.window, s.remaining, u.connWindow = s.window-n, s.remaining-n, u.connWindow-n
@@ -223,7 +224,8 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 					t.Errorf("in the end %d requests were answered and %d refused", answered, refused)
 				}
 				time.Sleep(2 * minThrottleTime)
-				if settle(hog...); hog[0].initialWindow != initialWindow {
+				settle(hog...)
+				if hog[0].initialWindow != initialWindow {
 					t.Errorf("the initial window stays at %d", hog[0].initialWindow)
 				}
 			})
@@ -271,12 +273,14 @@ func TestQueuedStreamsStartWhenAnotherConnectionFreesMemory(t *testing.T) {
 		first.open(100, 1<<20)
 		settle(first)
 		second.open(10, 1<<20)
-		if settle(second); running.Load() != 1 {
+		settle(second)
+		if running.Load() != 1 {
 			t.Errorf("%d streams run, want 1", running.Load())
 		}
 		_ = first.to.Close()
 		time.Sleep(2 * admissionInterval)
-		if settle(second); running.Load() != 10 {
+		settle(second)
+		if running.Load() != 10 {
 			t.Errorf("%d streams run, want 10", running.Load())
 		}
 	})

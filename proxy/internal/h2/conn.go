@@ -174,7 +174,8 @@ func (c *Conn) startGracefulShutdown() {
 	}
 	c.appendGoAway(maxUint31, noError, "")
 	c.queueControlFrame(pingFrame, 0, 0, []byte(goAwayPingData))
-	if c.goAwaySentAt = time.Now(); c.runningHandlers > 0 || len(c.streams) > 0 {
+	c.goAwaySentAt = time.Now()
+	if c.runningHandlers > 0 || len(c.streams) > 0 {
 		c.enterState(stateGoAwaySent, roundTripTimeout)
 	} else {
 		c.enterState(stateGoAwaySent, shortCloseDelay)

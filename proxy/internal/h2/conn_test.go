@@ -76,7 +76,8 @@ func TestConnLifecycle(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			withClient(t, echo, func(c *client) {
 				test(c)
-				if time.Sleep(shortCloseDelay); !c.isClosed() {
+				time.Sleep(shortCloseDelay)
+				if !c.isClosed() {
 					t.Error("the connection is open")
 				}
 			})
@@ -111,14 +112,16 @@ func TestFloodLimits(t *testing.T) {
 				}
 				for i := range tc.borne * 11 / 10 {
 					if i == tc.borne {
-						if c.readFrames(); c.conn.connErr != nil {
+						c.readFrames()
+						if c.conn.connErr != nil {
 							t.Errorf("too early: %v", c.conn.connErr)
 						}
 					}
 					tc.again(c, 2*i+1)
 				}
 				c.readFrames()
-				if time.Sleep(time.Second); !c.isClosed() || c.conn.connErr.code != enhanceYourCalm {
+				time.Sleep(time.Second)
+				if !c.isClosed() || c.conn.connErr.code != enhanceYourCalm {
 					t.Errorf("closed: %v, for %v", c.isClosed(), c.conn.connErr)
 				}
 				c.wantFaultCounts(tc.counted)

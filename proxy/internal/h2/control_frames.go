@@ -62,7 +62,8 @@ func (c *Conn) processSettings(f *frame) *connError {
 	if c.initialSendWindow != before {
 		for _, open := range c.streams {
 			s := open.stream
-			if s.sendWindow += c.initialSendWindow - before; s.sendWindow > maxUint31 {
+			s.sendWindow += c.initialSendWindow - before
+			if s.sendWindow > maxUint31 {
 				return errWindowSize
 			}
 		}
@@ -77,14 +78,16 @@ func (c *Conn) processWindowUpdate(f *frame) *connError {
 	case f.streamID == 0 && n == 0:
 		return newProtocolError("WINDOW_UPDATE with an increment of 0")
 	case f.streamID == 0:
-		if c.sendWindow += n; c.sendWindow > maxUint31 {
+		c.sendWindow += n
+		if c.sendWindow > maxUint31 {
 			return errWindowSize
 		}
 	case s == nil:
 	case n == 0:
 		s.resetForClientError(protocolError, badProtocol)
 	default:
-		if s.sendWindow += n; s.sendWindow > maxUint31 {
+		s.sendWindow += n
+		if s.sendWindow > maxUint31 {
 			s.resetForClientError(flowControlError, badFlowControl)
 		}
 	}

@@ -37,7 +37,8 @@ func (c *Conn) processHeaders(f *frame) *connError {
 // error, because skipping it would desynchronize the HPACK table.
 func (c *Conn) processHeaderFragment(p []byte, flags byte) *connError {
 	b, lim := &c.block, c.handler.Limits()
-	if b.frameCount++; b.frameCount > max(maxHeaderFrames, lim.MaxFieldSection()/maxFrameSize+1) {
+	b.frameCount++
+	if b.frameCount > max(maxHeaderFrames, lim.MaxFieldSection()/maxFrameSize+1) {
 		return &connError{enhanceYourCalm, tooManyHeaderFrames, "too many frames in a header block"}
 	}
 	if b.fragments != nil || flags&flagEndHeaders == 0 {
@@ -66,7 +67,8 @@ func (c *Conn) processHeaderBlock(p []byte, lim *stream.Limits) *connError {
 	if id <= c.maxClientStreamID {
 		return c.processTrailers(l, lim)
 	}
-	switch c.maxClientStreamID = id; {
+	c.maxClientStreamID = id
+	switch {
 	case c.state == stateDraining: // GOAWAY tells the client that it may retry elsewhere
 		c.markDropped(id, 0)
 	case len(c.streams) >= c.maxStreams:
@@ -99,7 +101,8 @@ func (c *Conn) openStream(l *headerList, lim *stream.Limits) {
 	s.http1Headers.SetData(head)
 	s.headerSize = len(head)
 	s.updateMemory()
-	if s.headerErr = headerErr; headerErr != nil {
+	s.headerErr = headerErr
+	if headerErr != nil {
 		s.rejectRequest(s.headerErr)
 	}
 	c.streams, c.maxAcceptedID = append(c.streams, streamEntry{s.id, s}), s.id
@@ -122,7 +125,8 @@ func (c *Conn) processTrailers(l *headerList, lim *stream.Limits) *connError {
 		s.resetForClientError(protocolError, badRequest)
 	default:
 		trailers, err := l.Trailers(lim)
-		if s.body.trailers = trailers; err != nil {
+		s.body.trailers = trailers
+		if err != nil {
 			s.rejectRequest(err)
 		}
 		s.receiveBody(nil, true)

@@ -47,7 +47,8 @@ func (t *dynamicTable) lookup(i int) (f stream.Field, ok bool) {
 	if i < len(staticTable) {
 		return staticTable[i], i > 0
 	}
-	if i -= len(staticTable); i < len(t.fields) {
+	i -= len(staticTable)
+	if i < len(t.fields) {
 		return t.fields[len(t.fields)-1-i], true
 	}
 	return stream.Field{}, false
@@ -79,7 +80,8 @@ func (t *dynamicTable) decode(block []byte, l *headerList, maxSize int) bool {
 			f = r.lookupIndex(t, r.readInt(7))
 		case first&0x40 != 0:
 			i := r.readInt(6)
-			if f = r.readLiteral(t, i); i == 0 {
+			f = r.readLiteral(t, i)
+			if i == 0 {
 				f.Name = strings.Clone(f.Name)
 			}
 			f.Value = strings.Clone(f.Value)

@@ -84,7 +84,8 @@ func (c *Conn) countReset() {
 	} else {
 		c.resets, c.resetsRefilledAt = c.resets-int(earned), c.resetsRefilledAt.Add(earned*resetEvery)
 	}
-	switch c.resets++; {
+	c.resets++
+	switch {
 	case c.resets > budget && c.state == stateServing:
 		c.countFault(tooManyResets)
 		c.startGracefulShutdown()

@@ -48,7 +48,8 @@ func (b *requestBody) read(p []byte) {
 	b.buffered -= len(p)
 	for len(p) > 0 {
 		first := b.chunks[0]
-		if p = p[copy(p, first.Take(len(p))):]; first.Empty() {
+		p = p[copy(p, first.Take(len(p))):]
+		if first.Empty() {
 			first.Release()
 			b.chunks = slices.Delete(b.chunks, 0, 1)
 		}
@@ -92,7 +93,8 @@ func (c *Conn) processData(f *frame) *connError {
 	default:
 		c.usefulBytes += int64(len(p))
 		s.body.recvWindow -= len(f.payload)
-		if s.receiveBody(p, f.flags&flagEndStream != 0); len(p) < len(f.payload) {
+		s.receiveBody(p, f.flags&flagEndStream != 0)
+		if len(p) < len(f.payload) {
 			s.updateRecvWindow(false) // the handler never reads padding, so refund it here
 		}
 	}
@@ -170,7 +172,8 @@ func (s *Stream) DiscardBody(n int) bool {
 		return false
 	}
 	b.release()
-	if b.discarding, b.tooLargeToDrain = true, s.request.ContentLength-b.received > int64(n); !b.tooLargeToDrain {
+	b.discarding, b.tooLargeToDrain = true, s.request.ContentLength-b.received > int64(n)
+	if !b.tooLargeToDrain {
 		b.recvWindow += n
 		s.c.queueUint32Frame(windowUpdateFrame, s.id, uint32(n))
 		if missing := n - s.c.recvWindow; missing > 0 {

@@ -28,7 +28,8 @@ func (s *Stream) WriteHeader(status int, fields []h1.Field) error {
 	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || status == 100 && !s.request.ExpectsContinue {
 		return err
 	}
-	if s.appendHeaderBlock(status, fields); status >= 200 {
+	s.appendHeaderBlock(status, fields)
+	if status >= 200 {
 		s.headersSent, c.resets = true, max(c.resets-1, 0)
 	}
 	return nil
@@ -95,7 +96,8 @@ func (s *Stream) Write(p []byte) error {
 		p = p[n:]
 		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
 		// Tiny window updates do not restart the timeout.
-		if written += n; written >= maxFrameSize || len(p) == 0 {
+		written += n
+		if written >= maxFrameSize || len(p) == 0 {
 			st, written = stallSnapshot{}, 0
 			if !s.blockedSince.IsZero() {
 				s.blockedSince, c.lastProgress = time.Time{}, time.Now()
@@ -134,7 +136,8 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 	}
 	c.writeBuf.Data()[s.lastFrameOffset+frameFlagsOffset] |= flagEndStream
 	s.responseEnded = true
-	if s.closeIfEnded(); s.body.tooLargeToDrain {
+	s.closeIfEnded()
+	if s.body.tooLargeToDrain {
 		s.reset(noError, errResponseEnded)
 	}
 	if s.request.IsWebSocket && !s.body.ended {
@@ -185,7 +188,8 @@ type stallSnapshot struct {
 // acquireWriteTurn blocks until the stream may queue a frame. data says whether it is a DATA frame.
 func (s *Stream) acquireWriteTurn(data bool, st *stallSnapshot) error {
 	c := s.c
-	if s.writingData = data; !s.canWrite() {
+	s.writingData = data
+	if !s.canWrite() {
 		c.sendNonblocking()
 	}
 	if err := s.checkWritable(); err != nil || s.canWrite() && c.nextWriter() == nil {
@@ -210,7 +214,8 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 		case s.writeDeadline.passed():
 			s.reset(Cancel, os.ErrDeadlineExceeded)
 		case now.Before(st.deadline):
-			if c.wakeNextWriter(); !s.canWrite() {
+			c.wakeNextWriter()
+			if !s.canWrite() {
 				c.flushAsync() // the client cannot acknowledge data that it has not received
 			}
 			s.wait(&s.writeDeadline, st.deadline)

@@ -63,7 +63,8 @@ func (s *Stream) IsWebSocket() bool { return s.request.IsWebSocket }
 func (s *Stream) OnAbort(onAbort func()) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	if s.onAbort = onAbort; s.err != nil && onAbort != nil {
+	s.onAbort = onAbort
+	if s.err != nil && onAbort != nil {
 		onAbort()
 	}
 }
@@ -199,7 +200,8 @@ func (s *Stream) recycle() {
 func (s *Stream) handlerDone() {
 	c := s.c
 	queuedBefore := c.queuedControlFrames
-	if s.onAbort = nil; s.responseEnded {
+	s.onAbort = nil
+	if s.responseEnded {
 		s.reset(noError, errResponseEnded) // decline the rest of the body (RFC 9113, section 8.1)
 	} else {
 		s.reset(InternalError, errReset)
@@ -213,7 +215,8 @@ func (s *Stream) handlerDone() {
 	s.done = true
 	s.updateMemory()
 	c.runningHandlers--
-	if c.startStreams(); c.runningHandlers == 0 {
+	c.startStreams()
+	if c.runningHandlers == 0 {
 		c.idleSince = time.Now()
 		c.scheduleTimeoutCheck(c.idleSince.Add(c.handler.Limits().KeepAliveTimeout))
 	}

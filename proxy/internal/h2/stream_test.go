@@ -154,7 +154,8 @@ func TestReadyResponsesAreCoalesced(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with idle processors, the writer does not wait for other streams
 	withClient(t, respondHello, func(c *client) {
 		for i := range uint32(1000) {
-			if c.get(2*i + 1); i%10 == 9 {
+			c.get(2*i + 1)
+			if i%10 == 9 {
 				c.readFrames()
 			}
 		}

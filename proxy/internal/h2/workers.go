@@ -27,7 +27,8 @@ func (w *workerPool) addConn() {
 func (w *workerPool) removeConn() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.conns--; w.conns == 0 {
+	w.conns--
+	if w.conns == 0 {
 		w.stopIdle(len(w.idle))
 	}
 }
@@ -78,7 +79,8 @@ func (w *workerPool) stopIdle(n int) {
 		w.timer.Stop()
 	}
 	w.idle, w.timer = slices.Delete(w.idle, 0, n), nil
-	if w.unneeded = len(w.idle); w.unneeded > 0 {
+	w.unneeded = len(w.idle)
+	if w.unneeded > 0 {
 		w.timer = time.AfterFunc(workerIdleTimeout, func() {
 			w.mu.Lock()
 			defer w.mu.Unlock()

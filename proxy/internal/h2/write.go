@@ -146,7 +146,8 @@ func (c *Conn) writeUnlocked(f func() error) {
 		if r := recover(); r != nil {
 			c.handler.Panicked(r)
 		}
-		if c.mu.Lock(); err != nil {
+		c.mu.Lock()
+		if err != nil {
 			c.close(err)
 		}
 	}()

@@ -58,8 +58,11 @@ func TestLateCallOnSharedStreamDoesNotAffectLaterRequest(t *testing.T) {
 			withClient(t, func(s *Stream) {
 				if first != nil {
 					first.Reset(Cancel)
-				} else if first = s; row.stays {
-					s.MarkLongLived(testLimits.StallTimeout)
+				} else {
+					first = s
+					if row.stays {
+						s.MarkLongLived(testLimits.StallTimeout)
+					}
 				}
 				respondHello(s)
 			}, func(c *client) {

@@ -210,7 +210,8 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 		if singleUse {
 			err = cc.Reserve()
 		}
-		if err = cmp.Or(settled.wait(limited), err); err == nil {
+		err = cmp.Or(settled.wait(limited), err)
+		if err == nil {
 			c := &clientConn{ClientConn: cc, client: h, smallWindows: w.SaveMemory, resolvedAddr: h.pool.ResolvedAddrOf(nc, h.now())}
 			h.pool.WatchHost(nc, &c.hostGone)
 			return c, nil

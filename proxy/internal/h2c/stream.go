@@ -81,8 +81,11 @@ func (s *Stream) recordResponse(res *http.Response, err error) {
 			s.conn.client.recordGoAway()
 		}
 		err = classifyError(err)
-	} else if head, err = formatResponseHead(res, s.isHead); err != nil {
-		err = failure.New(failure.InvalidResponse, err)
+	} else {
+		head, err = formatResponseHead(res, s.isHead)
+		if err != nil {
+			err = failure.New(failure.InvalidResponse, err)
+		}
 	}
 	s.mu.Lock()
 	unwanted := res != nil && (err != nil || s.closed)
@@ -137,7 +140,8 @@ func (s *Stream) Read(p []byte) (int, error) {
 
 func (s *Stream) readHead(p []byte) int {
 	n := copy(p, s.unreadHeads[0])
-	if s.unreadHeads[0] = s.unreadHeads[0][n:]; len(s.unreadHeads[0]) == 0 {
+	s.unreadHeads[0] = s.unreadHeads[0][n:]
+	if len(s.unreadHeads[0]) == 0 {
 		s.unreadHeads = s.unreadHeads[1:]
 	}
 	return n

@@ -125,7 +125,8 @@ func (r *frameReader) next() error {
 		need := 2 // the first two bits of each number give its length
 		if r.headerLen > 0 {
 			kindLen := 1 << (r.header[0] >> 6)
-			if need = kindLen + 1; r.headerLen > kindLen {
+			need = kindLen + 1
+			if r.headerLen > kindLen {
 				need = kindLen + 1<<(r.header[kindLen]>>6)
 			}
 			if r.headerLen == need {
@@ -136,7 +137,8 @@ func (r *frameReader) next() error {
 			}
 		}
 		n, err := r.readSource(r.header[r.headerLen:need])
-		if r.headerLen += n; err == io.EOF && r.headerLen > 0 {
+		r.headerLen += n
+		if err == io.EOF && r.headerLen > 0 {
 			return errTruncatedFrame
 		} else if err != nil {
 			return err
@@ -159,7 +161,8 @@ func (r *frameReader) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n, err := r.readSource(p[:min(uint64(len(p)), r.remaining)])
-	if r.remaining -= uint64(n); err == io.EOF {
+	r.remaining -= uint64(n)
+	if err == io.EOF {
 		err = errTruncatedFrame
 	}
 	return n, err
@@ -194,7 +197,8 @@ func (r *frameReader) readFields(lim *stream.Limits) (*stream.FieldSection, erro
 		case err != nil:
 			return nil, &connError{decompressionFailed, "cannot decode the headers: " + err.Error()}
 		default:
-			if fields.Add(stream.Field{Name: f.Name, Value: f.Value}); fields.Size > lim.MaxFieldSection() {
+			fields.Add(stream.Field{Name: f.Name, Value: f.Value})
+			if fields.Size > lim.MaxFieldSection() {
 				return nil, stream.ErrHeadersTooLarge
 			}
 		}
@@ -220,7 +224,8 @@ func (r *frameReader) readControlStream(setUrgency func(quic.StreamID, uint8)) e
 		err = checkSettings(settings)
 	}
 	for err == nil {
-		switch err = r.nextDefined(); {
+		err = r.nextDefined()
+		switch {
 		case err != nil:
 		case r.kind == priorityUpdateFrame:
 			err = r.readPriorityUpdate(setUrgency)

@@ -20,7 +20,8 @@ type haltingReader struct {
 }
 
 func (h *haltingReader) Read(p []byte) (int, error) {
-	if h.halted = !h.halted; h.halted {
+	h.halted = !h.halted
+	if h.halted {
 		return 0, os.ErrDeadlineExceeded
 	}
 	return h.r.Read(p[:1])
@@ -33,7 +34,8 @@ func describeBody(src io.Reader, length int64) string {
 	var body []byte
 	for p := make([]byte, 100); ; {
 		n, err := s.readBody(p)
-		if body = append(body, p[:n]...); length >= 0 && int64(len(body)) > length {
+		body = append(body, p[:n]...)
+		if length >= 0 && int64(len(body)) > length {
 			panic("the body exceeds Content-Length")
 		}
 		if err == io.EOF && int64(len(body)) < length {

@@ -112,7 +112,8 @@ func (q *scheduler) bytesSent(s *Stream) (total, ahead int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for urgency, n := range q.sent {
-		if total += n; urgency < int(s.writeUrgency) {
+		total += n
+		if urgency < int(s.writeUrgency) {
 			ahead += n
 		}
 	}

@@ -53,7 +53,8 @@ func (s *Stream) run() {
 		s.Reset(InternalError)
 	}()
 	if err := s.readHeaders(); err != nil {
-		if s.c.failOn(err); socket.TimedOut(err) {
+		s.c.failOn(err)
+		if socket.TimedOut(err) {
 			s.c.handler.Fault(errHeadersTimedOut)
 		}
 		s.Reset(requestIncomplete)
@@ -81,7 +82,8 @@ func (s *Stream) readHeaders() error {
 		s.charge(&s.headerMemory, int(min(s.in.remaining, uint64(lim.MaxFieldSection()))))
 	}
 	fields, err := s.in.readFields(lim)
-	if s.refused, _ = errors.AsType[*h1.Error](err); s.refused == nil {
+	s.refused, _ = errors.AsType[*h1.Error](err)
+	if s.refused == nil {
 		if err != nil {
 			return err
 		}
@@ -262,8 +264,11 @@ func (s *Stream) MarkLongLived(idle time.Duration) {
 func (s *Stream) Reset(code ErrCode) {
 	if !s.finished.Load() {
 		s.quic.CancelWrite(quic.StreamErrorCode(code))
-	} else if code = noError; s.refused != nil {
-		code = messageError
+	} else {
+		code = noError
+		if s.refused != nil {
+			code = messageError
+		}
 	}
 	s.quic.CancelRead(quic.StreamErrorCode(code))
 }

@@ -91,7 +91,8 @@ func (m *Monitor) Record(r Result, now time.Time) {
 		h.certificates[slot] = mark
 	}
 	if h.certificates[slot] != mark {
-		if h.certificates[slot], h.changed = mark, now; r.Certificate == nil {
+		h.certificates[slot], h.changed = mark, now
+		if r.Certificate == nil {
 			h.certificates[1] = 0 // so that its return is a change
 		}
 		for i := range h.clients {
@@ -120,7 +121,8 @@ func (m *Monitor) addSite(s Site) *history {
 		victim, fewest := s, maxClients+1
 		for other, h := range m.sites {
 			if len(h.clients) < fewest {
-				if victim, fewest = other, len(h.clients); fewest == 1 {
+				victim, fewest = other, len(h.clients)
+				if fewest == 1 {
 					break
 				}
 			}

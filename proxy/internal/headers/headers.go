@@ -117,7 +117,8 @@ func splitList(lines []string) []string {
 	var out []string
 	for _, l := range lines {
 		for s := range strings.SplitSeq(l, ",") {
-			if s = strings.TrimSpace(s); s != "" {
+			s = strings.TrimSpace(s)
+			if s != "" {
 				out = append(out, s)
 			}
 		}

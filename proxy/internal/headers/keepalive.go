@@ -24,7 +24,8 @@ func parseKeepAlive(value string) (timeout time.Duration, last bool) {
 	for param := range strings.SplitSeq(value, ",") {
 		name, number, _ := strings.Cut(param, "=")
 		n, err := strconv.ParseUint(strings.Trim(number, "\" \t"), 10, 31)
-		switch name = strings.TrimSpace(name); {
+		name = strings.TrimSpace(name)
+		switch {
 		case err != nil:
 		case strings.EqualFold(name, "timeout"):
 			timeout, last = time.Duration(n)*time.Second, last || n == 0

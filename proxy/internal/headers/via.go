@@ -86,7 +86,8 @@ func HasLoop(s *h1.Section, name string) bool {
 	}
 	n := 0
 	for p := range passes(s, name) {
-		if n++; p == "" || n == MaxPasses {
+		n++
+		if p == "" || n == MaxPasses {
 			return true
 		}
 	}
@@ -110,7 +111,8 @@ func MayHavePassed(s *h1.Section, name string) bool {
 		}
 		for rest := f.Value; ; {
 			dash := bytes.IndexByte(rest, '-')
-			if rest = rest[dash+1:]; dash < 0 || len(rest) < len(id) {
+			rest = rest[dash+1:]
+			if dash < 0 || len(rest) < len(id) {
 				break
 			}
 			if EqualFold(rest[:len(id)], id) {
@@ -198,7 +200,8 @@ func viaElements(line string) func(yield func(string) bool) {
 func receivedBy(element string) string {
 	n := 0
 	for label := range strings.FieldsSeq(element) {
-		if n++; n == 2 {
+		n++
+		if n == 2 {
 			return label
 		}
 	}
@@ -227,10 +230,12 @@ func AppendViaWithoutAgents(b []byte, f *h1.Field) []byte {
 	from, left := len(b), 0
 	b = append(append(b, f.Name...), ": "...)
 	for e := range viaElements(UnsafeString(f.Value)) {
-		if e = strings.Trim(e, " \t"); e == "" || isPseudonym(receivedBy(e)) {
+		e = strings.Trim(e, " \t")
+		if e == "" || isPseudonym(receivedBy(e)) {
 			continue
 		}
-		if left++; left > 1 {
+		left++
+		if left > 1 {
 			b = append(b, ", "...)
 		}
 		b = append(b, e...)

@@ -50,7 +50,8 @@ func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
 func (p *RouteLatency) updateP90(t, median int64) {
 	before := p.P90.Load()
 	p90 := max(before, median)
-	if p90 = min(max(t, p90-p90/72), p90+p90/8, OverdueFactor*median); p90 != before {
+	p90 = min(max(t, p90-p90/72), p90+p90/8, OverdueFactor*median)
+	if p90 != before {
 		p.P90.Store(p90)
 	}
 }

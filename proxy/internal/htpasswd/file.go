@@ -66,7 +66,8 @@ func (f *File) reloadLocked(now time.Time) {
 		next.userTable, next.err = old.userTable, old.err // unchanged, so keep the cached passwords
 	default:
 		var errs []error
-		if next.userTable, errs = parse(data); errs != nil {
+		next.userTable, errs = parse(data)
+		if errs != nil {
 			next.err = errs[0]
 		}
 	}
@@ -118,7 +119,8 @@ func (f *File) Check(name, password string, client uint64, now time.Time) error 
 		return nil
 	}
 	f.limiter.do(client, cached, func() {
-		switch err = ErrBadCredentials; {
+		err = ErrBadCredentials
+		switch {
 		case u == nil:
 			s.decoy.hash.MatchesPassword(password)
 		case u.hash.MatchesPassword(password):

@@ -82,7 +82,8 @@ func (t *HashLimiter) dequeue(client uint64, q *clientQueue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waiting--
-	if q.waiting--; q.waiting == 0 {
+	q.waiting--
+	if q.waiting == 0 {
 		delete(t.queues, client)
 	}
 }

@@ -127,10 +127,12 @@ func TestHashingIsLimitedAndCached(t *testing.T) {
 				}
 			})
 		}
-		if browser.Wait(); own.calls.Load() != 1 || time.Since(start) > 2*time.Second {
+		browser.Wait()
+		if own.calls.Load() != 1 || time.Since(start) > 2*time.Second {
 			t.Errorf("50 requests of another client took %d hashes and %v", own.calls.Load(), time.Since(start))
 		}
-		if guesses.Wait(); guessed.calls.Load() > 11 || len(f.limiter.queues) > 0 {
+		guesses.Wait()
+		if guessed.calls.Load() > 11 || len(f.limiter.queues) > 0 {
 			t.Errorf("%d guesses were hashed, and %d queues are left", guessed.calls.Load(), len(f.limiter.queues))
 		}
 	})

@@ -60,7 +60,8 @@ const maxErrors = 5
 func parse(data []byte) (users *userTable, errs []error) {
 	users = &userTable{byName: map[string]*user{}}
 	for i, line := range strings.Split(string(node.PlainText(data)), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, hash, err := parseLine(line)

@@ -54,7 +54,8 @@ func ClassifyReferer(value, host string) Referer {
 // NetworkOf returns the /16 of an IPv4 address, or the /32 of an IPv6 address.
 func NetworkOf(client netip.Addr) netip.Prefix {
 	bits := 32
-	if client = client.Unmap(); client.Is4() {
+	client = client.Unmap()
+	if client.Is4() {
 		bits = 16
 	}
 	network, _ := client.Prefix(bits) // the length is valid

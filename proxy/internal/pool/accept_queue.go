@@ -228,7 +228,8 @@ func (s *server) oldestUnanswered() *arrival {
 func (s *server) recordKeepAlive(c *Conn, now time.Time) (taken bool) {
 	mustClose := false
 	s.mu.Lock()
-	if s.markBlocked(now); s.probe != nil {
+	s.markBlocked(now)
+	if s.probe != nil {
 		taken, mustClose = s.probe.recordKeepAlive(c, now)
 	}
 	s.scheduleCheck(minProbeDelay)

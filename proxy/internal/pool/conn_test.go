@@ -128,10 +128,12 @@ func TestClosedByPeerOfANewTLSConnection(t *testing.T) {
 	if err := m.(*tls.Conn).Handshake(); err != nil { // without the handshake, closing would send a reset
 		t.Fatal(err)
 	}
-	if waitReadable(t, c); c.ClosedByPeer() {
+	waitReadable(t, c)
+	if c.ClosedByPeer() {
 		t.Error("session tickets made the connection look closed")
 	}
-	if c.tlsConfig = (&tls.Config{SessionTicketsDisabled: true}); !c.ClosedByPeer() {
+	c.tlsConfig = (&tls.Config{SessionTicketsDisabled: true})
+	if !c.ClosedByPeer() {
 		t.Error("without session tickets, a record such as close_notify must count as closed")
 	}
 }

@@ -101,7 +101,8 @@ func (p *Pool) dial(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn,
 	if err != nil {
 		return nil, nil, err
 	}
-	if err = writeWithContext(dialCtx, conn, w.ProxyHeader); err != nil {
+	err = writeWithContext(dialCtx, conn, w.ProxyHeader)
+	if err != nil {
 		_ = conn.Close()
 		return nil, nil, fmt.Errorf("PROXY header to %s: %w", p.Addr, err)
 	}

@@ -101,7 +101,8 @@ func TestClientAboveItsShareGoesLast(t *testing.T) {
 				t.Fatalf("request %d was served early", i)
 			}
 			hog[i].conn.Load().Release(time.Now())
-			if synctest.Wait(); next.conn.Load() == nil {
+			synctest.Wait()
+			if next.conn.Load() == nil {
 				t.Fatalf("request %d was not served", i)
 			}
 		}

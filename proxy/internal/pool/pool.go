@@ -113,8 +113,10 @@ func (p *Pool) TakeIdle(now time.Time, name string) *Conn {
 //
 // The error is ctx's error, ErrQueueFull or a *DialError.
 func (p *Pool) Open(ctx context.Context, w ConnRequest, report func(error)) (c *Conn, err error) {
-	if c = w.Candidate; c == nil {
-		if c, err = p.acquireSlot(ctx, &w); err != nil {
+	c = w.Candidate
+	if c == nil {
+		c, err = p.acquireSlot(ctx, &w)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -85,7 +85,8 @@ func (w *poolStress) request(rnd *rand.Rand) {
 	w.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.WithValue(w.t.Context(), stressResultKey{}, r))
 	defer cancel()
-	if r.cancelled = rnd.IntN(4) == 0; r.cancelled {
+	r.cancelled = rnd.IntN(4) == 0
+	if r.cancelled {
 		time.AfterFunc(randomMillis(rnd, 60), cancel)
 	}
 	var hdr []byte

@@ -88,7 +88,8 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.Release(time.Now()); p.TakeIdle(time.Now(), "") != nil {
+		c.Release(time.Now())
+		if p.TakeIdle(time.Now(), "") != nil {
 			t.Error("a connection became idle where no sweep finds it")
 		}
 	})
@@ -105,7 +106,8 @@ func TestPoolsOfOneAddress(t *testing.T) {
 		if other, ok := seen[p]; ok {
 			t.Errorf("%v and %v share a pool", d, other)
 		}
-		if seen[p] = d; ps.PoolFor(d, &Options{}, time.Second) != p {
+		seen[p] = d
+		if ps.PoolFor(d, &Options{}, time.Second) != p {
 			t.Errorf("%v got another pool the second time", d)
 		}
 	}

@@ -57,7 +57,8 @@ func (l *Limiter) EndAttempt(c Client) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.running[key]
-	if r.count--; r.count == 0 {
+	r.count--
+	if r.count == 0 {
 		delete(a.running, key)
 	}
 	if r.ended != nil {

@@ -131,8 +131,11 @@ func (c *Cluster) count(l *Limiter, id Client, at, delay time.Duration) Quota {
 	isRefused := q.Wait > 0
 	if r != nil {
 		r.isSingle = false
-	} else if r = c.trackRequest(l, id, before, at, isRefused); r == nil {
-		return q
+	} else {
+		r = c.trackRequest(l, id, before, at, isRefused)
+		if r == nil {
+			return q
+		}
 	}
 	if isRefused {
 		c.noteRefusal(r, at)

@@ -54,7 +54,8 @@ func (a *simAgent) Secret(key uint8) []byte {
 
 func (a *simAgent) Send(note []byte) int {
 	s := a.sim
-	if s.sent += len(note); len(note) > MaxNote {
+	s.sent += len(note)
+	if len(note) > MaxNote {
 		s.t.Fatalf("a note has %d bytes", len(note))
 	}
 	for to := range s.agents {
@@ -158,7 +159,8 @@ func (tc spreadCase) check(t *testing.T, seed uint64) {
 	requests, flooded := 0, 0
 	attack := atRate(float64(tc.clients*tc.factor)*float64(ms)/float64(tc.interval), func() {
 		client, agent := requests%tc.clients, requests/tc.clients%3
-		if requests++; seed%2 == 1 {
+		requests++
+		if seed%2 == 1 {
 			agent = s.rand.IntN(3)
 		}
 		got[client] += s.send(agent, client, 1)
@@ -167,7 +169,8 @@ func (tc spreadCase) check(t *testing.T, seed uint64) {
 		}
 	})
 	flood := atRate(float64(tc.flood)/70_000, func() {
-		if flooded++; s.send(flooded%3, tc.clients+flooded, 1) == 0 {
+		flooded++
+		if s.send(flooded%3, tc.clients+flooded, 1) == 0 {
 			t.Fatal("a client's first request was refused")
 		}
 	})
@@ -221,7 +224,8 @@ func TestSpreadingDoesNotMultiplyTheLimit(t *testing.T) {
 func generateLimit(seed uint64) (interval time.Duration, burst int) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	interval = []time.Duration{6000, 2000, 1000, 500, 200, 100, 20, 10, 1}[r.IntN(9)] * ms
-	if burst = []int{0, 0, 1, 2, 5}[r.IntN(5)]; burst > 0 {
+	burst = []int{0, 0, 1, 2, 5}[r.IntN(5)]
+	if burst > 0 {
 		return interval, burst
 	}
 	if interval >= time.Second {
@@ -275,7 +279,8 @@ func TestBurstOnOneAgentCountsOnTheNext(t *testing.T) {
 		for agent, want := range []int{10, 0} {
 			allowed := 0
 			s.run(10*ms, func() { allowed += s.send(agent, 0, 1) })
-			if s.run(100*ms, nil); allowed != want {
+			s.run(100*ms, nil)
+			if allowed != want {
 				t.Errorf("interval %v: agent %d allowed %d requests, want %d", interval, agent, allowed, want)
 			}
 		}
@@ -307,12 +312,14 @@ func TestPartitionLimitsEachSideAndBoundsTheDebt(t *testing.T) {
 	s.loss = 1
 	allowed := 0
 	attack := atRate(0.02, func() { allowed += s.send(0, 0, 1) + s.send(1, 0, 1) + s.send(2, 0, 1) })
-	if s.run(time.Minute, attack); allowed < 3*600 || allowed > 3*610 {
+	s.run(time.Minute, attack)
+	if allowed < 3*600 || allowed > 3*610 {
 		t.Errorf("three separated agents allowed %d requests, want 600 and a burst each", allowed)
 	}
 	s.loss = 0
 	s.run(time.Second, attack)
-	if s.run(maxWait, nil); s.send(0, 0, 1) == 0 {
+	s.run(maxWait, nil)
+	if s.send(0, 0, 1) == 0 {
 		t.Error("the client is still locked out")
 	}
 }
@@ -331,7 +338,8 @@ func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
 		}
 	})
 	s.inFlight[s.at] = held
-	if s.run(ms, nil); len(held) == 0 || s.send(1, 0, 10) != 10 {
+	s.run(ms, nil)
+	if len(held) == 0 || s.send(1, 0, 10) != 10 {
 		t.Errorf("%d old notes have reduced the burst", len(held))
 	}
 }
@@ -404,7 +412,8 @@ func TestLightClientsAndMissingKeysSendNothing(t *testing.T) {
 	s := newSimulation(t, 1, 20*ms, 100)
 	s.agents[1].sendingKey = 0
 	s.run(10*time.Second, atRate(0.001, func() { s.send(0, 0, 3); s.send(1, 1, 100) }))
-	if s.run(10*time.Second, nil); s.sent > 0 || s.agents[0].table.Cluster.size+s.agents[1].table.Cluster.size > 0 {
+	s.run(10*time.Second, nil)
+	if s.sent > 0 || s.agents[0].table.Cluster.size+s.agents[1].table.Cluster.size > 0 {
 		t.Errorf("%d bytes were sent, or records remain", s.sent)
 	}
 }
@@ -427,7 +436,8 @@ func TestRunSendsPromptlyWithinItsBound(t *testing.T) {
 		go table.Cluster.Run(ctx, peers, time.Now)
 		time.Sleep(time.Minute)
 		l.Take(clientAddr(0), time.Now())
-		if synctest.Wait(); len(peers.notes) != 1 {
+		synctest.Wait()
+		if len(peers.notes) != 1 {
 			t.Fatalf("%d notes were sent at once, want 1", len(peers.notes))
 		}
 		id := l.sharedID(AddrClient(clientAddr(0)))
@@ -437,12 +447,14 @@ func TestRunSendsPromptlyWithinItsBound(t *testing.T) {
 		for c := range 10_000 {
 			l.Take(clientAddr(c), time.Now())
 		}
-		if time.Sleep(time.Second); len(peers.notes) > 100 {
+		time.Sleep(time.Second)
+		if len(peers.notes) > 100 {
 			t.Errorf("%d notes were sent in a second", len(peers.notes))
 		}
 		time.Sleep(time.Minute)
 		sent := len(peers.notes)
-		if time.Sleep(time.Minute); len(peers.notes) != sent || table.Cluster.sweep(0) {
+		time.Sleep(time.Minute)
+		if len(peers.notes) != sent || table.Cluster.sweep(0) {
 			t.Error("an idle agent sends notes or has records")
 		}
 	})
@@ -480,7 +492,8 @@ func TestNotesCountAgainAfterTheSenderWasSuspended(t *testing.T) {
 	s.send(0, 2, 10)
 	s.run(clockResetDelay+time.Second, nil)
 	s.send(0, 0, 10)
-	if s.run(100*ms, nil); s.send(1, 0, 10) != 0 {
+	s.run(100*ms, nil)
+	if s.send(1, 0, 10) != 0 {
 		t.Error("a burst on the resumed agent does not count on another")
 	}
 }

@@ -32,7 +32,8 @@ func (f *ProxyDetector) Sample(from netip.Addr, forwarded bool, now time.Time) {
 		from = netip.Addr{}
 	}
 	f.sample[f.n] = from
-	if f.n = (f.n + 1) % sampleSize; f.n > 0 {
+	f.n = (f.n + 1) % sampleSize
+	if f.n > 0 {
 		return
 	}
 	if addr := majorityAddr(f.sample[:]); addr.IsValid() {

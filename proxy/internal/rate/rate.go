@@ -84,7 +84,8 @@ func (l *Limiter) countLocally(c Client, at, delay, sharedUntil time.Duration) (
 	s, slot := l.lockClient(c, at)
 	defer s.Unlock()
 	before = slot.paidUntil
-	if q = l.quota(max(before, sharedUntil), at+delay); q.Wait == 0 {
+	q = l.quota(max(before, sharedUntil), at+delay)
+	if q.Wait == 0 {
 		slot.paidUntil = max(before, at) + l.interval
 		q.Debt += l.interval
 	}

@@ -52,12 +52,14 @@ func TestEvictionAdmitsNewClientsAndKeepsLimitedOnes(t *testing.T) {
 			}
 		})
 	}
-	if wg.Wait(); passed.Load() != 5 {
+	wg.Wait()
+	if passed.Load() != 5 {
 		t.Fatalf("%d passed at once, want 5", passed.Load())
 	}
 	a := ip("10.0.0.0")
 	allocs := testing.AllocsPerRun(4*smallTableSlots, func() {
-		if a = a.Next(); l.Take(a, start) != 0 {
+		a = a.Next()
+		if l.Take(a, start) != 0 {
 			t.Fatalf("%v is refused its first request", a)
 		}
 	})
@@ -79,7 +81,8 @@ func TestProxyDetection(t *testing.T) {
 		var f ProxyDetector
 		other := ip("10.0.0.0")
 		for i := range 100 {
-			if other = other.Next(); i%4 < tc.ofFour {
+			other = other.Next()
+			if i%4 < tc.ofFour {
 				f.Sample(ip("192.0.2.1"), tc.forOthers, start)
 			} else {
 				f.Sample(other, true, start)

@@ -55,7 +55,8 @@ func (c *Cluster) enqueue(r *record, p priority) {
 		return
 	}
 	c.dequeue(r)
-	if r.queue, r.prev = q, q.last; q.last == nil {
+	r.queue, r.prev = q, q.last
+	if q.last == nil {
 		q.first = r
 		c.wakeSender()
 	} else {
@@ -90,7 +91,8 @@ func (c *Cluster) wakeSender() {
 
 // schedule queues a record whose count has changed.
 func (c *Cluster) schedule(r *record) {
-	switch r.repeats = numRepeats; {
+	r.repeats = numRepeats
+	switch {
 	case r.wasRefused:
 		c.enqueue(r, limitedClient)
 	case r.isSingle:
@@ -103,7 +105,8 @@ func (c *Cluster) schedule(r *record) {
 // noteRefusal raises a client's priority, and renews its report for agents that have missed it.
 func (c *Cluster) noteRefusal(r *record, at time.Duration) {
 	isFirst := !r.wasRefused
-	switch r.wasRefused = true; {
+	r.wasRefused = true
+	switch {
 	case r.total.count == 0:
 	case isFirst:
 		c.schedule(r)
@@ -132,7 +135,8 @@ func (c *Cluster) takeReports(now func() time.Time) (list []report, at, idle tim
 			list = append(list, report{r.id, r.total, r.recent})
 			size += list[len(list)-1].encodedSize(at)
 			c.dequeue(r)
-			if r.sentAt = at; r.repeats > 0 && (!r.isSingle || q.first == nil) { // not in a flood
+			r.sentAt = at
+			if r.repeats > 0 && (!r.isSingle || q.first == nil) { // not in a flood
 				r.repeats--
 				c.enqueue(r, repeatedReport)
 			}
@@ -161,7 +165,8 @@ func (c *Cluster) Run(ctx context.Context, peers Peers, now func() time.Time) {
 		}
 		timer.Reset(idle)
 		if at >= nextSweep {
-			if nextSweep = at + sweepInterval; !c.sweep(at) && wake != nil {
+			nextSweep = at + sweepInterval
+			if !c.sweep(at) && wake != nil {
 				timer.Stop()
 			}
 		}

@@ -62,7 +62,8 @@ func lastUnquotedComma(s string) int {
 func Split(s string) []string {
 	var out []string
 	for _, e := range splitQuoted(s, ',') {
-		if e = strings.Trim(e, " \t"); e != "" {
+		e = strings.Trim(e, " \t")
+		if e != "" {
 			out = append(out, e)
 		}
 	}
@@ -91,7 +92,8 @@ func parseElement(text string) (Element, error) {
 	fields := map[string]*string{"for": &e.For, "host": &e.Host, "proto": &e.Proto, "by": &e.By}
 	seen := map[string]bool{}
 	for _, pair := range splitQuoted(text, ';') {
-		if pair = strings.Trim(pair, " \t"); pair == "" {
+		pair = strings.Trim(pair, " \t")
+		if pair == "" {
 			continue
 		}
 		name, value, ok := strings.Cut(pair, "=")
@@ -223,7 +225,8 @@ func ParseNode(s string) (netip.Addr, bool) {
 		return ap.Addr().Unmap().WithZone(""), true
 	}
 	if in, ok := strings.CutPrefix(s, "["); ok {
-		if in, ok = strings.CutSuffix(in, "]"); ok {
+		in, ok = strings.CutSuffix(in, "]")
+		if ok {
 			a, err := netip.ParseAddr(in)
 			return a.Unmap().WithZone(""), err == nil && a.Is6()
 		}

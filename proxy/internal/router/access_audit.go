@@ -293,7 +293,8 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 	if pr.servedBy != nil {
 		b.By = pr.servedBy.index
 	}
-	if b.Settings = pr.kind.settingsOf(pr.protected); a.isKnown(b) {
+	b.Settings = pr.kind.settingsOf(pr.protected)
+	if a.isKnown(b) {
 		return
 	}
 	if req, verdict := a.findRequest(pr); verdict != when.Impossible {
@@ -332,7 +333,8 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict wh
 	goals, hints := a.initialGoals(pr)
 	hasAlias := false
 	for range maxSolverAttempts {
-		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict != when.Found {
+		req, verdict = a.solver.Solve(when.All(goals...), hints)
+		if verdict != when.Found {
 			return req, verdict
 		}
 		ls := a.route(req, pr.listener)

@@ -116,7 +116,8 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 func TestEveryReportedBypassIsReal(t *testing.T) {
 	chain, reported, unproven := router.AnyChain(t), 0, 0
 	defer func() {
-		if t.Logf("%d of %d bypasses are unproven", unproven, reported); unproven > 10+reported/20 {
+		t.Logf("%d of %d bypasses are unproven", unproven, reported)
+		if unproven > 10+reported/20 {
 			t.Fail()
 		}
 	}()
@@ -125,7 +126,8 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 		site := siteWith(t, rapid.Bool().Draw(t, "origin"), list...)
 		explain := explainerOf(site)
 		for _, b := range site.Bypasses() {
-			if reported++; b.Unproven {
+			reported++
+			if b.Unproven {
 				unproven++
 				continue
 			}

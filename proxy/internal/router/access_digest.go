@@ -48,7 +48,8 @@ func (t *Table) AccessDigests() map[string]uint16 {
 	}
 	digests := map[string]uint16{}
 	for farm, list := range rules {
-		if digests[farm] = 0; slices.ContainsFunc(list, func(rule string) bool { return rule[0] == '+' }) {
+		digests[farm] = 0
+		if slices.ContainsFunc(list, func(rule string) bool { return rule[0] == '+' }) {
 			sum := sha256.Sum256(fmt.Append(nil, slices.Sorted(slices.Values(list))))
 			digests[farm] = max(1, binary.BigEndian.Uint16(sum[:]))
 		}

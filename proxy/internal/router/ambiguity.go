@@ -92,7 +92,8 @@ func (c ambiguityCheck) interpret(routes Matches, path string, parse func(string
 	if search.req != nil { // otherwise no route has a template
 		query = search.req.Query
 	}
-	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && i.via.ChecksDestination() {
+	i.target, i.isValid = i.via.destinationOf(search.host, path, query)
+	if i.isValid && i.via.ChecksDestination() {
 		if search.req != nil {
 			search.req = withQueryOf(search.req, i.via, i.target)
 		}

@@ -139,7 +139,8 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 		for _, l := range a.listenersOf(p, g.via) {
 			for _, q.protectedHost = range hosts {
 				isSamePort := l.Port == q.listener.Port
-				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.table.Routes.byPort) > 0 {
+				q.protectedPort = l.Port
+				if isSamePort && q.protectedHost != "" || !isSamePort && len(a.table.Routes.byPort) > 0 {
 					a.runDestinationQuery(q)
 				}
 			}
@@ -203,7 +204,8 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 	if a.isKnown(b) {
 		return
 	}
-	if b.Elsewhere = q.otherHostOrPort; a.isKnown(b) {
+	b.Elsewhere = q.otherHostOrPort
+	if a.isKnown(b) {
 		return
 	}
 	for _, alias := range a.aliasesOf(q) {
@@ -212,7 +214,8 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 			continue
 		}
 		b.Example, b.Unproven, b.OtherFarm = describeRequest(req, q.listener), verdict == when.Unknown, q.hasOwnFarm()
-		if b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm); q.entrance.isFallback {
+		b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm)
+		if q.entrance.isFallback {
 			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
 		}
 		a.record(b)
@@ -343,16 +346,19 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 	}
 	for range maxSolverAttempts {
 		var verdict when.Verdict
-		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict == when.Impossible {
+		req, verdict = a.solver.Solve(when.All(goals...), hints)
+		if verdict == when.Impossible {
 			break
 		}
 		protected := alias.Request(req)
 		want, ok := via.destinationOf(protected.Host, cmp.Or(protected.Path, "/"), "")
-		if want.farm = q.entrance.farm; verdict == when.Unknown {
+		want.farm = q.entrance.farm
+		if verdict == when.Unknown {
 			return req, want, verdict
 		}
 		d, isValid := o.destinationOf(req.Host, req.Path, want.query)
-		if d.farm = want.farm; !ok || !isValid || d.path != want.path {
+		d.farm = want.farm
+		if !ok || !isValid || d.path != want.path {
 			break // a template maps this rest differently
 		}
 		if _, hasArguments := via.pathsTo(protected.Host, d); !hasArguments {
@@ -363,11 +369,14 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 			break
 		} else if !isGuarded {
 			goal = when.Not(alias.Condition(a.matchCondition(obstacle)))
-		} else if goal = a.avoidEntranceObstacle(q, req); goal == nil {
-			if d.query != "" && d.query == want.query && o.template == nil {
-				req.Query = d.query
+		} else {
+			goal = a.avoidEntranceObstacle(q, req)
+			if goal == nil {
+				if d.query != "" && d.query == want.query && o.template == nil {
+					req.Query = d.query
+				}
+				return req, d, when.Found
 			}
-			return req, d, when.Found
 		}
 		goals = append(goals, goal)
 	}

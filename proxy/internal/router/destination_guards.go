@@ -193,7 +193,8 @@ func (a Arrival) AppendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 			return nil, failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 		}
 		var err error
-		if rules, err = a.appendTargetRules(rules); err != nil {
+		rules, err = a.appendTargetRules(rules)
+		if err != nil {
 			return nil, err
 		}
 	}

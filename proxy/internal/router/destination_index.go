@@ -79,7 +79,8 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 		if kinds == nil {
 			continue
 		}
-		if ix.hasGuards = true; !hasRewrites {
+		ix.hasGuards = true
+		if !hasRewrites {
 			break
 		}
 		for _, via := range append(rs.scopes().overlapping(g), g) {

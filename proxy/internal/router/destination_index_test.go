@@ -51,7 +51,8 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit route.In
 	}
 	for i := range n {
 		r := route.Route{Path: fmt.Sprint("/p", i), Farm: "web", Chain: chain, To: strings.ReplaceAll(target, "N", strconv.Itoa(i))}
-		if r.Inherit = inherit; strings.Contains(target, "{") {
+		r.Inherit = inherit
+		if strings.Contains(target, "{") {
 			r.PathRegex = "^" + r.Path + "/(.*)$"
 		}
 		switch guard {

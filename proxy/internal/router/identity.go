@@ -86,7 +86,8 @@ func (t *Table) IndexIdentities() *IdentityIndex {
 		for _, r := range routes {
 			own = addNames(own, byRoute[r])
 		}
-		if ix.byHost[v] = nil; len(own)+len(copied) > 0 {
+		ix.byHost[v] = nil
+		if len(own)+len(copied) > 0 {
 			ix.byHost[v] = &IdentityHeaders{own, addNames(slices.Clip(copied), own)}
 		}
 		isOwn := func(name string) bool { return filter.HasName(own, []byte(name)) }
@@ -104,7 +105,8 @@ func (t *Table) IndexIdentities() *IdentityIndex {
 func (t *Table) findIdentityHeaders(copied []string) (map[*Route][]string, map[string][]string) {
 	byRoute, byFarm := map[*Route][]string{}, map[string][]string{}
 	add := func(r *Route, names []string, findFarms func(*Route) []string) {
-		if names = slices.DeleteFunc(names, isNeededFromClients); len(names) == 0 {
+		names = slices.DeleteFunc(names, isNeededFromClients)
+		if len(names) == 0 {
 			return
 		}
 		byRoute[r] = addNames(byRoute[r], names)
@@ -201,7 +203,8 @@ func (t *Table) virtualHosts() iter.Seq2[virtualHost, []*Route] {
 		for _, port := range slices.AppendSeq([]uint16{0}, maps.Keys(t.Routes.byPort)) {
 			for host := range hosts {
 				v := virtualHost{port, host}
-				if routes = t.appendRoutesOf(routes[:0], v, lists); !yield(v, routes) {
+				routes = t.appendRoutesOf(routes[:0], v, lists)
+				if !yield(v, routes) {
 					return
 				}
 			}

@@ -46,7 +46,8 @@ func (ls Matches) ServingLabel() string {
 	if r == nil && terminal != nil && terminal.Farm != "" {
 		r = ls.ChainOverride()
 	}
-	if r = cmp.Or(r, terminal); r == nil {
+	r = cmp.Or(r, terminal)
+	if r == nil {
 		return ""
 	}
 	return r.label

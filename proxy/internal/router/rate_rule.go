@@ -48,7 +48,8 @@ func (rs *Routes) NewLimiters(table *rate.Table) []*rate.Limiter {
 		key, _ := access.ParseRateKey(r.RateBy) // validated by compileRate
 		name := "agent " + r.label
 		if r.RateShared {
-			if name = r.rateScope(); scopes[name] > 1 {
+			name = r.rateScope()
+			if scopes[name] > 1 {
 				name += fmt.Sprint(slices.Sorted(slices.Values(r.Listen)))
 			}
 		}

@@ -105,7 +105,8 @@ func (s *reachSearch) findObstacles(c requestClass) (obstacles []*filter.Rule, o
 
 // canAvoid reports whether some narrower class than c, or c itself, meets no obstacle.
 func (s *reachSearch) canAvoid(c requestClass, obstacles []*filter.Rule) bool {
-	if s.budget--; len(obstacles) == 0 || s.budget < 0 {
+	s.budget--
+	if len(obstacles) == 0 || s.budget < 0 {
 		return true
 	}
 	scope := &Route{hostNames: []string{c.host}, prefix: urlpath.WithoutParameters(c.prefix)}

@@ -100,7 +100,8 @@ func (r *Route) compile(newFarm FarmFactory) (errs []error) {
 		bad("invalid target path %q: it must start with a slash, "+
 			"be percent-encoded and have no dot segments", r.To)
 	}
-	if r.to = strings.TrimRight(r.To, "/"); r.template != nil && r.To != "" {
+	r.to = strings.TrimRight(r.To, "/")
+	if r.template != nil && r.To != "" {
 		r.to = r.template.Dir()
 	}
 	r.targetDir = strings.TrimRight(urlpath.WithoutParameters(urlpath.Normalize(r.to+"/")), "/")
@@ -144,7 +145,8 @@ func (r *Route) compileRules(newFarm FarmFactory) []error {
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
 	}
-	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); r.Responds() && r.Farm != "" {
+	errAnswer = CheckAnswer(r.Answer, r.Redirect != "")
+	if r.Responds() && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
 	if r.hasBody() {

@@ -33,8 +33,10 @@ func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls Ma
 				if slices.Contains(ls, r) || exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "") {
 					continue
 				}
-				if ls = append(ls, r); r.isTerminal {
-					if inheriting = r.Inherit == route.InheritAccess || inheriting && r.Farm == ""; !inheriting {
+				ls = append(ls, r)
+				if r.isTerminal {
+					inheriting = r.Inherit == route.InheritAccess || inheriting && r.Farm == ""
+					if !inheriting {
 						return ls
 					}
 				}
@@ -133,7 +135,8 @@ func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path strin
 	list, chain := make([]route.Route, n), emptyChain(tb)
 	for i := range list {
 		list[i] = route.Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
-		if host, path = "example.com", list[i].Path+"/index.html"; byHost {
+		host, path = "example.com", list[i].Path+"/index.html"
+		if byHost {
 			host = fmt.Sprintf("%04d.example.com", i)
 			list[i].Host, list[i].Path = []string{host}, "/"
 		}

@@ -83,7 +83,8 @@ func AppendRules(list []*filter.Rule, routes, guards Matches, numRouting int) []
 // follows the routes of a request. It returns nil if there are none, and skips invalid ones.
 func OuterRules(from string, settings route.Route) Matches {
 	r := &Route{Route: settings}
-	if r.compileFilters(from, nil); r.kinds == 0 {
+	r.compileFilters(from, nil)
+	if r.kinds == 0 {
 		return nil
 	}
 	return Matches{r}

@@ -128,7 +128,8 @@ var ruleKinds = []ruleKind{
 	{"error_pages", false, allByNarrowness, 0, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {
-			if byKey[key] = nil; page != nil {
+			byKey[key] = nil
+			if page != nil {
 				byKey[key] = (*errorpage.Opaque)(page).Page()
 			}
 		}

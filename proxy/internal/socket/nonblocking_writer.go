@@ -62,7 +62,8 @@ func (w *NonblockingWriter) send(pieces ...[]byte) (all bool, err error) {
 		if err := s.tryWrite(1); err != nil {
 			return false, err
 		}
-		if w.pendingRecords.Take(w.pendingRecords.Len() - len(s.writeBufs[0])); !w.pendingRecords.Empty() {
+		w.pendingRecords.Take(w.pendingRecords.Len() - len(s.writeBufs[0]))
+		if !w.pendingRecords.Empty() {
 			return false, nil
 		}
 	}
@@ -79,7 +80,8 @@ func (w *NonblockingWriter) Drain(idle time.Duration) error {
 	if plain := w.pendingPlaintext; plain != nil {
 		w.pendingPlaintext = nil
 		_, err := w.conn.Write(plain.Data())
-		if plain.Release(); err != nil {
+		plain.Release()
+		if err != nil {
 			return err
 		}
 		w.nextRecords()

@@ -66,7 +66,8 @@ func TestSendNeverBlocksOrLosesData(t *testing.T) {
 			if err == nil {
 				all, err = w.Send(p)
 			}
-			if sent = append(sent, p...); err != nil || len(sent) > 1<<28 {
+			sent = append(sent, p...)
+			if err != nil || len(sent) > 1<<28 {
 				t.Fatalf("%s: after %d bytes: %v", what, len(sent), err)
 			}
 		}

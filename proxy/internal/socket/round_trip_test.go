@@ -62,7 +62,8 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c, m := newStreamPair(t)
-			if row.does(m); row.want != nil {
+			row.does(m)
+			if row.want != nil {
 				waitReadable(t, c)
 			}
 			deadline := time.Now().Add(10 * time.Second)
@@ -76,7 +77,8 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 			go func() {
 				b := make([]byte, len(request))
 				n, _ := io.ReadFull(m, b)
-				if got <- string(b[:n]); n > 0 {
+				got <- string(b[:n])
+				if n > 0 {
 					_, _ = io.WriteString(m, "answer")
 				}
 			}()

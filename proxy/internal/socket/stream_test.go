@@ -33,12 +33,14 @@ func TestTopUpAddsInputWithoutWaiting(t *testing.T) {
 	s, peer := newStreamPair(t)
 	s.Unread([]byte("head, "))
 	s.Take(len("head"))
-	if s.TopUp(16 << 10); string(s.Data()) != ", " {
+	s.TopUp(16 << 10)
+	if string(s.Data()) != ", " {
 		t.Fatalf("without input, Data = %q", s.Data())
 	}
 	_, _ = io.WriteString(peer, "body")
 	waitReadable(t, s)
-	if s.TopUp(64 << 10); string(s.Data()) != ", body" {
+	s.TopUp(64 << 10)
+	if string(s.Data()) != ", body" {
 		t.Errorf("Data = %q, want the rest of the head and the body", s.Data())
 	}
 }

@@ -71,7 +71,8 @@ func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
 func (b *TLSTransport) Read(p []byte) (int, error) {
 	if len(b.prefetched) > 0 {
 		n := copy(p, b.prefetched)
-		if b.prefetched = b.prefetched[n:]; len(b.prefetched) == 0 {
+		b.prefetched = b.prefetched[n:]
+		if len(b.prefetched) == 0 {
 			b.prefetched = nil
 		}
 		return n, nil
@@ -81,7 +82,8 @@ func (b *TLSTransport) Read(p []byte) (int, error) {
 	}
 	b.readBuf = p
 	err := b.stream.raw.Read(b.readFunc)
-	switch b.readBuf = nil; {
+	b.readBuf = nil
+	switch {
 	case err != nil:
 		return 0, err
 	case b.readErr != nil:

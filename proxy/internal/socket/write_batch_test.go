@@ -30,7 +30,8 @@ func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 			runtime.Gosched()
 			batcher.mu.Lock()
 		}
-		if batcher.current = nil; b.n <= n {
+		batcher.current = nil
+		if b.n <= n {
 			t.Fatalf("%d have joined, want %d", b.n-1, n)
 		}
 		return b
@@ -127,7 +128,8 @@ func TestStaleBatchDoesNotSendNextRequest(t *testing.T) {
 	asker.Wait()
 	q := &near.request
 	q.unsent = BufferOf([]byte("2")) // the state between the start of a request and the next batch
-	if late.send(); q.unsent == nil {
+	late.send()
+	if q.unsent == nil {
 		t.Error("a stale batch sent the next request")
 	}
 	asks("3").send()

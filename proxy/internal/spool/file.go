@@ -80,7 +80,8 @@ func (f *File) Append(p []byte) error {
 
 func (f *File) writeAt(p []byte, offset int64) (err error) {
 	if f.file == nil {
-		if f.file, err = os.CreateTemp(f.cfg.Dir, ".buffer-"); err != nil {
+		f.file, err = os.CreateTemp(f.cfg.Dir, ".buffer-")
+		if err != nil {
 			return err
 		}
 		if err := os.Remove(f.file.Name()); err != nil {

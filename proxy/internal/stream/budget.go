@@ -86,7 +86,8 @@ func (b *Budget) Open(client uint64) *Account {
 func (a *Account) Close() {
 	a.budget.mu.Lock()
 	defer a.budget.mu.Unlock()
-	if a.conns--; a.conns == 0 {
+	a.conns--
+	if a.conns == 0 {
 		delete(a.budget.accounts, a.client)
 	}
 }

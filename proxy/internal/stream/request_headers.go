@@ -183,7 +183,8 @@ func (r *Request) appendHeaders(b []byte, authority string, fields []Field) (_ [
 			if sawHost || authority != "" && !strings.EqualFold(f.Value, authority) {
 				return nil, false, errHostRepeated
 			}
-			if sawHost = true; authority != "" {
+			sawHost = true
+			if authority != "" {
 				continue
 			}
 		case "content-length":

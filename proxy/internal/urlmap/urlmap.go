@@ -127,13 +127,15 @@ func (m *Mapper) mapMemberPath(known bool, scheme, authority, path string) (mapp
 	if !known && !m.isInternalHost(scheme, authority) {
 		return "", false
 	}
-	if mapped, ok = m.mapPath(path); ok {
+	mapped, ok = m.mapPath(path)
+	if ok {
 		return mapped, true
 	}
 	for _, member := range m.Members {
 		if member.Path() != m.MemberPrefix &&
 			strings.EqualFold(authority, stripDefaultPort(MemberScheme(member), member.HostPort())) {
-			if mapped, ok = m.mapPathUnder(member.Path(), path); ok {
+			mapped, ok = m.mapPathUnder(member.Path(), path)
+			if ok {
 				return mapped, true
 			}
 		}
@@ -207,7 +209,8 @@ func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
 
 // cutPrefixes removes base and TargetPrefix, as whole segments, from the start of path.
 func (m *Mapper) cutPrefixes(base, path string) (rest string, ok bool) {
-	if rest, ok = strings.CutPrefix(path, base); ok {
+	rest, ok = strings.CutPrefix(path, base)
+	if ok {
 		rest, ok = strings.CutPrefix(rest, m.TargetPrefix)
 	}
 	return rest, ok && (rest == "" || rest[0] == '/')
@@ -253,7 +256,8 @@ func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 	keepPath := strings.HasPrefix(strings.ToLower(strings.TrimSpace(first)), "__host-")
 	for attribute := range strings.SplitSeq(rest, ";") {
 		name, value, _ := strings.Cut(attribute, "=")
-		switch value = strings.TrimSpace(value); strings.ToLower(strings.TrimSpace(name)) {
+		value = strings.TrimSpace(value)
+		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "domain":
 			if m.isInternalDomain(strings.TrimPrefix(value, ".")) {
 				ok = true

@@ -42,7 +42,8 @@ func (w Quirks) findCombination(path string, differs func(path string, w Quirks)
 		if other&^w != 0 || other.isRedundant() {
 			continue
 		}
-		if b = appendWithQuirks(b[:0], path, other); differs(unsafe.String(unsafe.SliceData(b), len(b)), other) {
+		b = appendWithQuirks(b[:0], path, other)
+		if differs(unsafe.String(unsafe.SliceData(b), len(b)), other) {
 			return other
 		}
 	}

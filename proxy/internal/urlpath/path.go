@@ -225,7 +225,8 @@ func (w Quirks) escapesRoot(path string) bool {
 		case namedSegment:
 			depth++
 		case dotDotSegment:
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return true
 			}
 		}
@@ -256,10 +257,12 @@ func AfterSegments(path string, names int) string {
 	i := 0
 	for names > 0 && i < len(path) {
 		segment, end := Quirks(0).nextSegment(path, i)
-		if i = end; segmentKind(segment, false) != namedSegment {
+		i = end
+		if segmentKind(segment, false) != namedSegment {
 			continue
 		}
-		if names--; names == 0 {
+		names--
+		if names == 0 {
 			if n := strings.IndexByte(segment, ';'); n >= 0 {
 				i -= len(segment) - n
 			}
@@ -289,7 +292,8 @@ func WithoutParameters(path string) string {
 	b := make([]byte, 0, len(path))
 	for at >= 0 {
 		b, path = append(b, path[:at]...), path[at:]
-		if at = strings.IndexByte(path, '/'); at < 0 {
+		at = strings.IndexByte(path, '/')
+		if at < 0 {
 			return string(b)
 		}
 		path = path[at:]

@@ -77,7 +77,8 @@ func (s *Set) Backlogs() map[string]Backlog {
 	defer s.mu.Unlock()
 	byFarm := map[string]Backlog{}
 	for key, q := range s.queues {
-		if b := byFarm[key.Farm]; q.waiting.Len() > 0 {
+		b := byFarm[key.Farm]
+		if q.waiting.Len() > 0 {
 			if b.Requests == 0 || q.since.Before(b.Since) {
 				b.Since = q.since
 			}
@@ -126,7 +127,8 @@ func (t *Ticket) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tickets--
-	if q.tickets--; q.tickets == 0 {
+	q.tickets--
+	if q.tickets == 0 {
 		q.timer.Stop()
 		delete(s.queues, t.key)
 	}
@@ -159,7 +161,8 @@ func (t *Ticket) enqueue(backoff Backoff) *list.Element {
 	defer t.set.mu.Unlock()
 	q, cameBack := t.queue, t.hasWaited
 	t.hasWaited, t.released = true, make(chan struct{})
-	if t.backoff = backoff; !backoff.Until.IsZero() {
+	t.backoff = backoff
+	if !backoff.Until.IsZero() {
 		t.arrival = backoff.Until
 	}
 	if cameBack || q.waiting.Len() == 0 {

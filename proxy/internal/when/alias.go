@@ -16,7 +16,8 @@ type Alias struct {
 // Request returns the second request for r.
 func (a *Alias) Request(r *Request) *Request {
 	second := *r
-	if second.Path = a.path(r.Path); a.Host != "" {
+	second.Path = a.path(r.Path)
+	if a.Host != "" {
 		second.Host = a.Host
 	}
 	return &second

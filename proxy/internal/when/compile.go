@@ -101,7 +101,8 @@ func (c *compiler) errorf(p scopedNode, format string, args ...any) {
 
 // resolve expands let declarations and bound names, and returns the node that p stands for.
 func (c *compiler) resolve(p scopedNode) scopedNode {
-	if c.nodeCount++; c.nodeCount > maxNodes {
+	c.nodeCount++
+	if c.nodeCount > maxNodes {
 		c.errorf(p, "the expression is too complex: split it into several routes")
 		return scopedNode{Node: &ast.NilNode{}}
 	}

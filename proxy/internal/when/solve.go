@@ -105,7 +105,8 @@ func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
 		}
 	}
 	for _, subj := range changed {
-		if a.values[subj] = s.findValues(subj, a); a.values[subj] == nil {
+		a.values[subj] = s.findValues(subj, a)
+		if a.values[subj] == nil {
 			return false
 		}
 	}
@@ -113,7 +114,8 @@ func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
 	if !client.IsValid() || !s.step(1) {
 		return false
 	}
-	if s.request = s.newRequest(a, client); whole.Holds(s.request) {
+	s.request = s.newRequest(a, client)
+	if whole.Holds(s.request) {
 		return true
 	}
 	if len(choices) == 0 {

@@ -58,7 +58,8 @@ func (s *Solver) findString(all []constraint, likely []string, isPath bool) (str
 				if !s.step(1 + len(c.states[i].threads)/8) {
 					return "", false
 				}
-				if states[i] = a.advance(c.states[i], symbol); a.isDeadEnd(states[:i+1]) {
+				states[i] = a.advance(c.states[i], symbol)
+				if a.isDeadEnd(states[:i+1]) {
 					continue nextSymbol
 				}
 				key = states[i].appendKey(key)
@@ -87,7 +88,8 @@ func (s *Solver) newAutomata(all []constraint) (automata []automaton) {
 		prog := s.compile(c.pattern)
 		a := automaton{constraint: c, prog: prog, anchored: prog.StartCond()&syntax.EmptyBeginText != 0}
 		automata = append(automata, a)
-		if a.decoded = true; c.operand.alsoDecoded {
+		a.decoded = true
+		if c.operand.alsoDecoded {
 			automata = append(automata, a)
 		}
 	}

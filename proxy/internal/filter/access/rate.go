@@ -100,7 +100,8 @@ func (l *Rate) admitUser(r *filter.Request) error {
 		err = l.count(r, failures)
 	case len(user) > 0:
 		r.Site.ProxyDetector.Sample(r.Client.Client, false, r.Time) // it shares no limit
-		if err = l.count(r, rate.NamedClient(user)); err == nil && hasCredentials {
+		err = l.count(r, rate.NamedClient(user))
+		if err == nil && hasCredentials {
 			limiter.RecordLogin(account)
 		}
 	case later == nil || !later.(*filter.Rejection).Rule.Has(filter.KnownClients):

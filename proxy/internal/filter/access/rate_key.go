@@ -87,7 +87,8 @@ func (k RateKey) isCookieName(name []byte) bool {
 
 func appendClient(list []rate.Client, value []byte) []rate.Client {
 	var buf [256]byte
-	if value = appendNormalized(buf[:0], value); len(value) == 0 || len(list) > maxKeyValues {
+	value = appendNormalized(buf[:0], value)
+	if len(value) == 0 || len(list) > maxKeyValues {
 		return list
 	}
 	if c := rate.NamedClient(value); !slices.Contains(list, c) {

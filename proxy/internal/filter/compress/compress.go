@@ -25,7 +25,8 @@ type (
 // settings returns the request's settings. ok is false without compression; gRPC has its own.
 func (c Codings) settings(r *filter.Request) (s compression.Settings, ok bool) {
 	s.Codings, s.MinSize = c, cmp.Or(int64(filter.Find[MinSize](r)), compression.DefaultMinSize)
-	if s.Types = filter.Find[Types](r); s.Types == nil {
+	s.Types = filter.Find[Types](r)
+	if s.Types == nil {
 		s.Types = compression.DefaultTypes
 	}
 	return s, len(c) > 0 && !headers.IsGRPC(&r.Head.Section)

@@ -63,7 +63,8 @@ func (g *Guard) Admit(r *filter.Request) error {
 	reply := g.findEarlierReply(r)
 	if reply == nil {
 		var err error
-		if reply, err = r.Fetch(g.newSubrequest(r)); err != nil {
+		reply, err = r.Fetch(g.newSubrequest(r))
+		if err != nil {
 			return err
 		}
 		if reply.Status/100 != 2 {

@@ -59,14 +59,16 @@ func newGuard(s Settings) (g *Guard, setting string, err error) {
 		if err != nil {
 			return g, "request_headers", fmt.Errorf("%q: %w", f.Name, err)
 		}
-		if g.edits = append(g.edits, rule); strings.EqualFold(f.Name, "host") {
+		g.edits = append(g.edits, rule)
+		if strings.EqualFold(f.Name, "host") {
 			if f.Regex != "" {
 				return g, "request_headers", errors.New("the service's Host is fixed: set it without regex")
 			}
 			g.host = rule.Template()
 		}
 	}
-	if g.login, err = parseLoginURL(s.Login); err != nil {
+	g.login, err = parseLoginURL(s.Login)
+	if err != nil {
 		return g, "login", err
 	}
 	return g, "", nil

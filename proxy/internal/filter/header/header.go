@@ -141,7 +141,8 @@ func (rules Request) EditRequest(r *filter.Request, member string, b []byte, fro
 		if e.lowerName == "host" {
 			continue
 		}
-		if edits |= e.forwarding; e.hasPattern {
+		edits |= e.forwarding
+		if e.hasPattern {
 			b = e.editLines(r, member, b, from)
 			continue
 		}

@@ -35,7 +35,8 @@ func (e *Rule) compilePattern() (err error) {
 		if m := foreignGroup.FindStringSubmatch(e.Value); m != nil {
 			return fmt.Errorf("use {value.%s} instead of %s", m[1]+m[2], m[0])
 		}
-		if e.regex, err = regexp.Compile(e.Regex); err != nil {
+		e.regex, err = regexp.Compile(e.Regex)
+		if err != nil {
 			return fmt.Errorf("%w: use RE2 syntax", err)
 		}
 		e.hasPattern = true
@@ -88,7 +89,8 @@ func (e *Rule) editLines(r *filter.Request, member string, b []byte, from int) [
 		if !e.matches(name) {
 			out = append(out, line...)
 		} else if e.regex != nil {
-			if value = e.replace(r, member, bytes.Trim(value, " \t\r\n")); len(value) > 0 {
+			value = e.replace(r, member, bytes.Trim(value, " \t\r\n"))
+			if len(value) > 0 {
 				edited = h1.AppendField(edited, headers.UnsafeString(name), value)
 			}
 		}

@@ -28,7 +28,8 @@ func (h HTTPS) Admit(r *filter.Request) error {
 	if !h1.ValidHost([]byte(host)) { // X-Forwarded-Host is not validated
 		host = r.Host
 	}
-	if host = headers.StripPort(host); host == "" {
+	host = headers.StripPort(host)
+	if host == "" {
 		return failure.New(failure.NoHost, nil)
 	}
 	if port := r.Site.HTTPSPort; port != 0 && port != 443 {

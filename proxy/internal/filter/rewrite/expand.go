@@ -80,10 +80,12 @@ func (t *Target) Expand(req *filter.Request, prefix string) (URL, error) {
 // parameters. Decoded forms come first, so that a dot matches a whole character.
 func (t *Target) matchPath(normalized string) (c capturedText) {
 	for _, encoded := range [...]string{normalized, urlpath.WithoutParameters(normalized)} {
-		if c.text = encoded; t.seesDecodedPath {
+		c.text = encoded
+		if t.seesDecodedPath {
 			c.text = when.DecodePath(encoded)
 		}
-		if c.bounds = t.patterns.Path.FindStringSubmatchIndex(c.text); c.bounds == nil && c.text != encoded {
+		c.bounds = t.patterns.Path.FindStringSubmatchIndex(c.text)
+		if c.bounds == nil && c.text != encoded {
 			c = capturedText{encoded, t.patterns.Path.FindStringSubmatchIndex(encoded)}
 		}
 		if c.bounds != nil {

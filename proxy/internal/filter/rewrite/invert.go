@@ -198,7 +198,8 @@ func (inv *Inverse) Samples(prefix string) (paths []string) {
 	for _, s := range samplesOf(parsePattern(inv.pattern).Simplify()) {
 		// The pattern may leave out the beginning of the path, or be wider than the prefix.
 		for _, p := range [...]string{s, prefix + "/" + s, prefix + "/x" + s, ReplaceSegments(s, prefix), prefix + "/x"} {
-			if p = urlpath.Normalize("/" + p); strings.HasPrefix(p+"/", prefix+"/") && inv.Matches(p) {
+			p = urlpath.Normalize("/" + p)
+			if strings.HasPrefix(p+"/", prefix+"/") && inv.Matches(p) {
 				paths = append(paths, p)
 				break
 			}

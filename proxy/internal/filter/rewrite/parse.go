@@ -119,7 +119,8 @@ func parsePart(word string, patterns Patterns) (template.Part, error) {
 	}
 	p, known := template.Lookup(strings.TrimSuffix(word[1:], "}"))
 	name, group, re := "path", p.Text, patterns.Path
-	switch p.Text = word; {
+	p.Text = word
+	switch {
 	case word[0] != '{' || !known || !slices.Contains(placeholders, p.Placeholder):
 		return p, fmt.Errorf("unknown placeholder %s: use a capture such as {path.1} or {host.NAME}, "+
 			"or one of {scheme}, {host}, {hostport}, {port}, {path}, {query} and {uri}", word)
@@ -132,7 +133,8 @@ func parsePart(word string, patterns Patterns) (template.Part, error) {
 		return p, fmt.Errorf("%s needs a regular expression: set %s_regex", word, name)
 	}
 	var err error
-	if p.Group, err = strconv.Atoi(group); err != nil {
+	p.Group, err = strconv.Atoi(group)
+	if err != nil {
 		p.Group = re.SubexpIndex(group)
 	}
 	if p.Group < 0 || p.Group > re.NumSubexp() {
@@ -150,7 +152,8 @@ func (t *Target) checkOrigin(prefix string) error {
 	}
 	name := slices.DeleteFunc(slices.Clone(t.origin), func(p template.Part) bool { return p.Placeholder == template.Port })
 	if n := len(name); n > 0 {
-		if name[n-1].Text = portSuffix.ReplaceAllString(name[n-1].Text, ""); name[n-1].Text == "" {
+		name[n-1].Text = portSuffix.ReplaceAllString(name[n-1].Text, "")
+		if name[n-1].Text == "" {
 			name = name[:n-1]
 		}
 	}

@@ -22,10 +22,12 @@ type RouteRegex struct {
 // Compile extends r.When and sets r.Template. With an error it returns the name of the setting.
 func (r *RouteRegex) Compile() (setting string, err error) {
 	var patterns Patterns
-	if patterns.Path, err = r.requireMatch("path", r.PathRegex); err != nil {
+	patterns.Path, err = r.requireMatch("path", r.PathRegex)
+	if err != nil {
 		return "path_regex", err
 	}
-	if patterns.Host, err = r.requireMatch("host", r.HostRegex); err != nil {
+	patterns.Host, err = r.requireMatch("host", r.HostRegex)
+	if err != nil {
 		return "host_regex", err
 	}
 	switch {

@@ -142,7 +142,8 @@ func appendHeaderValues(b []byte, r *filter.Request, name string) []byte {
 	for i := range r.Head.Fields {
 		if f := &r.Head.Fields[i]; headers.EqualFold(f.Name, name) {
 			b = append(append(b, sep...), f.Value...)
-			if sep = ", "; f.ID == h1.Cookie {
+			sep = ", "
+			if f.ID == h1.Cookie {
 				sep = "; "
 			}
 		}

@@ -120,7 +120,8 @@ func ParseReplacement(text string, re *regexp.Regexp) (t Template, err error) {
 // Lookup returns the placeholder with the name, such as "host" or "path.1".
 func Lookup(inner string) (Part, bool) {
 	name, key, dotted := strings.Cut(inner, ".")
-	if name = strings.ToLower(name); dotted {
+	name = strings.ToLower(name)
+	if dotted {
 		name += ".NAME"
 	}
 	i := slices.Index(placeholderNames[:], name)
