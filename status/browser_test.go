@@ -154,7 +154,8 @@ func checkLegibility(b tab) {
 				var wrong []string
 				b.run(chromedp.EmulateViewport(size[0], size[1]), chromedp.Evaluate(string(script), &wrong))
 				shot := fmt.Sprintf("%s-%s-%d", name, scheme, size[0])
-				if b.screenshot(shot); len(wrong) > 0 {
+				b.screenshot(shot)
+				if len(wrong) > 0 {
 					b.t.Errorf("%s: %q", shot, wrong)
 				}
 			}

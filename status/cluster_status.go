@@ -223,7 +223,8 @@ func (f *farmStatus) computeUtilization() {
 	slices.Sort(sizes)
 	spare := 0
 	for _, size := range slices.Backward(sizes[1:]) {
-		if capacity -= size; load > maxUtilizationAfterLoss*capacity {
+		capacity -= size
+		if load > maxUtilizationAfterLoss*capacity {
 			break
 		}
 		spare++

@@ -204,7 +204,8 @@ func (e *incident) updateEvent(m *memberStatus, now time.Time) {
 // leaveIncident removes the member from its current incident, if any.
 func (p *memberHistory) leaveIncident(now time.Time) {
 	if e := p.incident; e != nil && p.condition == e.condition {
-		if e.activeMembers--; e.activeMembers == 0 {
+		e.activeMembers--
+		if e.activeMembers == 0 {
 			e.log.setEnd(e.event, now)
 		}
 	}
@@ -227,7 +228,8 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 			h.events.setEnd(e.event, time.Time{})
 		default:
 			w := transition{m.member.Farm, m.eventState()}
-			if byTransition[w] = append(byTransition[w], m); len(byTransition[w]) == 1 {
+			byTransition[w] = append(byTransition[w], m)
+			if len(byTransition[w]) == 1 {
 				transitions = append(transitions, w)
 			}
 		}

@@ -292,11 +292,13 @@ func newEventfulCluster(members, seconds int) *simCluster {
 		s.setRates("www5", 40, 0)
 		s.setTraffic("lb", "web", 45*tide*float64(members), 0, time.Duration(tide*4e7)).Waits[node.WaitBucket(time.Duration(tide*2e8))] = uint32(20 * members)
 		s.setTraffic("lb", "api", 120*tide, 0, 7*time.Millisecond)
-		if s.setDown("www4", ""); part > 0.1 && part < 0.2 {
+		s.setDown("www4", "")
+		if part > 0.1 && part < 0.2 {
 			s.setDown("www4", "connect: connection refused")
 		}
 		s.silent["www6"] = part > 0.6
-		if n := s.node("www9"); part > 0.7 {
+		if part > 0.7 {
+			n := s.node("www9")
 			n.State, n.By, n.Why = node.Draining, "root@lb", "new disks"
 		}
 		if part > 0.85 {

@@ -43,7 +43,8 @@ func formatRoughDuration(d time.Duration) string {
 
 // formatTimeOfDay formats t in now's time zone, with the date if t is over 12 hours ago.
 func formatTimeOfDay(t, now time.Time) string {
-	if t = t.In(now.Location()); now.Sub(t) > 12*time.Hour {
+	t = t.In(now.Location())
+	if now.Sub(t) > 12*time.Hour {
 		return t.Format("Jan 2 15:04")
 	}
 	return t.Format(time.TimeOnly)

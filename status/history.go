@@ -136,7 +136,8 @@ type counterReading uint64
 // advanceTo stores a new reading and returns the increase. A lower value means a counter reset.
 func (o *counterReading) advanceTo(to uint64) float64 {
 	from := uint64(*o)
-	if *o = counterReading(to); to < from {
+	*o = counterReading(to)
+	if to < from {
 		return float64(to)
 	}
 	return float64(to - from)

@@ -296,7 +296,8 @@ func (c *keyUsage) summary() []string {
 	case c.nodeCount < 2:
 		out = append(out, "no beats from other nodes, so their keys are unknown")
 	default:
-		if out = c.rolloutBlockers(); out == nil {
+		out = c.rolloutBlockers()
+		if out == nil {
 			out = c.nextRolloutSteps()
 		}
 	}
@@ -330,7 +331,8 @@ func (c *keyUsage) rolloutBlockers() (out []string) {
 		out = append(out, c.describeGroup(c.byEncryptionKey[0], "still sends", "still send", " unencrypted beats"))
 	}
 	for _, k := range c.byEncryptionKey.sortedKeys() {
-		if g := c.byEncryptionKey[k]; k > 0 && k != c.newestKey {
+		g := c.byEncryptionKey[k]
+		if k > 0 && k != c.newestKey {
 			out = append(out, fmt.Sprintf("%s with key %d: %s",
 				countWithVerb(g.count, "node still encrypts", "nodes still encrypt"), k, g))
 		}

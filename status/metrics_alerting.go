@@ -94,7 +94,8 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 			continue
 		}
 		emitted++
-		if r := cs.newRow(m); m.condition == Failing {
+		r := cs.newRow(m)
+		if m.condition == Failing {
 			e.gauge(u.memberFailing, 1, r.Farm, r.Name, r.ID)
 		} else {
 			e.gauge(u.outOfServiceSince, float64(r.Since.Unix()), r.Farm, r.Name, r.ID, string(r.Condition))

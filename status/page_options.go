@@ -55,7 +55,8 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 		c.ConditionFilter = ""
 	}
 	n, err := strconv.Atoi(c.Refresh)
-	if c.Refresh = strconv.Itoa(n); err != nil || n < 0 || n > maxRefreshSeconds {
+	c.Refresh = strconv.Itoa(n)
+	if err != nil || n < 0 || n > maxRefreshSeconds {
 		c.Refresh = ""
 	}
 	return c
@@ -63,7 +64,8 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 
 // QueryWithout returns the options as a query, without the named one and those that it resets.
 func (c pageOptions) QueryWithout(name string) url.Values {
-	if c.ExplainURL = ""; name == "sort" || name == "only" || name == "find" {
+	c.ExplainURL = ""
+	if name == "sort" || name == "only" || name == "find" {
 		c.TablePage = ""
 	}
 	q := url.Values{}

@@ -133,7 +133,8 @@ func (p page) Table() (t htmlTable) {
 	for _, c := range columns {
 		h, next := columnHeader{}, c.key
 		if c.key == by.key {
-			if h.SortOrder = "descending"; reverse == (by.sortValue != nil) {
+			h.SortOrder = "descending"
+			if reverse == (by.sortValue != nil) {
 				h.SortOrder = "ascending"
 			}
 			if !reverse {

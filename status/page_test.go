@@ -271,7 +271,8 @@ func TestRefreshForBrowsersWithoutScript(t *testing.T) {
 	} {
 		page := render(t, View{Agent: Agent{ID: "0123456789", ConfigHash: "0123456789"}}, "refresh="+query)
 		_, got, _ := strings.Cut(string(page), `<noscript><meta http-equiv="refresh" content="`)
-		if got, _, _ = strings.Cut(got, `"`); got != want {
+		got, _, _ = strings.Cut(got, `"`)
+		if got != want {
 			t.Errorf("?refresh=%s is %q, want %q", query, got, want)
 		}
 	}

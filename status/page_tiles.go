@@ -83,7 +83,8 @@ func (p page) FarmPanels() []farmPanel {
 		if 2*len(rows[f.Name]) > len(p.Rows) {
 			panel.Class += " wide"
 		}
-		if tiles += len(rows[f.Name]); tiles >= minLargeClusterRows {
+		tiles += len(rows[f.Name])
+		if tiles >= minLargeClusterRows {
 			panel.HideNames, panel.Class = true, panel.Class+" nameless"
 		}
 		p.fillFarmPanel(panel, rows[f.Name])

@@ -122,7 +122,8 @@ func (v View) WriteTable(w io.Writer, width int) error {
 			shown = append(shown, g.write(b, width)...)
 		}
 	}
-	if table(v.memberTable()); len(v.Rows) == 0 {
+	table(v.memberTable())
+	if len(v.Rows) == 0 {
 		fmt.Fprintln(b)
 		line("No members yet.")
 	}
@@ -184,7 +185,8 @@ func distinctNames(rows []Row) []string {
 	}
 	names := make([]string, len(rows))
 	for i, r := range rows {
-		switch names[i] = r.nameCell(); {
+		names[i] = r.nameCell()
+		switch {
 		case sameAddress[key{r.Farm, names[i], r.Address}] > 1:
 			names[i] += " " + r.ID
 		case sameName[key{r.Farm, names[i], ""}] > 1:

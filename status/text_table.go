@@ -117,7 +117,8 @@ func (g *textTable) write(b *bufio.Writer, width int) []placedColumn {
 	sentenceWidth := width - tableWidth(columns) - len(columnGap)
 	sentenceBelow := false
 	if last.isSentence && width > 0 && last.width > sentenceWidth {
-		if last.width = sentenceWidth; !g.clipSentences || sentenceWidth < len(last.title) {
+		last.width = sentenceWidth
+		if !g.clipSentences || sentenceWidth < len(last.title) {
 			inLine, sentenceBelow = columns[:len(columns)-1], !g.clipSentences
 		}
 	}
@@ -140,7 +141,8 @@ func (g *textTable) write(b *bufio.Writer, width int) []placedColumn {
 func writeRow(b *bufio.Writer, columns []placedColumn, cells []string, width int) {
 	line, start := "", 0
 	flush := func() {
-		if line = strings.TrimRight(line, " "); line != "" {
+		line = strings.TrimRight(line, " ")
+		if line != "" {
 			writeWrapped(b, line, width)
 		}
 		line = ""

@@ -39,7 +39,8 @@ func runeWidth(r rune) int {
 // splitAtWidth splits s after as many characters as fit in the given columns, but at least one.
 func splitAtWidth(s string, columns int) (head, tail string) {
 	for i, r := range s {
-		if columns -= runeWidth(r); columns < 0 && i > 0 {
+		columns -= runeWidth(r)
+		if columns < 0 && i > 0 {
 			return s[:i], s[i:]
 		}
 	}
@@ -97,7 +98,8 @@ func writeWrapped(b *bufio.Writer, text string, columns int) {
 			if tail == "" {
 				break // one wide character in a terminal of one column
 			}
-			if line = indent + tail; isCommand && indent != "" {
+			line = indent + tail
+			if isCommand && indent != "" {
 				head, line = continueCommand(head+tail, columns)
 			}
 			fmt.Fprintln(b, head)

@@ -52,7 +52,8 @@ func (cs *clusterStatus) fillView(v *View) {
 	v.Rate, v.Errors, v.Fronts = cs.requestRate, cs.errorRate, cs.activeFronts
 	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
 	v.MoreUncounted = cs.uncountedNodes.count - len(v.Uncounted)
-	if v.Abandoned = cs.abandonedRate; !cs.hasFailedRequests() {
+	v.Abandoned = cs.abandonedRate
+	if !cs.hasFailedRequests() {
 		v.ErrorFree = toWallClock(cmp.Or(history.lastErrorAt, history.firstSampleAt), cs.now)
 	}
 	v.Events = history.events.newestFirst(cs.now)

@@ -15,7 +15,8 @@ import (
 // token. For an unknown path, access to any part is enough to be told about the 404.
 func (h *handler) authorize(x *exchange, part Part, pathExists bool) error {
 	var err error
-	if x.clientAddrs, err = clientaddr.Append(x.clientAddrs, x.req); err != nil {
+	x.clientAddrs, err = clientaddr.Append(x.clientAddrs, x.req)
+	if err != nil {
 		return &httpError{http.StatusForbidden, "cannot determine the client address: " + err.Error()}
 	}
 	for _, a := range x.clientAddrs {

@@ -190,7 +190,8 @@ func TestUpdateRecordsTokenName(t *testing.T) {
 	}
 	// The handler reuses its per-request memory. A request without a token must not be attributed
 	// to the token of the previous request.
-	if getWithAuth(New(Config{Engine: f, Allow: allowAll}), "update/phys?app01", "10.0.0.7:1"); f.by != "10.0.0.7" {
+	getWithAuth(New(Config{Engine: f, Allow: allowAll}), "update/phys?app01", "10.0.0.7:1")
+	if f.by != "10.0.0.7" {
 		t.Errorf("without tokens: got sender %q, want 10.0.0.7", f.by)
 	}
 	if w := getWithAuth(h, "update/phys?app01", "10.0.0.7:1"); w.Code != 401 {

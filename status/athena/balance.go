@@ -78,7 +78,8 @@ func (h *handler) serveBalance(x *exchange) error {
 		if err != nil {
 			return err
 		}
-		if farms += n; farms > maxFarms {
+		farms += n
+		if farms > maxFarms {
 			return x.errorAt(x.requestArgs(i)[0].offset, "too many farms: the maximum is %d", maxFarms)
 		}
 		x.balanceOptions = append(x.balanceOptions, opts)

@@ -94,7 +94,8 @@ func parseFormatVerb[T any](t *codeTable[T], s string) (p formatSegment[T], n in
 		n++
 	}
 	for digits := n; n < len(s) && '0' <= s[n] && s[n] <= '9'; n++ {
-		if p.width = 10*p.width + int(s[n]-'0'); p.width > maxPadWidth {
+		p.width = 10*p.width + int(s[n]-'0')
+		if p.width > maxPadWidth {
 			return p, 0, &formatError{digits, "expected a width of at most 200 characters"}
 		}
 	}
@@ -103,7 +104,8 @@ func parseFormatVerb[T any](t *codeTable[T], s string) (p formatSegment[T], n in
 	}
 	key, size, formatErr := parseCodeKey(s[n:])
 	if formatErr == nil {
-		if p.code = t.findCode(key); p.code == nil {
+		p.code = t.findCode(key)
+		if p.code == nil {
 			formatErr = &formatError{0, t.unknownCodeMessage(key)}
 		} else if p.code.value == nil {
 			formatErr = &formatError{0, "f is the format itself and has no value"}

@@ -156,14 +156,17 @@ func (w *mirrorEntryJSON) decode(farms bool, now time.Time) (v node.Said, err er
 			return v, fmt.Errorf("member %s: %w", quoteTruncated(m), err)
 		}
 	}
-	if v.OnOff, err = w.OnOff.decode(now); err != nil {
+	v.OnOff, err = w.OnOff.decode(now)
+	if err != nil {
 		return v, fmt.Errorf("on_off: %w", err)
 	}
-	if v.UpDown, err = w.UpDown.decode(now); err != nil {
+	v.UpDown, err = w.UpDown.decode(now)
+	if err != nil {
 		return v, fmt.Errorf("up_down: %w", err)
 	}
 	if w.Age != nil {
-		if v.Updated, err = timeFromAge(now, *w.Age); err != nil {
+		v.Updated, err = timeFromAge(now, *w.Age)
+		if err != nil {
 			return v, err
 		}
 	}
@@ -179,10 +182,12 @@ func (w *stateJSON) decode(now time.Time) (v *node.SaidState, err error) {
 		return nil, errors.New("expected a state, such as on or up")
 	}
 	v = &node.SaidState{State: w.State, Why: w.Why, By: w.By, Counter: w.Counter}
-	if v.Since, err = timeFromAge(now, w.Age); err != nil {
+	v.Since, err = timeFromAge(now, w.Age)
+	if err != nil {
 		return nil, err
 	}
-	if v.Node, err = node.ParseID(w.Node); err != nil {
+	v.Node, err = node.ParseID(w.Node)
+	if err != nil {
 		return nil, fmt.Errorf("expected a node id, not %s", quoteTruncated(w.Node))
 	}
 	return v, nil
@@ -192,7 +197,8 @@ func (w *stateJSON) decode(now time.Time) (v *node.SaidState, err error) {
 func decodeStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 	for _, w := range all {
 		s := node.Stat{Name: w.Name, Value: w.Value}
-		if s.At, err = timeFromAge(now, w.Age); err != nil {
+		s.At, err = timeFromAge(now, w.Age)
+		if err != nil {
 			return nil, fmt.Errorf("statistic %s: %w", quoteTruncated(w.Name), err)
 		}
 		if !node.ValidStatName(w.Name) || w.Value < 0 {

@@ -160,7 +160,8 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 	h, k := newMirrorHandler()
 	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", formContentType, "name=app01"), 415, "send application/json")
 	w := send(h, "GET", "/athena/mirror/phys?h=app01", "", "")
-	if checkErrorResponse(t, w, 405, "is not allowed for mirror/phys: use one of POST"); w.Header().Get("Allow") != "POST" {
+	checkErrorResponse(t, w, 405, "is not allowed for mirror/phys: use one of POST")
+	if w.Header().Get("Allow") != "POST" {
 		t.Errorf("got Allow %q, want POST", w.Header().Get("Allow"))
 	}
 	k.err = errors.New(`physical "app01": state "x"`)

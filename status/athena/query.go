@@ -94,12 +94,14 @@ func (q *query) scanArgs() error {
 		if err != nil {
 			return err
 		}
-		if at = end; at == len(q.decoded) {
+		at = end
+		if at == len(q.decoded) {
 			q.endRequest()
 			return nil
 		}
 		if q.decoded[at] == ';' {
-			if q.endRequest(); len(q.requestEnds) == maxRequestsPerGET {
+			q.endRequest()
+			if len(q.requestEnds) == maxRequestsPerGET {
 				return q.errorAt(at+1, "request %d exceeds the limit of %d per GET, so none was "+
 					"processed: send several GETs or a POST",
 					maxRequestsPerGET+1, maxRequestsPerGET)
@@ -114,7 +116,8 @@ func (q *query) scanArg(at int) (a arg, end int, err error) {
 	for end = at; end < len(q.decoded) && !isArgSeparator(q.decoded[end]) && q.decoded[end] != '"' && q.decoded[end] != '='; end++ {
 	}
 	if end < len(q.decoded) && q.decoded[end] == '=' {
-		if a.key = q.decoded[at:end]; a.key == "" {
+		a.key = q.decoded[at:end]
+		if a.key == "" {
 			return arg{}, 0, q.errorAt(at, "expected a name before the equals sign")
 		}
 		a.valueOffset = end + 1
@@ -127,7 +130,8 @@ func (q *query) scanArg(at int) (a arg, end int, err error) {
 			return arg{}, 0, q.errorAt(end, `unexpected " inside a value: quote the whole value if it has commas`)
 		}
 	}
-	if a.value = q.decoded[a.valueOffset:end]; a.value == "" {
+	a.value = q.decoded[a.valueOffset:end]
+	if a.value == "" {
 		if a.key == "" {
 			return arg{}, 0, q.errorAt(at, "expected a name or key=value")
 		}
@@ -148,7 +152,8 @@ func (q *query) scanQuotedValue(a arg) (arg, int, error) {
 			i++ // skip the escaped byte
 		case '"':
 			a.value = q.decoded[a.valueOffset:i]
-			if i++; i < len(q.decoded) && !isArgSeparator(q.decoded[i]) {
+			i++
+			if i < len(q.decoded) && !isArgSeparator(q.decoded[i]) {
 				return arg{}, 0, q.errorAt(i, "expected a comma, a semicolon or the end after a closing quote")
 			}
 			return a, i, nil
@@ -189,7 +194,8 @@ func (q *query) unquoteValue(a *arg) (string, error) {
 	for i := 0; i < len(a.value); i++ {
 		if a.value[i] == '\\' {
 			// scanQuotedValue guarantees that a byte follows the backslash.
-			if i++; a.value[i] != '\\' && a.value[i] != '"' {
+			i++
+			if a.value[i] != '\\' && a.value[i] != '"' {
 				return "", q.errorAt(a.valueOffset+i-1, `invalid escape: only \\ and \" are allowed in this value`)
 			}
 		}

@@ -61,7 +61,8 @@ func readBody(w http.ResponseWriter, r *http.Request, mediaTypes ...string) (med
 		return "", nil, &httpError{http.StatusBadRequest, "incomplete request body: " + err.Error()}
 	}
 	// encoding/json would silently replace invalid UTF-8.
-	if body = node.PlainText(body); !utf8.Valid(body) {
+	body = node.PlainText(body)
+	if !utf8.Valid(body) {
 		at, good := 0, bytes.ToValidUTF8(body, []byte("?"))
 		for body[at] == good[at] {
 			at++
@@ -188,7 +189,8 @@ func (p *jsonReader) nextOffset() int {
 
 func (p *jsonReader) nextToken() (t json.Token, at int, err error) {
 	at = p.nextOffset()
-	if t, err = p.dec.Token(); err != nil {
+	t, err = p.dec.Token()
+	if err != nil {
 		return nil, at, p.query.errorAt(at, "invalid JSON: %v", err)
 	}
 	return t, at, nil

@@ -114,7 +114,8 @@ func writeStatus[T any](x *exchange, t *codeTable[T], all []T, now time.Time) er
 	if asJSON && firstFormat >= 0 {
 		return x.errorAt(requests[firstFormat].formatOffset, "cannot combine a format with f=json: a response is either text or JSON")
 	}
-	if x.respondJSON = asJSON || x.respondJSON && firstFormat < 0; x.respondJSON {
+	x.respondJSON = asJSON || x.respondJSON && firstFormat < 0
+	if x.respondJSON {
 		return writeStatusJSON(x, t, requests, all, now)
 	}
 	for i := range requests {
@@ -292,7 +293,8 @@ func (t *codeTable[T]) selectEntities(all []T, names []string, farm string, upda
 			if farm != "" && t.farmOf(e) != farm || !matchWildcard(name, t.nameOf(e)) || updating && wild && t.matchesWildcard != nil && !t.matchesWildcard(e) {
 				continue
 			}
-			if found = true; !selected[i] {
+			found = true
+			if !selected[i] {
 				chosen, selected[i] = append(chosen, e), true
 			}
 		}

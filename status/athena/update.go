@@ -62,13 +62,15 @@ func parseUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 		}
 		names := c.names
 		if c.farmFilter != "" || slices.ContainsFunc(names, func(s string) bool { return strings.Contains(s, "*") }) {
-			if patternCount += len(names); patternCount > maxRequests {
+			patternCount += len(names)
+			if patternCount > maxRequests {
 				return nil, tooManyRequestsError()
 			}
 			if all == nil {
 				all = list(now)
 			}
-			if names, err = t.expandPatterns(all, names, c.farmFilter); err != nil {
+			names, err = t.expandPatterns(all, names, c.farmFilter)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -211,7 +213,8 @@ func (t *codeTable[T]) setState(u *node.Update, value string) (want string) {
 
 // parseBoolWord maps the words no and yes to a bool. For another value it describes the valid ones.
 func parseBoolWord(value, no, yes string) (is *bool, want string) {
-	switch value = strings.ToLower(value); value {
+	value = strings.ToLower(value)
+	switch value {
 	case no, yes:
 		b := value == yes
 		return &b, ""

@@ -33,7 +33,8 @@ func Append(addrs []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	size := 0
 	for _, header := range [...]string{"X-Forwarded-For", "X-Real-Ip", "Forwarded"} {
 		for _, value := range r.Header[header] {
-			if size += len(value); size > maxHeaderBytes {
+			size += len(value)
+			if size > maxHeaderBytes {
 				return nil, errors.New("the forwarding headers are too long")
 			}
 			if header == "Forwarded" {
@@ -53,7 +54,8 @@ func Append(addrs []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 func appendAddressList(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for word := range strings.SplitSeq(value, ",") {
 		var err error
-		if addrs, err = appendAddress(addrs, strings.Trim(word, " \t")); err != nil {
+		addrs, err = appendAddress(addrs, strings.Trim(word, " \t"))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -65,12 +67,14 @@ func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for rest, more := value, true; more; {
 		var name, text string
 		var err error
-		if name, text, rest, more, err = cutForwardedPair(rest); err != nil {
+		name, text, rest, more, err = cutForwardedPair(rest)
+		if err != nil {
 			return nil, err
 		}
 		// Skip an obfuscated by=, as agents send. The next hop reports that proxy's address.
 		if strings.EqualFold(name, "for") || strings.EqualFold(name, "by") && !strings.HasPrefix(text, "_") {
-			if addrs, err = appendAddress(addrs, text); err != nil {
+			addrs, err = appendAddress(addrs, text)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -89,8 +93,10 @@ func cutForwardedPair(s string) (name, value, rest string, more bool, err error)
 		end = len(s)
 	}
 	name = strings.TrimRight(s[:end], " \t")
-	if s = s[end:]; strings.HasPrefix(s, "=") {
-		if value, s, err = cutForwardedValue(s[1:]); err != nil {
+	s = s[end:]
+	if strings.HasPrefix(s, "=") {
+		value, s, err = cutForwardedValue(s[1:])
+		if err != nil {
 			return "", "", "", false, err
 		}
 		s = strings.TrimLeft(s, " \t")

@@ -63,7 +63,8 @@ func checkForwarded(t *testing.T, value string, found []netip.Addr) {
 	for element := range strings.SplitSeq(value, ",") {
 		for pair := range strings.SplitSeq(element, ";") {
 			name, text, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
-			if name = strings.ToLower(name); name != "for" && name != "by" {
+			name = strings.ToLower(name)
+			if name != "for" && name != "by" {
 				continue
 			}
 			if a, err := netip.ParseAddr(text); err == nil && !slices.Contains(found, a.Unmap().WithZone("")) {
@@ -79,7 +80,8 @@ func addressOf(text string) (netip.Addr, bool) {
 	if err != nil {
 		a, err = netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"))
 	}
-	if p, perr := netip.ParseAddrPort(text); err != nil {
+	p, perr := netip.ParseAddrPort(text)
+	if err != nil {
 		a, err = p.Addr(), perr
 	}
 	return a.Unmap().WithZone(""), err == nil
