@@ -108,7 +108,7 @@ func TestAthenaReloadDuringUpdates(t *testing.T) {
 					t.Errorf("updating the permanent members: %d %q, %v", status, body, err)
 				}
 				path = fmt.Sprintf("/athena/update/phys?h=gone,load1=%d", n)
-				if status, body, err := get(a.apiURL + path); err != nil || status != 200 && status != 404 {
+				if status, body, err := get(a.apiURL + path); err != nil || (status != 200 && status != 404) {
 					t.Errorf("updating a member that is added and removed: %d %q, %v", status, body, err)
 				}
 				if status, body, err := get(a.apiURL + "/athena/balance?jobs,n=9"); err != nil || status != 200 || slices.Contains(strings.Fields(body), "app02") {

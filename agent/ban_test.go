@@ -74,7 +74,7 @@ func (h *simHost) runBan(cmd BanCommand, want map[string]string) BanReport {
 	c.must(err)
 	if len(report.Hosts) != len(want) || slices.ContainsFunc(report.Hosts, func(h BanHost) bool {
 		text := h.Problem + h.Exempt
-		return !strings.Contains(text, want[h.Name]) || want[h.Name] == "" && text != ""
+		return !strings.Contains(text, want[h.Name]) || (want[h.Name] == "" && text != "")
 	}) {
 		c.t.Fatalf("report %+v, want %v", report, want)
 	}

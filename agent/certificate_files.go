@@ -114,7 +114,7 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 		for _, file := range a.config.Load().CertificateFiles() {
 			seen = append(seen, statFile(file))
 		}
-		if !slices.Equal(seen, before) || slices.Equal(seen, read) && (err == nil || poll%certRetryPolls != 0) {
+		if !slices.Equal(seen, before) || (slices.Equal(seen, read) && (err == nil || poll%certRetryPolls != 0)) {
 			continue
 		}
 		read, err = seen, a.reloadCertificates()

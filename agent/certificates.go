@@ -204,7 +204,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 		info.Certificates = append(info.Certificates, fileCertificateStatus(cfg, fileErr, now)...)
 	}
 	switch {
-	case !c.agent.ordersCertificates(cfg) || c.manager.SharingEnabled() && c.agent.channel.Enabled() || len(c.acmePeers()) == 0:
+	case !c.agent.ordersCertificates(cfg) || (c.manager.SharingEnabled() && c.agent.channel.Enabled()) || len(c.acmePeers()) == 0:
 	case cfg.ACME.Secret == nil && len(cfg.ACME.DNS.Names) == len(cfg.ACME.Names):
 		problems = append(problems, newFinding(finding.Certificate, "each load balancer orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",

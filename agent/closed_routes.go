@@ -27,7 +27,7 @@ func (c *closedRoutes) refuseAllClients(cfg *config.Config, usersBroken bool, fa
 	noUsers, hasClosedRule := map[string]bool{}, false
 	isClosed := func(i int, setting string) bool {
 		return slices.Contains(cfg.ClosedSettings(i), setting) ||
-			setting == "users" && noUsers[cfg.Route[i].Users]
+			(setting == "users" && noUsers[cfg.Route[i].Users])
 	}
 	for i := range cfg.Route {
 		file := cfg.Route[i].Users

@@ -127,7 +127,7 @@ func TestDistortedHostMetricsFinding(t *testing.T) {
 		{sampler.Distortion{}, ""},
 	} {
 		a.reportDistortion(c.d, time.Now())
-		if got := strings.Join(findingTexts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(findingTexts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%+v: %q, want %q", c.d, got, c.want)
 		}
 	}

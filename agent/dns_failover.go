@@ -82,7 +82,7 @@ func (a *Agent) describeCondition(name string, canServe bool) dnsfailover.Condit
 		Drained:  state == node.Draining && !isDeploying,
 		CanServe: canServe && state != node.Leaving && a.isListening(cfg, cfg.DNSFailover.Port),
 	}
-	c.InTransition = state == node.Leaving || isDeploying && !c.CanServe
+	c.InTransition = state == node.Leaving || (isDeploying && !c.CanServe)
 	for _, host := range cfg.ACME.Names {
 		if !a.certs.hasCertificate(host) {
 			_, parent, _ := strings.Cut(name, ".")

@@ -112,7 +112,7 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 	} {
 		var out strings.Builder
 		told.logChanges(slog.New(slog.NewTextHandler(&out, nil)), c.all)
-		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
+		if !strings.Contains(out.String(), c.want) || (c.want == "" && out.Len() > 0) {
 			t.Errorf("for %v the log has %q, want %q", c.all, &out, c.want)
 		}
 	}

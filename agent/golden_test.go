@@ -102,7 +102,7 @@ func missingValues(want, got, volatile string) []string {
 		// A list that was empty may have elements.
 		path, isNull := strings.CutSuffix(v, " = <nil>")
 		return slices.ContainsFunc(have, func(h string) bool {
-			return h == v || isNull && strings.HasPrefix(h, path+"[]")
+			return h == v || (isNull && strings.HasPrefix(h, path+"[]"))
 		})
 	})
 }

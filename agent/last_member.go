@@ -45,7 +45,7 @@ func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 		replacesHost := func(m *node.Member) bool {
 			isLeaving := m.Node != nil && rollout.ParseBeat(m.Node.Deployment).WantsDrain
 			h := m.Health(s.Taken)
-			mayServe := farmguard.IsAvailable(f, m, s.Taken) || h.LastResort && h.State == node.HealthUnknown
+			mayServe := farmguard.IsAvailable(f, m, s.Taken) || (h.LastResort && h.State == node.HealthUnknown)
 			return m != host && !isLeaving && mayServe && !farmguard.FailsHomePage(m, host)
 		}
 		if host != nil && farmguard.IsAvailable(f, host, s.Taken) && f.Others.Candidates == 0 &&
@@ -64,7 +64,7 @@ func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) e
 	removed := map[string]bool{}
 	for _, u := range updates {
 		off, drain, _ := u.OnOff()
-		removed[u.Name] = off || drain || u.Down != nil && *u.Down
+		removed[u.Name] = off || drain || (u.Down != nil && *u.Down)
 	}
 	isRemoved := func(m *node.Member) bool { return m.Node == nil && removed[m.Name] }
 	for _, f := range a.snapshot.Load().Farms {

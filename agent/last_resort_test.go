@@ -112,7 +112,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 					}
 					time.Sleep(400 * time.Millisecond)
 				}
-				if n := s.hits.Load(); n > 44 || len(used) != 2 && layout != "symmetric" {
+				if n := s.hits.Load(); n > 44 || (len(used) != 2 && layout != "symmetric") {
 					c.t.Errorf("got %d checks in 20 s and responses from %v, want 40 and both members", n, used)
 				}
 				s.front.wantVerdict(status.LevelLook, "succeed, but all health checks are failing")

@@ -28,7 +28,7 @@ func (a *Agent) newVerifier() *probes.Verifier {
 // verifyMember sends a probe request to an agent. To another server it connects as a TCP health
 // check does, which includes the PROXY header and the TLS handshake.
 func (a *Agent) verifyMember(ctx context.Context, m *node.Member) error {
-	if m.Answers() || m.Node != nil && !m.Node.TLS {
+	if m.Answers() || (m.Node != nil && !m.Node.TLS) {
 		return a.handler.Probe(ctx, m)
 	}
 	cfg := a.config.Load()

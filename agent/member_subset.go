@@ -52,7 +52,7 @@ func (a *Agent) nodeByID(id node.ID) *node.Node {
 		return n
 	}
 	// After a pause, gossip may have newer beats than the snapshot.
-	if newer := a.gossip.Find(id, time.Now()); n == nil || newer != nil && newer.Heard.After(n.Heard) {
+	if newer := a.gossip.Find(id, time.Now()); n == nil || (newer != nil && newer.Heard.After(n.Heard)) {
 		return newer
 	}
 	return n

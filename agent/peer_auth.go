@@ -42,7 +42,7 @@ func (p *hopAuthenticator) Append(dst []byte, c *proxy.Claim) []byte {
 // Check implements [proxy.Proof]. An agent without keys ignores signatures.
 func (p *hopAuthenticator) Check(line string, c *proxy.Claim) error {
 	ring := p.ring.Load()
-	if ring == nil || line == "" && ring.Mode() != wire.Enforce {
+	if ring == nil || (line == "" && ring.Mode() != wire.Enforce) {
 		return nil
 	}
 	w := wireClaim(c)

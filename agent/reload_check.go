@@ -92,7 +92,7 @@ func (a *Agent) excludedNodes(old, cfg *config.Config) (names []string) {
 		if !isLost(addr) {
 			addr = n.Addr.Addr()
 		}
-		if serves || balances && !a.opt.Announce { // an announcing agent gets no hops
+		if serves || (balances && !a.opt.Announce) { // an announcing agent gets no hops
 			names = append(names, fmt.Sprintf("%s at %v", n.Name, addr))
 		}
 	}

@@ -22,7 +22,7 @@ func (h *simHost) wantCutOff(text string, edits ...string) {
 		warnings, err = h.client().ReloadChecked(c.ctx, false, false)
 	}
 	c.must(err)
-	if got := strings.Join(warnings, "\n"); !strings.Contains(got, text) || text == "" && got != "" {
+	if got := strings.Join(warnings, "\n"); !strings.Contains(got, text) || (text == "" && got != "") {
 		c.t.Fatalf("%v: got the warnings %q, want %q", edits, got, text)
 	}
 	h.edits, h.settings = nil, settings

@@ -65,7 +65,7 @@ func hasUsefulRoute(cfg *config.Config) bool {
 		return false
 	}
 	for i := range site.ReachableRoutes(nil) {
-		if i < 0 || cfg.Route[i].Answer != http.StatusForbidden && cfg.Route[i].Answer != http.StatusNotFound {
+		if i < 0 || (cfg.Route[i].Answer != http.StatusForbidden && cfg.Route[i].Answer != http.StatusNotFound) {
 			return true
 		}
 	}
@@ -99,10 +99,10 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 		hadFarm, known := running[labels[i]]
 		for _, farm := range component.RouteFarms(&r) {
 			affected := hadMembers[labels[i]] ||
-				!known && len(removed) > 0 || // it may be one of those, with another host, path or name
-				!hadFarm && r.Farm == "" && len(hadMembers) > 0 // it guards other routes
+				(!known && len(removed) > 0) || // it may be one of those, with another host, path or name
+				(!hadFarm && r.Farm == "" && len(hadMembers) > 0) // it guards other routes
 			share, isSide := r.Split[farm] // a canary may be prepared before it has members
-			if !affected || after[farm] || warned[farm] || isSide && share == 0 {
+			if !affected || after[farm] || warned[farm] || (isSide && share == 0) {
 				continue
 			}
 			warned[farm] = true

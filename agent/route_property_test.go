@@ -349,7 +349,7 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 		}
 		if i%13 == 0 {
 			e, err := ExplainFile(cfg, rt.question(q))
-			if live := o.explained; err != nil || e.Route != live.Route || e.To != live.To || e.Status != live.Status && e.Farm != "down" {
+			if live := o.explained; err != nil || e.Route != live.Route || e.To != live.To || (e.Status != live.Status && e.Farm != "down") {
 				return fmt.Errorf("%v: the file explains it as %+v, %v, but the agent as %+v", q, e, err, live)
 			}
 		}
@@ -533,7 +533,7 @@ func (c randomConfig) protectingRules(o observation) []accessRule {
 		if n == 0 || strings.Contains(m.From, ",") { // a rule of the destination has its own requests
 			continue
 		}
-		if m.Key == "answer" || needsCredentials(m.Key) && !c.routes[n-1].refuses() {
+		if m.Key == "answer" || (needsCredentials(m.Key) && !c.routes[n-1].refuses()) {
 			rules = append(rules, accessRule{n, m.Key})
 		}
 	}

@@ -47,7 +47,7 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 		overlapped := false
 		s.beforeInstall = func(h *simHost, _ release) {
 			beat := h.agent.deployer.Announced().Beat()
-			overlapped = overlapped || beat.For("web").Step.HasTurn() && beat.For("wiki").Step.HasTurn()
+			overlapped = overlapped || (beat.For("web").Step.HasTurn() && beat.For("wiki").Step.HasTurn())
 		}
 		s.repeat(time.Second, func() {
 			if v := s.members[2].agent.View(); v.Verdict.Level != status.LevelWell {

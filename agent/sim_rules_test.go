@@ -140,7 +140,7 @@ func (r *simRules) checkOutages() {
 			if f.reachableAt == nil {
 				continue
 			}
-			if r.isReachable(front, h) || member.running && r.links[[2]*simHost{front, h}] == hostnettest.DropDatagrams {
+			if r.isReachable(front, h) || (member.running && r.links[[2]*simHost{front, h}] == hostnettest.DropDatagrams) {
 				f.reachableAt[h] = now
 			}
 			isExcluded := front == h && r.layout.chain == classicChain // by removeSelf
@@ -167,8 +167,8 @@ func (r *simRules) checkNotLastMember(h *simHost, command string) {
 	for front, f := range r.states {
 		hasMember := false
 		for other, o := range r.states {
-			hasMember = hasMember || other != h && other.app != nil && !o.drained && other.app.current() != installing &&
-				time.Since(f.reachableAt[other]) < detectionTime && time.Since(o.goodAt) < appDetectionTime
+			hasMember = hasMember || (other != h && other.app != nil && !o.drained && other.app.current() != installing &&
+				time.Since(f.reachableAt[other]) < detectionTime && time.Since(o.goodAt) < appDetectionTime)
 		}
 		if f.reachableAt != nil && !hasMember && time.Since(f.unusableAt[h]) > detectionTime {
 			r.errorf("last member: %s removes %v, and %v has no other working member", command, h, front)
@@ -190,7 +190,7 @@ func (r *simRules) checkInstall(h *simHost, next release) {
 	state := r.state(h)
 	wasWorking := h.app.current() == goodRelease && !state.drained && !state.failed
 	// Only requests show a broken API, so a fault can hide it.
-	isEvident := next != brokenAPI && next != hangingAPI || r.lastFault.IsZero() && r.maxOut == 1
+	isEvident := (next != brokenAPI && next != hangingAPI) || (r.lastFault.IsZero() && r.maxOut == 1)
 	state.failed = false
 	if next == goodRelease {
 		return

@@ -65,7 +65,7 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 			requested = now
 			_ = a.gossip.Tell(request) // gossip reports send errors as a finding
 		}
-		if now.Sub(start) >= limit || known > 0 && now.Sub(since) >= discoveryQuietPeriod {
+		if now.Sub(start) >= limit || (known > 0 && now.Sub(since) >= discoveryQuietPeriod) {
 			a.waitForSnapshot() // on a busy host the snapshot may lag
 			return
 		}

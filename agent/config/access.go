@@ -189,7 +189,7 @@ func (p *parser) warnMisplacedSettings() {
 			table := s.Section(name)
 			for _, key := range table.Keys() {
 				_, isSetting := p.Asked[s.FullKey(key)]
-				if !isSetting && key != "include" || table.LineOf(key) == table.Line() {
+				if (!isSetting && key != "include") || table.LineOf(key) == table.Line() {
 					continue
 				}
 				warn := p.warnWithRemedy

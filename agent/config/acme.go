@@ -63,7 +63,7 @@ func removeAutoCertificate(s *section) bool {
 		return strings.EqualFold(strings.TrimSpace(text), "auto")
 	}
 	v := s.Get("certificates")
-	if v == nil || !isAuto(v) && !slices.ContainsFunc(v.List, isAuto) {
+	if v == nil || (!isAuto(v) && !slices.ContainsFunc(v.List, isAuto)) {
 		return false
 	}
 	v.Raw, v.IsList, v.List = nil, true, slices.DeleteFunc(v.List, isAuto)

@@ -47,7 +47,7 @@ func TestACMEDNSNames(t *testing.T) {
 			}
 		}
 		got := fmt.Sprint(cfg.ACME.Names, cfg.ACME.DNS.Names, cfg.ACME.DNS.Covered)
-		if got != c.want || !strings.Contains(warnings, c.warning) || c.warning == "" && warnings != "" {
+		if got != c.want || !strings.Contains(warnings, c.warning) || (c.warning == "" && warnings != "") {
 			t.Errorf("with %s and %s: %s, %q; want %s, %q", c.with, c.settings, got, warnings, c.want, c.warning)
 		}
 	}
@@ -123,7 +123,7 @@ func TestWeeklyLimitWarning(t *testing.T) {
 			hosts += fmt.Sprintf(`"`+c.pattern+`", `, i)
 		}
 		cfg := mustParse(t, strings.Replace(autoCertConfig, `"WWW.example.com", `, hosts, 1)+c.more, dnsHookEnv(t), ForRun())
-		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, "per domain") != c.want || c.want && !strings.Contains(got, warning) {
+		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, "per domain") != c.want || (c.want && !strings.Contains(got, warning)) {
 			t.Errorf("%d times %s with %q: %s", c.hosts, c.pattern, c.more, got)
 		}
 	}

@@ -67,5 +67,5 @@ func (p *parser) setAgentCheckListen(s *section, text string) {
 
 // reportsLoadExternally reports whether this host reports its load to HAProxy or Apache.
 func (p *parser) reportsLoadExternally() bool {
-	return p.agentCheckTable != nil || p.heartbeatTable != nil && p.heartbeatTable.Has("send")
+	return p.agentCheckTable != nil || (p.heartbeatTable != nil && p.heartbeatTable.Has("send"))
 }

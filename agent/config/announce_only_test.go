@@ -27,7 +27,7 @@ accept = ["10.58.4.0/24"]
 		}
 		for origin, want := range map[string]int{"http://127.0.0.1:4180": 1, "unix:/run/auth": 1, "http://127.0.0.1": 0} {
 			c = mustParse(t, text+"[[serve]]\nfarm = 'auth'\norigin = '"+origin+"'\n"+serve, env, opts...)
-			if got := c.Access.Warnings; len(got) != want || want > 0 && !strings.Contains(got[0].Text, `answers for farm "auth"`) {
+			if got := c.Access.Warnings; len(got) != want || (want > 0 && !strings.Contains(got[0].Text, `answers for farm "auth"`)) {
 				t.Errorf("with a second origin %s, the warnings are %v", origin, got)
 			}
 		}

@@ -153,7 +153,7 @@ func (p *parser) readAthenaAllow(s *section) {
 		if s.Has(part.key) {
 			*part.allow = allow
 		}
-		anyAllowed = anyAllowed || len(*part.allow) > 0 || s.Has(part.key) && !s.IsEmptyList(part.key)
+		anyAllowed = anyAllowed || len(*part.allow) > 0 || (s.Has(part.key) && !s.IsEmptyList(part.key))
 	}
 	if !anyAllowed && s.IsEmptyList("allow") {
 		p.Errorf(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+

@@ -59,13 +59,13 @@ func (p *parser) warnUncoveredSites(listenTables []*section) {
 	warned := map[string]bool{}
 	p.cfg.uncoveredHosts = map[string][]string{}
 	for i, r := range p.cfg.Route {
-		serves := r.Farm != "" || r.Redirect != "" || r.Answer > 0 && r.Answer < 400
+		serves := r.Farm != "" || r.Redirect != "" || (r.Answer > 0 && r.Answer < 400)
 		if !serves || !isUncovered(r) || warned[r.Host[0]] {
 			continue
 		}
 		line := p.routeTables[i].LineOf("host")
 		overTLS, overHTTP := p.routeSchemes(r, namedPorts)
-		if r.Redirect == proxy.RedirectHTTPS || overTLS && (!overHTTP || hasWrongCertificate[p.FileOf(line)]) {
+		if r.Redirect == proxy.RedirectHTTPS || (overTLS && (!overHTTP || hasWrongCertificate[p.FileOf(line)])) {
 			const text = "no certificate covers route.host %q, so its HTTPS clients get a " +
 				"certificate error: add one for that name to listen.certificates, or, if a proxy " +
 				"terminates TLS for it, add that to proxy.trusted_proxies"
@@ -80,14 +80,14 @@ func (p *parser) warnUncoveredSites(listenTables []*section) {
 // loaded, and none from ACME, a proxy or another agent.
 func (p *parser) clientsSeeCertificateFiles() (found bool) {
 	if p.announceOnly || len(p.cfg.Absent) > 0 || len(p.cfg.Proxy.TrustedProxies) > 0 ||
-		p.cfg.Node.TLS && len(p.cfg.Serve) > 0 {
+		(p.cfg.Node.TLS && len(p.cfg.Serve) > 0) {
 		return false
 	}
 	for _, l := range p.cfg.Listen {
 		if l.Auto || l.BehindTLS || len(l.ProxyProtocol) > 0 {
 			return false
 		}
-		found = found || l.TLS() && !l.NoClients
+		found = found || (l.TLS() && !l.NoClients)
 	}
 	return found
 }
@@ -97,7 +97,7 @@ func (p *parser) clientsSeeCertificateFiles() (found bool) {
 func (p *parser) routeSchemes(r Route, namedPorts map[uint16]bool) (overTLS, overHTTP bool) {
 	for _, l := range p.listeners {
 		switch {
-		case l.conf.NoClients || len(r.Listen) > 0 && !slices.Contains(r.Listen, l.port):
+		case l.conf.NoClients || (len(r.Listen) > 0 && !slices.Contains(r.Listen, l.port)):
 		case l.conf.TLS():
 			overTLS = true
 		case !l.conf.ToHTTPS || namedPorts[l.port]:

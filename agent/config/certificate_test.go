@@ -157,7 +157,7 @@ func TestCertificateErrors(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := strings.Join(parseErrors(t, "cluster = 'web'\n"+row.text, withCertFiles(t, hostEnv("10.58.4.1/24"))), "\n")
-			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) || strings.Contains(got, "\n") {
+			if (row.want == "" && got != "") || !strings.HasPrefix(got, row.want) || strings.Contains(got, "\n") {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
 		})

@@ -191,7 +191,7 @@ func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 		{strings.Repeat("[", 99), "(use --key-file to name the key file without the configuration file)"},
 	} {
 		c, err := CookieOf(write("backhand.toml", row.text, 0o600))
-		if (err == nil) != (row.want == "") || (c == nil) != (row.want != "") || err != nil && !strings.Contains(err.Error(), row.want) {
+		if (err == nil) != (row.want == "") || (c == nil) != (row.want != "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 			t.Errorf("%q gives %v, %v; want %q", row.text, c, err, row.want)
 		}
 	}

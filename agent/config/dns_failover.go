@@ -110,7 +110,7 @@ func (p *parser) readFailoverHosts(s *section) map[string][]netip.Addr {
 			a, err := netip.ParseAddr(it.Text)
 			a = a.Unmap()
 			switch {
-			case err != nil || !a.IsGlobalUnicast() && !a.IsLoopback() || a.Zone() != "":
+			case err != nil || (!a.IsGlobalUnicast() && !a.IsLoopback()) || a.Zone() != "":
 				p.Errorf(it.Line, "%s has %q: use the host's public address, without a port, such as %s",
 					key, it.Text, example)
 			case owners[a] != "":

@@ -61,7 +61,7 @@ func addDNSPort(text string) string {
 // readDNSProvider checks the provider's settings and reads its files. It clears the provider if
 // they are unusable.
 func (p *parser) readDNSProvider(s *section, d *ACMEDNS, isOptional bool) {
-	if !s.Exists() || d.Provider == "" && s.Has("provider") {
+	if !s.Exists() || (d.Provider == "" && s.Has("provider")) {
 		return
 	}
 	needed := dnsProviderKeys[d.Provider]

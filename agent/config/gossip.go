@@ -312,7 +312,7 @@ func (p *parser) readKeys(s *section) {
 func (c *Config) Exposed() bool {
 	isExternal := func(a netip.Addr) bool { return a.IsValid() && !a.IsLoopback() }
 	return !c.Gossip.Alone() && (isExternal(c.Node.Address.Addr()) || isExternal(c.Gossip.Source) || isExternal(c.Gossip.Listen.Addr()) ||
-		c.Gossip.Memberlist != nil && isExternal(c.Gossip.Memberlist.Bind.Addr()) ||
+		(c.Gossip.Memberlist != nil && isExternal(c.Gossip.Memberlist.Bind.Addr())) ||
 		slices.ContainsFunc(c.Gossip.Send, func(d gossip.Destination) bool {
 			return !d.Addr.Addr().IsMulticast() && isExternal(d.Addr.Addr())
 		}))

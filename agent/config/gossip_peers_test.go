@@ -208,7 +208,7 @@ func TestSourceAddressFamilies(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := parseErrors(t, fmt.Sprintf(text, row.addr, row.to, row.more), dualStackEnv())
-			if row.want == "" && got != nil || row.want != "" && !slices.Equal(got, []string{row.want}) {
+			if (row.want == "" && got != nil) || (row.want != "" && !slices.Equal(got, []string{row.want})) {
 				t.Errorf("got errors %q, want %q", got, row.want)
 			}
 		})

@@ -23,7 +23,7 @@ func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 		name, add := strings.CutPrefix(strings.TrimSpace(written), "+")
 		name = strings.TrimSpace(name)
 		for i, f := range headerValues(table, written) {
-			f.Name, f.Add = name, add || i > 0 && f.Regex == ""
+			f.Name, f.Add = name, add || (i > 0 && f.Regex == "")
 			switch err := f.Check(key == "response_headers"); {
 			case strings.HasPrefix(name, "-"):
 				reportError(fmt.Sprintf(`use %q = "" to remove the header`, name[1:]))

@@ -105,7 +105,7 @@ func (p *parser) checkHeartbeat() {
 	if s == nil {
 		return
 	}
-	if h.Listens() && (!p.gossipTable.Has("accept") || p.gossipTable.IsEmptyList("accept") && !p.sendsBeats()) {
+	if h.Listens() && (!p.gossipTable.Has("accept") || (p.gossipTable.IsEmptyList("accept") && !p.sendsBeats())) {
 		p.Errorf(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
 			`are dropped: set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`)
 	}

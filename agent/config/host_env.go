@@ -144,7 +144,7 @@ func (e Env) addrsOfFamily(is4 bool) (out sockaddr.IfAddrs) {
 // interfaceOf returns the name of the interface that has a, or "". All loopback addresses match.
 func (e Env) interfaceOf(a netip.Addr) string {
 	for _, i := range e.Interfaces {
-		if x := interfaceAddr(i); x == a || x.IsLoopback() && a.IsLoopback() {
+		if x := interfaceAddr(i); x == a || (x.IsLoopback() && a.IsLoopback()) {
 			return i.Name
 		}
 	}

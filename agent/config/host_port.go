@@ -89,7 +89,7 @@ func isHost(s string) bool {
 // isAlnumOr reports whether s contains only ASCII letters, digits and characters in others.
 func isAlnumOr(s, others string) bool {
 	return strings.IndexFunc(s, func(r rune) bool {
-		isAlnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+		isAlnum := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9')
 		return !isAlnum && !strings.ContainsRune(others, r)
 	}) < 0
 }

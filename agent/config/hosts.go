@@ -23,7 +23,7 @@ func ParseHost(text string) (Host, error) {
 	for word := range strings.SplitSeq(text, "+") {
 		a, err := netip.ParseAddr(strings.TrimSpace(word))
 		a = a.Unmap()
-		if err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
+		if err != nil || a.Zone() != "" || (!a.IsGlobalUnicast() && !a.IsLoopback()) {
 			return nil, fmt.Errorf("%q is not the IP address of a host: use one such as 192.0.2.1, "+
 				"without a port, or a private and a public one, as in 10.58.4.1+192.0.2.1", text)
 		}

@@ -222,7 +222,7 @@ func TestHashCoversIncludedFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if seen[c.Hash] || i == 0 && c.Hash != hashOf([]byte(includingFile)) {
+		if seen[c.Hash] || (i == 0 && c.Hash != hashOf([]byte(includingFile))) {
 			t.Errorf("%q has the hash %x", all, c.Hash)
 		}
 		seen[c.Hash] = true

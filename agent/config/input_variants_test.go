@@ -230,7 +230,7 @@ func TestSuspiciousInputIsReported(t *testing.T) {
 		if err == nil {
 			said = strings.Join(c.Warnings, "\n")
 		}
-		if (err != nil) != row.refuses || !strings.Contains(said, row.want) || strings.Contains(said, "s3cr3t") || err != nil && strings.Contains(said, "\n") {
+		if (err != nil) != row.refuses || !strings.Contains(said, row.want) || strings.Contains(said, "s3cr3t") || (err != nil && strings.Contains(said, "\n")) {
 			t.Errorf("%s: refused: %v, with %s; want %s", row.typed, err != nil, said, row.want)
 		}
 	}

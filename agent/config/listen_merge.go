@@ -43,7 +43,7 @@ func (p *parser) addListener(l listener) (address string) {
 
 // overlaps reports whether l and o would receive the same connections.
 func (l listener) overlaps(o listener) bool {
-	return l.conf.Address == o.conf.Address || l.port == o.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host))
+	return l.conf.Address == o.conf.Address || (l.port == o.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)))
 }
 
 // differingSettings returns the sorted keys that keep l and o from being merged. It compares their

@@ -24,7 +24,7 @@ func TestAccessLogOnSpecialFiles(t *testing.T) {
 		socket: "is a socket", pipe + "/log": "not a directory",
 	} {
 		text := "cluster = 'web'\nnode.state_dir = '" + dir + "'\nlog.access = '" + file + "'"
-		if got := strings.Join(mustParse(t, text, env).Warnings, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := strings.Join(mustParse(t, text, env).Warnings, "\n"); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", file, got, want)
 		}
 	}

@@ -155,7 +155,7 @@ func (p *parser) ownAthenaListenerFor(u *url.URL) string {
 	}
 	for _, l := range p.athenaListeners {
 		anywhere := !l.host.IsValid() || l.host.IsUnspecified()
-		if l.port == addr.Port() && (l.host == addr.Addr() || anywhere && p.env.isLocalAddr(addr.Addr())) {
+		if l.port == addr.Port() && (l.host == addr.Addr() || (anywhere && p.env.isLocalAddr(addr.Addr()))) {
 			return l.text
 		}
 	}

@@ -147,7 +147,7 @@ func TestMirrorWarnings(t *testing.T) {
 	} {
 		c := mustParse(t, "cluster = 'web'\n"+text, withTokenFile(secretToken, 0o600))
 		got := strings.Join(c.Warnings, "\n")
-		if !strings.HasPrefix(got, want) || want == "" && got != "" {
+		if !strings.HasPrefix(got, want) || (want == "" && got != "") {
 			t.Errorf("for\n%s\ngot warnings %q, want %q", text, got, want)
 		}
 	}

@@ -42,7 +42,7 @@ func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 
 // reportAbsentAddress records an address that no interface has, and whether gossip depends on it.
 func (p *parser) reportAbsentAddress(key string, line int, text, format string, args ...any) {
-	p.gossipAddressAbsent = p.gossipAddressAbsent || key == "node.address" || strings.HasPrefix(key, "gossip.") && key != "gossip.accept"
+	p.gossipAddressAbsent = p.gossipAddressAbsent || key == "node.address" || (strings.HasPrefix(key, "gossip.") && key != "gossip.accept")
 	p.reportAbsent(line, Absent{What: key + " " + text}, format, args...)
 }
 
@@ -61,7 +61,7 @@ func (p *parser) disableGossipIfAddressAbsent() {
 
 // canListen reports whether l's address can be bound now or, in lenient mode, once it is assigned.
 func (p *parser) canListen(key string, line int, text string, l listener) bool {
-	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.isLocalAddr(l.host) || p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4()) {
+	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.isLocalAddr(l.host) || (p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4())) {
 		return true
 	}
 	p.reportAbsent(line,

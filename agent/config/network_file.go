@@ -59,7 +59,7 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	if networks == nil {
 		networks = []netip.Prefix{}
 	}
-	if !ok || key == "allow" && hasBlankFile && len(networks) == 0 {
+	if !ok || (key == "allow" && hasBlankFile && len(networks) == 0) {
 		p.closeRule(len(p.cfg.Route), key) // of the route that is being read
 	}
 	return networks, ok

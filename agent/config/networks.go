@@ -127,7 +127,7 @@ func (p *parser) describeOddNetwork(key, text string, x netip.Prefix) string {
 	case a.IsUnspecified():
 		return fmt.Sprintf("%q, a single address that matches no client: "+
 			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, text, a)
-	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(text, "::"):
+	case (a.Is4() && a.As4()[3] == 0) || strings.HasSuffix(text, "::"):
 		return fmt.Sprintf("%q, which is a single address, not a network: "+
 			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, text, x)
 	}

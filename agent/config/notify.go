@@ -60,7 +60,7 @@ func (n *Notify) parseURL(_ string, text []byte) error {
 	}
 	address := strings.Join(lines, " ")
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.Contains(address, " ") {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || strings.Contains(address, " ") {
 		return errors.New("the file does not contain one http or https URL: put only the webhook's URL in it")
 	}
 	n.URL = Secret(address)

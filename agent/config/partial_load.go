@@ -29,7 +29,7 @@ func parseOneTable(name string, text []byte, env Env, table string) (*parser, *s
 	for file, text := range search.includedFiles(top) {
 		// A table with a syntax error is missing from the result.
 		other := document.Read(file, text, env.LookupEnv)
-		if other.Has(table) || other.Broken && bytes.Contains(text, []byte("["+table+"]")) {
+		if other.Has(table) || (other.Broken && bytes.Contains(text, []byte("["+table+"]"))) {
 			p.Findings = other.Findings
 			return p, other.Section(table)
 		}

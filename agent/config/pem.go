@@ -121,7 +121,7 @@ func parseKeyPair(cert, key []byte, keyFile string) (tls.Certificate, error) {
 	public, _ := private.Public().(interface{ Equal(crypto.PublicKey) bool }) // always succeeds
 	leaf := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
 	// A match with a CA certificate in the chain is not the server's key.
-	if leaf < 0 || leaf > 0 && certs[leaf].IsCA && len(certs[leaf].DNSNames) == 0 {
+	if leaf < 0 || (leaf > 0 && certs[leaf].IsCA && len(certs[leaf].DNSNames) == 0) {
 		return tls.Certificate{}, errors.New("the certificate does not match the private key: " +
 			"use the key that it was issued for")
 	}

@@ -60,7 +60,7 @@ func TestPortConflicts(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := strings.Join(parseErrors(t, head+row.text+"\n", hostEnv("10.58.4.1/24")), "\n")
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) || strings.Contains(got, "\n") {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) || strings.Contains(got, "\n") {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
 		})

@@ -28,7 +28,7 @@ func TestRateOptions(t *testing.T) {
 		if err == nil {
 			got = strings.Join(cfg.Warnings, "\n")
 		}
-		if !strings.Contains(got, want) || want == "" && got != "" {
+		if !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", routes, got, want)
 		}
 	}

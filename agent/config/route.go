@@ -135,7 +135,7 @@ func (p *parser) readRoute(s *section) {
 		r.Chain = p.readSharedChain(s)
 	}
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
-	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
+	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || (502 <= n && n <= 504) })
 	r.Hedge = s.Bool("hedge")
 	r.NoHedge = s.Has("hedge") && !r.Hedge
 	r.ErrorOn = s.StatusCodes("error_on", proxy.DefaultErrorOn(), "statuses from 500 to 599",

@@ -57,7 +57,7 @@ func passOnKeepCopies(from, to *section) {
 func isBareRoute(s *section) bool {
 	return s.Has("path") && !slices.ContainsFunc(s.Keys(), func(key string) bool {
 		return key != "path" && key != "farm" && key != "keep_copies" &&
-			(key != "chain" || !hasAutoChain(s) && plainSessionChain(s) == nil)
+			(key != "chain" || (!hasAutoChain(s) && plainSessionChain(s) == nil))
 	})
 }
 

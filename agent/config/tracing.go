@@ -123,7 +123,7 @@ func trimEndpointSlash(endpoint string) string {
 func parseTracingEndpoint(text string) (string, error) {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "":
 		return "", errors.New(`is not an http or https URL: use one such as "http://collector:4318"`)
 	case u.User != nil || strings.ContainsAny(text, "?#"):
 		return "", errors.New("has a user or a query, which would not be sent: " +

@@ -60,5 +60,5 @@ func includesInternet(n netip.Prefix) bool {
 	if a.Is6() {
 		return n.Bits() <= 16 && n.Overlaps(globalIPv6)
 	}
-	return n.Bits() < 8 || n.Bits() == 8 && a.IsGlobalUnicast() && !a.IsPrivate()
+	return n.Bits() < 8 || (n.Bits() == 8 && a.IsGlobalUnicast() && !a.IsPrivate())
 }

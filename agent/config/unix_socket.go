@@ -46,7 +46,7 @@ func cutSocketURL(text string) (scheme, socket string, isSocket bool) {
 	if isSocket {
 		return "http", socket, true
 	}
-	if path.IsAbs(text) && strings.Contains(path.Base(text), "sock") || strings.HasSuffix(text, ".sock") && !strings.Contains(text, ":") {
+	if (path.IsAbs(text) && strings.Contains(path.Base(text), "sock")) || (strings.HasSuffix(text, ".sock") && !strings.Contains(text, ":")) {
 		return "http", text, true
 	}
 	scheme, rest, _ := strings.Cut(text, "://")

@@ -18,7 +18,7 @@ func readServerURL(s *section, key string) *url.URL {
 	if u == nil {
 		return nil
 	}
-	if u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.ForceQuery {
+	if (u.Path != "" && u.Path != "/") || u.RawQuery != "" || u.ForceQuery {
 		s.Errorf(s.LineOf(key),
 			"%s is %q: remove everything after the port; the request's own path is used", s.FullKey(key),
 			u)

@@ -205,7 +205,7 @@ func (s *Store) applyMirroredStats(e *entity, v *node.Said, now time.Time, d *co
 // isNewerStat reports whether st was pushed after known.
 func isNewerStat(st, known *node.Stat) bool {
 	younger := st.At.Sub(known.At)
-	return younger >= statAgeTolerance || younger > 0 && st.Value != known.Value
+	return younger >= statAgeTolerance || (younger > 0 && st.Value != known.Value)
 }
 
 // configDiff collects the differences between the mirror source's and the local configuration.

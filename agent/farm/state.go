@@ -101,7 +101,7 @@ func (s *state) sameValue(o *state) bool { return s.disabled == o.disabled && s.
 
 // sameValueAndReason reports whether s and o are equivalent. The reason is ignored for on and up.
 func (s *state) sameValueAndReason(o *state) bool {
-	return s.sameValue(o) && (!s.disabled && !s.drain || s.reason == o.reason)
+	return s.sameValue(o) && ((!s.disabled && !s.drain) || s.reason == o.reason)
 }
 
 // checkResult is the result of this agent's health check of a member.

@@ -130,7 +130,7 @@ func (s *Store) Farms(_ time.Time) []node.FarmInfo {
 func (s *Store) Check(farm, name string, err error, now time.Time) {
 	s.mu.Lock()
 	m := s.members[memberKey{farm, name}]
-	if m == nil || err == nil && !m.check.failed {
+	if m == nil || (err == nil && !m.check.failed) {
 		s.mu.Unlock()
 		return
 	}

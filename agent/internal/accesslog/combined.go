@@ -71,7 +71,7 @@ func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 // password was wrong, because this format has no other field that could tell fail2ban.
 func chooseUserField(o *proxy.Outcome) string {
 	asksForLogin := o.Status == http.StatusUnauthorized || o.Status == http.StatusProxyAuthRequired ||
-		o.Status/100 == 3 && o.Reason == "forward_auth"
+		(o.Status/100 == 3 && o.Reason == "forward_auth")
 	switch {
 	case o.WrongPassword && (o.User == "" || o.User == "-"):
 		return "_"

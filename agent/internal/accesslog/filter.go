@@ -16,8 +16,8 @@ type filter struct {
 
 func (f filter) selects(o *proxy.Outcome) bool {
 	return f == filter{} ||
-		f.minStatus > 0 && effectiveStatus(o) >= f.minStatus ||
-		f.minDuration > 0 && effectiveDuration(o) >= f.minDuration
+		(f.minStatus > 0 && effectiveStatus(o) >= f.minStatus) ||
+		(f.minDuration > 0 && effectiveDuration(o) >= f.minDuration)
 }
 
 // effectiveStatus returns the status, or the one that describes a failure after a successful start.

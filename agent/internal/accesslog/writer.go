@@ -225,7 +225,7 @@ func (l *writer) writeLines(lines []byte) {
 	}
 	if err != nil {
 		l.lost.Add(uint64(bytes.Count(lines[written:], []byte("\n"))))
-		l.partialLine = l.partialLine || written > 0 && lines[written-1] != '\n'
+		l.partialLine = l.partialLine || (written > 0 && lines[written-1] != '\n')
 	}
 	l.recordResult(err)
 }

@@ -215,7 +215,7 @@ func (s *orderSession) run(ctx context.Context, req orderRequest) (_ string, err
 	if err != nil {
 		// A problem in a successful response is the error of an authorization.
 		_, isProblem := errors.AsType[protocol.Problem](err)
-		if order.Status == protocol.StatusInvalid || isProblem && (s.transport.status/100 == 2 || s.transport.wasRejected()) {
+		if order.Status == protocol.StatusInvalid || (isProblem && (s.transport.status/100 == 2 || s.transport.wasRejected())) {
 			s.fate = orderOver
 		}
 		return "", err

@@ -62,7 +62,7 @@ func TestExternalAccountBinding(t *testing.T) {
 		{"with an account and revoked credentials", "other", key, true},
 	} {
 		_, f := configure(Settings{EABKeyID: c.id, EABKey: c.key}).order(t.Context(), requestFor(nil))
-		if (f == nil) != c.ok || f != nil && (f.ordered || !strings.Contains(f.remedy, "acme.eab_key_id")) {
+		if (f == nil) != c.ok || (f != nil && (f.ordered || !strings.Contains(f.remedy, "acme.eab_key_id"))) {
 			t.Errorf("%s: %+v", c.when, f)
 		}
 	}

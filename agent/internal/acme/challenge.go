@@ -15,7 +15,7 @@ var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22,256}$`)
 // ACME client, such as certbot on a web server.
 func (m *Manager) Challenge(host, token string) string {
 	s := m.settings.Load()
-	if s.keys == nil || !s.wanted[host] && !s.covered[host] || !tokenPattern.MatchString(token) {
+	if s.keys == nil || (!s.wanted[host] && !s.covered[host]) || !tokenPattern.MatchString(token) {
 		return ""
 	}
 	if strings.HasPrefix(token, precheckTokenPrefix) {
@@ -25,7 +25,7 @@ func (m *Manager) Challenge(host, token string) string {
 	defer m.mu.Unlock()
 	// A peer without the wildcard, such as an older release, still orders a covered host.
 	r := m.records[host]
-	if r != nil && r.expectsChallenge() || s.covered[host] && m.hasOrderingPeer(host) || m.mayMissOrders(s) {
+	if (r != nil && r.expectsChallenge()) || (s.covered[host] && m.hasOrderingPeer(host)) || m.mayMissOrders(s) {
 		return token + "." + s.keys.thumbprint
 	}
 	return ""
@@ -36,7 +36,7 @@ func (m *Manager) Challenge(host, token string) string {
 func (r *record) expectsChallenge() bool {
 	now := time.Now()
 	return !now.Before(r.renewalTime()) || r.attempts.hasOrder() ||
-		r.attempts.Failures > 0 && now.Before(r.attempts.Next)
+		(r.attempts.Failures > 0 && now.Before(r.attempts.Next))
 }
 
 // mayMissOrders reports whether a load balancer with the same account could order without this node

@@ -151,7 +151,7 @@ func (f *balancerLab) waitForSameCert(old *x509.Certificate, hosts ...int) (leaf
 	lab.Eventually(f.t, 2*time.Minute, func() error {
 		for n, i := range hosts {
 			got, err := f.fetchCert(i)
-			if err != nil || got.Equal(old) || n > 0 && !got.Equal(leaf) {
+			if err != nil || got.Equal(old) || (n > 0 && !got.Equal(leaf)) {
 				return fmt.Errorf("front %d does not serve the new certificate (%v)", i, err)
 			}
 			leaf = got
@@ -222,7 +222,7 @@ func TestNodesShareCertificateFromPebble(t *testing.T) {
 	f.must(err)
 	var view status.View
 	f.must(json.Unmarshal(out, &view))
-	if c := view.Certificates; len(c) != 1 || c[0].Names[0] != site || !c[0].Until.Equal(second.NotAfter) || c[0].OrderedBy != "front3" && c[0].OrderedBy != "front4" {
+	if c := view.Certificates; len(c) != 1 || c[0].Names[0] != site || !c[0].Until.Equal(second.NotAfter) || (c[0].OrderedBy != "front3" && c[0].OrderedBy != "front4") {
 		t.Errorf("the new node's status page has the wrong certificate: %+v", c)
 	}
 

@@ -161,7 +161,7 @@ func (m *Manager) removeTXT(ctx context.Context, t *txtRecord) {
 		t.err = err
 		m.cfg.Log.Warn("cannot remove a challenge record from DNS", "record", t.Name, "value", t.Value, "err", err)
 	}
-	if err == nil || absent && age > maxPropagation || age > maxTXTAge {
+	if err == nil || (absent && age > maxPropagation) || age > maxTXTAge {
 		m.txtRecords = slices.DeleteFunc(m.txtRecords, func(o *txtRecord) bool { return o == t })
 		m.saveTXTRecords()
 	}

@@ -309,7 +309,7 @@ func FuzzRecord(f *testing.F) {
 		var l syncList
 		_ = json.Unmarshal(text, &l)
 		m.mergeRecords(l)
-		if time.Until(r.attempts.Next) > maxBackoff || time.Until(r.attempts.OrderUntil) > maxOrderAge || time.Until(m.pausedUntil()) > maxPause || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
+		if time.Until(r.attempts.Next) > maxBackoff || time.Until(r.attempts.OrderUntil) > maxOrderAge || time.Until(m.pausedUntil()) > maxPause || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || (r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil) {
 			t.Errorf("record %+v", r)
 		}
 	})

@@ -94,7 +94,7 @@ func (r *record) recordPrecheck(result outside.ChallengeResult, now time.Time) {
 	p := &r.precheck
 	if result.Outcome != p.Outcome {
 		hasRecovered := result.Outcome == outside.Passed && !p.since.IsZero()
-		r.retryNow = r.retryNow || hasRecovered && r.attempts.Failures > 0
+		r.retryNow = r.retryNow || (hasRecovered && r.attempts.Failures > 0)
 		p.since = now
 	}
 	p.ChallengeResult = result

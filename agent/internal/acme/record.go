@@ -116,8 +116,8 @@ func (r *record) fallbackOrCert() *certificate { return cmp.Or(r.fallback, r.cer
 
 // current returns the certificate to serve, or nil.
 func (r *record) current() *certificate {
-	if r.cert == nil || r.fallback != nil && time.Now().After(r.cert.pair.Leaf.NotAfter) &&
-		r.fallback.pair.Leaf.NotAfter.After(r.cert.pair.Leaf.NotAfter) {
+	if r.cert == nil || (r.fallback != nil && time.Now().After(r.cert.pair.Leaf.NotAfter) &&
+		r.fallback.pair.Leaf.NotAfter.After(r.cert.pair.Leaf.NotAfter)) {
 		return r.fallback
 	}
 	return r.cert

@@ -24,7 +24,7 @@ func (m *Manager) certificateFor(host string) *tls.Certificate {
 		return pair
 	}
 	own, wildcard := load(host), load(wildcardFor(host))
-	if wildcard == nil || own != nil && time.Now().After(wildcard.Leaf.NotAfter) && own.Leaf.NotAfter.After(wildcard.Leaf.NotAfter) {
+	if wildcard == nil || (own != nil && time.Now().After(wildcard.Leaf.NotAfter) && own.Leaf.NotAfter.After(wildcard.Leaf.NotAfter)) {
 		return own
 	}
 	return wildcard

@@ -148,7 +148,7 @@ func markIfUnreachable(s *node.Standing, replicas ...*node.Member) {
 // no health check results for replicas, and does not know that an SRV name has no records.
 func combineStandings(p *node.Physical, members []*node.Member) node.Standing {
 	s := p.Standing
-	if s.Down || len(members) == 0 || members[0].Replica().Addr == "" && !dnsmembers.IsSRV(p.URL) {
+	if s.Down || len(members) == 0 || (members[0].Replica().Addr == "" && !dnsmembers.IsSRV(p.URL)) {
 		return s
 	}
 	if slices.ContainsFunc(members, func(m *node.Member) bool { return !m.Physical.Standing.Down && !dnsmembers.IsMissing(m) }) {

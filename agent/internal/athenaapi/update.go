@@ -122,5 +122,5 @@ func changesEligibility(snap *node.Snapshot, updates []node.Update) bool {
 
 func changesState(u *node.Update, s *node.Standing) bool {
 	off, drain, isSet := u.OnOff()
-	return isSet && (off != s.Off || drain != s.Drain) || u.Down != nil && *u.Down != s.Down
+	return (isSet && (off != s.Off || drain != s.Drain)) || (u.Down != nil && *u.Down != s.Down)
 }

@@ -39,7 +39,7 @@ func TestParse(t *testing.T) {
 	for text, want := range parseCases {
 		p, err := Parse(text)
 		isValid := strings.ContainsAny(want, ".:") // errors quote the input, so they may contain it too
-		if (err == nil) != isValid || err == nil && Format(p) != want || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != isValid || (err == nil && Format(p) != want) || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("Parse(%q) = %v, %v; want %s", text, p, err, want)
 		}
 	}
@@ -85,7 +85,7 @@ func TestSetAgreesWithList(t *testing.T) {
 		}
 		client, want := address(), false
 		for p, expires := range list {
-			want = want || p.Contains(client) && now.Before(expires)
+			want = want || (p.Contains(client) && now.Before(expires))
 		}
 		if _, got := set.Find(netip.AddrFrom16(client.As16()), now); got != want {
 			t.Fatalf("%v is banned: %v, want %v", client, got, want)

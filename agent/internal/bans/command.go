@@ -156,7 +156,7 @@ func (b *List) store(key string, c Command) (changed bool, err error) {
 		case c.Unban:
 			_, err = table.Set(key, "", by, unbanMemory)
 			changed = changed || isSet
-		case c.KeepLonger && isSet && (old.Expires.IsZero() || !c.Forever && old.Expires.After(now.Add(c.For))):
+		case c.KeepLonger && isSet && (old.Expires.IsZero() || (!c.Forever && old.Expires.After(now.Add(c.For)))):
 		default:
 			_, err = table.Set(key, value, by, lifetime)
 			changed = true

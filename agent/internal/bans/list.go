@@ -110,7 +110,7 @@ func New(opt Options) *List {
 // needs no table of its own.
 func (b *List) obeysBans() bool {
 	obey := b.opt.Config().Node.Obey
-	return b.opt.Announce || slices.Contains(obey, "ban") && slices.Contains(obey, "unban")
+	return b.opt.Announce || (slices.Contains(obey, "ban") && slices.Contains(obey, "unban"))
 }
 
 // Prepare implements [component.Component].
@@ -141,7 +141,7 @@ func (b *List) selectTable() {
 	for e := range from.All {
 		// A local entry replaces only this host's own decision, and is never replaced.
 		other, exists := to.Get(e.Key)
-		if e.Version.Node == self && (!exists || from == b.local && other.Version.Node == self) {
+		if e.Version.Node == self && (!exists || (from == b.local && other.Version.Node == self)) {
 			own = append(own, e.Record(now))
 		}
 	}

@@ -53,7 +53,7 @@ func Parse(text string) (netip.Prefix, error) {
 	if addr := normalize(p.Addr()); addr != p.Addr() && p.Bits() >= 96 {
 		p = netip.PrefixFrom(addr, p.Bits()-96)
 	}
-	if p.Bits() < minBits4 || p.Addr().Is6() && (p.Bits() < minBits6 || p.Overlaps(nat64)) {
+	if p.Bits() < minBits4 || (p.Addr().Is6() && (p.Bits() < minBits6 || p.Overlaps(nat64))) {
 		return netip.Prefix{}, fmt.Errorf("%s is too large: the limits are /%d for IPv4 and /%d for "+
 			"IPv6; use route.deny for more", text, minBits4, minBits6)
 	}

@@ -45,7 +45,7 @@ func (r *reporter) report(changed []replicated.Entry, now time.Time) {
 	}
 	for _, e := range changed {
 		network, reason, isBan := parseBan(e)
-		if !network.IsValid() || e.Value != "" && !(isBan && e.IsSet(now)) {
+		if !network.IsValid() || (e.Value != "" && !(isBan && e.IsSet(now))) {
 			continue
 		}
 		r.unrecorded.add(isBan)

@@ -79,7 +79,7 @@ func TestOnlyPinnedCertificateNeedsNoName(t *testing.T) {
 			"second name":  node.ClientTLS(New(config.Identity{Roots: roots}), "site.test", "127.0.0.1"),
 		} {
 			err := handshake(t, cfg, c.leaf, pinned) // any server can append the pinned certificate
-			if _, refused := errors.AsType[*tls.CertificateVerificationError](err); c.ok && err != nil || !c.ok && !refused {
+			if _, refused := errors.AsType[*tls.CertificateVerificationError](err); (c.ok && err != nil) || (!c.ok && !refused) {
 				t.Errorf("%s, by %s: got %v, want success: %v", name, by, err, c.ok)
 			}
 		}

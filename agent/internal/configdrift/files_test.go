@@ -48,7 +48,7 @@ func TestConfigDriftFinding(t *testing.T) {
 			for _, f := range fileFindings(s, now, now) {
 				got += f.Text + "\n"
 			}
-			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) {
+			if (row.want == "" && got != "") || !strings.HasPrefix(got, row.want) {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
 		})

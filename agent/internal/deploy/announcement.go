@@ -75,7 +75,7 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 			m.failures = append(m.failures, failure)
 		}
 		waited := now.Sub(h.progressAt)
-		if h.Delay.Remedy != "" && (waited > TurnStallTime || waited > queueStallTime && h.Step.IsQueued()) {
+		if h.Delay.Remedy != "" && (waited > TurnStallTime || (waited > queueStallTime && h.Step.IsQueued())) {
 			stall = h.Delay
 		}
 	}

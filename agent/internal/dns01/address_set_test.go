@@ -218,7 +218,7 @@ func FuzzParseAnswer(f *testing.F) {
 		}
 		addrs := parseAnswer(&res, c.name, c.kind).Addrs
 		for i, a := range addrs {
-			if !a.Is4() || i > 0 && !addrs[i-1].Less(a) {
+			if !a.Is4() || (i > 0 && !addrs[i-1].Less(a)) {
 				t.Errorf("got %v, want distinct IPv4 addresses in order", addrs)
 			}
 		}

@@ -28,9 +28,9 @@ type apiRecord struct {
 // isValid applies the documented rules for a new or changed record.
 func (r apiRecord) isValid() bool {
 	addr, _ := netip.ParseAddr(r.Content)
-	hasContent := r.Type == "A" && addr.Is4() || r.Type == "AAAA" && addr.Is6() ||
-		r.Type == "TXT" && strings.HasPrefix(r.Content, `"`) && strings.HasSuffix(r.Content, `"`)
-	return hasContent && strings.HasSuffix("."+r.Name, ".example.test") && (r.TTL == 1 || r.TTL >= 60 && r.TTL <= 86400)
+	hasContent := (r.Type == "A" && addr.Is4()) || (r.Type == "AAAA" && addr.Is6()) ||
+		(r.Type == "TXT" && strings.HasPrefix(r.Content, `"`) && strings.HasSuffix(r.Content, `"`))
+	return hasContent && strings.HasSuffix("."+r.Name, ".example.test") && (r.TTL == 1 || (r.TTL >= 60 && r.TTL <= 86400))
 }
 
 // mockCloudflare implements the documented requests for zones and DNS records.

@@ -157,7 +157,7 @@ func (c *Cache) startDueLookups() {
 			return
 		}
 		age := now.Sub(n.lastLookup)
-		due := n.pinned && age >= pinnedRefreshInterval || n.isFollowed(now) && age >= refreshInterval
+		due := (n.pinned && age >= pinnedRefreshInterval) || (n.isFollowed(now) && age >= refreshInterval)
 		if due && n.lookupDone == nil {
 			c.pinnedLookups++
 			c.startLookup(n, func() {
@@ -308,7 +308,7 @@ func (c *Cache) resolve(ctx context.Context, host string) ([]netip.Addr, error) 
 	defer c.mu.Unlock()
 	n, now := c.entryFor(host), time.Now()
 	known := len(n.addrs) > 0
-	if age := now.Sub(n.lastLookup); n.err != nil && age < retryDelay || n.err == nil && known && age < refreshInterval {
+	if age := now.Sub(n.lastLookup); (n.err != nil && age < retryDelay) || (n.err == nil && known && age < refreshInterval) {
 		return n.dialOrder(now)
 	}
 	c.startLookup(n, nil)

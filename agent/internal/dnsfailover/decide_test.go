@@ -51,7 +51,7 @@ func (w *world) expectWrites(low, high int) {
 // expectText requires that got contains want, or that both are empty.
 func (w *world) expectText(got, want string) {
 	w.t.Helper()
-	if !strings.Contains(got, want) || want == "" && got != "" {
+	if !strings.Contains(got, want) || (want == "" && got != "") {
 		w.t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -139,7 +139,7 @@ func (h *history) pointsElsewhere() bool {
 	if len(addrs) == 0 {
 		addrs = h.answer.OtherVersion
 	}
-	return h.answer.IsAlias || len(addrs) > 0 && !slices.ContainsFunc(addrs, h.isOurs)
+	return h.answer.IsAlias || (len(addrs) > 0 && !slices.ContainsFunc(addrs, h.isOurs))
 }
 
 func (h *history) isPropagating(now time.Time) bool { return now.Sub(h.pendingSince) < propagationTime }
@@ -198,7 +198,7 @@ func (h *history) recordAnswer(a dns01.Answer, askedAll bool, now time.Time) {
 			p.cachedUntil = now.Add(h.answer.TTL)
 		}
 		canReplace := h.self.isAble() && !h.self.Drained && h.isPublished(h.own)
-		p.lateRounds = countRound(p.lateRounds, !is && p.Kind == outside.Serving || is && p.Kind == outside.Drained && canReplace)
+		p.lateRounds = countRound(p.lateRounds, (!is && p.Kind == outside.Serving) || (is && p.Kind == outside.Drained && canReplace))
 	}
 	if !h.hasAnswer || slices.Contains(a.Addrs, h.own) {
 		h.ownTTL = a.TTL

@@ -194,7 +194,7 @@ func (k *keeper) reportPeers(report reportFunc) {
 
 // isResponding gives p the benefit of the doubt if this host may lack the IP version.
 func (k *keeper) isResponding(p *peer) bool {
-	return p.silentRounds < failedRounds || k.ipVersion == "IPv6" && !k.history.own.IsValid() && !p.hasResponded
+	return p.silentRounds < failedRounds || (k.ipVersion == "IPv6" && !k.history.own.IsValid() && !p.hasResponded)
 }
 
 func (k *keeper) listAddresses(d decision, now time.Time) (list []status.DNSAddress) {

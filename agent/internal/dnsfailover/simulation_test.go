@@ -136,15 +136,15 @@ func checkSettles(w *world, r *rand.Rand) {
 			}
 		}
 	}
-	if n := w.writes - writes; !isPartitioned && n > 0 || n > 8*len(w.hosts) {
+	if n := w.writes - writes; (!isPartitioned && n > 0) || n > 8*len(w.hosts) {
 		w.t.Errorf("%d writes in the last 15 minutes", n)
 	}
 	for _, h := range w.hosts {
 		isWanted := h.keeper != nil && !h.Drained
 		switch n := published[h]; {
-		case isWanted && (n < samples*8/10 || !isPartitioned && n < samples):
+		case isWanted && (n < samples*8/10 || (!isPartitioned && n < samples)):
 			w.t.Errorf("%s can serve, but is published in only %d of %d samples", h.name, n, samples)
-		case !isWanted && n > 0 && (!isPartitioned || h.keeper == nil && n == samples):
+		case !isWanted && n > 0 && (!isPartitioned || (h.keeper == nil && n == samples)):
 			w.t.Errorf("%s is dead or drained, but published in %d of %d samples", h.name, n, samples)
 		}
 	}

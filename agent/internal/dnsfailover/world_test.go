@@ -255,7 +255,7 @@ func (s *modelSet) Replace(_ context.Context, c dns01.Change) error {
 		s.t.Errorf("%s writes for the ninth time in five minutes", s.name)
 	}
 	for _, a := range c.New {
-		if !slices.Contains(c.Old, a) && (a != s.addr || !s.CanServe && len(c.Old) > 0) {
+		if !slices.Contains(c.Old, a) && (a != s.addr || (!s.CanServe && len(c.Old) > 0)) {
 			s.t.Errorf("%s adds %v in the condition %+v", s.name, a, s.Condition)
 		}
 	}
@@ -273,7 +273,7 @@ func (s *modelSet) Replace(_ context.Context, c dns01.Change) error {
 		s.t.Errorf("%s leaves no host published", s.name)
 	}
 	if had := slices.Contains(before, foreignAddr); had != slices.Contains(c.New, foreignAddr) ||
-		slices.Contains(c.Own, foreignAddr) || had && c.TTL != s.template.TTL {
+		slices.Contains(c.Own, foreignAddr) || (had && c.TTL != s.template.TTL) {
 		s.t.Errorf("%s changes the foreign record: %+v", s.name, c)
 	}
 	return nil

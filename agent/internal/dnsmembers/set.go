@@ -116,7 +116,7 @@ func (s *Set) replace(next []Replica) {
 		} else if slices.Contains(s.Sole, r.Addr) {
 			r.Original, r.Result = true, s.Whole
 		}
-		anyHealthy = anyHealthy || r.isHealthy() && !r.isMissing()
+		anyHealthy = anyHealthy || (r.isHealthy() && !r.isMissing())
 	}
 	number := 1
 	for i := range next {
@@ -204,7 +204,7 @@ func (s *Set) inUse() (used []*Replica) {
 	anyUsable := false
 	for i := range s.Replicas {
 		r := &s.Replicas[i]
-		if r.isMissing() || anyUsable && r.Priority > used[len(used)-1].Priority {
+		if r.isMissing() || (anyUsable && r.Priority > used[len(used)-1].Priority) {
 			break
 		}
 		if !r.Waiting || !anyHealthy {

@@ -155,7 +155,7 @@ func hasOwnLogLine(e status.Event, self string) bool {
 		// AvailabilityLog covers the members of farms, but not nodes that only balance.
 		return e.Farm != "" || e.Member == self
 	}
-	isCommand := strings.HasPrefix(e.State, "set ") || e.Who != "" && e.Until.Equal(e.At)
+	isCommand := strings.HasPrefix(e.State, "set ") || (e.Who != "" && e.Until.Equal(e.At))
 	return isCommand || finding.ByName(e.State).IsEvent
 }
 

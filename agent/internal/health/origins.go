@@ -182,7 +182,7 @@ func Dialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.Net
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		// The status page may be on another server.
-		if file, isSocket := node.SocketPath(node.HostPort(server)); err != nil || addr != node.HostPort(server) && (!isSocket || addr != file) {
+		if file, isSocket := node.SocketPath(node.HostPort(server)); err != nil || (addr != node.HostPort(server) && (!isSocket || addr != file)) {
 			return conn, err
 		}
 		header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL, TransportProtocol: proxyproto.UNSPEC}

@@ -45,7 +45,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 		}
 		got, err := io.ReadAll(peer)
 		peer.Close()
-		if err != nil || !strings.HasPrefix(string(got), row.want) || row.want == "" && len(got) > 0 {
+		if err != nil || !strings.HasPrefix(string(got), row.want) || (row.want == "" && len(got) > 0) {
 			t.Errorf("%s: got %q, %v; want %q", row.name, got, err, row.want)
 		}
 	}

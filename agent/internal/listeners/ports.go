@@ -160,7 +160,7 @@ func (ps *Ports) openPorts(cfg *config.Config, inherited []net.Listener) (*portC
 		}
 	}
 	failed := slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, syscall.EADDRNOTAVAIL) })
-	if failed && (ps.byKey != nil || clients > 0 && open == 0) {
+	if failed && (ps.byKey != nil || (clients > 0 && open == 0)) {
 		ps.rollBack(o)
 		return nil, errors.Join(errs...)
 	}

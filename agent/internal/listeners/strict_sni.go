@@ -26,5 +26,5 @@ func (set *certificateSet) covers(hello *tls.ClientHelloInfo) bool {
 	}
 	_, domain, _ := strings.Cut(name, ".")
 	return len(set.byName[name])+len(set.byName["*."+domain]) > 0 ||
-		set.auto != nil && set.auto(name) != nil
+		(set.auto != nil && set.auto(name) != nil)
 }

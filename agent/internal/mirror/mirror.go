@@ -185,7 +185,7 @@ func (m *mirror) recordSuccess(result *athena.Told, full bool, now time.Time) {
 	known := m.status.differences
 	if !full {
 		isNew := func(d string) bool { return !slices.Contains(known, d) }
-		m.fullSyncWanted = m.fullSyncWanted || len(known) < maxReportedDifferences && slices.ContainsFunc(result.Differences, isNew)
+		m.fullSyncWanted = m.fullSyncWanted || (len(known) < maxReportedDifferences && slices.ContainsFunc(result.Differences, isNew))
 		return
 	}
 	if slices.Equal(known, result.Differences) {

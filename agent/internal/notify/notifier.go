@@ -324,7 +324,7 @@ func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Me
 func (n *Notifier) updateIntent(isDue, isTrue bool, now time.Time) {
 	mustYield := false
 	for id, p := range n.peers {
-		mustYield = mustYield || p.intent == sending || p.intent == waiting && bytes.Compare(id[:], n.cfg.Self[:]) < 0
+		mustYield = mustYield || p.intent == sending || (p.intent == waiting && bytes.Compare(id[:], n.cfg.Self[:]) < 0)
 	}
 	switch {
 	case !isDue || now.Before(n.retryAt):

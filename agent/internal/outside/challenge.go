@@ -167,7 +167,7 @@ func combineChallenges(name string, addrs []address, results []ChallengeResult) 
 		if a.addr.Is6() && a.Kind == Silent && hasIPv4 {
 			r.Outcome = min(r.Outcome, Inconclusive) // CAs fall back to IPv4
 		}
-		if r.Outcome > worst.Outcome || r.Outcome == worst.Outcome && worst.Problem == "" {
+		if r.Outcome > worst.Outcome || (r.Outcome == worst.Outcome && worst.Problem == "") {
 			worst = r
 			if r.Problem != "" {
 				worst.Problem = fmt.Sprintf("%s points at %s, which %s", name, a.describe(), r.Problem)

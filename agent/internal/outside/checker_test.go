@@ -72,7 +72,7 @@ func TestLayouts(t *testing.T) {
 					t.Errorf("doctor gets %+v", results)
 				}
 				got := w.TestChallenge(w.t.Context(), site, "token", "token.key")
-				if got.Outcome != c.challenge || got.Outcome == Failed && !strings.Contains(got.Problem, site) {
+				if got.Outcome != c.challenge || (got.Outcome == Failed && !strings.Contains(got.Problem, site)) {
 					t.Errorf("the challenge gives %+v, want the outcome %d", got, c.challenge)
 				}
 			})

@@ -177,7 +177,7 @@ func insertAddress(rows []status.DNSAddress, row status.DNSAddress) []status.DNS
 	for i, o := range rows {
 		switch {
 		case o.Name == row.Name && o.Address == row.Address && o.Host != "":
-			rows[i].Failing = o.Failing || o.Published && row.Failing
+			rows[i].Failing = o.Failing || (o.Published && row.Failing)
 			return rows
 		case o.Name == row.Name && o.Address == row.Address:
 			rows[i] = row
@@ -262,7 +262,7 @@ func (c *Checker) isSettled(began time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range c.names {
-		if r.beganAt.Before(began) && !c.isDNSBlocked || slices.ContainsFunc(r.addresses, c.isSuspect) {
+		if (r.beganAt.Before(began) && !c.isDNSBlocked) || slices.ContainsFunc(r.addresses, c.isSuspect) {
 			return false
 		}
 	}

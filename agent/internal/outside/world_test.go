@@ -211,8 +211,8 @@ func (w *world) wantFinding(after time.Duration, text string) {
 	time.Sleep(after)
 	info := w.status()
 	isFailing := slices.ContainsFunc(info.DNSAddresses, func(a status.DNSAddress) bool { return a.Failing })
-	if text == "" && (len(info.Findings) > 0 || isFailing) ||
-		text != "" && (len(info.Findings) != 1 || !strings.Contains(info.Findings[0].Text, text) || !isFailing) {
+	if (text == "" && (len(info.Findings) > 0 || isFailing)) ||
+		(text != "" && (len(info.Findings) != 1 || !strings.Contains(info.Findings[0].Text, text) || !isFailing)) {
 		w.t.Errorf("after %v, got %+v and %+v, want %q", after, info.Findings, info.DNSAddresses, text)
 	}
 }

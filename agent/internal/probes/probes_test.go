@@ -27,7 +27,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 		p := &Prober{
 			Members: func() []*node.Member { return farm.Members }, Interval: func() time.Duration { return time.Second },
 			Probe: func(ctx context.Context, m *node.Member) error {
-				if probes.Add(1) == 1 || m.Name == "www002" && !open.Load() { // the first fails by chance, once
+				if probes.Add(1) == 1 || (m.Name == "www002" && !open.Load()) { // the first fails by chance, once
 					<-ctx.Done()
 				}
 				return ctx.Err()

@@ -96,7 +96,7 @@ func (r *Reach) Run(ctx context.Context) {
 func (r *Reach) beginRound(now time.Time) []*node.Member {
 	all, certain := r.members()
 	if certain || slices.ContainsFunc(all, func(m *node.Member) bool {
-		return m.Live.InTimeSince(now.Add(-recentResponse)) || !IsSafeToProbe(m) && seemsUp(m, now)
+		return m.Live.InTimeSince(now.Add(-recentResponse)) || (!IsSafeToProbe(m) && seemsUp(m, now))
 	}) {
 		r.Assume()
 		return nil

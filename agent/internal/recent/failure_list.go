@@ -98,7 +98,7 @@ func (l *failureList) evict(now time.Duration) int {
 			victim = j
 			break
 		}
-		if g.size > v.size || g.size == v.size && start < l.slots[v.oldest].start {
+		if g.size > v.size || (g.size == v.size && start < l.slots[v.oldest].start) {
 			victim = j
 		}
 	}

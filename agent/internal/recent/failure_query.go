@@ -86,9 +86,9 @@ func (r *Recorder) Failures(q FailureQuery, self string, now time.Time) FailureA
 	host, path := q.splitURL()
 	path = string(appendEscaped(make([]byte, 0, maxPathBytes), path))
 	matches := func(f *Failure) bool {
-		return (q.ID == "" || f.ID == q.ID || len(q.ID) >= minIDPrefix && strings.HasPrefix(f.ID, q.ID)) &&
+		return (q.ID == "" || f.ID == q.ID || (len(q.ID) >= minIDPrefix && strings.HasPrefix(f.ID, q.ID))) &&
 			(q.Farm == "" || f.Farm == q.Farm) &&
-			(q.Member == "" || f.Member == q.Member || f.Hop && self == q.Member) &&
+			(q.Member == "" || f.Member == q.Member || (f.Hop && self == q.Member)) &&
 			(q.Status == 0 || f.Status == q.Status) && (q.Since == 0 || f.Age-f.Took <= q.Since) &&
 			(host == "" || strings.EqualFold(f.Host, host)) && strings.HasPrefix(f.Path, path)
 	}

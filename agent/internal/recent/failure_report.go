@@ -45,7 +45,7 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 			}
 		}
 		report.Hosts, report.Omitted = append(report.Hosts, r.Host), report.Omitted+r.Answer.Omitted
-		listsHops = listsHops || r.IsFront && r.Problem != ""
+		listsHops = listsHops || (r.IsFront && r.Problem != "")
 		for _, f := range r.Answer.Failures {
 			f.Node, f.Hops, f.Age = r.Name, nil, min(max(f.Age, 0), math.MaxInt32)+now.Sub(r.Received).Seconds()
 			f.Time = now.Add(-toDuration(f.Age)).Round(time.Millisecond)
@@ -61,7 +61,7 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 			}
 		}
 	}
-	listsHops = listsHops || report.Omitted == 0 && (q.All || q.ID != "" || q.URL != "")
+	listsHops = listsHops || (report.Omitted == 0 && (q.All || q.ID != "" || q.URL != ""))
 	byID := map[string][]int{} // a proxy in front may send an ID several times
 	for i, f := range all {
 		byID[f.ID] = append(byID[f.ID], i)

@@ -47,8 +47,8 @@ func isIdentifier(s string) bool {
 		case 'A' <= c && c <= 'Z':
 			upper, isHex = upper+1, isHex && c <= 'F'
 		default:
-			isHex = isHex && ('a' <= c && c <= 'f' || c == '-')
+			isHex = isHex && (('a' <= c && c <= 'f') || c == '-')
 		}
 	}
-	return isHex && digits > 0 || 3*digits >= len(s) || len(s) >= 16 && digits > 0 && 4*(digits+upper) >= len(s)
+	return (isHex && digits > 0) || 3*digits >= len(s) || (len(s) >= 16 && digits > 0 && 4*(digits+upper) >= len(s))
 }

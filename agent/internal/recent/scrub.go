@@ -88,7 +88,7 @@ func cleanHost(host string) string {
 	for i := range len(name) {
 		c := name[i]
 		if !isLetter(c) && !isDigit(c) && c != '.' && c != '-' && c != '_' &&
-			(name[0] != '[' || c != ':' && c != '[' && c != ']') {
+			(name[0] != '[' || (c != ':' && c != '[' && c != ']')) {
 			return invalid
 		}
 	}
@@ -103,7 +103,7 @@ func cleanHost(host string) string {
 
 func cleanMethod(method string) string {
 	for i := range len(method) {
-		if c := method[i]; i == maxMethodBytes || !isLetter(c) && c != '-' && c != '_' {
+		if c := method[i]; i == maxMethodBytes || (!isLetter(c) && c != '-' && c != '_') {
 			return invalid
 		}
 	}

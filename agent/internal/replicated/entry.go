@@ -55,7 +55,7 @@ func hasPassed(deadline, now time.Time) bool { return !deadline.IsZero() && !now
 
 // laterDeadline returns the later of two times, of which zero means never.
 func laterDeadline(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && a.After(b) {
+	if a.IsZero() || (!b.IsZero() && a.After(b)) {
 		return a
 	}
 	return b

@@ -73,7 +73,7 @@ func (d *Detector) Announce() []byte {
 	var wanted [numBuckets]bool
 	for _, p := range d.peers {
 		for i, digest := range p.buckets {
-			wanted[i] = wanted[i] || p.isLive && digest != 0 && digest != t.buckets[i]
+			wanted[i] = wanted[i] || (p.isLive && digest != 0 && digest != t.buckets[i])
 		}
 	}
 	var page []entry
@@ -106,7 +106,7 @@ func (d *Detector) Observe(live []*node.Node, now time.Time) {
 		p := d.peers[n.ID]
 		if p == nil || p.node != n {
 			s, page, ok := parseAnnouncement(n.RouteDigests)
-			if !ok || p == nil && len(d.peers) == maxPeers {
+			if !ok || (p == nil && len(d.peers) == maxPeers) {
 				continue
 			}
 			if p == nil {
@@ -127,7 +127,7 @@ func (d *Detector) Observe(live []*node.Node, now time.Time) {
 func (p *peer) compare(t *Table, page []entry) {
 	p.sharesDefault = p.sharesDefault || p.summary == t.summary
 	for i := 1; i < numBuckets; i++ {
-		p.sharesDefault = p.sharesDefault || p.buckets[i] != 0 && p.buckets[i] == t.buckets[i]
+		p.sharesDefault = p.sharesDefault || (p.buckets[i] != 0 && p.buckets[i] == t.buckets[i])
 	}
 	for _, e := range page {
 		i, found := t.find(e.key)
@@ -163,7 +163,7 @@ func (p *peer) dropResolved(t *Table) {
 		i, found := t.find(key)
 		bucket := p.buckets[bucketOf(key)]
 		return !found || bucket == 0 || bucket == t.buckets[bucketOf(key)] ||
-			p.isCurrent(key, d) && d.digest == t.entries[i].digest
+			(p.isCurrent(key, d) && d.digest == t.entries[i].digest)
 	})
 }
 
@@ -182,7 +182,7 @@ func (d *Detector) Drifts(now time.Time) (all []Drift) {
 	for _, p := range d.peers {
 		for key, diff := range p.differences {
 			if !p.isLive || !p.isCurrent(key, diff) || now.Sub(diff.since) < ReportDelay ||
-				key == defaultKey && !p.sharesDefault {
+				(key == defaultKey && !p.sharesDefault) {
 				continue
 			}
 			i, _ := d.table.find(key) // dropResolved keeps only local sites

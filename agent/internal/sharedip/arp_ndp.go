@@ -152,7 +152,7 @@ func (n *neighborConn) poll() {
 			}
 		})
 	}
-	n.broken = n.broken || err != nil && !errors.Is(err, unix.EAGAIN)
+	n.broken = n.broken || (err != nil && !errors.Is(err, unix.EAGAIN))
 }
 
 // isBoundTo reports whether the socket still works and is bound to ifi.

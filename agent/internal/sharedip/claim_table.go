@@ -205,7 +205,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	b.expire(now)
 	unable := false // some host would be a spare if it could serve
 	for id, c := range b.claims {
-		unable = unable || c.CannotServe && !c.holds(a) && slices.Contains(c.Able, a)
+		unable = unable || (c.CannotServe && !c.holds(a) && slices.Contains(c.Able, a))
 		if c.holds(a) {
 			s.Holders = append(s.Holders, id)
 		} else if c.wants(a) {

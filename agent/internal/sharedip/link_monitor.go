@@ -135,7 +135,7 @@ func (l *linkState) readReplies(network Network) {
 		if w, own := l.witnesses[a]; own && reply == PingReply && l.seesPeers {
 			l.witnesses[a] = witnessState{w.trials, true}
 		}
-		if reply == PingReply || reply == NeighborReply && (isPeer || !l.witnesses[a].answersPings) {
+		if reply == PingReply || (reply == NeighborReply && (isPeer || !l.witnesses[a].answersPings)) {
 			l.silentRounds, l.hasReplies, l.peerReplied = 0, true, l.peerReplied || isPeer
 		}
 	}

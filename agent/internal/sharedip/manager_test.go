@@ -161,7 +161,7 @@ func (w *simNetwork) wantHoldersAfter(seconds float64, want string) {
 
 func (h *host) wantFinding(want string) {
 	h.t.Helper()
-	if got := h.claims.Status(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := h.claims.Status(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || (want == "" && got != "") {
 		h.t.Errorf("%s finds %q, want %q", h.name, got, want)
 	}
 }

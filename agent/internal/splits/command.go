@@ -209,7 +209,7 @@ func (s *Overrides) checkCommand(route string, shares proxy.Split, responses []s
 			failures = append(failures, fmt.Sprintf("%s (%v)", r.node.Name, r.err))
 		}
 	}
-	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.Find(route) != nil {
+	if (route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0)) || (shares == nil && s.Find(route) != nil) {
 		return nil // an override can outlive its route
 	}
 	slices.Sort(routes)

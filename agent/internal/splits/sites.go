@@ -16,7 +16,7 @@ func checkOtherSites(route string, shares, stored proxy.Split, self node.ID, res
 	var site proxy.Split // the split that the command is for, preferably this host's
 	for _, r := range responses {
 		file := r.Splits[route]
-		if listsFarms(file, shares) && (r.node.ID == self || site == nil && (shares != nil || file.Allows(stored))) {
+		if listsFarms(file, shares) && (r.node.ID == self || (site == nil && (shares != nil || file.Allows(stored)))) {
 			site = file
 		}
 	}
@@ -26,7 +26,7 @@ func checkOtherSites(route string, shares, stored proxy.Split, self node.ID, res
 	const remedy = "give the routes of different sites different names and reload, or use --force"
 	for _, r := range responses {
 		file := r.Splits[route]
-		isAffected := file.Allows(stored) || file.Allows(shares) || shares == nil && r.Applied[route] != nil
+		isAffected := file.Allows(stored) || file.Allows(shares) || (shares == nil && r.Applied[route] != nil)
 		if isAffected && !isSameSite(site, file) {
 			return fmt.Errorf("nothing was changed, because that would also change route %q on %s, "+
 				"which has other farms (%s): %s", route, r.node.Name, component.JoinTruncated(file.Farms()), remedy)

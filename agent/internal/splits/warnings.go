@@ -76,7 +76,7 @@ func (s State) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings
 	for _, r := range routes {
 		old, shares := predecessors[r], sharesIn(r.Applied)
 		reusesName := old == nil && owners[r.Name] != nil
-		if shares != nil && (reusesName || old != nil && old.Name != r.Name && !old.usesShares(shares)) {
+		if shares != nil && (reusesName || (old != nil && old.Name != r.Name && !old.usesShares(shares))) {
 			warnings = append(warnings, fmt.Sprintf("%s: route %s gets the shares %v, which were set "+
 				"for another route with that name: give it a name of its own", cfg.Path, r.Name, shares))
 		}

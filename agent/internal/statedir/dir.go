@@ -137,7 +137,7 @@ func (d *Dir) lockDir() error {
 func (d *Dir) Recreate() (recreated bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.dir == "" || d.reacquireErr == nil && !slices.ContainsFunc(d.locks, d.isLockStale) {
+	if d.dir == "" || (d.reacquireErr == nil && !slices.ContainsFunc(d.locks, d.isLockStale)) {
 		return false, nil
 	}
 	d.unlockDir()
@@ -165,7 +165,7 @@ func (d *Dir) isLockStale(lock *os.File) bool {
 		path = d.dir
 	}
 	current, err := os.Stat(path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(held, current)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(held, current))
 }
 
 // writePID writes the process ID to the lock file.

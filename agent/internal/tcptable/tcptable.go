@@ -57,7 +57,7 @@ func parseAddress(text string) netip.AddrPort {
 	ipText, portText, _ := strings.Cut(text, ":")
 	b, ipErr := hex.DecodeString(ipText)
 	port, portErr := strconv.ParseUint(portText, 16, 16)
-	if ipErr != nil || portErr != nil || len(b) != 4 && len(b) != 16 {
+	if ipErr != nil || portErr != nil || (len(b) != 4 && len(b) != 16) {
 		return netip.AddrPort{}
 	}
 	for i := 0; i < len(b); i += 4 {

@@ -83,7 +83,7 @@ func (f *fakeCollectors) check(received int, lost uint64, finding string) {
 	}
 	f.countsMu.Lock()
 	defer f.countsMu.Unlock()
-	if f.counts["good"] != received || info.SpansLost != lost || !strings.Contains(text, finding) || finding == "" && text != "" {
+	if f.counts["good"] != received || info.SpansLost != lost || !strings.Contains(text, finding) || (finding == "" && text != "") {
 		f.t.Errorf("got %d spans, %d lost and %q; want %d, %d and %q", f.counts["good"], info.SpansLost, text,
 			received, lost, finding)
 	}

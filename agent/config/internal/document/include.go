@@ -21,7 +21,7 @@ func (s *Section) Include(name string, data []byte) (settings []Item) {
 	for _, key := range slices.Sorted(maps.Keys(root.keys)) {
 		v := root.keys[key]
 		switch first := s.table.keys[key]; {
-		case !v.holdsTables() || first != nil && !first.holdsTables():
+		case !v.holdsTables() || (first != nil && !first.holdsTables()):
 			settings = append(settings, Item{Text: quoteKeyIfNeeded(key), Line: v.line})
 		case first == nil:
 			s.table.keys[key] = v

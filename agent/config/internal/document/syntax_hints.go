@@ -113,7 +113,7 @@ func (f *Findings) repairSyntax(text string) string {
 	}
 	for range maxRepairs {
 		at := firstErrorLine(lines)
-		if at >= len(lines) || !f.repairList(lines, at) && !f.repairLine(lines, at) {
+		if at >= len(lines) || (!f.repairList(lines, at) && !f.repairLine(lines, at)) {
 			break
 		}
 	}

@@ -99,7 +99,7 @@ func FuzzSyntaxRepair(f *testing.F) {
 		var was, is map[string]any
 		_, before := toml.Decode(text, &was)
 		_, after := toml.Decode(normalizeSource(text), &is)
-		if before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is)) || after != nil && len(mistakes) == 0 {
+		if (before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is))) || (after != nil && len(mistakes) == 0) {
 			t.Errorf("before the repair: %v, %v; after: %v, %v; errors: %v", was, before, is, after, mistakes)
 		}
 	})

@@ -193,7 +193,7 @@ func (all Variables) redactorForLine(line int) func(string) string {
 		}
 		for word := range strings.FieldsFuncSeq(v.value, isWordSeparator) {
 			common := slices.Contains([]string{"http", "https", "localhost", "127.0.0.1", "backhand"}, word)
-			if !common && (len(word) >= longValueLen || v.line == line && len(word) > 1) {
+			if !common && (len(word) >= longValueLen || (v.line == line && len(word) > 1)) {
 				forms = append(forms, word)
 			}
 		}
@@ -261,7 +261,7 @@ func matchesWholeValueAt(text string, i int, value string) bool {
 		}
 		a, b := rune(text[outside]), rune(text[inside])
 		if strings.Trim(value, "0123456789.:") == "" {
-			return unicode.IsDigit(a) || a == '.' && len(value) < shortValueLen
+			return unicode.IsDigit(a) || (a == '.' && len(value) < shortValueLen)
 		}
 		return len(value) < longValueLen && unicode.IsLetter(a) && unicode.IsLetter(b)
 	}

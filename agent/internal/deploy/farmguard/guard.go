@@ -73,7 +73,7 @@ func (g *Guard) Judge(
 		if n.Direct && n.ID != s.Self && b.Step == rollout.Finishing {
 			r.Tunnels += uint32(max(host.Live.Streams(), 0))
 		}
-		if isOriginDown(host) && !IsAvailable(f, host, now) || !f.Standing.Fit() {
+		if (isOriginDown(host) && !IsAvailable(f, host, now)) || !f.Standing.Fit() {
 			continue // its clients have nothing to lose
 		}
 		if !b.WantsDrain && !isOriginDown(host) && b.Verdict != rollout.Bad {
@@ -189,7 +189,7 @@ func (g *Guard) judgeRemoval(
 // of the farm does. It waits for probes.
 func (g *Guard) WouldEmpty(ctx context.Context, f *node.Farm, isRemoved func(*node.Member) bool) bool {
 	removed := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
-		return !isRemoved(m) || m.Unfit() != "" && !IsAvailable(f, m, time.Now())
+		return !isRemoved(m) || (m.Unfit() != "" && !IsAvailable(f, m, time.Now()))
 	})
 	if len(removed) == 0 || !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return false

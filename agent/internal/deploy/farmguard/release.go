@@ -142,5 +142,5 @@ func (g *Guard) failsOnProbation(m, host *node.Member, now time.Time) bool {
 		since = d.judgedAt
 	}
 	_, excess := m.Live.Failures(host.Live, since)
-	return isOriginDown(m) && !d.wasDown || FailsHomePage(m, host) || excess >= minFailures
+	return (isOriginDown(m) && !d.wasDown) || FailsHomePage(m, host) || excess >= minFailures
 }

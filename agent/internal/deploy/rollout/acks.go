@@ -20,7 +20,7 @@ func (h *Host) recordAcks(v *View) {
 		legacyDelay = v.Silence
 	}
 	for _, p := range v.Peers {
-		if slices.Contains(p.Beat.Acks, h.token) || p.Legacy && p.Heard.Sub(h.since) > legacyDelay {
+		if slices.Contains(p.Beat.Acks, h.token) || (p.Legacy && p.Heard.Sub(h.since) > legacyDelay) {
 			h.acked[p.ID] = true
 			delete(h.reports, p.ID)
 		}
@@ -36,7 +36,7 @@ func (h *Host) dependsOn(p *Peer, v *View) bool {
 	if p.Silent && h.Step > Running {
 		return false
 	}
-	return p.maySend() || h.Step.IsQueued() && p.isMember(v.Farms)
+	return p.maySend() || (h.Step.IsQueued() && p.isMember(v.Farms))
 }
 
 // isSilent reports whether the silence of p stops the step. In the queue, an earlier acknowledgment

@@ -58,7 +58,7 @@ func (s Step) HasTurn() bool { return s >= Draining && s != Failed }
 func (s Step) Drains() bool { return s >= Draining && s != Returning }
 
 // Withdraws reports whether the host announces its origins as down.
-func (s Step) Withdraws() bool { return s >= Stopping && s <= Checking || s == Failed }
+func (s Step) Withdraws() bool { return (s >= Stopping && s <= Checking) || s == Failed }
 
 // IsBeforeProgram reports whether a deployment is in progress and has not started its program.
 func (s Step) IsBeforeProgram() bool { return s >= Choosing && s <= Stopped }

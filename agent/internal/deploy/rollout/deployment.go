@@ -94,7 +94,7 @@ func (d Deployment) Drains() bool { return d.Step.Drains() && !d.InPlace }
 
 // IsActive reports whether the deployment is in progress, or its release is still being judged.
 func (d Deployment) IsActive() bool {
-	return d.Step != Idle && d.Step != Failed || d.Verdict == Pending || d.MayResume
+	return (d.Step != Idle && d.Step != Failed) || d.Verdict == Pending || d.MayResume
 }
 
 // compareUrgency puts first the deployment that restricts other hosts most.

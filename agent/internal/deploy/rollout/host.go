@@ -419,7 +419,7 @@ func (h *Host) advanceDrain(v *View) {
 		return
 	}
 	// A missing acknowledgment may hide a contradiction, but it is the rule while requests finish.
-	h.sawFarmDown = h.sawFarmDown || h.isFarmDown(v) && (!h.Delay.IsSet() || v.Now.Sub(h.since) > v.Silence/2)
+	h.sawFarmDown = h.sawFarmDown || (h.isFarmDown(v) && (!h.Delay.IsSet() || v.Now.Sub(h.since) > v.Silence/2))
 	switch {
 	case h.Step == Finishing && h.sawFarmDown && v.Hung: // its requests will never finish
 		h.Delay = Delay{}

@@ -38,7 +38,7 @@ func (h *Host) ReadInquiry(v *View) Inquiry {
 			(!h.acked[p.ID] || p.Beat.HomePages.Pending) {
 			q.Complete = false
 		}
-		q.Uncertain = q.Uncertain || p.Silent && p.isMember(v.Farms)
+		q.Uncertain = q.Uncertain || (p.Silent && p.isMember(v.Farms))
 		q.SharedFarms = append(q.SharedFarms, p.Farms...)
 	}
 	slices.Sort(q.SharedFarms)

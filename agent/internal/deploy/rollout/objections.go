@@ -112,7 +112,7 @@ func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
 		return Delay{}
 	}
 	return h.findObjection(v, slices.DeleteFunc(slices.Clone(kinds), func(o Objection) bool {
-		return o == LastMember && h.Request.InPlace || o == SoleMember && h.mayBeSoleMember()
+		return (o == LastMember && h.Request.InPlace) || (o == SoleMember && h.mayBeSoleMember())
 	})...)
 }
 
@@ -182,7 +182,7 @@ func (h *Host) describeWorseMembers() Delay {
 // also protects farms behind load balancers that send no reports.
 func (h *Host) describeLastMember(v *View) Delay {
 	for _, farm := range v.Farms {
-		if h.Request.Force || h.Request.InPlace || h.mayBeSoleMember() && !v.hasOtherMember(farm) {
+		if h.Request.Force || h.Request.InPlace || (h.mayBeSoleMember() && !v.hasOtherMember(farm)) {
 			continue
 		}
 		if !slices.Contains(v.Unhealthy, farm) && len(v.inService(farm)) == 0 {
@@ -224,7 +224,7 @@ func (v *View) findFarmsWithoutSpare() (warnings []string) {
 func (h *Host) isSoleMemberConfirmed(v *View) bool {
 	knowsOthers := func(p Peer) bool { return p.Balancer && h.reports[p.ID].Objection != SoleMember }
 	return v.Alone ||
-		len(v.Peers) > 0 && h.findObjection(v, SoleMember).IsSet() && !slices.ContainsFunc(v.Peers, knowsOthers)
+		(len(v.Peers) > 0 && h.findObjection(v, SoleMember).IsSet() && !slices.ContainsFunc(v.Peers, knowsOthers))
 }
 
 // badReleaseHold is how long the objection BadRelease must be absent before the host takes a turn.
@@ -305,7 +305,7 @@ func (h *Host) hasNewFailure(p *Peer) (isNew bool) {
 		if !isKnown {
 			h.PeerFailures[key] = d.Failure
 		}
-		isNew = isNew || d.Failure != 0 && d.Failure != h.PeerFailures[key]
+		isNew = isNew || (d.Failure != 0 && d.Failure != h.PeerFailures[key])
 	}
 	return isNew
 }

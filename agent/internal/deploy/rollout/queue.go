@@ -19,7 +19,7 @@ func (h *Host) advanceQueue(v *View) {
 		return
 	}
 	hasNewMember := slices.ContainsFunc(members, func(p Peer) bool { return !h.polled[p.ID] })
-	if !slices.Equal(h.farms, v.Farms) || h.Step == Waiting && hasNewMember {
+	if !slices.Equal(h.farms, v.Farms) || (h.Step == Waiting && hasNewMember) {
 		h.farms = slices.Clone(v.Farms)
 		h.enter(Choosing, v.Now)
 	}

@@ -59,7 +59,7 @@ func (v *View) members() []Peer {
 
 // maySend reports whether p may send requests to this host. A silent load balancer may, because
 // the loss of beats says nothing about requests.
-func (p *Peer) maySend() bool { return !p.Left && (!p.Silent && p.Proxies || p.Balancer) }
+func (p *Peer) maySend() bool { return !p.Left && ((!p.Silent && p.Proxies) || p.Balancer) }
 
 // maxAbsent limits the nodes that a roster keeps after the gossip table has dropped them.
 const maxAbsent = 1024
@@ -111,7 +111,7 @@ func (r *Roster) Update(table []Peer) []Peer {
 	}
 	var peers []Peer
 	for _, p := range table {
-		if p.Silent && liveAddrs[p.Addr] || p.Left && p.Beat.Step == Idle {
+		if (p.Silent && liveAddrs[p.Addr]) || (p.Left && p.Beat.Step == Idle) {
 			continue
 		}
 		old := r.known[p.ID]

@@ -165,7 +165,7 @@ func (p *Page) isRegular(period time.Duration) bool {
 // isServed reports whether the release has responded to the page as the reference usually does. A
 // redirect to the login page says nothing about the page behind it.
 func (p *Page) isServed() bool {
-	return p.Trial.Succeeded > 0 || p.Trial.Rejected > 0 && p.reference().Rejected >= p.reference().Succeeded
+	return p.Trial.Succeeded > 0 || (p.Trial.Rejected > 0 && p.reference().Rejected >= p.reference().Succeeded)
 }
 
 func joinLabels(labels []string) string {

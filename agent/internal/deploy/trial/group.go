@@ -134,7 +134,7 @@ func (p *Page) wasBroken() bool {
 	case p.Before.answered() > 0:
 		return p.WasFailing && p.Before.Failed > 0
 	}
-	return p.WasFailing || p.Before.Failed > 0 || !p.Served && p.Others.Failed > 0
+	return p.WasFailing || p.Before.Failed > 0 || (!p.Served && p.Others.Failed > 0)
 }
 
 // chance returns the probability of the release's failures, or more, if it were no worse than the

@@ -52,7 +52,7 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 		clear(f.beats)
 	}
 	for _, n := range s.Nodes {
-		if len(n.Deployment) == 0 || n.ID != s.Self && n.IsSilent(now) {
+		if len(n.Deployment) == 0 || (n.ID != s.Self && n.IsSilent(now)) {
 			continue
 		}
 		beat := rollout.ParseBeat(n.Deployment)

@@ -29,7 +29,7 @@ type refusal struct {
 
 // usuallySucceeds reports whether the page mostly succeeds on the other hosts, or used to.
 func (p *Page) usuallySucceeds() bool {
-	return p.Others.mostlySucceed() || p.Before.mostlySucceed() || p.Succeeds && p.Before.total() == 0
+	return p.Others.mostlySucceed() || p.Before.mostlySucceed() || (p.Succeeds && p.Before.total() == 0)
 }
 
 // isLost reports whether the release refuses a page that usually succeeds.

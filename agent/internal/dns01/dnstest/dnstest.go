@@ -134,7 +134,7 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, req *dns.Msg) {
 	res := new(dns.Msg).SetReply(req)
 	isSigned := req.IsTsig() != nil && w.TsigStatus() == nil && req.IsTsig().Algorithm == dns.HmacSHA256
 	switch {
-	case len(req.Question) != 1 || refuse != nil && refuse(req):
+	case len(req.Question) != 1 || (refuse != nil && refuse(req)):
 		res.Rcode = dns.RcodeRefused
 	case req.IsTsig() != nil && !isSigned, req.Opcode == dns.OpcodeUpdate && req.IsTsig() == nil:
 		res.Rcode = dns.RcodeNotAuth
@@ -164,7 +164,7 @@ func (s *Server) lookUp(name string, kind uint16) (answer []dns.RR) {
 		}
 		for _, rr := range s.records {
 			alias, isAlias := rr.(*dns.CNAME)
-			if rr.Header().Name != owner || rr.Header().Rrtype != kind && !isAlias {
+			if rr.Header().Name != owner || (rr.Header().Rrtype != kind && !isAlias) {
 				continue
 			}
 			if isAlias && kind != dns.TypeCNAME {
@@ -194,7 +194,7 @@ func (s *Server) update(prerequisites, changes []dns.RR) (rcode int) {
 		isUnexpected := func(rr dns.RR) bool {
 			return !slices.ContainsFunc(prerequisites, func(p dns.RR) bool { return dns.IsDuplicate(p, rr) })
 		}
-		if slices.ContainsFunc(set, isUnexpected) || h.Class != dns.ClassNONE && len(set) != len(prerequisites) {
+		if slices.ContainsFunc(set, isUnexpected) || (h.Class != dns.ClassNONE && len(set) != len(prerequisites)) {
 			return dns.RcodeNXRrset
 		}
 	}
@@ -202,7 +202,7 @@ func (s *Server) update(prerequisites, changes []dns.RR) (rcode int) {
 		class := change.Header().Class
 		change.Header().Class = dns.ClassINET
 		s.records = slices.DeleteFunc(s.records, func(rr dns.RR) bool {
-			return dns.IsDuplicate(rr, change) || class == dns.ClassANY && rr.Header().Name == change.Header().Name
+			return dns.IsDuplicate(rr, change) || (class == dns.ClassANY && rr.Header().Name == change.Header().Name)
 		})
 		if class == dns.ClassINET {
 			s.records = append(s.records, change)
