@@ -56,7 +56,7 @@ func (n *sessionCookieNames) isAnySent(req *Request) bool {
 	isSent := func(name string) bool { return len(req.cookieValues(name)) > 0 }
 	mayHavePrefix := func(line string) bool { return strings.Contains(line, "__") }
 	return slices.ContainsFunc(n.plain, isSent) ||
-		slices.ContainsFunc(req.headerValues("Cookie"), mayHavePrefix) && slices.ContainsFunc(n.prefixed, isSent)
+		(slices.ContainsFunc(req.headerValues("Cookie"), mayHavePrefix) && slices.ContainsFunc(n.prefixed, isSent))
 }
 
 // adaptToSessionCookies tells bySession that most clients will never get the sticky cookie. Their

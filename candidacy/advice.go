@@ -221,7 +221,7 @@ func (a *adviser) checkCookiesRead(cookiesSet []string) {
 
 // bySessionStepFor returns the step that reads the cookie set by the addSession step st.
 func bySessionStepFor(st namedStep) string {
-	if len(strings.Fields(st.text)) == 1 || st.pinsOnlySessions && st.Gives == defaultCookieName {
+	if len(strings.Fields(st.text)) == 1 || (st.pinsOnlySessions && st.Gives == defaultCookieName) {
 		return "bySession"
 	}
 	return "bySession " + st.Gives

@@ -137,7 +137,7 @@ func (a *Args) durationWord() string {
 	unit := peek.Word("")
 	_, numberErr := strconv.ParseFloat(w, 64)
 	_, durationErr := node.ParseDuration(w + " " + unit)
-	if n, isBeats := cutBeats(unit); numberErr == nil && (durationErr == nil || isBeats && n == "") {
+	if n, isBeats := cutBeats(unit); numberErr == nil && (durationErr == nil || (isBeats && n == "")) {
 		return w + a.Word("")
 	}
 	return w

@@ -84,7 +84,7 @@ func (e *expression) causesHerding() bool {
 	usesLocal := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return n.isLocal })
 	usesShared := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal && !n.isCall })
 	changes := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal && !n.rarelyChanges })
-	return changes || usesShared && !usesLocal
+	return changes || (usesShared && !usesLocal)
 }
 
 func (e *expression) filter(req *Request, in []*node.Member) []*node.Member {

@@ -280,7 +280,7 @@ func describeArgument(fn string) (word, subject, example string) {
 
 func (c *exprChecker) checkCall(n *ast.CallNode) exprType {
 	callee, isName := n.Callee.(*ast.IdentifierNode)
-	if !isName || callee.Value != labelFuncName && callee.Value != hasFuncName && callee.Value != statFuncName {
+	if !isName || (callee.Value != labelFuncName && callee.Value != hasFuncName && callee.Value != statFuncName) {
 		return c.rejectf(n, "%s is not supported", n.Callee)
 	}
 	word, subject, _ := describeArgument(callee.Value)

@@ -65,7 +65,7 @@ func TestByExpr(t *testing.T) {
 				t.Errorf("%s: got %q, want %q", row.step, got, row.want)
 			}
 			got := selectFrom(candidacytest.Request(candidacytest.Cluster(farm)), row.step) // uses the step's First function, if any
-			if first, _, _ := strings.Cut(row.want, " "); len(got) > 0 && got[0].Name != first || len(got) == 0 && first != "" {
+			if first, _, _ := strings.Cut(row.want, " "); (len(got) > 0 && got[0].Name != first) || (len(got) == 0 && first != "") {
 				t.Errorf("%s: Select returned %q, want %q first", row.step, candidacytest.Names(got), first)
 			}
 		})

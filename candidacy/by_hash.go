@@ -92,7 +92,7 @@ func parseHashKey(a *Args) hashKey {
 // isHTTPToken reports whether s is a valid header or cookie name (RFC 9110, section 5.6.2).
 func isHTTPToken(s string) bool {
 	ok := func(r rune) bool {
-		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("!#$%&'*+-.^_`|~", r)
+		return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || strings.ContainsRune("!#$%&'*+-.^_`|~", r)
 	}
 	return s != "" && strings.IndexFunc(s, func(r rune) bool { return !ok(r) }) < 0
 }

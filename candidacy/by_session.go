@@ -169,7 +169,7 @@ func (r *Request) pathParameters(name string) []string {
 // draining replica keeps its own sessions, although the other replicas match them too.
 func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
 	candidate := matchSessionValue(in, value, req.Client)
-	if req.Farm == nil || candidate != nil && candidate.Replica().Addr == "" {
+	if req.Farm == nil || (candidate != nil && candidate.Replica().Addr == "") {
 		return candidate
 	}
 	m := matchSessionValue(req.Farm.Draining, value, req.Client)
@@ -199,7 +199,7 @@ func matchSessionValue(members []*node.Member, value string, client netip.Addr) 
 			continue
 		}
 		for _, m := range members {
-			if a, ok := m.Addr(); ok && a.Unmap() == addr || isReplicaAt(m, addr) {
+			if a, ok := m.Addr(); (ok && a.Unmap() == addr) || isReplicaAt(m, addr) {
 				return m
 			}
 		}
@@ -225,7 +225,7 @@ func matchMemberToken(members []*node.Member, hash uint64, client netip.Addr) (b
 // isReplicaAt reports whether m is the replica of a host name at addr.
 func isReplicaAt(m *node.Member, addr netip.Addr) bool {
 	text := m.Replica().Addr
-	if text == "" || text[0] != '[' && strings.Trim(text, "0123456789.:") != "" {
+	if text == "" || (text[0] != '[' && strings.Trim(text, "0123456789.:") != "") {
 		return false // parsing the target of an SRV record would allocate an error
 	}
 	at, err := netip.ParseAddrPort(text)

@@ -214,7 +214,7 @@ func FuzzBySession(f *testing.F) {
 			t.Errorf("cookie %q, path %q: got %s, want one member or all", cookie, path, candidacytest.Names(got))
 		}
 		line := req.Session.Line(req, got[0])
-		if set, err := http.ParseSetCookie(line); line != "" && (err != nil || set.Name != "srv" && set.Name != "BACKHAND_c63ccd52") {
+		if set, err := http.ParseSetCookie(line); line != "" && (err != nil || (set.Name != "srv" && set.Name != "BACKHAND_c63ccd52")) {
 			t.Errorf("cookie %q: got invalid Set-Cookie %q", cookie, line)
 		}
 	})

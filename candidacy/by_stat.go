@@ -137,7 +137,7 @@ func parseBound(a *Args, w string) statBound {
 	}
 	rest, b.inclusive = strings.CutPrefix(rest, "=")
 	limit, err := strconv.ParseFloat(rest, 64)
-	if !below && !b.isLower || err != nil || math.IsNaN(limit) || math.IsInf(limit, 0) {
+	if (!below && !b.isLower) || err != nil || math.IsNaN(limit) || math.IsInf(limit, 0) {
 		a.Fail("invalid order or bound %q, want asc, desc, <N, <=N, >N or >=N, with no space "+
 			"before the number", w)
 	}

@@ -198,14 +198,14 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 	var maxBusy, capacity float64 // a member with that capacity and more requests cannot be the best
 	for i, m := range in {
 		busy := s.activeRequests(m)
-		if busy > maxBusy && m.Capacity() == capacity || weight != 0 && m.Weight() != weight {
+		if (busy > maxBusy && m.Capacity() == capacity) || (weight != 0 && m.Weight() != weight) {
 			continue
 		}
 		loadCost, turn := s.loadCost(m, busy), s.turn(m)
-		if loadCost > minCost || loadCost == minCost && turn < maxTurn {
+		if loadCost > minCost || (loadCost == minCost && turn < maxTurn) {
 			continue
 		}
-		if cost := s.penalize(m, loadCost); cost < minCost || cost == minCost && turn > maxTurn {
+		if cost := s.penalize(m, loadCost); cost < minCost || (cost == minCost && turn > maxTurn) {
 			best, minCost, maxTurn = i, cost, turn
 			if cost == loadCost && s.slope > 0 && !s.req.Stream && !m.Self {
 				maxBusy, capacity = busy, m.Capacity()
@@ -263,7 +263,7 @@ func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 	// Whole multiples change rarely, which keeps the rotation even.
 	tested := smallest * max(1, math.Round(2*active/float64(len(in))/smallest))
 	return sessions.next(s.req, in, func(m *node.Member) float64 {
-		if m.Service != nil && m.Service.Learned || m.Physical != nil && m.Physical.Capacity == 0 {
+		if (m.Service != nil && m.Service.Learned) || (m.Physical != nil && m.Physical.Capacity == 0) {
 			return min(m.Capacity(), tested)
 		}
 		return m.Capacity()

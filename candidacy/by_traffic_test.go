@@ -56,7 +56,7 @@ func explainOrder(t *testing.T, f *node.Farm, seed uint64, steps ...string) stri
 	}
 	req.Rand = candidacytest.Rand(seed)
 	got := c.Select(req, c.AppendCandidates(nil, req, nil))
-	if len(got) != len(names) || len(got) > 0 && got[0].Name != names[0] {
+	if len(got) != len(names) || (len(got) > 0 && got[0].Name != names[0]) {
 		t.Errorf("%q: Select returned %q, but Explain returned %q", steps, candidacytest.Names(got), names)
 	}
 	return strings.Join(names, " ")

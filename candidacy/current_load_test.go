@@ -219,7 +219,7 @@ func TestRedirectingChainCanHerd(t *testing.T) {
 		for last, want := range map[string]int{"byError": 1, "addPrediction": 0} {
 			c := candidacytest.Chain(candidacy.Builtin(), "byAge", "byRandom", "byLogWindow", function, "HTTPRedirectToIP", last)
 			advice := candidacy.Advise([]candidacy.Use{{Chain: c, Interval: time.Second, Busy: true}})
-			if !c.Sorts() || len(advice) != want || want > 0 && !strings.Contains(advice[0].Text, "addPrediction") {
+			if !c.Sorts() || len(advice) != want || (want > 0 && !strings.Contains(advice[0].Text, "addPrediction")) {
 				t.Errorf("%q: got Sorts %v and %v, want true and %d warnings", c.Text(), c.Sorts(), advice, want)
 			}
 		}
@@ -237,7 +237,7 @@ func TestAddPredictionSpreadsSequentialRequests(t *testing.T) {
 			m.Live.StartClass(node.ClassOf(req.Method, req.Host, req.Path))
 			m.Live.End()
 		})
-		if n := req.Farm.Members[0].Live.Chosen(); n != 5 || allocations > 0 && !hasRaceDetector() {
+		if n := req.Farm.Members[0].Live.Chosen(); n != 5 || (allocations > 0 && !hasRaceDetector()) {
 			t.Errorf("%s: www1 got %d of 10 requests, with %v allocations each", function, n, allocations)
 		}
 	}

@@ -84,8 +84,8 @@ func memberHostPort(_ *Request, m *node.Member) string {
 // nonDefaultPort returns the member's port, or "" if it is the default for its scheme.
 func nonDefaultPort(m *node.Member) string {
 	_, port, err := net.SplitHostPort(m.HostPort())
-	secure := m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS
-	if err != nil || secure && port == "443" || !secure && port == "80" {
+	secure := (m.URL != nil && m.URL.Scheme == "https") || (m.Node != nil && m.Node.TLS)
+	if err != nil || (secure && port == "443") || (!secure && port == "80") {
 		return ""
 	}
 	return port
@@ -120,7 +120,7 @@ func validHostName(s string) bool {
 }
 
 func isHostRune(r rune) bool {
-	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-'
+	return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '-'
 }
 
 // maxNameFormatLen limits FORMAT, in bytes. A longer one cannot yield a valid host name.
@@ -185,7 +185,7 @@ func parseNamePiece(s string) (p namePiece, tail string, ok bool) {
 	} else if p.stripFromRight {
 		return p, "", false
 	}
-	if s == "" || s[0] != 'S' && s[0] != 'H' {
+	if s == "" || (s[0] != 'S' && s[0] != 'H') {
 		return p, "", false
 	}
 	p.verb = s[0]

@@ -101,7 +101,7 @@ func (c testCase) checkShortcuts(step candidacy.Step, f *node.Farm, result []*no
 	in := c.candidates(f)
 	if step.First != nil {
 		first := step.First(c.request(f), slices.Clone(in))
-		if len(first) != len(result) || len(first) > 0 && first[0] != result[0] {
+		if len(first) != len(result) || (len(first) > 0 && first[0] != result[0]) {
 			return fmt.Errorf("step.First returned %s, but Run returned %s\ncluster:\n%s", Names(first), Names(result), c.cluster)
 		}
 	}

@@ -85,7 +85,7 @@ func (q *eventHeap) pop() event {
 	return first
 }
 
-func (a *event) before(b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
+func (a *event) before(b *event) bool { return a.at < b.at || (a.at == b.at && a.seq < b.seq) }
 
 // message is in transit between two nodes. All have the same delay, so they arrive in order.
 type message struct {

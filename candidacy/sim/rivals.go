@@ -110,7 +110,7 @@ func (rf *rivalChooser) choose(f *front, r *request) int32 {
 	all := len(r.tried) == 0 && rf.sim.now >= rf.anyUnreachableUntil
 	now := rf.sim.time()
 	for i := range rf.sim.members {
-		if all || !r.wasTried(int32(i)) && !rf.live[f.index][i].Unreachable(now) {
+		if all || (!r.wasTried(int32(i)) && !rf.live[f.index][i].Unreachable(now)) {
 			rf.candidates = append(rf.candidates, int32(i))
 		}
 	}

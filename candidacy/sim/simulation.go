@@ -241,7 +241,7 @@ func (sim *simulation) run(ctx context.Context, report func(float64)) error {
 			}
 			report(min(1, float64(sim.now)/float64(sim.measureEnd)))
 		}
-		if !sim.step() || sim.now >= end || sim.now >= sim.measureEnd && len(sim.pending) == 0 {
+		if !sim.step() || sim.now >= end || (sim.now >= sim.measureEnd && len(sim.pending) == 0) {
 			break
 		}
 	}
