@@ -93,7 +93,7 @@ func (l *commandLine) parseFlag(word string) {
 		l.setFlag(f, "true")
 	case f != nil:
 		l.pendingFlag = f
-	case len(name) > 3 && hint != "" || !l.parseShortFlags(word[1:]): // -confg: a typo
+	case (len(name) > 3 && hint != "") || !l.parseShortFlags(word[1:]): // -confg: a typo
 		l.recordError("unknown flag %q%s", typed, hint)
 	}
 }

@@ -110,7 +110,7 @@ func parseAthenaURL(text string) (string, error) {
 	}
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Opaque != "" || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Opaque != "" || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		return "", errors.New(want)
 	case u.Port() != "" && !isPort(u.Port()):
 		return "", errors.New(want + ", with a port from 1 to 65535")

@@ -237,7 +237,7 @@ func (l *chaosLoad) openTunnels(t *testing.T, labels int) []*chaosTunnel {
 	var wg sync.WaitGroup
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	var all []*chaosTunnel
-	for seen := map[string]bool{}; len(all) < 6 || len(seen) < labels && len(all) < 20; {
+	for seen := map[string]bool{}; len(all) < 6 || (len(seen) < labels && len(all) < 20); {
 		c, err := l.host.Dial(ctx, "tcp", l.addr)
 		if err != nil {
 			t.Fatal(err)

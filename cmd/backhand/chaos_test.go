@@ -363,7 +363,7 @@ func (c *chaosCluster) checkAgents() {
 				return err
 			}
 			for _, r := range v.Rows {
-				if r.Outstanding != 0 || r.Self && r.Service != nil && r.Service.InFlight != 0 {
+				if r.Outstanding != 0 || (r.Self && r.Service != nil && r.Service.InFlight != 0) {
 					return fmt.Errorf("%s has %d requests in flight to %s, which reports %+v", h.Name, r.Outstanding, r.Name, r.Service)
 				}
 			}

@@ -37,7 +37,7 @@ func runConvert(c *cli.Context) error {
 	if !slices.Contains([]string{"", "apache", "nginx", "haproxy"}, opt.Format) {
 		return usagef("convert: --from is %q, want apache, nginx or haproxy", opt.Format)
 	}
-	if u, err := url.Parse(opt.Origin); opt.Origin != "" && (err != nil || u.Host == "" && u.Scheme != "unix") {
+	if u, err := url.Parse(opt.Origin); opt.Origin != "" && (err != nil || (u.Host == "" && u.Scheme != "unix")) {
 		return usagef("convert: --origin is %q, want a URL such as http://127.0.0.1:8080", opt.Origin)
 	}
 	name, in := "stdin", c.App.Reader

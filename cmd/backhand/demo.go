@@ -31,7 +31,7 @@ func demoCommand() *cli.Command {
 			if r := c.Int("rate"); r < 0 || r > 1000 {
 				return usagef("demo: --rate is %d, want a number from 0 to 1000", r)
 			}
-			if d := c.Duration("for"); d < 0 || c.IsSet("for") && d < time.Second {
+			if d := c.Duration("for"); d < 0 || (c.IsSet("for") && d < time.Second) {
 				return usagef("demo: --for is %v, want at least 1s", d)
 			}
 			log := slog.New(slog.DiscardHandler)

@@ -240,7 +240,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 				"requests per second: %s\n", s.Name, s.Clients, advice)
 		}
 		switch idle := settled && s.Requests == 0 && s.Arrivals == 0; {
-		case s.State == "silent" || settled && s.State == node.Up.String():
+		case s.State == "silent" || (settled && s.State == node.Up.String()):
 			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",
 				s.Name, s.State)
 		case idle && hasClients:

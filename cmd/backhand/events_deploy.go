@@ -87,6 +87,6 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A
 // host returns to service once for each of its farms.
 func beginsDeployment(previous, step string) bool {
-	return previous == stepSkipped || previous == stepInPlace || previous == stepFailed && step != "" ||
-		previous == stepReturned && step != stepReturned
+	return previous == stepSkipped || previous == stepInPlace || (previous == stepFailed && step != "") ||
+		(previous == stepReturned && step != stepReturned)
 }

@@ -150,7 +150,7 @@ func splitRequestURL(text, method string) (host, target string, ok bool) {
 	switch {
 	case strings.HasPrefix(text, "/"), method == http.MethodConnect, method == http.MethodOptions && text == "*":
 		return "", encodeLikeBrowser(text), text != ""
-	case !hasHost || !strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https"):
+	case !hasHost || (!strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https")):
 		return "", "", false
 	}
 	n := strings.IndexAny(rest, "/?")

@@ -31,7 +31,7 @@ func TestSplitRequestURL(t *testing.T) {
 		{"#a", "CONNECT", "", ""},
 	} {
 		host, target, ok := splitRequestURL(tc.url, tc.method)
-		if ok != (tc.target != "") || ok && (host != tc.host || target != tc.target) {
+		if ok != (tc.target != "") || (ok && (host != tc.host || target != tc.target)) {
 			t.Errorf("%s %q: host %q, target %q, %v; want %q, %q", tc.method, tc.url, host, target, ok, tc.host, tc.target)
 		}
 	}
@@ -45,7 +45,7 @@ func TestExplainedLastResort(t *testing.T) {
 		var e agent.Explanation
 		e.Action = action
 		(&explainPrinter{w: &b}).printOutcome(e)
-		if got := b.String(); want == "" && got != "" || !strings.Contains(got, want) {
+		if got := b.String(); (want == "" && got != "") || !strings.Contains(got, want) {
 			t.Errorf("%q: %q, want %q", action, got, want)
 		}
 	}

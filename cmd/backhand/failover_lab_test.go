@@ -150,7 +150,7 @@ func (b *twoBalancers) waitForHolder(want int, address string) (holder int) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
 		all := b.holders(address)
-		if len(all) != 1 || want != 0 && all[0] != want {
+		if len(all) != 1 || (want != 0 && all[0] != want) {
 			return fmt.Errorf("%s is held by %v, want %d", address, all, want)
 		}
 		holder = all[0]

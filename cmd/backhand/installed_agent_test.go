@@ -185,7 +185,7 @@ func procStatusField(pid int, key string) string {
 
 func hasEnded(pid int) bool {
 	state := procStatusField(pid, "State")
-	return state == "" || state[0] == 'Z' && procStatusField(pid, "Threads") == "1"
+	return state == "" || (state[0] == 'Z' && procStatusField(pid, "Threads") == "1")
 }
 
 // command runs a command for this agent and returns its exit code and output.

@@ -88,7 +88,7 @@ func loadAgentConfig(c *cli.Context, client *agent.Client, option config.Option)
 	// A relative path begins at the agent's working directory, and an agent in a container may have
 	// a path that does not exist here.
 	file := view.Agent.ConfigPath
-	if _, err := os.Stat(file); err != nil || !filepath.IsAbs(file) && c.IsSet("config") {
+	if _, err := os.Stat(file); err != nil || (!filepath.IsAbs(file) && c.IsSet("config")) {
 		if !c.IsSet("config") && c.IsSet("state-dir") {
 			return nil, fmt.Errorf("cannot find the agent's configuration file %s: name it with --config", file)
 		}

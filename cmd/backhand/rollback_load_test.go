@@ -68,7 +68,7 @@ func (c *packagedCluster) checkBannedClients(h *packagedHost) {
 	for client := range firstSplitClient {
 		_, isBanned := c.bans[clientAddress(client)]
 		got := postToSite(c.newTransport(client, h.Addr.String()), "http", "/")
-		if isBanned && got != "banned" || !isBanned && got != "www1" && got != "canary" {
+		if (isBanned && got != "banned") || (!isBanned && got != "www1" && got != "canary") {
 			c.t.Errorf("%s: client %d (banned: %v) got %s", h.name, client, isBanned, got)
 		}
 	}

@@ -244,7 +244,7 @@ func (h *packagedHost) checkEvents() error {
 		if !slices.ContainsFunc(got, func(e status.Event) bool {
 			canChange := !want.Until.Equal(want.At) // an outage develops, unlike an action
 			return e.ID == want.ID && e.At.Equal(want.At) && e.Member == want.Member &&
-				(canChange || e.State == want.State && e.Why == want.Why && e.Who == want.Who)
+				(canChange || (e.State == want.State && e.Why == want.Why && e.Who == want.Who))
 		}) {
 			return fmt.Errorf("the event %+v is missing from %+v", want, got)
 		}

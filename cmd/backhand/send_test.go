@@ -46,7 +46,7 @@ func TestParseStats(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := parseStats(tt.text)
-			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || (err != nil && !strings.Contains(err.Error(), tt.err)) {
 				t.Errorf("%v, want %q (-want +got):\n%s", err, tt.err, d)
 			}
 		})
@@ -107,7 +107,7 @@ func TestRunStatsCommand(t *testing.T) {
 			var warned bytes.Buffer
 			began := time.Now()
 			got, err := runStatsCommand(t.Context(), "cd "+dir+"; "+tt.command, tt.timeout, &warned)
-			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || (err != nil && !strings.Contains(err.Error(), tt.err)) {
 				t.Errorf("%v, want %q (-want +got):\n%s", err, tt.err, d)
 			}
 			if took := time.Since(began); took > 15*time.Second {

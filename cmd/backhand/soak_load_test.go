@@ -129,7 +129,7 @@ func (l *soakLoad) start(d time.Duration) (stop func()) {
 		wg.Go(func() {
 			s, tick := sessions[client.transport], time.Tick(time.Second/time.Duration(*soakRate))
 			defer s.closeWebSocket()
-			for n := 0; (n < minSoakOperations || n < maxOperations && !stopped.Load()) && l.failed.Load() < 10; n++ {
+			for n := 0; (n < minSoakOperations || (n < maxOperations && !stopped.Load())) && l.failed.Load() < 10; n++ {
 				<-tick
 				id := fmt.Sprint("id", l.operations.Add(1))
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

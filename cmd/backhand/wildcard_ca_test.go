@@ -196,7 +196,7 @@ func (c *wildcardCA) waitForCertificate(name string, old *x509.Certificate, host
 	lab.Eventually(c.t, 90*time.Second, func() error {
 		for i, h := range hosts {
 			got, err := c.fetchCertificate(name, h)
-			if err != nil || got.Equal(old) || i > 0 && !got.Equal(leaf) {
+			if err != nil || got.Equal(old) || (i > 0 && !got.Equal(leaf)) {
 				return fmt.Errorf("%s does not serve the new certificate for %s (%v)", h.Name, name, err)
 			}
 			leaf = got

@@ -108,7 +108,7 @@ const reasonUndefinedVariable = "the variable is not defined in these files: add
 // selects its requests by an environment variable.
 func closeUndefinedExclusions(top *directive) {
 	top.containsFunc(func(d *directive) bool {
-		excludes := d.name == "proxypass" && d.arg(1) == "!" || d.name == "<proxy" && d.containsFunc(restrictsAccess)
+		excludes := (d.name == "proxypass" && d.arg(1) == "!") || (d.name == "<proxy" && d.containsFunc(restrictsAccess))
 		if excludes && variableReference.MatchString(d.arg(0)) {
 			d.requireFailClosed(reasonUndefinedVariable)
 		}

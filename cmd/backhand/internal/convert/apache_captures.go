@@ -12,7 +12,7 @@ var conditionGroup = regexp.MustCompile(`%(\d)`)
 // there is no equivalent.
 func apacheCaptureTarget(pattern, text string, flags map[string]string, conditions []*directive) captureTarget {
 	text, dropsQuery := strings.CutSuffix(text, "?")
-	t := captureTarget{keepsQuery: flags["qsd"] == "" && (!dropsQuery && !strings.Contains(text, "?") || flags["qsa"] != "")}
+	t := captureTarget{keepsQuery: flags["qsd"] == "" && ((!dropsQuery && !strings.Contains(text, "?")) || flags["qsa"] != "")}
 	if n := len(conditions); n > 0 && conditionGroup.MatchString(text) {
 		last := conditions[n-1]
 		isAlternative := func(d *directive) bool { return parseRewriteFlags(d)["or"] != "" }
@@ -41,8 +41,8 @@ func (a *apacheConverter) redirectMatchTarget(d *directive) captureTarget {
 	scope := matchRegexpSuperset(pattern, false)
 	precedes := func(e *directive) bool {
 		_, old, _ := parseRedirect(e)
-		return e.parent.name != "<virtualhost" && e.parent.parent != nil || // in a section
-			(e.name == "proxypass" || e.order < d.order || e.parent != d.parent) && scope.overlaps(matchPrefix(old))
+		return (e.parent.name != "<virtualhost" && e.parent.parent != nil) || // in a section
+			((e.name == "proxypass" || e.order < d.order || e.parent != d.parent) && scope.overlaps(matchPrefix(old)))
 	}
 	var others []*directive
 	for _, in := range append(a.server.findAll("<location*"), a.server...) {

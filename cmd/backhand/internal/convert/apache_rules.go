@@ -38,7 +38,7 @@ func (a *apacheConverter) convertRequire(s scope, r *rule) {
 	open := !all && slices.ContainsFunc(list, grantsAll)
 	for _, d := range list {
 		switch file := s.findEffective("authuserfile"); {
-		case open || grantsAll(d) || d.matches("require/all") && len(list) > 1 && !all:
+		case open || grantsAll(d) || (d.matches("require/all") && len(list) > 1 && !all):
 			d.setDefaultNote(NotNeeded, "")
 		case d.matches("require/all"):
 			r.deny(d)

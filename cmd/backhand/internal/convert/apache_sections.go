@@ -342,7 +342,7 @@ func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSec
 	r.scope = a.server
 	for _, s := range sections {
 		r.scope = r.scope.with(s.directive)
-		if s.condition != "" || s.path == m.path && s.mergeRank != rankProxy {
+		if s.condition != "" || (s.path == m.path && s.mergeRank != rankProxy) {
 			r.sources = append(r.sources, s.directive)
 		}
 	}
@@ -383,7 +383,7 @@ func (a *apacheConverter) proxySections(t proxyTarget) (sections []apacheSection
 		prefix := strings.TrimSuffix(d.arg(0), "*")
 		rest, narrower := strings.CutPrefix(prefix, t.url)
 		switch {
-		case d.matches("*match */~") || strings.ContainsAny(prefix, "*?[$") || prefix != "" && strings.Contains(t.url, "|"):
+		case d.matches("*match */~") || strings.ContainsAny(prefix, "*?[$") || (prefix != "" && strings.Contains(t.url, "|")):
 			d.addNote(NotConverted, "routes match the path that the client requests: use <Location>")
 			d.setDefaultNote("", "") // another site may have marked it as unused
 		case strings.HasPrefix(t.url, prefix):
@@ -411,7 +411,7 @@ func (a *apacheConverter) convertBackhandChain(r *rule, s scope) {
 			words = d.argsFrom(1)
 		}
 		step := strings.TrimPrefix(strings.Join(words, " "), "backhand_")
-		serves = strings.EqualFold(step, "addSelf") || serves && !strings.EqualFold(step, "removeSelf")
+		serves = strings.EqualFold(step, "addSelf") || (serves && !strings.EqualFold(step, "removeSelf"))
 		f.addChainSteps(d, step)
 	}
 	if steps == nil {

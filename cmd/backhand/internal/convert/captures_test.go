@@ -190,7 +190,7 @@ func TestConvertedCapturesBehaveLikeOriginalServers(t *testing.T) {
 			for request := range strings.SplitSeq(source.requests, ",") {
 				request = "GET " + request + " curl"
 				got, want := fetchSummary(client, "10.58.4.4", request), fetchSummary(client, "10.58.4.1", request)
-				if got != want || strings.Contains(request, "/stopped") && got != outagePage {
+				if got != want || (strings.Contains(request, "/stopped") && got != outagePage) {
 					t.Errorf("%s: got %q, and %s answers %q", request, got, name, want)
 				}
 			}

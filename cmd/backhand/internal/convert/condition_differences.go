@@ -15,7 +15,7 @@ const reasonDecodedArgument = "the argument is decoded before it is compared: wr
 
 // hasEncodedText reports whether a value or pattern for a query argument relies on its encoding.
 func hasEncodedText(text string, isPattern bool) bool {
-	return strings.Contains(text, "%") || strings.Contains(text, `\+`) || !isPattern && strings.Contains(text, "+")
+	return strings.Contains(text, "%") || strings.Contains(text, `\+`) || (!isPattern && strings.Contains(text, "+"))
 }
 
 // otherSpellingCondition matches the requests in which nginx finds the argument or cookie of a

@@ -149,7 +149,7 @@ func (g generator) nginxContent(prefix string, exact bool) string {
 	}
 	text += g.maybe(6, "limit_except GET {\n"+g.nginxAddresses()+"}\n")
 	pass := "proxy_pass http://" + g.backend()
-	replaceable := strings.HasSuffix(prefix, "/") || exact || g.exotic && prefix != ""
+	replaceable := strings.HasSuffix(prefix, "/") || exact || (g.exotic && prefix != "")
 	switch n := g.IntN(10); {
 	case n < 3 && replaceable:
 		return text + pass + g.replacement(prefix) + ";\n"

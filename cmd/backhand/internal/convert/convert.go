@@ -199,7 +199,7 @@ func (c *converter) finalizeRoutes(top *directive) error {
 		if err := c.writeSites(); err != nil {
 			return err
 		}
-		if changed, err := c.dropInvalidSettings(); err != nil || !changed && !c.failClosedScopes(top) {
+		if changed, err := c.dropInvalidSettings(); err != nil || (!changed && !c.failClosedScopes(top)) {
 			return err
 		}
 	}

@@ -115,7 +115,7 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	}
 	clients := []*http.Client{l.Host(2).HTTPClient(t), l.Host(3).HTTPClient(t)}
 	reported := slices.DeleteFunc(result.Remarks, func(r Remark) bool {
-		return r.Kind != NotConverted && r.Kind != Approximated || strings.Contains(r.Text+r.Reason, "geo $inside")
+		return (r.Kind != NotConverted && r.Kind != Approximated) || strings.Contains(r.Text+r.Reason, "geo $inside")
 	})
 	for _, r := range reported {
 		t.Logf("%s: %v", r.Heading(), r)

@@ -125,7 +125,7 @@ type pageURL struct {
 }
 
 func convertNginxErrorPages(r *rule, proxied bool, files map[pageURL]string) {
-	if !proxied && !r.returnsErrorStatus() || len(r.scope) < 2 {
+	if (!proxied && !r.returnsErrorStatus()) || len(r.scope) < 2 {
 		return
 	}
 	// The first directive for a status wins.

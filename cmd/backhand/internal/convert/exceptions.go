@@ -42,7 +42,7 @@ func (c *converter) findBypasses() ([]proxy.Bypass, error) {
 	for at, t := range c.listeners {
 		for i := range site.Listeners {
 			l := &site.Listeners[i]
-			l.TLS = l.TLS || l.Port == at.Port() && t.usesTLS()
+			l.TLS = l.TLS || (l.Port == at.Port() && t.usesTLS())
 		}
 	}
 	return site.Bypasses(), nil

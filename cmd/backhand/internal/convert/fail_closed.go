@@ -65,7 +65,7 @@ func (c *converter) failClosedScopes(top *directive) (changed bool) {
 		risk := deniesAny
 		if !d.mustFailClosed {
 			handled := d.converted || d.isContainer || d.notes != nil
-			if d.defaultNote != (conversionNote{}) || handled && d.notConvertedReason() == "" {
+			if d.defaultNote != (conversionNote{}) || (handled && d.notConvertedReason() == "") {
 				return false
 			}
 			risk = c.denyRiskOf(d)
@@ -95,7 +95,7 @@ func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 		var rules []*rule
 		for _, r := range s.rules {
 			switch {
-			case !r.governedBy(d, block) || !r.overlaps(only) || r.deniesAll && !r.failedClosed:
+			case !r.governedBy(d, block) || !r.overlaps(only) || (r.deniesAll && !r.failedClosed):
 			case r.viaLocalServer && risk == deniesProxied:
 				local = true
 			case only.condition == "" || r.failedClosed:
@@ -148,7 +148,7 @@ func (r *rule) governedBy(d, block *directive) bool {
 	replaceable := d.matches("limit_req ssl_client_certificate sslcacertificatefile")
 	for _, inner := range r.scope[i+1:] {
 		if inner != d.parent && slices.ContainsFunc(inner.children, func(e *directive) bool {
-			return e.name == d.name && (replaceable || len(e.args) == 1 && e.matches("*/off"))
+			return e.name == d.name && (replaceable || (len(e.args) == 1 && e.matches("*/off")))
 		}) {
 			return false
 		}
@@ -215,7 +215,7 @@ func (c *converter) webServerNote(d *directive, reason string) conversionNote {
 			continue
 		}
 		local = local || r.viaLocalServer
-		affected := r.get("farm")+r.get("to") != "" || r.failedClosed || errorPage && r.returnsErrorStatus()
+		affected := r.get("farm")+r.get("to") != "" || r.failedClosed || (errorPage && r.returnsErrorStatus())
 		if filter && affected && !r.viaLocalServer && (errorPage || r.governedBy(d, block)) {
 			return conversionNote{NotConverted, "proxied requests no longer pass through the web server, and the " +
 				"agent does not do this: configure it on the members"}

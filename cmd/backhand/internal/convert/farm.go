@@ -33,7 +33,7 @@ func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm,
 	}
 	base := fmt.Sprintf("%.26s", cmp.Or(strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(name), "-"), "-"), "farm"))
 	name = base
-	for i := 2; c.farmNames[name] || name == "web" && c.findTable("[gossip]") != nil; i++ {
+	for i := 2; c.farmNames[name] || (name == "web" && c.findTable("[gossip]") != nil); i++ {
 		name = fmt.Sprint(base, "-", i)
 	}
 	f := &farm{table: c.addTable("[[farm]]", from...), name: name}

@@ -30,7 +30,7 @@ func (e haproxyEnv) get(name string) envValue {
 // lookup returns the value of a variable. fallback is "-default", or "" if there is none.
 func (e haproxyEnv) lookup(name, fallback string) (value string, known bool) {
 	v := e.get(name)
-	known = v.certain || e.useDefaults && v.text+fallback != ""
+	known = v.certain || (e.useDefaults && v.text+fallback != "")
 	if v.text == "" {
 		return strings.TrimPrefix(fallback, "-"), known
 	}
@@ -120,7 +120,7 @@ func reportUnresolvedVariables(top *directive) {
 		case d.defaultNote != conversionNote{} && d.notes == nil && !d.matches("default-server mode"):
 		case variableHidesRule(d):
 			d.requireFailClosed(reasonUnresolved(d))
-		case d.matches("acl *-base") || !haproxyCanDeny(d) && !d.matches(haproxyIgnoredDirectives):
+		case d.matches("acl *-base") || (!haproxyCanDeny(d) && !d.matches(haproxyIgnoredDirectives)):
 			d.addNote(NotConverted, reasonUnresolved(d))
 		}
 		return false

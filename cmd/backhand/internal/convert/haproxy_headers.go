@@ -39,7 +39,7 @@ func convertHAProxyHeaders(front, back scope, r *rule) []*rule {
 		case action.matches("/set-header /add-header") && strings.EqualFold(action.arg(1), "X-Forwarded-Proto"):
 			when, apply = "", func(r *rule) { r.editHeader(action.direction, action.arg(1), "{scheme}", false, true, d) }
 		case !ok || action.direction != requestHeadersKey || testsChangedHeader(seen, d, when) ||
-			isNew && len(variants) == maxHeaderVariants:
+			(isNew && len(variants) == maxHeaderVariants):
 			when, apply = "", action.applyWithoutCondition
 		default:
 			noteACLDifferences(d, acls)
@@ -157,7 +157,7 @@ func (a headerAction) apply(r *rule) {
 		r.replaceInHeader(a.direction, name, ":", "", true, d)
 	case a.matches("/set-header /add-header"):
 		r.editHeader(a.direction, name, value, a.matches("/add-header"), known && len(a.args) == 3, d)
-	case len(a.args) == 4 && (a.matches("/replace-header") || a.matches("/replace-value") && isSingleURL):
+	case len(a.args) == 4 && (a.matches("/replace-header") || (a.matches("/replace-value") && isSingleURL)):
 		r.replaceInHeader(a.direction, name, matchWholeValue(a.arg(2)), backslashGroup.ReplaceAllString(value, "{value.$1}"), known, d)
 	default:
 		d.addNote(NotConverted, reasonHeadersPerRoute)

@@ -52,7 +52,7 @@ func TestHAProxySyntax(t *testing.T) {
 			got = append(got, d.args...)
 		}
 		if strings.Join(got, "|") != c.want || (err != nil) != (c.want == "") ||
-			err != nil && !strings.HasPrefix(err.Error(), "f:1") {
+			(err != nil && !strings.HasPrefix(err.Error(), "f:1")) {
 			t.Errorf("%s: got %q, %v; want %q", c.text, got, err, c.want)
 		}
 	}
@@ -64,7 +64,7 @@ func TestHAProxyAgreesWithSyntaxCases(t *testing.T) {
 	for _, c := range haproxySyntaxCases {
 		write(t, file, haproxyTestEnv+c.text+"\n"+haproxyListenConfig(""))
 		out, err := exec.CommandContext(t.Context(), "haproxy", "-c", "-f", file).CombinedOutput()
-		if (err != nil) != (c.want == "") || err == nil && !strings.Contains(string(out), "]: '"+c.want+"'.") {
+		if (err != nil) != (c.want == "") || (err == nil && !strings.Contains(string(out), "]: '"+c.want+"'.")) {
 			t.Errorf("%s: want %q, got %v:\n%s", c.text, c.want, err, out)
 		}
 	}

@@ -124,7 +124,7 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 			}
 			action, r := &directive{args: words}, newRule(rest.and(when), slices.Concat([]*directive{d}, acls, passed)...)
 			refuses := slices.Contains([]string{"deny", "block", "reject", "tarpit", "silent-drop"}, action.arg(0)) ||
-				action.arg(0) == "return" && action.argAfter("status") >= "400"
+				(action.arg(0) == "return" && action.argAfter("status") >= "400")
 			switch verb := action.arg(0); {
 			case verb == "auth":
 				r.failClosed(d, "put the users in an htpasswd file and set users in the route")
@@ -153,7 +153,7 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 			case refuses || verb == "return":
 				status := cmp.Or(action.argAfter("deny_status"), action.argAfter("status"), map[bool]string{true: "403", false: "200"}[refuses])
 				r.set("answer", tomlNumber(status))
-				if verb != "deny" && verb != "return" || !convertHAProxyReply(r, d, len(words)) {
+				if (verb != "deny" && verb != "return") || !convertHAProxyReply(r, d, len(words)) {
 					d.addNote(Approximated, "the agent only responds with status "+status)
 				}
 			case verb == "redirect":
@@ -294,7 +294,7 @@ func findUnresolvedKeyword(d *directive, end int) int {
 			break
 		}
 		isValue := slices.Contains(haproxyValueOptions, d.arg(i-1)) || d.arg(i-2) == "hdr" ||
-			i == 2 && d.matches("*/set-header */add-header") || i == 0 && d.name == "use_backend"
+			(i == 2 && d.matches("*/set-header */add-header")) || (i == 0 && d.name == "use_backend")
 		if d.isUnresolved(word) && !isValue {
 			return i
 		}
@@ -313,9 +313,9 @@ func testsChangedHeader(s scope, d *directive, when string) bool {
 			pattern, _ := deletedHeaders(name, e.arg(3))
 			operand = `header("` + strings.TrimSuffix(pattern, "*")
 		}
-		isEarlier := d.name != "http-request" || e.order < d.order || e.parent != d.parent && d.parent.name == "backend"
+		isEarlier := d.name != "http-request" || e.order < d.order || (e.parent != d.parent && d.parent.name == "backend")
 		return isEarlier && (strings.Contains(when, operand) ||
-			name == "host" && strings.Contains(when, "host "))
+			(name == "host" && strings.Contains(when, "host ")))
 	})
 }
 

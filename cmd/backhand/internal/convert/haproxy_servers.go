@@ -223,9 +223,9 @@ func findCheckPort(s scope, servers []haproxyServer) (port serverOption, ok bool
 			o = serverOption{p, connect}
 		}
 		isOther := o.value != "" && o.value != own
-		usesTLS := v.has("check-ssl") || slices.Contains(connect.argsFrom(0), "ssl") || v.has("ssl") && !isOther
+		usesTLS := v.has("check-ssl") || slices.Contains(connect.argsFrom(0), "ssl") || (v.has("ssl") && !isOther)
 		if cmp.Or(connect.argAfter("addr"), v.options["addr"].value, host) != host || usesTLS != v.has("ssl") ||
-			isOther && (v.has("check-send-proxy") || slices.Contains(connect.argsFrom(0), "send-proxy")) {
+			(isOther && (v.has("check-send-proxy") || slices.Contains(connect.argsFrom(0), "send-proxy"))) {
 			return port, false
 		}
 		ports[cmp.Or(o.value, own)] = true

@@ -28,7 +28,7 @@ func (r *rule) editHeader(direction, name, value string, add, known bool, d *dir
 	key := direction + "." + tomlString(name)
 	switch {
 	case direction == requestHeadersKey && (canonical == "Connection" || canonical == "Upgrade" ||
-		known && slices.Contains(agentManagedHeaders[canonical], value) && !r.editsRequestHeader(name)):
+		(known && slices.Contains(agentManagedHeaders[canonical], value) && !r.editsRequestHeader(name))):
 		d.addNote(NotNeeded, "the agent handles this header itself")
 		return
 	case !known && direction == requestHeadersKey && !add && agentManagedHeaders[canonical] == nil:
@@ -67,7 +67,7 @@ func (e *tableEntry) editedHeader(direction string) string {
 func coversHeader(pattern, name string) bool {
 	prefix, isPrefix := strings.CutSuffix(strings.ToLower(pattern), "*")
 	name = strings.ToLower(name)
-	return name != "" && (name == prefix || isPrefix && strings.HasPrefix(name, prefix))
+	return name != "" && (name == prefix || (isPrefix && strings.HasPrefix(name, prefix)))
 }
 
 // editsRequestHeader reports whether r already changes a request header.

@@ -76,7 +76,7 @@ func (n nginxConverter) authServiceEntries(server scope, d *directive) (entries 
 	}
 	scheme, host, path, ok := splitURL(pass.arg(0))
 	_, prefix := parseLocation(location)
-	if !ok || scheme != "http" && scheme != "https" {
+	if !ok || (scheme != "http" && scheme != "https") {
 		return nil, "the proxy_pass of its location must be a fixed URL"
 	}
 	if path != "" && pass.hasConstants {
@@ -172,7 +172,7 @@ func convertIdentityHeader(s scope, r *rule, d *directive) bool {
 // convertLoginPage converts an error_page for 401 that leads to a login.
 func (n nginxConverter) convertLoginPage(server *directive, r *rule, page *directive) {
 	target, from := page.arg(len(page.args)-1), []*directive{page}
-	if len(page.args) > 3 || len(page.args) == 3 && !strings.HasPrefix(page.arg(1), "=") || page.arg(0) != "401" {
+	if len(page.args) > 3 || (len(page.args) == 3 && !strings.HasPrefix(page.arg(1), "=")) || page.arg(0) != "401" {
 		return // it is for other statuses too
 	}
 	switch {

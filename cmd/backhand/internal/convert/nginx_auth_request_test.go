@@ -39,7 +39,7 @@ func TestAuthRequestIsConverted(t *testing.T) {
 				t.Fatalf("want %s in\n%s", want, got)
 			}
 		}
-		if strings.Contains(got, "CLOSED") || page == "= @login" && strings.Contains(got, "NOT CONVERTED") {
+		if strings.Contains(got, "CLOSED") || (page == "= @login" && strings.Contains(got, "NOT CONVERTED")) {
 			t.Errorf("it is not converted completely:\n%s", got)
 		}
 	}

@@ -25,7 +25,7 @@ func (n nginxConverter) captureTarget(s scope, d *directive, text string) (t cap
 	ok = true
 	use := func(from source, group string) string {
 		pattern := map[string]*string{"path": &t.path, "host": &t.host}[from.operand]
-		if from.pattern == "" || *pattern != "" && *pattern != from.pattern {
+		if from.pattern == "" || (*pattern != "" && *pattern != from.pattern) {
 			ok = false
 			return ""
 		}
@@ -99,7 +99,7 @@ func (n nginxConverter) serverRewriteRules(s scope, m match, d *directive) []*ru
 	t, ok := n.captureTarget(s, d, d.arg(1))
 	later := func(e *directive) bool { return e.order > d.order }
 	if !ok || server.name != "server" || server.containsFunc(func(e *directive) bool { return locationPattern(e) != "" }) ||
-		d.arg(2) == "" && slices.ContainsFunc(server.findAll("rewrite return if"), later) {
+		(d.arg(2) == "" && slices.ContainsFunc(server.findAll("rewrite return if"), later)) {
 		return nil
 	}
 	fixed := cmp.Or(t.url[:strings.IndexAny(t.url+"?", "{?")], "/")

@@ -26,7 +26,7 @@ func (a assignedValues) collect(d *directive) {
 		if e.matches(nginxAssignments) {
 			name, value := variableName(e.arg(0)), e.arg(1)
 			// Equal texts with variables can still have different values.
-			if old, found := a[name]; e.name != "set" || found && (old != value || strings.Contains(value, "$")) {
+			if old, found := a[name]; e.name != "set" || (found && (old != value || strings.Contains(value, "$"))) {
 				value = varyingValue
 			}
 			a[name] = value
@@ -95,7 +95,7 @@ func (n nginxConverter) substituteInBlock(block *directive, inherited constants,
 		d.containsFunc(func(e *directive) bool {
 			known.substitute(e)
 			mayBeSkipped = mayBeSkipped || e.name == "break" ||
-				e.name == "rewrite" && (e.arg(2) == "break" || e.arg(2) == "last")
+				(e.name == "rewrite" && (e.arg(2) == "break" || e.arg(2) == "last"))
 			return false
 		})
 		if name := variableName(d.arg(0)); d.name == "set" && !mayBeSkipped && !strings.Contains(d.arg(1), "$") &&
@@ -138,7 +138,7 @@ func (c constants) substitute(d *directive) {
 	// nginx finds a rewrite's query, and decides whether it redirects, before it evaluates variables.
 	redirects := d.arg(2) == "permanent" || d.arg(2) == "redirect"
 	if d.name == "rewrite" && (strings.Count(text, "?") != strings.Count(old, "?") ||
-		!redirects && strings.Contains(text, "://")) {
+		(!redirects && strings.Contains(text, "://"))) {
 		return
 	}
 	if text != old {

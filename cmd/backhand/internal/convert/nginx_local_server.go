@@ -28,7 +28,7 @@ func findInternalTargets(server scope) (targets []scope) {
 			i, _ := slices.BinarySearch(fallbacks, path)
 			isFallback := i < len(fallbacks) && strings.HasPrefix(fallbacks[i], path)
 			isProxied := d.findAll("proxy_pass grpc_pass") != nil
-			if kind == "@" || d.findAll("*_pass") != nil && (isFallback || !isProxied) {
+			if kind == "@" || (d.findAll("*_pass") != nil && (isFallback || !isProxied)) {
 				targets = append(targets, s.with(d))
 			}
 			visit(s.with(d))
@@ -104,7 +104,7 @@ func (n nginxConverter) noteMovedVariables(targets []scope) {
 		}
 	}
 	hadTLS := slices.ContainsFunc(n.site.addresses, func(a siteAddress) bool {
-		return slices.Contains(a.source.args, "ssl") || n.listeners[a.addr] != nil && n.listeners[a.addr].usesTLS()
+		return slices.Contains(a.source.args, "ssl") || (n.listeners[a.addr] != nil && n.listeners[a.addr].usesTLS())
 	})
 	for _, d := range kept {
 		for _, v := range nginxVariable.FindAllString(strings.Join(d.args, " "), -1) {

@@ -446,7 +446,7 @@ func (n nginxConverter) convertAddHeader(s scope, r *rule) {
 		}
 		value, known := n.translateVariables(d.arg(1))
 		replaces := r.get(responseHeadersKey+"."+tomlString(d.arg(0))) != "" ||
-			r.get("body") != "" && d.matches("*/content-type") // nginx sends both, and clients use the last
+			(r.get("body") != "" && d.matches("*/content-type")) // nginx sends both, and clients use the last
 		r.editHeader(responseHeadersKey, d.arg(0), value, !replaces, known && !strings.Contains(value, "$"), d)
 	}
 }

@@ -153,7 +153,7 @@ func (c *converter) parseWithIncludes(file string, raw []byte, includeChain []st
 		return nil, err
 	}
 	isMain := (&directive{children: block}).findAll("http events serverroot loadmodule") != nil ||
-		c.Format == "apache" && slices.Contains(mainConfigNames[c.Format], file)
+		(c.Format == "apache" && slices.Contains(mainConfigNames[c.Format], file))
 	if includeChain == nil && !isMain {
 		c.findConfigRoot(file)
 	}
@@ -244,7 +244,7 @@ func (c *converter) isSectionActive(d *directive) bool {
 		is = strings.Contains(name, []string{"<", "=", ">"}[order+1]) || name == "2.4"
 	case "<ifmodule":
 		is = len(c.apacheModules) < 10 || slices.Contains(c.apacheModules, module) ||
-			!negated && (d.contains("multicaststats backhand customlog") || d.containsFunc(restrictsAccess))
+			(!negated && (d.contains("multicaststats backhand customlog") || d.containsFunc(restrictsAccess)))
 	}
 	return is != negated
 }

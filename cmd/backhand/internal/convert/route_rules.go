@@ -169,7 +169,7 @@ func (r *rule) outranks(earlier *rule) bool {
 		return conditionalDeny && (r.pathLength() != earlier.pathLength() || earlier.condition == "")
 	}
 	return r.pathLength() > earlier.pathLength() ||
-		r.pathLength() == earlier.pathLength() && r.condition != "" && earlier.condition == ""
+		(r.pathLength() == earlier.pathLength() && r.condition != "" && earlier.condition == "")
 }
 
 // rulesToRoutes turns first-match-wins rules into equivalent routes. Each route gets a condition
@@ -238,7 +238,7 @@ func (r *rule) clone(m match) *rule {
 // forwardTo makes r proxy to f. A non-empty path replaces the rule's path prefix.
 func (r *rule) forwardTo(f *farm, path string, from ...*directive) {
 	first := &tableEntry{"to", tomlString("http://" + f.name + path), false, from}
-	if path == "" || isWithinPath(path, r.path) && isWithinPath(r.path, path) {
+	if path == "" || (isWithinPath(path, r.path) && isWithinPath(r.path, path)) {
 		first.key, first.value = "farm", tomlString(f.name)
 	}
 	r.entries = slices.Concat([]*tableEntry{first}, f.chain, r.entries)
@@ -303,7 +303,7 @@ func parsePrefixRewrite(pattern, with string) (old, to string, ok bool) {
 	m := prefixRewritePattern.FindStringSubmatch(strings.ReplaceAll(pattern, `\/`, "/"))
 	to, ok = strings.CutSuffix(with, "$1")
 	if m == nil || !ok || strings.ContainsAny(to, "$?") || captureReference.MatchString(to) ||
-		len(m[1]) > 1 && pattern[0] != '^' || m[2] != "" && !strings.HasSuffix(m[1], "/") {
+		(len(m[1]) > 1 && pattern[0] != '^') || (m[2] != "" && !strings.HasSuffix(m[1], "/")) {
 		return "", "", false
 	}
 	if m[2] != "" && m[1] != "/" { // the slash is optional

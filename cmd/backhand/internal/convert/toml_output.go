@@ -146,7 +146,7 @@ func (c *converter) renderTOML(file string, r *Result) string {
 		for _, d := range l.sources {
 			switch {
 			case d == nil || d.line == 0 || cited[d]:
-			case quoted[d] || l.entry != nil && l.entry.key == "inherit": // it cites other routes
+			case quoted[d] || (l.entry != nil && l.entry.key == "inherit"): // it cites other routes
 				references = append(references, fmt.Sprintf("%s:%d", d.file, d.line))
 			default:
 				comments, quoted[d] = append(comments, fmt.Sprintf("%s:%d: %s", d.file, d.line, d.text)), true

@@ -51,7 +51,7 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 				continue
 			}
 			fixed[l.table] = true
-			if r := l.table.sourceRule; r == nil || !whole && l.entry.key != "path" && l.entry.key != "when" {
+			if r := l.table.sourceRule; r == nil || (!whole && l.entry.key != "path" && l.entry.key != "when") {
 				c.dropLine(l, m.Message)
 			} else if site := l.table.get("listen") + l.table.get("host"); !widenedSites[site] {
 				if !widened[r] {
@@ -93,7 +93,7 @@ func (c *converter) dropLine(l outputLine, reason string) {
 
 // widenAndFailClosed removes a rule's invalid path or condition, and denies the wider match.
 func (r *rule) widenAndFailClosed(rejected *tableEntry, reason string) {
-	if r.condition == "" || rejected != nil && rejected.key == "path" {
+	if r.condition == "" || (rejected != nil && rejected.key == "path") {
 		r.path = "/"
 	}
 	r.match = match{path: r.path}

@@ -63,7 +63,7 @@ func (s *site) addHost(d *directive, host string) {
 // restrictsAccess reports whether the site denies any request.
 func (s *site) restrictsAccess() bool {
 	return slices.ContainsFunc(s.rules, func(r *rule) bool {
-		return r.returnsErrorStatus() && r.entries[0].sources != nil || r.earlyResponder != nil && r.returnsErrorStatus() ||
+		return (r.returnsErrorStatus() && r.entries[0].sources != nil) || (r.earlyResponder != nil && r.returnsErrorStatus()) ||
 			r.get("allow")+r.get("users")+r.get("client_cert")+r.get("rate")+r.get(authURLKey) != ""
 	})
 }
@@ -252,7 +252,7 @@ func (c *converter) resolveAddressBasedSites() {
 				}
 			}
 			hasPort := func(own siteAddress) bool { return !own.isHostName && own.addr.Port() == b.addr.Port() }
-			if !shared || b.isHostName && slices.ContainsFunc(binds[s], hasPort) {
+			if !shared || (b.isHostName && slices.ContainsFunc(binds[s], hasPort)) {
 				return b.isHostName
 			}
 			inner := a.IsPrivate() || a.IsLoopback() || b.isHostName
@@ -294,8 +294,8 @@ func (c *converter) writeSites() error {
 		for _, p := range s.ports() {
 			byPattern[p] = append(byPattern[p], s.hostPatternRules()...)
 		}
-		byPort = byPort || len(s.addresses) > 0 && len(s.ports()) != len(open) ||
-			s.hostPatterns != nil && len(open) > 1
+		byPort = byPort || (len(s.addresses) > 0 && len(s.ports()) != len(open)) ||
+			(s.hostPatterns != nil && len(open) > 1)
 	}
 	for _, s := range defaults {
 		byPort = byPort || slices.ContainsFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
@@ -316,8 +316,8 @@ func (c *converter) writeSites() error {
 			taken := cmp.Or(earlier[p], c.newClaimedHosts())
 			hosts := slices.DeleteFunc(slices.Clone(s.hosts), func(host string) bool {
 				domain := strings.TrimPrefix(host, "*.")
-				return taken.includes(host) || slices.Contains(s.domains, domain) &&
-					(taken.includes(domain) || taken.includes("*."+domain))
+				return taken.includes(host) || (slices.Contains(s.domains, domain) &&
+					(taken.includes(domain) || taken.includes("*."+domain)))
 			})
 			earlier[p] = taken
 			taken.add(hosts, s.hostPatterns)

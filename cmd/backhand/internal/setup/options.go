@@ -62,7 +62,7 @@ func (o Options) isStandalone() bool {
 func (o Options) changesFile() bool {
 	_, err := os.Lstat(o.ConfigPath)
 	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies // a new file and an existing one
-	return len(o.AddPeers)+len(o.RemovePeers) > 0 || err == nil && fitsBoth && !o.hasFlagsForNewFile()
+	return len(o.AddPeers)+len(o.RemovePeers) > 0 || (err == nil && fitsBoth && !o.hasFlagsForNewFile())
 }
 
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.

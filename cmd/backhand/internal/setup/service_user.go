@@ -64,7 +64,7 @@ func parseServiceUser(properties string) *ServiceUser {
 		}
 		unit[key] = value
 	}
-	if unit["LoadState"] != "loaded" || unit["User"] == "" && unit["DynamicUser"] != "yes" {
+	if unit["LoadState"] != "loaded" || (unit["User"] == "" && unit["DynamicUser"] != "yes") {
 		return nil
 	}
 	account, err := user.Lookup(unit["User"])

@@ -100,7 +100,7 @@ func TestGuessAddress(t *testing.T) {
 			name, prefix, _ := strings.Cut(word, "=")
 			all = append(all, interfaceAddress{Prefix: netip.MustParsePrefix(prefix), Interface: name})
 		}
-		if got, ok := guessAddress(all); ok != (want != "") || ok && got.Addr().String() != want {
+		if got, ok := guessAddress(all); ok != (want != "") || (ok && got.Addr().String() != want) {
 			t.Errorf("%s: got %v, %v; want %q", has, got, ok, want)
 		}
 	}

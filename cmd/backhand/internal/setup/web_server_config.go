@@ -114,5 +114,5 @@ const forwardedFor = "X-Forwarded-For"
 func isLoopbackNetwork(text string) bool {
 	network, ok := parseNetwork(text)
 	const loopbackBits = 8
-	return text == "localhost" || ok && network.Addr().IsLoopback() && (network.IsSingleIP() || network.Addr().Is4() && network.Bits() >= loopbackBits)
+	return text == "localhost" || (ok && network.Addr().IsLoopback() && (network.IsSingleIP() || (network.Addr().Is4() && network.Bits() >= loopbackBits)))
 }

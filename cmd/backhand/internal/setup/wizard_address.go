@@ -61,7 +61,7 @@ func (w *wizard) chooseAddress() error {
 // interface claims to support multicast. A rented server's public network does not deliver it.
 func (w *wizard) isFirstOfList() bool {
 	isRented := len(w.opt.Domains) > 0 && node.IsPublicAddr(w.address.Addr()) && len(w.opt.Shared) == 0
-	return w.opt.DNSProvider != "" || isRented && !w.opt.HasKeys && !w.network.IsValid()
+	return w.opt.DNSProvider != "" || (isRented && !w.opt.HasKeys && !w.network.IsValid())
 }
 
 // chooseInterface sets w.address to one of all.

@@ -28,7 +28,7 @@ func TestDNSNotes(t *testing.T) {
 		w.reportDNS(func(context.Context, string, string) ([]netip.Addr, error) {
 			return firstAddresses(mustParseHosts(t, records)), nil
 		})
-		if got := out.String(); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := out.String(); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%q: %q, want %q", records, got, want)
 		}
 	}

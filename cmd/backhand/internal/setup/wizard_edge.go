@@ -197,7 +197,7 @@ func (w *wizard) checkPublishedAddresses(isProxied bool) error {
 			}
 		}
 	}
-	if len(private) == 0 || !hasPublic && !isProxied && f.DNS.Provider != cloudflare {
+	if len(private) == 0 || (!hasPublic && !isProxied && f.DNS.Provider != cloudflare) {
 		return nil
 	}
 	return usagef("setup: nothing was changed, because DNS failover would publish the private address "+

@@ -95,7 +95,7 @@ var lastWord = regexp.MustCompile(`(?m)^[ \t]*([\w+/=.-]+)\s*\z`)
 // text must have an ACME secret, a single word is that secret, and must not reach the DNS provider.
 func cutDNSKey(text []byte, needsSecret bool) (rest []byte, key string) {
 	m := lastWord.FindSubmatchIndex(text)
-	if m == nil || needsSecret && !acmeSecretLine.Match(text[:m[0]]) {
+	if m == nil || (needsSecret && !acmeSecretLine.Match(text[:m[0]])) {
 		return text, ""
 	}
 	return text[:m[0]], string(text[m[2]:m[3]])

@@ -105,7 +105,7 @@ func roundTrip(conn net.Conn, req *http.Request) (*http.Response, error) {
 // upgrade to HTTPS on the default ports.
 func (c *checker) maySendCredentials(u *url.URL) bool {
 	from, to := c.start.Scheme+":"+portOf(c.start), u.Scheme+":"+portOf(u)
-	return u.Hostname() == c.start.Hostname() && (from == to || from == "http:80" && to == "https:443")
+	return u.Hostname() == c.start.Hostname() && (from == to || (from == "http:80" && to == "https:443"))
 }
 
 // failRequest reports a request that got no complete response.

@@ -63,7 +63,7 @@ var errInvalidURL = errors.New("invalid URL, want http://host/path or https://ho
 
 // normalizeURL validates u and rewrites it to the form in which browsers request it.
 func normalizeURL(u *url.URL) error {
-	if u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+	if (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
 		return errInvalidURL
 	}
 	if n, err := strconv.ParseUint(portOf(u), 10, 16); err != nil || n == 0 {
