@@ -222,7 +222,7 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 			if r.site && !p.supportsTLS(r) {
 				b.addNote(fmt.Sprintf("skipping %s in the site rows: choose others with -rows", p.key))
 			}
-			if r.member != "" && !r.site || r.routes > 0 || r.tls && !p.supportsTLS(r) {
+			if (r.member != "" && !r.site) || r.routes > 0 || (r.tls && !p.supportsTLS(r)) {
 				continue
 			}
 			s, err := b.otherProxySubject(r, p)

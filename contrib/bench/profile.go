@@ -212,7 +212,7 @@ func removeDirectories(profile io.Reader) ([]byte, error) {
 	for in := bytes.NewBuffer(data); in.Len() > 0; {
 		tag, tagErr := binary.ReadUvarint(in)
 		number, err := binary.ReadUvarint(in)
-		if tagErr != nil || err != nil || tag&7 == lengthPrefixed && number > uint64(in.Len()) {
+		if tagErr != nil || err != nil || (tag&7 == lengthPrefixed && number > uint64(in.Len())) {
 			return nil, errors.New("the profile is truncated")
 		}
 		var value []byte

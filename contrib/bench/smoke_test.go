@@ -186,7 +186,7 @@ func TestOtherProxies(t *testing.T) {
 				if err != nil || s.Bad > 0 || s.Values["rate"] <= 0 {
 					t.Errorf("row %s: %v, %+v", r.key, err, s)
 				}
-				if lines, some := s.Values["logged"]; some != r.accessLog || some && lines < .1 {
+				if lines, some := s.Values["logged"]; some != r.accessLog || (some && lines < .1) {
 					t.Errorf("row %s: got %v log lines per request", r.key, lines)
 				}
 			}

@@ -72,7 +72,7 @@ func (l *openLoop) sendDue(now int64) (time.Duration, bool) {
 		l.freeConns, l.due = l.freeConns[1:], l.due[1:]
 		l.g.startRequest(c, start)
 	}
-	if now >= l.g.end && (len(l.due) == 0 && len(l.freeConns) == len(l.g.conns) || now > l.g.end+int64(drainTimeout)) {
+	if now >= l.g.end && ((len(l.due) == 0 && len(l.freeConns) == len(l.g.conns)) || now > l.g.end+int64(drainTimeout)) {
 		l.g.result.Unsent = len(l.due)
 		return 0, false
 	}

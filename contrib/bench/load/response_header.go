@@ -31,12 +31,12 @@ func parseHeader(b []byte) (h responseHeader, err error) {
 	h.ok = len(line) >= 12 && string(line[:12]) == "HTTP/1.1 200" && (len(line) == 12 || line[12] == ' ')
 	for len(rest) > 0 {
 		line, rest = cutLine(rest)
-		if len(line) == 0 || line[0]|0x20 != 'c' && line[0]|0x20 != 't' {
+		if len(line) == 0 || (line[0]|0x20 != 'c' && line[0]|0x20 != 't') {
 			continue
 		}
 		if v, found := headerValue(line, "content-length"); found {
 			n, valid := parseLength(v)
-			if !valid || h.contentLength >= 0 && h.contentLength != n {
+			if !valid || (h.contentLength >= 0 && h.contentLength != n) {
 				return h, errNoLength
 			}
 			h.contentLength = n

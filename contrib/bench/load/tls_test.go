@@ -36,11 +36,11 @@ func TestOverTLS(t *testing.T) {
 		spec := tc.spec
 		spec.Addr, spec.TLS, spec.Browser, spec.Conns = netip.MustParseAddrPort(s.Listener.Addr().String()), true, true, 2
 		var r Result
-		enough := func() bool { return r.Requests > 6 || spec.Idle && r.Open == 2 }
+		enough := func() bool { return r.Requests > 6 || (spec.Idle && r.Open == 2) }
 		for spec.Duration = 50 * time.Millisecond; !enough() && spec.Duration < time.Minute; spec.Duration *= 3 { // the machine may be busy
 			r, _ = Run(spec)
 		}
-		if !enough() || spec.Idle && r.Requests != 2 || r.Errors > 0 || r.BadStatus != tc.status*r.Requests || r.BadLength != tc.length*r.Requests {
+		if !enough() || (spec.Idle && r.Requests != 2) || r.Errors > 0 || r.BadStatus != tc.status*r.Requests || r.BadLength != tc.length*r.Requests {
 			t.Errorf("spec %+v: unexpected result %+v", spec, r)
 		}
 	}

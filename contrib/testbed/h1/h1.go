@@ -99,7 +99,7 @@ func (p *Pool) Do(request []byte, timeout time.Duration) (Response, error) {
 	if c := p.popIdle(); c != nil {
 		a, err := p.roundTrip(c, request, end)
 		var netErr net.Error
-		if err == nil || len(a.Header) > 0 || errors.As(err, &netErr) && netErr.Timeout() {
+		if err == nil || len(a.Header) > 0 || (errors.As(err, &netErr) && netErr.Timeout()) {
 			return a, err
 		}
 	}

@@ -22,7 +22,7 @@ func TestReadHeader(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got, err := ReadHeader(bufio.NewReader(strings.NewReader(row.in)), nil)
-			if row.err == "" && err != nil || row.err != "" && (err == nil || !strings.Contains(err.Error(), row.err)) {
+			if (row.err == "" && err != nil) || (row.err != "" && (err == nil || !strings.Contains(err.Error(), row.err))) {
 				t.Errorf("error %v, want %q", err, row.err)
 			}
 			if row.want != "" && string(got) != row.want {

@@ -60,7 +60,7 @@ func TestTraceMatchesSpec(t *testing.T) {
 	var works, squares float64
 	fronts := make([]int, s.Fronts)
 	for i, q := range tr.Requests {
-		if i > 0 && q.At < tr.Requests[i-1].At || q.At >= s.Duration {
+		if (i > 0 && q.At < tr.Requests[i-1].At) || q.At >= s.Duration {
 			t.Fatalf("request %d is due at %v", i, q.At)
 		}
 		w := q.Work.Seconds()

@@ -98,7 +98,7 @@ func expectBreak(t *testing.T, released, current *types.Package, want string) {
 			got += change.Message + "\n"
 		}
 	}
-	if !strings.Contains(got, want) || want == "" && got != "" {
+	if !strings.Contains(got, want) || (want == "" && got != "") {
 		t.Errorf("incompatible changes: %q, want %q", got, want)
 	}
 }
