@@ -155,7 +155,7 @@ func (g *fakeMulticast) Receive(b []byte) (int, netip.AddrPort, error) {
 		n, from, err := g.Transport.Receive(b)
 		own := from.Addr() == g.own
 		lost := g.expiresAfter.Load() != 0 && time.Now().UnixNano()-g.joined.Load() > g.expiresAfter.Load()
-		if err != nil || own && !g.mute.Load() || !own && !lost {
+		if err != nil || (own && !g.mute.Load()) || (!own && !lost) {
 			return n, from, err
 		}
 	}

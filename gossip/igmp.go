@@ -129,7 +129,7 @@ func (s *snoopingDetector) checkRecovery(nodes []*node.Node, now time.Time) bool
 
 // shouldReport reports whether to raise a finding. A single silent peer may simply have died.
 func (s *snoopingDetector) shouldReport() bool {
-	return s.phase == snoopingConfirmed || s.phase != snoopingNone && len(s.lostBoots) > 1
+	return s.phase == snoopingConfirmed || (s.phase != snoopingNone && len(s.lostBoots) > 1)
 }
 
 // finding describes the problem for the given multicast destinations.

@@ -41,7 +41,7 @@ func (sw simSwitch) run(to float64) (o outcome) {
 			boot = 2
 		}
 		known := sw.expiresAfter == 0 || now-since < sw.expiresAfter
-		up := (now < sw.outage[0] || now >= sw.outage[1]) && (sw.dead == 0 || now < sw.dead || sw.restart != 0 && now >= sw.restart)
+		up := (now < sw.outage[0] || now >= sw.outage[1]) && (sw.dead == 0 || now < sw.dead || (sw.restart != 0 && now >= sw.restart))
 		if known && up && now == float64(int(now)) {
 			if gap := now - heard; gap > 2 {
 				o.silences++
@@ -166,7 +166,7 @@ func TestSnoopingFindingClears(t *testing.T) {
 	var s snoopingDetector
 	joined := 0.0
 	for now := 0.0; now <= 3*3600; now += 0.25 {
-		silent := now > 260 && now < 263 || now > 523 && now < 526
+		silent := (now > 260 && now < 263) || (now > 523 && now < 526)
 		heard := now
 		if silent {
 			heard = 260

@@ -65,7 +65,7 @@ func chooseInterface(ifaces []hostInterface, name string, source netip.Addr) (*h
 			"set gossip.interface to one of %s", formatInterfaces(ifaces))
 	}
 	for i := range ifaces {
-		if h := &ifaces[i]; name != "" && h.Name == name || name == "" && h.hasAddr(source) {
+		if h := &ifaces[i]; (name != "" && h.Name == name) || (name == "" && h.hasAddr(source)) {
 			return h, nil
 		}
 	}
@@ -99,7 +99,7 @@ func (h *hostInterface) firstAddr(is4 bool) (found netip.Addr) {
 	for _, p := range h.addrs {
 		switch a := p.Addr(); {
 		case a.Is4() != is4:
-		case is4 || !a.IsLinkLocalUnicast() && !p.IsSingleIP():
+		case is4 || (!a.IsLinkLocalUnicast() && !p.IsSingleIP()):
 			return a
 		case !found.IsValid(), found.IsLinkLocalUnicast() && !a.IsLinkLocalUnicast():
 			found = a
@@ -118,7 +118,7 @@ func familyName(is4 bool) string {
 // hasAddr reports whether a belongs to h. All of 127.0.0.0/8 belongs to the loopback interface.
 func (h *hostInterface) hasAddr(a netip.Addr) bool {
 	for _, p := range h.addrs {
-		if p.Addr() == a || a.IsLoopback() && h.Flags&net.FlagLoopback != 0 && p.Contains(a) {
+		if p.Addr() == a || (a.IsLoopback() && h.Flags&net.FlagLoopback != 0 && p.Contains(a)) {
 			return true
 		}
 	}

@@ -196,7 +196,7 @@ func TestEachNoteIsAcceptedOnce(t *testing.T) {
 		for range rapid.IntRange(1, 300).Draw(rt, "notes") {
 			k := key{rapid.Uint64Range(1, 3).Draw(rt, "boot"), rapid.Uint64Range(1, 200).Draw(rt, "sequence")}
 			n := note(k.boot, k.sequence)
-			want := k.boot > newest.boot || k.boot == newest.boot && k.sequence+noteReplayWindow > newest.sequence && !taken[k]
+			want := k.boot > newest.boot || (k.boot == newest.boot && k.sequence+noteReplayWindow > newest.sequence && !taken[k])
 			if got := h.isNew(n); got != want {
 				rt.Fatalf("%v after %v: %v, want %v", k, newest, got, want)
 			}

@@ -422,7 +422,7 @@ func TestPeerLookUp(t *testing.T) {
 		if text := strings.Join(all, " "); text != tc.want {
 			t.Errorf("%s, limit %d: got %s, want %s", tc.peer, tc.most, text, tc.want)
 		}
-		if logged := fmt.Sprint(err); (err != nil) != (tc.wrong != "") || !strings.Contains(logged, tc.wrong) && tc.wrong != "" {
+		if logged := fmt.Sprint(err); (err != nil) != (tc.wrong != "") || (!strings.Contains(logged, tc.wrong) && tc.wrong != "") {
 			t.Errorf("%s, limit %d: got error %v, want %q", tc.peer, tc.most, err, tc.wrong)
 		}
 	}

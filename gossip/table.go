@@ -146,7 +146,7 @@ func (t *Table) Observe(b *wire.Beat, from netip.Addr, at time.Time) Result {
 
 // precedes reports whether n comes from a later beat than l.
 func (l beatID) precedes(n *node.Node) bool {
-	return n.Boot > l.boot || n.Boot == l.boot && n.Sequence > l.sequence
+	return n.Boot > l.boot || (n.Boot == l.boot && n.Sequence > l.sequence)
 }
 
 func partBit(part uint8) uint64 { return 1 << (part - 1) }
@@ -161,7 +161,7 @@ func (t *Table) addNode(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	if len(t.nodes) >= t.maxNodes || t.serviceCount+len(n.Services) > t.maxServices {
 		t.evictSilent(at)
 	}
-	if len(t.nodes) >= t.maxNodes || n.Key == 0 && t.unencryptedByAddr[from] >= MaxUnsealed {
+	if len(t.nodes) >= t.maxNodes || (n.Key == 0 && t.unencryptedByAddr[from] >= MaxUnsealed) {
 		return Full
 	}
 	e := &tableEntry{lastEncrypted: m.lastEncrypted, notes: m.notes, wantDetail: true, firstHeardAt: at}
@@ -324,7 +324,7 @@ func (t *Table) Expire(now time.Time) []node.ID {
 		last = silent[ShownMost-1]
 	}
 	return t.removeFunc(func(e *tableEntry) bool {
-		return now.Sub(e.receivedAt) >= Shown || e.isEvictable(now) && e.receivedAt.After(last)
+		return now.Sub(e.receivedAt) >= Shown || (e.isEvictable(now) && e.receivedAt.After(last))
 	})
 }
 

@@ -259,7 +259,7 @@ func (t *Table) mergeTraffic(e *tableEntry, b *wire.Beat, whole bool) {
 			e.traffic = append(e.traffic, record)
 		}
 	}
-	e.traffic = slices.DeleteFunc(e.traffic, func(f trafficEntry) bool { return whole && f.round != e.round || e.round-f.round > node.SilentBeats })
+	e.traffic = slices.DeleteFunc(e.traffic, func(f trafficEntry) bool { return (whole && f.round != e.round) || e.round-f.round > node.SilentBeats })
 	if len(e.traffic) < cap(e.traffic)/2 { // shrink, since the limit is meant to bound memory
 		e.traffic = append([]trafficEntry(nil), e.traffic...)
 	}

@@ -75,7 +75,7 @@ func (f *Facts) bestRoute(a netip.Addr) *Route {
 		if !r.Network.Contains(a) {
 			continue
 		}
-		if best == nil || r.Network.Bits() > best.Network.Bits() || r.Network.Bits() == best.Network.Bits() && r.Metric < best.Metric {
+		if best == nil || r.Network.Bits() > best.Network.Bits() || (r.Network.Bits() == best.Network.Bits() && r.Metric < best.Metric) {
 			best = r
 		}
 	}

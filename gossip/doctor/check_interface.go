@@ -19,7 +19,7 @@ func (i *Interface) isLoopback() bool { return i.Flags&net.FlagLoopback != 0 }
 // hasAddr reports whether i has address a. lo owns all of 127.0.0.0/8 but lists only 127.0.0.1.
 func (i *Interface) hasAddr(a netip.Addr) bool {
 	return slices.ContainsFunc(i.Addrs, func(p netip.Prefix) bool {
-		return p.Addr() == a || a.IsLoopback() && i.isLoopback() && p.Contains(a)
+		return p.Addr() == a || (a.IsLoopback() && i.isLoopback() && p.Contains(a))
 	})
 }
 

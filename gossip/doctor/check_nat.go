@@ -42,7 +42,7 @@ func (f *Facts) checkNAT() outcome {
 	})
 	switch {
 	case isPrivateAddr(f.Address.Addr()) && !f.hasPublicAddr() && !isListed &&
-		(lacksBeats || f.checkPeersReceiveBeats().state == Fail || f.hasFailedQuery() && f.checkRequests().state == Fail):
+		(lacksBeats || f.checkPeersReceiveBeats().state == Fail || (f.hasFailedQuery() && f.checkRequests().state == Fail)):
 		return fail(natRemedy, "this host is probably behind NAT: it announces the private address "+
 			"%v to peers with public addresses (%s)", f.Address.Addr(), formatList(public))
 	case lacksBeats && dropsAddress:

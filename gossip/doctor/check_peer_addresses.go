@@ -89,7 +89,7 @@ func (f *Facts) hasLiveNodeAt(a netip.Addr) bool {
 func (f *Facts) beatsArriveFrom(a netip.Addr) bool {
 	return slices.ContainsFunc(f.Links, func(l Link) bool {
 		s := l.findSource(a)
-		return s != nil && s.clusterBeatCount() > 0 || slices.Contains(l.undeliveredSenders(), a)
+		return (s != nil && s.clusterBeatCount() > 0) || slices.Contains(l.undeliveredSenders(), a)
 	})
 }
 

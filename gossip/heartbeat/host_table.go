@@ -208,5 +208,5 @@ func collectKnownServers(nodes []*node.Node, physicals []node.Physical, farm str
 // covers reports whether a known server represents h. A host that announced no port matches by IP
 // alone: if an agent at that IP serves the farm, the host is that agent's origin.
 func (t knownServers) covers(h *host, id node.ID) bool {
-	return t.ids[id] || t.addrs[h.addr] || !h.announcedPort && t.farmIPs[h.addr.Addr()]
+	return t.ids[id] || t.addrs[h.addr] || (!h.announcedPort && t.farmIPs[h.addr.Addr()])
 }

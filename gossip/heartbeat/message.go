@@ -109,7 +109,7 @@ func (m *Message) setField(key string, value []byte) (bit int, err error) {
 
 // parseNumber parses a number in printf's %u format that is at most limit.
 func parseNumber(b []byte, limit int) (int, error) {
-	if len(b) == 0 || len(b) > 7 || b[0] == '0' && len(b) > 1 {
+	if len(b) == 0 || len(b) > 7 || (b[0] == '0' && len(b) > 1) {
 		return 0, errNumber
 	}
 	n := 0

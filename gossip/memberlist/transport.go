@@ -123,7 +123,7 @@ func (c *Config) applyDefaults() error {
 		c.BeatPort = c.Bind.Port() + 1
 	}
 	switch {
-	case !c.Bind.Addr().IsUnspecified() && !gossip.IsHostAddr(c.Bind.Addr()) || c.Bind.Port() == 0:
+	case (!c.Bind.Addr().IsUnspecified() && !gossip.IsHostAddr(c.Bind.Addr())) || c.Bind.Port() == 0:
 		return fmt.Errorf("memberlist: invalid bind address %v: want an address of this host "+
 			"and a port", c.Bind)
 	case !gossip.IsHostAddr(c.Advertise.Addr()) || c.Advertise.Port() == 0:

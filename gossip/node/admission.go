@@ -41,7 +41,7 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 	r.isSolo = r.path.inFlight == 0
 	cost := m.relativeCost(r.typical)
 	r.path.inFlight++
-	r.light = cost <= lightPageCost || job.File && (cost <= lightFileCost || r.typical.samples == 0)
+	r.light = cost <= lightPageCost || (job.File && (cost <= lightFileCost || r.typical.samples == 0))
 	if !r.light && m.limiter.limit > 0 && r.typical.ownWorkers.take() {
 		r.light, r.hasOwnWorker = true, true
 	}

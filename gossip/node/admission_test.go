@@ -171,7 +171,7 @@ func TestLastingCollapseSetsALimit(t *testing.T) {
 	for second := range 9 { // each client gives up after 3 s
 		batch, queued := admit(m, at(float64(second)), 1, 15)
 		all = append(all, batch)
-		if second < 5 && queued > 0 || second == 8 && queued == 0 {
+		if (second < 5 && queued > 0) || (second == 8 && queued == 0) {
 			t.Errorf("after %d s, %d requests were queued", second, queued)
 		}
 		for i := 0; second >= 3 && i < len(batch); i++ {

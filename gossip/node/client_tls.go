@@ -22,7 +22,7 @@ func ClientTLS(base *tls.Config, host string, otherNames ...string) *tls.Config 
 	cfg.ServerName = cmp.Or(cfg.ServerName, host)
 	// VerifyPeerCertificate gets its chains only from the standard verification.
 	mayPin := cfg.RootCAs != nil && cfg.VerifyPeerCertificate == nil
-	if cfg.InsecureSkipVerify || !mayPin && len(otherNames) == 0 {
+	if cfg.InsecureSkipVerify || (!mayPin && len(otherNames) == 0) {
 		return cfg
 	}
 	next := cfg.VerifyConnection

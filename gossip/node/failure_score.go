@@ -155,13 +155,13 @@ func (s *failureScore) countExcess(latest int, other *failureScore, siteShare fl
 	// If errors are common on the site, some class will have more than its share by chance.
 	usual := other.gaps.baseline()
 	n := s.countScattered(max(usual, siteShare), since)
-	if !other.hasErrors() || usual < usualFailureShare && other.points.Load() < 2*pointsPerFailure {
+	if !other.hasErrors() || (usual < usualFailureShare && other.points.Load() < 2*pointsPerFailure) {
 		n = max(n, latest)
 	}
 	// A few errors mean little if the other has some too, or if their page may never have worked.
 	errors, _, _ := s.gaps.read()
 	mayBeOld := s.lastWasNew.Load() && int(s.gaps.results.Load()) > errors
-	if n == 1 && other.hasErrors() || n < minDownRun && (mayBeOld || other.points.Load() > 0) {
+	if (n == 1 && other.hasErrors()) || (n < minDownRun && (mayBeOld || other.points.Load() > 0)) {
 		return 0
 	}
 	return n

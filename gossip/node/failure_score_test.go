@@ -81,7 +81,7 @@ func TestBurstOfErrorsIsSoonForgotten(t *testing.T) {
 		}
 		for successes := 1; successes <= 40; successes++ {
 			own.Record(now, Sample{Result: Completed})
-			if _, excess := own.Failures(&other, now); successes >= 15 && excess >= 3 || successes == 40 && excess > 0 {
+			if _, excess := own.Failures(&other, now); (successes >= 15 && excess >= 3) || (successes == 40 && excess > 0) {
 				t.Errorf("%d errors and %d successes count as %d errors", burst, successes, excess)
 			}
 		}

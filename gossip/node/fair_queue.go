@@ -112,7 +112,7 @@ const (
 func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
 	q.Remove(e)
 	wait := now.Sub(e.since)
-	if wait < minClientTimeout || e.groups.Navigation && wait < maxNavigationWait {
+	if wait < minClientTimeout || (e.groups.Navigation && wait < maxNavigationWait) {
 		return // it was canceled or asked to reload, and did not time out
 	}
 	q.gaveUp += (1 - q.gaveUp) / queueMemory
@@ -183,7 +183,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 	const minShare, visitorPatience = 0.05, 15 * time.Second
 	margin := max(3*q.atServer, q.timeout/4) // some pages take far longer than the mean
-	return q.gaveUp >= minShare && (oldest > visitorPatience || age >= q.timeout-margin && age <= q.timeout*6/5)
+	return q.gaveUp >= minShare && (oldest > visitorPatience || (age >= q.timeout-margin && age <= q.timeout*6/5))
 }
 
 // admissionShares holds each group's recent use of the server, in average pages. Counting its

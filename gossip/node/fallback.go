@@ -71,7 +71,7 @@ func isAccidentalStatus(reason string) bool {
 	}
 	code, ok := strings.CutPrefix(reason[max(len(reason)-len(": 500"), 0):], ": ")
 	status, _ := strconv.Atoi(code)
-	return ok && (status == 429 || status/100 == 5 && status != 503)
+	return ok && (status == 429 || (status/100 == 5 && status != 503))
 }
 
 // showsMaintenance reports whether a health check's failure reason is a 503 that the application

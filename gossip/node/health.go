@@ -88,9 +88,9 @@ func (m *Member) Health(now time.Time) Health {
 	if m.Live.Pending(now, errorRateMemory) > 0 && m.StatusMix().Failed > 0.5 {
 		h.Faults |= FaultErrorRate
 	}
-	if m.Service != nil && !m.Service.Ready && !m.Service.isDrained() || m.Physical != nil && m.Physical.Standing.Down {
+	if (m.Service != nil && !m.Service.Ready && !m.Service.isDrained()) || (m.Physical != nil && m.Physical.Standing.Down) {
 		h.Faults |= FaultCheck
-		h.NoAnswer = m.Service != nil && NoAnswer(m.Service.Why) || m.Physical != nil && m.Physical.Standing.NoAnswer
+		h.NoAnswer = (m.Service != nil && NoAnswer(m.Service.Why)) || (m.Physical != nil && m.Physical.Standing.NoAnswer)
 	}
 	if m.Live.Unreachable(now) || m.Contact() == ContactFailed {
 		h.Faults |= FaultUnreachable
@@ -201,7 +201,7 @@ func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, com
 		past.demotedClasses |= 1 << c
 		m.assessment.add(fault, now.Sub(m.Demoted) >= demotionDelay)
 		m.assessment.AllPages = m.assessment.AllPages ||
-			classes[allPages].badRun.Load() >= minDownRun && !m.hasServedPage(now.Add(-minOutage))
+			(classes[allPages].badRun.Load() >= minDownRun && !m.hasServedPage(now.Add(-minOutage)))
 	}
 }
 
@@ -222,8 +222,8 @@ func (m *Member) assessLastResort(now time.Time) {
 	}
 	*since = cmp.Or(*since, now)
 	classes := m.Live.classes.Load()
-	seemsDead := h.AllPages || classes != nil && classes[allPages].failures.isOverdue(now) ||
-		m.Service != nil && strings.HasPrefix(m.Service.Why, reasonConnectPrefix)
+	seemsDead := h.AllPages || (classes != nil && classes[allPages].failures.isOverdue(now)) ||
+		(m.Service != nil && strings.HasPrefix(m.Service.Why, reasonConnectPrefix))
 	switch {
 	case m.hasServedPage(*since) && (!seemsDead || m.hasServedPage(now.Add(-evidenceTime))):
 		h.State, h.AllPages = HealthWorking, false

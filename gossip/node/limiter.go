@@ -201,7 +201,7 @@ func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
 func (l *limiter) review(now time.Duration, working, queued int) {
 	// Requests that are never queued spoil the measurement if they exceed the limit by this factor.
 	const maxUnqueued = 3
-	if working >= l.limit || l.state == limitRaising && working > l.previousLimit {
+	if working >= l.limit || (l.state == limitRaising && working > l.previousLimit) {
 		l.reachedAt = max(l.reachedAt, now)
 	}
 	if working < l.limit {
@@ -286,7 +286,7 @@ func (l *limiter) holdPeriodAfter(e effect, limit int) time.Duration {
 
 func (l *limiter) judgeHolding(now time.Duration, queued int) {
 	const maxSlowdown = 3 // at a limit that suits the capacity
-	mayBeTooHigh := l.limit > l.base || now-l.since >= holdPeriod && l.current.logTimes.clearlyExceeds(maxSlowdown*l.pageSeconds)
+	mayBeTooHigh := l.limit > l.base || (now-l.since >= holdPeriod && l.current.logTimes.clearlyExceeds(maxSlowdown*l.pageSeconds))
 	switch {
 	case queued == 0 && l.limit <= l.base, l.recent.responses() < l.recentMemory()-1:
 	case queued > 0 && l.recent.hasLostMostOf(l.current.rate()):

@@ -211,14 +211,14 @@ func (m *Member) IsDraining() bool {
 	}
 	why := m.Service.Why
 	return m.Node.State == Draining ||
-		!m.Service.Ready && (why == reasonDrained || why == reasonWithdrawn || strings.HasPrefix(why, reasonDeployingPrefix))
+		(!m.Service.Ready && (why == reasonDrained || why == reasonWithdrawn || strings.HasPrefix(why, reasonDeployingPrefix)))
 }
 
 // eligibleExceptDraining reports whether the member is draining but otherwise eligible.
 func (m *Member) eligibleExceptDraining() bool {
 	switch {
 	case m.Node != nil:
-		return m.Node.State == Draining && m.Service.Ready || m.Node.State != Leaving && m.Service.isDrained()
+		return (m.Node.State == Draining && m.Service.Ready) || (m.Node.State != Leaving && m.Service.isDrained())
 	case m.Physical != nil:
 		return m.Physical.Standing.Drain && m.Physical.Standing.eligibleExceptDraining()
 	}

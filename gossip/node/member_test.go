@@ -77,7 +77,7 @@ func TestAddresses(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			addr, ok := row.member.Addr()
-			if ok != (row.addr != "") || ok && addr.String() != row.addr {
+			if ok != (row.addr != "") || (ok && addr.String() != row.addr) {
 				t.Errorf("address %v, %v, want %q", addr, ok, row.addr)
 			}
 			if got := row.member.HostPort(); got != row.hostPort {

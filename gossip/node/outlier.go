@@ -84,7 +84,7 @@ type outlierDetector struct{ failed, rejected outlierTest }
 // add counts a result. A pinned request could not have gone to another member, so its bad result
 // may be particular to its client and does not count.
 func (h *outlierDetector) add(r Result, pinned bool) {
-	if r == Completed || r != GaveUp && !pinned {
+	if r == Completed || (r != GaveUp && !pinned) {
 		h.failed.add(r == Failed)
 		h.rejected.add(r == Rejected)
 	}

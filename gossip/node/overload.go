@@ -89,7 +89,7 @@ func (b backlog) isHuge() bool       { return b.working >= hugeBacklog*b.normal 
 // isLong reports whether the backlog is large, takes long to finish, and is not one of long polls.
 func (b backlog) isLong() bool {
 	e := &b.meter.evidence
-	mayBePolls := e.hasIdleCrowd() && !e.isClearlySlow() || e.respondsToArrivals()
+	mayBePolls := (e.hasIdleCrowd() && !e.isClearlySlow()) || e.respondsToArrivals()
 	return b.isLarge() && float64(b.working) >= e.completions/e.elapsed*minBacklogDuration.Seconds() && !mayBePolls
 }
 

@@ -52,7 +52,7 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	}
 	// A crowd on a new path may be long polls, about which other paths say nothing.
 	mayBePolls := own.inFlight >= 2 && !job.Page
-	differs := own.seconds > 0 && own.seconds < rare.seconds/4 || own.samples > 0 && own.seconds > 4*rare.seconds
+	differs := (own.seconds > 0 && own.seconds < rare.seconds/4) || (own.samples > 0 && own.seconds > 4*rare.seconds)
 	if own.samples >= minPathSamples || mayBePolls || differs || rare.seconds == 0 {
 		return own, own
 	}

@@ -280,7 +280,7 @@ func (f *Farm) scheduleProbe(m classMember, c Class, announced, confirmed bool) 
 		skips = math.MaxUint32
 	}
 	run := m.badRun.Load()
-	m.avoid(c, run >= minDownRun || run > 0 && announced && c != allPages, skips)
+	m.avoid(c, run >= minDownRun || (run > 0 && announced && c != allPages), skips)
 	if confirmed {
 		f.demote(m.Member, c)
 	}

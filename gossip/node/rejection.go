@@ -54,5 +54,5 @@ func (t *rejectionTrial) addRejection(status int, sent, bad uint32, isSuspect bo
 // majority for a redirect, because the healthy member may ask for a login while a broken one serves
 // a default page.
 func (t *rejectionTrial) isOutvoted(succeeding, suspects int) bool {
-	return succeeding > suspects || succeeding == suspects && !t.redirected.Load()
+	return succeeding > suspects || (succeeding == suspects && !t.redirected.Load())
 }

@@ -83,7 +83,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	var sum time.Duration
 	for rest := strings.ToLower(strings.TrimSpace(s)); ; {
 		var number, word string
-		number, rest = cutWhile(rest, func(r rune) bool { return '0' <= r && r <= '9' || r == '.' })
+		number, rest = cutWhile(rest, func(r rune) bool { return ('0' <= r && r <= '9') || r == '.' })
 		word, rest = cutWhile(rest, unicode.IsLetter)
 		unit, times := timeUnit(word)
 		d, err := time.ParseDuration(number + unit) // exact, unlike a floating-point product

@@ -215,7 +215,7 @@ func FuzzCgroupAncestors(f *testing.F) {
 		last := ""
 		for d := range cgroupAncestors(mount, group) {
 			last = d
-			if mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/") || strings.HasPrefix(d, "../") {
+			if (mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/")) || strings.HasPrefix(d, "../") {
 				t.Fatalf("cgroupAncestors(%q, %q) leaves the mount: %q", mount, group, d)
 			}
 		}

@@ -77,7 +77,7 @@ func (o *Origin) isCheckOverHTTPS(location string) bool {
 func (o *Origin) repeatAsHTTPS(ctx context.Context, redirect checkResult) checkResult {
 	r := o.checkOnce(ctx, "https")
 	deadline, _ := ctx.Deadline() // set by Probe
-	if redirect.reason != "" || r.status/100 == 5 || r.status == 0 && !time.Now().Before(deadline) {
+	if redirect.reason != "" || r.status/100 == 5 || (r.status == 0 && !time.Now().Before(deadline)) {
 		return r
 	}
 	return redirect

@@ -60,7 +60,7 @@ func readResponse(conn io.Reader) (*http.Response, error) {
 func (body *responseBody) initFraming(h *h1.Head) {
 	body.framing, body.bytesLeft = h.Framing, h.Length
 	body.chunks.Reset(nil, h1.InResponse)
-	if body.framing == h1.FramingNone || body.framing == h1.FramingTunnel || body.framing == h1.FramingLength && body.bytesLeft == 0 {
+	if body.framing == h1.FramingNone || body.framing == h1.FramingTunnel || (body.framing == h1.FramingLength && body.bytesLeft == 0) {
 		body.err = io.EOF
 	}
 }

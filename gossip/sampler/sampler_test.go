@@ -317,7 +317,7 @@ func TestRealHost(t *testing.T) {
 			got.MemTotal < 1<<20 || got.MemAvailable > got.MemTotal {
 			t.Errorf("out of bounds: %+v", got)
 		}
-		if c := h.Capacity(); c <= 0 || c > float64(got.CPUs) || float64(got.CPUs) >= c+1 && got.CPUs > 1 {
+		if c := h.Capacity(); c <= 0 || c > float64(got.CPUs) || (float64(got.CPUs) >= c+1 && got.CPUs > 1) {
 			t.Errorf("Capacity() = %v of %d CPUs", c, got.CPUs)
 		}
 	}
@@ -351,7 +351,7 @@ func TestLimitsAreCachedOnlyWithoutMemoryLimit(t *testing.T) {
 	} {
 		cgroups[step.file] = &fstest.MapFile{Data: []byte(step.text)}
 		got, err := h.Sample(start.Add(step.at))
-		if err != nil || got.CPUs != step.cpus || step.available != 0 && got.MemAvailable != step.available {
+		if err != nil || got.CPUs != step.cpus || (step.available != 0 && got.MemAvailable != step.available) {
 			t.Errorf("%+v: got %d CPUs and %d bytes, error %v", step, got.CPUs, got.MemAvailable, err)
 		}
 	}

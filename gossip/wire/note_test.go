@@ -234,7 +234,7 @@ func TestNoteKeyModeMatrix(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var n Note
 			err := NewParser(webCluster).ParseNote(mustNote(t, sampleNote(9), tc.sender), tc.reader, &n)
-			if !errors.Is(err, tc.want) || err == nil && n.Key != tc.key {
+			if !errors.Is(err, tc.want) || (err == nil && n.Key != tc.key) {
 				t.Errorf("%v by key %d, want %v by %d", err, n.Key, tc.want, tc.key)
 			}
 		})

@@ -49,7 +49,7 @@ func TestTLS(t *testing.T) {
 	steps := []*Keyring{ring("web", one), ring("web", one, coming), ring("web", one, two), ring("web", two)}
 	for i, client := range steps {
 		for j, server := range steps {
-			lacksKey := i == 0 && j >= 2 || i == 3 && j <= 1
+			lacksKey := (i == 0 && j >= 2) || (i == 3 && j <= 1)
 			if err := exchangeOverTLS(t, client.ClientTLS(), server.ServerTLS()); (err != nil) != lacksKey {
 				t.Errorf("from step %d of a rotation to step %d: got the error %v", i, j, err)
 			}
