@@ -63,7 +63,7 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.startHopWithSite(l.siteWithRoutes(slices.Clone(tc.routes)...), echoTarget)
-			if got := l.get(tc.path); tc.want == rejected && got.StatusCode != 400 || tc.want != rejected && got.body != tc.want {
+			if got := l.get(tc.path); (tc.want == rejected && got.StatusCode != 400) || (tc.want != rejected && got.body != tc.want) {
 				t.Errorf("%s: got %d %q, want %q", name, got.StatusCode, got.body, tc.want)
 			}
 		})

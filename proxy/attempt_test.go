@@ -326,7 +326,7 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 				t.Errorf("%q ran %d times and got %d, want %d times", tc.request, runs.Load(), got.StatusCode, tc.times)
 			}
 			failed := l.liveOf("web", "p").Failed()
-			if o := l.outcome(); o.Attempts != 1 || tc.times == 1 && (o.Reason != "closed" || failed != 1) {
+			if o := l.outcome(); o.Attempts != 1 || (tc.times == 1 && (o.Reason != "closed" || failed != 1)) {
 				t.Errorf("%q: outcome %q after %d attempts, %d failures", tc.request, o.Reason, o.Attempts, failed)
 			}
 		})

@@ -57,7 +57,7 @@ func TestWhenEmpty(t *testing.T) {
 			h := l.serveAgent("front", frontAddr, s)
 			e := h.Explain(Question{Target: "/"})
 			got := l.get("/")
-			if tc.want == "503" && got.StatusCode != 503 || tc.want != "503" && got.body != tc.want {
+			if (tc.want == "503" && got.StatusCode != 503) || (tc.want != "503" && got.body != tc.want) {
 				t.Errorf("%s: got %d %q, want %s", tc.what, got.StatusCode, got.body, tc.want)
 			}
 			if empty := l.outcome().Empty; empty != tc.action {
@@ -242,7 +242,7 @@ func TestLastResortMembers(t *testing.T) {
 			l.setView("front", []node.FarmInfo{farmInfo("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
 			for range 5 {
 				got, o := l.send(sizedRequest("POST", 3)), l.outcome()
-				if got.StatusCode != tc.status || tc.body != "" && got.body != tc.body || o.Empty != tc.empty {
+				if got.StatusCode != tc.status || (tc.body != "" && got.body != tc.body) || o.Empty != tc.empty {
 					t.Errorf("%s: got %d %q, empty %q; want %d %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.status, tc.body, tc.empty)
 				}
 			}

@@ -107,7 +107,7 @@ func TestCompressionSelectsResponses(t *testing.T) {
 			body, err := io.ReadAll(decompressing(t, coding, strings.NewReader(r.body)))
 			compressed := tc.coding == "gzip" || tc.coding == "zstd"
 			if coding != tc.coding || strings.Join(r.Header.Values("Vary"), "|") != tc.vary || err != nil ||
-				string(body) != text && string(body) != text[:1023] || l.outcome().Bytes != int64(len(r.body)) ||
+				(string(body) != text && string(body) != text[:1023]) || l.outcome().Bytes != int64(len(r.body)) ||
 				compressed != (r.Header.Get("ETag") != `"v1"`) || compressed != (r.Header.Get("Accept-Ranges") == "") {
 				t.Errorf("%q: got %v, %d bytes, %v", tc.request, r.Header, len(body), err)
 			}
@@ -140,7 +140,7 @@ func TestCompressionWithConditionsAndRanges(t *testing.T) {
 			r := l.send(tc.request)
 			coding := r.Header.Get("Content-Encoding")
 			if got := fmt.Sprint(r.StatusCode, " ", coding, " ", r.Header.Get("ETag")); got != tc.want ||
-				r.StatusCode != 412 && r.Header.Get("Vary") != "Accept-Encoding" || coding != "" && r.ContentLength >= 0 {
+				(r.StatusCode != 412 && r.Header.Get("Vary") != "Accept-Encoding") || (coding != "" && r.ContentLength >= 0) {
 				t.Errorf("%q: got %s with %v, want %s", tc.request, got, r.Header, tc.want)
 			}
 		}

@@ -203,7 +203,7 @@ func (k *scriptRun) takeHeaders(from func() []*recordedConn, start string) (m *m
 	found := k.await(func() bool {
 		for _, c := range from() {
 			got, n, e := parseHead(c.in)
-			if e == nil && (n == 0 || k.partialAllowed && start != "" && got.start != start) {
+			if e == nil && (n == 0 || (k.partialAllowed && start != "" && got.start != start)) {
 				continue
 			}
 			m, s, err = got, c, e

@@ -93,7 +93,7 @@ func (t *trackedConn) markBusy() {
 // isLongLived reports whether Shutdown need not wait for the connection.
 func (t *trackedConn) isLongLived() bool {
 	c, ok := t.engine.Load().(streamEngine)
-	return t.upgraded.Load() || t.servingLocal.Load() || ok && c.OnlyLongLivedStreams()
+	return t.upgraded.Load() || t.servingLocal.Load() || (ok && c.OnlyLongLivedStreams())
 }
 
 // connSet holds the open connections of a server.
@@ -311,7 +311,7 @@ func (r *connLimiter) tryAcquire(s *Server, t *trackedConn) bool {
 	if size == nil {
 		return true
 	}
-	if limit := size.Most(s.h.InFlight()); open <= limit-limit/8 || open <= limit && s.mayBeAgent(t) {
+	if limit := size.Most(s.h.InFlight()); open <= limit-limit/8 || (open <= limit && s.mayBeAgent(t)) {
 		return true
 	}
 	r.open.Add(-1)

@@ -33,7 +33,7 @@ func (x *exchange) findCopyObstacle() string {
 	switch {
 	case x.connInfo.cert != nil:
 		return "the client has a certificate"
-	case x.req.Length > 0 || !x.body.isEmpty && !x.isExplain:
+	case x.req.Length > 0 || (!x.body.isEmpty && !x.isExplain):
 		return "the request has a body"
 	case x.host == "" || x.client.Host != x.host:
 		return "the Host header is not the one that the client has sent"
@@ -103,7 +103,7 @@ func isOutOnPurpose(farm *node.Farm) bool {
 		}
 		return !m.IsDraining()
 	}
-	return farm.Standing.Off || len(farm.Members) > 0 && !slices.ContainsFunc(farm.Members, isInService)
+	return farm.Standing.Off || (len(farm.Members) > 0 && !slices.ContainsFunc(farm.Members, isInService))
 }
 
 // findCopyForOutage returns the copy that may replace an error, or nil. isEmpty says that no member
@@ -111,7 +111,7 @@ func isOutOnPurpose(farm *node.Farm) bool {
 func (x *exchange) findCopyForOutage(isEmpty bool) *copies.Copy {
 	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.visit.Key.Farm)
 	isInMaintenance := func(m *node.Member) bool { return m.Health(x.now).Maintenance }
-	if isOutOnPurpose(farm) || isEmpty && slices.ContainsFunc(farm.Members, isInMaintenance) {
+	if isOutOnPurpose(farm) || (isEmpty && slices.ContainsFunc(farm.Members, isInMaintenance)) {
 		return nil
 	}
 	return x.visit.FindForOutage(x.now)

@@ -203,7 +203,7 @@ func (c *copyTrial) run(t *testing.T) (served int) {
 			c.appMu.Unlock()
 			got, body := send(frontAddr)
 			if got.Header.Get("Cache-Status") == "" {
-				if got.StatusCode != want.StatusCode || got.StatusCode == 0 || got.StatusCode == http.StatusOK && body != wantBody {
+				if got.StatusCode != want.StatusCode || got.StatusCode == 0 || (got.StatusCode == http.StatusOK && body != wantBody) {
 					t.Fatalf("%s: got %d with %q, but %d with %q without copies", client, got.StatusCode, body, want.StatusCode, wantBody)
 				}
 				continue

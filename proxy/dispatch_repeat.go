@@ -25,7 +25,7 @@ func (u *upstream) Responder() (*node.Member, *node.Farm, bool) {
 	byCookie := x.routingCookies != nil && x.routingCookies.pinned
 	if x.route == nil || at.member == nil || at.fallbackURL != nil || at.conn.Pin != nil ||
 		!x.isPlainRead() || x.challenge.misses > 0 ||
-		byCookie && x.routingCookies.firstValid(false).Do == Stick {
+		(byCookie && x.routingCookies.firstValid(false).Do == Stick) {
 		return nil, nil, false
 	}
 	u.isSticky = x.chosen.pinned || byCookie
@@ -170,7 +170,7 @@ func storeResponse(x *exchange) *storedResponse {
 	}
 	for i := range res.Fields {
 		f := &res.Fields[i]
-		f.Named = f.Named || f.ID == h1.Trailer || isLost && headers.EqualFold(f.Name, "content-encoding")
+		f.Named = f.Named || f.ID == h1.Trailer || (isLost && headers.EqualFold(f.Name, "content-encoding"))
 	}
 	if x.req.MethodID != h1.MethodHead {
 		res.Framing, res.Length = h1.FramingLength, int64(len(s.body))

@@ -26,11 +26,11 @@ type waitState struct {
 // is the error of the last attempt, which the retry rules allow to be retried, or nil.
 func unavailableOr(x *exchange, last error) error {
 	w := &x.waiting
-	if !w.canWait || last != nil && !suggestsRestart(last) || countKeptTries(x) >= x.site.Tries {
+	if !w.canWait || (last != nil && !suggestsRestart(last)) || countKeptTries(x) >= x.site.Tries {
 		return last
 	}
 	// The request itself may have crashed the server, so it waits for only one restart.
-	if x.unreached.hasLoss() && (x.site.Tries == 1 || w.wasLost && !mayBeStarting(x)) {
+	if x.unreached.hasLoss() && (x.site.Tries == 1 || (w.wasLost && !mayBeStarting(x))) {
 		return last
 	}
 	return filter.ErrUnavailable
@@ -43,12 +43,12 @@ func unavailableOr(x *exchange, last error) error {
 // other requests, and in a farm where repeats could crash more than Site.Tries members.
 func mayBeStarting(x *exchange) bool {
 	u := &x.unreached
-	wasClosed := u.closed > 0 || u.originErr != nil && u.originErr.Reason == failure.MemberClosedEarly
+	wasClosed := u.closed > 0 || (u.originErr != nil && u.originErr.Reason == failure.MemberClosedEarly)
 	if !wasClosed || x.waiting.isSuspect {
 		return false
 	}
 	farm := x.h.cfg.Snapshot().Farm(x.outcome.Farm)
-	return x.route == nil || farm != nil && len(farm.Candidates) <= x.site.Tries
+	return x.route == nil || (farm != nil && len(farm.Candidates) <= x.site.Tries)
 }
 
 // countKeptTries returns the number of attempts that still count toward Site.Tries after a wait.

@@ -51,7 +51,7 @@ func (x *exchange) endpointKey() uint64 {
 		switch {
 		case c == '/':
 			key, segment, isID = (key^segment)*prime, 0, false
-		case isID || '0' <= c && c <= '9':
+		case isID || ('0' <= c && c <= '9'):
 			segment, isID = 1, true
 		default:
 			segment = (segment ^ uint64(c)) * prime

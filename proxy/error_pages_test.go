@@ -152,8 +152,8 @@ func TestForwardStatus(t *testing.T) {
 				rawRequest("POST", "/", "Content-Length: 100000") + strings.Repeat("a", 100000): 405,
 			} {
 				r := l.send(req)
-				if r.StatusCode != cmp.Or(status, unchanged) || l.outcome().Status != r.StatusCode || status != 0 &&
-					fmt.Sprint(r.Status, r.Header["Cache-Control"], r.Header["Etag"], r.body) != "503 Service Unavailable[no-store] []sorry" {
+				if r.StatusCode != cmp.Or(status, unchanged) || l.outcome().Status != r.StatusCode || (status != 0 &&
+					fmt.Sprint(r.Status, r.Header["Cache-Control"], r.Header["Etag"], r.body) != "503 Service Unavailable[no-store] []sorry") {
 					t.Errorf("forward_status %d, %q: got %s %q with %v", status, req, r.Status, r.body, r.Header)
 				}
 			}

@@ -508,7 +508,7 @@ func TestForwardAuthOverHTTP2(t *testing.T) {
 			req.ContentLength, req.Trailer = -1, http.Header{"Remote-User": {"forged"}}
 			res, body := fetch(tr, req)
 			if res.ProtoMajor != 2 || res.StatusCode != want || strings.Contains(body, "forged") ||
-				want == 200 && (echoedHeader(body, "Remote-User") == nil || !strings.Contains(body, "\ndata\n")) {
+				(want == 200 && (echoedHeader(body, "Remote-User") == nil || !strings.Contains(body, "\ndata\n"))) {
 				t.Errorf("with %s: got %s %d %q", cookie, res.Proto, res.StatusCode, body)
 			}
 		}

@@ -163,7 +163,7 @@ func TestH2CInvalidResponses(t *testing.T) {
 				}
 				// The proxy truncates a body that exceeds its Content-Length (4 in these cases), so
 				// such a body may look complete.
-				if whole := r.ContentLength == int64(len(r.body)) && r.ContentLength != 4; tc.status == 200 && (whole || r.err == nil && r.ContentLength != 4) {
+				if whole := r.ContentLength == int64(len(r.body)) && r.ContentLength != 4; tc.status == 200 && (whole || (r.err == nil && r.ContentLength != 4)) {
 					t.Errorf("the response looks complete: %d of %d bytes", len(r.body), r.ContentLength)
 				}
 				if live := l.liveOf("web", "p"); live.Outstanding() != 0 {
@@ -307,7 +307,7 @@ func TestH2CRefusedTooLate(t *testing.T) {
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		l.serveAgent("front", frontAddr, l.webSite())
 		r := l.send(fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", 100<<10, strings.Repeat("x", 100<<10)))
-		if o := l.outcome(); r.StatusCode != 503 || o.Reason != "late" && o.Reason != "refused" || l.net.dialCount(h2cAddr) != 1 {
+		if o := l.outcome(); r.StatusCode != 503 || (o.Reason != "late" && o.Reason != "refused") || l.net.dialCount(h2cAddr) != 1 {
 			t.Errorf("%d, on %d connections", r.StatusCode, l.net.dialCount(h2cAddr))
 		}
 	})

@@ -123,7 +123,7 @@ func TestH2CBodiesPassUnchanged(t *testing.T) {
 							body = io.NopCloser(body)
 						}
 						res, got := fetch(tr, newRequest(t, "PUT", path, body))
-						if got != string(sent) || res.StatusCode != 200 || path == "/length" && res.ContentLength != int64(size) {
+						if got != string(sent) || res.StatusCode != 200 || (path == "/length" && res.ContentLength != int64(size)) {
 							t.Errorf("%s, %d bytes, length known %v, to %s: %d came back, %d announced, status %d: %.200s",
 								name, size, known, path, len(got), res.ContentLength, res.StatusCode, got)
 						}
@@ -237,7 +237,7 @@ func TestH2CExpectContinue(t *testing.T) {
 			req := newRequest(t, "POST", path, strings.NewReader("hello"))
 			req.Header.Set("Expect", "100-continue")
 			req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{Got100Continue: func() { went = true }}))
-			if res, got := fetch(tr, req); res.StatusCode != want || went != (want == 200) || went && !strings.Contains(got, "\nhello\n") {
+			if res, got := fetch(tr, req); res.StatusCode != want || went != (want == 200) || (went && !strings.Contains(got, "\nhello\n")) {
 				t.Errorf("%s: got %d, %q; 100 Continue received: %v", path, res.StatusCode, got, went)
 			}
 			tr.CloseIdleConnections()

@@ -487,7 +487,7 @@ func TestRedirect(t *testing.T) {
 			if got.Header.Get("Location") != tc.location || !strings.HasPrefix(got.body, tc.body) || (got.StatusCode == 302) != (tc.location != "") {
 				t.Errorf("%s: %d, Location %q, %q", tc.what, got.StatusCode, got.Header.Get("Location"), got.body)
 			}
-			if o := l.outcome(); o.Err != nil || o.Status == 302 && (o.Reason != "redirect" || o.Attempts != 0 || o.Member.Name != "p") {
+			if o := l.outcome(); o.Err != nil || (o.Status == 302 && (o.Reason != "redirect" || o.Attempts != 0 || o.Member.Name != "p")) {
 				t.Errorf("%s: outcome %+v", tc.what, o)
 			}
 		}

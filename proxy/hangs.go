@@ -55,7 +55,7 @@ func (x *exchange) isPageLoad() bool {
 
 // recordDeparture sets Outcome.Abandoned if the client of a failed request left because of a hang.
 func (x *exchange) recordDeparture() {
-	if x.reason != failure.ClientGone && x.reason != failure.GRPCDeadline || !x.mayHang() {
+	if (x.reason != failure.ClientGone && x.reason != failure.GRPCDeadline) || !x.mayHang() {
 		return
 	}
 	since := x.outcome.Start

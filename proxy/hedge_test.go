@@ -206,7 +206,7 @@ func TestHedgeWinner(t *testing.T) {
 				a, b := l.liveOf("web", "m0"), l.liveOf("web", "m1")
 				got := fmt.Sprintf("%d %s after %v, %s, %d attempts, failed %d %d, cancelled %d %d", r.StatusCode, o.Member.Name, o.Took.Round(ms), o.Hedge,
 					o.Attempts, a.Failed(), b.Failed(), m[0].cancelled.Load(), m[1].cancelled.Load())
-				if got != tc.want || r.StatusCode != 504 && r.StatusCode != 304 && r.body != o.Member.Name || a.Outstanding() != 0 || b.Outstanding() != 0 {
+				if got != tc.want || (r.StatusCode != 504 && r.StatusCode != 304 && r.body != o.Member.Name) || a.Outstanding() != 0 || b.Outstanding() != 0 {
 					t.Errorf("got %s\nwant %s\nbody %q, %d and %d requests in flight", got, tc.want, r.body, a.Outstanding(), b.Outstanding())
 				}
 			})

@@ -309,7 +309,7 @@ func TestHoldSeesReload(t *testing.T) {
 			f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain, Rules: Rules{Hold: holdTime, Rate: oncePerHour}})})
 			done := f.start(postOf(10))
 			f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "green", Chain: chain, Rules: rules})})
-			if res := <-done; res.StatusCode != want || want == 200 && res.body != "10" || l.outcome().Held > time.Second {
+			if res := <-done; res.StatusCode != want || (want == 200 && res.body != "10") || l.outcome().Held > time.Second {
 				t.Errorf("got %d %q after %v, want %d", res.StatusCode, res.body, l.outcome().Held, want)
 			}
 		})

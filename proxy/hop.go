@@ -216,8 +216,8 @@ const probeUserAgent = "backhand-probe"
 
 // IsProbe reports whether the request was another agent's [Handler.Probe], or for [Site.Probe].
 func (o *Outcome) IsProbe() bool {
-	return o.UserAgent == probeUserAgent && (o.Hop && o.Reason == failure.ServerOptions.Label() ||
-		o.Target == "*" && o.Reason == failure.StatusPage.Label())
+	return o.UserAgent == probeUserAgent && ((o.Hop && o.Reason == failure.ServerOptions.Label()) ||
+		(o.Target == "*" && o.Reason == failure.StatusPage.Label()))
 }
 
 // Probe tests on a new connection whether a request would reach a member. To an agent it sends a

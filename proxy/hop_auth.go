@@ -83,7 +83,7 @@ var proofHeaderName = []byte(hop.HeaderProof)
 // member.
 func (x *exchange) prepareHopHeaders(refused string) {
 	x.addLoadHeader()
-	if x.h.cfg.Proof == nil || x.hop == nil && refused == "" {
+	if x.h.cfg.Proof == nil || (x.hop == nil && refused == "") {
 		return
 	}
 	c := x.newClaim(true, x.h.cfg.Self)
@@ -139,7 +139,7 @@ func (at *attempt) verifyHopResponse() {
 	x := at.x
 	s := &x.res.Section
 	at.hopHeadersTrusted = at.toAgent
-	if !at.toAgent || x.h.cfg.Proof == nil || !s.Has(h1.BackhandLoad) && !s.Has(h1.BackhandRefused) {
+	if !at.toAgent || x.h.cfg.Proof == nil || (!s.Has(h1.BackhandLoad) && !s.Has(h1.BackhandRefused)) {
 		return
 	}
 	c := x.newClaim(true, at.member.Node.ID)

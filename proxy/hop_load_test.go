@@ -489,7 +489,7 @@ func TestIgnoredLoadLimits(t *testing.T) {
 			{"a limit on an untrusted hop", "10.0.0.2:80", clientAddr, []string{hopFrom("other"), "Backhand-Limit: 9"}, "hop"},
 		} {
 			got := l.sendTo(tc.to, tc.from, rawRequest("GET", "/", tc.fields...))
-			if refused := got.Header.Get("Backhand-Refused"); refused != tc.refused || refused == "" && got.body != "www1 0" {
+			if refused := got.Header.Get("Backhand-Refused"); refused != tc.refused || (refused == "" && got.body != "www1 0") {
 				t.Errorf("%s: %d, refused %q, %q", tc.what, got.StatusCode, refused, got.body)
 			}
 			load := got.Header["Backhand-Load"]

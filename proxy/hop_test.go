@@ -61,7 +61,7 @@ func TestCheckHopSender(t *testing.T) {
 		{"silent for less than six long intervals", "slow", "10.0.0.6", ""},
 	} {
 		err := h.checkHopSender(hop.Info{Sender: idOf(tc.name)}, netip.MustParseAddr(tc.from), now)
-		if tc.want == "" && err != nil || tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {
+		if (tc.want == "" && err != nil) || (tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want))) {
 			t.Errorf("%s: %v, want %q", tc.what, err, tc.want)
 		}
 	}

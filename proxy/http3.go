@@ -76,7 +76,7 @@ func (s *Server) ServeHTTP3(conn net.PacketConn, idPrefix byte, resetKey [32]byt
 func (s *Server) awaitHTTP3End(ctx context.Context, ln *h3.Listener) {
 	ticker := time.NewTicker(http3PollInterval)
 	defer ticker.Stop()
-	for stop := s.stop; s.acceptsHTTP3() || ln.Handshakes() > 0 && !s.conns.isClosed() || s.http3.open.Load() > 0; {
+	for stop := s.stop; s.acceptsHTTP3() || (ln.Handshakes() > 0 && !s.conns.isClosed()) || s.http3.open.Load() > 0; {
 		select {
 		case <-ticker.C:
 		case <-stop:

@@ -151,7 +151,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 					t.Errorf("%d connections to the member are open", p.Open)
 				}
 			}
-			if n, err := io.Copy(io.Discard, c); n >= largeBodySize || err == nil && n == largeBodySize {
+			if n, err := io.Copy(io.Discard, c); n >= largeBodySize || (err == nil && n == largeBodySize) {
 				t.Errorf("the client read %d bytes, %v", n, err)
 			}
 		})

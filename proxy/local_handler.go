@@ -218,7 +218,7 @@ func (w *localResponseWriter) WriteHeader(status int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case status < 100 || status > 999 || status == http.StatusSwitchingProtocols && !w.http1:
+	case status < 100 || status > 999 || (status == http.StatusSwitchingProtocols && !w.http1):
 		panic(fmt.Sprint("invalid status for a page: ", status))
 	case status >= 200 || status == http.StatusSwitchingProtocols:
 		w.freezeHeader(status)

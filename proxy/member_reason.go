@@ -94,7 +94,7 @@ func (at *attempt) reportedError() *memberError {
 	res := at.x.res
 	// Agents add Via to the responses that they relay. With keys, a load or a refusal is signed.
 	if !at.hopHeadersTrusted || res.Has(h1.Via) ||
-		!res.Has(h1.BackhandLoad) && !res.Has(h1.BackhandRefused) {
+		(!res.Has(h1.BackhandLoad) && !res.Has(h1.BackhandRefused)) {
 		return nil
 	}
 	value, _ := res.Lookup(memberReasonHeader)

@@ -140,7 +140,7 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 			for _, host := range []string{"shop.test", "blog.test:81", "SHOP.test", "blog.test.", "shop.test"} {
 				got := getWithHost(t, addr, host)
 				name, from, _ := strings.Cut(got, " ")
-				if name != headers.HostName(host) || conns[name] != "" && conns[name] != from {
+				if name != headers.HostName(host) || (conns[name] != "" && conns[name] != from) {
 					t.Errorf("as %s: %q, want that site, on the connection that it has: %v", host, got, conns)
 				}
 				conns[name] = from

@@ -41,7 +41,7 @@ func (at *attempt) recordResponseTime() {
 			e.recordWait(took)
 		}
 	}
-	if inTime || at.overdue && at.live.Active() <= 1 { // its backlog is gone
+	if inTime || (at.overdue && at.live.Active() <= 1) { // its backlog is gone
 		at.live.AnsweredInTime(at.respondedAt)
 	}
 }

@@ -114,7 +114,7 @@ func (at *attempt) recordOverload(result node.Result) {
 	x := at.x
 	wait := cmp.Or(at.respondedAt, x.now).Sub(at.start)
 	isRefusal := result == node.GaveUp && at.respondedAt.IsZero()
-	if at.isStream || wait < overload.MinWait && (at.class.IsFile() || isRefusal) {
+	if at.isStream || (wait < overload.MinWait && (at.class.IsFile() || isRefusal)) {
 		return
 	}
 	r := overload.Request{Source: at.source(), Member: at.memberName(), Wait: wait, Served: result == node.Completed}
@@ -135,13 +135,13 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 		summary := h.overloads.Summarize(now, f.Name)
 		var names []string
 		for _, m := range f.Members {
-			if hasQueue(m) && !m.IsSilent(snap.Taken) || slices.Contains(summary.Members, m.Name) {
+			if (hasQueue(m) && !m.IsSilent(snap.Taken)) || slices.Contains(summary.Members, m.Name) {
 				names = append(names, m.Name)
 			}
 		}
 		// A finding is logged when it appears, so give the heaviest group time to show.
 		since := h.overloads.QueuedSince(now, f.Name, len(names) > 0)
-		if len(names) == 0 || len(summary.Members) == 0 && now.Sub(since) < namingDelay {
+		if len(names) == 0 || (len(summary.Members) == 0 && now.Sub(since) < namingDelay) {
 			continue
 		}
 		if !h.overloads.IsMoving(now, f.Name) || !completesRequests(f, snap.Taken) { // the application hangs, and more servers would too

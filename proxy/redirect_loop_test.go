@@ -58,8 +58,8 @@ func (l *lab) wantLoop(site string) {
 	synctest.Wait()
 	for name, h := range l.handler {
 		got := h.Findings()
-		if site == "" && got != nil || site != "" && (len(got) != 1 || got[0].Kind != "redirect" ||
-			!strings.HasPrefix(got[0].Text, site+" ")) {
+		if (site == "" && got != nil) || (site != "" && (len(got) != 1 || got[0].Kind != "redirect" ||
+			!strings.HasPrefix(got[0].Text, site+" "))) {
 			l.t.Errorf("%s reports %v, want a loop for %q", name, got, site)
 		}
 	}

@@ -42,7 +42,7 @@ type requestBody struct {
 
 func (b *requestBody) begin(x *exchange) {
 	b.x = x
-	b.isEmpty = x.req.Framing == h1.FramingNone || x.req.Framing == h1.FramingLength && x.req.Length == 0
+	b.isEmpty = x.req.Framing == h1.FramingNone || (x.req.Framing == h1.FramingLength && x.req.Length == 0)
 	b.clientSending = !x.req.ExpectContinue || x.downstream.hasBufferedBody()
 }
 
@@ -169,7 +169,7 @@ func (b *requestBody) clientErr() error {
 
 // isComplete reports whether the whole body is stored and no pump is still reading it.
 func (b *requestBody) isComplete() bool {
-	return b.isEmpty || (b.pump == nil || b.pump.ended.Load()) && b.err == io.EOF && b.isReplayable()
+	return b.isEmpty || ((b.pump == nil || b.pump.ended.Load()) && b.err == io.EOF && b.isReplayable())
 }
 
 // hasStarted reports whether the client has been asked for the body, or has begun to send it.

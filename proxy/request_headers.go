@@ -20,10 +20,10 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	hasPort := fromHop // the front has set it, unless its route removed it
 	for i := range req.Fields {
 		f := &req.Fields[i]
-		if f.Named || f.ID == h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
+		if f.Named || f.ID == h1.CDNLoop || !headers.PassesInRequest(f) || (f.ID == h1.MaxForwards && req.MaxForwards >= 0) {
 			continue
 		}
-		if !fromHop && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.isClientIPHeader(f.Name)) &&
+		if !fromHop && (f.ID.Forwarder() || (f.ID == h1.Unknown && x.site.isClientIPHeader(f.Name))) &&
 			!(trusted && x.passesForwardingHeader(f)) {
 			continue
 		}
@@ -207,7 +207,7 @@ func (x *exchange) identifyClient() {
 
 // connectionScheme returns "https" if TLS ends here or is known to end in front of the listener.
 func (x *exchange) connectionScheme() string {
-	if x.connInfo.tls || x.connInfo.proxiedTLS || x.listener != nil && x.listener.BehindTLS {
+	if x.connInfo.tls || x.connInfo.proxiedTLS || (x.listener != nil && x.listener.BehindTLS) {
 		return "https"
 	}
 	return "http"

@@ -249,7 +249,7 @@ func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 			"/büro\xa0": 400, "/büro\u00a0": 400, "/büro\ufeff": 400, "/\xc0\xafbüro": 400,
 		} {
 			got := l.get(target)
-			if got.StatusCode != want || want == 200 && !strings.HasPrefix(got.body, "GET "+target+"\n") {
+			if got.StatusCode != want || (want == 200 && !strings.HasPrefix(got.body, "GET "+target+"\n")) {
 				t.Errorf("%q: %d %q, want %d", target, got.StatusCode, got.body, want)
 			}
 		}

@@ -48,7 +48,7 @@ func requestIDLine(x *exchange, status int) string {
 // produced, as opposed to an application's response, a redirect or a route's answer.
 func isAgentError(x *exchange, source filter.Source) bool {
 	if source == filter.FromAgent {
-		return x.res.Status >= http.StatusBadRequest && !x.reason.IsIntended() || x.reason == failure.GRPCDeadline
+		return (x.res.Status >= http.StatusBadRequest && !x.reason.IsIntended()) || x.reason == failure.GRPCDeadline
 	}
 	return x.res.Status >= http.StatusBadRequest && (x.at.forwardStatus != 0 || isFromMemberAgent(x))
 }

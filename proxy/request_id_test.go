@@ -213,7 +213,7 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 				t.Errorf("%+v: the outcome has the ID %q", c, id)
 			}
 			if strings.Join(r.Header["X-Request-Id"], ",") != strings.ReplaceAll(c.header, "{id}", id) ||
-				strings.HasSuffix(r.body, ".\nRequest ID: "+id+"\n") != c.inBody || !c.inBody && strings.Contains(r.body, "ID") {
+				strings.HasSuffix(r.body, ".\nRequest ID: "+id+"\n") != c.inBody || (!c.inBody && strings.Contains(r.body, "ID")) {
 				t.Errorf("%+v with the ID %s: got %d %v %q", c, id, r.StatusCode, r.Header, r.body)
 			}
 		}

@@ -171,7 +171,7 @@ func TestRetry404CountsOnlyWithOneVersion(t *testing.T) {
 					var own node.Service
 					f.origins[i].Meter.Read(&own, time.Now())
 					want := counts && i == 0
-					if m.StatusMix().Rejected > 0 != want || kind == "agent" && own.Mix.Rejected > 0 != want {
+					if m.StatusMix().Rejected > 0 != want || (kind == "agent" && own.Mix.Rejected > 0 != want) {
 						t.Errorf("%s, %s, %s: the front has %+v and the member %+v", spec, kind, m.Name, m.StatusMix(), own.Mix)
 					}
 				}

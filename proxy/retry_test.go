@@ -89,7 +89,7 @@ func TestRetryOn(t *testing.T) {
 			l.startTwoServers(rawResponder(tc.status, "p"), rawResponder(tc.other, "q"), func(_ *Site, r *Route) { r.RetryOn = []int{500, 503, 504} })
 			got := l.send(tc.request)
 			o := l.outcome()
-			if s := fmt.Sprint(got.StatusCode, " ", got.body); s != tc.want && s != strings.TrimSpace(tc.want) || o.Attempts != tc.attempts {
+			if s := fmt.Sprint(got.StatusCode, " ", got.body); (s != tc.want && s != strings.TrimSpace(tc.want)) || o.Attempts != tc.attempts {
 				t.Errorf("%s: got %q after %d attempts, want %q after %d", tc.what, s, o.Attempts, tc.want, tc.attempts)
 			}
 			failed := map[string]uint64{"p": 1}
@@ -542,7 +542,7 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 				}
 				got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi")
 				o := l.outcome()
-				if got.StatusCode != row.status || row.status == 200 && got.body != row.body || o.Took != row.took {
+				if got.StatusCode != row.status || (row.status == 200 && got.body != row.body) || o.Took != row.took {
 					t.Errorf("got %d %q after %v (%v), want %d %q after %v", got.StatusCode, got.body, o.Took, o.Err, row.status, row.body, row.took)
 				}
 				if p := l.liveOf("web", "p"); p.Unreachable(time.Now()) != row.charged && row.chain != "order p dead" {

@@ -70,7 +70,7 @@ func (x *exchange) memberPathError(d *decision) error {
 // path is mapped if it starts with Route.To, even if it was meant for another route.
 func (x *exchange) rewriteResponseURLs() {
 	res, rewrites := &x.res.Section, x.rewrittenPath != nil || x.at.memberPath() != ""
-	if !res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites ||
+	if (!res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites) ||
 		x.at.fallbackURL != nil {
 		return
 	}
@@ -82,7 +82,7 @@ func (x *exchange) rewriteResponseURLs() {
 	for i := range x.res.Fields {
 		f := &x.res.Fields[i]
 		by := urlmap.ForHeader(f.ID)
-		if by == nil || f.ID == h1.SetCookie && !rewrites {
+		if by == nil || (f.ID == h1.SetCookie && !rewrites) {
 			continue
 		}
 		if m == nil {
@@ -153,7 +153,7 @@ func (x *exchange) clientAuthority() string {
 	if site != "" && !h1.ValidHost([]byte(site)) { // X-Forwarded-Host is not validated
 		site = x.host
 	}
-	if site == "" || headers.Port(site) != "" || x.hop == nil && !x.client.PeerTrusted {
+	if site == "" || headers.Port(site) != "" || (x.hop == nil && !x.client.PeerTrusted) {
 		return site
 	}
 	for i := range x.req.Fields {

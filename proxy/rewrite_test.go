@@ -82,7 +82,7 @@ func TestRewrittenPaths(t *testing.T) {
 			continue
 		}
 		got, ok := rewritePrefix(rt, tc.raw)
-		if ok != (tc.want != "") || ok && string(got) != tc.want {
+		if ok != (tc.want != "") || (ok && string(got) != tc.want) {
 			t.Errorf("%s: %s at %s to %s is %q, %v; want %q", tc.what, tc.raw, tc.path, tc.to, got, ok, tc.want)
 		}
 	}
@@ -288,11 +288,11 @@ func FuzzRewrite(f *testing.F) {
 			}
 			for w := range urlpath.AllQuirks + 1 {
 				reading := urlpath.WithoutParameters(urlpath.NormalizeWith(string(got), w))
-				if rest, is := strings.CutPrefix(reading, rs.all[0].to); !is || rest != "" && rest[0] != '/' {
+				if rest, is := strings.CutPrefix(reading, rs.all[0].to); !is || (rest != "" && rest[0] != '/') {
 					t.Errorf("%s: %q is %q, which may be read as %q", name, raw, got, reading)
 				}
 			}
-			if !strings.HasSuffix(raw, strings.TrimPrefix(string(got), rs.all[0].to)) && rs.all[0].to != "" || strings.HasPrefix(string(got), "//") {
+			if (!strings.HasSuffix(raw, strings.TrimPrefix(string(got), rs.all[0].to)) && rs.all[0].to != "") || strings.HasPrefix(string(got), "//") {
 				t.Errorf("%s: %q became %q: the part after the prefix changed", name, raw, got)
 			}
 		}

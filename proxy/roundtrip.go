@@ -238,7 +238,7 @@ func (at *attempt) startResponseBody() {
 	x.moveLengthToHeader()
 	// In HTTP/1.1, trailers need chunked encoding. "TE: trailers" alone is no reason to drop the
 	// length, because Firefox always sends it. Unannounced trailers follow only short bodies.
-	mayCome := x.res.Has(h1.Trailer) || x.req.TETrailers && x.res.Length <= 4<<10
+	mayCome := x.res.Has(h1.Trailer) || (x.req.TETrailers && x.res.Length <= 4<<10)
 	if x.res.Framing == h1.FramingLength && x.req.Minor > 0 && mayCome {
 		x.res.Framing = h1.FramingClose
 	}

@@ -57,7 +57,7 @@ func (x *exchange) findRoute() error {
 		x.trace.recording.setRoute(x.routes.Terminal())
 	}
 	hasRules := x.routes.HasRules() || x.site.rules != nil || identity != nil ||
-		x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
+		(x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS))
 	switch rt := x.routes.Terminal(); {
 	case rt != nil && rt.Farm != "":
 		x.route, hasRules = x.site.Routes.all[rt.Index()], hasRules || rt.To != ""
@@ -119,7 +119,7 @@ func isFallbackClosed(x *exchange, farm string) bool {
 		return false
 	}
 	s := x.h.site.Load()
-	if s.Routes == nil || !x.routes.Terminal().ChecksDestination() && !x.path.IsAmbiguous() {
+	if s.Routes == nil || (!x.routes.Terminal().ChecksDestination() && !x.path.IsAmbiguous()) {
 		return false
 	}
 	var passed []*filter.Rule

@@ -85,11 +85,11 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 			if o.Member != nil {
 				member = o.Member.Name
 			}
-			if e.Chosen != nil && e.Chosen.Name != member || e.Chosen == nil && member != "" {
+			if (e.Chosen != nil && e.Chosen.Name != member) || (e.Chosen == nil && member != "") {
 				t.Errorf("%s goes to member %q; explained as %+v", what, member, e.Chosen)
 			}
 			answered := o.Reason != ""
-			if answered != (e.Status != 0) || answered && e.Status != got.StatusCode {
+			if answered != (e.Status != 0) || (answered && e.Status != got.StatusCode) {
 				t.Errorf("%s got %d (%s); explained as %d", what, got.StatusCode, o.Reason, e.Status)
 			}
 			if got.StatusCode >= 400 && strings.TrimSpace(withoutRequestID(got.body)) != e.Answer {

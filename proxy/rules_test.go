@@ -146,7 +146,7 @@ func FuzzRedirectStaysAtItsHost(f *testing.F) {
 	f.Fuzz(func(t *testing.T, target string) {
 		_ = CheckRedirect(target)
 		to := h.Explain(Question{Host: "example.com", Target: target}).Redirect
-		if u, err := url.Parse(strings.ReplaceAll(to, `\`, "/")); err == nil && u.Host != "" && u.Host != "example.com" || strings.HasPrefix(to, "//") {
+		if u, err := url.Parse(strings.ReplaceAll(to, `\`, "/")); (err == nil && u.Host != "" && u.Host != "example.com") || strings.HasPrefix(to, "//") {
 			t.Errorf("%q leads to %q", target, to)
 		}
 	})
@@ -229,7 +229,7 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 			}
 		}
 		for target, want := range map[string]string{"/no": "403 B", "/moved": "308 B", "/idle": "503 B", "/a b": "400 B", "/backhand/": "200 "} {
-			if r := l.get(target); fmt.Sprint(r.StatusCode, " ", r.Header.Get("Vary")) != want || target == "/no" && r.body != "" {
+			if r := l.get(target); fmt.Sprint(r.StatusCode, " ", r.Header.Get("Vary")) != want || (target == "/no" && r.body != "") {
 				t.Errorf("%s: got %d %v %q, want %s", target, r.StatusCode, r.Header, r.body, want)
 			}
 		}

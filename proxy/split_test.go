@@ -94,7 +94,7 @@ func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 			s.setShares(shares)
 			after, counts := s.assignments()
 			for farm, want := range shares {
-				if got := counts[farm]; got < 10*want-40 || got > 10*want+40 || want == 0 && got > 0 {
+				if got := counts[farm]; got < 10*want-40 || got > 10*want+40 || (want == 0 && got > 0) {
 					t.Errorf("%v: %s has %d of 1,000 clients", shares, farm, got)
 				}
 			}
@@ -174,7 +174,7 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 				// A farm with a share of 0% gets requests only if another farm names it as its
 				// fallback.
 				s.setShares(Split{"b": 100})
-				if got := s.get("/", client); name == "farm off" && got.body != "c" || name != "farm off" && got.StatusCode < 500 {
+				if got := s.get("/", client); (name == "farm off" && got.body != "c") || (name != "farm off" && got.StatusCode < 500) {
 					t.Errorf("without another share: status %d from %q", got.StatusCode, got.body)
 				}
 			})

@@ -92,7 +92,7 @@ func (x *exchange) writeReloadPage() {
 		x.res = getResponse()
 	}
 	behindProxy := x.client.PeerTrusted || x.client.ViaCDN || x.connInfo.peer != x.connInfo.socketPeer ||
-		x.listener != nil && x.listener.BehindTLS
+		(x.listener != nil && x.listener.BehindTLS)
 	body := reloadpage.Build(x.res, &x.req, behindProxy)
 	x.status = x.res.Status
 	rules := x.rules

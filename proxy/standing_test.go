@@ -173,7 +173,7 @@ func TestOnlyAStrangersBrowserGetsTheReloadPage(t *testing.T) {
 		} {
 			occupy()
 			r := l.sendTo(frontAddr, tc.from, rawRequest(tc.method, "/page/2", tc.headers))
-			if isReloadPage(r) != tc.want || !tc.want && r.body != "page" {
+			if isReloadPage(r) != tc.want || (!tc.want && r.body != "page") {
 				t.Errorf("%s: got %d with %q; want the reload page: %v", tc.name, r.StatusCode, r.body, tc.want)
 			}
 		}

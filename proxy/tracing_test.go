@@ -139,7 +139,7 @@ func TestTracingThroughAgents(t *testing.T) {
 								}
 								continue
 							}
-							sampled := frontRatio == 1 || frontRatio == off && memberRatio == 1
+							sampled := frontRatio == 1 || (frontRatio == off && memberRatio == 1)
 							if frontRatio != off && trusted && hasParent {
 								sampled = flags == "01"
 							}

@@ -86,7 +86,7 @@ func (s *workerServer) serve(queued *queuedConn) {
 		if n == 1 {
 			s.conns.Add(1)
 		}
-		header, last := "", req.Close || s.apache && n == 100
+		header, last := "", req.Close || (s.apache && n == 100)
 		if req.Close {
 			s.lastRequests.Add(1)
 		}

@@ -16,7 +16,7 @@ var charClass = buildCharClasses()
 func buildCharClasses() (t [256]uint8) {
 	for i := range t {
 		c := byte(i)
-		alnum := '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
+		alnum := ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z')
 		visible := 0x21 <= c && c <= 0x7e
 		add := func(cond bool, class uint8) {
 			if cond {
@@ -24,9 +24,9 @@ func buildCharClasses() (t [256]uint8) {
 			}
 		}
 		add(alnum || isOneOf(c, "!#$%&'*+-.^_`|~"), isTokenChar)
-		add(visible && c != '#' || c >= 0x80, isTargetChar)
+		add((visible && c != '#') || c >= 0x80, isTargetChar)
 		add(alnum || isOneOf(c, "-._~!$&'()*+,;="), isHostChar)
-		add('0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'f', isHexDigit)
+		add(('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'f'), isHexDigit)
 		add(visible || c >= 0x80 || c == ' ' || c == '\t', isValueChar)
 		add((visible || c >= 0x80 || c == ' ' || c == '\t') && c != '"' && c != '\\', isQuotedChar)
 	}

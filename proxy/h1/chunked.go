@@ -158,7 +158,7 @@ func (c *Chunked) Mended() Faults { return c.faults | c.Section.Mended() }
 // only rest unparsed. Many servers omit the empty line after the last chunk. An unterminated
 // trailer section does not count as complete.
 func (c *Chunked) EndsWith(rest []byte) bool {
-	if c.direction != InResponse || c.state != inTrailers || len(rest) > 1 || len(rest) == 1 && rest[0] != '\r' {
+	if c.direction != InResponse || c.state != inTrailers || len(rest) > 1 || (len(rest) == 1 && rest[0] != '\r') {
 		return false
 	}
 	c.faults |= 1 << missingFinalCRLF

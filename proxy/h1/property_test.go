@@ -168,7 +168,7 @@ func TestValidValueMatchesDefinition(t *testing.T) {
 		b := rapid.SliceOfN(rapid.OneOf(rapid.ByteRange(0x20, 0x7e), rapid.Byte()), 0, 40).Draw(t, "value")
 		want := true
 		for _, c := range b {
-			want = want && (c == '\t' || c >= 0x20 && c != 0x7f)
+			want = want && (c == '\t' || (c >= 0x20 && c != 0x7f))
 		}
 		if got := ValidValue(b); got != want {
 			t.Fatalf("%q: %v, want %v", b, got, want)
@@ -178,7 +178,7 @@ func TestValidValueMatchesDefinition(t *testing.T) {
 		for at := range 17 {
 			b := bytes.Repeat([]byte{'a'}, 17)
 			b[at] = byte(c)
-			if got, want := ValidValue(b), c == '\t' || c >= 0x20 && c != 0x7f; got != want {
+			if got, want := ValidValue(b), c == '\t' || (c >= 0x20 && c != 0x7f); got != want {
 				t.Errorf("%q: %v, want %v", b, got, want)
 			}
 		}

@@ -283,7 +283,7 @@ func (s *Section) listContains(id ID, want string) bool {
 // the header exists to stop loops. A value that overflows is clamped.
 func (r *Request) readMaxForwards() parseResult {
 	r.MaxForwards = -1
-	if !r.Has(MaxForwards) || r.MethodID != MethodTrace && r.MethodID != MethodOptions {
+	if !r.Has(MaxForwards) || (r.MethodID != MethodTrace && r.MethodID != MethodOptions) {
 		return parseOK
 	}
 	for i := range r.Fields {

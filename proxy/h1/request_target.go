@@ -225,7 +225,7 @@ func validIPv4(b []byte) bool {
 			n++
 		}
 		value, ok := parseDecimal(b[:n])
-		if !ok || n > 3 || value > 255 || n > 1 && b[0] == '0' {
+		if !ok || n > 3 || value > 255 || (n > 1 && b[0] == '0') {
 			return false
 		}
 		b = b[n:]

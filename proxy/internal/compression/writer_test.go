@@ -67,7 +67,7 @@ func checkRoundTrip(t *testing.T, loseAt int, parts ...[]byte) {
 				t.Fatalf("%s, step %d: Flush failed or kept a buffer", coding, loseAt)
 			}
 			want = append(want, p...)
-			if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || err == nil && len(want) > 0 {
+			if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || (err == nil && len(want) > 0) {
 				t.Errorf("%s, step %d, before Close: %d of %d bytes, %v", coding, loseAt, len(got), len(want), err)
 			}
 		}

@@ -281,7 +281,7 @@ func readParts(r io.Reader) iter.Seq[[]byte] {
 		buf := make([]byte, partSize)
 		for {
 			n, err := r.Read(buf)
-			if n > 0 && !yield(buf[:n]) || err != nil {
+			if (n > 0 && !yield(buf[:n])) || err != nil {
 				return
 			}
 		}

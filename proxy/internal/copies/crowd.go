@@ -79,7 +79,7 @@ func (v *Visit) findForCrowd(d *demand, e *entry) *Copy {
 	f := s.farmOf(v.Key)
 	v.IsQueued = v.IsQueued || now.Sub(f.queuedAt) <= crowdPeriod
 	isCrowded := e != nil && e.crowd != nil && now.Before(e.crowd.until)
-	if !v.IsQueued && !isCrowded || !v.isNominated || v.IsGuarded || v.Head.Has(h1.Cookie) {
+	if (!v.IsQueued && !isCrowded) || !v.isNominated || v.IsGuarded || v.Head.Has(h1.Cookie) {
 		return nil
 	}
 	if name := findPersonalHeader(v.Head); name != "" {

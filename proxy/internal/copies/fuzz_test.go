@@ -20,7 +20,7 @@ func FuzzTarget(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		_, kept, _ := strings.Cut(Target("/", "?"+query), "?")
 		for parameter := range strings.SplitSeq(kept, "&") {
-			if kept != "" && !slices.Contains(strings.Split(query, "&"), parameter) || strings.HasPrefix(parameter, "utm_") {
+			if (kept != "" && !slices.Contains(strings.Split(query, "&"), parameter)) || strings.HasPrefix(parameter, "utm_") {
 				t.Errorf("%q becomes %q", query, kept)
 			}
 		}

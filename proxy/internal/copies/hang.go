@@ -97,7 +97,7 @@ func (v *Visit) probeFarm(now time.Time) (hangs bool) {
 	patience := min(max(minPatience, usualFactor*h.lastWait), maxPatience)
 	isSuspect := !h.probingSince.IsZero()
 	isSilent := min(now.Sub(v.Start), now.Sub(h.answeredAt)) >= patience
-	if !h.isProbing && now.Sub(h.probedAt) >= minPatience && (isSuspect || isSilent && !v.hasProbed) {
+	if !h.isProbing && now.Sub(h.probedAt) >= minPatience && (isSuspect || (isSilent && !v.hasProbed)) {
 		v.startProbe(h, now)
 	}
 	return isSuspect && now.Sub(h.probingSince) >= patience+v.hold

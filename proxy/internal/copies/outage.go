@@ -78,9 +78,9 @@ func (v *Visit) considerFetch(isEssential bool, now time.Time) {
 		if !isDue {
 			return
 		}
-		isUrgent = isOverdue && (isEssential || e.copy != nil && e.copy.isCode())
+		isUrgent = isOverdue && (isEssential || (e.copy != nil && e.copy.isCode()))
 	}
-	if debt := s.debt + fetchCost; debt > maxDebt || debt > lowDebt && !isUrgent {
+	if debt := s.debt + fetchCost; debt > maxDebt || (debt > lowDebt && !isUrgent) {
 		return
 	}
 	e := v.ensureEntry()
@@ -163,7 +163,7 @@ func (v *Visit) findForOutage(now time.Time) *Copy {
 		return nil
 	}
 	c := e.copy
-	fits := v.Key.IsPage && c.isHTML() || v.isSubresource && !c.isHTML()
+	fits := (v.Key.IsPage && c.isHTML()) || (v.isSubresource && !c.isHTML())
 	if !fits || now.Sub(c.at) > v.Keep || c.findVariant(v.Head, toleratedInOutage...) != "" {
 		return nil
 	}

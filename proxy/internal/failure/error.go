@@ -98,7 +98,7 @@ func MalformedRequest(reason string) error {
 // That is the fault of one page, unlike non-HTTP or oversized output, which is the server's.
 func AmbiguousResponse(err error) *h1.Error {
 	e, ok := errors.AsType[*h1.Error](err)
-	if !ok || ReasonOf(err) != InvalidResponse && ReasonOf(err) != IncompleteResponse {
+	if !ok || (ReasonOf(err) != InvalidResponse && ReasonOf(err) != IncompleteResponse) {
 		return nil
 	}
 	switch e.Reason {

@@ -31,7 +31,7 @@ func (l *Login) Reject(f *h1.Field) {
 // credentials. ok is false if the header has none. An empty password does not count: git sends one
 // before it asks the user.
 func ParseCredentials(f *h1.Field) (account string, isPassword, ok bool) {
-	if f.ID != h1.Authorization && f.ID != h1.ProxyAuthorization || len(f.Value) == 0 {
+	if (f.ID != h1.Authorization && f.ID != h1.ProxyAuthorization) || len(f.Value) == 0 {
 		return "", false, false
 	}
 	value := headers.UnsafeString(f.Value)

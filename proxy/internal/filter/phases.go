@@ -103,7 +103,7 @@ func (r *Request) Overrides(name []byte, inResponse bool) bool {
 	if r == nil {
 		return false
 	}
-	return !inResponse && HasName(r.Reserved, name) || slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
+	return (!inResponse && HasName(r.Reserved, name)) || slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
 		f, ok := rule.Filter.(Overrider)
 		return ok && f.Overrides(name, inResponse)
 	})

@@ -147,7 +147,7 @@ func (c *Conn) awaitMemory() {
 	}
 	expired := now.Sub(c.waitingSince) >= c.handler.Limits().StallTimeout
 	for len(c.queuedStreams) > 0 &&
-		(expired || c.queuedMemory > stream.ConnAllowance && c.account.QueueIsFull()) {
+		(expired || (c.queuedMemory > stream.ConnAllowance && c.account.QueueIsFull())) {
 		largest := slices.MaxFunc(c.queuedStreams, func(a, b *Stream) int { return cmp.Compare(a.memory, b.memory) })
 		largest.reset(refusedStream, errReset)
 	}

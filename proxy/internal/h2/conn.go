@@ -209,7 +209,7 @@ func (c *Conn) appendGoAway(last uint32, code ErrCode, text string) {
 
 // doneSending reports whether nothing will be sent beyond the frames already queued.
 func (c *Conn) doneSending() bool {
-	return c.state == stateFailed || c.state == stateDraining && c.runningHandlers == 0 && len(c.streams) == 0
+	return c.state == stateFailed || (c.state == stateDraining && c.runningHandlers == 0 && len(c.streams) == 0)
 }
 
 // startLinger delays the close, so that a client reading a long response can send WINDOW_UPDATE.

@@ -143,7 +143,7 @@ func TestResetLimitLetsHealthyStreamsFinish(t *testing.T) {
 					c.post(2*i + 1)
 					reset(c, 2*i+1)
 					got, want := c.readFrames(), goAways[i]
-					if !strings.Contains(got, want) || want == "" && strings.Contains(got, "GOAWAY") {
+					if !strings.Contains(got, want) || (want == "" && strings.Contains(got, "GOAWAY")) {
 						t.Fatalf("reset %d: got %q, want %q", i, got, want)
 					}
 				}

@@ -69,7 +69,7 @@ func (c *Conn) processInput(b []byte) (rest []byte, accepted bool) {
 		c.fail(f)
 		return nil, false
 	}
-	inHeaders := c.block.streamID != 0 || len(rest) > 3 && rest[3] == headersFrame
+	inHeaders := c.block.streamID != 0 || (len(rest) > 3 && rest[3] == headersFrame)
 	if inHeaders && c.headersSince.IsZero() {
 		c.headersSince = time.Now()
 		c.scheduleTimeoutCheck(c.headersSince.Add(c.handler.Limits().HeaderTimeout))
@@ -113,7 +113,7 @@ func (c *Conn) processFrames(b []byte) (rest []byte, _ *connError) {
 }
 
 func (c *Conn) processFrame(f *frame) *connError {
-	if (c.block.streamID != 0) != (f.kind == continuationFrame) || c.block.streamID != 0 && c.block.streamID != f.streamID {
+	if (c.block.streamID != 0) != (f.kind == continuationFrame) || (c.block.streamID != 0 && c.block.streamID != f.streamID) {
 		return newProtocolError("the frames of a header block are not contiguous")
 	}
 	if err := f.validate(); err != nil {

@@ -64,7 +64,7 @@ func (c *Conn) throttledBytes() int {
 // adjustThrottle reduces the initial stream window while memory is short, and restores it later.
 // waiting reports whether streams wait for memory.
 func (c *Conn) adjustThrottle(waiting bool) {
-	short := waiting || c.runningMemory > stream.ConnAllowance && !c.account.Allows(0, stream.QuotaUpload)
+	short := waiting || (c.runningMemory > stream.ConnAllowance && !c.account.Allows(0, stream.QuotaUpload))
 	switch {
 	case c.throttledAt.IsZero() && !short:
 		return

@@ -105,7 +105,7 @@ func (c *Conn) processData(f *frame) *connError {
 func (s *Stream) receiveBody(p []byte, last bool) {
 	b := &s.body
 	b.received, b.ended = b.received+int64(len(p)), last
-	if s.request.ContentLength >= 0 && !b.discarding && (b.received > s.request.ContentLength || last && b.received < s.request.ContentLength) {
+	if s.request.ContentLength >= 0 && !b.discarding && (b.received > s.request.ContentLength || (last && b.received < s.request.ContentLength)) {
 		s.rejectRequest(stream.ErrBodyLength)
 	}
 	if b.err == nil && !b.discarding {

@@ -45,7 +45,7 @@ func FuzzRequestHeaders(f *testing.F) {
 			return // net/http has its own rules for targets and announced trailers
 		}
 		method, path, authority := l.Value(":method"), l.Value(":path"), l.Value(":authority")
-		if theirs.RequestURI != path || !r.IsWebSocket && theirs.Method != method || authority != "" && theirs.Host != authority {
+		if theirs.RequestURI != path || (!r.IsWebSocket && theirs.Method != method) || (authority != "" && theirs.Host != authority) {
 			t.Fatalf("%q reads as %s %s for %s", l.Fields, theirs.Method, theirs.RequestURI, theirs.Host)
 		}
 		for name := range theirs.Header {

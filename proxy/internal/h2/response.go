@@ -25,7 +25,7 @@ func (s *Stream) WriteHeader(status int, fields []h1.Field) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.wakeNextWriter()
-	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || status == 100 && !s.request.ExpectsContinue {
+	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || (status == 100 && !s.request.ExpectsContinue) {
 		return err
 	}
 	s.appendHeaderBlock(status, fields)
@@ -156,7 +156,7 @@ func (s *Stream) checkWritable() error {
 
 // canWrite reports whether the write buffer and the windows allow the stream's next frame.
 func (s *Stream) canWrite() bool {
-	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || s.sendWindow > 0 && s.c.sendWindow > 0)
+	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || (s.sendWindow > 0 && s.c.sendWindow > 0))
 }
 
 // nextWriter returns the most urgent waiting stream that can write, oldest first, or nil. On a
@@ -164,7 +164,7 @@ func (s *Stream) canWrite() bool {
 func (c *Conn) nextWriter() (first *Stream) {
 	isFairTurn := (c.writeTurns+1)%stream.FairTurnInterval == 0
 	for _, s := range c.waitingWriters {
-		if (first == nil || !isFairTurn && s.request.Urgency < first.request.Urgency) && s.canWrite() {
+		if (first == nil || (!isFairTurn && s.request.Urgency < first.request.Urgency)) && s.canWrite() {
 			first = s
 		}
 	}
@@ -192,7 +192,7 @@ func (s *Stream) acquireWriteTurn(data bool, st *stallSnapshot) error {
 	if !s.canWrite() {
 		c.sendNonblocking()
 	}
-	if err := s.checkWritable(); err != nil || s.canWrite() && c.nextWriter() == nil {
+	if err := s.checkWritable(); err != nil || (s.canWrite() && c.nextWriter() == nil) {
 		return err
 	}
 	return s.awaitWriteTurn(st)
@@ -249,5 +249,5 @@ func (s *Stream) StalledSince() time.Time {
 // the transport, which has its own write timeout.
 func (s *Stream) mayKeepWaiting(st *stallSnapshot) bool {
 	c := s.c
-	return s.body.received > st.bodyReceived || (!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || c.queuedBytes() >= maxQueuedBytes)
+	return s.body.received > st.bodyReceived || ((!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || c.queuedBytes() >= maxQueuedBytes))
 }

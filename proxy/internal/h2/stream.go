@@ -241,7 +241,7 @@ func (s *Stream) setDeadline(d *deadline, t time.Time) {
 
 // wait blocks until the stream changes, d passes, or latest passes if it is not zero.
 func (s *Stream) wait(d *deadline, latest time.Time) {
-	if latest.IsZero() || !d.at.IsZero() && d.at.Before(latest) {
+	if latest.IsZero() || (!d.at.IsZero() && d.at.Before(latest)) {
 		latest = d.at
 	}
 	if !latest.IsZero() {

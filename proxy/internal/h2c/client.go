@@ -101,7 +101,7 @@ type pendingDial struct {
 // Open returns a stream, dialing if no connection has capacity. made reports that this call dialed.
 // The error is that of ctx or the dial, or pool.ErrQueueFull.
 func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.ConnRequest) (_ pool.Stream, made bool, err error) {
-	if w.ProxyHeader != nil || w.MayExceedReplay && h.isolatesUploads() { // not shared
+	if w.ProxyHeader != nil || (w.MayExceedReplay && h.isolatesUploads()) { // not shared
 		c, err := h.dial(ctx, s, w, true)
 		if err != nil {
 			return nil, false, err

@@ -36,7 +36,7 @@ func (b *pausableBody) Read(p []byte) (int, error) {
 		default:
 		}
 		if !b.readPending {
-			if n, err := b.readBuffered(p); n > 0 || err != nil || b.buf != nil && !b.buf.Empty() {
+			if n, err := b.readBuffered(p); n > 0 || err != nil || (b.buf != nil && !b.buf.Empty()) {
 				return n, err
 			}
 			b.startRead()

@@ -234,7 +234,7 @@ func formatResponseHead(res *http.Response, bodiless bool) ([]byte, error) {
 		case h1.Connection, h1.KeepAlive, h1.ProxyConnection, h1.TransferEncoding, h1.Upgrade:
 			continue
 		case h1.ContentLength:
-			if len(values) != 1 || res.ContentLength < 0 && !bodiless {
+			if len(values) != 1 || (res.ContentLength < 0 && !bodiless) {
 				continue // net/http would not check it against the body
 			}
 		}

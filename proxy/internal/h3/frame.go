@@ -262,7 +262,7 @@ func checkSettings(payload []byte) error {
 		if _, err := quicvarint.Read(r); err != nil {
 			return &connError{frameError, "the SETTINGS frame is truncated"}
 		}
-		if seen[id] || id >= 0x2 && id <= 0x5 {
+		if seen[id] || (id >= 0x2 && id <= 0x5) {
 			return &connError{settingsError, fmt.Sprintf("setting %#x is repeated or belongs to HTTP/2", id)}
 		}
 		seen[id] = true

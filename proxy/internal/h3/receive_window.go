@@ -119,7 +119,7 @@ func (s *Stream) canExceedWindow() bool {
 func (s *Stream) growWindow() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	if !s.c.account.AllowsLastingGrowth(s.paced.window) || !s.started && s.c.account.QueueIsFull() {
+	if !s.c.account.AllowsLastingGrowth(s.paced.window) || (!s.started && s.c.account.QueueIsFull()) {
 		return false
 	}
 	s.paced.window *= 2

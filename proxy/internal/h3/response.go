@@ -182,7 +182,7 @@ func (s *Stream) markProgress() *progressMark {
 func (s *Stream) progressedSince(m *progressMark) bool {
 	total, ahead := s.c.scheduler.bytesSent(s)
 	return s.received.Load() > m.received ||
-		(s.bytesSent > m.sent || ahead > m.sentAhead) && total-m.connSent >= minProgress
+		((s.bytesSent > m.sent || ahead > m.sentAhead) && total-m.connSent >= minProgress)
 }
 
 // StalledFor returns for how long the client has made no progress with a blocked write.

@@ -192,7 +192,7 @@ const maxDiscardTime = 5 * time.Minute
 // repeats the request after a reset. So an upload may exceed total while its length and its speed
 // show that it will end within maxDiscardTime.
 func (s *Stream) DiscardBody(idle, total time.Duration) {
-	if s.finalSize.Load() >= 0 || !s.finished.Load() || s.refused != nil && s.refused.Status == 400 {
+	if s.finalSize.Load() >= 0 || !s.finished.Load() || (s.refused != nil && s.refused.Status == 400) {
 		return
 	}
 	buf := socket.NewBuffer(16 << 10)

@@ -75,7 +75,7 @@ type client struct {
 // Record adds a handshake.
 func (m *Monitor) Record(r Result, now time.Time) {
 	isRejected := r.Err != nil && isCertificateError(r.Err)
-	if len(r.Name) > maxNameLength || !isRejected && (r.Certificate == nil || isDisconnect(r.Err)) {
+	if len(r.Name) > maxNameLength || (!isRejected && (r.Certificate == nil || isDisconnect(r.Err))) {
 		return
 	}
 	r.Name = strings.TrimSuffix(strings.ToLower(r.Name), ".")
@@ -102,7 +102,7 @@ func (m *Monitor) Record(r Result, now time.Time) {
 	i := slices.IndexFunc(h.clients, func(c client) bool { return c.key == r.Client })
 	wasServed := i >= 0 && h.clients[i].wasServed
 	isNew := now.Sub(h.changed) < changeWindow || !h.failingSince.IsZero()
-	if r.Err != nil && !(isRejected && (wasServed || isNew) || wasServed && isNew) {
+	if r.Err != nil && !((isRejected && (wasServed || isNew)) || (wasServed && isNew)) {
 		return
 	}
 	if i >= 0 || len(h.clients) == maxClients {
@@ -192,8 +192,8 @@ func isCertificateError(err error) bool {
 	}
 	// With TLS 1.3, OpenSSL sends its alert unencrypted, which looks like a damaged record.
 	const badRecordMAC = tls.AlertError(20)
-	return op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate") ||
-		op.Op == "local error" && op.Err.Error() == badRecordMAC.Error()
+	return (op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")) ||
+		(op.Op == "local error" && op.Err.Error() == badRecordMAC.Error())
 }
 
 // isDisconnect reports whether the client went away, as a browser does after a needless preconnect.

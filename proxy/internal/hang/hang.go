@@ -135,9 +135,9 @@ func (c *Class) isUnusual(now int32, d Departure) bool {
 		return departures == 1 && d.FarmStalled && d.RouteUsual > 0 && d.Wait > pageWaitFactor*d.RouteUsual
 	case d.IsPage && d.Wait > pageWaitFactor*d.ClassUsual:
 		noneServed := score == departures*departureScore
-		return score >= hangScore || d.Wait > slowest && (noneServed || departures >= minPageDepartures)
+		return score >= hangScore || (d.Wait > slowest && (noneServed || departures >= minPageDepartures))
 	}
-	return score >= hangScore && d.Wait > slowest || score > 0 && slowest == 0 && d.FarmStalled
+	return (score >= hangScore && d.Wait > slowest) || (score > 0 && slowest == 0 && d.FarmStalled)
 }
 
 // Detector judges departures. It is safe for concurrent use.
@@ -189,7 +189,7 @@ func (h *Detector) Record(now int32, c *Class, d Departure) bool {
 			isUnusual = isUnusual && isLongest
 		}
 	}
-	if !isUnusual && !d.MemberHangs || !h.confirm(now, d) {
+	if (!isUnusual && !d.MemberHangs) || !h.confirm(now, d) {
 		return false
 	}
 	if c.score.Load() > 0 {
@@ -213,7 +213,7 @@ func (h *Detector) confirm(now int32, d Departure) bool {
 		return true
 	}
 	// A service may have only one caller.
-	return len(clients) >= minClients || len(f.departures) == maxDepartures && d.FarmStalled
+	return len(clients) >= minClients || (len(f.departures) == maxDepartures && d.FarmStalled)
 }
 
 func (h *Detector) farmNamed(name string) *farm {

@@ -50,7 +50,7 @@ func ListsConnAuth(list []byte) bool {
 
 // endsScheme reports whether a token followed by rest is a whole scheme name, not a parameter.
 func endsScheme(rest []byte) bool {
-	return len(rest) == 0 || rest[0] != '=' && !h1.ValidToken(rest[:1])
+	return len(rest) == 0 || (rest[0] != '=' && !h1.ValidToken(rest[:1]))
 }
 
 // nextChallenge returns what follows the next unquoted comma. After an unterminated quote it

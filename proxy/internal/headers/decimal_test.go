@@ -19,7 +19,7 @@ func FuzzDecimal(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		want, err := strconv.ParseFloat(s, 64)
 		got, ok := ParseDecimal(s)
-		if ok != (err == nil && syntax.MatchString(s)) || ok && got != want {
+		if ok != (err == nil && syntax.MatchString(s)) || (ok && got != want) {
 			t.Fatalf("ParseDecimal(%q) = %v, %t; strconv returns %v, %v", s, got, ok, want, err)
 		}
 		if !ok || got > math.MaxFloat32 {

@@ -59,7 +59,7 @@ func FuzzKeepAlive(f *testing.F) {
 			t.Errorf("%q: timeout %v", value, timeout)
 		}
 		timeout, last := parseKeepAlive(fmt.Sprintf("%s, timeout=%d", value, seconds))
-		if timeout != time.Duration(seconds)*time.Second || seconds == 0 && !last {
+		if timeout != time.Duration(seconds)*time.Second || (seconds == 0 && !last) {
 			t.Errorf("%q with timeout=%d: %v, %v", value, seconds, timeout, last)
 		}
 	})
@@ -85,7 +85,7 @@ func FuzzGRPCTimeout(f *testing.F) {
 	f.Add([]byte("99999999H"))
 	f.Add([]byte("100m"))
 	f.Fuzz(func(t *testing.T, v []byte) {
-		if d, ok := ParseGRPCTimeout(v); d < 0 || ok && len(v) < 2 || !ok && d != 0 {
+		if d, ok := ParseGRPCTimeout(v); d < 0 || (ok && len(v) < 2) || (!ok && d != 0) {
 			t.Errorf("%q is %v, %v", v, d, ok)
 		}
 	})

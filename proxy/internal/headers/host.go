@@ -80,7 +80,7 @@ func ValidServerName(name string) bool {
 		}
 	}
 	for i := range len(name) {
-		if c := name[i]; !('a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_' || c == '.') {
+		if c := name[i]; !(('a' <= c && c <= 'z') || ('0' <= c && c <= '9') || c == '-' || c == '_' || c == '.') {
 			return false
 		}
 	}

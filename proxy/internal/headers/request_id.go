@@ -53,8 +53,8 @@ func ReceivedRequestID(s *h1.Section, name string) string {
 // HTML or JSON, or that could be a dot segment or a command line option.
 func isValidRequestID(id []byte) bool {
 	for i, c := range id {
-		isAlnum := '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
-		if !isAlnum && (i == 0 || c != '-' && c != '_' && c != '.' && c != ':' && c != '=') {
+		isAlnum := ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z')
+		if !isAlnum && (i == 0 || (c != '-' && c != '_' && c != '.' && c != ':' && c != '=')) {
 			return false
 		}
 	}

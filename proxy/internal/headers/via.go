@@ -81,7 +81,7 @@ func HasPass(s *h1.Section, name string, p Pass) bool {
 // HasLoop reports whether the request must not pass the named node again, whatever its farm: it has
 // made MaxPasses, or it has been there and CDN-Loop does not say on which pass.
 func HasLoop(s *h1.Section, name string) bool {
-	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) || !MayHavePassed(s, name) {
+	if (!s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded)) || !MayHavePassed(s, name) {
 		return false
 	}
 	n := 0
@@ -92,8 +92,8 @@ func HasLoop(s *h1.Section, name string) bool {
 		}
 	}
 	return n == 0 && slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
-		return !f.Named && (f.ID == h1.Via && viaContains(UnsafeString(f.Value), name) ||
-			f.ID == h1.Forwarded && forwardedByContains(UnsafeString(f.Value), name))
+		return !f.Named && ((f.ID == h1.Via && viaContains(UnsafeString(f.Value), name)) ||
+			(f.ID == h1.Forwarded && forwardedByContains(UnsafeString(f.Value), name)))
 	})
 }
 
@@ -211,7 +211,7 @@ func receivedBy(element string) string {
 // isPseudonym reports whether name belongs to an agent of any cluster.
 func isPseudonym(name string) bool {
 	const prefix = pseudonymPrefix
-	if len(name) != len(prefix)+8 || name[:len(prefix)] != prefix && !strings.EqualFold(name[:len(prefix)], prefix) {
+	if len(name) != len(prefix)+8 || (name[:len(prefix)] != prefix && !strings.EqualFold(name[:len(prefix)], prefix)) {
 		return false
 	}
 	for i := len(prefix); i < len(name); i++ {

@@ -52,7 +52,7 @@ func FuzzCDNLoop(f *testing.F) {
 		p := NewPass(":80", farm)
 		line := AppendCDNLoop(nil, &requestOf("CDN-Loop: "+value).Section, name, p)
 		s := &requestOf(strings.TrimSuffix(string(line), "\r\n")).Section
-		if !HasPass(s, name, p) || !strings.Contains(strings.ToLower(value), name) && HasLoop(s, name) {
+		if !HasPass(s, name, p) || (!strings.Contains(strings.ToLower(value), name) && HasLoop(s, name)) {
 			t.Errorf("%q does not record exactly one pass", line)
 		}
 	})

@@ -79,5 +79,5 @@ func (p *RouteLatency) IsOutlier(member *node.Live, farm []*node.Member, now tim
 		}
 	}
 	return lagging <= healthy &&
-		(!member.InTimeSince(since) || healthy > 0 && member.Latency() > OverdueFactor*slowest)
+		(!member.InTimeSince(since) || (healthy > 0 && member.Latency() > OverdueFactor*slowest))
 }

@@ -40,7 +40,7 @@ func (d *AuthFailures) Record(n *node.Node, now time.Time) bool {
 		d.n.Store(int32(len(d.firstFailure)))
 		return false
 	}
-	if now.Sub(since) <= 2*n.Interval || !d.lastWarning.IsZero() && now.Sub(d.lastWarning) < time.Minute {
+	if now.Sub(since) <= 2*n.Interval || (!d.lastWarning.IsZero() && now.Sub(d.lastWarning) < time.Minute) {
 		return false
 	}
 	d.lastWarning = now

@@ -140,7 +140,7 @@ func ParseInfo(line string) (Info, error) {
 		return Info{}, fmt.Errorf("client %v has a zone or is an IPv4-mapped IPv6 address", h.Client)
 	}
 	var canonical [64]byte // an IPv4 address has only one spelling
-	if strings.ToLower(sender) != sender || addr.Is6() && string(addr.AppendTo(canonical[:0])) != client {
+	if strings.ToLower(sender) != sender || (addr.Is6() && string(addr.AppendTo(canonical[:0])) != client) {
 		return Info{}, ErrMalformed
 	}
 	return h, nil

@@ -66,7 +66,7 @@ func (t *HashLimiter) enqueue(client uint64) *clientQueue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[client]
-	if t.waiting >= maxWaiting || q != nil && q.waiting >= maxWaitingPerClient {
+	if t.waiting >= maxWaiting || (q != nil && q.waiting >= maxWaitingPerClient) {
 		return nil
 	}
 	if q == nil {

@@ -194,7 +194,7 @@ func (s Summary) isHeaviest(source Source) bool {
 // served. A request that may be a browser's page load counts only by its network, because a crowd
 // of new visitors looks like a crawler with many addresses.
 func (s Summary) IsCrawler(source Source, acceptsHTML bool) bool {
-	mayBeVisitor := source.Kind.IsNavigation || acceptsHTML && !s.hasNavigations
+	mayBeVisitor := source.Kind.IsNavigation || (acceptsHTML && !s.hasNavigations)
 	return s.othersAreServed && s.isHeaviest(source) && (s.network.isMajority() || !mayBeVisitor)
 }
 

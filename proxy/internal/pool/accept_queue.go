@@ -119,7 +119,7 @@ func (s *server) forgetRemovedPools(all map[Destination]*Pool, now time.Time) bo
 	defer s.mu.Unlock()
 	s.pools = slices.DeleteFunc(s.pools, func(p *Pool) bool { return all[p.Destination] != p })
 	return s.conns == 0 && s.probe == nil && s.allowsKeepAlive(now) &&
-		(len(s.pools) == 0 || s.offPeriod == 0 && now.Sub(s.backoffAt) > probeMemory)
+		(len(s.pools) == 0 || (s.offPeriod == 0 && now.Sub(s.backoffAt) > probeMemory))
 }
 
 func (s *server) allowsKeepAlive(now time.Time) bool {
@@ -142,7 +142,7 @@ func (a *arrival) markAccepted() {
 	s.markAcceptedBefore(a.dialStart)
 	if p := s.probe; p != nil {
 		p.lastResponse = now
-		p.skipped = p.skipped || p.dialEnd != 0 && p.dialEnd < a.dialStart
+		p.skipped = p.skipped || (p.dialEnd != 0 && p.dialEnd < a.dialStart)
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *Conn) CheckSpareWorker(isApache bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, accepted := s.set.Config.Now(), s.conns-s.unanswered.Len()+s.virtual
-	if !isApache && s.evidenceAt.IsZero() || !s.allowsKeepAlive(now) {
+	if (!isApache && s.evidenceAt.IsZero()) || !s.allowsKeepAlive(now) {
 		return
 	}
 	if accepted < max(2, s.testedConns+1, s.testedConns*5/4) {

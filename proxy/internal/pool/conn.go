@@ -94,7 +94,7 @@ func (c *Conn) ClosedByPeer() bool {
 		return false
 	case socket.PeekData:
 		// With TLS, data before the first response may be session tickets.
-		return c.TCP() != nil || c.uses > 0 || c.tlsConfig != nil && c.tlsConfig.SessionTicketsDisabled
+		return c.TCP() != nil || c.uses > 0 || (c.tlsConfig != nil && c.tlsConfig.SessionTicketsDisabled)
 	case socket.PeekClosed:
 		return true
 	}
@@ -104,7 +104,7 @@ func (c *Conn) ClosedByPeer() bool {
 	}
 	var b [1]byte
 	n, err := c.Conn().Read(b[:])
-	if t, ok := err.(net.Error); n > 0 || err != nil && !(ok && t.Timeout()) {
+	if t, ok := err.(net.Error); n > 0 || (err != nil && !(ok && t.Timeout())) {
 		return true
 	}
 	return c.Conn().SetReadDeadline(time.Time{}) != nil
@@ -118,7 +118,7 @@ func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.idleSince.IsZero() }
 // host does not run out of ports in TIME_WAIT. Connection-based authentication needs keep-alive.
 func (c *Conn) DecideLastRequest(now time.Time) bool {
 	c.lastRequest = c.Pin == nil && c.h2cStream == nil &&
-		(c.pool.settings.Load().IdleTimeout < 0 || c.server != nil && !c.server.allowsKeepAlive(now))
+		(c.pool.settings.Load().IdleTimeout < 0 || (c.server != nil && !c.server.allowsKeepAlive(now)))
 	return c.lastRequest
 }
 

@@ -54,7 +54,7 @@ type tcpInfo struct {
 // that closes is retransmitted with backoff, and acknowledged each time without being accepted, so
 // what matters is whether the last event was a send or an ACK.
 func (p tcpInfo) awaitingAck() bool {
-	return p.unackedProbes > 0 || p.hasUnackedData && p.sinceLastSend < p.sinceLastAck
+	return p.unackedProbes > 0 || (p.hasUnackedData && p.sinceLastSend < p.sinceLastAck)
 }
 
 // watch starts monitoring a connection if its peer is a remote host. It may be called repeatedly.
@@ -126,8 +126,8 @@ func (l *watchedConn) checkDead(now time.Time, p tcpInfo) bool {
 		l.unackedChecks = 0 // the unacknowledged data is newer than that ACK
 	}
 	l.unackedChecks++
-	repeated := p.unackedProbes > 1 || p.hasUnackedData && p.sinceLastSend < time.Duration(l.unackedChecks-1)*hostCheckInterval
-	return l.unackedChecks > maxUnackedChecks && repeated || l.unackedChecks > maxUnackedChecksSentOnce
+	repeated := p.unackedProbes > 1 || (p.hasUnackedData && p.sinceLastSend < time.Duration(l.unackedChecks-1)*hostCheckInterval)
+	return (l.unackedChecks > maxUnackedChecks && repeated) || l.unackedChecks > maxUnackedChecksSentOnce
 }
 
 // WatchHost starts dead host detection for the connection. Call it before a long wait.

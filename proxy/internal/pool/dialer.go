@@ -28,7 +28,7 @@ func (e *DialError) Unwrap() error { return e.err }
 // Timeout reports whether the dial timed out.
 func (e *DialError) Timeout() bool {
 	n, ok := errors.AsType[net.Error](e.err)
-	return ok && n.Timeout() || errors.Is(e.err, context.DeadlineExceeded)
+	return (ok && n.Timeout()) || errors.Is(e.err, context.DeadlineExceeded)
 }
 
 // LacksResources reports whether a dial failed because this host ran out of file descriptors, local

@@ -183,7 +183,7 @@ func (p *Pool) findVictims(now time.Time, share int, farm string) (stalls []stal
 	perClient := map[uint64]int{}
 	for _, c := range p.shares.held {
 		client := p.shares.clients[c.hold.client]
-		if c.hold.evicted || client.conns <= share || farm != "" && c.hold.farm != farm {
+		if c.hold.evicted || client.conns <= share || (farm != "" && c.hold.farm != farm) {
 			continue
 		}
 		timeout := stallTimeout

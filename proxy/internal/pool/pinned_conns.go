@@ -164,7 +164,7 @@ func (p *Pool) putPinned(c *Conn, now time.Time) {
 	p.mu.Lock()
 	p.endHold(c)
 	s := p.settings.Load()
-	if p.removed || p.numConns > s.maxConns || !s.canReusePinned(c) || p.waiters.Len() > 0 && !c.Pin.MidHandshake {
+	if p.removed || p.numConns > s.maxConns || !s.canReusePinned(c) || (p.waiters.Len() > 0 && !c.Pin.MidHandshake) {
 		p.mu.Unlock()
 		c.Drop()
 		return

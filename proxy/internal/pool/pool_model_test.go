@@ -173,7 +173,7 @@ func (w *poolStress) recordViolation(format string, args ...any) {
 // checkInvariants checks the pool's invariants.
 func (w *poolStress) checkInvariants(p *Pool) {
 	s, most := p.stats(), w.options[0].Conns
-	if s.Open > most || s.Idle > s.Open || s.Waiting > 0 && (s.Idle > 0 || s.Open < most) {
+	if s.Open > most || s.Idle > s.Open || (s.Waiting > 0 && (s.Idle > 0 || s.Open < most)) {
 		w.recordViolation("with a limit of %d connections: %+v", most, s)
 	}
 }

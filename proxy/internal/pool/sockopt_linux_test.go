@@ -57,7 +57,7 @@ func TestSocketOptions(t *testing.T) {
 		})
 	}
 	for addr, want := range map[string]bool{"127.0.0.1:80": false, "[::1]:80": false, "10.0.0.2:80": true, "app01:80": true} {
-		if k := tcpKeepAlive(addr); k.Enable != want || want && k.Idle+time.Duration(k.Count)*k.Interval > 6*time.Second {
+		if k := tcpKeepAlive(addr); k.Enable != want || (want && k.Idle+time.Duration(k.Count)*k.Interval > 6*time.Second) {
 			t.Errorf("%s: %+v", addr, k)
 		}
 	}

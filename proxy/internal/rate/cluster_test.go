@@ -108,7 +108,7 @@ func (s *simulation) run(d time.Duration, each func()) {
 			if s.at%sweepInterval == 0 {
 				c.sweep(a.table.elapsed(s.now()))
 			}
-			if s.at < a.nextNote || len(c.wake) == 0 && s.at%minNoteSpacing != 0 {
+			if s.at < a.nextNote || (len(c.wake) == 0 && s.at%minNoteSpacing != 0) {
 				continue
 			}
 			if len(c.wake) > 0 {

@@ -88,7 +88,7 @@ func TestProxyDetection(t *testing.T) {
 				f.Sample(other, true, start)
 			}
 		}
-		if a, _, ok := f.Detected(start); ok != tc.want || ok && a != ip("192.0.2.1") {
+		if a, _, ok := f.Detected(start); ok != tc.want || (ok && a != ip("192.0.2.1")) {
 			t.Errorf("%s: found %v, %v", tc.what, a, ok)
 		}
 		if _, _, ok := f.Detected(start.Add(time.Hour)); ok {

@@ -18,7 +18,7 @@ func PointsToSelf(req *h1.Request, res *h1.Response, scheme, authority string) b
 		return false
 	}
 	location, _ := res.Lookup("Location")
-	if len(location) == 0 || req.MethodID != h1.MethodGet && req.MethodID != h1.MethodHead {
+	if len(location) == 0 || (req.MethodID != h1.MethodGet && req.MethodID != h1.MethodHead) {
 		return false
 	}
 	own, err := url.Parse(scheme + "://" + authority + string(req.Path) + string(req.Query))

@@ -30,7 +30,7 @@ func TestParseNodeName(t *testing.T) {
 		"192.0.2.1:_a b": "", "192.0.2.1:_a:_b": "", "2001:db8::1:_a": "", "unknown:_a": "",
 	} {
 		a, ok := ParseNode(in)
-		if ok != (want != "") || ok && a.String() != want {
+		if ok != (want != "") || (ok && a.String() != want) {
 			t.Errorf("ParseNode(%q) = %v, %v; want %q", in, a, ok, want)
 		}
 	}

@@ -86,7 +86,7 @@ func (k auditKind) isSet(r *Route) bool {
 // settingsOf returns the sorted names of the settings of the kind that a route has.
 func (k auditKind) settingsOf(r *Route) (names []string) {
 	for i, rule := range r.rules {
-		if rule != nil && (auditKind(i) == k || k == otherRules && !rule.Access) {
+		if rule != nil && (auditKind(i) == k || (k == otherRules && !rule.Access)) {
 			names = append(names, rule.Setting)
 		}
 	}
@@ -111,7 +111,7 @@ func auditKindsOf(r *Route) (kinds []auditKind) {
 
 // replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
 func replacesRoute(r, p *Route) bool {
-	return samePaths(r, p) && (admitsKnownClients(r) || r.Farm == "" && r.isTerminal == p.isTerminal)
+	return samePaths(r, p) && (admitsKnownClients(r) || (r.Farm == "" && r.isTerminal == p.isTerminal))
 }
 
 // isForKnownClients reports whether a rule, which may be nil, refuses every unknown client.
@@ -131,7 +131,7 @@ func (k auditKind) stillApplies(r, p *Route) bool {
 	case k == otherRules || k.combinesBy(inheritedRoutes):
 		return replacesRoute(r, p)
 	}
-	return k.isSet(r) && (k.combinesBy(routesInEffect) && withinPaths(r, p) || k.hasSameRule(r, p))
+	return k.isSet(r) && ((k.combinesBy(routesInEffect) && withinPaths(r, p)) || k.hasSameRule(r, p))
 }
 
 // hasSameRule reports whether two routes with an access rule of the kind admit the same requests.
@@ -190,7 +190,7 @@ type bypassQuery struct {
 func (a *accessAudit) checkShadowing(p, o *Route, kinds []auditKind) {
 	for _, k := range kinds {
 		replaces := k.combinesBy(routesInEffect) && k.isSet(o) && compareNarrowness(o, p) > 0
-		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable() && o.Inherit == route.InheritAccess {
+		if (o.Farm == "" && !replaces) || k.stillApplies(o, p) || (k.inheritable() && o.Inherit == route.InheritAccess) {
 			continue
 		}
 		for _, l := range a.listenersOf(p, o) {
@@ -198,7 +198,7 @@ func (a *accessAudit) checkShadowing(p, o *Route, kinds []auditKind) {
 				// A narrower route is a deliberate exception to a response or a header. It may be
 				// one to an access rule too, but that has to be declared.
 				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
-				if k.inheritable() && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
+				if (k.inheritable() && routePrecedes(o, p, host)) || overtakes || isExceptionTo(o, p, host) {
 					// initialGoals adds the host.
 					both := when.All(a.pathCondition(p), a.pathCondition(o))
 					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
@@ -308,7 +308,7 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 func (a *accessAudit) isKnown(b Bypass) bool {
 	return len(a.found) == maxBypasses || slices.ContainsFunc(a.found, func(o Bypass) bool {
 		return o.Inheritable == b.Inheritable && (!b.Inheritable ||
-			o.By == b.By && o.Elsewhere == b.Elsewhere && slices.Contains(o.Settings, b.Settings[0]))
+			(o.By == b.By && o.Elsewhere == b.Elsewhere && slices.Contains(o.Settings, b.Settings[0])))
 	})
 }
 
@@ -369,7 +369,7 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict wh
 
 // needsTLS reports whether a rule refuses or redirects the request because it lacks TLS.
 func needsTLS(rule *filter.Rule, req *when.Request, l Listener) bool {
-	return rule.Has(filter.NeedsTLS) && !l.TLS || rule.Has(filter.NeedsHTTPS) && req.Scheme == "http"
+	return (rule.Has(filter.NeedsTLS) && !l.TLS) || (rule.Has(filter.NeedsHTTPS) && req.Scheme == "http")
 }
 
 // avoidPlainHTTP returns nil if a request can pass its routes with its scheme and listener, and
@@ -465,7 +465,7 @@ var (
 func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hints map[string][]string) {
 	goals = []*when.Condition{validMethod, validHost, validPath, overAny, pr.condition}
 	hints = map[string][]string{"method": {"GET", "POST"}, "scheme": {"http", "https"}}
-	if l := pr.listener; l.TLS || l.BehindTLS || l.ToHTTPS && pr.otherHostOrPort {
+	if l := pr.listener; l.TLS || l.BehindTLS || (l.ToHTTPS && pr.otherHostOrPort) {
 		goals = append(goals, overHTTPS)
 	}
 	goals = append(goals, a.notStatusPage, clientOutside(pr.kind, pr.protected))
@@ -482,7 +482,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 		}
 	}
 	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
-	if pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0 || pr.servedBy == nil {
+	if (pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0) || pr.servedBy == nil {
 		hints["host"] = []string{"192.0.2.1"}
 	}
 	hints["path"] = a.examplePaths(pr.protected, by)

@@ -77,10 +77,10 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			e := explain(q)
 			declared := false
 			for i, r := range list {
-				declared = declared || r.Inherit == route.InheritNothing && matches[i](q)
+				declared = declared || (r.Inherit == route.InheritNothing && matches[i](q))
 			}
 			refusesAll := func(m proxy.Met) bool {
-				return m.Key == "answer" || q.Scheme == "http" && (m.Key == "client_cert" || m.Key == "users")
+				return m.Key == "answer" || (q.Scheme == "http" && (m.Key == "client_cert" || m.Key == "users"))
 			}
 			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, refusesAll) {
 				continue
@@ -93,10 +93,10 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 				} {
 					replaced := slices.ContainsFunc(e.Rules, func(m proxy.Met) bool {
 						j := slices.IndexFunc(list, func(o route.Route) bool { return m.From == "route "+o.Name })
-						return j >= 0 && (m.Key == setting || setting == "answer" && m.Key != "when") &&
+						return j >= 0 && (m.Key == setting || (setting == "answer" && m.Key != "when")) &&
 							(m.Key == "client_cert" || router.WithinPaths(compiled[j], r))
 					})
-					if !isSet || router.DeniesAccess(r) != (setting == "answer") || !toFallback && !matches[i](q) || replaced {
+					if !isSet || router.DeniesAccess(r) != (setting == "answer") || (!toFallback && !matches[i](q)) || replaced {
 						continue
 					}
 					if !slices.ContainsFunc(reported, func(b proxy.Bypass) bool {
@@ -143,7 +143,7 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 			q.Client, _ = netip.ParseAddr(words[len(words)-1])
 			e := explain(q)
 			stoppedByOtherRule := e.Status >= 400 && e.Answer != "" // a missing farm also stops the request
-			if e.Farm == "" && !stoppedByOtherRule || slices.ContainsFunc(e.Rules, func(m proxy.Met) bool {
+			if (e.Farm == "" && !stoppedByOtherRule) || slices.ContainsFunc(e.Rules, func(m proxy.Met) bool {
 				return m.Key == b.Settings[0] && m.From == fmt.Sprint("route ", list[b.Route].Name)
 			}) {
 				t.Fatalf("%+v is not a bypass: %+v", b, e)

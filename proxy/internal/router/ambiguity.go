@@ -158,7 +158,7 @@ func (c ambiguityCheck) compareRules(own, other interpretation) string {
 }
 
 func (c ambiguityCheck) requiresHTTPS(routing Matches) bool {
-	return c.listenerRedirects && !routing.NamesPort() ||
+	return (c.listenerRedirects && !routing.NamesPort()) ||
 		routing.first(func(r *Route) bool { return r.Redirect == route.RedirectHTTPS }) != nil
 }
 

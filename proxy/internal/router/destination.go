@@ -143,7 +143,7 @@ func (rs *Routes) servingRoutes(g *Route) []*Route {
 func hostsWithRulesOf(g, r *Route) (hosts []string) {
 	for _, host := range commonHosts(g, r) {
 		isPassed := !g.isTerminal || refusesPath(g)
-		if isFirst := routePrecedes(g, r, host); g == r || isFirst && isPassed || !isFirst && r.Inherit == route.InheritAccess {
+		if isFirst := routePrecedes(g, r, host); g == r || (isFirst && isPassed) || (!isFirst && r.Inherit == route.InheritAccess) {
 			hosts = append(hosts, host)
 		}
 	}

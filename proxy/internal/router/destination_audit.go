@@ -34,7 +34,7 @@ func (a *accessAudit) checkDestinations(p *Route) {
 			continue
 		}
 		for _, o := range append(a.findEntrances(p, via, kinds), a.findEntrancesOfOtherSites(p, via)...) {
-			keepsPath := !o.rewrites() && !via.rewrites() || o.Route == via && via.template == nil
+			keepsPath := (!o.rewrites() && !via.rewrites()) || (o.Route == via && via.template == nil)
 			if len(a.found) == maxBypasses {
 				return
 			} else if keepsPath && !o.isFallback {
@@ -55,7 +55,7 @@ func (a *accessAudit) checkDestinations(p *Route) {
 // checkOtherFarms looks for rewrites to a protected path whose own URL goes to another farm. They
 // count only on a farm that would otherwise serve that URL, and so probably has the same pages.
 func (a *accessAudit) checkOtherFarms(p *Route, kinds []auditKind) {
-	if p.matchesAllPaths() || p.rewrites() || p.Responds() && !refusesPath(p) {
+	if p.matchesAllPaths() || p.rewrites() || (p.Responds() && !refusesPath(p)) {
 		return
 	}
 	routes := append(a.table.Routes.scopes().overlapping(p), p, a.table.originRoute)
@@ -65,7 +65,7 @@ func (a *accessAudit) checkOtherFarms(p *Route, kinds []auditKind) {
 			continue
 		}
 		entrances := slices.DeleteFunc(a.findEntrances(p, via, kinds), func(o entrance) bool {
-			return !o.rewrites() || p.Farm == "" && inheritsAtDestination(o.Route) ||
+			return !o.rewrites() || (p.Farm == "" && inheritsAtDestination(o.Route)) ||
 				a.matchesEveryAlias(guard{route: p, via: via}, o.Route)
 		})
 		for _, o := range entrances {
@@ -126,8 +126,8 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 		}
 	}
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
-	if hidesPath(p) || hasSameHosts && len(a.table.Routes.byPort) == 0 ||
-		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.Route) {
+	if hidesPath(p) || (hasSameHosts && len(a.table.Routes.byPort) == 0) ||
+		(len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.Route)) {
 		return
 	}
 	hosts := []string{""}
@@ -140,7 +140,7 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 			for _, q.protectedHost = range hosts {
 				isSamePort := l.Port == q.listener.Port
 				q.protectedPort = l.Port
-				if isSamePort && q.protectedHost != "" || !isSamePort && len(a.table.Routes.byPort) > 0 {
+				if (isSamePort && q.protectedHost != "") || (!isSamePort && len(a.table.Routes.byPort) > 0) {
 					a.runDestinationQuery(q)
 				}
 			}
@@ -175,7 +175,7 @@ func (a *accessAudit) matchesEveryAlias(g guard, o *Route) bool {
 	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
 		return false
 	}
-	return !testsSegments(p) || prefixCovers(p.prefix, g.via.prefix) && a.keepsMatch(p, g.via) && a.keepsMatch(p, o)
+	return !testsSegments(p) || (prefixCovers(p.prefix, g.via.prefix) && a.keepsMatch(p, g.via) && a.keepsMatch(p, o))
 }
 
 // keepsMatch reports whether the rewrite of via is irrelevant to the files and condition of r.
@@ -406,7 +406,7 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 		return found.refusal, false
 	}
 	return access.first(func(r *Route) bool {
-		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || r.Farm != "" && r != found.via && r.Inherit != route.InheritAccess)
+		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || (r.Farm != "" && r != found.via && r.Inherit != route.InheritAccess))
 	}), false
 }
 
@@ -450,7 +450,7 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls M
 	rules, err := request.AppendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Has(filter.FixedResponse) || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
-		farm != "" && !own.hasFarm(farm) && !request.MayFallBack(rules, farm, false)
+		(farm != "" && !own.hasFarm(farm) && !request.MayFallBack(rules, farm, false))
 }
 
 // withQueryOf returns a copy of req that has the query of d, if r has set one.

@@ -20,7 +20,7 @@ func inheritsAtDestination(r *Route) bool {
 
 // ChecksDestination reports whether the requests of r may get the rules of their destination.
 func (r *Route) ChecksDestination() bool {
-	return inheritsAtDestination(r) || r.Farm != "" && r.template != nil
+	return inheritsAtDestination(r) || (r.Farm != "" && r.template != nil)
 }
 
 // isSameRule reports whether a request that has passed one rule need not pass the other. Each rate
@@ -65,13 +65,13 @@ func guardKindsOf(r *Route) []auditKind {
 
 // testsSegments reports whether r selects paths by more than their prefix.
 func testsSegments(r *Route) bool {
-	return len(r.files) > 0 || r.when != nil && r.when.TestsPath()
+	return len(r.files) > 0 || (r.when != nil && r.when.TestsPath())
 }
 
 // protectsDestinations reports whether the rules of r protect the destinations of the requests that
 // via serves. If via sends all paths to one page, a rule for only some of them does not.
 func protectsDestinations(r, via *Route) bool {
-	return r == via || via.template == nil || via.template.UsesPath() || len(r.prefix) <= len(via.prefix) && !testsSegments(r)
+	return r == via || via.template == nil || via.template.UsesPath() || (len(r.prefix) <= len(via.prefix) && !testsSegments(r))
 }
 
 // guard is a rule that protects the destinations of the requests that via serves.
@@ -90,7 +90,7 @@ func (g guard) isReplacedBy(r, servedBy *Route) bool {
 	if r == p {
 		return r == servedBy || !hidesPath(p)
 	}
-	return !refusesPath(p) && k.isSet(r) && k.hasSameRule(r, p) || g.isOverriddenBy(r, servedBy)
+	return (!refusesPath(p) && k.isSet(r) && k.hasSameRule(r, p)) || g.isOverriddenBy(r, servedBy)
 }
 
 // isOverriddenBy is the part of isReplacedBy that does not depend on the value of the rule.
@@ -100,7 +100,7 @@ func (g guard) isOverriddenBy(r, servedBy *Route) bool {
 	case isHidden && r != servedBy:
 		return false
 	case isHidden, k.combinesBy(routesInEffect) && k.isSet(r):
-	case !admitsKnownClients(r) || !refusesPath(p) && !isForKnownClients(g.rule()):
+	case !admitsKnownClients(r) || (!refusesPath(p) && !isForKnownClients(g.rule())):
 		return false
 	}
 	inner, _ := targetScope(r, servedBy)
@@ -277,8 +277,8 @@ func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, erro
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
 	s.skip = func(r *Route) bool {
-		leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
-		return r != via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
+		leadsElsewhere := r.template != nil || (r.To != "" && r.to != r.prefix)
+		return r != via && (leadsElsewhere || (r.isTerminal && r.Farm == "" && !deniesAccess(r)))
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
 		routing, access := a.table.Routes.find(nil, s, path, w).Split()
@@ -370,7 +370,7 @@ func (a Arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 	known := map[*Route][2]int{} // the bounds of a route's part of guards
 	t.Routes.destinations().visit(a.search, d, func(c *guardClass) {
 		overrides := func(r *Route) bool { return c.sample.isOverriddenBy(r, own) }
-		if !c.isMixed && slices.ContainsFunc(a.access, overrides) || !c.mayProtect(a.search, d.path) {
+		if (!c.isMixed && slices.ContainsFunc(a.access, overrides)) || !c.mayProtect(a.search, d.path) {
 			return
 		}
 		c.search(passed, func(via *Route, rule *filter.Rule) bool {

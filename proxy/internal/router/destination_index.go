@@ -102,7 +102,7 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 				} else {
 					add(rarest[via], guard)
 				}
-				if via.template != nil && (g == via || g.when == nil && len(g.Files) == 0 && len(g.prefix) <= len(via.prefix)) {
+				if via.template != nil && (g == via || (g.when == nil && len(g.Files) == 0 && len(g.prefix) <= len(via.prefix))) {
 					add(literal{templateDirectory, via.targetDir}, guard) // see withInheritedRules
 				}
 			}
@@ -121,7 +121,7 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 func replacesPrefix(r *Route) bool {
 	rest, ok := strings.CutPrefix(r.PathRegex, "^"+regexp.QuoteMeta(r.prefix)+"/")
 	return r.template == nil ||
-		ok && slices.Contains([]string{"(.*)", "(.+)"}, strings.TrimSuffix(rest, "$")) && r.To == r.to+"/{path.1}"
+		(ok && slices.Contains([]string{"(.*)", "(.+)"}, strings.TrimSuffix(rest, "$")) && r.To == r.to+"/{path.1}")
 }
 
 // targetHead returns the beginning of the protected destinations if g.via replaces a prefix.

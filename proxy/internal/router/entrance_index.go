@@ -169,7 +169,7 @@ func (a *accessAudit) findEntrancesOfOtherSites(p, via *Route) (found []entrance
 	if !via.entersDirectory() {
 		index = a.entrances.directories
 	}
-	if dir == "" || !admitsKnownClients(p) && !deniesAccess(p) && p.Deny == nil {
+	if dir == "" || (!admitsKnownClients(p) && !deniesAccess(p) && p.Deny == nil) {
 		return nil
 	}
 	for _, farm := range via.farms {

@@ -19,7 +19,7 @@ import (
 // exemptsFiles reports whether a route may open its files to all clients.
 func exemptsFiles(r *Route) bool {
 	allowsAll := slices.ContainsFunc(r.Allow, func(p netip.Prefix) bool { return p.Bits() == 0 })
-	return len(r.files) > 0 && !r.Responds() && (allowsAll || r.Inherit == route.InheritNothing && !admitsKnownClients(r))
+	return len(r.files) > 0 && !r.Responds() && (allowsAll || (r.Inherit == route.InheritNothing && !admitsKnownClients(r)))
 }
 
 // indexGuards indexes the routes that have an access rule.
@@ -97,7 +97,7 @@ func (t *Table) losesRule(p *Route, guarded, open Matches) bool {
 	if from == nil || to == nil || to.Farm == "" {
 		return false
 	}
-	return from == p && deniesAccess(p) || t.reachesAny(to, from.farms) && slices.ContainsFunc(before, func(rule *filter.Rule) bool {
+	return (from == p && deniesAccess(p)) || (t.reachesAny(to, from.farms) && slices.ContainsFunc(before, func(rule *filter.Rule) bool {
 		return rule.Access && slices.Contains(p.rules, rule) && !slices.Contains(after, rule)
-	})
+	}))
 }

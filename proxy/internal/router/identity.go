@@ -219,8 +219,8 @@ func (t *Table) appendRoutesOf(routes []*Route, v virtualHost, lists map[virtual
 		for host := range coveringHosts(v.host) {
 			for _, r := range lists[virtualHost{port, host}] {
 				routes = append(routes, r)
-				isServed = isServed || r.isTerminal && r.matchesAllPaths()
-				inherits = inherits || r.isTerminal && r.Inherit == route.InheritAccess
+				isServed = isServed || (r.isTerminal && r.matchesAllPaths())
+				inherits = inherits || (r.isTerminal && r.Inherit == route.InheritAccess)
 			}
 			if isServed && !inherits {
 				return routes

@@ -97,8 +97,8 @@ func (ls Matches) inEffect(has func(*Route) bool) iter.Seq[*Route] {
 	return func(yield func(*Route) bool) {
 		var before *Route
 		for _, r := range ls {
-			if !has(r) || before != nil && compareNarrowness(before, r) > 0 &&
-				(!before.keepsUnrelatedRules() || withinPaths(before, r)) {
+			if !has(r) || (before != nil && compareNarrowness(before, r) > 0 &&
+				(!before.keepsUnrelatedRules() || withinPaths(before, r))) {
 				continue
 			}
 			before = r
@@ -110,7 +110,7 @@ func (ls Matches) inEffect(has func(*Route) bool) iter.Seq[*Route] {
 }
 
 func (r *Route) keepsUnrelatedRules() bool {
-	return r.Inherit == route.InheritAccess || r.isTerminal && r.Farm == ""
+	return r.Inherit == route.InheritAccess || (r.isTerminal && r.Farm == "")
 }
 
 // narrowest returns the first route with the narrowest paths that satisfies has, or nil.

@@ -50,7 +50,7 @@ func newReachSearch(t *Table, isClosed func(index int, setting string) bool) *re
 		s.scopes.add(r)
 		for _, rule := range r.rules {
 			if rule != nil && rule.Access {
-				s.closed[rule] = rule.Has(filter.FixedResponse) || isClosed != nil && isClosed(r.index, rule.Setting)
+				s.closed[rule] = rule.Has(filter.FixedResponse) || (isClosed != nil && isClosed(r.index, rule.Setting))
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (s *reachSearch) findObstacles(c requestClass) (obstacles []*filter.Rule, o
 	// Without a listener for HTTPS, requests presumably get that scheme from the PROXY protocol.
 	isPlain := s.hasTLS && !t.mayBeHTTPS(c.listener)
 	for _, rule := range AppendRules(nil, routes, access, len(routing)) {
-		if s.closed[rule] || isPlain && rule.Has(filter.NeedsHTTPS) {
+		if s.closed[rule] || (isPlain && rule.Has(filter.NeedsHTTPS)) {
 			obstacles = append(obstacles, rule)
 		}
 	}
@@ -137,5 +137,5 @@ func (c requestClass) narrowTo(o *Route, host string) requestClass {
 // canMiss reports whether the requests need not match the files or the condition of r.
 func (c requestClass) canMiss(r *Route) bool {
 	return !slices.ContainsFunc(c.routes, func(o *Route) bool { return withinFiles(o, r) }) ||
-		r.When != "" && !slices.ContainsFunc(c.routes, func(o *Route) bool { return o.When == r.When })
+		(r.When != "" && !slices.ContainsFunc(c.routes, func(o *Route) bool { return o.When == r.When }))
 }

@@ -216,7 +216,7 @@ func (r *Route) matches(s *routeSearch) bool {
 		reqPath = s.path
 	}
 	rest, ok := strings.CutPrefix(reqPath, s.pathVariant.NormalizePrefix(r.prefix))
-	if !ok || rest != "" && rest[0] != '/' {
+	if !ok || (rest != "" && rest[0] != '/') {
 		return false
 	}
 	if len(r.Files) > 0 && !s.prefixOnly && !r.matchesFile(reqPath) {
@@ -271,7 +271,7 @@ func (r *Route) takeNetworks() netset.Lists {
 // deniesAccess reports whether the route's response is an access rule. That excludes a response for
 // all remaining requests, and a status such as 404 for a whole path.
 func deniesAccess(r *Route) bool {
-	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
+	return ((r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths()) || (r.isDenyRule && r.Answer < 500)
 }
 
 // Index returns the route's position in the configured list.

@@ -30,12 +30,12 @@ func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls Ma
 			})
 			exception := Matches(list).first(func(r *Route) bool { return r.isTerminal && !r.isDenyRule })
 			for _, r := range list {
-				if slices.Contains(ls, r) || exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "") {
+				if slices.Contains(ls, r) || (exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "")) {
 					continue
 				}
 				ls = append(ls, r)
 				if r.isTerminal {
-					inheriting = r.Inherit == route.InheritAccess || inheriting && r.Farm == ""
+					inheriting = r.Inherit == route.InheritAccess || (inheriting && r.Farm == "")
 					if !inheriting {
 						return ls
 					}
@@ -121,7 +121,7 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 		}
 		for i, r := range rs.all {
 			want := indexesOf(slices.DeleteFunc(slices.Clone(rs.all), func(o *Route) bool {
-				return o == r || o.isTerminal && o.Farm == "" || !overlapOnAnyPort(r, o)
+				return o == r || (o.isTerminal && o.Farm == "") || !overlapOnAnyPort(r, o)
 			}))
 			if !slices.Equal(got[i], want) {
 				t.Fatalf("route %d overlaps %v, want %v", i, got[i], want)

@@ -36,7 +36,7 @@ func withinPaths(inner, outer *Route) bool {
 // withinFiles reports whether outer has all file patterns of inner, or none.
 func withinFiles(inner, outer *Route) bool {
 	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
-	return len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile)
+	return len(outer.files) == 0 || (len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile))
 }
 
 // prefixCovers reports whether the path prefix outer includes inner.
@@ -47,7 +47,7 @@ func prefixCovers(outer, inner string) bool {
 
 // hostCovers reports whether the host name or wildcard outer includes inner. "" is any host.
 func hostCovers(outer, inner string) bool {
-	return outer == "" || outer == inner || outer[0] == '*' && strings.HasSuffix(inner, outer[1:])
+	return outer == "" || outer == inner || (outer[0] == '*' && strings.HasSuffix(inner, outer[1:]))
 }
 
 // maxScannedHosts is the longest list of hosts that is searched without a map.
@@ -132,7 +132,7 @@ func routeCovers(outer, inner *Route) bool {
 	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
 	missesHost := func(host string) bool { return !outer.matchesHost(host) }
 	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
-		(len(outer.Listen) == 0 || len(inner.Listen) > 0 && !slices.ContainsFunc(inner.Listen, missesPort)) &&
+		(len(outer.Listen) == 0 || (len(inner.Listen) > 0 && !slices.ContainsFunc(inner.Listen, missesPort))) &&
 		!slices.ContainsFunc(inner.hosts(), missesHost)
 }
 

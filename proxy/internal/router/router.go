@@ -167,12 +167,12 @@ func (s *routeSearch) appendMatches(ls Matches, ix *pathIndex) Matches {
 		return ls
 	}
 	ix.visit(s.pathNoParams, func(r *Route) bool {
-		if !s.selects(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
+		if !s.selects(r) || slices.Contains(ls, r) || (r.isDenyRule && s.hasException(r, ix)) {
 			return true
 		}
 		ls = append(ls, r)
 		if r.isTerminal {
-			s.inheriting = r.Inherit == route.InheritAccess || s.inheriting && r.Farm == ""
+			s.inheriting = r.Inherit == route.InheritAccess || (s.inheriting && r.Farm == "")
 			s.done = !s.inheriting
 		}
 		return !s.done

@@ -101,7 +101,7 @@ func (t *Table) isStatusPath(path string) bool {
 	}
 	path = urlpath.WithoutParameters(path)
 	return strings.HasPrefix(path, t.StatusPath) ||
-		len(path)+1 == len(t.StatusPath) && strings.HasPrefix(t.StatusPath, path)
+		(len(path)+1 == len(t.StatusPath) && strings.HasPrefix(t.StatusPath, path))
 }
 
 // mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.

@@ -21,7 +21,7 @@ const minDeadlineLead = 40 * time.Millisecond
 // SetLazyReadDeadline makes reads time out at latest, or earlier. The zero time means never.
 func (s *Stream) SetLazyReadDeadline(now, latest time.Time) {
 	d := &s.readDeadline
-	if d.disabled && latest.IsZero() || !d.at.IsZero() && d.at.Sub(now) > minDeadlineLead && (latest.IsZero() || !d.at.After(latest)) {
+	if (d.disabled && latest.IsZero()) || (!d.at.IsZero() && d.at.Sub(now) > minDeadlineLead && (latest.IsZero() || !d.at.After(latest))) {
 		return
 	}
 	d.at, d.disabled = latest, latest.IsZero()

@@ -83,13 +83,13 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 			first, _ := io.ReadAll(io.LimitReader(far, 1))
 			_, _ = far.Write(first)
 			rest, _ := io.ReadAll(far)
-			if got := string(first) + string(rest); row.want == nil && got != request || row.want != nil && got != "" {
+			if got := string(first) + string(rest); (row.want == nil && got != request) || (row.want != nil && got != "") {
 				t.Errorf("%s: the member got %d bytes", row.name, len(got))
 			}
 		})
 		askers.Go(func() {
 			defer close(done)
-			if got, err := roundTrip(near, request); !errors.Is(err, row.want) || err == nil && got != request[:1] {
+			if got, err := roundTrip(near, request); !errors.Is(err, row.want) || (err == nil && got != request[:1]) {
 				t.Errorf("%s: the answer is %q, %v", row.name, got, err)
 			}
 		})

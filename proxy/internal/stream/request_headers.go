@@ -180,7 +180,7 @@ func (r *Request) appendHeaders(b []byte, authority string, fields []Field) (_ [
 		}
 		switch f.Name {
 		case "host":
-			if sawHost || authority != "" && !strings.EqualFold(f.Value, authority) {
+			if sawHost || (authority != "" && !strings.EqualFold(f.Value, authority)) {
 				return nil, false, errHostRepeated
 			}
 			sawHost = true

@@ -41,7 +41,7 @@ func Parse(v []byte) (p Parent, ok bool) {
 	ok = decodeHex(version[:], v[:2]) && decodeHex(p.TraceID[:], v[3:35]) &&
 		decodeHex(p.SpanID[:], v[36:52]) && decodeHex(flags[:], v[53:parentLen])
 	if !ok || version[0] == 0xff || p.TraceID == [16]byte{} || p.SpanID == [8]byte{} ||
-		len(v) > parentLen && (version[0] == 0 || v[parentLen] != '-') {
+		(len(v) > parentLen && (version[0] == 0 || v[parentLen] != '-')) {
 		return Parent{}, false
 	}
 	p.Sampled, p.IsRandom = flags[0]&flagSampled != 0, flags[0]&flagRandom != 0

@@ -34,12 +34,12 @@ func (a *Upstream) isOwnAuthority(authority string) (own, sent bool) {
 	if host == headers.HostName(a.Host) {
 		return true, true
 	}
-	return host != "" && (host == a.Names[0] || host == a.Names[1] || isLoopback(host) && isLoopback(a.Names[0])), false
+	return host != "" && (host == a.Names[0] || host == a.Names[1] || (isLoopback(host) && isLoopback(a.Names[0]))), false
 }
 
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && addr.IsLoopback()
+	return host == "localhost" || (err == nil && addr.IsLoopback())
 }
 
 // publicOrigin reports whether a URL points at the upstream, and returns the client's scheme and
@@ -48,7 +48,7 @@ func isLoopback(host string) bool {
 func (m *Mapper) publicOrigin(scheme, authority, path string) (origin string, isUpstream bool) {
 	isSent := m.Upstream.isSentHost(authority)
 	own, sentName := m.Upstream.isOwnAuthority(authority)
-	if !isSent && !own || scheme != "" && scheme != m.Upstream.Scheme || m.ClientHost == "" {
+	if (!isSent && !own) || (scheme != "" && scheme != m.Upstream.Scheme) || m.ClientHost == "" {
 		return "", false
 	}
 	bothSchemes := headers.Port(m.ClientHost) == "" // default ports, so both schemes may work

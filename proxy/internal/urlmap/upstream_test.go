@@ -81,7 +81,7 @@ func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 func FuzzPublicOrigin(f *testing.F) {
 	f.Add("http://shop.example:8080/docs/", "https", "http")
 	f.Fuzz(func(t *testing.T, s, client, member string) {
-		if !h1.ValidValue([]byte(s)) || client != "http" && client != "https" || member != "http" && member != "https" {
+		if !h1.ValidValue([]byte(s)) || (client != "http" && client != "https") || (member != "http" && member != "https") {
 			return
 		}
 		m := &Mapper{ClientScheme: client, ClientHost: "shop.example", Upstream: Upstream{Scheme: member, Host: "shop.example", Port: "8080", Names: [2]string{"127.0.0.1", "www1"}}}
@@ -90,7 +90,7 @@ func FuzzPublicOrigin(f *testing.F) {
 			return
 		}
 		u, err := url.Parse(encodePercents(got))
-		if err != nil || u.Host != "shop.example" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
+		if err != nil || u.Host != "shop.example" || u.User != nil || (u.Scheme != "http" && u.Scheme != "https") {
 			t.Errorf("%q leads to %q, %v", s, got, err)
 		}
 		if _, path, _ := strings.Cut(s, "//"); !strings.HasSuffix(path, strings.TrimPrefix(got, u.Scheme+"://shop.example/")) {

@@ -329,7 +329,7 @@ func (m *Mapper) isInternalDomain(domain string) bool {
 
 // MemberScheme returns the scheme with which a member is reached.
 func MemberScheme(m *node.Member) string {
-	if m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS {
+	if (m.URL != nil && m.URL.Scheme == "https") || (m.Node != nil && m.Node.TLS) {
 		return "https"
 	}
 	return "http"

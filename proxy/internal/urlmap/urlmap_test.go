@@ -314,12 +314,12 @@ func FuzzMapURL(f *testing.F) {
 			}
 			base := &url.URL{Scheme: m.ClientScheme, Host: m.ClientHost, Path: m.PublicPrefix + "/a/b"}
 			u = base.ResolveReference(u)
-			if u.User != nil || u.Scheme != "http" && u.Scheme != "https" || !strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.ClientHost)) &&
-				!strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.Upstream.Host)) {
+			if u.User != nil || (u.Scheme != "http" && u.Scheme != "https") || (!strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.ClientHost)) &&
+				!strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.Upstream.Host))) {
 				t.Errorf("%q is mapped to %q, at %q", s, got, u.Host)
 			}
 			if rest, is := strings.CutPrefix(urlpath.Normalize(u.EscapedPath()), m.PublicPrefix); !is ||
-				rest != "" && rest[0] != '/' && rest[0] != ';' {
+				(rest != "" && rest[0] != '/' && rest[0] != ';') {
 				t.Errorf("%q is mapped to %q, which leads to %q", s, got, u.EscapedPath())
 			}
 		}

@@ -53,7 +53,7 @@ func (w Quirks) findCombination(path string, differs func(path string, w Quirks)
 // isRedundant reports whether a subset of these quirks gives the same interpretation. For example,
 // if dot segments are kept, the rules for removing them do not matter.
 func (w Quirks) isRedundant() bool {
-	return w&keepDotSegments != 0 && w&(keepEmptySegments|decodeAfterDots) != 0 || w&decodeAfterDots != 0 && w&(decodeSlashes|backslashIsSlash) == 0
+	return (w&keepDotSegments != 0 && w&(keepEmptySegments|decodeAfterDots) != 0) || (w&decodeAfterDots != 0 && w&(decodeSlashes|backslashIsSlash) == 0)
 }
 
 // maxExcerptLen limits how many bytes of a path an error message quotes.

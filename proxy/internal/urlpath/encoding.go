@@ -121,5 +121,5 @@ var validPathByte = func() (is [256]bool) {
 
 // IsUnreserved reports whether a byte never needs to be encoded (RFC 3986, section 2.3).
 func IsUnreserved(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte("-._~", c) >= 0
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || strings.IndexByte("-._~", c) >= 0
 }

@@ -58,7 +58,7 @@ func isPlain(path string) bool {
 	before := byte(0)
 	for i := range len(path) {
 		c := path[i]
-		if !validPathByte[c] || before == '/' && (c == '/' || c == '.' || c == ';') {
+		if !validPathByte[c] || (before == '/' && (c == '/' || c == '.' || c == ';')) {
 			return false
 		}
 		before = c
@@ -146,7 +146,7 @@ func (w Quirks) nextSegment(path string, i int) (segment string, end int) {
 		}
 		return path[i:], len(path)
 	}
-	for end < len(path) && (validPathByte[path[end]] && path[end] != '/' || w.separatorLen(path, end) == 0) {
+	for end < len(path) && ((validPathByte[path[end]] && path[end] != '/') || w.separatorLen(path, end) == 0) {
 		end++
 	}
 	return path[i:end], end
@@ -164,7 +164,7 @@ func (w Quirks) separatorLen(path string, i int) int {
 			return 0
 		}
 		c, size := decodeByteAt(path, i)
-		if c == '/' && w&decodeSlashes != 0 || c == '\\' && w&backslashIsSlash != 0 {
+		if (c == '/' && w&decodeSlashes != 0) || (c == '\\' && w&backslashIsSlash != 0) {
 			return size
 		}
 	}

@@ -110,7 +110,7 @@ func FuzzInterpretations(f *testing.F) {
 			t.Errorf("%q normalizes to %q, and that to %q", path, p.Normalized, again)
 		}
 		for i, seg := range strings.Split(p.Normalized, "/") {
-			if seg == "." || seg == ".." || seg == "" && i > 0 && i < strings.Count(p.Normalized, "/") {
+			if seg == "." || seg == ".." || (seg == "" && i > 0 && i < strings.Count(p.Normalized, "/")) {
 				t.Errorf("%q normalizes to %q, which has a dot segment or an empty segment", path, p.Normalized)
 			}
 		}
@@ -122,7 +122,7 @@ func FuzzInterpretations(f *testing.F) {
 			if w&p.quirks == 0 && other != p.Normalized {
 				t.Errorf("%q normalizes to %q, but to %q with the undetected quirks %05b", path, p.Normalized, other, w)
 			}
-			if part := w.AmbiguousPart(path); len(part) > maxExcerptLen+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
+			if part := w.AmbiguousPart(path); len(part) > maxExcerptLen+len("...") || (strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f })) {
 				t.Errorf("AmbiguousPart(%q) = %q, want short visible ASCII", path, part)
 			}
 		}

@@ -17,7 +17,7 @@ func TestSolveWithAnAlias(t *testing.T) {
 			t.Fatal(err1, err2)
 		}
 		r, verdict := new(Solver).Solve(All(Matches("path", "^/en"), first, alias.Condition(second)), nil)
-		if tc.want == "" && verdict != Impossible || tc.want != "" && (verdict != Found || r.Path != tc.want) {
+		if (tc.want == "" && verdict != Impossible) || (tc.want != "" && (verdict != Found || r.Path != tc.want)) {
 			t.Errorf("%s and %s: got %+v with verdict %d, want %q", tc.first, tc.second, r, verdict, tc.want)
 		}
 	}

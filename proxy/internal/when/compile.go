@@ -172,7 +172,7 @@ func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool)
 	_, isLiteral := right.Node.(*ast.StringNode)
 	cmp, known := comparisons[op]
 	switch {
-	case identifierName(left) == "client" && (op == "in" || op == "==" && isLiteral):
+	case identifierName(left) == "client" && (op == "in" || (op == "==" && isLiteral)):
 		return clientCondition(c.parseNetworks(right), want)
 	case !known && op != "in" && op != "matches":
 		c.errorf(p,

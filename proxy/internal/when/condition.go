@@ -88,7 +88,7 @@ func (c *Condition) Holds(r *Request) bool {
 // TestsPath reports whether the condition may depend on the path.
 func (c *Condition) TestsPath() bool {
 	if p := c.predicate; p != nil {
-		return p.operand.subject.name == "path" || p.accepts == nil && p.networks == nil
+		return p.operand.subject.name == "path" || (p.accepts == nil && p.networks == nil)
 	}
 	return slices.ContainsFunc(c.children, (*Condition).TestsPath)
 }

@@ -147,7 +147,7 @@ func appendDecoded(b []byte, path string) []byte {
 	return b
 }
 
-func isHex(c byte) bool { return '0' <= c && c <= '9' || 'A' <= c && c <= 'F' }
+func isHex(c byte) bool { return ('0' <= c && c <= '9') || ('A' <= c && c <= 'F') }
 
 func (o operand) applyCase(s string) string {
 	if o.caseFunc == nil {

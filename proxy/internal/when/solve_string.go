@@ -135,7 +135,7 @@ func (a automaton) isDeadEnd(states []nfaState) bool {
 		return states[last].matched
 	}
 	failed := func(st nfaState) bool { return a.anchored && !st.matched && len(st.threads) == 0 }
-	return failed(states[last]) && (!a.operand.alsoDecoded || a.decoded && failed(states[last-1]))
+	return failed(states[last]) && (!a.operand.alsoDecoded || (a.decoded && failed(states[last-1])))
 }
 
 func (a automaton) advance(st nfaState, symbol string) nfaState {

@@ -27,7 +27,7 @@ func TestSolveVerdicts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, got := new(Solver).Solve(c, nil); got != want || got == Found && !c.Holds(r) {
+		if r, got := new(Solver).Solve(c, nil); got != want || (got == Found && !c.Holds(r)) {
 			t.Errorf("%s: verdict %d with %+v, want %d", source, got, r, want)
 		}
 	}

@@ -40,7 +40,7 @@ func ParseRateKey(text string) (RateKey, error) {
 	source, name, hasName := strings.Cut(strings.ToLower(text), ":")
 	name = strings.ReplaceAll(strings.TrimSpace(name), "_", "-")
 	switch isValid := tokenPattern.MatchString(name); {
-	case text == "" || source == "client" && !hasName:
+	case text == "" || (source == "client" && !hasName):
 		return RateKey{}, nil
 	case source == "user" && !hasName:
 		return RateKey{Source: ByUser}, nil

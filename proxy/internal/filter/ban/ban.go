@@ -44,7 +44,7 @@ func (l List) Rejects(head *h1.Request, client netip.Addr, now time.Time) bool {
 func isChallenge(head *h1.Request) bool {
 	token, ok := bytes.CutPrefix(head.Path, []byte(urlpath.ACMEChallenge))
 	isInvalid := func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
+		return !(('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '-' || r == '_')
 	}
 	if !ok || len(token) == 0 || bytes.ContainsFunc(token, isInvalid) {
 		return false

@@ -133,7 +133,7 @@ func (g *Guard) reject(r *filter.Request, reply *filter.Reply) error {
 		if reply.IsBodyLost && describesBody(f.Name) {
 			continue
 		}
-		if f.ID == h1.SetCookie || !toLogin && f.ID != h1.Date && f.ID != h1.Via && f.ID != h1.Trailer {
+		if f.ID == h1.SetCookie || (!toLogin && f.ID != h1.Date && f.ID != h1.Via && f.ID != h1.Trailer) {
 			r.AnswerHeaders = append(r.AnswerHeaders, f)
 		}
 	}
@@ -158,7 +158,7 @@ func (g *Guard) redirectsToLogin(r *filter.Request, status int) bool {
 // describesBody reports whether a header would be wrong with another body.
 func describesBody(name []byte) bool {
 	const prefix = "content-"
-	return len(name) > len(prefix) && headers.EqualFold(name[:len(prefix)], prefix) || headers.EqualFold(name, "ETag")
+	return (len(name) > len(prefix) && headers.EqualFold(name[:len(prefix)], prefix)) || headers.EqualFold(name, "ETag")
 }
 
 // isNavigation reports whether a login page could be shown for the request. Scripts, images and

@@ -88,7 +88,7 @@ func Compile(f Field, response bool) (e Rule, err error) {
 	case e.usesOldValue:
 		err = fmt.Errorf("{value} works only in response headers: use {header.%s}", f.Name)
 	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) ||
-		!strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value))):
+		(!strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value)))):
 		err = errors.New("a request needs exactly one valid Host: set it to a name such as " +
 			`"www.example.com"`)
 	}

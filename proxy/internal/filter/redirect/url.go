@@ -30,8 +30,8 @@ func Parse(redirect, prefix string, status int) (*URL, error) {
 	}
 	t := &URL{url: url, prefix: prefix, status: status}
 	t.isComplete = strings.ContainsAny(redirect, "?#") || url.Has(template.Path, template.URI)
-	t.isPathOnly = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") ||
-		len(url) > 0 && url[:1].Has(template.Path, template.URI)
+	t.isPathOnly = (redirect[0] == '/' && !strings.HasPrefix(redirect, "//")) ||
+		(len(url) > 0 && url[:1].Has(template.Path, template.URI))
 	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
 	switch {
 	case !headers.IsVisible(redirect) || strings.Contains(redirect, `\`):

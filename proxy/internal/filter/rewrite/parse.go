@@ -105,7 +105,7 @@ func parse(source string, patterns Patterns, isRedirect bool) (*Target, error) {
 	}
 	t.findFixedParts()
 	isComplete := t.query != nil || t.fragment != nil
-	t.keepsQuery = t.path.Has(template.URI) || !isComplete && !(isRedirect && t.path.Has(template.Path))
+	t.keepsQuery = t.path.Has(template.URI) || (!isComplete && !(isRedirect && t.path.Has(template.Path)))
 	t.keepsRest = patterns.Path == nil && !isComplete && !t.path.Has(template.Path, template.URI)
 	if t.path.Has(template.URI) { // it ends the path, and keepsQuery supplies its query
 		t.path[len(t.path)-1].Placeholder = template.Path
@@ -159,7 +159,7 @@ func (t *Target) checkOrigin(prefix string) error {
 	}
 	hasUser := func(p template.Part) bool { return strings.Contains(p.Text, "@") }
 	if len(name) == 0 || name.Has(template.Query, template.Scheme) || slices.ContainsFunc(name, hasUser) ||
-		strings.TrimRight(name[len(name)-1].Text, ".-") != name[len(name)-1].Text && t.path[:min(1, len(t.path))].Has(template.PathGroup) {
+		(strings.TrimRight(name[len(name)-1].Text, ".-") != name[len(name)-1].Text && t.path[:min(1, len(t.path))].Has(template.PathGroup)) {
 		return errors.New("the host may contain only a name, {host}, {hostport}, {port} and captures of host_regex")
 	}
 	switch last := name[len(name)-1]; {
@@ -186,8 +186,8 @@ func endsWithGroup(re *regexp.Regexp, group int) bool {
 		return false
 	}
 	inner := last.Sub[0] // a greedy .* or .+ needs no anchor
-	return anchored || (inner.Op == syntax.OpStar || inner.Op == syntax.OpPlus) &&
-		inner.Flags&syntax.NonGreedy == 0 && inner.Sub[0].Op == syntax.OpAnyCharNotNL
+	return anchored || ((inner.Op == syntax.OpStar || inner.Op == syntax.OpPlus) &&
+		inner.Flags&syntax.NonGreedy == 0 && inner.Sub[0].Op == syntax.OpAnyCharNotNL)
 }
 
 func (t *Target) checkPath() error {
@@ -203,7 +203,7 @@ func (t *Target) checkPath() error {
 	}
 	switch {
 	case t.origin == nil && (strings.HasPrefix(sample, "//") ||
-		!strings.HasPrefix(sample, "/") && !t.path[:min(1, len(t.path))].Has(template.PathGroup, template.Path, template.URI)):
+		(!strings.HasPrefix(sample, "/") && !t.path[:min(1, len(t.path))].Has(template.PathGroup, template.Path, template.URI))):
 		return errors.New(`use a URL such as "https://example.com/{path.1}" or a path such as "/new/{path.1}"`)
 	case urlpath.HasDotSegment("/" + sample):
 		return errors.New("remove the . and .. segments from the path")

@@ -142,9 +142,9 @@ func FuzzCapturesStayInTheirPlace(f *testing.F) {
 				}
 				parsed := checkURL(t, u)
 				args, err := url.ParseQuery(strings.TrimPrefix(u.Query, "?"))
-				if u.Origin != "" && !strings.HasSuffix("."+parsed.Host, ".example.org") ||
-					strings.HasPrefix(template, "/dir") && !strings.HasPrefix(path.Clean(parsed.Path)+"/", "/dir/") ||
-					strings.Contains(template, "?") && (err != nil || len(args) != 2 || len(args["a"]) != 1 || len(args["b"]) != 1) {
+				if (u.Origin != "" && !strings.HasSuffix("."+parsed.Host, ".example.org")) ||
+					(strings.HasPrefix(template, "/dir") && !strings.HasPrefix(path.Clean(parsed.Path)+"/", "/dir/")) ||
+					(strings.Contains(template, "?") && (err != nil || len(args) != 2 || len(args["a"]) != 1 || len(args["b"]) != 1)) {
 					t.Fatalf("%s with %s gives %q", template, pattern, u)
 				}
 			}
