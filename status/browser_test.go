@@ -195,7 +195,7 @@ func checkWithoutScript(b tab) {
 func checkStaleDataWarning(b tab) {
 	var scriptless, loggedOut atomic.Bool
 	url := newSimCluster(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {
-		if loggedOut.Load() || scriptless.Load() && strings.HasSuffix(r.URL.Path, ".js") {
+		if loggedOut.Load() || (scriptless.Load() && strings.HasSuffix(r.URL.Path, ".js")) {
 			fmt.Fprint(w, "<h1>Please log in</h1>")
 			return true
 		}

@@ -192,7 +192,7 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 	farmIndex := map[string]int{}
 	for key, r := range routes {
 		current, previous := sample.routes[r], baseline.routes[r]
-		if current.requests == previous.requests || route != "" && (key.route != route || key.farm == "") {
+		if current.requests == previous.requests || (route != "" && (key.route != route || key.farm == "")) {
 			continue
 		}
 		if _, ok := farmIndex[key.farm]; !ok {

@@ -243,7 +243,7 @@ func (f *farmStatus) mayHoldLongPolls() bool {
 		if !m.canServe() {
 			continue
 		}
-		if s := m.member.Service; s == nil || m.member.Answers() && !s.Learned {
+		if s := m.member.Service; s == nil || (m.member.Answers() && !s.Learned) {
 			return false
 		}
 		capacity += m.capacity()

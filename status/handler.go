@@ -207,7 +207,7 @@ func (h *handler) serveLive(w http.ResponseWriter, _ *http.Request) {
 func (h *handler) serveReady(w http.ResponseWriter, r *http.Request) {
 	keepsClients := h.cfg.KeepsClients != nil && h.cfg.KeepsClients()
 	_, info := h.cfg.Source()
-	if s := agentState(info.State); s == Leaving || s == Draining && !keepsClients {
+	if s := agentState(info.State); s == Leaving || (s == Draining && !keepsClients) {
 		writeText(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
 		return
 	}

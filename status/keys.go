@@ -46,7 +46,7 @@ func newSeal(n *node.Node, self bool, localKeys *Keys) Seal {
 	theirs := n.Keys
 	for len(held) > 0 || len(theirs) > 0 {
 		switch {
-		case len(held) == 0 || len(theirs) > 0 && theirs[0].ID < held[0].ID:
+		case len(held) == 0 || (len(theirs) > 0 && theirs[0].ID < held[0].ID):
 			s.Extra = append(s.Extra, int(theirs[0].ID))
 			theirs = theirs[1:]
 		case len(theirs) == 0 || held[0].ID < theirs[0].ID:
@@ -467,7 +467,7 @@ func (k *Keys) countDisconnectedOthers(o *node.Others) int {
 	live, disconnected := 0, 0
 	for key, n := range o.Keys {
 		live += n
-		if key == 0 && k.isEnforcing() || key != 0 && !k.hasKey(key) {
+		if (key == 0 && k.isEnforcing()) || (key != 0 && !k.hasKey(key)) {
 			disconnected += n
 		}
 	}

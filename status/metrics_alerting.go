@@ -78,7 +78,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
 	u.collectCertificates(e, cs.info.Certificates)
 	for _, a := range newDNSAddresses(cs.info.DNSAddresses) {
-		if a.Host != "" && a.State == "" || a.Silent {
+		if (a.Host != "" && a.State == "") || a.Silent {
 			e.gauge(u.dnsPublished, boolToFloat(a.Published), a.Name, a.Host, a.Address)
 			e.gauge(u.dnsSilent, boolToFloat(a.Silent), a.Name, a.Host, a.Address)
 		}

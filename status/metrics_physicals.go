@@ -98,7 +98,7 @@ func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now
 		}
 		id := memberID(m.member)
 		for _, st := range stats {
-			if series == maxStatSeries || !names[st.Name] && len(names) == maxStatNames {
+			if series == maxStatSeries || (!names[st.Name] && len(names) == maxStatNames) {
 				omitted++
 				continue
 			}

@@ -105,7 +105,7 @@ func (p page) PeerLinks() (out []link) {
 		for i := 0; i < len(p.Rows) && len(out) < 4; i++ {
 			r := &p.Rows[i]
 			if r.Host == nil || r.Self || r.Direct || r.Untrusted || r.Address == "" || front != (r.Farm == "" || r.Host.Dispatched > 0) ||
-				r.State != Up && r.State != Down && r.State != Draining {
+				(r.State != Up && r.State != Down && r.State != Draining) {
 				continue
 			}
 			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix}

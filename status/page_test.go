@@ -177,7 +177,7 @@ func checkEscaped(t *testing.T, page []byte) {
 			}
 		}
 	}
-	if i := bytes.IndexFunc(page, func(r rune) bool { return r != '\n' && r < ' ' || r == 0x9b || r == 0x202e }); i >= 0 {
+	if i := bytes.IndexFunc(page, func(r rune) bool { return (r != '\n' && r < ' ') || r == 0x9b || r == 0x202e }); i >= 0 {
 		t.Errorf("a control character at byte %d: %q", i, page[max(0, i-20):i+5])
 	}
 	if !strings.Contains(textContent(all["main"][0]), "</td><script>alert(1)</script>") {

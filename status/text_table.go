@@ -77,7 +77,7 @@ func (g *textTable) layOut(width int) (columns []placedColumn) {
 	const unlimited = 1 << 30
 	for i, c := range g.columns {
 		hasValue := slices.ContainsFunc(g.rows, func(row []string) bool { return !isEmptyCell(row[i]) })
-		if i == 0 || hasValue && (c.dropPriority < detailColumn || width <= 0 || width > compactWidth) {
+		if i == 0 || (hasValue && (c.dropPriority < detailColumn || width <= 0 || width > compactWidth)) {
 			columns = append(columns, placedColumn{c, i, g.widestCell(i, unlimited)})
 		}
 	}
@@ -162,7 +162,7 @@ func writeRow(b *bufio.Writer, columns []placedColumn, cells []string, width int
 			}
 			line += strings.Repeat(" ", start-displayWidth(line)+max(padding, 0)) + cell
 		}
-		if padding < 0 || width > 0 && start+c.width > width {
+		if padding < 0 || (width > 0 && start+c.width > width) {
 			flush()
 		}
 		start += c.width + len(columnGap)

@@ -216,7 +216,7 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 		// the same fault has not ended.
 		isRepeated := func(o trackedCause) bool {
 			return o.causeKey == c.causeKey ||
-				o.Until.IsZero() && o.Farm == c.Farm && o.What == c.What && slices.Equal(o.Members, c.Members)
+				(o.Until.IsZero() && o.Farm == c.Farm && o.What == c.What && slices.Equal(o.Members, c.Members))
 		}
 		if !c.Until.IsZero() && slices.ContainsFunc(causes[:i], isRepeated) {
 			continue

@@ -167,7 +167,7 @@ func TestRouteRequestsPerBeat(t *testing.T) {
 				t.Errorf("herdingClass() = %q, want %q", got, tt.herd)
 			}
 			warns := len(v.Warnings) == 1 && strings.Contains(v.Warnings[0], `route "/"`) && strings.Contains(v.Warnings[0], `use "auto"`)
-			if warns != tt.warns || !warns && len(v.Warnings) > 0 {
+			if warns != tt.warns || (!warns && len(v.Warnings) > 0) {
 				t.Errorf("warnings: %q", v.Warnings)
 			}
 		})

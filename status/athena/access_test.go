@@ -16,7 +16,7 @@ type field struct{ name, value string }
 
 func TestAccessControl(t *testing.T) {
 	allow := func(p Part, a netip.Addr) bool {
-		return a.IsLoopback() || p == PartStatus && netip.MustParsePrefix("10.0.0.0/8").Contains(a)
+		return a.IsLoopback() || (p == PartStatus && netip.MustParsePrefix("10.0.0.0/8").Contains(a))
 	}
 	for _, tt := range []struct {
 		name, from, path string

@@ -48,7 +48,7 @@ type codeTable[T any] struct {
 // yields a code for that statistic.
 func (t *codeTable[T]) findCode(key string) *fieldCode[T] {
 	for i := range t.codes {
-		if c := &t.codes[i]; key == c.name || len(key) == 1 && key[0] == c.letter {
+		if c := &t.codes[i]; key == c.name || (len(key) == 1 && key[0] == c.letter) {
 			return c
 		}
 	}

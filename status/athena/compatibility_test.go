@@ -84,7 +84,7 @@ func TestAthena05AllRepliesAreTextPlain(t *testing.T) {
 		if kind := w.Header().Get("Content-Type"); kind != "text/plain; charset=utf-8" {
 			t.Errorf("%s: got %d with Content-Type %s, want text/plain", target, w.Code, kind)
 		}
-		if body := w.Body.String(); body != "" && !strings.HasSuffix(body, "\n") || strings.Contains(body, "\r") {
+		if body := w.Body.String(); (body != "" && !strings.HasSuffix(body, "\n")) || strings.Contains(body, "\r") {
 			t.Errorf("%s: %q: lines do not end with LF", target, body)
 		}
 	}
@@ -113,7 +113,7 @@ func TestAthena06EscapedArgumentsEqualPlainOnes(t *testing.T) {
 			got := get(h, "/athena/"+path+"?E"+escaped)
 			// Do not compare the bodies of 400 responses. They contain byte positions, which depend
 			// on how the query was encoded.
-			if got.Code != want.Code || got.Body.String() != want.Body.String() && want.Code != http.StatusBadRequest {
+			if got.Code != want.Code || (got.Body.String() != want.Body.String() && want.Code != http.StatusBadRequest) {
 				t.Errorf("E%s: %d %q, plain %d %q", escaped, got.Code, got.Body, want.Code, want.Body)
 			}
 		}

@@ -108,7 +108,7 @@ func TestFormatRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var f lineFormat[Phys]
 		for range rapid.IntRange(0, 8).Draw(t, "pieces") {
-			if len(f) > 0 && f[len(f)-1].code == nil || rapid.Bool().Draw(t, "a code") {
+			if (len(f) > 0 && f[len(f)-1].code == nil) || rapid.Bool().Draw(t, "a code") {
 				f = append(f, formatSegment[Phys]{
 					code: table.findCode(rapid.SampledFrom(names).Draw(t, "name")), width: rapid.IntRange(-maxPadWidth, maxPadWidth).Draw(t, "width"),
 				})
@@ -157,7 +157,7 @@ func FuzzFormat(f *testing.F) {
 		if !strings.HasSuffix(out, "\n") {
 			t.Errorf("%q: output %q does not end with a newline", text, out)
 		}
-		if utf8.ValidString(text) && !utf8.ValidString(out) || strings.Count(out, "\x1b") > strings.Count(text, "\x1b") {
+		if (utf8.ValidString(text) && !utf8.ValidString(out)) || strings.Count(out, "\x1b") > strings.Count(text, "\x1b") {
 			t.Errorf("format %q, name %q: unsafe output %q", text, name, out)
 		}
 	})

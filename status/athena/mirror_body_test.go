@@ -127,7 +127,7 @@ func FuzzMirror(f *testing.F) {
 func checkBounds(t *testing.T, v *node.Said, farms bool) {
 	t.Helper()
 	if v.Farm != farms || checkName(v.Name) != nil || v.Updated.After(fixedNow()) || len(v.Stats) > node.MaxStats ||
-		farms && v.Stats != nil || !farms && v.Members != nil {
+		(farms && v.Stats != nil) || (!farms && v.Members != nil) {
 		t.Fatalf("invalid entry %+v", v)
 	}
 	for _, s := range v.Stats {

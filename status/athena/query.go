@@ -247,7 +247,7 @@ func hexDigit(c byte) int {
 // indexInvalidChar returns the index of the first control character or invalid UTF-8 byte, or -1.
 func indexInvalidChar(s string) int {
 	for i, r := range s {
-		if unicode.IsControl(r) || r == utf8.RuneError && !strings.HasPrefix(s[i:], string(utf8.RuneError)) {
+		if unicode.IsControl(r) || (r == utf8.RuneError && !strings.HasPrefix(s[i:], string(utf8.RuneError))) {
 			return i
 		}
 	}

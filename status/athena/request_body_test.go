@@ -188,7 +188,7 @@ func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine 
 	if w.Code != 200 && w.Code != 503 && (!strings.HasPrefix(body, "error: ") || strings.Count(body, "\n") != 1) {
 		t.Errorf("%s: got %d %q, want a one-line error", path, w.Code, body)
 	}
-	if w.Code != 200 && len(engine.updates) > 0 || len(engine.updates) > most {
+	if (w.Code != 200 && len(engine.updates) > 0) || len(engine.updates) > most {
 		t.Errorf("%s: status %d with %d updates, which are too many", path, w.Code, len(engine.updates))
 	}
 	if n := engine.assigned(); w.Code != 200 && w.Code != 503 && n > 0 {

@@ -114,7 +114,7 @@ func writeStatus[T any](x *exchange, t *codeTable[T], all []T, now time.Time) er
 	if asJSON && firstFormat >= 0 {
 		return x.errorAt(requests[firstFormat].formatOffset, "cannot combine a format with f=json: a response is either text or JSON")
 	}
-	x.respondJSON = asJSON || x.respondJSON && firstFormat < 0
+	x.respondJSON = asJSON || (x.respondJSON && firstFormat < 0)
 	if x.respondJSON {
 		return writeStatusJSON(x, t, requests, all, now)
 	}
@@ -290,7 +290,7 @@ func (t *codeTable[T]) selectEntities(all []T, names []string, farm string, upda
 		found, wild := name == "*", strings.Contains(name, "*")
 		for i := range all {
 			e := &all[i]
-			if farm != "" && t.farmOf(e) != farm || !matchWildcard(name, t.nameOf(e)) || updating && wild && t.matchesWildcard != nil && !t.matchesWildcard(e) {
+			if (farm != "" && t.farmOf(e) != farm) || !matchWildcard(name, t.nameOf(e)) || (updating && wild && t.matchesWildcard != nil && !t.matchesWildcard(e)) {
 				continue
 			}
 			found = true

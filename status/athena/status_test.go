@@ -48,7 +48,7 @@ func TestStatus(t *testing.T) {
 			h, _ := newHandler()
 			w := get(h, "/athena/status/"+tt.target)
 			got, whole := w.Body.String(), strings.HasSuffix(tt.body, "\n")
-			if w.Code != 200 || !strings.HasPrefix(got, tt.body) || whole && got != tt.body {
+			if w.Code != 200 || !strings.HasPrefix(got, tt.body) || (whole && got != tt.body) {
 				t.Errorf("%d, got\n%swant\n%s", w.Code, w.Body, tt.body)
 			}
 		})
@@ -119,7 +119,7 @@ func TestStatusAsJSON(t *testing.T) {
 		r.Header.Set("Accept", "application/json")
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
-		if got := w.Header().Get("Content-Type"); got != tt.kind || tt.kind == jsonContentType && !json.Valid(w.Body.Bytes()) {
+		if got := w.Header().Get("Content-Type"); got != tt.kind || (tt.kind == jsonContentType && !json.Valid(w.Body.Bytes())) {
 			t.Errorf("%s: %d %s %s", tt.target, w.Code, got, w.Body)
 		}
 	}
@@ -180,7 +180,7 @@ func TestDebugStatusAsJSON(t *testing.T) {
 			t.Fatalf("%v: %s", err, w.Body)
 		}
 		if all.Engine.Name != "www1" || len(all.Farms) != len(f.farms) || all.Farms == nil || len(all.Physicals) != members ||
-			members > 0 && (all.Physicals[0]["name"] != "app01" || all.Farms[0]["name"] != "farm_one") {
+			(members > 0 && (all.Physicals[0]["name"] != "app01" || all.Farms[0]["name"] != "farm_one")) {
 			t.Errorf("%d members: unexpected JSON: %s", members, w.Body)
 		}
 	}

@@ -72,7 +72,7 @@ func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 			return nil, err
 		}
 		// Skip an obfuscated by=, as agents send. The next hop reports that proxy's address.
-		if strings.EqualFold(name, "for") || strings.EqualFold(name, "by") && !strings.HasPrefix(text, "_") {
+		if strings.EqualFold(name, "for") || (strings.EqualFold(name, "by") && !strings.HasPrefix(text, "_")) {
 			addrs, err = appendAddress(addrs, text)
 			if err != nil {
 				return nil, err
