@@ -15,6 +15,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/accesslog"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/recent"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -96,7 +97,7 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 		"with a line of JSON":            {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(discardLogger)}
+			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(discardLogger), recent: new(recent.Component)}
 			componenttest.Run(t, &config.Config{Log: row.log}, a.accessLog)
 			if n := componenttest.AllocsPerRun(func() { a.recordOutcome(row.o) }); n > row.allows {
 				t.Errorf("%v allocations", n)
