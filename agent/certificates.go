@@ -105,7 +105,9 @@ func (c *acmeComponent) hasSilentPeer() bool {
 
 // absentPeers returns the addresses of the other hosts in gossip.peers that have no live agent.
 func (c *acmeComponent) absentPeers(ctx context.Context) (absent []netip.Addr) {
-	cfg, s, now := c.agent.config.Load(), c.agent.snapshot.Load(), time.Now()
+	cfg := c.agent.config.Load()
+	s := c.agent.snapshot.Load()
+	now := time.Now()
 	local := cfg.Gossip.Listen.Addr()
 	running := map[netip.Addr]bool{local: true, cfg.Node.Address.Addr(): true}
 	for _, n := range c.agent.gossip.Matching(func(n *node.Node) bool { return cluster.IsAlive(s, n, now) }) {

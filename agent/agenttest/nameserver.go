@@ -81,7 +81,9 @@ func (s *NameServer) respond(question []byte) []byte {
 	defer s.mu.Unlock()
 	q := m.Questions[0]
 	records := s.records[q.Name.String()]
-	m.Response, m.RecursionAvailable, m.Additionals = true, true, nil
+	m.Response = true
+	m.RecursionAvailable = true
+	m.Additionals = nil
 	switch {
 	case slices.Contains(s.failingTypes, q.Type):
 		m.RCode, records = dnsmessage.RCodeServerFailure, nil

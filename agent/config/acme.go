@@ -66,7 +66,9 @@ func removeAutoCertificate(s *section) bool {
 	if v == nil || (!isAuto(v) && !slices.ContainsFunc(v.List, isAuto)) {
 		return false
 	}
-	v.Raw, v.IsList, v.List = nil, true, slices.DeleteFunc(v.List, isAuto)
+	v.Raw = nil
+	v.IsList = true
+	v.List = slices.DeleteFunc(v.List, isAuto)
 	return true
 }
 

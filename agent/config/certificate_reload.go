@@ -60,7 +60,10 @@ func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
 // that changed. If a new file is worse than what is loaded, the old one is kept and err says why.
 func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err error) {
 	n := *c
-	n.Listen, n.Serve, n.Farm, n.Mirror = slices.Clone(c.Listen), slices.Clone(c.Serve), slices.Clone(c.Farm), slices.Clone(c.Mirror)
+	n.Listen = slices.Clone(c.Listen)
+	n.Serve = slices.Clone(c.Serve)
+	n.Farm = slices.Clone(c.Farm)
+	n.Mirror = slices.Clone(c.Mirror)
 	report := func(file string, isNew bool, reason error) {
 		if reason != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", file, reason))

@@ -148,7 +148,9 @@ func (p *parser) parse(top *section) {
 	p.readHosts(top)
 	p.readNode(p.nodeTable)
 	p.readGossip(p.gossipTable)
-	p.serveTables, p.farmTables, p.routeTables = top.Sections("serve"), top.Sections("farm"), top.Sections("route")
+	p.serveTables = top.Sections("serve")
+	p.farmTables = top.Sections("farm")
+	p.routeTables = top.Sections("route")
 	for _, s := range p.serveTables {
 		p.readServe(s)
 	}

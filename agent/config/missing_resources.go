@@ -55,7 +55,12 @@ func (p *parser) disableGossipIfAddressAbsent() {
 	if !p.gossipAddressAbsent {
 		return
 	}
-	g.Send, g.Peers, g.Memberlist, g.Listen, g.Source, g.Interface = nil, nil, nil, netip.AddrPort{}, netip.Addr{}, ""
+	g.Send = nil
+	g.Peers = nil
+	g.Memberlist = nil
+	g.Listen = netip.AddrPort{}
+	g.Source = netip.Addr{}
+	g.Interface = ""
 	p.cfg.Heartbeat = Heartbeat{}
 }
 

@@ -99,7 +99,9 @@ func filesHint(text string) string {
 	}
 	before, suffix := "", ""
 	if m := alternationPattern.FindStringSubmatch(glob); m != nil {
-		before, glob, suffix = m[1], m[2], m[3]
+		before = m[1]
+		glob = m[2]
+		suffix = m[3]
 	}
 	var all []string
 	for one := range strings.FieldsFuncSeq(glob, func(r rune) bool { return strings.ContainsRune(",;| ", r) }) {

@@ -248,7 +248,9 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 		p.Errorf(s.LineOf("to"), "route.to is %q: %v", text, err)
 		return rewriteTarget{}
 	}
-	r.To, g.table, g.key = g.path, s, "to"
+	r.To = g.path
+	g.table = s
+	g.key = "to"
 	return g
 }
 

@@ -22,7 +22,9 @@ func (c *Config) Site() (*proxy.Site, error) {
 	}
 	site := c.Proxy.Site()
 	site.BufferDir = cmp.Or(site.BufferDir, c.Node.StateDir)
-	site.Routes, site.Cookie, site.HTTPSPort = routes, c.Cookie, c.HTTPSPort
+	site.Routes = routes
+	site.Cookie = c.Cookie
+	site.HTTPSPort = c.HTTPSPort
 	site.StatusPath, site.StatusUsers = c.Status.Path, c.Status.Users
 	site.StatusAllow = append([]netip.Prefix{}, c.Status.Allow...)
 	for _, l := range c.Listen {

@@ -48,7 +48,9 @@ func (p *parser) readShares(s *section) proxy.Split {
 		s.ReportWrongType("split", v, "a table of farms and percentages, such as "+exampleSplit)
 		return nil
 	}
-	table, shares, isValid := s.Section("split"), proxy.Split{}, true
+	table := s.Section("split")
+	shares := proxy.Split{}
+	isValid := true
 	for _, farm := range table.Keys() {
 		shares[farm] = table.Integer(farm, -1, 0, 100)
 		if !isFarmName(farm) {

@@ -136,5 +136,7 @@ func (s *Store) importStats(e *entity, v *handoverEntity, rebase func(time.Time)
 			s.markForMirroring(e)
 		}
 	}
-	e.lastUpdate, e.lastOwnUpdate, e.lastPush = laterTime(e.lastUpdate, rebase(v.Fresh)), laterTime(e.lastOwnUpdate, rebase(v.Own)), laterTime(e.lastPush, rebase(v.Pushed))
+	e.lastUpdate = laterTime(e.lastUpdate, rebase(v.Fresh))
+	e.lastOwnUpdate = laterTime(e.lastOwnUpdate, rebase(v.Own))
+	e.lastPush = laterTime(e.lastPush, rebase(v.Pushed))
 }

@@ -194,7 +194,9 @@ func (s *Store) applyMirroredStats(e *entity, v *node.Said, now time.Time, d *co
 		changed = true
 	}
 	if lastUpdate.After(e.lastUpdate) {
-		e.lastUpdate, e.lastOwnUpdate, changed = lastUpdate, laterTime(e.lastOwnUpdate, lastUpdate), true
+		e.lastUpdate = lastUpdate
+		e.lastOwnUpdate = laterTime(e.lastOwnUpdate, lastUpdate)
+		changed = true
 	}
 	if changed {
 		s.enqueueStats(e)

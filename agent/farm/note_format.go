@@ -179,7 +179,9 @@ func (n *note) parseStateRecord(s cryptobyte.String, now time.Time) error {
 		return errTruncated
 	}
 	flags &= knownFlags
-	v.isFarm, v.disabled, v.drain = flags&farmFlag != 0, flags&disabledFlag != 0, flags&drainFlag != 0
+	v.isFarm = flags&farmFlag != 0
+	v.disabled = flags&disabledFlag != 0
+	v.drain = flags&drainFlag != 0
 	if flags&upDownFlag != 0 {
 		v.axis = upDown
 	}

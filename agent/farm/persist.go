@@ -134,7 +134,9 @@ func (s *Store) saveIfDirty(failing *bool) {
 		err = s.writeFile(s.file, text)
 	}
 	s.mu.Lock()
-	s.dirty, s.stateChangesAtSave, s.saveErr = s.dirty || err != nil, changes, err
+	s.dirty = s.dirty || err != nil
+	s.stateChangesAtSave = changes
+	s.saveErr = err
 	s.mu.Unlock()
 	switch {
 	case err != nil:

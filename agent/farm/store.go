@@ -98,7 +98,10 @@ func (s *Store) Fill(p []node.Physical, now time.Time) {
 			continue
 		}
 		v := &p[i]
-		v.Standing, v.Forwards, v.Stats, v.Updated = m.standing(now), m.forwards, m.snapshot(), m.lastUpdate
+		v.Standing = m.standing(now)
+		v.Forwards = m.forwards
+		v.Stats = m.snapshot()
+		v.Updated = m.lastUpdate
 		switch {
 		case m.wasOut == v.Standing.Out:
 		case m.wasOut:

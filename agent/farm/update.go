@@ -152,7 +152,9 @@ func (s *Store) setLocalState(e *entity, p stateAxis, v state, now time.Time) {
 
 // markAlive records that this agent received a push for a physical.
 func (s *Store) markAlive(e *entity, at time.Time) {
-	e.lastUpdate, e.lastOwnUpdate, e.lastPush = laterTime(e.lastUpdate, at), laterTime(e.lastOwnUpdate, at), laterTime(e.lastPush, at)
+	e.lastUpdate = laterTime(e.lastUpdate, at)
+	e.lastOwnUpdate = laterTime(e.lastOwnUpdate, at)
+	e.lastPush = laterTime(e.lastPush, at)
 	s.markForMirroring(e)
 	s.enqueueStats(e)
 	s.notifyChanged()

@@ -99,7 +99,9 @@ var explanatoryLink = regexp.MustCompile(`<([^<>\s]+)>\s*;\s*rel="?(?:help|terms
 
 // RoundTrip limits the response size, and records headers that the ACME library does not return.
 func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	v.status, v.retryAfter, v.links = 0, 0, nil
+	v.status = 0
+	v.retryAfter = 0
+	v.links = nil
 	res, err := v.Transport.RoundTrip(req)
 	if err != nil {
 		return nil, err

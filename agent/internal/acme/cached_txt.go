@@ -31,7 +31,9 @@ type cachedTXT struct {
 // rebase is like [orderAttempts.rebase].
 func (c cachedTXT) rebase(from, to time.Time) cachedTXT {
 	c.Until = to.Add(min(max(c.Until.Sub(from), 0), maxCacheWait+lookupMargin))
-	c.Name, c.Zone, c.Value = truncate(c.Name), truncate(c.Zone), truncate(c.Value)
+	c.Name = truncate(c.Name)
+	c.Zone = truncate(c.Zone)
+	c.Value = truncate(c.Value)
 	return c
 }
 

@@ -245,7 +245,10 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 		r := m.records[name]
 		st := State{Name: name, NextOrder: later(m.nextAttemptTime(r), paused), Source: caHost(s.Directory), LastError: r.attempts.LastError}
 		if c := r.current(); c != nil {
-			st.NotBefore, st.NotAfter, st.Source, st.OrderedBy = c.pair.Leaf.NotBefore, c.pair.Leaf.NotAfter, c.source(), c.OrderedBy
+			st.NotBefore = c.pair.Leaf.NotBefore
+			st.NotAfter = c.pair.Leaf.NotAfter
+			st.Source = c.source()
+			st.OrderedBy = c.OrderedBy
 		}
 		states = append(states, st)
 	}

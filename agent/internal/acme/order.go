@@ -140,7 +140,9 @@ type orderClaim struct {
 func (m *Manager) claimOrder(name string) *orderClaim {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s, r, now := m.settings.Load(), m.records[name], time.Now()
+	s := m.settings.Load()
+	r := m.records[name]
+	now := time.Now()
 	if r == nil || s.keys == nil || m.handedOver || m.interrupted != nil || now.Before(m.nextAttemptTime(r)) {
 		return nil
 	}
@@ -183,7 +185,9 @@ func (m *Manager) recordPlaced(c *orderClaim, o *placedOrder) {
 	defer m.mu.Unlock()
 	if m.claimIsCurrent(c) {
 		t := c.attempts
-		t.Order, t.OrderUntil, t.MustWait = o, c.record.orderDeadline(), false
+		t.Order = o
+		t.OrderUntil = c.record.orderDeadline()
+		t.MustWait = false
 		m.publishAttempts(c.name, c.record, t)
 		c.attempts = c.record.attempts
 	}
@@ -191,7 +195,9 @@ func (m *Manager) recordPlaced(c *orderClaim, o *placedOrder) {
 
 // queuePosition returns how many nodes get to order before this one. m.mu must be held.
 func (m *Manager) queuePosition(name string, r *record) int {
-	all, lower, unknownPeer := 1, 0, 0
+	all := 1
+	lower := 0
+	unknownPeer := 0
 	for id, f := range m.peers {
 		switch {
 		case f.err != nil || f.wantedNames == nil:
@@ -212,7 +218,9 @@ func (m *Manager) queuePosition(name string, r *record) int {
 // publishAttempts makes t the newest version, and saves and replicates it. m.mu must be held.
 func (m *Manager) publishAttempts(name string, r *record, t orderAttempts) {
 	t.Count, t.By = r.attempts.Count+1, m.cfg.Self.String()
-	r.attempts, r.dueSince, r.retryNow = t, time.Time{}, false
+	r.attempts = t
+	r.dueSince = time.Time{}
+	r.retryNow = false
 	m.save(name, r)
 	m.scheduleSyncAll()
 }
@@ -329,7 +337,9 @@ func (m *Manager) recordFailure(c *orderClaim, f *orderFailure) {
 	case orderOver:
 		t.Order, t.OrderUntil = nil, time.Time{}
 	case orderUnknown:
-		t.Order, t.OrderUntil, wait = nil, time.Time{}, 0
+		t.Order = nil
+		t.OrderUntil = time.Time{}
+		wait = 0
 	case orderOpen:
 		wait = min(wait, maxUnreachableBackoff)
 	case orderSlow:

@@ -196,7 +196,9 @@ func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 // exportRecords lists the local records, including the certificates that are newer than those in
 // theirs. m.mu must be held.
 func (m *Manager) exportRecords(theirs syncList) syncList {
-	ours, budget, now := syncList{}, maxSyncCertBytes, time.Now()
+	ours := syncList{}
+	budget := maxSyncCertBytes
+	now := time.Now()
 	errorBudget := maxSyncErrorBytes
 	for name, r := range m.records {
 		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch), ReceiveOnly: !m.settings.Load().canOrder(name)}, r.cert
@@ -244,7 +246,9 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 		}
 		switch newer := e.Version.compare(r.version(), directory); {
 		case newer == 0 && t.compare(r.attempts) > 0:
-			r.attempts, r.retryNow, r.dueSince = t, false, time.Time{}
+			r.attempts = t
+			r.retryNow = false
+			r.dueSince = time.Time{}
 			m.save(name, r)
 		case newer > 0 && e.Certificate == nil:
 			// The certificate comes in a later response; do not order until then.

@@ -47,7 +47,9 @@ func newQueryScratch() any {
 func (e *Engine) getScratch(q *athena.Question, now time.Time) *queryScratch {
 	s := e.scratchPool.Get().(*queryScratch)
 	s.pcg.Seed(rand.Uint64(), rand.Uint64())
-	s.req.Method, s.req.Client, s.req.Now = "GET", q.Client, now
+	s.req.Method = "GET"
+	s.req.Client = q.Client
+	s.req.Now = now
 	if !q.Client.IsValid() {
 		s.req.Client = netip.IPv4Unspecified()
 	}
@@ -58,7 +60,9 @@ func (e *Engine) putScratch(s *queryScratch) {
 	clear(s.list[:cap(s.list)]) // do not retain old snapshots
 	clear(s.tried[:cap(s.tried)])
 	clear(s.order[:cap(s.order)])
-	s.list, s.tried, s.order = s.list[:0], s.tried[:0], s.order[:0]
+	s.list = s.list[:0]
+	s.tried = s.tried[:0]
+	s.order = s.order[:0]
 	s.req.Reset()
 	e.scratchPool.Put(s)
 }

@@ -140,7 +140,9 @@ func markIfUnreachable(s *node.Standing, replicas ...*node.Member) {
 	hasFailed := func(m *node.Member) bool { return m.Contact() == node.ContactFailed }
 	isUp := func(m *node.Member) bool { return m.Unfit() == "" && !hasFailed(m) }
 	if s.Fit() && slices.ContainsFunc(replicas, hasFailed) && !slices.ContainsFunc(replicas, isUp) {
-		s.Down, s.Why, s.Since = true, "last connection attempt failed", time.Time{}
+		s.Down = true
+		s.Why = "last connection attempt failed"
+		s.Since = time.Time{}
 	}
 }
 
@@ -157,7 +159,9 @@ func combineStandings(p *node.Physical, members []*node.Member) node.Standing {
 	s.Down = true
 	if !s.Off && !s.Drain {
 		first := &members[0].Physical.Standing
-		s.Why, s.Since, s.NoAnswer = first.Why, first.Since, first.NoAnswer
+		s.Why = first.Why
+		s.Since = first.Since
+		s.NoAnswer = first.NoAnswer
 	}
 	return s
 }

@@ -28,7 +28,9 @@ const (
 // checkOrigins runs the checks that the deployment's step needs, if any, and clears h.isChecking.
 func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 	d.mu.Lock()
-	step, needsBaseline, answered := h.Step, h.NeedsBaseline(), h.Answered
+	step := h.Step
+	needsBaseline := h.NeedsBaseline()
+	answered := h.Answered
 	farms, _ := d.listFarms(h.farm)
 	required := slices.DeleteFunc(slices.Clone(farms), func(farm string) bool { return !h.Requires(farm, farms) })
 	began := time.Now()

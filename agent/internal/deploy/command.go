@@ -107,7 +107,9 @@ func (d *Deployer) addCommand(q Attachment) (*deployment, error) {
 		}
 		h = d.begin(q.Request)
 	}
-	h.commands, h.reattachBy, h.warnings = h.commands+1, time.Time{}, localRoutes
+	h.commands = h.commands + 1
+	h.reattachBy = time.Time{}
+	h.warnings = localRoutes
 	for _, other := range d.deployments[1:] {
 		if h.farm == "" && h.Request.Version != "" && other.Version != "" {
 			h.warnings = append(h.warnings, fmt.Sprintf("without --farm, this also replaces the version %s of farm %s",

@@ -42,7 +42,9 @@ func (a *AddressSet) callProvider(ctx context.Context, call func(context.Context
 	defer cancel()
 	err := a.locateZone(ctx)
 	if err == nil {
-		c.name, c.zone, c.kind = a.name, a.zone, a.kind
+		c.name = a.name
+		c.zone = a.zone
+		c.kind = a.kind
 		err = call(ctx, c)
 	}
 	if err == nil || errors.Is(err, ErrConflict) || errors.Is(err, ErrProxied) {

@@ -82,14 +82,19 @@ func (r *dialRace) run(ctx context.Context) (net.Conn, error) {
 			r.recordFailure(ctx, got.addr)
 			first, begin = cmp.Or(first, got.err), true
 		case <-refreshed:
-			r.untried, refreshed, begin = r.cache.untriedAddrs(r.host, r.tried), nil, true
+			r.untried = r.cache.untriedAddrs(r.host, r.tried)
+			refreshed = nil
+			begin = true
 		case <-next.C:
 			if refreshStarted {
 				refreshed = nil // stop waiting; the next dial uses the result
 			}
 			begin = true
 		case <-ctxDone: // pending attempts now fail with their own errors
-			r.untried, refreshed, refreshStarted, ctxDone = nil, nil, true, nil
+			r.untried = nil
+			refreshed = nil
+			refreshStarted = true
+			ctxDone = nil
 		}
 	}
 }
@@ -97,7 +102,9 @@ func (r *dialRace) run(ctx context.Context) (net.Conn, error) {
 // dialNext starts an attempt on the next untried address.
 func (r *dialRace) dialNext(ctx context.Context) {
 	a := r.untried[0]
-	r.untried, r.tried, r.pending = r.untried[1:], append(r.tried, a), append(r.pending, a)
+	r.untried = r.untried[1:]
+	r.tried = append(r.tried, a)
+	r.pending = append(r.pending, a)
 	go func() {
 		conn, err := r.dial(ctx, net.JoinHostPort(a.String(), r.port))
 		select {

@@ -70,7 +70,11 @@ func (c *Component) restartKeepers(g *component.Group, f config.DNSFailover) {
 	sendsBeats := func(host string) bool { return c.SendsBeats(host, allAddresses(f, host)) }
 	for _, k := range keepers {
 		p := prober{outside.NewProber(k.name, c.Dial), f.Port, f.TLS, sendsBeats}
-		k.probeAll, k.condition, k.addEvent, k.localAddrs, k.memory = p.probeAll, c.Condition, c.AddEvent, c.LocalAddrs, c.memory
+		k.probeAll = p.probeAll
+		k.condition = c.Condition
+		k.addEvent = c.AddEvent
+		k.localAddrs = c.LocalAddrs
+		k.memory = c.memory
 		k.names = c.names
 		c.stops = append(c.stops, g.Go(func(ctx context.Context) {
 			defer p.Close()

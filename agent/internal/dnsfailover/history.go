@@ -159,7 +159,9 @@ func (h *history) recordRound(o observation, now time.Time) {
 	if !isValid || !o.self.isAble() || h.ableSince.IsZero() {
 		h.ableSince = now
 	}
-	h.self, h.location, h.readErr = o.self, o.location, cmp.Or(o.err, o.answer.PrimaryErr)
+	h.self = o.self
+	h.location = o.location
+	h.readErr = cmp.Or(o.err, o.answer.PrimaryErr)
 	h.unreadRounds = countRound(h.unreadRounds, h.readErr != nil)
 	h.blindRounds = countRound(h.blindRounds, !isValid)
 	h.lostRounds = countRound(h.lostRounds, h.isOwnLost(now))
@@ -167,7 +169,9 @@ func (h *history) recordRound(o observation, now time.Time) {
 		p.response = o.responses[i]
 		p.silentRounds = countRound(p.silentRounds, isValid && !p.responds())
 		if p.responds() {
-			p.hasResponded, p.hold, p.heldUntil = true, 0, time.Time{}
+			p.hasResponded = true
+			p.hold = 0
+			p.heldUntil = time.Time{}
 		}
 	}
 	if isValid {

@@ -93,7 +93,9 @@ func (k *keeper) runRound(ctx context.Context) {
 		return
 	}
 	k.mu.Lock()
-	now, before, wasReliable := time.Now(), h.answer.Addrs, h.hasAnswer && h.answer.PrimaryErr == nil
+	now := time.Now()
+	before := h.answer.Addrs
+	wasReliable := h.hasAnswer && h.answer.PrimaryErr == nil
 	h.recordRound(o, now)
 	d := decide(h, now)
 	k.mu.Unlock()

@@ -111,7 +111,9 @@ func (s *Set) replace(next []Replica) {
 	for i := range next {
 		r := &next[i]
 		if old := find(s.Replicas, r.Addr); old != nil {
-			r.Replica, r.Result, r.Waiting = old.Replica, old.Result, old.Waiting
+			r.Replica = old.Replica
+			r.Result = old.Result
+			r.Waiting = old.Waiting
 			taken[r.Number] = true
 		} else if slices.Contains(s.Sole, r.Addr) {
 			r.Original, r.Result = true, s.Whole
@@ -124,10 +126,14 @@ func (s *Set) replace(next []Replica) {
 			for taken[number] {
 				number++
 			}
-			r.Number, r.Waiting, taken[number] = number, anyHealthy && !r.Checked, true
+			r.Number = number
+			r.Waiting = anyHealthy && !r.Checked
+			taken[number] = true
 		}
 	}
-	s.Replicas, s.Sole, s.Whole = next, nil, Result{}
+	s.Replicas = next
+	s.Sole = nil
+	s.Whole = Result{}
 }
 
 func find(all []Replica, addr string) *Replica {

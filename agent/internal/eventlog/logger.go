@@ -93,5 +93,8 @@ func (l *Logger) advanceWindow(now time.Time) {
 	if l.suppressed > 0 {
 		l.log.Warn("too many events to log; backhand events lists them", "suppressed", l.suppressed)
 	}
-	l.windowStart, l.errorLines, l.otherLines, l.suppressed = now, 0, 0, 0
+	l.windowStart = now
+	l.errorLines = 0
+	l.otherLines = 0
+	l.suppressed = 0
 }

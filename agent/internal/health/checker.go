@@ -202,7 +202,9 @@ func (cs *Checker) replaceMembers(g *component.Group, next map[physicalID]*monit
 			pacers[id.farm] = cmp.Or(cs.pacers[id.farm], newCheckPacer(allDownFunc(cs.Snapshot, id.farm)))
 		}
 	}
-	cs.group, cs.members, cs.pacers = g, next, pacers
+	cs.group = g
+	cs.members = next
+	cs.pacers = pacers
 	cs.restoreReplicas()
 	for _, m := range next {
 		cs.syncChecks(m)

@@ -87,7 +87,10 @@ func (ss *Servers) serveHTTP3(g *component.Group, key string, s *server) error {
 		return err
 	}
 	silenceBufferWarning()
-	done, conn, index, address := make(chan struct{}), p.sockets[p.own], p.own, s.port.Address()
+	done := make(chan struct{})
+	conn := p.sockets[p.own]
+	index := p.own
+	address := s.port.Address()
 	p.server, p.done = s, done
 	ss.reportUDPBuffers(s.port, p.growBuffers())
 	// With one key for all, a packet sent to another listener would reveal a connection's token.

@@ -140,7 +140,9 @@ func (ps *Ports) openPorts(cfg *config.Config, inherited []net.Listener) (*portC
 	}
 	for _, p := range wanted { // collect retained ports first, to know which are removed
 		if old := ps.byKey[p.key()]; old != nil {
-			p.sock, p.inherited, p.broken = old.sock, old.inherited, old.broken
+			p.sock = old.sock
+			p.inherited = old.inherited
+			p.broken = old.broken
 		}
 		o.next[p.key()] = p
 	}

@@ -69,7 +69,9 @@ type server struct {
 // configure installs l's certificates and returns the corresponding proxy settings.
 func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	cfg := proxy.ServerConfig{NoHops: !l.Peers, MaxConns: l.Connections, MaxConnsPerAddr: l.ConnectionsPerAddress}
-	cfg.Name, cfg.MinTLS, cfg.AskFor = l.Key(), l.MinTLS, l.ClientCAs
+	cfg.Name = l.Key()
+	cfg.MinTLS = l.MinTLS
+	cfg.AskFor = l.ClientCAs
 	cfg.HTTP3 = l.HTTP3
 	var auto AutoCertFunc
 	if l.Auto {

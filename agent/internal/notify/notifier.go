@@ -113,10 +113,14 @@ func (n *Notifier) Run(ctx context.Context, deliver DeliverFunc) {
 		saved := n.cfg.Load()
 		n.adopt(saved.Last, time.Now())
 		n.lost = saved.Lost
-		n.isLoaded, n.isUnsaved, n.repeatUntil = true, false, time.Time{}
+		n.isLoaded = true
+		n.isUnsaved = false
+		n.repeatUntil = time.Time{}
 		n.troubledAt = time.Now()
 	}
-	n.failure, n.retryAt, n.retryDelay = nil, time.Time{}, 0
+	n.failure = nil
+	n.retryAt = time.Time{}
+	n.retryDelay = 0
 	n.mu.Unlock()
 	for component.Tick(ctx, tickInterval) {
 		n.tick(ctx, deliver)
@@ -151,7 +155,9 @@ func (n *Notifier) adopt(r record, now time.Time) {
 	if len(r.Reported) == 0 && len(n.record.Reported) > 0 {
 		n.recoveredAt = now
 	}
-	n.record, n.isUnsaved, n.repeatUntil = r, true, now.Add(repeatTime)
+	n.record = r
+	n.isUnsaved = true
+	n.repeatUntil = now.Add(repeatTime)
 	n.adoptedAt = now
 	clear(n.seenAt)
 	for _, k := range r.Reported {

@@ -256,14 +256,18 @@ func (c *Checker) check(ctx context.Context, name string) (result nameResult, ok
 }
 
 func (c *Checker) contactAll(ctx context.Context, s *Settings, name string, addrs []netip.Addr) []address {
-	all, listed, local := make([]address, len(addrs)), c.cfg.Listed(), c.cfg.LocalAddrs()
+	all := make([]address, len(addrs))
+	listed := c.cfg.Listed()
+	local := c.cfg.LocalAddrs()
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		a := &all[i]
 		a.addr, a.host = addr, c.cfg.FindNode(addr)
 		a.sendsBeats = a.host != ""
 		if l, ok := listed[addr]; ok {
-			a.contact, a.host, a.isListed = contact{Response: l.Response, isSelf: l.IsSelf}, l.Host, true
+			a.contact = contact{Response: l.Response, isSelf: l.IsSelf}
+			a.host = l.Host
+			a.isListed = true
 		} else if addr.IsGlobalUnicast() { // a zone's owner must not reach services on loopback
 			wg.Go(func() {
 				a.contact = c.contactAddress(ctx, s, name, addr)
@@ -298,7 +302,9 @@ func (c *Checker) addEvidence(ctx context.Context, s *Settings, r *nameResult) {
 	for i := range r.addresses {
 		a := &r.addresses[i]
 		is4 := a.addr.Is4()
-		a.usesTLS, a.usesStandardPort, a.hasOurs = s.TLS, s.Port == httpPort || s.Port == httpsPort, hasOurs
+		a.usesTLS = s.TLS
+		a.usesStandardPort = s.Port == httpPort || s.Port == httpsPort
+		a.hasOurs = hasOurs
 		a.hasMoved = r.hadOurs && !hasOurs && !hasProxy
 		a.reachesOthers = slices.ContainsFunc(r.addresses, func(o address) bool {
 			return o.addr.Is4() == is4 && o.Kind != Silent && !o.isSelf
@@ -326,7 +332,9 @@ func HasPublicAddr(local []netip.Addr, addr netip.Addr) bool {
 
 // record replaces old with r, and schedules the next check. c.mu must be held.
 func (c *Checker) record(name string, old, r *nameResult) {
-	now, wasRechecked, hasFault := time.Now(), c.changedAt.After(r.beganAt), r.hasVanished
+	now := time.Now()
+	wasRechecked := c.changedAt.After(r.beganAt)
+	hasFault := r.hasVanished
 	for i := range r.addresses {
 		a := &r.addresses[i]
 		c.continueFault(a, old.addresses)

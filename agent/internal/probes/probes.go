@@ -114,7 +114,9 @@ func (p *Prober) suspects(members []*node.Member) (all []*node.Member) {
 
 // checkNode probes a node, updates its finding, and reports whether the node has recovered.
 func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool) {
-	id, since, err := m.Node.ID, time.Now(), p.probe(ctx, m)
+	id := m.Node.ID
+	since := time.Now()
+	err := p.probe(ctx, m)
 	p.mu.Lock()
 	before, failed := p.failed[id]
 	p.mu.Unlock()

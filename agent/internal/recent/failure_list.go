@@ -78,7 +78,9 @@ func (l *failureList) add(o *proxy.Outcome, start time.Duration) {
 	l.slots[i] = slot
 	for j := range l.groups {
 		if g := &l.groups[j]; g.failureKind == kind {
-			l.slots[g.newest].next, g.newest, g.size = i, i, g.size+1
+			l.slots[g.newest].next = i
+			g.newest = i
+			g.size = g.size + 1
 			return
 		}
 	}
@@ -126,7 +128,9 @@ func (l *failureList) hasDropped(seconds float64, now time.Duration) bool {
 // list returns all failures, and the time for which the list has no gaps.
 func (l *failureList) list(self string, c class, now time.Duration) (all []Failure, complete time.Duration) {
 	l.mu.Lock()
-	slots, groups, lastLostAt := slices.Clone(l.slots), slices.Clone(l.groups), l.lastLostAt
+	slots := slices.Clone(l.slots)
+	groups := slices.Clone(l.groups)
+	lastLostAt := l.lastLostAt
 	l.mu.Unlock()
 	for _, g := range groups {
 		if g.member == localOrigin {

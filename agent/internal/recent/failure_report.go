@@ -47,7 +47,9 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 		report.Hosts, report.Omitted = append(report.Hosts, r.Host), report.Omitted+r.Answer.Omitted
 		listsHops = listsHops || (r.IsFront && r.Problem != "")
 		for _, f := range r.Answer.Failures {
-			f.Node, f.Hops, f.Age = r.Name, nil, min(max(f.Age, 0), math.MaxInt32)+now.Sub(r.Received).Seconds()
+			f.Node = r.Name
+			f.Hops = nil
+			f.Age = min(max(f.Age, 0), math.MaxInt32) + now.Sub(r.Received).Seconds()
 			f.Time = now.Add(-toDuration(f.Age)).Round(time.Millisecond)
 			for _, s := range []*string{
 				&f.ID, &f.Class, &f.Client, &f.Method, &f.Host, &f.Path, &f.Route, &f.Farm, &f.Member, &f.Reason, &f.Error,

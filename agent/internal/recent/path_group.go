@@ -39,7 +39,9 @@ func isIdentifier(s string) bool {
 	if len(s) < 8 {
 		return s != "" && isDigit(s[0]) && countDigits(s) == len(s)
 	}
-	digits, upper, isHex := 0, 0, true
+	digits := 0
+	upper := 0
+	isHex := true
 	for i := range len(s) {
 		switch c := s[i]; {
 		case isDigit(c):

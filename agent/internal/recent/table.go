@@ -22,8 +22,12 @@ type counts struct {
 }
 
 func (c *counts) add(o counts) {
-	c.requests, c.errors, c.clientErrors = c.requests+o.requests, c.errors+o.errors, c.clientErrors+o.clientErrors
-	c.abandoned, c.timed, c.waitSum = c.abandoned+o.abandoned, c.timed+o.timed, c.waitSum+o.waitSum
+	c.requests = c.requests + o.requests
+	c.errors = c.errors + o.errors
+	c.clientErrors = c.clientErrors + o.clientErrors
+	c.abandoned = c.abandoned + o.abandoned
+	c.timed = c.timed + o.timed
+	c.waitSum = c.waitSum + o.waitSum
 	if o.maxWait > c.maxWait {
 		c.maxWait = o.maxWait
 	}
@@ -125,7 +129,9 @@ func (t *table) clearMinute(minute int) {
 			}
 			e := &t.entries[s][i]
 			e.priority -= uint64(e.priorities[minute])
-			e.priorities[minute], e.minutes[minute], e.total = 0, counts{}, counts{}
+			e.priorities[minute] = 0
+			e.minutes[minute] = counts{}
+			e.total = counts{}
 			for _, c := range e.minutes {
 				e.total.add(c)
 			}

@@ -43,7 +43,9 @@ func (c counts) row(name string) Row {
 
 // add adds a row that covers the given number of seconds.
 func (r *Row) add(o Row, seconds float64) {
-	r.Requests, r.Errors, r.ClientErrors = r.Requests+o.Requests, r.Errors+o.Errors, r.ClientErrors+o.ClientErrors
+	r.Requests = r.Requests + o.Requests
+	r.Errors = r.Errors + o.Errors
+	r.ClientErrors = r.ClientErrors + o.ClientErrors
 	r.Abandoned += o.Abandoned
 	r.Rate, r.Max = r.Rate+float64(o.Requests)/max(seconds, 1), max(r.Max, o.Max)
 	r.Timed += o.Timed
@@ -78,7 +80,9 @@ func (r *Recorder) Top(q TopQuery, now time.Time) TopAnswer {
 		total.add(t.totals[m])
 		answer.Estimated = answer.Estimated || t.isSampled[m] || t.paths.hasLost[m] || t.clients.hasLost[m]
 	}
-	answer.Total, answer.Paths, answer.Clients = total.row(""), t.paths.rows(minutes), t.clients.rows(minutes)
+	answer.Total = total.row("")
+	answer.Paths = t.paths.rows(minutes)
+	answer.Clients = t.clients.rows(minutes)
 	return answer
 }
 

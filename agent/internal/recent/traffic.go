@@ -76,7 +76,9 @@ func (t *traffic) add(o *proxy.Outcome, c class, now time.Duration) {
 		sample.clientErrors = weight
 	}
 	if isTimed {
-		sample.timed, sample.maxWait, sample.waitSum = weight, float32(wait.Seconds()), wait.Seconds()*float64(weight)
+		sample.timed = weight
+		sample.maxWait = float32(wait.Seconds())
+		sample.waitSum = wait.Seconds() * float64(weight)
 	}
 	t.addSample(o, sample, stratum, now)
 }

@@ -92,8 +92,16 @@ func isAuthFarm(r *config.Route, farm string) bool {
 // variables in headers and the body. Networks are left to the comparison of access rules.
 func describeRoute(cfg *config.Config, r config.Route) string {
 	local := fmt.Sprint(len(r.Listen) > 0, r.Users != "", r.Allow != nil, r.Deny != nil)
-	r.Name, r.Host, r.InheritedFarms, r.Listen, r.Users, r.Allow, r.Deny = "", nil, nil, nil, "", nil, nil
-	r.Files, r.Body, r.Source = slices.Sorted(slices.Values(r.Files)), cfg.Hide(r.Body), ""
+	r.Name = ""
+	r.Host = nil
+	r.InheritedFarms = nil
+	r.Listen = nil
+	r.Users = ""
+	r.Allow = nil
+	r.Deny = nil
+	r.Files = slices.Sorted(slices.Values(r.Files))
+	r.Body = cfg.Hide(r.Body)
+	r.Source = ""
 	return string(appendSettings([]byte(local), cfg, reflect.ValueOf(r)))
 }
 

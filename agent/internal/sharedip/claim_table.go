@@ -116,7 +116,9 @@ func (b *ClaimTable) Update(r Report, agent AgentState, now time.Time) (n Cluste
 	}
 	slices.SortFunc(n.Peers, byID)
 	n.Self.Will = max(agent.Readiness, b.rankAbility(&n, r.CutOff, now))
-	b.self, b.claims[agent.ID], b.localErrors = agent.ID, receivedClaim{n.Self, now}, r.Troubles
+	b.self = agent.ID
+	b.claims[agent.ID] = receivedClaim{n.Self, now}
+	b.localErrors = r.Troubles
 	note = n.Self.marshal()
 	if bytes.Equal(note, b.lastNote) && (now.Sub(b.lastNoteAt) < claimResendInterval || len(r.Able) == 0) {
 		return n, nil

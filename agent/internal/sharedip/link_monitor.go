@@ -136,7 +136,9 @@ func (l *linkState) readReplies(network Network) {
 			l.witnesses[a] = witnessState{w.trials, true}
 		}
 		if reply == PingReply || (reply == NeighborReply && (isPeer || !l.witnesses[a].answersPings)) {
-			l.silentRounds, l.hasReplies, l.peerReplied = 0, true, l.peerReplied || isPeer
+			l.silentRounds = 0
+			l.hasReplies = true
+			l.peerReplied = l.peerReplied || isPeer
 		}
 	}
 	l.hasReplies = l.hasReplies && l.silentRounds <= silenceRounds

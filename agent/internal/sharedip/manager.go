@@ -297,7 +297,9 @@ func (m *Manager) detectConflict(a *addressState) bool {
 		if a.conflictMAC == "" {
 			a.firstConflictRound = m.round
 		}
-		a.conflictMAC, a.lastConflictRound, a.unansweredProbes = mac, m.round, 0
+		a.conflictMAC = mac
+		a.lastConflictRound = m.round
+		a.unansweredProbes = 0
 		return lower
 	}
 	return false

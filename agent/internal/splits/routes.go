@@ -106,7 +106,9 @@ func (r *trackedRoute) resolve(entries splitEntries) (copies []replicated.Record
 // inheritOverrides passes the names and commands of the routes of one configuration to the same
 // routes in the next. It returns the pairs, by the earlier route.
 func inheritOverrides(before, after []*trackedRoute) map[*trackedRoute]*trackedRoute {
-	successors, oldNames, newNames := pairRoutes(before, after), routesByName(before), routesByName(after)
+	successors := pairRoutes(before, after)
+	oldNames := routesByName(before)
+	newNames := routesByName(after)
 	for old, r := range successors {
 		if r.Name != old.Name && oldNames[r.Name] != nil {
 			continue // load balancers with the old file use that entry for another route

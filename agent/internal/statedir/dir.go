@@ -63,7 +63,9 @@ func Open(dir string, now time.Time, log *slog.Logger) (*Dir, error) {
 		return d, nil
 	}
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		d.dir, d.id, d.lastErr = "", node.NewID(), err
+		d.dir = ""
+		d.id = node.NewID()
+		d.lastErr = err
 		return d, nil
 	}
 	if err := d.lockDir(); err != nil {

@@ -63,7 +63,10 @@ func (s *Section) expandVariables(key string, v *Value) {
 	})
 	for i := first; i < len(s.Variables); i++ {
 		u := &s.Variables[i]
-		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line
+		u.Key = s.FullKey(key)
+		u.original = trimInvisible(original)
+		u.expanded = trimInvisible(text)
+		u.line = v.line
 		s.variableIndex.add(*u)
 		if InQuotes(u.value) { // docker's --env-file keeps quotes
 			s.Warnf(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",

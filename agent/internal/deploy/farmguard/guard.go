@@ -78,12 +78,16 @@ func (g *Guard) Judge(
 		}
 		if !b.WantsDrain && !isOriginDown(host) && b.Verdict != rollout.Bad {
 			if objection, m := g.judgeReleases(f, host, b.Step, now); objection > r.Objection {
-				r.Objection, r.Farm, r.Member = objection, uint8(i), rollout.HashID(m.Node.ID.String())
+				r.Objection = objection
+				r.Farm = uint8(i)
+				r.Member = rollout.HashID(m.Node.ID.String())
 			}
 		}
 		if isRouted(f.Name) && f.Others.Candidates == 0 && (b.WantsDrain || !b.InPlace) {
 			if objection := g.judgeRemoval(ctx, f, host, b, now); objection > r.Objection {
-				r.Objection, r.Farm, r.Member = objection, uint8(i), 0
+				r.Objection = objection
+				r.Farm = uint8(i)
+				r.Member = 0
 			}
 		}
 	}

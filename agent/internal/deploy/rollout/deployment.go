@@ -120,7 +120,9 @@ func NewBeat(all []Deployment, wantsDrain bool) Beat {
 		}
 	}
 	if len(b.All) > 0 {
-		b.Step, b.Ticket, b.Token = b.All[0].Step, b.All[0].Ticket, b.All[0].Token
+		b.Step = b.All[0].Step
+		b.Ticket = b.All[0].Ticket
+		b.Token = b.All[0].Token
 	}
 	for _, d := range all {
 		b.Failure ^= d.Failure

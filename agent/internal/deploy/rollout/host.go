@@ -137,7 +137,9 @@ type Host struct {
 // newToken must return random numbers.
 func NewHost(id string, saved Record, newToken func() uint64, now time.Time) *Host {
 	h := &Host{Record: saved, id: id, newToken: newToken, began: now, deployedPeers: map[string]bool{}}
-	h.oldVersion, h.returnedAt, h.offered = h.Version, now, map[string]bool{}
+	h.oldVersion = h.Version
+	h.returnedAt = now
+	h.offered = map[string]bool{}
 	if h.Verdict == Pending {
 		h.beginTrial()
 	}
@@ -163,7 +165,9 @@ func (h *Host) Announce() Deployment {
 		d.HasOwnVersion = h.Release != ""
 		d.ServesMost = h.judgment.OthersAreNoBetter
 	case h.judgment.Verdict:
-		d.Verdict, d.Round, d.Needs = h.Verdict, h.round, h.judgment.Needs
+		d.Verdict = h.Verdict
+		d.Round = h.round
+		d.Needs = h.judgment.Needs
 	}
 	return d
 }
@@ -176,8 +180,15 @@ func (h *Host) enter(s Step, now time.Time) {
 	if !s.IsQueued() || !h.Step.IsQueued() {
 		h.Delay = Delay{}
 	}
-	h.Step, h.since, h.passes, h.blocked, h.hasBaseline = s, now, 0, false, false
-	h.token, h.acked, h.ackedAt, h.reports = 0, map[string]bool{}, time.Time{}, map[string]Report{}
+	h.Step = s
+	h.since = now
+	h.passes = 0
+	h.blocked = false
+	h.hasBaseline = false
+	h.token = 0
+	h.acked = map[string]bool{}
+	h.ackedAt = time.Time{}
+	h.reports = map[string]Report{}
 	if s.IsBeforeProgram() || s == Introducing || s == Returning || h.wantsDrain {
 		h.token = max(h.newToken(), 1)
 	}
@@ -195,15 +206,24 @@ func (h *Host) enter(s Step, now time.Time) {
 // Begin starts a deployment, which requires that none is active. drained is the node's state,
 // and unhealthy is as in View.
 func (h *Host) Begin(r Request, drained bool, unhealthy []string, now time.Time) {
-	h.Request, h.Error, h.WasFailed = r, "", h.Step == Failed
-	h.began, h.deployedPeers, h.badSince, h.retreats = now, map[string]bool{}, time.Time{}, 0
-	h.lastBad, h.requeuedFor, h.Warnings = Delay{}, Delay{}, nil
+	h.Request = r
+	h.Error = ""
+	h.WasFailed = h.Step == Failed
+	h.began = now
+	h.deployedPeers = map[string]bool{}
+	h.badSince = time.Time{}
+	h.retreats = 0
+	h.lastBad = Delay{}
+	h.requeuedFor = Delay{}
+	h.Warnings = nil
 	h.sawFarmDown, h.followsRelease = false, false
 	if h.Verdict != Bad && !h.holdsTurn() { // Bad lasts until the release is replaced
 		h.Verdict, h.Reason = NoVerdict, ""
 	}
 	if !h.WasFailed {
-		h.KeepDrained, h.Answered, h.WasDown = drained, nil, slices.Clone(unhealthy)
+		h.KeepDrained = drained
+		h.Answered = nil
+		h.WasDown = slices.Clone(unhealthy)
 		h.enter(Choosing, now)
 		return
 	}
@@ -316,7 +336,9 @@ func (h *Host) fail(reason string, now time.Time) {
 		h.enter(Idle, now)
 		return
 	}
-	h.Verdict, h.Reason, h.withdrawsAt = NoVerdict, "", time.Time{}
+	h.Verdict = NoVerdict
+	h.Reason = ""
+	h.withdrawsAt = time.Time{}
 	h.enter(Failed, now)
 }
 

@@ -125,7 +125,9 @@ func (h *Host) describeFullFarm(v *View, members []Peer) Delay {
 		// because it may be a last resort, or the check may have failed only briefly.
 		isOut := slices.Contains(v.Unhealthy, farm)
 		var out, ahead []string
-		others, deploying, remedy := 0, 0, "repair its application, or run 'backhand deploy' there first"
+		others := 0
+		deploying := 0
+		remedy := "repair its application, or run 'backhand deploy' there first"
 		for _, p := range members {
 			if !slices.Contains(p.Farms, farm) {
 				continue

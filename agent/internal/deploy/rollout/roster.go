@@ -102,7 +102,9 @@ func (r *Roster) Forget(match func(Identity) bool) (removed []Identity) {
 // remembered nodes that the table lacks, which are silent, and without those that were replaced
 // or have shut down while idle. If one of the latter returns, its own roster still has this host.
 func (r *Roster) Update(table []Peer) []Peer {
-	liveAddrs, liveNames, listed := map[string]bool{}, map[string]bool{}, map[string]Step{}
+	liveAddrs := map[string]bool{}
+	liveNames := map[string]bool{}
+	listed := map[string]Step{}
 	for _, p := range table {
 		listed[p.ID] = p.Beat.Step
 		if !p.Silent {

@@ -98,7 +98,9 @@ func (j *Judge) judgeCoverage(period time.Duration, s Situation) rollout.Judgmen
 
 // findNeeds returns the requests that are still worth waiting for after so many beats.
 func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
-	own, others, hasSettled := c.sum.Trial, c.sum.Others, beats >= settleBeats
+	own := c.sum.Trial
+	others := c.sum.Others
+	hasSettled := beats >= settleBeats
 	isFutile := hasSettled && others.total()+own.Rejected+own.Failed >= maxFutileRequests
 	// Without sticky sessions, the chain may only keep one busy client away from this host.
 	getsNothing := own.total() == 0 && isFutile && (2*others.Pinned > others.total() || beats >= pageBeats)

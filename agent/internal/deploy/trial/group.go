@@ -172,7 +172,9 @@ func fisherTest(good, bad, otherGood, otherBad float64) (p float64) {
 		rest, _ := math.Lgamma(n - k + 1)
 		return all - chosen - rest
 	}
-	size, otherSize, allBad := good+bad, otherGood+otherBad, bad+otherBad
+	size := good + bad
+	otherSize := otherGood + otherBad
+	allBad := bad + otherBad
 	for k := otherBad; k >= 0 && allBad-k <= size; k-- {
 		p += math.Exp(logChoose(size, allBad-k) + logChoose(otherSize, k) - logChoose(size+otherSize, allBad))
 	}

@@ -162,7 +162,9 @@ func (h *Host) connect(addr string) (*conn, error) {
 	}
 	n.lastPort = max(n.lastPort+1, 1024)
 	near, far := h.newConn(netip.AddrPortFrom(source, n.lastPort)), server.newConn(to)
-	near.peer, far.peer, far.accepted = far, near, true
+	near.peer = far
+	far.peer = near
+	far.accepted = true
 	l := server.listeners[addr]
 	l.backlog = append(l.backlog, far)
 	l.changed.Signal()
