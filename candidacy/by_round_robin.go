@@ -101,7 +101,9 @@ func findTurn(turn uint64, in []*node.Member, weight func(*node.Member) float64)
 		if right == 0 || after > before {
 			in, n = in[:half], before
 		} else {
-			in, n, start = in[half:], n-before, start+half
+			in = in[half:]
+			n = n - before
+			start = start + half
 		}
 	}
 	if weight(in[0]) > 0 {

@@ -206,7 +206,9 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 			continue
 		}
 		if cost := s.penalize(m, loadCost); cost < minCost || (cost == minCost && turn > maxTurn) {
-			best, minCost, maxTurn = i, cost, turn
+			best = i
+			minCost = cost
+			maxTurn = turn
 			if cost == loadCost && s.slope > 0 && !s.req.Stream && !m.Self {
 				maxBusy, capacity = busy, m.Capacity()
 			}

@@ -83,7 +83,10 @@ func Snapshot(text string) *node.Snapshot {
 		}
 	}
 	for _, since := range distinctJoinAges(rows) {
-		p.Taken, p.Nodes, p.Physicals, p.Farms = Now().Add(-since), nil, nil, nil
+		p.Taken = Now().Add(-since)
+		p.Nodes = nil
+		p.Physicals = nil
+		p.Farms = nil
 		for _, r := range rows {
 			if r.eligibleFor >= since {
 				r.addTo(&p)
@@ -91,7 +94,10 @@ func Snapshot(text string) *node.Snapshot {
 		}
 		node.NewSnapshot(p)
 	}
-	p.Taken, p.Nodes, p.Physicals, p.Farms = Now(), nil, nil, nil
+	p.Taken = Now()
+	p.Nodes = nil
+	p.Physicals = nil
+	p.Farms = nil
 	for _, r := range rows {
 		r.addTo(&p)
 	}
@@ -191,7 +197,9 @@ func (r *clusterLine) setAttribute(key, value string) (err error) {
 	if known, err := r.admin.setAttribute(key, value, !r.isPhysical && !r.isFarm); known {
 		return err
 	}
-	n, st, sv := &r.node, &r.node.Stats, &r.service
+	n := &r.node
+	st := &r.node.Stats
+	sv := &r.service
 	switch key {
 	case "weight":
 		sv.Weight, err = strconv.ParseFloat(value, 64)

@@ -54,7 +54,9 @@ func (sim *simulation) buildBeat(index int32) *node.Node {
 		m := sim.members[index]
 		m.sequence++
 		sim.setMeterFarm(index)
-		n.ID, n.Name, n.Sequence = m.id, m.name, m.sequence
+		n.ID = m.id
+		n.Name = m.name
+		n.Sequence = m.sequence
 		n.Stats = sim.hostStats(m)
 		n.Services = []node.Service{sim.serviceStats(m)}
 		m.lastBeat = n
@@ -62,7 +64,9 @@ func (sim *simulation) buildBeat(index int32) *node.Node {
 	if f := sim.frontOf(index); f != nil {
 		if n.Services == nil {
 			f.sequence++
-			n.ID, n.Name, n.Sequence = f.id, f.name, f.sequence
+			n.ID = f.id
+			n.Name = f.name
+			n.Sequence = f.sequence
 		}
 		n.Stats.Dispatched = f.takeDispatchRate(sim.now)
 	}

@@ -136,6 +136,8 @@ func (o *origin) abortAll(now int64) []*request {
 	}
 	clear(o.running)
 	clear(o.queue)
-	o.running, o.queue, o.queueHead = o.running[:0], o.queue[:0], 0
+	o.running = o.running[:0]
+	o.queue = o.queue[:0]
+	o.queueHead = 0
 	return lost
 }

@@ -154,11 +154,15 @@ func (rf *rivalChooser) onProbe(m *message) { rf.prober.onProbe(m) }
 
 // pickCheapest returns the candidate with the lowest cost, breaking ties at random.
 func (k *rivalEnv) pickCheapest(in []int32, cost func(member int32) float64) int32 {
-	best, lowest, equal := in[0], math.Inf(1), 0
+	best := in[0]
+	lowest := math.Inf(1)
+	equal := 0
 	for _, i := range in {
 		switch c := cost(i); {
 		case c < lowest:
-			best, lowest, equal = i, c, 1
+			best = i
+			lowest = c
+			equal = 1
 		case c == lowest:
 			equal++
 			if k.rand.IntN(equal) == 0 {

@@ -42,7 +42,9 @@ const (
 )
 
 func (p *orca) onBeat(f *front, n *node.Node) {
-	o, i, s := &p.fronts[f.index], indexOfNode(n), &n.Services[0]
+	o := &p.fronts[f.index]
+	i := indexOfNode(n)
+	s := &n.Services[0]
 	alpha := 1 - math.Exp(-n.Interval.Seconds()/orcaDecaySeconds)
 	if o.rate[i] == 0 {
 		alpha = 1

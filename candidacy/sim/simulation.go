@@ -273,7 +273,9 @@ func (sim *simulation) step() bool {
 // handleArrival dispatches a new client request.
 func (sim *simulation) handleArrival() {
 	r := sim.newRequest()
-	r.arrivedAt, r.work, r.front = sim.now, sim.nextWork, sim.arrivals.pickFront()
+	r.arrivedAt = sim.now
+	r.work = sim.nextWork
+	r.front = sim.arrivals.pickFront()
 	r.measured = sim.now >= sim.measureStart && sim.now < sim.measureEnd
 	if r.measured {
 		sim.result.Requests++
@@ -363,7 +365,9 @@ func (sim *simulation) sampleSpread() {
 			continue
 		}
 		x := float64(m.origin.inFlight()) / (float64(m.origin.slots) * m.origin.speed)
-		sum, squares, n = sum+x, squares+x*x, n+1
+		sum = sum + x
+		squares = squares + x*x
+		n = n + 1
 	}
 	if sum > 0 {
 		mean := sum / n
