@@ -146,7 +146,9 @@ func (c *athenaClient) balance(ctx context.Context, w balanceRequest) (results [
 	}
 	for i := range results {
 		g := &results[i]
-		g.Farm, g.Fallback, g.Reason = node.Printable(g.Farm), node.Printable(g.Fallback), node.Printable(g.Reason)
+		g.Farm = node.Printable(g.Farm)
+		g.Fallback = node.Printable(g.Fallback)
+		g.Reason = node.Printable(g.Reason)
 		for j, m := range g.Members {
 			g.Members[j] = chosenMember{node.Printable(m.Name), node.Printable(m.URL)}
 		}

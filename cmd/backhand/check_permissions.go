@@ -107,7 +107,9 @@ func referencedFiles(configFile string) (files []string) {
 	if info, statErr := os.Stat(configFile); err != nil || statErr != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	readFile, readDir, readSecret := env.ReadFile, env.ReadDir, env.ReadSecret
+	readFile := env.ReadFile
+	readDir := env.ReadDir
+	readSecret := env.ReadSecret
 	env.ReadFile = func(file string) ([]byte, error) {
 		if configFile == defaultConfigPath || !strings.HasSuffix(file, ".toml") {
 			files = append(files, file)

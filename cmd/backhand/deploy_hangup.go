@@ -57,7 +57,9 @@ func startRelay(w io.Writer) (_ io.Writer, flush func()) {
 	}
 	defer readEnd.Close()
 	relay := exec.Command("/bin/sh", "-c", "command -p cat || command -p cat >/dev/null")
-	relay.Stdin, relay.Stdout, relay.Dir = readEnd, w, "/"
+	relay.Stdin = readEnd
+	relay.Stdout = w
+	relay.Dir = "/"
 	relay.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := relay.Start(); err != nil {
 		_ = writeEnd.Close()

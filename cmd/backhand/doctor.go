@@ -148,7 +148,9 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 		return nil, nil, err
 	}
 	conf := doctorConfig(cfg)
-	conf.File, conf.Sealing, conf.Held = file, opt.Keys.Sealing(), opt.Keys.Held()
+	conf.File = file
+	conf.Sealing = opt.Keys.Sealing()
+	conf.Held = opt.Keys.Held()
 	if supportsEscapeCodes(c.App.ErrWriter) {
 		fmt.Fprintf(c.App.ErrWriter, "listening for %v ...", opt.For)
 		defer fmt.Fprint(c.App.ErrWriter, "\r\x1b[K")
@@ -199,7 +201,9 @@ func doctorConfig(cfg *config.Config) doctor.Config {
 		Source: g.Source, Interval: g.Interval,
 	}
 	if m := g.Memberlist; m != nil {
-		conf.Members, conf.Seeds, conf.Advertise = true, m.Join, m.Advertise
+		conf.Members = true
+		conf.Seeds = m.Join
+		conf.Advertise = m.Advertise
 	}
 	return conf
 }

@@ -273,7 +273,9 @@ func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
 			"than this binary", s.Name)
 	}
 	began, limit := time.Now(), c.Duration("timeout")
-	healthySince, lastReport, beats := began, began, 0
+	healthySince := began
+	lastReport := began
+	beats := 0
 	for {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat

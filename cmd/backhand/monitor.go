@@ -273,7 +273,10 @@ func (r *monitorReport) write(w io.Writer) {
 	var members, eligible, unhealthy, outOfService, off int
 	var data []string
 	for _, f := range r.farms {
-		members, eligible, unhealthy, outOfService = members+f.members, eligible+f.eligible, unhealthy+f.unhealthy, outOfService+f.outOfService
+		members = members + f.members
+		eligible = eligible + f.eligible
+		unhealthy = unhealthy + f.unhealthy
+		outOfService = outOfService + f.outOfService
 		if f.disabled {
 			off++
 		}

@@ -124,7 +124,9 @@ func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool
 
 func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) error {
 	action := map[string]string{"drain": "drain", "on": "undrain"}[state]
-	name, target, kind := node.Printable(c.Args().First()), c.Args().First(), "a node"
+	name := node.Printable(c.Args().First())
+	target := c.Args().First()
+	kind := "a node"
 	if self {
 		target, kind = "", "the local node"
 	}

@@ -29,7 +29,9 @@ func statusCommand() *cli.Command {
 			},
 		),
 		Action: noArgs(func(c *cli.Context) error {
-			w, watch, wide := c.App.Writer, c.Bool("watch"), c.Bool("wide")
+			w := c.App.Writer
+			watch := c.Bool("watch")
+			wide := c.Bool("wide")
 			switch {
 			case c.Bool("json"):
 				return statusViewer{show: func(v status.View) error { return printJSON(w, v) }}.run(c, watch)

@@ -99,7 +99,9 @@ func (a *apacheConverter) proxyPassLikeRules(r *rule, t captureTarget, origin st
 		}
 	case with == "{path}", !ignoresCase && keepsPath(pattern, with):
 		when, _ := regexpCondition("path", t.path, false)
-		old, to, m = "/", "/", m.and(when)
+		old = "/"
+		to = "/"
+		m = m.and(when)
 	default:
 		return nil
 	}

@@ -186,7 +186,9 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 	var conditions, passed []*directive
 	add := func(d *directive, from []*directive, found ...*rule) {
 		for _, r := range found {
-			r.sources, r.scope, r.earlyResponder = from, a.server, d
+			r.sources = from
+			r.scope = a.server
+			r.earlyResponder = d
 			rules = append(rules, r)
 		}
 	}
@@ -212,7 +214,8 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		if !valid {
 			at, ok = "", false
 		} else if negated {
-			at, when, pattern = "", and(when, not(at)), "^"
+			when = and(when, not(at))
+			at, pattern = "", "^"
 		}
 		d.appliesTo = d.appliesTo.and(and(rest.condition, when))
 		url, known := translateApacheVariables(d.arg(1))
@@ -308,7 +311,9 @@ func convertRewriteConds(conditions []*directive) (_ string, exact bool) {
 			when = "scheme == " + strconv.Quote(scheme)
 		} else if !ok || operand == "" || strings.IndexAny(pattern, "-<>") == 0 ||
 			variableReference.MatchString(d.arg(1)) {
-			when, negated, exact = "", false, false
+			when = ""
+			negated = false
+			exact = false
 		}
 		if negated {
 			when = not(when)

@@ -142,7 +142,9 @@ func Convert(file string, text []byte, opt Options) (*Result, error) {
 
 func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	c.farms, c.listeners = map[string]*farm{}, map[netip.AddrPort]*table{}
-	c.firstTables, c.farmNames, c.memberNames = map[string]*table{}, map[string]bool{}, map[string]bool{}
+	c.firstTables = map[string]*table{}
+	c.farmNames = map[string]bool{}
+	c.memberNames = map[string]bool{}
 	c.baseDir, err = filepath.Abs(filepath.Dir(file))
 	if err != nil {
 		return nil, err

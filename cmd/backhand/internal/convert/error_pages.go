@@ -191,7 +191,9 @@ func nginxLocationFor(server *directive, uri string) *directive {
 		case kind == "=" && text == uri:
 			return d
 		case (kind == "" || kind == "^~") && strings.HasPrefix(uri, text) && len(text) > len(longestPath):
-			longest, longestKind, longestPath = d, kind, text
+			longest = d
+			longestKind = kind
+			longestPath = text
 		case strings.HasPrefix(kind, "~") && firstRegexp == nil:
 			if kind == "~*" {
 				text = "(?i)" + text

@@ -103,7 +103,9 @@ func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 				found = true
 			default:
 				part := newRule(r.and(only.condition), r.sources...)
-				part.scope, part.earlyResponder, part.viaLocalServer = r.scope, r.earlyResponder, r.viaLocalServer
+				part.scope = r.scope
+				part.earlyResponder = r.earlyResponder
+				part.viaLocalServer = r.viaLocalServer
 				part.markFailedClosed(d)
 				rules, found = append(rules, part), true
 			}

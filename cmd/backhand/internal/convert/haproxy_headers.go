@@ -135,7 +135,9 @@ func deletedHeaders(name, method string) (pattern string, ok bool) {
 }
 
 func (a headerAction) apply(r *rule) {
-	d, name, text := a.source, a.arg(1), a.arg(len(a.args)-1)
+	d := a.source
+	name := a.arg(1)
+	text := a.arg(len(a.args) - 1)
 	value, known := translateHAProxyVariables(text)
 	for _, m := range headerPlaceholder.FindAllStringSubmatch(value, -1) {
 		known = known && !r.editsRequestHeader(m[1]) // the placeholder has the client's value

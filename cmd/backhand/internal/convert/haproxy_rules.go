@@ -269,7 +269,9 @@ func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls
 		if term != "" && negated {
 			term = not(term)
 		}
-		all, ok, negated = append(all, term), ok && term != "", false
+		all = append(all, term)
+		ok = ok && term != ""
+		negated = false
 	}
 	alternatives = append(alternatives, and(all...))
 	when = strings.Join(alternatives, " || ")
@@ -350,7 +352,10 @@ func aclCondition(words []string) string {
 		!utf8.ValidString(all) || strings.Contains(all, "\n") {
 		return ""
 	}
-	operand, method, ignoreCase, i := conditionOperand(fetchPlaceholder(m[1], m[3])), m[2], m[4] != "", 1
+	operand := conditionOperand(fetchPlaceholder(m[1], m[3]))
+	method := m[2]
+	ignoreCase := m[4] != ""
+	i := 1
 	for ; strings.HasPrefix(d.arg(i), "-") && d.arg(i-1) != "--"; i++ {
 		switch d.arg(i) {
 		case "-i":

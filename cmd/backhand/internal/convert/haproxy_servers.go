@@ -195,7 +195,9 @@ func convertHealthChecks(s scope, f *farm, servers []haproxyServer) {
 		option := func(name, standard string) serverOption {
 			return cmp.Or(v.options[name], serverOption{standard, check})
 		}
-		inter, rise, fall := option("inter", "2s"), option("rise", "2"), option("fall", "3")
+		inter := option("inter", "2s")
+		rise := option("rise", "2")
+		fall := option("fall", "3")
 		f.set("check_interval", tomlDuration(inter.value, time.Millisecond), inter.source)
 		f.set("rise", tomlNumber(rise.value), rise.source)
 		f.set("fall", tomlNumber(fall.value), fall.source)
@@ -218,7 +220,9 @@ func findCheckPort(s scope, servers []haproxyServer) (port serverOption, ok bool
 	ports := map[string]bool{}
 	for _, v := range servers {
 		i := strings.LastIndexByte(v.arg(1), ':')
-		host, own, o := v.arg(1)[:max(i, 0)], v.arg(1)[i+1:], v.options["port"]
+		host := v.arg(1)[:max(i, 0)]
+		own := v.arg(1)[i+1:]
+		o := v.options["port"]
 		if p := connect.argAfter("port"); p != "" {
 			o = serverOption{p, connect}
 		}

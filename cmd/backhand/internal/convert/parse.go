@@ -205,13 +205,17 @@ func (c *converter) expandDirectives(block []*directive, includeChain []string) 
 		}
 		switch d.name {
 		case "serverroot":
-			c.baseDir, c.includeDirs, c.rootGuessed = c.absPath(d.arg(0)), nil, false
+			c.baseDir = c.absPath(d.arg(0))
+			c.includeDirs = nil
+			c.rootGuessed = false
 		case "loadmodule":
 			c.apacheModules = append(c.apacheModules, moduleNameNormalizer.Replace(d.arg(0)))
 		case "define":
 			c.apacheDefines[d.arg(0)] = d.arg(1)
 		case "<ifmodule", "<ifdefine", "<ifversion":
-			out, d.children, d.isContainer = append(out, d.children...), nil, true
+			out = append(out, d.children...)
+			d.children = nil
+			d.isContainer = true
 		case "include", "includeoptional":
 			more, err := c.resolveInclude(d, includeChain)
 			if err != nil {

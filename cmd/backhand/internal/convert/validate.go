@@ -43,7 +43,9 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 	// Handle one error per table, settings before the table itself: other errors may follow from
 	// it. Later routes repeat earlier conditions, so only the first invalid match of a site is
 	// removed.
-	fixed, widenedSites, widened := map[*table]bool{}, map[string]bool{}, map[*rule]bool{}
+	fixed := map[*table]bool{}
+	widenedSites := map[string]bool{}
+	widened := map[*rule]bool{}
 	for _, whole := range []bool{false, true} {
 		for _, m := range *configErrs {
 			l := lines[min(max(m.Line, 1), len(lines))-1]

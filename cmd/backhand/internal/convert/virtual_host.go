@@ -241,7 +241,9 @@ func (c *converter) resolveAddressBasedSites() {
 	var stubs []*site
 	for _, s := range c.sites {
 		s.addresses = slices.DeleteFunc(s.addresses, func(b siteAddress) bool {
-			a, shared, sameName := b.addr.Addr(), false, s.hosts == nil
+			a := b.addr.Addr()
+			shared := false
+			sameName := s.hosts == nil
 			if !a.IsValid() {
 				return b.isHostName
 			}

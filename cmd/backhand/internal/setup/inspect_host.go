@@ -54,7 +54,9 @@ func guessAddress(all []interfaceAddress) (best interfaceAddress, ok bool) {
 			}
 		}
 		if score >= bestScore {
-			best, ok, bestScore = a, score > bestScore, score
+			best = a
+			ok = score > bestScore
+			bestScore = score
 		}
 	}
 	return best, ok

@@ -96,7 +96,9 @@ func (w *wizard) parseText(opts ...config.Option) error {
 		return err
 	}
 	// Substitute what setup will create. Files that are already in IncludeDir are validated too.
-	readSecret, readFile, readDir := env.ReadSecret, env.ReadFile, env.ReadDir
+	readSecret := env.ReadSecret
+	readFile := env.ReadFile
+	readDir := env.ReadDir
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		if text, isNew := w.newFiles[file]; isNew {
 			return []byte(text), 0o640, nil

@@ -59,7 +59,9 @@ func (w *wizard) amendCopies() error {
 	}
 	original := w.text
 	for _, table := range slices.Backward(w.text.findRoutes()) {
-		text, parsed, lacking := w.text, w.parsed, countLacking()
+		text := w.text
+		parsed := w.parsed
+		lacking := countLacking()
 		w.text.addCopies(table)
 		if w.parseText() != nil || countLacking() >= lacking {
 			w.text, w.parsed = text, parsed

@@ -74,7 +74,9 @@ func (w *wizard) configureEdge() (err error) {
 		}
 	}
 	if w.opt.DNSProvider != "" {
-		edge.Provider, edge.Server, edge.KeyName = w.opt.DNSProvider, w.opt.DNSServer, w.opt.DNSKeyName
+		edge.Provider = w.opt.DNSProvider
+		edge.Server = w.opt.DNSServer
+		edge.KeyName = w.opt.DNSKeyName
 		edge.KeyAlgorithm = strings.ToLower(w.opt.DNSKeyAlgorithm)
 		edge.KeyFile, err = w.chooseDNSKey()
 		if err != nil {

@@ -36,7 +36,9 @@ func (w *wizard) inspectHost() error {
 func (w *wizard) chooseRole() error {
 	cfg := &w.config
 	cfg.Cluster, cfg.Farm = w.opt.Cluster, w.opt.Farm
-	cfg.Balancer, cfg.Origin, cfg.Shared = w.opt.Balancer, w.opt.Origin, w.opt.Shared
+	cfg.Balancer = w.opt.Balancer
+	cfg.Origin = w.opt.Origin
+	cfg.Shared = w.opt.Shared
 	cfg.NoClients, cfg.Announce = w.opt.NoClients, w.opt.Announce
 	if w.input != nil {
 		if err := w.promptForRole(); err != nil {

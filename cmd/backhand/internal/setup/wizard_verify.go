@@ -39,7 +39,9 @@ func getsBeats(cfg *config.Config, addr netip.Addr) bool {
 // verifyHosts requires that the added hosts are listed, trusted and get beats, that the kept ones
 // have lost none of that, and that the addresses which are gone have.
 func (w *wizard) verifyHosts(kept, added []config.Host, gone []netip.Addr) error {
-	cfg, old, refuse := w.parsed, w.original.parsed, w.original.refuse
+	cfg := w.parsed
+	old := w.original.parsed
+	refuse := w.original.refuse
 	for _, h := range slices.Concat(kept, added) {
 		isNew := containsHost(added, h)
 		// A name among the peers may stand for the host.

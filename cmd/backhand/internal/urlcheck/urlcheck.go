@@ -69,7 +69,9 @@ func normalizeURL(u *url.URL) error {
 	if n, err := strconv.ParseUint(portOf(u), 10, 16); err != nil || n == 0 {
 		return errInvalidURL
 	}
-	u.Host, u.Fragment, u.RawFragment = strings.ToLower(u.Host), "", ""
+	u.Host = strings.ToLower(u.Host)
+	u.Fragment = ""
+	u.RawFragment = ""
 	if u.Path == "" {
 		u.Path = "/"
 	}
