@@ -56,7 +56,9 @@ func (b *bench) headline() headline {
 	for _, s := range b.samples {
 		if n, ok := s.Values["refusals"]; ok && s.Proxy == backhandName && s.Bad == 0 {
 			x, y := s.Values["share-"+siteMembers[0]], s.Values["share-"+siteMembers[1]]
-			refusals, busier, other = append(refusals, n), append(busier, max(x, y)), append(other, min(x, y))
+			refusals = append(refusals, n)
+			busier = append(busier, max(x, y))
+			other = append(other, min(x, y))
 		}
 	}
 	h.Refusals, h.Shares = stats.SpreadOf(refusals), [2]stats.Spread{stats.SpreadOf(busier), stats.SpreadOf(other)}

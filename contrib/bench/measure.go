@@ -288,7 +288,9 @@ func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *s
 
 // runLoad runs the generator as a subprocess on the load core, and records its failures in s.
 func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs time.Duration, s *sample) (r load.Result, err error) {
-	spec.Addr, spec.Duration, spec.Compressed = srv.addr, secs, srv.compress
+	spec.Addr = srv.addr
+	spec.Duration = secs
+	spec.Compressed = srv.compress
 	if n := srv.hosts; n > 0 { // each gets the same number of connections
 		spec.Hosts, spec.Conns = n, (spec.Conns+n-1)/n*n
 	}

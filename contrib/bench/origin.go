@@ -107,6 +107,8 @@ func (b *bench) addSiteBodies() error {
 	if len(text) < pageLength {
 		return fmt.Errorf("the site needs %d bytes of text in %s: install the Debian package base-files", pageLength, licenses)
 	}
-	b.bodies["/page.html"], b.bodies["/api.json"], b.bodies["/image.jpg"] = text[:pageLength], text[:1000], text[:12_000]
+	b.bodies["/page.html"] = text[:pageLength]
+	b.bodies["/api.json"] = text[:1000]
+	b.bodies["/image.jpg"] = text[:12_000]
 	return nil
 }

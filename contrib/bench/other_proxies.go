@@ -145,7 +145,11 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 		return v, addr, err
 	}
 	addr = netip.AddrPortFrom(loopback(0, 1), uint16(port))
-	v.Addr, v.Members, v.Chain, v.Log, v.AsRoot = addr.String(), b.smallFarm, r.chain, r.accessLog, os.Getuid() == 0
+	v.Addr = addr.String()
+	v.Members = b.smallFarm
+	v.Chain = r.chain
+	v.Log = r.accessLog
+	v.AsRoot = os.Getuid() == 0
 	if r.useLargeFarm {
 		v.Members = b.largeFarm
 	}
@@ -155,7 +159,9 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 		v.Checks, v.Members = true, b.largeFarm[:r.hosts]
 	}
 	if r.site {
-		v.Site, v.Compress, v.Members = true, r.compress, b.largeFarm[:max(r.hosts, len(siteMembers))]
+		v.Site = true
+		v.Compress = r.compress
+		v.Members = b.largeFarm[:max(r.hosts, len(siteMembers))]
 		v.Log, v.LogFile = true, os.DevNull
 	}
 	if r.tls {

@@ -60,7 +60,9 @@ func knownRows() []row {
 func agentTLSRows() (rows []row) {
 	for _, r := range slices.Concat(siteRows(), singleURLRows()) {
 		if r.keys {
-			r.baseline, r.key, r.agentTLS = r.key, r.key+"-tls", true
+			r.baseline = r.key
+			r.key = r.key + "-tls"
+			r.agentTLS = true
 			r.description += ", TLS between agents"
 			rows = append(rows, r)
 		}
@@ -139,15 +141,26 @@ const (
 
 func allTests() []test {
 	get := func(conns int) load.Spec { return load.Spec{Path: "/1k", Length: 1 << 10, Conns: conns} }
-	fresh, open, idle := get(64), get(64), get(idleConns)
-	fresh.Close, open.Rate, idle.Idle = true, 2000, true
+	fresh := get(64)
+	open := get(64)
+	idle := get(idleConns)
+	fresh.Close = true
+	open.Rate = 2000
+	idle.Idle = true
 	h2 := func(conns, streams int) load.Spec {
 		s := get(conns)
 		s.TLS, s.Streams = true, streams
 		return s
 	}
-	long, browser, shakes, idleTLS := h2(16, 4), h2(16, 16), h2(16, 1), h2(idleConns/4, 1)
-	long.Path, long.Length, browser.Browser, shakes.Close, idleTLS.Idle = "/100k", 100<<10, true, true, true
+	long := h2(16, 4)
+	browser := h2(16, 16)
+	shakes := h2(16, 1)
+	idleTLS := h2(idleConns/4, 1)
+	long.Path = "/100k"
+	long.Length = 100 << 10
+	browser.Browser = true
+	shakes.Close = true
+	idleTLS.Idle = true
 	h3 := func(s load.Spec) load.Spec {
 		s.HTTP3 = true
 		return s

@@ -164,7 +164,10 @@ func parseFlags(args []string, progress io.Writer) (o options, err error) {
 	} else {
 		*secs = defaultSeconds
 	}
-	o.duration, o.warmup, o.meanWork, o.seed = time.Duration(*secs*1e9), time.Duration(*warm*1e9), *mean, uint64(*seed)
+	o.duration = time.Duration(*secs * 1e9)
+	o.warmup = time.Duration(*warm * 1e9)
+	o.meanWork = *mean
+	o.seed = uint64(*seed)
 	var errs [3]error
 	o.scenarios, errs[0] = selectByName("-scenarios", *scenarios, allScenarios())
 	o.policies, errs[1] = selectByName("-policies", *policies, builtinPolicies())

@@ -147,7 +147,9 @@ func (o options) slowdownTimes() (list []time.Duration) {
 
 func lightGroups(o options) []group {
 	g := o.defaultGroup(keyLight)
-	g.trace.Slow, g.trace.Antagonist, g.trace.Load = 0, false, lightLoad
+	g.trace.Slow = 0
+	g.trace.Antagonist = false
+	g.trace.Load = lightLoad
 	return []group{g}
 }
 

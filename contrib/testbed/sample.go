@@ -73,7 +73,10 @@ func (tb *testbed) newSample(t measurement, r load.Result, used map[string]float
 	}
 	n := max(1, float64(len(r.Records)))
 	s.Failed, s.Refusals = float64(failed)/n, r.Refusals/n
-	s.Mean, s.P50, s.P99, s.P999 = mean(latencies), stats.Quantile(latencies, .5), stats.Quantile(latencies, .99), stats.Quantile(latencies, .999)
+	s.Mean = mean(latencies)
+	s.P50 = stats.Quantile(latencies, .5)
+	s.P99 = stats.Quantile(latencies, .99)
+	s.P999 = stats.Quantile(latencies, .999)
 	s.WorkMean, s.WorkP50 = mean(works), stats.Quantile(works, .5)
 	s.Void = s.CPU > tb.opt.maxCPUShare || s.SendDelayP99 > maxSendDelayMillis
 	s.P99Before, s.P99After = stats.Quantile(before, .99), stats.Quantile(later, .99)

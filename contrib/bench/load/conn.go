@@ -30,7 +30,9 @@ type conn struct {
 
 // startRequest sends a request on c, dialing first if c is closed. Latency counts from start.
 func (g *generator) startRequest(c *conn, start int64) {
-	c.start, c.sent, c.closeAfterResponse = start, 0, false
+	c.start = start
+	c.sent = 0
+	c.closeAfterResponse = false
 	if c.state != closed {
 		g.write(c)
 		return
@@ -49,7 +51,9 @@ func (g *generator) startRequest(c *conn, start int64) {
 		g.pacer.onFailure(c)
 		return
 	}
-	c.fd, c.state, c.headerBuf = fd, connecting, c.headerBuf[:0]
+	c.fd = fd
+	c.state = connecting
+	c.headerBuf = c.headerBuf[:0]
 }
 
 func (g *generator) closeConn(c *conn) {

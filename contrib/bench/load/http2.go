@@ -88,7 +88,10 @@ func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 		if err != nil {
 			return err
 		}
-		kind, flags, id, payload := f[3], f[4], binary.BigEndian.Uint32(f[5:]), f[9:]
+		kind := f[3]
+		flags := f[4]
+		id := binary.BigEndian.Uint32(f[5:])
+		payload := f[9:]
 		s := streams[id]
 		switch {
 		case kind == resetFrame, kind == goAwayFrame:

@@ -158,9 +158,14 @@ func (g *generator) finalResult() Result {
 
 // withLatencies returns r with the rate and quantiles of the responses received in secs seconds.
 func (r Result) withLatencies(secs float64, latencies []uint32) Result {
-	r.Requests, r.Secs, r.Rate = len(latencies), secs, float64(len(latencies))/secs
+	r.Requests = len(latencies)
+	r.Secs = secs
+	r.Rate = float64(len(latencies)) / secs
 	slices.Sort(latencies)
-	r.P50, r.P99, r.P999, r.Max = quantile(latencies, .5), quantile(latencies, .99), quantile(latencies, .999), quantile(latencies, 1)
+	r.P50 = quantile(latencies, .5)
+	r.P99 = quantile(latencies, .99)
+	r.P999 = quantile(latencies, .999)
+	r.Max = quantile(latencies, 1)
 	return r
 }
 

@@ -54,7 +54,9 @@ func EnsureBinary(ctx context.Context, given, dir string, progress io.Writer, fl
 	fmt.Fprintln(progress, "building ./cmd/backhand in", root)
 	args := []string{"build", "-buildvcs=false", "-pgo=" + ReleaseProfile, "-o", path}
 	c := exec.CommandContext(ctx, "go", slices.Concat(args, flags, []string{"./cmd/backhand"})...)
-	c.Dir, c.Stdout, c.Stderr = root, progress, progress
+	c.Dir = root
+	c.Stdout = progress
+	c.Stderr = progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {
 		return "", "", fmt.Errorf("go build ./cmd/backhand in %s: %w", root, err)

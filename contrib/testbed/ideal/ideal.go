@@ -124,7 +124,9 @@ func (b *balancer) choose() *member {
 		case m.failing:
 			continue
 		case best == nil || score < least:
-			best, least, equal = m, score, 1
+			best = m
+			least = score
+			equal = 1
 		case score == least:
 			equal++
 			if rand.IntN(equal) == 0 {

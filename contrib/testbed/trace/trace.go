@@ -117,7 +117,9 @@ func (s Spec) Generate() (Trace, error) {
 }
 
 func (s Spec) requests() []Request {
-	arrivals, works, fronts := s.newRand(streamArrivals), s.newRand(streamWork), s.newRand(streamFronts)
+	arrivals := s.newRand(streamArrivals)
+	works := s.newRand(streamWork)
+	fronts := s.newRand(streamFronts)
 	dist := newPareto(exponent, s.MeanWork.Seconds(), s.Variation)
 	gap := 1 / s.Rate()
 	var list []Request

@@ -181,7 +181,9 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 		return err
 	}
 	quota := r.cores * p.duration.Seconds()
-	r.cpuShare, r.agentShare, r.lacksCores = total/quota, agents/quota, r.cores > .99*b.cores
+	r.cpuShare = total / quota
+	r.agentShare = agents / quota
+	r.lacksCores = r.cores > .99*b.cores
 	if !isHAProxy(r.balancer) {
 		r.capacities, err = b.farm.fetchCapacities(b.entries[0])
 	}

@@ -176,7 +176,9 @@ func (f farm) readUsage() (total, agents float64, err error) {
 	for _, h := range f {
 		t, totalErr := h.group.readUsage()
 		a, agentErr := h.agent.readUsage()
-		total, agents, err = total+t, agents+a, errors.Join(err, totalErr, agentErr)
+		total = total + t
+		agents = agents + a
+		err = errors.Join(err, totalErr, agentErr)
 	}
 	return total, agents, err
 }
