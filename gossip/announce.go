@@ -50,7 +50,9 @@ func (g *Gossiper) runAnnouncer(ctx context.Context) {
 }
 
 func (a *announcer) run(ctx context.Context) {
-	a.nextBeatAt, a.burstRemaining, a.burstInterval = time.Now(), startupBeats-1, startupBeatInterval
+	a.nextBeatAt = time.Now()
+	a.burstRemaining = startupBeats - 1
+	a.burstInterval = startupBeatInterval
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -100,7 +102,9 @@ func (a *announcer) scheduleExtraBeat(now time.Time) {
 // startLeaving schedules the shutdown beats. A caller that arrives during them waits for the rest.
 func (a *announcer) startLeaving(now time.Time, out chan struct{}) {
 	if a.leaveWaiters == nil {
-		a.nextBeatAt, a.burstRemaining, a.burstInterval = now, leaveBeats-1, leaveBeatInterval
+		a.nextBeatAt = now
+		a.burstRemaining = leaveBeats - 1
+		a.burstInterval = leaveBeatInterval
 	}
 	a.leaveWaiters = append(a.leaveWaiters, out)
 }
@@ -114,7 +118,9 @@ func (a *announcer) sendBeat(now time.Time) {
 	}
 	sequence := g.sequence.Add(1)
 	n := g.cfg.Describe(now)
-	n.ID, n.Boot, n.Sequence = g.cfg.ID, g.boot.Load(), sequence
+	n.ID = g.cfg.ID
+	n.Boot = g.boot.Load()
+	n.Sequence = sequence
 	n.Interval = a.interval
 	n.VersionMin, n.VersionMax = wire.VersionMin, wire.VersionMax
 	keys := g.keys.Load()

@@ -30,7 +30,10 @@ func (t *cloneTracker) recordBeat(n *node.Node, from netip.Addr, now time.Time) 
 	if now.Sub(t.lastSeen) > cloneExpiry {
 		t.firstSeen = now
 	}
-	t.lastSeen, t.name, t.addr, t.from = now, n.Name, n.Addr, from
+	t.lastSeen = now
+	t.name = n.Name
+	t.addr = n.Addr
+	t.from = from
 	if n.Boot < t.boot {
 		return
 	}
@@ -134,7 +137,9 @@ func (t *Table) recordDuplicate(e *tableEntry, n *node.Node, from netip.Addr, at
 		t.duplicates[key] = r
 	}
 	if r.lastBeat.precedes(n) { // otherwise it may be a replay
-		r.lastBeat, r.lastSeen, r.name = beatID{n.Boot, n.Sequence}, at, n.Name
+		r.lastBeat = beatID{n.Boot, n.Sequence}
+		r.lastSeen = at
+		r.name = n.Name
 		r.beats++
 	}
 }

@@ -40,8 +40,13 @@ func FindingKinds() []string {
 // Findings returns the current problems, with causes ordered before their consequences.
 func (g *Gossiper) Findings(now time.Time) []Finding {
 	g.mu.Lock()
-	links, addr, isolation, igmp := g.links, g.announcedAddr.Addr(), g.isolation, g.snooping
-	silent, clone, duplicates := len(g.isolation.nodes), g.clone, g.table.duplicateFindings(now)
+	links := g.links
+	addr := g.announcedAddr.Addr()
+	isolation := g.isolation
+	igmp := g.snooping
+	silent := len(g.isolation.nodes)
+	clone := g.clone
+	duplicates := g.table.duplicateFindings(now)
 	g.mu.Unlock()
 	if len(links) == 0 {
 		return nil

@@ -104,7 +104,10 @@ func (s *snoopingDetector) matchesPattern(silent []*node.Node, last time.Time, m
 
 // recordSilence enters phase p, records the silent nodes and requests an immediate rejoin.
 func (s *snoopingDetector) recordSilence(p snoopingPhase, silent []*node.Node, last time.Time, m groupMembership, now time.Time) (rejoin bool) {
-	s.phase, s.silentAfter, s.rejoinedAt, s.workaroundUntil = p, last.Sub(m.joinedAt), now, now.Add(rejoinWorkaroundDuration)
+	s.phase = p
+	s.silentAfter = last.Sub(m.joinedAt)
+	s.rejoinedAt = now
+	s.workaroundUntil = now.Add(rejoinWorkaroundDuration)
 	s.lostBoots = make(map[node.ID]uint64, len(silent))
 	for _, n := range silent {
 		s.lostBoots[n.ID] = n.Boot

@@ -219,7 +219,9 @@ func (t *Table) beginSequence(e *tableEntry, b *wire.Beat, from netip.Addr, at t
 	if b.Node.Boot != e.lastBeat.boot || (b.Node.Key == 0) != (e.keyID == 0) {
 		// The agent restarted or was impersonated, so its previous farms no longer apply.
 		t.serviceCount -= len(e.farms)
-		e.farms, e.keys, e.leaving = e.farms[:0], nil, false
+		e.farms = e.farms[:0]
+		e.keys = nil
+		e.leaving = false
 		if e.detail != nil {
 			e.detail.Labels, e.detail.Release = nil, ""
 		}

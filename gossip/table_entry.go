@@ -74,12 +74,23 @@ type farmEntry struct {
 func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time) {
 	n := &b.Node
 	e.lastBeat = beatID{n.Boot, n.Sequence}
-	e.addr, e.from, e.receivedAt, e.sampleAge, e.interval = n.Addr, from, at, n.SampleAge, n.Interval
-	e.state, e.keyID, e.tls, e.direct = n.State, n.Key, n.TLS, n.Direct
+	e.addr = n.Addr
+	e.from = from
+	e.receivedAt = at
+	e.sampleAge = n.SampleAge
+	e.interval = n.Interval
+	e.state = n.State
+	e.keyID = n.Key
+	e.tls = n.TLS
+	e.direct = n.Direct
 	e.name, e.acme = n.Name, n.ACME
 	e.diskFull = n.DiskFull
-	e.speed, e.load, e.dispatched = n.Stats.Speed, n.Stats.Load1, n.Stats.Dispatched
-	e.reportsTraffic, e.deploys, e.nextDeployment = n.Counts, n.Deploys, nil
+	e.speed = n.Stats.Speed
+	e.load = n.Stats.Load1
+	e.dispatched = n.Stats.Dispatched
+	e.reportsTraffic = n.Counts
+	e.deploys = n.Deploys
+	e.nextDeployment = nil
 	if e.keyID != 0 {
 		e.lastEncrypted, e.lastEncryptedAt = e.lastBeat, at
 	}
@@ -94,19 +105,31 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 	}
 	if e.detail != nil {
 		// These fields are not in every part.
-		labels, release, access := e.detail.Labels, e.detail.Release, e.detail.Access
+		labels := e.detail.Labels
+		release := e.detail.Release
+		access := e.detail.Access
 		routes := e.detail.RouteDigests
 		*e.detail = *n
 		e.detail.RouteDigests = routes
-		e.detail.Traffic, e.detail.Access, e.detail.Deployment = nil, access, nil
-		e.detail.Labels, e.detail.Release, e.detail.Services, e.detail.Keys = labels, release, nil, nil
+		e.detail.Traffic = nil
+		e.detail.Access = access
+		e.detail.Deployment = nil
+		e.detail.Labels = labels
+		e.detail.Release = release
+		e.detail.Services = nil
+		e.detail.Keys = nil
 	}
 }
 
 // updateFarm stores the announced state of one farm.
 func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) {
-	f.name, f.round, f.position, f.ready = s.Farm, e.round, position, s.Ready
-	f.slots, f.mu, f.average = s.Slots, s.Mu, s.Average
+	f.name = s.Farm
+	f.round = e.round
+	f.position = position
+	f.ready = s.Ready
+	f.slots = s.Slots
+	f.mu = s.Mu
+	f.average = s.Average
 	if e.detail == nil {
 		return
 	}
@@ -123,7 +146,9 @@ func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) 
 
 // dropDetail frees the data that only nodes in focus need.
 func (e *tableEntry) dropDetail() {
-	e.wantDetail, e.detail, e.published = false, nil, nil
+	e.wantDetail = false
+	e.detail = nil
+	e.published = nil
 	for i := range e.farms {
 		e.farms[i].service = nil
 	}
@@ -149,7 +174,10 @@ func (e *tableEntry) publishedNode(id node.ID) *node.Node {
 		e.fillSummary(id, n)
 	} else {
 		*n = *e.detail
-		n.Heard, n.From, n.State, n.Keys = e.receivedAt, e.from, e.state, e.keys
+		n.Heard = e.receivedAt
+		n.From = e.from
+		n.State = e.state
+		n.Keys = e.keys
 		n.Deployment = e.deployment
 	}
 	n.Services = e.appendServices(make([]node.Service, 0, len(e.farms)))

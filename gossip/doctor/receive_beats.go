@@ -75,7 +75,9 @@ func (r *receiver) storeResults(f *Facts) {
 		}
 		return
 	}
-	l.Own, l.Sources, l.Crowded = r.counter.ownBeats, sources, r.counter.overflowed
+	l.Own = r.counter.ownBeats
+	l.Sources = sources
+	l.Crowded = r.counter.overflowed
 	f.Clones = append(f.Clones, r.counter.clones...)
 	l.Sent = r.beatsSent
 	if r.sendErr != nil {

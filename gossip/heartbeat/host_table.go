@@ -86,7 +86,9 @@ func (t *hostTable) recordMessage(m Message, from netip.Addr, at time.Time) bool
 		t.hosts[key] = h
 		t.hostsPerAddr[from]++
 	}
-	h.lastMessage, h.lastSeen, h.cachedNode = m, at, nil
+	h.lastMessage = m
+	h.lastSeen = at
+	h.cachedNode = nil
 	h.announcedPort = h.announcedPort || m.Port != 0
 	h.messageCount++
 	return true

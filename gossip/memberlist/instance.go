@@ -74,13 +74,17 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	cfg.Transport = inst.transport
 	cfg.BindAddr, cfg.BindPort = t.cfg.Bind.Addr().String(), int(t.cfg.Bind.Port())
 	cfg.AdvertiseAddr, cfg.AdvertisePort = t.cfg.Advertise.Addr().String(), int(t.cfg.Advertise.Port())
-	cfg.Keyring, cfg.GossipVerifyIncoming, cfg.GossipVerifyOutgoing = ring, s.verifyIncoming, s.encryptOutgoing
+	cfg.Keyring = ring
+	cfg.GossipVerifyIncoming = s.verifyIncoming
+	cfg.GossipVerifyOutgoing = s.encryptOutgoing
 	cfg.Delegate, cfg.Events, cfg.Alive = inst.roster, inst.roster, inst.roster
 	// CIDRsAllowed is unused: it covers only alive messages, allows everything when empty, and
 	// cannot be updated. Transport and roster perform stricter checks.
 	cfg.CIDRsAllowed = nil
 	cfg.EnableCompression = false // messageFilter rejects compressed messages
-	cfg.UDPBufferSize, cfg.TCPTimeout, cfg.HandoffQueueDepth = udpBufferSize, streamTimeout, handoffQueueDepth
+	cfg.UDPBufferSize = udpBufferSize
+	cfg.TCPTimeout = streamTimeout
+	cfg.HandoffQueueDepth = handoffQueueDepth
 	cfg.DNSConfigPath = "" // resolveSeeds does the DNS lookups
 	cfg.Logger = inst.log
 	var err error

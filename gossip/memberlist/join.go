@@ -53,7 +53,9 @@ func (s *joinState) runRound() time.Duration {
 		s.instance, s.backoff = inst, minJoinBackoff
 	case s.joined && inst.roster.liveCount() == 0:
 		t.cfg.Log.Warn("lost all other memberlist nodes; contacting former nodes and the seeds")
-		s.backoff, s.joined, s.warned = minJoinBackoff, false, true
+		s.backoff = minJoinBackoff
+		s.joined = false
+		s.warned = true
 	}
 	joined, err := t.tryJoin(inst, disconnected())
 	if joined || time.Since(inst.startedAt) > inheritedTargetsTimeout {
@@ -71,7 +73,9 @@ func (s *joinState) runRound() time.Duration {
 			t.cfg.Log.Info("joined the cluster through memberlist", "members", inst.roster.liveCount()+1,
 				"as", t.selfName)
 		}
-		s.backoff, s.joined, s.warned = minJoinBackoff, true, false
+		s.backoff = minJoinBackoff
+		s.joined = true
+		s.warned = false
 	}
 	return time.Duration(float64(wait) * (1 - joinJitter + 2*joinJitter*rand.Float64()))
 }

@@ -246,7 +246,9 @@ func (r *roster) updateTargets() {
 	for _, d := range silent[:min(len(silent), maxProbes)] {
 		r.probes = append(r.probes, d.beatAddr)
 	}
-	r.targets, r.targetsStale, r.targetsExpire = targets, false, now.Add(returnTimeout/4)
+	r.targets = targets
+	r.targetsStale = false
+	r.targetsExpire = now.Add(returnTimeout / 4)
 }
 
 // invalidateTargets forces the destinations to be rebuilt after the accept list changes.

@@ -98,7 +98,10 @@ func (e *backlogEvidence) advanceCalm(now, age time.Duration, dt, slots float64)
 
 // decay multiplies the weight of the events in the backlog by keep.
 func (e *backlogEvidence) decay(keep float64) {
-	e.elapsed, e.arrivals, e.completions, e.work = keep*e.elapsed, keep*e.arrivals, keep*e.completions, keep*e.work
+	e.elapsed = keep * e.elapsed
+	e.arrivals = keep * e.arrivals
+	e.completions = keep * e.completions
+	e.work = keep * e.work
 }
 
 // usualCount returns how many requests would normally have arrived, and ended, during the backlog.

@@ -183,7 +183,9 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 		return pages, 0
 	}
 	// The classes of pages also count together, if the other serves each one that fails here.
-	pooled, canPool, siteShare := 0, true, others[allPages].failures.gaps.baseline()
+	pooled := 0
+	canPool := true
+	siteShare := others[allPages].failures.gaps.baseline()
 	for c := range allPages {
 		s, o := &own[c].failures, &others[c].failures
 		if !s.hasErrors() {

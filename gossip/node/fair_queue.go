@@ -158,8 +158,13 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 		}
 		order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess), pathRank-bestPathRank)
 		if best == nil || order < 0 {
-			best, bestRank, bestExcess, bestPathRank = e, r, excess, pathRank
-			oldest, overdue, order = now.Sub(e.since), 0, 0
+			best = e
+			bestRank = r
+			bestExcess = excess
+			bestPathRank = pathRank
+			oldest = now.Sub(e.since)
+			overdue = 0
+			order = 0
 		}
 		if order == 0 {
 			if e.groups.Navigation && now.Sub(e.since) > maxNavigationWait {

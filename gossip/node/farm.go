@@ -73,7 +73,9 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 	f := Fleet{Front: FrontOf(p.Self), Fronts: 1, Share: 1, HighWater: p.HighWater}
 	own, all := 0.0, 0.0
 	if o := p.Others; o != nil {
-		f.Fronts, f.Fastest, all = 1+o.Fronts, o.Fastest, o.Dispatched
+		f.Fronts = 1 + o.Fronts
+		f.Fastest = o.Fastest
+		all = o.Dispatched
 	}
 	for _, n := range nodes {
 		if n.ID == p.Self {
@@ -103,7 +105,9 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 // candidates that are not silent.
 func (f *Farm) aggregateLoad(now time.Time) (alive []*Member) {
 	alive = make([]*Member, 0, len(f.Candidates))
-	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
+	inFlight := f.Others.InFlight
+	capacity := f.Others.Capacity
+	mus := slices.Clone(f.Others.Mus)
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
 		if m.IsSilent(now) {

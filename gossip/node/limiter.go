@@ -84,9 +84,17 @@ func limitForCapacity(slots float64) int { return max(int(math.Ceil(capacityMarg
 
 // enter changes the state and the limit, and begins a round.
 func (l *limiter) enter(state limitState, limit int, now time.Duration) {
-	l.state, l.since, l.reachedAt, l.respondedAt = state, now, now, max(l.respondedAt, now)
-	l.previous, l.current, l.recent, l.hasOrphans = l.current, round{}, round{}, false
-	l.previousLimit, l.limit, l.unsettled, l.abandoned = l.limit, limit, max(l.limit, limit, l.unsettled), 0
+	l.state = state
+	l.since = now
+	l.reachedAt = now
+	l.respondedAt = max(l.respondedAt, now)
+	l.previous = l.current
+	l.current = round{}
+	l.recent = round{}
+	l.hasOrphans = false
+	l.unsettled = max(l.limit, limit, l.unsettled)
+	l.previousLimit, l.limit = l.limit, limit
+	l.abandoned = 0
 }
 
 func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, trialStep*l.limit, now) }
@@ -96,7 +104,9 @@ func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/
 // hold keeps a limit at which the given round was measured.
 func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 	l.enter(limitHolding, limit, now)
-	l.current, l.until, l.lostRate = measured, now+period, 0
+	l.current = measured
+	l.until = now + period
+	l.lostRate = 0
 	l.hasHeld = true
 }
 
@@ -161,7 +171,9 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 			r.addResponse((now - sent).Seconds(), n)
 		}
 		if l.hasOrphans && sent >= l.since { // the trial has measured them, and not the limit
-			l.current, l.hasOrphans, l.unsettled = round{}, false, max(l.unsettled, l.limit+1)
+			l.current = round{}
+			l.hasOrphans = false
+			l.unsettled = max(l.unsettled, l.limit+1)
 		}
 	}
 	if sent < l.since || start.concurrency <= l.limit { // not one that has passed the queue
@@ -234,7 +246,9 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 
 // raiseInSilence doubles the limit. The steps of one pause are compared with the time before it.
 func (l *limiter) raiseInSilence(now time.Duration) {
-	before, limit, isFurtherStep := l.previous, l.previousLimit, l.isSilent && l.state == limitRaising
+	before := l.previous
+	limit := l.previousLimit
+	isFurtherStep := l.isSilent && l.state == limitRaising
 	l.raise(now)
 	if isFurtherStep {
 		l.previous, l.previousLimit = before, limit

@@ -12,7 +12,9 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 		// A client has given up on a slow origin if it waited so many typical times.
 		minAbandonedTimes = 2
 	)
-	l, e, took := &m.limiter, &m.evidence, (m.updatedAt - r.startedAt).Seconds()
+	l := &m.limiter
+	e := &m.evidence
+	took := (m.updatedAt - r.startedAt).Seconds()
 	responded := result == Completed || result == Rejected
 	switch typical := r.typical.seconds; {
 	case r.light:
@@ -45,8 +47,12 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 		costMemory  = 64 // responses
 		maxCostJump = 20 // bounds the effect of one path on meanCost, as a factor
 	)
-	l, e, typical := &m.limiter, &m.evidence, r.typical
-	level, logTime, normal := float64(r.concurrency), math.Log(took), normalConcurrency(m.slots)
+	l := &m.limiter
+	e := &m.evidence
+	typical := r.typical
+	level := float64(r.concurrency)
+	logTime := math.Log(took)
+	normal := normalConcurrency(m.slots)
 	slowdown, weight := logTime-typical.logTime, m.relativeCost(typical)
 	known, isGuess := typical.seconds > 0, typical.samples == 0
 	if result == Completed && r.concurrency <= normal && m.working() < largeBacklog*normal && !r.path.isNewCrowd() && l.limit == 0 {

@@ -30,6 +30,8 @@ func (m *Meter) Restore(s MeterState) {
 		l.hold(s.Limit, round{}, m.updatedAt, holdPeriod)
 		l.reason = reasonInherited
 		// The old process uses the origin too, and clients arrive only as its queue empties.
-		l.base, l.responseGap, l.reachedAt = limitForCapacity(m.slots), 2*s.PageSeconds/m.slots, m.updatedAt+shortHoldPeriod
+		l.base = limitForCapacity(m.slots)
+		l.responseGap = 2 * s.PageSeconds / m.slots
+		l.reachedAt = m.updatedAt + shortHoldPeriod
 	}
 }

@@ -53,7 +53,10 @@ func (m *Meter) LimitReason() string {
 
 // adjustLimit updates the limiter after dt seconds without an event.
 func (m *Meter) adjustLimit(dt float64) {
-	l, e, now, working := &m.limiter, &m.evidence, m.updatedAt, m.working()
+	l := &m.limiter
+	e := &m.evidence
+	now := m.updatedAt
+	working := m.working()
 	switch slots := min(e.slots, m.slots); {
 	case !m.options.Protect:
 	case l.limit > 0:
@@ -68,7 +71,9 @@ func (m *Meter) adjustLimit(dt float64) {
 		m.judgeBacklog(backlog{m, working, normalConcurrency(slots)})
 	case l.state == limitOpen || now-l.reachedAt > backlogEndPeriod:
 		e.advanceCalm(now, now-m.firstRequestAt, dt, m.slots)
-		l.state, l.unsettled, l.current = limitOpen, 0, round{}
+		l.state = limitOpen
+		l.unsettled = 0
+		l.current = round{}
 		if now > l.until+holdPeriod {
 			l.suspension = 0
 		}
@@ -105,7 +110,9 @@ func (b backlog) staysSlow() bool {
 
 // judgeBacklog starts a limit if the backlog is an overload, and suspends limits in a stall.
 func (m *Meter) judgeBacklog(b backlog) {
-	l, e, now := &m.limiter, &m.evidence, m.updatedAt
+	l := &m.limiter
+	e := &m.evidence
+	now := m.updatedAt
 	switch {
 	case e.staysCollapsed(now):
 		m.startLimit(l.base, reasonCollapsed)
@@ -171,5 +178,7 @@ func (m *Meter) startLimit(limit int, reason limitReason) {
 		l.responseGap = 1 / l.previous.rate()
 	}
 	l.previousLimit, l.unsettled = m.working(), m.working()
-	l.isSilent, l.lostRate, m.evidence.slowdowns = false, 0, moments{}
+	l.isSilent = false
+	l.lostRate = 0
+	m.evidence.slowdowns = moments{}
 }

@@ -78,7 +78,9 @@ func NewSnapshot(p Parts) *Snapshot {
 	slices.SortFunc(s.Farms, func(a, b *Farm) int { return strings.Compare(a.Name, b.Name) })
 	fleet := newFleet(&p, s.Nodes)
 	for _, f := range s.Farms {
-		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.forFarm(f.Name)
+		f.Fleet = fleet
+		f.live = p.Live
+		f.Others = p.Others.forFarm(f.Name)
 		f.judgeMembers(f.aggregateLoad(p.Taken), p.Taken)
 		f.MixedVersions = f.hasMixedVersions(p.Taken)
 		s.MixedVersions = s.MixedVersions || f.MixedVersions

@@ -39,7 +39,10 @@ type OtherMembers struct {
 // Add adds a node that serves the given farms. n.Services is ignored.
 func (o *Others) Add(n *Node, services []Service, now time.Time) {
 	if o.Farms == nil {
-		o.States, o.Keys, o.Held, o.Farms = map[State]int{}, map[uint8]int{}, map[KeyMark]int{}, map[string]*OtherMembers{}
+		o.States = map[State]int{}
+		o.Keys = map[uint8]int{}
+		o.Held = map[KeyMark]int{}
+		o.Farms = map[string]*OtherMembers{}
 	}
 	o.Nodes++
 	live := !n.IsSilent(now)

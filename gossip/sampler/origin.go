@@ -129,7 +129,10 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 		return nil, fmt.Errorf("check %q: want a path such as /health", path)
 	}
 	u := *origin
-	u.Path, u.RawPath, u.RawQuery, u.Fragment = p.Path, p.RawPath, p.RawQuery, ""
+	u.Path = p.Path
+	u.RawPath = p.RawPath
+	u.RawQuery = p.RawQuery
+	u.Fragment = ""
 	return &u, nil
 }
 
@@ -292,7 +295,9 @@ func (t *riseFallCounter) recordCheck(good bool) (flipped bool) {
 	if t.streak < t.threshold() {
 		return false
 	}
-	t.isUp, t.wasEverUp, t.streak = good, t.wasEverUp || good, 0
+	t.isUp = good
+	t.wasEverUp = t.wasEverUp || good
+	t.streak = 0
 	return true
 }
 

@@ -231,7 +231,9 @@ func (h *Host) readLimits(r *reading) error {
 	}
 	l, own, err := readOwnLimits(h.proc, h.cgroups)
 	if err == nil {
-		r.limits, r.systemdUnit, r.limitsAt = l, own, r.takenAt
+		r.limits = l
+		r.systemdUnit = own
+		r.limitsAt = r.takenAt
 	}
 	return err
 }

@@ -81,7 +81,9 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 		r.fail("part number")
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // later parts are rejected above
-	services, labels, keys := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
+	services := beat.Node.Services[:0]
+	labels := beat.Node.Labels[:0]
+	keys := beat.Node.Keys[:0]
 	beat.Node = node.Node{
 		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0],
 		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0],
@@ -103,7 +105,10 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 		}
 		hasInvalidFarm = hasInvalidFarm || s.Farm == ""
 	}
-	beat.Node.Services, beat.Node.Labels, beat.Node.Keys, beat.Node.Key = services, labels, keys, key
+	beat.Node.Services = services
+	beat.Node.Labels = labels
+	beat.Node.Keys = keys
+	beat.Node.Key = key
 	p.parseExtensions(&r, beat)
 	if hasInvalidFarm { // deferred until now because extensions refer to farms by index
 		beat.Node.Services = slices.DeleteFunc(services, func(s node.Service) bool { return s.Farm == "" })
@@ -151,9 +156,13 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	copy(n.ID[:], r.readBytes(len(n.ID)))
 	n.Boot, n.Sequence = r.u64(), r.u64()
 	n.SampleAge, n.Interval = r.duration(time.Millisecond), r.duration(time.Millisecond)
-	n.State, n.VersionMin, n.VersionMax = node.State(r.u8()), r.u8(), r.u8()
+	n.State = node.State(r.u8())
+	n.VersionMin = r.u8()
+	n.VersionMax = r.u8()
 	flags := r.u8()
-	n.TLS, n.Direct, n.ACME = flags&tlsBit != 0, flags&directBit != 0, flags&acmeBit != 0
+	n.TLS = flags&tlsBit != 0
+	n.Direct = flags&directBit != 0
+	n.ACME = flags&acmeBit != 0
 	n.Counts, n.Deploys = flags&reportsTrafficBit != 0, flags&deploysBit != 0
 	n.DiskFull = flags&diskFullBit != 0
 	n.ConfigHash = r.u64()

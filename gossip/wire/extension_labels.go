@@ -37,7 +37,9 @@ func (t *labelValidator) accept(l node.Label) malformedError {
 	case size > node.MaxLabelsSize:
 		return "labels of more than 480 bytes"
 	}
-	t.n, t.size, t.lastKey = t.n+1, size, l.Key
+	t.n = t.n + 1
+	t.size = size
+	t.lastKey = l.Key
 	return ""
 }
 

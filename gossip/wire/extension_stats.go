@@ -28,7 +28,9 @@ func (t *statValidator) accept(s *node.Stat) bool {
 		!(s.Value >= 0 && s.Value <= math.MaxFloat64) {
 		return false
 	}
-	t.n, t.size, t.lastName = t.n+1, size, s.Name
+	t.n = t.n + 1
+	t.size = size
+	t.lastName = s.Name
 	return true
 }
 

@@ -62,7 +62,9 @@ func encodeTraffic(b []byte, t *node.Traffic) []byte {
 // parseTraffic decodes the extension's value. It skips malformed records and repeated farms.
 func (p *Parser) parseTraffic(r *reader, n *node.Node) {
 	t := node.Traffic{Farm: p.readString(r), Over: time.Duration(r.varint()) * time.Millisecond, Requests: r.varint()}
-	t.Errors, t.Blamed, t.Reason = min(r.varint(), t.Requests), p.readString(r), p.readString(r)
+	t.Errors = min(r.varint(), t.Requests)
+	t.Blamed = p.readString(r)
+	t.Reason = p.readString(r)
 	t.Blamed, t.Reason = t.Blamed[:min(len(t.Blamed), node.MaxBlamed)], t.Reason[:min(len(t.Reason), node.MaxReason)]
 	used := r.u64()
 	for i := range t.Waits {
