@@ -76,7 +76,9 @@ func (x *exchange) retryChallenge() bool {
 	s.misses++
 	found := s.misses < maxChallengeMembers && x.chooseUntriedMember()
 	if !found && !redirected && s.bestRedirects {
-		x.chosen, s.isFinalAttempt, found = *s.best, true, true
+		x.chosen = *s.best
+		s.isFinalAttempt = true
+		found = true
 	}
 	if found {
 		x.at.discardBody()
@@ -103,10 +105,14 @@ func (x *exchange) retryChallengeAfterError(last error) error {
 
 // chooseUntriedMember sets x.chosen to another member of the farm, but never to a fallback.
 func (x *exchange) chooseUntriedMember() bool {
-	chosen, outcome, cookies := x.chosen, x.outcome, x.routingCookies.clone()
+	chosen := x.chosen
+	outcome := x.outcome
+	cookies := x.routingCookies.clone()
 	if x.chooseNext(errChallengeMissed) == nil && x.chosen.fallback == noFallback {
 		return true
 	}
-	x.chosen, x.outcome, x.routingCookies = chosen, outcome, cookies
+	x.chosen = chosen
+	x.outcome = outcome
+	x.routingCookies = cookies
 	return false
 }

@@ -236,7 +236,9 @@ func (cs *connSet) blocksShutdown() bool {
 func (cs *connSet) stats(st *Stats) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	st.Open, st.RefusedConns, st.RefusedPerAddr = len(cs.all), cs.refusedConns, cs.refusedPerAddr
+	st.Open = len(cs.all)
+	st.RefusedConns = cs.refusedConns
+	st.RefusedPerAddr = cs.refusedPerAddr
 }
 
 // All listeners of a handler share one connection limit, so that clients cannot use up the file

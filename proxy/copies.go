@@ -122,7 +122,10 @@ func (x *exchange) findCopyForOutage(isEmpty bool) *copies.Copy {
 //
 //go:noinline
 func (x *exchange) watchForHang(giveUp func()) {
-	h, site, farm, unwatch := x.h, x.site, x.visit.Key.Farm, x.timeouts.unwatch
+	h := x.h
+	site := x.site
+	farm := x.visit.Key.Farm
+	unwatch := x.timeouts.unwatch
 	stop := x.visit.WatchForHang(func() bool { return !isOutOnPurpose(site.farmOf(h.cfg.Snapshot(), farm)) }, giveUp)
 	x.timeouts.unwatch = func() {
 		stop()
@@ -198,7 +201,9 @@ func (x *exchange) writeCopy(c *copies.Copy, use copies.Use) {
 		x.res = getResponse()
 	}
 	body, rules := x.visit.Respond(x.res, c, use, x.updateNow()), x.rules
-	x.status, x.outcome.Copy, x.rules = x.res.Status, string(use), nil
+	x.status = x.res.Status
+	x.outcome.Copy = string(use)
+	x.rules = nil
 	out, err := x.sendHeader(filter.FromAgent, nil)
 	for part := range body {
 		if err != nil {

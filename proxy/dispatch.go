@@ -33,11 +33,15 @@ var upstreamPool = sync.Pool{New: func() any { return new(upstream) }}
 func forwardWithDispatchers(x *exchange) {
 	u := upstreamPool.Get().(*upstream)
 	d := &u.dispatch
-	u.x, d.Upstream, d.Shared = x, u, &x.h.dispatchers
+	u.x = x
+	d.Upstream = u
+	d.Shared = &x.h.dispatchers
 	err := u.run()
 	o, first := &x.outcome, u.first
 	o.Attempts += u.attempts
-	o.Held, o.Hold, o.Retry404 = d.Held, d.Hold, d.Retry404
+	o.Held = d.Held
+	o.Hold = d.Hold
+	o.Retry404 = d.Retry404
 	x.h.recordDispatch(d)
 	*u = upstream{}
 	upstreamPool.Put(u)
@@ -73,10 +77,20 @@ func (u *upstream) reroute() error {
 	x.headerEditor.Restore(&x.req)
 	x.rules.Release()
 	x.h.memory.Replies.Release(x.replyMemory)
-	x.rules, x.route, x.routingCookies, x.replyMemory, x.cachedEndpointKey = nil, nil, nil, 0, 0
-	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = "", nil, nil
-	x.routeLimits, x.buffersRequest, x.buffersResponse = hop.RouteLimits{}, false, false
-	x.outcome.Route, x.outcome.Farm, x.isRerouted = "", "", true
+	x.rules = nil
+	x.route = nil
+	x.routingCookies = nil
+	x.replyMemory = 0
+	x.cachedEndpointKey = 0
+	x.hostOverride = ""
+	x.rewrittenPath = nil
+	x.rewrittenQuery = nil
+	x.routeLimits = hop.RouteLimits{}
+	x.buffersRequest = false
+	x.buffersResponse = false
+	x.outcome.Route = ""
+	x.outcome.Farm = ""
+	x.isRerouted = true
 	x.site = x.h.site.Load()
 	x.listener = x.site.listener(x.connInfo.listener)
 	err := x.dispatch()
@@ -117,8 +131,14 @@ func (u *upstream) forgetAttempts() {
 	used := min(countKeptTries(x), x.site.Tries-1) // the farm may have grown since unavailableOr
 	u.attempts += o.Attempts - x.unreached.failedDials - used
 	o.Attempts, o.Refusals = used, 0
-	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
-	x.tried, x.triedOrigins, x.busyMembers, x.unreached = nil, nil, nil, unreachedMembers{}
+	o.Member = nil
+	o.Self = false
+	o.Empty = ""
+	o.Forward = ""
+	x.tried = nil
+	x.triedOrigins = nil
+	x.busyMembers = nil
+	x.unreached = unreachedMembers{}
 	x.chosen, x.memberCrashed = decision{}, false
 	x.releaseRetryBudget()
 }

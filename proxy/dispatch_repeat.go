@@ -82,7 +82,9 @@ func (u *upstream) Repeat() error {
 	if x.timeouts.clientGone.Load() {
 		return failure.New(failure.ClientGone, nil)
 	}
-	x.chosen, x.ignoreLoadLimits, x.isRepeat = u.next, true, true
+	x.chosen = u.next
+	x.ignoreLoadLimits = true
+	x.isRepeat = true
 	if err := x.runAttempt(&x.chosen); err != nil {
 		return err
 	}

@@ -50,7 +50,9 @@ func (x *exchange) endpointKey() uint64 {
 	for _, c := range []byte(x.path.Normalized) {
 		switch {
 		case c == '/':
-			key, segment, isID = (key^segment)*prime, 0, false
+			key = (key ^ segment) * prime
+			segment = 0
+			isID = false
 		case isID || ('0' <= c && c <= '9'):
 			segment, isID = 1, true
 		default:

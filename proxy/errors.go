@@ -34,7 +34,10 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 	res := x.res
 	res.Reset()
-	res.Status, res.Minor, res.Framing, res.Length = status, 1, h1.FramingLength, int64(len(text))
+	res.Status = status
+	res.Minor = 1
+	res.Framing = h1.FramingLength
+	res.Length = int64(len(text))
 	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
@@ -52,7 +55,9 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 	switch {
 	case x.rules != nil && x.rules.AnswerBody != nil:
-		body, page, res.Length = x.rules.AnswerBody, nil, int64(len(x.rules.AnswerBody))
+		body = x.rules.AnswerBody
+		page = nil
+		res.Length = int64(len(x.rules.AnswerBody))
 	case x.reason == failure.HTTP1Required: // the stream is reset
 		page = nil
 	case page != nil:

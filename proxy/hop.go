@@ -84,14 +84,18 @@ func (x *exchange) admitHop() error {
 			x.parsedHop.Sender.Short(), err)
 	}
 	// The front applied the rules.
-	x.hop, x.routeLimits, x.listener = &x.parsedHop, x.hopRouteLimits(), nil
+	x.routeLimits = x.hopRouteLimits()
+	x.hop = &x.parsedHop
+	x.listener = nil
 	if o := x.site.origin(x.hop.Farm); o != nil {
 		x.hop.Farm = o.Farm // the parsed name points into the request buffer
 	} else {
 		x.hop.Farm = strings.Clone(x.hop.Farm)
 	}
 	x.client.Client, x.client.Proto = x.hop.Client, x.hop.Proto
-	x.outcome.Hop, x.outcome.Client, x.outcome.Farm = true, x.hop.Client, x.hop.Farm
+	x.outcome.Hop = true
+	x.outcome.Client = x.hop.Client
+	x.outcome.Farm = x.hop.Farm
 	if err := checkLoop(x); err != nil {
 		return err
 	}
@@ -271,7 +275,10 @@ func (h *Handler) probeAgent(conn net.Conn, m *node.Member) error {
 	if err != nil {
 		return fmt.Errorf("%w: %.80s", ErrNoAgent, err)
 	}
-	c.Response, c.Sender, c.Hop, c.Load = true, m.Node.ID, nil, []byte(res.Header.Get(hop.HeaderLoad))
+	c.Response = true
+	c.Sender = m.Node.ID
+	c.Hop = nil
+	c.Load = []byte(res.Header.Get(hop.HeaderLoad))
 	switch proof := res.Header.Get(hop.HeaderProof); {
 	case res.Header.Get(hop.HeaderRefused) == hop.RefusedHop:
 		return ErrHopRefused

@@ -21,7 +21,11 @@ type bodyReader struct {
 
 func (b *bodyReader) reset() {
 	b.trailerBuf.Release()
-	b.framing, b.remaining, b.ended, b.err, b.trailerBuf = h1.FramingNone, 0, true, nil, nil
+	b.framing = h1.FramingNone
+	b.remaining = 0
+	b.ended = true
+	b.err = nil
+	b.trailerBuf = nil
 }
 
 func (b *bodyReader) startRequest(m *h1.Request, lim *h1.Limits) {
@@ -29,7 +33,9 @@ func (b *bodyReader) startRequest(m *h1.Request, lim *h1.Limits) {
 }
 
 func (b *bodyReader) startMessage(m *h1.Head, lim *h1.Limits, d h1.Direction) {
-	b.framing, b.remaining, b.err = m.Framing, m.Length, nil
+	b.framing = m.Framing
+	b.remaining = m.Length
+	b.err = nil
 	switch m.Framing {
 	case h1.FramingLength:
 		b.ended = m.Length == 0

@@ -62,7 +62,9 @@ func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
 
 // appendFraming chooses the body framing and connection persistence (RFC 9112, sections 6.3, 9.3).
 func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
-	a, c, req := &f.response, f.c, &f.x.req
+	a := &f.response
+	c := f.c
+	req := &f.x.req
 	a.noBody = req.MethodID == h1.MethodHead || res.Status < 200 || res.Status == 204 || res.Status == 304
 	switch {
 	case res.Status == 101:

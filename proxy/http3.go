@@ -169,7 +169,9 @@ func (c *h3Conn) currentInfo() *connInfo {
 		return &c.tracked.info
 	}
 	moved := c.tracked.info
-	moved.peer, moved.peerPort, moved.socketPeer = client.Addr(), client.Port(), client.Addr()
+	moved.peer = client.Addr()
+	moved.peerPort = client.Port()
+	moved.socketPeer = client.Addr()
 	return &moved
 }
 

@@ -84,7 +84,11 @@ func (x *exchange) serveLocal() {
 		if panicValue != nil && panicValue != http.ErrAbortHandler {
 			s.logPanic(t, "the page "+target.EscapedPath(), panicValue)
 			if x.status == 0 {
-				w.header, w.res, w.buf, w.written, panicValue = http.Header{}, h1.Response{}, nil, 0, nil
+				w.header = http.Header{}
+				w.res = h1.Response{}
+				w.buf = nil
+				w.written = 0
+				panicValue = nil
 				http.Error(w, "This page could not be generated.", http.StatusInternalServerError)
 			}
 		}
@@ -236,7 +240,10 @@ func (w *localResponseWriter) freezeHeader(status int) {
 	if res.Status != 0 {
 		return
 	}
-	res.Status, res.Minor, res.Fields, res.Length = status, 1, sendableHeaders(w.header), -1
+	res.Status = status
+	res.Minor = 1
+	res.Fields = sendableHeaders(w.header)
+	res.Length = -1
 	if n, err := strconv.ParseUint(w.header.Get("Content-Length"), 10, 63); err == nil {
 		res.Length = int64(n)
 	}

@@ -54,7 +54,9 @@ func (x *exchange) applyRules(identity *router.IdentityHeaders) error {
 		x.headerEditor.Remove(&x.req, identity.All)
 	}
 	err := r.Admit(0)
-	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
+	x.hostOverride = r.UpstreamHost
+	x.rewrittenPath = r.UpstreamPath
+	x.rewrittenQuery = r.UpstreamQuery
 	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&
 		x.routes.Terminal().ChecksDestination() {
 		err = x.admitDestination()

@@ -49,7 +49,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	if s := x.connInfo.tlsServer; s != nil && s.http3.enabled.Load() {
 		advertiseHTTP3(x, s)
 	}
-	body, framing, length := filter.Body(&x.clientBody), x.res.Framing, x.res.Length
+	body := filter.Body(&x.clientBody)
+	framing := x.res.Framing
+	length := x.res.Length
 	if x.rules != nil {
 		via, body = x.rules.EditResponse(filter.Response{
 			Head: x.res, Source: source, Member: x.at.memberName(), Via: via, Body: body,

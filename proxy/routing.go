@@ -32,8 +32,12 @@ func (x *exchange) conditionRequest() *when.Request {
 	a := x.conditionReq
 	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
 	// Some servers accept "post" as POST.
-	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, x.hostName
-	a.Query, a.Client, a.Fields = x.query, x.client.Client, a
+	a.Method = strings.ToUpper(headers.UnsafeString(x.req.Method))
+	a.Scheme = x.client.Proto
+	a.Host = x.hostName
+	a.Query = x.query
+	a.Client = x.client.Client
+	a.Fields = a
 	return &a.Request
 }
 
@@ -100,7 +104,9 @@ func (x *exchange) isAssetOfMixedFarm() bool {
 
 // newArrival describes a request that its own rules have admitted. s must have its routes.
 func newArrival(x *exchange, s *site) router.Arrival {
-	req, target, query := x.routerRequest(s), x.path, x.query
+	req := x.routerRequest(s)
+	target := x.path
+	query := x.query
 	if x.rewrittenPath != nil {
 		target = urlpath.Parse(x.upstreamPath())
 		query = strings.TrimPrefix(headers.UnsafeString(x.upstreamQuery()), "?")

@@ -466,7 +466,9 @@ func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (earl
 			return nil, false
 		}
 	}
-	a.peer, a.peerPort, a.local = t.client.Addr(), t.client.Port(), t.local
+	a.peer = t.client.Addr()
+	a.peerPort = t.client.Port()
+	a.local = t.local
 	if cfg.tls != nil {
 		if !s.handshake(t, cfg.tls, early) {
 			return nil, false
@@ -508,7 +510,9 @@ func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 		s.h.recordHandshake(t, state.ServerName, offered, err)
 	}
 	if err == nil {
-		t.nc, t.info.cert, t.info.tlsServer = tc, filter.ClientCertOf(tc), s
+		t.nc = tc
+		t.info.cert = filter.ClientCertOf(tc)
+		t.info.tlsServer = s
 		return true
 	}
 	if errors.Is(err, io.EOF) && state.Version == 0 {

@@ -161,7 +161,9 @@ func (b *replyBody) grow() {
 	if more > 0 && !b.share.Reserve(more) {
 		b.share.Release(held)
 		*b.reserved -= held
-		b.data, b.keep, b.isLost = nil, false, true
+		b.data = nil
+		b.keep = false
+		b.isLost = true
 		return
 	}
 	*b.reserved += more

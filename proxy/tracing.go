@@ -137,7 +137,9 @@ func attachTrace(x *exchange) *requestTrace {
 // inheritTrace makes the attempts of a subrequest part of the client's request.
 func inheritTrace(sub *exchange, from *requestTrace) {
 	t := attachTrace(sub)
-	t.parent, t.recording, t.isSubrequest = from.parent, from.recording, true
+	t.parent = from.parent
+	t.recording = from.recording
+	t.isSubrequest = true
 }
 
 // routeLabel returns the route for the names of a sampled request's spans, or "".

@@ -178,7 +178,9 @@ func (c *Chunked) readFramingByte(b byte) parseResult {
 		if b != '\n' {
 			return badChunkEnd
 		}
-		c.state, c.sizeDigits, c.lineLen = inChunkSize, 0, 0
+		c.state = inChunkSize
+		c.sizeDigits = 0
+		c.lineLen = 0
 		return parseOK
 	}
 	c.lineLen++

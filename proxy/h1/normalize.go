@@ -88,7 +88,9 @@ func (r *Response) repairStatusLine(line []byte, v parseResult) parseResult {
 			return parseOK
 		}
 	}
-	r.Status, r.Reason, r.Minor = 0, nil, 1
+	r.Status = 0
+	r.Reason = nil
+	r.Minor = 1
 	n := bytes.IndexAny(line, " \t")
 	switch {
 	case n < 0 && !looksLikeStatusLine(line):
@@ -355,7 +357,9 @@ func (c *Chunked) tolerateFramingByte(b byte, v parseResult) parseResult {
 	case c.direction == InRequest, v == chunkLineTooLong, v == chunkTooLarge:
 		return v
 	case c.state == beforeDataCR && b == '\n':
-		c.state, c.sizeDigits, c.lineLen = inChunkSize, 0, 0
+		c.state = inChunkSize
+		c.sizeDigits = 0
+		c.lineLen = 0
 	case c.state == beforeDataCR:
 		return v
 	case c.state == beforeDataLF, c.state == beforeSizeLF:

@@ -226,7 +226,9 @@ const partSize = 32 << 10
 // status, so that monitors and search engines notice.
 func (c *Copy) build(res *h1.Response, req *h1.Request, use Use, now time.Time) iter.Seq[[]byte] {
 	res.Reset()
-	res.Status, res.Minor, res.Framing = http.StatusOK, 1, h1.FramingLength
+	res.Status = http.StatusOK
+	res.Minor = 1
+	res.Framing = h1.FramingLength
 	res.Fields = append(res.Fields, c.header...)
 	age := now.Sub(c.at)
 	var notice []byte

@@ -127,7 +127,9 @@ func (v *Visit) beginCrowd() *entry {
 	}
 	c := e.crowd
 	if now.Sub(c.checkedAt) > crowdRetry {
-		c.passes, c.audiences, c.networks = 0, nil, nil
+		c.passes = 0
+		c.audiences = nil
+		c.networks = nil
 	}
 	c.queuedAt, c.until = now, now.Add(crowdLinger)
 	return v.store.entries[v.Key]
@@ -135,7 +137,9 @@ func (v *Visit) beginCrowd() *entry {
 
 // maintainCrowd renews the copy and checks it, as far as either is due.
 func (v *Visit) maintainCrowd(e *entry, audience uint64) {
-	s, c, now := v.store, e.crowd, v.Start
+	s := v.store
+	c := e.crowd
+	now := v.Start
 	isChecked := e.copy != nil && e.copy.digest == c.digest
 	if !e.isFetching && (!isChecked || c.isDoubted || now.Sub(e.copy.at) >= crowdRenewal) {
 		f := s.newFetch(e, forCrowd)
@@ -158,7 +162,9 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 	c.checkedAt = now
 	c.networks = append(c.networks[max(len(c.networks)-minPasses+2, 0):], v.Network)
 	f := s.newFetch(e, asCheck)
-	f.Client, f.Head, f.check = v.Client, v.checkHead(), check{audience, c.digest}
+	f.Client = v.Client
+	f.Head = v.checkHead()
+	f.check = check{audience, c.digest}
 	s.opt.Start(f.begin())
 }
 
@@ -193,7 +199,9 @@ func (c *crowd) endCheck(f *Fetch, page, current *Copy, isCurrent bool) {
 
 func (c *crowd) approve(current *Copy) {
 	if c.passes >= minPasses && !c.isDoubted {
-		c.shared, c.changes, c.whyNot = current, 0, ""
+		c.shared = current
+		c.changes = 0
+		c.whyNot = ""
 	}
 }
 
@@ -214,7 +222,10 @@ func (c *crowd) recordFetch(f *Fetch, page *Copy, r Result, err error, now time.
 	case c.changes >= maxChanges:
 		c.stop("it differs with every request", now.Add(crowdRetry))
 	default:
-		c.digest, c.passes, c.networks, c.isDoubted = page.digest, 0, nil, false
+		c.digest = page.digest
+		c.passes = 0
+		c.networks = nil
+		c.isDoubted = false
 		c.changes++
 	}
 }

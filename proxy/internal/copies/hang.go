@@ -36,7 +36,9 @@ type hangEvidence struct {
 }
 
 func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
-	h.answeredAt, h.lastWait, h.probingSince = now, wait, time.Time{}
+	h.answeredAt = now
+	h.lastWait = wait
+	h.probingSince = time.Time{}
 	if h.isProbing {
 		h.probingSince = now
 	}
@@ -112,7 +114,9 @@ func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 			page = e
 		}
 	}
-	v.hasProbed, h.isProbing, h.probedAt = true, true, now
+	v.hasProbed = true
+	h.isProbing = true
+	h.probedAt = now
 	if h.probingSince.IsZero() {
 		h.probingSince = now
 	}

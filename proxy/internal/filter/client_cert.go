@@ -43,7 +43,9 @@ var errNoClientCert = errors.New("the client sent no certificate, or the listene
 
 // VerifyClientCert checks that one of the ClientCAs issued the returned certificate to a client.
 func (r *Request) VerifyClientCert() (*x509.Certificate, error) {
-	c, roots, now := r.Cert, r.ClientCAs, r.Time
+	c := r.Cert
+	roots := r.ClientCAs
+	now := r.Time
 	if c == nil || roots == nil {
 		return nil, errNoClientCert
 	}

@@ -99,7 +99,9 @@ type Upstream interface {
 
 // Run runs the dispatchers of r, which may be nil, and sends the request.
 func (d *Dispatch) Run(r *Request) error {
-	d.request, d.nextRule, d.CanWait = r, 0, false
+	d.request = r
+	d.nextRule = 0
+	d.CanWait = false
 	return d.Next()
 }
 

@@ -49,7 +49,9 @@ func (e *HeaderEditor) Remove(req *h1.Request, names []string) {
 	for i := 0; len(names) > 0 && i < len(req.Fields); i++ {
 		if f := &req.Fields[i]; HasName(names, f.Name) {
 			e.saveOriginal(req)
-			f.Name, f.Value, f.Named = nil, nil, true // Named: not forwarded
+			f.Name = nil
+			f.Value = nil
+			f.Named = true // Named: not forwarded
 		}
 	}
 }

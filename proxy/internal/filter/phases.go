@@ -114,6 +114,9 @@ func (r *Request) Overrides(name []byte, inResponse bool) bool {
 func (r *Request) Release() {
 	if r != nil {
 		clear(r.Rules)
-		r.Rules, r.AnswerHeaders, r.AnswerBody, r.response = r.Rules[:0], nil, nil, Response{}
+		r.Rules = r.Rules[:0]
+		r.AnswerHeaders = nil
+		r.AnswerBody = nil
+		r.response = Response{}
 	}
 }

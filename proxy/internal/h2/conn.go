@@ -117,7 +117,9 @@ type Conn struct {
 func (s *Server) NewConn(w Transport, h Handler, a *stream.Account) *Conn {
 	now := time.Now()
 	c := &Conn{server: s, wire: w, handler: h, idleSince: now, headersSince: now}
-	c.account, c.recvWindow, c.openedAt = a, initialWindow, now
+	c.account = a
+	c.recvWindow = initialWindow
+	c.openedAt = now
 	c.decoder.maxSize, c.encoder.maxSize = maxTableSize, maxTableSize
 	c.sendWindow, c.initialSendWindow = initialWindow, initialWindow
 	c.baseMaxStreams = cmp.Or(h.Limits().MaxStreams, stream.DefaultMaxStreams)

@@ -81,7 +81,9 @@ func appendFrameHeader(b []byte, size int, kind, flags byte, id uint32) []byte {
 
 // validate checks the frame's size and stream ID against its type.
 func (f *frame) validate() *connError {
-	n, sizeOK, streamOK := len(f.payload), true, true
+	n := len(f.payload)
+	sizeOK := true
+	streamOK := true
 	switch f.kind {
 	case dataFrame, headersFrame, continuationFrame:
 		streamOK = f.streamID != 0

@@ -92,7 +92,11 @@ func (c *Conn) markDropped(id uint32, window int) {
 
 func (c *Conn) openStream(l *headerList, lim *stream.Limits) {
 	s := streamPool.Get().(*Stream)
-	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.StallTimeout
+	s.c = c
+	s.id = c.block.streamID
+	s.noBody = c.block.endsStream
+	s.sendWindow = c.initialSendWindow
+	s.stallTimeout = lim.StallTimeout
 	s.changed.L = &c.mu
 	s.body.ended, s.body.recvWindow = c.block.endsStream, initialWindow-c.throttledBytes()
 	// Larger headers grow the buffer, unless they are rejected first.

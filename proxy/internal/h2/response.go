@@ -54,7 +54,9 @@ func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 		c.writeBuf.SetData(b)
 		return
 	}
-	b, kind, last := before, byte(headersFrame), 0
+	b = before
+	kind := byte(headersFrame)
+	last := 0
 	for part := range slices.Chunk(bytes.Clone(block), maxFrameSize) {
 		last = len(b)
 		b, kind = append(appendFrameHeader(b, len(part), kind, 0, s.id), part...), continuationFrame
@@ -94,7 +96,9 @@ func (s *Stream) Write(p []byte) error {
 		b := s.reserveFrame(max(n, min(open, maxQueuedBytes-c.queuedBytes())))
 		c.writeBuf.SetData(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
 		p = p[n:]
-		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
+		s.sendWindow = s.sendWindow - int64(n)
+		c.sendWindow = c.sendWindow - int64(n)
+		c.bodyBytesSent = c.bodyBytesSent + int64(n)
 		// Tiny window updates do not restart the timeout.
 		written += n
 		if written >= maxFrameSize || len(p) == 0 {

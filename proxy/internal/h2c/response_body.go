@@ -65,7 +65,9 @@ func (b *pausableBody) readBuffered(p []byte) (int, error) {
 func (b *pausableBody) startRead() {
 	if b.exited == nil {
 		b.buf = socket.NewBuffer(bodyBufferSize)
-		b.readRequest, b.readDone, b.exited = make(chan struct{}), make(chan struct{}, 1), make(chan struct{})
+		b.readRequest = make(chan struct{})
+		b.readDone = make(chan struct{}, 1)
+		b.exited = make(chan struct{})
 		go b.run()
 	}
 	b.readPending = true

@@ -42,7 +42,9 @@ type Stream struct {
 // Start sends a request in the background. upload may be nil.
 func (s *Stream) Start(req *http.Request, upload *RequestBody) {
 	ctx, cancel := context.WithCancel(context.Background())
-	s.cancel, s.upload, s.isHead = cancel, upload, req.Method == http.MethodHead
+	s.cancel = cancel
+	s.upload = upload
+	s.isHead = req.Method == http.MethodHead
 	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: s.queueInterim}))
 	if upload != nil {
 		upload.req, req.Body = req, upload
@@ -93,7 +95,9 @@ func (s *Stream) recordResponse(res *http.Response, err error) {
 	case err != nil:
 		s.err = err
 	case !unwanted:
-		s.unreadHeads, s.res, s.body.body = append(s.unreadHeads, head), res, res.Body
+		s.unreadHeads = append(s.unreadHeads, head)
+		s.res = res
+		s.body.body = res.Body
 	}
 	s.notify()
 	s.mu.Unlock()

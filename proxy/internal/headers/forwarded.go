@@ -49,7 +49,9 @@ func (f *Forwarding) adoptForwarded(s *h1.Section, trusted []netip.Prefix) {
 	f.adoptProtoAndHost(s, 1)
 	elements := rfc7239.ParseTail(Values(s, h1.Forwarded))
 	for i, e := range slices.Backward(elements) {
-		f.Proto, f.Host, f.elements = knownProto(e.Proto, f.Proto), validHost(e.Host, f.Host), elements[i:]
+		f.Proto = knownProto(e.Proto, f.Proto)
+		f.Host = validHost(e.Host, f.Host)
+		f.elements = elements[i:]
 		addr, ok := rfc7239.ParseNode(e.For)
 		if !ok {
 			break

@@ -111,7 +111,9 @@ func (p *workerProbe) run(ctx context.Context) (evidence int) {
 		case <-time.After(wait):
 		}
 		s.mu.Lock()
-		now, lastResponse, skipped := s.set.Config.Now(), p.lastResponse, p.skipped
+		now := s.set.Config.Now()
+		lastResponse := p.lastResponse
+		skipped := p.skipped
 		s.mu.Unlock()
 		wait = p.silence
 		switch {

@@ -75,7 +75,9 @@ type span struct {
 }
 
 func (c *Cluster) init(t *Table) {
-	c.table, c.instance, c.wake = t, rand.Uint64(), make(chan struct{}, 1)
+	c.table = t
+	c.instance = rand.Uint64()
+	c.wake = make(chan struct{}, 1)
 	c.records, c.senders = map[Client]*record{}, map[uint64]*senderClock{}
 }
 

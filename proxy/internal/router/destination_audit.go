@@ -213,7 +213,9 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 		if verdict == when.Impossible {
 			continue
 		}
-		b.Example, b.Unproven, b.OtherFarm = describeRequest(req, q.listener), verdict == when.Unknown, q.hasOwnFarm()
+		b.Example = describeRequest(req, q.listener)
+		b.Unproven = verdict == when.Unknown
+		b.OtherFarm = q.hasOwnFarm()
 		b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm)
 		if q.entrance.isFallback {
 			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
@@ -232,7 +234,9 @@ type aliasExample struct {
 // aliasesOf returns the beginnings by which the paths of the entrance and of the protected requests
 // differ. It derives them from a few destinations that both routes may have.
 func (a *accessAudit) aliasesOf(q destinationQuery) (aliases []aliasExample) {
-	p, via, o := q.protected, q.guard.via, q.entrance.Route
+	p := q.protected
+	via := q.guard.via
+	o := q.entrance.Route
 	host := "example.com"
 	protectedPaths := samplePaths(p, via)
 	if req := a.sampleRequest(p, via); req != nil {
@@ -319,7 +323,9 @@ func sampleHosts(routes ...*Route) (hosts []string) {
 // findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
 // router disagrees about either request, the search continues without the route that interferes.
 func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Verdict) {
-	p, via, o := q.protected, q.guard.via, q.entrance.Route
+	p := q.protected
+	via := q.guard.via
+	o := q.entrance.Route
 	goals, hints := a.initialGoals(bypassQuery{otherRules, o, o, q.listener, "", a.matchCondition(o), true})
 	var hosts []*when.Condition
 	for _, host := range hostsWithRulesOf(p, via) {

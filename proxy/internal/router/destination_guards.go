@@ -215,7 +215,9 @@ func (a Arrival) inherits() bool {
 // appendTargetRules appends the access rules of each other way in which a client of this host and
 // port can reach the target of a rewrite with captures.
 func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	rs, own, passed := a.table.Routes, a.routing.Terminal(), rules
+	rs := a.table.Routes
+	own := a.routing.Terminal()
+	passed := rules
 	if own.Inherit == route.InheritNothing || !rs.destinations().hasGuards {
 		return rules, nil
 	}

@@ -59,7 +59,9 @@ func (a *accessAudit) indexEntrances() {
 		routes = append(routes, a.table.originRoute)
 	}
 	var scopes []*Route
-	ix, byKey, order := &a.entrances, map[string]*entranceGroup{}, 0
+	ix := &a.entrances
+	byKey := map[string]*entranceGroup{}
+	order := 0
 	for _, r := range routes {
 		if r.Farm == "" || declaresOpen(r) {
 			continue
@@ -189,7 +191,9 @@ func (a *accessAudit) findEntrancesOfOtherSites(p, via *Route) (found []entrance
 
 // mayBypass reports whether checkEntrance has to examine the members of a group.
 func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
-	o, p, k := group.members[0].Route, g.route, g.kind
+	o := group.members[0].Route
+	p := g.route
+	k := g.kind
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {

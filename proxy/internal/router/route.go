@@ -135,7 +135,9 @@ func (r *Route) compileRegex() (setting string, err error) {
 		regex.Redirect = r.Redirect
 	}
 	setting, err = regex.Compile()
-	r.ownCondition, r.When, r.template = r.When, regex.When, regex.Template
+	r.ownCondition = r.When
+	r.When = regex.When
+	r.template = regex.Template
 	return setting, err
 }
 

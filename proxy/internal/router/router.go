@@ -144,7 +144,9 @@ func (rs *Routes) find(ls Matches, s routeSearch, reading string, w urlpath.Quir
 	if rs == nil {
 		return ls
 	}
-	s.path, s.pathNoParams, s.pathVariant = reading, urlpath.WithoutParameters(reading), w
+	s.path = reading
+	s.pathNoParams = urlpath.WithoutParameters(reading)
+	s.pathVariant = w
 	if len(rs.byPort) > 0 && rs.byPort[s.port] != nil {
 		ls = rs.byPort[s.port].find(ls, &s)
 	}

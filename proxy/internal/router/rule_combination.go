@@ -56,7 +56,9 @@ func AppendRules(list []*filter.Rule, routes, guards Matches, numRouting int) []
 	known, kinds := list, routes.kinds()|guards.kinds()
 	for ; kinds != 0; kinds &= kinds - 1 {
 		k := bits.TrailingZeros64(kinds)
-		kind, candidates, chosen := &ruleKinds[k], routes, buf[:0]
+		kind := &ruleKinds[k]
+		candidates := routes
+		chosen := buf[:0]
 		if kind.combine == inheritedRoutes {
 			candidates = guards[min(numRouting, len(guards)):]
 		} else if kind.access {

@@ -68,7 +68,11 @@ func (b *Buffer) Len() int { return b.w - b.r }
 func (b *Buffer) Add(n int) { b.w += n }
 
 // SetData replaces the contents with data, which is typically the result of appending to Data.
-func (b *Buffer) SetData(data []byte) { b.b, b.r, b.w = data[:cap(data)], 0, len(data) }
+func (b *Buffer) SetData(data []byte) {
+	b.b = data[:cap(data)]
+	b.r = 0
+	b.w = len(data)
+}
 
 // Take consumes and returns up to n bytes. They are valid until the next write to the buffer.
 func (b *Buffer) Take(n int) []byte {

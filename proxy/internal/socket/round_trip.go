@@ -38,7 +38,9 @@ func (s *Stream) RoundTripDetectsStale() bool { return s.raw != nil && s.readBuf
 // SetLazyReadDeadline.
 func (s *Stream) RoundTrip(b *Buffer, quiet bool, idle time.Duration) error {
 	req := &s.request
-	req.unsent, req.requireQuiet, req.err = b, quiet, nil
+	req.unsent = b
+	req.requireQuiet = quiet
+	req.err = nil
 	if s.raw == nil {
 		return s.roundTripUnbatched(idle)
 	}

@@ -57,7 +57,9 @@ func (s *Stream) Init(nc net.Conn) {
 	s.tcp, _ = nc.(*net.TCPConn)
 	if sc, ok := nc.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
-			s.raw, s.readFunc, s.writeFunc = raw, s.readNonblocking, s.writeNonblocking
+			s.raw = raw
+			s.readFunc = s.readNonblocking
+			s.writeFunc = s.writeNonblocking
 		}
 	}
 }

@@ -60,7 +60,9 @@ const checksPerTimeout = 4
 func (p *WriteTimeout) Start(idle time.Duration, endBy time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.active, p.timeout, p.hardDeadline = true, idle, endBy
+	p.active = true
+	p.timeout = idle
+	p.hardDeadline = endBy
 	switch every := idle / checksPerTimeout; {
 	case p.raw == nil:
 	case p.timer == nil:

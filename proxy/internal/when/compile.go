@@ -165,7 +165,9 @@ var comparisons = map[string]struct {
 }
 
 func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool) *Condition {
-	op, left, right := n.Operator, c.resolve(p.child(n.Left)), c.resolve(p.child(n.Right))
+	op := n.Operator
+	left := c.resolve(p.child(n.Left))
+	right := c.resolve(p.child(n.Right))
 	if op == "!=" {
 		op, want = "==", !want
 	}

@@ -59,7 +59,9 @@ type assignment struct {
 // Solve searches for a request that meets c. hints has the values to try first for "method",
 // "scheme", "host" and "path". With the verdict Unknown the request is only an approximation.
 func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Verdict) {
-	s.hints, s.inconclusive, s.stepLimit = hints, false, min(s.steps+maxStepsPerSearch, maxSteps)
+	s.hints = hints
+	s.inconclusive = false
+	s.stepLimit = min(s.steps+maxStepsPerSearch, maxSteps)
 	start := assignment{constraints: map[subject][]constraint{}, values: map[subject][]string{}}
 	switch {
 	case s.search(start, c, []goal{{c, true}}):

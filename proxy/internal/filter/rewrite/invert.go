@@ -102,7 +102,9 @@ func newMatcher(parts template.Template, groups map[int]string, normalize func(s
 			strict, loose = strict+"[^/]*", loose+"[^/]*"
 			continue
 		}
-		strict, loose, m.placeholders = strict+"("+pattern+")", loose+"(.*)", append(m.placeholders, p)
+		strict = strict + "(" + pattern + ")"
+		loose = loose + "(.*)"
+		m.placeholders = append(m.placeholders, p)
 	}
 	m.loose = regexp.MustCompile("(?s)^" + loose + "$")
 	m.strict, _ = regexp.Compile("^" + strict + "$") // nil if it is too large
@@ -173,7 +175,9 @@ func (inv *Inverse) replaceCaptures(sample, prefix string, values map[template.P
 		return sample
 	}
 	bounds := inv.pattern.FindStringSubmatchIndex(sample)
-	path, missing, end := "", "", 0
+	path := ""
+	missing := ""
+	end := 0
 	for group := range len(bounds) / 2 {
 		switch value, ok := values[template.Part{Placeholder: template.PathGroup, Group: group}]; {
 		case !ok:

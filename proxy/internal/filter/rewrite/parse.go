@@ -118,7 +118,9 @@ func parsePart(word string, patterns Patterns) (template.Part, error) {
 		return template.Part{Text: word}, nil
 	}
 	p, known := template.Lookup(strings.TrimSuffix(word[1:], "}"))
-	name, group, re := "path", p.Text, patterns.Path
+	name := "path"
+	group := p.Text
+	re := patterns.Path
 	p.Text = word
 	switch {
 	case word[0] != '{' || !known || !slices.Contains(placeholders, p.Placeholder):
