@@ -214,7 +214,9 @@ func (f *farmStatus) computeUtilization() {
 			return
 		}
 		size := m.capacity() * cmp.Or(finiteOrZero(m.member.Mu()), finiteOrZero(f.info.Mu), 1)
-		sizes, load, capacity = append(sizes, size), load+size**m.utilization, capacity+size
+		sizes = append(sizes, size)
+		load = load + size**m.utilization
+		capacity = capacity + size
 	}
 	if !(capacity > 0) {
 		return

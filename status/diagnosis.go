@@ -342,7 +342,9 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 	}
 	if d := f.diagnosis; d.code != "" {
 		c := &causes[lead]
-		c.Diagnosis, c.Explanation, c.Remedy = d.code, d.explanation, d.remedy
+		c.Diagnosis = d.code
+		c.Explanation = d.explanation
+		c.Remedy = d.remedy
 	}
 }
 

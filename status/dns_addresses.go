@@ -27,7 +27,10 @@ func newDNSAddresses(all []DNSAddress) []DNSAddress {
 	out := slices.Clone(all)
 	for i := range out {
 		a := &out[i]
-		a.Name, a.Address, a.Host, a.Reason = sanitize(a.Name), sanitize(a.Address), sanitize(a.Host), sanitize(a.Reason)
+		a.Name = sanitize(a.Name)
+		a.Address = sanitize(a.Address)
+		a.Host = sanitize(a.Host)
+		a.Reason = sanitize(a.Reason)
 		a.State = sanitize(a.State)
 	}
 	return out
@@ -77,7 +80,9 @@ func describeDNSAddresses(all []DNSAddress) (lines []string) {
 		}
 		if i+1 == len(all) || all[i+1].Name != a.Name {
 			lines = append(lines, a.Name+" points at "+cmp.Or(strings.Join(published, ", "), "no address"))
-			lines, published, others = append(lines, others...), nil, nil
+			lines = append(lines, others...)
+			published = nil
+			others = nil
 		}
 	}
 	return lines

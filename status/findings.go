@@ -32,7 +32,10 @@ type Finding struct {
 const FindingMap = "map"
 
 func newFinding(f Finding) Finding {
-	f.Kind, f.Text, f.Remedy, f.Since = sanitize(f.Kind), sanitize(f.Text), sanitize(f.Remedy), f.Since.Round(0)
+	f.Kind = sanitize(f.Kind)
+	f.Text = sanitize(f.Text)
+	f.Remedy = sanitize(f.Remedy)
+	f.Since = f.Since.Round(0)
 	f.Subject = sanitize(f.Subject)
 	if !finding.ByName(f.Kind).IsInformation {
 		f.Level = max(f.Level, LevelLook)

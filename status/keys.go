@@ -279,7 +279,9 @@ func (c *keyUsage) view() *KeyView {
 		Summary: sanitizeAll(c.summary()),
 	}
 	if c.localKeys != nil {
-		v.Mode, v.Sealing, v.Holds = sanitize(c.localKeys.Mode), int(c.localKeys.Sealing), keyIDs(c.localKeys.Held)
+		v.Mode = sanitize(c.localKeys.Mode)
+		v.Sealing = int(c.localKeys.Sealing)
+		v.Holds = keyIDs(c.localKeys.Held)
 	}
 	return v
 }

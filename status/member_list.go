@@ -76,7 +76,9 @@ func allocateNodeEntries(s *node.Snapshot, now time.Time) (memberList, map[*node
 		size += max(1, len(n.Services))
 	}
 	all := make(memberList, size)
-	noFarm, ready, live := &farmTotals{}, &node.Service{Ready: true}, new(node.Live)
+	noFarm := &farmTotals{}
+	ready := &node.Service{Ready: true}
+	live := new(node.Live)
 	for _, n := range s.Nodes {
 		if len(n.Services) == 0 {
 			m := &node.Member{Name: n.Name, Self: n.ID == s.Self, Node: n, Service: ready, Live: live}

@@ -111,7 +111,9 @@ func (m *memberStatus) computeCondition(now time.Time) {
 			requestRate: p.requests.mean(), errorRate: max(p.errors.mean(), p.localFailures.mean()), busySlots: p.busySlots.mean(),
 		}
 	}
-	m.requestRate, m.errorRate, m.utilization = w.requestRate, w.errorRate, m.utilizationFor(w.busySlots)
+	m.requestRate = w.requestRate
+	m.errorRate = w.errorRate
+	m.utilization = m.utilizationFor(w.busySlots)
 	m.health = m.member.Health(now)
 	switch state := m.state(); {
 	case state == Draining, state == Leaving, state == Left, state == Off:

@@ -90,7 +90,9 @@ func (s *physicalMetrics) collectMember(e *metricEmitter, r *Row) {
 func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now time.Time) {
 	ranked := slices.Clone(members)
 	slices.SortStableFunc(ranked, func(a, b memberEntry) int { return int(a.priority) - int(b.priority) })
-	names, series, omitted := map[string]bool{}, 0, 0
+	names := map[string]bool{}
+	series := 0
+	omitted := 0
 	for _, m := range ranked {
 		stats := newStats(m.member, now)
 		if len(stats) == 0 {

@@ -76,7 +76,10 @@ func (p page) render(t *template.Template) ([]byte, error) {
 // Fragment renders the named template and caches the escaped result for all viewers with the same
 // options, ignoring the selected member. The template must not call Fragment itself.
 func (p page) Fragment(name string) (template.HTML, error) {
-	p.Options.Member, p.Options.ExplainURL, p.Viewer, p.Explanation = "", "", "", nil
+	p.Options.Member = ""
+	p.Options.ExplainURL = ""
+	p.Viewer = ""
+	p.Explanation = nil
 	key := fragmentKey{name, p.Options}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -68,7 +68,9 @@ func (p page) FarmPanels() []farmPanel {
 	tiles := 0 // in this farm and all smaller ones
 	for i, f := range slices.Backward(farms) {
 		panel := &out[i]
-		panel.FarmFigures, panel.Class, panel.ShowCharts = f, "farm", i < maxChartedFarms
+		panel.FarmFigures = f
+		panel.Class = "farm"
+		panel.ShowCharts = i < maxChartedFarms
 		if j := slices.IndexFunc(p.Farms, func(v FarmView) bool { return v.Name == f.Name }); j >= 0 {
 			panel.Settings = &p.Farms[j]
 		}
@@ -105,7 +107,9 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row) {
 	var out []memberTile
 	for i, r := range rows {
 		t := p.newMemberTile(r, unit, panel.HideNames)
-		t.Href, t.ShortName, t.FilteredOut = to+url.QueryEscape(r.Name), truncate(r.Name[prefixLen:len(r.Name)-suffixLen], maxCellWidth), !p.Options.matchesRow(r)
+		t.Href = to + url.QueryEscape(r.Name)
+		t.ShortName = truncate(r.Name[prefixLen:len(r.Name)-suffixLen], maxCellWidth)
+		t.FilteredOut = !p.Options.matchesRow(r)
 		if i == 0 || r.Zone != rows[i-1].Zone {
 			panel.Zones = append(panel.Zones, zoneTiles{Name: r.Zone})
 		}

@@ -61,7 +61,9 @@ func forwardText(f node.Forward) string {
 // fillPhysical sets the fields of r that are specific to physicals.
 func (r *Row) fillPhysical(p *node.Physical, now time.Time) {
 	r.Standing, r.Forwards = newStanding(&p.Standing), newForwards(p.Forwards)
-	r.Capacity, r.Weight, r.Labels = finiteOrZero(p.Capacity), finiteOrZero(cmp.Or(p.Weight, 1)), newLabels(p.Labels)
+	r.Capacity = finiteOrZero(p.Capacity)
+	r.Weight = finiteOrZero(cmp.Or(p.Weight, 1))
+	r.Labels = newLabels(p.Labels)
 	if !p.Updated.IsZero() {
 		age := max(0, now.Sub(p.Updated)).Seconds()
 		r.UpdateAge = &age

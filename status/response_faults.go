@@ -79,7 +79,9 @@ func (c *faultCollector) observe(path string, faults []Fault) {
 			n = c.counts[key]
 		}
 		if n == nil {
-			key.farm, key.member, key.kind = strings.Clone(key.farm), strings.Clone(key.member), strings.Clone(key.kind)
+			key.farm = strings.Clone(key.farm)
+			key.member = strings.Clone(key.member)
+			key.kind = strings.Clone(key.kind)
 			n = &FaultCount{Farm: sanitize(key.farm), Member: sanitize(key.member), Kind: sanitize(key.kind), Text: f.Text, Refused: f.Refused}
 			c.counts[key] = n
 		}
@@ -129,7 +131,10 @@ const maxFaultFindings = 8
 func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 	more := 0
 	for i := 0; i < len(all); {
-		first, kinds, path, last := all[i], []string{}, "", time.Time{}
+		first := all[i]
+		kinds := []string{}
+		path := ""
+		last := time.Time{}
 		for ; i < len(all) && all[i].Farm == first.Farm && all[i].Member == first.Member && all[i].Refused == first.Refused; i++ {
 			if now.Sub(all[i].Last) > faultFindingTTL {
 				continue

@@ -531,7 +531,9 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 
 // describeProblems returns the members' common problem, or else their number in each state.
 func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
-	reason, same, n := "", true, map[State]int{}
+	reason := ""
+	same := true
+	n := map[State]int{}
 	for i, m := range members {
 		problem := m.describeProblem(cs.snapshotClock)
 		reason, same = problem, same && (i == 0 || problem == reason)

@@ -123,7 +123,9 @@ func (e memberEntry) newRow(now time.Time) Row {
 	}
 	r.Active, r.Streams, r.Queued = m.Counts()
 	if e.hasOutdatedLoad() {
-		r.Active, r.Streams, r.Queued = int(m.Live.Active()), int(m.Live.Streams()), 0
+		r.Active = int(m.Live.Active())
+		r.Streams = int(m.Live.Streams())
+		r.Queued = 0
 	}
 	r.Demoted = !m.Demoted.IsZero()
 	if m.Node == nil {
@@ -153,8 +155,12 @@ func memberID(m *node.Member) string {
 }
 
 func (r *Row) fillNode(n *node.Node, age time.Duration) {
-	r.ID, r.Zone, r.Address = n.ID.String(), sanitize(n.Zone), formatNodeAddress(n.Addr, n.TLS)
-	r.Direct, r.Untrusted, r.Labels = n.Direct, n.Untrusted, newLabels(n.Labels)
+	r.ID = n.ID.String()
+	r.Zone = sanitize(n.Zone)
+	r.Address = formatNodeAddress(n.Addr, n.TLS)
+	r.Direct = n.Direct
+	r.Untrusted = n.Untrusted
+	r.Labels = newLabels(n.Labels)
 	r.Version = sanitize(n.Release)
 	r.Host = &Host{
 		Age: age.Seconds(), Interval: n.Interval.Seconds(), ConfigHash: hexHash(n.ConfigHash),

@@ -49,7 +49,9 @@ func (cs *clusterStatus) fillView(v *View) {
 	v.Verdict = cs.verdict(cs.causes())
 	v.Findings = cs.removeSymptoms(v.Findings)
 	v.History = mapPoints(history.clusterPoints, func(p historyPoint) Level { return Level(p.worstLevel) })
-	v.Rate, v.Errors, v.Fronts = cs.requestRate, cs.errorRate, cs.activeFronts
+	v.Rate = cs.requestRate
+	v.Errors = cs.errorRate
+	v.Fronts = cs.activeFronts
 	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
 	v.MoreUncounted = cs.uncountedNodes.count - len(v.Uncounted)
 	v.Abandoned = cs.abandonedRate
@@ -98,7 +100,11 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	if n := m.member.Node; n != nil && !n.Untrusted {
 		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
 	}
-	r.Condition, r.Since, r.Rate, r.Errors, r.Busy = m.condition, toWallClock(m.conditionSince, cs.now), m.requestRate, m.errorRate, m.utilization
+	r.Condition = m.condition
+	r.Since = toWallClock(m.conditionSince, cs.now)
+	r.Rate = m.requestRate
+	r.Errors = m.errorRate
+	r.Busy = m.utilization
 	if m.history != nil {
 		m.history.latency.fillRow(&r, m.member.Live)
 		r.Beats = string(m.history.timeline)

@@ -52,7 +52,9 @@ func (h *handler) serveEngineStatus(x *exchange) error {
 // engineStatus returns the engine's status with the handler's counters filled in.
 func (h *handler) engineStatus(now time.Time) Self {
 	s := h.cfg.Engine.Self(now)
-	s.Queries, s.Updates, s.Refused = h.counts.Queries.Load(), h.counts.Updates.Load(), h.counts.Refused.Load()
+	s.Queries = h.counts.Queries.Load()
+	s.Updates = h.counts.Updates.Load()
+	s.Refused = h.counts.Refused.Load()
 	s.Mirrored = h.counts.Mirrored.Load()
 	return s
 }

@@ -161,7 +161,9 @@ func (t *codeTable[T]) parseUpdateArg(q *query, a *arg, now time.Time, c *update
 	if err != nil {
 		return err
 	}
-	u, duplicate, want := &c.update, false, ""
+	u := &c.update
+	duplicate := false
+	want := ""
 	switch code.role {
 	case roleFarmFilter:
 		duplicate, c.farmFilter = c.farmFilter != "", value
@@ -172,7 +174,9 @@ func (t *codeTable[T]) parseUpdateArg(q *query, a *arg, now time.Time, c *update
 		duplicate = u.Down != nil
 		u.Down, want = parseBoolWord(value, "up", "down")
 	case roleReason:
-		duplicate, c.reasonArg, u.Why = c.reasonArg != nil, a, value
+		duplicate = c.reasonArg != nil
+		c.reasonArg = a
+		u.Why = value
 		if len(value) > node.MaxWhy {
 			want = fmt.Sprintf("at most %d bytes", node.MaxWhy)
 		}
