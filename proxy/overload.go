@@ -91,7 +91,7 @@ func (x *exchange) clientInCluster() bool {
 func (at *attempt) source() overload.Source {
 	x := at.x
 	isNavigation := reloadpage.IsNavigation(&x.req)
-	return overload.Source{Network: overload.NetworkOf(x.client.Client), Standing: x.standing, Kind: overload.Kind{
+	return overload.Source{Network: overload.NetworkOf(x.client.Client), Reputation: x.reputation, Kind: overload.Kind{
 		Host: x.hostName, IsGet: x.req.MethodID == h1.MethodGet, IsFile: at.class.IsFile(),
 		IsNavigation: isNavigation, IsReload: isNavigation && reloadpage.IsReload(&x.req),
 		IsCopier:       strings.HasSuffix(x.outcome.UserAgent, copies.UserAgent),

@@ -59,7 +59,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	}
 	b = x.appendLoopHeaders(b, at)
 	if at.toAgent {
-		b = x.appendStandingHeader(at.appendKindHeader(x.appendHopHeaders(b, at)))
+		b = x.appendReputationHeader(at.appendKindHeader(x.appendHopHeaders(b, at)))
 	}
 	if at.wantsLengthHeader() {
 		b = append(b, hop.HeaderLength+": ?\r\n"...)

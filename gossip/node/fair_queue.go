@@ -36,9 +36,9 @@ type QueueGroups struct {
 	Network, Kind uint32 // hashes
 	File          bool   // a static file, which counts as a small part of a page
 	Navigation    bool   // a browser loads a page, so a person is probably waiting
-	// Standing, from 1 to 3, is a further group for clients that are not known as visitors.
-	// 0 is no group: in a crowd, the visits that have begun would otherwise go last. 1 is for a
-	// stranger, and 2 for one that repeats its request, as after a reload page.
+	// Standing is the client's reputation. From 1 to 3, it is a further group for clients that are
+	// not known as visitors. 0 is no group: in a crowd, the visits that have begun would otherwise
+	// go last. 1 is for a stranger, and 2 for one that repeats its request, as after a reload page.
 	Standing uint8
 }
 
@@ -103,9 +103,9 @@ const (
 	// maxNavigationWait is the wait from which the newest of equal navigations goes first. As many
 	// succeed as before, but those are quick.
 	maxNavigationWait = 2 * time.Second
-	// minStandingQueue is how many navigations must have waited that long. If there are fewer, the
+	// minOverduePages is how many navigations must have waited that long. If there are fewer, the
 	// server can catch up, so none is left to time out.
-	minStandingQueue = 4
+	minOverduePages = 4
 )
 
 // Abandon removes a request, if it is still waiting, and records that its client gave up.
@@ -127,7 +127,7 @@ func (q *FairQueue[T]) Remove(e *QueueEntry[T]) {
 	if !found {
 		return
 	}
-	q.shares.countStanding(e.groups.Standing)
+	q.shares.countReputation(e.groups.Standing)
 	switch {
 	case len(q.entries) == 1:
 		q.entries = nil
@@ -170,7 +170,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 			if e.groups.Navigation && now.Sub(e.since) > maxNavigationWait {
 				overdue++
 			}
-			isNewerPage := overdue >= minStandingQueue && best.groups.Navigation && e.groups.Navigation
+			isNewerPage := overdue >= minOverduePages && best.groups.Navigation && e.groups.Navigation
 			if isNewerPage || q.shouldPassOver(now.Sub(best.since), oldest) {
 				best = e
 			}
@@ -195,23 +195,23 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 // waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
 	networks, kinds, paths [queueBuckets]float32
-	standings              [numStandings]float32
+	reputations            [numReputations]float32
 	total                  float32
-	returning              float32 // the recent share of standingReturning, beside standingStranger
+	returning              float32 // the recent share of reputationReturning, beside reputationStranger
 	pageSeconds            float64 // recent mean time at the server
 }
 
-const queueBuckets, numStandings = 1024, 4
+const queueBuckets, numReputations = 1024, 4
 
 // The values of QueueGroups.Standing that have a meaning here.
-const standingStranger, standingReturning = 1, 2
+const reputationStranger, reputationReturning = 1, 2
 
 // add charges the groups and the path for so many pages. A negative number corrects an earlier
 // charge.
 func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 	const halfLife = 64 // pages
 	for _, share := range [...]*float32{
-		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.standings[g.Standing%numStandings],
+		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.reputations[g.Standing%numReputations],
 		&s.paths[path%queueBuckets], &s.total,
 	} {
 		*share = max(*share+pages, 0)
@@ -223,8 +223,8 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 			s.kinds[i] /= 2
 			s.paths[i] /= 2
 		}
-		for i := range s.standings {
-			s.standings[i] /= 2
+		for i := range s.reputations {
+			s.reputations[i] /= 2
 		}
 	}
 }
@@ -250,29 +250,30 @@ func (s *admissionShares) excess(g QueueGroups) float32 {
 	free := s.total / 8
 	excess := networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
 	if g.Standing != 0 {
-		excess += max(s.useOfStanding(g.Standing)-free, 0)
+		excess += max(s.useOfReputation(g.Standing)-free, 0)
 	}
 	return excess
 }
 
-// useOfStanding returns the pages that count against a standing. If hardly any strangers return,
-// they are a crawler, which would otherwise get as much of the server as the visitors who do.
-func (s *admissionShares) useOfStanding(standing uint8) float32 {
+// useOfReputation returns the pages that count against a reputation. If hardly any strangers
+// return, they are a crawler, which would otherwise get as much of the server as the visitors who
+// do.
+func (s *admissionShares) useOfReputation(reputation uint8) float32 {
 	const minReturning = 1.0 / 6
-	use := s.standings[standing%numStandings]
-	if standing == standingStranger && s.returning < minReturning {
-		use += s.standings[standingReturning]
+	use := s.reputations[reputation%numReputations]
+	if reputation == reputationStranger && s.returning < minReturning {
+		use += s.reputations[reputationReturning]
 	}
 	return use
 }
 
-// countStanding adds a request that has left the queue to s.returning.
-func (s *admissionShares) countStanding(standing uint8) {
+// countReputation adds a request that has left the queue to s.returning.
+func (s *admissionShares) countReputation(reputation uint8) {
 	const memory = 64 // requests
-	switch standing {
-	case standingStranger:
+	switch reputation {
+	case reputationStranger:
 		s.returning -= s.returning / memory
-	case standingReturning:
+	case reputationReturning:
 		s.returning += (1 - s.returning) / memory
 	}
 }

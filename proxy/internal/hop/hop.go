@@ -51,18 +51,18 @@ const IdleTrailer = "Backhand-Idle: 1\r\n"
 // for chains with byError.
 const HeaderKind = "Backhand-Kind"
 
-// HeaderStanding tells the member's agent how the client has behaved, because only the front sees
+// HeaderReputation tells the member's agent how the client has behaved, because only the front sees
 // all of its requests. It is absent for a regular. The header is read only in a trusted hop and
 // only orders a queue, so it is not signed. Older agents drop it and never send it.
-const HeaderStanding = "Backhand-Standing"
+const HeaderReputation = "Backhand-Standing"
 
-// The values of HeaderStanding.
+// The values of HeaderReputation.
 const (
-	StandingStranger  = "stranger"
-	StandingRepeating = "repeating"
-	// StandingMayReload is a stranger to which the front can send the reload page. The member's
+	ReputationStranger  = "stranger"
+	ReputationRepeating = "repeating"
+	// ReputationMayReload is a stranger to which the front can send the reload page. The member's
 	// agent may return the request from its queue, with 503 and the reason "reload".
-	StandingMayReload = "stranger may-reload"
+	ReputationMayReload = "stranger may-reload"
 )
 
 // HeaderLength carries a body's length beside chunked encoding, because HTTP/2 allows both a length

@@ -9,14 +9,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// Standing is how a client's address has behaved lately. Unlike a header, it cannot be copied.
-type Standing uint8
+// Reputation is how a client's address has behaved lately. Unlike a header, it cannot be copied.
+type Reputation uint8
 
-// The zero Standing also applies if nothing is known, as in a hop from an agent of release 1.5.
+// The zero Reputation also applies if nothing is known, as in a hop from an agent of release 1.5.
 const (
-	Regular   Standing = iota // it has sent several requests, or loaded a file after a page
-	Stranger                  // like each request of a crawler that keeps changing its address
-	Repeating                 // a stranger that requests the same URL again, as after the reload page
+	Regular   Reputation = iota // it has sent several requests, or loaded a file after a page
+	Stranger                    // like each request of a crawler that keeps changing its address
+	Repeating                   // a stranger that requests the same URL again, as after the reload page
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 	historyPeriod = 10 * time.Minute
 )
 
-// History remembers the standing of recent client addresses in 512 KiB. A new entry replaces the
+// History remembers the reputation of recent client addresses in 512 KiB. A new entry replaces the
 // one in its slot, whose address becomes a stranger again. Strangers have their own table, so no
 // number of them displaces a regular.
 //
@@ -46,9 +46,9 @@ func (s stamp) renews(old stamp) bool { return s>>8 == old>>8 && uint8(s)-uint8(
 // addressSeed keeps clients from choosing whose entries they replace.
 var addressSeed = rand.Uint64()
 
-// Record adds a request, and returns the standing of its client. client identifies the address or
+// Record adds a request, and returns the reputation of its client. client identifies the address or
 // the IPv6 prefix, and path is the normalized path of target.
-func (h *History) Record(uptime time.Duration, client uint64, target []byte, path string) Standing {
+func (h *History) Record(uptime time.Duration, client uint64, target []byte, path string) Reputation {
 	hash := node.Mix(client ^ addressSeed)
 	now := stamp(hash>>40<<8) | stamp(uint8(uptime/historyPeriod))
 	regular := &h.regulars[hash%uint64(len(h.regulars))]
@@ -62,7 +62,7 @@ func (h *History) Record(uptime time.Duration, client uint64, target []byte, pat
 
 	stranger := &h.strangers[hash%uint64(len(h.strangers))]
 	old, url := stranger.Load(), uint32(maphash.Bytes(seed, target))>>8
-	count, standing := uint8(1), Stranger
+	count, reputation := uint8(1), Stranger
 	if now.renews(stamp(old >> 32)) {
 		count = uint8(old) + 1
 		if count >= regularRequests || node.ClassOf("", "", path).IsFile() {
@@ -70,9 +70,9 @@ func (h *History) Record(uptime time.Duration, client uint64, target []byte, pat
 			return Regular
 		}
 		if url == uint32(old)>>8 {
-			standing = Repeating
+			reputation = Repeating
 		}
 	}
 	stranger.Store(uint64(now)<<32 | uint64(url)<<8 | uint64(count))
-	return standing
+	return reputation
 }

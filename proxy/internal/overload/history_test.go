@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-func TestStanding(t *testing.T) {
+func TestReputation(t *testing.T) {
 	for _, tc := range []struct {
 		name, paths string
 		pause       time.Duration
-		want        []Standing
+		want        []Reputation
 	}{
-		{"a visitor", "/a /style.css /b", 0, []Standing{Stranger, Regular, Regular}},
-		{"a search engine", "/a /b /c /d", 9 * time.Minute, []Standing{Stranger, Stranger, Regular, Regular}},
-		{"a reload", "/a /a /b", 0, []Standing{Stranger, Repeating, Regular}},
-		{"another query", "/a?1 /a?2", 0, []Standing{Stranger, Stranger}},
-		{"a file alone", "/a.pdf", 0, []Standing{Stranger}},
-		{"a rarely used address", "/a /a /a.css /b", 2 * historyPeriod, []Standing{Stranger, Stranger, Stranger, Stranger}},
+		{"a visitor", "/a /style.css /b", 0, []Reputation{Stranger, Regular, Regular}},
+		{"a search engine", "/a /b /c /d", 9 * time.Minute, []Reputation{Stranger, Stranger, Regular, Regular}},
+		{"a reload", "/a /a /b", 0, []Reputation{Stranger, Repeating, Regular}},
+		{"another query", "/a?1 /a?2", 0, []Reputation{Stranger, Stranger}},
+		{"a file alone", "/a.pdf", 0, []Reputation{Stranger}},
+		{"a rarely used address", "/a /a /a.css /b", 2 * historyPeriod, []Reputation{Stranger, Stranger, Stranger, Stranger}},
 	} {
 		h, uptime := new(History), 254*historyPeriod // the number of the period soon overflows
-		var got []Standing
+		var got []Reputation
 		for target := range strings.FieldsSeq(tc.paths) {
 			path, _, _ := strings.Cut(target, "?")
 			got = append(got, h.Record(uptime, 1, []byte(target), path))
@@ -49,9 +49,9 @@ func TestStrangersDoNotDisplaceARegular(t *testing.T) {
 		t.Errorf("%d of %d new addresses were taken for known ones", mistaken, strangers)
 	}
 	if got := h.Record(historyPeriod, 0, target, "/"); got != Regular {
-		t.Errorf("after the flood, the regular has the standing %v", got)
+		t.Errorf("after the flood, the regular has the reputation %v", got)
 	}
 	if got := h.Record(3*historyPeriod, 0, target, "/"); got != Stranger {
-		t.Errorf("after a long pause, the regular has the standing %v", got)
+		t.Errorf("after a long pause, the regular has the reputation %v", got)
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 // Source holds the groups to which a request belongs.
 type Source struct {
-	Network  netip.Prefix
-	Kind     Kind
-	Standing Standing
+	Network    netip.Prefix
+	Kind       Kind
+	Reputation Reputation
 }
 
 // Kind is equal for requests that look alike, wherever they come from. No header earns a
@@ -70,7 +70,7 @@ func (s Source) Groups() node.QueueGroups {
 	return node.QueueGroups{
 		Network: uint32(maphash.Comparable(seed, s.Network)),
 		Kind:    uint32(maphash.Comparable(seed, s.Kind)),
-		File:    s.Kind.IsFile, Navigation: s.Kind.IsNavigation, Standing: uint8(s.Standing),
+		File:    s.Kind.IsFile, Navigation: s.Kind.IsNavigation, Standing: uint8(s.Reputation),
 	}
 }
 

@@ -103,10 +103,10 @@ func (t *Tracker) IsMoving(now time.Time, farm string) bool {
 type Summary struct {
 	Members []string // at which requests were delayed
 
-	network  heaviest[netip.Prefix]
-	kind     heaviest[Kind]
-	standing heaviest[Standing]
-	url      heaviest[URL]
+	network    heaviest[netip.Prefix]
+	kind       heaviest[Kind]
+	reputation heaviest[Reputation]
+	url        heaviest[URL]
 
 	othersAreServed bool // requests outside the heaviest group
 	hasNavigations  bool // browsers can be told from other clients, which takes HTTPS
@@ -151,10 +151,10 @@ func (t *Tracker) Summarize(now time.Time, farm string) Summary {
 		return Summary{}
 	}
 	s := Summary{
-		network:  findHeaviest(delayed, func(r Request) netip.Prefix { return r.Network }),
-		kind:     findHeaviest(delayed, func(r Request) Kind { return r.Kind }),
-		standing: findHeaviest(delayed, func(r Request) Standing { return r.Standing }),
-		url:      findHeaviest(delayed, func(r Request) URL { return r.URL }),
+		network:    findHeaviest(delayed, func(r Request) netip.Prefix { return r.Network }),
+		kind:       findHeaviest(delayed, func(r Request) Kind { return r.Kind }),
+		reputation: findHeaviest(delayed, func(r Request) Reputation { return r.Reputation }),
+		url:        findHeaviest(delayed, func(r Request) URL { return r.URL }),
 	}
 	served := 0
 	for _, r := range all {
@@ -176,7 +176,7 @@ func (s Summary) HasOneNetwork() bool { return s.network.isMajority() }
 // HasManyAddresses reports whether most of the waiting comes from strangers in many networks, so
 // that a ban would not help.
 func (s Summary) HasManyAddresses() bool {
-	return !s.network.isMajority() && s.standing.isMajority() && s.standing.group == Stranger
+	return !s.network.isMajority() && s.reputation.isMajority() && s.reputation.group == Stranger
 }
 
 // isHeaviest reports whether a request belongs to the group that causes most of the waiting.
@@ -187,7 +187,7 @@ func (s Summary) isHeaviest(source Source) bool {
 	case s.kind.isMajority():
 		return source.Kind == s.kind.group
 	}
-	return s.HasManyAddresses() && source.Standing == Stranger
+	return s.HasManyAddresses() && source.Reputation == Stranger
 }
 
 // IsCrawler reports whether a request belongs to the heaviest group, while other clients are

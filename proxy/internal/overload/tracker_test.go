@@ -15,7 +15,7 @@ func TestHeaviestGroup(t *testing.T) {
 	}
 	strangers := func(i int) Source {
 		s := anywhere(i)
-		s.Standing, s.Kind.Referer = Stranger, Referer(i%3)
+		s.Reputation, s.Kind.Referer = Stranger, Referer(i%3)
 		return s
 	}
 	browsers := func(i int) Source {
@@ -66,7 +66,7 @@ func TestHeaviestGroup(t *testing.T) {
 
 func TestRequestWithoutBrowserHeadersIsNoVisitorBesideBrowsers(t *testing.T) {
 	var tracker Tracker
-	now, crawler := time.Now(), Source{Standing: Stranger}
+	now, crawler := time.Now(), Source{Reputation: Stranger}
 	for i := range 50 {
 		crawler.Network = NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)}))
 		tracker.Record(now, "web", Request{Source: crawler, Wait: 5 * time.Second})

@@ -165,7 +165,7 @@ func TestOnlyAStrangersBrowserGetsTheReloadPage(t *testing.T) {
 			{"a regular behind a proxy", proxyAddr, "GET", browserHeaders + "\nX-Forwarded-For: 192.0.2.1", false},
 			{"a stranger behind it", proxyAddr, "GET", browserHeaders + "\nX-Forwarded-For: 192.0.2.2", true},
 			{"a claimed address", "192.0.2.3", "GET", browserHeaders + "\nX-Forwarded-For: 192.0.2.1", true},
-			{"a claimed standing", "192.0.2.4", "GET", browserHeaders + "\nBackhand-Standing: repeating", true},
+			{"a claimed reputation", "192.0.2.4", "GET", browserHeaders + "\nBackhand-Standing: repeating", true},
 			{"a claimed offer", "192.0.2.5", "GET", "Accept: text/html\nBackhand-Standing: stranger may-reload", false},
 			{"a reload from a new address", "192.0.2.6", "GET", browserHeaders + "\nCache-Control: max-age=0", false},
 			{"a form", "192.0.2.7", "POST", browserHeaders, false},

@@ -12,59 +12,59 @@ import (
 	"backhand/proxy/internal/reloadpage"
 )
 
-// A client's standing decides its place in a queue. The front learns it from the client's requests,
-// and a stranger's browser can improve it by way of the reload page. Only the front writes that
-// page, so that no error page or header rule of another agent can change it.
+// A client's reputation decides its place in a queue. The front learns it from the client's
+// requests, and a stranger's browser can improve it by way of the reload page. Only the front
+// writes that page, so that no error page or header rule of another agent can change it.
 
 // reloadDelay is how long a stranger's navigation waits in a queue before it gets the reload page.
 const reloadDelay = 900 * time.Millisecond
 
-// findStanding sets x.standing.
-func (x *exchange) findStanding() {
+// findReputation sets x.reputation.
+func (x *exchange) findReputation() {
 	if x.copier != nil {
 		return
 	}
 	if x.hop == nil {
-		x.standing = x.h.clients.Record(x.now.Sub(x.h.hedging.epoch), x.clientKey(), x.req.Target, x.path.Normalized)
+		x.reputation = x.h.clients.Record(x.now.Sub(x.h.hedging.epoch), x.clientKey(), x.req.Target, x.path.Normalized)
 		return
 	}
-	switch x.standingHeader() {
-	case hop.StandingStranger, hop.StandingMayReload:
-		x.standing = overload.Stranger
-	case hop.StandingRepeating:
-		x.standing = overload.Repeating
+	switch x.reputationHeader() {
+	case hop.ReputationStranger, hop.ReputationMayReload:
+		x.reputation = overload.Stranger
+	case hop.ReputationRepeating:
+		x.reputation = overload.Repeating
 	}
 }
 
-// standingHeader returns the hop's hop.HeaderStanding, or "".
-func (x *exchange) standingHeader() string {
+// reputationHeader returns the hop's hop.HeaderReputation, or "".
+func (x *exchange) reputationHeader() string {
 	if !x.req.Has(h1.BackhandOther) {
 		return ""
 	}
-	value, _ := x.req.Lookup(hop.HeaderStanding)
+	value, _ := x.req.Lookup(hop.HeaderReputation)
 	return headers.UnsafeString(value)
 }
 
-func (x *exchange) appendStandingHeader(b []byte) []byte {
+func (x *exchange) appendReputationHeader(b []byte) []byte {
 	switch {
-	case x.standing == overload.Regular:
+	case x.reputation == overload.Regular:
 		return b
-	case x.standing == overload.Repeating:
-		return h1.AppendField(b, hop.HeaderStanding, hop.StandingRepeating)
+	case x.reputation == overload.Repeating:
+		return h1.AppendField(b, hop.HeaderReputation, hop.ReputationRepeating)
 	case x.mayReload():
-		return h1.AppendField(b, hop.HeaderStanding, hop.StandingMayReload)
+		return h1.AppendField(b, hop.HeaderReputation, hop.ReputationMayReload)
 	}
-	return h1.AppendField(b, hop.HeaderStanding, hop.StandingStranger)
+	return h1.AppendField(b, hop.HeaderReputation, hop.ReputationStranger)
 }
 
 // mayReload reports whether a wait in a queue may end with the reload page. The page would replace
 // the one that links to a file, and a repeated request already has a response to fall back on.
 func (x *exchange) mayReload() bool {
 	switch {
-	case x.standing != overload.Stranger:
+	case x.reputation != overload.Stranger:
 		return false
 	case x.hop != nil:
-		return x.standingHeader() == hop.StandingMayReload
+		return x.reputationHeader() == hop.ReputationMayReload
 	}
 	return x.site.ReloadPage && !x.at.class.IsFile() && !x.isRepeat && reloadpage.CanReload(&x.req)
 }
