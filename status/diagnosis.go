@@ -290,7 +290,7 @@ func (m *memberStatus) isFailingAlone() bool {
 }
 
 // isStillFailing is isFailingAlone without the members that serve again. Their demotion lasts until
-// each class has had a trial request.
+// each class has had a probe request.
 func (m *memberStatus) isStillFailing() bool {
 	p := m.history
 	hasRecovered := p != nil && m.health.Faults == node.FaultErrors && m.errorRate == 0 && p.servedAt.After(p.failedAt)

@@ -84,7 +84,7 @@ func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= 
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
 	for m.queue.Len() > 0 && !m.isAtLimit() {
-		// A limit that fails its trial soon ends, and until then no path should wait longest.
+		// A limit that fails its experiment soon ends, and until then no path should wait longest.
 		m.queue.comparesPaths = m.limiter.hasHeld
 		m.admitEntry(m.queue.Next(m.createdAt.Add(m.updatedAt), nil))
 	}

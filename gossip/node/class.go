@@ -58,7 +58,7 @@ func splitClassPath(path string) (dir, ext string) {
 // lost, which does no harm.
 type classHistory struct {
 	health    outlierDetector
-	trial     rejectionTrial
+	rejection rejectionEvidence
 	failures  failureScore
 	quick     outlierTest
 	quickTime atomic.Int64           // a response below this duration is implausibly quick
@@ -123,9 +123,9 @@ func (l *Live) Record(now time.Time, s Sample) {
 	all := l.histories()
 	h, pages := &all[s.Class], &all[allPages]
 	l.score(now, &s, false)
-	l.recordTrial(h, s.Class, &s)
+	l.addRejectionEvidence(h, s.Class, &s)
 	if s.Class < pageClasses {
-		l.recordTrial(pages, allPages, &s)
+		l.addRejectionEvidence(pages, allPages, &s)
 	}
 	if s.Result != Completed && s.Pinned {
 		return
@@ -164,14 +164,14 @@ func (l *Live) ForgetResults(now time.Time) {
 	}
 }
 
-// recordTrial passes a result to the rejectionTrial in h, the history of class c.
-func (l *Live) recordTrial(h *classHistory, c Class, s *Sample) {
+// addRejectionEvidence passes a result to the rejectionEvidence in h, the history of class c.
+func (l *Live) addRejectionEvidence(h *classHistory, c Class, s *Sample) {
 	if s.Result == Completed {
-		h.trial.addSuccess()
+		h.rejection.addSuccess()
 	} else if farm := l.farm.Load(); farm != nil {
 		bad := farm.bad[c].Add(1)
 		if s.Result == Rejected && !s.Pinned {
-			h.trial.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.isOutlier())
+			h.rejection.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.isOutlier())
 		}
 	}
 }

@@ -230,7 +230,7 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 }
 
 // rankPath sorts paths into light (0), medium and heavy ones. A finer order would keep changing the
-// mix of requests, which spoils the limiter's trials.
+// mix of requests, which spoils the limiter's experiments.
 func (s *admissionShares) rankPath(path uint32) int {
 	const mediumShare, heavyShare = 1.0 / 16, 1.0 / 4
 	switch pages := s.paths[path%queueBuckets]; {

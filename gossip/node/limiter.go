@@ -9,9 +9,9 @@ import (
 // limiter keeps testing that: it halves or doubles the limit, and compares the throughputs.
 //
 //	open       No limit. An overload (see judgeBacklog) leads to lowering, a stall to suspended.
-//	lowering   A lower limit is on trial. It holds if the throughput stays; otherwise it is raised.
-//	holding    The limit has passed a trial. The next begins after a period, or if throughput drops.
-//	raising    A doubled limit is on trial. If the throughput rises, it doubles again, and is
+//	lowering   A lower limit is being tried. It holds if the throughput stays; otherwise it is raised.
+//	holding    The limit has passed an experiment. The next begins after a period, or if throughput drops.
+//	raising    A doubled limit is being tried. If the throughput rises, it doubles again, and is
 //	           suspended once the queue is empty. Otherwise the previous limit holds.
 //	suspended  No limit, because the origin uses its high concurrency. While it stays slow, lowering
 //	           follows at growing intervals.
@@ -37,12 +37,13 @@ const (
 	minSuspension, maxSuspension, suspensionFactor = 30 * time.Second, 30 * time.Minute, 4
 	// proofPeriod is how long an origin is known to saturate after a limit has held.
 	proofPeriod = time.Hour
-	// A trial takes between minTrial and maxTrial responses, until its result is clear.
-	minTrial, maxTrial = 12, 64
-	// roundMemory is the number of trials' responses over which a round that goes on averages.
+	// An experiment takes between minExperiment and maxExperiment responses, until its result is
+	// clear.
+	minExperiment, maxExperiment = 12, 64
+	// roundMemory is the number of experiments' responses over which a round that goes on averages.
 	roundMemory = 4
-	// trialStep is the factor by which a trial changes the limit.
-	trialStep = 2
+	// experimentStep is the factor by which an experiment changes the limit.
+	experimentStep = 2
 	// capacityMargin allows for an estimated capacity that is too low, and for requests in transit.
 	capacityMargin = 1.5
 	minLimit       = 3
@@ -62,7 +63,7 @@ type limiter struct {
 
 	current, previous round
 	recent            round         // while holding, the end of current
-	previousLimit     int           // to return to from a trial
+	previousLimit     int           // to return to from an experiment
 	lostRate          float64       // the throughput before a lowering that cost most of it; otherwise 0
 	unsettled         int           // responses until the origin has adjusted to the limit
 	suspension        time.Duration // the length of the last one
@@ -70,7 +71,7 @@ type limiter struct {
 	abandoned         int           // requests at this limit whose clients gave up
 	hasOrphans        bool          // the origin may still work on earlier requests without a client
 
-	hasHeld     bool          // a limit has passed a trial in this overload
+	hasHeld     bool          // a limit has passed an experiment in this overload
 	provenUntil time.Duration // until then, a new backlog needs no further evidence
 	reachedAt   time.Duration // when the limit was last reached
 	respondedAt time.Duration // the last response, or the last time at which none was awaited
@@ -97,9 +98,9 @@ func (l *limiter) enter(state limitState, limit int, now time.Duration) {
 	l.abandoned = 0
 }
 
-func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, trialStep*l.limit, now) }
+func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, experimentStep*l.limit, now) }
 
-func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/trialStep, now) }
+func (l *limiter) lower(now time.Duration) { l.enter(limitLowering, (l.limit+1)/experimentStep, now) }
 
 // hold keeps a limit at which the given round was measured.
 func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
@@ -110,7 +111,7 @@ func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 	l.hasHeld = true
 }
 
-// suspend ends a limit that a trial has refuted.
+// suspend ends a limit that an experiment has refuted.
 func (l *limiter) suspend(now time.Duration, working int) {
 	l.tolerated = max(working, l.previousLimit)
 	l.enter(limitSuspended, 0, now)
@@ -126,11 +127,11 @@ func (l *limiter) suspendForStall(now time.Duration) {
 }
 
 // isNearCapacity reports whether a limit is at most one step above the one that suits the capacity.
-func (l *limiter) isNearCapacity(limit int) bool { return limit <= trialStep*l.base }
+func (l *limiter) isNearCapacity(limit int) bool { return limit <= experimentStep*l.base }
 
 // rounds iterates over the rounds that measure the present moment.
 func (l *limiter) rounds(yield func(r *round, memory float64) bool) {
-	switch memory := float64(roundMemory * max(maxTrial, l.limit, l.previousLimit)); {
+	switch memory := float64(roundMemory * max(maxExperiment, l.limit, l.previousLimit)); {
 	case l.unsettled > 0 && l.state == limitLowering:
 		yield(&l.previous, memory)
 	case l.unsettled == 0 && yield(&l.current, memory) && l.state == limitHolding:
@@ -143,14 +144,14 @@ func (l *limiter) rounds(yield func(r *round, memory float64) bool) {
 func (l *limiter) burstiness() float64 {
 	const maxBurstiness = 8
 	g := &l.gaps
-	if g.count < minTrial {
+	if g.count < minExperiment {
 		return 1
 	}
 	return min(max(g.squares*g.weight/(g.sum*g.sum)-1, 1), maxBurstiness)
 }
 
 // recentMemory returns the number of responses that show a change in throughput.
-func (l *limiter) recentMemory() float64 { return max(minTrial*l.burstiness(), float64(l.limit)) }
+func (l *limiter) recentMemory() float64 { return max(minExperiment*l.burstiness(), float64(l.limit)) }
 
 // advance adds a time without an event to the measurements.
 func (l *limiter) advance(seconds float64, working int) {
@@ -163,14 +164,14 @@ func (l *limiter) advance(seconds float64, working int) {
 func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result, abandoned bool) {
 	const (
 		gapsPerOrphan = 4 // the silence that an abandoned request explains, in response gaps
-		gapMemory     = 2 // of responseGap, in trials
+		gapMemory     = 2 // of responseGap, in experiments
 	)
 	sent := start.startedAt
 	if result == Completed || result == Rejected {
 		for r, n := range l.rounds {
 			r.addResponse((now - sent).Seconds(), n)
 		}
-		if l.hasOrphans && sent >= l.since { // the trial has measured them, and not the limit
+		if l.hasOrphans && sent >= l.since { // the experiment has measured them, and not the limit
 			l.current = round{}
 			l.hasOrphans = false
 			l.unsettled = max(l.unsettled, l.limit+1)
@@ -193,8 +194,8 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 	}
 	gap := (now - l.respondedAt).Seconds()
 	if gap > 0 {
-		l.responseGap += (gap - l.responseGap) / float64(gapMemory*max(minTrial, l.limit, l.previousLimit))
-		l.gaps.decay(1 - 1.0/(roundMemory*maxTrial))
+		l.responseGap += (gap - l.responseGap) / float64(gapMemory*max(minExperiment, l.limit, l.previousLimit))
+		l.gaps.decay(1 - 1.0/(roundMemory*maxExperiment))
 		l.gaps.add(gap, 1)
 	}
 	l.respondedAt, l.isSilent = now, false
@@ -230,7 +231,7 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 		l.suspend(now, working)
 	case queued > 0 && l.hasFallenSilent(now, working):
 		l.raiseInSilence(now)
-	case l.limit > l.base && l.abandoned > max(minTrial, l.limit, int(n)): // clients time out at the origin
+	case l.limit > l.base && l.abandoned > max(minExperiment, l.limit, int(n)): // clients time out at the origin
 		l.hold(l.base, round{}, now, shortHoldPeriod)
 	case l.state == limitHolding:
 		if queued > 0 && now-l.since > shortHoldPeriod {
@@ -239,7 +240,7 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 		l.judgeHolding(now, queued)
 	case l.state == limitLowering && n >= float64(max(minComparedResponses, l.limit)):
 		l.judgeLowering(now)
-	case l.state == limitRaising && n >= float64(max(minTrial, working)):
+	case l.state == limitRaising && n >= float64(max(minExperiment, working)):
 		l.judgeRaising(now, working, queued)
 	}
 }
@@ -258,18 +259,18 @@ func (l *limiter) raiseInSilence(now time.Duration) {
 
 func (l *limiter) judgeLowering(now time.Duration) {
 	const (
-		maxLoweringTrial = maxTrial / 2 // responses; this trial can cost throughput
-		maxRecovery      = trialStep * trialStep
+		maxLoweringExperiment = maxExperiment / 2 // responses; this experiment can cost throughput
+		maxRecovery           = experimentStep * experimentStep
 	)
-	isFinal := l.current.responses() >= min(maxLoweringTrial, l.previous.responses())
+	isFinal := l.current.responses() >= min(maxLoweringExperiment, l.previous.responses())
 	switch effect := compareRounds(l.current, l.previous, isFinal); {
-	case effect == undecided, effect != gain && l.current.responses() < minTrial:
+	case effect == undecided, effect != gain && l.current.responses() < minExperiment:
 	case effect == gain && l.current.hasLostMostOf(l.previous.rate()):
 		l.lostRate = l.previous.rate()
-		l.enter(limitRaising, min(max(trialStep*l.limit, l.previousLimit), maxRecovery*l.limit), now)
+		l.enter(limitRaising, min(max(experimentStep*l.limit, l.previousLimit), maxRecovery*l.limit), now)
 	case effect != noGain:
 		l.raise(now)
-	case l.limit >= trialStep*l.base:
+	case l.limit >= experimentStep*l.base:
 		l.lower(now)
 	default:
 		l.hold(l.limit, l.current, now, l.holdPeriodAfter(effect, l.limit))
@@ -277,7 +278,7 @@ func (l *limiter) judgeLowering(now time.Duration) {
 }
 
 func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
-	switch effect := compareRounds(l.previous, l.current, l.current.responses() >= maxTrial); {
+	switch effect := compareRounds(l.previous, l.current, l.current.responses() >= maxExperiment); {
 	case queued > 0 && l.current.hasLostMostOf(l.lostRate):
 		l.raise(now)
 	case effect == undecided:
@@ -304,10 +305,10 @@ func (l *limiter) judgeHolding(now time.Duration, queued int) {
 	switch {
 	case queued == 0 && l.limit <= l.base, l.recent.responses() < l.recentMemory()-1:
 	case queued > 0 && l.recent.hasLostMostOf(l.current.rate()):
-		l.enter(limitHolding, l.limit, now) // measure the new throughput for the trial
+		l.enter(limitHolding, l.limit, now) // measure the new throughput for the experiment
 		l.until = now
 	case now < l.until:
-	case mayBeTooHigh && l.limit >= trialStep*minLimit && l.previousLimit != l.limit:
+	case mayBeTooHigh && l.limit >= experimentStep*minLimit && l.previousLimit != l.limit:
 		l.lower(now)
 	case queued > 0:
 		l.raise(now)

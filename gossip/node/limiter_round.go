@@ -98,7 +98,7 @@ func compareRounds(low, high round, isFinal bool) effect {
 	}
 	// By Little's law, the response times give a second estimate, with other errors than the count.
 	byTimes := possible - high.logTimes.mean() + low.logTimes.mean()
-	step := math.Log(trialStep)
+	step := math.Log(experimentStep)
 	gained += min(max(byTimes-gained, -step), step) / 2 // the mean of both
 	// A count varies as much as the service times do. A queue at the origin hides some of that.
 	variance := min(minVariance+varianceFactor*low.logTimes.variance(), maxVariance)

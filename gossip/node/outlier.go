@@ -118,9 +118,9 @@ func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
 	return min(n, l.Pending(now, window))
 }
 
-// ProbeDue reports whether a demoted member was due for a trial request at the last snapshot.
+// ProbeDue reports whether a demoted member was due for a probe request at the last snapshot.
 //
-// Deprecated: Use [Member.Penalty], which is not Failing while a trial request is due.
+// Deprecated: Use [Member.Penalty], which is not Failing while a probe request is due.
 func (l *Live) ProbeDue() bool { return l.probeDue.Load() }
 
 // StatusMix returns the member's own measurement if it announces one, and otherwise this agent's.

@@ -29,7 +29,7 @@ const (
 	// A backlog is large from largeBacklog times the normal concurrency, which is about three times
 	// the capacity, so that an ordinary burst is not queued. The others are multiples too.
 	largeBacklog, floodBacklog, hugeBacklog = 2, 3, 4
-	// outgrownBacklog is how far the concurrency may exceed one that a trial found useful.
+	// outgrownBacklog is how far the concurrency may exceed one that an experiment found useful.
 	outgrownBacklog = 3
 	// youngBacklog is how long the state before a backlog is a valid comparison.
 	youngBacklog = 30 * time.Second
@@ -131,23 +131,24 @@ func (m *Meter) judgeBacklog(b backlog) {
 	case b.age() <= youngBacklog && b.isHuge() && b.isLong() && e.isSaturated():
 		m.startLimit(l.base, reasonHuge) // clients that wait for each response soon arrive no faster
 	case b.age() > max(youngBacklog, l.suspension) && b.staysSlow():
-		m.startLimit(b.trialLimit(), reasonStaysSlow) // demand has grown too slowly to show
+		m.startLimit(b.experimentLimit(), reasonStaysSlow) // demand has grown too slowly to show
 	}
 }
 
-// trialLimit is the limit to try for a backlog without a known cause. It is low enough to show
+// experimentLimit is the limit to try for a backlog without a known cause. It is low enough to show
 // whether the origin recovers.
-func (b backlog) trialLimit() int { return b.working / 2 }
+func (b backlog) experimentLimit() int { return b.working / 2 }
 
-// judgeSuspendedBacklog is judgeBacklog after a stall, or after a trial has refuted a limit.
+// judgeSuspendedBacklog is judgeBacklog after a stall, or after an experiment has refuted a limit.
 func (m *Meter) judgeSuspendedBacklog(b backlog) {
 	l := &m.limiter
 	switch wasStall := l.tolerated == 0; {
 	case wasStall && b.isSaturating():
 		m.startLimit(l.base, reasonSaturated)
 	case m.updatedAt > l.until && b.staysSlow():
-		// Only a trial can tell whether the slowness is the cause of the backlog or its effect.
-		m.startLimit(b.trialLimit(), reasonStaysSlow)
+		// Only an experiment can tell whether the slowness is the cause of the backlog or its
+		// effect.
+		m.startLimit(b.experimentLimit(), reasonStaysSlow)
 	case !wasStall && b.working > outgrownBacklog*l.tolerated && b.isLong() && m.evidence.isClearlySlow():
 		m.startLimit(l.tolerated, reasonOutgrown)
 	}

@@ -67,7 +67,7 @@ func TestOnsetOfAFlood(t *testing.T) {
 	}
 }
 
-// The flood times out, but the origin still works on it while the first limit is on trial.
+// The flood times out, but the origin still works on it while the first limit is being tried.
 func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.workers = s.cores
@@ -462,7 +462,8 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 	})
 }
 
-// maxUnusedCapacity is what a limit can waste, because a trial does not detect a smaller gain.
+// maxUnusedCapacity is what a limit can waste, because an experiment does not detect a smaller
+// gain.
 const maxUnusedCapacity = 0.3
 
 // The agent guesses the capacity from the CPUs, but the application waits or has few workers.

@@ -245,7 +245,7 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 // compareResults avoids the members whose results stand out.
 func (f *Farm) compareResults(c Class, members []classMember) {
 	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.statusMix() })
-	var suspects []classMember // see rejectionTrial
+	var suspects []classMember // see rejectionEvidence
 	succeeding := 0
 	for _, m := range members {
 		m.health.setBaseline(baseline)
@@ -259,13 +259,13 @@ func (f *Farm) compareResults(c Class, members []classMember) {
 		}
 	}
 	for _, m := range suspects {
-		if m.trial.isOutvoted(succeeding, len(suspects)) {
-			f.scheduleProbe(m, c, m.announcesRejections(f), m.trial.isConfirmed())
+		if m.rejection.isOutvoted(succeeding, len(suspects)) {
+			f.scheduleProbe(m, c, m.announcesRejections(f), m.rejection.isConfirmed())
 		}
 	}
 }
 
-// scheduleProbe avoids the member until its next trial request, and demotes it if its fault is
+// scheduleProbe avoids the member until its next probe request, and demotes it if its fault is
 // confirmed. announced says that its beats report the fault too.
 func (f *Farm) scheduleProbe(m classMember, c Class, announced, confirmed bool) {
 	age := f.history.comparedAt.Sub(FromNanos(m.lastBadAt.Load()))

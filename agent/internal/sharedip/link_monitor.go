@@ -10,7 +10,7 @@ const (
 	silenceRounds = 9               // without a reply, after which a link is silent
 	cutOffRounds  = roundsPerSecond // of silence while a peer is connected
 	// Requests that find out whether a new witness responds to pings.
-	pingTrials    = 4
+	pingAttempts  = 4
 	maxPeersAsked = 2 // per link
 	maxWitnesses  = 8 // per link, and per list in a claim
 )
@@ -74,7 +74,7 @@ type linkState struct {
 }
 
 type witnessState struct {
-	trials       int
+	attempts     int
 	answersPings bool
 }
 
@@ -133,7 +133,7 @@ func (l *linkState) readReplies(network Network) {
 	for i, a := range l.asked {
 		reply, isPeer := network.Replied(l.Name, a), i < l.peersAsked
 		if w, own := l.witnesses[a]; own && reply == PingReply && l.seesPeers {
-			l.witnesses[a] = witnessState{w.trials, true}
+			l.witnesses[a] = witnessState{w.attempts, true}
 		}
 		if reply == PingReply || (reply == NeighborReply && (isPeer || !l.witnesses[a].answersPings)) {
 			l.silentRounds = 0
@@ -167,8 +167,8 @@ func (l *linkState) solicit(network Network, peers []Claim) {
 		}
 	}
 	for a, w := range l.witnesses {
-		if l.peerReplied && !w.answersPings && w.trials < pingTrials {
-			l.witnesses[a] = witnessState{trials: w.trials + 1}
+		if l.peerReplied && !w.answersPings && w.attempts < pingAttempts {
+			l.witnesses[a] = witnessState{attempts: w.attempts + 1}
 			ask(maxWitnesses, true, a)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 const (
 	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
 	// In a known hang, the application would work through every abandoned request before it serves
-	// anybody again. So only one page per trialInterval gets its chance, for minWait. So do files, and
-	// pages that take less than maxCheapWait, which the web server may send by itself.
-	trialInterval, minWait = 5 * time.Second, time.Second
+	// anybody again. So only one page per retryInterval gets its chance, for minWait. So do files,
+	// and pages that take less than maxCheapWait, which the web server may send by itself.
+	retryInterval, minWait = 5 * time.Second, time.Second
 	maxCheapWait           = 30 * time.Millisecond
 	// usualFactor times an earlier wait is no sign of a hang.
 	usualFactor = 2
@@ -32,7 +32,7 @@ type hangEvidence struct {
 	probingSince time.Time // of the probes since the last answer; zero without one
 	probedAt     time.Time // when the last one began
 	probeEndedAt time.Time
-	triedAt      time.Time // see trialInterval
+	triedAt      time.Time // see retryInterval
 }
 
 func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
@@ -82,7 +82,7 @@ func (v *Visit) SkipsFarm() bool {
 	if c == nil || c.took < maxCheapWait || !v.probeFarm(now) {
 		return false
 	}
-	if now.Sub(h.triedAt) >= trialInterval || v.hasProbed { // the hang may have ended since the last probe
+	if now.Sub(h.triedAt) >= retryInterval || v.hasProbed { // the hang may have ended since the last probe
 		h.triedAt = now
 		return false
 	}

@@ -16,36 +16,38 @@ import (
 )
 
 const (
-	// trialTimeout limits each of the two rounds of TryChanges. A command waits 30 s for a reload.
-	trialTimeout = maxCheckTimeout + time.Second/2
-	// maxTrialChecks limits the connections for each configuration. Further farms are not tried.
-	maxTrialChecks = 128
+	// preflightTimeout limits each of the two rounds of TryChanges. A command waits 30 s for a
+	// reload.
+	preflightTimeout = maxCheckTimeout + time.Second/2
+	// maxPreflightChecks limits the connections for each configuration. Further farms are not
+	// tried.
+	maxPreflightChecks = 128
 )
 
-// trialChecks creates the health checks of an origin, or of the static servers of a farm.
-type trialChecks []func() (*sampler.Origin, error)
+// preflightChecks creates the health checks of an origin, or of the static servers of a farm.
+type preflightChecks []func() (*sampler.Origin, error)
 
 // TryChanges checks the origins and farms of static servers whose settings differ in cfg. It
 // returns a warning for each one that fails twice with cfg, and does better with old.
 func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Cache, wrap DialWrapper) []string {
-	var trials sync.WaitGroup
-	warnings, budget := make([]string, len(cfg.Serve)+len(cfg.Farm)), maxTrialChecks
-	try := func(warning *string, subject, table string, before, after trialChecks) {
+	var wg sync.WaitGroup
+	warnings, budget := make([]string, len(cfg.Serve)+len(cfg.Farm)), maxPreflightChecks
+	try := func(warning *string, subject, table string, before, after preflightChecks) {
 		n := max(len(before), len(after))
 		if len(before) == 0 || len(after) == 0 || n > budget {
 			return
 		}
 		budget -= n
-		trials.Go(func() {
+		wg.Go(func() {
 			if reason := findRegression(ctx, before, after); reason != "" {
 				*warning = fmt.Sprintf("%s works with the previous settings, but not with the new ones "+
 					"(%s): correct %s, or start the new server first", subject, reason, table)
 			}
 		})
 	}
-	originCheck := func(cfg *config.Config, s config.Serve) trialChecks {
+	originCheck := func(cfg *config.Config, s config.Serve) preflightChecks {
 		s.StatusURL, s.CheckTimeout = nil, min(s.CheckTimeout, maxCheckTimeout)
-		return trialChecks{func() (*sampler.Origin, error) { return sampler.NewOrigin(OriginConfig(cfg, s, cache, wrap)) }}
+		return preflightChecks{func() (*sampler.Origin, error) { return sampler.NewOrigin(OriginConfig(cfg, s, cache, wrap)) }}
 	}
 	for i, s := range cfg.Serve {
 		j := slices.IndexFunc(old.Serve, func(o config.Serve) bool { return o.Farm == s.Farm })
@@ -54,7 +56,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 				originCheck(old, old.Serve[j]), originCheck(cfg, s))
 		}
 	}
-	farmChecks := func(cfg *config.Config, f *config.Farm) (all trialChecks) {
+	farmChecks := func(cfg *config.Config, f *config.Farm) (all preflightChecks) {
 		for _, p := range f.Member {
 			if dnsmembers.IsSRV(p.URL) {
 				return nil // its servers are not known yet
@@ -75,7 +77,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 				farmChecks(old, before), farmChecks(cfg, f))
 		}
 	}
-	trials.Wait()
+	wg.Wait()
 	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
 }
 
@@ -99,7 +101,7 @@ func keepsMembers(old, f *config.Farm) bool {
 
 // findRegression returns why after fails, or "" if it passes or before is no better. It checks
 // before again, because that server may have been stopped a moment ago.
-func findRegression(ctx context.Context, before, after trialChecks) string {
+func findRegression(ctx context.Context, before, after preflightChecks) string {
 	if after.run(ctx) == "" {
 		return ""
 	}
@@ -108,7 +110,7 @@ func findRegression(ctx context.Context, before, after trialChecks) string {
 	reason, oldReason := after.run(ctx), <-result
 	isRateLimited := func(reason string) bool { return strings.HasSuffix(reason, ": 429") }
 	switch {
-	case reason == sampler.NotChecked, isRateLimited(reason): // the trial itself may be the cause
+	case reason == sampler.NotChecked, isRateLimited(reason): // the preflight itself may be the cause
 	case oldReason == "", isRateLimited(oldReason) && node.NoAnswer(reason):
 		return reason
 	}
@@ -116,8 +118,8 @@ func findRegression(ctx context.Context, before, after trialChecks) string {
 }
 
 // run runs all checks at once. It returns "" as soon as one passes, and otherwise the first reason.
-func (checks trialChecks) run(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+func (checks preflightChecks) run(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	var probes sync.WaitGroup
 	reasons := make([]string, len(checks))
