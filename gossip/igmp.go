@@ -142,13 +142,13 @@ func (s *snoopingDetector) finding(to string) Finding {
 		"the group every minute"
 	const remedy = "enable an IGMP querier on a router or switch in this VLAN, disable IGMP snooping, " +
 		"or use unicast (gossip.peers or memberlist)"
-	verdict, peers := "this looks", fmt.Sprintf("all %d peers", len(s.lostBoots))
+	conclusion, peers := "this looks", fmt.Sprintf("all %d peers", len(s.lostBoots))
 	if s.phase == snoopingConfirmed {
-		verdict = "the network has twice behaved"
+		conclusion = "the network has twice behaved"
 	}
 	if len(s.lostBoots) == 1 {
 		peers = "the only peer"
 	}
-	problem := fmt.Sprintf(format, verdict, peers, s.silentAfter.Round(time.Second), to)
+	problem := fmt.Sprintf(format, conclusion, peers, s.silentAfter.Round(time.Second), to)
 	return newFinding(finding.IGMP, problem, remedy, s.since)
 }

@@ -125,10 +125,11 @@ func (e *endpoint) recordWait(took time.Duration) {
 
 const (
 	meanUnit = 100 * time.Millisecond
-	// maxWorkMean is the mean duration up to which an endpoint counts as work, however many requests
-	// of it are open. That keeps the pages on a hung or overloaded member from passing as polls.
-	maxWorkMean       = 5 * time.Second
-	verdictTTLSeconds = 30 // how long an endpoint counts as work or as a stream
+	// maxWorkMean is the mean duration up to which an endpoint counts as work, however many
+	// requests of it are open. That keeps the pages on a hung or overloaded member from passing as
+	// polls.
+	maxWorkMean    = 5 * time.Second
+	kindTTLSeconds = 30 // how long an endpoint counts as work or as a stream
 )
 
 // recordEnd adds a successful request. A response that flowed until its end was work.
@@ -147,7 +148,7 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 		e.rejections.Store(n - 1)
 	}
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
-		storeIfChanged(&e.workUntil, now+verdictTTLSeconds)
+		storeIfChanged(&e.workUntil, now+kindTTLSeconds)
 	}
 }
 

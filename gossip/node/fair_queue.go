@@ -197,7 +197,7 @@ type admissionShares struct {
 	networks, kinds, paths [queueBuckets]float32
 	reputations            [numReputations]float32
 	total                  float32
-	returning              float32 // the recent share of reputationReturning, beside reputationStranger
+	returning              float32 // the recent share of strangers that return
 	pageSeconds            float64 // recent mean time at the server
 }
 

@@ -18,8 +18,8 @@ type Health struct {
 	LastResort bool
 	// NoAnswer is set if its check fails without a response; see [NoAnswer].
 	NoAnswer bool
-	// Maintenance is set for a last resort whose check gets the application's own 503: from the home
-	// page, or from any page with serve.check_maintenance.
+	// Maintenance is set for a last resort whose check gets the application's own 503: from the
+	// home page, or from any page with serve.check_maintenance.
 	Maintenance bool
 }
 
@@ -208,7 +208,7 @@ func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, com
 // keepsFailing reports whether the member is demoted for class c, and not just by chance.
 func (m *Member) keepsFailing(c Class, h *classHistory) bool {
 	own, all := h.health.statusMix(), m.StatusMix()
-	return m.verdicts != nil && m.verdicts[c].Failing &&
+	return m.ratings != nil && m.ratings[c].Failing &&
 		(max(own.Failed+own.Rejected, all.Failed+all.Rejected) > minDemotionShare || c == allPages)
 }
 

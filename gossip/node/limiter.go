@@ -9,9 +9,9 @@ import (
 // limiter keeps testing that: it halves or doubles the limit, and compares the throughputs.
 //
 //	open       No limit. An overload (see judgeBacklog) leads to lowering, a stall to suspended.
-//	lowering   A lower limit is being tried. It holds if the throughput stays; otherwise it is raised.
-//	holding    The limit has passed an experiment. The next begins after a period, or if throughput drops.
-//	raising    A doubled limit is being tried. If the throughput rises, it doubles again, and is
+//	lowering   It tries a lower limit, which holds if the throughput stays, and else is raised.
+//	holding    An experiment has passed. The next begins after a period, or if throughput drops.
+//	raising    It tries a doubled limit. If the throughput rises, it doubles again, and is
 //	           suspended once the queue is empty. Otherwise the previous limit holds.
 //	suspended  No limit, because the origin uses its high concurrency. While it stays slow, lowering
 //	           follows at growing intervals.

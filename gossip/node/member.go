@@ -45,10 +45,10 @@ type Member struct {
 	// Demoted is since when the member has been failing in some class (see [Penalty]), or zero.
 	Demoted time.Time
 
-	capacity   float64              // see Capacity
-	assessment Health               // without the faults that Member.Health adds
-	verdicts   *[numClasses]verdict // nil if it has no penalty
-	isBroken   bool                 // see LosesSession
+	capacity   float64             // see Capacity
+	assessment Health              // without the faults that Member.Health adds
+	ratings    *[numClasses]rating // nil if it has no penalty
+	isBroken   bool                // see LosesSession
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path

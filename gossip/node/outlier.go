@@ -21,7 +21,7 @@ type outlierTest struct {
 
 const (
 	// evidenceThreshold is a log likelihood ratio. Evidence is capped there, so that one success
-	// ends the verdict and one more bad result restores it.
+	// ends the rating and one more bad result restores it.
 	evidenceThreshold = 11
 	minBaselineShare  = 0.01
 	// maxBaselineShare is the share of bad results in the farm at which no member stands out.

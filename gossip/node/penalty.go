@@ -42,8 +42,8 @@ type Penalty struct {
 	Down     bool    // it is Failing, and its latest requests have all failed
 }
 
-// verdict is the result of comparing a member with its farm in one class.
-type verdict struct {
+// rating is the result of comparing a member with its farm in one class.
+type rating struct {
 	Penalty
 	// The penalty for speed, and for errors, applies until the member has skipped so many requests.
 	speedSkips, errorSkips uint32
@@ -63,17 +63,17 @@ type farmHistory struct {
 
 // Penalty returns the member's penalty for the next request of the class.
 func (m *Member) Penalty(c Class) (p Penalty) {
-	if m.verdicts == nil {
+	if m.ratings == nil {
 		return p
 	}
-	v, skipped := &m.verdicts[c], m.Live.Skipped(c)
+	v, skipped := &m.ratings[c], m.Live.Skipped(c)
 	if skipped < v.speedSkips {
 		p.Slowness, p.Quick = v.Slowness, v.Quick
 	}
 	if skipped < v.errorSkips {
 		p.Failing, p.Down = true, v.Down
 	}
-	v = &m.verdicts[allPages]
+	v = &m.ratings[allPages]
 	if c < pageClasses && m.Live.Skipped(allPages) < v.errorSkips {
 		p.Failing, p.Down = true, p.Down || v.Down
 	}
@@ -83,7 +83,7 @@ func (m *Member) Penalty(c Class) (p Penalty) {
 // FailingRequests describes the classes that keep failing at a demoted member, as in
 // "GET example.com/api/*". Three failures by chance are not enough. The text comes from clients.
 func (m *Member) FailingRequests() (labels []string) {
-	for c := 0; m.verdicts != nil && m.Live.classes.Load() != nil && c < len(m.verdicts); c++ {
+	for c := 0; m.ratings != nil && m.Live.classes.Load() != nil && c < len(m.ratings); c++ {
 		h := &m.Live.classes.Load()[c]
 		if label := h.label.Load(); label != nil && m.keepsFailing(Class(c), h) {
 			labels = append(labels, *label)
@@ -92,11 +92,11 @@ func (m *Member) FailingRequests() (labels []string) {
 	return slices.Compact(slices.Sorted(slices.Values(labels)))
 }
 
-func (m *Member) verdict(c Class) *verdict {
-	if m.verdicts == nil {
-		m.verdicts = new([numClasses]verdict)
+func (m *Member) rating(c Class) *rating {
+	if m.ratings == nil {
+		m.ratings = new([numClasses]rating)
 	}
-	return &m.verdicts[c]
+	return &m.ratings[c]
 }
 
 // classMember is a member with its history in the class that is being compared.
@@ -105,7 +105,7 @@ type classMember struct {
 	*classHistory
 }
 
-// compareMembers sets the members' verdicts.
+// compareMembers sets the members' ratings.
 func (f *Farm) compareMembers(members []*Member, now time.Time) {
 	h := f.history
 	seconds := max(now.Sub(h.comparedAt), 0).Seconds()
@@ -199,11 +199,11 @@ func (f *Farm) skipsForShare(m *Member, fraction float64) uint32 {
 // setSlowness sets or clears the penalty for being slow.
 func (f *Farm) setSlowness(m *Member, c Class, slowness float64) {
 	if slowness > slowTolerance {
-		v := m.verdict(c)
+		v := m.rating(c)
 		fraction := warmUpRate * f.Share / (f.history.rate[c] * m.Capacity() / f.capacity)
 		v.Slowness, v.speedSkips = slowness, f.skipsForShare(m, min(max(fraction, minSlowShare), maxSlowShare))
-	} else if m.verdicts != nil {
-		m.verdicts[c] = verdict{}
+	} else if m.ratings != nil {
+		m.ratings[c] = rating{}
 	}
 }
 
@@ -237,7 +237,7 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		m.quick.setBaseline(quickShare)
 		if m.quick.isOutlier() && !isNearer {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
-			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
+			*m.rating(c) = rating{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
 		}
 	}
 }
@@ -288,13 +288,13 @@ func (f *Farm) scheduleProbe(m classMember, c Class, announced, confirmed bool) 
 
 // avoid penalizes the member for a class until it has skipped so many requests.
 func (m *Member) avoid(c Class, down bool, skips uint32) {
-	v := m.verdict(c)
+	v := m.rating(c)
 	v.Down, v.errorSkips = down, skips
 }
 
 // demote reports that the member is at fault in a class for which it is avoided.
 func (f *Farm) demote(m *Member, c Class) {
-	v := m.verdict(c)
+	v := m.rating(c)
 	v.Failing = true
 	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= v.errorSkips)
 	m.Demoted = cmp.Or(m.Live.demotedAt, f.history.comparedAt)

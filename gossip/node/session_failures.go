@@ -53,7 +53,7 @@ func (m *Member) LosesSession(client netip.Addr) bool {
 	if !m.isBroken {
 		return false
 	}
-	if m.verdicts != nil && m.verdicts[allPages].Failing { // it also fails clients without a session
+	if m.ratings != nil && m.ratings[allPages].Failing { // it also fails clients without a session
 		return true
 	}
 	slot, hash := m.Live.pageHistory().findClient(client)

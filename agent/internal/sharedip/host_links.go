@@ -24,7 +24,7 @@ func (h *Host) Links(of, shared []netip.Addr) (links []Link) {
 }
 
 // describeLink reads a link's addresses and witnesses from the kernel. After an error it omits
-// some, which at worst delays a verdict until the next call.
+// some, which at worst delays a conclusion until the next call.
 func describeLink(ifi *net.Interface, shared, clients []netip.Addr) Link {
 	l := Link{Name: ifi.Name}
 	device := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifi.Index}}

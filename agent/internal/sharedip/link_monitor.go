@@ -96,7 +96,7 @@ func (m *linkMonitor) setLinks(links []Link) {
 	m.links = next
 }
 
-// step collects replies, sends the requests that are due, and updates the verdict. peers are the
+// step collects replies, sends the requests that are due, and updates the conclusion. peers are the
 // hosts with which this one shares addresses.
 func (m *linkMonitor) step(network Network, round int, peers []Claim) {
 	silent, cutLinkSilent := "", false
@@ -175,8 +175,8 @@ func (l *linkState) solicit(network Network, peers []Claim) {
 	l.seesPeers, l.peerReplied = l.peerReplied, false
 }
 
-// addToReport adds the verdict, and the addresses for which peers should ask. Link-local addresses
-// are omitted because they do not identify their link.
+// addToReport adds the conclusion, and the addresses for which peers should ask. Link-local
+// addresses are omitted because they do not identify their link.
 func (m *linkMonitor) addToReport(r *Report) {
 	r.Connected, r.CutOff = m.connected, m.cutOff != ""
 	for _, l := range m.links {

@@ -297,9 +297,9 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 	if a.isKnown(b) {
 		return
 	}
-	if req, verdict := a.findRequest(pr); verdict != when.Impossible {
+	if req, result := a.findRequest(pr); result != when.Impossible {
 		req = a.withoutInventedPath(req, pr.protected, pr.servedBy)
-		b.Example, b.Unproven = describeRequest(req, pr.listener), verdict == when.Unknown
+		b.Example, b.Unproven = describeRequest(req, pr.listener), result == when.Unknown
 		a.record(b)
 	}
 }
@@ -329,13 +329,13 @@ func (a *accessAudit) route(req *when.Request, l Listener) Matches {
 	return a.table.Routes.find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
 }
 
-func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
+func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, result when.Result) {
 	goals, hints := a.initialGoals(pr)
 	hasAlias := false
 	for range maxSolverAttempts {
-		req, verdict = a.solver.Solve(when.All(goals...), hints)
-		if verdict != when.Found {
-			return req, verdict
+		req, result = a.solver.Solve(when.All(goals...), hints)
+		if result != when.Found {
+			return req, result
 		}
 		ls := a.route(req, pr.listener)
 		if obstacle := a.findObstacle(pr, ls); obstacle != nil {

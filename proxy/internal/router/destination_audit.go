@@ -209,12 +209,12 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 		return
 	}
 	for _, alias := range a.aliasesOf(q) {
-		req, d, verdict := a.findAliasRequest(q, alias)
-		if verdict == when.Impossible {
+		req, d, result := a.findAliasRequest(q, alias)
+		if result == when.Impossible {
 			continue
 		}
 		b.Example = describeRequest(req, q.listener)
-		b.Unproven = verdict == when.Unknown
+		b.Unproven = result == when.Unknown
 		b.OtherFarm = q.hasOwnFarm()
 		b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm)
 		if q.entrance.isFallback {
@@ -322,7 +322,7 @@ func sampleHosts(routes ...*Route) (hosts []string) {
 
 // findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
 // router disagrees about either request, the search continues without the route that interferes.
-func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Verdict) {
+func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Result) {
 	p := q.protected
 	via := q.guard.via
 	o := q.entrance.Route
@@ -351,16 +351,16 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 		hints["path"] = slices.Insert(hints["path"], 0, alias.From+sample.Path[len(alias.To):])
 	}
 	for range maxSolverAttempts {
-		var verdict when.Verdict
-		req, verdict = a.solver.Solve(when.All(goals...), hints)
-		if verdict == when.Impossible {
+		var result when.Result
+		req, result = a.solver.Solve(when.All(goals...), hints)
+		if result == when.Impossible {
 			break
 		}
 		protected := alias.Request(req)
 		want, ok := via.destinationOf(protected.Host, cmp.Or(protected.Path, "/"), "")
 		want.farm = q.entrance.farm
-		if verdict == when.Unknown {
-			return req, want, verdict
+		if result == when.Unknown {
+			return req, want, result
 		}
 		d, isValid := o.destinationOf(req.Host, req.Path, want.query)
 		d.farm = want.farm

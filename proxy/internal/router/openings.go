@@ -53,8 +53,8 @@ func (a *accessAudit) findExample(q bypassQuery, paths []string, test exampleTes
 			goals, hints := a.initialGoals(q)
 			hints["path"] = paths
 			for range maxSolverAttempts {
-				req, verdict := a.solver.Solve(when.All(goals...), hints)
-				if verdict != when.Found {
+				req, result := a.solver.Solve(when.All(goals...), hints)
+				if result != when.Found {
 					break
 				}
 				ls := a.route(req, q.listener)

@@ -16,9 +16,9 @@ func TestSolveWithAnAlias(t *testing.T) {
 		if err1 != nil || err2 != nil {
 			t.Fatal(err1, err2)
 		}
-		r, verdict := new(Solver).Solve(All(Matches("path", "^/en"), first, alias.Condition(second)), nil)
-		if (tc.want == "" && verdict != Impossible) || (tc.want != "" && (verdict != Found || r.Path != tc.want)) {
-			t.Errorf("%s and %s: got %+v with verdict %d, want %q", tc.first, tc.second, r, verdict, tc.want)
+		r, result := new(Solver).Solve(All(Matches("path", "^/en"), first, alias.Condition(second)), nil)
+		if (tc.want == "" && result != Impossible) || (tc.want != "" && (result != Found || r.Path != tc.want)) {
+			t.Errorf("%s and %s: got %+v with result %d, want %q", tc.first, tc.second, r, result, tc.want)
 		}
 	}
 }

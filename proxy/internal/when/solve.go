@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// Verdict is the result of a search for a request.
-type Verdict uint8
+// Result is the result of a search for a request.
+type Result uint8
 
 const (
-	Impossible Verdict = iota // no request meets the condition
+	Impossible Result = iota // no request meets the condition
 	Found
 	Unknown // the search ran out of steps, or the condition compares two parts of the request
 )
@@ -57,8 +57,8 @@ type assignment struct {
 }
 
 // Solve searches for a request that meets c. hints has the values to try first for "method",
-// "scheme", "host" and "path". With the verdict Unknown the request is only an approximation.
-func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Verdict) {
+// "scheme", "host" and "path". With the result Unknown the request is only an approximation.
+func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Result) {
 	s.hints = hints
 	s.inconclusive = false
 	s.stepLimit = min(s.steps+maxStepsPerSearch, maxSteps)

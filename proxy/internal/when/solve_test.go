@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestSolveVerdicts(t *testing.T) {
-	for source, want := range map[string]Verdict{
+func TestSolveResults(t *testing.T) {
+	for source, want := range map[string]Result{
 		`path matches "^/a+/[0-9]{3}$" && path endsWith "7" && !(path contains "a/")`: Impossible,
 		`path matches "^/a+/[0-9]{3}$" && path endsWith "7" && path contains "aaa"`:   Found,
 		`path == "/login" && path startsWith "/static"`:                               Impossible,
@@ -28,7 +28,7 @@ func TestSolveVerdicts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, got := new(Solver).Solve(c, nil); got != want || (got == Found && !c.Holds(r)) {
-			t.Errorf("%s: verdict %d with %+v, want %d", source, got, r, want)
+			t.Errorf("%s: result %d with %+v, want %d", source, got, r, want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestSolveFindsARequestIfThereIsOne(t *testing.T) {
 			}
 			goals = append(goals, c)
 		}
-		if _, verdict := new(Solver).Solve(All(goals...), nil); verdict == Impossible {
+		if _, result := new(Solver).Solve(All(goals...), nil); result == Impossible {
 			t.Fatal("impossible")
 		}
 	})
@@ -68,7 +68,7 @@ func FuzzSolve(f *testing.F) {
 		if !c.Holds(request()) {
 			c = Not(c)
 		}
-		if _, verdict := new(Solver).Solve(c, nil); verdict == Impossible {
+		if _, result := new(Solver).Solve(c, nil); result == Impossible {
 			t.Errorf("%s is called impossible", source)
 		}
 	})
