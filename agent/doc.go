@@ -12,6 +12,20 @@
 // (static servers) into an immutable [node.Snapshot]. Balancing and status code read only that
 // snapshot and the [node.Live] counters, which the proxy updates.
 //
+// # Files
+//
+// A feature lives in a package under internal, and receives the values that it uses, never the
+// Agent. This package keeps what needs several features at once:
+//
+//	wiring    agent.go, components.go, and a file for each feature with much wiring, such as
+//	          deploy.go, dns_failover.go and certificates.go
+//	changes   reload*.go, upgrade.go, systemd.go, keys.go, state_saver.go
+//	cluster   local_node.go and snapshot.go, which describe this node and merge it with its peers;
+//	          member_*.go, notes.go, shared_address*.go
+//	requests  routes.go, farms.go, readiness.go
+//	status    status.go, findings.go, diagnostics.go
+//	commands  control_server.go and drain.go; the methods of [Client] are in *_client.go
+//
 // # Pushed state
 //
 // Operators and programs can push the state and statistics of configured farms and physicals
@@ -28,10 +42,7 @@
 // # Lifecycle
 //
 // An agent is a list of components (see internal/component), which components.go gives in start
-// order. Components with few dependencies are internal packages: accesslog, athenaapi, bans,
-// deploy, health, interop, listeners, mirror, splits and transports. They receive the values that
-// they use, never the Agent. Package internal/cluster asks peers, and internal/statedir owns
-// node.state_dir.
+// order. Package internal/cluster asks peers, and internal/statedir owns node.state_dir.
 //
 // [New] opens everything that can fail and starts nothing. [Agent.Run] starts the components and
 // returns when all have stopped. On shutdown the agent announces that it is leaving, asks clients

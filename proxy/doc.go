@@ -7,33 +7,46 @@
 // exchange. One goroutine takes the exchange through these stages:
 //
 //	accept    server.go, connections.go    connection limits, PROXY protocol, TLS, shutdown
-//	parse     http1*.go to http3*.go       the downstream of each HTTP version
+//	parse     http*.go, multiplexed*.go    the downstream of each HTTP version
 //	dispatch  exchange.go                  local page, hop or route
-//	route     routing.go, routes.go        host, path and conditions select farm and rules
-//	rules     pipeline.go                  filters: access control, redirects, rewrites, limits
+//	route     rout*.go, split_side.go      host, path and conditions select farm and rules
+//	rules     pipeline.go, dispatch*.go    filters: access control, redirects, limits, holding
 //	body      request_body.go              read first if short, otherwise streamed
 //	balance   balance.go                   the chain, forwards and when_empty
 //	try       retry.go, attempt.go         one member after another
-//	send      roundtrip.go                 the request (request_headers.go) and response headers
+//	admit     overload.go                  the limit and the queue of this host's own origin
+//	send      roundtrip.go, request_*.go   the request, and the headers of the response
 //	wait      timeouts.go, hedge.go        timeouts, disconnects, hedged requests
-//	relay     response.go, tunnel.go       the response body, or the tunnel after a 101
+//	relay     response*.go, tunnel.go      the response, or the tunnel after a 101
 //	finish    errors.go, outcome.go        local responses and the request's record
 //
 // Extra goroutines stream long bodies, watch waiting clients, and run hedges and tunnels.
 //
-// # Other files
+// # Jobs that span the stages
 //
-//	handler.go, site.go                configuration and reload
-//	hop*.go                            requests between agents: trust, signatures, load
-//	cookie.go, ntlm.go                 sticky routing and pinned connections
-//	response_headers.go, rewrite.go    the headers of every response, and the URLs in them
-//	redirect_loop.go                   the finding for redirects to the request's own URL
-//	buffering.go, activity.go          slow clients, long polls and streams
-//	copies*.go                         saved pages instead of an error or a queue
-//	local_handler.go                   the status page and other local handlers
-//	tracing*.go                        trace headers, sampling and spans
-//	explain.go                         where a hypothetical request would go
-//	site_analysis.go                   static analysis and digests of access rules
+// Configuration: handler.go holds what lasts, and site.go and listener.go what a reload replaces.
+// explain.go and site_analysis.go answer questions about a site without sending a request.
+//
+// Overload: activity.go and endpoint.go tell work from long polls and streams, and reputation.go
+// tells visitors from crawlers. overload.go gives both to the origin's meter, which sets the limit
+// and orders the queue (see package node). overdue.go and hangs.go notice requests that take too
+// long. copies*.go send a saved page instead of an error or a wait.
+//
+// Other agents: hop*.go cover the trust, signatures, TLS and load reports of a hop, and
+// member_reason.go its errors. loop.go stops a request that keeps returning.
+//
+// Staying with a member: cookie.go routes by signed cookies, and ntlm.go by connection.
+//
+// Sharing connections and memory: buffering.go, flush_delay.go and idle_stream.go pace bodies.
+// fair_share.go and health_check.go keep connections to a member available.
+//
+// State for filters: access.go, bans.go, rate_limits.go, rewrite.go and subrequest.go.
+//
+// Requests that the agent answers: local_handler.go and acme_challenge_search.go.
+//
+// Observation: log_fields.go, tracing*.go and release_observer.go record requests. The remaining
+// small files each detect one problem for a finding, such as redirect_loop.go and
+// memory_shortage.go.
 //
 // Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal. The
 // settings of routes are in package route, internal/router interprets them, and their rules are

@@ -1,11 +1,24 @@
 // Package setup implements 'backhand setup', which prepares a host to join a cluster. It inspects
 // the host, asks for its role, writes its first configuration file, and moves its web server off
-// ports 80 and 443. [Run] lists the steps.
+// ports 80 and 443. On a host that has a file, it changes single settings instead. [Run] lists the
+// steps.
 //
 // # Invariants
 //
 //   - Nothing changes on the host until all questions are answered and the configuration is valid.
-//   - An existing configuration or key file is never overwritten, and keys are never printed.
+//   - An existing configuration changes only where a flag asks for it, and only if the parsed result
+//     has the requested effect. Its comments stay.
+//   - A key file is never overwritten, and keys are never printed.
 //   - A web server is edited only with the user's approval, and a failed move is rolled back.
 //   - Flags, signals and exit codes belong to the caller; see [Options] and [Env].
+//
+// # Files
+//
+// Each wizard_*.go file is one step of the dialog. The other files serve these steps:
+//
+//	the host        inspect_host.go, probe_sites.go, service_*.go
+//	a new file      host_config.go, edge_config.go
+//	a changed file  config_text.go edits it, and wizard_verify.go compares it with original_file.go
+//	the web server  web_server_config.go and the files for nginx, Apache and certbot read it, and
+//	                move_*.go move it
 package setup
