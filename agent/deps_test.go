@@ -8,6 +8,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io"
 	"os"
 	"os/exec"
@@ -333,6 +334,48 @@ func checkExternalImports(p listedPackage) (complaints []string) {
 		}
 	}
 	return complaints
+}
+
+// agentHolders lists the types that may have a field of type *Agent. Do not add one: put a new
+// feature in an internal package, and pass it what it uses, as bans.Options does.
+var agentHolders = []string{
+	"acmeComponent", "controlServer", "keyManager", "proxyConfigurer", "readiness", "sharedAddresses",
+	"startupGate",
+}
+
+func TestFewTypesHoldTheAgent(t *testing.T) {
+	names, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var holders []string
+	for _, name := range names {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := range ast.Preorder(f) {
+			if spec, ok := n.(*ast.TypeSpec); ok && holdsAgent(spec.Type) {
+				holders = append(holders, spec.Name.Name)
+			}
+		}
+	}
+	slices.Sort(holders)
+	if !slices.Equal(holders, agentHolders) {
+		t.Errorf("the types %q hold the Agent, want only %q", holders, agentHolders)
+	}
+}
+
+func holdsAgent(typ ast.Expr) bool {
+	for n := range ast.Preorder(typ) {
+		if pointer, ok := n.(*ast.StarExpr); ok && types.ExprString(pointer.X) == "Agent" {
+			return true
+		}
+	}
+	return false
 }
 
 // The packages that make balancing decisions may use package net only to parse addresses.
