@@ -131,6 +131,8 @@ func TestAthenaReloadDuringUpdates(t *testing.T) {
 }
 
 // The agent must accept updates for 1,000 static servers in a single request body.
+//
+//ci:slow
 func TestAthenaThousandUpdatesForAThousandPhysicals(t *testing.T) {
 	names := make([]string, 1000)
 	var body strings.Builder

@@ -30,6 +30,8 @@ const (
 //	BACKHAND_TEST=all go test -run TestAthenaThousandUpdatesASecond -v ./agent
 //
 // The test checks that no update is rejected and that the second agent learns every final value.
+//
+//ci:slow
 func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 	lab.Long(t)
 	const lasts = 10 * time.Second

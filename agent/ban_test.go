@@ -253,6 +253,7 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 	f.reloadMu.Unlock()
 }
 
+//ci:slow
 func TestBurstOfBansFillsTable(t *testing.T) {
 	lab.Long(t)
 	simulate(t, 1, func(c *simCluster) {

@@ -67,6 +67,8 @@ func TestRandomRoutes(t *testing.T) {
 
 // The generator must cover every route setting. If a field of config.Route has the same value in
 // all generated routes, its setting is missing from routeSettings.
+//
+//ci:slow
 func TestRandomRoutesUseEverySetting(t *testing.T) {
 	lab.Long(t)
 	rt := newRouteFiles(t)

@@ -54,6 +54,7 @@ func (r *readers) during(d time.Duration) (pages, copies, errors int32) {
 	return r.pages.Load() - pages, r.copies.Load() - copies, r.errors.Load() - errors
 }
 
+//ci:slow
 func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 	for _, hosts := range []int{1, 3} {
 		for _, outage := range []release{brokenPages, deadRelease, hangingPages, hangingRelease} {
@@ -84,6 +85,7 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestCopiesHideNoBadRelease(t *testing.T) {
 	for _, hosts := range []int{1, 3} {
 		for _, bad := range []release{brokenPages, hangingPages} {
@@ -102,6 +104,7 @@ func TestCopiesHideNoBadRelease(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestDrainedSiteShowsNoCopies(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 1, check: true, frontSettings: keepCopies}, func(s *simSite) {
 		r := s.startReaders()

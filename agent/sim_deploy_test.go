@@ -32,6 +32,7 @@ func simulateLayouts(t *testing.T, name string, l siteLayout, test func(*simSite
 
 var twoMembers = siteLayout{fronts: 1, members: 2}
 
+//ci:slow
 func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
 	test := func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/", "/api/")
@@ -65,6 +66,7 @@ var memberFaults = map[string]func(*simSite){
 	},
 }
 
+//ci:slow
 func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 	for name, inject := range memberFaults {
 		simulateLayouts(t, name, twoMembers, func(s *simSite) {
@@ -84,6 +86,7 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
 	lab.Long(t)
 	for name, inject := range memberFaults {
@@ -103,6 +106,7 @@ func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
 	for _, fronts := range []int{0, 1} {
 		simulateSite(t, siteLayout{fronts: fronts, members: 2}, func(s *simSite) {
@@ -128,6 +132,7 @@ func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 1}, func(s *simSite) {
 		h := s.members[0]
@@ -152,6 +157,7 @@ func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 	lab.Long(t)
 	for _, bad := range []release{deadRelease, hangingRelease, brokenAPI} {
@@ -168,6 +174,8 @@ func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 }
 
 // The broken page is in the same class as pages that work.
+//
+//ci:slow
 func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 	lab.Long(t)
 	for members := 2; members <= 3; members++ {
@@ -188,6 +196,8 @@ func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 }
 
 // Each host sends the others only a few requests, with which it must compare its own.
+//
+//ci:slow
 func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 	lab.Long(t)
 	for _, l := range []siteLayout{{members: 3}, {members: 2, chain: classicChain}} {
@@ -202,6 +212,7 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		first := s.members[0]
@@ -224,6 +235,8 @@ func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 }
 
 // The waiting hosts keep changing places, in case one of them can repair the farm.
+//
+//ci:slow
 func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/api/")
@@ -245,6 +258,7 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		for range 2 { // one for each member
@@ -262,6 +276,8 @@ func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
 }
 
 // The other member's health checks wait for a worker whenever it has all the clients.
+//
+//ci:slow
 func TestDeploymentOnABusyFarm(t *testing.T) {
 	for check, want := range map[string]string{
 		"": "<nil>", "check = '/'\ncheck_timeout = '10s'": "<nil>", "check = '/'": "returned to service 5 times",
@@ -282,6 +298,8 @@ func TestDeploymentOnABusyFarm(t *testing.T) {
 }
 
 // With room for two, an unhealthy member does not fill the farm.
+//
+//ci:slow
 func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 	for _, check := range []bool{false, true} {
 		simulateSite(t, siteLayout{members: 3, check: check}, func(s *simSite) {
@@ -297,6 +315,7 @@ func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/", "/api/")
@@ -313,6 +332,8 @@ func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 }
 
 // A path that fails everywhere, and occasional errors, say nothing about a release.
+//
+//ci:slow
 func TestUsualErrorsDoNotStopADeployment(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 		for _, h := range s.members {
@@ -329,6 +350,7 @@ func TestUsualErrorsDoNotStopADeployment(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
 	lab.Long(t)
 	for _, check := range []bool{false, true} {
@@ -348,6 +370,7 @@ func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 	for _, always := range []release{deadRelease, hangingRelease} {
 		simulateSite(t, twoMembers, func(s *simSite) {
@@ -360,6 +383,7 @@ func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 6}, func(s *simSite) {
@@ -380,6 +404,7 @@ func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		h := s.members[0]
@@ -395,6 +420,7 @@ func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
 	for _, step := range []rollout.Step{rollout.Draining, rollout.Running} {
 		for _, crashes := range []bool{true, false} {
@@ -424,6 +450,7 @@ func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestPeersThatShutDownBlockNothing(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 2, members: 3}, func(s *simSite) {
 		s.members[2].stop()
@@ -438,6 +465,8 @@ func TestPeersThatShutDownBlockNothing(t *testing.T) {
 }
 
 // A member that has restarted knows the other side of the partition only from its disk.
+//
+//ci:slow
 func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 		s.setFault(hostnettest.DropAll, s.members[2], s.members...)
@@ -458,6 +487,8 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 }
 
 // The download bypasses the load balancer, as if it came through one of another vendor.
+//
+//ci:slow
 func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 1, announcing: true}, func(s *simSite) {
 		h := s.members[0]
@@ -479,6 +510,8 @@ func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
 }
 
 // This is the manual's blue/green recipe. The idle color is not running.
+//
+//ci:slow
 func TestBlueGreenOnTheSameHosts(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		front := s.fronts[0]
@@ -499,6 +532,7 @@ func TestBlueGreenOnTheSameHosts(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSplitDoesNotSwitchToAnUnreachableFarm(t *testing.T) {
 	simulateShop(t, func(s *simSite, blue []*simHost) {
 		s.must(s.fronts[0].splitShop("green"))

@@ -39,6 +39,7 @@ func (s *simSite) wantVersions(farm, want string) {
 	}
 }
 
+//ci:slow
 func TestTwoFarmsDeployAtOnce(t *testing.T) {
 	lab.Long(t)
 	simulateTwoSites(t, 3, func(s *simSite) {
@@ -75,6 +76,7 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestFarmKeepsItsSessionsDuringItsGrace(t *testing.T) {
 	simulateTwoSites(t, 2, func(s *simSite) {
 		moves, h := s.startUsers(4), s.members[0]
@@ -90,6 +92,7 @@ func TestFarmKeepsItsSessionsDuringItsGrace(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 	lab.Long(t)
 	simulateTwoSites(t, 2, func(s *simSite) {
@@ -114,6 +117,7 @@ func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestOnlyAFarmThatWasDownMayStayDown(t *testing.T) {
 	lab.Long(t)
 	for _, stopped := range []int{1, 3} {
@@ -137,6 +141,7 @@ func TestOnlyAFarmThatWasDownMayStayDown(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestDeployChecksTheOriginBesideItsCheckPort(t *testing.T) {
 	simulateTwoSites(t, 2, func(s *simSite) {
 		h := s.members[0]
@@ -147,6 +152,8 @@ func TestDeployChecksTheOriginBesideItsCheckPort(t *testing.T) {
 }
 
 // All members are last resorts, but the one that is being repaired must become idle.
+//
+//ci:slow
 func TestFarmWhoseChecksFailCanBeRepaired(t *testing.T) {
 	lab.Long(t)
 	simulateTwoSites(t, 2, func(s *simSite) {

@@ -53,6 +53,8 @@ func (h *simHost) rowOf(member *simHost) status.Row {
 
 // TestOneAssessmentOfEachFault breaks the second of two members. The chains, the commands and the
 // status must all act on the same assessment.
+//
+//ci:slow
 func TestOneAssessmentOfEachFault(t *testing.T) {
 	lab.Long(t)
 	run := func(r release) func(*simSite) { return func(s *simSite) { s.members[1].app.set(r) } }
@@ -112,6 +114,7 @@ func TestOneAssessmentOfEachFault(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestFaultOutlastsTheDemotion(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
 		front, bad := s.fronts[0], s.members[1]
@@ -138,6 +141,7 @@ func simulateThreeHosts(t *testing.T, name string, test func(*simSite)) {
 	}
 }
 
+//ci:slow
 func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 	lab.Long(t)
 	for _, patience := range []time.Duration{3 * time.Second, time.Minute} {
@@ -154,6 +158,8 @@ func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 
 // One hanging request keeps further ones away from its host, so it may be the only evidence. Its
 // end must leave time for more.
+//
+//ci:slow
 func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
 	lab.Long(t)
 	simulateLayouts(t, "hang", siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
@@ -172,6 +178,7 @@ func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
@@ -198,6 +205,8 @@ func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
 }
 
 // Long polls, a slow export and a cold cache all look like hangs for a while.
+//
+//ci:slow
 func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 	lab.Long(t)
 	simulateThreeHosts(t, "slow", func(s *simSite) {
@@ -224,6 +233,7 @@ func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestLastResortsTakeTurns(t *testing.T) {
 	lab.Long(t)
 	for _, r := range []release{brokenCheck, slowCheck} {
@@ -250,6 +260,7 @@ func TestLastResortsTakeTurns(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 	lab.Long(t)
 	for _, r := range []release{deadRelease, hangingRelease} {
@@ -267,6 +278,7 @@ func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestOutageDuringARolloutDoesNotEndTheTurns(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/")
@@ -281,6 +293,8 @@ func TestOutageDuringARolloutDoesNotEndTheTurns(t *testing.T) {
 }
 
 // With a hash, each broken page stays on one member, and so looks like that member's fault.
+//
+//ci:slow
 func TestPagesThatStayOnOneMemberBlockNoRelease(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true, chain: "chain = ['byHash path']\n"}, func(s *simSite) {
@@ -297,6 +311,7 @@ func TestPagesThatStayOnOneMemberBlockNoRelease(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/api/")
@@ -310,6 +325,7 @@ func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestUndecidedHostLetsTheRollbackPass(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
@@ -330,6 +346,7 @@ func TestUndecidedHostLetsTheRollbackPass(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 	for members, want := range map[int]int{1: 1, 2: 1, 3: 0} {
 		simulateSite(t, siteLayout{identical: true, members: members}, func(s *simSite) {
@@ -342,6 +359,7 @@ func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestStatusShowsADirectoryThatHangsOnOneHost(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{identical: true, clientsAtOne: true, members: 3, check: true}, func(s *simSite) {
@@ -361,6 +379,7 @@ func TestStatusShowsADirectoryThatHangsOnOneHost(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestHangsOfOneClientLeaveAMemberUnknown(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
 		s.startVisits(3*time.Second, "/api/")
@@ -373,6 +392,7 @@ func TestHangsOfOneClientLeaveAMemberUnknown(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 2, check: true}, func(s *simSite) {
 		s.startVisits(5*time.Second, "/page", "/static/a.css")

@@ -55,6 +55,8 @@ const incidentTime = 200 * time.Second
 
 // TestRandomIncidents requires that each outage is reported, without wrong advice, and so is its
 // end. Nine in ten messages must name the cause.
+//
+//ci:costly
 func TestRandomIncidents(t *testing.T) {
 	lab.Long(t)
 	reported, named := 0, 0
@@ -229,6 +231,7 @@ func (in incident) begin(s *notifiedSite) (end func()) {
 	return func() { s.setAllApps(goodRelease) }
 }
 
+//ci:slow
 func TestRoutineSendsNothing(t *testing.T) {
 	lab.Long(t)
 	for _, in := range []incident{{hosts: 1, rate: 0.02}, {hosts: 1, rate: 2}, {hosts: 3, rate: 0.2}, {hosts: 3, rate: 2}} {
@@ -273,6 +276,8 @@ func TestRoutineSendsNothing(t *testing.T) {
 }
 
 // An outage of about a minute ends just as its message is due, and may then return.
+//
+//ci:slow
 func TestShortOutagesSendNothingUntrue(t *testing.T) {
 	lab.Long(t)
 	for lasts := 60 * time.Second; lasts <= 90*time.Second; lasts += 5 * time.Second {

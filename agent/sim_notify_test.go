@@ -115,6 +115,7 @@ func (s *notifiedSite) isolate(h *simHost, f hostnettest.Fault) {
 	s.setFault(f, h, append(slices.Clone(s.members), s.provider)...)
 }
 
+//ci:slow
 func TestSimulatedPowerLossIsNotified(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -138,6 +139,7 @@ func TestSimulatedPowerLossIsNotified(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestSimulatedSecondLossIsNotified(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {
@@ -162,6 +164,7 @@ func TestSimulatedSecondLossIsNotified(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSimulatedHostThatWasCutOffSendsNothing(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -176,6 +179,7 @@ func TestSimulatedHostThatWasCutOffSendsNothing(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestSimulatedFailedDeliveryIsTakenOver(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {
@@ -204,6 +208,7 @@ func TestSimulatedFailedDeliveryIsTakenOver(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSimulatedApplicationFailureIsNotified(t *testing.T) {
 	t.Parallel()
 	for _, hosts := range []int{1, 3} {
@@ -218,6 +223,7 @@ func TestSimulatedApplicationFailureIsNotified(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestSimulatedDeadAddressIsNeverHealthy(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {
@@ -243,6 +249,8 @@ func TestSimulatedDeadAddressIsNeverHealthy(t *testing.T) {
 }
 
 // The zone keeps the host's address here, so its shutdown affects clients.
+//
+//ci:slow
 func TestSimulatedShutdownRightAfterADrainIsQuiet(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {
@@ -259,6 +267,7 @@ func TestSimulatedShutdownRightAfterADrainIsQuiet(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSimulatedHostThatListsOnlyItselfIsHealthy(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *simCluster) {
@@ -272,6 +281,8 @@ func TestSimulatedHostThatListsOnlyItselfIsHealthy(t *testing.T) {
 }
 
 // TestSimulatedWeekIsQuiet runs the routine of a week. Without -sim.week, it omits the idle hours.
+//
+//ci:slow
 func TestSimulatedWeekIsQuiet(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -63,6 +63,8 @@ func forOverloadLayouts(t *testing.T, f func(s *simSite, visitors *crowdResults)
 
 // The crawler's requests wait longer than long polls do, and some time out. Neither ends the
 // protection or makes the status red.
+//
+//ci:slow
 func TestVisitorsPassACrawler(t *testing.T) {
 	forOverloadLayouts(t, func(s *simSite, visitors *crowdResults) {
 		s.startCrawler(100, 15*time.Second)
@@ -107,6 +109,8 @@ func (v *simClient) navigate(front *simHost, isPerson bool) (ok, reloaded bool) 
 }
 
 // The crawler has a browser's headers and a new address for each request, as each visitor has.
+//
+//ci:slow
 func TestNewVisitorsPassACrawlerWithManyAddresses(t *testing.T) {
 	forOverloadLayouts(t, func(s *simSite, regulars *crowdResults) {
 		var clients, served, failed, reloads atomic.Int64
@@ -155,6 +159,7 @@ func TestNewVisitorsPassACrawlerWithManyAddresses(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestOverloadStaysRedWhileVisitorsGiveUp(t *testing.T) {
 	forOverloadLayouts(t, func(s *simSite, _ *crowdResults) {
 		s.startCrowd(crowd{20, 100 * time.Millisecond, 8 * time.Second, browserAccept, uniquePath("/%s?work=500ms")})
@@ -168,6 +173,8 @@ func TestOverloadStaysRedWhileVisitorsGiveUp(t *testing.T) {
 }
 
 // A flood of patient clients is shed with 503. That is no fault of the members.
+//
+//ci:slow
 func TestSheddingBlamesNoMember(t *testing.T) {
 	lab.Long(t)
 	simulate(t, 1, func(c *simCluster) {
@@ -190,6 +197,7 @@ func TestSheddingBlamesNoMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestQueueSettingBoundsTheWaitInAnOverload(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		s := c.startSite(siteLayout{fronts: 1, members: 1})
@@ -216,6 +224,8 @@ func TestQueueSettingBoundsTheWaitInAnOverload(t *testing.T) {
 }
 
 // One tenant keeps API calls open on a path with almost no history. They could pass for long polls.
+//
+//ci:slow
 func TestPagesPassOpenAPICalls(t *testing.T) {
 	for name, layout := range map[string]siteLayout{
 		"proxying": {fronts: 1, members: 1}, "one host": {members: 1, identical: true}, "three hosts": {members: 3, identical: true},

@@ -45,6 +45,8 @@ func drawLayout(seed uint64, random *rand.Rand) siteLayout {
 
 // TestRandomClusters draws a layout, commands and faults from each seed. simRules checks the
 // responses to clients all the time. In the end, the documented remedies must repair the cluster.
+//
+//ci:seeds
 func TestRandomClusters(t *testing.T) {
 	simulateSeeds(t, func(c *simCluster, seed uint64) {
 		r := newRandomCluster(c, seed)

@@ -58,6 +58,8 @@ func drawTrialSite(seed uint64) (siteLayout, trialSite) {
 
 // TestRandomTrials deploys a good release, a bad one and its rollback on identical hosts with
 // clients at all of them. The page that breaks gets one request per second.
+//
+//ci:costly
 func TestRandomTrials(t *testing.T) {
 	lab.Long(t)
 	simulateSeeds(t, func(c *simCluster, seed uint64) {

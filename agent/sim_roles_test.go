@@ -25,6 +25,7 @@ func (h *simHost) attractsClients() bool {
 	return code == http.StatusOK
 }
 
+//ci:slow
 func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 2, check: true}, func(s *simSite) {
 		h := s.members[0]
@@ -46,6 +47,8 @@ func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 }
 
 // Another vendor's load balancer may rely on the readiness of such a host.
+//
+//ci:slow
 func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {
 	for _, l := range []siteLayout{{members: 2}, {members: 2, identical: true, chain: "chain = ['off']\n"}} {
 		simulateSite(t, l, func(s *simSite) {
@@ -58,6 +61,7 @@ func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestCommandsNameTheRoutesThatStayLocal(t *testing.T) {
 	const route = "[[route]]\npath = '/a'\nfarm = 'web'\n"
 	const remedy = `route /a keeps using the web server of www1, and fails while that is stopped: set when_empty = "any"`
@@ -103,6 +107,8 @@ func TestCommandsNameTheRoutesThatStayLocal(t *testing.T) {
 
 // TestExamplesSurviveTheLossOfAWebServer runs the routes of each example for several hosts through
 // a drain, a deployment and a dead origin.
+//
+//ci:slow
 func TestExamplesSurviveTheLossOfAWebServer(t *testing.T) {
 	lab.Long(t)
 	top, _ := filepath.Glob("../contrib/examples/*.toml")
@@ -148,6 +154,7 @@ func testExampleRoutes(s *simSite, routes string) {
 	}
 }
 
+//ci:slow
 func TestLocalRouteFallsBackToALiveHost(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 3, chain: "chain = ['off']\nwhen_empty = 'any'\n"}, func(s *simSite) {
 		s.must(s.members[0].agent.Drain())

@@ -13,6 +13,8 @@ import (
 
 // TestRandomRollouts requires that the guard never delays a good release or a rollback much, also
 // on sites where some page always fails. The usual time is that of a rollout without any errors.
+//
+//ci:costly
 func TestRandomRollouts(t *testing.T) {
 	lab.Long(t)
 	simulateSeeds(t, func(c *simCluster, seed uint64) {

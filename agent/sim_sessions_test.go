@@ -35,6 +35,8 @@ func (u *sessionUser) record(status int, member string) {
 
 // TestRandomSessionFaults draws a layout, users with sticky sessions, and a fault that the health
 // checks do not see. Sessions leave a broken member, and otherwise stay.
+//
+//ci:costly
 func TestRandomSessionFaults(t *testing.T) {
 	lab.Long(t)
 	faults := []string{"dead", "hanging", "one page", "one account", "all dead", "all flaky"}

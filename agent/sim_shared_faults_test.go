@@ -75,6 +75,8 @@ func (f *sharedFault) capacity() float64 { return float64(f.hosts*f.workers) / f
 
 // TestRandomSharedFaults sends the same requests to a site with agents, and to one whose clients
 // use their host's web server directly. No safeguard may cost the visitors pages or logins.
+//
+//ci:costly
 func TestRandomSharedFaults(t *testing.T) {
 	lab.Long(t)
 	simulateSeeds(t, func(c *simCluster, seed uint64) {

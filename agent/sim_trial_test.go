@@ -36,6 +36,7 @@ func (s *simSite) wantText(got, want string) {
 	}
 }
 
+//ci:slow
 func TestVerdictOnTheOnlyHost(t *testing.T) {
 	for _, d := range []Deployment{{Force: true}, {InPlace: true}} {
 		simulateSite(t, siteLayout{identical: true, members: 1, check: true, frontSettings: "hold = '30s'\n"}, func(s *simSite) {
@@ -59,6 +60,7 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 	lab.Long(t)
 	simulateLayouts(t, "two", twoMembers, func(s *simSite) {
@@ -85,6 +87,8 @@ func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 }
 
 // The release fails only on the last host, as with a file that is missing there.
+//
+//ci:slow
 func TestLastHostIsJudgedAndRollbackGoesInAnyOrder(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
@@ -122,6 +126,7 @@ func (s *simSite) startUsers(count int) (moves *atomic.Int32) {
 	return moves
 }
 
+//ci:slow
 func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
 	lab.Long(t)
 	l := threeHosts
@@ -146,6 +151,7 @@ func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
@@ -171,6 +177,7 @@ func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 	lab.Long(t)
 	for request, isAwaited := range map[string]bool{
@@ -196,6 +203,7 @@ func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
@@ -219,6 +227,8 @@ func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 
 // A rollback interrupts the trial of a release. If it then ends in the queue, that trial
 // must still reach a verdict, because it keeps other hosts from deploying.
+//
+//ci:slow
 func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 2, check: true}, func(s *simSite) {
 		h, other := s.members[0], s.members[1]
@@ -234,6 +244,7 @@ func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestPendingVerdictShowsOnEveryHost(t *testing.T) {
 	simulateSite(t, threeHosts, func(s *simSite) {
 		cmd, other := s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true}), s.members[1]
@@ -247,6 +258,7 @@ func TestPendingVerdictShowsOnEveryHost(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
 	lab.Long(t)
 	for _, members := range []int{1, 3} {
@@ -265,6 +277,7 @@ func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestHotfixIsJudgedAfterARestart(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{identical: true, members: 1, check: true}, func(s *simSite) {
@@ -285,6 +298,8 @@ func TestHotfixIsJudgedAfterARestart(t *testing.T) {
 }
 
 // This is the manual's recipe for a release that changes every URL.
+//
+//ci:slow
 func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
@@ -307,6 +322,8 @@ func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 }
 
 // The migration leaves the other hosts one page, so they do not look dead.
+//
+//ci:slow
 func TestRollbackWaitsWhileTheOtherHostsServeLess(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {

@@ -159,6 +159,7 @@ func forSomeLayouts(t *testing.T, name string, test func(*simCluster, siteLayout
 	}
 }
 
+//ci:slow
 func TestSimulatedVerdictOfOutages(t *testing.T) {
 	for crowdName, visitors := range visitorKinds {
 		for outageName, begin := range outages {
@@ -206,6 +207,7 @@ func checkOutage(s *simSite, visitors crowd, begin func(*simSite)) {
 	}
 }
 
+//ci:slow
 func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 	lab.Long(t)
 	simulate(t, 1, func(c *simCluster) {
@@ -240,6 +242,7 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 	patient := visitorKinds["browsers"]
 	patient.timeout = time.Hour
@@ -269,6 +272,7 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 	for name, test := range map[string]func(*simSite, *simHost){
 		"maintenance": func(s *simSite, front *simHost) {
@@ -339,6 +343,7 @@ var harmlessCrowds = map[string]crowd{
 	"an-impatient-client": {1, 2 * time.Second, 3 * time.Second, browserAccept, oneOf("/?wait=4s")},
 }
 
+//ci:slow
 func TestSimulatedVerdictOfAHealthyCluster(t *testing.T) {
 	for name, others := range harmlessCrowds {
 		forSomeLayouts(t, name, func(c *simCluster, layout siteLayout) {

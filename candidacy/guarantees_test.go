@@ -13,6 +13,7 @@ import (
 
 // These tests check the list of guarantees in contrib/docs/reference/balancing.md, in its order.
 
+//ci:slow
 func TestGuaranteeEqualMembersGetLeastConnections(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		if shares := f.balanceRounds(20, f.respondNormally); slices.Min(shares) != slices.Max(shares) {
@@ -26,6 +27,7 @@ func TestGuaranteeEqualMembersGetLeastConnections(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeQuickResponsesAttractNoTraffic(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		quick, factor := 1+f.rng.IntN(f.size/2), drawOne(f.rng, 0.01, 0.2, 0.5, 0.8)
@@ -43,6 +45,7 @@ func TestGuaranteeQuickResponsesAttractNoTraffic(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeEachComparisonPenalizesAtMostHalf(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		replies, capacity := make([]reply, f.size), f.Members[0].Capacity()
@@ -71,6 +74,7 @@ func TestGuaranteeEachComparisonPenalizesAtMostHalf(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeSpeedPenaltiesAreBounded(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		factor, capacity := drawOne(f.rng, 0.01, 2, 5, 1000), f.Members[0].Capacity()
@@ -97,6 +101,7 @@ func TestGuaranteeSpeedPenaltiesAreBounded(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteePenaltiesEndWithTheirCause(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		odd := drawOne(f.rng, f.replyAfter(0.01), f.replyAfter(8), reply{status: 404}, reply{status: 500})
@@ -112,6 +117,7 @@ func TestGuaranteePenaltiesEndWithTheirCause(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeBrokenMinorityIsDemoted(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		broken, status := 1+f.rng.IntN(f.size/2), drawOne(f.rng, 302, 401, 403, 404, 500)
@@ -129,6 +135,7 @@ func TestGuaranteeBrokenMinorityIsDemoted(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeRejectionsNeedMembersThatSucceed(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		dead, status := 1+f.rng.IntN(f.size-1), drawOne(f.rng, 302, 404)
@@ -146,6 +153,7 @@ func TestGuaranteeRejectionsNeedMembersThatSucceed(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeScannersDemoteNoMember(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		f.balanceRounds(10, f.respondNormally)
@@ -167,6 +175,7 @@ func TestGuaranteeScannersDemoteNoMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeStickyRequestsDoNotCountAgainstAMember(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		r := f.replyAfter(drawOne(f.rng, 0.01, 20))
@@ -183,6 +192,7 @@ func TestGuaranteeStickyRequestsDoNotCountAgainstAMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeGuessedCapacityYieldsToMeasurements(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		large, factor := min(len(f.parts.Nodes), 1+f.rng.IntN(f.size-1)), drawOne(f.rng, 2., 4, 16)
@@ -199,6 +209,7 @@ func TestGuaranteeGuessedCapacityYieldsToMeasurements(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeSessionsIgnoreUntestedCapacity(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		for _, n := range f.parts.Nodes {
@@ -212,6 +223,7 @@ func TestGuaranteeSessionsIgnoreUntestedCapacity(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestGuaranteeWeightsDivideTheRequests(t *testing.T) {
 	forGeneratedFarms(t, func(t *testing.T, f *generatedFarm) {
 		const rounds = 200

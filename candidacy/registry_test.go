@@ -67,6 +67,8 @@ func TestEachFunctionIsDescribed(t *testing.T) {
 
 // Every built-in function must follow the rules of candidacy.Func when it is called with the
 // arguments of its documented example.
+//
+//ci:slow
 func TestEachFunctionMeetsFuncContract(t *testing.T) {
 	may := map[string]candidacytest.Option{
 		"addSelf":   candidacytest.MayAddSelf(),

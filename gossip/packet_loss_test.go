@@ -56,6 +56,7 @@ func countFalseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarm
 	return alarms, nodes * (nodes - 1)
 }
 
+//ci:slow
 func TestFalseAlarms(t *testing.T) {
 	lab.Long(t)
 	if alarms, _ := countFalseAlarms(t, 4, 0.1, 1); alarms != 0 {

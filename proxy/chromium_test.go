@@ -4,20 +4,16 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
 	"github.com/gorilla/websocket"
 
 	hosts "backhand/gossip/gossiptest/lab"
@@ -128,28 +124,4 @@ func TestChromium(t *testing.T) {
 			}
 		})
 	}
-}
-
-// openInBrowser opens url in a new Chromium process and returns the result that the page reports.
-func openInBrowser(t *testing.T, url string) (said string) {
-	t.Helper()
-	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.NoSandbox, // the test may be root
-		chromedp.IgnoreCertErrors,
-		chromedp.Flag("disable-background-networking", true),
-		chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("disable-quic", true),
-	)
-	runtime.LockOSThread() // Chromium is killed if the thread that started it exits
-	defer runtime.UnlockOSThread()
-	ctx, stop := chromedp.NewExecAllocator(t.Context(), opts...)
-	defer stop()
-	ctx, end := chromedp.NewContext(ctx)
-	defer end()
-	ctx, cancel := context.WithTimeoutCause(ctx, 40*time.Second, errors.New("Chromium took too long"))
-	defer cancel()
-	if err := chromedp.Run(ctx, chromedp.Navigate(url), chromedp.Poll("window.said", &said)); err != nil {
-		t.Fatalf("visit %s: %v (%v)", url, err, context.Cause(ctx))
-	}
-	return said
 }

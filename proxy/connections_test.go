@@ -119,6 +119,7 @@ func (l *lab) startFrontAndMember(front *Site, reach Reach) *Handler {
 	return l.serveAgent("front", frontAddr, front)
 }
 
+//ci:slow
 func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
 	skipUnlessFullSuite(t)
 	streams := 1100

@@ -20,6 +20,8 @@ import (
 // TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
 // gets the same from both, unless the farm fails. It may then get a body that the application has
 // sent to a stranger, for the URL that the client's own request would have reached.
+//
+//ci:slow
 func TestRandomCopies(t *testing.T) {
 	seeds, served := uint64(3), 0
 	if isLongSuite() {

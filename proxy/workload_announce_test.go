@@ -7,6 +7,7 @@ import (
 	"testing"
 )
 
+//ci:slow
 func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 	skipUnlessFullSuite(t)
 	const load, work = 0.85, 0.4
@@ -28,6 +29,8 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 // If agents only announce their members and do not proxy, a member's capacity is guessed from its
 // CPU count. Even with a wrong guess, the mean latency must stay close to that of least-connections
 // balancing.
+//
+//ci:slow
 func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
 	skipUnlessFullSuite(t)
 	w := workloads["unequal-cpus"]

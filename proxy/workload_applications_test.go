@@ -13,6 +13,8 @@ import (
 
 // TestWorkloadGeneratedApplications is like TestWorkloadGeneratedSites for sites that are modeled
 // on common applications. It also compares the default chain with a tuned least connections.
+//
+//ci:slow
 func TestWorkloadGeneratedApplications(t *testing.T) {
 	if *workloadSites == "" && !isLongSuite() {
 		t.Skip("slow test: set BACKHAND_TEST=all, without the race detector")

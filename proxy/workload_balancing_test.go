@@ -56,6 +56,7 @@ func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio flo
 	}
 }
 
+//ci:slow
 func TestWorkloadsAgainstLeastConnections(t *testing.T) {
 	skipUnlessFullSuite(t)
 	for maxRatio, names := range map[float64]string{
@@ -71,6 +72,8 @@ func TestWorkloadsAgainstLeastConnections(t *testing.T) {
 }
 
 // An outage of the whole farm must leave no member looking busier or less healthy than the others.
+//
+//ci:slow
 func TestWorkloadsAfterAnOutage(t *testing.T) {
 	for _, name := range []string{"all-recover", "all-blink"} {
 		t.Run(name, func(t *testing.T) {
@@ -86,6 +89,7 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestWorkloadsWithLearnedCapacity(t *testing.T) {
 	skipUnlessFullSuite(t)
 	forWorkloads(t, "unequal-workers unequal-cpus cold-start", func(t *testing.T, w workload, got workloadResult) {
@@ -94,6 +98,7 @@ func TestWorkloadsWithLearnedCapacity(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsWithIdleStreams(t *testing.T) {
 	skipUnlessFullSuite(t)
 	names := "events polls events/agentless polls/agentless downloads"
@@ -109,6 +114,7 @@ func TestWorkloadsWithIdleStreams(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsWithOneBadMember(t *testing.T) {
 	names := "404 500 302/agentless" + inFullSuite("302/older hung quiet-404")
 	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
@@ -118,6 +124,7 @@ func TestWorkloadsWithOneBadMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsUseEveryHealthyMember(t *testing.T) {
 	names := "light light-cold errors-end slowness-ends errors-end/agentless" + inFullSuite("scanner")
 	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
@@ -127,6 +134,7 @@ func TestWorkloadsUseEveryHealthyMember(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsRecoverFromOverload(t *testing.T) {
 	forWorkloads(t, "thrash burst"+inFullSuite("overload"), func(t *testing.T, w workload, got workloadResult) {
 		if calm := w.flows[1].to; got.failed > 25 || got.lastFailure > calm+5 || got.maxQueue == 0 {
@@ -135,6 +143,7 @@ func TestWorkloadsRecoverFromOverload(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 	skipUnlessFullSuite(t)
 	forWorkloads(t, "slower-and-busier", func(t *testing.T, _ workload, got workloadResult) {
@@ -144,6 +153,7 @@ func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
 	skipUnlessFullSuite(t)
 	names := "slow-database traffic-rise slow-uploads burst-of-posts rise-of-searches rare-reports"

@@ -113,6 +113,7 @@ func (c policyComparison) String() string {
 		c.got.mean, base.mean, c.got.p99, base.p99, c.got.failed, base.failed)
 }
 
+//ci:slow
 func TestWorkloadVerdicts(t *testing.T) {
 	result := func(requests int, mean, p99, failed float64) workloadResult {
 		return workloadResult{requests: requests, mean: mean, p99: p99, failed: failed}

@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+//ci:slow
 func TestWorkloadRequestsStayOnTheirHost(t *testing.T) {
 	t.Parallel()
 	for _, f := range []flow{pageFlow(12, 0.02), pageFlow(18, 0.1)} {
@@ -17,6 +18,7 @@ func TestWorkloadRequestsStayOnTheirHost(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestWorkloadHostWithMostClientsTakesTurns(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -32,6 +34,7 @@ func TestWorkloadHostWithMostClientsTakesTurns(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestWorkloadBusyIdenticalHosts(t *testing.T) {
 	if !isLongSuite() {
 		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
@@ -51,6 +54,7 @@ func TestWorkloadBusyIdenticalHosts(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestWorkloadBrokenLocalApplication(t *testing.T) {
 	t.Parallel()
 	for name, events := range map[string]workloadEvents{

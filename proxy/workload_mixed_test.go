@@ -110,6 +110,7 @@ var mixedWorkloads = map[string]workload{
 	"twelve-fronts": {servers: twoSlow, flows: []flow{sitePages(75, 0.2)}, fronts: 12, timeout: 10},
 }
 
+//ci:slow
 func TestWorkloadsWithADeadApplication(t *testing.T) {
 	forWorkloads(t, "app-down"+inLongSuite("app-down/agentless"), func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed >= 12 {
@@ -118,6 +119,7 @@ func TestWorkloadsWithADeadApplication(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsWithADefaultPage(t *testing.T) {
 	names := "default-page default-page/agentless" + inLongSuite("busy-default-page busy-default-page/agentless")
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
@@ -144,12 +146,14 @@ func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 	}
 }
 
+//ci:slow
 func TestWorkloadsWithMixedRequests(t *testing.T) {
 	names := "sticky-poller fan-out" +
 		inLongSuite("page-cache sticky-poller/agentless fan-out/agentless page-cache/agentless")
 	forWorkloads(t, names, checkNoWorse)
 }
 
+//ci:slow
 func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	forWorkloads(t, "new-assets"+inLongSuite("new-assets/agentless long-pause/agentless"), checkNoWorse)
 	// In these workloads, a few cold or paused requests dominate the mean latency, which varies by
@@ -167,6 +171,8 @@ func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 
 // These workloads build up long queues and need overload protection. The member's agent provides
 // that protection, so they are not tested without agents.
+//
+//ci:slow
 func TestWorkloadsWithLongQueues(t *testing.T) {
 	forWorkloads(t, "login-storm", checkNoWorse)
 	// With some seeds, the queueing time comes close to the client timeout, so allow a few failed
@@ -178,6 +184,7 @@ func TestWorkloadsWithLongQueues(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsWithACommonStall(t *testing.T) {
 	forWorkloads(t, inLongSuite("long-stall long-stall/agentless"), func(t *testing.T, w workload, got workloadResult) {
 		if got.maxQueue > 0 {
@@ -187,6 +194,7 @@ func TestWorkloadsWithACommonStall(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestWorkloadsWithManyFronts(t *testing.T) {
 	forWorkloads(t, inLongSuite("twelve-fronts"), func(t *testing.T, w workload, got workloadResult) {
 		w.leastConn = true

@@ -32,6 +32,8 @@ func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 // TestWorkloadGeneratedSites compares the default balancing chain with least connections on
 // randomly generated sites. A worse result counts only if the average of three more seeds is also
 // worse.
+//
+//ci:slow
 func TestWorkloadGeneratedSites(t *testing.T) {
 	first, last := selectSites(t, 36)
 	compareSites(t, first, last, 2, generateSite, nil)
@@ -39,6 +41,8 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 
 // TestWorkloadGeneratedIdenticalHosts is like TestWorkloadGeneratedSites for hosts that are each
 // both load balancer and web server.
+//
+//ci:slow
 func TestWorkloadGeneratedIdenticalHosts(t *testing.T) {
 	first, last := selectSites(t, 12)
 	compareSites(t, first, last, 2, generateIdenticalHosts, nil)

@@ -41,6 +41,8 @@ func waitForEffect(t *testing.T, c *cluster, s scene, shows func(results) bool) 
 
 // TestScenes uses real sockets and multicast on loopback. It ends each scene once clients see its
 // effect.
+//
+//ci:idle
 func TestScenes(t *testing.T) {
 	var out bytes.Buffer
 	c := &cluster{

@@ -8,6 +8,7 @@ import (
 	"backhand/gossip/node"
 )
 
+//ci:slow
 func TestUnicastLowersNoteRate(t *testing.T) {
 	lab.Long(t)
 	const seconds = 60
@@ -42,6 +43,7 @@ func TestUnicastLowersNoteRate(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 	l := manyPhysicals(3000)
 	count := func(a Audience) (notes int) {
@@ -67,6 +69,8 @@ func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 }
 
 // The store resends every state and statistic eventually, however low its rate limit is.
+//
+//ci:slow
 func TestRepeatsCoverStatesAndStatistics(t *testing.T) {
 	for _, copies := range []int{1, 400, 1000} {
 		for _, ahead := range []time.Duration{-time.Second, 0, 500 * time.Millisecond} {

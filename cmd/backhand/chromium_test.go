@@ -1,3 +1,5 @@
+//go:build chromium
+
 package main
 
 import (
@@ -18,17 +20,6 @@ import (
 
 	"backhand/gossip/gossiptest/lab"
 )
-
-// writeBrowserCertificate writes a new self-signed certificate with its key to file.
-func writeBrowserCertificate(t *testing.T, file string, names ...string) *x509.Certificate {
-	t.Helper()
-	template := &x509.Certificate{DNSNames: names, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 3, 0)}
-	pair := lab.IssueCertificate(template, nil, nil)
-	if err := os.WriteFile(file, append(pair.CertPEM, pair.KeyPEM...), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return pair.Leaf
-}
 
 // browserSetup describes a Chromium that can reach only the sites of one test.
 type browserSetup struct {

@@ -327,3 +327,14 @@ func TestHTTP3RestartAndShutdown(t *testing.T) {
 		t.Error("the shutdown was not graceful")
 	}
 }
+
+// writeBrowserCertificate writes a new self-signed certificate with its key to file.
+func writeBrowserCertificate(t *testing.T, file string, names ...string) *x509.Certificate {
+	t.Helper()
+	template := &x509.Certificate{DNSNames: names, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 3, 0)}
+	pair := lab.IssueCertificate(template, nil, nil)
+	if err := os.WriteFile(file, append(pair.CertPEM, pair.KeyPEM...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return pair.Leaf
+}

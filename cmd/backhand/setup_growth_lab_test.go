@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -405,3 +406,5 @@ func (s *growingSite) expectVisitorsPassCrawler() {
 		return nil
 	})
 }
+
+var mapTimed = flag.Bool("map.timed", false, "hold the map to its 3 s and 4 s, which needs a machine that is not overloaded")

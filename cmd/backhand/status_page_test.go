@@ -1,9 +1,10 @@
+//go:build chromium
+
 package main
 
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -26,8 +27,6 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
-
-var mapTimed = flag.Bool("map.timed", false, "hold the map to its 3 s and 4 s, which needs a machine that is not overloaded")
 
 // statusNode is an agent on loopback that is both a load balancer and a member of the farm web.
 type statusNode struct {

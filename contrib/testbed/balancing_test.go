@@ -26,6 +26,7 @@ const (
 	maxAutoRatio = 1.2 // maximum ratio of auto's mean to the ideal; the target is 1.1
 )
 
+//ci:idle
 func TestAutoIsNearTheIdeal(t *testing.T) {
 	compareAuto(t, keyIdeal, func(auto, ideal sample) error {
 		if q := auto.Mean / ideal.Mean; q > maxAutoRatio {
@@ -35,6 +36,7 @@ func TestAutoIsNearTheIdeal(t *testing.T) {
 	})
 }
 
+//ci:idle
 func TestAutoBeatsLeastConn(t *testing.T) {
 	compareAuto(t, keyLeastConn, func(auto, least sample) error {
 		if auto.Mean >= least.Mean || auto.P99 >= 1.1*least.P99 {
@@ -75,6 +77,8 @@ func checkPoliciesServe(t *testing.T, policies ...string) {
 
 // One of four members responds with errors. The byRandom policy must keep sending that member its
 // full share of the requests, while the "auto" policy must send it only a few.
+//
+//ci:idle
 func TestFailingMemberIsDetected(t *testing.T) {
 	r := runTestbed(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
 	random, auto := r.mustSample(t, keyRandom), r.mustSample(t, keyAuto)

@@ -135,6 +135,8 @@ func TestAgentFile(t *testing.T) {
 
 // The test runs real agents on hosts that drop some of the beats. Every node must see all others,
 // the measured packet loss must match the configured loss, and no request may fail.
+//
+//ci:idle
 func TestPacketLossScenario(t *testing.T) {
 	r := runTestbed(t, "-scenarios", keyLoss, "-secs", "5", "-warm", "1")
 	if len(r.Loss) != 2 {

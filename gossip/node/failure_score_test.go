@@ -7,6 +7,8 @@ import (
 )
 
 // Both members get the same number of requests of one class, and fail a random share of them.
+//
+//ci:slow
 func TestExcessFailuresByShareOfErrors(t *testing.T) {
 	for _, c := range []struct {
 		own, other      float64

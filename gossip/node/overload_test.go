@@ -22,6 +22,7 @@ func (s *modelSite) checkVisitorsAreServed(t *testing.T, seconds float64, visito
 	wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/seconds/s.capacity(), 0.12)
 }
 
+//ci:slow
 func TestLimitHoldsForHours(t *testing.T) {
 	periods := 1 // of ten minutes
 	if isFullSuite() {
@@ -40,6 +41,7 @@ func TestLimitHoldsForHours(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.3})
@@ -52,6 +54,8 @@ func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 }
 
 // An origin that swaps gets slower with each request, so the limit must begin before it responds.
+//
+//ci:slow
 func TestOnsetOfAFlood(t *testing.T) {
 	for name, waste := range map[string]float64{"steady origin": 0, "thrashing origin": 0.2} {
 		t.Run(name, func(t *testing.T) {
@@ -68,6 +72,8 @@ func TestOnsetOfAFlood(t *testing.T) {
 }
 
 // The flood times out, but the origin still works on it while the first limit is being tried.
+//
+//ci:slow
 func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.workers = s.cores
@@ -83,6 +89,7 @@ func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{})
@@ -96,6 +103,8 @@ func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 }
 
 // The visitors make most of the requests, and the crawler causes most of the work.
+//
+//ci:slow
 func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 	for name, c := range map[string]struct {
 		load    float64
@@ -128,6 +137,8 @@ func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 
 // A crawler asks for the visitors' pages, and for up to two other paths with the same workers. A
 // monitor looks like the crawler, but has a path of its own.
+//
+//ci:slow
 func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
 	for name, c := range map[string]struct {
 		costs  []float64 // of the other paths, in pages
@@ -170,6 +181,8 @@ func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
 
 // Visitors alone need most of the server. Their first pages come back from the reload page, so they
 // are as much a group as the crawler's requests are.
+//
+//ci:slow
 func TestBusySiteGivesStrangersLittle(t *testing.T) {
 	wantMeanAtMost(t, "failed share of the first pages", 0.02, func(s *modelSite) float64 {
 		s.paths = 1
@@ -184,6 +197,8 @@ func TestBusySiteGivesStrangersLittle(t *testing.T) {
 }
 
 // Logins flood their pool. The pages need none of its workers, and their clients look the same.
+//
+//ci:slow
 func TestPathWithOwnWorkersPassesABacklog(t *testing.T) {
 	for _, c := range []struct {
 		cost        float64 // of a page, in logins
@@ -217,6 +232,8 @@ func TestPathWithOwnWorkersPassesABacklog(t *testing.T) {
 }
 
 // The crawler's searches share their paths with cheaper pages, so the throughput drops.
+//
+//ci:slow
 func TestCostlyCrawlerIsLimited(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.1})
@@ -230,6 +247,8 @@ func TestCostlyCrawlerIsLimited(t *testing.T) {
 }
 
 // Pages are so much quicker than the crawler's reports that those could pass for long polls.
+//
+//ci:slow
 func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.pageTime, s.workers = s.pageTime/10, 50*s.cores
@@ -244,6 +263,7 @@ func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestLimitSurvivesEvents(t *testing.T) {
 	for name, event := range map[string]func(*modelSite){
 		"upgrade": func(s *modelSite) {
@@ -277,6 +297,7 @@ func TestLimitSurvivesEvents(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestCrowdWastesNoCapacity(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.6})
@@ -299,6 +320,8 @@ func TestCrowdWastesNoCapacity(t *testing.T) {
 }
 
 // The agent knows neither the usual load nor, with few responses, the usual times.
+//
+//ci:slow
 func TestCrawlerOnAQuietSite(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.paths = 1
@@ -313,6 +336,8 @@ func TestCrawlerOnAQuietSite(t *testing.T) {
 }
 
 // Without a limit, the origin would take minutes to work off the requests whose clients have left.
+//
+//ci:slow
 func TestUsualLoadAfterALongStall(t *testing.T) {
 	wantMeanAtMost(t, "failed share", 0.3, func(s *modelSite) float64 {
 		visitors := s.arrive(modelClients{load: 0.8})
@@ -326,6 +351,8 @@ func TestUsualLoadAfterALongStall(t *testing.T) {
 }
 
 // After the stall, the origin has a long backlog of requests whose clients have left.
+//
+//ci:slow
 func TestCrowdAfterALongStall(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.6})
@@ -339,6 +366,7 @@ func TestCrowdAfterALongStall(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestCrawlerWithManyAddressesGoesLast(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.3})
@@ -349,6 +377,7 @@ func TestCrawlerWithManyAddressesGoesLast(t *testing.T) {
 	})
 }
 
+//ci:slow
 func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.paths = 1
@@ -368,6 +397,8 @@ func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
 }
 
 // The origin only waits for its database, so any time in the queue is lost.
+//
+//ci:slow
 func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 	for name, rise := range map[string]float64{"alone": 1, "with more traffic": 3} {
 		t.Run(name, func(t *testing.T) {
@@ -386,6 +417,7 @@ func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 	}
 }
 
+//ci:slow
 func TestShortLongPollsAreNotQueued(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.3})
@@ -399,6 +431,8 @@ func TestShortLongPollsAreNotQueued(t *testing.T) {
 }
 
 // The first poll returns early, so the others look slowed down by the crowd.
+//
+//ci:slow
 func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
 	for name, c := range map[string]struct {
 		first float64 // seconds
@@ -425,6 +459,8 @@ func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
 
 // Each message ends the poll of its sender and of its recipient, so polls take longer with each
 // user, as pages do at a saturated origin.
+//
+//ci:slow
 func TestChatIsNotQueued(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		var held []func()
@@ -447,6 +483,8 @@ func TestChatIsNotQueued(t *testing.T) {
 }
 
 // The outer requests can use up the limit while their inner requests are queued.
+//
+//ci:slow
 func TestSelfCallsDoNotDeadlock(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		inner := &modelClients{site: s, groups: QueueGroups{Network: 1, Kind: 1}, path: otherPath * s.rng.Uint64N(2)}
@@ -467,6 +505,8 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 const maxUnusedCapacity = 0.3
 
 // The agent guesses the capacity from the CPUs, but the application waits or has few workers.
+//
+//ci:slow
 func TestMisjudgedCapacity(t *testing.T) {
 	for name, c := range map[string]struct{ guess, workers float64 }{"too low": {2, 16}, "too high": {8, 2}} {
 		t.Run(name, func(t *testing.T) {
@@ -487,6 +527,8 @@ func TestMisjudgedCapacity(t *testing.T) {
 }
 
 // During an overload, the application gets more or fewer workers.
+//
+//ci:slow
 func TestLimitFollowsTheCapacity(t *testing.T) {
 	for name, workers := range map[string]struct{ before, after float64 }{"up": {2, 8}, "down": {8, 2}} {
 		t.Run(name, func(t *testing.T) {
@@ -508,6 +550,8 @@ func TestLimitFollowsTheCapacity(t *testing.T) {
 }
 
 // A slow database suspends the limit. A crawler that comes before the backlog ends needs one again.
+//
+//ci:slow
 func TestCrawlerAfterASlowDatabase(t *testing.T) {
 	for name, slowSeconds := range map[string]float64{"brief": 10, "lasting": 200} {
 		t.Run(name, func(t *testing.T) {
@@ -530,6 +574,8 @@ func TestCrawlerAfterASlowDatabase(t *testing.T) {
 }
 
 // The database slows down while a limit applies, and the crawler leaves.
+//
+//ci:slow
 func TestSlowDatabaseEndsALimit(t *testing.T) {
 	wantMeanAtMost(t, "share of the time in the queue", 0.45, func(s *modelSite) float64 {
 		slowness := 0.0

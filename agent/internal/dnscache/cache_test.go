@@ -399,6 +399,7 @@ func TestPinnedNamesStayResolved(t *testing.T) {
 	}, "10.0.0.1")
 }
 
+//ci:slow
 func TestNamesAreBounded(t *testing.T) {
 	lab.Long(t)
 	withFakeNetwork(t, func(t *testing.T, w *fakeNetwork) {

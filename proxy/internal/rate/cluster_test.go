@@ -193,6 +193,7 @@ func (tc spreadCase) check(t *testing.T, seed uint64) {
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
+//ci:slow
 func TestSpreadingDoesNotMultiplyTheLimit(t *testing.T) {
 	cases := []spreadCase{
 		{6 * time.Second, 10, 10, 20, 0},
@@ -244,6 +245,7 @@ func forSeeds(f func(seed uint64)) {
 	}
 }
 
+//ci:slow
 func TestGeneratedSpreadingClients(t *testing.T) {
 	forSeeds(func(seed uint64) {
 		interval, burst := generateLimit(seed)

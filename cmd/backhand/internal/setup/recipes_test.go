@@ -49,6 +49,8 @@ func parseWithSiteFile(t *testing.T, text, site string, addresses ...string) (*c
 
 // TestRecipesWorkWithDomain adds each example in the manual that has a route, verbatim, to the file
 // of 'setup --domain'. Of examples with their own listeners, it adds only the routes and farms.
+//
+//ci:slow
 func TestRecipesWorkWithDomain(t *testing.T) {
 	pages, _ := filepath.Glob("../../../../contrib/docs/*.md")
 	referencePages, _ := filepath.Glob("../../../../contrib/docs/reference/*.md")
