@@ -44,6 +44,9 @@ const (
 	maxLocalErrorShare = 0.01
 	// maxLocalQueueBias bounds the requests that loadCost adds to a queue at the local origin.
 	maxLocalQueueBias = 2
+	// maxLoadForFiles is the multiple of its capacity up to which a host may keep its static files.
+	// It bounds the requests that wait there if the web server hangs.
+	maxLoadForFiles = 3
 )
 
 func byTraffic() Spec {
@@ -249,8 +252,14 @@ func (s *scoring) staysLocal(best *node.Member, cost float64, n int) bool {
 	case s.req.errorLoad(self) > 0, s.penalize(self, 1) > 1, self.StatusMix().Failed > maxLocalErrorShare:
 		return false
 	}
-	// The capacity may be a wrong guess, so allow only one request more than a tie.
 	busy := s.activeRequests(self)
+	// Most web servers send files without the workers that pages wait for. If files do wait, their
+	// mean time soon exceeds that of a hop.
+	local := self.Live.FileTime(s.class)
+	if local > 0 && local < best.Live.FileTime(s.class) && busy < maxLoadForFiles*self.Capacity() {
+		return true
+	}
+	// The capacity may be a wrong guess, so allow only one request more than a tie.
 	return busy+1 <= max(self.Capacity(), 1) && s.loadCost(self, max(busy-1, 0)) <= cost
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"testing"
+	"time"
 
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
@@ -54,6 +55,32 @@ func TestPeersKeepTheirTurnsInEachClass(t *testing.T) {
 	got := countFirstPath(threeHosts("", ""), 121, []string{"/", "/a.js", "/b.js"}, "auto")
 	if want := map[string]int{"a": 101, "b": 10, "c": 10}; !maps.Equal(got, want) {
 		t.Errorf("pages went to %v, want %v", got, want)
+	}
+}
+
+func TestFilesStayOnABusyHostWhileThatIsQuicker(t *testing.T) {
+	const hop = 3 * time.Millisecond
+	for _, tt := range []struct {
+		name, load, path string
+		local            time.Duration
+		min, max         int // local requests of 120
+	}{
+		{"the web server sends them", "heard=6", "/a.css", time.Millisecond, 100, 102},
+		{"they wait for a worker", "heard=6", "/a.css", 50 * time.Millisecond, 0, 0},
+		{"the web server may hang", "heard=12", "/a.css", time.Millisecond, 0, 0},
+		{"pages", "heard=6", "/", time.Millisecond, 0, 0},
+	} {
+		f := threeHosts(tt.load, "")
+		for _, m := range f.Members {
+			sample := node.Sample{Class: node.ClassOf("GET", candidacytest.Request(f).Host, tt.path), Result: node.Completed, Took: hop}
+			if m.Self {
+				sample.Took = tt.local
+			}
+			m.Live.Record(candidacytest.Now(), sample)
+		}
+		if got := countFirstPath(f, 120, []string{tt.path}, "auto"); got["a"] < tt.min || got["a"] > tt.max {
+			t.Errorf("%s: requests went to %v, want %d to %d on a", tt.name, got, tt.min, tt.max)
+		}
 	}
 }
 

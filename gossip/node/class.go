@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -62,6 +63,7 @@ type classHistory struct {
 	failures  failureScore
 	quick     outlierTest
 	quickTime atomic.Int64           // a response below this duration is implausibly quick
+	fileTime  atomic.Int64           // see Live.FileTime
 	badRun    atomic.Int64           // bad results since the last success
 	lastBadAt atomic.Int64           // see Nanos
 	label     atomic.Pointer[string] // describes the requests that made it an outlier
@@ -144,7 +146,28 @@ func (l *Live) Record(now time.Time, s Sample) {
 		h.newSums.Store(packFloats(sum+t, sumSquare+t*t))
 		h.newRoots.Add(uint64(math.Sqrt(float64(s.Took + timeResolution))))
 		h.newCount.Add(1)
+		if s.Class.IsFile() {
+			h.addFileTime(int64(s.Took))
+		}
 	}
+}
+
+// fileTimeMemory is the number of responses over which FileTime averages.
+const fileTimeMemory = 32
+
+func (h *classHistory) addFileTime(took int64) {
+	mean := cmp.Or(h.fileTime.Load(), took)
+	h.fileTime.Store(mean + (took-mean)/fileTimeMemory)
+}
+
+// FileTime returns the recent mean time until the response headers for a class of static files, as
+// this agent has measured it. It returns 0 if that is unknown, and for pages.
+func (l *Live) FileTime(c Class) time.Duration {
+	all := l.classes.Load()
+	if all == nil {
+		return 0
+	}
+	return time.Duration(all[c].fileTime.Load())
 }
 
 // histories returns the history of each class, which it allocates on first use.
