@@ -58,7 +58,21 @@ func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
 		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
 		HasFileName: node.ClassOf(http.MethodGet, x.hostName, x.path.Normalized).IsFile(),
 		IsQueued:    slices.ContainsFunc(farm.Candidates, hasQueue),
+		IsBusy:      isBusy(farm),
 	}
+}
+
+// isBusy reports whether the members with an agent use most of their capacity.
+func isBusy(farm *node.Farm) bool {
+	const busyShare = 0.6
+	var active, capacity float64
+	for _, m := range farm.Candidates {
+		if m.Service != nil {
+			active += m.Service.Average
+			capacity += m.Capacity()
+		}
+	}
+	return active > busyShare*capacity
 }
 
 // beginVisit sets x.visit. It reports whether it has sent a copy, because a crowd wants the page or

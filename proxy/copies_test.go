@@ -430,6 +430,27 @@ func TestFetchesStayWithinTheirShare(t *testing.T) {
 	})
 }
 
+func TestBusyFarmGetsFewerFetches(t *testing.T) {
+	const requests = 1000
+	for active, want := range map[float64]int32{2: requests / 10, 3: requests / 50} {
+		inLab(t, func(t *testing.T, l *lab) {
+			s := startCopiedSite(l, l.copyingSite(nil), func(l *lab, front *Site) {
+				self := l.addNode("front", frontAddr, "web")
+				self.Interval = time.Hour
+				self.Services[0].Slots, self.Services[0].Average = 4, active
+				front.Origins = []*Origin{{Farm: "web", URL: mustURL("http://" + localOriginAddr)}}
+				l.serveAgent("front", frontAddr, front)
+			})
+			for i := range requests {
+				s.visit(fmt.Sprint("/page/", i/2))
+			}
+			if n, reserve := s.fetches.Load(), want/2; n < want || n > want+reserve {
+				t.Errorf("with %v of 4 slots in use: %d fetches for %d requests", active, n, requests)
+			}
+		})
+	}
+}
+
 func TestFetchIsNoClient(t *testing.T) {
 	limit := func(r *Route) { r.Rate = Rate{Requests: 1, Per: time.Hour} }
 	inCopiedSite(t, limit, func(t *testing.T, s *copiedSite) {

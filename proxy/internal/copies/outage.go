@@ -14,6 +14,9 @@ const (
 	fetchCost, maxDebt = 10, 500
 	// lowDebt is the limit for the fetches that can wait, so that they do not hold up the others.
 	lowDebt = maxDebt / 2
+	// busyFetchCost replaces fetchCost while the farm is busy, because a tenth more would then slow
+	// all pages. The fetches do not stop, so that a farm that is always busy still gets copies.
+	busyFetchCost = 5 * fetchCost
 
 	// A copy is renewed from earlyRenewal, if the debt is low, and from lateRenewal in any case. For
 	// a file, these are multiplied by fileFactor.
@@ -80,14 +83,18 @@ func (v *Visit) considerFetch(isEssential bool, now time.Time) {
 		}
 		isUrgent = isOverdue && (isEssential || (e.copy != nil && e.copy.isCode()))
 	}
-	if debt := s.debt + fetchCost; debt > maxDebt || (debt > lowDebt && !isUrgent) {
+	cost := fetchCost
+	if v.IsBusy {
+		cost = busyFetchCost
+	}
+	if debt := s.debt + cost; debt > maxDebt || (debt > lowDebt && !isUrgent) {
 		return
 	}
 	e := v.ensureEntry()
 	if e == nil {
 		return
 	}
-	s.debt += fetchCost
+	s.debt += cost
 	s.backlog = append(s.backlog, s.newFetch(e, forOutage))
 	if !s.isFetching {
 		s.opt.Start(s.nextInBacklog(false))

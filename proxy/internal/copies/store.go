@@ -108,6 +108,7 @@ type Request struct {
 	HasFileName bool // the path ends like that of a static file
 	IsGuarded   bool // a rule has admitted the client for who it is
 	IsQueued    bool // the farm's members announce a queue
+	IsBusy      bool // they announce little spare capacity
 }
 
 // Visit is a request that may nominate a URL, or get its copy.
