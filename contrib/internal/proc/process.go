@@ -53,3 +53,6 @@ func (p *Process) OutputTail() string {
 	text, _ := os.ReadFile(p.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1500):]))
 }
+
+// Name returns the name that was passed to [Start].
+func (p *Process) Name() string { return p.name }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -21,14 +22,20 @@ const (
 	hostsAgents    = "hosts"
 	hostsLeastconn = "hosts-leastconn"
 	hostsDNS       = "hosts-dns"
+	hostsCopies    = "hosts-copies"
+	hostsNginx     = "hosts-nginx"
+	hostsTuned     = "hosts-tuned"
 )
 
 func allBalancers() []string {
-	return []string{leastconn, agents, agentsOutside, tuned, hostsLeastconn, hostsAgents, hostsDNS}
+	return []string{
+		leastconn, agents, agentsOutside, tuned,
+		hostsLeastconn, hostsAgents, hostsDNS, hostsCopies, hostsNginx, hostsTuned,
+	}
 }
 
-func isHAProxy(balancer string) bool {
-	return balancer != agents && balancer != agentsOutside && balancer != hostsAgents
+func isBackhand(balancer string) bool {
+	return slices.Contains([]string{agents, agentsOutside, hostsAgents, hostsCopies}, balancer)
 }
 
 func isOnEachHost(balancer string) bool { return strings.HasPrefix(balancer, hostsAgents) }
@@ -49,7 +56,7 @@ func (b *benchmark) startBalancer(name string) error {
 	if err != nil {
 		return err
 	}
-	if isHAProxy(name) {
+	if !isBackhand(name) {
 		err = b.startHAProxy(front, haproxyConfig{Name: "front", Address: frontAddress, Hosts: b.farm, Tuned: name == tuned})
 	} else {
 		err = b.startAgents(front, name == agentsOutside)
@@ -77,8 +84,12 @@ func (b *benchmark) startOnEachHost(name string) (err error) {
 	for _, h := range b.farm {
 		b.entries = append(b.entries, h.address())
 		switch name {
-		case hostsAgents:
-			err = b.startMemberAgent(h, h.agent, true)
+		case hostsAgents, hostsCopies:
+			err = b.startMemberAgent(h, h.agent, agentConfig{HasRoute: true, KeepsCopies: name == hostsCopies})
+		case hostsNginx:
+			err = b.startCache(h)
+		case hostsTuned:
+			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Tuned: true, IsShared: true})
 		case hostsLeastconn:
 			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Checks: true})
 		case hostsDNS:
@@ -100,6 +111,7 @@ type haproxyConfig struct {
 	Name, Address string
 	Hosts         farm
 	Tuned, Checks bool
+	IsShared      bool // other load balancers use the same hosts
 }
 
 func (b *benchmark) startHAProxy(g cgroup, c haproxyConfig) error {
@@ -108,6 +120,24 @@ func (b *benchmark) startHAProxy(g cgroup, c haproxyConfig) error {
 		return err
 	}
 	return b.processes.start(c.Name+"-haproxy", g, "haproxy", "-db", "-f", path)
+}
+
+type cacheConfig struct {
+	Dir, Address string
+	Hosts        farm
+}
+
+// startCache starts an nginx with an empty micro-cache as the load balancer of h.
+func (b *benchmark) startCache(h *host) error {
+	dir, err := os.MkdirTemp(workDir, h.Name)
+	if err != nil {
+		return err
+	}
+	path := dir + ".nginx"
+	if err := writeConfig(path, "cache.conf", cacheConfig{dir, h.address(), b.farm}); err != nil {
+		return err
+	}
+	return b.processes.start(h.Name+"-cache", h.agent, "nginx", "-e", "stderr", "-c", path)
 }
 
 func (b *benchmark) startAgents(front cgroup, outside bool) error {
@@ -119,16 +149,19 @@ func (b *benchmark) startAgents(front cgroup, outside bool) error {
 		if outside {
 			g = front
 		}
-		if err := b.startMemberAgent(h, g, false); err != nil {
+		if err := b.startMemberAgent(h, g, agentConfig{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *benchmark) startMemberAgent(h *host, g cgroup, hasRoute bool) error {
+func (b *benchmark) startMemberAgent(h *host, g cgroup, c agentConfig) error {
+	c.Name = h.Name
+	c.Address = h.address()
+	c.Origin = h.Origin()
 	// GOMAXPROCS gives the agent its number of CPUs, from which it first estimates its capacity.
-	return b.startAgent(g, agentConfig{Name: h.Name, Address: h.address(), Origin: h.Origin(), HasRoute: hasRoute},
+	return b.startAgent(g, c,
 		"env", fmt.Sprint("GOMAXPROCS=", h.CPUs),
 		"unshare", "-m", "sh", "-ec", `mount --bind "$0" /proc/loadavg; exec "$@"`, h.Name+".load")
 }
@@ -136,6 +169,7 @@ func (b *benchmark) startMemberAgent(h *host, g cgroup, hasRoute bool) error {
 type agentConfig struct {
 	Name, Address, Origin, StateDir string
 	HasRoute                        bool // the agent accepts clients
+	KeepsCopies                     bool
 }
 
 func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err error) {

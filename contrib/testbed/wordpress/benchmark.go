@@ -173,6 +173,12 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 	if err := b.startJobs(b.farm[0], p.jobs); err != nil {
 		return err
 	}
+	if p.lacksDatabase { // PHP connects for each page, and then fails as if the server had stopped
+		if err := os.Rename("db.sock", "db.hidden"); err != nil {
+			return err
+		}
+		defer os.Rename("db.hidden", "db.sock") // otherwise the next trial shows only failures
+	}
 	total, agents, err := b.farm.measureCPU(func() (err error) {
 		r.cores, err = b.regulateUntil(time.After(time.Until(end)))
 		return err
@@ -184,7 +190,8 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 	r.cpuShare = total / quota
 	r.agentShare = agents / quota
 	r.lacksCores = r.cores > .99*b.cores
-	if !isHAProxy(r.balancer) {
+	r.memory, err = b.processes.measureBalancers()
+	if err == nil && isBackhand(r.balancer) {
 		r.capacities, err = b.farm.fetchCapacities(b.entries[0])
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -15,8 +16,11 @@ const (
 	visitorTimeout = 10 * time.Second
 	crawlerTimeout = 30 * time.Second
 
-	plainHeaders      = "Accept: text/html,application/xhtml+xml,*/*\r\n"
-	navigationHeaders = plainHeaders + "Sec-Fetch-Dest: document\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Site: none\r\n"
+	plainHeaders = "Accept: text/html,application/xhtml+xml,*/*\r\n"
+	userAgent    = "User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0\r\n"
+	imageHeaders = userAgent + "Accept: image/*,*/*\r\nReferer: http://site.test/\r\n" +
+		"Sec-Fetch-Dest: image\r\nSec-Fetch-Mode: no-cors\r\nSec-Fetch-Site: same-origin\r\n"
+	navigationHeaders = userAgent + plainHeaders + "Sec-Fetch-Dest: document\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Site: none\r\n"
 	reloadHeaders     = navigationHeaders + "Cache-Control: max-age=0\r\n"
 )
 
@@ -26,11 +30,12 @@ type visit struct {
 	source net.IP
 	path   string
 	isFile bool
-	// isNavigation adds the headers that a browser sends only over HTTPS.
-	isNavigation bool
+	// isBrowser adds the headers that a browser sends over HTTPS.
+	isBrowser bool
 
 	late, latency time.Duration // from the planned time to the start and to the end
 	member        string        // empty if the request failed
+	isLocal       bool          // the member is the host that the client has connected to
 }
 
 func (v *visit) send(entries entryPoints, phaseStart time.Time) {
@@ -39,7 +44,10 @@ func (v *visit) send(entries entryPoints, phaseStart time.Time) {
 	time.Sleep(time.Until(due))
 	v.late = time.Since(due)
 	headers := plainHeaders
-	if v.isNavigation {
+	switch {
+	case v.isBrowser && v.isFile:
+		headers = imageHeaders
+	case v.isBrowser:
 		headers = navigationHeaders
 	}
 	res, err := fetchFrom(v.source, address, v.path, headers, visitorTimeout)
@@ -48,6 +56,7 @@ func (v *visit) send(entries entryPoints, phaseStart time.Time) {
 	}
 	if err == nil {
 		v.member = res.member
+		v.isLocal = address == "127.0.0."+strings.TrimPrefix(res.member, "h")+":80"
 	}
 	v.latency = time.Since(due)
 }
@@ -68,7 +77,8 @@ type response struct {
 	asksForReload bool
 }
 
-// fetchFrom sends a GET request on a new connection. Any status but 200 is an error.
+// fetchFrom sends a GET request on a new connection. Any status but 200 is an error, except for
+// the 503 of a copy, in which the visitor can read the page.
 func fetchFrom(source net.IP, address, path, headers string, timeout time.Duration) (response, error) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Deadline: time.Now().Add(timeout)}
 	conn, err := dialer.Dial("tcp", address)
@@ -86,7 +96,8 @@ func fetchFrom(source net.IP, address, path, headers string, timeout time.Durati
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
-	if res.StatusCode != http.StatusOK {
+	isCopy := res.StatusCode == http.StatusServiceUnavailable && res.Header.Get("Cache-Status") != ""
+	if res.StatusCode != http.StatusOK && !isCopy {
 		err = fmt.Errorf("GET %s%s: %s: %s", address, path, res.Status, body[max(0, len(body)-500):])
 	}
 	return response{res.Header.Get("Member"), body, res.Header.Get("Refresh") != ""}, err

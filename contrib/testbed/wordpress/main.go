@@ -1,5 +1,5 @@
-// Command wordpress compares backhand with HAProxy in front of WordPress, on four hosts that are
-// cgroups with CPU quotas. See ../README.md.
+// Command wordpress compares backhand with HAProxy and nginx in front of WordPress, on four hosts
+// that are cgroups with CPU quotas. See ../README.md.
 package main
 
 import (

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"syscall"
 	"text/template"
 	"time"
@@ -63,6 +65,27 @@ func (s *processStack) stopAfter(n int) {
 		<-p.Exited
 	}
 	*s = (*s)[:n]
+}
+
+// measureBalancers returns the mean resident memory of the load balancers, in MiB.
+func (s *processStack) measureBalancers() (float64, error) {
+	var sizes []float64
+	for _, p := range *s {
+		_, role, _ := strings.Cut(p.Name(), "-")
+		if !slices.Contains([]string{"agent", "haproxy", "cache"}, role) {
+			continue
+		}
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.Cmd.Process.Pid))
+		if err != nil {
+			return 0, err
+		}
+		var total, resident int
+		if _, err := fmt.Sscan(string(text), &total, &resident); err != nil {
+			return 0, err
+		}
+		sizes = append(sizes, float64(resident*os.Getpagesize())/(1<<20))
+	}
+	return mean(sizes), nil
 }
 
 func (s *processStack) checkRunning() (err error) {

@@ -13,7 +13,7 @@ import (
 const (
 	figuresHeader = " failed%  mean   p50   p95   p99  file"
 	trialHeader   = "balancer        phase     seed" + figuresHeader +
-		"  cpu% agent% cores  shares%      capacities"
+		" local% local  cpu% agent%   MiB cores  shares%      capacities"
 	meansHeader = "balancer        phase    seeds" + figuresHeader + "  mean/leastconn"
 
 	maxClientDelay = 500 * time.Millisecond
@@ -26,6 +26,7 @@ type result struct {
 	visits               []visit
 	cores                float64 // the farm's mean quota
 	cpuShare, agentShare float64 // of that quota
+	memory               float64 // of each load balancer at the end, in MiB
 	lacksCores           bool
 	capacities           string
 }
@@ -77,6 +78,22 @@ func formatVoidNote(results ...result) string {
 	return ""
 }
 
+// measureLocalFiles returns the share of the files that came from the client's own host, and their
+// mean latency in milliseconds.
+func (r result) measureLocalFiles() (share, latency float64) {
+	var files, local []float64
+	for _, v := range r.visits {
+		ms := 1000 * v.latency.Seconds()
+		if v.isFile {
+			files = append(files, ms)
+		}
+		if v.isFile && v.isLocal {
+			local = append(local, ms)
+		}
+	}
+	return float64(len(local)) / float64(len(files)), mean(local)
+}
+
 func (r result) write(out io.Writer, f farm) {
 	served := slices.DeleteFunc(slices.Clone(r.visits), func(v visit) bool {
 		return v.isFile || v.member == ""
@@ -85,8 +102,9 @@ func (r result) write(out io.Writer, f farm) {
 	for _, v := range served {
 		shares[v.member] += 100 / float64(len(served))
 	}
-	fmt.Fprintf(out, "%-16s%-9s%5d%v%6.0f%7.1f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
-		computeFigures(r), 100*r.cpuShare, 100*r.agentShare, r.cores,
+	localShare, localTime := r.measureLocalFiles()
+	fmt.Fprintf(out, "%-16s%-9s%5d%v%7.0f%6.0f%6.0f%7.1f%6.0f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
+		computeFigures(r), 100*localShare, localTime, 100*r.cpuShare, 100*r.agentShare, r.memory, r.cores,
 		f.formatByHost(shares), r.capacities, formatVoidNote(r))
 }
 

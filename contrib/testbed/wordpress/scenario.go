@@ -14,12 +14,15 @@ type scenario struct {
 }
 
 type phase struct {
-	name     string
-	duration time.Duration
-	load     float64 // share of the farm's capacity
-	jobs     int     // batch jobs that start on the first host
-	searches int     // requests that a crawler with one address keeps open
-	crawl    float64 // the load of a crawler with a new address for each post, like load
+	name          string
+	duration      time.Duration
+	load          float64 // share of the farm's capacity
+	jobs          int     // batch jobs that start on the first host
+	searches      int     // requests that a crawler with one address keeps open
+	crawl         float64 // the load of a crawler with a new address for each post, like load
+	crowd         float64 // the load of new visitors who all want one post, like load
+	isAPI         bool    // the clients send no browser's headers
+	lacksDatabase bool
 }
 
 func allScenarios() []scenario {
@@ -41,6 +44,19 @@ func allScenarios() []scenario {
 			{name: "overload", duration: 40 * s, load: 1.5},
 			{name: "recovery", duration: 20 * s, load: .6},
 		}},
+		{"overload-api", equal, []phase{
+			{duration: 20 * s, load: .6, isAPI: true},
+			{name: "overload", duration: 40 * s, load: 1.5, isAPI: true},
+			{name: "recovery", duration: 20 * s, load: .6, isAPI: true},
+		}},
+		{"crowd", equal, []phase{
+			{duration: 15 * s, load: .3},
+			{name: "crowd", duration: 25 * s, load: .3, crowd: 2},
+		}},
+		{"database", equal, []phase{
+			{duration: 75 * s, load: .75},
+			{name: "database", duration: 15 * s, load: .75, lacksDatabase: true},
+		}},
 		{"crawler", equal, []phase{
 			{duration: 20 * s, load: .3},
 			{name: "onset", duration: 15 * s, load: .3, crawl: 2},
@@ -53,7 +69,8 @@ func allScenarios() []scenario {
 	}
 }
 
-// planVisits returns the phase's pages and as many static files, all at random times.
+// planVisits returns the phase's pages and as many static files, and any crowd, all at random
+// times.
 func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 	visitors := 250
 	if p.searches > 0 || p.crawl > 0 {
@@ -63,16 +80,24 @@ func (p phase) planVisits(s site, capacity float64, random *rand.Rand) []visit {
 	for i := range visits {
 		v := &visits[i]
 		v.at = time.Duration(random.Int64N(int64(p.duration)))
-		v.source = net.IPv4(127, 1, 0, byte(1+random.IntN(visitors)))
+		visitor := byte(random.IntN(visitors))
+		v.source = net.IPv4(127, 3+visitor, 0, 1+visitor) // each in its own network
+		v.isBrowser = !p.isAPI
 		v.isFile = i%2 == 1
 		if v.isFile {
 			v.path = s.Files[random.IntN(len(s.Files))]
 		} else {
-			v.path, v.isNavigation = s.drawPage(random), p.crawl > 0
-			if v.isNavigation && random.Float64() < firstPageShare {
+			v.path = s.drawPage(random)
+			if p.crawl > 0 && random.Float64() < firstPageShare {
 				v.source = drawNewAddress(random)
 			}
 		}
+	}
+	for range int(math.Round(p.crowd * capacity * p.duration.Seconds())) {
+		visits = append(visits, visit{
+			at: time.Duration(random.Int64N(int64(p.duration))), source: drawNewAddress(random),
+			path: s.Posts[len(s.Posts)-1], isBrowser: true,
+		})
 	}
 	return visits
 }
@@ -92,7 +117,7 @@ func (p phase) planCrawl(s site, capacity float64, random *rand.Rand) []visit {
 	return visits
 }
 
-// drawNewAddress returns an address in one of 240 networks that no other client uses.
+// drawNewAddress returns an address that no other client uses, in one of 240 networks.
 func drawNewAddress(random *rand.Rand) net.IP {
 	return net.IPv4(127, byte(10+random.IntN(240)), byte(random.IntN(256)), byte(1+random.IntN(254)))
 }

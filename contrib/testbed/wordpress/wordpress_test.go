@@ -79,6 +79,22 @@ func TestCrawlerAndFirstPagesComeFromNewAddresses(t *testing.T) {
 	}
 }
 
+func TestCrowdWantsOnePost(t *testing.T) {
+	f := strings.Fields
+	s := site{f("a b"), f("home"), f("category"), f("search"), f("api"), f("file")}
+	visits := phase{duration: 10 * time.Second, crowd: 2}.planVisits(s, 10, rand.New(rand.NewPCG(1, 0)))
+	sources := map[string]bool{}
+	for _, v := range visits {
+		sources[v.source.String()] = true
+		if v.path != "b" || !v.isBrowser {
+			t.Fatalf("got %+v, want a browser that asks for b", v)
+		}
+	}
+	if len(sources) != 200 {
+		t.Errorf("got %d addresses, want 200", len(sources))
+	}
+}
+
 func TestCostModelFollowsDriftButNotTheMix(t *testing.T) {
 	kinds := []pageKind{{90, []string{"/a"}}, {10, []string{"/b"}}}
 	m := newCostModel(kinds, []pageCost{{"/a", .01}, {"/b", .11}}, .18)
