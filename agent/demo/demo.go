@@ -35,9 +35,9 @@ type Options struct {
 }
 
 const (
-	numNodes        = 4 // the first is the load balancer
+	numNodes        = 3
 	maxPortAttempts = 50
-	minServingNodes = 3  // the demo fails if fewer nodes served requests
+	minServingNodes = 2  // the demo fails if fewer nodes served requests
 	minRequests     = 50 // needed before that check applies
 )
 
@@ -63,7 +63,7 @@ type cluster struct {
 }
 
 // Run runs the demo until ctx is done or opt.For has elapsed. It returns an error unless requests
-// were spread over at least three members.
+// were spread over several members.
 func Run(ctx context.Context, opt Options) error {
 	c := &cluster{opt: opt, ports: ports{gossip: 4445, proxy: 8080}}
 	if opt.For > 0 {
@@ -89,7 +89,7 @@ func (c *cluster) run(ctx context.Context, play func(context.Context)) (err erro
 		return err
 	}
 	c.name = "demo-" + node.NewID().Short() // keeps concurrent demos apart
-	c.program, c.load = linkProgram(c.dir), newLoadGenerator(c.url(""))
+	c.program, c.load = linkProgram(c.dir), newLoadGenerator(c.port)
 	ctx, c.abort = context.WithCancel(ctx)
 	for i := range joiningNode {
 		c.startAgent(i)
@@ -194,9 +194,10 @@ func loadConfig(file string, registry *candidacy.Registry) (*config.Config, erro
 	return cfg, err
 }
 
-// nodeConfig returns node i's configuration file, as it would be on a real host.
+// nodeConfig returns node i's configuration file. Only its addresses, name and directory differ
+// from those of the other nodes.
 func (c *cluster) nodeConfig(i int, origin string) string {
-	text := fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
+	return fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
 cluster = %[2]q
 
 [node]
@@ -215,30 +216,28 @@ origin = "http://%[6]s"
 
 [[listen]]
 address = "%[3]s:%[4]s"
-`, nodeName(i), c.name, nodeIP(i), c.port, filepath.Join(c.dir, nodeName(i)), origin,
-		c.ports.gossip, c.keyPath())
-	if i == 0 {
-		text += `
-[[route]]
-path  = "/" # no chain, so the default (auto) applies; this node also serves requests
-farm  = "web"
 
 [[route]]
-path  = "/shop/" # only so that the status page lists this directory's traffic separately
-farm  = "web"
+path        = "/" # no chain, so the default (auto) applies
+farm        = "web"
+keep_copies = "24h"
+
+[[route]]
+path        = "/shop/"
+farm        = "web"
+keep_copies = "0s" # a saved page could not take orders
 
 [[route]]
 path  = "/classic/" # uses the example chain from mod_backhand
 farm  = "web"
 chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
-`
-	}
-	return text
+`, nodeName(i), c.name, nodeIP(i), c.port, filepath.Join(c.dir, nodeName(i)), origin,
+		c.ports.gossip, c.keyPath())
 }
 
 // waitForDiscovery waits until all agents know each other, so that no request meets an empty farm
-// or a member that does not yet trust the load balancer. It gives up after a timeout and leaves the
-// diagnosis to checkResult.
+// or a member that does not yet trust its sender, and then sends clients to all of them. It gives
+// up after a timeout and leaves the diagnosis to checkResult.
 func (c *cluster) waitForDiscovery(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -248,6 +247,7 @@ func (c *cluster) waitForDiscovery(ctx context.Context) {
 	}
 	for slices.ContainsFunc(c.agents, lacksMembers) && component.Sleep(ctx, 20*time.Millisecond) {
 	}
+	c.load.numHosts.Store(int32(len(c.agents)))
 }
 
 // pickPort finds a port that is free on every node's address, which keeps the URLs simple.

@@ -67,6 +67,11 @@ func TestScenes(t *testing.T) {
 			return crawler.percentile(50) > max(time.Second, 3*visitors.percentile(50)) &&
 				visitors.countFailed() < len(visitors)/20
 		},
+		func(all results) bool {
+			home, _ := all.splitByPath("/")
+			shop, _ := all.splitByPath(shopPath)
+			return len(home) > 0 && home.countCopies() == len(home) && shop.countFailed() == len(shop)
+		},
 	}
 	scenes := c.scenes()
 	if os.Getenv("BACKHAND_TEST") != "all" {
@@ -74,12 +79,14 @@ func TestScenes(t *testing.T) {
 	}
 	err := c.run(t.Context(), func(ctx context.Context) {
 		for i, s := range scenes {
-			s.start(ctx)
+			sceneCtx, end := context.WithCancel(ctx)
+			s.start(sceneCtx)
 			waitForEffect(t, c, s, effects[i])
+			end()
 		}
 	})
-	if err != nil || !strings.Contains(out.String(), "requests served by 4 members") {
-		t.Errorf("got error %v, want none and 4 members in:\n%s", err, &out)
+	if err != nil || !strings.Contains(out.String(), "requests served by 3 members") {
+		t.Errorf("got error %v, want none and 3 members in:\n%s", err, &out)
 	}
 	if _, err := os.Stat(c.dir); !os.IsNotExist(err) {
 		t.Errorf("%s was not removed: %v", c.dir, err)
@@ -95,24 +102,25 @@ func TestNarrationReportsMeasurements(t *testing.T) {
 		scenes := c.scenes()
 		for i := range scenes {
 			scenes[i].start = func(context.Context) {
-				c.load.record(result{shopPath, "www3", "500", time.Millisecond})
-				c.load.record(result{shopPath, "www4", "", 20 * time.Millisecond})
-				c.load.record(result{"/", "", "503", 30 * time.Millisecond})
-				c.load.record(result{searchPath, "www1", "", 2 * time.Second})
+				c.load.record(result{shopPath, "www2", "500", time.Millisecond, false})
+				c.load.record(result{shopPath, "www3", "", 20 * time.Millisecond, false})
+				c.load.record(result{"/", "", "503", 30 * time.Millisecond, false})
+				c.load.record(result{searchPath, "www1", "", 2 * time.Second, false})
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 80*time.Second)
 		defer cancel()
 		c.playScenes(ctx, scenes)
 		for _, want := range []string{
-			"www4 got 1 of 4 requests; 2 failed",
+			"www3 got 1 of 4 requests; 2 failed",
 			"See: backhand explain http://127.0.0.1:80/shop/ --config www1.toml\n",
-			"www3 got 1 of 2 requests for /shop/ and 0 of 2 for other pages; 2 failed",
+			"www2 got 1 of 2 requests for /shop/ and 0 of 2 for other pages; 2 failed",
 			"2s for the crawler and 20ms for visitors (slowest 30ms)",
 			"Of 3 requests from visitors, 2 failed, 1 of them at the broken /shop/",
+			"0 of 1 requests for / got a saved copy, and 1 failed",
 		} {
 			if !strings.Contains(out.String(), want) {
-				t.Errorf("the first minute lacks %q:\n%s", want, &out)
+				t.Errorf("the narration lacks %q:\n%s", want, &out)
 			}
 		}
 	})
@@ -129,16 +137,16 @@ func TestChooseTempDir(t *testing.T) {
 	}
 }
 
-func TestCheckResultNeedsThreeNodes(t *testing.T) {
+func TestCheckResultNeedsSeveralNodes(t *testing.T) {
 	for _, row := range []struct {
 		served   []string
 		requests int
 		bad      bool
 	}{
-		{[]string{"www1", "www2"}, minRequests, true},
+		{[]string{"www1"}, minRequests, true},
 		{nil, 0, false}, // stopped at once, so inconclusive
-		{[]string{"www1", "www2"}, minRequests - 1, false},
-		{[]string{"www1", "www2", "www3"}, minRequests, false},
+		{[]string{"www1"}, minRequests - 1, false},
+		{[]string{"www1", "www2"}, minRequests, false},
 		{nil, minRequests, true}, // all failed
 	} {
 		var out bytes.Buffer

@@ -8,7 +8,9 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/internal/component"
@@ -16,7 +18,7 @@ import (
 
 const (
 	maxInFlight  = 4096 // keeps visitors' requests from piling up if the cluster stalls
-	numVisitors  = 8
+	numVisitors  = 4 * numNodes
 	crawlerConns = 120
 	// The crawler uses the networks from 127.firstCrawlerNet.0.0/16 on, and visitors those below.
 	firstCrawlerNet = 32
@@ -24,7 +26,8 @@ const (
 
 // loadGenerator simulates the site's clients and records their results.
 type loadGenerator struct {
-	baseURL string
+	port     string
+	numHosts atomic.Int32 // among which DNS would spread the clients
 
 	mu     sync.Mutex
 	recent results        // since the last takeResults
@@ -32,8 +35,8 @@ type loadGenerator struct {
 	failed map[string]int // by reason
 }
 
-func newLoadGenerator(baseURL string) *loadGenerator {
-	return &loadGenerator{baseURL: baseURL, served: map[string]int{}, failed: map[string]int{}}
+func newLoadGenerator(port string) *loadGenerator {
+	return &loadGenerator{port: port, served: map[string]int{}, failed: map[string]int{}}
 }
 
 // newClient returns a client that connects from a loopback address of its own, so that agents can
@@ -73,7 +76,8 @@ func (l *loadGenerator) runVisitors(ctx context.Context, rate int) {
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			l.record(l.fetchPage(visitors[rand.N(numVisitors)], paths[rand.N(len(paths))]))
+			i := rand.N(numVisitors)
+			l.record(l.fetchPage(visitors[i], i, paths[rand.N(len(paths))]))
 		})
 	}
 }
@@ -88,7 +92,7 @@ func (l *loadGenerator) runCrawler(ctx context.Context) {
 			for component.Sleep(ctx, searchTime) {
 				network := byte(firstCrawlerNet + rand.N(255-firstCrawlerNet))
 				crawler := newClient(net.IPv4(127, network, byte(rand.N(256)), byte(1+rand.N(254))))
-				l.record(l.fetchPage(crawler, searchPath))
+				l.record(l.fetchPage(crawler, int(network), fmt.Sprint(searchPath, "?q=", rand.Uint32())))
 				crawler.CloseIdleConnections()
 			}
 		})
@@ -96,18 +100,32 @@ func (l *loadGenerator) runCrawler(ctx context.Context) {
 	wg.Wait()
 }
 
-// fetchPage sends one request. It takes no context, since aborted requests would count as failures.
-func (l *loadGenerator) fetchPage(client *http.Client, path string) result {
+// get requests a page from the host that DNS would give to the client with that number. It takes no
+// context, since aborted requests would count as failures.
+func (l *loadGenerator) get(client *http.Client, number int, target string) (*http.Response, error) {
+	host := net.JoinHostPort(nodeIP(number%int(l.numHosts.Load())), l.port)
+	req, err := http.NewRequest(http.MethodGet, "http://"+host+target, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Host = net.JoinHostPort(nodeIP(0), l.port) // the site has one name
+	req.Header.Set("Accept", "text/html")
+	return client.Do(req)
+}
+
+func (l *loadGenerator) fetchPage(client *http.Client, number int, target string) result {
+	path, _, _ := strings.Cut(target, "?")
 	r, start := result{path: path}, time.Now()
-	res, err := client.Get(l.baseURL + path)
+	res, err := l.get(client, number, target)
 	if err == nil {
 		defer res.Body.Close()
 		r.member = res.Header.Get("X-Served-By")
+		r.isCopy = res.Header.Get("Cache-Status") != ""
 		_, err = io.Copy(io.Discard, io.LimitReader(res.Body, 64<<10))
 	}
 	if err != nil {
 		r.failure = err.Error()
-	} else if res.StatusCode != http.StatusOK {
+	} else if res.StatusCode != http.StatusOK && !r.isCopy {
 		r.failure = fmt.Sprintf("%s for %s", res.Status, path)
 	}
 	r.took = time.Since(start)

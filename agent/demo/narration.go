@@ -13,13 +13,13 @@ import (
 )
 
 func (c *cluster) printIntro() {
-	c.printf(`Running %d hosts on loopback, each with an agent and a simulated web server.
-%s is also the load balancer. Run the commands below in a second terminal; Ctrl-C stops the demo.
+	c.printf(`Running %d identical hosts on loopback, each with an agent and a simulated web server.
+Run the commands below in a second terminal; Ctrl-C stops the demo.
 
   status page    %s
   default chain  %s
   classic chain  %s
-`, len(c.agents), nodeName(0), c.url("/backhand/"), c.url("/"), c.url("/classic/"))
+`, len(c.agents), c.url("/backhand/"), c.url("/"), c.url("/classic/"))
 }
 
 // linkProgram links this binary into dir and returns the link. That path is short and works from
@@ -32,7 +32,7 @@ func linkProgram(dir string) string {
 	return link
 }
 
-// commandLine returns the shell command that runs a backhand command on the load balancer.
+// commandLine returns the shell command that runs a backhand command on the first host.
 func (c *cluster) commandLine(command string) string {
 	return c.program + " " + command + " --config " + c.configPath(0)
 }
@@ -71,7 +71,7 @@ func (c *cluster) checkResult() error {
 	}
 	if len(served) < minServingNodes && sumCounts(served)+sumCounts(failed) >= minRequests {
 		return fmt.Errorf("only %v served requests, want at least %d nodes: "+
-			"check that beats reach the load balancer (multicast on lo)",
+			"check that beats reach all hosts (multicast on lo)",
 			slices.Sorted(maps.Keys(served)), minServingNodes)
 	}
 	return nil

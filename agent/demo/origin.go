@@ -2,6 +2,7 @@ package demo
 
 import (
 	"fmt"
+	"html"
 	"math"
 	"net"
 	"net/http"
@@ -17,13 +18,14 @@ import (
 // fakeOrigin is a simulated web server with fixed service times and a few worker slots. It also
 // supplies the load metrics of its simulated host.
 type fakeOrigin struct {
-	name       string
-	pageTime   time.Duration // per request other than a search, once it has a slot
-	addr       string
-	slots      chan struct{}
-	server     *http.Server
-	serving    sync.WaitGroup
-	shopBroken atomic.Bool
+	name          string
+	pageTime      time.Duration // per request other than a search, once it has a slot
+	addr          string
+	slots         chan struct{}
+	server        *http.Server
+	serving       sync.WaitGroup
+	shopBroken    atomic.Bool
+	lacksDatabase atomic.Bool
 
 	mu        sync.Mutex
 	inFlight  int
@@ -68,6 +70,10 @@ func (t *fakeOrigin) stop() {
 // ServeHTTP waits for a slot and for the service time, then responds with the server's name.
 func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Served-By", t.name)
+	if t.lacksDatabase.Load() {
+		http.Error(w, "cannot connect to the database", http.StatusInternalServerError)
+		return
+	}
 	if t.shopBroken.Load() && strings.HasPrefix(r.URL.Path, shopPath) {
 		http.Error(w, "the shop is broken on "+t.name, http.StatusInternalServerError)
 		return
@@ -87,8 +93,9 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !component.Sleep(r.Context(), work) {
 		return
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	fmt.Fprintf(w, "%s served %s for %s\n", t.name, r.URL.Path, r.Header.Get("X-Forwarded-For"))
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	fmt.Fprintf(w, "<!doctype html><title>Demo</title>\n%s served %s for %s\n",
+		t.name, html.EscapeString(r.URL.Path), html.EscapeString(r.Header.Get("X-Forwarded-For")))
 }
 
 func (t *fakeOrigin) addInFlight(by int) {

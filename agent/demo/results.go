@@ -11,6 +11,7 @@ type result struct {
 	member  string // empty if no origin responded
 	failure string // empty on success
 	took    time.Duration
+	isCopy  bool
 }
 
 type results []result
@@ -40,6 +41,15 @@ func (rs results) countAt(i int) (n int) {
 func (rs results) countFailed() (n int) {
 	for _, r := range rs {
 		if r.failure != "" {
+			n++
+		}
+	}
+	return n
+}
+
+func (rs results) countCopies() (n int) {
+	for _, r := range rs {
+		if r.isCopy {
 			n++
 		}
 	}

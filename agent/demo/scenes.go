@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	brokenNode  = 2 // index of the node on which shopPath breaks
+	brokenNode  = 1 // index of the node on which shopPath breaks
 	joiningNode = numNodes - 1
 
 	warmUpTime       = 4 * time.Second
@@ -31,7 +31,10 @@ func (c *cluster) scenes() []scene {
 	scenes := []scene{{
 		event:   nodeName(joiningNode) + " starts and joins by itself; no other host lists it",
 		command: "status", duration: 10 * time.Second,
-		start:    func(context.Context) { c.startAgent(joiningNode) },
+		start: func(ctx context.Context) {
+			c.startAgent(joiningNode)
+			c.waitForDiscovery(ctx)
+		},
 		describe: describeJoin,
 	}, {
 		event:   shopPath + " breaks on " + nodeName(brokenNode) + ", whose other pages still work",
@@ -47,7 +50,20 @@ func (c *cluster) scenes() []scene {
 		command: "top", duration: 25 * time.Second,
 		start:    func(ctx context.Context) { c.clients.Go(func() { c.load.runCrawler(ctx) }) },
 		describe: describeCrawl,
+	}, scene{
+		event:   "The database stops, so the application fails on all hosts",
+		command: "status", duration: 15 * time.Second,
+		start:    c.stopDatabase,
+		describe: describeOutage,
 	})
+}
+
+// stopDatabase makes all origins fail until ctx is done.
+func (c *cluster) stopDatabase(ctx context.Context) {
+	for _, o := range c.origins {
+		o.lacksDatabase.Store(true)
+		context.AfterFunc(ctx, func() { o.lacksDatabase.Store(false) })
+	}
 }
 
 // playScenes plays each scene once, and then reports the traffic until ctx is done.
@@ -93,4 +109,12 @@ func describeCrawl(all results) string {
 		"   Of %d requests from visitors, %d failed, %d of them at the broken %s on %s",
 		crawler.percentile(50), visitors.percentile(50), visitors.percentile(100), len(visitors),
 		visitors.countFailed(), shop.countAt(brokenNode), shopPath, nodeName(brokenNode))
+}
+
+func describeOutage(all results) string {
+	home, _ := all.splitByPath("/")
+	shop, _ := all.splitByPath(shopPath)
+	return fmt.Sprintf("%d of %d requests for / got a saved copy, and %d failed.\n"+
+		"   %s keeps no copies, so %d of its %d requests failed",
+		home.countCopies(), len(home), home.countFailed(), shopPath, shop.countFailed(), len(shop))
 }

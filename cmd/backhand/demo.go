@@ -12,10 +12,10 @@ import (
 func demoCommand() *cli.Command {
 	return &cli.Command{
 		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
-		Description: "In the first minute, a host joins, one directory breaks on another host, and a " +
-			"crawler floods the site. For each event, the demo prints a command to run in a second " +
-			"terminal, and then the measured result. The agents are real and balance with their " +
-			"default settings; the web servers and clients are simulated.",
+		Description: "In the first 75 seconds, a host joins, one directory breaks on another host, a " +
+			"crawler floods the site, and the database stops. For each event, the demo prints a " +
+			"command to run in a second terminal, and then the measured result. The agents are real, " +
+			"and have their default settings and keep_copies. The web servers and clients are simulated.",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{
 				Name:  "for",
@@ -23,7 +23,7 @@ func demoCommand() *cli.Command {
 			},
 			&cli.IntFlag{
 				Name: "rate", Value: 50,
-				Usage: "send `N` requests per second as visitors, up to 1000; 0 also omits the crawler",
+				Usage: "send `N` requests per second as visitors, up to 1000; 0 also omits the last two events",
 			},
 			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show the agents' logs"},
 		},
