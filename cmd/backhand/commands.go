@@ -12,6 +12,18 @@ type commandGroup struct {
 // contrib/docs/reference/commands.md are generated from these definitions.
 func commandGroups() []commandGroup {
 	return []commandGroup{
+		{"Daily use", []*cli.Command{
+			statusCommand(),
+			errorsCommand(),
+			topCommand(),
+			eventsCommand(),
+			deployCommand(),
+			drainCommand(),
+			undrainCommand(),
+			banCommand(),
+			unbanCommand(),
+			reloadCommand(),
+		}},
 		{"Getting started", []*cli.Command{
 			demoCommand(),
 			setupCommand(),
@@ -24,21 +36,11 @@ func commandGroups() []commandGroup {
 			announceCommand(),
 			addressesCommand(),
 		}},
-		{"Inspecting and controlling the local agent", []*cli.Command{
-			statusCommand(),
-			eventsCommand(),
-			errorsCommand(),
-			topCommand(),
-			explainCommand(),
+		{"Diagnosing and maintaining a cluster", []*cli.Command{
 			doctorCommand(),
-			drainCommand(),
-			undrainCommand(),
-			deployCommand(),
-			forgetCommand(),
+			explainCommand(),
 			splitCommand(),
-			banCommand(),
-			unbanCommand(),
-			reloadCommand(),
+			forgetCommand(),
 			upgradeCommand(),
 			mirrorCommand(),
 		}},
