@@ -8,11 +8,11 @@ import (
 )
 
 // testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of
-// release 1.5 to the current one and back, one host at a time and under load. Every step ends with
+// release 1.6 to the current one and back, one host at a time and under load. Every step ends with
 // a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.5", func() {
+	c.step("create state on 1.6", func() {
 		c.deploy(c.www1, "v41", "--grace 0s")
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
@@ -65,12 +65,12 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.5 rejects", func() {
-		c.www1.run(`echo "notify.program = '/bin/true'" | sed -i '1r /dev/stdin' ` + packagedConfig + "; backhand reload")
-		c.www1.install(oldDeb, "notify", "The old agent is still serving")
+	c.step("try to roll back with a setting that 1.6 rejects", func() {
+		c.www1.run(`sed -i '/^origin *=/a check_maintenance = false' ` + packagedConfig + "; backhand reload")
+		c.www1.install(oldDeb, "check_maintenance", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^notify/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run("sed -i /^check_maintenance/d " + packagedConfig + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
 	renameRoute(c.lb1, "store")
