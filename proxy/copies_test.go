@@ -438,7 +438,7 @@ func TestBusyFarmGetsFewerFetches(t *testing.T) {
 				self := l.addNode("front", frontAddr, "web")
 				self.Interval = time.Hour
 				self.Services[0].Slots, self.Services[0].Average = 4, active
-				front.Origins = []*Origin{{Farm: "web", URL: mustURL("http://" + localOriginAddr)}}
+				front.Origins = []*Origin{newLimitedOrigin()}
 				l.serveAgent("front", frontAddr, front)
 			})
 			for i := range requests {
