@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -56,6 +57,7 @@ func (r *readers) during(d time.Duration) (pages, copies, errors int32) {
 
 //ci:slow
 func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
+	lab.Long(t)
 	for _, hosts := range []int{1, 3} {
 		for _, outage := range []release{brokenPages, deadRelease, hangingPages, hangingRelease} {
 			t.Run(fmt.Sprint(hosts, ",", outage), func(t *testing.T) {
@@ -87,6 +89,7 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 
 //ci:slow
 func TestCopiesHideNoBadRelease(t *testing.T) {
+	lab.Long(t)
 	for _, hosts := range []int{1, 3} {
 		for _, bad := range []release{brokenPages, hangingPages} {
 			t.Run(fmt.Sprint(hosts, ",", bad), func(t *testing.T) {
