@@ -274,3 +274,27 @@ func TestBeatWithSeveralDeployments(t *testing.T) {
 		t.Errorf("the farms see %+v", b.All)
 	}
 }
+
+// The bad host may be the only one that works. Its repair then waits until this host is known to be
+// worse, which takes a while without a health check.
+func TestHostKeepsWaitingBesideAQueuedRepair(t *testing.T) {
+	for step, givesUp := range map[Step]bool{Idle: true, Waiting: false} {
+		h := &Host{deployedPeers: map[string]bool{}}
+		h.Request.HealthTimeout = 20 * time.Second
+		farms := []string{"web"}
+		bad := Peer{Identity: Identity{ID: "b", Name: "b", Farms: farms}}
+		bad.Beat.Step, bad.Beat.Verdict = step, Bad
+		v := &View{
+			Now: time.Unix(1e9, 0), AllFarms: farms, Farms: farms, Peers: []Peer{bad},
+			Own: Report{Objection: BadRelease, Member: HashID(bad.ID)},
+		}
+		var reason string
+		for range 60 {
+			v.Now = v.Now.Add(time.Second)
+			reason = h.findFailedRelease(v)
+		}
+		if (reason != "") != givesUp {
+			t.Errorf("beside a bad host in the step %v: got %q, want to give up: %v", step, reason, givesUp)
+		}
+	}
+}

@@ -273,7 +273,10 @@ func (h *Host) findFailedRelease(v *View) string {
 			h.deployedPeers[p.ID], h.lastBad = true, Delay{}
 			h.followsRelease = h.followsRelease || len(v.Unhealthy) < len(v.Farms)
 		}
-		if p.Beat.Step.HasTurn() { // possibly for the repair
+		// A turn may be for the repair. A repair without one may be waiting until this host is
+		// known to be worse, and would wait forever if this host gave up.
+		awaitsRepair := p.Beat.Verdict == Bad && p.Beat.Step.IsQueued() && !p.Silent
+		if p.Beat.Step.HasTurn() || awaitsRepair {
 			h.badSince = time.Time{}
 		}
 	}
