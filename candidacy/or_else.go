@@ -14,6 +14,9 @@ const (
 	maxHops     = 8
 	// noLoadLimit is so high that a member refuses only if it has no free connection.
 	noLoadLimit = 1e6
+	// Static files that take less than maxQuickFileShare of a mean request do not wait for a busy
+	// member's workers, so a refusal would only add a round trip.
+	maxQuickFileShare = 0.25
 	// soleFrontShare is the share of the traffic from which a front counts as the only one. It
 	// allows for a standby or a member that gets a few requests, such as those of a monitor.
 	soleFrontShare = 0.95
@@ -30,7 +33,9 @@ func orElse() Spec {
 			"times a member with a tenth more than the farm's average load. If weights differ, " +
 			"members do not refuse because of load, since a canary would receive those requests. " +
 			"Nor do they after byTraffic if this host balances at least 95% of the cluster's " +
-			"requests, since it already knows their load. Static servers never refuse.\n\n" +
+			"requests, since it already knows their load. Static servers never refuse. Static " +
+			"files that take less than a quarter of a mean request are refused only above three " +
+			"times the capacity.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
 		Source: sourceBackhand, Example: "orElse 2",
 		Make: makeOrElse,
@@ -55,7 +60,8 @@ func makeOrElse(a *Args) Step {
 			return noLoadLimit, m.Detailed()
 		}
 		s := scoring{req: req, farm: req.farm(), weight: 1, now: node.Nanos(req.Now)}
-		slowness := max(m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Slowness, 1)
+		class := node.ClassOf(req.Method, req.Host, req.Path)
+		slowness := max(m.Penalty(class).Slowness, 1)
 		maxInFlight = m.Capacity() - 1
 		if cost := kappa * req.digest / slowness; cost > 1 {
 			maxInFlight = math.Cbrt(cost) * m.Capacity() // the inverse of the default costCurve
@@ -64,6 +70,9 @@ func makeOrElse(a *Args) Step {
 			// A member that is no busier than expected is still the best choice. In a burst it
 			// would otherwise refuse, and pass its requests on to busier ones.
 			maxInFlight = max(maxInFlight, min(s.activeRequests(m)+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
+		}
+		if took := m.Live.FileTime(class); took > 0 && took.Seconds()*req.farm().Mu < maxQuickFileShare {
+			maxInFlight = max(maxInFlight, maxLoadForFiles*m.Capacity())
 		}
 		return maxInFlight, true
 	}

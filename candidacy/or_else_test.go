@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
@@ -44,6 +45,28 @@ func TestOrElse(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestOrElseSparesQuickFiles(t *testing.T) {
+	for _, row := range []struct {
+		name, path string
+		took       time.Duration
+		limit      float64
+	}{
+		{"the web server sends them", "/a.css", time.Millisecond, 12},
+		{"they wait for a worker", "/a.css", 50 * time.Millisecond, 3},
+		{"pages", "/", time.Millisecond, 3},
+	} {
+		f := candidacytest.Cluster("www1 slots=4 mu=10\nwww2 slots=4 mu=10")
+		req := candidacytest.Request(f)
+		req.Path = row.path
+		sample := node.Sample{Class: node.ClassOf(req.Method, req.Host, req.Path), Result: node.Completed, Took: row.took}
+		f.Members[0].Live.Record(req.Now, sample)
+		selectFrom(req, "byHostname .", "orElse")
+		if req.Limit != row.limit {
+			t.Errorf("%s: got limit %v, want %v", row.name, req.Limit, row.limit)
+		}
 	}
 }
 

@@ -54,6 +54,37 @@ func TestWorkloadBusyIdenticalHosts(t *testing.T) {
 	}
 }
 
+// Rails and WhiteNoise send static files with the workers that pages need, so a burst of files
+// should not stay on a busy host.
+//
+//ci:slow
+func TestWorkloadFilesThatNeedWorkers(t *testing.T) {
+	if !isLongSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
+	}
+	t.Parallel()
+	rows := []struct {
+		workers  int
+		load     float64
+		released float64 // mean latency of the files in ms, if they are balanced like pages
+	}{{1, 0.6, 136}, {1, 0.85, 392}, {4, 0.6, 37}, {4, 0.85, 226}}
+	ratio := 0.0
+	for _, tt := range rows {
+		pages := pageFlow(15*tt.load, 0.2*float64(tt.workers))
+		pages.unmeasured = true
+		files := flow{kind: "page", paths: assetPaths, rate: 4, together: 7, work: 0.002}
+		got := identicalHosts(3, serverSpec{cpus: 4, workers: tt.workers}, pages, files).simulateSeeds(t, 1, 8)
+		t.Logf("%+v: mean %.0f ms, %.0f%% local", tt, got.mean, got.local)
+		if got.failed > 0 {
+			t.Errorf("%+v: %v", tt, got)
+		}
+		ratio += got.mean / tt.released / float64(len(rows))
+	}
+	if ratio > 1.1 {
+		t.Errorf("files take %.2f times as long as if they were balanced like pages", ratio)
+	}
+}
+
 //ci:slow
 func TestWorkloadBrokenLocalApplication(t *testing.T) {
 	t.Parallel()
