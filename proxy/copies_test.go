@@ -443,6 +443,9 @@ func TestBusyFarmGetsFewerFetches(t *testing.T) {
 			})
 			for i := range requests {
 				s.visit(fmt.Sprint("/page/", i/2))
+				if active > 2 { // files earn no fetches while the farm is busy
+					s.visit(fmt.Sprint("/", i, ".png"))
+				}
 			}
 			if n, reserve := s.fetches.Load(), want/2; n < want || n > want+reserve {
 				t.Errorf("with %v of 4 slots in use: %d fetches for %d requests", active, n, requests)

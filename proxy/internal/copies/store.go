@@ -129,7 +129,9 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 	v := &Visit{Request: r, store: s, isSubresource: !r.Key.IsPage && isSubresource(r.Head, r.HasFileName)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.debt = max(s.debt-1, 0)
+	if !r.IsBusy || !r.HasFileName { // the many files of a page must not pay for another page then
+		s.debt = max(s.debt-1, 0)
+	}
 	network := uint32(maphash.Comparable(seed, r.Network))
 	d, tag := s.findDemand(r.Key)
 	if d.tag != tag {
