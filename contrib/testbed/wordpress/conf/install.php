@@ -36,6 +36,7 @@ for ($i = 0; $i < 500; $i++) {
     'post_date' => gmdate('Y-m-d H:i:s', 1600000000 + 86400 * $i)]);
   for ($n = pick([0, 0, 0, 0, 1, 2, 5, 20]); $n--;)
     wp_insert_comment(['comment_post_ID' => $id, 'comment_author' => draw_words(2),
+      'comment_author_email' => "reader$n@site.test", // without it, the avatar's URL is random
       'comment_content' => draw_words(30)]);
   $paths['posts'][] = '/' . get_post($id)->post_name . '/';
   $paths['searches'][] = '/?s=' . draw_words(1);
