@@ -99,9 +99,13 @@ func (x *exchange) beginVisit() (isServed bool) {
 		}
 		return x.visit.SkipsFarm() && x.replaceErrorByCopy(nil)
 	}
+	x.writeCopyInCrowd(c)
+	return true
+}
+
+func (x *exchange) writeCopyInCrowd(c *copies.Copy) {
 	x.reason = failure.Copy
 	x.writeCopy(c, copies.InCrowd)
-	return true
 }
 
 // announceHold tells the visit that the request may wait for a member.
@@ -131,20 +135,29 @@ func (x *exchange) findCopyForOutage(isEmpty bool) *copies.Copy {
 	return x.visit.FindForOutage(x.now)
 }
 
-// watchForHang extends the watch of the client. A hang ends the wait as a disconnect does, wherever
-// the request is waiting.
+// watchForCopy extends the watch of the client. A hang, or a crowd's copy, ends the wait as a
+// disconnect does, wherever the request is waiting.
 //
 //go:noinline
-func (x *exchange) watchForHang(giveUp func()) {
+func (x *exchange) watchForCopy(giveUp func()) {
 	h := x.h
 	site := x.site
 	farm := x.visit.Key.Farm
 	unwatch := x.timeouts.unwatch
-	stop := x.visit.WatchForHang(func() bool { return !isOutOnPurpose(site.farmOf(h.cfg.Snapshot(), farm)) }, giveUp)
+	stop := x.visit.Watch(func() bool { return !isOutOnPurpose(site.farmOf(h.cfg.Snapshot(), farm)) }, giveUp)
 	x.timeouts.unwatch = func() {
 		stop()
 		unwatch()
 	}
+}
+
+// hasGivenUpOnHang reports whether the request has stopped waiting because the farm hangs.
+func (x *exchange) hasGivenUpOnHang() bool {
+	if x.visit == nil {
+		return false
+	}
+	_, use := x.visit.Replacement()
+	return use == copies.InOutage
 }
 
 var errFarmHangs = errors.New("the farm has stopped answering, and there is a copy")
@@ -155,8 +168,11 @@ var errFarmHangs = errors.New("the farm has stopped answering, and there is a co
 //go:noinline
 func (x *exchange) replaceErrorByCopy(err error) (isServed bool) {
 	x.stopWatching()
-	c := x.visit.Replacement()
+	c, use := x.visit.Replacement()
 	switch {
+	case use == copies.InCrowd:
+		x.writeCopyInCrowd(c)
+		return true
 	case c != nil:
 		err = failure.New(failure.ResponseHeaderTimeout, errFarmHangs)
 	case failure.ReasonOf(err).IsFaultOfFarm():
@@ -191,7 +207,7 @@ func (x *exchange) findCopyForResponse() *copies.Copy {
 //
 //go:noinline
 func (x *exchange) observeResponse() (isServed bool) {
-	if x.visit.Replacement() != nil { // the response has arrived just in time
+	if c, _ := x.visit.Replacement(); c != nil { // the response has arrived just in time
 		x.timeouts.clientGone.Store(false)
 	}
 	if x.outcome.Forward == "" && !isFromMemberAgent(x) {

@@ -637,6 +637,38 @@ func TestCrowdGetsAFreshCopy(t *testing.T) {
 	})
 }
 
+// The first visitors of a crowd are already waiting when its copy becomes ready.
+func TestCrowdLeavesItsQueueForTheCopy(t *testing.T) {
+	const (
+		cookie, key = readerHeaders + "\nCookie: a=b", readerHeaders + "\nX-Api-Key: 1"
+		maxWait     = 5 * time.Second
+	)
+	headers := append(slices.Repeat([]string{readerHeaders}, 18), cookie, key)
+	for layout, start := range queueLayouts {
+		for feature, edit := range copyFeatures {
+			t.Run(layout+","+feature, func(t *testing.T) {
+				inLab(t, func(t *testing.T, l *lab) {
+					s := startCopiedSite(l, l.copyingSite(func(r *Route) { edit(l, r) }), start)
+					s.run(after(250*time.Millisecond, servePath))
+					for _, n := range l.nodes { // as their beats would
+						for i := range n.Services {
+							n.Services[i].Queued = 1
+						}
+					}
+					for _, r := range s.sendCrowd(20, 6*time.Second, headers...) {
+						if r.headers != readerHeaders && isCopy(r.reply) {
+							t.Errorf("a visitor with %q got a copy", r.headers)
+						}
+						if r.headers == readerHeaders && (r.StatusCode != http.StatusOK || r.took > maxWait) {
+							t.Fatalf("a visitor got %d after %v", r.StatusCode, r.took)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestCrowdEndsUnlessItsQueueReturns(t *testing.T) {
 	inCrowdedSite(t, servePath, func(t *testing.T, s *copiedSite) {
 		s.sendCrowd(20, 15*time.Second, readerHeaders)

@@ -62,11 +62,11 @@ const (
 // update of the endpoint's history.
 func (at *attempt) reportResult(result node.Result) {
 	o := at.x.h.releaseObserver.Load()
-	switch v := at.x.visit; {
+	switch {
 	case o == nil, at.undelivered: // a member that cannot be reached says nothing about its release
 	case result != node.GaveUp:
 		at.reportTo(*o, result, reportedResult)
-	case v != nil && v.Replacement() != nil: // the farm hangs
+	case at.x.hasGivenUpOnHang():
 		at.reportTo(*o, node.Failed, reportedResult)
 	}
 }

@@ -100,6 +100,23 @@ func (v *Visit) findForCrowd(d *demand, e *entry) *Copy {
 	}
 	audience := audienceOf(v.Head)
 	v.maintainCrowd(e, audience)
+	return v.findShared(e, audience, now)
+}
+
+// checkCrowd returns the copy that has become ready while the visit was waiting, or nil.
+func (v *Visit) checkCrowd(now time.Time) *Copy {
+	v.store.mu.Lock()
+	defer v.store.mu.Unlock()
+	e := v.store.entries[v.Key]
+	isCrowded := e != nil && e.crowd != nil && now.Before(e.crowd.until)
+	if !isCrowded || v.IsGuarded || findPersonalHeader(v.Head) != "" {
+		return nil
+	}
+	return v.findShared(e, audienceOf(v.Head), now)
+}
+
+// findShared returns the copy of a crowd if it suits the visit, which must be anonymous.
+func (v *Visit) findShared(e *entry, audience uint64, now time.Time) *Copy {
 	c := e.crowd.shared
 	if c == nil || now.Sub(c.at) > maxCrowdAge || !slices.Contains(e.crowd.audiences, audience) {
 		return nil

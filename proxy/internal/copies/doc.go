@@ -13,6 +13,7 @@
 //	outage.go     when copies are made and renewed, and their use instead of an error
 //	hang.go       how a hang is told from a slow page
 //	crowd.go      the use instead of a queue, and the checks for hidden variants
+//	wait.go       how either ends the wait of a request
 //	explain.go    why a URL has no copy
 package copies
 

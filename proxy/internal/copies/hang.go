@@ -1,9 +1,6 @@
 package copies
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
 // One long wait does not tell a hang from a slow page. So once the farm has answered no page for a
 // while, the agent requests another page, and waits as long again. Unlike a reader, this probe does
@@ -18,8 +15,7 @@ const (
 	// usualFactor times an earlier wait is no sign of a hang.
 	usualFactor = 2
 	// probeMemory is how long a probe that has failed counts as one that is still waiting.
-	probeMemory  = 10 * time.Second
-	pollInterval = 200 * time.Millisecond
+	probeMemory = 10 * time.Second
 )
 
 // hangEvidence says whether a farm answers requests for pages.
@@ -86,7 +82,7 @@ func (v *Visit) SkipsFarm() bool {
 		h.triedAt = now
 		return false
 	}
-	v.replacement.Store(c)
+	v.replacement.Store(&replacement{c, InOutage})
 	return true
 }
 
@@ -131,40 +127,3 @@ func (v *Visit) Hold(d time.Duration) {
 	defer v.store.mu.Unlock()
 	v.hold = d
 }
-
-// WatchForHang calls giveUp at most once, when the farm hangs, the visit has a copy, and isAllowed
-// agrees. stop ends the watch, and waits for those functions to return.
-func (v *Visit) WatchForHang(isAllowed func() bool, giveUp func()) (stop func()) {
-	now := v.store.opt.Now
-	var mu sync.Mutex
-	var timer *time.Timer
-	isStopped := false
-	mu.Lock()
-	defer mu.Unlock()
-	timer = time.AfterFunc(v.Start.Add(minWait).Sub(now()), func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if isStopped {
-			return
-		}
-		var c *Copy
-		if isAllowed() {
-			c = v.checkHang(now())
-		}
-		if c == nil {
-			timer.Reset(pollInterval)
-			return
-		}
-		v.replacement.Store(c)
-		giveUp()
-	})
-	return func() {
-		mu.Lock()
-		defer mu.Unlock()
-		isStopped = true
-		timer.Stop()
-	}
-}
-
-// Replacement returns the copy for which the visit has given up waiting, or nil.
-func (v *Visit) Replacement() *Copy { return v.replacement.Load() }

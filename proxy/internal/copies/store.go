@@ -121,7 +121,7 @@ type Visit struct {
 	hold      time.Duration
 	hasProbed bool
 
-	replacement atomic.Pointer[Copy] // set once the visit has given up waiting
+	replacement atomic.Pointer[replacement] // set once the visit has given up waiting
 }
 
 // Begin records a request. If the copy is not nil, the client gets it instead of joining a queue.
