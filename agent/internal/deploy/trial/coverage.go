@@ -46,7 +46,7 @@ const allPages = ^uint64(0)
 // coverage sums up what a release has served.
 type coverage struct {
 	sum      Page
-	unserved []*group // in regular use
+	unserved []*group // in regular use, or only failed so far
 	lost     []string // labels
 	shared   []string // those that have failed on the other hosts too, or before
 }
@@ -60,7 +60,8 @@ func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
 		p := g.Page
 		p.Trial.Failed = g.failures()
 		c.sum.add(&p)
-		if (g.mustBeRepaired || g.isRegular(period)) && !g.isServed() {
+		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && g.isKnownToWork() && !g.Class.IsFile()
+		if (g.mustBeRepaired || g.isRegular(period) || hasFailedAlone) && !g.isServed() {
 			c.unserved = append(c.unserved, g)
 		}
 		switch {

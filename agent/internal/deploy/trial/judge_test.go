@@ -127,6 +127,8 @@ func TestVerdicts(t *testing.T) {
 		"rare broken pages":      {[]stream{home, {path: "/blog/#", others: ".", own: "x"}}, bad, 9, "and other pages"},
 		"a rare page":            {[]stream{cart(".", "."), api("     . ", "     x x ")}, bad, 30, "GET /api/a"},
 		"one failure":            {[]stream{home, api("", "x ")}, thin, 30, "too little to tell"},
+		"its only request fails": {[]stream{home, {path: "/about", own: "x ", history: reliable}}, thin, 15, "none for GET /about"},
+		"and the next ones too":  {[]stream{home, {path: "/about", others: ".", own: "x    x", history: reliable}}, bad, 10, "GET /about"},
 		"a request hangs":        {[]stream{home, api("", "s ")}, thin, 30, "no response yet"},
 		"a warm-up":              {[]stream{{path: "/", before: worked, others: ".", own: "xxx.", perSecond: 50}}, good, 5, ""},
 		"at the first request":   {[]stream{{path: "/", before: worked, own: "     xxx.", perSecond: 50}}, good, 10, ""},
