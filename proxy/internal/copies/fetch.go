@@ -167,7 +167,8 @@ func (f *Fetch) End(r Result) (next *Fetch) {
 	isCurrent := e.element != nil && e.removals == f.removals
 	switch f.purpose {
 	case asProbe:
-		s.farmOf(f.Key).endProbe(now)
+		isQuickError := r.IsFromFarm && r.Status == http.StatusInternalServerError && now.Sub(f.began) < minWait
+		s.farmOf(f.Key).endProbe(now, isQuickError)
 		return nil
 	case asCheck:
 		e.crowd.endCheck(f, c, e.copy, isCurrent)
