@@ -299,3 +299,37 @@ func TestShortOutagesSendNothingUntrue(t *testing.T) {
 		})
 	}
 }
+
+// The other hosts queue without a rise in requests, as they would behind a slow database.
+//
+//ci:slow
+func TestMissingHostOfABusySiteIsNoSharedFault(t *testing.T) {
+	lab.Long(t)
+	for advice, remove := range map[string]func(*simHost){
+		"start the host":   (*simHost).crash,
+		"put www3 back in": func(h *simHost) { h.cluster.must(h.command("drain", h)) },
+	} {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startNotifiedSite(3, false)
+			var isMissing atomic.Bool
+			b, random := s.newBrowsers(100, 100), rand.New(rand.NewPCG(1, 1))
+			s.repeat(100*time.Millisecond, func() { // five sixths of the capacity
+				hosts := s.members
+				if isMissing.Load() {
+					hosts = hosts[:2]
+				}
+				client, host := pickOne(random, b.clients...), pickOne(random, hosts...)
+				url := fmt.Sprint("http://", host.addr, "/blog/", drawSlug(random), "?work=500ms")
+				s.tasks.Go(func() { b.load(client, url) })
+			})
+			s.wantMessages(4 * time.Minute)
+			isMissing.Store(true)
+			remove(s.members[2])
+			time.Sleep(3 * time.Minute)
+			text := strings.Join(s.takeMessages(), "\n")
+			if strings.Contains(text, "database") || !strings.Contains(text, "keep up without www3") || !strings.Contains(text, advice) {
+				c.errorf("got %s", text)
+			}
+		})
+	}
+}

@@ -23,7 +23,7 @@ func (d diagnosis) mentionCopies(c *Copies) diagnosis {
 	case c == nil:
 		d.remedy += "; next time, keep_copies can keep pages readable"
 	case c.Held > 0:
-		d.explanation += "; readers get saved copies where there are any"
+		d.remedy += "; meanwhile, readers get saved copies where there are any"
 	}
 	return d
 }

@@ -197,6 +197,9 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		}
 		return diagnoseRelease(releases, slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return !hasRelease(m) }))
 	case overload != nil && isLevel:
+		if missing := f.findMissingMembers(p.onset.at); len(missing) > 0 {
+			return diagnoseMissingHosts(missing)
+		}
 		return diagnoseShared(f, e.all, "slow")
 	case overload != nil, hasRisen:
 		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
@@ -241,8 +244,29 @@ func diagnoseHosts(failing []*memberStatus) diagnosis {
 	return diagnosis{diagnosisHost, explanation, first.describeRemedy()}
 }
 
+// findMissingMembers returns the members whose absence may have caused an overload at that time. A
+// failing health check is no such absence, because a slow database causes that too.
+func (f *farmStatus) findMissingMembers(onset time.Time) []*memberStatus {
+	return slices.DeleteFunc(slices.Clone(f.members), func(m *memberStatus) bool {
+		isAbsent := m.condition == Aside || (m.condition == Lost && m.isCutOff())
+		return !isAbsent || onset.Sub(m.conditionSince) > maxUsualSteps*stepDuration
+	})
+}
+
+func diagnoseMissingHosts(missing []*memberStatus) diagnosis {
+	remedy := "put " + shortenName(sanitize(missing[0].member.Name)) + " back in service, or add a server"
+	if missing[0].isCutOff() {
+		remedy = missing[0].describeRemedy()
+	}
+	return diagnosis{diagnosisHost, "The other hosts cannot keep up without " + trackedCause{}.withMembers(missing).subjectText(), remedy}
+}
+
 // diagnoseRelease blames the releases. hitsOthers says that hosts without them fail too.
 func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
+	// A host that has been rolled back, and is waiting for the next release, shows no new version.
+	if versioned := slices.DeleteFunc(slices.Clone(releases), func(r Release) bool { return r.Version == "" }); len(versioned) > 0 {
+		releases = versioned
+	}
 	first := slices.MinFunc(releases, func(a, b Release) int { return a.Began.Compare(b.Began) })
 	var names []string
 	for _, r := range releases[:min(len(releases), maxNamedMembers)] {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -23,6 +24,15 @@ func TestAdviceForOneHost(t *testing.T) {
 		if d := diagnoseHosts([]*memberStatus{m}); !strings.Contains(d.explanation+": "+d.remedy, want) {
 			t.Errorf("got %+v, want %q", d, want)
 		}
+	}
+}
+
+func TestDiagnosisNamesOnlyTheHostsWithTheNewVersion(t *testing.T) {
+	now := time.Now()
+	rolledBack := Release{Member: "www3", Began: now.Add(-time.Minute)}
+	d := diagnoseRelease([]Release{{Member: "www2", Version: "v2", Previous: "v1", Began: now}, rolledBack}, false)
+	if want := "This began with the deployment of v2 on www2"; d.explanation != want || !strings.HasSuffix(d.remedy, "v1") {
+		t.Errorf("got %+v, want %q", d, want)
 	}
 }
 
