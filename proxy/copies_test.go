@@ -349,6 +349,79 @@ func TestQuickErrorsAfterAHangAreNoTimeouts(t *testing.T) {
 	})
 }
 
+// The web server's page cache keeps answering while the database is locked.
+func TestCachedPagesHideNoHang(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(after(500*time.Millisecond, servePath))
+		paths := []string{"/a", "/cached/a", "/b", "/cached/b", "/c", "/cached/c"}
+		for _, target := range paths {
+			s.nominate(target)
+		}
+		runWithCache := func(app http.HandlerFunc) {
+			s.run(func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasPrefix(r.URL.Path, "/cached/") {
+					servePath(w, r)
+				} else {
+					app(w, r)
+				}
+			})
+		}
+		// sendReaders requires that exactly the pages outside the cache get the status, in time.
+		sendReaders := func(status int) {
+			var readers sync.WaitGroup
+			for _, target := range slices.Repeat(paths, 20) {
+				time.Sleep(500 * time.Millisecond)
+				readers.Go(func() {
+					began, want := time.Now(), status
+					if strings.HasPrefix(target, "/cached/") {
+						want = http.StatusOK
+					}
+					if r := s.visit(target); r.StatusCode != want || time.Since(began) > 8*time.Second {
+						t.Errorf("%s got %d after %v, want %d", target, r.StatusCode, time.Since(began), want)
+					}
+				})
+			}
+			readers.Wait()
+		}
+		runWithCache(after(500*time.Millisecond, servePath))
+		sendReaders(http.StatusOK)
+		runWithCache(hangForever)
+		sendReaders(http.StatusServiceUnavailable)
+	})
+}
+
+// Among quick pages, several that always take long are no hang.
+func TestUsuallySlowPagesAreNoHang(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/quick" {
+				time.Sleep(6 * time.Second)
+			}
+			servePath(w, r)
+		})
+		paths := []string{"/report", "/quick", "/statistics", "/quick"}
+		for _, target := range paths {
+			s.nominate(target)
+			time.Sleep(5 * time.Second)
+		}
+		s.visit("/quick")
+		for range 5 {
+			var readers sync.WaitGroup
+			for _, target := range slices.Repeat(paths, 4) {
+				time.Sleep(500 * time.Millisecond)
+				readers.Go(func() {
+					if r := s.visit(target); r.StatusCode != http.StatusOK {
+						t.Errorf("%s got %d", target, r.StatusCode)
+					}
+				})
+			}
+			readers.Wait()
+			time.Sleep(time.Minute)
+			s.visit("/quick")
+		}
+	})
+}
+
 func TestHangOfSomePagesSparesTheOthers(t *testing.T) {
 	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
 		s.run(after(100*time.Millisecond, servePath))

@@ -1,15 +1,21 @@
 package copies
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // One long wait does not tell a hang from a slow page. So once the farm has answered no page for a
 // while, the agent requests another page, and waits as long again. Unlike a reader, this probe does
 // not give up for a copy. If the whole site has only become slow, its answer raises the patience.
+//
+// A web server's page cache goes on answering in a hang. So a reader's cheap answer is no evidence,
+// and the probe prefers a page for which another reader is waiting unusually long.
 const (
 	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
 	// In a known hang, the application would work through every abandoned request before it serves
 	// anybody again. So only one page per retryInterval gets its chance, for minWait. So do files,
-	// and pages that take less than maxCheapWait, which the web server may send by itself.
+	// and pages that last took less than maxCheapWait, which the web server may send by itself.
 	retryInterval, minWait = 5 * time.Second, time.Second
 	maxCheapWait           = 30 * time.Millisecond
 	// usualFactor times an earlier wait is no sign of a hang.
@@ -22,7 +28,8 @@ const (
 type hangEvidence struct {
 	answeredAt time.Time
 	lastWait   time.Duration
-	pages      [2]*entry // the latest ones with a copy; either may be nil
+	answered   latestPages
+	stalled    latestPages // see entry.stalledAt
 
 	isProbing    bool
 	probingSince time.Time // of the probes since the last answer; zero without one
@@ -40,11 +47,35 @@ func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
 	}
 }
 
-// recordPage remembers a page that has been answered, for probes. e may be nil.
-func (h *hangEvidence) recordPage(e *entry) {
-	if e != nil && e.copy != nil && e != h.pages[0] {
-		h.pages[0], h.pages[1] = e, h.pages[0]
+// recordReadersAnswer records the answer to a visit for a page. e may be nil.
+func (h *hangEvidence) recordReadersAnswer(e *entry, now time.Time, wait time.Duration) {
+	h.lastWait = wait
+	if wait >= maxCheapWait {
+		h.recordAnswer(now, wait)
 	}
+	if e != nil && e.copy != nil {
+		e.isCheap = wait < maxCheapWait
+		h.answered.add(e)
+	}
+}
+
+// latestPages holds two different pages, the latest first. Either may be nil.
+type latestPages [2]*entry
+
+func (p *latestPages) add(e *entry) {
+	if e != p[0] {
+		p[0], p[1] = e, p[0]
+	}
+}
+
+// findOther returns the latest page other than own that has a copy, or nil.
+func (p *latestPages) findOther(own *entry) *entry {
+	for _, e := range p {
+		if e != nil && e != own && e.copy != nil {
+			return e
+		}
+	}
+	return nil
 }
 
 // endProbe ends the suspicion if the probe was answered. So does the application's own quick error,
@@ -61,7 +92,15 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()
 	c := v.findForOutage(now)
-	if c == nil || !v.probeFarm(now) || now.Sub(v.Start) < min(usualFactor*c.took, maxPatience) {
+	if c == nil {
+		return nil
+	}
+	isUnusual := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
+	if e := v.store.entries[v.Key]; isUnusual && v.Key.IsPage {
+		e.stalledAt = now
+		v.store.farmOf(v.Key).stalled.add(e)
+	}
+	if !v.probeFarm(now) || !isUnusual {
 		return nil
 	}
 	return c
@@ -77,7 +116,7 @@ func (v *Visit) SkipsFarm() bool {
 		return false
 	}
 	c := v.findForOutage(now)
-	if c == nil || c.took < maxCheapWait || !v.probeFarm(now) {
+	if c == nil || v.store.entries[v.Key].isCheap || !v.probeFarm(now) {
 		return false
 	}
 	if now.Sub(h.triedAt) >= retryInterval || v.hasProbed { // the hang may have ended since the last probe
@@ -106,11 +145,9 @@ func (v *Visit) probeFarm(now time.Time) (hangs bool) {
 func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 	s := v.store
 	own := s.entries[v.Key]
-	page := own
-	for _, e := range h.pages {
-		if page == own && e != nil && e.copy != nil {
-			page = e
-		}
+	page := h.stalled.findOther(own)
+	if page == nil || now.Sub(page.stalledAt) > probeMemory {
+		page = cmp.Or(h.answered.findOther(own), own)
 	}
 	v.hasProbed = true
 	h.isProbing = true

@@ -47,8 +47,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 		return
 	}
 	if v.Key.IsPage && !v.HasFileName {
-		f.recordAnswer(now, wait)
-		f.recordPage(s.entries[v.Key])
+		f.recordReadersAnswer(s.entries[v.Key], now, wait)
 	}
 	if v.isNominated && (v.Key.IsPage || v.isSubresource) && !v.IsQueued && !metQueue {
 		v.considerFetch(v.Key.IsPage || isCode(mediaTypeOf(res.Value(h1.ContentType))), now)
@@ -144,6 +143,7 @@ func (s *Store) recordFetch(e *entry, c *Copy, err error, now time.Time) {
 	switch {
 	case err == nil:
 		e.whyMissing, e.retryAt = "", time.Time{}
+		e.isCheap = c.took < maxCheapWait
 		s.setCopy(e, c)
 	case errors.As(err, new(refusal)):
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterRefusal)

@@ -72,6 +72,9 @@ type entry struct {
 	isFetching bool
 	retryAt    time.Time // after a fetch without a copy
 	crowd      *crowd    // may be nil
+
+	isCheap   bool      // its last answer took less than maxCheapWait
+	stalledAt time.Time // a reader was last seen waiting unusually long
 }
 
 // demand tracks the requests for one URL. A table of fixed size holds it, so that a flood of URLs
