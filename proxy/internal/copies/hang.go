@@ -96,7 +96,8 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 		return nil
 	}
 	isUnusual := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
-	if e := v.store.entries[v.Key]; isUnusual && v.Key.IsPage {
+	if isUnusual && v.Key.IsPage {
+		e := v.store.entries[v.Key]
 		e.stalledAt = now
 		v.store.farmOf(v.Key).stalled.add(e)
 	}
