@@ -325,9 +325,11 @@ func TestMissingHostOfABusySiteIsNoSharedFault(t *testing.T) {
 			s.wantMessages(4 * time.Minute)
 			isMissing.Store(true)
 			remove(s.members[2])
-			time.Sleep(3 * time.Minute)
-			text := strings.Join(s.takeMessages(), "\n")
-			if strings.Contains(text, "database") || !strings.Contains(text, "keep up without www3") || !strings.Contains(text, advice) {
+			time.Sleep(4 * time.Minute)
+			messages := s.takeMessages()
+			text := strings.Join(messages, "\n")
+			if len(messages) != 1 || strings.Contains(text, "database") ||
+				!strings.Contains(text, "keep up without www3") || !strings.Contains(text, advice) {
 				c.errorf("got %s", text)
 			}
 		})

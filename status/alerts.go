@@ -22,7 +22,11 @@ const (
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	p := f.history
 	hitsVisitors := p != nil && p.hitsVisitors(cs.now)
-	isOfHost := f.diagnosis.code == diagnosisHost || (f.diagnosis.code == diagnosisRelease && f.availableMembers > 1)
+	overload := cs.findOverload(f)
+	isOfHost := f.diagnosis.code == diagnosisRelease && f.availableMembers > 1
+	if f.diagnosis.code == diagnosisHost {
+		isOfHost = overload == nil // members that queue for a missing host have no fault of their own
+	}
 	switch c.kind {
 	case causeNoMemberAvailable, causeClosedFarm:
 		c.Alert = AlertFarm
@@ -49,7 +53,6 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 			c.Alert = AlertFarm
 		}
 	}
-	overload := cs.findOverload(f)
 	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || (c.Alert == "" && overload != nil && overload.Urgent)
 	if isUrgent && f.diagnosis.code == diagnosisOverload {
 		c.Alert = finding.Overload.Name

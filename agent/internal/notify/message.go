@@ -38,6 +38,7 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 		explains := func(o status.Cause) bool { return o.Diagnosis != "" && o.Farm == c.Farm }
 		return c.Diagnosis == "" && c.Remedy == "" && slices.ContainsFunc(a.causes, explains)
 	})
+	causes = append(causes, a.findQuietDiagnoses(v)...)
 	m := Message{Title: v.Cluster + ": " + causes[0].Text, Level: causes[0].Level}
 	if isWorse {
 		m.Title = v.Cluster + " is worse: " + causes[0].Text
@@ -51,6 +52,18 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 	}
 	m.Body += signature(v)
 	return m
+}
+
+// findQuietDiagnoses returns the causes that need no message themselves, but hold the diagnosis of a
+// farm that does. An example is the queue that a dead host causes, before visitors fail.
+func (a assessment) findQuietDiagnoses(v *status.View) (found []status.Cause) {
+	for _, c := range v.Verdict.Causes {
+		isOfFarm := func(o status.Cause) bool { return o.Farm == c.Farm }
+		if c.Alert == "" && c.Diagnosis != "" && c.Remedy != "" && slices.ContainsFunc(a.causes, isOfFarm) {
+			found = append(found, c)
+		}
+	}
+	return found
 }
 
 // describeCause returns the lines for one cause, as the agent with the given name sees it.

@@ -37,6 +37,28 @@ Sent by backhand on www3.`
 	}
 }
 
+func TestMessageHasTheDiagnosisOfACauseWithoutAlert(t *testing.T) {
+	m := describeAll(
+		status.Cause{
+			Level: status.LevelErrors, Farm: "web", Text: "Requests hang", What: "clients wait",
+			Diagnosis: "host", Explanation: "The others cannot keep up", Remedy: "start www2",
+		},
+		status.Cause{Level: status.LevelErrors, Farm: "wiki", Diagnosis: "shared", Remedy: "check the database"},
+		status.Cause{
+			Level: status.LevelLook, Farm: "web", Text: "www2 is silent", What: "no beats", Members: []string{"www2"},
+			Alert: status.AlertMember,
+		},
+	)
+	const want = `- www2 is silent: no beats (www2)
+- The others cannot keep up.
+  Requests hang: clients wait
+  Fix: start www2
+Sent by backhand on www3.`
+	if m.Title != "web: www2 is silent" || m.Body != want {
+		t.Errorf("got %q and\n%s", m.Title, m.Body)
+	}
+}
+
 func TestLongestMessageFitsDiscord(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	for size := range 2 * maxBodyBytes {
