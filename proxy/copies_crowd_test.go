@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"backhand/candidacy"
 )
 
 // crowdReply is what one visitor of a crowd has got.
@@ -136,6 +138,43 @@ func TestCrowdEndsUnlessItsQueueReturns(t *testing.T) {
 			t.Errorf("%d of the first 100 visitors got a copy, and %d of the last", first, last)
 		}
 	})
+}
+
+func TestCrowdGetsAPageThatNamesItsHost(t *testing.T) {
+	for feature, edit := range copyFeatures {
+		t.Run(feature, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.reg = candidacy.Builtin()
+				site := l.copyingSite(func(r *Route) {
+					edit(l, r)
+					r.Chain = l.chain("auto")
+				})
+				site.Physicals = map[string]Reach{"web": {Conns: 1, Queue: 3 * time.Second}}
+				var maker, broken atomic.Int32
+				s := startCopiedSite(l, site, func(l *lab, front *Site) {
+					for host := int32(1); host <= 3; host++ {
+						addr := fmt.Sprint("10.0.9.", host, ":80")
+						l.addPhysical("web", fmt.Sprint("p", host), "http://"+addr)
+						l.serve(addr, after(500*time.Millisecond, func(w http.ResponseWriter, _ *http.Request) {
+							if host == broken.Load() {
+								panic(http.ErrAbortHandler)
+							}
+							maker.Store(host)
+							fmt.Fprint(w, "served by ", host)
+						}))
+					}
+					l.serveAgent("front", frontAddr, front)
+				})
+				for _, when := range []string{"at first", "after the copy's host has failed"} {
+					s.sendCrowd(20, 20*time.Second, readerHeaders)
+					if n := countCopies(s.sendCrowd(20, 10*time.Second, readerHeaders)); n < 190 {
+						t.Fatalf("%s, %d of 200 visitors got a copy: %s", when, n, s.explainCopy("/story"))
+					}
+					broken.Store(maker.Load())
+				}
+			})
+		})
+	}
 }
 
 // The pages below differ between visitors without saying so.

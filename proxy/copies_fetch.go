@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/failure"
@@ -42,11 +43,26 @@ func (h *Handler) runFetch(f *copies.Fetch) (r copies.Result) {
 	}
 	x.copier = &copier{hedgeDownstream: hedgeDownstream{ctx: f.Context}, fetch: f}
 	x.outcome.Copy = copyFetch
+	x.ignoreLoadLimits = f.Member != "" // a refusal would send it to another member
 	x.serve(x.copier, newCopierConn(f.Key, f.Client, f.Local))
-	return copies.Result{
+	r = copies.Result{
 		Status: x.status, IsRoutedAlike: x.copier.isRoutedAlike, MetQueue: x.at.metQueue,
 		IsFromFarm: x.copier.isRelayed && x.outcome.Forward == "",
 	}
+	if m := x.outcome.Member; m != nil {
+		r.Member = m.Key
+	}
+	return r
+}
+
+// findMemberForFetch returns the member that the handler's own request should go to, or nil.
+func (x *exchange) findMemberForFetch(snap *node.Snapshot) *node.Member {
+	for _, m := range x.site.farmOf(snap, x.route.Farm).Candidates {
+		if m.Key == x.copier.fetch.Member {
+			return m
+		}
+	}
+	return nil
 }
 
 func newCopierConn(k copies.Key, client netip.Addr, local netip.AddrPort) *connInfo {

@@ -44,6 +44,11 @@ type crowd struct {
 	queuedAt time.Time
 	shared   *Copy // has passed the checks; may be nil or outdated
 
+	// member has made the last copy. It also gets the checks and, unless the last one has failed, the
+	// next fetch. Pages often differ by host: they name it, or a release is under way.
+	member         string
+	hasFetchFailed bool
+
 	digest    [sha256.Size]byte // of the body that is being checked
 	passes    int
 	changes   int
@@ -160,6 +165,9 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 	isChecked := e.copy != nil && e.copy.digest == c.digest
 	if !e.isFetching && (!isChecked || c.isDoubted || now.Sub(e.copy.at) >= crowdRenewal) {
 		f := s.newFetch(e, forCrowd)
+		if !c.hasFetchFailed {
+			f.Member = c.member
+		}
 		f.settlesDoubt = c.isDoubted
 		s.opt.Start(f.begin())
 	}
@@ -179,6 +187,7 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 	c.checkedAt = now
 	c.networks = append(c.networks[max(len(c.networks)-minPasses+2, 0):], v.Network)
 	f := s.newFetch(e, asCheck)
+	f.Member = c.member
 	f.Client = v.Client
 	f.Head = v.checkHead()
 	f.check = check{audience, c.digest}
@@ -224,6 +233,10 @@ func (c *crowd) approve(current *Copy) {
 
 // recordFetch records the result of a stranger's request. page may be nil.
 func (c *crowd) recordFetch(f *Fetch, page *Copy, r Result, err error, now time.Time) {
+	c.hasFetchFailed = err != nil
+	if err == nil {
+		c.member = r.Member
+	}
 	switch {
 	case errors.As(err, new(refusal)):
 		c.stop(err.Error(), now.Add(crowdRetry))

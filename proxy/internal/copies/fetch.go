@@ -38,6 +38,8 @@ type Fetch struct {
 	Local   netip.AddrPort
 	Head    []byte // in HTTP/1.1
 	Context context.Context
+	// Member is the key of the member that should answer, if balancing may choose it. It may be empty.
+	Member string
 
 	store    *Store
 	entry    *entry
@@ -128,7 +130,8 @@ func (f *Fetch) Complete() error {
 
 // Result is the proxy's account of a fetch.
 type Result struct {
-	Status int // 0 without a response
+	Status int    // 0 without a response
+	Member string // the key of the last one that was asked
 	// IsRoutedAlike says that the request was admitted, and routed as the key describes.
 	IsRoutedAlike bool
 	IsFromFarm    bool // the response is the application's, and not an agent's or a fallback's
