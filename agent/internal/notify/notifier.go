@@ -309,10 +309,12 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 // findEnding is findDueMessage for an outage that has ended while another problem is open. next has
 // the keys that are still reported.
 func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Message, record, bool) {
-	isOpen := func(o alert) bool { // one that has only just begun may be the same outage again
-		return n.isReported(o.key, now) && now.Sub(n.problems[o.key].since) >= minDuration
-	}
+	isOpen := func(o alert) bool { return n.isReported(o.key, now) }
 	if !slices.ContainsFunc(n.assessment.alerts, isOpen) { // the recovery, or a peer, will report it
+		return Message{}, record{}, false
+	}
+	hasJustBegun := func(o alert) bool { return now.Sub(n.problems[o.key].since) < minDuration }
+	if slices.ContainsFunc(n.assessment.alerts, hasJustBegun) { // it may be the same outage again
 		return Message{}, record{}, false
 	}
 	for i, k := range next.Reported {

@@ -149,6 +149,22 @@ func TestIncident(t *testing.T) {
 	})
 }
 
+// An outage may return as mere errors, just when the message about its end is due.
+func TestOutageDoesNotEndWhileNewErrorsBegin(t *testing.T) {
+	runGroup(t, 3, func(g *group) {
+		g.set(3, errorsCause, certificate)
+		g.want(90*time.Second, "web: errors")
+		g.set(3, certificate)
+		g.want(50 * time.Second)
+		g.set(3, brokenPage, certificate)
+		g.want(40 * time.Second)
+		g.set(3, errorsCause, certificate)
+		g.want(10 * time.Minute)
+		g.set(3, certificate)
+		g.want(2*time.Minute, "web: the outage of web has ended, but other problems remain")
+	})
+}
+
 func TestNoMessageAfterItsProblemHasEnded(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		g.set(3, errorsCause)
