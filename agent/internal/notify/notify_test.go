@@ -33,13 +33,13 @@ type group struct {
 
 	mu     sync.Mutex
 	causes [][]status.Cause // of each agent
-	notes  int
+	notes  map[int]int      // by sender
 	titles []string
 }
 
 func runGroup(t *testing.T, agents int, f func(*group)) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &group{t: t, causes: make([][]status.Cause, agents)}
+		g := &group{t: t, causes: make([][]status.Cause, agents), notes: map[int]int{}}
 		for i := range agents {
 			g.notifiers = append(g.notifiers, New(Config{
 				Self: node.ID{byte(i)}, Log: slog.New(slog.DiscardHandler), Away: func() []string { return nil },
@@ -60,11 +60,12 @@ func runGroup(t *testing.T, agents int, f func(*group)) {
 	})
 }
 
-// tell loses every fifth note.
+// tell loses every fifth note of each agent. A count for all of them would depend on the order of
+// their ticks, and could lose two notes of one agent in a row, which claimTime does not cover.
 func (g *group) tell(from int, b []byte) error {
 	g.mu.Lock()
-	g.notes++
-	isLost := g.notes%5 == 0
+	g.notes[from]++
+	isLost := (g.notes[from]+from)%5 == 0
 	g.mu.Unlock()
 	for _, n := range g.notifiers {
 		if !isLost {
@@ -138,13 +139,13 @@ func TestIncident(t *testing.T) {
 		g.want(5*time.Minute, "web has recovered")
 
 		g.mu.Lock()
-		g.notes = 0
+		clear(g.notes)
 		g.mu.Unlock()
 		g.want(time.Hour)
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.notes > 0 {
-			t.Errorf("a healthy cluster has sent %d notes", g.notes)
+		if len(g.notes) > 0 {
+			t.Errorf("a healthy cluster has sent notes: %v", g.notes)
 		}
 	})
 }
