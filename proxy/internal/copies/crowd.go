@@ -44,8 +44,9 @@ type crowd struct {
 	queuedAt time.Time
 	shared   *Copy // has passed the checks; may be nil or outdated
 
-	// member has made the last copy. It also gets the checks and, unless the last one has failed, the
-	// next fetch. Pages often differ by host: they name it, or a release is under way.
+	// member is the key of the member that made the last copy. Checks go to that member, and so does
+	// the next fetch unless the last one failed. Pages often differ by host, for example if they
+	// contain the host's name, or during a deployment.
 	member         string
 	hasFetchFailed bool
 
