@@ -19,7 +19,9 @@ const opaqueType = "backhand/agent/config.parser"
 
 // loadAPI returns the merged packages of the module in dir.
 func loadAPI(dir string) (*types.Package, error) {
-	config := &packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}
+	// With NeedDeps, the types come from the source, which is quicker than compiling a release.
+	const mode = packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps
+	config := &packages.Config{Dir: dir, Mode: mode}
 	loaded, err := packages.Load(config, "./...")
 	if err != nil {
 		return nil, err
