@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strconv"
 	"testing"
@@ -51,7 +53,10 @@ func TestScripts(t *testing.T) {
 			return allTests, nil
 		},
 		Setup: func(e *testscript.Env) error {
-			e.Setenv("PORT", freePort(t)) // for the script's own agent
+			e.Setenv("PORT", freePort(t))                        // for the script's own agent
+			server := httptest.NewServer(http.NotFoundHandler()) // for a member that must stay up
+			e.Defer(server.Close)
+			e.Setenv("SERVER", server.Listener.Addr().String())
 			e.Setenv("GORACE", os.Getenv("GORACE"))
 			return nil
 		},
