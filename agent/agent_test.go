@@ -382,9 +382,9 @@ func TestControlSocket(t *testing.T) {
 	}
 }
 
-// The agents use real multicast on lo with TTL 0, so no packet leaves the machine.
+// The agents use real multicast on lo with TTL 0, so no packet leaves the machine. The test is not
+// parallel, because simulations in the same process would delay its beats.
 func TestTwoAgentsDiscoverEachOther(t *testing.T) {
-	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
 	dirs := map[string]string{"www1": filepath.Join(t.TempDir(), "1"), "www2": filepath.Join(t.TempDir(), "2")}
 	text := func(name, address, rest string) string {

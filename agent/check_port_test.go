@@ -3,7 +3,6 @@ package agent
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 )
@@ -15,23 +14,19 @@ func TestCheckPortDecidesHealth(t *testing.T) {
 		"origin": "[[serve]]\nfarm = 'web'\norigin = %q\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var isUp atomic.Bool
-			management := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.WriteHeader(map[bool]int{true: 204, false: 503}[isUp.Load()])
-			}))
-			t.Cleanup(management.Close)
-			f := startAgent(t, fmt.Sprintf("{head}"+table+"check = '/health'\ncheck_port = %s\n[[route]]\npath = '/'\nfarm = 'web'\n",
-				startOrigin(t, "app").URL, portOfAddr(management.Listener.Addr().String())), Options{})
-			for _, want := range []int{503, 200} {
-				isUp.Store(want == 200)
-				f.eventually(func() error {
-					if got, body := f.get("/"); got != want {
-						return fmt.Errorf("got %d %s, want %d", got, body, want)
-					}
-					return nil
+			simulate(t, 1, func(c *simCluster) {
+				var isUp atomic.Bool
+				h := c.addHost("www1")
+				h.serve(func(http.ResponseWriter, *http.Request) {})
+				h.serveAt("127.0.0.1:9000", func(w http.ResponseWriter, _ *http.Request) {
+					w.WriteHeader(map[bool]int{true: 204, false: 503}[isUp.Load()])
 				})
-			}
+				h.settings = fmt.Sprintf(table, "http://127.0.0.1:8080") + "check = '/health'\ncheck_port = 9000\n" + routeToWeb
+				h.start()
+				h.wantStatus("/", 503)
+				isUp.Store(true)
+				h.wantStatus("/", 200)
+			})
 		})
 	}
 }

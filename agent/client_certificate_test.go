@@ -42,6 +42,7 @@ func startMutualTLSServer(t *testing.T, ca *componenttest.CA) (url string, check
 }
 
 func TestClientCertificateForRequestsAndHealthChecks(t *testing.T) {
+	lab.Long(t) // TLS checks in real time
 	t.Parallel()
 	const farm = "[[farm]]\nname = 'web'\ncheck_interval = '100ms'\nmember = [{ name = 'm', url = %q }]\n"
 	for name, table := range map[string]string{

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
 )
 
 // serveReplicas serves h on the same port at each of the addresses 127.0.0.1 to 127.0.0.n, and
@@ -65,6 +66,7 @@ func (f *fixture) awaitRows(want string) {
 }
 
 func TestOneUnhealthyReplicaOfAName(t *testing.T) {
+	lab.Long(t) // TLS checks in real time
 	agenttest.StartNameServer(t).Set("pods.example.com", "127.0.0.1", "127.0.0.2", "127.0.0.3")
 	var allFail atomic.Bool
 	server, port := serveReplicas(t, 3, true, func(ip string, w http.ResponseWriter, r *http.Request) {

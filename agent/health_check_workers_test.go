@@ -16,6 +16,7 @@ import (
 // Health checks must succeed against a server with a single worker, which an idle keep-alive
 // connection would occupy for an hour.
 func TestHealthChecksGetAWorker(t *testing.T) {
+	lab.Long(t) // checks in real time
 	for name, table := range map[string]string{
 		"origin": "[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n",
 		"static": "[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://%s' }]\ncheck_interval = '100ms'\n",

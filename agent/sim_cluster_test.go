@@ -213,12 +213,16 @@ func (c *simCluster) addAgents(settings string, names ...string) (all []*simHost
 
 // serve starts a web server behind the agent, and returns the settings that add it to the farm web.
 func (h *simHost) serve(handler http.HandlerFunc) string {
-	ln, err := h.machine().Listen(nil, "tcp", "127.0.0.1:8080")
+	h.serveAt("127.0.0.1:8080", handler)
+	return serveWeb("http://127.0.0.1:8080")
+}
+
+func (h *simHost) serveAt(addr string, handler http.HandlerFunc) {
+	ln, err := h.machine().Listen(nil, "tcp", addr)
 	h.cluster.must(err)
 	server := &http.Server{Handler: handler}
 	context.AfterFunc(h.machine().ctx, func() { server.Close() })
 	h.cluster.tasks.Go(func() { _ = server.Serve(ln) })
-	return serveWeb("http://127.0.0.1:8080")
 }
 
 // addWebAgent starts a member of the farm web that responds with its name and X-Forwarded-For.
