@@ -1,5 +1,6 @@
-# Formats go test -json output: a line per package, the full output of failed tests, skipped tests
-# with their reasons, and the slowest tests. Works with any awk.
+# Formats go test -json output: a line per package, the full output of failed tests, and skipped
+# tests with their reasons, unless QUIET_SKIPS is set. It appends each test's time to the file in
+# the variable "durations". Works with any awk.
 
 # value returns the JSON string of a key, still escaped, or "".
 function value(key,   at, rest) {
@@ -80,7 +81,7 @@ function handle_event(action, package, test, output) {
 		for (i = 1; i <= count[package, test]; i++) skipped[skips] = skipped[skips] line[package, test, i]
 		flush(package, test, 0)
 	} else if (action == "pass" && test != "") {
-		if (test !~ /\//) slow[++passes] = sprintf("%8.2f s  %s %s", elapsed(), package, test)
+		if (test !~ /\//) printf "%5d s  %s %s\n", elapsed(), package, test >>durations
 		flush(package, test, 0)
 	}
 	fflush()
@@ -91,10 +92,7 @@ function handle_event(action, package, test, output) {
 
 END {
 	printf "%s", failures
-	print "\nthe slowest of " passes + 0 " tests that passed:"
-	fflush()
-	for (i = 1; i <= passes; i++) print slow[i] | "sort -rn | head -n 10"
-	close("sort -rn | head -n 10")
-	if (skips) print "\nskipped:"
+	if (!skips || ENVIRON["QUIET_SKIPS"]) exit
+	print "\nskipped:"
 	for (i = 1; i <= skips; i++) printf "%s", skipped[i]
 }

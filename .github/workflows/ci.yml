@@ -3,14 +3,17 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v[0-9]*"]
   pull_request:
+  schedule:
+    - cron: "41 2 * * *"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -19,7 +22,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [static, tests, simulations, readme, bench] # together, all of .ci/run
+        # Changes get the default tier. The schedule, tags and manual runs get the parts of "full".
+        part: >-
+          ${{ fromJSON(
+          (github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch'))
+          && '["default"]' || '["static", "tests", "simulations", "readme", "bench"]') }}
     # Pull requests get root on the runner, so use only disposable runners, and no secrets.
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -49,5 +56,6 @@ jobs:
             ~/.cache/go-build
             ~/.cache/staticcheck
             /go/pkg/mod
+            /var/cache/backhand-ci/home/.cache/go-build
           key: ${{ matrix.part }}-${{ steps.cache.outputs.key }}-${{ hashFiles('**/go.sum') }}
-      - run: bash .ci/run ${{ matrix.part }}
+      - run: bash .ci/run ${{ matrix.part != 'default' && matrix.part || '' }}

@@ -46,9 +46,9 @@ func build(dir string) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	// The full suite tests a static binary, like a release. Otherwise the build keeps the settings
-	// of go test, so that it reuses the compiled packages.
-	if os.Getenv("BACKHAND_TEST") == "all" {
+	// The full suite tests a static binary, like a release, unless CGO_ENABLED is set. Otherwise the
+	// build keeps the settings of go test, so that it reuses the compiled packages.
+	if os.Getenv("BACKHAND_TEST") == "all" && os.Getenv("CGO_ENABLED") == "" {
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -89,7 +89,7 @@ const Released = "c1fec99"
 // releaseCommits maps the releases that tests build to their commits.
 var releaseCommits = map[string]string{
 	"1.0": Released, "1.1": "3817d67", "1.2": "f3a0823", "1.3": "8c3fa37", "1.4": "f3ca304", "1.5": "7e7fe57",
-	"1.6": "8004ac37",
+	"1.6": "8004ac37", "1.7": "badb5c16",
 }
 
 // ExtractRelease writes the source of a release, such as "1.2", to a temporary directory and

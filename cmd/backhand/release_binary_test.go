@@ -28,11 +28,11 @@ func buildRelease(t *testing.T, version string) string {
 	}
 	path := filepath.Join(cache, "backhand-test", version+"-"+runtime.Version(), "backhand")
 	if _, err := os.Stat(path); err != nil {
-		// With -trimpath, the build cache is valid in any directory. A release's default.pgo would
-		// compile all dependencies again. The rename hides a partial file from other processes.
+		// The build has the settings of BuildAgent, so that it reuses the compiled dependencies. A
+		// default.pgo would prevent that. The rename hides a partial file from other processes.
 		shellIn(t, agenttest.ExtractRelease(t, version), `
-			go build -buildvcs=false -trimpath -pgo=off -o "$BINARY.$$" ./cmd/backhand
-			mv "$BINARY.$$" "$BINARY"`, "CGO_ENABLED=0", "BINARY="+path)
+			CGO_ENABLED=${CGO_ENABLED:-0} go build -buildvcs=false -ldflags=-w -pgo=off -o "$BINARY.$$" ./cmd/backhand
+			mv "$BINARY.$$" "$BINARY"`, "BINARY="+path)
 	}
 	return path
 }

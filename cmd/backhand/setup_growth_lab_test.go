@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -339,11 +338,7 @@ func testGrowthBehindProxy(t *testing.T, deb string) {
 	s.networks[2].Isolate(1)
 	began := time.Now()
 	s.waitForRecords(target, "192.0.2.1", "198.51.100.1")
-	took := time.Since(began)
-	t.Logf("the dead host left DNS after %.1f s", took.Seconds())
-	if *mapTimed && took > 20*time.Second {
-		t.Error("want that within 20 s")
-	}
+	t.Logf("the dead host left DNS after %.1f s", time.Since(began).Seconds()) // TestDNSFailover limits that
 	for range 12 {
 		_, _, err := s.newUser(s.visitor).visit("/", nil)
 		s.must(err)
@@ -406,5 +401,3 @@ func (s *growingSite) expectVisitorsPassCrawler() {
 		return nil
 	})
 }
-
-var mapTimed = flag.Bool("map.timed", false, "hold the map to its 3 s and 4 s, which needs a machine that is not overloaded")

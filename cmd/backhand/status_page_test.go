@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -27,6 +28,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
+
+var mapTimed = flag.Bool("map.timed", false, "limit the delays in TestStatusPage, which needs an idle machine")
 
 // statusNode is an agent on loopback that is both a load balancer and a member of the farm web.
 type statusNode struct {
