@@ -132,7 +132,9 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				want("/held", 200, "www")
 
 				s.set(404, 200)
-				want("/cart", 503, "")
+				want("/cart", 200, "www")
+				want("/sticky", 200, owner, "Cookie: "+cookie)
+				want("/closed", 503, "")
 
 				s.set(503, 200)
 				want("/cart", 200, "www")

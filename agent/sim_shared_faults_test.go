@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -33,6 +34,7 @@ type sharedFault struct {
 	paths    []string // that fail or are flooded, by their prefix
 	share    float64  // of their requests that get errors
 	flood    float64  // relative to the capacity
+	status   int      // of the rejections
 	isHTTPS  bool     // browsers and the crawler send Sec-Fetch-Dest
 }
 
@@ -42,7 +44,10 @@ const (
 	sharedHang        = "hang" // requests keep their worker until the fault ends
 	sharedMaintenance = "503"
 	sharedFlood       = "flood"
+	sharedRejection   = "4xx" // always hits the health check
 )
+
+var sharedKinds = []string{sharedErrors, sharedHang, sharedRejection, sharedFlood, sharedMaintenance}
 
 // sitePaths are the pages of the site. # stands for a number.
 var sitePaths = []string{"/", "/article/#", "/search?q=#", "/shop/#", "/account"}
@@ -54,7 +59,7 @@ func drawSharedFault(seed uint64) sharedFault {
 		pageTime: pickOne(random, 400*time.Millisecond, 900*time.Millisecond),
 		load:     pickOne(random, 0.1, 0.3, 0.5), check: pickOne(random, "/", "/", "/health", ""),
 		hasSessions: random.IntN(2) == 0, isHTTPS: random.IntN(3) > 0,
-		kind:     []string{sharedErrors, sharedHang, sharedMaintenance, sharedFlood}[seed%4],
+		kind:     sharedKinds[seed%uint64(len(sharedKinds))],
 		duration: pickOne(random, 10*time.Second, 40*time.Second, 90*time.Second),
 		share:    pickOne(random, 1, 1, 0.6, 0.2), flood: pickOne(random, 0.7, 1.5, 3),
 	}
@@ -67,6 +72,14 @@ func drawSharedFault(seed uint64) sharedFault {
 	}
 	if random.IntN(2) == 0 && f.kind != sharedFlood {
 		f.paths = append(f.paths, "/health")
+	}
+	if f.kind == sharedRejection {
+		f.check = cmp.Or(f.check, "/")
+		f.paths = append(f.paths[1:], f.check)
+		f.status = pickOne(random, 400, 401, 403)
+		if f.check == "/" { // a missing health page takes its host out on purpose
+			f.status = pickOne(random, f.status, 404)
+		}
 	}
 	return f
 }
@@ -184,6 +197,9 @@ func (r *sharedFaultRun) newApplication(host string) http.HandlerFunc {
 		switch isHit := r.hits(req.URL.Path); {
 		case isHit && r.kind == sharedMaintenance:
 			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		case isHit && r.kind == sharedRejection:
+			w.WriteHeader(r.status)
 			return
 		case isHit && r.kind == sharedErrors && random.Float64() < r.share:
 			w.WriteHeader(http.StatusInternalServerError)

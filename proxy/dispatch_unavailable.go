@@ -113,6 +113,12 @@ func lacksUsableMember(x *exchange, d *decision) bool {
 	if d.fallback == noFallback && !d.isEmpty() {
 		return false
 	}
+	if d.fallback == fallbackLastResort && !d.isEmpty() {
+		// A server that is starting may send 404 too, but not after it has served a page.
+		if h := d.member.Health(x.now); h.CheckRejection != 0 && h.State == node.HealthWorking {
+			return false
+		}
+	}
 	farm := d.farm
 	if len(d.forwards) > 0 {
 		farm = d.forwards[0].from

@@ -196,6 +196,8 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
 		}
 		return diagnoseRelease(releases, slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return !hasRelease(m) }))
+	case overload == nil && p.outage.since.IsZero() && f.rejectsChecks():
+		return diagnosis{} // its cause has the remedy
 	case overload != nil && isLevel:
 		if missing := f.findMissingMembers(p.onset.at); len(missing) > 0 {
 			return diagnoseMissingHosts(missing)

@@ -468,9 +468,16 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		if slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance }) {
 			c.Text = "The application of " + name + " is in maintenance"
 		}
-		if f.traffic.Errors+f.traffic.Abandoned < criticalErrorRatio*f.traffic.Requests && cs.maySucceed(f) {
+		failures := f.traffic.Errors + f.traffic.Abandoned
+		succeeds := failures < criticalErrorRatio*f.traffic.Requests
+		if f.rejectsChecks() { // a site that sends 404 for everything has no errors either
+			c.Remedy = "the application answers, so make that page public again, or correct check or check_host"
+			servesPages := func(m *memberStatus) bool { return m.health.LastResort && m.health.State == node.HealthWorking }
+			succeeds = (succeeds || failures == 0) && slices.ContainsFunc(f.members, servesPages)
+		}
+		if succeeds && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
-			c.Remedy = "fix the health check"
+			c.Remedy = cmp.Or(c.Remedy, "fix the health check")
 		}
 	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
@@ -486,6 +493,14 @@ func (cs *clusterStatus) failsChecks(f *farmStatus) bool {
 	return f.info != nil && slices.ContainsFunc(f.info.LastResort(cs.snapshotClock), func(m *node.Member) bool {
 		return !m.Health(cs.snapshotClock).NoAnswer
 	})
+}
+
+// rejectsChecks reports whether the checks of a farm without available members get a 4xx status,
+// and none gets an error.
+func (f *farmStatus) rejectsChecks() bool {
+	rejects := func(m *memberStatus) bool { return m.health.CheckRejection != 0 }
+	hasError := func(m *memberStatus) bool { return m.health.LastResort && !m.health.NoAnswer && !rejects(m) }
+	return f.availableMembers == 0 && slices.ContainsFunc(f.members, rejects) && !slices.ContainsFunc(f.members, hasError)
 }
 
 // maySucceed reports whether a lack of errors means that the farm serves: all of its traffic dates

@@ -32,7 +32,8 @@ type Serve struct {
 	Workers int
 	// Check is the health check path, which must return 200 to 399. Default: a TCP connect.
 	Check string
-	// CheckHost is the Host header of the health check. Default: the host of Origin.
+	// CheckHost is the Host header of the health check. Default: the host of Origin or, if that is
+	// refused, the route's.
 	CheckHost string
 	// CheckPort is the port of the health check. Default: the port of Origin.
 	CheckPort int

@@ -13,9 +13,9 @@ import (
 const (
 	// maxDoubt bounds how long sessions stay on a member that is really the only one to fail.
 	maxDoubt = 10 * time.Second
-	// maintenanceDoubt is how long they stay on the first member to enter maintenance. Its quick 503
-	// is no danger, and the others may show no sign of it before their own checks fail.
-	maintenanceDoubt = 3 * time.Second
+	// deliberateDoubt is how long they stay on the first member to enter maintenance, or to reject its
+	// check. Its quick answer is no danger, and the others may show no sign before their checks fail.
+	deliberateDoubt = 3 * time.Second
 	// minSharedFailures is the share of failed pages from which another member fails too.
 	minSharedFailures = 0.1
 )
@@ -46,7 +46,7 @@ func (f *Farm) findDoubtedMembers(alive []*Member, now time.Time) {
 		reason, _ := m.checkFailure()
 		switch age := now.Sub(h.doubtedFrom); {
 		case len(alive) == 0, m.isBroken, age >= maxDoubt:
-		case age < maintenanceDoubt && showsMaintenance(reason), !slices.ContainsFunc(alive, isServing):
+		case age < deliberateDoubt && isDeliberate(reason), !slices.ContainsFunc(alive, isServing):
 			f.doubted = append(f.doubted, m)
 		}
 	}
@@ -56,8 +56,10 @@ func (f *Farm) findDoubtedMembers(alive []*Member, now time.Time) {
 func (m *Member) mayFailWithFarm() bool {
 	reason, _ := m.checkFailure()
 	isTimeout := strings.HasPrefix(reason, reasonGetPrefix) && NoAnswer(reason)
-	return isTimeout || isAccidentalStatus(reason) || showsMaintenance(reason)
+	return isTimeout || isAccidentalStatus(reason) || isDeliberate(reason)
 }
+
+func isDeliberate(reason string) bool { return showsMaintenance(reason) || parseRejection(reason) != 0 }
 
 func (m *Member) hasFailedLately(now time.Time) bool {
 	if now.Sub(m.Live.checks.failedAt) < maxDoubt {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,7 +49,8 @@ const (
 	reasonTimeoutPrefix = "no answer within "
 
 	reasonUnavailable = ": 503"
-	reasonMaintenance = " (maintenance)" // follows it with serve.check_maintenance
+	reasonMaintenance = " (maintenance)"         // follows it with serve.check_maintenance
+	reasonExcluded    = " (not in check_status)" // follows a 4xx status of a static server
 )
 
 // NoAnswer reports whether a health check's failure reason is a failed connection or a timeout, in
@@ -63,15 +63,35 @@ func NoAnswer(reason string) bool {
 	return strings.HasPrefix(reason, reasonGetPrefix) && strings.HasPrefix(cause, " "+reasonTimeoutPrefix)
 }
 
-// isAccidentalStatus reports whether a health check's failure reason is 429 or a 5xx other than
-// 503. Operators use the other statuses to take hosts out of service.
-func isAccidentalStatus(reason string) bool {
-	if !strings.HasPrefix(reason, reasonGetPrefix) {
-		return false
+// parseStatus returns the path and the status in a health check's failure reason, or zero values.
+func parseStatus(reason string) (path string, status int) {
+	request, isGet := strings.CutPrefix(reason, reasonGetPrefix)
+	end := max(len(request)-len(": 500"), 0)
+	code, hasCode := strings.CutPrefix(request[end:], ": ")
+	if !isGet || !hasCode {
+		return "", 0
 	}
-	code, ok := strings.CutPrefix(reason[max(len(reason)-len(": 500"), 0):], ": ")
-	status, _ := strconv.Atoi(code)
-	return ok && (status == 429 || (status/100 == 5 && status != 503))
+	status, _ = strconv.Atoi(code)
+	return request[:end], status
+}
+
+// isAccidentalStatus reports whether a health check's failure reason is 429 or a 5xx other than
+// 503, which operators use to take hosts out of service.
+func isAccidentalStatus(reason string) bool {
+	_, status := parseStatus(reason)
+	return status == 429 || (status/100 == 5 && status != 503)
+}
+
+// parseRejection returns the status if a health check's failure reason is a 4xx that a working
+// application may send, as behind a password. Otherwise it returns 0. Operators remove a dedicated
+// health page to take a host out of service.
+func parseRejection(reason string) uint16 {
+	path, status := parseStatus(reason)
+	isRemoved := (status == 404 || status == 410) && path != "/"
+	if status/100 != 4 || status == 429 || isRemoved {
+		return 0
+	}
+	return uint16(status)
 }
 
 // showsMaintenance reports whether a health check's failure reason is a 503 that the application
@@ -104,8 +124,9 @@ func (m *Member) checkFailure() (reason string, noAnswer bool) {
 
 // LastResort returns the members that are down only because a health check got no response, 429,
 // or a 5xx other than 503. If none got such a status, it includes those whose application is in
-// maintenance; see [Health.Maintenance]. It returns nil while the farm has any candidate that is
-// not silent.
+// maintenance; see [Health.Maintenance]. It also includes those with a [Health.CheckRejection],
+// unless check_status excludes it or more members get an error. It returns nil while the farm has
+// any candidate that is not silent.
 func (f *Farm) LastResort(now time.Time) []*Member {
 	if !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return nil
@@ -115,14 +136,30 @@ func (f *Farm) LastResort(now time.Time) []*Member {
 			return nil
 		}
 	}
-	hasOtherStatus := slices.ContainsFunc(f.Members, func(m *Member) bool {
-		reason, _ := m.checkFailure()
-		return isAccidentalStatus(reason) && !m.IsSilent(now)
-	})
+	var accidents, inMaintenance, rejections int
+	for _, m := range f.Members {
+		if m.IsSilent(now) {
+			continue
+		}
+		switch reason, _ := m.checkFailure(); {
+		case isAccidentalStatus(reason):
+			accidents++
+		case showsMaintenance(reason):
+			inMaintenance++
+		case parseRejection(reason) != 0:
+			rejections++
+		}
+	}
 	var out []*Member
 	for _, m := range f.Members {
 		reason, noAnswer := m.checkFailure()
-		mayWork := noAnswer || isAccidentalStatus(reason) || (showsMaintenance(reason) && !hasOtherStatus)
+		mayWork := noAnswer || isAccidentalStatus(reason)
+		switch {
+		case showsMaintenance(reason):
+			mayWork = accidents == 0
+		case parseRejection(reason) != 0: // a minority has more likely lost its files
+			mayWork = rejections >= accidents+inMaintenance
+		}
 		if mayWork && !m.IsSilent(now) {
 			out = append(out, m)
 		}

@@ -138,6 +138,9 @@ func TestLastResort(t *testing.T) {
 		{"503 from one of two", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
 		{"503 beside a healthy member", Parts{Nodes: []*Node{peer(1, "a", Up, "", 0), peer(2, "b", Up, "GET /: 503", 0)}}, ""},
 		{"accidental errors", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 429", 0), peer(3, "c", Up, "GET /: 404", 0), peer(4, "d", Draining, "GET /: 500", 0)}}, "a b"},
+		{"rejections", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 404", 0), peer(2, "b", Up, "GET /up: 401", 0), peer(3, "c", Up, "GET /up: 404", 0)}}, "a b"},
+		{"a rejection and an error", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 404", 0), peer(2, "b", Up, "GET /: 502", 0)}}, "a b"},
+		{"a rejection in maintenance", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 403", 0), peer(2, "b", Up, "GET /: 503", 0), peer(3, "c", Up, "GET /: 503", 0)}}, "b c"},
 		{"an operator quotes a check", Parts{Physicals: []Physical{app("p", Standing{Down: true, CheckFailed: true, Why: "GET /: 502"}), app("q", Standing{Down: true, Why: "GET /: 502"})}}, "p"},
 		{"a replica", Parts{Physicals: []Physical{{Farm: "web", Name: "p", Replica: Replica{Addr: "[::1]:80"}, Standing: Standing{Down: true, CheckFailed: true, Why: "GET /: 500 ([::1]:80)"}}}}, "p"},
 		{"another member is healthy", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", 0)}}, ""},
@@ -171,6 +174,21 @@ func FuzzAccidentalStatus(f *testing.F) {
 		want := pattern.MatchString(reason) && !strings.HasSuffix(reason, "503")
 		if got := isAccidentalStatus(reason); got != want {
 			t.Errorf("isAccidentalStatus(%q) = %v", reason, got)
+		}
+	})
+}
+
+func FuzzParseRejection(f *testing.F) {
+	for _, reason := range []string{"GET /: 404", "GET /up: 404", "GET /up: 401", "GET /: 429", "GET /: 403" + reasonExcluded, "GET "} {
+		f.Add(reason)
+	}
+	clientError := regexp.MustCompile(`(?s)^GET .*: 4\d\d$`)
+	exception := regexp.MustCompile(`: (429|404|410)$`)
+	f.Fuzz(func(t *testing.T, reason string) {
+		isMissingHome := reason == "GET /: 404" || reason == "GET /: 410"
+		want := isMissingHome || (clientError.MatchString(reason) && !exception.MatchString(reason))
+		if got := parseRejection(reason); (got != 0) != want {
+			t.Errorf("%q: got %d", reason, got)
 		}
 	})
 }

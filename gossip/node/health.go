@@ -21,6 +21,9 @@ type Health struct {
 	// Maintenance is set for a last resort whose check gets the application's own 503: from the
 	// home page, or from any page with serve.check_maintenance.
 	Maintenance bool
+	// CheckRejection is the 4xx status that fails its check, or 0. It is 0 for 429, and for a health
+	// page that has been removed.
+	CheckRejection uint16
 }
 
 // HealthState summarizes a [Health].
@@ -126,6 +129,9 @@ func (f *Farm) assessMembers(compared []*Member, now time.Time) {
 			f.assessDemotions(m, classes, len(compared), now)
 		} else if !m.Demoted.IsZero() { // by its own report
 			m.assessment.add(FaultErrors, now.Sub(m.Demoted) >= demotionDelay)
+		}
+		if reason, _ := m.checkFailure(); reason != "" && !m.IsSilent(now) {
+			m.assessment.CheckRejection = parseRejection(strings.TrimSuffix(reason, reasonExcluded))
 		}
 		m.assessLastResort(now)
 	}

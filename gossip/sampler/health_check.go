@@ -62,6 +62,34 @@ func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 	return r
 }
 
+// mayNeedFallbackHost reports whether the check may have failed for its Host header. Servers refuse
+// an unknown name with a 4xx status, or close the connection. If the name has passed before, most of
+// these have another cause, such as a health page that was removed on purpose.
+func (o *Origin) mayNeedFallbackHost(r checkResult) bool {
+	switch {
+	case o.cfg.FallbackHost == "", o.host != "", o.checkURL == nil, r.reason == "":
+		return false
+	case o.hasPassed:
+		return r.status == http.StatusBadRequest || r.status == http.StatusMisdirectedRequest
+	case r.status == 0:
+		return !node.NoAnswer(r.reason)
+	}
+	return r.status/100 == 4 && r.status != http.StatusTooManyRequests
+}
+
+// repeatWithFallbackHost repeats a refused check with FallbackHost, and keeps that name if it passes.
+func (o *Origin) repeatWithFallbackHost(ctx context.Context, refused checkResult) checkResult {
+	o.host = o.cfg.FallbackHost
+	r := o.checkOnce(ctx, "")
+	if r.reason != "" && !r.wantsHTTPS {
+		o.host = ""
+	}
+	if r.status == 0 && !node.NoAnswer(r.reason) {
+		return refused
+	}
+	return r
+}
+
 // isCheckOverHTTPS reports whether location is the check's own URL with the scheme https. Servers
 // differ in whether they keep the port and the query, so those are ignored.
 func (o *Origin) isCheckOverHTTPS(location string) bool {
@@ -138,8 +166,8 @@ func (o *Origin) dialUnix(ctx context.Context, file string) (net.Conn, error) {
 
 // hostHeader returns the Host header for a request to u.
 func (o *Origin) hostHeader(u *url.URL) string {
-	if o.cfg.Host != "" && u != o.cfg.StatusURL {
-		return o.cfg.Host
+	if o.host != "" && u != o.cfg.StatusURL {
+		return o.host
 	}
 	return u.Host
 }

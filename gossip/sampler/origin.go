@@ -26,6 +26,9 @@ type OriginConfig struct {
 	Check string
 	// Host is the Host header for Check, for virtual hosts. Default: the host of URL.
 	Host string
+	// FallbackHost is tried if Host is empty and the origin refuses the host of URL. Once it has
+	// passed, it replaces that host.
+	FallbackHost string
 	// Hide, if not nil, redacts secrets from a path in a failure reason, which is sent in beats.
 	Hide func(string) string
 	// Good reports whether a response status passes the check. Default: 200 to 399.
@@ -53,6 +56,10 @@ type OriginConfig struct {
 type Origin struct {
 	cfg      OriginConfig
 	checkURL *url.URL // nil for a connect-only check
+
+	// Only Probe uses these.
+	host      string // for Check; "": the host of URL
+	hasPassed bool
 
 	unanswered atomic.Pointer[unansweredCheck]
 
@@ -101,7 +108,7 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 	if cfg.Good == nil {
 		cfg.Good = func(status int) bool { return 200 <= status && status <= 399 }
 	}
-	o := &Origin{cfg: cfg, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
+	o := &Origin{cfg: cfg, host: cfg.Host, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
 	if cfg.Check != "" {
 		var err error
 		o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check)
@@ -217,6 +224,12 @@ func (o *Origin) Probe(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
 	result := o.checkOnce(probeCtx, "")
+	if o.mayNeedFallbackHost(result) {
+		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
+		defer cancel()
+		result = o.repeatWithFallbackHost(probeCtx, result)
+	}
+	o.hasPassed = o.hasPassed || result.reason == ""
 	if result.wantsHTTPS {
 		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
 		defer cancel()

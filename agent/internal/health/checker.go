@@ -83,7 +83,7 @@ type healthCheck struct {
 // healthCheckKey holds a check's target and settings. A reload keeps checks with unchanged keys.
 type healthCheckKey struct {
 	farm, name, url, serverName string
-	clientCert                  string
+	clientCert, fallbackHost    string
 	check                       config.Check
 	sendProxy                   int
 }
@@ -97,13 +97,14 @@ const (
 // Prepare implements [component.Component].
 func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 	next := map[physicalID]*monitoredMember{}
+	names := siteNames(cfg)
 	for i := range cfg.Farm {
 		f := &cfg.Farm[i]
 		for _, p := range f.Member {
 			if !f.Check.On() && !dnsmembers.HasHostName(p.URL) {
 				continue
 			}
-			m := newMonitoredMember(f, p, cfg.Hide, cs.DNSCache, cs.WrapDial)
+			m := newMonitoredMember(f, p, names[f.Name], cfg.Hide, cs.DNSCache, cs.WrapDial)
 			if _, err := m.newOrigin(""); err != nil {
 				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}
@@ -119,7 +120,9 @@ func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 	}}, nil
 }
 
-func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache, wrap DialWrapper) *monitoredMember {
+func newMonitoredMember(
+	f *config.Farm, p config.Physical, siteName string, hide func(string) string, cache *dnscache.Cache, wrap DialWrapper,
+) *monitoredMember {
 	check, reach := f.Check, f.Reach
 	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
 		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
@@ -127,12 +130,14 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 	}}
 	if check.Path == "" {
 		hide = nil // there is no path to redact, and hide would retain the whole configuration
+	} else if check.Host == "" {
+		m.key.fallbackHost = siteName
 	}
 	timeout := cmp.Or(check.Timeout, min(max(check.Interval, minCheckTimeout), maxCheckTimeout))
 	m.newOrigin = func(addr string) (*sampler.Origin, error) {
 		cfg := sampler.OriginConfig{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
-			Dial: Dialer(reach, m.url, cache), Timeout: timeout,
+			Dial: Dialer(reach, m.url, cache), Timeout: timeout, FallbackHost: m.key.fallbackHost,
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name
@@ -166,7 +171,7 @@ func withCheckPort(server *url.URL, port int) *url.URL {
 
 // CheckOnce runs the check of f on the replica of p at addr or, for "", on p as a whole.
 func CheckOnce(ctx context.Context, f *config.Farm, p config.Physical, addr string, cache *dnscache.Cache) error {
-	origin, err := newMonitoredMember(f, p, nil, cache, nil).newOrigin(addr)
+	origin, err := newMonitoredMember(f, p, "", nil, cache, nil).newOrigin(addr)
 	if err != nil {
 		return err
 	}
@@ -268,6 +273,9 @@ func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 			_, reason := origin.Ready() // empty if healthy
 			if ctx.Err() != nil || reason == sampler.NotChecked {
 				return false
+			}
+			if m.key.check.Status != (config.StatusSet{}) {
+				reason = markExcluded(reason)
 			}
 			if !c.reported || reason != c.failReason {
 				c.reported, c.failReason = true, reason

@@ -127,7 +127,7 @@ func TestFailureReasonOmitsQuery(t *testing.T) {
 				"[[farm]]\nname = 'web'\ncheck = %[2]q\nmember = [{ name = 'a', url = %[1]q }]", srv.URL, check))
 		f := &cfg.Farm[0]
 		f.Check.Interval = maxCheckTimeout
-		static, err := newMonitoredMember(f, f.Member[0], cfg.Hide, noDNS, nil).newOrigin("")
+		static, err := newMonitoredMember(f, f.Member[0], "", cfg.Hide, noDNS, nil).newOrigin("")
 		if err != nil {
 			t.Fatal(err)
 		}

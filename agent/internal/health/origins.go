@@ -102,6 +102,7 @@ type Origin struct {
 	Config       config.Serve
 	Health       *sampler.Origin
 	Meter        *node.Meter
+	fallbackHost string             // of Health
 	statusErrLog component.ErrorLog // for the origin's status page
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
@@ -121,12 +122,12 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 	out := make([]*Origin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
 		before := originForFarm(old, c.Farm)
-		if before != nil && equalServeConfig(before.Config, c) {
+		check := OriginConfig(cfg, c, cache, wrap)
+		if before != nil && equalServeConfig(before.Config, c) && before.fallbackHost == check.FallbackHost {
 			out = append(out, before)
 			continue
 		}
-		s := &Origin{Config: c}
-		check := OriginConfig(cfg, c, cache, wrap)
+		s := &Origin{Config: c, fallbackHost: check.FallbackHost}
 		check.IsServing = s.isServing
 		var err error
 		s.Health, err = sampler.NewOrigin(check)
@@ -145,11 +146,15 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 
 // OriginConfig returns the settings for the health checks of one [[serve]].
 func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) sampler.OriginConfig {
-	return sampler.OriginConfig{
+	check := sampler.OriginConfig{
 		Farm: c.Farm, URL: withCheckPort(c.Origin, c.CheckPort), Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
 		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
 		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
 	}
+	if c.Check != "" && c.CheckHost == "" {
+		check.FallbackHost = siteNames(cfg)[c.Farm]
+	}
+	return check
 }
 
 // newPathRedactor returns the function that prepares a path for a failure reason. It applies hide,
@@ -236,17 +241,6 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 		}
 	}
 	return svc
-}
-
-// markMaintenance marks a check's 503 as the application's maintenance mode, and shortens the path
-// if necessary. Package node parses the result on all agents, so do not reword it.
-func markMaintenance(reason string) string {
-	const status, mark = ": 503", " (maintenance)"
-	request, ok := strings.CutSuffix(reason, status)
-	if !ok {
-		return reason
-	}
-	return component.TruncatePrintable(request, node.MaxWhy-len(status+mark)) + status + mark
 }
 
 // logHealth logs when the origin or its status page fails or recovers.

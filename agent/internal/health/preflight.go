@@ -56,12 +56,13 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 				originCheck(old, old.Serve[j]), originCheck(cfg, s))
 		}
 	}
+	names := map[*config.Config]map[string]string{old: siteNames(old), cfg: siteNames(cfg)}
 	farmChecks := func(cfg *config.Config, f *config.Farm) (all preflightChecks) {
 		for _, p := range f.Member {
 			if dnsmembers.IsSRV(p.URL) {
 				return nil // its servers are not known yet
 			}
-			m := newMonitoredMember(f, p, cfg.Hide, cache, wrap)
+			m := newMonitoredMember(f, p, names[cfg][f.Name], cfg.Hide, cache, wrap)
 			all = append(all, func() (*sampler.Origin, error) { return m.newOrigin("") })
 		}
 		return all
