@@ -22,8 +22,15 @@ type CopyStats struct {
 	Fetches           uint64 // the handler's own requests
 }
 
-// Copies returns the current counts. Call it regularly, because it also frees expired copies.
-func (h *Handler) Copies() CopyStats { return CopyStats(h.copies.Stats()) }
+// Copies returns the current counts. Call it regularly, because it also frees expired copies, and
+// notices a site that has been locked.
+func (h *Handler) Copies() CopyStats {
+	h.copies.ObserveChecks(func(name string) int {
+		_, rejection := summarizeChecks(h.site.Load().farmOf(h.cfg.Snapshot(), name), h.cfg.Now())
+		return rejection
+	})
+	return CopyStats(h.copies.Stats())
+}
 
 // keepsCopies reports whether the admitted request's route has keep_copies.
 func (x *exchange) keepsCopies() bool { return x.rules != nil && x.rules.KeepCopies > 0 }
@@ -53,13 +60,37 @@ func (x *exchange) copyKey() copies.Key {
 }
 
 func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
+	isDown, rejection := summarizeChecks(farm, x.now)
 	return copies.Request{
 		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: overload.NetworkOf(x.client.Client),
 		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
 		HasFileName: node.ClassOf(http.MethodGet, x.hostName, x.path.Normalized).IsFile(),
 		IsQueued:    slices.ContainsFunc(farm.Candidates, hasQueue),
 		IsBusy:      isBusy(farm),
+		IsDown:      isDown,
+		Rejection:   rejection,
 	}
+}
+
+// summarizeChecks returns zero values while a member passes its health check. Otherwise rejection
+// is the checks' 4xx status, unless one gets an error, and isDown says that no member seems to work.
+func summarizeChecks(farm *node.Farm, now time.Time) (isDown bool, rejection int) {
+	if slices.ContainsFunc(farm.Candidates, func(m *node.Member) bool { return !m.IsSilent(now) }) {
+		return false, 0
+	}
+	var hasError, isServing bool
+	for _, m := range farm.Members {
+		h := m.Health(now)
+		rejection = max(rejection, int(h.CheckRejection))
+		if h.LastResort {
+			hasError = hasError || (h.CheckRejection == 0 && !h.NoAnswer)
+			isServing = isServing || h.State == node.HealthWorking
+		}
+	}
+	if hasError {
+		rejection = 0
+	}
+	return !isServing && rejection == 0, rejection
 }
 
 // isBusy reports whether the members with an agent use most of their capacity.
@@ -135,6 +166,19 @@ func (x *exchange) findCopyForOutage(isEmpty bool) *copies.Copy {
 	return x.visit.FindForOutage(x.now)
 }
 
+// confirmOutage returns nil in place of c, unless others get an agent's error too. That is known if
+// the farm is down, or if its queue has turned an anonymous reader away: a further request would
+// only add to that overload.
+func (x *exchange) confirmOutage(c *copies.Copy, reason failure.Reason) *copies.Copy {
+	isOverload := reason == failure.Overloaded || reason == failure.QueueFull || reason == failure.OriginBusy
+	isKnown := x.visit.IsDown || (isOverload && !copies.MayHaveSession(&x.req))
+	if c == nil || isKnown {
+		return c
+	}
+	defer x.updateNow()
+	return x.visit.ConfirmOutage()
+}
+
 // watchForCopy extends the watch of the client. A hang, or a crowd's copy, ends the wait as a
 // disconnect does, wherever the request is waiting.
 //
@@ -177,6 +221,7 @@ func (x *exchange) replaceErrorByCopy(err error) (isServed bool) {
 		err = failure.New(failure.ResponseHeaderTimeout, errFarmHangs)
 	case failure.ReasonOf(err).IsFaultOfFarm():
 		c = x.findCopyForOutage(failure.ReasonOf(err) == failure.NoMember)
+		c = x.confirmOutage(c, underlyingReason(err))
 	}
 	if c == nil {
 		return false
@@ -202,26 +247,52 @@ func (x *exchange) findCopyForResponse() *copies.Copy {
 	return nil
 }
 
-// observeResponse ends the visit with the member's response. It reports whether it has sent a copy
-// instead.
+// replaceResponseByCopy sends a copy instead of x.res, if it may. It reports whether the client has
+// got a response.
 //
 //go:noinline
-func (x *exchange) observeResponse() (isServed bool) {
+func (x *exchange) replaceResponseByCopy() (isServed bool) {
 	if c, _ := x.visit.Replacement(); c != nil { // the response has arrived just in time
 		x.timeouts.clientGone.Store(false)
 	}
-	if x.outcome.Forward == "" && !isFromMemberAgent(x) {
-		x.visit.Observe(x.res, x.outcome.Wait-x.outcome.Held, x.at.metQueue, x.now)
-	}
 	c := x.findCopyForResponse()
 	if c == nil {
-		x.visit = nil
 		return false
 	}
-	x.status, x.outcome.ReplacedStatus = x.res.Status, max(x.res.Status, x.at.forwardStatus)
-	x.at.endWithoutBody()
+	x.status = x.res.Status
+	replaced := max(x.res.Status, x.at.forwardStatus)
+	if x.at.forwardStatus != 0 || isFromMemberAgent(x) {
+		c = x.confirmOutage(c, x.reason)
+		if c == nil {
+			return false
+		}
+		x.at.endWithoutBody()
+	} else {
+		// The application answers, so a failed check may be only one broken page. The anonymous
+		// request may need this one's connection or worker.
+		stored := storeResponse(x, x.resultOfStatus())
+		stored.restore(x)
+		x.stopWatching()
+		c = x.visit.ConfirmOutage()
+		if c == nil {
+			x.updateNow()
+			stored.relay(x)
+			return true
+		}
+	}
+	x.outcome.ReplacedStatus = replaced
 	x.writeCopy(c, copies.InOutage)
 	return true
+}
+
+// endVisit records the member's response as the client gets it, after the route's rules.
+//
+//go:noinline
+func (x *exchange) endVisit(isFromOrigin bool) {
+	if isFromOrigin && x.outcome.Forward == "" {
+		x.visit.Observe(x.res, x.outcome.Wait-x.outcome.Held, x.at.metQueue, x.now)
+	}
+	x.visit = nil
 }
 
 // writeCopy sends a copy. The route's rules were applied when it was fetched, and must not let a

@@ -65,6 +65,17 @@ func (x *exchange) findMemberForFetch(snap *node.Snapshot) *node.Member {
 	return nil
 }
 
+// appendCopierAddress appends Site.ClientHeader, unless every request gets that header. A web server
+// that reads it would otherwise take the handler's own request for a local one.
+func (x *exchange) appendCopierAddress(b []byte) []byte {
+	switch name := x.site.ClientHeader; {
+	case name == "", name == "x-forwarded-for", name == "forwarded", name == "client-ip" && x.site.ClientIP:
+		return b
+	default:
+		return h1.AppendField(b, name, x.client.Client.String())
+	}
+}
+
 func newCopierConn(k copies.Key, client netip.Addr, local netip.AddrPort) *connInfo {
 	return &connInfo{
 		peer: client, socketPeer: client, local: local, listener: k.Listener, proxiedTLS: k.Scheme == "https", noHops: true,

@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +21,8 @@ import (
 
 // TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
 // gets the same from both, unless the farm fails. It may then get a body that the application has
-// sent to a stranger, for the URL that the client's own request would have reached.
+// sent to a stranger, for the URL that the client's own request would have reached. That holds
+// for no error that hits only this client, and for no page that a client has seen to be withdrawn.
 //
 //ci:slow
 func TestRandomCopies(t *testing.T) {
@@ -57,12 +60,16 @@ type copyTrial struct {
 	isFailing bool
 	public    map[string]bool // the bodies that a stranger has got
 	lastURL   string          // of a client's request at the application
+	// withdrawn holds the responses that replace the pages at and below a path.
+	withdrawn    map[string]http.HandlerFunc
+	wasWithdrawn bool // the last client's request has got one of those
 }
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 func newCopyTrial(l *lab, seed uint64) *copyTrial {
 	c := &copyTrial{lab: l, random: rand.New(rand.NewPCG(seed, 9)), secrets: map[string][]string{}, public: map[string]bool{}}
+	c.withdrawn = map[string]http.HandlerFunc{}
 	l.serve(localOriginAddr, c)
 	l.addAuthService()
 	l.addNode("front", frontAddr).Interval = time.Hour
@@ -97,6 +104,7 @@ func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, name := range c.secrets[r.URL.Path] {
 		body += fmt.Sprint(" ", r.Header[name])
 	}
+	refuse := c.findWithdrawal(r.URL.Path)
 	if r.UserAgent() != copies.UserAgent {
 		c.lastURL = url
 	} else if r.Header.Get("X-Forwarded-For") == copies.Stranger.String() && !strings.Contains(fmt.Sprint(r.Header), "secret") {
@@ -104,11 +112,37 @@ func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", map[bool]string{false: "text/html", true: "text/css"}[strings.HasSuffix(r.URL.Path, ".css")])
 	w.Header().Set("Set-Cookie", "session=secret")
-	if c.isFailing {
+	switch trouble := r.Header.Get("X-Trouble"); {
+	case trouble == "blocked":
+		w.WriteHeader(http.StatusForbidden)
+	case c.isFailing, trouble == "broken":
 		w.WriteHeader(http.StatusInternalServerError)
-		return
+	case refuse != nil:
+		refuse(w, r)
+		isForm := w.Header().Get("Cache-Control") != "" // which proves nothing to a user
+		if r.UserAgent() != copies.UserAgent {
+			c.wasWithdrawn = !isForm || r.Header.Get("Cookie") == ""
+		}
+	default:
+		fmt.Fprint(w, body)
 	}
-	fmt.Fprint(w, body)
+}
+
+func (c *copyTrial) findWithdrawal(path string) http.HandlerFunc {
+	for _, parent := range slices.Sorted(maps.Keys(c.withdrawn)) {
+		if strings.HasPrefix(path+"/", parent+"/") {
+			return c.withdrawn[parent]
+		}
+	}
+	return nil
+}
+
+// withdraw draws the pages that the application stops showing. The path "" locks the whole site.
+func (c *copyTrial) withdraw() {
+	c.appMu.Lock()
+	defer c.appMu.Unlock()
+	path := oneOf(c.random, "", "/a", "/b", "/admin")
+	c.withdrawn[path] = withdrawals[oneOf(c.random, slices.Sorted(maps.Keys(withdrawals))...)]
 }
 
 // reload gives both fronts new routes.
@@ -149,8 +183,13 @@ func (c *copyTrial) reload() {
 	}
 }
 
-// drawClient returns a function that sends one random request to a front.
-func (c *copyTrial) drawClient() (send func(front string) (*http.Response, string), description string) {
+// copyClient is one request, which send can repeat at any front.
+type copyClient struct {
+	send        func(front string) (*http.Response, string)
+	description string
+}
+
+func (c *copyTrial) drawClient() copyClient {
 	from, scheme, target := fmt.Sprintf("20.%d.0.1", c.random.IntN(5)), oneOf(c.random, "http", "https"), oneOf(c.random, copyPaths...)
 	header := http.Header{"Accept": {"text/html"}, "User-Agent": {"Mozilla/5.0"}}
 	if target == "/a.css" {
@@ -166,8 +205,11 @@ func (c *copyTrial) drawClient() (send func(front string) (*http.Response, strin
 		header.Set("X-Forwarded-Proto", oneOf(c.random, "http", "https"))
 		from = cdnAddr
 	}
+	if c.random.IntN(6) == 0 {
+		header.Set("X-Trouble", oneOf(c.random, "broken", "broken", "blocked"))
+	}
 	host, usesHTTP2 := oneOf(c.random, "example.com", "example.com", "other.example"), c.random.IntN(2) == 0
-	return func(front string) (*http.Response, string) {
+	send := func(front string) (*http.Response, string) {
 		if scheme == "https" {
 			front = strings.Replace(front, ":80", securedPort, 1)
 		}
@@ -184,42 +226,69 @@ func (c *copyTrial) drawClient() (send func(front string) (*http.Response, strin
 		req, _ := http.NewRequest(http.MethodGet, scheme+"://"+host+target, nil)
 		req.Header = header.Clone()
 		return fetch(tr, req)
-	}, fmt.Sprint(from, " ", scheme, "://", host, target, " ", header, " HTTP/2: ", usesHTTP2)
+	}
+	return copyClient{send, fmt.Sprint(from, " ", scheme, "://", host, target, " ", header, " HTTP/2: ", usesHTTP2)}
 }
 
 // run returns the number of copies that clients have got.
 func (c *copyTrial) run(t *testing.T) (served int) {
-	for phase, requests := range []int{150, 50, 50} {
-		if phase != 1 {
-			c.reload()
-		}
+	var witnesses []copyClient // have seen a withdrawal
+	phase := func(isFailing bool, requests int) {
+		time.Sleep(10 * time.Second) // the agent's last requests are outdated by then
 		c.appMu.Lock()
-		c.isFailing = phase > 0
+		c.isFailing = isFailing
 		c.appMu.Unlock()
 		for range requests {
-			time.Sleep(time.Second)
-			send, client := c.drawClient()
-			want, wantBody := send(twinAddr)
-			c.appMu.Lock()
-			url := c.lastURL
-			c.appMu.Unlock()
-			got, body := send(frontAddr)
-			if got.Header.Get("Cache-Status") == "" {
-				if got.StatusCode != want.StatusCode || got.StatusCode == 0 || (got.StatusCode == http.StatusOK && body != wantBody) {
-					t.Fatalf("%s: got %d with %q, but %d with %q without copies", client, got.StatusCode, body, want.StatusCode, wantBody)
-				}
-				continue
+			client := c.drawClient()
+			gotCopy, wasWithdrawn := c.compare(t, client)
+			if gotCopy && !isFailing {
+				t.Fatalf("%s: got a copy while an anonymous request would be answered", client.description)
 			}
-			served++
-			body, _, _ = strings.Cut(body, "<p role=")
-			c.appMu.Lock()
-			isPublic := c.public[body]
-			c.appMu.Unlock()
-			if want.StatusCode != http.StatusInternalServerError || !isPublic || !strings.HasPrefix(body, url) ||
-				strings.Contains(fmt.Sprint(got.Header), "secret") {
-				t.Fatalf("%s: got the copy %q with %v, in place of %d for %s", client, body, got.Header, want.StatusCode, url)
+			if gotCopy {
+				served++
+			}
+			if wasWithdrawn {
+				witnesses = append(witnesses, client)
 			}
 		}
 	}
+	c.reload()
+	phase(false, 150)
+	phase(true, 50)
+	c.withdraw()
+	phase(false, 50)
+	phase(true, 10)
+	for _, client := range witnesses {
+		if gotCopy, _ := c.compare(t, client); gotCopy {
+			t.Fatalf("%s: a withdrawn page has returned", client.description)
+		}
+	}
+	c.reload()
+	phase(true, 50)
 	return served
+}
+
+// compare sends the request to both fronts, and checks the responses.
+func (c *copyTrial) compare(t *testing.T, client copyClient) (gotCopy, wasWithdrawn bool) {
+	time.Sleep(time.Second)
+	want, wantBody := client.send(twinAddr)
+	c.appMu.Lock()
+	url := c.lastURL
+	c.wasWithdrawn = false
+	c.appMu.Unlock()
+	got, body := client.send(frontAddr)
+	c.appMu.Lock()
+	defer c.appMu.Unlock()
+	if got.Header.Get("Cache-Status") == "" {
+		if got.StatusCode != want.StatusCode || got.StatusCode == 0 || (got.StatusCode == http.StatusOK && body != wantBody) {
+			t.Fatalf("%s: got %d with %q, but %d with %q without copies", client.description, got.StatusCode, body, want.StatusCode, wantBody)
+		}
+		return false, c.wasWithdrawn
+	}
+	body, _, _ = strings.Cut(body, "<p role=")
+	if want.StatusCode != http.StatusInternalServerError || !c.public[body] || !strings.HasPrefix(body, url) ||
+		strings.Contains(fmt.Sprint(got.Header), "secret") {
+		t.Fatalf("%s: got the copy %q with %v, in place of %d for %s", client.description, body, got.Header, want.StatusCode, url)
+	}
+	return true, false
 }

@@ -265,8 +265,9 @@ func TestCopySurvivesAReloadAndABlankPage(t *testing.T) {
 		s.nominate("/page")
 		s.front.SetSite(s.copyingSite(func(r *Route) { r.Name = "renamed" }))
 		s.run(failWith(500))
-		if r := s.visit("/page"); s.fetches.Load() != 2 || !strings.Contains(r.body, "text of /page.") || !strings.Contains(r.body, "20 minutes") {
-			t.Errorf("after %d fetches, got %q", s.fetches.Load(), r.body)
+		fetches := s.fetches.Load()
+		if r := s.visit("/page"); fetches != 2 || !strings.Contains(r.body, "text of /page.") || !strings.Contains(r.body, "20 minutes") {
+			t.Errorf("after %d fetches, got %q", fetches, r.body)
 		}
 	})
 }

@@ -107,7 +107,8 @@ func (u *upstream) reroute() error {
 
 func (u *upstream) Send() error {
 	x, d := u.x, &u.dispatch
-	x.waiting.canWait, x.waiting.hasWaited = d.CanWait, !d.HeldSince.IsZero()
+	x.waiting.canWait = d.CanWait && (x.copier == nil || !x.copier.fetch.IsAwaited())
+	x.waiting.hasWaited = !d.HeldSince.IsZero()
 	x.outcome.Held = d.Held
 	x.waiting.isSuspect = x.waiting.wasLost && d.Queues.HasServedSince(d.Farm, d.Backoff.Since)
 	err := x.tryMembers()

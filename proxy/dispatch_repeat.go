@@ -2,16 +2,12 @@ package proxy
 
 import (
 	"bytes"
-	"net/http"
 	"slices"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
 )
 
 func (u *upstream) Status() int { return u.x.res.Status }
@@ -75,7 +71,7 @@ func (u *upstream) chooseAmong(farm *node.Farm, group []*node.Member, accept fun
 func (u *upstream) Repeat() error {
 	x := u.x
 	if u.first == nil {
-		u.first = storeResponse(x)
+		u.first = storeResponse(x, node.GaveUp) // it does not count for or against the member
 	} else {
 		u.discardCurrent()
 	}
@@ -123,76 +119,7 @@ func (u *upstream) Revert() {
 		return
 	}
 	u.discardCurrent()
-	moveValue(&x.at.attemptState, &s.attempt)
 	putResponse(x.res)
-	x.res, s.isCurrent = s.head, true
+	s.restore(x)
 	x.outcome.Member, x.outcome.Self = x.at.member, x.at.origin != nil
-}
-
-// maxStoredBody limits the body of a storedResponse.
-const maxStoredBody = 1 << 20
-
-// storedResponse is a response in memory. Leaving it unread instead would occupy the connection,
-// and requests could wait for each other at members with a connection limit.
-type storedResponse struct {
-	attempt   attemptState // it has ended
-	head      *h1.Response
-	body      []byte
-	isCurrent bool // the client gets this response
-}
-
-// storeResponse reads the current response and ends its attempt, which does not count for or against
-// the member. A body that is incomplete or exceeds a limit is replaced by an empty one.
-func storeResponse(x *exchange) *storedResponse {
-	at, res := &x.at, x.res
-	if f := res.Mended(); f != 0 {
-		at.recordFaults(f)
-	}
-	res.Reason = nil
-	for i := range res.Fields { // they point into the buffer that the body will overwrite
-		f := &res.Fields[i]
-		f.Name, f.Value = bytes.Clone(f.Name), bytes.Clone(f.Value)
-	}
-	x.timeouts.startPhase(at.respondedAt, x.site.ResponseIdle)
-	x.timeouts.nextCheck = at.start.Add(hedging.FirstCheckDelay)
-	at.startResponseBody()
-	body := replyBody{max: maxStoredBody, keep: true, share: &x.h.memory.Replies, reserved: &x.replyMemory}
-	err := x.relayBody(&body, pausesNever)
-	x.updateNow()
-	if err == nil && at.body.framingFaults() == 0 {
-		at.releaseConn()
-	} else {
-		at.closeConn()
-	}
-	at.end(node.GaveUp)
-	s := &storedResponse{head: res, body: body.data}
-	isLost := err != nil || body.isLost
-	if isLost {
-		s.body = nil
-	}
-	for i := range res.Fields {
-		f := &res.Fields[i]
-		f.Named = f.Named || f.ID == h1.Trailer || (isLost && headers.EqualFold(f.Name, "content-encoding"))
-	}
-	if x.req.MethodID != h1.MethodHead {
-		res.Framing, res.Length = h1.FramingLength, int64(len(s.body))
-	}
-	moveValue(&s.attempt, &at.attemptState)
-	x.res = nil
-	return s
-}
-
-// relay sends the response to the client, after Revert.
-func (s *storedResponse) relay(x *exchange) {
-	x.stopWatching()
-	if x.visit != nil && x.res.Status == http.StatusNotFound {
-		x.visit.Observe(x.res, 0, false, x.now)
-	}
-	x.status = x.res.Status
-	body, page := s.body, x.rules.FindPage(x.status, isFromMemberAgent(x))
-	if page != nil {
-		body = page.Body
-	}
-	x.writeWholeResponse(filter.FromPage, page, body)
-	x.updateNow()
 }

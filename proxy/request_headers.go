@@ -44,6 +44,9 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		if x.site.ClientIP {
 			b = append(x.client.Client.AppendTo(append(b, "Client-IP: "...)), "\r\n"...)
 		}
+		if x.copier != nil {
+			b = x.appendCopierAddress(b)
+		}
 	}
 	if !hasPort {
 		b = h1.AppendField(b, "X-Forwarded-Port", headers.PortOrDefault(x.requestedHost(), x.client.Proto))

@@ -18,6 +18,7 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		showsID = true
 		dropRequestIDHeader(x.res) // a rule could duplicate the ID from the member's agent
 	}
+	isFromOrigin := source != filter.FromAgent && !isFromMemberAgent(x)
 	if source == filter.FromAgent {
 		x.h.date.AddIfMissing(x.res, x.h.cfg.Now())
 		refusal = x.refusalValue()
@@ -29,7 +30,7 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 			headers.PassOn(&x.res.Section, h1.ProxyAuthenticate)
 		}
 		if x.copier != nil {
-			x.copier.isRelayed = !isFromMemberAgent(x)
+			x.copier.isRelayed = isFromOrigin
 		}
 		via = x.responseVia()
 		x.rewriteResponseURLs()
@@ -56,6 +57,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		via, body = x.rules.EditResponse(filter.Response{
 			Head: x.res, Source: source, Member: x.at.memberName(), Via: via, Body: body,
 		})
+	}
+	if x.visit != nil && source != filter.FromAgent {
+		x.endVisit(isFromOrigin)
 	}
 	if showsID {
 		addRequestIDHeader(x)

@@ -45,8 +45,10 @@ type Copy struct {
 	took time.Duration // until its headers arrived
 }
 
-func (c *Copy) isHTML() bool {
-	return c.mediaType == "text/html" || c.mediaType == "application/xhtml+xml"
+func (c *Copy) isHTML() bool { return isHTML(c.mediaType) }
+
+func isHTML(mediaType string) bool {
+	return mediaType == "text/html" || mediaType == "application/xhtml+xml"
 }
 
 // isCode reports whether the copy is a style sheet or a script, without which a page may be
@@ -91,7 +93,44 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-const tooLarge = refusal("its body is larger than 1 MiB")
+// flaw is a reason against a copy that a client's response shows too.
+type flaw uint8
+
+const (
+	noFlaw flaw = iota
+	noStore
+	attachment
+	tooLarge
+)
+
+var flawRefusals = [...]refusal{
+	noStore:    "it is marked no-store",
+	attachment: "it is an attachment",
+	tooLarge:   "its body is larger than 1 MiB",
+}
+
+var cachingHeaders = []string{"cache-control", "cdn-cache-control", "surrogate-control"}
+
+// findFlaw returns the flaw in the headers of res. noStore precedes the others.
+func findFlaw(res *h1.Response) (found flaw) {
+	if res.Length > MaxBody {
+		found = tooLarge
+	}
+	for i := range res.Fields {
+		f := &res.Fields[i]
+		if !headers.PassesInResponse(f) {
+			continue
+		}
+		value := headers.UnsafeString(f.Value)
+		if isListed(cachingHeaders, f.Name) && strings.Contains(strings.ToLower(value), "no-store") {
+			return noStore
+		}
+		if headers.EqualFold(f.Name, "content-disposition") && strings.HasPrefix(strings.ToLower(value), "attachment") {
+			found = attachment
+		}
+	}
+	return found
+}
 
 // recorder turns a response into a Copy.
 type recorder struct {
@@ -109,11 +148,11 @@ var droppedHeaders = []string{
 // readHeader returns a refusal unless the response may be stored.
 func (r *recorder) readHeader(res *h1.Response) error {
 	c := &r.copy
-	switch {
-	case res.Status != http.StatusOK:
-		return refusal("a stranger gets the status " + strconv.Itoa(res.Status))
-	case res.Length > MaxBody:
-		return tooLarge
+	if res.Status != http.StatusOK {
+		return refusal("an anonymous request gets the status " + strconv.Itoa(res.Status))
+	}
+	if flaw := findFlaw(res); flaw != noFlaw {
+		return flawRefusals[flaw]
 	}
 	for i := range res.Fields {
 		f := &res.Fields[i]
@@ -121,17 +160,13 @@ func (r *recorder) readHeader(res *h1.Response) error {
 		if !headers.PassesInResponse(f) || slices.Contains(droppedHeaders, name) || compression.ProtectsBody(name) {
 			continue
 		}
+		if slices.Contains(cachingHeaders, name) && (strings.Contains(value, "private") || strings.Contains(value, "no-cache")) {
+			c.whyPersonal = "it is marked private or no-cache"
+		}
 		switch name {
 		case "set-cookie":
 			c.whyPersonal = "it sets a cookie"
 			continue
-		case "cache-control", "cdn-cache-control", "surrogate-control":
-			if strings.Contains(value, "no-store") {
-				return refusal("it is marked no-store")
-			}
-			if strings.Contains(value, "private") || strings.Contains(value, "no-cache") {
-				c.whyPersonal = "it is marked private or no-cache"
-			}
 		case "content-encoding":
 			return refusal("it is encoded although that was not requested")
 		case "content-type":
@@ -163,7 +198,7 @@ func (r *recorder) keepBody(encoders *memory.Share, length int64) bool {
 func (r *recorder) write(p []byte) error {
 	r.copy.length += len(p)
 	if r.copy.length > MaxBody {
-		return tooLarge
+		return flawRefusals[tooLarge]
 	}
 	r.copy.crc = crc32.Update(r.copy.crc, crc32.IEEETable, p)
 	r.hasText = r.hasText || len(bytes.TrimSpace(p)) > 0

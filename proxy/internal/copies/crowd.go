@@ -88,6 +88,9 @@ func (v *Visit) findForCrowd(d *demand, e *entry) *Copy {
 	if (!v.IsQueued && !isCrowded) || !v.isNominated || v.IsGuarded || v.Head.Has(h1.Cookie) {
 		return nil
 	}
+	if d.flaw != noFlaw && e == nil {
+		return nil
+	}
 	if name := findPersonalHeader(v.Head); name != "" {
 		const maxName = 64
 		f.personalHeader = strings.Clone(name[:min(len(name), maxName)])
@@ -124,7 +127,8 @@ func (v *Visit) checkCrowd(now time.Time) *Copy {
 // findShared returns the copy of a crowd if it suits the visit, which must be anonymous.
 func (v *Visit) findShared(e *entry, audience uint64, now time.Time) *Copy {
 	c := e.crowd.shared
-	if c == nil || now.Sub(c.at) > maxCrowdAge || !slices.Contains(e.crowd.audiences, audience) {
+	isCurrent := c != nil && !e.isWithheld && now.Sub(c.at) <= maxCrowdAge
+	if !isCurrent || !slices.Contains(e.crowd.audiences, audience) {
 		return nil
 	}
 	ignored := ""

@@ -11,6 +11,8 @@
 //	store.go      the entries and their memory
 //	fetch.go      the agent's own requests
 //	outage.go     when copies are made and renewed, and their use instead of an error
+//	confirm.go    how an outage is told from one client's error
+//	doubt.go      how a withdrawn page is told from one client's refusal
 //	hang.go       how a hang is told from a slow page
 //	crowd.go      the use instead of a queue, and the checks for hidden variants
 //	wait.go       how either ends the wait of a request

@@ -16,13 +16,18 @@ func (s *Store) Explain(r Request) string {
 		k.IsPage = !k.IsPage
 		e = s.entries[k]
 	}
-	switch {
-	case e == nil && !s.isNominated(r.Key) && !s.isNominated(k):
+	own, other := s.readDemand(r.Key), s.readDemand(k)
+	switch flaw := cmp.Or(own.flaw, other.flaw); {
+	case e == nil && flaw != noFlaw:
+		return "none, because " + flawRefusals[flaw].Error()
+	case e == nil && !own.isNominated && !other.isNominated:
 		return "none, because fewer than two networks have asked this agent for the URL"
 	case e == nil, e.copy == nil && e.whyMissing == "":
 		return "none yet; the agent fetches it after a browser has got it, as its share of the requests allows"
 	case e.copy == nil:
 		return "none, because " + e.whyMissing
+	case e.isWithheld:
+		return "withheld until an anonymous request gets the page, because it may have been withdrawn"
 	}
 	age := r.Start.Sub(e.copy.at).Round(time.Second)
 	if age > r.Keep {
@@ -41,12 +46,15 @@ func (s *Store) Explain(r Request) string {
 	return text
 }
 
-func (s *Store) isNominated(k Key) bool {
+// readDemand returns the demand for a key, or the zero value.
+func (s *Store) readDemand(k Key) demand {
 	if s.demand == nil {
-		return false
+		return demand{}
 	}
-	d, tag := s.findDemand(k)
-	return d.tag == tag && d.isNominated
+	if d, tag := s.findDemand(k); d.tag == tag {
+		return *d
+	}
+	return demand{}
 }
 
 func (s *Store) explainCrowd(e *entry, r Request) string {

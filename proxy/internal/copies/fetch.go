@@ -11,7 +11,7 @@ import (
 )
 
 // Stranger is the address of the agent's own requests. It belongs to nobody (RFC 7526). Some
-// libraries take the addresses for documentation for private ones.
+// libraries call it reserved, but more take the addresses for documentation for private ones.
 var Stranger = netip.MustParseAddr("192.88.99.1")
 
 // UserAgent ends the User-Agent of the agent's own requests.
@@ -26,6 +26,8 @@ type purpose uint8
 const (
 	forOutage purpose = iota // makes a copy, after all earlier fetches of this kind
 	forCrowd                 // makes a copy at once
+	forError                 // likewise, for clients that have got an error
+	forDoubt                 // renews or discards a doubted copy
 	asCheck                  // compares a visitor's page with the copy
 	asProbe                  // shows whether the farm answers at all
 )
@@ -41,11 +43,12 @@ type Fetch struct {
 	// Member is the key of the member that should answer, if balancing may choose it. It may be empty.
 	Member string
 
-	store    *Store
-	entry    *entry
-	purpose  purpose
-	removals int // of entry, at the start
-	check    check
+	store        *Store
+	entry        *entry
+	purpose      purpose
+	epoch        int           // of entry, at the start
+	confirmation *confirmation // with forError
+	check        check
 	// settlesDoubt is set if it has begun after a check differed; see crowd.isDoubted.
 	settlesDoubt bool
 
@@ -75,11 +78,15 @@ func (s *Store) newFetch(e *entry, p purpose) *Fetch {
 	return &Fetch{Key: e.key, Client: Stranger, Local: e.local, Head: RequestHead(e.key), store: s, entry: e, purpose: p}
 }
 
+// IsAwaited reports whether clients wait for the result, so that the request must not be held.
+func (f *Fetch) IsAwaited() bool { return f.purpose == forError }
+
 // begin returns f, ready to run.
 func (f *Fetch) begin() *Fetch {
 	s := f.store
 	s.stats.Fetches++
-	f.began, f.removals = s.opt.Now(), f.entry.removals
+	f.began = s.opt.Now()
+	f.epoch = f.entry.epoch
 	f.Context, f.cancel = context.WithTimeout(s.ctx, fetchTimeout)
 	return f
 }
@@ -89,6 +96,9 @@ func (s *Store) CancelFetches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropBacklog()
+	for _, e := range s.entries {
+		s.stopWaiting(e)
+	}
 	s.cancel()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 }
@@ -102,7 +112,7 @@ var (
 func (f *Fetch) Header(res *h1.Response) error {
 	f.recorder.copy.at, f.recorder.copy.took = f.began, f.store.opt.Now().Sub(f.began)
 	f.err = f.recorder.readHeader(res)
-	storesBody := f.purpose == forOutage || f.purpose == forCrowd
+	storesBody := f.purpose != asCheck && f.purpose != asProbe
 	if f.err == nil && storesBody && !f.recorder.keepBody(&f.store.opt.Memory.Encoders, res.Length) {
 		f.err = errNoEncoder
 	}
@@ -138,15 +148,17 @@ type Result struct {
 	MetQueue      bool
 }
 
+func (r Result) isAnswer() bool { return r.Status != 0 && r.Status < http.StatusInternalServerError }
+
 // classify returns the response's copy, or a refusal, or another error if a later fetch may
 // succeed.
 func (f *Fetch) classify(r Result) (*Copy, error) {
-	isFailure := r.Status == 0 || r.Status >= http.StatusInternalServerError || r.Status == http.StatusTooManyRequests
+	isFailure := !r.isAnswer() || r.Status == http.StatusTooManyRequests
 	switch {
 	case isFailure, r.IsRoutedAlike && !r.IsFromFarm:
 		return nil, errors.New("the last request for it has failed")
 	case !r.IsRoutedAlike && r.Status < http.StatusMultipleChoices:
-		return nil, refusal("a stranger's request takes another route, or another side of a split")
+		return nil, refusal("an anonymous request takes another route, or another side of a split")
 	case f.err != nil:
 		return nil, f.err
 	case f.copy == nil:
@@ -164,26 +176,32 @@ func (f *Fetch) End(r Result) (next *Fetch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.opt.Now()
-	if f.Key.IsPage && r.IsFromFarm && r.Status < http.StatusInternalServerError && r.Status != 0 {
-		s.farmOf(f.Key).recordAnswer(now, f.recorder.copy.took)
+	farm := s.farmOf(f.Key)
+	switch {
+	case !r.isAnswer() && e.copy != nil && f.purpose != asCheck:
+		farm.recordFailure(f)
+	case r.isAnswer() && f.Key.IsPage && r.IsFromFarm:
+		farm.isFailing = false
+		farm.recordAnswer(now, f.recorder.copy.took)
 	}
-	isCurrent := e.element != nil && e.removals == f.removals
 	switch f.purpose {
 	case asProbe:
 		isQuickError := r.IsFromFarm && r.Status == http.StatusInternalServerError && now.Sub(f.began) < minWait
-		s.farmOf(f.Key).endProbe(now, isQuickError)
+		farm.endProbe(now, isQuickError)
 		return nil
 	case asCheck:
+		isCurrent := e.element != nil && e.epoch == f.epoch
 		e.crowd.endCheck(f, c, e.copy, isCurrent)
+		s.resize(e)
+		return nil
+	case forError:
+		f.confirmation.end(r.isAnswer(), now)
+	case forDoubt:
+		s.pauseSettling(farm, now.Sub(f.began))
 	default:
 		e.isFetching = false
-		if isCurrent {
-			s.recordFetch(e, c, err, now)
-		}
-		if isCurrent && e.crowd != nil {
-			e.crowd.recordFetch(f, c, r, err, now)
-		}
 	}
+	s.recordFetch(f, c, r, err, now)
 	s.resize(e)
 	if f.purpose == forOutage {
 		return s.nextInBacklog(r.MetQueue || r.Status == 0)

@@ -27,6 +27,22 @@ func FuzzTarget(f *testing.F) {
 	})
 }
 
+// FuzzMayHaveSession requires that no other cookies hide a session, and that analytics add none.
+func FuzzMayHaveSession(f *testing.F) {
+	f.Add("_ga_X1=2; _pk_id.1=3")
+	f.Add("_gallery_session=1;;")
+	mayHaveSession := func(cookies string) bool {
+		var req h1.Request
+		req.Fields = []h1.Field{{Name: []byte("Cookie"), Value: []byte(cookies), ID: h1.Cookie}}
+		return MayHaveSession(&req)
+	}
+	f.Fuzz(func(t *testing.T, cookies string) {
+		if !mayHaveSession(cookies+"; _gallery_session=1") || mayHaveSession(cookies+"; _ga=1") != mayHaveSession(cookies) {
+			t.Errorf("wrong result after %q", cookies)
+		}
+	})
+}
+
 // FuzzCopy stores a response, and requires that each client decodes its body and the notice.
 func FuzzCopy(f *testing.F) {
 	f.Add("Vary", "Cookie, accept-encoding", bytes.Repeat([]byte("text "), 20_000), true)

@@ -22,6 +22,9 @@ const (
 	usualFactor = 2
 	// probeMemory is how long a probe that has failed counts as one that is still waiting.
 	probeMemory = 10 * time.Second
+	// userPatience is how long a user's page may keep the only worker; see mayCauseHang. gunicorn and
+	// PHP allow a request as long.
+	userPatience = 30 * time.Second
 )
 
 // hangEvidence says whether a farm answers requests for pages.
@@ -101,10 +104,17 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 		e.stalledAt = now
 		v.store.farmOf(v.Key).stalled.add(e)
 	}
-	if !v.probeFarm(now) || !isUnusual {
+	if !v.probeFarm(now) || !isUnusual || v.mayCauseHang(now) {
 		return nil
 	}
 	return c
+}
+
+// mayCauseHang reports whether the probe may only be waiting behind the visit. The copy does not
+// show how long a user's own page takes.
+func (v *Visit) mayCauseHang(now time.Time) bool {
+	wasFirst := !v.IsDown && v.Start.Before(v.store.farmOf(v.Key).probingSince)
+	return wasFirst && now.Sub(v.Start) < userPatience && MayHaveSession(v.Head)
 }
 
 // SkipsFarm reports whether the visit gets its Replacement at once, because the farm is known to

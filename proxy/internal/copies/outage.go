@@ -39,36 +39,43 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	case status == http.StatusTooManyRequests, status >= http.StatusInternalServerError:
 		return
 	case status >= http.StatusMultipleChoices && status != http.StatusNotModified:
-		hadCopy := v.findForOutage(now) != nil
-		s.recordRemoval(v.Key)
-		if hadCopy && v.Head.Has(h1.Cookie) && !v.IsQueued { // it may redirect only its users
-			v.considerFetch(true, now)
-		}
+		v.raiseDoubt(res, now)
 		return
 	}
-	if v.Key.IsPage && !v.HasFileName {
-		f.recordReadersAnswer(s.entries[v.Key], now, wait)
+	e := s.entries[v.Key]
+	if e != nil {
+		e.confirmation.forgetFailure()
 	}
-	if v.isNominated && (v.Key.IsPage || v.isSubresource) && !v.IsQueued && !metQueue {
-		v.considerFetch(v.Key.IsPage || isCode(mediaTypeOf(res.Value(h1.ContentType))), now)
+	if v.Key.IsPage && !v.HasFileName {
+		f.isFailing = false
+		f.recordReadersAnswer(e, now, wait)
+	}
+	flaw := findFlaw(res)
+	if !v.Head.Has(h1.Cookie) { // many applications send no-store only to their users
+		if d, tag := s.findDemand(v.Key); d.tag == tag {
+			d.flaw = flaw
+		}
+		if flaw == noStore {
+			v.raiseDoubt(res, now)
+		}
+	}
+	mediaType := mediaTypeOf(res.Value(h1.ContentType))
+	isUsable := res.Status == http.StatusOK && v.accepts(mediaType)
+	if res.Status == http.StatusNotModified { // it has no type
+		isUsable = v.Key.IsPage || v.isSubresource
+	}
+	isWanted := v.isNominated && isUsable && flaw == noFlaw
+	if isWanted && !v.IsQueued && !metQueue {
+		v.considerFetch(v.Key.IsPage || isCode(mediaType), now)
 	}
 }
 
-// recordRemoval discards the copies of a URL that has been moved, deleted or protected.
-func (s *Store) recordRemoval(k Key) {
-	for _, isPage := range []bool{false, true} {
-		k.IsPage = isPage
-		e := s.entries[k]
-		if e == nil {
-			continue
-		}
-		if e.copy != nil {
-			e.whyMissing = "a client has got a redirect or a 4xx status for it"
-		}
-		e.removals++
-		s.setCopy(e, nil)
-		s.resize(e)
+// accepts reports whether a copy of that type can replace the visit's error.
+func (v *Visit) accepts(mediaType string) bool {
+	if isHTML(mediaType) {
+		return v.Key.IsPage
 	}
+	return v.isSubresource
 }
 
 // considerFetch makes or renews the visit's copy, if that is due and the budget allows it.
@@ -107,6 +114,9 @@ func (e *entry) needsFetch(keep time.Duration, now time.Time) (isDue, isOverdue 
 	if e.copy == nil {
 		return true, e.retryAt.IsZero()
 	}
+	if e.isWithheld {
+		return true, true
+	}
 	early, late := earlyRenewal, lateRenewal
 	if !e.key.IsPage {
 		early, late = fileFactor*early, fileFactor*late
@@ -138,18 +148,28 @@ func (s *Store) dropBacklog() {
 	s.debt, s.backlog = max(s.debt-len(s.backlog)*fetchCost, 0), nil
 }
 
-// recordFetch stores the result of a stranger's request. A failure leaves the old copy.
-func (s *Store) recordFetch(e *entry, c *Copy, err error, now time.Time) {
+// recordFetch stores the result of an anonymous request. A failure leaves the old copy.
+func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Time) {
+	e := f.entry
+	isRefused := errors.As(err, new(refusal))
+	if e.element == nil || (e.epoch != f.epoch && !isRefused) {
+		return
+	}
 	switch {
 	case err == nil:
 		e.whyMissing, e.retryAt = "", time.Time{}
 		e.isCheap = c.took < maxCheapWait
+		s.farmOf(e.key).recordSuccess(e)
+		s.endDoubt(e)
 		s.setCopy(e, c)
-	case errors.As(err, new(refusal)):
+	case isRefused:
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterRefusal)
-		s.setCopy(e, nil)
+		s.recordRefusal(e, r.Status)
 	default:
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterFailure)
+	}
+	if e.crowd != nil {
+		e.crowd.recordFetch(f, c, r, err, now)
 	}
 }
 
@@ -166,12 +186,11 @@ func (v *Visit) FindForOutage(now time.Time) *Copy {
 
 func (v *Visit) findForOutage(now time.Time) *Copy {
 	e := v.store.entries[v.Key]
-	if e == nil || e.copy == nil {
+	if e == nil || e.copy == nil || e.isWithheld {
 		return nil
 	}
 	c := e.copy
-	fits := (v.Key.IsPage && c.isHTML()) || (v.isSubresource && !c.isHTML())
-	if !fits || now.Sub(c.at) > v.Keep || c.findVariant(v.Head, toleratedInOutage...) != "" {
+	if !v.accepts(c.mediaType) || now.Sub(c.at) > v.Keep || c.findVariant(v.Head, toleratedInOutage...) != "" {
 		return nil
 	}
 	return c

@@ -123,6 +123,25 @@ func findPersonalHeader(req *h1.Request) string {
 	return ""
 }
 
+// analyticsCookies are the prefixes of the cookies that common scripts give to every reader.
+var analyticsCookies = strings.Fields("_ga= _ga_ _gat= _gat_ _gid= _gcl_ _fbp= _pk_ __cf cf_clearance=")
+
+// MayHaveSession reports whether the request has a cookie that the application may know.
+func MayHaveSession(req *h1.Request) bool {
+	for _, f := range req.Fields {
+		if f.ID != h1.Cookie {
+			continue
+		}
+		for cookie := range strings.SplitSeq(headers.UnsafeString(f.Value), ";") {
+			hasPrefix := func(prefix string) bool { return strings.HasPrefix(strings.TrimSpace(cookie), prefix) }
+			if !slices.ContainsFunc(analyticsCookies, hasPrefix) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 var seed = maphash.MakeSeed()
 
 // audienceOf returns a hash of what applications most often choose a page by, without saying so in

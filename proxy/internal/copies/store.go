@@ -34,6 +34,7 @@ type Store struct {
 	byUse   list.List // of *entry, the latest first
 	demand  []demand  // nil until the first visit
 	farms   map[string]*farm
+	held    map[site]int // the number of copies
 	stats   Stats
 
 	debt       int      // see fetchCost
@@ -53,7 +54,7 @@ type Stats struct {
 
 // NewStore returns an empty Store.
 func NewStore(opt Options) *Store {
-	s := &Store{opt: opt, entries: map[Key]*entry{}, farms: map[string]*farm{}}
+	s := &Store{opt: opt, entries: map[Key]*entry{}, farms: map[string]*farm{}, held: map[site]int{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -68,10 +69,13 @@ type entry struct {
 
 	copy       *Copy  // may be nil
 	whyMissing string // without a copy
-	removals   int    // a fetch from before a removal is void
+	epoch      int    // advances with each doubt or refusal, which voids the running fetches
 	isFetching bool
 	retryAt    time.Time // after a fetch without a copy
 	crowd      *crowd    // may be nil
+
+	doubt
+	confirmation *confirmation // the latest; may be nil
 
 	isCheap   bool      // its last answer took less than maxCheapWait
 	stalledAt time.Time // a reader was last seen waiting unusually long
@@ -85,6 +89,7 @@ type demand struct {
 	period       uint32 // see countRequest
 	requests     uint16
 	isNominated  bool // a second network has asked
+	flaw         flaw // of the last response to a client without cookies
 }
 
 const demandSlots = 1 << 15
@@ -112,6 +117,8 @@ type Request struct {
 	IsGuarded   bool // a rule has admitted the client for who it is
 	IsQueued    bool // the farm's members announce a queue
 	IsBusy      bool // they announce little spare capacity
+	IsDown      bool // no member passes its health check, or is known to work despite it
+	Rejection   int  // see Store.ObserveChecks
 }
 
 // Visit is a request that may nominate a URL, or get its copy.
@@ -132,6 +139,7 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 	v := &Visit{Request: r, store: s, isSubresource: !r.Key.IsPage && isSubresource(r.Head, r.HasFileName)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.observeChecks(r.Key.Farm, s.farmOf(r.Key), r.Rejection)
 	if !r.IsBusy || !r.HasFileName { // the many files of a page must not pay for another page then
 		s.debt = max(s.debt-1, 0)
 	}
@@ -164,23 +172,30 @@ func (v *Visit) Respond(res *h1.Response, c *Copy, use Use, now time.Time) iter.
 }
 
 // ensureEntry returns the visit's entry, or nil if there is no memory for it.
-func (v *Visit) ensureEntry() *entry {
-	s := v.store
-	if e := s.entries[v.Key]; e != nil {
+func (v *Visit) ensureEntry() *entry { return v.store.ensureEntry(v.Key, v.Local, v.Start.Add(v.Keep)) }
+
+func (s *Store) ensureEntry(k Key, local netip.AddrPort, expires time.Time) *entry {
+	if e := s.entries[k]; e != nil {
 		return e
 	}
-	e := &entry{key: v.Key.clone(), local: v.Local, expires: v.Start.Add(v.Keep)}
+	e := &entry{key: k.clone(), local: local, expires: expires}
 	e.element, s.entries[e.key] = s.byUse.PushFront(e), e
 	s.resize(e)
-	return s.entries[v.Key]
+	return s.entries[k]
 }
 
 func (s *Store) setCopy(e *entry, c *Copy) {
+	site := e.key.site()
 	if e.copy != nil {
 		s.stats.Held--
+		s.held[site]--
 	}
 	if c != nil {
 		s.stats.Held++
+		s.held[site]++
+	}
+	if s.held[site] == 0 {
+		delete(s.held, site)
 	}
 	e.copy = c
 	if c == nil && e.crowd != nil {
@@ -191,7 +206,7 @@ func (s *Store) setCopy(e *entry, c *Copy) {
 // resize reserves the memory that e needs now. It removes the entries that have not been used for
 // longest, and e itself if that is not enough.
 func (s *Store) resize(e *entry) {
-	const entrySize, crowdSize = 512, 1024
+	const entrySize, crowdSize = 768, 1024
 	size := entrySize + len(e.key.Host) + len(e.key.Target) + len(e.key.Upstream) + e.copy.size()
 	if e.crowd != nil {
 		size += crowdSize
@@ -212,6 +227,7 @@ func (s *Store) resize(e *entry) {
 }
 
 func (s *Store) remove(e *entry) {
+	s.stopWaiting(e)
 	s.setCopy(e, nil)
 	s.opt.Memory.Copies.Release(int64(e.size))
 	s.byUse.Remove(e.element)
@@ -252,6 +268,8 @@ func (s *Store) Stats() Stats {
 // farm holds what the visits have shown about a farm.
 type farm struct {
 	hangEvidence
+	confirmations
+	doubts
 	queuedAt       time.Time // when a request last returned from a long wait in a queue
 	personalHeader string    // has last kept a request without a cookie from a crowd's copy
 }

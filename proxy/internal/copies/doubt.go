@@ -1,0 +1,306 @@
+package copies
+
+import (
+	"container/list"
+	"hash/maphash"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+)
+
+// A client's refusal may mean that a page has been withdrawn, or only that this client is not
+// welcome. So it raises a doubt: the copy is withheld until an anonymous request renews or discards
+// it.
+const (
+	// These requests run one at a time for each farm. A pause of pauseFactor times its duration
+	// follows each, within these limits, so that they take a fifth of one worker.
+	pauseFactor                  = 4
+	minDoubtPause, maxDoubtPause = 50 * time.Millisecond, 10 * time.Second
+	// refusalMemory is how long the same refusal raises no further doubt. Otherwise a page that
+	// redirects its users would be withheld most of the time.
+	refusalMemory = time.Minute
+	// outageOnset is how long before the agent's first failed request an outage is taken to have
+	// begun; see doubts.recordFailure.
+	outageOnset = time.Second
+	// maxBlocked is the number of blocked clients that a farm remembers.
+	maxBlocked = 16
+)
+
+// doubt is the part of an entry that says whether its copy is still public.
+type doubt struct {
+	isWithheld  bool
+	isInherited bool          // the copies below it have been doubted with it
+	isLocked    bool          // the agent's last answer was 401 or 403
+	waiting     *list.Element // in farm.doubted; may be nil
+	// These are set if it is withheld only for one client's 403.
+	forbiddenAt time.Time
+	forbiddenTo uint64 // see identifyRefusal
+
+	lastRefusal uint64 // see identifyRefusal
+	refusedAt   time.Time
+}
+
+// doubts holds the entries of a farm that wait for an anonymous request.
+type doubts struct {
+	doubted    list.List // of *entry
+	isSettling bool      // a request or its pause is in progress
+	isFailing  bool      // the agent's request has failed, and no page has been answered since
+	rejection  int       // see Store.ObserveChecks
+	blocked    []uint64  // the latest clients that have got 403 for a public page
+}
+
+// site identifies the copies that one home page speaks for.
+type site struct{ farm, host string }
+
+func (k Key) site() site { return site{k.Farm, k.Host} }
+
+const homeTarget = "/"
+
+func isLock(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusForbidden
+}
+
+// raiseDoubt doubts the copies of the visit's URL, for which the client has got res.
+func (v *Visit) raiseDoubt(res *h1.Response, now time.Time) {
+	s := v.store
+	f := s.farmOf(v.Key)
+	id := v.identifyRefusal(res)
+	isOutage := v.IsDown || f.isFailing
+	k := v.Key
+	for _, k.IsPage = range []bool{false, true} {
+		e := s.entries[k]
+		mayLockSite := k.IsPage && k.Target == homeTarget && isLock(res.Status)
+		if mayLockSite && s.held[k.site()] > 0 {
+			e = s.ensureEntry(k, v.Local, now.Add(v.Keep))
+		}
+		if e == nil || (e.lastRefusal == id && now.Sub(e.refusedAt) < refusalMemory) {
+			continue
+		}
+		e.epoch++
+		if e.copy == nil && (!mayLockSite || e.isLocked) {
+			continue
+		}
+		e.lastRefusal = id
+		e.refusedAt = now
+		if !isOutage && !slices.Contains(f.blocked, id) {
+			e.withholdFor(id, res.Status, now)
+		}
+		s.settleFirst(e)
+	}
+}
+
+// withhold keeps the copy from clients until a fetch renews it.
+func (d *doubt) withhold() {
+	d.isWithheld = true
+	d.forbiddenAt = time.Time{}
+	d.forbiddenTo = 0
+}
+
+// withholdFor is withhold for a client's refusal. See doubts.release for the exception of a 403.
+func (d *doubt) withholdFor(id uint64, status int, now time.Time) {
+	isFirst := !d.isWithheld
+	d.withhold()
+	if isFirst && status == http.StatusForbidden {
+		d.forbiddenAt = now
+		d.forbiddenTo = id
+	}
+}
+
+// identifyRefusal returns a hash of a redirect's destination, or else of the refused client.
+func (v *Visit) identifyRefusal(res *h1.Response) uint64 {
+	type identity struct {
+		status    int
+		hasCookie bool
+		location  string
+		client    netip.Addr
+	}
+	location, isRedirect := res.Lookup("Location")
+	id := identity{status: res.Status, hasCookie: v.Head.Has(h1.Cookie), location: headers.UnsafeString(location)}
+	if !isRedirect {
+		id.client = v.Client
+	}
+	return maphash.Comparable(seed, id)
+}
+
+// recordFailure records that the agent's request has failed. On a quiet site, a blocked robot may
+// be the first client in an outage. A web server that refused everybody would have refused the
+// agent too, so the copies that a 403 has only just withheld return.
+func (d *doubts) recordFailure(f *Fetch) {
+	if d.isFailing {
+		return
+	}
+	d.isFailing = true
+	d.release(f.entry, func(e *entry) bool { return f.began.Sub(e.forbiddenAt) <= outageOnset })
+}
+
+// recordSuccess records that the agent has got the page of e. A client that got 403 for it is
+// blocked, and says nothing about other pages. It could doubt them faster than the agent may ask.
+func (d *doubts) recordSuccess(e *entry) {
+	id := e.forbiddenTo
+	if id == 0 || slices.Contains(d.blocked, id) {
+		return
+	}
+	d.blocked = append(d.blocked[max(len(d.blocked)-maxBlocked+1, 0):], id)
+	d.release(e, func(other *entry) bool { return other.forbiddenTo == id })
+}
+
+// release stops withholding the copies whose 403 has another explanation, among the fetched one and
+// those that wait. The latter still get their requests.
+func (d *doubts) release(fetched *entry, isExplained func(*entry) bool) {
+	fetched.isWithheld = fetched.isWithheld && !isExplained(fetched)
+	for w := d.doubted.Front(); w != nil; w = w.Next() {
+		e := w.Value.(*entry)
+		e.isWithheld = e.isWithheld && !isExplained(e)
+	}
+}
+
+// recordRefusal discards the copy of e, for which the agent has got a response that it cannot
+// store. If the page was public, others may have been withdrawn with it.
+func (s *Store) recordRefusal(e *entry, status int) {
+	wasPublic := e.copy != nil && e.key.IsPage
+	isHome := e.key.Target == homeTarget
+	locksSite := isHome && isLock(status) && !e.isLocked
+	isNews := wasPublic && !e.isInherited
+	s.discard(e, e.whyMissing)
+	e.isLocked = isLock(status)
+	isAffected := func(k Key) bool { return k.site() == e.key.site() && isAtOrBelow(k.Target, e.key.Target) }
+	switch {
+	case locksSite && wasPublic:
+		for k, other := range s.entries {
+			if other != e && isAffected(k) {
+				s.discard(other, "the home page was locked")
+			}
+		}
+	case locksSite, isNews && isHome: // some home pages are always forbidden
+		s.doubtAll(isAffected)
+	case isNews:
+		s.doubtAll(isAffected)
+		s.checkHome(e)
+	}
+}
+
+// discard removes the copy of e with its doubt, and voids the requests that are running for it.
+func (s *Store) discard(e *entry, why string) {
+	if e.copy != nil {
+		e.whyMissing = why
+	}
+	e.epoch++
+	s.endDoubt(e)
+	e.lastRefusal = 0
+	s.setCopy(e, nil)
+	s.resize(e)
+}
+
+// isAtOrBelow reports whether target is parent, or adds path segments or parameters to it.
+func isAtOrBelow(target, parent string) bool {
+	rest, found := strings.CutPrefix(target, strings.TrimSuffix(parent, "/"))
+	return found && (rest == "" || strings.ContainsAny(rest[:1], "/?&"))
+}
+
+// checkHome requests the home page of a withdrawn page, in case the whole site has been closed.
+func (s *Store) checkHome(page *entry) {
+	k := page.key
+	if s.held[k.site()] == 0 {
+		return
+	}
+	if prefix, found := strings.CutSuffix(k.Upstream, k.Target); found {
+		k.Upstream = prefix + homeTarget
+	}
+	k.Target = homeTarget
+	if home := s.ensureEntry(k, page.local, page.expires); home != nil {
+		home.isLocked = home.isLocked && !page.isLocked // the site has been open in between
+		s.settleFirst(home)
+	}
+}
+
+// ObserveChecks doubts all copies of a farm whose health checks begin to get a 4xx status, because
+// a quiet site can be locked without any client noticing. rejection returns that status, or 0.
+func (s *Store) ObserveChecks(rejection func(farm string) int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, f := range s.farms {
+		s.observeChecks(name, f, rejection(name))
+	}
+}
+
+func (s *Store) observeChecks(name string, f *farm, rejection int) {
+	if rejection != 0 && rejection != f.rejection {
+		s.doubtAll(func(k Key) bool { return k.Farm == name })
+	}
+	f.rejection = rejection
+}
+
+// doubtAll doubts the selected copies. A home page is settled first, and then the latest in use.
+func (s *Store) doubtAll(selects func(Key) bool) {
+	for used := s.byUse.Front(); used != nil; used = used.Next() {
+		e := used.Value.(*entry)
+		if !selects(e.key) {
+			continue
+		}
+		e.epoch++
+		if e.copy == nil {
+			continue
+		}
+		e.withhold()
+		e.isInherited = true
+		if e.key.Target == homeTarget {
+			s.settleFirst(e)
+		} else {
+			s.settle(e)
+		}
+	}
+}
+
+// settle queues an anonymous request for e.
+func (s *Store) settle(e *entry) {
+	f := s.farmOf(e.key)
+	if e.waiting == nil {
+		e.waiting = f.doubted.PushBack(e)
+	}
+	if !f.isSettling {
+		s.settleNext(f)
+	}
+}
+
+// settleFirst is settle, before the others that are waiting.
+func (s *Store) settleFirst(e *entry) {
+	s.settle(e)
+	if e.waiting != nil {
+		s.farmOf(e.key).doubted.MoveToFront(e.waiting)
+	}
+}
+
+func (s *Store) settleNext(f *farm) {
+	f.isSettling = f.doubted.Len() > 0
+	if f.isSettling {
+		e := f.doubted.Front().Value.(*entry)
+		s.stopWaiting(e)
+		s.opt.Start(s.newFetch(e, forDoubt).begin())
+	}
+}
+
+// pauseSettling calls settleNext after the pause for a request of the given duration.
+func (s *Store) pauseSettling(f *farm, took time.Duration) {
+	time.AfterFunc(min(max(pauseFactor*took, minDoubtPause), maxDoubtPause), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.settleNext(f)
+	})
+}
+
+func (s *Store) stopWaiting(e *entry) {
+	if e.waiting != nil {
+		s.farmOf(e.key).doubted.Remove(e.waiting)
+		e.waiting = nil
+	}
+}
+
+func (s *Store) endDoubt(e *entry) {
+	s.stopWaiting(e)
+	e.doubt = doubt{lastRefusal: e.lastRefusal, refusedAt: e.refusedAt}
+}
