@@ -66,10 +66,11 @@ func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 // an unknown name with a 4xx status, or close the connection. If the name has passed before, most of
 // these have another cause, such as a health page that was removed on purpose.
 func (o *Origin) mayNeedFallbackHost(r checkResult) bool {
+	hasFallback := o.cfg.FallbackHost != "" && o.cfg.Host == "" && o.checkURL != nil
 	switch {
-	case o.cfg.FallbackHost == "", o.host != "", o.checkURL == nil, r.reason == "":
+	case !hasFallback, o.usesFallbackHost.Load(), r.reason == "":
 		return false
-	case o.hasPassed:
+	case o.hasPassed.Load():
 		return r.status == http.StatusBadRequest || r.status == http.StatusMisdirectedRequest
 	case r.status == 0:
 		return !node.NoAnswer(r.reason)
@@ -79,11 +80,9 @@ func (o *Origin) mayNeedFallbackHost(r checkResult) bool {
 
 // repeatWithFallbackHost repeats a refused check with FallbackHost, and keeps that name if it passes.
 func (o *Origin) repeatWithFallbackHost(ctx context.Context, refused checkResult) checkResult {
-	o.host = o.cfg.FallbackHost
+	o.usesFallbackHost.Store(true)
 	r := o.checkOnce(ctx, "")
-	if r.reason != "" && !r.wantsHTTPS {
-		o.host = ""
-	}
+	o.usesFallbackHost.Store(r.reason == "" || r.wantsHTTPS)
 	if r.status == 0 && !node.NoAnswer(r.reason) {
 		return refused
 	}
@@ -166,10 +165,13 @@ func (o *Origin) dialUnix(ctx context.Context, file string) (net.Conn, error) {
 
 // hostHeader returns the Host header for a request to u.
 func (o *Origin) hostHeader(u *url.URL) string {
-	if o.host != "" && u != o.cfg.StatusURL {
-		return o.host
+	switch {
+	case u == o.cfg.StatusURL:
+		return u.Host
+	case o.usesFallbackHost.Load():
+		return o.cfg.FallbackHost
 	}
-	return u.Host
+	return cmp.Or(o.cfg.Host, u.Host)
 }
 
 // withoutSocketPath returns u without its Unix socket path, for use in a request line.

@@ -57,9 +57,8 @@ type Origin struct {
 	cfg      OriginConfig
 	checkURL *url.URL // nil for a connect-only check
 
-	// Only Probe uses these.
-	host      string // for Check; "": the host of URL
-	hasPassed bool
+	usesFallbackHost atomic.Bool
+	hasPassed        atomic.Bool
 
 	unanswered atomic.Pointer[unansweredCheck]
 
@@ -108,7 +107,7 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 	if cfg.Good == nil {
 		cfg.Good = func(status int) bool { return 200 <= status && status <= 399 }
 	}
-	o := &Origin{cfg: cfg, host: cfg.Host, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
+	o := &Origin{cfg: cfg, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
 	if cfg.Check != "" {
 		var err error
 		o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check)
@@ -229,7 +228,9 @@ func (o *Origin) Probe(ctx context.Context) {
 		defer cancel()
 		result = o.repeatWithFallbackHost(probeCtx, result)
 	}
-	o.hasPassed = o.hasPassed || result.reason == ""
+	if result.reason == "" {
+		o.hasPassed.Store(true)
+	}
 	if result.wantsHTTPS {
 		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
 		defer cancel()
