@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/hold"
-	"backhand/proxy/internal/overload"
 )
 
 // CopyStats counts the copies of [Rules.KeepCopies], and their use since the handler was created.
@@ -51,7 +51,7 @@ func (x *exchange) findCopyObstacle() string {
 func (x *exchange) copyKey() copies.Key {
 	k := copies.Key{
 		Listener: x.connInfo.listener, Scheme: x.client.Proto, Host: x.host, Target: copies.Target(x.path.Raw, x.query),
-		Farm: x.outcome.Farm, Upstream: x.hostOverride, IsPage: copies.WantsPage(&x.req),
+		Farm: x.outcome.Farm, Upstream: x.hostOverride, IsPage: x.purpose().AcceptsHTML,
 	}
 	if x.rewrittenPath != nil || x.rewrittenQuery != nil {
 		k.Upstream += copies.Target(x.upstreamPath(), string(x.upstreamQuery()))
@@ -62,13 +62,13 @@ func (x *exchange) copyKey() copies.Key {
 func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
 	isDown, rejection := summarizeChecks(farm, x.now)
 	return copies.Request{
-		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: overload.NetworkOf(x.client.Client),
+		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: classify.NetworkOf(x.client.Client),
 		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
-		HasFileName: node.ClassOf(http.MethodGet, x.hostName, x.path.Normalized).IsFile(),
-		IsQueued:    slices.ContainsFunc(farm.Candidates, hasQueue),
-		IsBusy:      isBusy(farm),
-		IsDown:      isDown,
-		Rejection:   rejection,
+		Purpose:   x.purpose(),
+		IsQueued:  slices.ContainsFunc(farm.Candidates, hasQueue),
+		IsBusy:    isBusy(farm),
+		IsDown:    isDown,
+		Rejection: rejection,
 	}
 }
 

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -75,16 +74,11 @@ func (x *exchange) writeLocalResponse(err error) {
 }
 
 // findVisitorPage returns the page that shows an agent's error to a person, or nil for other
-// clients, and for the operator at the status page. Over HTTP, a browser only shows itself by
-// Accept.
+// clients, and for the operator at the status page.
 //
 //go:noinline
 func (x *exchange) findVisitorPage(status int) *errorpage.Page {
-	isNavigation := bytes.HasPrefix(x.req.Value(h1.Accept), []byte("text/html,application/xhtml+xml"))
-	if mode, found := x.req.Lookup("Sec-Fetch-Dest"); found {
-		isNavigation = string(mode) == "document" || string(mode) == "iframe"
-	}
-	if !isNavigation || status < http.StatusBadRequest || x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop) {
+	if !x.purpose().IsNavigation() || status < http.StatusBadRequest || x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop) {
 		return nil
 	}
 	return errorpage.ForVisitor(status, requestID(x))

@@ -8,7 +8,6 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/handshake"
-	"backhand/proxy/internal/rate"
 )
 
 // recordHandshake shows a full TLS handshake to the monitor. cert may be nil.
@@ -18,7 +17,7 @@ func (h *Handler) recordHandshake(t *trackedConn, serverName string, cert *tls.C
 	}
 	h.handshakes.Record(handshake.Result{
 		Site:   handshake.Site{Listener: t.info.listener, Name: serverName},
-		Client: uint64(rate.KeyOf(t.client.Addr())), Certificate: cert, Err: err,
+		Client: node.ClientKey(t.client.Addr()), Certificate: cert, Err: err,
 	}, h.cfg.Now())
 }
 

@@ -14,7 +14,6 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/socket"
 )
 
@@ -22,7 +21,7 @@ import (
 // connections can take them from a client that has stalled.
 
 // clientKey identifies the request's client, also behind a trusted proxy or another agent.
-func (x *exchange) clientKey() uint64 { return uint64(rate.KeyOf(x.client.Client)) }
+func (x *exchange) clientKey() uint64 { return node.ClientKey(x.client.Client) }
 
 // holdConn counts the attempt's connection toward its client's share, if the member has a limit.
 func (at *attempt) holdConn() {

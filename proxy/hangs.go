@@ -46,13 +46,6 @@ func (x *exchange) mayHang() bool {
 		!bytes.HasPrefix(x.req.Value(h1.Accept), eventStream)
 }
 
-// isPageLoad reports whether the request is a browser's navigation. Some libraries also ask for
-// text/html first, but not for XHTML.
-func (x *exchange) isPageLoad() bool {
-	accept := x.req.Value(h1.Accept)
-	return bytes.HasPrefix(accept, []byte("text/html,application/xhtml+xml")) || string(accept) == "text/html"
-}
-
 // recordDeparture sets Outcome.Abandoned if the client of a failed request left because of a hang.
 func (x *exchange) recordDeparture() {
 	if (x.reason != failure.ClientGone && x.reason != failure.GRPCDeadline) || !x.mayHang() {
@@ -110,7 +103,7 @@ func (at *attempt) stopHanging() {
 }
 
 func (x *exchange) hangClient() hang.Client {
-	return hang.Client{Addr: x.outcome.Client, UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))}
+	return hang.Client{Addr: node.ClientOf(x.outcome.Client).Masked().Addr(), UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))}
 }
 
 // judgeWait reports whether a hang or an overload explains that nothing has arrived since then.

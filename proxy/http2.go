@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"net"
 
+	"backhand/gossip/node"
 	"backhand/proxy/internal/h2"
-	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/stream"
 )
@@ -23,7 +23,7 @@ type h2Conn struct {
 func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
 	t.info.proto = "HTTP/2.0"
 	c := &h2Conn{s: s, tracked: t}
-	account := s.h.connLimiter.streams.Open(uint64(rate.KeyOf(t.client.Addr())))
+	account := s.h.connLimiter.streams.Open(node.ClientKey(t.client.Addr()))
 	c.engine = s.http2.NewConn(socket.NewNonblockingWriter(nc), c, account)
 	t.engine.Store(c.engine)
 	t.handoff = c

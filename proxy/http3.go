@@ -13,9 +13,9 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"backhand/gossip/node"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h3"
-	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/stream"
 )
 
@@ -119,7 +119,7 @@ func (s *Server) handleQUICConn(qc *quic.Conn) {
 	cfg := s.cfg.Load()
 	t := &trackedConn{client: h3.AddrPort(qc.RemoteAddr()), local: h3.AddrPort(qc.LocalAddr())}
 	c := &h3Conn{s: s, tracked: t, quic: qc}
-	account := s.h.connLimiter.streams.Open(uint64(rate.KeyOf(t.client.Addr())))
+	account := s.h.connLimiter.streams.Open(node.ClientKey(t.client.Addr()))
 	c.engine, t.http3 = h3.NewConn(qc, c, account), c
 	t.engine.Store(c.engine)
 	t.info = connInfo{

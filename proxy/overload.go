@@ -12,6 +12,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
@@ -90,8 +91,8 @@ func (x *exchange) clientInCluster() bool {
 // source returns the groups that decide the request's place in a queue. They refer to its headers.
 func (at *attempt) source() overload.Source {
 	x := at.x
-	isNavigation := reloadpage.IsNavigation(&x.req)
-	return overload.Source{Network: overload.NetworkOf(x.client.Client), Reputation: x.reputation, Kind: overload.Kind{
+	isNavigation := reloadpage.IsNavigation(&x.req, x.purpose())
+	return overload.Source{Network: classify.NetworkOf(x.client.Client), Reputation: x.reputation, Kind: overload.Kind{
 		Host: x.hostName, IsGet: x.req.MethodID == h1.MethodGet, IsFile: at.class.IsFile(),
 		IsNavigation: isNavigation, IsReload: isNavigation && reloadpage.IsReload(&x.req),
 		IsCopier:       strings.HasSuffix(x.outcome.UserAgent, copies.UserAgent),

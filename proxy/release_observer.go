@@ -109,7 +109,7 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
 	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
 	if d.member == nil || d.fallback != noFallback || len(x.tried) > 0 || isBoundOtherwise ||
-		x.isStream || node.ClassOf(sc.req.Method, sc.req.Host, sc.req.Path).IsFile() {
+		x.isStream || x.purpose().HasFileName() {
 		return
 	}
 	var owner *node.Member

@@ -66,7 +66,7 @@ func (x *exchange) mayReload() bool {
 	case x.hop != nil:
 		return x.reputationHeader() == hop.ReputationMayReload
 	}
-	return x.site.ReloadPage && !x.at.class.IsFile() && !x.isRepeat && reloadpage.CanReload(&x.req)
+	return x.site.ReloadPage && !x.at.class.IsFile() && !x.isRepeat && reloadpage.CanReload(&x.req, x.purpose())
 }
 
 // isReturnedForReload reports whether the member's agent has returned the request from its queue.

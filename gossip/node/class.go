@@ -33,9 +33,7 @@ func ClassOf(method, host, path string) Class {
 		}
 	}
 	h ^= h >> 16
-	switch ext {
-	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif",
-		".ico", ".woff", ".woff2", ".ttf", ".mp4", ".webm", ".pdf", ".txt", ".wasm":
+	if ext != "" && FileTypeOf(ext[1:]) >= FileScript {
 		return Class(pageClasses + h%fileClasses)
 	}
 	return Class(h % pageClasses)
@@ -46,8 +44,10 @@ func (c Class) IsFile() bool { return c >= pageClasses && c < allPages }
 
 // splitClassPath returns "/api/" and ".json" for "/api/items/7.json". Either may be empty.
 func splitClassPath(path string) (dir, ext string) {
-	if i := strings.LastIndexByte(path, '.'); i > strings.LastIndexByte(path, '/') && len(path)-i <= len(".woff2") {
-		ext = path[i:]
+	if i := strings.LastIndexByte(path, '.'); i > strings.LastIndexByte(path, '/') {
+		if len(path)-i <= len(".woff2") || FileTypeOf(path[i+1:]) != FileNone {
+			ext = path[i:]
+		}
 	}
 	if i := strings.IndexByte(path[min(1, len(path)):], '/'); i >= 0 {
 		dir = path[:i+2]

@@ -163,8 +163,7 @@ var clientSeed = maphash.MakeSeed()
 
 // findClient returns the client's slot in failedClients, and its hash, which is not 0.
 func (h *pageHistory) findClient(client netip.Addr) (*atomic.Uint32, uint32) {
-	addr := client.As16()
-	hash := maphash.Bytes(clientSeed, addr[:])
+	hash := maphash.Comparable(clientSeed, ClientKey(client))
 	return &h.failedClients[hash%uint64(len(h.failedClients))], uint32(hash>>32) | 1
 }
 

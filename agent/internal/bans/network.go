@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 // The shortest prefixes that can be banned. A /32 is the usual allocation of an IPv6 provider.
@@ -15,8 +17,6 @@ const (
 
 var (
 	nat64 = netip.MustParsePrefix("64:ff9b::/96")
-	// In these networks, a /64 is shared by unrelated clients: local NAT64 and Teredo.
-	translated = []netip.Prefix{netip.MustParsePrefix("64:ff9b:1::/48"), netip.MustParsePrefix("2001::/32")}
 
 	// local has the addresses of this host itself, and the address of clients on Unix sockets.
 	local = []netip.Prefix{
@@ -25,25 +25,14 @@ var (
 )
 
 // normalize returns the IPv4 address in an IPv4-mapped or NAT64 address, and removes any zone.
-func normalize(addr netip.Addr) netip.Addr {
-	addr = addr.Unmap().WithZone("")
-	b := addr.As16()
-	if nat64.Contains(addr) {
-		return netip.AddrFrom4([4]byte(b[12:]))
-	}
-	return addr
-}
+func normalize(addr netip.Addr) netip.Addr { return node.ClientOf(addr).Addr() }
 
 // Parse returns the network that an address or prefix stands for, if it can be banned on any host.
 // An IPv6 address stands for its /64, because a client can choose any address in it.
 func Parse(text string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(text)
 	if addr, addrErr := netip.ParseAddr(text); addrErr == nil && addr.Zone() == "" {
-		addr, err = normalize(addr), nil
-		p = netip.PrefixFrom(addr, addr.BitLen())
-		if addr.Is6() && !translated[0].Contains(addr) && !translated[1].Contains(addr) {
-			p = netip.PrefixFrom(addr, 64)
-		}
+		p, err = node.ClientOf(addr), nil
 	}
 	if err != nil {
 		return netip.Prefix{}, fmt.Errorf("%q is not an IP address or network: "+

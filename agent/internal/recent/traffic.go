@@ -4,11 +4,11 @@ import (
 	"hash/maphash"
 	"math/bits"
 	"net/http"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
@@ -122,10 +122,10 @@ func (t *traffic) addSample(o *proxy.Outcome, sample counts, stratum int, now ti
 	var pathBuf, clientBuf [maxKeyBytes]byte
 	host, path := splitTarget(o.Host, o.Target)
 	pathKey, clientKey := appendPathGroup(pathBuf[:0], host, path), clientBuf[:0]
-	if client := o.Client.Unmap(); client.Is6() && !client.IsLoopback() {
-		clientKey = netip.PrefixFrom(client, 64).Masked().AppendTo(clientKey) // one subscriber
+	if client := node.ClientOf(o.Client); client.IsValid() && !client.IsSingleIP() {
+		clientKey = client.Masked().AppendTo(clientKey)
 	} else {
-		clientKey = client.AppendTo(clientKey)
+		clientKey = client.Addr().AppendTo(clientKey)
 	}
 
 	t.mu.Lock()

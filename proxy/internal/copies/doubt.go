@@ -4,11 +4,11 @@ import (
 	"container/list"
 	"hash/maphash"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
 )
@@ -117,12 +117,12 @@ func (v *Visit) identifyRefusal(res *h1.Response) uint64 {
 		status    int
 		hasCookie bool
 		location  string
-		client    netip.Addr
+		client    uint64
 	}
 	location, isRedirect := res.Lookup("Location")
 	id := identity{status: res.Status, hasCookie: v.Head.Has(h1.Cookie), location: headers.UnsafeString(location)}
 	if !isRedirect {
-		id.client = v.Client
+		id.client = node.ClientKey(v.Client)
 	}
 	return maphash.Comparable(seed, id)
 }

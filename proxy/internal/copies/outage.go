@@ -46,7 +46,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	if e != nil {
 		e.confirmation.forgetFailure()
 	}
-	if v.Key.IsPage && !v.HasFileName {
+	if v.Key.IsPage && !v.Purpose.HasFileName() {
 		f.isFailing = false
 		f.recordReadersAnswer(e, now, wait)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/headers"
 )
 
@@ -64,19 +65,13 @@ func FindObstacle(req *h1.Request) string {
 	return ""
 }
 
-// WantsPage reports whether the request asks for HTML.
-func WantsPage(req *h1.Request) bool {
-	return bytes.Contains(req.Value(h1.Accept), []byte("text/html"))
-}
-
 // isSubresource reports whether a browser is loading a part of a page. It says so only over HTTPS.
 // Otherwise the Referer tells it from a monitor.
-func isSubresource(req *h1.Request, hasFileName bool) bool {
-	dest, found := req.Lookup("Sec-Fetch-Dest")
-	if !found {
-		return hasFileName && req.Has(h1.Referer)
+func isSubresource(req *h1.Request, purpose classify.Request) bool {
+	if purpose.IsDeclared {
+		return purpose.IsPartOfPage()
 	}
-	return slices.Contains([]string{"style", "script", "image", "font"}, headers.UnsafeString(dest))
+	return purpose.HasFileName() && req.Has(h1.Referer)
 }
 
 // A request is anonymous if it has only the headers below. Any other one may be an API key. A name

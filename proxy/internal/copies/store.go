@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/memory"
 )
 
@@ -106,19 +107,19 @@ func (s *Store) findDemand(k Key) (_ *demand, tag uint32) {
 // Request describes a client's request, which its access rules have admitted. Its memory must stay
 // valid until the response begins.
 type Request struct {
-	Key         Key
-	Head        *h1.Request
-	Client      netip.Addr
-	Network     netip.Prefix   // of Client
-	Local       netip.AddrPort // of the connection
-	Keep        time.Duration  // the route's setting
-	Start       time.Time
-	HasFileName bool // the path ends like that of a static file
-	IsGuarded   bool // a rule has admitted the client for who it is
-	IsQueued    bool // the farm's members announce a queue
-	IsBusy      bool // they announce little spare capacity
-	IsDown      bool // no member passes its health check, or is known to work despite it
-	Rejection   int  // see Store.ObserveChecks
+	Key       Key
+	Head      *h1.Request
+	Client    netip.Addr
+	Network   netip.Prefix   // of Client
+	Local     netip.AddrPort // of the connection
+	Keep      time.Duration  // the route's setting
+	Start     time.Time
+	Purpose   classify.Request
+	IsGuarded bool // a rule has admitted the client for who it is
+	IsQueued  bool // the farm's members announce a queue
+	IsBusy    bool // they announce little spare capacity
+	IsDown    bool // no member passes its health check, or is known to work despite it
+	Rejection int  // see Store.ObserveChecks
 }
 
 // Visit is a request that may nominate a URL, or get its copy.
@@ -136,11 +137,11 @@ type Visit struct {
 
 // Begin records a request. If the copy is not nil, the client gets it instead of joining a queue.
 func (s *Store) Begin(r Request) (*Visit, *Copy) {
-	v := &Visit{Request: r, store: s, isSubresource: !r.Key.IsPage && isSubresource(r.Head, r.HasFileName)}
+	v := &Visit{Request: r, store: s, isSubresource: !r.Key.IsPage && isSubresource(r.Head, r.Purpose)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.observeChecks(r.Key.Farm, s.farmOf(r.Key), r.Rejection)
-	if !r.IsBusy || !r.HasFileName { // the many files of a page must not pay for another page then
+	if !r.IsBusy || !r.Purpose.HasFileName() { // the many files of a page must not pay for another page then
 		s.debt = max(s.debt-1, 0)
 	}
 	network := uint32(maphash.Comparable(seed, r.Network))

@@ -67,15 +67,3 @@ func (c Cache) Get(networks []netip.Prefix) *Set {
 	}
 	return c[key]
 }
-
-var nat64 = netip.MustParsePrefix("64:ff9b::/96")
-
-// BehindNAT64 returns the IPv4 address that a NAT64 gateway with the well-known prefix has
-// embedded in addr (RFC 6052). It returns any other address unchanged.
-func BehindNAT64(addr netip.Addr) netip.Addr {
-	b := addr.As16()
-	if nat64.Contains(addr) {
-		return netip.AddrFrom4([4]byte(b[12:]))
-	}
-	return addr
-}

@@ -51,17 +51,6 @@ func ClassifyReferer(value, host string) Referer {
 	return ForeignReferer
 }
 
-// NetworkOf returns the /16 of an IPv4 address, or the /32 of an IPv6 address.
-func NetworkOf(client netip.Addr) netip.Prefix {
-	bits := 32
-	client = client.Unmap()
-	if client.Is4() {
-		bits = 16
-	}
-	network, _ := client.Prefix(bits) // the length is valid
-	return network
-}
-
 // seed keeps clients from choosing which other groups share their counters.
 var seed = maphash.MakeSeed()
 

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/internal/classify"
 )
 
 func TestHeaviestGroup(t *testing.T) {
 	anywhere := func(i int) Source {
-		return Source{Network: NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)})), Kind: Kind{Host: "a.test", IsGet: true}}
+		return Source{Network: classify.NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)})), Kind: Kind{Host: "a.test", IsGet: true}}
 	}
 	strangers := func(i int) Source {
 		s := anywhere(i)
@@ -24,9 +26,9 @@ func TestHeaviestGroup(t *testing.T) {
 		return s
 	}
 	oneNetwork := func(i int) Source {
-		return Source{Network: NetworkOf(netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, byte(i)}))}
+		return Source{Network: classify.NetworkOf(netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, byte(i)}))}
 	}
-	visitor := Source{Network: NetworkOf(netip.MustParseAddr("::ffff:192.0.2.1")), Kind: Kind{HasCredentials: true}}
+	visitor := Source{Network: classify.NetworkOf(netip.MustParseAddr("::ffff:192.0.2.1")), Kind: Kind{HasCredentials: true}}
 	for _, tc := range []struct {
 		name                  string
 		heavy                 func(int) Source
@@ -68,7 +70,7 @@ func TestRequestWithoutBrowserHeadersIsNoVisitorBesideBrowsers(t *testing.T) {
 	var tracker Tracker
 	now, crawler := time.Now(), Source{Reputation: Stranger}
 	for i := range 50 {
-		crawler.Network = NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)}))
+		crawler.Network = classify.NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)}))
 		tracker.Record(now, "web", Request{Source: crawler, Wait: 5 * time.Second})
 		tracker.Record(now, "web", Request{Source: Source{Kind: Kind{IsNavigation: true}}, Served: true})
 	}
@@ -104,14 +106,4 @@ func FuzzClassifyReferer(f *testing.F) {
 			t.Errorf("%q is of a.test: %v", rest, got)
 		}
 	})
-}
-
-func TestNetworkOf(t *testing.T) {
-	for addr, want := range map[string]string{
-		"198.51.100.7": "198.51.0.0/16", "::ffff:198.51.100.7": "198.51.0.0/16", "2001:db8:1:2::7": "2001:db8::/32",
-	} {
-		if got := NetworkOf(netip.MustParseAddr(addr)); got.String() != want {
-			t.Errorf("%s is in %v, want %s", addr, got, want)
-		}
-	}
 }

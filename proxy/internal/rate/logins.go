@@ -3,6 +3,8 @@ package rate
 import (
 	"net/netip"
 	"sync"
+
+	"backhand/gossip/node"
 )
 
 // maxRecentLogins is the size of one generation of recentLogins. Both take less than 1 MiB.
@@ -41,7 +43,7 @@ func (l *Limiter) FailureClient(addr netip.Addr, account Client, isPassword bool
 	}
 	const passwords, tokens = 2, 4 // an AddrClient has 0, and a NamedClient an odd number
 	if isPassword {
-		return Client{passwords, uint64(KeyOf(addr))}
+		return Client{passwords, node.ClientKey(addr)}
 	}
-	return Client{tokens, uint64(KeyOf(addr))}
+	return Client{tokens, node.ClientKey(addr)}
 }

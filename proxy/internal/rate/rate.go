@@ -13,7 +13,7 @@ import (
 	"net/netip"
 	"time"
 
-	"backhand/proxy/internal/netset"
+	"backhand/gossip/node"
 )
 
 // Limiter enforces one rate limit for each client. It is immutable and safe for concurrent use.
@@ -136,32 +136,10 @@ func (l *Limiter) lockShard(c Client) (*shard, slotKey) {
 type Client [2]uint64
 
 // AddrClient returns the client for an address; see KeyOf.
-func AddrClient(addr netip.Addr) Client { return Client{0, uint64(KeyOf(addr))} }
+func AddrClient(addr netip.Addr) Client { return Client{0, node.ClientKey(addr)} }
 
 // NamedClient returns the client for an API key, a cookie or a user. It is never an AddrClient.
 func NamedClient(name []byte) Client {
 	sum := sha256.Sum256(name)
 	return Client{binary.BigEndian.Uint64(sum[:]) | 1, binary.BigEndian.Uint64(sum[8:])}
-}
-
-// Key identifies a client for rate limiting.
-type Key uint64
-
-// localNAT64 is the range of prefixes for local IPv4/IPv6 translation (RFC 8215).
-var localNAT64 = netip.MustParsePrefix("64:ff9b:1::/48")
-
-// KeyOf returns the key for an IPv4 address or an IPv6 /64, because a client can use any address
-// of its /64. IPv4 clients behind a NAT64 gateway share a /64, but count separately.
-func KeyOf(addr netip.Addr) Key {
-	if !addr.Is4() {
-		addr = netset.BehindNAT64(addr)
-	}
-	b := addr.As16()
-	if addr.Unmap().Is4() {
-		return 0xff<<56 | Key(binary.BigEndian.Uint32(b[12:])) // multicast is never a source
-	}
-	if localNAT64.Contains(addr) { // the position of the IPv4 address depends on the prefix length
-		return Key(binary.BigEndian.Uint64(b[:8]) ^ binary.BigEndian.Uint64(b[8:])*0x9e3779b97f4a7c15)
-	}
-	return Key(binary.BigEndian.Uint64(b[:8]))
 }

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 var (
@@ -108,7 +110,7 @@ func TestClientsBehindNAT64HaveTheirOwnKeys(t *testing.T) {
 		{"64:ff9b:1:c000:2:100::", "64:ff9b:1:c000:2:200::", false},
 		{"2001:db8::192.0.2.1", "2001:db8::192.0.2.2", true},
 	} {
-		if same := KeyOf(netip.MustParseAddr(tc.a)) == KeyOf(netip.MustParseAddr(tc.b)); same != tc.same {
+		if same := node.ClientKey(netip.MustParseAddr(tc.a)) == node.ClientKey(netip.MustParseAddr(tc.b)); same != tc.same {
 			t.Errorf("%s and %s share a key: %v, want %v", tc.a, tc.b, same, tc.same)
 		}
 	}

@@ -19,18 +19,15 @@ import (
 	"slices"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/headers"
 )
 
 // IsNavigation reports whether the request is a browser's GET of a whole page. That excludes
-// frames, search engines and link previews. Browsers send the header only over HTTPS.
-func IsNavigation(req *h1.Request) bool {
-	if req.MethodID != h1.MethodGet {
-		return false
-	}
-	dest, _ := req.Lookup("Sec-Fetch-Dest")
-	return string(dest) == "document"
+// frames, search engines and link previews. Browsers declare it only over HTTPS.
+func IsNavigation(req *h1.Request, purpose classify.Request) bool {
+	return req.MethodID == h1.MethodGet && purpose.IsDeclared && purpose.Kind == classify.Navigation
 }
 
 // IsReload reports whether a navigation may be the result of the page, or of the reload button.
@@ -45,8 +42,8 @@ func IsReload(req *h1.Request) bool {
 // Neither does a link from a sibling domain: a plain reload would be same-origin, and a sandboxed
 // one would lose the SameSite=Strict cookies. An agent that uses this one as a static server would
 // count the page as an error, and retry the request. A download would leave the page in the tab.
-func CanReload(req *h1.Request) bool {
-	if !IsNavigation(req) || IsReload(req) || mayBeDownload(headers.UnsafeString(req.Target)) {
+func CanReload(req *h1.Request, purpose classify.Request) bool {
+	if !IsNavigation(req, purpose) || IsReload(req) || classify.MayBeDownload(headers.UnsafeString(req.Target)) {
 		return false
 	}
 	switch fetchSite(req) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 func describe(method, fields string, behindProxy bool) string {
 	var req h1.Request
 	head := strings.ReplaceAll(method+" / HTTP/1.1\nHost: a.test\n"+fields+"\n", "\n", "\r\n")
-	if n, err := h1.ParseRequest([]byte(head), nil, &req); err != nil || n != len(head) || !CanReload(&req) {
+	if n, err := h1.ParseRequest([]byte(head), nil, &req); err != nil || n != len(head) || !CanReload(&req, classify.Of(&req, "/")) {
 		return "none"
 	}
 	var res h1.Response

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/netset"
@@ -47,7 +48,7 @@ type Deny struct{ Networks }
 
 func (d Deny) Admit(r *filter.Request) error {
 	set, c := r.Site.Networks[d.route].Denied, r.Client.Client
-	if !r.IsAnyClient() && (set.Contains(c) || set.Contains(netset.BehindNAT64(c))) {
+	if !r.IsAnyClient() && (set.Contains(c) || set.Contains(node.ClientOf(c).Addr())) {
 		return failure.New(failure.ClientDenied, nil)
 	}
 	return nil

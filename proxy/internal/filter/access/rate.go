@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
@@ -113,7 +114,7 @@ func (l *Rate) admitUser(r *filter.Request) error {
 // findAccount identifies the client's address together with the user names and tokens that it has
 // sent. ok is false if there are none.
 func findAccount(r *filter.Request) (_ rate.Client, hasPassword, ok bool) {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), uint64(rate.KeyOf(r.Client.Client)))
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), node.ClientKey(r.Client.Client))
 	for i := range r.Head.Fields {
 		if account, isPassword, isSet := filter.ParseCredentials(&r.Head.Fields[i]); isSet {
 			b, ok = append(append(b, '\n'), account...), true

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
-	"backhand/proxy/internal/rate"
 )
 
 // Users checks basic authentication (RFC 7617) against the htpasswd file at a path. It needs HTTPS.
@@ -34,7 +34,7 @@ func (u Users) Admit(r *filter.Request) error {
 	}
 	defer r.AddAuthDelay(time.Now())
 	file := r.Site.Users[string(u)]
-	err := file.Check(name, password, uint64(rate.KeyOf(r.Client.Client)), r.Time)
+	err := file.Check(name, password, node.ClientKey(r.Client.Client), r.Time)
 	switch {
 	case errors.Is(err, htpasswd.ErrBusy):
 		return failure.New(failure.PasswordChecksBusy, err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/header"
@@ -164,9 +165,8 @@ func describesBody(name []byte) bool {
 // isNavigation reports whether a login page could be shown for the request. Scripts, images and
 // WebSockets cannot log in, and each of their redirects would start a login of its own.
 func isNavigation(req *h1.Request) bool {
-	mode, hasMode := req.Lookup("Sec-Fetch-Mode")
-	if hasMode {
-		return string(mode) == "navigate"
+	if purpose := classify.Of(req, ""); purpose.IsDeclared {
+		return purpose.IsNavigation()
 	}
 	return (req.MethodID == h1.MethodGet || req.MethodID == h1.MethodHead) && len(req.Upgrade) == 0
 }

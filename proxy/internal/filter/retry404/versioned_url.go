@@ -4,6 +4,7 @@ import (
 	"path"
 	"strings"
 
+	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 )
@@ -34,12 +35,7 @@ func hasVersionInQuery(r *filter.Request) bool {
 	if r.Query == "" {
 		return false
 	}
-	destination, _ := r.Head.Lookup("Sec-Fetch-Dest")
-	switch string(destination) {
-	case "script", "worker", "sharedworker", "style":
-		return true
-	}
-	if classify(r.Head, r.Path.Normalized) == scriptFile || path.Ext(r.Path.Normalized) == ".wasm" {
+	if classify.Of(r.Head, r.Path.Normalized).Kind == classify.Script || path.Ext(r.Path.Normalized) == ".wasm" {
 		return true
 	}
 	for parameter := range strings.SplitSeq(r.Query, "&") {

@@ -1,4 +1,4 @@
-package reloadpage
+package classify
 
 import "testing"
 
@@ -9,7 +9,7 @@ func TestDownloadsAreRecognized(t *testing.T) {
 		"/": false, "/index.php?title=Zip_code": false, "/blob/main.go": false, "/a.zip/about": false,
 		"/?s=zip+codes": false, "/user/john.doe": false,
 	} {
-		if got := mayBeDownload(target); got != want {
+		if got := MayBeDownload(target); got != want {
 			t.Errorf("%s: got %v, want %v", target, got, want)
 		}
 	}
@@ -18,7 +18,7 @@ func TestDownloadsAreRecognized(t *testing.T) {
 func FuzzMayBeDownload(f *testing.F) {
 	f.Add("a=1&b")
 	f.Fuzz(func(t *testing.T, query string) {
-		if !mayBeDownload("/a.zip?" + query) {
+		if !MayBeDownload("/a.zip?" + query) {
 			t.Errorf("the query %q hides a download", query)
 		}
 	})
