@@ -42,6 +42,13 @@ type OriginConfig struct {
 	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
+	// IdleInterval, if it is longer, replaces the interval of Run while the checks pass, unless
+	// CheckSoon is called. The status page is still read at the shorter one.
+	IdleInterval time.Duration
+	// OnDoubt, if not nil, is called by Run when a check fails or outlasts the interval, and the
+	// origin is still up.
+	OnDoubt func()
+
 	// IsServing, if not nil, reports whether the origin has lately completed requests. A check that
 	// has timed out is then awaited for up to five more Timeouts, and fails again with each,
 	// before the next one is sent. It requires Run.
@@ -51,8 +58,8 @@ type OriginConfig struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Origin monitors the health of one origin. Ready, Busy, StatusError and NoteConnectFailure are
-// safe for concurrent use, and the first three take no lock. Probe and Run need a single caller.
+// Origin monitors the health of one origin. Probe and Run need a single caller. The other methods
+// are safe for concurrent use, and Ready, Busy and StatusError take no lock.
 type Origin struct {
 	cfg      OriginConfig
 	checkURL *url.URL // nil for a connect-only check
@@ -70,6 +77,7 @@ type Origin struct {
 	onChange func() // set while Run is running
 
 	connectFailed chan struct{} // signaled when NoteConnectFailure marks the origin down
+	checkWanted   chan struct{} // signaled by CheckSoon
 }
 
 // health is the immutable result returned by Ready.
@@ -108,6 +116,7 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 		cfg.Good = func(status int) bool { return 200 <= status && status <= 399 }
 	}
 	o := &Origin{cfg: cfg, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
+	o.checkWanted = make(chan struct{}, 1)
 	if cfg.Check != "" {
 		var err error
 		o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check)
@@ -186,10 +195,12 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 	o.setOnChange(changed)
 	defer o.setOnChange(nil)
 	defer o.setUnanswered(nil)
-	tick := time.NewTicker(max(interval, minProbeInterval))
+	interval = max(interval, minProbeInterval)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		o.Probe(ctx)
+		began := time.Now()
+		o.probeAndWarn(ctx, interval)
 		var retry <-chan time.Time
 		if ready, reason := o.Ready(); !ready && node.NoAnswer(reason) {
 			retry = time.After(SoonAgain)
@@ -200,6 +211,12 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 		case <-tick.C:
 		case <-retry:
 		case <-o.connectFailed:
+		}
+		if o.cfg.IdleInterval > interval && o.isPassing() {
+			if !o.awaitDoubt(ctx, tick.C, began.Add(o.cfg.IdleInterval)) {
+				return
+			}
+			tick.Reset(interval)
 		}
 	}
 }
@@ -246,6 +263,11 @@ func (o *Origin) Probe(ctx context.Context) {
 		o.workerStatus.Store(nil)
 		return
 	}
+	o.updateWorkerStatus(ctx, probeCtx)
+}
+
+// updateWorkerStatus reads the status page within probeCtx, and stores the result unless ctx ends.
+func (o *Origin) updateWorkerStatus(ctx, probeCtx context.Context) {
 	w, err := o.readStatus(probeCtx)
 	if ctx.Err() == nil {
 		o.workerStatus.Store(&workerStatus{workers: w, err: err})
