@@ -15,7 +15,10 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/accesslog"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/health"
+	"backhand/agent/internal/pages"
 	"backhand/agent/internal/recent"
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -98,6 +101,7 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(discardLogger), recent: new(recent.Component)}
+			a.pages = pages.New(pages.Options{Dir: new(statedir.Dir), Origins: new(health.Origins)})
 			componenttest.Run(t, &config.Config{Log: row.log}, a.accessLog)
 			if n := componenttest.AllocsPerRun(func() { a.recordOutcome(row.o) }); n > row.allows {
 				t.Errorf("%v allocations", n)

@@ -40,7 +40,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 				member.edits, member.version = tt.edits, "v1.2.3"
 				member.settings = member.serve(func(_ http.ResponseWriter, r *http.Request) {
 					c.errorf("the web server got %s %s", r.Method, r.URL)
-				}) + "weight = 0.25\n"
+				}) + "weight = 0.25\ncheck_pages = []\n"
 				member.start()
 				time.Sleep(3 * time.Second)
 				all, err := front.client().Try(c.ctx)

@@ -91,7 +91,8 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 			c.parts.Taken, c.parts.Live = now, node.NewLiveSet()
 			s := node.NewSnapshot(c.parts)
 			cfg := &config.Config{Route: []config.Route{{Path: "/", Farm: "web"}, {Path: "/x", Farm: "web"}}}
-			if d := cmp.Diff(c.want, append(findingTexts(unavailableFarmFindings(cfg, s, now)), findingTexts(duplicateNameFindings(s, now))...)); d != "" {
+			noProblem := func(string) *status.PageProblem { return nil }
+			if d := cmp.Diff(c.want, append(findingTexts(unavailableFarmFindings(cfg, s, noProblem, now)), findingTexts(duplicateNameFindings(s, now))...)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -29,23 +28,22 @@ func (s *simSite) startReaders() *readers {
 		front, visits := s.fronts[i%len(s.fronts)], i
 		s.repeat(3*time.Second, func() {
 			visits++
-			req, _ := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%v/%c?html&wait=50ms", front.addr, 'a'+visits%4), nil)
-			req.Host, req.Header["Accept"] = "www.example", []string{"text/html,application/xhtml+xml"}
-			counter := &r.errors
-			if res, err := client.Do(req); err == nil {
-				body, _ := io.ReadAll(res.Body)
-				res.Body.Close()
-				if res.StatusCode == http.StatusOK {
-					counter = &r.pages
-				} else if strings.Contains(string(body), "reading a copy") {
-					counter = &r.copies
-				}
-			}
-			counter.Add(1)
+			r.count(siteVisitor{client, front, "www.example"}.load(fmt.Sprintf("/%c?html&wait=50ms", 'a'+visits%4)))
 		})
 	}
 	time.Sleep(time.Minute)
 	return r
+}
+
+func (r *readers) count(status int, body string) {
+	switch {
+	case status == http.StatusOK:
+		r.pages.Add(1)
+	case strings.Contains(body, "reading a copy"):
+		r.copies.Add(1)
+	default:
+		r.errors.Add(1)
+	}
 }
 
 // during returns the responses that arrive in the next period.
@@ -85,6 +83,22 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 			})
 		}
 	}
+}
+
+//ci:slow
+func TestCopiesOfAQuietSite(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, cheapCheck+quietPages, func(s *notifiedSite) {
+		h := s.members[0]
+		h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+keepCopies, 1))
+		r := s.startQuietTraffic(wordPressShape, 1, 24)
+		s.wantMessages(time.Hour)
+		s.setOutage(brokenPages)
+		if pages, copies, errors := r.during(20 * time.Minute); pages > 0 || 2*copies < errors {
+			s.errorf("readers got %d pages, %d copies and %d errors", pages, copies, errors)
+		}
+		s.wantMessages(0, "database")
+	})
 }
 
 //ci:slow

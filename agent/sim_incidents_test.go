@@ -51,7 +51,7 @@ func drawIncident(seed uint64) incident {
 	return in
 }
 
-const incidentTime = 200 * time.Second
+const incidentTime, maxMessageDelay = 200 * time.Second, 2 * time.Minute
 
 // TestRandomIncidents requires that each outage is reported, without wrong advice, and so is its
 // end. Nine in ten messages must name the cause.
@@ -65,6 +65,7 @@ func TestRandomIncidents(t *testing.T) {
 		c.logf("seed %d: %+v", seed, in)
 		s := c.startNotifiedSite(in.hosts, false)
 		visits := in.startVisitors(s, seed)
+		s.startQuietTraffic([]trafficShape{blogShape, wordPressShape}[seed/6%2], seed, 1)
 		in.openProblem(s)
 		time.Sleep(4 * time.Minute)
 		if before := s.takeMessages(); len(before) > 1 || (in.open == "" && len(before) > 0) {
@@ -75,13 +76,14 @@ func TestRandomIncidents(t *testing.T) {
 		visits.takeFailures()
 		time.Sleep(incidentTime)
 		failures := visits.takeFailures()
+		if len(failures) > 0 {
+			time.Sleep(time.Until(failures[0].Add(maxMessageDelay)))
+		}
 		end()
 		time.Sleep(15 * time.Second) // rates cover ten seconds
 		messages := s.takeMessages()
 		if len(messages) == 0 {
-			// Rare visits may not show that a fault lasts, and balancing spares most of them a broken host.
-			lasts := len(failures) > 1 && failures[len(failures)-1].Sub(failures[0]) > 90*time.Second
-			if lasts && (in.kind != "host" || len(failures) >= 10) {
+			if len(failures) > 0 {
 				c.errorf("%d visits have failed without a message", len(failures))
 			}
 			return
@@ -106,7 +108,7 @@ func TestRandomIncidents(t *testing.T) {
 		time.Sleep(150*time.Second + time.Duration(2/in.rate)*time.Second)
 		isEnding := func(m string) bool { return strings.Contains(m, "has recovered") || strings.Contains(m, "has ended") }
 		after := s.takeMessages()
-		mustEnd := in.open == "" || (in.kind != "host" && in.kind != "overload" && in.rate > 0.1)
+		mustEnd := in.open == "" || (in.kind != "host" && in.kind != "overload")
 		if len(after) > 1 || slices.ContainsFunc(after, func(m string) bool { return !isEnding(m) }) || (mustEnd && len(after) == 0) {
 			c.errorf("after %+v: %q", in, after)
 		}
@@ -198,7 +200,11 @@ func (in incident) startVisitors(s *notifiedSite, seed uint64) *browsers {
 func (in incident) openProblem(s *notifiedSite) {
 	switch in.open {
 	case "page":
-		s.newBrowsers(60, 12).start(1, in.rate/10, always, func(*rand.Rand) string { return "/feed?fail=true" })
+		b := s.newBrowsers(60, 12)
+		for _, h := range s.members {
+			b.load(b.clients[0], fmt.Sprint("http://", h.addr, "/feed?rss"))
+		}
+		b.start(1, max(in.rate/10, 0.2), always, func(*rand.Rand) string { return "/feed?rss&fail=true" })
 	case "site":
 		for _, h := range s.members {
 			h.reload(h.settings + "[[route]]\nhost = 'wiki.example'\nfarm = 'wiki'\n")

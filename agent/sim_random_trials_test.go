@@ -67,6 +67,7 @@ func TestRandomTrials(t *testing.T) {
 		c.logf("seed %d: %+v, %+v", seed, l, site)
 		s := c.startSite(l)
 		lostPages := site.startVisitors(s, seed)
+		s.startQuietTraffic([]trafficShape{blogShape, wordPressShape}[seed%2], seed, 10)
 		time.Sleep(20 * time.Second)
 
 		awaitOutage := site.startOutage(s)

@@ -167,6 +167,9 @@ func (r *sharedFaultRun) startSite(hasAgents bool) *twinSite {
 		if r.check != "" {
 			h.settings += fmt.Sprintf("check = %q\ncheck_timeout = '10s'\ncheck_maintenance = %v\n", r.check, r.check != "/")
 		}
+		if r.check == "/" {
+			h.settings += "check_interval = '30s'\n"
+		}
 		h.start()
 	}
 	return s

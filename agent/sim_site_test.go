@@ -56,12 +56,16 @@ const (
 // simApp is a web server with an application. It responds with the name of its host. The query
 // parameter wait sets the response time, status sets the status, and fail=true causes an error.
 // work is like wait, but takes one of two workers. every requests an event stream with such pauses.
-// html sets the media type.
+// html and image set the media type.
 type simApp struct {
 	host    *simHost
 	addr    string
 	server  *http.Server
 	workers chan struct{} // a semaphore
+
+	// rule returns the status for a request, dropConnection, or 0 for that of the release.
+	rule         atomic.Pointer[func(*http.Request) int]
+	checkedPages atomic.Int64 // the agent's requests, apart from /health
 
 	mu        sync.Mutex
 	release   release
@@ -125,7 +129,29 @@ func (a *simApp) set(r release) {
 	a.release, a.firstPage = r, time.Time{}
 }
 
+const dropConnection = -1
+
 func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.UserAgent() == "backhand-check" && r.URL.Path != "/health" {
+		a.checkedPages.Add(1)
+	}
+	code := 0
+	if rule := a.rule.Load(); rule != nil {
+		code = (*rule)(r)
+	}
+	switch {
+	case code == dropConnection:
+		panic(http.ErrAbortHandler)
+	case code != 0:
+		w.WriteHeader(code)
+	case strings.HasPrefix(r.URL.Path, "/missing/"): // needs no application
+		w.WriteHeader(http.StatusNotFound)
+	default:
+		a.serveRelease(w, r)
+	}
+}
+
+func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") != "" {
 		conn, _, _ := http.NewResponseController(w).Hijack()
 		defer conn.Close()
@@ -135,6 +161,8 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.URL.Query().Has("html") {
 		w.Header().Set("Content-Type", "text/html")
+	} else if r.URL.Query().Has("image") {
+		w.Header().Set("Content-Type", "image/jpeg")
 	}
 	if every, err := time.ParseDuration(r.URL.Query().Get("every")); err == nil {
 		w.Header().Set("Content-Type", "text/event-stream")

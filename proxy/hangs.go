@@ -132,6 +132,21 @@ func (x *exchange) judgeWait(since time.Time) bool {
 	return x.h.hangs.Record(x.uptime(), &e.hang, d)
 }
 
+// checkOriginHang calls Origin.Hangs. Unlike checkMemberHang, it also applies to a hop.
+func (at *attempt) checkOriginHang(now time.Time) {
+	if at.origin == nil || at.origin.Hangs == nil || at.isOriginWarned {
+		return
+	}
+	x, e := at.x, at.x.endpoint()
+	usual := max(e.worstWait(), time.Duration(e.meanDuration.Load())*meanUnit)
+	mayBeLongPoll := x.isDeclaredStream() || (usual == 0 && at.isStream)
+	isWaiting := at.awaitingHeaders && x.body.inMemory() && !mayBeLongPoll
+	if isWaiting && now.Sub(at.sentAt) >= e.hang.Patience(x.uptime(), usual) {
+		at.isOriginWarned = true
+		at.origin.Hangs()
+	}
+}
+
 // checkMemberHang tells the member's health about a request that has waited far longer than is
 // usual for its path. That is a failure once the client leaves, or after hang.PagePatience.
 func (at *attempt) checkMemberHang(now time.Time) {

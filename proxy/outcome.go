@@ -48,6 +48,8 @@ type Outcome struct {
 	Self   bool // the request went to the local origin
 	Hop    bool // the request came over a trusted hop
 	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
+	// IsFile means that the response is no page, by its path, its purpose or its Content-Type.
+	IsFile bool
 	// Abandoned means that the client left after waiting far longer than usual, as others have. It
 	// is never set for a hop.
 	Abandoned bool

@@ -32,6 +32,7 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		if x.copier != nil {
 			x.copier.isRelayed = isFromOrigin
 		}
+		x.outcome.IsFile = x.purpose().IsFile(x.res.Value(h1.ContentType))
 		via = x.responseVia()
 		x.rewriteResponseURLs()
 	}

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 
 // The values of [Cause.Alert], apart from the kinds of findings.
 const (
-	AlertOutage = "site_down" // most requests to the farm in Subject fail
+	AlertOutage = "site_down" // most pages of the farm in Subject fail
 	AlertFarm   = "site"      // some of them do, or the farm is in an unintended state
 	AlertMember = "member"    // those in Members are lost, or fail where others serve
 
@@ -17,11 +18,10 @@ const (
 	alertMaintenance = "maintenance_page"
 )
 
-// setAlert decides whether a farm's cause needs an operator. Slowness, high utilization and the
-// errors of a single client do not, but a crowd in a queue does.
+// setAlert decides whether a farm's cause needs an operator. Slowness, high utilization and errors
+// without a [PageProblem] do not, but a crowd in a queue does.
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
-	p := f.history
-	hitsVisitors := p != nil && p.hitsVisitors(cs.now)
+	p := cmp.Or(f.history, new(farmHistory))
 	overload := cs.findOverload(f)
 	isOfHost := f.diagnosis.code == diagnosisRelease && f.availableMembers > 1
 	if f.diagnosis.code == diagnosisHost {
@@ -32,26 +32,32 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 		c.Alert = AlertFarm
 		if c.Level == LevelErrors {
 			c.Alert = AlertOutage
-		}
-		if p != nil && c.Level == LevelErrors { // a hang shows before its checks time out
-			c.AlertSince = p.outage.since
+			c.AlertSince = p.outageSince // a hang shows before its checks time out
 		}
 	case causeMembersUnavailable:
 		c.Alert = AlertMember
 	case causeFailingMembers, causeFailedRequests, causeHangingFarm:
-		// The history takes longer than the current rates to show that an outage is over.
-		isEnding := f.failureRate() < f.traffic.Requests*outageShare/2
+		failsAlone := func(m *memberStatus) bool { return m.health.FailsAlone }
 		switch {
-		case hitsVisitors && !isEnding && !p.outage.since.IsZero() && c.Level == LevelErrors:
-			c.Alert, c.AlertSince = AlertOutage, p.outage.since
-			if end := p.overloadedAt.Add(errorGap); end.After(c.AlertSince) { // it was part of an overload
+		case isOfHost && slices.ContainsFunc(f.members, failsAlone):
+			c.Alert = AlertMember
+			if c.kind != causeFailingMembers { // members with a few errors are no news
+				c.Members, c.More = nil, 0
+				*c = c.withMembers(slices.DeleteFunc(slices.Clone(f.members), func(m *memberStatus) bool { return !failsAlone(m) }))
+			}
+		case f.pages != nil && c.Level == LevelErrors:
+			c.Alert, c.AlertSince = AlertFarm, f.pages.Since
+			if f.hasOutage() {
+				c.Alert = AlertOutage
+			}
+			end := p.overloadedAt.Add(errorGap)
+			if !c.AlertSince.IsZero() && end.After(c.AlertSince) { // it was part of an overload
 				c.AlertSince = end
 			}
-		case isOfHost && slices.ContainsFunc(f.members, (*memberStatus).isStillFailing):
-			c.Alert = AlertMember
-		case hitsVisitors && c.Level == LevelErrors:
-			c.Alert = AlertFarm
 		}
+	}
+	if f.pages != nil && (c.Alert == AlertOutage || c.Alert == AlertFarm) {
+		c.Sites, c.Page = sanitizeAll(f.pages.Sites), sanitize(f.pages.Page)
 	}
 	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || (c.Alert == "" && overload != nil && overload.Urgent)
 	if isUrgent && f.diagnosis.code == diagnosisOverload {

@@ -60,7 +60,7 @@ type clientCounters struct {
 	earlierFailedClients uint64
 }
 
-// homePageBit stands for all visitors, because a failing home page is no client's own fault.
+// homePageBit stands for all visitors. Agents of 1.7 count the bits, so they must not change.
 const homePageBit = 63
 
 func (c *clientCounters) recordFailedClient(o *Observation) {

@@ -47,6 +47,7 @@ type farmStatus struct {
 	// The kinds of the fronts' last errors: their own, a member's, and a member's other than 503.
 	hasOwnError, hasMemberError, hasOtherThan503 bool
 
+	pages     *PageProblem // nil without one
 	history   *farmHistory // nil if not sampled yet
 	diagnosis diagnosis    // set by causes
 
@@ -80,6 +81,9 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 		}
 	}
 	cs.addTraffic(farms)
+	for i, p := range info.PageProblems {
+		farms.getOrAdd(s, p.Farm).pages = &info.PageProblems[i]
+	}
 	cs.farms = slices.SortedFunc(maps.Values(farms), func(a, b *farmStatus) int { return cmp.Compare(a.name, b.name) })
 	for _, f := range cs.farms {
 		f.history = history.farms[f.name]
@@ -178,7 +182,7 @@ func (f *farmStatus) addTraffic(t *node.Traffic, own bool) {
 		isOwn := slices.Contains(ownErrorReasons, t.Reason)
 		f.hasOwnError = f.hasOwnError || isOwn
 		f.hasMemberError = f.hasMemberError || !isOwn
-		f.hasOtherThan503 = f.hasOtherThan503 || t.Reason != "503"
+		f.hasOtherThan503 = f.hasOtherThan503 || (!isOwn && t.Reason != "503")
 	}
 }
 

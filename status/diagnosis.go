@@ -26,10 +26,6 @@ const (
 	// Requests have risen above riseFactor times their usual rate, and are level up to levelFactor.
 	// rateNoise, per second, is added to both.
 	riseFactor, levelFactor, rateNoise = 1.4, 1.2, 0.5
-	// maxServingShare of failures lets a member count as serving, despite a broken page.
-	maxServingShare = 0.3
-	// outlierFactor is how many times more of its requests a member must fail to take the blame.
-	outlierFactor = 3
 )
 
 const unclearCause = "The cause is unclear"
@@ -63,8 +59,8 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 			severe = append(severe, p.busySince)
 		}
 	}
-	if !p.outage.since.IsZero() {
-		severe = append(severe, p.outage.since)
+	if f.hasOutage() {
+		severe = append(severe, p.outageSince)
 	}
 	if cs.now.Sub(p.failedAt) <= errorGap {
 		mild = append(mild, p.failingSince)
@@ -92,10 +88,10 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 		return
 	}
 	p.onset = onset{at: at}
-	p.onset.usualRate, p.onset.hasUsual = cs.usualRate(f, at, func(p historyPoint) float32 { return p.requests })
+	p.onset.usualRate, p.onset.hasUsual = cs.usualRate(f, at)
 	for _, r := range cs.info.Releases {
 		// On a quiet site, the first visit may come much later. Health checks do not wait for that.
-		isFirstVisit := !hasLost && !p.outage.since.IsZero() && p.outage.servedThen.Sub(r.Ended) <= releaseWindow
+		isFirstVisit := !hasLost && f.hasOutage() && f.pages.ServedAt.Sub(r.Ended) <= releaseWindow
 		if r.Farm == f.name && !at.Before(r.Began) && (at.Sub(r.Ended) <= releaseWindow || isFirstVisit) {
 			p.onset.releases = append(p.onset.releases, r)
 		}
@@ -111,34 +107,31 @@ func (cs *clusterStatus) findOverload(f *farmStatus) *Finding {
 	return &cs.info.Findings[i]
 }
 
-// memberEvidence sorts the members in service by what they have shown since a problem began.
+// memberEvidence sorts the members in service by their health.
 type memberEvidence struct {
 	all     []*memberStatus
-	failing []*memberStatus // lost, or failing most of their requests
-	serving []*memberStatus
+	failing []*memberStatus // lost, or failing their pages
+	alone   []*memberStatus // of failing: lost, or failing pages that others serve
+	serving int
 	cutOff  int // of failing: no beats or connections arrive, which says nothing about the application
 }
 
-func (f *farmStatus) compareMembers(since time.Time) (e memberEvidence) {
+func (f *farmStatus) sortMembers() (e memberEvidence) {
 	for _, m := range f.members {
-		if m.condition == Aside || m.history == nil {
+		if m.condition == Aside {
 			continue
 		}
 		e.all = append(e.all, m)
-		p := m.history
-		// An onset shows only once clients have waited, or earlier successes have faded.
-		wasAsked := p.askedAt.After(since.Add(-resultMemory))
 		switch {
-		case m.condition == Lost:
+		case m.condition == Lost, m.health.FailsAlone:
+			e.failing, e.alone = append(e.failing, m), append(e.alone, m)
+		case m.health.Pages == node.HealthFailing:
 			e.failing = append(e.failing, m)
-			if m.isCutOff() {
-				e.cutOff++
-			}
-		case !wasAsked:
-		case p.failedShare() >= outageShare, m.health.AllPages, m.isFailingAlone(), p.isUnanswered():
-			e.failing = append(e.failing, m)
-		case p.failedShare() <= maxServingShare && !p.servedAt.Before(since):
-			e.serving = append(e.serving, m)
+		case m.health.Pages == node.HealthWorking:
+			e.serving++
+		}
+		if m.isCutOff() {
+			e.cutOff++
 		}
 	}
 	return e
@@ -159,12 +152,12 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	if p == nil || p.onset.at.IsZero() {
 		return diagnosis{}
 	}
-	e, overload := f.compareMembers(p.onset.at), cs.findOverload(f)
+	e, overload := f.sortMembers(), cs.findOverload(f)
 	hang, _ := cs.describeHang(f)
-	isOutage := !p.outage.since.IsZero() || f.availableMembers == 0
-	isLost := func(m *memberStatus) bool { return m.condition == Lost }
-	failsOnSomeHosts := slices.ContainsFunc(e.failing, e.standsOut) && overload == nil &&
-		(len(e.serving) > 0 || (!isOutage && hang == "" && slices.ContainsFunc(e.failing, isLost)))
+	isOutage := f.hasOutage() || f.availableMembers == 0
+	noneServes := e.serving == 0 && (isOutage || hang != "")
+	failsOnSomeHosts := len(e.alone) > 0 && !noneServes && overload == nil
+	failsOnAllHosts := noneServes && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff)
 	rate := p.rate
 	hasRisen := p.onset.hasUsual && rate > riseFactor*p.onset.usualRate+rateNoise
 	isLevel := p.onset.hasUsual && rate <= levelFactor*p.onset.usualRate+rateNoise
@@ -174,12 +167,12 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnosis{}
 	case failsOnSomeHosts:
 		releases = slices.DeleteFunc(slices.Clone(releases), func(r Release) bool {
-			return !slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return m.member.Name == r.Member && !m.isCutOff() })
+			return !slices.ContainsFunc(e.alone, func(m *memberStatus) bool { return m.member.Name == r.Member && !m.isCutOff() })
 		})
 		if len(releases) > 0 {
 			return diagnoseRelease(releases, false)
 		}
-		return diagnoseHosts(e.failing)
+		return diagnoseHosts(e.alone)
 	case e.cutOff > 0 && e.cutOff == len(e.failing) && overload == nil:
 		return diagnosis{} // their cause has the remedy
 	case f.isInMaintenance():
@@ -196,7 +189,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
 		}
 		return diagnoseRelease(releases, slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return !hasRelease(m) }))
-	case overload == nil && p.outage.since.IsZero() && f.rejectsChecks():
+	case overload == nil && !f.hasOutage() && f.rejectsChecks():
 		return diagnosis{} // its cause has the remedy
 	case overload != nil && isLevel:
 		if missing := f.findMissingMembers(p.onset.at); len(missing) > 0 {
@@ -207,7 +200,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
 			formatRate(p.onset.usualRate), formatRate(rate))
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
-	case (isOutage || hang != "") && len(e.serving) == 0 && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff):
+	case failsOnAllHosts:
 		return diagnoseShared(f, e.all, "failing").mentionCopies(cs.info.Copies)
 	case p.failedAt.Before(cs.now.Add(-errorGap)) && !isOutage:
 		return diagnosis{}
@@ -221,12 +214,14 @@ func (f *farmStatus) blamesNoMember() bool {
 	return f.availableMembers > 0 && f.hasOwnError && !f.hasMemberError
 }
 
-// isInMaintenance reports whether the application itself sends 503 for its check, or for all pages.
+// isInMaintenance reports whether the pages get the application's 503. A health page also gets it
+// without its database, so the checks decide only while no page says otherwise.
 func (f *farmStatus) isInMaintenance() bool {
-	if slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance }) {
-		return true
+	checksSaySo := slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance })
+	if f.pages == nil || slices.Contains(ownErrorReasons, f.pages.Reason) {
+		return checksSaySo && !f.hasOtherThan503
 	}
-	return !f.history.outage.since.IsZero() && f.history.sendsOnly503
+	return f.pages.Reason == "503" && (f.pages.IsOutage || checksSaySo)
 }
 
 func diagnoseHosts(failing []*memberStatus) diagnosis {
@@ -307,31 +302,6 @@ func diagnoseShared(f *farmStatus, all []*memberStatus, state string) diagnosis 
 // application in its beats.
 func (m *memberStatus) isCutOff() bool {
 	return m.state() == Stale || (m.state() == Unreachable && m.member.Answers())
-}
-
-// isFailingAlone reports whether balancing has found that others serve what the member does not.
-func (m *memberStatus) isFailingAlone() bool {
-	isDemoted := m.condition == Failing && !m.member.Demoted.IsZero()
-	return isDemoted || (m.health.State == node.HealthFailing && m.health.Has(node.FaultHangs))
-}
-
-// isStillFailing is isFailingAlone without the members that serve again. Their demotion lasts until
-// each class has had a probe request.
-func (m *memberStatus) isStillFailing() bool {
-	p := m.history
-	hasRecovered := p != nil && m.health.Faults == node.FaultErrors && m.errorRate == 0 && p.servedAt.After(p.failedAt)
-	return m.isFailingAlone() && !hasRecovered
-}
-
-// standsOut reports whether a failing member does clearly worse than the others. With a page that
-// is broken everywhere, some member fails most by chance.
-func (e memberEvidence) standsOut(m *memberStatus) bool {
-	if m.condition == Lost || m.history.isUnanswered() || m.health.Has(node.FaultHangs|node.FaultRejections) {
-		return true
-	}
-	return !slices.ContainsFunc(e.serving, func(o *memberStatus) bool {
-		return outlierFactor*o.history.failedShare() > m.history.failedShare()
-	})
 }
 
 func (m *memberStatus) hasFullDisk() bool {

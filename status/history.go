@@ -79,32 +79,10 @@ type memberHistory struct {
 	timeline                    []byte
 	failures                    []Failure // newest first
 
-	results
-	askedAt, servedAt         time.Time // the last samples in which it got a request, and served one
-	unansweredSince, failedAt time.Time
-
 	condition      Condition
 	conditionSince time.Time
 	lostAt         time.Time // the last sample that began with the condition Lost
 	incident       *incident // the most recent incident, if any
-}
-
-// isUnanswered reports whether the member has been getting requests for a while, and served none.
-func (p *memberHistory) isUnanswered() bool {
-	return !p.unansweredSince.IsZero() && p.lastSampleAt.Sub(p.unansweredSince) > rateWindow
-}
-
-func (p *memberHistory) recordResults(w memberLoad, failureRate float64, elapsed time.Duration) {
-	p.add(w.successRate, max(w.errorRate, failureRate), elapsed)
-	if w.requestRate > 0 {
-		p.askedAt, p.unansweredSince = p.lastSampleAt, cmp.Or(p.unansweredSince, p.lastSampleAt)
-	}
-	if max(w.errorRate, failureRate) > 0 {
-		p.failedAt = p.lastSampleAt
-	}
-	if w.successRate > 0 {
-		p.servedAt, p.unansweredSince = p.lastSampleAt, time.Time{}
-	}
 }
 
 // slidingWindow is a ring buffer of the samples within rateWindow.
@@ -244,10 +222,6 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	if m.state() == Up && h.lastSampleAt.Sub(p.lostAt) < outageEcho {
 		failureRate, w.errorRate = 0, 0
 	}
-	if !m.member.Answers() && m.member.Live.InTimeSince(h.lastSampleAt.Add(-sampleInterval)) {
-		w.successRate = max(sentRate-failureRate, 0)
-	}
-	p.recordResults(w, failureRate, time.Duration(seconds*float64(time.Second)))
 	p.localFailures.add(failureRate)
 	p.requests.add(w.requestRate)
 	p.errors.add(w.errorRate)

@@ -51,7 +51,8 @@ type Info struct {
 	SharedAddresses []SharedAddress
 	DNSAddresses    []DNSAddress // grouped by name
 
-	Releases []Release // of the last few minutes
+	Releases     []Release     // of the last few minutes
+	PageProblems []PageProblem // at most one for each farm
 
 	// History is the result of [Metrics.History]. It may be nil.
 	History *History

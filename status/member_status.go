@@ -65,7 +65,6 @@ func (e memberEntry) capacity() float64 {
 type memberLoad struct {
 	requestRate, errorRate float64
 	busySlots              float64
-	successRate            float64
 }
 
 // hasOutdatedLoad reports whether the member's last beat no longer describes its load.
@@ -80,7 +79,6 @@ func (e memberEntry) announcedLoad() memberLoad {
 		return memberLoad{}
 	}
 	w := memberLoad{requestRate: finiteOrZero(s.Arrivals), errorRate: finiteOrZero(s.Errors), busySlots: finiteOrZero(s.Average)}
-	w.successRate = finiteOrZero(s.Completions)
 	if s.Mu > 0 && s.Completions > 0 {
 		// Requests that are queued or wait for a slow client do not occupy a slot.
 		w.busySlots = min(w.busySlots, finiteOrZero(s.Arrivals/s.Mu))
@@ -120,7 +118,7 @@ func (m *memberStatus) computeCondition(now time.Time) {
 		m.condition = Aside
 	case state != Up:
 		m.condition = Lost
-	case m.health.State == node.HealthFailing, m.errorRate > failingThreshold*m.requestRate:
+	case m.health.State == node.HealthFailing, m.health.FailsAlone, m.errorRate > failingThreshold*m.requestRate:
 		m.condition = Failing
 	case m.utilization != nil && *m.utilization > fullThreshold:
 		m.condition = Full
@@ -189,6 +187,9 @@ func (m *memberStatus) describeFailure() string {
 	}
 	if p := m.history; p != nil && p.condition == Failing && len(p.failures) > 0 {
 		return p.failures[0].Text // fronts report only their last error, maybe another member's
+	}
+	if m.health.FailsAlone && m.errorRate == 0 {
+		return "fails pages that the other members serve"
 	}
 	return genericFailureText
 }

@@ -52,6 +52,9 @@ type Cause struct {
 	Subject string `json:"subject,omitempty"`
 	// AlertSince is when the problem became that of Alert, if that is known better than Since.
 	AlertSince time.Time `json:"alert_since,omitzero"`
+	// Sites and Page are those of the farm's [PageProblem], if the alert is about one.
+	Sites []string `json:"sites,omitempty"`
+	Page  string   `json:"page,omitempty"`
 	// Diagnosis is set for the first cause of a farm that fails or hangs: "host", "release", "shared",
 	// "overload", "maintenance" or "unclear".
 	Diagnosis string `json:"diagnosis,omitempty"`
@@ -65,6 +68,7 @@ type Cause struct {
 const (
 	criticalErrorRatio  = 0.01 // of a farm's requests
 	warningErrorRatio   = 0.001
+	mostErrorRatio      = 0.65
 	warningUtilization  = 0.85
 	minMaintenanceRatio = 0.25 // of all requests
 	slowP99Factor       = 3    // times the baseline p99
@@ -134,7 +138,7 @@ func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 func (cs *clusterStatus) causes() []trackedCause {
 	all := cs.clusterCauses()
 	for _, f := range cs.farms {
-		causes := cs.farmCauses(f)
+		causes := f.addPageProblem(cs.farmCauses(f))
 		cs.explainCauses(f, causes)
 		all = append(all, causes...)
 	}
@@ -272,6 +276,9 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
 		c.Alert, c.Subject = f.Kind, f.Subject
 		c.Explanation, c.Remedy = f.problemText(), f.Remedy
+		if f.Kind == finding.Redirect.Name && f.Urgent {
+			c.Level = LevelErrors
+		}
 		if f.Kind == finding.Handshake.Name {
 			c.kind, c.Level = causeFailedHandshakes, LevelErrors
 		}
@@ -349,10 +356,6 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		if share >= criticalErrorRatio {
 			c.Level = LevelErrors
 		}
-		all = append(all, c)
-	} else if f.availableMembers > 0 && f.failureRate()+f.traffic.Requests == 0 && f.history != nil && f.history.hasLastingOutage(cs.now) {
-		c := warning(causeFailedRequests, "The last requests to "+name+" have all failed", "Requests to "+name+" failed recently", "")
-		c.Level, c.What = LevelErrors, "none has succeeded since, and visits are rare"
 		all = append(all, c)
 	} else if len(failing) > 0 {
 		text := shortenName(sanitize(failing[0].member.Name)) + " is failing"
@@ -465,17 +468,20 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
 	} else if cs.failsChecks(f) {
 		c.Text = "All health checks of " + name + " are failing"
-		if slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.health.Maintenance }) {
+		if f.isInMaintenance() {
 			c.Text = "The application of " + name + " is in maintenance"
 		}
 		failures := f.traffic.Errors + f.traffic.Abandoned
-		succeeds := failures < criticalErrorRatio*f.traffic.Requests
-		if f.rejectsChecks() { // a site that sends 404 for everything has no errors either
+		succeeds := failures == 0 || failures < criticalErrorRatio*f.traffic.Requests
+		if f.rejectsChecks() {
 			c.Remedy = "the application answers, so make that page public again, or correct check or check_host"
-			servesPages := func(m *memberStatus) bool { return m.health.LastResort && m.health.State == node.HealthWorking }
-			succeeds = (succeeds || failures == 0) && slices.ContainsFunc(f.members, servesPages)
 		}
-		if succeeds && cs.maySucceed(f) {
+		// A site that sends only files and 404 has no errors either.
+		servesPages := func(m *memberStatus) bool {
+			servesOthers := m.health.Pages == node.HealthWorking && !f.rejectsChecks()
+			return m.health.LastResort && (m.health.State == node.HealthWorking || servesOthers)
+		}
+		if succeeds && slices.ContainsFunc(f.members, servesPages) && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
 			c.Remedy = cmp.Or(c.Remedy, "fix the health check")
 		}
@@ -506,7 +512,7 @@ func (f *farmStatus) rejectsChecks() bool {
 // maySucceed reports whether a lack of errors means that the farm serves: all of its traffic dates
 // from after it lost its last member, and the pages of some member do not hang.
 func (cs *clusterStatus) maySucceed(f *farmStatus) bool {
-	return slices.ContainsFunc(f.members, func(m *memberStatus) bool { return !m.health.AllPages }) &&
+	return !f.hasOutage() && slices.ContainsFunc(f.members, func(m *memberStatus) bool { return !m.health.AllPages }) &&
 		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return cs.now.Sub(m.conditionSince) < 3*rateWindow/2 })
 }
 
@@ -571,7 +577,7 @@ func describeErrorRatio(share float64, farm string) string {
 	switch {
 	case share > 0.98:
 		return "All requests to " + farm + " are failing"
-	case share > 0.65:
+	case share > mostErrorRatio:
 		return "Most requests to " + farm + " are failing"
 	}
 	distance := func(n float64) float64 { return math.Abs(math.Log(n * share)) }

@@ -39,6 +39,9 @@ type Serve struct {
 	CheckPort int
 	// CheckTimeout limits one health check. Default: one second.
 	CheckTimeout time.Duration
+	// CheckInterval is the time between health checks while they pass and no request fails. Default:
+	// 0, for the interval of the beats.
+	CheckInterval time.Duration
 	// CheckMaintenance says that a 503 from Check on all members is the application's maintenance
 	// mode, so that they still get requests. That always holds for the check "/".
 	CheckMaintenance bool
@@ -70,6 +73,8 @@ func (p *parser) readServe(s *section) {
 	v.CheckHost = readCheckHost(s)
 	v.CheckPort = readCheckPort(s, v.Origin)
 	v.CheckTimeout = s.Duration("check_timeout", time.Second, time.Second, time.Minute)
+	v.CheckInterval = s.Duration("check_interval", 0, time.Second, time.Hour)
+	p.readCheckPages(s, v.Farm)
 	v.CheckMaintenance = s.Bool("check_maintenance")
 	v.StatusURL = readPageURL(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Bool("default")
@@ -88,6 +93,32 @@ func (p *parser) readServe(s *section) {
 			"serve.default is set twice: set it in only one [[serve]]")
 	}
 	s.ReportUnknownKeys()
+}
+
+// maxCheckPages bounds the work that one failed request can cause.
+const maxCheckPages = 10
+
+func (p *parser) readCheckPages(s *section, farm string) {
+	var pages []string
+	s.SetDefault("check_pages", []string{"/"})
+	for _, item := range s.Strings("check_pages", `"/"`) {
+		if !isRequestTarget(item.Text) {
+			p.Errorf(item.Line, `serve.check_pages has %q: use a path that begins with /, such as "/blog/"`, item.Text)
+		} else if !slices.Contains(pages, item.Text) {
+			pages = append(pages, item.Text)
+		}
+	}
+	if len(pages) > maxCheckPages {
+		p.Errorf(s.LineOf("check_pages"), "serve.check_pages has %d pages: keep at most %d, one of each kind",
+			len(pages), maxCheckPages)
+	}
+	if !s.Has("check_pages") {
+		pages = []string{"/"}
+	}
+	if p.cfg.CheckPages == nil {
+		p.cfg.CheckPages = map[string][]string{}
+	}
+	p.cfg.CheckPages[farm] = pages
 }
 
 // servesFarm reports whether this host has a [[serve]] for the farm.

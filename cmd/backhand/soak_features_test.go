@@ -143,7 +143,8 @@ func startHealthPort(t *testing.T) string {
 	s.Start()
 	t.Cleanup(s.Close)
 	port := s.Listener.Addr().(*net.TCPAddr).Port
-	return fmt.Sprintf("check = '/health'\ncheck_port = %d\ncheck_timeout = '10s'\n", port)
+	return fmt.Sprintf("check = '/health'\ncheck_port = %d\ncheck_timeout = '10s'\n"+
+		"check_interval = '5s'\ncheck_pages = ['/', '/health']\n", port)
 }
 
 // writeFeatureFiles writes the files that the optional features read. Each value of generation

@@ -338,6 +338,13 @@ var (
 		Meaning: "The kernel limits the UDP buffers, so fast HTTP/3 transfers lose packets.",
 		Fix:     "Raise `net.core.rmem_max` and `net.core.wmem_max`. See [HTTP/3](http3.md).",
 	})
+	Unconfirmed = declare(Kind{
+		Name: "unconfirmed",
+		Meaning: "Pages were failing a day ago, and nothing has shown since whether they work. They no longer " +
+			"count as a problem. This is listed for an hour.",
+		Fix:           "Try them yourself, and add those that need no login to [`check_pages`](../failures.md#checked-pages).",
+		IsInformation: true,
+	})
 	Uncounted = declare(Kind{
 		Name:      "uncounted",
 		IsOutlook: true,

@@ -45,7 +45,7 @@ func (f *Farm) findDoubtedMembers(alive []*Member, now time.Time) {
 		}
 		reason, _ := m.checkFailure()
 		switch age := now.Sub(h.doubtedFrom); {
-		case len(alive) == 0, m.isBroken, age >= maxDoubt:
+		case len(alive) == 0, m.assessment.losesSessions, age >= maxDoubt:
 		case age < deliberateDoubt && isDeliberate(reason), !slices.ContainsFunc(alive, isServing):
 			f.doubted = append(f.doubted, m)
 		}

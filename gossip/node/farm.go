@@ -140,6 +140,7 @@ func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	if slices.ContainsFunc(f.Members, func(m *Member) bool { return m.Live.pages.Load() != nil }) {
 		f.findBrokenMembers(alive, now)
 	}
+	f.assessPages(alive, now)
 	f.findDoubtedMembers(alive, now)
 }
 

@@ -24,6 +24,13 @@ type Health struct {
 	// CheckRejection is the 4xx status that fails its check, or 0. It is 0 for 429, and for a health
 	// page that has been removed.
 	CheckRejection uint16
+
+	// Pages is what its latest pages show: those of any load balancer, and serve.check_pages.
+	Pages HealthState
+	// FailsAlone is set if it passes its health check, but fails pages that another member serves.
+	FailsAlone bool
+
+	losesSessions bool // see Member.LosesSession
 }
 
 // HealthState summarizes a [Health].
@@ -114,6 +121,7 @@ type healthHistory struct {
 	demotedClasses  uint32 // one bit for each
 	demotedAmong    int    // the number of members that were compared then
 	lastResortSince time.Time
+	pages           pageEvidence
 }
 
 // assessMembers sets each member's health from the results of its requests. It must follow

@@ -48,7 +48,6 @@ type Member struct {
 	capacity   float64             // see Capacity
 	assessment Health              // without the faults that Member.Health adds
 	ratings    *[numClasses]rating // nil if it has no penalty
-	isBroken   bool                // see LosesSession
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path

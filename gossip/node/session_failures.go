@@ -50,7 +50,7 @@ func (l *Live) RecordPage(now time.Time, r PageResult) {
 // LosesSession reports whether the client's sticky session should move to another member, because
 // m fails most pages while another serves them.
 func (m *Member) LosesSession(client netip.Addr) bool {
-	if !m.isBroken {
+	if !m.assessment.losesSessions {
 		return false
 	}
 	if m.ratings != nil && m.ratings[allPages].Failing { // it also fails clients without a session
@@ -60,7 +60,7 @@ func (m *Member) LosesSession(client netip.Addr) bool {
 	return slot.Load() == hash
 }
 
-// findBrokenMembers sets isBroken. alive are the members to which sessions can move.
+// findBrokenMembers sets Health.losesSessions. alive are the members to which sessions can move.
 func (f *Farm) findBrokenMembers(alive []*Member, now time.Time) {
 	for _, m := range alive {
 		m.logBeat(now)
@@ -72,7 +72,7 @@ func (f *Farm) findBrokenMembers(alive []*Member, now time.Time) {
 		}
 		own := h.own.recent(now)
 		own = own[:min(len(own), maxJudgedPages)]
-		m.isBroken = slices.ContainsFunc(alive, func(other *Member) bool {
+		m.assessment.losesSessions = slices.ContainsFunc(alive, func(other *Member) bool {
 			return other != m && failsMostPages(own, other.Live.pageHistory().recent(now))
 		})
 	}

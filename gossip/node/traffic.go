@@ -30,7 +30,8 @@ type Traffic struct {
 	// Hanging is the number of clients that are still waiting for a page because the farm hangs.
 	Hanging uint32
 	// FailedClients has a bit for each client that has recently had an error or abandoned a request,
-	// by a hash of its address. It is 0 if that is unknown, as for agents before 1.7.
+	// by a hash of its address. It is 0 if that is unknown, as for agents before 1.7. Only those of
+	// 1.7 read it.
 	FailedClients uint64
 }
 

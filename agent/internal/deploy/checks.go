@@ -75,7 +75,9 @@ func (d *Deployer) watchHomePages(ctx context.Context, v *rollout.View) {
 }
 
 // mayHangUnnoticed reports whether the regular health check would not notice a hang soon.
-func mayHangUnnoticed(s config.Serve) bool { return s.Check == "" || s.CheckTimeout > homePageInterval }
+func mayHangUnnoticed(s config.Serve) bool {
+	return s.Check == "" || max(s.CheckTimeout, s.CheckInterval) > homePageInterval
+}
 
 // pollHomePages updates d.homePages until ctx is done. An application that has answered may become
 // slow under the load of the leaving member. That delays the command, but is not yet a failure.

@@ -29,6 +29,8 @@ type Origins struct {
 	DNSCache *dnscache.Cache
 	WrapDial DialWrapper
 	OnChange func()
+	// OnDoubt is called when a check with check_interval begins to fail or hang.
+	OnDoubt func(farm string)
 
 	active    atomic.Pointer[[]*Origin]
 	prepared  []*Origin
@@ -51,7 +53,7 @@ func (o *Origins) TakeOver(e *upgrade.Handover) { e.Get("meters", &o.inherited) 
 // Prepare implements [component.Component].
 func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 	before := o.List()
-	next, err := newLocalOrigins(cfg, before, o.DNSCache, o.WrapDial)
+	next, err := newLocalOrigins(cfg, before, o.DNSCache, o.WrapDial, o.OnDoubt)
 	if err != nil {
 		return component.Change{}, err
 	}
@@ -118,7 +120,9 @@ func (s *Origin) isServing() bool {
 
 // newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
 // health state, and a changed one keeps its meter.
-func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, wrap DialWrapper) ([]*Origin, error) {
+func newLocalOrigins(
+	cfg *config.Config, old []*Origin, cache *dnscache.Cache, wrap DialWrapper, onDoubt func(farm string),
+) ([]*Origin, error) {
 	out := make([]*Origin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
 		before := originForFarm(old, c.Farm)
@@ -128,7 +132,10 @@ func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, w
 			continue
 		}
 		s := &Origin{Config: c, fallbackHost: check.FallbackHost}
-		check.IsServing = s.isServing
+		check.IsServing, check.IdleInterval = s.isServing, c.CheckInterval
+		if c.CheckInterval > 0 {
+			check.OnDoubt = func() { onDoubt(c.Farm) }
+		}
 		var err error
 		s.Health, err = sampler.NewOrigin(check)
 		if err != nil {

@@ -28,6 +28,13 @@ var (
 func memberKey(name string) key            { return newKey("lost " + name) }
 func subjectKey(alert, subject string) key { return newKey("alert " + alert + " " + subject) }
 
+// A host that is down for one farm can still die, or fail for another.
+func deathKey(name string) key         { return newKey("dead " + name) }
+func serviceKey(farm, name string) key { return newKey("lost " + name + " in " + farm) }
+
+// detailsKey marks the record with that sequence as written by an agent that has addDetail.
+func detailsKey(sequence uint32) key { return newKey(fmt.Sprint("details ", sequence)) }
+
 // subjectsKey marks the record with that sequence as written by an agent that knows subjects.
 func subjectsKey(sequence uint32) key { return newKey(fmt.Sprint("subjects ", sequence)) }
 
@@ -37,6 +44,7 @@ type alert struct {
 	since time.Time // zero if only the notifier can tell
 	// coarseKey is what release 1.6 reports for it.
 	coarseKey key
+	isDetail  bool // see addDetail
 	// ending is the message for its end while other problems are open. Only outages have one.
 	ending string
 }
@@ -86,6 +94,7 @@ func (a *assessment) addCause(c status.Cause) {
 	case c.Alert == status.AlertMember:
 		for _, name := range c.Members {
 			a.add(alert{key: memberKey(name), coarseKey: keyUnhealthy})
+			a.addDetail(serviceKey(c.Farm, name), memberKey(name))
 		}
 		a.cover(keyHosts)
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
@@ -108,26 +117,49 @@ func (a *assessment) addCause(c status.Cause) {
 		a.cover(subjectKey(c.Alert, c.Subject))
 	}
 	a.add(next)
+	for i, site := range c.Sites {
+		k := subjectKey("name", site)
+		if i == 0 { // the key of the farm stands for it
+			a.cover(k)
+		} else {
+			a.addDetail(k, keyCritical)
+		}
+	}
 }
 
 // addLostMember adds a member that is lost. A failing check is part of its farm's outage, if there
-// is one.
+// is one. A dead host is news even if its check has failed before.
 func (a *assessment) addLostMember(r status.Row) {
 	if !slices.Contains(a.lost, r.Name) {
 		a.lost = append(a.lost, r.Name)
 	}
 	a.cover(keyHosts)
 	isOutage := func(c status.Cause) bool { return c.Alert == status.AlertOutage && c.Subject == r.Farm }
-	if r.State == status.Down && slices.ContainsFunc(a.causes, isOutage) {
-		a.cover(memberKey(r.Name))
-	} else {
-		a.add(alert{key: memberKey(r.Name), coarseKey: memberKey(r.Name)})
+	lost := alert{key: memberKey(r.Name), coarseKey: memberKey(r.Name)}
+	switch {
+	case r.State == status.Down && slices.ContainsFunc(a.causes, isOutage):
+		a.cover(lost.key)
+		a.cover(serviceKey(r.Farm, r.Name))
+	case r.State == status.Stale:
+		a.add(lost)
+		a.addDetail(deathKey(r.Name), lost.key)
+		a.cover(serviceKey(r.Farm, r.Name))
+	default:
+		a.add(lost)
+		a.addDetail(serviceKey(r.Farm, r.Name), lost.key)
 	}
 }
 
 func (a *assessment) add(next alert) {
 	if !slices.ContainsFunc(a.alerts, func(o alert) bool { return o.key == next.key }) {
 		a.alerts = append(a.alerts, next)
+	}
+}
+
+// addDetail adds an alert that releases up to 1.7 do not tell from coarseKey.
+func (a *assessment) addDetail(k, coarseKey key) {
+	if len(a.alerts) < maxLostKeys {
+		a.add(alert{key: k, coarseKey: coarseKey, isDetail: true})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"backhand/agent/internal/component"
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -54,6 +55,24 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 	return m
 }
 
+// withDeaths adds a cause for each newly dead host that only the outage of its farm mentions.
+func (a assessment) withDeaths(v *status.View, isNew func(name string) bool) assessment {
+	for _, r := range v.Rows {
+		namesIt := func(c status.Cause) bool {
+			isAboutHosts := c.Alert == status.AlertMember || c.Diagnosis == ""
+			return isAboutHosts && c.Remedy != "" && (c.More > 0 || slices.Contains(c.Members, r.Name))
+		}
+		isDead := r.State == status.Stale && slices.Contains(a.lost, r.Name)
+		if isDead && isNew(r.Name) && !slices.ContainsFunc(a.causes, namesIt) {
+			a.causes = append(slices.Clip(a.causes), status.Cause{
+				Level: status.LevelLook, Text: r.Name + " is silent", What: "no beats received", Members: []string{r.Name},
+				Alert: status.AlertMember, Remedy: "start the host and its agent",
+			})
+		}
+	}
+	return a
+}
+
 // findQuietDiagnoses returns the causes that need no message themselves, but hold the diagnosis of a
 // farm that does. An example is the queue that a dead host causes, before visitors fail.
 func (a assessment) findQuietDiagnoses(v *status.View) (found []status.Cause) {
@@ -86,12 +105,20 @@ func describeCause(c status.Cause, agent string) (text string) {
 	default:
 		addLine("- ", c.Text+": "+detail)
 	}
+	if !strings.Contains(c.What, c.Page) {
+		addLine("  Failing: ", strings.TrimSuffix(c.Page+" on "+strings.Join(c.Sites, ", "), " on "))
+	}
 	addLine("  Fix: ", c.Remedy)
 	return text
 }
 
 // describeEnding returns the message for the end of an outage while other problems are open.
-func (a assessment) describeEnding(v *status.View, ending string) Message {
+func (a assessment) describeEnding(v *status.View, k key, ending string) Message {
+	for _, f := range listUnconfirmed(v) {
+		if k == subjectKey(status.AlertOutage, f.Subject) {
+			ending = describeUnconfirmed(f)
+		}
+	}
 	m := Message{Title: v.Cluster + ": " + ending + ", but other problems remain"}
 	for _, c := range a.causes[:min(len(a.causes), maxOpenNames)] {
 		m.Body += "- Still open: " + component.TruncatePrintable(c.Text, maxLineBytes) + "\n"
@@ -113,7 +140,22 @@ func describeRecovery(v *status.View, lost []string) Message {
 		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return. The rest of the cluster is healthy.\n%s",
 			names, signature(v))
 	}
+	if all := listUnconfirmed(v); len(all) > 0 {
+		m = Message{
+			Title: v.Cluster + ": " + describeUnconfirmed(all[0]), Body: "- " + all[0].Text + "\n" + signature(v),
+			Level: status.LevelLook,
+		}
+	}
 	return m
+}
+
+// listUnconfirmed returns the findings about problems that have expired without a recovery.
+func listUnconfirmed(v *status.View) []status.Finding {
+	return slices.DeleteFunc(slices.Clone(v.Findings), func(f status.Finding) bool { return f.Kind != finding.Unconfirmed.Name })
+}
+
+func describeUnconfirmed(f status.Finding) string {
+	return "it is unknown whether the pages of " + f.Subject + " work again"
 }
 
 func signature(v *status.View) string { return "Sent by backhand on " + v.Agent.Name + "." }

@@ -91,6 +91,7 @@ type Notifier struct {
 type problem struct {
 	since, seenAt time.Time
 	coarseKey     key
+	isDetail      bool
 }
 
 type peerNote struct {
@@ -187,7 +188,7 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 		n.mu.Lock()
 		next.Sequence = n.record.Sequence + 1
 		if len(next.Reported) > 0 {
-			next.Reported = slices.Insert(next.Reported, 0, subjectsKey(next.Sequence))
+			next.Reported = slices.Insert(next.Reported, 0, subjectsKey(next.Sequence), detailsKey(next.Sequence))
 		}
 		n.adopt(next, now)
 		n.mu.Unlock()
@@ -202,7 +203,7 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 	n.assessment = a
 	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
 	for _, o := range a.alerts {
-		p := cmp.Or(n.problems[o.key], &problem{since: now, coarseKey: o.coarseKey})
+		p := cmp.Or(n.problems[o.key], &problem{since: now, coarseKey: o.coarseKey, isDetail: o.isDetail})
 		n.problems[o.key], p.seenAt = p, now
 		if !o.since.IsZero() && o.since.Before(p.since) {
 			p.since = o.since
@@ -229,13 +230,17 @@ func appendNew(all []key, more ...key) []key {
 	return all
 }
 
-// refineRecord adds the problems that a message of release 1.6 has covered to its record. n.mu must
-// be held.
+// refineRecord adds the problems that a message of an older release has covered to its record. n.mu
+// must be held.
 func (n *Notifier) refineRecord(now time.Time) {
-	if slices.Contains(n.record.Reported, subjectsKey(n.record.Sequence)) {
+	if slices.Contains(n.record.Reported, detailsKey(n.record.Sequence)) {
 		return
 	}
+	isOf17 := slices.Contains(n.record.Reported, subjectsKey(n.record.Sequence))
 	for k, p := range n.problems {
+		if isOf17 && !p.isDetail {
+			continue
+		}
 		if n.isReported(p.coarseKey, now) && !n.isReported(k, now) && p.since.Before(n.adoptedAt.Add(maxGap)) {
 			n.record.Reported = append(slices.Clip(n.record.Reported), k)
 			n.seenAt[k], n.isUnsaved = now, true
@@ -275,7 +280,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 		return describeRecovery(view, n.lost), next, true
 	}
 	for _, k := range n.record.Reported {
-		if n.isReported(k, now) && k != subjectsKey(n.record.Sequence) {
+		if n.isReported(k, now) && k != subjectsKey(n.record.Sequence) && k != detailsKey(n.record.Sequence) {
 			next.Reported = append(next.Reported, k)
 		}
 	}
@@ -299,11 +304,17 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 	isNew := func(c status.Cause) bool {
 		var alone assessment
 		alone.addCause(c)
+		for _, name := range c.Members {
+			if c.Alert == status.AlertMember && n.problems[deathKey(name)] != nil {
+				alone.add(alert{key: deathKey(name)})
+			}
+		}
 		return slices.ContainsFunc(alone.alerts, func(o alert) bool { return !n.isReported(o.key, now) })
 	}
 	// The message covers all current problems, even those that have only just begun.
 	next.Reported = appendNew(n.assessment.keys(), next.Reported...)
-	return n.assessment.describe(view, isOpen, isNew), next, true
+	return n.assessment.withDeaths(view, func(name string) bool { return !n.isReported(deathKey(name), now) }).
+		describe(view, isOpen, isNew), next, true
 }
 
 // findEnding is findDueMessage for an outage that has ended while another problem is open. next has
@@ -321,7 +332,7 @@ func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Me
 		if n.endings[k] != "" && now.Sub(n.seenAt[k]) >= minRecovery<<next.Flaps {
 			next.Reported = slices.Delete(next.Reported, i, i+1)
 			next.Flaps = min(next.Flaps+1, maxFlaps)
-			return n.assessment.describeEnding(view, n.endings[k]), next, true
+			return n.assessment.describeEnding(view, k, n.endings[k]), next, true
 		}
 	}
 	return Message{}, record{}, false

@@ -25,10 +25,11 @@ const (
 	minDistinct  = 3  // paths or clients that count as several
 	// minAge gives the other requests of a healthy site time to end a streak.
 	minAge = 5 * time.Second
-	// maxIdle is how long a streak outlasts its last redirect.
-	maxIdle  = 10 * time.Minute
-	maxSites = 256 // with a streak at the same time
-	maxHost  = 253 // bytes
+	// maxIdle is how long a streak outlasts its last redirect. A loop through a proxy cannot be an
+	// accident, so silence does not end it as soon.
+	maxIdle, maxProxiedIdle = 10 * time.Minute, 24 * time.Hour
+	maxSites                = 256 // with a streak at the same time
+	maxHost                 = 253 // bytes
 )
 
 // Site is the scheme and normalized host name that clients request.
@@ -40,12 +41,15 @@ type Redirect struct {
 	Path   string
 	Client uint64 // identifies the client's address
 	Named  bool   // the configuration names the host
+	// IsProxied says that a proxy has sent a request for HTTPS to the agent's port for HTTP.
+	IsProxied bool
 }
 
 // Loop is a site that is considered down.
 type Loop struct {
 	Site
-	Since time.Time
+	Since     time.Time
+	IsProxied bool // see Redirect
 }
 
 // Detector tracks streaks by site. The zero value is ready for concurrent use.
@@ -65,23 +69,24 @@ type hostSlot struct {
 
 type siteState struct {
 	// genuine is false if a client may have made up the host to reach a default virtual host.
-	genuine bool
-	all     streak // of any path; counts distinct paths
-	home    streak // of "/"; counts distinct clients
+	genuine   bool
+	isProxied bool
+	all       streak // of any path; counts distinct paths
+	home      streak // of "/"; counts distinct clients
 }
 
 type streak struct {
-	first, last time.Time
-	redirects   int
-	distinct    []uint64 // at most minDistinct
-	hasHome     bool
+	first, expires time.Time
+	redirects      int
+	distinct       []uint64 // at most minDistinct
+	hasHome        bool
 }
 
-func (s *streak) add(key uint64, isHome bool, now time.Time) {
-	if now.Sub(s.last) > maxIdle {
+func (s *streak) add(key uint64, isHome bool, now, expires time.Time) {
+	if now.After(s.expires) {
 		*s = streak{first: now}
 	}
-	s.last, s.hasHome = now, s.hasHome || isHome
+	s.expires, s.hasHome = expires, s.hasHome || isHome
 	s.redirects++
 	if len(s.distinct) < minDistinct && !slices.Contains(s.distinct, key) {
 		s.distinct = append(s.distinct, key)
@@ -89,7 +94,7 @@ func (s *streak) add(key uint64, isHome bool, now time.Time) {
 }
 
 func (s *streak) isLong(now time.Time) bool {
-	return s.redirects >= minRedirects && now.Sub(s.first) >= minAge && now.Sub(s.last) <= maxIdle
+	return s.redirects >= minRedirects && now.Sub(s.first) >= minAge && !now.After(s.expires)
 }
 
 var seed = maphash.MakeSeed()
@@ -159,11 +164,15 @@ func (d *Detector) RecordRedirect(r Redirect, now time.Time) {
 		d.sites[Site{strings.Clone(r.Scheme), strings.Clone(r.Host)}] = s
 		slot.suspects.Add(1)
 	}
-	s.genuine = genuine
+	s.genuine, s.isProxied = genuine, r.IsProxied
+	expires := now.Add(maxIdle)
+	if r.IsProxied {
+		expires = now.Add(maxProxiedIdle)
+	}
 	isHome := r.Path == "/"
-	s.all.add(maphash.String(seed, r.Path), isHome, now)
+	s.all.add(maphash.String(seed, r.Path), isHome, now, expires)
 	if isHome {
-		s.home.add(r.Client, true, now)
+		s.home.add(r.Client, true, now, expires)
 	}
 }
 
@@ -190,12 +199,12 @@ func (d *Detector) Loops(now time.Time) (loops []Loop) {
 		_, err := netip.ParseAddr(site.Host)
 		isAddress := err == nil // scanners from many addresses request these
 		switch {
-		case now.Sub(s.all.last) > maxIdle && now.Sub(s.home.last) > maxIdle:
+		case now.After(s.all.expires) && now.After(s.home.expires):
 			d.remove(site)
 		case s.home.isLong(now) && len(s.home.distinct) == minDistinct && (s.genuine || !isAddress):
-			loops = append(loops, Loop{site, s.home.first})
-		case s.genuine && s.all.isLong(now) && (s.all.hasHome || len(s.all.distinct) == minDistinct):
-			loops = append(loops, Loop{site, s.all.first})
+			loops = append(loops, Loop{site, s.home.first, s.isProxied})
+		case s.genuine && s.all.isLong(now) && (s.isProxied || s.all.hasHome || len(s.all.distinct) == minDistinct):
+			loops = append(loops, Loop{site, s.all.first, s.isProxied})
 		}
 	}
 	slices.SortFunc(loops, func(a, b Loop) int {

@@ -1,0 +1,289 @@
+package pages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/health"
+	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/upgrade"
+	"backhand/gossip/finding"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	// File is the name of the file in state_dir that holds the known pages and the open problems.
+	File = "pages.json"
+
+	tickInterval = time.Second
+	// expiryNotice is how long an expired problem is a finding. It outlasts the longest delay of a
+	// notification.
+	expiryNotice = time.Hour
+	maxFarms     = 1024
+)
+
+// Options holds what a [Component] needs from its agent.
+type Options struct {
+	Dir      *statedir.Dir
+	Origins  *health.Origins
+	Config   func() *config.Config
+	Snapshot func() *node.Snapshot
+	// Tell sends a gossip note to the other agents.
+	Tell func([]byte) error
+}
+
+// Component judges the pages of all farms. It is safe for concurrent use.
+type Component struct {
+	component.Base
+	opt    Options
+	rounds sync.WaitGroup
+
+	pages, clients, urls markTable
+	farms                atomic.Pointer[map[string]*farm] // replaced while mu is held
+	isHandedOver         atomic.Bool
+
+	mu    sync.Mutex
+	sites map[string]string // by the host names of the configuration
+}
+
+// farm is the state of one farm. Component.mu guards what is not atomic.
+type farm struct {
+	key       key
+	successes atomic.Uint32 // since the last tick
+	hasPages  atomic.Bool   // it serves more than files
+	isInDoubt atomic.Bool   // a request has failed since the last round of checks
+	filter    atomic.Uint64 // see mayAwait
+
+	record
+	checks
+	exchange
+	lastClient key // of lastLoss
+	members    membership
+}
+
+// saved is the content of File.
+type saved struct {
+	Pages []byte            `json:"pages"` // see markTable.marshal
+	Farms map[string]record `json:"farms"`
+}
+
+// New returns a component with the state that was saved in opt.Dir.
+func New(opt Options) *Component {
+	c := &Component{opt: opt}
+	c.farms.Store(&map[string]*farm{})
+	state := statedir.ReadJSON[saved](opt.Dir, File)
+	c.pages.unmarshal(state.Pages)
+	for name, r := range state.Farms {
+		if f := c.findFarm(name); f != nil {
+			maps.Copy(f.Failing, r.Failing)
+			maps.Copy(f.Usual, r.Usual)
+			f.OutageSince, f.ExpiredAt = r.OutageSince, r.ExpiredAt
+			f.hasPages.Store(r.HasPages)
+			f.updateFilter()
+		}
+	}
+	return c
+}
+
+func (c *Component) save() {
+	if c.isHandedOver.Load() {
+		return
+	}
+	state := saved{Pages: c.pages.marshal(), Farms: map[string]record{}}
+	c.mu.Lock()
+	for name, f := range *c.farms.Load() {
+		f.isUnsaved = false
+		r := f.record
+		r.Failing, r.Usual, r.HasPages = maps.Clone(r.Failing), maps.Clone(r.Usual), f.hasPages.Load()
+		state.Farms[name] = r
+	}
+	c.mu.Unlock()
+	statedir.SaveJSON(c.opt.Dir, File, state)
+}
+
+// HandOver leaves the state to the new process.
+func (c *Component) HandOver(*upgrade.Handover) (resume func()) {
+	c.save()
+	c.isHandedOver.Store(true)
+	return func() { c.isHandedOver.Store(false) }
+}
+
+// findFarm returns the state of a farm, which it adds if necessary, or nil.
+func (c *Component) findFarm(name string) *farm {
+	if f := (*c.farms.Load())[name]; f != nil || name == "" {
+		return f
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := *c.farms.Load()
+	if all[name] == nil && len(all) < maxFarms {
+		f := &farm{key: newKey(name)}
+		f.Failing, f.Usual = map[key]failure{}, map[key]int{}
+		f.passed, f.peers = map[key]bool{}, map[node.ID]report{}
+		all = maps.Clone(all)
+		all[strings.Clone(name)] = f
+		c.farms.Store(&all)
+	}
+	return all[name]
+}
+
+// mayAwait reports whether a success of the page may end a failure. Others need no lock.
+func (f *farm) mayAwait(page key) bool { return f.filter.Load()&(1<<(page%64)) != 0 }
+
+func (f *farm) updateFilter() {
+	var bits uint64
+	for k, p := range f.Failing {
+		bits |= 1 << (k % 64)
+		if p.Kind == anyPage {
+			bits = math.MaxUint64
+		}
+	}
+	if len(f.awaited) > 0 {
+		bits = math.MaxUint64
+	}
+	f.filter.Store(bits)
+}
+
+// siteName returns the site to which a host name belongs.
+func siteName(host string) string { return strings.TrimPrefix(host, "www.") }
+
+// Prepare implements [component.Component].
+func (c *Component) Prepare(_, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(*component.Group) { c.configure(cfg) }}, nil
+}
+
+// configure sets the pages to check, and forgets the problems of sites that have been removed.
+func (c *Component) configure(cfg *config.Config) {
+	sites, isUsed, serves := map[string]string{}, map[string]bool{}, map[string]config.Serve{}
+	addSites := func(hosts ...string) {
+		for _, host := range hosts {
+			sites[host], sites[siteName(host)] = siteName(host), siteName(host)
+		}
+	}
+	for i := range cfg.Route {
+		addSites(cfg.Route[i].Host...)
+		for _, name := range cfg.Route[i].Farms() {
+			isUsed[name] = true
+		}
+	}
+	for _, s := range cfg.Serve {
+		c.findFarm(s.Farm)
+		isUsed[s.Farm], serves[s.Farm] = true, s
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sites = sites
+	all := maps.Clone(*c.farms.Load())
+	maps.DeleteFunc(all, func(name string, f *farm) bool { return !isUsed[name] && len(f.peers) == 0 })
+	c.farms.Store(&all)
+	for name, f := range all {
+		f.healthPath = serves[name].Check
+		f.setTargets(health.ListPages(cfg, serves[name]))
+		maps.DeleteFunc(f.Failing, func(_ key, p failure) bool { return !isUsed[name] || sites[p.Site] != p.Site })
+	}
+}
+
+// Doubt makes the agent test its origin for a farm, because a request has failed or hangs.
+func (c *Component) Doubt(farm string) {
+	if f := c.findFarm(farm); f != nil {
+		f.isInDoubt.Store(true)
+	}
+	c.checkHealth(farm)
+}
+
+func (c *Component) checkHealth(farm string) {
+	if o := c.opt.Origins.Find(farm); o != nil {
+		o.Health.CheckSoon()
+	}
+}
+
+// Run implements [component.Component].
+func (c *Component) Run(ctx context.Context) {
+	defer c.save()
+	defer c.rounds.Wait()
+	for isOn := true; isOn; isOn = component.Tick(ctx, tickInterval) {
+		var notes [][]byte
+		isUnsaved := false
+		c.mu.Lock()
+		for name, f := range *c.farms.Load() {
+			if note := c.update(ctx, name, f); note != nil {
+				notes = append(notes, note)
+			}
+			isUnsaved = isUnsaved || f.isUnsaved
+		}
+		c.mu.Unlock()
+		for _, note := range notes {
+			_ = c.opt.Tell(note) // gossip reports its own failures
+		}
+		if isUnsaved {
+			c.save()
+		}
+	}
+}
+
+// update judges a farm, starts its checks if they are due, and returns the note to send, if any. c.mu
+// must be held.
+func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
+	s, now := c.opt.Snapshot(), time.Now()
+	members := cmp.Or(s.Farm(name), noMembers)
+	isInService := members.Self != nil && !members.Self.IsDraining()
+	f.advance(now, f.successes.Swap(0))
+	if !f.isRunning && now.Sub(f.endedAt) > passMemory {
+		clear(f.passed)
+	}
+	f.own = report{Farm: name, Now: now, HasExpired: now.Sub(f.ExpiredAt) < expiryNotice}
+	if isInService {
+		f.own.Passed = len(f.passed)
+		f.own.Failed, _ = f.count(checkedPage, time.Time{})
+	}
+	mostPassed := f.shareChecks(members, now)
+	f.own.Problem = f.judge(now, f.own.Failed > 0 && standsForFarm(members, now), mostPassed)
+	inTrouble := f.readPeers(now)
+	f.updateFilter()
+	if origin := c.opt.Origins.Find(name); origin != nil && members.Self != nil {
+		if f.watchMembers(s, members, now) {
+			origin.Health.CheckSoon()
+		}
+		if isInService && f.isRoundDue(now, inTrouble) {
+			c.startRound(ctx, f, origin.Config)
+		}
+	}
+	return f.takeDueNote(now, inTrouble)
+}
+
+// Problem returns the problem of a farm, or nil.
+func (c *Component) Problem(farm string) (problem *status.PageProblem) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f := (*c.farms.Load())[farm]; f != nil {
+		problem, _ = f.combineReports()
+	}
+	return problem
+}
+
+// AddStatus implements [component.Component].
+func (c *Component) AddStatus(info *status.Info, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, f := range *c.farms.Load() {
+		problem, hasExpired := f.combineReports()
+		if problem != nil {
+			problem.Farm = name
+			info.PageProblems = append(info.PageProblems, *problem)
+		} else if hasExpired {
+			text := fmt.Sprintf("pages of farm %q were failing a day ago, and none of them has succeeded since", name)
+			const remedy = "try them yourself, and add those that need no login to check_pages"
+			info.Findings = append(info.Findings, component.About(name, component.NewFinding(finding.Unconfirmed, text, remedy, time.Time{})))
+		}
+	}
+}

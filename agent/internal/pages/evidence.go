@@ -1,0 +1,176 @@
+package pages
+
+import (
+	"cmp"
+	"hash/maphash"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// reasonHang is the reason for a page that nobody has waited for any longer.
+const reasonHang = "timeout"
+
+// passingReasons are the values of proxy.Outcome.Reason for a request that never reached the
+// application. They say nothing about its page once members are available again.
+var passingReasons = []string{
+	"empty", "cookie", "origin", "busy", "refused", "late", "disbelieved", "resources", "queue", "overload",
+	"connect", "connect_timeout", "buffer", "users_busy",
+}
+
+// errorStatuses has the statuses from 500 on as text, so that an outage allocates little.
+var errorStatuses = func() (all [100]string) {
+	for i := range all {
+		all[i] = strconv.Itoa(http.StatusInternalServerError + i)
+	}
+	return all
+}()
+
+// Record adds a finished request.
+func (c *Component) Record(o *proxy.Outcome) {
+	f := c.findFarm(o.Farm)
+	if f == nil || o.Method == http.MethodOptions {
+		return
+	}
+	if o.Attempts > 1 { // the retry has hidden a failure
+		c.Doubt(o.Farm)
+	}
+	if o.IsFile && f.hasPages.Load() {
+		return
+	}
+	page, status := pageKey(f.key, o.Method, o.Host, o.Target), cmp.Or(o.ReplacedStatus, o.Status)
+	switch {
+	case o.Reason == "" && isSuccess(o.Method, status):
+		c.recordSuccess(f, page, o)
+	case isFailure(o, status):
+		c.recordFailure(f, page, o, status)
+	case o.Reason == "" && status >= http.StatusBadRequest && c.pages.get(page) == wasServed:
+		c.pages.addFailure(page)
+		c.checkHealth(o.Farm) // the site may have been locked, or have lost its files
+	}
+}
+
+// isSuccess reports whether the client got what it asked for. A form is answered with a redirect,
+// but that of a GET may come from the web server, or lead to the login page.
+func isSuccess(method string, status int) bool {
+	if status == http.StatusFound || status == http.StatusSeeOther {
+		return method != http.MethodGet && method != http.MethodHead
+	}
+	return status < http.StatusMultipleChoices || status == http.StatusNotModified
+}
+
+func isFailure(o *proxy.Outcome, status int) bool {
+	switch o.Reason {
+	case "answer", "reload", "idle": // these are intended
+		return false
+	case "broken":
+		return !o.Stream
+	}
+	return o.Abandoned || status >= http.StatusInternalServerError
+}
+
+var clientSeed = maphash.MakeSeed()
+
+// clientKey tells clients apart, to some degree also behind one proxy.
+func clientKey(o *proxy.Outcome) key {
+	return key(node.Mix(node.ClientKey(o.Client) ^ maphash.String(clientSeed, o.UserAgent)))
+}
+
+func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
+	c.pages.set(page, wasServed)
+	c.clients.set(clientKey(o), wasServed)
+	if o.Hop { // its front judges it
+		return
+	}
+	f.successes.Add(1)
+	// A farm of files has a home page too.
+	isFirstPage := !f.hasPages.Load() && !o.IsFile && o.Target != "/"
+	if !isFirstPage && !f.mayAwait(page) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isOwn := f.isCheckTarget(o.Target)
+	if isFirstPage && o.Target != f.healthPath {
+		f.hasPages.Store(true)
+	}
+	keys := []key{page, anyPageKey(c.siteOf(o.Host))}
+	if isOwn { // a cache may have the home page, and a monitor may request the health page
+		keys = keys[:1]
+	}
+	for _, k := range keys {
+		f.addSuccess(k, o.Start.Add(o.Wait))
+		if _, isAwaited := f.awaited[k]; isAwaited {
+			f.awaited[k] = true
+		}
+	}
+	f.updateFilter()
+}
+
+func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status int) {
+	client, reason := clientKey(o), o.Reason
+	switch {
+	case o.Abandoned:
+		reason = reasonHang
+	case reason == "", o.ReplacedStatus != 0:
+		reason = errorStatuses[status%len(errorStatuses)]
+	}
+	past := c.clients.addFailure(client)
+	isNewClient, isRepeated := past&wasServed == 0, past&hasFailed != 0
+	// Web servers turn robots away like this, as with nginx's return 444 and limit_req.
+	mayBeBlocked := reason == "closed" || reason == "503" || reason == "501"
+	if isNewClient && mayBeBlocked {
+		if !isRepeated {
+			c.Doubt(o.Farm)
+		}
+		return
+	}
+	c.Doubt(o.Farm)
+	if o.Hop {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := failure{
+		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, Reason: reason,
+		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason),
+	}
+	usedToWork := c.pages.get(page)&wasServed != 0
+	f.failed++
+	// Visitors keep asking for a broken page, while a scanner moves on.
+	isInDemand := usedToWork || r.isPassing ||
+		(o.Method == http.MethodGet && c.urls.addFailure(newKey(o.Host, o.Target)) != 0)
+	isThrottled := mayBeBlocked && client == f.lastClient
+	isLostVisit := isInDemand && !isRepeated && !isThrottled
+	// The agent's own request shows better what new clients get.
+	isEvidence := usedToWork && !(isNewClient && f.isCheckedPage(r.Site, o))
+	if r.Page == "" && (isLostVisit || isEvidence) {
+		r.Page = describePage(o.Method, o.Target)
+	}
+	if isLostVisit {
+		f.lostVisits++
+		f.lastLoss, f.lastClient = r, client
+	}
+	if !isEvidence {
+		return
+	}
+	f.addFailure(page, r)
+	if !f.isCheckTarget(o.Target) {
+		r.Kind = anyPage
+		f.addFailure(anyPageKey(r.Site), r)
+	}
+	f.updateFilter()
+}
+
+// siteOf returns the site for a Host header, or "" if the configuration does not name it. c.mu must
+// be held.
+func (c *Component) siteOf(host string) string {
+	return c.sites[strings.ToLower((&url.URL{Host: host}).Hostname())]
+}

@@ -1,0 +1,387 @@
+package agent
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+const cheapCheck = "check = '/'\ncheck_timeout = '10s'\ncheck_interval = '30s'\n"
+
+// simulateQuietSite runs a test on a site whose [[serve]] has the given lines instead of its check.
+func simulateQuietSite(t *testing.T, hosts int, serve string, test func(*notifiedSite)) {
+	simulate(t, 1, func(c *simCluster) { test(c.startQuietSite(hosts, serve)) })
+}
+
+func (c *simCluster) startQuietSite(hosts int, serve string) *notifiedSite {
+	s := c.startNotifiedSite(hosts, false)
+	for _, h := range s.members {
+		if serve != "" {
+			h.reload(strings.Replace(h.settings, "check = '/health'\n", serve, 1))
+		}
+	}
+	time.Sleep(time.Minute)
+	return s
+}
+
+func (s *simSite) newSiteVisitor(n byte) siteVisitor {
+	return siteVisitor{s.newVisitor(100 + n), s.members[int(n)%len(s.members)], "www.example"}
+}
+
+// keepLoading loads a page every 10 s, for the given time.
+func (v siteVisitor) keepLoading(path string, d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(10 * time.Second) {
+		v.load(path)
+	}
+}
+
+// setRule lets a function decide the status of all applications; see simApp.rule.
+func (s *simSite) setRule(rule func(*http.Request) int) {
+	for _, h := range s.members {
+		h.app.rule.Store(&rule)
+	}
+}
+
+// TestRandomQuietOutages requires one message for an outage and one for its end, on a site that has
+// a page every few minutes, among files and scanners.
+//
+//ci:costly
+func TestRandomQuietOutages(t *testing.T) {
+	lab.Long(t)
+	simulateSeeds(t, func(c *simCluster, seed uint64) {
+		random := rand.New(rand.NewPCG(seed, 12))
+		serve := pickOne(random, cheapCheck, "check = '/health'\n", "\n") + pickOne(random, quietPages, "")
+		shape, fault := pickOne(random, blogShape, wordPressShape), pickOne(random, brokenPages, hangingPages, inMaintenance, deadRelease)
+		s := c.startQuietSite(pickOne(random, 1, 3), serve)
+		route := pickOne(random, "", keepCopies, stickyChain, "retry_on = [500]\n", "hold = '5s'\n", "host = 'www.example'\n")
+		c.logf("seed %d: %s, %q, %q", seed, shape.name, serve, route)
+		for _, h := range s.members {
+			h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+route, 1))
+		}
+		s.startQuietTraffic(shape, seed, pickOne(random, 1.0, 10))
+		s.wantMessages(10 * time.Minute)
+
+		s.setOutage(fault)
+		v := s.newSiteVisitor(0)
+		s.tasks.Go(func() { v.load("/blog/unvisited") })
+		cause := "database"
+		if fault == inMaintenance {
+			cause = "maintenance"
+		}
+		s.wantMessages(2*time.Minute, cause)
+		s.wantMessages(8 * time.Minute)
+		h := pickOne(random, s.members...)
+		pickOne(random, func() { h.reload(h.settings) }, func() { h.stop(); h.start() })()
+		s.wantMessages(8 * time.Minute)
+		h.wantVerdict(status.LevelErrors, "")
+		s.setOutage("")
+		s.wantMessages(3*time.Minute, "has recovered")
+	})
+}
+
+//ci:slow
+func TestOneFailedVisitShowsAnOutage(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		v := s.newSiteVisitor(0)
+		s.setOutage(brokenPages)
+		v.load("/unsubscribe?user=a")
+		s.setRule(func(r *http.Request) int {
+			if r.URL.Path == "/unsubscribe" {
+				s.errorf("the agent has repeated a client's URL")
+			}
+			return 0
+		})
+		s.wantMessages(90*time.Second, "check the application and its database")
+		v.keepLoading("/static/IMG.JPG", time.Minute)
+		v.keepLoading("/missing/a", time.Minute)
+		s.members[0].crash()
+		s.members[0].reboot()
+		s.wantMessages(2 * time.Minute)
+		s.setOutage("")
+		s.wantMessages(2*time.Minute, "has recovered")
+	})
+}
+
+//ci:slow
+func TestOwnRequestsAreBounded(t *testing.T) {
+	lab.Long(t)
+	for serve, want := range map[string]struct{ calm, scanned int64 }{
+		"check = '/health'\n" + quietPages:      {0, 30},
+		"check = '/health'\ncheck_pages = []\n": {0, 0},
+		cheapCheck:                              {10, 311},
+	} {
+		simulateQuietSite(t, 1, serve, func(s *notifiedSite) {
+			own := &s.members[0].app.checkedPages
+			s.startQuietTraffic(wordPressShape, 1, 10)
+			own.Store(0)
+			s.wantMessages(5 * time.Minute)
+			calm := own.Swap(0)
+			scanner := s.newSiteVisitor(0)
+			s.repeat(200*time.Millisecond, func() { scanner.load(fmt.Sprint("/lib", rand.Int(), ".php?fail=true")) })
+			s.wantMessages(5 * time.Minute)
+			if scanned := own.Load(); calm > want.calm || scanned > want.scanned {
+				s.errorf("%q: %d and %d requests in five minutes, want at most %+v", serve, calm, scanned, want)
+			}
+		})
+	}
+}
+
+//ci:slow
+func TestPageThatOnlyClientsCanConfirm(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 2, "", func(s *notifiedSite) {
+		buyer, other := s.newSiteVisitor(0), s.newSiteVisitor(1)
+		buyer.load("/cart")
+		s.setAllApps(brokenCart)
+		buyer.keepLoading("/cart", 70*time.Second)
+		s.wantMessages(time.Minute, "GET /cart")
+		s.setOutage(deadRelease) // a restart that repairs nothing
+		other.keepLoading("/about", 20*time.Second)
+		s.setOutage("")
+		other.keepLoading("/about", 3*time.Minute)
+		s.wantMessages(0)
+
+		s.setOutage(brokenPages)
+		s.wantMessages(2*time.Minute, "is worse")
+		s.setOutage("")
+		s.wantMessages(3*time.Minute, "other problems remain")
+		s.setAllApps(goodRelease)
+		other.load("/cart")
+		s.wantMessages(3*time.Minute, "has recovered")
+	})
+}
+
+//ci:slow
+func TestUnconfirmedProblemExpires(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		buyer, h := s.newSiteVisitor(0), s.members[0]
+		buyer.load("/cart")
+		s.setAllApps(brokenCart)
+		buyer.keepLoading("/cart", 70*time.Second)
+		s.wantMessages(time.Minute, "GET /cart")
+		h.stop()
+		time.Sleep(day - 10*time.Minute)
+		h.start()
+		s.wantMessages(5 * time.Minute)
+		s.wantMessages(10*time.Minute, "it is unknown whether the pages of web work again")
+	})
+}
+
+//ci:slow
+func TestHarmlessErrorsSendNothing(t *testing.T) {
+	lab.Long(t)
+	var requests atomic.Int32
+	for name, tc := range map[string]struct {
+		clients   int
+		areServed bool
+		path      string
+		status    func() int
+	}{
+		"dropped robots":      {50, false, "/about", func() int { return dropConnection }},
+		"blocked robots":      {50, false, "/about", func() int { return 503 }},
+		"hostile headers":     {5, false, "/", func() int { return 500 }},
+		"scanners":            {50, true, "/lib#.php", func() int { return 500 }},
+		"a throttled crawler": {1, true, "/about", func() int { return []int{200, 503}[requests.Add(1)%2] }},
+		"a broken image":      {50, true, "/a.png", func() int { return 500 }},
+	} {
+		for _, isBusy := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", busy ", isBusy), func(t *testing.T) {
+				simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+					v := s.newSiteVisitor(0)
+					v.load("/a.png")
+					visit := func() { v.load("/"); v.load("/about") }
+					visit()
+					if isBusy {
+						s.repeat(time.Second, visit)
+					}
+					s.setRule(func(r *http.Request) int {
+						if r.Header.Get("Accept") == "robot" {
+							return tc.status()
+						}
+						return 0
+					})
+					var robots []siteVisitor
+					for i := range tc.clients {
+						robots = append(robots, s.newSiteVisitor(byte(1+i)))
+						if tc.areServed {
+							robots[i].load("/")
+						}
+					}
+					for i := range 100 {
+						robots[i%len(robots)].request("GET "+strings.Replace(tc.path, "#", fmt.Sprint(i), 1), "robot")
+						s.wantMessages(3 * time.Second)
+					}
+				})
+			})
+		}
+	}
+}
+
+// An API may have nothing at /, and a restart fails pages that nobody requests again.
+//
+//ci:slow
+func TestRestartsAndAMissingHomePageSendNothing(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "check_pages = ['/?fail=true']\n", func(s *notifiedSite) {
+		v := s.newSiteVisitor(0)
+		for _, path := range []string{"/a", "/b"} {
+			v.load(path)
+			s.setOutage(deadRelease)
+			v.keepLoading(path, 40*time.Second)
+			s.setOutage("")
+			s.wantMessages(3 * time.Minute)
+		}
+	})
+}
+
+//ci:slow
+func TestSteadyErrorsOfABusySiteAreReported(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		caller, requests := s.newSiteVisitor(0), new(atomic.Int32)
+		s.setRule(func(r *http.Request) int {
+			if r.URL.Path == "/api/items" && requests.Add(1)%20 == 0 {
+				return http.StatusInternalServerError
+			}
+			return 0
+		})
+		s.repeat(500*time.Millisecond, func() { caller.request("GET /api/items", "application/json") })
+		s.wantMessages(2*time.Minute, "Failing: GET /api/items")
+		s.wantMessages(3 * time.Minute)
+	})
+}
+
+//ci:slow
+func TestFarmOfFilesIsJudgedByThem(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "check_pages = []\n", func(s *notifiedSite) {
+		v := s.newSiteVisitor(0)
+		v.load("/")
+		v.load("/logo.png")
+		s.setOutage(brokenPages)
+		v.keepLoading("/logo.png", 70*time.Second)
+		s.wantMessages(time.Minute, "GET /logo.png")
+	})
+}
+
+//ci:slow
+func TestSitesOfOneFarmFailSeparately(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		h, v := s.members[0], s.newSiteVisitor(0)
+		h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+"host = ['www.example', 'shop.test', 'wiki.test']\n", 1))
+		s.repeat(time.Second, func() { v.load("/") })
+		time.Sleep(time.Minute)
+		for _, broken := range []string{"shop.test", "shop.test, wiki.test"} {
+			s.setRule(func(r *http.Request) int {
+				if strings.Contains(broken, r.Host) {
+					return http.StatusInternalServerError
+				}
+				return 0
+			})
+			siteVisitor{v.client, h, "shop.test"}.load("/cart")
+			s.wantMessages(2*time.Minute, "Pages of "+broken+" are failing")
+		}
+	})
+}
+
+//ci:slow
+func TestHostIsNewsBesideAnOutage(t *testing.T) {
+	t.Parallel()
+	const staging = "[[serve]]\nfarm = 'staging'\norigin = 'http://127.0.0.1:8082'\n[[route]]\nhost = 'staging.test'\nfarm = 'staging'\n"
+	simulateQuietSite(t, 3, "check = '/health'\n"+staging, func(s *notifiedSite) {
+		s.wantMessages(time.Minute, "staging")
+		s.members[1].app.set(brokenPages)
+		v := s.newSiteVisitor(1)
+		s.waitFor(time.Minute, "a failed page", func() bool {
+			code, _ := v.load("/inbox")
+			return code != http.StatusOK
+		})
+		s.wantMessages(2*time.Minute, "Only www2 is affected")
+		s.setOutage(deadRelease)
+		s.wantMessages(2*time.Minute, "database")
+		s.members[2].crash()
+		s.wantMessages(2*time.Minute, "is worse: www3 is silent")
+		s.wantMessages(3 * time.Minute)
+	})
+}
+
+//ci:slow
+func TestMaintenanceMeansThatPagesGet503(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "check = '/health'\ncheck_maintenance = true\n", func(s *notifiedSite) {
+		for _, code := range []int{500, 503} {
+			s.setRule(func(r *http.Request) int {
+				if r.URL.Path == "/health" {
+					return http.StatusServiceUnavailable
+				}
+				return code
+			})
+			time.Sleep(20 * time.Second)
+			view := s.members[0].agent.View()
+			if text := fmt.Sprint(view.Verdict, view.Findings); strings.Contains(text, "in maintenance") != (code == 503) {
+				s.errorf("pages get %d, and the status is %s", code, text)
+			}
+		}
+	})
+}
+
+// Sessions would move to a host that has not noticed a shared fault yet.
+//
+//ci:slow
+func TestOneFailedRequestChecksAllHosts(t *testing.T) {
+	t.Parallel()
+	for fault, limit := range map[release]time.Duration{
+		brokenPages: 1200 * time.Millisecond, missingPages: 1200 * time.Millisecond, hangingPages: 25 * time.Second,
+	} {
+		simulateQuietSite(t, 3, cheapCheck, func(s *notifiedSite) {
+			v := s.newSiteVisitor(0)
+			v.load("/about")
+			time.Sleep(5 * time.Second)
+			s.setOutage(fault)
+			s.tasks.Go(func() { v.load("/about") })
+			time.Sleep(limit)
+			for _, h := range s.members {
+				if isReady, _ := h.agent.origins.Find("web").Health.Ready(); isReady {
+					s.errorf("%v still passes its check %v after a request has found it %s", h, limit, fault)
+				}
+			}
+			s.setOutage("")
+		})
+	}
+}
+
+//ci:slow
+func TestRedirectLoopBehindAProxyIsAnOutage(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		h := s.members[0]
+		h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+"redirect = 'https'\n", 1))
+		follow := func(from string) {
+			client := s.newClientOn(s.network.Boot(netip.MustParseAddr(from)))
+			for range 20 {
+				req, _ := http.NewRequest(http.MethodGet, fmt.Sprint("http://", h.addr, "/about"), nil)
+				req.Host, req.Header["X-Forwarded-Proto"] = "www.example", []string{"https"}
+				res, err := client.Transport.RoundTrip(req)
+				s.must(err)
+				res.Body.Close()
+			}
+		}
+		follow("20.0.0.1")
+		s.wantMessages(2 * time.Minute)
+		follow("173.245.48.1")
+		s.wantMessages(2*time.Minute, "Full (strict)")
+		s.wantMessages(12 * time.Minute)
+		h.wantVerdict(status.LevelErrors, "redirect loop")
+	})
+}

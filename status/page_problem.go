@@ -1,0 +1,65 @@
+package status
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+// PageProblem says that pages of a farm fail that used to succeed. Failed requests need an operator
+// only while there is one. Its strings may be untrusted.
+type PageProblem struct {
+	Farm  string   `json:"farm,omitempty"`
+	Sites []string `json:"sites,omitempty"` // the known host names, in the order in which they failed
+	// Page is an example, such as "GET /cart". Reason is its status or error, as in [node.Traffic].
+	Page   string `json:"page"`
+	Reason string `json:"reason"`
+	// IsOutage is set if most pages fail.
+	IsOutage bool `json:"outage,omitempty"`
+	// Since is when it began, or became an outage. It is zero if pages fail only sometimes.
+	Since time.Time `json:"since,omitzero"`
+	// ServedAt is when any page of the farm last succeeded, or zero.
+	ServedAt time.Time `json:"served_at,omitzero"`
+}
+
+func (f *farmStatus) hasOutage() bool { return f.pages != nil && f.pages.IsOutage }
+
+// describeExample returns text such as "GET /cart: returns 500".
+func (p *PageProblem) describeExample() string {
+	return sanitize(p.Page) + ": " + describeErrorReason(p.Reason)
+}
+
+// describeSites names the sites, or else the farm.
+func (p *PageProblem) describeSites() string {
+	return sanitize(cmp.Or(strings.Join(p.Sites, ", "), p.Farm))
+}
+
+// addPageProblem returns the causes of a farm with its failing pages. Rates show those only for
+// seconds after a visit, and count files too.
+func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
+	p, name := f.pages, sanitize(f.name)
+	if p == nil {
+		return causes
+	}
+	isShown := false
+	for i := range causes {
+		c := &causes[i]
+		if c.kind == causeFailedRequests {
+			c.Level = LevelErrors
+			if p.IsOutage && f.errorRatio() <= mostErrorRatio {
+				c.Text = "Pages of " + p.describeSites() + " are failing"
+			}
+		}
+		isShown = isShown || c.Level == LevelErrors
+	}
+	if isShown {
+		return causes
+	}
+	return append(causes, trackedCause{
+		Cause: Cause{
+			Level: LevelErrors, Text: "Pages of " + p.describeSites() + " are failing", Farm: name,
+			What: p.describeExample(),
+		},
+		causeKey: causeKey{causeFailedRequests, f.name}, resolvedText: "Requests to " + name + " failed recently",
+	})
+}
