@@ -158,11 +158,26 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
 		facts, err = doctor.Examine(ctx, conf, opt)
 		if err == nil {
-			facts.Extra = client.CheckDNSFailover(ctx, cfg)
+			facts.Extra = append(client.CheckDNSFailover(ctx, cfg), suggestCheckIntervals(cfg)...)
 		}
 		return err
 	})
 	return facts, nil, err
+}
+
+// suggestCheckIntervals returns a note for each origin that renders its home page for every beat.
+func suggestCheckIntervals(cfg *config.Config) (notes []doctor.Result) {
+	for _, s := range cfg.Serve {
+		if s.Check == "/" && s.CheckInterval == 0 {
+			notes = append(notes, doctor.Result{
+				Check: "check", State: doctor.Note,
+				Text: fmt.Sprintf("the health check of farm %q requests the home page %d times a day",
+					s.Farm, 24*time.Hour/cfg.Gossip.Interval),
+				Do: `add check_interval = "30s" to its [[serve]]; a failed request still causes a check at once`,
+			})
+		}
+	}
+	return notes
 }
 
 // doctorOptions returns the duration, the keys and the callbacks that query the local agent.

@@ -104,8 +104,12 @@ func (c hostConfig) Chain(cookie string) string {
 // healthCheck is a health check that an origin has passed. Path is empty if there is none.
 type healthCheck struct {
 	Path, Host   string
-	IsSuggestion bool // it is written as a comment
+	IsSuggestion bool     // it is written as a comment
+	Pages        []string // for check_pages; nil for the default
 }
+
+// IsOrdinaryPage reports whether the check costs the application as much as a visitor does.
+func (c healthCheck) IsOrdinaryPage() bool { return c.Path == "/" }
 
 // HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
 // server's own virtual hosts, redirects and TLS variables keep working.
@@ -246,11 +250,17 @@ buffer = true
 {{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}
 # The check may have to wait for a worker.
 {{if or .IsSuggestion (not .Path)}}# {{end}}check_timeout = "10s"
-{{if and .Path (ne .Path "/") -}}
+{{if .IsOrdinaryPage -}}
+# While all is well. A request that fails or hangs causes a check at once.
+{{if .IsSuggestion}}# {{end}}check_interval = "30s"
+{{else if .Path -}}
 # If the check gets 503 on all hosts, as in a maintenance mode, requests still reach them.
 {{if .IsSuggestion}}# {{end}}check_maintenance = true
 {{end -}}
 {{if .Host}}{{if .IsSuggestion}}# {{end}}check_host = {{toml .Host}}
+{{end}}{{with .Pages -}}
+# The agent requests these pages when it doubts that the site works. They must need no login.
+check_pages = {{toml .}}
 {{end}}{{end}}`))
 
 // tomlValue encodes a string or a list of strings. For these types, JSON is valid TOML.

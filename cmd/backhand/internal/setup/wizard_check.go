@@ -55,6 +55,10 @@ func (w *wizard) chooseChecks() error {
 		*check = findCheck(w.ctx, origin, sites, w.parsed.ACME.Names...)
 		fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
 		origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, w.parsed.ACME.Names)...)
+		check.Pages = findCheckPages(w.ctx, origin)
+		if len(check.Pages) > 0 {
+			fmt.Fprintf(w.out, "After an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
+		}
 		w.chooseSessionCookies(origin)
 	}
 	if len(w.config.Servers) > 0 {
@@ -101,6 +105,9 @@ func describeCheck(c healthCheck) string {
 	case c.IsSuggestion:
 		return request + " passes.\nIt is commented out in [[serve]], because its failure would " +
 			"also stop this host's other sites."
+	case c.IsOrdinaryPage():
+		return request + " passes.\nThe agent will request it every 30 s, and when a request fails. To use " +
+			"another page, edit check\nin [[serve]]."
 	}
 	return request + " passes.\nThe agent will request it every second. To use another page, " +
 		"edit check in [[serve]]."
@@ -170,8 +177,17 @@ func fetchPageKind(ctx context.Context, cfg sampler.OriginConfig) string {
 	return res.Status + " " + res.Header.Get("Content-Type")
 }
 
-// fetchHeaders requests the path and query of target from an origin. It closes the body.
+// fetchHeaders is like fetchPage, and closes the body.
 func fetchHeaders(ctx context.Context, cfg sampler.OriginConfig, target *url.URL) (*http.Response, error) {
+	res, err := fetchPage(ctx, cfg, target)
+	if err != nil {
+		return nil, err
+	}
+	return res, res.Body.Close()
+}
+
+// fetchPage requests the path and query of target from an origin.
+func fetchPage(ctx context.Context, cfg sampler.OriginConfig, target *url.URL) (*http.Response, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
@@ -186,16 +202,13 @@ func fetchHeaders(ctx context.Context, cfg sampler.OriginConfig, target *url.URL
 		},
 	}
 	page := &url.URL{Scheme: cfg.URL.Scheme, Host: cmp.Or(cfg.Host, cfg.URL.Host), Path: target.Path, RawQuery: target.RawQuery}
+	page.RawPath = target.RawPath
 	if page.Scheme == "h2c" {
 		page.Scheme, transport.Protocols = "http", new(http.Protocols)
 		transport.Protocols.SetUnencryptedHTTP2(true)
 	}
 	req := &http.Request{URL: page, Header: http.Header{"User-Agent": {"backhand-check"}, "X-Forwarded-Proto": {"https"}}}
-	res, err := transport.RoundTrip(req.WithContext(ctx))
-	if err != nil {
-		return nil, err
-	}
-	return res, res.Body.Close()
+	return transport.RoundTrip(req.WithContext(ctx))
 }
 
 // passesCheck tries a check with the code that the agent uses.

@@ -79,6 +79,11 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 					got += strings.TrimSpace(line)
 				}
 			}
+			if before, after, found := strings.Cut(got, `check_interval = "30s"`); found == (check.Path == "/" && got != "") {
+				got = before + after
+			} else {
+				t.Errorf("%s: the file has %q, want check_interval only with the home page", name, got)
+			}
 			isHealthPage := got != "" && !strings.Contains(got, `check = "/"`)
 			if before, after, found := strings.Cut(got, "check_maintenance = true"); found == isHealthPage {
 				got = before + after

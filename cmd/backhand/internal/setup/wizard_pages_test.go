@@ -1,0 +1,67 @@
+package setup
+
+import (
+	"compress/gzip"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"backhand/gossip/sampler"
+)
+
+func formatSitemap(root, element string, paths ...string) string {
+	text := `<?xml version="1.0" encoding="UTF-8"?><` + root + ` xmlns="http://www.sitemaps.org/schemas/sitemap/0.9">`
+	for _, p := range paths {
+		text += fmt.Sprintf("<%s><loc>\nhttps://site.invalid%s</loc></%[1]s>", element, p)
+	}
+	return text + "</" + root + ">"
+}
+
+func TestCheckPagesAreOfDifferentKinds(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/robots.txt":
+			fmt.Fprint(w, "User-agent: *\r\nsitemap: https://site.invalid/index.xml\r\n")
+		case "/index.xml":
+			fmt.Fprint(w, formatSitemap("sitemapindex", "sitemap", "/index.xml", "/posts.xml", "/pages.xml.gz"))
+		case "/posts.xml":
+			fmt.Fprint(w, formatSitemap("urlset", "url", "/2025/a/", "/2026/b/", "/tag/é/", "/?p=1&amp;q=2", "/shop/a", "/more/a"))
+		case "/pages.xml.gz":
+			packed := gzip.NewWriter(w)
+			fmt.Fprint(packed, formatSitemap("urlset", "url", "/", "/a.PDF", "/?a=${HOME}", "/about/", "/contact/", "/private/a"))
+			packed.Close()
+		case "/private/a":
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	origin, _ := url.Parse(server.URL)
+	got := findCheckPages(t.Context(), sampler.OriginConfig{URL: origin})
+	if want := []string{"/", "/2025/a/", "/about/", "/tag/%C3%A9/", "/?p=1&q=2"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSitemapThatIsCutOff(t *testing.T) {
+	text := formatSitemap("urlset", "url", "/a", "/b")
+	if pages, _ := parseSitemap(strings.NewReader(text[:strings.Index(text, "/b")])); !slices.Equal(pages, []string{"/a"}) {
+		t.Errorf("got %q", pages)
+	}
+}
+
+func FuzzSitemap(f *testing.F) {
+	f.Add(formatSitemap("urlset", "url", "/a", "/b?c=d e"))
+	f.Add("Sitemap: /a.xml")
+	f.Fuzz(func(t *testing.T, text string) {
+		pages, sitemaps := parseSitemap(strings.NewReader(text))
+		for _, target := range pickKinds([][]string{pages, sitemaps, parseRobots(strings.NewReader(text))}) {
+			if !strings.HasPrefix(target, "/") || strings.ContainsAny(target, " \r\n$") {
+				t.Errorf("%q is no plain request target", target)
+			}
+		}
+	})
+}
