@@ -114,10 +114,10 @@ var allowedImports = map[string]string{
 	"agent/internal/tcptable":       "",
 	"agent/internal/upgrade":        "",
 
-	"agent/internal/deploy": "agent/config agent/internal/cluster agent/internal/component agent/internal/health agent/internal/statedir agent/internal/upgrade " +
+	"agent/internal/deploy": "agent/internal/pages agent/config agent/internal/cluster agent/internal/component agent/internal/health agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
 	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node status",
-	"agent/internal/deploy/trial":     "agent/internal/component agent/internal/deploy/rollout gossip/node proxy",
+	"agent/internal/deploy/trial":     "agent/internal/pages agent/internal/deploy/rollout gossip/node proxy",
 	"agent/internal/routedrift":       "agent/config agent/internal/cluster agent/internal/component candidacy gossip/node proxy status",
 
 	"agent/internal/eventlog": "agent/config agent/internal/cluster agent/internal/component agent/internal/dnsmembers agent/internal/redact agent/internal/statedir agent/internal/upgrade gossip/node status",

@@ -43,7 +43,7 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 			h := s.members[0]
 			output, err := s.deployAndWait(h, goodRelease, d)
 			s.must(err)
-			s.wantText(output, "the evidence is thin: it served 0 requests")
+			s.wantText(output, "it served 0 requests of visitors, and 1 of check_pages")
 
 			s.startTraffic(h, "/", "/api/")
 			_, err = s.deployAndWait(h, brokenAPI, d)

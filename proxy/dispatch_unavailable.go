@@ -16,10 +16,26 @@ import (
 
 // waitState lets the retry loop hand a request back to a filter.Dispatcher that can wait.
 type waitState struct {
-	canWait   bool // see filter.Dispatch.CanWait
-	hasWaited bool
-	wasLost   bool // it has waited after a member had received it
-	isSuspect bool // since then, the farm has served a newer request
+	canWait      bool // see filter.Dispatch.CanWait
+	hasWaited    bool
+	wasLost      bool // it has waited after a member had received it
+	isSuspect    bool // since then, the farm has served a newer request
+	isForRestart bool // its route has no hold; see SetRestarting
+}
+
+// SetRestarting names the farms whose applications may be restarting. On routes without
+// [Rules.Hold], their requests then wait for up to a minute if they cannot connect.
+func (h *Handler) SetRestarting(farms []string) {
+	if len(farms) == 0 {
+		h.restarting.Store(nil)
+	} else {
+		h.restarting.Store(new(farms))
+	}
+}
+
+func (h *Handler) isRestarting(farm string) bool {
+	farms := h.restarting.Load()
+	return farms != nil && slices.Contains(*farms, farm)
 }
 
 // unavailableOr returns filter.ErrUnavailable if the request should wait, and otherwise last. That
@@ -114,8 +130,10 @@ func lacksUsableMember(x *exchange, d *decision) bool {
 		return false
 	}
 	if d.fallback == fallbackLastResort && !d.isEmpty() {
+		h := d.member.Health(x.now)
 		// A server that is starting may send 404 too, but not after it has served a page.
-		if h := d.member.Health(x.now); h.CheckRejection != 0 && h.State == node.HealthWorking {
+		servesPages := h.CheckRejection != 0 && h.State == node.HealthWorking
+		if servesPages || (x.waiting.isForRestart && !h.NoAnswer) {
 			return false
 		}
 	}

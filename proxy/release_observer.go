@@ -49,6 +49,9 @@ func (h *Handler) SetReleaseObserver(o ReleaseObserver) {
 // if its client stays. It allows for the first requests to an application that starts slowly.
 const releasePatience = 20 * time.Second
 
+// otherFiles is the class for the files that balancing does not know by their names.
+var otherFiles = node.ClassOf("", "", ".txt")
+
 // releaseReport is how much of an attempt the observer knows.
 type releaseReport uint8
 
@@ -96,6 +99,9 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 		Succeeds: e.meanDuration.Load() != 0 && e.rejections.Load() <= 1,
 	}
 	e.describeFailure(x.uptime(), &s.Sample)
+	if !s.Class.IsFile() && (x.outcome.IsFile || x.purpose().IsFile(nil)) {
+		s.Class = otherFiles
+	}
 	if x.hop != nil {
 		s.Sender = x.hop.Sender
 	}
@@ -109,7 +115,7 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
 	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
 	if d.member == nil || d.fallback != noFallback || len(x.tried) > 0 || isBoundOtherwise ||
-		x.isStream || x.purpose().HasFileName() {
+		x.isStream || x.purpose().IsFile(nil) {
 		return
 	}
 	var owner *node.Member

@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/filter/retry404"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/router"
@@ -79,7 +80,8 @@ func (x *exchange) findRoute() error {
 		return err
 	}
 	mayLackFile := x.route != nil && x.h.cfg.Snapshot().MixedVersions && x.isAssetOfMixedFarm()
-	if hasRules || mayLackFile {
+	isRestarting := x.h.isRestarting(x.outcome.Farm)
+	if hasRules || mayLackFile || isRestarting {
 		if err := x.applyRules(identity); err != nil {
 			if rejection, ok := err.(*filter.Rejection); ok {
 				x.outcome.Route = cmp.Or(found.RejectingLabel(rejection.Rule), x.outcome.Route)
@@ -88,6 +90,7 @@ func (x *exchange) findRoute() error {
 			return err
 		}
 	}
+	x.waiting.isForRestart = isRestarting && hold.ApplyDefault(x.rules)
 	if mayLackFile {
 		retry404.ApplyDefault(x.rules)
 	}

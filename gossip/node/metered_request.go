@@ -22,9 +22,10 @@ type Metered struct {
 	entry                    *QueueEntry[waiter] // nil if it was not queued
 	pinned, waiting          bool
 	isFile, light, mayBePoll bool
-	hasOwnWorker             bool // it is light only because of typical.ownWorkers
-	isSolo                   bool // no other request for its path was in flight when it began
-	waitedLong               bool // its response time is therefore meaningless
+	hasOwnWorker             bool   // it is light only because of typical.ownWorkers
+	isSolo                   bool   // no other request for its path was in flight when it began
+	waitedLong               bool   // its response time is therefore meaningless
+	marks                    uint32 // Meter.marks when it began
 	waitingSince             time.Duration
 }
 

@@ -52,6 +52,9 @@ func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 	r.reason = o.get(ctx, o.checkURL, proto, func(resp *http.Response) (reason string) {
 		// Some servers log an error if the body is not read. Only the status decides the result.
 		_, _ = io.CopyN(io.Discard, resp.Body, maxCheckBodyBytes)
+		if o.cfg.OnResponse != nil {
+			o.cfg.OnResponse(resp)
+		}
 		r.status = resp.StatusCode
 		r.wantsHTTPS = r.status/100 == 3 && o.isCheckOverHTTPS(resp.Header.Get("Location"))
 		if !o.cfg.Good(r.status) {

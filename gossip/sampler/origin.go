@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -41,6 +42,9 @@ type OriginConfig struct {
 	Timeout time.Duration // for a whole probe. Default: 1 s
 	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
+
+	// OnResponse, if not nil, sees the status and headers of each response to Check.
+	OnResponse func(*http.Response)
 
 	// IdleInterval, if it is longer, replaces the interval of Run while the checks pass, unless
 	// CheckSoon is called. The status page is still read at the shorter one.

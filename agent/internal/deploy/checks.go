@@ -28,29 +28,65 @@ const (
 // checkOrigins runs the checks that the deployment's step needs, if any, and clears h.isChecking.
 func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 	d.mu.Lock()
-	step := h.Step
-	needsBaseline := h.NeedsBaseline()
-	answered := h.Answered
+	record, needsBaseline, needsPages := h.Record, h.NeedsBaseline(), h.NeedsPages()
 	farms, _ := d.listFarms(h.farm)
 	required := slices.DeleteFunc(slices.Clone(farms), func(farm string) bool { return !h.Requires(farm, farms) })
 	began := time.Now()
 	d.mu.Unlock()
 	switch {
 	case needsBaseline:
-		answered, _ = d.requestHomePages(ctx, farms, homePageTimeoutBefore)
+		baseline, results := d.takeBaseline(ctx, farms, record)
 		d.mu.Lock()
-		h.RecordBaseline(began, answered)
+		h.RecordBaseline(began, baseline)
+		h.reportPages(results.describe("before: "))
 		d.mu.Unlock()
-	case step == rollout.Checking:
-		problem := d.findUnhealthyOrigin(ctx, required, answered)
-		d.mu.Lock()
-		h.RecordCheck(began, problem)
-		d.mu.Unlock()
+	case record.Step == rollout.Checking:
+		if check := d.findUnhealthyOrigin(ctx, required, record); check.Problem == "" && needsPages {
+			d.tryPages(ctx, h, required, began)
+		} else {
+			d.mu.Lock()
+			h.RecordCheck(began, check)
+			d.mu.Unlock()
+		}
 		component.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second))
 	}
 	d.mu.Lock()
 	h.isChecking = false
 	d.mu.Unlock()
+}
+
+// takeBaseline finds out what the farms serve before the program.
+func (d *Deployer) takeBaseline(ctx context.Context, farms []string, r rollout.Record) (b rollout.Baseline, results pageResults) {
+	var homePages sync.WaitGroup
+	homePages.Go(func() { b.Answered, _ = d.requestHomePages(ctx, farms, homePageTimeoutBefore) })
+	limited, cancel := context.WithTimeout(ctx, homePageTimeoutBefore) // a hang must not delay its repair
+	defer cancel()
+	results = d.requestPages(limited, farms)
+	homePages.Wait()
+	if r.NeedsRepair {
+		b.Pages = slices.Clone(r.Pages)
+	}
+	for _, farm := range farms {
+		isBroken := r.NeedsRepair && r.WasUnavailable
+		if !isBroken && d.isInMaintenance(farm, results.ofFarm(farm)) {
+			b.InMaintenance = append(b.InMaintenance, farm)
+			b.Pages = slices.DeleteFunc(b.Pages, func(p rollout.Page) bool { return p.Farm == farm })
+		}
+	}
+	for _, result := range results.filter(pageResult.works) {
+		if !slices.ContainsFunc(b.Pages, func(p rollout.Page) bool { return p.Key == result.key() }) {
+			b.Pages = append(b.Pages, rollout.Page{Farm: result.farm, Key: result.key()})
+		}
+	}
+	return b, results
+}
+
+// isInMaintenance reports whether a farm's pages get 503 or, if it has none, its health check does.
+func (d *Deployer) isInMaintenance(farm string, pages pageResults) bool {
+	if len(pages) == 0 {
+		return slices.Contains(d.listUnavailableFarms(), farm)
+	}
+	return pages.showMaintenance()
 }
 
 // watchHomePages keeps d.homePages current while a member is about to leave one of this host's
@@ -121,7 +157,7 @@ func (d *Deployer) requestHomePages(
 			continue
 		}
 		requests.Go(func() {
-			problem := d.checkOrigin(ctx, s, timeout)
+			problem, _ := d.checkOrigin(ctx, s, timeout)
 			mu.Lock()
 			defer mu.Unlock()
 			if problem == "" {
@@ -135,32 +171,35 @@ func (d *Deployer) requestHomePages(
 	return answered, failing
 }
 
-// findUnhealthyOrigin checks the farms' origins once and describes the first failure, or returns
-// "".
-func (d *Deployer) findUnhealthyOrigin(ctx context.Context, farms, answered []string) string {
+// findUnhealthyOrigin checks the farms' origins once and describes the first failure, if any.
+func (d *Deployer) findUnhealthyOrigin(ctx context.Context, farms []string, r rollout.Record) rollout.Check {
 	for _, s := range d.opt.Config().Serve {
 		if !slices.Contains(farms, s.Farm) {
 			continue
 		}
 		var homePageTimeout time.Duration
-		if s.Check == "" && slices.Contains(answered, s.Farm) {
+		if s.Check == "" && slices.Contains(r.Answered, s.Farm) {
 			homePageTimeout = homePageTimeoutAfter
 		}
-		problem := d.checkOrigin(ctx, s, homePageTimeout)
+		problem, status := d.checkOrigin(ctx, s, homePageTimeout)
+		showsMaintenance := s.Check == "" || s.Check == "/" || s.CheckMaintenance
+		if status == http.StatusServiceUnavailable && showsMaintenance && slices.Contains(r.InMaintenance, s.Farm) {
+			problem = ""
+		}
 		if problem == "" && s.CheckPort != 0 { // the port for requests must be open too
 			s.Check, s.CheckPort = "", 0
-			problem = d.checkOrigin(ctx, s, 0)
+			problem, status = d.checkOrigin(ctx, s, 0)
 		}
 		if problem != "" {
-			return fmt.Sprintf("farm %s: %s", s.Farm, problem)
+			return rollout.Check{Problem: fmt.Sprintf("farm %s: %s", s.Farm, problem), Status: status}
 		}
 	}
-	return ""
+	return rollout.Check{}
 }
 
 // checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
 // page. It uses a new checker, because the regular one's result may date from before the program.
-func (d *Deployer) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
+func (d *Deployer) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string, status int) {
 	if homePageTimeout != 0 && s.Check == "" {
 		s.CheckPort = 0 // the home page is on the origin's own port
 	}
@@ -169,11 +208,12 @@ func (d *Deployer) checkOrigin(ctx context.Context, s config.Serve, homePageTime
 		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout
 		check.Good = func(status int) bool { return status < http.StatusInternalServerError }
 	}
+	check.OnResponse = func(res *http.Response) { status = res.StatusCode }
 	origin, err := sampler.NewOrigin(check)
 	if err != nil {
-		return err.Error()
+		return err.Error(), 0
 	}
 	origin.Probe(ctx)
 	_, problem = origin.Ready()
-	return problem
+	return problem, status
 }

@@ -48,6 +48,8 @@ type Progress struct {
 	HasVerdicts bool            `json:",omitempty"` // always set
 	Verdict     rollout.Verdict `json:",omitempty"`
 	Evidence    string          `json:",omitempty"` // for Verdict
+
+	Pages []string `json:",omitempty"` // the results of serve.check_pages so far; since 1.8
 }
 
 // maxDeployProblem limits the description of a program's failure, in bytes.
@@ -171,6 +173,7 @@ func (d *Deployer) begin(r rollout.Request) *deployment {
 	r.User = component.FormatActor(r.User, d.opt.Config().Node.Name)
 	_, unhealthy := d.listFarms(r.Farm)
 	d.deployments[i].Begin(r, d.nodeState() == node.Draining, unhealthy, now)
+	d.deployments[i].pageLines, d.deployments[i].pagesFailSince = nil, time.Time{}
 	return d.deployments[i]
 }
 
@@ -241,7 +244,7 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: h.legacy,
 		Drained: d.nodeState() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
 		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),
-		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason,
+		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason, Pages: h.pageLines,
 	}, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/deploy/trial"
 	"backhand/agent/internal/health"
+	"backhand/agent/internal/pages"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
@@ -53,6 +54,7 @@ type Options struct {
 	Gossip  *gossip.Gossiper
 	Peers   cluster.Peers
 	Origins *health.Origins
+	Pages   *pages.Component
 	History *status.History
 	Started time.Time
 	// MemberState holds the node.State of this node. New restores that of a turn, and later changes
@@ -77,6 +79,8 @@ type Options struct {
 	DescribeLocalRoutes func(farm string) []string
 	// SetObserver installs the observer of the proxy, or removes it if that is nil.
 	SetObserver func(proxy.ReleaseObserver)
+	// SetRestarting tells the proxy the farms whose requests should wait if they cannot connect.
+	SetRestarting func(farms []string)
 }
 
 // Work is what a host's web servers are doing.
@@ -126,13 +130,26 @@ type deployment struct {
 	legacy     []string  // see View.LegacyPeers
 	warnings   []string  // for the command
 
-	measuredAt  time.Time // of the beat to which work belongs
-	work        Work
-	isChecking  bool   // checkOrigins is running
-	judgedRound uint32 // for which runTrial was started
+	pageLines      []string  // for the command
+	pagesFailSince time.Time // see tryPages
+
+	finishingSince time.Time // zero in other steps
+	measuredAt     time.Time // of the beat to which work belongs
+	work           Work
+	isChecking     bool   // checkOrigins is running
+	judgedRound    uint32 // for which runTrial was started
 }
 
 func (h *deployment) covers(farm string) bool { return h.farm == "" || h.farm == farm }
+
+// reportPages adds the lines that the command does not have yet.
+func (h *deployment) reportPages(lines []string) {
+	for _, line := range lines {
+		if !slices.Contains(h.pageLines, line) {
+			h.pageLines = append(h.pageLines, line)
+		}
+	}
+}
 
 // New continues from the files in state_dir. It must be called before the first beat.
 func New(opt Options) *Deployer {
@@ -157,6 +174,8 @@ func New(opt Options) *Deployer {
 	}
 	d.announced.Store(d.newAnnouncement(nil))
 	cluster.Handle(opt.Peers, trialMessage, d.answerTrialQuery)
+	cluster.Handle(opt.Peers, pagesMessage, d.answerPagesQuery)
+	d.observer.HasServed = opt.Pages.HasServedHost
 	return d
 }
 
@@ -212,11 +231,27 @@ func (d *Deployer) RequestUpdate() {
 // Observe is called with each snapshot. It requests an update if a drain command is waiting for
 // this agent's reply.
 func (d *Deployer) Observe(s *node.Snapshot, now time.Time) {
+	d.opt.SetRestarting(listRestartingFarms(s, now))
 	d.observeReleases(s, now)
 	d.trackMixedReleases(s, now)
 	if slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return rollout.ParseBeat(n.Deployment).WantsDrain }) {
 		d.RequestUpdate()
 	}
+}
+
+// listRestartingFarms returns the farms that a member is deploying in place.
+func listRestartingFarms(s *node.Snapshot, now time.Time) (farms []string) {
+	for _, n := range s.Nodes {
+		if len(n.Deployment) == 0 || (n.ID != s.Self && n.IsSilent(now)) {
+			continue
+		}
+		for _, service := range n.Services {
+			if beat := rollout.ParseBeat(n.Deployment).For(service.Farm); beat.InPlace && beat.Step.HasTurn() {
+				farms = append(farms, service.Farm)
+			}
+		}
+	}
+	return farms
 }
 
 // HandOver stops all changes, because the new process reads the files.
@@ -297,7 +332,11 @@ func (d *Deployer) startWork(ctx context.Context, h *deployment) {
 	}
 	if round := h.TrialRound(); round != 0 && round != h.judgedRound {
 		h.judgedRound = round
-		d.checkers.Go(func() { d.runTrial(ctx, h, round) })
+		judge := d.runTrial
+		if h.FailsPages {
+			judge = d.reviewPages
+		}
+		d.checkers.Go(func() { judge(ctx, h, round) })
 	}
 }
 

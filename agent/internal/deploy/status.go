@@ -42,6 +42,8 @@ func (h *deployment) describeFailure(host string) string {
 		return subject + " has a bad release: " + h.Reason + "; it stays in service and stops other deployments"
 	case h.Verdict == rollout.Bad:
 		return subject + " has a bad release: " + h.Reason + "; it is out of service and stops other deployments"
+	case h.StandsIn:
+		return "a deployment has failed, and " + subject + " is in service only because no other member is: " + h.Error
 	case h.Step == rollout.Failed:
 		return subject + " is out of service and stops other deployments: " + h.Error
 	}

@@ -57,26 +57,42 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	judge, pause := d.newTrialJudge(h, beat), beat/trialPollsPerBeat
 	// A load balancer's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
-	for isOpen := true; isOpen && component.Sleep(ctx, pause); {
+	for d.continuesTrial(h, round) && component.Sleep(ctx, pause) {
 		d.collectTrialReports(ctx, round, received)
 		now := time.Now()
 		reports := d.observer.Reports(round, now)
 		maps.Copy(reports, received)
 		situation := d.describeSituation(h, now)
 		situation.Elapsed = now.Sub(began)
-		judgment := judge.Update(trial.Merge(slices.Collect(maps.Values(reports))...), situation)
+		report := trial.Merge(slices.Collect(maps.Values(reports))...)
+		judgment := judge.Update(d.removeMaintenance(h, report), situation)
 		if judgment.Verdict == rollout.Bad {
 			pause = beat
 		}
 
 		d.mu.Lock()
 		d.applyJudgment(h, round, judgment)
-		isOpen = h.TrialRound() == round
-		if !isOpen && h.judgedRound == round {
-			h.judgedRound = 0 // the round resumes if the next deployment ends before its program
-		}
 		d.mu.Unlock()
 	}
+}
+
+// continuesTrial reports whether the round still needs judgments.
+func (d *Deployer) continuesTrial(h *deployment, round uint32) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isOpen := h.TrialRound() == round
+	if !isOpen && h.judgedRound == round {
+		h.judgedRound = 0 // the round resumes if the next deployment ends before its program
+	}
+	return isOpen
+}
+
+// removeMaintenance removes the pages of the farms that are in maintenance.
+func (d *Deployer) removeMaintenance(h *deployment, r trial.Report) trial.Report {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r.Pages = slices.DeleteFunc(r.Pages, func(p trial.Page) bool { return slices.Contains(h.InMaintenance, p.Farm) })
+	return r
 }
 
 func (d *Deployer) newTrialJudge(h *deployment, beat time.Duration) *trial.Judge {
@@ -84,8 +100,10 @@ func (d *Deployer) newTrialJudge(h *deployment, beat time.Duration) *trial.Judge
 	defer d.mu.Unlock()
 	opt := trial.Options{
 		Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout), Beat: beat, BrokenPages: h.BrokenPages,
+		CheckedPages: h.ServedPages,
 	}
 	for _, s := range d.opt.Config().Serve {
+		opt.HasPages = opt.HasPages || (h.covers(s.Farm) && d.opt.Pages.HasPages(s.Farm))
 		if path, _, _ := strings.Cut(s.Check, "?"); path != "/" {
 			opt.HealthPaths = append(opt.HealthPaths, path)
 		}
@@ -112,7 +130,7 @@ func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situati
 		s.IsAlone = s.IsAlone && len(others) == 0
 		servesPages := func(m *node.Member) bool { return !m.Health(now).AllPages }
 		s.OthersFailAll = s.OthersFailAll || (len(others) > 0 && !slices.ContainsFunc(others, servesPages))
-		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) {
+		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) && !slices.Contains(h.InMaintenance, farm) {
 			isHealthy := func(m *node.Member) bool { return !farmguard.IsDown(m.Service) }
 			s.IsUnhealthy = true
 			failsAlone = failsAlone || len(others) == 0 || slices.ContainsFunc(others, isHealthy)

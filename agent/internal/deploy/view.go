@@ -61,9 +61,20 @@ func (d *Deployer) listFarms(only string) (farms, unhealthy []string) {
 	return farms, unhealthy
 }
 
+// listUnavailableFarms returns the farms whose health check gets 503.
+func (d *Deployer) listUnavailableFarms() (farms []string) {
+	for _, o := range d.opt.Origins.List() {
+		if o.IsUnavailable() {
+			farms = append(farms, o.Config.Farm)
+		}
+	}
+	return farms
+}
+
 // narrowView returns the result of buildView as it applies to one deployment. d.mu must be held.
 func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *rollout.View {
 	v.Farms, v.Unhealthy = d.listFarms(h.farm)
+	v.Unavailable = d.listUnavailableFarms()
 	v.Hung = !slices.ContainsFunc(d.opt.Origins.List(), func(o *health.Origin) bool {
 		ready, reason := o.Health.Ready()
 		return h.covers(o.Config.Farm) && (ready || !node.NoAnswer(reason))
@@ -87,15 +98,32 @@ func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 	}
 	if self := d.opt.Self(); h.Step == rollout.Finishing && self != nil {
 		d.measureIdleness(h, *self, s, &v)
+	} else {
+		h.finishingSince = time.Time{}
 	}
 	return &v
 }
 
-// measureIdleness sets v.IdleAt and v.Connections from this host's last beat.
+// measureIdleness sets v.IdleAt and v.Connections from this host's last beat. Requests that keep
+// arriving, as on the only host, delay the program for v.Silence. That lets another load balancer
+// notice the drain.
 func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapshot, v *rollout.View) {
+	older := map[string]int{}
+	for _, o := range d.opt.Origins.List() {
+		if h.finishingSince.IsZero() && h.covers(o.Config.Farm) {
+			o.Meter.Mark()
+		}
+		older[o.Config.Farm] = o.Meter.Marked()
+	}
+	h.finishingSince = cmp.Or(h.finishingSince, v.Now)
 	if !h.measuredAt.Equal(self.Heard) { // once per beat, because counting connections is expensive
 		h.measuredAt = self.Heard
 		self.Services = slices.DeleteFunc(slices.Clone(self.Services), func(s node.Service) bool { return !h.covers(s.Farm) })
+		if v.Now.Sub(h.finishingSince) > v.Silence {
+			for i, service := range self.Services {
+				self.Services[i].InFlight, self.Services[i].Arrivals = older[service.Farm], 0
+			}
+		}
 		h.work = d.opt.MeasureWork(&self)
 		for _, service := range self.Services {
 			if f := s.Farm(service.Farm); f != nil && f.Self != nil {

@@ -111,6 +111,12 @@ type Origin struct {
 	servedAt     atomic.Int64       // of the last beat with responses; see node.Nanos
 }
 
+// IsUnavailable reports whether the health check gets a 503 that may be a maintenance mode.
+func (s *Origin) IsUnavailable() bool {
+	_, reason := s.Health.Ready()
+	return (s.Config.Check == "/" || s.Config.CheckMaintenance) && markMaintenance(reason) != reason
+}
+
 // isServing reports whether the origin has lately responded to a client without an error.
 func (s *Origin) isServing() bool {
 	const memory = 15 * time.Second

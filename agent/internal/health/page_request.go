@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -47,6 +48,7 @@ func ListPages(cfg *config.Config, s config.Serve) (all []Page) {
 type PageResult struct {
 	Status int    // 0 without a response
 	Reason string // for that: "connect", "timeout" or "closed", as in the access log
+	IsLoop bool   // it is a redirect to the same URL
 }
 
 // IsFailure reports whether the request got an error, or no response.
@@ -61,15 +63,22 @@ func (r PageResult) IsSuccess() bool {
 	return r.Status != 0 && r.Status < http.StatusBadRequest && !isPermanent
 }
 
+// redirectsToItself reports whether a client that follows res gets nowhere. With a new cookie, it may.
+func (p Page) redirectsToItself(res *http.Response) bool {
+	to, err := url.Parse(res.Header.Get("Location"))
+	if err != nil || res.StatusCode/100 != 3 || res.Header.Get("Set-Cookie") != "" {
+		return false
+	}
+	return to.Path != "" && to.RequestURI() == p.Target && (to.Host == "" || strings.EqualFold(to.Host, p.Host))
+}
+
 // RequestPage requests a page anonymously from an origin, in the way of a health check.
 func (o *Origins) RequestPage(ctx context.Context, cfg *config.Config, s config.Serve, p Page) (r PageResult) {
 	s.Check, s.CheckHost, s.CheckTimeout = p.Target, p.Host, max(s.CheckTimeout, minPageTimeout)
 	s.CheckPort, s.StatusURL = 0, nil
 	check := OriginConfig(cfg, s, o.DNSCache, o.WrapDial)
-	check.Good = func(status int) bool {
-		r.Status = status
-		return true
-	}
+	check.Good = func(int) bool { return true }
+	check.OnResponse = func(res *http.Response) { r = PageResult{Status: res.StatusCode, IsLoop: p.redirectsToItself(res)} }
 	origin, err := sampler.NewOrigin(check)
 	if err != nil {
 		return PageResult{}

@@ -254,7 +254,7 @@ func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 		if f.watchMembers(s, members, now) {
 			origin.Health.CheckSoon()
 		}
-		if isInService && f.isRoundDue(now, inTrouble) {
+		if isInService && !f.members.isInstalling && f.isRoundDue(now, inTrouble) {
 			c.startRound(ctx, f, origin.Config)
 		}
 	}

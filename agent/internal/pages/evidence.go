@@ -83,7 +83,10 @@ func clientKey(o *proxy.Outcome) key {
 }
 
 func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
-	c.pages.set(page, wasServed)
+	if c.pages.get(page) != wasServed {
+		c.pages.set(page, wasServed)
+		c.pages.set(newKey(hostName(o.Host)), wasServed)
+	}
 	c.clients.set(clientKey(o), wasServed)
 	if o.Hop { // its front judges it
 		return
@@ -152,7 +155,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	// The agent's own request shows better what new clients get.
 	isEvidence := usedToWork && !(isNewClient && f.isCheckedPage(r.Site, o))
 	if r.Page == "" && (isLostVisit || isEvidence) {
-		r.Page = describePage(o.Method, o.Target)
+		r.Page = Describe(o.Method, o.Target)
 	}
 	if isLostVisit {
 		f.lostVisits++
@@ -171,6 +174,15 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 
 // siteOf returns the site for a Host header, or "" if the configuration does not name it. c.mu must
 // be held.
-func (c *Component) siteOf(host string) string {
-	return c.sites[strings.ToLower((&url.URL{Host: host}).Hostname())]
+func (c *Component) siteOf(host string) string { return c.sites[hostName(host)] }
+
+func hostName(header string) string { return strings.ToLower((&url.URL{Host: header}).Hostname()) }
+
+// HasServedHost reports whether any page has succeeded for the host name.
+func (c *Component) HasServedHost(host string) bool { return c.pages.get(newKey(hostName(host))) != 0 }
+
+// HasPages reports whether the farm is known to serve more than files.
+func (c *Component) HasPages(farm string) bool {
+	f := c.findFarm(farm)
+	return f != nil && f.hasPages.Load()
 }

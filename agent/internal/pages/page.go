@@ -58,8 +58,8 @@ func pageKey(farm key, method, host, target string) key {
 
 const maxLabelBytes = 100
 
-// describePage names a client's page without its query and IDs, which may be secret.
-func describePage(method, target string) string {
+// Describe names a client's page without its query and IDs, which may be secret.
+func Describe(method, target string) string {
 	if u, err := url.ParseRequestURI(target); err == nil { // an absolute one may have a password
 		target = u.RequestURI()
 	}

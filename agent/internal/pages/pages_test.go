@@ -32,7 +32,7 @@ func TestWhichRequestsAreForOnePage(t *testing.T) {
 }
 
 func TestMessagesGetNoTokens(t *testing.T) {
-	if got := describePage("GET", "http://user:secret@a.test/reset/a1b2/?key=secret"); got != "GET /reset/*/" {
+	if got := Describe("GET", "http://user:secret@a.test/reset/a1b2/?key=secret"); got != "GET /reset/*/" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -112,7 +112,7 @@ func FuzzKnownPagesSurviveARestart(f *testing.F) {
 		before.set(k, wasServed|hasFailed)
 		after.unmarshal(before.marshal())
 		if got := after.get(k); got != wasServed {
-			t.Errorf("%s has the marks %d", describePage("GET", target), got)
+			t.Errorf("%s has the marks %d", Describe("GET", target), got)
 		}
 	})
 }

@@ -146,9 +146,9 @@ func (c *modelCluster) advance(n *modelNode) {
 
 // runProgram performs the next action of a deploy command whose program and checks succeed.
 func (c *modelCluster) runProgram(n *modelNode) {
-	n.host.RecordCheck(c.now(), "")
+	n.host.RecordCheck(c.now(), Check{})
 	n.host.End("", c.now())
-	n.host.RecordBaseline(c.now(), nil)
+	n.host.RecordBaseline(c.now(), Baseline{})
 	n.host.Start(c.now())
 }
 

@@ -35,10 +35,11 @@
 //
 // # Verdicts
 //
-// Once a host has returned, package trial judges its release by real requests. The host announces
-// the [Verdict], and all agents turn it into objections, which older hosts understand too. While it
-// is [Pending], the next host may drain, but neither moves its sessions nor runs its program.
-// After the verdict [Bad], the host is [Failed] for as long as the other members serve more.
+// A release that fails the host's own requests is [Bad] before the host returns. After that,
+// package trial judges it by those of visitors. The host announces the [Verdict], and all agents
+// turn it into objections, which older hosts understand too. While it is [Pending], the next host
+// may drain, but neither moves its sessions nor runs its program. After the verdict [Bad], the host
+// is [Failed] for as long as the other members serve more.
 //
 // # Farms
 //

@@ -51,6 +51,21 @@ type Record struct {
 	Release string `json:"release,omitempty"`
 	// BrokenPages is that of the last Bad judgment, until a release is Good or an operator accepts it.
 	BrokenPages []uint64 `json:"broken_pages,omitempty"`
+
+	// Since 1.8:
+	Pages       []Page `json:"pages,omitempty"`
+	ServedPages int    `json:"served_pages,omitempty"` // of serve.check_pages, by the new release
+	// InMaintenance lists the farms that may answer 503 after the program, as they did before it.
+	InMaintenance []string `json:"in_maintenance,omitempty"`
+	// NeedsRepair says that the last deployment has failed, so that the next must also serve its Pages.
+	NeedsRepair bool `json:"needs_repair,omitempty"`
+	// WasUnavailable says that it has failed with 503, which is therefore no maintenance mode.
+	WasUnavailable bool `json:"was_unavailable,omitempty"`
+	// FailsPages says that the verdict Bad is about Pages, and IsProvenBad that another host served them.
+	FailsPages  bool `json:"fails_pages,omitempty"`
+	IsProvenBad bool `json:"proven_bad,omitempty"`
+	// StandsIn says that the host would be Failed, but no other member is in service.
+	StandsIn bool `json:"stands_in,omitempty"`
 }
 
 // Delay is the reason why a step is waiting. The zero value means that it is not.
@@ -71,23 +86,24 @@ func (d Delay) String() string {
 
 // View is the agent's current knowledge of its host and the cluster.
 type View struct {
-	Now       time.Time
-	Name      string   // of this host
-	AllFarms  []string // that this host serves; see Report.Farm
-	Farms     []string // those to which the deployment applies
-	Version   string   // their label
-	Unhealthy []string // those of Farms whose origin is down
-	Hung      bool     // no origin responds to its health check
-	Peers     []Peer   // from Roster.Update, limited to Farms
-	Keys      bool     // keys are enforced
-	Alone     bool     // gossip is not configured
-	Own       Report   // of this host's agent, which may be a load balancer too
+	Now         time.Time
+	Name        string   // of this host
+	AllFarms    []string // that this host serves; see Report.Farm
+	Farms       []string // those to which the deployment applies
+	Version     string   // their label
+	Unhealthy   []string // those of Farms whose origin is down
+	Unavailable []string // those of Unhealthy whose check gets 503, as in a maintenance mode
+	Hung        bool     // no origin responds to its health check
+	Peers       []Peer   // from Roster.Update, limited to Farms
+	Keys        bool     // keys are enforced
+	Alone       bool     // gossip is not configured
+	Own         Report   // of this host's agent, which may be a load balancer too
 
 	// Silence is the time after which other agents consider this node silent.
 	Silence time.Duration
 	// Starting is set until the agent has been running long enough to hear all live nodes.
 	Starting bool
-	// IdleAt is the time of the last measurement if it found no requests, and otherwise zero.
+	// IdleAt is the time of the last measurement if it found no requests to wait for, and otherwise zero.
 	IdleAt time.Time
 	// Connections counts the clients of an announcing host's web server, including WebSockets.
 	Connections int
@@ -103,11 +119,13 @@ type Host struct {
 	id       string
 	newToken func() uint64
 
-	since   time.Time // start of the step
-	token   uint64
-	acked   map[string]bool // IDs of the peers that have acknowledged token
-	ackedAt time.Time       // when all had; zero until then
-	passes  int             // consecutive health checks passed while Checking
+	since       time.Time // start of the step
+	token       uint64
+	acked       map[string]bool // IDs of the peers that have acknowledged token
+	ackedAt     time.Time       // when all had; zero until then
+	passes      int             // consecutive health checks passed while Checking
+	errorsSince time.Time       // see IsApplicationError
+	isNeeded    bool            // as of the last View; see mustStandIn
 
 	reports     map[string]Report // about token, by the ID of the peer
 	hasBaseline bool              // Answered was updated in this step
@@ -183,6 +201,7 @@ func (h *Host) enter(s Step, now time.Time) {
 	h.Step = s
 	h.since = now
 	h.passes = 0
+	h.errorsSince = time.Time{}
 	h.blocked = false
 	h.hasBaseline = false
 	h.token = 0
@@ -209,6 +228,7 @@ func (h *Host) Begin(r Request, drained bool, unhealthy []string, now time.Time)
 	h.Request = r
 	h.Error = ""
 	h.WasFailed = h.Step == Failed
+	h.InMaintenance = nil
 	h.began = now
 	h.deployedPeers = map[string]bool{}
 	h.badSince = time.Time{}
@@ -254,19 +274,10 @@ func (h *Host) Requires(farm string, all []string) bool {
 
 // isUnhealthy reports whether a farm that must work after the program is down.
 func (h *Host) isUnhealthy(v *View) bool {
-	return slices.ContainsFunc(v.Unhealthy, func(farm string) bool { return h.Requires(farm, v.Farms) })
-}
-
-// NeedsBaseline reports whether the program is waiting for RecordBaseline.
-func (h *Host) NeedsBaseline() bool { return h.Step == Stopped && !h.hasBaseline }
-
-// RecordBaseline records the farms whose application answers before the program. The repair of a
-// failed host must also restore those that answered before the failure.
-func (h *Host) RecordBaseline(began time.Time, farms []string) {
-	if h.NeedsBaseline() && !began.Before(h.since) {
-		h.Answered = slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.Answered, farms))))
-		h.hasBaseline = true
-	}
+	return slices.ContainsFunc(v.Unhealthy, func(farm string) bool {
+		staysInMaintenance := slices.Contains(h.InMaintenance, farm) && slices.Contains(v.Unavailable, farm)
+		return h.Requires(farm, v.Farms) && !staysInMaintenance
+	})
 }
 
 // Start records that the program is about to start, if it may.
@@ -289,21 +300,8 @@ func (h *Host) End(problem string, now time.Time) {
 		}
 		h.Verdict, h.Reason = NoVerdict, ""
 		h.round = 0
+		h.FailsPages, h.StandsIn = false, false
 		h.enter(Checking, now)
-	}
-}
-
-// requiredPasses is the number of consecutive health checks that a new version must pass.
-const requiredPasses = 3
-
-// RecordCheck records a health check of all origins. problem is "" if it passed.
-func (h *Host) RecordCheck(began time.Time, problem string) {
-	if h.Step != Checking || began.Before(h.since) {
-		return
-	}
-	h.passes, h.Delay = h.passes+1, (Delay{})
-	if problem != "" {
-		h.passes, h.Delay = 0, Delay{problem, "see the application's log"}
 	}
 }
 
@@ -332,6 +330,7 @@ func (h *Host) Abort(reason string, now time.Time) {
 // its health check decides whether it gets requests.
 func (h *Host) fail(reason string, now time.Time) {
 	h.Error, h.Failure = reason, h.Request.ID
+	h.NeedsRepair = true
 	if h.Request.InPlace {
 		h.enter(Idle, now)
 		return
@@ -339,7 +338,37 @@ func (h *Host) fail(reason string, now time.Time) {
 	h.Verdict = NoVerdict
 	h.Reason = ""
 	h.withdrawsAt = time.Time{}
-	h.enter(Failed, now)
+	h.FailsPages = false
+	h.setStandIn(h.isNeeded, now)
+}
+
+// mustStandIn reports whether one of the farms works on this host, and has no other member in
+// service. Whatever a failed program has left there is then better than nothing.
+func (h *Host) mustStandIn(v *View) bool {
+	return !h.KeepDrained && slices.ContainsFunc(v.Farms, func(farm string) bool {
+		works := !slices.Contains(v.Unhealthy, farm) || slices.Contains(v.Unavailable, farm)
+		return (works || h.StandsIn) && len(v.inService(farm)) == 0
+	})
+}
+
+func (h *Host) setStandIn(standsIn bool, now time.Time) {
+	h.StandsIn = standsIn
+	if standsIn {
+		h.enter(Idle, now)
+	} else {
+		h.enter(Failed, now)
+	}
+}
+
+// advanceFailure keeps a host whose program or checks have failed in service while it is needed.
+func (h *Host) advanceFailure(v *View) {
+	hasFailed := h.Verdict != Bad && (h.Step == Failed || h.StandsIn)
+	if hasFailed && !v.Starting && h.StandsIn != h.isNeeded {
+		h.setStandIn(h.isNeeded, v.Now)
+	}
+	if len(v.members()) == 0 && v.Now.Sub(h.since) > Probation { // a host that joins later must not drain it
+		h.StandsIn = false
+	}
 }
 
 // failChecks is fail for a release that is installed but unhealthy.
@@ -361,7 +390,7 @@ func (h *Host) CheckUndrain() error {
 // SetDrained records an operator's drain or undrain. The latter clears a failure, and must have
 // passed CheckUndrain.
 func (h *Host) SetDrained(drained bool, now time.Time) {
-	if h.Step != Idle || h.Verdict != NoVerdict {
+	if h.Step != Idle || h.Verdict != NoVerdict || h.StandsIn {
 		h.KeepDrained = drained
 	}
 	if !drained {
@@ -374,6 +403,7 @@ func (h *Host) ClearFailure(now time.Time) {
 	if h.Step == Failed {
 		h.enter(Idle, now)
 	}
+	h.StandsIn, h.NeedsRepair, h.FailsPages = false, false, false
 	if h.Verdict == Bad {
 		h.Verdict, h.Reason = NoVerdict, ""
 		h.BrokenPages = nil
@@ -389,6 +419,7 @@ func (h *Host) Supersede(now time.Time) {
 // Advance moves to the next step if v allows it, and otherwise updates Delay.
 func (h *Host) Advance(v *View) {
 	h.recordAcks(v)
+	h.isNeeded = !v.Starting && h.mustStandIn(v)
 	if h.wantsDrain {
 		return
 	}
@@ -416,6 +447,7 @@ func (h *Host) Advance(v *View) {
 	case Introducing, Returning:
 		h.advanceReturn(v)
 	case Idle, Failed:
+		h.advanceFailure(v)
 		h.advanceTrial(v)
 	}
 }
@@ -448,8 +480,7 @@ func (h *Host) advanceDrain(v *View) {
 	case h.Step == Finishing && (h.Delay.IsSet() || !h.isIdle(v)):
 		h.Delay = cmp.Or(h.describeSilentPeers(v), Delay{
 			"requests are still in flight",
-			"wait for downloads and busy streams to end, correct any route that deploy has warned " +
-				"about, or deploy with --cut-requests",
+			"wait for downloads and busy streams to end, or deploy with --cut-requests",
 		})
 	case h.Step == Stopped:
 		h.Delay = cmp.Or(h.Delay, h.findBindingObjection(v, Undecided))
@@ -487,20 +518,6 @@ func (h *Host) isIdle(v *View) bool {
 		tunnels += int(r.Tunnels)
 	}
 	return v.IdleAt.After(h.ackedAt) && v.Connections <= tunnels
-}
-
-func (h *Host) advanceCheck(v *View) {
-	healthy := h.passes >= requiredPasses && !h.isUnhealthy(v)
-	switch limit := h.Request.HealthTimeout; {
-	case healthy && h.KeepDrained:
-		h.enter(Idle, v.Now)
-	case healthy:
-		h.enter(Introducing, v.Now)
-		h.returnedAt, h.offered = v.Now, map[string]bool{}
-		h.beginTrial()
-	case limit > 0 && v.Now.Sub(h.since) > limit:
-		h.failChecks(joinReasons(fmt.Sprintf("the application is not healthy after %v", limit), h.Delay.Cause), v.Now)
-	}
 }
 
 func (h *Host) advanceReturn(v *View) {

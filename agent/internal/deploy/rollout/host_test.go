@@ -160,10 +160,10 @@ func TestHealthNeedsConsecutiveNewChecks(t *testing.T) {
 	c.begin(n, Request{Version: "v2", HealthTimeout: 30 * time.Second})
 	c.runUntilStep(n, Checking)
 	for range 40 {
-		n.host.RecordCheck(c.now(), "status 500")
-		n.host.RecordCheck(c.now(), "")
-		n.host.RecordCheck(c.now(), "")
-		n.host.RecordCheck(before, "")
+		n.host.RecordCheck(c.now(), Check{Problem: "status 500"})
+		n.host.RecordCheck(c.now(), Check{})
+		n.host.RecordCheck(c.now(), Check{})
+		n.host.RecordCheck(before, Check{})
 		c.tick()
 	}
 	wantState(t, n, Failed, "not healthy after 30s")

@@ -105,8 +105,8 @@ func (h *Host) findObstacle(v *View, members []Peer) string {
 		switch {
 		case v.hasOtherMember(farm) || slices.Contains(v.Unhealthy, farm):
 		case h.isSoleMemberConfirmed(v):
-			return fmt.Sprintf("this host is the only member of farm %s: use --force, and set hold "+
-				"on its routes so that requests wait meanwhile; or use --in-place if the command leaves no gap", farm)
+			return fmt.Sprintf("this host is the only member of farm %s: run 'backhand deploy --in-place -- "+
+				"COMMAND', during which requests wait for the application; to drain it anyway, use --force", farm)
 		default:
 			return fmt.Sprintf("this host receives no beats from other members of farm %s: if there "+
 				"are any, run 'backhand doctor'; otherwise see \"A single server\" in deploying.md", farm)

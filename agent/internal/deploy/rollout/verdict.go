@@ -148,9 +148,9 @@ func (h *Host) advanceTrial(v *View) {
 
 // isDispensable reports whether clients are better off without this host's bad release: other
 // members are in service, and serve more. If one has the same release, the host stays in service so
-// that their rollbacks can come in any order.
+// that their rollbacks can come in any order, unless it fails pages that the other serves.
 func (h *Host) isDispensable(v *View) bool {
-	isShared := slices.ContainsFunc(v.members(), func(p Peer) bool { return p.HasRelease })
+	isShared := !h.FailsPages && slices.ContainsFunc(v.members(), func(p Peer) bool { return p.HasRelease })
 	if h.Request.InPlace || isShared || !h.judgment.OthersServeMore {
 		return false
 	}

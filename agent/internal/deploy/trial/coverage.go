@@ -18,7 +18,7 @@ const (
 	settleBeats = 4
 	// minPeriodBeats of counting show which pages are in regular use.
 	minPeriodBeats = 10
-	// idleBeats is the wait on a site without any requests.
+	// idleBeats is the wait on a site with hardly any requests.
 	idleBeats = 8
 	// pageBeats is the wait for a page in regular use.
 	pageBeats = 15
@@ -45,6 +45,8 @@ const allPages = ^uint64(0)
 
 // coverage sums up what a release has served.
 type coverage struct {
+	isSilent bool // not even files or scanners
+	checked  int  // see Options.CheckedPages
 	sum      Page
 	unserved []*group // in regular use, or only failed so far
 	lost     []string // labels
@@ -52,14 +54,17 @@ type coverage struct {
 }
 
 func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
-	pages := slices.DeleteFunc(slices.Clone(e.pages), func(g *group) bool { return g.Class.IsFile() })
-	if len(pages) == 0 { // a farm of files
+	pages := slices.DeleteFunc(slices.Clone(e.pages), func(g *group) bool { return !e.isPage(&g.Page) })
+	c.checked, c.isSilent = e.opt.CheckedPages, len(e.pages) == 0
+	if len(pages) == 0 && !e.opt.HasPages && c.checked == 0 { // a farm of files
 		pages = e.pages
 	}
 	for _, g := range pages {
 		p := g.Page
 		p.Trial.Failed = g.failures()
-		c.sum.add(&p)
+		if !p.isScan() && (p.isKnownToWork() || p.Trial.Succeeded > 0) {
+			c.sum.add(&p)
+		}
 		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && g.isKnownToWork() && !g.Class.IsFile()
 		if (g.mustBeRepaired || g.isRegular(period) || hasFailedAlone) && !g.isServed() {
 			c.unserved = append(c.unserved, g)
@@ -88,13 +93,18 @@ func (j *Judge) judgeCoverage(period time.Duration, s Situation) rollout.Judgmen
 		return rollout.Judgment{Verdict: rollout.Pending, Reason: reason, Needs: needs}
 	}
 	result := rollout.Judgment{Verdict: rollout.Good, Reason: c.describe()}
-	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses
+	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses && !c.isQuiet()
 	if lacksSuccesses || len(c.unserved) > 0 {
 		isStarved := slices.ContainsFunc(c.unserved, func(g *group) bool { return g.Others.total() > 0 })
 		result.Verdict = rollout.Thin
 		result.MayResume = isStarved || (lacksSuccesses && c.sum.Others.total() > 0)
 	}
 	return result
+}
+
+// isQuiet reports whether the agent's own requests must stand for those of the visitors.
+func (c *coverage) isQuiet() bool {
+	return c.checked > 0 && len(c.unserved) == 0 && c.sum.reference().total()+c.sum.Trial.total() < minRegularRequests
 }
 
 // findNeeds returns the requests that are still worth waiting for after so many beats.
@@ -105,13 +115,11 @@ func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
 	isFutile := hasSettled && others.total()+own.Rejected+own.Failed >= maxFutileRequests
 	// Without sticky sessions, the chain may only keep one busy client away from this host.
 	getsNothing := own.total() == 0 && isFutile && (2*others.Pinned > others.total() || beats >= pageBeats)
-	isIdle := beats >= idleBeats && c.sum.reference().total()+own.total() == 0
+	isIdle := beats >= idleBeats && (c.isQuiet() || c.isSilent)
 	switch {
 	case isIdle, getsNothing:
 		return needs
-	case own.total() == 0:
-		return rollout.Needs{Wanted: allPages, WantedSessions: allPages}
-	case own.Succeeded < minSuccesses && !isFutile:
+	case own.total() == 0, own.Succeeded < minSuccesses && !isFutile:
 		needs.Wanted = allPages
 	}
 	for _, g := range c.unserved {
@@ -126,13 +134,18 @@ func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
 
 func (c *coverage) describe() string {
 	text := "it served " + formatRequests(c.sum.Trial.Succeeded)
+	if c.checked > 0 {
+		text += fmt.Sprintf(" of visitors, and %d of check_pages", c.checked)
+	} else if c.sum.Trial.Succeeded == 0 {
+		text = "nothing was tested, because neither a visitor's page nor any of check_pages has succeeded"
+	}
 	var untried []string
 	for _, g := range c.unserved {
 		if !slices.Contains(c.lost, g.Label) {
 			untried = append(untried, g.Label)
 		}
 	}
-	if len(untried) > 0 && c.sum.Trial.Succeeded > 0 {
+	if len(untried) > 0 && c.sum.Trial.Succeeded+c.checked > 0 {
 		text += ", but none for " + joinLabels(untried)
 	}
 	if len(c.lost) > 0 {
@@ -160,9 +173,8 @@ func (p *Page) wantedSessions() uint64 {
 // isRegular reports whether a good release is expected to serve the page during its trial. The
 // names of files change with each release.
 func (p *Page) isRegular(period time.Duration) bool {
-	requests := p.reference().total() + p.Trial.total()
 	return !p.Class.IsFile() && p.isKnownToWork() &&
-		requests >= minRegularRequests && float64(requests) >= regularRate*period.Seconds()
+		p.demand() >= minRegularRequests && float64(p.demand()) >= regularRate*period.Seconds()
 }
 
 // isServed reports whether the release has responded to the page as the reference usually does. A

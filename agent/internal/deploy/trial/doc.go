@@ -1,8 +1,8 @@
 // Package trial judges a host's new release by real requests.
 //
 // While any member of a farm is being deployed or has a bad release, each agent's [Observer] counts
-// the results of the requests that it balances, page by page. A page is a method and a path, in
-// which segments with digits count as equal.
+// the results of the requests that it balances, page by page. A page is a site, a method and a
+// path, in which segments with digits count as equal.
 //
 // When a host returns to service, it announces a trial and the pages that it wants requests for.
 // The observers send it such requests, although balancing would avoid it after an error. The host

@@ -67,7 +67,7 @@ func (e *evidence) update(r Report, s Situation) {
 }
 
 func (e *evidence) updatePage(p Page, s Situation) {
-	mustBeRepaired := slices.Contains(e.opt.BrokenPages, p.Key)
+	mustBeRepaired := slices.ContainsFunc(e.opt.BrokenPages, func(key uint64) bool { return key == p.Key || key == p.Key^p.Site })
 	if mustBeRepaired { // a bad release is no reference
 		p.Before, p.History = Counts{}, History{Served: true, Succeeds: true}
 	}
@@ -85,7 +85,7 @@ func (e *evidence) updatePage(p Page, s Situation) {
 	isNewlyTried := g.Trial == Counts{} && own != Counts{}
 	g.Page = p
 	g.record(own, others, s.Elapsed)
-	if p.wasBroken() && (p.WasFailing || p.Before.Failed > 0) {
+	if p.isScan() || (p.wasBroken() && (p.WasFailing || p.Before.Failed > 0)) {
 		return
 	}
 	pools := []*group{e.classes[p.Class]}
@@ -110,7 +110,22 @@ func (e *evidence) updatePage(p Page, s Situation) {
 // without it.
 func (e *evidence) isPage(p *Page) bool {
 	_, path, _ := strings.Cut(p.Label, " ")
+	path, _, _ = strings.Cut(path, " of ")
 	return !p.Class.IsFile() && !slices.Contains(e.opt.HealthPaths, path)
+}
+
+// isScan reports whether the page has only ever had redirects and 4xx, which show nothing.
+func (p *Page) isScan() bool {
+	all := p.reference().plus(p.Trial)
+	return !p.Succeeds && all.Succeeded+all.Failed+all.Slow == 0
+}
+
+// hasOnlyFailed reports whether a suspect page, even a new one, or the whole site has only failed.
+func (e *evidence) hasOnlyFailed(g *group) bool {
+	usedToWork := func(p *group) bool { return p.Trial.Failed > 0 && p.isKnownToWork() }
+	isWholeSite := g == e.site && e.opt.CheckedPages == 0 && slices.ContainsFunc(e.pages, usedToWork)
+	isNews := !g.HasFailed && g.reference().Failed == 0 && !e.othersHaveFailed
+	return (g.isSinglePage || isWholeSite) && isNews && g.isSuspect() && g.Trial.Failed > 0 && g.Trial.answered() == 0
 }
 
 // findSuspects describes the failures and hangs that still need an explanation, or returns nil.

@@ -225,8 +225,8 @@ func (g *group) name() string {
 	return g.Label
 }
 
-// onAllHosts ends the description of a fault that the other hosts share.
-const onAllHosts = ", as on all hosts since this deployment, so either the release has broken " +
+// OnAllHosts ends the description of a fault that the other hosts share.
+const OnAllHosts = ", as on all hosts since this deployment, so either the release has broken " +
 	"something that they share, or a shared service is down"
 
 func (g *group) describeFailures() string {
@@ -243,12 +243,12 @@ func (g *group) newFault(isWorse bool) *fault {
 	f := &fault{reason: g.describeFailures(), isWorse: isWorse, group: g}
 	switch {
 	case g.failsEverywhere():
-		f.reason += onAllHosts
+		f.reason += OnAllHosts
 	case !isWorse:
 		f.reason += " (if a service that it needs is down, this verdict ends when that is back)"
 	}
 	// A release that goes on failing as often must not reach the run by chance.
-	successShare := float64(g.own().answered()) / float64(g.own().answered()+g.failures())
+	successShare := float64(g.own().answered()) / float64(max(g.own().answered()+g.failures(), 1))
 	f.cleanRun = max(int(math.Ceil(math.Log(badChance)/math.Log(successShare))), minCleanRun)
 	return f
 }

@@ -37,7 +37,9 @@ type Options struct {
 	// HealthPaths are the paths of health pages, which work even if the site does not.
 	HealthPaths []string
 	// BrokenPages is the Judgment.BrokenPages of the bad release that this one replaces.
-	BrokenPages []uint64
+	BrokenPages  []uint64
+	CheckedPages int  // of serve.check_pages that the release has served to its agent
+	HasPages     bool // the farms serve more than files
 }
 
 // Situation describes the hosts at one moment of a trial.
@@ -110,6 +112,10 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 	case d == nil:
 		return result
 	case s.Elapsed >= deadline:
+		if i := slices.IndexFunc(j.evidence.groups, j.evidence.hasOnlyFailed); i >= 0 {
+			j.fault = j.evidence.groups[i].newFault(!s.IsAlone)
+			return j.reviewBadRelease(s)
+		}
 		result.Verdict, result.Reason = rollout.Thin, d.reason+", which is too little to tell"
 		return result
 	}
@@ -141,7 +147,8 @@ func (j *Judge) findClearFault(s Situation) *fault {
 		}
 	}
 	r := j.evidence.findRefusal()
-	if r.isProven() && (s.IsAlone || r.othersServe()) && s.Elapsed >= refusalBeats*j.opt.Beat {
+	isClear := r.isProven() && r.isNearlyAll() && (s.IsAlone || r.othersServe())
+	if isClear && s.Elapsed >= refusalBeats*j.opt.Beat {
 		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}
 	return nil
@@ -159,12 +166,12 @@ func (j *Judge) findLastingFault(s Situation) *fault {
 	}
 	if r := j.evidence.findRefusal(); r.isProven() {
 		if r.others.total() > 0 && !r.othersServe() {
-			return &fault{reason: r.describe() + onAllHosts}
+			return &fault{reason: r.describe() + OnAllHosts}
 		}
 		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}
 	if s.OthersUnhealthy && j.evidence.site.own().answered() == 0 {
-		return &fault{reason: "its health check fails" + onAllHosts}
+		return &fault{reason: "its health check fails" + OnAllHosts}
 	}
 	return nil
 }

@@ -110,13 +110,13 @@ func TestVerdicts(t *testing.T) {
 	}{
 		"enough successes":    {[]stream{home}, good, 1, "it served 10 requests"},
 		"too few":             {[]stream{{path: "/", before: "..", own: "... "}}, thin, 30, "it served 3 requests"},
-		"no requests":         {nil, thin, 8, "it served 0 requests"},
-		"only files succeed":  {[]stream{{path: "/", before: "."}, {path: "/a.css", own: "."}}, thin, 30, "0 requests"},
+		"no requests":         {nil, thin, 8, "check_pages"},
+		"only files succeed":  {[]stream{{path: "/", before: "."}, {path: "/a.css", own: "."}}, thin, 30, "nothing was tested"},
 		"a farm of files":     {[]stream{{path: "/a.css", own: ".", perSecond: 10}}, good, 1, ""},
 		"an old file":         {[]stream{home, {path: "/old.js", before: worked, own: "4"}}, good, 1, ""},
 		"a page never comes":  {[]stream{home, cart("", "")}, thin, 15, "none for GET /cart"},
 		"it stays elsewhere":  {[]stream{home, cart(".", "")}, thin, 8, "none for GET /cart"},
-		"so do all sessions":  {[]stream{{path: "/", before: worked, others: "p", perSecond: 9}}, thin, 4, "0 requests"},
+		"so do all sessions":  {[]stream{{path: "/", before: worked, others: "p", perSecond: 9}}, thin, 4, "nothing was tested"},
 		"so does a crawler":   {[]stream{{path: "/blog/#", others: ".", perSecond: 2}, {path: "/tag/#", others: ".", perSecond: 2}, {path: "/x/#", others: ".", perSecond: 2}, cart("", "      x")}, bad, 30, "GET /cart"},
 		"it always redirects": {[]stream{home, {path: "/go", before: "3333", own: "3"}}, good, 1, ""},
 
@@ -144,7 +144,7 @@ func TestVerdicts(t *testing.T) {
 		"it hides a broken page":  {[]stream{home, cart(outage, "x")}, bad, 20, "GET /cart"},
 		"before any count":        {[]stream{home, {path: "/cart", others: "x", own: "   x", perSecond: 3, history: reliable}}, bad, 30, "as on all hosts"},
 		"it breaks all hosts":     {[]stream{home, cart("x", "x")}, bad, 30, "as on all hosts"},
-		"one new URL fails":       {[]stream{homeAlone, {path: "/probe", own: times(9, "x") + " ", perSecond: 5}, cart("", "")}, thin, 30, "too little"},
+		"one new URL fails":       {[]stream{homeAlone, {path: "/probe", own: times(9, "x") + " ", perSecond: 5}, cart("", "")}, bad, 30, "GET /probe"},
 		"a new page is broken":    {[]stream{homeAlone, {path: "/new", own: "x", perSecond: 5}}, bad, 12, "GET /new"},
 
 		"it refuses everybody":    {[]stream{cart(".", "4"), {path: "/health", before: worked, own: "."}}, bad, 15, "GET /cart no longer succeeds"},
@@ -156,7 +156,12 @@ func TestVerdicts(t *testing.T) {
 		"it moves all pages":      {[]stream{cart(".", "3"), api(".", "3"), {path: "/en/", own: "."}}, thin, 10, "no longer succeed"},
 		"it logs everybody out":   {[]stream{cart(".", times(12, "3")+".")}, thin, 13, ""},
 		"a script stays out":      {[]stream{cart(".", "331")}, thin, 10, "no longer succeeds"},
-		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 20, ""},
+		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 30, ""},
+
+		"the only visit fails": {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
+		"beside a scanner":     {[]stream{{path: "/", own: times(17, " ") + "x ", history: reliable}, {path: "/#.php", own: "4", perSecond: 6}}, bad, 30, "GET /"},
+		"only a scanner fails": {[]stream{{path: "/#.php", own: "x"}}, thin, 30, "nothing was tested"},
+		"no login lasts":       {[]stream{cart(".", "3"), api(".", "3"), {path: "/", before: worked, others: ".", own: "3"}, {path: "/login", own: ".", perSecond: 3}}, bad, 30, "no longer succeed"},
 	} {
 		got, seconds := follow(NewJudge(testOptions), 1, tc.streams, isFinal)
 		if got.Verdict != tc.want || seconds != tc.seconds || !strings.Contains(got.Reason, tc.reason) {

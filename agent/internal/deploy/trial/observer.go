@@ -17,6 +17,7 @@ const retention = time.Minute
 // Observer implements [proxy.ReleaseObserver]. It is safe for concurrent use, and the zero value is
 // ready.
 type Observer struct {
+	HasServed  func(host string) bool      // whether any page has succeeded for that name; may be nil
 	recruiters atomic.Pointer[[]recruiter] // nil without a trial
 
 	mu    sync.Mutex
@@ -114,10 +115,16 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 	if f == nil {
 		return
 	}
+	if o.HasServed != nil && !o.HasServed(s.Host) { // the history of its path is that of another site
+		s.NeverServed, s.Succeeds = true, false
+	}
 	id, p := f.tallies.find(&s)
+	if p == nil {
+		return
+	}
+	p.Requests++
 	beat, t := f.beats[s.Member.Node.ID], f.trials[s.Member.Node.ID]
 	switch {
-	case p == nil:
 	case t != nil && s.Start.Before(t.since): // it may have reached the old release
 	case t != nil:
 		t.results[id] = t.results[id].plus(countOf(&s.Sample))

@@ -49,7 +49,7 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 		record(f.Members[0], node.Failed, duringProgram)
 		record(f.Members[0], node.Rejected, time.Now())
 		record(f.Members[1], node.Failed, time.Now())
-		want := Page{Key: 1, Label: "GET /reset/*/form", Farm: "web", History: History{Served: true}, Before: ok(1), Others: failed(2), Trial: Counts{Rejected: 1}}
+		want := Page{Key: 1, Label: "GET /reset/*/form", Requests: 6, Farm: "web", History: History{Served: true}, Before: ok(1), Others: failed(2), Trial: Counts{Rejected: 1}}
 		if got := o.Reports(1, time.Now())[sender].Pages; len(got) != 1 || got[0] != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}

@@ -14,6 +14,8 @@ const (
 	// refusalsPerSuccess is how many more they must be than its successes. Users who follow a
 	// redirect, or get a login page, cause at least one success for every few refusals.
 	refusalsPerSuccess = 10
+	// If no login lasts, only the login page succeeds. lostPerServed pages show that, at the timeout.
+	lostPerServed = 2
 )
 
 // refusal sums up the pages of a farm that a release has lost, and those that it serves.
@@ -72,9 +74,10 @@ func (r *refusal) add(p *Page) {
 }
 
 func (r *refusal) isSuspect() bool {
-	return r.refused > maxLoginRedirects && r.refused > refusalsPerSuccess*r.successes && len(r.lost) > r.served
+	return r.refused > maxLoginRedirects && len(r.lost) > r.served && (r.isNearlyAll() || len(r.lost) > lostPerServed*r.served)
 }
 
+func (r *refusal) isNearlyAll() bool { return r.refused > refusalsPerSuccess*r.successes }
 func (r *refusal) isProven() bool    { return r.refused >= minRefusals }
 func (r *refusal) othersServe() bool { return r.others.mostlySucceed() }
 

@@ -22,10 +22,12 @@ type Report struct {
 
 // Page holds the results for one page. Reports are authenticated, but Label comes from a client.
 type Page struct {
-	Key   uint64     `json:"key"`
-	Class node.Class `json:"class"`
-	Label string     `json:"label"`          // such as "GET /orders/*"
-	Farm  string     `json:"farm,omitempty"` // since 1.7
+	Key      uint64     `json:"key"`
+	Class    node.Class `json:"class"`
+	Label    string     `json:"label"`              // such as "GET /orders/*"
+	Farm     string     `json:"farm,omitempty"`     // since 1.7
+	Site     uint64     `json:"site,omitempty"`     // what its host name has added to Key; since 1.8
+	Requests int        `json:"requests,omitempty"` // in the whole Period, to any release; since 1.8
 	History
 
 	Before Counts `json:"before,omitzero"` // on all members, before the program ran
@@ -98,12 +100,15 @@ func countOf(s *node.Sample) Counts {
 // reference returns the results without the new release.
 func (p *Page) reference() Counts { return p.Before.plus(p.Others) }
 
+func (p *Page) demand() int { return max(p.Requests, p.reference().total()+p.Trial.total()) }
+
 func (p *Page) add(o *Page) {
 	p.Farm = cmp.Or(p.Farm, o.Farm)
 	p.History = History{
 		Served: p.Served || o.Served, Succeeds: p.Succeeds || o.Succeeds,
 		HasFailed: p.HasFailed || o.HasFailed, WasFailing: p.WasFailing || o.WasFailing,
 	}
+	p.Requests += o.Requests
 	p.Before = p.Before.plus(o.Before)
 	p.Others = p.Others.plus(o.Others)
 	p.Trial = p.Trial.plus(o.Trial)

@@ -1,10 +1,12 @@
 package trial
 
 import (
+	"slices"
 	"strings"
 	"time"
+	"unicode"
 
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/pages"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
@@ -13,6 +15,7 @@ const (
 	// maxPages limits the pages of a farm. Further ones are counted by class, up to twice that
 	// limit.
 	maxPages = 512
+	maxSites = 8 // further host names share their pages
 	// recentFailure is how long a failure keeps a page from counting as reliable.
 	recentFailure = 10 * time.Minute
 	// A page is failing after minFailingRun failures, which tells that from an occasional error,
@@ -21,12 +24,12 @@ const (
 	// historyMargin allows for times that are rounded down. The first failures of a new release must
 	// not count as those of the old one.
 	historyMargin = time.Second
-	maxLabelSize  = 80
 )
 
 // tallies counts the results of a farm's requests, except those of releases that are in doubt.
 type tallies struct {
 	since time.Time
+	sites []uint64
 	pages map[pageID]*tally
 }
 
@@ -59,7 +62,8 @@ func newTallies(now time.Time) *tallies { return &tallies{since: now, pages: map
 
 // find returns the tally for a sample, which it adds if necessary, or nil if there is no room.
 func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
-	id := pageID{s.Sender, s.Page}
+	site := t.findSite(s.Host)
+	id := pageID{s.Sender, s.Page ^ site}
 	isOverflow := t.pages[id] == nil && len(t.pages) >= maxPages
 	if isOverflow {
 		id.key = uint64(node.FarmHash(s.Member.Farm))<<8 | uint64(s.Class)
@@ -67,7 +71,10 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	if p := t.pages[id]; p != nil || len(t.pages) >= 2*maxPages {
 		return id, p
 	}
-	p := &tally{Page: Page{Key: id.key, Class: s.Class, Farm: s.Member.Farm, Label: describePage(s.Method, s.Path)}}
+	p := &tally{Page: Page{Key: id.key, Site: site, Class: s.Class, Farm: s.Member.Farm, Label: pages.Describe(s.Method, s.Path)}}
+	if len(t.sites) > 1 {
+		p.Label += node.Printable(" of " + s.Host[:min(len(s.Host), node.MaxName)])
+	}
 	if isOverflow {
 		p.Label += " and other pages"
 	} else {
@@ -78,6 +85,19 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	}
 	t.pages[id] = p
 	return id, p
+}
+
+// findSite returns the bits that keep the pages of a host name apart. They leave wantedBit as it is.
+func (t *tallies) findSite(host string) uint64 {
+	site := uint64(node.FarmHash(strings.TrimPrefix(host, "www."))) << 32
+	isName := strings.ContainsFunc(host, unicode.IsLetter)
+	if isName && len(t.sites) < maxSites && !slices.Contains(t.sites, site) {
+		t.sites = append(t.sites, site)
+	}
+	if !slices.Contains(t.sites, site) {
+		return 0
+	}
+	return site
 }
 
 // moment is the state of the tallies at some time.
@@ -94,15 +114,4 @@ func (t *tallies) now() moment {
 		m[id] = pageMoment{p.counts, p.run >= minFailingRun && time.Since(p.failedAt) < maxFailingAge}
 	}
 	return m
-}
-
-// describePage returns a Page.Label. It hides the segments with digits, which may be secret tokens.
-func describePage(method, path string) string {
-	segments := strings.Split(path[:min(len(path), 2*maxLabelSize)], "/")
-	for i, segment := range segments {
-		if strings.ContainsAny(segment, "0123456789") {
-			segments[i] = "*"
-		}
-	}
-	return component.TruncatePrintable(method+" "+strings.Join(segments, "/"), maxLabelSize)
 }

@@ -4,6 +4,7 @@ package hold
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"backhand/proxy/internal/filter"
@@ -20,6 +21,29 @@ const (
 
 // Timeout is the longest wait. A negative value overrides the setting of a broader route.
 type Timeout time.Duration
+
+// restartTimeout is about as long as clients and proxies wait for a response.
+const restartTimeout = Timeout(time.Minute)
+
+var defaultRule = &filter.Rule{Filter: restartTimeout, Setting: "hold", From: "proxy"}
+
+// ApplyDefault lets an admitted request wait for a restart, unless its route sets hold. It reports
+// whether it does.
+func ApplyDefault(r *filter.Request) bool {
+	if filter.Find[Timeout](r) != 0 {
+		return false
+	}
+	isDispatcher := func(rule *filter.Rule) bool {
+		_, ok := rule.Filter.(filter.Dispatcher)
+		return ok
+	}
+	i := slices.IndexFunc(r.Rules, isDispatcher) // so that a request that has waited can be repeated too
+	if i < 0 {
+		i = len(r.Rules)
+	}
+	r.Rules, r.HasDispatcher = slices.Insert(r.Rules, i, defaultRule), true
+	return true
+}
 
 func (t Timeout) Explain(e *filter.Explanation) {
 	if e.Forwarded {

@@ -1,0 +1,271 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/gossiptest/lab"
+)
+
+// simulateCheckedSite runs a test on identical hosts whose [[serve]] has the given lines.
+func simulateCheckedSite(t *testing.T, hosts int, serve string, test func(*simSite)) {
+	simulate(t, 1, func(c *simCluster) { test(c.startCheckedHosts(hosts, "", serve)) })
+}
+
+func (c *simCluster) startCheckedHosts(hosts int, route, serve string) *simSite {
+	s := c.startSite(siteLayout{identical: true, members: hosts, frontSettings: route})
+	for _, h := range s.members {
+		if hosts == 1 {
+			h.edits = []string{"send = ['239.255.221.20:4445,0']", "", "accept = ['10.0.0.0/24']", ""}
+		}
+		h.reload(h.settings + "check_host = 'www.example'\n" + serve)
+	}
+	time.Sleep(10 * time.Second)
+	return s
+}
+
+const healthPage = "check = '/health'\n"
+
+var (
+	drained = Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute}
+	inPlace = Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute, InPlace: true}
+)
+
+// runCommand deploys with a command of the test's own.
+func (h *simHost) runCommand(d Deployment, command func() error) error {
+	d.Run = func(context.Context) error { return command() }
+	d.Report = func(line string) { h.cluster.logf("%v: deploy: %s", h, line) }
+	ctx, cancel := context.WithTimeout(h.machine().ctx, 5*time.Minute)
+	defer cancel()
+	return h.client().Deploy(ctx, d)
+}
+
+// TestRandomQuietReleases deploys a good release, a bad one and its rollback on a site that has a
+// page every few minutes.
+//
+//ci:costly
+func TestRandomQuietReleases(t *testing.T) {
+	lab.Long(t)
+	simulateSeeds(t, func(c *simCluster, seed uint64) {
+		random := rand.New(rand.NewPCG(seed, 13))
+		hosts, serve := pickOne(random, 1, 2, 3, 3), pickOne(random, healthPage, healthPage, cheapCheck, "")
+		route := pickOne(random, "", keepCopies, stickyChain, "retry_404 = true\n", "hold = '5s'\n", "compress = true\n")
+		good := pickOne(random, goodRelease, removedCart, redirectedShop, warmingUp)
+		bad := pickOne(random, brokenPages, brokenSearch, refusingRelease, missingPages, loopingRelease, hangingAPI)
+		options := pickOne(random, drained, drained, inPlace)
+		options.InPlace = options.InPlace || hosts == 1
+		c.logf("seed %d: %q, %q, in place %v", seed, route, serve, options.InPlace)
+		s := c.startCheckedHosts(hosts, route, serve+"check_pages = ['/', '/cart', '/search', '/shop/a', '/api/a']\n")
+		r := s.startQuietTraffic(pickOne(random, blogShape, wordPressShape), seed, pickOne(random, 1.0, 10, 50))
+		time.Sleep(time.Minute)
+
+		options.Version = "v2"
+		s.must(s.wait(s.deployAll(good, options)...))
+		options.Version = "v3"
+		all := s.deployAll(bad, options)
+		if s.wait(all...) == nil {
+			s.errorf("the release %s has passed", bad)
+		}
+		s.wantRuns(1, all...)
+		time.Sleep(time.Minute)
+		options.Version = "v2"
+		s.must(s.wait(s.deployAll(good, options)...))
+		if n := r.errors.Load() + r.copies.Load(); n > 0 && !options.InPlace {
+			s.errorf("visitors have lost %d pages", n)
+		}
+	})
+}
+
+//ci:slow
+func TestReleaseIsTriedWithoutVisitors(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, healthPage+"check_pages = ['/', '/cart', '/old?fail=true']\n", func(s *simSite) {
+		h := s.members[0]
+		s.wantError(s.wait(s.deploy(h, goodRelease, drained)), "backhand deploy --in-place -- COMMAND")
+		d := s.deploy(h, brokenCart, inPlace)
+		s.wantError(s.wait(d), "the release is bad")
+		for _, line := range []string{"before: GET /cart of www.example: 200", "after: GET /cart of www.example: 500"} {
+			if !strings.Contains(d.output.String(), line) {
+				s.errorf("the output lacks %q", line)
+			}
+		}
+		h.stop()
+		h.start()
+		time.Sleep(time.Second)
+		s.wantError(s.wait(s.deploy(h, brokenCart, inPlace)), "GET /cart")
+		s.must(s.wait(s.deploy(h, goodRelease, inPlace)))
+	})
+}
+
+//ci:slow
+func TestFilesAndScannersTestNothing(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, healthPage+"check_pages = []\n", func(s *simSite) {
+		v := s.newSiteVisitor(0)
+		v.load("/about")
+		s.repeat(300*time.Millisecond, func() {
+			v.load("/static/thumbnail?image")
+			v.load("/missing/a")
+			v.load("/health")
+		})
+		d, began := s.deploy(s.members[0], goodRelease, inPlace), time.Now()
+		s.must(s.wait(d))
+		if text := d.output.String(); !strings.Contains(text, "nothing was tested") || time.Since(began) < 30*time.Second {
+			s.errorf("after %v, the output is %s", time.Since(began), text)
+		}
+	})
+}
+
+//ci:slow
+func TestLargeSiteDoesNotVouchForASmallOne(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, healthPage, func(s *simSite) {
+		large, small := s.newSiteVisitor(0), s.newSiteVisitor(1)
+		small.site = "shop.test"
+		s.repeat(50*time.Millisecond, func() { large.load("/") })
+		s.repeat(1500*time.Millisecond, func() { small.load("/") })
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, inPlace)))
+		s.wantError(s.members[0].runCommand(inPlace, func() error {
+			s.setRule(func(r *http.Request) int { return map[string]int{small.site: 500}[r.Host] })
+			return nil
+		}), "the release is bad")
+	})
+}
+
+//ci:slow
+func TestOutageOfAllHostsDuringTheCommand(t *testing.T) {
+	t.Parallel()
+	for _, lasts := range []time.Duration{25 * time.Second, 2 * time.Minute} {
+		simulateCheckedSite(t, 2, healthPage, func(s *simSite) {
+			h := s.members[0]
+			err := h.runCommand(drained, func() error {
+				s.setOutage(brokenPages)
+				time.AfterFunc(lasts, func() { s.setOutage("") })
+				return nil
+			})
+			if lasts > time.Minute {
+				s.wantError(err, "as on all hosts")
+				h.waitForStep(rollout.Idle)
+				time.Sleep(lasts)
+				err = s.wait(s.deploy(s.members[1], goodRelease, drained))
+			}
+			s.must(err)
+			s.wantServedBy(h, h)
+		})
+	}
+}
+
+//ci:slow
+func TestRequestsWaitForARestartInPlace(t *testing.T) {
+	t.Parallel()
+	for _, serve := range []string{"", healthPage, cheapCheck} {
+		simulateCheckedSite(t, 1, serve, func(s *simSite) {
+			h, v, failures := s.members[0], s.newSiteVisitor(0), new(atomic.Int32)
+			v.client.Timeout = time.Minute
+			s.repeat(time.Second, func() {
+				for _, line := range []string{"GET /a", "POST /a"} {
+					s.tasks.Go(func() {
+						if code, _ := v.request(line, browserAccept); code != http.StatusOK {
+							failures.Add(1)
+						}
+					})
+				}
+			})
+			s.must(h.runCommand(inPlace, func() error {
+				time.AfterFunc(50*time.Second, h.app.listen)
+				return h.app.server.Shutdown(s.ctx)
+			}))
+			if n := failures.Load(); n > 0 {
+				s.errorf("with %q, %d requests have failed", serve, n)
+			}
+			h.app.server.Close()
+			s.waitFor(3*time.Second, "an error outside a deployment", func() bool { return failures.Load() > 0 })
+		})
+	}
+}
+
+//ci:slow
+func TestDeadReleaseInPlaceFailsWithinAMinute(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		serve string
+		bad   release
+	}{{cheapCheck, brokenPages}, {"", brokenPages}, {healthPage, hangingPages}, {healthPage, inMaintenance}} {
+		simulateCheckedSite(t, 1, tc.serve, func(s *simSite) {
+			for range 2 { // the second repairs nothing
+				began := time.Now()
+				if err := s.wait(s.deploy(s.members[0], tc.bad, inPlace)); err == nil || time.Since(began) > time.Minute {
+					s.errorf("%+v: got %v after %v", tc, err, time.Since(began))
+				}
+			}
+			s.must(s.wait(s.deploy(s.members[0], goodRelease, inPlace)))
+		})
+	}
+}
+
+//ci:slow
+func TestDrainWaitsOnlyForEarlierRequests(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, healthPage, func(s *simSite) {
+		v, hasEnded := s.newSiteVisitor(0), new(atomic.Bool)
+		v.client.Timeout = time.Minute
+		s.repeat(time.Second, func() { s.tasks.Go(func() { v.request("GET /poll?wait=20s", "*/*") }) })
+		s.tasks.Go(func() { v.load("/export?wait=45s"); hasEnded.Store(true) })
+		time.Sleep(time.Second)
+		s.must(s.members[0].runCommand(Deployment{Force: true, DrainTimeout: time.Minute}, func() error {
+			if !hasEnded.Load() {
+				return errors.New("an earlier request is in flight")
+			}
+			return nil
+		}))
+	})
+}
+
+//ci:slow
+func TestFailedHostServesWhileNoOtherDoes(t *testing.T) {
+	t.Parallel()
+	fail := func() error { return errors.New("exit status 1") }
+	simulateCheckedSite(t, 1, healthPage, func(s *simSite) {
+		s.wantError(s.members[0].runCommand(Deployment{Force: true}, fail), "this host is in service")
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, drained)))
+	})
+	simulateCheckedSite(t, 2, healthPage, func(s *simSite) {
+		failed, other := s.members[0], s.members[1]
+		s.wantError(failed.runCommand(drained, fail), "stays drained")
+		other.app.set(deadRelease)
+		s.wantServedBy(other, failed)
+		other.app.set(goodRelease)
+		failed.waitForStep(rollout.Failed)
+	})
+}
+
+//ci:slow
+func TestDeploymentInMaintenanceMode(t *testing.T) {
+	t.Parallel()
+	for _, hosts := range []int{1, 3} {
+		for _, serve := range []string{cheapCheck, healthPage, ""} {
+			t.Run(fmt.Sprint(hosts, serve), func(t *testing.T) {
+				simulateCheckedSite(t, hosts, serve, func(s *simSite) {
+					s.startQuietTraffic(wordPressShape, 1, 100)
+					time.Sleep(20 * time.Second)
+					s.setOutage(inMaintenance)
+					options := drained
+					options.InPlace = hosts == 1
+					s.must(s.wait(s.deployAll(goodRelease, options)...))
+					s.setOutage("")
+					for _, h := range s.members {
+						s.wantServedBy(h, h)
+					}
+				})
+			})
+		}
+	}
+}
