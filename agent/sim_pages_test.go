@@ -137,6 +137,7 @@ func TestOwnRequestsAreBounded(t *testing.T) {
 
 //ci:slow
 func TestPageThatOnlyClientsCanConfirm(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateQuietSite(t, 2, "", func(s *notifiedSite) {
 		buyer, other := s.newSiteVisitor(0), s.newSiteVisitor(1)
@@ -231,6 +232,7 @@ func TestHarmlessErrorsSendNothing(t *testing.T) {
 //
 //ci:slow
 func TestRestartsAndAMissingHomePageSendNothing(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateQuietSite(t, 1, "check_pages = ['/?fail=true']\n", func(s *notifiedSite) {
 		v := s.newSiteVisitor(0)
@@ -245,7 +247,24 @@ func TestRestartsAndAMissingHomePageSendNothing(t *testing.T) {
 }
 
 //ci:slow
+func TestBlockedAgentSendsNothing(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		s.setRule(func(r *http.Request) int {
+			if r.Host != "www.example" && r.URL.Path != "/health" {
+				return dropConnection
+			}
+			return 0
+		})
+		s.members[0].get("/")
+		s.newSiteVisitor(0).keepLoading("/", 3*time.Minute)
+		s.wantMessages(0)
+	})
+}
+
+//ci:slow
 func TestSteadyErrorsOfABusySiteAreReported(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
 		caller, requests := s.newSiteVisitor(0), new(atomic.Int32)
@@ -276,6 +295,7 @@ func TestFarmOfFilesIsJudgedByThem(t *testing.T) {
 
 //ci:slow
 func TestSitesOfOneFarmFailSeparately(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
 		h, v := s.members[0], s.newSiteVisitor(0)
@@ -297,6 +317,7 @@ func TestSitesOfOneFarmFailSeparately(t *testing.T) {
 
 //ci:slow
 func TestHostIsNewsBesideAnOutage(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	const staging = "[[serve]]\nfarm = 'staging'\norigin = 'http://127.0.0.1:8082'\n[[route]]\nhost = 'staging.test'\nfarm = 'staging'\n"
 	simulateQuietSite(t, 3, "check = '/health'\n"+staging, func(s *notifiedSite) {
@@ -340,6 +361,7 @@ func TestMaintenanceMeansThatPagesGet503(t *testing.T) {
 //
 //ci:slow
 func TestOneFailedRequestChecksAllHosts(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for fault, limit := range map[release]time.Duration{
 		brokenPages: 1200 * time.Millisecond, missingPages: 1200 * time.Millisecond, hangingPages: 25 * time.Second,
@@ -363,6 +385,7 @@ func TestOneFailedRequestChecksAllHosts(t *testing.T) {
 
 //ci:slow
 func TestRedirectLoopBehindAProxyIsAnOutage(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
 		h := s.members[0]

@@ -126,6 +126,7 @@ func TestFilesAndScannersTestNothing(t *testing.T) {
 
 //ci:slow
 func TestLargeSiteDoesNotVouchForASmallOne(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	simulateCheckedSite(t, 1, healthPage, func(s *simSite) {
 		large, small := s.newSiteVisitor(0), s.newSiteVisitor(1)
@@ -142,6 +143,7 @@ func TestLargeSiteDoesNotVouchForASmallOne(t *testing.T) {
 
 //ci:slow
 func TestOutageOfAllHostsDuringTheCommand(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for _, lasts := range []time.Duration{25 * time.Second, 2 * time.Minute} {
 		simulateCheckedSite(t, 2, healthPage, func(s *simSite) {
@@ -194,6 +196,7 @@ func TestRequestsWaitForARestartInPlace(t *testing.T) {
 
 //ci:slow
 func TestDeadReleaseInPlaceFailsWithinAMinute(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for _, tc := range []struct {
 		serve string
@@ -244,11 +247,24 @@ func TestFailedHostServesWhileNoOtherDoes(t *testing.T) {
 		s.wantServedBy(other, failed)
 		other.app.set(goodRelease)
 		failed.waitForStep(rollout.Failed)
+
+		s.setAllApps(deadRelease)
+		time.Sleep(5 * time.Second)
+		s.wantError(other.runCommand(drained, fail), "stays drained")
+		s.setAllApps(goodRelease)
+		time.Sleep(5 * time.Second)
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			if failed.step() != rollout.Idle || other.step() != rollout.Idle {
+				s.t.Fatal("one of two failed hosts has left because of the other")
+			}
+		}
 	})
 }
 
 //ci:slow
 func TestDeploymentInMaintenanceMode(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for _, hosts := range []int{1, 3} {
 		for _, serve := range []string{cheapCheck, healthPage, ""} {

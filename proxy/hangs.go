@@ -139,7 +139,7 @@ func (at *attempt) checkOriginHang(now time.Time) {
 	}
 	x, e := at.x, at.x.endpoint()
 	usual := max(e.worstWait(), time.Duration(e.meanDuration.Load())*meanUnit)
-	mayBeLongPoll := x.isDeclaredStream() || (usual == 0 && at.isStream)
+	mayBeLongPoll := at.isStream || x.isDeclaredStream()
 	isWaiting := at.awaitingHeaders && x.body.inMemory() && !mayBeLongPoll
 	if isWaiting && now.Sub(at.sentAt) >= e.hang.Patience(x.uptime(), usual) {
 		at.isOriginWarned = true

@@ -62,7 +62,8 @@ func (d *Deployer) recordEvents(nodes []*node.Node) {
 // addEvents adds the events for a change in one deployment of n.
 func (d *Deployer) addEvents(n *node.Node, before, now rollout.Deployment) {
 	var verdict, step string
-	if before.Verdict != rollout.NoVerdict && before.Verdict != now.Verdict {
+	wasJudged := before.Verdict != rollout.NoVerdict || before.Step == rollout.Checking
+	if wasJudged && before.Verdict != now.Verdict {
 		verdict = verdictEvents[now.Verdict]
 	}
 	if eventStep(now).String() != eventStep(before).String() {

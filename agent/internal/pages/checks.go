@@ -53,12 +53,16 @@ func (f *farm) setTargets(targets []health.Page) {
 	f.targets = targets
 	for k := range f.Usual {
 		if !slices.ContainsFunc(targets, func(p health.Page) bool { return checkKey(p) == k }) {
-			delete(f.Usual, k)
-			delete(f.Failing, k)
-			delete(f.passed, k)
-			f.isUnsaved = true
+			f.forgetCheck(k)
 		}
 	}
+}
+
+func (f *farm) forgetCheck(k key) {
+	delete(f.Usual, k)
+	delete(f.Failing, k)
+	delete(f.passed, k)
+	f.isUnsaved = true
 }
 
 // isRoundDue reports whether the pages should be requested now. inTrouble says that any agent sees
@@ -108,6 +112,10 @@ func (f *farm) addCheck(p health.Page, result health.PageResult, r failure) {
 	k, class := checkKey(p), result.Status/100
 	before, wasFailing := f.Failing[k]
 	delete(f.passed, k)
+	if wasFailing && result.Reason == "closed" && f.servedAt.After(before.Since) {
+		f.forgetCheck(k) // the web server has begun to block the agent, or its Host
+		return
+	}
 	if result.IsFailure() {
 		if f.Usual[k] == 0 {
 			f.lacksBaseline = true

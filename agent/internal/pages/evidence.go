@@ -88,10 +88,9 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 		c.pages.set(newKey(hostName(o.Host)), wasServed)
 	}
 	c.clients.set(clientKey(o), wasServed)
-	if o.Hop { // its front judges it
-		return
+	if !o.Hop {
+		f.successes.Add(1)
 	}
-	f.successes.Add(1)
 	// A farm of files has a home page too.
 	isFirstPage := !f.hasPages.Load() && !o.IsFile && o.Target != "/"
 	if !isFirstPage && !f.mayAwait(page) {
@@ -99,12 +98,14 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isOwn := f.isCheckTarget(o.Target)
 	if isFirstPage && o.Target != f.healthPath {
 		f.hasPages.Store(true)
 	}
+	if o.Hop { // its front judges it
+		return
+	}
 	keys := []key{page, anyPageKey(c.siteOf(o.Host))}
-	if isOwn { // a cache may have the home page, and a monitor may request the health page
+	if f.isCheckTarget(o.Target) { // a cache may have the home page, and a monitor may request the health page
 		keys = keys[:1]
 	}
 	for _, k := range keys {
@@ -148,8 +149,8 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	usedToWork := c.pages.get(page)&wasServed != 0
 	f.failed++
 	// Visitors keep asking for a broken page, while a scanner moves on.
-	isInDemand := usedToWork || r.isPassing ||
-		(o.Method == http.MethodGet && c.urls.addFailure(newKey(o.Host, o.Target)) != 0)
+	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && c.urls.addFailure(newKey(o.Host, o.Target)) != 0
+	isInDemand := usedToWork || r.isPassing || isAskedAgain
 	isThrottled := mayBeBlocked && client == f.lastClient
 	isLostVisit := isInDemand && !isRepeated && !isThrottled
 	// The agent's own request shows better what new clients get.

@@ -22,6 +22,7 @@ type Deployment struct {
 	// OffersSessions says that the deployment is about to move the host's sticky sessions anyway,
 	// so that some may move to a new release a little earlier.
 	OffersSessions bool
+	StandsIn       bool // see Record
 
 	// The fields below are set while the verdict is Pending or Bad, and otherwise during Probation.
 	Verdict       Verdict
@@ -47,6 +48,7 @@ const (
 	flagMayResume
 	flagNeedsReference // since 1.7
 	flagServesMost     // since 1.7
+	flagStandsIn       // since 1.8
 )
 
 func bitIf(isSet bool, bit byte) byte {
@@ -59,7 +61,7 @@ func bitIf(isSet bool, bit byte) byte {
 func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
 	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.OffersSessions, flagOffersSessions) |
-		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) |
+		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.StandsIn, flagStandsIn) |
 		bitIf(d.MayResume, flagMayResume) | bitIf(d.NeedsReference, flagNeedsReference) | bitIf(d.ServesMost, flagServesMost)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
@@ -70,7 +72,7 @@ func parseDeployment(data []byte) Deployment {
 	be, flags := binary.BigEndian, data[6]
 	return Deployment{
 		Scope: be.Uint32(data), Step: Step(data[4]), Verdict: Verdict(data[5]),
-		InPlace: flags&flagInPlace != 0, OffersSessions: flags&flagOffersSessions != 0,
+		InPlace: flags&flagInPlace != 0, OffersSessions: flags&flagOffersSessions != 0, StandsIn: flags&flagStandsIn != 0,
 		HasOwnVersion: flags&flagHasOwnVersion != 0, ServesMost: flags&flagServesMost != 0,
 		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
 		Round: be.Uint32(data[31:]),

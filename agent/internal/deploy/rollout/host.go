@@ -175,6 +175,7 @@ func NewHost(id string, saved Record, newToken func() uint64, now time.Time) *Ho
 func (h *Host) Announce() Deployment {
 	d := Deployment{Scope: ScopeOf(h.Request.Farm), Step: h.Step, Ticket: h.Ticket, Token: h.token, Failure: h.Failure}
 	d.InPlace = h.Request.InPlace && h.IsActive()
+	d.StandsIn = h.StandsIn
 	d.OffersSessions = !d.InPlace && h.Step.IsBeforeProgram() && (h.Request.Grace <= maxOfferGrace || h.Step > Draining)
 	switch h.Verdict {
 	case NoVerdict:
@@ -340,35 +341,6 @@ func (h *Host) fail(reason string, now time.Time) {
 	h.withdrawsAt = time.Time{}
 	h.FailsPages = false
 	h.setStandIn(h.isNeeded, now)
-}
-
-// mustStandIn reports whether one of the farms works on this host, and has no other member in
-// service. Whatever a failed program has left there is then better than nothing.
-func (h *Host) mustStandIn(v *View) bool {
-	return !h.KeepDrained && slices.ContainsFunc(v.Farms, func(farm string) bool {
-		works := !slices.Contains(v.Unhealthy, farm) || slices.Contains(v.Unavailable, farm)
-		return (works || h.StandsIn) && len(v.inService(farm)) == 0
-	})
-}
-
-func (h *Host) setStandIn(standsIn bool, now time.Time) {
-	h.StandsIn = standsIn
-	if standsIn {
-		h.enter(Idle, now)
-	} else {
-		h.enter(Failed, now)
-	}
-}
-
-// advanceFailure keeps a host whose program or checks have failed in service while it is needed.
-func (h *Host) advanceFailure(v *View) {
-	hasFailed := h.Verdict != Bad && (h.Step == Failed || h.StandsIn)
-	if hasFailed && !v.Starting && h.StandsIn != h.isNeeded {
-		h.setStandIn(h.isNeeded, v.Now)
-	}
-	if len(v.members()) == 0 && v.Now.Sub(h.since) > Probation { // a host that joins later must not drain it
-		h.StandsIn = false
-	}
 }
 
 // failChecks is fail for a release that is installed but unhealthy.

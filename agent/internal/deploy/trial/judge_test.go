@@ -16,7 +16,7 @@ import (
 
 // A stream describes the requests for one page. Its texts have a character for each second, and the
 // last one repeats: "." is a success, "x" an error, "4" a refusal, "3" a redirect, "1" a sticky
-// session's 401, "p" its success, "s" a slow request, and " " no request.
+// session's 401, "p" its success, "s" a slow request, "d" a dropped connection, and " " no request.
 type stream struct {
 	path        string // # is a new name in each second
 	before      string // all at once, before the program
@@ -27,7 +27,7 @@ type stream struct {
 }
 
 var resultsByCharacter = map[byte]Counts{
-	'.': ok(1), 'x': failed(1), 's': {Slow: 1}, '3': {Rejected: 1}, '4': {Rejected: 1, Refused: 1},
+	'.': ok(1), 'x': failed(1), 'd': failed(1), 's': {Slow: 1}, '3': {Rejected: 1}, '4': {Rejected: 1, Refused: 1},
 	'1': {Rejected: 1, LoggedOut: 1}, 'p': {Succeeded: 1, Pinned: 1},
 }
 
@@ -43,6 +43,7 @@ func reportAfter(seconds int, streams []stream) Report {
 	var pages []Page
 	for _, s := range streams {
 		past := newPage(s.path)
+		past.Has500 = strings.Contains(s.own, "x")
 		past.History, past.Farm = s.history, s.farm
 		for _, c := range []byte(s.before) {
 			past.Before = past.Before.plus(resultsByCharacter[c])
@@ -159,6 +160,7 @@ func TestVerdicts(t *testing.T) {
 		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 30, ""},
 
 		"the only visit fails": {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
+		"a robot is dropped":   {[]stream{{path: "/", own: "d ", history: reliable}}, thin, 30, "too little"},
 		"beside a scanner":     {[]stream{{path: "/", own: times(17, " ") + "x ", history: reliable}, {path: "/#.php", own: "4", perSecond: 6}}, bad, 30, "GET /"},
 		"only a scanner fails": {[]stream{{path: "/#.php", own: "x"}}, thin, 30, "nothing was tested"},
 		"no login lasts":       {[]stream{cart(".", "3"), api(".", "3"), {path: "/", before: worked, others: ".", own: "3"}, {path: "/login", own: ".", perSecond: 3}}, bad, 30, "no longer succeed"},

@@ -2,6 +2,7 @@ package trial
 
 import (
 	"maps"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,6 +124,7 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 		return
 	}
 	p.Requests++
+	p.Has500 = p.Has500 || s.Status == http.StatusInternalServerError
 	beat, t := f.beats[s.Member.Node.ID], f.trials[s.Member.Node.ID]
 	switch {
 	case t != nil && s.Start.Before(t.since): // it may have reached the old release

@@ -28,6 +28,7 @@ type Page struct {
 	Farm     string     `json:"farm,omitempty"`     // since 1.7
 	Site     uint64     `json:"site,omitempty"`     // what its host name has added to Key; since 1.8
 	Requests int        `json:"requests,omitempty"` // in the whole Period, to any release; since 1.8
+	Has500   bool       `json:"has_500,omitempty"`  // unlike other failures, that is never a blocked robot; since 1.8
 	History
 
 	Before Counts `json:"before,omitzero"` // on all members, before the program ran
@@ -109,6 +110,7 @@ func (p *Page) add(o *Page) {
 		HasFailed: p.HasFailed || o.HasFailed, WasFailing: p.WasFailing || o.WasFailing,
 	}
 	p.Requests += o.Requests
+	p.Has500 = p.Has500 || o.Has500
 	p.Before = p.Before.plus(o.Before)
 	p.Others = p.Others.plus(o.Others)
 	p.Trial = p.Trial.plus(o.Trial)
