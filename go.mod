@@ -29,7 +29,7 @@ require (
 	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup prints; tests: command scripts (testscript)
 	github.com/tg123/go-htpasswd v1.2.5 // verifies htpasswd password hashes for basic authentication
 	github.com/urfave/cli/v2 v2.27.7 // parses the command line
-	github.com/vishvananda/netlink v1.3.1 // adds and removes shared addresses
+	github.com/vishvananda/netlink v1.3.1 // adds and removes shared addresses, and looks up sockets
 	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // string similarity, to suggest a mistyped command, flag, setting, node or farm
 	go.opentelemetry.io/otel v1.48.0 // tracing: attributes and status codes of spans
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0 // tracing: OTLP/HTTP export, with the OTEL_EXPORTER_OTLP variables

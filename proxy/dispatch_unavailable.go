@@ -38,6 +38,21 @@ func (h *Handler) isRestarting(farm string) bool {
 	return farms != nil && slices.Contains(*farms, farm)
 }
 
+// maxAcceptWait covers a graceful stop, in which the last worker keeps the listening socket open.
+const maxAcceptWait = 30 * time.Second
+
+// awaitAccept delays a request that cannot be repeated until the origin has accepted its connection.
+// If the origin stops instead, nothing has been sent, and the request can wait for the restart.
+func (at *attempt) awaitAccept() error {
+	if at.x.canResend() || at.dest.H2C || at.conn.WasIdle() {
+		return nil
+	}
+	if err := at.conn.AwaitAccept(maxAcceptWait); err != nil {
+		return failure.New(failure.ConnectFailed, err)
+	}
+	return nil
+}
+
 // unavailableOr returns filter.ErrUnavailable if the request should wait, and otherwise last. That
 // is the error of the last attempt, which the retry rules allow to be retried, or nil.
 func unavailableOr(x *exchange, last error) error {
