@@ -202,9 +202,10 @@ func (in incident) openProblem(s *notifiedSite) {
 	case "page":
 		b := s.newBrowsers(60, 12)
 		for _, h := range s.members {
-			b.load(b.clients[0], fmt.Sprint("http://", h.addr, "/feed?rss"))
+			b.load(b.clients[0], fmt.Sprint("http://", h.addr, "/rss"))
 		}
-		b.start(1, max(in.rate/10, 0.2), always, func(*rand.Rand) string { return "/feed?rss&fail=true" })
+		s.setRule(func(r *http.Request) int { return map[string]int{"/rss": 500}[r.URL.Path] })
+		b.start(1, max(in.rate/10, 0.2), always, func(*rand.Rand) string { return "/rss" })
 	case "site":
 		for _, h := range s.members {
 			h.reload(h.settings + "[[route]]\nhost = 'wiki.example'\nfarm = 'wiki'\n")

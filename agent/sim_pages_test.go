@@ -100,6 +100,7 @@ func TestOneFailedVisitShowsAnOutage(t *testing.T) {
 			}
 			return 0
 		})
+		s.repeat(time.Second, func() { v.load("/missing/b") })
 		s.wantMessages(90*time.Second, "check the application and its database")
 		v.keepLoading("/static/IMG.JPG", time.Minute)
 		v.keepLoading("/missing/a", time.Minute)
@@ -162,6 +163,21 @@ func TestPageThatOnlyClientsCanConfirm(t *testing.T) {
 }
 
 //ci:slow
+func TestRemovingABrokenPageEndsItsProblem(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		v := s.newSiteVisitor(0)
+		v.load("/cart")
+		s.setAllApps(brokenCart)
+		v.keepLoading("/cart", 90*time.Second)
+		s.wantMessages(time.Minute, "Pages of web are failing")
+		s.setAllApps(removedCart)
+		v.load("/cart")
+		s.wantMessages(2*time.Minute, "has recovered")
+	})
+}
+
+//ci:slow
 func TestUnconfirmedProblemExpires(t *testing.T) {
 	lab.Long(t)
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
@@ -193,6 +209,7 @@ func TestHarmlessErrorsSendNothing(t *testing.T) {
 		"hostile headers":     {5, false, "/", func() int { return 500 }},
 		"scanners":            {50, true, "/lib#.php", func() int { return 500 }},
 		"a throttled crawler": {1, true, "/about", func() int { return []int{200, 503}[requests.Add(1)%2] }},
+		"a broken article":    {1, true, "/blog/13", func() int { return 500 }},
 		"a broken image":      {50, true, "/a.png", func() int { return 500 }},
 	} {
 		for _, isBusy := range []bool{false, true} {
@@ -200,6 +217,7 @@ func TestHarmlessErrorsSendNothing(t *testing.T) {
 				simulateQuietSite(t, 1, "", func(s *notifiedSite) {
 					v := s.newSiteVisitor(0)
 					v.load("/a.png")
+					v.load("/blog/12")
 					visit := func() { v.load("/"); v.load("/about") }
 					visit()
 					if isBusy {

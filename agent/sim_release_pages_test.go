@@ -133,6 +133,7 @@ func TestLargeSiteDoesNotVouchForASmallOne(t *testing.T) {
 		small.site = "shop.test"
 		s.repeat(50*time.Millisecond, func() { large.load("/") })
 		s.repeat(1500*time.Millisecond, func() { small.load("/") })
+		large.load("/")
 		s.must(s.wait(s.deploy(s.members[0], goodRelease, inPlace)))
 		s.wantError(s.members[0].runCommand(inPlace, func() error {
 			s.setRule(func(r *http.Request) int { return map[string]int{small.site: 500}[r.Host] })
@@ -192,6 +193,41 @@ func TestRequestsWaitForARestartInPlace(t *testing.T) {
 			s.waitFor(3*time.Second, "an error outside a deployment", func() bool { return failures.Load() > 0 })
 		})
 	}
+}
+
+//ci:slow
+func TestRestartsInARowSendNothing(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, cheapCheck, func(s *notifiedSite) {
+		h, v := s.members[0], s.newSiteVisitor(0)
+		v.client.Timeout = time.Minute
+		s.repeat(time.Second, func() { s.tasks.Go(func() { v.load("/a") }) })
+		for range 6 {
+			s.must(h.runCommand(inPlace, func() error {
+				time.AfterFunc(12*time.Second, h.app.listen)
+				return h.app.server.Shutdown(s.ctx)
+			}))
+		}
+		s.wantMessages(time.Minute)
+	})
+}
+
+//ci:slow
+func TestSecondSiteDoesNotVouchForARepair(t *testing.T) {
+	lab.Long(t)
+	simulateCheckedSite(t, 1, cheapCheck, func(s *simSite) {
+		h := s.members[0]
+		h.serveAt("127.0.0.1:8081", func(http.ResponseWriter, *http.Request) {})
+		h.reload(h.settings + "[[serve]]\nfarm = 'wiki'\norigin = 'http://127.0.0.1:8081'\n")
+		for range 2 {
+			s.wantError(s.wait(s.deploy(h, deadRelease, inPlace)), "not healthy")
+		}
+		s.must(s.wait(s.deploy(h, goodRelease, inPlace)))
+		s.setOutage(inMaintenance)
+		output, err := s.deployAndWait(h, goodRelease, inPlace)
+		s.must(err)
+		s.wantText(output, "nothing was tested in farm web")
+	})
 }
 
 //ci:slow

@@ -18,6 +18,15 @@ const (
 	alertMaintenance = "maintenance_page"
 )
 
+// isRestarting reports whether a deployment has just begun to restart the farm, and no page fails.
+// Otherwise several restarts in a row would add up to an outage.
+func (cs *clusterStatus) isRestarting(f *farmStatus) bool {
+	return f.pages == nil && slices.ContainsFunc(cs.info.Releases, func(r Release) bool {
+		isInstalling := cs.now.Sub(r.Ended) <= maxSnapshotAge
+		return r.Farm == f.name && isInstalling && cs.now.Sub(r.Began) < releaseWindow
+	})
+}
+
 // setAlert decides whether a farm's cause needs an operator. Slowness, high utilization and errors
 // without a [PageProblem] do not, but a crowd in a queue does.
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
@@ -29,6 +38,9 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	}
 	switch c.kind {
 	case causeNoMemberAvailable, causeClosedFarm:
+		if cs.isRestarting(f) {
+			return
+		}
 		c.Alert = AlertFarm
 		if c.Level == LevelErrors {
 			c.Alert = AlertOutage

@@ -160,6 +160,9 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	failsOnAllHosts := noneServes && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff)
 	rate := p.rate
 	hasRisen := p.onset.hasUsual && rate > riseFactor*p.onset.usualRate+rateNoise
+	// A scanner multiplies the requests of a quiet site, but that causes no errors.
+	mayBeLoad := hasRisen && (hang != "" || rate >= minSignificantRate)
+	hitsPages := f.pages != nil || isOutage || hang != ""
 	isLevel := p.onset.hasUsual && rate <= levelFactor*p.onset.usualRate+rateNoise
 
 	switch releases := p.onset.releases; {
@@ -184,7 +187,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnosis{}
 	case overload != nil && (hasRisen || !p.onset.hasUsual):
 		return diagnosis{diagnosisOverload, "This is an overload: " + newFinding(*overload).problemText(), sanitize(overload.Remedy)}
-	case len(releases) > 0:
+	case len(releases) > 0 && (hitsPages || overload != nil):
 		hasRelease := func(m *memberStatus) bool {
 			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
 		}
@@ -196,7 +199,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 			return diagnoseMissingHosts(missing)
 		}
 		return diagnoseShared(f, e.all, "slow")
-	case overload != nil, hasRisen:
+	case overload != nil, mayBeLoad:
 		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
 			formatRate(p.onset.usualRate), formatRate(rate))
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
@@ -264,7 +267,10 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	if versioned := slices.DeleteFunc(slices.Clone(releases), func(r Release) bool { return r.Version == "" }); len(versioned) > 0 {
 		releases = versioned
 	}
-	first := slices.MinFunc(releases, func(a, b Release) int { return a.Began.Compare(b.Began) })
+	byStart := func(a, b Release) int { return a.Began.Compare(b.Began) }
+	latest := slices.MaxFunc(releases, byStart)
+	releases = slices.DeleteFunc(slices.Clone(releases), func(r Release) bool { return r.Version != latest.Version })
+	first := slices.MinFunc(releases, byStart)
 	var names []string
 	for _, r := range releases[:min(len(releases), maxNamedMembers)] {
 		names = append(names, shortenName(sanitize(r.Member)))

@@ -46,7 +46,7 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 		c := &causes[i]
 		if c.kind == causeFailedRequests {
 			c.Level = LevelErrors
-			if p.IsOutage && f.errorRatio() <= mostErrorRatio {
+			if p.IsOutage != (f.errorRatio() > mostErrorRatio) {
 				c.Text = "Pages of " + p.describeSites() + " are failing"
 			}
 		}

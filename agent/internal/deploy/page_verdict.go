@@ -160,7 +160,7 @@ func (d *Deployer) tryPages(ctx context.Context, h *deployment, farms []string, 
 		return slices.ContainsFunc(all.ofFarm(farm), pageResult.works)
 	})
 	for _, farm := range h.InMaintenance {
-		h.reportPages([]string{"farm " + farm + " was in maintenance before, so its 503 does not count"})
+		h.reportPages([]string{"farm " + farm + " is in maintenance as before, so its pages were not tested"})
 	}
 	if len(lost) == 0 {
 		return

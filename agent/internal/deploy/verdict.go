@@ -157,6 +157,10 @@ func (d *Deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 	if d.checkWritable() != nil || h.TrialRound() != round {
 		return
 	}
+	if j.Verdict == rollout.Good && len(h.InMaintenance) > 0 { // another site does not vouch for it
+		j.Verdict = rollout.Thin
+		j.Reason += ", but nothing was tested in farm " + rollout.JoinNames(h.InMaintenance)
+	}
 	h.RecordJudgment(j)
 	d.commitStep()
 	log := d.logFor(h)

@@ -74,6 +74,7 @@ type farm struct {
 // saved is the content of File.
 type saved struct {
 	Pages []byte            `json:"pages"` // see markTable.marshal
+	URLs  []byte            `json:"urls"`
 	Farms map[string]record `json:"farms"`
 }
 
@@ -83,6 +84,7 @@ func New(opt Options) *Component {
 	c.farms.Store(&map[string]*farm{})
 	state := statedir.ReadJSON[saved](opt.Dir, File)
 	c.pages.unmarshal(state.Pages)
+	c.urls.unmarshal(state.URLs)
 	for name, r := range state.Farms {
 		if f := c.findFarm(name); f != nil {
 			maps.Copy(f.Failing, r.Failing)
@@ -99,7 +101,7 @@ func (c *Component) save() {
 	if c.isHandedOver.Load() {
 		return
 	}
-	state := saved{Pages: c.pages.marshal(), Farms: map[string]record{}}
+	state := saved{Pages: c.pages.marshal(), URLs: c.urls.marshal(), Farms: map[string]record{}}
 	c.mu.Lock()
 	for name, f := range *c.farms.Load() {
 		f.isUnsaved = false

@@ -50,10 +50,24 @@ func (c *Component) Record(o *proxy.Outcome) {
 		c.recordSuccess(f, page, o)
 	case isFailure(o, status):
 		c.recordFailure(f, page, o, status)
-	case o.Reason == "" && status >= http.StatusBadRequest && c.pages.get(page) == wasServed:
+	case o.Reason == "":
+		c.recordRefusal(f, page, o)
+	}
+}
+
+// recordRefusal adds a redirect or a 4xx.
+func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
+	if o.Status >= http.StatusBadRequest && c.pages.get(page) == wasServed {
 		c.pages.addFailure(page)
 		c.checkHealth(o.Farm) // the site may have been locked, or have lost its files
 	}
+	isRemoved := o.Status == http.StatusNotFound || o.Status == http.StatusGone || o.Status == http.StatusMovedPermanently
+	if !isRemoved || !f.mayAwait(page) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f.addRemoval(urlKey(page, o.Target))
 }
 
 // isSuccess reports whether the client got what it asked for. A form is answered with a redirect,
@@ -87,6 +101,7 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 		c.pages.set(page, wasServed)
 		c.pages.set(newKey(hostName(o.Host)), wasServed)
 	}
+	c.urls.set(urlKey(page, o.Target), wasServed)
 	c.clients.set(clientKey(o), wasServed)
 	if !o.Hop {
 		f.successes.Add(1)
@@ -143,13 +158,15 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := failure{
-		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, Reason: reason,
+		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason),
 	}
-	usedToWork := c.pages.get(page)&wasServed != 0
+	// A new URL of a known page counts once. It may have been broken all along.
+	hasOnlyFailed := c.urls.addFailure(r.URL) == hasFailed
+	usedToWork := c.pages.get(page)&wasServed != 0 && !hasOnlyFailed
 	f.failed++
 	// Visitors keep asking for a broken page, while a scanner moves on.
-	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && c.urls.addFailure(newKey(o.Host, o.Target)) != 0
+	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && hasOnlyFailed
 	isInDemand := usedToWork || r.isPassing || isAskedAgain
 	isThrottled := mayBeBlocked && client == f.lastClient
 	isLostVisit := isInDemand && !isRepeated && !isThrottled

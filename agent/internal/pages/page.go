@@ -56,6 +56,9 @@ func pageKey(farm key, method, host, target string) key {
 	return key(node.Mix(uint64(farm.add(method).add(host).addWithoutIDs(target))))
 }
 
+// urlKey tells the URLs of a page apart.
+func urlKey(page key, target string) key { return key(node.Mix(uint64(page.add(target)))) }
+
 const maxLabelBytes = 100
 
 // Describe names a client's page without its query and IDs, which may be secret.

@@ -45,6 +45,7 @@ type failure struct {
 	Kind   pageKind `json:"kind"`
 	Site   string   `json:"site"`
 	Page   string   `json:"page"`
+	URL    key      `json:"url,omitempty"` // of the last one; see urlKey
 	Reason string   `json:"reason"`
 	Count  int      `json:"count"`
 
@@ -128,6 +129,16 @@ func (r *record) addSuccess(k key, at time.Time) {
 		r.isUnsaved = true
 		if p.Kind != anyPage {
 			r.OutageSince, r.failed, r.lostVisits = time.Time{}, 0, 0
+		}
+	}
+}
+
+// addRemoval forgets the failures of a URL that no longer exists, if other pages have succeeded since.
+func (r *record) addRemoval(url key) {
+	for k, p := range r.Failing {
+		if p.URL == url && r.servedAt.After(p.At) {
+			delete(r.Failing, k)
+			r.isUnsaved = r.isUnsaved || p.isConfirmed()
 		}
 	}
 }

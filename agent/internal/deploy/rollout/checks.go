@@ -78,6 +78,9 @@ func (h *Host) RecordCheck(began time.Time, c Check) bool {
 	if problem := cmp.Or(c.Problem, c.PageProblem); problem != "" {
 		h.Delay = Delay{problem, "see the application's log"}
 	}
+	if c.Status == http.StatusBadRequest {
+		h.Delay.Remedy = "if the application refuses this host name, allow it there, or set check_host"
+	}
 	h.WasUnavailable = c.Status == http.StatusServiceUnavailable
 	h.errorsSince = cmp.Or(h.errorsSince, began)
 	if !IsApplicationError(c.Status) {

@@ -244,7 +244,8 @@ func (h *Host) Begin(r Request, drained bool, unhealthy []string, now time.Time)
 	if !h.WasFailed {
 		h.KeepDrained = drained
 		h.Answered = nil
-		h.WasDown = slices.Clone(unhealthy)
+		isBrokenByRelease := func(farm string) bool { return h.NeedsRepair && !slices.Contains(h.WasDown, farm) }
+		h.WasDown = slices.DeleteFunc(slices.Clone(unhealthy), isBrokenByRelease)
 		h.enter(Choosing, now)
 		return
 	}

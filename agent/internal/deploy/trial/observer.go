@@ -116,8 +116,8 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 	if f == nil {
 		return
 	}
-	if o.HasServed != nil && !o.HasServed(s.Host) { // the history of its path is that of another site
-		s.NeverServed, s.Succeeds = true, false
+	if s.Result != node.Completed && o.HasServed != nil && !o.HasServed(s.Host) {
+		s.NeverServed, s.Succeeds = true, false // the history of its path is that of another site
 	}
 	id, p := f.tallies.find(&s)
 	if p == nil {

@@ -258,10 +258,10 @@ buffer = true
 {{if .IsSuggestion}}# {{end}}check_maintenance = true
 {{end -}}
 {{if .Host}}{{if .IsSuggestion}}# {{end}}check_host = {{toml .Host}}
-{{end}}{{with .Pages -}}
-# The agent requests these pages when it doubts that the site works. They must need no login.
-check_pages = {{toml .}}
-{{end}}{{end}}`))
+{{end -}}
+# One page of each kind, without a login. They test each release, and the site after an error.
+{{with .Pages}}check_pages = {{toml .}}{{else}}# check_pages = ["/", "/blog/hello/"]{{end}}
+{{end}}`))
 
 // tomlValue encodes a string or a list of strings. For these types, JSON is valid TOML.
 func tomlValue(v any) (string, error) {

@@ -57,7 +57,7 @@ func (w *wizard) chooseChecks() error {
 		origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, w.parsed.ACME.Names)...)
 		check.Pages = findCheckPages(w.ctx, origin)
 		if len(check.Pages) > 0 {
-			fmt.Fprintf(w.out, "After an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
+			fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
 		}
 		w.chooseSessionCookies(origin)
 	}
