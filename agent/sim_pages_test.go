@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"net/http/cookiejar"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -397,6 +399,34 @@ func TestOneFailedRequestChecksAllHosts(t *testing.T) {
 				}
 			}
 			s.setOutage("")
+		})
+	}
+}
+
+//ci:slow
+func TestCheckIntervalCostsAUserOnePage(t *testing.T) {
+	lab.Long(t)
+	for fault, pause := range map[release]time.Duration{
+		brokenPages: 2 * time.Second, hangingPages: 10 * time.Second,
+		missingPages: 5 * time.Second, // sessions stay for 3 s, in case all hosts are being locked
+	} {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startCheckedHosts(3, stickyChain, cheapCheck)
+			v, lost := s.newSiteVisitor(0), 0
+			v.client.Timeout = visitorPatience
+			v.client.Jar, _ = cookiejar.New(nil)
+			_, owner := v.load("/inbox")
+			s.members[slices.IndexFunc(s.members, func(h *simHost) bool { return h.name == owner })].app.set(fault)
+			for range 10 {
+				time.Sleep(pause)
+				if code, _ := v.load("/inbox"); code != http.StatusOK {
+					lost++
+				}
+			}
+			if lost > 1 {
+				s.errorf("the user of a host that is %s has lost %d pages", fault, lost)
+			}
+			s.setAllApps(goodRelease)
 		})
 	}
 }

@@ -294,7 +294,8 @@ capacity = 0
 workers = 0
 check = 'health'
 status_url = 'https://a/'
-default = 'yes'`,
+default = 'yes'
+check_pages = ['/', 'https://a/']`,
 		[]string{
 			"4: serve.farm has 46 bytes: use 1 to 32 bytes",
 			`5: serve.origin is "8080", which is not a URL: use one such as "http://127.0.0.1:8080"`,
@@ -304,6 +305,7 @@ default = 'yes'`,
 			`9: serve.status_url is "https://a/", but this setting supports only http: ` +
 				`use a URL such as "http://127.0.0.1:8080/server-status?auto"`,
 			"10: serve.default is a string: use true or false, without quotes",
+			`11: serve.check_pages has "https://a/": use a path that begins with /, such as "/blog/"`,
 		},
 	},
 	{

@@ -196,6 +196,26 @@ func TestOneMessageBesideRelease16(t *testing.T) {
 	})
 }
 
+// Release 1.7 does not tell the sites of a farm, or the farms of a host, apart.
+func TestOneMessageBesideRelease17(t *testing.T) {
+	outage := errorsCause
+	outage.Sites = []string{"a.test", "b.test"}
+	host := status.Cause{Text: "host", Alert: status.AlertMember, Farm: "wiki", Subject: "wiki", Members: []string{"www2"}}
+	known := []key{subjectKey(status.AlertOutage, "web"), memberKey("www2"), keyUnhealthy, keyCritical}
+	runGroup(t, 2, func(g *group) {
+		g.set(2, outage, host)
+		time.Sleep(time.Minute)
+		theirs := note{record: record{Sequence: 1, Reported: append(known, subjectsKey(1))}, current: known}
+		for _, n := range g.notifiers {
+			_ = n.Receive(node.ID{9}, theirs.marshal(), time.Now())
+		}
+		g.want(10 * time.Minute)
+		outage.Sites = []string{"a.test", "b.test", "c.test"}
+		g.set(2, outage, host)
+		g.want(90*time.Second, "web is worse: errors")
+	})
+}
+
 func TestProblemThatOnlyOneAgentSees(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		g.set(1, certificate)
