@@ -102,7 +102,7 @@ func (p *parser) readCheckPages(s *section, farm string) {
 	var pages []string
 	s.SetDefault("check_pages", []string{"/"})
 	for _, item := range s.Strings("check_pages", `"/"`) {
-		if !isRequestTarget(item.Text) {
+		if _, err := url.ParseRequestURI(item.Text); err != nil || !isRequestTarget(item.Text) {
 			p.Errorf(item.Line, `serve.check_pages has %q: use a path that begins with /, such as "/blog/"`, item.Text)
 		} else if !slices.Contains(pages, item.Text) {
 			pages = append(pages, item.Text)

@@ -148,7 +148,7 @@ func (c *deployCluster) startApplication(h *lab.Host) {
 		asset, isAsset := strings.CutPrefix(r.URL.Path, "/assets/")
 		switch {
 		case version == "" || version != c.readVersion(h):
-			if r.URL.Path != "/health" { // a retry must not hide it
+			if r.UserAgent() != "backhand-check" { // a retry must not hide it
 				c.report("%s got %s %s while it was stopped", h.Name, r.Method, r.URL.Path)
 			}
 			http.Error(w, "stopped", http.StatusInternalServerError)
