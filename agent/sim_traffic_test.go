@@ -37,8 +37,8 @@ const (
 	day        = 24 * time.Hour
 )
 
-// startQuietTraffic sends a shape's requests to the site, speed times as often. It returns the counts
-// of the browsers' pages.
+// startQuietTraffic sends a shape's requests to the site, speed times as often. It returns the
+// counts of the browsers' pages.
 func (s *simSite) startQuietTraffic(shape trafficShape, seed uint64, speed float64) *readers {
 	var clients []*simClient
 	for i := range 200 {

@@ -41,8 +41,9 @@ func (h *Handler) isRestarting(farm string) bool {
 // maxAcceptWait covers a graceful stop, in which the last worker keeps the listening socket open.
 const maxAcceptWait = 30 * time.Second
 
-// awaitAccept delays a request that cannot be repeated until the origin has accepted its connection.
-// If the origin stops instead, nothing has been sent, and the request can wait for the restart.
+// awaitAccept delays a request that cannot be repeated until the origin has accepted its
+// connection. If the origin stops instead, nothing has been sent, and the request can wait for the
+// restart.
 func (at *attempt) awaitAccept() error {
 	if at.x.canResend() || at.dest.H2C || at.conn.WasIdle() {
 		return nil

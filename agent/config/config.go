@@ -34,8 +34,8 @@ type Config struct {
 	Athena      Athena
 	Mirror      []Mirror // Athena APIs to which this agent forwards updates
 
-	// CheckPages holds serve.check_pages by farm, so that a Serve stays comparable. The agent requests
-	// these paths from the origin when it doubts that the site works. Default: "/".
+	// CheckPages holds serve.check_pages by farm, so that a Serve stays comparable. The agent
+	// requests these paths from the origin when it doubts that the site works. Default: "/".
 	CheckPages map[string][]string
 
 	// Cookie is the signed cookie with which applications route their clients, or nil if disabled.

@@ -39,8 +39,8 @@ type Serve struct {
 	CheckPort int
 	// CheckTimeout limits one health check. Default: one second.
 	CheckTimeout time.Duration
-	// CheckInterval is the time between health checks while they pass and no request fails. Default:
-	// 0, for the interval of the beats.
+	// CheckInterval is the time between health checks while they pass and no request fails.
+	// Default: 0, for the interval of the beats.
 	CheckInterval time.Duration
 	// CheckMaintenance says that a 503 from Check on all members is the application's maintenance
 	// mode, so that they still get requests. That always holds for the check "/".

@@ -12,8 +12,8 @@ var (
 	teredo     = netip.MustParsePrefix("2001::/32")
 )
 
-// ClientOf returns the addresses that count as one client: an IPv4 address, also behind NAT64, or an
-// IPv6 /64, because a client can use any address in it. The prefix is not masked.
+// ClientOf returns the addresses that count as one client: an IPv4 address, also behind NAT64, or
+// an IPv6 /64, because a client can use any address in it. The prefix is not masked.
 func ClientOf(addr netip.Addr) netip.Prefix {
 	addr = addr.Unmap().WithZone("")
 	if nat64.Contains(addr) {

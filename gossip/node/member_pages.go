@@ -10,8 +10,8 @@ const (
 	pageChecksExpiry = 3 * time.Second
 	// maxServingShare of failures lets a member count as serving, despite a broken page.
 	maxServingShare = 0.3
-	// blameFactor is how many times more of its requests a member must fail to take the blame. With a
-	// page that is broken everywhere, some member fails most by chance.
+	// blameFactor is how many times more of its requests a member must fail to take the blame. With
+	// a page that is broken everywhere, some member fails most by chance.
 	blameFactor = 3
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// CheckSoon makes Run check the origin now, or one interval after the last check, instead of waiting
-// for IdleInterval.
+// CheckSoon makes Run check the origin now, or one interval after the last check, instead of
+// waiting for IdleInterval.
 func (o *Origin) CheckSoon() {
 	select {
 	case o.checkWanted <- struct{}{}:
@@ -34,8 +34,8 @@ func (o *Origin) probeAndWarn(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// awaitDoubt waits until a check is due or wanted, and reports whether ctx is still active. It reads
-// the status page now and at each tick.
+// awaitDoubt waits until a check is due or wanted, and reports whether ctx is still active. It
+// reads the status page now and at each tick.
 func (o *Origin) awaitDoubt(ctx context.Context, tick <-chan time.Time, due time.Time) bool {
 	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// pagesMessage is the channel message that asks a member which of its own check_pages it serves.
+	// pagesMessage is the channel message that asks a member which of its own check_pages it
+	// serves.
 	pagesMessage = "pages"
 	// peerPagesTimeout leaves time for the answer, within the limit of the channel.
 	peerPagesTimeout  = 8 * time.Second

@@ -37,8 +37,8 @@ func (r pageResult) works() bool { return r.IsSuccess() && !r.IsLoop }
 // isServed is like works, but a redirect to the login page says nothing about the page behind it.
 func (r pageResult) isServed() bool { return r.Status/100 == 2 }
 
-// isBroken reports whether no removal or redirect of the page explains the result. Applications send
-// 400 for a host name that they do not allow.
+// isBroken reports whether no removal or redirect of the page explains the result. Applications
+// send 400 for a host name that they do not allow.
 func (r pageResult) isBroken() bool {
 	return r.IsFailure() || r.IsLoop || (r.Status == http.StatusBadRequest && r.Host != "")
 }

@@ -63,7 +63,8 @@ func (r PageResult) IsSuccess() bool {
 	return r.Status != 0 && r.Status < http.StatusBadRequest && !isPermanent
 }
 
-// redirectsToItself reports whether a client that follows res gets nowhere. With a new cookie, it may.
+// redirectsToItself reports whether a client that follows res gets nowhere. With a new cookie, it
+// may.
 func (p Page) redirectsToItself(res *http.Response) bool {
 	to, err := url.Parse(res.Header.Get("Location"))
 	if err != nil || res.StatusCode/100 != 3 || res.Header.Get("Set-Cookie") != "" {

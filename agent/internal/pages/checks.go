@@ -15,7 +15,8 @@ import (
 
 const (
 	// The pause between two rounds of checks is roundPause. It is quickPause after a change in the
-	// cluster, and for the first quickTime of a failure, so that no message outlasts a short outage.
+	// cluster, and for the first quickTime of a failure, so that no message outlasts a short
+	// outage.
 	roundPause, quickPause, quickTime = 30 * time.Second, 5 * time.Second, 5 * time.Minute
 	// passMemory is how long the pages of a round count as passing.
 	passMemory = roundPause + 2*quickPause

@@ -43,8 +43,8 @@ type report struct {
 	Failed     int                 `json:"failed,omitempty"`
 	Problem    *status.PageProblem `json:"problem,omitempty"`
 	HasExpired bool                `json:"expired,omitempty"`
-	// Awaited has the failing pages that the sender's clients no longer request. Served has those of
-	// other agents that have succeeded here.
+	// Awaited has the failing pages that the sender's clients no longer request. Served has those
+	// of other agents that have succeeded here.
 	Awaited []key `json:"awaited,omitempty"`
 	Served  []key `json:"served,omitempty"`
 }
@@ -128,7 +128,8 @@ func (c *Component) Receive(from node.ID, note []byte, now time.Time) error {
 }
 
 // Alarm asks the farm's other members for a health check, because this one's has just failed or
-// hangs. If the fault is shared, sessions must not move to a member that has merely not checked yet.
+// hangs. If the fault is shared, sessions must not move to a member that has merely not checked
+// yet.
 func (c *Component) Alarm(farm string) {
 	f, now := c.findFarm(farm), time.Now()
 	if f == nil {

@@ -233,8 +233,8 @@ func (c *Component) Run(ctx context.Context) {
 	}
 }
 
-// update judges a farm, starts its checks if they are due, and returns the note to send, if any. c.mu
-// must be held.
+// update judges a farm, starts its checks if they are due, and returns the note to send, if any.
+// c.mu must be held.
 func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 	s, now := c.opt.Snapshot(), time.Now()
 	members := cmp.Or(s.Farm(name), noMembers)

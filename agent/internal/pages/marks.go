@@ -15,7 +15,8 @@ const (
 	allMarks = wasServed | hasFailed
 )
 
-// markSlots is the size of a markTable. An entry lasts until about so many other keys have been set.
+// markSlots is the size of a markTable. An entry lasts until about so many other keys have been
+// set.
 const markSlots = 1 << 14
 
 // markTable is a lossy map of fixed size that takes no lock. Concurrent updates may be lost.

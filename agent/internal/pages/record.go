@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// A page is failing after minFailures in a row, or minCheckFailures of the agent's own requests.
+	// A page is failing after minFailures in a row, or minCheckFailures of the agent's own
+	// requests.
 	minFailures, minCheckFailures = 3, 2
 	// Clients' failures count for freshTime, because they may be those of a restart. Once they span
 	// confirmTime, they count until the page succeeds.
@@ -39,8 +40,8 @@ const (
 
 func anyPageKey(site string) key { return newKey("any", site) }
 
-// failure is a run of failed requests for a page that used to succeed. Its JSON keys are part of the
-// state directory.
+// failure is a run of failed requests for a page that used to succeed. Its JSON keys are part of
+// the state directory.
 type failure struct {
 	Kind   pageKind `json:"kind"`
 	Site   string   `json:"site"`
@@ -133,7 +134,8 @@ func (r *record) addSuccess(k key, at time.Time) {
 	}
 }
 
-// addRemoval forgets the failures of a URL that no longer exists, if other pages have succeeded since.
+// addRemoval forgets the failures of a URL that no longer exists, if other pages have succeeded
+// since.
 func (r *record) addRemoval(url key) {
 	for k, p := range r.Failing {
 		if p.URL == url && r.servedAt.After(p.At) {
@@ -190,8 +192,8 @@ func (r *record) listFailing(now time.Time, countsChecks bool) (all []failure) {
 	return all
 }
 
-// judge returns the farm's problem, or nil. countsChecks says that the agent's own requests show what
-// visitors get, and passedChecks is the number of pages that pass them.
+// judge returns the farm's problem, or nil. countsChecks says that the agent's own requests show
+// what visitors get, and passedChecks is the number of pages that pass them.
 func (r *record) judge(now time.Time, countsChecks bool, passedChecks int) *status.PageProblem {
 	failing := r.listFailing(now, countsChecks)
 	if len(failing) == 0 {

@@ -91,7 +91,8 @@ func findDeclaredKind(destination, mode string) Kind {
 }
 
 func (r Request) guessKind(accept string) Kind {
-	// Some libraries also ask for HTML first, but not for XHTML. Scripts put a space after the comma.
+	// Some libraries also ask for HTML first, but not for XHTML. Scripts put a space after the
+	// comma.
 	others, prefersHTML := strings.CutPrefix(accept, "text/html")
 	switch {
 	case prefersHTML && !r.IsDeclared && strings.HasPrefix(others, ",application/xhtml+xml"):

@@ -16,8 +16,8 @@ var ErrNotAccepted = errors.New("the server closed the connection without accept
 const minBacklogPoll, maxBacklogPoll = time.Millisecond, 50 * time.Millisecond
 
 // AwaitAccept waits while a new connection is in the backlog of a server on this host, for at most
-// limit. The kernel completes connections for a server that is stopping, and resets them when it has
-// exited. For other hosts, and if the kernel does not tell, AwaitAccept returns at once.
+// limit. The kernel completes connections for a server that is stopping, and resets them when it
+// has exited. For other hosts, and if the kernel does not tell, AwaitAccept returns at once.
 func (s *Stream) AwaitAccept(limit time.Duration) error {
 	if s.raw == nil { // a TLS handshake has needed the server
 		return nil

@@ -15,7 +15,8 @@ type Baseline struct {
 	Pages         []Page
 }
 
-// Page is an entry of serve.check_pages that the new release must serve. Other versions read the keys.
+// Page is an entry of serve.check_pages that the new release must serve. Other versions read the
+// keys.
 type Page struct {
 	Farm string `json:"farm"`
 	Key  uint32 `json:"key"`
@@ -43,8 +44,8 @@ const (
 // ErrorTimeout returns how long an application that has started may keep failing.
 func (r Request) ErrorTimeout() time.Duration { return max(r.HealthTimeout/errorTimeoutShare, WarmUp) }
 
-// IsApplicationError reports whether a status comes from an application that has started. Until then,
-// its server sends 502, 503 or even 404.
+// IsApplicationError reports whether a status comes from an application that has started. Until
+// then, its server sends 502, 503 or even 404.
 func IsApplicationError(status int) bool {
 	return status == http.StatusInternalServerError || status == http.StatusBadRequest
 }

@@ -57,11 +57,13 @@ type Record struct {
 	ServedPages int    `json:"served_pages,omitempty"` // of serve.check_pages, by the new release
 	// InMaintenance lists the farms that may answer 503 after the program, as they did before it.
 	InMaintenance []string `json:"in_maintenance,omitempty"`
-	// NeedsRepair says that the last deployment has failed, so that the next must also serve its Pages.
+	// NeedsRepair says that the last deployment has failed, so that the next must also serve its
+	// Pages.
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 	// WasUnavailable says that it has failed with 503, which is therefore no maintenance mode.
 	WasUnavailable bool `json:"was_unavailable,omitempty"`
-	// FailsPages says that the verdict Bad is about Pages, and IsProvenBad that another host served them.
+	// FailsPages says that the verdict Bad is about Pages, and IsProvenBad that another host served
+	// them.
 	FailsPages  bool `json:"fails_pages,omitempty"`
 	IsProvenBad bool `json:"proven_bad,omitempty"`
 	// StandsIn says that the host would be Failed, but no other member is in service.
@@ -103,7 +105,8 @@ type View struct {
 	Silence time.Duration
 	// Starting is set until the agent has been running long enough to hear all live nodes.
 	Starting bool
-	// IdleAt is the time of the last measurement if it found no requests to wait for, and otherwise zero.
+	// IdleAt is the time of the last measurement if it found no requests to wait for, and otherwise
+	// zero.
 	IdleAt time.Time
 	// Connections counts the clients of an announcing host's web server, including WebSockets.
 	Connections int

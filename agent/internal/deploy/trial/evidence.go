@@ -120,13 +120,15 @@ func (p *Page) isScan() bool {
 	return !p.Succeeds && all.Succeeded+all.Failed+all.Slow == 0
 }
 
-// hasOnlyFailed reports whether a suspect page, even a new one, or the whole site has only failed. If
-// checked pages work, one failure is not enough.
+// hasOnlyFailed reports whether a suspect page, even a new one, or the whole site has only failed.
+// If checked pages work, one failure is not enough.
 func (e *evidence) hasOnlyFailed(g *group) bool {
 	usedToWork := func(p *group) bool { return p.Trial.Failed > 0 && p.Has500 && p.isKnownToWork() }
 	isWholeSite := g == e.site && g.Trial.Failed > min(e.opt.CheckedPages, 1) && slices.ContainsFunc(e.pages, usedToWork)
 	isNews := !g.HasFailed && g.reference().Failed == 0 && !e.othersHaveFailed
-	return (g.isSinglePage || isWholeSite) && isNews && g.isSuspect() && g.Trial.Failed > 0 && g.Trial.answered() == 0
+	worksElsewhere := g.strikes >= minStrikes && g.Others.Failed == 0 && g.chanceAgainst(g.Trial, g.Others) < finalBadChance
+	hasFailedAll := g.isSuspect() && g.Trial.Failed > 0 && g.Trial.answered() == 0
+	return (g.isSinglePage || isWholeSite) && (isNews || worksElsewhere) && hasFailedAll
 }
 
 // findSuspects describes the failures and hangs that still need an explanation, or returns nil.

@@ -159,11 +159,13 @@ func TestVerdicts(t *testing.T) {
 		"a script stays out":      {[]stream{cart(".", "331")}, thin, 10, "no longer succeeds"},
 		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 30, ""},
 
-		"the only visit fails": {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
-		"a robot is dropped":   {[]stream{{path: "/", own: "d ", history: reliable}}, thin, 30, "too little"},
-		"beside a scanner":     {[]stream{{path: "/", own: times(17, " ") + "x ", history: reliable}, {path: "/#.php", own: "4", perSecond: 6}}, bad, 30, "GET /"},
-		"only a scanner fails": {[]stream{{path: "/#.php", own: "x"}}, thin, 30, "nothing was tested"},
-		"no login lasts":       {[]stream{cart(".", "3"), api(".", "3"), {path: "/", before: worked, others: ".", own: "3"}, {path: "/login", own: ".", perSecond: 3}}, bad, 30, "no longer succeed"},
+		"the only visit fails":    {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
+		"a robot is dropped":      {[]stream{{path: "/", own: "d ", history: reliable}}, thin, 30, "too little"},
+		"beside a scanner":        {[]stream{{path: "/", own: times(17, " ") + "x ", history: reliable}, {path: "/#.php", own: "4", perSecond: 6}}, bad, 30, "GET /"},
+		"only a scanner fails":    {[]stream{{path: "/#.php", own: "x"}}, thin, 30, "nothing was tested"},
+		"a crawler never logs in": {[]stream{cart(".", "33."), {path: "/login", own: "."}, {path: "/a", before: ".", own: "33 "}, {path: "/b", before: ".", own: "33 "}, {path: "/c", before: ".", own: "33 "}, {path: "/d", before: ".", own: "33 "}, {path: "/e", before: ".", own: "33 "}}, good, 6, ""},
+		"after an outage":         {[]stream{home, {path: "/api/a", before: times(20, "x") + worked, others: ".", own: times(5, "x    ")}}, bad, 30, "5 of 5"},
+		"no login lasts":          {[]stream{cart(".", "3"), api(".", "3"), {path: "/", before: worked, others: ".", own: "3"}, {path: "/login", own: ".", perSecond: 3}}, bad, 30, "no longer succeed"},
 	} {
 		got, seconds := follow(NewJudge(testOptions), 1, tc.streams, isFinal)
 		if got.Verdict != tc.want || seconds != tc.seconds || !strings.Contains(got.Reason, tc.reason) {

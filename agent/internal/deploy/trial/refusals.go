@@ -14,13 +14,15 @@ const (
 	// refusalsPerSuccess is how many more they must be than its successes. Users who follow a
 	// redirect, or get a login page, cause at least one success for every few refusals.
 	refusalsPerSuccess = 10
-	// If no login lasts, only the login page succeeds. lostPerServed pages show that, at the timeout.
-	lostPerServed = 2
+	// If no login lasts, only the login page succeeds. stuckPerServed pages show that, at the
+	// timeout.
+	stuckPerServed = 2
 )
 
 // refusal sums up the pages of a farm that a release has lost, and those that it serves.
 type refusal struct {
 	lost      []string // labels
+	stuck     int      // of those, refused more often than a login explains
 	refused   int      // requests for those
 	others    Counts   // of the other hosts for those
 	served    int      // pages
@@ -67,6 +69,9 @@ func (r *refusal) add(p *Page) {
 	case 2*p.Trial.LoggedOut >= p.Trial.Rejected: // a script may poll for long without logging in
 	case p.isLost():
 		r.lost = append(r.lost, p.Label)
+		if p.Trial.Rejected > maxLoginRedirects {
+			r.stuck++
+		}
 		r.refused += p.Trial.Rejected
 		r.others = r.others.plus(p.Others)
 		r.sessionBits |= p.wantedSessions()
@@ -74,7 +79,7 @@ func (r *refusal) add(p *Page) {
 }
 
 func (r *refusal) isSuspect() bool {
-	return r.refused > maxLoginRedirects && len(r.lost) > r.served && (r.isNearlyAll() || len(r.lost) > lostPerServed*r.served)
+	return r.refused > maxLoginRedirects && len(r.lost) > r.served && (r.isNearlyAll() || r.stuck > stuckPerServed*r.served)
 }
 
 func (r *refusal) isNearlyAll() bool { return r.refused > refusalsPerSuccess*r.successes }

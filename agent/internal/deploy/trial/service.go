@@ -10,7 +10,7 @@ const minClearGain = 0.1
 
 // countService reduces results to those that were served and those that should have been.
 func (p *Page) countService(c Counts) Counts {
-	if p.usuallySucceeds() {
+	if p.usuallySucceeds() && p.Key != overflowKey(p.Farm, p.Class) { // that one has a crawler's 404s too
 		return Counts{Succeeded: c.Succeeded, Failed: c.Failed + c.Rejected}
 	}
 	return Counts{Succeeded: c.Succeeded, Failed: c.Failed}

@@ -66,7 +66,7 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	id := pageID{s.Sender, s.Page ^ site}
 	isOverflow := t.pages[id] == nil && len(t.pages) >= maxPages
 	if isOverflow {
-		id.key = uint64(node.FarmHash(s.Member.Farm))<<8 | uint64(s.Class)
+		id.key = overflowKey(s.Member.Farm, s.Class)
 	}
 	if p := t.pages[id]; p != nil || len(t.pages) >= 2*maxPages {
 		return id, p
@@ -87,7 +87,11 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	return id, p
 }
 
-// findSite returns the bits that keep the pages of a host name apart. They leave wantedBit as it is.
+// overflowKey stands for the pages of a class beyond maxPages.
+func overflowKey(farm string, c node.Class) uint64 { return uint64(node.FarmHash(farm))<<8 | uint64(c) }
+
+// findSite returns the bits that keep the pages of a host name apart. They leave wantedBit as it
+// is.
 func (t *tallies) findSite(host string) uint64 {
 	site := uint64(node.FarmHash(strings.TrimPrefix(host, "www."))) << 32
 	isName := strings.ContainsFunc(host, unicode.IsLetter)
