@@ -143,8 +143,7 @@ func startHealthPort(t *testing.T) string {
 	s.Start()
 	t.Cleanup(s.Close)
 	port := s.Listener.Addr().(*net.TCPAddr).Port
-	return fmt.Sprintf("check = '/health'\ncheck_port = %d\ncheck_timeout = '10s'\n"+
-		"check_interval = '5s'\ncheck_pages = ['/', '/health']\n", port)
+	return fmt.Sprintf("check = '/health'\ncheck_port = %d\ncheck_timeout = '10s'\ncheck_interval = '5s'\n", port)
 }
 
 // writeFeatureFiles writes the files that the optional features read. Each value of generation
