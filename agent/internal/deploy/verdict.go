@@ -65,7 +65,7 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		situation := d.describeSituation(h, now)
 		situation.Elapsed = now.Sub(began)
 		report := trial.Merge(slices.Collect(maps.Values(reports))...)
-		judgment := judge.Update(d.removeMaintenance(h, report), situation)
+		judgment := judge.Update(d.trimReport(h, report, situation), situation)
 		if judgment.Verdict == rollout.Bad {
 			pause = beat
 		}
@@ -87,10 +87,14 @@ func (d *Deployer) continuesTrial(h *deployment, round uint32) bool {
 	return isOpen
 }
 
-// removeMaintenance removes the pages of the farms that are in maintenance.
-func (d *Deployer) removeMaintenance(h *deployment, r trial.Report) trial.Report {
+// trimReport removes the pages of the farms that are in maintenance. If the only host was drained,
+// it also removes the time before its return, in which no request could show the pages in use.
+func (d *Deployer) trimReport(h *deployment, r trial.Report, s trial.Situation) trial.Report {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if s.IsAlone && !h.Request.InPlace {
+		r.Period = min(r.Period, s.Elapsed)
+	}
 	r.Pages = slices.DeleteFunc(r.Pages, func(p trial.Page) bool { return slices.Contains(h.InMaintenance, p.Farm) })
 	return r
 }
