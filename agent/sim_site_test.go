@@ -63,7 +63,7 @@ type simApp struct {
 	server  *http.Server
 	workers chan struct{} // a semaphore
 
-	// rule returns the status for a request, dropConnection, or 0 for that of the release.
+	// rule returns the status for a request, dropConnection, or 0 to let the release decide.
 	rule         atomic.Pointer[func(*http.Request) int]
 	checkedPages atomic.Int64 // the agent's requests, apart from /health
 

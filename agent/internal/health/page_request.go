@@ -21,7 +21,7 @@ const (
 
 // Page is an entry of serve.check_pages on one site.
 type Page struct {
-	Host   string // "" for that of the origin's URL
+	Host   string // "" uses the host of the origin's URL
 	Target string
 	Label  string // the request without secrets
 }
