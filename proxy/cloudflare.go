@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"backhand/gossip/node"
 	"backhand/proxy/internal/headers"
 )
 
@@ -37,7 +38,18 @@ var cloudflareNetworks = []netip.Prefix{
 // CloudflareNetworks returns the networks from which Cloudflare's proxy connects.
 func CloudflareNetworks() []netip.Prefix { return slices.Clone(cloudflareNetworks) }
 
-// isFromCloudflare reports whether [Site.Cloudflare] applies to the request's connection.
+// cloudflareClientHeader is the Site.ClientHeader for Cloudflare.
+const cloudflareClientHeader = "cf-connecting-ip"
+
+// isFromCloudflare reports whether a trusted peer is Cloudflare's proxy, or passes on its requests
+// as the daemon of a tunnel does.
 func (x *exchange) isFromCloudflare() bool {
-	return x.site.Cloudflare && headers.ContainsAddr(cloudflareNetworks, x.connInfo.peer)
+	if x.site.Cloudflare && headers.ContainsAddr(cloudflareNetworks, x.connInfo.peer) {
+		return true
+	}
+	if x.site.ClientHeader != cloudflareClientHeader || node.IsPublicAddr(x.connInfo.peer) {
+		return false
+	}
+	_, namesVisitor := x.req.Lookup(cloudflareClientHeader)
+	return namesVisitor
 }

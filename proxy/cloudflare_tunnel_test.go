@@ -43,5 +43,15 @@ func TestCloudflareTunnelIsReportedUntilItIsTrusted(t *testing.T) {
 		if finding != "" || l.outcome().Client.String() != "203.0.113.9" || !slices.Equal(echoedHeader(r.body, "X-Forwarded-Proto"), []string{"https"}) {
 			t.Errorf("got %d with %q, and the finding %q", r.StatusCode, r.body, finding)
 		}
+		for _, name := range []string{"X-Forwarded-Host", "X-Forwarded-Prefix", "Client-IP", "X-Request-Id"} {
+			r := l.sendTo(frontAddr, "127.0.0.1", rawRequest("GET", "/", tunnelHeaders+"\n"+name+": 10.9.9.9"))
+			if r.StatusCode != http.StatusOK || strings.Contains(r.body, "10.9.9.9") {
+				t.Errorf("with a visitor's %s, got %d and %q", name, r.StatusCode, r.body)
+			}
+		}
+		l.sendTo(frontAddr, "127.0.0.1", rawRequest("GET", "/", "Cf-Connecting-Ip: 10.9.9.9\nX-Forwarded-Proto: https"))
+		if l.outcome().Client.IsLoopback() {
+			t.Error("a visitor from a private network counts as this host")
+		}
 	})
 }

@@ -15,7 +15,8 @@ var pseudoIPv4 = netip.MustParsePrefix("240.0.0.0/4")
 // send. The origin then needs no list of the CDN's networks.
 func (f *Forwarding) KeepOnlyClient(req *h1.Request) {
 	client := f.Client
-	if !node.IsPublicAddr(client) && !pseudoIPv4.Contains(client) {
+	claimsPrivate := !node.IsPublicAddr(client) && !pseudoIPv4.Contains(client)
+	if claimsPrivate && node.IsPublicAddr(f.peer) { // the address of a tunnel would have more rights
 		client = f.peer // another customer of the CDN claims to be on a private network
 	}
 	*f = Forwarding{Client: client, peer: client, Proto: f.Proto, Host: UnsafeString(req.Host), ViaCDN: true}
