@@ -87,6 +87,7 @@ func (t *tunnel) run(client, member *socket.Stream) {
 
 // copyStream copies one direction. EOF is forwarded as a half-close, and an error closes both ends.
 func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
+	var f readRun
 	for {
 		if from.Buffered() {
 			p := from.Take(len(from.Data()))
@@ -100,7 +101,9 @@ func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 				break
 			}
 		}
-		err := t.readMore(from)
+		now := t.h.cfg.Now()
+		t.recordRead(&f, now)
+		err := t.readMore(from, now)
 		if err == io.EOF && socket.HalfClose(to.Conn()) == nil {
 			return
 		}
@@ -112,12 +115,29 @@ func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 	_ = to.Conn().Close()
 }
 
+// minTunnelFlow tells a transfer from a burst of messages.
+const minTunnelFlow = time.Second
+
+// readRun is a run of reads without a pause of maxFlowGap, in Unix milliseconds.
+type readRun struct{ first, last int64 }
+
+// recordRead tells the handler when data has last flowed steadily through any tunnel.
+func (t *tunnel) recordRead(f *readRun, now time.Time) {
+	at, gap := now.UnixMilli(), maxFlowGap.Milliseconds()
+	if at-f.last > gap {
+		f.first = at
+	}
+	f.last = at
+	if at-f.first >= minTunnelFlow.Milliseconds() && at-t.h.tunnelFlowAt.Load() > gap {
+		t.h.tunnelFlowAt.Store(at)
+	}
+}
+
 var errTunnelIdle = errors.New("the tunnel was idle for too long")
 
 // readMore reads from s, failing if both directions are idle for too long.
-func (t *tunnel) readMore(s *socket.Stream) error {
+func (t *tunnel) readMore(s *socket.Stream, since time.Time) error {
 	seen := t.totalBytes.Load()
-	since := t.h.cfg.Now()
 	for now := since; ; now = t.h.cfg.Now() {
 		if m := t.totalBytes.Load(); m != seen {
 			seen, since = m, now
