@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// cutOffWarnings describes the web servers and nodes that the agent can use now, but could not with
-// cfg. A command cannot find out by itself, because it has another user and no sandbox.
+// cutOffWarnings describes the web servers, nodes and visitors that the agent would lose with cfg.
+// A command cannot find out by itself, because it has another user and no sandbox.
 func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string {
 	old := a.config.Load()
 	if checkReloadable(old, cfg) != nil {
@@ -28,6 +28,11 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 	if names := a.excludedNodes(old, cfg); len(names) > 0 {
 		warnings = append(warnings, "gossip.accept excludes live nodes that share a farm with this host ("+
 			component.JoinTruncated(names)+"): add their addresses, or stop their agents first")
+	}
+	if route, setting := cfg.FindLockout(old); route != "" {
+		warnings = append(warnings, fmt.Sprintf("visitors would get 403 from the route %s, because its %s admits a "+
+			"trusted proxy, but judges the addresses of its visitors: remove it, and let the firewall admit "+
+			"only the proxy and the other hosts", route, setting))
 	}
 	if cfg.Gossip.TLS {
 		if text := a.tryAgentTLS(ctx); text != "" {

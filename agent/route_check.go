@@ -72,7 +72,8 @@ func hasUsefulRoute(cfg *config.Config) bool {
 	return false
 }
 
-// lostMemberWarnings describes the routes that have members in view but would have none with cfg.
+// lostMemberWarnings describes the routes that have members in view but would have none with cfg,
+// and on the only host also the new ones.
 func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []string) {
 	if view.Cluster != cfg.Cluster || view.Agent.ConfigHash == fmt.Sprintf("%016x", cfg.Hash) {
 		return nil
@@ -95,10 +96,14 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 		delete(removed, labels[i])
 	}
 	names, warned := slices.Sorted(maps.Keys(after)), map[string]bool{}
+	// Without gossip, the configuration has its own warning.
+	isOnlyHost := view.Nodes <= 1 && len(cfg.Hosts) <= 1 && len(cfg.Serve) > 0 && !cfg.Gossip.Alone()
 	for i, r := range cfg.Route {
 		hadFarm, known := running[labels[i]]
 		for _, farm := range component.RouteFarms(&r) {
-			affected := hadMembers[labels[i]] ||
+			hasTable := slices.ContainsFunc(cfg.Farm, func(f config.Farm) bool { return f.Name == farm })
+			isUndefined := isOnlyHost && !hadFarm && !hasTable
+			affected := hadMembers[labels[i]] || isUndefined ||
 				(!known && len(removed) > 0) || // it may be one of those, with another host, path or name
 				(!hadFarm && r.Farm == "" && len(hadMembers) > 0) // it guards other routes
 			share, isSide := r.Split[farm] // a canary may be prepared before it has members
@@ -107,6 +112,9 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 			}
 			warned[farm] = true
 			remedy := "correct the name, or start a member first"
+			if isUndefined {
+				remedy = "correct the name, or add a [[serve]] for it"
+			}
 			if nearest := spelling.Nearest(farm, names); nearest != "" {
 				remedy = fmt.Sprintf("did you mean %q?", nearest)
 			}

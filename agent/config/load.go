@@ -255,6 +255,7 @@ func (p *parser) addWarnings() {
 	p.warnMisplacedSettings()
 	p.warnForgeableClients()
 	p.warnAnnouncedOrigins()
+	p.warnRoutesWithoutSite()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.routeTables[i], r)
 	}

@@ -1,29 +1,27 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"backhand/candidacy"
+	"backhand/proxy"
 )
 
 // dropRestatedRoutes removes each bare route if another route sends the same requests to the same
 // farm. No setting is lost, and an example with its own route for "/" can be added to a file.
 func dropRestatedRoutes(tables []*section) []*section {
-	type mapping struct{ path, farm string }
+	type mapping struct{ hosts, path, farm string }
+	nameRestatedSites(tables)
+	releaseRestatedNames(tables)
 	kept, dropped := map[mapping]*section{}, map[*section]bool{}
 	for _, s := range tables {
-		if slices.ContainsFunc(criteriaKeys, s.Has) {
+		path, farm := peekPath(s), peekString(s, "farm")
+		if hasFurtherCriteria(s) || farm == "" || checkPath(path) != nil {
 			continue
 		}
-		path, farm := "/", peekString(s, "farm")
-		if s.Has("path") {
-			path = peekString(s, "path")
-		}
-		if farm == "" || checkPath(path) != nil {
-			continue
-		}
-		m := mapping{strings.TrimSuffix(path, "/"), farm}
+		m := mapping{strings.Join(peekHosts(s), " "), strings.TrimSuffix(path, "/"), farm}
 		other := kept[m]
 		if other != nil {
 			keepSessions(s, other)
@@ -34,32 +32,97 @@ func dropRestatedRoutes(tables []*section) []*section {
 			kept[m] = s
 		case isBareRoute(other) && s.Has("keep_copies"):
 			kept[m], dropped[other] = s, true
+			passOnSettings(other, s)
 		case isBareRoute(s) && (hasAutoChain(s) || !s.Has("chain") || hasSameSessions(s, other)):
 			dropped[s] = true
-			passOnKeepCopies(s, other)
+			passOnSettings(s, other)
 		case isBareRoute(other):
 			kept[m], dropped[other] = s, true
-			passOnKeepCopies(other, s)
+			passOnSettings(other, s)
 		}
 	}
 	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] })
 }
 
-// passOnKeepCopies gives the setting of a dropped route to the one that replaces it.
-func passOnKeepCopies(from, to *section) {
-	if text := peekString(from, "keep_copies"); text != "" {
-		to.Imply("keep_copies", from.LineOf("keep_copies"), text)
+// nameRestatedSites gives a route for all requests the hosts of its farm's only site, if it would
+// otherwise conflict with the route that refuses all other names.
+func nameRestatedSites(tables []*section) {
+	if !slices.ContainsFunc(tables, refusesOtherNames) {
+		return
+	}
+	for _, s := range tables {
+		if !takesAllPaths(s) || s.Has("host") {
+			continue
+		}
+		sites := slices.DeleteFunc(slices.Clone(tables), func(site *section) bool {
+			return !isSiteRoute(site) || peekString(site, "farm") != peekString(s, "farm")
+		})
+		if len(sites) == 1 {
+			s.ImplyList("host", sites[0].LineOf("host"), peekHosts(sites[0]))
+		}
 	}
 }
 
-// isBareRoute reports whether s has only a path, a farm and possibly keep_copies and the default
-// chain, with or without the pinning of sessions.
-func isBareRoute(s *section) bool {
-	return s.Has("path") && !slices.ContainsFunc(s.Keys(), func(key string) bool {
-		return key != "path" && key != "farm" && key != "keep_copies" &&
-			(key != "chain" || (!hasAutoChain(s) && plainSessionChain(s) == nil))
-	})
+// releaseRestatedNames lets a route take some names of a site from setup, as to redirect "www.".
+func releaseRestatedNames(tables []*section) {
+	for _, site := range tables {
+		if plainSessionChain(site) == nil || !isSiteRoute(site) || !isBareRoute(site) {
+			continue
+		}
+		for _, s := range tables {
+			taken, all := peekHosts(s), peekHosts(site)
+			rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
+			isSubset := len(taken) > 0 && len(rest) > 0 && len(taken)+len(rest) == len(all)
+			serves := s.Has(farmKey(s)) || (s.Has("redirect") && peekString(s, "redirect") != proxy.RedirectHTTPS)
+			if !isSubset || !serves || !takesAllPaths(s) {
+				continue
+			}
+			line := site.LineOf("host")
+			site.Remove("host")
+			site.ImplyList("host", line, rest)
+			s.ImplyFrom(site, "inherit")
+		}
+	}
 }
+
+// passedKeys are the settings that a dropped route gives to the one that replaces it.
+var passedKeys = []string{"keep_copies", "inherit"}
+
+func passOnSettings(from, to *section) {
+	for _, key := range passedKeys {
+		to.ImplyFrom(from, key)
+	}
+}
+
+// isBareRoute reports whether s has no more than a route that setup writes: hosts or a path, a
+// farm, passedKeys and the default chain, with or without the pinning of sessions.
+func isBareRoute(s *section) bool {
+	isExtra := func(key string) bool {
+		switch key {
+		case "host", "path", "farm":
+			return false
+		case "chain":
+			return !hasAutoChain(s) && plainSessionChain(s) == nil
+		case "inherit":
+			return !s.Has("host")
+		}
+		return !slices.Contains(passedKeys, key)
+	}
+	return (s.Has("path") || s.Has("host")) && !slices.ContainsFunc(s.Keys(), isExtra)
+}
+
+// hasFurtherCriteria reports whether a route selects requests by more than their host and path.
+func hasFurtherCriteria(s *section) bool {
+	return slices.ContainsFunc(criteriaKeys, func(key string) bool { return key != "host" && s.Has(key) })
+}
+
+func takesAllPaths(s *section) bool { return peekPath(s) == "/" && !hasFurtherCriteria(s) }
+
+// isSiteRoute reports whether s sends all requests for some hosts to a farm.
+func isSiteRoute(s *section) bool { return s.Has("host") && s.Has("farm") && takesAllPaths(s) }
+
+// refusesOtherNames reports whether s answers the requests that no other route serves.
+func refusesOtherNames(s *section) bool { return s.Has("answer") && !s.Has("host") && takesAllPaths(s) }
 
 func hasAutoChain(s *section) bool {
 	v := s.Get("chain")
@@ -72,4 +135,25 @@ func peekString(s *section, key string) (text string) {
 		text, _ = v.Raw.(string)
 	}
 	return text
+}
+
+func peekPath(s *section) string {
+	if !s.Has("path") {
+		return "/"
+	}
+	return peekString(s, "path")
+}
+
+// peekHosts returns the sorted elements of host. An invalid setting has one that no host equals.
+func peekHosts(s *section) (hosts []string) {
+	if s.IsEmptyList("host") {
+		return []string{"?"}
+	}
+	if v := s.Get("host"); v != nil {
+		for _, e := range v.Elements() {
+			hosts = append(hosts, strings.ToLower(fmt.Sprint(e.Raw)))
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
 }

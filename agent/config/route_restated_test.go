@@ -1,10 +1,12 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"backhand/candidacy"
+	"backhand/proxy"
 )
 
 func TestRestatedRoutes(t *testing.T) {
@@ -37,6 +39,39 @@ func TestRestatedRoutes(t *testing.T) {
 			t.Errorf("%s\ngot %d routes, want %d", text, len(cfg.Route), want)
 		case strings.Contains(text, guarded) && len(cfg.Route[0].Allow) != 1:
 			t.Errorf("%s\nthe access rule was lost", text)
+		}
+	}
+}
+
+const setupSite = `[[route]]
+host = ["a.test", "www.a.test"]
+inherit = true
+farm = "web"
+chain = ["bySession", "auto", "addSession after=PHPSESSID"]
+keep_copies = "24h"
+[[route]]
+name = "other names"
+path = "/"
+answer = 404
+`
+
+func TestRoutesBesideASiteFromSetup(t *testing.T) {
+	const both, noCopies = "host = ['www.a.test', 'a.test']\n", "path = '/shop'\nkeep_copies = '0s'\n[[route]]\n"
+	for added, want := range map[string]string{ // the last route's hosts, copies and inheritance, and the warnings
+		both + "farm = 'web'\nhold = '5s'":                           "2 24h0m0s true 0",
+		"path = '/'\nfarm = 'web'\nhold = '5s'":                      "2 24h0m0s true 0",
+		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s true 0",
+		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s true 0",
+		both + "path = '/blog'\nfarm = 'web'":                        "2 24h0m0s false 0",
+		both + "path = '/blog'\nfarm = 'web'\nchain = ['byRandom']":  "2 0s false 0",
+		both + noCopies + both + "path = '/shop/cart'\nfarm = 'web'": "2 0s false",
+		"path = '/admin'\nallow = ['192.0.2.1']":                     "0 0s false 0",
+		"path = '/api'\nfarm = 'web'":                                "0 24h0m0s false 1",
+	} {
+		cfg := parseRoutes(t, setupSite+"[[route]]\n"+added)
+		r := cfg.Route[len(cfg.Route)-1]
+		if got := fmt.Sprint(len(r.Host), r.KeepCopies, r.Inherit == proxy.InheritAccess, len(cfg.Warnings)); !strings.HasPrefix(got, want) {
+			t.Errorf("%s\ngot %s, want %s: %q", added, got, want, cfg.Warnings)
 		}
 	}
 }

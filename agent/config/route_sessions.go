@@ -2,10 +2,12 @@ package config
 
 import (
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 
 	"backhand/candidacy"
+	"backhand/gossip/node"
 )
 
 // plainSessionChain returns the steps of a route's chain if it is "auto" between bySession and an
@@ -25,7 +27,8 @@ func plainSessionChain(s *section) (steps []string) {
 }
 
 // shareSessionChains gives a farm's plain session chain to its routes that have no chain.
-// Otherwise a new route, such as one with a rate limit for /login, would log its clients out.
+// Otherwise a new route, such as one with a rate limit for /login, would log its clients out. A
+// route that takes requests from the chain's route also gets its keep_copies.
 func shareSessionChains(tables []*section) {
 	sources := map[string]*section{}
 	for _, s := range slices.Backward(tables) { // the first one wins
@@ -34,11 +37,25 @@ func shareSessionChains(tables []*section) {
 		}
 	}
 	delete(sources, "")
+	withCopies := slices.DeleteFunc(slices.Clone(tables), func(s *section) bool { return !s.Has("keep_copies") })
 	for _, s := range tables {
-		if source := sources[peekFarm(s)]; source != nil {
-			s.ImplyList("chain", source.LineOf("chain"), plainSessionChain(source))
+		source := sources[peekFarm(s)]
+		if source == nil || s.Has("chain") {
+			continue
+		}
+		s.ImplyList("chain", source.LineOf("chain"), plainSessionChain(source))
+		if takesAllPaths(source) && !slices.ContainsFunc(withCopies, func(o *section) bool { return excludesCopies(o, s) }) {
+			s.ImplyFrom(source, "keep_copies")
 		}
 	}
+}
+
+// excludesCopies reports whether the route other turns copies off for paths that s may take from it.
+func excludesCopies(other, s *section) bool {
+	keep, _ := node.ParseDuration(peekString(other, "keep_copies")) // readRules reports an error
+	a, b := path.Clean(peekPath(other)), path.Clean(peekPath(s))
+	isOverridden := hasPathPrefix(b, a) || (hasPathPrefix(a, b) && s.Has("host") && !other.Has("host"))
+	return keep == 0 && isOverridden
 }
 
 // peekFarm returns the farm that a route names in farm or to, or "".

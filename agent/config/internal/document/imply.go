@@ -7,6 +7,13 @@ func (s *Section) Imply(key string, line int, text string) { s.imply(key, line, 
 // ImplyList is like [Section.Imply], for a list.
 func (s *Section) ImplyList(key string, line int, list []string) { s.imply(key, line, newList(list)) }
 
+// ImplyFrom is like [Section.Imply], with the value that the key has in other, if any.
+func (s *Section) ImplyFrom(other *Section, key string) {
+	if other.Has(key) && other.Get(key) != nil {
+		s.imply(key, other.LineOf(key), new(*other.Get(key)))
+	}
+}
+
 func (s *Section) imply(key string, line int, v *Value) {
 	if s.Has(key) {
 		return
