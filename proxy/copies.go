@@ -32,6 +32,9 @@ func (h *Handler) Copies() CopyStats {
 	return CopyStats(h.copies.Stats())
 }
 
+// CopiesOf returns the number of a farm's copies for a host name, with and without "www.".
+func (h *Handler) CopiesOf(farm, host string) int { return h.copies.CountSite(farm, host) }
+
 // keepsCopies reports whether the admitted request's route has keep_copies.
 func (x *exchange) keepsCopies() bool { return x.rules != nil && x.rules.KeepCopies > 0 }
 

@@ -38,6 +38,7 @@ type farmStatus struct {
 	name             string
 	info             *node.Farm // nil if only a route or another front names the farm
 	hasRoute         bool
+	sites            []Site
 	members          []*memberStatus
 	availableMembers int
 
@@ -81,6 +82,11 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 		}
 	}
 	cs.addTraffic(farms)
+	for _, site := range info.Sites {
+		if f := farms[site.Farm]; f != nil {
+			f.sites = append(f.sites, site)
+		}
+	}
 	for i, p := range info.PageProblems {
 		farms.getOrAdd(s, p.Farm).pages = &info.PageProblems[i]
 	}

@@ -180,7 +180,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnosis{} // their cause has the remedy
 	case f.isInMaintenance():
 		return diagnosis{
-			diagnosisMaintenance, "The application of " + sanitize(f.name) + " answers with 503 everywhere, as in maintenance",
+			diagnosisMaintenance, "The application of " + f.problemLabel() + " answers with 503 everywhere, as in maintenance",
 			"end the maintenance mode when you are done; if there is none, check that the application runs",
 		}
 	case overload != nil && cs.now.Sub(p.downAt) <= errorGap: // it may be the backlog of that outage
@@ -292,7 +292,7 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 // diagnoseShared blames what the members have in common. state is "failing" or "slow".
 func diagnoseShared(f *farmStatus, all []*memberStatus, state string) diagnosis {
 	const without = ", without a deployment or a rise in requests"
-	name := sanitize(f.name)
+	name := f.problemLabel()
 	d := diagnosis{diagnosisShared, "All hosts of " + name + " are " + state + without, "check what they share, such as the database"}
 	if len(all) == 1 {
 		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state + without, "check the application and its database"}

@@ -51,6 +51,7 @@ type Info struct {
 	SharedAddresses []SharedAddress
 	DNSAddresses    []DNSAddress // grouped by name
 
+	Sites        []Site        // in the order of the configuration
 	Releases     []Release     // of the last few minutes
 	PageProblems []PageProblem // at most one for each farm
 

@@ -23,7 +23,7 @@ func parseTemplates() (*template.Template, error) {
 		"clock": formatTimeOfDay, "dns": describeDNSAddresses, "holder": SharedAddress.holderText, "join": strings.Join, "number": formatCount, "percent": formatPercent, "plural": pluralize, "rate": formatRate,
 		"brief": shortenName, "cells": renderCells, "span": formatSeconds, "since": formatSince, "count": func(n int) string { return formatCount(uint64(n)) },
 
-		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "who": Cause.subjectText, "fault": Finding.problemText, "forHow": View.findingAgeText,
+		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "fault": Finding.problemText, "forHow": View.findingAgeText,
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
 		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
 		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,

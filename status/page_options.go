@@ -12,7 +12,7 @@ import (
 // pageOptions selects what the page shows. All options are query parameters, so they work without
 // JavaScript and links can be shared.
 type pageOptions struct {
-	Layout          string    // "table", or empty for tiles
+	Layout          string    // "table" or "tiles"; empty for tiles, or for the sites of a single host
 	Sort            string    // column key; a "-" prefix reverses the order
 	TablePage       string    // 1-based
 	ConditionFilter Condition // empty shows all
@@ -49,7 +49,10 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 		*field = truncate(sanitize(q.Get(name)), limit)
 	}
 	if c.Layout != "table" {
-		c.Layout, c.Sort, c.TablePage = "", "", ""
+		c.Sort, c.TablePage = "", ""
+	}
+	if c.Layout != "table" && c.Layout != "tiles" {
+		c.Layout = ""
 	}
 	if !slices.Contains(allConditions(), c.ConditionFilter) {
 		c.ConditionFilter = ""
@@ -61,6 +64,9 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 	}
 	return c
 }
+
+// IsTable reports whether the members are shown as a table.
+func (c pageOptions) IsTable() bool { return c.Layout == "table" }
 
 // QueryWithout returns the options as a query, without the named one and those that it resets.
 func (c pageOptions) QueryWithout(name string) url.Values {

@@ -37,7 +37,7 @@ func (p *PageProblem) describeSites() string {
 // addPageProblem returns the causes of a farm with its failing pages. Rates show those only for
 // seconds after a visit, and count files too.
 func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
-	p, name := f.pages, sanitize(f.name)
+	p, name := f.pages, f.problemLabel()
 	if p == nil {
 		return causes
 	}
@@ -57,7 +57,7 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 	}
 	return append(causes, trackedCause{
 		Cause: Cause{
-			Level: LevelErrors, Text: "Pages of " + p.describeSites() + " are failing", Farm: name,
+			Level: LevelErrors, Text: "Pages of " + p.describeSites() + " are failing", Farm: sanitize(f.name),
 			What: p.describeExample(),
 		},
 		causeKey: causeKey{causeFailedRequests, f.name}, resolvedText: "Requests to " + name + " failed recently",

@@ -70,45 +70,28 @@ func (v *View) memberColumns() []memberColumn {
 // WriteTable writes the view as tables for a terminal of the given width; 0 means unlimited. Empty
 // columns are left out, as are host details up to a width of 100, and the least important columns
 // are dropped to fit. The view may come from an agent of any version, so all text is sanitized
-// again to keep control sequences out of the terminal.
+// again to keep control sequences out of the terminal. A single host begins with its sites, and
+// has the other tables only if the width is unlimited.
 func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
 	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
 	v.writeVerdict(b, width)
+	if v.isSingleHost() {
+		sites := v.siteTable()
+		sites.write(b, width)
+		fmt.Fprintln(b)
+	}
+	if v.isSingleHost() && width > 0 {
+		v.Certificates = slices.DeleteFunc(slices.Clone(v.Certificates), func(c Certificate) bool { return c.Error == "" })
+		v.writeNotices(b, width)
+		line("backhand %s on %s, up for %s; --wide adds members, routes, keys and beats", v.Agent.Version, v.Agent.Name,
+			formatSeconds(v.Agent.Uptime))
+		return b.Flush()
+	}
 	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.clusterSummary())
 	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, formatSeconds(v.Agent.Uptime),
 		formatCount(v.Requests), formatCount(v.Beats.Sent), formatCount(v.Beats.Received), v.Beats.rejectedText())
-	for _, a := range v.SharedAddresses {
-		line("shared address: %s", a.holderText())
-	}
-	for _, text := range describeDNSAddresses(v.DNSAddresses) {
-		line("dns: %s", text)
-	}
-	if v.Bans > 0 {
-		line("bans: %d; see backhand ban --list", v.Bans)
-	}
-	if v.Copies != nil {
-		line("copies: %s", describeCopies(v.Copies))
-	}
-	if v.Note != "" {
-		line("note: %s", v.Note)
-	}
-	for _, f := range v.Findings {
-		writeFinding(b, "finding", f, v.findingAgeText(f), width)
-	}
-	for _, f := range v.Outlook {
-		writeFinding(b, "notice", f, "", width)
-	}
-	certificates := v.urgentCertificates(pageOptions{})
-	for _, c := range certificates.List {
-		line("certificate: %s", c.terminalLine(v.Now))
-	}
-	if certificates.Omitted > 0 {
-		line("%s more certificates are listed by --json.", formatCount(uint64(certificates.Omitted)))
-	}
-	for _, w := range v.Warnings {
-		line("warning: %s", w)
-	}
+	v.writeNotices(b, width)
 	if v.Keys != nil {
 		line("keys: %s", v.Keys.modeSummary())
 		for _, s := range v.Keys.Summary {
@@ -141,6 +124,42 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	table(v.routeTable())
 	writeLegend(b, shown, width)
 	return b.Flush()
+}
+
+// writeNotices writes the lines between the summary and the tables.
+func (v *View) writeNotices(b *bufio.Writer, width int) {
+	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
+	for _, a := range v.SharedAddresses {
+		line("shared address: %s", a.holderText())
+	}
+	for _, text := range describeDNSAddresses(v.DNSAddresses) {
+		line("dns: %s", text)
+	}
+	if v.Bans > 0 {
+		line("bans: %d; see backhand ban --list", v.Bans)
+	}
+	if v.Copies != nil {
+		line("copies: %s", describeCopies(v.Copies))
+	}
+	if v.Note != "" {
+		line("note: %s", v.Note)
+	}
+	for _, f := range v.Findings {
+		writeFinding(b, "finding", f, v.findingAgeText(f), width)
+	}
+	for _, f := range v.Outlook {
+		writeFinding(b, "notice", f, "", width)
+	}
+	certificates := v.urgentCertificates(pageOptions{})
+	for _, c := range certificates.List {
+		line("certificate: %s", c.terminalLine(v.Now))
+	}
+	if certificates.Omitted > 0 {
+		line("%s more certificates are listed by --json.", formatCount(uint64(certificates.Omitted)))
+	}
+	for _, w := range v.Warnings {
+		line("warning: %s", w)
+	}
 }
 
 // writeFinding writes a finding and its age, if any. Unless all fits on one line, the remedy starts
@@ -281,7 +300,7 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 		if !c.Until.IsZero() {
 			when = "ended at " + formatTimeOfDay(c.Until, v.Now)
 		}
-		writeWrapped(b, sanitize(fmt.Sprintf("- %s: %s (%s)", cmp.Or(c.subjectText(), v.Agent.Name), c.What, when)), width)
+		writeWrapped(b, sanitize(fmt.Sprintf("- %s: %s (%s)", v.subjectOf(c), c.What, when)), width)
 	}
 	errors := formatRate(v.Errors) + " errors/s"
 	if !v.ErrorFree.IsZero() {
@@ -321,7 +340,7 @@ func (v *View) trafficTable() textTable {
 		if f.Spare != nil {
 			spare = strconv.Itoa(*f.Spare)
 		}
-		g.addRow(f.Name, formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99),
+		g.addRow(cmp.Or(f.Label, f.Name), formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99),
 			fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare)
 	}
 	return g

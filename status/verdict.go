@@ -339,9 +339,9 @@ func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
 }
 
 func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
-	name := sanitize(f.name)
+	name := f.problemLabel()
 	warning := func(kind causeKind, text, resolvedText, detail string) trackedCause {
-		c := Cause{Level: LevelLook, Text: text, Farm: name, What: detail}
+		c := Cause{Level: LevelLook, Text: text, Farm: sanitize(f.name), What: detail}
 		return trackedCause{Cause: c, causeKey: causeKey{kind, f.name}, resolvedText: resolvedText}
 	}
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
@@ -449,9 +449,14 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 // noMemberCause returns the cause for a farm without available members, or nil if that is intended
 // and the farm gets no requests.
 func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []trackedCause {
-	name := sanitize(f.name)
+	name := f.label()
 	text := "No member of " + name + " is available"
-	c := trackedCause{Cause: Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
+	if len(f.sites) == 1 {
+		text = name + " is down"
+	} else if len(f.sites) > 1 {
+		text = name + " are down"
+	}
+	c := trackedCause{Cause: Cause{Level: LevelErrors, Text: text, Farm: sanitize(f.name)}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
 	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
 	case !f.hasRoute && f.memberCount() == 0: // another front configures and reports its physicals
 		return nil

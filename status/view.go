@@ -58,6 +58,7 @@ type View struct {
 
 	SharedAddresses []SharedAddress `json:"shared_addresses,omitempty"`
 	DNSAddresses    []DNSAddress    `json:"dns_addresses,omitempty"`
+	Sites           []Site          `json:"sites,omitempty"`
 }
 
 // Agent describes the agent that serves the page.
@@ -138,6 +139,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 	}
 	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
 	v.Copies = info.Copies
+	v.Sites = newSites(info.Sites)
 	v.DNSAddresses = newDNSAddresses(info.DNSAddresses)
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()

@@ -24,6 +24,8 @@ type FarmFigures struct {
 	// utilization. It is nil if unknown.
 	Spare  *int   `json:"spare"`
 	Series Series `json:"series"`
+	// Label names the farm's sites for people. It is empty if the farm has none.
+	Label string `json:"label,omitempty"`
 }
 
 // Series is up to 15 minutes of a farm's metrics in 10-second steps, oldest first.
@@ -78,7 +80,7 @@ func (cs *clusterStatus) fillView(v *View) {
 
 func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	out := FarmFigures{
-		Name: sanitize(f.name), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
+		Name: sanitize(f.name), Label: labelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
 		P50: f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
 		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
 		Series: Series{

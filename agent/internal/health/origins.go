@@ -1,11 +1,13 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/url"
 	"reflect"
 	"strings"
@@ -109,6 +111,16 @@ type Origin struct {
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
 	servedAt     atomic.Int64       // of the last beat with responses; see node.Nanos
+	homePageAt   atomic.Pointer[time.Time]
+}
+
+// HomePageAt returns when the health check has last got the home page, or zero.
+func (s *Origin) HomePageAt() time.Time { return *cmp.Or(s.homePageAt.Load(), new(time.Time)) }
+
+func (s *Origin) recordHomePage(res *http.Response) {
+	if (PageResult{Status: res.StatusCode}).IsSuccess() {
+		s.homePageAt.Store(new(time.Now()))
+	}
 }
 
 // IsUnavailable reports whether the health check gets a 503 that may be a maintenance mode.
@@ -141,6 +153,9 @@ func newLocalOrigins(
 		check.IsServing, check.IdleInterval = s.isServing, c.CheckInterval
 		if c.CheckInterval > 0 {
 			check.OnDoubt = func() { onDoubt(c.Farm) }
+		}
+		if c.Check == "/" && c.CheckPort == 0 {
+			check.OnResponse = s.recordHomePage
 		}
 		var err error
 		s.Health, err = sampler.NewOrigin(check)

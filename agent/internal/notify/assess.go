@@ -1,9 +1,11 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/finding"
@@ -56,6 +58,7 @@ type assessment struct {
 	covered []key
 	causes  []status.Cause // those with an alert, worst first
 	lost    []string       // names of members
+	sites   []string       // the labels of those that fail
 }
 
 // assess returns the problems that the operator should hear of. away names the nodes that an
@@ -66,7 +69,7 @@ func assess(v *status.View, away []string) (a assessment) {
 			!slices.ContainsFunc(c.Members, func(name string) bool { return !slices.Contains(away, name) })
 		isExpected := isOfAwayNode || (len(away) > 0 && finding.ByName(c.Finding).FollowsLostHost)
 		if c.Alert != "" && c.Until.IsZero() && (!isExpected || c.Level == status.LevelErrors) {
-			a.addCause(c)
+			a.addCause(c, v)
 		}
 	}
 	if len(a.causes) == 0 {
@@ -81,7 +84,11 @@ func assess(v *status.View, away []string) (a assessment) {
 	return a
 }
 
-func (a *assessment) addCause(c status.Cause) {
+func (a *assessment) addCause(c status.Cause, v *status.View) {
+	site := findSite(v, c)
+	if site != "" {
+		a.sites = append(a.sites, site)
+	}
 	a.causes = append(a.causes, c)
 	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince, coarseKey: keyUnhealthy}
 	isCritical, followsLostHost := c.Level == status.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
@@ -100,7 +107,7 @@ func (a *assessment) addCause(c status.Cause) {
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
 		return
 	case c.Alert == status.AlertOutage:
-		next.ending = "the outage of " + c.Subject + " has ended"
+		next.ending = "the outage of " + cmp.Or(site, c.Subject) + " has ended"
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
 	case c.Alert == finding.Overload.Name:
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
@@ -125,6 +132,28 @@ func (a *assessment) addCause(c status.Cause) {
 			a.addDetail(k, keyCritical)
 		}
 	}
+}
+
+// labelFarm names the sites of a farm, or returns "".
+func labelFarm(v *status.View, farm string) string {
+	for _, f := range v.AllFarms {
+		if f.Name == farm {
+			return f.Label
+		}
+	}
+	return ""
+}
+
+// findSite names the sites that have the problem. It returns "" for a problem of some hosts.
+func findSite(v *status.View, c status.Cause) string {
+	label := labelFarm(v, c.Farm)
+	switch {
+	case label == "", c.Alert == status.AlertMember:
+		return ""
+	case strings.Contains(c.Text, label):
+		return label
+	}
+	return strings.Join(c.Sites, ", ")
 }
 
 // addLostMember adds a member that is lost. A failing check is part of its farm's outage, if there

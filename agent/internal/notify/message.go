@@ -41,7 +41,12 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 	})
 	causes = append(causes, a.findQuietDiagnoses(v)...)
 	m := Message{Title: v.Cluster + ": " + causes[0].Text, Level: causes[0].Level}
-	if isWorse {
+	switch isOfSite := findSite(v, causes[0]) != ""; {
+	case isOfSite && isWorse:
+		m.Title = "Worse: " + causes[0].Text
+	case isOfSite:
+		m.Title = causes[0].Text
+	case isWorse:
 		m.Title = v.Cluster + " is worse: " + causes[0].Text
 	}
 	for i, c := range causes {
@@ -116,7 +121,7 @@ func describeCause(c status.Cause, agent string) (text string) {
 func (a assessment) describeEnding(v *status.View, k key, ending string) Message {
 	for _, f := range listUnconfirmed(v) {
 		if k == subjectKey(status.AlertOutage, f.Subject) {
-			ending = describeUnconfirmed(f)
+			ending = describeUnconfirmed(v, f)
 		}
 	}
 	m := Message{Title: v.Cluster + ": " + ending + ", but other problems remain"}
@@ -129,11 +134,17 @@ func (a assessment) describeEnding(v *status.View, k key, ending string) Message
 
 // describeRecovery returns the message for a healthy cluster. lost names the members that were lost
 // during the incident. The status drops such a member after an hour, even if it has not returned.
-func describeRecovery(v *status.View, lost []string) Message {
+// sites names the sites that have failed.
+func describeRecovery(v *status.View, lost, sites []string) Message {
 	gone := slices.DeleteFunc(slices.Clone(lost), func(name string) bool {
 		return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == name })
 	})
 	m := Message{Title: v.Cluster + " has recovered", Body: "The cluster is healthy again.\n" + signature(v)}
+	if len(sites) == 1 && !strings.Contains(sites[0], ",") {
+		m.Title = sites[0] + " has recovered"
+	} else if len(sites) > 0 {
+		m.Title = "Each site has recovered: " + component.JoinTruncated(sites)
+	}
 	if len(gone) > 0 {
 		names := component.JoinTruncated(gone)
 		m.Title = fmt.Sprintf("%s continues without %s", v.Cluster, names)
@@ -142,7 +153,7 @@ func describeRecovery(v *status.View, lost []string) Message {
 	}
 	if all := listUnconfirmed(v); len(all) > 0 {
 		m = Message{
-			Title: v.Cluster + ": " + describeUnconfirmed(all[0]), Body: "- " + all[0].Text + "\n" + signature(v),
+			Title: v.Cluster + ": " + describeUnconfirmed(v, all[0]), Body: "- " + all[0].Text + "\n" + signature(v),
 			Level: status.LevelLook,
 		}
 	}
@@ -154,8 +165,8 @@ func listUnconfirmed(v *status.View) []status.Finding {
 	return slices.DeleteFunc(slices.Clone(v.Findings), func(f status.Finding) bool { return f.Kind != finding.Unconfirmed.Name })
 }
 
-func describeUnconfirmed(f status.Finding) string {
-	return "it is unknown whether the pages of " + f.Subject + " work again"
+func describeUnconfirmed(v *status.View, f status.Finding) string {
+	return "it is unknown whether the pages of " + cmp.Or(labelFarm(v, f.Subject), f.Subject) + " work again"
 }
 
 func signature(v *status.View) string { return "Sent by backhand on " + v.Agent.Name + "." }

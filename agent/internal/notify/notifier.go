@@ -56,8 +56,9 @@ type Config struct {
 
 // Saved is the state that outlives a restart. Its JSON keys are part of the state directory.
 type Saved struct {
-	Last record   `json:"last"`
-	Lost []string `json:"lost,omitempty"` // the members that were lost during the incident
+	Last  record   `json:"last"`
+	Lost  []string `json:"lost,omitempty"`  // the members that were lost during the incident
+	Sites []string `json:"sites,omitempty"` // that have failed in it
 }
 
 // Notifier sends the messages of one agent. It is safe for concurrent use.
@@ -68,7 +69,7 @@ type Notifier struct {
 	problems    map[key]*problem
 	assessment  assessment     // of the last view
 	endings     map[key]string // see alert.ending; for the problems that this agent has seen
-	lost        []string       // during this incident
+	lost, sites []string       // during this incident
 	intent      intent
 	waitingFrom time.Time
 	troubledAt  time.Time // any agent last saw a problem
@@ -113,7 +114,7 @@ func (n *Notifier) Run(ctx context.Context, deliver DeliverFunc) {
 	if !n.isLoaded {
 		saved := n.cfg.Load()
 		n.adopt(saved.Last, time.Now())
-		n.lost = saved.Lost
+		n.lost, n.sites = saved.Lost, saved.Sites
 		n.isLoaded = true
 		n.isUnsaved = false
 		n.repeatUntil = time.Time{}
@@ -217,6 +218,11 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 			n.lost = append(n.lost, name)
 		}
 	}
+	for _, name := range a.sites {
+		if !slices.Contains(n.sites, name) && len(n.sites) < maxLostKeys {
+			n.sites = append(n.sites, name)
+		}
+	}
 	return appendNew(slices.Sorted(maps.Keys(n.problems)), a.covered...)
 }
 
@@ -258,7 +264,8 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	if len(all) > 0 {
 		n.troubledAt = now
 	} else if len(n.record.Reported) == 0 {
-		n.lost, n.retryDelay = nil, 0
+		n.lost, n.sites = nil, nil
+		n.retryDelay = 0
 		clear(n.endings)
 	}
 	for _, k := range all {
@@ -277,7 +284,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 	isOpen := len(n.record.Reported) > 0
 	next.Flaps = min(n.record.Flaps, maxFlaps)
 	if isOpen && now.Sub(n.troubledAt) >= minRecovery<<next.Flaps {
-		return describeRecovery(view, n.lost), next, true
+		return describeRecovery(view, n.lost, n.sites), next, true
 	}
 	for _, k := range n.record.Reported {
 		if n.isReported(k, now) && k != subjectsKey(n.record.Sequence) && k != detailsKey(n.record.Sequence) {
@@ -303,7 +310,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 	}
 	isNew := func(c status.Cause) bool {
 		var alone assessment
-		alone.addCause(c)
+		alone.addCause(c, view)
 		for _, name := range c.Members {
 			if c.Alert == status.AlertMember && n.problems[deathKey(name)] != nil {
 				alone.add(alert{key: deathKey(name)})
@@ -366,7 +373,7 @@ func (n *Notifier) announce(current []key, now time.Time) {
 		_ = n.cfg.Tell(note{n.intent, last, current}.marshal()) // gossip reports its own failures
 	}
 	if isUnsaved {
-		n.cfg.Save(Saved{last, n.lost})
+		n.cfg.Save(Saved{last, n.lost, n.sites})
 	}
 }
 

@@ -143,5 +143,6 @@ func (f *farm) addCheck(p health.Page, result health.PageResult, r failure) {
 	f.Usual[k] = class
 	if result.IsSuccess() {
 		f.passed[k], f.servedAt = true, r.At
+		f.markSiteServed(p.Host, r.At)
 	}
 }

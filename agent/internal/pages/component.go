@@ -52,8 +52,9 @@ type Component struct {
 	farms                atomic.Pointer[map[string]*farm] // replaced while mu is held
 	isHandedOver         atomic.Bool
 
-	mu    sync.Mutex
-	sites map[string]string // by the host names of the configuration
+	mu     sync.Mutex
+	sites  map[string]string // by the host names of the configuration
+	listed []status.Site
 }
 
 // farm is the state of one farm. Component.mu guards what is not atomic.
@@ -63,6 +64,7 @@ type farm struct {
 	hasPages  atomic.Bool   // it serves more than files
 	isInDoubt atomic.Bool   // a request has failed since the last round of checks
 	filter    atomic.Uint64 // see mayAwait
+	siteTimes atomic.Pointer[siteTimes]
 
 	record
 	checks
@@ -182,13 +184,18 @@ func (c *Component) configure(cfg *config.Config) {
 		c.findFarm(s.Farm)
 		isUsed[s.Farm], serves[s.Farm] = true, s
 	}
+	listed := listSites(cfg)
+	for _, s := range listed {
+		c.findFarm(s.Farm)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sites = sites
+	c.sites, c.listed = sites, listed
 	all := maps.Clone(*c.farms.Load())
 	maps.DeleteFunc(all, func(name string, f *farm) bool { return !isUsed[name] && len(f.peers) == 0 })
 	c.farms.Store(&all)
 	for name, f := range all {
+		f.setSites(name, listed)
 		f.healthPath = serves[name].Check
 		f.setTargets(health.ListPages(cfg, serves[name]))
 		maps.DeleteFunc(f.Failing, func(_ key, p failure) bool { return !isUsed[name] || sites[p.Site] != p.Site })
@@ -277,6 +284,7 @@ func (c *Component) Problem(farm string) (problem *status.PageProblem) {
 func (c *Component) AddStatus(info *status.Info, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	info.Sites = c.describeSites()
 	for name, f := range *c.farms.Load() {
 		problem, hasExpired := f.combineReports()
 		if problem != nil {

@@ -105,6 +105,7 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	c.clients.set(clientKey(o), wasServed)
 	if !o.Hop {
 		f.successes.Add(1)
+		f.markSiteServed(o.Host, o.Start)
 	}
 	// A farm of files has a home page too.
 	isFirstPage := !f.hasPages.Load() && !o.IsFile && o.Target != "/"

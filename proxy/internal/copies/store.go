@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -264,6 +265,19 @@ func (s *Store) Stats() Stats {
 	}
 	s.stats.Bytes = s.opt.Memory.Copies.Used()
 	return s.stats
+}
+
+// CountSite returns the number of a farm's copies for a host name, with any port and with "www.".
+func (s *Store) CountSite(farm, name string) (total int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for site, n := range s.held {
+		host, _, _ := strings.Cut(strings.ToLower(site.host), ":")
+		if site.farm == farm && (host == name || host == "www."+name) {
+			total += n
+		}
+	}
+	return total
 }
 
 // farm holds what the visits have shown about a farm.

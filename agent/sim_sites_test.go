@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+const wikiRoute = "[[route]]\nhost = ['www.wiki.test', 'wiki.test']\nfarm = 'wiki'\n"
+
+func TestSiteIsNamedInMessagesAndTheStatus(t *testing.T) {
+	simulateQuietSite(t, 1, cheapCheck, func(s *notifiedSite) {
+		h := s.fronts[0]
+		var isDown atomic.Bool
+		h.serveAt("127.0.0.1:3000", func(http.ResponseWriter, *http.Request) {
+			if isDown.Load() {
+				panic(http.ErrAbortHandler)
+			}
+		})
+		h.reload(h.settings + wikiRoute + "[[serve]]\nfarm = 'wiki'\norigin = 'http://127.0.0.1:3000'\ncheck = '/'\ncheck_interval = '30s'\n")
+		wantStatus := func(width int, pattern string) {
+			var b strings.Builder
+			s.must(h.agent.View().WriteTable(&b, width))
+			if !regexp.MustCompile(pattern).MatchString(b.String()) || strings.Contains(b.String(), "CHAIN") != (width == 0) {
+				s.errorf("want %q, and chains only without a width:\n%s", pattern, &b)
+			}
+		}
+		s.wantMessages(10 * time.Minute)
+		wantStatus(100, `\nwiki.test +up +\d+ s ago +off`)
+		isDown.Store(true)
+		s.wantMessages(3*time.Minute, "wiki.test")
+		wantStatus(0, `\nwiki.test +down +\d min ago .*\n(?s:.*)web +up`)
+		isDown.Store(false)
+		s.wantMessages(3*time.Minute, "wiki.test has recovered")
+	})
+}
+
+func TestUndefinedFarmIsAWarningOnlyOnASingleHost(t *testing.T) {
+	for hosts := 1; hosts <= 2; hosts++ {
+		simulateQuietSite(t, hosts, cheapCheck, func(s *notifiedSite) {
+			h := s.fronts[0]
+			h.settings += wikiRoute
+			h.edits = nil // with gossip, as in the file from setup
+			h.writeConfig()
+			cfg, err := h.loadConfig()
+			s.must(err)
+			if got := fmt.Sprint(h.client().RouteWarnings(s.ctx, cfg)); strings.Contains(got, "add a [[serve]]") != (hosts == 1) {
+				s.errorf("%d hosts: got %s", hosts, got)
+			}
+		})
+	}
+}

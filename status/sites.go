@@ -1,0 +1,206 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Site is a host name of this agent's routes, and a farm that serves it. A name includes the same
+// name with "www.".
+type Site struct {
+	Name string `json:"name"`
+	Farm string `json:"farm"`
+	// IsPart is set if the farm gets only some of the site's paths or clients.
+	IsPart bool `json:"part,omitempty"`
+	// ServedAt is when this agent last saw a page succeed, or zero.
+	ServedAt time.Time `json:"served_at,omitzero"`
+	Copies   *int      `json:"copies,omitempty"` // that it holds; nil without keep_copies
+}
+
+func newSites(all []Site) (out []Site) {
+	for _, s := range all {
+		s.Name, s.Farm, s.ServedAt = sanitize(s.Name), sanitize(s.Farm), s.ServedAt.Round(0)
+		out = append(out, s)
+	}
+	return out
+}
+
+func (s Site) label() string {
+	if s.IsPart {
+		return s.Name + " (" + s.Farm + ")"
+	}
+	return s.Name
+}
+
+func (s Site) hasName(name string) bool {
+	return strings.TrimPrefix(name, "www.") == strings.TrimPrefix(s.Name, "www.")
+}
+
+// label names the farm by its sites, if it has any.
+func (f *farmStatus) label() string { return labelSites(f.sites, f.name) }
+
+// problemLabel is like label, without the sites whose pages work while others fail.
+func (f *farmStatus) problemLabel() string {
+	if f.pages == nil || f.availableMembers == 0 {
+		return f.label()
+	}
+	works := func(s Site) bool { return !slices.ContainsFunc(f.pages.Sites, s.hasName) }
+	return labelSites(slices.DeleteFunc(slices.Clone(f.sites), works), f.label())
+}
+
+func labelSites(sites []Site, otherwise string) string {
+	const maxNamedSites = 2
+	var names []string
+	for _, s := range sites[:min(len(sites), maxNamedSites)] {
+		names = append(names, s.label())
+	}
+	text := strings.Join(names, ", ")
+	if len(sites) > len(names) {
+		text += fmt.Sprintf(" and %d more", len(sites)-len(names))
+	}
+	return sanitize(cmp.Or(text, otherwise))
+}
+
+// isSingleHost reports whether the sites say more than the members, because each has only one.
+func (v *View) isSingleHost() bool {
+	isBalanced := func(f FarmFigures) bool { return f.Members > 1 }
+	return len(v.Sites) > 0 && v.Nodes <= 1 && !slices.ContainsFunc(v.AllFarms, isBalanced)
+}
+
+// subjectOf names the members of a cause, or else its site or farm. One host has no members to tell
+// apart.
+func (v *View) subjectOf(c Cause) string {
+	i := slices.IndexFunc(v.AllFarms, func(f FarmFigures) bool { return f.Name == c.Farm && f.Label != "" })
+	if i >= 0 && (len(c.Members) == 0 || v.isSingleHost()) {
+		return v.AllFarms[i].Label
+	}
+	return cmp.Or(c.subjectText(), v.Agent.Name)
+}
+
+// Subject is subjectOf for the templates.
+func (p page) Subject(c Cause) string { return p.subjectOf(c) }
+
+// siteLine is what a single host shows of a site.
+type siteLine struct {
+	Name, Farm, Version           string
+	Condition                     Condition
+	State, Why                    string
+	LastPage, Certificate, Copies string
+}
+
+// siteLines returns a line for each site, and for each farm that has none.
+func (v *View) siteLines() (lines []siteLine) {
+	for _, s := range v.Sites {
+		lines = append(lines, v.newSiteLine(s))
+	}
+	for _, f := range v.AllFarms {
+		if f.Label == "" {
+			line := v.newSiteLine(Site{Name: f.Name, Farm: f.Name})
+			line.LastPage = missingValue
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+func (v *View) newSiteLine(s Site) siteLine {
+	line := siteLine{Name: s.label(), Farm: s.Farm, LastPage: "none yet", Certificate: missingValue, Copies: "off"}
+	line.setState(Well, "up", "")
+	if !s.ServedAt.IsZero() {
+		line.LastPage = formatRoughDuration(v.Now.Sub(s.ServedAt)) + " ago"
+	}
+	if s.Copies != nil {
+		line.Copies = strconv.Itoa(*s.Copies)
+	}
+	for _, r := range v.Rows {
+		if r.Farm != s.Farm {
+			continue
+		}
+		line.Version = r.versionLabel()
+		if r.Condition == Aside {
+			line.setState(Aside, r.stateLabel(), r.Why)
+		}
+	}
+	if c := v.findCause(s); c != nil {
+		switch {
+		case c.Alert == AlertOutage:
+			line.setState(Lost, "down", c.What)
+		case c.Level == LevelErrors:
+			line.setState(Failing, "failing", c.What)
+		case line.Condition == Well:
+			line.setState(Full, "warning", c.What)
+		}
+	}
+	if c := v.findCertificate(s); c != nil {
+		line.Certificate = formatRoughDuration(c.Until.Sub(v.Now)) + " left"
+		if !c.Until.After(v.Now) {
+			line.Certificate = c.expiryText(v.Now)
+		}
+		if !c.Until.After(v.Now) && line.Condition != Lost {
+			line.setState(Failing, "no HTTPS", "")
+		}
+	}
+	return line
+}
+
+func (l *siteLine) setState(c Condition, state, why string) {
+	l.Condition, l.State, l.Why = c, state, why
+}
+
+// findCause returns the worst ongoing problem of a site, or nil.
+func (v *View) findCause(s Site) *Cause {
+	hasMember := slices.ContainsFunc(v.AllFarms, func(f FarmFigures) bool { return f.Name == s.Farm && f.CanServe > 0 })
+	for i, c := range v.Verdict.Causes {
+		isOfOtherSites := hasMember && len(c.Sites) > 0 && !slices.ContainsFunc(c.Sites, s.hasName)
+		isOfSite := (c.Farm == s.Farm && !isOfOtherSites) || s.hasName(c.Subject)
+		if isOfSite && c.Until.IsZero() {
+			return &v.Verdict.Causes[i]
+		}
+	}
+	return nil
+}
+
+// findCertificate returns the site's certificate that expires first, or nil.
+func (v *View) findCertificate(s Site) (first *Certificate) {
+	_, parent, _ := strings.Cut(s.Name, ".")
+	covers := func(name string) bool { return s.hasName(name) || name == "*."+parent }
+	for i, c := range v.Certificates {
+		if slices.ContainsFunc(c.Names, covers) && (first == nil || c.Until.Before(first.Until)) {
+			first = &v.Certificates[i]
+		}
+	}
+	return first
+}
+
+func (v *View) siteTable() textTable {
+	g := textTable{columns: []textColumn{
+		{title: "SITE"},
+		{title: "STATE"},
+		{title: "LAST WORKING PAGE", dropPriority: 1},
+		{title: "CERTIFICATE", dropPriority: 2},
+		{title: "COPIES", alignRight: true, dropPriority: 3},
+		{title: "VERSION", dropPriority: 4},
+		{title: "FARM", dropPriority: optionalColumn},
+		{title: "REASON", isSentence: true},
+	}}
+	for _, l := range v.siteLines() {
+		g.addRow(l.Name, l.State, l.LastPage, l.Certificate, l.Copies, orMissing(l.Version), l.Farm, l.Why)
+	}
+	return g
+}
+
+// HasSiteList reports whether the page begins with a list of the sites.
+func (p page) HasSiteList() bool { return p.isSingleHost() }
+
+// SiteLines returns that list, or nil if the viewer has asked for members or routes.
+func (p page) SiteLines() []siteLine {
+	o := p.Options
+	if !p.isSingleHost() || o.Layout+o.Search+o.ExplainURL+string(o.ConditionFilter) != "" {
+		return nil
+	}
+	return p.siteLines()
+}
