@@ -37,6 +37,10 @@ func normalizeArgs(words []string) ([]string, error) {
 	if l.pendingFlag != nil {
 		l.recordError("missing %s after %s", flagPlaceholder(l.pendingFlag), withDashes(l.pendingFlag.Names()[0]))
 	}
+	origins := slices.DeleteFunc(slices.Clone(l.flags), func(f flagValue) bool { return f.name != "origin" })
+	if cmd.Name == "setup" && len(origins) > 1 { // package cli would keep only the last
+		l.recordError("--origin is repeated: run setup once for each site")
+	}
 	out := []string{cmd.Name}
 	for _, f := range l.flags {
 		out = append(out, "--"+f.name+"="+normalizeFlagValue(cmd, f))

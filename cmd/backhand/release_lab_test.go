@@ -44,6 +44,7 @@ func TestReleaseInUse(t *testing.T) {
 	runConcurrently(t, map[string]func(*testing.T){
 		"three servers":    func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
 		"growth":           func(t *testing.T) { testGrowth(t, debIn(dist, release).path) },
+		"sites":            func(t *testing.T) { testSites(t, debIn(dist, release).path) },
 		"proxied growth":   func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },

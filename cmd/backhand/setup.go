@@ -24,15 +24,16 @@ import (
 
 func setupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "setup", Usage: "write this host's first configuration file, or add a host to it",
+		Name: "setup", Usage: "write this host's first configuration file, or add a site or a host",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
 			"asks for the host's role, unless you give --balancer, --origin, --server or " +
 			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
-			"On a host that is set up, --add-peer, --remove-peer, --behind, --keep-copies and the " +
-			"--dns flags change the file, keep your edits, reload the agent, and print the commands that copy " +
-			"the file and the secrets to the other hosts.\n\n" +
+			"On a host that is set up, --origin with --domain adds a site as a file in conf.d, or " +
+			"updates it. These flags, --add-peer, --remove-peer, --behind, --keep-copies and the " +
+			"--dns flags keep your edits, reload the agent, and print the commands that copy " +
+			"the files and the secrets to the other hosts.\n\n" +
 			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
 			"--peer has a public address, requests between agents use TLS.\n\n" +
@@ -56,7 +57,7 @@ func setupCommand() *cli.Command {
 			},
 			&cli.StringSliceFlag{
 				Name:  "domain",
-				Usage: "balance HTTPS for `NAME`, with an automatic certificate; may be repeated",
+				Usage: "balance HTTPS for `NAME`, with an automatic certificate; repeat it for each name of one site",
 			},
 			&cli.StringFlag{Name: "email", Usage: "the contact `ADDRESS` for the certificate authority (CA)"},
 			&cli.StringFlag{Name: "acme-directory", Usage: "the directory `URL` of the CA", DefaultText: "Let's Encrypt"},
@@ -83,7 +84,7 @@ func setupCommand() *cli.Command {
 			},
 			&cli.StringFlag{
 				Name: "farm", Value: "web",
-				Usage: "the `FARM` (backend pool) to serve or balance",
+				Usage: "the `FARM` (backend pool) to serve or balance; a further site's is named for its domain",
 			},
 			&cli.StringFlag{
 				Name:        "address",

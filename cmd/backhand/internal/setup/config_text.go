@@ -42,19 +42,37 @@ func (t configText) findTable(name string) (start, end int, ok bool) {
 // span is the text below a table's header.
 type span struct{ start, end int }
 
-// findRoutes returns the tables [[route]].
-func (t configText) findRoutes() (routes []span) {
+// editTables lets edit change the text below each header [[name]].
+func (t *configText) editTables(name string, edit func(table *configText)) {
+	for _, s := range slices.Backward(t.findTables(name)) {
+		table := (*t)[s.start:s.end]
+		edit(&table)
+		*t = (*t)[:s.start] + table + (*t)[s.end:]
+	}
+}
+
+// listStrings returns the elements of a setting at the top of the text.
+func (t configText) listStrings(key string) (words []string) {
+	for _, token := range listToken.FindAllString(t.value("", key), -1) {
+		if token[0] == '"' || token[0] == '\'' {
+			words = append(words, token[1:len(token)-1])
+		}
+	}
+	return words
+}
+
+func (t configText) findTables(name string) (all []span) {
 	headers := tableHeader.FindAllStringSubmatchIndex(string(t), -1)
 	for i, m := range headers {
 		table := span{m[1], len(t)}
 		if i+1 < len(headers) {
 			table.end = headers[i+1][0]
 		}
-		if t[m[2]:m[3]] == "[[" && t[m[4]:m[5]] == "route" {
-			routes = append(routes, table)
+		if t[m[2]:m[3]] == "[[" && string(t[m[4]:m[5]]) == name {
+			all = append(all, table)
 		}
 	}
-	return routes
+	return all
 }
 
 // settingBounds are offsets in a configText.
@@ -65,7 +83,7 @@ type settingBounds struct {
 
 func (t configText) findSetting(table, key string) (_ settingBounds, ok bool) {
 	start, end, ok := t.findTable(table)
-	pattern := `(?m)^(?:#.*\n)*[ \t]*` + key + `[ \t]*=[ \t]*(` + listPattern + `|` + stringPattern + `).*\n?`
+	pattern := `(?m)^(?:#.*\n)*[ \t]*` + key + `[ \t]*=[ \t]*(` + listPattern + `|` + stringPattern + `|true|false).*\n?`
 	m := regexp.MustCompile(pattern).FindStringSubmatchIndex(string(t[start:end]))
 	if !ok || m == nil {
 		return settingBounds{}, false
@@ -73,7 +91,7 @@ func (t configText) findSetting(table, key string) (_ settingBounds, ok bool) {
 	return settingBounds{start + m[0], start + m[1], start + m[2], start + m[3]}, true
 }
 
-// value returns the text of a string or list, or "".
+// value returns the text of a string, list or boolean, or "".
 func (t configText) value(table, key string) string {
 	b, _ := t.findSetting(table, key)
 	return string(t[b.valueStart:b.valueEnd])

@@ -1,7 +1,7 @@
 // Package setup implements 'backhand setup', which prepares a host to join a cluster. It inspects
 // the host, asks for its role, writes its first configuration file, and moves its web server off
-// ports 80 and 443. On a host that has a file, it changes single settings instead. [Run] lists the
-// steps.
+// ports 80 and 443. On a host that has a file, it adds a site or changes single settings instead.
+// [Run] lists the steps.
 //
 // # Invariants
 //
@@ -16,7 +16,7 @@
 //
 // Each wizard_*.go file is one step of the dialog. The other files serve these steps:
 //
-//	the host        inspect_host.go, probe_sites.go, service_*.go
+//	the host        inspect_host.go, probe_sites.go, service_*.go, stopped_web_server.go
 //	a new file      host_config.go, edge_config.go
 //	a changed file  config_text.go edits it, and wizard_verify.go compares it with original_file.go
 //	the web server  web_server_config.go and the files for nginx, Apache and certbot read it, and

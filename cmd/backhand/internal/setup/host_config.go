@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,8 +43,10 @@ type hostConfig struct {
 	ServerCheck healthCheck
 
 	Domains []string // the names that get automatic certificates
-	ACME    acmeConfig
-	Edge    edgeConfig
+	// ServesOtherNames sends the names besides Domains to the farm too, instead of refusing them.
+	ServesOtherNames bool
+	ACME             acmeConfig
+	Edge             edgeConfig
 
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
@@ -165,6 +168,7 @@ redirect = "https"
 
 [[listen]]
 address = ":443"
+# Each host in any route gets a certificate.
 certificates = ["auto"]
 
 [acme]
@@ -174,12 +178,6 @@ directory = {{toml $.ACME.Directory}}
 {{end -}}
 # Load balancers with this secret share the certificates. Give it to no other host.
 secret = {{toml $.ACME.SecretFile}}
-
-# Each host in any route gets a certificate. This route only lists the names; add no rules to it.
-[[route]]
-name = "certificates"
-host = {{toml .}}
-path = "/.well-known/acme-challenge"
 {{end -}}
 {{with .Servers}}
 # Servers without an agent.
@@ -220,12 +218,17 @@ origin = {{toml .}}
 # While this route is unchanged, another one for the same path and farm replaces it.
 {{end -}}
 [[route]]
-path = "/"
-farm = {{toml .Farm}}
-# A client stays on its host once the application sets one of the cookies after "after=". If all
+{{template "route" .}}# A client stays on its host once the application sets one of the cookies after "after=". If all
 # hosts share their sessions, as in a database or Redis, use chain = ["auto"] instead.
 chain = {{.Chain ""}}
-{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{if .HTTPSOrigin}}
+{{template "buffer" .}}{{.CopiesSetting}}{{if .Domains}}
+# Requests for any name that is not a site, such as the host's address.
+[[route]]
+name = "other names"
+path = "/"
+{{if .ServesOtherNames}}farm = {{toml .Farm}}
+{{template "buffer" .}}{{else}}answer = 404
+{{end}}{{end}}{{end}}{{if .HTTPSOrigin}}
 [[route]]
 name = "https"
 path = "/"
@@ -240,6 +243,22 @@ shared = {{toml .Shared}}
 [status]
 # The addresses that may view the status page at /backhand/.
 allow = {{toml .StatusAllow}}
+{{end}}
+{{- define "site" -}}
+# Written by 'backhand setup'. To remove the site, delete this file and run 'backhand reload'.
+{{with .Origin}}
+[[serve]]
+farm = {{toml $.Farm}}
+origin = {{toml .}}
+{{template "check" $.Check}}{{end}}{{if .Balancer}}
+[[route]]
+{{template "route" .}}chain = {{.Chain ""}}
+{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{end}}
+{{- define "route"}}{{with .Domains}}host = {{toml .}}
+# Access rules without a host apply to this site too.
+inherit = true
+{{else}}path = "/"
+{{end}}farm = {{toml .Farm}}
 {{end}}
 {{- define "buffer"}}{{if .Buffer -}}
 # Without this, Apache with php-fpm reads a chunked upload as empty.
@@ -285,6 +304,26 @@ func (c hostConfig) TOML() string {
 	c.Edge.applyTo(&text)
 	return string(text)
 }
+
+// SiteTOML returns the contents of a further site's file.
+func (c hostConfig) SiteTOML() string {
+	var b strings.Builder
+	_ = configTemplate.ExecuteTemplate(&b, "site", c) // writing to a strings.Builder cannot fail
+	return b.String()
+}
+
+// applyTo replaces the check in the text of a [[serve]].
+func (c healthCheck) applyTo(t *configText) {
+	for _, key := range []string{"check", "check_timeout", "check_interval", "check_maintenance", "check_host", "check_pages"} {
+		t.remove("", key)
+	}
+	*t = configText(unusedPages.ReplaceAllString(string(*t), ""))
+	var b strings.Builder
+	_ = configTemplate.ExecuteTemplate(&b, "check", c) // writing to a strings.Builder cannot fail
+	t.appendTo(span{0, len(*t)}, b.String())
+}
+
+var unusedPages = regexp.MustCompile(`# One page of each kind.*\n# check_pages = .*\n`)
 
 // keyGroup is the Unix group that may read the key file. Packages create it for the agent's user.
 const keyGroup = "backhand-keys"

@@ -61,15 +61,18 @@ func (o Options) isStandalone() bool {
 // changesFile reports whether the flags ask for a change to an existing configuration.
 func (o Options) changesFile() bool {
 	_, err := os.Lstat(o.ConfigPath)
-	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies // a new file and an existing one
+	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies || len(o.Domains) > 0 // a new file and an existing one
 	return len(o.AddPeers)+len(o.RemovePeers) > 0 || (err == nil && fitsBoth && !o.hasFlagsForNewFile())
 }
 
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.
 func (o Options) hasFlagsForNewFile() bool {
-	return o.Balancer || o.HasOrigin || o.Announce || o.NoClients || o.HasCluster || o.HasFarm || o.HasKeys ||
-		o.NoKeys || o.Move || o.Start || o.HasPort || o.Address+o.Email+o.ACMEDirectory+o.ACMECA != "" ||
-		len(o.Peers)+len(o.Shared)+len(o.Servers)+len(o.Domains) > 0
+	if o.Announce || o.NoClients || o.HasKeys || o.NoKeys || len(o.Shared)+len(o.Servers) > 0 {
+		return true
+	}
+	describesSite := o.HasOrigin || o.HasFarm || o.Move || o.Start
+	describesHost := o.Balancer || o.HasCluster || o.HasPort || len(o.Peers) > 0 || o.Address+o.Email+o.ACMEDirectory+o.ACMECA != ""
+	return (describesSite || describesHost) && len(o.Domains) == 0 // otherwise see checkHostFlags
 }
 
 // Env connects the wizard to the terminal and to the other commands. No field may be nil.

@@ -21,7 +21,9 @@ type originalFile struct {
 	path     string
 	text     configText
 	parsed   *config.Config
-	settings []setting // of the file and of those that it includes
+	settings []setting         // of the file and of those that it includes
+	patterns []string          // of include, absolute
+	contents map[string]string // of all files, by path
 }
 
 // setting is the line of a key or a table's header.
@@ -31,21 +33,34 @@ type setting struct {
 	key  string // with its tables, as in "proxy.idle"
 }
 
-func readOriginal(path string, text configText) *originalFile {
+func readOriginal(path string, content string) *originalFile {
+	text := configText(toLineFeeds.Replace(content))
 	f := &originalFile{path: path, text: text, settings: listSettings(path, string(text))}
-	patterns := listToken.FindAllString(text.value("", "include"), -1)
-	for _, pattern := range patterns {
-		pattern = os.ExpandEnv(strings.Trim(pattern, `"'`))
+	f.contents = map[string]string{path: content}
+	for _, pattern := range text.listStrings("include") {
+		pattern = os.ExpandEnv(pattern)
 		if !filepath.IsAbs(pattern) {
 			pattern = filepath.Join(filepath.Dir(path), pattern)
 		}
+		f.patterns = append(f.patterns, pattern)
 		files, _ := filepath.Glob(pattern) // parsing reports a bad pattern, and an unreadable file
 		for _, file := range files {
-			included, _ := os.ReadFile(file)
+			included, err := os.ReadFile(file)
+			if err != nil || file == path || strings.HasPrefix(filepath.Base(file), ".") {
+				continue
+			}
+			f.contents[file] = string(included)
 			f.settings = append(f.settings, listSettings(file, toLineFeeds.Replace(string(included)))...)
 		}
 	}
 	return f
+}
+
+func (f *originalFile) includes(file string) bool {
+	return slices.ContainsFunc(f.patterns, func(pattern string) bool {
+		matches, _ := filepath.Match(pattern, file)
+		return matches
+	})
 }
 
 var (
@@ -105,7 +120,8 @@ func (f *originalFile) checkForms(text configText) error {
 		isRepeated := slices.ContainsFunc(f.settings, func(old setting) bool {
 			return old.key == s.key || strings.HasPrefix(old.key, s.key+".")
 		})
-		if counts[s.key] < 0 && isRepeated && !strings.HasPrefix(s.key, "route.") {
+		isInArray := strings.HasPrefix(s.key, "route.") || strings.HasPrefix(s.key, "serve.")
+		if counts[s.key] < 0 && isRepeated && !isInArray {
 			return f.refuse(s.key, "is in another file, or in a form that setup cannot edit",
 				"add these settings by hand, or extend the existing ones:"+f.listAddedLines(text))
 		}

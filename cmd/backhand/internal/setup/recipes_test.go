@@ -87,8 +87,23 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 	}
 }
 
-// testRecipe requires that HTTPS requests are routed as without --domain, and that plain HTTP
-// requests are redirected or refused.
+var (
+	routeTable = regexp.MustCompile(`(?m)^\[\[route\]\].*\n(?:[^\[\n].*\n|\n)*`)
+	namesHost  = regexp.MustCompile(`(?m)^(host|listen) *=`)
+)
+
+// addHosts gives a recipe's routes the hosts, as the manual and the warning say.
+func addHosts(recipe string, hosts []string) string {
+	return routeTable.ReplaceAllStringFunc(recipe, func(table string) string {
+		if namesHost.MatchString(table) {
+			return table
+		}
+		return strings.Replace(table, "\n", "\nhost = "+tomlList(hosts)+"\n", 1)
+	})
+}
+
+// testRecipe requires that the site's HTTPS requests are routed as without --domain, and that plain
+// HTTP requests are redirected or refused. Only if check asks for it, the routes get a host.
 func testRecipe(t *testing.T, appended, included string) {
 	file := hostConfig{
 		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), KeyFile: "/keys", IncludeDir: "/conf.d",
@@ -100,8 +115,11 @@ func testRecipe(t *testing.T, appended, included string) {
 		return parseWithSiteFile(t, file.TOML()+appended+extra, included, "192.0.2.1/32")
 	}
 	cfg, err := parse("")
+	if err == nil && strings.Contains(fmt.Sprint(cfg.Warnings), "this route has no host") {
+		cfg, err = parseWithSiteFile(t, file.TOML()+addHosts(appended, file.Domains), addHosts(included, file.Domains), "192.0.2.1/32")
+	}
 	file.Balancer = false
-	alone, aloneErr := parse("")
+	alone, aloneErr := parse("[[route]]\nname = 'names'\nhost = 'example.com'\npath = '/unused'")
 	root := -1 // the recipe's own route for all requests
 	if aloneErr == nil {
 		root = slices.IndexFunc(alone.Route, func(r config.Route) bool {
@@ -118,7 +136,7 @@ func testRecipe(t *testing.T, appended, included string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hosts, paths := append(file.Domains, "192.0.2.1"), []string{"/", "/a.sql"}
+	hosts, paths := file.Domains, []string{"/", "/a.sql"}
 	file.Domains, file.Balancer = nil, root < 0
 	reference, err := parse("[[listen]]\naddress = ':443'\nbehind_tls = true")
 	if err != nil {

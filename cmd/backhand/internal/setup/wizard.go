@@ -67,10 +67,12 @@ type wizard struct {
 	hasSystemd    bool
 	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
-	original      *originalFile // nil for a new file
-	text          configText    // what parsed was made from
+	original      *originalFile         // nil for a new file
+	text          configText            // what parsed was made from
+	included      map[string]configText // the existing files that it includes, as edited
+	siteFile      string                // of a new site; it is in newFiles
 	parsed        *config.Config
-	newFiles      map[string]string // contents of the secret and CA files to create, by path
+	newFiles      map[string]string // contents of the further files to create, by path
 	givenSecret   string            // the ACME secret that came with the keys, if any
 	givenDNSKey   string            // likewise
 	generatedKey  bool              // the key is new, so this is the first host
@@ -109,21 +111,29 @@ func (w *wizard) parseText(opts ...config.Option) error {
 		if text, isNew := w.newFiles[file]; isNew {
 			return []byte(text), nil
 		}
+		if text, isIncluded := w.included[file]; isIncluded {
+			return []byte(text), nil
+		}
 		if w.move != nil && slices.Contains(w.config.Certificates, file) {
 			return []byte(w.move.Certificates[file]), nil
 		}
 		return readFile(file)
 	}
 	env.ReadDir = func(dir string) ([]fs.DirEntry, error) {
-		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
-			return nil, nil
+		var planned []fs.DirEntry
+		if w.newFiles[w.siteFile] != "" && dir == filepath.Dir(w.siteFile) {
+			planned = append(planned, plannedFile{name: filepath.Base(w.siteFile)})
 		}
-		return readDir(dir)
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+			return planned, nil
+		}
+		entries, err := readDir(dir)
+		return append(entries, planned...), err
 	}
 	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
-		isUnchanged := w.original != nil && w.text == w.original.text
+		isUnchanged := w.original != nil && len(w.listChanges()) == 0 && w.siteFile == ""
 		if isUnchanged {
 			text = "setup: nothing was changed, because the configuration has errors:"
 		} else if w.original != nil {
@@ -140,10 +150,22 @@ func (w *wizard) parseText(opts ...config.Option) error {
 	return err
 }
 
+// plannedFile is a directory entry that has only a name.
+type plannedFile struct {
+	fs.DirEntry
+	name string
+}
+
+func (f plannedFile) Name() string { return f.name }
+
 // createNewFiles creates w.newFiles. It returns the ones that it has created, even with an error.
 func (w *wizard) createNewFiles() (created []string, _ error) {
 	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
-		if err := createFile(file, w.newFiles[file], 0o640); err != nil {
+		mode := fs.FileMode(0o640)
+		if file == w.siteFile {
+			mode = 0o644
+		}
+		if err := createFile(file, w.newFiles[file], mode); err != nil {
 			return created, fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
 		created = append(created, file)
@@ -219,6 +241,7 @@ func (w *wizard) startAndVerify() error {
 	}
 	w.printEdgeSteps()
 	w.printOtherHostCommands()
+	w.warnAboutStoppedWebServers()
 	return nil
 }
 
@@ -226,8 +249,8 @@ func (w *wizard) startAndVerify() error {
 func (w *wizard) checkPreconditions() error {
 	if _, err := os.Lstat(w.opt.ConfigPath); err == nil && !w.opt.DryRun {
 		return fmt.Errorf(
-			"setup: %s already exists: edit it or move it away; --add-peer adds a host, and "+
-				"--dry-run shows a new configuration",
+			"setup: %s already exists: edit it or move it away; --origin with --domain adds a site, "+
+				"--add-peer adds a host, and --dry-run shows a new configuration",
 			w.opt.ConfigPath)
 	}
 	switch {

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -71,6 +72,9 @@ func (w *wizard) chooseInterface(all []interfaceAddress, peers []netip.Addr) (er
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
 	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), w.opt.Address
+	if wanted == "" && len(peers) == 0 {
+		peers = w.findOwnAddress(all)
+	}
 	guess, _ := guessAddress(leadingTo(peers, all))
 	if wanted == "" && len(all) > 1 {
 		wanted, err = w.prompt("This host has "+available+". Which address do other hosts use to reach it?",
@@ -88,6 +92,47 @@ func (w *wizard) chooseInterface(all []interfaceAddress, peers []netip.Addr) (er
 	w.address, ok = guessAddress(leadingTo(peers, all))
 	if !ok {
 		return usagef("setup: set --address to one of this host's addresses: %s", available)
+	}
+	return nil
+}
+
+// internetAddr is reached through the default route. It belongs to nobody (RFC 7526).
+var internetAddr = netip.MustParseAddr("192.88.99.1")
+
+// findOwnAddress is pickOwnAddress with this host's name server and routes.
+func (w *wizard) findOwnAddress(all []interfaceAddress) []netip.Addr {
+	if len(all) < 2 {
+		return nil
+	}
+	var records []netip.Addr
+	for _, name := range w.opt.Domains {
+		ctx, cancel := context.WithTimeout(w.ctx, lookupTimeout)
+		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name) // reportDNS prints the failure
+		cancel()
+		for _, a := range addrs {
+			records = append(records, a.Unmap())
+		}
+	}
+	return w.pickOwnAddress(all, records, leadingTo([]netip.Addr{internetAddr}, all))
+}
+
+// pickOwnAddress returns the address of a host that is given neither an address nor peers, or nil to
+// leave that to guessAddress. A site's host takes the one in the records of its names, or else the
+// only one of the default route's sources. Other hosts prefer a private network, for multicast.
+func (w *wizard) pickOwnAddress(all []interfaceAddress, records []netip.Addr, sources []interfaceAddress) []netip.Addr {
+	guess, isClear := guessAddress(all)
+	isFirstHostOfSite := len(w.opt.Domains) > 0 && len(w.opt.Shared) == 0 && !w.opt.HasKeys
+	hasPrivateNetwork := guess.Addr().IsPrivate() && !guess.IsSingleIP()
+	if !isFirstHostOfSite && (hasPrivateNetwork || (isClear && guess.Addr().Is4())) {
+		return nil
+	}
+	hasIPv4 := slices.ContainsFunc(records, netip.Addr.Is4)
+	named := filterAddresses(all, func(a netip.Addr) bool { return slices.Contains(records, a) && a.Is4() == hasIPv4 })
+	switch {
+	case len(named) > 0 && isFirstHostOfSite:
+		return []netip.Addr{named[0].Addr()}
+	case len(sources) == 1:
+		return []netip.Addr{sources[0].Addr()}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -78,6 +79,33 @@ func TestHostsGetTheSameFile(t *testing.T) {
 		}
 		if files[0] != files[1] {
 			t.Errorf("%s: the files differ:\n%s\n%s", name, files[0], files[1])
+		}
+	}
+}
+
+func TestOwnAddressFollowsTheName(t *testing.T) {
+	const twoPrivate, bothVersions = "198.51.100.11/20 10.10.0.5/16 10.116.0.2/20", "198.51.100.11/32 2001:db8::1/64"
+	site := Options{Domains: []string{"example.com"}}
+	for _, tc := range []struct {
+		addresses, records, want string // the first address is the default route's source
+		opt                      Options
+	}{
+		{twoPrivate, "10.116.0.2", "[10.116.0.2]", site},
+		{twoPrivate, "", "[198.51.100.11]", site},
+		{bothVersions, "2001:db8::1 198.51.100.11", "[198.51.100.11]", site},
+		{bothVersions, "2001:db8::1 104.16.0.1", "[198.51.100.11]", site},
+		{bothVersions, "2001:db8::1", "[2001:db8::1]", site},
+		{bothVersions, "", "[198.51.100.11]", Options{}},
+		{twoPrivate, "", "[]", Options{}},
+		{twoPrivate, "198.51.100.11", "[]", Options{Domains: site.Domains, HasKeys: true}},
+	} {
+		var all []interfaceAddress
+		for text := range strings.FieldsSeq(tc.addresses) {
+			all = append(all, interfaceAddress{Prefix: netip.MustParsePrefix(text)})
+		}
+		w := &wizard{opt: tc.opt}
+		if got := fmt.Sprint(w.pickOwnAddress(all, firstAddresses(mustParseHosts(t, tc.records)), all[:1])); got != tc.want {
+			t.Errorf("%s with the records %q: got %s, want %s", tc.addresses, tc.records, got, tc.want)
 		}
 	}
 }

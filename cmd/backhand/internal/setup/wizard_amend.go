@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/rogpeppe/go-internal/diff"
 
 	"backhand/agent/config"
 	"backhand/gossip"
@@ -19,25 +16,31 @@ import (
 
 var toLineFeeds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// amend changes the existing configuration: its hosts, the proxy in front, DNS failover, or copies.
+// amend changes the existing configuration: its sites, its hosts, the proxy in front, DNS failover,
+// or copies.
 func (w *wizard) amend() error {
 	if w.opt.hasFlagsForNewFile() {
-		return usagef("setup: to change %s, use only --add-peer, --remove-peer, --behind, "+
+		return usagef("setup: to change %s, use only --origin with --domain, --add-peer, --remove-peer, --behind, "+
 			"--keep-copies and the --dns flags", w.opt.ConfigPath)
 	}
 	before, err := os.ReadFile(w.opt.ConfigPath)
 	if err != nil {
 		return fmt.Errorf("setup: %w: run this on a host that is already set up", err)
 	}
-	w.text, w.hasSystemd = configText(toLineFeeds.Replace(string(before))), isSystemdRunning()
-	w.original = readOriginal(w.opt.ConfigPath, w.text)
+	w.original, w.hasSystemd = readOriginal(w.opt.ConfigPath, string(before)), isSystemdRunning()
+	w.text, w.included = w.original.text, map[string]configText{}
+	for file, content := range w.original.contents {
+		if file != w.opt.ConfigPath {
+			w.included[file] = configText(toLineFeeds.Replace(content))
+		}
+	}
 	if err := w.parseText(config.Lenient()); err != nil { // this host may have a new address
 		return err
 	}
 	old := w.parsed
 	w.original.parsed = old
 	for _, step := range []func() error{
-		w.checkEdgeFlags, w.amendHosts, w.configureEdge, w.amendCopies,
+		w.checkEdgeFlags, w.amendHosts, w.amendSite, w.configureEdge, w.amendCopies,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -45,27 +48,29 @@ func (w *wizard) amend() error {
 	}
 	w.warnAboutPrivateHosts()
 	w.original.printReplacedValues(w.out, w.text)
-	if strings.Contains(string(before), "\r\n") {
-		w.text = configText(strings.ReplaceAll(string(w.text), "\n", "\r\n"))
-	}
-	switch file := w.opt.ConfigPath; {
-	case string(w.text) == string(before) && len(w.newFiles) == 0:
-		fmt.Fprintf(w.out, "%s already has these settings.\n", file)
+	switch {
+	case len(w.listChanges())+len(w.newFiles) == 0:
+		fmt.Fprintf(w.out, "%s already has these settings.\n", w.opt.ConfigPath)
 	case w.opt.DryRun:
-		changes := diff.Diff(file, []byte(w.original.text), file, []byte(toLineFeeds.Replace(string(w.text))))
-		fmt.Fprintf(w.out, "\nNothing was changed. The change would be:\n\n%s", changes)
+		w.printChanges()
 	default:
-		if err := w.saveAndReload(before); err != nil {
+		if err := w.saveAndReload(); err != nil {
 			return err
 		}
 	}
 	if w.opt.DryRun {
 		return nil
 	}
+	if w.startServices {
+		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
+			return fmt.Errorf("setup: wrote the files, but could not start the service: %w", err)
+		}
+	}
 	if len(old.Hosts) == 0 && len(w.parsed.Hosts) > 0 {
 		fmt.Fprintln(w.out, "The file now lists the hosts once, in hosts. Releases before 1.6 cannot read it.")
 	}
 	w.printEdgeSteps()
+	w.printSiteSteps()
 	w.printCopySteps(old)
 	return nil
 }
@@ -213,39 +218,4 @@ func (w *wizard) introduceHostList() ([]config.Host, error) {
 		}
 	}
 	return listed, nil
-}
-
-// saveAndReload writes the files. If a running agent refuses them, it puts the old ones back.
-func (w *wizard) saveAndReload(before []byte) (err error) {
-	var created []string
-	defer func() {
-		if err != nil {
-			removeFiles(created)
-		}
-	}()
-	created, err = w.createNewFiles()
-	if err != nil {
-		return err
-	}
-	target, err := filepath.EvalSymlinks(w.opt.ConfigPath)
-	if err != nil {
-		return fmt.Errorf("setup: %w", err)
-	}
-	if err := replaceFile(target, string(w.text)); err != nil {
-		return fmt.Errorf("setup: %w: run as root", err)
-	}
-	fmt.Fprintf(w.out, "Changed %s.\n", w.opt.ConfigPath)
-	if _, err := w.env.View(w.ctx, w.opt.ConfigPath); err != nil {
-		fmt.Fprintf(w.out, "It was not reloaded: %v\n", err)
-		return nil
-	}
-	fmt.Fprintln(w.out, "\n$ backhand reload")
-	if w.env.Reload(w.ctx, w.opt.ConfigPath) == nil {
-		return nil
-	}
-	if err := replaceFile(target, string(before)); err != nil {
-		created = nil // the changed file needs them
-		return fmt.Errorf("setup: the agent refused the changed file, which cannot be restored: %w", err)
-	}
-	return errors.New("setup: the agent refused the change, so the file was restored")
 }

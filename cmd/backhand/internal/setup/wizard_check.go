@@ -51,20 +51,29 @@ func (w *wizard) chooseChecks() error {
 				return new(net.Dialer).DialContext(ctx, network, address)
 			}
 		}
-		sites := siteNamesAt(w.ctx, address)
-		*check = findCheck(w.ctx, origin, sites, w.parsed.ACME.Names...)
-		fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
-		origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, w.parsed.ACME.Names)...)
-		check.Pages = findCheckPages(w.ctx, origin)
-		if len(check.Pages) > 0 {
-			fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
-		}
-		w.chooseSessionCookies(origin)
+		w.chooseCheck(check, serve.Farm, origin, siteNamesAt(w.ctx, address))
 	}
 	if len(w.config.Servers) > 0 {
 		w.chooseServerCheck()
 	}
 	return w.validateConfig()
+}
+
+// chooseCheck sets the check of an origin, and finds its cookies. sites are the web server's names.
+func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.OriginConfig, sites []string) {
+	domains := w.config.Domains
+	isOtherSite := func(name string) bool { return !slices.Contains(domains, name) }
+	if own := slices.DeleteFunc(slices.Clone(sites), isOtherSite); len(own) > 0 && !w.config.ServesOtherNames {
+		sites = own
+	}
+	*check = findCheck(w.ctx, origin, sites, domains...)
+	fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", farm, describeCheck(*check))
+	origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, domains)...)
+	check.Pages = findCheckPages(w.ctx, origin)
+	if len(check.Pages) > 0 {
+		fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
+	}
+	w.chooseSessionCookies(origin)
 }
 
 // chooseServerCheck adds a health check that all static servers pass.
@@ -213,7 +222,7 @@ func fetchPage(ctx context.Context, cfg sampler.OriginConfig, target *url.URL) (
 
 // passesCheck tries a check with the code that the agent uses.
 func passesCheck(ctx context.Context, cfg sampler.OriginConfig) bool {
-	cfg.Timeout, cfg.Fall = checkTrialTimeout, 1
+	cfg.Timeout, cfg.Fall = cmp.Or(cfg.Timeout, checkTrialTimeout), 1
 	origin, err := sampler.NewOrigin(cfg)
 	if err != nil {
 		return false

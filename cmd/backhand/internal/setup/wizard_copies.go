@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -38,8 +39,7 @@ func isWholeSite(r config.Route) bool {
 	return r.Farm != "" && r.Path == "/" && r.PathRegex == "" && len(r.Files) == 0
 }
 
-// amendCopies applies --keep-copies to each route for a whole site. It finds the tables by the
-// effect of the line, so it needs to know neither their spelling nor which route replaces which.
+// amendCopies applies --keep-copies to each route for a whole site, or to the site of --domain.
 func (w *wizard) amendCopies() error {
 	if !w.opt.KeepCopies {
 		return nil
@@ -48,33 +48,26 @@ func (w *wizard) amendCopies() error {
 		return errors.New(`setup: nothing was changed, because no route with path = "/" has a farm: ` +
 			"run this on the load balancers, or add " + strings.TrimSpace(copiesLine) + " to a [[route]]")
 	}
-	lacksCopies := func(r config.Route) bool { return isWholeSite(r) && r.KeepCopies == 0 }
+	isMeant := func(r config.Route) bool { return r.Farm != "" && r.Farm == cmp.Or(w.config.Farm, r.Farm) }
+	lacksCopies := func(r config.Route) bool { return isMeant(r) && isWholeSite(r) && r.KeepCopies == 0 }
 	countLacking := func() int {
 		return len(slices.DeleteFunc(slices.Clone(w.parsed.Route), func(r config.Route) bool { return !lacksCopies(r) }))
 	}
 	for _, r := range w.parsed.Route {
-		if isWholeSite(r) && r.KeepCopies != 0 {
+		if isMeant(r) && isWholeSite(r) && r.KeepCopies != 0 && w.siteFile == "" {
 			fmt.Fprintf(w.out, "The route %s keeps its keep_copies of %v.\n", r.ProxyRoute().Label(), max(r.KeepCopies, 0))
 		}
 	}
-	original := w.text
-	for _, table := range slices.Backward(w.text.findRoutes()) {
-		text := w.text
-		parsed := w.parsed
-		lacking := countLacking()
-		w.text.addCopies(table)
-		if w.parseText() != nil || countLacking() >= lacking {
-			w.text, w.parsed = text, parsed
-		}
-	}
+	lacking := countLacking()
+	w.tryOnRoutes((*configText).addCopies, countLacking)
 	var rest []string
 	for _, r := range w.parsed.Route {
-		if r.Farm != "" && r.KeepCopies == 0 {
+		if isMeant(r) && r.KeepCopies == 0 {
 			rest = append(rest, cmp.Or(r.Source, r.ProxyRoute().Label()))
 		}
 	}
 	advice := fmt.Sprintf("add %s to these routes by hand: %s", strings.TrimSpace(copiesLine), strings.Join(rest, ", "))
-	if countLacking() > 0 && w.text == original {
+	if lacking > 0 && countLacking() == lacking {
 		return errors.New("setup: nothing was changed: " + advice)
 	}
 	if len(rest) > 0 {
@@ -83,13 +76,33 @@ func (w *wizard) amendCopies() error {
 	return nil
 }
 
+// tryOnRoutes edits each [[route]] in turn, and keeps the edits that lower a count. So it needs to
+// know neither their spelling nor which route replaces which.
+func (w *wizard) tryOnRoutes(edit func(*configText), count func() int) {
+	for turn, routes := 0, 1; turn < routes && count() > 0; turn++ {
+		text, included := w.text, maps.Clone(w.included)
+		parsed, before := w.parsed, count()
+		routes = 0
+		w.editTables("route", func(t *configText) {
+			if routes == turn {
+				edit(t)
+			}
+			routes++
+		})
+		if w.parseText() != nil || count() >= before {
+			w.text, w.included = text, included
+			w.parsed = parsed
+		}
+	}
+}
+
 var disabledCopies = regexp.MustCompile(`(?m)^# ` + regexp.QuoteMeta(copiesLine))
 
 // addCopies adds keep_copies to a table, or enables the line that setup has left there.
-func (t *configText) addCopies(table span) {
-	if m := disabledCopies.FindStringIndex(string((*t)[table.start:table.end])); m != nil {
-		*t = (*t)[:table.start+m[0]] + copiesLine + (*t)[table.start+m[1]:]
+func (t *configText) addCopies() {
+	if m := disabledCopies.FindStringIndex(string(*t)); m != nil {
+		*t = (*t)[:m[0]] + copiesLine + (*t)[m[1]:]
 		return
 	}
-	t.appendTo(table, copiesComment+copiesLine)
+	t.appendTo(span{0, len(*t)}, copiesComment+copiesLine)
 }

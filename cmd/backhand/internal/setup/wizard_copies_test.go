@@ -18,7 +18,7 @@ func TestKeepCopiesIsAddedOnce(t *testing.T) {
 		"two sites":          {routes: route + route + "host = 'a.test'", lines: 2, output: "Changed"},
 		"a narrower route":   {routes: route + "[[route]]\npath = '/api'\nfarm = 'web'\n", lines: 1, output: "by hand"},
 		"a replacing route":  {routes: route, included: route + "hold = '5s'\n", lines: 1, output: "Changed"},
-		"an included route":  {included: route, output: "nothing was changed"},
+		"an included route":  {included: route, output: "more.toml.\n"},
 		"another value":      {routes: route + "keep_copies = '1h'\n", lines: 1, output: "keeps its keep_copies of 1h"},
 		"no route for pages": {routes: "[[route]]\npath = '/api'\nfarm = 'web'\n", output: "nothing was changed"},
 	} {

@@ -31,8 +31,11 @@ func (w *wizard) printCopySteps(old *config.Config) {
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and\n"+
 			"dns.key, where they exist) to the other hosts. Then start or reload their agents.\n", w.opt.ConfigPath)
 	default:
-		fmt.Fprintln(w.out, "\nInstall backhand on each new host. Then copy the configuration and the "+
-			"secrets to all other hosts:")
+		first := "Install backhand on each new host."
+		if w.config.Origin != "" {
+			first = "Start the application on each host."
+		}
+		fmt.Fprintf(w.out, "\n%s Then copy the configuration and the secrets to all other hosts:\n", first)
 		if len(others) == 0 {
 			fmt.Fprintln(w.out, " ", w.copyCommand("HOST"))
 		}

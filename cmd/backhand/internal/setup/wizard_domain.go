@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/net/idna"
+
 	"backhand/agent/config"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -43,7 +45,7 @@ func (w *wizard) chooseDomains() (err error) {
 	}
 	fmt.Fprintf(w.out, "\nCertificates will come from %s.\nStarting the agent accepts that CA's terms of "+
 		"service. Allow TCP ports 80 and 443 from everywhere.\n", cfg.ACME.Directory)
-	w.reportDNS(net.DefaultResolver.LookupNetIP)
+	w.reportDNS(w.parsed.ACME.Names, net.DefaultResolver.LookupNetIP)
 	return nil
 }
 
@@ -92,6 +94,9 @@ func (w *wizard) promptForDomains() {
 func parseDomains(texts []string) (names []string, err error) {
 	for _, text := range texts {
 		name := strings.TrimRight(strings.ToLower(strings.TrimSpace(text)), ".")
+		if ascii, err := idna.Lookup.ToASCII(name); err == nil { // the configuration reports other names
+			name = ascii
+		}
 		switch _, notIP := netip.ParseAddr(name); {
 		case strings.Contains(name, "*"):
 			return nil, usagef("setup: the domain %q is a wildcard, which needs the DNS-01 challenge: "+
@@ -123,15 +128,26 @@ func (w *wizard) checkHTTPSPossible() error {
 	return nil
 }
 
-// checkMovedSites refuses to redirect a working site to HTTPS without a certificate.
+// checkMovedSites refuses to redirect a working site to HTTPS without a certificate. If the web
+// server has names that --domain cannot list, such as patterns, it keeps getting all other names.
 func (w *wizard) checkMovedSites() error {
-	if w.move == nil {
-		return nil
-	}
-	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), func(name string) bool {
+	isListed := func(name string) bool {
 		names, err := parseDomains([]string{name})
 		return err != nil || slices.Contains(w.parsed.ACME.Names, names[0])
-	})
+	}
+	if w.move == nil {
+		if serve := findServe(w.parsed, w.config.Farm); serve != nil {
+			for _, name := range slices.DeleteFunc(siteNamesAt(w.ctx, node.HostPort(serve.Origin)), isListed) {
+				fmt.Fprintf(w.out, "note: the web server also has %s, which gets 404 until you run setup for it\n", name)
+			}
+		}
+		return nil
+	}
+	w.config.ServesOtherNames = slices.ContainsFunc(readSites(w.ctx, w.portOwner).names, isUnlistable)
+	if w.config.ServesOtherNames {
+		fmt.Fprintf(w.out, "note: %s has a pattern or an address among its names, so it also gets all other names\n", w.portOwner)
+	}
+	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), isListed)
 	if len(missing) > 0 {
 		return usagef("setup: nothing was changed, because %s also serves %s, which would be redirected to "+
 			"HTTPS without a certificate: add --domain for each name", w.portOwner, strings.Join(missing, ", "))
@@ -139,11 +155,17 @@ func (w *wizard) checkMovedSites() error {
 	return nil
 }
 
+// isUnlistable reports whether visitors may use a web server's name that is no valid --domain.
+func isUnlistable(name string) bool {
+	_, err := parseDomains([]string{name})
+	isPlaceholder := slices.Contains([]string{"", `""`, "_", "localhost", "127.0.0.1"}, name)
+	return !isPlaceholder && (err != nil || !plainHostName.MatchString(strings.ToLower(name)))
+}
+
 // reportDNS prints a note for each name that the CA may be unable to validate.
-func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string) ([]netip.Addr, error)) {
+func (w *wizard) reportDNS(names []string, lookup func(ctx context.Context, network, name string) ([]netip.Addr, error)) {
 	ctx, cancel := context.WithTimeout(w.ctx, lookupTimeout)
 	defer cancel()
-	names := w.parsed.ACME.Names
 	addresses := make([][]netip.Addr, len(names))
 	var lookups sync.WaitGroup
 	for i, name := range names {
@@ -164,7 +186,7 @@ func (w *wizard) reportDNS(lookup func(ctx context.Context, network, name string
 			}
 		}
 		switch {
-		case w.opt.Behind != "", w.opt.DNSProvider != "" && len(addresses[i]) == 0: // see printEdgeSteps
+		case w.opt.Behind != "", w.parsed.Proxy.Cloudflare, w.opt.DNSProvider != "" && len(addresses[i]) == 0: // see printEdgeSteps
 		case slices.ContainsFunc(addresses[i], isCloudflareAddr):
 			fmt.Fprintf(w.out, "note: %s resolves to Cloudflare's proxy: afterwards, run 'backhand setup "+
 				"--behind cloudflare', or the agent takes the proxy for the visitors\n", name)

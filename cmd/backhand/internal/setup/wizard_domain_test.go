@@ -25,7 +25,7 @@ func TestDNSNotes(t *testing.T) {
 		var out strings.Builder
 		w := &wizard{ctx: t.Context(), out: &out, hosts: hosts, runningPeers: hosts[1:2], parsed: new(config.Config)}
 		w.address.Prefix, w.parsed.ACME.Names = netip.PrefixFrom(hosts[0], 32), []string{"example.com"}
-		w.reportDNS(func(context.Context, string, string) ([]netip.Addr, error) {
+		w.reportDNS(w.parsed.ACME.Names, func(context.Context, string, string) ([]netip.Addr, error) {
 			return firstAddresses(mustParseHosts(t, records)), nil
 		})
 		if got := out.String(); !strings.Contains(got, want) || (want == "" && got != "") {

@@ -96,6 +96,16 @@ func (w *wizard) chooseMove() (err error) {
 	return nil
 }
 
+func (w *wizard) warnAboutStoppedWebServers() {
+	if !w.hasSystemd || w.config.Announce || w.config.Address.Port() != 80 {
+		return
+	}
+	for _, name := range findStoppedWebServers(w.ctx) {
+		fmt.Fprintf(w.out, "\nwarning: %s is stopped, but will start before the agent at the next boot, and take its ports:\n"+
+			"run 'systemctl disable %[1]s', or make sure that it uses neither port 80 nor 443\n", name)
+	}
+}
+
 func (w *wizard) describeMove() {
 	to := w.move.NewEndpoint()
 	addresses := to.HTTP

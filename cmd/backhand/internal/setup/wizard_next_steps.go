@@ -45,8 +45,8 @@ func (w *wizard) printStartCommands() {
 func (w *wizard) printOtherHostCommands() {
 	cfg := &w.config
 	if len(cfg.Hosts) == 1 && w.generatedKey {
-		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a host later, run "+
-			"'backhand setup --add-peer ADDRESS'\nhere; three-servers.md in the manual says what the application needs first.")
+		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a site, repeat this command with its\n"+
+			"--origin and --domain. To add a host, run 'backhand setup --add-peer ADDRESS' here;\nthree-servers.md in the manual says what the application needs first.")
 		return
 	}
 	start, port := "", ""

@@ -3,15 +3,12 @@ package setup
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"backhand/agent/config"
 	"backhand/gossip"
-	"backhand/gossip/node"
-	"backhand/proxy"
 )
 
 // This file compares the meaning of a changed file with what was asked for. configText only edits
@@ -145,37 +142,11 @@ func (w *wizard) verifyOtherProxies() error {
 // verifyVisitorsGetIn requires that each route which admits a visitor through Cloudflare still
 // does. Until Cloudflare is trusted, rules judge its address, and afterwards the visitor's.
 func (w *wizard) verifyVisitorsGetIn() error {
-	before, err := newExplainer(w.original.parsed)
-	if err != nil {
-		return err
+	route, setting := w.parsed.FindLockout(w.original.parsed)
+	if route == "" {
+		return nil
 	}
-	after, err := newExplainer(w.parsed)
-	if err != nil {
-		return err
-	}
-	const visitor = "198.51.100.77"
-	q := proxy.Question{
-		Scheme: "https", RouteOnly: true,
-		Header: http.Header{cloudflareHeader: {visitor}, "X-Forwarded-For": {visitor}, "X-Forwarded-Proto": {"https"}},
-	}
-	for _, r := range w.parsed.Route {
-		q.Host, q.Target = strings.Replace(cmp.Or(append(slices.Clone(r.Host), "example.com")...), "*", "www", 1), r.Path
-		for _, network := range proxy.CloudflareNetworks() {
-			q.Client = network.Addr().Next()
-			got := after.Explain(q)
-			if got.Status == http.StatusForbidden && before.Explain(q).Status != http.StatusForbidden {
-				return w.refuseLockout(got)
-			}
-		}
-	}
-	return nil
-}
-
-func (w *wizard) refuseLockout(e proxy.Explanation) error {
-	key := "route.allow"
-	if !slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return m.Key == "allow" }) {
-		key = "route.when"
-	}
+	key := "route." + setting
 	var lines []string
 	for _, s := range w.original.settings {
 		if s.key == key {
@@ -184,14 +155,5 @@ func (w *wizard) refuseLockout(e proxy.Explanation) error {
 	}
 	return fmt.Errorf("setup: nothing was changed, because visitors would get 403 from the route %s. It admits "+
 		"Cloudflare's addresses, but would then judge the visitors': remove that %s (%s), and let the "+
-		"firewall admit only Cloudflare and the other hosts", e.Route, key, cmp.Or(strings.Join(lines, " or "), w.original.path))
-}
-
-func newExplainer(cfg *config.Config) (*proxy.Handler, error) {
-	site, err := cfg.Site()
-	if err != nil {
-		return nil, fmt.Errorf("setup: %w", err)
-	}
-	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
-	return proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site), nil
+		"firewall admit only Cloudflare and the other hosts", route, key, cmp.Or(strings.Join(lines, " or "), w.original.path))
 }

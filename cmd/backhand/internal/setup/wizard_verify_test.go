@@ -123,6 +123,7 @@ func TestEachEditHasItsEffectOrIsRefused(t *testing.T) {
 		has := describeHost(cfg, host)
 		return !slices.Contains(has[:3], false)
 	}
+	origin := startApplication(t, "/")
 	edits := []struct {
 		opt       Options
 		hasEffect func(*config.Config) bool
@@ -134,6 +135,9 @@ func TestEachEditHasItsEffectOrIsRefused(t *testing.T) {
 			return c.Proxy.Cloudflare && strings.EqualFold(c.Proxy.ClientHeader, "CF-Connecting-IP") && isMember(c, otherHost)
 		}},
 		{Options{KeepCopies: true}, func(c *config.Config) bool { return c.Route[0].KeepCopies > 0 && isMember(c, otherHost) }},
+		{siteOptions(origin, "wiki.test"), func(c *config.Config) bool {
+			return findOrigin(t, c, "wiki.test/") == origin && findOrigin(t, c, "shop.test/") == DefaultOriginURL && isMember(c, otherHost)
+		}},
 	}
 	namesLine, refusals := regexp.MustCompile(`\.toml:\d+`), 0
 	const seeds = 200

@@ -1,0 +1,181 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"backhand/agent"
+	"backhand/agent/config"
+)
+
+// startApplication returns the URL of a server that has only the given pages.
+func startApplication(t *testing.T, pages ...string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !slices.Contains(pages, r.URL.Path) {
+			http.NotFound(w, r)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func siteOptions(origin string, names ...string) Options {
+	return Options{Origin: origin, HasOrigin: true, Domains: names}
+}
+
+// findOrigin returns the origin that gets a URL, or the agent's status.
+func findOrigin(t *testing.T, cfg *config.Config, url string) string {
+	t.Helper()
+	host, path, _ := strings.Cut(url, "/")
+	q := agent.Question{Method: "GET", Host: host, Target: "/" + path, Client: netip.MustParseAddr("198.18.0.1")}
+	e, err := agent.ExplainFile(cfg, q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e.Status != 0 {
+		return fmt.Sprint(e.Status)
+	}
+	return findServe(cfg, e.Farm).Origin.String()
+}
+
+func (h *amendedHost) readFiles() map[string]string {
+	text, _ := os.ReadFile(h.file)
+	return readOriginal(h.file, string(text)).contents
+}
+
+func firstSiteFile(t *testing.T, origin string, names ...string) string {
+	return hostConfig{
+		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort(ownHost + ":80"), AddressListed: true, Balancer: true,
+		Origin: origin, KeyFile: "DIR/keys", IncludeDir: "DIR/conf.d", Hosts: mustParseHosts(t, ownHost), Domains: names,
+		ACME: acmeConfig{Directory: "https://ca.test/dir", SecretFile: "DIR/secret"},
+	}.TOML()
+}
+
+// After any series of commands and deletions, each name leads to the origin that it was last given.
+func TestRandomSitesLeadToTheirOrigins(t *testing.T) {
+	origins := []string{startApplication(t, "/"), startApplication(t, "/", "/up"), startApplication(t, "/health")}
+	names := []string{"shop.test", "wiki.test", "a-long-name-for-a-site.first.test", "a-long-name-for-a-site.second.test"}
+	released, err := os.ReadFile("testdata/setup-1.7.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for seed := range uint64(12) {
+		random, text, other := rand.New(rand.NewPCG(seed, 2)), firstSiteFile(t, origins[0], names[0]), "404"
+		isReleased := seed%2 == 1
+		if isReleased {
+			text = strings.Replace(string(released), DefaultOriginURL, origins[0], 1)
+		}
+		h := newAmendedHost(t, strings.ReplaceAll(text, "\n", []string{"\n", "\r\n"}[random.IntN(2)]))
+		h.include(t, "[[route]]\npath = '/private'\nallow = ['192.0.2.0/24']\n")
+		want := map[string]string{names[0]: origins[0]}
+		for range 8 {
+			name := names[random.IntN(len(names))]
+			opt := siteOptions(origins[random.IntN(len(origins))], []string{name, "www." + name}[:1+random.IntN(2)]...)
+			opt.KeepCopies = random.IntN(3) == 0
+			if random.IntN(4) == 0 && os.Remove(filepath.Join(filepath.Dir(h.file), "conf.d", name+".toml")) == nil {
+				maps.DeleteFunc(want, func(n, _ string) bool { return withoutWWW(n) == name })
+			} else {
+				out, _ := h.run(opt)
+				files := h.readFiles()
+				again, _ := h.run(opt)
+				if !strings.HasSuffix(out, "<nil>") || !strings.Contains(again, "already has") || !maps.Equal(files, h.readFiles()) {
+					t.Fatalf("seed %d, %v:\n%s\nand again:\n%s", seed, opt.Domains, out, again)
+				}
+				want[name] = opt.Origin
+				if len(opt.Domains) > 1 || want["www."+name] != "" {
+					want["www."+name] = opt.Origin
+				}
+			}
+			cfg, err := h.load()
+			if err != nil || len(cfg.Warnings) > 0 {
+				t.Fatalf("seed %d: %v, %+v", seed, err, cfg)
+			}
+			if isReleased {
+				other = want[names[0]]
+			}
+			if got := findOrigin(t, cfg, "192.0.2.1/"); got != other || len(cfg.ACME.Names) != len(want) {
+				t.Fatalf("seed %d: the address leads to %s, and %v get certificates; want %v", seed, got, cfg.ACME.Names, want)
+			}
+			for name, origin := range want {
+				if got := findOrigin(t, cfg, name+"/") + " " + findOrigin(t, cfg, name+"/private"); got != origin+" 403" {
+					t.Fatalf("seed %d: %s leads to %s, want %s and 403:\n%v", seed, name, got, origin, h.readFiles())
+				}
+			}
+		}
+	}
+}
+
+func TestRefusedSiteChangesNothing(t *testing.T) {
+	first, second := startApplication(t, "/"), startApplication(t, "/")
+	for want, opt := range map[string]Options{
+		"nothing listens":       siteOptions("http://127.0.0.1:1", "wiki.test"),
+		"blog.test would move":  siteOptions(second, "shop.test"),
+		"points to this agent":  siteOptions("80", "wiki.test"),
+		"add --origin":          {Domains: []string{"wiki.test"}},
+		"differs from --email":  {Domains: []string{"wiki.test"}, Origin: second, Email: "ops@example.com"},
+		"has the farm web":      {Domains: []string{"wiki.test"}, Origin: second, Farm: "web", HasFarm: true},
+		"the file was restored": siteOptions(second, "wiki.test"),
+		`+host = ["wiki.test"]`: {Domains: []string{"wiki.test"}, Origin: second, DryRun: true},
+	} {
+		h := newAmendedHost(t, firstSiteFile(t, first, "blog.test", "shop.test"))
+		h.reloadErr = errors.New("refused")
+		before := h.readFiles()
+		if out, _ := h.run(opt); !strings.Contains(out, want) || !maps.Equal(before, h.readFiles()) {
+			t.Errorf("got %q, want %q and the same files", out, want)
+		}
+	}
+}
+
+func TestSiteChangesKeepTheOtherRules(t *testing.T) {
+	first, second := startApplication(t, "/"), startApplication(t, "/")
+	for name, tc := range map[string]struct {
+		file, url, want string
+		opt             Options
+	}{
+		"a new name gets the site's rules": {
+			file: firstSiteFile(t, first, "shop.test") + "[[route]]\nhost = 'shop.test'\npath = '/admin'\nallow = ['192.0.2.1']\n",
+			opt:  siteOptions(first, "www.shop.test"), url: "www.shop.test/admin", want: "403",
+		},
+		"a host without routes or include keeps its first site": {
+			file: "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[[listen]]\naddress = ':80'\n[[serve]]\nfarm = 'web'\norigin = '" + first + "'\n",
+			opt:  siteOptions(second, "wiki.test"), url: "shop.test/", want: first,
+		},
+	} {
+		h := newAmendedHost(t, tc.file)
+		h.include(t, "# nothing\n")
+		out, _ := h.run(tc.opt)
+		cfg, err := h.load()
+		if err != nil || !strings.HasSuffix(out, "<nil>") || findOrigin(t, cfg, tc.url) != tc.want {
+			t.Errorf("%s: %v:\n%s\n%v", name, err, out, h.readFiles())
+		}
+	}
+}
+
+func TestMovedWebServerKeepsItsUnlistableNames(t *testing.T) {
+	for name, want := range map[string]bool{
+		"_": false, "localhost": false, "Example.com": false, `~^\w+\.example\.com$`: true, ".example.com": true,
+		"192.0.2.1": true, "intranet": true, "mail.*": true,
+	} {
+		if isUnlistable(name) != want {
+			t.Errorf("%q: want %t", name, want)
+		}
+	}
+	file := hostConfig{
+		Cluster: "web", Farm: "web", Address: netip.MustParseAddrPort("192.0.2.1:80"), Balancer: true, ServesOtherNames: true,
+		Hosts: mustParseHosts(t, "192.0.2.1"), KeyFile: "/keys",
+		Origin: DefaultOriginURL, Domains: []string{"shop.test"}, ACME: acmeConfig{Directory: letsEncryptURL, SecretFile: "/acme.secret"},
+	}
+	if cfg, err := parseOnHost(t, file.TOML(), "192.0.2.1/32"); err != nil || findOrigin(t, cfg, "intranet/") != DefaultOriginURL {
+		t.Errorf("%v:\n%s", err, file.TOML())
+	}
+}
