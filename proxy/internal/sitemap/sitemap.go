@@ -1,0 +1,184 @@
+// Package sitemap reads the formats of sitemaps.org: XML sitemaps and their indexes, RSS and Atom
+// feeds, and lists of URLs, each with or without gzip.
+package sitemap
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// The limits of sitemaps.org for one file.
+const (
+	maxEntries = 50_000
+	maxBytes   = 50 << 20 // uncompressed
+	maxURL     = 2048
+)
+
+// These limit the memory that a file can take.
+const maxToken, maxDepth, maxModified = 1 << 20, 32, 64
+
+// Entry is a page, or a sitemap that an index names.
+type Entry struct {
+	URL       *url.URL // absolute, with the scheme http or https
+	Modified  string   // as written; may be empty
+	IsSitemap bool
+}
+
+var (
+	errFormat   = errors.New("it is no sitemap")
+	errTooLarge = errors.New("it exceeds 50 MiB, or has an element above 1 MiB")
+	errTooMany  = errors.New("it has more than 50,000 URLs")
+)
+
+// Read calls add for each entry up to the first error. It skips those without a valid URL.
+func Read(r io.Reader, add func(Entry)) error {
+	in := bufio.NewReader(&limitedReader{r: r, left: maxBytes})
+	if magic, _ := in.Peek(2); string(magic) == "\x1f\x8b" {
+		plain, err := gzip.NewReader(in)
+		if err != nil {
+			return err
+		}
+		in = bufio.NewReader(&limitedReader{r: plain, left: maxBytes})
+	}
+	start, err := in.Peek(in.Size())
+	if len(start) == 0 && err != io.EOF {
+		return err
+	}
+	rest := bytes.TrimLeft(start, "\ufeff \t\r\n")
+	_, _ = in.Discard(len(start) - len(rest)) // they are buffered
+	p := &parser{add: add}
+	switch {
+	case bytes.HasPrefix(rest, []byte("<")):
+		return p.readXML(in)
+	case bytes.HasPrefix(rest, []byte("http")):
+		return p.readLines(in)
+	}
+	return errFormat
+}
+
+type parser struct {
+	add     func(Entry)
+	entries int
+}
+
+func (p *parser) emit(location, modified string, isSitemap bool) error {
+	p.entries++
+	if p.entries > maxEntries {
+		return errTooMany
+	}
+	location, modified = strings.TrimSpace(location), strings.TrimSpace(modified)
+	u, err := url.Parse(strings.Clone(location))
+	if err != nil || len(location) > maxURL {
+		return nil
+	}
+	if u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
+		p.add(Entry{URL: u, Modified: strings.Clone(modified[:min(len(modified), maxModified)]), IsSitemap: isSitemap})
+	}
+	return nil
+}
+
+func (p *parser) readLines(r io.Reader) error {
+	lines := bufio.NewScanner(r)
+	for lines.Scan() && lines.Err() == nil { // otherwise the line may be cut off
+		if err := p.emit(lines.Text(), "", false); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
+
+// format names the elements of an entry.
+type format struct {
+	path               []string
+	location, modified string
+}
+
+// formats is keyed by the root element.
+var formats = map[string]format{
+	"urlset":       {[]string{"urlset", "url"}, "loc", "lastmod"},
+	"sitemapindex": {[]string{"sitemapindex", "sitemap"}, "loc", "lastmod"},
+	"rss":          {[]string{"rss", "channel", "item"}, "link", "pubDate"},
+	"feed":         {[]string{"feed", "entry"}, "link", "updated"},
+}
+
+func (p *parser) readXML(r io.Reader) error {
+	limited := &limitedReader{r: r}
+	d := xml.NewDecoder(limited)
+	d.Strict = false                                                                   // many templates do not escape an ampersand
+	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // URLs are ASCII
+	var f format
+	var path []string
+	var location, modified string
+	isIn := func(name string) bool {
+		return len(path) == len(f.path)+1 && path[len(f.path)] == name && slices.Equal(path[:len(f.path)], f.path)
+	}
+	for {
+		limited.left = maxToken
+		token, err := d.Token()
+		if err != nil {
+			return fmt.Errorf("it cannot be read: %w", err)
+		}
+		switch t := token.(type) {
+		case xml.StartElement:
+			path = append(path, t.Name.Local)
+			f = formats[path[0]]
+			if f.path == nil || len(path) > maxDepth {
+				return errFormat
+			}
+			if isIn(f.location) && location == "" {
+				location = findAlternate(t)
+			}
+		case xml.CharData:
+			if isIn(f.location) && len(location) <= maxURL {
+				location += string(bytes.TrimSpace(t))
+			} else if isIn(f.modified) && modified == "" {
+				modified = string(bytes.TrimSpace(t))
+			}
+		case xml.EndElement:
+			if slices.Equal(path, f.path) {
+				err = p.emit(location, modified, path[0] == "sitemapindex")
+				location, modified = "", ""
+			}
+			path = path[:len(path)-1]
+			if err != nil || len(path) == 0 {
+				return err
+			}
+		}
+	}
+}
+
+// findAlternate returns the page that an Atom link names, or "".
+func findAlternate(link xml.StartElement) (href string) {
+	for _, a := range link.Attr {
+		if a.Name.Local == "rel" && a.Value != "alternate" {
+			return ""
+		}
+		if a.Name.Local == "href" {
+			href = a.Value
+		}
+	}
+	return href
+}
+
+// limitedReader fails soon after it has passed its limit. [io.LimitedReader] would feign an end.
+type limitedReader struct {
+	r    io.Reader
+	left int
+}
+
+func (l *limitedReader) Read(p []byte) (int, error) {
+	if l.left < 0 {
+		return 0, errTooLarge
+	}
+	n, err := l.r.Read(p)
+	l.left -= n
+	return n, err
+}

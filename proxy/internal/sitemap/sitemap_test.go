@@ -1,0 +1,91 @@
+package sitemap
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+func describe(r io.Reader) (string, error) {
+	var all []string
+	err := Read(r, func(e Entry) {
+		all = append(all, strings.TrimSpace(fmt.Sprint(map[bool]string{true: "+"}[e.IsSitemap], e.URL.RequestURI(), " ", e.Modified)))
+	})
+	return strings.Join(all, ", "), err
+}
+
+func compress(text string) io.Reader {
+	var b bytes.Buffer
+	z, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed)
+	_, _ = io.WriteString(z, text)
+	z.Close()
+	return &b
+}
+
+var examples = []struct{ text, want, err string }{
+	{text: "\ufeff\n<?xml version='1.0' encoding='ISO-8859-1'?><urlset><url><loc>\n http://a.test/?a=1&amp;b=2&c </loc></url></urlset>", want: "/?a=1&b=2&c"},
+	{text: "<s:urlset><s:url><s:lastmod>2020</s:lastmod><s:loc><![CDATA[http://a.test/ü]]></s:loc></s:url></s:urlset><!-- cached -->", want: "/%C3%BC 2020"},
+	{text: "<urlset><url><image:image><image:loc>http://a.test/1.png</image:loc></image:image><loc>http://a.test/a</loc></url></urlset>", want: "/a"},
+	{text: "<urlset><url><loc>/relative</loc></url><url><loc>file://a/b</loc></url><url/></urlset>"},
+	{text: "<sitemapindex><sitemap><loc>https://a.test/1.xml</loc></sitemap></sitemapindex>", want: "+/1.xml"},
+	{text: "<rss><channel><link>http://a.test/</link><item><link>http://a.test/a</link></item></channel></rss>", want: "/a"},
+	{text: "<feed><entry><link rel='edit' href='http://a.test/edit'/><link href='http://a.test/a'/></entry></feed>", want: "/a"},
+	{text: "http://a.test/a\r\n\r\nhttp://a.test/b", want: "/a, /b"},
+	{text: "<urlset><url><loc>http://a.test/a</loc></url><url><loc>http://a.test/cu", want: "/a", err: "EOF"},
+	{text: "<!DOCTYPE html><html>", err: "no sitemap"},
+	{text: "", err: "no sitemap"},
+}
+
+func TestFormats(t *testing.T) {
+	for _, e := range examples {
+		for _, r := range []io.Reader{strings.NewReader(e.text), compress(e.text)} {
+			if got, err := describe(r); got != e.want || !strings.Contains(fmt.Sprint(err), cmp.Or(e.err, "<nil>")) {
+				t.Errorf("%q: got %q and %v, want %q and %q", e.text, got, err, e.want, e.err)
+			}
+		}
+	}
+}
+
+func TestLimits(t *testing.T) {
+	for _, tc := range []struct {
+		text string
+		want error
+	}{
+		{strings.Repeat("http://a.test/\n", maxEntries), nil},
+		{strings.Repeat("http://a.test/\n", maxEntries+1), errTooMany},
+		{"<urlset><url><loc>" + strings.Repeat("a", 2*maxToken), errTooLarge},
+		{"<urlset>" + strings.Repeat("<a>", maxDepth), errFormat},
+		{"http://a.test/" + strings.Repeat(strings.Repeat(" ", 1<<15)+"\n", 1700), errTooLarge},
+	} {
+		if err := Read(compress(tc.text), func(Entry) {}); !errors.Is(err, tc.want) {
+			t.Errorf("%.30q: got %v, want %v", tc.text, err, tc.want)
+		}
+	}
+}
+
+// A line that a broken connection has cut off is another URL.
+func TestCutLineIsNoEntry(t *testing.T) {
+	got, err := describe(io.MultiReader(strings.NewReader("http://a.test/a\nhttp://a.test/cu"), iotest.ErrReader(io.ErrClosedPipe)))
+	if got != "/a" || !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("got %q and %v", got, err)
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	for _, e := range examples {
+		f.Add(e.text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		_ = Read(strings.NewReader(text), func(e Entry) {
+			if e.URL.Host == "" || len(e.Modified) > maxModified || strings.ContainsAny(e.URL.Host+e.URL.RequestURI(), "\r\n\x00") {
+				t.Errorf("got %q", e.URL)
+			}
+		})
+	})
+}
