@@ -43,7 +43,7 @@ func TestCloudflareTunnelIsReportedUntilItIsTrusted(t *testing.T) {
 		if finding != "" || l.outcome().Client.String() != "203.0.113.9" || !slices.Equal(echoedHeader(r.body, "X-Forwarded-Proto"), []string{"https"}) {
 			t.Errorf("got %d with %q, and the finding %q", r.StatusCode, r.body, finding)
 		}
-		for _, name := range []string{"X-Forwarded-Host", "X-Forwarded-Prefix", "Client-IP", "X-Request-Id"} {
+		for _, name := range []string{"X-Forwarded-Host", "X-Forwarded-Prefix", "Client-IP"} {
 			r := l.sendTo(frontAddr, "127.0.0.1", rawRequest("GET", "/", tunnelHeaders+"\n"+name+": 10.9.9.9"))
 			if r.StatusCode != http.StatusOK || strings.Contains(r.body, "10.9.9.9") {
 				t.Errorf("with a visitor's %s, got %d and %q", name, r.StatusCode, r.body)

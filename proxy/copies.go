@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -24,13 +25,7 @@ type CopyStats struct {
 
 // Copies returns the current counts. Call it regularly, because it also frees expired copies, and
 // notices a site that has been locked.
-func (h *Handler) Copies() CopyStats {
-	h.copies.ObserveChecks(func(name string) int {
-		_, rejection := summarizeChecks(h.site.Load().farmOf(h.cfg.Snapshot(), name), h.cfg.Now())
-		return rejection
-	})
-	return CopyStats(h.copies.Stats())
-}
+func (h *Handler) Copies() CopyStats { return CopyStats(h.copies.Stats()) }
 
 // CopiesOf returns the number of a farm's copies for a host name, with and without "www.".
 func (h *Handler) CopiesOf(farm, host string) int { return h.copies.CountSite(farm, host) }
@@ -63,16 +58,21 @@ func (x *exchange) copyKey() copies.Key {
 }
 
 func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
-	isDown, rejection := summarizeChecks(farm, x.now)
 	return copies.Request{
 		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: classify.NetworkOf(x.client.Client),
 		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
-		Purpose:   x.purpose(),
-		IsQueued:  slices.ContainsFunc(farm.Candidates, hasQueue),
-		IsBusy:    isBusy(farm),
-		IsDown:    isDown,
-		Rejection: rejection,
+		Purpose: x.purpose(), FarmState: describeFarm(farm, x.now),
 	}
+}
+
+func (h *Handler) describeFarmByName(name string) copies.FarmState {
+	return describeFarm(h.site.Load().farmOf(h.cfg.Snapshot(), name), h.cfg.Now())
+}
+
+func describeFarm(farm *node.Farm, now time.Time) copies.FarmState {
+	s := copies.FarmState{Load: measureLoad(farm), IsQueued: slices.ContainsFunc(farm.Candidates, hasQueue), IsOut: isOutOnPurpose(farm)}
+	s.IsDown, s.Rejection = summarizeChecks(farm, now)
+	return s
 }
 
 // summarizeChecks returns zero values while a member passes its health check. Otherwise rejection
@@ -96,9 +96,8 @@ func summarizeChecks(farm *node.Farm, now time.Time) (isDown bool, rejection int
 	return !isServing && rejection == 0, rejection
 }
 
-// isBusy reports whether the members with an agent use most of their capacity.
-func isBusy(farm *node.Farm) bool {
-	const busyShare = 0.6
+// measureLoad returns the share of their capacity that the members with an agent use.
+func measureLoad(farm *node.Farm) float64 {
 	var active, capacity float64
 	for _, m := range farm.Candidates {
 		if m.Service != nil {
@@ -106,7 +105,7 @@ func isBusy(farm *node.Farm) bool {
 			capacity += m.Capacity()
 		}
 	}
-	return active > busyShare*capacity
+	return active / cmp.Or(capacity, 1)
 }
 
 // beginVisit sets x.visit. It reports whether it has sent a copy, because a crowd wants the page or
@@ -125,7 +124,7 @@ func (x *exchange) beginVisit() (isServed bool) {
 	var c *copies.Copy
 	x.visit, c = x.h.copies.Begin(x.describeForCopies(farm))
 	switch {
-	case isOutOnPurpose(farm):
+	case x.visit.IsOut:
 		return false
 	case c == nil:
 		if len(farm.Candidates) == 0 {

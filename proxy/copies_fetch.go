@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"io"
-	"net/http"
 	"net/netip"
 	"runtime/debug"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
 )
 
@@ -23,9 +21,7 @@ func (h *Handler) startFetch(f *copies.Fetch) {
 	h.inFlight.begin()
 	go func() {
 		defer h.inFlight.end()
-		for f != nil {
-			f = f.End(h.runFetch(f))
-		}
+		f.End(h.runFetch(f))
 	}()
 }
 
@@ -80,25 +76,6 @@ func newCopierConn(k copies.Key, client netip.Addr, local netip.AddrPort) *connI
 	return &connInfo{
 		peer: client, socketPeer: client, local: local, listener: k.Listener, proxiedTLS: k.Scheme == "https", noHops: true,
 	}
-}
-
-// mayKeepCopy reports whether the current routes would still let a stranger fetch the copy. A
-// maintenance page hides that, so the reload that removes the page decides.
-func (h *Handler) mayKeepCopy(k copies.Key) bool {
-	x := h.newExchange()
-	defer x.release()
-	x.connInfo, x.isExplain = newCopierConn(k, copies.Stranger, netip.AddrPort{}), true
-	x.listener, x.client.Client = x.site.listener(k.Listener), copies.Stranger
-	x.updateNow()
-	if _, err := h1.ParseRequest(copies.RequestHead(k), &x.site.agentLimits, &x.req); err != nil {
-		return false
-	}
-	x.setHost()
-	if err := x.admit(); err != nil {
-		status, _ := failure.Response(failure.ReasonOf(err), err, "")
-		return x.site.hasCopies && status == http.StatusServiceUnavailable
-	}
-	return x.keepsCopies() && x.copyKey() == k
 }
 
 // copier is the downstream of the handler's own request. It disconnects when the fetch's context

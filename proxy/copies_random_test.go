@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -23,6 +25,7 @@ import (
 // gets the same from both, unless the farm fails. It may then get a body that the application has
 // sent to a stranger, for the URL that the client's own request would have reached. That holds
 // for no error that hits only this client, and for no page that a client has seen to be withdrawn.
+// Some trials have a sitemap, and some restart the front with its saved copies.
 //
 //ci:slow
 func TestRandomCopies(t *testing.T) {
@@ -42,6 +45,7 @@ func TestRandomCopies(t *testing.T) {
 
 const (
 	cdnAddr               = "203.0.113.9"
+	restartedAddr         = "10.0.0.8:80"
 	twinAddr, securedPort = "10.0.0.9:80", ":443"
 )
 
@@ -55,6 +59,11 @@ type copyTrial struct {
 	random *rand.Rand
 	// secrets holds the request headers that each path of the application puts into its page.
 	secrets map[string][]string
+
+	sitemaps  []Sitemap
+	site      *Site  // of the front
+	front     string // its name and address change with a restart
+	frontAddr string
 
 	appMu     sync.Mutex
 	isFailing bool
@@ -73,6 +82,7 @@ func newCopyTrial(l *lab, seed uint64) *copyTrial {
 	l.serve(localOriginAddr, c)
 	l.addAuthService()
 	l.addNode("front", frontAddr).Interval = time.Hour
+	l.addNode("restarted", restartedAddr).Interval = time.Hour
 	l.addNode("twin", twinAddr).Interval = time.Hour
 	if c.random.IntN(2) == 0 {
 		l.addPhysical("web", "p", "http://"+localOriginAddr)
@@ -80,8 +90,12 @@ func newCopyTrial(l *lab, seed uint64) *copyTrial {
 		l.addNode("member", agentAt(0), "web").Interval = time.Hour
 		l.serveAgent("member", agentAt(0), &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 	}
+	c.front, c.frontAddr = "front", frontAddr
+	if seed%3 != 0 {
+		c.sitemaps = []Sitemap{{Hosts: []string{"example.com"}, Path: "/sitemap.xml"}}
+	}
 	cert := certtest.SelfSigned(l.t, "example.com")
-	for name, addr := range map[string]string{"front": frontAddr, "twin": twinAddr} {
+	for name, addr := range map[string]string{"front": frontAddr, "twin": twinAddr, "restarted": restartedAddr} {
 		h := l.serveAgent(name, addr, &Site{})
 		l.listen(strings.Replace(addr, ":80", securedPort, 1), h, ServerConfig{Name: "tls", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
 		l.t.Cleanup(func() { _ = h.Drain(context.Background()) })
@@ -122,6 +136,12 @@ func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		isForm := w.Header().Get("Cache-Control") != "" // which proves nothing to a user
 		if r.UserAgent() != copies.UserAgent {
 			c.wasWithdrawn = !isForm || r.Header.Get("Cookie") == ""
+		}
+	case r.Host == "foreign.example":
+		c.t.Errorf("the sitemap has caused a request for %s", url)
+	case r.URL.Path == "/sitemap.xml":
+		for _, path := range copyPaths {
+			fmt.Fprintf(w, "http://example.com%s\nhttps://example.com%[1]s\nhttp://foreign.example%[1]s\n", path)
 		}
 	default:
 		fmt.Fprint(w, body)
@@ -173,13 +193,26 @@ func (c *copyTrial) reload() {
 		}
 		routes = append(routes, r)
 	}
-	for _, name := range []string{"twin", "front"} {
+	for _, name := range []string{"twin", c.front} {
 		site := c.siteWithRoutes(routes...)
 		site.Trusted = []netip.Prefix{netip.MustParsePrefix(cdnAddr + "/32")}
 		c.handler[name].SetSite(site)
+		c.site = site
 		for i := range routes {
 			routes[i].KeepCopies = time.Hour
 		}
+	}
+}
+
+// restart replaces the front by one with its saved copies.
+func (c *copyTrial) restart() {
+	var file bytes.Buffer
+	old := c.handler[c.front]
+	err := errors.Join(old.Drain(context.Background()), old.SaveCopies(&file))
+	c.front, c.frontAddr = "restarted", restartedAddr
+	c.handler[c.front].SetSite(c.site)
+	if err := errors.Join(err, c.handler[c.front].RestoreCopies(&file, c.sitemaps)); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
@@ -257,6 +290,9 @@ func (c *copyTrial) run(t *testing.T) (served int) {
 	phase(true, 50)
 	c.withdraw()
 	phase(false, 50)
+	if c.random.IntN(3) != 0 {
+		c.restart()
+	}
 	phase(true, 10)
 	for _, client := range witnesses {
 		if gotCopy, _ := c.compare(t, client); gotCopy {
@@ -270,13 +306,14 @@ func (c *copyTrial) run(t *testing.T) (served int) {
 
 // compare sends the request to both fronts, and checks the responses.
 func (c *copyTrial) compare(t *testing.T, client copyClient) (gotCopy, wasWithdrawn bool) {
+	c.handler[c.front].RenewCopies(c.sitemaps)
 	time.Sleep(time.Second)
 	want, wantBody := client.send(twinAddr)
 	c.appMu.Lock()
 	url := c.lastURL
 	c.wasWithdrawn = false
 	c.appMu.Unlock()
-	got, body := client.send(frontAddr)
+	got, body := client.send(c.frontAddr)
 	c.appMu.Lock()
 	defer c.appMu.Unlock()
 	if got.Header.Get("Cache-Status") == "" {

@@ -501,8 +501,7 @@ func TestHoldPrecedesACopy(t *testing.T) {
 	})
 }
 
-func TestFetchesStayWithinTheirShare(t *testing.T) {
-	const requests, reserve = 3000, 50
+func TestOneNetworkAndAnAPICauseNoFetch(t *testing.T) {
 	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
 		s.get("/once", readerHeaders)
 		s.get("/once", readerHeaders)
@@ -512,33 +511,25 @@ func TestFetchesStayWithinTheirShare(t *testing.T) {
 		if s.fetches.Load() != 0 {
 			t.Errorf("%d fetches for one network's page and an API", s.fetches.Load())
 		}
-		for i := range requests {
-			s.visit(fmt.Sprint("/page/", i/2))
-		}
-		if n := s.fetches.Load(); n < requests/10 || n > requests/10+reserve {
-			t.Errorf("%d fetches for %d requests", n, requests)
-		}
 	})
 }
 
-func TestBusyFarmGetsFewerFetches(t *testing.T) {
-	const requests = 1000
-	for active, want := range map[float64]int32{2: requests / 10, 3: requests / 50} {
+func TestFetchesTakeTheirShareOfTheTime(t *testing.T) {
+	const requests, cost, atFirst = 2000, 200 * time.Millisecond, 10
+	for active, want := range map[float64]int32{1: requests / 20, 3: requests / 200} {
 		inLab(t, func(t *testing.T, l *lab) {
 			s := startCopiedSite(l, l.copyingSite(nil), func(l *lab, front *Site) {
 				self := l.addNode("front", frontAddr, "web")
 				self.Interval = time.Hour
 				self.Services[0].Slots, self.Services[0].Average = 4, active
-				front.Origins = []*Origin{newLimitedOrigin()}
+				front.Origins = []*Origin{newTestOrigin("web", localOriginAddr)}
 				l.serveAgent("front", frontAddr, front)
 			})
+			s.run(after(cost, servePath))
 			for i := range requests {
 				s.visit(fmt.Sprint("/page/", i/2))
-				if active > 2 { // files earn no fetches while the farm is busy
-					s.visit(fmt.Sprint("/", i, ".png"))
-				}
 			}
-			if n, reserve := s.fetches.Load(), want/2; n < want || n > want+reserve {
+			if n := s.fetches.Load(); n < want || n > want+atFirst {
 				t.Errorf("with %v of 4 slots in use: %d fetches for %d requests", active, n, requests)
 			}
 		})

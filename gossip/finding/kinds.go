@@ -301,6 +301,11 @@ var (
 			"availability](../cluster.md#surviving-the-loss-of-a-load-balancer).",
 		FollowsLostHost: true,
 	})
+	Sitemap = declare(Kind{
+		Name:    "sitemap",
+		Meaning: "A route's sitemap cannot be read, or lists no page of its hosts. Visited pages still get copies.",
+		Fix:     "Repair it, or correct [`sitemap`](copies.md#sitemaps). A reload reads it again.",
+	})
 	Spare = declare(Kind{
 		Name:      "spare",
 		IsOutlook: true,

@@ -78,10 +78,10 @@ func (c *Copy) size() int {
 }
 
 // findVariant returns a header of req that selects another variant than the stranger's, or "".
-func (c *Copy) findVariant(req *h1.Request, ignored ...string) string {
+func (c *Copy) findVariant(req *h1.Request, isIgnored func(string) bool) string {
 	for _, name := range c.vary {
 		_, isPresent := req.Lookup(name)
-		if isPresent && name != "accept-encoding" && !slices.Contains(ignored, name) {
+		if isPresent && name != "accept-encoding" && !isIgnored(name) {
 			return name
 		}
 	}
@@ -237,9 +237,14 @@ const (
 	InCrowd  Use = "crowd"
 )
 
-const noticeFormat = `<p role="status" style="all:initial;position:fixed;inset:auto 0 0;padding:.5em;` +
-	`background:#fe9;color:#000;font:16px/1.4 system-ui,sans-serif;text-align:center;z-index:2147483647">` +
-	`This site is having trouble. You are reading a copy from %s ago, on which forms do not work.</p>`
+// noticeFormat puts the notice above and below the page, where it covers nothing. A site's fixed
+// header may hide the first. The element is for screen readers, and for pages that forbid styles.
+const noticeFormat = `<p role="status" style="all:initial;position:fixed;top:0;width:1px;height:1px;overflow:hidden">` +
+	noticeText + `</p><style>html::before,html::after{all:initial;content:"` + noticeText + `";display:block;` +
+	`padding:.5em;background:#fe9;color:#000;font:16px/1.4 system-ui,sans-serif;text-align:center}` +
+	`html::after{position:relative;z-index:-1}</style>`
+
+const noticeText = "This site is having trouble. You are reading a copy from %[1]s ago, on which forms do not work."
 
 func describeAge(age time.Duration) string {
 	const day = 24 * time.Hour
@@ -253,6 +258,8 @@ func describeAge(age time.Duration) string {
 	}
 	return fmt.Sprint(int(age/day), " days")
 }
+
+const gzipHeaderSize = 10
 
 // partSize is the most that is written to a client at once, because each write has a timeout.
 const partSize = 32 << 10
@@ -288,7 +295,6 @@ func (c *Copy) build(res *h1.Response, req *h1.Request, use Use, now time.Time) 
 	settings := compression.Settings{Codings: []string{compression.Gzip}}
 	if !isSmaller || settings.Negotiate(req) == "" {
 		res.Length = int64(c.length + len(notice))
-		const gzipHeaderSize = 10
 		return readParts(flate.NewReader(io.MultiReader(bytes.NewReader(c.gzipped[gzipHeaderSize:]), bytes.NewReader(end))))
 	}
 	headers.Add(res, "Content-Encoding", compression.Gzip)

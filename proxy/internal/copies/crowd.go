@@ -135,7 +135,7 @@ func (v *Visit) findShared(e *entry, audience uint64, now time.Time) *Copy {
 	if v.Key.IsPage || v.isSubresource || string(v.Head.Value(h1.Accept)) == "*/*" { // like the stranger's
 		ignored = "accept"
 	}
-	if name := c.findVariant(v.Head, ignored); name != "" {
+	if name := c.findVariant(v.Head, func(name string) bool { return name == ignored }); name != "" {
 		e.crowd.whyNot = "it has Vary: " + name
 		return nil
 	}
@@ -144,7 +144,7 @@ func (v *Visit) findShared(e *entry, audience uint64, now time.Time) *Copy {
 
 // beginCrowd begins or prolongs a crowd. It returns the entry, or nil if there is no memory.
 func (v *Visit) beginCrowd() *entry {
-	e, now := v.ensureEntry(), v.Start
+	e, now := v.ensureEntry(true), v.Start
 	if e == nil {
 		return nil
 	}

@@ -1,8 +1,8 @@
 // Package copies implements keep_copies: saved pages that replace an error or a queue.
 //
 // No response to a client is stored, so a client's credentials, headers and address cannot get into
-// a copy. Clients only nominate a URL, by asking for it from two networks. The proxy then requests
-// it as a stranger, through all routes and access rules.
+// a copy. Clients only nominate a URL, by asking for it from two networks, and so does a sitemap.
+// The proxy then requests it anonymously, through all routes and access rules.
 //
 // The proxy describes each request that it has admitted as a [Visit], and runs each [Fetch].
 //
@@ -10,7 +10,13 @@
 //	copy.go       which responses become a copy, and how it is sent
 //	store.go      the entries and their memory
 //	fetch.go      the agent's own requests
-//	outage.go     when copies are made and renewed, and their use instead of an error
+//	schedule.go   their order, and their share of the time
+//	farm.go       when a farm is busy or down
+//	sitemaps.go   how sitemaps are read
+//	listing.go    when their pages are fetched
+//	outage.go     when visits make and renew copies, and their use instead of an error
+//	forward.go    how a home page that redirects leads to a copy
+//	file.go       how copies reach the next process
 //	confirm.go    how an outage is told from one client's error
 //	doubt.go      how a withdrawn page is told from one client's refusal
 //	hang.go       how a hang is told from a slow page

@@ -50,7 +50,6 @@ type doubts struct {
 	doubted    list.List // of *entry
 	isSettling bool      // a request or its pause is in progress
 	isFailing  bool      // the agent's request has failed, and no page has been answered since
-	rejection  int       // see Store.ObserveChecks
 	blocked    []uint64  // the latest clients that have got 403 for a public page
 }
 
@@ -60,6 +59,8 @@ type site struct{ farm, host string }
 func (k Key) site() site { return site{k.Farm, k.Host} }
 
 const homeTarget = "/"
+
+func (k Key) isHome() bool { return k.IsPage && k.Target == homeTarget }
 
 func isLock(status int) bool {
 	return status == http.StatusUnauthorized || status == http.StatusForbidden
@@ -74,9 +75,9 @@ func (v *Visit) raiseDoubt(res *h1.Response, now time.Time) {
 	k := v.Key
 	for _, k.IsPage = range []bool{false, true} {
 		e := s.entries[k]
-		mayLockSite := k.IsPage && k.Target == homeTarget && isLock(res.Status)
+		mayLockSite := k.isHome() && isLock(res.Status)
 		if mayLockSite && s.held[k.site()] > 0 {
-			e = s.ensureEntry(k, v.Local, now.Add(v.Keep))
+			e = s.ensureEntry(Destination{k, v.Local, v.Keep}, true, now)
 		}
 		if e == nil || (e.lastRefusal == id && now.Sub(e.refusedAt) < refusalMemory) {
 			continue
@@ -212,33 +213,15 @@ func (s *Store) checkHome(page *entry) {
 		k.Upstream = prefix + homeTarget
 	}
 	k.Target = homeTarget
-	if home := s.ensureEntry(k, page.local, page.expires); home != nil {
+	if home := s.ensureEntry(Destination{k, page.local, page.keep}, true, s.opt.Now()); home != nil {
 		home.isLocked = home.isLocked && !page.isLocked // the site has been open in between
 		s.settleFirst(home)
 	}
 }
 
-// ObserveChecks doubts all copies of a farm whose health checks begin to get a 4xx status, because
-// a quiet site can be locked without any client noticing. rejection returns that status, or 0.
-func (s *Store) ObserveChecks(rejection func(farm string) int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for name, f := range s.farms {
-		s.observeChecks(name, f, rejection(name))
-	}
-}
-
-func (s *Store) observeChecks(name string, f *farm, rejection int) {
-	if rejection != 0 && rejection != f.rejection {
-		s.doubtAll(func(k Key) bool { return k.Farm == name })
-	}
-	f.rejection = rejection
-}
-
 // doubtAll doubts the selected copies. A home page is settled first, and then the latest in use.
 func (s *Store) doubtAll(selects func(Key) bool) {
-	for used := s.byUse.Front(); used != nil; used = used.Next() {
-		e := used.Value.(*entry)
+	for e := range s.byUse {
 		if !selects(e.key) {
 			continue
 		}

@@ -12,28 +12,38 @@ func (s *Store) Explain(r Request) string {
 	defer s.mu.Unlock()
 	k := r.Key
 	e := s.entries[k]
-	if e == nil { // the question rarely has a browser's Accept
-		k.IsPage = !k.IsPage
-		e = s.entries[k]
+	if !k.IsPage && !e.hasCopy() { // the question rarely has a browser's Accept
+		k.IsPage = true
+		e = cmp.Or(s.entries[k], e)
 	}
 	own, other := s.readDemand(r.Key), s.readDemand(k)
 	switch flaw := cmp.Or(own.flaw, other.flaw); {
 	case e == nil && flaw != noFlaw:
 		return "none, because " + flawRefusals[flaw].Error()
 	case e == nil && !own.isNominated && !other.isNominated:
-		return "none, because fewer than two networks have asked this agent for the URL"
-	case e == nil, e.copy == nil && e.whyMissing == "":
-		return "none yet; the agent fetches it after a browser has got it, as its share of the requests allows"
+		return "none, because fewer than two networks have asked this agent for the URL, and it is not among the pages from a sitemap"
+	case e == nil:
+		return "none yet; the agent fetches it after a browser has got it, if the memory allows"
+	case s.findForward(e, r.Start) != nil:
+		return "it leads to the copy of " + e.forward.to.Host + e.forward.to.Target
+	case e.source != nil && !s.hasRoomFor(e):
+		return "none, because the memory for the sitemap's pages is full"
+	case e.copy == nil && e.whyMissing == "":
+		return "none yet; the agent fetches it as its share of the time allows"
 	case e.copy == nil:
 		return "none, because " + e.whyMissing
 	case e.isWithheld:
 		return "withheld until an anonymous request gets the page, because it may have been withdrawn"
+	case r.IsOut:
+		return "withheld, because the farm is drained or off"
+	case e.key.IsPage != e.copy.isHTML():
+		return "none for an outage, because it has the type " + e.copy.mediaType
 	}
 	age := r.Start.Sub(e.copy.at).Round(time.Second)
 	if age > r.Keep {
 		return fmt.Sprintf("none, because the last one is %v old", age)
 	}
-	if name := e.copy.findVariant(r.Head, toleratedInOutage...); name != "" {
+	if name := e.copy.findVariant(r.Head, isToleratedInOutage); name != "" {
 		return "none for this request, because the response has Vary: " + name
 	}
 	text := fmt.Sprintf("%v old", age)

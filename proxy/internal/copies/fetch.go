@@ -24,12 +24,13 @@ const fetchTimeout = 30 * time.Second
 type purpose uint8
 
 const (
-	forOutage purpose = iota // makes a copy, after all earlier fetches of this kind
-	forCrowd                 // makes a copy at once
-	forError                 // likewise, for clients that have got an error
-	forDoubt                 // renews or discards a doubted copy
-	asCheck                  // compares a visitor's page with the copy
-	asProbe                  // shows whether the farm answers at all
+	forOutage  purpose = iota // makes a copy, as the schedule allows
+	forSitemap                // reads a sitemap, likewise
+	forCrowd                  // makes a copy at once
+	forError                  // likewise, for clients that have got an error
+	forDoubt                  // renews or discards a doubted copy
+	asCheck                   // compares a visitor's page with the copy
+	asProbe                   // shows whether the farm answers at all
 )
 
 // Fetch is a request of the agent itself. The proxy passes its response to Header, Write and
@@ -44,7 +45,8 @@ type Fetch struct {
 	Member string
 
 	store        *Store
-	entry        *entry
+	entry        *entry // nil with forSitemap
+	sitemap      *sitemapFile
 	purpose      purpose
 	epoch        int           // of entry, at the start
 	confirmation *confirmation // with forError
@@ -56,6 +58,7 @@ type Fetch struct {
 	began    time.Time
 	recorder recorder
 	copy     *Copy
+	forward  *forward
 	err      error
 }
 
@@ -86,7 +89,9 @@ func (f *Fetch) begin() *Fetch {
 	s := f.store
 	s.stats.Fetches++
 	f.began = s.opt.Now()
-	f.epoch = f.entry.epoch
+	if f.entry != nil {
+		f.epoch = f.entry.epoch
+	}
 	f.Context, f.cancel = context.WithTimeout(s.ctx, fetchTimeout)
 	return f
 }
@@ -95,7 +100,7 @@ func (f *Fetch) begin() *Fetch {
 func (s *Store) CancelFetches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dropBacklog()
+	s.clearSchedule()
 	for _, e := range s.entries {
 		s.stopWaiting(e)
 	}
@@ -110,6 +115,10 @@ var (
 
 // Header receives the response's headers.
 func (f *Fetch) Header(res *h1.Response) error {
+	if f.sitemap != nil {
+		return f.sitemap.readHeader(res)
+	}
+	f.forward = f.readForward(res)
 	f.recorder.copy.at, f.recorder.copy.took = f.began, f.store.opt.Now().Sub(f.began)
 	f.err = f.recorder.readHeader(res)
 	storesBody := f.purpose != asCheck && f.purpose != asProbe
@@ -121,6 +130,9 @@ func (f *Fetch) Header(res *h1.Response) error {
 
 // Write receives a part of the body.
 func (f *Fetch) Write(p []byte) error {
+	if f.sitemap != nil {
+		return f.sitemap.write(p)
+	}
 	if f.err == nil {
 		f.err = f.recorder.write(p)
 	}
@@ -129,6 +141,9 @@ func (f *Fetch) Write(p []byte) error {
 
 // Complete receives the end of the body.
 func (f *Fetch) Complete() error {
+	if f.sitemap != nil {
+		return f.sitemap.complete()
+	}
 	if f.err == nil && f.recorder.copy.isHTML() && !f.recorder.hasText {
 		f.err = errBlank
 	}
@@ -167,9 +182,13 @@ func (f *Fetch) classify(r Result) (*Copy, error) {
 	return f.copy, nil
 }
 
-// End records the result. It returns a fetch to run next, or nil.
-func (f *Fetch) End(r Result) (next *Fetch) {
+// End records the result.
+func (f *Fetch) End(r Result) {
 	f.cancel()
+	if f.sitemap != nil {
+		f.endSitemap(r)
+		return
+	}
 	f.recorder.release()
 	c, err := f.classify(r)
 	s, e := f.store, f.entry
@@ -182,18 +201,20 @@ func (f *Fetch) End(r Result) (next *Fetch) {
 		farm.recordFailure(f)
 	case r.isAnswer() && f.Key.IsPage && r.IsFromFarm:
 		farm.isFailing = false
-		farm.recordAnswer(now, f.recorder.copy.took)
+		if took := f.recorder.copy.took; f.purpose != forOutage || took >= maxCheapWait {
+			farm.recordAnswer(now, took)
+		}
 	}
 	switch f.purpose {
 	case asProbe:
 		isQuickError := r.IsFromFarm && r.Status == http.StatusInternalServerError && now.Sub(f.began) < minWait
 		farm.endProbe(now, isQuickError)
-		return nil
+		return
 	case asCheck:
 		isCurrent := e.element != nil && e.epoch == f.epoch
 		e.crowd.endCheck(f, c, e.copy, isCurrent)
 		s.resize(e)
-		return nil
+		return
 	case forError:
 		f.confirmation.end(r.isAnswer(), now)
 	case forDoubt:
@@ -204,7 +225,14 @@ func (f *Fetch) End(r Result) (next *Fetch) {
 	s.recordFetch(f, c, r, err, now)
 	s.resize(e)
 	if f.purpose == forOutage {
-		return s.nextInBacklog(r.MetQueue || r.Status == 0)
+		s.payFor(f, r, now)
 	}
-	return nil
+}
+
+func (f *Fetch) endSitemap(r Result) {
+	s, err := f.store, f.sitemap.wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.sitemap.end(r, err)
+	s.payFor(f, r, s.opt.Now())
 }

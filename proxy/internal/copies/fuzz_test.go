@@ -3,6 +3,10 @@ package copies
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"hash/crc32"
 	"io"
 	"slices"
 	"strings"
@@ -76,8 +80,32 @@ func FuzzCopy(f *testing.F) {
 			decoder, _ := gzip.NewReader(bytes.NewReader(got))
 			got, err = io.ReadAll(decoder)
 		}
-		if notice, isWhole := bytes.CutPrefix(got, body); err != nil || !isWhole || !bytes.HasSuffix(notice, []byte("</p>")) {
+		if notice, isWhole := bytes.CutPrefix(got, body); err != nil || !isWhole || !bytes.HasSuffix(notice, []byte("</style>")) {
 			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
+
+func FuzzRestore(f *testing.F) {
+	now := time.Unix(1e9, 0)
+	text, _ := json.Marshal(savedCopy{Keep: time.Hour, At: now, Digest: make([]byte, sha256.Size), Header: [][2][]byte{{[]byte("A"), nil}}})
+	f.Add(append(text, "\n0123456789"...), []byte("x"))
+	f.Fuzz(func(t *testing.T, record, rest []byte) {
+		restore := func(file []byte) (*Store, error) {
+			s := NewStore(Options{
+				Memory: memory.NewBudget(0), Now: func() time.Time { return now },
+				Keep: func(_ Key, before time.Duration) time.Duration { return before },
+			})
+			return s, s.Restore(bytes.NewReader(file), nil)
+		}
+		file := binary.LittleEndian.AppendUint32([]byte(fileHeader), uint32(len(record)))
+		first, _ := restore(slices.Concat(binary.LittleEndian.AppendUint32(file, crc32.ChecksumIEEE(record)), record, rest))
+		var saved bytes.Buffer
+		if err := first.Save(&saved); err != nil {
+			t.Fatal(err)
+		}
+		if second, err := restore(saved.Bytes()); err != nil || len(second.entries) != len(first.entries) {
+			t.Errorf("%d entries become %d: %v", len(first.entries), len(second.entries), err)
 		}
 	})
 }

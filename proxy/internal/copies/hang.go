@@ -10,7 +10,8 @@ import (
 // not give up for a copy. If the whole site has only become slow, its answer raises the patience.
 //
 // A web server's page cache goes on answering in a hang. So a reader's cheap answer is no evidence,
-// and the probe prefers a page for which another reader is waiting unusually long.
+// and the probe prefers a page for which another reader is waiting unusually long, or else one that
+// the cache has not sent.
 const (
 	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
 	// In a known hang, the application would work through every abandoned request before it serves
@@ -38,7 +39,8 @@ type hangEvidence struct {
 	probingSince time.Time // of the probes since the last answer; zero without one
 	probedAt     time.Time // when the last one began
 	probeEndedAt time.Time
-	triedAt      time.Time // see retryInterval
+	probeWait    time.Duration // what its page usually takes
+	triedAt      time.Time     // see retryInterval
 }
 
 func (h *hangEvidence) recordAnswer(now time.Time, wait time.Duration) {
@@ -98,6 +100,9 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 	if c == nil {
 		return nil
 	}
+	if since := v.store.farmOf(v.Key).downSince; v.hold > 0 && !since.IsZero() && now.Sub(since) >= v.hold {
+		return c
+	}
 	isUnusual := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
 	if isUnusual && v.Key.IsPage {
 		e := v.store.entries[v.Key]
@@ -150,6 +155,7 @@ func (v *Visit) probeFarm(now time.Time) (hangs bool) {
 	if !h.isProbing && now.Sub(h.probedAt) >= minPatience && (isSuspect || (isSilent && !v.hasProbed)) {
 		v.startProbe(h, now)
 	}
+	patience = min(max(patience, usualFactor*h.probeWait), maxPatience)
 	return isSuspect && now.Sub(h.probingSince) >= patience+v.hold
 }
 
@@ -158,7 +164,11 @@ func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 	own := s.entries[v.Key]
 	page := h.stalled.findOther(own)
 	if page == nil || now.Sub(page.stalledAt) > probeMemory {
-		page = cmp.Or(h.answered.findOther(own), own)
+		page = cmp.Or(s.findCostlyPage(own), h.answered.findOther(own), own)
+	}
+	h.probeWait = 0
+	if page.copy != nil {
+		h.probeWait = page.copy.took
 	}
 	v.hasProbed = true
 	h.isProbing = true
@@ -166,8 +176,21 @@ func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 	if h.probingSince.IsZero() {
 		h.probingSince = now
 	}
-	s.debt = min(s.debt+fetchCost, maxDebt)
 	s.opt.Start(s.newFetch(page, asProbe).begin())
+}
+
+// findCostlyPage returns another page of the farm that has last needed the application, or nil. It
+// takes the one that has gone unread for longest, which a page cache is least likely to hold.
+func (s *Store) findCostlyPage(own *entry) *entry {
+	for used := s.essentials.Back(); used != nil; used = used.Prev() {
+		e := used.Value.(*entry)
+		isOtherPage := e != own && e.key.Farm == own.key.Farm && e.key.IsPage
+		isCostly := e.copy != nil && !e.isCheap
+		if isOtherPage && isCostly && e.copy.took < minWait { // a slow page would feign a hang
+			return e
+		}
+	}
+	return nil
 }
 
 // Hold says that the request is being held for up to d, while its farm restarts. It then gets a

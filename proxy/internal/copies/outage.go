@@ -1,24 +1,17 @@
 package copies
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/classify"
 )
 
 const (
-	// Each visit pays off one unit of debt, so fetches add a tenth to the requests. maxDebt lets a
-	// quiet site get its first 50 copies sooner.
-	fetchCost, maxDebt = 10, 500
-	// lowDebt is the limit for the fetches that can wait, so that they do not hold up the others.
-	lowDebt = maxDebt / 2
-	// busyFetchCost replaces fetchCost while the farm is busy, because a tenth more would then slow
-	// all pages. The fetches do not stop, so that a farm that is always busy still gets copies.
-	busyFetchCost = 5 * fetchCost
-
-	// A copy is renewed from earlyRenewal, if the debt is low, and from lateRenewal in any case. For
+	// A visit renews a copy from earlyRenewal, if nothing else waits, and first from lateRenewal. For
 	// a file, these are multiplied by fileFactor.
 	earlyRenewal, lateRenewal, fileFactor = 10 * time.Minute, time.Hour, 6
 
@@ -40,6 +33,10 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 		return
 	case status >= http.StatusMultipleChoices && status != http.StatusNotModified:
 		v.raiseDoubt(res, now)
+		isForward := v.Key.isHome() && status < http.StatusBadRequest && !s.entries[v.Key].hasCopy()
+		if isForward && v.isNominated && !v.IsQueued {
+			v.considerFetch(true, 0, now)
+		}
 		return
 	}
 	e := s.entries[v.Key]
@@ -66,7 +63,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	}
 	isWanted := v.isNominated && isUsable && flaw == noFlaw
 	if isWanted && !v.IsQueued && !metQueue {
-		v.considerFetch(v.Key.IsPage || isCode(mediaType), now)
+		v.considerFetch(v.Key.IsPage || v.Purpose.Kind == classify.Script || isCode(mediaType), res.Length, now)
 	}
 }
 
@@ -78,32 +75,28 @@ func (v *Visit) accepts(mediaType string) bool {
 	return v.isSubresource
 }
 
-// considerFetch makes or renews the visit's copy, if that is due and the budget allows it.
-func (v *Visit) considerFetch(isEssential bool, now time.Time) {
-	s := v.store
-	isUrgent := isEssential
-	if e := s.entries[v.Key]; e != nil {
-		isDue, isOverdue := e.needsFetch(v.Keep, now)
-		if !isDue {
-			return
-		}
-		isUrgent = isOverdue && (isEssential || (e.copy != nil && e.copy.isCode()))
+func (e *entry) hasCopy() bool { return e != nil && e.copy != nil }
+
+// considerFetch has the visit's copy made or renewed, if that is due. size may be unknown.
+func (v *Visit) considerFetch(isEssential bool, size int64, now time.Time) {
+	s, share := v.store, &v.store.opt.Memory.Copies
+	if size <= 0 {
+		size = MaxBody
 	}
-	cost := fetchCost
-	if v.IsBusy {
-		cost = busyFetchCost
+	if !isEssential && s.entries[v.Key] == nil && share.Used()+size > share.Limit() {
+		return // it would only evict another file
 	}
-	if debt := s.debt + cost; debt > maxDebt || (debt > lowDebt && !isUrgent) {
-		return
-	}
-	e := v.ensureEntry()
+	e := v.ensureEntry(isEssential)
 	if e == nil {
 		return
 	}
-	s.debt += cost
-	s.backlog = append(s.backlog, s.newFetch(e, forOutage))
-	if !s.isFetching {
-		s.opt.Start(s.nextInBacklog(false))
+	switch isDue, isOverdue := e.needsFetch(v.Keep, now); {
+	case isOverdue && e.isEssential:
+		s.wantFirst(e, visitedPage)
+	case isOverdue:
+		s.wantFirst(e, visitedFile)
+	case isDue:
+		s.wantFirst(e, spareWork)
 	}
 }
 
@@ -125,29 +118,6 @@ func (e *entry) needsFetch(keep time.Duration, now time.Time) (isDue, isOverdue 
 	return age >= min(early, keep/2), age >= min(late, keep/2)
 }
 
-// nextInBacklog returns the next fetch for an outage, or nil. They run one at a time, and not while
-// the farm is busy.
-func (s *Store) nextInBacklog(isBusy bool) *Fetch {
-	if isBusy {
-		s.dropBacklog()
-	}
-	s.isFetching = len(s.backlog) > 0
-	if !s.isFetching {
-		s.backlog = nil
-		return nil
-	}
-	f := s.backlog[0]
-	s.backlog = s.backlog[1:]
-	return f.begin()
-}
-
-func (s *Store) dropBacklog() {
-	for _, f := range s.backlog {
-		f.entry.isFetching = false
-	}
-	s.debt, s.backlog = max(s.debt-len(s.backlog)*fetchCost, 0), nil
-}
-
 // recordFetch stores the result of an anonymous request. A failure leaves the old copy.
 func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Time) {
 	e := f.entry
@@ -155,8 +125,11 @@ func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Tim
 	if e.element == nil || (e.epoch != f.epoch && !isRefused) {
 		return
 	}
+	s.unqueue(e)
+	e.recordListedFetch(err == nil || isRefused, err == nil, now)
 	switch {
 	case err == nil:
+		e.usedAt = now
 		e.whyMissing, e.retryAt = "", time.Time{}
 		e.isCheap = c.took < maxCheapWait
 		s.farmOf(e.key).recordSuccess(e)
@@ -165,6 +138,9 @@ func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Tim
 	case isRefused:
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterRefusal)
 		s.recordRefusal(e, r.Status)
+		if r.IsRoutedAlike {
+			e.forward = f.forward
+		}
 	default:
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterFailure)
 	}
@@ -173,8 +149,11 @@ func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Tim
 	}
 }
 
-// toleratedInOutage are the headers in Vary whose variant for a stranger is better than an error.
-var toleratedInOutage = []string{"accept", "accept-language", "cookie", "origin", "user-agent"}
+// isToleratedInOutage reports whether the anonymous variant for a header in Vary is better than an
+// error.
+func isToleratedInOutage(name string) bool {
+	return name == "cookie" || name == "origin" || isAnonymousHeader([]byte(name))
+}
 
 // FindForOutage returns the copy that may replace an error, or nil. Only a browser gets a file,
 // because its status is 200.
@@ -186,11 +165,14 @@ func (v *Visit) FindForOutage(now time.Time) *Copy {
 
 func (v *Visit) findForOutage(now time.Time) *Copy {
 	e := v.store.entries[v.Key]
-	if e == nil || e.copy == nil || e.isWithheld {
+	if e == nil || e.isWithheld {
 		return nil
 	}
-	c := e.copy
-	if !v.accepts(c.mediaType) || now.Sub(c.at) > v.Keep || c.findVariant(v.Head, toleratedInOutage...) != "" {
+	c := cmp.Or(e.copy, v.store.findForward(e, now))
+	if c == nil {
+		return nil
+	}
+	if !v.accepts(c.mediaType) || now.Sub(c.at) > v.Keep || c.findVariant(v.Head, isToleratedInOutage) != "" {
 		return nil
 	}
 	return c

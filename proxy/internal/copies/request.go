@@ -23,7 +23,8 @@ type Key struct {
 	IsPage   bool   // the request asks for HTML
 }
 
-func (k Key) clone() Key {
+// Clone returns a key that shares no memory with a request.
+func (k Key) Clone() Key {
 	for _, s := range []*string{&k.Listener, &k.Scheme, &k.Host, &k.Target, &k.Farm, &k.Upstream} {
 		*s = strings.Clone(*s)
 	}
@@ -66,12 +67,15 @@ func FindObstacle(req *h1.Request) string {
 }
 
 // isSubresource reports whether a browser is loading a part of a page. It says so only over HTTPS.
-// Otherwise the Referer tells it from a monitor.
+// Otherwise the Referer tells it from a monitor. Behind a service worker, or without a file name,
+// only Accept shows a style sheet or an image.
 func isSubresource(req *h1.Request, purpose classify.Request) bool {
+	accept := req.Value(h1.Accept)
+	acceptsPart := bytes.HasPrefix(accept, []byte("text/css")) || bytes.HasPrefix(accept, []byte("image/"))
 	if purpose.IsDeclared {
-		return purpose.IsPartOfPage()
+		return purpose.IsPartOfPage() || acceptsPart
 	}
-	return purpose.HasFileName() && req.Has(h1.Referer)
+	return (purpose.HasFileName() || acceptsPart) && req.Has(h1.Referer)
 }
 
 // A request is anonymous if it has only the headers below. Any other one may be an API key. A name
@@ -108,10 +112,14 @@ func isListed(list []string, name []byte) bool {
 	})
 }
 
+func isAnonymousHeader(name []byte) bool {
+	return isListed(traitHeaders, name) || isListed(transportHeaders, name)
+}
+
 // findPersonalHeader returns the name of a header that may identify a user, or "".
 func findPersonalHeader(req *h1.Request) string {
 	for _, f := range req.Fields {
-		if len(f.Name) > 0 && !isListed(traitHeaders, f.Name) && !isListed(transportHeaders, f.Name) {
+		if len(f.Name) > 0 && !isAnonymousHeader(f.Name) {
 			return headers.UnsafeString(f.Name)
 		}
 	}

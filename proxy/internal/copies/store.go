@@ -1,12 +1,13 @@
 package copies
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"hash/maphash"
 	"iter"
-	"maps"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -22,9 +23,20 @@ import (
 type Options struct {
 	Memory *memory.Budget
 	Now    func() time.Time
-	// Start runs a fetch in the background, and then each one that Fetch.End returns. It must not
-	// block.
+	// Start runs a fetch in the background. None of these functions may block or use the Store.
 	Start func(*Fetch)
+	Farm  func(name string) FarmState
+	// Locate routes an anonymous request for a URL, whose scheme may be empty.
+	Locate func(u *url.URL, isPage bool) Destination
+	// Keep returns the keep_copies that now applies to an entry, or 0 if it could not be fetched.
+	Keep func(k Key, before time.Duration) time.Duration
+}
+
+// Destination says how the agent requests a URL.
+type Destination struct {
+	Key   Key
+	Local netip.AddrPort // of the connection
+	Keep  time.Duration  // the route's setting
 }
 
 // Store holds the copies of one agent. It is safe for concurrent use.
@@ -33,17 +45,20 @@ type Store struct {
 
 	mu      sync.Mutex
 	entries map[Key]*entry
-	byUse   list.List // of *entry, the latest first
-	demand  []demand  // nil until the first visit
+	demand  []demand // nil until the first visit
 	farms   map[string]*farm
 	held    map[site]int // the number of copies
 	stats   Stats
 
-	debt       int      // see fetchCost
-	backlog    []*Fetch // wait for the one that is running
-	isFetching bool
-	ctx        context.Context // of the fetches; see CancelFetches
-	cancel     context.CancelFunc
+	// These have the entries, the latest in use first. Pages, styles and scripts are essential.
+	essentials, others list.List
+	essentialBytes     int64
+
+	schedule
+	sources            []*source
+	sweptAt, plannedAt time.Time
+	ctx                context.Context // of the fetches; see CancelFetches
+	cancel             context.CancelFunc
 }
 
 // Stats counts the copies, and their use since the agent started.
@@ -61,17 +76,24 @@ func NewStore(opt Options) *Store {
 	return s
 }
 
-// entry is a URL that has been fetched, with or without success.
+// entry is a URL that has been fetched, with or without success, or is waiting for that.
 type entry struct {
-	key     Key
-	local   netip.AddrPort // of a client's connection
-	element *list.Element  // nil once it is removed
-	size    int            // as reserved
-	expires time.Time      // without another visit
+	key         Key
+	local       netip.AddrPort // of a client's connection
+	element     *list.Element  // nil once it is removed
+	size        int            // as reserved
+	keep        time.Duration
+	usedAt      time.Time // of the last visit or copy
+	isEssential bool
 
-	copy       *Copy  // may be nil
-	whyMissing string // without a copy
-	epoch      int    // advances with each doubt or refusal, which voids the running fetches
+	queued   *list.Element // in the queue of its priority; may be nil
+	priority priority
+	listing
+
+	copy       *Copy    // may be nil
+	forward    *forward // may be set without a copy
+	whyMissing string   // without a copy
+	epoch      int      // advances with each doubt or refusal, which voids the running fetches
 	isFetching bool
 	retryAt    time.Time // after a fetch without a copy
 	crowd      *crowd    // may be nil
@@ -117,10 +139,7 @@ type Request struct {
 	Start     time.Time
 	Purpose   classify.Request
 	IsGuarded bool // a rule has admitted the client for who it is
-	IsQueued  bool // the farm's members announce a queue
-	IsBusy    bool // they announce little spare capacity
-	IsDown    bool // no member passes its health check, or is known to work despite it
-	Rejection int  // see Store.ObserveChecks
+	FarmState
 }
 
 // Visit is a request that may nominate a URL, or get its copy.
@@ -141,10 +160,7 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 	v := &Visit{Request: r, store: s, isSubresource: !r.Key.IsPage && isSubresource(r.Head, r.Purpose)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.observeChecks(r.Key.Farm, s.farmOf(r.Key), r.Rejection)
-	if !r.IsBusy || !r.Purpose.HasFileName() { // the many files of a page must not pay for another page then
-		s.debt = max(s.debt-1, 0)
-	}
+	s.observe(r.Key.Farm, s.farmOf(r.Key), r.FarmState, r.Start)
 	network := uint32(maphash.Comparable(seed, r.Network))
 	d, tag := s.findDemand(r.Key)
 	if d.tag != tag {
@@ -152,8 +168,8 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 	}
 	e := s.entries[r.Key]
 	if e != nil {
-		s.byUse.MoveToFront(e.element)
-		e.expires = r.Start.Add(r.Keep)
+		s.listOf(e).MoveToFront(e.element)
+		e.usedAt = r.Start
 	}
 	d.isNominated = d.isNominated || d.firstNetwork != network || e != nil
 	v.isNominated = d.isNominated
@@ -174,16 +190,36 @@ func (v *Visit) Respond(res *h1.Response, c *Copy, use Use, now time.Time) iter.
 }
 
 // ensureEntry returns the visit's entry, or nil if there is no memory for it.
-func (v *Visit) ensureEntry() *entry { return v.store.ensureEntry(v.Key, v.Local, v.Start.Add(v.Keep)) }
+func (v *Visit) ensureEntry(isEssential bool) *entry {
+	return v.store.ensureEntry(Destination{v.Key, v.Local, v.Keep}, isEssential, v.Start)
+}
 
-func (s *Store) ensureEntry(k Key, local netip.AddrPort, expires time.Time) *entry {
-	if e := s.entries[k]; e != nil {
+func (s *Store) ensureEntry(to Destination, isEssential bool, usedAt time.Time) *entry {
+	if e := s.entries[to.Key]; e != nil {
 		return e
 	}
-	e := &entry{key: k.clone(), local: local, expires: expires}
-	e.element, s.entries[e.key] = s.byUse.PushFront(e), e
+	e := &entry{key: to.Key.Clone(), local: to.Local, keep: to.Keep, usedAt: usedAt, isEssential: isEssential}
+	e.element, s.entries[e.key] = s.listOf(e).PushFront(e), e
 	s.resize(e)
-	return s.entries[k]
+	return s.entries[to.Key]
+}
+
+func (s *Store) listOf(e *entry) *list.List {
+	if e.isEssential {
+		return &s.essentials
+	}
+	return &s.others
+}
+
+// byUse yields the entries in the reverse order of their eviction.
+func (s *Store) byUse(yield func(*entry) bool) {
+	for _, l := range []*list.List{&s.essentials, &s.others} {
+		for used := l.Front(); used != nil; used = used.Next() {
+			if !yield(used.Value.(*entry)) {
+				return
+			}
+		}
+	}
 }
 
 func (s *Store) setCopy(e *entry, c *Copy) {
@@ -199,16 +235,16 @@ func (s *Store) setCopy(e *entry, c *Copy) {
 	if s.held[site] == 0 {
 		delete(s.held, site)
 	}
-	e.copy = c
+	e.copy, e.forward = c, nil
 	if c == nil && e.crowd != nil {
 		e.crowd.shared = nil
 	}
 }
 
 // resize reserves the memory that e needs now. It removes the entries that have not been used for
-// longest, and e itself if that is not enough.
+// longest, the essential ones last, and e itself if that is not enough.
 func (s *Store) resize(e *entry) {
-	const entrySize, crowdSize = 768, 1024
+	const entrySize, crowdSize = 1024, 1024
 	size := entrySize + len(e.key.Host) + len(e.key.Target) + len(e.key.Upstream) + e.copy.size()
 	if e.crowd != nil {
 		size += crowdSize
@@ -216,53 +252,85 @@ func (s *Store) resize(e *entry) {
 	if e.crowd != nil && e.crowd.shared != e.copy {
 		size += e.crowd.shared.size()
 	}
-	share := &s.opt.Memory.Copies
-	share.Release(int64(e.size))
-	e.size = 0
-	for e.element != nil {
-		if share.Reserve(int64(size)) {
-			e.size = size
-			return
-		}
-		s.remove(s.byUse.Back().Value.(*entry))
+	if e.forward != nil {
+		size += e.forward.page.size()
 	}
+	s.release(e)
+	for e.element != nil && !s.opt.Memory.Copies.Reserve(int64(size)) {
+		s.remove(cmp.Or(s.others.Back(), s.essentials.Back()).Value.(*entry))
+	}
+	if e.element == nil {
+		return
+	}
+	e.size = size
+	if e.isEssential {
+		s.essentialBytes += int64(size)
+	}
+}
+
+func (s *Store) release(e *entry) {
+	s.opt.Memory.Copies.Release(int64(e.size))
+	if e.isEssential {
+		s.essentialBytes -= int64(e.size)
+	}
+	e.size = 0
 }
 
 func (s *Store) remove(e *entry) {
 	s.stopWaiting(e)
+	s.unqueue(e)
+	e.setSource(nil)
 	s.setCopy(e, nil)
-	s.opt.Memory.Copies.Release(int64(e.size))
-	s.byUse.Remove(e.element)
-	e.element, e.size = nil, 0
+	s.release(e)
+	s.listOf(e).Remove(e.element)
+	e.element = nil
 	delete(s.entries, e.key)
 }
 
-// Retain discards the entries for which keeps returns false.
-func (s *Store) Retain(keeps func(Key) bool) {
+// ApplyRoutes discards the entries that new routes no longer allow, and has the sitemaps read again.
+func (s *Store) ApplyRoutes() {
 	s.mu.Lock()
-	keys := slices.Collect(maps.Keys(s.entries))
+	all := slices.Collect(s.byUse)
+	for _, src := range s.sources {
+		src.reading, src.dueAt = nil, time.Time{}
+	}
 	s.mu.Unlock()
-	keys = slices.DeleteFunc(keys, keeps)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, k := range keys {
-		if e := s.entries[k]; e != nil {
+	for _, e := range all {
+		s.mu.Lock()
+		e.keep = s.opt.Keep(e.key, e.keep)
+		if e.keep <= 0 && e.element != nil {
 			s.remove(e)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// sweepInterval is the time between two passes over all entries.
+const sweepInterval = 10 * time.Second
+
+// update observes the farms, and frees what has expired.
+func (s *Store) update(now time.Time) {
+	for name, f := range s.farms {
+		s.observe(name, f, s.opt.Farm(name), now)
+	}
+	if now.Sub(s.sweptAt) < sweepInterval {
+		return
+	}
+	s.sweptAt = now
+	for _, e := range s.entries {
+		if e.source == nil && now.Sub(e.usedAt) > e.keep {
+			s.remove(e)
+		} else if e.copy != nil && now.Sub(e.copy.at) > max(e.keep, maxCrowdAge) {
+			s.discard(e, "the last one has expired")
 		}
 	}
 }
 
-// Stats returns the current counts. It also frees the entries that have expired.
+// Stats returns the current counts, after an update.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for now := s.opt.Now(); s.byUse.Len() > 0; {
-		oldest := s.byUse.Back().Value.(*entry)
-		if !now.After(oldest.expires) {
-			break
-		}
-		s.remove(oldest)
-	}
+	s.update(s.opt.Now())
 	s.stats.Bytes = s.opt.Memory.Copies.Used()
 	return s.stats
 }
@@ -278,23 +346,4 @@ func (s *Store) CountSite(farm, name string) (total int) {
 		}
 	}
 	return total
-}
-
-// farm holds what the visits have shown about a farm.
-type farm struct {
-	hangEvidence
-	confirmations
-	doubts
-	queuedAt       time.Time // when a request last returned from a long wait in a queue
-	personalHeader string    // has last kept a request without a cookie from a crowd's copy
-}
-
-// farmOf returns the farm of a key. Only routes name farms, so their number is bounded.
-func (s *Store) farmOf(k Key) *farm {
-	f := s.farms[k.Farm]
-	if f == nil {
-		f = new(farm)
-		s.farms[k.clone().Farm] = f
-	}
-	return f
 }

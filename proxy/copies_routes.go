@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"cmp"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+)
+
+// routeStranger routes the handler's own request for k without sending it. The result has no Keep
+// unless the request is admitted to a route with copies. status is set if it is not admitted.
+func (h *Handler) routeStranger(k copies.Key) (to copies.Destination, status int) {
+	x := h.newExchange()
+	defer x.release()
+	x.connInfo, x.isExplain = newCopierConn(k, copies.Stranger, netip.AddrPort{}), true
+	x.listener, x.client.Client = x.site.listener(k.Listener), copies.Stranger
+	x.updateNow()
+	if _, err := h1.ParseRequest(copies.RequestHead(k), &x.site.agentLimits, &x.req); err != nil {
+		return copies.Destination{Key: k}, http.StatusBadRequest
+	}
+	x.setHost()
+	if err := x.admit(); err != nil {
+		status, _ = failure.Response(failure.ReasonOf(err), err, "")
+		return copies.Destination{Key: k}, status
+	}
+	to.Key = x.copyKey().Clone()
+	if x.keepsCopies() {
+		to.Keep = x.rules.KeepCopies
+	}
+	return to, 0
+}
+
+// findKeep implements copies.Options.Keep. A maintenance page hides whether a copy could still be
+// fetched, so the reload that removes the page decides.
+func (h *Handler) findKeep(k copies.Key, before time.Duration) time.Duration {
+	switch to, status := h.routeStranger(k); {
+	case status == http.StatusServiceUnavailable && h.site.Load().hasCopies:
+		return before
+	case to.Key == k:
+		return to.Keep
+	}
+	return 0
+}
+
+// locateURL implements copies.Options.Locate.
+func (h *Handler) locateURL(u *url.URL, isPage bool) copies.Destination {
+	s := h.site.Load()
+	host := strings.ToLower(u.Host)
+	if port := u.Port(); port == "80" || port == "443" {
+		host = strings.TrimSuffix(host, ":"+port)
+	}
+	l, scheme := s.findVisitorsListener(u.Scheme, headers.Port(host))
+	to, _ := h.routeStranger(copies.Key{
+		Listener: l.Name, Scheme: scheme, Host: host, Target: copies.Target(cmp.Or(u.EscapedPath(), "/"), u.RawQuery), IsPage: isPage,
+	})
+	to.Local = netip.AddrPortFrom(netip.IPv4Unspecified(), l.Port)
+	return to
+}
+
+// findVisitorsListener returns where visitors arrive, and with which scheme, for a URL whose scheme
+// and port may be empty. It prefers HTTPS, because applications behind a proxy often write http://.
+func (s *site) findVisitorsListener(scheme, port string) (best Listener, _ string) {
+	rank := func(l Listener) int {
+		hasPort := strconv.Itoa(int(l.Port)) == cmp.Or(port, "443")
+		return slices.Index([]bool{hasPort, l.TLS || l.BehindTLS, l.Port == 80, true}, true)
+	}
+	if open := slices.DeleteFunc(slices.Clone(s.Listeners), func(l Listener) bool { return l.NoClients }); len(open) > 0 {
+		best = slices.MinFunc(open, func(a, b Listener) int { return rank(a) - rank(b) })
+	}
+	isSecuredByProxy := len(s.Trusted) > 0 && (scheme != "http" || s.ClientHeader == cloudflareClientHeader)
+	if best.TLS || best.BehindTLS || isSecuredByProxy {
+		return best, "https"
+	}
+	return best, "http"
+}

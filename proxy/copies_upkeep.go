@@ -1,0 +1,46 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/node"
+	"backhand/proxy/internal/copies"
+)
+
+// Sitemap names the pages that get copies without a visitor; see [Rules.KeepCopies].
+type Sitemap struct {
+	Hosts []string // the only ones that are requested; in lower case, without ports or wildcards
+	Path  string   // of the first file
+}
+
+func convertSitemaps(all []Sitemap) (out []copies.Sitemap) {
+	for _, m := range all {
+		out = append(out, copies.Sitemap(m))
+	}
+	return out
+}
+
+// RenewCopies starts to read the sitemaps and to fetch their pages, as far as that is due. Call it
+// every second, until Drain.
+func (h *Handler) RenewCopies(all []Sitemap) { h.copies.Renew(convertSitemaps(all)) }
+
+// SaveCopies writes the copies for RestoreCopies. The most useful ones come first.
+func (h *Handler) SaveCopies(w io.Writer) error { return h.copies.Save(w) }
+
+// RestoreCopies adds the saved copies that their ages and the current routes allow. Those before an
+// error are kept.
+func (h *Handler) RestoreCopies(r io.Reader, all []Sitemap) error {
+	return h.copies.Restore(r, convertSitemaps(all))
+}
+
+func (h *Handler) sitemapFindings() (all []Finding) {
+	const maxProblem = 300
+	for _, p := range h.copies.Problems() {
+		problem := fmt.Sprintf("pages of the sitemap %s may get no copies: %.*s", p.Sitemap, maxProblem, node.Printable(p.Text))
+		const remedy = "repair it or correct route.sitemap, and run backhand reload"
+		all = append(all, newFinding(finding.Sitemap, problem, remedy, p.Since).about(p.Sitemap))
+	}
+	return all
+}
