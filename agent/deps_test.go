@@ -80,7 +80,8 @@ var allowedImports = map[string]string{
 	"proxy/internal/filter":   filterImports,
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
 
-	"proxy/internal/copies": filterImports + " proxy/internal/filter",
+	"proxy/internal/copies":  filterImports + " proxy/internal/filter proxy/internal/sitemap",
+	"proxy/internal/sitemap": "",
 
 	"proxy/internal/waitqueue": "proxy/internal/memory",
 
@@ -147,6 +148,7 @@ var allowedImports = map[string]string{
 
 	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
 	"agent/internal/outside":     "agent/config agent/internal/cluster agent/internal/component agent/internal/dns01 agent/internal/hostnet agent/internal/statedir gossip/doctor gossip/node status",
+	"agent/internal/copykeeper":  "agent/config agent/internal/component agent/internal/statedir agent/internal/upgrade proxy status",
 	"agent/internal/pages":       "agent/config agent/internal/component agent/internal/deploy/rollout agent/internal/health agent/internal/statedir agent/internal/upgrade gossip gossip/node proxy status",
 	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
@@ -155,7 +157,7 @@ var allowedImports = map[string]string{
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
-		"agent/internal/dnsfailover agent/internal/notify agent/internal/pages agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
+		"agent/internal/dnsfailover agent/internal/notify agent/internal/pages agent/internal/copykeeper agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent/internal/component agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 

@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"backhand/agent/internal/copykeeper"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/proxy"
@@ -132,5 +135,81 @@ func TestDrainedSiteShowsNoCopies(t *testing.T) {
 			s.errorf("readers got %d copies and %d errors", r.copies.Load(), r.errors.Load())
 		}
 		s.must(s.wait(d))
+	})
+}
+
+// simulateListedSite runs a host without visitors whose sitemap lists /a, and then stops its database.
+func simulateListedSite(t *testing.T, settings string, test func(h *simHost, isReadable func() bool)) {
+	simulate(t, 1, func(c *simCluster) {
+		var isDown atomic.Bool
+		h := c.addHost("www1")
+		h.settings = routeToWeb + keepCopies + "host = 'www.example'\nsitemap = '/sitemap.txt'\n" + settings +
+			h.serve(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/html")
+				if isDown.Load() {
+					w.WriteHeader(http.StatusInternalServerError)
+				}
+				fmt.Fprintln(w, "http://www.example/a")
+			}) + "check = '/'\n"
+		h.start()
+		time.Sleep(time.Minute)
+		isDown.Store(true)
+		time.Sleep(time.Minute)
+		reader := siteVisitor{c.newVisitor(1), h, "www.example"}
+		test(h, func() bool {
+			_, body := reader.load("/a")
+			return strings.Contains(body, "reading a copy")
+		})
+	})
+}
+
+func TestCopiesSurviveOnlyACleanStop(t *testing.T) {
+	for name, spoil := range map[string]func(h *simHost, file string, older []byte){
+		"a crash": func(h *simHost, _ string, _ []byte) { h.crash(); h.reboot() },
+		"an older file": func(h *simHost, file string, older []byte) {
+			h.stop()
+			h.cluster.must(os.WriteFile(file, older, 0o600))
+			h.start()
+		},
+		"a full disk": func(h *simHost, file string, _ []byte) {
+			h.cluster.must(os.Symlink("/dev/full", file))
+			h.stop()
+			h.start()
+		},
+	} {
+		simulateListedSite(t, "", func(h *simHost, isReadable func() bool) {
+			file := filepath.Join(h.machine().stateDir, copykeeper.File)
+			h.stop()
+			saved, err := os.ReadFile(file)
+			h.cluster.must(err)
+			h.start()
+			hasCopy := isReadable()
+			if _, err := os.Stat(file); err == nil || !hasCopy {
+				h.cluster.errorf("after a restart, the copy is gone, or the file is not: %v", err)
+			}
+			spoil(h, file, saved)
+			if isReadable() {
+				h.cluster.errorf("the copy has survived %s", name)
+			}
+		})
+	}
+}
+
+func TestHoldCountsFromTheStartOfAnOutage(t *testing.T) {
+	simulateListedSite(t, "hold = '30s'\n", func(h *simHost, isReadable func() bool) {
+		began := time.Now()
+		if !isReadable() || time.Since(began) > 2*time.Second {
+			h.cluster.errorf("the first reader has waited %v", time.Since(began))
+		}
+	})
+}
+
+func TestBrokenSitemapWakesNobody(t *testing.T) {
+	simulateQuietSite(t, 1, cheapCheck, func(s *notifiedSite) {
+		h := s.members[0]
+		h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+keepCopies+"host = 'www.example'\nsitemap = '/a'\n", 1))
+		s.wantMessages(5 * time.Minute)
+		h.wantFinding("sitemap", "www.example/a")
+		h.wantVerdict(status.LevelWell, "Healthy")
 	})
 }

@@ -54,3 +54,16 @@ func TestUndefinedFarmIsAWarningOnlyOnASingleHost(t *testing.T) {
 		})
 	}
 }
+
+func TestSiteOnOnlyOneHostIsReported(t *testing.T) {
+	simulateQuietSite(t, 2, cheapCheck, func(s *notifiedSite) {
+		const otherNames = "[[route]]\nname = 'other names'\npath = '/'\nanswer = 404\n"
+		for _, h := range s.fronts {
+			h.edits = []string{"[node]", "hosts = ['10.0.0.1', '10.0.0.2']\n[node]"}
+			h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+"host = 'www.example'\n", 1) + otherNames)
+		}
+		s.fronts[0].reload(s.fronts[0].settings + "[[route]]\nhost = 'wiki.test'\nfarm = 'web'\n")
+		time.Sleep(5 * time.Minute)
+		s.fronts[1].wantFinding("routes_differ", "lists of sites")
+	})
+}

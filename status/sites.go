@@ -81,6 +81,14 @@ func (v *View) subjectOf(c Cause) string {
 	return cmp.Or(c.subjectText(), v.Agent.Name)
 }
 
+// SiteOf names the site of an event on a single host, or returns "".
+func (p page) SiteOf(e Event) string {
+	if e.Farm == "" || !p.isSingleHost() {
+		return ""
+	}
+	return p.subjectOf(Cause{Farm: e.Farm})
+}
+
 // Subject is subjectOf for the templates.
 func (p page) Subject(c Cause) string { return p.subjectOf(c) }
 
@@ -156,7 +164,7 @@ func (v *View) findCause(s Site) *Cause {
 	hasMember := slices.ContainsFunc(v.AllFarms, func(f FarmFigures) bool { return f.Name == s.Farm && f.CanServe > 0 })
 	for i, c := range v.Verdict.Causes {
 		isOfOtherSites := hasMember && len(c.Sites) > 0 && !slices.ContainsFunc(c.Sites, s.hasName)
-		isOfSite := (c.Farm == s.Farm && !isOfOtherSites) || s.hasName(c.Subject)
+		isOfSite := (c.Farm == s.Farm && !isOfOtherSites) || (c.Farm == "" && c.Subject == s.Name)
 		if isOfSite && c.Until.IsZero() {
 			return &v.Verdict.Causes[i]
 		}
@@ -167,7 +175,7 @@ func (v *View) findCause(s Site) *Cause {
 // findCertificate returns the site's certificate that expires first, or nil.
 func (v *View) findCertificate(s Site) (first *Certificate) {
 	_, parent, _ := strings.Cut(s.Name, ".")
-	covers := func(name string) bool { return s.hasName(name) || name == "*."+parent }
+	covers := func(name string) bool { return name == s.Name || name == "*."+parent }
 	for i, c := range v.Certificates {
 		if slices.ContainsFunc(c.Names, covers) && (first == nil || c.Until.Before(first.Until)) {
 			first = &v.Certificates[i]

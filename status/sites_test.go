@@ -19,7 +19,7 @@ func TestSitesOfOneFarmHaveTheirOwnState(t *testing.T) {
 			{Name: "www.b.test", Farm: "web"},
 			{Name: "c.test", Farm: "web", IsPart: true},
 		},
-		Certificates: []Certificate{{Names: []string{"a.test"}, Until: now.AddDate(0, 0, 30)}, {Names: []string{"www.c.test"}, Missing: true}},
+		Certificates: []Certificate{{Names: []string{"a.test"}, Until: now.AddDate(0, 0, 30)}, {Names: []string{"c.test"}, Missing: true}},
 		Verdict:      Verdict{Causes: []Cause{{Level: LevelErrors, Farm: "web", Alert: AlertFarm, Sites: []string{"b.test"}}}},
 	}
 	var got []string

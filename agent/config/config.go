@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"backhand/agent/config/internal/document"
+	"backhand/proxy"
 )
 
 // Config is a validated configuration, with templates evaluated and defaults applied.
@@ -37,6 +38,8 @@ type Config struct {
 	// CheckPages holds serve.check_pages by farm, so that a Serve stays comparable. The agent
 	// requests these paths from the origin when it doubts that the site works. Default: "/".
 	CheckPages map[string][]string
+	// Sitemaps has the routes' sitemaps that are in effect.
+	Sitemaps []proxy.Sitemap
 
 	// Cookie is the signed cookie with which applications route their clients, or nil if disabled.
 	Cookie *Cookie

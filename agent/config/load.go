@@ -181,6 +181,7 @@ func (p *parser) parse(top *section) {
 	p.readMirrors(top.Sections("mirror"))
 	p.resolveRewriteTargets()
 	p.resolveAuthTargets()
+	p.collectSitemaps()
 	if !p.Broken { // after a syntax error, tables may be missing or misread
 		top.ReportUnknownKeys()
 		p.checkNode()
@@ -256,6 +257,7 @@ func (p *parser) addWarnings() {
 	p.warnForgeableClients()
 	p.warnAnnouncedOrigins()
 	p.warnRoutesWithoutSite()
+	p.warnUnguardedAliases()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.routeTables[i], r)
 	}

@@ -65,6 +65,8 @@ type Route struct {
 	Hedge bool
 	// NoHedge is an explicit hedge = false. It overrides Hedge.
 	NoHedge bool
+	// Sitemap is the path of the file that names pages for KeepCopies. Default: none.
+	Sitemap string
 }
 
 // ProxyRoute returns the route as the proxy takes it.
@@ -123,6 +125,7 @@ func (p *parser) readRoute(s *section) {
 	p.readConditions(s, &r)
 	p.readRegex(s, &r)
 	r.Rules = p.readRules(s)
+	p.readSitemap(s, &r)
 	var target rewriteTarget
 	if noFarm := p.readDirectResponse(s, &r); !noFarm {
 		target = p.readRouteFarm(s, &r)

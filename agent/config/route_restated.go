@@ -64,6 +64,7 @@ func nameRestatedSites(tables []*section) {
 }
 
 // releaseRestatedNames lets a route take some names of a site from setup, as to redirect "www.".
+// One that has only rules, such as a password, gets the site's farm.
 func releaseRestatedNames(tables []*section) {
 	for _, site := range tables {
 		if plainSessionChain(site) == nil || !isSiteRoute(site) || !isBareRoute(site) {
@@ -72,9 +73,14 @@ func releaseRestatedNames(tables []*section) {
 		for _, s := range tables {
 			taken, all := peekHosts(s), peekHosts(site)
 			rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
-			isSubset := len(taken) > 0 && len(rest) > 0 && len(taken)+len(rest) == len(all)
-			serves := s.Has(farmKey(s)) || (s.Has("redirect") && peekString(s, "redirect") != proxy.RedirectHTTPS)
-			if !isSubset || !serves || !takesAllPaths(s) {
+			isSubset := len(taken) > 0 && len(taken)+len(rest) == len(all)
+			if !isSubset || !takesAllPaths(s) {
+				continue
+			}
+			if !s.Has(farmKey(s)) && !s.Has("redirect") && !s.Has("answer") {
+				s.ImplyFrom(site, "farm")
+			}
+			if len(rest) == 0 || (peekString(s, "redirect") == proxy.RedirectHTTPS && !s.Has("farm")) {
 				continue
 			}
 			line := site.LineOf("host")
@@ -86,7 +92,7 @@ func releaseRestatedNames(tables []*section) {
 }
 
 // passedKeys are the settings that a dropped route gives to the one that replaces it.
-var passedKeys = []string{"keep_copies", "inherit"}
+var passedKeys = []string{"keep_copies", "sitemap", "inherit"}
 
 func passOnSettings(from, to *section) {
 	for _, key := range passedKeys {

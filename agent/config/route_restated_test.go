@@ -60,6 +60,9 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 	for added, want := range map[string]string{ // the last route's hosts, copies and inheritance, and the warnings
 		both + "farm = 'web'\nhold = '5s'":                           "2 24h0m0s true 0",
 		"path = '/'\nfarm = 'web'\nhold = '5s'":                      "2 24h0m0s true 0",
+		both + "allow = ['192.0.2.1']":                               "2 24h0m0s true 0",
+		"host = 'a.test'\nallow = ['192.0.2.1']":                     "1 24h0m0s true 1",
+		"host = 'www.a.test'\npath = '/x'\nanswer = 403":             "1 0s false 1",
 		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s true 0",
 		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s true 0",
 		both + "path = '/blog'\nfarm = 'web'":                        "2 24h0m0s false 0",

@@ -28,7 +28,8 @@ func plainSessionChain(s *section) (steps []string) {
 
 // shareSessionChains gives a farm's plain session chain to its routes that have no chain.
 // Otherwise a new route, such as one with a rate limit for /login, would log its clients out. A
-// route that takes requests from the chain's route also gets its keep_copies.
+// route that takes requests from the chain's route also gets its keep_copies, and a whole site its
+// sitemap.
 func shareSessionChains(tables []*section) {
 	sources := map[string]*section{}
 	for _, s := range slices.Backward(tables) { // the first one wins
@@ -45,6 +46,9 @@ func shareSessionChains(tables []*section) {
 		}
 		s.ImplyList("chain", source.LineOf("chain"), plainSessionChain(source))
 		if takesAllPaths(source) && !slices.ContainsFunc(withCopies, func(o *section) bool { return excludesCopies(o, s) }) {
+			if isSiteRoute(s) && !s.Has("keep_copies") {
+				s.ImplyFrom(source, "sitemap")
+			}
 			s.ImplyFrom(source, "keep_copies")
 		}
 	}

@@ -94,6 +94,7 @@ path = "/copies"
 farm = "h1"
 inherit = false
 keep_copies = "1h"
+sitemap = "/copies/sitemap.xml"
 [[route]]
 host = "features.test"
 path = "/split"

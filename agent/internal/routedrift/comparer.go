@@ -62,6 +62,8 @@ func (c *Comparer) AddStatus(info *status.Info, now time.Time) {
 		subject := "the routes for " + cmp.Or(d.Site, "the default site (routes without host)")
 		if addr, ok := strings.CutPrefix(d.Site, siteListPrefix); ok {
 			subject = "the lists of sites (route.host) at the shared address " + addr
+		} else if d.Site == siteListOfHosts {
+			subject = "the lists of sites (route.host)"
 		}
 		if i == maxFindings-1 && len(drifts) > maxFindings {
 			subject += " and further sites"

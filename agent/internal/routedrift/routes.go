@@ -18,6 +18,9 @@ import (
 // sorts after the real sites.
 const siteListPrefix = "~sites at "
 
+// siteListOfHosts is such an entry for the setting hosts.
+const siteListOfHosts = "~sites of hosts"
+
 // routeTable returns the sites of cfg, or nil if it takes no part in the comparison.
 func routeTable(cfg *config.Config) *Table {
 	if cfg.Proxy.NoCompareRoutes || !component.AcceptsClients(cfg) {
@@ -65,6 +68,11 @@ func routeTable(cfg *config.Config) *Table {
 	names := fmt.Appendf(nil, "%q", slices.Sorted(maps.Keys(bySite)))
 	for _, addr := range cfg.Addresses.Shared {
 		sites = append(sites, Site{Name: siteListPrefix + addr.String(), Routes: names})
+	}
+	// So do the hosts that setup has made identical.
+	isFromSetup := func(r config.Route) bool { return r.Name == "other names" || r.Name == "certificates" }
+	if len(cfg.Hosts) > 1 && slices.ContainsFunc(cfg.Route, isFromSetup) {
+		sites = append(sites, Site{Name: siteListOfHosts, Routes: names})
 	}
 	if bySite[""] != nil {
 		for _, addr := range cfg.Addresses.Shared {

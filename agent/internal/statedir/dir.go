@@ -44,6 +44,7 @@ type Dir struct {
 	id            node.ID
 	log           *slog.Logger
 	otherClusters []OtherCluster
+	lastBoot      uint64
 	boot          atomic.Uint64 // changed only with mu held
 
 	mu           sync.Mutex
@@ -103,6 +104,9 @@ func (d *Dir) raiseBoot(minimum uint64) uint64 {
 	d.boot.Store(boot)
 	return boot
 }
+
+// LastBootNumber returns the boot number of the previous agent. It is 0 after an upgrade.
+func (d *Dir) LastBootNumber() uint64 { return d.lastBoot }
 
 // BootNumber returns the current boot number.
 func (d *Dir) BootNumber() uint64 { return d.boot.Load() }
@@ -199,9 +203,9 @@ func (d *Dir) load() {
 		d.write("id", id.String())
 	}
 	d.id = id
-	last, _ := read(d, "boot", parseBoot)
+	d.lastBoot, _ = read(d, "boot", parseBoot)
 	// A clock that was set back must not make this start look older than the previous one.
-	d.raiseBoot(last + 1)
+	d.raiseBoot(d.lastBoot + 1)
 }
 
 func parseBoot(text string) (uint64, error) { return strconv.ParseUint(text, 10, 48) }

@@ -109,7 +109,7 @@ func (h *Host) findObstacle(v *View, members []Peer) string {
 				"COMMAND', during which requests wait for the application; to drain it anyway, use --force", farm)
 		default:
 			return fmt.Sprintf("this host receives no beats from other members of farm %s: if there "+
-				"are any, run 'backhand doctor'; otherwise see \"A single server\" in deploying.md", farm)
+				"are any, run 'backhand doctor'; otherwise add --in-place, and see \"A single server\" in deploying.md", farm)
 		}
 	}
 	return ""
