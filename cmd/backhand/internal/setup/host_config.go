@@ -35,7 +35,8 @@ type hostConfig struct {
 	Balancer      bool
 	Buffer        bool // the web server needs the length of each request body
 	KeepCopies    bool
-	NoClients     bool // only other agents may send requests
+	Sitemap       string // its path, with KeepCopies; may be empty
+	NoClients     bool   // only other agents may send requests
 	Shared        []string
 	Announce      bool // the web server keeps Address, and the agent opens no TCP port
 

@@ -18,9 +18,9 @@ const maxSitemaps, maxSitemapBytes = 12, 1 << 20
 
 var usualSitemaps = []string{"/sitemap.xml", "/wp-sitemap.xml", "/sitemap_index.xml"}
 
-// readSitemaps returns the paths in each of the origin's sitemaps. Whichever host a sitemap names,
-// only the origin is asked.
-func readSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]string) {
+// readSitemaps returns the paths in each of the origin's sitemaps, and the path of the first
+// file. Whichever host a sitemap names, only the origin is asked.
+func readSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]string, path string) {
 	var named []string
 	readPage(ctx, origin, "/robots.txt", func(body io.Reader) { named = parseRobots(body) })
 	isRead := map[string]bool{}
@@ -39,10 +39,22 @@ func readSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]s
 			})
 		}
 		if len(lists) > 0 {
-			break
+			return lists, first
 		}
 	}
-	return lists
+	return nil, ""
+}
+
+// findSitemap returns the path of the origin's sitemap on one of the hosts, or "".
+func findSitemap(ctx context.Context, origin sampler.OriginConfig, hosts []string) string {
+	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
+	defer cancel()
+	for _, origin.Host = range hosts {
+		if _, path := readSitemaps(ctx, origin); path != "" {
+			return path
+		}
+	}
+	return ""
 }
 
 // readPage calls read with the start of the body, if the origin responds with 200.

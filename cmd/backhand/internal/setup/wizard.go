@@ -145,6 +145,9 @@ func (w *wizard) parseText(opts ...config.Option) error {
 			}
 			text += "\n  " + m.Message
 		}
+		if w.original != nil && os.Geteuid() != 0 && strings.Contains(text, fs.ErrPermission.Error()) {
+			text += "\nRun setup with sudo first, because the agent may have files that you cannot read."
+		}
 		return usagef("%s", text)
 	}
 	return err

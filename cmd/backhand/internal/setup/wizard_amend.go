@@ -50,7 +50,7 @@ func (w *wizard) amend() error {
 	w.original.printReplacedValues(w.out, w.text)
 	switch {
 	case len(w.listChanges())+len(w.newFiles) == 0:
-		fmt.Fprintf(w.out, "%s already has these settings.\n", w.opt.ConfigPath)
+		fmt.Fprintln(w.out, "The configuration already has these settings.")
 	case w.opt.DryRun:
 		w.printChanges()
 	default:

@@ -83,7 +83,9 @@ func (w *wizard) saveChanges() error {
 		fmt.Fprintf(w.out, "Changed %s.\n", c.file)
 	}
 	if _, err := w.env.View(w.ctx, w.opt.ConfigPath); err != nil {
-		fmt.Fprintf(w.out, "It was not reloaded: %v\n", err)
+		if !w.startServices {
+			fmt.Fprintf(w.out, "It was not reloaded: %v\n", err)
+		}
 		return nil
 	}
 	fmt.Fprintln(w.out, "\n$ backhand reload")

@@ -67,6 +67,7 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 		sites = own
 	}
 	*check = findCheck(w.ctx, origin, sites, domains...)
+	check.IsSuggestion = check.IsSuggestion && w.original == nil // a further site has its own farm
 	fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", farm, describeCheck(*check))
 	origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, domains)...)
 	check.Pages = findCheckPages(w.ctx, origin)
@@ -74,6 +75,7 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 		fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
 	}
 	w.chooseSessionCookies(origin)
+	w.chooseSitemap(origin, *check)
 }
 
 // chooseServerCheck adds a health check that all static servers pass.
@@ -89,6 +91,7 @@ func (w *wizard) chooseServerCheck() {
 		}
 	}
 	w.config.ServerCheck = check
+	w.chooseSitemap(sampler.OriginConfig{URL: members[0].URL}, check)
 	fmt.Fprintf(w.out, "\nHealth check for the servers: GET %s passes.\n", check.Path)
 }
 

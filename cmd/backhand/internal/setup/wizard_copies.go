@@ -7,19 +7,25 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"backhand/agent/config"
+	"backhand/gossip/sampler"
 )
 
 const (
 	copiesComment = "# Show readers a saved copy of a public page while the application fails, or a crowd wants the\n" +
 		"# page. A deleted page can then return; see copies.md in the manual.\n"
-	copiesLine = `keep_copies = "24h"` + "\n"
+	sitemapComment = "The pages that it lists get copies without a visitor."
+	copiesLine     = `keep_copies = "24h"` + "\n"
 )
 
 // CopiesSetting returns the lines of a route for keep_copies.
 func (c hostConfig) CopiesSetting() string {
+	if c.KeepCopies && c.Sitemap != "" {
+		return fmt.Sprintf("%s%s# %s\nsitemap = %q\n", copiesComment, copiesLine, sitemapComment, c.Sitemap)
+	}
 	if c.KeepCopies {
 		return copiesComment + copiesLine
 	}
@@ -32,6 +38,71 @@ func (w *wizard) chooseCopies() error {
 	}
 	w.config.KeepCopies = w.opt.KeepCopies
 	return nil
+}
+
+// chooseSitemap finds the sitemap for a new route.
+func (w *wizard) chooseSitemap(origin sampler.OriginConfig, check healthCheck) {
+	hosts := w.config.Domains
+	if len(hosts) == 0 && strings.Contains(check.Host, ".") && !check.IsSuggestion {
+		hosts = []string{check.Host}
+	}
+	if w.config.KeepCopies && w.config.Sitemap == "" {
+		w.config.Sitemap = w.reportSitemap(origin, hosts)
+	}
+}
+
+// reportSitemap is findSitemap with a message.
+func (w *wizard) reportSitemap(origin sampler.OriginConfig, hosts []string) string {
+	path := findSitemap(w.ctx, origin, hosts)
+	switch {
+	case len(hosts) == 0:
+		fmt.Fprintln(w.out, "Only visited pages get copies, because a sitemap needs the site's name; see copies.md in the manual.")
+	case path == "":
+		fmt.Fprintf(w.out, "Found no sitemap of %s, so only visited pages get copies; see copies.md in the manual.\n", hosts[0])
+	default:
+		fmt.Fprintf(w.out, "The pages in the sitemap %s%s get copies without a visitor.\n", hosts[0], path)
+	}
+	return path
+}
+
+// amendSitemap gives an existing route the sitemap of its farm.
+func (w *wizard) amendSitemap(route config.Route) {
+	var origin sampler.OriginConfig
+	hosts := slices.DeleteFunc(w.siteDomains(), func(name string) bool {
+		r := findSiteRoute(w.parsed, name)
+		return r == nil || len(r.Host) > 0
+	})
+	for _, f := range w.parsed.Farm {
+		if f.Name == route.Farm && len(f.Member) > 0 {
+			origin.URL = f.Member[0].URL
+		}
+	}
+	if serve := findServe(w.parsed, route.Farm); serve != nil {
+		origin.URL, hosts = serve.Origin, append(hosts, serve.CheckHost)
+	}
+	if len(route.Host) > 0 {
+		hosts = slices.Clone(route.Host)
+	}
+	if origin.URL == nil || cmp.Or(route.To, "/") != "/" {
+		return
+	}
+	hosts = slices.DeleteFunc(hosts, func(name string) bool { return !strings.Contains(name, ".") || name[0] == '*' })
+	path := w.reportSitemap(origin, hosts)
+	lacksIt := func(r config.Route) bool {
+		return r.Sitemap == "" && r.ProxyRoute().Label() == route.ProxyRoute().Label()
+	}
+	if path != "" {
+		w.tryOnRoutes(func(t *configText) { t.set("", "sitemap", strconv.Quote(path), sitemapComment) }, lacksIt)
+	}
+}
+
+func (w *wizard) countRoutes(matches func(config.Route) bool) (n int) {
+	for _, r := range w.parsed.Route {
+		if matches(r) {
+			n++
+		}
+	}
+	return n
 }
 
 // isWholeSite reports whether a route sends all paths of its hosts to a farm.
@@ -50,16 +121,19 @@ func (w *wizard) amendCopies() error {
 	}
 	isMeant := func(r config.Route) bool { return r.Farm != "" && r.Farm == cmp.Or(w.config.Farm, r.Farm) }
 	lacksCopies := func(r config.Route) bool { return isMeant(r) && isWholeSite(r) && r.KeepCopies == 0 }
-	countLacking := func() int {
-		return len(slices.DeleteFunc(slices.Clone(w.parsed.Route), func(r config.Route) bool { return !lacksCopies(r) }))
-	}
 	for _, r := range w.parsed.Route {
 		if isMeant(r) && isWholeSite(r) && r.KeepCopies != 0 && w.siteFile == "" {
 			fmt.Fprintf(w.out, "The route %s keeps its keep_copies of %v.\n", r.ProxyRoute().Label(), max(r.KeepCopies, 0))
 		}
 	}
-	lacking := countLacking()
-	w.tryOnRoutes((*configText).addCopies, countLacking)
+	lacking := w.countRoutes(lacksCopies)
+	w.tryOnRoutes((*configText).addCopies, lacksCopies)
+	for _, r := range w.parsed.Route {
+		lacksSitemap := isWholeSite(r) && r.KeepCopies > 0 && r.Sitemap == ""
+		if isMeant(r) && lacksSitemap && w.siteFile == "" {
+			w.amendSitemap(r)
+		}
+	}
 	var rest []string
 	for _, r := range w.parsed.Route {
 		if isMeant(r) && r.KeepCopies == 0 {
@@ -67,7 +141,7 @@ func (w *wizard) amendCopies() error {
 		}
 	}
 	advice := fmt.Sprintf("add %s to these routes by hand: %s", strings.TrimSpace(copiesLine), strings.Join(rest, ", "))
-	if lacking > 0 && countLacking() == lacking {
+	if lacking > 0 && w.countRoutes(lacksCopies) == lacking {
 		return errors.New("setup: nothing was changed: " + advice)
 	}
 	if len(rest) > 0 {
@@ -76,9 +150,10 @@ func (w *wizard) amendCopies() error {
 	return nil
 }
 
-// tryOnRoutes edits each [[route]] in turn, and keeps the edits that lower a count. So it needs to
-// know neither their spelling nor which route replaces which.
-func (w *wizard) tryOnRoutes(edit func(*configText), count func() int) {
+// tryOnRoutes edits each [[route]] in turn, and keeps the edit if fewer routes then need it. So it
+// must know neither their spelling nor which route replaces which.
+func (w *wizard) tryOnRoutes(edit func(*configText), needsIt func(config.Route) bool) {
+	count := func() int { return w.countRoutes(needsIt) }
 	for turn, routes := 0, 1; turn < routes && count() > 0; turn++ {
 		text, included := w.text, maps.Clone(w.included)
 		parsed, before := w.parsed, count()

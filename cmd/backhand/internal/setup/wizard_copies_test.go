@@ -1,6 +1,10 @@
 package setup
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 )
@@ -30,6 +34,32 @@ func TestKeepCopiesIsAddedOnce(t *testing.T) {
 		}
 		if _, again := h.run(Options{KeepCopies: true}); again != text {
 			t.Errorf("%s: a second run makes it\n%s", name, again)
+		}
+	}
+}
+
+func TestKeepCopiesFindsEachSitesSitemap(t *testing.T) {
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/robots.txt":
+			fmt.Fprintf(w, "Sitemap: https://%s/%[1]s.xml\n", r.Host)
+		case "/" + r.Host + ".xml":
+			fmt.Fprintf(w, "<urlset><url><loc>https://%s/a</loc></url></urlset>", r.Host)
+		}
+	}))
+	defer origin.Close()
+	released, err := os.ReadFile("testdata/setup-1.7.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{firstSiteFile(t, origin.URL, "shop.test"), strings.Replace(string(released), DefaultOriginURL, origin.URL, 1)} {
+		h := newAmendedHost(t, text)
+		h.run(siteOptions(origin.URL, "blog.test"))
+		h.run(Options{KeepCopies: true})
+		out, _ := h.run(Options{Origin: origin.URL, Domains: []string{"wiki.test"}, KeepCopies: true})
+		const want = "[{[shop.test] /shop.test.xml} {[blog.test] /blog.test.xml} {[wiki.test] /wiki.test.xml}] []"
+		if cfg, err := h.load(); err != nil || fmt.Sprint(cfg.Sitemaps, cfg.Warnings) != want {
+			t.Errorf("%v:\n%s\n%v", err, out, h.readFiles())
 		}
 	}
 }

@@ -22,7 +22,8 @@ const (
 func findCheckPages(ctx context.Context, origin sampler.OriginConfig) []string {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
-	candidates, pages := pickKinds(readSitemaps(ctx, origin)), []string{"/"}
+	sitemaps, _ := readSitemaps(ctx, origin)
+	candidates, pages := pickKinds(sitemaps), []string{"/"}
 	for _, target := range candidates[:min(len(candidates), maxPageTrials)] {
 		if len(pages) <= maxAddedPages && !slices.Contains(pages, target) {
 			readPage(ctx, origin, target, func(io.Reader) { pages = append(pages, target) })

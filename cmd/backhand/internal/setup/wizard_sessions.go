@@ -41,27 +41,41 @@ var (
 // chooseSessionCookies pins the clients that get a session cookie from the origin. It only names
 // the cookies that may be one.
 func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
-	for _, c := range findCookies(w.ctx, origin) {
+	cookies, loop := visitLoginPages(w.ctx, origin)
+	if loop != "" && len(w.config.Domains) > 0 {
+		fmt.Fprintf(w.out, "warning: %s redirects to itself, so logins will fail: let the application trust\n"+
+			"X-Forwarded-Proto; see applications.md in the manual\n", loop)
+	}
+	for _, c := range cookies {
 		name := strings.TrimPrefix(strings.TrimPrefix(c.Name, "__Host-"), "__Secure-")
 		isKnown := slices.Contains(sessionCookies, name) || slices.Contains(w.config.SessionCookies, name)
 		isKey := opaqueID.MatchString(c.Value) || strings.HasPrefix(c.Value, laravelID)
-		switch isSession := sessionName.MatchString(name); {
+		switch isSession := sessionName.MatchString(name) || (c.startsPHPSession && isKey); {
 		case isKnown, sharedCookie.MatchString(name), !cookieName.MatchString(name):
 		case isSession && isKey && w.config.Balancer && len(w.config.SessionCookies) < maxFoundCookies:
 			w.config.SessionCookies = append(w.config.SessionCookies, name)
 			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", c.Name)
 		case isSession || isKey:
 			fmt.Fprintf(w.out, "The application sets the cookie %s. If that is a session on one host, add its name to\n"+
-				"after= in the line chain of the load balancers' file, or users will be logged out.\n", c.Name)
+				"after= in the site's route before you add hosts, or users will be logged out.\n", c.Name)
 		}
 	}
 }
 
-// findCookies returns the cookies that the home page, the login page and their redirects set.
-func findCookies(ctx context.Context, origin sampler.OriginConfig) (cookies []*http.Cookie) {
+// phpSessionExpires is the Expires header that PHP's session_start sends, whatever the cookie's name.
+const phpSessionExpires = "Thu, 19 Nov 1981 08:52:00 GMT"
+
+type foundCookie struct {
+	*http.Cookie
+	startsPHPSession bool
+}
+
+// visitLoginPages returns the cookies that the home page, the login page and their redirects set.
+// loop is a path that redirects to itself with HTTPS, or "".
+func visitLoginPages(ctx context.Context, origin sampler.OriginConfig) (cookies []foundCookie, loop string) {
 	ctx, cancel := context.WithTimeout(ctx, cookieSearchTimeout)
 	defer cancel()
-	for _, path := range []string{"/", "/login"} {
+	for _, path := range []string{"/", "/login", "/wp-login.php"} {
 		target := &url.URL{Path: path}
 		for range 1 + maxCookieRedirects {
 			res, err := fetchHeaders(ctx, origin, target)
@@ -69,15 +83,19 @@ func findCookies(ctx context.Context, origin sampler.OriginConfig) (cookies []*h
 				break
 			}
 			for _, c := range res.Cookies() {
-				if !slices.ContainsFunc(cookies, func(other *http.Cookie) bool { return other.Name == c.Name }) {
-					cookies = append(cookies, c)
+				if !slices.ContainsFunc(cookies, func(other foundCookie) bool { return other.Name == c.Name }) {
+					cookies = append(cookies, foundCookie{c, res.Header.Get("Expires") == phpSessionExpires})
 				}
 			}
-			target, err = res.Location() // whatever its host, only the origin is asked
+			next, err := res.Location() // whatever its host, only the origin is asked
 			if err != nil {
 				break
 			}
+			if next.String() == "https://"+origin.Host+target.RequestURI() && len(res.Cookies()) == 0 {
+				loop = target.EscapedPath()
+			}
+			target = next
 		}
 	}
-	return cookies
+	return cookies, loop
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -51,6 +52,25 @@ func TestSessionCookiesAreFoundByLooking(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%.40s: got %q, want %q: %s", cookie, got, want, &out)
+		}
+	}
+}
+
+func TestPHPSessionAndLoopingLoginAreFound(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/wp-login.php" {
+			http.Redirect(w, r, "https://"+r.Host+r.URL.Path, http.StatusFound)
+			return
+		}
+		w.Header().Set("Expires", phpSessionExpires)
+		w.Header()["Set-Cookie"] = []string{"DokuWiki=j8hd4g7jaqdntdrfutpfu1720l", "theme=dark"}
+	}))
+	defer server.Close()
+	h := newAmendedHost(t, firstSiteFile(t, DefaultOriginURL, "shop.test"))
+	out, _ := h.run(siteOptions(server.URL, "wiki.test", "docs.test"))
+	for _, want := range []string{"/wp-login.php redirects to itself", `,DokuWiki"]`, "\ncheck = \"/\""} {
+		if got := fmt.Sprint(out, h.readFiles()); !strings.Contains(got, want) {
+			t.Errorf("want %q:\n%s", want, got)
 		}
 	}
 }

@@ -264,9 +264,28 @@ func (w *wizard) updateSite(site *config.Route) error {
 	if w.opt.HasFarm && w.opt.Farm != farm {
 		return usagef("setup: the site (%s) has the farm %s: omit --farm", place, farm)
 	}
-	if err := w.addNames(); err != nil || w.hasOrigin(farm) {
+	for _, name := range w.config.Domains {
+		if r := findSiteRoute(w.parsed, name); r != nil && r.Farm != farm {
+			return usagef("setup: nothing was changed, because %s is another site: run setup once for each", name)
+		}
+	}
+	if err := w.addNames(); err != nil {
 		return err
 	}
+	for _, name := range site.Host {
+		if !slices.Contains(w.config.Domains, name) {
+			fmt.Fprintf(w.out, "note: the site keeps its name %s; to remove that, edit host (%s)\n", name, place)
+		}
+	}
+	if w.hasOrigin(farm) {
+		return nil
+	}
+	return w.changeOrigin(site, place)
+}
+
+// changeOrigin also replaces the check if the new origin fails it. place locates the site's route.
+func (w *wizard) changeOrigin(site *config.Route, place string) error {
+	farm := site.Farm
 	old := findServe(w.parsed, farm)
 	if old == nil || site.Split != nil {
 		return fmt.Errorf("setup: nothing was changed, because the site's route (%s) does not lead to one "+
@@ -291,7 +310,7 @@ func (w *wizard) updateSite(site *config.Route) error {
 	if err := w.testSiteOrigin(); err != nil {
 		return err
 	}
-	fmt.Fprintf(w.out, "The origin of %s was %v, and becomes %s.\n", w.nameSite(), old.Origin, w.config.Origin)
+	fmt.Fprintf(w.out, "The site's origin was %v, and becomes %s.\n", old.Origin, w.config.Origin)
 	check := w.siteOrigin()
 	check.Check, check.Host, check.Timeout = old.Check, cmp.Or(old.CheckHost, w.nameSite()), old.CheckTimeout
 	if old.CheckPort != 0 || passesCheck(w.ctx, check) {
@@ -332,12 +351,8 @@ func (w *wizard) verifySite() error {
 		return w.original.refuse("serve", problem, "add default = true to it")
 	}
 	for _, name := range w.config.Domains {
-		r := findSiteRoute(cfg, name)
-		if r == nil && len(cfg.Route) > 0 {
+		if findSiteRoute(cfg, name) == nil && len(cfg.Route) > 0 {
 			return w.original.refuse("route.host", problem, byHand)
-		}
-		if r != nil && r.Farm != w.config.Farm {
-			return usagef("setup: %s is another site (%s): run setup once for each", name, cmp.Or(r.Source, w.opt.ConfigPath))
 		}
 	}
 	if all := cfg.Access.Warnings; len(all) > len(old.Access.Warnings) {
