@@ -257,7 +257,6 @@ func (p *parser) addWarnings() {
 	p.warnForgeableClients()
 	p.warnAnnouncedOrigins()
 	p.warnRoutesWithoutSite()
-	p.warnUnguardedAliases()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.routeTables[i], r)
 	}

@@ -70,9 +70,12 @@ func (p *parser) checkDuplicateRoutes() {
 			} else if r.HostRegex != "" {
 				hosts = "the same host_regex"
 			}
-			p.Errorf(line, "route.path %q duplicates %s for %s: "+
-				"merge the two routes, or give one a different host or path", r.Path,
-				p.Where(p.routeTables[earliest].LineOf("path"), line), hosts)
+			remedy := "merge the two routes, or give one a different host or path"
+			if site := p.cfg.Route[earliest]; len(site.Host) > len(r.Host) && plainSessionChain(p.routeTables[earliest]) != nil {
+				remedy = "give this route all names of that site, or merge the two"
+			}
+			p.Errorf(line, "route.path %q duplicates %s for %s: %s", r.Path,
+				p.Where(p.routeTables[earliest].LineOf("path"), line), hosts, remedy)
 		}
 	}
 }

@@ -74,7 +74,8 @@ func releaseRestatedNames(tables []*section) {
 			taken, all := peekHosts(s), peekHosts(site)
 			rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
 			isSubset := len(taken) > 0 && len(taken)+len(rest) == len(all)
-			if !isSubset || !takesAllPaths(s) {
+			leavesNamesOpen := len(rest) > 0 && slices.ContainsFunc(accessKeys, s.Has)
+			if !isSubset || leavesNamesOpen || !takesAllPaths(s) {
 				continue
 			}
 			if !s.Has(farmKey(s)) && !s.Has("redirect") && !s.Has("answer") {

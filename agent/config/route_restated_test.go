@@ -22,13 +22,14 @@ func TestRestatedRoutes(t *testing.T) {
 	for text, want := range map[string]int{ // the number of routes, or 0 for a conflict
 		bare + auto + bare: 1,
 		auto + guarded:     1,
-		guarded + strings.Replace(bare, "/a", "/a/", 1): 1,
-		bare + bare + "host = 'example.com'":            2,
-		bare + bare + "when = 'true'":                   2,
-		bare + strings.Replace(bare, "web", "api", 1):   0,
-		bare + guarded + bare + "rate = '1/s'":          0,
-		guarded + bare + "chain = ['byRandom']":         0,
-		guarded + bare + "alow = []":                    0,
+		guarded + strings.Replace(bare, "/a", "/a/", 1):                  1,
+		bare + bare + "host = 'example.com'":                             2,
+		bare + bare + "when = 'true'":                                    2,
+		bare + strings.Replace(bare, "web", "api", 1):                    0,
+		setupSite + "[[route]]\nhost = 'a.test'\nallow = ['10.0.0.0/8']": 0, // it would leave www open
+		bare + guarded + bare + "rate = '1/s'":                           0,
+		guarded + bare + "chain = ['byRandom']":                          0,
+		guarded + bare + "alow = []":                                     0,
 	} {
 		switch cfg, err := Parse("backhand.toml", []byte("cluster = 'web'\n"+text), env, candidacy.Builtin()); {
 		case err != nil:
@@ -61,7 +62,6 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 		both + "farm = 'web'\nhold = '5s'":                           "2 24h0m0s true 0",
 		"path = '/'\nfarm = 'web'\nhold = '5s'":                      "2 24h0m0s true 0",
 		both + "allow = ['192.0.2.1']":                               "2 24h0m0s true 0",
-		"host = 'a.test'\nallow = ['192.0.2.1']":                     "1 24h0m0s true 1",
 		"host = 'www.a.test'\npath = '/x'\nanswer = 403":             "1 0s false 1",
 		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s true 0",
 		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s true 0",

@@ -2,13 +2,10 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
-
-	"backhand/proxy"
 )
 
 // otherNamesRoute is the name of the route with which setup refuses unknown hosts.
@@ -57,44 +54,4 @@ func needsHost(key string) bool {
 	isAccessRule := slices.Contains(accessKeys, key) || key == "burst" || strings.HasPrefix(key, "rate_")
 	isDescription := slices.Contains(criteriaKeys, key) || key == "path" || key == "name"
 	return !isAccessRule && !isDescription
-}
-
-// warnUnguardedAliases warns if an access rule covers a site from setup only with or only without
-// "www.". The router's analysis takes those for two sites.
-func (p *parser) warnUnguardedAliases() {
-	type guard struct{ host, path, key string }
-	farms, isGuarded := map[string]string{}, map[guard]bool{}
-	keysOf := func(i int) []string {
-		keys := slices.DeleteFunc(slices.Clone(accessKeys), func(key string) bool { return !p.routeTables[i].Has(key) })
-		if p.cfg.Route[i].Answer >= http.StatusBadRequest {
-			keys = append(keys, "answer")
-		}
-		return keys
-	}
-	for i, r := range p.cfg.Route {
-		isFromSetup := r.Inherit == proxy.InheritAccess && isSiteRoute(p.routeTables[i]) && plainSessionChain(p.routeTables[i]) != nil
-		for _, host := range r.Host {
-			if isFromSetup {
-				farms[host] = r.Farm
-			}
-			for _, key := range keysOf(i) {
-				isGuarded[guard{host, r.Path, key}] = true
-			}
-		}
-	}
-	for i, r := range p.cfg.Route {
-		for _, host := range r.Host {
-			alias, hasPrefix := strings.CutPrefix(host, "www.")
-			if !hasPrefix {
-				alias = "www." + host
-			}
-			if farms[host] == "" || farms[host] != farms[alias] {
-				continue
-			}
-			if keys := slices.DeleteFunc(keysOf(i), func(key string) bool { return isGuarded[guard{alias, r.Path, key}] }); len(keys) > 0 {
-				problem := fmt.Sprintf("route.%s does not apply to %s, which has the same pages", keys[0], alias)
-				p.warnAccess(p.routeTables[i].LineOf(keys[0]), problem, "add that name to host")
-			}
-		}
-	}
 }
