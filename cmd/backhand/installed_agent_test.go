@@ -89,6 +89,9 @@ func (h *installation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
+	if strings.HasSuffix(r.URL.Path, ".html") {
+		w.Header().Set("Content-Type", "text/html")
+	}
 	if r.URL.Path == "/page" {
 		w.Header().Set("Content-Length", strconv.Itoa(len(largePage)+len(h.name)))
 		_, _ = w.Write(largePage)

@@ -46,7 +46,7 @@ type growingSite struct {
 }
 
 // startGrowingSite boots the hosts. The site's names point at siteAddress.
-func startGrowingSite(t *testing.T, deb, siteAddress string) *growingSite {
+func startGrowingSite(t *testing.T, deb, siteAddress string, records ...string) *growingSite {
 	s := &growingSite{servedBy: map[string]int{}}
 	for _, subnet := range []string{"192.0.2", "198.51.100", "203.0.113", "198.18.0", "192.0.1", "192.88.99", "192.0.0", "104.16.0"} {
 		s.networks = append(s.networks, lab.NewOn(t, netip.MustParsePrefix(subnet+".0/24"), 1))
@@ -58,7 +58,8 @@ func startGrowingSite(t *testing.T, deb, siteAddress string) *growingSite {
 	s.caRoots = string(roots)
 	s.setDNS("www", siteAddress)
 	s.must(os.WriteFile(s.caDir+"/example.com", []byte(siteAddress), 0o644))
-	s.zone = startWildcardCA(t, s.networks[4].Host(1), "@ A "+siteAddress, "www CNAME @", "first A 192.0.2.1", "ca A "+s.client.Addr.String())
+	records = append(records, "@ A "+siteAddress, "www CNAME @", "first A 192.0.2.1", "ca A "+s.client.Addr.String())
+	s.zone = startWildcardCA(t, s.networks[4].Host(1), records...)
 	app, err := os.ReadFile("testdata/host/site.php")
 	s.must(err)
 	for i, network := range s.networks[:3] {

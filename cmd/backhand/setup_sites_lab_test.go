@@ -9,7 +9,7 @@ import (
 // testSites gives one host three sites, restarts it behind backhand.socket, grows it to three hosts,
 // and adds a fourth site to those.
 func testSites(t *testing.T, deb string) {
-	s := startGrowingSite(t, deb, "192.0.2.1")
+	s := startGrowingSite(t, deb, "192.0.2.1", "wiki CNAME @", "shop CNAME @", "blog CNAME @")
 	first := s.www[0]
 	s.setUpFirstHost("")
 	addSite := func(name, port string) {
@@ -18,7 +18,6 @@ func testSites(t *testing.T, deb string) {
 			h.runUntilSuccess("curl -fs 127.0.0.1:" + port)
 		}
 		s.setDNS(name, "192.0.2.1")
-		s.addRecord(name + ".example.com. 60 CNAME example.com.")
 		s.follow(first, strings.NewReplacer("wiki", name, "3000", port).Replace(s.guide("More sites")), "")
 	}
 	expectSites := func(h *scratchHost, names ...string) {

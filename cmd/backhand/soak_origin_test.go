@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -38,6 +39,8 @@ func startSoakOrigins(t *testing.T) *soakOrigins {
 		switch {
 		case r.URL.Path == "/verify":
 			serveSoakAuth(w, r)
+		case r.URL.Path == "/copies/sitemap.xml":
+			serveSitemap(w, r, 10)
 		case strings.HasPrefix(r.URL.Path, "/copies/"):
 			serveCopiedPage(w, r)
 		case r.Header.Get("Upgrade") != "":
@@ -121,4 +124,12 @@ type hookedConn struct {
 func (c hookedConn) Close() error {
 	c.onClose()
 	return c.Conn.Close()
+}
+
+func serveSitemap(w http.ResponseWriter, r *http.Request, pages int) {
+	fmt.Fprint(w, "<urlset>")
+	for i := range pages {
+		fmt.Fprintf(w, "<url><loc>http://%s/copies/%d</loc></url>", r.Host, i)
+	}
+	fmt.Fprint(w, "</urlset>")
 }

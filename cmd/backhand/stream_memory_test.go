@@ -69,6 +69,10 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 			serveSoakAuth(w, r)
 			return
 		}
+		if r.URL.Path == "/copies/sitemap.xml" {
+			serveSitemap(w, r, 50_000)
+			return
+		}
 		if r.Method == http.MethodGet {
 			_, _ = w.Write(content)
 			return
@@ -95,6 +99,8 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 	}
 	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
 		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
+	text += fmt.Sprintf("[[route]]\nhost = %q\npath = '/copies'\nfarm = 'files'\ninherit = false\nkeep_copies = '1h'\n"+
+		"sitemap = '/copies/sitemap.xml'\n", featuresHost)
 	h := installHTTP3(t, reserveAddress())
 	h.configure(text + featureDNSFailover(h.installation))
 	writeFeatureFiles(h.installation, 0)

@@ -401,3 +401,25 @@ func busyListenConfig(t *testing.T) string {
 	t.Cleanup(other.Close)
 	return fmt.Sprintf("[[listen]]\naddress = %q\n", other.Listener.Addr())
 }
+
+func TestCopiesSurviveAnUpgradeAndARestart(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := install(t, "www1", "[[route]]\npath = '/'\nfarm = 'web'\nkeep_copies = '1h'\n")
+	h.start("")
+	h.waitUntil("it has a copy", func() bool {
+		navigateFrom(1, h.url+"/a.html")
+		navigateFrom(2, h.url+"/a.html")
+		return h.view().Copies.Held > 0
+	})
+	h.origin.Close()
+	pid := h.upgrade().PID
+	h.waitUntil("the new process has the copy", func() bool { return h.view().Copies.Held > 0 })
+	h.must(syscall.Kill(pid, syscall.SIGTERM))
+	h.waitUntil("the agent has ended", func() bool { return hasEnded(pid) })
+	h.start("")
+	h.waitUntil("a reader gets the copy", func() bool {
+		_, body := navigateFrom(3, h.url+"/a.html")
+		return strings.HasPrefix(body, "www1<p")
+	})
+}

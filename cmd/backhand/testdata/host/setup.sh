@@ -61,7 +61,7 @@ said 'sudo cat /etc/backhand/keys . ssh HOST sudo .*--balancer --shared 10.58.4.
 [ "$(stat -c '%a %G' /etc/backhand{,/backhand.toml,/keys} | xargs)" = '755 root 644 root 640 backhand-keys' ]
 grep -Fx 'include = ["/etc/backhand/conf.d/*.toml"]' /etc/backhand/backhand.toml
 [ "$(stat -c %a /etc/backhand/conf.d)" = 755 ]
-! grep -v '^show ' asked || false
+! grep -v '^show \|^is-enabled ' asked || false
 wait $!
 cmp theirs other/keys
 

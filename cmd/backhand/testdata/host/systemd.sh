@@ -36,7 +36,7 @@ printf '[Journal]\nReadKMsg=no\nAudit=\n' >etc/systemd/journald.conf
 for target in sysinit basic multi-user; do
 	printf '[Unit]\nWants=systemd-journald.service\n' >usr/lib/systemd/system/$target.target
 done
-rm -rf etc/{backhand,letsencrypt,resolv.conf,hostname,hosts} var/lib/{,private/}backhand
+rm -rf etc/{backhand,rc?.d,letsencrypt,resolv.conf,hostname,hosts} var/lib/{,private/}backhand
 hostname "$2"
 echo "127.0.0.1 localhost $2" >etc/hosts
 mkdir old
