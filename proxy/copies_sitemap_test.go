@@ -98,7 +98,7 @@ func TestBrokenSitemapIsAFinding(t *testing.T) {
 		return func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, to+r.URL.RawQuery, http.StatusFound) }
 	}
 	for want, app := range map[string]http.HandlerFunc{
-		"returns 404": failWith(404), "returns 500": failWith(500), "no sitemap": servePath, "not arrived": hangForever,
+		"returns 404": failWith(404), "returns 500": failWith(500), "not a sitemap": servePath, "not arrived": hangForever,
 		"other.test, which is no host": redirect("http://other.test/"), "more than 200 files": redirect("/sitemap.xml?x"),
 	} {
 		inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {

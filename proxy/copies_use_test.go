@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -107,4 +108,28 @@ func TestSitemapsPagesArriveLikeVisitors(t *testing.T) {
 			t.Errorf("got %s, and %s for explain; want %s", got, explained.Name, want)
 		}
 	}
+}
+
+func TestSavedPageGetsTheStylesThatAnOutageEmpties(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(serveWiki)
+		s.nominate("/wiki/Main")
+		s.nominate("/load.php", styleHeaders)
+		time.Sleep(7 * time.Hour)
+		s.run(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/load.php" {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+			w.Header().Set("Content-Type", "text/css")
+			fmt.Fprint(w, "/* no database */")
+		})
+		s.get("/wiki/Main", readerHeaders)
+		other := s.visit("/load.php", styleHeaders)
+		time.Sleep(time.Second)
+		own := s.get("/load.php", styleHeaders)
+		time.Sleep(10 * time.Second)
+		if later := s.get("/load.php", styleHeaders); own.body != "text of /load.php." || isCopy(other) || isCopy(later) {
+			t.Errorf("the reader got %q and later %q, and another client %q", own.body, later.body, other.body)
+		}
+	})
 }

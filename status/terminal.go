@@ -290,8 +290,9 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 		return
 	}
 	writeWrapped(b, sanitize(v.Verdict.Text), width)
-	for _, c := range v.Verdict.Causes {
-		if c.Diagnosis != "" {
+	for i, c := range v.Verdict.Causes {
+		isRepeated := slices.ContainsFunc(v.Verdict.Causes[:i], func(o Cause) bool { return o.Explanation == c.Explanation })
+		if c.Diagnosis != "" && !isRepeated {
 			writeWrapped(b, sanitize(strings.TrimSuffix(c.Explanation+": "+c.Remedy, ": ")+"."), width)
 		}
 	}

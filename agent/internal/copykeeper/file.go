@@ -87,7 +87,11 @@ func (k *Keeper) readFile(mark string) error {
 		return err
 	}
 	r := bufio.NewReader(f)
-	if line, _ := r.ReadSlice('\n'); string(line) != mark+"\n" {
+	line, _ := r.ReadSlice('\n')
+	if len(line) == 0 { // the last agent has reported its full disk
+		return nil
+	}
+	if string(line) != mark+"\n" {
 		return errors.New("the file is damaged, or another agent has run since it was written")
 	}
 	return k.Handler().RestoreCopies(r, k.settings.Load().sitemaps)

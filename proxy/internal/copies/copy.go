@@ -237,12 +237,13 @@ const (
 	InCrowd  Use = "crowd"
 )
 
-// noticeFormat puts the notice above and below the page, where it covers nothing. A site's fixed
-// header may hide the first. The element is for screen readers, and for pages that forbid styles.
+// noticeFormat puts the notice above the page, where it covers nothing. Its padding leaves room for
+// a fixed header, and the body takes its positioned parts along. The element is for screen readers,
+// and for pages that forbid styles.
 const noticeFormat = `<p role="status" style="all:initial;position:fixed;top:0;width:1px;height:1px;overflow:hidden">` +
-	noticeText + `</p><style>html::before,html::after{all:initial;content:"` + noticeText + `";display:block;` +
-	`padding:.5em;background:#fe9;color:#000;font:16px/1.4 system-ui,sans-serif;text-align:center}` +
-	`html::after{position:relative;z-index:-1}</style>`
+	noticeText + `</p><style>html::before{all:initial;content:"` + noticeText + `";display:block;` +
+	`padding:4.5em .5em .5em;background:#fe9;color:#000;font:16px/1.4 system-ui,sans-serif;text-align:center}` +
+	`:where(body){position:relative;min-height:100vh}</style>`
 
 const noticeText = "This site is having trouble. You are reading a copy from %[1]s ago, on which forms do not work."
 

@@ -21,11 +21,11 @@ func (s *Store) Explain(r Request) string {
 	case e == nil && flaw != noFlaw:
 		return "none, because " + flawRefusals[flaw].Error()
 	case e == nil && !own.isNominated && !other.isNominated:
-		return "none, because fewer than two networks have asked this agent for the URL, and it is not among the pages from a sitemap"
+		return "none, because fewer than two networks have asked this agent for the URL, and it has not taken it from a sitemap so far"
 	case e == nil:
 		return "none yet; the agent fetches it after a browser has got it, if the memory allows"
 	case s.findForward(e, r.Start) != nil:
-		return "it leads to the copy of " + e.forward.to.Host + e.forward.to.Target
+		return "a redirect that leads to the copy of " + e.forward.to.Host + e.forward.to.Target
 	case e.source != nil && !s.hasRoomFor(e):
 		return "none, because the memory for the sitemap's pages is full"
 	case e.copy == nil && e.whyMissing == "":

@@ -62,7 +62,9 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 		isUsable = v.Key.IsPage || v.isSubresource
 	}
 	isWanted := v.isNominated && isUsable && flaw == noFlaw
-	if isWanted && !v.IsQueued && !metQueue {
+	mayBeEmpty := !v.Key.IsPage && (v.IsDown || f.isFailing) // see partsTime
+	isBadTime := v.IsQueued || metQueue || mayBeEmpty
+	if isWanted && !isBadTime {
 		v.considerFetch(v.Key.IsPage || v.Purpose.Kind == classify.Script || isCode(mediaType), res.Length, now)
 	}
 }

@@ -271,6 +271,9 @@ func (f *sitemapFile) end(result Result, err error) {
 	}
 	f.store.planListed(f.store.opt.Now())
 	name := f.url.Host + f.url.RequestURI()
+	if name == src.name() {
+		name = "the URL"
+	}
 	isFirst := f.url.RequestURI() == src.Path // not every name of a site must have it
 	switch status := result.Status; {
 	case f.location != nil:
@@ -285,6 +288,6 @@ func (f *sitemapFile) end(result Result, err error) {
 	case status != http.StatusOK:
 		r.problem = cmp.Or(r.problem, fmt.Sprint(name, " returns ", status))
 	case err != nil:
-		r.problem = cmp.Or(r.problem, fmt.Sprint(name, ": ", err))
+		r.problem = cmp.Or(r.problem, fmt.Sprint(name, " cannot be read: ", err))
 	}
 }

@@ -180,6 +180,9 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 func (v *Visit) Respond(res *h1.Response, c *Copy, use Use, now time.Time) iter.Seq[[]byte] {
 	s := v.store
 	s.mu.Lock()
+	if use == InOutage && v.Key.IsPage {
+		s.farmOf(v.Key).addReader(reader{v.Client, now})
+	}
 	if use == InOutage {
 		s.stats.InOutage++
 	} else {

@@ -8,7 +8,6 @@ import (
 	"compress/gzip"
 	"encoding/xml"
 	"errors"
-	"fmt"
 	"io"
 	"net/url"
 	"slices"
@@ -33,7 +32,7 @@ type Entry struct {
 }
 
 var (
-	errFormat   = errors.New("it is no sitemap")
+	errFormat   = errors.New("it is not a sitemap")
 	errTooLarge = errors.New("it exceeds 50 MiB, or has an element above 1 MiB")
 	errTooMany  = errors.New("it has more than 50,000 URLs")
 )
@@ -124,7 +123,7 @@ func (p *parser) readXML(r io.Reader) error {
 		limited.left = maxToken
 		token, err := d.Token()
 		if err != nil {
-			return fmt.Errorf("it cannot be read: %w", err)
+			return err
 		}
 		switch t := token.(type) {
 		case xml.StartElement:

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -38,8 +41,8 @@ var examples = []struct{ text, want, err string }{
 	{text: "<feed><entry><link rel='edit' href='http://a.test/edit'/><link href='http://a.test/a'/></entry></feed>", want: "/a"},
 	{text: "http://a.test/a\r\n\r\nhttp://a.test/b", want: "/a, /b"},
 	{text: "<urlset><url><loc>http://a.test/a</loc></url><url><loc>http://a.test/cu", want: "/a", err: "EOF"},
-	{text: "<!DOCTYPE html><html>", err: "no sitemap"},
-	{text: "", err: "no sitemap"},
+	{text: "<!DOCTYPE html><html>", err: "not a sitemap"},
+	{text: "", err: "not a sitemap"},
 }
 
 func TestFormats(t *testing.T) {
@@ -88,4 +91,22 @@ func FuzzRead(f *testing.F) {
 			}
 		})
 	})
+}
+
+// The files are the output of WordPress 6.1 and Django 3.2.
+func TestFilesOfApplications(t *testing.T) {
+	for _, name := range []string{"wordpress-index", "wordpress-pages", "django-index", "django-pages"} {
+		text, err := os.ReadFile("testdata/" + name + ".xml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got, want []string
+		for _, m := range regexp.MustCompile(`<(\w+)><loc>(.*?)</loc>(?:<lastmod>(.*?)<)?`).FindAllStringSubmatch(string(text), -1) {
+			want = append(want, fmt.Sprint(m[1] == "sitemap", m[2], m[3]))
+		}
+		err = Read(bytes.NewReader(text), func(e Entry) { got = append(got, fmt.Sprint(e.IsSitemap, e.URL.String(), e.Modified)) })
+		if err != nil || len(got) == 0 || !slices.Equal(got, want) {
+			t.Errorf("%s: got %q and %v, want %q", name, got, err, want)
+		}
+	}
 }

@@ -113,7 +113,9 @@ type healthCheck struct {
 }
 
 // IsOrdinaryPage reports whether the check costs the application as much as a visitor does.
-func (c healthCheck) IsOrdinaryPage() bool { return c.Path == "/" }
+func (c healthCheck) IsOrdinaryPage() bool {
+	return c.Path != "" && !slices.Contains(healthPaths, c.Path)
+}
 
 // HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
 // server's own virtual hosts, redirects and TLS variables keep working.

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/gossip/sampler"
 )
 
 // endpoint holds the addresses at which a server accepts HTTP and HTTPS.
@@ -123,6 +126,34 @@ func waitForSites(ctx context.Context, probes []siteProbe, at endpoint) error {
 	return nil
 }
 
+// followHomePage returns the target at which the redirects of a site's home page end, or "" if they
+// leave the site or do not end. loops is set if a page redirects to itself with HTTPS.
+func followHomePage(ctx context.Context, origin sampler.OriginConfig) (target string, loops bool) {
+	const maxRedirects = 4
+	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
+	defer cancel()
+	page := &url.URL{Path: "/"}
+	for range 1 + maxRedirects {
+		res, err := fetchHeaders(ctx, origin, page)
+		if err != nil {
+			break
+		}
+		location := res.Header.Get("Location")
+		if location == "" {
+			return page.RequestURI(), false
+		}
+		next, err := page.Parse(location)
+		if err != nil || cmp.Or(next.Host, origin.Host) != origin.Host {
+			break
+		}
+		if next.RequestURI() == page.RequestURI() {
+			return "", strings.HasPrefix(location, "https:")
+		}
+		page = next
+	}
+	return "", false
+}
+
 // checkOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
 // the client uses HTTPS. Behind a load balancer, that is an endless redirect. It tries the origin's
 // own name and the names of certbot's certificates, and accepts an origin that is not running.
@@ -137,11 +168,8 @@ func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error 
 		}
 	}
 	for _, site := range siteURLs("http", names) {
-		r, err := endpoint{HTTP: origin.Host}.request(ctx, site, http.Header{"X-Forwarded-Proto": {"https"}})
-		if err != nil {
-			return nil
-		}
-		if r.location+"/" == "https"+strings.TrimPrefix(site, "http") {
+		host := strings.Trim(strings.TrimPrefix(site, "http:"), "/")
+		if _, loops := followHomePage(ctx, sampler.OriginConfig{URL: origin, Host: host}); loops {
 			return fmt.Errorf("the origin %v redirects %s to HTTPS, which would never end behind "+
 				"a load balancer", origin, site)
 		}

@@ -71,6 +71,9 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 	fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", farm, describeCheck(*check))
 	origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, domains)...)
 	check.Pages = findCheckPages(w.ctx, origin)
+	if check.Pages == nil && check.IsOrdinaryPage() && check.Path != "/" {
+		check.Pages = []string{"/", check.Path}
+	}
 	if len(check.Pages) > 0 {
 		fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
 	}
@@ -158,6 +161,14 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string,
 					return healthCheck{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
 				}
 			}
+		}
+	}
+	origin.Good = isSuccess
+	for _, origin.Host = range hosts { // a wiki's home page moves permanently
+		target, _ := followHomePage(ctx, origin)
+		origin.Check = cmp.Or(appendTarget(nil, target)...)
+		if origin.Check != "" && passesCheck(ctx, origin) {
+			return healthCheck{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
 		}
 	}
 	return healthCheck{}

@@ -179,3 +179,19 @@ func TestMovedWebServerKeepsItsUnlistableNames(t *testing.T) {
 		t.Errorf("%v:\n%s", err, file.TOML())
 	}
 }
+
+func TestHomePageMayRedirectToAnotherPage(t *testing.T) {
+	for isEndless, want := range map[bool]string{false: "check = \"/index.php?title=Main\"", true: "would never end"} {
+		origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isEndless || r.URL.Path != "/index.php" {
+				http.Redirect(w, r, "https://"+r.Host+"/index.php?title=Main", http.StatusMovedPermanently)
+			}
+		}))
+		defer origin.Close()
+		h := newAmendedHost(t, firstSiteFile(t, DefaultOriginURL, "shop.test"))
+		out, _ := h.run(siteOptions(origin.URL, "wiki.test"))
+		if got := fmt.Sprint(out, h.readFiles()); !strings.Contains(got, want) || strings.Contains(got, "check_interval") == isEndless {
+			t.Errorf("want %q:\n%s", want, got)
+		}
+	}
+}
