@@ -37,6 +37,13 @@ func TestShutdownWaitsOnlyForWork(t *testing.T) {
 		simulate(t, 1, func(c *simCluster) {
 			h := c.addHost("www1")
 			h.serveAt("127.0.0.1:8080", func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.RawQuery == "" { // the agent keeps fetching copies
+					time.Sleep(50 * time.Millisecond)
+					for i := range 200 {
+						fmt.Fprint(w, "http://a/", i, "\n")
+					}
+					return
+				}
 				if r.URL.Path == "/slow" {
 					time.Sleep(work)
 					return
@@ -55,8 +62,10 @@ func TestShutdownWaitsOnlyForWork(t *testing.T) {
 				}
 				<-c.ctx.Done()
 			})
-			h.settings = "[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\ncheck_pages = []\n[[route]]\npath = '/'\nfarm = 'web'\n"
+			h.settings = "[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\ncheck_pages = []\n" +
+				routeToWeb + keepCopies + "host = 'a'\nsitemap = '/map'\n"
 			h.start()
+			time.Sleep(5*time.Second + 25*time.Millisecond)
 			for path := range strings.FieldsSeq(paths) {
 				conn, err := h.machine().Dial(c.ctx, new(net.Dialer), "tcp", h.addr.String()+":80")
 				c.must(err)

@@ -18,8 +18,10 @@ const copyFetch = "fetch"
 // startFetch runs the handler's own requests for copies. They count as in flight, so Drain waits
 // for the goroutine.
 func (h *Handler) startFetch(f *copies.Fetch) {
+	h.fetches.Add(2) // the goroutine and its request
 	h.inFlight.begin()
 	go func() {
+		defer h.fetches.Add(-2)
 		defer h.inFlight.end()
 		f.End(h.runFetch(f))
 	}()

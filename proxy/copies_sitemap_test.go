@@ -166,3 +166,17 @@ func TestImagesAreEvictedFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestHangingSiteDelaysOnlyItsOwnFetches(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		rules := Rules{KeepCopies: time.Hour}
+		l.addPhysical("wiki", "w", "http://"+localOriginAddr)
+		s := startCopiedSite(l, l.siteWithRoutes(Route{Farm: "web", Rules: rules}, Route{Path: "/post", Farm: "wiki", Rules: rules}), startStaticServer)
+		s.run(withSitemap(forTargets(hangForever, listPosts(5)...), append(listPosts(5), "/a")...))
+		const files, pages = 3, 3 // with one post and /
+		if n := s.renewFor(5 * time.Minute); n != files+pages {
+			t.Errorf("%d fetches", n)
+		}
+		s.wantReadable([]string{"/a"}, "/a")
+	})
+}

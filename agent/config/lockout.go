@@ -57,7 +57,8 @@ func (c *Config) listSuspectProxies(r Route) (peers []netip.Addr) {
 	cloudflare := proxy.CloudflareNetworks()
 	for _, n := range slices.Concat(trusted, r.Allow) {
 		isSuspect := isWithin(cloudflare, n) || admitsOnlyProxies
-		if isSuspect && len(peers) < maxLockoutProxies && isWithin(trusted, n) {
+		isAdmitted := isWithin(trusted, n) && (len(r.Allow) == 0 || isWithin(r.Allow, n))
+		if isSuspect && isAdmitted && len(peers) < maxLockoutProxies {
 			peers = append(peers, n.Addr())
 		}
 	}

@@ -23,13 +23,14 @@ func (p *parser) collectSitemaps() {
 			continue
 		}
 		hosts, line := p.listNamedHosts(r), p.routeTables[i].LineOf("sitemap")
+		isSame := func(m proxy.Sitemap) bool { return m.Path == r.Sitemap && slices.Equal(m.Hosts, hosts) }
 		switch {
 		case r.KeepCopies <= 0:
 			p.Warnf(line, `route.sitemap has no effect without copies: set keep_copies = "24h" in this route, or remove it`)
 		case len(hosts) == 0:
 			p.Warnf(line, "route.sitemap has no effect, because the site's name is not known: set host in this "+
 				"route, or check_host for its farm")
-		default:
+		case !slices.ContainsFunc(p.cfg.Sitemaps, isSame):
 			p.cfg.Sitemaps = append(p.cfg.Sitemaps, proxy.Sitemap{Hosts: hosts, Path: r.Sitemap})
 		}
 	}

@@ -29,8 +29,9 @@ type farm struct {
 	queuedAt       time.Time // when a request last returned from a long wait in a queue
 	personalHeader string    // has last kept a request without a cookie from a crowd's copy
 
-	backoff  time.Duration // follows the next fetch that fails
-	resumeAt time.Time
+	backoff    time.Duration // follows the next fetch that fails
+	resumeAt   time.Time
+	timedOutAt time.Time // a scheduled fetch
 }
 
 // farmOf returns the farm of a key. Only routes name farms, so their number is bounded.
@@ -45,10 +46,12 @@ func (s *Store) farmOf(k Key) *farm {
 
 func (f *farm) isBusy() bool { return f.meanLoad > busyShare }
 
+func (f *farm) hasTime(now time.Time) bool { return !f.IsQueued && now.Sub(f.timedOutAt) >= maxPause }
+
 // acceptsFetches reports whether the agent may request pages that no visitor has just got.
 func (f *farm) acceptsFetches(now time.Time) bool {
 	isServing := !f.IsDown && !f.IsOut && f.Rejection == 0
-	return isServing && !f.IsQueued && !now.Before(f.resumeAt)
+	return isServing && f.hasTime(now) && !now.Before(f.resumeAt)
 }
 
 // observe updates a farm. It doubts all copies once its health checks get a 4xx status, because a

@@ -121,7 +121,7 @@ func (s *Store) nextPage(now time.Time) *Fetch {
 			e := q.Front().Value.(*entry)
 			f := s.farmOf(e.key)
 			isVisited := p == visitedPage || p == visitedFile // the visitor has got an answer
-			isFit := (isVisited && !f.IsQueued) || (f.acceptsFetches(now) && s.hasRoomFor(e))
+			isFit := (isVisited && f.hasTime(now)) || (f.acceptsFetches(now) && s.hasRoomFor(e))
 			if isFit && !e.isFetching {
 				s.unqueue(e)
 				return s.newFetch(e, forOutage)
@@ -138,8 +138,11 @@ func (s *Store) payFor(fetch *Fetch, r Result, now time.Time) {
 	if f.isBusy() || r.MetQueue {
 		factor = busyFactor
 	}
-	owed := max(s.paidUntil.Sub(now), 0) + min(factor*max(now.Sub(fetch.began), minCost), maxPause)
-	s.paidUntil = now.Add(owed)
+	if took := now.Sub(fetch.began); took < fetchTimeout {
+		s.paidUntil = now.Add(max(s.paidUntil.Sub(now), 0) + min(factor*max(took, minCost), maxPause))
+	} else {
+		f.timedOutAt = now // a site that hangs must not stop the others
+	}
 	if r.isAnswer() && r.Status != http.StatusTooManyRequests && !isLock(r.Status) {
 		f.backoff = 0
 	} else {
