@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -66,29 +67,38 @@ func nameRestatedSites(tables []*section) {
 // releaseRestatedNames lets a route take some names of a site from setup, as to redirect "www.".
 // One that has only rules, such as a password, gets the site's farm.
 func releaseRestatedNames(tables []*section) {
-	for _, site := range tables {
-		if plainSessionChain(site) == nil || !isSiteRoute(site) || !isBareRoute(site) {
-			continue
+	sites := map[string]*section{}
+	for _, s := range slices.Backward(tables) { // the first one wins
+		if plainSessionChain(s) != nil && isSiteRoute(s) && isBareRoute(s) {
+			for _, host := range peekHosts(s) {
+				sites[host] = s
+			}
 		}
-		for _, s := range tables {
-			taken, all := peekHosts(s), peekHosts(site)
-			rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
-			isSubset := len(taken) > 0 && len(taken)+len(rest) == len(all)
-			leavesNamesOpen := len(rest) > 0 && slices.ContainsFunc(accessKeys, s.Has)
-			if !isSubset || leavesNamesOpen || !takesAllPaths(s) {
-				continue
-			}
-			if !s.Has(farmKey(s)) && !s.Has("redirect") && !s.Has("answer") {
-				s.ImplyFrom(site, "farm")
-			}
-			if len(rest) == 0 || (peekString(s, "redirect") == proxy.RedirectHTTPS && !s.Has("farm")) {
-				continue
-			}
-			line := site.LineOf("host")
-			site.Remove("host")
-			site.ImplyList("host", line, rest)
-			s.ImplyFrom(site, "inherit")
+	}
+	for _, s := range tables {
+		if site := sites[cmp.Or(peekHosts(s)...)]; site != nil && site != s && takesAllPaths(s) {
+			releaseNames(site, s)
 		}
+	}
+}
+
+func releaseNames(site, to *section) {
+	taken, all := peekHosts(to), peekHosts(site)
+	rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
+	isSubset := len(taken)+len(rest) == len(all)
+	leavesNamesOpen := len(rest) > 0 && slices.ContainsFunc(accessKeys, to.Has)
+	if !isSubset || leavesNamesOpen {
+		return
+	}
+	responds := to.Has("answer") || (to.Has("redirect") && !strings.EqualFold(peekString(to, "redirect"), proxy.RedirectHTTPS))
+	if !to.Has(farmKey(to)) && !responds {
+		to.ImplyFrom(site, "farm")
+	}
+	if len(rest) > 0 {
+		line := site.LineOf("host")
+		site.Remove("host")
+		site.ImplyList("host", line, rest)
+		to.ImplyFrom(site, "inherit")
 	}
 }
 

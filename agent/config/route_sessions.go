@@ -38,14 +38,18 @@ func shareSessionChains(tables []*section) {
 		}
 	}
 	delete(sources, "")
-	withCopies := slices.DeleteFunc(slices.Clone(tables), func(s *section) bool { return !s.Has("keep_copies") })
+	withoutCopies := slices.DeleteFunc(slices.Clone(tables), func(s *section) bool {
+		keep, _ := node.ParseDuration(peekString(s, "keep_copies")) // readRules reports an error
+		return !s.Has("keep_copies") || keep > 0
+	})
 	for _, s := range tables {
 		source := sources[peekFarm(s)]
 		if source == nil || s.Has("chain") {
 			continue
 		}
 		s.ImplyList("chain", source.LineOf("chain"), plainSessionChain(source))
-		if takesAllPaths(source) && !slices.ContainsFunc(withCopies, func(o *section) bool { return excludesCopies(o, s) }) {
+		isExcluded := slices.ContainsFunc(withoutCopies, func(other *section) bool { return mayOverride(s, other) })
+		if takesAllPaths(source) && !isExcluded {
 			if isSiteRoute(s) && !s.Has("keep_copies") {
 				s.ImplyFrom(source, "sitemap")
 			}
@@ -54,12 +58,14 @@ func shareSessionChains(tables []*section) {
 	}
 }
 
-// excludesCopies reports whether the route other turns copies off for paths that s may take from it.
-func excludesCopies(other, s *section) bool {
-	keep, _ := node.ParseDuration(peekString(other, "keep_copies")) // readRules reports an error
-	a, b := path.Clean(peekPath(other)), path.Clean(peekPath(s))
-	isOverridden := hasPathPrefix(b, a) || (hasPathPrefix(a, b) && s.Has("host") && !other.Has("host"))
-	return keep == 0 && isOverridden
+// mayOverride reports whether the route s may take requests from the other one.
+func mayOverride(s, other *section) bool {
+	own, theirs := path.Clean(peekPath(s)), path.Clean(peekPath(other))
+	if !other.Has("host") {
+		return hasPathPrefix(own, theirs) || (s.Has("host") && hasPathPrefix(theirs, own))
+	}
+	isShared := func(host string) bool { return slices.Contains(peekHosts(s), host) || strings.HasPrefix(host, "*") }
+	return hasPathPrefix(own, theirs) && slices.ContainsFunc(peekHosts(other), isShared)
 }
 
 // peekFarm returns the farm that a route names in farm or to, or "".

@@ -25,7 +25,7 @@ const (
 	maxRecord  = 4 * MaxBody
 )
 
-// savedCopy describes a record. Its field names, and those of Key, are part of the format.
+// savedCopy describes a record. The field names of savedCopy and Key are part of the format.
 type savedCopy struct {
 	Key       Key
 	Local     netip.AddrPort

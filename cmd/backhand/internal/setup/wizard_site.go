@@ -150,7 +150,7 @@ func (w *wizard) findSite() *config.Route {
 	return nil
 }
 
-// listOtherSites returns the names that a farm serves besides those of --domain.
+// listOtherSites returns the names that a farm serves and --domain lacks.
 func (w *wizard) listOtherSites(farm string) (others []string) {
 	for _, r := range w.parsed.Route {
 		for _, name := range r.Host {
