@@ -12,6 +12,7 @@ func parseRoutes(t *testing.T, text string) *Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	env.Writable = func(string) error { return nil }
 	const head = "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[[listen]]\naddress = ':80'\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
 	cfg, err := Parse("backhand.toml", []byte(head+text), env, candidacy.Builtin())
 	if err != nil {

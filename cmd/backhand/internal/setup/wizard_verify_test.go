@@ -104,6 +104,7 @@ func (h *amendedHost) load() (*config.Config, error) {
 	if err := errors.Join(err, readErr); err != nil {
 		return nil, err
 	}
+	env.Writable = func(string) error { return nil }
 	return config.Parse(h.file, text, env, candidacy.Builtin())
 }
 
