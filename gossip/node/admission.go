@@ -37,11 +37,18 @@ func (m *Meter) working() int { return m.active() - m.light }
 // countArrival counts a request that is not a stream, and queues it if necessary.
 func (m *Meter) countArrival(r *Metered, job *Job) {
 	m.paths.keepsKnown = m.limiter.limit > 0 || m.evidence.elapsed > 0
+	if job.Page && !m.hasPages {
+		m.forgetCallsForPages()
+	}
 	r.path, r.typical = m.paths.find(job)
+	r.path.hasPages = r.path.hasPages || job.Page
 	r.isSolo = r.path.inFlight == 0
 	cost := m.relativeCost(r.typical)
 	r.path.inFlight++
 	r.light = cost <= lightPageCost || (job.File && (cost <= lightFileCost || r.typical.samples == 0))
+	if !r.light && r.path.idlePlaces.take(r.path.inFlight) {
+		r.light, r.hasIdlePlace = true, true
+	}
 	if !r.light && m.limiter.limit > 0 && r.typical.ownWorkers.take() {
 		r.light, r.hasOwnWorker = true, true
 	}

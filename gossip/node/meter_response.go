@@ -55,17 +55,26 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	normal := normalConcurrency(m.slots)
 	slowdown, weight := logTime-typical.logTime, m.relativeCost(typical)
 	known, isGuess := typical.seconds > 0, typical.samples == 0
-	if result == Completed && r.concurrency <= normal && m.working() < largeBacklog*normal && !r.path.isNewCrowd() && l.limit == 0 {
+	rare := m.paths.rare(r.isFile)
+	r.path.recentSeconds = cmp.Or(r.path.recentSeconds, took)
+	r.path.recentSeconds += (took - r.path.recentSeconds) / trendMemory
+	isSlowCall := !r.isFile && r.path.hasSlowCalls()
+	predictsPages := !r.hasIdlePlace && !(isSlowCall && m.hasPages)
+	isCalm := r.concurrency <= normal && m.working() < largeBacklog*normal && l.limit == 0
+	if result == Completed && isCalm && !r.path.isNewCrowd() {
 		if level > m.slots && !r.light {
 			logTime -= math.Log(level / m.slots)
 		}
-		if rare := m.paths.rare(r.isFile); r.path != rare && (typical == rare || isGuess) {
+		isNewPath := r.path != rare && (typical == rare || isGuess)
+		if isNewPath && predictsPages {
 			rare.addSample(took, logTime, level > m.slots)
 		}
 		r.path.addSample(took, logTime, level > m.slots)
 	} else {
 		r.path.guessTime(took)
-		m.paths.rare(r.isFile).guessTime(took)
+		if predictsPages {
+			rare.guessTime(took)
+		}
 	}
 	if typical.isCacheHit(took) || result != Completed {
 		return
@@ -73,8 +82,9 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	if r.isSolo && r.concurrency <= normal {
 		r.path.soloSeconds = took
 	}
-	isWork := typical.samples >= minPathSamples && !r.mayBePoll
-	if !r.isFile && (isWork || e.baselineSamples < minBaselineSamples) {
+	isWork := typical.samples >= minPathSamples && !r.mayBePoll && !r.hasIdlePlace
+	isFirstEstimate := e.baselineSamples < minBaselineSamples
+	if !r.isFile && predictsPages && (isWork || isFirstEstimate) {
 		m.costSamples = min(m.costSamples+1, costMemory)
 		m.meanCost += (min(typical.seconds, maxCostJump*cmp.Or(m.meanCost, typical.seconds)) - m.meanCost) / m.costSamples
 	}
@@ -83,6 +93,9 @@ func (m *Meter) recordResponseTime(r *Metered, result Result, took float64) {
 	}
 	if !known || r.light {
 		return
+	}
+	if r.isPage && l.limit == 0 { // within a limit, pages are timely beside any flood
+		m.assignIdlePlaces(r, took)
 	}
 	ended := float64(m.ended - r.endedAtStart)
 	e.addTurnover(level, ended, weight)

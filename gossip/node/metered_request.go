@@ -17,16 +17,18 @@ import (
 type Metered struct {
 	_ [0]sync.Mutex // makes go vet report copies
 	requestStart
-	meter                    *Meter              // nil if there is no request
-	path, typical            *pathTime           // see pathTable.find; path is nil for a stream
-	entry                    *QueueEntry[waiter] // nil if it was not queued
-	pinned, waiting          bool
-	isFile, light, mayBePoll bool
-	hasOwnWorker             bool   // it is light only because of typical.ownWorkers
-	isSolo                   bool   // no other request for its path was in flight when it began
-	waitedLong               bool   // its response time is therefore meaningless
-	marks                    uint32 // Meter.marks when it began
-	waitingSince             time.Duration
+	meter            *Meter              // nil if there is no request
+	path, typical    *pathTime           // see pathTable.find; path is nil for a stream
+	entry            *QueueEntry[waiter] // nil if it was not queued
+	pinned, waiting  bool
+	isFile, isPage   bool
+	light, mayBePoll bool
+	hasIdlePlace     bool   // it is light only because of path.idlePlaces
+	hasOwnWorker     bool   // it is light only because of typical.ownWorkers
+	isSolo           bool   // no other request for its path was in flight when it began
+	waitedLong       bool   // its response time is therefore meaningless
+	marks            uint32 // Meter.marks when it began
+	waitingSince     time.Duration
 }
 
 // requestStart is the state of the origin when a request began.

@@ -27,8 +27,11 @@ type pathTime struct {
 	variance         float64 // of their logarithms
 	missSeconds      float64 // their recent mean without cache hits
 
-	soloSeconds float64 // the time of the last request that found the path idle; see crowdSlowdown
-	ownWorkers  ownWorkers
+	recentSeconds float64 // the recent mean of all responses, at any concurrency
+	soloSeconds   float64 // the time of the last request that found the path idle; see crowdSlowdown
+	ownWorkers    ownWorkers
+	idlePlaces    idlePlaces
+	hasPages      bool // a browser has loaded it as a page
 }
 
 func (t *pathTable) rare(isFile bool) *pathTime {
