@@ -190,14 +190,14 @@ func (l *link) rejoinGroup(now time.Time) error {
 }
 
 // networkCheckInterval is short enough to recover from a network change within two beat intervals.
-// With beats at least slowBeatInterval apart, half as many checks achieve that.
+// With beats at least slowBeatInterval apart, one check in that time achieves it.
 const (
 	networkCheckInterval = 250 * time.Millisecond
 	slowBeatInterval     = time.Second
 )
 
-// maxNetworkCheckGap is the gap between checks above which this process is assumed to have stalled.
-const maxNetworkCheckGap = time.Second
+// maxNetworkCheckDelay is the delay of a check above which this process is assumed to have stalled.
+const maxNetworkCheckDelay = 750 * time.Millisecond
 
 // monitorNetwork checks the network periodically until ctx is done.
 func (g *Gossiper) monitorNetwork(ctx context.Context) {
@@ -207,7 +207,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 	for last := time.Now(); ; {
 		interval := networkCheckInterval
 		if time.Duration(g.interval.Load()) >= slowBeatInterval {
-			interval *= 2
+			interval = slowBeatInterval
 		}
 		// Multiples of the interval coincide with the agent's other timers, which saves wakeups.
 		next := time.Now().Truncate(interval).Add(interval)
@@ -215,7 +215,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 			return
 		}
 		now := time.Now()
-		late := now.Sub(last) > maxNetworkCheckGap
+		late := now.Sub(last) > interval+maxNetworkCheckDelay
 		last = now
 		if late { // peers only look silent because their beats are still unread
 			continue

@@ -63,6 +63,13 @@ func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
 			}
 		}
 		conf = "hop-front.toml"
+		if r.checks {
+			v.Checks = true
+			first := netip.AddrPortFrom(netip.MustParseAddrPort(v.FrontAddr).Addr(), netip.MustParseAddrPort(v.Group).Port())
+			for i := range r.hosts {
+				v.Hosts = append(v.Hosts, hostAddr(first, i))
+			}
+		}
 		if r.hosts > 0 {
 			s.commands, err = b.configureHosts(r, v, configure)
 			return s, err

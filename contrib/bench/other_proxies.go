@@ -94,6 +94,10 @@ type templateData struct {
 	AgentTLS                   bool   // the same; sets gossip.tls
 	Announce                   bool   // the same; the member's agent does not proxy
 	Origin                     string // the local web server of an identical host
+
+	// With Hosts, agents send their beats to these addresses, as in the file that setup writes.
+	Hosts    []netip.AddrPort
+	BeatAddr netip.AddrPort
 }
 
 // renderConfig writes the named template of conf/ to v.Run and returns the file's path.
@@ -232,6 +236,9 @@ func (b *bench) configureHosts(r row, first templateData, configure func(templat
 		v := first
 		v.MemberName, v.Origin = hostName(i), v.Members[i]
 		v.Addr = hostAddr(netip.MustParseAddrPort(v.Addr), i).String()
+		if v.Hosts != nil {
+			v.BeatAddr = v.Hosts[i]
+		}
 		if v.FrontAddr != "" {
 			v.FrontAddr = hostAddr(netip.MustParseAddrPort(v.FrontAddr), i).String()
 		}

@@ -19,10 +19,7 @@ import (
 // quietCommand is the subcommand that measures identical hosts at a small site's request rates.
 const quietCommand = "quiet"
 
-const (
-	quietHosts          = 3
-	quietClientsPerHost = 4
-)
+const maxQuietHosts = 10
 
 // quietRates returns the requests per second that each host receives.
 func quietRates() []float64 { return []float64{0, 10, 100} }
@@ -34,6 +31,7 @@ func runQuiet(ctx context.Context, args []string, out, progress io.Writer) error
 	f := flag.NewFlagSet(quietCommand, flag.ContinueOnError)
 	binary := f.String("backhand", "", "a binary to measure, instead of one built from this clone")
 	reps := f.Int("reps", 6, "measurements of each rate")
+	hosts := f.Int("hosts", 3, "number of identical hosts")
 	duration := f.Duration("time", 10*time.Second, "length of one measurement, and of the warm-up")
 	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return err
@@ -41,12 +39,15 @@ func runQuiet(ctx context.Context, args []string, out, progress io.Writer) error
 	if *reps < 1 || *duration <= 0 {
 		return errors.New("-reps and -time must be positive")
 	}
+	if *hosts < 1 || *hosts > maxQuietHosts {
+		return fmt.Errorf("-hosts must be from 1 to %d", maxQuietHosts)
+	}
 	b, err := newBench(options{binary: *binary, useProcStat: true}, progress)
 	if err != nil {
 		return err
 	}
 	defer b.close()
-	servers, err := b.startQuietHosts(ctx)
+	servers, err := b.startQuietHosts(ctx, *hosts)
 	for _, s := range servers {
 		defer s.stop()
 	}
@@ -83,7 +84,7 @@ func (c *quietCost) addShare(other quietCost, divisor float64) {
 
 // startQuietHosts starts the agents and then the HAProxies. It returns those that run, even if it
 // fails. Both may use all cores, as they do by default.
-func (b *bench) startQuietHosts(ctx context.Context) (servers []*server, err error) {
+func (b *bench) startQuietHosts(ctx context.Context, hosts int) (servers []*server, err error) {
 	haproxy := allOtherProxies()[0]
 	if err := haproxy.checkInstalled(); err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func (b *bench) startQuietHosts(ctx context.Context) (servers []*server, err err
 	if err := b.startOrigin(ctx); err != nil {
 		return nil, err
 	}
-	r := row{key: quietCommand, member: "run", keys: true, hosts: quietHosts, checks: true, threads: len(b.cores)}
+	r := row{key: quietCommand, member: "run", keys: true, hosts: hosts, checks: true, threads: len(b.cores)}
 	agents, agentsErr := b.backhandSubject(r, backhandName, b.binary)
 	haproxies, haproxiesErr := b.otherProxySubject(r, haproxy)
 	if err := errors.Join(agentsErr, haproxiesErr); err != nil {
@@ -113,7 +114,7 @@ func (b *bench) startQuietHosts(ctx context.Context) (servers []*server, err err
 // measureQuiet loads all servers at once, so that both see the same state of the machine.
 func measureQuiet(ctx context.Context, servers []*server, rate float64, d time.Duration) ([]quietCost, error) {
 	costs := make([]quietCost, len(servers))
-	divisor := quietHosts * d.Seconds()
+	divisor := float64(servers[0].hosts) * d.Seconds()
 	for i, s := range servers {
 		costs[i].addShare(s.readQuietTotals(), -divisor)
 	}
@@ -131,22 +132,19 @@ func measureQuiet(ctx context.Context, servers []*server, rate float64, d time.D
 	return costs, nil
 }
 
-// sendQuietLoad sends requests at random times on keep-alive connections, until ctx is done.
+// sendQuietLoad sends requests at random times, each on a new connection, until ctx is done.
 func sendQuietLoad(ctx context.Context, servers []*server, rate float64) error {
 	if rate == 0 {
 		<-ctx.Done()
 		return nil
 	}
-	var clients [quietClientsPerHost]http.Client
-	for i := range clients {
-		clients[i] = http.Client{Timeout: readyTimeout, Transport: &http.Transport{}}
-		defer clients[i].CloseIdleConnections()
-	}
-	meanGap := float64(time.Second) / (rate * quietHosts * float64(len(servers)))
+	client := http.Client{Timeout: readyTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	hosts := servers[0].hosts
+	meanGap := float64(time.Second) / (rate * float64(hosts*len(servers)))
 	for due := time.Now(); wait.Sleep(ctx, time.Until(due)) == nil; {
 		due = due.Add(time.Duration(rand.ExpFloat64() * meanGap))
-		host := servers[rand.N(len(servers))].host(rand.N(quietHosts))
-		res, err := clients[rand.N(len(clients))].Get(fmt.Sprintf("http://%v/1k", host.addr))
+		host := servers[rand.N(len(servers))].host(rand.N(hosts))
+		res, err := client.Get(fmt.Sprintf("http://%v/1k", host.addr))
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ func TestQuietMeasuresBothProxies(t *testing.T) {
 	if err := allOtherProxies()[0].checkInstalled(); err != nil && os.Getenv("BACKHAND_TEST") != "all" {
 		t.Skip(err)
 	}
-	servers, err := newTestBench(t).startQuietHosts(t.Context())
+	servers, err := newTestBench(t).startQuietHosts(t.Context(), 3)
 	for _, s := range servers {
 		defer s.stop()
 	}

@@ -88,7 +88,7 @@ func NewSnapshot(p Parts) *Snapshot {
 	return s
 }
 
-// maxSnapshotAge is the age at which Clock stops. Snapshots are normally rebuilt much sooner.
+// maxSnapshotAge is the age at which Clock stops. An idle agent makes a snapshot about that often.
 const maxSnapshotAge = time.Second
 
 // Clock returns the time to use for the ages of members: now, unless the snapshot is overdue. In

@@ -116,7 +116,7 @@ type Manager struct {
 // New returns a Manager without names.
 func New(cfg Config) *Manager {
 	m := &Manager{
-		cfg: cfg, newCA: newClient, pollInterval: time.Second / 2, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
+		cfg: cfg, newCA: newClient, pollInterval: time.Second, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
 		records: map[string]*record{}, peers: map[node.ID]*peer{}, unsaved: map[string][]byte{}, limitedNames: map[string]bool{},
 		cachedTXT: map[string]cachedTXT{}, temporary: sync.OnceValue(newTemporaryCertificate),
 	}

@@ -24,7 +24,7 @@ import (
 
 const (
 	busyInterval  = 250 * time.Millisecond
-	idleInterval  = 2 * busyInterval // see updateInterval
+	idleInterval  = time.Second // see updateInterval
 	findingTTL    = 10 * time.Minute
 	memoryPerConn = 128 << 10 // estimate: buffers on both sides, TLS, stacks, kernel
 	minConnLimit  = 64        // allowed regardless of free memory
