@@ -178,7 +178,7 @@ func completesRequests(f *node.Farm, now time.Time) bool {
 func overloadRemedy(s overload.Summary, site *site) string {
 	switch {
 	case s.HotURL() != "" && s.HasOneNetwork():
-		return "ban those clients if they are unwanted, or cache " + s.HotURL() + ` (see "Caching with nginx" in headers.md)`
+		return "ban those clients if they are unwanted, or cache " + s.HotURL() + ` (see "Caching with nginx" in applications.md)`
 	case s.HotURL() != "" && site.hasCopies:
 		return "run backhand explain to see why " + s.HotURL() + " has no copy; if this lasts, add servers"
 	case s.HotURL() != "":

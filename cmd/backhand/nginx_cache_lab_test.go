@@ -56,7 +56,7 @@ func startCacheRecipe(t *testing.T, h *lab.Host) {
 	go origin.Serve(ln)
 	t.Cleanup(func() { _ = origin.Close() })
 
-	agentConf := manualBlock(t, "headers.md#Caching with nginx", "toml")
+	agentConf := manualBlock(t, "reference/nginx-in-front.md", "toml")
 	agentConf += `
 [[serve]]
 farm   = "web"
@@ -71,7 +71,7 @@ inherit = true
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		nginxConf += fmt.Sprintf("%s_temp_path %[1]s;\n", module)
 	}
-	nginxConf += manualBlock(t, "headers.md", "nginx") + "}\n"
+	nginxConf += manualBlock(t, "reference/nginx-in-front.md", "nginx") + "}\n"
 
 	dir := t.TempDir()
 	paths := strings.NewReplacer("/var/cache", dir, "/etc/ssl", dir,

@@ -236,7 +236,7 @@ var (
 		Meaning: "Requests are queued because a farm is overloaded. It names the heaviest group of clients " +
 			"or URL, and why this host's limit began.",
 		Fix: "If this lasts, add servers, [ban](../access.md#bans) unwanted clients, or " +
-			"[cache](../headers.md#caching-with-nginx) the URL.",
+			"[cache](../applications.md#caching-with-nginx) the URL.",
 		IsSymptom: true,
 	})
 	Paused = declare(Kind{

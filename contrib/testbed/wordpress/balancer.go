@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ const (
 	hostsLeastconn = "hosts-leastconn"
 	hostsDNS       = "hosts-dns"
 	hostsCopies    = "hosts-copies"
+	hostsCached    = "hosts-cached"
 	hostsNginx     = "hosts-nginx"
 	hostsTuned     = "hosts-tuned"
 )
@@ -30,12 +32,12 @@ const (
 func allBalancers() []string {
 	return []string{
 		leastconn, agents, agentsOutside, tuned,
-		hostsLeastconn, hostsAgents, hostsDNS, hostsCopies, hostsNginx, hostsTuned,
+		hostsLeastconn, hostsAgents, hostsDNS, hostsCopies, hostsCached, hostsNginx, hostsTuned,
 	}
 }
 
 func isBackhand(balancer string) bool {
-	return slices.Contains([]string{agents, agentsOutside, hostsAgents, hostsCopies}, balancer)
+	return slices.Contains([]string{agents, agentsOutside, hostsAgents, hostsCopies, hostsCached}, balancer)
 }
 
 func isOnEachHost(balancer string) bool { return strings.HasPrefix(balancer, hostsAgents) }
@@ -86,8 +88,10 @@ func (b *benchmark) startOnEachHost(name string) (err error) {
 		switch name {
 		case hostsAgents, hostsCopies:
 			err = b.startMemberAgent(h, h.agent, agentConfig{HasRoute: true, KeepsCopies: name == hostsCopies})
+		case hostsCached:
+			err = b.startAgentBeforeCache(h)
 		case hostsNginx:
-			err = b.startCache(h)
+			err = b.startCache(h, "cache.conf", cacheConfig{Address: h.address(), Hosts: b.farm})
 		case hostsTuned:
 			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Tuned: true, IsShared: true})
 		case hostsLeastconn:
@@ -127,17 +131,27 @@ type cacheConfig struct {
 	Hosts        farm
 }
 
-// startCache starts an nginx with an empty micro-cache as the load balancer of h.
-func (b *benchmark) startCache(h *host) error {
-	dir, err := os.MkdirTemp(workDir, h.Name)
+// startCache starts an nginx with an empty micro-cache, which counts as a load balancer of h.
+func (b *benchmark) startCache(h *host, template string, c cacheConfig) (err error) {
+	c.Dir, err = os.MkdirTemp(workDir, h.Name)
 	if err != nil {
 		return err
 	}
-	path := dir + ".nginx"
-	if err := writeConfig(path, "cache.conf", cacheConfig{dir, h.address(), b.farm}); err != nil {
+	path := c.Dir + ".nginx"
+	if err := writeConfig(path, template, c); err != nil {
 		return err
 	}
 	return b.processes.start(h.Name+"-cache", h.agent, "nginx", "-e", "stderr", "-c", path)
+}
+
+// startAgentBeforeCache starts an agent, and a web server with a micro-cache that it uses in place
+// of the host's usual one.
+func (b *benchmark) startAgentBeforeCache(h *host) error {
+	origin := h.IP + ":8081"
+	if err := b.startCache(h, "origin-cache.conf", cacheConfig{Address: origin, Hosts: farm{h}}); err != nil {
+		return err
+	}
+	return b.startMemberAgent(h, h.agent, agentConfig{Origin: origin, HasRoute: true, KeepsCopies: true})
 }
 
 func (b *benchmark) startAgents(front cgroup, outside bool) error {
@@ -159,7 +173,7 @@ func (b *benchmark) startAgents(front cgroup, outside bool) error {
 func (b *benchmark) startMemberAgent(h *host, g cgroup, c agentConfig) error {
 	c.Name = h.Name
 	c.Address = h.address()
-	c.Origin = h.Origin()
+	c.Origin = cmp.Or(c.Origin, h.Origin())
 	// GOMAXPROCS gives the agent its number of CPUs, from which it first estimates its capacity.
 	return b.startAgent(g, c,
 		"env", fmt.Sprint("GOMAXPROCS=", h.CPUs),
