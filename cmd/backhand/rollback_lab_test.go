@@ -2,17 +2,21 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"testing"
+	"time"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
 // testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of
-// release 1.6 to the current one and back, one host at a time and under load. Every step ends with
+// release 1.7 to the current one and back, one host at a time and under load. Every step ends with
 // a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.6", func() {
+	c.step("create state on 1.7", func() {
 		c.deploy(c.www1, "v41", "--grace 0s")
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
@@ -22,6 +26,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		}
 		c.raiseCanary(c.lb2, 15)
 	})
+	c.step("report an outage", c.startReportedOutage)
 	c.startLoad()
 	install := func(deb debPackage, hosts ...*packagedHost) {
 		for _, h := range hosts {
@@ -55,6 +60,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	renameRoute(c.lb2, "shop")
 	changeState(c.lb1, 5, 2, 45)
 	install(newDeb, c.www2, c.canary, c.lb2)
+	c.step("repeat no message after the upgrade", c.wantNoRepeatedMessage)
 	changeState(c.www1, 6, 3, 60)
 	c.step("deploy with the current version", func() {
 		c.deploy(c.www1, "v42", "--in-place --max-out 2 --verdict-timeout 3s")
@@ -65,12 +71,12 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.6 rejects", func() {
-		c.www1.run(`sed -i '/^origin *=/a check_maintenance = false' ` + packagedConfig + "; backhand reload")
-		c.www1.install(oldDeb, "check_maintenance", "The old agent is still serving")
+	c.step("try to roll back with a setting that 1.7 rejects", func() {
+		c.www1.run(`sed -i '/^origin *=/a check_pages = ["/"]' ` + packagedConfig + "; backhand reload")
+		c.www1.install(oldDeb, "check_pages", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^check_maintenance/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run("sed -i /^check_pages/d " + packagedConfig + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
 	renameRoute(c.lb1, "store")
@@ -80,6 +86,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	changeState(c.lb1, 1, 7, 90)
 	install(oldDeb, c.lb2, c.www2, c.canary)
 	c.stopLoad()
+	c.step("repeat no message after the rollback", c.wantNoRepeatedMessage)
 
 	c.step("restart all hosts", func() {
 		c.onAllHosts((*packagedHost).stopAgent)
@@ -95,4 +102,45 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 			c.Heal(h.Number)
 		}
 	})
+}
+
+// startReportedOutage adds a farm whose server is down, and waits for the message about it.
+func (c *packagedCluster) startReportedOutage() {
+	for _, h := range c.balancers {
+		h.run(`cd /etc/backhand; mkdir -p conf.d
+install /dev/stdin notify <<'END'
+#!/bin/sh
+echo "$1" >>/var/lib/backhand/titles
+END
+cat >conf.d/wiki.toml <<'END'
+[notify]
+program = "/etc/backhand/notify"
+[[farm]]
+name = "wiki"
+member = ["http://127.0.0.1:9"]
+check = "/"
+[[route]]
+path = "/wiki"
+farm = "wiki"
+END
+backhand reload`)
+	}
+	lab.Eventually(c.t, 3*time.Minute, c.checkOneOutageMessage)
+}
+
+func (c *packagedCluster) wantNoRepeatedMessage() {
+	time.Sleep(80 * time.Second) // a problem is reported after a minute
+	c.must(c.checkOneOutageMessage())
+}
+
+func (c *packagedCluster) checkOneOutageMessage() error {
+	var titles string
+	for _, h := range c.balancers {
+		text, _ := os.ReadFile(h.stateDir() + "/titles") // only one of them sends a message
+		titles += string(text)
+	}
+	if strings.Count(titles, "wiki") != 1 || strings.Contains(titles, "recovered") {
+		return fmt.Errorf("want one message about the wiki, and no recovery; got:\n%s", titles)
+	}
+	return nil
 }
