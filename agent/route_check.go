@@ -97,15 +97,16 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 	}
 	names, warned := slices.Sorted(maps.Keys(after)), map[string]bool{}
 	// Without gossip, the configuration has its own warning.
-	isOnlyHost := view.Nodes <= 1 && len(cfg.Hosts) <= 1 && len(cfg.Serve) > 0 && !cfg.Gossip.Alone()
+	hasNoPeers := view.Nodes <= 1 && len(cfg.Hosts) <= 1
+	isOnlyHost := hasNoPeers && len(cfg.Serve) > 0 && !cfg.Gossip.Alone()
 	for i, r := range cfg.Route {
 		hadFarm, known := running[labels[i]]
 		for _, farm := range component.RouteFarms(&r) {
 			hasTable := slices.ContainsFunc(cfg.Farm, func(f config.Farm) bool { return f.Name == farm })
 			isUndefined := isOnlyHost && !hadFarm && !hasTable
-			affected := hadMembers[labels[i]] || isUndefined ||
-				(!known && len(removed) > 0) || // it may be one of those, with another host, path or name
-				(!hadFarm && r.Farm == "" && len(hadMembers) > 0) // it guards other routes
+			mayBeEdited := !known && len(removed) > 0 // with another host, path or name
+			guardsOthers := !hadFarm && r.Farm == "" && len(hadMembers) > 0
+			affected := hadMembers[labels[i]] || isUndefined || mayBeEdited || guardsOthers
 			share, isSide := r.Split[farm] // a canary may be prepared before it has members
 			if !affected || after[farm] || warned[farm] || (isSide && share == 0) {
 				continue

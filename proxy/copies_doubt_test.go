@@ -273,7 +273,7 @@ func TestFetchHasItsAddressInTheClientHeader(t *testing.T) {
 				})
 				s.nominate("/page")
 				synctest.Wait()
-				if len(seen) != 1 || !strings.Contains(seen[0], copies.Stranger.String()) {
+				if len(seen) != 1 || !strings.Contains(seen[0], copies.AnonymousAddr.String()) {
 					t.Errorf("%s: %s is %q", layout, name, seen)
 				}
 			})

@@ -23,7 +23,7 @@ import (
 
 // TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
 // gets the same from both, unless the farm fails. It may then get a body that the application has
-// sent to a stranger, for the URL that the client's own request would have reached. That holds
+// sent to an anonymous client, for the URL that the client's own request would have reached. That holds
 // for no error that hits only this client, and for no page that a client has seen to be withdrawn.
 // Some trials have a sitemap, and some restart the front with its saved copies.
 //
@@ -67,7 +67,7 @@ type copyTrial struct {
 
 	appMu     sync.Mutex
 	isFailing bool
-	public    map[string]bool // the bodies that a stranger has got
+	public    map[string]bool // the bodies that an anonymous client has got
 	lastURL   string          // of a client's request at the application
 	// withdrawn holds the responses that replace the pages at and below a path.
 	withdrawn    map[string]http.HandlerFunc
@@ -121,7 +121,7 @@ func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	refuse := c.findWithdrawal(r.URL.Path)
 	if r.UserAgent() != copies.UserAgent {
 		c.lastURL = url
-	} else if r.Header.Get("X-Forwarded-For") == copies.Stranger.String() && !strings.Contains(fmt.Sprint(r.Header), "secret") {
+	} else if r.Header.Get("X-Forwarded-For") == copies.AnonymousAddr.String() && !strings.Contains(fmt.Sprint(r.Header), "secret") {
 		c.public[body] = true
 	}
 	w.Header().Set("Content-Type", map[bool]string{false: "text/html", true: "text/css"}[strings.HasSuffix(r.URL.Path, ".css")])

@@ -16,13 +16,13 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// routeStranger routes the handler's own request for k without sending it. The result has no Keep
+// routeAnonymous routes the handler's own request for k without sending it. The result has no Keep
 // unless the request is admitted to a route with copies. status is set if it is not admitted.
-func (h *Handler) routeStranger(k copies.Key) (to copies.Destination, status int) {
+func (h *Handler) routeAnonymous(k copies.Key) (to copies.Destination, status int) {
 	x := h.newExchange()
 	defer x.release()
-	x.connInfo, x.isExplain = newCopierConn(k, copies.Stranger, netip.AddrPort{}), true
-	x.listener, x.client.Client = x.site.listener(k.Listener), copies.Stranger
+	x.connInfo, x.isExplain = newCopierConn(k, copies.AnonymousAddr, netip.AddrPort{}), true
+	x.listener, x.client.Client = x.site.listener(k.Listener), copies.AnonymousAddr
 	x.updateNow()
 	if _, err := h1.ParseRequest(copies.RequestHead(k), &x.site.agentLimits, &x.req); err != nil {
 		return copies.Destination{Key: k}, http.StatusBadRequest
@@ -42,7 +42,7 @@ func (h *Handler) routeStranger(k copies.Key) (to copies.Destination, status int
 // findKeep implements copies.Options.Keep. A maintenance page hides whether a copy could still be
 // fetched, so the reload that removes the page decides.
 func (h *Handler) findKeep(k copies.Key, before time.Duration) time.Duration {
-	switch to, status := h.routeStranger(k); {
+	switch to, status := h.routeAnonymous(k); {
 	case status == http.StatusServiceUnavailable && h.site.Load().hasCopies:
 		return before
 	case to.Key == k:
@@ -59,7 +59,7 @@ func (h *Handler) locateURL(u *url.URL, isPage bool) copies.Destination {
 		host = strings.TrimSuffix(host, ":"+port)
 	}
 	l, scheme := s.findVisitorsListener(u.Scheme, headers.Port(host))
-	to, _ := h.routeStranger(copies.Key{
+	to, _ := h.routeAnonymous(copies.Key{
 		Listener: l.Name, Scheme: scheme, Host: host, Target: copies.Target(cmp.Or(u.EscapedPath(), "/"), u.RawQuery), IsPage: isPage,
 	})
 	to.Local = netip.AddrPortFrom(netip.IPv4Unspecified(), l.Port)

@@ -233,7 +233,7 @@ func TestCopyNeverReplacesADecision(t *testing.T) {
 			s.front.SetSite(s.webSite())
 			s.front.SetSite(s.copyingSite(nil))
 		},
-		"a reload that shuts strangers out": func(s *copiedSite) {
+		"a reload that shuts anonymous clients out": func(s *copiedSite) {
 			s.run(failWith(500))
 			s.front.SetSite(s.copyingSite(func(r *Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/8")} }))
 		},
@@ -551,7 +551,7 @@ func TestFetchIsNoClient(t *testing.T) {
 		if want := []string{"/a?p=2 [192.88.99.1] [] []", "/b [192.88.99.1] [] []"}; !slices.Equal(seen, want) {
 			t.Errorf("the application has seen %q, want %q", seen, want)
 		}
-		isFetch := func(o *Outcome) bool { return o.Copy == copyFetch && o.Client == copies.Stranger }
+		isFetch := func(o *Outcome) bool { return o.Copy == copyFetch && o.Client == copies.AnonymousAddr }
 		if s.outcomeCount() != 6 || !slices.ContainsFunc(s.done, isFetch) {
 			t.Errorf("the fetches are missing from %d outcomes", len(s.done))
 		}

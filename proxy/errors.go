@@ -78,7 +78,8 @@ func (x *exchange) writeLocalResponse(err error) {
 //
 //go:noinline
 func (x *exchange) findVisitorPage(status int) *errorpage.Page {
-	if !x.purpose().IsNavigation() || status < http.StatusBadRequest || x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop) {
+	isAgentOrOperator := x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop)
+	if !x.purpose().IsNavigation() || status < http.StatusBadRequest || isAgentOrOperator {
 		return nil
 	}
 	return errorpage.ForVisitor(status, requestID(x))

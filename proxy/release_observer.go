@@ -114,8 +114,9 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 //go:noinline
 func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
 	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
-	if d.member == nil || d.fallback != noFallback || len(x.tried) > 0 || isBoundOtherwise ||
-		x.isStream || x.purpose().IsFile(nil) {
+	isNoPage := x.isStream || x.purpose().IsFile(nil)
+	isInTrouble := d.member == nil || d.fallback != noFallback || len(x.tried) > 0
+	if isInTrouble || isBoundOtherwise || isNoPage {
 		return
 	}
 	var owner *node.Member

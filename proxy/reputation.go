@@ -66,7 +66,8 @@ func (x *exchange) mayReload() bool {
 	case x.hop != nil:
 		return x.reputationHeader() == hop.ReputationMayReload
 	}
-	return x.site.ReloadPage && !x.at.class.IsFile() && !x.isRepeat && reloadpage.CanReload(&x.req, x.purpose())
+	isFirstTryOfPage := !x.at.class.IsFile() && !x.isRepeat
+	return x.site.ReloadPage && isFirstTryOfPage && reloadpage.CanReload(&x.req, x.purpose())
 }
 
 // isReturnedForReload reports whether the member's agent has returned the request from its queue.

@@ -53,7 +53,8 @@ func storeResponse(x *exchange, result node.Result) *storedResponse {
 	}
 	for i := range res.Fields {
 		f := &res.Fields[i]
-		f.Named = f.Named || f.ID == h1.Trailer || (isLost && headers.EqualFold(f.Name, "content-encoding"))
+		describesLostBody := isLost && headers.EqualFold(f.Name, "content-encoding")
+		f.Named = f.Named || f.ID == h1.Trailer || describesLostBody
 	}
 	if x.req.MethodID != h1.MethodHead {
 		res.Framing, res.Length = h1.FramingLength, int64(len(s.body))

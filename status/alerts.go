@@ -71,7 +71,8 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	if f.pages != nil && (c.Alert == AlertOutage || c.Alert == AlertFarm) {
 		c.Sites, c.Page = sanitizeAll(f.pages.Sites), sanitize(f.pages.Page)
 	}
-	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || (c.Alert == "" && overload != nil && overload.Urgent)
+	isCrowd := c.Alert == "" && overload != nil && overload.Urgent
+	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || isCrowd
 	if isUrgent && f.diagnosis.code == diagnosisOverload {
 		c.Alert = finding.Overload.Name
 		c.AlertSince = slices.MaxFunc([]time.Time{p.onset.at, p.downAt}, time.Time.Compare)

@@ -92,7 +92,8 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 	for _, r := range cs.info.Releases {
 		// On a quiet site, the first visit may come much later. Health checks do not wait for that.
 		isFirstVisit := !hasLost && f.hasOutage() && f.pages.ServedAt.Sub(r.Ended) <= releaseWindow
-		if r.Farm == f.name && !at.Before(r.Began) && (at.Sub(r.Ended) <= releaseWindow || isFirstVisit) {
+		followsRelease := !at.Before(r.Began) && (at.Sub(r.Ended) <= releaseWindow || isFirstVisit)
+		if r.Farm == f.name && followsRelease {
 			p.onset.releases = append(p.onset.releases, r)
 		}
 	}

@@ -164,7 +164,8 @@ func (v *View) findCause(s Site) *Cause {
 	hasMember := slices.ContainsFunc(v.AllFarms, func(f FarmFigures) bool { return f.Name == s.Farm && f.CanServe > 0 })
 	for i, c := range v.Verdict.Causes {
 		isOfOtherSites := hasMember && len(c.Sites) > 0 && !slices.ContainsFunc(c.Sites, s.hasName)
-		isOfSite := (c.Farm == s.Farm && !isOfOtherSites) || (c.Farm == "" && c.Subject == s.Name)
+		namesSite := c.Farm == "" && c.Subject == s.Name
+		isOfSite := (c.Farm == s.Farm && !isOfOtherSites) || namesSite
 		if isOfSite && c.Until.IsZero() {
 			return &v.Verdict.Causes[i]
 		}

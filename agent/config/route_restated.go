@@ -34,7 +34,7 @@ func dropRestatedRoutes(tables []*section) []*section {
 		case isBareRoute(other) && s.Has("keep_copies"):
 			kept[m], dropped[other] = s, true
 			passOnSettings(other, s)
-		case isBareRoute(s) && (hasAutoChain(s) || !s.Has("chain") || hasSameSessions(s, other)):
+		case isBareRoute(s) && addsNoChain(s, other):
 			dropped[s] = true
 			passOnSettings(s, other)
 		case isBareRoute(other):
@@ -140,6 +140,11 @@ func isSiteRoute(s *section) bool { return s.Has("host") && s.Has("farm") && tak
 
 // refusesOtherNames reports whether s answers the requests that no other route serves.
 func refusesOtherNames(s *section) bool { return s.Has("answer") && !s.Has("host") && takesAllPaths(s) }
+
+// addsNoChain reports whether the chain of s is missing, the default, or like the other route's.
+func addsNoChain(s, other *section) bool {
+	return !s.Has("chain") || hasAutoChain(s) || hasSameSessions(s, other)
+}
 
 func hasAutoChain(s *section) bool {
 	v := s.Get("chain")

@@ -40,7 +40,8 @@ func (r pageResult) isServed() bool { return r.Status/100 == 2 }
 // isBroken reports whether no removal or redirect of the page explains the result. Applications
 // send 400 for a host name that they do not allow.
 func (r pageResult) isBroken() bool {
-	return r.IsFailure() || r.IsLoop || (r.Status == http.StatusBadRequest && r.Host != "")
+	refusesHost := r.Status == http.StatusBadRequest && r.Host != ""
+	return r.IsFailure() || r.IsLoop || refusesHost
 }
 
 var pageReasons = map[string]string{

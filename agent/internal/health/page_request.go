@@ -70,7 +70,8 @@ func (p Page) redirectsToItself(res *http.Response) bool {
 	if err != nil || res.StatusCode/100 != 3 || res.Header.Get("Set-Cookie") != "" {
 		return false
 	}
-	return to.Path != "" && to.RequestURI() == p.Target && (to.Host == "" || strings.EqualFold(to.Host, p.Host))
+	isSameHost := to.Host == "" || strings.EqualFold(to.Host, p.Host)
+	return to.Path != "" && to.RequestURI() == p.Target && isSameHost
 }
 
 // RequestPage requests a page anonymously from an origin, in the way of a health check.

@@ -68,7 +68,8 @@ func assess(v *status.View, away []string) (a assessment) {
 		isOfAwayNode := len(c.Members) > 0 && c.More == 0 &&
 			!slices.ContainsFunc(c.Members, func(name string) bool { return !slices.Contains(away, name) })
 		isExpected := isOfAwayNode || (len(away) > 0 && finding.ByName(c.Finding).FollowsLostHost)
-		if c.Alert != "" && c.Until.IsZero() && (!isExpected || c.Level == status.LevelErrors) {
+		isOpenAlert := c.Alert != "" && c.Until.IsZero()
+		if isOpenAlert && (!isExpected || c.Level == status.LevelErrors) {
 			a.addCause(c, v)
 		}
 	}

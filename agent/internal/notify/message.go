@@ -65,7 +65,8 @@ func (a assessment) withDeaths(v *status.View, isNew func(name string) bool) ass
 	for _, r := range v.Rows {
 		namesIt := func(c status.Cause) bool {
 			isAboutHosts := c.Alert == status.AlertMember || c.Diagnosis == ""
-			return isAboutHosts && c.Remedy != "" && (c.More > 0 || slices.Contains(c.Members, r.Name))
+			mayIncludeIt := c.More > 0 || slices.Contains(c.Members, r.Name)
+			return isAboutHosts && c.Remedy != "" && mayIncludeIt
 		}
 		isDead := r.State == status.Stale && slices.Contains(a.lost, r.Name)
 		if isDead && isNew(r.Name) && !slices.ContainsFunc(a.causes, namesIt) {

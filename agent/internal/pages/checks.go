@@ -44,7 +44,8 @@ func (f *farm) isCheckTarget(target string) bool {
 // isCheckedPage reports whether the agent can get the page of a request for that site itself.
 func (f *farm) isCheckedPage(site string, o *proxy.Outcome) bool {
 	return o.Method != http.MethodPost && slices.ContainsFunc(f.targets, func(p health.Page) bool {
-		return p.Target == o.Target && (site == "" || site == siteName(p.Host)) && f.Usual[checkKey(p)] != 0
+		isOfSite := site == "" || site == siteName(p.Host)
+		return p.Target == o.Target && isOfSite && f.Usual[checkKey(p)] != 0
 	})
 }
 
@@ -79,7 +80,8 @@ func (f *farm) isRoundDue(now time.Time, inTrouble bool) bool {
 	for _, p := range f.Failing {
 		// A request that hangs keeps a worker, which the other pages need.
 		isCostly := p.Reason == reasonHang && f.servedAt.After(p.Since) && p.Count >= minCheckFailures
-		isQuick = isQuick || (p.Kind == checkedPage && now.Sub(p.Since) < quickTime && !isCostly)
+		isNewFailure := p.Kind == checkedPage && now.Sub(p.Since) < quickTime
+		isQuick = isQuick || (isNewFailure && !isCostly)
 	}
 	if isQuick {
 		return now.Sub(f.endedAt) >= quickPause

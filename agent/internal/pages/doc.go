@@ -13,4 +13,5 @@
 //	checks.go    the agent's own requests
 //	members.go   what the state of the members means for them
 //	cluster.go   the notes, and the results of other agents
+//	sites.go     the list of sites for the status
 package pages

@@ -155,11 +155,13 @@ func (r *record) advance(now time.Time, successes uint32) {
 		r.servedAt = now
 	}
 	for k, p := range r.Failing {
-		switch idle := now.Sub(p.At); {
+		idle := now.Sub(p.At)
+		hasPassed := idle >= doubtTime || (p.isPassing && idle >= confirmTime)
+		switch {
 		case p.isConfirmed() && idle >= expiryTime:
 			delete(r.Failing, k)
 			r.ExpiredAt, r.isUnsaved = now, true
-		case !p.isConfirmed() && (idle >= doubtTime || (p.isPassing && idle >= confirmTime)):
+		case !p.isConfirmed() && hasPassed:
 			delete(r.Failing, k)
 		}
 	}

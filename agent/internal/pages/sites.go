@@ -41,7 +41,8 @@ func listSites(cfg *config.Config) (all []status.Site) {
 		r := &cfg.Route[i]
 		for _, host := range r.Host {
 			add(r, host)
-			isTaken[host] = isTaken[host] || (takesAllPaths(r) && (r.Farm != "" || r.ProxyRoute().Responds()))
+			serves := r.Farm != "" || r.ProxyRoute().Responds()
+			isTaken[host] = isTaken[host] || (takesAllPaths(r) && serves)
 		}
 	}
 	for i := range cfg.Route {

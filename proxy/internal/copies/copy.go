@@ -77,7 +77,7 @@ func (c *Copy) size() int {
 	return size
 }
 
-// findVariant returns a header of req that selects another variant than the stranger's, or "".
+// findVariant returns a header of req that selects another variant than the anonymous one, or "".
 func (c *Copy) findVariant(req *h1.Request, isIgnored func(string) bool) string {
 	for _, name := range c.vary {
 		_, isPresent := req.Lookup(name)

@@ -132,7 +132,7 @@ func (v *Visit) findShared(e *entry, audience uint64, now time.Time) *Copy {
 		return nil
 	}
 	ignored := ""
-	if v.Key.IsPage || v.isSubresource || string(v.Head.Value(h1.Accept)) == "*/*" { // like the stranger's
+	if v.Key.IsPage || v.isSubresource || string(v.Head.Value(h1.Accept)) == "*/*" { // like the anonymous one
 		ignored = "accept"
 	}
 	if name := c.findVariant(v.Head, func(name string) bool { return name == ignored }); name != "" {
@@ -236,7 +236,7 @@ func (c *crowd) approve(current *Copy) {
 	}
 }
 
-// recordFetch records the result of a stranger's request. page may be nil.
+// recordFetch records the result of an anonymous request. page may be nil.
 func (c *crowd) recordFetch(f *Fetch, page *Copy, r Result, err error, now time.Time) {
 	c.hasFetchFailed = err != nil
 	if err == nil {
@@ -251,7 +251,7 @@ func (c *crowd) recordFetch(f *Fetch, page *Copy, r Result, err error, now time.
 	case page.whyPersonal != "":
 		c.stop(page.whyPersonal, now.Add(crowdRetry))
 	case page.digest == c.digest && f.settlesDoubt:
-		c.stop("some visitors get another page than a stranger", now.Add(variantRetry))
+		c.stop("some visitors get another page than an anonymous request", now.Add(variantRetry))
 	case page.digest == c.digest:
 		c.approve(page)
 	case c.changes >= maxChanges:

@@ -10,9 +10,9 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Stranger is the address of the agent's own requests. It belongs to nobody (RFC 7526). Some
+// AnonymousAddr is the address of the agent's own requests. It belongs to nobody (RFC 7526). Some
 // libraries call it reserved, but more take the addresses for documentation for private ones.
-var Stranger = netip.MustParseAddr("192.88.99.1")
+var AnonymousAddr = netip.MustParseAddr("192.88.99.1")
 
 // UserAgent ends the User-Agent of the agent's own requests.
 const UserAgent = "backhand-copy"
@@ -62,7 +62,7 @@ type Fetch struct {
 	err      error
 }
 
-// RequestHead returns a stranger's request for the key.
+// RequestHead returns an anonymous request for the key.
 func RequestHead(k Key) []byte {
 	accept := "*/*"
 	if k.IsPage {
@@ -78,7 +78,7 @@ func appendRequestStart(k Key) []byte {
 
 func (s *Store) newFetch(e *entry, p purpose) *Fetch {
 	e.isFetching = e.isFetching || p == forOutage || p == forCrowd
-	return &Fetch{Key: e.key, Client: Stranger, Local: e.local, Head: RequestHead(e.key), store: s, entry: e, purpose: p}
+	return &Fetch{Key: e.key, Client: AnonymousAddr, Local: e.local, Head: RequestHead(e.key), store: s, entry: e, purpose: p}
 }
 
 // IsAwaited reports whether clients wait for the result, so that the request must not be held.

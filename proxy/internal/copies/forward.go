@@ -76,5 +76,5 @@ func (s *Store) findForward(e *entry, now time.Time) *Copy {
 
 // isUsable reports whether e, which may be nil, has a copy for an outage.
 func (e *entry) isUsable(now time.Time) bool {
-	return e != nil && e.copy != nil && !e.isWithheld && now.Sub(e.copy.at) <= e.keep
+	return e.hasCopy() && !e.isWithheld && now.Sub(e.copy.at) <= e.keep
 }

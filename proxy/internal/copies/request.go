@@ -14,7 +14,7 @@ import (
 // maxTarget limits the length of a URL with a copy.
 const maxTarget = 2 << 10
 
-// Key names a copy. A client gets one only if its request has been routed like the stranger's.
+// Key names a copy. A client gets one only if its request was routed like the anonymous one.
 type Key struct {
 	Listener, Scheme, Host, Target string
 

@@ -121,7 +121,8 @@ func (s *Store) nextPage(now time.Time) *Fetch {
 			e := q.Front().Value.(*entry)
 			f := s.farmOf(e.key)
 			isVisited := p == visitedPage || p == visitedFile // the visitor has got an answer
-			isFit := (isVisited && f.hasTime(now)) || (f.acceptsFetches(now) && s.hasRoomFor(e))
+			needsNoVisit := f.acceptsFetches(now) && s.hasRoomFor(e)
+			isFit := (isVisited && f.hasTime(now)) || needsNoVisit
 			if isFit && !e.isFetching {
 				s.unqueue(e)
 				return s.newFetch(e, forOutage)

@@ -157,7 +157,7 @@ func (s *Store) nextSitemap(now time.Time) *Fetch {
 		}
 		file := &sitemapFile{store: s, source: src, reading: r, url: r.files[r.next], began: now}
 		r.next++
-		return &Fetch{Key: to.Key, Client: Stranger, Local: to.Local, Head: RequestHead(to.Key), store: s, purpose: forSitemap, sitemap: file}
+		return &Fetch{Key: to.Key, Client: AnonymousAddr, Local: to.Local, Head: RequestHead(to.Key), store: s, purpose: forSitemap, sitemap: file}
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func (l *Limiter) lockShard(c Client) (*shard, slotKey) {
 // Client identifies the sender of a request, by address or by name.
 type Client [2]uint64
 
-// AddrClient returns the client for an address; see KeyOf.
+// AddrClient returns the client for an address; see [node.ClientKey].
 func AddrClient(addr netip.Addr) Client { return Client{0, node.ClientKey(addr)} }
 
 // NamedClient returns the client for an API key, a cookie or a user. It is never an AddrClient.

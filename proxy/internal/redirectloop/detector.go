@@ -198,12 +198,14 @@ func (d *Detector) Loops(now time.Time) (loops []Loop) {
 	for site, s := range d.sites {
 		_, err := netip.ParseAddr(site.Host)
 		isAddress := err == nil // scanners from many addresses request these
+		homeLoops := s.home.isLong(now) && len(s.home.distinct) == minDistinct
+		hitsWholeSite := s.isProxied || s.all.hasHome || len(s.all.distinct) == minDistinct
 		switch {
 		case now.After(s.all.expires) && now.After(s.home.expires):
 			d.remove(site)
-		case s.home.isLong(now) && len(s.home.distinct) == minDistinct && (s.genuine || !isAddress):
+		case homeLoops && (s.genuine || !isAddress):
 			loops = append(loops, Loop{site, s.home.first, s.isProxied})
-		case s.genuine && s.all.isLong(now) && (s.isProxied || s.all.hasHome || len(s.all.distinct) == minDistinct):
+		case s.genuine && s.all.isLong(now) && hitsWholeSite:
 			loops = append(loops, Loop{site, s.all.first, s.isProxied})
 		}
 	}

@@ -179,7 +179,8 @@ func (h *Host) Announce() Deployment {
 	d := Deployment{Scope: ScopeOf(h.Request.Farm), Step: h.Step, Ticket: h.Ticket, Token: h.token, Failure: h.Failure}
 	d.InPlace = h.Request.InPlace && h.IsActive()
 	d.StandsIn = h.StandsIn
-	d.OffersSessions = !d.InPlace && h.Step.IsBeforeProgram() && (h.Request.Grace <= maxOfferGrace || h.Step > Draining)
+	losesSessionsSoon := h.Request.Grace <= maxOfferGrace || h.Step > Draining
+	d.OffersSessions = !d.InPlace && h.Step.IsBeforeProgram() && losesSessionsSoon
 	switch h.Verdict {
 	case NoVerdict:
 	case Bad:

@@ -119,7 +119,8 @@ func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
 // mayBeSoleMember reports whether the deployment needs no other member: it takes nothing out of
 // service, or there is no other way to replace a bad release.
 func (h *Host) mayBeSoleMember() bool {
-	return h.Request.Force || h.Request.InPlace || h.Verdict == Bad || h.StandsIn
+	needsRepair := h.Verdict == Bad || h.StandsIn
+	return h.Request.Force || h.Request.InPlace || needsRepair
 }
 
 // findPendingVerdict names a member whose release is being judged, if that delays this host.

@@ -65,8 +65,10 @@ func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
 		if !p.isScan() && (p.isKnownToWork() || p.Trial.Succeeded > 0) {
 			c.sum.add(&p)
 		}
-		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && g.isKnownToWork() && !g.Class.IsFile()
-		if (g.mustBeRepaired || g.isRegular(period) || hasFailedAlone) && !g.isServed() {
+		isKnownPage := g.isKnownToWork() && !g.Class.IsFile()
+		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && isKnownPage
+		isRequired := g.mustBeRepaired || g.isRegular(period) || hasFailedAlone
+		if isRequired && !g.isServed() {
 			c.unserved = append(c.unserved, g)
 		}
 		switch {
@@ -114,7 +116,8 @@ func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
 	hasSettled := beats >= settleBeats
 	isFutile := hasSettled && others.total()+own.Rejected+own.Failed >= maxFutileRequests
 	// Without sticky sessions, the chain may only keep one busy client away from this host.
-	getsNothing := own.total() == 0 && isFutile && (2*others.Pinned > others.total() || beats >= pageBeats)
+	staysAway := 2*others.Pinned > others.total() || beats >= pageBeats
+	getsNothing := own.total() == 0 && isFutile && staysAway
 	isIdle := beats >= idleBeats && (c.isQuiet() || c.isSilent)
 	switch {
 	case isIdle, getsNothing:
@@ -173,8 +176,8 @@ func (p *Page) wantedSessions() uint64 {
 // isRegular reports whether a good release is expected to serve the page during its trial. The
 // names of files change with each release.
 func (p *Page) isRegular(period time.Duration) bool {
-	return !p.Class.IsFile() && p.isKnownToWork() &&
-		p.demand() >= minRegularRequests && float64(p.demand()) >= regularRate*period.Seconds()
+	isInDemand := p.demand() >= minRegularRequests && float64(p.demand()) >= regularRate*period.Seconds()
+	return !p.Class.IsFile() && p.isKnownToWork() && isInDemand
 }
 
 // isServed reports whether the release has responded to the page as the reference usually does. A

@@ -85,7 +85,8 @@ func (e *evidence) updatePage(p Page, s Situation) {
 	isNewlyTried := g.Trial == Counts{} && own != Counts{}
 	g.Page = p
 	g.record(own, others, s.Elapsed)
-	if p.isScan() || (p.wasBroken() && (p.WasFailing || p.Before.Failed > 0)) {
+	isOldFault := p.wasBroken() && (p.WasFailing || p.Before.Failed > 0)
+	if p.isScan() || isOldFault {
 		return
 	}
 	pools := []*group{e.classes[p.Class]}
@@ -128,7 +129,9 @@ func (e *evidence) hasOnlyFailed(g *group) bool {
 	isNews := !g.HasFailed && g.reference().Failed == 0 && !e.othersHaveFailed
 	worksElsewhere := g.strikes >= minStrikes && g.Others.Failed == 0 && g.chanceAgainst(g.Trial, g.Others) < finalBadChance
 	hasFailedAll := g.isSuspect() && g.Trial.Failed > 0 && g.Trial.answered() == 0
-	return (g.isSinglePage || isWholeSite) && (isNews || worksElsewhere) && hasFailedAll
+	isJudged := g.isSinglePage || isWholeSite
+	isOfRelease := isNews || worksElsewhere
+	return isJudged && isOfRelease && hasFailedAll
 }
 
 // findSuspects describes the failures and hangs that still need an explanation, or returns nil.

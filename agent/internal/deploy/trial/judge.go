@@ -147,7 +147,8 @@ func (j *Judge) findClearFault(s Situation) *fault {
 		}
 	}
 	r := j.evidence.findRefusal()
-	isClear := r.isProven() && r.isNearlyAll() && (s.IsAlone || r.othersServe())
+	isOfRelease := s.IsAlone || r.othersServe()
+	isClear := r.isProven() && r.isNearlyAll() && isOfRelease
 	if isClear && s.Elapsed >= refusalBeats*j.opt.Beat {
 		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}

@@ -79,7 +79,8 @@ func (r *refusal) add(p *Page) {
 }
 
 func (r *refusal) isSuspect() bool {
-	return r.refused > maxLoginRedirects && len(r.lost) > r.served && (r.isNearlyAll() || r.stuck > stuckPerServed*r.served)
+	hasLostMost := r.refused > maxLoginRedirects && len(r.lost) > r.served
+	return hasLostMost && (r.isNearlyAll() || r.stuck > stuckPerServed*r.served)
 }
 
 func (r *refusal) isNearlyAll() bool { return r.refused > refusalsPerSuccess*r.successes }

@@ -62,12 +62,15 @@ func (o Options) isStandalone() bool {
 func (o Options) changesFile() bool {
 	_, err := os.Lstat(o.ConfigPath)
 	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies || len(o.Domains) > 0 // a new file and an existing one
-	return len(o.AddPeers)+len(o.RemovePeers) > 0 || (err == nil && fitsBoth && !o.hasFlagsForNewFile())
+	meansExistingFile := err == nil && fitsBoth && !o.hasFlagsForNewFile()
+	return len(o.AddPeers)+len(o.RemovePeers) > 0 || meansExistingFile
 }
 
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.
 func (o Options) hasFlagsForNewFile() bool {
-	if o.Announce || o.NoClients || o.HasKeys || o.NoKeys || len(o.Shared)+len(o.Servers) > 0 {
+	setsRole := o.Announce || o.NoClients
+	setsCluster := o.HasKeys || o.NoKeys || len(o.Shared)+len(o.Servers) > 0
+	if setsRole || setsCluster {
 		return true
 	}
 	describesSite := o.HasOrigin || o.HasFarm || o.Move || o.Start

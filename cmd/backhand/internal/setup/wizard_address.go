@@ -123,7 +123,8 @@ func (w *wizard) pickOwnAddress(all []interfaceAddress, records []netip.Addr, so
 	guess, isClear := guessAddress(all)
 	isFirstHostOfSite := len(w.opt.Domains) > 0 && len(w.opt.Shared) == 0 && !w.opt.HasKeys
 	hasPrivateNetwork := guess.Addr().IsPrivate() && !guess.IsSingleIP()
-	if !isFirstHostOfSite && (hasPrivateNetwork || (isClear && guess.Addr().Is4())) {
+	isGoodGuess := hasPrivateNetwork || (isClear && guess.Addr().Is4())
+	if !isFirstHostOfSite && isGoodGuess {
 		return nil
 	}
 	hasIPv4 := slices.ContainsFunc(records, netip.Addr.Is4)

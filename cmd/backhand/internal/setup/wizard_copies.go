@@ -122,7 +122,8 @@ func (w *wizard) amendCopies() error {
 	isMeant := func(r config.Route) bool { return r.Farm != "" && r.Farm == cmp.Or(w.config.Farm, r.Farm) }
 	lacksCopies := func(r config.Route) bool { return isMeant(r) && isWholeSite(r) && r.KeepCopies == 0 }
 	for _, r := range w.parsed.Route {
-		if isMeant(r) && isWholeSite(r) && r.KeepCopies != 0 && w.siteFile == "" {
+		hasSetting := isWholeSite(r) && r.KeepCopies != 0
+		if isMeant(r) && hasSetting && w.siteFile == "" {
 			fmt.Fprintf(w.out, "The route %s keeps its keep_copies of %v.\n", r.ProxyRoute().Label(), max(r.KeepCopies, 0))
 		}
 	}

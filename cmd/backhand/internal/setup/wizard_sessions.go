@@ -50,9 +50,10 @@ func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
 		name := strings.TrimPrefix(strings.TrimPrefix(c.Name, "__Host-"), "__Secure-")
 		isKnown := slices.Contains(sessionCookies, name) || slices.Contains(w.config.SessionCookies, name)
 		isKey := opaqueID.MatchString(c.Value) || strings.HasPrefix(c.Value, laravelID)
+		canPin := w.config.Balancer && len(w.config.SessionCookies) < maxFoundCookies
 		switch isSession := sessionName.MatchString(name) || (c.startsPHPSession && isKey); {
 		case isKnown, sharedCookie.MatchString(name), !cookieName.MatchString(name):
-		case isSession && isKey && w.config.Balancer && len(w.config.SessionCookies) < maxFoundCookies:
+		case isSession && isKey && canPin:
 			w.config.SessionCookies = append(w.config.SessionCookies, name)
 			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", c.Name)
 		case isSession || isKey:
