@@ -6,12 +6,15 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"backhand/agent/internal/pages"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -111,6 +114,25 @@ func TestOneFailedVisitShowsAnOutage(t *testing.T) {
 		s.wantMessages(2 * time.Minute)
 		s.setOutage("")
 		s.wantMessages(2*time.Minute, "has recovered")
+	})
+}
+
+// Release 1.7 leaves its record of messages, but no pages.
+//
+//ci:slow
+func TestOutageOutlastsTheUpgradeFrom17(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		s.setOutage(brokenPages)
+		s.newSiteVisitor(0).load("/")
+		s.wantMessages(90*time.Second, "database")
+		h := s.members[0]
+		h.stop()
+		s.must(os.Remove(filepath.Join(h.machine().stateDir, pages.File)))
+		h.start()
+		s.wantMessages(5 * time.Minute)
+		s.setOutage("")
+		s.wantMessages(3*time.Minute, "has recovered")
 	})
 }
 

@@ -67,6 +67,11 @@ func NewComponent(opt Options) *Component {
 	return c
 }
 
+// HasReportedOutage reports whether the saved state has an open outage of the farm.
+func HasReportedOutage(dir *statedir.Dir, farm string) bool {
+	return slices.Contains(statedir.ReadJSON[Saved](dir, File).Last.Reported, subjectKey(status.AlertOutage, farm))
+}
+
 // Receive handles a gossip note for which [IsNote] is true.
 func (c *Component) Receive(from node.ID, note []byte, now time.Time) error {
 	return c.notifier.Receive(from, note, now)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,8 @@ type Options struct {
 	Snapshot func() *node.Snapshot
 	// Tell sends a gossip note to the other agents.
 	Tell func([]byte) error
+	// HasReportedOutage reports whether the previous agent has left an outage of the farm open.
+	HasReportedOutage func(farm string) bool
 }
 
 // Component judges the pages of all farms. It is safe for concurrent use.
@@ -162,8 +165,27 @@ func (f *farm) updateFilter() {
 func siteName(host string) string { return strings.TrimPrefix(host, "www.") }
 
 // Prepare implements [component.Component].
-func (c *Component) Prepare(_, cfg *config.Config) (component.Change, error) {
-	return component.Change{Commit: func(*component.Group) { c.configure(cfg) }}, nil
+func (c *Component) Prepare(old, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(*component.Group) {
+		c.configure(cfg)
+		if old == nil {
+			c.continueOutages()
+		}
+	}}, nil
+}
+
+// continueOutages assumes that the first checked page has worked before an outage that release 1.7
+// has reported. It has saved no pages, so no failure would count, and the outage would seem to
+// have ended.
+func (c *Component) continueOutages() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, f := range *c.farms.Load() {
+		lacksHistory := len(f.targets) > 0 && len(f.Usual) == 0 && len(f.Failing) == 0
+		if lacksHistory && c.opt.HasReportedOutage(name) {
+			f.Usual[checkKey(f.targets[0])] = http.StatusUnauthorized / 100 // any answer ends it
+		}
+	}
 }
 
 // configure sets the pages to check, and forgets the problems of sites that have been removed.
