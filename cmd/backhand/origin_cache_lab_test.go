@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -34,7 +35,9 @@ server { listen 127.0.0.1:8081; location / {
 include /etc/nginx/fastcgi_params; fastcgi_param SCRIPT_FILENAME %s; fastcgi_pass 127.0.0.1:9000; %s
 } } }`, top, script, location)
 	shellIn(t, dir, `chmod 755 .; echo "$CONF" >nginx.conf; echo "$PAGE" >index.php`, "CONF="+conf,
-		`PAGE=<?php if (file_exists(__FILE__.".broken")) http_response_code(500); echo uniqid("", true);`)
+		`PAGE=<?php if (file_exists(__FILE__.".broken")) http_response_code(500);
+		elseif ($_SERVER["REQUEST_URI"] == "/") header("Cache-Control: max-age=600");
+		echo uniqid("", true);`)
 	startPHPHost(t, h)
 	h.Start(t, "nginx", "-e", "stderr", "-p", dir, "-c", "nginx.conf")
 	return script
@@ -56,43 +59,52 @@ route = [{ path = "/", farm = "web", request_headers = { X-Forwarded-Proto = "" 
 	}
 	h.Start(t, program, "run", "--config", file)
 	client := h.HTTPClient(t)
-	get := func(header http.Header) (string, error) {
-		req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://127.0.0.1/", nil)
+	get := func(path string, header http.Header) (string, error) {
+		req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://127.0.0.1"+path, nil)
 		req.Header = header
 		return bodyOK(client.Do(req))
 	}
-	var public string
-	lab.Eventually(t, 30*time.Second, func() (err error) {
-		first, _ := get(nil)
-		public, err = get(nil)
-		if err == nil && first != public {
-			err = fmt.Errorf("got %s and %s, want one page from the cache", first, public)
-		}
-		return err
-	})
-	bypassing := []http.Header{
+	fillCache := func(path string) (page string) {
+		lab.Eventually(t, 30*time.Second, func() (err error) {
+			first, _ := get(path, nil)
+			page, err = get(path, nil)
+			if err == nil && first != page {
+				err = fmt.Errorf("got %s and %s, want one page from the cache", first, page)
+			}
+			return err
+		})
+		return page
+	}
+	public := fillCache("/")
+	for _, header := range []http.Header{
 		{"Cookie": {"session=1"}},
 		{"Authorization": {"Bearer 1"}},
 		{"X-Remote-User": {"editor"}},
 		{"User-Agent": {"Mozilla/5.0 backhand-copy"}},
-	}
-	for _, header := range bypassing {
-		if got, err := get(header); err != nil || got == public {
-			t.Errorf("with %v: got %s, %v, want a new page", header, got, err)
+	} {
+		own, err := get("/", header)
+		if err != nil || own == public {
+			t.Errorf("with %v: got %s, %v, want a new page", header, own, err)
+		}
+		if fillCache("/") == own {
+			t.Errorf("the page for %v has got into the cache", header)
 		}
 	}
 
-	deploy := h.Command(t.Context(), program, "deploy", "--config", file, "--in-place", "--", "touch", script+".broken")
-	if out, err := deploy.CombinedOutput(); err == nil || !strings.Contains(string(out), "500") {
-		t.Errorf("the cache has hidden a bad release: %v\n%s", err, out)
-	}
-	if got, err := get(nil); got != public {
-		t.Errorf("in the outage, a visitor got %s, %v, want the public page %s", got, err, public)
-	}
-	for _, header := range bypassing {
-		if got, err := get(header); err == nil {
-			t.Errorf("in the outage, with %v: got %s, want the error", header, got)
+	fillCache("/post")
+	shellIn(t, dir, "touch "+script+".broken")
+	lab.Eventually(t, 30*time.Second, func() error {
+		if _, err := get("/post", nil); err == nil {
+			return errors.New("the cache hides an outage")
 		}
+		return nil
+	})
+	shellIn(t, dir, "rm "+script+".broken")
+
+	fillCache("/")
+	deploy := h.Command(t.Context(), program, "deploy", "--config", file, "--in-place", "--", "touch", script+".broken")
+	if out, err := deploy.CombinedOutput(); err == nil || !strings.Contains(string(out), ": 500") {
+		t.Errorf("the cache has hidden a bad release: %v\n%s", err, out)
 	}
 }
 

@@ -137,7 +137,9 @@ func (c *packagedCluster) waitForMembers(www2 status.State) {
 			view, err := h.control().View(c.t.Context())
 			var got []string
 			for _, r := range view.Rows {
-				got = append(got, fmt.Sprint(r.Name, " ", r.Version, " ", r.State))
+				if r.Farm != "wiki" { // see startReportedOutage
+					got = append(got, fmt.Sprint(r.Name, " ", r.Version, " ", r.State))
+				}
 			}
 			slices.Sort(got)
 			if err == nil && !slices.Equal(got, want) {
