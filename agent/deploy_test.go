@@ -58,8 +58,10 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	mustEnd(Deployment{}, nil, "only member of farm web")
 	mustEnd(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
 	v := restart()
-	if r := v.Rows[0]; r.State != status.Draining || r.Labels != nil || !strings.Contains(r.Why, "deploy v1: failed") ||
-		!slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == finding.Deployment.Name }) {
+	standsIn := slices.ContainsFunc(v.Findings, func(f status.Finding) bool {
+		return f.Kind == finding.Deployment.Name && strings.Contains(f.Text, "in service only because no other member is")
+	})
+	if r := v.Rows[0]; r.State != status.Up || r.Labels != nil || !standsIn {
 		t.Errorf("after a failure: %+v, %v", r, v.Findings)
 	}
 	mustEnd(Deployment{Version: "v2"}, nil, "<nil>")
