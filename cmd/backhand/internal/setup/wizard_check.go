@@ -74,9 +74,7 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 	if check.Pages == nil && check.IsOrdinaryPage() && check.Path != "/" {
 		check.Pages = []string{"/", check.Path}
 	}
-	if len(check.Pages) > 0 {
-		fmt.Fprintf(w.out, "For each release and after an error, it will try these pages (check_pages):\n  %s\n", strings.Join(check.Pages, "\n  "))
-	}
+	fmt.Fprintln(w.out, describeCheckPages(check.Pages))
 	w.chooseSessionCookies(origin)
 	w.chooseSitemap(origin, *check)
 }

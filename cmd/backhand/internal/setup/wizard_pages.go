@@ -35,6 +35,15 @@ func findCheckPages(ctx context.Context, origin sampler.OriginConfig) []string {
 	return pages
 }
 
+func describeCheckPages(pages []string) string {
+	if len(pages) == 0 {
+		return "List one page of each kind in check_pages in [[serve]]. No sitemap named any, so the agent\n" +
+			"will try only / for each release and after an error."
+	}
+	return "For each release and after an error, it will try these pages (check_pages):\n  " +
+		strings.Join(pages, "\n  ")
+}
+
 // pickKinds returns a page of each kind. It takes the sitemaps in turn, because applications write
 // one for posts, one for products, and so on.
 func pickKinds(sitemaps [][]string) []string {

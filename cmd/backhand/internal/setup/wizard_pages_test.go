@@ -46,6 +46,29 @@ func TestCheckPagesAreOfDifferentKinds(t *testing.T) {
 	}
 }
 
+// WordPress responds with 501 if PHP lacks its XML extension.
+func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
+	for status, want := range map[int]string{
+		http.StatusOK:             "(check_pages):\n  /\n  /hello/\n",
+		http.StatusNotImplemented: "List one page of each kind in check_pages",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/wp-sitemap.xml" {
+				w.WriteHeader(status)
+				fmt.Fprint(w, formatSitemap("urlset", "url", "/hello/"))
+			}
+		}))
+		t.Cleanup(server.Close)
+		origin, _ := url.Parse(server.URL)
+		var out strings.Builder
+		w := &wizard{ctx: t.Context(), out: &out}
+		w.chooseCheck(&w.config.Check, "web", sampler.OriginConfig{URL: origin}, nil)
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("a sitemap with status %d: want %q in:\n%s", status, want, &out)
+		}
+	}
+}
+
 func TestSitemapThatIsCutOff(t *testing.T) {
 	text := formatSitemap("urlset", "url", "/a", "/b")
 	if pages, _ := parseSitemap(strings.NewReader(text[:strings.Index(text, "/b")])); !slices.Equal(pages, []string{"/a"}) {
