@@ -317,6 +317,13 @@ func baselineMedian(points []historyPoint, value func(historyPoint) float32) flo
 	return float64(all[len(all)/2])
 }
 
+// baselineP99 returns a farm's usual p99, or 0. It ignores outages, because errors are often quick.
+func baselineP99(points []historyPoint) float64 {
+	isOutage := func(p historyPoint) bool { return p.errors > criticalErrorRatio*p.requests }
+	working := slices.DeleteFunc(slices.Clone(points), isOutage)
+	return baselineMedian(working, func(p historyPoint) float32 { return p.p99 })
+}
+
 func mapPoints[T any](points []historyPoint, value func(historyPoint) T) []T {
 	out := make([]T, len(points))
 	for i, p := range points {

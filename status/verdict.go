@@ -382,7 +382,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 			formatPercent(*f.utilization)+" busy"))
 	}
 	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > minSlowP99Seconds && f.traffic.Requests >= minSignificantRate {
-		baseline := baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.p99 })
+		baseline := baselineP99(cs.history.farmPoints[f.name])
 		quantile := min(0.99, 1-minSlowRequests/(f.traffic.Requests*rateWindow.Seconds()))
 		if baseline > 0 && f.traffic.Wait(quantile).Seconds() > slowP99Factor*baseline {
 			all = append(all, warning(causeSlowFarm, name+" is slow", name+" was recently slow",

@@ -101,6 +101,21 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+func TestQuickErrorsAreNotTheUsualLatency(t *testing.T) {
+	for wait, want := range map[time.Duration]string{
+		time.Second:     "0 Healthy",
+		5 * time.Second: "1 Serving requests, but web is slow",
+	} {
+		s := newSimCluster(3)
+		s.setTraffic("lb", "web", 60, 0, time.Second)
+		s.advance(150).setTraffic("lb", "web", 60, 20, 20*time.Millisecond) // only files succeed
+		s.advance(400).setTraffic("lb", "web", 60, 0, wait)
+		if got := verdictSummary(s.advance(60).view()); !strings.HasPrefix(got, want) {
+			t.Errorf("responses take %v after the outage: got %q, want %q", wait, got, want)
+		}
+	}
+}
+
 func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
 	s := newSimCluster(1).advance(5)
 	s.setDown("www1", "the health check timed out")
