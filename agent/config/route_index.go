@@ -71,7 +71,11 @@ func (p *parser) checkDuplicateRoutes() {
 				hosts = "the same host_regex"
 			}
 			remedy := "merge the two routes, or give one a different host or path"
-			if site := p.cfg.Route[earliest]; len(site.Host) > len(r.Host) && plainSessionChain(p.routeTables[earliest]) != nil {
+			hasFewerNames := len(r.Host) < len(p.cfg.Route[earliest].Host)
+			switch {
+			case hasFewerNames && respondsItself(p.routeTables[i]):
+				remedy = "remove that name from the other route"
+			case hasFewerNames && plainSessionChain(p.routeTables[earliest]) != nil:
 				remedy = "give this route all names of that site, or merge the two"
 			}
 			p.Errorf(line, "route.path %q duplicates %s for %s: %s", r.Path,

@@ -90,8 +90,7 @@ func releaseNames(site, to *section) {
 	if !isSubset || leavesNamesOpen {
 		return
 	}
-	responds := to.Has("answer") || (to.Has("redirect") && !strings.EqualFold(peekString(to, "redirect"), proxy.RedirectHTTPS))
-	if !to.Has(farmKey(to)) && !responds {
+	if !to.Has(farmKey(to)) && !respondsItself(to) {
 		to.ImplyFrom(site, "farm")
 	}
 	if len(rest) > 0 {
@@ -100,6 +99,12 @@ func releaseNames(site, to *section) {
 		site.ImplyList("host", line, rest)
 		to.ImplyFrom(site, "inherit")
 	}
+}
+
+// respondsItself reports whether a route answers or redirects all of its requests.
+func respondsItself(s *section) bool {
+	redirectsAll := s.Has("redirect") && !strings.EqualFold(peekString(s, "redirect"), proxy.RedirectHTTPS)
+	return s.Has("answer") || redirectsAll
 }
 
 // passedKeys are the settings that a dropped route gives to the one that replaces it.

@@ -78,3 +78,19 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 		}
 	}
 }
+
+// With all names of the site, the redirect would lead to itself.
+func TestAdviceForARedirectBesideAChangedSite(t *testing.T) {
+	env, err := System()
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Replace(setupSite, "inherit", "buffer = true\ninherit", 1) +
+		"[[route]]\nhost = 'www.a.test'\nredirect = 'https://a.test'"
+	_, err = Parse("backhand.toml", []byte("cluster = 'web'\n"+text), env, candidacy.Builtin())
+	const want = `"www.a.test": remove that name from the other route`
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+	parseRoutes(t, strings.Replace(text, `, "www.a.test"`, "", 1))
+}
