@@ -213,6 +213,29 @@ func TestRestartsInARowSendNothing(t *testing.T) {
 }
 
 //ci:slow
+func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
+	lab.Long(t)
+	for _, isBad := range []bool{false, true} {
+		simulateQuietSite(t, 1, cheapCheck+"check_pages = ['/', '/cart']\n", func(s *notifiedSite) {
+			h, options, want := s.members[0], inPlace, "backhand deploy with v2"
+			options.Version = "v2"
+			if isBad {
+				s.wantError(s.wait(s.deploy(h, brokenCart, options)), "the release is bad")
+				want = "backhand deploy with the last version that worked"
+			} else {
+				s.must(s.wait(s.deploy(h, goodRelease, options)))
+			}
+			options.Version = "v3"
+			s.must(s.wait(s.deploy(h, goodRelease, options)))
+			time.Sleep(20 * time.Second)
+			s.setOutage(brokenPages)
+			s.newSiteVisitor(0).load("/")
+			s.wantMessages(2*time.Minute, want)
+		})
+	}
+}
+
+//ci:slow
 func TestSecondSiteDoesNotVouchForARepair(t *testing.T) {
 	lab.Long(t)
 	simulateCheckedSite(t, 1, cheapCheck, func(s *simSite) {

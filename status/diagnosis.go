@@ -33,7 +33,8 @@ const unclearCause = "The cause is unclear"
 // Release is a recent deployment on one member.
 type Release struct {
 	Farm, Member string
-	// Version and Previous are the member's versions after and before it. Either may be empty.
+	// Version and Previous are the member's versions after and before it. Either may be empty,
+	// and Previous is empty if that release was bad.
 	Version, Previous string
 	Began, Ended      time.Time // from the start of its program until it returned to service
 }
@@ -280,7 +281,7 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	d := diagnosis{
 		code:        diagnosisRelease,
 		explanation: "This began with the deployment of " + cmp.Or(sanitize(first.Version), "a release") + " on " + hosts,
-		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(sanitize(first.Previous), "the previous version"),
+		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(sanitize(first.Previous), "the last version that worked"),
 	}
 	if hitsOthers {
 		d.explanation += ", and the other hosts fail too"

@@ -24,6 +24,7 @@ type deployment struct {
 	isInstalling bool
 	isPending    bool
 	wasDown      bool   // before the program
+	wasBad       bool   // the verdict before the program
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
 }
@@ -62,6 +63,7 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 	switch version, _ := m.Label(VersionLabel); {
 	case !d.isInstalling:
 		d.oldVersion, d.wasDown = version, isOriginDown(m)
+		d.wasBad = beat.Verdict == rollout.Bad
 	case version != d.oldVersion:
 		d.installedAt, d.newVersion = now, version
 	default:
@@ -83,6 +85,9 @@ func (g *Guard) Releases(s *node.Snapshot) (all []status.Release) {
 				r := status.Release{Farm: f.Name, Member: m.Name, Began: d.startedAt, Ended: d.installedAt}
 				if d.newVersion != "" && d.newVersion != d.oldVersion {
 					r.Version, r.Previous = d.newVersion, d.oldVersion
+				}
+				if d.wasBad {
+					r.Previous = "" // the status would advise going back to it
 				}
 				all = append(all, r)
 			}
