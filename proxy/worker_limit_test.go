@@ -127,10 +127,13 @@ func (load randomLoad) idealP90(workers int) time.Duration {
 // sendBurst sends n requests almost at once, each needing the duration d at the server. It returns
 // the time until the last one finished.
 func sendBurst(send func(int, time.Duration) time.Duration, n int, d time.Duration) time.Duration {
+	// A probe closes connections every 20 ms. A response at that very instant leaves it unclear what
+	// has freed the worker, so the result would depend on the order of the goroutines.
+	const offset = time.Microsecond
 	start := time.Now()
 	var wg sync.WaitGroup
 	for i := range n {
-		wg.Go(func() { send(i, d) })
+		wg.Go(func() { send(i, d+offset) })
 		time.Sleep(10 * time.Microsecond) // for a fixed order
 	}
 	wg.Wait()
