@@ -76,8 +76,11 @@ func (at *attempt) reportResult(result node.Result) {
 
 // reportHang tells the observer about an attempt that has waited far longer than usual.
 func (at *attempt) reportHang(waited time.Duration) {
+	// An overload is no fault of the release. But hanging requests cause a queue themselves, and
+	// that does not excuse those that hung before it.
+	hungBeforeQueue := at.reported == reportedSlow && waited >= releasePatience
 	switch o := at.x.h.releaseObserver.Load(); {
-	case o == nil, at.metQueue: // an overload is no fault of the release
+	case o == nil, at.metQueue && !hungBeforeQueue:
 	case at.ended || waited >= releasePatience:
 		at.reportTo(*o, node.Failed, reportedResult)
 	default:

@@ -3,7 +3,9 @@ package proxy
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"backhand/gossip/node"
 )
@@ -47,6 +49,55 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 				if got := l.send(tc.request).body; got != tc.want {
 					t.Fatalf("%q, %.14q: got %s, want %s", tc.chain, tc.request, got, tc.want)
 				}
+			}
+		})
+	}
+}
+
+// failureCounter is an observer that only counts failures.
+type failureCounter struct{ atomic.Int32 }
+
+func (*failureCounter) Recruit(*node.Farm, uint64, *node.Member) *node.Member { return nil }
+
+func (c *failureCounter) Record(s ReleaseSample) {
+	if s.Result == node.Failed {
+		c.Add(1)
+	}
+}
+
+func TestQueueExcusesNoEarlierHang(t *testing.T) {
+	for _, tc := range []struct {
+		queueAfter, takes time.Duration
+		wantFailures      int32
+	}{
+		{10 * time.Second, 25 * time.Second, 1},
+		{10 * time.Second, 15 * time.Second, 0},
+		{0, 25 * time.Second, 0},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			send, failures := workerSite{twoAgents: true}.start(l, new(workerServer)), new(failureCounter)
+			front, calm := l.handler["front"], l.snapshot("front")
+			for i, n := range l.nodes {
+				next := *n
+				next.Services = slices.Clone(n.Services)
+				for j := range next.Services {
+					next.Services[j].Queued = 1
+				}
+				l.nodes[i] = &next
+			}
+			queued, sendAt := l.snapshot("front"), time.Now().Add(time.Second)
+			front.cfg.Snapshot = func() *node.Snapshot {
+				if time.Since(sendAt) < tc.queueAfter {
+					return calm
+				}
+				return queued
+			}
+			front.SetReleaseObserver(failures)
+			send(0, time.Millisecond)
+			time.Sleep(time.Until(sendAt))
+			send(0, tc.takes)
+			if got := failures.Load(); got != tc.wantFailures {
+				t.Errorf("%+v: %d failures", tc, got)
 			}
 		})
 	}
