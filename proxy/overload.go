@@ -110,6 +110,13 @@ func (at *attempt) joinConnQueue() node.QueueGroups {
 // hasQueue reports whether a member, which may be nil, announces queued requests.
 func hasQueue(m *node.Member) bool { return m != nil && m.Service != nil && m.Service.Queued > 0 }
 
+// memberHasQueue reports whether the latest beat of the attempt's member announces a queue.
+func (at *attempt) memberHasQueue() bool {
+	x := at.x
+	return slices.ContainsFunc(x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm).Members,
+		func(m *node.Member) bool { return m.Live == at.live && hasQueue(m) })
+}
+
 // recordOverload records the end of an attempt that may have been queued.
 func (at *attempt) recordOverload(result node.Result) {
 	x := at.x

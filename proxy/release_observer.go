@@ -76,14 +76,18 @@ func (at *attempt) reportResult(result node.Result) {
 
 // reportHang tells the observer about an attempt that has waited far longer than usual.
 func (at *attempt) reportHang(waited time.Duration) {
-	// An overload is no fault of the release. But hanging requests cause a queue themselves, and
-	// that does not excuse those that hung before it.
-	hungBeforeQueue := at.reported == reportedSlow && waited >= releasePatience
-	switch o := at.x.h.releaseObserver.Load(); {
-	case o == nil, at.metQueue && !hungBeforeQueue:
-	case at.ended || waited >= releasePatience:
+	o := at.x.h.releaseObserver.Load()
+	if o == nil {
+		return
+	}
+	// An overload is no fault of the release. It explains why a client leaves, and any wait in the
+	// queue, but not releasePatience at a web server that the queue protects.
+	isAbandoned := at.ended && !at.metQueue
+	mayBeInQueue := at.mayBeQueuedAtMember() && at.memberHasQueue()
+	isOverdue := waited >= releasePatience && !mayBeInQueue
+	if isAbandoned || isOverdue {
 		at.reportTo(*o, node.Failed, reportedResult)
-	default:
+	} else {
 		at.reportTo(*o, node.GaveUp, reportedSlow)
 	}
 }

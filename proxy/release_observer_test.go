@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -54,28 +55,47 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 	}
 }
 
-// failureCounter is an observer that only counts failures.
-type failureCounter struct{ atomic.Int32 }
+// hangCounter is an observer that only counts slow and failed requests.
+type hangCounter struct{ slow, failed atomic.Int32 }
 
-func (*failureCounter) Recruit(*node.Farm, uint64, *node.Member) *node.Member { return nil }
+func (*hangCounter) Recruit(*node.Farm, uint64, *node.Member) *node.Member { return nil }
 
-func (c *failureCounter) Record(s ReleaseSample) {
-	if s.Result == node.Failed {
-		c.Add(1)
+func (c *hangCounter) Record(s ReleaseSample) {
+	switch s.Result {
+	case node.GaveUp:
+		c.slow.Add(1)
+	case node.Failed:
+		c.failed.Add(1)
 	}
 }
 
-func TestQueueExcusesNoEarlierHang(t *testing.T) {
-	for _, tc := range []struct {
-		queueAfter, takes time.Duration
-		wantFailures      int32
+func TestQueueExcusesOnlyRequestsThatMayBeInIt(t *testing.T) {
+	const s = time.Second
+	for name, tc := range map[string]struct {
+		twoAgents                    bool
+		queueFrom, queueUntil, takes time.Duration
+		wantFailed                   int32
 	}{
-		{10 * time.Second, 25 * time.Second, 1},
-		{10 * time.Second, 15 * time.Second, 0},
-		{0, 25 * time.Second, 0},
+		"early queue":      {true, 0, 5 * s, 25 * s, 1},
+		"late queue":       {true, 10 * s, 22 * s, 25 * s, 1},
+		"lasting queue":    {true, 0, 30 * s, 25 * s, 0},
+		"response in time": {true, 0, 5 * s, 15 * s, 0},
+		"past the queue":   {false, 0, 30 * s, 25 * s, 1},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			send, failures := workerSite{twoAgents: true}.start(l, new(workerServer)), new(failureCounter)
+			l.serve(localOriginAddr, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.RawQuery == "hang" {
+					time.Sleep(tc.takes)
+				}
+			}))
+			site, hangs := l.webSite(), new(hangCounter)
+			if tc.twoAgents {
+				l.startFrontAndMember(site, Reach{})
+			} else {
+				l.addNode("front", frontAddr, "web").Interval = time.Hour
+				site.Origins = []*Origin{newTestOrigin("web", localOriginAddr)}
+				l.serveAgent("front", frontAddr, site)
+			}
 			front, calm := l.handler["front"], l.snapshot("front")
 			for i, n := range l.nodes {
 				next := *n
@@ -87,17 +107,17 @@ func TestQueueExcusesNoEarlierHang(t *testing.T) {
 			}
 			queued, sendAt := l.snapshot("front"), time.Now().Add(time.Second)
 			front.cfg.Snapshot = func() *node.Snapshot {
-				if time.Since(sendAt) < tc.queueAfter {
-					return calm
+				if age := time.Since(sendAt); age >= tc.queueFrom && age < tc.queueUntil {
+					return queued
 				}
-				return queued
+				return calm
 			}
-			front.SetReleaseObserver(failures)
-			send(0, time.Millisecond)
+			front.SetReleaseObserver(hangs)
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/"))
 			time.Sleep(time.Until(sendAt))
-			send(0, tc.takes)
-			if got := failures.Load(); got != tc.wantFailures {
-				t.Errorf("%+v: %d failures", tc, got)
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?hang"))
+			if slow, failed := hangs.slow.Load(), hangs.failed.Load(); slow != 1 || failed != tc.wantFailed {
+				t.Errorf("%s: %d slow and %d failed, want 1 and %d", name, slow, failed, tc.wantFailed)
 			}
 		})
 	}
