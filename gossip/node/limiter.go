@@ -16,8 +16,8 @@ import (
 //	suspended  No limit, because the origin uses its high concurrency. While it stays slow, lowering
 //	           follows at growing intervals.
 //
-// Any limit doubles if responses stop, and ends when it is no longer reached. No limit ends while
-// requests are queued.
+// Any limit doubles if responses stop, but only once per silence if most clients give up. It ends
+// when it is no longer reached. No limit ends while requests are queued.
 type limitState uint8
 
 const (
@@ -211,7 +211,7 @@ func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
 }
 
 // review moves a limiter that has a limit to its next state, if that is due.
-func (l *limiter) review(now time.Duration, working, queued int) {
+func (l *limiter) review(now time.Duration, working, queued int, isCollapsed bool) {
 	// Requests that are never queued spoil the measurement if they exceed the limit by this factor.
 	const maxUnqueued = 3
 	if working >= l.limit || (l.state == limitRaising && working > l.previousLimit) {
@@ -224,12 +224,15 @@ func (l *limiter) review(now time.Duration, working, queued int) {
 		l.current = round{}
 	}
 	isCalm := queued == 0 && now-l.reachedAt > calmPeriod
+	// Clients give up, and a higher limit has brought no response. The origin would have to work off
+	// any further requests after its stall, when nobody waits for them.
+	isRaiseFutile := isCollapsed && l.isSilent
 	switch n := l.current.responses(); {
 	case isCalm && l.isNearCapacity(l.limit):
 		l.enter(limitOpen, 0, now)
 	case isCalm: // the origin has needed that concurrency
 		l.suspend(now, working)
-	case queued > 0 && l.hasFallenSilent(now, working):
+	case queued > 0 && l.hasFallenSilent(now, working) && !isRaiseFutile:
 		l.raiseInSilence(now)
 	case l.limit > l.base && l.abandoned > max(minExperiment, l.limit, int(n)): // clients time out at the origin
 		l.hold(l.base, round{}, now, shortHoldPeriod)

@@ -20,6 +20,7 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 	case r.light:
 	case r.typical.isCacheHit(took):
 		e.cacheHits += (1 - e.cacheHits) / hitMemory
+		l.isSilent = false // a higher limit may let more of them pass
 		e.arrivals, e.work = max(e.arrivals-1, 0), max(e.work-typical, 0)
 	default:
 		e.cacheHits -= e.cacheHits / hitMemory

@@ -62,7 +62,7 @@ func (m *Meter) adjustLimit(dt float64) {
 	case l.limit > 0:
 		e.decay(0)
 		l.advance(dt, working)
-		l.review(now, working, m.queue.Len())
+		l.review(now, working, m.queue.Len(), e.isCollapsed())
 		m.admitQueued()
 	case e.slots > 0 && working > normalConcurrency(slots):
 		e.advanceBacklog(dt, m.meanCost)

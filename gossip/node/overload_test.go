@@ -350,6 +350,31 @@ func TestUsualLoadAfterALongStall(t *testing.T) {
 	})
 }
 
+//ci:slow
+func TestStalledOriginCollectsFewRequests(t *testing.T) {
+	wantMeanAtMost(t, "share that reaches the origin", 0.4, func(s *modelSite) float64 {
+		visitors := s.arrive(modelClients{load: 0.5})
+		s.runFor(60)
+		s.speed = 0
+		s.measure(180, visitors)
+		return float64(s.peak) / visitors.failed
+	})
+}
+
+// A page cache needs no database, so the limit must keep rising for its hits.
+//
+//ci:slow
+func TestCacheHitsPassALongStall(t *testing.T) {
+	wantMeanAtMost(t, "failed share", 0.3, func(s *modelSite) float64 {
+		s.arrive(modelClients{load: 0.4})
+		hits := s.arrive(modelClients{load: 0.2, serve: func(done func()) { s.after(0.001*s.drawTime(), done) }})
+		s.runFor(60)
+		s.speed = 0
+		s.measure(180, hits)
+		return hits.failedShare()
+	})
+}
+
 // After the stall, the origin has a long backlog of requests whose clients have left.
 //
 //ci:slow
