@@ -67,11 +67,15 @@ func (w *wizard) isFirstOfList() bool {
 
 // chooseInterface sets w.address to one of all.
 func (w *wizard) chooseInterface(all []interfaceAddress, peers []netip.Addr) (err error) {
+	if len(all) == 0 {
+		return usagef("setup: this host has only loopback and link-local addresses: " +
+			"give an interface another address, and run setup again")
+	}
 	var names []string
 	for _, a := range all {
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
-	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), w.opt.Address
+	available, wanted := strings.Join(names, ", "), w.opt.Address
 	if wanted == "" && len(peers) == 0 {
 		peers = w.findOwnAddress(all)
 	}

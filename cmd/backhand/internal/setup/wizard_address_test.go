@@ -36,6 +36,16 @@ func mustParseHosts(t testing.TB, list string) []config.Host {
 	return hosts
 }
 
+func TestHostWithoutAnAddressIsNotAskedToChooseOne(t *testing.T) {
+	for _, address := range []string{"", "127.0.0.1"} {
+		w := &wizard{opt: Options{Address: address}}
+		err := w.chooseInterface(nil, nil)
+		if err == nil || !strings.Contains(err.Error(), "give an interface another address") {
+			t.Errorf("--address %q: got %v, want the advice to add an address", address, err)
+		}
+	}
+}
+
 func TestHostsGetTheSameFile(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts, peers, address string // each host must select its first address
