@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 )
@@ -270,6 +271,40 @@ func TestDeadReleaseInPlaceFailsWithinAMinute(t *testing.T) {
 			}
 			s.must(s.wait(s.deploy(s.members[0], goodRelease, inPlace)))
 		})
+	}
+}
+
+// PHP has five workers by default, and a page keeps its worker after the client has given up.
+//
+//ci:slow
+func TestHangingPagesAreJudgedBeforeTheyTakeAllWorkers(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	for _, pages := range []string{"'/a'", "'/a', '/b'", "'/a', '/b', '/c', '/d'"} {
+		for _, lasts := range []time.Duration{15 * time.Second, 35 * time.Second, time.Hour} {
+			simulateCheckedSite(t, 1, cheapCheck+"check_pages = ['/', "+pages+"]\n", func(s *simSite) {
+				workers, began := make(chan struct{}, 5), time.Now()
+				err := s.members[0].runCommand(inPlace, func() error {
+					s.setRule(func(r *http.Request) int {
+						workers <- struct{}{}
+						defer func() { <-workers }()
+						if r.URL.Path != "/" {
+							component.Sleep(s.ctx, lasts-time.Since(began))
+						}
+						return 0
+					})
+					return nil
+				})
+				if lasts < time.Minute { // a cold start
+					s.must(err)
+					return
+				}
+				s.wantError(err, "no longer serves pages")
+				if took := time.Since(began); took > time.Minute {
+					s.errorf("with %s, the verdict took %v", pages, took)
+				}
+			})
+		}
 	}
 }
 

@@ -174,6 +174,7 @@ func (d *Deployer) begin(r rollout.Request) *deployment {
 	_, unhealthy := d.listFarms(r.Farm)
 	d.deployments[i].Begin(r, d.nodeState() == node.Draining, unhealthy, now)
 	d.deployments[i].pageLines, d.deployments[i].pagesFailSince = nil, time.Time{}
+	d.deployments[i].pagesDueAfter = 0
 	return d.deployments[i]
 }
 

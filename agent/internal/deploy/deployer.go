@@ -130,8 +130,9 @@ type deployment struct {
 	legacy     []string  // see View.LegacyPeers
 	warnings   []string  // for the command
 
-	pageLines      []string  // for the command
-	pagesFailSince time.Time // see tryPages
+	pageLines      []string      // for the command
+	pagesFailSince time.Time     // see tryPages
+	pagesDueAfter  time.Duration // since then; see tryPages
 
 	finishingSince time.Time // zero in other steps
 	measuredAt     time.Time // of the beat to which work belongs

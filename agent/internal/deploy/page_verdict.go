@@ -140,7 +140,11 @@ func findPatience(r rollout.Request, lost pageResults) time.Duration {
 func (d *Deployer) tryPages(ctx context.Context, h *deployment, farms []string, began time.Time) {
 	d.mu.Lock()
 	failingFor := began.Sub(cmp.Or(h.pagesFailSince, began))
+	isDue := failingFor >= h.pagesDueAfter
 	d.mu.Unlock()
+	if !isDue {
+		return
+	}
 	var others otherHosts
 	if failingFor >= rollout.WarmUp { // first, or an outage that ends in between would seem to be ours
 		others = d.askOtherHosts(ctx, farms)
@@ -171,6 +175,10 @@ func (d *Deployer) tryPages(ctx context.Context, h *deployment, farms []string, 
 	mayBeShared := others.exist && !others.serveAny(lost) && !j.OthersServeLess
 	if mayBeShared {
 		patience = max(patience, h.Request.VerdictTimeout, trial.DefaultTimeout)
+	}
+	// Each request that hangs keeps a worker, which the other pages and the health check need.
+	if slices.ContainsFunc(lost, pageResult.hangs) {
+		h.pagesDueAfter = min(failingFor+slowReview, patience)
 	}
 	if failingFor >= patience {
 		h.IsProvenBad = others.serveAny(lost)
@@ -205,8 +213,7 @@ func (d *Deployer) reviewPages(ctx context.Context, h *deployment, round uint32)
 		d.mu.Unlock()
 
 		pause = quickReview
-		hangs := slices.ContainsFunc(lost, func(r pageResult) bool { return r.Reason == "timeout" })
-		if hangs || time.Since(began) > rollout.Probation {
+		if slices.ContainsFunc(lost, pageResult.hangs) || time.Since(began) > rollout.Probation {
 			pause = slowReview
 		}
 	}

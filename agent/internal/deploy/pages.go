@@ -34,6 +34,8 @@ func (r pageResult) key() uint32 { return rollout.HashID(r.farm + " " + r.Host +
 
 func (r pageResult) works() bool { return r.IsSuccess() && !r.IsLoop }
 
+func (r pageResult) hangs() bool { return r.Reason == "timeout" }
+
 // isServed is like works, but a redirect to the login page says nothing about the page behind it.
 func (r pageResult) isServed() bool { return r.Status/100 == 2 }
 
