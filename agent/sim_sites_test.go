@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/gossip/gossiptest/lab"
 )
 
 const wikiRoute = "[[route]]\nhost = ['www.wiki.test', 'wiki.test']\nfarm = 'wiki'\n"
@@ -37,6 +40,44 @@ func TestSiteIsNamedInMessagesAndTheStatus(t *testing.T) {
 		isDown.Store(false)
 		s.wantMessages(3*time.Minute, "wiki.test has recovered")
 	})
+}
+
+//ci:slow
+func TestOnlyFailingSitesOfAFarmAreDown(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	for _, tc := range []struct {
+		bothFail                     bool
+		message, wikiState, recovery string
+	}{
+		{false, "host of www.example is", "warning", "www.example has recovered"},
+		{true, "www.example, wiki.test", "down", "has recovered: wiki.test; www.example\n"},
+	} {
+		for _, delay := range []time.Duration{0, time.Minute} {
+			simulateQuietSite(t, 1, cheapCheck+"check_host = 'www.example'\n", func(s *notifiedSite) {
+				h := s.fronts[0]
+				h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+"host = ['www.example', 'wiki.test']\n", 1))
+				time.Sleep(time.Minute)
+				s.setRule(func(r *http.Request) int {
+					if r.Host == "wiki.test" && !tc.bothFail {
+						return 0
+					}
+					component.Sleep(r.Context(), delay)
+					return http.StatusInternalServerError
+				})
+				s.wantMessages(3*time.Minute, tc.message)
+				var b strings.Builder
+				s.must(h.agent.View().WriteTable(&b, 200))
+				causes, _, _ := strings.Cut(b.String(), "\nSITE")
+				states := regexp.MustCompile(`\nwww.example +(down|failing) (?s:.*)\nwiki.test +` + tc.wikiState)
+				if strings.Contains(causes, "wiki.test") != tc.bothFail || !states.MatchString(b.String()) {
+					s.errorf("%+v, with errors after %v:\n%s", tc, delay, &b)
+				}
+				s.setRule(func(*http.Request) int { return 0 })
+				s.wantMessages(5*time.Minute, tc.recovery)
+			})
+		}
+	}
 }
 
 func TestUndefinedFarmIsAWarningOnlyOnASingleHost(t *testing.T) {

@@ -19,10 +19,14 @@ type Site struct {
 	// ServedAt is when this agent last saw a page succeed, or zero.
 	ServedAt time.Time `json:"served_at,omitzero"`
 	Copies   *int      `json:"copies,omitempty"` // that it holds; nil without keep_copies
+	// IsSpared is set if its pages work, although those of another site have failed the health
+	// checks of all members. The view sets it.
+	IsSpared bool `json:"spared,omitempty"`
 }
 
-func newSites(all []Site) (out []Site) {
-	for _, s := range all {
+func (cs *clusterStatus) newSites() (out []Site) {
+	for _, s := range cs.info.Sites {
+		s.IsSpared = slices.ContainsFunc(cs.farms, func(f *farmStatus) bool { return f.name == s.Farm && f.spares(s) })
 		s.Name, s.Farm, s.ServedAt = sanitize(s.Name), sanitize(s.Farm), s.ServedAt.Round(0)
 		out = append(out, s)
 	}
@@ -46,10 +50,30 @@ func (f *farmStatus) label() string { return labelSites(f.sites, f.name) }
 // problemLabel is like label, without the sites whose pages work while others fail.
 func (f *farmStatus) problemLabel() string {
 	if f.pages == nil || f.availableMembers == 0 {
-		return f.label()
+		return labelSites(f.downSites(), f.label())
 	}
 	works := func(s Site) bool { return !slices.ContainsFunc(f.pages.Sites, s.hasName) }
 	return labelSites(slices.DeleteFunc(slices.Clone(f.sites), works), f.label())
+}
+
+// spares reports whether a last resort has served a site since its health check began to fail, and
+// only the pages of other sites fail.
+func (f *farmStatus) spares(s Site) bool {
+	if f.pages == nil || len(f.pages.Sites) == 0 || slices.ContainsFunc(f.pages.Sites, s.hasName) {
+		return false
+	}
+	return slices.ContainsFunc(f.members, func(m *memberStatus) bool {
+		return m.health.LastResort && s.ServedAt.After(m.conditionSince)
+	})
+}
+
+// downSites returns the sites that are down while the farm has no available member.
+func (f *farmStatus) downSites() []Site { return slices.DeleteFunc(slices.Clone(f.sites), f.spares) }
+
+// servedLabel names the sites whose requests succeed although the farm has no available member.
+func (f *farmStatus) servedLabel() string {
+	isDown := func(s Site) bool { return !f.spares(s) }
+	return labelSites(slices.DeleteFunc(slices.Clone(f.sites), isDown), f.label())
 }
 
 func labelSites(sites []Site, otherwise string) string {
@@ -76,7 +100,8 @@ func (v *View) isSingleHost() bool {
 func (v *View) subjectOf(c Cause) string {
 	i := slices.IndexFunc(v.AllFarms, func(f FarmFigures) bool { return f.Name == c.Farm && f.Label != "" })
 	if i >= 0 && (len(c.Members) == 0 || v.isSingleHost()) {
-		return v.AllFarms[i].Label
+		isUnaffected := func(s Site) bool { return s.Farm != c.Farm || s.IsSpared }
+		return labelSites(slices.DeleteFunc(slices.Clone(v.Sites), isUnaffected), v.AllFarms[i].Label)
 	}
 	return cmp.Or(c.subjectText(), v.Agent.Name)
 }
@@ -135,6 +160,8 @@ func (v *View) newSiteLine(s Site) siteLine {
 	}
 	if c := v.findCause(s); c != nil {
 		switch {
+		case s.IsSpared:
+			line.setState(Full, "warning", "another site of its farm is down, which may delay it")
 		case c.Alert == AlertOutage:
 			line.setState(Lost, "down", c.What)
 		case c.Level == LevelErrors:

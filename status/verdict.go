@@ -449,11 +449,11 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 // noMemberCause returns the cause for a farm without available members, or nil if that is intended
 // and the farm gets no requests.
 func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []trackedCause {
-	name := f.label()
+	name, sites := f.problemLabel(), f.downSites()
 	text := "No member of " + name + " is available"
-	if len(f.sites) == 1 {
+	if len(sites) == 1 {
 		text = name + " is down"
-	} else if len(f.sites) > 1 {
+	} else if len(sites) > 1 {
 		text = name + " are down"
 	}
 	c := trackedCause{Cause: Cause{Level: LevelErrors, Text: text, Farm: sanitize(f.name)}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
@@ -487,11 +487,11 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 			return m.health.LastResort && (m.health.State == node.HealthWorking || servesOthers)
 		}
 		if succeeds && slices.ContainsFunc(f.members, servesPages) && cs.maySucceed(f) {
-			c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but all health checks are failing"
+			c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but all health checks are failing"
 			c.Remedy = cmp.Or(c.Remedy, "fix the health check")
 		}
 	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
-		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
+		c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but no member is in service"
 	}
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()

@@ -139,9 +139,9 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 	}
 	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
 	v.Copies = info.Copies
-	v.Sites = newSites(info.Sites)
 	v.DNSAddresses = newDNSAddresses(info.DNSAddresses)
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
+		v.Sites = cs.newSites()
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()
 		cs.fillView(&v)
 	})

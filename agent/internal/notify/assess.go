@@ -87,9 +87,7 @@ func assess(v *status.View, away []string) (a assessment) {
 
 func (a *assessment) addCause(c status.Cause, v *status.View) {
 	site := findSite(v, c)
-	if site != "" {
-		a.sites = append(a.sites, site)
-	}
+	a.sites = append(a.sites, splitSites(v, c, site)...)
 	a.causes = append(a.causes, c)
 	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince, coarseKey: keyUnhealthy}
 	isCritical, followsLostHost := c.Level == status.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
@@ -155,6 +153,25 @@ func findSite(v *status.View, c status.Cause) string {
 		return label
 	}
 	return strings.Join(c.Sites, ", ")
+}
+
+// splitSites returns the sites for which a label from findSite stands. Labels change during an
+// incident, but each site always gets the same name here.
+func splitSites(v *status.View, c status.Cause, label string) (names []string) {
+	if label == "" {
+		return nil
+	}
+	isWholeFarm := label == labelFarm(v, c.Farm)
+	for _, s := range v.Sites {
+		fails := isWholeFarm || slices.Contains(c.Sites, strings.TrimPrefix(s.Name, "www."))
+		if s.Farm == c.Farm && fails && !s.IsPart && !s.IsSpared {
+			names = append(names, s.Name)
+		}
+	}
+	if len(names) == 0 {
+		return []string{label}
+	}
+	return names
 }
 
 // addLostMember adds a member that is lost. A failing check is part of its farm's outage, if there

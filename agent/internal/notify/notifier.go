@@ -174,6 +174,7 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 	n.trackPeers(current, now)
 	n.refineRecord(now)
 	message, next, isDue := n.findDueMessage(&view, now)
+	n.trackSites(isDue, now)
 	n.updateIntent(isDue, message != Message{}, now)
 	n.mu.Unlock()
 	n.announce(current, now)
@@ -218,12 +219,22 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 			n.lost = append(n.lost, name)
 		}
 	}
-	for _, name := range a.sites {
+	return appendNew(slices.Sorted(maps.Keys(n.problems)), a.covered...)
+}
+
+// trackSites remembers the sites that fail when any agent sends a message. At the very start and end
+// of an outage, the status also suspects the other sites of the farm. n.mu must be held.
+func (n *Notifier) trackSites(isDue bool, now time.Time) {
+	isJustSent, hasMissedIt := now.Sub(n.adoptedAt) <= maxGap, len(n.sites) == 0
+	isReported := len(n.record.Reported) > 0 && (isJustSent || hasMissedIt)
+	if !isDue && !isReported {
+		return
+	}
+	for _, name := range n.assessment.sites {
 		if !slices.Contains(n.sites, name) && len(n.sites) < maxLostKeys {
 			n.sites = append(n.sites, name)
 		}
 	}
-	return appendNew(slices.Sorted(maps.Keys(n.problems)), a.covered...)
 }
 
 // appendNew appends the keys that all does not have yet.

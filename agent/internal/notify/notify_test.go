@@ -216,6 +216,23 @@ func TestOneMessageBesideRelease17(t *testing.T) {
 	})
 }
 
+func TestRecoveryNamesEachSiteOnce(t *testing.T) {
+	const label = "a.test, b.test and 1 more"
+	v := &status.View{AllFarms: []status.FarmFigures{{Name: "web", Label: label}}}
+	for _, name := range []string{"a.test", "b.test", "c.test"} {
+		v.Sites = append(v.Sites, status.Site{Name: name, Farm: "web"})
+	}
+	v.Verdict.Causes = []status.Cause{
+		{Text: "Pages of b.test are failing", Alert: status.AlertFarm, Farm: "web", Sites: []string{"b.test"}},
+		{Text: label + " are down", Alert: status.AlertOutage, Farm: "web"},
+	}
+	sites := slices.Compact(slices.Sorted(slices.Values(assess(v, nil).sites)))
+	const want = "Each site has recovered: a.test; b.test; c.test"
+	if got := describeRecovery(v, nil, sites).Title; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestProblemThatOnlyOneAgentSees(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		g.set(1, certificate)
