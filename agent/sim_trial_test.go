@@ -309,6 +309,9 @@ func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 			_, err := s.deployAndWait(h, missingPages, Deployment{Version: "v2", Force: true})
 			if i == 0 || err != nil {
 				s.wantError(err, "POST /, POST /shop/a no longer succeed")
+				// The operator checks those pages. A host that heard of the failure only after its
+				// own deploy had begun would have to stop.
+				time.Sleep(2 * time.Second)
 				s.must(h.command("undrain", h))
 			}
 		}
