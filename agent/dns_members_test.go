@@ -83,11 +83,13 @@ func TestOneUnhealthyReplicaOfAName(t *testing.T) {
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	text := fmt.Sprintf(`[[farm]]
+	text := fmt.Sprintf(`[proxy]
+connect = "1m" # TLS handshakes are slow on a busy machine
+[[farm]]
 name = "web"
 check = "/health"
 check_interval = "100ms"
-check_timeout = "1m" # TLS handshakes are slow on a busy machine
+check_timeout = "1m"
 ca = %q
 member = [{ name = "app", url = "https://pods.example.com:%s" }]
 [[route]]
