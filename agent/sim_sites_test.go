@@ -80,6 +80,49 @@ func TestOnlyFailingSitesOfAFarmAreDown(t *testing.T) {
 	}
 }
 
+//ci:slow
+func TestSiteIsSparedOnlyIfItsVisitorsAreServed(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	const routes = routeToWeb + "host = 'www.example'\n" + routeToWeb + "host = 'wiki.test'\n"
+	const fallback = "[[farm]]\nname = 'web'\nforward_down = 'http://127.0.0.1:3000/'\nforward_status = 503"
+	for setting, want := range map[string]bool{
+		"":                    true,
+		"hold = '2s'":         true,
+		"when_empty = 'any'":  true,
+		"when_empty = 'self'": true,
+		"when_empty = '503'":  false,
+		fallback:              false,
+	} {
+		for _, hosts := range []int{1, 3} {
+			simulateQuietSite(t, hosts, cheapCheck+"check_host = 'www.example'\n", func(s *notifiedSite) {
+				for _, h := range s.fronts {
+					h.serveAt("127.0.0.1:3000", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "sorry") })
+					h.reload(strings.Replace(h.settings, routeToWeb, routes+setting+"\n", 1))
+				}
+				time.Sleep(time.Minute)
+				s.setRule(func(r *http.Request) int {
+					if r.Host == "wiki.test" {
+						return 0
+					}
+					return http.StatusInternalServerError
+				})
+				time.Sleep(3 * time.Minute)
+				h := s.fronts[0]
+				wiki := h.agent.View().Sites[1]
+				code, _ := siteVisitor{s.visitor, h, wiki.Name}.load("/")
+				if wiki.IsSpared != want || (code == http.StatusOK) != want {
+					s.errorf("%d hosts with %q: status %d and %+v, want spared = %v", hosts, setting, code, wiki, want)
+				}
+				messages := fmt.Sprint(s.takeMessages())
+				if !strings.Contains(messages, wiki.Name) || strings.Contains(messages, " succeed") != want {
+					s.errorf("%d hosts with %q: got the messages %s", hosts, setting, messages)
+				}
+			})
+		}
+	}
+}
+
 func TestUndefinedFarmIsAWarningOnlyOnASingleHost(t *testing.T) {
 	for hosts := 1; hosts <= 2; hosts++ {
 		simulateQuietSite(t, hosts, cheapCheck, func(s *notifiedSite) {

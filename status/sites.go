@@ -22,6 +22,9 @@ type Site struct {
 	// IsSpared is set if its pages work, although those of another site have failed the health
 	// checks of all members. The view sets it.
 	IsSpared bool `json:"spared,omitempty"`
+	// SkipsLastResort is set if its route has when_empty = "503". Its visitors are then refused
+	// while all health checks fail, even if the agent's own requests for its pages succeed.
+	SkipsLastResort bool `json:"-"`
 }
 
 func (cs *clusterStatus) newSites() (out []Site) {
@@ -59,6 +62,9 @@ func (f *farmStatus) problemLabel() string {
 // spares reports whether a last resort has served a site since its health check began to fail, and
 // only the pages of other sites fail.
 func (f *farmStatus) spares(s Site) bool {
+	if s.SkipsLastResort || f.fallbackTarget() != "" {
+		return false
+	}
 	if f.pages == nil || len(f.pages.Sites) == 0 || slices.ContainsFunc(f.pages.Sites, s.hasName) {
 		return false
 	}

@@ -515,8 +515,12 @@ func (f *farmStatus) rejectsChecks() bool {
 }
 
 // maySucceed reports whether a lack of errors means that the farm serves: all of its traffic dates
-// from after it lost its last member, and the pages of some member do not hang.
+// from after it lost its last member, no site refuses its visitors, and the pages of some member do
+// not hang.
 func (cs *clusterStatus) maySucceed(f *farmStatus) bool {
+	if slices.ContainsFunc(f.sites, func(s Site) bool { return s.SkipsLastResort }) {
+		return false
+	}
 	return !f.hasOutage() && slices.ContainsFunc(f.members, func(m *memberStatus) bool { return !m.health.AllPages }) &&
 		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return cs.now.Sub(m.conditionSince) < 3*rateWindow/2 })
 }

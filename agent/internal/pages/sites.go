@@ -32,6 +32,9 @@ func listSites(cfg *config.Config) (all []status.Site) {
 			if host == siteName(host) {
 				s.Name = host
 			}
+			if takesAllPaths(r) && r.WhenEmpty == "503" {
+				s.SkipsLastResort = true
+			}
 			if r.KeepCopies > 0 {
 				s.Copies = new(int)
 			}
