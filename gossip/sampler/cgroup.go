@@ -18,6 +18,7 @@ type limits struct {
 	cpus            float64 // CPU quota in CPUs; +Inf if unlimited
 	memory          uint64  // bytes; MaxUint64 if unlimited
 	memoryAvailable uint64  // bytes still available; MaxUint64 if unlimited
+	quotaDir        string  // the cgroup that sets cpus; "" if none does, or the agent's own service
 }
 
 func noLimits() limits {
@@ -26,9 +27,11 @@ func noLimits() limits {
 
 // tightest returns the minimum of each limit.
 func (l limits) tightest(o limits) limits {
-	return limits{
-		cpus: min(l.cpus, o.cpus), memory: min(l.memory, o.memory), memoryAvailable: min(l.memoryAvailable, o.memoryAvailable),
+	if o.cpus < l.cpus {
+		l.cpus, l.quotaDir = o.cpus, o.quotaDir
 	}
+	l.memory, l.memoryAvailable = min(l.memory, o.memory), min(l.memoryAvailable, o.memoryAvailable)
+	return l
 }
 
 // readOwnLimits returns this process's limits, from the groups that it is in now.
@@ -67,6 +70,8 @@ func readCgroupLimits(fsys fs.FS, groups []procfs.Cgroup) (limits, error) {
 			}
 			if path.Ext(g.Path) == ".service" && dir == path.Join(mountDir(fsys, g), g.Path) {
 				l.memory, l.memoryAvailable = math.MaxUint64, math.MaxUint64
+			} else {
+				l.quotaDir = dir
 			}
 			all = all.tightest(l)
 		}

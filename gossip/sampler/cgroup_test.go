@@ -36,28 +36,28 @@ func TestReadCgroupLimits(t *testing.T) {
 	}{
 		{
 			"v2 uses the tightest limit of all levels", "v2", "0::/system.slice/backhand.service",
-			limits{0.5, 4 * gib, 2 * gib},
+			limits{0.5, 4 * gib, 2 * gib, ""},
 		},
-		{"group without a CPU limit", "v2", "0::/system.slice", limits{inf, 4 * gib, 2 * gib}},
-		{"root group has no limit", "v2", "0::/", limits{inf, none, none}},
-		{"missing group uses its ancestors", "v2", "0::/system.slice/gone/deep", limits{inf, 4 * gib, 2 * gib}},
-		{"group outside the namespace", "v2", "0::/../../system.slice", limits{inf, 4 * gib, 2 * gib}},
-		{"a container sees its group as the root", "container", "0::/", limits{1.5, 2 * gib, 5 * gib / 4}},
+		{"group without a CPU limit", "v2", "0::/system.slice", limits{inf, 4 * gib, 2 * gib, ""}},
+		{"root group has no limit", "v2", "0::/", limits{inf, none, none, ""}},
+		{"missing group uses its ancestors", "v2", "0::/system.slice/gone/deep", limits{inf, 4 * gib, 2 * gib, ""}},
+		{"group outside the namespace", "v2", "0::/../../system.slice", limits{inf, 4 * gib, 2 * gib, ""}},
+		{"a container sees its group as the root", "container", "0::/", limits{1.5, 2 * gib, 5 * gib / 4, "."}},
 		{
 			"container without a cgroup namespace sees the host's path", "container", "0::/docker/0123456789abcdef",
-			limits{1.5, 2 * gib, 5 * gib / 4},
+			limits{1.5, 2 * gib, 5 * gib / 4, "."},
 		},
 		{
 			"v1 and v2 together", "hybrid", "9:name=systemd:/web\n4:memory:/web\n2:cpu,cpuacct:/web\n0::/system.slice",
-			limits{2.5, gib, 3 * gib / 4},
+			limits{2.5, gib, 3 * gib / 4, "cpu,cpuacct/web"},
 		},
 		{
 			"v1 reports no limit as the largest number", "hybrid", "4:memory:/\n2:cpu,cpuacct:/\n0::/",
-			limits{inf, none, none},
+			limits{inf, none, none, ""},
 		},
-		{"combined CPU and memory hierarchy is not mounted", "hybrid", "3:cpu,memory:/web", limits{inf, gib, 3 * gib / 4}},
-		{"no control groups at all", "absent", "0::/system.slice", limits{inf, none, none}},
-		{"only unrelated controllers", "hybrid", "5:devices:/web\n8:pids:/", limits{inf, none, none}},
+		{"combined CPU and memory hierarchy is not mounted", "hybrid", "3:cpu,memory:/web", limits{inf, gib, 3 * gib / 4, ""}},
+		{"no control groups at all", "absent", "0::/system.slice", limits{inf, none, none, ""}},
+		{"only unrelated controllers", "hybrid", "5:devices:/web\n8:pids:/", limits{inf, none, none, ""}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := readCgroupLimits(os.DirFS("testdata/cgroup/"+c.root), parseGroups(t, c.groups))
@@ -79,14 +79,14 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 		{
 			name: "controller mounted under its own name", group: "2:cpu,cpuacct:/",
 			fs:   fstest.MapFS{"cpu/cpu.cfs_quota_us": file("50000"), "cpu/cpu.cfs_period_us": file("100000")},
-			want: limits{0.5, math.MaxUint64, math.MaxUint64},
+			want: limits{0.5, math.MaxUint64, math.MaxUint64, "cpu"},
 		},
 		{
 			name: "CPU and memory in one hierarchy", group: "2:cpu,memory:/a",
 			fs: fstest.MapFS{
 				"cpu,memory/a/cpu.cfs_quota_us": file("100000"), "cpu,memory/memory.limit_in_bytes": file("4096"),
 			},
-			want: limits{1, 4096, 4096},
+			want: limits{1, 4096, 4096, "cpu,memory/a"},
 		},
 		{
 			name: "a group named unified is not a mount", group: "0::/web",
@@ -96,7 +96,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 		{
 			name: "more in use than allowed", group: "0::/",
 			fs:   fstest.MapFS{"cgroup.controllers": file(""), "memory.max": file("4096"), "memory.current": file("8192")},
-			want: limits{math.Inf(1), 4096, 0},
+			want: limits{math.Inf(1), 4096, 0, ""},
 		},
 		{
 			name: "memory.high below memory.max", group: "0::/",
@@ -104,7 +104,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 				"cgroup.controllers": file(""), "memory.max": file("8192"),
 				"memory.high": file("4096"), "memory.current": file("1024"),
 			},
-			want: limits{math.Inf(1), 4096, 3072},
+			want: limits{math.Inf(1), 4096, 3072, ""},
 		},
 		{
 			name: "memory.high only on the parent", group: "0::/web",
@@ -112,7 +112,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 				"cgroup.controllers": file(""), "memory.high": file("4096"),
 				"web/memory.high": file("max"), "web/memory.max": file("8192"),
 			},
-			want: limits{math.Inf(1), 4096, 4096},
+			want: limits{math.Inf(1), 4096, 4096, ""},
 		},
 		{
 			name: "more inactive than in use", group: "0::/",
@@ -120,7 +120,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 				"cgroup.controllers": file(""), "memory.max": file("4096"), "memory.current": file("8"),
 				"memory.stat": file("inactive_file 9"),
 			},
-			want: limits{math.Inf(1), 4096, 4096},
+			want: limits{math.Inf(1), 4096, 4096, ""},
 		},
 		{
 			name: "invalid quota", group: "0::/a",

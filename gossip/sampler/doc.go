@@ -6,6 +6,7 @@
 //
 // A program without a real host to measure, such as the demo, provides its own [Sampler].
 //
-// Load, CPU usage and pressure cover the whole machine, even in a container, because its processes
-// compete for the same CPUs. Memory and the CPU count reflect the cgroup limits.
+// The load average and CPU pressure cover the whole machine, even in a container. Memory and the
+// CPU count reflect the cgroup limits. Under a CPU quota, idle time is the unused share of the
+// quota, unless only the agent's own systemd service has that quota.
 package sampler

@@ -35,6 +35,7 @@ type Host struct {
 	mu           sync.Mutex
 	last         reading
 	baselineCPU  procfs.CPUStat // counters from which idle time is measured
+	baselineUse  quotaUsage     // replaces baselineCPU under a CPU quota
 	baselineTime time.Time      // when baselineCPU was read; zero before the first Sample
 
 	stealAverage float64 // see Distortion
@@ -93,8 +94,15 @@ func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	r, err := h.readAll(h.last, now)
 	if period := now.Sub(h.baselineTime); period >= minIdlePeriod || period < 0 {
 		r.stats.CPUIdle = r.idleFractionSince(h.baselineCPU, h.last.stats.CPUIdle)
+		var usage quotaUsage
+		if r.limits.quotaDir != "" && r.capacity < r.cpus {
+			usage = readQuotaUsage(h.cgroups, r.limits.quotaDir)
+		}
+		if idle, ok := usage.idleFractionSince(h.baselineUse, period, r.capacity); ok {
+			r.stats.CPUIdle = idle
+		}
 		h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
-		h.baselineCPU, h.baselineTime = r.cpuTimes, now
+		h.baselineCPU, h.baselineUse, h.baselineTime = r.cpuTimes, usage, now
 	}
 	h.last = r
 	return r.stats, err
