@@ -20,6 +20,7 @@ type Chain struct {
 	autoAt           []int // the indexes at which Auto was expanded
 	steps            []Step
 	dropCounts       []atomic.Uint64 // per step
+	runs, offered    atomic.Uint64   // calls of Select, and the candidates at their start
 	numPrecomputed   int             // number of leading steps that can be precomputed
 	lastOrderingStep int             // later steps use only its first candidate; -1 if none
 
@@ -151,11 +152,15 @@ func (c *Chain) Sorts() bool {
 // ones. The first is the best; the others may be in any order. The result shares in's array, and
 // addSelf may make it one longer than in.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
+	offered := len(in)
 	if p := req.precomputed; p != nil {
 		for i, n := range p.dropCounts {
 			c.countDropped(i, n)
+			offered += n
 		}
 	}
+	c.runs.Add(1)
+	c.offered.Add(uint64(offered))
 	now := node.Nanos(req.Now)
 	for i := range c.steps {
 		s := &c.steps[i]
@@ -213,6 +218,10 @@ func (c *Chain) Dropped() []uint64 {
 	}
 	return out
 }
+
+// Runs returns how often Select has run, and the sum of the candidates with which those runs began.
+// A retry is another run, and a request that the agent answers itself is none.
+func (c *Chain) Runs() (runs, offered uint64) { return c.runs.Load(), c.offered.Load() }
 
 // AppendCandidates appends a chain's input to dst: the farm's candidates except those in tried,
 // with recently unreachable members last (see [node.Live]). It records tried in req so that no step

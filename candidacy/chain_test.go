@@ -140,6 +140,9 @@ func TestChainCountsDroppedCandidates(t *testing.T) {
 	if !slices.Equal(got, []uint64{3, 6, 0, 0, 0}) {
 		t.Errorf("Dropped() = %v, want [3 6 0 0 0]", got)
 	}
+	if runs, offered := c.Runs(); runs != 3 || offered != 12 {
+		t.Errorf("Runs() = %d, %d, want 3, 12", runs, offered)
+	}
 	got[0] = 99
 	if c.Dropped()[0] != 3 {
 		t.Error("Dropped returned the internal slice, want a copy")

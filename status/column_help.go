@@ -7,6 +7,8 @@ const (
 	helpCandidate = "whether it can get requests (last: only if others fail; byAge: unless too long silent)"
 	helpAge       = "time since the last heartbeat or pushed statistics"
 	helpBusy      = "share of the capacity in use"
+	helpLoad      = "one-minute load average; in a container, it may be the whole machine's"
+	helpUsed      = "the share of the host's CPUs or memory that is in use"
 	helpWorkers   = "the web server's idle and total workers"
 	helpServeTime = "mean time and number of the requests served for other agents, by the member's own count"
 	helpSpeed     = "CPU benchmark result; higher is faster"

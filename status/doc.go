@@ -9,6 +9,7 @@
 //	cluster_status.go  combines a snapshot with the history (for members: member_status.go)
 //	verdict.go         derives the overall health and its causes
 //	history*.go        samples once per second and records rates, routing and events (events.go)
+//	host_load.go       records each host's load, and recognizes other work and joins
 //	view*.go           builds the View; metrics*.go exports the same data to Prometheus
 //	page*.go           renders the View as HTML; terminal.go renders it as text
 //

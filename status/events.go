@@ -18,7 +18,7 @@ type Event struct {
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
 	// State is a [State], "failing", "errors", "hanging", "denied", "handshake", "maintenance",
-	// or an action such as "drain" or "reload".
+	// "joined", "loaded" (by other work), or an action such as "drain" or "reload".
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
@@ -53,10 +53,12 @@ func (l *eventLog) insert(e Event) *Event {
 	}
 	l.lastID = e.ID
 	if len(l.list) == maxEvents {
-		// A flapping member must not evict ongoing events or operator actions.
-		i := max(0, slices.IndexFunc(l.list[:maxEvents/2], func(e *Event) bool {
-			return !e.Until.IsZero() && !e.EndUnknown && e.Who == ""
-		}))
+		// A flapping member must not evict ongoing events or operator actions, nor batch jobs outages.
+		older := l.list[:maxEvents/2]
+		i := slices.IndexFunc(older, func(e *Event) bool { return e.State == eventStateLoaded })
+		if i < 0 {
+			i = max(0, slices.IndexFunc(older, func(e *Event) bool { return !e.Until.IsZero() && !e.EndUnknown && e.Who == "" }))
+		}
 		l.list = slices.Delete(l.list, i, i+1)
 	}
 	l.list = append(l.list, &e)

@@ -2,7 +2,9 @@ package status
 
 import (
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -126,6 +128,10 @@ func formatPercent(share float64) string {
 	if share != 0 && share < 0.0995 {
 		return strconv.FormatFloat(100*share, 'f', 1, 64) + "%"
 	}
+	return formatWholePercent(share)
+}
+
+func formatWholePercent(share float64) string {
 	return strconv.FormatFloat(100*share, 'f', 0, 64) + "%"
 }
 
@@ -237,6 +243,61 @@ func (r Row) hostCell(f func(*Host) string) string {
 	return missingValue
 }
 
+// currentHost returns the host metrics, or nil if there are none or they are outdated.
+func (r Row) currentHost() *Host {
+	if r.State == Stale || r.State == Left {
+		return nil
+	}
+	return r.trustedHost()
+}
+
+// currentCell formats a host metric with f, or returns missingValue if it is not current.
+func (r Row) currentCell(f func(*Host) string) string {
+	if h := r.currentHost(); h != nil {
+		return f(h)
+	}
+	return missingValue
+}
+
+func (h *Host) loadText() string { return formatDecimal(h.Load) }
+
+func (h *Host) cpuText() string { return formatWholePercent(h.cpuUsed()) }
+
+func (h *Host) memoryText() string {
+	if h.MemTotal == 0 {
+		return missingValue
+	}
+	return formatWholePercent(h.memoryUsed())
+}
+
+// summary returns text such as "load 0.50, CPU 7%, memory 25%".
+func (h *Host) summary() string {
+	text := "load " + h.loadText() + ", CPU " + h.cpuText() + ", memory " + h.memoryText()
+	if h.OtherWork {
+		text += ", " + otherWorkText
+	}
+	return text
+}
+
+// hasOtherWork reports whether the member's host is busy with work that its requests do not cause.
+func (r Row) hasOtherWork() bool { return r.currentHost() != nil && r.Host.OtherWork }
+
+// reasonCell explains the member's state or, if that needs no explanation, its load.
+func (r Row) reasonCell() string {
+	if r.Why == "" && r.hasOtherWork() {
+		return otherWorkText
+	}
+	return r.Why
+}
+
+// stateCell shows the member's state, but does not call a failing member up.
+func (r Row) stateCell() string {
+	if r.Condition == Failing {
+		return Failing.label()
+	}
+	return r.State.label()
+}
+
 // trustedHost returns the host metrics, or nil if the member reports none or only worker counts.
 func (r Row) trustedHost() *Host {
 	if r.Untrusted {
@@ -259,7 +320,7 @@ func (v View) clusterSummary() string {
 	if v.Physicals > 0 {
 		text.WriteString(", " + pluralize(v.Physicals, "static server"))
 	}
-	for i, c := range v.States {
+	for i, c := range v.statesWithFailing() {
 		if i == 0 {
 			text.WriteString(": ")
 		} else {
@@ -268,6 +329,26 @@ func (v View) clusterSummary() string {
 		text.WriteString(formatCount(c.N) + " " + State(c.Name).label())
 	}
 	return text.String()
+}
+
+// statesWithFailing returns v.States, with the failing nodes and physicals moved out of "up".
+func (v View) statesWithFailing() []Count {
+	type server struct{ name, id string }
+	failing, notUp := map[server]bool{}, map[server]bool{}
+	for _, r := range v.Rows {
+		if r.Condition == Failing {
+			failing[server{r.Name, r.ID}] = true
+		} else if r.State != Up {
+			notUp[server{r.Name, r.ID}] = true
+		}
+	}
+	// A server that is not up in another farm has been counted in that state.
+	maps.DeleteFunc(failing, func(s server, _ bool) bool { return notUp[s] })
+	states := append(slices.Clone(v.States), Count{string(Failing), uint64(len(failing))})
+	if states[0].Name == string(Up) {
+		states[0].N -= min(states[0].N, uint64(len(failing)))
+	}
+	return slices.DeleteFunc(states, func(c Count) bool { return c.N == 0 })
 }
 
 func pluralize(n int, word string) string {

@@ -164,7 +164,7 @@ func (h *handler) loadView(shared bool) *cachedView {
 	defer h.mu.Unlock()
 	if now := h.cfg.Now(); !shared || h.cachedView == nil || now.Sub(h.cachedView.createdAt) >= viewCacheTTL {
 		s, info := h.cfg.Source()
-		h.cachedView = &cachedView{View: NewView(s, info, now), createdAt: now, pathPrefix: h.cfg.Prefix}
+		h.cachedView = &cachedView{View: NewView(s, info, now), createdAt: now, pathPrefix: h.cfg.Prefix, history: info.History, configuredRoutes: info.Routes}
 	}
 	return h.cachedView
 }

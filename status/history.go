@@ -23,9 +23,9 @@ const (
 	outageEcho = 3 * sampleInterval / 2
 )
 
-// History records events, 15 minutes of each farm and one minute of each member for the status
-// page. It is held in memory and has the same size limits as a [View]; [History.ResumeEvents] lets
-// its owner store events. It is safe for concurrent use.
+// History records events, 15 minutes of each farm and host, and one minute of each member for the
+// status page. It is held in memory and has the same size limits as a [View].
+// [History.ResumeEvents] lets its owner store events. It is safe for concurrent use.
 type History struct {
 	src            Source
 	requestMetrics *requestMetrics
@@ -40,6 +40,7 @@ type History struct {
 	farmPoints    map[string][]historyPoint
 	farms         map[string]*farmHistory
 	members       map[memberKey]*memberHistory
+	hosts         map[node.ID]*hostHistory
 	routes        map[string]*routeHistory
 	denied        map[string]*counterRate // by farm; see Observation.isDenied
 
@@ -168,7 +169,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	if h.firstSampleAt.IsZero() {
 		h.firstSampleAt, h.lastSampleAt = now, now.Add(-sampleInterval)
 		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*Event{}
-		h.denied = map[string]*counterRate{}
+		h.hosts, h.denied = map[node.ID]*hostHistory{}, map[string]*counterRate{}
 	}
 	elapsed := now.Sub(h.lastSampleAt)
 	if s.Clock(now).Before(now) || elapsed < sampleInterval/2 {
@@ -180,6 +181,10 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.recordMemberLoad(&cs.members[i], elapsed.Seconds())
 	}
 	cs.computeUtilization()
+	step := int(now.Sub(h.firstSampleAt) / stepDuration)
+	ahead := step - h.currentStep
+	h.currentStep = step
+	h.recordHosts(cs, ahead)
 	h.recordConditions(cs)
 	h.recordRoutes(info.Routes, elapsed.Seconds())
 	for farm, total := range h.requestMetrics.deniedByFarm() {
@@ -195,7 +200,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.lastErrorAt = now
 	}
 	h.recordOutages(cs)
-	h.recordPoints(cs)
+	h.recordPoints(cs, ahead)
 }
 
 // recordMemberLoad records a member's requests, errors and busy slots since the previous sample.
@@ -260,12 +265,9 @@ func (h *History) recordConditions(cs *clusterStatus) {
 	})
 }
 
-// recordPoints updates the current step. Rates are averaged over one step's length, so the last
-// sample represents the whole step.
-func (h *History) recordPoints(cs *clusterStatus) {
-	at := int(cs.now.Sub(h.firstSampleAt) / stepDuration)
-	ahead := at - h.currentStep
-	h.currentStep = at
+// recordPoints updates the current step, which is ahead steps after the last one. Rates are
+// averaged over one step's length, so the last sample represents the whole step.
+func (h *History) recordPoints(cs *clusterStatus, ahead int) {
 	level := LevelWell
 	if i := slices.IndexFunc(h.causes, func(c trackedCause) bool { return c.Until.IsZero() }); i >= 0 {
 		level = h.causes[i].Level

@@ -14,12 +14,14 @@ type Share struct {
 	Share float64 `json:"share"`
 }
 
-// routeHistory tracks where this agent has recently sent a route's requests.
+// routeHistory tracks where this agent has sent a route's requests since its chain last changed.
 type routeHistory struct {
 	chain                []string
 	requests, emptyChain counterRate
+	runs, offered        counterRate   // see Route.Runs
 	dropped              []counterRate // candidates dropped, per chain step
 	memberRates          map[string]*counterRate
+	initialCounts        map[string]uint64 // requests by member before this chain
 }
 
 // counterRate tracks a counter's rate over a sliding window.
@@ -42,6 +44,8 @@ func (h *History) recordRoutes(routes []Route, seconds float64) {
 		wasIdle := p.requests.mean() == 0
 		p.requests.record(r.Requests, seconds)
 		p.emptyChain.record(r.Empty, seconds)
+		p.runs.record(r.Runs, seconds)
+		p.offered.record(r.Offered, seconds)
 		for i, n := range r.Dropped {
 			p.dropped[i].record(n, seconds)
 		}
@@ -66,7 +70,8 @@ func newZeroFilledRate(total uint64) *counterRate {
 }
 
 func newRouteHistory(r Route, byMember map[string]uint64) *routeHistory {
-	p := &routeHistory{chain: r.Chain, memberRates: map[string]*counterRate{}}
+	p := &routeHistory{chain: r.Chain, memberRates: map[string]*counterRate{}, initialCounts: byMember}
+	p.runs.counterReading, p.offered.counterReading = counterReading(r.Runs), counterReading(r.Offered)
 	p.requests.counterReading, p.emptyChain.counterReading = counterReading(r.Requests), counterReading(r.Empty)
 	for _, n := range r.Dropped {
 		p.dropped = append(p.dropped, counterRate{counterReading: counterReading(n)})
@@ -97,18 +102,22 @@ func (s *requestMetrics) requestsByMember(route string) map[string]uint64 {
 
 const maxMemberShares = 16
 
-// fillRouteView sets r's recent traffic, given the chain's initial candidate count. p may be nil.
-func (p *routeHistory) fillRouteView(r *RouteView, candidates int) {
+// fillRouteView sets r's recent traffic. p may be nil.
+func (p *routeHistory) fillRouteView(r *RouteView) {
 	if p == nil || p.requests.mean() == 0 || len(p.dropped) != len(r.Chain) {
 		return
 	}
 	r.Rate = p.requests.mean()
-	// Drops are counted per attempt but requests only on completion, so the estimate needs a lower
-	// bound: a request that got a member had at least one candidate left.
-	left, minLeft := float64(candidates), max(0, 1-p.emptyChain.mean()/r.Rate)
+	runs, left := r.Rate, float64(r.Candidates)
+	if p.runs.mean() > 0 {
+		runs, left = p.runs.mean(), p.offered.mean()/p.runs.mean()
+	}
+	// A member that addSelf adds is not counted, but a request that got a member had one
+	// left. The upper bound applies when the farm has just lost members.
+	minLeft := max(0, 1-p.emptyChain.mean()/r.Rate)
 	for i := range p.dropped {
-		left -= p.dropped[i].mean() / r.Rate
-		r.Left = append(r.Left, min(candidates, int(math.Round(max(left, minLeft)))))
+		left -= p.dropped[i].mean() / runs
+		r.Left = append(r.Left, min(r.Candidates, int(math.Round(max(left, minLeft)))))
 	}
 	sum := 0.0
 	for name, f := range p.memberRates {
@@ -122,4 +131,32 @@ func (p *routeHistory) fillRouteView(r *RouteView, candidates int) {
 	for i := range r.To {
 		r.To[i].Share /= sum
 	}
+}
+
+// minShareRequests is the number of requests below which recent shares are mostly chance.
+const minShareRequests = 30
+
+// routeShares returns each member's share of a route's requests, and their number. These are the
+// recent requests or, on a quiet route, all since its chain last changed. h may be nil.
+func (h *History) routeShares(route string) (shares map[string]float64, requests uint64, isRecent bool) {
+	if h == nil {
+		return nil, 0, false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := cmp.Or(h.routes[route], new(routeHistory))
+	shares, isRecent = map[string]float64{}, p.requests.mean()*rateWindow.Seconds() >= minShareRequests
+	sum := 0.0
+	for name, f := range p.memberRates {
+		n := max(0, float64(f.counterReading)-float64(p.initialCounts[name]))
+		if isRecent {
+			n = f.mean() * rateWindow.Seconds()
+		}
+		shares[sanitize(name)] += n
+		sum += n
+	}
+	for name := range shares {
+		shares[name] = finiteOrZero(shares[name] / sum)
+	}
+	return shares, uint64(math.Round(sum)), isRecent
 }

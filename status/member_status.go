@@ -86,20 +86,27 @@ func (e memberEntry) announcedLoad() memberLoad {
 	return w
 }
 
-// utilizationFor returns the utilization for a number of busy slots, or nil if it is unknown. For a
-// member without an agent only local requests are known, so it assumes that other fronts balance
-// the same way.
+// utilizationFor returns the utilization for a number of busy slots, or nil if it is unknown.
 func (m *memberStatus) utilizationFor(slots float64) *float64 {
 	if m.farmStatus == nil || m.capacity() <= 0 {
 		return nil
 	}
-	if all := m.farmStatus.traffic.Requests; !m.member.Answers() && all > 0 {
-		if m.farmStatus.localRequestRate == 0 {
-			return nil
-		}
-		slots *= all / m.farmStatus.localRequestRate
+	slots, ok := m.extrapolateToAllFronts(slots)
+	if !ok {
+		return nil
 	}
 	return new(min(1, slots/m.capacity()))
+}
+
+// extrapolateToAllFronts returns a member's busy slots, or false if they are unknown. If requests
+// pass no agent at the member, only the local ones are known, so it assumes that other fronts
+// balance the same way.
+func (m *memberStatus) extrapolateToAllFronts(slots float64) (float64, bool) {
+	all, own := m.farmStatus.traffic.Requests, m.farmStatus.localRequestRate
+	if m.member.Answers() || all == 0 {
+		return slots, true
+	}
+	return slots * all / own, own > 0
 }
 
 func (m *memberStatus) computeCondition(now time.Time) {

@@ -31,6 +31,7 @@ type clusterCollector struct {
 	nodeKey, nodesUnencrypted, nodesWithOtherKey, nodesLackingKey, finding                              *prometheus.Desc
 	active, streams, queued, capacity, demoted                                                          *prometheus.Desc
 
+	hosts     *hostMetrics
 	physicals *physicalMetrics
 	mirrors   *mirrorMetrics
 	splits    *splitMetrics
@@ -47,7 +48,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 	ofMember := func(name, help string) *prometheus.Desc { return d(name, help, "farm", "member", "id") }
 	return &clusterCollector{
 		src: src, now: now, physicals: newPhysicalMetrics(), mirrors: newMirrorMetrics(), alerting: newAlertingMetrics(),
-		splits: newSplitMetrics(),
+		splits: newSplitMetrics(), hosts: newHostMetrics(),
 		peerAge: d("backhand_peer_age_seconds",
 			"Age of the data from a peer, in seconds: the time since its last beat plus the age "+
 				"of the measurements in that beat.", "node", "id"),
@@ -174,7 +175,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 		c.http3Open, c.http3Faults,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
-	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs)...)
+	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs, c.hosts.descs)...)
 }
 
 // Describe implements [prometheus.Collector].
@@ -193,6 +194,7 @@ func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		all = cs.allMembers
 		c.alerting.collect(e, cs)
+		c.hosts.collect(e, cs)
 	})
 	for _, n := range countStates(all, s.Others) {
 		e.gauge(c.nodes, float64(n.N), n.Name)

@@ -27,7 +27,7 @@ func parseTemplates() (*template.Template, error) {
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
 		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
 		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,
-		"census": View.clusterSummary, "remarks": formatRemarks,
+		"census": View.clusterSummary, "host": View.ownHostSummary, "remarks": formatRemarks,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
 		return nil, fmt.Errorf("page template: %w", err)
@@ -40,6 +40,10 @@ type cachedView struct {
 	View
 	createdAt  time.Time
 	pathPrefix string // the page's path here, and presumably on other nodes
+
+	// A page reads the details of its selected member and route from the history, which may be nil.
+	history          *History
+	configuredRoutes []Route // correspond to View.Routes, whose names may be redacted
 
 	mu        sync.Mutex
 	fragments map[fragmentKey]template.HTML

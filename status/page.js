@@ -98,7 +98,7 @@ addEventListener("click", (e) => {
   const link = e.target.closest('a[href^="?"]');
   if (link && !(e.ctrlKey || e.metaKey || e.shiftKey || e.altKey)) {
     e.preventDefault();
-    navigate(link.search);
+    navigate(link.search).then(() => link.hash === "#pick" && $("#pick")?.scrollIntoView({ block: "nearest" }));
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
     // navigator.clipboard is unavailable without TLS.

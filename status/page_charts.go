@@ -44,6 +44,23 @@ func (f FarmFigures) charts() []chart {
 	}
 }
 
+// loadCharts draws a host's load average and CPU use. The load's scale is at least its number of
+// CPUs, so that an idle host looks idle.
+func loadCharts(points []loadPoint, cpus int) []chart {
+	if len(points) == 0 {
+		return nil
+	}
+	var load, cpu []float32
+	for _, p := range points {
+		load, cpu = append(load, p.load), append(cpu, p.cpu)
+	}
+	peak := slices.Max(load)
+	return []chart{
+		{Name: "Load", Current: formatDecimal(float64(peak)), Paths: []svgPath{{"", areaChartPath(load, max(peak, float32(cpus)))}}},
+		{Name: "CPU", Current: formatWholePercent(float64(slices.Max(cpu))), Paths: []svgPath{{"", areaChartPath(cpu, 1)}}},
+	}
+}
+
 // areaChartPath returns an SVG path for an area chart 24 units high, scaled to top. The bottom
 // edge, the right edge and zero values lie outside the view box.
 func areaChartPath(values []float32, top float32) string {

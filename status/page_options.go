@@ -18,6 +18,7 @@ type pageOptions struct {
 	ConditionFilter Condition // empty shows all
 	Search          string    // words that must all occur in name, farm, zone, address or state
 	Member          string    // the member whose details are open
+	Route           string    // the route whose members are marked
 	ExplainURL      string
 	ExpandedList    string // name of the list to show in full
 	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
@@ -32,7 +33,7 @@ const (
 func (c *pageOptions) fieldsByParam() map[string]*string {
 	return map[string]*string{
 		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
-		"all": &c.ExpandedList, "refresh": &c.Refresh,
+		"route": &c.Route, "all": &c.ExpandedList, "refresh": &c.Refresh,
 	}
 }
 
@@ -41,7 +42,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 	for name, field := range c.fieldsByParam() {
 		limit := 64
 		switch field {
-		case &c.ExplainURL:
+		case &c.ExplainURL, &c.Route:
 			limit = maxExplainURLLen
 		case &c.Member:
 			limit = node.MaxName
@@ -90,6 +91,14 @@ func (c pageOptions) LinkWith(name, value string) string {
 		q.Set(name, value)
 	}
 	return "?" + q.Encode()
+}
+
+// RouteLink returns a link to the tiles with the named route selected, or with none.
+func (c pageOptions) RouteLink(name string) string {
+	if c.IsTable() {
+		c.Layout, c.Sort, c.TablePage = "tiles", "", ""
+	}
+	return c.LinkWith("route", name)
 }
 
 // memberLinkPrefix returns the link to a member's details, up to the member's name.

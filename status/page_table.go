@@ -26,6 +26,14 @@ func (v *View) memberAttributes() []memberAttribute {
 			func(r *Row) float64 { return value(cmp.Or(r.trustedHost(), &zeroHost)) },
 		}
 	}
+	current := func(key, title string, value func(*Host) float64, text func(*Host) string) memberAttribute {
+		return memberAttribute{key, title, func(r Row) string { return r.currentCell(text) }, func(r *Row) float64 {
+			if h := r.currentHost(); h != nil {
+				return value(h)
+			}
+			return -1
+		}}
+	}
 	service := func(value func(*Service) float64) func(*Row) float64 {
 		return func(r *Row) float64 { return value(cmp.Or(r.Service, &zeroService)) }
 	}
@@ -42,15 +50,18 @@ func (v *View) memberAttributes() []memberAttribute {
 		{"name", "Member", func(r Row) string { return r.Name }, nil},
 		{"state", "State", Row.stateLabel, func(r *Row) float64 { return float64(r.Condition.severity()) }},
 		{"farm", "Farm", func(r Row) string { return r.Farm }, nil},
-		{"zone", "Zone", func(r Row) string { return r.Zone }, nil},
-		{"candidate", "Candidate", Row.candidateCell, nil},
+		current("load", "Load", func(h *Host) float64 { return h.Load }, (*Host).loadText),
+		current("cpu", "CPU", (*Host).cpuUsed, (*Host).cpuText),
+		current("memory", "Memory", (*Host).memoryUsed, (*Host).memoryText),
+		{"age", "Last heard", Row.ageCell, func(r *Row) float64 { return *cmp.Or(r.UpdateAge, &cmp.Or(r.Host, &zeroHost).Age) }},
 		{"busy", "Busy", Row.utilizationCell, func(r *Row) float64 { return *cmp.Or(r.Busy, new(-1.0)) }},
 		own("requests", "Requests/s", func(r *Row) float64 { return r.Rate }, formatRate),
 		own("errors", "Errors/s", func(r *Row) float64 { return r.Errors }, formatRate),
 		own("latency", "Mean latency", func(r *Row) float64 { return r.Latency }, formatLatency),
 		own("p50", "p50", func(r *Row) float64 { return r.P50 }, formatLatency),
 		own("p99", "p99", func(r *Row) float64 { return r.P99 }, formatLatency),
-		{"age", "Last heard", Row.ageCell, func(r *Row) float64 { return *cmp.Or(r.UpdateAge, &cmp.Or(r.Host, &zeroHost).Age) }},
+		{"zone", "Zone", func(r Row) string { return r.Zone }, nil},
+		{"candidate", "Candidate", Row.candidateCell, nil},
 		{"address", "Address", func(r Row) string { return r.Address }, nil},
 		host("mem", "Total mem", func(h *Host) float64 { return float64(h.MemTotal) }, bytes),
 		host("avail", "Avail mem", func(h *Host) float64 { return float64(h.MemAvailable) }, bytes),
@@ -58,7 +69,6 @@ func (v *View) memberAttributes() []memberAttribute {
 		{"serve", "Mean time (served)", Row.serveTimeCell, service(func(s *Service) float64 { return s.ServeTime })},
 		{"speed", "CPU speed", Row.speedCell, func(r *Row) float64 { return cmp.Or(r.Host, &zeroHost).Speed }},
 		host("cpus", "CPUs", func(h *Host) float64 { return float64(h.CPUs) }, formatStatValue),
-		host("load", "Load average", func(h *Host) float64 { return h.Load }, formatDecimal),
 		host("idle", "CPU idle", func(h *Host) float64 { return h.CPUIdle }, formatPercent),
 		{"flight", "In flight", Row.inFlightCell, func(r *Row) float64 { return float64(r.inFlight()) }},
 		{"share", "Sent from here", Row.requestsCell, func(r *Row) float64 { return float64(r.Chosen) }},
@@ -79,6 +89,7 @@ func (v *View) memberAttributes() []memberAttribute {
 // attributeHelp returns the explanations of the attributes whose titles do not say it all, by key.
 func (v *View) attributeHelp() map[string]string {
 	return map[string]string{
+		"load": helpLoad, "cpu": helpUsed, "memory": helpUsed,
 		"candidate": helpCandidate, "busy": helpBusy, "age": helpAge, "workers": helpWorkers,
 		"requests": v.trafficHelp(), "errors": v.trafficHelp(), "flight": v.trafficHelp(),
 		"latency": "time to response headers of about the last 20 requests from " + v.Agent.Name,
@@ -119,6 +130,7 @@ type columnHeader struct {
 type tableRow struct {
 	Row              *Row // not embedded, because templates resolve promoted fields slowly
 	Href, StateLabel string
+	Reason           string
 	Cells            []string // the cells after name and state
 }
 
@@ -153,7 +165,7 @@ func (p page) Table() (t htmlTable) {
 	rows, t.Pages = p.Options.paginate(rows)
 	to := p.Options.memberLinkPrefix()
 	for _, r := range rows {
-		l := tableRow{Row: r, Href: to + url.QueryEscape(r.Name), StateLabel: r.stateLabel(), Cells: make([]string, 0, len(columns))}
+		l := tableRow{Row: r, Href: to + url.QueryEscape(r.Name), StateLabel: r.stateLabel(), Reason: r.reasonCell(), Cells: make([]string, 0, len(columns))}
 		for _, c := range columns[2:] {
 			l.Cells = append(l.Cells, orMissing(c.text(*r)))
 		}
@@ -200,6 +212,8 @@ func (c pageOptions) paginate(rows []*Row) (_ []*Row, pages []link) {
 type memberDetails struct {
 	Row
 	StateLabel string
+	Reason     string
+	LoadCharts []chart
 	Attributes [][3]string // title, value and explanation
 }
 
@@ -211,7 +225,10 @@ func (p page) Details() truncatedList[memberDetails] {
 		if p.Rows[i].Name != p.Options.Member {
 			continue
 		}
-		d := memberDetails{Row: p.Rows[i], StateLabel: p.Rows[i].stateLabel()}
+		d := memberDetails{Row: p.Rows[i], StateLabel: p.Rows[i].stateLabel(), Reason: p.Rows[i].reasonCell()}
+		if h := d.trustedHost(); h != nil {
+			d.LoadCharts = loadCharts(p.history.loadPoints(d.ID), h.CPUs)
+		}
 		for _, f := range p.memberAttributes()[2:] {
 			if text := orMissing(f.text(d.Row)); text != missingValue {
 				d.Attributes = append(d.Attributes, [3]string{f.title, text, help[f.key]})

@@ -18,7 +18,8 @@ const (
 	maxChartedFarms = 8
 )
 
-// farmPanel is a farm with its member tiles. The panel of nodes that serve no farm has no name.
+// farmPanel is a farm with its member tiles. The panel of the fronts, which serve no farm, has no
+// name.
 type farmPanel struct {
 	FarmFigures
 	Settings     *FarmView // state and fallbacks; nil if the farm has no FarmView
@@ -26,6 +27,7 @@ type farmPanel struct {
 	ShowCharts   bool
 	HideNames    bool
 	NotableTiles truncatedList[memberTile] // if HideNames: unhealthy members and search matches
+	OtherWork    string                    // a sentence about the hosts that are busy with other work
 	Zones        []zoneTiles
 }
 
@@ -34,13 +36,17 @@ type zoneTiles struct {
 	Tiles []memberTile
 }
 
-// memberTile draws a member. Its width shows the capacity, and its fill shows the utilization.
+// memberTile draws a member. Its width shows the capacity, its fill the utilization by requests,
+// and the bar at its side the host's CPU use.
 type memberTile struct {
 	*Row
 	Class, Href, Title string
 	ShortName          string // the name without the prefix and suffix common to the farm
-	Caption            string
-	FilteredOut        bool // excluded by the filter or search
+	Caption            string // the rate of requests, or a state other than up
+	Load, CPU          string // empty if unknown
+	HasOtherWork       bool
+	RouteShare         string // of the selected route's requests; empty if it has none
+	FilteredOut        bool   // excluded by the filter or search
 }
 
 // SizeClass returns the CSS class for the cluster's size.
@@ -54,7 +60,8 @@ func (p page) SizeClass() string {
 	return "few"
 }
 
-// FarmPanels returns the farms, largest first. The layout changes only when membership does.
+// FarmPanels returns the fronts and then the farms, largest first. The layout changes only when
+// membership does.
 func (p page) FarmPanels() []farmPanel {
 	rows := map[string][]*Row{}
 	for i := range p.Rows {
@@ -64,7 +71,7 @@ func (p page) FarmPanels() []farmPanel {
 	if len(rows[""]) > 0 {
 		farms = append(farms, FarmFigures{})
 	}
-	out := make([]farmPanel, len(farms))
+	out, route := make([]farmPanel, len(farms)), p.SelectedRoute()
 	tiles := 0 // in this farm and all smaller ones
 	for i, f := range slices.Backward(farms) {
 		panel := &out[i]
@@ -89,12 +96,15 @@ func (p page) FarmPanels() []farmPanel {
 		if tiles >= minLargeClusterRows {
 			panel.HideNames, panel.Class = true, panel.Class+" nameless"
 		}
-		p.fillFarmPanel(panel, rows[f.Name])
+		p.fillFarmPanel(panel, rows[f.Name], route)
+	}
+	if len(rows[""]) > 0 { // the fronts were last, so that they keep their names in a large cluster
+		out = slices.Concat(out[len(out)-1:], out[:len(out)-1])
 	}
 	return out
 }
 
-func (p page) fillFarmPanel(panel *farmPanel, rows []*Row) {
+func (p page) fillFarmPanel(panel *farmPanel, rows []*Row, route *routeSelection) {
 	if len(rows) == 0 {
 		return
 	}
@@ -105,11 +115,18 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row) {
 	})
 	prefixLen, suffixLen := commonAffixLengths(rows)
 	var out []memberTile
+	var loaded []string
 	for i, r := range rows {
 		t := p.newMemberTile(r, unit, panel.HideNames)
 		t.Href = to + url.QueryEscape(r.Name)
 		t.ShortName = truncate(r.Name[prefixLen:len(r.Name)-suffixLen], maxCellWidth)
 		t.FilteredOut = !p.Options.matchesRow(r)
+		if route != nil && r.Farm != "" {
+			t.markRouteShare(route.shareOf(r, rows))
+		}
+		if t.HasOtherWork {
+			loaded = append(loaded, r.Name)
+		}
 		if i == 0 || r.Zone != rows[i-1].Zone {
 			panel.Zones = append(panel.Zones, zoneTiles{Name: r.Zone})
 		}
@@ -121,6 +138,31 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row) {
 	}
 	slices.SortStableFunc(out, func(a, b memberTile) int { return b.Condition.severity() - a.Condition.severity() })
 	panel.NotableTiles = truncateList(out, 8, p.Options, "out")
+	panel.OtherWork = describeOtherWork(loaded)
+}
+
+// describeOtherWork returns a sentence about the named hosts, or "" if there are none.
+func describeOtherWork(names []string) string {
+	n := min(len(names), maxNamedMembers)
+	subject := Cause{Members: names[:n], More: len(names) - n}.subjectText()
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return subject + " is " + otherWorkText + "."
+	}
+	return subject + " are busy with other work; their requests are not the cause."
+}
+
+// markRouteShare shows the member's share of the selected route.
+func (t *memberTile) markRouteShare(share float64) {
+	if share == 0 {
+		t.Class += " unused"
+		return
+	}
+	t.RouteShare = formatPercent(share)
+	t.Class += " used"
+	t.Title += ", " + t.RouteShare + " of the selected route"
 }
 
 func (c Condition) severity() int { return slices.Index(allConditions(), c) }
@@ -135,6 +177,14 @@ func (p page) newMemberTile(r *Row, unit float64, hideNames bool) memberTile {
 	if r.Busy != nil && r.Condition != Lost {
 		t.Class += " f" + strconv.Itoa(int(math.Ceil(20**r.Busy-0.1)))
 		t.Title += ", " + formatPercent(*r.Busy) + " busy"
+	}
+	if h := r.currentHost(); h != nil {
+		t.Load, t.CPU, t.HasOtherWork = h.loadText(), h.cpuText(), h.OtherWork
+		t.Class += " c" + strconv.Itoa(int(math.Round(10*h.cpuUsed())))
+		t.Title += ", " + h.summary()
+	}
+	if t.HasOtherWork {
+		t.Class += " loaded"
 	}
 	if r.P99 > 0 && !hideNames {
 		t.Title += ", p99 " + formatLatency(r.P99)
@@ -152,10 +202,8 @@ func (p page) newMemberTile(r *Row, unit float64, hideNames bool) memberTile {
 	case r.Condition != Well:
 	case r.Farm == "":
 		t.Caption = formatRate(r.Host.Dispatched) + "/s"
-	case len(p.Rows) <= maxSmallClusterRows || r.Busy == nil:
-		t.Caption = formatRate(r.Rate) + "/s"
 	default:
-		t.Caption = ""
+		t.Caption = formatRate(r.Rate) + "/s"
 	}
 	return t
 }

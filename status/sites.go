@@ -101,6 +101,16 @@ func (v *View) isSingleHost() bool {
 	return len(v.Sites) > 0 && v.Nodes <= 1 && !slices.ContainsFunc(v.AllFarms, isBalanced)
 }
 
+// ownHostSummary describes the load of this agent's host, or returns "" if it sends no beats.
+func (v View) ownHostSummary() string {
+	for _, r := range v.Rows {
+		if r.Self && r.Host != nil {
+			return r.Host.summary()
+		}
+	}
+	return ""
+}
+
 // subjectOf names the members of a cause, or else its site or farm. One host has no members to tell
 // apart.
 func (v *View) subjectOf(c Cause) string {
@@ -241,7 +251,7 @@ func (p page) HasSiteList() bool { return p.isSingleHost() }
 // SiteLines returns that list, or nil if the viewer has asked for members or routes.
 func (p page) SiteLines() []siteLine {
 	o := p.Options
-	if !p.isSingleHost() || o.Layout+o.Search+o.ExplainURL+string(o.ConditionFilter) != "" {
+	if !p.isSingleHost() || o.Layout+o.Search+o.Route+o.ExplainURL+string(o.ConditionFilter) != "" {
 		return nil
 	}
 	return p.siteLines()

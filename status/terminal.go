@@ -32,24 +32,30 @@ func (v *View) memberColumns() []memberColumn {
 	host := func(cell func(*Host) string) func(Row) string {
 		return func(r Row) string { return r.hostCell(cell) }
 	}
+	current := func(cell func(*Host) string) func(Row) string {
+		return func(r Row) string { return r.currentCell(cell) }
+	}
 	key := Row.keyCell
 	if v.Keys == nil {
 		key = func(Row) string { return "" }
 	}
 	return []memberColumn{
 		text("FARM", 0, "", func(r Row) string { return orMissing(r.Farm) }),
-		text("STATE", 0, "", func(r Row) string { return r.State.label() }),
+		text("STATE", 0, "", Row.stateCell),
+		number("LOAD", 1, helpLoad, current((*Host).loadText)),
+		number("CPU", 1, helpUsed, current((*Host).cpuText)),
+		number("MEM", 2, helpUsed, current((*Host).memoryText)),
+		number("AGE", 2, helpAge, Row.ageCell),
 		text("VERSION", 1, "", func(r Row) string { return orMissing(r.versionLabel()) }),
-		text("CANDIDATE", 6, helpCandidate, Row.candidateCell),
-		number("AGE", optionalColumn+1, helpAge, Row.ageCell),
+		text("CANDIDATE", 9, helpCandidate, Row.candidateCell),
 		text("KEY", detailColumn, "the cluster key that it encrypts with", key),
 		text("ADDRESS", optionalColumn, "", func(r Row) string { return orMissing(r.Address) }),
-		number("BUSY", 7, helpBusy, Row.utilizationCell),
-		number("REQ/S", 5, v.trafficHelp(), Row.requestRateCell),
-		number("ERR/S", 4, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Errors) }),
+		number("BUSY", 8, helpBusy, Row.utilizationCell),
+		number("REQ/S", 3, v.trafficHelp(), Row.requestRateCell),
+		number("ERR/S", 5, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Errors) }),
 		number("IN FLIGHT", 1, v.trafficHelp(), Row.inFlightCell),
-		number("P50", 2, v.latencyHelp(), func(r Row) string { return formatLatency(r.P50) }),
-		number("P99", 3, v.latencyHelp(), func(r Row) string { return formatLatency(r.P99) }),
+		number("P50", 7, v.latencyHelp(), func(r Row) string { return formatLatency(r.P50) }),
+		number("P99", 6, v.latencyHelp(), func(r Row) string { return formatLatency(r.P99) }),
 		number("FROM HERE", detailColumn+2, "requests in flight from "+v.Agent.Name, Row.outstandingCell),
 		number("SHARE", detailColumn, v.sentHelp(), Row.requestsCell),
 		number("MEAN TIME (SERVED)", detailColumn+3, helpServeTime, Row.serveTimeCell),
@@ -58,12 +64,10 @@ func (v *View) memberColumns() []memberColumn {
 		number("AVAIL MEM", detailColumn+4, "", host(func(h *Host) string { return formatBytes(h.MemAvailable) })),
 		number("CPUS", detailColumn+6, "", host(func(h *Host) string { return strconv.Itoa(h.CPUs) })),
 		number("CPU SPEED", detailColumn+8, helpSpeed, Row.speedCell),
-		number("LOAD AVG", detailColumn+1, "", host(func(h *Host) string { return formatDecimal(h.Load) })),
-		number("CPU IDLE", detailColumn+2, "", host(func(h *Host) string { return formatPercent(h.CPUIdle) })),
 		text("FLAGS", detailColumn+2, helpFlags, Row.flagsCell),
 		text("PUSHED", detailColumn+8, "statistics sent through the Athena API", Row.statsCell),
 		text("ZONE, LABELS", detailColumn+9, "", Row.zoneAndLabelsCell),
-		{textColumn{title: "REASON", isSentence: true}, func(r Row) string { return r.Why }},
+		{textColumn{title: "REASON", isSentence: true}, Row.reasonCell},
 	}
 }
 
@@ -84,6 +88,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	if v.isSingleHost() && width > 0 {
 		v.Certificates = slices.DeleteFunc(slices.Clone(v.Certificates), func(c Certificate) bool { return c.Error == "" })
 		v.writeNotices(b, width)
+		if summary := v.ownHostSummary(); summary != "" {
+			line("host: %s", summary)
+		}
 		line("backhand %s on %s, up for %s; --wide adds members, routes, keys and beats", v.Agent.Version, v.Agent.Name,
 			formatSeconds(v.Agent.Uptime))
 		return b.Flush()
@@ -408,7 +415,7 @@ func (v *View) timelineTable(width int) textTable {
 			return c
 		}, r.Beats[max(0, len(r.Beats)-seconds):])
 		g.addRow(name, orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(),
-			r.requestRateCell(), r.rateCell(r.Errors), formatLatency(r.P99), r.Why)
+			r.requestRateCell(), r.rateCell(r.Errors), formatLatency(r.P99), r.reasonCell())
 	}
 	return g
 }

@@ -164,14 +164,14 @@ func (cs *clusterStatus) causes() []trackedCause {
 			all[i].Since = cs.causeStart(all[i].causeKey)
 		}
 	}
-	// A DNS problem is usually the result of a lost host, which must be the headline.
-	isAboutDNS := func(c trackedCause) float64 {
-		return boolToFloat(c.Finding == finding.DNSFailover.Name && c.Level < LevelErrors)
+	// A lost host must be the headline, and not its address in DNS or the lack of a standby.
+	isConsequence := func(c trackedCause) float64 {
+		return boolToFloat(finding.ByName(c.Finding).FollowsLostHost && c.Level < LevelErrors)
 	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(
 			cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())),
-			cmp.Compare(isAboutDNS(a), isAboutDNS(b)), cmp.Compare(a.kind, b.kind),
+			cmp.Compare(isConsequence(a), isConsequence(b)), cmp.Compare(a.kind, b.kind),
 		)
 	})
 	return all[:min(len(all), maxCauses)]
@@ -284,7 +284,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
-		c := cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "load balancers")
+		c := cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "fronts")
 		if cs.hasLostAllClients(lost) {
 			c.Level, c.Text = LevelErrors, "No load balancer is available"
 		}
@@ -554,6 +554,9 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	name := shortenName(c.Members[0])
 	if lost[0].member.Replica().Addr != "" {
 		name = "an address of " + name
+	}
+	if key.kind == causeFrontsUnavailable {
+		name = "The front " + name
 	}
 	c.Text, c.resolvedText = name+" "+cmp.Or(phrases[lost[0].state()], "is unavailable"), name+" was recently "+word
 	return c

@@ -66,7 +66,7 @@ func TestVerdict(t *testing.T) {
 		{"a dead front is not reported as serving requests", func(s *simCluster) {
 			s.addNode("lb2")
 			s.advance(1).silent["lb2"] = true
-		}, "1 lb2 is silent | lb2: no beats received"},
+		}, "1 The front lb2 is silent | lb2: no beats received"},
 		{"a surge", func(s *simCluster) { all(func(n string) { s.setRates(n, 72, 0) }) }, "1 Serving requests, but web is near capacity | web: 90% busy"},
 		{"all hang", func(s *simCluster) {
 			all(func(n string) { s.setRates(n, 0, 0); s.node(n).Services[0].Average = 30 })

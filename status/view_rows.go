@@ -93,6 +93,12 @@ type Host struct {
 	MemAvailable uint64  `json:"mem_available_bytes"`
 	SendLate     float64 `json:"send_late_seconds"`
 	Dispatched   float64 `json:"dispatched_per_second"`
+
+	// CPUUsed is the share of the CPUs in use over the last ten seconds. It is nil if the node is
+	// silent or has not been sampled yet.
+	CPUUsed *float64 `json:"cpu_used,omitempty"`
+	// OtherWork is set while the host is busy, and its requests are not the cause.
+	OtherWork bool `json:"other_work"`
 }
 
 // Service holds the metrics that a node announced for one of its farms.
@@ -162,7 +168,11 @@ func (r *Row) fillNode(n *node.Node, age time.Duration) {
 	r.Untrusted = n.Untrusted
 	r.Labels = newLabels(n.Labels)
 	r.Version = sanitize(n.Release)
-	r.Host = &Host{
+	r.Host = newHost(n, age)
+}
+
+func newHost(n *node.Node, age time.Duration) *Host {
+	return &Host{
 		Age: age.Seconds(), Interval: n.Interval.Seconds(), ConfigHash: hexHash(n.ConfigHash),
 		CPUs: n.Stats.CPUs, Speed: finiteOrZero(n.Stats.Speed), Load: finiteOrZero(n.Stats.Load1),
 		CPUIdle: finiteOrZero(n.Stats.CPUIdle), Pressure: finiteOrZero(n.Stats.Pressure),

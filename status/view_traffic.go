@@ -70,11 +70,7 @@ func (cs *clusterStatus) fillView(v *View) {
 		v.Rows = append(v.Rows, cs.newRow(&cs.members[i]))
 	}
 	for i, r := range cs.info.Routes {
-		candidates := 0
-		if f := cs.snapshot.Farm(r.Farm); f != nil {
-			candidates = len(f.Candidates)
-		}
-		history.routes[r.Name].fillRouteView(&v.Routes[i], candidates)
+		history.routes[r.Name].fillRouteView(&v.Routes[i])
 	}
 }
 
@@ -101,6 +97,7 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	r := m.newRow(cs.now)
 	if n := m.member.Node; n != nil && !n.Untrusted {
 		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
+		cs.history.hosts[n.ID].fillHost(r.Host)
 	}
 	r.Condition = m.condition
 	r.Since = toWallClock(m.conditionSince, cs.now)

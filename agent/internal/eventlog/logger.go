@@ -57,7 +57,7 @@ func (l *Logger) Record(e status.Event, hasOwnLine bool) {
 		l.ongoing[e.ID] = true
 		msg = "event began"
 		switch status.State(e.State) {
-		case status.Draining, status.Leaving, status.Left, status.Off:
+		case status.Draining, status.Leaving, status.Left, status.Off, "loaded":
 		default:
 			level = slog.LevelWarn
 		}

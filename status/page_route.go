@@ -1,0 +1,50 @@
+package status
+
+import "slices"
+
+// routeSelection is the route that the viewer has selected, and the members that it uses.
+type routeSelection struct {
+	RouteView
+	Requests uint64 // that the shares are based on
+	IsRecent bool   // they are the requests of the last 10 s, and not all of the present chain
+	shares   map[string]float64
+}
+
+// SelectedRoute returns the selected route, or nil.
+func (p page) SelectedRoute() *routeSelection {
+	i := slices.IndexFunc(p.Routes, func(r RouteView) bool { return r.Name == p.Options.Route && r.Farm != "" })
+	if i < 0 {
+		return nil
+	}
+	s := &routeSelection{RouteView: p.Routes[i]}
+	s.shares, s.Requests, s.IsRecent = p.history.routeShares(p.configuredRoutes[i].Name)
+	return s
+}
+
+// shareOf returns the share of the route's requests that went to the member r, which is one of the
+// rows of its farm. Requests are counted by name, so replicas divide the share of their name.
+func (s *routeSelection) shareOf(r *Row, rows []*Row) float64 {
+	isSplitTo := false
+	if s.Split != nil {
+		_, isSplitTo = s.Split.Shares[r.Farm]
+	}
+	share := s.shares[r.Name]
+	if share == 0 || (r.Farm != s.Farm && !isSplitTo) {
+		return 0
+	}
+	var sentToName uint64
+	for _, other := range rows {
+		if other.Name == r.Name {
+			sentToName += other.Chosen
+		}
+	}
+	if sentToName == 0 {
+		return share
+	}
+	return share * float64(r.Chosen) / float64(sentToName)
+}
+
+// SelectableRoutes returns the routes that lead to a farm, as far as the list of routes shows them.
+func (p page) SelectableRoutes() []RouteView {
+	return slices.DeleteFunc(p.VisibleRoutes().List, func(r RouteView) bool { return r.Farm == "" })
+}
