@@ -82,6 +82,9 @@ func withAnyFile(t testing.TB, e Env) Env {
 		if strings.HasSuffix(file, ".url") {
 			return []byte("https://ntfy.example/topic\n"), 0o600, nil
 		}
+		if file == "/etc/backhand/acme.secret" {
+			return []byte("a-secret-of-more-than-32-characters\n"), 0o600, nil
+		}
 		return []byte("a-secret-of-more-than-16-bytes\n"), 0o600, nil
 	}
 	return e
