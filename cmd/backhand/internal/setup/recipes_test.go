@@ -65,7 +65,7 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 			example, _, _ = strings.Cut(example, "```")
 			recipe := ""
 			for _, table := range tableStart.Split(example, -1)[1:] {
-				// https.md shows a route that the file already has.
+				// first-cluster.md shows a route that the file already has.
 				if recipeTable.MatchString(table) && !strings.Contains(table, `name = "certificates"`) {
 					recipe += "[" + table
 				}
