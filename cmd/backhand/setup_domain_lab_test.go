@@ -19,16 +19,22 @@ import (
 
 // bootRentedHost starts a host with systemd and a /32 address.
 func bootRentedHost(t *testing.T, h *lab.Host, name, deb string) *scratchHost {
+	s := bootHost(t, h, name, deb)
+	s.setRentedAddress(h.Addr)
+	return s
+}
+
+// bootHost starts a host with systemd, and copies the file to its /mnt.
+func bootHost(t *testing.T, h *lab.Host, name, file string) *scratchHost {
 	dir := t.TempDir()
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+h.Namespace, "bash", "testdata/host/systemd.sh", dir, name)
-	cmd.Env = append([]string{"BRING=" + deb}, scratchHostEnv...)
+	cmd.Env = append([]string{"BRING=" + file}, scratchHostEnv...)
 	if err := lab.Start(t, cmd).WaitFor(t.Context(), "systemd is starting"); err != nil {
 		t.Fatal(err)
 	}
 	s := &scratchHost{Host: h, t: t, name: name}
 	s.pid, _ = strconv.Atoi(strings.TrimSpace(shellIn(t, dir, "cat pid")))
 	s.runUntilSuccess("systemctl is-active multi-user.target")
-	s.setRentedAddress(h.Addr)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := s.tryRun("journalctl -o cat -n 40 -u backhand; backhand status", "")

@@ -112,10 +112,10 @@ func (s *growingSite) addHosts() string {
 	return s.follow(s.www[0], commands, wildcardTSIGKey)
 }
 
-func (s *growingSite) waitUntilHealthy(hosts ...*scratchHost) {
-	s.t.Helper()
+func (l *certbotLab) waitUntilHealthy(hosts ...*scratchHost) {
+	l.t.Helper()
 	for _, h := range hosts {
-		lab.Eventually(s.t, 2*time.Minute, func() error {
+		lab.Eventually(l.t, 2*time.Minute, func() error {
 			out, err := h.tryRun("backhand doctor --for 1s; backhand status", "")
 			// A busy test machine may pause the agent.
 			for _, m := range regexp.MustCompile(`(?m)^finding.*`).FindAllString(out, -1) {
