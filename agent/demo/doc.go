@@ -1,11 +1,16 @@
-// Package demo runs a whole cluster on one machine over loopback. Three identical hosts listen on
-// 127.0.0.1 to 127.0.0.3 and use real configuration files and real multicast on lo (with TTL 0, so
-// nothing leaves the machine). The demo needs no root privileges or configuration.
+// Package demo runs a whole cluster on one machine, without root privileges or configuration. The
+// agents are real: they listen on 127.0.0.1 and the following addresses, read configuration files,
+// and find each other by multicast on lo, with TTL 0 so that nothing leaves the machine. Where that
+// is not possible, they use unicast. The web servers and the visitors are simulated, and the demo
+// prints the results that the visitors measured.
 //
-// While simulated visitors browse the site, a host joins, one directory breaks on another host, a
-// crawler overloads the farm, and the database stops. The agents have no tuning, only keep_copies.
-// The demo prints the results that its clients measured.
+// The default story has a front (load balancer) and four web servers. One server joins, a batch job
+// starts on another, and a third crashes.
+//
+// The other story has three identical hosts, each of which is front and web server. A host joins,
+// one directory breaks on another host, a crawler overloads the farm, and the database stops. The
+// agents have no tuning, only keep_copies.
 //
 // Agents that share a kernel would all announce the same load average, so each simulated origin
-// supplies its node's host metrics. The status page says so.
+// supplies its node's host metrics. The cluster map says so.
 package demo

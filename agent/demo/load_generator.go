@@ -18,7 +18,7 @@ import (
 
 const (
 	maxInFlight  = 4096 // keeps visitors' requests from piling up if the cluster stalls
-	numVisitors  = 4 * numNodes
+	numVisitors  = 12
 	crawlerConns = 120
 	// The crawler uses the networks from 127.firstCrawlerNet.0.0/16 on, and visitors those below.
 	firstCrawlerNet = 32
@@ -26,8 +26,8 @@ const (
 
 // loadGenerator simulates the site's clients and records their results.
 type loadGenerator struct {
-	port     string
-	numHosts atomic.Int32 // among which DNS would spread the clients
+	port      string
+	numFronts atomic.Int32 // among which DNS would spread the clients
 
 	mu     sync.Mutex
 	recent results        // since the last takeResults
@@ -100,15 +100,15 @@ func (l *loadGenerator) runCrawler(ctx context.Context) {
 	wg.Wait()
 }
 
-// get requests a page from the host that DNS would give to the client with that number. It takes no
-// context, since aborted requests would count as failures.
+// get requests a page from the front that DNS would give to the client with that number. It takes
+// no context, since aborted requests would count as failures.
 func (l *loadGenerator) get(client *http.Client, number int, target string) (*http.Response, error) {
-	host := net.JoinHostPort(nodeIP(number%int(l.numHosts.Load())), l.port)
+	host := net.JoinHostPort(hostIP(number%int(l.numFronts.Load())), l.port)
 	req, err := http.NewRequest(http.MethodGet, "http://"+host+target, nil)
 	if err != nil {
 		return nil, err
 	}
-	req.Host = net.JoinHostPort(nodeIP(0), l.port) // the site has one name
+	req.Host = net.JoinHostPort(hostIP(0), l.port) // the site has one name
 	req.Header.Set("Accept", "text/html")
 	return client.Do(req)
 }

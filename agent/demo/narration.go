@@ -6,25 +6,37 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"time"
 
 	"backhand/agent/internal/component"
 )
 
-func (c *cluster) printIntro() {
-	c.printf(`Running %d identical hosts on loopback, each with an agent and a simulated web server.
-Run the commands below in a second terminal; Ctrl-C stops the demo.
+const (
+	minServingNodes = 2  // the demo fails if fewer nodes served requests
+	minRequests     = 50 // needed before that check applies
+)
 
-  status page    %s
-  default chain  %s
-  classic chain  %s
-`, len(c.agents), c.url("/backhand/"), c.url("/"), c.url("/classic/"))
+func (c *cluster) printIntro() {
+	c.printf(`%s.
+%s
+The agents and their traffic are real. The web servers, their load and the visitors are simulated.
+Run the commands below in a second terminal; Ctrl-C stops the demo.
+`, c.intro, c.describeDiscovery())
+	for _, l := range append([]link{{"the cluster map", "/backhand/"}}, c.links...) {
+		c.printf("  %-15s  %s", l.label, c.url(l.path))
+	}
+	c.printf("")
 }
 
 // linkProgram links this binary into dir and returns the link. That path is short and works from
-// any directory, even under go run.
+// any directory, even under go run. Another program that runs the demo has no backhand commands, so
+// it relies on PATH.
 func linkProgram(dir string) string {
+	if info, ok := debug.ReadBuildInfo(); !ok || info.Path != "backhand/cmd/backhand" {
+		return "backhand"
+	}
 	link := filepath.Join(dir, "backhand")
 	if self, err := os.Executable(); err != nil || os.Symlink(self, link) != nil {
 		return "backhand"
@@ -32,9 +44,13 @@ func linkProgram(dir string) string {
 	return link
 }
 
-// commandLine returns the shell command that runs a backhand command on the first host.
-func (c *cluster) commandLine(command string) string {
-	return c.program + " " + command + " --config " + c.configPath(0)
+// commandLine returns the shell command that runs a backhand command on the first host. If path is
+// not empty, the command gets its URL.
+func (c *cluster) commandLine(command, path string) string {
+	if path != "" {
+		command += " " + c.url(path)
+	}
+	return c.program + " " + command + " --config " + c.configPath(c.hosts[0])
 }
 
 // printf prints one line of narration.
@@ -50,8 +66,10 @@ func (c *cluster) reportTraffic(ctx context.Context, period time.Duration) bool 
 	}
 	if c.opt.Rate > 0 {
 		all, line := c.load.takeResults(), ""
-		for i := range c.agents {
-			line += fmt.Sprintf("  %s %3d", nodeName(i), all.countAt(i))
+		for _, h := range c.startedHosts() {
+			if h.isServer {
+				line += fmt.Sprintf("  %s %3d", h.name, all.countAt(h.name))
+			}
 		}
 		c.printf("served in %v:%s   failed: %d", period, line, all.countFailed())
 	}
@@ -71,8 +89,15 @@ func (c *cluster) checkResult() error {
 	}
 	if len(served) < minServingNodes && sumCounts(served)+sumCounts(failed) >= minRequests {
 		return fmt.Errorf("only %v served requests, want at least %d nodes: "+
-			"check that beats reach all hosts (multicast on lo)",
+			"check that beats reach all hosts (UDP on lo)",
 			slices.Sorted(maps.Keys(served)), minServingNodes)
 	}
 	return nil
+}
+
+func sumCounts(m map[string]int) (n int) {
+	for _, v := range m {
+		n += v
+	}
+	return n
 }

@@ -29,8 +29,9 @@ type fakeOrigin struct {
 
 	mu        sync.Mutex
 	inFlight  int
+	batchJobs int     // processes that compete with the requests for the CPUs
 	busy      float64 // busy slots, averaged over busyWindow
-	load      float64 // inFlight, averaged over loadWindow
+	load      float64 // inFlight and batchJobs, averaged over loadWindow
 	updatedAt time.Time
 }
 
@@ -40,20 +41,21 @@ const (
 	searchTime = 250 * time.Millisecond
 
 	originSlots      = 4
+	batchJobsPerCPU  = 3
 	originMemory     = 2 << 30
 	memoryPerRequest = 24 << 20
 	busyWindow       = time.Second
 	loadWindow       = 5 * time.Second // shorter than a real load average, to suit a demo
 )
 
-// startOrigin starts the simulated web server of node i.
-func startOrigin(i int, pageTime time.Duration) (*fakeOrigin, error) {
-	ln, err := net.Listen("tcp", nodeIP(i)+":0")
+// startOrigin starts the simulated web server of a host.
+func startOrigin(name, ip string, pageTime time.Duration) (*fakeOrigin, error) {
+	ln, err := net.Listen("tcp", ip+":0")
 	if err != nil {
 		return nil, err
 	}
 	t := &fakeOrigin{
-		name: nodeName(i), pageTime: pageTime, addr: ln.Addr().String(),
+		name: name, pageTime: pageTime, addr: ln.Addr().String(),
 		slots: make(chan struct{}, originSlots), updatedAt: time.Now(),
 	}
 	t.server = &http.Server{Handler: t, ReadHeaderTimeout: 5 * time.Second}
@@ -90,12 +92,27 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == searchPath {
 		work = searchTime
 	}
-	if !component.Sleep(r.Context(), work) {
+	if !component.Sleep(r.Context(), work*time.Duration(t.slowdown())) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	fmt.Fprintf(w, "<!doctype html><title>Demo</title>\n%s served %s for %s\n",
 		t.name, html.EscapeString(r.URL.Path), html.EscapeString(r.Header.Get("X-Forwarded-For")))
+}
+
+// startBatchJob occupies all CPUs with other work, for good.
+func (t *fakeOrigin) startBatchJob() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.updateAverages(time.Now())
+	t.batchJobs, t.busy = batchJobsPerCPU*originSlots, originSlots
+}
+
+// slowdown returns the number of processes that share a request's CPU, including the request.
+func (t *fakeOrigin) slowdown() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return 1 + t.batchJobs/originSlots
 }
 
 func (t *fakeOrigin) addInFlight(by int) {
@@ -113,8 +130,9 @@ func (t *fakeOrigin) updateAverages(now time.Time) {
 		keep := math.Exp(-dt.Seconds() / window.Seconds())
 		return keep*old + (1-keep)*v
 	}
-	t.busy = mix(t.busy, min(float64(t.inFlight), originSlots), busyWindow)
-	t.load = mix(t.load, float64(t.inFlight), loadWindow)
+	runnable := float64(t.inFlight + t.batchJobs)
+	t.busy = mix(t.busy, min(runnable, originSlots), busyWindow)
+	t.load = mix(t.load, runnable, loadWindow)
 }
 
 // Sample returns simulated host metrics.

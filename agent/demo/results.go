@@ -28,14 +28,19 @@ func (rs results) splitByPath(path string) (matching, others results) {
 	return matching, others
 }
 
-// countAt returns the number of responses from node i, including errors.
-func (rs results) countAt(i int) (n int) {
+// countAt returns the number of responses from a member, including errors.
+func (rs results) countAt(member string) (n int) {
 	for _, r := range rs {
-		if r.member == nodeName(i) {
+		if r.member == member {
 			n++
 		}
 	}
 	return n
+}
+
+// percentAt returns a member's share of the requests, rounded to a whole percentage.
+func (rs results) percentAt(member string) int {
+	return (100*rs.countAt(member) + len(rs)/2) / max(len(rs), 1)
 }
 
 func (rs results) countFailed() (n int) {

@@ -4,117 +4,89 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"backhand/agent/internal/component"
 )
 
 const (
-	brokenNode  = 1 // index of the node on which shopPath breaks
-	joiningNode = numNodes - 1
-
 	warmUpTime       = 4 * time.Second
 	progressInterval = 30 * time.Second // long, so that the scenes stay on the screen
 )
 
-// scene is one event of the demo.
+// story is the layout of a cluster and the events that happen to it.
+type story struct {
+	hosts  []*host // the fronts come first, and the last host joins in the first scene
+	routes string  // the fronts' [[route]] tables
+	scenes []scene
+
+	intro        string // describes the hosts that run from the start
+	links        []link
+	outro        string // describes the cluster after the last scene
+	outroCommand string // the backhand command that shows that state
+}
+
+// link is a path that the user can open in a browser.
+type link struct{ label, path string }
+
+// scene is one event of a story.
 type scene struct {
 	event    string
 	command  string // the backhand command that shows the event
+	path     string // the path of the URL that the command takes, if any
 	duration time.Duration
 	// start causes the event. Its context is done when the scene ends.
 	start func(context.Context)
-	// describe summarizes the requests that ended during the scene.
-	describe func(results) string
+	// describe summarizes the requests that ended during the scene, given those of the previous one.
+	describe func(before, during results) string
+	// conclude, if not nil, prints more after that summary.
+	conclude func(context.Context)
 }
 
-func (c *cluster) scenes() []scene {
-	scenes := []scene{{
-		event:   nodeName(joiningNode) + " starts and joins by itself; no other host lists it",
+// joinScene returns the scene in which h starts.
+func (c *cluster) joinScene(h *host) scene {
+	return scene{
+		event:   h.name + " starts and joins by itself",
 		command: "status", duration: 10 * time.Second,
 		start: func(ctx context.Context) {
-			c.startAgent(joiningNode)
+			c.startHost(h)
 			c.waitForDiscovery(ctx)
 		},
-		describe: describeJoin,
-	}, {
-		event:   shopPath + " breaks on " + nodeName(brokenNode) + ", whose other pages still work",
-		command: "explain " + c.url(shopPath), duration: 20 * time.Second,
-		start:    func(context.Context) { c.origins[brokenNode].shopBroken.Store(true) },
-		describe: describeBrokenShop,
-	}}
-	if c.opt.Rate <= 0 {
-		return scenes
-	}
-	return append(scenes, scene{
-		event:   "A crawler floods " + searchPath + " from a new address each time",
-		command: "top", duration: 25 * time.Second,
-		start:    func(ctx context.Context) { c.clients.Go(func() { c.load.runCrawler(ctx) }) },
-		describe: describeCrawl,
-	}, scene{
-		event:   "The database stops, so the application fails on all hosts",
-		command: "status", duration: 15 * time.Second,
-		start:    c.stopDatabase,
-		describe: describeOutage,
-	})
-}
-
-// stopDatabase makes all origins fail until ctx is done.
-func (c *cluster) stopDatabase(ctx context.Context) {
-	for _, o := range c.origins {
-		o.lacksDatabase.Store(true)
-		context.AfterFunc(ctx, func() { o.lacksDatabase.Store(false) })
+		describe: func(_, all results) string {
+			return fmt.Sprintf("%s got %d of %d requests; %d failed",
+				h.name, all.countAt(h.name), len(all), all.countFailed())
+		},
 	}
 }
 
 // playScenes plays each scene once, and then reports the traffic until ctx is done.
-func (c *cluster) playScenes(ctx context.Context, scenes []scene) {
+func (c *cluster) playScenes(ctx context.Context) {
 	if !c.reportTraffic(ctx, warmUpTime) {
 		return
 	}
-	for i, s := range scenes {
-		c.printf("\n%d. %s. See: %s", i+1, s.event, c.commandLine(s.command))
-		sceneCtx, end := context.WithCancel(ctx)
-		s.start(sceneCtx)
-		finished := component.Sleep(ctx, s.duration)
-		end()
-		if !finished {
+	var before results
+	for i, s := range c.scenes {
+		c.printf("\n%d. %s.\n   See: %s", i+1, s.event, c.commandLine(s.command, s.path))
+		during := c.measureScene(ctx, s)
+		if ctx.Err() != nil {
 			return
 		}
 		if c.opt.Rate > 0 {
-			c.printf("   In %v, %s.", s.duration, s.describe(c.load.takeResults()))
+			c.printf("   In %v, %s.", s.duration, s.describe(before, during))
 		}
+		if s.conclude != nil {
+			s.conclude(ctx)
+		}
+		before = during
 	}
-	c.printf("\nThe cluster keeps running, with %s still broken on %s. See: %s",
-		shopPath, nodeName(brokenNode), c.commandLine("errors"))
+	c.printf("\n%s.\n   See: %s", c.outro, c.commandLine(c.outroCommand, ""))
 	for c.reportTraffic(ctx, progressInterval) {
 	}
 }
 
-func describeJoin(all results) string {
-	return fmt.Sprintf("%s got %d of %d requests; %d failed",
-		nodeName(joiningNode), all.countAt(joiningNode), len(all), all.countFailed())
-}
-
-func describeBrokenShop(all results) string {
-	shop, other := all.splitByPath(shopPath)
-	return fmt.Sprintf("%s got %d of %d requests for %s and %d of %d for other pages; %d failed",
-		nodeName(brokenNode), shop.countAt(brokenNode), len(shop), shopPath,
-		other.countAt(brokenNode), len(other), all.countFailed())
-}
-
-func describeCrawl(all results) string {
-	crawler, visitors := all.splitByPath(searchPath)
-	shop, _ := visitors.splitByPath(shopPath)
-	return fmt.Sprintf("the median page took %v for the crawler and %v for visitors (slowest %v).\n"+
-		"   Of %d requests from visitors, %d failed, %d of them at the broken %s on %s",
-		crawler.percentile(50), visitors.percentile(50), visitors.percentile(100), len(visitors),
-		visitors.countFailed(), shop.countAt(brokenNode), shopPath, nodeName(brokenNode))
-}
-
-func describeOutage(all results) string {
-	home, _ := all.splitByPath("/")
-	shop, _ := all.splitByPath(shopPath)
-	return fmt.Sprintf("%d of %d requests for / got a saved copy, and %d failed.\n"+
-		"   %s keeps no copies, so %d of its %d requests failed",
-		home.countCopies(), len(home), home.countFailed(), shopPath, shop.countFailed(), len(shop))
+// measureScene causes the event of s, and returns the requests that end within its duration.
+func (c *cluster) measureScene(ctx context.Context, s scene) results {
+	ctx, cancel := context.WithTimeout(ctx, s.duration)
+	defer cancel()
+	c.load.takeResults()
+	s.start(ctx)
+	<-ctx.Done()
+	return c.load.takeResults()
 }

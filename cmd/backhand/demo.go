@@ -12,10 +12,14 @@ import (
 func demoCommand() *cli.Command {
 	return &cli.Command{
 		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
-		Description: "In the first 75 seconds, a host joins, one directory breaks on another host, a " +
-			"crawler floods the site, and the database stops. For each event, the demo prints a " +
-			"command to run in a second terminal, and then the measured result. The agents are real, " +
-			"and have their default settings and keep_copies. The web servers and clients are simulated.",
+		Description: "Runs a front (load balancer) and four web servers. They find each other by " +
+			"multicast on loopback or, where that is not possible, by unicast. Within a minute, a " +
+			"server joins, a batch job starts on another, and a third crashes. For each event, the " +
+			"demo prints a command to run in a second terminal, and then the measured result. The " +
+			"agents are real. The web servers, their load and the clients are simulated.\n\n" +
+			"With --identical-hosts, each of three hosts is both front and web server. In the first " +
+			"75 seconds, a host joins, one directory breaks on another host, a crawler floods the " +
+			"site, and the database stops. These agents have their default settings and keep_copies.",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{
 				Name:  "for",
@@ -23,7 +27,12 @@ func demoCommand() *cli.Command {
 			},
 			&cli.IntFlag{
 				Name: "rate", Value: 50,
-				Usage: "send `N` requests per second as visitors, up to 1000; 0 also omits the last two events",
+				Usage: "send `N` requests per second as visitors, up to 1000; with --identical-hosts, " +
+					"0 also omits the last two events",
+			},
+			&cli.BoolFlag{
+				Name:  "identical-hosts",
+				Usage: "run three identical hosts instead of a front and its web servers",
 			},
 			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show the agents' logs"},
 		},
@@ -42,6 +51,7 @@ func demoCommand() *cli.Command {
 			defer stop()
 			return demo.Run(ctx, demo.Options{
 				For: c.Duration("for"), Rate: c.Int("rate"), Out: c.App.Writer, Log: log, Version: version(),
+				IdenticalHosts: c.Bool("identical-hosts"),
 			})
 		}),
 	}

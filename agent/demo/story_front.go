@@ -1,0 +1,87 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/hostnet"
+	"backhand/gossip/node"
+)
+
+const (
+	crashingHost = "www2"
+	batchHost    = "www3"
+)
+
+const frontRoutes = `
+[[route]]
+path  = "/" # uses the example chain from mod_backhand
+farm  = "web"
+chain = ` + classicChain + `
+
+[[route]]
+path = "/shop/" # no chain, so the default (auto) applies
+farm = "web"
+`
+
+// frontStory returns the story of one front and four web servers.
+func (c *cluster) frontStory() story {
+	hosts := []*host{{name: "lb1", ip: hostIP(0), isFront: true}}
+	for _, name := range []string{"www1", crashingHost, batchHost, "www4"} {
+		hosts = append(hosts, &host{name: name, ip: hostIP(len(hosts)), isServer: true})
+	}
+	crashing, batch, joining := hosts[2], hosts[3], hosts[4]
+	crashing.network = &crashableNetwork{Network: hostnet.System}
+	return story{
+		hosts: hosts, routes: frontRoutes,
+		intro: "Running a front (load balancer), lb1, and three web servers on loopback",
+		links: []link{{"classic chain", "/"}, {"default chain", shopPath}},
+		scenes: []scene{c.joinScene(joining), {
+			event:   "A batch job takes all CPUs of " + batch.name + ", so its load rises and its pages slow down",
+			command: "explain", path: "/", duration: 20 * time.Second,
+			start:    func(context.Context) { batch.origin.startBatchJob() },
+			describe: describeBatchJob,
+			conclude: func(ctx context.Context) { c.printChainSteps(ctx, batch) },
+		}, {
+			event:   crashing.name + " crashes, without a word to the others",
+			command: "status", duration: 10 * time.Second,
+			start: func(ctx context.Context) {
+				crashing.crash()
+				c.reportSilence(ctx, crashing)
+			},
+			describe: describeCrash,
+		}},
+		outro: "The cluster keeps running, with the batch job on " + batch.name + " and without " +
+			crashing.name,
+		outroCommand: "events",
+	}
+}
+
+// reportSilence waits until the front considers h silent, and prints how long that took.
+func (c *cluster) reportSilence(ctx context.Context, h *host) {
+	front, start := c.hosts[0], time.Now()
+	isSilent := func(n *node.Node) bool { return n.Name == h.name && n.IsSilent(time.Now()) }
+	for component.Sleep(ctx, pollInterval) {
+		if slices.ContainsFunc(front.agent.Snapshot().Nodes, isSilent) {
+			c.printf("   After %v without its heartbeats, %s counts %s as silent.",
+				time.Since(start).Round(100*time.Millisecond), front.name, h.name)
+			return
+		}
+	}
+}
+
+func describeBatchJob(before, during results) string {
+	homeBefore, shopBefore := before.splitByPath("/")
+	home, shop := during.splitByPath("/")
+	return fmt.Sprintf("%s's share of / went from %d%% to %d%%, and of %s from %d%% to %d%%; %d failed",
+		batchHost, homeBefore.percentAt(batchHost), home.percentAt(batchHost),
+		shopPath, shopBefore.percentAt(batchHost), shop.percentAt(batchHost), during.countFailed())
+}
+
+func describeCrash(_, all results) string {
+	return fmt.Sprintf("%s answered %d of %d requests; %d failed, and the slowest took %v",
+		crashingHost, all.countAt(crashingHost), len(all), all.countFailed(), all.percentile(100))
+}
