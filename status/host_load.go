@@ -15,9 +15,12 @@ import (
 const (
 	otherWorkStart = 0.5
 	otherWorkEnd   = 0.25
-	// A host that announces one CPU may have a quota of far less, most of which short requests can use
-	// without ever overlapping. Only beyond saturatedCPU would they be throttled, and so stay open.
+	// Beyond saturatedCPU, work has to wait for a CPU.
 	saturatedCPU = 0.95
+	// overheadCPU is the share of the CPUs that may be unaccounted for on a host without other work.
+	overheadCPU = 0.1
+	// An origin may finish a request whose visitor has left. abandonedWorkTime allows for that.
+	abandonedWorkTime = time.Minute
 	// proxyCPUTime is a generous estimate of an agent's CPU time for a client's request, including
 	// a TLS handshake.
 	proxyCPUTime = time.Millisecond
@@ -41,6 +44,8 @@ type hostHistory struct {
 	otherCPU     slidingWindow // the part of cpu that the node's requests cannot account for
 	points       []loadPoint   // oldest first; the last is the current step
 
+	// filledAt is when the host last became busy through its requests.
+	filledAt     time.Time
 	hasOtherWork bool
 	event        *Event // of the latest other work, or nil
 }
@@ -69,7 +74,7 @@ func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 			}
 		}
 		p.lastSampleAt = cs.now
-		p.recordLoad(s, ahead)
+		p.recordLoad(s, ahead, cs.now)
 		p.recordOtherWork(&h.events, n.Name, cs.now)
 	}
 	maps.DeleteFunc(h.hosts, func(_ node.ID, p *hostHistory) bool {
@@ -121,29 +126,45 @@ func (e memberEntry) hasHostMetrics() bool {
 	return n != nil && !n.Untrusted && !e.hasOutdatedLoad()
 }
 
-// otherCPU returns the share of the host's CPUs that its requests cannot account for. It assumes
-// that each open request keeps a whole CPU busy, so that it errs on the side of blaming requests. It
-// ignores the load average, which in a container may be the whole machine's.
-func (s hostSample) otherCPU() float64 {
+// cpuShares returns the share of the host's CPUs that is in use, and the part of it that the host's
+// requests cannot account for. It assumes that each open request keeps a whole CPU busy, so that it
+// errs on the side of blaming requests. It ignores the load average, which in a container may be
+// the whole machine's.
+func (s hostSample) cpuShares() (used, unexplained float64) {
 	n := s.member.Node
-	used := 1 - finiteOrZero(n.Stats.CPUIdle)
-	if n.Stats.CPUs <= 1 && used < saturatedCPU {
-		return 0
-	}
+	used = 1 - finiteOrZero(n.Stats.CPUIdle)
 	var clients node.TrafficSum
 	for i := range n.Traffic {
 		clients.Add(&n.Traffic[i])
 	}
 	requestCPUs := s.openRequests + clients.Requests*proxyCPUTime.Seconds()
-	return max(0, used-requestCPUs/float64(max(1, n.Stats.CPUs)))
+	return used, max(0, used-requestCPUs/float64(max(1, n.Stats.CPUs)))
+}
+
+// recordCPU adds a sample of the host's CPU use.
+func (p *hostHistory) recordCPU(s hostSample, now time.Time) {
+	used, other := s.cpuShares()
+	if used > otherWorkStart && p.cpu.last() <= otherWorkStart && other < overheadCPU {
+		p.filledAt = now
+	}
+	switch {
+	case used >= saturatedCPU && other >= overheadCPU:
+		// Too few requests are open to fill the CPUs, and those few mostly wait for the other work.
+		other = used
+	case s.member.Node.Stats.CPUs <= 1:
+		// The host may have a quota of far less than one CPU, most of which short requests can use
+		// without ever overlapping.
+		other = 0
+	}
+	p.cpu.add(used)
+	p.otherCPU.add(other)
 }
 
 // recordLoad adds a sample that is ahead steps after the previous one.
-func (p *hostHistory) recordLoad(s hostSample, ahead int) {
+func (p *hostHistory) recordLoad(s hostSample, ahead int, now time.Time) {
 	var point loadPoint
 	if stats := &s.member.Node.Stats; s.hasHostMetrics() {
-		p.cpu.add(1 - finiteOrZero(stats.CPUIdle))
-		p.otherCPU.add(s.otherCPU())
+		p.recordCPU(s, now)
 		point = loadPoint{float32(finiteOrZero(stats.Load1)), float32(p.cpu.mean())}
 	} else {
 		p.cpu, p.otherCPU = slidingWindow{}, slidingWindow{}
@@ -165,7 +186,8 @@ func (p *hostHistory) recordOtherWork(events *eventLog, name string, now time.Ti
 		threshold = otherWorkEnd
 	}
 	// Wait for a full window, because a host is briefly busy whenever it starts.
-	isBusy := p.otherCPU.count >= len(p.otherCPU.samples) && p.otherCPU.mean() > threshold
+	isBusy := p.otherCPU.count >= len(p.otherCPU.samples) && p.otherCPU.mean() > threshold &&
+		now.Sub(p.filledAt) > abandonedWorkTime
 	switch {
 	case isBusy == p.hasOtherWork:
 	case !isBusy:

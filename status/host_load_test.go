@@ -77,6 +77,8 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 			n.Stats.CPUs, n.Services[0].Average = 1, 0.2
 		}, false},
 		{"a batch job on the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.2 }, true},
+		{"a batch job for which requests wait", 6, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.75 }, true},
+		{"requests that fill the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.95 }, false},
 		{"requests for a second farm", 6, 1, func(_ *simCluster, n *node.Node) {
 			n.Services = append(n.Services, node.Service{Farm: "api", Ready: true, Slots: 4, Average: 3})
 		}, false},
@@ -99,6 +101,16 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAbandonedRequestsAreNoOtherWork(t *testing.T) {
+	s := newSimCluster(1).advance(15).setHost("www1", 4, 1)
+	s.node("www1").Services[0].Average = 4
+	s.advance(3).node("www1").Services[0].Average = 0 // the visitors leave, and the origin works on
+	if lines := s.advance(50).eventLines(); len(lines) > 0 {
+		t.Errorf("the events are %q, want none", lines)
+	}
+	wantTexts(t, "the events after a minute", strings.Join(s.advance(15).eventLines(), "\n"), "www1 loaded")
 }
 
 func TestEveryOutputShowsABatchJob(t *testing.T) {
@@ -144,9 +156,9 @@ func TestEventsOfOtherWork(t *testing.T) {
 	s.setHost("www2", 4, 1).advance(20)
 	s.nodes = s.nodes[:2]
 	if d := cmp.Diff([]string{
-		"34:07  www1 loaded (for 2 min): " + otherWorkText,
-		"52:07  www1 loaded (for 5 min): repeatedly " + otherWorkText,
-		"58:07  www2 loaded (for 14 s): " + otherWorkText,
+		"34:06  www1 loaded (for 2 min): " + otherWorkText,
+		"52:06  www1 loaded (for 5 min): repeatedly " + otherWorkText,
+		"58:06  www2 loaded (for 15 s): " + otherWorkText,
 	}, s.advance(1).eventLines()); d != "" {
 		t.Error(d)
 	}
@@ -190,7 +202,7 @@ func TestDeadFrontIsTheHeadline(t *testing.T) {
 	s := newSimCluster(2)
 	s.addNode("lb2")
 	s.advance(2).silent["lb2"] = true
-	s.info.Findings = []Finding{{Kind: "shared", Text: "no second node could take over the shared address 10.58.4.100"}}
+	s.info.Findings = []Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 works, but has no standby"}}
 	if got := s.advance(10).view().Verdict.Text; got != "The front lb2 is silent" {
 		t.Errorf("the headline is %q", got)
 	}
