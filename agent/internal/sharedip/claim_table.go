@@ -214,8 +214,8 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 			s.Spares = append(s.Spares, id)
 		}
 	}
-	s.Remedy = "start 'backhand addresses' (backhand-addresses.service) on each load balancer, or run " +
-		"'backhand doctor' if it is already running"
+	s.Remedy = "start backhand and 'backhand addresses' (backhand-addresses.service) on each load balancer, " +
+		"or run 'backhand doctor' if both are running"
 	switch _, hasManager := b.claims[b.self]; {
 	case hasManager && b.localErrors[a] != "":
 		s.Problem = fmt.Sprintf("shared address %v: %s", a, b.localErrors[a])
@@ -223,7 +223,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	case len(s.Holders) == 0:
 		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
 	case len(s.Holders)+len(s.Spares) == 1:
-		s.Problem = fmt.Sprintf("no second node could take over the shared address %v", a)
+		s.Problem = fmt.Sprintf("the shared address %v works, but has no standby", a)
 		s.Remedy += "; to keep only one load balancer, make the address permanent as described " +
 			"in cluster.md in the manual"
 		if unable {

@@ -187,7 +187,7 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 			w.wantHoldersAfter(2.5, "a a")
 			a.readiness = Standby
 			w.wantHoldersAfter(10, "a a")
-			a.wantFinding("no second node")
+			a.wantFinding("has no standby")
 			a.readiness = Leaving
 			w.wantHoldersAfter(10, "a a")
 			a.noAgent = true
