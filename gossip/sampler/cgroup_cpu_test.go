@@ -54,7 +54,9 @@ func FuzzQuotaUsage(f *testing.F) {
 	f.Add("usage_usec 5\n", "usage_usec 900000\nuser_usec 1\n")
 	f.Add("usage_usec 9223372036854775807", "usage_usec -1")
 	f.Fuzz(func(t *testing.T, before, after string) {
-		read := func(text string) quotaUsage { return readQuotaUsage(fstest.MapFS{"cpu.stat": {Data: []byte(text)}}, ".") }
+		read := func(text string) quotaUsage {
+			return readQuotaUsage(fstest.MapFS{"cpu.stat": {Data: []byte(text)}}, ".")
+		}
 		if idle, _ := read(after).idleFractionSince(read(before), time.Second, 2); !(idle >= 0 && idle <= 1) {
 			t.Errorf("idle is %v", idle)
 		}
