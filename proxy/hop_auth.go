@@ -79,8 +79,8 @@ func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
 var proofHeaderName = []byte(hop.HeaderProof)
 
 // prepareHopHeaders adds the load to a response over a hop, and signs it and any refusal. The
-// refusal of an untrusted hop is signed too, or the front would relay it instead of trying another
-// member.
+// refusal of an untrusted hop is signed too, because fronts up to 1.8 would otherwise relay it
+// instead of trying another member.
 func (x *exchange) prepareHopHeaders(refused string) {
 	x.addLoadHeader()
 	if x.h.cfg.Proof == nil || (x.hop == nil && refused == "") {

@@ -112,7 +112,7 @@ var (
 	resultAccepted        = signatureResult{200, "www1", true, "", 0, 0}
 	resultLoadIgnored     = signatureResult{200, "www1", false, "", 0, 1}
 	resultBadSignature    = signatureResult{200, "www2", false, "proof", 1, 0}
-	resultUnsignedRefusal = signatureResult{421, "proof", false, "proof", 0, 1} // the refusal is not authenticated either
+	resultUnsignedRefusal = signatureResult{200, "www2", false, "proof", 1, 1} // the refusal is not authenticated either
 	resultUnsignedDown    = signatureResult{503, "origin", false, "origin", 0, 1}
 )
 
@@ -139,7 +139,7 @@ func TestProofs(t *testing.T) {
 		{name: "the agent has no keys, the front enforces", front: signed, want: resultLoadIgnored},
 		{name: "the agent has no keys, the front does not enforce", front: willing, want: resultAccepted},
 		{name: "an unsigned refusal, the front enforces", front: signed, www1: silent, down: true, want: resultUnsignedDown},
-		{name: "different keys", front: other, www1: signed, want: resultUnsignedRefusal},
+		{name: "different keys", front: other, www1: signed, want: signatureResult{502, "proof", false, "proof", 2, 2}},
 		{
 			name: "signed by the wrong node", front: signed, to: "10.0.0.3:80",
 			want: signatureResult{200, "www2", false, "", 0, 1},
@@ -205,8 +205,8 @@ func TestProofsOfTamperedResponses(t *testing.T) {
 			want: signatureResult{503, "www1", false, "", 0, 1},
 		},
 		{
-			name: "a response turned into a rejected hop", onResponse: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
-			want: signatureResult{421, "www1", false, "", 0, 1},
+			name: "a rejected hop needs no signature", onResponse: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
+			want: signatureResult{200, "www2", false, "", 1, 1},
 		},
 		{name: "a refusal for another reason", down: true, onResponse: replaceInHeaders(`Refused: origin`, "Refused: busy"), want: resultUnsignedDown},
 		{name: "a refusal with another load", down: true, onResponse: replaceInHeaders(`n=0 `, "n=9 "), want: resultUnsignedDown},
@@ -344,7 +344,7 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 	}{
 		{"a fresh signature", key, freshSigner{key}, 200},
 		{"a signature that may be old", key, key, 502},
-		{"by another key", newTestSigner("other", permissive), freshSigner{key}, 421}, // the front cannot authenticate this refusal
+		{"by another key", newTestSigner("other", permissive), freshSigner{key}, 502},
 		{"it signs nothing", newTestSigner("secret", receiveOnly), freshSigner{key}, 502},
 		{"neither has keys", nil, nil, 502},
 	} {
@@ -627,7 +627,8 @@ func FuzzResponseProof(f *testing.F) {
 		if at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {
 			t.Errorf("%q: got trusted %v and %d signature failures; want valid: %v", head, at.hopHeadersTrusted, x.outcome.Unproved, holds)
 		}
-		if _, heard := at.reportedLoad(); !holds && (heard || at.refusalReason() != failure.None) {
+		isRefusal := at.refusalReason() != failure.None && at.refusalReason() != failure.MembersDistrustUs
+		if _, heard := at.reportedLoad(); !holds && (heard || isRefusal) {
 			t.Errorf("%q was used without a valid signature", head)
 		}
 	})

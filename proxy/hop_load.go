@@ -121,17 +121,20 @@ func (x *exchange) hopLoadLimit() (limit float64, ok bool) {
 // refusalReason returns why an agent refused the request, or failure.None.
 func (at *attempt) refusalReason() failure.Reason {
 	res := at.x.res
-	if !at.hopHeadersTrusted || !res.Has(h1.BackhandRefused) {
+	if !at.toAgent || !res.Has(h1.BackhandRefused) {
 		return failure.None
 	}
 	v, one := headers.Single(&res.Section, h1.BackhandRefused)
 	switch {
 	case !one:
 		return failure.None
+	case res.Status == 421 && string(v) == hop.RefusedHop:
+		// An agent that does not know this one may be unknown here too, so no signature is required.
+		return failure.MembersDistrustUs
+	case !at.hopHeadersTrusted:
+		return failure.None
 	case res.Status == 503 && (string(v) == hop.RefusedOrigin || string(v) == hop.RefusedBusy):
 		return failure.MembersRefused
-	case res.Status == 421 && string(v) == hop.RefusedHop:
-		return failure.MembersDistrustUs
 	case res.Status == 502 && bytes.HasPrefix(v, []byte(hop.RefusedAmbiguous+" ")):
 		return failure.InvalidResponse
 	}
