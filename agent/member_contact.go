@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"net/url"
+	"time"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/health"
@@ -23,6 +25,18 @@ func (a *Agent) newVerifier() *probes.Verifier {
 			return func(farm string) bool { return isRouted(farm) && !isChecked[farm] }
 		},
 	}
+}
+
+// probeSilentMember tests whether a request would reach a member whose beats are missing.
+func (a *Agent) probeSilentMember(ctx context.Context, m *node.Member) error {
+	if !probes.IsSafeToProbe(m) {
+		return errors.New("its beats came from another address")
+	}
+	err := a.handler.Probe(ctx, m)
+	if err == nil {
+		a.gossip.Find(m.Node.ID, time.Now()) // keeps the node from expiring
+	}
+	return err
 }
 
 // verifyMember sends a probe request to an agent. To another server it connects as a TCP health

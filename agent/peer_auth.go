@@ -67,11 +67,12 @@ func (p *hopAuthenticator) Check(line string, c *proxy.Claim) error {
 	return nil
 }
 
-// Newer implements [proxy.Newer].
+// Newer implements [proxy.Newer]. Without keys, the hop itself shows that its sender is alive: its
+// source address is as good as that of a beat.
 func (p *hopAuthenticator) Newer(line string, c *proxy.Claim) bool {
 	ring, n := p.ring.Load(), p.nodeByID(c.Sender)
 	if ring == nil || n == nil {
-		return false
+		return n != nil
 	}
 	w := wireClaim(c)
 	boot, sequence, err := ring.CheckProof(line, &w)

@@ -93,7 +93,7 @@ func TestHopSignatureBetweenAgents(t *testing.T) {
 }
 
 // A signed request from a node whose beats have stopped proves that the node is alive, if the
-// signature is newer than its last beat. Without keys, a request proves nothing.
+// signature is newer than its last beat. Without keys, a request counts as much as a beat.
 func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 	key := wire.NewKey(1)
 	heard := &node.Node{ID: node.ID{1}, Boot: 7, Sequence: 100}
@@ -110,7 +110,7 @@ func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 		{"from another boot", 8, 101, []wire.Key{key}, []wire.Key{key}, wire.Enforce, false},
 		{"with another key", 7, 101, []wire.Key{wire.NewKey(1)}, []wire.Key{key}, wire.Enforce, false},
 		{"the sender has no key", 7, 101, nil, []wire.Key{key}, wire.Permissive, false},
-		{"the receiver has no key", 7, 101, []wire.Key{key}, nil, 0, false},
+		{"the receiver has no key", 7, 101, []wire.Key{key}, nil, 0, true},
 	} {
 		c := sampleClaim()
 		line := string(newTestAuthenticator(t, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: row.boot, Sequence: row.sequence}, row.from...).Append(nil, c))

@@ -149,7 +149,7 @@ func (c *simCluster) setFault(f hostnettest.Fault, h *simHost, others ...*simHos
 		}
 	}
 	c.logf("the links between %v and %v %s", h, others,
-		[]string{"work", "are cut", "drop datagrams", "reject connections"}[f])
+		[]string{"work", "are cut", "drop datagrams", "reject connections", "drop multicast"}[f])
 }
 
 // simHost is a host with an agent, an application, or both.

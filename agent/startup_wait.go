@@ -42,6 +42,9 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 	if a.handover != nil { // the old process handed over its peers
 		a.describeSelf(time.Now())
 		a.waitForSnapshot()
+		if a.liveness.ProbeAll(ctx) { // it may have depended on silent members
+			a.waitForSnapshot()
+		}
 		return
 	}
 	cfg := a.config.Load()

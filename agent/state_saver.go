@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/notify"
 	"backhand/agent/internal/splits"
 	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/transports"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/finding"
 )
@@ -21,7 +22,7 @@ import (
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
 	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File}, decisionFiles...)
+	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File, transports.PeersFile}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

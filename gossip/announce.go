@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ type announcer struct {
 	g            *Gossiper
 	rand         *rand.Rand
 	buffers      [][]byte
+	askBuffers   [][]byte      // the same beat with Asks set
 	interval     time.Duration // effective time between beats
 	encodeFailed bool          // the last result of Describe could not be encoded
 
@@ -140,10 +142,29 @@ func (a *announcer) sendBeat(now time.Time) {
 		return
 	}
 	a.encodeFailed = false
-	for _, l := range g.setAnnouncedAddr(n.Addr) {
+	links, copies := g.recordBeat(n.Addr, a.buffers, now)
+	for _, l := range links {
 		a.sendOnLink(l)
 	}
+	if len(copies) > 0 {
+		n.Asks = true
+		a.askBuffers, _ = wire.Append(a.askBuffers[:0], &n, g.cluster, keys) // it has just succeeded
+		a.sendCopies(links, copies)
+	}
 	g.hasSentBeat.Store(true)
+}
+
+// sendCopies sends the beat to single peers, by unicast.
+func (a *announcer) sendCopies(links []*link, copies []directCopy) {
+	for _, c := range copies {
+		datagrams := a.buffers
+		if c.asks > 0 {
+			datagrams = slices.Repeat(a.askBuffers, c.asks)
+		}
+		for _, b := range datagrams {
+			a.g.sendDirect(links, b, c.to)
+		}
+	}
 }
 
 // sendOnLink sends the beat's datagrams on one transport. Errors are not fatal: the next beat tries
@@ -189,7 +210,9 @@ func (g *Gossiper) effectiveInterval() time.Duration {
 // send them a note: one per multicast or broadcast transport, and one per unicast destination.
 func (g *Gossiper) Audience() (nodes, datagrams int) {
 	nodes, copies, groups := g.countRecipients()
-	return nodes, copies + groups
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return nodes, copies + groups + g.direct.countAsking(time.Now())
 }
 
 func (g *Gossiper) countRecipients() (nodes, copies, groups int) {

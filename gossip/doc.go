@@ -17,7 +17,9 @@
 //
 // The most common failure is silent loss of UDP traffic, so a Gossiper monitors the network and
 // reports diagnostics ([Gossiper.Findings]). It reopens sockets whose interface was renamed,
-// readdressed or replaced ([Watch]). If all peers go silent at once, it assumes that this host is
-// isolated ([Gossiper.Suspects]). It recognizes a switch with IGMP snooping but no querier by the
-// time at which the silence began, and works around it by rejoining the groups periodically.
+// readdressed or replaced ([Watch]).
+//
+// A peer whose beats stop arriving by multicast or broadcast is asked for them by unicast, at the
+// same port (direct.go). The agent stores the peers' addresses ([Gossiper.PeerAddresses]), so this
+// also works after a restart.
 package gossip

@@ -80,6 +80,18 @@ func (g *Gossiper) raiseBoot(cloneBoot uint64) {
 	g.Beat()
 }
 
+// answerIdentityQuery tells a starting agent with this node's ID that the ID is in use. size is that
+// of its query.
+func (g *Gossiper) answerIdentityQuery(from netip.Addr, size int) {
+	g.mu.Lock()
+	links, beat := g.links, slices.Clone(g.lastDatagram)
+	g.mu.Unlock()
+	if len(beat) > 0 && len(beat) <= newcomerReplyFactor*size {
+		g.sendDirect(links, beat, from)
+	}
+	g.Beat() // for transports that cannot send to one host
+}
+
 // finding returns a finding for the clone if it was seen recently.
 func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
 	if t.lastSeen.IsZero() || now.Sub(t.lastSeen) > cloneExpiry {
@@ -90,10 +102,11 @@ func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
 	return newFinding(finding.Clone, problem, cloneRemedy, t.firstSeen), true
 }
 
-const cloneRemedy = "if one host is a disk copy of the other, stop the agent on one of them, " +
-	"remove its state_dir and start it again"
+const cloneRemedy = "if one host is a disk copy of the other, restart the agent on the copy; " +
+	"if it keeps its id, stop it, remove its state_dir and start it again"
 
-// When a copied disk gives two agents the same ID, peers accept only the one with the higher boot
+// A clone takes a new ID when it starts, unless it cannot reach the original then. Peers keep
+// accepting the agent that they heard first, or up to release 1.8 the one with the higher boot
 // number. The other's beats are dropped as replays, so it looks dead. Nodes that see both report
 // it.
 

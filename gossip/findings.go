@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"strings"
 	"time"
 
 	"backhand/gossip/finding"
@@ -26,8 +25,8 @@ func newFinding(kind *finding.Kind, problem, remedy string, since time.Time) Fin
 const (
 	FindingOutage   = "outage"   // beats cannot be sent or received, or the interface is gone
 	FindingLoopback = "loopback" // our multicast or broadcast beats are not looped back
-	FindingIGMP     = "igmp"     // a snooping switch drops our group membership
-	FindingAlone    = "alone"    // all peers went silent at once
+	FindingIGMP     = "igmp"     // multicast or broadcast is lost, but unicast works
+	FindingAlone    = "alone"    // no peer's beats arrive
 	FindingLate     = "late"     // our beats are sent much later than scheduled
 	FindingClone    = "clone"    // two agents have the same node ID
 )
@@ -42,9 +41,8 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 	g.mu.Lock()
 	links := g.links
 	addr := g.announcedAddr.Addr()
-	isolation := g.isolation
-	igmp := g.snooping
-	silent := len(g.isolation.nodes)
+	unicast, usesUnicast := g.direct.finding(now)
+	quiet, lastHeard := g.table.countIfAllQuiet(now)
 	clone := g.clone
 	duplicates := g.table.duplicateFindings(now)
 	g.mu.Unlock()
@@ -68,11 +66,11 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 			all = append(all, g.loopbackFinding(l, addr, since))
 		}
 	}
-	if igmp.shouldReport() {
-		all = append(all, igmp.finding(strings.Join(multicastGroups(links), " and ")))
+	if usesUnicast {
+		all = append(all, unicast)
 	}
-	if isolation.isIsolated() {
-		all = append(all, aloneFinding(silent, isolation.since))
+	if quiet >= minPeersForAlone {
+		all = append(all, aloneFinding(quiet, lastHeard))
 	}
 	if f, late := g.lateness.finding(); late {
 		all = append(all, f)
@@ -93,21 +91,14 @@ func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) Fi
 	return newFinding(finding.Loopback, problem, remedy, since)
 }
 
+// minPeersForAlone is the number of silent peers that is reported as a problem of this host. Fewer
+// are reported only one by one.
+const minPeersForAlone = 3
+
 func aloneFinding(nodes int, since time.Time) Finding {
-	problem := fmt.Sprintf("all %d peers went silent at once, so this host is probably cut off; "+
-		"peers that still accept TCP connections stay in use", nodes)
+	problem := fmt.Sprintf("all %d peers are silent", nodes)
 	return newFinding(finding.Alone, problem, "check this host's cable and switch port and any "+
 		"firewall on the gossip port, and run backhand doctor", since)
-}
-
-// multicastGroups returns the destinations of the multicast links.
-func multicastGroups(links []*link) (to []string) {
-	for _, l := range links {
-		if t := asLoopbackTransport(l.Transport); t != nil && t.Multicast() {
-			to = append(to, l.String())
-		}
-	}
-	return to
 }
 
 // findingLogger logs when findings appear and resolve, each kind at most once a minute. It skips

@@ -67,7 +67,7 @@ func TestIsolationFinding(t *testing.T) {
 		cut := time.Now()
 		network.Partition(addressesOf(1), addressesOf(2, 3, 4))
 		time.Sleep(3500 * time.Millisecond)
-		a.wantFindings(t, "partitioned", "alone", "all 3 peers", "TCP", "backhand doctor")
+		a.wantFindings(t, "partitioned", "alone", "all 3 peers", "backhand doctor")
 		since := a.Findings(time.Now())[0].Since
 		if since.After(cut) || cut.Sub(since) > 1100*time.Millisecond {
 			t.Errorf("the finding started %v before the partition, want 0 to 1.1s", cut.Sub(since))
@@ -77,15 +77,16 @@ func TestIsolationFinding(t *testing.T) {
 		}
 		for _, other := range []*agent{b, c, d} {
 			other.wantFindings(t, "on the majority side", "")
-			if got := other.Suspects(time.Now()); len(got) != 0 {
-				t.Errorf("%v has suspects %v, want none", other.addr, got)
+			if got := other.Suspects(time.Now()); len(got) != 1 {
+				t.Errorf("%v has suspects %v, want one", other.addr, got)
 			}
 		}
-		time.Sleep(2 * time.Hour)
-		a.wantFindings(t, "two hours later", "alone")
-		if got := a.Suspects(time.Now()); len(got) != 3 {
-			t.Errorf("got %d suspects after the peers expired, want 3", len(got))
+		a.Find(b.id, time.Now())
+		for range 15 { // as the agent does while requests pass
+			time.Sleep(5 * time.Minute)
+			a.Find(b.id, time.Now())
 		}
+		a.wantPeers(t, "after more than an hour", "www2 up")
 		network.Partition()
 		time.Sleep(2 * time.Second)
 		a.wantFindings(t, "healed", "")
@@ -199,39 +200,18 @@ func TestNoLoopback(t *testing.T) {
 	}
 }
 
-func TestIGMPSnoopingFinding(t *testing.T) {
-	lab.Long(t)
-	t.Parallel()
+// Agents up to 1.8 do not answer by unicast, so only rejoining the group brings them back.
+func TestRejoinWhenAllPeersAreSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		link := newFakeMulticast(network, 1)
-		link.expiresAfter.Store(int64(260 * time.Second))
+		link.expiresAfter.Store(int64(70 * time.Second))
 		a := &agent{}
 		a.run(t, a.config(1, link))
-		for n := range byte(3) {
-			startAgent(t, network, n+2)
+		startAgent(t, network, 2)
+		if worst := worstAge(10*time.Minute, a); worst > defaultMaxAge || link.rejoins.Load() != 8 {
+			t.Errorf("the longest silence was %v, with %d rejoins; want at most 5s, with 8", worst, link.rejoins.Load())
 		}
-		time.Sleep(260 * time.Second)
-		a.wantFindings(t, "before", "")
-		worst := time.Duration(0)
-		for range 4 * 3000 {
-			time.Sleep(250 * time.Millisecond)
-			for _, n := range a.Nodes(time.Now()) {
-				worst = max(worst, n.Age(time.Now()))
-			}
-			if len(a.Findings(time.Now())) == 0 && time.Since(time.Unix(0, link.joined.Load())) < 10*time.Second {
-				t.Fatal("the group was rejoined, but there is no finding")
-			}
-		}
-		cures := []string{"IGMP querier", "disable IGMP snooping", "gossip.peers"}
-		a.wantFindings(t, "an hour later", gossip.FindingIGMP, append(cures, "memory, from 10.58.4.1")...)
-		if n := link.rejoins.Load(); n < 40 || n > 55 {
-			t.Errorf("rejoined %d times in 50 minutes, want 40 to 55", n)
-		}
-		if worst > 5*time.Second {
-			t.Errorf("longest silence was %v, want at most 5s", worst)
-		}
-		a.wantLogged(t, gossip.FindingIGMP, 1, 0)
 	})
 }
 

@@ -79,6 +79,10 @@ func (t *Table) Find(id node.ID, now time.Time) *node.Node {
 	return e.publishedNode(id)
 }
 
+func (e *tableEntry) wasLookedUp(now time.Time) bool {
+	return e.lookedUpAt != 0 && node.Nanos(now)-e.lookedUpAt < int64(lookupFocusDuration)
+}
+
 // Survey returns the nodes in focus, like AppendNodes, and aggregates of the rest, or nil if there
 // are none. A node that enters the focus is listed from its next beat; one that leaves loses its
 // detail.
@@ -95,7 +99,7 @@ func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	var traffic []node.Traffic
 	for id, e := range t.nodes {
 		switch {
-		case all, node.Nanos(now)-e.lookedUpAt < int64(lookupFocusDuration), f.Addrs[e.addr.Addr()], e.inFocus(f.Front, maxDistances, now):
+		case all, e.wasLookedUp(now), f.Addrs[e.addr.Addr()], e.inFocus(f.Front, maxDistances, now):
 			e.wantDetail = true
 			if e.detail != nil {
 				nodes = append(nodes, e.publishedNode(id))

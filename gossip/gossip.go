@@ -78,11 +78,12 @@ type Gossiper struct {
 	cloneLogThrottle   logThrottle
 	receiveLogThrottle logThrottle
 	lateness           latenessTracker
+	rejoinedAt         time.Time // only checkNetwork uses it
 
 	mu            sync.Mutex
 	table         *Table
-	isolation     isolationDetector
-	snooping      snoopingDetector
+	direct        directPeers
+	lastDatagram  []byte // the first part of the last beat sent
 	announcedAddr netip.AddrPort
 	clone         cloneTracker
 	links         []*link // copy on write
@@ -143,7 +144,7 @@ func (g *Gossiper) Run(ctx context.Context) error {
 	g.mu.Lock()
 	g.runCtx = ctx
 	for _, l := range g.links {
-		g.receivers.Go(func() { g.receiveLoop(ctx, l) })
+		g.startReceivers(l)
 	}
 	g.mu.Unlock()
 
@@ -165,7 +166,6 @@ func (g *Gossiper) SetTransports(list []Transport) {
 	var links []*link
 	for _, t := range list {
 		l := &link{Transport: t}
-		l.health.recordJoin(time.Now())
 		switch i := slices.IndexFunc(g.links, func(l *link) bool { return l.Transport == t }); {
 		case ended:
 			_ = t.Close()
@@ -173,7 +173,7 @@ func (g *Gossiper) SetTransports(list []Transport) {
 		case i >= 0:
 			l = g.links[i]
 		case g.runCtx != nil:
-			g.receivers.Go(func() { g.receiveLoop(g.runCtx, l) })
+			g.startReceivers(l)
 		}
 		links = append(links, l)
 	}
@@ -259,12 +259,14 @@ func (g *Gossiper) Changed() <-chan struct{} { return g.changed }
 // Counters returns the current totals.
 func (g *Gossiper) Counters() Counters { return g.counters.snapshot() }
 
-// setAnnouncedAddr records this node's announced address and returns the current links.
-func (g *Gossiper) setAnnouncedAddr(addr netip.AddrPort) []*link {
+// recordBeat records a beat that is about to be sent from a node at addr. It returns the current
+// links, and the peers that need a direct copy.
+func (g *Gossiper) recordBeat(addr netip.AddrPort, datagrams [][]byte, now time.Time) ([]*link, []directCopy) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.announcedAddr = addr
-	return g.links
+	g.lastDatagram = append(g.lastDatagram[:0], datagrams[0]...)
+	return g.links, g.direct.planBeat(datagrams, addr.Addr(), now)
 }
 
 func (g *Gossiper) hasNoLinks() bool {

@@ -13,6 +13,7 @@ import (
 type handoverState struct {
 	Sequence, Notes uint64
 	Nodes           []handoverNode
+	Peers           []PeerAddress
 }
 
 type handoverNode struct {
@@ -28,7 +29,7 @@ type handoverNode struct {
 func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	g.SetTransports(nil)
 	now := time.Now()
-	e := handoverState{Sequence: g.sequence.Load(), Notes: g.noteSequence.Load()}
+	e := handoverState{Sequence: g.sequence.Load(), Notes: g.noteSequence.Load(), Peers: g.PeerAddresses()}
 	g.mu.Lock()
 	for id, n := range g.table.nodes {
 		h := handoverNode{Node: n.publishedNode(id), Ago: now.Sub(n.receivedAt), Brief: n.detail == nil}
@@ -56,6 +57,7 @@ func (g *Gossiper) TakeOver(state []byte) error {
 	g.sequence.Store(e.Sequence)
 	g.hasSentBeat.Store(e.Sequence > 0)
 	g.noteSequence.Store(e.Notes)
+	g.AddPeerAddresses(e.Peers)
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()

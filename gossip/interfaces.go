@@ -18,6 +18,9 @@ type SocketConfig struct {
 	// interface, whose first address of the destination's family is used (not link-local, if
 	// possible).
 	Source netip.Addr
+	// Direct also opens the destination's port at the source address, for unicast to and from peers
+	// that the group does not reach. Of several sockets there, the newest receives all datagrams.
+	Direct bool
 }
 
 // sendPath is the interface and source address that a SocketConfig resolves to.

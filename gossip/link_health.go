@@ -41,15 +41,13 @@ type linkHealth struct {
 	sendErr   error     // from the last beat
 	pathErr   error     // from Watched.checkPath
 	downSince time.Time // since when sendErr or pathErr has been set
-	joinedAt  time.Time // when the transport was opened or last rejoined its group
 
 	recvFailing      atomic.Bool // the last Receive failed
 	recvFailures     int         // consecutive failures
 	recvErr          error       // set after maxConsecutiveFailures
 	recvFailingSince time.Time
 
-	loopbackAt      time.Time // when one of our own beats last came back
-	unloopedBeats   int       // beats sent since then
+	unloopedBeats   int // beats sent since one of them last came back
 	firstUnloopedAt time.Time
 }
 
@@ -144,18 +142,11 @@ func (h *linkHealth) sendOutage() (since time.Time, err error) {
 	return h.downSince, h.sendErr
 }
 
-// recordJoin records that the transport was opened or rejoined its group.
-func (h *linkHealth) recordJoin(now time.Time) {
+// recordLoopback records that one of our own beats came back, or that the sockets are new.
+func (h *linkHealth) recordLoopback() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.joinedAt, h.unloopedBeats = now, 0
-}
-
-// recordLoopback records that one of our own beats came back.
-func (h *linkHealth) recordLoopback(now time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.loopbackAt, h.unloopedBeats = now, 0
+	h.unloopedBeats = 0
 }
 
 // loopbackMissing reports whether, and since when, beats are sent but none comes back.
@@ -165,28 +156,16 @@ func (h *linkHealth) loopbackMissing(now time.Time) (since time.Time, missing bo
 	return h.firstUnloopedAt, h.unloopedBeats >= maxUnloopedBeats && now.Sub(h.firstUnloopedAt) >= loopbackTimeout
 }
 
-// membership returns the times of the link's last join and last looped-back beat.
-func (h *linkHealth) membership() groupMembership {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return groupMembership{joinedAt: h.joinedAt, loopbackAt: h.loopbackAt}
-}
-
-// rejoinGroup leaves and rejoins the link's multicast group.
-func (l *link) rejoinGroup(now time.Time) error {
+// rejoinGroup leaves and rejoins the link's multicast group, if it has one.
+func (l *link) rejoinGroup() {
 	t := asLoopbackTransport(l.Transport)
-	if t == nil {
-		return errors.ErrUnsupported
+	if t == nil || !t.Multicast() {
+		return
 	}
 	err := t.Rejoin()
-	if w, ok := l.Transport.(*Watched); ok && err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if w, ok := l.Transport.(*Watched); ok && err != nil {
 		w.receiveFailures.Store(maxConsecutiveFailures) // force a reopen: it may be in no group now
 	}
-	if err != nil {
-		return err
-	}
-	l.health.recordJoin(now)
-	return nil
 }
 
 // networkCheckInterval is short enough to recover from a network change within two beat intervals.
@@ -224,36 +203,26 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 		g.recoverFromClone(now)
 		g.supersedeSilentNodes(now)
 		g.removeFinishedDoctors(now)
+		g.expireAddresses(now)
 		logger.logChanges(g.cfg.Log, g.Findings(now), now)
 	}
 }
 
-// checkNetwork reopens transports whose path has changed, updates the isolation and snooping
-// detectors, and rejoins the multicast groups if necessary.
+// checkNetwork reopens transports whose path has changed, and rejoins the multicast groups if
+// necessary.
 func (g *Gossiper) checkNetwork(now time.Time, changes bool) {
 	g.mu.Lock()
 	links := g.links
 	g.mu.Unlock()
-	var m groupMembership // merged over all groups
 	for _, l := range links {
 		g.checkLink(l, now, changes)
-		if t := asLoopbackTransport(l.Transport); t != nil && t.Multicast() {
-			m = m.merge(l.health.membership())
-		}
 	}
-	g.mu.Lock()
-	rejoin := false
-	if g.isolation.isIsolated() || g.snooping.phase != snoopingNone || !g.table.anyNodeActive(now) {
-		nodes := g.table.nodeSummaries()
-		g.isolation.update(nodes, now)
-		rejoin = g.snooping.update(nodes, m, now)
-	}
-	g.mu.Unlock()
-	if !rejoin {
+	if now.Sub(g.rejoinedAt) < rejoinInterval || !g.needsRejoin(now) {
 		return
 	}
+	g.rejoinedAt = now
 	for _, l := range links {
-		_ = l.rejoinGroup(now) // errors surface when the next beat is sent
+		l.rejoinGroup()
 	}
 }
 
@@ -268,7 +237,7 @@ func (g *Gossiper) checkLink(l *link, now time.Time, changes bool) {
 	}
 	g.logOutage(l, l.health.recordPathCheck(err, now))
 	if reopened {
-		l.health.recordJoin(now)
+		l.health.recordLoopback()
 		g.cfg.Log.Info("reopened the gossip sockets", "to", l.String(), "by", w.path)
 		g.Beat()
 	}
@@ -283,15 +252,4 @@ func (g *Gossiper) logOutage(l *link, t outageChange) {
 	case outageEnded:
 		g.cfg.Log.Info("sending beats again", "to", l.String())
 	}
-}
-
-// merge returns the later of each pair of times.
-func (m groupMembership) merge(o groupMembership) groupMembership {
-	if o.joinedAt.After(m.joinedAt) {
-		m.joinedAt = o.joinedAt
-	}
-	if o.loopbackAt.After(m.loopbackAt) {
-		m.loopbackAt = o.loopbackAt
-	}
-	return m
 }

@@ -41,7 +41,12 @@ func (s *newcomerSet) recordBeat(addr netip.AddrPort, size int, expires time.Tim
 	if s.byAddr == nil {
 		s.byAddr = map[netip.AddrPort]newcomer{}
 	}
-	s.byAddr[addr] = newcomer{min(n.credit+newcomerReplyFactor*size, maxNewcomerCredit), expires}
+	s.byAddr[addr] = newcomer{addReplyCredit(n.credit, size), expires}
+}
+
+// addReplyCredit returns the bytes that a sender may be sent after its datagram of the given size.
+func addReplyCredit(credit, size int) int {
+	return min(credit+newcomerReplyFactor*size, maxNewcomerCredit)
 }
 
 // addRecipients returns the listed addresses, followed by the newcomers that have credit for a

@@ -36,8 +36,11 @@ func (g *Gossiper) Tell(payload []byte) error {
 		return nil
 	}
 	g.mu.Lock()
-	links := g.links
+	links, direct := g.links, g.direct.planNote(len(b), time.Now())
 	g.mu.Unlock()
+	for _, to := range direct {
+		g.sendDirect(links, b, to)
+	}
 	failed := 0
 	var firstErr error
 	for _, l := range links {
@@ -64,6 +67,12 @@ func (r *receiver) handleNote(b []byte, from netip.Addr) {
 	}
 	if n.ID == g.cfg.ID && n.Key == 0 && g.keys.Load().Sealing() != 0 {
 		r.recordDrop(DropUnsealed, b, from, nil) // our own notes are encrypted
+		return
+	}
+	if n.Boot == 0 { // an identity query
+		if n.ID == g.cfg.ID {
+			g.answerIdentityQuery(from, len(b))
+		}
 		return
 	}
 	now := time.Now()

@@ -26,6 +26,7 @@ const (
 type receiver struct {
 	g      *Gossiper
 	link   *link
+	path   arrivalPath
 	parser *wire.Parser
 	beat   wire.Beat
 	note   wire.Note
@@ -34,16 +35,26 @@ type receiver struct {
 	port    uint16   // source port of the current datagram
 }
 
+// startReceivers starts a goroutine for each of the link's sockets. g.mu must be held.
+func (g *Gossiper) startReceivers(l *link) {
+	ctx, path := g.runCtx, pathListed
+	if t, ok := l.Transport.(groupTransport); ok {
+		path = pathGroup
+		g.receivers.Go(func() { g.receiveLoop(ctx, l, pathDirect, t.ReceiveDirect) })
+	}
+	g.receivers.Go(func() { g.receiveLoop(ctx, l, path, l.Receive) })
+}
+
 // receiveLoop reads datagrams until the transport is closed.
-func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
-	r := receiver{g: g, link: l, parser: wire.NewParser(g.cluster)}
+func (g *Gossiper) receiveLoop(ctx context.Context, l *link, path arrivalPath, receive func([]byte) (int, netip.AddrPort, error)) {
+	r := receiver{g: g, link: l, path: path, parser: wire.NewParser(g.cluster)}
 	r.unicast, _ = l.Transport.(*Unicast)
 	buf := make([]byte, readBufferSize)
 	backoff := minReceiveBackoff
 	for {
-		n, from, err := l.Receive(buf)
+		n, from, err := receive(buf)
 		switch {
-		case errors.Is(err, net.ErrClosed):
+		case errors.Is(err, net.ErrClosed), errors.Is(err, errors.ErrUnsupported):
 			return
 		case err != nil:
 			g.counters.receiveErrors.Add(1)
@@ -107,7 +118,16 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 	g.mu.Lock()
 	wasSilent := g.table.isSilent(r.beat.Node.ID, now)
 	result, nodeCount := g.table.Observe(&r.beat, from, now), g.table.Len()
+	var beginsToAsk, isDirectCopy bool
+	if e := g.table.latest(&r.beat.Node); e != nil {
+		beginsToAsk = g.direct.recordBeat(e, &r.beat.Node, len(b), r.path, now)
+		isDirectCopy = r.path == pathDirect || e.cameDirectly
+		e.cameDirectly = r.path == pathDirect
+	}
 	g.mu.Unlock()
+	if beginsToAsk {
+		g.Beat()
+	}
 	switch result {
 	case Added, Updated:
 		select {
@@ -124,11 +144,15 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 			g.Beat()
 		}
 	case Own:
-		r.link.health.recordLoopback(time.Now())
+		if r.path != pathDirect {
+			r.link.health.recordLoopback()
+		}
 	case Clone:
 		r.handleClone(from)
 	case Replay:
-		r.recordDrop(DropReplay, b, from, nil)
+		if !isDirectCopy { // a direct copy beside the group's is no fault
+			r.recordDrop(DropReplay, b, from, nil)
+		}
 	case Unsealed:
 		r.recordDrop(DropUnsealed, b, from, nil)
 	case Full:
@@ -196,7 +220,7 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 	}
 }
 
-// handleClone reports another agent with our ID. Peers accept only the higher boot number.
+// handleClone reports another agent with our ID. Older peers accept only the higher boot number.
 func (r *receiver) handleClone(from netip.Addr) {
 	g := r.g
 	g.counters.clones.Add(1)

@@ -207,9 +207,9 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	})
 }
 
-// When a second agent with the same node ID stops, the original agent must raise its boot number at
-// once, without waiting for the rate limit.
-func TestOriginalComesBackAtOnce(t *testing.T) {
+// When a second agent with the same node ID stops, the original agent must be back as soon as that
+// one counts as silent, without waiting for the rate limit on raising its boot number.
+func TestOriginalComesBackWhenItsCloneIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		peer := startAgent(t, network, 1)
@@ -225,7 +225,7 @@ func TestOriginalComesBackAtOnce(t *testing.T) {
 		clone.run(t, cfg)
 		time.Sleep(30 * time.Second) // by now both agents have raised their boot numbers once
 		clone.stop()
-		time.Sleep(5 * time.Second)
+		time.Sleep(8 * time.Second)
 		nodes := peer.Nodes(time.Now())
 		if len(nodes) != 1 || nodes[0].Name != "www2" || nodes[0].Age(time.Now()) > 1200*time.Millisecond {
 			t.Errorf("the peer sees %+v, want a fresh beat from www2", nodes[0])

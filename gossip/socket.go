@@ -24,8 +24,11 @@ type socketPair struct {
 	ifi      *net.Interface
 	recvConn *net.UDPConn
 	sendConn *net.UDPConn
-	sendOOB  []byte // control message sent with every datagram; may be nil
-	recvOOB  []byte // buffer for received control messages; only Receive uses it
+	// directConn is bound to the source address and the group's port. It is nil without
+	// SocketConfig.Direct.
+	directConn *net.UDPConn
+	sendOOB    []byte // control message sent with every datagram; may be nil
+	recvOOB    []byte // buffer for received control messages; only Receive uses it
 }
 
 // Open opens a multicast or broadcast transport, depending on the address of dst.
@@ -37,8 +40,9 @@ func Open(dst Destination, cfg SocketConfig) (Transport, error) {
 	return ListenBroadcast(cfg)
 }
 
-// openSocketPair opens both sockets. The caller sets any multicast options.
-func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
+// openSocketPair opens the sockets. The caller sets any multicast options.
+func openSocketPair(cfg SocketConfig, w sendPath) (*socketPair, error) {
+	dst := cfg.Destination
 	all := netip.IPv6Unspecified()
 	is4 := dst.Addr.Addr().Is4()
 	if is4 {
@@ -58,6 +62,12 @@ func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
 	s := &socketPair{dst: dst, ifi: w.ifi, recvConn: in, sendConn: out, recvOOB: make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))}
 	if err := newMulticastOptions(in, is4).enablePacketInfo(); err != nil {
 		return nil, s.closeWithError("enable packet destination info", err)
+	}
+	if cfg.Direct {
+		s.directConn, err = listenUDP(netip.AddrPortFrom(w.source, dst.Addr.Port()), setReuseAddrAndBuffer)
+		if err != nil {
+			return nil, s.closeWithError("listen for unicast", err)
+		}
 	}
 	return s, nil
 }
@@ -151,6 +161,9 @@ func (s *socketPair) matchesDestination(dst netip.Addr, ifindex []byte) bool {
 func (s *socketPair) Close() error {
 	_ = s.sendConn.Close() // closing twice is not an error,
 	_ = s.recvConn.Close() // and closing a datagram socket loses nothing
+	if s.directConn != nil {
+		_ = s.directConn.Close()
+	}
 	return nil
 }
 
@@ -168,7 +181,7 @@ func ListenMulticast(cfg SocketConfig) (Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSocketPair(cfg.Destination, w)
+	s, err := openSocketPair(cfg, w)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +212,7 @@ func ListenBroadcast(cfg SocketConfig) (Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSocketPair(cfg.Destination, w)
+	s, err := openSocketPair(cfg, w)
 	if err != nil {
 		return nil, err
 	}

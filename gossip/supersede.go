@@ -7,14 +7,17 @@ import (
 	"backhand/gossip/node"
 )
 
-// Forget removes a silent peer and reports whether it did. The peer returns with its next beat.
+// Forget removes a silent peer and its stored address, and reports whether it did. The peer returns
+// with its next beat.
 func (g *Gossiper) Forget(id node.ID, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.table.isSilent(id, now) {
+	if g.table.isSilent(id, now) {
+		g.table.remove(id)
+	} else if g.table.nodes[id] != nil || g.direct.byID[id] == nil {
 		return false
 	}
-	g.table.remove(id)
+	delete(g.direct.byID, id)
 	return true
 }
 

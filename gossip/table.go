@@ -54,7 +54,7 @@ const (
 // A beat is accepted only if its (boot, sequence) is higher than the node's last. This is also
 // remembered for removed nodes, so that replayed beats cannot resurrect them. Encrypted beats are
 // compared only with other encrypted beats, and while they keep arriving, unencrypted beats for the
-// same node are rejected.
+// same node are rejected. So are those of a second agent at another address, while the node runs.
 type Table struct {
 	self         node.ID
 	boot         uint64
@@ -102,6 +102,15 @@ func (t *Table) SetBoot(boot uint64) { t.previousBoot, t.boot = t.boot, boot }
 
 // Len returns the number of nodes in the table.
 func (t *Table) Len() int { return len(t.nodes) }
+
+// latest returns the entry of n's node if n belongs to the last beat that was accepted, or nil.
+func (t *Table) latest(n *node.Node) *tableEntry {
+	e := t.nodes[n.ID]
+	if e == nil || e.lastBeat != (beatID{n.Boot, n.Sequence}) || e.keyID != n.Key {
+		return nil
+	}
+	return e
+}
 
 // isSilent reports whether the node is in the table but has missed enough beats to count as gone.
 func (t *Table) isSilent(id node.ID, now time.Time) bool {
@@ -308,8 +317,9 @@ func (t *Table) countUnencrypted(e *tableEntry, by int) {
 	}
 }
 
-// Expire removes the nodes that have sent no beat for an hour and returns their IDs. If the clock
-// was set back to before a node's last beat, its silence is counted from now.
+// Expire removes the nodes that have sent no beat for an hour and returns their IDs. It keeps those
+// that [Table.Find] has just returned, because requests may still pass although beats do not. If the
+// clock was set back to before a node's last beat, its silence is counted from now.
 func (t *Table) Expire(now time.Time) []node.ID {
 	var silent []time.Time
 	for _, e := range t.nodes {
@@ -326,7 +336,7 @@ func (t *Table) Expire(now time.Time) []node.ID {
 		last = silent[ShownMost-1]
 	}
 	return t.removeFunc(func(e *tableEntry) bool {
-		return now.Sub(e.receivedAt) >= Shown || (e.isEvictable(now) && e.receivedAt.After(last))
+		return (now.Sub(e.receivedAt) >= Shown && !e.wasLookedUp(now)) || (e.isEvictable(now) && e.receivedAt.After(last))
 	})
 }
 

@@ -30,6 +30,7 @@ type tableEntry struct {
 	deploys        bool
 	diskFull       bool
 	leaving        bool // irreversible until the node restarts
+	cameDirectly   bool // the last datagram came by unicast to a group's port
 	wantDetail     bool // in focus: the next beat fills in detail
 
 	speed, load, dispatched float64        // as in node.Stats
@@ -118,6 +119,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		e.detail.Release = release
 		e.detail.Services = nil
 		e.detail.Keys = nil
+		e.detail.Asks = false
 	}
 }
 
@@ -242,10 +244,21 @@ func (e *tableEntry) recentlyEncrypted(at time.Time) bool {
 
 // startsNewSequence reports whether n is accepted as the node's next beat.
 func (e *tableEntry) startsNewSequence(n *node.Node, at time.Time) bool {
+	if e.isDuplicate(n, at) {
+		return false
+	}
 	if n.Key != 0 {
 		return e.lastEncrypted.precedes(n)
 	}
 	return (e.lastBeat.precedes(n) || e.allowsBootRollback(n, at)) && !e.recentlyEncrypted(at)
+}
+
+// isDuplicate reports whether n comes from a second agent with the ID of this running node. A node
+// that has moved is accepted once it has left or gone silent at its old address. An unencrypted
+// entry cannot keep out an encrypted beat, because anyone could have sent it.
+func (e *tableEntry) isDuplicate(n *node.Node, at time.Time) bool {
+	isRunning := !e.leaving && !e.isSilent(at)
+	return n.Boot != e.lastBeat.boot && n.Addr != e.addr && isRunning && (e.keyID != 0 || n.Key == 0)
 }
 
 // allowsBootRollback reports whether n has a lower boot number and the higher one has gone silent.

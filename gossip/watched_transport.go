@@ -115,13 +115,21 @@ func updateFailureCount(failed *atomic.Int32, err error) {
 
 // Receive implements [Transport]. Only one goroutine may call it at a time.
 func (w *Watched) Receive(b []byte) (int, netip.AddrPort, error) {
+	return w.receive(func(inner Transport) (int, netip.AddrPort, error) { return inner.Receive(b) })
+}
+
+// receive calls read with the current transport, and again if that is replaced meanwhile.
+func (w *Watched) receive(read func(Transport) (int, netip.AddrPort, error)) (int, netip.AddrPort, error) {
 	for {
 		t, next, err := w.current()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return 0, netip.AddrPort{}, err
 		case t != nil:
-			n, from, err := t.Receive(b)
+			n, from, err := read(t)
+			if errors.Is(err, errors.ErrUnsupported) {
+				return n, from, err
+			}
 			updateFailureCount(&w.receiveFailures, err)
 			if !errors.Is(err, net.ErrClosed) {
 				return n, from, err

@@ -38,7 +38,7 @@ func (f *Facts) checkDuplicateID() outcome {
 		return outcome{}
 	}
 	c := f.Clones[0]
-	return fail("remove node.state_dir on one of the two hosts and restart its agent",
+	return fail("restart the agent on the copy; if it keeps its id, remove its node.state_dir first",
 		"%s has this host's node id, so one disk is a copy of the other", c)
 }
 

@@ -101,18 +101,18 @@ func (f *Facts) checkKeys(l *Link) outcome {
 	peers := f.acceptedPeers([]Link{*l})
 	hasPeers := len(peers) > 0
 	if s, all := acceptedSenders(kindKeyMismatch); s != nil {
-		return fail("copy the key file from one host to all others",
+		return fail(ifSameCluster+"copy the key file from one host to all others"+ifOtherCluster,
 			"beats from %s are encrypted with a key %d that differs from this host's", formatAddrs(all),
 			s.KeyID).partialIf(hasPeers)
 	}
 	if s, all := acceptedSenders(kindUnknownKey); s != nil {
-		return fail("copy the key file from the sender and set gossip.keys to its path",
+		return fail(ifSameCluster+"copy the key file from the sender and set gossip.keys to its path"+ifOtherCluster,
 			"beats from %s are encrypted with key %d, but this host has %s", formatAddrs(all), s.KeyID,
 			f.formatHeldKeys()).partialIf(hasPeers)
 	}
 	if _, all := acceptedSenders(kindUnencrypted); all != nil {
-		return fail("copy the key file to those hosts; until then, "+
-			`set gossip.key_mode = "permissive" on this host`,
+		return fail(ifSameCluster+"copy the key file to them, and until then "+
+			`set gossip.key_mode = "permissive" on this host`+ifOtherCluster,
 			"beats from %s are dropped because they are not encrypted", formatAddrs(all)).partialIf(hasPeers)
 	}
 	if missingKey := f.peersWithoutOurKey(peers); len(missingKey) > 0 {
@@ -205,3 +205,11 @@ func (f *Facts) suggestCIDRs(all []netip.Addr) string {
 	}
 	return formatListFunc(out, func(p netip.Prefix) string { return fmt.Sprintf("%q", p) })
 }
+
+// Beats that the keys reject may come from another cluster of the same name, such as a staging
+// site. With the same keys, the two would merge and serve each other's visitors.
+const (
+	ifSameCluster  = "only if those hosts belong to this cluster, "
+	ifOtherCluster = "; if they are another cluster of the same name, keep the keys apart and change " +
+		"the setting cluster in one of the two"
+)

@@ -21,7 +21,7 @@ var (
 	Alone = declare(Kind{
 		Name:            "alone",
 		Headline:        "receives no beats",
-		Meaning:         "All peers went silent at once, so this host is probably cut off.",
+		Meaning:         "No beats arrive from any peer, or from members whose agents still answer.",
 		Fix:             "Check the link and firewalls on the gossip port. Run `backhand doctor`.",
 		FollowsLostHost: true,
 	})
@@ -57,7 +57,7 @@ var (
 		Name:     "clone",
 		Headline: "sees a duplicate node id",
 		Meaning:  "Two agents have the same node id, usually because a disk was copied.",
-		Fix:      "Stop one agent, remove its `state_dir` and start it again.",
+		Fix:      "Restart the agent on the copy, which then takes a [new id](cluster.md#clones).",
 	})
 	Closed = declare(Kind{
 		Name:     "closed",
@@ -152,9 +152,13 @@ var (
 		Fix:     "Free the UDP port, or allow the agent to bind it. See [HTTP/3](http3.md).",
 	})
 	IGMP = declare(Kind{
-		Name:    "igmp",
-		Meaning: "A switch stops delivering multicast, typically IGMP snooping without a querier.",
-		Fix:     "Enable a querier, or use unicast. See [networking](../cluster.md#connecting-the-hosts).",
+		Name:     "igmp",
+		Headline: "Multicast does not reach all nodes",
+		Meaning: "Beats between some nodes arrive only by unicast. The cluster works, but a new " +
+			"node may not find it.",
+		Fix: "Enable an IGMP querier, or open the firewall. See " +
+			"[when multicast fails](cluster.md#when-multicast-fails).",
+		IsClusterWide: true,
 	})
 	Keys = declare(Kind{
 		Name:    "keys",

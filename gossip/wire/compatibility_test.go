@@ -37,7 +37,7 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 		"interval of 60001 ms":             {nodeAt + 36, []byte{0, 0, 0xea, 0x61}, interval(MaxInterval)},
 		"versions from 0":                  {nodeAt + 41, []byte{0}, same},
 		"versions from 2 to 1":             {nodeAt + 41, []byte{2}, func(n *node.Node) { n.VersionMin, n.VersionMax = 2, 2 }},
-		"unknown node flags":               {nodeAt + 43, []byte{0x80}, same},
+		"the last node flag":               {nodeAt + 43, []byte{0x80}, func(n *node.Node) { n.Asks = true }},
 		"no CPU":                           {nodeAt + 52, []byte{0, 0}, stats(func(s *node.Stats) { s.CPUs = 1 })},
 		"speed is NaN":                     {nodeAt + 54, nan, stats(func(s *node.Stats) { s.Speed = 0 })},
 		"load is infinite":                 {nodeAt + 62, inf, stats(func(s *node.Stats) { s.Load1 = maxMetricValue })},

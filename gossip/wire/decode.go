@@ -165,6 +165,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	n.ACME = flags&acmeBit != 0
 	n.Counts, n.Deploys = flags&reportsTrafficBit != 0, flags&deploysBit != 0
 	n.DiskFull = flags&diskFullBit != 0
+	n.Asks = flags&asksBit != 0
 	n.ConfigHash = r.u64()
 	st := &n.Stats
 	st.CPUs = int(r.u16())

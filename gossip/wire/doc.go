@@ -53,7 +53,7 @@
 //	41   1  lowest version that the agent supports, at least 1
 //	42   1  highest version
 //	43   1  flags: bit 0 TLS, bit 1 direct (announce-only), bit 2 ACME, bits 3 to 5 see below,
-//	        bit 6 the disk is full
+//	        bit 6 the disk is full, bit 7 the sender asks for the recipient's beats by unicast
 //	44   8  hash of the configuration
 //	52   2  CPUs, at least 1
 //	54   8  speed of one CPU, metric
@@ -198,6 +198,9 @@
 //
 // Unlike a beat, a note does not supersede earlier ones. A lost note stays lost unless it is
 // repeated.
+//
+// A note with the boot number 0 is an identity query, which an agent sends before it uses a stored
+// ID. A running agent with that ID replies with a beat. The payload is padding.
 //
 // # Keys
 //

@@ -38,6 +38,7 @@ const (
 	reportsTrafficBit = 1 << 4
 	deploysBit        = 1 << 5
 	diskFullBit       = 1 << 6
+	asksBit           = 1 << 7
 	readyBit          = 1 << 0
 )
 
@@ -218,7 +219,7 @@ func appendNode(b []byte, n *node.Node) []byte {
 	b = appendDuration(b, n.Interval, time.Millisecond)
 	hasStateReason := (n.By != "" || n.Why != "") && len(n.Name) <= maxNameWithStateReason
 	flags := bitIf(n.TLS, tlsBit) | bitIf(n.Direct, directBit) | bitIf(n.ACME, acmeBit) | bitIf(hasStateReason, stateReasonBit) | bitIf(n.Counts, reportsTrafficBit)
-	flags |= bitIf(n.Deploys, deploysBit) | bitIf(n.DiskFull, diskFullBit)
+	flags |= bitIf(n.Deploys, deploysBit) | bitIf(n.DiskFull, diskFullBit) | bitIf(n.Asks, asksBit)
 	b = append(b, byte(n.State), n.VersionMin, n.VersionMax, flags)
 	b = be.AppendUint64(b, n.ConfigHash)
 	b = be.AppendUint16(b, uint16(min(max(st.CPUs, 1), math.MaxUint16)))

@@ -144,7 +144,7 @@ const stateReloaded = "reloaded"
 func hasOwnLogLine(e status.Event, self string) bool {
 	switch e.State {
 	case Started, Stopped, Upgrading, UpgradeFailed,
-		stateReloaded, "split", "undrained", "ban", "unban":
+		stateReloaded, "split", "undrained", "cloned", "ban", "unban":
 		return true
 	case "deploy":
 		return e.Member == self

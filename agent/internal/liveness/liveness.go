@@ -1,104 +1,109 @@
-// Package liveness keeps peers in use while only their beats are lost.
+// Package liveness keeps silence alone from emptying a farm.
 //
-// If all peers fall silent at once, this host has more likely lost their beats than they have all
-// failed. Each is then probed by TCP once per beat interval, and kept if it accepts.
+// If no other member of a farm has fresh beats, as when a firewall drops all UDP, each silent one
+// is probed once per beat interval, and stays in use while its agent answers.
 package liveness
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"net"
-	"net/netip"
+	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
-	"backhand/agent/config"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/hostnet"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 const (
-	maxProbes    = 64 // concurrent
+	maxProbes = 64 // concurrent
+	// probeTimeout is short, because a member that dies stays in use until its probe fails.
 	probeTimeout = time.Second
+	// quietAfterBeats is the number of missed beats after which a member is probed. The answer
+	// arrives before chains drop the member.
+	quietAfterBeats = 2
 )
 
 // Options holds what a [Tracker] needs from its agent.
 type Options struct {
-	Network hostnet.Network
-	Config  func() *config.Config
-	// Suspects returns the nodes that may be silent only because of a local fault.
-	Suspects func(now time.Time) map[node.ID]netip.AddrPort
+	Log      *slog.Logger
+	Interval func() time.Duration // this node's beat interval
+	// RoutedFarms returns a function that reports whether this host sends requests to a farm.
+	RoutedFarms func(*node.Snapshot) func(farm string) bool
+	// Probe returns nil if a request would reach the member.
+	Probe func(context.Context, *node.Member) error
 	// OnChange is called when the result of a node's probes has changed.
 	OnChange func()
 }
 
-// Tracker tracks which silent nodes still accept connections.
+// Tracker is the component that tracks which silent members still answer.
 type Tracker struct {
+	component.Base
 	opt         Options
-	probeWanted chan struct{} // signals that there are nodes to probe
+	probeWanted chan struct{} // signals that there are members to probe
 
-	mu        sync.Mutex
-	silent    map[node.ID]bool       // silent nodes that this agent uses
-	reachable map[node.ID]bool       // the last probe succeeded
-	kept      map[node.ID]*node.Node // the copies published in snapshots
+	mu      sync.Mutex
+	needed  map[node.ID]*node.Member // the quiet members of farms without a fresh one
+	answers map[node.ID]time.Time    // since when the probes of a needed node have succeeded
 }
 
 // New returns a tracker, which probes only while [Tracker.Run] runs.
 func New(opt Options) *Tracker {
-	return &Tracker{opt: opt, probeWanted: make(chan struct{}, 1)}
+	return &Tracker{opt: opt, probeWanted: make(chan struct{}, 1), answers: map[node.ID]time.Time{}}
 }
 
-// KeepReachable sets Kept on nodes that seem silent only because of a local fault and that TCP
-// still reaches. Such a node stays in the result even after gossip has dropped it.
-func (k *Tracker) KeepReachable(nodes []*node.Node, now time.Time) []*node.Node {
-	suspects := k.opt.Suspects(now)
+func isQuiet(n *node.Node, now time.Time) bool { return now.Sub(n.Heard) > n.Beats(quietAfterBeats) }
+
+// Observe finds the members to probe in a new snapshot.
+func (k *Tracker) Observe(s *node.Snapshot, now time.Time) {
+	var needed map[node.ID]*node.Member
+	isRouted := sync.OnceValue(func() func(string) bool { return k.opt.RoutedFarms(s) })
+	// This host does not count, because a chain may remove it, and sessions are on the others too.
+	isPeer := func(m *node.Member) bool { return m.Node != nil && !m.Self && !m.Node.Untrusted }
+	isFresh := func(m *node.Member) bool { return isPeer(m) && !isQuiet(m.Node, now) }
+	for _, f := range s.Farms {
+		if slices.ContainsFunc(f.Candidates, isFresh) {
+			continue
+		}
+		for _, m := range f.Candidates {
+			if !isPeer(m) || !isRouted()(f.Name) {
+				continue
+			}
+			if needed == nil {
+				needed = map[node.ID]*node.Member{}
+			}
+			needed[m.Node.ID] = m
+		}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(suspects) == 0 {
-		k.silent, k.reachable, k.kept = nil, nil, nil
-		return nodes
+	k.needed = needed
+	maps.DeleteFunc(k.answers, func(id node.ID, _ time.Time) bool { return needed[id] == nil })
+	if needed != nil {
+		select {
+		case k.probeWanted <- struct{}{}:
+		default:
+		}
 	}
-	select {
-	case k.probeWanted <- struct{}{}:
-	default:
-	}
-	return k.markReachable(nodes, suspects)
 }
 
-// markReachable implements KeepReachable. k.mu must be held.
-func (k *Tracker) markReachable(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
-	before := k.kept
-	k.silent, k.kept = map[node.ID]bool{}, map[node.ID]*node.Node{}
-	seen := make(map[node.ID]bool, len(nodes))
+// KeepAnswering replaces the quiet nodes that are needed and answer by copies with Kept set.
+func (k *Tracker) KeepAnswering(nodes []*node.Node, now time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	for i, n := range nodes {
-		seen[n.ID] = true
-		if _, silent := suspects[n.ID]; !silent {
-			continue
-		}
-		k.silent[n.ID] = true
-		if !k.reachable[n.ID] {
-			continue
-		}
-		c := before[n.ID]
-		if c == nil || c.Boot != n.Boot || c.Sequence != n.Sequence {
-			marked := *n
-			marked.Kept = true
-			c = &marked
-		}
-		nodes[i], k.kept[n.ID] = c, c
-	}
-	for id, c := range before {
-		if _, silent := suspects[id]; silent && !seen[id] && k.reachable[id] {
-			k.silent[id], k.kept[id] = true, c
-			nodes = append(nodes, c)
+		if _, ok := k.answers[n.ID]; ok && isQuiet(n, now) {
+			kept := *n
+			kept.Kept = true
+			nodes[i] = &kept
 		}
 	}
-	return nodes
 }
 
-// Run probes silent nodes on demand until ctx is done.
+// Run implements [component.Component].
 func (k *Tracker) Run(ctx context.Context) {
 	for {
 		select {
@@ -107,72 +112,76 @@ func (k *Tracker) Run(ctx context.Context) {
 		case <-k.probeWanted:
 		}
 		began := time.Now()
-		k.probePeers(ctx, k.probeTargets(k.opt.Suspects(began)))
-		component.Sleep(ctx, k.opt.Config().Gossip.Interval-time.Since(began))
-	}
-}
-
-// probeTargets returns the addresses of the suspects that this agent uses.
-func (k *Tracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	targets := make(map[node.ID]netip.AddrPort, len(k.silent))
-	for id := range k.silent {
-		if addr, ok := suspects[id]; ok {
-			targets[id] = addr
+		k.ProbeAll(ctx)
+		if !component.Sleep(ctx, k.opt.Interval()-time.Since(began)) {
+			return
 		}
 	}
-	return targets
 }
 
-// probePeers connects to each node and records the results.
-func (k *Tracker) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
-	cfg := k.opt.Config()
-	timeout := min(probeTimeout, cmp.Or(cfg.Proxy.Connect, probeTimeout))
+// ProbeAll probes each needed member once, and reports whether there was any.
+func (k *Tracker) ProbeAll(ctx context.Context) bool {
+	k.mu.Lock()
+	needed := k.needed // Observe replaces the map and never changes it
+	k.mu.Unlock()
 	slots := make(chan struct{}, maxProbes)
 	var wg sync.WaitGroup
-	for id, addr := range nodes {
+	for id, m := range needed {
 		slots <- struct{}{}
 		wg.Go(func() {
-			accepted := k.acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
+			// Try twice, so that one lost packet or slow answer does not empty the farm.
+			answers := k.probe(ctx, m) || k.probe(ctx, m)
 			<-slots
-			if k.recordProbe(id, accepted) {
+			if k.recordProbe(id, answers) {
 				k.opt.OnChange()
 			}
 		})
 	}
 	wg.Wait()
+	return needed != nil
 }
 
-// acceptsConnection reports whether addr accepts a TCP connection from the hop source address. It
-// tries twice, because TCP retransmits a lost SYN only after a second.
-func (k *Tracker) acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
-	d := net.Dialer{Timeout: timeout / 2, KeepAlive: -1}
-	if from.IsValid() && from.Is4() == addr.Addr().Is4() {
-		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
-	}
-	conn, err := k.opt.Network.Dial(ctx, &d, "tcp", addr.String())
-	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
-		conn, err = k.opt.Network.Dial(ctx, &d, "tcp", addr.String())
-	}
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return true
+func (k *Tracker) probe(ctx context.Context, m *node.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return k.opt.Probe(ctx, m) == nil
 }
 
 // recordProbe records a probe result and reports whether it has changed.
-func (k *Tracker) recordProbe(id node.ID, accepted bool) (changed bool) {
+func (k *Tracker) recordProbe(id node.ID, answers bool) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !k.silent[id] {
-		return false // a beat has arrived meanwhile
+	m := k.needed[id] // nil if a beat has arrived meanwhile
+	if _, answered := k.answers[id]; m == nil || answered == answers {
+		return false
 	}
-	if k.reachable == nil {
-		k.reachable = map[node.ID]bool{}
+	delete(k.answers, id)
+	if answers {
+		k.answers[id] = time.Now()
+		k.opt.Log.Info("keeping a member whose beats are missing, because its agent answers", "name", m.Name)
 	}
-	changed = k.reachable[id] != accepted
-	k.reachable[id] = accepted
-	return changed
+	return true
+}
+
+// AddStatus reports the members that are in use although they are silent. Its finding replaces
+// that of package gossip, which does not know that they answer.
+func (k *Tracker) AddStatus(info *status.Info, now time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var names []string
+	since := now
+	for id, at := range k.answers {
+		if n := k.needed[id].Node; now.Sub(n.Heard) > n.Beats(node.SilentBeats) {
+			names = append(names, n.Name)
+			since = slices.MinFunc([]time.Time{since, at}, time.Time.Compare)
+		}
+	}
+	if names == nil {
+		return
+	}
+	slices.Sort(names)
+	info.Findings = slices.DeleteFunc(info.Findings, func(f status.Finding) bool { return f.Kind == finding.Alone.Name })
+	info.Findings = append(info.Findings, component.NewFinding(finding.Alone,
+		"silent members ("+component.JoinTruncated(names)+") answer requests and stay in use, but their load is unknown",
+		"allow UDP to the gossip port in the firewalls, and run backhand doctor", since))
 }

@@ -2,190 +2,160 @@ package liveness
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"backhand/agent/config"
-	"backhand/agent/internal/hostnet"
-	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
-func numberedNodes(numbers ...byte) (nodes []*node.Node) {
-	for _, n := range numbers {
-		nodes = append(nodes, &node.Node{ID: node.ID{15: n}, Boot: 1, Sequence: 1, Interval: time.Second})
+// parseNodes returns a member of the farm web for each word, which is also its name. The words
+// are described at TestMembersAreKeptOnlyIfNoneIsFresh.
+func parseNodes(words string, now time.Time) (nodes []*node.Node) {
+	for i, word := range strings.Fields(words) {
+		n := &node.Node{
+			ID: node.ID{15: byte(i + 1)}, Name: word, State: node.Up, Interval: time.Second, Heard: now.Add(-time.Minute),
+			Addr:     netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 80),
+			Services: []node.Service{{Farm: "web", Ready: word != "fresh-down"}},
+		}
+		switch word {
+		case "self":
+			n.ID, n.Heard = self, now
+		case "fresh", "fresh-down":
+			n.Heard = now
+		case "quiet":
+			n.Heard = now.Add(-3 * time.Second)
+		case "left":
+			n.State = node.Leaving
+		case "unrouted":
+			n.Services[0].Farm = "other"
+		}
+		nodes = append(nodes, n)
 	}
 	return nodes
 }
 
-// formatNodes lists the numbers of the nodes, with a "+" after each node whose Kept field is set.
-func formatNodes(nodes []*node.Node) string {
-	var out []string
+var self = node.ID{0: 1}
+
+func newSnapshot(nodes []*node.Node) *node.Snapshot {
+	return node.NewSnapshot(node.Parts{Taken: time.Now(), Self: self, Nodes: nodes, Live: node.NewLiveSet()})
+}
+
+func newTracker(probe func(context.Context, *node.Member) error) *Tracker {
+	return New(Options{
+		Log: slog.New(slog.DiscardHandler), Interval: func() time.Duration { return time.Second }, Probe: probe, OnChange: func() {},
+		RoutedFarms: func(*node.Snapshot) func(string) bool { return func(farm string) bool { return farm == "web" } },
+	})
+}
+
+// keptNames returns the names of the nodes that k keeps.
+func keptNames(k *Tracker, nodes []*node.Node) string {
+	var names []string
+	nodes = slices.Clone(nodes)
+	k.KeepAnswering(nodes, time.Now())
 	for _, n := range nodes {
-		text := fmt.Sprint(n.ID[15])
 		if n.Kept {
-			text += "+"
+			names = append(names, n.Name)
 		}
-		out = append(out, text)
 	}
-	slices.Sort(out)
-	return strings.Join(out, " ")
+	return strings.Join(names, " ")
 }
 
-func suspectsOf(numbers ...byte) map[node.ID]netip.AddrPort {
-	all := map[node.ID]netip.AddrPort{}
-	for _, n := range numbers {
-		all[node.ID{15: n}] = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, n}), 80)
+// All agents answer, except those of the nodes named dead and hung. Only self, fresh and fresh-down
+// have recent beats.
+func TestMembersAreKeptOnlyIfNoneIsFresh(t *testing.T) {
+	for nodes, want := range map[string]string{
+		"silent":                "silent",
+		"quiet":                 "quiet",
+		"silent dead hung left": "silent",
+		"silent fresh":          "",
+		"silent fresh-down":     "silent",
+		"silent self":           "silent",
+		"unrouted":              "",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newTracker(func(ctx context.Context, m *node.Member) error {
+				switch m.Name {
+				case "dead":
+					return errors.New("connection refused")
+				case "hung":
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+			all := parseNodes(nodes, time.Now())
+			k.Observe(newSnapshot(all), time.Now())
+			if got := keptNames(k, all); got != "" {
+				t.Errorf("%s: %q is kept before a probe", nodes, got)
+			}
+			k.ProbeAll(t.Context())
+			var info status.Info
+			k.AddStatus(&info, time.Now())
+			if got := keptNames(k, all); got != want || (len(info.Findings) == 1) != (want == "silent") {
+				t.Errorf("%s: %q is kept with the findings %v, want %q", nodes, got, info.Findings, want)
+			}
+			for _, n := range all {
+				if n.Kept {
+					t.Errorf("%s: the published node %s was changed", nodes, n.Name)
+				}
+			}
+		})
 	}
-	return all
 }
 
-func TestLivenessTracker(t *testing.T) {
-	k := New(Options{})
-	steps := []struct {
-		name     string
-		nodes    []byte
-		suspects []byte
-		answers  map[byte]bool // the results of the probes
-		asked    string
-		want     string
-	}{
-		{
-			"no node is kept before the first probe",
-			[]byte{1, 2, 3, 4},
-			[]byte{1, 2, 3},
-			map[byte]bool{1: true, 2: true, 3: false},
-			"1 2 3", "1 2 3 4",
-		},
-		{"a node that responds is kept", []byte{1, 2, 3, 4}, []byte{1, 2, 3}, nil, "1 2 3", "1+ 2+ 3 4"},
-		{"it is kept even when no longer listed", []byte{2, 4}, []byte{1, 2, 3}, nil, "1 2", "1+ 2+ 4"},
-		{"it is kept until a probe fails", []byte{2, 4}, []byte{1, 2, 3}, map[byte]bool{1: false}, "1 2", "1+ 2+ 4"},
-		{"then it is removed", []byte{2, 4}, []byte{1, 2, 3}, nil, "2", "2+ 4"},
-		{"a node that sends beats is not marked as kept", []byte{2, 3, 4}, []byte{3}, map[byte]bool{2: true, 3: true}, "3", "2 3 4"},
-		{"a node that sends beats is not probed", []byte{2, 3, 4}, []byte{3}, nil, "3", "2 3+ 4"},
-	}
-	for _, s := range steps {
-		k.mu.Lock()
-		got := k.markReachable(numberedNodes(s.nodes...), suspectsOf(s.suspects...))
-		k.mu.Unlock()
-		if formatNodes(got) != s.want {
-			t.Errorf("%s: %s, want %s", s.name, formatNodes(got), s.want)
-		}
-		var asked []string
-		for id, addr := range k.probeTargets(suspectsOf(s.suspects...)) {
-			asked = append(asked, fmt.Sprint(id[15]))
-			if addr.Addr().As4()[3] != id[15] {
-				t.Errorf("%v is probed at the wrong address %v", id, addr)
+func TestKeptMemberIsDroppedAfterTwoFailedProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failures := 0
+		k := newTracker(func(context.Context, *node.Member) error {
+			failures--
+			if failures >= 0 {
+				return errors.New("timeout")
+			}
+			return nil
+		})
+		all := parseNodes("silent", time.Now())
+		k.Observe(newSnapshot(all), time.Now())
+		for i, want := range []string{"silent", "silent", ""} {
+			failures = i
+			k.ProbeAll(t.Context())
+			if got := keptNames(k, all); got != want {
+				t.Errorf("after %d failures, %q is kept, want %q", i, got, want)
 			}
 		}
-		slices.Sort(asked)
-		if got := strings.Join(asked, " "); got != s.asked {
-			t.Errorf("%s: probed %s, want %s", s.name, got, s.asked)
-		}
-		for n, accepted := range s.answers {
-			k.recordProbe(node.ID{15: n}, accepted)
-		}
-	}
+	})
 }
 
-// To mark a silent but reachable node as Kept, the tracker copies it. It must reuse that copy until
-// there is newer data about the node.
-func TestKeptNodeIsCopiedOnce(t *testing.T) {
-	k := New(Options{})
-	again := func(nodes []*node.Node) *node.Node {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		return k.markReachable(nodes, suspectsOf(1))[0]
-	}
-	again(numberedNodes(1))
-	k.recordProbe(node.ID{15: 1}, true)
-	source := numberedNodes(1)
-	first := again(slices.Clone(source))
-	if second := again(slices.Clone(source)); first != second || source[0].Kept || !first.Kept {
-		t.Errorf("want the same marked copy twice, and the original unmarked")
-	}
-	source = numberedNodes(1)
-	source[0].Sequence = 2
-	if third := again(source); third == first || third.Sequence != 2 || !third.Kept {
-		t.Errorf("after a newer beat: got %+v, want a new marked copy", third)
-	}
-}
-
-func newLoopbackTracker() (k *Tracker, changes *atomic.Int32) {
-	cfg := &config.Config{}
-	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
-	changes = new(atomic.Int32)
-	return New(Options{
-		Network: hostnet.System, Config: func() *config.Config { return cfg }, OnChange: func() { changes.Add(1) },
-	}), changes
-}
-
-func listen(t *testing.T) net.Listener {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { ln.Close() })
-	return ln
-}
-
-func TestProbePeers(t *testing.T) {
-	ln := listen(t)
-	here := netip.MustParseAddrPort(ln.Addr().String())
-	closed := netip.AddrPortFrom(here.Addr(), lab.Port(t))
-	k, changes := newLoopbackTracker()
-	nodes, suspects := []*node.Node{}, map[node.ID]netip.AddrPort{}
-	for i := range 200 {
-		id := node.ID{14: 1, 15: byte(i)}
-		suspects[id] = here
-		if i%2 == 1 {
-			suspects[id] = closed
+func TestProbesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		probes := map[time.Duration]int{} // by start time
+		start := time.Now()
+		k := newTracker(func(context.Context, *node.Member) error {
+			mu.Lock()
+			probes[time.Since(start)]++
+			mu.Unlock()
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+		defer cancel()
+		s := newSnapshot(parseNodes(strings.Repeat("silent ", 100), start))
+		var wg sync.WaitGroup
+		wg.Go(func() { k.Run(ctx) })
+		for ; ctx.Err() == nil; time.Sleep(70 * time.Millisecond) {
+			k.Observe(s, time.Now())
 		}
-		nodes = append(nodes, &node.Node{ID: id})
-	}
-	k.markReachable(nodes, suspects)
-	k.probePeers(t.Context(), suspects)
-	kept := 0
-	for _, n := range k.markReachable(nodes, suspects) {
-		if n.Kept {
-			kept++
+		wg.Wait()
+		if got := fmt.Sprint(probes); got != "map[0s:64 100ms:36 1s:64 1.1s:36]" {
+			t.Errorf("the probes began at %s", got)
 		}
-		if n.Kept != (n.ID[15]%2 == 0) {
-			t.Errorf("node %d is kept: %v", n.ID[15], n.Kept)
-		}
-	}
-	if changes.Load() == 0 {
-		t.Error("a successful probe was not signaled")
-	}
-	for range 100 { // each connection was closed at once
-		conn, err := ln.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
-		if n, err := conn.Read(make([]byte, 1)); n != 0 || err == nil {
-			t.Errorf("read %d bytes, want a closed connection", n)
-		}
-		conn.Close()
-	}
-}
-
-func TestProbePeersStopsOnCancel(t *testing.T) {
-	k, _ := newLoopbackTracker()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	id, open := node.ID{15: 1}, listen(t).Addr().String()
-	nodes := []*node.Node{{ID: id}}
-	suspects := map[node.ID]netip.AddrPort{id: netip.MustParseAddrPort(open)}
-	k.markReachable(nodes, suspects)
-	k.probePeers(ctx, suspects)
-	if k.markReachable(nodes, suspects)[0].Kept {
-		t.Error("the probe connected although its context was canceled")
-	}
+	})
 }

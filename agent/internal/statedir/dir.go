@@ -87,6 +87,20 @@ func newDir(dir string, boot uint64, log *slog.Logger) *Dir {
 // ID returns the node's ID.
 func (d *Dir) ID() node.ID { return d.id }
 
+// ReplaceID gives the node a new ID. It first removes the member state and the other named files,
+// which describe the node with the old one. It must be called before d is shared.
+func (d *Dir) ReplaceID(files ...string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, name := range append(files, "member") {
+		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			d.lastErr = err
+		}
+	}
+	d.id = node.NewID()
+	d.write("id", d.id.String())
+}
+
 // Path returns the path of the directory, or "" if it is unset or unusable.
 func (d *Dir) Path() string { return d.dir }
 

@@ -21,6 +21,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/memberlist"
@@ -32,11 +33,14 @@ type Manager struct {
 	component.Base
 	Network hostnet.Network
 	Gossip  *gossip.Gossiper
+	Dir     *statedir.Dir
 	Config  func() *config.Config
 	Log     *slog.Logger
 
 	active   []activeTransport
 	handover *upgrade.Handover // from the old process, if any
+
+	savedPeers []gossip.PeerAddress // as in PeersFile
 }
 
 // Prepare implements [component.Component].
@@ -48,6 +52,9 @@ func (ts *Manager) Prepare(old, cfg *config.Config) (component.Change, error) {
 		ts.Gossip.SetAccept(cfg.Gossip.Accept)
 		_ = ts.Gossip.SetInterval(cfg.Gossip.Interval) // already validated
 		ts.handover.GetRaw("gossip", ts.Gossip.TakeOver)
+		if old == nil {
+			ts.loadPeerAddresses()
+		}
 		ts.setActive(cfg, all)
 		ts.rejoinMemberlist(saved.Members)
 	}}, err
@@ -56,8 +63,9 @@ func (ts *Manager) Prepare(old, cfg *config.Config) (component.Change, error) {
 // Run runs the gossiper, which fails only if it is run twice.
 func (ts *Manager) Run(ctx context.Context) { _ = ts.Gossip.Run(ctx) }
 
-// Repair retries transports that could not be opened at startup.
+// Repair stores the peers' addresses, and retries transports that could not be opened at startup.
 func (ts *Manager) Repair(*component.Group) {
+	ts.savePeerAddresses()
 	if ts.allOpen() {
 		return
 	}
@@ -72,6 +80,7 @@ func (ts *Manager) Leave(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	ts.Gossip.Leave(ctx)
+	ts.savePeerAddresses()
 	if g := &ts.Config().Gossip; !g.Alone() {
 		return g.Interval
 	}
@@ -130,6 +139,7 @@ func (ts *Manager) configuredTransports(cfg *config.Config) []transportSpec {
 	var all []transportSpec
 	for _, d := range g.Send {
 		sockCfg := gossip.SocketConfig{Destination: d, Interface: g.Interface, Source: g.Source}
+		sockCfg.Direct = len(g.Peers) == 0 || g.Listen.Port() != d.Addr.Port() // otherwise their socket serves
 		all = append(all, transportSpec{key: sockCfg, name: fmt.Sprintf("gossip.send %v", d), open: func() (gossip.Transport, error) {
 			return ts.Network.OpenGroup(sockCfg)
 		}})

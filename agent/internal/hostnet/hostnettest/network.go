@@ -39,6 +39,7 @@ const (
 	DropAll             // datagrams are lost, and connections stall until the fault ends
 	DropDatagrams       // connections work
 	RejectTCP           // datagrams arrive
+	DropMulticast       // unicast works
 )
 
 // New returns a network without hosts. The seed determines which datagrams are lost.

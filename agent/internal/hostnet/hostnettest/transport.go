@@ -2,6 +2,7 @@ package hostnettest
 
 import (
 	"bytes"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -22,6 +23,7 @@ type transport struct {
 	addr   netip.AddrPort
 	peers  []string // nil for a group
 	queue  chan datagram
+	direct chan datagram // for SendTo; nil if the transport has no socket for it
 	closed chan struct{}
 }
 
@@ -31,8 +33,12 @@ type datagram struct {
 }
 
 // OpenGroup implements hostnet.Network. The network has only one group.
-func (h *Host) OpenGroup(gossip.SocketConfig) (gossip.Transport, error) {
-	return h.newTransport(groupPort, nil), nil
+func (h *Host) OpenGroup(cfg gossip.SocketConfig) (gossip.Transport, error) {
+	t := h.newTransport(groupPort, nil)
+	if cfg.Direct {
+		t.direct = make(chan datagram, queueLength)
+	}
+	return group{h.addTransport(t)}, nil
 }
 
 // OpenUnicast implements hostnet.Network. The peers must be addresses, and cannot change.
@@ -41,14 +47,19 @@ func (h *Host) OpenUnicast(cfg gossip.UnicastConfig) (gossip.Transport, error) {
 	for _, p := range cfg.Peers {
 		peers = append(peers, p.String())
 	}
-	return h.newTransport(cfg.Listen.Port(), peers), nil
+	t := h.newTransport(cfg.Listen.Port(), peers)
+	t.direct = t.queue
+	return h.addTransport(t), nil
 }
 
 func (h *Host) newTransport(port uint16, peers []string) *transport {
-	t := &transport{
+	return &transport{
 		host: h, addr: netip.AddrPortFrom(h.addr, port), peers: peers,
 		queue: make(chan datagram, queueLength), closed: make(chan struct{}),
 	}
+}
+
+func (h *Host) addTransport(t *transport) *transport {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	h.network.transports[t] = true
@@ -56,23 +67,51 @@ func (h *Host) newTransport(port uint16, peers []string) *transport {
 }
 
 func (t *transport) Send(b []byte) error {
+	return t.send(b, func(to *transport, fault Fault) chan datagram {
+		isInGroup := t.peers == nil && to.peers == nil && fault != DropMulticast
+		if isInGroup || (to != t && slices.Contains(t.peers, to.addr.String())) {
+			return to.queue
+		}
+		return nil
+	})
+}
+
+// SendTo sends a datagram to the same port of one host.
+func (t *transport) SendTo(b []byte, addr netip.Addr) error {
+	if t.direct == nil {
+		return errors.ErrUnsupported
+	}
+	return t.send(b, func(to *transport, _ Fault) chan datagram {
+		if to.addr == netip.AddrPortFrom(addr, t.addr.Port()) {
+			return to.direct
+		}
+		return nil
+	})
+}
+
+// send delivers b to the queue that queueOf returns for each transport that datagrams can reach.
+func (t *transport) send(b []byte, queueOf func(*transport, Fault) chan datagram) error {
 	n := t.host.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.transports[t] {
 		return net.ErrClosed
 	}
-	var receivers []*transport
+	var queues []chan datagram
 	for to := range n.transports {
-		if t.reaches(to) && (to == t || n.rand.Float64() >= n.loss) {
-			receivers = append(receivers, to)
+		fault := n.faults[link{t.host.addr, to.host.addr}]
+		if t.host.crashed || to.host.crashed || fault == DropAll || fault == DropDatagrams {
+			continue
+		}
+		if q := queueOf(to, fault); q != nil && (to == t || n.rand.Float64() >= n.loss) {
+			queues = append(queues, q)
 		}
 	}
 	d := datagram{bytes.Clone(b), t.addr}
 	time.AfterFunc(datagramDelay, func() {
-		for _, to := range receivers {
+		for _, q := range queues {
 			select {
-			case to.queue <- d:
+			case q <- d:
 			default:
 			}
 		}
@@ -80,21 +119,17 @@ func (t *transport) Send(b []byte) error {
 	return nil
 }
 
-// reaches reports whether datagrams pass to the other transport. The network's lock must be held.
-func (t *transport) reaches(to *transport) bool {
-	fault := t.host.network.faults[link{t.host.addr, to.host.addr}]
-	switch {
-	case t.host.crashed, to.host.crashed, fault == DropAll, fault == DropDatagrams:
-		return false
-	case t.peers == nil:
-		return to.peers == nil
-	}
-	return to != t && slices.Contains(t.peers, to.addr.String())
-}
+func (t *transport) Receive(b []byte) (int, netip.AddrPort, error) { return t.receive(b, t.queue) }
 
-func (t *transport) Receive(b []byte) (int, netip.AddrPort, error) {
+// group is the transport of a multicast group.
+type group struct{ *transport }
+
+// ReceiveDirect receives the datagrams from SendTo.
+func (g group) ReceiveDirect(b []byte) (int, netip.AddrPort, error) { return g.receive(b, g.direct) }
+
+func (t *transport) receive(b []byte, queue chan datagram) (int, netip.AddrPort, error) {
 	select {
-	case d := <-t.queue:
+	case d := <-queue:
 		return copy(b, d.payload), d.from, nil
 	case <-t.closed:
 		return 0, netip.AddrPort{}, net.ErrClosed
