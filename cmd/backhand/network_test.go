@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,9 +24,12 @@ import (
 // beats.
 const labBeat = 500 * time.Millisecond
 
-// labAgent is an agent that serves nothing, on its own host.
+const labMulticast = `send = ["239.255.221.20:4445,1"]`
+
+// labAgent is an agent on its own host.
 type labAgent struct {
 	*lab.Host
+	command []string
 	process *lab.Process
 	client  *agent.Client
 }
@@ -33,6 +37,12 @@ type labAgent struct {
 // startLabAgents starts an agent on every host of a lab and waits until they all see each other.
 // Each uses the current address of its interface.
 func startLabAgents(t *testing.T, l *lab.Lab) []*labAgent {
+	t.Helper()
+	return startLabAgentsWith(t, l, labMulticast)
+}
+
+// startLabAgentsWith is like startLabAgents. The settings complete [gossip], and may add tables.
+func startLabAgentsWith(t *testing.T, l *lab.Lab, settings string) []*labAgent {
 	t.Helper()
 	program := agenttest.BuildAgent(t)
 	var all []*labAgent
@@ -46,22 +56,24 @@ address   = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "addr
 name      = %q
 state_dir = %q
 
-[gossip]
-send     = ["239.255.221.20:4445,1"]
-accept   = ["10.58.4.0/24"]
-interval = %q
-
 [[listen]]
 address = ":80"
-clients = false
+clients = %t
 
 [status]
 allow = ["10.58.4.0/24"]
-`, h.Name, dir, labBeat)
+
+[gossip]
+accept   = ["10.58.4.0/24", "fd58::/64"]
+interval = %q
+%s
+`, h.Name, dir, strings.Contains(settings, "[[route]]"), labBeat, settings)
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, &labAgent{h, h.Start(t, program, "run", "--config", file), agent.NewClient(dir)})
+		a := &labAgent{Host: h, command: []string{program, "run", "--config", file}, client: agent.NewClient(dir)}
+		a.start(t)
+		all = append(all, a)
 	}
 	lab.Eventually(t, 15*time.Second, func() error {
 		for _, a := range all {
@@ -73,6 +85,8 @@ allow = ["10.58.4.0/24"]
 	})
 	return all
 }
+
+func (a *labAgent) start(t *testing.T) { a.process = a.Start(t, a.command[0], a.command[1:]...) }
 
 func (a *labAgent) view(t *testing.T) status.View {
 	t.Helper()
@@ -196,12 +210,27 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 	}
 }
 
-// A host that stops receiving all beats must suspect its own network, and keep using the peers that
-// it can still reach by TCP. The other hosts drop it as usual.
+// A host that stops receiving all beats must say so, and keep using the members whose agents still
+// answer. The other hosts drop it as usual.
 func TestHostThatIsCutOff(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 4)
-	all := startLabAgents(t, l)
+	for _, h := range l.Hosts() {
+		ln, err := h.Listen(t.Context(), "tcp", "127.0.0.1:8080")
+		if err != nil {
+			t.Fatal(err)
+		}
+		origin := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+		go origin.Serve(ln)
+		t.Cleanup(func() { origin.Close() })
+	}
+	all := startLabAgentsWith(t, l, labMulticast+`
+		[[serve]]
+		farm   = "web"
+		origin = "http://127.0.0.1:8080"
+		[[route]]
+		path = "/"
+		farm = "web"`)
 	one, others := all[0], all[1:]
 	soon := func(holds func() error) {
 		t.Helper()

@@ -32,7 +32,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 		if err := os.WriteFile(dir+".toml", []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return &labAgent{h, h.Start(t, program, "run", "--config", dir+".toml"), agent.NewClient(dir)}
+		return &labAgent{Host: h, process: h.Start(t, program, "run", "--config", dir+".toml"), client: agent.NewClient(dir)}
 	}
 	ip := func(t *testing.T, h *lab.Host, args ...string) {
 		t.Helper()
