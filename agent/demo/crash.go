@@ -104,12 +104,6 @@ func (l crashableListener) Accept() (net.Conn, error) {
 	return conn, l.network.track(conn)
 }
 
-// crashableSampler gives an agent its network: agent.New uses a sampler that is also a network.
-type crashableSampler struct {
-	*fakeOrigin
-	hostnet.Network
-}
-
 // crashableLog is a log handler that falls silent in a crash.
 type crashableLog struct {
 	slog.Handler

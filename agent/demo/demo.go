@@ -8,7 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent"
@@ -40,8 +42,9 @@ type cluster struct {
 	port    string // proxy port of every agent
 	load    *loadGenerator
 
-	gossipPort   int   // for multicast
-	multicastErr error // why the agents use unicast instead, or nil
+	gossipPort     int         // for multicast
+	multicastErr   error       // why the agents use unicast instead, or nil
+	dropsMulticast atomic.Bool // the simulated switch has failed
 
 	clients, running sync.WaitGroup     // the goroutines of the load generator, and of the agents
 	abort            context.CancelFunc // ends the demo
@@ -76,14 +79,14 @@ func (c *cluster) run(ctx context.Context, ports ports, play func(context.Contex
 		return err
 	}
 	defer os.RemoveAll(c.dir)
-	c.port, err = c.pickPort(ports.proxy)
+	ports, err = c.pickPorts(ports)
 	if err != nil {
 		return err
 	}
 	if err := os.WriteFile(c.keyPath(), []byte(wire.NewKey(1).Line()+"\n"), 0o600); err != nil {
 		return err
 	}
-	c.gossipPort, c.multicastErr = ports.gossip, tryMulticast(ports.gossip)
+	c.port, c.gossipPort, c.multicastErr = strconv.Itoa(ports.proxy), ports.gossip, tryMulticast(ports.gossip)
 	c.program, c.load = linkProgram(c.dir), newLoadGenerator(c.port)
 	ctx, c.abort = context.WithCancel(ctx)
 	for _, h := range c.hosts[:len(c.hosts)-1] {

@@ -3,6 +3,7 @@ package demo
 import (
 	"bytes"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -50,24 +51,24 @@ func TestCheckResultNeedsSeveralNodes(t *testing.T) {
 func TestDemoTakesAnotherPort(t *testing.T) {
 	var out bytes.Buffer
 	c := newCluster(Options{Out: &out})
-	firstPort := int(lab.Port(t))
-	first, err := c.pickPort(firstPort)
+	wanted := ports{gossip: 4445, proxy: int(lab.Port(t))}
+	first, err := c.pickPorts(wanted)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := net.Listen("tcp", hostIP(4)+":"+first)
+	ln, err := net.Listen("tcp", hostIP(4)+":"+strconv.Itoa(first.proxy))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	second, err := c.pickPort(firstPort)
+	second, err := c.pickPorts(wanted)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if second == first {
-		t.Errorf("the demo chose port %s, which is in use", first)
+	if second.proxy == first.proxy || second.gossip == first.gossip {
+		t.Errorf("the demo chose the ports %+v, but %+v are in use", second, first)
 	}
-	if !strings.Contains(out.String(), "is in use; using port "+second) {
+	if !strings.Contains(out.String(), "is in use; using port "+strconv.Itoa(second.proxy)) {
 		t.Errorf("the output does not mention the new port: %q", &out)
 	}
 }

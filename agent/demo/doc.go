@@ -5,7 +5,7 @@
 // prints the results that the visitors measured.
 //
 // The default story has a front (load balancer) and four web servers. One server joins, a batch job
-// starts on another, and a third crashes.
+// starts on another, a third crashes, and multicast stops.
 //
 // The other story has three identical hosts, each of which is front and web server. A host joins,
 // one directory breaks on another host, a crawler overloads the farm, and the database stops. The

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strconv"
 	"time"
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/internal/hostnet"
 	"backhand/candidacy"
 )
 
@@ -25,6 +27,12 @@ type host struct {
 	agent     *agent.Agent
 	stopAgent context.CancelFunc
 	err       error // why the agent failed
+}
+
+// networkedSampler gives an agent its network: agent.New uses a sampler that is also a network.
+type networkedSampler struct {
+	*fakeOrigin
+	hostnet.Network
 }
 
 func hostIP(i int) string { return "127.0.0." + strconv.Itoa(i+1) }
@@ -64,14 +72,16 @@ func (c *cluster) newAgent(h *host) (_ *agent.Agent, err error) {
 	registry := candidacy.Builtin()
 	opt := agent.Options{
 		Load:     func() (*config.Config, error) { return loadConfig(c.configPath(h), registry) },
-		Registry: registry, Sampler: h.origin,
-		Log: c.opt.Log.With("node", h.name), Version: c.opt.Version,
+		Registry: registry,
+		Log:      c.opt.Log.With("node", h.name), Version: c.opt.Version,
 		Note: "Single-machine demo: each node reports a simulated load, not the load of this machine.",
 	}
+	network := snoopingNetwork{hostnet.System, netip.MustParseAddr(h.ip), &c.dropsMulticast}
 	if h.network != nil {
-		opt.Sampler = crashableSampler{h.origin, h.network}
+		network.Network = h.network
 		opt.Log = slog.New(crashableLog{opt.Log.Handler(), h.network})
 	}
+	opt.Sampler = networkedSampler{h.origin, network}
 	cfg, err := opt.Load()
 	if err != nil {
 		return nil, err

@@ -13,21 +13,23 @@ const maxPortAttempts = 50
 // ports holds the port for multicast beats, and the first port to try for the proxy.
 type ports struct{ gossip, proxy int }
 
-// pickPort finds a port that is free on every host's address, which keeps the URLs simple.
-func (c *cluster) pickPort(first int) (string, error) {
+// pickPorts finds a proxy port that is free on every host's address, which keeps the URLs simple.
+// The gossip port moves along with it, because only one demo could receive unicast on a shared one.
+func (c *cluster) pickPorts(wanted ports) (ports, error) {
+	first := wanted.proxy
 	for p := first; p < first+maxPortAttempts; p++ {
 		if err := c.checkPortFree(p); err != nil {
 			if errors.Is(err, errAddress) {
-				return "", err
+				return ports{}, err
 			}
 			continue
 		}
 		if p != first {
 			c.printf("port %d is in use; using port %d instead", first, p)
 		}
-		return strconv.Itoa(p), nil
+		return ports{gossip: wanted.gossip + p - first, proxy: p}, nil
 	}
-	return "", fmt.Errorf("no free port between %d and %d on 127.0.0.1 to 127.0.0.%d",
+	return ports{}, fmt.Errorf("no free port between %d and %d on 127.0.0.1 to 127.0.0.%d",
 		first, first+maxPortAttempts-1, len(c.hosts))
 }
 

@@ -38,6 +38,8 @@ type scene struct {
 	describe func(before, during results) string
 	// conclude, if not nil, prints more after that summary.
 	conclude func(context.Context)
+	// needsMulticast skips the scene if the agents do not use multicast.
+	needsMulticast bool
 }
 
 // joinScene returns the scene in which h starts.
@@ -63,6 +65,9 @@ func (c *cluster) playScenes(ctx context.Context) {
 	}
 	var before results
 	for i, s := range c.scenes {
+		if s.needsMulticast && c.multicastErr != nil {
+			continue
+		}
 		c.printf("\n%d. %s.\n   See: %s", i+1, s.event, c.commandLine(s.command, s.path))
 		during := c.measureScene(ctx, s)
 		if ctx.Err() != nil {

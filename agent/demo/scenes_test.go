@@ -95,6 +95,11 @@ func TestFrontScenes(t *testing.T) {
 			return crashed.IsSilent(time.Now()) && crashed.State != node.Leaving &&
 				all.countAt(crashingHost) == 0 && all.countFailed() == 0
 		},
+		func(all results) bool {
+			isReported := func(f status.Finding) bool { return strings.Contains(f.Text, "heard only by unicast") }
+			return slices.ContainsFunc(c.hosts[0].agent.View().Findings, isReported) &&
+				all.countAt("www1") > 0 && all.countFailed() == 0
+		},
 	}
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		effects = effects[:2] // silence takes six seconds
@@ -164,8 +169,7 @@ func checkOutput(t *testing.T, out string, wants ...string) {
 }
 
 func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
-	// Discovery and explain need the rest of the minute.
-	out := narrate(t, Options{Rate: 1, For: 50 * time.Second}, func(scene int) results {
+	out := narrate(t, Options{Rate: 1, For: time.Minute}, func(scene int) results {
 		return []results{
 			{{path: "/", member: "www3"}, {path: "/", member: "www4"}, {path: shopPath, member: "www3"}},
 			{
@@ -175,6 +179,7 @@ func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
 				{path: shopPath, member: "www4"},
 			},
 			{{path: "/", member: "www1", took: time.Second}, {path: "/", failure: "502"}},
+			{{path: "/", member: "www1"}, {path: shopPath, member: "www3"}},
 		}[scene]
 	})
 	checkOutput(t, out,
@@ -182,6 +187,7 @@ func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
 		"See: backhand explain http://127.0.0.1:80/ --config lb1.toml\n",
 		"In 20s, www3's share of / went from 50% to 0%, and of /shop/ from 100% to 67%; 0 failed.",
 		"In 10s, www2 answered 0 of 2 requests; 1 failed, and the slowest took 1s.",
+		"In 14s, 0 of 2 requests failed, and www3, with its batch job, still got only 0% of /.",
 		"The cluster keeps running",
 	)
 }

@@ -53,6 +53,12 @@ func (c *cluster) frontStory() story {
 				c.reportSilence(ctx, crashing)
 			},
 			describe: describeCrash,
+		}, {
+			event:   "Multicast stops, as when a switch loses its IGMP querier",
+			command: "status", duration: 14 * time.Second, needsMulticast: true,
+			start:    func(context.Context) { c.dropsMulticast.Store(true) },
+			describe: describeMulticastLoss,
+			conclude: func(context.Context) { c.printFindings() },
 		}},
 		outro: "The cluster keeps running, with the batch job on " + batch.name + " and without " +
 			crashing.name,
@@ -84,4 +90,17 @@ func describeBatchJob(before, during results) string {
 func describeCrash(_, all results) string {
 	return fmt.Sprintf("%s answered %d of %d requests; %d failed, and the slowest took %v",
 		crashingHost, all.countAt(crashingHost), len(all), all.countFailed(), all.percentile(100))
+}
+
+func describeMulticastLoss(_, all results) string {
+	home, _ := all.splitByPath("/")
+	return fmt.Sprintf("%d of %d requests failed, and %s, with its batch job, still got only %d%% of /",
+		all.countFailed(), len(all), batchHost, home.percentAt(batchHost))
+}
+
+// printFindings prints the problems that the front has found.
+func (c *cluster) printFindings() {
+	for _, f := range c.hosts[0].agent.View().Findings {
+		c.printf("   %s reports: %s.", c.hosts[0].name, f.Text)
+	}
 }

@@ -14,9 +14,9 @@ func demoCommand() *cli.Command {
 		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
 		Description: "Runs a front (load balancer) and four web servers. They find each other by " +
 			"multicast on loopback or, where that is not possible, by unicast. Within a minute, a " +
-			"server joins, a batch job starts on another, and a third crashes. For each event, the " +
-			"demo prints a command to run in a second terminal, and then the measured result. The " +
-			"agents are real. The web servers, their load and the clients are simulated.\n\n" +
+			"server joins, a batch job starts on another, a third crashes, and multicast stops. " +
+			"For each event, the demo prints a command to run in a second terminal, and then the " +
+			"measured result. The agents are real. The web servers, their load and the clients are simulated.\n\n" +
 			"With --identical-hosts, each of three hosts is both front and web server. In the first " +
 			"75 seconds, a host joins, one directory breaks on another host, a crawler floods the " +
 			"site, and the database stops. These agents have their default settings and keep_copies.",
