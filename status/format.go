@@ -245,10 +245,11 @@ func (r Row) hostCell(f func(*Host) string) string {
 
 // currentHost returns the host metrics, or nil if there are none or they are outdated.
 func (r Row) currentHost() *Host {
-	if r.State == Stale || r.State == Left {
+	h := r.trustedHost()
+	if h == nil || r.State == Stale || r.State == Left || h.Age > node.SilentBeats*h.Interval {
 		return nil
 	}
-	return r.trustedHost()
+	return h
 }
 
 // currentCell formats a host metric with f, or returns missingValue if it is not current.

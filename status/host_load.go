@@ -163,9 +163,9 @@ func (p *hostHistory) recordCPU(s hostSample, now time.Time) {
 // recordLoad adds a sample that is ahead steps after the previous one.
 func (p *hostHistory) recordLoad(s hostSample, ahead int, now time.Time) {
 	var point loadPoint
-	if stats := &s.member.Node.Stats; s.hasHostMetrics() {
+	if s.hasHostMetrics() {
 		p.recordCPU(s, now)
-		point = loadPoint{float32(finiteOrZero(stats.Load1)), float32(p.cpu.mean())}
+		point = loadPoint{float32(finiteOrZero(s.member.Node.Stats.Load1)), float32(p.cpu.mean())}
 	} else {
 		p.cpu, p.otherCPU = slidingWindow{}, slidingWindow{}
 	}

@@ -29,7 +29,8 @@ func (s *simCluster) get(path string) string {
 func (s *simCluster) tiles(t *testing.T, query string) map[string]string {
 	tiles := map[string]string{}
 	for _, a := range elements(t, []byte(s.get(query)))["a"] {
-		if name, _, _ := strings.Cut(attr(a, "title"), ":"); attr(a.Parent, "class") == "tanks" {
+		name, _, _ := strings.Cut(attr(a, "title"), ":")
+		if attr(a.Parent, "class") == "tanks" {
 			tiles[name] = attr(a, "class") + " |" + strings.TrimPrefix(textContent(a), name)
 		}
 	}
@@ -202,8 +203,20 @@ func TestDeadFrontIsTheHeadline(t *testing.T) {
 	s := newSimCluster(2)
 	s.addNode("lb2")
 	s.advance(2).silent["lb2"] = true
-	s.info.Findings = []Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 works, but has no standby"}}
+	s.info.Findings = []Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 has no standby"}}
 	if got := s.advance(10).view().Verdict.Text; got != "The front lb2 is silent" {
+		t.Errorf("the headline is %q", got)
+	}
+}
+
+func TestFrontWithoutBeatsBlamesItselfAndShowsNoOldLoad(t *testing.T) {
+	s := newSimCluster(1).setHost("www1", 6.25, 1)
+	s.addNode("lb2")
+	s.advance(2)
+	s.silent["lb2"], s.silent["www1"], s.node("www1").Kept = true, true, true
+	s.info.Findings = []Finding{{Kind: "alone", Text: "silent members (www1) answer requests and stay in use"}}
+	wantTexts(t, "the terminal", s.advance(20).terminal(t), "www1 web up – – – 20 s")
+	if got := s.view().Verdict.Text; got != "lb receives no beats" {
 		t.Errorf("the headline is %q", got)
 	}
 }

@@ -166,7 +166,7 @@ func (cs *clusterStatus) causes() []trackedCause {
 	}
 	// A lost host must be the headline, and not its address in DNS or the lack of a standby.
 	isConsequence := func(c trackedCause) float64 {
-		return boolToFloat(finding.ByName(c.Finding).FollowsLostHost && c.Level < LevelErrors)
+		return boolToFloat((c.Finding == finding.DNSFailover.Name || c.Finding == finding.Shared.Name) && c.Level < LevelErrors)
 	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(

@@ -142,7 +142,11 @@ func (e memberEntry) newRow(now time.Time) Row {
 		r.fillPhysical(m.Physical, now)
 		return r
 	}
-	r.fillNode(m.Node, m.Age(now))
+	age := m.Age(now)
+	if m.Node.Kept { // which hides its age from chains
+		age = now.Sub(m.Node.Heard)
+	}
+	r.fillNode(m.Node, age)
 	if m.Farm != "" {
 		r.Service, r.Weight = newService(m.Service), finiteOrZero(m.Service.Weight)
 	}

@@ -129,8 +129,10 @@ func (k *Tracker) ProbeAll(ctx context.Context) bool {
 	for id, m := range needed {
 		slots <- struct{}{}
 		wg.Go(func() {
-			// Try twice, so that one lost packet or slow answer does not empty the farm.
-			answers := k.probe(ctx, m) || k.probe(ctx, m)
+			answers := k.probe(ctx, m)
+			if !answers { // one lost packet or slow answer must not empty the farm
+				answers = k.probe(ctx, m)
+			}
 			<-slots
 			if k.recordProbe(id, answers) {
 				k.opt.OnChange()

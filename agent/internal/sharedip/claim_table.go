@@ -223,7 +223,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	case len(s.Holders) == 0:
 		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
 	case len(s.Holders)+len(s.Spares) == 1:
-		s.Problem = fmt.Sprintf("the shared address %v works, but has no standby", a)
+		s.Problem = fmt.Sprintf("the shared address %v has no standby", a)
 		s.Remedy += "; to keep only one load balancer, make the address permanent as described " +
 			"in cluster.md in the manual"
 		if unable {
