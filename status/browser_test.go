@@ -168,7 +168,7 @@ func checkLegibility(b tab) {
 func checkKeyboard(b tab) {
 	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)))
 	b.waitUntil(`window.loadedOnce = true`)
-	b.press(`.tanks a[tabindex="0"]`, kb.ArrowRight+kb.Enter)
+	b.press(`.tanks a[tabindex="0"][title^="www1:"]`, kb.ArrowRight+kb.Enter)
 	b.waitUntil(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
 	b.run(chromedp.KeyEvent(kb.Escape))
 	b.waitUntil(`!$("#one") && document.activeElement.title.startsWith("www2:")`)
