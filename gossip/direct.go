@@ -163,7 +163,8 @@ func (d *directPeers) planBeat(datagrams [][]byte, self netip.Addr, now time.Tim
 	for _, p := range due {
 		c := directCopy{to: p.addr}
 		if p.needsAsking(now) {
-			// A peer with many farms has a larger beat than it may send in answer to one of ours.
+			// The size of an answer is limited by the bytes that ask for it. Repeat the beat if the
+			// peer's is much larger, as when it serves many farms.
 			c.asks = min(1+p.beatSize/(newcomerReplyFactor*size), wire.MaxParts)
 		}
 		cost := max(c.asks, 1) * len(datagrams)
