@@ -38,6 +38,8 @@ type Config struct {
 	// CheckPages holds serve.check_pages by farm, so that a Serve stays comparable. The agent
 	// requests these paths from the origin when it doubts that the site works. Default: "/".
 	CheckPages map[string][]string
+	// Sites lists the sites that the routes and the origins define.
+	Sites []Site
 	// Sitemaps has the routes' sitemaps that are in effect.
 	Sitemaps []proxy.Sitemap
 

@@ -116,6 +116,7 @@ type parser struct {
 	userFiles    map[string]bool        // the htpasswd files that were checked
 	farms        farmIndex
 	sharedChains map[string]*candidacy.Chain // by table name
+	dividedSites map[*section]*section       // see mergeRestatedRoutes
 	routePaths   map[string]bool             // see hasLongerRoute
 	errorPages   map[string]*proxy.ErrorPage // by path; nil if unusable
 
@@ -157,8 +158,8 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.farmTables {
 		p.readFarm(s)
 	}
-	p.routeTables = dropRestatedRoutes(p.routeTables)
-	shareSessionChains(p.routeTables)
+	p.routeTables, p.dividedSites = mergeRestatedRoutes(p.routeTables)
+	continueSites(p.routeTables)
 	p.cfg.Route = slices.Grow(p.cfg.Route, len(p.routeTables))
 	for _, s := range p.routeTables {
 		p.readRoute(s)
@@ -181,6 +182,7 @@ func (p *parser) parse(top *section) {
 	p.readMirrors(top.Sections("mirror"))
 	p.resolveRewriteTargets()
 	p.resolveAuthTargets()
+	p.collectSites()
 	p.collectSitemaps()
 	if !p.Broken { // after a syntax error, tables may be missing or misread
 		top.ReportUnknownKeys()

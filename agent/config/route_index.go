@@ -75,7 +75,7 @@ func (p *parser) checkDuplicateRoutes() {
 			switch {
 			case hasFewerNames && respondsItself(p.routeTables[i]):
 				remedy = "remove that name from the other route"
-			case hasFewerNames && plainSessionChain(p.routeTables[earliest]) != nil:
+			case hasFewerNames && isSiteRoute(p.routeTables[earliest]) && !hasRules(p.routeTables[earliest]):
 				remedy = "give this route all names of that site, or merge the two"
 			}
 			p.Errorf(line, "route.path %q duplicates %s for %s: %s", r.Path,

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -10,39 +9,34 @@ import (
 	"backhand/proxy"
 )
 
-// dropRestatedRoutes removes each bare route if another route sends the same requests to the same
-// farm. No setting is lost, and an example with its own route for "/" can be added to a file.
-func dropRestatedRoutes(tables []*section) []*section {
+// mergeRestatedRoutes lets a file change a route of another file, such as the one from setup, by
+// stating it again. It returns the routes that stay, and for each that has taken some names of a
+// site, that site's route.
+func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*section) {
 	type mapping struct{ hosts, path, farm string }
 	nameRestatedSites(tables)
-	releaseRestatedNames(tables)
-	kept, dropped := map[mapping]*section{}, map[*section]bool{}
+	sites = map[*section]*section{}
+	groups, dropped := map[mapping][]*section{}, map[*section]bool{}
+	for site, parts := range findSiteParts(tables) {
+		dropped[site] = divideSite(site, parts, sites)
+	}
 	for _, s := range tables {
 		path, farm := peekPath(s), peekString(s, "farm")
-		if hasFurtherCriteria(s) || farm == "" || checkPath(path) != nil {
-			continue
-		}
-		m := mapping{strings.Join(peekHosts(s), " "), strings.TrimSuffix(path, "/"), farm}
-		other := kept[m]
-		if other != nil {
-			keepSessions(s, other)
-			keepSessions(other, s)
-		}
-		switch {
-		case other == nil:
-			kept[m] = s
-		case isBareRoute(other) && s.Has("keep_copies"):
-			kept[m], dropped[other] = s, true
-			passOnSettings(other, s)
-		case isBareRoute(s) && addsNoChain(s, other):
-			dropped[s] = true
-			passOnSettings(s, other)
-		case isBareRoute(other):
-			kept[m], dropped[other] = s, true
-			passOnSettings(other, s)
+		if !dropped[s] && !hasFurtherCriteria(s) && farm != "" && checkPath(path) == nil {
+			m := mapping{strings.Join(peekHosts(s), " "), strings.TrimSuffix(path, "/"), farm}
+			groups[m] = append(groups[m], s)
 		}
 	}
-	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] })
+	for _, group := range groups {
+		kept := chooseKept(group)
+		for _, s := range group {
+			dropped[s] = s != kept && !hasRules(s) && passOnChain(s, kept)
+			if dropped[s] {
+				passOn(s, kept, passedKeys...)
+			}
+		}
+	}
+	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] }), sites
 }
 
 // nameRestatedSites gives a route for all requests the hosts of its farm's only site, if it would
@@ -51,54 +45,73 @@ func nameRestatedSites(tables []*section) {
 	if !slices.ContainsFunc(tables, refusesOtherNames) {
 		return
 	}
+	sites := map[string][]*section{}
 	for _, s := range tables {
-		if !takesAllPaths(s) || s.Has("host") {
-			continue
+		if isSiteRoute(s) {
+			sites[peekString(s, "farm")] = append(sites[peekString(s, "farm")], s)
 		}
-		sites := slices.DeleteFunc(slices.Clone(tables), func(site *section) bool {
-			return !isSiteRoute(site) || peekString(site, "farm") != peekString(s, "farm")
-		})
-		if len(sites) == 1 {
-			s.ImplyList("host", sites[0].LineOf("host"), peekHosts(sites[0]))
+	}
+	for _, s := range tables {
+		if own := sites[peekString(s, "farm")]; len(own) == 1 && takesAllPaths(s) {
+			s.ImplyList("host", own[0].LineOf("host"), peekHosts(own[0]))
 		}
 	}
 }
 
-// releaseRestatedNames lets a route take some names of a site from setup, as to redirect "www.".
-// One that has only rules, such as a password, gets the site's farm.
-func releaseRestatedNames(tables []*section) {
-	sites := map[string]*section{}
-	for _, s := range slices.Backward(tables) { // the first one wins
-		if plainSessionChain(s) != nil && isSiteRoute(s) && isBareRoute(s) {
-			for _, host := range peekHosts(s) {
-				sites[host] = s
+// findSiteParts returns, for each site's route without rules, the routes for only some of its
+// names. It gives the site's farm to those that have nothing but rules, such as a password.
+func findSiteParts(tables []*section) map[*section][]*section {
+	widest, parts := map[string]*section{}, map[*section][]*section{}
+	for _, s := range tables {
+		hosts := peekHosts(s)
+		for _, host := range hosts {
+			if isSiteRoute(s) && !hasRules(s) && len(hosts) > len(peekHosts(widest[host])) {
+				widest[host] = s
 			}
 		}
 	}
 	for _, s := range tables {
-		if site := sites[cmp.Or(peekHosts(s)...)]; site != nil && site != s && takesAllPaths(s) {
-			releaseNames(site, s)
+		hosts := peekHosts(s)
+		site := widest[cmp.Or(hosts...)]
+		if site == nil || !takesAllPaths(s) || len(without(hosts, peekHosts(site))) > 0 {
+			continue
+		}
+		if !s.Has(farmKey(s)) && !respondsItself(s) {
+			s.ImplyFrom(site, "farm")
+		}
+		if len(hosts) < len(peekHosts(site)) {
+			parts[site] = append(parts[site], s)
 		}
 	}
+	return parts
 }
 
-func releaseNames(site, to *section) {
-	taken, all := peekHosts(to), peekHosts(site)
-	rest := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return slices.Contains(taken, host) })
-	isSubset := len(taken)+len(rest) == len(all)
-	leavesNamesOpen := len(rest) > 0 && slices.ContainsFunc(accessKeys, to.Has)
-	if !isSubset || leavesNamesOpen {
-		return
+// divideSite takes the names of the parts from a site's route, and reports whether it has none
+// left. If an access rule would guard only some names, it leaves the conflict for the operator.
+func divideSite(site *section, parts []*section, sites map[*section]*section) (isEmpty bool) {
+	rest, hasAccessRule := peekHosts(site), false
+	for _, s := range parts {
+		rest = without(rest, peekHosts(s))
+		hasAccessRule = hasAccessRule || slices.ContainsFunc(accessKeys, s.Has)
 	}
-	if !to.Has(farmKey(to)) && !respondsItself(to) {
-		to.ImplyFrom(site, "farm")
+	if hasAccessRule && len(rest) > 0 {
+		return false
 	}
-	if len(rest) > 0 {
-		line := site.LineOf("host")
-		site.Remove("host")
-		site.ImplyList("host", line, rest)
-		to.ImplyFrom(site, "inherit")
+	for _, s := range parts {
+		s.ImplyFrom(site, "inherit")
+		if peekFarm(s) == peekFarm(site) {
+			passOn(site, s, "chain", "keep_copies", "sitemap")
+			sites[s] = site
+		}
 	}
+	line := site.LineOf("host")
+	site.Remove("host")
+	site.ImplyList("host", line, rest)
+	return len(rest) == 0
+}
+
+func without(all, some []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
 }
 
 // respondsItself reports whether a route answers or redirects all of its requests.
@@ -110,77 +123,45 @@ func respondsItself(s *section) bool {
 // passedKeys are the settings that a dropped route gives to the one that replaces it.
 var passedKeys = []string{"keep_copies", "sitemap", "inherit"}
 
-func passOnSettings(from, to *section) {
-	for _, key := range passedKeys {
+func passOn(from, to *section, keys ...string) {
+	for _, key := range keys {
 		to.ImplyFrom(from, key)
 	}
 }
 
-// isBareRoute reports whether s has no more than a route that setup writes: hosts or a path, a
-// farm, passedKeys and the default chain, with or without the pinning of sessions.
-func isBareRoute(s *section) bool {
-	isExtra := func(key string) bool {
-		switch key {
-		case "host", "path", "farm":
-			return false
-		case "chain":
-			return !hasAutoChain(s) && plainSessionChain(s) == nil
-		case "inherit":
-			return !s.Has("host")
-		}
-		return !slices.Contains(passedKeys, key)
-	}
-	return (s.Has("path") || s.Has("host")) && !slices.ContainsFunc(s.Keys(), isExtra)
-}
-
-// hasFurtherCriteria reports whether a route selects requests by more than their host and path.
-func hasFurtherCriteria(s *section) bool {
-	return slices.ContainsFunc(criteriaKeys, func(key string) bool { return key != "host" && s.Has(key) })
-}
-
-func takesAllPaths(s *section) bool { return peekPath(s) == "/" && !hasFurtherCriteria(s) }
-
-// isSiteRoute reports whether s sends all requests for some hosts to a farm.
-func isSiteRoute(s *section) bool { return s.Has("host") && s.Has("farm") && takesAllPaths(s) }
-
-// refusesOtherNames reports whether s answers the requests that no other route serves.
-func refusesOtherNames(s *section) bool { return s.Has("answer") && !s.Has("host") && takesAllPaths(s) }
-
-// addsNoChain reports whether the chain of s is missing, the default, or like the other route's.
-func addsNoChain(s, other *section) bool {
-	return !s.Has("chain") || hasAutoChain(s) || hasSameSessions(s, other)
-}
-
-func hasAutoChain(s *section) bool {
-	v := s.Get("chain")
-	return v != nil && len(v.Elements()) == 1 && v.Elements()[0].Raw == candidacy.Auto
-}
-
-// peekString returns the string at key, or "". It leaves reporting a wrong type to readRoute.
-func peekString(s *section, key string) (text string) {
-	if v := s.Get(key); v != nil {
-		text, _ = v.Raw.(string)
-	}
-	return text
-}
-
-func peekPath(s *section) string {
-	if !s.Has("path") {
-		return "/"
-	}
-	return peekString(s, "path")
-}
-
-// peekHosts returns the sorted elements of host. An invalid setting has one that no host equals.
-func peekHosts(s *section) (hosts []string) {
-	if s.IsEmptyList("host") {
-		return []string{"?"}
-	}
-	if v := s.Get("host"); v != nil {
-		for _, e := range v.Elements() {
-			hosts = append(hosts, strings.ToLower(fmt.Sprint(e.Raw)))
+// chooseKept returns the route that stays of several for the same requests and farm: the one that
+// says most or, among the plain ones, the last that has a setting.
+func chooseKept(group []*section) *section {
+	hasOwnChain := func(s *section) bool { return !hasDefaultChain(s) && !hasSessionChain(s) }
+	for _, saysMore := range []func(*section) bool{hasRules, hasOwnChain} {
+		if i := slices.IndexFunc(group, saysMore); i >= 0 {
+			return group[i]
 		}
 	}
-	slices.Sort(hosts)
-	return hosts
+	for _, s := range slices.Backward(group) {
+		if s.Has("keep_copies") || hasSessionChain(s) {
+			return s
+		}
+	}
+	return group[0]
+}
+
+// passOnChain gives a chain to the route that stays, if that has the default. Examples often spell
+// that out, which must not end the sticky sessions. It reports false if the chains conflict.
+func passOnChain(from, to *section) (ok bool) {
+	if hasDefaultChain(to) && !hasDefaultChain(from) {
+		to.Remove("chain")
+		to.ImplyFrom(from, "chain")
+	}
+	return hasDefaultChain(from) || hasSessionChain(from) || slices.Equal(peekChain(from), peekChain(to))
+}
+
+// hasRules reports whether s has more than hosts or a path, a farm, a chain and passedKeys.
+func hasRules(s *section) bool {
+	rest := without(s.Keys(), append([]string{"host", "path", "farm", "chain"}, passedKeys...))
+	return len(rest) > 0 || (!s.Has("host") && (s.Has("inherit") || !s.Has("path")))
+}
+
+func hasDefaultChain(s *section) bool {
+	return !s.Has("chain") || slices.Equal(peekChain(s), []string{candidacy.Auto})
 }

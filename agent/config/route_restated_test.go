@@ -28,7 +28,8 @@ func TestRestatedRoutes(t *testing.T) {
 		bare + strings.Replace(bare, "web", "api", 1):                    0,
 		setupSite + "[[route]]\nhost = 'a.test'\nallow = ['10.0.0.0/8']": 0, // it would leave www open
 		bare + guarded + bare + "rate = '1/s'":                           0,
-		guarded + bare + "chain = ['byRandom']":                          0,
+		guarded + bare + "chain = ['byRandom']":                          1,
+		bare + "chain = ['byLoad']\n" + bare + "chain = ['byRandom']":    0,
 		guarded + bare + "alow = []":                                     0,
 	} {
 		switch cfg, err := Parse("backhand.toml", []byte("cluster = 'web'\n"+text), env, candidacy.Builtin()); {

@@ -3,7 +3,6 @@ package config
 import (
 	"net/url"
 	"slices"
-	"strings"
 
 	"backhand/proxy"
 )
@@ -16,51 +15,30 @@ func (p *parser) readSitemap(s *section, r *Route) {
 	r.Sitemap = text
 }
 
-// collectSitemaps sets Config.Sitemaps. All tables must have been read.
+// collectSitemaps sets Config.Sitemaps. A sitemap applies to all names of its route's site.
 func (p *parser) collectSitemaps() {
+	hosts := map[int][]string{}
+	for _, s := range p.cfg.Sites {
+		for _, i := range s.Routes {
+			if p.cfg.Route[i].Sitemap != "" {
+				hosts[i] = append(hosts[i], s.ExactNames()...)
+			}
+		}
+	}
 	for i, r := range p.cfg.Route {
 		if r.Sitemap == "" {
 			continue
 		}
-		hosts, line := p.listNamedHosts(r), p.routeTables[i].LineOf("sitemap")
-		isSame := func(m proxy.Sitemap) bool { return m.Path == r.Sitemap && slices.Equal(m.Hosts, hosts) }
-		switch {
+		m := proxy.Sitemap{Hosts: slices.Compact(slices.Sorted(slices.Values(hosts[i]))), Path: r.Sitemap}
+		isSame := func(o proxy.Sitemap) bool { return o.Path == m.Path && slices.Equal(o.Hosts, m.Hosts) }
+		switch line := p.routeTables[i].LineOf("sitemap"); {
 		case r.KeepCopies <= 0:
 			p.Warnf(line, `route.sitemap has no effect without copies: set keep_copies = "24h" in this route, or remove it`)
-		case len(hosts) == 0:
+		case len(m.Hosts) == 0:
 			p.Warnf(line, "route.sitemap has no effect, because the site's name is not known: set host in this "+
 				"route, or check_host for its farm")
 		case !slices.ContainsFunc(p.cfg.Sitemaps, isSame):
-			p.cfg.Sitemaps = append(p.cfg.Sitemaps, proxy.Sitemap{Hosts: hosts, Path: r.Sitemap})
+			p.cfg.Sitemaps = append(p.cfg.Sitemaps, m)
 		}
 	}
-}
-
-// listNamedHosts returns the hosts of a route without wildcards. A route for all hosts has its
-// farm's check_host, and the names with an automatic certificate that no other site has.
-func (p *parser) listNamedHosts(r Route) []string {
-	hosts := slices.Clone(r.Host)
-	if len(hosts) == 0 {
-		hosts = slices.Concat(p.cfg.ACME.Names, p.cfg.ACME.DNS.Covered)
-		for i, other := range p.cfg.Route {
-			if other.Farm != "" && takesAllPaths(p.routeTables[i]) {
-				hosts = slices.DeleteFunc(hosts, func(host string) bool { return slices.Contains(other.Host, host) })
-			}
-		}
-		if host, err := normalizeHost(p.findCheckHost(r.Farm)); err == nil && host != "localhost" {
-			hosts = append(hosts, host)
-		}
-	}
-	slices.Sort(hosts)
-	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return strings.HasPrefix(host, "*") })
-}
-
-func (p *parser) findCheckHost(farm string) string {
-	if i := slices.IndexFunc(p.cfg.Serve, func(s Serve) bool { return s.Farm == farm }); i >= 0 {
-		return p.cfg.Serve[i].CheckHost
-	}
-	if i := p.farmPosition(farm); i >= 0 {
-		return peekString(p.farmTables[i], "check_host")
-	}
-	return ""
 }

@@ -97,14 +97,14 @@ const (
 // Prepare implements [component.Component].
 func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 	next := map[physicalID]*monitoredMember{}
-	names := siteNames(cfg)
+	names := listSentHosts(cfg)
 	for i := range cfg.Farm {
 		f := &cfg.Farm[i]
 		for _, p := range f.Member {
 			if !f.Check.On() && !dnsmembers.HasHostName(p.URL) {
 				continue
 			}
-			m := newMonitoredMember(f, p, names[f.Name], cfg.Hide, cs.DNSCache, cs.WrapDial)
+			m := newMonitoredMember(f, p, cmp.Or(names[f.Name]...), cfg.Hide, cs.DNSCache, cs.WrapDial)
 			if _, err := m.newOrigin(""); err != nil {
 				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}

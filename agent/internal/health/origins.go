@@ -180,7 +180,7 @@ func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wra
 		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
 	}
 	if c.Check != "" && c.CheckHost == "" {
-		check.FallbackHost = siteNames(cfg)[c.Farm]
+		check.FallbackHost = cmp.Or(listSentHosts(cfg)[c.Farm]...)
 	}
 	return check
 }

@@ -33,8 +33,8 @@ func ListPages(cfg *config.Config, s config.Serve) (all []Page) {
 	if len(targets) == 0 {
 		return nil
 	}
-	hosts, redact := listSites(cfg, s), newPathRedactor(cfg.Hide)
-	for i, host := range hosts[:min(len(hosts), maxCheckedSites)] {
+	redact := newPathRedactor(cfg.Hide)
+	for i, host := range listCheckedHosts(cfg, s) {
 		for _, target := range targets {
 			if i == 0 || target == "/" {
 				all = append(all, Page{Host: host, Target: target, Label: "GET " + redact(target)})

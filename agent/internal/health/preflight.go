@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -56,13 +57,13 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 				originCheck(old, old.Serve[j]), originCheck(cfg, s))
 		}
 	}
-	names := map[*config.Config]map[string]string{old: siteNames(old), cfg: siteNames(cfg)}
+	names := map[*config.Config]map[string][]string{old: listSentHosts(old), cfg: listSentHosts(cfg)}
 	farmChecks := func(cfg *config.Config, f *config.Farm) (all preflightChecks) {
 		for _, p := range f.Member {
 			if dnsmembers.IsSRV(p.URL) {
 				return nil // its servers are not known yet
 			}
-			m := newMonitoredMember(f, p, names[cfg][f.Name], cfg.Hide, cache, wrap)
+			m := newMonitoredMember(f, p, cmp.Or(names[cfg][f.Name]...), cfg.Hide, cache, wrap)
 			all = append(all, func() (*sampler.Origin, error) { return m.newOrigin("") })
 		}
 		return all

@@ -3,7 +3,6 @@ package pages
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,56 +13,24 @@ import (
 // maxSites limits the sites that the status lists.
 const maxSites = 256
 
-// listSites returns each pair of a site and a farm that serves it. A farm whose route has no host
-// serves the names with an automatic certificate that no other route takes.
+// listSites returns the sites for the status, which has a line for each name, with or without "www.".
 func listSites(cfg *config.Config) (all []status.Site) {
-	type pair struct{ site, farm string }
-	positions, isTaken := map[pair]int{}, map[string]bool{}
-	add := func(r *config.Route, host string) {
-		for _, farm := range r.Farms() {
-			i, isListed := positions[pair{siteName(host), farm}]
-			if !isListed {
-				i = len(all)
-				positions[pair{siteName(host), farm}] = i
-				all = append(all, status.Site{Name: host, Farm: farm, IsPart: true})
-			}
-			s := &all[i]
-			s.IsPart = s.IsPart && (!takesAllPaths(r) || r.Split != nil)
-			if host == siteName(host) {
-				s.Name = host
-			}
-			if takesAllPaths(r) && r.WhenEmpty == "503" {
-				s.SkipsLastResort = true
-			}
+	for _, site := range cfg.Sites {
+		s := status.Site{Farm: site.Farm, IsPart: site.IsPart}
+		for _, i := range site.Routes {
+			r := &cfg.Route[i]
+			s.SkipsLastResort = s.SkipsLastResort || (r.TakesAllPaths() && r.WhenEmpty == "503")
 			if r.KeepCopies > 0 {
 				s.Copies = new(int)
 			}
 		}
-	}
-	for i := range cfg.Route {
-		r := &cfg.Route[i]
-		for _, host := range r.Host {
-			add(r, host)
-			serves := r.Farm != "" || r.ProxyRoute().Responds()
-			isTaken[host] = isTaken[host] || (takesAllPaths(r) && serves)
-		}
-	}
-	for i := range cfg.Route {
-		r := &cfg.Route[i]
-		if len(r.Host) > 0 || !takesAllPaths(r) {
-			continue
-		}
-		for _, host := range slices.Concat(cfg.ACME.Names, cfg.ACME.DNS.Covered) {
-			if !isTaken[host] && !strings.HasPrefix(host, "*") {
-				add(r, host)
+		for _, s.Name = range site.Names {
+			if s.Name == siteName(s.Name) || !slices.Contains(site.Names, siteName(s.Name)) {
+				all = append(all, s)
 			}
 		}
 	}
 	return all[:min(len(all), maxSites)]
-}
-
-func takesAllPaths(r *config.Route) bool {
-	return r.Path == "/" && len(r.Files) == 0 && r.When+r.PathRegex+r.HostRegex == ""
 }
 
 // siteTimes holds the Unix time at which a page of each site has last worked. Only a farm with

@@ -87,7 +87,7 @@ func routeTable(cfg *config.Config) *Table {
 
 // isCatchAll reports whether r matches every request to its ports.
 func isCatchAll(r *config.Route) bool {
-	return r.Path == "/" && len(r.Host)+len(r.Files) == 0 && !isConditional(r)
+	return r.TakesAllPaths() && len(r.Host) == 0
 }
 
 // isAuthFarm reports whether r uses the farm only for forward_auth.
