@@ -45,7 +45,7 @@ var allowedImports = map[string]string{
 		"proxy/internal/classify proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/internal/copies proxy/route proxy/internal/router",
+		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/internal/copies proxy/internal/sitemap proxy/route proxy/internal/router",
 	"proxy/h1": "",
 
 	// The router knows neither connections nor the exchange.
@@ -81,7 +81,7 @@ var allowedImports = map[string]string{
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
 
 	"proxy/internal/copies":  filterImports + " proxy/internal/filter proxy/internal/sitemap",
-	"proxy/internal/sitemap": "",
+	"proxy/internal/sitemap": "gossip/node",
 
 	"proxy/internal/waitqueue": "proxy/internal/memory",
 

@@ -46,7 +46,8 @@ func (x *exchange) findCopyObstacle() string {
 	return copies.FindObstacle(&x.req)
 }
 
-func (x *exchange) copyKey() copies.Key {
+// copyKey returns the results of [copies.Key.Normalize].
+func (x *exchange) copyKey() (_ copies.Key, spelling string) {
 	k := copies.Key{
 		Listener: x.connInfo.listener, Scheme: x.client.Proto, Host: x.host, Target: copies.Target(x.path.Raw, x.query),
 		Farm: x.outcome.Farm, Upstream: x.hostOverride, IsPage: x.purpose().AcceptsHTML,
@@ -54,12 +55,13 @@ func (x *exchange) copyKey() copies.Key {
 	if x.rewrittenPath != nil || x.rewrittenQuery != nil {
 		k.Upstream += copies.Target(x.upstreamPath(), string(x.upstreamQuery()))
 	}
-	return k
+	return k.Normalize()
 }
 
 func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
+	key, spelling := x.copyKey()
 	return copies.Request{
-		Key: x.copyKey(), Head: &x.req, Client: x.client.Client, Network: classify.NetworkOf(x.client.Client),
+		Key: key, Spelling: spelling, Head: &x.req, Client: x.client.Client, Network: classify.NetworkOf(x.client.Client),
 		Local: x.connInfo.local, Keep: x.rules.KeepCopies, Start: x.now, IsGuarded: x.rules.IsGuarded(),
 		Purpose: x.purpose(), FarmState: describeFarm(farm, x.now),
 	}
@@ -114,7 +116,8 @@ func measureLoad(farm *node.Farm) float64 {
 //go:noinline
 func (x *exchange) beginVisit() (isServed bool) {
 	if x.copier != nil {
-		x.copier.isRoutedAlike = x.copyKey() == x.copier.fetch.Key
+		key, _ := x.copyKey()
+		x.copier.isRoutedAlike = key == x.copier.fetch.Key
 		return false
 	}
 	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)

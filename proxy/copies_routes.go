@@ -32,7 +32,8 @@ func (h *Handler) routeAnonymous(k copies.Key) (to copies.Destination, status in
 		status, _ = failure.Response(failure.ReasonOf(err), err, "")
 		return copies.Destination{Key: k}, status
 	}
-	to.Key = x.copyKey().Clone()
+	key, spelling := x.copyKey()
+	to.Key, to.Spelling = key.Clone(), strings.Clone(spelling)
 	if x.keepsCopies() {
 		to.Keep = x.rules.KeepCopies
 	}

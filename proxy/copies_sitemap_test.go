@@ -144,6 +144,29 @@ func TestLargeSiteGetsWhatFits(t *testing.T) {
 		if stats := s.front.Copies(); stats.Held < 50 || int(stats.Fetches) != stats.Held+files {
 			t.Errorf("got %+v, want no fetch without a copy", stats)
 		}
+		if got := fmt.Sprint(s.front.sitemapFindings()); !strings.Contains(got, "memory for copies is too small") {
+			t.Errorf("got the findings %s", got)
+		}
+	})
+}
+
+// The application redirects the spelling that its sitemap does not have.
+func TestCopyIgnoresTheCaseOfEscapes(t *testing.T) {
+	const listed, typed = "/%d0%bc", "/%D0%BC"
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(withSitemap(func(w http.ResponseWriter, r *http.Request) {
+			if r.RequestURI == typed {
+				http.Redirect(w, r, listed, http.StatusMovedPermanently)
+			} else {
+				servePath(w, r)
+			}
+		}, listed))
+		s.renewFor(time.Minute)
+		for _, target := range []string{listed, typed} {
+			if got := s.explainCopy(target); !strings.Contains(got, " old") {
+				t.Errorf("%s: %s", target, got)
+			}
+		}
 	})
 }
 

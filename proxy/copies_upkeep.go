@@ -39,7 +39,10 @@ func (h *Handler) sitemapFindings() (all []Finding) {
 	const maxProblem = 300
 	for _, p := range h.copies.Problems() {
 		problem := fmt.Sprintf("pages of the sitemap %s may get no copies: %.*s", p.Sitemap, maxProblem, node.Printable(p.Text))
-		const remedy = "repair it or correct route.sitemap, and run backhand reload"
+		remedy := "repair it or correct route.sitemap, and run backhand reload"
+		if p.IsTooLarge {
+			remedy = "set route.sitemap to a file with the most important pages, or see copies.md in the manual for the limit"
+		}
 		all = append(all, newFinding(finding.Sitemap, problem, remedy, p.Since).about(p.Sitemap))
 	}
 	return all

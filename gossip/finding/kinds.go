@@ -118,7 +118,7 @@ var (
 	})
 	File = declare(Kind{
 		Name:    "file",
-		Meaning: "Hosts with the same role use different configuration files.",
+		Meaning: "Hosts with the same farms, weights, zone and labels use different configuration files.",
 		Fix:     "Copy the intended file to each host and reload.",
 	})
 	Handshake = declare(Kind{
@@ -307,7 +307,7 @@ var (
 	})
 	Sitemap = declare(Kind{
 		Name:    "sitemap",
-		Meaning: "A route's sitemap cannot be read, or lists no page of its hosts. Visited pages still get copies.",
+		Meaning: "A route's sitemap cannot be read, or lists no page of its hosts, or more than fit in memory. Visited pages still get copies.",
 		Fix:     "Repair it, or correct [`sitemap`](copies.md#sitemaps). A reload reads it again.",
 	})
 	Spare = declare(Kind{

@@ -201,7 +201,7 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 
 // checkHead returns a request with the visitor's traits.
 func (v *Visit) checkHead() []byte {
-	b := appendRequestStart(v.Key)
+	b := appendRequestStart(v.Key.spelled(v.Spelling))
 	for _, f := range v.Head.Fields {
 		if f.ID != h1.UserAgent && !f.Named && isListed(traitHeaders, f.Name) {
 			b = h1.AppendField(b, f.Name, f.Value)

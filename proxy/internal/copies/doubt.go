@@ -77,7 +77,7 @@ func (v *Visit) raiseDoubt(res *h1.Response, now time.Time) {
 		e := s.entries[k]
 		mayLockSite := k.isHome() && isLock(res.Status)
 		if mayLockSite && s.held[k.site()] > 0 {
-			e = s.ensureEntry(Destination{k, v.Local, v.Keep}, true, now)
+			e = s.ensureEntry(Destination{Key: k, Local: v.Local, Keep: v.Keep}, true, now)
 		}
 		if e == nil || (e.lastRefusal == id && now.Sub(e.refusedAt) < refusalMemory) {
 			continue
@@ -213,7 +213,7 @@ func (s *Store) checkHome(page *entry) {
 		k.Upstream = prefix + homeTarget
 	}
 	k.Target = homeTarget
-	if home := s.ensureEntry(Destination{k, page.local, page.keep}, true, s.opt.Now()); home != nil {
+	if home := s.ensureEntry(Destination{Key: k, Local: page.local, Keep: page.keep}, true, s.opt.Now()); home != nil {
 		home.isLocked = home.isLocked && !page.isLocked // the site has been open in between
 		s.settleFirst(home)
 	}

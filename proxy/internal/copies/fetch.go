@@ -78,7 +78,7 @@ func appendRequestStart(k Key) []byte {
 
 func (s *Store) newFetch(e *entry, p purpose) *Fetch {
 	e.isFetching = e.isFetching || p == forOutage || p == forCrowd
-	return &Fetch{Key: e.key, Client: AnonymousAddr, Local: e.local, Head: RequestHead(e.key), store: s, entry: e, purpose: p}
+	return &Fetch{Key: e.key, Client: AnonymousAddr, Local: e.local, Head: RequestHead(e.key.spelled(e.spelling)), store: s, entry: e, purpose: p}
 }
 
 // IsAwaited reports whether clients wait for the result, so that the request must not be held.

@@ -84,7 +84,7 @@ func (s *Store) listSaved() (all []savedCopy) {
 			continue
 		}
 		saved := savedCopy{
-			Key: e.key, Local: e.local, Keep: e.keep, ForwardTo: forwardTo, Modified: e.modified, IsChanged: e.isChanged || e.waiting != nil,
+			Key: e.key.spelled(e.spelling), Local: e.local, Keep: e.keep, ForwardTo: forwardTo, Modified: e.modified, IsChanged: e.isChanged || e.waiting != nil,
 			Length: c.length, CRC: c.crc, Digest: c.digest[:], MediaType: c.mediaType, Vary: c.vary, WhyPersonal: c.whyPersonal,
 			At: c.at, Took: c.took, copy: c,
 		}
@@ -153,7 +153,8 @@ func (s *Store) restore(saved savedCopy) {
 	const clockError = time.Minute
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, share := saved.copy, &s.opt.Memory.Copies
+	c, share, spelling := saved.copy, &s.opt.Memory.Copies, ""
+	saved.Key, spelling = saved.Key.Normalize()
 	keep, age := s.opt.Keep(saved.Key, saved.Keep), s.opt.Now().Sub(c.at)
 	isCurrent := keep > 0 && age <= keep && age > -clockError
 	fits := share.Used()+int64(c.size()) <= share.Limit()
@@ -161,7 +162,7 @@ func (s *Store) restore(saved savedCopy) {
 	if !isCurrent || !fits || isOutdated {
 		return
 	}
-	e := s.ensureEntry(Destination{saved.Key, saved.Local, keep}, c.isHTML() || c.isCode(), c.at)
+	e := s.ensureEntry(Destination{saved.Key, saved.Local, keep, spelling}, c.isHTML() || c.isCode(), c.at)
 	if e == nil {
 		return
 	}
@@ -172,7 +173,8 @@ func (s *Store) restore(saved savedCopy) {
 	e.modified, e.isChanged = saved.Modified, saved.IsChanged
 	e.isCheap = c.took < maxCheapWait
 	if saved.ForwardTo != nil {
-		e.forward, e.whyMissing = &forward{*saved.ForwardTo, c}, "it redirects"
+		to, _ := saved.ForwardTo.Normalize()
+		e.forward, e.whyMissing = &forward{to, c}, "it redirects"
 	} else {
 		s.setCopy(e, c)
 	}

@@ -2,11 +2,10 @@ package copies
 
 import (
 	"net/url"
-	"path"
-	"strings"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/sitemap"
 )
 
 const (
@@ -41,10 +40,9 @@ func (e *entry) setSource(src *source) {
 	e.source = src
 }
 
-// namesFile reports whether a listed URL is surely no page. An article may be called Node.js.
-func namesFile(u *url.URL) bool {
-	kind := node.FileTypeOf(strings.TrimPrefix(path.Ext(u.Path), "."))
-	return kind == node.FileDownload || kind == node.FileMedia || kind == node.FileAsset
+// MaxListed returns how many pages of each of several sitemaps a Store lists with that budget.
+func MaxListed(budget *memory.Budget, sitemaps int) int {
+	return int(budget.Copies.Limit()/bytesPerListed) / sitemaps
 }
 
 func (s *Store) hasListedRoom() bool {
@@ -59,13 +57,13 @@ func (s *Store) hasRoomFor(e *entry) bool {
 // listPage records a page of the current reading, from a file that was requested at the given time.
 func (s *Store) listPage(src *source, to Destination, modified string, requestedAt time.Time) {
 	e := s.entries[to.Key]
-	quota := int(s.opt.Memory.Copies.Limit()/bytesPerListed) / len(s.sources)
-	if e == nil && src.listed < quota && s.hasListedRoom() {
+	if e == nil && src.listed < MaxListed(s.opt.Memory, len(s.sources)) && s.hasListedRoom() {
 		e = s.ensureEntry(to, true, requestedAt)
 		if e != nil {
 			s.listOf(e).MoveToBack(e.element)
 		}
 	}
+	src.reading.isTooLarge = src.reading.isTooLarge || e == nil || !s.hasRoomFor(e)
 	if e == nil || (e.source == src && e.listedAt.Equal(src.reading.began)) {
 		return
 	}
@@ -79,12 +77,12 @@ func (s *Store) listPage(src *source, to Destination, modified string, requested
 		e.relistAt, e.relistDelay = time.Time{}, 0
 	}
 	e.setSource(src)
-	e.listedAt, e.modified = src.reading.began, modified
+	e.listedAt, e.modified, e.spelling = src.reading.began, modified, to.Spelling
 }
 
 // listHomePages adds the home page of each host, which a sitemap omits if it redirects.
 func (s *Store) listHomePages(src *source, now time.Time) {
-	for _, host := range src.Hosts[:min(len(src.Hosts), maxSitemapHosts)] {
+	for _, host := range src.Hosts[:min(len(src.Hosts), sitemap.MaxHosts)] {
 		if to := s.opt.Locate(&url.URL{Host: host, Path: homeTarget}, true); to.Keep > 0 {
 			s.listPage(src, to, "", now)
 		}

@@ -2,7 +2,9 @@ package copies
 
 import (
 	"bytes"
+	"cmp"
 	"hash/maphash"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -28,6 +30,31 @@ func (k Key) Clone() Key {
 	for _, s := range []*string{&k.Listener, &k.Scheme, &k.Host, &k.Target, &k.Farm, &k.Upstream} {
 		*s = strings.Clone(*s)
 	}
+	return k
+}
+
+// Normalize returns the key with its percent escapes in upper case, because both cases mean the same
+// (RFC 9110, section 4.2.3). spelling is the original target, if that differs.
+func (k Key) Normalize() (_ Key, spelling string) {
+	if target := upperEscapes(k.Target); target != k.Target {
+		k.Target, spelling = target, k.Target
+	}
+	k.Upstream = upperEscapes(k.Upstream)
+	return k, spelling
+}
+
+var percentEscape = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+
+func upperEscapes(text string) string {
+	if !strings.Contains(text, "%") {
+		return text
+	}
+	return percentEscape.ReplaceAllStringFunc(text, strings.ToUpper)
+}
+
+// spelled undoes Normalize for the target.
+func (k Key) spelled(spelling string) Key {
+	k.Target = cmp.Or(spelling, k.Target)
 	return k
 }
 

@@ -3,26 +3,18 @@ package copies
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/sitemap"
 )
 
-const (
-	// A sitemap is read every readInterval, or after rereadInterval if the application has failed.
-	readInterval, rereadInterval = time.Hour, 10 * time.Minute
-	// maxFiles limits the requests of one reading, with redirects.
-	maxFiles = 200
-	// maxSitemapHosts limits the host names on which it begins.
-	maxSitemapHosts = 8
-)
+// A sitemap is read every readInterval, or after rereadInterval if the application has failed.
+const readInterval, rereadInterval = time.Hour, 10 * time.Minute
 
 // Sitemap is the setting of one route.
 type Sitemap struct {
@@ -33,10 +25,6 @@ type Sitemap struct {
 func (m Sitemap) equals(o Sitemap) bool { return m.Path == o.Path && slices.Equal(m.Hosts, o.Hosts) }
 
 func (m Sitemap) name() string { return cmp.Or(m.Hosts...) + m.Path }
-
-func (m Sitemap) hasHost(u *url.URL) bool {
-	return slices.Contains(m.Hosts, strings.ToLower(u.Hostname()))
-}
 
 // source is the state of a Sitemap.
 type source struct {
@@ -51,18 +39,15 @@ type source struct {
 type Problem struct {
 	Sitemap, Text string
 	Since         time.Time
+	IsTooLarge    bool // the memory is the cause
 }
 
 // reading is one pass over the files of a source.
 type reading struct {
-	began time.Time
-	files []*url.URL
-	next  int // in files
-	pages int // on the source's hosts
-
-	isIncomplete bool   // a page that is missing may still be published
-	problem      string // the first
-	whyEmpty     string // a problem only if there are no pages
+	*sitemap.Walk
+	began       time.Time
+	urls, pages int  // on the source's hosts; the latter may have copies
+	isTooLarge  bool // a page was left out for lack of memory
 }
 
 // Renew sets the sitemaps, and starts the fetches that are due. Call it every second.
@@ -74,12 +59,7 @@ func (s *Store) Renew(sitemaps []Sitemap) {
 	s.update(now)
 	for _, src := range s.sources {
 		if src.reading == nil && !now.Before(src.dueAt) {
-			src.reading = &reading{began: now}
-			for _, host := range src.Hosts[:min(len(src.Hosts), maxSitemapHosts)] {
-				if u, err := url.Parse("//" + host + src.Path); err == nil {
-					src.addFile(u)
-				}
-			}
+			src.reading = &reading{Walk: sitemap.NewWalk(src.Hosts, src.Path), began: now}
 		}
 	}
 	if now.Sub(s.plannedAt) >= sweepInterval {
@@ -125,19 +105,6 @@ func (s *Store) Problems() (all []Problem) {
 	return all
 }
 
-// addFile adds a file to the current reading, once.
-func (src *source) addFile(u *url.URL) {
-	r := src.reading
-	switch {
-	case !src.hasHost(u):
-		r.whyEmpty = cmp.Or(r.whyEmpty, "it leads to "+u.Host+", which is no host of its route")
-	case len(r.files) == maxFiles:
-		r.problem = cmp.Or(r.problem, fmt.Sprintf("it has more than %d files", maxFiles))
-	case !slices.ContainsFunc(r.files, func(o *url.URL) bool { return o.Host == u.Host && o.RequestURI() == u.RequestURI() }):
-		r.files = append(r.files, u)
-	}
-}
-
 // nextSitemap returns the fetch of the next file, or nil. It ends the readings that have none.
 func (s *Store) nextSitemap(now time.Time) *Fetch {
 	for _, src := range s.sources {
@@ -145,19 +112,19 @@ func (s *Store) nextSitemap(now time.Time) *Fetch {
 		if r == nil {
 			continue
 		}
-		if r.next == len(r.files) {
+		if r.File() == nil {
 			s.endReading(src, now)
 			continue
 		}
-		to := s.opt.Locate(r.files[r.next], false)
+		to := s.opt.Locate(r.File(), false)
 		farm := s.farmOf(to.Key)
 		s.observe(to.Key.Farm, farm, s.opt.Farm(to.Key.Farm), now)
 		if to.Key.Farm != "" && !farm.acceptsFetches(now) {
 			continue
 		}
-		file := &sitemapFile{store: s, source: src, reading: r, url: r.files[r.next], began: now}
-		r.next++
-		return &Fetch{Key: to.Key, Client: AnonymousAddr, Local: to.Local, Head: RequestHead(to.Key), store: s, purpose: forSitemap, sitemap: file}
+		file := &sitemapFile{store: s, source: src, reading: r, url: r.File(), began: now}
+		r.Advance()
+		return &Fetch{Key: to.Key, Client: AnonymousAddr, Local: to.Local, Head: RequestHead(to.Key.spelled(to.Spelling)), store: s, purpose: forSitemap, sitemap: file}
 	}
 	return nil
 }
@@ -166,17 +133,19 @@ func (s *Store) endReading(src *source, now time.Time) {
 	r := src.reading
 	s.listHomePages(src, now)
 	src.reading, src.dueAt = nil, now.Add(rereadInterval)
-	if !r.isIncomplete {
+	if !r.IsIncomplete {
 		s.unlistMissing(src, r.began)
 	}
 	took := now.Sub(r.began)
 	if r.pages > 0 { // a reading that takes long is followed by an equal pause
 		src.dueAt = now.Add(max(readInterval-took, took))
-	} else {
-		r.problem = cmp.Or(r.problem, r.whyEmpty, "it lists no page")
 	}
-	if r.problem != src.problem.Text {
-		src.problem = Problem{Sitemap: src.name(), Text: r.problem, Since: now}
+	p := Problem{Sitemap: src.name(), Text: r.Problem(r.urls, r.pages), Since: now}
+	if p.Text == "" && r.isTooLarge {
+		p.Text, p.IsTooLarge = "the memory for copies is too small for all of them", true
+	}
+	if p.Text != src.problem.Text {
+		src.problem = p
 	}
 	s.planListed(now)
 }
@@ -194,10 +163,7 @@ type sitemapFile struct {
 	parsed   chan error
 }
 
-var (
-	errNoSitemap  = errors.New("the response has no sitemap")
-	errIncomplete = errors.New("the response was incomplete")
-)
+var errNoSitemap = errors.New("the response has no sitemap")
 
 func (f *sitemapFile) readHeader(res *h1.Response) error {
 	if res.Status != http.StatusOK {
@@ -207,7 +173,7 @@ func (f *sitemapFile) readHeader(res *h1.Response) error {
 	r, w := io.Pipe()
 	f.body, f.parsed = w, make(chan error, 1)
 	go func() {
-		err := sitemap.Read(r, f.add)
+		err := sitemap.Read(f.url, r, f.add)
 		if err == nil {
 			_, _ = io.CopyN(io.Discard, r, MaxBody) // such as a final comment
 		}
@@ -237,57 +203,32 @@ func (f *sitemapFile) wait() error {
 	if f.body == nil {
 		return errNoSitemap
 	}
-	f.body.CloseWithError(errIncomplete) // without effect after complete
+	f.body.CloseWithError(sitemap.ErrIncomplete) // without effect after complete
 	return <-f.parsed
 }
 
 func (f *sitemapFile) add(item sitemap.Entry) {
 	s, src, r := f.store, f.source, f.reading
 	var to Destination
-	if !item.IsSitemap && src.hasHost(item.URL) && !namesFile(item.URL) {
+	if !item.IsSitemap && r.Skip(item.URL) == "" {
 		to = s.opt.Locate(item.URL, true)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if src.reading != r {
+	if src.reading != r || !r.Add(item) {
 		return
 	}
-	switch {
-	case item.IsSitemap, !src.hasHost(item.URL):
-		src.addFile(item.URL)
-	case to.Keep > 0:
+	r.urls++
+	if to.Keep > 0 {
 		r.pages++
 		s.listPage(src, to, item.Modified, f.began)
-	default:
-		r.whyEmpty = cmp.Or(r.whyEmpty, "an anonymous request reaches none of its pages on a route with keep_copies")
 	}
 }
 
 // end records the results of the fetch and of wait.
 func (f *sitemapFile) end(result Result, err error) {
-	src, r := f.source, f.reading
-	if src.reading != r {
-		return
-	}
-	f.store.planListed(f.store.opt.Now())
-	name := f.url.Host + f.url.RequestURI()
-	if name == src.name() {
-		name = "the URL"
-	}
-	isFirst := f.url.RequestURI() == src.Path // not every name of a site must have it
-	switch status := result.Status; {
-	case f.location != nil:
-		src.addFile(f.location)
-		r.whyEmpty = cmp.Or(r.whyEmpty, name+" redirects to "+f.location.String())
-	case status == 0, errors.Is(err, errIncomplete):
-		r.isIncomplete, r.problem = true, cmp.Or(r.problem, name+" has not arrived in full")
-	case !result.isAnswer(), status == http.StatusTooManyRequests:
-		r.isIncomplete, r.problem = true, cmp.Or(r.problem, fmt.Sprint(name, " returns ", status))
-	case status != http.StatusOK && isFirst:
-		r.whyEmpty = cmp.Or(r.whyEmpty, fmt.Sprint(name, " returns ", status))
-	case status != http.StatusOK:
-		r.problem = cmp.Or(r.problem, fmt.Sprint(name, " returns ", status))
-	case err != nil:
-		r.problem = cmp.Or(r.problem, fmt.Sprint(name, " cannot be read: ", err))
+	if f.source.reading == f.reading {
+		f.store.planListed(f.store.opt.Now())
+		f.reading.End(f.url, result.Status, f.location, err)
 	}
 }

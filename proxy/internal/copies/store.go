@@ -37,6 +37,9 @@ type Destination struct {
 	Key   Key
 	Local netip.AddrPort // of the connection
 	Keep  time.Duration  // the route's setting
+	// Spelling is the target with its escapes as a link has them, or "" if that is Key.Target. Some
+	// applications redirect the other spelling.
+	Spelling string
 }
 
 // Store holds the copies of one agent. It is safe for concurrent use.
@@ -79,6 +82,7 @@ func NewStore(opt Options) *Store {
 // entry is a URL that has been fetched, with or without success, or is waiting for that.
 type entry struct {
 	key         Key
+	spelling    string         // see Destination
 	local       netip.AddrPort // of a client's connection
 	element     *list.Element  // nil once it is removed
 	size        int            // as reserved
@@ -131,6 +135,7 @@ func (s *Store) findDemand(k Key) (_ *demand, tag uint32) {
 // valid until the response begins.
 type Request struct {
 	Key       Key
+	Spelling  string // see Destination
 	Head      *h1.Request
 	Client    netip.Addr
 	Network   netip.Prefix   // of Client
@@ -194,14 +199,14 @@ func (v *Visit) Respond(res *h1.Response, c *Copy, use Use, now time.Time) iter.
 
 // ensureEntry returns the visit's entry, or nil if there is no memory for it.
 func (v *Visit) ensureEntry(isEssential bool) *entry {
-	return v.store.ensureEntry(Destination{v.Key, v.Local, v.Keep}, isEssential, v.Start)
+	return v.store.ensureEntry(Destination{Key: v.Key, Local: v.Local, Keep: v.Keep, Spelling: v.Spelling}, isEssential, v.Start)
 }
 
 func (s *Store) ensureEntry(to Destination, isEssential bool, usedAt time.Time) *entry {
 	if e := s.entries[to.Key]; e != nil {
 		return e
 	}
-	e := &entry{key: to.Key.Clone(), local: to.Local, keep: to.Keep, usedAt: usedAt, isEssential: isEssential}
+	e := &entry{key: to.Key.Clone(), spelling: strings.Clone(to.Spelling), local: to.Local, keep: to.Keep, usedAt: usedAt, isEssential: isEssential}
 	e.element, s.entries[e.key] = s.listOf(e).PushFront(e), e
 	s.resize(e)
 	return s.entries[to.Key]
@@ -248,7 +253,7 @@ func (s *Store) setCopy(e *entry, c *Copy) {
 // longest, the essential ones last, and e itself if that is not enough.
 func (s *Store) resize(e *entry) {
 	const entrySize, crowdSize = 1024, 1024
-	size := entrySize + len(e.key.Host) + len(e.key.Target) + len(e.key.Upstream) + e.copy.size()
+	size := entrySize + len(e.key.Host) + len(e.key.Target) + len(e.spelling) + len(e.key.Upstream) + e.copy.size()
 	if e.crowd != nil {
 		size += crowdSize
 	}

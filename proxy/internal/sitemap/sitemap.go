@@ -1,5 +1,6 @@
 // Package sitemap reads the formats of sitemaps.org: XML sitemaps and their indexes, RSS and Atom
-// feeds, and lists of URLs, each with or without gzip.
+// feeds, and lists of URLs, each with or without gzip. It also reads the sitemaps that a robots.txt
+// names. A [Walk] decides which files belong to a site; its caller requests them.
 package sitemap
 
 import (
@@ -10,6 +11,7 @@ import (
 	"errors"
 	"io"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 )
@@ -26,7 +28,7 @@ const maxToken, maxDepth, maxModified = 1 << 20, 32, 64
 
 // Entry is a page, or a sitemap that an index names.
 type Entry struct {
-	URL       *url.URL // absolute, with the scheme http or https
+	URL       *url.URL // with a host; its scheme is http, https or empty
 	Modified  string   // as written; may be empty
 	IsSitemap bool
 }
@@ -37,9 +39,13 @@ var (
 	errTooMany  = errors.New("it has more than 50,000 URLs")
 )
 
-// Read calls add for each entry up to the first error. It skips those without a valid URL.
-func Read(r io.Reader, add func(Entry)) error {
-	in := bufio.NewReader(&limitedReader{r: r, left: maxBytes})
+// Read calls add for each entry of the file at base, up to the first error. It skips those without a
+// valid URL.
+func Read(base *url.URL, r io.Reader, add func(Entry)) error {
+	in, p := bufio.NewReader(&limitedReader{r: r, left: maxBytes}), &parser{base: base, add: add}
+	if path.Base(base.Path) == "robots.txt" {
+		return readLines(in, p.readRobotsLine)
+	}
 	if magic, _ := in.Peek(2); string(magic) == "\x1f\x8b" {
 		plain, err := gzip.NewReader(in)
 		if err != nil {
@@ -53,17 +59,17 @@ func Read(r io.Reader, add func(Entry)) error {
 	}
 	rest := bytes.TrimLeft(start, "\ufeff \t\r\n")
 	_, _ = in.Discard(len(start) - len(rest)) // they are buffered
-	p := &parser{add: add}
 	switch {
 	case bytes.HasPrefix(rest, []byte("<")):
 		return p.readXML(in)
-	case bytes.HasPrefix(rest, []byte("http")):
-		return p.readLines(in)
+	case startsURL(string(rest)):
+		return readLines(in, p.readListLine)
 	}
 	return errFormat
 }
 
 type parser struct {
+	base    *url.URL
 	add     func(Entry)
 	entries int
 }
@@ -74,24 +80,45 @@ func (p *parser) emit(location, modified string, isSitemap bool) error {
 		return errTooMany
 	}
 	location, modified = strings.TrimSpace(location), strings.TrimSpace(modified)
-	u, err := url.Parse(strings.Clone(location))
-	if err != nil || len(location) > maxURL {
+	u, err := p.base.Parse(strings.Clone(location))
+	if err != nil || location == "" || len(location) > maxURL {
 		return nil
 	}
-	if u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
+	if u.Host != "" && slices.Contains([]string{"", "http", "https"}, u.Scheme) {
 		p.add(Entry{URL: u, Modified: strings.Clone(modified[:min(len(modified), maxModified)]), IsSitemap: isSitemap})
 	}
 	return nil
 }
 
-func (p *parser) readLines(r io.Reader) error {
+func readLines(r io.Reader, read func(line string) error) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() && lines.Err() == nil { // otherwise the line may be cut off
-		if err := p.emit(lines.Text(), "", false); err != nil {
+		if err := read(strings.Trim(lines.Text(), "\ufeff \t")); err != nil {
 			return err
 		}
 	}
 	return lines.Err()
+}
+
+// startsURL tells a list from other text, all of which would pass as a relative URL.
+func startsURL(text string) bool {
+	return strings.HasPrefix(text, "http") || strings.HasPrefix(text, "/")
+}
+
+func (p *parser) readListLine(line string) error {
+	if !startsURL(line) {
+		return nil
+	}
+	return p.emit(line, "", false)
+}
+
+func (p *parser) readRobotsLine(line string) error {
+	line, _, _ = strings.Cut(line, "#")
+	name, location, _ := strings.Cut(line, ":")
+	if !strings.EqualFold(strings.TrimSpace(name), "sitemap") {
+		return nil
+	}
+	return p.emit(location, "", true)
 }
 
 // format names the elements of an entry.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -15,9 +16,11 @@ import (
 	"testing/iotest"
 )
 
+var base = &url.URL{Host: "a.test", Path: "/maps/all.xml"}
+
 func describe(r io.Reader) (string, error) {
 	var all []string
-	err := Read(r, func(e Entry) {
+	err := Read(base, r, func(e Entry) {
 		all = append(all, strings.TrimSpace(fmt.Sprint(map[bool]string{true: "+"}[e.IsSitemap], e.URL.RequestURI(), " ", e.Modified)))
 	})
 	return strings.Join(all, ", "), err
@@ -35,11 +38,11 @@ var examples = []struct{ text, want, err string }{
 	{text: "\ufeff\n<?xml version='1.0' encoding='ISO-8859-1'?><urlset><url><loc>\n http://a.test/?a=1&amp;b=2&c </loc></url></urlset>", want: "/?a=1&b=2&c"},
 	{text: "<s:urlset><s:url><s:lastmod>2020</s:lastmod><s:loc><![CDATA[http://a.test/ü]]></s:loc></s:url></s:urlset><!-- cached -->", want: "/%C3%BC 2020"},
 	{text: "<urlset><url><image:image><image:loc>http://a.test/1.png</image:loc></image:image><loc>http://a.test/a</loc></url></urlset>", want: "/a"},
-	{text: "<urlset><url><loc>/relative</loc></url><url><loc>file://a/b</loc></url><url/></urlset>"},
+	{text: "<urlset><url><loc>/a</loc></url><url><loc>b</loc></url><url><loc>file://a/b</loc></url><url/></urlset>", want: "/a, /maps/b"},
 	{text: "<sitemapindex><sitemap><loc>https://a.test/1.xml</loc></sitemap></sitemapindex>", want: "+/1.xml"},
 	{text: "<rss><channel><link>http://a.test/</link><item><link>http://a.test/a</link></item></channel></rss>", want: "/a"},
 	{text: "<feed><entry><link rel='edit' href='http://a.test/edit'/><link href='http://a.test/a'/></entry></feed>", want: "/a"},
-	{text: "http://a.test/a\r\n\r\nhttp://a.test/b", want: "/a, /b"},
+	{text: "http://a.test/a\r\n\r\nThe end:\n/b", want: "/a, /b"},
 	{text: "<urlset><url><loc>http://a.test/a</loc></url><url><loc>http://a.test/cu", want: "/a", err: "EOF"},
 	{text: "<!DOCTYPE html><html>", err: "not a sitemap"},
 	{text: "", err: "not a sitemap"},
@@ -66,7 +69,7 @@ func TestLimits(t *testing.T) {
 		{"<urlset>" + strings.Repeat("<a>", maxDepth), errFormat},
 		{"http://a.test/" + strings.Repeat(strings.Repeat(" ", 1<<15)+"\n", 1700), errTooLarge},
 	} {
-		if err := Read(compress(tc.text), func(Entry) {}); !errors.Is(err, tc.want) {
+		if err := Read(base, compress(tc.text), func(Entry) {}); !errors.Is(err, tc.want) {
 			t.Errorf("%.30q: got %v, want %v", tc.text, err, tc.want)
 		}
 	}
@@ -84,12 +87,15 @@ func FuzzRead(f *testing.F) {
 	for _, e := range examples {
 		f.Add(e.text)
 	}
+	f.Add("User-agent: *\nSitemap: /a.xml # news")
 	f.Fuzz(func(t *testing.T, text string) {
-		_ = Read(strings.NewReader(text), func(e Entry) {
-			if e.URL.Host == "" || len(e.Modified) > maxModified || strings.ContainsAny(e.URL.Host+e.URL.RequestURI(), "\r\n\x00") {
-				t.Errorf("got %q", e.URL)
-			}
-		})
+		for _, file := range []*url.URL{base, base.JoinPath("../robots.txt")} {
+			_ = Read(file, strings.NewReader(text), func(e Entry) {
+				if e.URL.Host == "" || len(e.Modified) > maxModified || strings.ContainsAny(e.URL.Host+e.URL.RequestURI(), "\r\n\x00") {
+					t.Errorf("got %q", e.URL)
+				}
+			})
+		}
 	})
 }
 
@@ -104,7 +110,7 @@ func TestFilesOfApplications(t *testing.T) {
 		for _, m := range regexp.MustCompile(`<(\w+)><loc>(.*?)</loc>(?:<lastmod>(.*?)<)?`).FindAllStringSubmatch(string(text), -1) {
 			want = append(want, fmt.Sprint(m[1] == "sitemap", m[2], m[3]))
 		}
-		err = Read(bytes.NewReader(text), func(e Entry) { got = append(got, fmt.Sprint(e.IsSitemap, e.URL.String(), e.Modified)) })
+		err = Read(base, bytes.NewReader(text), func(e Entry) { got = append(got, fmt.Sprint(e.IsSitemap, e.URL.String(), e.Modified)) })
 		if err != nil || len(got) == 0 || !slices.Equal(got, want) {
 			t.Errorf("%s: got %q and %v, want %q", name, got, err, want)
 		}

@@ -1,0 +1,55 @@
+package proxy
+
+import (
+	"net/http"
+	"net/url"
+
+	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/sitemap"
+)
+
+// ReadSitemap reads a sitemap at once, by the rules of [Handler.RenewCopies], and fetches no page.
+// It shares the memory with a number of others. If it has no hosts, those of all URLs count. get
+// requests a file without following redirects.
+//
+// ReadSitemap calls visit for each URL that a file lists, with the reason why that would get no
+// copy, or "". It returns why the sitemap could not be used, or not all of it, or else "".
+func (h *Handler) ReadSitemap(m Sitemap, others int, get func(*url.URL) (*http.Response, error), visit func(file, page *url.URL, skip string)) (problem string) {
+	walk, isListed, urls, used := sitemap.NewWalk(m.Hosts, m.Path), map[string]bool{}, 0, 0
+	add := func(e sitemap.Entry) {
+		if walk.Add(e) {
+			urls++
+		}
+		if e.IsSitemap || isListed[e.URL.Host+e.URL.RequestURI()] {
+			return
+		}
+		isListed[e.URL.Host+e.URL.RequestURI()] = true
+		skip := walk.Skip(e.URL)
+		switch {
+		case skip != "":
+		case h.locateURL(e.URL, true).Keep <= 0:
+			skip = "behind an access rule or a redirect, or on a route without keep_copies"
+		case used >= copies.MaxListed(h.memory, 1+others):
+			skip = "beyond the memory for copies"
+		default:
+			used++
+		}
+		visit(walk.File(), e.URL, skip)
+	}
+	for file := walk.File(); file != nil; file = walk.File() {
+		if res, err := get(file); err != nil {
+			walk.End(file, 0, nil, err)
+		} else {
+			var location *url.URL
+			if text := res.Header.Get("Location"); res.StatusCode/100 == 3 && text != "" {
+				location, _ = file.Parse(text) // nil after an error
+			} else if res.StatusCode == http.StatusOK {
+				err = sitemap.Read(file, res.Body, add)
+			}
+			res.Body.Close()
+			walk.End(file, res.StatusCode, location, err)
+		}
+		walk.Advance()
+	}
+	return walk.Problem(urls, used)
+}
