@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"backhand/agent/config"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
@@ -54,6 +57,19 @@ func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 		}
 	}
 	return farms
+}
+
+// findEmptiedFarms returns the farms that this host would leave with cfg, although it is their last
+// available member, and another agent still sends clients there.
+func (a *Agent) findEmptiedFarms(cfg *config.Config) []string {
+	s, now := a.snapshot.Load(), time.Now()
+	return slices.DeleteFunc(findLastMemberFarms(s, s.Self), func(farm string) bool {
+		if slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm }) {
+			return true
+		}
+		peers := a.gossip.Matching(func(n *node.Node) bool { return cluster.IsLive(n, now) })
+		return !slices.ContainsFunc(peers, func(n *node.Node) bool { return balancesAny(n, map[uint32]bool{node.FarmHash(farm): true}) })
+	})
 }
 
 // checkStaticUpdates returns an error if the updates would take the last working members of a farm

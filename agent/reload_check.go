@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// cutOffWarnings describes the web servers, nodes and visitors that the agent would lose with cfg.
+// cutOffWarnings describes the web servers, nodes, routes and visitors that the agent would lose with cfg.
 // A command cannot find out by itself, because it has another user and no sandbox.
 func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string {
 	old := a.config.Load()
@@ -29,6 +29,11 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 		warnings = append(warnings, "gossip.accept excludes live nodes that share a farm with this host ("+
 			component.JoinTruncated(names)+"): add their addresses, or stop their agents first")
 	}
+	for _, farm := range a.findEmptiedFarms(cfg) {
+		warnings = append(warnings, fmt.Sprintf("this host would leave the farm %s, whose last available member it is: "+
+			"restore its [[serve]], or first start another member or remove the load balancers' routes", farm))
+	}
+	warnings = append(warnings, describeHiddenRoutes(old, cfg)...)
 	if route, setting := cfg.FindLockout(old); route != "" {
 		warnings = append(warnings, fmt.Sprintf("visitors would get 403 from the route %s, because its %s admits a "+
 			"trusted proxy, but judges the addresses of its visitors: remove it, and let the firewall admit "+
@@ -91,18 +96,22 @@ func (a *Agent) excludedNodes(old, cfg *config.Config) (names []string) {
 		return cluster.IsLive(n, now) && (isLost(n.From) || isLost(n.Addr.Addr()))
 	}) {
 		serves := slices.ContainsFunc(n.Services, func(s node.Service) bool { return farms[node.FarmHash(s.Farm)] })
-		balances := slices.ContainsFunc(n.Access, func(d node.AccessDigest) bool { return farms[d.Farm] }) ||
-			slices.ContainsFunc(n.Traffic, func(t node.Traffic) bool { return farms[node.FarmHash(t.Farm)] })
 		addr := n.From
 		if !isLost(addr) {
 			addr = n.Addr.Addr()
 		}
-		if serves || (balances && !a.opt.Announce) { // an announcing agent gets no hops
+		if serves || (balancesAny(n, farms) && !a.opt.Announce) { // an announcing agent gets no hops
 			names = append(names, fmt.Sprintf("%s at %v", n.Name, addr))
 		}
 	}
 	slices.Sort(names)
 	return names
+}
+
+// balancesAny reports whether a node accepts clients for one of the farms, given by node.FarmHash.
+func balancesAny(n *node.Node, farms map[uint32]bool) bool {
+	return slices.ContainsFunc(n.Access, func(d node.AccessDigest) bool { return farms[d.Farm] }) ||
+		slices.ContainsFunc(n.Traffic, func(t node.Traffic) bool { return farms[node.FarmHash(t.Farm)] })
 }
 
 // usedFarms returns the set of farms that cfg serves, balances or falls back to, by node.FarmHash.

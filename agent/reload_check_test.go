@@ -83,6 +83,34 @@ func TestStrictReloadKeepsNeededNodes(t *testing.T) {
 	})
 }
 
+func TestStrictReloadKeepsTheLastMember(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startSite(siteLayout{fronts: 2, members: 2})
+		www1, www2 := s.members[0], s.members[1]
+		www1.wantCutOff("", "farm = 'web'", "farm = 'other'")
+		time.Sleep(5 * time.Second)
+		www1.reload(strings.Replace(www1.settings, "farm = 'web'", "farm = 'other'", 1))
+		time.Sleep(10 * time.Millisecond) // as in a loop over the hosts
+		www2.wantCutOff("would leave the farm web", "farm = 'web'", "farm = 'other'")
+	})
+	simulate(t, 1, func(c *simCluster) { // a site is removed from the only host
+		c.startSite(siteLayout{members: 1, symmetric: true}).members[0].wantCutOff("", "farm = 'web'", "farm = 'other'")
+	})
+}
+
+func TestStrictReloadRefusesToHideRoutes(t *testing.T) {
+	const cart, site = "[[route]]\npath = '/cart'\nchain = ['byRandom']\n", "[[route]]\nhost = 'shop.test'\n"
+	simulate(t, 1, func(c *simCluster) {
+		_, web := c.addStaticFarm("web", 1)
+		_, wiki := c.addStaticFarm("wiki", 1)
+		lb := c.addAgents(routeToWeb+cart+web+wiki, "lb")[0]
+		lb.wantCutOff("hides the routes /cart", cart, cart+site+"farm = 'web'\n")
+		lb.wantCutOff("", cart, cart+site+"farm = 'wiki'\n")
+		lb.wantCutOff("", cart, cart+site+"answer = 503\n")
+		lb.wantCutOff("", cart, cart+site+"farm = 'web'\n"+cart+"host = 'shop.test'\n")
+	})
+}
+
 func TestStrictReloadTriesAgentTLS(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		front := c.addHost("front")

@@ -2,8 +2,12 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"backhand/candidacy"
+	"backhand/gossip/node"
 )
 
 func TestLabelErrors(t *testing.T) {
@@ -27,8 +31,7 @@ labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 			[]string{"4: node.labels has a label name of 33 bytes: " +
 				"use 1 to 32 bytes", "5: node.labels.rack has 33 bytes: the maximum is 32"},
 		},
-		{"labels that are a list", "[node]\nlabels = ['gpu']", []string{"3: node.labels must be a " +
-			"single table: use [node.labels]"}},
+		{"a list with a colon", "[node]\nlabels = ['rack:7']", []string{`3: node.labels has "rack:7": use "rack=7"`}},
 		{"labels that are a string", "[node]\nlabels = 'gpu'", []string{"3: node.labels is a " +
 			"string: use a table, [node.labels]"}},
 		{
@@ -51,4 +54,15 @@ func labelLines(n, value int) string {
 		fmt.Fprintf(&b, "%02d = '%s'\n", i, strings.Repeat("v", value))
 	}
 	return b.String()
+}
+
+func TestNodeLabelsMayBeAList(t *testing.T) {
+	env, err := System()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := Parse("backhand.toml", []byte("cluster = 'web'\n[node]\nlabels = ['rack=7', 'primary']"), env, candidacy.Builtin())
+	if want := []node.Label{{Key: "primary"}, {Key: "rack", Value: "7"}}; err != nil || !slices.Equal(cfg.Node.Labels, want) {
+		t.Errorf("got %v and %v, want %v", cfg, err, want)
+	}
 }

@@ -78,7 +78,12 @@ func (p *parser) readNode(s *section) {
 		p.Errorf(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
 			node.MaxZone)
 	}
-	p.readLabels(s.Section("labels"))
+	if v := s.Get("labels"); v != nil && v.IsList {
+		p.cfg.Node.Labels = p.readLabelList(s)
+	} else {
+		p.readLabels(s.Section("labels"))
+	}
+	p.checkLabelsSize(s)
 	n.Speed = s.PositiveFloat("speed", 0, maxSpeed)
 	n.Identity = p.readTLSIdentity(s)
 	p.readObey(s)
@@ -181,13 +186,11 @@ func (p *parser) readLabels(s *section) {
 	if !s.Exists() {
 		return
 	}
-	size := 0
 	for _, key := range s.Keys() {
 		value, ok := s.String(key, `"r1"`)
 		if isTemplate(value) {
 			value, ok = p.readTemplatedString(s, key, `"r1"`)
 		}
-		size += len(key) + len(value)
 		switch line := s.LineOf(key); {
 		case !ok:
 		case key == "" || len(key) > node.MaxLabel:
@@ -208,12 +211,19 @@ func (p *parser) readLabels(s *section) {
 			p.cfg.Node.Labels = append(p.cfg.Node.Labels, node.Label{Key: key, Value: value})
 		}
 	}
-	switch n := len(s.Keys()); {
-	case n > node.MaxLabels:
+	if n := len(s.Keys()); n > node.MaxLabels {
 		p.Errorf(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
-	case size > node.MaxLabelsSize:
-		p.Errorf(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
-			size, node.MaxLabelsSize)
+	}
+}
+
+func (p *parser) checkLabelsSize(s *section) {
+	size := 0
+	for _, l := range p.cfg.Node.Labels {
+		size += len(l.Key) + len(l.Value)
+	}
+	if size > node.MaxLabelsSize {
+		p.Errorf(s.LineOf("labels"), "%s has %d bytes of names and values: at most %d fit in a beat",
+			s.FullKey("labels"), size, node.MaxLabelsSize)
 	}
 }
 

@@ -3,6 +3,7 @@
 package configdrift
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -64,11 +65,12 @@ func (w *Detector) Findings(s *node.Snapshot, now time.Time) []status.Finding {
 // balancer's differs from a member's by design. If no configuration has a majority, hosts are
 // assumed to be configured individually and nothing is reported.
 func fileFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
-	byRole := map[string][]*node.Node{}
+	type role struct{ farms, traits string }
+	byRole := map[role][]*node.Node{}
 	for _, n := range s.Nodes {
 		if cluster.IsAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
-			role := describeRole(n)
-			byRole[role] = append(byRole[role], n)
+			r := role{describeRole(n), listTraits(n)}
+			byRole[r] = append(byRole[r], n)
 		}
 	}
 	for role, nodes := range byRole {
@@ -87,12 +89,27 @@ func fileFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding)
 		}
 		slices.Sort(others)
 		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
-			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
+			len(others), len(nodes), role.farms, strings.Join(others[:min(len(others), 8)], ", "))
 		const remedy = "if this is not intended, copy the file to them and reload"
 		out = append(out, component.NewFinding(finding.File, problem, remedy, since))
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out
+}
+
+// listTraits returns the settings in which a host that serves the same farms may differ on purpose.
+// The labels of a deployment are not in its file.
+func listTraits(n *node.Node) string {
+	traits := []string{fmt.Sprint(len(n.Access) > 0), n.Zone}
+	for _, l := range n.Labels {
+		if l.Key != "version" && !strings.HasPrefix(l.Key, "version.") {
+			traits = append(traits, l.Key+"="+l.Value)
+		}
+	}
+	for i := range n.Services {
+		traits = append(traits, fmt.Sprint(n.Services[i].Farm, " ", cmp.Or(n.Services[i].Weight, 1)))
+	}
+	return strings.Join(traits, "\n")
 }
 
 // describeRole returns a phrase such as "serve api and web".

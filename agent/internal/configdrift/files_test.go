@@ -26,6 +26,18 @@ func TestConfigDriftFinding(t *testing.T) {
 			if h[0] == 's' {
 				n.Heard = now.Add(-time.Minute)
 			}
+			switch h[0] {
+			case 'l':
+				n.Labels = []node.Label{{Key: "big"}}
+			case 'v':
+				n.Labels = []node.Label{{Key: "version.web", Value: "2"}}
+			case 'w':
+				n.Services[0].Weight = 2
+			case 'a':
+				n.Services = append(n.Services, node.Service{Farm: "api"})
+			case 'c':
+				n.Access = []node.AccessDigest{{Farm: node.FarmHash("web")}}
+			}
 			all = append(all, n)
 		}
 		return all
@@ -40,6 +52,11 @@ func TestConfigDriftFinding(t *testing.T) {
 		{"too few nodes to judge", "1 1 2", ""},
 		{"load balancers have a separate file", "1 1 1 1 f2 f2", ""},
 		{"one balancer of four", "1 f2 f2 f2 f3", "1 of 4 hosts that serve no farm"},
+		{"a label", "1 1 1 1 l2", ""},
+		{"a weight", "1 1 1 1 w2", ""},
+		{"a further farm", "1 1 1 1 a2", ""},
+		{"a member that also balances", "1 1 1 1 c2", ""},
+		{"a version is no role", "1 1 1 1 v2", "1 of 5 hosts"},
 		{"a silent host", "1 1 1 1 s2", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
