@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -57,6 +58,20 @@ func TestFirstCluster(t *testing.T) {
 	for _, front := range c.fronts {
 		c.waitForResponse(front, "http://"+c.siteName()+"/", "308 "+site)
 	}
+	for _, front := range c.fronts { // the address has no certificate
+		c.waitForPage(front.Addr.String(), fmt.Sprintf("http://%v/", front.Addr))
+		c.expectChains(front)
+	}
+
+	c.publish("wiki.example.com. 60 IN A " + sharedV4)
+	c.follow("A second application")
+	c.expectWiki("https://wiki.example.com/")
+
+	c.follow("Copies")
+	for _, front := range c.fronts {
+		front.runUntilSuccess("backhand explain " + site + "about | grep '^copy.* old'")
+	}
+
 	c.expectMap(c.urlIn("The cluster map"))
 	c.waitUntilHealthy(slices.Concat(c.fronts, c.members)...)
 	stopVisitor()
@@ -124,6 +139,7 @@ func startFirstCluster(t *testing.T) *firstCluster {
 	}
 	for _, h := range c.members {
 		c.serveShop(h)
+		c.serveWiki(h)
 	}
 	return c
 }
@@ -148,7 +164,12 @@ func (c *firstCluster) serveShop(h *scratchHost) {
 	ln, err := h.Listen(c.t.Context(), "tcp", "127.0.0.1:8080")
 	c.must(err)
 	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/" && r.URL.Path != "/cart" {
+		w.Header().Set("Content-Type", "text/html")
+		if r.URL.Path == "/sitemap.xml" {
+			fmt.Fprint(w, "<urlset><url><loc>/about</loc></url></urlset>")
+			return
+		}
+		if !slices.Contains([]string{"/", "/cart", "/about"}, r.URL.Path) {
 			http.NotFound(w, r)
 			return
 		}
@@ -159,6 +180,31 @@ func (c *firstCluster) serveShop(h *scratchHost) {
 	})}
 	go origin.Serve(ln)
 	c.t.Cleanup(func() { origin.Close() })
+}
+
+// serveWiki starts an application with a session cookie that setup does not know by its name.
+func (c *firstCluster) serveWiki(h *scratchHost) {
+	ln, err := h.Listen(c.t.Context(), "tcp", "127.0.0.1:8081")
+	c.must(err)
+	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.SetCookie(w, &http.Cookie{Name: "wiki_session", Value: "0123456789abcdef0123"})
+		fmt.Fprint(w, "wiki on ", h.name)
+	})}
+	go origin.Serve(ln)
+	c.t.Cleanup(func() { origin.Close() })
+}
+
+// expectWiki requires that both fronts serve the second application, and pin its sessions.
+func (c *firstCluster) expectWiki(url string) {
+	for _, front := range c.fronts {
+		lab.Eventually(c.t, 3*time.Minute, func() error {
+			if got, _ := c.get(front.Addr.String(), url, 5*time.Second); !strings.HasPrefix(got, "200 wiki on ") {
+				return fmt.Errorf("%s at %s: %s", url, front.name, got)
+			}
+			return nil
+		})
+		front.run("backhand explain " + url + " | grep wiki_session")
+	}
 }
 
 func (c *firstCluster) writeFile(h *scratchHost, name, text string) {
@@ -213,6 +259,9 @@ func (c *firstCluster) runCommands(block string) (output string) {
 	c.t.Helper()
 	for line := range strings.Lines(regexp.MustCompile(`\|\n +`).ReplaceAllString(block, "| ")) {
 		prompt, command, _ := strings.Cut(line, "$ ")
+		if strings.Contains(command, "--domain") {
+			command = strings.TrimSpace(command) + " --acme-directory https://ca.example.com:14000/dir\n"
+		}
 		local, remote, hasSSH := strings.Cut(command, " | ssh ")
 		for _, h := range c.hostsNamed(prompt) {
 			out := h.run(withoutSudo + local)
@@ -228,29 +277,14 @@ func (c *firstCluster) runCommands(block string) (output string) {
 	return output
 }
 
-// editConfig applies a TOML block, whose first line names the file and the hosts. The block is the
-// whole file, unless it marks its last line as an addition to the lines above it.
+// editConfig writes a TOML block, whose first line names the file and the host.
 func (c *firstCluster) editConfig(block string) {
 	c.t.Helper()
-	m := regexp.MustCompile(`(?s)\A# (\S+) on (?:both )?(\w+)\n(.*)`).FindStringSubmatch(block)
+	m := regexp.MustCompile(`(?s)\A# (\S+) on (\w+)\n(.*)`).FindStringSubmatch(block)
 	if m == nil {
 		c.t.Fatalf("this block does not name its file and host:\n%s", block)
 	}
-	file := m[1]
-	const publicCA = "https://acme-v02.api.letsencrypt.org/directory"
-	text := strings.Replace(m[3], publicCA, "https://ca.example.com:14000/dir", 1)
-	existing := regexp.MustCompile(`.*# add this line\n\z`).ReplaceAllString(text, "")
-	for _, h := range c.hostsNamed(m[2]) {
-		if existing == text {
-			c.writeFile(h, file, text)
-			continue
-		}
-		old := h.run("cat " + file)
-		if !strings.Contains(old, existing) {
-			c.t.Fatalf("%s on %s lacks the lines\n%s\nIt has:\n%s", file, h.name, existing, old)
-		}
-		c.writeFile(h, file, strings.Replace(old, existing, text, 1))
-	}
+	c.writeFile(c.hostsNamed(m[2])[0], m[1], m[3])
 }
 
 // publish makes the CA and the fronts resolve an A record.
@@ -258,10 +292,12 @@ func (c *firstCluster) publish(block string) {
 	c.t.Helper()
 	record, err := dns.NewRR(block)
 	c.must(err)
-	c.record = record.(*dns.A)
-	c.must(os.WriteFile(filepath.Join(c.caDir, c.siteName()), []byte(c.record.A.String()), 0o644))
+	a := record.(*dns.A)
+	c.record = cmp.Or(c.record, a)
+	name := strings.TrimSuffix(a.Hdr.Name, ".")
+	c.must(os.WriteFile(filepath.Join(c.caDir, name), []byte(a.A.String()), 0o644))
 	for _, h := range c.fronts {
-		h.run(fmt.Sprintf("echo %v %s >>/etc/hosts", c.record.A, c.siteName()))
+		h.run(fmt.Sprintf("echo %v %s >>/etc/hosts", a.A, name))
 	}
 }
 

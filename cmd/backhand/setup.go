@@ -31,9 +31,10 @@ func setupCommand() *cli.Command {
 			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
 			"On a host that is set up, --origin with --domain adds a site as a file in conf.d, or " +
-			"updates it. These flags, --add-peer, --remove-peer, --behind, --keep-copies and the " +
-			"--dns flags keep your edits, reload the agent, and print the commands that copy " +
-			"the files and the secrets to the other hosts.\n\n" +
+			"updates it. On a load balancer, --domain alone adds HTTPS to its site, or with --farm " +
+			"adds a further site. On a member, --origin with --farm joins a further farm. These " +
+			"flags, --add-peer, --remove-peer, --shared, --behind, --keep-copies and the " +
+			"--dns flags keep your edits, reload the agent, and print the steps for the other hosts.\n\n" +
 			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
 			"--peer has a public address, requests between agents use TLS.\n\n" +

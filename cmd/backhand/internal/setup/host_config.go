@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type hostConfig struct {
 	Standalone    bool   // the host is in no cluster
 	HopTLS        bool
 	Hosts         []config.Host // empty to use multicast
+	Multicast     bool          // is used although there are Hosts, which are then the load balancers
 	Subnet        netip.Prefix  // is accepted besides Hosts; may be unset
 	KeyFile       string        // empty for a cluster without keys
 	IncludeDir    string        // the directory for further files; empty for none
@@ -46,8 +48,10 @@ type hostConfig struct {
 	Domains []string // the names that get automatic certificates
 	// ServesOtherNames sends the names besides Domains to the farm too, instead of refusing them.
 	ServesOtherNames bool
-	ACME             acmeConfig
-	Edge             edgeConfig
+	// HTTPSRoute is the name of a route that will redirect Domains to HTTPS, or "" for none.
+	HTTPSRoute string
+	ACME       acmeConfig
+	Edge       edgeConfig
 
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
@@ -121,6 +125,12 @@ func (c healthCheck) IsOrdinaryPage() bool {
 // server's own virtual hosts, redirects and TLS variables keep working.
 func (c hostConfig) HTTPSFarm() string { return c.Farm + "-https" }
 
+const (
+	sharedComment    = "Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready."
+	redirectLine     = `redirect = "https"` + "\n"
+	disabledRedirect = "# Once they have arrived, repeat the setup command to turn this on.\n# " + redirectLine
+)
+
 var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
@@ -144,7 +154,7 @@ obey = ["drain", "undrain", "ban", "unban"]
 [gossip]
 {{if .Trial -}}
 # No beats (heartbeats) until the web server has moved.
-{{else if not .Hosts -}}
+{{else if or .Multicast (not .Hosts) -}}
 # Send beats (heartbeats) to this multicast group and port, with this TTL.
 send = ["{{if .Address.Addr.Is4}}239.255.221.20{{else}}[ff15::4445]{{end}}:4445,1"]
 {{end}}{{with .Accept -}}
@@ -169,19 +179,7 @@ clients = false
 {{with .Domains -}}
 redirect = "https"
 
-[[listen]]
-address = ":443"
-# Each host in any route gets a certificate.
-certificates = ["auto"]
-
-[acme]
-directory = {{toml $.ACME.Directory}}
-{{with $.ACME.Email}}email = {{toml .}}
-{{end}}{{with $.ACME.CAFile}}ca = {{toml .}}
-{{end -}}
-# Load balancers with this secret share the certificates. Give it to no other host.
-secret = {{toml $.ACME.SecretFile}}
-{{end -}}
+{{template "https" $.ACME}}{{end -}}
 {{with .Servers}}
 # Servers without an agent.
 [[farm]]
@@ -218,7 +216,7 @@ origin = {{toml .}}
 {{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
 {{if not .Buffer -}}
-# While this route is unchanged, another one for the same path and farm replaces it.
+# While this route has no rules, another one for the same path and farm replaces it.
 {{end -}}
 [[route]]
 {{template "route" .}}# A client stays on its host once the application sets one of the cookies after "after=". If all
@@ -239,7 +237,7 @@ when = 'scheme == "https"'
 farm = {{toml .HTTPSFarm}}
 chain = {{.Chain "BACKHAND_HTTPS"}}
 {{template "buffer" .}}{{.CopiesSetting}}{{end}}{{if and .Shared (not .Trial)}}
-# Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
+# ` + sharedComment + `
 [addresses]
 shared = {{toml .Shared}}
 {{end}}{{if not .Announce}}
@@ -247,8 +245,22 @@ shared = {{toml .Shared}}
 # The addresses that may view the status page at /backhand/.
 allow = {{toml .StatusAllow}}
 {{end}}
+{{- define "https" -}}
+[[listen]]
+address = ":443"
+# Each host in any route gets a certificate.
+certificates = ["auto"]
+
+[acme]
+directory = {{toml .Directory}}
+{{with .Email}}email = {{toml .}}
+{{end}}{{with .CAFile}}ca = {{toml .}}
+{{end}}{{with .SecretFile -}}
+# Load balancers with this secret share the certificates. Give it to no other host.
+secret = {{toml .}}
+{{end}}{{end}}
 {{- define "site" -}}
-# Written by 'backhand setup'. To remove the site, delete this file and run 'backhand reload'.
+# Written by 'backhand setup'. To undo that, delete this file and run 'backhand reload'.
 {{with .Origin}}
 [[serve]]
 farm = {{toml $.Farm}}
@@ -256,7 +268,13 @@ origin = {{toml .}}
 {{template "check" $.Check}}{{end}}{{if .Balancer}}
 [[route]]
 {{template "route" .}}chain = {{.Chain ""}}
-{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{end}}
+{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{with .HTTPSRoute}}
+# These names get certificates. The other routes decide where their requests go.
+[[route]]
+name = {{toml .}}
+host = {{toml $.Domains}}
+when = 'scheme == "http"'
+` + disabledRedirect + `{{end}}{{end}}
 {{- define "route"}}{{with .Domains}}host = {{toml .}}
 # Access rules without a host apply to this site too.
 inherit = true
@@ -312,6 +330,13 @@ func (c hostConfig) TOML() string {
 func (c hostConfig) SiteTOML() string {
 	var b strings.Builder
 	_ = configTemplate.ExecuteTemplate(&b, "site", c) // writing to a strings.Builder cannot fail
+	return b.String()
+}
+
+// TOML returns the contents of a file that adds HTTPS to an existing configuration.
+func (c acmeConfig) TOML() string {
+	b := bytes.NewBufferString("# Written by 'backhand setup'.\n")
+	_ = configTemplate.ExecuteTemplate(b, "https", c) // writing to a bytes.Buffer cannot fail
 	return b.String()
 }
 

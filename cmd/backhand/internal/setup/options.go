@@ -61,21 +61,24 @@ func (o Options) isStandalone() bool {
 // changesFile reports whether the flags ask for a change to an existing configuration.
 func (o Options) changesFile() bool {
 	_, err := os.Lstat(o.ConfigPath)
-	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies || len(o.Domains) > 0 // a new file and an existing one
+	fitsBoth := o.Behind+o.DNSProvider != "" || o.KeepCopies || len(o.Shared) > 0 || o.namesSite() // a new file and an existing one
 	meansExistingFile := err == nil && fitsBoth && !o.hasFlagsForNewFile()
 	return len(o.AddPeers)+len(o.RemovePeers) > 0 || meansExistingFile
 }
 
+// namesSite reports whether the flags name a site, or a farm for this host to serve.
+func (o Options) namesSite() bool { return len(o.Domains) > 0 || (o.HasOrigin && o.HasFarm) }
+
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.
 func (o Options) hasFlagsForNewFile() bool {
 	setsRole := o.Announce || o.NoClients
-	setsCluster := o.HasKeys || o.NoKeys || len(o.Shared)+len(o.Servers) > 0
+	setsCluster := o.HasKeys || o.NoKeys || len(o.Servers) > 0
 	if setsRole || setsCluster {
 		return true
 	}
-	describesSite := o.HasOrigin || o.HasFarm || o.Move || o.Start
+	describesSite := o.HasOrigin || o.HasFarm || o.Move || (o.Start && len(o.Shared) == 0)
 	describesHost := o.Balancer || o.HasCluster || o.HasPort || len(o.Peers) > 0 || o.Address+o.Email+o.ACMEDirectory+o.ACMECA != ""
-	return (describesSite || describesHost) && len(o.Domains) == 0 // otherwise see checkHostFlags
+	return (describesSite || describesHost) && !o.namesSite() // otherwise see checkHostFlags
 }
 
 // Env connects the wizard to the terminal and to the other commands. No field may be nil.

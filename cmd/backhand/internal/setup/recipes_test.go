@@ -65,8 +65,7 @@ func TestRecipesWorkWithDomain(t *testing.T) {
 			example, _, _ = strings.Cut(example, "```")
 			recipe := ""
 			for _, table := range tableStart.Split(example, -1)[1:] {
-				// first-cluster.md shows a route that the file already has.
-				if recipeTable.MatchString(table) && !strings.Contains(table, `name = "certificates"`) {
+				if recipeTable.MatchString(table) {
 					recipe += "[" + table
 				}
 			}

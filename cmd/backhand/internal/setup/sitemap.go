@@ -1,126 +1,162 @@
 package setup
 
 import (
-	"bufio"
-	"compress/gzip"
+	"cmp"
 	"context"
-	"encoding/xml"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
+	"golang.org/x/sys/unix"
+
+	"backhand/agent/config"
+	"backhand/gossip/node"
 	"backhand/gossip/sampler"
+	"backhand/proxy"
 )
 
-// Setup needs only a sample of a site's pages.
-const maxSitemaps, maxSitemapBytes = 12, 1 << 20
+const (
+	// For check_pages, setup needs only a sample of a site's pages.
+	maxSampledFiles, maxSampledBytes = 16, 1 << 20
+	sitemapTimeout                   = 20 * time.Second
+	maxSkipReasons                   = 4
+)
 
-var usualSitemaps = []string{"/sitemap.xml", "/wp-sitemap.xml", "/sitemap_index.xml"}
+// usualSitemaps begins with the file that names the others, so that the agent follows a change.
+var usualSitemaps = []string{"/robots.txt", "/sitemap.xml", "/wp-sitemap.xml", "/sitemap_index.xml", "/sitemap-index.xml"}
 
-// readSitemaps returns the paths in each of the origin's sitemaps, and the path of the first
-// file. Whichever host a sitemap names, only the origin is asked.
-func readSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]string, path string) {
-	var named []string
-	readPage(ctx, origin, "/robots.txt", func(body io.Reader) { named = parseRobots(body) })
-	isRead := map[string]bool{}
-	for _, first := range append(named, usualSitemaps...) {
-		for queue := []string{first}; len(queue) > 0 && len(isRead) < maxSitemaps; queue = queue[1:] {
-			if isRead[queue[0]] {
-				continue
-			}
-			isRead[queue[0]] = true
-			readPage(ctx, origin, queue[0], func(body io.Reader) {
-				pages, others := parseSitemap(body)
-				queue = append(queue, others...)
-				if len(pages) > 0 {
-					lists = append(lists, pages)
-				}
-			})
-		}
-		if len(lists) > 0 {
-			return lists, first
-		}
+// newSitemapReader returns a handler that serves no clients, and has the memory of this host.
+func newSitemapReader(site *proxy.Site) *proxy.Handler {
+	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site)
+	var host unix.Sysinfo_t
+	if unix.Sysinfo(&host) == nil {
+		h.SetRoom(proxy.Room{Memory: int64(host.Totalram) * int64(host.Unit)})
 	}
-	return nil, ""
+	return h
 }
 
-// findSitemap returns the path of the origin's sitemap on one of the hosts, or "".
-func findSitemap(ctx context.Context, origin sampler.OriginConfig, hosts []string) string {
-	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
-	defer cancel()
-	for _, origin.Host = range hosts {
-		if _, path := readSitemaps(ctx, origin); path != "" {
-			return path
+// sampleSitemaps returns the targets in each of the origin's sitemaps. Whichever host a sitemap
+// names, only the origin is asked.
+func sampleSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]string) {
+	reader, files := newSitemapReader(new(proxy.Site)), 0
+	get := func(file *url.URL) (*http.Response, error) {
+		files++
+		if files > maxSampledFiles {
+			return nil, errors.New("the sample is complete")
+		}
+		res, err := fetchPage(ctx, origin, file)
+		if err == nil {
+			res.Body = struct {
+				io.Reader
+				io.Closer
+			}{io.LimitReader(res.Body, maxSampledBytes), res.Body}
+		}
+		return res, err
+	}
+	var current *url.URL
+	for _, path := range usualSitemaps {
+		reader.ReadSitemap(proxy.Sitemap{Path: path}, 0, get, func(file, page *url.URL, _ string) {
+			if file != current {
+				current, lists = file, append(lists, nil)
+			}
+			if isPlainTarget(page.RequestURI()) {
+				lists[len(lists)-1] = append(lists[len(lists)-1], page.RequestURI())
+			}
+		})
+		if len(lists) > 0 {
+			break
 		}
 	}
+	return lists
+}
+
+// isPlainTarget reports whether the configuration can hold a path and query as they are.
+func isPlainTarget(target string) bool {
+	return strings.HasPrefix(target, "/") && !strings.ContainsFunc(target, func(c rune) bool { return c <= ' ' || c > '~' || c == '$' })
+}
+
+// sitemapReport says what the agent would make of a sitemap.
+type sitemapReport struct {
+	proxy.Sitemap
+	pages   int // that get copies
+	skipped []skippedURLs
+	problem string
+}
+
+type skippedURLs struct {
+	reason, example string
+	count           int
+}
+
+func (r *sitemapReport) add(_, page *url.URL, skip string) {
+	switch i := slices.IndexFunc(r.skipped, func(s skippedURLs) bool { return s.reason == skip }); {
+	case skip == "":
+		r.pages++
+	case i >= 0:
+		r.skipped[i].count++
+	case len(r.skipped) < maxSkipReasons:
+		r.skipped = append(r.skipped, skippedURLs{skip, strings.TrimPrefix(page.String(), "//"), 1})
+	}
+}
+
+// findSitemap returns the path of a site's sitemap, or "". It prints which pages will get copies.
+func (w *wizard) findSitemap(site config.Site) (path string) {
+	hosts := slices.Sorted(slices.Values(site.ExactNames()))
+	if len(hosts) == 0 {
+		fmt.Fprintf(w.out, "Only visited pages of the farm %s get copies, because a sitemap needs the site's name.\n"+
+			"Give it with 'backhand setup --domain NAME', or see copies.md in the manual.\n", site.Farm)
+		return ""
+	}
+	origin, err := w.findOrigin(site.Farm, hosts[0])
+	routes, routesErr := w.parsed.Site()
+	if err := cmp.Or(err, routesErr); err != nil {
+		fmt.Fprintf(w.out, "Cannot look for the sitemap of %s yet, because %v.\n"+
+			"When the site works, run 'backhand setup --keep-copies'.\n", hosts[0], err)
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, sitemapTimeout)
+	defer cancel()
+	get := func(file *url.URL) (*http.Response, error) {
+		origin.Host = file.Host
+		return fetchPage(ctx, origin, file)
+	}
+	var best sitemapReport
+	for _, path := range usualSitemaps {
+		r := sitemapReport{Sitemap: proxy.Sitemap{Hosts: hosts, Path: path}}
+		r.problem = newSitemapReader(routes).ReadSitemap(r.Sitemap, len(w.parsed.Sitemaps), get, r.add)
+		if r.pages > 0 {
+			w.printSitemap(r)
+			return path
+		}
+		if len(r.skipped) > len(best.skipped) || best.Path == "" {
+			best = r
+		}
+	}
+	w.printSitemap(best)
 	return ""
 }
 
-// readPage calls read with the start of the body, if the origin responds with 200.
-func readPage(ctx context.Context, origin sampler.OriginConfig, target string, read func(io.Reader)) {
-	u, err := url.ParseRequestURI(target)
-	if err != nil {
-		return
+func (w *wizard) printSitemap(r sitemapReport) {
+	switch name := r.Hosts[0] + r.Path; {
+	case r.pages > 0:
+		fmt.Fprintf(w.out, "Pages that get copies without a visitor, from the sitemaps at %s: %d\n", name, r.pages)
+	case len(r.skipped) > 0:
+		fmt.Fprintf(w.out, "Only visited pages get copies, because the agent could use no page of the sitemaps at %s.\n", name)
+		r.problem = ""
+	default:
+		fmt.Fprintf(w.out, "Found no sitemap of %s, so only visited pages get copies; see copies.md in the manual.\n", r.Hosts[0])
+		r.problem = r.Path + ": " + r.problem
 	}
-	res, err := fetchPage(ctx, origin, u)
-	if err != nil {
-		return
+	for _, s := range r.skipped {
+		fmt.Fprintln(w.out, " ", node.Printable(fmt.Sprintf("%d skipped, such as %.100s: they are %.100s", s.count, s.example, s.reason)))
 	}
-	defer res.Body.Close()
-	if res.StatusCode == http.StatusOK {
-		read(io.LimitReader(res.Body, maxSitemapBytes))
+	if r.problem != "" {
+		fmt.Fprintf(w.out, "  %.200s\n", node.Printable(r.problem))
 	}
-}
-
-// parseRobots returns the paths of the sitemaps that a robots.txt names.
-func parseRobots(r io.Reader) (sitemaps []string) {
-	for lines := bufio.NewScanner(r); lines.Scan(); {
-		name, value, _ := strings.Cut(lines.Text(), ":")
-		if strings.EqualFold(strings.Trim(name, "\ufeff \t"), "sitemap") {
-			sitemaps = appendTarget(sitemaps, value)
-		}
-	}
-	return sitemaps
-}
-
-// parseSitemap returns the paths in a sitemap or an index (sitemaps.org), up to its first error.
-func parseSitemap(r io.Reader) (pages, sitemaps []string) {
-	buffered := bufio.NewReader(r)
-	r = buffered
-	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
-		plain, err := gzip.NewReader(buffered)
-		if err != nil {
-			return nil, nil
-		}
-		r = io.LimitReader(plain, maxSitemapBytes)
-	}
-	type entry struct {
-		Location string `xml:"loc"`
-	}
-	var file struct {
-		Pages    []entry `xml:"url"`
-		Sitemaps []entry `xml:"sitemap"`
-	}
-	_ = xml.NewDecoder(r).Decode(&file) // a long one is cut off
-	for _, e := range file.Pages {
-		pages = appendTarget(pages, e.Location)
-	}
-	for _, e := range file.Sitemaps {
-		sitemaps = appendTarget(sitemaps, e.Location)
-	}
-	return pages, sitemaps
-}
-
-// appendTarget appends the path and query of a URL, if the configuration can hold them as they are.
-func appendTarget(all []string, location string) []string {
-	u, err := url.Parse(strings.TrimSpace(location))
-	if err != nil || !strings.HasPrefix(u.EscapedPath(), "/") {
-		return all
-	}
-	isSpecial := func(c rune) bool { return c <= ' ' || c > '~' || c == '$' }
-	if strings.ContainsFunc(u.RequestURI(), isSpecial) {
-		return all
-	}
-	return append(all, u.RequestURI())
 }

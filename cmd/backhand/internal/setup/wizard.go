@@ -18,12 +18,13 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/sampler"
 )
 
 // Run sets up this host. It returns the errors of env's functions unchanged.
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
-	w.newFiles = map[string]string{}
+	w.newFiles, w.origins = map[string]string{}, map[string]sampler.OriginConfig{}
 	if opt.changesFile() {
 		return w.amend()
 	}
@@ -32,7 +33,7 @@ func Run(ctx context.Context, opt Options, env Env) error {
 	for _, step := range []func() error{
 		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
 		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
-		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseCopies, w.chooseChecks, w.validateConfig,
+		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseCopies, w.chooseChecks, w.chooseSitemap,
 		w.configureEdge,
 	} {
 		if err := step(); err != nil {
@@ -46,7 +47,7 @@ func Run(ctx context.Context, opt Options, env Env) error {
 	if err := w.applyChanges(); err != nil {
 		return err
 	}
-	if err := w.enableHTTPSAfterMove(); err != nil {
+	if err := w.completeMove(); err != nil {
 		return err
 	}
 	return w.startAndVerify()
@@ -72,13 +73,14 @@ type wizard struct {
 	included      map[string]configText // the existing files that it includes, as edited
 	siteFile      string                // of a new site; it is in newFiles
 	parsed        *config.Config
-	newFiles      map[string]string // contents of the further files to create, by path
-	givenSecret   string            // the ACME secret that came with the keys, if any
-	givenDNSKey   string            // likewise
-	generatedKey  bool              // the key is new, so this is the first host
-	runningPeers  []netip.Addr      // the other hosts whose beats arrive
-	move          *webServerMove    // nil if no move is needed or possible
-	moveErr       error             // why the web server must be moved by hand
+	newFiles      map[string]string               // contents of the further files to create, by path
+	origins       map[string]sampler.OriginConfig // the web servers that were inspected, by farm
+	givenSecret   string                          // the ACME secret that came with the keys, if any
+	givenDNSKey   string                          // likewise
+	generatedKey  bool                            // the key is new, so this is the first host
+	runningPeers  []netip.Addr                    // the other hosts whose beats arrive
+	move          *webServerMove                  // nil if no move is needed or possible
+	moveErr       error                           // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
 }
@@ -121,8 +123,10 @@ func (w *wizard) parseText(opts ...config.Option) error {
 	}
 	env.ReadDir = func(dir string) ([]fs.DirEntry, error) {
 		var planned []fs.DirEntry
-		if w.newFiles[w.siteFile] != "" && dir == filepath.Dir(w.siteFile) {
-			planned = append(planned, plannedFile{name: filepath.Base(w.siteFile)})
+		for _, file := range w.listNewIncludes() {
+			if dir == filepath.Dir(file) {
+				planned = append(planned, plannedFile{name: filepath.Base(file)})
+			}
 		}
 		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 			return planned, nil
@@ -133,7 +137,7 @@ func (w *wizard) parseText(opts ...config.Option) error {
 	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
-		isUnchanged := w.original != nil && len(w.listChanges()) == 0 && w.siteFile == ""
+		isUnchanged := w.original != nil && len(w.listChanges())+len(w.listNewIncludes()) == 0
 		if isUnchanged {
 			text = "setup: nothing was changed, because the configuration has errors:"
 		} else if w.original != nil {
@@ -165,7 +169,7 @@ func (f plannedFile) Name() string { return f.name }
 func (w *wizard) createNewFiles() (created []string, _ error) {
 	for _, file := range slices.Sorted(maps.Keys(w.newFiles)) {
 		mode := fs.FileMode(0o640)
-		if file == w.siteFile {
+		if filepath.Ext(file) == ".toml" {
 			mode = 0o644
 		}
 		if err := createFile(file, w.newFiles[file], mode); err != nil {
@@ -197,7 +201,7 @@ func (w *wizard) applyChanges() (err error) {
 	}
 	cfg := w.config
 	if w.moveApproved {
-		cfg.Domains, cfg.Edge = nil, edgeConfig{Cloudflare: cfg.Edge.Cloudflare} // see enableHTTPSAfterMove
+		cfg.Domains, cfg.NoClients, cfg.Edge = nil, false, edgeConfig{Cloudflare: cfg.Edge.Cloudflare} // see completeMove
 	}
 	if err := createFile(w.opt.ConfigPath, cfg.TOML(), 0o644); err != nil {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
@@ -252,8 +256,8 @@ func (w *wizard) startAndVerify() error {
 func (w *wizard) checkPreconditions() error {
 	if _, err := os.Lstat(w.opt.ConfigPath); err == nil && !w.opt.DryRun {
 		return fmt.Errorf(
-			"setup: %s already exists: edit it or move it away; --origin with --domain adds a site, "+
-				"--add-peer adds a host, and --dry-run shows a new configuration",
+			"setup: %s already exists: edit it or move it away; --domain adds a site or HTTPS, "+
+				"--origin with --farm joins a farm, --add-peer adds a host, and --dry-run shows a new configuration",
 			w.opt.ConfigPath)
 	}
 	switch {

@@ -34,12 +34,14 @@ func (w *wizard) chooseAddress() error {
 	if err := w.chooseInterface(all, firstAddresses(peers)); err != nil {
 		return err
 	}
-	self := config.Host{w.address.Addr()}
+	self, hasMulticast := config.Host{w.address.Addr()}, w.address.Multicast && !w.address.IsSingleIP()
 	switch {
 	case len(peers) > 0:
 	case w.isFirstOfList():
 		peers = []config.Host{self}
-	case !w.address.Multicast || w.address.IsSingleIP():
+	case w.opt.DNSProvider != "": // it publishes the list
+		peers, w.config.Multicast = []config.Host{self}, hasMulticast && !node.IsPublicAddr(self[0])
+	case !hasMulticast:
 		if w.input == nil && len(w.opt.Domains) == 0 {
 			return usagef(
 				"setup: cannot use multicast from %v on %s: list each host of the cluster with --peer",
@@ -62,7 +64,7 @@ func (w *wizard) chooseAddress() error {
 // interface claims to support multicast. A rented server's public network does not deliver it.
 func (w *wizard) isFirstOfList() bool {
 	isRented := len(w.opt.Domains) > 0 && node.IsPublicAddr(w.address.Addr()) && len(w.opt.Shared) == 0
-	return w.opt.DNSProvider != "" || (isRented && !w.opt.HasKeys && !w.network.IsValid())
+	return isRented && !w.opt.HasKeys && !w.network.IsValid()
 }
 
 // chooseInterface sets w.address to one of all.
@@ -186,7 +188,7 @@ func (w *wizard) configureNetwork(all []interfaceAddress, peers []config.Host) {
 	}
 	if !hasPublicHost && containsHosts(subnet) { // a public subnet has other tenants
 		cfg.Subnet = subnet
-		if len(cfg.Hosts) == 0 {
+		if len(cfg.Hosts) == 0 || cfg.Multicast {
 			w.network = cmp.Or(w.network, subnet)
 		}
 	}

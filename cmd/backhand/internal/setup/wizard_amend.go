@@ -16,12 +16,12 @@ import (
 
 var toLineFeeds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// amend changes the existing configuration: its sites, its hosts, the proxy in front, DNS failover,
-// or copies.
+// amend changes the existing configuration: its sites, its hosts, its shared addresses, the proxy
+// in front, DNS failover, or copies.
 func (w *wizard) amend() error {
 	if w.opt.hasFlagsForNewFile() {
-		return usagef("setup: to change %s, use only --origin with --domain, --add-peer, --remove-peer, --behind, "+
-			"--keep-copies and the --dns flags", w.opt.ConfigPath)
+		return usagef("setup: to change %s, use only --domain, --origin with --domain or --farm, --add-peer, --remove-peer, "+
+			"--shared, --behind, --keep-copies and the --dns flags", w.opt.ConfigPath)
 	}
 	before, err := os.ReadFile(w.opt.ConfigPath)
 	if err != nil {
@@ -40,7 +40,7 @@ func (w *wizard) amend() error {
 	old := w.parsed
 	w.original.parsed = old
 	for _, step := range []func() error{
-		w.checkEdgeFlags, w.amendHosts, w.amendSite, w.configureEdge, w.amendCopies,
+		w.checkEdgeFlags, w.amendHosts, w.amendShared, w.amendSite, w.configureEdge, w.amendCopies,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -57,6 +57,9 @@ func (w *wizard) amend() error {
 		if err := w.saveAndReload(); err != nil {
 			return err
 		}
+		if err := w.inspectNewSite(); err != nil {
+			return err
+		}
 	}
 	if w.opt.DryRun {
 		return nil
@@ -65,6 +68,8 @@ func (w *wizard) amend() error {
 		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
 			return fmt.Errorf("setup: wrote the files, but could not start the service: %w", err)
 		}
+	} else if len(old.Addresses.Shared) == 0 && len(w.config.Shared) > 0 {
+		w.printStartCommands()
 	}
 	if len(old.Hosts) == 0 && len(w.parsed.Hosts) > 0 {
 		fmt.Fprintln(w.out, "The file now lists the hosts once, in hosts. Releases before 1.6 cannot read it.")
@@ -73,6 +78,21 @@ func (w *wizard) amend() error {
 	w.printSiteSteps()
 	w.printCopySteps(old)
 	return nil
+}
+
+// amendShared applies --shared.
+func (w *wizard) amendShared() error {
+	w.config.Shared = w.opt.Shared
+	for _, text := range w.opt.Shared {
+		switch {
+		case len(w.parsed.Route) == 0:
+			return usagef("setup: only load balancers can share addresses: run this on one of them")
+		case text == w.parsed.Node.Address.Addr().String():
+			return usagef("setup: --shared is this host's own address: use an unused one")
+		}
+		w.text.addToList("addresses", "shared", text, sharedComment)
+	}
+	return w.parseText()
 }
 
 // warnAboutPrivateHosts warns if only some hosts are listed at a public address.
@@ -97,7 +117,7 @@ func (w *wizard) amendHosts() error {
 	}
 	needsList := w.opt.DNSProvider != "" && len(w.parsed.DNSFailover.Hosts) == 0
 	if len(added)+len(removed) == 0 && !needsList {
-		return w.parseText()
+		return nil
 	}
 	listed := w.parsed.Hosts
 	if len(listed) == 0 {
@@ -126,10 +146,10 @@ func (w *wizard) amendHosts() error {
 			removed, added = listed, append([]config.Host{own}, added...)
 		}
 	}
-	isListed := func(h config.Host) bool {
+	isUnchanged := func(h config.Host) bool {
 		return !containsHost(removed, h) && slices.ContainsFunc(listed, func(l config.Host) bool { return slices.Equal(l, h) })
 	}
-	changed := slices.DeleteFunc(slices.Clone(added), isListed)
+	changed := slices.DeleteFunc(slices.Clone(added), isUnchanged)
 	for _, h := range slices.Concat(removed, changed) {
 		if containsHost(listed, h) && !w.text.hasHost(h) {
 			return w.original.refuse("hosts", fmt.Sprintf("does not spell out %v, as with a variable", h), "change it by hand")
@@ -171,7 +191,8 @@ func chooseOwnEntry(own config.Host, added []config.Host, all []interfaceAddress
 }
 
 // introduceHostList gives a file without the setting hosts such a list, and returns it. The file is
-// from release 1.5 or older, or is for multicast.
+// from release 1.5 or older, or is for multicast. DNS failover publishes the list, so for that it has
+// only the hosts with this one's roles, and multicast keeps finding the others.
 func (w *wizard) introduceHostList() ([]config.Host, error) {
 	cfg, g := w.parsed, &w.parsed.Gossip
 	const byHand = "setup: nothing was changed, because %s; see hosts in reference/configuration.md in the manual"
@@ -194,16 +215,18 @@ func (w *wizard) introduceHostList() ([]config.Host, error) {
 			return nil, errors.New("setup: nothing was changed, because only the running agent knows " +
 				"which hosts multicast has found: start it, and run this as root")
 		}
-		for _, r := range view.Rows {
-			addr, err := netip.ParseAddrPort(r.Address)
-			h := config.Host{addr.Addr()}
-			if err == nil && !r.Physical && !r.Untrusted && !containsHost(listed, h) {
-				listed = append(listed, h)
+		found, others := groupByRole(&view)
+		if w.opt.DNSProvider == "" {
+			found = append(found, others...)
+		}
+		for _, addr := range found {
+			if !containsHost(listed, config.Host{addr}) {
+				listed = append(listed, config.Host{addr})
 			}
 		}
 	}
 	w.text.editHosts(listed, nil)
-	if len(listed) == 1 { // other hosts need multicast until they have this file
+	if len(listed) == 1 && w.opt.DNSProvider == "" { // other hosts need multicast until they have this file
 		w.text.remove("gossip", "send")
 	}
 	w.text.remove("gossip", "peers")

@@ -146,7 +146,7 @@ func TestRefusedChangesLeaveTheFiles(t *testing.T) {
 		{"hosts cannot express", strings.Replace(releasedFile, "203.0.113.202:", "www2.test:", 1), add, amendedHost{}},
 		{"hosts does not list: use one of", listedHosts, Options{RemovePeers: []string{"203.0.113.209"}}, amendedHost{}},
 		{"does not list this host", listedHosts, Options{RemovePeers: []string{"203.0.113.201"}, AddPeers: add.AddPeers}, amendedHost{}},
-		{"use only --origin", listedHosts, Options{AddPeers: add.AddPeers, Balancer: true}, amendedHost{}},
+		{"use only --domain", listedHosts, Options{AddPeers: add.AddPeers, Balancer: true}, amendedHost{}},
 		{"would publish the private address 127.0.0.1", releasedFile, dns, amendedHost{}},
 		{"wrong token", listedHosts, dns, amendedHost{dnsErr: errors.New("wrong token")}},
 		{"the file was restored", listedHosts, dns, amendedHost{reloadErr: errors.New("no")}},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,7 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 )
 
-// editTables is [configText.editTables] for all existing files.
+// editTables is [configText.editTables] for all files.
 func (w *wizard) editTables(name string, edit func(table *configText)) {
 	w.text.editTables(name, edit)
 	for _, file := range slices.Sorted(maps.Keys(w.included)) {
@@ -19,6 +20,29 @@ func (w *wizard) editTables(name string, edit func(table *configText)) {
 		text.editTables(name, edit)
 		w.included[file] = text
 	}
+	for _, file := range w.listNewIncludes() {
+		text := configText(w.newFiles[file])
+		text.editTables(name, edit)
+		w.newFiles[file] = string(text)
+	}
+}
+
+// listNewIncludes returns the new files that are no secrets.
+func (w *wizard) listNewIncludes() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.newFiles)), func(file string) bool { return filepath.Ext(file) != ".toml" })
+}
+
+// planInclude returns the path of a new file in conf.d, which the configuration then includes.
+func (w *wizard) planInclude(name string) (file string, _ error) {
+	dir := filepath.Join(filepath.Dir(w.opt.ConfigPath), "conf.d")
+	file = filepath.Join(dir, name+".toml")
+	if _, err := os.Lstat(file); err == nil || w.newFiles[file] != "" {
+		return "", fmt.Errorf("setup: nothing was changed, because %s exists, but is for something else: rename it", file)
+	}
+	if !w.original.includes(file) {
+		w.text.addToList("", "include", filepath.Join(dir, "*.toml"), "Further files, such as one for each site.")
+	}
+	return file, nil
 }
 
 // fileChange holds the contents of an existing file.
@@ -45,8 +69,8 @@ func (w *wizard) listChanges() (all []fileChange) {
 func (w *wizard) printChanges() {
 	fmt.Fprint(w.out, "\nNothing was changed. The change would be:\n\n")
 	changes := w.listChanges()
-	if w.siteFile != "" {
-		changes = append(changes, fileChange{file: w.siteFile, after: w.newFiles[w.siteFile]})
+	for _, file := range w.listNewIncludes() {
+		changes = append(changes, fileChange{file: file, after: w.newFiles[file]})
 	}
 	for _, c := range changes {
 		fmt.Fprintf(w.out, "%s", diff.Diff(c.file, []byte(toLineFeeds.Replace(c.before)), c.file, []byte(toLineFeeds.Replace(c.after))))
@@ -73,8 +97,8 @@ func (w *wizard) saveAndReload() error {
 }
 
 func (w *wizard) saveChanges() error {
-	if w.siteFile != "" {
-		fmt.Fprintf(w.out, "\nWrote %s.\n", w.siteFile)
+	if len(w.newFiles) > 0 {
+		fmt.Fprintf(w.out, "\nWrote %s.\n", strings.Join(slices.Sorted(maps.Keys(w.newFiles)), ", "))
 	}
 	for _, c := range w.listChanges() {
 		if err := replaceTarget(c.file, c.after); err != nil {

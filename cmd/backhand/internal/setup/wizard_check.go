@@ -69,6 +69,7 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 	*check = findCheck(w.ctx, origin, sites, domains...)
 	check.IsSuggestion = check.IsSuggestion && w.original == nil // a further site has its own farm
 	fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", farm, describeCheck(*check))
+	w.origins[farm] = origin
 	origin.Host = cmp.Or(slices.Concat([]string{check.Host}, sites, domains)...)
 	check.Pages = findCheckPages(w.ctx, origin)
 	if check.Pages == nil && check.IsOrdinaryPage() && check.Path != "/" {
@@ -76,7 +77,6 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 	}
 	fmt.Fprintln(w.out, describeCheckPages(check.Pages))
 	w.chooseSessionCookies(origin)
-	w.chooseSitemap(origin, *check)
 }
 
 // chooseServerCheck adds a health check that all static servers pass.
@@ -92,7 +92,6 @@ func (w *wizard) chooseServerCheck() {
 		}
 	}
 	w.config.ServerCheck = check
-	w.chooseSitemap(sampler.OriginConfig{URL: members[0].URL}, check)
 	fmt.Fprintf(w.out, "\nHealth check for the servers: GET %s passes.\n", check.Path)
 }
 
@@ -164,8 +163,8 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string,
 	origin.Good = isSuccess
 	for _, origin.Host = range hosts { // a wiki's home page moves permanently
 		target, _ := followHomePage(ctx, origin)
-		origin.Check = cmp.Or(appendTarget(nil, target)...)
-		if origin.Check != "" && passesCheck(ctx, origin) {
+		origin.Check = target
+		if isPlainTarget(target) && passesCheck(ctx, origin) {
 			return healthCheck{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
 		}
 	}

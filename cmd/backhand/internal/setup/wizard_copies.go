@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/gossip/sampler"
 )
 
 const (
@@ -40,60 +39,42 @@ func (w *wizard) chooseCopies() error {
 	return nil
 }
 
-// chooseSitemap finds the sitemap for a new route.
-func (w *wizard) chooseSitemap(origin sampler.OriginConfig, check healthCheck) {
-	hosts := w.config.Domains
-	if len(hosts) == 0 && strings.Contains(check.Host, ".") && !check.IsSuggestion {
-		hosts = []string{check.Host}
-	}
-	if w.config.KeepCopies && w.config.Sitemap == "" {
-		w.config.Sitemap = w.reportSitemap(origin, hosts)
-	}
-}
-
-// reportSitemap is findSitemap with a message.
-func (w *wizard) reportSitemap(origin sampler.OriginConfig, hosts []string) string {
-	path := findSitemap(w.ctx, origin, hosts)
-	switch {
-	case len(hosts) == 0:
-		fmt.Fprintln(w.out, "Only visited pages get copies, because a sitemap needs the site's name; see copies.md in the manual.")
-	case path == "":
-		fmt.Fprintf(w.out, "Found no sitemap of %s, so only visited pages get copies; see copies.md in the manual.\n", hosts[0])
-	default:
-		fmt.Fprintf(w.out, "The pages in the sitemap %s%s get copies without a visitor.\n", hosts[0], path)
-	}
-	return path
-}
-
-// amendSitemap gives an existing route the sitemap of its farm.
-func (w *wizard) amendSitemap(route config.Route) {
-	var origin sampler.OriginConfig
-	hosts := slices.DeleteFunc(w.siteDomains(), func(name string) bool {
-		r := findSiteRoute(w.parsed, name)
-		return r == nil || len(r.Host) > 0
-	})
-	for _, f := range w.parsed.Farm {
-		if f.Name == route.Farm && len(f.Member) > 0 {
-			origin.URL = f.Member[0].URL
+// chooseSitemap finds the sitemap for the route of a new configuration.
+func (w *wizard) chooseSitemap() error {
+	for _, site := range w.parsed.Sites {
+		isOwn := site.Farm == w.config.Farm || site.Farm == w.config.HTTPSFarm()
+		isUnused := len(site.Names) == 0 && len(w.config.Domains) > 0 // it has the other names
+		if w.config.KeepCopies && w.config.Sitemap == "" && isOwn && !isUnused {
+			w.config.Sitemap = w.findSitemap(site)
 		}
 	}
-	if serve := findServe(w.parsed, route.Farm); serve != nil {
-		origin.URL, hosts = serve.Origin, append(hosts, serve.CheckHost)
+	return w.validateConfig()
+}
+
+// amendSitemaps gives a sitemap to each site that the command is for, and that keeps copies.
+func (w *wizard) amendSitemaps() {
+	for _, site := range w.parsed.Sites {
+		if site.IsPart || len(site.Routes) == 0 || !w.isMeant(site) || w.isNewRemoteSite() {
+			continue
+		}
+		route := w.parsed.Route[site.Routes[0]]
+		isUnused := len(site.Names) == 0 && isNamed(w.parsed, site.Farm) // it has the other names
+		if route.KeepCopies <= 0 || route.Sitemap != "" || cmp.Or(route.To, "/") != "/" || isUnused {
+			continue
+		}
+		lacksIt := func(r config.Route) bool {
+			return r.Sitemap == "" && r.ProxyRoute().Label() == route.ProxyRoute().Label()
+		}
+		if path := w.findSitemap(site); path != "" {
+			w.tryOnRoutes(func(t *configText) { t.set("", "sitemap", strconv.Quote(path), sitemapComment) }, lacksIt)
+		}
 	}
-	if len(route.Host) > 0 {
-		hosts = slices.Clone(route.Host)
-	}
-	if origin.URL == nil || cmp.Or(route.To, "/") != "/" {
-		return
-	}
-	hosts = slices.DeleteFunc(hosts, func(name string) bool { return !strings.Contains(name, ".") || name[0] == '*' })
-	path := w.reportSitemap(origin, hosts)
-	lacksIt := func(r config.Route) bool {
-		return r.Sitemap == "" && r.ProxyRoute().Label() == route.ProxyRoute().Label()
-	}
-	if path != "" {
-		w.tryOnRoutes(func(t *configText) { t.set("", "sitemap", strconv.Quote(path), sitemapComment) }, lacksIt)
-	}
+}
+
+// isMeant reports whether the command is for a site. Without --domain, it is for all.
+func (w *wizard) isMeant(site config.Site) bool {
+	hasName := slices.ContainsFunc(w.config.Domains, func(name string) bool { return slices.Contains(site.Names, name) })
+	return site.Farm == cmp.Or(w.config.Farm, site.Farm) && (hasName || len(w.config.Domains) == 0)
 }
 
 func (w *wizard) countRoutes(matches func(config.Route) bool) (n int) {
@@ -105,21 +86,31 @@ func (w *wizard) countRoutes(matches func(config.Route) bool) (n int) {
 	return n
 }
 
-// isWholeSite reports whether a route sends all paths of its hosts to a farm.
+// isWholeSite reports whether a route sends all paths of its hosts to a farm, at least sometimes.
 func isWholeSite(r config.Route) bool {
 	return r.Farm != "" && r.Path == "/" && r.PathRegex == "" && len(r.Files) == 0
 }
 
-// amendCopies applies --keep-copies to each route for a whole site, or to the site of --domain.
+// amendCopies applies --keep-copies to each route for a whole site, or to the site of --domain. A
+// site that gets its first name can also get its sitemap.
 func (w *wizard) amendCopies() error {
 	if !w.opt.KeepCopies {
+		if len(w.config.Domains) > 0 && !isNamed(w.original.parsed, w.config.Farm) {
+			w.amendSitemaps()
+		}
 		return nil
 	}
 	if !slices.ContainsFunc(w.parsed.Route, isWholeSite) {
 		return errors.New(`setup: nothing was changed, because no route with path = "/" has a farm: ` +
 			"run this on the load balancers, or add " + strings.TrimSpace(copiesLine) + " to a [[route]]")
 	}
-	isMeant := func(r config.Route) bool { return r.Farm != "" && r.Farm == cmp.Or(w.config.Farm, r.Farm) }
+	labels := map[string]bool{}
+	for _, site := range w.parsed.Sites {
+		for _, i := range site.Routes {
+			labels[w.parsed.Route[i].ProxyRoute().Label()] = labels[w.parsed.Route[i].ProxyRoute().Label()] || w.isMeant(site)
+		}
+	}
+	isMeant := func(r config.Route) bool { return labels[r.ProxyRoute().Label()] }
 	lacksCopies := func(r config.Route) bool { return isMeant(r) && isWholeSite(r) && r.KeepCopies == 0 }
 	for _, r := range w.parsed.Route {
 		hasSetting := isWholeSite(r) && r.KeepCopies != 0
@@ -129,12 +120,6 @@ func (w *wizard) amendCopies() error {
 	}
 	lacking := w.countRoutes(lacksCopies)
 	w.tryOnRoutes((*configText).addCopies, lacksCopies)
-	for _, r := range w.parsed.Route {
-		lacksSitemap := isWholeSite(r) && r.KeepCopies > 0 && r.Sitemap == ""
-		if isMeant(r) && lacksSitemap && w.siteFile == "" {
-			w.amendSitemap(r)
-		}
-	}
 	var rest []string
 	for _, r := range w.parsed.Route {
 		if isMeant(r) && r.KeepCopies == 0 {
@@ -145,6 +130,7 @@ func (w *wizard) amendCopies() error {
 	if lacking > 0 && w.countRoutes(lacksCopies) == lacking {
 		return errors.New("setup: nothing was changed: " + advice)
 	}
+	w.amendSitemaps()
 	if len(rest) > 0 {
 		fmt.Fprintf(w.out, "If they serve public pages or their files, %s\n", advice)
 	}
@@ -156,7 +142,7 @@ func (w *wizard) amendCopies() error {
 func (w *wizard) tryOnRoutes(edit func(*configText), needsIt func(config.Route) bool) {
 	count := func() int { return w.countRoutes(needsIt) }
 	for turn, routes := 0, 1; turn < routes && count() > 0; turn++ {
-		text, included := w.text, maps.Clone(w.included)
+		text, included, newFiles := w.text, maps.Clone(w.included), maps.Clone(w.newFiles)
 		parsed, before := w.parsed, count()
 		routes = 0
 		w.editTables("route", func(t *configText) {
@@ -166,7 +152,7 @@ func (w *wizard) tryOnRoutes(edit func(*configText), needsIt func(config.Route) 
 			routes++
 		})
 		if w.parseText() != nil || count() >= before {
-			w.text, w.included = text, included
+			w.text, w.included, w.newFiles = text, included, newFiles
 			w.parsed = parsed
 		}
 	}

@@ -20,7 +20,7 @@ func TestKeepCopiesIsAddedOnce(t *testing.T) {
 		"setup's file":       {routes: route + hostConfig{}.CopiesSetting() + "\n[status]\n", lines: 1, output: "Changed"},
 		"an older file":      {routes: route + "\n# about the status\n[status]", lines: 1, output: "Changed"},
 		"two sites":          {routes: route + route + "host = 'a.test'", lines: 2, output: "Changed"},
-		"a narrower route":   {routes: route + "[[route]]\npath = '/api'\nfarm = 'web'\n", lines: 1, output: "by hand"},
+		"a narrower route":   {routes: route + "[[route]]\npath = '/api'\nfarm = 'web'\nchain = ['byRandom']", lines: 1, output: "by hand"},
 		"a replacing route":  {routes: route, included: route + "hold = '5s'\n", lines: 1, output: "Changed"},
 		"an included route":  {included: route, output: "more.toml.\n"},
 		"another value":      {routes: route + "keep_copies = '1h'\n", lines: 1, output: "keeps its keep_copies of 1h"},
@@ -57,9 +57,53 @@ func TestKeepCopiesFindsEachSitesSitemap(t *testing.T) {
 		h.run(siteOptions(origin.URL, "blog.test"))
 		h.run(Options{KeepCopies: true})
 		out, _ := h.run(Options{Origin: origin.URL, Domains: []string{"wiki.test"}, KeepCopies: true})
-		const want = "[{[shop.test] /shop.test.xml} {[blog.test] /blog.test.xml} {[wiki.test] /wiki.test.xml}] []"
+		const want = "[{[shop.test] /robots.txt} {[blog.test] /robots.txt} {[wiki.test] /robots.txt}] []"
 		if cfg, err := h.load(); err != nil || fmt.Sprint(cfg.Sitemaps, cfg.Warnings) != want {
 			t.Errorf("%v:\n%s\n%v", err, out, h.readFiles())
+		}
+	}
+}
+
+func TestSetupReportsThePagesThatGetCopies(t *testing.T) {
+	const site = "https://shop.test"
+	list := func(urls ...string) string {
+		return "<urlset><url><loc>" + strings.Join(urls, "</loc></url><url><loc>") + "</loc></url></urlset>"
+	}
+	many := make([]string, 20_000)
+	for i := range many {
+		many[i] = fmt.Sprint("/", i)
+	}
+	for name, tc := range map[string]struct {
+		files         map[string]string // "> " begins a redirect
+		sitemap, want string
+	}{
+		"two lines in robots.txt": {
+			map[string]string{"/robots.txt": "Sitemap: /a.xml\nsitemap: " + site + "/b.txt", "/a.xml": list("/a"), "/b.txt": site + "/a\n" + site + "/b"},
+			"/robots.txt", "robots.txt: 2\n",
+		},
+		"a redirect":     {map[string]string{"/sitemap.xml": "> /new.xml", "/new.xml": list("a")}, "/sitemap.xml", "sitemap.xml: 1\n"},
+		"Astro's name":   {map[string]string{"/sitemap-index.xml": list("/a")}, "/sitemap-index.xml", "index.xml: 1\n"},
+		"localhost":      {map[string]string{"/sitemap.xml": list("http://localhost:1313/a")}, "", "1 skipped, such as http://localhost:1313/a: they are on localhost"},
+		"a private page": {map[string]string{"/sitemap.xml": list("/a", "/private/a", "/a.pdf")}, "/sitemap.xml", "private/a: they are behind an access rule"},
+		"too many":       {map[string]string{"/sitemap.xml": list(many...)}, "/sitemap.xml", "they are beyond the memory"},
+		"none":           {nil, "", "Found no sitemap"},
+	} {
+		origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			text, exists := tc.files[r.URL.Path]
+			if to, isRedirect := strings.CutPrefix(text, "> "); isRedirect {
+				http.Redirect(w, r, to, http.StatusMovedPermanently)
+			} else if exists {
+				fmt.Fprint(w, text)
+			} else {
+				http.NotFound(w, r)
+			}
+		}))
+		h := newAmendedHost(t, firstSiteFile(t, origin.URL, "shop.test"))
+		h.include(t, "[[route]]\npath = '/private'\nallow = ['192.0.2.0/24']\n")
+		out, _ := h.run(Options{KeepCopies: true})
+		origin.Close()
+		if cfg, err := h.load(); err != nil || findSiteRoute(cfg, "shop.test").Sitemap != tc.sitemap || !strings.Contains(out, tc.want) {
+			t.Errorf("%s: want %q and %q: %v:\n%s", name, tc.sitemap, tc.want, err, out)
 		}
 	}
 }

@@ -1,49 +1,69 @@
 package setup
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"backhand/agent/config"
+	"backhand/status"
 )
 
 // printCopySteps prints how the change reaches the other hosts. old is the previous configuration.
 func (w *wizard) printCopySteps(old *config.Config) {
 	cfg := w.parsed
-	var others []netip.Addr
+	view, _ := w.env.View(w.ctx, w.opt.ConfigPath) // it is empty without an agent
+	alike, unlike := groupByRole(&view)
+	if len(cfg.Hosts) > 0 { // some may be new
+		alike = nil
+	}
 	for _, h := range cfg.Hosts {
-		if h[0] != cfg.Node.Address.Addr() {
-			others = append(others, h[len(h)-1])
+		if h[0] != cfg.Node.Address.Addr() && !slices.Contains(unlike, h[0]) {
+			alike = append(alike, h[len(h)-1])
 		}
+	}
+	recipients := "the hosts with the same roles"
+	if len(cfg.Serve) == 0 {
+		recipients = "the other load balancers, and never to a web server"
 	}
 	_, err := os.Stat(filepath.Join(certbotDir, deployHookFile))
 	usesCertbot := err == nil
+	hasOwnAddress := strings.Contains(w.text.value("node", "address"), cfg.Node.Address.String()) && len(cfg.Hosts) == 0
 	switch {
-	case len(cfg.Hosts) == 1, cfg.Gossip.Alone():
+	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone():
+	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
+		fmt.Fprintf(w.out, "\nRepeat this command on each other host that runs the application. If the farm is new, then run\n"+
+			"'backhand setup --domain %s --farm %s' on a load balancer.\n", cmp.Or(cmp.Or(w.config.Domains...), "NAME"), w.config.Farm)
 	case usesCertbot || cfg.Node.AnnounceOnly:
 		fmt.Fprintln(w.out, "\nThe files of this host do not fit the others. Repeat this command on each "+
 			"running host,\nand set up a new one with a --peer for each entry of hosts.")
+	case hasOwnAddress:
+		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes and its secrets to %s.\n"+
+			"Then restore node.address there, and reload their agents.\n", w.opt.ConfigPath, recipients)
 	case !w.canUseService():
-		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and\n"+
-			"dns.key, where they exist) to the other hosts. Then start or reload their agents.\n", w.opt.ConfigPath)
+		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and dns.key, where they\n"+
+			"exist) to %s. Then start or reload their agents.\n", w.opt.ConfigPath, recipients)
 	default:
 		first := "Install backhand on each new host."
 		if w.config.Origin != "" {
 			first = "Start the application on each host."
 		}
-		fmt.Fprintf(w.out, "\n%s Then copy the configuration and the secrets to all other hosts:\n", first)
-		if len(others) == 0 {
+		fmt.Fprintf(w.out, "\n%s Then copy the configuration and the secrets\nto %s:\n", first, recipients)
+		if len(alike) == 0 {
 			fmt.Fprintln(w.out, " ", w.copyCommand("HOST"))
 		}
-		for _, addr := range others {
+		for _, addr := range alike {
 			fmt.Fprintln(w.out, " ", w.copyCommand(addr.String()))
 		}
-		fmt.Fprintln(w.out, "On a host with other roles, repeat this setup command instead.\n"+
-			"If sudo needs a password there, see three-servers.md in the manual.")
+		fmt.Fprintln(w.out, "If sudo needs a password there, see three-servers.md in the manual.")
+	}
+	if len(w.opt.AddPeers)+len(w.opt.RemovePeers) > 0 && len(cfg.Hosts) > 1 {
+		fmt.Fprintln(w.out, "On a host with other roles, repeat this setup command instead.")
 	}
 	hasOwnList := len(cfg.DNSFailover.Hosts) > 0 && maps.EqualFunc(cfg.DNSFailover.Hosts, old.DNSFailover.Hosts, slices.Equal)
 	if hasOwnList && slices.ContainsFunc(cfg.Hosts, func(h config.Host) bool { return cfg.DNSFailover.Hosts[h[0].String()] == nil }) {
@@ -58,6 +78,23 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	if len(w.opt.AddPeers) > 0 && len(cfg.ACME.Names) > 0 && cfg.DNSFailover.DNS.Provider == "" {
 		fmt.Fprintln(w.out, "When 'backhand doctor' passes on a new host, add its address to DNS.")
 	}
+}
+
+// groupByRole returns the addresses of the other agents in a status. They are alike if they and
+// this one all serve a farm, or all serve none.
+func groupByRole(view *status.View) (alike, others []netip.Addr) {
+	serves := slices.ContainsFunc(view.Rows, func(r status.Row) bool { return r.Self && r.Farm != "" })
+	for _, r := range view.Rows {
+		addr, err := netip.ParseAddrPort(r.Address)
+		switch {
+		case err != nil, r.Self, r.Physical, r.Untrusted:
+		case r.Direct, serves != (r.Farm != ""):
+			others = append(others, addr.Addr())
+		case !slices.Contains(alike, addr.Addr()):
+			alike = append(alike, addr.Addr())
+		}
+	}
+	return alike, others
 }
 
 // copyCommand returns a command that copies the service's configuration directory to a host, and

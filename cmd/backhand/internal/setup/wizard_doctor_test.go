@@ -26,8 +26,12 @@ func TestDoctorReportWithoutPeers(t *testing.T) {
 		{"existing key file", wizard{}, "peers", false, maybeJoining},
 		{"no keys", wizard{opt: Options{NoKeys: true}}, "peers", false, maybeJoining},
 		{"wrong keys", wizard{opt: Options{HasKeys: true}}, "keys", true, []string{remedy}},
+		{"a member without --keys", wizard{generatedKey: true}, "keys", true, []string{remedy}},
+		{"a member that no peer accepts", wizard{runningPeers: hosts[1:]}, "hears", true, []string{remedy}},
+		{"a second cluster's first front", wizard{generatedKey: true, config: hostConfig{Balancer: true}}, "keys", true, []string{remedy}},
+		{"a second front before the members", wizard{hosts: hosts, runningPeers: hosts[2:]}, "addresses", false, []string{"no web server has"}},
 		{"a running peer falls silent", wizard{hosts: hosts, runningPeers: hosts[1:]}, "answers", true, []string{remedy}},
-		{"second of three hosts", wizard{hosts: hosts, runningPeers: hosts[2:]}, "answers", true, []string{remedy, "note "}},
+		{"second of three hosts", wizard{hosts: hosts, runningPeers: hosts[2:]}, "answers", false, []string{remedy, "note "}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out strings.Builder
@@ -39,7 +43,8 @@ func TestDoctorReportWithoutPeers(t *testing.T) {
 					{Check: "requests", State: doctor.Fail, Text: `farm "web" has no members`, Code: doctor.CodeNoMembers},
 				}}, nil
 			}
-			if err := w.runDoctorChecks(); err != nil || strings.Contains(out.String(), "FAIL") != tt.wantFail {
+			isRejected := tt.wantFail && tt.failedCheck != "answers" && !w.config.Balancer
+			if err := w.runDoctorChecks(); (err != nil) != isRejected || strings.Contains(out.String(), "FAIL") != tt.wantFail {
 				t.Errorf("error %v, output:\n%s", err, &out)
 			}
 			for _, want := range tt.want {

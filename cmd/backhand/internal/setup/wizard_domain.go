@@ -35,7 +35,7 @@ func (w *wizard) chooseDomains() (err error) {
 	if err != nil {
 		return err
 	}
-	cfg.ACME = acmeConfig{Directory: cmp.Or(w.opt.ACMEDirectory, letsEncryptURL), Email: w.opt.Email, CAFile: w.opt.ACMECA}
+	cfg.ACME = w.opt.acme()
 	for _, step := range []func() error{
 		w.checkHTTPSPossible, w.chooseACMESecret, w.copyRelativeCA, w.validateConfig, w.checkOrigin, w.checkMovedSites,
 	} {
@@ -43,10 +43,18 @@ func (w *wizard) chooseDomains() (err error) {
 			return err
 		}
 	}
-	fmt.Fprintf(w.out, "\nCertificates will come from %s.\nStarting the agent accepts that CA's terms of "+
-		"service. Allow TCP ports 80 and 443 from everywhere.\n", cfg.ACME.Directory)
+	w.printCATerms()
 	w.reportDNS(w.parsed.ACME.Names, net.DefaultResolver.LookupNetIP)
 	return nil
+}
+
+func (o Options) acme() acmeConfig {
+	return acmeConfig{Directory: cmp.Or(o.ACMEDirectory, letsEncryptURL), Email: o.Email, CAFile: o.ACMECA}
+}
+
+func (w *wizard) printCATerms() {
+	fmt.Fprintf(w.out, "\nCertificates will come from %s.\nRunning the agent accepts that CA's terms of "+
+		"service. Allow TCP ports 80 and 443 from everywhere.\n", w.config.ACME.Directory)
 }
 
 // copyRelativeCA plans a copy of a relative --acme-ca next to the configuration. An absolute path
@@ -131,13 +139,13 @@ func (w *wizard) checkHTTPSPossible() error {
 // checkMovedSites refuses to redirect a working site to HTTPS without a certificate. If the web
 // server has names that --domain cannot list, such as patterns, it keeps getting all other names.
 func (w *wizard) checkMovedSites() error {
-	isListed := func(name string) bool {
+	isCertified := func(name string) bool {
 		names, err := parseDomains([]string{name})
 		return err != nil || slices.Contains(w.parsed.ACME.Names, names[0])
 	}
 	if w.move == nil {
 		if serve := findServe(w.parsed, w.config.Farm); serve != nil {
-			for _, name := range slices.DeleteFunc(siteNamesAt(w.ctx, node.HostPort(serve.Origin)), isListed) {
+			for _, name := range slices.DeleteFunc(siteNamesAt(w.ctx, node.HostPort(serve.Origin)), isCertified) {
 				fmt.Fprintf(w.out, "note: the web server also has %s, which gets 404 until you run setup for it\n", name)
 			}
 		}
@@ -147,7 +155,7 @@ func (w *wizard) checkMovedSites() error {
 	if w.config.ServesOtherNames {
 		fmt.Fprintf(w.out, "note: %s has a pattern or an address among its names, so it also gets all other names\n", w.portOwner)
 	}
-	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), isListed)
+	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), isCertified)
 	if len(missing) > 0 {
 		return usagef("setup: nothing was changed, because %s also serves %s, which would be redirected to "+
 			"HTTPS without a certificate: add --domain for each name", w.portOwner, strings.Join(missing, ", "))
@@ -203,11 +211,11 @@ func (w *wizard) reportDNS(names []string, lookup func(ctx context.Context, netw
 	}
 }
 
-// enableHTTPSAfterMove applies the full configuration. The move runs without HTTPS, because it
-// requires each site to respond as before, which rules out the redirect. DNS failover must not
-// publish a host whose move may be rolled back.
-func (w *wizard) enableHTTPSAfterMove() error {
-	if !w.moveApproved || len(w.config.Domains)+len(w.config.Edge.Names) == 0 {
+// completeMove applies the full configuration. The move requires each site to respond as before,
+// which rules out the redirect to HTTPS and clients = false. DNS failover must not publish a host
+// whose move may be rolled back.
+func (w *wizard) completeMove() error {
+	if !w.moveApproved || (len(w.config.Domains)+len(w.config.Edge.Names) == 0 && !w.config.NoClients) {
 		return nil
 	}
 	err := os.WriteFile(w.opt.ConfigPath, []byte(w.config.TOML()), 0o644)
@@ -216,7 +224,7 @@ func (w *wizard) enableHTTPSAfterMove() error {
 	}
 	if err != nil {
 		w.printOtherHostCommands()
-		return fmt.Errorf("setup: moved %s, but could not turn on HTTPS: %w: run 'backhand check', "+
+		return fmt.Errorf("setup: moved %s, but could not apply the final configuration: %w: run 'backhand check', "+
 			"then 'backhand reload'", w.portOwner, err)
 	}
 	return nil

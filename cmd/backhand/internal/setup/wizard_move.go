@@ -24,9 +24,7 @@ func (w *wizard) planMove() error {
 	}
 	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(w.config.Origin, "http://"), "/"))
 	var move *webServerMove
-	if w.config.NoClients {
-		w.moveErr = errors.New("with --no-clients, moving it would make the site unavailable on this host")
-	} else if to.Addr() != loopback || w.config.Address.Port() != 80 {
+	if to.Addr() != loopback || w.config.Address.Port() != 80 {
 		w.moveErr = errors.New("setup can only move it from port 80 to an --origin such as " + DefaultOriginURL)
 	} else {
 		move, w.moveErr = planMove(w.ctx, w.portOwner, to.Port(), filepath.Dir(w.opt.ConfigPath))
@@ -38,6 +36,9 @@ func (w *wizard) planMove() error {
 		return nil
 	}
 	w.move = move
+	if len(move.Certificates) > 0 && w.config.NoClients {
+		return httpsRefusal(errors.New("this host must accept clients, because it has the certificates: remove --no-clients"))
+	}
 	if len(move.Certificates) > 0 {
 		w.config.HTTPSOrigin = "https://" + move.NewEndpoint().HTTPS
 		w.config.Certificates = slices.Sorted(maps.Keys(move.Certificates))

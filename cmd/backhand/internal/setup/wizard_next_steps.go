@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"backhand/gossip/node"
@@ -44,7 +45,7 @@ func (w *wizard) printStartCommands() {
 // printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (w *wizard) printOtherHostCommands() {
 	cfg := &w.config
-	if len(cfg.Hosts) == 1 && w.generatedKey {
+	if len(cfg.Hosts) == 1 && w.generatedKey && !cfg.Multicast {
 		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a site, repeat this command with its\n"+
 			"--origin and --domain. To add a host, run 'backhand setup --add-peer ADDRESS' here;\nthree-servers.md in the manual says what the application needs first.")
 		return
@@ -61,7 +62,9 @@ func (w *wizard) printOtherHostCommands() {
 		same = w.roleFlags() + " --move"
 	}
 	fmt.Fprintln(w.out)
-	w.printCommand("For each other host with the same roles", same, cfg.SecretFiles()...)
+	if !cfg.Multicast { // otherwise each would publish only itself
+		w.printCommand("For each other host with the same roles", same, cfg.SecretFiles()...)
+	}
 	const sharedHint = " (add --shared ADDRESS if they share one)"
 	switch {
 	case cfg.Announce: // the port is the web server's, so it does not apply to load balancers
@@ -74,7 +77,7 @@ func (w *wizard) printOtherHostCommands() {
 			w.printCommand("For each web server that is not a load balancer", member+" --no-clients", cfg.KeyFile)
 		} else {
 			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
-				"otherwise --no-clients)", member, cfg.KeyFile)
+				"and --no-clients if only the load balancers may reach it)", member, cfg.KeyFile)
 		}
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
 			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
@@ -82,15 +85,20 @@ func (w *wizard) printOtherHostCommands() {
 		}
 		if !cfg.Balancer {
 			w.printCommand("For each other load balancer"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
-		} else if cfg.Origin != "" {
+		} else if cfg.Origin != "" && !cfg.Multicast {
 			w.printCommand("For each load balancer without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
+			if lines := cfg.listFoundSettings(); lines != nil {
+				fmt.Fprintf(w.out, "Then copy these settings from this host's route to that one's: %s.\n", strings.Join(lines, ", "))
+			}
 		}
 	}
 	if w.opt.ACMECA != "" && len(cfg.Domains) > 0 {
 		fmt.Fprintf(w.out, "Copy %s to each load balancer first.\n", w.opt.ACMECA)
 	}
 	fmt.Fprintln(w.out, "If sudo needs a password on HOST, see three-servers.md in the manual.")
-	if len(w.hosts) > 0 {
+	if cfg.Multicast {
+		fmt.Fprintln(w.out, "To add a load balancer, run 'backhand setup --add-peer ADDRESS' here.")
+	} else if len(w.hosts) > 0 {
 		fmt.Fprintln(w.out, "To add a host that --peer does not list, run 'backhand setup --add-peer ADDRESS'.")
 	}
 	switch {
@@ -122,7 +130,9 @@ func (w *wizard) printCommand(title, flags string, secretFiles ...string) {
 func (w *wizard) clusterFlags() string {
 	flags := ""
 	for _, h := range w.config.Hosts {
-		flags += formatFlag("peer", h.String())
+		if !w.config.Multicast {
+			flags += formatFlag("peer", h.String())
+		}
 	}
 	if w.opt.HasCluster {
 		flags += formatFlag("cluster", w.opt.Cluster)
@@ -156,7 +166,21 @@ func (w *wizard) balancerFlags() string {
 		flags += formatFlag("domain", cfg.Domains...) + formatFlag("email", w.opt.Email) +
 			formatFlag("acme-directory", w.opt.ACMEDirectory) + formatFlag("acme-ca", w.opt.ACMECA)
 	}
+	if cfg.KeepCopies {
+		flags += " --keep-copies"
+	}
 	return flags + cfg.Edge.flags()
+}
+
+// listFoundSettings names the settings of the route that only a host with the web server can find.
+func (c hostConfig) listFoundSettings() (keys []string) {
+	for key, isSet := range map[string]bool{"chain": len(c.SessionCookies) > 0, "buffer": c.Buffer, "sitemap": c.Sitemap != ""} {
+		if isSet {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // formatFlag repeats a flag for each value that is not empty.

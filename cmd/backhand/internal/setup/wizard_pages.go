@@ -3,7 +3,8 @@ package setup
 import (
 	"context"
 	"fmt"
-	"io"
+	"net/http"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -22,17 +23,29 @@ const (
 func findCheckPages(ctx context.Context, origin sampler.OriginConfig) []string {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
-	sitemaps, _ := readSitemaps(ctx, origin)
-	candidates, pages := pickKinds(sitemaps), []string{"/"}
+	candidates, pages := pickKinds(sampleSitemaps(ctx, origin)), []string{"/"}
 	for _, target := range candidates[:min(len(candidates), maxPageTrials)] {
-		if len(pages) <= maxAddedPages && !slices.Contains(pages, target) {
-			readPage(ctx, origin, target, func(io.Reader) { pages = append(pages, target) })
+		if len(pages) <= maxAddedPages && !slices.Contains(pages, target) && fetchStatus(ctx, origin, target) == http.StatusOK {
+			pages = append(pages, target)
 		}
 	}
 	if len(pages) == 1 {
 		return nil
 	}
 	return pages
+}
+
+// fetchStatus returns the status of a page, or 0 without a response.
+func fetchStatus(ctx context.Context, origin sampler.OriginConfig, target string) int {
+	u, err := url.ParseRequestURI(target)
+	if err != nil {
+		return 0
+	}
+	res, err := fetchHeaders(ctx, origin, u)
+	if err != nil {
+		return 0
+	}
+	return res.StatusCode
 }
 
 func describeCheckPages(pages []string) string {

@@ -61,7 +61,7 @@ func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
 		t.Cleanup(server.Close)
 		origin, _ := url.Parse(server.URL)
 		var out strings.Builder
-		w := &wizard{ctx: t.Context(), out: &out}
+		w := &wizard{ctx: t.Context(), out: &out, origins: map[string]sampler.OriginConfig{}}
 		w.chooseCheck(&w.config.Check, "web", sampler.OriginConfig{URL: origin}, nil)
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("a sitemap with status %d: want %q in:\n%s", status, want, &out)
@@ -69,22 +69,14 @@ func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
 	}
 }
 
-func TestSitemapThatIsCutOff(t *testing.T) {
-	text := formatSitemap("urlset", "url", "/a", "/b")
-	if pages, _ := parseSitemap(strings.NewReader(text[:strings.Index(text, "/b")])); !slices.Equal(pages, []string{"/a"}) {
-		t.Errorf("got %q", pages)
+func TestSitemapThatIsTooLongForTheSample(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "<urlset>", strings.Repeat("<url><loc>/a</loc></url><url><loc>/b?c=$</loc></url>", maxSampledBytes/50))
+		fmt.Fprint(w, "<url><loc>/late</loc></url></urlset>")
+	}))
+	defer server.Close()
+	origin, _ := url.Parse(server.URL)
+	if got := sampleSitemaps(t.Context(), sampler.OriginConfig{URL: origin}); fmt.Sprint(got) != "[[/a]]" {
+		t.Errorf("got %q", got)
 	}
-}
-
-func FuzzSitemap(f *testing.F) {
-	f.Add(formatSitemap("urlset", "url", "/a", "/b?c=d e"))
-	f.Add("Sitemap: /a.xml")
-	f.Fuzz(func(t *testing.T, text string) {
-		pages, sitemaps := parseSitemap(strings.NewReader(text))
-		for _, target := range pickKinds([][]string{pages, sitemaps, parseRobots(strings.NewReader(text))}) {
-			if !strings.HasPrefix(target, "/") || strings.ContainsAny(target, " \r\n$") {
-				t.Errorf("%q is no plain request target", target)
-			}
-		}
-	})
 }

@@ -53,9 +53,6 @@ func (w *wizard) chooseRole() error {
 		return usagef("setup: a host that is neither a web server nor a load balancer needs no agent")
 	case cfg.NoClients && cfg.Balancer:
 		return usagef("setup: a load balancer must accept clients: remove --no-clients")
-	case cfg.NoClients && w.opt.Move:
-		return usagef("setup: --move keeps the site available on this host: remove --no-clients, " +
-			"and set clients = false in [[listen]] when all clients use the load balancers")
 	case slices.Contains(cfg.Shared, cfg.Address.Addr().String()):
 		return usagef("setup: this host's own address %v is in addresses.shared: give --shared an "+
 			"unused address", cfg.Address.Addr())

@@ -101,11 +101,15 @@ func cutDNSKey(text []byte, needsSecret bool) (rest []byte, key string) {
 	return text[:m[0]], string(text[m[2]:m[3]])
 }
 
-// chooseACMESecret uses the secret from --keys or the existing file. It generates one only with a
-// new key, because a load balancer with its own secret would break the orders of the others. The
-// secret is not derived from the keys, which plain web servers have too.
+func (w *wizard) acmeSecretPath() string {
+	return filepath.Join(filepath.Dir(w.opt.ConfigPath), "acme.secret")
+}
+
+// chooseACMESecret uses the secret from --keys or the existing file. It generates one only for
+// the first load balancer with HTTPS, because one with its own secret would break the orders of the
+// others. The secret is not derived from the keys, which plain web servers have too.
 func (w *wizard) chooseACMESecret() error {
-	file := filepath.Join(filepath.Dir(w.opt.ConfigPath), "acme.secret")
+	file := w.acmeSecretPath()
 	w.config.ACME.SecretFile = file
 	switch existing, err := os.ReadFile(file); {
 	case err == nil:
@@ -114,7 +118,7 @@ func (w *wizard) chooseACMESecret() error {
 		}
 	case !errors.Is(err, fs.ErrNotExist) && !w.opt.DryRun:
 		return fmt.Errorf("setup: %w: run as root", err)
-	case w.givenSecret != "", w.generatedKey, w.opt.DryRun:
+	case w.givenSecret != "", w.generatedKey, w.opt.DryRun, w.original != nil: // see planHTTPS
 		w.newFiles[file] = cmp.Or(w.givenSecret, rand.Text()+rand.Text()) + "\n"
 	default:
 		return usagef("setup: nothing was changed, because --domain also needs the secret with which the " +

@@ -58,7 +58,7 @@ func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
 			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", c.Name)
 		case isSession || isKey:
 			fmt.Fprintf(w.out, "The application sets the cookie %s. If that is a session on one host, add its name to\n"+
-				"after= in the site's route before you add hosts, or users will be logged out.\n", c.Name)
+				"after= in the site's chain on each load balancer, or users will be logged out.\n", c.Name)
 		}
 	}
 }

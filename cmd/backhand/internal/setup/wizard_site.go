@@ -6,9 +6,6 @@ import (
 	"hash/crc32"
 	"net"
 	"net/netip"
-	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +15,9 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// amendSite applies --origin and --domain to an existing configuration.
+// amendSite applies --domain, --origin and --farm to an existing configuration.
 func (w *wizard) amendSite() error {
-	if len(w.opt.Domains) == 0 {
+	if !w.opt.namesSite() {
 		return nil
 	}
 	names, err := parseDomains(w.opt.Domains)
@@ -48,7 +45,7 @@ func (w *wizard) checkHostFlags() error {
 	switch {
 	case cfg.Node.AnnounceOnly:
 		return usagef("setup: an announcing agent has only one web server: add the site on the load balancers")
-	case o.Origin == "" && (len(cfg.Serve) > 0 || len(cfg.Route) == 0):
+	case o.Origin == "" && len(cfg.Route) == 0:
 		return usagef("setup: add --origin with the port of the site's application")
 	case w.startServices && o.ConfigPath != w.env.ServiceConfigPath:
 		return usagef("setup: the service reads %s: omit --config, or omit --start and --move", w.env.ServiceConfigPath)
@@ -58,6 +55,7 @@ func (w *wizard) checkHostFlags() error {
 		return err
 	}
 	network, _ := parseNetwork(o.Address)
+	hasCA := cfg.ACME.Directory != ""
 	for _, f := range []struct {
 		flag, key string
 		differs   bool
@@ -67,9 +65,9 @@ func (w *wizard) checkHostFlags() error {
 		{"port", "node.address", o.HasPort && o.Port != int(cfg.Node.Address.Port())},
 		{"peer", "hosts", slices.ContainsFunc(peers, func(h config.Host) bool { return !containsHost(cfg.Hosts, h) })},
 		{"balancer", "route", o.Balancer && len(cfg.Route) == 0},
-		{"email", "acme.email", o.Email != "" && o.Email != cfg.ACME.Email},
-		{"acme-directory", "acme.directory", o.ACMEDirectory != "" && o.ACMEDirectory != cfg.ACME.Directory},
-		{"acme-ca", "acme.ca", o.ACMECA != "" && cfg.ACME.Roots == nil},
+		{"email", "acme.email", hasCA && o.Email != "" && o.Email != cfg.ACME.Email},
+		{"acme-directory", "acme.directory", hasCA && o.ACMEDirectory != "" && o.ACMEDirectory != cfg.ACME.Directory},
+		{"acme-ca", "acme.ca", hasCA && o.ACMECA != "" && cfg.ACME.Roots == nil},
 	} {
 		if f.differs {
 			return w.original.refuse(f.key, "applies to all sites, and differs from --"+f.flag, "omit the flag, or edit the file")
@@ -78,106 +76,31 @@ func (w *wizard) checkHostFlags() error {
 	return nil
 }
 
-func withoutWWW(name string) string { return strings.TrimPrefix(name, "www.") }
-
-// isAliasIn reports whether names has name, with or without "www.".
-func isAliasIn(names []string, name string) bool {
-	return slices.ContainsFunc(names, func(other string) bool { return withoutWWW(other) == withoutWWW(name) })
-}
-
-// findSiteRoute returns the route that serves all paths of a configured name, or nil. Before
-// release 1.8, the first site's route had no host, and another one listed its names.
-func findSiteRoute(cfg *config.Config, name string) (found *config.Route) {
-	isListed := slices.ContainsFunc(cfg.Route, func(r config.Route) bool { return slices.Contains(r.Host, name) })
-	for i, r := range cfg.Route {
-		if !isListed || !isWholeSite(r) || r.ProxyRoute().IsConditional() {
-			continue
-		}
-		if slices.Contains(r.Host, name) {
-			return &cfg.Route[i]
-		}
-		if len(r.Host) == 0 {
-			found = &cfg.Route[i]
-		}
-	}
-	return found
-}
-
-// findServe returns the [[serve]] of a farm, or nil.
-func findServe(cfg *config.Config, farm string) *config.Serve {
-	if i := slices.IndexFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm }); i >= 0 {
-		return &cfg.Serve[i]
-	}
-	return nil
-}
-
-// hasOrigin reports whether this host serves a farm as --origin says.
-func (w *wizard) hasOrigin(farm string) bool {
-	serve := findServe(w.parsed, farm)
-	if serve == nil {
-		return w.config.Origin == ""
-	}
-	if file, isSocket := node.SocketPath(node.HostPort(serve.Origin)); isSocket {
-		return w.config.Origin == "unix:"+file
-	}
-	u, err := url.Parse(strings.ToLower(w.config.Origin))
-	return err == nil && u.Scheme == serve.Origin.Scheme && node.HostPort(u) == node.HostPort(serve.Origin)
-}
-
-// findSite returns the route of the site that the flags refer to, or nil for a new site. A host that
-// only serves has no routes, and knows a site by its farm.
-func (w *wizard) findSite() *config.Route {
-	if len(w.parsed.Route) == 0 && findServe(w.parsed, w.nameFarm()) != nil {
-		return &config.Route{Farm: w.nameFarm()}
-	}
-	for _, name := range w.config.Domains {
-		r := findSiteRoute(w.parsed, name)
-		if r == nil {
-			continue
-		}
-		leavesCatchAll := len(r.Host) == 0 && !w.hasOrigin(r.Farm) && len(w.listOtherSites(r.Farm)) > 0
-		if !leavesCatchAll {
-			return r
-		}
-	}
-	for _, name := range w.config.Domains {
-		for _, alias := range []string{withoutWWW(name), "www." + name} {
-			if r := findSiteRoute(w.parsed, alias); r != nil && w.hasOrigin(r.Farm) {
-				return r
-			}
-		}
-	}
-	return nil
-}
-
-// listOtherSites returns the names that a farm serves and --domain lacks.
-func (w *wizard) listOtherSites(farm string) (others []string) {
-	for _, r := range w.parsed.Route {
-		for _, name := range r.Host {
-			site := findSiteRoute(w.parsed, name)
-			isServed := r.Farm == farm || (site != nil && site.Farm == farm)
-			if isServed && !isAliasIn(w.config.Domains, name) && !slices.Contains(others, name) {
-				others = append(others, name)
-			}
-		}
-	}
-	return others
-}
-
 // maxSiteFarm leaves room for the label version.FARM of a deployment.
 const maxSiteFarm = node.MaxLabel - len("version.")
 
 // nameSite returns the name of a new site's file.
 func (w *wizard) nameSite() string {
-	return slices.MinFunc(w.config.Domains, func(a, b string) int { return len(a) - len(b) })
+	if len(w.config.Domains) == 0 {
+		return w.opt.Farm
+	}
+	return shortest(w.config.Domains)
+}
+
+func shortest(names []string) string {
+	return slices.MinFunc(names, func(a, b string) int { return len(a) - len(b) })
 }
 
 // nameFarm returns the farm of a new site, which is the same on all hosts.
 func (w *wizard) nameFarm() string {
-	name := w.nameSite()
 	if w.opt.HasFarm {
 		return w.opt.Farm
 	}
+	return shorten(w.nameSite())
+}
+
+// shorten cuts a name to maxSiteFarm bytes, and keeps it distinct.
+func shorten(name string) string {
 	if len(name) <= maxSiteFarm {
 		return name
 	}
@@ -185,32 +108,21 @@ func (w *wizard) nameFarm() string {
 	return strings.TrimRight(name[:maxSiteFarm-len(mark)], ".-") + mark
 }
 
-// addSite plans the file of a new site.
-func (w *wizard) addSite() error {
+// addSite plans the file of a new site, or of a further farm that this host serves.
+func (w *wizard) addSite() (err error) {
 	cfg, old := &w.config, w.parsed
-	cfg.Farm, cfg.Balancer, cfg.KeepCopies = w.nameFarm(), len(old.Route) > 0, w.opt.KeepCopies
-	dir := filepath.Join(filepath.Dir(w.opt.ConfigPath), "conf.d")
-	w.siteFile = filepath.Join(dir, w.nameSite()+".toml")
-	if _, err := os.Lstat(w.siteFile); err == nil {
-		return fmt.Errorf("setup: nothing was changed, because %s exists, but does not serve the site: rename it", w.siteFile)
+	cfg.Farm, cfg.KeepCopies = w.nameFarm(), w.opt.KeepCopies
+	cfg.Balancer = len(old.Route) > 0 && len(cfg.Domains) > 0
+	if cfg.Origin == "" {
+		return w.addRemoteSite()
 	}
-	if findServe(old, cfg.Farm) != nil {
+	if cfg.Balancer && slices.ContainsFunc(old.Sites, func(s config.Site) bool { return s.Farm == cfg.Farm && !s.IsPart }) {
 		return usagef("setup: another site has the farm %s: choose a new name with --farm", cfg.Farm)
-	}
-	if !w.original.includes(w.siteFile) {
-		w.text.addToList("", "include", filepath.Join(dir, "*.toml"), "Further files, such as one for each site.")
 	}
 	if usesImplicitOrigin(old) {
 		w.editTables("serve", func(t *configText) { t.set("", "default", "true", "It gets the requests that match no route.") })
 	}
-	plan := func() error {
-		w.newFiles[w.siteFile] = cfg.SiteTOML()
-		return w.parseText()
-	}
-	if cfg.Origin == "" {
-		return plan()
-	}
-	for _, step := range []func() error{plan, w.testSiteOrigin, w.chooseBuffering} {
+	for _, step := range []func() error{w.planSiteFile, w.testSiteOrigin, w.chooseBuffering} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -222,14 +134,83 @@ func (w *wizard) addSite() error {
 				"and give all names in one command, so that its access rules apply.\n", s.Farm)
 		}
 	}
-	return plan()
+	return w.planSiteFile()
+}
+
+// addRemoteSite plans the route for a site that other hosts serve. Only a running agent knows them.
+func (w *wizard) addRemoteSite() error {
+	_, err := w.env.View(w.ctx, w.opt.ConfigPath)
+	switch farms := w.listServedFarms(); {
+	case slices.Contains(farms, w.config.Farm):
+	case err != nil && w.opt.HasFarm:
+		fmt.Fprintf(w.out, "note: no agent runs here, so it is not known whether the farm %s has members\n", w.config.Farm)
+	default:
+		return usagef("setup: nothing was changed, because no member of the farm %s is known: add --origin if the "+
+			"application runs here, or first run 'backhand setup --origin PORT --farm %[1]s' on its web servers, or "+
+			"choose a farm with --farm (%s)", w.config.Farm, cmp.Or(strings.Join(farms, ", "), "none has members"))
+	}
+	if err := w.planHTTPS(); err != nil {
+		return err
+	}
+	return w.planSiteFile()
+}
+
+// planSiteFile writes w.config to w.siteFile, which it chooses first.
+func (w *wizard) planSiteFile() (err error) {
+	if w.siteFile == "" {
+		w.config.HTTPSRoute = w.nameHTTPSRoute()
+		w.siteFile, err = w.planInclude(w.nameSite())
+		if err != nil {
+			return err
+		}
+	}
+	w.newFiles[w.siteFile] = w.config.SiteTOML()
+	if err := w.parseText(); err != nil {
+		return err
+	}
+	if !w.hasOrigin(w.config.Farm) { // the pattern in include does not match the file
+		return usagef("setup: --farm is %q, want letters, digits and hyphens", w.config.Farm)
+	}
+	return nil
+}
+
+// isNewRemoteSite reports whether the command adds a site that this host reaches only by its route.
+func (w *wizard) isNewRemoteSite() bool {
+	return w.siteFile != "" && w.config.Balancer && w.config.Origin == ""
+}
+
+// inspectNewSite completes the file of such a site, once the agent has its route.
+func (w *wizard) inspectNewSite() error {
+	if !w.isNewRemoteSite() {
+		return nil
+	}
+	if origin, err := w.findOrigin(w.config.Farm, w.nameSite()); err == nil {
+		w.chooseSessionCookies(origin)
+	} else {
+		fmt.Fprintf(w.out, "note: the site's cookies are not known, because %v. If it keeps sessions on one host,\n"+
+			"add the cookie's name to after= in %s.\n", err, w.siteFile)
+	}
+	for _, site := range w.parsed.Sites {
+		if w.config.KeepCopies && w.isMeant(site) {
+			w.config.Sitemap = w.findSitemap(site)
+		}
+	}
+	text := w.config.SiteTOML()
+	if text == w.newFiles[w.siteFile] {
+		return nil
+	}
+	if err := replaceTarget(w.siteFile, text); err != nil {
+		return fmt.Errorf("setup: added the site, but could not complete its file: %w", err)
+	}
+	fmt.Fprintln(w.out, "\n$ backhand reload")
+	return w.env.Reload(w.ctx, w.opt.ConfigPath)
 }
 
 // usesImplicitOrigin reports whether some requests reach the only origin without a route. A second
 // [[serve]] would end that.
 func usesImplicitOrigin(cfg *config.Config) bool {
 	takesAll := func(r config.Route) bool {
-		isUnconditional := r.Path == "/" && len(r.Host)+len(r.Listen)+len(r.Files) == 0 && !r.ProxyRoute().IsConditional()
+		isUnconditional := r.TakesAllPaths() && len(r.Host)+len(r.Listen) == 0
 		return isUnconditional && (r.Farm != "" || r.ProxyRoute().Responds())
 	}
 	return len(cfg.Serve) == 1 && !cfg.Serve[0].Default && !slices.ContainsFunc(cfg.Route, takesAll)
@@ -269,7 +250,7 @@ func (w *wizard) updateSite(site *config.Route) error {
 			return usagef("setup: nothing was changed, because %s is another site: run setup once for each", name)
 		}
 	}
-	if err := w.addNames(); err != nil {
+	if err := w.amendNames(site); err != nil {
 		return err
 	}
 	for _, name := range site.Host {
@@ -291,7 +272,7 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 		return fmt.Errorf("setup: nothing was changed, because the site's route (%s) does not lead to one "+
 			"[[serve]]: change it by hand, or remove it and repeat the command", place)
 	}
-	if others := w.listOtherSites(farm); len(others) > 0 {
+	if others := w.listOtherSites(farm); len(others) > 0 && len(w.config.Domains) > 0 {
 		return fmt.Errorf("setup: nothing was changed, because %s would move too: add --domain for each name, or "+
 			"first remove %s from host (%s)", strings.Join(others, ", "), w.nameSite(), place)
 	}
@@ -312,7 +293,7 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 	}
 	fmt.Fprintf(w.out, "The site's origin was %v, and becomes %s.\n", old.Origin, w.config.Origin)
 	check := w.siteOrigin()
-	check.Check, check.Host, check.Timeout = old.Check, cmp.Or(old.CheckHost, w.nameSite()), old.CheckTimeout
+	check.Check, check.Host, check.Timeout = old.Check, cmp.Or(old.CheckHost, cmp.Or(w.config.Domains...)), old.CheckTimeout
 	if old.CheckPort != 0 || passesCheck(w.ctx, check) {
 		return nil
 	}
@@ -322,6 +303,42 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 			"correct --origin", w.config.Origin, old.Check)
 	}
 	return editServe(w.config.Check.applyTo)
+}
+
+// amendNames gives a site the new names, and HTTPS. A site without host already serves them, so they
+// get a route of their own, which leaves the chains and rules as they are.
+func (w *wizard) amendNames(site *config.Route) error {
+	all := w.config.Domains
+	if len(all) == 0 || len(w.parsed.Route) == 0 {
+		return nil
+	}
+	if len(site.Host) > 0 || redirectsAll(w.parsed) {
+		if err := w.addNames(); err != nil {
+			return err
+		}
+	}
+	if w.config.Origin == "" || len(site.Host) == 0 {
+		if err := w.planHTTPS(); err != nil {
+			return err
+		}
+	}
+	names := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return findSiteRoute(w.parsed, name) != nil })
+	if len(site.Host) > 0 && w.config.ACME.Directory != "" {
+		names = all // they have just got HTTPS
+	}
+	switch {
+	case len(names) == 0, len(site.Host) > 0 && w.config.ACME.Directory == "":
+		return w.enableRedirect()
+	case hasOwnCertificates(w.parsed):
+		return w.original.refuse("listen.certificates", `lacks "auto"`, "add a certificate file for the name, or see https.md in the manual")
+	}
+	file, err := w.planInclude(shortest(names))
+	if err != nil {
+		return err
+	}
+	w.newFiles[file] = hostConfig{Domains: names, HTTPSRoute: httpsRoutePrefix + shorten(shortest(names))}.SiteTOML()
+	fmt.Fprintf(w.out, "The farm %s keeps serving %s, with the same routes.\n", site.Farm, strings.Join(names, ", "))
+	return w.parseText()
 }
 
 // addNames adds the new names to each route that has one of the site's, so that its rules apply to
@@ -365,18 +382,20 @@ func (w *wizard) verifySite() error {
 // printSiteSteps says what the site's new names still need.
 func (w *wizard) printSiteSteps() {
 	cfg := w.parsed
-	isOld := func(name string) bool { return findSiteRoute(w.original.parsed, name) != nil }
+	isOld := func(name string) bool {
+		return findSiteRoute(w.original.parsed, name) != nil && w.config.ACME.Directory == ""
+	}
 	names := slices.DeleteFunc(slices.Clone(w.config.Domains), isOld)
 	if len(names) == 0 || len(cfg.Route) == 0 {
 		return
 	}
-	if !slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Auto }) {
+	if !ordersCertificates(cfg) {
 		fmt.Fprintf(w.out, "warning: %s gets no certificate, because this host has no automatic ones: unless a proxy "+
 			"in front has it, see https.md in the manual\n", strings.Join(names, ", "))
 		return
 	}
 	w.address.Prefix = netip.PrefixFrom(cfg.Node.Address.Addr(), 0)
-	w.runningPeers = slices.Concat(cfg.Hosts...)
+	w.runningPeers = slices.Concat(slices.Concat(cfg.Hosts...), cfg.Addresses.Shared)
 	w.reportDNS(names, net.DefaultResolver.LookupNetIP)
 	for _, name := range names {
 		if all := cfg.DNSFailover.Names; len(all) > 0 && !slices.Contains(all, name) && !w.isAlias(name) {
@@ -384,4 +403,7 @@ func (w *wizard) printSiteSteps() {
 		}
 	}
 	fmt.Fprintf(w.out, "\nRun 'backhand status' to see the certificate of %s, which takes up to a minute.\n", strings.Join(names, ", "))
+	if !redirectsAll(cfg) {
+		fmt.Fprintln(w.out, "Then repeat this command, to redirect HTTP to HTTPS.")
+	}
 }
