@@ -260,7 +260,7 @@ directory = {{toml .Directory}}
 secret = {{toml .}}
 {{end}}{{end}}
 {{- define "site" -}}
-# Written by 'backhand setup'. To undo that, delete this file and run 'backhand reload'.
+# Written by 'backhand setup'. To undo that, delete this file on each host, and reload.
 {{with .Origin}}
 [[serve]]
 farm = {{toml $.Farm}}

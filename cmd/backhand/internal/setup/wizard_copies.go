@@ -123,7 +123,7 @@ func (w *wizard) amendCopies() error {
 	var rest []string
 	for _, r := range w.parsed.Route {
 		if isMeant(r) && r.KeepCopies == 0 {
-			rest = append(rest, cmp.Or(r.Source, r.ProxyRoute().Label()))
+			rest = append(rest, strings.TrimSuffix(r.ProxyRoute().Label()+" in "+r.Source, " in "))
 		}
 	}
 	advice := fmt.Sprintf("add %s to these routes by hand: %s", strings.TrimSpace(copiesLine), strings.Join(rest, ", "))

@@ -49,11 +49,13 @@ func (w *wizard) printCopySteps(old *config.Config) {
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and dns.key, where they\n"+
 			"exist) to %s. Then start or reload their agents.\n", w.opt.ConfigPath, recipients)
 	default:
-		first := "Install backhand on each new host."
+		fmt.Fprintln(w.out)
 		if w.config.Origin != "" {
-			first = "Start the application on each host."
+			fmt.Fprintln(w.out, "Start the application on each host.")
+		} else if len(w.opt.AddPeers) > 0 {
+			fmt.Fprintln(w.out, "Install backhand on each new host.")
 		}
-		fmt.Fprintf(w.out, "\n%s Then copy the configuration and the secrets\nto %s:\n", first, recipients)
+		fmt.Fprintf(w.out, "Copy the configuration and the secrets to %s:\n", recipients)
 		if len(alike) == 0 {
 			fmt.Fprintln(w.out, " ", w.copyCommand("HOST"))
 		}

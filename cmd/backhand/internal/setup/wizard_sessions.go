@@ -56,6 +56,7 @@ func (w *wizard) chooseSessionCookies(origin sampler.OriginConfig) {
 		case isSession && isKey && canPin:
 			w.config.SessionCookies = append(w.config.SessionCookies, name)
 			fmt.Fprintf(w.out, "The application sets the session cookie %s, so its clients will stay on one host.\n", c.Name)
+		case isSession && isKey && w.original != nil && !w.config.Balancer: // see inspectNewSite
 		case isSession || isKey:
 			fmt.Fprintf(w.out, "The application sets the cookie %s. If that is a session on one host, add its name to\n"+
 				"after= in the site's chain on each load balancer, or users will be logged out.\n", c.Name)

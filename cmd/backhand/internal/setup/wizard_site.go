@@ -122,6 +122,9 @@ func (w *wizard) addSite() (err error) {
 	if usesImplicitOrigin(old) {
 		w.editTables("serve", func(t *configText) { t.set("", "default", "true", "It gets the requests that match no route.") })
 	}
+	if farms := w.listServedFarms(); !cfg.Balancer && len(farms) > 0 && !slices.Contains(farms, cfg.Farm) {
+		fmt.Fprintf(w.out, "The farm %s is new. So far, the cluster has %s.\n", cfg.Farm, strings.Join(farms, ", "))
+	}
 	for _, step := range []func() error{w.planSiteFile, w.testSiteOrigin, w.chooseBuffering} {
 		if err := step(); err != nil {
 			return err
@@ -129,9 +132,11 @@ func (w *wizard) addSite() (err error) {
 	}
 	w.chooseSiteCheck()
 	for _, s := range old.Serve {
-		if w.hasOrigin(s.Farm) {
+		if w.hasOrigin(s.Farm) && cfg.Balancer {
 			fmt.Fprintf(w.out, "note: the farm %s has the same origin. If this is another name for its site, delete the new file,\n"+
 				"and give all names in one command, so that its access rules apply.\n", s.Farm)
+		} else if w.hasOrigin(s.Farm) {
+			fmt.Fprintf(w.out, "note: the farm %s has the same origin. If one is a mistake, delete its file in conf.d.\n", s.Farm)
 		}
 	}
 	return w.planSiteFile()
@@ -261,6 +266,10 @@ func (w *wizard) updateSite(site *config.Route) error {
 	if w.hasOrigin(farm) {
 		return nil
 	}
+	if len(w.config.Domains) == 0 { // a wrong --farm would give a site another application
+		return usagef("setup: nothing was changed, because this host serves the farm %s from another origin: "+
+			"correct --farm, or edit origin in its [[serve]]", farm)
+	}
 	return w.changeOrigin(site, place)
 }
 
@@ -272,7 +281,7 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 		return fmt.Errorf("setup: nothing was changed, because the site's route (%s) does not lead to one "+
 			"[[serve]]: change it by hand, or remove it and repeat the command", place)
 	}
-	if others := w.listOtherSites(farm); len(others) > 0 && len(w.config.Domains) > 0 {
+	if others := w.listOtherSites(farm); len(others) > 0 {
 		return fmt.Errorf("setup: nothing was changed, because %s would move too: add --domain for each name, or "+
 			"first remove %s from host (%s)", strings.Join(others, ", "), w.nameSite(), place)
 	}
@@ -293,7 +302,7 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 	}
 	fmt.Fprintf(w.out, "The site's origin was %v, and becomes %s.\n", old.Origin, w.config.Origin)
 	check := w.siteOrigin()
-	check.Check, check.Host, check.Timeout = old.Check, cmp.Or(old.CheckHost, cmp.Or(w.config.Domains...)), old.CheckTimeout
+	check.Check, check.Host, check.Timeout = old.Check, cmp.Or(old.CheckHost, w.nameSite()), old.CheckTimeout
 	if old.CheckPort != 0 || passesCheck(w.ctx, check) {
 		return nil
 	}

@@ -124,6 +124,7 @@ func TestRefusedSiteChangesNothing(t *testing.T) {
 		"add --origin":          {Domains: []string{"wiki.test"}},
 		"differs from --email":  {Domains: []string{"wiki.test"}, Origin: second, Email: "ops@example.com"},
 		"has the farm web":      {Domains: []string{"wiki.test"}, Origin: second, Farm: "web", HasFarm: true},
+		"from another origin":   {Origin: second, HasOrigin: true, Farm: "web", HasFarm: true},
 		"the file was restored": siteOptions(second, "wiki.test"),
 		`+host = ["wiki.test"]`: {Domains: []string{"wiki.test"}, Origin: second, DryRun: true},
 	} {
