@@ -27,7 +27,8 @@ type CopyStats struct {
 // notices a site that has been locked.
 func (h *Handler) Copies() CopyStats { return CopyStats(h.copies.Stats()) }
 
-// CopiesOf returns the number of a farm's copies for a host name, with and without "www.".
+// CopiesOf returns the number of a farm's copies for a host name, with and without "www.", as of
+// the last call of Copies.
 func (h *Handler) CopiesOf(farm, host string) int { return h.copies.CountSite(farm, host) }
 
 // keepsCopies reports whether the admitted request's route has keep_copies.

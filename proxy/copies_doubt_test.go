@@ -127,9 +127,9 @@ func TestDoubtedCopyIsWithheldUntilItIsSettled(t *testing.T) {
 	})
 }
 
-func TestWithdrawalReachesThePagesBelow(t *testing.T) {
-	public := []string{"/", "/?p=12", "/team", "/team/plans-b", "/team/plans/public"}
-	private := []string{"/team/plans", "/?p=1", "/team/plans/budget", "/team/plans?tab=2", "/?p=1&page=2"}
+// A tag's page shows the text of a post, and so may any other.
+func TestWithdrawalReachesTheOtherPages(t *testing.T) {
+	public, private := []string{"/", "/?p=12", "/team"}, []string{"/team/plans", "/team/plans/budget", "/tags/news"}
 	all := slices.Concat(public, private)
 	forWithdrawals(t, func(t *testing.T, s *copiedSite, refuse http.HandlerFunc) {
 		for _, target := range all {
@@ -137,13 +137,35 @@ func TestWithdrawalReachesThePagesBelow(t *testing.T) {
 		}
 		s.run(forTargets(refuse, private...))
 		before := s.fetches.Load()
-		s.nominate(private[0])
-		s.nominate(private[1])
-		const others = 3 // the public page below, and the home page twice
-		if n := int(s.fetches.Load() - before); n != len(private)+others {
+		for range 3 { // a page that stays refused doubts nothing again
+			s.nominate(private[0])
+			time.Sleep(2 * time.Minute)
+		}
+		if n := int(s.fetches.Load() - before); n > len(all)+1 { // the home page may come twice
 			t.Errorf("%d anonymous requests", n)
 		}
 		s.wantReadable(all, public...)
+	})
+}
+
+func TestOutageDuringAWithdrawalLeavesCopiesWithheld(t *testing.T) {
+	all := []string{"/", "/post", "/tags/news"}
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		for _, target := range all {
+			s.nominate(target)
+		}
+		s.run(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/post") {
+				http.NotFound(w, r)
+			} else {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+		})
+		s.nominate("/post")
+		s.wantReadable(all)
+		if held := s.front.Copies().Held; held != 0 {
+			t.Errorf("%d copies are counted", held)
+		}
 	})
 }
 

@@ -483,7 +483,7 @@ func TestHoldPrecedesACopy(t *testing.T) {
 		s.nominate("/page")
 		_ = server.Close()
 		restarted := make(chan *http.Server, 1)
-		time.AfterFunc(15*time.Second, func() { restarted <- l.serve(localOriginAddr, s) })
+		time.AfterFunc(4*time.Second, func() { restarted <- l.serve(localOriginAddr, s) })
 		if r := s.visit("/page"); r.StatusCode != 200 {
 			t.Errorf("during a restart, got %d", r.StatusCode)
 		}
@@ -491,8 +491,8 @@ func TestHoldPrecedesACopy(t *testing.T) {
 		var began time.Time
 		for range 3 {
 			began = time.Now()
-			if r := s.visit("/page"); !isCopy(r) {
-				t.Fatalf("in an outage, got %d with %q", r.StatusCode, r.body)
+			if r := s.visit("/page"); !isCopy(r) || time.Since(began) > 10*time.Second {
+				t.Fatalf("in an outage, got %d with %q after %v", r.StatusCode, r.body, time.Since(began))
 			}
 		}
 		if took := time.Since(began); took > 2*time.Second {

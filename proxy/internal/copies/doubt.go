@@ -34,7 +34,7 @@ const (
 // doubt is the part of an entry that says whether its copy is still public.
 type doubt struct {
 	isWithheld  bool
-	isInherited bool          // the copies below it have been doubted with it
+	isInherited bool          // it was doubted with another page, so its own refusal is no news
 	isLocked    bool          // the agent's last answer was 401 or 403
 	waiting     *list.Element // in farm.doubted; may be nil
 	// These are set if it is withheld only for one client's 403.
@@ -169,7 +169,7 @@ func (s *Store) recordRefusal(e *entry, status int) {
 	isNews := wasPublic && !e.isInherited
 	s.discard(e, e.whyMissing)
 	e.isLocked = isLock(status)
-	isAffected := func(k Key) bool { return k.site() == e.key.site() && isAtOrBelow(k.Target, e.key.Target) }
+	isAffected := func(k Key) bool { return k.site() == e.key.site() }
 	switch {
 	case locksSite && wasPublic:
 		for k, other := range s.entries {
@@ -179,8 +179,8 @@ func (s *Store) recordRefusal(e *entry, status int) {
 		}
 	case locksSite, isNews && isHome: // some home pages are always forbidden
 		s.doubtAll(isAffected)
-	case isNews:
-		s.doubtAll(isAffected)
+	case isNews: // any other page may show its text
+		s.doubtAll(func(k Key) bool { return isAffected(k) && k.IsPage })
 		s.checkHome(e)
 	}
 }
@@ -195,12 +195,6 @@ func (s *Store) discard(e *entry, why string) {
 	e.lastRefusal = 0
 	s.setCopy(e, nil)
 	s.resize(e)
-}
-
-// isAtOrBelow reports whether target is parent, or adds path segments or parameters to it.
-func isAtOrBelow(target, parent string) bool {
-	rest, found := strings.CutPrefix(target, strings.TrimSuffix(parent, "/"))
-	return found && (rest == "" || strings.ContainsAny(rest[:1], "/?&"))
 }
 
 // checkHome requests the home page of a withdrawn page, in case the whole site has been closed.

@@ -51,6 +51,7 @@ type Store struct {
 	demand  []demand // nil until the first visit
 	farms   map[string]*farm
 	held    map[site]int // the number of copies
+	usable  map[site]int // of those, the ones that were not withheld at the last call of Stats
 	stats   Stats
 
 	// These have the entries, the latest in use first. Pages, styles and scripts are essential.
@@ -66,7 +67,7 @@ type Store struct {
 
 // Stats counts the copies, and their use since the agent started.
 type Stats struct {
-	Held              int
+	Held              int // without those that are withheld
 	Bytes             int64
 	InOutage, InCrowd uint64
 	Fetches           uint64
@@ -233,11 +234,9 @@ func (s *Store) byUse(yield func(*entry) bool) {
 func (s *Store) setCopy(e *entry, c *Copy) {
 	site := e.key.site()
 	if e.copy != nil {
-		s.stats.Held--
 		s.held[site]--
 	}
 	if c != nil {
-		s.stats.Held++
 		s.held[site]++
 	}
 	if s.held[site] == 0 {
@@ -339,15 +338,22 @@ func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.update(s.opt.Now())
-	s.stats.Bytes = s.opt.Memory.Copies.Used()
+	s.stats.Held, s.stats.Bytes, s.usable = 0, s.opt.Memory.Copies.Used(), map[site]int{}
+	for _, e := range s.entries {
+		if e.copy != nil && !e.isWithheld {
+			s.stats.Held++
+			s.usable[e.key.site()]++
+		}
+	}
 	return s.stats
 }
 
-// CountSite returns the number of a farm's copies for a host name, with any port and with "www.".
+// CountSite returns the part of the last Stats.Held that is for a farm and a host name, with any port
+// and with "www.".
 func (s *Store) CountSite(farm, name string) (total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for site, n := range s.held {
+	for site, n := range s.usable {
 		host, _, _ := strings.Cut(strings.ToLower(site.host), ":")
 		if site.farm == farm && (host == name || host == "www."+name) {
 			total += n
