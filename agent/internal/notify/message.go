@@ -49,15 +49,44 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 	case isWorse:
 		m.Title = v.Cluster + " is worse: " + causes[0].Text
 	}
-	for i, c := range causes {
+	groups := groupAlike(causes)
+	for i, group := range groups {
 		if len(m.Body) >= maxBodyBytes {
-			m.Body += fmt.Sprintf("- and %d more; see backhand status\n", len(causes)-i)
+			m.Body += fmt.Sprintf("- and %d more; see backhand status\n", len(groups)-i)
 			break
 		}
-		m.Body += describeCause(c, v.Agent.Name)
+		m.Body += describeCause(group[0], v.Agent.Name, nameSites(v, group))
 	}
 	m.Body += signature(v)
 	return m
+}
+
+// groupAlike groups the causes of different farms that have the same diagnosis and advice, as when
+// their host has died.
+func groupAlike(causes []status.Cause) (groups [][]status.Cause) {
+	for _, c := range causes {
+		i := slices.IndexFunc(groups, func(group []status.Cause) bool {
+			o := group[0]
+			return o.Farm != c.Farm && c.Diagnosis != "" && o.Explanation == c.Explanation && o.Remedy == c.Remedy
+		})
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], c)
+	}
+	return groups
+}
+
+// nameSites lists the sites of a group, or returns "" for a single cause, which names its own.
+func nameSites(v *status.View, group []status.Cause) string {
+	if len(group) == 1 {
+		return ""
+	}
+	var names []string
+	for _, c := range group {
+		names = append(names, cmp.Or(labelFarm(v, c.Farm), c.Farm))
+	}
+	return strings.Join(names, ", ")
 }
 
 // withDeaths adds a cause for each newly dead host that only the outage of its farm mentions.
@@ -91,8 +120,9 @@ func (a assessment) findQuietDiagnoses(v *status.View) (found []status.Cause) {
 	return found
 }
 
-// describeCause returns the lines for one cause, as the agent with the given name sees it.
-func describeCause(c status.Cause, agent string) (text string) {
+// describeCause returns the lines for one cause, as the agent with the given name sees it. sites
+// may be empty.
+func describeCause(c status.Cause, agent, sites string) (text string) {
 	addLine := func(prefix, line string) {
 		if line != "" {
 			text += prefix + component.TruncatePrintable(line, maxLineBytes) + "\n"
@@ -114,6 +144,7 @@ func describeCause(c status.Cause, agent string) (text string) {
 	if !strings.Contains(c.What, c.Page) {
 		addLine("  Failing: ", strings.TrimSuffix(c.Page+" on "+strings.Join(c.Sites, ", "), " on "))
 	}
+	addLine("  Sites: ", sites)
 	addLine("  Fix: ", c.Remedy)
 	return text
 }
