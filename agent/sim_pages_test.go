@@ -380,6 +380,52 @@ func TestHostIsNewsBesideAnOutage(t *testing.T) {
 }
 
 //ci:slow
+func TestHostThatFailsItsPagesAloneGetsNoVisitors(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 3, "check = '/health'\ncheck_pages = ['/', '/about']\n", func(s *notifiedSite) {
+		s.members[1].app.set(brokenPages)
+		s.members[1].agent.pages.Doubt("web")
+		time.Sleep(20 * time.Second)
+		for n := range byte(30) {
+			if code, _ := s.newSiteVisitor(n).load(fmt.Sprintf("/%c", 'a'+n%26)); code != http.StatusOK {
+				s.errorf("visit %d gets %d", n, code)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		s.members[1].app.set("")
+		s.waitFor(2*time.Minute, "the end of the demotion", func() bool {
+			return s.members[1].agent.snapshot.Load().Farm("web").Self.Demoted.IsZero()
+		})
+	})
+}
+
+//ci:slow
+func TestRateLimitSlowsTheChecks(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 2, "", func(s *notifiedSite) {
+		var checks atomic.Int32
+		s.setRule(func(*http.Request) int {
+			checks.Add(1)
+			return http.StatusTooManyRequests
+		})
+		s.wantMessages(5 * time.Minute)
+		if isReady, why := s.members[0].agent.origins.Find("web").Health.Ready(); !isReady || checks.Load() > 2*25 {
+			s.errorf("%d checks, and the host is out for %q", checks.Load(), why)
+		}
+	})
+}
+
+//ci:slow
+func TestDeadHostIsReportedOnceForAllSites(t *testing.T) {
+	t.Parallel()
+	const wiki = "[[serve]]\nfarm = 'wiki'\norigin = 'http://127.0.0.1:8080'\n[[route]]\nhost = 'wiki.test'\nfarm = 'wiki'\n"
+	simulateQuietSite(t, 3, "check = '/health'\n"+wiki, func(s *notifiedSite) {
+		s.members[2].crash()
+		s.wantMessages(3*time.Minute, "Sites: web, wiki.test\n  Fix: ")
+	})
+}
+
+//ci:slow
 func TestMaintenanceMeansThatPagesGet503(t *testing.T) {
 	t.Parallel()
 	simulateQuietSite(t, 1, "check = '/health'\ncheck_maintenance = true\n", func(s *notifiedSite) {

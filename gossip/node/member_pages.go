@@ -31,6 +31,7 @@ func (l *Live) SetPageChecks(now time.Time, passed, failed int) {
 type pageEvidence struct {
 	checks             pageChecks
 	checksFailSince    time.Time
+	failsMostAlone     bool // it fails most of its checks, and another member passes them
 	servedAt, failedAt time.Time
 	failures           uint64 // Live.Failed
 }
@@ -63,8 +64,21 @@ func (f *Farm) assessPages(alive []*Member, now time.Time) {
 		m.assessment.Pages = m.judgePages(now)
 	}
 	for _, m := range alive {
-		if m.failsChecksAlone(alive) || m.failsRequestsAlone(alive) {
-			m.assessment.FailsAlone = true
+		e, failsChecks := &m.Live.assessed.pages, m.failsChecksAlone(alive)
+		e.failsMostAlone = failsChecks && e.checks.failed > e.checks.passed
+		m.assessment.FailsAlone = failsChecks || m.failsRequestsAlone(alive)
+	}
+}
+
+// demoteByChecks demotes the members that the last snapshot found to fail most of their checks alone.
+// A quiet site has too few requests to show that. As in any comparison, at most half are demoted.
+func (f *Farm) demoteByChecks(members []*Member) {
+	demoted := 0
+	for _, m := range members {
+		if m.Live.assessed.pages.failsMostAlone && demoted < len(members)/2 {
+			demoted++
+			m.avoid(allPages, true, minRequestsPerProbe)
+			f.demote(m, allPages)
 		}
 	}
 }

@@ -146,6 +146,7 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 		f.compareTimes(c, measured, keep(sent, memoryRounds))
 		f.compareResults(c, measured)
 	}
+	f.demoteByChecks(members)
 	for _, m := range members {
 		m.Live.demotedAt = m.Demoted
 	}

@@ -32,7 +32,8 @@ type OriginConfig struct {
 	FallbackHost string
 	// Hide, if not nil, redacts secrets from a path in a failure reason, which is sent in beats.
 	Hide func(string) string
-	// Good reports whether a response status passes the check. Default: 200 to 399.
+	// Good reports whether a response status passes the check. Default: 200 to 399. If 429
+	// passes, Run pauses for 15 s after it.
 	Good func(status int) bool
 	TLS  *tls.Config // for https. Default: the system's CAs and the host of URL
 	// StatusURL is the optional http URL of a page that reports busy workers: mod_status (?auto),
@@ -70,6 +71,8 @@ type Origin struct {
 
 	usesFallbackHost atomic.Bool
 	hasPassed        atomic.Bool
+
+	isThrottled atomic.Bool // the last check has passed with 429
 
 	unanswered atomic.Pointer[unansweredCheck]
 
@@ -205,6 +208,9 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 	for {
 		began := time.Now()
 		o.probeAndWarn(ctx, interval)
+		if o.isThrottled.Load() && !o.awaitRateLimit(ctx) {
+			return
+		}
 		var retry <-chan time.Time
 		if ready, reason := o.Ready(); !ready && node.NoAnswer(reason) {
 			retry = time.After(SoonAgain)
@@ -258,6 +264,7 @@ func (o *Origin) Probe(ctx context.Context) {
 		result = o.repeatAsHTTPS(probeCtx, result)
 	}
 	reason := result.reason
+	o.isThrottled.Store(reason == "" && result.status == http.StatusTooManyRequests)
 	// EMFILE's text is a prefix of ENFILE's, so this matches both.
 	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) {
 		return

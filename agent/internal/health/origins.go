@@ -151,6 +151,7 @@ func newLocalOrigins(
 		}
 		s := &Origin{Config: c, fallbackHost: check.FallbackHost}
 		check.IsServing, check.IdleInterval = s.isServing, c.CheckInterval
+		check.Good = passesCheck
 		if c.CheckInterval > 0 {
 			check.OnDoubt = func() { onDoubt(c.Farm) }
 		}
@@ -170,6 +171,11 @@ func newLocalOrigins(
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// passesCheck accepts 429, because a limit on the agent's own address says nothing about visitors.
+func passesCheck(status int) bool {
+	return status < http.StatusBadRequest || status == http.StatusTooManyRequests
 }
 
 // OriginConfig returns the settings for the health checks of one [[serve]].

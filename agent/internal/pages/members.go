@@ -13,22 +13,24 @@ var noMembers = new(node.Farm)
 
 // membership is the part of a farm's state whose change calls for a check.
 type membership struct {
-	others             int // that are in service
-	isReady, isDrained bool
-	isInstalling       bool
-	isKnown            bool
+	ownState
+	otherMembers
 }
+
+type ownState struct{ isKnown, isReady, isDrained, isInstalling bool }
+
+// otherMembers counts those in service, and those that wait for their turn to deploy or have it.
+type otherMembers struct{ others, queued, deploying int }
 
 // watchMembers reports whether the state of a farm that this host serves calls for a health check.
 // It requests a round of checks if this host's own state has changed.
 func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, now time.Time) (needsCheck bool) {
 	self, before := members.Self, f.members
-	f.members = membership{
+	f.members = membership{ownState: ownState{
 		isReady: self.Service.Ready, isDrained: self.IsDraining(), isKnown: true,
-		isInstalling: rollout.ParseBeat(self.Node.Deployment).Step.IsInstalling(), others: before.others,
-	}
-	f.isUrgent = f.isUrgent || (before.isKnown && f.members != before)
-	f.members.others = 0
+		isInstalling: rollout.ParseBeat(self.Node.Deployment).Step.IsInstalling(),
+	}}
+	f.isUrgent = f.isUrgent || (before.isKnown && f.members.ownState != before.ownState)
 	for _, m := range members.Members {
 		if m.Node == nil || m.IsSilent(now) {
 			continue
@@ -36,14 +38,18 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, now time.Time)
 		if !m.Self && m.Service.Ready && !m.IsDraining() {
 			f.members.others++
 		}
-		step := rollout.ParseBeat(m.Node.Deployment).Step
-		needsCheck = needsCheck || step.IsQueued() || step.HasTurn()
+		switch step := rollout.ParseBeat(m.Node.Deployment).Step; {
+		case step.HasTurn():
+			f.members.deploying++
+		case step.IsQueued():
+			f.members.queued++
+		}
 	}
 	if self.Node.Direct && hasFailedRequests(s, members.Name, now) { // it sees no requests itself
 		f.isInDoubt.Store(true)
-		needsCheck = true
+		return true
 	}
-	return needsCheck || f.members.others != before.others
+	return f.members.otherMembers != before.otherMembers
 }
 
 // hasFailedRequests reports whether any load balancer announces errors or hangs for the farm.
