@@ -189,15 +189,32 @@ func TestPageThatOnlyClientsCanConfirm(t *testing.T) {
 //ci:slow
 func TestRemovingABrokenPageEndsItsProblem(t *testing.T) {
 	lab.Long(t)
+	for _, code := range []int{http.StatusNotFound, http.StatusFound} {
+		simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+			v := s.newSiteVisitor(0)
+			v.load("/cart")
+			s.setAllApps(brokenCart)
+			v.keepLoading("/cart", 90*time.Second)
+			s.wantMessages(time.Minute, "Pages of web are failing")
+			s.setAllApps(goodRelease)
+			s.setRule(func(r *http.Request) int { return map[bool]int{true: code}[r.URL.Path == "/cart"] })
+			v.load("/cart")
+			s.wantMessages(2*time.Minute, "has recovered")
+		})
+	}
+}
+
+//ci:slow
+func TestURLsThatNeverWorkedSendNothing(t *testing.T) {
+	t.Parallel()
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
-		v := s.newSiteVisitor(0)
-		v.load("/cart")
-		s.setAllApps(brokenCart)
-		v.keepLoading("/cart", 90*time.Second)
-		s.wantMessages(time.Minute, "Pages of web are failing")
-		s.setAllApps(removedCart)
-		v.load("/cart")
-		s.wantMessages(2*time.Minute, "has recovered")
+		s.newSiteVisitor(0).load("/item/7")
+		s.setRule(func(r *http.Request) int { return map[bool]int{true: 500}[len(r.URL.Path) > 20] })
+		for i := range 3 {
+			s.newSiteVisitor(1).load(fmt.Sprint("/item/9999999999999999999", i))
+			time.Sleep(35 * time.Second)
+		}
+		s.wantMessages(3 * time.Minute)
 	})
 }
 

@@ -13,12 +13,8 @@ import (
 	"backhand/agent/internal/health"
 )
 
-const (
-	// maxPageRequests limits the concurrent requests to one origin.
-	maxPageRequests = 5
-	// minRefusedPages tells a release that refuses everything from one that has removed a page.
-	minRefusedPages = 2
-)
+// maxPageRequests limits the concurrent requests to one origin.
+const maxPageRequests = 5
 
 // pageResult is the result of a request for one of serve.check_pages.
 type pageResult struct {
@@ -111,7 +107,7 @@ func (all pageResults) showMaintenance() bool {
 }
 
 // findLost returns the required pages that a release does not serve. It may remove, redirect or
-// protect some, but must not refuse all of a farm.
+// protect some, but must not refuse most of a farm.
 func (all pageResults) findLost(required []rollout.Page) pageResults {
 	all = all.filter(func(r pageResult) bool {
 		return slices.ContainsFunc(required, func(p rollout.Page) bool { return p.Key == r.key() })
@@ -119,6 +115,6 @@ func (all pageResults) findLost(required []rollout.Page) pageResults {
 	isRefused := func(r pageResult) bool { return r.Status/100 == 4 && r.Status != http.StatusTooManyRequests }
 	return all.filter(func(r pageResult) bool {
 		farm := all.ofFarm(r.farm)
-		return r.isBroken() || (len(farm) >= minRefusedPages && len(farm.filter(isRefused)) == len(farm))
+		return r.isBroken() || (isRefused(r) && len(farm.filter(isRefused)) > max(len(farm)/2, 1))
 	})
 }

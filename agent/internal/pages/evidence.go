@@ -61,8 +61,7 @@ func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
 		c.pages.addFailure(page)
 		c.checkHealth(o.Farm) // the site may have been locked, or have lost its files
 	}
-	isRemoved := o.Status == http.StatusNotFound || o.Status == http.StatusGone || o.Status == http.StatusMovedPermanently
-	if !isRemoved || !f.mayAwait(page) {
+	if !f.mayAwait(page) {
 		return
 	}
 	c.mu.Lock()
@@ -162,9 +161,9 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason),
 	}
-	// A new URL of a known page counts once. It may have been broken all along.
-	hasOnlyFailed := c.urls.addFailure(r.URL) == hasFailed
-	usedToWork := c.pages.get(page)&wasServed != 0 && !hasOnlyFailed
+	// Another URL of a known page, as with a huge ID, may have been broken all along.
+	history := c.urls.addFailure(r.URL)
+	usedToWork, hasOnlyFailed := history&wasServed != 0, history == hasFailed
 	f.failed++
 	// Visitors keep asking for a broken page, while a scanner moves on.
 	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && hasOnlyFailed

@@ -134,8 +134,8 @@ func (r *record) addSuccess(k key, at time.Time) {
 	}
 }
 
-// addRemoval forgets the failures of a URL that no longer exists, if other pages have succeeded
-// since.
+// addRemoval forgets the failures of a URL that now gets a redirect or a 4xx, if other pages have
+// succeeded since.
 func (r *record) addRemoval(url key) {
 	for k, p := range r.Failing {
 		if p.URL == url && r.servedAt.After(p.At) {
