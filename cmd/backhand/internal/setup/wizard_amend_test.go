@@ -136,6 +136,21 @@ func TestAddPeerKeepsMulticastOnlyIfItWorks(t *testing.T) {
 	}
 }
 
+func TestDNSFailoverKeepsMulticastAndListsOnlyFronts(t *testing.T) {
+	file := regexp.MustCompile(`(?s)peers = .*?\]`).ReplaceAllString(releasedFile, "send = ['239.255.221.20:4445,0']")
+	for want, rows := range map[string][]status.Row{
+		"[127.0.0.1]":           {{Address: "10.58.4.3:80", Farm: "web"}},
+		"[127.0.0.1 10.58.4.2]": {{Address: "10.58.4.3:80", Farm: "web"}, {Address: "10.58.4.2:80"}},
+	} {
+		h := newAmendedHost(t, file)
+		h.view.Rows = rows
+		out, _ := h.run(Options{DNSProvider: "rfc2136", DNSServer: "192.0.2.53", DNSKeyName: "k", DNSKey: filepath.Join(filepath.Dir(h.file), "secret")})
+		if cfg, err := h.load(); err != nil || fmt.Sprint(cfg.Hosts) != want || len(cfg.Gossip.Send) != 1 {
+			t.Errorf("want the hosts %s and multicast: %v\n%s\n%v", want, err, out, h.readFiles())
+		}
+	}
+}
+
 func TestRefusedChangesLeaveTheFiles(t *testing.T) {
 	add, dns := Options{AddPeers: []string{"203.0.113.203"}}, Options{DNSProvider: cloudflare, DNSKey: "-", Behind: cloudflare}
 	for _, tc := range []struct {

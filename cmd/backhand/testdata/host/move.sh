@@ -39,13 +39,23 @@ soon grep '^10.58.4.1 .*moved' /var/log/$SERVER/access.log
 [ "$(grep -c 'listen]]' /etc/backhand/backhand.toml)" = 1 ]
 [ -z "$(find /etc/$SERVER/sites-enabled -type f)" ]
 
+start_over() {
+	systemctl disable --now backhand.service
+	rm -r /etc/backhand /etc/$SERVER
+	cp -a before /etc/$SERVER
+	systemctl reload-or-restart $SERVER.service
+	soon serves 10.58.4.1
+	soon exits 7 curl -s 127.0.0.1:8080
+}
+
+: A member refuses clients once it has moved.
+start_over
+exits 0 backhand setup --origin 8080 --move --no-clients
+serves 127.0.0.1:8080
+[ "$(curl -so /dev/null -w '%{http_code}' 10.58.4.1)" = 403 ]
+
 : With a domain, the moved site is redirected to HTTPS.
-systemctl disable --now backhand.service
-rm -r /etc/backhand /etc/$SERVER
-cp -a before /etc/$SERVER
-systemctl reload-or-restart $SERVER.service
-soon serves 10.58.4.1
-soon exits 7 curl -s 127.0.0.1:8080
+start_over
 if [ $SERVER = nginx ]; then
 	echo 'server { listen 80; server_name shop.example.com; }' >/etc/nginx/conf.d/shop.conf
 	exits 2 backhand setup --origin 8080 --move --domain example.com --acme-directory https://127.0.0.1:1
