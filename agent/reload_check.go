@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// cutOffWarnings describes the web servers, nodes, routes and visitors that the agent would lose with cfg.
-// A command cannot find out by itself, because it has another user and no sandbox.
+// cutOffWarnings describes the web servers, nodes, routes and visitors that the agent would lose
+// with cfg. A command cannot find out by itself, because it has another user and no sandbox.
 func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string {
 	old := a.config.Load()
 	if checkReloadable(old, cfg) != nil {

@@ -9,9 +9,9 @@ import (
 	"backhand/agent/internal/component"
 )
 
-// describeHiddenRoutes warns about the routes of cfg that take requests from narrower routes of old.
-// That surprises, because the host is compared before the path. A new site with its own farm is
-// meant to do so, and so is a route that responds itself.
+// describeHiddenRoutes warns about the routes of cfg that take requests from narrower routes of
+// old. That surprises, because the host is compared before the path. A new site with its own farm
+// is meant to do so, and so is a route that responds itself.
 func describeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
 	const maxWarnings = 8
 	type place struct{ host, path string }

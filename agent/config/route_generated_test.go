@@ -67,7 +67,8 @@ func TestOrderAndChainDoNotDefineASite(t *testing.T) {
 		if got, chains := describeRouting(t, routes, sessionChain); got != want || chains != wantChains {
 			t.Fatalf("seed %d: %q in this order gives\n%s%s\nwant\n%s%s", seed, routes, got, chains, want, wantChains)
 		}
-		// A route outside the site gets its copies only with the sticky sessions, as in release 1.8.
+		// A route outside the site gets its copies only with the sticky sessions, as in release
+		// 1.8.
 		isOutside := func(r string) bool {
 			return strings.Contains(r, "b.test") || strings.Contains(r, "api") || (strings.HasPrefix(r, "path = '/blog'") && strings.Contains(want, "a.test / web"))
 		}

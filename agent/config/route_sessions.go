@@ -10,8 +10,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// hasSessionChain reports whether a route's chain is "auto" between bySession and an addSession with
-// the option after=, as setup writes it.
+// hasSessionChain reports whether a route's chain is "auto" between bySession and an addSession
+// with the option after=, as setup writes it.
 func hasSessionChain(s *section) bool {
 	steps := peekChain(s)
 	return len(steps) == 3 && strings.HasPrefix(steps[0], "bySession") && steps[1] == candidacy.Auto &&

@@ -70,8 +70,9 @@ func (f *Farm) assessPages(alive []*Member, now time.Time) {
 	}
 }
 
-// demoteByChecks demotes the members that the last snapshot found to fail most of their checks alone.
-// A quiet site has too few requests to show that. As in any comparison, at most half are demoted.
+// demoteByChecks demotes the members that the last snapshot found to fail most of their checks
+// alone. A quiet site has too few requests to show that. As in any comparison, at most half are
+// demoted.
 func (f *Farm) demoteByChecks(members []*Member) {
 	demoted := 0
 	for _, m := range members {

@@ -63,8 +63,8 @@ func (o *Origin) awaitDoubt(ctx context.Context, tick <-chan time.Time, due time
 // throttledPause keeps the checks within a limit of 100 requests in 15 minutes.
 const throttledPause = 15 * time.Second
 
-// awaitRateLimit pauses the checks, unless a request cannot connect, and reports whether ctx is still
-// active.
+// awaitRateLimit pauses the checks, unless a request cannot connect, and reports whether ctx is
+// still active.
 func (o *Origin) awaitRateLimit(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():

@@ -13,7 +13,8 @@ import (
 // maxSites limits the sites that the status lists.
 const maxSites = 256
 
-// listSites returns the sites for the status, which has a line for each name, with or without "www.".
+// listSites returns the sites for the status, which has a line for each name, with or without
+// "www.".
 func listSites(cfg *config.Config) (all []status.Site) {
 	for _, site := range cfg.Sites {
 		s := status.Site{Farm: site.Farm, IsPart: site.IsPart}

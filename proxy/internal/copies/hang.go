@@ -196,8 +196,8 @@ func (s *Store) findCostlyPage(own *entry) *entry {
 // maxHold is how long a reader whose page has a copy waits for a restart.
 const maxHold = 5 * time.Second
 
-// Hold says that the request is being held for up to d, while its farm restarts. It gets a copy once
-// the outage has lasted that long, or maxHold.
+// Hold says that the request is being held for up to d, while its farm restarts. It gets a copy
+// once the outage has lasted that long, or maxHold.
 func (v *Visit) Hold(d time.Duration) {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()

@@ -33,8 +33,8 @@ func (k Key) Clone() Key {
 	return k
 }
 
-// Normalize returns the key with its percent escapes in upper case, because both cases mean the same
-// (RFC 9110, section 4.2.3). spelling is the original target, if that differs.
+// Normalize returns the key with its percent escapes in upper case, because both cases mean the
+// same (RFC 9110, section 4.2.3). spelling is the original target, if that differs.
 func (k Key) Normalize() (_ Key, spelling string) {
 	if target := upperEscapes(k.Target); target != k.Target {
 		k.Target, spelling = target, k.Target

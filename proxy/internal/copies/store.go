@@ -348,8 +348,8 @@ func (s *Store) Stats() Stats {
 	return s.stats
 }
 
-// CountSite returns the part of the last Stats.Held that is for a farm and a host name, with any port
-// and with "www.".
+// CountSite returns the part of the last Stats.Held that is for a farm and a host name, with any
+// port and with "www.".
 func (s *Store) CountSite(farm, name string) (total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,8 +39,8 @@ var (
 	errTooMany  = errors.New("it has more than 50,000 URLs")
 )
 
-// Read calls add for each entry of the file at base, up to the first error. It skips those without a
-// valid URL.
+// Read calls add for each entry of the file at base, up to the first error. It skips those without
+// a valid URL.
 func Read(base *url.URL, r io.Reader, add func(Entry)) error {
 	in, p := bufio.NewReader(&limitedReader{r: r, left: maxBytes}), &parser{base: base, add: add}
 	if path.Base(base.Path) == "robots.txt" {
@@ -93,8 +93,10 @@ func (p *parser) emit(location, modified string, isSitemap bool) error {
 func readLines(r io.Reader, read func(line string) error) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() && lines.Err() == nil { // otherwise the line may be cut off
-		if err := read(strings.Trim(lines.Text(), "\ufeff \t")); err != nil {
-			return err
+		for line := range strings.SplitSeq(lines.Text(), "\r") { // RFC 9309 lets it end a line
+			if err := read(strings.Trim(line, "\ufeff \t")); err != nil {
+				return err
+			}
 		}
 	}
 	return lines.Err()

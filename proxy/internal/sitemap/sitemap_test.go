@@ -58,6 +58,15 @@ func TestFormats(t *testing.T) {
 	}
 }
 
+func TestRobotsNamesSitemaps(t *testing.T) {
+	const text = "\ufeffSitemap: http://a.test/a.xml # news\rUser-agent: *\r\n# Sitemap: /old.xml\nSitemap:\nSITEMAP : /b.xml"
+	var got []string
+	err := Read(base.JoinPath("/../../robots.txt"), strings.NewReader(text), func(e Entry) { got = append(got, fmt.Sprint(e.IsSitemap, e.URL.Path)) })
+	if want := []string{"true/a.xml", "true/b.xml"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}
+
 func TestLimits(t *testing.T) {
 	for _, tc := range []struct {
 		text string

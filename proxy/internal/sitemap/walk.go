@@ -127,8 +127,8 @@ func (w *Walk) End(file *url.URL, status int, location *url.URL, err error) {
 	}
 }
 
-// Problem says why the files could not be used, or not all of them, or returns "". listed counts the
-// pages that [Walk.Add] has accepted, and used those that the routes let have a copy.
+// Problem says why the files could not be used, or not all of them, or returns "". listed counts
+// the pages that [Walk.Add] has accepted, and used those that the routes let have a copy.
 func (w *Walk) Problem(listed, used int) string {
 	switch {
 	case used > 0:

@@ -37,8 +37,8 @@ func (w *wizard) findOrigin(farm, name string) (sampler.OriginConfig, error) {
 	return origin, nil
 }
 
-// findListener returns a listener of the running agent that passes a site's requests to its farm. It
-// prefers HTTPS, as the agent's own requests do.
+// findListener returns a listener of the running agent that passes a site's requests to its farm.
+// It prefers HTTPS, as the agent's own requests do.
 func (w *wizard) findListener(name string) (sampler.OriginConfig, error) {
 	if _, err := w.env.View(w.ctx, w.opt.ConfigPath); err != nil || w.original == nil {
 		return sampler.OriginConfig{}, errNoAgent
@@ -57,7 +57,8 @@ func (w *wizard) findListener(name string) (sampler.OriginConfig, error) {
 			origins = append(origins, origin)
 			continue
 		}
-		// The connection stays on this host. A new name has no certificate yet, so it tries the default.
+		// The connection stays on this host. A new name has no certificate yet, so it tries the
+		// default.
 		origin.URL.Scheme = "https"
 		for _, serverName := range []string{loopback.String(), name} {
 			origin.TLS = &tls.Config{ServerName: serverName, InsecureSkipVerify: true}

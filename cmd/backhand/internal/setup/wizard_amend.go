@@ -191,8 +191,8 @@ func chooseOwnEntry(own config.Host, added []config.Host, all []interfaceAddress
 }
 
 // introduceHostList gives a file without the setting hosts such a list, and returns it. The file is
-// from release 1.5 or older, or is for multicast. DNS failover publishes the list, so for that it has
-// only the hosts with this one's roles, and multicast keeps finding the others.
+// from release 1.5 or older, or is for multicast. DNS failover publishes the list, so for that it
+// has only the hosts with this one's roles, and multicast keeps finding the others.
 func (w *wizard) introduceHostList() ([]config.Host, error) {
 	cfg, g := w.parsed, &w.parsed.Gossip
 	const byHand = "setup: nothing was changed, because %s; see hosts in reference/configuration.md in the manual"

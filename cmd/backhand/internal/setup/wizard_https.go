@@ -79,7 +79,8 @@ func (w *wizard) checkFirstWithHTTPS() error {
 	return nil
 }
 
-// nameHTTPSRoute returns the name of the route that will redirect a new site, or "" if it needs none.
+// nameHTTPSRoute returns the name of the route that will redirect a new site, or "" if it needs
+// none.
 func (w *wizard) nameHTTPSRoute() string {
 	hasHTTPS := ordersCertificates(w.parsed) || w.config.ACME.Directory != ""
 	name := httpsRoutePrefix + shorten(w.nameSite())

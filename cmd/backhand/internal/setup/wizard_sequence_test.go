@@ -60,9 +60,9 @@ func (h *amendedHost) visit(t *testing.T, cfg *config.Config, scheme, host, path
 	return fmt.Sprint("farm ", e.Farm, e.Chain)
 }
 
-// After each command that succeeds, every URL that worked has the same farm, chain and access rules.
-// The exception is a name that the command gives to another farm, or to its site with "www.". A
-// refused command changes nothing.
+// After each command that succeeds, every URL that worked has the same farm, chain and access
+// rules. The exception is a name that the command gives to another farm, or to its site with
+// "www.". A refused command changes nothing.
 func TestRandomCommandsKeepWorkingURLs(t *testing.T) {
 	first, second := startApplication(t, "/"), startApplication(t, "/")
 	const classic = "chain = ['byRandom', 'byLoad']\n"

@@ -314,8 +314,8 @@ func (w *wizard) changeOrigin(site *config.Route, place string) error {
 	return editServe(w.config.Check.applyTo)
 }
 
-// amendNames gives a site the new names, and HTTPS. A site without host already serves them, so they
-// get a route of their own, which leaves the chains and rules as they are.
+// amendNames gives a site the new names, and HTTPS. A site without host already serves them, so
+// they get a route of their own, which leaves the chains and rules as they are.
 func (w *wizard) amendNames(site *config.Route) error {
 	all := w.config.Domains
 	if len(all) == 0 || len(w.parsed.Route) == 0 {
