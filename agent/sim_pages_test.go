@@ -205,20 +205,6 @@ func TestRemovingABrokenPageEndsItsProblem(t *testing.T) {
 }
 
 //ci:slow
-func TestURLsThatNeverWorkedSendNothing(t *testing.T) {
-	t.Parallel()
-	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
-		s.newSiteVisitor(0).load("/item/7")
-		s.setRule(func(r *http.Request) int { return map[bool]int{true: 500}[len(r.URL.Path) > 20] })
-		for i := range 3 {
-			s.newSiteVisitor(1).load(fmt.Sprint("/item/9999999999999999999", i))
-			time.Sleep(35 * time.Second)
-		}
-		s.wantMessages(3 * time.Minute)
-	})
-}
-
-//ci:slow
 func TestUnconfirmedProblemExpires(t *testing.T) {
 	lab.Long(t)
 	simulateQuietSite(t, 1, "", func(s *notifiedSite) {

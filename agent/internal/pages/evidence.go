@@ -161,9 +161,9 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason),
 	}
-	// Another URL of a known page, as with a huge ID, may have been broken all along.
-	history := c.urls.addFailure(r.URL)
-	usedToWork, hasOnlyFailed := history&wasServed != 0, history == hasFailed
+	// A new URL of a known page counts once. It may have been broken all along.
+	hasOnlyFailed := c.urls.addFailure(r.URL) == hasFailed
+	usedToWork := c.pages.get(page)&wasServed != 0 && !hasOnlyFailed
 	f.failed++
 	// Visitors keep asking for a broken page, while a scanner moves on.
 	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && hasOnlyFailed
