@@ -100,7 +100,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				res, owner := s.front.request(s.front.addr.String()+":80", "/sticky")
 				cookie, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), ";")
 
-				s.set(429, 200)
+				s.set(403, 200)
 				s.front.wantVerdict(status.LevelErrors, "All health checks of web are failing")
 				s.hits.Store(0)
 				used := map[string]bool{}
