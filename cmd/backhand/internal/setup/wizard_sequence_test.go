@@ -179,6 +179,16 @@ func TestFrontRedirectsOnlyWithItsCertificate(t *testing.T) {
 	}
 }
 
+func TestSiteWithAFileGetsHTTPSLater(t *testing.T) {
+	h := newRunningHost(t, hostConfig{Balancer: true, Origin: startApplication(t, "/")})
+	h.include(t, "# nothing\n")
+	h.run(siteOptions(startApplication(t, "/"), "wiki.test"))
+	out, _ := h.run(Options{Domains: []string{"wiki.test"}})
+	if cfg, err := h.load(); err != nil || !slices.Equal(cfg.ACME.Names, []string{"wiki.test"}) {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
 func TestChangeOfAFrontIsCopiedOnlyToFronts(t *testing.T) {
 	view := status.View{Rows: []status.Row{
 		{Self: true, Address: "10.58.4.1:80"},

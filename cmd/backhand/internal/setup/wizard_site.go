@@ -332,16 +332,16 @@ func (w *wizard) amendNames(site *config.Route) error {
 		}
 	}
 	names := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return findSiteRoute(w.parsed, name) != nil })
-	if len(site.Host) > 0 && w.config.ACME.Directory != "" {
-		names = all // they have just got HTTPS
-	}
+	prefix := ""
 	switch {
-	case len(names) == 0, len(site.Host) > 0 && w.config.ACME.Directory == "":
+	case len(site.Host) > 0 && w.config.ACME.Directory != "": // it gets HTTPS, and may have a file
+		names, prefix = all, "https-"
+	case len(names) == 0, len(site.Host) > 0:
 		return w.enableRedirect()
 	case hasOwnCertificates(w.parsed):
 		return w.original.refuse("listen.certificates", `lacks "auto"`, "add a certificate file for the name, or see https.md in the manual")
 	}
-	file, err := w.planInclude(shortest(names))
+	file, err := w.planInclude(prefix + shortest(names))
 	if err != nil {
 		return err
 	}
