@@ -29,7 +29,7 @@ func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*s
 	}
 	for _, group := range groups {
 		kept := chooseKept(group)
-		for _, s := range group {
+		for _, s := range slices.Backward(group) { // a later file overrides setup's
 			dropped[s] = s != kept && !hasRules(s) && passOnChain(s, kept)
 			if dropped[s] {
 				passOn(s, kept, passedKeys...)
