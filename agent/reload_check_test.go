@@ -90,7 +90,7 @@ func TestStrictReloadKeepsTheLastMember(t *testing.T) {
 		www1.wantCutOff("", "farm = 'web'", "farm = 'other'")
 		time.Sleep(5 * time.Second)
 		www1.reload(strings.Replace(www1.settings, "farm = 'web'", "farm = 'other'", 1))
-		time.Sleep(10 * time.Millisecond) // as in a loop over the hosts
+		time.Sleep(1500 * time.Millisecond) // until its next beat is in a snapshot
 		www2.wantCutOff("would leave the farm web", "farm = 'web'", "farm = 'other'")
 	})
 	simulate(t, 1, func(c *simCluster) { // a site is removed from the only host
