@@ -136,7 +136,7 @@ func (w *wizard) addSite() (err error) {
 			fmt.Fprintf(w.out, "note: the farm %s has the same origin. If this is another name for its site, delete the new file,\n"+
 				"and give all names in one command, so that its access rules apply.\n", s.Farm)
 		} else if w.hasOrigin(s.Farm) {
-			fmt.Fprintf(w.out, "note: the farm %s has the same origin. If one is a mistake, delete its file in conf.d.\n", s.Farm)
+			fmt.Fprintf(w.out, "note: the farm %s has the same origin. If one farm is wrong, delete its file in conf.d.\n", s.Farm)
 		}
 	}
 	return w.planSiteFile()
