@@ -50,11 +50,11 @@ func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 		return checkResult{reason: o.checkConnect(ctx)}
 	}
 	r.reason = o.get(ctx, o.checkURL, proto, func(resp *http.Response) (reason string) {
-		// Some servers log an error if the body is not read. Only the status decides the result.
-		_, _ = io.CopyN(io.Discard, resp.Body, maxCheckBodyBytes)
 		if o.cfg.OnResponse != nil {
 			o.cfg.OnResponse(resp)
 		}
+		// Some servers log an error if the body is not read. Only the status decides the result.
+		_, _ = io.CopyN(io.Discard, resp.Body, maxCheckBodyBytes)
 		r.status = resp.StatusCode
 		r.wantsHTTPS = r.status/100 == 3 && o.isCheckOverHTTPS(resp.Header.Get("Location"))
 		if !o.cfg.Good(r.status) {
@@ -253,7 +253,7 @@ func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*h
 	resp, err := roundTrip(ctx, conn, req)
 	if err != nil {
 		reason = o.formatGetFailure(u, o.describeError(err))
-		canAwait := u == o.checkURL && u.Scheme != "h2c" && o.cfg.IsServing != nil
+		canAwait := u == o.checkURL && u.Scheme != "h2c" && (o.cfg.IsServing != nil || o.cfg.Schedule != nil)
 		isKept = canAwait && errors.Is(ctx.Err(), context.DeadlineExceeded)
 		if isKept {
 			o.setUnanswered(&unansweredCheck{conn: conn, reason: reason, failedAt: time.Now()})

@@ -44,7 +44,8 @@ type OriginConfig struct {
 	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
-	// OnResponse, if not nil, sees the status and headers of each response to Check.
+	// OnResponse, if not nil, sees the status, Location, Content-Type and body of each response to
+	// Check.
 	OnResponse func(*http.Response)
 
 	// IdleInterval, if it is longer, replaces the interval of Run while the checks pass, unless
@@ -58,6 +59,10 @@ type OriginConfig struct {
 	// has timed out is then awaited for up to five more Timeouts, and fails again with each,
 	// before the next one is sent. It requires Run.
 	IsServing func() bool
+	// Schedule, if not nil, replaces IsServing. It decides when each HTTP check runs, and reports
+	// whether it has run it. If not, that counts as a timeout. A check that has timed out itself
+	// returns its connection, which Schedule must close.
+	Schedule func(ctx context.Context, check func() (unanswered net.Conn)) (hasRun bool)
 
 	// Dial opens connections. Default: a zero [net.Dialer].
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -247,6 +252,20 @@ func (o *Origin) Probe(ctx context.Context) {
 		o.recordCheck(reason)
 		return
 	}
+	if o.cfg.Schedule == nil || o.checkURL == nil {
+		o.probe(ctx)
+		return
+	}
+	hasRun := o.cfg.Schedule(ctx, func() net.Conn {
+		o.probe(ctx)
+		return cmp.Or(o.unanswered.Swap(nil), new(unansweredCheck)).conn
+	})
+	if !hasRun && ctx.Err() == nil {
+		o.recordCheck(o.formatGetFailure(o.checkURL, o.describeError(context.DeadlineExceeded)))
+	}
+}
+
+func (o *Origin) probe(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
 	result := o.checkOnce(probeCtx, "")

@@ -22,7 +22,7 @@ type responseBody struct {
 }
 
 // readResponse reads the headers of the final response, skipping 1xx responses. It keeps only
-// the status and Location.
+// the status, Location and Content-Type.
 func readResponse(conn io.Reader) (*http.Response, error) {
 	var head h1.Response
 	body := &responseBody{conn: conn}
@@ -34,9 +34,11 @@ func readResponse(conn io.Reader) (*http.Response, error) {
 				continue // maxHeaderBytes limits their number (RFC 9110, section 15.2)
 			}
 			body.initFraming(&head.Head)
-			resp := &http.Response{StatusCode: head.Status, Body: io.NopCloser(body)}
-			if location, ok := head.Lookup("Location"); ok {
-				resp.Header = http.Header{"Location": {string(location)}}
+			resp := &http.Response{StatusCode: head.Status, Header: http.Header{}, Body: io.NopCloser(body)}
+			for _, name := range []string{"Location", "Content-Type"} {
+				if value, ok := head.Lookup(name); ok {
+					resp.Header.Set(name, string(value))
+				}
 			}
 			return resp, nil
 		}
