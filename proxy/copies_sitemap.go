@@ -36,20 +36,6 @@ func (h *Handler) ReadSitemap(m Sitemap, others int, get func(*url.URL) (*http.R
 		}
 		visit(walk.File(), e.URL, skip)
 	}
-	for file := walk.File(); file != nil; file = walk.File() {
-		if res, err := get(file); err != nil {
-			walk.End(file, 0, nil, err)
-		} else {
-			var location *url.URL
-			if text := res.Header.Get("Location"); res.StatusCode/100 == 3 && text != "" {
-				location, _ = file.Parse(text) // nil after an error
-			} else if res.StatusCode == http.StatusOK {
-				err = sitemap.Read(file, res.Body, add)
-			}
-			res.Body.Close()
-			walk.End(file, res.StatusCode, location, err)
-		}
-		walk.Advance()
-	}
+	walk.Run(get, add)
 	return walk.Problem(urls, used)
 }

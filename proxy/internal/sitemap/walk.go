@@ -64,6 +64,26 @@ func (w *Walk) File() *url.URL {
 // Advance moves past the file that is next.
 func (w *Walk) Advance() { w.next++ }
 
+// Run requests all files with get, which must not follow redirects. It calls add with their
+// entries, which must pass them to [Walk.Add].
+func (w *Walk) Run(get func(*url.URL) (*http.Response, error), add func(Entry)) {
+	for file := w.File(); file != nil; file = w.File() {
+		if res, err := get(file); err != nil {
+			w.End(file, 0, nil, err)
+		} else {
+			var location *url.URL
+			if text := res.Header.Get("Location"); res.StatusCode/100 == 3 && text != "" {
+				location, _ = file.Parse(text) // nil after an error
+			} else if res.StatusCode == http.StatusOK {
+				err = Read(file, res.Body, add)
+			}
+			res.Body.Close()
+			w.End(file, res.StatusCode, location, err)
+		}
+		w.Advance()
+	}
+}
+
 // Skip returns why the URL is no page of the site, or "". It is safe for concurrent use.
 func (w *Walk) Skip(u *url.URL) string {
 	switch kind := node.FileTypeOf(strings.TrimPrefix(path.Ext(u.Path), ".")); {

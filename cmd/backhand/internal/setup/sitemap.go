@@ -3,9 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,19 +14,13 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 	"backhand/proxy"
 )
 
 const (
-	// For check_pages, setup needs only a sample of a site's pages.
-	maxSampledFiles, maxSampledBytes = 16, 1 << 20
-	sitemapTimeout                   = 20 * time.Second
-	maxSkipReasons                   = 4
+	sitemapTimeout = 20 * time.Second
+	maxSkipReasons = 4
 )
-
-// usualSitemaps begins with the file that names the others, so that the agent follows a change.
-var usualSitemaps = []string{"/robots.txt", "/sitemap.xml", "/wp-sitemap.xml", "/sitemap_index.xml", "/sitemap-index.xml"}
 
 // newSitemapReader returns a handler that serves no clients, and has the memory of this host.
 func newSitemapReader(site *proxy.Site) *proxy.Handler {
@@ -39,41 +31,6 @@ func newSitemapReader(site *proxy.Site) *proxy.Handler {
 		h.SetRoom(proxy.Room{Memory: int64(host.Totalram) * int64(host.Unit)})
 	}
 	return h
-}
-
-// sampleSitemaps returns the targets in each of the origin's sitemaps. Whichever host a sitemap
-// names, only the origin is asked.
-func sampleSitemaps(ctx context.Context, origin sampler.OriginConfig) (lists [][]string) {
-	reader, files := newSitemapReader(new(proxy.Site)), 0
-	get := func(file *url.URL) (*http.Response, error) {
-		files++
-		if files > maxSampledFiles {
-			return nil, errors.New("the sample is complete")
-		}
-		res, err := fetchPage(ctx, origin, file)
-		if err == nil {
-			res.Body = struct {
-				io.Reader
-				io.Closer
-			}{io.LimitReader(res.Body, maxSampledBytes), res.Body}
-		}
-		return res, err
-	}
-	var current *url.URL
-	for _, path := range usualSitemaps {
-		reader.ReadSitemap(proxy.Sitemap{Path: path}, 0, get, func(file, page *url.URL, _ string) {
-			if file != current {
-				current, lists = file, append(lists, nil)
-			}
-			if isPlainTarget(page.RequestURI()) {
-				lists[len(lists)-1] = append(lists[len(lists)-1], page.RequestURI())
-			}
-		})
-		if len(lists) > 0 {
-			break
-		}
-	}
-	return lists
 }
 
 // isPlainTarget reports whether the configuration can hold a path and query as they are.
@@ -127,7 +84,7 @@ func (w *wizard) findSitemap(site config.Site) (path string) {
 		return fetchPage(ctx, origin, file)
 	}
 	var best sitemapReport
-	for _, path := range usualSitemaps {
+	for _, path := range proxy.UsualSitemaps() {
 		r := sitemapReport{Sitemap: proxy.Sitemap{Hosts: hosts, Path: path}}
 		r.problem = newSitemapReader(routes).ReadSitemap(r.Sitemap, len(w.parsed.Sitemaps), get, r.add)
 		if r.pages > 0 {

@@ -1,16 +1,16 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 
-	"backhand/gossip/node"
 	"backhand/gossip/sampler"
+	"backhand/proxy"
 )
 
 const (
@@ -23,16 +23,66 @@ const (
 func findCheckPages(ctx context.Context, origin sampler.OriginConfig) []string {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
-	candidates, pages := pickKinds(sampleSitemaps(ctx, origin)), []string{"/"}
-	for _, target := range candidates[:min(len(candidates), maxPageTrials)] {
-		if len(pages) <= maxAddedPages && !slices.Contains(pages, target) && fetchStatus(ctx, origin, target) == http.StatusOK {
-			pages = append(pages, target)
-		}
-	}
+	pages := append([]string{"/"}, findPages(ctx, origin, maxAddedPages, nil, nil)...)
 	if len(pages) == 1 {
 		return nil
 	}
 	return pages
+}
+
+// findPages returns up to n working pages from the origin's sitemap; see [proxy.PageSample.Pick].
+func findPages(ctx context.Context, origin sampler.OriginConfig, n int, kept, dead []string) (pages []string) {
+	sample := proxy.SamplePages(func(file *url.URL) (*http.Response, error) { return fetchPage(ctx, origin, file) })
+	candidates := sample.Pick(kept, dead)
+	for _, target := range candidates[:min(len(candidates), maxPageTrials)] {
+		if len(pages) < n && fetchStatus(ctx, origin, target) == http.StatusOK {
+			pages = append(pages, target)
+		}
+	}
+	return pages
+}
+
+// replaceDeadPages replaces the check_pages of a farm that get a redirect or a 4xx by others from
+// its sitemap. A site that is locked or has lost its pages has none, and so keeps its list.
+func (w *wizard) replaceDeadPages(farm string) error {
+	serve, before := findServe(w.parsed, farm), w.parsed.CheckPages[farm]
+	if serve == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, sitemapTimeout)
+	defer cancel()
+	origin := sampler.OriginConfig{URL: serve.Origin, Host: serve.CheckHost}
+	for _, site := range w.parsed.Sites {
+		if site.Farm == farm {
+			origin.Host = cmp.Or(origin.Host, cmp.Or(site.ExactNames()...))
+		}
+	}
+	var kept, dead []string
+	for _, target := range before {
+		if target != "/" && isDeadStatus(fetchStatus(ctx, origin, target)) {
+			dead = append(dead, target)
+		} else {
+			kept = append(kept, target)
+		}
+	}
+	if len(dead) == 0 {
+		return nil
+	}
+	added := findPages(ctx, origin, len(dead), kept, dead)
+	note := fmt.Sprintf("note: edit check_pages of the farm %s by hand, because setup cannot replace its dead entries (%d)", farm, len(dead))
+	w.editTables("serve", func(t *configText) {
+		isSpelledOut := slices.Contains(t.listStrings("farm"), farm) && slices.Equal(t.listStrings("check_pages"), before)
+		if isSpelledOut && len(added) > 0 {
+			t.set("", "check_pages", tomlList(slices.Concat(kept, added)), "")
+			note = fmt.Sprintf("check_pages now has %s in place of %s.", strings.Join(added, ", "), strings.Join(dead, ", "))
+		}
+	})
+	fmt.Fprintln(w.out, note)
+	return w.parseText()
+}
+
+func isDeadStatus(status int) bool {
+	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
 // fetchStatus returns the status of a page, or 0 without a response.
@@ -55,39 +105,4 @@ func describeCheckPages(pages []string) string {
 	}
 	return "For each release and after an error, it will try these pages (check_pages):\n  " +
 		strings.Join(pages, "\n  ")
-}
-
-// pickKinds returns a page of each kind. It takes the sitemaps in turn, because applications write
-// one for posts, one for products, and so on.
-func pickKinds(sitemaps [][]string) []string {
-	var turns [][]string
-	for _, list := range sitemaps {
-		isTaken := map[string]bool{}
-		for _, target := range list {
-			kind := kindOfPage(target)
-			if kind == "" || isTaken[kind] {
-				continue
-			}
-			turn := len(isTaken)
-			if turn == len(turns) {
-				turns = append(turns, nil)
-			}
-			turns[turn], isTaken[kind] = append(turns[turn], target), true
-		}
-	}
-	return slices.Concat(turns...)
-}
-
-// kindOfPage is equal for pages that probably share a template. It is "" for / and for files.
-func kindOfPage(target string) string {
-	urlPath, query, _ := strings.Cut(target, "?")
-	if target == "/" || node.FileTypeOf(strings.TrimPrefix(path.Ext(urlPath), ".")) != node.FileNone {
-		return ""
-	}
-	segments := strings.Split(strings.Trim(urlPath, "/"), "/")
-	if len(segments) == 1 || strings.ContainsAny(segments[0], "0123456789") { // a title or a year
-		segments[0] = ""
-	}
-	parameter, _, _ := strings.Cut(query, "=")
-	return fmt.Sprint(segments[0], " ", len(segments), " ", parameter)
 }

@@ -69,14 +69,26 @@ func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
 	}
 }
 
-func TestSitemapThatIsTooLongForTheSample(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, "<urlset>", strings.Repeat("<url><loc>/a</loc></url><url><loc>/b?c=$</loc></url>", maxSampledBytes/50))
-		fmt.Fprint(w, "<url><loc>/late</loc></url></urlset>")
-	}))
-	defer server.Close()
-	origin, _ := url.Parse(server.URL)
-	if got := sampleSitemaps(t.Context(), sampler.OriginConfig{URL: origin}); fmt.Sprint(got) != "[[/a]]" {
-		t.Errorf("got %q", got)
+func TestRepeatedSetupReplacesDeadCheckPages(t *testing.T) {
+	for sitemap, want := range map[string]string{
+		formatSitemap("urlset", "url", "/about/", "/2026/b/"): "[/ /about/ /2026/b/]",
+		"": "[/ /2025/a/ /about/]",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/sitemap.xml" {
+				fmt.Fprint(w, sitemap)
+			} else if !slices.Contains([]string{"/", "/about/", "/2026/b/"}, r.URL.Path) {
+				http.NotFound(w, r)
+			}
+		}))
+		t.Cleanup(server.Close)
+		const listed = "[[serve]]\ncheck_pages = ['/', '/2025/a/', '/about/']\n"
+		h := newAmendedHost(t, strings.Replace(firstSiteFile(t, server.URL, "shop.test"), "[[serve]]\n", listed, 1))
+		h.include(t, "# nothing\n")
+		out, _ := h.run(siteOptions(server.URL, "shop.test"))
+		cfg, err := h.load()
+		if err != nil || fmt.Sprint(cfg.CheckPages["web"]) != want || !strings.Contains(out, "check_pages") {
+			t.Errorf("%v, want %s:\n%s\n%v", err, want, out, h.readFiles())
+		}
 	}
 }

@@ -264,7 +264,7 @@ func (w *wizard) updateSite(site *config.Route) error {
 		}
 	}
 	if w.hasOrigin(farm) {
-		return nil
+		return w.replaceDeadPages(farm)
 	}
 	if len(w.config.Domains) == 0 { // a wrong --farm would give a site another application
 		return usagef("setup: nothing was changed, because this host serves the farm %s from another origin: "+
