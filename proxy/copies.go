@@ -261,12 +261,6 @@ func (x *exchange) replaceResponseByCopy() (isServed bool) {
 	if c, _ := x.visit.Replacement(); c != nil { // the response has arrived just in time
 		x.timeouts.clientGone.Store(false)
 	}
-	if c := x.visit.FindForSavedPage(x.now); c != nil && x.res.Status == http.StatusOK {
-		x.status = x.res.Status
-		x.at.endWithoutBody()
-		x.writeCopy(c, copies.InOutage)
-		return true
-	}
 	c := x.findCopyForResponse()
 	if c == nil {
 		return false

@@ -78,16 +78,17 @@ func TestOneClientsRefusalErasesNothing(t *testing.T) {
 	})
 }
 
-func TestRobotThatFindsAnOutageErasesNothing(t *testing.T) {
+// The first 403 may be that of a lock. Once the agent's own request has failed, it is none.
+func TestRobotInAnOutageErasesNothing(t *testing.T) {
 	for _, app := range []http.HandlerFunc{failWith(500), hangForever} {
 		inCopiedSite(t, nil, func(_ *testing.T, s *copiedSite) {
 			paths := s.nominateMany(5)
 			s.run(forRobots(failWith(403), app))
 			for _, path := range paths {
 				s.visit(path, robotHeaders)
+				time.Sleep(time.Minute)
 			}
-			time.Sleep(time.Minute)
-			s.wantReadable(paths, paths...)
+			s.wantReadable(paths, paths[1:]...)
 		})
 	}
 }
@@ -177,7 +178,7 @@ func TestLockedHomePageDiscardsAllCopies(t *testing.T) {
 		before := s.fetches.Load()
 		s.visit("/1")
 		time.Sleep(time.Second)
-		if n, held := s.fetches.Load()-before, s.front.Copies().Held; n != 2 || held != 0 {
+		if n, held := s.fetches.Load()-before, s.front.Copies().Held; n != 4 || held != 0 {
 			t.Errorf("after %d anonymous requests, %d copies are held", n, held)
 		}
 		s.wantReadable(paths)

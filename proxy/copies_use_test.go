@@ -110,7 +110,7 @@ func TestSitemapsPagesArriveLikeVisitors(t *testing.T) {
 	}
 }
 
-func TestSavedPageGetsTheStylesThatAnOutageEmpties(t *testing.T) {
+func TestStylesThatAnOutageEmptiesReplaceNoCopy(t *testing.T) {
 	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
 		s.run(serveWiki)
 		s.nominate("/wiki/Main")
@@ -124,12 +124,11 @@ func TestSavedPageGetsTheStylesThatAnOutageEmpties(t *testing.T) {
 			fmt.Fprint(w, "/* no database */")
 		})
 		s.get("/wiki/Main", readerHeaders)
-		other := s.visit("/load.php", styleHeaders)
-		time.Sleep(time.Second)
-		own := s.get("/load.php", styleHeaders)
-		time.Sleep(10 * time.Second)
-		if later := s.get("/load.php", styleHeaders); own.body != "text of /load.php." || isCopy(other) || isCopy(later) {
-			t.Errorf("the reader got %q and later %q, and another client %q", own.body, later.body, other.body)
+		s.visit("/load.php", styleHeaders)
+		time.Sleep(time.Minute)
+		s.run(failWith(500))
+		if r := s.get("/load.php", styleHeaders); r.body != "text of /load.php." {
+			t.Errorf("the copy is %q", r.body)
 		}
 	})
 }

@@ -79,12 +79,17 @@ func (d *demand) countRequest(now time.Time) int {
 	return int(d.requests)
 }
 
+// isCrowded reports whether e, which may be nil, has a crowd now.
+func (e *entry) isCrowded(now time.Time) bool {
+	return e != nil && e.crowd != nil && now.Before(e.crowd.until)
+}
+
 // findForCrowd returns the copy that replaces a wait in a queue, or nil. e may be nil.
 func (v *Visit) findForCrowd(d *demand, e *entry) *Copy {
 	s, now := v.store, v.Start
 	f := s.farmOf(v.Key)
 	v.IsQueued = v.IsQueued || now.Sub(f.queuedAt) <= crowdPeriod
-	isCrowded := e != nil && e.crowd != nil && now.Before(e.crowd.until)
+	isCrowded := e.isCrowded(now)
 	if (!v.IsQueued && !isCrowded) || !v.isNominated || v.IsGuarded || v.Head.Has(h1.Cookie) {
 		return nil
 	}
@@ -117,8 +122,7 @@ func (v *Visit) checkCrowd(now time.Time) *Copy {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()
 	e := v.store.entries[v.Key]
-	isCrowded := e != nil && e.crowd != nil && now.Before(e.crowd.until)
-	if !isCrowded || v.IsGuarded || findPersonalHeader(v.Head) != "" {
+	if !e.isCrowded(now) || v.IsGuarded || findPersonalHeader(v.Head) != "" {
 		return nil
 	}
 	return v.findShared(e, audienceOf(v.Head), now)
@@ -167,8 +171,8 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 	s := v.store
 	c := e.crowd
 	now := v.Start
-	isChecked := e.copy != nil && e.copy.digest == c.digest
-	if !e.isFetching && (!isChecked || c.isDoubted || now.Sub(e.copy.at) >= crowdRenewal) {
+	isSettled := e.copy != nil && e.copy.digest == c.digest && !c.isDoubted
+	if !e.isFetching && (!isSettled || now.Sub(e.copy.at) >= crowdRenewal) {
 		f := s.newFetch(e, forCrowd)
 		if !c.hasFetchFailed {
 			f.Member = c.member
@@ -176,16 +180,16 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 		f.settlesDoubt = c.isDoubted
 		s.opt.Start(f.begin())
 	}
-	if !isChecked || c.isDoubted || now.Sub(e.copy.at) > maxCrowdAge || c.running >= minPasses {
+	if !isSettled || c.running >= minPasses {
 		return
 	}
 	isNewNetwork := !slices.Contains(c.networks, v.Network)
 	isNewAudience := len(c.audiences) < maxAudiences && !slices.Contains(c.audiences, audience)
-	switch sinceLast := now.Sub(c.checkedAt); {
-	case c.passes+c.running < minPasses && isNewNetwork:
-	case c.passes >= minPasses && isNewNetwork && sinceLast >= crowdRenewal:
-	case c.passes >= minPasses && isNewAudience && sinceLast >= newAudienceInterval:
-	default:
+	isDue := isNewNetwork && c.passes+c.running < minPasses
+	if sinceLast := now.Sub(c.checkedAt); c.passes >= minPasses {
+		isDue = (isNewNetwork && sinceLast >= crowdRenewal) || (isNewAudience && sinceLast >= newAudienceInterval)
+	}
+	if !isDue {
 		return
 	}
 	c.running++

@@ -16,7 +16,6 @@
 //	listing.go    when their pages are fetched
 //	outage.go     when visits make and renew copies, and their use instead of an error
 //	forward.go    how a home page that redirects leads to a copy
-//	parts.go      how a saved page gets its styles
 //	file.go       how copies reach the next process
 //	confirm.go    how an outage is told from one client's error
 //	doubt.go      how a withdrawn page is told from one client's refusal

@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -24,9 +23,6 @@ const (
 	// refusalMemory is how long the same refusal raises no further doubt. Otherwise a page that
 	// redirects its users would be withheld most of the time.
 	refusalMemory = time.Minute
-	// outageOnset is how long before the agent's first failed request an outage is taken to have
-	// begun; see doubts.recordFailure.
-	outageOnset = time.Second
 	// maxBlocked is the number of blocked clients that a farm remembers.
 	maxBlocked = 16
 )
@@ -37,9 +33,7 @@ type doubt struct {
 	isInherited bool          // it was doubted with another page, so its own refusal is no news
 	isLocked    bool          // the agent's last answer was 401 or 403
 	waiting     *list.Element // in farm.doubted; may be nil
-	// These are set if it is withheld only for one client's 403.
-	forbiddenAt time.Time
-	forbiddenTo uint64 // see identifyRefusal
+	forbiddenTo uint64        // set if it is withheld only for one client's 403; see identifyRefusal
 
 	lastRefusal uint64 // see identifyRefusal
 	refusedAt   time.Time
@@ -89,26 +83,13 @@ func (v *Visit) raiseDoubt(res *h1.Response, now time.Time) {
 		e.lastRefusal = id
 		e.refusedAt = now
 		if !isOutage && !slices.Contains(f.blocked, id) {
-			e.withholdFor(id, res.Status, now)
+			e.forbiddenTo = 0
+			if !e.isWithheld && res.Status == http.StatusForbidden {
+				e.forbiddenTo = id
+			}
+			e.isWithheld = true
 		}
 		s.settleFirst(e)
-	}
-}
-
-// withhold keeps the copy from clients until a fetch renews it.
-func (d *doubt) withhold() {
-	d.isWithheld = true
-	d.forbiddenAt = time.Time{}
-	d.forbiddenTo = 0
-}
-
-// withholdFor is withhold for a client's refusal. See doubts.release for the exception of a 403.
-func (d *doubt) withholdFor(id uint64, status int, now time.Time) {
-	isFirst := !d.isWithheld
-	d.withhold()
-	if isFirst && status == http.StatusForbidden {
-		d.forbiddenAt = now
-		d.forbiddenTo = id
 	}
 }
 
@@ -128,60 +109,30 @@ func (v *Visit) identifyRefusal(res *h1.Response) uint64 {
 	return maphash.Comparable(seed, id)
 }
 
-// recordFailure records that the agent's request has failed. On a quiet site, a blocked robot may
-// be the first client in an outage. A web server that refused everybody would have refused the
-// agent too, so the copies that a 403 has only just withheld return.
-func (d *doubts) recordFailure(f *Fetch) {
-	if d.isFailing {
-		return
-	}
-	d.isFailing = true
-	d.release(f.entry, func(e *entry) bool { return f.began.Sub(e.forbiddenAt) <= outageOnset })
-}
-
 // recordSuccess records that the agent has got the page of e. A client that got 403 for it is
 // blocked, and says nothing about other pages. It could doubt them faster than the agent may ask.
 func (d *doubts) recordSuccess(e *entry) {
-	id := e.forbiddenTo
-	if id == 0 || slices.Contains(d.blocked, id) {
+	if e.forbiddenTo == 0 {
 		return
 	}
-	d.blocked = append(d.blocked[max(len(d.blocked)-maxBlocked+1, 0):], id)
-	d.release(e, func(other *entry) bool { return other.forbiddenTo == id })
-}
-
-// release stops withholding the copies whose 403 has another explanation, among the fetched one and
-// those that wait. The latter still get their requests.
-func (d *doubts) release(fetched *entry, isExplained func(*entry) bool) {
-	fetched.isWithheld = fetched.isWithheld && !isExplained(fetched)
-	for w := d.doubted.Front(); w != nil; w = w.Next() {
-		e := w.Value.(*entry)
-		e.isWithheld = e.isWithheld && !isExplained(e)
+	d.blocked = append(d.blocked[max(len(d.blocked)-maxBlocked+1, 0):], e.forbiddenTo)
+	for w := d.doubted.Front(); w != nil; w = w.Next() { // they still get their requests
+		if other := w.Value.(*entry); other.forbiddenTo == e.forbiddenTo {
+			other.isWithheld, other.forbiddenTo = false, 0
+		}
 	}
 }
 
 // recordRefusal discards the copy of e, for which the agent has got a response that it cannot
-// store. If the page was public, others may have been withdrawn with it.
+// store. If a public page has gone, or the home page has been locked, any other URL of the site may
+// have been withdrawn with it, or show its text.
 func (s *Store) recordRefusal(e *entry, status int) {
-	wasPublic := e.copy != nil && e.key.IsPage
-	isHome := e.key.Target == homeTarget
-	locksSite := isHome && isLock(status) && !e.isLocked
-	isNews := wasPublic && !e.isInherited
+	isWithdrawn := e.copy != nil && e.key.IsPage && !e.isInherited
+	locksSite := e.key.Target == homeTarget && isLock(status) && !e.isLocked // some home pages are always forbidden
 	s.discard(e, e.whyMissing)
 	e.isLocked = isLock(status)
-	isAffected := func(k Key) bool { return k.site() == e.key.site() }
-	switch {
-	case locksSite && wasPublic:
-		for k, other := range s.entries {
-			if other != e && isAffected(k) {
-				s.discard(other, "the home page was locked")
-			}
-		}
-	case locksSite, isNews && isHome: // some home pages are always forbidden
-		s.doubtAll(isAffected)
-	case isNews: // any other page may show its text
-		s.doubtAll(func(k Key) bool { return isAffected(k) && k.IsPage })
-		s.checkHome(e)
+	if isWithdrawn || locksSite {
+		s.doubtAll(func(k Key) bool { return k.site() == e.key.site() })
 	}
 }
 
@@ -197,23 +148,7 @@ func (s *Store) discard(e *entry, why string) {
 	s.resize(e)
 }
 
-// checkHome requests the home page of a withdrawn page, in case the whole site has been closed.
-func (s *Store) checkHome(page *entry) {
-	k := page.key
-	if s.held[k.site()] == 0 {
-		return
-	}
-	if prefix, found := strings.CutSuffix(k.Upstream, k.Target); found {
-		k.Upstream = prefix + homeTarget
-	}
-	k.Target = homeTarget
-	if home := s.ensureEntry(Destination{Key: k, Local: page.local, Keep: page.keep}, true, s.opt.Now()); home != nil {
-		home.isLocked = home.isLocked && !page.isLocked // the site has been open in between
-		s.settleFirst(home)
-	}
-}
-
-// doubtAll doubts the selected copies. A home page is settled first, and then the latest in use.
+// doubtAll doubts the selected copies. The latest pages in use are settled first.
 func (s *Store) doubtAll(selects func(Key) bool) {
 	for e := range s.byUse {
 		if !selects(e.key) {
@@ -223,13 +158,8 @@ func (s *Store) doubtAll(selects func(Key) bool) {
 		if e.copy == nil {
 			continue
 		}
-		e.withhold()
-		e.isInherited = true
-		if e.key.Target == homeTarget {
-			s.settleFirst(e)
-		} else {
-			s.settle(e)
-		}
+		e.isWithheld, e.isInherited, e.forbiddenTo = true, true, 0
+		s.settle(e)
 	}
 }
 

@@ -25,7 +25,6 @@ type farm struct {
 	hangEvidence
 	confirmations
 	doubts
-	readers        []reader  // the latest last
 	queuedAt       time.Time // when a request last returned from a long wait in a queue
 	personalHeader string    // has last kept a request without a cookie from a crowd's copy
 

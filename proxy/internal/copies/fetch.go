@@ -198,7 +198,7 @@ func (f *Fetch) End(r Result) {
 	farm := s.farmOf(f.Key)
 	switch {
 	case !r.isAnswer() && e.copy != nil && f.purpose != asCheck:
-		farm.recordFailure(f)
+		farm.isFailing = true
 	case r.isAnswer() && f.Key.IsPage && r.IsFromFarm:
 		farm.isFailing = false
 		if took := f.recorder.copy.took; f.purpose != forOutage || took >= maxCheapWait {
@@ -207,8 +207,7 @@ func (f *Fetch) End(r Result) {
 	}
 	switch f.purpose {
 	case asProbe:
-		isQuickError := r.IsFromFarm && r.Status == http.StatusInternalServerError && now.Sub(f.began) < minWait
-		farm.endProbe(now, isQuickError)
+		farm.endProbe(now)
 		return
 	case asCheck:
 		isCurrent := e.element != nil && e.epoch == f.epoch

@@ -10,8 +10,7 @@ import (
 // not give up for a copy. If the whole site has only become slow, its answer raises the patience.
 //
 // A web server's page cache goes on answering in a hang. So a reader's cheap answer is no evidence,
-// and the probe prefers a page for which another reader is waiting unusually long, or else one that
-// the cache has not sent.
+// and the probe prefers a page that the cache has not sent.
 const (
 	minPatience, maxPatience = 2 * time.Second, 15 * time.Second
 	// In a known hang, the application would work through every abandoned request before it serves
@@ -33,7 +32,6 @@ type hangEvidence struct {
 	answeredAt time.Time
 	lastWait   time.Duration
 	answered   latestPages
-	stalled    latestPages // see entry.stalledAt
 
 	isProbing    bool
 	probingSince time.Time // of the probes since the last answer; zero without one
@@ -83,11 +81,10 @@ func (p *latestPages) findOther(own *entry) *entry {
 	return nil
 }
 
-// endProbe ends the suspicion if the probe was answered. So does the application's own quick error,
-// which the operator should see instead of timeouts.
-func (h *hangEvidence) endProbe(now time.Time, isQuickError bool) {
+// endProbe ends the suspicion if the probe was answered.
+func (h *hangEvidence) endProbe(now time.Time) {
 	h.isProbing, h.probeEndedAt = false, now
-	if h.answeredAt.Equal(now) || isQuickError {
+	if h.answeredAt.Equal(now) {
 		h.probingSince = time.Time{}
 	}
 }
@@ -104,11 +101,6 @@ func (v *Visit) checkHang(now time.Time) *Copy {
 		return c
 	}
 	isUnusual := now.Sub(v.Start) >= min(usualFactor*c.took, maxPatience)
-	if isUnusual && v.Key.IsPage {
-		e := v.store.entries[v.Key]
-		e.stalledAt = now
-		v.store.farmOf(v.Key).stalled.add(e)
-	}
 	if !v.probeFarm(now) || !isUnusual || v.mayCauseHang(now) {
 		return nil
 	}
@@ -162,10 +154,7 @@ func (v *Visit) probeFarm(now time.Time) (hangs bool) {
 func (v *Visit) startProbe(h *hangEvidence, now time.Time) {
 	s := v.store
 	own := s.entries[v.Key]
-	page := h.stalled.findOther(own)
-	if page == nil || now.Sub(page.stalledAt) > probeMemory {
-		page = cmp.Or(s.findCostlyPage(own), h.answered.findOther(own), own)
-	}
+	page := cmp.Or(s.findCostlyPage(own), h.answered.findOther(own), own)
 	h.probeWait = 0
 	if page.copy != nil {
 		h.probeWait = page.copy.took

@@ -34,7 +34,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	case status >= http.StatusMultipleChoices && status != http.StatusNotModified:
 		v.raiseDoubt(res, now)
 		isForward := v.Key.isHome() && status < http.StatusBadRequest && !s.entries[v.Key].hasCopy()
-		if isForward && v.isNominated && !v.IsQueued {
+		if isForward && v.isNominated {
 			v.considerFetch(true, 0, now)
 		}
 		return
@@ -62,7 +62,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 		isUsable = v.Key.IsPage || v.isSubresource
 	}
 	isWanted := v.isNominated && isUsable && flaw == noFlaw
-	mayBeEmpty := !v.Key.IsPage && (v.IsDown || f.isFailing) // see partsTime
+	mayBeEmpty := !v.Key.IsPage && (v.IsDown || f.isFailing) // as MediaWiki sends its styles without a database
 	isBadTime := v.IsQueued || metQueue || mayBeEmpty
 	if isWanted && !isBadTime {
 		v.considerFetch(v.Key.IsPage || v.Purpose.Kind == classify.Script || isCode(mediaType), res.Length, now)

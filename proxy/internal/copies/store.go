@@ -106,8 +106,7 @@ type entry struct {
 	doubt
 	confirmation *confirmation // the latest; may be nil
 
-	isCheap   bool      // its last answer took less than maxCheapWait
-	stalledAt time.Time // a reader was last seen waiting unusually long
+	isCheap bool // its last answer took less than maxCheapWait
 }
 
 // demand tracks the requests for one URL. A table of fixed size holds it, so that a flood of URLs
@@ -186,9 +185,6 @@ func (s *Store) Begin(r Request) (*Visit, *Copy) {
 func (v *Visit) Respond(res *h1.Response, c *Copy, use Use, now time.Time) iter.Seq[[]byte] {
 	s := v.store
 	s.mu.Lock()
-	if use == InOutage && v.Key.IsPage {
-		s.farmOf(v.Key).addReader(reader{v.Client, now})
-	}
 	if use == InOutage {
 		s.stats.InOutage++
 	} else {
