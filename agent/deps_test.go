@@ -131,7 +131,7 @@ var allowedImports = map[string]string{
 	"agent/internal/configdrift": "agent/config agent/internal/cluster agent/internal/component gossip/node status",
 	"agent/internal/clienttls":   "agent/config gossip/node",
 	"agent/internal/cluster":     "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
-	"agent/internal/health":      "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler",
+	"agent/internal/health":      "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler proxy",
 	"agent/internal/splits":      "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/spelling agent/internal/statedir gossip/node proxy status",
 	"agent/internal/transports":  "agent/config agent/internal/component agent/internal/hostnet agent/internal/statedir agent/internal/upgrade gossip gossip/memberlist gossip/node gossip/wire",
 

@@ -409,7 +409,8 @@ func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		h := s.members[0]
 		for range 2 {
-			s.wantError(s.wait(s.deploy(h, deadRelease, Deployment{})), "GET /: 502")
+			s.wantError(s.wait(s.deploy(h, deadRelease, Deployment{})), "GET / of web: 502")
+			h.waitForStep(rollout.Failed)
 			h.stop()
 			h.start()
 			time.Sleep(3 * time.Second)

@@ -43,8 +43,9 @@ func (s *simSite) wantVersions(farm, want string) {
 func TestTwoFarmsDeployAtOnce(t *testing.T) {
 	lab.Long(t)
 	simulateTwoSites(t, 3, func(s *simSite) {
-		s.startTraffic(s.members[0], "/", "/wiki/")
-		s.startTraffic(s.members[1], "/", "/wiki/")
+		for _, h := range s.members {
+			s.startTraffic(h, "/", "/wiki/")
+		}
 		overlapped := false
 		s.beforeInstall = func(h *simHost, _ release) {
 			beat := h.agent.deployer.Announced().Beat()

@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/pages"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -237,6 +239,7 @@ func TestHarmlessErrorsSendNothing(t *testing.T) {
 		"scanners":            {50, true, "/lib#.php", func() int { return 500 }},
 		"a throttled crawler": {1, true, "/about", func() int { return []int{200, 503}[requests.Add(1)%2] }},
 		"a broken article":    {1, true, "/blog/13", func() int { return 500 }},
+		"odd IDs":             {1, true, "/blog/9999#", func() int { return 500 }},
 		"a broken image":      {50, true, "/a.png", func() int { return 500 }},
 	} {
 		for _, isBusy := range []bool{false, true} {
@@ -402,6 +405,27 @@ func TestHostThatFailsItsPagesAloneGetsNoVisitors(t *testing.T) {
 	})
 }
 
+// The one host that passes may have a cache, and could not bear the load.
+//
+//ci:slow
+func TestChecksDemoteAtMostHalfOfTheHosts(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 3, "check = '/health'\ncheck_pages = ['/', '/about']\n", func(s *notifiedSite) {
+		s.setOthers(s.members[0], brokenPages)
+		s.members[1].agent.pages.Doubt("web")
+		time.Sleep(20 * time.Second)
+		demoted := 0
+		for _, m := range s.members[0].agent.snapshot.Load().Farm("web").Members {
+			if !m.Demoted.IsZero() {
+				demoted++
+			}
+		}
+		if demoted != 1 {
+			s.errorf("%d hosts are demoted", demoted)
+		}
+	})
+}
+
 //ci:slow
 func TestRateLimitSlowsTheChecks(t *testing.T) {
 	t.Parallel()
@@ -526,4 +550,179 @@ func TestRedirectLoopBehindAProxyIsAnOutage(t *testing.T) {
 		s.wantMessages(12 * time.Minute)
 		h.wantVerdict(status.LevelErrors, "redirect loop")
 	})
+}
+
+// simBlog is an application with a sitemap.
+type simBlog struct {
+	posts      atomic.Pointer[[]string]
+	postStatus atomic.Int32 // 302 leads to an installer
+}
+
+// startBlog gives the host a second farm for all its requests, whose posts are those of
+// check_pages.
+func (h *simHost) startBlog(checkPages ...string) *simBlog {
+	b := new(simBlog)
+	b.posts.Store(new(checkPages[1:]))
+	b.postStatus.Store(http.StatusOK)
+	h.serveAt("127.0.0.1:8081", func(w http.ResponseWriter, r *http.Request) {
+		switch posts := *b.posts.Load(); {
+		case r.URL.Path == "/sitemap.xml":
+			fmt.Fprint(w, "https://www.example"+strings.Join(append([]string{"/"}, posts...), "\nhttps://www.example"))
+		case slices.Contains(posts, r.URL.Path):
+			w.Header().Set("Location", "/install")
+			w.WriteHeader(int(b.postStatus.Load()))
+		case r.URL.Path != "/" && r.URL.Path != "/install":
+			http.NotFound(w, r)
+		}
+	})
+	serve := "127.0.0.1:8081'\ncheck_pages = ['" + strings.Join(checkPages, "', '") + "']"
+	h.reload(strings.Replace(h.settings, "127.0.0.1:8080'", serve, 1))
+	time.Sleep(10 * time.Second)
+	return b
+}
+
+//ci:slow
+func TestLosingMostPagesIsAFaultUnlessTheyWereDeleted(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, cheapCheck+"check_host = 'www.example'\n", func(s *notifiedSite) {
+		h, v := s.members[0], s.newSiteVisitor(0)
+		blog := h.startBlog("/", "/posts/a", "/posts/b")
+		for code, text := range map[int32]string{404: "returns 404", 302: "redirect to www.example/install"} {
+			blog.postStatus.Store(code)
+			v.load("/posts/a")
+			s.wantMessages(3*time.Minute, text)
+			blog.postStatus.Store(http.StatusOK)
+			s.wantMessages(3*time.Minute, "has recovered")
+		}
+		blog.posts.Store(new([]string))
+		v.load("/posts/a")
+		s.wantMessages(10 * time.Minute)
+		h.wantFinding(finding.CheckPages.Name, "test nothing")
+	})
+}
+
+//ci:slow
+func TestOpenProblemHidesNoNewOne(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, "", func(s *notifiedSite) {
+		v := s.newSiteVisitor(0)
+		breakPages := func(paths string) {
+			s.setRule(func(r *http.Request) int {
+				return map[bool]int{true: 500}[slices.Contains(strings.Fields(paths), r.URL.Path)]
+			})
+		}
+		v.load("/cart")
+		v.load("/help")
+		s.repeat(5*time.Second, func() { v.load("/about") })
+		breakPages("/cart /help")
+		v.keepLoading("/cart", 70*time.Second)
+		s.wantMessages(time.Minute, "GET /cart")
+		v.keepLoading("/help", 70*time.Second) // as far as is known, it has the same fault
+		v.load("/inbox")
+		s.wantMessages(2 * time.Minute)
+		breakPages("/cart /help /inbox")
+		v.keepLoading("/inbox", 70*time.Second)
+		s.wantMessages(2*time.Minute, "Now also failing: GET /inbox")
+		s.wantMessages(5 * time.Minute)
+	})
+}
+
+// The web server gives up after a minute, as nginx does, but the request keeps its worker.
+//
+//ci:slow
+func TestLockedTablesLeaveWorkersForOtherSites(t *testing.T) {
+	lab.Long(t)
+	for _, hosts := range []int{1, 3} {
+		for _, check := range []string{cheapCheck, healthPage} {
+			simulateQuietSite(t, hosts, check+quietPages, func(s *notifiedSite) {
+				var workers atomic.Int32
+				s.setRule(func(r *http.Request) int {
+					if r.URL.Path == "/health" {
+						return 0
+					}
+					workers.Add(1)
+					component.Sleep(s.ctx, time.Minute)
+					return http.StatusGatewayTimeout
+				})
+				s.members[0].agent.pages.Doubt("web")
+				s.wantMessages(9*time.Minute, "database")
+				if n := int(workers.Load()); n > 2*hosts {
+					s.errorf("%q: %d hosts have taken %d workers", check, hosts, n)
+				}
+				s.setRule(func(*http.Request) int { return 0 })
+				for i := range byte(hosts) {
+					s.newSiteVisitor(i).load("/about")
+				}
+				s.wantMessages(2*time.Minute, "has recovered")
+			})
+		}
+	}
+}
+
+// No visitor would show that such a host works again.
+//
+//ci:slow
+func TestHangThatKeepsVisitorsAwayIsCheckedOften(t *testing.T) {
+	lab.Long(t)
+	for hosts, route := range map[int]string{1: "when_empty = '503'\n", 2: ""} {
+		simulateQuietSite(t, hosts, cheapCheck, func(s *notifiedSite) {
+			h := s.members[0]
+			h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+route, 1))
+			hang := func(r *http.Request) int { <-r.Context().Done(); return 0 }
+			h.app.rule.Store(&hang)
+			time.Sleep(3 * time.Minute)
+			h.app.rule.Store(nil)
+			v := s.newSiteVisitor(0)
+			s.repeat(10*time.Second, func() { v.load("/about") })
+			s.waitFor(75*time.Second, "a passing check", func() bool {
+				isReady, _ := h.agent.origins.Find("web").Health.Ready()
+				return isReady
+			})
+		})
+	}
+}
+
+//ci:slow
+func TestSlowCheckedPageIsRequestedRarely(t *testing.T) {
+	t.Parallel()
+	simulateQuietSite(t, 1, healthPage+"check_pages = ['/', '/contact']\n", func(s *notifiedSite) {
+		var requests atomic.Int32
+		s.setRule(func(r *http.Request) int {
+			if r.URL.Path == "/contact" {
+				requests.Add(1)
+				component.Sleep(s.ctx, 15*time.Second)
+			}
+			return 0
+		})
+		s.repeat(time.Second, func() { s.members[0].agent.pages.Doubt("web") })
+		s.wantMessages(5 * time.Minute)
+		if n := requests.Load(); n != 2 {
+			s.errorf("%d requests in five minutes", n)
+		}
+	})
+}
+
+// PHP often fails like that.
+//
+//ci:slow
+func TestEmptyPagesAreReported(t *testing.T) {
+	t.Parallel()
+	for _, check := range []string{cheapCheck, healthPage} {
+		simulateQuietSite(t, 1, check, func(s *notifiedSite) {
+			h, v, isBlank := s.members[0], s.newSiteVisitor(0), new(atomic.Bool)
+			h.serveAt("127.0.0.1:8081", func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/html")
+				if !isBlank.Load() {
+					fmt.Fprint(w, "text")
+				}
+			})
+			h.reload(strings.Replace(h.settings, "127.0.0.1:8080", "127.0.0.1:8081", 1))
+			v.load("/about")
+			isBlank.Store(true)
+			if check == healthPage {
+				v.load("/about")
+			}
+			s.wantMessages(3*time.Minute, "200 with an empty page")
+		})
+	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -159,6 +160,8 @@ func TestOutageOfAllHostsDuringTheCommand(t *testing.T) {
 				s.wantError(err, "as on all hosts")
 				h.waitForStep(rollout.Idle)
 				time.Sleep(lasts)
+				s.must(h.command("undrain", h))
+				time.Sleep(2 * time.Second)
 				err = s.wait(s.deploy(s.members[1], goodRelease, drained))
 			}
 			s.must(err)
@@ -378,4 +381,94 @@ func TestDeploymentInMaintenanceMode(t *testing.T) {
 			})
 		}
 	}
+}
+
+//ci:slow
+func TestDeadEntryGetsAStandIn(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, "", func(s *simSite) {
+		h, blog := s.members[0], s.members[0].startBlog("/", "/posts/a")
+		release := func(posts int) (output string, _ error) {
+			options := inPlace
+			options.Run = func(context.Context) error { blog.postStatus.Store(int32(posts)); return nil }
+			options.Report = func(line string) { output += line + "\n" }
+			err := h.client().Deploy(s.ctx, options)
+			return output, err
+		}
+		blog.posts.Store(&[]string{"/posts/b"})
+		time.Sleep(61 * time.Minute)
+		h.wantFinding(finding.CheckPages.Name, "GET /posts/a: 404")
+		output, err := release(http.StatusOK)
+		s.must(err)
+		s.wantText(output, "for a dead entry of check_pages: GET /posts/b")
+		s.wantText(output, "the release is good")
+		_, err = release(http.StatusInternalServerError)
+		s.wantError(err, "GET /posts/b of www.example: 500")
+
+		blog.posts.Store(new([]string))
+		output, err = release(http.StatusOK)
+		s.must(err)
+		s.wantText(output, "the evidence is thin")
+	})
+}
+
+// A migration or a shared service may have broken the other hosts more, on a site without visitors.
+//
+//ci:slow
+func TestRejectedReleaseIsOutOnlyWhileOthersServe(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	simulateCheckedSite(t, 2, healthPage+"check_pages = ['/', '/about', '/cart']\n", func(s *simSite) {
+		h := s.members[0]
+		s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, brokenPages) }
+		s.wantError(s.wait(s.deploy(h, brokenCart, drained)), "as on all hosts")
+		time.Sleep(time.Minute)
+		h.waitForStep(rollout.Idle)
+		s.setOthers(h, goodRelease)
+		s.waitFor(time.Minute, "the bad release to leave", func() bool { return h.step() == rollout.Failed })
+	})
+}
+
+//ci:slow
+func TestLockedSiteCanBeDeployed(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	lock := func(r *http.Request) int { return http.StatusUnauthorized }
+	for _, hosts := range []int{1, 3} {
+		simulateCheckedSite(t, hosts, cheapCheck+"check_pages = ['/', '/about']\n", func(s *simSite) {
+			h, options := s.members[0], drained
+			options.InPlace = hosts == 1
+			for range 2 { // the second repairs nothing
+				if h.runCommand(options, func() error { h.app.rule.Store(&lock); return nil }) == nil {
+					s.errorf("a release that locks the site has passed")
+				}
+			}
+			s.must(h.runCommand(options, func() error { h.app.rule.Store(nil); return nil }))
+
+			s.setRule(lock)
+			time.Sleep(time.Minute)
+			h.wantFinding(finding.CheckPages.Name, "now ask for a password")
+			s.must(s.wait(s.deployAll(goodRelease, options)...))
+		})
+	}
+}
+
+//ci:slow
+func TestDeadEntryWithoutAStandInMakesTheVerdictThin(t *testing.T) {
+	t.Parallel()
+	simulateCheckedSite(t, 1, healthPage+"check_pages = ['/', '/about', '/missing/a']\n", func(s *simSite) {
+		output, err := s.deployAndWait(s.members[0], goodRelease, inPlace)
+		s.must(err)
+		s.wantText(output, "thin: it served 0 requests of visitors, and 2 of check_pages, but the sitemap has no stand-in")
+	})
+}
+
+//ci:slow
+func TestBadReleaseOnOneOfThreeHostsIsReported(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	simulateQuietSite(t, 3, cheapCheck+"check_pages = ['/', '/cart']\n", func(s *notifiedSite) {
+		s.wantError(s.wait(s.deploy(s.members[2], brokenCart, drained)), "the release is bad")
+		s.wantMessages(2*time.Minute, "A deployment has failed")
+	})
 }

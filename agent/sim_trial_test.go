@@ -259,7 +259,7 @@ func TestPendingVerdictShowsOnEveryHost(t *testing.T) {
 }
 
 //ci:slow
-func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
+func TestOperatorEndsTheVerdictOfALongOutage(t *testing.T) {
 	lab.Long(t)
 	for _, members := range []int{1, 3} {
 		simulateSite(t, siteLayout{identical: true, members: members, check: true}, func(s *simSite) {
@@ -272,6 +272,7 @@ func TestVerdictIsWithdrawnAfterALongOutage(t *testing.T) {
 			time.Sleep(time.Minute)
 			s.wantServedBy(h, h)
 			s.setOutage("")
+			s.must(h.command("undrain", h))
 			s.waitFor(time.Minute, "the end of the finding", func() bool { return h.findings(finding.Deployment.Name) == "" })
 		})
 	}

@@ -299,7 +299,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			}
 		},
 		"failed deployment": func(s *simSite, front *simHost) {
-			s.wantError(s.wait(s.deployAll(deadRelease, Deployment{})...), "stays drained")
+			s.wantError(s.wait(s.deployAll(deadRelease, Deployment{})...), "the release is bad")
 			time.Sleep(time.Minute)
 			front.wantVerdict(status.LevelLook, "deployment")
 			if events := front.agent.View().Events; strings.Count(fmt.Sprint(events), "ended without a turn") != 2 {

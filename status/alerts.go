@@ -70,6 +70,9 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	}
 	if f.pages != nil && (c.Alert == AlertOutage || c.Alert == AlertFarm) {
 		c.Sites, c.Page = sanitizeAll(f.pages.Sites), sanitize(f.pages.Page)
+		if c.Alert == AlertFarm {
+			c.LaterPage = sanitize(f.pages.LaterPage)
+		}
 	}
 	isCrowd := c.Alert == "" && overload != nil && overload.Urgent
 	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || isCrowd

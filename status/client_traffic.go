@@ -233,8 +233,9 @@ func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSou
 
 // describeErrorReason turns the Reason of a [node.Traffic] into a phrase.
 func describeErrorReason(reason string) string {
-	if _, err := strconv.Atoi(reason); err == nil {
-		return "returns " + reason
+	status, _, _ := strings.Cut(reason, " ") // a checked page's may go on, as in "302 to /install"
+	if _, err := strconv.Atoi(status); err == nil {
+		return "returns " + sanitize(reason)
 	}
 	switch reason {
 	case "connect", "connect_timeout":

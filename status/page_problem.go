@@ -14,6 +14,8 @@ type PageProblem struct {
 	// Page is an example, such as "GET /cart". Reason is its status or error, as in [node.Traffic].
 	Page   string `json:"page"`
 	Reason string `json:"reason"`
+	// LaterPage is one that has worked during this problem, and has since begun to fail, or "".
+	LaterPage string `json:"later_page,omitempty"`
 	// IsOutage is set if most pages fail.
 	IsOutage bool `json:"outage,omitempty"`
 	// Since is when it began, or became an outage. It is zero if pages fail only sometimes.

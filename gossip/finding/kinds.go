@@ -47,6 +47,11 @@ var (
 			"shared.",
 		Fix: "Follow the remedy in the finding. See [TLS](../https.md).",
 	})
+	CheckPages = declare(Kind{
+		Name:    "check_pages",
+		Meaning: "An entry of `check_pages` has been removed or needs a login, or most of them have begun to ask for a password.",
+		Fix:     "Repeat `backhand setup` for that site, or edit [`check_pages`](../failures.md#checked-pages).",
+	})
 	ClearText = declare(Kind{
 		Name:    "clear_text",
 		Meaning: "Requests travel unencrypted to a node with a public address outside the local network.",

@@ -1,28 +1,25 @@
 package deploy
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
-	"backhand/gossip/sampler"
 )
 
-// An open port says nothing about an application behind a web server. So for an origin without a
-// check, a deployment requests the home page before the program, and requires a response afterwards
-// if there was one. A new release gets more time, because its caches are cold.
+// Before the program, an application gets homePageTimeout to show that it answers. While a member
+// is about to leave, it gets more, because the load of that member may slow it down.
 const (
-	homePageTimeoutBefore = 5 * time.Second
-	homePageTimeoutAfter  = 15 * time.Second
-	homePageInterval      = 2 * time.Second // see watchHomePages
+	homePageTimeout     = 5 * time.Second
+	busyHomePageTimeout = 15 * time.Second
+	homePageInterval    = 2 * time.Second // see watchHomePages
 )
 
 // checkOrigins runs the checks that the deployment's step needs, if any, and clears h.isChecking.
@@ -35,14 +32,14 @@ func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 	d.mu.Unlock()
 	switch {
 	case needsBaseline:
-		baseline, results := d.takeBaseline(ctx, farms, record)
+		baseline, lines := d.takeBaseline(ctx, farms, record)
 		d.mu.Lock()
 		h.RecordBaseline(began, baseline)
-		h.reportPages(results.describe("before: "))
+		h.reportPages(lines)
 		d.mu.Unlock()
 	case record.Step == rollout.Checking:
 		if check := d.findUnhealthyOrigin(ctx, required, record); check.Problem == "" && needsPages {
-			d.tryPages(ctx, h, required, began)
+			d.tryPages(ctx, h, required, record.Pages, began)
 		} else {
 			d.mu.Lock()
 			h.RecordCheck(began, check)
@@ -55,38 +52,48 @@ func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 	d.mu.Unlock()
 }
 
-// takeBaseline finds out what the farms serve before the program.
-func (d *Deployer) takeBaseline(ctx context.Context, farms []string, r rollout.Record) (b rollout.Baseline, results pageResults) {
-	var homePages sync.WaitGroup
-	homePages.Go(func() { b.Answered, _ = d.requestHomePages(ctx, farms, homePageTimeoutBefore) })
-	limited, cancel := context.WithTimeout(ctx, homePageTimeoutBefore) // a hang must not delay its repair
-	defer cancel()
-	results = d.requestPages(limited, farms)
-	homePages.Wait()
+// takeBaseline finds out what the farms serve before the program, and describes that. The repair of
+// a failed deployment must also restore what they served before the failure.
+func (d *Deployer) takeBaseline(ctx context.Context, farms []string, r rollout.Record) (b rollout.Baseline, lines []string) {
+	var mu sync.Mutex
 	if r.NeedsRepair {
-		b.Pages = slices.Clone(r.Pages)
+		b.Pages, b.Locked = slices.Clone(r.Pages), r.Locked
 	}
-	for _, farm := range farms {
-		isBroken := r.NeedsRepair && r.WasUnavailable
-		if !isBroken && d.isInMaintenance(farm, results.ofFarm(farm)) {
+	d.inParallel(farms, func(origin *health.Origin) pageResults {
+		farm := origin.Config.Farm
+		_, status := origin.CheckApplication(ctx, homePageTimeout)
+		listed := d.requestTargets(ctx, origin, d.listTargets(origin), nil)
+		standIns := d.findStandIns(ctx, origin, listed)
+
+		mu.Lock()
+		defer mu.Unlock()
+		lines = slices.Concat(lines, listed.describe("before: "), standIns.describe("from the sitemap, for a dead entry of check_pages: "))
+		b.DeadPages += len(listed.filter(pageResult.IsDead)) - len(standIns)
+		if health.IsLock(status) && !r.NeedsRepair {
+			b.Locked = append(b.Locked, farm)
+		}
+		isUnavailable := listed.showMaintenance() || (len(listed) == 0 && origin.ShowsMaintenance(status))
+		if isBroken := r.NeedsRepair && r.WasUnavailable; isUnavailable && !isBroken {
 			b.InMaintenance = append(b.InMaintenance, farm)
 			b.Pages = slices.DeleteFunc(b.Pages, func(p rollout.Page) bool { return p.Farm == farm })
 		}
-	}
-	for _, result := range results.filter(pageResult.works) {
-		if !slices.ContainsFunc(b.Pages, func(p rollout.Page) bool { return p.Key == result.key() }) {
-			b.Pages = append(b.Pages, rollout.Page{Farm: result.farm, Key: result.key()})
+		for _, result := range listed {
+			b.Pages = addPage(b.Pages, result, "")
 		}
-	}
-	return b, results
+		for _, result := range standIns {
+			b.Pages = addPage(b.Pages, result, result.Target)
+		}
+		return nil
+	})
+	return b, lines
 }
 
-// isInMaintenance reports whether a farm's pages get 503 or, if it has none, its health check does.
-func (d *Deployer) isInMaintenance(farm string, pages pageResults) bool {
-	if len(pages) == 0 {
-		return slices.Contains(d.listUnavailableFarms(), farm)
+// addPage adds a page that has had an answer, unless all has it.
+func addPage(all []rollout.Page, r pageResult, standIn string) []rollout.Page {
+	if r.Meaning == health.Unknown || slices.ContainsFunc(all, func(p rollout.Page) bool { return p.Key == r.key() }) {
+		return all
 	}
-	return pages.showMaintenance()
+	return append(all, rollout.Page{Farm: r.farm, Key: r.key(), Past: int(r.Past(health.Answered)), StandIn: standIn})
 }
 
 // watchHomePages keeps d.homePages current while a member is about to leave one of this host's
@@ -125,8 +132,7 @@ func (d *Deployer) pollHomePages(ctx context.Context) {
 			d.homePages = result
 		}
 	}
-	farms, _ := d.listFarms("")
-	_, failing := d.requestHomePages(ctx, farms, homePageTimeoutBefore)
+	failing := d.requestHomePages(ctx, homePageTimeout)
 	for {
 		publish(ctx, rollout.HomePages{Failing: failing})
 		if !component.Sleep(ctx, homePageInterval) {
@@ -139,81 +145,44 @@ func (d *Deployer) pollHomePages(ctx context.Context) {
 				publish(request, rollout.HomePages{Pending: true})
 			})
 		}
-		_, failing = d.requestHomePages(request, farms, homePageTimeoutAfter)
+		failing = d.requestHomePages(request, busyHomePageTimeout)
 		cancel()
 	}
 }
 
-// requestHomePages requests the home page of each of the farms whose origin may hang unnoticed, or
-// the page of its check. It returns the farms that answer, and the others in the format of
-// rollout.HomePages.
-func (d *Deployer) requestHomePages(
-	ctx context.Context, farms []string, timeout time.Duration,
-) (answered []string, failing uint64) {
-	var mu sync.Mutex
+// requestHomePages checks the applications that may hang unnoticed, and returns the ones that fail
+// in the format of rollout.HomePages.
+func (d *Deployer) requestHomePages(ctx context.Context, timeout time.Duration) uint64 {
+	var failing atomic.Uint64
 	var requests sync.WaitGroup
-	for i, s := range d.opt.Config().Serve {
-		if !mayHangUnnoticed(s) || !slices.Contains(farms, s.Farm) {
-			continue
+	for i, origin := range d.opt.Origins.List() {
+		if mayHangUnnoticed(origin.Config) {
+			requests.Go(func() {
+				if problem, _ := origin.CheckApplication(ctx, timeout); problem != "" {
+					failing.Or(1 << i)
+				}
+			})
 		}
-		requests.Go(func() {
-			problem, _ := d.checkOrigin(ctx, s, timeout)
-			mu.Lock()
-			defer mu.Unlock()
-			if problem == "" {
-				answered = append(answered, s.Farm)
-			} else {
-				failing |= 1 << i
-			}
-		})
 	}
 	requests.Wait()
-	return answered, failing
+	return failing.Load()
 }
 
-// findUnhealthyOrigin checks the farms' origins once and describes the first failure, if any.
+// findUnhealthyOrigin checks the farms' origins once and describes the first failure, if any. A
+// farm may stay locked or in maintenance.
 func (d *Deployer) findUnhealthyOrigin(ctx context.Context, farms []string, r rollout.Record) rollout.Check {
-	for _, s := range d.opt.Config().Serve {
-		if !slices.Contains(farms, s.Farm) {
+	for _, origin := range d.opt.Origins.List() {
+		farm := origin.Config.Farm
+		if !slices.Contains(farms, farm) {
 			continue
 		}
-		var homePageTimeout time.Duration
-		if s.Check == "" && slices.Contains(r.Answered, s.Farm) {
-			homePageTimeout = homePageTimeoutAfter
-		}
-		problem, status := d.checkOrigin(ctx, s, homePageTimeout)
-		showsMaintenance := s.Check == "" || s.Check == "/" || s.CheckMaintenance
-		if status == http.StatusServiceUnavailable && showsMaintenance && slices.Contains(r.InMaintenance, s.Farm) {
-			problem = ""
-		}
-		if problem == "" && s.CheckPort != 0 { // the port for requests must be open too
-			s.Check, s.CheckPort = "", 0
-			problem, status = d.checkOrigin(ctx, s, 0)
-		}
-		if problem != "" {
-			return rollout.Check{Problem: fmt.Sprintf("farm %s: %s", s.Farm, problem), Status: status}
+		switch problem, status := origin.Check(ctx); {
+		case problem == "":
+		case health.IsLock(status) && slices.Contains(r.Locked, farm):
+		case origin.ShowsMaintenance(status) && slices.Contains(r.InMaintenance, farm):
+		default:
+			return rollout.Check{Problem: fmt.Sprintf("farm %s: %s", farm, problem), Status: status}
 		}
 	}
 	return rollout.Check{}
-}
-
-// checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
-// page. It uses a new checker, because the regular one's result may date from before the program.
-func (d *Deployer) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string, status int) {
-	if homePageTimeout != 0 && s.Check == "" {
-		s.CheckPort = 0 // the home page is on the origin's own port
-	}
-	check := health.OriginConfig(d.opt.Config(), s, d.opt.Origins.DNSCache, d.opt.Origins.WrapDial)
-	if homePageTimeout != 0 {
-		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout
-		check.Good = func(status int) bool { return status < http.StatusInternalServerError }
-	}
-	check.OnResponse = func(res *http.Response) { status = res.StatusCode }
-	origin, err := sampler.NewOrigin(check)
-	if err != nil {
-		return err.Error(), 0
-	}
-	origin.Probe(ctx)
-	_, problem = origin.Ready()
-	return problem, status
 }

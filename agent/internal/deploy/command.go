@@ -174,7 +174,6 @@ func (d *Deployer) begin(r rollout.Request) *deployment {
 	_, unhealthy := d.listFarms(r.Farm)
 	d.deployments[i].Begin(r, d.nodeState() == node.Draining, unhealthy, now)
 	d.deployments[i].pageLines, d.deployments[i].pagesFailSince = nil, time.Time{}
-	d.deployments[i].pagesDueAfter = 0
 	return d.deployments[i]
 }
 
@@ -198,10 +197,11 @@ func (d *Deployer) validateRequest(r rollout.Request) error {
 	case len(r.Version) > node.MaxLabel || !utf8.ValidString(r.Version) || strings.ContainsFunc(r.Version, isInvalid):
 		return fmt.Errorf("invalid version %q: use at most %d bytes, without spaces or control "+
 			"characters", r.Version, node.MaxLabel)
-	case r.Version != "" && len(label.Key) > node.MaxLabel:
+	case r.Version == "":
+	case len(label.Key) > node.MaxLabel:
 		return fmt.Errorf("the label %s would be longer than %d bytes: give the farm a shorter name, "+
 			"or omit --version", label.Key, node.MaxLabel)
-	case r.Version != "" && !fits:
+	case !fits:
 		return fmt.Errorf("node.labels has no room for the label %s: remove a label", label.Key)
 	}
 	return d.checkSaved()
@@ -229,6 +229,11 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
+		for _, origin := range d.opt.Origins.List() {
+			if h.covers(origin.Config.Farm) {
+				origin.GiveUpRequests()
+			}
+		}
 		h.End(component.TruncatePrintable(q.Problem, maxDeployProblem), now)
 		if q.Problem == "" {
 			d.supersedeOthers(h, now)

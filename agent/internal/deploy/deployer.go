@@ -130,9 +130,8 @@ type deployment struct {
 	legacy     []string  // see View.LegacyPeers
 	warnings   []string  // for the command
 
-	pageLines      []string      // for the command
-	pagesFailSince time.Time     // see tryPages
-	pagesDueAfter  time.Duration // since then; see tryPages
+	pageLines      []string  // for the command
+	pagesFailSince time.Time // see tryPages
 
 	finishingSince time.Time // zero in other steps
 	measuredAt     time.Time // of the beat to which work belongs
@@ -175,7 +174,6 @@ func New(opt Options) *Deployer {
 	}
 	d.announced.Store(d.newAnnouncement(nil))
 	cluster.Handle(opt.Peers, trialMessage, d.answerTrialQuery)
-	cluster.Handle(opt.Peers, pagesMessage, d.answerPagesQuery)
 	d.observer.HasServed = opt.Pages.HasServedHost
 	return d
 }
@@ -243,7 +241,7 @@ func (d *Deployer) Observe(s *node.Snapshot, now time.Time) {
 // listRestartingFarms returns the farms that a member is deploying in place.
 func listRestartingFarms(s *node.Snapshot, now time.Time) (farms []string) {
 	for _, n := range s.Nodes {
-		if len(n.Deployment) == 0 || (n.ID != s.Self && n.IsSilent(now)) {
+		if len(n.Deployment) == 0 || n.IsSilent(now) {
 			continue
 		}
 		for _, service := range n.Services {
@@ -333,11 +331,7 @@ func (d *Deployer) startWork(ctx context.Context, h *deployment) {
 	}
 	if round := h.TrialRound(); round != 0 && round != h.judgedRound {
 		h.judgedRound = round
-		judge := d.runTrial
-		if h.FailsPages {
-			judge = d.reviewPages
-		}
-		d.checkers.Go(func() { judge(ctx, h, round) })
+		d.checkers.Go(func() { d.runTrial(ctx, h, round) })
 	}
 }
 

@@ -100,15 +100,16 @@ func describeStepEvent(before, now rollout.Deployment) string {
 	case step.IsQueued(), step == rollout.Running, step == rollout.Checking, step == rollout.Failed,
 		step.IsBeforeProgram() && now.Scope != 0 && !now.InPlace:
 		return step.String()
-	case step == rollout.Idle && before.Step.IsQueued():
-		return "ended without a turn"
 	case step == rollout.Returning && before.Step.IsBeforeProgram() && before.Step.HasTurn():
 		return "returned without running the command"
-	case step == rollout.Idle && before.InPlace && now.Failure != before.Failure:
+	case step != rollout.Idle:
+	case before.Step.IsQueued():
+		return "ended without a turn"
+	case before.InPlace && now.Failure != before.Failure:
 		return rollout.Failed.String()
-	case step == rollout.Idle && before.InPlace:
+	case before.InPlace:
 		return "finished in place"
-	case step == rollout.Idle && now.Scope != 0:
+	case now.Scope != 0:
 		return "back in service"
 	}
 	return ""

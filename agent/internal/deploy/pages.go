@@ -6,83 +6,117 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
 )
 
-// maxPageRequests limits the concurrent requests to one origin.
-const maxPageRequests = 5
-
-// pageResult is the result of a request for one of serve.check_pages.
+// pageResult is the result of a request for one of serve.check_pages, or for its stand-in.
 type pageResult struct {
-	health.Page
 	health.PageResult
 	farm string
 	// hasHealthCheck says that the origin's health check shows whether the application has started.
 	hasHealthCheck bool
 }
 
-// key is equal on all hosts with the same settings.
-func (r pageResult) key() uint32 { return rollout.HashID(r.farm + " " + r.Host + r.Target) }
-
-func (r pageResult) works() bool { return r.IsSuccess() && !r.IsLoop }
-
-func (r pageResult) hangs() bool { return r.Reason == "timeout" }
-
-// isServed is like works, but a redirect to the login page says nothing about the page behind it.
-func (r pageResult) isServed() bool { return r.Status/100 == 2 }
-
-// isBroken reports whether no removal or redirect of the page explains the result. Applications
-// send 400 for a host name that they do not allow.
-func (r pageResult) isBroken() bool {
-	refusesHost := r.Status == http.StatusBadRequest && r.Host != ""
-	return r.IsFailure() || r.IsLoop || refusesHost
+// pageKey is equal on all hosts with the same settings.
+func pageKey(farm string, p health.Page) uint32 {
+	return rollout.HashID(farm + " " + p.Host + p.Target)
 }
 
+func (r pageResult) key() uint32 { return pageKey(r.farm, r.Page) }
+
 var pageReasons = map[string]string{
-	"connect": "cannot connect", "timeout": "no response in time", "closed": "the connection was closed",
+	"connect": "cannot connect", health.ReasonHang: "no response in time", "closed": "the connection was closed",
 }
 
 func (r pageResult) String() string {
-	result := cmp.Or(pageReasons[r.Reason], strconv.Itoa(r.Status))
-	if r.PageResult == (health.PageResult{}) {
-		result = pageReasons["timeout"]
-	}
-	if r.IsLoop {
-		result += " to the same URL"
-	}
-	return fmt.Sprintf("%s of %s: %s", r.Label, cmp.Or(r.Host, r.farm), result)
+	return fmt.Sprintf("%s of %s: %s", r.Label, cmp.Or(r.Host, r.farm), cmp.Or(pageReasons[r.Reason], r.Describe()))
 }
 
 // pageResults holds the results of one round of requests.
 type pageResults []pageResult
 
-// requestPages requests the pages of the farms from this host's origins.
-func (d *Deployer) requestPages(ctx context.Context, farms []string) pageResults {
-	var byFarm []pageResults
+// inParallel runs f for the origins of the farms, and joins the results.
+func (d *Deployer) inParallel(farms []string, f func(*health.Origin) pageResults) pageResults {
 	var requests sync.WaitGroup
-	cfg := d.opt.Config()
-	for _, s := range cfg.Serve {
-		if !slices.Contains(farms, s.Farm) {
-			continue
-		}
-		pages, slots := health.ListPages(cfg, s), make(chan struct{}, maxPageRequests)
-		results := make(pageResults, len(pages))
-		byFarm = append(byFarm, results)
-		for i, p := range pages {
-			requests.Go(func() {
-				slots <- struct{}{}
-				defer func() { <-slots }()
-				results[i] = pageResult{p, d.opt.Origins.RequestPage(ctx, cfg, s, p), s.Farm, s.Check != ""}
-			})
+	byFarm := make([]pageResults, len(farms))
+	for i, farm := range farms {
+		if origin := d.opt.Origins.Find(farm); origin != nil {
+			requests.Go(func() { byFarm[i] = f(origin) })
 		}
 	}
 	requests.Wait()
 	return slices.Concat(byFarm...)
 }
+
+// requestPages requests the pages of the farms from this host's origins, and compares them with
+// those from before the program.
+func (d *Deployer) requestPages(ctx context.Context, farms []string, before []rollout.Page) pageResults {
+	return d.inParallel(farms, func(origin *health.Origin) pageResults {
+		targets := d.listTargets(origin)
+		for _, p := range before {
+			if p.Farm == origin.Config.Farm && p.StandIn != "" {
+				targets = append(targets, p.StandIn)
+			}
+		}
+		return d.requestTargets(ctx, origin, targets, before)
+	})
+}
+
+// listTargets returns the check_pages of an origin. An open port says nothing about an application
+// behind a web server, so without a health check they include the home page.
+func (d *Deployer) listTargets(origin *health.Origin) []string {
+	targets := slices.Clone(d.opt.Config().CheckPages[origin.Config.Farm])
+	if origin.Config.Check == "" && !slices.Contains(targets, "/") {
+		targets = append(targets, "/")
+	}
+	return targets
+}
+
+// requestTargets requests pages until one hangs. It begins with those that worked before.
+func (d *Deployer) requestTargets(ctx context.Context, origin *health.Origin, targets []string, before []rollout.Page) (all pageResults) {
+	pastOf := func(p health.Page) health.Past {
+		if i := slices.IndexFunc(before, func(b rollout.Page) bool { return b.Key == pageKey(origin.Config.Farm, p) }); i >= 0 {
+			return cmp.Or(health.Past(before[i].Past), health.Answered)
+		}
+		return 0
+	}
+	pages := health.ListPages(d.opt.Config(), origin.Config, targets)
+	slices.SortStableFunc(pages, func(a, b health.Page) int { return cmp.Compare(pastOf(b), pastOf(a)) })
+	var results []health.PageResult
+	for r := range origin.RequestPages(ctx, pages) {
+		if results = append(results, r); r.Reason == health.ReasonHang {
+			break
+		}
+	}
+	health.Interpret(results, pastOf)
+	for _, r := range results {
+		all = append(all, pageResult{r, origin.Config.Farm, origin.Config.Check != ""})
+	}
+	return all
+}
+
+// findStandIns returns a working page from the sitemap for each dead entry of check_pages, as far
+// as there are any.
+func (d *Deployer) findStandIns(ctx context.Context, origin *health.Origin, listed pageResults) pageResults {
+	var kept, dead []string
+	for _, r := range listed {
+		if r.IsDead() {
+			dead = append(dead, r.Target)
+		} else {
+			kept = append(kept, r.Target)
+		}
+	}
+	if len(dead) == 0 {
+		return nil
+	}
+	picked := origin.SamplePages(ctx, listed[0].Host).Pick(kept, dead)
+	return d.requestTargets(ctx, origin, picked[:min(len(picked), len(dead))], nil).filter(pageResult.works)
+}
+
+func (r pageResult) works() bool { return r.Meaning == health.Works }
 
 func (all pageResults) filter(keep func(pageResult) bool) pageResults {
 	return slices.DeleteFunc(slices.Clone(all), func(r pageResult) bool { return !keep(r) })
@@ -100,21 +134,18 @@ func (all pageResults) describe(prefix string) (lines []string) {
 	return lines
 }
 
-// showMaintenance reports whether the pages of a farm get 503, and none of them works.
+// showMaintenance reports whether the pages of a farm get 503, and none of them is served.
 func (all pageResults) showMaintenance() bool {
 	isUnavailable := func(r pageResult) bool { return r.Status == http.StatusServiceUnavailable }
-	return slices.ContainsFunc(all, isUnavailable) && !slices.ContainsFunc(all, pageResult.works)
+	return slices.ContainsFunc(all, isUnavailable) && !slices.ContainsFunc(all, pageResult.IsServed)
 }
 
-// findLost returns the required pages that a release does not serve. It may remove, redirect or
-// protect some, but must not refuse most of a farm.
-func (all pageResults) findLost(required []rollout.Page) pageResults {
-	all = all.filter(func(r pageResult) bool {
-		return slices.ContainsFunc(required, func(p rollout.Page) bool { return p.Key == r.key() })
-	})
-	isRefused := func(r pageResult) bool { return r.Status/100 == 4 && r.Status != http.StatusTooManyRequests }
-	return all.filter(func(r pageResult) bool {
-		farm := all.ofFarm(r.farm)
-		return r.isBroken() || (isRefused(r) && len(farm.filter(isRefused)) > max(len(farm)/2, 1))
-	})
+// countTested returns the number of pages that work. All home pages count as one, because a cache
+// may answer for them.
+func (all pageResults) countTested() int {
+	targets := map[string]bool{}
+	for _, r := range all.filter(pageResult.works) {
+		targets[r.Target] = true
+	}
+	return len(targets)
 }

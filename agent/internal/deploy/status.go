@@ -89,8 +89,7 @@ func describePendingVerdicts(s *node.Snapshot, now time.Time) string {
 	isPending := func(d rollout.Deployment) bool { return d.Verdict == rollout.Pending }
 	var names []string
 	for _, n := range s.Nodes {
-		isAlive := n.ID == s.Self || cluster.IsLive(n, now)
-		if isAlive && slices.ContainsFunc(rollout.ParseBeat(n.Deployment).Deployments(), isPending) {
+		if cluster.IsLive(n, now) && slices.ContainsFunc(rollout.ParseBeat(n.Deployment).Deployments(), isPending) {
 			names = append(names, node.Printable(n.Name))
 		}
 	}
@@ -108,7 +107,7 @@ func (d *Deployer) findStalls(now time.Time) (found []status.Finding) {
 		if n.ID == s.Self {
 			stall = d.announced.Load().beat.Stall // may not fit into the beat
 		}
-		if stall.IsSet() && (n.ID == s.Self || cluster.IsLive(n, now)) {
+		if stall.IsSet() && cluster.IsLive(n, now) {
 			hosts[stall] = append(hosts[stall], n.Name)
 		}
 	}
@@ -136,7 +135,7 @@ func (d *Deployer) trackMixedReleases(s *node.Snapshot, now time.Time) {
 			beat := rollout.ParseBeat(m.Node.Deployment).For(f.Name)
 			return eventStep(beat.Deployment) != rollout.Idle || beat.Verdict == rollout.Pending
 		}
-		if !f.MixedVersions || len(groupByVersion(f, now)) < 2 || slices.ContainsFunc(f.Members, isDeploying) {
+		if len(groupByVersion(f, now)) < 2 || slices.ContainsFunc(f.Members, isDeploying) {
 			continue
 		}
 		since[f.Name] = now

@@ -113,7 +113,7 @@ func (d *Deployer) newTrialJudge(h *deployment, beat time.Duration) *trial.Judge
 		}
 	}
 	if h.Verdict == rollout.Bad {
-		return trial.ResumeJudge(opt, h.Step == rollout.Failed)
+		return trial.ResumeJudge(opt, h.Step == rollout.Failed || h.FailsPages)
 	}
 	return trial.NewJudge(opt)
 }
@@ -130,11 +130,10 @@ func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situati
 			continue
 		}
 		others := listReferences(f, now)
-		s.IsBusy = s.IsBusy || f.Self.Live.Active() > 0
 		s.IsAlone = s.IsAlone && len(others) == 0
-		servesPages := func(m *node.Member) bool { return !m.Health(now).AllPages }
+		servesPages := func(m *node.Member) bool { return !m.Health(now).AllPages && m.Health(now).Pages != node.HealthFailing }
 		s.OthersFailAll = s.OthersFailAll || (len(others) > 0 && !slices.ContainsFunc(others, servesPages))
-		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) && !slices.Contains(h.InMaintenance, farm) {
+		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) && !h.WasClosed(farm) {
 			isHealthy := func(m *node.Member) bool { return !farmguard.IsDown(m.Service) }
 			s.IsUnhealthy = true
 			failsAlone = failsAlone || len(others) == 0 || slices.ContainsFunc(others, isHealthy)
@@ -161,9 +160,13 @@ func (d *Deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 	if d.checkWritable() != nil || h.TrialRound() != round {
 		return
 	}
-	if j.Verdict == rollout.Good && len(h.InMaintenance) > 0 { // another site does not vouch for it
+	if (j.Verdict == rollout.Good || j.Verdict == rollout.Thin) && len(h.InMaintenance) > 0 { // another site does not vouch for it
 		j.Verdict = rollout.Thin
 		j.Reason += ", but nothing was tested in farm " + rollout.JoinNames(h.InMaintenance)
+	}
+	if j.Verdict == rollout.Good && h.DeadPages > 0 {
+		j.Verdict = rollout.Thin
+		j.Reason += ", but the sitemap has no stand-in for a dead entry of check_pages"
 	}
 	h.RecordJudgment(j)
 	d.commitStep()

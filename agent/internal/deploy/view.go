@@ -61,7 +61,7 @@ func (d *Deployer) listFarms(only string) (farms, unhealthy []string) {
 	return farms, unhealthy
 }
 
-// listUnavailableFarms returns the farms whose health check gets 503.
+// listUnavailableFarms returns the farms that are locked, or may be in maintenance.
 func (d *Deployer) listUnavailableFarms() (farms []string) {
 	for _, o := range d.opt.Origins.List() {
 		if o.IsUnavailable() {
@@ -76,8 +76,8 @@ func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 	v.Farms, v.Unhealthy = d.listFarms(h.farm)
 	v.Unavailable = d.listUnavailableFarms()
 	v.Hung = !slices.ContainsFunc(d.opt.Origins.List(), func(o *health.Origin) bool {
-		ready, reason := o.Health.Ready()
-		return h.covers(o.Config.Farm) && (ready || !node.NoAnswer(reason))
+		_, reason := o.Health.Ready()
+		return h.covers(o.Config.Farm) && !node.NoAnswer(reason)
 	})
 	hasRelease := map[string]bool{}
 	for _, farm := range v.Farms {

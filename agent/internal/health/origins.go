@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
 	"reflect"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -64,6 +67,12 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 		o.active.Store(&next) // the first snapshot needs them
 	}
 	return component.Change{Commit: func(g *component.Group) {
+		for _, s := range next {
+			if s.endSlots == nil {
+				s.checks.ctx, s.endSlots = context.WithCancel(g.Context())
+				s.pages.ctx = s.checks.ctx
+			}
+		}
 		probeNewOrigins(g.Context(), next)
 		o.active.Store(&next)
 		retained := next
@@ -71,6 +80,11 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 			retained = nil // restart all checks, which run at the beat interval
 		}
 		stopProbes(before, retained)
+		for _, s := range before {
+			if !slices.Contains(next, s) {
+				s.endSlots()
+			}
+		}
 		for _, s := range next {
 			s.Meter.Configure(node.MeterOptions{
 				Slots: s.Config.Capacity, Learn: s.Config.LearnCapacity,
@@ -110,30 +124,44 @@ type Origin struct {
 	statusErrLog component.ErrorLog // for the origin's status page
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
-	servedAt     atomic.Int64       // of the last beat with responses; see node.Nanos
 	homePageAt   atomic.Pointer[time.Time]
+	homePage     atomic.Pointer[PageResult]
+
+	site          string               // the first of listCheckedHosts
+	check         sampler.OriginConfig // for Check
+	pageCheck     sampler.OriginConfig // on the origin's own port, without a path
+	checks, pages slot
+	endSlots      context.CancelFunc // nil until the origin is committed
 }
 
 // HomePageAt returns when the health check has last got the home page, or zero.
 func (s *Origin) HomePageAt() time.Time { return *cmp.Or(s.homePageAt.Load(), new(time.Time)) }
 
+// HomePage returns what the health check has last got for the home page, or the zero value.
+func (s *Origin) HomePage() PageResult { return *cmp.Or(s.homePage.Load(), new(PageResult)) }
+
+// recordHomePage also counts a temporary redirect, as to a login. A permanent one usually comes
+// from the web server.
 func (s *Origin) recordHomePage(res *http.Response) {
-	if (PageResult{Status: res.StatusCode}).IsSuccess() {
+	body, _ := io.ReadAll(io.LimitReader(res.Body, maxPageBytes))
+	s.homePage.Store(&PageResult{Status: res.StatusCode, IsBlank: isBlank(res, body)})
+	switch res.StatusCode {
+	case http.StatusOK, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect:
 		s.homePageAt.Store(new(time.Now()))
 	}
 }
 
-// IsUnavailable reports whether the health check gets a 503 that may be a maintenance mode.
+// IsUnavailable reports whether the health check gets a 503 that may be a maintenance mode, or asks
+// for a password.
 func (s *Origin) IsUnavailable() bool {
 	_, reason := s.Health.Ready()
-	return (s.Config.Check == "/" || s.Config.CheckMaintenance) && markMaintenance(reason) != reason
+	status, _ := strconv.Atoi(reason[max(len(reason)-len("503"), 0):])
+	return IsLock(status) || s.ShowsMaintenance(status)
 }
 
-// isServing reports whether the origin has lately responded to a client without an error.
-func (s *Origin) isServing() bool {
-	const memory = 15 * time.Second
-	at := s.servedAt.Load()
-	return at != 0 && time.Since(node.FromNanos(at)) < memory
+// ShowsMaintenance reports whether the status of a health check may be that of a maintenance mode.
+func (s *Origin) ShowsMaintenance(status int) bool {
+	return status == http.StatusServiceUnavailable && (s.Config.Check == "/" || s.Config.CheckMaintenance)
 }
 
 // newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
@@ -150,8 +178,13 @@ func newLocalOrigins(
 			continue
 		}
 		s := &Origin{Config: c, fallbackHost: check.FallbackHost}
-		check.IsServing, check.IdleInterval = s.isServing, c.CheckInterval
-		check.Good = passesCheck
+		s.checks.ctx, s.pages.ctx = context.Background(), context.Background() // until the commit
+		pages := c
+		pages.Check, pages.CheckPort, pages.StatusURL = "", 0, nil
+		s.pageCheck = OriginConfig(cfg, pages, cache, wrap)
+		check.Good, s.site = passesCheck, listCheckedHosts(cfg, c)[0]
+		s.check = check
+		check.IdleInterval, check.Schedule = c.CheckInterval, s.checks.schedule(s.site, cmp.Or(c.CheckTimeout, time.Second))
 		if c.CheckInterval > 0 {
 			check.OnDoubt = func() { onDoubt(c.Farm) }
 		}
@@ -260,9 +293,6 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 		s.Meter.SetFarm(snap.Farm(s.Config.Farm))
 	}
 	s.Meter.Read(&svc, now)
-	if svc.Completions > 0 {
-		s.servedAt.Store(node.Nanos(now))
-	}
 	svc.Ready, svc.Why = s.Health.Ready()
 	s.logHealth(&svc, log)
 	if s.Config.CheckMaintenance {

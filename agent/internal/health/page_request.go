@@ -1,15 +1,22 @@
 package health
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
+	"io"
+	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/agent/internal/component"
 	"backhand/gossip/sampler"
+	"backhand/proxy"
 )
 
 const (
@@ -17,6 +24,10 @@ const (
 	minPageTimeout = 10 * time.Second
 	// maxCheckedSites limits the host names of a farm whose home page is requested.
 	maxCheckedSites = 8
+	maxRedirects    = 5
+	maxLabelBytes   = 100
+	// Of a body, so much is read for a page and for a sitemap.
+	maxPageBytes, maxSitemapBytes = 4 << 10, 1 << 20
 )
 
 // Page is an entry of serve.check_pages on one site.
@@ -26,13 +37,9 @@ type Page struct {
 	Label  string // the request without secrets
 }
 
-// ListPages returns the pages to request from an origin: check_pages on the farm's first site and,
+// ListPages returns the pages to request from an origin: the targets on the farm's first site and,
 // if they include it, the home page of the others.
-func ListPages(cfg *config.Config, s config.Serve) (all []Page) {
-	targets := cfg.CheckPages[s.Farm]
-	if len(targets) == 0 {
-		return nil
-	}
+func ListPages(cfg *config.Config, s config.Serve, targets []string) (all []Page) {
 	redact := newPathRedactor(cfg.Hide)
 	for i, host := range listCheckedHosts(cfg, s) {
 		for _, target := range targets {
@@ -44,57 +51,154 @@ func ListPages(cfg *config.Config, s config.Serve) (all []Page) {
 	return all
 }
 
-// PageResult is the result of [Origins.RequestPage]. It is zero if the agent could not ask.
-type PageResult struct {
-	Status int    // 0 without a response
-	Reason string // for that: "connect", "timeout" or "closed", as in the access log
-	IsLoop bool   // it is a redirect to the same URL
-}
-
-// IsFailure reports whether the request got an error, or no response.
-func (r PageResult) IsFailure() bool {
-	return r.Reason != "" || r.Status >= http.StatusInternalServerError
-}
-
-// IsSuccess reports whether the application has served the page, or sent the client to another, as
-// for a login. A permanent redirect usually comes from the web server.
-func (r PageResult) IsSuccess() bool {
-	isPermanent := r.Status == http.StatusMovedPermanently || r.Status == http.StatusPermanentRedirect
-	return r.Status != 0 && r.Status < http.StatusBadRequest && !isPermanent
-}
-
-// redirectsToItself reports whether a client that follows res gets nowhere. With a new cookie, it
-// may.
-func (p Page) redirectsToItself(res *http.Response) bool {
-	to, err := url.Parse(res.Header.Get("Location"))
-	if err != nil || res.StatusCode/100 != 3 || res.Header.Get("Set-Cookie") != "" {
-		return false
+// RequestPages requests pages anonymously, one at a time, until ctx ends. While a request is
+// overdue, even that of another caller, it yields a ReasonHang for that page after each timeout.
+// The request stays open if the caller then stops. A 429 ends the round.
+//
+// While the health check hangs, a page of its site would only take another worker. It is skipped,
+// or has the check's result if that is for the same URL.
+func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageResult] {
+	timeout := max(s.Config.CheckTimeout, minPageTimeout)
+	return func(yield func(PageResult) bool) {
+		for rest := pages; len(rest) > 0 && ctx.Err() == nil; {
+			p, result := rest[0], new(PageResult)
+			if p.Host == s.site && s.CheckHangs() {
+				if rest = rest[1:]; p.Target == s.Config.Check && !yield(PageResult{Page: p, Reason: ReasonHang}) {
+					return
+				}
+				continue
+			}
+			r, isOwn := s.pages.start(p, timeout, func(ctx context.Context) int {
+				*result = s.followPage(ctx, p, pages)
+				return result.Status
+			})
+			for !await(ctx, r.ended, timeout) {
+				if ctx.Err() != nil || !yield(PageResult{Page: r.page, Reason: ReasonHang}) {
+					return
+				}
+			}
+			if isOwn {
+				rest = rest[1:]
+			}
+			if isOwn && !r.isGivenUp && (!yield(*result) || result.Status == http.StatusTooManyRequests) {
+				return
+			}
+			await(ctx, r.left, maxHold)
+		}
 	}
-	isSameHost := to.Host == "" || strings.EqualFold(to.Host, p.Host)
-	return to.Path != "" && to.RequestURI() == p.Target && isSameHost
 }
 
-// RequestPage requests a page anonymously from an origin, in the way of a health check.
-func (o *Origins) RequestPage(ctx context.Context, cfg *config.Config, s config.Serve, p Page) (r PageResult) {
-	s.Check, s.CheckHost, s.CheckTimeout = p.Target, p.Host, max(s.CheckTimeout, minPageTimeout)
-	s.CheckPort, s.StatusURL = 0, nil
-	check := OriginConfig(cfg, s, o.DNSCache, o.WrapDial)
+// await reports whether done is closed before the timeout, and before ctx ends.
+func await(ctx context.Context, done <-chan struct{}, timeout time.Duration) bool {
+	select {
+	case <-done:
+		return true
+	case <-time.After(timeout):
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// followPage requests p, and follows its redirects to the host names of all pages.
+func (s *Origin) followPage(ctx context.Context, p Page, all []Page) PageResult {
+	r, host, target := PageResult{Page: p}, cmp.Or(p.Host, s.Config.Origin.Host), p.Target
+	for range maxRedirects + 1 {
+		res, body, reason := s.get(ctx, host, target, maxPageBytes)
+		if r.Status, r.Reason = res.StatusCode, reason; r.Status/100 != 3 {
+			r.IsBlank = isBlank(res, body)
+			return r
+		}
+		from, _ := url.Parse("http://" + host + target)
+		to, err := cmp.Or(from, new(url.URL)).Parse(res.Header.Get("Location"))
+		if err != nil {
+			return r
+		}
+		r.MovedTo = to.Host + to.RequestURI()
+		if p.Host == "" {
+			r.MovedTo = strings.TrimPrefix(r.MovedTo, s.Config.Origin.Host)
+		}
+		isSite := func(p Page) bool { return IsSameSite(to.Host, cmp.Or(p.Host, host)) }
+		if !slices.ContainsFunc(all, isSite) {
+			return r
+		}
+		host, target = to.Host, to.RequestURI()
+	}
+	r.IsLoop = true
+	return r
+}
+
+func isBlank(res *http.Response, body []byte) bool {
+	return res.StatusCode == http.StatusOK && isHTML(res) && len(bytes.TrimSpace(body)) == 0
+}
+
+func isHTML(res *http.Response) bool {
+	return strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/html")
+}
+
+// IsSameSite reports whether two Host headers differ at most in "www." and the port.
+func IsSameSite(a, b string) bool {
+	name := func(host string) string {
+		return strings.TrimPrefix(strings.ToLower((&url.URL{Host: host}).Hostname()), "www.")
+	}
+	return name(a) == name(b)
+}
+
+// describeURL returns a host and target without the query, which may hold a token.
+func describeURL(hostAndTarget string) string {
+	text, _, _ := strings.Cut(hostAndTarget, "?")
+	return component.TruncatePrintable(text, maxLabelBytes)
+}
+
+// get sends one request in the way of a health check. Without a response, the status is 0, and
+// reason is that of a PageResult. body has up to limit bytes, unless it is a stream.
+func (s *Origin) get(ctx context.Context, host, target string, limit int64) (res *http.Response, body []byte, reason string) {
+	probeCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	check := s.pageCheck
+	check.Check, check.Host, check.Timeout = target, host, maxHold
 	check.Good = func(int) bool { return true }
-	check.OnResponse = func(res *http.Response) { r = PageResult{Status: res.StatusCode, IsLoop: p.redirectsToItself(res)} }
+	res = new(http.Response)
+	check.OnResponse = func(got *http.Response) {
+		if res = got; res.StatusCode/100 == 3 { // the check repeats it if it asks for HTTPS
+			return
+		}
+		defer cancel()
+		if isHTML(res) || limit > maxPageBytes {
+			body, _ = io.ReadAll(io.LimitReader(res.Body, limit))
+		}
+	}
 	origin, err := sampler.NewOrigin(check)
 	if err != nil {
-		return PageResult{}
+		return res, nil, "closed"
 	}
-	origin.Probe(ctx)
-	switch hasResponded, why := origin.Ready(); {
-	case hasResponded:
-		return r
-	case why == sampler.NotChecked:
-		return PageResult{}
-	case !strings.HasPrefix(why, "GET "):
-		return PageResult{Reason: "connect"}
-	case node.NoAnswer(why):
-		return PageResult{Reason: "timeout"}
+	origin.Probe(probeCtx)
+	switch _, why := origin.Ready(); {
+	case res.StatusCode != 0:
+		return res, body, ""
+	case strings.HasPrefix(why, "GET "):
+		return res, nil, "closed"
 	}
-	return PageResult{Reason: "closed"}
+	return res, nil, "connect"
+}
+
+// SamplePages reads some of the sitemap of a site, in the slot of the pages. It returns nil if
+// there is none, or not within the timeout of a page.
+func (s *Origin) SamplePages(ctx context.Context, host string) proxy.PageSample {
+	var sample proxy.PageSample
+	r, isOwn := s.pages.start(Page{host, "/robots.txt", "GET the sitemap"}, minPageTimeout, func(held context.Context) (status int) {
+		deadline := time.Now().Add(minPageTimeout)
+		sample = proxy.SamplePages(func(file *url.URL) (*http.Response, error) {
+			if time.Now().After(deadline) {
+				return nil, errors.New("the time is up")
+			}
+			res, body, _ := s.get(held, host, file.RequestURI(), maxSitemapBytes)
+			res.Body, status = io.NopCloser(bytes.NewReader(body)), res.StatusCode
+			return res, nil
+		})
+		return status
+	})
+	if !isOwn || !await(ctx, r.left, minPageTimeout) {
+		return nil
+	}
+	return sample
 }

@@ -123,6 +123,9 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 		a.cover(subjectKey(c.Alert, c.Subject))
 	}
 	a.add(next)
+	if c.LaterPage != "" {
+		a.addDetail(subjectKey(c.LaterPage, c.Subject), keyCritical)
+	}
 	for i, site := range c.Sites {
 		k := subjectKey("name", site)
 		if i == 0 { // the key of the farm stands for it

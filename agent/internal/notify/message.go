@@ -141,6 +141,7 @@ func describeCause(c status.Cause, agent, sites string) (text string) {
 	default:
 		addLine("- ", c.Text+": "+detail)
 	}
+	addLine("  Now also failing: ", c.LaterPage)
 	if !strings.Contains(c.What, c.Page) {
 		addLine("  Failing: ", strings.TrimSuffix(c.Page+" on "+strings.Join(c.Sites, ", "), " on "))
 	}

@@ -63,7 +63,7 @@ func (r report) marshal() []byte {
 	text, _ := json.Marshal(r) // this type cannot fail
 	if len(noteHeader)+2+len(text) > gossip.MaxNote && r.Problem != nil {
 		short := *r.Problem
-		short.Sites, short.Page = nil, "a page"
+		short.Sites, short.Page, short.LaterPage = nil, "a page", ""
 		r.Problem = &short
 		text, _ = json.Marshal(r)
 	}
@@ -209,7 +209,7 @@ func (f *farm) combineReports() (worst *status.PageProblem, hasExpired bool) {
 	worst = new(all[max(slices.IndexFunc(all, func(p status.PageProblem) bool { return p.IsOutage }), 0)])
 	worst.Sites = nil
 	for _, p := range all {
-		worst.Sites = appendSites(worst.Sites, p.Sites...)
+		worst.Sites, worst.LaterPage = appendSites(worst.Sites, p.Sites...), max(worst.LaterPage, p.LaterPage)
 		if p.ServedAt.After(worst.ServedAt) {
 			worst.ServedAt = p.ServedAt
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -62,12 +61,15 @@ type Component struct {
 
 // farm is the state of one farm. Component.mu guards what is not atomic.
 type farm struct {
-	key       key
-	successes atomic.Uint32 // since the last tick
-	hasPages  atomic.Bool   // it serves more than files
-	isInDoubt atomic.Bool   // a request has failed since the last round of checks
-	filter    atomic.Uint64 // see mayAwait
-	siteTimes atomic.Pointer[siteTimes]
+	key        key
+	successes  atomic.Uint32 // since the last tick
+	hasPages   atomic.Bool   // it serves more than files
+	isInDoubt  atomic.Bool   // a request has failed since the last round of checks
+	hasRefused atomic.Bool   // likewise, a page that used to succeed has been refused, or was empty
+	isWaiting  atomic.Bool   // one of the agent's own requests is overdue
+	filter     atomic.Uint64 // see mayAwait
+	problem    atomic.Uint64 // identifies the oldest confirmed failure; 0 without one
+	siteTimes  atomic.Pointer[siteTimes]
 
 	record
 	checks
@@ -93,7 +95,7 @@ func New(opt Options) *Component {
 	for name, r := range state.Farms {
 		if f := c.findFarm(name); f != nil {
 			maps.Copy(f.Failing, r.Failing)
-			maps.Copy(f.Usual, r.Usual)
+			maps.Copy(f.Past, r.Past)
 			f.OutageSince, f.ExpiredAt = r.OutageSince, r.ExpiredAt
 			f.hasPages.Store(r.HasPages)
 			f.updateFilter()
@@ -111,7 +113,7 @@ func (c *Component) save() {
 	for name, f := range *c.farms.Load() {
 		f.isUnsaved = false
 		r := f.record
-		r.Failing, r.Usual, r.HasPages = maps.Clone(r.Failing), maps.Clone(r.Usual), f.hasPages.Load()
+		r.Failing, r.Past, r.HasPages = maps.Clone(r.Failing), maps.Clone(r.Past), f.hasPages.Load()
 		state.Farms[name] = r
 	}
 	c.mu.Unlock()
@@ -135,8 +137,8 @@ func (c *Component) findFarm(name string) *farm {
 	all := *c.farms.Load()
 	if all[name] == nil && len(all) < maxFarms {
 		f := &farm{key: newKey(name)}
-		f.Failing, f.Usual = map[key]failure{}, map[key]int{}
-		f.passed, f.peers = map[key]bool{}, map[node.ID]report{}
+		f.Failing, f.Past = map[key]failure{}, map[key]health.Past{}
+		f.results, f.passed, f.peers = map[key]health.PageResult{}, map[key]bool{}, map[node.ID]report{}
 		all = maps.Clone(all)
 		all[strings.Clone(name)] = f
 		c.farms.Store(&all)
@@ -148,8 +150,11 @@ func (c *Component) findFarm(name string) *farm {
 func (f *farm) mayAwait(page key) bool { return f.filter.Load()&(1<<(page%64)) != 0 }
 
 func (f *farm) updateFilter() {
-	var bits uint64
+	var bits, problem uint64
 	for k, p := range f.Failing {
+		if p.isConfirmed() {
+			problem = max(problem, ^uint64(p.ConfirmedAt.Unix()))
+		}
 		bits |= 1 << (k % 64)
 		if p.Kind == anyPage {
 			bits = math.MaxUint64
@@ -159,6 +164,7 @@ func (f *farm) updateFilter() {
 		bits = math.MaxUint64
 	}
 	f.filter.Store(bits)
+	f.problem.Store(problem)
 }
 
 // siteName returns the site to which a host name belongs.
@@ -181,9 +187,9 @@ func (c *Component) continueOutages() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, f := range *c.farms.Load() {
-		lacksHistory := len(f.targets) > 0 && len(f.Usual) == 0 && len(f.Failing) == 0
+		lacksHistory := len(f.targets) > 0 && len(f.Past) == 0
 		if lacksHistory && c.opt.HasReportedOutage(name) {
-			f.Usual[checkKey(f.targets[0])] = http.StatusUnauthorized / 100 // any answer ends it
+			f.Past[checkKey(f.targets[0])] = health.Answered
 		}
 	}
 }
@@ -219,7 +225,7 @@ func (c *Component) configure(cfg *config.Config) {
 	for name, f := range all {
 		f.setSites(name, listed)
 		f.healthPath = serves[name].Check
-		f.setTargets(health.ListPages(cfg, serves[name]))
+		f.setTargets(health.ListPages(cfg, serves[name], cfg.CheckPages[name]))
 		maps.DeleteFunc(f.Failing, func(_ key, p failure) bool { return !isUsed[name] || sites[p.Site] != p.Site })
 	}
 }
@@ -282,11 +288,10 @@ func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 	inTrouble := f.readPeers(now)
 	f.updateFilter()
 	if origin := c.opt.Origins.Find(name); origin != nil && members.Self != nil {
-		if f.watchMembers(s, members, now) {
-			origin.Health.CheckSoon()
-		}
-		if isInService && !f.members.isInstalling && f.isRoundDue(now, inTrouble) {
-			c.startRound(ctx, f, origin.Config)
+		f.watchMembers(s, members, origin, now)
+		mayAsk := isInService && !f.members.isInstalling && !f.isRunning
+		if mayAsk && now.Sub(f.endedAt) >= max(f.findPause(now, inTrouble), f.leastPause) {
+			c.startRound(ctx, f, origin)
 		}
 	}
 	return f.takeDueNote(now, inTrouble)
@@ -308,6 +313,7 @@ func (c *Component) AddStatus(info *status.Info, now time.Time) {
 	defer c.mu.Unlock()
 	info.Sites = c.describeSites()
 	for name, f := range *c.farms.Load() {
+		info.Findings = append(info.Findings, f.listCheckFindings(name)...)
 		problem, hasExpired := f.combineReports()
 		if problem != nil {
 			problem.Farm = name

@@ -10,12 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/health"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
-
-// reasonHang is the reason for a page that nobody has waited for any longer.
-const reasonHang = "timeout"
 
 // passingReasons are the values of proxy.Outcome.Reason for a request that never reached the
 // application. They say nothing about its page once members are available again.
@@ -57,9 +55,12 @@ func (c *Component) Record(o *proxy.Outcome) {
 
 // recordRefusal adds a redirect or a 4xx.
 func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
-	if o.Status >= http.StatusBadRequest && c.pages.get(page) == wasServed {
+	if c.pages.get(page) == wasServed { // the site may have been locked, or have lost its files
 		c.pages.addFailure(page)
-		c.checkHealth(o.Farm) // the site may have been locked, or have lost its files
+		f.hasRefused.Store(true)
+		if o.Status >= http.StatusBadRequest {
+			c.checkHealth(o.Farm)
+		}
 	}
 	if !f.mayAwait(page) {
 		return
@@ -95,12 +96,35 @@ func clientKey(o *proxy.Outcome) key {
 	return key(node.Mix(node.ClientKey(o.Client) ^ maphash.String(clientSeed, o.UserAgent)))
 }
 
+// markServed records a success of a page, and whether that was during a problem of its farm.
+func (c *Component) markServed(f *farm, page key) {
+	c.pages.set(page, wasServed)
+	if problem := f.problem.Load(); problem != 0 {
+		c.pages.set(page^key(node.Mix(problem)), wasServed)
+	}
+}
+
+// wasServedInProblem reports whether a page has succeeded since the farm's oldest problem began.
+func (c *Component) wasServedInProblem(f *farm, page key) bool {
+	problem := f.problem.Load()
+	return problem != 0 && c.pages.get(page^key(node.Mix(problem))) != 0
+}
+
 func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
-	if c.pages.get(page) != wasServed {
-		c.pages.set(page, wasServed)
+	if o.Bytes == 0 && o.Status == http.StatusOK && o.Method == http.MethodGet { // PHP often fails like that
+		f.hasRefused.Store(true)
+	}
+	url := urlKey(page, o.Target)
+	if c.urls.get(url) != wasServed {
+		c.urls.set(url, wasServed)
 		c.pages.set(newKey(hostName(o.Host)), wasServed)
 	}
-	c.urls.set(urlKey(page, o.Target), wasServed)
+	c.markServed(f, page)
+	if f.isWaiting.Load() {
+		if origin := c.opt.Origins.Find(o.Farm); origin != nil {
+			origin.NoteServed(o.Host)
+		}
+	}
 	c.clients.set(clientKey(o), wasServed)
 	if !o.Hop {
 		f.successes.Add(1)
@@ -136,7 +160,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	client, reason := clientKey(o), o.Reason
 	switch {
 	case o.Abandoned:
-		reason = reasonHang
+		reason = health.ReasonHang
 	case reason == "", o.ReplacedStatus != 0:
 		reason = errorStatuses[status%len(errorStatuses)]
 	}
@@ -159,19 +183,19 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	defer c.mu.Unlock()
 	r := failure{
 		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
-		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason),
+		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason), IsLater: c.wasServedInProblem(f, page),
 	}
-	// A new URL of a known page counts once. It may have been broken all along.
-	hasOnlyFailed := c.urls.addFailure(r.URL) == hasFailed
-	usedToWork := c.pages.get(page)&wasServed != 0 && !hasOnlyFailed
+	// A new URL of a known page may have been broken all along. So it counts once, and only from a
+	// client whose last request has not failed.
+	urlPast := c.urls.addFailure(r.URL)
+	usedToWork := urlPast&wasServed != 0 || (c.pages.get(page)&wasServed != 0 && urlPast == 0 && !isRepeated)
 	f.failed++
 	// Visitors keep asking for a broken page, while a scanner moves on.
-	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && hasOnlyFailed
-	isInDemand := usedToWork || r.isPassing || isAskedAgain
+	isAskedAgain := o.Method == http.MethodGet && !mayBeBlocked && urlPast == hasFailed
 	isThrottled := mayBeBlocked && client == f.lastClient
-	isLostVisit := isInDemand && !isRepeated && !isThrottled
+	isLostVisit := (usedToWork || r.isPassing || isAskedAgain) && !isRepeated && !isThrottled
 	// The agent's own request shows better what new clients get.
-	isEvidence := usedToWork && !(isNewClient && f.isCheckedPage(r.Site, o))
+	isEvidence := usedToWork && !(isNewClient && f.isCheckedPage(r.Site, o.Target))
 	if r.Page == "" && (isLostVisit || isEvidence) {
 		r.Page = Describe(o.Method, o.Target)
 	}
@@ -184,7 +208,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	}
 	f.addFailure(page, r)
 	if !f.isCheckTarget(o.Target) {
-		r.Kind = anyPage
+		r.Kind, r.IsLater = anyPage, false
 		f.addFailure(anyPageKey(r.Site), r)
 	}
 	f.updateFilter()

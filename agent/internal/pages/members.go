@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/health"
 	"backhand/gossip/node"
 )
 
@@ -15,22 +16,28 @@ var noMembers = new(node.Farm)
 type membership struct {
 	ownState
 	otherMembers
+	homePage health.PageResult // a redirect or an empty page passes the health check
 }
 
-type ownState struct{ isKnown, isReady, isDrained, isInstalling bool }
+type ownState struct{ isReady, isDrained, isInstalling bool }
 
 // otherMembers counts those in service, and those that wait for their turn to deploy or have it.
 type otherMembers struct{ others, queued, deploying int }
 
-// watchMembers reports whether the state of a farm that this host serves calls for a health check.
-// It requests a round of checks if this host's own state has changed.
-func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, now time.Time) (needsCheck bool) {
+// watchMembers asks for the checks that a change in the members of a farm calls for. This host
+// serves the farm from origin.
+func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health.Origin, now time.Time) {
 	self, before := members.Self, f.members
-	f.members = membership{ownState: ownState{
-		isReady: self.Service.Ready, isDrained: self.IsDraining(), isKnown: true,
+	f.members = membership{homePage: origin.HomePage(), ownState: ownState{
+		isReady: self.Service.Ready, isDrained: self.IsDraining(),
 		isInstalling: rollout.ParseBeat(self.Node.Deployment).Step.IsInstalling(),
 	}}
-	f.isUrgent = f.isUrgent || (before.isKnown && f.members.ownState != before.ownState)
+	if f.members.ownState != before.ownState || f.members.homePage != before.homePage {
+		f.isUrgent = true
+		if self.Service.Ready {
+			origin.GiveUpPage()
+		}
+	}
 	for _, m := range members.Members {
 		if m.Node == nil || m.IsSilent(now) {
 			continue
@@ -39,24 +46,36 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, now time.Time)
 			f.members.others++
 		}
 		switch step := rollout.ParseBeat(m.Node.Deployment).Step; {
+		case step == rollout.Checking: // its verdict depends on whether the others fail too
+			f.isInDoubt.Store(true)
+			f.members.deploying++
 		case step.HasTurn():
 			f.members.deploying++
 		case step.IsQueued():
 			f.members.queued++
 		}
 	}
-	if self.Node.Direct && hasFailedRequests(s, members.Name, now) { // it sees no requests itself
+	fails := func(t node.Traffic) bool { return t.Errors+t.Abandoned+t.Hanging > 0 }
+	if self.Node.Direct && hasTraffic(s, members.Name, now, fails) { // it sees no requests itself
 		f.isInDoubt.Store(true)
-		return true
+		origin.Health.CheckSoon()
+	} else if f.members.otherMembers != before.otherMembers {
+		origin.Health.CheckSoon()
 	}
-	return f.members.otherMembers != before.otherMembers
+	// As a last resort, the origin gets its visitors although its check hangs. Otherwise it must
+	// not wait long for the next one. Other load balancers have no last resort.
+	isTurnedAway := func(t node.Traffic) bool { return t.Reason == "empty" || t.Reason == "hold" }
+	checkHangs := origin.CheckHangs()
+	if checkHangs && (self.Node.Direct || !standsForFarm(members, now) || hasTraffic(s, members.Name, now, isTurnedAway)) {
+		origin.HurryCheck()
+	}
+	f.isWaiting.Store(checkHangs || origin.PageHangs())
 }
 
-// hasFailedRequests reports whether any load balancer announces errors or hangs for the farm.
-func hasFailedRequests(s *node.Snapshot, farm string, now time.Time) bool {
-	fails := func(t node.Traffic) bool { return t.Farm == farm && t.Errors+t.Abandoned+t.Hanging > 0 }
+// hasTraffic reports whether any load balancer announces such requests for the farm.
+func hasTraffic(s *node.Snapshot, farm string, now time.Time, matches func(node.Traffic) bool) bool {
 	return slices.ContainsFunc(s.Nodes, func(n *node.Node) bool {
-		return !n.IsSilent(now) && slices.ContainsFunc(n.Traffic, fails)
+		return !n.IsSilent(now) && slices.ContainsFunc(n.Traffic, func(t node.Traffic) bool { return t.Farm == farm && matches(t) })
 	})
 }
 

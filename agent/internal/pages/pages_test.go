@@ -1,6 +1,8 @@
 package pages
 
 import (
+	"cmp"
+	"fmt"
 	"math"
 	"net/netip"
 	"slices"
@@ -63,21 +65,115 @@ func TestFailingPagesAreBounded(t *testing.T) {
 	}
 }
 
-func TestMissingPageIsNoRecoveryUntilAnotherWorks(t *testing.T) {
-	f, now := newComponent().findFarm("web"), time.Now()
-	check := func(target string, codes ...int) *status.PageProblem {
-		for _, code := range codes {
-			now = now.Add(roundPause)
-			f.addCheck(health.Page{Target: target}, health.PageResult{Status: code}, failure{Since: now, At: now})
+// Each row is a series of rounds for three pages, with the state after the last.
+func TestRoundsOfChecks(t *testing.T) {
+	works := []int{200, 200, 200}
+	for name, tc := range map[string]struct {
+		rounds  [][]int
+		problem string
+		finding string
+	}{
+		"one error":            {[][]int{works, {200, 500, 200}}, "", ""},
+		"a lasting error":      {[][]int{works, {200, 500, 200}, {200, 500, 200}}, "500", ""},
+		"a page never worked":  {[][]int{{200, 500, 200}, {200, 500, 200}, {200, 500, 200}}, "", ""},
+		"nor did a missing":    {[][]int{{404, 200, 200}, {500, 200, 200}, {500, 200, 200}}, "", ""},
+		"a removal ends it":    {[][]int{works, {200, 500, 200}, {200, 500, 200}, {200, 404, 200}}, "", "test nothing (GET /1: 404)"},
+		"a limit does not":     {[][]int{works, {200, 500, 200}, {200, 500, 200}, {200, 429, 200}}, "500", ""},
+		"most are lost":        {[][]int{works, {200, 404, 404}}, "404", ""},
+		"and stay lost":        {[][]int{works, {200, 404, 404}, {200, 404, 404}}, "404", ""},
+		"and return":           {[][]int{works, {200, 404, 404}, works}, "", ""},
+		"one edit after other": {[][]int{works, {200, 404, 200}, {200, 404, 404}}, "", "GET /1: 404, GET /2: 404"},
+		"a password":           {[][]int{works, {401, 401, 401}, {401, 401, 401}}, "", "now ask for a password"},
+		"an outage behind it":  {[][]int{works, {401, 401, 401}, {502, 502, 502}}, "502", ""},
+	} {
+		c := newComponent()
+		f := c.findFarm("web")
+		for _, target := range []string{"/", "/1", "/2"} {
+			f.targets = append(f.targets, health.Page{Target: target, Label: "GET " + target})
 		}
-		return f.judge(now, true, len(f.passed))
+		for _, codes := range tc.rounds {
+			var results []health.PageResult
+			for i, code := range codes {
+				results = append(results, health.PageResult{Page: f.targets[i], Status: code})
+			}
+			c.addResults(f, &round{began: time.Now(), results: results})
+		}
+		problem, findings := cmp.Or(f.judge(time.Now(), true, len(f.passed)), new(status.PageProblem)), f.listCheckFindings("web")
+		if strings.Split(problem.Reason, " ")[0] != tc.problem || (findings == nil) != (tc.finding == "") || !strings.Contains(fmt.Sprint(findings), tc.finding) {
+			t.Errorf("%s: got %+v and %v", name, problem, findings)
+		}
 	}
-	if check("/old", 200, 500, 500, 500, 404, 302) == nil {
-		t.Error("the problem has ended without a success")
+}
+
+func TestOnePageThatHangsIsNoOutage(t *testing.T) {
+	c := newComponent()
+	f := c.findFarm("web")
+	f.targets = []health.Page{{Target: "/"}, {Target: "/a"}}
+	f.Past[checkKey(f.targets[1])] = health.Worked
+	r := &round{began: time.Now(), results: []health.PageResult{{Page: f.targets[0], Status: 200}}}
+	for range 3 {
+		r.results = append(r.results, health.PageResult{Page: f.targets[1], Reason: health.ReasonHang})
+		c.addResults(f, r)
 	}
-	check("/", 200)
-	if p := check("/old", 404); p != nil {
-		t.Errorf("a removed page keeps the problem %+v", p)
+	if p := f.judge(time.Now(), true, len(f.passed)); p == nil || p.IsOutage {
+		t.Errorf("got %+v", p)
+	}
+}
+
+func TestWhichResponsesAreSuccesses(t *testing.T) {
+	for request, want := range map[string]bool{
+		"GET 200": true, "GET 304": true, "POST 302": true, "POST 303": true,
+		"GET 302": false, "HEAD 303": false, "POST 301": false, "GET 404": false,
+	} {
+		var method string
+		var code int
+		if _, err := fmt.Sscan(request, &method, &code); err != nil || isSuccess(method, code) != want {
+			t.Errorf("%s: %v, want %v", request, err, want)
+		}
+	}
+}
+
+// Three failures in a minute confirm a fault, unless they never reached the application.
+func TestHowLongAFailureIsRemembered(t *testing.T) {
+	for _, tc := range []struct {
+		failures  int
+		isPassing bool
+		want      time.Duration
+	}{{2, false, doubtTime}, {3, false, expiryTime}, {3, true, confirmTime}} {
+		f, now := newComponent().findFarm("web"), time.Now()
+		for range tc.failures {
+			now = now.Add(confirmTime)
+			f.addFailure(1, failure{Since: now, At: now, isPassing: tc.isPassing})
+		}
+		f.advance(now.Add(tc.want-time.Second), 0)
+		before := len(f.Failing)
+		f.advance(now.Add(tc.want), 0)
+		if before != 1 || len(f.Failing) != 0 || f.ExpiredAt.IsZero() != (tc.want != expiryTime) {
+			t.Errorf("%+v: %d and then %d failures, and an expiry at %v", tc, before, len(f.Failing), f.ExpiredAt)
+		}
+	}
+}
+
+func TestPauseBetweenRounds(t *testing.T) {
+	now, page := time.Now(), health.Page{Target: "/"}
+	for name, tc := range map[string]struct {
+		change func(*farm)
+		want   time.Duration
+	}{
+		"calm":             {func(*farm) {}, calmPause},
+		"only errors":      {func(f *farm) { clear(f.results) }, slowPause},
+		"a client's error": {func(f *farm) { f.isInDoubt.Store(true); f.doubtPause = roundPause }, roundPause},
+		"a first refusal":  {func(f *farm) { f.hasRefused.Store(true) }, quickPause},
+		"a further one":    {func(f *farm) { f.hasRefused.Store(true); f.refusalAt = now.Add(-time.Minute) }, calmPause},
+		"a new failure":    {func(f *farm) { f.Failing[checkKey(page)] = failure{Since: now.Add(-time.Minute)} }, quickPause},
+		"an old failure":   {func(f *farm) { f.Failing[checkKey(page)] = failure{Since: now.Add(-time.Hour)} }, roundPause},
+	} {
+		f := newComponent().findFarm("web")
+		f.targets, f.results[checkKey(page)] = []health.Page{page}, health.PageResult{Meaning: health.Works}
+		tc.change(f)
+		if got := f.findPause(now, len(f.Failing) > 0); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"backhand/agent/internal/health"
 	"backhand/status"
 )
 
@@ -53,20 +54,32 @@ type failure struct {
 	Since       time.Time `json:"since"`
 	At          time.Time `json:"at"` // of the last one
 	ConfirmedAt time.Time `json:"confirmed_at,omitzero"`
+	// IsLater says that the page has succeeded during an earlier problem, so its fault is another.
+	IsLater bool `json:"later,omitempty"`
 
 	isPassing bool // see passingReasons
 }
 
 func (p failure) isConfirmed() bool { return !p.ConfirmedAt.IsZero() }
 
+// lifetime returns how long the failure is remembered without a further result.
+func (p failure) lifetime() time.Duration {
+	switch {
+	case p.isConfirmed():
+		return expiryTime
+	case p.isPassing:
+		return confirmTime
+	}
+	return doubtTime
+}
+
 // record holds this agent's evidence about the pages of one farm.
 type record struct {
-	Failing map[key]failure `json:"failing,omitempty"`
-	// Usual has the first digit of the status of a checked page while it does not fail.
-	Usual       map[key]int `json:"usual,omitempty"`
-	OutageSince time.Time   `json:"outage_since,omitzero"`
-	ExpiredAt   time.Time   `json:"expired_at,omitzero"`
-	HasPages    bool        `json:"has_pages,omitempty"` // farm.hasPages, only in the file
+	Failing     map[key]failure     `json:"failing,omitempty"`
+	Past        map[key]health.Past `json:"usual,omitempty"` // of the checked pages
+	OutageSince time.Time           `json:"outage_since,omitzero"`
+	ExpiredAt   time.Time           `json:"expired_at,omitzero"`
+	HasPages    bool                `json:"has_pages,omitempty"` // farm.hasPages, only in the file
 
 	isUnsaved bool
 	servedAt  time.Time
@@ -83,7 +96,7 @@ func (r *record) addFailure(k key, p failure) {
 		return
 	}
 	if continues {
-		p.Since, p.ConfirmedAt = before.Since, before.ConfirmedAt
+		p.Since, p.ConfirmedAt, p.IsLater = before.Since, before.ConfirmedAt, before.IsLater
 	}
 	p.Kind, p.Count = cmp.Or(p.Kind, clientPage), before.Count+1
 	if p.Count >= minFailures && p.At.Sub(p.Since) >= confirmTime && !p.isPassing {
@@ -101,7 +114,7 @@ func (r *record) makeRoom() bool {
 		return true
 	}
 	for k, p := range r.Failing {
-		if p.Kind == clientPage && p.Count == 1 {
+		if p.Count == 1 {
 			delete(r.Failing, k)
 			return true
 		}
@@ -134,13 +147,12 @@ func (r *record) addSuccess(k key, at time.Time) {
 	}
 }
 
-// addRemoval forgets the failures of a URL that now gets a redirect or a 4xx, if other pages have
-// succeeded since.
+// addRemoval forgets the failures of a URL that now gets a redirect or a 4xx.
 func (r *record) addRemoval(url key) {
 	for k, p := range r.Failing {
-		if p.URL == url && r.servedAt.After(p.At) {
+		if p.URL == url {
 			delete(r.Failing, k)
-			r.isUnsaved = r.isUnsaved || p.isConfirmed()
+			r.isUnsaved = true
 		}
 	}
 }
@@ -155,14 +167,12 @@ func (r *record) advance(now time.Time, successes uint32) {
 		r.servedAt = now
 	}
 	for k, p := range r.Failing {
-		idle := now.Sub(p.At)
-		hasPassed := idle >= doubtTime || (p.isPassing && idle >= confirmTime)
-		switch {
-		case p.isConfirmed() && idle >= expiryTime:
-			delete(r.Failing, k)
+		if now.Sub(p.At) < p.lifetime() {
+			continue
+		}
+		delete(r.Failing, k)
+		if p.isConfirmed() {
 			r.ExpiredAt, r.isUnsaved = now, true
-		case !p.isConfirmed() && hasPassed:
-			delete(r.Failing, k)
 		}
 	}
 }
@@ -212,6 +222,9 @@ func (r *record) judge(now time.Time, countsChecks bool, passedChecks int) *stat
 	p := &status.PageProblem{Page: example.Page, Reason: example.Reason, Since: failing[0].Since, ServedAt: r.servedAt}
 	for _, f := range failing {
 		p.Sites = appendSites(p.Sites, f.Site)
+		if f.IsLater && f.isConfirmed() {
+			p.LaterPage = f.Page
+		}
 	}
 
 	pages, _ := r.count(clientPage, p.Since)

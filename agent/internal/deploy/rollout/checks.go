@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 )
 
 // Baseline is what a host's applications have answered just before the program.
 type Baseline struct {
-	Answered      []string // see Record
-	InMaintenance []string
+	InMaintenance []string // see Record
+	Locked        []string
+	DeadPages     int
 	Pages         []Page
 }
 
@@ -20,6 +20,9 @@ type Baseline struct {
 type Page struct {
 	Farm string `json:"farm"`
 	Key  uint32 `json:"key"`
+	// Since 1.9:
+	Past    int    `json:"past,omitempty"`     // a health.Past
+	StandIn string `json:"stand_in,omitempty"` // the target, if it comes from the sitemap
 }
 
 // Check is the result of checking a host's origins after the program.
@@ -53,13 +56,11 @@ func IsApplicationError(status int) bool {
 // NeedsBaseline reports whether the program is waiting for RecordBaseline.
 func (h *Host) NeedsBaseline() bool { return h.Step == Stopped && !h.hasBaseline }
 
-// RecordBaseline records what works before the program. The repair of a failed host must also
-// restore the farms that answered before the failure.
+// RecordBaseline records what works before the program.
 func (h *Host) RecordBaseline(began time.Time, b Baseline) {
 	if h.NeedsBaseline() && !began.Before(h.since) {
-		h.Answered = slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.Answered, b.Answered))))
-		h.InMaintenance, h.Pages = b.InMaintenance, b.Pages
-		h.hasBaseline = true
+		h.InMaintenance, h.Locked, h.Pages = b.InMaintenance, b.Locked, b.Pages
+		h.DeadPages, h.hasBaseline = b.DeadPages, true
 	}
 }
 
@@ -93,7 +94,7 @@ func (h *Host) RecordCheck(began time.Time, c Check) bool {
 func (h *Host) advanceCheck(v *View) {
 	isHealthy := h.passes >= requiredPasses && !h.Delay.IsSet() && !h.isUnhealthy(v)
 	limit, since := h.Request.HealthTimeout, h.since
-	if h.Request.InPlace && !h.errorsSince.IsZero() && v.Now.Sub(since) <= limit {
+	if h.Request.InPlace && !h.errorsSince.IsZero() {
 		limit, since = h.Request.ErrorTimeout(), h.errorsSince
 	}
 	switch {
@@ -125,15 +126,4 @@ func (h *Host) RejectPages(j Judgment, now time.Time) {
 	} else {
 		h.enter(Idle, now)
 	}
-}
-
-// AcceptPages withdraws the verdict of RejectPages, because so many pages work after all. The
-// visitors' requests then judge the release.
-func (h *Host) AcceptPages(served int, now time.Time) {
-	h.FailsPages, h.NeedsRepair, h.ServedPages = false, false, served
-	if h.Step == Failed {
-		h.enter(Idle, now)
-	}
-	h.returnedAt = now
-	h.beginTrial()
 }

@@ -46,9 +46,9 @@ const (
 	flagHoldsTurn
 	flagHasOwnVersion
 	flagMayResume
-	flagNeedsReference // since 1.7
-	flagServesMost     // since 1.7
-	flagStandsIn       // since 1.8
+	_              // only in 1.7 and 1.8
+	flagServesMost // since 1.7
+	flagStandsIn   // since 1.8
 )
 
 func bitIf(isSet bool, bit byte) byte {
@@ -62,7 +62,7 @@ func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
 	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.OffersSessions, flagOffersSessions) |
 		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.StandsIn, flagStandsIn) |
-		bitIf(d.MayResume, flagMayResume) | bitIf(d.NeedsReference, flagNeedsReference) | bitIf(d.ServesMost, flagServesMost)
+		bitIf(d.MayResume, flagMayResume) | bitIf(d.ServesMost, flagServesMost)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
 	return be.AppendUint64(be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted), d.WantedSessions)
@@ -78,8 +78,7 @@ func parseDeployment(data []byte) Deployment {
 		Round: be.Uint32(data[31:]),
 		Needs: Needs{
 			HoldsTurn: flags&flagHoldsTurn != 0, MayResume: flags&flagMayResume != 0,
-			NeedsReference: flags&flagNeedsReference != 0,
-			Wanted:         be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
+			Wanted: be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
 		},
 	}
 }

@@ -40,8 +40,6 @@ type Record struct {
 	PeerFailures map[string]uint64 `json:"peer_failures,omitempty"`
 	// Retreat is why the host is Returning without having run the program. It then queues again.
 	Retreat string `json:"retreat,omitempty"`
-	// Answered lists the farms without a health check whose application answered before the program.
-	Answered []string `json:"answered,omitempty"`
 	// WasDown lists the farms that were down all the time before the program.
 	WasDown []string `json:"was_down,omitempty"`
 
@@ -62,12 +60,13 @@ type Record struct {
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 	// WasUnavailable says that it has failed with 503, which is therefore no maintenance mode.
 	WasUnavailable bool `json:"was_unavailable,omitempty"`
-	// FailsPages says that the verdict Bad is about Pages, and IsProvenBad that another host served
-	// them.
-	FailsPages  bool `json:"fails_pages,omitempty"`
-	IsProvenBad bool `json:"proven_bad,omitempty"`
+	FailsPages     bool `json:"fails_pages,omitempty"` // the verdict Bad is about Pages
 	// StandsIn says that the host would be Failed, but no other member is in service.
 	StandsIn bool `json:"stands_in,omitempty"`
+
+	// Since 1.9:
+	Locked    []string `json:"locked,omitempty"`     // the farms whose check asked for a password before the program
+	DeadPages int      `json:"dead_pages,omitempty"` // entries of serve.check_pages without a stand-in
 }
 
 // Delay is the reason why a step is waiting. The zero value means that it is not.
@@ -94,7 +93,7 @@ type View struct {
 	Farms       []string // those to which the deployment applies
 	Version     string   // their label
 	Unhealthy   []string // those of Farms whose origin is down
-	Unavailable []string // those of Unhealthy whose check gets 503, as in a maintenance mode
+	Unavailable []string // those of Unhealthy that are locked, or may be in maintenance
 	Hung        bool     // no origin responds to its health check
 	Peers       []Peer   // from Roster.Update, limited to Farms
 	Keys        bool     // keys are enforced
@@ -131,7 +130,7 @@ type Host struct {
 	isNeeded    bool            // as of the last View; see mustStandIn
 
 	reports     map[string]Report // about token, by the ID of the peer
-	hasBaseline bool              // Answered was updated in this step
+	hasBaseline bool              // RecordBaseline has been called in this step
 	wantsDrain  bool              // see SetInquiry
 
 	began          time.Time       // of the deployment, or of this process
@@ -247,7 +246,6 @@ func (h *Host) Begin(r Request, drained bool, unhealthy []string, now time.Time)
 	}
 	if !h.WasFailed {
 		h.KeepDrained = drained
-		h.Answered = nil
 		isBrokenByRelease := func(farm string) bool { return h.NeedsRepair && !slices.Contains(h.WasDown, farm) }
 		h.WasDown = slices.DeleteFunc(slices.Clone(unhealthy), isBrokenByRelease)
 		h.enter(Choosing, now)
@@ -278,11 +276,16 @@ func (h *Host) Requires(farm string, all []string) bool {
 	return slices.Contains(h.requiredFarms(all), farm)
 }
 
+// WasClosed reports whether a farm was locked or in maintenance before the program.
+func (h *Host) WasClosed(farm string) bool {
+	return slices.Contains(slices.Concat(h.InMaintenance, h.Locked), farm)
+}
+
 // isUnhealthy reports whether a farm that must work after the program is down.
 func (h *Host) isUnhealthy(v *View) bool {
 	return slices.ContainsFunc(v.Unhealthy, func(farm string) bool {
-		staysInMaintenance := slices.Contains(h.InMaintenance, farm) && slices.Contains(v.Unavailable, farm)
-		return h.Requires(farm, v.Farms) && !staysInMaintenance
+		staysUnavailable := h.WasClosed(farm) && slices.Contains(v.Unavailable, farm)
+		return h.Requires(farm, v.Farms) && !staysUnavailable
 	})
 }
 
@@ -484,7 +487,7 @@ func (h *Host) findRetreat(v *View) Delay {
 	if h.Step != Finishing && v.Now.Sub(h.since) > 2*v.Silence {
 		deaf = h.describeMissingAcks(v)
 	}
-	return cmp.Or(h.describeSilentPeers(v), deaf, h.describeLastMember(v), h.describeMissingReference(v),
+	return cmp.Or(h.describeSilentPeers(v), deaf, h.describeLastMember(v),
 		h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
 }
 

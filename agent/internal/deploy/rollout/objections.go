@@ -106,9 +106,15 @@ func (h *Host) isFarmDown(v *View) (isDown bool) {
 // isOut reports whether the host is out of service regardless of this deployment.
 func (h *Host) isOut() bool { return h.KeepDrained || h.WasFailed }
 
+// isExempt reports whether no objection applies to the deployment.
+func (h *Host) isExempt() bool { return h.Request.Force || h.isOut() }
+
+// mayEmptyFarm reports whether the deployment may run while no other member is in service.
+func (r Request) mayEmptyFarm() bool { return r.Force || r.InPlace }
+
 // findBindingObjection is findObjection for a deployment, which may be exempt from all objections.
 func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
-	if h.Request.Force || h.isOut() {
+	if h.isExempt() {
 		return Delay{}
 	}
 	return h.findObjection(v, slices.DeleteFunc(slices.Clone(kinds), func(o Objection) bool {
@@ -120,7 +126,7 @@ func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
 // service, or there is no other way to replace a bad release.
 func (h *Host) mayBeSoleMember() bool {
 	needsRepair := h.Verdict == Bad || h.StandsIn
-	return h.Request.Force || h.Request.InPlace || needsRepair
+	return h.Request.mayEmptyFarm() || needsRepair
 }
 
 // findPendingVerdict names a member whose release is being judged, if that delays this host.
@@ -138,30 +144,15 @@ func (h *Host) findPendingVerdict(v *View) Delay {
 // listJudgedPeers returns the members with another release whose verdict this host has to await.
 func (h *Host) listJudgedPeers(v *View) []Peer {
 	return slices.DeleteFunc(v.members(), func(p Peer) bool {
-		isExempt := h.Request.Force || h.isOut() || h.Verdict == Bad
-		return isExempt || p.Silent || p.HasRelease || p.Beat.Verdict != Pending
+		return h.isExempt() || h.Verdict == Bad || p.Silent || p.HasRelease || p.Beat.Verdict != Pending
 	})
 }
 
 // findHeldTurn names a member whose trial keeps this host in the queue although no agent objects.
 func (h *Host) findHeldTurn(v *View) Delay {
 	for _, p := range h.listJudgedPeers(v) {
-		if p.Beat.HoldsTurn && (h.followsRelease || p.Beat.NeedsReference) {
+		if p.Beat.HoldsTurn && h.followsRelease {
 			return describePendingVerdict(&p)
-		}
-	}
-	return Delay{}
-}
-
-// describeMissingReference names a member whose failing release can only be compared with this
-// host, if this host is waiting for that verdict.
-func (h *Host) describeMissingReference(v *View) Delay {
-	for _, p := range h.listJudgedPeers(v) {
-		hasNoOther := func(farm string) bool {
-			return !slices.ContainsFunc(v.inService(farm), func(name string) bool { return name != p.Name })
-		}
-		if h.Step == Draining && p.Beat.NeedsReference && slices.ContainsFunc(p.Farms, hasNoOther) {
-			return Delay{Cause: "the release on " + p.Name + " fails requests, and has to be compared with this host"}
 		}
 	}
 	return Delay{}
@@ -170,7 +161,7 @@ func (h *Host) describeMissingReference(v *View) Delay {
 // describeWorseMembers keeps a bad release in service while it serves most. A repaired member
 // may get no requests to show that it serves, so its deployment is enough.
 func (h *Host) describeWorseMembers() Delay {
-	if h.Verdict != Bad || !h.judgment.OthersServeLess || h.sawRepair || h.Request.Force || h.Request.InPlace {
+	if !h.judgment.OthersServeLess || h.sawRepair || h.Request.mayEmptyFarm() {
 		return Delay{}
 	}
 	return Delay{
@@ -183,7 +174,7 @@ func (h *Host) describeWorseMembers() Delay {
 // also protects farms behind load balancers that send no reports.
 func (h *Host) describeLastMember(v *View) Delay {
 	for _, farm := range v.Farms {
-		if h.Request.Force || h.Request.InPlace || (h.mayBeSoleMember() && !v.hasOtherMember(farm)) {
+		if h.Request.mayEmptyFarm() || (h.mayBeSoleMember() && !v.hasOtherMember(farm)) {
 			continue
 		}
 		if !slices.Contains(v.Unhealthy, farm) && len(v.inService(farm)) == 0 {
@@ -236,7 +227,7 @@ const badReleaseHold = 10 * time.Second
 func (h *Host) updateBadRelease(v *View) Delay {
 	if bad := h.findBindingObjection(v, BadRelease); bad.IsSet() {
 		h.lastBad, h.lastBadAt = bad, v.Now
-	} else if v.Now.Sub(h.lastBadAt) > badReleaseHold || h.isOut() {
+	} else if v.Now.Sub(h.lastBadAt) > badReleaseHold {
 		h.lastBad = Delay{}
 	}
 	return h.lastBad
@@ -263,10 +254,10 @@ func (h *Host) findFailedRelease(v *View) string {
 			return fmt.Sprintf("the deployment failed on %s, and another has begun there: if this "+
 				"host needs that release too, run 'backhand deploy' again", p.Name)
 		}
-		if (failedMeanwhile || staysFailed) && p.Beat.Verdict == Bad {
-			return describeBadRelease(&p).String()
-		}
 		if failedMeanwhile || staysFailed {
+			if p.Beat.Verdict == Bad {
+				return describeBadRelease(&p).String()
+			}
 			return fmt.Sprintf("the deployment failed on %s: repair that host with 'backhand "+
 				"deploy' or 'backhand undrain', and then try again", p.Name)
 		}

@@ -34,9 +34,6 @@ type Judgment struct {
 // Needs says what a trial needs from other agents.
 type Needs struct {
 	HoldsTurn bool // other hosts must not drain for the time being
-	// NeedsReference says that the release fails requests, so some other member has to show whether
-	// it serves them.
-	NeedsReference bool
 	// Wanted has a bit for each page that the release needs requests for; see package trial.
 	// WantedSessions has those for which it is worth moving a sticky session.
 	Wanted, WantedSessions uint64
@@ -69,7 +66,7 @@ type trialState struct {
 func (h *Host) beginTrial() {
 	h.Verdict, h.Reason = Pending, ""
 	h.beginRound()
-	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true, Wanted: ^uint64(0)}}
+	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true}}
 }
 
 func (h *Host) beginRound() { h.round = max(uint32(h.newToken()), 1) }

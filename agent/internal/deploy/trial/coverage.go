@@ -13,8 +13,8 @@ import (
 const (
 	// holdBeats is how long the next host waits before it drains, unless there is a doubt.
 	holdBeats = 1
-	// settleBeats lets all load balancers begin to recruit requests, and report the first that hang.
-	// Until then, a page that hangs looks like a page that gets no requests.
+	// settleBeats lets all load balancers begin to use the host, and report the first requests that
+	// hang. Until then, a page that hangs looks like a page that gets no requests.
 	settleBeats = 4
 	// minPeriodBeats of counting show which pages are in regular use.
 	minPeriodBeats = 10
@@ -27,6 +27,8 @@ const (
 const (
 	// minSuccesses is the number of requests that a good release must have served.
 	minSuccesses = 10
+	// minCheckedPages stand for those on a quiet site. A home page alone shows little.
+	minCheckedPages = 2
 	// A page is in regular use with minRegularRequests, at regularRate per second or more.
 	minRegularRequests, regularRate = 3, 0.25
 	// Further requests would not help once maxFutileRequests of the farm have not become successes
@@ -65,14 +67,13 @@ func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
 		if !p.isScan() && (p.isKnownToWork() || p.Trial.Succeeded > 0) {
 			c.sum.add(&p)
 		}
-		isKnownPage := g.isKnownToWork() && !g.Class.IsFile()
-		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && isKnownPage
+		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && g.isKnownToWork()
 		isRequired := g.mustBeRepaired || g.isRegular(period) || hasFailedAlone
 		if isRequired && !g.isServed() {
 			c.unserved = append(c.unserved, g)
 		}
 		switch {
-		case g.isLost() && e.isPage(&p) && (p.Trial.Refused > 0 || p.Trial.Rejected > 1): // one may be a login
+		case g.isLost() && (p.Trial.Refused > 0 || p.Trial.Rejected > 1): // one may be a login
 			c.lost = append(c.lost, p.Label)
 		case g.sharedFailures > 0, g.wasBroken() && g.Trial.Failed > 0 && g.Trial.answered() == 0:
 			c.shared = append(c.shared, p.Label)
@@ -86,16 +87,14 @@ func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
 func (j *Judge) judgeCoverage(period time.Duration, s Situation) rollout.Judgment {
 	c, beats := j.evidence.measureCoverage(period), int(s.Elapsed/j.opt.Beat)
 	needs := c.findNeeds(beats)
-	isLearning := period < minPeriodBeats*j.opt.Beat
-	// The only host has had no requests while it was out, so a page that hangs is still unknown.
-	mayHang := s.IsAlone && s.IsBusy && beats < settleBeats
-	if (needs.Wanted != 0 || isLearning || mayHang) && s.Elapsed < j.opt.Timeout {
+	if isLearning := period < minPeriodBeats*j.opt.Beat; (needs.Wanted != 0 || isLearning) && s.Elapsed < j.opt.Timeout {
 		needs.HoldsTurn = beats < holdBeats
 		reason := fmt.Sprintf("the new release has not served enough requests yet; the wait for them ends after %v", j.opt.Timeout)
 		return rollout.Judgment{Verdict: rollout.Pending, Reason: reason, Needs: needs}
 	}
 	result := rollout.Judgment{Verdict: rollout.Good, Reason: c.describe()}
-	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses && !c.isQuiet()
+	isChecked := c.isQuiet() && c.checked >= minCheckedPages
+	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses && !isChecked
 	if lacksSuccesses || len(c.unserved) > 0 {
 		isStarved := slices.ContainsFunc(c.unserved, func(g *group) bool { return g.Others.total() > 0 })
 		result.Verdict = rollout.Thin
@@ -139,6 +138,9 @@ func (c *coverage) describe() string {
 	text := "it served " + formatRequests(c.sum.Trial.Succeeded)
 	if c.checked > 0 {
 		text += fmt.Sprintf(" of visitors, and %d of check_pages", c.checked)
+		if c.checked < minCheckedPages {
+			text += " (list one page of each kind there)"
+		}
 	} else if c.sum.Trial.Succeeded == 0 {
 		text = "nothing was tested, because neither a visitor's page nor any of check_pages has succeeded"
 	}

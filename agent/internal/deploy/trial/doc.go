@@ -4,9 +4,9 @@
 // the results of the requests that it balances, page by page. A page is a site, a method and a
 // path, in which segments with digits count as equal.
 //
-// When a host returns to service, it announces a trial and the pages that it wants requests for.
-// The observers send it such requests, although balancing would avoid it after an error. The host
-// collects their [Report]s over the channel, and its [Judge] turns these into a verdict.
+// When a host returns to service, it announces a trial. It collects the observers' [Report]s over
+// the channel, and its [Judge] turns these into a verdict. Requests are balanced as usual, except
+// for a few that would otherwise never reach the release; see recruit.go.
 //
 // judge.go has the rules. They read the evidence, which evidence.go collects in groups of pages:
 //

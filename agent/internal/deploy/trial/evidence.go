@@ -91,7 +91,7 @@ func (e *evidence) updatePage(p Page, s Situation) {
 	}
 	pools := []*group{e.classes[p.Class]}
 	pools[0].recordOthers(g.countService(others))
-	if !p.Class.IsFile() { // only pages are recruited, so files would flatter the other hosts
+	if !p.Class.IsFile() { // a web server sends those without the application
 		pools = append(pools, e.site)
 	}
 	for _, pool := range pools {
@@ -124,10 +124,10 @@ func (p *Page) isScan() bool {
 // hasOnlyFailed reports whether a suspect page, even a new one, or the whole site has only failed.
 // If checked pages work, one failure is not enough.
 func (e *evidence) hasOnlyFailed(g *group) bool {
-	usedToWork := func(p *group) bool { return p.Trial.Failed > 0 && p.Has500 && p.isKnownToWork() }
+	usedToWork := func(p *group) bool { return p.Has500 && p.isKnownToWork() }
 	isWholeSite := g == e.site && g.Trial.Failed > min(e.opt.CheckedPages, 1) && slices.ContainsFunc(e.pages, usedToWork)
 	isNews := !g.HasFailed && g.reference().Failed == 0 && !e.othersHaveFailed
-	worksElsewhere := g.strikes >= minStrikes && g.Others.Failed == 0 && g.chanceAgainst(g.Trial, g.Others) < finalBadChance
+	worksElsewhere := g.strikes >= minStrikes && g.chanceAgainst(g.Trial, g.Others) < finalBadChance
 	hasFailedAll := g.isSuspect() && g.Trial.Failed > 0 && g.Trial.answered() == 0
 	isJudged := g.isSinglePage || isWholeSite
 	isOfRelease := isNews || worksElsewhere
@@ -140,16 +140,10 @@ func (e *evidence) findSuspects() *doubt {
 	if len(suspects) == 0 {
 		return nil
 	}
-	var needs rollout.Needs
+	var sessions uint64
 	for _, g := range suspects {
-		needs.NeedsReference = needs.NeedsReference || g.failures() > 1
-		switch {
-		case !g.isKnownToWork(): // only the other members can show whether it should
-		case g.isSinglePage:
-			needs.Wanted |= wantedBit(g.Key)
-			needs.WantedSessions |= g.wantedSessions()
-		default:
-			needs.Wanted = allPages
+		if g.isSinglePage && g.isKnownToWork() {
+			sessions |= g.wantedSessions()
 		}
 	}
 	worst := slices.MinFunc(suspects, func(a, b *group) int { return cmp.Compare(a.chance(), b.chance()) })
@@ -157,7 +151,7 @@ func (e *evidence) findSuspects() *doubt {
 	if worst.failsEverywhere() {
 		progress = "requests for " + worst.name() + " fail on all hosts"
 	}
-	return &doubt{progress: progress, reason: worst.describeFailures(), Needs: needs}
+	return &doubt{progress, worst.describeFailures(), rollout.Needs{WantedSessions: sessions}}
 }
 
 // listBrokenPages returns the keys of the pages that worked, and that the release does not serve.

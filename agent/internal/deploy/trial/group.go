@@ -46,15 +46,13 @@ type comparison struct {
 	pastOwn, pastOthers   Counts        // of the earlier rounds, unless both sides failed everything
 	sharedFailures        int           // of the release in those other rounds
 	strikes               int           // consecutive rounds in which the release failed more
-	run                   int           // responses since the last failure
 	owed                  int           // responses that must follow forgiven failures
 	failedAt              time.Duration // the Situation.Elapsed of the last failure
 }
 
 func (c *comparison) record(own, others Counts, elapsed time.Duration) {
-	c.run += own.answered()
 	if own.Failed > 0 {
-		c.failedAt, c.run = elapsed, 0
+		c.failedAt = elapsed
 	}
 	c.roundOwn, c.roundOthers = c.roundOwn.plus(own), c.roundOthers.plus(others)
 	c.owed = max(c.owed-own.answered(), 0)
@@ -102,8 +100,8 @@ func (g *group) forgiveFailures() {
 	g.comparison = next
 }
 
-// limitForPools returns what a pool counts of the page's new results. The release gets more than
-// its share of a page that fails, so one page must not outweigh the rest. It counts with one
+// limitForPools returns what a pool counts of the page's new results. Visitors repeat
+// a request that fails, and one page must not outweigh the rest. It counts with one
 // failure per round, until the other hosts fail it too.
 func (g *group) limitForPools(own, others Counts, isAlone bool) (_, _ Counts) {
 	limit := 1
@@ -236,19 +234,9 @@ func (g *group) describeFailures() string {
 	return fmt.Sprintf("it failed %d of %s for %s", g.Trial.Failed, formatRequests(g.Trial.total()), g.name())
 }
 
-// minCleanRun is the least number of responses in a row that withdraw a verdict.
-const minCleanRun = 5
-
 func (g *group) newFault(isWorse bool) *fault {
-	f := &fault{reason: g.describeFailures(), isWorse: isWorse, group: g}
-	switch {
-	case g.failsEverywhere():
-		f.reason += OnAllHosts
-	case !isWorse:
-		f.reason += " (if a service that it needs is down, this verdict ends when that is back)"
+	if g.failsEverywhere() {
+		return &fault{reason: g.describeFailures() + OnAllHosts}
 	}
-	// A release that goes on failing as often must not reach the run by chance.
-	successShare := float64(g.own().answered()) / float64(max(g.own().answered()+g.failures(), 1))
-	f.cleanRun = max(int(math.Ceil(math.Log(badChance)/math.Log(successShare))), minCleanRun)
-	return f
+	return &fault{g.describeFailures(), isWorse}
 }

@@ -17,8 +17,6 @@ const (
 	warmUpBeats = 3
 	// maxUnhealthyBeats is how long the health check may fail on this host alone.
 	maxUnhealthyBeats = 6
-	// refusalBeats lets users follow a redirect, or log in again.
-	refusalBeats = 15
 	// minDoubtBeats extends a shorter Options.Timeout for a release that fails requests. It allows
 	// for hanging requests to count as failures, and for a short outage of all hosts to end.
 	minDoubtBeats = 30
@@ -46,7 +44,6 @@ type Options struct {
 type Situation struct {
 	Elapsed         time.Duration
 	IsAlone         bool // no other host could serve as a reference
-	IsBusy          bool // this agent has requests in flight at this host
 	IsUnhealthy     bool // a health check of this host is failing
 	OthersUnhealthy bool // and so is that of all others
 	OthersFailAll   bool // balancing has found that all others fail all pages
@@ -68,9 +65,6 @@ type fault struct {
 	// isWorse says that other hosts serve what the release does not. Otherwise only the past does,
 	// and the cause may be something else that has changed.
 	isWorse bool
-	// group has failed, if errors are the reason. So many responses in a row show that it works again.
-	group    *group
-	cleanRun int
 }
 
 // NewJudge returns the Judge of a new release.
@@ -119,16 +113,10 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 		result.Verdict, result.Reason = rollout.Thin, d.reason+", which is too little to tell"
 		return result
 	}
-	if !d.hasSeenEnough {
-		d.Wanted |= result.Wanted
-		d.WantedSessions |= result.WantedSessions
-	}
-	d.HoldsTurn = true
-	d.NeedsReference = d.NeedsReference && j.evidence.isWarm
 	return rollout.Judgment{
 		Verdict: rollout.Pending,
 		Reason:  fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
-		Needs:   d.Needs,
+		Needs:   rollout.Needs{HoldsTurn: true, Wanted: d.Wanted | result.Wanted, WantedSessions: d.WantedSessions | result.WantedSessions},
 	}
 }
 
@@ -146,12 +134,6 @@ func (j *Judge) findClearFault(s Situation) *fault {
 			return g.newFault(!s.IsAlone)
 		}
 	}
-	r := j.evidence.findRefusal()
-	isOfRelease := s.IsAlone || r.othersServe()
-	isClear := r.isProven() && r.isNearlyAll() && isOfRelease
-	if isClear && s.Elapsed >= refusalBeats*j.opt.Beat {
-		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
-	}
 	return nil
 }
 
@@ -160,9 +142,9 @@ func (j *Judge) findClearFault(s Situation) *fault {
 func (j *Judge) findLastingFault(s Situation) *fault {
 	for _, g := range j.evidence.groups {
 		// An outage of all hosts may have ended without another request for the page.
-		mayBeOver := j.evidence.othersHaveFailed && (!j.hasJustFailed(g, s) || g.failures() < minStrikes)
+		mayBeOver := j.evidence.othersHaveFailed && (s.Elapsed-g.failedAt > recentBeats*j.opt.Beat || g.failures() < minStrikes)
 		if j.evidence.isWarm && g.hasStoppedWorking() && !mayBeOver {
-			return g.newFault(!s.IsAlone && !g.failsEverywhere())
+			return g.newFault(!s.IsAlone)
 		}
 	}
 	if r := j.evidence.findRefusal(); r.isProven() {
@@ -182,7 +164,6 @@ type doubt struct {
 	progress string // for the wait
 	reason   string // for a Thin verdict
 	rollout.Needs
-	hasSeenEnough bool // so other pages in regular use would only cost visitors
 }
 
 // findDoubt returns what may still turn out to be a fault, or nil.
@@ -191,10 +172,7 @@ func (j *Judge) findDoubt(s Situation) *doubt {
 		return d
 	}
 	if r := j.evidence.findRefusal(); r.isSuspect() {
-		return &doubt{
-			progress: "the new release refuses or redirects most requests", reason: r.describe(),
-			Needs: r.needs(), hasSeenEnough: r.isProven(),
-		}
+		return &doubt{"the new release refuses or redirects most requests", r.describe(), r.needs()}
 	}
 	if s.IsUnhealthy {
 		return &doubt{progress: "its health check is failing", reason: "its health check has just failed"}
@@ -202,16 +180,11 @@ func (j *Judge) findDoubt(s Situation) *doubt {
 	return nil
 }
 
-// reviewBadRelease says whether the host should be in service. If only the past speaks against the
-// release, it withdraws the verdict once the pages work again.
+// reviewBadRelease says whether the host should be in service.
 func (j *Judge) reviewBadRelease(s Situation) rollout.Judgment {
 	f := j.fault
 	if now := j.findClearFault(s); now != nil && now.isWorse {
 		f.isWorse = true
-	}
-	isStillFailing := func(g *group) bool { return g.hasStoppedWorking() && j.hasJustFailed(g, s) }
-	if !f.isWorse && f.group != nil && f.group.run >= f.cleanRun && !slices.ContainsFunc(j.evidence.groups, isStillFailing) {
-		return rollout.Judgment{Verdict: rollout.Thin, Reason: "it now serves " + f.group.name()}
 	}
 	gain, othersFail := j.evidence.compareService(s.OthersFailAll)
 	result := rollout.Judgment{
@@ -223,8 +196,4 @@ func (j *Judge) reviewBadRelease(s Situation) rollout.Judgment {
 		result.Reason += "; the other hosts serve even less, so deploy a fix to one of them first"
 	}
 	return result
-}
-
-func (j *Judge) hasJustFailed(g *group, s Situation) bool {
-	return s.Elapsed-g.failedAt <= recentBeats*j.opt.Beat
 }

@@ -148,9 +148,11 @@ func TestVerdicts(t *testing.T) {
 		"one new URL fails":       {[]stream{homeAlone, {path: "/probe", own: times(9, "x") + " ", perSecond: 5}, cart("", "")}, bad, 30, "GET /probe"},
 		"a new page is broken":    {[]stream{homeAlone, {path: "/new", own: "x", perSecond: 5}}, bad, 12, "GET /new"},
 
-		"it refuses everybody":    {[]stream{cart(".", "4"), {path: "/health", before: worked, own: "."}}, bad, 15, "GET /cart no longer succeeds"},
-		"a redirect loop":         {[]stream{{path: "/", own: "3", history: reliable}}, bad, 15, "served 0 requests"},
-		"in one farm":             {[]stream{home, {path: "/wiki", farm: "wiki", before: worked, others: ".", own: "4", perSecond: 3}}, bad, 15, "/wiki"},
+		"it refuses everybody":    {[]stream{cart(".", "4"), {path: "/health", before: worked, own: "."}}, bad, 30, "GET /cart no longer succeeds"},
+		"a redirect loop":         {[]stream{{path: "/", own: "3", history: reliable}}, bad, 30, "served 0 requests"},
+		"in one farm":             {[]stream{home, {path: "/wiki", farm: "wiki", before: worked, others: ".", own: "4", perSecond: 3}}, bad, 30, "/wiki"},
+		"most pages get 404":      {[]stream{home, cart(".", "4"), api(".", "4")}, bad, 30, "GET /api/a, GET /cart no longer succeed"},
+		"balancing avoids it":     {[]stream{cart(".", "444 "), api(".", "44 ")}, bad, 30, "answered 5"},
 		"on all hosts":            {[]stream{cart("4", "4")}, bad, 30, "as on all hosts"},
 		"it removes a page":       {[]stream{home, cart(".", "4")}, thin, 10, "GET /cart no longer succeeds"},
 		"the busiest page":        {[]stream{cart(".", "."), {path: "/poll", before: worked, others: ".", own: "4", perSecond: 99}}, thin, 4, "GET /poll no longer"},
@@ -259,27 +261,6 @@ func TestBadReleaseIsOutOnlyWhileTheOthersServeMore(t *testing.T) {
 	}
 }
 
-func TestVerdictByThePastEndsWithTheOutage(t *testing.T) {
-	outage := times(50, "x")
-	for name, tc := range map[string]struct {
-		streams []stream
-		want    rollout.Verdict
-	}{
-		"on all hosts":       {[]stream{home, cart(outage+".", outage+".")}, rollout.Thin},
-		"on the only host":   {[]stream{homeAlone, cart("", outage+".")}, rollout.Thin},
-		"half of it remains": {[]stream{homeAlone, cart("", outage+times(99, ".x"))}, rollout.Bad},
-		"it remains here":    {[]stream{home, cart(outage+".", "x")}, rollout.Bad},
-		"the others served":  {[]stream{home, cart(".", outage+".")}, rollout.Bad},
-	} {
-		j := NewJudge(testOptions)
-		first, second := follow(j, 1, tc.streams, isFinal)
-		last, _ := follow(j, second+1, tc.streams, func(got rollout.Judgment) bool { return got.Verdict != rollout.Bad })
-		if first.Verdict != rollout.Bad || last.Verdict != tc.want {
-			t.Errorf("%s: got %+v, and then %+v", name, first, last)
-		}
-	}
-}
-
 // Each page fails by chance, equally often with and without the release. On some sites, all hosts
 // also have an outage of up to 15 s, during which the release gets another share of the requests.
 func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
@@ -305,13 +286,13 @@ func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {
 		outageStart := random.IntN(5)
 		outageEnd := outageStart + random.IntN(16)
 		judge, j := NewJudge(testOptions), rollout.Judgment{Verdict: rollout.Pending}
-		needsControl := make([]bool, len(pages)) // as in recruitLimits
+		needsControl := make([]bool, len(pages)) // as in trial
 		for second := -10; j.Verdict == rollout.Pending; second++ {
 			for range perSecond {
 				i := random.IntN(len(pages))
 				result, control := draw(shares[i]), 2
 				if i < outagePages && second > outageStart && second <= outageEnd {
-					result, control = failed(1), controlInterval
+					result, control = failed(1), 4
 				}
 				switch {
 				case second <= 0:

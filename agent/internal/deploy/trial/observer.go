@@ -15,11 +15,11 @@ import (
 // retention keeps a farm's counts between the deployments of a tool that goes host by host.
 const retention = time.Minute
 
-// Observer implements [proxy.ReleaseObserver]. It is safe for concurrent use, and the zero value is
-// ready.
+// Observer implements [proxy.ReleaseObserver]. It is safe for concurrent use. The zero value is
+// ready for Update.
 type Observer struct {
 	HasServed  func(host string) bool      // whether any page has succeeded for that name; may be nil
-	recruiters atomic.Pointer[[]recruiter] // nil without a trial
+	recruiters atomic.Pointer[[]recruiter] // set by Update
 
 	mu    sync.Mutex
 	farms map[string]*farm // those with a recent deployment
@@ -43,7 +43,11 @@ type trial struct {
 	since   time.Time
 	results map[pageID]Counts // of the member
 	start   moment            // of the farm
-	limits  recruitLimits
+
+	requests, sessions moveLimits
+	// needsControl has the bits of the pages that the release has just failed. Their next request
+	// is balanced as usual, to show whether it fails elsewhere too.
+	needsControl atomic.Uint64
 }
 
 // Update reads the deployments from a snapshot, and reports whether the proxy should call o.
@@ -54,7 +58,7 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 		clear(f.beats)
 	}
 	for _, n := range s.Nodes {
-		if len(n.Deployment) == 0 || (n.ID != s.Self && n.IsSilent(now)) {
+		if len(n.Deployment) == 0 || n.IsSilent(now) {
 			continue
 		}
 		beat := rollout.ParseBeat(n.Deployment)
@@ -132,7 +136,7 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 		t.results[id] = t.results[id].plus(countOf(&s.Sample))
 		switch s.Result {
 		case node.Failed:
-			t.limits.needsControl.Or(wantedBit(s.Page))
+			t.needsControl.Or(wantedBit(s.Page))
 		case node.Completed:
 			p.run = 0
 		}

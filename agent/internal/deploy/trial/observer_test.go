@@ -25,7 +25,7 @@ func observe(o *Observer, deployments ...rollout.Deployment) (_ *node.Farm, isAc
 }
 
 var (
-	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Needs: rollout.Needs{Wanted: allPages, WantedSessions: allPages}}
+	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Needs: rollout.Needs{WantedSessions: allPages}}
 	offering = rollout.Deployment{Step: rollout.Waiting, OffersSessions: true}
 	idle     = rollout.Deployment{}
 )
@@ -73,39 +73,37 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 	})
 }
 
-func TestRecruitingIsBounded(t *testing.T) {
-	const duration = 30 * time.Second
-	narrow := onTrial
-	narrow.Wanted = wantedBit(2)
+func TestOnlyAFewRequestsMove(t *testing.T) {
+	narrow, wanting := onTrial, onTrial
+	wanting.Wanted = wantedBit(1)
+	narrow.WantedSessions = wantedBit(2)
 	for name, tc := range map[string]struct {
 		member, other rollout.Deployment
 		isSticky      bool
-		active        int
-		least, most   int
+		seconds, want int
 	}{
-		"requests":           {member: onTrial, least: 60, most: int(duration / recruitInterval)},
-		"other pages":        {member: narrow},
-		"busy member":        {member: onTrial, active: minRecruitLoad},
-		"sessions":           {member: onTrial, other: offering, isSticky: true, least: maxMoves, most: maxMoves},
-		"sessions that stay": {member: onTrial, isSticky: true},
+		"one per second":     {onTrial, offering, true, 5, 5},
+		"and no more":        {onTrial, offering, true, 30, maxMoves},
+		"other pages":        {narrow, offering, true, 5, 0},
+		"sessions that stay": {onTrial, idle, true, 5, 0},
+		"wanted pages":       {wanting, idle, false, 30, maxMoves},
+		"other requests":     {onTrial, offering, false, 5, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			o, recruited := new(Observer), 0
+			o, moved := new(Observer), 0
 			f, _ := observe(o, tc.member, tc.other)
 			var owner *node.Member
 			if tc.isSticky {
 				owner = f.Members[1]
 			}
-			for range tc.active {
-				f.Members[0].Live.Start()
-			}
-			for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+			for range 100 * tc.seconds {
 				if o.Recruit(f, 1, owner) == f.Members[0] {
-					recruited++
+					moved++
 				}
+				time.Sleep(10 * time.Millisecond)
 			}
-			if recruited < tc.least || recruited > tc.most {
-				t.Errorf("%s: %d requests were recruited, want %d to %d", name, recruited, tc.least, tc.most)
+			if moved != tc.want {
+				t.Errorf("%s: %d have moved, want %d", name, moved, tc.want)
 			}
 		})
 	}

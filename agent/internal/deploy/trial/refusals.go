@@ -9,26 +9,25 @@ import (
 // A release may remove or redirect pages, and log everybody out. So redirects and 4xx make it bad
 // only if little else is left of a farm.
 const (
-	// minRefusals is the number of such responses that a bad release must have sent.
+	// minRefusals is the number of such responses that a bad release must have sent. A 4xx counts
+	// twice, because a redirect may lead to a page that is served.
 	minRefusals = 10
 	// refusalsPerSuccess is how many more they must be than its successes. Users who follow a
 	// redirect, or get a login page, cause at least one success for every few refusals.
 	refusalsPerSuccess = 10
-	// If no login lasts, only the login page succeeds. stuckPerServed pages show that, at the
-	// timeout.
-	stuckPerServed = 2
 )
 
 // refusal sums up the pages of a farm that a release has lost, and those that it serves.
 type refusal struct {
 	lost      []string // labels
-	stuck     int      // of those, refused more often than a login explains
+	stuck     int      // of those, refused more often than a login explains; twice with a 4xx
 	refused   int      // requests for those
+	with4xx   int      // of those
 	others    Counts   // of the other hosts for those
 	served    int      // pages
 	successes int
 
-	servedBits, sessionBits uint64 // see rollout.Needs
+	wanted rollout.Needs
 }
 
 // usuallySucceeds reports whether the page mostly succeeds on the other hosts, or used to.
@@ -65,38 +64,35 @@ func (r *refusal) add(p *Page) {
 	case p.Trial.Succeeded > 0:
 		r.served++
 		r.successes += p.Trial.Succeeded
-		r.servedBits |= wantedBit(p.Key)
 	case 2*p.Trial.LoggedOut >= p.Trial.Rejected: // a script may poll for long without logging in
 	case p.isLost():
 		r.lost = append(r.lost, p.Label)
 		if p.Trial.Rejected > maxLoginRedirects {
-			r.stuck++
+			r.stuck += 1 + min(p.Trial.Refused, 1)
 		}
-		r.refused += p.Trial.Rejected
+		r.refused, r.with4xx = r.refused+p.Trial.Rejected, r.with4xx+p.Trial.Refused
 		r.others = r.others.plus(p.Others)
-		r.sessionBits |= p.wantedSessions()
+		r.wanted.Wanted |= wantedBit(p.Key)
+		r.wanted.WantedSessions |= p.wantedSessions()
 	}
 }
 
 func (r *refusal) isSuspect() bool {
 	hasLostMost := r.refused > maxLoginRedirects && len(r.lost) > r.served
-	return hasLostMost && (r.isNearlyAll() || r.stuck > stuckPerServed*r.served)
+	return hasLostMost && (r.isNearlyAll() || r.stuck > 2*r.served)
 }
 
 func (r *refusal) isNearlyAll() bool { return r.refused > refusalsPerSuccess*r.successes }
-func (r *refusal) isProven() bool    { return r.refused >= minRefusals }
+func (r *refusal) isProven() bool    { return r.refused+r.with4xx >= minRefusals }
 func (r *refusal) othersServe() bool { return r.others.mostlySucceed() }
 
-// needs asks for any page until there are enough refusals, and then only for those that do no harm.
+// needs asks for the lost pages until there are enough refusals, because balancing soon avoids a
+// host that sends them.
 func (r *refusal) needs() rollout.Needs {
-	needs := rollout.Needs{NeedsReference: true, Wanted: r.servedBits}
-	if r.refused < 2*minRefusals {
-		needs.Wanted = allPages
+	if r.isProven() {
+		return rollout.Needs{}
 	}
-	if !r.isProven() {
-		needs.WantedSessions = r.sessionBits
-	}
-	return needs
+	return r.wanted
 }
 
 func (r *refusal) describe() string {

@@ -29,10 +29,10 @@ func (g *group) recordOthers(c Counts) {
 // compareService returns the share of the site's requests that the release would serve beyond the
 // other hosts, and whether those are clearly failing. failAll says that they serve no page.
 func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) {
-	// The release gets another mix of pages than the site, so each page has the site's weight.
 	type service struct {
-		demand, tried, served float64
-		usual                 Counts // a crawler, for one, gets 404 from every release
+		demand float64
+		own    Counts
+		usual  Counts // a crawler, for one, gets 404 from every release
 	}
 	classes := map[node.Class]service{}
 	for _, g := range e.pages {
@@ -40,13 +40,8 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 			continue
 		}
 		c := classes[g.Class]
-		demand := float64(g.countService(g.reference().plus(g.Trial)).total())
-		c.demand += demand
-		c.usual = c.usual.plus(g.countService(g.Before))
-		if own := g.countService(g.Trial); own.total() > 0 {
-			c.tried += demand
-			c.served += demand * own.successShare()
-		}
+		c.demand += float64(g.countService(g.reference().plus(g.Trial)).total())
+		c.own, c.usual = c.own.plus(g.countService(g.Trial)), c.usual.plus(g.countService(g.Before))
 		classes[g.Class] = c
 	}
 	demand := 0.0
@@ -59,8 +54,8 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 		} else if pool.latestOthers.total() > 0 {
 			others = pool.latestOthers.successShare()
 		}
-		if c.tried > 0 {
-			own = c.served / c.tried
+		if c.own.total() > 0 {
+			own = c.own.successShare()
 		}
 		gain += c.demand * (own - others)
 		demand += c.demand

@@ -69,7 +69,8 @@ func (w *wizard) replaceDeadPages(farm string) error {
 		return nil
 	}
 	added := findPages(ctx, origin, len(dead), kept, dead)
-	note := fmt.Sprintf("note: edit check_pages of the farm %s by hand, because setup cannot replace its dead entries (%d)", farm, len(dead))
+	note := fmt.Sprintf("note: remove the dead entries from check_pages of the farm %s by hand; 'backhand status' names them. "+
+		"The sitemap has no other page of their kinds, or the list has variables.", farm)
 	w.editTables("serve", func(t *configText) {
 		isSpelledOut := slices.Contains(t.listStrings("farm"), farm) && slices.Equal(t.listStrings("check_pages"), before)
 		if isSpelledOut && len(added) > 0 {

@@ -1,0 +1,66 @@
+package health
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/dnscache"
+)
+
+func TestPagesAreFollowedWithinTheirSite(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		switch to := r.FormValue("to"); {
+		case r.Host != "a.test" && r.Host != "www.a.test":
+			t.Errorf("a request has left the site for %s", r.Host)
+		case to != "":
+			http.Redirect(w, r, to, http.StatusFound)
+		case r.URL.Path == "/loop":
+			http.Redirect(w, r, "/loop", http.StatusFound)
+		case r.URL.Path == "/secure" && r.Header.Get("X-Forwarded-Proto") == "":
+			http.Redirect(w, r, "https://a.test/secure", http.StatusMovedPermanently)
+		case r.URL.Path == "/blank":
+			fmt.Fprint(w, " \n")
+		case r.URL.Path == "/none":
+			w.WriteHeader(http.StatusNoContent)
+		case r.URL.Path == "/events":
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		case r.URL.Path == "/limit":
+			w.WriteHeader(http.StatusTooManyRequests)
+		case r.URL.Path == "/drop":
+			panic(http.ErrAbortHandler)
+		default:
+			fmt.Fprint(w, "text")
+		}
+	}))
+	defer server.Close()
+	address, _ := url.Parse(server.URL)
+	cfg := &config.Config{Serve: []config.Serve{{Farm: "web", Capacity: 1, Origin: address, CheckHost: "a.test"}}}
+	origins, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for targets, want := range map[string]string{
+		"/ /secure /none /events":                   "200; 200; 204; 200",
+		"/?to=/en/":                                 "200 after a redirect to a.test/en/",
+		"/?to=https://www.a.test/b%3Ftoken=1":       "200 after a redirect to www.a.test/b",
+		"/?to=https://b.test/ /?to=//a.test.b.test": "302 to b.test/; 302 to a.test.b.test/",
+		"/loop /blank /drop":                        "302 in a loop; 200 with an empty page; closed",
+		"/ /limit /":                                "200; 429",
+	} {
+		var got []string
+		for r := range origins[0].RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], strings.Fields(targets))) {
+			got = append(got, r.Describe())
+		}
+		if text := strings.Join(got, "; "); text != want {
+			t.Errorf("%s: got %q, want %q", targets, text, want)
+		}
+	}
+}
