@@ -9,6 +9,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/socket"
 )
@@ -211,6 +212,9 @@ func (f *h1Downstream) beginLocal() (*Server, *trackedConn) {
 func (f *h1Downstream) watchDisconnect(gone func()) (stop func()) {
 	w := &disconnectWatcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
 	w.keepAlive, w.began = f.x.req.Persistent(), time.Now()
+	if f.x.at.awaitingHeaders { // a later first check must not extend halfCloseGrace
+		w.began = f.x.timeouts.phaseStart.Add(hedging.FirstCheckDelay)
+	}
 	go w.run(gone)
 	return w.stop
 }

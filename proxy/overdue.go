@@ -46,15 +46,40 @@ func (at *attempt) recordResponseTime() {
 	}
 }
 
-// overdueAfter returns how long the request may wait before it is overdue, or 0 if there is nothing
-// to compare it with. A path without history may simply be slow, and its member otherwise idle. So
-// it can only be overdue at a member that has other overdue requests.
-func (x *exchange) overdueAfter() time.Duration {
-	path, latency := x.endpoint().worstWait(), &x.route.latency
-	if path == 0 && x.at.live.Overdue(x.now) == 0 {
-		return 0
+// maxFirstCheckDelay bounds how late a client's disconnect is noticed.
+const maxFirstCheckDelay = time.Second
+
+// firstCheckDelay returns when to check the request first. Each check wakes several threads, and
+// most pages take longer than hedging.FirstCheckDelay. So the check waits while it could change
+// nothing: the request cannot be overdue, its member cannot have missed enough beats, and no other
+// request needs the worker that a disconnect would free.
+func (at *attempt) firstCheckDelay() time.Duration {
+	x, delay := at.x, maxFirstCheckDelay
+	if x.route != nil {
+		delay = min(x.route.latency.OverdueAfter(), delay)
 	}
-	return hedging.OverdueFactor * max(path, time.Duration(max(latency.Median.Load(), latency.P90.Load())))
+	if delay <= hedging.FirstCheckDelay || !at.hasFreeWorker() {
+		return hedging.FirstCheckDelay
+	}
+	if at.toAgent {
+		n := at.member.Node
+		delay = min(n.Beats(x.maxMissedBeats())-n.Age(at.sentAt), delay)
+	}
+	return max(delay, hedging.FirstCheckDelay)
+}
+
+// hasFreeWorker reports whether an agent's origin is within its capacity, including this request.
+// Other servers never count as free, because only a check notices that their host has died.
+func (at *attempt) hasFreeWorker() bool {
+	switch x := at.x; {
+	case at.origin != nil:
+		load := at.origin.Meter.WorkLoad(at.sentAt)
+		return load.InFlight <= load.Slots
+	case at.toAgent && at.live != nil:
+		share := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm).Share
+		return float64(at.live.Active()-1) <= (at.member.Capacity()-1)*share
+	}
+	return false
 }
 
 // checkOverdue counts an overdue request against its member, hedges it if the route allows that,
@@ -68,20 +93,22 @@ func (x *exchange) checkOverdue(now time.Time, paused bool) {
 		x.timeouts.scheduleCheck(now.Add(hedging.FirstCheckDelay))
 		return
 	}
-	waited, limit := now.Sub(at.sentAt), x.overdueAfter()
-	x.timeouts.scheduleCheck(now.Add(min(max(hedging.FirstCheckDelay, waited)/2, 2*time.Second)))
-	if waited < limit {
+	waited, path := now.Sub(at.sentAt), x.endpoint().worstWait()
+	if limit := max(hedging.OverdueFactor*path, x.route.latency.OverdueAfter()); waited < limit {
 		x.timeouts.scheduleCheck(at.sentAt.Add(limit))
 		return
 	}
-	if limit == 0 || at.conn.Peek() == socket.PeekData {
+	x.timeouts.scheduleCheck(now.Add(min(max(hedging.FirstCheckDelay, waited)/2, 2*time.Second)))
+	// A path without history may simply be slow, and its member otherwise idle. So it can only be
+	// overdue at a member that has other overdue requests.
+	if (path == 0 && at.live.Overdue(x.now) == 0) || at.conn.Peek() == socket.PeekData {
 		return
 	}
 	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)
 	if !x.route.latency.IsOutlier(at.live, farm.Candidates, now, waited) {
 		return
 	}
-	if x.endpoint().worstWait() > 0 { // an unknown path is no evidence
+	if path > 0 { // an unknown path is no evidence
 		at.live.MarkOverdue(now, !at.overdue)
 		at.overdue = true
 	}

@@ -9,7 +9,6 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
 )
 
@@ -27,7 +26,7 @@ func (at *attempt) sendAndReadHead() error {
 		out.SetData(append(head[:len(head)-len("\r\n")], "Connection: close\r\n\r\n"...))
 	}
 	x.timeouts.startPhase(now, x.responseHeaderTimeout())
-	x.timeouts.nextCheck = now.Add(hedging.FirstCheckDelay)
+	x.timeouts.nextCheck = now.Add(at.firstCheckDelay())
 	if x.isHedgeCopy {
 		x.timeouts.nextCheck = now.Add(time.Millisecond) // watch for cancellation early
 	}

@@ -10,8 +10,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// FirstCheckDelay is how long a request waits before it is first checked and its client is watched,
-// which costs a goroutine. At 20 ms, a front with 512 waiting clients used 10% more CPU.
+// FirstCheckDelay is how long a request waits at least before it is first checked and its client is
+// watched, which costs a goroutine. At 20 ms, a front with 512 waiting clients used 10% more CPU.
 const FirstCheckDelay = 100 * time.Millisecond
 
 const (
@@ -43,6 +43,12 @@ func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
 	}
 	p.updateP90(t, median)
 	return t < OverdueFactor*median
+}
+
+// OverdueAfter returns the wait before which no request of the route is overdue. It is 0 without
+// samples.
+func (p *RouteLatency) OverdueAfter() time.Duration {
+	return OverdueFactor * time.Duration(max(p.Median.Load(), p.P90.Load()))
 }
 
 // updateP90 moves up nine times as far as down. If latencies vary widely, healthy members often
