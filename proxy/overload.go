@@ -25,12 +25,17 @@ func (at *attempt) admitAtOrigin() bool {
 	job := node.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
-		job.Class = node.Mix(job.Class)
+		job.Class, job.Search = node.Mix(job.Class), isAnonymousGet(&at.x.req)
 	}
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}
 	return at.origin.Meter.Admit(&at.metered, at.start, job)
+}
+
+// isAnonymousGet reports whether a request cannot be part of a login or a purchase.
+func isAnonymousGet(req *h1.Request) bool {
+	return req.MethodID == h1.MethodGet && !req.Has(h1.Authorization) && !copies.MayHaveSession(req)
 }
 
 // awaitAdmission waits in the queue of an overloaded origin. It gives up early enough for the

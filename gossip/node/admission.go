@@ -15,6 +15,9 @@ type waiter struct {
 // they are never queued, and count neither toward the limit nor in learning the capacity.
 const lightPageCost, lightFileCost = 0.1, 0.5
 
+// costlySearchPages is the time, in mean pages, above which a search is costly.
+const costlySearchPages = 2
+
 // maxWorkSeconds is the typical time above which a path may be a long poll, unless browsers load
 // it as a page. Its own response times then set no limit, but its effect on other paths does.
 const maxWorkSeconds = 2
@@ -67,13 +70,13 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 		}
 		m.evidence.addArrival(m.updatedAt, expected)
 		if m.isAtLimit() {
-			m.enqueue(r)
+			m.enqueue(r, job)
 		}
 	}
 }
 
 // enqueue adds a request to the queue. Rare paths count as one, unless one has its own backlog.
-func (m *Meter) enqueue(r *Metered) {
+func (m *Meter) enqueue(r *Metered, job *Job) {
 	if m.queue == nil {
 		m.queue = new(FairQueue[waiter])
 	}
@@ -83,6 +86,7 @@ func (m *Meter) enqueue(r *Metered) {
 	}
 	r.entry = m.queue.Add(m.createdAt.Add(m.updatedAt), waiter{seconds: path.seconds}, QueueGroups{})
 	r.entry.path = path.key
+	r.entry.isCostlySearch = job.Search && path.seconds > costlySearchPages*m.meanCost
 }
 
 // isAtLimit reports whether the origin has as many requests as the limit allows.

@@ -29,6 +29,8 @@ type QueueEntry[T any] struct {
 	path   uint32 // a hash; of requests in equally heavy groups, a heavy path goes last
 	number uint64
 	since  time.Time
+
+	isCostlySearch bool // see rankPath
 }
 
 // QueueGroups identifies the requests with which a queued request shares its turns.
@@ -154,7 +156,7 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 		}
 		excess, pathRank := q.shares.excess(e.groups), 0
 		if q.comparesPaths {
-			pathRank = q.shares.rankPath(e.path)
+			pathRank = q.shares.rankPath(e.path, e.isCostlySearch)
 		}
 		order := cmp.Or(r-bestRank, cmp.Compare(excess, bestExcess), pathRank-bestPathRank)
 		if best == nil || order < 0 {
@@ -230,16 +232,19 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 }
 
 // rankPath sorts paths into light (0), medium and heavy ones. A finer order would keep changing the
-// mix of requests, which spoils the limiter's experiments.
-func (s *admissionShares) rankPath(path uint32) int {
+// mix of requests, which spoils the limiter's experiments. A costly search goes last unless it is
+// light. It would otherwise precede the posts, which count as one heavy path, and displace several.
+func (s *admissionShares) rankPath(path uint32, isCostlySearch bool) int {
 	const mediumShare, heavyShare = 1.0 / 16, 1.0 / 4
 	switch pages := s.paths[path%queueBuckets]; {
+	case pages <= mediumShare*s.total:
+		return 0
+	case isCostlySearch:
+		return 3
 	case pages > heavyShare*s.total:
 		return 2
-	case pages > mediumShare*s.total:
-		return 1
 	}
-	return 0
+	return 1
 }
 
 // excess returns how far a request's groups are above an eighth of the total. Without that

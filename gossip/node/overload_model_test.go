@@ -133,6 +133,7 @@ type modelClients struct {
 	groups   QueueGroups
 	patience float64
 	isPage   bool
+	isSearch bool
 	serve    func(done func()) // the origin's part
 	modelResults
 }
@@ -191,7 +192,7 @@ func (c *modelClients) request(then func()) {
 		}
 	}
 	path := cmp.Or(c.path, uint64(math.Pow(float64(s.paths), s.rng.Float64())))
-	s.meter.Admit(r, at(s.now), Job{Class: Mix(path), Limit: math.Inf(1), File: c.groups.File, Page: c.isPage})
+	s.meter.Admit(r, at(s.now), Job{Class: Mix(path), Limit: math.Inf(1), File: c.groups.File, Page: c.isPage, Search: c.isSearch})
 	s.after(cmp.Or(c.patience, 10), func() { end(GaveUp) })
 	if !r.Queued() {
 		send()

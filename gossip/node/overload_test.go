@@ -135,6 +135,36 @@ func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 	}
 }
 
+// Visitors overload a site. A checkout costs as much as a search, but keeps its place before the
+// posts. So does a search that is rare, such as a monitor's.
+//
+//ci:slow
+func TestCostlySearchesGoLast(t *testing.T) {
+	var posts, searches, checkouts, monitors moments // single sites vary widely
+	forSites(t, func(_ *testing.T, s *modelSite) {
+		const cost = 5
+		s.paths = 1
+		costly := func(load float64, path uint64, isSearch bool) *modelClients {
+			serve := func(done func()) { s.compute(cost*s.drawTime(), done) }
+			return s.arrive(modelClients{load: load / cost, path: path, isPage: true, isSearch: isSearch, serve: serve})
+		}
+		post := s.arrive(modelClients{load: 0.3, isPage: true})
+		search, checkout, monitor := costly(0.15, otherPath, true), costly(0.08, otherPath+1, false), costly(0.02, otherPath+2, true)
+		s.runFor(600)
+		post.load, search.load = 1, 0.4/cost
+		s.runFor(60)
+		s.measure(600, post, search, checkout, monitor)
+		posts.add(post.failedShare(), 1)
+		searches.add(search.failedShare(), 1)
+		checkouts.add(checkout.failedShare(), 1)
+		monitors.add(monitor.failedShare(), 1)
+	})
+	wantAtMost(t, "failed share of the posts", posts.mean(), 0.3)
+	wantAtMost(t, "failed share of the searches", searches.mean(), 0.9)
+	wantAtMost(t, "failed share of the checkouts", checkouts.mean(), 0.1)
+	wantAtMost(t, "failed share of the monitor", monitors.mean(), 0.1)
+}
+
 // A crawler asks for the visitors' pages, and for up to two other paths with the same workers. A
 // monitor looks like the crawler, but has a path of its own.
 //
