@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"backhand/contrib/internal/stats"
@@ -20,6 +22,10 @@ import (
 const quietCommand = "quiet"
 
 const maxQuietHosts = 10
+
+// Every second request is for a page, which the origin delays. Instant responses would hide the
+// cost of the timers that watch a waiting request.
+const quietPagePath, quietPageTime = "/page", 250 * time.Millisecond
 
 // quietRates returns the requests per second that each host receives.
 func quietRates() []float64 { return []float64{0, 10, 100} }
@@ -92,7 +98,7 @@ func (b *bench) startQuietHosts(ctx context.Context, hosts int) (servers []*serv
 	if err := b.ensureBinary(ctx); err != nil {
 		return nil, err
 	}
-	if err := b.startOrigin(ctx); err != nil {
+	if err := b.startQuietOrigin(ctx, hosts); err != nil {
 		return nil, err
 	}
 	r := row{key: quietCommand, member: "run", keys: true, hosts: hosts, checks: true, threads: len(b.cores)}
@@ -109,6 +115,25 @@ func (b *bench) startQuietHosts(ctx context.Context, hosts int) (servers []*serv
 		servers = append(servers, s)
 	}
 	return servers, nil
+}
+
+// startQuietOrigin serves pages and files in this process, until ctx is done.
+func (b *bench) startQuietOrigin(ctx context.Context, hosts int) error {
+	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == quietPagePath {
+			time.Sleep(quietPageTime)
+		}
+		_, _ = w.Write(b.bodies["/1k"]) // the client reports a failure
+	})}
+	context.AfterFunc(ctx, func() { _ = origin.Close() })
+	for _, addr := range b.largeFarm[:hosts] {
+		ln, err := net.Listen("tcp", addr)
+		if err != nil {
+			return fmt.Errorf("the origin: %w", err)
+		}
+		go func() { _ = origin.Serve(ln) }() // likewise
+	}
+	return nil
 }
 
 // measureQuiet loads all servers at once, so that both see the same state of the machine.
@@ -138,26 +163,39 @@ func sendQuietLoad(ctx context.Context, servers []*server, rate float64) error {
 		<-ctx.Done()
 		return nil
 	}
-	client := http.Client{Timeout: readyTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	failed := make(chan error, 1)
+	var requests sync.WaitGroup
 	hosts := servers[0].hosts
 	meanGap := float64(time.Second) / (rate * float64(hosts*len(servers)))
 	for due := time.Now(); wait.Sleep(ctx, time.Until(due)) == nil; {
 		due = due.Add(time.Duration(rand.ExpFloat64() * meanGap))
-		host := servers[rand.N(len(servers))].host(rand.N(hosts))
-		res, err := client.Get(fmt.Sprintf("http://%v/1k", host.addr))
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, res.Body)
-		_ = res.Body.Close()
-		if err != nil {
-			return err
-		}
-		if res.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s responded with %s", host.name, res.Status)
-		}
+		requests.Go(func() {
+			if err := sendQuietRequest(servers[rand.N(len(servers))].host(rand.N(hosts))); err != nil {
+				select {
+				case failed <- err:
+				default: // the first error is enough
+				}
+			}
+		})
 	}
-	return nil
+	requests.Wait()
+	close(failed)
+	return <-failed
+}
+
+// sendQuietRequest requests a page or a file.
+func sendQuietRequest(host *server) error {
+	client := http.Client{Timeout: readyTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	res, err := client.Get(fmt.Sprint("http://", host.addr, []string{quietPagePath, "/1k"}[rand.N(2)]))
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s responded with %s", host.name, res.Status)
+	}
+	_, err = io.Copy(io.Discard, res.Body)
+	return err
 }
 
 // readQuietTotals returns the CPU time and wakeups of the server's processes since they started.
