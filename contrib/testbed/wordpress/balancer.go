@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-const frontAddress = "127.0.0.9:80"
+// frontAddresses are those of the load balancers that have their own hosts.
+var frontAddresses = entryPoints{"127.0.0.9:80", "127.0.0.10:80"}
 
 const (
 	leastconn     = "leastconn"
@@ -19,28 +20,52 @@ const (
 	agents        = "agents"
 	agentsOutside = "agents-outside"
 
-	// With these, each host runs its own load balancer within its quota.
-	hostsAgents    = "hosts"
-	hostsLeastconn = "hosts-leastconn"
-	hostsDNS       = "hosts-dns"
-	hostsCopies    = "hosts-copies"
-	hostsCached    = "hosts-cached"
-	hostsNginx     = "hosts-nginx"
-	hostsTuned     = "hosts-tuned"
+	// With these, two load balancers share the hosts.
+	frontsAgents  = "fronts"
+	frontsClassic = "fronts-classic"
+	frontsTuned   = "fronts-tuned"
+
+	// With these, each host runs its own load balancer, within its quota unless the name says so.
+	hostsAgents         = "hosts"
+	hostsClassic        = "hosts-classic"
+	hostsLeastconn      = "hosts-leastconn"
+	hostsDNS            = "hosts-dns"
+	hostsCopies         = "hosts-copies"
+	hostsCached         = "hosts-cached"
+	hostsNginx          = "hosts-nginx"
+	hostsTuned          = "hosts-tuned"
+	hostsOutside        = "hosts-outside"
+	hostsClassicOutside = "hosts-classic-outside"
+	hostsTunedOutside   = "hosts-tuned-outside"
 )
 
 func allBalancers() []string {
 	return []string{
-		leastconn, agents, agentsOutside, tuned,
-		hostsLeastconn, hostsAgents, hostsDNS, hostsCopies, hostsCached, hostsNginx, hostsTuned,
+		leastconn, agents, agentsOutside, tuned, frontsAgents, frontsClassic, frontsTuned,
+		hostsLeastconn, hostsAgents, hostsClassic, hostsDNS, hostsCopies, hostsCached, hostsNginx, hostsTuned,
+		hostsOutside, hostsClassicOutside, hostsTunedOutside,
 	}
 }
 
-func isBackhand(balancer string) bool {
-	return slices.Contains([]string{agents, agentsOutside, hostsAgents, hostsCopies, hostsCached}, balancer)
+// hasWord reports whether a balancer's name has one of the words between its hyphens.
+func hasWord(balancer string, words ...string) bool {
+	return slices.ContainsFunc(strings.Split(balancer, "-"), func(w string) bool { return slices.Contains(words, w) })
 }
 
-func isOnEachHost(balancer string) bool { return strings.HasPrefix(balancer, hostsAgents) }
+func isBackhand(balancer string) bool { return !hasWord(balancer, leastconn, tuned, "dns", "nginx") }
+
+// rivalOf returns the tuned HAProxy that has the balancer's layout.
+func rivalOf(balancer string) string {
+	switch {
+	case hasWord(balancer, frontsAgents):
+		return frontsTuned
+	case !hasWord(balancer, hostsAgents):
+		return tuned
+	case hasWord(balancer, "outside"):
+		return hostsTunedOutside
+	}
+	return hostsTuned
+}
 
 // entryPoints are the addresses that clients connect to.
 type entryPoints []string
@@ -48,27 +73,53 @@ type entryPoints []string
 // forClient returns the address that round-robin DNS has given to a client.
 func (e entryPoints) forClient(source net.IP) string { return e[int(source.To4()[3])%len(e)] }
 
-// startBalancer starts a load balancer without any state, and waits until it uses every host.
+// startBalancer starts the load balancers of a trial without any state.
 func (b *benchmark) startBalancer(name string) error {
-	if isOnEachHost(name) {
-		return b.startOnEachHost(name)
-	}
-	b.entries = entryPoints{frontAddress}
-	front, err := b.cgroups.createHost("front", b.cores)
+	outside, err := b.cgroups.createHost("front", b.cores)
 	if err != nil {
 		return err
 	}
-	if !isBackhand(name) {
-		err = b.startHAProxy(front, haproxyConfig{Name: "front", Address: frontAddress, Hosts: b.farm, Tuned: name == tuned})
+	groupOn := func(h *host) cgroup {
+		if hasWord(name, "outside") {
+			return outside
+		}
+		return h.agent
+	}
+	if hasWord(name, hostsAgents) {
+		return b.startOnEachHost(name, groupOn)
+	}
+	for i := 0; isBackhand(name) && i < len(b.farm); i++ {
+		if err := b.startMemberAgent(b.farm[i], groupOn(b.farm[i]), agentConfig{}); err != nil {
+			return err
+		}
+	}
+	b.entries = frontAddresses[:1]
+	if hasWord(name, frontsAgents) {
+		b.entries = frontAddresses
+	}
+	for i, address := range b.entries {
+		if err := b.startFront(name, fmt.Sprint("front", i+1), address, outside); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startFront starts a load balancer on a host of its own, and waits until it uses every member.
+func (b *benchmark) startFront(balancer, name, address string, g cgroup) (err error) {
+	if isBackhand(balancer) {
+		err = b.startAgent(g, agentConfig{Name: name, Address: address, HasRoute: true, IsClassic: hasWord(balancer, "classic")})
 	} else {
-		err = b.startAgents(front, name == agentsOutside)
+		err = b.startHAProxy(g, haproxyConfig{
+			Name: name, Address: address, Hosts: b.farm, Tuned: hasWord(balancer, tuned), IsShared: len(b.entries) > 1,
+		})
 	}
 	if err != nil {
 		return err
 	}
 	seen := map[string]bool{}
 	return b.processes.waitFor(func() error {
-		res, err := fetch(frontAddress, b.site.Files[0])
+		res, err := fetch(address, b.site.Files[0])
 		if err != nil {
 			return err
 		}
@@ -81,23 +132,23 @@ func (b *benchmark) startBalancer(name string) error {
 }
 
 // startOnEachHost starts a load balancer on each host, and waits until each one serves its clients.
-func (b *benchmark) startOnEachHost(name string) (err error) {
+func (b *benchmark) startOnEachHost(name string, groupOn func(*host) cgroup) (err error) {
 	b.entries = nil
 	for _, h := range b.farm {
 		b.entries = append(b.entries, h.address())
-		switch name {
-		case hostsAgents, hostsCopies:
-			err = b.startMemberAgent(h, h.agent, agentConfig{HasRoute: true, KeepsCopies: name == hostsCopies})
+		switch g := groupOn(h); name {
 		case hostsCached:
 			err = b.startAgentBeforeCache(h)
 		case hostsNginx:
 			err = b.startCache(h, "cache.conf", cacheConfig{Address: h.address(), Hosts: b.farm})
-		case hostsTuned:
-			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Tuned: true, IsShared: true})
+		case hostsTuned, hostsTunedOutside:
+			err = b.startHAProxy(g, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Tuned: true, IsShared: true})
 		case hostsLeastconn:
-			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Checks: true})
+			err = b.startHAProxy(g, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: b.farm, Checks: true})
 		case hostsDNS:
-			err = b.startHAProxy(h.agent, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: farm{h}})
+			err = b.startHAProxy(g, haproxyConfig{Name: h.Name, Address: h.address(), Hosts: farm{h}})
+		default:
+			err = b.startMemberAgent(h, g, agentConfig{HasRoute: true, KeepsCopies: name == hostsCopies, IsClassic: hasWord(name, "classic")})
 		}
 		if err != nil {
 			return err
@@ -154,22 +205,6 @@ func (b *benchmark) startAgentBeforeCache(h *host) error {
 	return b.startMemberAgent(h, h.agent, agentConfig{Origin: origin, HasRoute: true, KeepsCopies: true})
 }
 
-func (b *benchmark) startAgents(front cgroup, outside bool) error {
-	if err := b.startAgent(front, agentConfig{Name: "front", Address: frontAddress, HasRoute: true}); err != nil {
-		return err
-	}
-	for _, h := range b.farm {
-		g := h.agent
-		if outside {
-			g = front
-		}
-		if err := b.startMemberAgent(h, g, agentConfig{}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (b *benchmark) startMemberAgent(h *host, g cgroup, c agentConfig) error {
 	c.Name = h.Name
 	c.Address = h.address()
@@ -183,7 +218,7 @@ func (b *benchmark) startMemberAgent(h *host, g cgroup, c agentConfig) error {
 type agentConfig struct {
 	Name, Address, Origin, StateDir string
 	HasRoute                        bool // the agent accepts clients
-	KeepsCopies                     bool
+	KeepsCopies, IsClassic          bool
 }
 
 func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err error) {

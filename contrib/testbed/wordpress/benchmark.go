@@ -173,6 +173,7 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 	if err := b.startJobs(b.farm[0], p.jobs); err != nil {
 		return err
 	}
+	b.farm[0].stolen = p.stolen
 	if p.lacksDatabase { // PHP connects for each page, and then fails as if the server had stopped
 		if err := os.Rename("db.sock", "db.hidden"); err != nil {
 			return err

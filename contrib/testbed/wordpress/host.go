@@ -35,6 +35,7 @@ type host struct {
 	workers             []cgroup
 	workerPIDs, jobPIDs []int
 	loadAverage         float64
+	stolen              float64 // see phase.stolen
 }
 
 func (h *host) Origin() string { return h.IP + ":8080" }
@@ -153,11 +154,12 @@ func (f farm) setQuota(cores float64) (err error) {
 		power += h.power()
 	}
 	for _, h := range f {
+		perCPU := cores * h.speed * (1 - h.stolen) / power
 		err = errors.Join(err, h.group.clearQuota()) // cgroup v1 rejects a quota above the parent's
 		for _, w := range h.workers {
-			err = errors.Join(err, w.setQuota(cores*h.speed/power))
+			err = errors.Join(err, w.setQuota(perCPU))
 		}
-		err = errors.Join(err, h.group.setQuota(cores*h.power()/power))
+		err = errors.Join(err, h.group.setQuota(perCPU*float64(h.CPUs)))
 	}
 	return err
 }

@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	figuresHeader = " failed%  mean   p50   p95   p99  file"
-	trialHeader   = "balancer        phase     seed" + figuresHeader +
+	figuresHeader = " failed% in2s%  mean   p50   p95   p99  file"
+	trialHeader   = "balancer              phase     seed" + figuresHeader +
 		" local% local  cpu% agent%   MiB cores  shares%      capacities"
-	meansHeader = "balancer        phase    seeds" + figuresHeader + "  mean/leastconn"
+	meansHeader = "balancer              phase    seeds" + figuresHeader + "      mean/tuned"
 
 	maxClientDelay = 500 * time.Millisecond
+	timelyPage     = 2 * time.Second
 )
 
 // result is one phase of a trial.
@@ -31,12 +32,13 @@ type result struct {
 	capacities           string
 }
 
-// figures has the percentage of failed pages, the latency of the other pages, and the mean latency
-// of all files. Latencies are in milliseconds, and NaN without a successful page.
-type figures struct{ failed, mean, p50, p95, p99, file float64 }
+// figures has the percentages of the pages that failed and that arrived within timelyPage, the
+// latency of the successful pages, and the mean latency of all files. Latencies are in
+// milliseconds, and NaN without a successful page.
+type figures struct{ failed, timely, mean, p50, p95, p99, file float64 }
 
 func (f figures) String() string {
-	return fmt.Sprintf("%8.1f%6.0f%6.0f%6.0f%6.0f%6.0f", f.failed, f.mean, f.p50, f.p95, f.p99, f.file)
+	return fmt.Sprintf("%8.1f%6.1f%6.0f%6.0f%6.0f%6.0f%6.0f", f.failed, f.timely, f.mean, f.p50, f.p95, f.p99, f.file)
 }
 
 // computeFigures returns the mean of the results' figures.
@@ -52,7 +54,13 @@ func computeFigures(results ...result) (f figures) {
 				pages = append(pages, ms)
 			}
 		}
-		f.failed += 100 * (1 - float64(len(pages))/float64(len(r.visits)-len(files))) / n
+		asked := float64(len(r.visits) - len(files))
+		f.failed += 100 * (1 - float64(len(pages))/asked) / n
+		for _, ms := range pages {
+			if ms <= 1000*timelyPage.Seconds() {
+				f.timely += 100 / asked / n
+			}
+		}
 		if len(pages) == 0 {
 			pages = []float64{math.NaN()}
 		}
@@ -103,7 +111,7 @@ func (r result) write(out io.Writer, f farm) {
 		shares[v.member] += 100 / float64(len(served))
 	}
 	localShare, localTime := r.measureLocalFiles()
-	fmt.Fprintf(out, "%-16s%-9s%5d%v%7.0f%6.0f%6.0f%7.1f%6.0f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
+	fmt.Fprintf(out, "%-22s%-9s%5d%v%7.0f%6.0f%6.0f%7.1f%6.0f%6.2f  %-12s %s%s\n", r.balancer, r.phase, r.seed,
 		computeFigures(r), 100*localShare, localTime, 100*r.cpuShare, 100*r.agentShare, r.memory, r.cores,
 		f.formatByHost(shares), r.capacities, formatVoidNote(r))
 }
@@ -119,15 +127,12 @@ func writeMeans(out io.Writer, all []result, phases []phase, balancers []string)
 			}
 		}
 		for _, name := range balancers {
-			results, baseline := byBalancer[name], byBalancer[leastconn]
-			if isOnEachHost(name) {
-				baseline = byBalancer[hostsLeastconn]
-			}
+			results, baseline := byBalancer[name], byBalancer[rivalOf(name)]
 			f, ratio := computeFigures(results...), "-"
 			if baseline != nil {
 				ratio = fmt.Sprintf("%.2f", f.mean/computeFigures(baseline...).mean)
 			}
-			fmt.Fprintf(out, "%-16s%-9s%5d%v%16s%s\n",
+			fmt.Fprintf(out, "%-22s%-9s%5d%v%16s%s\n",
 				name, p.name, len(results), f, ratio, formatVoidNote(results...))
 		}
 	}

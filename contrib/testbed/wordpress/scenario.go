@@ -18,6 +18,7 @@ type phase struct {
 	duration      time.Duration
 	load          float64 // share of the farm's capacity
 	jobs          int     // batch jobs that start on the first host
+	stolen        float64 // the share of the first host's CPU time that a neighbour takes
 	searches      int     // requests that a crawler with one address keeps open
 	crawl         float64 // the load of a crawler with a new address for each post, like load
 	crowd         float64 // the load of new visitors who all want one post, like load
@@ -38,6 +39,10 @@ func allScenarios() []scenario {
 		{"batch", equal, []phase{
 			{duration: 15 * s, load: .6},
 			{name: "batch", duration: 40 * s, load: .6, jobs: 6},
+		}},
+		{"neighbour", equal, []phase{
+			{duration: 15 * s, load: .6},
+			{name: "neighbour", duration: 40 * s, load: .6, stolen: 2. / 3},
 		}},
 		{"overload", equal, []phase{
 			{duration: 20 * s, load: .6},

@@ -125,17 +125,28 @@ func TestWriteMeans(t *testing.T) {
 	var out strings.Builder
 	writeMeans(&out, []result{
 		{balancer: agents, phase: "p", visits: []visit{page(100), failed, file}},
-		{balancer: agents, phase: "p", visits: []visit{page(400), page(600), file}},
+		{balancer: agents, phase: "p", visits: []visit{page(400), page(2600), file}},
 		{balancer: agents, phase: "other", visits: []visit{failed, file}},
-		{balancer: leastconn, phase: "p", visits: []visit{page(200), file}, lacksCores: true},
-		{balancer: tuned, phase: "p", visits: []visit{{late: time.Second}, file}},
-	}, []phase{{name: "p"}}, []string{agents, leastconn, tuned})
+		{balancer: tuned, phase: "p", visits: []visit{page(200), file}, lacksCores: true},
+		{balancer: leastconn, phase: "p", visits: []visit{{late: time.Second}, file}},
+	}, []phase{{name: "p"}}, []string{agents, tuned, leastconn})
 	want := meansHeader + `
-		agents p 2 25.0 300 350 350 350 1 1.50
-		leastconn p 1 0.0 200 200 200 200 1 1.00 void: raise -cores or lower -capacity
-		tuned p 1 100.0 NaN NaN NaN NaN 1 NaN void: the client was late`
+		agents p 2 25.0 50.0 800 1350 1350 1350 1 4.00
+		tuned p 1 0.0 100.0 200 200 200 200 1 1.00 void: raise -cores or lower -capacity
+		leastconn p 1 100.0 0.0 NaN NaN NaN NaN 1 NaN void: the client was late`
 	if !slices.Equal(strings.Fields(out.String()), strings.Fields(want)) {
 		t.Errorf("got%s\nwant\n%s", &out, want)
+	}
+}
+
+func TestEachBalancerHasARivalOfItsLayout(t *testing.T) {
+	for name, want := range map[string]string{
+		agentsOutside: tuned, frontsClassic: frontsTuned, hostsAgents: hostsTuned, hostsNginx: hostsTuned,
+		hostsClassicOutside: hostsTunedOutside,
+	} {
+		if got := rivalOf(name); got != want || isBackhand(got) {
+			t.Errorf("rivalOf(%s) = %s, want %s", name, got, want)
+		}
 	}
 }
 
