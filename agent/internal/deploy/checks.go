@@ -61,6 +61,9 @@ func (d *Deployer) takeBaseline(ctx context.Context, farms []string, r rollout.R
 	}
 	d.inParallel(farms, func(origin *health.Origin) pageResults {
 		farm := origin.Config.Farm
+		if origin.CheckHangs() && slices.Contains(r.WasDown, farm) {
+			return nil // waiting for it again would only delay the repair
+		}
 		_, status := origin.CheckApplication(ctx, homePageTimeout)
 		listed := d.requestTargets(ctx, origin, d.listTargets(origin), nil)
 		standIns := d.findStandIns(ctx, origin, listed)
