@@ -26,7 +26,8 @@ type PageSample [][]string
 func SamplePages(get func(*url.URL) (*http.Response, error)) (sample PageSample) {
 	files := 0
 	getSome := func(file *url.URL) (*http.Response, error) {
-		if files++; files > maxSampledFiles {
+		files++
+		if files > maxSampledFiles {
 			return nil, errors.New("the sample is complete")
 		}
 		res, err := get(file)

@@ -87,7 +87,8 @@ func (d *Deployer) requestTargets(ctx context.Context, origin *health.Origin, ta
 	slices.SortStableFunc(pages, func(a, b health.Page) int { return cmp.Compare(pastOf(b), pastOf(a)) })
 	var results []health.PageResult
 	for r := range origin.RequestPages(ctx, pages) {
-		if results = append(results, r); r.Reason == health.ReasonHang {
+		results = append(results, r)
+		if r.Reason == health.ReasonHang {
 			break
 		}
 	}

@@ -63,7 +63,8 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 		for rest := pages; len(rest) > 0 && ctx.Err() == nil; {
 			p, result := rest[0], new(PageResult)
 			if p.Host == s.site && s.CheckHangs() {
-				if rest = rest[1:]; p.Target == s.Config.Check && !yield(PageResult{Page: p, Reason: ReasonHang}) {
+				rest = rest[1:]
+				if p.Target == s.Config.Check && !yield(PageResult{Page: p, Reason: ReasonHang}) {
 					return
 				}
 				continue
@@ -104,7 +105,8 @@ func (s *Origin) followPage(ctx context.Context, p Page, all []Page) PageResult 
 	r, host, target := PageResult{Page: p}, cmp.Or(p.Host, s.Config.Origin.Host), p.Target
 	for range maxRedirects + 1 {
 		res, body, reason := s.get(ctx, host, target, maxPageBytes)
-		if r.Status, r.Reason = res.StatusCode, reason; r.Status/100 != 3 {
+		r.Status, r.Reason = res.StatusCode, reason
+		if r.Status/100 != 3 {
 			r.IsBlank = isBlank(res, body)
 			return r
 		}
@@ -159,7 +161,8 @@ func (s *Origin) get(ctx context.Context, host, target string, limit int64) (res
 	check.Good = func(int) bool { return true }
 	res = new(http.Response)
 	check.OnResponse = func(got *http.Response) {
-		if res = got; res.StatusCode/100 == 3 { // the check repeats it if it asks for HTTPS
+		res = got
+		if res.StatusCode/100 == 3 { // the check repeats it if it asks for HTTPS
 			return
 		}
 		defer cancel()

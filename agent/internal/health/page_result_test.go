@@ -13,7 +13,8 @@ func parseResults(text string) (all []PageResult) {
 	for i, word := range strings.Fields(text) {
 		r := PageResult{Page: Page{Host: "a", Target: fmt.Sprint("/", i)}, IsBlank: word == "blank", IsLoop: word == "loop"}
 		status, to, hasMoved := strings.Cut(strings.NewReplacer("blank", "200", "loop", "302").Replace(word), ">")
-		if r.Status, _ = strconv.Atoi(status); r.Status == 0 {
+		r.Status, _ = strconv.Atoi(status)
+		if r.Status == 0 {
 			r.Reason = word
 		}
 		if hasMoved {

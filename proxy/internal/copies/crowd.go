@@ -186,7 +186,8 @@ func (v *Visit) maintainCrowd(e *entry, audience uint64) {
 	isNewNetwork := !slices.Contains(c.networks, v.Network)
 	isNewAudience := len(c.audiences) < maxAudiences && !slices.Contains(c.audiences, audience)
 	isDue := isNewNetwork && c.passes+c.running < minPasses
-	if sinceLast := now.Sub(c.checkedAt); c.passes >= minPasses {
+	sinceLast := now.Sub(c.checkedAt)
+	if c.passes >= minPasses {
 		isDue = (isNewNetwork && sinceLast >= crowdRenewal) || (isNewAudience && sinceLast >= newAudienceInterval)
 	}
 	if !isDue {
