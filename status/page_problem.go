@@ -14,7 +14,7 @@ type PageProblem struct {
 	// Page is an example, such as "GET /cart". Reason is its status or error, as in [node.Traffic].
 	Page   string `json:"page"`
 	Reason string `json:"reason"`
-	// LaterPage is one that has worked during this problem, and has since begun to fail, or "".
+	// LaterPage is a page that worked after this problem began, and now fails too. It may be "".
 	LaterPage string `json:"later_page,omitempty"`
 	// IsOutage is set if most pages fail.
 	IsOutage bool `json:"outage,omitempty"`

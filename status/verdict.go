@@ -55,7 +55,7 @@ type Cause struct {
 	// Sites and Page are those of the farm's [PageProblem], if the alert is about one.
 	Sites []string `json:"sites,omitempty"`
 	Page  string   `json:"page,omitempty"`
-	// LaterPage is that of the problem too, unless the alert is about an outage.
+	// LaterPage is the farm's [PageProblem.LaterPage]. It is empty if the alert is about an outage.
 	LaterPage string `json:"later_page,omitempty"`
 	// Diagnosis is set for the first cause of a farm that fails or hangs: "host", "release", "shared",
 	// "overload", "maintenance" or "unclear".

@@ -6,7 +6,8 @@
 //   - A reload keeps an unchanged check and its result. A removed check leaves no member down.
 //   - A check uses the client certificate and the PROXY protocol settings that requests use.
 //   - The results for static servers stay on this agent. Those for origins go into its beats.
-//   - An origin has at most one check and one page open, whoever asks; see slot.go.
+//   - The agent keeps at most one health check and one page request open at each origin, including
+//     those of a deployment; see slot.go.
 //   - Only [Interpret] says what the result of a page means.
 //   - Building a snapshot calls [Checker.ExpandReplicas], so the Checker never waits for a snapshot
 //     while it holds its mutex.

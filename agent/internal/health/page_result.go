@@ -86,7 +86,8 @@ func IsLock(status int) bool {
 	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
-// loginTarget matches the URLs of most login pages. A mistake only turns an alarm into a finding.
+// loginTarget matches the URLs of most login pages. If it matches another URL, a redirect to that
+// URL is reported as a locked site instead of a missing page.
 var loginTarget = regexp.MustCompile(`(?i)[^a-z](log|sign)[-_]?in\b`)
 
 // Interpret sets the meanings of the results of one round, given the past of each page.
