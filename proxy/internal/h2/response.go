@@ -99,6 +99,8 @@ func (s *Stream) Write(p []byte) error {
 		s.sendWindow = s.sendWindow - int64(n)
 		c.sendWindow = c.sendWindow - int64(n)
 		c.bodyBytesSent = c.bodyBytesSent + int64(n)
+		c.queuedUrgencies |= 1 << s.request.Urgency
+		c.writeTurns++
 		// Tiny window updates do not restart the timeout.
 		written += n
 		if written >= maxFrameSize || len(p) == 0 {
@@ -160,15 +162,29 @@ func (s *Stream) checkWritable() error {
 
 // canWrite reports whether the write buffer and the windows allow the stream's next frame.
 func (s *Stream) canWrite() bool {
-	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || (s.sendWindow > 0 && s.c.sendWindow > 0))
+	return s.hasBufferSpace() && (!s.writingData || (s.sendWindow > 0 && s.c.sendWindow > 0))
 }
+
+// hasBufferSpace reports whether the write buffer has space for the stream's next frame. A buffer
+// with more urgent data is left to that response, whose handler may be reading its next bytes.
+// Otherwise others would fill the buffer meanwhile, and a slow client takes seconds to empty it.
+func (s *Stream) hasBufferSpace() bool {
+	c := s.c
+	if c.queuedBytes() < maxBatchedBytes {
+		return true
+	}
+	moreUrgent := c.queuedUrgencies & (1<<s.request.Urgency - 1)
+	return c.queuedBytes() < maxQueuedBytes && (moreUrgent == 0 || c.isFairTurn())
+}
+
+// isFairTurn reports whether the next frame goes to the oldest waiting stream, however urgent.
+func (c *Conn) isFairTurn() bool { return c.writeTurns%stream.FairTurnInterval == 0 }
 
 // nextWriter returns the most urgent waiting stream that can write, oldest first, or nil. On a
 // fair turn, urgency does not count.
 func (c *Conn) nextWriter() (first *Stream) {
-	isFairTurn := (c.writeTurns+1)%stream.FairTurnInterval == 0
 	for _, s := range c.waitingWriters {
-		if (first == nil || (!isFairTurn && s.request.Urgency < first.request.Urgency)) && s.canWrite() {
+		if (first == nil || (!c.isFairTurn() && s.request.Urgency < first.request.Urgency)) && s.canWrite() {
 			first = s
 		}
 	}
@@ -230,7 +246,6 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 			s.reset(Cancel, os.ErrDeadlineExceeded)
 		}
 	}
-	c.writeTurns++
 	if s.err != nil {
 		c.flushAsync()
 	}
@@ -253,5 +268,5 @@ func (s *Stream) StalledSince() time.Time {
 // the transport, which has its own write timeout.
 func (s *Stream) mayKeepWaiting(st *stallSnapshot) bool {
 	c := s.c
-	return s.body.received > st.bodyReceived || ((!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || c.queuedBytes() >= maxQueuedBytes))
+	return s.body.received > st.bodyReceived || ((!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || !s.hasBufferSpace()))
 }

@@ -187,6 +187,45 @@ func TestMostUrgentStreamGetsWindow(t *testing.T) {
 	})
 }
 
+// An urgent response arrives in pieces, between which its handler does not wait for a turn. A less
+// urgent response must leave the buffer to it.
+func TestUrgentStreamKeepsTheBufferBetweenWrites(t *testing.T) {
+	const piece = maxQueuedBytes / 4
+	urgentPieces := 0
+	withClient(t, func(s *Stream) {
+		if s.id == 3 {
+			_ = respondText(s, strings.Repeat("x", 4*maxQueuedBytes))
+			return
+		}
+		_ = s.WriteHeader(200, nil)
+		for range 3 {
+			_ = s.Write(make([]byte, piece))
+			urgentPieces++
+			time.Sleep(time.Second)
+		}
+		_ = s.Finish(nil)
+	}, func(c *client) {
+		c.setWindow(1 << 20)
+		_ = c.WriteWindowUpdate(0, 1<<20)
+		c.stopReading()
+		_ = c.WritePing(false, [8]byte{})
+		c.wantFrames("PING")
+		c.get(1, "priority", "u=1")
+		c.wantFrames("")
+		c.get(3, "priority", "u=5")
+		c.wantFrames("")
+		time.Sleep(5 * time.Second)
+		c.wantFrames("")
+		if urgentPieces != 3 {
+			t.Errorf("the buffer took %d of 3 urgent pieces", urgentPieces)
+		}
+		close(c.wire.stuck)
+		if got := c.readFrames(); !strings.HasSuffix(got, "3 (16384) END") {
+			t.Errorf("the other response did not end: %q", got)
+		}
+	})
+}
+
 func TestClosedWindow(t *testing.T) {
 	for what, test := range map[string]func(c *client){
 		"times out the stream": func(c *client) {

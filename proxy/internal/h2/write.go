@@ -12,6 +12,7 @@ import (
 type writeState struct {
 	writeBuf            *socket.Buffer // queued frames; nil if there are none
 	queuedControlFrames int            // frames in writeBuf that are not part of a response
+	queuedUrgencies     uint8          // a bit for each urgency that has DATA frames in writeBuf
 	flushCount          int            // how often writeBuf was handed to the transport
 	inBatch             bool           // a writeBatch is about to send writeBuf
 	writing             bool           // a goroutine is writing, and will send later frames too
@@ -21,7 +22,7 @@ type writeState struct {
 	initialSendWindow int64 // the client's SETTINGS_INITIAL_WINDOW_SIZE
 	bodyBytesSent     int64
 	waitingWriters    []*Stream // in arrival order
-	writeTurns        uint      // taken by streams that had to wait
+	writeTurns        uint      // each DATA frame takes one
 	// When a waiting stream last sent a full frame or the rest of a write.
 	lastProgress time.Time
 }
@@ -128,6 +129,7 @@ func (c *Conn) writeLoop(drained bool) {
 func (c *Conn) sendQueued() (all bool) {
 	out := c.writeBuf
 	c.writeBuf, c.queuedControlFrames = nil, 0
+	c.queuedUrgencies = 0
 	c.flushCount++
 	c.wakeNextWriter()
 	c.writeUnlocked(func() (err error) {
