@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"hash/maphash"
 	"strings"
 	"sync/atomic"
@@ -139,8 +140,8 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	if old == 0 && e.isStream(now) { // the first of a crowd to end are not typical of it
 		old = int32(4 * maxWorkMean / meanUnit)
 	}
-	if old != 0 {
-		mean = (15*old + mean) / 16
+	if old != 0 { // at least one unit, because the division drops differences below 1.6 s
+		mean = old + cmp.Or((mean-old)/16, int32(cmp.Compare(mean, old)))
 	}
 	storeIfChanged(&e.meanDuration, mean)
 	storeIfChanged(&e.failingSince, 0)
