@@ -43,9 +43,16 @@ func newFinding(f Finding) Finding {
 	return f
 }
 
+// cutRemedy returns the text without its remedy, and reports whether it ends with one.
+func (f Finding) cutRemedy() (problem string, found bool) {
+	problem, found = strings.CutSuffix(f.Text, f.Remedy)
+	return strings.TrimRight(problem, ";:. "), found && f.Remedy != ""
+}
+
 // problemText returns the text without its remedy.
 func (f Finding) problemText() string {
-	return strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. ")
+	problem, _ := f.cutRemedy()
+	return problem
 }
 
 func newFindings(info Info, now time.Time) []Finding {

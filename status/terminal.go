@@ -175,7 +175,7 @@ func writeFinding(b *bufio.Writer, label string, f Finding, age string, width in
 	withAge := func(text string) string {
 		return sanitize(strings.TrimSpace(label + ": " + text + " " + parenthesize(age)))
 	}
-	problem, hasRemedy := strings.CutSuffix(f.Text, "; "+f.Remedy)
+	problem, hasRemedy := f.cutRemedy()
 	if whole := withAge(f.Text); !hasRemedy || width <= 0 || displayWidth(whole) <= width {
 		writeWrapped(b, whole, width)
 		return
