@@ -55,7 +55,8 @@ func continueSites(tables []*section) {
 		if slices.ContainsFunc(withoutCopies, func(other *section) bool { return mayOverride(s, other) }) {
 			continue
 		}
-		for _, source := range []*section{session, site} { // as in release 1.8, a further site follows setup's
+		// The route with the session chain, usually setup's, also gives its copies to further sites.
+		for _, source := range []*section{session, site} {
 			if source == nil || !takesAllPaths(source) || s.Has("keep_copies") {
 				continue
 			}

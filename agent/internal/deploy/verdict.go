@@ -160,7 +160,8 @@ func (d *Deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 	if d.checkWritable() != nil || h.TrialRound() != round {
 		return
 	}
-	if (j.Verdict == rollout.Good || j.Verdict == rollout.Thin) && len(h.InMaintenance) > 0 { // another site does not vouch for it
+	// Requests to the host's other farms say nothing about one that is in maintenance.
+	if (j.Verdict == rollout.Good || j.Verdict == rollout.Thin) && len(h.InMaintenance) > 0 {
 		j.Verdict = rollout.Thin
 		j.Reason += ", but nothing was tested in farm " + rollout.JoinNames(h.InMaintenance)
 	}

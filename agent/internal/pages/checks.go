@@ -23,8 +23,8 @@ const (
 	// roundPause applies while pages fail.
 	roundPause = 30 * time.Second
 	// slowPause applies while a page has only had errors, as when its application is starting, or
-	// while the site is locked. It
-	// also limits the rounds for clients' redirects and 4xx, which a busy site has all the time.
+	// while the site is locked. It also limits the rounds for clients' redirects and 4xx, which a
+	// busy site has all the time.
 	slowPause = 5 * time.Minute
 	// calmPause finds the entries that have been deleted.
 	calmPause = time.Hour

@@ -111,7 +111,8 @@ func (c *Component) wasServedInProblem(f *farm, page key) bool {
 }
 
 func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
-	if o.Bytes == 0 && o.Status == http.StatusOK && o.Method == http.MethodGet { // PHP often fails like that
+	// A fatal error in PHP often gives an empty page with the status 200.
+	if o.Bytes == 0 && o.Status == http.StatusOK && o.Method == http.MethodGet {
 		f.hasRefused.Store(true)
 	}
 	url := urlKey(page, o.Target)

@@ -100,9 +100,9 @@ func (g *group) forgiveFailures() {
 	g.comparison = next
 }
 
-// limitForPools returns what a pool counts of the page's new results. Visitors repeat
-// a request that fails, and one page must not outweigh the rest. It counts with one
-// failure per round, until the other hosts fail it too.
+// limitForPools returns what a pool counts of the page's new results. Visitors repeat a request
+// that fails, and one page must not outweigh the rest. It counts with one failure per round, until
+// the other hosts fail it too.
 func (g *group) limitForPools(own, others Counts, isAlone bool) (_, _ Counts) {
 	limit := 1
 	if g.others().Failed+g.sharedFailures > 0 {
