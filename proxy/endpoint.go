@@ -140,7 +140,9 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	if old == 0 && e.isStream(now) { // the first of a crowd to end are not typical of it
 		old = int32(4 * maxWorkMean / meanUnit)
 	}
-	if old != 0 { // at least one unit, because the division drops differences below 1.6 s
+	if old != 0 {
+		// The mean moves a sixteenth of the way, but at least one unit. Otherwise the division
+		// would drop all differences below 1.6 s.
 		mean = old + cmp.Or((mean-old)/16, int32(cmp.Compare(mean, old)))
 	}
 	storeIfChanged(&e.meanDuration, mean)
