@@ -188,6 +188,7 @@ func tableName(pkg string) string {
 // allowedTestImports lists the allowed imports of the packages that exist only to support tests.
 var allowedTestImports = map[string]string{
 	"proxy/internal/certtest":                "gossip/gossiptest/lab",
+	"proxy/internal/conformance":             "",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",
