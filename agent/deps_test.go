@@ -189,6 +189,9 @@ func tableName(pkg string) string {
 var allowedTestImports = map[string]string{
 	"proxy/internal/certtest":                "gossip/gossiptest/lab",
 	"proxy/internal/conformance":             "",
+	"cmd/backhand/internal/e2e":              "",
+	"proxy/internal/proxytest":               "gossip/gossiptest/lab",
+	"proxy/internal/workloads":               "",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",

@@ -32,7 +32,7 @@ func startChallengeFarm(l *lab, behindAgents bool, responses []string) *atomic.I
 			w.WriteHeader(status)
 			fmt.Fprint(w, name)
 		}
-		l.net.blackholed[addr] = response == "hangs"
+		l.net.SetBlackholed(addr, response == "hangs")
 		if response != "refuses" {
 			l.serve(addr, http.HandlerFunc(respond))
 		}
@@ -47,7 +47,7 @@ func startChallengeFarm(l *lab, behindAgents bool, responses []string) *atomic.I
 		for i := range responses {
 			site := &Site{Origins: []*Origin{newTestOrigin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
 			addr := fmt.Sprintf("10.0.0.%d:80", 100+i)
-			l.net.blackholed[addr] = responses[i] == "hangs"
+			l.net.SetBlackholed(addr, responses[i] == "hangs")
 			l.serveAgent(fmt.Sprint("m", i), addr, site)
 		}
 	}

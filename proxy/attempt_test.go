@@ -190,7 +190,7 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		down := newTestOrigin("web", "127.0.0.1:8080")
 		down.Ready = func() (bool, string) { return false, "" }
 		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
-		before := l.net.dialCount("10.0.0.2:80")
+		before := l.net.DialCount("10.0.0.2:80")
 		for range 3 {
 			if got := l.get("/"); got.StatusCode != 503 {
 				t.Errorf("got %d %q, want a refusal", got.StatusCode, got.body)
@@ -199,23 +199,21 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		if live.Unreachable(time.Now()) {
 			t.Error("the member is still marked unreachable after a successful dial")
 		}
-		if n := l.net.dialCount("10.0.0.2:80") - before; n != 1 {
+		if n := l.net.DialCount("10.0.0.2:80") - before; n != 1 {
 			t.Errorf("three refusals took %d connections, want 1", n)
 		}
 		// A reload keeps connections unless it changes a timeout. A new timeout applies to the next
 		// request.
 		h.SetSite(l.webSite())
 		l.get("/")
-		if n := l.net.dialCount("10.0.0.2:80") - before; n != 1 {
+		if n := l.net.DialCount("10.0.0.2:80") - before; n != 1 {
 			t.Errorf("after a reload there were %d connections, want 1", n)
 		}
 		s := l.webSite()
 		s.Connect = 5 * time.Second
 		h.SetSite(s)
 		h.pools.CloseIdle()
-		l.net.mu.Lock()
-		l.net.blackholed["10.0.0.2:80"] = true
-		l.net.mu.Unlock()
+		l.net.SetBlackholed("10.0.0.2:80", true)
 		l.get("/")
 		if l.outcome().Took != 5*time.Second {
 			t.Errorf("connecting was tried for %v, want 5s", l.outcome().Took)
@@ -266,7 +264,7 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 // serveConns accepts connections at addr. It calls f for each connection, with that connection's
 // sequence number.
 func (l *lab) serveConns(addr string, f func(n int, c net.Conn, r *bufio.Reader)) {
-	ln := l.net.listen(addr)
+	ln := l.net.Listen(addr)
 	go func() {
 		for n := 1; ; n++ {
 			c, err := ln.Accept()
@@ -481,7 +479,7 @@ func TestFailedDials(t *testing.T) {
 		for i, name := range []string{"d1", "d2", "d3", "d4"} {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 60+i), "web")
 		}
-		l.net.blackholed["10.0.0.63:80"] = true // d4
+		l.net.SetBlackholed("10.0.0.63:80", true) // d4
 		l.addPhysical("tls", "p", "https://127.0.0.1:8443")
 		l.serve("127.0.0.1:8443", respondWithName("no TLS")) // the handshake fails
 		h := l.serveAgent("front", frontAddr, &Site{})
@@ -588,7 +586,7 @@ func TestManyMembersThatDropPackets(t *testing.T) {
 			for i := range tc.dark {
 				name, addr := fmt.Sprintf("dark%d", i), fmt.Sprintf("10.0.1.%d:80", i+1)
 				l.addPhysical("web", name, "http://"+addr)
-				l.net.blackholed[addr] = true
+				l.net.SetBlackholed(addr, true)
 				order += " " + name
 			}
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -663,7 +661,7 @@ func TestDisconnectDuringDial(t *testing.T) {
 		h := l.serveAgent("front", frontAddr, l.webSite("order p"))
 		h.pools.Config.Dial = func(_ context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			time.Sleep(3 * time.Second)
-			return l.net.dial(t.Context(), from, addr)
+			return l.net.Dial(t.Context(), from, addr)
 		}
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -673,8 +671,8 @@ func TestDisconnectDuringDial(t *testing.T) {
 		if s := h.pools.Stats(); len(s) != 1 || s[0].Idle != 1 {
 			t.Fatalf("%+v, want one idle connection", s)
 		}
-		if got := l.get("/"); got.body != "p" || l.net.dialCount("127.0.0.1:8080") != 1 {
-			t.Errorf("next request: got %q after %d dials, want one dial", got.body, l.net.dialCount("127.0.0.1:8080"))
+		if got := l.get("/"); got.body != "p" || l.net.DialCount("127.0.0.1:8080") != 1 {
+			t.Errorf("next request: got %q after %d dials, want one dial", got.body, l.net.DialCount("127.0.0.1:8080"))
 		}
 		l.outcomeCount()
 	})

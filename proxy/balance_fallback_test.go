@@ -248,7 +248,7 @@ func TestForwardToACompleteURL(t *testing.T) {
 		if o.Attempts != 1 || o.Status != 200 || o.Member == nil || o.Member.Name != mustURL(to).String() || o.Err != nil {
 			t.Errorf("outcome: %+v, member %+v", o, o.Member)
 		}
-		if n := l.net.dialCount(fallbackAddr); n != 1 {
+		if n := l.net.DialCount(fallbackAddr); n != 1 {
 			t.Errorf("two requests took %d connections, want 1", n)
 		}
 		if st := h.pools.Stats(); len(st) != 1 || st[0].Destination != (pool.Destination{Addr: fallbackAddr, Kind: pool.ToPhysical}) {

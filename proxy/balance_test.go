@@ -257,7 +257,7 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serveAgent("front", frontAddr, l.webSite())
 		l.setView("front", nil, map[string]node.Standing{"p": {Down: true, NoAnswer: true, Why: checkFailed}})
-		l.net.blackholed["127.0.0.1:8080"] = true
+		l.net.SetBlackholed("127.0.0.1:8080", true)
 		many := func() (ok int) {
 			var wg sync.WaitGroup
 			var mu sync.Mutex
@@ -275,14 +275,12 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 			return ok
 		}
 		many()
-		before := l.net.dialCount("127.0.0.1:8080")
+		before := l.net.DialCount("127.0.0.1:8080")
 		many()
-		if n := l.net.dialCount("127.0.0.1:8080") - before; n > 2 { // a last-resort dial has a longer timeout
+		if n := l.net.DialCount("127.0.0.1:8080") - before; n > 2 { // a last-resort dial has a longer timeout
 			t.Errorf("20 requests at once dialled %d times", n)
 		}
-		l.net.mu.Lock()
-		delete(l.net.blackholed, "127.0.0.1:8080")
-		l.net.mu.Unlock()
+		l.net.SetBlackholed("127.0.0.1:8080", false)
 		l.serve("127.0.0.1:8080", respondWithName("p"))
 		if got := l.get("/"); got.StatusCode != 200 {
 			t.Errorf("after recovery: got %d %q, want 200", got.StatusCode, got.body)

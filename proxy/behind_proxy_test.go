@@ -121,7 +121,7 @@ func TestHalfClosedClientReceivesFlowingResponse(t *testing.T) {
 		}))
 		l.startFrontAndMember(l.webSite(), Reach{})
 		client, server := net.Pipe()
-		l.net.listeners[frontAddr].conns <- halfClosedConn{server, strings.NewReader("GET / HTTP/1.0\r\n\r\n")}
+		l.net.Deliver(frontAddr, halfClosedConn{server, strings.NewReader("GET / HTTP/1.0\r\n\r\n")})
 		if got := l.read(client, "GET").body; len(got) != 10 {
 			t.Errorf("got %q", got)
 		}

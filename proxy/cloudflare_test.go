@@ -33,7 +33,7 @@ func TestCloudflareIsTrustedOnlyForClientAndScheme(t *testing.T) {
 		} {
 			for _, protocols := range []*http.Protocols{nil, onlyH2C} {
 				tr := &http.Transport{Protocols: protocols, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-					return l.net.dial(ctx, netip.MustParseAddr(tc.peer), frontAddr)
+					return l.net.Dial(ctx, netip.MustParseAddr(tc.peer), frontAddr)
 				}}
 				req := newRequest(t, "GET", "/", nil)
 				req.Host = "site.test"

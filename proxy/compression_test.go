@@ -112,7 +112,7 @@ func TestCompressionSelectsResponses(t *testing.T) {
 				t.Errorf("%q: got %v, %d bytes, %v", tc.request, r.Header, len(body), err)
 			}
 		}
-		if n := l.net.dialCount(localOriginAddr); n != 1 {
+		if n := l.net.DialCount(localOriginAddr); n != 1 {
 			t.Errorf("%d connections to the web server, want 1", n)
 		}
 	})

@@ -104,7 +104,7 @@ func TestSessionCookieOverAHop(t *testing.T) {
 		}
 		l.serveAgent("front", frontAddr, l.webSite("bySession BACKHAND", "byRandom", "addSession"))
 		tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+			return l.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 		}}
 		t.Cleanup(tr.CloseIdleConnections)
 		http2 := func(fields http.Header) (*http.Response, string) {

@@ -19,6 +19,7 @@ import (
 
 	"backhand/proxy/internal/certtest"
 	"backhand/proxy/internal/copies"
+	"backhand/proxy/internal/proxytest"
 )
 
 // TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
@@ -30,7 +31,7 @@ import (
 //ci:slow
 func TestRandomCopies(t *testing.T) {
 	seeds, served := uint64(3), 0
-	if isLongSuite() {
+	if proxytest.IsLongSuite() {
 		seeds = 20
 	}
 	for seed := range seeds {
@@ -249,7 +250,7 @@ func (c *copyTrial) drawClient() copyClient {
 		tr := &http.Transport{
 			Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return c.net.dial(ctx, netip.MustParseAddr(from), front)
+				return c.net.Dial(ctx, netip.MustParseAddr(from), front)
 			},
 		}
 		defer tr.CloseIdleConnections()

@@ -36,8 +36,8 @@ func TestHoldBehindPublishedPort(t *testing.T) {
 						t.Errorf("POST: status %d", res.StatusCode)
 					}
 					time.Sleep(6 * time.Second)
-					if l.net.dialCount(heldOrigin) > 21+70 {
-						t.Errorf("%d connections in 7 s", l.net.dialCount(heldOrigin))
+					if l.net.DialCount(heldOrigin) > 21+70 {
+						t.Errorf("%d connections in 7 s", l.net.DialCount(heldOrigin))
 					}
 					l.serve(heldOrigin, http.HandlerFunc(countBody))
 					l.get("/") // ends the backoffs
@@ -84,7 +84,7 @@ func TestHoldGivesUpOnRequestThatCrashesServer(t *testing.T) {
 			f := newHoldFarm(l, kind)
 			var crashes atomic.Int64
 			start := func() {
-				ln := l.net.listen(heldOrigin)
+				ln := l.net.Listen(heldOrigin)
 				go func() {
 					_ = http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 						w.Header().Set("Connection", "close")

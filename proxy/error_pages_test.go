@@ -119,7 +119,7 @@ func TestInterceptedErrorKeepsConnectionsAndCounts(t *testing.T) {
 			}
 			_ = res.Body.Close()
 		}
-		if n, live := l.net.dialCount(localOriginAddr), l.outcome().Member.Live; n != 1 || live.Outstanding() != 0 {
+		if n, live := l.net.DialCount(localOriginAddr), l.outcome().Member.Live; n != 1 || live.Outstanding() != 0 {
 			t.Errorf("%d connections to the web server, and %d requests in flight", n, live.Outstanding())
 		}
 	})

@@ -144,7 +144,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 		}
 		var reads atomic.Int32
 		h := New(Config{
-			Self: idOf("front"), Dial: l.net.dial, Done: func(*Outcome) { oops("done") },
+			Self: idOf("front"), Dial: l.net.Dial, Done: func(*Outcome) { oops("done") },
 			Snapshot: func() *node.Snapshot { return snap },
 			Now: func() time.Time {
 				if at == "now" && strings.Contains(string(debug.Stack()), "(*exchange)") && reads.Add(1) == 3 {

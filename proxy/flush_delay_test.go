@@ -51,7 +51,7 @@ func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
 				} else {
 					cfg := &tls.Config{Certificates: []tls.Certificate{certtest.SelfSigned(t, "example.com")}}
 					cfg.SessionTicketsDisabled = true // session tickets would deadlock an unbuffered connection
-					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.listen(localOriginAddr)
+					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.Listen(localOriginAddr)
 					go func() { _ = srv.Serve(tls.NewListener(ln, cfg)) }()
 					t.Cleanup(func() { _ = srv.Close() })
 					site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}

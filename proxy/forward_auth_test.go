@@ -106,7 +106,7 @@ func TestForwardAuthCopiesTheIdentityOverAHop(t *testing.T) {
 				t.Errorf("got %s, and the member received\n%s", got, r.body)
 			}
 		}
-		if n, dials := len(s.takeRequests()), l.net.dialCount(authAddr); n != 3 || dials != 1 || l.outcomeCount() != 3 {
+		if n, dials := len(s.takeRequests()), l.net.DialCount(authAddr); n != 3 || dials != 1 || l.outcomeCount() != 3 {
 			t.Errorf("3 requests caused %d subrequests, %d connections and %d outcomes", n, dials, l.outcomeCount())
 		}
 	})
@@ -522,8 +522,8 @@ func TestForwardAuthSurvivesAReload(t *testing.T) {
 			w.Header().Set("Remote-User", "ann")
 		})
 		for range 2 {
-			if r := l.get("/admin"); echoedHeader(r.body, "Remote-User") == nil || l.net.dialCount(authAddr) != 1 {
-				t.Errorf("got %q after %d connections", r.body, l.net.dialCount(authAddr))
+			if r := l.get("/admin"); echoedHeader(r.body, "Remote-User") == nil || l.net.DialCount(authAddr) != 1 {
+				t.Errorf("got %q after %d connections", r.body, l.net.DialCount(authAddr))
 			}
 		}
 		h.SetSite(l.webSite())

@@ -17,6 +17,8 @@ import (
 	"weak"
 
 	"golang.org/x/net/http2"
+
+	"backhand/proxy/internal/proxytest"
 )
 
 // Failures of h2c members and their clients.
@@ -29,7 +31,7 @@ func TestH2CFailedDial(t *testing.T) {
 			l.serveH2C(h2cAddr, respondWithName("fine"))
 			l.addPhysical("web", "dead", "h2c://"+deadAddr)
 			l.addPhysical("web", "p", "h2c://"+h2cAddr)
-			l.net.blackholed[deadAddr] = dark
+			l.net.SetBlackholed(deadAddr, dark)
 			l.serveAgent("front", frontAddr, l.webSite("order dead p"))
 			var all sync.WaitGroup
 			for range 20 {
@@ -44,7 +46,7 @@ func TestH2CFailedDial(t *testing.T) {
 			if o := l.outcome(); o.Attempts != 2 || !dead.Unreachable(time.Now()) || dead.Outstanding() != 0 {
 				t.Errorf("dark %v: %d attempts, unreachable %v, outstanding %d", dark, o.Attempts, dead.Unreachable(time.Now()), dead.Outstanding())
 			}
-			if n := l.net.dialCount(deadAddr); dark && n != 1 {
+			if n := l.net.DialCount(deadAddr); dark && n != 1 {
 				t.Errorf("dark %v: %d dials for requests that came at once", dark, n)
 			}
 		})
@@ -149,8 +151,8 @@ func TestH2CDeadConnectionIsRetired(t *testing.T) {
 		stuck.Store(true)
 		l.get("/")
 		stuck.Store(false)
-		if r := l.get("/"); r.body != "fine" || l.net.dialCount(h2cAddr) != 2 {
-			t.Errorf("%q, %d connections", r.body, l.net.dialCount(h2cAddr))
+		if r := l.get("/"); r.body != "fine" || l.net.DialCount(h2cAddr) != 2 {
+			t.Errorf("%q, %d connections", r.body, l.net.DialCount(h2cAddr))
 		}
 	})
 }
@@ -320,14 +322,14 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 		wg.Wait()
 
 		l.get("/") // opens a connection with free streams
-		before := l.net.dialCount(h2cAddr)
+		before := l.net.DialCount(h2cAddr)
 		for range 3 {
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"+strings.Repeat("x", 1000))
 			time.Sleep(5 * time.Second)
 			_ = c.Close()
 		}
-		if n := l.net.dialCount(h2cAddr) - before; n != 3 {
+		if n := l.net.DialCount(h2cAddr) - before; n != 3 {
 			t.Errorf("3 uploads that cannot be retried got %d dedicated connections, want 3", n)
 		}
 	})
@@ -337,11 +339,11 @@ func TestClosedH2CConnectionIsFreed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveH2C(h2cAddr, respondWithName("ok"))
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
-		var dialled weak.Pointer[memConn]
+		var dialled weak.Pointer[proxytest.Conn]
 		cfg := &l.serveAgent("front", frontAddr, l.webSite()).pools.Config
 		cfg.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
-			c, err := l.net.dial(ctx, from, addr)
-			dialled = weak.Make(c.(*memConn))
+			c, err := l.net.Dial(ctx, from, addr)
+			dialled = weak.Make(c.(*proxytest.Conn))
 			return c, err
 		}
 		if got := l.get("/", "Authorization: NTLM abcd"); got.body != "ok" { // gets its own connection

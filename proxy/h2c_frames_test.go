@@ -307,8 +307,8 @@ func TestH2CRefusedTooLate(t *testing.T) {
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		l.serveAgent("front", frontAddr, l.webSite())
 		r := l.send(fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", 100<<10, strings.Repeat("x", 100<<10)))
-		if o := l.outcome(); r.StatusCode != 503 || (o.Reason != "late" && o.Reason != "refused") || l.net.dialCount(h2cAddr) != 1 {
-			t.Errorf("%d, on %d connections", r.StatusCode, l.net.dialCount(h2cAddr))
+		if o := l.outcome(); r.StatusCode != 503 || (o.Reason != "late" && o.Reason != "refused") || l.net.DialCount(h2cAddr) != 1 {
+			t.Errorf("%d, on %d connections", r.StatusCode, l.net.DialCount(h2cAddr))
 		}
 	})
 }
@@ -340,7 +340,7 @@ func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second)
 		}
-		if n := l.net.dialCount(h2cAddr); n != 1 {
+		if n := l.net.DialCount(h2cAddr); n != 1 {
 			t.Errorf("got %d connections", n)
 		}
 	})

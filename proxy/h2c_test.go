@@ -29,7 +29,7 @@ const h2cAddr = "10.0.0.20:8080"
 func (l *lab) serveH2C(addr string, h http.Handler) *http.Server {
 	l.t.Helper()
 	srv := &http.Server{Handler: h, Protocols: onlyH2C}
-	ln := l.net.listen(addr)
+	ln := l.net.Listen(addr)
 	go func() { _ = srv.Serve(ln) }()
 	l.t.Cleanup(func() { _ = srv.Close() })
 	return srv
@@ -57,7 +57,7 @@ func (l *lab) h2cClient() *http.Transport {
 }
 
 func (l *lab) dialFront(ctx context.Context, _, _ string) (net.Conn, error) {
-	return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+	return l.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 }
 
 func TestH2CRequestAndResponse(t *testing.T) {
@@ -166,7 +166,7 @@ func TestH2CResponsesWithoutBody(t *testing.T) {
 				t.Errorf("%s %s: %d, %v, closed %v, %q", c.method, c.path, r.StatusCode, r.Header, r.Close, r.body)
 			}
 		}
-		if n := l.net.dialCount(h2cAddr); n != 1 {
+		if n := l.net.DialCount(h2cAddr); n != 1 {
 			t.Errorf("%d connections were made", n)
 		}
 	})
@@ -285,23 +285,23 @@ func TestH2CConnections(t *testing.T) {
 			synctest.Wait() // until their streams are released
 			return bad.Load()
 		}
-		if bad := many(1); bad > 0 || l.net.dialCount(h2cAddr) != 1 {
-			t.Errorf("one request: %d failed, on %d connections", bad, l.net.dialCount(h2cAddr))
+		if bad := many(1); bad > 0 || l.net.DialCount(h2cAddr) != 1 {
+			t.Errorf("one request: %d failed, on %d connections", bad, l.net.DialCount(h2cAddr))
 		}
-		if bad := many(10); bad > 0 || l.net.dialCount(h2cAddr) != 1 {
-			t.Errorf("ten requests: %d failed, on %d connections", bad, l.net.dialCount(h2cAddr))
+		if bad := many(10); bad > 0 || l.net.DialCount(h2cAddr) != 1 {
+			t.Errorf("ten requests: %d failed, on %d connections", bad, l.net.DialCount(h2cAddr))
 		}
 		most.Store(0)
-		if bad := many(100); bad > 0 || l.net.dialCount(h2cAddr) > 6 || most.Load() > 35 || most.Load() < 30 {
-			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.dialCount(h2cAddr), most.Load())
+		if bad := many(100); bad > 0 || l.net.DialCount(h2cAddr) > 6 || most.Load() > 35 || most.Load() < 30 {
+			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.DialCount(h2cAddr), most.Load())
 		}
 		if n := len(front.pools.Stats()); n != 1 {
 			t.Errorf("got %d pools", n)
 		}
-		dialled := l.net.dialCount(h2cAddr)
+		dialled := l.net.DialCount(h2cAddr)
 		time.Sleep(DefaultIdle + time.Second)
-		if bad := many(1); bad > 0 || l.net.dialCount(h2cAddr) != dialled+1 {
-			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.dialCount(h2cAddr)-dialled)
+		if bad := many(1); bad > 0 || l.net.DialCount(h2cAddr) != dialled+1 {
+			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.DialCount(h2cAddr)-dialled)
 		}
 		time.Sleep(3 * pool.UnusedPoolTTL)
 		if n := len(front.pools.Stats()); n != 0 {
@@ -361,10 +361,10 @@ func TestH2COriginBehindAHop(t *testing.T) {
 func TestH2CWithProxyHeader(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		srv := &http.Server{Handler: respondWithName("fine"), Protocols: onlyH2C}
-		ln := l.net.listen(h2cAddr)
+		ln := l.net.Listen(h2cAddr)
 		headers := make(chan string, 10)
 		go func() {
-			_ = srv.Serve(&headerListener{memListener: ln, headers: headers})
+			_ = srv.Serve(&headerListener{Listener: ln, headers: headers})
 		}()
 		t.Cleanup(func() { _ = srv.Close() })
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
@@ -385,12 +385,12 @@ func TestH2CWithProxyHeader(t *testing.T) {
 // headerListener is a listener that reads the first line of each connection and sends the line to a
 // channel.
 type headerListener struct {
-	*memListener
+	net.Listener
 	headers chan string
 }
 
 func (l *headerListener) Accept() (c net.Conn, err error) {
-	c, err = l.memListener.Accept()
+	c, err = l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}

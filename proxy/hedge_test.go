@@ -147,9 +147,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 					members := l.startPacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
 					if tc.takes == blackHole {
 						l.sendAtRate(100, time.Millisecond, "/") // opens the connections
-						l.net.mu.Lock()
-						l.net.blackholed["10.0.1.0:80"] = true
-						l.net.mu.Unlock()
+						l.net.SetBlackholed("10.0.1.0:80", true)
 					}
 					members[0].configure(tc.takes, 200)
 					all, hedges := l.sendAtRate(*hedgeGets, 5*time.Millisecond, "/")

@@ -96,7 +96,7 @@ func (l *http3Lab) clientOverLink(version int) http.RoundTripper {
 	tr.Protocols.SetUnencryptedHTTP2(version == 2)
 	tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 512 << 10} // as in quic-go
 	tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		server, err := l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+		server, err := l.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 		if err != nil {
 			return nil, err
 		}

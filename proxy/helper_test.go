@@ -3,7 +3,6 @@ package proxy
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,96 +21,13 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/proxytest"
 )
-
-// memNet is an in-memory network. A dial is refused if the address has no listener, and times out
-// if the address is in the map named dark.
-type memNet struct {
-	mu         sync.Mutex
-	listeners  map[string]*memListener
-	blackholed map[string]bool
-	port       uint16
-	dials      map[string]int
-}
-
-func newMemNet() *memNet {
-	return &memNet{listeners: map[string]*memListener{}, blackholed: map[string]bool{}, dials: map[string]int{}, port: 40000}
-}
-
-func (n *memNet) listen(addr string) *memListener {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	l := &memListener{addr: netip.MustParseAddrPort(addr), conns: make(chan net.Conn), done: make(chan struct{})}
-	n.listeners[addr] = l
-	return l
-}
-
-func (n *memNet) dial(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
-	n.mu.Lock()
-	l, dark := n.listeners[addr], n.blackholed[addr]
-	n.port++
-	n.dials[addr]++
-	local := netip.AddrPortFrom(from, n.port)
-	if !from.IsValid() {
-		local = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), n.port)
-	}
-	n.mu.Unlock()
-	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
-	switch {
-	case dark:
-		<-ctx.Done()
-		return nil, ctx.Err()
-	case l == nil:
-		return nil, refused
-	}
-	a, b := net.Pipe()
-	select {
-	case l.conns <- &memConn{Conn: b, local: l.addr, remote: local}:
-		return &memConn{Conn: a, local: local, remote: l.addr}, nil
-	case <-l.done:
-		return nil, refused
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-func (n *memNet) dialCount(addr string) int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.dials[addr]
-}
-
-type memListener struct {
-	addr  netip.AddrPort
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
-}
-
-func (l *memListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *memListener) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
-func (l *memListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }
-
-type memConn struct {
-	net.Conn
-	local, remote netip.AddrPort
-}
-
-func (c *memConn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
-func (c *memConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
 
 // lab is a test cluster on an in-memory network, inside a synctest bubble.
 type lab struct {
 	t             *testing.T
-	net           *memNet
+	net           *proxytest.Network
 	reg           *candidacy.Registry
 	live          *node.LiveSet
 	nodes         []*node.Node
@@ -130,7 +45,7 @@ func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // lets background dials end and net/http close its connections
-		f(t, &lab{t: t, net: newMemNet(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Handler{}, last: map[string]*Outcome{}})
+		f(t, &lab{t: t, net: proxytest.NewNetwork(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Handler{}, last: map[string]*Outcome{}})
 	})
 }
 
@@ -333,7 +248,7 @@ func (l *lab) serveAgent(name, addr string, s *Site) *Handler {
 		Self: idOf(name), Snapshot: func() *node.Snapshot { return snap },
 		Accept:    netip.MustParsePrefix("10.0.0.0/24").Contains,
 		LocalAddr: netip.MustParseAddrPort(addr).Addr,
-		Dial:      l.net.dial,
+		Dial:      l.net.Dial,
 		Proof:     l.proofs[name],
 		Seed:      func() uint64 { return 1 },
 		Done: func(o *Outcome) {
@@ -353,7 +268,7 @@ func (l *lab) serveAgent(name, addr string, s *Site) *Handler {
 
 // listen starts a server for h at addr.
 func (l *lab) listen(addr string, h *Handler, cfg ServerConfig) *Server {
-	srv, ln := h.NewServer(cfg), l.net.listen(addr)
+	srv, ln := h.NewServer(cfg), l.net.Listen(addr)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if err := srv.Serve(ln); err != nil {
@@ -370,7 +285,7 @@ func (l *lab) listen(addr string, h *Handler, cfg ServerConfig) *Server {
 // The serve method runs a web server with the handler h at addr.
 func (l *lab) serve(addr string, h http.Handler) *http.Server {
 	srv := &http.Server{Handler: h}
-	ln := l.net.listen(addr)
+	ln := l.net.Listen(addr)
 	go func() { _ = srv.Serve(ln) }()
 	l.t.Cleanup(func() { _ = srv.Close() })
 	return srv
@@ -403,7 +318,7 @@ func (l *lab) outcomeCount() int {
 // conn opens a client connection between the two given addresses.
 func (l *lab) conn(from, to string) net.Conn {
 	l.t.Helper()
-	c, err := l.net.dial(l.t.Context(), netip.MustParseAddr(from), to)
+	c, err := l.net.Dial(l.t.Context(), netip.MustParseAddr(from), to)
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -251,10 +251,10 @@ func TestHoldReleasesGraduallyInOrder(t *testing.T) {
 			replies = append(replies, f.start(rawRequest("GET", fmt.Sprintf("/%02d", i))))
 			time.Sleep(7 * time.Millisecond)
 		}
-		before := l.net.dialCount(heldOrigin)
+		before := l.net.DialCount(heldOrigin)
 		time.Sleep(time.Second)
-		if l.net.dialCount(heldOrigin)-before > 11 {
-			t.Errorf("%d probes in a second", l.net.dialCount(heldOrigin)-before)
+		if l.net.DialCount(heldOrigin)-before > 11 {
+			t.Errorf("%d probes in a second", l.net.DialCount(heldOrigin)-before)
 		}
 		f.wantHeld(n)
 		if !strings.Contains(fmt.Sprint(f.front.Findings()), "(30 now)") {

@@ -32,7 +32,7 @@ type interceptor struct {
 
 func (l *lab) intercept(addr string, w *interceptor) {
 	l.serveConns(addr, func(_ int, c net.Conn, r *bufio.Reader) {
-		onward, err := l.net.dial(context.Background(), netip.MustParseAddr("10.0.0.1"), w.to)
+		onward, err := l.net.Dial(context.Background(), netip.MustParseAddr("10.0.0.1"), w.to)
 		if err != nil {
 			return
 		}
@@ -381,7 +381,7 @@ func TestProofOverHTTP2(t *testing.T) {
 			{"a client", clientAddr, "", "v1 x", 200, nil},
 		} {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
+				return l.net.Dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
 			}}
 			req := newRequest(t, "GET", "/a?b", nil)
 			req.Header.Set(hop.HeaderProof, tc.proof)

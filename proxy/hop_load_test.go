@@ -185,7 +185,7 @@ func TestLoadOverHTTP2(t *testing.T) {
 		startTwoAgents(l)
 		for _, tc := range []struct{ from, want string }{{"10.0.0.1", "[n=1 c=4 mu=0]"}, {clientAddr, "[]"}} {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
+				return l.net.Dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
 			}}
 			req := newRequest(t, "GET", "/", nil)
 			if tc.from != clientAddr {
@@ -440,7 +440,7 @@ func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 		a := newThreeAgents(l)
 		a.holdRequests(1, 2)
 		a.holdRequests(2, 2)
-		l.net.blackholed[deadAddr] = true
+		l.net.SetBlackholed(deadAddr, true)
 		a.front.SetSite(l.webSite("order www1 www2 dead", "limit 1 8"))
 		got, o := l.get("/"), l.outcome()
 		if got.body != "www1 0" || o.Refusals != 2 || o.Took.Round(time.Millisecond) != time.Second {

@@ -34,7 +34,7 @@ func (st *testServer) h2cClient() *http.Transport {
 	tr := &http.Transport{
 		Protocols: onlyH2C,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return st.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+			return st.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 		},
 		DisableCompression: true,
 	}
@@ -556,11 +556,11 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 		}
 		defer res.Body.Close()
 		time.Sleep(9 * time.Second)
-		if o := l.outcome(); o.Reason != "total" || o.Took != 3*time.Second || l.net.dialCount(frontAddr) != 1 {
-			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.dialCount(frontAddr))
+		if o := l.outcome(); o.Reason != "total" || o.Took != 3*time.Second || l.net.DialCount(frontAddr) != 1 {
+			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.DialCount(frontAddr))
 		}
 		fetch(tr, newRequest(t, "GET", "/", nil))
-		if l.net.dialCount(frontAddr) != 2 {
+		if l.net.DialCount(frontAddr) != 2 {
 			t.Error("the idle connection stayed open")
 		}
 	})

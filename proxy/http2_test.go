@@ -34,7 +34,7 @@ func inHTTP2(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab,
 // transport returns a client that connects to the server at addr with the given protocols.
 func (l *lab) transport(addr string, protocols *http.Protocols) *http.Transport {
 	tr := &http.Transport{Protocols: protocols, DisableCompression: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return l.net.dial(ctx, netip.MustParseAddr(clientAddr), addr)
+		return l.net.Dial(ctx, netip.MustParseAddr(clientAddr), addr)
 	}}
 	l.t.Cleanup(tr.CloseIdleConnections)
 	return tr

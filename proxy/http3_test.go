@@ -230,9 +230,9 @@ func TestHTTP3BodyLengthMismatch(t *testing.T) {
 				t.Errorf("%+v: status %s", tc, got)
 			}
 		}
-		before := l.net.dialCount(localOriginAddr)
-		if res, _ := fetch(l.client(), l.request("GET", "/", nil)); res.StatusCode != 200 || complete.Load() != 1 || l.net.dialCount(localOriginAddr) != before+1 {
-			t.Errorf("status %d, %d complete requests, %d new connections", res.StatusCode, complete.Load(), l.net.dialCount(localOriginAddr)-before)
+		before := l.net.DialCount(localOriginAddr)
+		if res, _ := fetch(l.client(), l.request("GET", "/", nil)); res.StatusCode != 200 || complete.Load() != 1 || l.net.DialCount(localOriginAddr) != before+1 {
+			t.Errorf("status %d, %d complete requests, %d new connections", res.StatusCode, complete.Load(), l.net.DialCount(localOriginAddr)-before)
 		}
 	})
 }
@@ -270,7 +270,7 @@ func TestHTTP3InvalidRequests(t *testing.T) {
 				t.Errorf("%s: got %s and %d faults, want %s", tc.name, got, l.server.Stats().BadHTTP3-faults, tc.want)
 			}
 		}
-		if n := l.net.dialCount(localOriginAddr); n != 0 {
+		if n := l.net.DialCount(localOriginAddr); n != 0 {
 			t.Errorf("%d connections to the member", n)
 		}
 	})
@@ -397,9 +397,9 @@ func TestHTTP3ConnAuthFallsBack(t *testing.T) {
 		authenticated := l.request("GET", "/", nil)
 		authenticated.Header.Set("Authorization", "NTLM TlRM")
 		fetch(l.client(), authenticated)
-		before := l.net.dialCount(localOriginAddr)
+		before := l.net.DialCount(localOriginAddr)
 		fetch(l.client(), l.request("GET", "/", nil))
-		if l.net.dialCount(localOriginAddr) != before+1 {
+		if l.net.DialCount(localOriginAddr) != before+1 {
 			t.Error("another client got the authenticated connection to the member")
 		}
 	})

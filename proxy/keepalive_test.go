@@ -60,7 +60,7 @@ func TestKeepAliveRaces(t *testing.T) {
 					l.send(rawRequest(cmp.Or(tc.method, "POST"), "/"))
 					time.Sleep(tc.gap)
 				}
-				dials := l.net.dialCount(localOriginAddr)
+				dials := l.net.DialCount(localOriginAddr)
 				if int(lost.Load()) > tc.maxLost || served.Load()+lost.Load() != requests || dials > tc.maxDials {
 					t.Errorf("%d served, %d lost, %d connections", served.Load(), lost.Load(), dials)
 				}

@@ -1,21 +1,16 @@
-//go:build !race
-
 package proxy
 
 import (
-	"runtime/debug"
 	"testing"
 
-	hosts "backhand/gossip/gossiptest/lab"
+	"backhand/proxy/internal/proxytest"
 )
 
-// TestMain collects garbage less often. The live heap is small and each test allocates its own
-// agents, so the collector would take a sixth of the time. Most parallel tests wait for a timeout.
-func TestMain(m *testing.M) {
-	if isFullSuite() {
-		m.Run()
-		return
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+func skipUnlessFullSuite(t *testing.T) {
+	t.Helper()
+	if !proxytest.IsFullSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all")
 	}
-	debug.SetGCPercent(400)
-	hosts.MostlyWaiting(m)
 }

@@ -75,7 +75,7 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 				if got := busy(20); got != "from "+h2cAddr {
 					t.Errorf("before the DNS change: got %q", got)
 				}
-				if n := l.net.dialCount(h2cAddr); n > 2 {
+				if n := l.net.DialCount(h2cAddr); n > 2 {
 					t.Errorf("got %d connections without a DNS change", n)
 				}
 				name.move(movedAddr)

@@ -281,7 +281,7 @@ func TestPersistentAuth(t *testing.T) {
 			for range 3 {
 				alice.expect("", "a request", "Authorization: Negotiate YII=")
 			}
-			if n := l.net.dialCount("127.0.0.1:8080"); n != conns {
+			if n := l.net.DialCount("127.0.0.1:8080"); n != conns {
 				t.Errorf("Persistent-Auth: %s: %d connections, want %d", lasts, n, conns)
 			}
 		})
@@ -481,7 +481,7 @@ func TestConnAuthOverHTTP2(t *testing.T) {
 		l.startLoginFarm()
 		client := func() func(fields ...string) string {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+				return l.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 			}}
 			t.Cleanup(tr.CloseIdleConnections)
 			return func(fields ...string) string {
@@ -555,7 +555,7 @@ func TestPinnedConnectionIsNotShared(t *testing.T) {
 				l.outcomeCount()
 				l.sendTo(frontAddr, "192.0.2.8", "GET / HTTP/1.1\nHost: x\n\n")
 				l.outcomeCount()
-				if n := l.net.dialCount("127.0.0.1:8080"); n != tc.conns {
+				if n := l.net.DialCount("127.0.0.1:8080"); n != tc.conns {
 					t.Errorf("two clients had %d connections, want %d", n, tc.conns)
 				}
 			})

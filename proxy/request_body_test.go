@@ -37,7 +37,7 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, pausingPost)
 		time.Sleep(time.Second) // fake time; net/http waits 50 ms for the refusing members to read the rest
-		if l.net.dialCount("10.0.0.4:80") != 1 {
+		if l.net.DialCount("10.0.0.4:80") != 1 {
 			t.Error("the third member was not asked while the client was silent")
 		}
 		write(t, c, "3\r\ndef\r\n")
@@ -356,7 +356,7 @@ func TestUnwantedBody(t *testing.T) {
 				})
 				h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 				const addr = "10.0.0.1:81"
-				srv, ln := h.NewServer(ServerConfig{}), l.net.listen(addr)
+				srv, ln := h.NewServer(ServerConfig{}), l.net.Listen(addr)
 				go func() { _ = srv.Serve(halfCloseListener{ln}) }()
 				t.Cleanup(func() { _ = srv.Close() })
 				c := l.conn(clientAddr, addr)

@@ -525,7 +525,7 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				for name, addr := range map[string]string{"p": "10.0.0.20:80", "q": "10.0.0.21:80", "dead": deadAddr} {
 					l.addPhysical("web", name, "http://"+addr)
-					l.net.blackholed[addr] = name == "dead"
+					l.net.SetBlackholed(addr, name == "dead")
 					if name != "dead" {
 						l.serve(addr, respondWithName(name))
 					}
@@ -564,7 +564,7 @@ func TestTLSWithABusyServer(t *testing.T) {
 			s, addr := newSiteCerts(t, "shop.test"), "10.0.0.20:443"
 			cert := *s.certs["shop.test"]
 			srv := &http.Server{Handler: respondWithName("fine"), ErrorLog: log.New(io.Discard, "", 0)}
-			ln := tls.NewListener(l.net.listen(addr), &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			ln := tls.NewListener(l.net.Listen(addr), &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 				time.Sleep(row.busy)
 				return &tls.Config{Certificates: []tls.Certificate{cert}, MaxVersion: tls.VersionTLS12}, nil // in TLS 1.3 both ends write at once, which deadlocks a pipe
 			}})

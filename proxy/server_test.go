@@ -21,13 +21,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/proxytest"
 )
 
 // testServer is a test server on an in-memory network in a synctest bubble. It has no routes,
 // so every HTTP/1 request outside /status/ gets 404.
 type testServer struct {
 	t    *testing.T
-	net  *memNet
+	net  *proxytest.Network
 	h    *Handler
 	s    *Server
 	site Site
@@ -39,14 +40,14 @@ func withTestServer(t *testing.T, cfg ServerConfig, f func(t *testing.T, st *tes
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		st := newTestServer(t, cfg)
-		st.start(st.net.listen(frontAddr))
+		st.start(st.net.Listen(frontAddr))
 		t.Cleanup(st.stop)
 		f(t, st)
 	})
 }
 
 func newTestServer(t *testing.T, cfg ServerConfig) *testServer {
-	st := &testServer{t: t, net: newMemNet(), done: make(chan error, 1)}
+	st := &testServer{t: t, net: proxytest.NewNetwork(), done: make(chan error, 1)}
 	st.site = Site{StatusPath: "/status/", Status: respondWithName("status"), ClientHead: 10 * time.Second, KeepAlive: time.Minute}
 	st.h = New(Config{
 		Self: idOf("front"), Snapshot: func() *node.Snapshot { return node.NewSnapshot(node.Parts{Taken: time.Now()}) },
@@ -81,7 +82,7 @@ type client struct {
 // dial connects to the server from the given address and sends the given initial data.
 func (st *testServer) dial(from, first string) *client {
 	st.t.Helper()
-	nc, err := st.net.dial(st.t.Context(), netip.MustParseAddr(from), frontAddr)
+	nc, err := st.net.Dial(st.t.Context(), netip.MustParseAddr(from), frontAddr)
 	if err != nil {
 		st.t.Fatal(err)
 	}
@@ -298,7 +299,7 @@ func TestShutdown(t *testing.T) {
 		if !idle.isClosed() {
 			t.Error("an idle connection is not closed")
 		}
-		if _, err := st.net.dial(t.Context(), netip.Addr{}, frontAddr); err == nil {
+		if _, err := st.net.Dial(t.Context(), netip.Addr{}, frontAddr); err == nil {
 			t.Error("the listener still accepts")
 		}
 		if err := <-st.done; err != nil {
@@ -346,7 +347,7 @@ func TestServeAfterCloseAcceptsNothing(t *testing.T) {
 		if err := st.s.Close(); err != nil {
 			t.Error(err)
 		}
-		ln := st.net.listen(frontAddr)
+		ln := st.net.Listen(frontAddr)
 		if err := st.s.Serve(ln); err != nil {
 			t.Error(err)
 		}
@@ -398,7 +399,7 @@ func (l *flakyListener) Accept() (net.Conn, error) {
 func TestAcceptErrorsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newTestServer(t, ServerConfig{})
-		ln := &flakyListener{Listener: st.net.listen(frontAddr)}
+		ln := &flakyListener{Listener: st.net.Listen(frontAddr)}
 		for range 100 {
 			ln.errs = append(ln.errs, &net.OpError{Op: "accept", Err: syscall.EMFILE})
 		}
@@ -427,7 +428,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 func TestCloseInterruptsAcceptBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newTestServer(t, ServerConfig{})
-		ln := &flakyListener{Listener: st.net.listen(frontAddr)}
+		ln := &flakyListener{Listener: st.net.Listen(frontAddr)}
 		for range 1000 {
 			ln.errs = append(ln.errs, syscall.ENFILE)
 		}
@@ -445,7 +446,7 @@ func TestListenerThatIsBrokenEndsServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newTestServer(t, ServerConfig{})
 		broken := errors.New("broken")
-		err := st.s.Serve(&flakyListener{Listener: st.net.listen(frontAddr), errs: []error{broken}})
+		err := st.s.Serve(&flakyListener{Listener: st.net.Listen(frontAddr), errs: []error{broken}})
 		if !errors.Is(err, broken) || !strings.Contains(err.Error(), frontAddr) {
 			t.Errorf("Serve: %v", err)
 		}

@@ -288,9 +288,9 @@ func TestSplitKeepsReceivedRequestInItsFarm(t *testing.T) {
 					if crashes {
 						l.publishPort(heldOrigin)
 					}
-					if res := l.get("/"); res.StatusCode != want || l.net.dialCount(heldOrigin) != 1 {
+					if res := l.get("/"); res.StatusCode != want || l.net.DialCount(heldOrigin) != 1 {
 						t.Errorf("got %d %q after %d dials, want %d after 1", res.StatusCode, res.body,
-							l.net.dialCount(heldOrigin), want)
+							l.net.DialCount(heldOrigin), want)
 					}
 				})
 			})

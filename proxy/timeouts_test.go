@@ -172,7 +172,7 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 						tr := &http.Transport{
 							Protocols: protocols, DisableCompression: true,
 							DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-								return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+								return l.net.Dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
 							},
 						}
 						t.Cleanup(tr.CloseIdleConnections)

@@ -57,7 +57,7 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 	for _, h := range l.handler {
 		h.pools.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			if addr != localOriginAddr {
-				return l.net.dial(ctx, from, addr)
+				return l.net.Dial(ctx, from, addr)
 			}
 			c, err := s.dial(ctx, from, addr)
 			if w.noProbes {
@@ -392,14 +392,14 @@ func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			srv := &http.Server{Handler: respondWithName("ok"), Protocols: new(http.Protocols)}
 			srv.Protocols.SetUnencryptedHTTP2(true)
-			ln := l.net.listen(localOriginAddr)
+			ln := l.net.Listen(localOriginAddr)
 			go func() { _ = srv.Serve(ln) }()
 			t.Cleanup(func() { _ = srv.Close() })
 			own := newTestOrigin("web", localOriginAddr)
 			own.URL.Scheme, own.Reach.Idle = "h2c", -1
 			l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}})
-			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.dialCount(localOriginAddr) != 2 {
-				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.dialCount(localOriginAddr))
+			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.DialCount(localOriginAddr) != 2 {
+				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.DialCount(localOriginAddr))
 			}
 		})
 	})

@@ -1,7 +1,9 @@
-package proxy
+package workloads
 
 import (
 	"testing"
+
+	"backhand/proxy/internal/proxytest"
 )
 
 const (
@@ -134,7 +136,7 @@ func TestWorkloadsWithADefaultPage(t *testing.T) {
 func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 	t.Helper()
 	// A single seed can hide a bad result, so only the short suite stops after one good seed.
-	if !isLongSuite() {
+	if !proxytest.IsLongSuite() {
 		if worse, _ := w.compareWithLeastConn(t, got, *workloadSeed, 1).judgeResults(); !worse {
 			return
 		}

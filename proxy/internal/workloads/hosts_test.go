@@ -1,9 +1,11 @@
-package proxy
+package workloads
 
 import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"backhand/proxy/internal/proxytest"
 )
 
 //ci:slow
@@ -36,7 +38,7 @@ func TestWorkloadHostWithMostClientsTakesTurns(t *testing.T) {
 
 //ci:slow
 func TestWorkloadBusyIdenticalHosts(t *testing.T) {
-	if !isLongSuite() {
+	if !proxytest.IsLongSuite() {
 		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
 	}
 	t.Parallel()
@@ -59,7 +61,7 @@ func TestWorkloadBusyIdenticalHosts(t *testing.T) {
 //
 //ci:slow
 func TestWorkloadFilesThatNeedWorkers(t *testing.T) {
-	if !isLongSuite() {
+	if !proxytest.IsLongSuite() {
 		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
 	}
 	t.Parallel()

@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"backhand/proxy/internal/proxytest"
 )
 
 var workloadSites = flag.String("workload.sites", "", "range FIRST-LAST of the sites in TestWorkloadGenerated*")
@@ -23,7 +25,7 @@ func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 			t.Fatalf("invalid -workload.sites %q: want a range such as 1-400", *workloadSites)
 		}
 		return first, last
-	case isLongSuite():
+	case proxytest.IsLongSuite():
 		return 1, longCount
 	}
 	return 1, 3

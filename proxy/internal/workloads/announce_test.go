@@ -1,15 +1,17 @@
 //go:build !race
 
-package proxy
+package workloads
 
 import (
 	"slices"
 	"testing"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 //ci:slow
 func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	const load, work = 0.85, 0.4
 	w, capacity := workload{fronts: 4, from: 10, to: 40, announce: true}, 0.0
 	for i, cpus := range slices.Repeat([]int{2, 4, 4, 8}, 6) {
@@ -32,7 +34,7 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 //
 //ci:slow
 func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	w := workloads["unequal-cpus"]
 	w.fronts, w.announce = 3, true
 	got := w.simulate(t, *workloadSeed)

@@ -1,19 +1,25 @@
-package proxy
+package workloads
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
+	"net/url"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy"
+	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/proxytest"
 )
 
 // The workload type describes a simulated cluster and its traffic. It runs with the real proxy and
@@ -45,7 +51,7 @@ type workload struct {
 	classic     bool // use mod_backhand's classic chain instead of the default
 	leastConn   bool // balance by open connections, without agents on the members
 	randomTies  bool // with leastConn, break ties at random instead of in turn
-	tuned       bool // with leastConn, see workload_tuned_test.go
+	tuned       bool // with leastConn, see tuned_test.go
 	capacity    bool // configure the true capacity
 	unprotected bool
 	released    int // number of members that, like older agents, announce no LoadDetail
@@ -85,7 +91,9 @@ func (r workloadResult) String() string {
 
 type workloadRun struct {
 	workload
-	*lab
+	t          *testing.T
+	net        *proxytest.Network
+	reg        *candidacy.Registry
 	ctx        context.Context // ends with the run
 	begin      time.Time       // of the traffic
 	models     []*modelServer
@@ -93,11 +101,13 @@ type workloadRun struct {
 	frontAddrs []string
 	idle       []chan *modelConn // by front
 
-	// The fields below are guarded by lab.mu.
-	result workloadResult
-	times  []float64      // ms
-	queues []backendQueue // by front
-	sent   []int          // by front: requests since its last heartbeat
+	mu            sync.Mutex // guards the fields below
+	nodes         []*node.Node
+	staticServers []node.Physical
+	result        workloadResult
+	times         []float64      // ms
+	queues        []backendQueue // by front
+	sent          []int          // by front: requests since its last heartbeat
 }
 
 // elapsed returns the seconds since the traffic began.
@@ -170,38 +180,77 @@ func (w *workloadRun) newChain() *candidacy.Chain {
 	if w.sticky {
 		steps = slices.Concat([]string{"bySession"}, steps, []string{"addSession"})
 	}
-	return w.chain(steps...)
+	chain, errs := w.reg.Parse(steps)
+	if errs != nil {
+		w.t.Fatal(errs)
+	}
+	return chain
 }
 
 // startAgent starts an agent that acts as a member, as a front, or as both.
 func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool, seed uint64) *modelAgent {
-	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &Site{}
+	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &proxy.Site{}
 	if s != nil && w.announce {
 		w.addNode(name, s.addr).Direct = true // the node reports its meter, but requests bypass its agent
 		return a
 	}
 	if s != nil {
-		site.Origins = []*Origin{{
-			Farm: "web", URL: mustURL("http://" + s.addr), Meter: s.meter, Reach: Reach{Conns: s.connections},
+		site.Origins = []*proxy.Origin{{
+			Farm: "web", URL: &url.URL{Scheme: "http", Host: s.addr}, Meter: s.meter, Reach: proxy.Reach{Conns: s.connections},
 			Ready:         func() (bool, string) { return !a.refused.Load(), "down" },
 			ConnectFailed: func() { a.refused.Store(true); a.beatNow.Store(true) },
 		}}
 	}
 	if isFront {
 		a.chain = w.newChain()
-		route := Route{Farm: "web", Chain: a.chain}
+		route := proxy.Route{Farm: "web", Chain: a.chain}
 		if w.tuned {
 			route.RetryOn = []int{500, 502, 503, 504}
 		}
-		site.Routes = w.routes(route)
+		routes, err := proxy.NewRoutes([]proxy.Route{route})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		site.Routes = routes
 		w.frontAddrs, w.idle = append(w.frontAddrs, addr), append(w.idle, make(chan *modelConn, 64))
 	}
-	w.addNode(name, addr)
-	h, next := w.serveAgent(name, addr, site), new(atomic.Uint64)
+	self, next := w.addNode(name, addr), new(atomic.Uint64)
 	next.Store(node.Mix(seed<<8 + uint64(len(w.nodes)-1)))
-	h.cfg.Snapshot, h.cfg.Done, h.cfg.Seed = a.snap.Load, nil, func() uint64 { return node.Mix(next.Add(1)) }
+	w.serve(addr, proxy.New(proxy.Config{
+		Self: self.ID, Snapshot: a.snap.Load, LocalAddr: self.Addr.Addr, Dial: w.net.Dial,
+		Accept: netip.MustParsePrefix("10.0.0.0/24").Contains,
+		Seed:   func() uint64 { return node.Mix(next.Add(1)) },
+	}, site))
 	return a
 }
+
+// addNode adds a node that all agents know.
+func (w *workloadRun) addNode(name, addr string) *node.Node {
+	at := netip.MustParseAddrPort(addr)
+	n := &node.Node{Name: name, Addr: at, From: at.Addr(), State: node.Up, Interval: time.Second, Heard: time.Now()}
+	copy(n.ID[:], name)
+	w.nodes = append(w.nodes, n)
+	return n
+}
+
+// serve serves h at addr until the run ends.
+func (w *workloadRun) serve(addr string, h *proxy.Handler) {
+	srv, ln := h.NewServer(proxy.ServerConfig{}), w.net.Listen(addr)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := srv.Serve(ln); err != nil {
+			w.t.Errorf("serving %s: %v", addr, err)
+		}
+	})
+	w.t.Cleanup(func() {
+		_ = srv.Close()
+		wg.Wait()
+		_ = h.Drain(w.ctx) // closes the idle connections without waiting, because the run has ended
+	})
+}
+
+func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
+func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
 
 // sendBeat simulates a heartbeat: it updates node i with the current state of the given agent.
 func (w *workloadRun) sendBeat(i int, a *modelAgent) {
@@ -254,7 +303,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 		s.meter.Configure(options, time.Now())
 		name := fmt.Sprint("m", i)
 		if w.agentless || spec.static {
-			physicals[s] = node.Physical{Farm: "web", Name: name, URL: mustURL("http://" + s.addr)}
+			physicals[s] = node.Physical{Farm: "web", Name: name, URL: &url.URL{Scheme: "http", Host: s.addr}}
 		} else {
 			agents = append(agents, w.startAgent(name, agentAt(i), s, w.memberFronts && i < w.fronts, seed))
 		}
@@ -338,8 +387,9 @@ func (w *workloadRun) runClients(seed uint64) {
 // simulate runs the workload. The same seed gives the same requests.
 func (w workload) simulate(t *testing.T, seed uint64) (result workloadResult) {
 	w.fronts, w.from, w.to = cmp.Or(w.fronts, 1), cmp.Or(w.from, 4), cmp.Or(w.to, 22)
-	inLab(t, func(t *testing.T, l *lab) {
-		run := &workloadRun{workload: w, lab: l, ctx: t.Context()}
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // lets background dials end
+		run := &workloadRun{workload: w, t: t, net: proxytest.NewNetwork(), ctx: t.Context()}
 		run.startCluster(seed)
 		time.Sleep(3 * time.Second)
 		run.begin = time.Now()
@@ -351,8 +401,8 @@ func (w workload) simulate(t *testing.T, seed uint64) (result workloadResult) {
 			}, run.models)
 		}
 		run.runClients(seed)
-		l.mu.Lock()
-		defer l.mu.Unlock()
+		run.mu.Lock()
+		defer run.mu.Unlock()
 		result = run.result
 		if result.requests == 0 {
 			t.Fatal("no request was measured")

@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"cmp"
@@ -40,7 +40,7 @@ func (w *workloadRun) weighConnections(m *node.Member, open int64) float64 {
 	return float64(open+1) / w.throughput(s)
 }
 
-// checkApplication runs one health check, with fall 2 and rise 2. The caller holds lab.mu.
+// checkApplication runs one health check, with fall 2 and rise 2. The caller holds workloadRun.mu.
 func (s *modelServer) checkApplication() {
 	fails := s.faultStatus("page") >= 400 || s.fault.Load() == faultNoDatabase
 	s.change(func() { fails = fails || s.paused })
@@ -50,7 +50,7 @@ func (s *modelServer) checkApplication() {
 	s.failedLastCheck = fails
 }
 
-// backendQueue holds a front's requests while all servers are at maxconn. lab.mu guards it.
+// backendQueue holds a front's requests while all servers are at maxconn. workloadRun.mu guards it.
 type backendQueue struct {
 	open    int
 	waiting []chan struct{}

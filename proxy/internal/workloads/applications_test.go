@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"fmt"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"backhand/proxy/internal/proxytest"
 )
 
 // TestWorkloadGeneratedApplications is like TestWorkloadGeneratedSites for sites that are modeled
@@ -16,7 +18,7 @@ import (
 //
 //ci:slow
 func TestWorkloadGeneratedApplications(t *testing.T) {
-	if *workloadSites == "" && !isLongSuite() {
+	if *workloadSites == "" && !proxytest.IsLongSuite() {
 		t.Skip("slow test: set BACKHAND_TEST=all, without the race detector")
 	}
 	var mu sync.Mutex

@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"bufio"
@@ -142,8 +142,8 @@ func (c *modelClient) writeHeaders(ctx context.Context, headers []byte) (*modelC
 		default:
 		}
 	}
-	from := netip.MustParseAddr(cmp.Or(c.client, clientAddr))
-	conn, err := c.run.net.dial(ctx, from, c.run.frontAddrs[c.front])
+	from := netip.MustParseAddr(cmp.Or(c.client, "192.0.2.7"))
+	conn, err := c.run.net.Dial(ctx, from, c.run.frontAddrs[c.front])
 	if err == nil {
 		_, err = conn.Write(headers)
 	}

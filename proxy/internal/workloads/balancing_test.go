@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"cmp"
@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"backhand/gossip/gossiptest/lab"
+	"backhand/proxy/internal/proxytest"
 )
 
 var workloadSeed = flag.Uint64("workload.seed", 1, "seed of the requests in TestWorkload*")
@@ -39,7 +42,7 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 // inFullSuite returns the given workload names, with a leading space, if BACKHAND_TEST=all is set.
 // Otherwise it returns "".
 func inFullSuite(names string) string {
-	if !isFullSuite() {
+	if !proxytest.IsFullSuite() {
 		return ""
 	}
 	return " " + names
@@ -58,7 +61,7 @@ func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio flo
 
 //ci:slow
 func TestWorkloadsAgainstLeastConnections(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	for maxRatio, names := range map[float64]string{
 		0.5:  "chatty-polls",
 		1:    "quiet two-slow unequal-hosts mostly-waiting",
@@ -91,7 +94,7 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 
 //ci:slow
 func TestWorkloadsWithLearnedCapacity(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	forWorkloads(t, "unequal-workers unequal-cpus cold-start", func(t *testing.T, w workload, got workloadResult) {
 		w.capacity = true
 		checkMean(t, got, w, 1.15)
@@ -100,7 +103,7 @@ func TestWorkloadsWithLearnedCapacity(t *testing.T) {
 
 //ci:slow
 func TestWorkloadsWithIdleStreams(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	names := "events polls events/agentless polls/agentless downloads"
 	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
 		if got.mean > 120 || got.failed > 0 {
@@ -145,7 +148,7 @@ func TestWorkloadsRecoverFromOverload(t *testing.T) {
 
 //ci:slow
 func TestWorkloadsLiftAUselessLimit(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	forWorkloads(t, "slower-and-busier", func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed > 2 || got.mean > 1700 {
 			t.Error("the limit stayed on servers that answer any number of requests in 1.2 s")
@@ -155,7 +158,7 @@ func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 
 //ci:slow
 func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
-	skipUnlessFullSuite(t)
+	lab.Long(t)
 	names := "slow-database traffic-rise slow-uploads burst-of-posts rise-of-searches rare-reports"
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 		w.unprotected = true

@@ -1,4 +1,4 @@
-package proxy
+package workloads
 
 import (
 	"cmp"
@@ -170,7 +170,7 @@ func (s *modelServer) startServer() {
 	srv := &http.Server{Handler: s, BaseContext: func(net.Listener) context.Context {
 		return context.WithValue(context.Background(), serverLifetimeKey{}, life)
 	}}
-	ln := s.run.net.listen(s.addr)
+	ln := s.run.net.Listen(s.addr)
 	go func() { _ = srv.Serve(ln) }()
 	context.AfterFunc(s.run.ctx, func() { _ = srv.Close() })
 	s.stop = func() {

@@ -1,34 +1,15 @@
-package proxy
+package workloads
 
 import (
 	"fmt"
-	"os"
-	"runtime/debug"
-	"slices"
 	"testing"
+
+	"backhand/proxy/internal/proxytest"
 )
 
-func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
-
-func skipUnlessFullSuite(t *testing.T) {
-	t.Helper()
-	if !isFullSuite() {
-		t.Skip("slow test: set BACKHAND_TEST=all")
-	}
-}
-
-// isLongSuite reports whether the full suite is running without the race detector. With the race
-// detector, the comparisons of balancing policies would take minutes.
-func isLongSuite() bool { return isFullSuite() && !hasRaceDetector() }
-
-func hasRaceDetector() bool {
-	info, _ := debug.ReadBuildInfo()
-	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-}
-
-// inLongSuite returns the given workload names if isLongSuite reports true, and "" otherwise.
+// inLongSuite returns the given workload names in the long suite, and "" otherwise.
 func inLongSuite(names string) string {
-	if !isLongSuite() {
+	if !proxytest.IsLongSuite() {
 		return ""
 	}
 	return " " + names
