@@ -1,13 +1,10 @@
 package main
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"backhand/agent/agenttest"
-	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
@@ -57,23 +54,5 @@ func TestWatchRepeatsNoEventAfterAnUpgrade(t *testing.T) {
 	}
 	if want := "2026-11-01 12:00:00  started\n2026-11-01 13:00:00  started\n"; out.String() != want {
 		t.Error(out.String())
-	}
-}
-
-func TestEventsSurviveUpgrades(t *testing.T) {
-	lab.Long(t)
-	t.Parallel()
-	h := install(t, "www1", "")
-	h.start("")
-	h.upgrade()
-	h.linkBinary("/bin/false")
-	h.command("upgrade")
-	h.linkBinary(agenttest.BuildAgent(t))
-	h.upgrade()
-	out := h.mustRun("events", "--since", "1d")
-	got := regexp.MustCompile(`www1 (started|stopped|upgrad\w+( failed)?)`).FindAllString(out, -1)
-	want := "www1 started, www1 upgrading, www1 started, www1 upgrade failed, www1 upgrading, www1 started"
-	if strings.Join(got, ", ") != want {
-		t.Error(out)
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -14,8 +15,13 @@ import (
 func TestLinkedPackagesAreListed(t *testing.T) {
 	t.Parallel()
 	const file = "linked_packages.txt"
-	linked := strings.Fields(shellIn(t, ".", `go list -deps -f '{{if not .Standard}}{{.ImportPath}}{{end}}' . 2>/dev/null`,
-		"GOOS=linux", "GOARCH=amd64", "CGO_ENABLED=0"))
+	list := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", ".")
+	list.Env = append(os.Environ(), "GOOS=linux", "GOARCH=amd64", "CGO_ENABLED=0")
+	out, err := list.Output()
+	if err != nil {
+		t.Fatalf("%s: %v", list, err)
+	}
+	linked := strings.Fields(string(out))
 	slices.Sort(linked)
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(strings.Join(linked, "\n")+"\n"), 0o644); err != nil {

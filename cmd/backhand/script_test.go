@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -16,9 +15,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(pebbleDirVariable); dir != "" {
-		log.Fatal(runPebble(dir))
-	}
 	// The race detector would delay each command's exit by a second, during which its results go
 	// stale.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))

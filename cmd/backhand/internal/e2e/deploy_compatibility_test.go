@@ -1,0 +1,97 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// deployStep is a deploy command, and the text that it must print.
+type deployStep struct {
+	program string
+	host    *versionedAgent
+	args    string
+	isOK    bool
+	want    string
+}
+
+// All clients come through an agent of release 1.5, which neither reports results nor knows
+// verdicts, farms or deployments in place.
+func TestDeployBesideRelease15(t *testing.T) {
+	deployBeside(t, "1.5", func(old, current *versionedAgent) []deployStep {
+		return []deployStep{
+			{current.program, old, "--in-place -- true", false, "too old"},
+			{current.program, current, "--farm web --grace 0s --version v2 -- touch " + current.brokenFile, false, "the release is bad"},
+			{old.program, old, "--health-timeout 1s -- true", false, "the command was not run"},
+			{current.program, current, "--farm web --version v1 -- rm " + current.brokenFile, true, "the release is good"},
+			{old.program, current, "--grace 0s -- true", true, "in service again"},
+		}
+	})
+}
+
+// Each agent judges a release by the reports of the other.
+func TestDeployBesideRelease16(t *testing.T) {
+	deployBeside(t, "1.6", func(old, current *versionedAgent) (steps []deployStep) {
+		for _, hosts := range [][2]*versionedAgent{{current, old}, {old, current}} {
+			h, other := hosts[0], hosts[1]
+			steps = append(steps,
+				deployStep{other.program, h, "--grace 1s --version v2 -- touch " + h.brokenFile, false, "the release is bad"},
+				deployStep{other.program, other, "-- true", false, "the command was not run"},
+				deployStep{h.program, h, "--version v1 -- rm " + h.brokenFile, true, "the release is good"})
+		}
+		return steps
+	})
+}
+
+// deployBeside runs commands on an agent of an older release, and on a current one.
+func deployBeside(t *testing.T, release string, steps func(old, current *versionedAgent) []deployStep) {
+	lab.Need(t)
+	t.Parallel()
+	keys, program := filepath.Join(t.TempDir(), "keys"), agenttest.BuildAgent(t)
+	if out, err := exec.Command(program, "keygen", keys).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	group, gossip := net.JoinHostPort("239.255.221.20", freePort(t)), fmt.Sprintf("keys = %q\n", keys)
+	old := startVersion(t, buildRelease(t, release), "old", group, gossip)
+	current := startVersion(t, program, "new", group, gossip)
+	old.waitForOrigin(t, "new")
+	current.waitForPeer(t, "old", status.Up)
+
+	ctx, stop := context.WithTimeout(t.Context(), 4*deployTimeout)
+	fronts := []*versionedAgent{old}
+	if release != "1.5" { // each forwards only to the other, so the old one needs that for a verdict
+		fronts = append(fronts, current)
+	}
+	var visitor sync.WaitGroup
+	defer visitor.Wait()
+	defer stop()
+	visitor.Go(func() {
+		for client := (http.Client{Timeout: time.Minute}); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+			for _, front := range fronts {
+				if res, err := client.Get(front.url + "/account"); err == nil {
+					res.Body.Close()
+				}
+			}
+		}
+	})
+	for _, step := range steps(old, current) {
+		args := append([]string{"deploy", "--config", step.host.file}, strings.Fields(step.args)...)
+		out, err := exec.CommandContext(ctx, step.program, args...).CombinedOutput()
+		if (err == nil) != step.isOK || !strings.Contains(string(out), step.want) {
+			t.Fatalf("deploy %s on the %s agent: %v, want %q:\n%s", step.args, step.host.name, err, step.want, out)
+		}
+	}
+}

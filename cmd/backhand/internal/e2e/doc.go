@@ -1,0 +1,3 @@
+// Package e2e has only tests. They run the built binary and its packages as operators do: on
+// loopback, in network namespaces, beside earlier releases, and with real servers and browsers.
+package e2e
