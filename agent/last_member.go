@@ -49,7 +49,7 @@ func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 			isLeaving := m.Node != nil && rollout.ParseBeat(m.Node.Deployment).WantsDrain
 			h := m.Health(s.Taken)
 			mayServe := farmguard.IsAvailable(f, m, s.Taken) || (h.LastResort && h.State == node.HealthUnknown)
-			return m != host && !isLeaving && mayServe && !farmguard.FailsHomePage(m, host)
+			return m != host && !isLeaving && mayServe && !farmguard.FailsOwnRequests(m, host, s.Taken)
 		}
 		if host != nil && farmguard.IsAvailable(f, host, s.Taken) && f.Others.Candidates == 0 &&
 			!slices.ContainsFunc(f.Members, replacesHost) {

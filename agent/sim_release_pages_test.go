@@ -472,3 +472,28 @@ func TestBadReleaseOnOneOfThreeHostsIsReported(t *testing.T) {
 		s.wantMessages(2*time.Minute, "A deployment has failed")
 	})
 }
+
+// On a site without visitors, only check_pages show that the second host is broken.
+//
+//ci:slow
+func TestCheckedPagesKeepTheLastWorkingMember(t *testing.T) {
+	t.Parallel()
+	for _, wasDeployed := range []bool{false, true} {
+		simulateCheckedSite(t, 2, healthPage, func(s *simSite) {
+			last, broken := s.members[0], s.members[1]
+			if wasDeployed {
+				s.must(s.wait(s.deploy(broken, goodRelease, drained)))
+			}
+			broken.app.set(brokenPages)
+			for range 5 { // a scanner's errors make the agents request their pages
+				s.visitor.get(broken, "/scan?fail=true")
+			}
+			time.Sleep(time.Minute)
+			s.wantError(last.command("drain", last), "member of")
+			d := s.deploy(last, goodRelease, drained)
+			time.Sleep(time.Minute)
+			s.wantRuns(0, d)
+			s.must(s.wait(s.deploy(broken, goodRelease, drained)))
+		})
+	}
+}

@@ -57,8 +57,8 @@ func (m *Member) updatePageEvidence(now time.Time) *pageEvidence {
 	return e
 }
 
-// assessPages sets Health.Pages and Health.FailsAlone. It must follow assessMembers and
-// findBrokenMembers.
+// assessPages sets Pages, FailsAlone and FailsMostChecks in each member's Health. It must follow
+// assessMembers and findBrokenMembers.
 func (f *Farm) assessPages(alive []*Member, now time.Time) {
 	for _, m := range f.Members {
 		m.assessment.Pages = m.judgePages(now)
@@ -66,6 +66,7 @@ func (f *Farm) assessPages(alive []*Member, now time.Time) {
 	for _, m := range alive {
 		e, failsChecks := &m.Live.assessed.pages, m.failsChecksAlone(alive)
 		e.failsMostAlone = failsChecks && e.checks.failed > e.checks.passed
+		m.assessment.FailsMostChecks = e.failsMostAlone
 		m.assessment.FailsAlone = failsChecks || m.failsRequestsAlone(alive)
 	}
 }

@@ -215,7 +215,7 @@ func (g *Guard) canReplace(m, host *node.Member, isDeployment bool, now time.Tim
 	switch h := m.Health(now); {
 	case h.LastResort:
 		return h.State != node.HealthFailing && host.Health(now).LastResort
-	case m.Unfit() != "" || h.Has(node.FaultSilent) || FailsHomePage(m, host):
+	case m.Unfit() != "" || h.Has(node.FaultSilent) || FailsOwnRequests(m, host, now):
 		return false
 	case isQueued && g.hasRelease(host, m):
 		return true // load balancers may disagree about which of them needs the rollback more
@@ -240,13 +240,14 @@ func rankDamage(m, other *node.Member, isDeployment bool, now time.Time) int {
 	return 0
 }
 
-// FailsHomePage reports whether the home page fails at m but not at the other member. Some
-// applications have none.
-func FailsHomePage(m, other *node.Member) bool {
+// FailsOwnRequests reports whether m fails the requests of its own agent, for the home page or for
+// most of check_pages, and the other member does not. Some applications have no home page.
+func FailsOwnRequests(m, other *node.Member, now time.Time) bool {
 	fails := func(m *node.Member) bool {
 		bits := readBeat(m).HomePages.Failing
-		return bits != 0 &&
+		failsHomePage := bits != 0 &&
 			bits>>uint(slices.IndexFunc(m.Node.Services, func(s node.Service) bool { return s.Farm == m.Farm }))&1 != 0
+		return failsHomePage || m.Health(now).FailsMostChecks
 	}
 	return fails(m) && !fails(other) && !readBeat(other).HomePages.Pending
 }
