@@ -219,15 +219,16 @@ func TestRestartsInARowSendNothing(t *testing.T) {
 //ci:slow
 func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
 	lab.Long(t)
-	for _, isBad := range []bool{false, true} {
+	for _, previous := range []release{goodRelease, brokenCart, deadRelease} {
 		simulateQuietSite(t, 1, cheapCheck+"check_pages = ['/', '/cart']\n", func(s *notifiedSite) {
 			h, options, want := s.members[0], inPlace, "backhand deploy with v2"
 			options.Version = "v2"
-			if isBad {
-				s.wantError(s.wait(s.deploy(h, brokenCart, options)), "the release is bad")
-				want = "backhand deploy with the last version that worked"
+			err := s.wait(s.deploy(h, previous, options))
+			if previous == goodRelease {
+				s.must(err)
 			} else {
-				s.must(s.wait(s.deploy(h, goodRelease, options)))
+				s.wantError(err, map[release]string{brokenCart: "the release is bad", deadRelease: "not healthy"}[previous])
+				want = "backhand deploy with the last version that worked"
 			}
 			options.Version = "v3"
 			s.must(s.wait(s.deploy(h, goodRelease, options)))

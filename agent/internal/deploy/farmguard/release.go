@@ -86,7 +86,7 @@ func (g *Guard) Releases(s *node.Snapshot) (all []status.Release) {
 				if d.newVersion != "" && d.newVersion != d.oldVersion {
 					r.Version, r.Previous = d.newVersion, d.oldVersion
 				}
-				if d.wasBad {
+				if d.wasBad || d.wasDown {
 					r.Previous = "" // the status would advise going back to it
 				}
 				all = append(all, r)
