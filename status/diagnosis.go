@@ -293,8 +293,10 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 
 // diagnoseShared blames what the members have in common. state is "failing" or "slow".
 func diagnoseShared(f *farmStatus, all []*memberStatus, state string) diagnosis {
-	const without = ", without a deployment or a rise in requests"
-	name := f.problemLabel()
+	name, without := f.problemLabel(), ""
+	if f.history.onset.hasUsual { // an agent that has just started has not seen what came before
+		without = ", without a deployment or a rise in requests"
+	}
 	d := diagnosis{diagnosisShared, "All hosts of " + name + " are " + state + without, "check what they share, such as the database"}
 	if len(all) == 1 {
 		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state + without, "check the application and its database"}
