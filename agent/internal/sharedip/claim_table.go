@@ -214,8 +214,8 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 			s.Spares = append(s.Spares, id)
 		}
 	}
-	s.Remedy = "start backhand and 'backhand addresses' (backhand-addresses.service) on each load balancer, " +
-		"or run 'backhand doctor' if both are running"
+	s.Remedy = "on each load balancer that is neither holder nor standby, start backhand and restart " +
+		"'backhand addresses' (backhand-addresses.service); if that does not help, run 'backhand doctor'"
 	switch _, hasManager := b.claims[b.self]; {
 	case hasManager && b.localErrors[a] != "":
 		s.Problem = fmt.Sprintf("shared address %v: %s", a, b.localErrors[a])
