@@ -219,16 +219,15 @@ func TestRestartsInARowSendNothing(t *testing.T) {
 //ci:slow
 func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
 	lab.Long(t)
-	for _, previous := range []release{goodRelease, brokenCart, deadRelease} {
+	for _, isBad := range []bool{false, true} {
 		simulateQuietSite(t, 1, cheapCheck+"check_pages = ['/', '/cart']\n", func(s *notifiedSite) {
 			h, options, want := s.members[0], inPlace, "backhand deploy with v2"
 			options.Version = "v2"
-			err := s.wait(s.deploy(h, previous, options))
-			if previous == goodRelease {
-				s.must(err)
-			} else {
-				s.wantError(err, map[release]string{brokenCart: "the release is bad", deadRelease: "not healthy"}[previous])
+			if isBad {
+				s.wantError(s.wait(s.deploy(h, brokenCart, options)), "the release is bad")
 				want = "backhand deploy with the last version that worked"
+			} else {
+				s.must(s.wait(s.deploy(h, goodRelease, options)))
 			}
 			options.Version = "v3"
 			s.must(s.wait(s.deploy(h, goodRelease, options)))
@@ -238,6 +237,20 @@ func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
 			s.wantMessages(2*time.Minute, want)
 		})
 	}
+}
+
+//ci:slow
+func TestRollbackAdviceNamesNoUnhealthyRelease(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 2, cheapCheck, func(s *notifiedSite) {
+		h, options := s.members[0], drained
+		options.Version, options.HealthTimeout = "v2", 20*time.Second // too short for a message
+		s.wantError(s.wait(s.deploy(h, deadRelease, options)), "not healthy")
+		options.Version = "v1"
+		s.must(s.wait(s.deploy(h, goodRelease, options)))
+		s.setOutage(deadRelease)
+		s.wantMessages(2*time.Minute, "backhand deploy with the last version that worked")
+	})
 }
 
 //ci:slow
@@ -497,4 +510,17 @@ func TestCheckedPagesKeepTheLastWorkingMember(t *testing.T) {
 			s.must(s.wait(s.deploy(broken, goodRelease, drained)))
 		})
 	}
+}
+
+//ci:slow
+func TestRestartedAgentDoesNotRuleOutADeployment(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, cheapCheck, func(s *notifiedSite) {
+		h := s.members[0]
+		s.must(s.wait(s.deploy(h, goodRelease, inPlace)))
+		s.setOutage(deadRelease)
+		h.stop()
+		h.start()
+		s.wantMessages(3*time.Minute, "The only host of web is failing.\n")
+	})
 }

@@ -34,7 +34,7 @@ const unclearCause = "The cause is unclear"
 type Release struct {
 	Farm, Member string
 	// Version and Previous are the member's versions after and before it. Either may be empty,
-	// and Previous is empty if that release was bad, or failed its health check.
+	// and Previous is empty if that release was bad, or its deployment failed.
 	Version, Previous string
 	Began, Ended      time.Time // from the start of its program until it returned to service
 }

@@ -24,7 +24,7 @@ type deployment struct {
 	isInstalling bool
 	isPending    bool
 	wasDown      bool   // before the program
-	wasBad       bool   // the verdict before the program
+	badVersion   string // the label when a deployment was last seen to have failed, or to be bad
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
 }
@@ -49,6 +49,11 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 		d.judgedAt, d.isPending = now, beat.Verdict == rollout.Pending
 		g.deployments[m.Key] = d
 	}
+	version, _ := m.Label(VersionLabel)
+	if beat.Step == rollout.Failed || beat.Verdict == rollout.Bad {
+		d.seenAt, d.badVersion = now, version
+		g.deployments[m.Key] = d
+	}
 	if !beat.Step.IsBeforeProgram() && !beat.Step.IsInstalling() {
 		return
 	}
@@ -60,10 +65,9 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 		d.startedAt = now
 	}
 	d.seenAt, d.isInstalling = now, beat.Step.IsInstalling()
-	switch version, _ := m.Label(VersionLabel); {
+	switch {
 	case !d.isInstalling:
 		d.oldVersion, d.wasDown = version, isOriginDown(m)
-		d.wasBad = beat.Verdict == rollout.Bad
 	case version != d.oldVersion:
 		d.installedAt, d.newVersion = now, version
 	default:
@@ -86,7 +90,7 @@ func (g *Guard) Releases(s *node.Snapshot) (all []status.Release) {
 				if d.newVersion != "" && d.newVersion != d.oldVersion {
 					r.Version, r.Previous = d.newVersion, d.oldVersion
 				}
-				if d.wasBad || d.wasDown {
+				if r.Previous == d.badVersion {
 					r.Previous = "" // the status would advise going back to it
 				}
 				all = append(all, r)
