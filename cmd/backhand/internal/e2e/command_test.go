@@ -21,7 +21,8 @@ func runBackhand(t *testing.T, args ...string) (code int, stdout, stderr string)
 	var out, errs strings.Builder
 	cmd := exec.CommandContext(t.Context(), agenttest.BuildAgent(t), args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); cmd.ProcessState == nil {
+	err := cmd.Run()
+	if cmd.ProcessState == nil { // it has not started
 		return -1, "", err.Error()
 	}
 	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
