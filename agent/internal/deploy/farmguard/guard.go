@@ -241,13 +241,18 @@ func rankDamage(m, other *node.Member, isDeployment bool, now time.Time) int {
 }
 
 // FailsOwnRequests reports whether m fails the requests of its own agent, for the home page or for
-// most of check_pages, and the other member does not. Some applications have no home page.
+// most of check_pages, and the other member does not.
 func FailsOwnRequests(m, other *node.Member, now time.Time) bool {
+	return failsHomePage(m, other) || (m.Health(now).FailsMostChecks && !other.Health(now).FailsMostChecks)
+}
+
+// failsHomePage reports whether the home page fails at m but not at the other member. Some
+// applications have none.
+func failsHomePage(m, other *node.Member) bool {
 	fails := func(m *node.Member) bool {
 		bits := readBeat(m).HomePages.Failing
-		failsHomePage := bits != 0 &&
+		return bits != 0 &&
 			bits>>uint(slices.IndexFunc(m.Node.Services, func(s node.Service) bool { return s.Farm == m.Farm }))&1 != 0
-		return failsHomePage || m.Health(now).FailsMostChecks
 	}
 	return fails(m) && !fails(other) && !readBeat(other).HomePages.Pending
 }

@@ -142,7 +142,7 @@ func (g *Guard) judgeReleases(
 // failsOnProbation reports whether m was just deployed, and fails where host works. That covers the
 // faults that begin after the verdict, and the hosts before 1.6, which have none.
 func (g *Guard) failsOnProbation(m, host *node.Member, now time.Time) bool {
-	if !g.isOnProbation(m, now) || FailsOwnRequests(host, m, now) { // host needs a repair more
+	if !g.isOnProbation(m, now) || failsHomePage(host, m) { // host needs a repair more
 		return false
 	}
 	d := g.deployments[m.Key]
@@ -151,5 +151,5 @@ func (g *Guard) failsOnProbation(m, host *node.Member, now time.Time) bool {
 		since = d.judgedAt
 	}
 	_, excess := m.Live.Failures(host.Live, since)
-	return (isOriginDown(m) && !d.wasDown) || FailsOwnRequests(m, host, now) || excess >= minFailures
+	return (isOriginDown(m) && !d.wasDown) || failsHomePage(m, host) || excess >= minFailures
 }
