@@ -68,13 +68,16 @@ echo "${WG_CONF/PEER_PUBLIC_KEY/$first_key}" |
 	sed 's|\.1/24|.2/24|; s|\.2/32|.1/32|; s|\.12:|.11:|' >2/wg/wg0.conf
 "$BACKHAND" keygen keys >/dev/null
 for i in 1 2; do on $i wg-quick up wg0 >$i/wg.log 2>&1; done
+# Both setups end before an agent starts. An agent that started after the other host's last test beat
+# would tell that host's setup that it has not heard it.
+setups=()
 for i in 1 2; do
-	{
-		on $i "$BACKHAND" setup --balancer --origin 8080 --keys - \
-			--address 10.99.0.$i --peer 10.99.0.1 --peer 10.99.0.2 <keys
-		on $i "$BACKHAND" run
-	} >$i/agent.log 2>&1 &
+	on $i "$BACKHAND" setup --balancer --origin 8080 --keys - \
+		--address 10.99.0.$i --peer 10.99.0.1 --peer 10.99.0.2 <keys >$i/setup.log 2>&1 &
+	setups+=($!)
 done
+for pid in "${setups[@]}"; do wait "$pid"; done
+for i in 1 2; do on $i "$BACKHAND" run >$i/agent.log 2>&1 & done
 
 # With its own web server drained, the first host must use the tunnel.
 is_served_by_second() { [ "$(on 2 curl -s --max-time 5 http://203.0.113.11/)" = www2 ]; }
