@@ -117,9 +117,9 @@ func (l *certbotLab) waitUntilHealthy(hosts ...*scratchHost) {
 	for _, h := range hosts {
 		lab.Eventually(l.t, 2*time.Minute, func() error {
 			out, err := h.tryRun("backhand doctor --for 1s; backhand status", "")
-			// A busy test machine may pause the agent.
+			// A busy test machine, or its hypervisor, may pause the agent.
 			for _, m := range regexp.MustCompile(`(?m)^finding.*`).FindAllString(out, -1) {
-				if !strings.Contains(m, "paused") && !strings.Contains(m, "late") {
+				if !regexp.MustCompile(`paused|late|hypervisor steals`).MatchString(m) {
 					return fmt.Errorf("%s:\n%s", h.name, out)
 				}
 			}
