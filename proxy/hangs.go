@@ -165,7 +165,13 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	if waited < e.hang.Patience(x.uptime(), usual) {
 		return
 	}
+	if !at.ended {
+		x.timeouts.scheduleCheck(now.Add(time.Second))
+	}
 	at.reportHang(waited)
+	if at.mayBeInMovingQueue(now) {
+		return
+	}
 	s := node.Sample{Class: at.class, Result: node.GaveUp}
 	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
 		at.hasHung, s.Result = true, node.Failed
@@ -175,7 +181,4 @@ func (at *attempt) checkMemberHang(now time.Time) {
 	}
 	e.describeFailure(x.uptime(), &s)
 	at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient())))
-	if !at.ended {
-		x.timeouts.scheduleCheck(now.Add(time.Second))
-	}
 }

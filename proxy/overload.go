@@ -116,10 +116,24 @@ func (at *attempt) joinConnQueue() node.QueueGroups {
 func hasQueue(m *node.Member) bool { return m != nil && m.Service != nil && m.Service.Queued > 0 }
 
 // memberHasQueue reports whether the latest beat of the attempt's member announces a queue.
-func (at *attempt) memberHasQueue() bool {
+func (at *attempt) memberHasQueue() bool { return hasQueue(at.currentMember()) }
+
+// mayBeInMovingQueue reports whether an overload explains the attempt's wait. A member whose
+// application hangs can have a queue too, but completes no requests.
+func (at *attempt) mayBeInMovingQueue(now time.Time) bool {
+	m := at.currentMember()
+	return at.mayBeQueuedAtMember() && m != nil && completesRequests(m, now)
+}
+
+// currentMember returns the attempt's member with its latest beat, or nil if it has left the farm.
+func (at *attempt) currentMember() *node.Member {
 	x := at.x
-	return slices.ContainsFunc(x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm).Members,
-		func(m *node.Member) bool { return m.Live == at.live && hasQueue(m) })
+	for _, m := range x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm).Members {
+		if m.Live == at.live {
+			return m
+		}
+	}
+	return nil
 }
 
 // recordOverload records the end of an attempt that may have been queued.
@@ -157,8 +171,9 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 		if len(names) == 0 || (len(summary.Members) == 0 && now.Sub(since) < namingDelay) {
 			continue
 		}
-		if !h.overloads.IsMoving(now, f.Name) || !completesRequests(f, snap.Taken) { // the application hangs, and more servers would too
-			continue
+		isServing := func(m *node.Member) bool { return completesRequests(m, snap.Taken) }
+		if !h.overloads.IsMoving(now, f.Name) || !slices.ContainsFunc(f.Members, isServing) {
+			continue // the application hangs, and more servers would too
 		}
 		if len(names) > maxNames {
 			names = append(names[:maxNames], "others")
@@ -180,11 +195,9 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 }
 
 // completesRequests reports whether a member has served a request lately, for any agent.
-func completesRequests(f *node.Farm, now time.Time) bool {
+func completesRequests(m *node.Member, now time.Time) bool {
 	const lately = 10 * time.Second
-	return slices.ContainsFunc(f.Members, func(m *node.Member) bool {
-		return m.Service == nil || m.Service.Completions > 0 || m.Live.InTimeSince(now.Add(-lately))
-	})
+	return m.Service == nil || m.Service.Completions > 0 || m.Live.InTimeSince(now.Add(-lately))
 }
 
 func overloadRemedy(s overload.Summary, site *site) string {

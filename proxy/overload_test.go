@@ -1,8 +1,12 @@
 package proxy
 
 import (
+	"net/http"
+	"slices"
 	"testing"
+	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 )
 
@@ -25,5 +29,53 @@ func TestIsAnonymousGet(t *testing.T) {
 		if got := isAnonymousGet(&req); got != tc.want {
 			t.Errorf("%s with %s: got %v, want %v", tc.method, tc.header, got, tc.want)
 		}
+	}
+}
+
+func TestWaitInAMovingQueueIsNoHang(t *testing.T) {
+	for name, tc := range map[string]struct {
+		queued      int
+		completions float64
+		wantHangs   int
+	}{
+		"moving queue": {queued: 50, completions: 10},
+		"stuck queue":  {queued: 50, wantHangs: 1},
+		"no queue":     {completions: 10, wantHangs: 1},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.serve(localOriginAddr, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.RawQuery == "wait" {
+					time.Sleep(25 * time.Second)
+				}
+			}))
+			l.startFrontAndMember(l.webSite(), Reach{})
+			l.editServices(func(s *node.Service) { s.Queued, s.Completions = tc.queued, tc.completions })
+			snap := l.snapshot("front")
+			l.handler["front"].cfg.Snapshot = func() *node.Snapshot { return snap }
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/"))
+
+			start, member := time.Now(), snap.Farm("web").Members[0].Live
+			time.AfterFunc(20*time.Second, func() {
+				if hangs, _ := member.Failures(member, start); hangs != tc.wantHangs {
+					t.Errorf("%s: %d requests count as hanging, want %d", name, hangs, tc.wantHangs)
+				}
+			})
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?wait"))
+			if took := time.Since(start); took < 25*time.Second {
+				t.Errorf("%s: the request ended after %v", name, took)
+			}
+		})
+	}
+}
+
+// editServices replaces each node's beat with an edited copy, which the next snapshot uses.
+func (l *lab) editServices(edit func(*node.Service)) {
+	for i, n := range l.nodes {
+		next := *n
+		next.Services = slices.Clone(n.Services)
+		for j := range next.Services {
+			edit(&next.Services[j])
+		}
+		l.nodes[i] = &next
 	}
 }

@@ -97,14 +97,7 @@ func TestQueueExcusesOnlyRequestsThatMayBeInIt(t *testing.T) {
 				l.serveAgent("front", frontAddr, site)
 			}
 			front, calm := l.handler["front"], l.snapshot("front")
-			for i, n := range l.nodes {
-				next := *n
-				next.Services = slices.Clone(n.Services)
-				for j := range next.Services {
-					next.Services[j].Queued = 1
-				}
-				l.nodes[i] = &next
-			}
+			l.editServices(func(s *node.Service) { s.Queued = 1 })
 			queued, sendAt := l.snapshot("front"), time.Now().Add(time.Second)
 			front.cfg.Snapshot = func() *node.Snapshot {
 				if age := time.Since(sendAt); age >= tc.queueFrom && age < tc.queueUntil {
