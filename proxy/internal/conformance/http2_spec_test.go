@@ -241,7 +241,7 @@ func h2spec(t *testing.T, args ...string) (failed []string, said string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", append([]string{"tool", "-modfile=contrib/tools/go.mod", "h2spec"}, args...)...)
-	cmd.Dir = ".."
+	cmd.Dir = "../../.."
 	out, err := cmd.CombinedOutput() // h2spec exits with an error if any case fails
 	summary := regexp.MustCompile(`\d+ tests, \d+ passed.*`).FindString(string(out))
 	if summary == "" {
