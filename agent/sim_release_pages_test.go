@@ -432,15 +432,19 @@ func TestDeadEntryGetsAStandIn(t *testing.T) {
 func TestRejectedReleaseIsOutOnlyWhileOthersServe(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	simulateCheckedSite(t, 2, healthPage+"check_pages = ['/', '/about', '/cart']\n", func(s *simSite) {
-		h := s.members[0]
-		s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, brokenPages) }
-		s.wantError(s.wait(s.deploy(h, brokenCart, drained)), "as on all hosts")
-		time.Sleep(time.Minute)
-		h.waitForStep(rollout.Idle)
-		s.setOthers(h, goodRelease)
-		s.waitFor(time.Minute, "the bad release to leave", func() bool { return h.step() == rollout.Failed })
-	})
+	for _, others := range []release{brokenPages, deadRelease, hangingPages, hangingRelease, missingPages} {
+		t.Run(string(others), func(t *testing.T) {
+			simulateCheckedSite(t, 2, healthPage+"check_pages = ['/', '/about', '/cart']\n", func(s *simSite) {
+				h := s.members[0]
+				s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, others) }
+				s.wantError(s.wait(s.deploy(h, brokenCart, drained)), "as on all hosts")
+				time.Sleep(time.Minute)
+				h.waitForStep(rollout.Idle)
+				s.setOthers(h, goodRelease)
+				s.waitFor(time.Minute, "the bad release to leave", func() bool { return h.step() == rollout.Failed })
+			})
+		})
+	}
 }
 
 //ci:slow
@@ -523,4 +527,31 @@ func TestRestartedAgentDoesNotRuleOutADeployment(t *testing.T) {
 		h.start()
 		s.wantMessages(3*time.Minute, "The only host of web is failing.\n")
 	})
+}
+
+// A page that has always failed takes two fifths of the requests. The other host still serves the
+// rest, so it is better than a bad release, whether visitors or check_pages show the new fault.
+//
+//ci:slow
+func TestOldBrokenPageKeepsNoBadReleaseInService(t *testing.T) {
+	lab.Long(t)
+	for name, pages := range map[string]string{"visitors": "['/']", "check_pages": "['/', '/cart']"} {
+		t.Run(name, func(t *testing.T) {
+			simulateCheckedSite(t, 2, healthPage+"check_pages = "+pages+"\n", func(s *simSite) {
+				const broken = "/feed/?fail=true&"
+				s.startVisits(0, "/", "/page", "/cart", broken, broken)
+				time.Sleep(30 * time.Second)
+				h := s.members[0]
+				s.wantError(s.wait(s.deploy(h, brokenCart, drained)), "is bad")
+				for range 60 {
+					time.Sleep(time.Second)
+					if h.step() != rollout.Failed {
+						s.errorf("the bad release is in service")
+						return
+					}
+				}
+				s.must(s.wait(s.deploy(h, goodRelease, Deployment{TurnTimeout: 10 * time.Second})))
+			})
+		})
+	}
 }

@@ -29,7 +29,7 @@ type Health struct {
 	Pages HealthState
 	// FailsAlone is set if it passes its health check, but fails pages that another member serves.
 	FailsAlone bool
-	// FailsMostChecks is set if it fails most of serve.check_pages, and another member passes more.
+	// FailsMostChecks is set if it fails most of serve.check_pages.
 	FailsMostChecks bool
 
 	losesSessions bool // see Member.LosesSession

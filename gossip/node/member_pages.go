@@ -61,12 +61,13 @@ func (m *Member) updatePageEvidence(now time.Time) *pageEvidence {
 // assessMembers and findBrokenMembers.
 func (f *Farm) assessPages(alive []*Member, now time.Time) {
 	for _, m := range f.Members {
+		checks := m.updatePageEvidence(now).checks
+		m.assessment.FailsMostChecks = checks.failed > checks.passed
 		m.assessment.Pages = m.judgePages(now)
 	}
 	for _, m := range alive {
-		e, failsChecks := &m.Live.assessed.pages, m.failsChecksAlone(alive)
-		e.failsMostAlone = failsChecks && e.checks.failed > e.checks.passed
-		m.assessment.FailsMostChecks = e.failsMostAlone
+		failsChecks := m.failsChecksAlone(alive)
+		m.Live.assessed.pages.failsMostAlone = failsChecks && m.assessment.FailsMostChecks
 		m.assessment.FailsAlone = failsChecks || m.failsRequestsAlone(alive)
 	}
 }
@@ -86,14 +87,14 @@ func (f *Farm) demoteByChecks(members []*Member) {
 }
 
 func (m *Member) judgePages(now time.Time) HealthState {
-	e, h, share := m.updatePageEvidence(now), &m.assessment, m.StatusMix().Failed
+	e, h, share := &m.Live.assessed.pages, &m.assessment, m.StatusMix().Failed
 	hasServed := func(since time.Time) bool { return e.servedAt.After(since) || m.hasServedPage(since) }
 	hasJustFailed := now.Sub(e.failedAt) < evidenceTime
 	// A demotion lasts until each class has had a probe request.
 	hasRecovered := h.Faults&^FaultErrors == 0 && !hasJustFailed && hasServed(e.failedAt)
 	isKnownToFail := h.State == HealthFailing || h.AllPages || h.losesSessions
 	switch {
-	case e.checks.failed > e.checks.passed, isKnownToFail && !hasRecovered, hasJustFailed && share > maxServingShare:
+	case h.FailsMostChecks, isKnownToFail && !hasRecovered, hasJustFailed && share > maxServingShare:
 		return HealthFailing
 	case e.checks.passed > 0, hasServed(now.Add(-evidenceTime)):
 		return HealthWorking

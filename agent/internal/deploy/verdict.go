@@ -131,7 +131,7 @@ func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situati
 		}
 		others := listReferences(f, now)
 		s.IsAlone = s.IsAlone && len(others) == 0
-		servesPages := func(m *node.Member) bool { return !m.Health(now).AllPages && m.Health(now).Pages != node.HealthFailing }
+		servesPages := func(m *node.Member) bool { return !failsAllPages(m.Health(now)) }
 		s.OthersFailAll = s.OthersFailAll || (len(others) > 0 && !slices.ContainsFunc(others, servesPages))
 		if slices.Contains(unhealthy, farm) && h.Requires(farm, farms) && !h.WasClosed(farm) {
 			isHealthy := func(m *node.Member) bool { return !farmguard.IsDown(m.Service) }
@@ -141,6 +141,13 @@ func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situati
 	}
 	s.OthersUnhealthy = s.IsUnhealthy && !failsAlone
 	return s
+}
+
+// failsAllPages reports whether a member is of no use to visitors. Health.Pages alone does not show
+// that, because one popular page that has always been broken makes it fail.
+func failsAllPages(h node.Health) bool {
+	isDown := h.Has(node.FaultCheck) && h.Pages != node.HealthWorking
+	return h.AllPages || h.FailsMostChecks || isDown
 }
 
 // listReferences returns the other members with which a release can be compared, healthy or not.

@@ -243,7 +243,8 @@ func rankDamage(m, other *node.Member, isDeployment bool, now time.Time) int {
 // FailsOwnRequests reports whether m fails the requests of its own agent, for the home page or for
 // most of check_pages, and the other member does not.
 func FailsOwnRequests(m, other *node.Member, now time.Time) bool {
-	return failsHomePage(m, other) || (m.Health(now).FailsMostChecks && !other.Health(now).FailsMostChecks)
+	failsChecks := func(h node.Health) bool { return h.FailsMostChecks && h.FailsAlone }
+	return failsHomePage(m, other) || (failsChecks(m.Health(now)) && !failsChecks(other.Health(now)))
 }
 
 // failsHomePage reports whether the home page fails at m but not at the other member. Some

@@ -46,7 +46,7 @@ type Situation struct {
 	IsAlone         bool // no other host could serve as a reference
 	IsUnhealthy     bool // a health check of this host is failing
 	OthersUnhealthy bool // and so is that of all others
-	OthersFailAll   bool // balancing has found that all others fail all pages
+	OthersFailAll   bool // the health of all others says that they serve no pages
 }
 
 // Judge follows the trial of one release. It is not safe for concurrent use.
