@@ -194,9 +194,16 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result Result
 	}
 	gap := (now - l.respondedAt).Seconds()
 	if gap > 0 {
-		l.responseGap += (gap - l.responseGap) / float64(gapMemory*max(minExperiment, l.limit, l.previousLimit))
 		l.gaps.decay(1 - 1.0/(roundMemory*maxExperiment))
 		l.gaps.add(gap, 1)
+	}
+	if l.state != limitHolding {
+		// Each step of an experiment resets respondedAt, which hides the long gaps of pages that
+		// have become costly. Little's law gives the gap from the response time instead.
+		gap = (now - sent).Seconds() / float64(max(start.concurrency, 1))
+	}
+	if gap > 0 {
+		l.responseGap += (gap - l.responseGap) / float64(gapMemory*max(minExperiment, l.limit, l.previousLimit))
 	}
 	l.respondedAt, l.isSilent = now, false
 }

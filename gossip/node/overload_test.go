@@ -89,6 +89,27 @@ func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 	})
 }
 
+// The site's pages are quick until a crawler finds costly ones with the same path. The long gaps
+// between their responses must not pass for silence, which doubles the limit.
+func TestCrawlOfCostlyPagesKeepsTheLimitLow(t *testing.T) {
+	const sites, workers, costlySeconds = 32, 4, 2
+	var peaks moments
+	for seed := range uint64(sites) {
+		s := newModelSite(seed)
+		s.cores, s.workers, s.pageTime, s.paths, s.options.Slots = workers, workers, 0.03, 1, 2
+		s.startAgent()
+		s.arrive(modelClients{load: 0.01, isPage: true, patience: 45})
+		s.runFor(120)
+		s.arrive(modelClients{
+			load: 2 * s.pageTime / costlySeconds, patience: 45, groups: QueueGroups{Network: 1},
+			serve: func(done func()) { s.compute(costlySeconds, done) },
+		})
+		s.measure(180)
+		peaks.add(float64(s.peak), 1)
+	}
+	wantAtMost(t, "mean peak of the requests at the origin", peaks.mean(), 40)
+}
+
 //ci:slow
 func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
