@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
 )
 
 // simulateCheckedSite runs a test on identical hosts whose [[serve]] has the given lines.
@@ -554,4 +556,26 @@ func TestOldBrokenPageKeepsNoBadReleaseInService(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each host begins to fail again when it returns from its drain, but the problem is older.
+//
+//ci:slow
+func TestOldBrokenPageIsNotBlamedOnADeployment(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{fronts: 2, members: 3, check: true}, func(s *simSite) {
+		blamesRelease := func() bool {
+			return slices.ContainsFunc(s.fronts[0].agent.View().Verdict.Causes,
+				func(c status.Cause) bool { return c.Diagnosis == "release" })
+		}
+		s.startVisits(0, "/", "/cart", "/feed/?fail=true&")
+		time.Sleep(time.Minute)
+		s.must(s.wait(s.deployAll(goodRelease, drained)...))
+		time.Sleep(20 * time.Second)
+		if blamesRelease() {
+			s.errorf("the status blames the good release")
+		}
+		s.setAllApps(deadRelease)
+		s.waitFor(30*time.Second, "the status to blame the release for an outage", blamesRelease)
+	})
 }

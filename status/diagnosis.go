@@ -56,21 +56,25 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 	var severe, mild []time.Time
 	if overload := cs.findOverload(f); overload != nil {
 		severe = append(severe, overload.Since)
-		if cs.now.Sub(p.busyAt) <= errorGap { // a queue can take minutes to form
-			severe = append(severe, p.busySince)
+		if p.busy.isOpen(cs.now) { // a queue can take minutes to form
+			severe = append(severe, p.busy.since)
 		}
 	}
 	if f.hasOutage() {
 		severe = append(severe, p.outageSince)
 	}
-	if cs.now.Sub(p.failedAt) <= errorGap {
-		mild = append(mild, p.failingSince)
+	if p.errors.isOpen(cs.now) {
+		mild = append(mild, p.errors.since)
 	}
 	hasLost := false
 	for _, m := range f.members {
 		switch {
 		case m.condition == Lost && f.availableMembers == 0:
 			severe, hasLost = append(severe, m.conditionSince), true
+		case m.condition == Failing && !m.health.FailsAlone:
+			// A member that fails like the others begins no new problem when its drain ends.
+			p.sharedFailure.extend(cs.now)
+			mild = append(mild, p.sharedFailure.since)
 		case m.condition == Lost, m.condition == Failing:
 			mild, hasLost = append(mild, m.conditionSince), hasLost || m.condition == Lost
 		}
@@ -207,7 +211,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
 	case failsOnAllHosts:
 		return diagnoseShared(f, e.all, "failing").mentionCopies(cs.info.Copies)
-	case p.failedAt.Before(cs.now.Add(-errorGap)) && !isOutage:
+	case !p.errors.isOpen(cs.now) && !isOutage:
 		return diagnosis{}
 	}
 	return diagnosis{code: diagnosisUnclear, explanation: unclearCause + "; backhand errors lists the failed requests"}

@@ -17,15 +17,29 @@ const (
 
 // farmHistory holds what the diagnosis of a farm needs beyond rateWindow.
 type farmHistory struct {
-	rate                   float64   // of finished requests
-	failingSince, failedAt time.Time // the last period of errors
-	outageSince            time.Time // zero without one; unlike PageProblem.Since, it does not vary
-	onset                  onset
+	rate          float64 // of finished requests
+	errors        period
+	sharedFailure period    // members are failing, and no other member does better
+	outageSince   time.Time // zero without one; unlike PageProblem.Since, it does not vary
+	onset         onset
 
-	busySince, busyAt time.Time // the last period near capacity
-	overload          diagnosis // the last of that kind
-	downAt            time.Time // the last sample with an outage for another reason
-	overloadedAt      time.Time
+	busy         period    // the farm is near its capacity
+	overload     diagnosis // the last of that kind
+	downAt       time.Time // the last sample with an outage for another reason
+	overloadedAt time.Time
+}
+
+// period is the latest time span in which a condition has held, with pauses of at most errorGap.
+type period struct{ since, until time.Time }
+
+func (p *period) isOpen(now time.Time) bool { return now.Sub(p.until) <= errorGap }
+
+// extend records that the condition holds now.
+func (p *period) extend(now time.Time) {
+	if !p.isOpen(now) {
+		p.since = now
+	}
+	p.until = now
 }
 
 // failureRate returns the requests per second that get an error or no response.
@@ -54,10 +68,7 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 func (p *farmHistory) recordResults(f *farmStatus, now time.Time, elapsed time.Duration) {
 	p.rate += (f.traffic.Requests - p.rate) * -math.Expm1(-elapsed.Seconds()/rateMemory.Seconds())
 	if f.failureRate() > 0 || f.pages != nil {
-		if now.Sub(p.failedAt) > errorGap {
-			p.failingSince = now
-		}
-		p.failedAt = now
+		p.errors.extend(now)
 	}
 	if f.hasOutage() {
 		p.outageSince = cmp.Or(p.outageSince, f.pages.Since)
@@ -65,10 +76,7 @@ func (p *farmHistory) recordResults(f *farmStatus, now time.Time, elapsed time.D
 		p.outageSince = time.Time{}
 	}
 	if f.utilization != nil && *f.utilization > warningUtilization {
-		if now.Sub(p.busyAt) > errorGap {
-			p.busySince = now
-		}
-		p.busyAt = now
+		p.busy.extend(now)
 	}
 }
 
