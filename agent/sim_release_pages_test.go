@@ -449,6 +449,25 @@ func TestRejectedReleaseIsOutOnlyWhileOthersServe(t *testing.T) {
 	}
 }
 
+// The broken host shows no failures while it drains for its repair.
+//
+//ci:slow
+func TestBadReleaseLetsAWorseHostBeRepaired(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	for _, grace := range []time.Duration{time.Millisecond, 20 * time.Second} {
+		simulateCheckedSite(t, 2, healthPage+"check_pages = ['/', '/about', '/cart']\n", func(s *simSite) {
+			bad, worse, repair := s.members[0], s.members[1], drained
+			s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, brokenPages) }
+			s.wantError(s.wait(s.deploy(bad, brokenCart, drained)), "as on all hosts")
+			s.beforeInstall, repair.Grace = nil, grace
+			time.Sleep(10 * time.Second)
+			s.must(s.wait(s.deploy(worse, goodRelease, repair)))
+			s.must(s.wait(s.deploy(bad, goodRelease, repair)))
+		})
+	}
+}
+
 //ci:slow
 func TestLockedSiteCanBeDeployed(t *testing.T) {
 	lab.Long(t)

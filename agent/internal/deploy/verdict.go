@@ -57,6 +57,7 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	judge, pause := d.newTrialJudge(h, beat), beat/trialPollsPerBeat
 	// A load balancer's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
+	othersNeedRepair := false
 	for d.continuesTrial(h, round) && component.Sleep(ctx, pause) {
 		d.collectTrialReports(ctx, round, received)
 		now := time.Now()
@@ -64,10 +65,14 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		maps.Copy(reports, received)
 		situation := d.describeSituation(h, now)
 		situation.Elapsed = now.Sub(began)
+		// A member that drains for its repair shows no more failures, but has not recovered.
+		if othersNeedRepair && d.isPeerAboutToInstall(h) {
+			situation.OthersFailAll = true
+		}
 		report := trial.Merge(slices.Collect(maps.Values(reports))...)
 		judgment := judge.Update(d.trimReport(h, report, situation), situation)
 		if judgment.Verdict == rollout.Bad {
-			pause = beat
+			pause, othersNeedRepair = beat, situation.OthersFailAll
 		}
 
 		d.mu.Lock()
@@ -141,6 +146,22 @@ func (d *Deployer) describeSituation(h *deployment, now time.Time) trial.Situati
 	}
 	s.OthersUnhealthy = s.IsUnhealthy && !failsAlone
 	return s
+}
+
+// isPeerAboutToInstall reports whether another member of h's farms drains for its deployment.
+func (d *Deployer) isPeerAboutToInstall(h *deployment) bool {
+	drains := func(m *node.Member) bool {
+		if m.Self || m.Node == nil {
+			return false
+		}
+		step := rollout.ParseBeat(m.Node.Deployment).For(m.Farm).Step
+		return step.Drains() && step.IsBeforeProgram()
+	}
+	farms, _ := d.listFarms(h.farm)
+	return slices.ContainsFunc(farms, func(farm string) bool {
+		f := d.opt.Snapshot().Farm(farm)
+		return f != nil && slices.ContainsFunc(f.Members, drains)
+	})
 }
 
 // failsAllPages reports whether a member is of no use to visitors. Health.Pages alone does not show
