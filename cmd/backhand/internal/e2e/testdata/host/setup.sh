@@ -51,7 +51,8 @@ exits 0 backhand setup -n --balancer --peer fd00::2
 said 'address +fd00::1/64'
 
 : A further host takes its keys from standard input.
-backhand setup --origin 8080 --keys - -c other/backhand.toml <theirs >other.said &
+backhand setup --origin 8080 --keys - -c other/backhand.toml <theirs >other.said
+cmp theirs other/keys
 
 : At a terminal it asks: address, serves, balances, shared, keys, start.
 exits 0 script -qec 'backhand setup' /dev/null <<<$'\nperhaps\nn\n\n10.58.4.100\n\nno'
@@ -64,8 +65,6 @@ said 'sudo cat /etc/backhand/keys . ssh HOST sudo .*--balancer --shared 10.58.4.
 grep -Fx 'include = ["/etc/backhand/conf.d/*.toml"]' /etc/backhand/backhand.toml
 [ "$(stat -c %a /etc/backhand/conf.d)" = 755 ]
 ! grep -v '^show \|^is-enabled ' asked || false
-wait $!
-cmp theirs other/keys
 
 : Nothing is overwritten.
 cp -r /etc/backhand before
