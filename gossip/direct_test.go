@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -307,6 +308,35 @@ func TestOnlyAcceptedSendersAreAnswered(t *testing.T) {
 			t.Errorf("unicast is %v, want only the two questions", sent)
 		}
 	})
+}
+
+// In a large cluster that loses beats, some peer begins to ask at any moment. An extra beat for
+// each would multiply the traffic, and so the loss.
+func TestOnlySmallClustersAnswerWithAnExtraBeat(t *testing.T) {
+	for peers, wantExtra := range map[int]bool{100: true, 300: false} {
+		synctest.Test(t, func(t *testing.T) {
+			const seconds = 20
+			lan := newFakeLAN()
+			var beats atomic.Int64
+			lan.start(t, 1, func(*node.Node) { beats.Add(1) })
+			hosts := []*lanPort{lan.open(2), lan.open(3), lan.open(4), lan.open(5), lan.open(6)} // see MaxUnsealed
+			for second := range 5 + seconds {
+				if second == 5 { // the peers are no longer new
+					beats.Store(0)
+				}
+				for i := range peers {
+					_ = hosts[i%len(hosts)].SendTo(beatOf(t, func(n *node.Node) {
+						n.ID, n.Name, n.Sequence = node.ID{1, byte(i >> 8), byte(i)}, fmt.Sprint("peer", i), uint64(100+second)
+						n.Asks = i%seconds == second-5
+					}, "web"), address(1).Addr())
+					time.Sleep(time.Second / time.Duration(peers))
+				}
+			}
+			if n := beats.Load(); n < seconds*8/10 || (n > seconds*12/10) != wantExtra {
+				t.Errorf("%d peers: sent %d beats in %d s; want extra beats: %t", peers, n, seconds, wantExtra)
+			}
+		})
+	}
 }
 
 func TestDeadPeerIsAskedRarelyAndOneThatLeftNever(t *testing.T) {

@@ -17,8 +17,8 @@ const (
 	// Bounds of the exponential backoff after a receive error.
 	minReceiveBackoff = 10 * time.Millisecond
 	maxReceiveBackoff = time.Second
-	// maxNodesForReplyBeat is the largest cluster in which a new node gets an immediate beat in
-	// reply. In larger ones, enough nodes are sending at any moment.
+	// maxNodesForReplyBeat is the largest cluster in which a node gets an immediate beat in reply.
+	// In larger ones, such beats could exceed maxClusterBeatRate.
 	maxNodesForReplyBeat = 256
 )
 
@@ -125,7 +125,11 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		e.cameDirectly = r.path == pathDirect
 	}
 	g.mu.Unlock()
-	if beginsToAsk {
+	// Reply at once to a node that has just started, is new, is back after a partition, or asks for
+	// beats: it needs to know its peers, and it rejects our requests until it has received one of
+	// our beats.
+	isNew := result == Added || (result == Updated && (wasSilent || r.beat.Node.Sequence <= startupBeats))
+	if (isNew || beginsToAsk) && nodeCount <= maxNodesForReplyBeat {
 		g.Beat()
 	}
 	switch result {
@@ -136,12 +140,6 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		}
 		if r.unicast != nil {
 			r.unicast.recordAcceptedBeat(netip.AddrPortFrom(from, r.port), len(b), r.beat.Node.Interval)
-		}
-		// Reply at once to a node that has just started, is new, or is back after a partition: it
-		// needs to know its peers, and it rejects our requests until it has received one of our
-		// beats.
-		if (r.beat.Node.Sequence <= startupBeats || result == Added || wasSilent) && nodeCount <= maxNodesForReplyBeat {
-			g.Beat()
 		}
 	case Own:
 		if r.path != pathDirect {
