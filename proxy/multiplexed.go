@@ -17,11 +17,15 @@ import (
 // This file has what requests over HTTP/2 and HTTP/3 share.
 
 func http2Limits(s *Site) stream.Limits {
-	return stream.Limits{
+	limits := stream.Limits{
 		MaxStreams:   s.MaxStreams,
 		HeaderLimits: s.Limits, HeaderTimeout: s.ClientHead, KeepAliveTimeout: s.KeepAlive, StallTimeout: s.ClientIdle,
 		WebSocket: slices.ContainsFunc(s.Protocols, func(p string) bool { return strings.EqualFold(p, "websocket") }),
 	}
+	if s.UsesH2C {
+		limits.HandlerMemory = h2c.StreamMemory
+	}
+	return limits
 }
 
 // parseStreamRequest applies the HTTP/1 parser's checks to a stream's translated headers. It parses
@@ -54,10 +58,14 @@ func (x *exchange) bulkBufferSize() int {
 	return bulkReadSize
 }
 
-// chargeH2CStream charges a multiplexed request for its stream to an h2c member.
-func (x *exchange) chargeH2CStream() {
-	if d, ok := x.downstream.(memoryCharger); ok {
-		d.setHandlerMemory(h2c.StreamMemory)
+// chargeStream charges a multiplexed request for n bytes, and for its stream to an h2c member. That
+// replaces any earlier charge, including the one in advance for Site.UsesH2C.
+func (at *attempt) chargeStream(n int) {
+	if at.dest.H2C {
+		n += h2c.StreamMemory
+	}
+	if d, ok := at.x.downstream.(memoryCharger); ok {
+		d.setHandlerMemory(n)
 	}
 }
 

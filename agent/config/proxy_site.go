@@ -32,6 +32,7 @@ func (c *Config) Site() (*proxy.Site, error) {
 	}
 	for _, s := range c.Serve {
 		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, URL: s.Origin, Default: s.Default})
+		site.UsesH2C = site.UsesH2C || isH2C(s.Origin)
 	}
 	site.ForwardStatus = map[string]int{}
 	site.Fallbacks = map[string][]string{}
@@ -42,6 +43,7 @@ func (c *Config) Site() (*proxy.Site, error) {
 		all := []node.Forward{f.Forwards.Down, f.Forwards.Off}
 		for _, m := range f.Member {
 			all = append(all, m.Forwards.Down, m.Forwards.Off)
+			site.UsesH2C = site.UsesH2C || isH2C(m.URL)
 		}
 		for _, to := range all {
 			if to.Farm != "" {

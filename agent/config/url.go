@@ -59,6 +59,9 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 	return u
 }
 
+// isH2C reports whether u is the URL of a server with cleartext HTTP/2. u is nil after an error.
+func isH2C(u *url.URL) bool { return u != nil && u.Scheme == "h2c" }
+
 // readPageURL reads a URL of the form "http://host:port/path?query".
 func readPageURL(s *section, key, example string) *url.URL { return readURL(s, key, example, "http") }
 

@@ -97,6 +97,7 @@ func (c *Conn) openStream(l *headerList, lim *stream.Limits) {
 	s.noBody = c.block.endsStream
 	s.sendWindow = c.initialSendWindow
 	s.stallTimeout = lim.StallTimeout
+	s.handlerMemory = lim.HandlerMemory
 	s.changed.L = &c.mu
 	s.body.ended, s.body.recvWindow = c.block.endsStream, initialWindow-c.throttledBytes()
 	// Larger headers grow the buffer, unless they are rejected first.

@@ -30,7 +30,8 @@ func (c *Conn) openStream(str *quic.Stream) *Stream {
 	s.paced = pacedReader{src: str, conn: c.quic, window: baseWindow, owner: s}
 	s.in.src = &s.paced
 	c.scheduler.add(s)
-	s.stallTimeout = c.handler.Limits().StallTimeout
+	lim := c.handler.Limits()
+	s.stallTimeout, s.handlerMemory = lim.StallTimeout, lim.HandlerMemory
 	s.finalSize.Store(-1)
 	str.SetReceiveFinalSizeCallback(s.finalSize.Store)
 	c.mu.Lock()

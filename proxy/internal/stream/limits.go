@@ -24,6 +24,10 @@ type Limits struct {
 	KeepAliveTimeout time.Duration // timeout for a connection without streams
 	StallTimeout     time.Duration // timeout for a closed flow control window, and for memory
 	WebSocket        bool          // offer WebSockets (RFC 8441)
+
+	// HandlerMemory is charged for a stream's handler, beyond RunningCost, until that sets its own
+	// figure. A burst of streams is admitted before any of their handlers has run.
+	HandlerMemory int
 }
 
 // MaxFieldSection returns the size limit of a header block, encoded or decoded. It is slightly
