@@ -56,13 +56,15 @@ func ListPages(cfg *config.Config, s config.Serve, targets []string) (all []Page
 // The request stays open if the caller then stops. A 429 ends the round.
 //
 // While the health check hangs, a page of its site would only take another worker. It is skipped,
-// or has the check's result if that is for the same URL.
+// or has the check's result if that is for the same URL. This does not apply directly after an
+// answer, because a worker that has become free may serve the page just before the check.
 func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageResult] {
 	timeout := max(s.Config.CheckTimeout, minPageTimeout)
 	return func(yield func(PageResult) bool) {
+		isAnswered := false
 		for rest := pages; len(rest) > 0 && ctx.Err() == nil; {
 			p, result := rest[0], new(PageResult)
-			if p.Host == s.site && s.CheckHangs() {
+			if p.Host == s.site && !isAnswered && s.CheckHangs() {
 				rest = rest[1:]
 				if p.Target == s.Config.Check && !yield(PageResult{Page: p, Reason: ReasonHang}) {
 					return
@@ -81,7 +83,8 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 			if isOwn {
 				rest = rest[1:]
 			}
-			if isOwn && !r.isGivenUp && (!yield(*result) || result.Status == http.StatusTooManyRequests) {
+			isAnswered = !r.isGivenUp
+			if isOwn && isAnswered && (!yield(*result) || result.Status == http.StatusTooManyRequests) {
 				return
 			}
 			await(ctx, r.left, maxHold)

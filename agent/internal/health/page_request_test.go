@@ -1,10 +1,12 @@
 package health
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,12 +43,7 @@ func TestPagesAreFollowedWithinTheirSite(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	address, _ := url.Parse(server.URL)
-	cfg := &config.Config{Serve: []config.Serve{{Farm: "web", Capacity: 1, Origin: address, CheckHost: "a.test"}}}
-	origins, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	origin, cfg := newPageOrigin(t, server.URL)
 	for targets, want := range map[string]string{
 		"/ /secure /none /events":                   "200; 200; 204; 200",
 		"/?to=/en/":                                 "200 after a redirect to a.test/en/",
@@ -56,11 +53,41 @@ func TestPagesAreFollowedWithinTheirSite(t *testing.T) {
 		"/ /limit /":                                "200; 429",
 	} {
 		var got []string
-		for r := range origins[0].RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], strings.Fields(targets))) {
+		for r := range origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], strings.Fields(targets))) {
 			got = append(got, r.Describe())
 		}
 		if text := strings.Join(got, "; "); text != want {
 			t.Errorf("%s: got %q, want %q", targets, text, want)
 		}
 	}
+}
+
+// When a busy worker becomes free, it may answer a page just before the overdue health check.
+func TestOverdueCheckSkipsNoPagesAfterAnAnswer(t *testing.T) {
+	var origin *Origin
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		origin.checks.start(Page{}, 0, func(context.Context) int { // overdue at once
+			<-t.Context().Done()
+			return 0
+		})
+	}))
+	defer server.Close()
+	origin, cfg := newPageOrigin(t, server.URL)
+	for _, want := range []int{3, 0} { // the second round begins with the overdue check
+		got := slices.Collect(origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], []string{"/", "/a", "/b"})))
+		if len(got) != want {
+			t.Errorf("got %+v, want %d results", got, want)
+		}
+	}
+}
+
+// newPageOrigin returns the origin of the site a.test.
+func newPageOrigin(t *testing.T, serverURL string) (*Origin, *config.Config) {
+	address, _ := url.Parse(serverURL)
+	cfg := &config.Config{Serve: []config.Serve{{Farm: "web", Capacity: 1, Origin: address, CheckHost: "a.test"}}}
+	origins, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return origins[0], cfg
 }
