@@ -133,12 +133,29 @@ func (n *network) addHost(bridge string, host int) error {
 	return runCommand(cmd)
 }
 
-// setPacketLoss makes host drop a random percentage of the UDP datagrams from other hosts.
+// setPacketLoss makes host drop a random percentage of the UDP datagrams from other hosts. The
+// counter "arrived" has all of them, and "lost" the dropped ones.
 func (n *network) setPacketLoss(host, percent int) error {
 	return runCommand(n.command(host, "nft", fmt.Sprintf(`
 		add table inet testbed
+		add counter inet testbed arrived
+		add counter inet testbed lost
 		add chain inet testbed in { type filter hook input priority 0; }
-		add rule inet testbed in iifname eth0 ip saddr != %s meta l4proto udp numgen random mod 100 < %d drop`, address(host), percent)))
+		add rule inet testbed in iifname eth0 ip saddr != %s meta l4proto udp counter name arrived numgen random mod 100 < %d counter name lost drop`,
+		address(host), percent)))
+}
+
+// countPackets returns the value of a counter of setPacketLoss.
+func (n *network) countPackets(host int, counter string) (packets int, err error) {
+	out, err := n.command(host, "nft", "list counter inet testbed "+counter).CombinedOutput()
+	if err == nil {
+		_, value, _ := strings.Cut(string(out), "packets ")
+		_, err = fmt.Sscan(value, &packets)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("reading the counter %s with nft: %w: %s", counter, err, out)
+	}
+	return packets, nil
 }
 
 func (n *network) namespace(i int) string { return fmt.Sprintf("%s-%d", n.prefix, i) }

@@ -52,7 +52,7 @@ func (tb *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err e
 				cancel(fmt.Errorf("loss, %d nodes: %w", l.nodes, err))
 				return
 			}
-			rows[i] = newLossRow(l.nodes, l.lossPercent, tb.opt.lossDuration, r)
+			rows[i] = r
 			fmt.Fprintln(tb.progress, rows[i].summary())
 		})
 	}
@@ -75,22 +75,43 @@ func (tb *testbed) newLossTestbed(nodes int) (*testbed, error) {
 }
 
 // measure starts the cluster, observes it and stops it.
-func (l *lossyCluster) measure(ctx context.Context) (r watch.Result, err error) {
+func (l *lossyCluster) measure(ctx context.Context) (row lossRow, err error) {
 	p := &processSet{dir: l.dir}
 	defer p.stop()
 	// Drop packets from the start, because discovery must also work on a lossy network.
 	for i := range l.nodes {
 		if err := l.net.setPacketLoss(memberHost(i), l.lossPercent); err != nil {
-			return r, err
+			return row, err
 		}
 	}
 	spec := watch.Spec{BeatInterval: defaultBeatInterval, RequestInterval: lossRequestInterval, Warmup: l.opt.warmup, Duration: l.opt.lossDuration}
 	spec.Nodes, err = l.start(p)
 	if err != nil {
-		return r, err
+		return row, err
 	}
-	err = l.runOnClient(ctx, p, watchCommand, spec, &r)
-	return r, err
+	var r watch.Result
+	if err := l.runOnClient(ctx, p, watchCommand, spec, &r); err != nil {
+		return row, err
+	}
+	row = newLossRow(l.nodes, l.lossPercent, l.opt.lossDuration, r)
+	row.MeasuredLoss, err = l.measureLoss()
+	return row, err
+}
+
+// measureLoss returns the fraction of the datagrams that the hosts have dropped. The agents'
+// counters cannot tell, because they add up multicast beats and their unicast copies.
+func (l *lossyCluster) measureLoss() (float64, error) {
+	total := map[string]int{}
+	for i := range l.nodes {
+		for _, counter := range []string{"lost", "arrived"} {
+			packets, err := l.net.countPackets(memberHost(i), counter)
+			if err != nil {
+				return 0, err
+			}
+			total[counter] += packets
+		}
+	}
+	return float64(total["lost"]) / float64(max(total["arrived"], 1)), nil
 }
 
 // start starts the nodes. Each is both a member with an origin and a front for all members.

@@ -15,16 +15,15 @@ type lossRow struct {
 	Loss    float64 `json:"loss"` // configured fraction of beats dropped
 	Seconds float64 `json:"seconds"`
 
-	Pairs         int     `json:"pairs"`     // ordered sender-receiver pairs
-	BeatsDue      int     `json:"beats_due"` // beats sent, times receivers
-	BeatsReceived int     `json:"beats_heard"`
-	MeasuredLoss  float64 `json:"measured_loss"`
+	Pairs         int     `json:"pairs"`         // ordered sender-receiver pairs
+	BeatsDue      int     `json:"beats_due"`     // one per interval and pair
+	BeatsReceived int     `json:"beats_heard"`   // by multicast or unicast
+	MeasuredLoss  float64 `json:"measured_loss"` // fraction of datagrams dropped
 
 	Alarms          int     `json:"false_alarms"`
-	ExpectedAlarms  float64 `json:"by_chance"` // expected from independent losses
+	ExpectedAlarms  float64 `json:"by_chance"` // expected without unicast
 	UncertainAlarms int     `json:"unsure"`    // possible alarms during polling gaps
 	FailedPolls     int     `json:"blind"`
-	UnobservedBeats int     `json:"overlooked"` // superseded between two polls
 
 	Requests     int     `json:"requests"`
 	Failed       int     `json:"failed"`
@@ -36,15 +35,11 @@ type lossRow struct {
 
 func newLossRow(nodes, percent int, duration time.Duration, r watch.Result) lossRow {
 	loss := float64(percent) / 100
-	row := lossRow{
+	return lossRow{
 		Nodes: nodes, Loss: loss, Seconds: duration.Seconds(), Pairs: r.Pairs, BeatsDue: r.BeatsDue, BeatsReceived: r.BeatsReceived,
-		Alarms: r.Alarms, ExpectedAlarms: watch.ExpectedAlarms(r.BeatsDue, loss), UncertainAlarms: r.UncertainAlarms, FailedPolls: r.FailedPolls, UnobservedBeats: r.UnobservedBeats,
+		Alarms: r.Alarms, ExpectedAlarms: watch.ExpectedAlarms(r.BeatsDue, loss), UncertainAlarms: r.UncertainAlarms, FailedPolls: r.FailedPolls,
 		Requests: r.Requests, Failed: r.Failed, TooOld: r.Dropped, Slowest: ms(r.Slowest), MaxSendDelay: ms(r.MaxSendDelay), FirstError: r.FirstError,
 	}
-	if r.BeatsDue > 0 {
-		row.MeasuredLoss = 1 - float64(r.BeatsReceived)/float64(r.BeatsDue)
-	}
-	return row
 }
 
 func (r lossRow) title() string {
@@ -53,11 +48,12 @@ func (r lossRow) title() string {
 
 // summary formats the row for the progress output.
 func (r lossRow) summary() string {
-	text := fmt.Sprintf("loss, %s: %d false alarms, by chance %.3g, unsure %d; %.2f %% of %d beats lost, sent late by %.0f ms; "+
-		"%d of %d requests failed, %d found a candidate too old, the slowest took %.0f ms",
-		r.title(), r.Alarms, r.ExpectedAlarms, r.UncertainAlarms, 100*r.MeasuredLoss, r.BeatsDue, r.MaxSendDelay, r.Failed, r.Requests, r.TooOld, r.Slowest)
-	if r.FailedPolls > 0 || r.UnobservedBeats > 0 {
-		text += fmt.Sprintf("; %d polls failed, %d beats were missed between polls", r.FailedPolls, r.UnobservedBeats)
+	text := fmt.Sprintf("loss, %s: %d false alarms, by chance %.3g, unsure %d; %.2f %% of the datagrams lost; "+
+		"%d of %d beats received, sent late by %.0f ms; %d of %d requests failed, %d found a candidate too old, the slowest took %.0f ms",
+		r.title(), r.Alarms, r.ExpectedAlarms, r.UncertainAlarms, 100*r.MeasuredLoss,
+		r.BeatsReceived, r.BeatsDue, r.MaxSendDelay, r.Failed, r.Requests, r.TooOld, r.Slowest)
+	if r.FailedPolls > 0 {
+		text += fmt.Sprintf("; %d polls failed", r.FailedPolls)
 	}
 	if r.FirstError != "" {
 		text += "; first error: " + r.FirstError
@@ -81,29 +77,25 @@ func writeLossTable(w io.Writer, rows []lossRow) {
 	}
 }
 
-// With minAlarmsToCompare expected alarms, the count is off by a factor of 2 in one run in a
-// thousand. With fewer than negligibleAlarms expected, there should be none.
+// With minAlarmsToCompare expected alarms, chance alone halves the count in one run in a hundred.
+// With fewer than negligibleAlarms expected, there should be none.
 const (
 	minAlarmsToCompare = 20
 	negligibleAlarms   = .1
 )
 
 // lossTargets returns the targets for each row: no failed requests, no alarms if hardly any are
-// expected, and between half and twice the expected count if many are.
+// expected, and if many are, that unicast prevents at least half of them.
 func lossTargets(rows []lossRow) (list []target) {
 	add := func(description string, limit, value float64) {
 		list = append(list, newTarget(description, limit, spreadOf([]float64{value})))
 	}
 	for _, r := range rows {
-		deviation := func(alarms int) float64 {
-			n := max(1, float64(alarms))
-			return max(n/r.ExpectedAlarms, r.ExpectedAlarms/n)
-		}
 		switch worst := r.Alarms + r.UncertainAlarms; {
 		case r.ExpectedAlarms < negligibleAlarms:
 			add(r.title()+": false alarms", 0, float64(worst))
 		case r.ExpectedAlarms >= minAlarmsToCompare:
-			add(r.title()+": false alarms / expected, or the inverse", 2, max(deviation(r.Alarms), deviation(worst)))
+			add(r.title()+": false alarms / by chance", .5, float64(worst)/r.ExpectedAlarms)
 		}
 		add(r.title()+": failed requests", 0, float64(r.Failed))
 	}

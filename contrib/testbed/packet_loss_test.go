@@ -37,6 +37,7 @@ func TestLossReport(t *testing.T) {
 		Pairs: 240, BeatsDue: 144000, BeatsReceived: 100080, Alarms: 70, UncertainAlarms: 1, Requests: 192000, Failed: 2, Dropped: 1200,
 		MaxSendDelay: 21 * time.Millisecond, FirstError: "a timeout", FailedPolls: 5,
 	})
+	few.MeasuredLoss, many.MeasuredLoss = .1, .305
 	r := &report{opt: mustParseFlags(t, "-scenarios", "loss"), Loss: []lossRow{few, many}}
 	r.Targets = lossTargets(r.Loss)
 	var out strings.Builder
@@ -47,7 +48,7 @@ func TestLossReport(t *testing.T) {
 		"| 16 | 30 % | 600 | 240 | 144000 | 100080 | 30.50 % | 70 | 73.5 | 1 | 192000 | 2 | 1200 | 21 |\n",
 		"| 4 nodes, 10 % loss: false alarms | at most 0 | 0.000 | met |\n",
 		"| 4 nodes, 10 % loss: failed requests | at most 0 | 0.000 | met |\n",
-		"| 16 nodes, 30 % loss: false alarms / expected, or the inverse | at most 2 | 1.050 | met |\n",
+		"| 16 nodes, 30 % loss: false alarms / by chance | at most 0.5 | 0.966 | **missed** |\n",
 		"| 16 nodes, 30 % loss: failed requests | at most 0 | 2.000 | **missed** |\n",
 	} {
 		if !strings.Contains(out.String(), want) {
@@ -58,7 +59,7 @@ func TestLossReport(t *testing.T) {
 		t.Log(out.String())
 	}
 	for _, want := range []string{
-		"70 false alarms, by chance 73.5", "5 polls failed, 0 beats were missed between polls; first error: a timeout",
+		"70 false alarms, by chance 73.5", "5 polls failed; first error: a timeout",
 	} {
 		if s := many.summary(); !strings.Contains(s, want) {
 			t.Errorf("%s: want %s", s, want)
@@ -77,10 +78,9 @@ func TestLossTargets(t *testing.T) {
 		{"none expected, one uncertain", lossRow{ExpectedAlarms: .01, UncertainAlarms: 1}, "**missed**"},
 		{"too few expected to judge", lossRow{ExpectedAlarms: 2, Alarms: 9}, "none"},
 		{"half the expected number", lossRow{ExpectedAlarms: 80, Alarms: 40}, "met"},
-		{"less than half", lossRow{ExpectedAlarms: 80, Alarms: 39}, "**missed**"},
-		{"twice the expected number", lossRow{ExpectedAlarms: 80, Alarms: 160}, "met"},
-		{"more than twice with uncertain alarms", lossRow{ExpectedAlarms: 80, Alarms: 160, UncertainAlarms: 1}, "**missed**"},
-		{"many expected, none seen", lossRow{ExpectedAlarms: 80}, "**missed**"},
+		{"more than half", lossRow{ExpectedAlarms: 80, Alarms: 41}, "**missed**"},
+		{"more than half with uncertain alarms", lossRow{ExpectedAlarms: 80, Alarms: 40, UncertainAlarms: 1}, "**missed**"},
+		{"many expected, none seen", lossRow{ExpectedAlarms: 80}, "met"},
 	} {
 		verdict := "none"
 		for _, target := range lossTargets([]lossRow{row.row}) {
@@ -133,8 +133,9 @@ func TestAgentFile(t *testing.T) {
 	}
 }
 
-// The test runs real agents on hosts that drop some of the beats. Every node must see all others,
-// the measured packet loss must match the configured loss, and no request may fail.
+// The test runs real agents on hosts that drop some of the beats. Every node must see all others
+// and most of their beats, the measured packet loss must match the configured loss, and no request
+// may fail.
 //
 //ci:idle
 func TestPacketLossScenario(t *testing.T) {
@@ -146,11 +147,12 @@ func TestPacketLossScenario(t *testing.T) {
 		if row.MaxSendDelay > 200 { // ms; a stall this long can also make requests fail
 			skipOrFail(t, fmt.Errorf("the machine is too busy to judge: %s", row.summary()))
 		}
-		if row.Pairs != row.Nodes*(row.Nodes-1) || row.Failed > 0 || row.Requests < row.Nodes*20 || row.BeatsDue < 4*row.Pairs {
+		if row.Pairs != row.Nodes*(row.Nodes-1) || row.Failed > 0 || row.Requests < row.Nodes*20 ||
+			row.BeatsReceived < row.BeatsDue*6/10 {
 			t.Errorf("%s", row.summary())
 		}
 	}
 	if m := r.Loss[1].MeasuredLoss; m < .2 || m > .4 {
-		t.Errorf("%.1f %% of the beats lost, want 30 %%", 100*m)
+		t.Errorf("%.1f %% of the datagrams lost, want 30 %%", 100*m)
 	}
 }

@@ -13,27 +13,8 @@ import (
 
 // view holds the parts of an agent's view.json that are used here.
 type view struct {
-	Now   time.Time    `json:"now"`
-	Beats beatCounters `json:"beats"`
-	Rows  []viewRow    `json:"rows"`
-}
-
-// beatCounters holds an agent's counters since it started.
-type beatCounters struct {
-	Sent     int `json:"sent"`
-	Received int `json:"received"` // all datagrams, including the agent's own looped-back beats
-	Rejected []struct {
-		N int `json:"n"`
-	} `json:"rejected"`
-}
-
-// acceptedFromPeers returns the number of beats accepted from other nodes.
-func (b beatCounters) acceptedFromPeers() int {
-	n := b.Received - b.Sent
-	for _, r := range b.Rejected {
-		n -= r.N
-	}
-	return n
+	Now  time.Time `json:"now"`
+	Rows []viewRow `json:"rows"`
 }
 
 // viewRow describes one node, since each node serves exactly one farm.
@@ -57,10 +38,8 @@ type observer struct {
 	nodes  int // cluster size, including this agent
 	peers  map[string]*silenceTracker
 
-	measuring     bool         // warm-up is over
-	baseline      beatCounters // counters when measuring started
-	observedBeats int          // beats seen by polling since then
-	result        Result
+	measuring bool // warm-up is over
+	result    Result
 }
 
 // pollLoop polls the agent periodically and counts the events between from and to.
@@ -80,7 +59,7 @@ func (o *observer) pollLoop(ctx context.Context, from, to time.Time, every time.
 				return err
 			}
 			if !o.measuring && !now.Before(from) {
-				if err := o.startMeasuring(ctx, v); err != nil {
+				if err := o.startMeasuring(ctx); err != nil {
 					return err
 				}
 			}
@@ -112,13 +91,10 @@ func (o *observer) recordView(v view) error {
 		n := s.observe(v.Now, seconds(r.Host.Age), seconds(r.Host.Interval))
 		if o.measuring {
 			o.result.MaxSendDelay = max(o.result.MaxSendDelay, seconds(r.Host.SendLate))
-			o.observedBeats += boolToInt(n.newBeat)
+			o.result.BeatsReceived += boolToInt(n.newBeat)
 			o.result.Alarms += boolToInt(n.alarm)
 			o.result.UncertainAlarms += boolToInt(n.uncertain)
 		}
-	}
-	if o.measuring {
-		o.result.BeatsDue, o.result.BeatsReceived = v.Beats.Sent-o.baseline.Sent, v.Beats.acceptedFromPeers()-o.baseline.acceptedFromPeers()
 	}
 	if listed != o.nodes-1 || len(o.peers) != listed {
 		return fmt.Errorf("%s lists %d other nodes, and %d over the whole run: want %d", o.addr, listed, len(o.peers), o.nodes-1)
@@ -133,10 +109,10 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// startMeasuring ends the warm-up and records the baseline counters.
-func (o *observer) startMeasuring(ctx context.Context, v view) error {
+// startMeasuring ends the warm-up.
+func (o *observer) startMeasuring(ctx context.Context) error {
 	dropped, err := o.fetchDroppedCount(ctx)
-	o.measuring, o.baseline = true, v.Beats
+	o.measuring = true
 	o.result = Result{Dropped: -dropped}
 	return err
 }
@@ -148,8 +124,6 @@ func (o *observer) finishMeasuring(ctx context.Context) error {
 	}
 	o.result.Dropped += dropped
 	o.result.Pairs = o.nodes - 1
-	o.result.BeatsDue *= o.nodes - 1 // every other node should receive each beat
-	o.result.UnobservedBeats = max(0, o.result.BeatsReceived-o.observedBeats)
 	return err
 }
 

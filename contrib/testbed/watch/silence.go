@@ -17,7 +17,7 @@ func maxAge(interval time.Duration) time.Duration {
 }
 
 // ExpectedAlarms returns the expected number of false alarms if each beat is lost independently
-// with probability loss.
+// with probability loss, and no agent asks for the missing beats by unicast.
 //
 // An alarm is a received beat (probability 1 - loss) followed by at least MissedBeatLimit lost ones
 // (loss^MissedBeatLimit); further losses belong to the same alarm. After six losses the gap is 7 ±
@@ -50,7 +50,8 @@ func (s *silenceTracker) observe(now time.Time, age, interval time.Duration) (n 
 	if gap := beat.Sub(s.lastBeat); !first && gap > interval/10 {
 		n.newBeat = true
 		if gap > limit && !s.alarmCounted {
-			// Beats are at least 0.9 intervals apart, and take up to 0.1 to appear in the view.
+			// Regular beats are at least 0.9 intervals apart, and take up to 0.1 to appear in the
+			// view. An extra beat can hide the one before it, which only adds an alarm.
 			n.uncertain = beat.Sub(s.lastPoll) >= interval*8/10
 			n.alarm = !n.uncertain
 		}

@@ -28,13 +28,11 @@ type Spec struct {
 // Result is the outcome of the measured period.
 type Result struct {
 	Pairs           int // ordered sender-receiver pairs
-	BeatsDue        int // beats sent, times receivers
-	BeatsReceived   int
+	BeatsDue        int // one per interval and pair
+	BeatsReceived   int // on any path, as far as the polls show them
 	Alarms          int // false alarms
 	UncertainAlarms int // possible alarms during polling gaps that could hide a beat
 	FailedPolls     int
-	// UnobservedBeats counts beats that were superseded between two polls.
-	UnobservedBeats int
 	Dropped         int           // candidates dropped by byAge
 	MaxSendDelay    time.Duration // longest delay in sending a beat
 
@@ -48,7 +46,7 @@ const (
 	pollTimeout       = 5 * time.Second
 	readyTimeout      = 30 * time.Second
 	readyPollInterval = 200 * time.Millisecond
-	// pollsPerBeat is enough to see every beat, as beats are at least 0.9 intervals apart.
+	// pollsPerBeat is enough to see every regular beat, as those are at least 0.9 intervals apart.
 	pollsPerBeat = 2
 )
 
@@ -101,17 +99,16 @@ func (s Spec) measure(ctx context.Context, observers []*observer) (all Result, e
 		all.add(observers[i].result)
 		all.add(requesters[i].result)
 	}
+	all.BeatsDue = all.Pairs * int(s.Duration/s.BeatInterval)
 	return all, nil
 }
 
 func (r *Result) add(o Result) {
 	r.Pairs += o.Pairs
-	r.BeatsDue += o.BeatsDue
 	r.BeatsReceived += o.BeatsReceived
 	r.Alarms += o.Alarms
 	r.UncertainAlarms += o.UncertainAlarms
 	r.FailedPolls += o.FailedPolls
-	r.UnobservedBeats += o.UnobservedBeats
 	r.Dropped += o.Dropped
 	r.MaxSendDelay = max(r.MaxSendDelay, o.MaxSendDelay)
 	r.Requests += o.Requests

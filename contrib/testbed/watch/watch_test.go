@@ -78,18 +78,11 @@ func (a *fakeAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (a *fakeAgent) view(now time.Time) (v view) {
 	since := now.Sub(a.began)
-	heard, lost := since.Truncate(beatEvery), 0
+	heard := since.Truncate(beatEvery)
 	if since >= a.lossStart && since < a.lossEnd {
 		heard = a.lossStart.Truncate(beatEvery)
 	}
-	if a.lossEnd > 0 && since >= a.lossStart {
-		lost = int(min(since, a.lossEnd)/beatEvery - a.lossStart/beatEvery)
-	}
-	sent := int(since / beatEvery)
-	v.Now, v.Beats.Sent, v.Beats.Received = now, sent, 2*sent-lost+7
-	v.Beats.Rejected = append(v.Beats.Rejected, struct {
-		N int `json:"n"`
-	}{7})
+	v.Now = now
 	for i := range 1 + a.rows {
 		r := viewRow{ID: fmt.Sprint(i), Self: i == 0, Candidate: true}
 		r.Host.Interval, r.Host.SendLate = beatEvery.Seconds(), .003
@@ -125,8 +118,8 @@ func TestRun(t *testing.T) {
 		if r.Pairs != 2 || r.Alarms != 1 || r.UncertainAlarms != 0 || r.Dropped != 6 || r.MaxSendDelay != 3*time.Millisecond || r.FailedPolls != 0 {
 			t.Errorf("got %+v, want 2 pairs, 1 alarm, 6 dropped and a send delay of 3 ms", r)
 		}
-		if r.BeatsDue < 30 || r.BeatsDue > 40 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 || r.UnobservedBeats > r.BeatsReceived/2 {
-			t.Errorf("got %d of %d beats, %d unobserved; want about 34 due and 10 lost", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
+		if r.BeatsDue != 34 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 {
+			t.Errorf("got %d of %d beats, want 34 due and about 10 lost", r.BeatsReceived, r.BeatsDue)
 		}
 		if r.Requests != 170 || r.Failed != 18 || !strings.Contains(r.FirstError, "503") {
 			t.Errorf("%d of %d requests failed, first error %q; want 18 of 170 and 503", r.Failed, r.Requests, r.FirstError)
