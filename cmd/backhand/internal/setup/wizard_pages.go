@@ -69,8 +69,8 @@ func (w *wizard) replaceDeadPages(farm string) error {
 		return nil
 	}
 	added := findPages(ctx, origin, len(dead), kept, dead)
-	note := fmt.Sprintf("note: remove the dead entries from check_pages of the farm %s by hand; 'backhand status' names them. "+
-		"The sitemap has no other page of their kinds, or the list has variables.", farm)
+	note := fmt.Sprintf("note: edit check_pages of the farm %s by hand, because these entries get a redirect or a 4xx: %s. "+
+		"The sitemap has no other page of their kinds, or the list has variables.", farm, strings.Join(dead, ", "))
 	w.editTables("serve", func(t *configText) {
 		isSpelledOut := slices.Contains(t.listStrings("farm"), farm) && slices.Equal(t.listStrings("check_pages"), before)
 		if isSpelledOut && len(added) > 0 {

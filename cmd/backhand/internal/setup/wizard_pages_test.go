@@ -87,7 +87,7 @@ func TestRepeatedSetupReplacesDeadCheckPages(t *testing.T) {
 		h.include(t, "# nothing\n")
 		out, _ := h.run(siteOptions(server.URL, "shop.test"))
 		cfg, err := h.load()
-		if err != nil || fmt.Sprint(cfg.CheckPages["web"]) != want || !strings.Contains(out, "check_pages") {
+		if err != nil || fmt.Sprint(cfg.CheckPages["web"]) != want || !strings.Contains(out, " /2025/a/.") {
 			t.Errorf("%v, want %s:\n%s\n%v", err, want, out, h.readFiles())
 		}
 	}
