@@ -130,6 +130,15 @@ func TestEveryOutputShowsABatchJob(t *testing.T) {
 	}
 }
 
+func TestOtherWorkIsNotTheReasonOfAFailure(t *testing.T) {
+	s := newSimCluster(3).advance(20).setHost("www2", 6.25, 1)
+	s.setRates("www2", 20, 10)
+	row := s.advance(15).rowOf("www2")
+	if row.Condition != Failing || !row.hasOtherWork() || row.reasonCell() != genericFailureText {
+		t.Errorf("www2 is %s with the reason %q, want failing with %q", row.Condition, row.reasonCell(), genericFailureText)
+	}
+}
+
 func TestOtherWorkOnAllHostsRaisesNoAlarm(t *testing.T) {
 	s := newSimCluster(300).advance(10)
 	s.setDown("www1", "refused")

@@ -100,6 +100,9 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 		cs.history.hosts[n.ID].fillHost(r.Host)
 	}
 	r.Condition = m.condition
+	if m.condition == Failing {
+		r.Why = cmp.Or(r.Why, m.describeFailure())
+	}
 	r.Since = toWallClock(m.conditionSince, cs.now)
 	r.Rate = m.requestRate
 	r.Errors = m.errorRate
