@@ -16,8 +16,9 @@ import (
 //	suspended  No limit, because the origin uses its high concurrency. While it stays slow, lowering
 //	           follows at growing intervals.
 //
-// Any limit doubles if responses stop, but only once per silence if most clients give up. It ends
-// when it is no longer reached. No limit ends while requests are queued.
+// Any limit doubles if responses stop, but only once per silence if most clients give up. If they
+// turn out to have been merely slow, lowering tries the previous limit again. A limit ends when it
+// is no longer reached. No limit ends while requests are queued.
 type limitState uint8
 
 const (
@@ -78,6 +79,7 @@ type limiter struct {
 	responseGap float64       // recent mean of the seconds between responses
 	gaps        moments       // those seconds, over a longer time
 	isSilent    bool          // the limit was raised because responses stopped
+	silentGap   float64       // responseGap at such a raise; 0 once another state has begun
 }
 
 // limitForCapacity returns a limit that keeps an origin with that many slots busy.
@@ -96,6 +98,7 @@ func (l *limiter) enter(state limitState, limit int, now time.Duration) {
 	l.unsettled = max(l.limit, limit, l.unsettled)
 	l.previousLimit, l.limit = l.limit, limit
 	l.abandoned = 0
+	l.silentGap = 0
 }
 
 func (l *limiter) raise(now time.Duration) { l.enter(limitRaising, experimentStep*l.limit, now) }
@@ -217,6 +220,15 @@ func (l *limiter) hasFallenSilent(now time.Duration, working int) bool {
 	return (now - l.respondedAt).Seconds() > max(gaps*l.responseGap, minSeconds)
 }
 
+// hasMisjudgedSilence reports whether the responses since a raise in silence come so far apart that
+// they explain it. When a crawler finds costly pages on a quick site, the limit doubles several
+// times before the first of them ends. The gap has to grow again after the next raise, so an
+// origin that needs the higher limit loses it only a few times.
+func (l *limiter) hasMisjudgedSilence() bool {
+	const minGrowth = 4
+	return l.silentGap > 0 && l.responseGap > minGrowth*l.silentGap
+}
+
 // review moves a limiter that has a limit to its next state, if that is due.
 func (l *limiter) review(now time.Duration, working, queued int, isCollapsed bool) {
 	// Requests that are never queued spoil the measurement if they exceed the limit by this factor.
@@ -241,6 +253,8 @@ func (l *limiter) review(now time.Duration, working, queued int, isCollapsed boo
 		l.suspend(now, working)
 	case queued > 0 && l.hasFallenSilent(now, working) && !isRaiseFutile:
 		l.raiseInSilence(now)
+	case l.hasMisjudgedSilence():
+		l.enter(limitLowering, l.previousLimit, now)
 	case l.limit > l.base && l.abandoned > max(minExperiment, l.limit, int(n)): // clients time out at the origin
 		l.hold(l.base, round{}, now, shortHoldPeriod)
 	case l.state == limitHolding:
@@ -264,7 +278,7 @@ func (l *limiter) raiseInSilence(now time.Duration) {
 	if isFurtherStep {
 		l.previous, l.previousLimit = before, limit
 	}
-	l.isSilent = true
+	l.isSilent, l.silentGap = true, l.responseGap
 }
 
 func (l *limiter) judgeLowering(now time.Duration) {

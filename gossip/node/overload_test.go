@@ -110,6 +110,47 @@ func TestCrawlOfCostlyPagesKeepsTheLimitLow(t *testing.T) {
 	wantAtMost(t, "mean peak of the requests at the origin", peaks.mean(), 40)
 }
 
+// A crawler opens all its requests before the first of them ends, on a host with one CPU.
+func TestSuddenCrawlOfCostlyPagesIsLimited(t *testing.T) {
+	const sites, cost = 16, 40
+	var times moments
+	for seed := range uint64(sites) {
+		s := newModelSite(seed)
+		s.cores, s.workers, s.pageTime, s.paths, s.options.Slots = 1, 4, 0.03, 1, 2
+		s.startAgent()
+		visitors := s.arrive(modelClients{load: 0.025, isPage: true, patience: 45})
+		s.runFor(60)
+		s.loop(35, 2, modelClients{
+			isPage: true, patience: 45, groups: QueueGroups{Network: 1, Kind: 1},
+			serve: func(done func()) { s.compute(cost*s.drawTime(), done) },
+		})
+		s.runFor(60)
+		s.measure(240, visitors)
+		times.add(visitors.mean()/(cost*s.pageTime), 1)
+	}
+	wantAtMost(t, "visitors' time in costly pages", times.mean(), 5)
+}
+
+// The responses of a quick site become as rare as in a crawl, but its origin only waits for a
+// database. It must soon have the concurrency that it needs.
+func TestSuddenlySlowDatabaseIsSoonUnlimited(t *testing.T) {
+	const sites = 8
+	var queued moments
+	for seed := range uint64(sites) {
+		s, slowness := newModelSite(seed), 1.0
+		s.pageTime /= 10
+		visitors := s.arrive(modelClients{load: 0.1, patience: 30, serve: func(done func()) {
+			s.after(slowness*s.drawTime(), done)
+		}})
+		s.runFor(30)
+		slowness, visitors.load = 40, 0.3
+		s.runFor(60)
+		s.measure(60, visitors)
+		queued.add(visitors.queued/visitors.seconds, 1)
+	}
+	wantAtMost(t, "share of the time in the queue after a minute", queued.mean(), 0.1)
+}
+
 //ci:slow
 func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
