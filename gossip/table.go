@@ -277,10 +277,23 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	t.mergeTraffic(e, b, whole)
 	e.mergeAccess(b.Node.Access, whole)
 	e.mergeRouteDigests(b.Node.RouteDigests, whole)
+	e.mergeHostUse(b.Node.Stats.Use, whole)
 	if whole {
 		e.finishSequence()
 	}
 	t.serviceCount += len(e.farms)
+}
+
+// mergeHostUse stores the host's use from a part. It drops the use after a whole beat without any,
+// or if its part keeps getting lost.
+func (e *tableEntry) mergeHostUse(use node.HostUse, whole bool) {
+	switch age := e.round - e.useRound; {
+	case e.detail == nil:
+	case use.Cores > 0:
+		e.detail.Stats.Use, e.useRound = use, e.round
+	case whole && age > 0, age > node.SilentBeats:
+		e.detail.Stats.Use = node.HostUse{}
+	}
 }
 
 // mergeAccess stores the access digests of a part, and drops them after a whole beat without any.

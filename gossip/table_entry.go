@@ -50,6 +50,7 @@ type tableEntry struct {
 	round       uint32 // counts accepted sequences
 	accessRound uint32 // the last round that had access digests
 	routesRound uint32 // the last round that had route digests
+	useRound    uint32 // the last round that had Stats.Use
 	seenParts   uint64 // bitmap of the parts received of the newest sequence
 
 	// detail is the node as announced, apart from the fields above, or nil if it is out of focus.
@@ -110,7 +111,9 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		release := e.detail.Release
 		access := e.detail.Access
 		routes := e.detail.RouteDigests
+		use := e.detail.Stats.Use
 		*e.detail = *n
+		e.detail.Stats.Use = use
 		e.detail.RouteDigests = routes
 		e.detail.Traffic = nil
 		e.detail.Access = access

@@ -489,3 +489,27 @@ func TestSilentNodesAreLimited(t *testing.T) {
 		t.Errorf("got %d nodes, want %d plus the live one", len(listed), ShownMost)
 	}
 }
+
+func TestHostUseSurvivesABeatOfSeveralParts(t *testing.T) {
+	table, use := smallTable(1), node.HostUse{Cores: 2, CPU: 1, Unit: "backup.service"}
+	observe := func(sequence uint64, part uint8, sent, want node.HostUse) {
+		t.Helper()
+		b := beatPart(1, sequence, part, 2)
+		b.Node.Stats.Use = sent
+		table.Observe(b, netip.MustParseAddr("10.0.0.2"), time.Unix(int64(sequence), 0))
+		if got := table.AppendNodes(nil)[0].Stats.Use; got != want {
+			t.Errorf("after part %d of beat %d: got %+v, want %+v", part, sequence, got, want)
+		}
+	}
+	var none node.HostUse
+	observe(1, 1, none, none)
+	observe(1, 2, use, use)
+	observe(2, 1, none, use)
+	observe(2, 2, none, none)
+	observe(3, 2, use, use)
+	observe(3, 1, none, use)
+	for sequence := range uint64(node.SilentBeats) { // the second part is lost
+		observe(4+sequence, 1, none, use)
+	}
+	observe(4+node.SilentBeats, 1, none, none)
+}

@@ -37,6 +37,7 @@ type Farm struct {
 	mix          StatusMix // of the median member
 	capacity     float64   // of the live candidates
 	doubted      []*Member // see Doubted
+	clients      clientCount
 	history      *farmHistory
 	live         *LiveSet // the members' Live values; may be nil
 }
@@ -135,6 +136,7 @@ func (f *Farm) aggregateLoad(now time.Time) (alive []*Member) {
 func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.assessLingering(alive)
 	f.setCapacities(alive, now)
+	f.setOtherLoads(alive)
 	f.compareMembers(alive, now)
 	f.assessMembers(alive, now)
 	if slices.ContainsFunc(f.Members, func(m *Member) bool { return m.Live.pages.Load() != nil }) {

@@ -45,7 +45,12 @@ type Member struct {
 	// Demoted is since when the member has been failing in some class (see [Penalty]), or zero.
 	Demoted time.Time
 
+	// OtherLoad is the number of requests that the host's [OtherWork] counts as in balancing, from 0
+	// to Capacity. It omits what all hosts of the farm have in common.
+	OtherLoad float64
+
 	capacity   float64             // see Capacity
+	host       *host               // nil for a physical
 	assessment Health              // without the faults that Member.Health adds
 	ratings    *[numClasses]rating // nil if it has no penalty
 

@@ -21,7 +21,14 @@ type Snapshot struct {
 	MixedVersions bool // some farm has Farm.MixedVersions
 
 	byName map[string]*Farm
-	byID   map[ID]*Node
+	hosts  map[ID]*host
+}
+
+// host is a node with what a snapshot knows about it.
+type host struct {
+	node    *Node
+	members []*Member
+	losses  *hostLosses // nil if its metrics are outdated or unknown
 }
 
 // Parts is the input of NewSnapshot.
@@ -42,7 +49,7 @@ type Parts struct {
 func NewSnapshot(p Parts) *Snapshot {
 	s := &Snapshot{
 		Taken: p.Taken, Self: p.Self, HighWater: p.HighWater, Others: p.Others,
-		Nodes: withoutReplaced(p.Nodes, p.Self, p.Taken), byName: map[string]*Farm{}, byID: make(map[ID]*Node, len(p.Nodes)),
+		Nodes: withoutReplaced(p.Nodes, p.Self, p.Taken), byName: map[string]*Farm{}, hosts: make(map[ID]*host, len(p.Nodes)),
 	}
 	slices.SortFunc(s.Nodes, func(a, b *Node) int {
 		switch {
@@ -57,12 +64,15 @@ func NewSnapshot(p Parts) *Snapshot {
 		s.getOrAddFarm(f.Name).FarmInfo = f
 	}
 	for _, n := range s.Nodes {
-		s.byID[n.ID] = n
+		h := &host{node: n}
+		s.hosts[n.ID] = h
 		for i := range n.Services {
-			s.addMember(&Member{
+			m := &Member{
 				Key: n.ID.memberKey(n.Services[i].Farm), Name: n.Name, Farm: n.Services[i].Farm,
-				Self: n.ID == p.Self, Node: n, Service: &n.Services[i],
-			}, p.Live)
+				Self: n.ID == p.Self, Node: n, Service: &n.Services[i], host: h,
+			}
+			h.members = append(h.members, m)
+			s.addMember(m, p.Live)
 		}
 	}
 	for i := range p.Physicals {
@@ -79,6 +89,9 @@ func NewSnapshot(p Parts) *Snapshot {
 	fleet := newFleet(&p, s.Nodes)
 	for _, f := range s.Farms {
 		f.Fleet = fleet
+	}
+	s.measureOtherWork(p.Live)
+	for _, f := range s.Farms {
 		f.live = p.Live
 		f.Others = p.Others.forFarm(f.Name)
 		f.judgeMembers(f.aggregateLoad(p.Taken), p.Taken)
@@ -104,7 +117,12 @@ func (s *Snapshot) Clock(now time.Time) time.Time {
 func (s *Snapshot) Farm(name string) *Farm { return s.byName[name] }
 
 // Node returns the node with that ID, or nil.
-func (s *Snapshot) Node(id ID) *Node { return s.byID[id] }
+func (s *Snapshot) Node(id ID) *Node {
+	if h := s.hosts[id]; h != nil {
+		return h.node
+	}
+	return nil
+}
 
 func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 	m.hostPort, m.path = m.HostPort(), m.computePath() // cached because every request needs them

@@ -143,7 +143,7 @@ func readLimitsV2(fsys fs.FS, dir string) (limits, error) {
 	}
 	// Above memory.high the kernel does not kill processes, but throttles them to a near halt.
 	for _, file := range []string{"memory.max", "memory.high"} {
-		m, err := readMemoryLimit(fsys, dir, memoryFiles{file, "memory.current", "inactive_file"})
+		m, err := readMemoryLimit(fsys, dir, memoryFiles{file, "memory.current", ""})
 		if err != nil {
 			return limits{}, err
 		}
@@ -172,14 +172,14 @@ func readCPULimitV1(fsys fs.FS, dir string) (limits, error) {
 
 // readMemoryLimitV1 reads a v1 memory cgroup (Documentation/admin-guide/cgroup-v1/memory.rst).
 func readMemoryLimitV1(fsys fs.FS, dir string) (limits, error) {
-	return readMemoryLimit(fsys, dir, memoryFiles{"memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"})
+	return readMemoryLimit(fsys, dir, memoryFiles{"memory.limit_in_bytes", "memory.usage_in_bytes", "total_"})
 }
 
-// memoryFiles names a cgroup's limit and usage files and its memory.stat key for inactive cache.
-type memoryFiles struct{ limit, usage, inactiveStatKey string }
+// memoryFiles names a cgroup's limit and usage files, and the prefix of its keys in memory.stat.
+type memoryFiles struct{ limit, usage, statPrefix string }
 
-// readMemoryLimit returns a cgroup's memory limit. As in the kubelet's working set, inactive page
-// cache does not count as used, because the kernel reclaims it first.
+// readMemoryLimit returns a cgroup's memory limit. As in the machine's MemAvailable, page cache does
+// not count as used, because the kernel reclaims it.
 func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	l := noLimits()
 	limit, err := readByteCount(fsys, dir, f.limit, "max")
@@ -194,12 +194,15 @@ func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	if err != nil {
 		return l, err
 	}
-	inactive, err := parseMemoryStat(stat, f.inactiveStatKey)
-	if err != nil {
-		return l, fmt.Errorf("%s/memory.stat: %w", dir, err)
+	for _, key := range []string{"inactive_file", "active_file"} {
+		cache, err := parseMemoryStat(stat, f.statPrefix+key)
+		if err != nil {
+			return l, fmt.Errorf("%s/memory.stat: %w", dir, err)
+		}
+		usage -= min(usage, cache)
 	}
 	l.memory = limit
-	l.memoryAvailable = limit - min(limit, usage-min(usage, inactive))
+	l.memoryAvailable = limit - min(limit, usage)
 	return l, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,16 +36,19 @@ type Host struct {
 	mu           sync.Mutex
 	last         reading
 	baselineCPU  procfs.CPUStat // counters from which idle time is measured
-	baselineUse  quotaUsage     // replaces baselineCPU under a CPU quota
+	baselineCPUs []int          // whose counters those are
+	baselineUse  quotaUsage     // under a CPU quota
 	baselineTime time.Time      // when baselineCPU was read; zero before the first Sample
 
 	stealAverage float64 // see Distortion
+	useMeter     useMeter
 }
 
 // hostSyscalls provides the metrics that come from system calls rather than files.
 type hostSyscalls struct {
-	numCPU      func() int             // CPUs that this process may currently run on
+	allowedCPUs func() []int           // numbers of the CPUs that this process may currently run on
 	loadAverage func() (float64, bool) // one-minute load average
+	ownCPUTime  func() time.Duration   // used by this process so far
 }
 
 // reading is one snapshot of all files. Unreadable values keep their previous value, or zero.
@@ -56,6 +60,7 @@ type reading struct {
 	limitsAt               time.Time // when limits was read
 	takenAt                time.Time
 	systemdUnit            systemdUnit
+	allowedCPUs            []int
 	cpus, capacity         float64 // CPUs of the machine, and this process's share of them
 }
 
@@ -73,7 +78,9 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{numCPU: currentNumCPU, loadAverage: currentLoadAverage}}
+	h := &Host{proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
+		allowedCPUs: currentCPUs, loadAverage: currentLoadAverage, ownCPUTime: processCPUTime,
+	}}
 	err = h.takeFirstReading()
 	return h, err
 }
@@ -93,19 +100,39 @@ func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	defer h.mu.Unlock()
 	r, err := h.readAll(h.last, now)
 	if period := now.Sub(h.baselineTime); period >= minIdlePeriod || period < 0 {
-		r.stats.CPUIdle = r.idleFractionSince(h.baselineCPU, h.last.stats.CPUIdle)
-		var usage quotaUsage
-		if r.limits.quotaDir != "" && r.capacity < r.cpus {
-			usage = readQuotaUsage(h.cgroups, r.limits.quotaDir)
-		}
-		if idle, ok := usage.idleFractionSince(h.baselineUse, period, r.capacity); ok {
-			r.stats.CPUIdle = idle
-		}
-		h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
-		h.baselineCPU, h.baselineUse, h.baselineTime = r.cpuTimes, usage, now
+		h.measurePeriod(&r, period)
 	}
 	h.last = r
 	return r.stats, err
+}
+
+// measurePeriod sets the metrics of r that cover the period since the baseline, and starts the next.
+func (h *Host) measurePeriod(r *reading, period time.Duration) {
+	isFirst := h.baselineTime.IsZero()
+	if !isFirst && !slices.Equal(r.allowedCPUs, h.baselineCPUs) {
+		h.baselineCPU = r.cpuTimes // the counters of other CPUs cannot be compared
+	}
+	r.stats.CPUIdle = r.idleFractionSince(h.baselineCPU, h.last.stats.CPUIdle)
+	var usage quotaUsage
+	if r.limits.quotaDir != "" && r.capacity < r.cpus {
+		usage = readQuotaUsage(h.cgroups, r.limits.quotaDir)
+	}
+	spent, quotaUsed := cpuPeriodBetween(h.baselineCPU, r.cpuTimes), math.NaN()
+	if idle, ok := usage.idleFractionSince(h.baselineUse, period, r.capacity); ok {
+		r.stats.CPUIdle, quotaUsed = idle, 1-idle
+		if spent.total() > 0 { // a quota is of no use on a full machine
+			r.stats.CPUIdle = min(idle, spent.free/spent.total()*r.cpus/r.capacity)
+		}
+	}
+	if isFirst {
+		spent = cpuPeriod{} // the time since boot says nothing about the present
+	}
+	h.useMeter.updateCPU(r, spent, quotaUsed, h.syscalls.ownCPUTime(), period)
+	h.useMeter.updatePressure(h.proc, r.takenAt)
+	r.stats.Use = h.useMeter.use
+	h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
+	h.baselineCPU, h.baselineCPUs = r.cpuTimes, r.allowedCPUs
+	h.baselineUse, h.baselineTime = usage, r.takenAt
 }
 
 // idleFractionSince returns the idle fraction since from, or previous if no time was counted.
@@ -131,6 +158,7 @@ func (h *Host) Capacity() float64 {
 func (h *Host) readAll(last reading, now time.Time) (r reading, err error) {
 	r = last
 	r.takenAt = now
+	r.allowedCPUs = h.syscalls.allowedCPUs()
 	for _, part := range []struct {
 		name string
 		read func(*reading) error
@@ -150,7 +178,7 @@ func (h *Host) readAll(last reading, now time.Time) (r reading, err error) {
 			err = fmt.Errorf("%w; %s: %w", err, part.name, partErr)
 		}
 	}
-	r.applyLimits(h.syscalls.numCPU())
+	r.applyLimits(len(r.allowedCPUs))
 	return r, err
 }
 
@@ -192,7 +220,7 @@ func (h *Host) readCPU(r *reading) error {
 	if _, ok := idleFraction(procfs.CPUStat{}, s.CPUTotal); !ok {
 		return errors.New(`no CPU times in the "cpu" line of the file "stat"`)
 	}
-	r.cpuTimes = s.CPUTotal
+	r.cpuTimes = sumAllowedCPUs(&s, r.allowedCPUs)
 	return nil
 }
 
@@ -247,21 +275,10 @@ func (h *Host) readLimits(r *reading) error {
 }
 
 // idleFraction returns the fraction of CPU time that was idle between two readings, or false if no
-// time passed. I/O wait counts as idle, since the CPU could do other work; steal time does not.
-//
-// Each counter's delta is clamped separately: iowait can decrease at any time (see proc(5)), and
-// all counters can after a suspend or migration.
+// time passed. Steal time is not idle.
 func idleFraction(before, after procfs.CPUStat) (float64, bool) {
-	delta := func(before, after float64) float64 { return max(0, after-before) }
-	free := delta(before.Idle, after.Idle) + delta(before.Iowait, after.Iowait)
-	// User and Nice already include Guest and GuestNice.
-	busy := delta(before.User, after.User) + delta(before.Nice, after.Nice) +
-		delta(before.System, after.System) + delta(before.IRQ, after.IRQ) +
-		delta(before.SoftIRQ, after.SoftIRQ) + delta(before.Steal, after.Steal)
-	if total := free + busy; total > 0 {
-		return clampedRatio(free, total), true
-	}
-	return 0, false
+	p := cpuPeriodBetween(before, after)
+	return clampedRatio(p.free, p.total()), p.total() > 0
 }
 
 // clampedRatio returns part/whole, clamped to the range [0, 1].

@@ -23,7 +23,7 @@ var start = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
 func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 	t.Helper()
 	h := &Host{cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), syscalls: &hostSyscalls{
-		numCPU: func() int { return cpus }, loadAverage: func() (float64, bool) { return 0, false },
+		allowedCPUs: firstCPUs(cpus), loadAverage: func() (float64, bool) { return 0, false }, ownCPUTime: noCPUTime,
 	}}
 	setProcRoot(t, h, filepath.Join("testdata/proc", proc))
 	if err := h.takeFirstReading(); err != nil {
@@ -31,6 +31,23 @@ func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 	}
 	return h
 }
+
+// firstCPUs returns an affinity mask with the n lowest numbers.
+func firstCPUs(n int) func() []int {
+	numbers := make([]int, n)
+	for i := range numbers {
+		numbers[i] = i
+	}
+	return func() []int { return numbers }
+}
+
+// withoutUse clears the field that host_use_test.go covers.
+func withoutUse(s node.Stats) node.Stats {
+	s.Use = node.HostUse{}
+	return s
+}
+
+func noCPUTime() time.Duration { return 0 }
 
 // setProcRoot switches a Host to another /proc fixture, to simulate the passing of time.
 func setProcRoot(t *testing.T, h *Host, procRoot string) {
@@ -84,7 +101,7 @@ func TestSampleFixtures(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d := cmp.Diff(c.want, got); d != "" {
+			if d := cmp.Diff(c.want, withoutUse(got)); d != "" {
 				t.Errorf("-want +got:\n%s", d)
 			}
 			if h.Capacity() != c.capacity {
@@ -189,7 +206,7 @@ func TestUnreadableFilesKeepLastValues(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want one with %q", err, c.want)
 			}
-			if d := cmp.Diff(want, got); d != "" {
+			if d := cmp.Diff(withoutUse(want), withoutUse(got)); d != "" {
 				t.Errorf("want the last good values for this file and current values for the rest (-want +got):\n%s", d)
 			}
 		})
@@ -215,7 +232,7 @@ func TestHostWithHiddenProcFiles(t *testing.T) {
 		}},
 	} {
 		h := &Host{cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), syscalls: &hostSyscalls{
-			numCPU: func() int { return 4 }, loadAverage: func() (float64, bool) { return 1, true },
+			allowedCPUs: firstCPUs(4), ownCPUTime: noCPUTime, loadAverage: func() (float64, bool) { return 1, true },
 		}}
 		setProcRoot(t, h, dir)
 		err := h.takeFirstReading()
@@ -224,7 +241,7 @@ func TestHostWithHiddenProcFiles(t *testing.T) {
 				t.Errorf("%s: error %v, want one that names %s", row.what, err, what)
 			}
 		}
-		if got, _ := h.Sample(start); got != row.want {
+		if got, _ := h.Sample(start); withoutUse(got) != row.want {
 			t.Errorf("%s: %+v, want %+v", row.what, got, row.want)
 		}
 	}
@@ -233,7 +250,7 @@ func TestHostWithHiddenProcFiles(t *testing.T) {
 func TestCPUHotplug(t *testing.T) {
 	cpus := 4
 	h := newHost(t, "idle", "absent", 4)
-	h.syscalls.numCPU = func() int { return cpus }
+	h.syscalls.allowedCPUs = func() []int { return firstCPUs(cpus)() }
 	for _, cpus = range []int{4, 8, 2} {
 		if s, err := h.Sample(start); s.CPUs != cpus || err != nil || h.Capacity() != float64(cpus) {
 			t.Errorf("with %d CPUs: got CPUs %d, capacity %v", cpus, s.CPUs, h.Capacity())

@@ -5,18 +5,35 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// currentNumCPU queries the kernel, since runtime.NumCPU misses CPUs added after startup.
-func currentNumCPU() int {
+// currentCPUs returns the numbers of the CPUs in this process's affinity mask. It queries the
+// kernel, since runtime.NumCPU misses CPUs added after startup.
+func currentCPUs() []int {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil || set.Count() == 0 {
-		return runtime.NumCPU()
+		return slices.Repeat([]int{-1}, runtime.NumCPU()) // their numbers are unknown
 	}
-	return set.Count()
+	numbers := make([]int, 0, set.Count())
+	for i := 0; len(numbers) < cap(numbers); i++ {
+		if set.IsSet(i) {
+			numbers = append(numbers, i)
+		}
+	}
+	return numbers
+}
+
+// processCPUTime returns the CPU time used by this process, or 0 if it is unknown.
+func processCPUTime() time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t); err != nil {
+		return 0
+	}
+	return time.Duration(t.Nano())
 }
 
 func currentLoadAverage() (float64, bool) {

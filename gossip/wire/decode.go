@@ -122,10 +122,10 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
 	}
-	var seen [extRoutes + 1]bool
+	var seen [math.MaxUint8 + 1]bool
 	for rest := (reader{b: r.b}); len(rest.b) > 0; {
 		kind, block := rest.u8(), rest.readBlock()
-		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
+		if !block.ok() || seen[kind] {
 			continue
 		}
 		seen[kind] = kind != extTraffic // extTraffic repeats for each farm
@@ -146,6 +146,8 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 			readDeployment(&block, &beat.Node)
 		case kind == extRoutes:
 			readRoutes(&block, &beat.Node)
+		case kind == extHostUse:
+			p.parseHostUse(&block, &beat.Node)
 		case kind == extPushedStats:
 			p.parsePushedStats(&block, beat.Node.Services)
 		}

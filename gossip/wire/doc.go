@@ -183,6 +183,16 @@
 //	5  hash of the host name; 0 for the routes without one
 //	2  digest of its routes
 //
+// Type 10 has the measurements from which receivers derive the host's other work, in any one part
+// that has room. The shares are in ten-thousandths; see [node.HostUse] for their meaning:
+//
+//	4  usable CPUs in thousandths, not 0 and at most 65536 CPUs
+//	2  share of them in use
+//	2  share of the wanted CPU time that was stolen
+//	2  share of the time in which a task waited for the disk
+//	2  the same for memory
+//	   systemd unit, string of at most 128 bytes: letters, digits and the characters :-_.\@
+//
 // # Note
 //
 // A note is a message from one agent to all others about something other than its own state, such

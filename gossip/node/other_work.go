@@ -1,0 +1,75 @@
+package node
+
+// OtherWork says how much of a host is unavailable to its requests, and why. The zero value means
+// that all of it is available.
+type OtherWork struct {
+	Share float64 // of the host, from 0 to 1
+	Kind  string  // "cpu", "steal", "disk" or "memory"
+	Unit  string  // for "cpu", the systemd unit or slice that uses most of it, or ""; untrusted
+}
+
+// The values of OtherWork.Kind.
+const (
+	kindCPU    = "cpu"
+	kindSteal  = "steal"
+	kindDisk   = "disk"
+	kindMemory = "memory"
+)
+
+// String returns a clause about the host, such as "backup.service takes its CPUs", or "".
+func (w OtherWork) String() string {
+	switch {
+	case w.Kind == kindCPU && w.Unit != "":
+		return w.Unit + " takes its CPUs"
+	case w.Kind == kindCPU:
+		return "other programs take its CPUs"
+	case w.Kind == kindSteal:
+		return "the hypervisor takes its CPUs"
+	case w.Kind == kindDisk:
+		return "its programs wait for the disk"
+	case w.Kind == kindMemory:
+		return "its programs wait for memory"
+	}
+	return ""
+}
+
+// OtherWork returns the other work on the host of the node with that ID. A silent node has none.
+func (s *Snapshot) OtherWork(id ID) OtherWork {
+	if h := s.hosts[id]; h != nil && h.losses != nil {
+		return h.losses.OtherWork
+	}
+	return OtherWork{}
+}
+
+// setOtherLoads sets the OtherLoad of the live candidates. It counts only what a member loses
+// beyond the member that loses least, so nothing changes if all hosts are alike.
+func (f *Farm) setOtherLoads(alive []*Member) {
+	least := [numLosses]loss{{share: 1, level: 1}, {share: 1, level: 1}, {share: 1, level: 1}}
+	for _, m := range alive {
+		for i, l := range m.losses() {
+			least[i].share, least[i].level = min(least[i].share, l.share), min(least[i].level, l.level)
+		}
+	}
+	for _, m := range alive {
+		for i, l := range m.losses() {
+			if excess := l.share - least[i].share; excess >= otherWorkEnd && l.level > least[i].level+levelMargin {
+				m.OtherLoad = max(m.OtherLoad, excess*m.Capacity())
+			}
+		}
+	}
+}
+
+func (m *Member) losses() (none [numLosses]loss) {
+	if m.host == nil || m.host.losses == nil {
+		return none
+	}
+	return m.host.losses.losses
+}
+
+// OtherWork returns the other work on the member's host. A physical has none.
+func (m *Member) OtherWork() OtherWork {
+	if m.host == nil || m.host.losses == nil {
+		return OtherWork{}
+	}
+	return m.host.losses.OtherWork
+}

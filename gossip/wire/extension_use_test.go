@@ -1,0 +1,57 @@
+package wire
+
+import (
+	"math"
+	"strings"
+	"testing"
+
+	"backhand/gossip/node"
+)
+
+// parseUses returns the values of Stats.Use that are set in the parts of n's beat.
+func parseUses(t *testing.T, n *node.Node) (uses []node.HostUse) {
+	for _, b := range mustAppend(t, n) {
+		var beat Beat
+		if err := NewParser(webCluster).Parse(b, nil, &beat); err != nil {
+			t.Fatal(err)
+		}
+		if u := beat.Node.Stats.Use; u != (node.HostUse{}) {
+			uses = append(uses, u)
+		}
+	}
+	return uses
+}
+
+func TestHostUseArrivesOnce(t *testing.T) {
+	valid := node.HostUse{Cores: 1.5, CPU: .9, Stolen: .25, DiskWait: .5, MemoryWait: .0001, Unit: `php\x2dfpm@8.2:a_b-c.service`}
+	for _, c := range []struct{ sent, want node.HostUse }{
+		{valid, valid},
+		{node.HostUse{Cores: 1e-9, CPU: 7, Stolen: -1, DiskWait: math.NaN()}, node.HostUse{Cores: .001, CPU: 1}},
+		{node.HostUse{Cores: math.Inf(1), Unit: "<b>.service"}, node.HostUse{Cores: maxCores}},
+		{node.HostUse{Cores: 1, Unit: strings.Repeat("a", maxUnitName+1)}, node.HostUse{Cores: 1}},
+	} {
+		for _, n := range []*node.Node{sampleNode("web"), largestNode()} {
+			n.Stats.Use = c.sent
+			if got := parseUses(t, n); len(got) != 1 || got[0] != c.want {
+				t.Errorf("sent %+v with %d farms: got %+v, want %+v", c.sent, len(n.Services), got, c.want)
+			}
+		}
+	}
+}
+
+func FuzzHostUse(f *testing.F) {
+	f.Add([]byte("\x00\x00\x07\xd0\x27\x10\xff\xff\x00\x00\x00\x01\x09a.service"))
+	f.Add([]byte("\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x04\x1b[2J"))
+	f.Add([]byte("\x00\x00\x07\xd0\x27"))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		n := sampleNode("web")
+		NewParser(webCluster).parseHostUse(&reader{b: value}, n)
+		u := n.Stats.Use
+		if max(u.CPU, u.Stolen, u.DiskWait, u.MemoryWait) > 1 || strings.ContainsAny(u.Unit, "<>\"' \n\x1b") {
+			t.Fatalf("parsed %+v", u)
+		}
+		if again := parseUses(t, n); u.Cores > 0 && (len(again) != 1 || again[0] != u) {
+			t.Errorf("%+v is sent on as %+v", u, again)
+		}
+	})
+}
