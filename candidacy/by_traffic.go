@@ -56,7 +56,8 @@ func byTraffic() Spec {
 			"its active requests with every response, and this host adds the requests that it has " +
 			"sent since. Members that tie take turns, but if clients are spread over the members' " +
 			"hosts, most requests stay on their host while it has spare capacity. A member that is " +
-			"slower than its farm, or implausibly quick, counts as busier.\n\n" +
+			"slower than its farm, or implausibly quick, counts as busier. Other work on a member's " +
+			"host counts like active requests, up to the member's capacity.\n\n" +
 			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
 			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
 			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +
@@ -136,6 +137,9 @@ func (s *scoring) activeRequests(m *node.Member) float64 {
 	return busy + s.weight*s.req.errorLoad(m)
 }
 
+// work returns the member's active requests, plus its host's other work in the same unit.
+func (s *scoring) work(m *node.Member) float64 { return s.activeRequests(m) + m.OtherLoad }
+
 // loadCost returns the cost of one more request at a member with so many active requests. All idle
 // members cost the same.
 func (s *scoring) loadCost(m *node.Member, busy float64) float64 {
@@ -186,7 +190,7 @@ func (s *scoring) penalize(m *node.Member, cost float64) float64 {
 }
 
 func (s *scoring) cost(m *node.Member) float64 {
-	return s.penalize(m, s.loadCost(m, s.activeRequests(m)))
+	return s.penalize(m, s.loadCost(m, s.work(m)))
 }
 
 // turn orders members of equal cost: the one that has been skipped longest has the highest value.
@@ -200,7 +204,7 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 	var maxTurn uint64
 	var maxBusy, capacity float64 // a member with that capacity and more requests cannot be the best
 	for i, m := range in {
-		busy := s.activeRequests(m)
+		busy := s.activeRequests(m) + m.OtherLoad
 		if (busy > maxBusy && m.Capacity() == capacity) || (weight != 0 && m.Weight() != weight) {
 			continue
 		}
@@ -228,8 +232,11 @@ func (s *scoring) choose(in []*node.Member, t *trafficScorer) int {
 	best, cost := s.cheapest(in, 0)
 	if s.req.newSession && !s.req.Stream {
 		// The load of the moment says little about a session's lifetime, so spread sessions by
-		// capacity while the member has no queue.
+		// capacity while the member has no queue and no other work.
 		i := s.nextSessionTurn(in, &t.sessions)
+		if i < 0 {
+			return best
+		}
 		if m := in[i]; s.req.penalty(m, s.class) == (node.Penalty{}) && s.req.errorLoad(m) == 0 && s.cost(m) <= max(cost, 1) {
 			return i
 		}
@@ -252,7 +259,7 @@ func (s *scoring) staysLocal(best *node.Member, cost float64, n int) bool {
 	case s.req.errorLoad(self) > 0, s.penalize(self, 1) > 1, self.StatusMix().Failed > maxLocalErrorShare:
 		return false
 	}
-	busy := s.activeRequests(self)
+	busy := s.work(self)
 	// Most web servers send files without the workers that pages wait for. If files do wait, their
 	// mean time soon exceeds that of a hop.
 	local := self.Live.FileTime(s.class)
@@ -263,9 +270,9 @@ func (s *scoring) staysLocal(best *node.Member, cost float64, n int) bool {
 	return busy+1 <= max(self.Capacity(), 1) && s.loadCost(self, max(busy-1, 0)) <= cost
 }
 
-// nextSessionTurn returns the index of the member whose turn it is to get a new session. Sessions
-// cannot move if a guessed capacity turns out wrong, so a capacity that is not configured counts
-// only as far as the farm's load puts it to the test.
+// nextSessionTurn returns the index of the member whose turn it is to get a new session, or -1 if
+// all have other work. Sessions cannot move if a guessed capacity turns out wrong, so a capacity
+// that is not configured counts only as far as the farm's load puts it to the test.
 func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 	smallest, active := math.Inf(1), 0.0
 	for _, m := range in {
@@ -274,6 +281,9 @@ func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 	// Whole multiples change rarely, which keeps the rotation even.
 	tested := smallest * max(1, math.Round(2*active/float64(len(in))/smallest))
 	return sessions.next(s.req, in, func(m *node.Member) float64 {
+		if m.OtherLoad > 0 {
+			return 0
+		}
 		if (m.Service != nil && m.Service.Learned) || (m.Physical != nil && m.Physical.Capacity == 0) {
 			return min(m.Capacity(), tested)
 		}
@@ -315,6 +325,9 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	}
 	if s.farm.Weighted {
 		details += fmt.Sprintf(", weight %g", m.Weight())
+	}
+	if m.OtherLoad > 0 {
+		details += fmt.Sprintf(", other work counts as %.2g more (%v)", m.OtherLoad, m.OtherWork())
 	}
 	if p := m.Penalty(s.class); p.Quick {
 		details += ", implausibly quick"

@@ -44,7 +44,7 @@ func (s scoring) chooseByWeight(in []*node.Member, owed *owedTurns) int {
 	leastLoaded, minLoad := 0, math.Inf(1) // relative to weighted capacity
 	var allBusy, allCapacity, othersBusy, othersCapacity float64
 	for i, m := range in {
-		busy := s.activeRequests(m)
+		busy := s.work(m)
 		if load := s.penalize(m, (busy+1)/weightedCapacity(m)); load < minLoad {
 			leastLoaded, minLoad = i, load
 		}
@@ -57,7 +57,7 @@ func (s scoring) chooseByWeight(in []*node.Member, owed *owedTurns) int {
 	const slack = 2
 	if m := in[best]; othersCapacity > 0 && (s.req.penalty(m, s.class).Failing || m.Full() ||
 		m.Live.RecentErrors(s.req.Now, s.req.ErrorWindow) > slack ||
-		s.activeRequests(m) > slack+2*(othersBusy+slack)*weightedCapacity(m)/othersCapacity) {
+		s.work(m) > slack+2*(othersBusy+slack)*weightedCapacity(m)/othersCapacity) {
 		return leastLoaded
 	}
 	return s.swapTurn(in, best, (allBusy+1)/allCapacity, owed)
@@ -72,7 +72,7 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	}
 	for i, m := range in {
 		if n := owed.of(m).Load(); n > mostOwed && m.Weight() != in[drawn].Weight() && s.hasFreeWorker(m, level) &&
-			s.activeRequests(m) < level*weightedCapacity(m) && s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
+			s.work(m) < level*weightedCapacity(m) && s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
 			best, mostOwed = i, n
 		}
 	}
@@ -83,12 +83,12 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	return best
 }
 
-// hasFreeWorker reports whether the member is below its capacity or, if that is unknown, below its
-// part of the farm's load.
+// hasFreeWorker reports whether the member has no other work, and is below its capacity or, if that
+// is unknown, below its part of the farm's load.
 func (s *scoring) hasFreeWorker(m *node.Member, level float64) bool {
 	switch busy := s.activeRequests(m); {
 	case m.Physical == nil:
-		return busy < m.Capacity()
+		return busy < m.Capacity() && m.OtherLoad == 0
 	case m.Physical.Capacity > 0:
 		return busy < m.Physical.Capacity
 	default:
