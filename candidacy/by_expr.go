@@ -50,7 +50,10 @@ func makeByExpr(a *Args) Step {
 		return Step{}
 	}
 	if e.resultType == typeBool {
-		return Step{Run: e.filter, Note: e.explain, Why: "condition is false", Ahead: e.precomputeMode(), accepts: e.accepts}
+		return Step{
+			Run: e.filter, Note: e.explain, Why: "condition is false", Ahead: e.precomputeMode(),
+			accepts: e.accepts, atAnyLoad: e.atAnyLoad,
+		}
 	}
 	return Step{Run: e.sort, First: e.moveBestToFront, Note: e.explain, Sorts: e.causesHerding()}
 }
@@ -64,6 +67,8 @@ type expression struct {
 
 	// accepts is set for a condition on a member's name, zone or labels; see Chain.Accepts.
 	accepts func(*Request, *node.Member) bool
+	// atAnyLoad is set for a condition that compares numbers; see Chain.WithoutLoadFilters.
+	atAnyLoad *Step
 
 	evaluators sync.Pool // of *evaluator
 }

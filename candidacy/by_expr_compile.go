@@ -59,11 +59,20 @@ func compileExpr(source string) (*expression, error) {
 		}
 	}
 	e.evaluators.New = e.newEvaluator
-	if e.resultType == typeBool && slices.ContainsFunc(e.memberVars, func(v exprVar) bool { return v.isIdentity }) {
-		e.accepts, err = compileIdentityTest(e, source, c.numberComparisons)
-		if err != nil {
-			return nil, exprError(source, err)
-		}
+	testsIdentity := slices.ContainsFunc(e.memberVars, func(v exprVar) bool { return v.isIdentity })
+	if e.resultType != typeBool || (!testsIdentity && c.numberComparisons == nil) {
+		return e, nil
+	}
+	accepts, err := compileIdentityTest(e, source, c.numberComparisons)
+	if err != nil {
+		return nil, exprError(source, err)
+	}
+	if testsIdentity {
+		e.accepts = accepts
+	}
+	if c.numberComparisons != nil {
+		e.atAnyLoad = keepWhere(accepts)
+		e.atAnyLoad.accepts = e.accepts
 	}
 	return e, nil
 }

@@ -44,6 +44,16 @@ func metricNames() string {
 
 func makeByStat(a *Args) Step {
 	s := parseStatArgs(a)
+	step := s.newStep()
+	if len(s.bounds) > 0 {
+		unbounded := s
+		unbounded.bounds = nil
+		step.atAnyLoad = new(unbounded.newStep())
+	}
+	return step
+}
+
+func (s *statStep) newStep() Step {
 	step := Step{
 		Sorts: s.sorts && !s.metric.Own,
 		Run: func(req *Request, in []*node.Member) []*node.Member {

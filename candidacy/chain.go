@@ -24,6 +24,8 @@ type Chain struct {
 	numPrecomputed   int             // number of leading steps that can be precomputed
 	lastOrderingStep int             // later steps use only its first candidate; -1 if none
 
+	withoutLoadFilters *Chain // nil if the chain has none
+
 	// preparedKey is the key in node.Farm.Prepared. Chains with the same steps share it.
 	preparedKey unique.Handle[chainIdentity]
 }
@@ -76,6 +78,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	c.preferOnlyLiveMembers()
 	c.adaptToLoadSorters()
 	c.planShortcuts()
+	c.prepareWithoutLoadFilters()
 	return c, nil
 }
 

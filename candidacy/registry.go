@@ -65,6 +65,8 @@ type Step struct {
 	sessionMatcher *sessionMatcher // set by bySession
 	// accepts is set for a step that drops members by their identity; see Chain.Accepts.
 	accepts func(*Request, *node.Member) bool
+	// atAnyLoad is set for a step that drops members by a metric; see Chain.WithoutLoadFilters.
+	atAnyLoad *Step
 	// balances marks a step for which any candidate would do; see Request.Preferred.
 	balances bool
 	// pinsOnlySessions marks addSession with the option after=.
