@@ -275,7 +275,7 @@ func (h *Host) memoryText() string {
 func (h *Host) summary() string {
 	text := "load " + h.loadText() + ", CPU " + h.cpuText() + ", memory " + h.memoryText()
 	if h.OtherWork {
-		text += ", " + otherWorkText
+		text += ", " + h.otherWorkReason()
 	}
 	return text
 }
@@ -286,7 +286,7 @@ func (r Row) hasOtherWork() bool { return r.currentHost() != nil && r.Host.Other
 // reasonCell explains the member's state or, if that needs no explanation, its load.
 func (r Row) reasonCell() string {
 	if r.Why == "" && r.hasOtherWork() {
-		return otherWorkText
+		return r.Host.otherWorkReason()
 	}
 	return r.Why
 }

@@ -3,32 +3,21 @@ package status
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"backhand/gossip/node"
 )
 
-// A host is busy with other work once that takes otherWorkStart of its CPUs, and until it takes
-// less than otherWorkEnd. The gap keeps a job near the threshold from flickering.
 const (
-	otherWorkStart = 0.5
-	otherWorkEnd   = 0.25
-	// Beyond saturatedCPU, work has to wait for a CPU.
-	saturatedCPU = 0.95
-	// overheadCPU is the share of the CPUs that may be unaccounted for on a host without other work.
-	overheadCPU = 0.1
-	// An origin may finish a request whose visitor has left. abandonedWorkTime allows for that.
-	abandonedWorkTime = time.Minute
-	// proxyCPUTime is a generous estimate of an agent's CPU time for a client's request, including
-	// a TLS handshake.
-	proxyCPUTime = time.Millisecond
+	// Other work becomes an event after otherWorkEventDelay, because a host is briefly busy whenever
+	// it starts or runs a small job.
+	otherWorkEventDelay = 10 * time.Second
 	// Other work that returns within this time continues its event, so that a frequent cron job does
 	// not flood the events.
 	otherWorkPause = maxHistorySteps * stepDuration
 
-	otherWorkText = "busy with other work; its requests are not the cause"
+	otherWorkText = "busy with other work"
 )
 
 // The values of Event.State for a host that is busy with other work, and for a new node.
@@ -41,45 +30,37 @@ const (
 type hostHistory struct {
 	lastSampleAt time.Time
 	cpu          slidingWindow // the share of the CPUs in use
-	otherCPU     slidingWindow // the part of cpu that the node's requests cannot account for
 	points       []loadPoint   // oldest first; the last is the current step
 
-	// filledAt is when the host last became busy through its requests.
-	filledAt     time.Time
-	hasOtherWork bool
-	event        *Event // of the latest other work, or nil
+	otherWorkAt time.Time // when the present other work began; zero if there is none
+	event       *Event    // of the latest other work, or nil
+	isEventOpen bool
 }
 
 // loadPoint holds a host's highest load average and CPU use in one step.
 type loadPoint struct{ load, cpu float32 }
 
-// hostSample is what the members of one node show in a sample.
-type hostSample struct {
-	*memberStatus // the first of them
-	openRequests  float64
-}
-
 // recordHosts samples the load of each node, and adds the events for joins and other work. The
 // sample is ahead steps after the previous one.
 func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 	var joined []*memberStatus
-	for _, s := range cs.sampleHosts() {
+	for _, s := range cs.firstMembersOfNodes() {
 		n := s.member.Node
 		p := h.hosts[n.ID]
 		if p == nil {
 			p = new(hostHistory)
 			h.hosts[n.ID] = p
-			if cs.hasJoined(s.memberStatus) {
-				joined = append(joined, s.memberStatus)
+			if cs.hasJoined(s) {
+				joined = append(joined, s)
 			}
 		}
 		p.lastSampleAt = cs.now
-		p.recordLoad(s, ahead, cs.now)
-		p.recordOtherWork(&h.events, n.Name, cs.now)
+		p.recordLoad(s, ahead)
+		p.recordOtherWork(&h.events, n.Name, cs.snapshot.OtherWork(n.ID), cs.now)
 	}
 	maps.DeleteFunc(h.hosts, func(_ node.ID, p *hostHistory) bool {
 		isGone := !p.lastSampleAt.Equal(cs.now)
-		if isGone && p.hasOtherWork {
+		if isGone && p.isEventOpen {
 			h.events.setEnd(p.event, cs.now)
 		}
 		return isGone
@@ -87,37 +68,16 @@ func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 	h.recordJoins(joined, cs.now)
 }
 
-// sampleHosts returns one sample for each node that has a row.
-func (cs *clusterStatus) sampleHosts() (samples []hostSample) {
+// firstMembersOfNodes returns one member of each node that has a row.
+func (cs *clusterStatus) firstMembersOfNodes() (first []*memberStatus) {
 	for i := range cs.members {
-		m := &cs.members[i]
-		if m.member.Node == nil {
-			continue
-		}
 		// The members of a node are adjacent.
-		if len(samples) == 0 || samples[len(samples)-1].member.Node != m.member.Node {
-			samples = append(samples, hostSample{memberStatus: m})
+		m := &cs.members[i]
+		if m.member.Node != nil && (len(first) == 0 || first[len(first)-1].member.Node != m.member.Node) {
+			first = append(first, m)
 		}
-		samples[len(samples)-1].openRequests += m.openRequests()
 	}
-	return samples
-}
-
-// openRequests returns the member's requests from all fronts, including streams and queued ones. It
-// returns +Inf if the number is unknown.
-func (m *memberStatus) openRequests() float64 {
-	s := m.member.Service
-	if m.farmStatus == nil {
-		return 0
-	}
-	if m.member.Answers() {
-		return finiteOrZero(s.Average) + float64(s.Streams)
-	}
-	own := max(m.history.busySlots.last(), float64(m.member.Live.Outstanding()))
-	if all, ok := m.extrapolateToAllFronts(own); ok {
-		return max(all, float64(s.InFlight))
-	}
-	return math.Inf(1)
+	return first
 }
 
 // hasHostMetrics reports whether the member's node has announced current metrics of its host.
@@ -126,48 +86,14 @@ func (e memberEntry) hasHostMetrics() bool {
 	return n != nil && !n.Untrusted && !e.hasOutdatedLoad()
 }
 
-// cpuShares returns the share of the host's CPUs that is in use, and the part of it that the host's
-// requests cannot account for. It assumes that each open request keeps a whole CPU busy, so that it
-// errs on the side of blaming requests. It ignores the load average, which in a container may be
-// the whole machine's.
-func (s hostSample) cpuShares() (used, unexplained float64) {
-	n := s.member.Node
-	used = 1 - finiteOrZero(n.Stats.CPUIdle)
-	var clients node.TrafficSum
-	for i := range n.Traffic {
-		clients.Add(&n.Traffic[i])
-	}
-	requestCPUs := s.openRequests + clients.Requests*proxyCPUTime.Seconds()
-	return used, max(0, used-requestCPUs/float64(max(1, n.Stats.CPUs)))
-}
-
-// recordCPU adds a sample of the host's CPU use.
-func (p *hostHistory) recordCPU(s hostSample, now time.Time) {
-	used, other := s.cpuShares()
-	if used > otherWorkStart && p.cpu.last() <= otherWorkStart && other < overheadCPU {
-		p.filledAt = now
-	}
-	switch {
-	case used >= saturatedCPU && other >= overheadCPU:
-		// Too few requests are open to fill the CPUs, and those few mostly wait for the other work.
-		other = used
-	case s.member.Node.Stats.CPUs <= 1:
-		// The host may have a quota of far less than one CPU, most of which short requests can use
-		// without ever overlapping.
-		other = 0
-	}
-	p.cpu.add(used)
-	p.otherCPU.add(other)
-}
-
 // recordLoad adds a sample that is ahead steps after the previous one.
-func (p *hostHistory) recordLoad(s hostSample, ahead int, now time.Time) {
+func (p *hostHistory) recordLoad(s *memberStatus, ahead int) {
 	var point loadPoint
 	if s.hasHostMetrics() {
-		p.recordCPU(s, now)
+		p.cpu.add(1 - finiteOrZero(s.member.Node.Stats.CPUIdle))
 		point = loadPoint{float32(finiteOrZero(s.member.Node.Stats.Load1)), float32(p.cpu.mean())}
 	} else {
-		p.cpu, p.otherCPU = slidingWindow{}, slidingWindow{}
+		p.cpu = slidingWindow{}
 	}
 	if len(p.points) == 0 {
 		ahead = 1
@@ -179,26 +105,34 @@ func (p *hostHistory) recordLoad(s hostSample, ahead int, now time.Time) {
 	*last = loadPoint{max(last.load, point.load), max(last.cpu, point.cpu)}
 }
 
-// recordOtherWork decides whether the named host is busy with other work, and keeps its event.
-func (p *hostHistory) recordOtherWork(events *eventLog, name string, now time.Time) {
-	threshold := otherWorkStart
-	if p.hasOtherWork {
-		threshold = otherWorkEnd
-	}
-	// Wait for a full window, because a host is briefly busy whenever it starts.
-	isBusy := p.otherCPU.count >= len(p.otherCPU.samples) && p.otherCPU.mean() > threshold &&
-		now.Sub(p.filledAt) > abandonedWorkTime
+// recordOtherWork keeps the event for the other work on the named host.
+func (p *hostHistory) recordOtherWork(events *eventLog, name string, work node.OtherWork, now time.Time) {
 	switch {
-	case isBusy == p.hasOtherWork:
-	case !isBusy:
+	case work.Share == 0:
+		p.otherWorkAt = time.Time{}
+	case p.otherWorkAt.IsZero():
+		p.otherWorkAt = now
+	}
+	isLasting := work.Share > 0 && now.Sub(p.otherWorkAt) >= otherWorkEventDelay
+	switch {
+	case isLasting == p.isEventOpen:
+	case !isLasting:
 		events.setEnd(p.event, now)
 	case p.event != nil && now.Sub(p.event.Until) < otherWorkPause:
-		p.event.Why = "repeatedly " + otherWorkText
+		p.event.Why = "repeatedly " + describeOtherWork(work)
 		events.setEnd(p.event, time.Time{})
 	default:
-		p.event = events.begin(Event{At: now, Member: name, State: eventStateLoaded, Why: otherWorkText}, now)
+		p.event = events.begin(Event{At: p.otherWorkAt, Member: name, State: eventStateLoaded, Why: describeOtherWork(work)}, now)
 	}
-	p.hasOtherWork = isBusy
+	p.isEventOpen = isLasting
+}
+
+// describeOtherWork returns text such as "busy with other work: backup.service takes its CPUs".
+func describeOtherWork(w node.OtherWork) string {
+	if cause := w.String(); cause != "" {
+		return otherWorkText + ": " + sanitize(cause)
+	}
+	return otherWorkText // an agent before 1.10 has made the view
 }
 
 // hasJoined reports whether a node that appears for the first time is new to the cluster. It may
@@ -224,11 +158,19 @@ func (h *History) recordJoins(joined []*memberStatus, now time.Time) {
 	}
 }
 
-// fillHost adds the values that need the history to the metrics of a host. p may be nil.
-func (p *hostHistory) fillHost(h *Host) {
-	if p != nil && p.cpu.count > 0 {
-		h.CPUUsed, h.OtherWork = new(p.cpu.mean()), p.hasOtherWork
+// fillHost adds the values that one beat does not show to the metrics of the node's host.
+func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
+	if p := cs.history.hosts[id]; p != nil && p.cpu.count > 0 {
+		h.CPUUsed = new(p.cpu.mean())
 	}
+	w := cs.snapshot.OtherWork(id)
+	h.OtherWork, h.OtherWorkShare = w.Share > 0, w.Share
+	h.OtherWorkKind, h.OtherWorkUnit = w.Kind, sanitize(w.Unit)
+}
+
+// otherWorkReason describes the host's other work.
+func (h *Host) otherWorkReason() string {
+	return describeOtherWork(node.OtherWork{Kind: h.OtherWorkKind, Unit: h.OtherWorkUnit})
 }
 
 // cpuUsed returns the share of the CPUs in use. Without a mean, as from an older agent, it is the

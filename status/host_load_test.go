@@ -87,9 +87,9 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 		{"its own clients", 4, 1, func(s *simCluster, n *node.Node) { s.setTraffic(n.Name, "web", 3000, 0, time.Millisecond) }, false},
 		{"an announcing agent that only other fronts use", 4, 1, func(s *simCluster, n *node.Node) {
 			n.Direct, n.Services[0].InFlight, s.node("lb").Traffic = true, 0, nil
-			s.setTraffic(s.addNode("lb2").Name, "web", 60, 0, time.Millisecond)
+			s.setTraffic(s.addNode("lb2").Name, "web", 60, 0, 200*time.Millisecond)
 		}, false},
-		{"an announcing agent with a batch job", 4, 1, func(_ *simCluster, n *node.Node) { n.Direct, n.Services[0].InFlight = true, 0 }, true},
+		{"an announcing agent with a batch job", 4, 1, func(_ *simCluster, n *node.Node) { n.Direct, n.Services[0].Busy = true, 1 }, true},
 		{"a silent host", 6, 1, func(s *simCluster, n *node.Node) { s.silent[n.Name] = true }, false},
 	} {
 		s := newSimCluster(3).setHost("www2", c.load, c.cpu)
@@ -106,27 +106,34 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 
 func TestAbandonedRequestsAreNoOtherWork(t *testing.T) {
 	s := newSimCluster(1).advance(15).setHost("www1", 4, 1)
-	s.node("www1").Services[0].Average = 4
-	s.advance(3).node("www1").Services[0].Average = 0 // the visitors leave, and the origin works on
+	web := &s.node("www1").Services[0]
+	web.Average, web.InFlight = 4, 4
+	s.advance(3)
+	web.Average, web.InFlight = 0, 0 // the visitors leave, and the origin works on
 	if lines := s.advance(50).eventLines(); len(lines) > 0 {
 		t.Errorf("the events are %q, want none", lines)
 	}
-	wantTexts(t, "the events after a minute", strings.Join(s.advance(15).eventLines(), "\n"), "www1 loaded")
+	wantTexts(t, "the events after a minute", strings.Join(s.advance(25).eventLines(), "\n"), "www1 loaded")
 }
 
 func TestEveryOutputShowsABatchJob(t *testing.T) {
 	for _, members := range []int{3, 40} {
-		s := newSimCluster(members).advance(20).setHost("www2", 6.25, 1).advance(15)
-		tiles := s.tiles(t, "")
+		const reason = "busy with other work: backup.service takes its CPUs"
+		s := newSimCluster(members).advance(20).setHost("www2", 6.25, 1)
+		s.node("www2").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: "backup.service"}
+		tiles := s.advance(15).tiles(t, "")
 		wantTexts(t, "the loaded tile", tiles["www2"], "c10 loaded | 20/s load 6.25 CPU 100% other work")
 		wantTexts(t, "another tile", tiles["www1"], "c1 | 20/s load 0.50 CPU 7%")
-		wantTexts(t, "the page", s.get(""), "<h1>Healthy</h1>", "www2 is busy with other work; its requests are not the cause.")
-		wantTexts(t, "the table", s.get("?as=table"), otherWorkText+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
+		wantTexts(t, "the page", s.get(""), "<h1>Healthy</h1>", "www2 is "+reason+".")
+		wantTexts(t, "the table", s.get("?as=table"), reason+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
 		wantTexts(t, "the details", s.get("?member=www2"), "Load in the last 15 minutes, at most 6.25")
-		wantTexts(t, "the terminal", s.terminal(t), "STATE LOAD CPU MEM AGE", "www2 web up 6.25 100% 25% 0.0 s", otherWorkText)
+		wantTexts(t, "the terminal", s.terminal(t), "STATE LOAD CPU MEM AGE", "www2 web up 6.25 100% 25% 0.0 s", reason)
+		wantTexts(t, "the JSON", strings.Join(strings.Fields(s.get("view.json")), ""),
+			`"other_work":true,"other_work_share":1,"other_work_kind":"cpu","other_work_unit":"backup.service"`)
 		labels := fmt.Sprintf("{id=%q,node=\"www2\"} ", s.node("www2").ID.String())
 		wantTexts(t, "the metrics", s.get("metrics"), "backhand_node_load1"+labels+"6.25\n",
-			"backhand_node_cpu_used_ratio"+labels+"1\n", "backhand_node_other_work"+labels+"1\n")
+			"backhand_node_cpu_used_ratio"+labels+"1\n", "backhand_node_other_work"+labels+"1\n",
+			"backhand_node_other_work_ratio"+labels+"1\n")
 	}
 }
 
@@ -165,10 +172,11 @@ func TestEventsOfOtherWork(t *testing.T) {
 	}
 	s.setHost("www2", 4, 1).advance(20)
 	s.nodes = s.nodes[:2]
+	const otherWorkText = "busy with other work: other programs take its CPUs"
 	if d := cmp.Diff([]string{
-		"34:06  www1 loaded (for 2 min): " + otherWorkText,
-		"52:06  www1 loaded (for 5 min): repeatedly " + otherWorkText,
-		"58:06  www2 loaded (for 15 s): " + otherWorkText,
+		"34:02  www1 loaded (for 2 min): " + otherWorkText,
+		"52:02  www1 loaded (for 4 min): repeatedly " + otherWorkText,
+		"58:02  www2 loaded (for 19 s): " + otherWorkText,
 	}, s.advance(1).eventLines()); d != "" {
 		t.Error(d)
 	}

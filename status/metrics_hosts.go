@@ -6,7 +6,8 @@ import "github.com/prometheus/client_golang/prometheus"
 type hostMetrics struct {
 	descs []*prometheus.Desc
 
-	load, cpus, cpuUsed, memoryTotal, memoryAvailable, otherWork *prometheus.Desc
+	load, cpus, cpuUsed, memoryTotal, memoryAvailable *prometheus.Desc
+	otherWork, otherWorkShare                         *prometheus.Desc
 }
 
 func newHostMetrics() *hostMetrics {
@@ -26,6 +27,9 @@ func newHostMetrics() *hostMetrics {
 		"Memory that the node can use without swapping.")
 	m.otherWork = d("backhand_node_other_work",
 		"1 if the node is busy with work that its requests do not cause, else 0.")
+	m.otherWorkShare = d("backhand_node_other_work_ratio",
+		"Share of the node that other programs, the hypervisor or waiting for the disk or memory "+
+			"take from its requests, from 0 to 1.")
 	return m
 }
 
@@ -36,12 +40,13 @@ func (m *hostMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 		}
 		n := entry.member.Node
 		name, id, host := sanitize(n.Name), n.ID.String(), newHost(n, n.Age(cs.now))
-		cs.history.hosts[n.ID].fillHost(host)
+		cs.fillHost(host, n.ID)
 		e.gauge(m.load, host.Load, name, id)
 		e.gauge(m.cpus, float64(host.CPUs), name, id)
 		e.gauge(m.cpuUsed, host.cpuUsed(), name, id)
 		e.gauge(m.memoryTotal, float64(host.MemTotal), name, id)
 		e.gauge(m.memoryAvailable, float64(host.MemAvailable), name, id)
 		e.gauge(m.otherWork, boolToFloat(host.OtherWork), name, id)
+		e.gauge(m.otherWorkShare, host.OtherWorkShare, name, id)
 	}
 }

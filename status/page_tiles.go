@@ -115,7 +115,7 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row, route *routeSelection
 	})
 	prefixLen, suffixLen := commonAffixLengths(rows)
 	var out []memberTile
-	var loaded []string
+	var loaded []*Row
 	for i, r := range rows {
 		t := p.newMemberTile(r, unit, panel.HideNames)
 		t.Href = to + url.QueryEscape(r.Name)
@@ -125,7 +125,7 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row, route *routeSelection
 			t.markRouteShare(route.shareOf(r, rows))
 		}
 		if t.HasOtherWork {
-			loaded = append(loaded, r.Name)
+			loaded = append(loaded, r)
 		}
 		if i == 0 || r.Zone != rows[i-1].Zone {
 			panel.Zones = append(panel.Zones, zoneTiles{Name: r.Zone})
@@ -138,18 +138,21 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row, route *routeSelection
 	}
 	slices.SortStableFunc(out, func(a, b memberTile) int { return b.Condition.severity() - a.Condition.severity() })
 	panel.NotableTiles = truncateList(out, 8, p.Options, "out")
-	panel.OtherWork = describeOtherWork(loaded)
+	panel.OtherWork = describeLoadedHosts(loaded)
 }
 
-// describeOtherWork returns a sentence about the named hosts, or "" if there are none.
-func describeOtherWork(names []string) string {
-	n := min(len(names), maxNamedMembers)
-	subject := Cause{Members: names[:n], More: len(names) - n}.subjectText()
-	switch len(names) {
+// describeLoadedHosts returns a sentence about the rows' other work, or "" if there are no rows.
+func describeLoadedHosts(rows []*Row) string {
+	var names []string
+	for _, r := range rows[:min(len(rows), maxNamedMembers)] {
+		names = append(names, r.Name)
+	}
+	subject := Cause{Members: names, More: len(rows) - len(names)}.subjectText()
+	switch len(rows) {
 	case 0:
 		return ""
 	case 1:
-		return subject + " is " + otherWorkText + "."
+		return subject + " is " + rows[0].Host.otherWorkReason() + "."
 	}
 	return subject + " are busy with other work; their requests are not the cause."
 }

@@ -99,6 +99,10 @@ type Host struct {
 	CPUUsed *float64 `json:"cpu_used,omitempty"`
 	// OtherWork is set while the host is busy, and its requests are not the cause.
 	OtherWork bool `json:"other_work"`
+	// These are the fields of [node.OtherWork].
+	OtherWorkShare float64 `json:"other_work_share,omitempty"`
+	OtherWorkKind  string  `json:"other_work_kind,omitempty"`
+	OtherWorkUnit  string  `json:"other_work_unit,omitempty"`
 }
 
 // Service holds the metrics that a node announced for one of its farms.

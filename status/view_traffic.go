@@ -97,7 +97,7 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	r := m.newRow(cs.now)
 	if n := m.member.Node; n != nil && !n.Untrusted {
 		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
-		cs.history.hosts[n.ID].fillHost(r.Host)
+		cs.fillHost(r.Host, n.ID)
 	}
 	r.Condition = m.condition
 	if m.condition == Failing {
