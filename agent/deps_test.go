@@ -101,6 +101,7 @@ var allowedImports = map[string]string{
 	"agent/internal/replicated": "agent/internal/component gossip/node",
 
 	"agent/internal/bans":           "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
+	"agent/internal/busyunit":       "gossip/node",
 	"agent/internal/channel":        "gossip/node",
 	"agent/internal/acme":           "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 agent/internal/outside gossip/node status",
 	"agent/internal/dns01":          "agent/internal/component gossip/node",
@@ -153,7 +154,7 @@ var allowedImports = map[string]string{
 	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit agent/internal/ratesharing agent/internal/liveness agent/internal/configdrift " +
+	"agent": "agent/internal/busyunit agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit agent/internal/ratesharing agent/internal/liveness agent/internal/configdrift " +
 		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +

@@ -166,9 +166,10 @@ type simHost struct {
 	edits       []string // pairs of old and new text for the rest of that file
 	version     string
 
-	booted atomic.Pointer[simMachine]
-	agent  *Agent
-	log    componenttest.Buffer
+	sampler simSampler
+	booted  atomic.Pointer[simMachine]
+	agent   *Agent
+	log     componenttest.Buffer
 	// stopAgent begins a graceful shutdown, and agentEnded is closed after it.
 	stopAgent  context.CancelFunc
 	agentEnded chan struct{}
@@ -303,6 +304,16 @@ type idleSampler struct{}
 
 func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }
 
+// simSampler is an idleSampler until use is set.
+type simSampler struct{ use atomic.Pointer[node.HostUse] }
+
+func (s *simSampler) Sample(now time.Time) (node.Stats, error) {
+	if use := s.use.Load(); use != nil {
+		return node.Stats{CPUs: 2, CPUIdle: 1 - use.CPU, Use: *use}, nil
+	}
+	return idleSampler{}.Sample(now)
+}
+
 // Write adds a line of the agent's log to the history.
 func (h *simHost) Write(line []byte) (int, error) {
 	_, text, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
@@ -323,7 +334,7 @@ func (h *simHost) start() {
 		log = io.MultiWriter(log, h)
 	}
 	a, err := newAgent(cfg, Options{
-		Load: h.loadConfig, Sampler: idleSampler{}, Log: slog.New(slog.NewTextHandler(log, nil)), Version: h.version,
+		Load: h.loadConfig, Sampler: &h.sampler, Log: slog.New(slog.NewTextHandler(log, nil)), Version: h.version,
 	}, h.machine())
 	c.must(err)
 	ctx, cancel := context.WithCancel(h.machine().ctx)

@@ -140,8 +140,12 @@ func (t *fakeOrigin) Sample(now time.Time) (node.Stats, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.updateAverages(now)
+	use := node.HostUse{Cores: originSlots, CPU: min(1, t.busy/originSlots)}
+	if t.batchJobs > 0 {
+		use.Unit = "backup.service"
+	}
 	return node.Stats{
-		CPUs: originSlots, Load1: t.load, CPUIdle: max(0, 1-t.busy/originSlots),
+		CPUs: originSlots, Load1: t.load, CPUIdle: max(0, 1-t.busy/originSlots), Use: use,
 		MemTotal: originMemory, MemAvailable: originMemory - uint64(min(t.inFlight, 64))*memoryPerRequest,
 	}, nil
 }

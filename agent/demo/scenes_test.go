@@ -83,10 +83,11 @@ func TestFrontScenes(t *testing.T) {
 	effects := []effect{
 		hasJoined("www4"),
 		func(all results) bool {
-			home, _ := all.splitByPath("/")
+			home, shop := all.splitByPath("/")
 			stats, view := findNode(c, batchHost).Stats, c.hosts[0].agent.View()
 			herds := slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Herds })
 			return stats.CPUIdle == 0 && stats.Load1 > 1 && home.percentAt(batchHost) < 8 &&
+				shop.countAt(batchHost) == 0 &&
 				all.countFailed() == 0 && view.Verdict.Text == "Healthy" && !herds
 		},
 		func(all results) bool {

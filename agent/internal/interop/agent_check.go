@@ -137,8 +137,9 @@ func (c *AgentCheck) serveConn(conn net.Conn) {
 	}
 }
 
-// RecordLoad records this node's state and load since the previous beat.
-func (c *AgentCheck) RecordLoad(n *node.Node, now time.Time) {
+// RecordLoad records this node's state and load since the previous beat. Other work takes spare
+// capacity as requests do.
+func (c *AgentCheck) RecordLoad(n *node.Node, other node.OtherWork, now time.Time) {
 	c.replies.recordState(n.State)
 	farm := c.agent.Config().AgentCheck.Farm
 	s := c.agent.Origin(farm)
@@ -148,7 +149,7 @@ func (c *AgentCheck) RecordLoad(n *node.Node, now time.Time) {
 			continue // the load of a failed origin is meaningless
 		}
 		if free, known := s.spareFraction(svc, n.Direct); known {
-			c.spare.record(farm, free, now)
+			c.spare.record(farm, max(0, free-other.Share), now)
 		}
 	}
 }

@@ -206,3 +206,15 @@ func TestServerWithTheDefaultWeightStaysIn(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherWorkTakesSpareCapacity(t *testing.T) {
+	for share, want := range map[float64]int{0: 219, .4: 119, 1: 100} {
+		c := idleCheck()
+		c.agent.Origin = func(string) *Origin { return new(Origin) }
+		n := node.Node{State: node.Up, Services: []node.Service{{Farm: "web", Ready: true, Slots: 4, Average: .5}}}
+		c.RecordLoad(&n, node.OtherWork{Share: share}, time.Unix(1, 0))
+		if got := c.spare.percent(); got != want {
+			t.Errorf("with other work of %v: %d%%, want %d%%", share, got, want)
+		}
+	}
+}
