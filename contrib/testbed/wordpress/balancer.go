@@ -21,9 +21,11 @@ const (
 	agentsOutside = "agents-outside"
 
 	// With these, two load balancers share the hosts.
-	frontsAgents  = "fronts"
-	frontsClassic = "fronts-classic"
-	frontsTuned   = "fronts-tuned"
+	frontsAgents    = "fronts"
+	frontsClassic   = "fronts-classic"
+	frontsAnnounce  = "fronts-announce"
+	frontsTuned     = "fronts-tuned"
+	frontsTunedIdle = "fronts-tuned-idle"
 
 	// With these, each host runs its own load balancer, within its quota unless the name says so.
 	hostsAgents         = "hosts"
@@ -41,7 +43,7 @@ const (
 
 func allBalancers() []string {
 	return []string{
-		leastconn, agents, agentsOutside, tuned, frontsAgents, frontsClassic, frontsTuned,
+		leastconn, agents, agentsOutside, tuned, frontsAgents, frontsClassic, frontsAnnounce, frontsTuned, frontsTunedIdle,
 		hostsLeastconn, hostsAgents, hostsClassic, hostsDNS, hostsCopies, hostsCached, hostsNginx, hostsTuned,
 		hostsOutside, hostsClassicOutside, hostsTunedOutside,
 	}
@@ -89,7 +91,7 @@ func (b *benchmark) startBalancer(name string) error {
 		return b.startOnEachHost(name, groupOn)
 	}
 	for i := 0; isBackhand(name) && i < len(b.farm); i++ {
-		if err := b.startMemberAgent(b.farm[i], groupOn(b.farm[i]), agentConfig{}); err != nil {
+		if err := b.startMemberAgent(b.farm[i], groupOn(b.farm[i]), agentConfig{OnlyAnnounces: name == frontsAnnounce}); err != nil {
 			return err
 		}
 	}
@@ -112,6 +114,7 @@ func (b *benchmark) startFront(balancer, name, address string, g cgroup) (err er
 	} else {
 		err = b.startHAProxy(g, haproxyConfig{
 			Name: name, Address: address, Hosts: b.farm, Tuned: hasWord(balancer, tuned), IsShared: len(b.entries) > 1,
+			UsesIdleCPU: balancer == frontsTunedIdle,
 		})
 	}
 	if err != nil {
@@ -167,6 +170,7 @@ type haproxyConfig struct {
 	Hosts         farm
 	Tuned, Checks bool
 	IsShared      bool // other load balancers use the same hosts
+	UsesIdleCPU   bool // as each host's weight
 }
 
 func (b *benchmark) startHAProxy(g cgroup, c haproxyConfig) error {
@@ -209,15 +213,19 @@ func (b *benchmark) startMemberAgent(h *host, g cgroup, c agentConfig) error {
 	c.Name = h.Name
 	c.Address = h.address()
 	c.Origin = cmp.Or(c.Origin, h.Origin())
+	if c.OnlyAnnounces {
+		c.Address = c.Origin
+	}
 	// GOMAXPROCS gives the agent its number of CPUs, from which it first estimates its capacity.
 	return b.startAgent(g, c,
 		"env", fmt.Sprint("GOMAXPROCS=", h.CPUs),
-		"unshare", "-m", "sh", "-ec", `mount --bind "$0" /proc/loadavg; exec "$@"`, h.Name+".load")
+		"unshare", "-m", "sh", "-ec", mountKernelScript, h.kernelDir())
 }
 
 type agentConfig struct {
 	Name, Address, Origin, StateDir string
 	HasRoute                        bool // the agent accepts clients
+	OnlyAnnounces                   bool
 	KeepsCopies, IsClassic          bool
 }
 

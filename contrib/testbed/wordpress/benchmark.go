@@ -17,6 +17,7 @@ const workDir = "/run"
 
 const (
 	quotaInterval       = 1250 * time.Millisecond
+	cpuTimeInterval     = 50 * time.Millisecond
 	loadAverageInterval = 5 * time.Second
 )
 
@@ -63,6 +64,13 @@ func (b *benchmark) runScenario(s scenario, out io.Writer) error {
 	defer b.processes.stopAfter(len(b.processes))
 	if err := b.startFarm(s.hosts); err != nil {
 		return err
+	}
+	for _, h := range b.farm {
+		l, err := h.serveIdleCPU()
+		if err != nil {
+			return err
+		}
+		defer l.Close()
 	}
 	if b.costs == nil {
 		if err := b.calibrate(); err != nil {
@@ -121,11 +129,11 @@ func (b *benchmark) startFarm(hosts []hardware) error {
 func (b *benchmark) runTrial(phases []phase, balancer string, seed uint64) ([]result, error) {
 	defer b.processes.stopAfter(len(b.processes))
 	for _, h := range b.farm {
-		h.jobPIDs, h.loadAverage = nil, 0
+		h.jobPIDs, h.kernel.loadAverage = nil, 0
 		if err := errors.Join(b.processes.waitFor(h.ping), h.updateLoadAverage(0)); err != nil {
 			return nil, err
 		}
-		h.loadAverage = float64(h.CPUs) * phases[0].load // it would take minutes to settle
+		h.kernel.loadAverage = float64(h.CPUs) * phases[0].load // it would take minutes to settle
 	}
 	if err := b.startBalancer(balancer); err != nil {
 		return nil, err
@@ -198,18 +206,24 @@ func (b *benchmark) runPhase(p phase, end time.Time, r *result) error {
 	return err
 }
 
-// regulateUntil keeps the quotas and load averages current, and returns the mean quota in cores.
+// regulateUntil keeps the quotas and the hosts' metrics current, and returns the mean quota in
+// cores.
 func (b *benchmark) regulateUntil(done <-chan time.Time) (float64, error) {
 	var quotas []float64
-	for tick := time.Tick(quotaInterval); ; {
-		cores, err := b.adjustQuota()
-		quotas = append(quotas, cores)
-		if len(quotas)%int(loadAverageInterval/quotaInterval) == 0 {
-			for _, h := range b.farm {
+	for tick, ticks := time.Tick(cpuTimeInterval), time.Duration(0); ; ticks++ {
+		var err error
+		for _, h := range b.farm {
+			err = errors.Join(err, h.updateCPUTimes(time.Now()))
+			if (ticks+1)%(loadAverageInterval/cpuTimeInterval) == 0 {
 				err = errors.Join(err, h.updateLoadAverage(loadAverageInterval))
 			}
 		}
-		if err := errors.Join(err, b.processes.checkRunning()); err != nil {
+		if ticks%(quotaInterval/cpuTimeInterval) == 0 {
+			cores, quotaErr := b.adjustQuota()
+			quotas = append(quotas, cores)
+			err = errors.Join(err, quotaErr, b.processes.checkRunning())
+		}
+		if err != nil {
 			return 0, err
 		}
 		select {

@@ -6,9 +6,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"time"
 
 	"backhand/contrib/internal/proc"
 )
@@ -34,7 +32,8 @@ type host struct {
 	group, agent        cgroup
 	workers             []cgroup
 	workerPIDs, jobPIDs []int
-	loadAverage         float64
+	kernel              kernel
+	coresPerCPU         float64 // the real cores that each CPU gets now
 	stolen              float64 // see phase.stolen
 }
 
@@ -92,7 +91,7 @@ func (b *benchmark) startHost(number int, hw hardware) (h *host, err error) {
 			return nil, err
 		}
 	}
-	return h, nil
+	return h, h.createKernelFiles()
 }
 
 func (h *host) findWorkers(master int) error {
@@ -123,28 +122,6 @@ func (b *benchmark) startJobs(h *host, count int) error {
 	return nil
 }
 
-// updateLoadAverage applies the kernel's formula to the runnable workers and jobs. It overwrites
-// the file in place, because the agent has it mounted as /proc/loadavg.
-func (h *host) updateLoadAverage(elapsed time.Duration) error {
-	runnable := 0.0
-	for _, pid := range slices.Concat(h.workerPIDs, h.jobPIDs) {
-		s, err := proc.ReadStat(pid)
-		if err != nil {
-			return fmt.Errorf("%s has lost a worker or job: %w", h.Name, err)
-		}
-		if s.State == 'R' || s.State == 'D' {
-			runnable++
-		}
-	}
-	h.loadAverage += (runnable - h.loadAverage) * (1 - math.Exp(-elapsed.Minutes()))
-	f, err := os.OpenFile(h.Name+".load", os.O_WRONLY|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(f, "%06.2f 0.00 0.00 1/100 1\n", h.loadAverage)
-	return errors.Join(err, f.Close())
-}
-
 type farm []*host
 
 // setQuota divides real cores among the hosts.
@@ -155,6 +132,7 @@ func (f farm) setQuota(cores float64) (err error) {
 	}
 	for _, h := range f {
 		perCPU := cores * h.speed * (1 - h.stolen) / power
+		h.coresPerCPU = perCPU
 		err = errors.Join(err, h.group.clearQuota()) // cgroup v1 rejects a quota above the parent's
 		for _, w := range h.workers {
 			err = errors.Join(err, w.setQuota(perCPU))

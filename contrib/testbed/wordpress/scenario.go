@@ -34,6 +34,7 @@ func allScenarios() []scenario {
 	}
 	return []scenario{
 		{"equal", equal, steady()},
+		{"single", []hardware{{1, 1}}, steady()},
 		{"sizes", []hardware{{1, 1}, {1, 1}, {2, 1}, {4, 1}}, steady()},
 		{"speeds", []hardware{{2, 2. / 3}, {2, 2. / 3}, {2, 4. / 3}, {2, 4. / 3}}, steady()},
 		{"batch", equal, []phase{
@@ -43,6 +44,14 @@ func allScenarios() []scenario {
 		{"neighbour", equal, []phase{
 			{duration: 15 * s, load: .6},
 			{name: "neighbour", duration: 40 * s, load: .6, stolen: 2. / 3},
+		}},
+		{"batch-light", equal, []phase{
+			{duration: 15 * s, load: .25},
+			{name: "batch", duration: 50 * s, load: .25, jobs: 6},
+		}},
+		{"neighbour-light", equal, []phase{
+			{duration: 15 * s, load: .25},
+			{name: "neighbour", duration: 50 * s, load: .25, stolen: 2. / 3},
 		}},
 		{"overload", equal, []phase{
 			{duration: 20 * s, load: .6},

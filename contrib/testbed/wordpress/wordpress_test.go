@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"math"
 	"math/rand/v2"
@@ -189,5 +190,20 @@ func TestCgroupFiles(t *testing.T) {
 		if got, err := g.readUsage(); got != 1.5 {
 			t.Errorf("v%d: got usage %v, error %v; want 1.5", c.version, got, err)
 		}
+	}
+}
+
+func TestNeighbourAppearsAsStealTime(t *testing.T) {
+	t.Chdir(t.TempDir())
+	h := &host{hardware: hardware{2, 1}, Name: "h1", group: cgroup{2, []string{"."}}, coresPerCPU: .05, stolen: .75}
+	if err := errors.Join(h.group.write("cpu.stat", "usage_usec 0\n"), h.createKernelFiles()); err != nil {
+		t.Fatal(err)
+	}
+	// One worker runs for 4 s.
+	err := errors.Join(h.group.write("cpu.stat", "usage_usec 200000\n"), h.updateCPUTimes(h.kernel.countedAt.Add(4*time.Second)))
+	text, readErr := os.ReadFile(filepath.Join(h.kernelDir(), "stat"))
+	const want = "cpu 100 0 0 10400 0 0 0 300 0 0"
+	if got := strings.Join(strings.Fields(string(text)), " "); got != want || err != nil {
+		t.Errorf("got %q, error %v; want %q", got, errors.Join(err, readErr), want)
 	}
 }
