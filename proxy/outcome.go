@@ -53,8 +53,9 @@ type Outcome struct {
 	// Abandoned means that the client left after waiting far longer than usual, as others have. It
 	// is never set for a hop.
 	Abandoned bool
-	// Empty is the fallback used if the chain left no member: "forward", "self", "any", "down" (a
-	// member that only failed its health check), "503", or "none" ("any" without candidates).
+	// Empty is the fallback used if the chain left no member: "forward", "self", "any",
+	// "unfiltered" (the chain without its filters on load), "down" (a member that only failed its
+	// health check), "503", or "none" ("any" without candidates).
 	Empty string
 	// Cookies has a label for each routing cookie (see Site.Cookie): "stick", "stay" or "farm" if
 	// it was followed; "moved" if its member or farm was unavailable; and "no_farm", "no_member",

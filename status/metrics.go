@@ -19,7 +19,7 @@ type Observation struct {
 	Route    string        // the [Route.Name]; empty if no route matched
 	Farm     string        // empty if none
 	Member   string        // the last member chosen, if any
-	Empty    string        // action if the chain selected no member: forward, self, any or 503
+	Empty    string        // action if the chain selected no member, such as forward, self or 503
 	Reason   string        // one-word cause of a local response or failure; else empty
 	Status   int           // 0 if the client disconnected before the response
 	Attempts int           // attempts to send the request to a member

@@ -115,7 +115,7 @@ func newRequestMetrics() *requestMetrics {
 			"Requests by the last member chosen for them.", "route", "member"),
 		emptyChain: counter("backhand_chain_empty_total",
 			"Requests for which the chain selected no member, by action: forward, self, any, "+
-				"down, 503 or none.", "route", "action"),
+				"unfiltered, down, 503 or none.", "route", "action"),
 		localResponses: counter("backhand_answered_total",
 			"Requests that the agent responded to itself or that ended in an error, by reason. "+
 				"Status page requests have reason=status.", "reason"),

@@ -407,6 +407,8 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	}
 	switch e.Action {
 	case "", "forward":
+	case "unfiltered":
+		fmt.Fprintln(p.w, "(the chain left no member, so it ran again without its filters on load)")
 	case "down":
 		fmt.Fprintln(p.w, "(no other member is available; this one is down only because its "+
 			"health check fails, so it may still work)")

@@ -120,6 +120,7 @@ func (l *Live) Record(now time.Time, s Sample) {
 		l.failedAtLastSuccess.Store(n)
 	}
 	if s.Result == GaveUp {
+		l.givenUp.Add(1)
 		return
 	}
 	all := l.histories()

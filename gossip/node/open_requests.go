@@ -17,11 +17,13 @@ type openRequests struct {
 // countOpenRequests returns the requests at the node during the period that its last beat covers.
 func (s *Snapshot) countOpenRequests(n *Node, period time.Duration) (open openRequests) {
 	for _, m := range s.hosts[n.ID].members {
-		v := m.Service
+		v, sent := m.Service, m.Live.countSinceBeat()
 		if n.Direct || (v.Arrivals == 0 && v.InFlight == 0) { // requests may bypass the agent
-			open.working += s.estimateDirectRequests(m, period)
+			open.working += s.estimateDirectRequests(m, float64(sent.begun), period)
 		}
-		m.Live.chosenAtBeat = m.Live.Chosen()
+		if n.Direct { // only the fronts see visitors leave
+			open.unfinished += float64(sent.givenUp)
+		}
 		open.working += v.Average
 		open.streams += float64(v.Streams)
 		open.inFlight += float64(v.InFlight)
@@ -30,9 +32,20 @@ func (s *Snapshot) countOpenRequests(n *Node, period time.Duration) (open openRe
 	return open
 }
 
+// ownRequests counts this agent's requests to a member.
+type ownRequests struct{ begun, givenUp uint64 }
+
+// countSinceBeat returns the requests since its last call.
+func (l *Live) countSinceBeat() ownRequests {
+	before := l.atBeat
+	l.atBeat = ownRequests{l.Chosen(), l.givenUp.Load()}
+	return ownRequests{l.atBeat.begun - before.begun, l.atBeat.givenUp - before.givenUp}
+}
+
 // estimateDirectRequests returns the requests at a member whose agent has seen none. It takes the
-// highest count from the origin's status page, from this agent, and from the fronts' beats.
-func (s *Snapshot) estimateDirectRequests(m *Member, period time.Duration) float64 {
+// highest count from the origin's status page, from the fronts' beats, and from this agent, which
+// has sent so many requests in the period.
+func (s *Snapshot) estimateDirectRequests(m *Member, sent float64, period time.Duration) float64 {
 	f := s.byName[m.Farm]
 	busy := float64(max(m.Service.Busy-1, 0)) // one worker serves the status page
 	own := float64(m.Live.Active())
@@ -40,7 +53,6 @@ func (s *Snapshot) estimateDirectRequests(m *Member, period time.Duration) float
 		return max(busy, own) // the Athena API may have assigned them
 	}
 	if period > 0 {
-		sent := float64(m.Live.Chosen() - m.Live.chosenAtBeat)
 		own = max(own, sent*m.Live.Latency().Seconds()/period.Seconds())
 	}
 	all, hasFronts := s.countClients(f)

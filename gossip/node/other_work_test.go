@@ -192,3 +192,19 @@ func TestOtherWorkCountsOnlyIfHostsDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestsThatOutliveTheirVisitorsAtAnAnnouncingAgent(t *testing.T) {
+	for _, result := range []Result{GaveUp, Completed} {
+		l := newHostLab()
+		l.a.Direct, l.a.Stats.Use.CPU = true, 1
+		live := l.snapshot.Farm("web").Members[0].Live
+		for range 2 {
+			live.Start()
+			live.Record(l.now, Sample{Result: result})
+			live.End()
+		}
+		if w := l.beat(30).work(); (w.Share > 0) != (result == Completed) {
+			t.Errorf("after the result %v, the other work is %#v", result, w)
+		}
+	}
+}

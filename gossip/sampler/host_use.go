@@ -56,18 +56,20 @@ func (m *useMeter) updateCPU(r *reading, p cpuPeriod, quotaUsed float64, ownTime
 
 // updateStolenShare returns the new mean of the share of the wanted CPU time that was stolen.
 //
-// A period counts as far as the host wanted its CPUs, because an idle host has few ticks to judge
-// by, and each wakeup adds steal time. An idle host keeps its last value, so that it needs no
-// visitor to find out again, and forgets it within minutes.
+// Each wakeup of an idle host adds steal time, so the first hundredth of its time is ignored. A
+// period counts as far as the host wanted its CPUs. So an idle host keeps its last value, and needs
+// no visitor to find out again, but forgets it within about a minute.
 func updateStolenShare(mean float64, p cpuPeriod, period time.Duration) float64 {
 	const wantedMemory, idleMemory = 500 * time.Millisecond, time.Minute
 	if p.total() == 0 {
 		return 0
 	}
+	noise := min(p.stolen, p.total()/100)
+	stolen, wanted := p.stolen-noise, p.wanted()-noise
 	seconds := min(period.Abs(), 5*time.Second).Seconds()
-	weight := 1 - math.Exp(-p.wanted()/p.total()*seconds/wantedMemory.Seconds())
+	weight := 1 - math.Exp(-wanted/p.total()*seconds/wantedMemory.Seconds())
 	mean *= math.Exp(-seconds / idleMemory.Seconds())
-	return mean + weight*(clampedRatio(p.stolen, p.wanted())-mean)
+	return mean + weight*(clampedRatio(stolen, wanted)-mean)
 }
 
 // While tasks wait for less than quietPressure of the time, the files of PSI are read only once per

@@ -142,11 +142,8 @@ func TestStealTimeOfAnIdleHost(t *testing.T) {
 	if got := l.run(machine{}, 60).stats.Use.Stolen; got > .2 {
 		t.Errorf("80 idle seconds leave %v of the steal time, want little", got)
 	}
-	l = newMachineLab(t)
-	for range 200 { // each wakeup of an idle host is a little late
-		l.run(machine{cpus: [2]cpuTicks{{steal: 1}}}, 1).run(machine{cpus: [2]cpuTicks{{user: 1}}}, 1)
-	}
-	if got := l.stats.Use.Stolen; got > .25 {
-		t.Errorf("single ticks add up to %v", got)
+	wakeups := machine{cpus: [2]cpuTicks{{user: 1, steal: 1}, {user: 1, steal: 1}}}
+	if got := newMachineLab(t).run(wakeups, 200).stats.Use.Stolen; got > .01 {
+		t.Errorf("the late wakeups of an idle host add up to %v", got)
 	}
 }

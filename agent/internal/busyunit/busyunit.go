@@ -44,14 +44,16 @@ func (f *Finder) Name(work node.OtherWork, use node.HostUse, now time.Time) stri
 	before := f.used
 	f.used, f.readAt, f.name = readGroups(f.Cgroups), now, ""
 
-	// The group must use more than the requests can, or else it might be the web server's. A group
-	// uses at least as much as any within it, so the longest path is the most precise.
+	// The group must use more than the requests can, or else it might be the web server's. It must
+	// not use clearly more than was counted, or else it is niced. A group uses at least as much as
+	// any within it, so the longest path is the most precise.
 	const margin = 0.05
-	minCPUs := (max(use.CPU/2, use.CPU-work.Share) + margin) * use.Cores
+	least, most := max(use.CPU/2, use.CPU-work.Share)+margin, use.CPU+2*margin
 	var longest string
 	for group, used := range f.used {
 		earlier, ok := before[group]
-		if ok && (used-earlier).Seconds() > minCPUs*period.Seconds() && len(group) > len(longest) {
+		share := (used - earlier).Seconds() / period.Seconds() / use.Cores
+		if ok && share > least && min(share, 1) <= most && len(group) > len(longest) {
 			longest = group
 		}
 	}

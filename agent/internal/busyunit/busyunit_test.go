@@ -41,6 +41,7 @@ func TestName(t *testing.T) {
 		{"two logins", map[string]float64{"user.slice": 2, "user.slice/a.scope": 1, "user.slice/b.scope": 1}, 1, 1, "user.slice"},
 		{"two services", map[string]float64{"system.slice": 2, backup: 1, php: 1}, 1, 1, ""},
 		{"a web server that uses more than the job", map[string]float64{"system.slice": 1.9, backup: .7, php: 1.2}, .95, .35, ""},
+		{"a niced service beside a job", map[string]float64{"system.slice": 1.2, backup: 1.2}, .4, .4, ""},
 		{"no systemd", map[string]float64{"docker": 2}, 1, 1, ""},
 	} {
 		for _, h := range []hierarchy{
