@@ -178,8 +178,8 @@ func readMemoryLimitV1(fsys fs.FS, dir string) (limits, error) {
 // memoryFiles names a cgroup's limit and usage files, and the prefix of its keys in memory.stat.
 type memoryFiles struct{ limit, usage, statPrefix string }
 
-// readMemoryLimit returns a cgroup's memory limit. As in the machine's MemAvailable, page cache does
-// not count as used, because the kernel reclaims it.
+// readMemoryLimit returns a cgroup's memory limit. As in the machine's MemAvailable, page cache
+// does not count as used, because the kernel reclaims it.
 func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	l := noLimits()
 	limit, err := readByteCount(fsys, dir, f.limit, "max")

@@ -106,7 +106,7 @@ func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	return r.stats, err
 }
 
-// measurePeriod sets the metrics of r that cover the period since the baseline, and starts the next.
+// measurePeriod sets the metrics of r for the period since the baseline, and starts the next.
 func (h *Host) measurePeriod(r *reading, period time.Duration) {
 	isFirst := h.baselineTime.IsZero()
 	if !isFirst && !slices.Equal(r.allowedCPUs, h.baselineCPUs) {

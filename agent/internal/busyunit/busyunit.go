@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A Finder reads the files once per minPeriod until it has a name, and then once per namedPeriod.
+	// A Finder reads the files once per minPeriod, or once per namedPeriod if it has a name.
 	minPeriod, namedPeriod = 500 * time.Millisecond, 5 * time.Second
 	// maxGroups limits the cgroups in one reading. A busy host has a few hundred.
 	maxGroups = 2000
@@ -109,7 +109,7 @@ func (h hierarchy) addGroups(cgroups fs.FS, used map[string]time.Duration) {
 }
 
 func (h hierarchy) readUsage(cgroups fs.FS, group string) (time.Duration, bool) {
-	text, _ := fs.ReadFile(cgroups, path.Join(h.mount, group, h.file)) // a missing file has no number
+	text, _ := fs.ReadFile(cgroups, path.Join(h.mount, group, h.file)) // "" if it is missing
 	line, _, _ := strings.Cut(string(text), "\n")
 	n, err := strconv.ParseInt(strings.TrimPrefix(line, h.prefix), 10, 64)
 	return time.Duration(n) * h.unit, err == nil

@@ -259,7 +259,8 @@ func listRestartingFarms(s *node.Snapshot, now time.Time) (farms []string) {
 func SuspendOtherLoads(s *node.Snapshot, now time.Time) {
 	hasOtherLoad := func(m *node.Member) bool { return m.OtherLoad > 0 }
 	isOnTrial := func(m *node.Member) bool {
-		return m.Node != nil && !m.IsSilent(now) && rollout.ParseBeat(m.Node.Deployment).For(m.Farm).Verdict == rollout.Pending
+		return m.Node != nil && !m.IsSilent(now) &&
+			rollout.ParseBeat(m.Node.Deployment).For(m.Farm).Verdict == rollout.Pending
 	}
 	for _, f := range s.Farms {
 		if slices.ContainsFunc(f.Members, hasOtherLoad) && slices.ContainsFunc(f.Members, isOnTrial) {
