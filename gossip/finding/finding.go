@@ -21,6 +21,8 @@ type Kind struct {
 	Headline string
 	// IsClusterWide omits the agent's name, because the problem may be on another host.
 	IsClusterWide bool
+	// SparesVisitors lets the status say that visitors are served, unless it has another cause.
+	SparesVisitors bool
 	// FollowsLostHost marks a usual consequence of a lost host, which needs no second notification.
 	FollowsLostHost bool
 	// IsSymptom hides the finding while its subject, a farm, has a fault that all hosts share.

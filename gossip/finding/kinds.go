@@ -85,11 +85,21 @@ var (
 		IsSymptom: true,
 	})
 	Deployment = declare(Kind{
-		Name:          "deployment",
-		Headline:      "A deployment has failed or is stuck",
-		IsClusterWide: true,
-		Meaning:       "`backhand deploy` failed on a host or found a bad release, or `deploy` or `drain --wait` is stuck.",
-		Fix:           "See [failed hosts](../deploying.md#rolling-back) and [waits](../deploying.md#when-deploy-waits).",
+		Name:           "deployment",
+		Headline:       "A deployment has failed or is stuck",
+		SparesVisitors: true,
+		IsClusterWide:  true,
+		Meaning:        "`backhand deploy` failed on a host or found a bad release, or `deploy` or `drain --wait` is stuck.",
+		Fix:            "See [failed hosts](../deploying.md#rolling-back) and [waits](../deploying.md#when-deploy-waits).",
+	})
+	Disk = declare(Kind{
+		Name:           "disk",
+		Headline:       "A disk is full",
+		IsClusterWide:  true,
+		SparesVisitors: true,
+		Meaning: "The file system of a host's `state_dir` has no free inode, or less than 4 MiB and a " +
+			"twentieth of its size free. Uploads and sessions may fail there.",
+		Fix: "Free disk space on that host.",
 	})
 	DNSFailover = declare(Kind{
 		Name:     "dns_failover",
@@ -163,7 +173,8 @@ var (
 			"node may not find it.",
 		Fix: "Enable an IGMP querier, or open the firewall. See " +
 			"[when multicast fails](cluster.md#when-multicast-fails).",
-		IsClusterWide: true,
+		IsClusterWide:  true,
+		SparesVisitors: true,
 	})
 	Keys = declare(Kind{
 		Name:    "keys",

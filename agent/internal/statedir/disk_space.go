@@ -9,9 +9,12 @@ const minFreeBytes = 4 << 20
 // ordinary users. It blocks while the disk does.
 func (d *Dir) IsDiskFull() bool {
 	var fs syscall.Statfs_t
-	if syscall.Statfs(d.Path(), &fs) != nil {
-		return false
-	}
-	// Some file systems report no totals, because they have no fixed size.
-	return (fs.Blocks > 0 && fs.Bavail*uint64(fs.Bsize) < minFreeBytes) || (fs.Files > 0 && fs.Ffree == 0)
+	return syscall.Statfs(d.Path(), &fs) == nil && isFull(&fs)
+}
+
+func isFull(fs *syscall.Statfs_t) bool {
+	// Some file systems report no totals, because they have no fixed size. A tmpfs for the state
+	// alone may be smaller than minFreeBytes.
+	size, free := fs.Blocks*uint64(fs.Bsize), fs.Bavail*uint64(fs.Bsize)
+	return free < min(minFreeBytes, size/20) || (fs.Files > 0 && fs.Ffree == 0)
 }
