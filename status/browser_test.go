@@ -132,6 +132,7 @@ func checkLegibility(b tab) {
 	hostile.setDown(hostile.addNode(injectionName(), "web").Name, injectionName()[:64])
 	for name, url := range map[string]string{
 		"well": newSimCluster(3).advance(seconds).serve(b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
+		"flow": newEventfulCluster(9, seconds).serve(b.t, nil) + "?farm=web", "outage": newTwoSiteCluster().stopDatabase().advance(10).serve(b.t, nil),
 		"many": newEventfulCluster(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
 	} {
 		if *screenshotDir == "" && name == "trouble" {
@@ -168,10 +169,10 @@ func checkLegibility(b tab) {
 func checkKeyboard(b tab) {
 	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)))
 	b.waitUntil(`window.loadedOnce = true`)
-	b.press(`.tanks a[tabindex="0"][title^="www1:"]`, kb.ArrowRight+kb.Enter)
+	b.press(`a.host[href="?member=www1"]`, kb.ArrowRight+kb.Enter)
 	b.waitUntil(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
 	b.run(chromedp.KeyEvent(kb.Escape))
-	b.waitUntil(`!$("#one") && document.activeElement.title.startsWith("www2:")`)
+	b.waitUntil(`!$("#one") && document.activeElement.search === "?member=www2" && document.activeElement.tabIndex === 0`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
 	b.waitUntil(`$("#because").textContent.includes("/cart")`)
 	b.press(`[type=search]`, "api")
@@ -179,14 +180,14 @@ func checkKeyboard(b tab) {
 	b.press(`nav a[href*=table]`, kb.Enter)
 	b.press(`th a[href$="sort=name"]`, kb.Enter)
 	b.waitUntil(`[...$("tbody").rows].map((r) => r.dataset.name).join() === "api1,api2,api3,api4" && document.activeElement.textContent === "Member"`)
-	b.waitUntil(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("is failing. api3")`)
+	b.waitUntil(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("to api is failing")`)
 }
 
 func checkWithoutScript(b tab) {
 	b.run(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)+"?refresh=0"))
 	b.press(`[type=search]`, "api"+kb.Enter)
 	b.waitUntil(`$("#found").textContent === "4 found" && !$(".js")`)
-	b.press(`.tanks .failing`, kb.Enter)
+	b.press(`a.host.failing`, kb.Enter)
 	b.waitUntil(`$("#one").textContent.includes("returns 500")`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
 	b.waitUntil(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
@@ -209,7 +210,7 @@ func checkStaleDataWarning(b tab) {
 	b.waitUntil(showsNoDataWarning + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
 	b.screenshot("no-news")
 	loggedOut.Store(false)
-	b.waitUntil(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "Healthy" && document.title.startsWith("Healthy")`)
+	b.waitUntil(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText.startsWith("Healthy") && document.title.startsWith("Healthy")`)
 	scriptless.Store(true)
 	b.run(chromedp.Reload())
 	b.waitUntil(showsNoDataWarning + ` && !$(".js")`)

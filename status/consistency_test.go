@@ -46,15 +46,18 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 			want := len(slices.DeleteFunc(left, func(m *node.Member) bool { return m.Live.Unreachable(now) }))
 			of := fmt.Sprintf("%d of %d", want, len(f.Members))
 			section := page["section"][slices.IndexFunc(page["section"], func(n *html.Node) bool { return attr(n, "data-farm") == f.Name })]
-			tiles := 0
-			for n := range section.Descendants() {
-				if class, _, _ := strings.Cut(attr(n, "class"), " "); attr(n, "href") != "" && class != string(Lost) && class != string(Aside) {
-					tiles++
+			shown := 0
+			for _, a := range hostElements(elements(t, serveRequest(h, "GET", "/backhand/?farm="+f.Name).Body.Bytes())) {
+				for n := range a.Descendants() {
+					isInService := attr(n, "class") == string(Well) || attr(n, "class") == string(Failing)
+					if isInService && slices.Contains(strings.Fields(textContent(n)), f.Name) {
+						shown++
+					}
 				}
 			}
 			_, users, _ := strings.Cut(terminal.String(), "TRAFFIC TO")
 			for where, right := range map[string]bool{
-				"page":     strings.Contains(textContent(section), "Available"+of) && tiles == want,
+				"page":     strings.Contains(textContent(section), "Available"+of) && shown == want,
 				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),

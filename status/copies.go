@@ -16,14 +16,3 @@ func describeCopies(c *Copies) string {
 	return fmt.Sprintf("%d held in %.1f MiB; served %d in outages and %d in crowds; %d fetches",
 		c.Held, float64(c.Bytes)/mebibyte, c.InOutage, c.InCrowd, c.Fetches)
 }
-
-// mentionCopies tells the operator what readers get during an outage of all hosts. c may be nil.
-func (d diagnosis) mentionCopies(c *Copies) diagnosis {
-	switch {
-	case c == nil:
-		d.remedy += "; next time, keep_copies can keep pages readable"
-	case c.Held > 0:
-		d.remedy += "; meanwhile, readers get saved copies where there are any"
-	}
-	return d
-}

@@ -144,12 +144,21 @@ func (f *farmStatus) sortMembers() (e memberEvidence) {
 }
 
 // diagnose returns the likely cause of a farm's problem. An overload stays the cause for a moment,
-// because its last errors outlast its queue.
+// because its last errors outlast its queue. So does a fault of all hosts, because they recover at
+// different times.
 func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
-	if p := f.history; p != nil && cs.now.Sub(p.overloadedAt) <= errorGap {
+	p := cmp.Or(f.history, new(farmHistory))
+	if cs.now.Sub(p.overloadedAt) <= errorGap {
 		return p.overload
 	}
-	return cs.diagnoseNow(f)
+	d := cs.diagnoseNow(f)
+	if d.code != diagnosisHost || cs.now.Sub(p.sharedAt) > errorGap {
+		return d
+	}
+	if e := f.sortMembers(); len(e.failing) > e.cutOff {
+		return diagnosis{p.shared.code, "All hosts were affected, and some work again", p.shared.remedy}
+	}
+	return d
 }
 
 // diagnoseNow tells the causes apart. Where the evidence is unclear, it gives no advice.
@@ -164,8 +173,9 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	noneServes := e.serving == 0 && (isOutage || hang != "")
 	failsOnSomeHosts := len(e.alone) > 0 && !noneServes && overload == nil
 	failsOnAllHosts := noneServes && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff)
-	rate := p.rate
-	hasRisen := p.onset.hasUsual && rate > riseFactor*p.onset.usualRate+rateNoise
+	// The mean takes many seconds to show a rise, and requests finish no faster than the hosts work.
+	rate := max(p.rate, f.arrivalRate())
+	hasRisen := p.onset.hasUsual && p.rate > riseFactor*p.onset.usualRate+rateNoise
 	// A scanner multiplies the requests of a quiet site, but that causes no errors.
 	mayBeLoad := hasRisen && (hang != "" || rate >= minSignificantRate)
 	hitsPages := f.pages != nil || isOutage || hang != ""
@@ -204,13 +214,13 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		if missing := f.findMissingMembers(p.onset.at); len(missing) > 0 {
 			return diagnoseMissingHosts(missing)
 		}
-		return diagnoseShared(f, e.all, "slow")
+		return diagnoseShared(f.problemLabel(), e.all, "slow")
 	case overload != nil, mayBeLoad:
 		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
 			formatRate(p.onset.usualRate), formatRate(rate))
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
 	case failsOnAllHosts:
-		return diagnoseShared(f, e.all, "failing").mentionCopies(cs.info.Copies)
+		return diagnoseShared(f.problemLabel(), e.all, "failing")
 	case !p.errors.isOpen(cs.now) && !isOutage:
 		return diagnosis{}
 	}
@@ -295,15 +305,12 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	return d
 }
 
-// diagnoseShared blames what the members have in common. state is "failing" or "slow".
-func diagnoseShared(f *farmStatus, all []*memberStatus, state string) diagnosis {
-	name, without := f.problemLabel(), ""
-	if f.history.onset.hasUsual { // an agent that has just started has not seen what came before
-		without = ", without a deployment or a rise in requests"
-	}
-	d := diagnosis{diagnosisShared, "All hosts of " + name + " are " + state + without, "check what they share, such as the database"}
+// diagnoseShared blames what the members of the named sites have in common. state is "failing" or
+// "slow".
+func diagnoseShared(name string, all []*memberStatus, state string) diagnosis {
+	d := diagnosis{diagnosisShared, "All hosts of " + name + " are " + state, "check what they share, such as the database"}
 	if len(all) == 1 {
-		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state + without, "check the application and its database"}
+		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state, "check the application and its database"}
 	}
 	if full := slices.DeleteFunc(slices.Clone(all), func(m *memberStatus) bool { return !m.hasFullDisk() }); len(full) > 0 {
 		d.explanation += "; the disk of " + trackedCause{}.withMembers(full).subjectText() + " is full"
@@ -355,7 +362,19 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 		c.Diagnosis = d.code
 		c.Explanation = d.explanation
 		c.Remedy = d.remedy
+		return
 	}
+	for i := range causes {
+		causes[i].Remedy = cmp.Or(causes[i].Remedy, firstSteps[causes[i].kind])
+	}
+}
+
+// firstSteps has the remedies for the causes of a farm without a diagnosis.
+var firstSteps = map[causeKind]string{
+	causeFailedRequests: "run backhand errors to list the failed requests",
+	causeHangingFarm:    "run backhand top to see which pages wait",
+	causeNearCapacity:   "run backhand top to see whose requests these are, or add a server",
+	causeSlowFarm:       "run backhand top to see which pages are slow",
 }
 
 // removeSymptoms removes the findings that would send the operator after the wrong cause.

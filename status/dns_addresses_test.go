@@ -35,11 +35,11 @@ func TestVerdictIncludesWhatClientsSee(t *testing.T) {
 		level Level
 		text  string
 	}{
-		{Info{DNSAddresses: []DNSAddress{alive, unpublished}}, LevelWell, "Healthy"},
+		{Info{DNSAddresses: []DNSAddress{alive, unpublished}}, LevelWell, healthyHeadline},
 		{Info{DNSAddresses: []DNSAddress{alive, dead}}, LevelLook, "Clients of a.test can fail"},
 		{Info{DNSAddresses: []DNSAddress{dead, unpublished}}, LevelErrors, "Clients cannot reach a.test"},
-		{Info{Certificates: []Certificate{{Names: []string{"a.test"}, Missing: true}}}, LevelErrors, "a.test has no certificate"},
-		{Info{Name: "www1", Findings: []Finding{{Kind: "certificate", Level: LevelErrors}}}, LevelErrors, "www1 has a certificate problem"},
+		{Info{Certificates: []Certificate{{Names: []string{"a.test"}, Missing: true}}}, LevelErrors, "Visitors are affected: a.test has no certificate"},
+		{Info{Name: "www1", Findings: []Finding{{Kind: "certificate", Level: LevelErrors}}}, LevelErrors, "Visitors are affected: www1 has a certificate problem"},
 	} {
 		now := time.Now()
 		c.info.Routes = []Route{{Name: "/"}}

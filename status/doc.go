@@ -8,10 +8,11 @@
 //
 //	cluster_status.go  combines a snapshot with the history (for members: member_status.go)
 //	verdict.go         derives the overall health and its causes
+//	headline.go        says what those mean for visitors
 //	history*.go        samples once per second and records rates, routing and events (events.go)
 //	host_load.go       records each host's load, and recognizes other work and joins
 //	view*.go           builds the View; metrics*.go exports the same data to Prometheus
-//	page*.go           renders the View as HTML; terminal.go renders it as text
+//	page*.go           renders the View as HTML, the map in page_flow.go; terminal.go as text
 //
 // All HTML is rendered by the agent. The script polls for the whole page and patches the DOM. If
 // updates stop, the style sheet alone shows "No data".

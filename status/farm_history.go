@@ -27,6 +27,9 @@ type farmHistory struct {
 	overload     diagnosis // the last of that kind
 	downAt       time.Time // the last sample with an outage for another reason
 	overloadedAt time.Time
+
+	shared   diagnosis // the last one that all hosts have in common, other than an overload
+	sharedAt time.Time
 }
 
 // period is the latest time span in which a condition has held, with pauses of at most errorGap.
@@ -47,6 +50,14 @@ func (f *farmStatus) failureRate() float64 {
 	return f.traffic.Errors + f.traffic.Abandoned + f.traffic.Hanging/rateWindow.Seconds()
 }
 
+// arrivalRate returns the requests per second that reach the members.
+func (f *farmStatus) arrivalRate() (rate float64) {
+	for _, m := range f.members {
+		rate += m.requestRate
+	}
+	return rate
+}
+
 // recordFarms updates the history of each farm.
 func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 	all := make(map[string]*farmHistory, len(cs.farms))
@@ -55,7 +66,11 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 		all[f.name], f.history = p, p
 		p.recordResults(f, cs.now, elapsed)
 		p.recordOnset(cs, f)
-		switch d := cs.diagnoseNow(f); {
+		d := cs.diagnoseNow(f)
+		if d.code == diagnosisShared || d.code == diagnosisMaintenance {
+			p.shared, p.sharedAt = d, cs.now
+		}
+		switch {
 		case d.code == diagnosisOverload:
 			p.overload, p.overloadedAt = d, cs.now
 		case cs.findOverload(f) == nil && (f.hasOutage() || f.availableMembers == 0):

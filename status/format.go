@@ -291,6 +291,14 @@ func (r Row) reasonCell() string {
 	return r.Why
 }
 
+// stateLabel returns the row's state or, if that is up, its condition.
+func (r Row) stateLabel() string {
+	if r.State == Up && r.Condition != "" {
+		return r.Condition.label()
+	}
+	return r.State.label()
+}
+
 // stateCell shows the member's state, but does not call a failing member up.
 func (r Row) stateCell() string {
 	if r.Condition == Failing {

@@ -49,6 +49,9 @@ type History struct {
 	level       Level
 	levelSince  time.Time
 	lastErrorAt time.Time
+
+	copiesInOutage counterReading // see Copies.InOutage
+	copySentAt     time.Time      // when it last rose
 }
 
 // historyPoint summarizes one step for a farm or the cluster.
@@ -77,6 +80,7 @@ type memberHistory struct {
 	requests, errors, busySlots slidingWindow
 	localFailures               slidingWindow // includes transit failures that its agent cannot see
 	latency                     latencyWindow
+	flow                        memberFlow
 	timeline                    []byte
 	failures                    []Failure // newest first
 
@@ -177,13 +181,16 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	}
 	h.lastSampleAt = now
 	cs := newClusterStatus(s, info, h, now)
-	for i := range cs.members {
-		h.recordMemberLoad(&cs.members[i], elapsed.Seconds())
-	}
-	cs.computeUtilization()
 	step := int(now.Sub(h.firstSampleAt) / stepDuration)
 	ahead := step - h.currentStep
 	h.currentStep = step
+	for i := range cs.members {
+		h.recordMemberLoad(&cs.members[i], elapsed.Seconds(), ahead)
+	}
+	cs.computeUtilization()
+	if c := info.Copies; c != nil && h.copiesInOutage.advanceTo(c.InOutage) > 0 {
+		h.copySentAt = now
+	}
 	h.recordHosts(cs, ahead)
 	h.recordConditions(cs)
 	h.recordRoutes(info.Routes, elapsed.Seconds())
@@ -203,8 +210,9 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	h.recordPoints(cs, ahead)
 }
 
-// recordMemberLoad records a member's requests, errors and busy slots since the previous sample.
-func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
+// recordMemberLoad records a member's requests, errors and busy slots since the previous sample,
+// which was ahead steps earlier.
+func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) {
 	live := m.member.Live
 	if m.history == nil {
 		m.history = &memberHistory{chosen: counterReading(m.timesChosen), failed: counterReading(live.Failed())}
@@ -229,6 +237,7 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	}
 	p.localFailures.add(failureRate)
 	p.requests.add(w.requestRate)
+	p.flow.record(m.member, flowCount{float32(w.requestRate * seconds), float32(sentRate * seconds)}, ahead)
 	p.errors.add(w.errorRate)
 	p.busySlots.add(w.busySlots)
 }

@@ -32,9 +32,10 @@ type hostHistory struct {
 	cpu          slidingWindow // the share of the CPUs in use
 	points       []loadPoint   // oldest first; the last is the current step
 
-	otherWorkAt time.Time // when the present other work began; zero if there is none
-	event       *Event    // of the latest other work, or nil
-	isEventOpen bool
+	hasOtherWork bool
+	otherWorkAt  time.Time // when other work last began or ended
+	event        *Event    // of the latest other work, or nil
+	isEventOpen  bool
 }
 
 // loadPoint holds a host's highest load average and CPU use in one step.
@@ -107,13 +108,10 @@ func (p *hostHistory) recordLoad(s *memberStatus, ahead int) {
 
 // recordOtherWork keeps the event for the other work on the named host.
 func (p *hostHistory) recordOtherWork(events *eventLog, name string, work node.OtherWork, now time.Time) {
-	switch {
-	case work.Share == 0:
-		p.otherWorkAt = time.Time{}
-	case p.otherWorkAt.IsZero():
-		p.otherWorkAt = now
+	if p.hasOtherWork != (work.Share > 0) {
+		p.hasOtherWork, p.otherWorkAt = work.Share > 0, now
 	}
-	isLasting := work.Share > 0 && now.Sub(p.otherWorkAt) >= otherWorkEventDelay
+	isLasting := p.hasOtherWork && now.Sub(p.otherWorkAt) >= otherWorkEventDelay
 	switch {
 	case isLasting == p.isEventOpen:
 	case !isLasting:
@@ -169,8 +167,10 @@ func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
 }
 
 // otherWorkReason describes the host's other work.
-func (h *Host) otherWorkReason() string {
-	return describeOtherWork(node.OtherWork{Kind: h.OtherWorkKind, Unit: h.OtherWorkUnit})
+func (h *Host) otherWorkReason() string { return describeOtherWork(h.otherWork()) }
+
+func (h *Host) otherWork() node.OtherWork {
+	return node.OtherWork{Share: h.OtherWorkShare, Kind: h.OtherWorkKind, Unit: h.OtherWorkUnit}
 }
 
 // cpuUsed returns the share of the CPUs in use. Without a mean, as from an older agent, it is the
@@ -195,4 +195,21 @@ func (h *History) loadPoints(id string) []loadPoint {
 		}
 	}
 	return nil
+}
+
+// otherWorkChanges returns when other work last began or ended on each node, by its Row.ID. h may be
+// nil.
+func (h *History) otherWorkChanges() map[string]time.Time {
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	changes := map[string]time.Time{}
+	for id, p := range h.hosts {
+		if !p.otherWorkAt.IsZero() {
+			changes[id.String()] = p.otherWorkAt
+		}
+	}
+	return changes
 }

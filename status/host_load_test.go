@@ -25,18 +25,6 @@ func (s *simCluster) get(path string) string {
 	return serveRequest(h, "GET", DefaultPrefix+path).Body.String()
 }
 
-// tiles returns the class and the text of each tile on the page, by the member's name.
-func (s *simCluster) tiles(t *testing.T, query string) map[string]string {
-	tiles := map[string]string{}
-	for _, a := range elements(t, []byte(s.get(query)))["a"] {
-		name, _, _ := strings.Cut(attr(a, "title"), ":")
-		if attr(a.Parent, "class") == "tanks" {
-			tiles[name] = attr(a, "class") + " |" + strings.TrimPrefix(textContent(a), name)
-		}
-	}
-	return tiles
-}
-
 func (s *simCluster) terminal(t *testing.T) string {
 	var b strings.Builder
 	if err := s.view().WriteTable(&b, compactWidth); err != nil {
@@ -121,10 +109,10 @@ func TestEveryOutputShowsABatchJob(t *testing.T) {
 		const reason = "busy with other work: backup.service takes its CPUs"
 		s := newSimCluster(members).advance(20).setHost("www2", 6.25, 1)
 		s.node("www2").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: "backup.service"}
-		tiles := s.advance(15).tiles(t, "")
-		wantTexts(t, "the loaded tile", tiles["www2"], "c10 loaded | 20/s load 6.25 CPU 100% other work")
-		wantTexts(t, "another tile", tiles["www1"], "c1 | 20/s load 0.50 CPU 7%")
-		wantTexts(t, "the page", s.get(""), "<h1>Healthy</h1>", "www2 is "+reason+".")
+		s.advance(15)
+		wantTexts(t, "the loaded host", s.mapLine(t, "", "www2"), "other work 100% 20/s · load 6.25 · CPU 100%", capitalize(reason))
+		wantTexts(t, "another host", s.mapLine(t, "", "www1"), "requests 25% free 75% 20/s · load 0.50 · CPU 7%")
+		wantTexts(t, "the page", s.get(""), "<h1>"+healthyHeadline+"</h1>")
 		wantTexts(t, "the table", s.get("?as=table"), reason+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
 		wantTexts(t, "the details", s.get("?member=www2"), "Load in the last 15 minutes, at most 6.25")
 		wantTexts(t, "the terminal", s.terminal(t), "STATE LOAD CPU MEM AGE", "www2 web up 6.25 100% 25% 0.0 s", reason)
@@ -153,11 +141,11 @@ func TestOtherWorkOnAllHostsRaisesNoAlarm(t *testing.T) {
 	for _, n := range s.advance(40).nodes {
 		s.setHost(n.Name, 8, 1)
 	}
-	if v := s.advance(20).view(); v.Verdict.Text != "Healthy" || len(v.Verdict.Causes) > 0 {
+	if v := s.advance(20).view(); v.Verdict.Text != healthyHeadline || len(v.Verdict.Causes) > 0 {
 		t.Errorf("the verdict is %+v, want Healthy", v.Verdict)
 	}
 	wantTexts(t, "the oldest event", s.eventLines()[0], "web/www1 down")
-	wantTexts(t, "the page", s.get(""), "www1, www2, www3 and 297 more are busy with other work")
+	wantTexts(t, "the page", s.get(""), `title="www300: Busy with other work`)
 }
 
 func TestEventsOfOtherWork(t *testing.T) {
@@ -205,7 +193,7 @@ func TestEventsOfJoins(t *testing.T) {
 	}, s.advance(1).eventLines()); d != "" {
 		t.Error(d)
 	}
-	if v := s.view().Verdict; v.Text != "Healthy" {
+	if v := s.view().Verdict; v.Text != healthyHeadline {
 		t.Errorf("the verdict is %q, want Healthy", v.Text)
 	}
 }
@@ -221,7 +209,7 @@ func TestDeadFrontIsTheHeadline(t *testing.T) {
 	s.addNode("lb2")
 	s.advance(2).silent["lb2"] = true
 	s.info.Findings = []Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 has no standby"}}
-	if got := s.advance(10).view().Verdict.Text; got != "The front lb2 is silent" {
+	if got := s.advance(10).view().Verdict.Text; got != "Visitors may be affected: the front lb2 is silent" {
 		t.Errorf("the headline is %q", got)
 	}
 }
@@ -233,7 +221,7 @@ func TestFrontWithoutBeatsBlamesItselfAndShowsNoOldLoad(t *testing.T) {
 	s.silent["lb2"], s.silent["www1"], s.node("www1").Kept = true, true, true
 	s.info.Findings = []Finding{{Kind: "alone", Text: "silent members (www1) answer requests and stay in use"}}
 	wantTexts(t, "the terminal", s.advance(20).terminal(t), "www1 web up – – – 20 s")
-	if got := s.view().Verdict.Text; got != "lb receives no beats" {
+	if got := s.view().Verdict.Text; got != "Visitors may be affected: lb receives no beats" {
 		t.Errorf("the headline is %q", got)
 	}
 }

@@ -145,6 +145,8 @@ func (f memberFaults) describeAll(m *node.Member, now time.Time) string {
 	return strings.Join(reason, "; ")
 }
 
+const originDownText = "origin down"
+
 // describeOne describes f, which must be a single fault.
 func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	switch f {
@@ -166,9 +168,9 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 		return f.describePhysical(m.Physical, now)
 	case faultOriginDown:
 		if m.Service.Why != "" {
-			return "origin down: " + sanitize(m.Service.Why)
+			return originDownText + ": " + sanitize(m.Service.Why)
 		}
-		return "origin down"
+		return originDownText
 	case faultUnreachable:
 		if m.Live.Declines() {
 			return "did not accept the last request from this node"

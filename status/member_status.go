@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -20,6 +21,8 @@ const (
 )
 
 func allConditions() []Condition { return []Condition{Well, Aside, Full, Failing, Lost} }
+
+func (c Condition) severity() int { return slices.Index(allConditions(), c) }
 
 const (
 	fullThreshold    = 0.92

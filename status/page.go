@@ -26,8 +26,8 @@ func parseTemplates() (*template.Template, error) {
 		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "fault": Finding.problemText, "forHow": View.findingAgeText,
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
 		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
-		"to": RouteView.destinationsText, "ribbon": levelTimelineChart, "rim": outagePaths, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,
-		"census": View.clusterSummary, "host": View.ownHostSummary, "remarks": formatRemarks,
+		"to": RouteView.destinationsText, "levels": levelTimelineChart, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,
+		"census": View.clusterSummary, "remarks": formatRemarks, "when": Cause.timeText, "capital": capitalize,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
 		return nil, fmt.Errorf("page template: %w", err)
@@ -133,13 +133,13 @@ type conditionCount struct {
 	Label     string
 }
 
-// ConditionCounts counts the members in each condition that occurs or is selected as the filter.
+// ConditionCounts counts the hosts in each condition that occurs or is selected as the filter.
 func (p page) ConditionCounts() (out []conditionCount) {
 	n := map[Condition]int{}
 	silent := 0
-	for i := range p.Rows {
-		n[p.Rows[i].Condition]++
-		if p.Rows[i].State == Stale {
+	for _, h := range p.groupByHost() {
+		n[h.Condition]++
+		if h.rows[0].State == Stale {
 			silent++
 		}
 	}
@@ -176,6 +176,14 @@ func (p page) MatchingRows() (out []*Row) {
 	return out
 }
 
+// MatchCount returns the number of the table's rows, or of the map's hosts, that match.
+func (p page) MatchCount() int {
+	if p.Options.IsTable() {
+		return len(p.MatchingRows())
+	}
+	return len(slices.DeleteFunc(p.groupByHost(), func(h *mapHost) bool { return h.FilteredOut }))
+}
+
 // truncatedList is the start of a list and the number of elements left out.
 type truncatedList[T any] struct {
 	List    []T
@@ -190,9 +198,13 @@ func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedL
 	return truncatedList[T]{list[:n], len(list) - n}
 }
 
-// TopCauses returns the causes shown in the page header.
-func (p page) TopCauses() truncatedList[Cause] {
-	return truncateList(p.Verdict.Causes, 3, p.Options, "causes")
+// Problems returns the verdict's problems. The first is the banner's.
+func (p page) Problems() []problem { return p.problems() }
+
+// WarningCount returns the number of findings and warnings that ask for an action.
+func (p page) WarningCount() int {
+	isInformation := func(f Finding) bool { return f.Level == LevelWell }
+	return len(p.Warnings) + len(slices.DeleteFunc(slices.Concat(p.Findings, p.Outlook), isInformation))
 }
 
 // RecentEvents returns ongoing events and those of the last 15 minutes.

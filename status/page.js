@@ -8,7 +8,7 @@ const root = document.documentElement;
 let query = new URLSearchParams(location.search); // the page options
 let lastUpdate = Date.now(); // time of the last fresh response
 let lastRequestID = 0, inFlight = 0, failed = false;
-let focusedMember = ""; // the member whose tile last had the focus
+let focusedMember = ""; // the host on the map that last had the focus
 
 const memberOf = (a) => new URLSearchParams(a.getAttribute("href")).get("member");
 const staleAnimations = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
@@ -35,12 +35,10 @@ function morph(old, fresh) {
   }
 }
 
-// setTabStops leaves one Tab stop per farm; the arrow keys reach its other tiles.
+// setTabStops leaves one Tab stop on the map; the arrow keys reach its other hosts.
 function setTabStops(map) {
-  for (const farm of $$(".farm", map)) {
-    const tiles = $$(".tanks a:not([inert])", farm), first = (focusedMember && tiles.find((a) => memberOf(a) === focusedMember)) || tiles[0];
-    for (const a of tiles) a.tabIndex = a === first ? 0 : -1;
-  }
+  const hosts = $$("a.host:not([inert])", map), first = (focusedMember && hosts.find((a) => memberOf(a) === focusedMember)) || hosts[0];
+  for (const a of hosts) a.tabIndex = a === first ? 0 : -1;
   return map;
 }
 
@@ -73,7 +71,7 @@ async function refresh(extraParams = {}) {
   if (!isFresh) return;
   lastUpdate = Date.now();
   for (const a of staleAnimations()) a.currentTime = 0;
-  announce([$("h1"), ...$$("#verdict .who")].map((e) => e.textContent).join(". "), page.title);
+  announce($("h1").textContent, page.title);
 }
 
 // checkStale shows the age of stale data. It uses the wall clock, which also runs during suspend.
@@ -91,14 +89,14 @@ async function navigate(to) {
   history.replaceState(null, "", location.pathname + (String(query) && "?" + query));
   await refresh();
   if (query.get("member") === before) return;
-  ($("#one h2") ?? $$(".tanks a, tbody a").find((a) => memberOf(a) === before))?.focus();
+  ($("#one h2") ?? $$("a.host, tbody a").find((a) => memberOf(a) === before))?.focus();
 }
 
 addEventListener("click", (e) => {
   const link = e.target.closest('a[href^="?"]');
   if (link && !(e.ctrlKey || e.metaKey || e.shiftKey || e.altKey)) {
     e.preventDefault();
-    navigate(link.search).then(() => link.hash === "#pick" && $("#pick")?.scrollIntoView({ block: "nearest" }));
+    navigate(link.search).then(() => link.hash === "#flow" && $("#flow")?.scrollIntoView({ block: "nearest" }));
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
     // navigator.clipboard is unavailable without TLS.
@@ -118,11 +116,11 @@ addEventListener("submit", (e) => {
 addEventListener("keydown", (e) => {
   if (e.key === "Escape") return $("#close")?.click();
   const [right, down] = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }[e.key] ?? [];
-  if (right === undefined || e.altKey || !e.target.matches?.(".tanks a")) return;
+  if (right === undefined || e.altKey || !e.target.matches?.("a.host")) return;
   e.preventDefault();
-  const tiles = $$(".tanks a:not([inert])"), here = e.target.getBoundingClientRect();
-  let best = tiles[tiles.indexOf(e.target) + right], least = Infinity;
-  for (const a of down ? tiles : []) {
+  const hosts = $$("a.host:not([inert])"), here = e.target.getBoundingClientRect();
+  let best = hosts[hosts.indexOf(e.target) + right], least = Infinity;
+  for (const a of down ? hosts : []) {
     const there = a.getBoundingClientRect(), along = down * (there.y - here.y), distance = 3 * along + Math.abs(there.x - here.x);
     if (along > 4 && distance < least) [best, least] = [a, distance];
   }

@@ -30,13 +30,13 @@ func (f FarmFigures) charts() []chart {
 	if f.Errors > 0 {
 		errors = formatRate(f.Errors) + "/s"
 	}
-	if f.P99 > 0 {
+	if f.P99 > 0 && f.Errors < f.Rate/2 { // errors are quick
 		waits = formatLatency(f.P50) + ", " + formatLatency(f.P99)
 	}
 	return []chart{
 		{"Requests", formatRate(f.Rate) + "/s", false, []svgPath{{"", areaChartPath(s.Requests, top(s.Requests))}}},
 		{"Errors", errors, f.Errors > warningErrorRatio*f.Rate, []svgPath{{"err", areaChartPath(s.Errors, max(top(s.Errors), top(s.Requests)/20))}}},
-		{"p50, p99", waits, false, []svgPath{{"p99", areaChartPath(s.P99, top(s.P99))}, {"", areaChartPath(s.P50, top(s.P99))}}},
+		{"Median, slowest 1%", waits, false, []svgPath{{"p99", areaChartPath(s.P99, top(s.P99))}, {"", areaChartPath(s.P50, top(s.P99))}}},
 		{
 			"Available", fmt.Sprintf("%d of %d", f.CanServe, f.Members), f.CanServe == 0 && f.Members > 0,
 			[]svgPath{{"", areaChartPath(s.CanServe, max(top(s.CanServe), float32(f.Members)))}},
@@ -133,11 +133,6 @@ func timelineClass(c byte) string {
 		return string(Aside)
 	}
 	return ""
-}
-
-// outagePaths draws the seconds of [Row.Beats] in which the member was out of service.
-func outagePaths(beats string) []svgPath {
-	return runLengthPaths(len(beats), timelineSeconds, func(i int) string { return timelineClass(beats[i]) })
 }
 
 // utilizationBars draws a bar for each second of [Row.Beats].

@@ -12,13 +12,13 @@ import (
 // pageOptions selects what the page shows. All options are query parameters, so they work without
 // JavaScript and links can be shared.
 type pageOptions struct {
-	Layout          string    // "table" or "tiles"; empty for tiles, or for the sites of a single host
+	Layout          string    // "table", or "tiles" for the map with a single host's routes
 	Sort            string    // column key; a "-" prefix reverses the order
 	TablePage       string    // 1-based
 	ConditionFilter Condition // empty shows all
 	Search          string    // words that must all occur in name, farm, zone, address or state
 	Member          string    // the member whose details are open
-	Route           string    // the route whose members are marked
+	Farm, Route     string    // whose flow the map shows
 	ExplainURL      string
 	ExpandedList    string // name of the list to show in full
 	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
@@ -33,7 +33,7 @@ const (
 func (c *pageOptions) fieldsByParam() map[string]*string {
 	return map[string]*string{
 		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
-		"route": &c.Route, "all": &c.ExpandedList, "refresh": &c.Refresh,
+		"farm": &c.Farm, "route": &c.Route, "all": &c.ExpandedList, "refresh": &c.Refresh,
 	}
 }
 
@@ -44,7 +44,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 		switch field {
 		case &c.ExplainURL, &c.Route:
 			limit = maxExplainURLLen
-		case &c.Member:
+		case &c.Member, &c.Farm:
 			limit = node.MaxName
 		}
 		*field = truncate(sanitize(q.Get(name)), limit)
@@ -93,12 +93,14 @@ func (c pageOptions) LinkWith(name, value string) string {
 	return "?" + q.Encode()
 }
 
-// RouteLink returns a link to the tiles with the named route selected, or with none.
-func (c pageOptions) RouteLink(name string) string {
+// FlowLink returns a link to the map with the flow of a "farm" or a "route", or without a name, of
+// all requests.
+func (c pageOptions) FlowLink(kind, name string) string {
 	if c.IsTable() {
 		c.Layout, c.Sort, c.TablePage = "tiles", "", ""
 	}
-	return c.LinkWith("route", name)
+	c.Farm, c.Route = "", ""
+	return c.LinkWith(kind, name)
 }
 
 // memberLinkPrefix returns the link to a member's details, up to the member's name.

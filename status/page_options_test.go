@@ -49,7 +49,7 @@ func TestTilesTrimCommonAffixes(t *testing.T) {
 		"web-1 web-2": "web-1", "shop-web-01.example.org shop-web-02.example.org": "01", "a.example.org .example.org": "a", "the-same-name the-same-name": "name",
 	} {
 		a, b, _ := strings.Cut(names, " ")
-		if front, back := commonAffixLengths([]*Row{{Name: a}, {Name: b}}); a[front:len(a)-back] != want {
+		if front, back := commonAffixLengths([]string{a, b}); a[front:len(a)-back] != want {
 			t.Errorf("%s: got %s, want %s", names, a[front:len(a)-back], want)
 		}
 	}

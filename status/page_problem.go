@@ -1,10 +1,6 @@
 package status
 
-import (
-	"cmp"
-	"strings"
-	"time"
-)
+import "time"
 
 // PageProblem says that pages of a farm fail that used to succeed. Failed requests need an operator
 // only while there is one. Its strings may be untrusted.
@@ -31,11 +27,6 @@ func (p *PageProblem) describeExample() string {
 	return sanitize(p.Page) + ": " + describeErrorReason(p.Reason)
 }
 
-// describeSites names the sites, or else the farm.
-func (p *PageProblem) describeSites() string {
-	return sanitize(cmp.Or(strings.Join(p.Sites, ", "), p.Farm))
-}
-
 // addPageProblem returns the causes of a farm with its failing pages. Rates show those only for
 // seconds after a visit, and count files too.
 func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
@@ -49,7 +40,7 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 		if c.kind == causeFailedRequests {
 			c.Level = LevelErrors
 			if p.IsOutage != (f.errorRatio() > mostErrorRatio) {
-				c.Text = "Pages of " + p.describeSites() + " are failing"
+				c.Text = "Pages of " + name + " are failing"
 			}
 		}
 		isShown = isShown || c.Level == LevelErrors
@@ -59,7 +50,7 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 	}
 	return append(causes, trackedCause{
 		Cause: Cause{
-			Level: LevelErrors, Text: "Pages of " + p.describeSites() + " are failing", Farm: sanitize(f.name),
+			Level: LevelErrors, Text: "Pages of " + name + " are failing", Farm: sanitize(f.name),
 			What: p.describeExample(),
 		},
 		causeKey: causeKey{causeFailedRequests, f.name}, resolvedText: "Requests to " + name + " failed recently",

@@ -21,15 +21,20 @@ func (p page) SelectedRoute() *routeSelection {
 	return s
 }
 
-// shareOf returns the share of the route's requests that went to the member r, which is one of the
-// rows of its farm. Requests are counted by name, so replicas divide the share of their name.
-func (s *routeSelection) shareOf(r *Row, rows []*Row) float64 {
+// leadsTo reports whether the route sends requests to the farm.
+func (s *routeSelection) leadsTo(farm string) bool {
 	isSplitTo := false
 	if s.Split != nil {
-		_, isSplitTo = s.Split.Shares[r.Farm]
+		_, isSplitTo = s.Split.Shares[farm]
 	}
+	return isSplitTo || farm == s.Farm
+}
+
+// shareOf returns the share of the route's requests that went to the member r, which is one of the
+// rows of its farms. Requests are counted by name, so rows with one name divide its share.
+func (s *routeSelection) shareOf(r *Row, rows []*Row) float64 {
 	share := s.shares[r.Name]
-	if share == 0 || (r.Farm != s.Farm && !isSplitTo) {
+	if share == 0 {
 		return 0
 	}
 	var sentToName uint64

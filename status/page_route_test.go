@@ -18,43 +18,39 @@ func (s *simCluster) sendEachSecond(seconds int, members ...string) *simCluster 
 	return s
 }
 
-func TestSelectedRouteMarksItsMembers(t *testing.T) {
+func TestMapShowsTheSharesOfTheSelectedRoute(t *testing.T) {
 	s := newSimCluster(20).advance(1)
 	wantShares := func(basis string, shares map[string]string) {
 		t.Helper()
 		wantTexts(t, "the page", s.get("?route=/"), basis)
-		for name, tile := range s.tiles(t, "?route=/") {
-			isMarked, isDimmed := strings.Contains(tile, " used "), strings.Contains(tile, " unused ")
-			share, isUsed := shares[name]
-			if isMarked != isUsed || isDimmed != (!isUsed && name != "lb") || !strings.HasSuffix(tile, "CPU 7%"+share) {
-				t.Errorf("the tile of %s is %q, want the share %q", name, tile, share)
+		for _, n := range s.nodes[1:] {
+			share := shares[n.Name]
+			if shares != nil && share == "" {
+				share = "0%"
+			}
+			if line := s.mapLine(t, "?route=/", n.Name); !strings.HasPrefix(line, strings.TrimSpace(share+" "+n.Name)) {
+				t.Errorf("the map has %q, want the share %q", line, share)
 			}
 		}
 	}
-	wantShares("lb has sent no requests for this route yet", nil)
+	wantShares("lb has sent no request for this route yet", nil)
 
 	all, equal := []string{}, map[string]string{}
 	for _, n := range s.nodes[1:] { // more than the JSON lists
 		all, equal[n.Name] = append(all, n.Name), "5.0%"
 	}
 	s.sendEachSecond(12, all...)
-	wantShares("200 requests that lb sent to web in the last 10 s", equal)
+	wantShares("200 requests that lb sent for this route in the last 10 s", equal)
 
 	s.info.Routes[0].Chain = []string{"byLabel big"}
 	s.advance(1).sendEachSecond(1, "www1", "www2", "www2", "www2").advance(300)
-	wantShares("4 requests that lb sent to web with the present chain", map[string]string{"www1": "25%", "www2": "75%"})
+	wantShares("4 requests that lb sent for this route with its present chain", map[string]string{"www1": "25%", "www2": "75%"})
 
-	if page := s.get("?route=/gone"); strings.Contains(page, "used") {
-		t.Errorf("an unknown route marks members:\n%s", page)
-	}
+	wantTexts(t, "the page for an unknown route", s.get("?route=/gone"), "Shares of all requests")
 }
 
-func TestPageFollowsARequestsPath(t *testing.T) {
+func TestQuietRouteHasNoHerdingAdvice(t *testing.T) {
 	page := newSimCluster(3).advance(2).get("")
-	fronts, routes, farm := strings.Index(page, "<h2>Fronts"), strings.Index(page, `<a href="?route=%2F">`), strings.Index(page, "<h2>web")
-	if fronts < 0 || routes < fronts || farm < routes {
-		t.Errorf("the fronts are at byte %d, the routes at %d and the farm at %d", fronts, routes, farm)
-	}
 	if strings.Contains(page, "per heartbeat") {
 		t.Error("the page shows the requests per heartbeat of a route that needs no advice")
 	}

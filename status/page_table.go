@@ -263,8 +263,10 @@ func (r Row) slotsCell() string {
 		return formatStatValue(s.Slots) + " requests at once (learned), " + formatRate(s.Slots*s.Mu) + "/s"
 	case s != nil && s.Mu > 0:
 		return formatStatValue(s.Slots) + " requests at once, " + formatRate(s.Slots*s.Mu) + "/s"
-	case s != nil, r.Capacity > 0:
-		return formatStatValue(r.capacity()) + " requests at once"
+	case s != nil:
+		return formatStatValue(cmp.Or(s.Slots, 1)) + " requests at once"
+	case r.Capacity > 0:
+		return formatStatValue(r.Capacity) + " requests at once"
 	case r.Physical:
 		return "not configured"
 	}

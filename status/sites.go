@@ -51,12 +51,19 @@ func (s Site) hasName(name string) bool {
 func (f *farmStatus) label() string { return labelSites(f.sites, f.name) }
 
 // problemLabel is like label, without the sites whose pages work while others fail.
-func (f *farmStatus) problemLabel() string {
-	if f.pages == nil || f.availableMembers == 0 {
-		return labelSites(f.downSites(), f.label())
+func (f *farmStatus) problemLabel() string { return labelSites(f.problemSites(), f.name) }
+
+// problemSites returns the sites that a problem of the farm affects.
+func (f *farmStatus) problemSites() []Site {
+	sites := f.downSites()
+	if f.pages != nil && f.availableMembers > 0 {
+		works := func(s Site) bool { return !slices.ContainsFunc(f.pages.Sites, s.hasName) }
+		sites = slices.DeleteFunc(slices.Clone(f.sites), works)
 	}
-	works := func(s Site) bool { return !slices.ContainsFunc(f.pages.Sites, s.hasName) }
-	return labelSites(slices.DeleteFunc(slices.Clone(f.sites), works), f.label())
+	if len(sites) == 0 {
+		return f.sites
+	}
+	return sites
 }
 
 // spares reports whether a last resort has served a site since its health check began to fail, and
@@ -120,6 +127,14 @@ func (v *View) subjectOf(c Cause) string {
 		return labelSites(slices.DeleteFunc(slices.Clone(v.Sites), isUnaffected), v.AllFarms[i].Label)
 	}
 	return cmp.Or(c.subjectText(), v.Agent.Name)
+}
+
+// FarmLabel names a farm by its sites, if it has any.
+func (p page) FarmLabel(farm string) string {
+	if i := slices.IndexFunc(p.AllFarms, func(f FarmFigures) bool { return f.Name == farm }); i >= 0 {
+		return cmp.Or(p.AllFarms[i].Label, farm)
+	}
+	return farm
 }
 
 // SiteOf names the site of an event on a single host, or returns "".
@@ -245,13 +260,13 @@ func (v *View) siteTable() textTable {
 	return g
 }
 
-// HasSiteList reports whether the page begins with a list of the sites.
+// HasSiteList reports whether the page has a list of the sites in place of charts and routes.
 func (p page) HasSiteList() bool { return p.isSingleHost() }
 
 // SiteLines returns that list, or nil if the viewer has asked for members or routes.
 func (p page) SiteLines() []siteLine {
 	o := p.Options
-	if !p.isSingleHost() || o.Layout+o.Search+o.Route+o.ExplainURL+string(o.ConditionFilter) != "" {
+	if !p.isSingleHost() || o.Layout+o.Search+o.Farm+o.Route+o.ExplainURL+string(o.ConditionFilter) != "" {
 		return nil
 	}
 	return p.siteLines()

@@ -297,18 +297,20 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 		return
 	}
 	writeWrapped(b, sanitize(v.Verdict.Text), width)
-	for i, c := range v.Verdict.Causes {
-		isRepeated := slices.ContainsFunc(v.Verdict.Causes[:i], func(o Cause) bool { return o.Explanation == c.Explanation })
-		if c.Diagnosis != "" && !isRepeated {
-			writeWrapped(b, sanitize(strings.TrimSuffix(c.Explanation+": "+c.Remedy, ": ")+"."), width)
+	for i, p := range v.problems() {
+		switch advice := p.adviceText(); {
+		case i == 0 && advice != "":
+			writeWrapped(b, sanitize(advice), width)
+		case p.Diagnosis != "": // the advice of findings follows below
+			writeWrapped(b, sanitize("Also: "+p.Text+". "+advice), width)
 		}
 	}
 	for _, c := range v.Verdict.Causes {
-		when := formatSince(c.Since, v.Now)
-		if !c.Until.IsZero() {
-			when = "ended at " + formatTimeOfDay(c.Until, v.Now)
+		text := v.subjectOf(c) + ": " + c.What
+		if c.What == c.Explanation { // its finding says that
+			text = c.Text
 		}
-		writeWrapped(b, sanitize(fmt.Sprintf("- %s: %s (%s)", v.subjectOf(c), c.What, when)), width)
+		writeWrapped(b, sanitize("- "+text+" "+parenthesize(c.timeText(v.Now))), width)
 	}
 	errors := formatRate(v.Errors) + " errors/s"
 	if !v.ErrorFree.IsZero() {

@@ -27,7 +27,7 @@ const (
 // Verdict is the overall health of the cluster from its clients' point of view, with the causes.
 type Verdict struct {
 	Level  Level     `json:"level"`
-	Text   string    `json:"text"`
+	Text   string    `json:"text"`           // what visitors get; the Headline of the first cause, if any
 	Since  time.Time `json:"since,omitzero"` // when this level was reached
 	Causes []Cause   `json:"causes"`         // worst first; at most 32
 }
@@ -35,13 +35,15 @@ type Verdict struct {
 // Cause is one reason for a verdict.
 type Cause struct {
 	Level   Level     `json:"level"`
-	Text    string    `json:"text"` // the headline if this is the top cause
+	Text    string    `json:"text"`
 	Farm    string    `json:"farm,omitempty"`
 	Members []string  `json:"members,omitempty"` // the first three
 	More    int       `json:"members_omitted,omitempty"`
 	What    string    `json:"what"`
 	Since   time.Time `json:"since"`
 	Until   time.Time `json:"until,omitzero"` // zero while ongoing
+	// Headline says what the cause means for visitors. The causes of one problem have the same one.
+	Headline string `json:"headline,omitempty"`
 	// Finding is the kind of the findings that have the details and the remedy, if there is one.
 	Finding string `json:"finding,omitempty"`
 
@@ -108,6 +110,7 @@ const (
 	causeFailingMembers
 	causeNearCapacity
 	causeSlowFarm
+	causeSparingFinding
 )
 
 type causeKey struct {
@@ -120,6 +123,8 @@ type trackedCause struct {
 	Cause
 	causeKey
 	resolvedText string // replaces Text once resolved; if empty, the cause is dropped at once
+	// isAboutRequests is set for a causeNoMemberAvailable whose Text says where the requests go.
+	isAboutRequests bool
 }
 
 func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
@@ -166,17 +171,19 @@ func (cs *clusterStatus) causes() []trackedCause {
 			all[i].Since = cs.causeStart(all[i].causeKey)
 		}
 	}
-	// A lost host must be the headline, and not its address in DNS or the lack of a standby.
-	isConsequence := func(c trackedCause) float64 {
-		return boolToFloat((c.Finding == finding.DNSFailover.Name || c.Finding == finding.Shared.Name) && c.Level < LevelErrors)
-	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(
 			cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())),
-			cmp.Compare(isConsequence(a), isConsequence(b)), cmp.Compare(a.kind, b.kind),
+			cmp.Compare(boolToFloat(a.isConsequence()), boolToFloat(b.isConsequence())), cmp.Compare(a.kind, b.kind),
 		)
 	})
 	return all[:min(len(all), maxCauses)]
+}
+
+// isConsequence reports whether c must yield the headline to a lost host, like that host's address
+// in DNS or the lack of a standby.
+func (c trackedCause) isConsequence() bool {
+	return (c.Finding == finding.DNSFailover.Name || c.Finding == finding.Shared.Name) && c.Level < LevelErrors
 }
 
 // causeStart returns when a cause that has just appeared began. A hang shows only after clients
@@ -215,8 +222,9 @@ func mergeDips(causes []trackedCause) (merged []trackedCause) {
 
 // verdict summarizes causes, which must be sorted worst first.
 func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
-	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
+	v := Verdict{Text: healthyHeadline, Since: cs.now, Causes: make([]Cause, 0, len(causes))}
 	causes = mergeDips(causes)
+	cs.setHeadlines(causes)
 	for i, c := range causes {
 		// A cause that faded through a lower level has ended twice. One whose members still have
 		// the same fault has not ended.
@@ -232,10 +240,8 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 		v.Causes = append(v.Causes, c.Cause)
 	}
 	switch {
-	case len(causes) > 0 && causes[0].kind >= causeMembersUnavailable:
-		v.Level, v.Text = causes[0].Level, "Serving requests, but "+causes[0].Text
 	case len(causes) > 0:
-		v.Level, v.Text = causes[0].Level, causes[0].Text
+		v.Level, v.Text = causes[0].Level, causes[0].Headline
 	case len(cs.farms) == 0 && len(cs.info.Routes) == 0:
 		v.Level, v.Text = LevelLook, "No farms yet"
 	case cs.uncountedNodes.count > 0:
@@ -273,11 +279,14 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 			continue
 		}
 		countsByKind[f.Kind]++
-		add(key, text, truncate(f.problemText(), 90), f.Since)
+		add(key, text, f.problemText(), f.Since)
 		c := &all[len(all)-1]
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
 		c.Alert, c.Subject = f.Kind, f.Subject
 		c.Explanation, c.Remedy = f.problemText(), f.Remedy
+		if finding.ByName(f.Kind).SparesVisitors && c.Level < LevelErrors {
+			c.kind = causeSparingFinding
+		}
 		if f.Kind == finding.Redirect.Name && f.Urgent {
 			c.Level = LevelErrors
 		}
@@ -301,11 +310,13 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c, fronts := &all[len(all)-1], slices.Sorted(slices.Values(cs.maintenanceFronts))
 		c.Members = sanitizeAll(fronts[:min(len(fronts), maxNamedMembers)])
 		c.More, c.Alert = len(fronts)-len(c.Members), alertMaintenance
+		c.Remedy = "remove that route's answer when you are done, and reload"
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
 		// Requests count when they end, so the start of a hang looks like a loss of traffic.
 		add(causeKey{kind: causeLowTraffic}, "Unusually few requests are completing",
 			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
+		all[len(all)-1].Remedy = "open the site from outside, and run backhand doctor if that fails"
 	}
 	return all
 }
@@ -472,7 +483,7 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	}
 	c.What = cmp.Or(cs.describeProblems(lost), "the farm has no members")
 	if to := f.fallbackTarget(); to != "" {
-		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
+		c.Level, c.Text, c.isAboutRequests = LevelLook, "Requests to "+name+" go to "+to, true
 	} else if cs.failsChecks(f) {
 		c.Text = "All health checks of " + name + " are failing"
 		if f.isInMaintenance() {
@@ -490,10 +501,16 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 		}
 		if succeeds && slices.ContainsFunc(f.members, servesPages) && cs.maySucceed(f) {
 			c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but all health checks are failing"
-			c.Remedy = cmp.Or(c.Remedy, "fix the health check")
+			c.Remedy, c.isAboutRequests = cmp.Or(c.Remedy, "fix the health check"), true
 		}
 	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
 		c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but no member is in service"
+		c.isAboutRequests = true
+	}
+	if f.memberCount() == 0 {
+		c.Remedy = "start the agent of a web server with that farm, or correct the route's farm"
+	} else if len(filterByCondition(f.members, Aside)) == len(f.members) {
+		c.Remedy = "put a member back in service"
 	}
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()

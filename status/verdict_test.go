@@ -26,21 +26,21 @@ func TestVerdict(t *testing.T) {
 		do   func(s *simCluster)
 		want string
 	}{
-		{"healthy", func(*simCluster) {}, "0 Healthy"},
-		{"a draining member is not a problem", func(s *simCluster) { s.node("www2").State = node.Draining }, "0 Healthy"},
-		{"a member that left is not a problem", func(s *simCluster) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
-		{"a node dies", func(s *simCluster) { s.silent["www2"] = true }, "1 Serving requests, but www2 is silent | www2: no beats received"},
-		{"an origin dies", func(s *simCluster) { s.setDown("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
+		{"healthy", func(*simCluster) {}, "0 " + healthyHeadline},
+		{"a draining member is not a problem", func(s *simCluster) { s.node("www2").State = node.Draining }, "0 " + healthyHeadline},
+		{"a member that left is not a problem", func(s *simCluster) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 " + healthyHeadline},
+		{"a node dies", func(s *simCluster) { s.silent["www2"] = true }, "1 Visitors are served, but www2 is silent | www2: no beats received"},
+		{"an origin dies", func(s *simCluster) { s.setDown("www2", "refused") }, "1 Visitors are served, but www2 is down | www2: origin down: refused"},
 		{
 			"both", func(s *simCluster) { s.setDown("www2", "refused"); s.silent["www3"] = true },
-			"1 Serving requests, but 2 members of web are unavailable | www2, www3: 1 down, 1 silent",
+			"1 Visitors are served, but 2 members of web are unavailable | www2, www3: 1 down, 1 silent",
 		},
-		{"all die", func(s *simCluster) { all(func(n string) { s.silent[n] = true }) }, "2 No member of web is available | www1, www2, www3: no beats received"},
+		{"all die", func(s *simCluster) { all(func(n string) { s.silent[n] = true }) }, "2 web is down | www1, www2, www3: no beats received"},
 		{
 			"all drain", func(s *simCluster) { all(func(n string) { s.node(n).State = node.Draining }) },
-			"2 No member of web is available | www1, www2, www3: accepts no new requests",
+			"2 web is down | www1, www2, www3: accepts no new requests",
 		},
-		{"a route to an unknown farm", func(s *simCluster) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
+		{"a route to an unknown farm", func(s *simCluster) { s.info.Routes[0].Farm = "wbe" }, "2 wbe is down | wbe: the farm has no members"},
 		{"a farm that is off has a fallback", func(s *simCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
@@ -51,44 +51,44 @@ func TestVerdict(t *testing.T) {
 		{"a drained farm does not use forward_down", func(s *simCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: forwardTo("sorry")}}}
 			all(func(n string) { s.node(n).State = node.Draining })
-		}, "2 No member of web is available | www1, www2, www3: accepts no new requests"},
+		}, "2 web is down | www1, www2, www3: accepts no new requests"},
 		{"an origin returns errors", func(s *simCluster) {
 			s.setRates("www3", 20, 6)
 			s.setTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
 		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
 		{"a few errors", func(s *simCluster) { s.setTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
-		{"origin errors do not reach clients", func(s *simCluster) { s.setRates("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
+		{"origin errors do not reach clients", func(s *simCluster) { s.setRates("www3", 20, 6) }, "1 Visitors are served, but www3 is failing | www3: fails requests"},
 		{"errors on another front from a physical that only it knows", func(s *simCluster) {
 			c := s.setTraffic("www1", "reports", 5, 5, usual)
 			c.Blamed, c.Reason = "app01", "timeout"
-		}, "2 All requests to reports are failing | app01: times out"},
-		{"traffic without errors on another front", func(s *simCluster) { s.setTraffic("www1", "reports", 5, 0, usual) }, "0 Healthy"},
+		}, "2 reports is down | app01: times out"},
+		{"traffic without errors on another front", func(s *simCluster) { s.setTraffic("www1", "reports", 5, 0, usual) }, "0 " + healthyHeadline},
 		{"a dead front is not reported as serving requests", func(s *simCluster) {
 			s.addNode("lb2")
 			s.advance(1).silent["lb2"] = true
-		}, "1 The front lb2 is silent | lb2: no beats received"},
-		{"a surge", func(s *simCluster) { all(func(n string) { s.setRates(n, 72, 0) }) }, "1 Serving requests, but web is near capacity | web: 90% busy"},
+		}, "1 Visitors may be affected: the front lb2 is silent | lb2: no beats received"},
+		{"a surge", func(s *simCluster) { all(func(n string) { s.setRates(n, 72, 0) }) }, "1 Visitors are served, but web is near capacity | web: 90% busy"},
 		{"all hang", func(s *simCluster) {
 			all(func(n string) { s.setRates(n, 0, 0); s.node(n).Services[0].Average = 30 })
 			s.node("lb").Traffic = nil
 		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
 			"slow responses", func(s *simCluster) { s.setTraffic("lb", "web", 60, 0, time.Second) },
-			"1 Serving requests, but web is slow | web: p99 is 1.1 s, usually 50 ms",
+			"1 Visitors are served, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
 		{
 			"requests arrive but few complete", func(s *simCluster) { s.setTraffic("lb", "web", 2, 0, usual) },
-			"1 Unusually few requests are completing | : 2.0/s, usually 60/s: requests hang, or fewer arrive",
+			"1 Visitors may be affected: unusually few requests are completing | : 2.0/s, usually 60/s: requests hang, or fewer arrive",
 		},
 		{"a deployment fails on another host", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
-		}, "1 A deployment has failed or is stuck | : a deployment failed on www2"},
+		}, "1 Visitors are served, but a deployment has failed or is stuck | : a deployment failed on www2"},
 		{"a dead node has left DNS", func(s *simCluster) {
 			s.silent["www2"], s.info.Findings = true, []Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
-		}, "1 Serving requests, but www2 is silent | www2: no beats received"},
+		}, "1 Visitors are served, but www2 is silent | www2: no beats received"},
 		{"agent receives no beats", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
-		}, "1 lb receives no beats | : all fell silent"},
+		}, "1 Visitors may be affected: lb receives no beats | : all fell silent"},
 		{"an old agent does not count traffic", func(s *simCluster) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -103,8 +103,8 @@ func TestVerdict(t *testing.T) {
 
 func TestQuickErrorsAreNotTheUsualLatency(t *testing.T) {
 	for wait, want := range map[time.Duration]string{
-		time.Second:     "0 Healthy",
-		5 * time.Second: "1 Serving requests, but web is slow",
+		time.Second:     "0 " + healthyHeadline,
+		5 * time.Second: "1 Visitors are served, but web is slow",
 	} {
 		s := newSimCluster(3)
 		s.setTraffic("lb", "web", 60, 0, time.Second)
@@ -123,7 +123,7 @@ func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
 		t.Errorf("while requests succeed: %s", got)
 	}
 	s.node("lb").Traffic = nil
-	if got := verdictSummary(s.advance(1).view()); !strings.HasPrefix(got, "2 No member") {
+	if got := verdictSummary(s.advance(1).view()); !strings.HasPrefix(got, "2 web is down") {
 		t.Errorf("without requests: %s", got)
 	}
 }
@@ -171,11 +171,11 @@ func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	}
 	began := s.advance(1).now
 	s.advance(19).setTraffic("lb", "web", 60, 0, time.Millisecond)
-	if v := s.advance(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
+	if v := s.advance(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Visitors are served, but requests to web failed recently") || !v.Verdict.Since.Equal(began) {
 		t.Errorf("%s, since %v", verdictSummary(v), v.Verdict.Since)
 	}
 	v := s.advance(1).view()
-	if verdictSummary(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
+	if verdictSummary(v) != "0 "+healthyHeadline || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
 		t.Errorf("%s, history %v, no errors since %v", verdictSummary(v), v.History, v.ErrorFree)
 	}
 	if e := v.Events; len(e) != 1 || e[0].State != eventStateErrors || e[0].durationText(s.now) != "for 20 s" {
@@ -198,10 +198,10 @@ func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
 	s := newSimCluster(3).advance(5)
 	s.now = s.now.Add(30 * time.Second)
 	s.info.History.recordSample(s.snapshot, &s.info, s.now)
-	if v := s.view(); v.Verdict.Text != "lb has outdated data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
+	if v := s.view(); v.Verdict.Text != "Visitors may be affected: lb has outdated data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="page old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
-	if v := s.advance(1).view(); verdictSummary(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
+	if v := s.advance(1).view(); verdictSummary(v) != "0 "+healthyHeadline || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
 		t.Errorf("%s, %v, %v", verdictSummary(v), v.Events, v.History)
 	}
 }
@@ -260,7 +260,7 @@ func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
 	}
 	ended := ongoing
 	ended.kind, ended.Until = causeFailedRequests, now
-	cs := &clusterStatus{now: now, history: &History{}}
+	cs := &clusterStatus{now: now, info: &Info{}, history: &History{}}
 	if v := cs.verdict([]trackedCause{ongoing, ended}); len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v.Causes)
 	}

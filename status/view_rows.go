@@ -93,6 +93,7 @@ type Host struct {
 	MemAvailable uint64  `json:"mem_available_bytes"`
 	SendLate     float64 `json:"send_late_seconds"`
 	Dispatched   float64 `json:"dispatched_per_second"`
+	DiskFull     bool    `json:"disk_full,omitempty"` // see node.Node.DiskFull
 
 	// CPUUsed is the share of the CPUs in use over the last ten seconds. It is nil if the node is
 	// silent or has not been sampled yet.
@@ -185,7 +186,7 @@ func newHost(n *node.Node, age time.Duration) *Host {
 		CPUs: n.Stats.CPUs, Speed: finiteOrZero(n.Stats.Speed), Load: finiteOrZero(n.Stats.Load1),
 		CPUIdle: finiteOrZero(n.Stats.CPUIdle), Pressure: finiteOrZero(n.Stats.Pressure),
 		MemTotal: n.Stats.MemTotal, MemAvailable: n.Stats.MemAvailable,
-		SendLate: n.Stats.SendLate.Seconds(), Dispatched: finiteOrZero(n.Stats.Dispatched),
+		SendLate: n.Stats.SendLate.Seconds(), Dispatched: finiteOrZero(n.Stats.Dispatched), DiskFull: n.DiskFull,
 	}
 }
 

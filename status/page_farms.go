@@ -1,0 +1,34 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+)
+
+// maxChartedFarms is how many farms get charts even though they are healthy.
+const maxChartedFarms = 8
+
+// farmPanel shows the traffic of a farm.
+type farmPanel struct {
+	FarmFigures
+	Settings   *FarmView // state and fallbacks; nil if the farm has no FarmView
+	IsCritical bool
+	ShowCharts bool
+}
+
+// FarmPanels returns the farms, largest first. The order changes only when membership does.
+func (p page) FarmPanels() (panels []farmPanel) {
+	bySize := func(a, b FarmFigures) int { return cmp.Compare(b.Members, a.Members) }
+	for i, f := range slices.SortedStableFunc(slices.Values(p.AllFarms), bySize) {
+		panel := farmPanel{FarmFigures: f, ShowCharts: i < maxChartedFarms}
+		if j := slices.IndexFunc(p.Farms, func(v FarmView) bool { return v.Name == f.Name }); j >= 0 {
+			panel.Settings = &p.Farms[j]
+		}
+		if j := slices.IndexFunc(p.Verdict.Causes, func(c Cause) bool { return c.Farm == f.Name }); j >= 0 {
+			panel.ShowCharts = panel.ShowCharts || j < maxChartedFarms
+			panel.IsCritical = p.Verdict.Causes[j].Level == LevelErrors
+		}
+		panels = append(panels, panel)
+	}
+	return panels
+}

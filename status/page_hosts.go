@@ -1,0 +1,303 @@
+package status
+
+import (
+	"cmp"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// mapHost is a host on the map, with the rows of all its farms.
+type mapHost struct {
+	rows    []*Row
+	metrics *Host // nil if the host announces none, or they are outdated
+
+	Name, Href  string
+	ShortName   string // without the prefix and suffix that all web servers share
+	Condition   Condition
+	Tags        []string // such as "this host"
+	Holds       []string // shared addresses
+	FilteredOut bool     // excluded by the filter or search
+
+	// Only web servers have the fields below.
+	Version  string // of the application, if all of its farms have the same one
+	Sites    truncatedList[hostSite]
+	Share    string // of the requests in the flow; empty if there are none
+	share    float64
+	Sentence string // why it needs attention or gets few requests; mostly empty
+}
+
+// hostSite is the state of one farm on a host.
+type hostSite struct {
+	Name, Version string
+	Condition     Condition
+	State         string // empty while it is up
+}
+
+// maxHostSites is the number of sites that the map lists for a host, those with a problem first.
+const maxHostSites = 3
+
+// groupByHost returns the hosts of the view's rows, sorted by zone and name.
+func (p page) groupByHost() (hosts []*mapHost) {
+	byKey, to := map[rowKey]*mapHost{}, p.Options.memberLinkPrefix()
+	for i := range p.Rows {
+		r := &p.Rows[i]
+		key := rowKey{name: r.Name, id: r.ID}
+		if byKey[key] == nil {
+			byKey[key] = &mapHost{Name: r.Name, Href: to + url.QueryEscape(r.Name), metrics: r.currentHost()}
+			hosts = append(hosts, byKey[key])
+		}
+		byKey[key].rows = append(byKey[key].rows, r)
+	}
+	for _, h := range hosts {
+		slices.SortStableFunc(h.rows, func(a, b *Row) int { return b.Condition.severity() - a.Condition.severity() })
+		h.Condition, h.ShortName = h.rows[0].Condition, truncate(h.Name, maxCellWidth)
+		h.FilteredOut = !slices.ContainsFunc(h.rows, p.Options.matchesRow)
+	}
+	slices.SortStableFunc(hosts, func(a, b *mapHost) int {
+		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), compareNatural(a.Name, b.Name))
+	})
+	return hosts
+}
+
+// isFront reports whether the host serves no farm.
+func (h *mapHost) isFront() bool { return h.rows[0].Farm == "" }
+
+// hasClients reports whether clients have recently sent requests to the host's agent.
+func (h *mapHost) hasClients() bool {
+	return h.metrics != nil && h.metrics.Dispatched > idleRequestRate
+}
+
+func (h *mapHost) hasOtherWork() bool { return h.metrics != nil && h.metrics.OtherWork }
+
+func (h *mapHost) hasFullDisk() bool { return h.metrics != nil && h.metrics.DiskFull }
+
+// urgency is 0 for a host that needs no attention, and highest for one that is lost.
+func (h *mapHost) urgency() int {
+	if severity := h.Condition.ignoringFull().severity(); severity > 0 {
+		return 1 + severity
+	}
+	if h.Sentence != "" {
+		return 1
+	}
+	return 0
+}
+
+// isOut reports whether all of the host's farms have its condition, and so get nothing from it.
+func (h *mapHost) isOut() bool {
+	isOther := func(r *Row) bool { return r.Condition != Lost && r.Condition != Aside }
+	return !slices.ContainsFunc(h.rows, isOther)
+}
+
+// Class returns the host's CSS classes.
+func (h *mapHost) Class() string {
+	class := "host " + string(h.Condition)
+	if h.isOut() {
+		class += " out"
+	}
+	if h.hasOtherWork() {
+		class += " loaded"
+	}
+	if h.hasFullDisk() {
+		class += " no-room"
+	}
+	return class
+}
+
+// describe fills in the texts. otherWorkAt is when the host's other work began, or zero.
+func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
+	first := h.rows[0]
+	for _, a := range p.SharedAddresses {
+		if slices.Contains(a.Holders, h.Name) {
+			h.Holds = append(h.Holds, a.Address)
+		}
+	}
+	isStandby := h.isFront() && h.Condition == Well && len(p.SharedAddresses) > 0 && len(h.Holds) == 0 && !h.hasClients()
+	for tag, applies := range map[string]bool{
+		"this host": first.Self, "static": first.Physical, "untrusted": first.Untrusted, "standby": isStandby,
+		"zone " + first.Zone: first.Zone != "",
+	} {
+		if applies {
+			h.Tags = append(h.Tags, tag)
+		}
+	}
+	slices.Sort(h.Tags)
+	if !h.isFront() {
+		p.listSites(h)
+	}
+	var sentences []string
+	if text := p.describeState(h); text != "" {
+		sentences = append(sentences, text)
+	}
+	if h.hasOtherWork() && !h.isOut() {
+		sentences = append(sentences, describeLoadedHost(h.metrics, isAvoided)+sinceClause(otherWorkAt, p.Now)+".")
+	}
+	if h.hasFullDisk() {
+		sentences = append(sentences, "Its disk is full.")
+	}
+	h.Sentence = strings.Join(sentences, " ")
+}
+
+func (p page) listSites(h *mapHost) {
+	h.Version = h.rows[0].versionLabel()
+	if slices.ContainsFunc(h.rows, func(r *Row) bool { return r.versionLabel() != h.Version }) {
+		h.Version = ""
+	}
+	var sites []hostSite
+	for _, r := range h.rows {
+		s := hostSite{Name: p.FarmLabel(r.Farm), Condition: r.Condition.ignoringFull()}
+		if h.Version == "" {
+			s.Version = r.versionLabel()
+		}
+		if s.Condition != Well {
+			s.State = r.stateLabel()
+		}
+		sites = append(sites, s)
+	}
+	h.Sites = truncateList(sites, maxHostSites, pageOptions{}, "sites")
+}
+
+// describeState returns a sentence about the worst state among the host's farms, or "".
+func (p page) describeState(h *mapHost) string {
+	r := h.rows[0]
+	why := r.Why
+	if failure, found := strings.CutPrefix(why, originDownText); found {
+		why = "its web server fails " + parenthesize(strings.TrimPrefix(failure, ": "))
+	}
+	switch {
+	case r.State == Stale:
+		why = "no beats arrive from it"
+	case r.Condition.ignoringFull() != Well:
+	case r.Demoted:
+		return "Avoided: far more of its requests fail than elsewhere."
+	case why != "":
+		return capitalize(why) + "."
+	default:
+		return ""
+	}
+	state := capitalize(r.stateLabel())
+	if slices.ContainsFunc(h.rows, func(o *Row) bool { return o.Condition.ignoringFull() == Well }) {
+		state += " for " + p.FarmLabel(r.Farm)
+	}
+	return strings.TrimRight(state+sinceClause(r.Since, p.Now)+": "+why, ": ") + "."
+}
+
+// describeLoadedHost returns text such as "Avoided: backup.service takes its CPUs".
+func describeLoadedHost(h *Host, isAvoided bool) string {
+	if isAvoided {
+		return "Avoided: " + h.otherWork().String()
+	}
+	return capitalize(h.otherWorkReason())
+}
+
+// sinceClause returns text such as " since 12:00:00", or "" for the zero time.
+func sinceClause(t, now time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return " since " + formatTimeOfDay(t, now)
+}
+
+// Figures returns text such as "9.1/s · load 0.80 · CPU 38% · memory 41%".
+func (h *mapHost) Figures() string {
+	rate := 0.0
+	for _, r := range h.rows {
+		rate += r.Rate
+	}
+	m := h.metrics
+	switch {
+	case m == nil && h.isFront():
+		return ""
+	case m == nil:
+		return formatRate(rate) + "/s"
+	case h.isFront() && h.hasClients():
+		rate = m.Dispatched
+	case rate <= idleRequestRate:
+		rate = 0
+	}
+	return formatRate(rate) + "/s · load " + m.loadText() + " · CPU " + m.cpuText() + " · memory " + m.memoryText()
+}
+
+// hostBar shows what a host does. The CSS classes r, o and c give its parts in twentieths.
+type hostBar struct {
+	Class string
+	Parts []barPart
+}
+
+type barPart struct{ Class, Label string }
+
+// minOtherCPU is the CPU use, beyond requests and other work, that gets a part of the bar. It may
+// be a niced program's, which costs the requests nothing.
+const minOtherCPU = 0.15
+
+// Bar returns the host's bar.
+func (h *mapHost) Bar() (b hostBar) {
+	if h.isOut() && (h.Condition == Lost || h.metrics == nil) {
+		return hostBar{Parts: []barPart{{"state", h.rows[0].stateLabel()}}}
+	}
+	requests, isKnown := h.utilization()
+	if !isKnown {
+		return hostBar{Parts: []barPart{{"state", "capacity unknown"}}}
+	}
+	other, cpu := 0.0, 0.0
+	if m := h.metrics; m != nil {
+		other = m.OtherWorkShare
+		requests = min(requests, 1-other)
+		cpu = m.cpuUsed() - requests - other
+	}
+	add := func(class, label string, share float64) {
+		b.Parts = append(b.Parts, barPart{class, label + " " + formatWholePercent(share)})
+		if twentieths := int(math.Ceil(20*share - 0.1)); twentieths > 0 && class != "free" {
+			b.Class += " " + class + strconv.Itoa(twentieths)
+		}
+	}
+	free := 1 - requests - other
+	if requests >= 0.005 || other < 1 {
+		add("r", "requests", requests)
+	}
+	if other > 0 {
+		add("o", "other work", other)
+	}
+	if cpu >= minOtherCPU {
+		add("c", "other CPU use", cpu)
+		free -= cpu
+	}
+	if h.isOut() {
+		b.Parts = append(b.Parts, barPart{"free", h.rows[0].stateLabel()})
+	} else if free >= 0.05 {
+		add("free", "free", free)
+	}
+	return b
+}
+
+// utilization returns the share of the host that requests use: of its request slots, or of its CPUs
+// if those are fuller.
+func (h *mapHost) utilization() (share float64, isKnown bool) {
+	open := 0.0
+	for _, r := range h.rows {
+		if r.Busy != nil {
+			share, isKnown = share+*r.Busy, true
+		}
+		if r.Service != nil {
+			open += r.Service.Average
+		}
+	}
+	if m := h.metrics; m != nil {
+		share, isKnown = max(share, min(m.cpuUsed()-m.OtherWorkShare, open/float64(max(m.CPUs, 1)))), true
+	}
+	return min(share, 1), isKnown
+}
+
+// Summary describes the host in the tooltip of a small tile.
+func (h *mapHost) Summary() string {
+	var words []string
+	for _, part := range h.Bar().Parts {
+		if part.Class != "free" {
+			words = append(words, part.Label)
+		}
+	}
+	return h.Name + ": " + cmp.Or(h.Sentence, strings.Join(words, ", "))
+}
