@@ -399,6 +399,6 @@ func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.setAllApps(hangingRelease)
 		time.Sleep(55 * time.Second)
-		s.fronts[0].wantVerdict(status.LevelErrors, "No member")
+		s.fronts[0].wantVerdict(status.LevelErrors, "web is down")
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,11 +26,12 @@ type incident struct {
 	open       string // the problem that has been reported before; "" for none
 }
 
-// incidentTexts has, for each kind, the text that names it and the advice that fits only it.
+// incidentTexts has, for each kind, a pattern for the text that names it, and the advice that fits
+// only it.
 var incidentTexts = map[string]struct{ name, advice string }{
 	"host":        {"www2", "log on www"},
 	"release":     {"began with the deployment of v2", "roll back"},
-	"shared":      {"without a deployment or a rise", "database"},
+	"shared":      {"(All hosts|The only host) of", "database"},
 	"overload":    {"This is an overload", "add servers"},
 	"maintenance": {"in maintenance", "end the maintenance"},
 }
@@ -99,7 +101,7 @@ func TestRandomIncidents(t *testing.T) {
 			c.errorf("one incident causes %q", messages)
 		}
 		reported++
-		if strings.Contains(text, incidentTexts[in.kind].name) {
+		if regexp.MustCompile(incidentTexts[in.kind].name).MatchString(text) {
 			named++
 		} else {
 			t.Logf("the cause of %+v is not named: %s", in, text)

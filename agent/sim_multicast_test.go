@@ -268,7 +268,7 @@ func TestClusterRestartsWithoutMulticast(t *testing.T) {
 		front := s.fronts[0]
 		s.setAllLinks(hostnettest.DropMulticast)
 		front.wantFinding(finding.IGMP.Name, "www1, www2 are heard only by unicast")
-		front.wantVerdict(status.LevelLook, "Multicast does not reach all nodes")
+		front.wantVerdict(status.LevelLook, "Visitors are served, but multicast does not reach all nodes")
 		s.setDown(front, true)
 		time.Sleep(time.Second)
 		for _, h := range s.hosts {
@@ -357,7 +357,7 @@ func TestLostMulticastIsOneMessage(t *testing.T) {
 			}
 		}
 		s.network.SetFault(s.members[2].addr, s.members[3].addr, hostnettest.DropMulticast)
-		s.wantMessages(3*time.Minute, "Multicast does not reach all nodes")
+		s.wantMessages(3*time.Minute, "Visitors are served, but multicast does not reach all nodes")
 		setFault(hostnettest.DropMulticast)
 		s.wantMessages(5 * time.Minute)
 		setFault(hostnettest.None)

@@ -127,7 +127,7 @@ func TestSimulatedPowerLossIsNotified(t *testing.T) {
 					survivor, victim := s.members[0], s.members[1]
 					s.startTraffic(survivor, "/")
 					victim.crash()
-					s.wantMessages(90*time.Second, "sim: www2 is silent")
+					s.wantMessages(90*time.Second, "sim: Visitors are served, but www2 is silent")
 					s.wantMessages(3 * time.Minute)
 					victim.reboot()
 					s.wantMessages(2*time.Minute, "sim has recovered")
@@ -150,7 +150,7 @@ func TestSimulatedSecondLossIsNotified(t *testing.T) {
 		s.members[1].start()
 		s.wantMessages(3 * time.Minute)
 		s.members[1].crash()
-		s.wantMessages(90*time.Second, "sim is worse: 2 members of web are silent")
+		s.wantMessages(90*time.Second, "sim is worse: Visitors are served, but 2 members of web are silent")
 		if got := s.zone.Addresses("www.example."); got != "10.0.0.3" {
 			c.t.Errorf("the zone has %s", got)
 		}
@@ -172,7 +172,7 @@ func TestSimulatedHostThatWasCutOffSendsNothing(t *testing.T) {
 		simulate(t, 1, func(c *simCluster) {
 			s := c.startNotifiedSite(3, true)
 			s.isolate(s.members[2], hostnettest.DropAll)
-			s.wantMessages(outage, "sim: www3 is silent")
+			s.wantMessages(outage, "sim: Visitors are served, but www3 is silent")
 			s.isolate(s.members[2], hostnettest.None)
 			s.wantMessages(3*time.Minute, "sim has recovered")
 		})
@@ -216,7 +216,7 @@ func TestSimulatedApplicationFailureIsNotified(t *testing.T) {
 			s := c.startNotifiedSite(hosts, false)
 			s.repeat(3*time.Second, func() { s.visitor.get(s.members[0], "/") })
 			s.setAllApps(deadRelease)
-			s.wantMessages(2*time.Minute, "sim: All health checks of web are failing")
+			s.wantMessages(2*time.Minute, "sim: web is down")
 			s.setAllApps(goodRelease)
 			s.wantMessages(2*time.Minute, "sim has recovered")
 		})

@@ -309,7 +309,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"crash": func(s *simSite, front *simHost) {
 			front.crash()
 			time.Sleep(20 * time.Second)
-			s.members[0].wantVerdict(status.LevelErrors, "No load balancer")
+			s.members[0].wantVerdict(status.LevelErrors, "no load balancer")
 			if !s.members[0].hasEvent("stale") {
 				s.t.Error("no event")
 			}

@@ -88,7 +88,7 @@ func TestFrontScenes(t *testing.T) {
 			herds := slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Herds })
 			return stats.CPUIdle == 0 && stats.Load1 > 1 && home.percentAt(batchHost) < 8 &&
 				shop.countAt(batchHost) == 0 &&
-				all.countFailed() == 0 && view.Verdict.Text == "Healthy" && !herds
+				all.countFailed() == 0 && strings.HasPrefix(view.Verdict.Text, "Healthy:") && !herds
 		},
 		func(all results) bool {
 			// A node that had shut down would have announced that it is leaving.

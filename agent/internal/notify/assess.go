@@ -155,7 +155,18 @@ func findSite(v *status.View, c status.Cause) string {
 	case strings.Contains(c.Text, label):
 		return label
 	}
-	return strings.Join(c.Sites, ", ")
+	return nameFailingSites(v, c)
+}
+
+// nameFailingSites lists c.Sites by the names that the status gives them, which may have "www.".
+func nameFailingSites(v *status.View, c status.Cause) string {
+	names := slices.Clone(c.Sites)
+	for _, s := range v.Sites {
+		if i := slices.Index(c.Sites, strings.TrimPrefix(s.Name, "www.")); i >= 0 {
+			names[i] = s.Name
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // splitSites returns the sites for which a label from findSite stands. Labels change during an

@@ -2,8 +2,8 @@
 //
 // There is no leader. Each agent judges its own view, and announces in gossip notes which problems
 // it sees, which have been reported, and whether it is about to send a message. Of several agents
-// that want to send, the one with the lowest ID does, and the next one takes over if it fails. A
-// healthy cluster exchanges no notes.
+// that want to send, the one with the lowest ID does, and the next one takes over if it fails.
+// Fronts get a head start. A healthy cluster exchanges no notes.
 //
 //	component.go starts and stops the notifier with the configuration
 //	assess.go    the keys of the alerts in a status view

@@ -30,24 +30,22 @@ type Message struct {
 func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cause) bool) Message {
 	rank := func(is bool) int { return map[bool]int{true: -1}[is] }
 	causes := slices.SortedStableFunc(slices.Values(a.causes), func(x, y status.Cause) int {
-		return cmp.Or(
-			rank(isNew(x))-rank(isNew(y)), cmp.Compare(y.Level, x.Level), rank(x.Diagnosis != "")-rank(y.Diagnosis != ""),
-			rank(len(x.Members) > 0)-rank(len(y.Members) > 0), // a lost host explains the findings that it causes
-		)
+		return cmp.Or(rank(isNew(x))-rank(isNew(y)), cmp.Compare(y.Level, x.Level))
 	})
 	causes = slices.DeleteFunc(causes, func(c status.Cause) bool { // the diagnosis of their farm says it all
 		explains := func(o status.Cause) bool { return o.Diagnosis != "" && o.Farm == c.Farm }
 		return c.Diagnosis == "" && c.Remedy == "" && slices.ContainsFunc(a.causes, explains)
 	})
 	causes = append(causes, a.findQuietDiagnoses(v)...)
-	m := Message{Title: v.Cluster + ": " + causes[0].Text, Level: causes[0].Level}
+	headline := cmp.Or(causes[0].Headline, causes[0].Text)
+	m := Message{Title: v.Cluster + ": " + headline, Level: causes[0].Level}
 	switch isOfSite := findSite(v, causes[0]) != ""; {
 	case isOfSite && isWorse:
-		m.Title = "Worse: " + causes[0].Text
+		m.Title = "Worse: " + headline
 	case isOfSite:
-		m.Title = causes[0].Text
+		m.Title = headline
 	case isWorse:
-		m.Title = v.Cluster + " is worse: " + causes[0].Text
+		m.Title = v.Cluster + " is worse: " + headline
 	}
 	groups := groupAlike(causes)
 	for i, group := range groups {
@@ -55,19 +53,21 @@ func (a assessment) describe(v *status.View, isWorse bool, isNew func(status.Cau
 			m.Body += fmt.Sprintf("- and %d more; see backhand status\n", len(groups)-i)
 			break
 		}
-		m.Body += describeCause(group[0], v.Agent.Name, nameSites(v, group))
+		m.Body += describeCause(v, group[0], nameSites(v, group))
 	}
 	m.Body += signature(v)
 	return m
 }
 
-// groupAlike groups the causes of different farms that have the same diagnosis and advice, as when
-// their host has died.
+// groupAlike groups the causes of different farms that are one problem or have the same advice, as
+// when their host or their database has died.
 func groupAlike(causes []status.Cause) (groups [][]status.Cause) {
 	for _, c := range causes {
 		i := slices.IndexFunc(groups, func(group []status.Cause) bool {
 			o := group[0]
-			return o.Farm != c.Farm && c.Diagnosis != "" && o.Explanation == c.Explanation && o.Remedy == c.Remedy
+			isOneProblem := c.Headline != "" && o.Headline == c.Headline
+			hasSameAdvice := c.Diagnosis != "" && o.Explanation == c.Explanation && o.Remedy == c.Remedy
+			return o.Farm != c.Farm && (isOneProblem || hasSameAdvice)
 		})
 		if i < 0 {
 			i, groups = len(groups), append(groups, nil)
@@ -77,14 +77,18 @@ func groupAlike(causes []status.Cause) (groups [][]status.Cause) {
 	return groups
 }
 
-// nameSites lists the sites of a group, or returns "" for a single cause, which names its own.
+// nameSites lists the sites of a group, or returns "" if its first cause names them all.
 func nameSites(v *status.View, group []status.Cause) string {
-	if len(group) == 1 {
-		return ""
-	}
 	var names []string
 	for _, c := range group {
-		names = append(names, cmp.Or(labelFarm(v, c.Farm), c.Farm))
+		sites := splitSites(v, c, findSite(v, c))
+		if len(sites) == 0 && len(group) > 1 {
+			sites = []string{cmp.Or(labelFarm(v, c.Farm), c.Farm)}
+		}
+		names = appendNew(names, sites...)
+	}
+	if len(group) == 1 && !slices.ContainsFunc(names, func(name string) bool { return !strings.Contains(group[0].Text, name) }) {
+		return ""
 	}
 	return strings.Join(names, ", ")
 }
@@ -120,9 +124,8 @@ func (a assessment) findQuietDiagnoses(v *status.View) (found []status.Cause) {
 	return found
 }
 
-// describeCause returns the lines for one cause, as the agent with the given name sees it. sites
-// may be empty.
-func describeCause(c status.Cause, agent, sites string) (text string) {
+// describeCause returns the lines for one cause of v. sites may be empty.
+func describeCause(v *status.View, c status.Cause, sites string) (text string) {
 	addLine := func(prefix, line string) {
 		if line != "" {
 			text += prefix + component.TruncatePrintable(line, maxLineBytes) + "\n"
@@ -137,13 +140,13 @@ func describeCause(c status.Cause, agent, sites string) (text string) {
 		addLine("- ", c.Explanation+".")
 		addLine("  ", c.Text+": "+detail)
 	case c.Explanation != "": // a finding, which may speak of "this host"
-		addLine("- ", c.Text+". On "+agent+": "+c.Explanation)
+		addLine("- ", c.Text+". On "+v.Agent.Name+": "+c.Explanation)
 	default:
 		addLine("- ", c.Text+": "+detail)
 	}
 	addLine("  Now also failing: ", c.LaterPage)
 	if !strings.Contains(c.What, c.Page) {
-		addLine("  Failing: ", strings.TrimSuffix(c.Page+" on "+strings.Join(c.Sites, ", "), " on "))
+		addLine("  Failing: ", strings.TrimSuffix(c.Page+" on "+nameFailingSites(v, c), " on "))
 	}
 	addLine("  Sites: ", sites)
 	addLine("  Fix: ", c.Remedy)

@@ -72,3 +72,28 @@ func TestLongestMessageFitsDiscord(t *testing.T) {
 		}
 	}
 }
+
+func TestOutageNamesAllSitesAndAdvisesOnce(t *testing.T) {
+	v := &status.View{Cluster: "web"}
+	for _, farm := range []string{"blog", "wiki", "shop", "forum"} {
+		label := "www." + farm + ".example"
+		v.Sites = append(v.Sites, status.Site{Name: label, Farm: farm})
+		v.AllFarms = append(v.AllFarms, status.FarmFigures{Name: farm, Label: label})
+		v.Verdict.Causes = append(v.Verdict.Causes, status.Cause{
+			Level: status.LevelErrors, Farm: farm, Subject: farm, Alert: status.AlertOutage, Headline: "4 sites are down",
+			Text: "Pages of " + label + " are failing", What: "returns 500", Page: "GET /", Sites: []string{farm + ".example"},
+			Diagnosis: "shared", Explanation: "All hosts of these sites are failing", Remedy: "check the database",
+		})
+	}
+	v.Agent.Name = "lb1"
+	m := assess(v, nil).describe(v, false, func(status.Cause) bool { return true })
+	const want = `- All hosts of these sites are failing.
+  Pages of www.blog.example are failing: returns 500
+  Failing: GET / on www.blog.example
+  Sites: www.blog.example, www.wiki.example, www.shop.example, www.forum.example
+  Fix: check the database
+Sent by backhand on lb1.`
+	if m.Title != "4 sites are down" || m.Body != want {
+		t.Errorf("got %q and\n%s", m.Title, m.Body)
+	}
+}

@@ -22,6 +22,8 @@ const (
 	minDuration, maxGap = time.Minute, 30 * time.Second
 	// claimTime lets the other agents hear that this one wants to send, even if a note is lost.
 	claimTime = 2 * tickInterval
+	// frontLead is how long an agent leaves a message to a front that knows more; see yieldsToFront.
+	frontLead = 2 * claimTime
 	// peerTimeout is how long a peer's note counts. It exceeds deliveryTimeout plus one tick.
 	peerTimeout = 20 * time.Second
 	maxPeers    = 256
@@ -71,6 +73,7 @@ type Notifier struct {
 	endings     map[key]string // see alert.ending; for the problems that this agent has seen
 	lost, sites []string       // during this incident
 	intent      intent
+	dueFrom     time.Time // zero while no message is due
 	waitingFrom time.Time
 	troubledAt  time.Time // any agent last saw a problem
 	retryAt     time.Time
@@ -175,6 +178,7 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 	n.refineRecord(now)
 	message, next, isDue := n.findDueMessage(&view, now)
 	n.trackSites(isDue, now)
+	isDue = !n.yieldsToFront(&view, isDue, now) && isDue
 	n.updateIntent(isDue, message != Message{}, now)
 	n.mu.Unlock()
 	n.announce(current, now)
@@ -237,8 +241,8 @@ func (n *Notifier) trackSites(isDue bool, now time.Time) {
 	}
 }
 
-// appendNew appends the keys that all does not have yet.
-func appendNew(all []key, more ...key) []key {
+// appendNew appends the elements that all does not have yet.
+func appendNew[T comparable](all []T, more ...T) []T {
 	for _, k := range more {
 		if !slices.Contains(all, k) {
 			all = append(all, k)
@@ -354,6 +358,32 @@ func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Me
 		}
 	}
 	return Message{}, record{}, false
+}
+
+// yieldsToFront reports whether this agent leaves a due message to a front for now. Only fronts know
+// the names of the sites, and only those with clients know what these get. n.mu must be held.
+func (n *Notifier) yieldsToFront(view *status.View, isDue bool, now time.Time) bool {
+	if !isDue {
+		n.dueFrom = time.Time{}
+		return false
+	}
+	n.dueFrom = cmp.Or(n.dueFrom, now)
+	const minClientRate = 0.05 // announced rates approach 0 gradually
+	ranks := map[string]int{}  // by ID; 0 for a member
+	for _, r := range view.Rows {
+		if r.Farm == "" && r.Host != nil {
+			ranks[r.ID] = 1
+			if r.Host.Dispatched > minClientRate {
+				ranks[r.ID] = 2
+			}
+		}
+	}
+	for id := range n.peers {
+		if ranks[id.String()] > ranks[n.cfg.Self.String()] {
+			return now.Sub(n.dueFrom) < frontLead
+		}
+	}
+	return false
 }
 
 // updateIntent decides whether this agent sends now. isTrue says that the message that is due

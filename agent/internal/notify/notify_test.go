@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"mime"
@@ -34,6 +35,7 @@ type group struct {
 	mu     sync.Mutex
 	causes [][]status.Cause // of each agent
 	notes  map[int]int      // by sender
+	rows   []status.Row
 	titles []string
 }
 
@@ -47,7 +49,7 @@ func runGroup(t *testing.T, agents int, f func(*group)) {
 				View: func() status.View {
 					g.mu.Lock()
 					defer g.mu.Unlock()
-					return status.View{Cluster: "web", Verdict: status.Verdict{Causes: g.causes[i]}}
+					return status.View{Cluster: "web", Verdict: status.Verdict{Causes: g.causes[i]}, Rows: g.rows}
 				},
 				Tell: func(b []byte) error { return g.tell(i, b) },
 			}))
@@ -369,4 +371,25 @@ func FuzzParseNote(f *testing.F) {
 			t.Errorf("%+v becomes %+v, %v", n, again, err)
 		}
 	})
+}
+
+func TestFrontWithClientsSendsFirst(t *testing.T) {
+	// Each agent words the problem differently. The last has the highest ID.
+	for _, c := range []struct {
+		seenBy int
+		want   string
+	}{{3, "web: 2"}, {2, "web: 1"}, {1, "web: 0"}} {
+		runGroup(t, 3, func(g *group) {
+			g.mu.Lock()
+			for i, row := range []status.Row{{Farm: "web"}, {Host: new(status.Host)}, {Host: &status.Host{Dispatched: 5}}} {
+				row.ID = node.ID{byte(i)}.String()
+				g.rows = append(g.rows, row)
+				if i < c.seenBy {
+					g.causes[i] = []status.Cause{{Level: status.LevelErrors, Text: fmt.Sprint(i), Alert: status.AlertOutage}}
+				}
+			}
+			g.mu.Unlock()
+			g.want(2*time.Minute, c.want)
+		})
+	}
 }
