@@ -108,8 +108,8 @@ func TestVisitorsOfALostFrontAreServedOnlyAtASharedAddress(t *testing.T) {
 func TestCrawlIsNoSharedFault(t *testing.T) {
 	for arrivals, isShared := range map[float64]bool{20: true, 120: false} {
 		s := newSimCluster(3)
-		s.setTraffic("lb", "web", 60, 0, usual)
-		s.advance(120).setTraffic("lb", "web", 60, 6, usual)
+		s.setTraffic("lb", "web", 60, 0, 50*time.Millisecond)
+		s.advance(120).setTraffic("lb", "web", 60, 6, 50*time.Millisecond)
 		for _, n := range s.nodes[1:] { // no more requests finish than before
 			n.Services[0].Arrivals, n.Services[0].Average, n.Services[0].Queued = arrivals, 9, 5
 		}
