@@ -29,7 +29,6 @@ type announcer struct {
 	g            *Gossiper
 	rand         *rand.Rand
 	buffers      [][]byte
-	askBuffers   [][]byte      // the same beat with Asks set
 	interval     time.Duration // effective time between beats
 	encodeFailed bool          // the last result of Describe could not be encoded
 
@@ -146,23 +145,25 @@ func (a *announcer) sendBeat(now time.Time) {
 	for _, l := range links {
 		a.sendOnLink(l)
 	}
-	if len(copies) > 0 {
-		n.Asks = true
-		a.askBuffers, _ = wire.Append(a.askBuffers[:0], &n, g.cluster, keys) // it has just succeeded
-		a.sendCopies(links, copies)
-	}
+	a.sendCopies(links, copies, &n, keys)
 	g.hasSentBeat.Store(true)
 }
 
-// sendCopies sends the beat to single peers, by unicast.
-func (a *announcer) sendCopies(links []*link, copies []directCopy) {
+// sendCopies sends n's beat to single peers, by unicast.
+func (a *announcer) sendCopies(links []*link, copies []directCopy, n *node.Node, keys *wire.Keyring) {
+	type variant struct{ asks, namesGroups bool }
+	encoded := map[variant][][]byte{{}: a.buffers}
 	for _, c := range copies {
-		datagrams := a.buffers
-		if c.asks > 0 {
-			datagrams = slices.Repeat(a.askBuffers, c.asks)
+		v := variant{c.asks > 0, !isListed(links, c.to)}
+		if encoded[v] == nil {
+			n.Asks, n.Groups = v.asks, nil
+			if v.namesGroups {
+				n.Groups = a.g.groups.Load().marks
+			}
+			encoded[v], _ = wire.Append(nil, n, a.g.cluster, keys) // it has just succeeded
 		}
-		for _, b := range datagrams {
-			a.g.sendDirect(links, b, c.to)
+		for _, b := range slices.Repeat(encoded[v], max(c.asks, 1)) {
+			a.g.sendDirect(links, b, c.directRoute)
 		}
 	}
 }

@@ -36,7 +36,11 @@ type directPeer struct {
 	beatSize int  // bytes in all parts of its last beat
 	isFront  bool // it accepts clients, or serves no farm
 	isSealed bool // its beats are encrypted
-	hasLeft  bool
+
+	via *link // that delivered its last beat; nil if none has
+	// mayBeRemote is set if that beat came by unicast and named no group, as from a host that lists
+	// this one. Such a peer may be beyond the groups' TTL.
+	mayBeRemote bool
 
 	addedAt time.Time // when this process learned of it
 	heardAt time.Time // on any path, also by an earlier process
@@ -68,7 +72,7 @@ const (
 
 // recordBeat records a datagram of size bytes with a part of the node's latest beat. It may be a
 // second copy, from another path. recordBeat reports whether the node has just begun to ask.
-func (d *directPeers) recordBeat(e *tableEntry, n *node.Node, size int, path arrivalPath, now time.Time) (beginsToAsk bool) {
+func (d *directPeers) recordBeat(e *tableEntry, n *node.Node, size int, path arrivalPath, via *link, now time.Time) (beginsToAsk bool) {
 	p := d.byID[n.ID]
 	if p == nil && !e.leaving && (path != pathListed || n.Asks) {
 		p = d.add(n.ID, e.from, now)
@@ -79,7 +83,8 @@ func (d *directPeers) recordBeat(e *tableEntry, n *node.Node, size int, path arr
 	p.name, p.addr, p.interval = e.name, e.from, e.interval
 	p.beatSize = size * int(e.parts)
 	p.isFront = len(e.farms) == 0 || e.dispatched > 0
-	p.isSealed, p.hasLeft = e.keyID != 0, e.leaving
+	p.isSealed = e.keyID != 0
+	p.via, p.mayBeRemote = via, path != pathGroup && len(n.Groups) == 0
 	p.heardAt = now
 	if path != pathDirect {
 		p.groupAt = now
@@ -127,12 +132,9 @@ func (p *directPeer) isAsking(now time.Time) bool {
 	return now.Sub(p.askedAt) <= node.Beats(p.interval, node.SilentBeats)
 }
 
-// needsAsking reports whether this node's next beat should ask the peer. One that has left is asked
-// only as this process starts, because it may have returned meanwhile.
+// needsAsking reports whether this node's next beat should ask the peer. That includes one that has
+// left, because it may return while the group does not work.
 func (p *directPeer) needsAsking(now time.Time) bool {
-	if p.hasLeft {
-		return p.groupAt.IsZero() && now.Sub(p.addedAt) < startupBeats*startupBeatInterval
-	}
 	return p.missesGroup(now) && now.Sub(p.sentAt) >= p.askPause(now)
 }
 
@@ -143,14 +145,22 @@ func (p *directPeer) askPause(now time.Time) time.Duration {
 	return min(p.silence(now)/askBackoffDivisor, maxAskPause)
 }
 
+// route returns the way to the peer, given the TTL of the groups.
+func (p *directPeer) route(ttl int, now time.Time) directRoute {
+	if p.mayBeRemote && !p.isSilent(now) {
+		ttl = systemTTL
+	}
+	return directRoute{p.addr, p.via, ttl}
+}
+
 // directCopy is an order to send a beat to one peer.
 type directCopy struct {
-	to   netip.Addr
+	directRoute
 	asks int // how often to send it with Asks set; 0 sends it once, as an answer
 }
 
 // planBeat returns the recipients of a beat that has the given datagrams. self is this host.
-func (d *directPeers) planBeat(datagrams [][]byte, self netip.Addr, now time.Time) (copies []directCopy) {
+func (d *directPeers) planBeat(datagrams [][]byte, self netip.Addr, ttl int, now time.Time) (copies []directCopy) {
 	size := 0
 	for _, b := range datagrams {
 		size += len(b)
@@ -161,7 +171,7 @@ func (d *directPeers) planBeat(datagrams [][]byte, self netip.Addr, now time.Tim
 	available := min(d.refill(now), maxDirectPerBeat)
 	d.reserved = 0
 	for _, p := range due {
-		c := directCopy{to: p.addr}
+		c := directCopy{directRoute: p.route(ttl, now)}
 		if p.needsAsking(now) {
 			// The size of an answer is limited by the bytes that ask for it. Repeat the beat if the
 			// peer's is much larger, as when it serves many farms.
@@ -184,13 +194,13 @@ func (d *directPeers) planBeat(datagrams [][]byte, self netip.Addr, now time.Tim
 
 // planNote returns the recipients of a note of the given size. Without encryption, anyone can ask in
 // a peer's name, so notes then use its credit too.
-func (d *directPeers) planNote(size int, now time.Time) (to []netip.Addr) {
+func (d *directPeers) planNote(size, ttl int, now time.Time) (to []directRoute) {
 	due := d.prioritize(func(p *directPeer) bool { return p.isAsking(now) && (p.isSealed || p.credit >= size) }, now)
 	for _, p := range due[:min(len(due), max(0, d.refill(now)-d.reserved))] {
 		if !p.isSealed {
 			p.credit -= size
 		}
-		to = append(to, p.addr)
+		to = append(to, p.route(ttl, now))
 	}
 	d.budget -= float64(len(to))
 	return to

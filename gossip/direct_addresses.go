@@ -20,8 +20,9 @@ type PeerAddress struct {
 	Name string     `json:"name"` // untrusted
 	Addr netip.Addr `json:"address"`
 	// Heard is the day of its last beat. A finer time would change the stored list with each beat.
-	Heard   time.Time `json:"heard"`
-	HasLeft bool      `json:"left,omitempty"`
+	Heard time.Time `json:"heard"`
+	// HasLeft was set by release 1.9 for a peer that had shut down. It has no effect.
+	HasLeft bool `json:"left,omitempty"`
 }
 
 // PeerAddresses returns the addresses that the next process should pass to
@@ -31,7 +32,7 @@ func (g *Gossiper) PeerAddresses() []PeerAddress {
 	defer g.mu.Unlock()
 	all := make([]PeerAddress, 0, len(g.direct.byID))
 	for id, p := range g.direct.byID {
-		all = append(all, PeerAddress{id, p.name, p.addr, p.heardAt.UTC().Truncate(24 * time.Hour), p.hasLeft})
+		all = append(all, PeerAddress{ID: id, Name: p.name, Addr: p.addr, Heard: p.heardAt.UTC().Truncate(24 * time.Hour)})
 	}
 	slices.SortFunc(all, func(a, b PeerAddress) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	return all
@@ -48,7 +49,7 @@ func (g *Gossiper) AddPeerAddresses(all []PeerAddress) {
 			continue
 		}
 		if p := g.direct.add(a.ID, a.Addr, now); p != nil {
-			p.name, p.hasLeft = a.Name, a.HasLeft
+			p.name = a.Name
 			p.heardAt = slices.MinFunc([]time.Time{a.Heard, now}, time.Time.Compare) // the clock may have been set back
 		}
 	}

@@ -29,7 +29,7 @@ func (p *directPeer) unicastOnlySince(now time.Time) (time.Time, bool) {
 	}
 	// A dead peer's last beat came through the group, so it is not heard later than since.
 	isHeard := p.heardAt.Sub(since) > node.Beats(p.interval, quietAfterBeats) && !p.isSilent(now)
-	return since, isHeard && !p.hasLeft
+	return since, isHeard
 }
 
 // finding reports the peers whose beats this host gets only by unicast, and those that keep asking

@@ -339,7 +339,7 @@ func TestOnlySmallClustersAnswerWithAnExtraBeat(t *testing.T) {
 	}
 }
 
-func TestDeadPeerIsAskedRarelyAndOneThatLeftNever(t *testing.T) {
+func TestAbsentPeersAreAskedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lan := newFakeLAN()
 		a, dead, left := lan.start(t, 1, nil), lan.start(t, 2, nil), lan.start(t, 3, nil)
@@ -350,8 +350,10 @@ func TestDeadPeerIsAskedRarelyAndOneThatLeftNever(t *testing.T) {
 		left.stop()
 		time.Sleep(time.Hour)
 		sent := lan.takeUnicast()
-		if n := sent[[2]byte{1, 2}].datagrams; n < 100 || n > 170 || sent[[2]byte{1, 3}].datagrams > 0 || lan.countRejoins(1) > 0 {
-			t.Errorf("in an hour, unicast is %v, with %d rejoins", sent, lan.countRejoins(1))
+		for _, absent := range []byte{2, 3} {
+			if n := sent[[2]byte{1, absent}].datagrams; n < 100 || n > 170 || lan.countRejoins(1) > 0 {
+				t.Errorf("in an hour, unicast is %v, with %d rejoins", sent, lan.countRejoins(1))
+			}
 		}
 		a.wantLogged(t, gossip.FindingIGMP, 0, 0)
 
@@ -385,6 +387,18 @@ func TestStoredAddressesSurviveARestartOfAll(t *testing.T) {
 		time.Sleep(250 * time.Millisecond)
 		a.wantPeers(t, "after the restart", "www2 up")
 		b.wantPeers(t, "after the restart", "www1 up")
+	})
+}
+
+func TestPeersThatLeftAreFoundOnceTheSwitchForwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lan := newFakeLAN()
+		lan.setDrops(dropAll)
+		a := lan.start(t, 1, nil, gossip.PeerAddress{ID: node.ID{15: 2}, Addr: address(2).Addr(), Heard: time.Now(), HasLeft: true})
+		time.Sleep(10 * time.Second)
+		lan.start(t, 2, nil)
+		time.Sleep(3 * time.Second)
+		a.wantPeers(t, "after the boot", "www2 up")
 	})
 }
 

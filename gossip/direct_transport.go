@@ -1,9 +1,11 @@
 package gossip
 
 import (
+	"encoding/binary"
 	"errors"
+	"net"
 	"net/netip"
-	"syscall"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,39 +23,111 @@ type groupTransport interface {
 	ReceiveDirect(b []byte) (n int, from netip.AddrPort, err error)
 }
 
-// sendDirect sends a datagram to one accepted host, on the first of the links that can. It reports
-// no error, because the host may be dead.
-func (g *Gossiper) sendDirect(links []*link, b []byte, to netip.Addr) {
-	if !g.acceptsAddr(to) {
+// ttlSender is a directSender that can set the TTL of a datagram.
+type ttlSender interface {
+	// sendWithTTL is like SendTo. A ttl of 0 reaches only this host.
+	sendWithTTL(b []byte, to netip.Addr, ttl int) error
+}
+
+// directRoute is the way to one host.
+type directRoute struct {
+	to  netip.Addr
+	via *link // on which the host was heard; may be nil or closed
+	ttl int
+}
+
+// sendDirect sends a datagram to one accepted host. If the route's link cannot, it uses all others,
+// because their ports may differ. It reports no error, because the host may be dead.
+func (g *Gossiper) sendDirect(links []*link, b []byte, r directRoute) {
+	if isListed(links, r.to) {
+		r.ttl = systemTTL
+	}
+	if !g.acceptsAddr(r.to) {
+		return
+	}
+	send := func(l *link) bool {
+		err := sendTo(l.Transport, b, r.to, r.ttl)
+		if err == nil {
+			g.counters.sent.Add(1)
+		}
+		return err == nil
+	}
+	if slices.Contains(links, r.via) && send(r.via) {
 		return
 	}
 	for _, l := range links {
-		if t, ok := l.Transport.(directSender); ok && t.SendTo(b, to) == nil {
-			g.counters.sent.Add(1)
-			return
-		}
+		send(l)
 	}
 }
 
-// SendTo implements directSender. It never waits: datagrams for dead hosts stay in the socket's
+// sendTo sends a datagram to one host, with the TTL if the transport can set it.
+func sendTo(t Transport, b []byte, to netip.Addr, ttl int) error {
+	switch t := t.(type) {
+	case ttlSender:
+		return t.sendWithTTL(b, to, ttl)
+	case directSender:
+		return t.SendTo(b, to)
+	}
+	return errors.ErrUnsupported
+}
+
+// ttlMessage returns the control message that sets the TTL of a datagram for to, or nil.
+func ttlMessage(to netip.Addr, ttl int) []byte {
+	if ttl <= 0 { // unicast cannot have a TTL of 0
+		return nil
+	}
+	h := unix.Cmsghdr{Level: unix.IPPROTO_IPV6, Type: unix.IPV6_HOPLIMIT}
+	if to.Is4() {
+		h = unix.Cmsghdr{Level: unix.IPPROTO_IP, Type: unix.IP_TTL}
+	}
+	const size = 4
+	h.SetLen(unix.CmsgLen(size))
+	b := make([]byte, unix.CmsgSpace(size))
+	_, _ = binary.Encode(b, binary.NativeEndian, h) // b has room
+	binary.NativeEndian.PutUint32(b[unix.CmsgLen(0):], uint32(ttl))
+	return b
+}
+
+// SendTo implements directSender.
+func (s *socketPair) SendTo(b []byte, to netip.Addr) error { return s.sendWithTTL(b, to, systemTTL) }
+
+// sendWithTTL implements ttlSender. It never waits: datagrams for dead hosts stay in the socket's
 // buffer until address resolution gives up, and must not delay the next beat.
-func (s *socketPair) SendTo(b []byte, to netip.Addr) error {
+func (s *socketPair) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
 	if s.directConn == nil || to.Is4() != s.dst.Addr.Addr().Is4() {
 		return errors.ErrUnsupported
 	}
-	port := int(s.dst.Addr.Port())
 	// The kernel ignores the zone unless the address is link-local.
-	var addr unix.Sockaddr = &unix.SockaddrInet6{Port: port, Addr: to.As16(), ZoneId: uint32(s.ifi.Index)}
-	if to.Is4() {
-		addr = &unix.SockaddrInet4{Port: port, Addr: to.As4()}
+	return sendWithoutWaiting(s.directConn, b, netip.AddrPortFrom(to, s.dst.Addr.Port()), s.ifi.Index, ttl)
+}
+
+func sendWithoutWaiting(c *net.UDPConn, b []byte, to netip.AddrPort, zone, ttl int) error {
+	a, port := to.Addr(), int(to.Port())
+	if ttl == 0 && !isLocalAddr(a) {
+		return errors.ErrUnsupported
 	}
-	raw, err := s.directConn.SyscallConn()
+	var addr unix.Sockaddr = &unix.SockaddrInet6{Port: port, Addr: a.As16(), ZoneId: uint32(zone)}
+	if a.Is4() {
+		addr = &unix.SockaddrInet4{Port: port, Addr: a.As4()}
+	}
+	raw, err := c.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var sendErr error
-	err = raw.Control(func(fd uintptr) { sendErr = unix.Sendto(int(fd), b, syscall.MSG_DONTWAIT, addr) })
+	err = raw.Control(func(fd uintptr) { sendErr = unix.Sendmsg(int(fd), b, ttlMessage(a, ttl), addr, unix.MSG_DONTWAIT) })
 	return errors.Join(err, sendErr)
+}
+
+// isLocalAddr reports whether a belongs to this host.
+func isLocalAddr(a netip.Addr) bool {
+	if a.IsLoopback() {
+		return true
+	}
+	all, _ := listInterfaces() // without the list, nothing is sent
+	return slices.ContainsFunc(all, func(ifi hostInterface) bool {
+		return slices.ContainsFunc(ifi.addrs, func(p netip.Prefix) bool { return p.Addr() == a })
+	})
 }
 
 // ReceiveDirect implements groupTransport.
@@ -66,19 +140,24 @@ func (s *socketPair) ReceiveDirect(b []byte) (int, netip.AddrPort, error) {
 }
 
 // SendTo sends a datagram to one host, at the port on which this transport listens.
-func (u *Unicast) SendTo(b []byte, to netip.Addr) error {
-	_, err := u.conn.WriteToUDPAddrPort(b, netip.AddrPortFrom(to, u.cfg.Listen.Port()))
-	return err
+func (u *Unicast) SendTo(b []byte, to netip.Addr) error { return u.sendWithTTL(b, to, systemTTL) }
+
+// sendWithTTL implements ttlSender.
+func (u *Unicast) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
+	if to.Is4() != u.cfg.Listen.Addr().Is4() {
+		return errors.ErrUnsupported
+	}
+	return sendWithoutWaiting(u.conn, b, netip.AddrPortFrom(to, u.cfg.Listen.Port()), 0, ttl)
 }
 
 // SendTo sends a datagram to one host, at the port of the group. It returns errors.ErrUnsupported
 // unless the transport was opened with [SocketConfig.Direct].
-func (w *Watched) SendTo(b []byte, to netip.Addr) error {
+func (w *Watched) SendTo(b []byte, to netip.Addr) error { return w.sendWithTTL(b, to, systemTTL) }
+
+// sendWithTTL implements ttlSender.
+func (w *Watched) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
 	inner, _, _ := w.current()
-	if t, ok := inner.(directSender); ok {
-		return t.SendTo(b, to)
-	}
-	return errors.ErrUnsupported
+	return sendTo(inner, b, to, ttl)
 }
 
 // ReceiveDirect is like Receive for the datagrams that are sent to this host alone. It returns

@@ -82,12 +82,12 @@ func (g *Gossiper) raiseBoot(cloneBoot uint64) {
 
 // answerIdentityQuery tells a starting agent with this node's ID that the ID is in use. size is that
 // of its query.
-func (g *Gossiper) answerIdentityQuery(from netip.Addr, size int) {
+func (g *Gossiper) answerIdentityQuery(from netip.Addr, via *link, size int) {
 	g.mu.Lock()
 	links, beat := g.links, slices.Clone(g.lastDatagram)
 	g.mu.Unlock()
 	if len(beat) > 0 && len(beat) <= newcomerReplyFactor*size {
-		g.sendDirect(links, beat, from)
+		g.sendDirect(links, beat, directRoute{to: from, via: via, ttl: g.groups.Load().ttl})
 	}
 	g.Beat() // for transports that cannot send to one host
 }

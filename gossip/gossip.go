@@ -24,8 +24,9 @@ type Config struct {
 	ID   node.ID
 	Boot uint64
 	// Raise is called if another agent has the same ID and a higher boot number, which makes peers
-	// reject our beats: at most once a minute, and when that agent disappears. It returns a new
-	// boot number, which it must persist, or 0 to keep the current one. Optional.
+	// reject our beats: at most once a minute, and when that agent disappears. It is also called,
+	// at most once a minute, if a peer remembers later beats than ours. It returns a new boot
+	// number, which it must persist, or 0 to keep the current one. Optional.
 	Raise func(heard uint64) uint64
 	// Interval is the time between beats, from 100 ms to 60 s; the default is 1 s. Shorter
 	// intervals give fresher metrics and more traffic. Each beat is jittered by up to 10% so that
@@ -61,6 +62,7 @@ type Gossiper struct {
 	interval       atomic.Int64
 	acceptPrefixes atomic.Pointer[[]netip.Prefix]
 	keys           atomic.Pointer[wire.Keyring]
+	groups         atomic.Pointer[groupSet]
 	boot           atomic.Uint64
 	sequence       atomic.Uint64 // sequence number of the last beat sent
 	noteSequence   atomic.Uint64 // sequence number of the last note sent
@@ -77,6 +79,7 @@ type Gossiper struct {
 	dropLogThrottle    [Reasons]logThrottle
 	cloneLogThrottle   logThrottle
 	receiveLogThrottle logThrottle
+	bootRaiseThrottle  logThrottle
 	lateness           latenessTracker
 	rejoinedAt         time.Time // only checkNetwork uses it
 
@@ -86,7 +89,8 @@ type Gossiper struct {
 	lastDatagram  []byte // the first part of the last beat sent
 	announcedAddr netip.AddrPort
 	clone         cloneTracker
-	links         []*link // copy on write
+	bootNoticeAt  time.Time // when the last one was sent
+	links         []*link   // copy on write
 	runCtx        context.Context
 	receivers     sync.WaitGroup
 }
@@ -127,6 +131,7 @@ func New(cfg Config) (*Gossiper, error) {
 	g.boot.Store(cfg.Boot)
 	g.keys.Store(cfg.Keys)
 	g.SetAccept(cfg.Accept)
+	g.SetGroups(nil)
 	g.SetTransports(cfg.Transports)
 	return g, nil
 }
@@ -266,7 +271,7 @@ func (g *Gossiper) recordBeat(addr netip.AddrPort, datagrams [][]byte, now time.
 	defer g.mu.Unlock()
 	g.announcedAddr = addr
 	g.lastDatagram = append(g.lastDatagram[:0], datagrams[0]...)
-	return g.links, g.direct.planBeat(datagrams, addr.Addr(), now)
+	return g.links, g.direct.planBeat(datagrams, addr.Addr(), g.groups.Load().ttl, now)
 }
 
 func (g *Gossiper) hasNoLinks() bool {

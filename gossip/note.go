@@ -36,10 +36,10 @@ func (g *Gossiper) Tell(payload []byte) error {
 		return nil
 	}
 	g.mu.Lock()
-	links, direct := g.links, g.direct.planNote(len(b), time.Now())
+	links, direct := g.links, g.direct.planNote(len(b), g.groups.Load().ttl, time.Now())
 	g.mu.Unlock()
-	for _, to := range direct {
-		g.sendDirect(links, b, to)
+	for _, route := range direct {
+		g.sendDirect(links, b, route)
 	}
 	failed := 0
 	var firstErr error
@@ -71,7 +71,8 @@ func (r *receiver) handleNote(b []byte, from netip.Addr) {
 	}
 	if n.Boot == 0 { // an identity query
 		if n.ID == g.cfg.ID {
-			g.answerIdentityQuery(from, len(b))
+			g.handleBootNotice(n.Sequence, from)
+			g.answerIdentityQuery(from, r.link, len(b))
 		}
 		return
 	}

@@ -114,15 +114,19 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		r.recordDrop(DropAddress, b, from, nil)
 		return
 	}
-	now := time.Now()
+	if r.isFromOtherGroup(from) {
+		r.recordDrop(DropCluster, b, from, errOtherGroup)
+		return
+	}
+	now, path := time.Now(), r.beatPath()
 	g.mu.Lock()
 	wasSilent := g.table.isSilent(r.beat.Node.ID, now)
 	result, nodeCount := g.table.Observe(&r.beat, from, now), g.table.Len()
 	var beginsToAsk, isDirectCopy bool
 	if e := g.table.latest(&r.beat.Node); e != nil {
-		beginsToAsk = g.direct.recordBeat(e, &r.beat.Node, len(b), r.path, now)
-		isDirectCopy = r.path == pathDirect || e.cameDirectly
-		e.cameDirectly = r.path == pathDirect
+		beginsToAsk = g.direct.recordBeat(e, &r.beat.Node, len(b), path, r.link, now)
+		isDirectCopy = path == pathDirect || e.cameDirectly
+		e.cameDirectly = path == pathDirect
 	}
 	g.mu.Unlock()
 	// Reply at once to a node that has just started, is new, is back after a partition, or asks for
@@ -142,7 +146,7 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 			r.unicast.recordAcceptedBeat(netip.AddrPortFrom(from, r.port), len(b), r.beat.Node.Interval)
 		}
 	case Own:
-		if r.path != pathDirect {
+		if path != pathDirect {
 			r.link.health.recordLoopback()
 		}
 	case Clone:
@@ -151,6 +155,7 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		if !isDirectCopy { // a direct copy beside the group's is no fault
 			r.recordDrop(DropReplay, b, from, nil)
 		}
+		g.sendBootNotice(&r.beat.Node, from, r.link, now)
 	case Unsealed:
 		r.recordDrop(DropUnsealed, b, from, nil)
 	case Full:
@@ -189,6 +194,11 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 		log.Warn("dropped beats with an unsupported protocol version", "version", b[4],
 			"understood", fmt.Sprintf("%d to %d", wire.VersionMin, wire.VersionMax))
 	case DropCluster:
+		if err == errOtherGroup { // normal for a week after a host has moved
+			log.Info("dropped unicast beats from a host that has other groups in gossip.send",
+				"name", r.beat.Node.Name)
+			return
+		}
 		log.Warn("dropped beats from another cluster", "cluster_hash", fmt.Sprintf("%x", b[8:16]),
 			"ours", fmt.Sprintf("%q %x", g.cfg.Cluster, g.cluster))
 	case DropUnsealed:

@@ -122,7 +122,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		e.detail.Release = release
 		e.detail.Services = nil
 		e.detail.Keys = nil
-		e.detail.Asks = false
+		e.detail.Asks, e.detail.Groups = false, nil
 	}
 }
 

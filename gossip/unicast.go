@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -113,6 +114,11 @@ func (u *Unicast) recordAcceptedBeat(from netip.AddrPort, size int, interval tim
 	if peers := u.peers.Load(); peers.hasNames && !peers.addrs.Load().contains[from] {
 		u.newcomers.recordBeat(from, size, time.Now().Add(node.Beats(interval, node.SilentBeats)))
 	}
+}
+
+// lists reports whether one of the peers has the address a.
+func (u *Unicast) lists(a netip.Addr) bool {
+	return slices.ContainsFunc(u.peers.Load().currentAddrs(), func(p netip.AddrPort) bool { return p.Addr() == a })
 }
 
 // Fanout returns the number of datagrams per Send, which is the number of known peer addresses.

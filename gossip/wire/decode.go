@@ -37,10 +37,10 @@ func NewParser(cluster Hash) *Parser {
 }
 
 // Parse decodes one datagram into beat, reusing the memory of its Services (and their Pushed),
-// Labels, Traffic, Access, Deployment and Keys. It neither retains nor modifies b. An encrypted
-// body is authenticated with the key named in the header before it is parsed; in mode [Enforce],
-// unencrypted bodies are never parsed. Errors match one of the Err variables, and leave beat
-// undefined.
+// Labels, Traffic, Access, Deployment, Groups and Keys. It neither retains nor modifies b. An
+// encrypted body is authenticated with the key named in the header before it is parsed; in mode
+// [Enforce], unencrypted bodies are never parsed. Errors match one of the Err variables, and leave
+// beat undefined.
 //
 // Parse rejects a beat with an invalid node ID, boot number, sequence or address, or with
 // inconsistent block lengths. It tolerates other invalid or unknown data; see Compatibility in the
@@ -85,7 +85,7 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	labels := beat.Node.Labels[:0]
 	keys := beat.Node.Keys[:0]
 	beat.Node = node.Node{
-		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0],
+		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0], Groups: beat.Node.Groups[:0],
 		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0],
 	}
 	block := r.readBlock()
@@ -180,10 +180,13 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	n.Addr = netip.AddrPortFrom(addr, r.u16())
 	n.Name = p.readString(r)
 	n.Zone = p.readString(r)
+	rest := *r // a copy, so that an error here does not fail the beat
 	if flags&stateReasonBit != 0 && len(n.Name) <= maxNameWithStateReason {
-		rest := *r // a copy, so that an error here does not fail the beat
 		by, reason := p.readString(&rest), p.readString(&rest)
 		n.By, n.Why = by[:min(len(by), node.MaxWhy)], reason[:min(len(reason), node.MaxWhy)]
+	}
+	for mark := range slices.Chunk(rest.readBytes(4*int(rest.u8())), 4) {
+		n.Groups = append(n.Groups, binary.BigEndian.Uint32(mark))
 	}
 	switch {
 	case !r.ok():

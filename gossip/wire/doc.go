@@ -71,6 +71,9 @@
 //	        zone, string of at most 32 bytes
 //	        if bit 3 is set and the name has at most 125 bytes: who set the state, then the
 //	        reason; two strings of at most 64 bytes each
+//	     1  number of groups; only in a copy for one peer, and omitted with them unless the
+//	        name, the two strings and the groups fit into the 255 bytes of the longest name
+//	     4  for each group: the CRC-32 (IEEE) of "address:port"
 //
 // Farm block:
 //
@@ -210,7 +213,8 @@
 // repeated.
 //
 // A note with the boot number 0 is an identity query, which an agent sends before it uses a stored
-// ID. A running agent with that ID replies with a beat. The payload is padding.
+// ID. A running agent with that ID replies with a beat. The payload is padding. The sequence number
+// is 1, or the last boot number that a peer has seen with that ID, which the agent must exceed.
 //
 // # Keys
 //

@@ -236,10 +236,17 @@ func appendNode(b []byte, n *node.Node) []byte {
 	b = append(b, byte(addr.BitLen()/8))
 	b = appendAddr(b, addr)
 	b = be.AppendUint16(b, n.Addr.Port())
+	roomEnd := len(b) + 1 + node.MaxName + 1 + len(n.Zone) // if the name were as long as it may be
 	b = appendString(b, n.Name, node.MaxName)
 	b = appendString(b, n.Zone, node.MaxZone)
 	if hasStateReason {
 		b = appendString(appendString(b, n.By, node.MaxWhy), n.Why, node.MaxWhy)
+	}
+	if len(n.Groups) > 0 && len(b)+1+4*len(n.Groups) <= roomEnd {
+		b = append(b, byte(len(n.Groups)))
+		for _, mark := range n.Groups {
+			b = be.AppendUint32(b, mark)
+		}
 	}
 	be.PutUint16(b[length:], uint16(len(b)-length-2))
 	return b

@@ -20,7 +20,7 @@ func (ts *Manager) loadPeerAddresses() {
 // savePeerAddresses stores the addresses if they have changed.
 func (ts *Manager) savePeerAddresses() {
 	isSame := func(a, b gossip.PeerAddress) bool {
-		return a.ID == b.ID && a.Name == b.Name && a.Addr == b.Addr && a.HasLeft == b.HasLeft && a.Heard.Equal(b.Heard)
+		return a.ID == b.ID && a.Name == b.Name && a.Addr == b.Addr && a.Heard.Equal(b.Heard)
 	}
 	if peers := ts.Gossip.PeerAddresses(); !slices.EqualFunc(peers, ts.savedPeers, isSame) {
 		ts.savedPeers = peers

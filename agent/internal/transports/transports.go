@@ -229,6 +229,7 @@ func (ts *Manager) setActive(cfg *config.Config, all []activeTransport) {
 		}
 		reconfigureMemberlist(c.Transport, cfg)
 	}
+	ts.Gossip.SetGroups(cfg.Gossip.Send)
 	ts.Gossip.SetTransports(list)
 }
 

@@ -22,6 +22,7 @@ type transport struct {
 	host   *Host
 	addr   netip.AddrPort
 	peers  []string // nil for a group
+	group  netip.AddrPort
 	queue  chan datagram
 	direct chan datagram // for SendTo; nil if the transport has no socket for it
 	closed chan struct{}
@@ -32,9 +33,10 @@ type datagram struct {
 	from    netip.AddrPort
 }
 
-// OpenGroup implements hostnet.Network. The network has only one group.
+// OpenGroup implements hostnet.Network.
 func (h *Host) OpenGroup(cfg gossip.SocketConfig) (gossip.Transport, error) {
 	t := h.newTransport(groupPort, nil)
+	t.group = cfg.Destination.Addr
 	if cfg.Direct {
 		t.direct = make(chan datagram, queueLength)
 	}
@@ -68,7 +70,7 @@ func (h *Host) addTransport(t *transport) *transport {
 
 func (t *transport) Send(b []byte) error {
 	return t.send(b, func(to *transport, fault Fault) chan datagram {
-		isInGroup := t.peers == nil && to.peers == nil && fault != DropMulticast
+		isInGroup := t.peers == nil && to.peers == nil && to.group == t.group && fault != DropMulticast
 		if isInGroup || (to != t && slices.Contains(t.peers, to.addr.String())) {
 			return to.queue
 		}
