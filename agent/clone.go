@@ -24,12 +24,16 @@ func (a *Agent) leaveIDToOriginal(cfg *config.Config) *cloneNotice {
 	if o == nil {
 		return nil
 	}
-	id := a.state.ID()
-	a.state.ReplaceID(stateChangeFile, deploy.StateFile)
+	id, outcome := a.state.ID(), "kept its"
+	if !o.IsCopy { // they describe the other host
+		a.state.RemoveMemberState(stateChangeFile, deploy.StateFile)
+		outcome = "dropped the stored"
+	}
+	a.state.ReplaceID()
 	return &cloneNotice{
 		original: gossip.PeerAddress{ID: id, Name: o.Name, Addr: o.From, Heard: time.Now()},
 		text: fmt.Sprintf("%s at %v is running with the node id in state_dir, so one disk is a copy of the other; "+
-			"this host took the new id %s, and dropped the stored drain and deployments", o.Name, o.From, a.state.ID().Short()),
+			"this host took the new id %s, and %s drain and deployments", o.Name, o.From, a.state.ID().Short(), outcome),
 	}
 }
 

@@ -35,7 +35,7 @@ type lanSite struct {
 }
 
 // maxLANHosts bounds the addresses of a lanSite, including those of clones.
-const maxLANHosts = 24
+const maxLANHosts = 26
 
 func (c *simCluster) startLANSite(fronts, members int, chain string) *lanSite {
 	s := &lanSite{simCluster: c, isDown: map[*simHost]bool{}}
@@ -72,6 +72,8 @@ func (s *lanSite) visit(visitor *simClient, front *simHost) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case body == stagingPage:
+		s.errorf("a visitor of %v got a page from staging", front)
 	case code == http.StatusOK:
 		s.served++
 	case code == http.StatusMisdirectedRequest, began.After(s.excusedUntil) && !s.t.Failed():
@@ -141,7 +143,8 @@ func (s *lanSite) copyDisk(original *simHost) *simHost {
 
 // TestRandomMulticastFaults loses multicast or all UDP on random links, while agents restart, hosts
 // die and clones appear. No request may fail, unless it goes to a host that has just died, or a
-// host has changed while UDP is lost.
+// host has changed while UDP is lost. No request may cross to or from a second cluster, which is
+// made from copies and retired hosts, and differs only in its group.
 //
 //ci:seeds
 func TestRandomMulticastFaults(t *testing.T) {
@@ -150,10 +153,12 @@ func TestRandomMulticastFaults(t *testing.T) {
 		c.noKeys = random.IntN(4) == 0
 		s := c.startLANSite(1+random.IntN(3), 1+random.IntN(pickOne(random, 3, 12)), pickOne(random, "", classicChain))
 		s.random = random
+		s.startStaging()
 		s.drawLinks()
-		for range 8 {
+		for range 10 {
 			time.Sleep(time.Duration(random.IntN(pickOne(random, 3000, 12_000))) * time.Millisecond)
-			pickOne(random, s.drawLinks, s.drawLinks, s.drawRestart, s.drawRestart, s.drawDeath, s.drawClone)()
+			pickOne(random, s.drawLinks, s.drawLinks, s.drawRestart, s.drawRestart, s.drawDeath, s.drawClone,
+				s.drawStagingCopy, s.drawReusedAddress)()
 		}
 		time.Sleep(15 * time.Second)
 		s.healUDP()
@@ -262,6 +267,24 @@ func (s *lanSite) drawClone() {
 	time.Sleep(3 * time.Second) // so that all have stored its address
 }
 
+// The socket for gossip.peers also receives the unicast that replaces the group.
+func TestFrontWithPeersNoticesLostMulticast(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startLANSite(1, 2, classicChain)
+		front := s.fronts[0]
+		front.edits = []string{"[gossip]", "[gossip]\npeers = ['10.0.0.9:4445']"}
+		front.reload(front.settings)
+		s.setAllLinks(hostnettest.DropMulticast)
+		front.wantFinding(finding.IGMP.Name, "www1, www2 are heard only by unicast")
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			if age := front.agent.Snapshot().Node(s.members[0].agent.state.ID()).Age(time.Now()); age > 1500*time.Millisecond {
+				t.Fatalf("the last beat of www1 is %v old", age)
+			}
+		}
+	})
+}
+
 func TestClusterRestartsWithoutMulticast(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		s := c.startLANSite(1, 2, classicChain)
@@ -342,7 +365,9 @@ func TestCloneLeavesTheIDToTheRunningHost(t *testing.T) {
 			t.Errorf("the front takes %s for the node that has moved", n.Name)
 		}
 		original.start()
-		wantID(original, id, false)
+		if original.agent.state.ID() == id || original.agent.State() != node.Draining {
+			t.Errorf("after its copy, the original starts as %v and is %v", original.agent.state.ID(), original.agent.State())
+		}
 	})
 }
 

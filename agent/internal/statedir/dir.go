@@ -87,9 +87,8 @@ func newDir(dir string, boot uint64, log *slog.Logger) *Dir {
 // ID returns the node's ID.
 func (d *Dir) ID() node.ID { return d.id }
 
-// ReplaceID gives the node a new ID. It first removes the member state and the other named files,
-// which describe the node with the old one. It must be called before d is shared.
-func (d *Dir) ReplaceID(files ...string) {
+// RemoveMemberState removes the member state and the other named files.
+func (d *Dir) RemoveMemberState(files ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, name := range append(files, "member") {
@@ -97,6 +96,12 @@ func (d *Dir) ReplaceID(files ...string) {
 			d.lastErr = err
 		}
 	}
+}
+
+// ReplaceID gives the node a new ID. It must be called before d is shared.
+func (d *Dir) ReplaceID() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.id = node.NewID()
 	d.write("id", d.id.String())
 }

@@ -34,6 +34,8 @@ const (
 type Original struct {
 	Name string
 	From netip.Addr // the source of its beats
+	// IsCopy is set if this host has the address of its last start, so the other one is the copy.
+	IsCopy bool
 }
 
 // FindOriginal asks whether another host is running with the ID in state_dir, and returns it or
@@ -61,7 +63,11 @@ func (ts *Manager) FindOriginal(cfg *config.Config) *Original {
 			s.transports = append(s.transports, t)
 		}
 	}
-	return s.run(wait)
+	o := s.run(wait)
+	if o != nil {
+		o.IsCopy = previous == self
+	}
+	return o
 }
 
 // originalSearch is one run of FindOriginal.
@@ -139,7 +145,7 @@ func (s *originalSearch) listen(ctx context.Context, receive receiveFunc, found 
 		}
 		if err == nil && s.accepts(from.Addr()) && parser.Parse(buf[:size], s.ring, &beat) == nil && s.isOriginal(&beat.Node) {
 			select {
-			case found <- &Original{beat.Node.Name, from.Addr()}:
+			case found <- &Original{Name: beat.Node.Name, From: from.Addr()}:
 			default:
 			}
 			return
