@@ -10,6 +10,7 @@ require (
 	github.com/coreos/go-systemd/v22 v22.7.0 // socket activation and readiness notification
 	github.com/expr-lang/expr v1.17.8 // compiles and evaluates the expressions of byExpr and when
 	github.com/google/go-cmp v0.7.0 // tests: readable diffs of structs
+	github.com/google/nftables v0.3.0 // holds back new connections while a shared address moves
 	github.com/google/renameio/v2 v2.0.2 // replaces state files atomically
 	github.com/gorilla/websocket v1.5.3 // tests: a second WebSocket implementation
 	github.com/hashicorp/go-msgpack/v2 v2.1.5 // validates the headers of memberlist messages before memberlist decodes them
@@ -68,6 +69,7 @@ require (
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
 	github.com/kylelemons/godebug v1.1.0 // indirect
 	github.com/letsencrypt/challtestsrv v1.4.2 // indirect
+	github.com/mdlayher/netlink v1.7.3-0.20250113171957-fbb4dce95f42 // indirect
 	github.com/mdlayher/socket v0.7.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/prometheus/common v0.72.0 // indirect

@@ -21,6 +21,7 @@ type trackedConn struct {
 	state        atomic.Int32 // stateBusy, stateIdle or stateInterrupted
 	upgraded     atomic.Bool  // a tunnel; Shutdown does not wait for it
 	servingLocal atomic.Bool  // a local handler has its last request; likewise
+	vacating     atomic.Bool  // its address is about to move; see Server.Vacate
 	engine       atomic.Value // a streamEngine; empty for HTTP/1
 
 	http1       h1Conn // embedded for cache locality
@@ -410,8 +411,8 @@ func (s *Server) mayBeAgent(t *trackedConn) bool {
 	return s.h.cfg.Accept != nil && s.h.cfg.Accept(t.client.Addr())
 }
 
-// shouldEvict reports whether an idle connection should close to free its slot.
+// shouldEvict reports whether an idle connection should close, to free its slot or its address.
 func (c *h1Conn) shouldEvict(idle time.Duration) bool {
-	return c.s.h.connLimiter.isFull() && idle >= evictIdleTimeout &&
+	return (c.s.h.connLimiter.isFull() || c.tracked.vacating.Load()) && idle >= evictIdleTimeout &&
 		(!c.isFirstRequest || idle >= evictNewTimeout) && c.Peek() != socket.PeekData
 }

@@ -85,7 +85,7 @@ func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 		a.closeDelimited = true
 	}
 	c.isLastRequest = c.isLastRequest || a.closeDelimited || !req.Persistent() || c.s.isLeaving() ||
-		c.s.h.connLimiter.isFull() || (req.ExpectContinue && f.mayOmitBody(res))
+		c.s.h.connLimiter.isFull() || c.tracked.vacating.Load() || (req.ExpectContinue && f.mayOmitBody(res))
 	switch {
 	case c.isLastRequest:
 		return append(b, "Connection: close\r\n"...)

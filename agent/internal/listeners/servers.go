@@ -49,6 +49,16 @@ func (ss *Servers) Leave(context.Context) time.Duration {
 	return 0
 }
 
+// Vacate calls [proxy.Server.Vacate] for each port. It is safe for concurrent use.
+func (ss *Servers) Vacate(local netip.Addr, abort bool) (remain bool) {
+	if all := ss.published.Load(); all != nil {
+		for _, s := range *all {
+			remain = s.proxy.Vacate(local, abort) || remain
+		}
+	}
+	return remain
+}
+
 // Drain closes the ports and waits for their connections.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup

@@ -35,6 +35,9 @@ type Report struct {
 	Troubles    map[netip.Addr]string
 	CutOff      bool // from the clients, while a peer is not
 	LinkReport
+
+	// The agent lets the connections to the addresses in Vacate finish, and resets those in Abort.
+	Vacate, Abort []netip.Addr
 }
 
 // AgentState is the agent's part of a claim.
@@ -50,7 +53,8 @@ type ClusterView struct {
 	Shared []netip.Addr // addresses in the agent's current configuration
 	File   uint64       // hash of that configuration
 	Self   Claim
-	Peers  []Claim // sorted by ID
+	Peers  []Claim      // sorted by ID
+	Busy   []netip.Addr // those of Report.Vacate that still have connections
 }
 
 // ClaimTable holds the known claims. The zero value is ready and safe for concurrent use.

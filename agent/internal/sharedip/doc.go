@@ -15,10 +15,11 @@
 //   - Of two holders, the one that recently saw more peers keeps the address and announces it
 //     again.
 //   - Moving an address breaks connections, so a holder releases it only if its agent is draining,
-//     leaving or gone, or if it holds two more than another host.
+//     leaving or gone, or if it holds two more than another host. It first lets the open requests
+//     finish (handover.go).
 //   - A holder that cannot serve, because it reaches no member or is cut off from the clients
-//     (link_monitor.go), yields only to a host that can. It learns of one from its claim or, if the
-//     fault has also stopped the notes, from its probes for the address.
+//     (link_monitor.go), yields only to a host that can. It learns of one from its claim or, if it
+//     hears no notes, from its probes for the address.
 //
 // The manager reads the addresses from the configuration file itself, so a compromised agent cannot
 // make it take, say, the router's address.

@@ -15,6 +15,16 @@ func (n *ClusterView) peerHolds(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.holds(a) })
 }
 
+func (n *ClusterView) peerWants(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.wants(a) })
+}
+
+// shouldChallenge reports whether this host could serve at a, while a peer that holds it cannot.
+func (n *ClusterView) shouldChallenge(a netip.Addr) bool {
+	return n.Self.wants(a) && !n.Self.CannotServe &&
+		slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.holds(a) && c.CannotServe })
+}
+
 // queuePositions returns, for each free address that this host wants, how many hosts precede it.
 func (n *ClusterView) queuePositions() map[netip.Addr]int {
 	positions, due := map[netip.Addr]int{}, map[node.ID]int{}

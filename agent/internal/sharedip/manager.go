@@ -26,6 +26,8 @@ const (
 	// correspond to minYieldDelay and maxYieldDelay.
 	minYieldRounds = 8
 	maxYieldRounds = 25
+	// challengeDelayRounds lets a holder that hears claims yield first.
+	challengeDelayRounds = 30
 	// yieldPositions is how far back in the queue a host moves after yielding.
 	yieldPositions = 4
 	// fastProbeRounds is how long an address that lost its claim is probed in every round.
@@ -58,6 +60,13 @@ type Network interface {
 	// Conflict returns the MAC address of another host that has claimed a since the last call, or
 	// "", and whether it is lower than this host's.
 	Conflict(a netip.Addr) (who string, lower bool)
+
+	// DeferClients starts or stops ignoring attempts to connect to a, for a few seconds at most.
+	DeferClients(a netip.Addr, on bool) error
+	// HasClients reports whether a TCP connection to a is unfinished.
+	HasClients(a netip.Addr) bool
+	// ResetClients resets those connections.
+	ResetClients(a netip.Addr) error
 
 	// Links describes the interfaces that were selected for the addresses in of. It omits the
 	// shared addresses from their descriptions.
@@ -92,8 +101,10 @@ type addressState struct {
 	err              error // why it cannot be held
 	renewed          time.Time
 	unansweredProbes int // consecutive
+	challengeRounds  int // for which a peer has held it that cannot serve
 	announcesLeft    int
 	offeredRound     int // when last released to a readier host; 0 once a peer held it
+	handover         handover
 
 	// A host that uses the address on the link without a claim, and when it was seen.
 	conflictMAC                           string
@@ -119,8 +130,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	m.dropAll("shutting down")
-	_, _ = m.sendReport(context.WithoutCancel(ctx), Report{}) // on error the claim just expires
+	m.shutDown(context.WithoutCancel(ctx), tick.C)
 	return nil
 }
 
@@ -151,15 +161,10 @@ func (m *Manager) reloadSettings() error {
 func (m *Manager) step(ctx context.Context) {
 	m.round++
 	for _, a := range m.addresses {
-		if a.held && time.Since(a.renewed) > addrLifetime {
-			m.drop(a, "this process was paused, so another host may hold the address")
-		}
 		if m.round%roundsPerSecond == 0 {
 			m.prepare(a)
 		}
-		if a.held && time.Since(a.renewed) >= addrLifetime/4 {
-			m.hold(a)
-		}
+		m.renew(a)
 	}
 	if !m.refreshView(ctx) {
 		return
@@ -181,10 +186,27 @@ func (m *Manager) step(ctx context.Context) {
 		default:
 			a.unansweredProbes, a.offeredRound = 0, 0
 		}
+		m.challenge(a)
 	}
 	m.rebalance()
+	for _, a := range m.addresses {
+		if a.handover.round != m.round {
+			m.endHandover(a)
+		}
+	}
 	if r := m.report(); !slices.Equal(r.Holds, m.view.Self.Holds) {
 		_, _ = m.sendReport(ctx, r) // best effort; the next round repeats it
+	}
+}
+
+// renew extends the lifetime of a held address, unless it has already expired.
+func (m *Manager) renew(a *addressState) {
+	switch age := time.Since(a.renewed); {
+	case !a.held:
+	case age > addrLifetime:
+		m.drop(a, "this process was paused, so another host may hold the address")
+	case age >= addrLifetime/4:
+		m.hold(a)
 	}
 }
 
@@ -210,6 +232,19 @@ func (m *Manager) trackRequests(a *addressState) {
 		a.firstRequestRound = m.round
 	}
 	a.lastRequestRound = m.round
+}
+
+// challenge probes for a if its holder cannot serve, and has not yielded to this host's claim in
+// time. That holder probably hears no notes.
+func (m *Manager) challenge(a *addressState) {
+	if a.held || !m.view.shouldChallenge(a.Addr) {
+		a.challengeRounds = 0
+		return
+	}
+	a.challengeRounds++
+	if a.challengeRounds > challengeDelayRounds {
+		m.handleError(a, m.Network.Probe(a.Addr, true))
+	}
 }
 
 // shouldYield reports whether this host cannot serve, while one that can keeps probing for a.
@@ -279,6 +314,9 @@ func (m *Manager) report() Report {
 		if a.held {
 			r.Holds = append(r.Holds, a.Addr)
 		}
+		if !a.handover.began.IsZero() {
+			r.Vacate = append(r.Vacate, a.Addr)
+		}
 	}
 	return r
 }
@@ -341,14 +379,14 @@ func (m *Manager) defend(a *addressState, lowerConflict bool) {
 		m.drop(a, a.conflictMAC+" also holds the address")
 	// Do not keep releasing the address to a host that does not take it.
 	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > reofferRounds):
-		reason := "this agent is not ready and another one is"
 		if m.view.Self.CannotServe {
-			reason = reasonCannotServe
+			m.abortAndDrop(a, reasonCannotServe)
+		} else if !m.handOver(a, "this agent is not ready and another one is") {
+			return
 		}
-		m.drop(a, reason)
 		a.offeredRound = m.round
 	case m.shouldYield(a):
-		m.drop(a, reasonCannotServe)
+		m.abortAndDrop(a, reasonCannotServe)
 		a.yieldedRound = m.round
 	case m.view.peerHolds(a.Addr):
 		a.announcesLeft = announceBurst // sent once the peer has released it
@@ -364,8 +402,8 @@ func (m *Manager) rebalance() {
 		m.unbalancedRounds = 0
 	} else {
 		m.unbalancedRounds++
-		if time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread {
-			m.drop(m.addresses[i], "another node holds fewer addresses")
+		if time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread &&
+			m.handOver(m.addresses[i], "another node holds fewer addresses") {
 			m.unbalancedRounds = 0
 		}
 	}
@@ -414,6 +452,7 @@ func (m *Manager) drop(a *addressState, reason string) {
 		m.Log.Warn("cannot remove the shared address; it will expire in a few seconds",
 			"address", a.Addr, "err", err)
 	}
+	m.endHandover(a)
 }
 
 func (m *Manager) dropAll(reason string) {

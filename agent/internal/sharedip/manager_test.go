@@ -47,6 +47,11 @@ type host struct {
 	released  bool // it has no link monitor, and always claims that it can serve
 	requested map[netip.Addr]bool
 	replies   map[netip.Addr]Reply
+
+	isDeaf       bool      // it sends notes, but receives none
+	clientsUntil time.Time // when its last request finishes
+	isDeferring  bool
+	resets       int // of unfinished requests
 }
 
 func newSimNetwork(t *testing.T, addresses int) *simNetwork {
@@ -84,7 +89,7 @@ func (h *host) clusterView(_ context.Context, r Report) (ClusterView, error) {
 	state := AgentState{node.ID{h.name[0]}, h.readiness, h.noMembers && !h.released, len(h.reachablePeers())}
 	news, note := h.claims.Update(r, state, time.Now())
 	for _, o := range h.reachablePeers() {
-		if note != nil && !h.noNotes && !h.noBeats && !o.noBeats {
+		if note != nil && !h.noNotes && !h.noBeats && !o.noBeats && !o.isDeaf {
 			if err := o.claims.Receive(news.Self.ID, note, time.Now()); err != nil {
 				h.t.Fatal(err)
 			}
@@ -178,7 +183,7 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 		}},
 		{"who drains hands over, and gets nothing back", 1, func(w *simNetwork, a, _, _ *host) {
 			a.readiness = Standby
-			w.wantHoldersAfter(0.4, "c b")
+			w.wantHoldersAfter(0.5, "c b")
 			a.readiness = Ready
 			w.wantHoldersAfter(60, "c b")
 		}},
@@ -266,6 +271,11 @@ func TestEachAddressHasOneHolderAfterAnyFault(t *testing.T) {
 				h.noMembers, h.noBeats, h.segment = false, false, 0
 			}
 			w.advance(3 * time.Second)
+			for _, h := range w.hosts {
+				if h.isDeferring {
+					t.Fatalf("seed %d: %s ignores new clients", seed, h.name)
+				}
+			}
 			for _, holders := range w.holders() {
 				if len(holders) != 1 {
 					t.Fatalf("seed %d: %q", seed, w.holders())

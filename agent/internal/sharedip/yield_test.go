@@ -94,6 +94,18 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 			b.noMembers = true
 			w.wantHoldersAfter(4, "a")
 		}},
+		"no members, and it hears no claims": {1, func(w *simNetwork, a, b *host) {
+			a.isDeaf = true
+			w.wantHoldersAfter(5, "a")
+			a.noMembers = true
+			w.wantHoldersAfter(7, "b")
+			w.wantHoldersAfter(65, "b")
+		}},
+		"the farm fails and recovers while it hears no claims": {0, func(w *simNetwork, a, b *host) {
+			a.isDeaf = true
+			failFarm(w, a, b)
+			repairFarm(w, a, b)
+		}},
 		"a draining host is better": {1, func(w *simNetwork, a, b *host) {
 			a.noMembers, b.readiness = true, Standby
 			w.wantHoldersAfter(1.6, "b")

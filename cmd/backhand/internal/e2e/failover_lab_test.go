@@ -54,7 +54,7 @@ func startTwoBalancers(t *testing.T, l *lab.Lab, network, more string) *twoBalan
 	if err != nil {
 		t.Fatal(err)
 	}
-	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })}
+	origin := &http.Server{Handler: http.HandlerFunc(serveSlowly)}
 	go origin.Serve(ln)
 	t.Cleanup(func() { origin.Close() })
 	for i := 1; i <= 4; i++ {
@@ -175,7 +175,7 @@ func TestFailover(t *testing.T) {
 		"addresses move": testSharedAddressesMove, "one in use stays": testAddressInUse,
 		"holder without members": testYieldWithoutMembers, "holder without clients": testYieldWithoutClients,
 		"keepalived": testKeepalivedRecipe, "A records": testARecordsRecipe,
-		"back to one": testReturnToOneBalancer,
+		"back to one": testReturnToOneBalancer, "planned moves": testPlannedMoves,
 	})
 }
 

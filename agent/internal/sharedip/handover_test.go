@@ -1,0 +1,95 @@
+package sharedip
+
+import (
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func (h *host) DeferClients(_ netip.Addr, on bool) error { h.isDeferring = on; return nil }
+func (h *host) HasClients(netip.Addr) bool               { return time.Now().Before(h.clientsUntil) }
+
+func (h *host) ResetClients(a netip.Addr) error {
+	if !h.hasAddr(a) {
+		h.t.Errorf("%s resets connections without the address, so no client hears of it", h.name)
+	}
+	if h.HasClients(a) {
+		h.resets++
+	}
+	return nil
+}
+
+func TestHandoverWaitsForRequests(t *testing.T) {
+	shutDown := func(h *host) (took time.Duration) {
+		began, tick := time.Now(), time.NewTicker(RoundInterval)
+		defer tick.Stop()
+		h.manager.shutDown(h.t.Context(), tick.C)
+		return time.Since(began)
+	}
+	for name, tt := range map[string]struct {
+		request time.Duration
+		resets  int
+		story   func(w *simNetwork, a, b *host)
+	}{
+		"a request finishes": {time.Second, 0, func(w *simNetwork, a, _ *host) {
+			a.readiness = Standby
+			w.wantHoldersAfter(0.9, "a")
+			if !a.isDeferring {
+				w.t.Error("the holder accepts new clients")
+			}
+			w.wantHoldersAfter(0.5, "b")
+		}},
+		"a download is reset": {time.Hour, 1, func(w *simNetwork, a, _ *host) {
+			a.readiness = Leaving
+			w.wantHoldersAfter(2.5, "a")
+			w.wantHoldersAfter(0.4, "b")
+		}},
+		"the drain is cancelled": {time.Hour, 0, func(w *simNetwork, a, _ *host) {
+			a.readiness = Standby
+			w.wantHoldersAfter(1, "a")
+			a.readiness = Ready
+			w.wantHoldersAfter(0.1, "a")
+		}},
+		"the standby dies": {time.Hour, 0, func(w *simNetwork, a, b *host) {
+			a.readiness = Standby
+			w.wantHoldersAfter(1, "a")
+			b.frozen = true
+			w.wantHoldersAfter(5, "a")
+		}},
+		"a holder that cannot serve does not wait": {time.Hour, 1, func(w *simNetwork, a, _ *host) {
+			a.noMembers = true
+			w.wantHoldersAfter(1.6, "b")
+		}},
+		"the manager stops": {500 * time.Millisecond, 0, func(w *simNetwork, a, _ *host) {
+			if took := shutDown(a); took != 500*time.Millisecond {
+				w.t.Errorf("the shutdown took %v", took)
+			}
+			a.frozen = true
+			w.wantHoldersAfter(0.4, "b")
+		}},
+		// Its connections survive if the manager is only restarted.
+		"the last manager stops": {time.Hour, 0, func(w *simNetwork, a, b *host) {
+			b.frozen = true
+			w.advance(time.Second)
+			if took := shutDown(a); took != 0 {
+				w.t.Errorf("the shutdown took %v", took)
+			}
+			w.wantHoldersAfter(0, "")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimNetwork(t, 1)
+				w.hosts = w.hosts[:2]
+				w.advance(time.Second)
+				a := w.hosts[0]
+				a.clientsUntil = time.Now().Add(tt.request)
+				tt.story(w, a, w.hosts[1])
+				if a.resets != tt.resets || a.isDeferring {
+					t.Errorf("%d requests were reset, want %d; new clients are ignored: %t", a.resets, tt.resets, a.isDeferring)
+				}
+			})
+		})
+	}
+}
