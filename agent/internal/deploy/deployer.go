@@ -65,6 +65,7 @@ type Options struct {
 	Snapshot     func() *node.Snapshot
 	Self         func() *node.Node // as of its last beat; nil before the first
 	EnforcesKeys func() bool
+	Verdict      func() status.Verdict // of the status page
 	// SetState announces and saves the state of this node.
 	SetState func(s node.State, by, reason string) error
 	// AnnounceChange sends a beat, because the Announcement has changed.

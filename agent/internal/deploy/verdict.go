@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/deploy/trial"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 const (
@@ -71,6 +72,10 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		}
 		report := trial.Merge(slices.Collect(maps.Values(reports))...)
 		judgment := judge.Update(d.trimReport(h, report, situation), situation)
+		if judgment.Verdict == rollout.Good && d.isBlamedByStatus(h) {
+			judgment.Verdict = rollout.Thin
+			judgment.Reason += ", but backhand status blames a recent release for errors"
+		}
 		if judgment.Verdict == rollout.Bad {
 			pause, othersNeedRepair = beat, situation.OthersFailAll
 		}
@@ -79,6 +84,15 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		d.applyJudgment(h, round, judgment)
 		d.mu.Unlock()
 	}
+}
+
+// isBlamedByStatus reports whether the status advises a rollback in one of h's farms. d.mu must not
+// be held.
+func (d *Deployer) isBlamedByStatus(h *deployment) bool {
+	farms, _ := d.listFarms(h.farm)
+	return slices.ContainsFunc(d.opt.Verdict().Causes, func(c status.Cause) bool {
+		return c.Diagnosis == "release" && c.Until.IsZero() && slices.Contains(farms, c.Farm)
+	})
 }
 
 // continuesTrial reports whether the round still needs judgments.

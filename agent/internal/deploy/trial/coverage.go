@@ -20,7 +20,7 @@ const (
 	minPeriodBeats = 10
 	// idleBeats is the wait on a site with hardly any requests.
 	idleBeats = 8
-	// pageBeats is the wait for a page in regular use.
+	// pageBeats is the wait for a page that is in use, unless the release has failed it.
 	pageBeats = 15
 )
 
@@ -31,6 +31,8 @@ const (
 	minCheckedPages = 2
 	// A page is in regular use with minRegularRequests, at regularRate per second or more.
 	minRegularRequests, regularRate = 3, 0.25
+	// One in light use is awaited too, but a good verdict does not need it.
+	minLightRequests, lightRate = 2, 0.1
 	// Further requests would not help once maxFutileRequests of the farm have not become successes
 	// of the release, or maxFutilePageRequests for one page have all gone elsewhere. Then sessions
 	// or the chain keep them away.
@@ -40,8 +42,10 @@ const (
 	maxNamedPages     = 3
 )
 
+const wantedBits = 64
+
 // wantedBit returns the page's bit in rollout.Needs.
-func wantedBit(page uint64) uint64 { return 1 << (page % 64) }
+func wantedBit(page uint64) uint64 { return 1 << (page % wantedBits) }
 
 const allPages = ^uint64(0)
 
@@ -51,6 +55,7 @@ type coverage struct {
 	checked  int  // see Options.CheckedPages
 	sum      Page
 	unserved []*group // in regular use, or only failed so far
+	light    []*group // in light use, and not served
 	lost     []string // labels
 	shared   []string // those that have failed on the other hosts too, or before
 }
@@ -68,9 +73,13 @@ func (e *evidence) measureCoverage(period time.Duration) (c coverage) {
 			c.sum.add(&p)
 		}
 		hasFailedAlone := g.Trial.Failed > 0 && !e.othersHaveFailed && g.isKnownToWork()
-		isRequired := g.mustBeRepaired || g.isRegular(period) || hasFailedAlone
-		if isRequired && !g.isServed() {
+		isRequired := g.mustBeRepaired || g.isInUse(minRegularRequests, regularRate, period) || hasFailedAlone
+		switch {
+		case g.isServed():
+		case isRequired:
 			c.unserved = append(c.unserved, g)
+		case g.isInUse(minLightRequests, lightRate, period) && g.Trial == Counts{}:
+			c.light = append(c.light, g)
 		}
 		switch {
 		case g.isLost() && (p.Trial.Refused > 0 || p.Trial.Rejected > 1): // one may be a login
@@ -124,9 +133,9 @@ func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
 	case own.total() == 0, own.Succeeded < minSuccesses && !isFutile:
 		needs.Wanted = allPages
 	}
-	for _, g := range c.unserved {
+	for _, g := range slices.Concat(c.unserved, c.light) {
 		staysElsewhere := hasSettled && g.Trial == Counts{} && g.Others.total() >= maxFutilePageRequests
-		if !staysElsewhere && g.Trial.Rejected < minRefusals && beats < pageBeats {
+		if !staysElsewhere && g.Trial.Rejected < minRefusals && (beats < pageBeats || g.Trial.Failed > 0) {
 			needs.Wanted |= wantedBit(g.Key)
 			needs.WantedSessions |= g.wantedSessions()
 		}
@@ -175,10 +184,10 @@ func (p *Page) wantedSessions() uint64 {
 	return allPages // only a GET can move the session
 }
 
-// isRegular reports whether a good release is expected to serve the page during its trial. The
-// names of files change with each release.
-func (p *Page) isRegular(period time.Duration) bool {
-	isInDemand := p.demand() >= minRegularRequests && float64(p.demand()) >= regularRate*period.Seconds()
+// isInUse reports whether the page has had so many requests, at that rate per second. The names of
+// files change with each release.
+func (p *Page) isInUse(requests int, rate float64, period time.Duration) bool {
+	isInDemand := p.demand() >= requests && float64(p.demand()) >= rate*period.Seconds()
 	return !p.Class.IsFile() && p.isKnownToWork() && isInDemand
 }
 

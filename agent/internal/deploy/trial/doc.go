@@ -12,6 +12,8 @@
 //
 //   - group.go compares the errors of a release with those of its reference.
 //   - refusals.go finds the pages that get redirects or 4xx instead of succeeding.
+//   - logins.go finds the calls that get 401 instead.
+//   - same_release.go keeps the hosts that run the release from excusing it.
 //   - coverage.go decides whether a release has served enough to be good.
 //   - service.go decides whether the other hosts serve more than a bad release.
 package trial

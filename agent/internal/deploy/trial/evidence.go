@@ -73,18 +73,23 @@ func (e *evidence) updatePage(p Page, s Situation) {
 	}
 	g := e.byKey[p.Key]
 	if g == nil {
-		g = &group{isSinglePage: true, mustBeRepaired: mustBeRepaired}
+		g = &group{isSinglePage: true}
 		e.byKey[p.Key] = g
 		e.pages = append(e.pages, g)
 	}
 	if e.classes[p.Class] == nil {
 		e.classes[p.Class] = new(group)
 	}
-	own, others := p.Trial.since(g.Trial), p.Others.since(g.Others)
+	own, others := p.Trial.since(g.Trial), p.Others.since(g.reportedOthers)
 	pooledOwn, pooledOthers := g.limitForPools(own, others, s.IsAlone)
 	isNewlyTried := g.Trial == Counts{} && own != Counts{}
-	g.Page = p
-	g.record(own, others, s.Elapsed)
+	g.Page, g.reportedOthers, g.mustBeRepaired = p, p.Others, mustBeRepaired
+	if p.hasBrokenWithRelease() { // the pools keep those failures, which may be chance
+		g.Page, g.mustBeRepaired = p.withoutSameRelease(), true
+		g.record(own, Counts{Succeeded: others.Succeeded, Rejected: others.Rejected}, s.Elapsed)
+	} else {
+		g.record(own, others, s.Elapsed)
+	}
 	isOldFault := p.wasBroken() && (p.WasFailing || p.Before.Failed > 0)
 	if p.isScan() || isOldFault {
 		return
@@ -140,10 +145,11 @@ func (e *evidence) findSuspects() *doubt {
 	if len(suspects) == 0 {
 		return nil
 	}
-	var sessions uint64
+	var needs rollout.Needs
 	for _, g := range suspects {
 		if g.isSinglePage && g.isKnownToWork() {
-			sessions |= g.wantedSessions()
+			needs.Wanted |= wantedBit(g.Key)
+			needs.WantedSessions |= g.wantedSessions()
 		}
 	}
 	worst := slices.MinFunc(suspects, func(a, b *group) int { return cmp.Compare(a.chance(), b.chance()) })
@@ -151,7 +157,7 @@ func (e *evidence) findSuspects() *doubt {
 	if worst.failsEverywhere() {
 		progress = "requests for " + worst.name() + " fail on all hosts"
 	}
-	return &doubt{progress, worst.describeFailures(), rollout.Needs{WantedSessions: sessions}}
+	return &doubt{progress, worst.describeFailures(), needs}
 }
 
 // listBrokenPages returns the keys of the pages that worked, and that the release does not serve.

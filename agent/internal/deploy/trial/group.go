@@ -34,7 +34,8 @@ type group struct {
 	Page // as reported; its counts include the warm-up
 	comparison
 	isSinglePage   bool
-	mustBeRepaired bool   // the bad release before this one has broken the page
+	mustBeRepaired bool   // this release has broken the page elsewhere, or the bad one before it
+	reportedOthers Counts // Page.Others, including the failures of this release on other hosts
 	triedPages     int    // that the release has received
 	latestOthers   Counts // see recordOthers
 }

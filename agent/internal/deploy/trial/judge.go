@@ -153,6 +153,9 @@ func (j *Judge) findLastingFault(s Situation) *fault {
 		}
 		return &fault{reason: r.describe(), isWorse: !s.IsAlone}
 	}
+	if class := j.evidence.findDenial(); class != nil && class.isDenialProven() {
+		return &fault{reason: j.evidence.describeDenial(class).reason, isWorse: true}
+	}
 	if s.OthersUnhealthy && j.evidence.site.own().answered() == 0 {
 		return &fault{reason: "its health check fails" + OnAllHosts}
 	}
@@ -173,6 +176,9 @@ func (j *Judge) findDoubt(s Situation) *doubt {
 	}
 	if r := j.evidence.findRefusal(); r.isSuspect() {
 		return &doubt{"the new release refuses or redirects most requests", r.describe(), r.needs()}
+	}
+	if class := j.evidence.findDenial(); class != nil && !s.IsAlone {
+		return j.evidence.describeDenial(class)
 	}
 	if s.IsUnhealthy {
 		return &doubt{progress: "its health check is failing", reason: "its health check has just failed"}

@@ -16,7 +16,8 @@ import (
 
 // A stream describes the requests for one page. Its texts have a character for each second, and the
 // last one repeats: "." is a success, "x" an error, "4" a refusal, "3" a redirect, "1" a sticky
-// session's 401, "p" its success, "s" a slow request, "d" a dropped connection, and " " no request.
+// session's 401, "p" its success, "s" a slow request, "d" a dropped connection, "u" any other 401,
+// and " " no request.
 type stream struct {
 	path        string // # is a new name in each second
 	before      string // all at once, before the program
@@ -24,11 +25,12 @@ type stream struct {
 	perSecond   int // 0 stands for 1
 	history     History
 	farm        string
+	isSame      bool // the other hosts run the release too, as did those of before that failed
 }
 
 var resultsByCharacter = map[byte]Counts{
 	'.': ok(1), 'x': failed(1), 'd': failed(1), 's': {Slow: 1}, '3': {Rejected: 1}, '4': {Rejected: 1, Refused: 1},
-	'1': {Rejected: 1, LoggedOut: 1}, 'p': {Succeeded: 1, Pinned: 1},
+	'u': {Rejected: 1, Unauthorized: 1}, '1': {Rejected: 1, LoggedOut: 1}, 'p': {Succeeded: 1, Pinned: 1},
 }
 
 func ok(n int) Counts     { return Counts{Succeeded: n} }
@@ -49,6 +51,9 @@ func reportAfter(seconds int, streams []stream) Report {
 			past.Before = past.Before.plus(resultsByCharacter[c])
 		}
 		past.WasFailing = past.WasFailing || strings.HasSuffix(s.before, "xx")
+		if s.isSame {
+			past.Same.Failed = past.Before.Failed
+		}
 		pages = append(pages, past)
 		for second := range seconds {
 			resultOf := func(text string) Counts {
@@ -57,6 +62,9 @@ func reportAfter(seconds int, streams []stream) Report {
 			name := strings.Repeat("a", second+1)
 			own, others := newPage(strings.ReplaceAll(s.path, "#", name)), newPage(strings.ReplaceAll(s.path, "#", name+"b"))
 			own.Trial, others.Others = resultOf(s.own), resultOf(s.others)
+			if s.isSame {
+				others.Same = others.Others
+			}
 			for range max(s.perSecond, 1) {
 				pages = append(pages, own, others)
 			}
@@ -128,7 +136,7 @@ func TestVerdicts(t *testing.T) {
 		"rare broken pages":      {[]stream{home, {path: "/blog/#", others: ".", own: "x"}}, bad, 9, "and other pages"},
 		"a rare page":            {[]stream{cart(".", "."), api("     . ", "     x x ")}, bad, 30, "GET /api/a"},
 		"one failure":            {[]stream{home, api("", "x ")}, thin, 30, "too little to tell"},
-		"its only request fails": {[]stream{home, {path: "/about", own: "x ", history: reliable}}, thin, 15, "none for GET /about"},
+		"its only request fails": {[]stream{home, {path: "/about", own: "x ", history: reliable}}, thin, 30, "none for GET /about"},
 		"and the next ones too":  {[]stream{home, {path: "/about", others: ".", own: "x    x", history: reliable}}, bad, 10, "GET /about"},
 		"a request hangs":        {[]stream{home, api("", "s ")}, thin, 30, "no response yet"},
 		"a warm-up":              {[]stream{{path: "/", before: worked, others: ".", own: "xxx.", perSecond: 50}}, good, 5, ""},
@@ -160,6 +168,18 @@ func TestVerdicts(t *testing.T) {
 		"it logs everybody out":   {[]stream{cart(".", times(12, "3")+".")}, thin, 13, ""},
 		"a script stays out":      {[]stream{cart(".", "331")}, thin, 10, "no longer succeeds"},
 		"it only ever redirected": {[]stream{{path: "/go", own: "3", history: History{Served: true}}}, thin, 30, ""},
+
+		"a page in light use":    {[]stream{home, {path: "/admin", before: "..", others: " ", own: times(5, "       x") + " "}}, bad, 30, "GET /admin"},
+		"it never comes":         {[]stream{home, {path: "/admin", before: ".."}}, good, 11, ""},
+		"it broke the last host": {[]stream{home, {path: "/admin", before: "x", others: "x", own: "  x", history: reliable, isSame: true}}, bad, 30, "GET /admin"},
+		"and is not asked again": {[]stream{home, {path: "/admin", before: "x", history: reliable, isSame: true}}, thin, 15, "none for GET /admin"},
+		"it failed there once":   {[]stream{home, {path: "/admin", before: "x", others: ".", own: ".", history: reliable, isSame: true}}, good, 1, ""},
+		"it never worked":        {[]stream{home, {path: "/admin", before: "x", others: "x", own: "x", isSame: true}}, good, 1, "as without"},
+
+		"most calls get 401":     {[]stream{home, api(".", times(20, "uuu."))}, bad, 30, "23 of 30 requests with 401, for GET /api/a"},
+		"clients log in again":   {[]stream{home, api(".", "uuu.")}, good, 6, ""},
+		"a key expires anywhere": {[]stream{home, api("u", "u")}, good, 1, ""},
+		"one client has none":    {[]stream{home, api(".", times(20, "u.."))}, good, 2, ""},
 
 		"the only visit fails":    {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
 		"a robot is dropped":      {[]stream{{path: "/", own: "d ", history: reliable}}, thin, 30, "too little"},

@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"sync"
@@ -23,6 +24,8 @@ type Observer struct {
 
 	mu    sync.Mutex
 	farms map[string]*farm // those with a recent deployment
+	// enteredAt is when each release in probation was first seen in service.
+	enteredAt map[releaseID]time.Time
 }
 
 // farm holds an Observer's state for one farm.
@@ -30,8 +33,9 @@ type farm struct {
 	activeAt time.Time
 	tallies  *tallies
 	// By the IDs of the members' nodes:
-	beats  map[node.ID]rollout.Deployment
-	trials map[node.ID]*trial
+	beats    map[node.ID]rollout.Deployment
+	trials   map[node.ID]*trial
+	releases map[node.ID]releaseID // of those in probation
 	// pasts has the counts from before each member's program, which may break the other members. They
 	// also serve for the releases that replace a bad one.
 	pasts map[node.ID]moment
@@ -44,7 +48,8 @@ type trial struct {
 	results map[pageID]Counts // of the member
 	start   moment            // of the farm
 
-	requests, sessions moveLimits
+	requests [wantedBits]moveLimits
+	sessions moveLimits
 	// needsControl has the bits of the pages that the release has just failed. Their next request
 	// is balanced as usual, to show whether it fails elsewhere too.
 	needsControl atomic.Uint64
@@ -56,16 +61,31 @@ func (o *Observer) Update(s *node.Snapshot, now time.Time) (isActive bool) {
 	defer o.mu.Unlock()
 	for _, f := range o.farms {
 		clear(f.beats)
+		clear(f.releases)
 	}
+	var enteredAt map[releaseID]time.Time
 	for _, n := range s.Nodes {
 		if len(n.Deployment) == 0 || n.IsSilent(now) {
 			continue
 		}
 		beat := rollout.ParseBeat(n.Deployment)
 		for _, service := range n.Services {
-			o.updateMember(service.Farm, n.ID, beat.For(service.Farm).Deployment, now)
+			d := beat.For(service.Farm).Deployment
+			o.updateMember(service.Farm, n.ID, d, now)
+			release, isRecent := findRelease(s.Farm(service.Farm), n, d)
+			if !isRecent {
+				continue
+			}
+			if enteredAt == nil {
+				enteredAt = map[releaseID]time.Time{}
+			}
+			enteredAt[release] = cmp.Or(o.enteredAt[release], now)
+			if f := o.farms[service.Farm]; f != nil {
+				f.releases[n.ID] = release
+			}
 		}
 	}
+	o.enteredAt = enteredAt
 	for name, f := range o.farms {
 		maps.DeleteFunc(f.trials, func(id node.ID, _ *trial) bool { return !isJudged(f.beats[id]) })
 		maps.DeleteFunc(f.pasts, func(id node.ID, _ moment) bool { return !needsPast(f.beats[id]) })
@@ -93,7 +113,7 @@ func (o *Observer) updateMember(name string, id node.ID, d rollout.Deployment, n
 	case f == nil:
 		f = &farm{
 			tallies: newTallies(now), beats: map[node.ID]rollout.Deployment{},
-			trials: map[node.ID]*trial{}, pasts: map[node.ID]moment{},
+			trials: map[node.ID]*trial{}, pasts: map[node.ID]moment{}, releases: map[node.ID]releaseID{},
 		}
 		if o.farms == nil {
 			o.farms = map[string]*farm{}
@@ -146,6 +166,9 @@ func (o *Observer) Record(s proxy.ReleaseSample) {
 		if s.Pinned {
 			p.counts.Pinned++
 		}
+		if release, isRecent := f.releases[s.Member.Node.ID]; isRecent {
+			p.addForRelease(release, countOf(&s.Sample))
+		}
 	}
 }
 
@@ -158,15 +181,17 @@ func (o *Observer) Reports(round uint32, now time.Time) map[node.ID]Report {
 	for _, f := range o.farms {
 		for id, t := range f.trials {
 			if t.round == round {
-				f.addToReports(reports, t, f.pasts[id], now)
+				f.addToReports(reports, id, o.enteredAt[f.releases[id]], now)
 			}
 		}
 	}
 	return reports
 }
 
-func (f *farm) addToReports(reports map[node.ID]Report, t *trial, past moment, now time.Time) {
-	period := now.Sub(f.tallies.since)
+// addToReports adds the results for the trial of a member, whose release has been in service on
+// any host since enteredAt.
+func (f *farm) addToReports(reports map[node.ID]Report, member node.ID, enteredAt, now time.Time) {
+	t, past, period := f.trials[member], f.pasts[member], now.Sub(f.tallies.since)
 	reports[node.ID{}] = Report{Period: period} // even without any request
 	for id, p := range f.tallies.pages {
 		page := p.Page
@@ -174,7 +199,7 @@ func (f *farm) addToReports(reports map[node.ID]Report, t *trial, past moment, n
 		page.Others = p.counts.since(t.start[id].Counts)
 		// If the program has broken the other members, their users may be gone by now.
 		page.Others.Failed = p.counts.since(past[id].Counts).Failed
-		page.Trial = t.results[id]
+		page.Trial, page.Same = t.results[id], p.countSame(f.releases[member], enteredAt)
 		if page.Before.total() > 0 {
 			page.WasFailing = past[id].isFailing
 		}

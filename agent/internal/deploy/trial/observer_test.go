@@ -73,6 +73,49 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 	})
 }
 
+func TestBusyPagesLeaveMovesForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, wanting := new(Observer), onTrial
+		wanting.Wanted = allPages
+		f, _ := observe(o, wanting, idle)
+		for range 2 * maxMoves {
+			time.Sleep(moveInterval)
+			o.Recruit(f, 1, nil)
+		}
+		if o.Recruit(f, 2, nil) != f.Members[0] {
+			t.Error("the second page does not get its turn")
+		}
+	})
+}
+
+func TestFailuresSinceTheReleaseAreItsOwn(t *testing.T) {
+	for name, tc := range map[string]struct {
+		failedAgo time.Duration // before the second deployment; the first was five minutes before
+		want      Counts
+	}{
+		"in this deployment": {0, failed(1)},
+		"since the first":    {time.Minute, failed(2)},
+		"before the first":   {8 * time.Minute, Counts{}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o, judged := new(Observer), rollout.Deployment{Verdict: rollout.Good}
+			observe(o, idle, judged)
+			time.Sleep(5 * time.Minute)
+			f, _ := observe(o, offering, judged)
+			s := proxy.ReleaseSample{Member: f.Members[1], Start: time.Now(), Page: 1}
+			s.Result = node.Failed
+			if tc.failedAgo > 0 {
+				s.FailedAt = time.Now().Add(-tc.failedAgo)
+			}
+			o.Record(s)
+			observe(o, onTrial, judged)
+			if got := o.Reports(1, time.Now())[node.ID{}].Pages[0].Same; got != tc.want {
+				t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+			}
+		})
+	}
+}
+
 func TestOnlyAFewRequestsMove(t *testing.T) {
 	narrow, wanting := onTrial, onTrial
 	wanting.Wanted = wantedBit(1)

@@ -11,8 +11,9 @@ import (
 )
 
 // Balancing may give a new release few requests, and gives it no sticky sessions. Moving one may
-// cost its user a page or a login. So of each kind, an agent moves one per moveInterval, and at most
-// maxMoves in a trial.
+// cost its user a page or a login. So an agent moves one per moveInterval, and at most maxMoves in a
+// trial. Each page has its own limits, or the busy ones would leave nothing for the rest. Sessions
+// share theirs.
 const moveInterval, maxMoves = time.Second, 16
 
 // recruiter moves requests of one farm to a member on trial. It is immutable, apart from its
@@ -58,7 +59,7 @@ func (o *Observer) Recruit(farm *node.Farm, page uint64, owner *node.Member) *no
 		if r.farm != farm.Name || i < 0 {
 			continue
 		}
-		if m := farm.Candidates[i]; r.admit(wantedBit(page), owner, m) {
+		if m := farm.Candidates[i]; r.admit(page, owner, m) {
 			return m
 		}
 	}
@@ -68,11 +69,12 @@ func (o *Observer) Recruit(farm *node.Farm, page uint64, owner *node.Member) *no
 // admit reports whether m gets a request from owner, which is nil without a session. It takes only
 // sessions that the rollout is going to move anyway. If a tool goes host by host, only the next host
 // offers its sessions, but the others will follow.
-func (r *recruiter) admit(bit uint64, owner, m *node.Member) bool {
+func (r *recruiter) admit(page uint64, owner, m *node.Member) bool {
+	bit := wantedBit(page)
 	switch {
 	case r.trial.needsControl.And(^bit)&bit != 0:
 	case owner == nil:
-		return r.needs.Wanted&bit != 0 && r.trial.requests.take()
+		return r.needs.Wanted&bit != 0 && r.trial.requests[page%wantedBits].take()
 	case owner.Node == nil, len(r.offering) == 0:
 	case slices.Contains(r.offering, owner.Node.ID), owner.Version() != m.Version():
 		return r.needs.WantedSessions&bit != 0 && r.trial.sessions.take()

@@ -34,6 +34,7 @@ type Page struct {
 	Before Counts `json:"before,omitzero"` // on all members, before the program ran
 	Others Counts `json:"others,omitzero"` // on the other members, during the trial; Failed since Before
 	Trial  Counts `json:"trial,omitzero"`  // on the new release
+	Same   Counts `json:"same,omitzero"`   // on the other members that run it too; since 1.10
 }
 
 // History is what an agent knew about a page when it began to count.
@@ -55,6 +56,8 @@ type Counts struct {
 	Refused   int `json:"refused,omitempty"`    // of Rejected: with a 4xx that does not ask for a login
 	LoggedOut int `json:"logged_out,omitempty"` // of Rejected: a sticky session got 401 or 403
 	Pinned    int `json:"pinned,omitempty"`     // of all: with a sticky session; not in Page.Trial
+
+	Unauthorized int `json:"unauthorized,omitempty"` // of Rejected: with 401, without a sticky session; since 1.10
 }
 
 func (c Counts) answered() int { return c.Succeeded + c.Rejected }
@@ -66,7 +69,7 @@ func (c Counts) successShare() float64 { return float64(c.Succeeded) / float64(c
 func (c Counts) plus(o Counts) Counts {
 	return Counts{
 		c.Succeeded + o.Succeeded, c.Rejected + o.Rejected, c.Failed + o.Failed, c.Slow + o.Slow,
-		c.Refused + o.Refused, c.LoggedOut + o.LoggedOut, c.Pinned + o.Pinned,
+		c.Refused + o.Refused, c.LoggedOut + o.LoggedOut, c.Pinned + o.Pinned, c.Unauthorized + o.Unauthorized,
 	}
 }
 
@@ -75,7 +78,7 @@ func (c Counts) since(o Counts) Counts {
 	return Counts{
 		max(c.Succeeded-o.Succeeded, 0), max(c.Rejected-o.Rejected, 0), max(c.Failed-o.Failed, 0),
 		max(c.Slow-o.Slow, 0), max(c.Refused-o.Refused, 0), max(c.LoggedOut-o.LoggedOut, 0),
-		max(c.Pinned-o.Pinned, 0),
+		max(c.Pinned-o.Pinned, 0), max(c.Unauthorized-o.Unauthorized, 0),
 	}
 }
 
@@ -88,6 +91,8 @@ func countOf(s *node.Sample) Counts {
 		switch asksForLogin := s.Status == http.StatusUnauthorized || s.Status == http.StatusForbidden; {
 		case asksForLogin && s.Pinned:
 			c.LoggedOut = 1
+		case s.Status == http.StatusUnauthorized:
+			c.Unauthorized = 1
 		case !asksForLogin && s.Status >= http.StatusBadRequest:
 			c.Refused = 1
 		}
@@ -114,6 +119,7 @@ func (p *Page) add(o *Page) {
 	p.Before = p.Before.plus(o.Before)
 	p.Others = p.Others.plus(o.Others)
 	p.Trial = p.Trial.plus(o.Trial)
+	p.Same = p.Same.plus(o.Same)
 }
 
 // Merge returns the sum of the reports.

@@ -45,6 +45,10 @@ type tally struct {
 	counts   Counts
 	run      int // consecutive failures up to now
 	failedAt time.Time
+
+	byRelease map[releaseID]Counts // the part of counts from recently deployed members
+	// earlierFailure is the start of the failures that History reports, as far as that is known.
+	earlierFailure time.Time
 }
 
 func (p *tally) add(c Counts) {
@@ -82,6 +86,11 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 		p.Served, p.Succeeds = !s.NeverServed, s.Succeeds
 		p.WasFailing = isEarlier(s.FailingSince)
 		p.HasFailed = isEarlier(s.FailedAt) && t.since.Sub(s.FailedAt) < recentFailure
+		if p.WasFailing {
+			p.earlierFailure = s.FailingSince
+		} else if p.HasFailed {
+			p.earlierFailure = s.FailedAt
+		}
 	}
 	t.pages[id] = p
 	return id, p
