@@ -164,7 +164,7 @@ var allowedImports = map[string]string{
 
 	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
 	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node proxy",
-	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent/config candidacy gossip gossip/doctor gossip/node gossip/sampler gossip/wire proxy status",
+	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent agent/config candidacy gossip gossip/doctor gossip/node gossip/sampler gossip/wire proxy status",
 	"cmd/backhand/internal/webconf":  "",
 
 	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",

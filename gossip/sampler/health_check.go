@@ -39,9 +39,10 @@ const (
 
 // checkResult is the result of one request or connection of a health check.
 type checkResult struct {
-	reason     string // for failure; "" on success
-	status     int    // 0 without a response
-	wantsHTTPS bool   // the response redirects to the same URL over HTTPS
+	reason       string // for failure; "" on success
+	status       int    // 0 without a response
+	hasConnected bool   // for an HTTP check
+	wantsHTTPS   bool   // the response redirects to the same URL over HTTPS
 }
 
 // checkOnce runs one health check. proto is the value of X-Forwarded-Proto, or "" for none.
@@ -49,7 +50,7 @@ func (o *Origin) checkOnce(ctx context.Context, proto string) (r checkResult) {
 	if o.checkURL == nil {
 		return checkResult{reason: o.checkConnect(ctx)}
 	}
-	r.reason = o.get(ctx, o.checkURL, proto, func(resp *http.Response) (reason string) {
+	r.reason, r.hasConnected = o.get(ctx, o.checkURL, proto, func(resp *http.Response) (reason string) {
 		if o.cfg.OnResponse != nil {
 			o.cfg.OnResponse(resp)
 		}
@@ -226,10 +227,10 @@ func shortenTLSError(err error) error {
 // get requests u and passes the response to read. It returns read's result, or the reason why there
 // was no response. It avoids http.Client because a check must identify each failure and needs no
 // proxies, redirects, reuse, compression, or dials that outlive ctx.
-func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*http.Response) (reason string)) (reason string) {
+func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*http.Response) (reason string)) (reason string, hasConnected bool) {
 	conn, err := o.dial(ctx, u)
 	if err != nil {
-		return truncateReason(reasonConnect + o.describeError(err))
+		return truncateReason(reasonConnect + o.describeError(err)), false
 	}
 	isKept := false
 	defer func() {
@@ -258,10 +259,10 @@ func (o *Origin) get(ctx context.Context, u *url.URL, proto string, read func(*h
 		if isKept {
 			o.setUnanswered(&unansweredCheck{conn: conn, reason: reason, failedAt: time.Now()})
 		}
-		return reason
+		return reason, true
 	}
 	defer resp.Body.Close()
-	return read(resp)
+	return read(resp), true
 }
 
 // roundTrip sends req and returns as soon as the response headers have arrived.
@@ -292,7 +293,7 @@ func roundTripH2C(ctx context.Context, conn net.Conn, req *http.Request) (*http.
 func (o *Origin) readStatus(ctx context.Context) (workerCounts, error) {
 	u := o.cfg.StatusURL
 	var page []byte
-	reason := o.get(ctx, u, "", func(resp *http.Response) (reason string) {
+	reason, _ := o.get(ctx, u, "", func(resp *http.Response) (reason string) {
 		if resp.StatusCode != http.StatusOK {
 			return o.formatGetFailure(u, fmt.Sprintf("%d, want 200", resp.StatusCode))
 		}

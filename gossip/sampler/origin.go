@@ -94,8 +94,8 @@ type Origin struct {
 
 // health is the immutable result returned by Ready.
 type health struct {
-	ready  bool
-	reason string // why the origin is not ready
+	ready       bool
+	checkResult // why the origin is not ready
 }
 
 // workerStatus is the immutable result returned by Busy.
@@ -136,7 +136,7 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 			return nil, err
 		}
 	}
-	o.health.Store(&health{reason: NotChecked})
+	o.health.Store(&health{checkResult: checkResult{reason: NotChecked}})
 	return o, nil
 }
 
@@ -173,6 +173,13 @@ const NotChecked = "not checked yet"
 func (o *Origin) Ready() (ready bool, reason string) {
 	h := o.health.Load()
 	return h.ready, h.reason
+}
+
+// Failure describes the check that gave Ready its reason. status is 0 without a response, and
+// hasConnected reports whether an HTTP request could be sent.
+func (o *Origin) Failure() (status int, hasConnected bool) {
+	h := o.health.Load()
+	return h.status, h.hasConnected
 }
 
 // Busy returns the busy and total worker counts from the origin's status page; the total is 0 if
@@ -249,7 +256,7 @@ func (o *Origin) setOnChange(f func()) {
 // and a new Timeout.
 func (o *Origin) Probe(ctx context.Context) {
 	if reason := o.awaitUnanswered(ctx); reason != "" {
-		o.recordCheck(reason)
+		o.recordCheck(checkResult{reason: reason, hasConnected: true})
 		return
 	}
 	if o.cfg.Schedule == nil || o.checkURL == nil {
@@ -261,7 +268,7 @@ func (o *Origin) Probe(ctx context.Context) {
 		return cmp.Or(o.unanswered.Swap(nil), new(unansweredCheck)).conn
 	})
 	if !hasRun && ctx.Err() == nil {
-		o.recordCheck(o.formatGetFailure(o.checkURL, o.describeError(context.DeadlineExceeded)))
+		o.recordCheck(checkResult{reason: o.formatGetFailure(o.checkURL, o.describeError(context.DeadlineExceeded))})
 	}
 }
 
@@ -288,7 +295,7 @@ func (o *Origin) probe(ctx context.Context) {
 	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) {
 		return
 	}
-	o.recordCheck(reason)
+	o.recordCheck(result)
 	if reason != "" || o.cfg.StatusURL == nil {
 		o.workerStatus.Store(nil)
 		return
@@ -316,23 +323,23 @@ func (o *Origin) NoteConnectFailure() {
 			}
 		}
 		return flipped
-	}, reasonConnect+"failed for a request")
+	}, checkResult{reason: reasonConnect + "failed for a request"})
 }
 
 // recordCheck records the result of a check. An empty reason means success.
-func (o *Origin) recordCheck(reason string) {
-	o.updateHealth(func() bool { return o.riseFall.recordCheck(reason == "") }, reason)
+func (o *Origin) recordCheck(r checkResult) {
+	o.updateHealth(func() bool { return o.riseFall.recordCheck(r.reason == "") }, r)
 }
 
 // updateHealth applies change to the counter under the lock and publishes the resulting state.
-func (o *Origin) updateHealth(change func() (flipped bool), reason string) {
+func (o *Origin) updateHealth(change func() (flipped bool), r checkResult) {
 	o.mu.Lock()
 	flipped := change()
 	switch {
 	case o.riseFall.isUp && flipped:
 		o.health.Store(&health{ready: true})
-	case !o.riseFall.isUp && reason != "":
-		o.health.Store(&health{reason: reason})
+	case !o.riseFall.isUp && r.reason != "":
+		o.health.Store(&health{checkResult: r})
 	}
 	changed := o.onChange
 	o.mu.Unlock()

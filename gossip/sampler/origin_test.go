@@ -392,7 +392,7 @@ func TestCheckIgnoresFileDescriptorExhaustion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.recordCheck("")
+		o.recordCheck(checkResult{})
 		for range 5 {
 			o.Probe(t.Context())
 		}

@@ -277,8 +277,8 @@ func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 			if ctx.Err() != nil || reason == sampler.NotChecked {
 				return false
 			}
-			if m.key.check.Status != (config.StatusSet{}) {
-				reason = markExcluded(reason)
+			if status, _ := origin.Failure(); m.key.check.Status != (config.StatusSet{}) {
+				reason = markExcluded(reason, status)
 			}
 			if !c.reported || reason != c.failReason {
 				c.reported, c.failReason = true, reason

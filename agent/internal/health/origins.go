@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -154,8 +153,7 @@ func (s *Origin) recordHomePage(res *http.Response) {
 // IsUnavailable reports whether the health check gets a 503 that may be a maintenance mode, or asks
 // for a password.
 func (s *Origin) IsUnavailable() bool {
-	_, reason := s.Health.Ready()
-	status, _ := strconv.Atoi(reason[max(len(reason)-len("503"), 0):])
+	status, _ := s.Health.Failure()
 	return IsLock(status) || s.ShowsMaintenance(status)
 }
 
@@ -295,8 +293,8 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 	s.Meter.Read(&svc, now)
 	svc.Ready, svc.Why = s.Health.Ready()
 	s.logHealth(&svc, log)
-	if s.Config.CheckMaintenance {
-		svc.Why = markMaintenance(svc.Why)
+	if status, _ := s.Health.Failure(); s.Config.CheckMaintenance {
+		svc.Why = markMaintenance(svc.Why, status)
 	}
 	if busy, workers, ok := s.Health.Busy(); ok {
 		svc.Busy = busy

@@ -92,6 +92,17 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 	}
 }
 
+// TryPages requests pages that have no past from an origin without an agent, and interprets them.
+func TryPages(ctx context.Context, origin sampler.OriginConfig, targets []string) (all []PageResult) {
+	s := &Origin{Config: config.Serve{Origin: origin.URL}, pageCheck: origin}
+	for _, target := range targets {
+		p := Page{Host: origin.Host, Target: target}
+		all = append(all, s.followPage(ctx, p, []Page{p}))
+	}
+	Interpret(all, func(Page) Past { return 0 })
+	return all
+}
+
 // await reports whether done is closed before the timeout, and before ctx ends.
 func await(ctx context.Context, done <-chan struct{}, timeout time.Duration) bool {
 	select {
@@ -178,10 +189,10 @@ func (s *Origin) get(ctx context.Context, host, target string, limit int64) (res
 		return res, nil, "closed"
 	}
 	origin.Probe(probeCtx)
-	switch _, why := origin.Ready(); {
+	switch _, hasConnected := origin.Failure(); {
 	case res.StatusCode != 0:
 		return res, body, ""
-	case strings.HasPrefix(why, "GET "):
+	case hasConnected:
 		return res, nil, "closed"
 	}
 	return res, nil, "connect"

@@ -93,7 +93,7 @@ var loginTarget = regexp.MustCompile(`(?i)[^a-z](log|sign)[-_]?in\b`)
 // Interpret sets the meanings of the results of one round, given the past of each page.
 func Interpret(all []PageResult, pastOf func(Page) Past) {
 	balance := map[string]int{} // by site: the pages that worked and are missing, less the others
-	missing := map[string]int{}
+	missing, worked := map[string]int{}, map[string]int{}
 	for i, r := range all {
 		sharesURL := slices.ContainsFunc(all, func(o PageResult) bool { return o.Page != r.Page && o.url() == r.url() })
 		past := pastOf(r.Page)
@@ -101,6 +101,7 @@ func Interpret(all []PageResult, pastOf func(Page) Past) {
 		if past != Worked {
 			continue
 		}
+		worked[r.Host]++
 		switch all[i].Meaning {
 		case Gone, Locked:
 			all[i].IsLost = true
@@ -111,7 +112,9 @@ func Interpret(all []PageResult, pastOf func(Page) Past) {
 		}
 	}
 	for i, r := range all {
-		all[i].IsLost = r.IsLost && balance[r.Host] > 0 && missing[r.Host] > 1
+		// One page may be locked or moved on purpose, but a site does not remove its only one.
+		isRefused := r.Meaning == Gone && r.Status >= http.StatusBadRequest
+		all[i].IsLost = r.IsLost && balance[r.Host] > 0 && (missing[r.Host] > 1 || (isRefused && worked[r.Host] == 1))
 	}
 }
 

@@ -35,7 +35,10 @@ func TestMeaningOfResults(t *testing.T) {
 		{Worked, "200 500 timeout connect", "wFFF"},
 		{Worked, "blank loop 400", "FFF"},
 		{Worked, "429 429 429", "uuu"},
-		{Worked, "404", "g"},
+		{Worked, "404", "G"},
+		{Worked, "302>/elsewhere", "g"},
+		{Worked, "401", "l"},
+		{Worked, "429 404", "ug"},
 		{Worked, "200 404", "wg"},
 		{Worked, "200 200 404 410", "wwgg"},
 		{Worked, "200 404 410", "wGG"},
@@ -70,9 +73,9 @@ func TestMeaningOfResults(t *testing.T) {
 }
 
 func TestSitesOfAFarmLoseTheirPagesSeparately(t *testing.T) {
-	all := []PageResult{{Page: Page{Host: "a", Target: "/"}, Status: 404}, {Page: Page{Host: "b", Target: "/"}, Status: 404}}
+	all := []PageResult{{Page: Page{Host: "a", Target: "/"}, Status: 404}, {Page: Page{Host: "b", Target: "/"}, Status: 200}}
 	Interpret(all, func(Page) Past { return Worked })
-	if all[0].IsFault() || all[1].IsFault() {
+	if !all[0].IsFault() || all[1].IsFault() {
 		t.Errorf("two home pages count as most of a site: %+v", all)
 	}
 }

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"net/http"
+	"strconv"
 	"strings"
 
 	"backhand/agent/internal/component"
@@ -11,24 +13,29 @@ import (
 // Package node parses the result, also on other agents, so do not reword a mark.
 
 // markMaintenance marks a 503 as the application's maintenance mode.
-func markMaintenance(reason string) string { return markStatus(reason, "503", " (maintenance)") }
+func markMaintenance(reason string, status int) string {
+	if status != http.StatusServiceUnavailable {
+		return reason
+	}
+	return markStatus(reason, status, " (maintenance)")
+}
 
 // markExcluded marks a 4xx status, other than 429, as one that check_status rules out, so that the
 // member is no last resort.
-func markExcluded(reason string) string {
-	status := reason[max(len(reason)-len("400"), 0):]
-	if !strings.HasPrefix(status, "4") || status == "429" {
+func markExcluded(reason string, status int) string {
+	if status/100 != 4 || status == http.StatusTooManyRequests {
 		return reason
 	}
 	return markStatus(reason, status, " (not in check_status)")
 }
 
 // markStatus appends mark if reason ends with the status, and shortens the path if necessary.
-func markStatus(reason, status, mark string) string {
-	request, ok := strings.CutSuffix(reason, ": "+status)
+func markStatus(reason string, status int, mark string) string {
+	end := ": " + strconv.Itoa(status)
+	request, ok := strings.CutSuffix(reason, end)
 	if !ok {
 		return reason
 	}
-	end := ": " + status + mark
+	end += mark
 	return component.TruncatePrintable(request, node.MaxWhy-len(end)) + end
 }

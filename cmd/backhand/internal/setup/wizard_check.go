@@ -18,10 +18,12 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// A health check must pass several times, and be cheap enough to run every second.
+// A health check must pass several times. A health page must be cheap enough to run every second,
+// while an ordinary page has the check_timeout that setup writes.
 const (
 	checkTrials        = 3
 	checkTrialTimeout  = 500 * time.Millisecond
+	pageTrialTimeout   = 10 * time.Second
 	checkSearchTimeout = 10 * time.Second
 )
 
@@ -112,7 +114,7 @@ func describeCheck(c healthCheck) string {
 	}
 	switch {
 	case c.Path == "":
-		return "found no page that responds quickly and successfully.\nThe agent will only " +
+		return "found no page that responds successfully.\nThe agent will only " +
 			"connect. Set check in [[serve]], so that it notices a broken application."
 	case c.IsSuggestion:
 		return request + " passes.\nIt is commented out in [[serve]], because its failure would " +
@@ -129,7 +131,7 @@ func describeCheck(c healthCheck) string {
 // sites, it tries only those, because the default site is then rarely the application. Otherwise it
 // begins with the domains.
 func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string, domains ...string) healthCheck {
-	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout/2+checkTrials*pageTrialTimeout)
 	defer cancel()
 	hosts := sites
 	if len(hosts) == 0 {
@@ -233,7 +235,11 @@ func fetchPage(ctx context.Context, cfg sampler.OriginConfig, target *url.URL) (
 
 // passesCheck tries a check with the code that the agent uses.
 func passesCheck(ctx context.Context, cfg sampler.OriginConfig) bool {
-	cfg.Timeout, cfg.Fall = cmp.Or(cfg.Timeout, checkTrialTimeout), 1
+	timeout := checkTrialTimeout
+	if (healthCheck{Path: cfg.Check}).IsOrdinaryPage() {
+		timeout = pageTrialTimeout
+	}
+	cfg.Timeout, cfg.Fall = cmp.Or(cfg.Timeout, timeout), 1
 	origin, err := sampler.NewOrigin(cfg)
 	if err != nil {
 		return false

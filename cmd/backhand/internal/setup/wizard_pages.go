@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/agent"
 	"backhand/gossip/sampler"
 	"backhand/proxy"
 )
@@ -31,18 +32,16 @@ func findCheckPages(ctx context.Context, origin sampler.OriginConfig) []string {
 }
 
 // findPages returns up to n working pages from the origin's sitemap; see [proxy.PageSample.Pick].
-func findPages(ctx context.Context, origin sampler.OriginConfig, n int, kept, dead []string) (pages []string) {
+func findPages(ctx context.Context, origin sampler.OriginConfig, n int, kept, dead []string) []string {
 	sample := proxy.SamplePages(func(file *url.URL) (*http.Response, error) { return fetchPage(ctx, origin, file) })
 	candidates := sample.Pick(kept, dead)
-	for _, target := range candidates[:min(len(candidates), maxPageTrials)] {
-		if len(pages) < n && fetchStatus(ctx, origin, target) == http.StatusOK {
-			pages = append(pages, target)
-		}
-	}
-	return pages
+	// The home page shows which candidates merely lead there.
+	working, _ := agent.TryPages(ctx, origin, append([]string{"/"}, candidates[:min(len(candidates), maxPageTrials)]...))
+	working = slices.DeleteFunc(working, func(target string) bool { return target == "/" })
+	return working[:min(len(working), n)]
 }
 
-// replaceDeadPages replaces the check_pages of a farm that get a redirect or a 4xx by others from
+// replaceDeadPages replaces the check_pages of a farm that are gone or locked by others from
 // its sitemap. A site that is locked or has lost its pages has none, and so keeps its list.
 func (w *wizard) replaceDeadPages(farm string) error {
 	serve, before := findServe(w.parsed, farm), w.parsed.CheckPages[farm]
@@ -57,19 +56,13 @@ func (w *wizard) replaceDeadPages(farm string) error {
 			origin.Host = cmp.Or(origin.Host, cmp.Or(site.ExactNames()...))
 		}
 	}
-	var kept, dead []string
-	for _, target := range before {
-		if target != "/" && isDeadStatus(fetchStatus(ctx, origin, target)) {
-			dead = append(dead, target)
-		} else {
-			kept = append(kept, target)
-		}
-	}
+	_, dead := agent.TryPages(ctx, origin, before)
+	kept := slices.DeleteFunc(slices.Clone(before), func(target string) bool { return slices.Contains(dead, target) })
 	if len(dead) == 0 {
 		return nil
 	}
 	added := findPages(ctx, origin, len(dead), kept, dead)
-	note := fmt.Sprintf("note: edit check_pages of the farm %s by hand, because these entries get a redirect or a 4xx: %s. "+
+	note := fmt.Sprintf("note: edit check_pages of the farm %s by hand, because these entries are gone or locked: %s. "+
 		"The sitemap has no other page of their kinds, or the list has variables.", farm, strings.Join(dead, ", "))
 	w.editTables("serve", func(t *configText) {
 		isSpelledOut := slices.Contains(t.listStrings("farm"), farm) && slices.Equal(t.listStrings("check_pages"), before)
@@ -80,23 +73,6 @@ func (w *wizard) replaceDeadPages(farm string) error {
 	})
 	fmt.Fprintln(w.out, note)
 	return w.parseText()
-}
-
-func isDeadStatus(status int) bool {
-	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
-}
-
-// fetchStatus returns the status of a page, or 0 without a response.
-func fetchStatus(ctx context.Context, origin sampler.OriginConfig, target string) int {
-	u, err := url.ParseRequestURI(target)
-	if err != nil {
-		return 0
-	}
-	res, err := fetchHeaders(ctx, origin, u)
-	if err != nil {
-		return 0
-	}
-	return res.StatusCode
 }
 
 func describeCheckPages(pages []string) string {
