@@ -45,6 +45,18 @@ func TestBySlowStart(t *testing.T) {
 	}
 }
 
+func TestBySlowStartKeepsTheMemberOfASession(t *testing.T) {
+	f := candidacytest.Cluster("www1 addr=10.0.0.1:80\nwww2 addr=10.0.0.2:80 since=0s")
+	c := candidacytest.Chain(candidacy.Builtin(), "bySlowStart", "bySession", "auto")
+	for cookie, want := range map[string]string{"PHPSESSID=0a000002": "www2", "other=0a000002": "www1"} {
+		req := candidacytest.Request(f)
+		req.Fields = candidacytest.Fields{Cookie: []string{cookie}}
+		if got := candidacytest.Names(c.Select(req, c.AppendCandidates(nil, req, nil))); got != want {
+			t.Errorf("with %s, the chain leaves %q, want %q", cookie, got, want)
+		}
+	}
+}
+
 func TestBySlowStartRejectsInvalidDurations(t *testing.T) {
 	wants := map[string]string{"bySlowStart 1 2": `bySlowStart: unexpected argument "2" (usage: bySlowStart [SECONDS])`}
 	for _, w := range []string{"0", "-1", "x", "2h", "6b", "NaN", "inf"} {

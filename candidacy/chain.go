@@ -75,6 +75,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	c.dropCounts = make([]atomic.Uint64, len(c.steps))
 	c.preparedKey = unique.Make(chainIdentity{r, fmt.Sprintf("%q", c.stepTexts)})
 	c.adaptToSessionCookies()
+	c.exemptSessionsFromSlowStart()
 	c.preferOnlyLiveMembers()
 	c.adaptToLoadSorters()
 	c.planShortcuts()

@@ -77,6 +77,7 @@ type Step struct {
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.
 	isPreference bool
+	slowStart    *slowStart // of bySlowStart
 	// isLogWindow marks byLogWindow, and predicts marks addPrediction.
 	isLogWindow, predicts bool
 	// loadSorter is set for a step that sorts by current load.

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -28,8 +29,9 @@ func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*s
 		}
 	}
 	for _, group := range groups {
+		slices.SortStableFunc(group, func(a, b *section) int { return rankFile(a) - rankFile(b) })
 		kept := chooseKept(group)
-		for _, s := range slices.Backward(group) { // a later file overrides setup's
+		for _, s := range slices.Backward(group) { // a later one overrides an earlier one
 			dropped[s] = s != kept && !hasRules(s) && passOnChain(s, kept)
 			if dropped[s] {
 				passOn(s, kept, passedKeys...)
@@ -37,6 +39,16 @@ func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*s
 		}
 	}
 	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] }), sites
+}
+
+// rankFile returns 0 for a route in a file that setup may have written, and 1 for one that overrides
+// it. setup writes the main file, and names the file of a further site after its host or farm.
+func rankFile(s *section) int {
+	name := strings.TrimSuffix(filepath.Base(s.FileOf(s.Line())), ".toml")
+	if s.FileOf(s.Line()) == s.FileOf(1) || name == peekFarm(s) || slices.Contains(peekHosts(s), name) {
+		return 0
+	}
+	return 1
 }
 
 // nameRestatedSites gives a route for all requests the hosts of its farm's only site, if it would

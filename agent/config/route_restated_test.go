@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -77,6 +79,37 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 		if got := fmt.Sprint(len(r.Host), r.KeepCopies, r.Inherit == proxy.InheritAccess, len(cfg.Warnings)); !strings.HasPrefix(got, want) {
 			t.Errorf("%s\ngot %s, want %s: %q", added, got, want, cfg.Warnings)
 		}
+	}
+}
+
+func TestOwnRouteWinsUnderAnyFileName(t *testing.T) {
+	const site = "[[route]]\nhost = 'shop.test'\nfarm = 'shop'\nkeep_copies = '%s'\nchain = ['bySession', 'auto', 'addSession after=%s']\n"
+	for _, name := range []string{"a.toml", "z.toml"} {
+		dir := t.TempDir()
+		for file, text := range map[string]string{
+			"main.conf":      "cluster = 'web'\ninclude = ['*.toml']\n",
+			"shop.test.toml": fmt.Sprintf(site, "24h", "PHPSESSID"),
+			name:             fmt.Sprintf(site, "0s", "basket"),
+		} {
+			if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cfg, err := Load(filepath.Join(dir, "main.conf"), candidacy.Builtin())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r := cfg.Route[0]; len(cfg.Route) != 1 || r.KeepCopies > 0 || !strings.Contains(fmt.Sprint(r.Chain), "basket") {
+			t.Errorf("with %s, the first of %d routes has the copies %v and the chain %v", name, len(cfg.Route), r.KeepCopies, r.Chain)
+		}
+	}
+}
+
+func TestRoutesInheritSessionsBesideSlowStart(t *testing.T) {
+	site := strings.Replace(setupSite, `["bySession"`, `["bySlowStart 15s", "bySession"`, 1)
+	cfg := parseRoutes(t, site+"[[route]]\nhost = 'a.test'\npath = '/login'\nfarm = 'web'\n")
+	if chain := fmt.Sprint(cfg.Route[len(cfg.Route)-1].Chain); !strings.Contains(chain, "bySession") {
+		t.Errorf("/login has the chain %s", chain)
 	}
 }
 

@@ -12,8 +12,14 @@ import (
 
 // hasSessionChain reports whether a route's chain is "auto" between bySession and an addSession
 // with the option after=, as setup writes it.
-func hasSessionChain(s *section) bool {
-	steps := peekChain(s)
+func hasSessionChain(s *section) bool { return isSessionChain(peekChain(s)) }
+
+// passesOnSessions is like hasSessionChain, but allows bySlowStart, which suits any route.
+func passesOnSessions(s *section) bool {
+	return isSessionChain(slices.DeleteFunc(slices.Clone(peekChain(s)), func(step string) bool { return strings.HasPrefix(step, "bySlowStart") }))
+}
+
+func isSessionChain(steps []string) bool {
 	return len(steps) == 3 && strings.HasPrefix(steps[0], "bySession") && steps[1] == candidacy.Auto &&
 		strings.HasPrefix(steps[2], "addSession") && strings.Contains(strings.ToLower(steps[2]), " after=")
 }
@@ -25,7 +31,7 @@ func continueSites(tables []*section) {
 	type address struct{ host, farm string }
 	sessions, sites := map[string]*section{}, map[address]*section{}
 	for _, s := range slices.Backward(tables) { // the first one wins
-		if hasSessionChain(s) {
+		if passesOnSessions(s) {
 			sessions[peekFarm(s)] = s
 		}
 		if takesAllPaths(s) {
