@@ -50,6 +50,9 @@ type Outcome struct {
 	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
 	// IsFile means that the response is no page, by its path, its purpose or its Content-Type.
 	IsFile bool
+	// IsPageLoad means that a browser asked for a page, and HasCredentials that the request had a
+	// Cookie or Authorization header. Neither is set for a member's 1xx or 2xx that was delivered.
+	IsPageLoad, HasCredentials bool
 	// Abandoned means that the client left after waiting far longer than usual, as others have. It
 	// is never set for a hop.
 	Abandoned bool

@@ -16,6 +16,7 @@ const (
 	diagnosisRelease     = "release"
 	diagnosisShared      = "shared"
 	diagnosisOverload    = "overload"
+	diagnosisLimit       = "limit"
 	diagnosisMaintenance = "maintenance"
 	diagnosisUnclear     = "unclear"
 )
@@ -150,6 +151,12 @@ func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
 	p := cmp.Or(f.history, new(farmHistory))
 	if cs.now.Sub(p.overloadedAt) <= errorGap {
 		return p.overload
+	}
+	if f.hasOutage() && f.pages.Reason == "429" {
+		return diagnosis{
+			diagnosisLimit, "A rate limit on the web servers answers them with 429",
+			"check that the web server and the application read each visitor's address from X-Forwarded-For",
+		}
 	}
 	d := cs.diagnoseNow(f)
 	if d.code != diagnosisHost || cs.now.Sub(p.sharedAt) > errorGap {

@@ -157,9 +157,12 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 		verb = " is "
 	}
 	headline := subject + verb + "down"
-	if o.diagnosis == diagnosisMaintenance {
+	switch {
+	case o.diagnosis == diagnosisMaintenance:
 		headline = "Visitors of " + subject + " get a maintenance page"
-	} else if !slices.ContainsFunc(o.causes, func(c *trackedCause) bool { return c.kind != causeHangingFarm }) {
+	case o.diagnosis == diagnosisLimit:
+		headline = "Most visitors of " + subject + " are turned away"
+	case !slices.ContainsFunc(o.causes, func(c *trackedCause) bool { return c.kind != causeHangingFarm }):
 		headline = "Requests to " + subject + " are hanging"
 	}
 	if slices.ContainsFunc(o.farms, cs.sendsCopies) {

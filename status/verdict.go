@@ -60,7 +60,7 @@ type Cause struct {
 	// LaterPage is the farm's [PageProblem.LaterPage]. It is empty if the alert is about an outage.
 	LaterPage string `json:"later_page,omitempty"`
 	// Diagnosis is set for the first cause of a farm that fails or hangs: "host", "release", "shared",
-	// "overload", "maintenance" or "unclear".
+	// "overload", "limit", "maintenance" or "unclear".
 	Diagnosis string `json:"diagnosis,omitempty"`
 	// Explanation words the diagnosis, or is the problem of the finding. Remedy is empty if the
 	// evidence allows no advice.

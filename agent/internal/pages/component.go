@@ -51,6 +51,7 @@ type Component struct {
 	rounds sync.WaitGroup
 
 	pages, clients, urls markTable
+	limited              markTable                        // see recordLimited
 	farms                atomic.Pointer[map[string]*farm] // replaced while mu is held
 	isHandedOver         atomic.Bool
 

@@ -48,6 +48,8 @@ func (c *Component) Record(o *proxy.Outcome) {
 		c.recordSuccess(f, page, o)
 	case isFailure(o, status):
 		c.recordFailure(f, page, o, status)
+	case o.Reason == "" && status == http.StatusTooManyRequests:
+		c.recordLimited(f, page, o)
 	case o.Reason == "":
 		c.recordRefusal(f, page, o)
 	}
@@ -67,7 +69,7 @@ func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.addRemoval(urlKey(page, o.Target))
+	f.addRefusal(urlKey(page, o.Target), o.Status, o.HasCredentials)
 }
 
 // isSuccess reports whether the client got what it asked for. A form is answered with a redirect,
@@ -185,6 +187,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	r := failure{
 		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason), IsLater: c.wasServedInProblem(f, page),
+		IsPersonal: o.HasCredentials,
 	}
 	// A new URL of a known page may have been broken all along. So it counts once, and only from a
 	// client whose last request has not failed.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"math"
+	"net/http"
 	"slices"
 	"time"
 
@@ -56,6 +57,8 @@ type failure struct {
 	ConfirmedAt time.Time `json:"confirmed_at,omitzero"`
 	// IsLater says that the page has succeeded during an earlier problem, so its fault is another.
 	IsLater bool `json:"later,omitempty"`
+	// IsPersonal says that all of these requests had credentials, so strangers may get another page.
+	IsPersonal bool `json:"personal,omitempty"`
 
 	isPassing bool // see passingReasons
 }
@@ -87,6 +90,7 @@ type record struct {
 	// Decaying numbers of requests. lostVisits counts a client once until it is served again.
 	served, failed, lostVisits float64
 	lastLoss                   failure
+	limit                      rateLimit
 }
 
 // addFailure begins or continues the run of a page with p.
@@ -97,6 +101,7 @@ func (r *record) addFailure(k key, p failure) {
 	}
 	if continues {
 		p.Since, p.ConfirmedAt, p.IsLater = before.Since, before.ConfirmedAt, before.IsLater
+		p.IsPersonal = p.IsPersonal && before.IsPersonal
 	}
 	p.Kind, p.Count = cmp.Or(p.Kind, clientPage), before.Count+1
 	if p.Count >= minFailures && p.At.Sub(p.Since) >= confirmTime && !p.isPassing {
@@ -147,10 +152,22 @@ func (r *record) addSuccess(k key, at time.Time) {
 	}
 }
 
-// addRemoval forgets the failures of a URL that now gets a redirect or a 4xx.
-func (r *record) addRemoval(url key) {
+// addRefusal forgets the failures of a URL if a redirect or a 4xx shows that it has been removed.
+// Any client may be asked to log in, and a stranger says nothing about a personal page.
+func (r *record) addRefusal(url key, status int, hasCredentials bool) {
+	var isPermanent, isTemporary bool
+	switch status {
+	case http.StatusMovedPermanently, http.StatusPermanentRedirect, http.StatusNotFound, http.StatusGone:
+		isPermanent = true
+	case http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect:
+		isTemporary = true
+	}
 	for k, p := range r.Failing {
-		if p.URL == url {
+		isRemoved := isPermanent || isTemporary
+		if p.IsPersonal {
+			isRemoved = isPermanent && hasCredentials
+		}
+		if p.URL == url && isRemoved {
 			delete(r.Failing, k)
 			r.isUnsaved = true
 		}
@@ -163,6 +180,7 @@ func (r *record) advance(now time.Time, successes uint32) {
 	r.served = keep*r.served + float64(successes)
 	r.failed *= keep
 	r.lostVisits *= keep
+	r.limit.visits *= keep
 	if successes > 0 {
 		r.servedAt = now
 	}
@@ -207,7 +225,10 @@ func (r *record) listFailing(now time.Time, countsChecks bool) (all []failure) {
 // judge returns the farm's problem, or nil. countsChecks says that the agent's own requests show
 // what visitors get, and passedChecks is the number of pages that pass them.
 func (r *record) judge(now time.Time, countsChecks bool, passedChecks int) *status.PageProblem {
-	failing := r.listFailing(now, countsChecks)
+	failing, limit := r.listFailing(now, countsChecks), r.judgeLimit(now)
+	if limit != nil && r.OutageSince.IsZero() {
+		return limit
+	}
 	if len(failing) == 0 {
 		r.OutageSince = time.Time{}
 		return r.judgeShare(now)
