@@ -119,7 +119,7 @@ func levelTimelineChart(levels []Level) chart {
 	}
 	classes := map[Level]string{LevelWell: "l0", LevelLook: "l1", LevelErrors: "l2"}
 	return chart{
-		Name: "Last 15 minutes: errors for " + formatRoughDuration(n[LevelErrors]) +
+		Name: "Last 15 minutes: critical for " + formatRoughDuration(n[LevelErrors]) +
 			", warnings for " + formatRoughDuration(n[LevelLook]),
 		Paths: runLengthPaths(len(levels), maxHistorySteps, func(i int) string { return classes[levels[i]] }),
 	}

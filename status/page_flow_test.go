@@ -68,7 +68,7 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 			"Avoided: backup.service takes its CPUs since 21:34:07.",
 		"0% www4 www.example.com draining requests 0% draining 0/s" + idle +
 			" Draining since 21:34:06: accepts no new requests (new disks).",
-		"0% www5 www.example.com silent silent 0/s Silent since 21:34:05: no beats arrive from it.",
+		"0% www5 www.example.com silent silent 0/s Silent since 21:34:05: nothing is heard from its agent.",
 	}, s.advance(30).mapLines(t, "")); d != "" {
 		t.Error(d)
 	}

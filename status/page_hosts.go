@@ -132,8 +132,8 @@ func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 	if text := p.describeState(h); text != "" {
 		sentences = append(sentences, text)
 	}
-	if h.hasOtherWork() && !h.isOut() {
-		sentences = append(sentences, describeLoadedHost(h.metrics, isAvoided)+sinceClause(otherWorkAt, p.Now)+".")
+	if h.hasOtherWork() {
+		sentences = append(sentences, describeLoadedHost(h.metrics, isAvoided && !h.isOut())+sinceClause(otherWorkAt, p.Now)+".")
 	}
 	if h.hasFullDisk() {
 		sentences = append(sentences, "Its disk is full.")
@@ -169,7 +169,7 @@ func (p page) describeState(h *mapHost) string {
 	}
 	switch {
 	case r.State == Stale:
-		why = "no beats arrive from it"
+		why = "nothing is heard from its agent"
 	case r.Condition.ignoringFull() != Well:
 	case r.Demoted:
 		return "Avoided: far more of its requests fail than elsewhere."
