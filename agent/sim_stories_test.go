@@ -88,6 +88,14 @@ func (b behavior) mostly() behavior {
 	}
 }
 
+// failsEach returns a behavior that fails every nth request of a signed-in user.
+func failsEach(n int32) behavior {
+	var requests atomic.Int32
+	return func(r *http.Request) int {
+		return map[bool]int{true: 500}[r.Header.Get("Cookie") != "" && requests.Add(1)%n == 0]
+	}
+}
+
 func onlyRobots(r *http.Request) int {
 	return map[string]int{"*/*": http.StatusTooManyRequests}[r.Header.Get("Accept")]
 }
@@ -124,6 +132,10 @@ func listStories() map[string]story {
 		"the editor returns after the first host": {
 			hosts: 2, visits: []visits{readers, lateEditor}, change: answer(500, "/admin/"), rolls: true,
 			verdict: bad, level: broken, messages: []string{"/admin/"},
+		},
+		"a release fails now and then on all hosts": {
+			hosts: 2, visits: []visits{readers, {line: "GET /shop/a", every: 100 * time.Millisecond, clients: 100, header: signedIn}},
+			change: failsEach(3), rolls: true, breaksAllAtOnce: true, verdict: "backhand status blames it", level: broken, messages: []string{""},
 		},
 		"a release answers an API with 401": {
 			hosts: 2, visits: []visits{readers, calls}, change: answer(401, "/api/").mostly(), deploys: true,

@@ -309,7 +309,7 @@ func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 		for i, h := range s.members {
 			_, err := s.deployAndWait(h, missingPages, Deployment{Version: "v2", Force: true})
 			if i == 0 || err != nil {
-				s.wantError(err, "POST /, POST /shop/a no longer succeed")
+				s.wantError(err, "no longer serves pages that worked (GET / of web: 404)")
 				// The operator checks those pages. A host that heard of the failure only after its
 				// own deploy had begun would have to stop.
 				time.Sleep(2 * time.Second)

@@ -74,7 +74,7 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		judgment := judge.Update(d.trimReport(h, report, situation), situation)
 		if judgment.Verdict == rollout.Good && d.isBlamedByStatus(h) {
 			judgment.Verdict = rollout.Thin
-			judgment.Reason += ", but backhand status blames a recent release for errors"
+			judgment.Reason += ", but backhand status blames it for errors"
 		}
 		if judgment.Verdict == rollout.Bad {
 			pause, othersNeedRepair = beat, situation.OthersFailAll
@@ -86,12 +86,20 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	}
 }
 
-// isBlamedByStatus reports whether the status advises a rollback in one of h's farms. d.mu must not
-// be held.
+// isBlamedByStatus reports whether the status advises a rollback in one of h's farms, for a problem
+// that is younger than its release. An older one is what the release repairs. d.mu must not be held.
 func (d *Deployer) isBlamedByStatus(h *deployment) bool {
 	farms, _ := d.listFarms(h.farm)
+	releases, self := d.guard.Releases(d.opt.Snapshot()), d.opt.Config().Node.Name
 	return slices.ContainsFunc(d.opt.Verdict().Causes, func(c status.Cause) bool {
-		return c.Diagnosis == "release" && c.Until.IsZero() && slices.Contains(farms, c.Farm)
+		own := slices.IndexFunc(releases, func(r status.Release) bool { return r.Farm == c.Farm && r.Member == self })
+		if c.Diagnosis != "release" || !c.Until.IsZero() || own < 0 || !slices.Contains(farms, c.Farm) {
+			return false
+		}
+		return slices.ContainsFunc(releases, func(r status.Release) bool {
+			isSame := r == releases[own] || (r.Farm == c.Farm && r.Version != "" && r.Version == releases[own].Version)
+			return isSame && r.Began.Before(c.Since)
+		})
 	})
 }
 
