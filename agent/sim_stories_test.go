@@ -102,7 +102,7 @@ func onlyRobots(r *http.Request) int {
 
 func listStories() map[string]story {
 	const (
-		good, bad    = "the release is good", "the release is bad"
+		good, bad     = "the release is good", "the release is bad"
 		amber, broken = status.LevelLook, status.LevelErrors
 	)
 	readers := visits{line: "GET /", every: 100 * time.Millisecond, clients: 100}
@@ -213,8 +213,11 @@ func listStories() map[string]story {
 			change: func(r *http.Request) int { return hangIf(r, r.URL.Path != "/health") },
 			then: func(s *storySite) {
 				s.setRule(answer(500, "/"))
-				time.Sleep(15 * time.Second)
+				time.Sleep(45 * time.Second)
 				s.wantCopy("/a?html", true)
+				if v := fmt.Sprint(s.members[0].agent.View().Verdict); strings.Contains(v, "times out") {
+					s.errorf("the status is %s", v)
+				}
 			},
 			level: broken, messages: []string{"database"},
 		},

@@ -648,3 +648,20 @@ func TestNavigationGetsAPageForAnAgentsError(t *testing.T) {
 		}
 	}
 }
+
+// A database often hangs for a moment before it refuses connections.
+func TestQuickErrorsAfterAHangAreNoTimeouts(t *testing.T) {
+	inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
+		s.run(after(100*time.Millisecond, servePath))
+		s.nominate("/page")
+		s.run(after(6*time.Second, failWith(500)))
+		s.visit("/page")
+		s.run(failWith(500))
+		for second := range 30 {
+			time.Sleep(time.Second)
+			if r, o := s.visit("/page"), s.lastVisit(); !isCopy(r) || (second > 10 && o.ReplacedStatus != 500) {
+				t.Fatalf("after %d s, got %d in place of %d", second, r.StatusCode, o.ReplacedStatus)
+			}
+		}
+	})
+}

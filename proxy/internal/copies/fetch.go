@@ -207,7 +207,8 @@ func (f *Fetch) End(r Result) {
 	}
 	switch f.purpose {
 	case asProbe:
-		farm.endProbe(now)
+		isQuickError := r.IsFromFarm && r.Status == http.StatusInternalServerError && now.Sub(f.began) < minWait
+		farm.endProbe(now, isQuickError)
 		return
 	case asCheck:
 		isCurrent := e.element != nil && e.epoch == f.epoch

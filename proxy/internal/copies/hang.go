@@ -81,10 +81,11 @@ func (p *latestPages) findOther(own *entry) *entry {
 	return nil
 }
 
-// endProbe ends the suspicion if the probe was answered.
-func (h *hangEvidence) endProbe(now time.Time) {
+// endProbe ends the suspicion if the probe was answered. So does the application's own quick error,
+// which the operator should see instead of timeouts.
+func (h *hangEvidence) endProbe(now time.Time, isQuickError bool) {
 	h.isProbing, h.probeEndedAt = false, now
-	if h.answeredAt.Equal(now) {
+	if h.answeredAt.Equal(now) || isQuickError {
 		h.probingSince = time.Time{}
 	}
 }
