@@ -355,6 +355,9 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 	for i := range causes {
 		c := &causes[i]
 		cs.setAlert(f, c)
+		if c.kind == causeFailedRequests && f.diagnosis.code == diagnosisShared {
+			c.Members, c.More = nil, 0 // the last error could have come from any
+		}
 		isAbout := c.kind != causeClosedFarm && (c.kind < causeNearCapacity || cs.findOverload(f) != nil)
 		if isAbout && (lead < 0 || cmp.Or(cmp.Compare(causes[lead].Level, c.Level), cmp.Compare(c.kind, causes[lead].kind)) < 0) {
 			lead = i

@@ -170,9 +170,6 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	}
 	for _, c := range o.causes {
 		c.Headline = headline
-		if c.kind == causeFailedRequests && o.diagnosis == diagnosisShared {
-			c.Members, c.More = nil, 0 // the last error could have come from any
-		}
 		if c.Diagnosis == diagnosisShared && len(o.farms) > 1 {
 			d := diagnoseShared("these sites", hosts, "failing")
 			c.Explanation, c.Remedy = d.explanation, d.remedy

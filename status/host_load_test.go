@@ -111,7 +111,7 @@ func TestEveryOutputShowsABatchJob(t *testing.T) {
 		s.node("www2").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: "backup.service"}
 		s.advance(15)
 		wantTexts(t, "the loaded host", s.mapLine(t, "", "www2"), "other work 100% 20/s · load 6.25 · CPU 100%", capitalize(reason))
-		wantTexts(t, "another host", s.mapLine(t, "", "www1"), "requests 25% free 75% 20/s · load 0.50 · CPU 7%")
+		wantTexts(t, "another host", s.mapLine(t, "", "www1"), "requests use 25% free 75% 20/s · load 0.50 · CPU 7%")
 		wantTexts(t, "the page", s.get(""), "<h1>"+healthyHeadline+"</h1>")
 		wantTexts(t, "the table", s.get("?as=table"), reason+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
 		wantTexts(t, "the details", s.get("?member=www2"), "Load in the last 15 minutes, at most 6.25")

@@ -122,7 +122,7 @@ func (p page) countFlow(rows []*Row, route *routeSelection, otherWorkChanges map
 	case onlyFromHere:
 		return counts, "Shares of the requests that " + here + " sent" + when
 	}
-	return counts, "Shares of all requests" + when
+	return counts, "Shares of the requests from all fronts" + when
 }
 
 func setShares(hosts []*mapHost, counts map[*Row]float64) {
@@ -239,7 +239,7 @@ func (p page) FlowChoices() []flowChoice {
 		isCurrent := route != nil && route.Name == r.Name
 		sharesFarm := slices.ContainsFunc(routes, func(o RouteView) bool { return o.Farm == r.Farm && o.Name != r.Name })
 		if isCurrent || sharesFarm || r.Split != nil {
-			choices = append(choices, flowChoice{link{truncate(r.Name, 2*maxCellWidth), p.Options.FlowLink("route", r.Name)}, isCurrent})
+			choices = append(choices, flowChoice{link{"Route " + truncate(r.Name, 2*maxCellWidth), p.Options.FlowLink("route", r.Name)}, isCurrent})
 		}
 	}
 	if len(choices) == 0 {

@@ -61,18 +61,18 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 	if d := cmp.Diff([]string{
 		"lb this host holds 10.58.4.100 60/s" + idle,
 		"lb2 standby 0/s" + idle,
-		"33% www1 wiki.example.com v1 down www.example.com v2 requests 25% free 75% 20/s" + idle +
+		"33% www1 wiki.example.com v1 down www.example.com v2 requests use 25% free 75% 20/s" + idle +
 			" Down for wiki.example.com since 21:33:46: its web server fails.",
-		"67% www2 www.example.com wiki.example.com requests 25% free 75% 40/s" + idle + " Its disk is full.",
+		"67% www2 www.example.com wiki.example.com requests use 25% free 75% 40/s" + idle + " Its disk is full.",
 		"0% www3 www.example.com other work 100% 0/s · load 6.00 · CPU 100% · memory 25% " +
 			"Avoided: backup.service takes its CPUs since 21:34:07.",
-		"0% www4 www.example.com draining requests 0% draining 0/s" + idle +
+		"0% www4 www.example.com draining requests use 0% draining 0/s" + idle +
 			" Draining since 21:34:06: accepts no new requests (new disks).",
 		"0% www5 www.example.com silent silent 0/s Silent since 21:34:05: nothing is heard from its agent.",
 	}, s.advance(30).mapLines(t, "")); d != "" {
 		t.Error(d)
 	}
-	wantTexts(t, "the page", s.get(""), "4 hosts up", "Shares of all requests in the last 10 s", `<a href="?farm=wiki">wiki.example.com</a>`)
+	wantTexts(t, "the page", s.get(""), "4 hosts up", "Shares of the requests from all fronts in the last 10 s", `<a href="?farm=wiki">wiki.example.com</a>`)
 	if lines := s.mapLines(t, "?farm=wiki"); len(lines) != 4 || !strings.HasPrefix(lines[3], "100% www2") {
 		t.Errorf("the map of the wiki has %q", lines)
 	}
@@ -81,9 +81,9 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 func TestBarShowsAllUseOfTheCPUs(t *testing.T) {
 	for want, change := range map[string]func(*node.Node){
 		// It has far more workers than CPUs.
-		"requests 99% 20/s": func(n *node.Node) { n.Services[0].Slots, n.Services[0].Average = 100, 5 },
+		"requests use 99% 20/s": func(n *node.Node) { n.Services[0].Slots, n.Services[0].Average = 100, 5 },
 		// A niced program runs.
-		"requests 25% other CPU use 74% 20/s": func(n *node.Node) { n.Stats.Use = node.HostUse{Cores: 4, CPU: 0.2} },
+		"requests use 25% other CPU use 74% 20/s": func(n *node.Node) { n.Stats.Use = node.HostUse{Cores: 4, CPU: 0.2} },
 	} {
 		s := newSimCluster(2).setHost("www1", 4, 0.99)
 		change(s.node("www1"))

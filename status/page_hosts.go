@@ -218,7 +218,11 @@ func (h *mapHost) Figures() string {
 	case rate <= idleRequestRate:
 		rate = 0
 	}
-	return formatRate(rate) + "/s · load " + m.loadText() + " · CPU " + m.cpuText() + " · memory " + m.memoryText()
+	cpu := m.cpuText()
+	if m.OtherWork { // the mean lags behind the bar
+		cpu = formatWholePercent(max(m.cpuUsed(), 1-m.CPUIdle))
+	}
+	return formatRate(rate) + "/s · load " + m.loadText() + " · CPU " + cpu + " · memory " + m.memoryText()
 }
 
 // hostBar shows what a host does. The CSS classes r, o and c give its parts in twentieths.
@@ -256,7 +260,7 @@ func (h *mapHost) Bar() (b hostBar) {
 	}
 	free := 1 - requests - other
 	if requests >= 0.005 || other < 1 {
-		add("r", "requests", requests)
+		add("r", "requests use", requests)
 	}
 	if other > 0 {
 		add("o", "other work", other)

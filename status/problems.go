@@ -54,3 +54,12 @@ func (c Cause) timeText(now time.Time) string {
 	}
 	return formatSince(c.Since, now)
 }
+
+// BannerLevel returns the level that colours the banner. Errors that have ended keep the verdict
+// critical for a moment, but a red banner would contradict its headline.
+func (p page) BannerLevel() Level {
+	if causes := p.Verdict.Causes; len(causes) > 0 && !causes[0].Until.IsZero() {
+		return min(p.Verdict.Level, LevelLook)
+	}
+	return p.Verdict.Level
+}

@@ -307,6 +307,9 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	}
 	for _, c := range v.Verdict.Causes {
 		text := v.subjectOf(c) + ": " + c.What
+		if len(c.Members) > 0 && c.Farm != "" && len(v.AllFarms) > 1 && !v.isSingleHost() {
+			text = v.subjectOf(c) + " for " + v.subjectOf(Cause{Farm: c.Farm}) + ": " + c.What
+		}
 		if c.What == c.Explanation { // its finding says that
 			text = c.Text
 		}
