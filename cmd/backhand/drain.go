@@ -200,8 +200,9 @@ func waitForDNS(c *cli.Context, a *agent.Client, id string, want node.State, beg
 	}
 }
 
-// clientWatchBeats is how long drain --wait looks for further clients at an idle load balancer.
-const clientWatchBeats = 5
+// drain --wait looks for further clients at an idle load balancer from addressMoveBeats, when its
+// shared addresses have moved, until clientWatchBeats.
+const addressMoveBeats, clientWatchBeats = 5, 8
 
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
 // period in which some load balancers may not have known about the drain.
@@ -234,7 +235,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 			busy = fmt.Sprintf("%s has open connections: %d", s.Name, s.Requests)
 		}
 		settled, expired := beats >= 2, limit != 0 && time.Since(began) > limit
-		if beats > 2 && s.Clients > 0 && !hasClients { // a shared address has moved by then
+		if beats > addressMoveBeats && s.Clients > 0 && !hasClients {
 			hasClients = true
 			fmt.Fprintf(c.App.ErrWriter, "backhand: warning: clients are still arriving at %s, %.3g "+
 				"requests per second: %s\n", s.Name, s.Clients, advice)
