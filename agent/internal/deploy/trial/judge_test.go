@@ -177,9 +177,11 @@ func TestVerdicts(t *testing.T) {
 		"it never worked":        {[]stream{home, {path: "/admin", before: "x", others: "x", own: "x", isSame: true}}, good, 1, "as without"},
 
 		"most calls get 401":     {[]stream{home, api(".", times(20, "uuu."))}, bad, 30, "23 of 30 requests with 401, for GET /api/a"},
-		"clients log in again":   {[]stream{home, api(".", "uuu.")}, good, 6, ""},
+		"clients log in again":   {[]stream{home, api(".", "uuu.")}, good, 12, ""},
+		"a lucky start":          {[]stream{home, api(".", "uu..."+times(20, "uuu."))}, bad, 30, "with 401"},
+		"on the first host too":  {[]stream{home, {path: "/api/a", before: worked, others: times(20, "uu."), own: times(20, "uuu."), isSame: true}}, bad, 30, "with 401"},
 		"a key expires anywhere": {[]stream{home, api("u", "u")}, good, 1, ""},
-		"one client has none":    {[]stream{home, api(".", times(20, "u.."))}, good, 2, ""},
+		"one client has none":    {[]stream{home, api(times(20, ".u."), times(20, "u.."))}, good, 2, ""},
 
 		"the only visit fails":    {[]stream{{path: "/", own: "x ", history: reliable}}, bad, 30, "GET /"},
 		"a robot is dropped":      {[]stream{{path: "/", own: "d ", history: reliable}}, thin, 30, "too little"},

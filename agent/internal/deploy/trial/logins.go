@@ -14,11 +14,21 @@ import (
 // minUnauthorized is the number of 401s from which a class of pages is suspect.
 const minUnauthorized = 2
 
-// deniesCalls reports whether the release answers most requests of a class with 401, while the other
-// hosts serve them.
+// callsWithoutRelease returns the reference for 401s, without the hosts that send them with the same
+// release.
+func (g *group) callsWithoutRelease() Counts {
+	if g.Same.Unauthorized > 0 {
+		return g.reference().since(g.Same)
+	}
+	return g.reference()
+}
+
+// deniesCalls reports whether the release answers a quarter of a class with 401, and twice the usual
+// share. That is less than makes it bad, so that a lucky moment does not end the doubt.
 func (g *group) deniesCalls() bool {
-	return g.Trial.Unauthorized >= minUnauthorized && 2*g.Trial.Unauthorized > g.Trial.total() &&
-		g.reference().mostlySucceed()
+	own, usual := g.Trial, g.callsWithoutRelease()
+	return own.Unauthorized >= minUnauthorized && 4*own.Unauthorized > own.total() &&
+		usual.mostlySucceed() && own.Unauthorized*usual.total() > 2*usual.Unauthorized*own.total()
 }
 
 // findDenial returns the class of pages whose calls the release denies, or nil.
@@ -31,15 +41,15 @@ func (e *evidence) findDenial() *group {
 	return nil
 }
 
-// isDenialProven reports whether chance cannot explain the 401s. Only the other hosts can show that
-// the clients' credentials are still good.
+// isDenialProven reports whether most calls get 401, which chance cannot explain. Only the other
+// hosts can show that the clients' credentials are still good.
 func (g *group) isDenialProven() bool {
 	denied := func(c Counts) (good, bad float64) {
 		return float64(c.total() - c.Unauthorized), float64(c.Unauthorized)
 	}
 	good, bad := denied(g.Trial)
-	otherGood, otherBad := denied(g.reference())
-	return g.Others.mostlySucceed() && fisherTest(good, bad, otherGood, otherBad) < finalBadChance
+	otherGood, otherBad := denied(g.callsWithoutRelease())
+	return bad > good && g.Others.Succeeded > 0 && fisherTest(good, bad, otherGood, otherBad) < finalBadChance
 }
 
 // describeDenial describes the 401s of a class, and asks for more of its requests, because balancing
@@ -55,5 +65,5 @@ func (e *evidence) describeDenial(class *group) *doubt {
 	}
 	reason := fmt.Sprintf("it answered %d of %s with 401, for %s", class.Trial.Unauthorized,
 		formatRequests(class.Trial.total()), joinLabels(labels))
-	return &doubt{"the new release answers most calls of one kind with 401", reason, needs}
+	return &doubt{"the new release answers many calls of one kind with 401", reason, needs}
 }
