@@ -359,6 +359,9 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 			c.Members, c.More = nil, 0 // the last error could have come from any
 		}
 		isAbout := c.kind != causeClosedFarm && (c.kind < causeNearCapacity || cs.findOverload(f) != nil)
+		if c.kind == causeMembersUnavailable && f.diagnosis.code == diagnosisOverload {
+			isAbout = false // more servers would not bring that one back
+		}
 		if isAbout && (lead < 0 || cmp.Or(cmp.Compare(causes[lead].Level, c.Level), cmp.Compare(c.kind, causes[lead].kind)) < 0) {
 			lead = i
 		}

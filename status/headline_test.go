@@ -120,3 +120,13 @@ func TestCrawlIsNoSharedFault(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentHostDoesNotGetTheAdviceForAnOverload(t *testing.T) {
+	s := newSimCluster(3).advance(2)
+	s.silent["www3"] = true
+	s.info.Findings = []Finding{{Kind: "overload", Subject: "web", Text: "requests wait", Remedy: "add servers", Since: s.now}}
+	c := s.advance(10).view().Verdict.Causes[0]
+	if !strings.Contains(c.Headline, "www3 is silent") || c.Remedy == "" || strings.Contains(c.Remedy, "add servers") {
+		t.Errorf("got %+v", c)
+	}
+}

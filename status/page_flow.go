@@ -122,7 +122,7 @@ func (p page) countFlow(rows []*Row, route *routeSelection, otherWorkChanges map
 	case onlyFromHere:
 		return counts, "Shares of the requests that " + here + " sent" + when
 	}
-	return counts, "Shares of the requests from all fronts" + when
+	return counts, "Shares of the requests" + when
 }
 
 func setShares(hosts []*mapHost, counts map[*Row]float64) {

@@ -72,7 +72,7 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 	}, s.advance(30).mapLines(t, "")); d != "" {
 		t.Error(d)
 	}
-	wantTexts(t, "the page", s.get(""), "4 hosts up", "Shares of the requests from all fronts in the last 10 s", `<a href="?farm=wiki">wiki.example.com</a>`)
+	wantTexts(t, "the page", s.get(""), "4 hosts up", "Shares of the requests in the last 10 s", `<a href="?farm=wiki">wiki.example.com</a>`)
 	if lines := s.mapLines(t, "?farm=wiki"); len(lines) != 4 || !strings.HasPrefix(lines[3], "100% www2") {
 		t.Errorf("the map of the wiki has %q", lines)
 	}

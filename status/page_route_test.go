@@ -46,7 +46,7 @@ func TestMapShowsTheSharesOfTheSelectedRoute(t *testing.T) {
 	s.advance(1).sendEachSecond(1, "www1", "www2", "www2", "www2").advance(300)
 	wantShares("4 requests that lb sent for this route with its present chain", map[string]string{"www1": "25%", "www2": "75%"})
 
-	wantTexts(t, "the page for an unknown route", s.get("?route=/gone"), "Shares of the requests from all fronts")
+	wantTexts(t, "the page for an unknown route", s.get("?route=/gone"), "Shares of the requests")
 }
 
 func TestQuietRouteHasNoHerdingAdvice(t *testing.T) {
