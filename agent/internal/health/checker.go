@@ -277,7 +277,8 @@ func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 			if ctx.Err() != nil || reason == sampler.NotChecked {
 				return false
 			}
-			if status, _ := origin.Failure(); m.key.check.Status != (config.StatusSet{}) {
+			if m.key.check.Status != (config.StatusSet{}) {
+				status, _ := origin.Failure()
 				reason = markExcluded(reason, status)
 			}
 			if !c.reported || reason != c.failReason {

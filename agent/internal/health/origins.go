@@ -293,7 +293,8 @@ func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) n
 	s.Meter.Read(&svc, now)
 	svc.Ready, svc.Why = s.Health.Ready()
 	s.logHealth(&svc, log)
-	if status, _ := s.Health.Failure(); s.Config.CheckMaintenance {
+	if s.Config.CheckMaintenance {
+		status, _ := s.Health.Failure()
 		svc.Why = markMaintenance(svc.Why, status)
 	}
 	if busy, workers, ok := s.Health.Busy(); ok {
