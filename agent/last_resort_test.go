@@ -101,7 +101,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				cookie, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), ";")
 
 				s.set(403, 200)
-				s.front.wantVerdict(status.LevelErrors, "All health checks of web are failing")
+				s.front.wantVerdict(status.LevelErrors, "all health checks of web are failing")
 				s.hits.Store(0)
 				used := map[string]bool{}
 				for range 50 {
@@ -143,7 +143,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				s.set(503, 503)
 				want("/cart", 503, "www")
 				want("/page", 503, "sorry")
-				s.front.wantVerdict(status.LevelErrors, "The application of web is in maintenance")
+				s.front.wantVerdict(status.LevelErrors, "maintenance")
 				s.front.wantFinding(finding.Farm.Name, "end the maintenance mode")
 			})
 		})

@@ -190,6 +190,10 @@ func listStories() map[string]story {
 		"the only checked page is lost": {
 			visits: []visits{fewReaders}, change: answer(404, "/"), level: broken, messages: []string{"404"},
 		},
+		"it is removed, and others work": {
+			hosts: 2, visits: []visits{fewReaders, {line: "GET /", every: 10 * time.Second}},
+			change: func(r *http.Request) int { return map[string]int{"/": 404}[r.URL.Path] },
+		},
 		"one of several is deleted": {
 			serve: quietPages, visits: []visits{fewReaders, {line: "GET /blog/a", every: 10 * time.Second}}, change: answer(404, "/blog/"),
 		},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/finding"
@@ -215,7 +216,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
 		}
 		return diagnoseRelease(releases, slices.ContainsFunc(e.failing, func(m *memberStatus) bool { return !hasRelease(m) }))
-	case overload == nil && !f.hasOutage() && f.rejectsChecks():
+	case overload == nil && f.rejectsChecks() && (!f.hasOutage() || strings.HasPrefix(f.pages.Reason, "4")):
 		return diagnosis{} // its cause has the remedy
 	case overload != nil && isLevel:
 		if missing := f.findMissingMembers(p.onset.at); len(missing) > 0 {

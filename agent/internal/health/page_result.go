@@ -24,8 +24,8 @@ type PageResult struct {
 	// Set by Interpret:
 	Meaning Meaning
 	// IsLost says that the page is Gone or Locked along with most of those that worked on its site.
-	// Otherwise that is an edit.
-	IsLost bool
+	// Otherwise that is an edit. IsOnlyPage says that no other page of the round can tell them apart.
+	IsLost, IsOnlyPage bool
 }
 
 // Meaning says what a result shows about its page.
@@ -112,9 +112,10 @@ func Interpret(all []PageResult, pastOf func(Page) Past) {
 		}
 	}
 	for i, r := range all {
-		// One page may be locked or moved on purpose, but a site does not remove its only one.
+		// One page may be locked or moved on purpose, but a site rarely removes its only one.
 		isRefused := r.Meaning == Gone && r.Status >= http.StatusBadRequest
-		all[i].IsLost = r.IsLost && balance[r.Host] > 0 && (missing[r.Host] > 1 || (isRefused && worked[r.Host] == 1))
+		all[i].IsOnlyPage = r.IsLost && isRefused && worked[r.Host] == 1
+		all[i].IsLost = all[i].IsOnlyPage || (r.IsLost && balance[r.Host] > 0 && missing[r.Host] > 1)
 	}
 }
 

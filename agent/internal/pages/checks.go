@@ -199,6 +199,7 @@ func (f *farm) addCheck(r health.PageResult, p failure) {
 		f.forgetCheck(k) // the web server has begun to block the agent, or its Host
 	case r.IsFault() && r.Meaning != health.Locked:
 		p.Kind, p.Page, p.Reason = checkedPage, r.Label, r.Describe()
+		p.isOnlyPage = r.IsOnlyPage
 		if r.IsLost {
 			p.Reason += " (most check_pages are gone; if that is intended, edit the list)"
 		}
@@ -212,6 +213,17 @@ func (f *farm) addCheck(r health.PageResult, p failure) {
 		if r.IsServed() {
 			f.passed[k], f.servedAt = true, p.At
 			f.markSiteServed(r.Host, p.At)
+		}
+	}
+}
+
+// excuseOnlyPage takes the loss of a site's only checked page for an edit, because a client has got
+// another. served is the anyPageKey of that site.
+func (f *farm) excuseOnlyPage(served key) {
+	for k, p := range f.Failing {
+		if p.isOnlyPage && anyPageKey(p.Site) == served {
+			delete(f.Failing, k)
+			f.Past[k], f.isUnsaved = health.Answered, true
 		}
 	}
 }

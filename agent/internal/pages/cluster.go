@@ -122,6 +122,7 @@ func (c *Component) Receive(from node.ID, note []byte, now time.Time) error {
 	for _, k := range r.Served {
 		if slices.Contains(f.own.Awaited, k) {
 			f.addSuccess(k, now)
+			f.excuseOnlyPage(k)
 		}
 	}
 	return nil
@@ -173,7 +174,10 @@ func (f *farm) takeDueNote(now time.Time, inTrouble bool) []byte {
 	}
 	// While a page keeps failing here, its success at another load balancer proves nothing.
 	for _, k := range slices.Sorted(maps.Keys(f.Failing)) {
-		if p := f.Failing[k]; p.Kind != checkedPage && p.isConfirmed() && now.Sub(p.At) > freshTime {
+		switch p := f.Failing[k]; {
+		case p.isOnlyPage:
+			f.own.Awaited = append(f.own.Awaited, anyPageKey(p.Site))
+		case p.Kind != checkedPage && p.isConfirmed() && now.Sub(p.At) > freshTime:
 			f.own.Awaited = append(f.own.Awaited, k)
 		}
 	}

@@ -157,7 +157,7 @@ func (f *farm) updateFilter() {
 			problem = max(problem, ^uint64(p.ConfirmedAt.Unix()))
 		}
 		bits |= 1 << (k % 64)
-		if p.Kind == anyPage {
+		if p.Kind == anyPage || p.isOnlyPage {
 			bits = math.MaxUint64
 		}
 	}

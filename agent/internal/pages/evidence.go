@@ -143,6 +143,9 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	if isFirstPage && o.Target != f.healthPath {
 		f.hasPages.Store(true)
 	}
+	if !f.isCheckTarget(o.Target) {
+		f.excuseOnlyPage(anyPageKey(c.siteOf(o.Host)))
+	}
 	if o.Hop { // its front judges it
 		return
 	}

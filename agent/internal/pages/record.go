@@ -60,7 +60,8 @@ type failure struct {
 	// IsPersonal says that all of these requests had credentials, so strangers may get another page.
 	IsPersonal bool `json:"personal,omitempty"`
 
-	isPassing bool // see passingReasons
+	isPassing  bool // see passingReasons
+	isOnlyPage bool // see health.PageResult
 }
 
 func (p failure) isConfirmed() bool { return !p.ConfirmedAt.IsZero() }

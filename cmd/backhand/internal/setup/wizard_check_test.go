@@ -41,7 +41,8 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 		"only default site": {"a", pages{root: 200, "a/": 502}, ""},
 		"several sites":     {"a b", pages{"a/": 200, "b/": 200}, ""},
 		"redirect to HTTPS": {"", pages{root: 301}, ""},
-		"slow":              {"", pages{root: slow}, ""},
+		"slow":              {"", pages{root: slow}, `check = "/"`},
+		"slow health page":  {"", pages{root + "health": slow}, ""},
 		"flaky":             {"", pages{root: flaky}, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {

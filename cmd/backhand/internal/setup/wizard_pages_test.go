@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"backhand/gossip/sampler"
 )
@@ -48,22 +47,6 @@ func TestCheckPagesAreOfDifferentKinds(t *testing.T) {
 }
 
 // WordPress responds with 501 if PHP lacks its XML extension.
-func TestSlowHomePageBecomesTheCheck(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/" {
-			http.NotFound(w, r)
-			return
-		}
-		time.Sleep(checkTrialTimeout + 100*time.Millisecond)
-	}))
-	defer server.Close()
-	origin, _ := url.Parse(server.URL)
-	if got := findCheck(t.Context(), sampler.OriginConfig{URL: origin}, nil); got.Path != "/" {
-		t.Errorf("got %+v", got)
-	}
-}
-
 func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
 	for status, want := range map[int]string{
 		http.StatusOK:             "(check_pages):\n  /\n  /hello/\n",
