@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 	"weak"
 
 	"github.com/google/go-cmp/cmp"
@@ -62,6 +63,8 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 						inLab(t, func(t *testing.T, l *lab) {
 							l.serveConns(localOriginAddr, func(_ int, c net.Conn, r *bufio.Reader) {
 								if _, err := http.ReadRequest(r); err == nil {
+									// The acknowledgment of SETTINGS could send the headers before their END_STREAM.
+									time.Sleep(time.Millisecond)
 									_, _ = io.WriteString(c, strings.Join(tc.answer, "\r\n"))
 								}
 								_, _ = r.ReadByte()
