@@ -32,7 +32,11 @@ type Host struct {
 	proc     procfs.FS
 	cgroups  fs.FS
 	syscalls *hostSyscalls
+	*samples // a pointer keeps Host comparable
+}
 
+// samples is what a Host remembers between two calls of Sample.
+type samples struct {
 	mu           sync.Mutex
 	last         reading
 	baselineCPU  procfs.CPUStat // counters from which idle time is measured
@@ -78,7 +82,7 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
+	h := &Host{samples: new(samples), proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
 		allowedCPUs: currentCPUs, loadAverage: currentLoadAverage, ownCPUTime: processCPUTime,
 	}}
 	err = h.takeFirstReading()
