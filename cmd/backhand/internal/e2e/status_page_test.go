@@ -130,7 +130,8 @@ func TestStatusPage(t *testing.T) {
 				}
 			}
 		}
-		shows("#verdict", `traffic from 1 load balancer.* requests/s [1-9]`, 0)
+		shows("#verdict", `visitors are served.* requests/s [1-9]`, 0)
+		shows("#flow .source", `www2`, 0)
 		shows("#because", `the request would go to .* byRandom \d left`, 0)
 		prometheus.waitForResult(t, fmt.Sprintf(`backhand_ready{instance=%q}`, www3.addr))
 
@@ -138,10 +139,12 @@ func TestStatusPage(t *testing.T) {
 		www2.waitForView(t, "a silent node", func(v status.View) bool {
 			return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == hostile && r.State == status.Stale })
 		})
-		shows("#verdict", regexp.QuoteMeta(hostile)+` no beats received since \d\d:`, 3*time.Second)
+		shows("#verdict", regexp.QuoteMeta(hostile)+` is silent`, 3*time.Second)
+		shows("#problems", regexp.QuoteMeta(hostile)+`.*: no beats received; since \d\d:`, 0)
 
 		www2.fails.Store(true)
-		shows("#verdict", `requests to web (is|are) failing .*www2 returns 500 since`, 4*time.Second)
+		shows("#verdict", `requests to web (is|are) failing`, 4*time.Second)
+		shows("#problems", `www2[^.]*: returns 500; since`, 0)
 		prometheus.check(t, "UsersGetErrors", "MemberLost", "MemberFailing", "AgentDown")
 
 		www1.command(t, "reload")
@@ -154,11 +157,11 @@ func TestStatusPage(t *testing.T) {
 
 		for _, end := range []os.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 			www1.signal(t, syscall.SIGCONT)
-			shows("#map", `^map as seen by www1.* 2 of 3 `, 0)
+			shows("#map", `^[^.]*failing.* map as seen by www1.* 1 host silent`, 0)
 			www1.signal(t, end)
 			// The page must say that it has no data and refer to the status page of www2. It must
 			// not show its usual assessment of the cluster.
-			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second)
+			shows("#map", `^No data.* see the status page of www2\. map as seen by`, 4*time.Second)
 		}
 		return nil
 	}))
