@@ -298,7 +298,7 @@ func (l *dnsLab) testFaults() {
 			l.t.Errorf("/backhand/%s lacks %s (%v)", page, want, err)
 		}
 	}
-	l.expectMessage("web: www3 is silent")
+	l.expectMessage("web: Visitors are served, but www3 is silent")
 	l.boot(3)
 	l.waitForAddresses(5, time.Minute, "123")
 	l.expectMessage("web has recovered")
