@@ -168,7 +168,7 @@ when_empty = "503"
 		r.Service.Workers != 7 || r.Service.InFlight != 2 || r.Service.Slots != 3 {
 		t.Errorf("unexpected status row: %+v, %+v", r, r.Service)
 	}
-	if _, page := f.get("/backhand/"); !strings.Contains(page, `<span class="tag">untrusted</span>`) {
+	if _, page := f.get("/backhand/"); !strings.Contains(page, `<small>untrusted</small>`) {
 		t.Error("the page does not mark it as untrusted")
 	}
 	_ = a.Send([]byte("v=1&ready=none&busy=2"))
