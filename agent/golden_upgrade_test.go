@@ -44,7 +44,7 @@ func TestHandoverOfRelease13(t *testing.T) {
 	}
 	r.must(os.MkdirAll(r.stateDir+"/splits/blocked", 0o700)) // as in the recording
 	offer, serves, last := r.read("upgrade/offer.json"), r.read("upgrade/serves.json"), r.read("upgrade/last.json")
-	state := r.readHandover()
+	state := r.renewTXTRecords(r.readHandover())
 
 	conn := r.startUpgradedAgent()
 	r.wantValues("the offer", offer, r.receiveMessage(conn), "File|Message")
@@ -85,6 +85,16 @@ func runUpgradedAgent(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// renewTXTRecords dates the handover's challenge records now, because the agent forgets old ones.
+func (r *recording) renewTXTRecords(handover string) string {
+	encoded := regexp.MustCompile(`"txt\.json":"([^"]*)"`).FindStringSubmatch(handover)[1]
+	records, err := base64.StdEncoding.DecodeString(encoded)
+	r.must(err)
+	added := fmt.Appendf(nil, `"added":%q`, time.Now().UTC().Format(time.RFC3339Nano))
+	records = regexp.MustCompile(`"added":"[^"]*"`).ReplaceAll(records, added)
+	return strings.Replace(handover, encoded, base64.StdEncoding.EncodeToString(records), 1)
 }
 
 // readHandover returns the main message, with a retired process that exists, and with the time in
