@@ -232,7 +232,8 @@ func (t *Table) beginSequence(e *tableEntry, b *wire.Beat, from netip.Addr, at t
 		e.keys = nil
 		e.leaving = false
 		if e.detail != nil {
-			e.detail.Labels, e.detail.Release = nil, ""
+			e.detail.Labels = nil
+			e.detail.Release, e.detail.Stats.Stale = "", 0
 		}
 	}
 	t.countUnencrypted(e, -1)

@@ -112,8 +112,10 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		access := e.detail.Access
 		routes := e.detail.RouteDigests
 		use := e.detail.Stats.Use
+		stale := e.detail.Stats.Stale
 		*e.detail = *n
 		e.detail.Stats.Use = use
+		e.detail.Stats.Stale = stale
 		e.detail.RouteDigests = routes
 		e.detail.Traffic = nil
 		e.detail.Access = access
