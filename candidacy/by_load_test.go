@@ -51,12 +51,22 @@ func TestSortLargeFarm(t *testing.T) {
 	}
 }
 
+// A step sets Sorts if beats decide its order, and active requests do not.
 func TestSortsIsSetOnlyForSharedMetrics(t *testing.T) {
+	const calm, loaded = " load=0.1 idle=90% mem=10% busy=1", " load=3 idle=10% mem=80% busy=9"
 	for _, s := range candidacy.Builtin().Specs() {
 		step := candidacytest.Step(candidacy.Builtin(), s.Example)
-		want := s.Name == "byStat"
+		chooses := func(name, cluster string) bool {
+			chosen := selectFrom(candidacytest.Request(candidacytest.Cluster(cluster)), s.Example)
+			return len(chosen) == 2 && chosen[0].Name == name
+		}
+		want := chooses("a", "a"+calm+"\nb"+loaded) && chooses("b", "a"+loaded+"\nb"+calm) &&
+			chooses("b", "a"+loaded+"\nb"+calm+" outstanding=100")
+		if s.Name == "byStat" && !want {
+			t.Error("byStat does not count as a step that sorts by beats alone")
+		}
 		if step.Sorts != want {
-			t.Errorf("%s: Sorts = %v, want %v", s.Name, step.Sorts, want)
+			t.Errorf("%s: Sorts = %v, want %v; see its documentation", s.Name, step.Sorts, want)
 		}
 		if got := candidacytest.Chain(candidacy.Builtin(), "byRandom", s.Example).Sorts(); got != want {
 			t.Errorf("chain with %s: Sorts() = %v, want %v", s.Name, got, want)

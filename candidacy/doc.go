@@ -18,8 +18,7 @@
 // them slow, 50 to 85% load), serving locally while a slot was free raised mean latency by 7 to
 // 18%, because slow hosts kept requests. It saved 0.8 ms only with equal, half-idle hosts.
 //
-// A program that embeds the agent registers its own functions with [Registry.Add]. To add a
-// built-in function, write its [Spec] in a file named after it, list it in [Builtin], add a table
-// test, and update the manual with "go test -run Manual -update". candidacytest.Check verifies the
-// contract of [Func].
+// A program that embeds the agent registers its own functions with [Registry.Add], and
+// candidacytest.Check verifies the contract of [Func]. contrib/docs/internals/development.md has the
+// steps for a built-in function.
 package candidacy

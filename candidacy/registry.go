@@ -10,12 +10,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// Spec documents a candidacy function and builds its steps.
+// Spec documents a candidacy function and builds its steps. [Registry.Add] requires Name and Make.
+// A built-in function sets every field, because the manual and the help are generated from them.
 type Spec struct {
 	Name    string // name in a chain; case-insensitive
 	Usage   string // name and arguments: "byLoad [BIAS]"
 	Doc     string // behavior, units and defaults; the first sentence is the summary
-	Source  string // where the algorithm comes from
+	Source  string // where the algorithm comes from, or "backhand"
 	Example string // a valid step
 
 	// Make parses the arguments and returns the step. It reports errors with [Args.Fail].
@@ -29,7 +30,9 @@ type Step struct {
 	Note func(req *Request, m *node.Member) string
 	// Why is the reason for dropping a candidate, for Explain: "older than 6s".
 	Why string
-	// Sorts marks a step that sorts by a metric that all nodes share, which can cause herding.
+	// Sorts marks a step that sorts by a metric that all nodes share, and ignores active requests.
+	// That can cause herding, so the agent warns about it. byLoad and its like do not set it,
+	// because they add the active requests.
 	Sorts bool
 
 	// Ahead says whether the step can be precomputed once per snapshot.
