@@ -83,6 +83,7 @@ type wizard struct {
 	moveErr       error                           // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
+	redirectWaits bool // the redirect to HTTPS cannot be turned on yet
 }
 
 func (w *wizard) validateConfig() error {

@@ -48,8 +48,11 @@ func (w *wizard) amend() error {
 	}
 	w.warnAboutPrivateHosts()
 	w.original.printReplacedValues(w.out, w.text)
-	switch {
-	case len(w.listChanges())+len(w.newFiles) == 0:
+	switch isChanged := len(w.listChanges())+len(w.newFiles) > 0; {
+	case !isChanged && w.redirectWaits:
+		fmt.Fprintln(w.out, "Nothing was changed. Repeat this command later.")
+		return nil
+	case !isChanged:
 		fmt.Fprintln(w.out, "The configuration already has these settings.")
 	case w.opt.DryRun:
 		w.printChanges()

@@ -103,6 +103,7 @@ func (w *wizard) enableRedirect() error {
 		for _, name := range hosts {
 			if err := w.checkHTTPSWorks(name); err != nil {
 				fmt.Fprintf(w.out, "HTTP is not redirected to HTTPS yet, because %v.\n", err)
+				w.redirectWaits = true
 				return
 			}
 		}

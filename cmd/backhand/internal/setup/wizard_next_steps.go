@@ -72,12 +72,16 @@ func (w *wizard) printOtherHostCommands() {
 	case cfg.HTTPSOrigin != "":
 		fmt.Fprintln(w.out, "It must have the same sites and its own certificates.")
 	case len(cfg.Servers) == 0:
-		member := formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL)) + port + start
-		if len(cfg.Domains) > 0 { // its clients would bypass the redirect to HTTPS
-			w.printCommand("For each web server that is not a load balancer", member+" --no-clients", cfg.KeyFile)
-		} else {
+		member := formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL)) + port
+		switch {
+		case len(cfg.Domains) > 0: // its clients would bypass the redirect to HTTPS
+			w.printCommand("For each web server that is not a load balancer", member+" --no-clients"+start, cfg.KeyFile)
+		case cfg.Balancer && cfg.Origin == "":
+			w.printCommand("For each web server (add --move if nginx or Apache uses port 80)",
+				member+" --no-clients"+start, cfg.KeyFile)
+		case !cfg.NoClients: // otherwise it has the same roles
 			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
-				"and --no-clients if only the load balancers may reach it)", member, cfg.KeyFile)
+				"and --no-clients if only the load balancers may reach it)", member+start, cfg.KeyFile)
 		}
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
 			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
