@@ -22,6 +22,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -207,3 +208,7 @@ func stateDir(t *testing.T, file string) string {
 	}
 	return dir
 }
+
+type idleSampler struct{}
+
+func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }

@@ -1,3 +1,5 @@
+//go:build long
+
 package agent
 
 import (
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/wire"
 )
 
@@ -299,4 +302,64 @@ func (c *keyCluster) checkNoSecrets(keys ...wire.Key) {
 			}
 		}
 	}
+}
+
+// Adding or replacing keys on a single host must not cut it off from the cluster. The agent
+// postpones the change until the other hosts have the keys too, or until an operator forces it.
+func TestKeyChangeCannotPartitionCluster(t *testing.T) {
+	simulate(t, 1, func(sim *simCluster) {
+		c := startKeyCluster(sim)
+		all, one, two := []int{0, 1, 2}, wire.NewKey(1), wire.NewKey(2)
+		host := c.hosts[1]
+		const lost = "these keys would cut this agent off from other agents: www1, www3; " + keyRolloutAdvice
+		c.logf("the first key in the default mode")
+		replaceFile(c.t, c.keyFile(1), keyText(one))
+		c.writeMode(1, "enforce")
+		cfg, err := host.loadConfig()
+		c.must(err)
+		if text, err := host.client().CutOff(c.ctx, cfg); err != nil || !strings.Contains(text, lost) {
+			c.t.Errorf("CutOff = %q, %v, want the hosts that would be lost", text, err)
+		}
+		for name, reload := range map[string]func() error{
+			"a signal":  host.agent.Reload,
+			"a command": func() error { return host.client().Reload(c.ctx, false) },
+		} {
+			if err := reload(); err == nil || !strings.Contains(err.Error(), lost) {
+				c.t.Errorf("reload by %s: got %v, want the hosts that would be lost", name, err)
+			}
+		}
+		host.wantFinding(finding.Reload.Name, lost)
+		c.waitForKeySummary("nobody has keys", all...)
+
+		c.logf("step by step, as the error advises")
+		for _, mode := range []string{"receive-only", "permissive", "enforce"} {
+			for i := range all {
+				replaceFile(c.t, c.keyFile(i), keyText(one))
+				c.setMode(i, mode)
+			}
+			c.waitForKeySummary(map[string]string{
+				"receive-only": `all 3 nodes have key 1: you can set key_mode = "permissive"`, "permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`,
+				"enforce": "all 3 nodes encrypt with key 1",
+			}[mode], all...)
+		}
+
+		c.logf("a new sending key waits until the other hosts have it")
+		replaceFile(c.t, c.keyFile(1), keyText(one, two))
+		host.wantFinding(finding.Keys.Name, lost)
+		c.waitForKeySummary("all 3 nodes encrypt with key 1", all...)
+		coming := two
+		coming.ReceiveOnly = true
+		c.writeKeys(0, one, coming)
+		c.writeKeys(2, one, coming)
+		c.waitForKeySummary("2 nodes still encrypt with key 1: www1, www3", all...)
+
+		c.logf("an operator forces the change")
+		c.writeMode(1, "")
+		if err := host.client().Reload(c.ctx, false); err == nil {
+			c.t.Error("the reload succeeded without force")
+		}
+		if err := host.client().Reload(c.ctx, true); err != nil || host.agent.keys.ring.Load() != nil {
+			c.t.Errorf("%v; the keys are %v", err, host.agent.keys.ring.Load())
+		}
+	})
 }

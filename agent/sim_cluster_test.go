@@ -1,3 +1,5 @@
+//go:build long
+
 package agent
 
 import (
@@ -299,10 +301,6 @@ func (h *simHost) loadConfig() (*config.Config, error) {
 	}
 	return cfg, err
 }
-
-type idleSampler struct{}
-
-func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }
 
 // simSampler is an idleSampler until use is set.
 type simSampler struct{ use atomic.Pointer[node.HostUse] }

@@ -1,3 +1,5 @@
+//go:build long
+
 package proxy
 
 import (
@@ -50,10 +52,7 @@ const (
 	twinAddr, securedPort = "10.0.0.9:80", ":443"
 )
 
-var (
-	copyPaths   = []string{"/", "/a", "/a/b", "/b", "/b?x=1", "/admin", "/admin/x", "/a/../admin", "/old/admin", "/old/b", "/a.css"}
-	copyOffices = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/15")}
-)
+var copyPaths = []string{"/", "/a", "/a/b", "/b", "/b?x=1", "/admin", "/admin/x", "/a/../admin", "/old/admin", "/old/b", "/a.css"}
 
 type copyTrial struct {
 	*lab

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 )
+
+var copyOffices = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/15")}
 
 func serveWiki(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Vary", "Sec-Fetch-Site, X-Forwarded-Proto, Cookie")

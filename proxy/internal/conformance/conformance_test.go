@@ -1,3 +1,5 @@
+//go:build long
+
 package conformance
 
 import (
@@ -16,7 +18,7 @@ func conformanceCases() []scriptCase {
 }
 
 // TestConformance checks the front against RFC 9110 and RFC 9112, as an intermediary and, for its
-// own responses, as a server. The case names (go test -run Conformance -v) list the guarantees.
+// own responses, as a server. The case names list the guarantees; run it with -v to see them.
 func TestConformance(t *testing.T) {
 	rows := conformanceCases()
 	t.Logf("%d conformance cases", len(rows))

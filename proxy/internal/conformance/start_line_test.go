@@ -1,3 +1,5 @@
+//go:build long
+
 package conformance
 
 // startLineCases tests HTTP versions, start lines and request targets (RFC 9112, sections 2 to 5).

@@ -1,3 +1,5 @@
+//go:build long
+
 package router_test
 
 import (

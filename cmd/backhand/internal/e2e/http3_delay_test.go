@@ -1,4 +1,4 @@
-//go:build chromium
+//go:build long && chromium
 
 package e2e
 

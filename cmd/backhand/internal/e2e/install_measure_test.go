@@ -1,4 +1,4 @@
-//go:build measure
+//go:build long && measure
 
 package e2e
 

@@ -1,4 +1,4 @@
-//go:build linux && !chromium
+//go:build long && linux && !chromium
 
 package e2e
 

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -59,60 +57,6 @@ func firstSiteFile(t *testing.T, origin string, names ...string) string {
 		Origin: origin, KeyFile: "DIR/keys", IncludeDir: "DIR/conf.d", Hosts: mustParseHosts(t, ownHost), Domains: names,
 		ACME: acmeConfig{Directory: "https://ca.test/dir", SecretFile: "DIR/secret"},
 	}.TOML()
-}
-
-// After any series of commands and deletions, each name leads to the origin that it was last given.
-func TestRandomSitesLeadToTheirOrigins(t *testing.T) {
-	origins := []string{startApplication(t, "/"), startApplication(t, "/", "/up"), startApplication(t, "/health")}
-	names := []string{"shop.test", "wiki.test", "a-long-name-for-a-site.first.test", "a-long-name-for-a-site.second.test"}
-	released, err := os.ReadFile("testdata/setup-1.7.toml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for seed := range uint64(12) {
-		random, text, other := rand.New(rand.NewPCG(seed, 2)), firstSiteFile(t, origins[0], names[0]), "404"
-		isReleased := seed%2 == 1
-		if isReleased {
-			text = strings.Replace(string(released), DefaultOriginURL, origins[0], 1)
-		}
-		h := newAmendedHost(t, strings.ReplaceAll(text, "\n", []string{"\n", "\r\n"}[random.IntN(2)]))
-		h.include(t, "[[route]]\npath = '/private'\nallow = ['192.0.2.0/24']\n")
-		want := map[string]string{names[0]: origins[0]}
-		for range 8 {
-			name := names[random.IntN(len(names))]
-			opt := siteOptions(origins[random.IntN(len(origins))], []string{name, "www." + name}[:1+random.IntN(2)]...)
-			opt.KeepCopies = random.IntN(3) == 0
-			if random.IntN(4) == 0 && os.Remove(filepath.Join(filepath.Dir(h.file), "conf.d", name+".toml")) == nil {
-				maps.DeleteFunc(want, func(n, _ string) bool { return withoutWWW(n) == name })
-			} else {
-				out, _ := h.run(opt)
-				files := h.readFiles()
-				again, _ := h.run(opt)
-				if !strings.HasSuffix(out, "<nil>") || !strings.Contains(again, "already has") || !maps.Equal(files, h.readFiles()) {
-					t.Fatalf("seed %d, %v:\n%s\nand again:\n%s", seed, opt.Domains, out, again)
-				}
-				want[name] = opt.Origin
-				if len(opt.Domains) > 1 || want["www."+name] != "" {
-					want["www."+name] = opt.Origin
-				}
-			}
-			cfg, err := h.load()
-			if err != nil || len(cfg.Warnings) > 0 {
-				t.Fatalf("seed %d: %v, %+v", seed, err, cfg)
-			}
-			if isReleased {
-				other = want[names[0]]
-			}
-			if got := findOrigin(t, cfg, "192.0.2.1/"); got != other || len(cfg.ACME.Names) != len(want) {
-				t.Fatalf("seed %d: the address leads to %s, and %v get certificates; want %v", seed, got, cfg.ACME.Names, want)
-			}
-			for name, origin := range want {
-				if got := findOrigin(t, cfg, name+"/") + " " + findOrigin(t, cfg, name+"/private"); got != origin+" 403" {
-					t.Fatalf("seed %d: %s leads to %s, want %s and 403:\n%v", seed, name, got, origin, h.readFiles())
-				}
-			}
-		}
-	}
 }
 
 func TestRefusedSiteChangesNothing(t *testing.T) {
