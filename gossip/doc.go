@@ -22,4 +22,15 @@
 // A peer whose beats stop arriving by multicast or broadcast is asked for them by unicast, at the
 // same port (direct.go). The agent stores the peers' addresses ([Gossiper.PeerAddresses]), so this
 // also works after a restart.
+//
+// # Limits of unicast
+//
+// A peer that does not answer is asked less and less often, and the datagrams per second are
+// bounded. An answer has at most three times the bytes of the question, so the agent is no
+// amplifier. Of several agents that share one address and port, only the newest gets unicast. The
+// agent also rejoins the group now and then, which may be enough for a switch.
+//
+// With memberlist, the nodes that departed last keep getting beats, so service resumes within three
+// beats after a partition heals. If one side runs 1.4 or older, or was restarted meanwhile, it
+// waits for the next retry of the seeds.
 package gossip

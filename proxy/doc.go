@@ -51,4 +51,20 @@
 // Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal. The
 // settings of routes are in package route, internal/router interprets them, and their rules are
 // under internal/filter.
+//
+// # Keep-alive
+//
+// If a client gets a final response while it waits for 100 Continue, it may or may not send the
+// body. That response therefore closes the connection, except for the challenge in an NTLM or
+// Negotiate handshake.
+//
+// If a server closes a connection just as a request is sent, an idempotent request is retried. A
+// POST or streamed upload is never sent twice, so it reuses a connection only if the server's past
+// behavior shows that to be safe.
+//
+// # Forwarded
+//
+// In a trusted proxy's Forwarded header, only the element with the client's address counts, and its
+// host only if that header also supplies the address. Parameters other than for, by, host and proto
+// are dropped. In a list in X-Forwarded-Host, the entry of the outermost trusted proxy counts.
 package proxy

@@ -3,7 +3,6 @@
 //
 // A [Meter] measures the local web server, learns its capacity and limits it in an overload. [Live]
 // records this agent's requests to a member, and [NewSnapshot] compares the members of each farm.
-// contrib/docs/internals/architecture.md maps these mechanisms to files.
 //
 // # Terms
 //
@@ -39,4 +38,80 @@
 //	tmem, amem  Stats.MemTotal, Stats.MemAvailable (bytes)
 //	numbacked   Service.Served
 //	tatime      Service.ServeTime
+//
+// # The mechanisms of auto
+//
+// Each entry has the mechanism's files, the bound on its harm, and a test that fails without it.
+// Before adding a mechanism, compare TestWorkloadGeneratedSites with and without it.
+//
+//   - Cost, ties, sessions (candidacy/by_traffic.go): least connections among equals.
+//     TestByTraffic.
+//   - Weights (candidacy/by_traffic_weights.go): a member's share of the requests in flight.
+//     TestAutoRespectsWeights.
+//   - Current load (reported_load.go): an old report yields to a lower beat.
+//     TestWorkloadsWithManyFronts.
+//   - Other work (other_work.go, host_history.go, open_requests.go): a host looks at most full;
+//     nothing changes if all are alike. TestOtherWorkLooksAtMostFull.
+//   - Refusals (candidacy/or_else.go): two per request. TestOrElse.
+//   - Recent errors (candidacy/by_error.go): end with a success. TestWorkloadsAfterAnOutage.
+//   - Slow members (penalty.go, class.go): a tenth of the share remains. TestLocalHostIsPreferred.
+//   - Implausibly quick members (penalty.go, class.go): half of the share remains.
+//     TestWorkloadsWithADefaultPage.
+//   - Demotion for errors and 4xx (outlier.go, rejection.go): half of a farm, with trial requests.
+//     TestWorkloadsWithOneBadMember.
+//   - Learned capacity (capacity.go, path_times.go): at least half of the median.
+//     TestWorkloadsWithLearnedCapacity.
+//   - Refuted capacity (farm_capacity.go, relative_time.go): counts as the median.
+//     TestGuaranteeGuessedCapacityYieldsToMeasurements.
+//   - Overload limit (overload.go, backlog_evidence.go, limiter.go, admission.go): doubles while
+//     that raises the throughput. TestLimitHoldsForHours.
+//   - Paths with their own workers (own_workers.go): one more place per quick response, and few
+//     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
+//   - Calls that only wait (idle_places.go): two more places than were open beside two timely
+//     pages. TestLongPollsHideNoCrawler.
+//   - Turns in advance (early_admission.go): twice the limit; none beside a far lighter group.
+//     TestCheapPageTakesItsTurnInAdvance.
+//   - Order of the queue (fair_queue.go): only reorders; an eighth of the turns is free.
+//     TestVisitorsPassACrawler.
+//   - Costly searches last (fair_queue.go): only anonymous queries; a sixteenth of the time
+//     remains. TestCostlySearchesGoLast.
+//   - Newest page first (fair_queue.go): only page loads, and while four have waited 2 s.
+//     TestNewestNavigationGoesFirstInAStandingQueue.
+//   - Strangers (proxy/internal/overload/history.go): only reorders; ends with the third request.
+//     TestNewVisitorsPassACrawlerWithManyAddresses.
+//   - Reload page (proxy/reputation.go, proxy/internal/reloadpage): once per navigation, and only
+//     in a queue. TestReloadPageInBrowsers.
+//   - Sessions leave a broken member (session_failures.go): only clients that have met a failure,
+//     unless it is demoted. TestRandomSessionFaults.
+//   - Sessions stay in a shared fault (doubted.go): 10 s. TestSessionsStayWhileChecksFailInTurn.
+//   - Long polls (activity.go, proxy/activity.go): a verdict lasts 30 s.
+//     TestWorkloadsWithIdleStreams.
+//   - Stalled members (proxy/overdue.go): ends with a timely response.
+//     TestWorkloadsWithDeploysAndPauses.
+//
+// To judge a part of the overload limit, turn it off and count the model sites that miss their
+// bounds, with "go test ./gossip/node -overload.seeds 40". Some miss with every part on. Also
+// compare whole agents under a flood, because the model has only one meter and no HTTP.
+//
+// # The queue in an overload
+//
+// A request passes the queue only if it takes no turn from a lighter user of the server. A URL with
+// a query counts as another path than one without, so /?s=word is not the home page.
+//
+// Each queued request belongs to its network, to its kind and, if its address has not yet behaved
+// like a visitor, to the strangers. A kind has one host, method, type of request, use of
+// credentials and source of Referer. Strangers that repeat their URL, as browsers do after the
+// reload page, form a second group. If few do, the others are taken for a crawler, and those who
+// have returned go first.
+//
+// Paths decide only between requests whose groups rank equally, and only once a limit has passed
+// its experiment. So searches from the site's own form still precede a flood without a Referer. The
+// queue of a static server ignores paths.
+//
+// # A member's health
+//
+// On a path that has never responded, only a browser's page load can hang, because other requests
+// may be long polls. A request that may be in another agent's queue counts only once that member
+// stops serving. A deployment discards failed pages and hangs. A demoted member stays failing when
+// the better members leave, until it serves such a request.
 package node

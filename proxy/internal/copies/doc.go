@@ -23,6 +23,29 @@
 //	crowd.go      the use instead of a queue, and the checks for hidden variants
 //	wait.go       how either ends the wait of a request
 //	explain.go    why a URL has no copy
+//
+// # Scheduling
+//
+// The store has no goroutine of its own. Visits, the end of a fetch and a tick from the agent's
+// copykeeper advance its schedule. That component also carries the copies to the next process. A
+// hang ends a reader's wait by the same path as a disconnect, so it works in every queue.
+//
+// Fetches run in this order: pages that have left the sitemap; visited pages, styles and scripts;
+// changed pages; due renewals; visited images and fonts; new listed pages; early renewals and
+// further tries. Those that settle a doubt or confirm an outage have their own limits.
+//
+// # Hangs
+//
+// When a request with a copy waits while the farm answers no page, the store requests another page,
+// if possible a rarely read one. If that is not answered either, readers get their copies at once,
+// so that no backlog grows in the application. A few requests are still tried. A very quick answer
+// proves nothing, because it may come from the web server's own cache.
+//
+// # Hidden variants
+//
+// In a crowd, checks and renewals go to the member that made the copy, where the chain allows it,
+// so a page may name its host. Several checks from different networks must pass before a body is
+// shared, and they continue while it is.
 package copies
 
 import (

@@ -5,6 +5,25 @@
 // this order: [Admitter], [Dispatcher], [RequestEditor], [InterimEditor], [PageFinder] and
 // [ResponseEditor]. The subpackages hold the filters, and the router's table ruleKinds orders them
 // within a phase.
+//
+// # Larger rules
+//
+// An access rule also implements [Guard], and is listed in accessKeys in agent/config/access.go. It
+// is then inherited, guards rewritten paths and enters the access digest. proxy/pipeline_test.go
+// has a complete one. For the rest, follow forward_auth:
+//
+//   - A table of settings goes into everyTable in agent/config/reference_test.go, and needs a
+//     heading in the reference.
+//   - A farm is resolved with farmForTarget, passed to the filter with newFarm, and added to
+//     balancedRoutes in agent/routes.go, so that the agent tracks its members.
+//   - A rule that sets headers that members trust implements [Reserver].
+//   - Memory per request or client comes from a share in Memory, which limits.md lists.
+//   - Large data that only Admit needs stays in [Site], because long requests retain their filters
+//     across reloads.
+//   - A rule with its own label in logs and metrics adds a reason to package failure and to
+//     reasons.md.
+//   - An access rule that convert writes goes into its dropLine and restrictsAccess, so that an
+//     invalid value closes the route.
 package filter
 
 import (

@@ -22,4 +22,19 @@
 // One mutex guards a connection and its streams. Exported methods and the entry points of
 // goroutines and timers lock it, and unlock it with defer so that a panic releases it. All other
 // functions expect it to be held, unless documented otherwise.
+//
+// # What clients and members see
+//
+//   - Headers keep their order and get their usual capitalization. Several Cookie headers are
+//     joined.
+//   - A WebSocket reaches the member as an HTTP/1.1 upgrade, and a 2xx in reply becomes a 502.
+//   - After an early response, the rest of the request is discarded and the stream is reset with
+//     NO_ERROR, at once for gRPC. An early 2xx response to an upload of unknown length loses its
+//     Content-Length, or curl 7 would hang.
+//   - The most urgent response is sent first, and equal ones take turns. Some turns go to the
+//     response that has waited longest, so none starves.
+//   - A connection ends with two GOAWAY frames a round trip apart, so no request in transit is
+//     lost.
+//   - While a client's share of the memory is used up, each of its connections can still run one
+//     upload and one other request.
 package h2

@@ -8,4 +8,13 @@
 //
 // Each stream has a goroutine. Another one may read its body, and any may set deadlines or reset
 // it.
+//
+// # Flow control
+//
+// An upload's window grows while the member keeps up and the memory budget allows. It cannot shrink
+// before the request ends, so growth leaves a part of the budget free. An upload whose window may
+// not grow is read at a sixth of the window per round trip.
+//
+// Less urgent responses keep a small share of a busy connection, and a response that the client
+// does not read holds up no other.
 package h3

@@ -7,6 +7,18 @@
 // No directive is dropped silently: it appears next to a line of the result or in the list of
 // remarks. An unconverted directive that could deny requests fails closed: all requests in its
 // scope get 403, and the scope is said to be closed.
+//
+// # Values that are not constant
+//
+// The environment can override HAProxy's presetenv and ${NAME-default}, so these are used only
+// where they cannot admit a request. A .if that depends on anything but numbers and known variables
+// closes the sections that it touches, unless it only has settings such as timeouts. An nginx
+// variable is no constant if an if, a named capture, a script or an auth_request could change it,
+// or if break or limit_except could skip its set.
+//
+// For a single site file, the main file is located only to resolve relative includes, and is not
+// read. A wildcard or optional include without matches closes nothing, unless its directory cannot
+// be read or located.
 package convert
 
 import (

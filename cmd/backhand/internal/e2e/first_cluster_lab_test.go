@@ -1,3 +1,5 @@
+//go:build long
+
 package e2e
 
 import (
@@ -43,6 +45,7 @@ func TestFirstCluster(t *testing.T) {
 	c.expectMap(c.urlIn("The cluster map"))
 
 	c.follow("A backup front")
+	c.follow("Copying the files")
 	c.expectChains(c.fronts[1])
 	c.waitForPage(sharedV4, "http://"+sharedV4+"/")
 	c.fronts[0].runUntilSuccess("backhand addresses --list | grep 'holder: front.*standby: front'")
@@ -61,6 +64,11 @@ func TestFirstCluster(t *testing.T) {
 	for _, front := range c.fronts { // the address has no certificate
 		c.waitForPage(front.Addr.String(), fmt.Sprintf("http://%v/", front.Addr))
 		c.expectChains(front)
+	}
+
+	c.follow("Deploying")
+	for _, member := range c.members {
+		member.run("grep -x v42 /run/release")
 	}
 
 	c.publish("wiki.example.com. 60 IN A " + sharedV4)
@@ -91,6 +99,8 @@ type firstCluster struct {
 	outsider        *lab.Host         // in another network
 	sections        map[string]string // the text by heading, until follow has applied it
 	record          *dns.A            // set by the page's zone block
+	printed         string            // the output of all commands so far
+	copyCommand     string            // the line that copies the files to the second front
 }
 
 // installAgent installs /mnt/backhand and its services as the package does. TestPackages covers
@@ -138,6 +148,8 @@ func startFirstCluster(t *testing.T) *firstCluster {
 		h.run("nft add rule inet guide input tcp dport '{ 80, 443 }' accept")
 	}
 	for _, h := range c.members {
+		c.writeFile(h, "/usr/local/bin/install-release", "#!/bin/sh\necho $1 >/run/release\n")
+		h.run("chmod +x /usr/local/bin/install-release")
 		c.serveShop(h)
 		c.serveWiki(h)
 	}
@@ -169,7 +181,7 @@ func (c *firstCluster) serveShop(h *scratchHost) {
 			fmt.Fprint(w, "<urlset><url><loc>/about</loc></url></urlset>")
 			return
 		}
-		if !slices.Contains([]string{"/", "/cart", "/about"}, r.URL.Path) {
+		if !slices.Contains([]string{"/", "/thumbnails", "/about"}, r.URL.Path) {
 			http.NotFound(w, r)
 			return
 		}
@@ -216,8 +228,8 @@ func (c *firstCluster) writeFile(h *scratchHost, name, text string) {
 // hostsNamed returns the hosts for a name on the page.
 func (c *firstCluster) hostsNamed(name string) []*scratchHost {
 	c.t.Helper()
-	if name == "fronts" {
-		return c.fronts
+	if name == "members" {
+		return c.members
 	}
 	for _, h := range slices.Concat(c.fronts, c.members) {
 		if h.name == name {
@@ -236,6 +248,7 @@ func (c *firstCluster) follow(heading string) (output string) {
 	if blocks == nil {
 		c.t.Fatalf("the page has no section %q with code", heading)
 	}
+	copiesFiles := strings.Contains(c.sections[heading], "(#copying-the-files)")
 	delete(c.sections, heading)
 	for _, block := range blocks {
 		switch language, text := block[1], block[2]; language {
@@ -244,17 +257,22 @@ func (c *firstCluster) follow(heading string) (output string) {
 		case "toml":
 			c.editConfig(text)
 		case "zone":
-			c.publish(text)
+			for record := range strings.Lines(text) {
+				c.publish(record)
+			}
 		default:
 			c.t.Fatalf("cannot apply this block of %q:\n%s", heading, block[0])
 		}
+	}
+	if copiesFiles {
+		output += c.runCommands(c.copyCommand)
 	}
 	c.t.Logf("%s:\n%s", heading, output)
 	return output
 }
 
 // runCommands runs each line on the hosts that its prompt names. It turns a pipe into ssh into a
-// command that runs directly on the target host.
+// command that runs directly on the target host. setup must have printed that command.
 func (c *firstCluster) runCommands(block string) (output string) {
 	c.t.Helper()
 	for line := range strings.Lines(regexp.MustCompile(`\|\n +`).ReplaceAllString(block, "| ")) {
@@ -263,14 +281,22 @@ func (c *firstCluster) runCommands(block string) (output string) {
 			command = strings.TrimSpace(command) + " --acme-directory https://ca.example.com:14000/dir\n"
 		}
 		local, remote, hasSSH := strings.Cut(command, " | ssh ")
+		if strings.HasPrefix(local, "sudo tar") {
+			c.copyCommand = line
+		}
 		for _, h := range c.hostsNamed(prompt) {
 			out := h.run(withoutSudo + local)
 			if hasSSH {
 				target, script, _ := strings.Cut(remote, " ")
+				if !strings.Contains(c.printed, local+" | ssh HOST "+script) {
+					c.t.Errorf("setup has not printed %q:\n%s", command, c.printed)
+				}
+				script = strings.Trim(script, "'\n")
 				var err error
 				out, err = c.hostsNamed(target)[0].tryRun(withoutSudo+script, out)
 				c.must(err)
 			}
+			c.printed += out
 			output += h.name + "$ " + command + out
 		}
 	}
@@ -371,19 +397,19 @@ func (c *firstCluster) expectMembersJoin() {
 	}
 }
 
-// expectChains requires that a client with a session stays on one member for /cart, but not for /.
-// The chain that setup wrote would keep it there for both.
+// expectChains requires that a client with a session stays on one member for /, as setup's chain
+// says, but not for the path that has the classic chain.
 func (c *firstCluster) expectChains(front *scratchHost) {
 	site := fmt.Sprint("http://", front.Addr)
 	c.waitForAllMembers(c.client.HTTPClient(c.t), site+"/")
 	client := c.client.HTTPClient(c.t)
 	client.Jar, _ = cookiejar.New(nil) // it fails only for options
-	first, err := fetchOK(client, site+"/cart")
+	first, err := fetchOK(client, site+"/")
 	c.must(err)
-	c.waitForAllMembers(client, site+"/")
+	c.waitForAllMembers(client, site+"/thumbnails")
 	for range 20 {
-		if got, err := fetchOK(client, site+"/cart"); got != first {
-			c.t.Fatalf("/cart at %s returns %q (%v) after %q", front.name, got, err, first)
+		if got, err := fetchOK(client, site+"/"); got != first {
+			c.t.Fatalf("/ at %s returns %q (%v) after %q", front.name, got, err, first)
 		}
 	}
 }
@@ -392,7 +418,7 @@ func (c *firstCluster) expectChains(front *scratchHost) {
 func (c *firstCluster) expectMap(url string) {
 	page, err := fetchOK(c.client.HTTPClient(c.t), url)
 	c.must(err)
-	for _, want := range []string{"front1", "www1", "www2", "/cart"} {
+	for _, want := range []string{"front1", "www1", "www2", "/thumbnails"} {
 		if !strings.Contains(page, want) {
 			c.t.Errorf("the cluster map lacks %s", want)
 		}
