@@ -29,8 +29,9 @@ func commonAffixLengths(names []string) (prefixLen, suffixLen int) {
 	return prefixLen, suffixLen
 }
 
-// compareNatural compares names in natural order, so that www2 sorts before www10.
-func compareNatural(a, b string) int {
+// CompareNatural compares names or versions in natural order, so that www2 sorts before www10, and
+// v1.9 before v1.10.
+func CompareNatural(a, b string) int {
 	digits := func(s string) (n int) {
 		for n < len(s) && '0' <= s[n] && s[n] <= '9' {
 			n++

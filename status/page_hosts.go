@@ -58,7 +58,7 @@ func (p page) groupByHost() (hosts []*mapHost) {
 		h.FilteredOut = !slices.ContainsFunc(h.rows, p.Options.matchesRow)
 	}
 	slices.SortStableFunc(hosts, func(a, b *mapHost) int {
-		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), compareNatural(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), CompareNatural(a.Name, b.Name))
 	})
 	return hosts
 }

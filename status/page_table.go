@@ -189,9 +189,9 @@ func (f memberAttribute) compare(a, b *Row) (c int) {
 	if f.sortValue != nil {
 		c = cmp.Compare(f.sortValue(b), f.sortValue(a))
 	} else {
-		c = compareNatural(f.text(*a), f.text(*b))
+		c = CompareNatural(f.text(*a), f.text(*b))
 	}
-	return cmp.Or(c, compareNatural(a.Name, b.Name))
+	return cmp.Or(c, CompareNatural(a.Name, b.Name))
 }
 
 // paginate returns the rows of the selected page and links to all pages.

@@ -408,7 +408,7 @@ func (v *View) timelineTable(width int) textTable {
 		{title: "REASON", isSentence: true},
 	}}
 	rows := slices.SortedStableFunc(slices.Values(v.Rows), func(a, b Row) int {
-		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), compareNatural(a.Name, b.Name))
+		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), CompareNatural(a.Name, b.Name))
 	})
 	tenths := []rune("▁▂▂▃▄▅▅▆▇█")
 	for i, name := range distinctNames(rows) {

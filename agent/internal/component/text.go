@@ -7,13 +7,14 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 const maxListedItems = 8 // per log line or finding
 
 // JoinTruncated sorts all, joins the first maxListedItems, and appends the number of others.
 func JoinTruncated(all []string) string {
-	slices.Sort(all)
+	slices.SortFunc(all, status.CompareNatural)
 	text := strings.Join(all[:min(len(all), maxListedItems)], "; ")
 	if more := len(all) - maxListedItems; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -165,9 +164,8 @@ func (d *Deployer) findMixedReleases(s *node.Snapshot, now time.Time) (found []s
 			continue
 		}
 		var versions []string
-		names := groupByVersion(f, s.Clock(now))
-		for _, version := range slices.Sorted(maps.Keys(names)) {
-			versions = append(versions, version+" on "+rollout.JoinNames(names[version]))
+		for version, names := range groupByVersion(f, s.Clock(now)) {
+			versions = append(versions, version+" on "+rollout.JoinNames(names))
 		}
 		problem := fmt.Sprintf("farm %s runs several versions, and no deployment is in progress (%s)",
 			f.Name, component.JoinTruncated(versions))
