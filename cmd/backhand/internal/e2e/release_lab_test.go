@@ -52,12 +52,12 @@ func TestReleaseInUse(t *testing.T) {
 		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
 		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },
-		"upgrade from 1.8": func(t *testing.T) {
-			debs := buildOld(t, "1.8")
+		"upgrade from 1.9": func(t *testing.T) {
+			debs := buildOld(t, "1.9")
 			runConcurrently(t, map[string]func(*testing.T){
-				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.8.0") },
+				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.9.0") },
 				"cluster": func(t *testing.T) {
-					testUpgradeAndRollback(t, debIn(debs+"/old", "1.8.0"), debIn(debs, release))
+					testUpgradeAndRollback(t, debIn(debs+"/old", "1.9.0"), debIn(debs, release))
 				},
 			})
 		},

@@ -14,11 +14,11 @@ import (
 )
 
 // testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of
-// release 1.8 to the current one and back, one host at a time and under load. Every step ends with
+// release 1.9 to the current one and back, one host at a time and under load. Every step ends with
 // a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.8", func() {
+	c.step("create state on 1.9", func() {
 		c.deploy(c.www1, "v41", "--grace 0s")
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
@@ -73,12 +73,12 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.8 rejects", func() {
-		c.www1.run(`sed -i '/^\[node\]/a labels = ["rack=r1"]' ` + packagedConfig + "; backhand reload")
-		c.www1.install(oldDeb, "labels", "The old agent is still serving")
+	c.step("try to roll back with a setting that 1.9 rejects", func() {
+		c.www1.run(`sed -i '/^\[node\]/a rack = "r1"' ` + packagedConfig)
+		c.www1.install(oldDeb, "rack", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^labels/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run("sed -i /^rack/d " + packagedConfig + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
 	renameRoute(c.lb1, "store")
