@@ -228,6 +228,9 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) 
 			w.busySlots = float64(live.Active())
 		}
 	}
+	if n := m.member.Node; m.member.Answers() && !m.member.Self && n.Age(h.lastSampleAt) > n.Beats(2) {
+		w.requestRate, w.errorRate = sentRate, 0 // it may have died since its last beat
+	}
 	failureRate := p.failed.advanceTo(live.Failed()) / seconds
 	if p.condition == Lost {
 		p.lostAt = h.lastSampleAt

@@ -116,6 +116,13 @@ func TestSharesOfAQuietSiteReachBackToTheLastChange(t *testing.T) {
 	wantTexts(t, "the other host", s.mapLine(t, "", "www2"), "100% www2")
 }
 
+func TestDeadHostLosesItsShareWithItsBeats(t *testing.T) {
+	s := newSimCluster(2).advance(20)
+	s.silent["www1"] = true
+	s.advance(12) // two late beats, and the 10 s that a share covers
+	wantTexts(t, "the other host", s.mapLine(t, "", "www2"), "100% www2")
+}
+
 func TestSharesOfStaticServersAreThoseOfThisAgent(t *testing.T) {
 	s := newSimCluster(1)
 	s.physicals = []node.Physical{physical("web", "app1", "http://10.58.9.1/")}
