@@ -27,8 +27,8 @@ const (
 
 var (
 	// sharedCookie matches the names of cookies that any host can read. Rails, Django and WordPress
-	// keep their sessions in the cookie or in the database.
-	sharedCookie = regexp.MustCompile(`^(_.*_session|sessionid|(wordpress|wp|woocommerce)[_-].*)$|(?i:[cx]srf|antiforgery)`)
+	// keep their sessions in the cookie or in the database. The agent's own are seen through a front.
+	sharedCookie = regexp.MustCompile(`^(_.*_session|sessionid|BACKHAND(_.*)?|(wordpress|wp|woocommerce)[_-].*)$|(?i:[cx]srf|antiforgery)`)
 	sessionName  = regexp.MustCompile(`(?i)sess|sid$`)
 	// opaqueID matches a key to data on the server. A value that holds the data itself is longer, or
 	// has the dots of a signed token.

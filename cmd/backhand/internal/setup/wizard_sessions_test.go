@@ -27,6 +27,8 @@ func TestSessionCookiesAreFoundByLooking(t *testing.T) {
 		".AspNetCore.Antiforgery.x" + id:                   "",
 		"_shop_session" + id:                               "",
 		"sessionid" + id:                                   "",
+		"BACKHAND" + id:                                    "",
+		"BACKHAND_SCOPE" + id:                              "",
 		"csrftoken" + id:                                   "",
 		"wp_woocommerce_session_1" + id:                    "",
 		"wordpress_test_cookie=WP%20Cookie":                "",
