@@ -69,9 +69,10 @@ func fullNode(t *testing.T, sequence, farms int) node.Node {
 // beat. A field that Table.mergePart or applyNodeBlock overlooks therefore gets lost, but only with
 // some numbers of farms and some orders of arrival.
 func TestEveryFieldSurvivesABeatOfSeveralParts(t *testing.T) {
+	// The receiver sets these fields, or they are not meant for its table.
+	notInTable := []string{"Heard", "From", "Key", "Untrusted", "Kept", "Asks", "Groups"}
 	options := cmp.Options{
-		// The receiver sets these fields, or they are not meant for its table.
-		cmpopts.IgnoreFields(node.Node{}, "Heard", "From", "Key", "Untrusted", "Kept", "Asks", "Groups"),
+		cmpopts.IgnoreFields(node.Node{}, notInTable...),
 		cmpopts.EquateComparable(netip.AddrPort{}),
 		cmpopts.EquateApprox(0, 1e-4), // shares are sent as integers
 		cmpopts.SortSlices(func(a, b node.Traffic) bool { return a.Farm < b.Farm }),
@@ -96,9 +97,11 @@ func TestEveryFieldSurvivesABeatOfSeveralParts(t *testing.T) {
 					t.Fatal(err)
 				}
 				table.Observe(&b, senderAddr, start.Add(time.Duration(sequence)*time.Second))
-				got := reflect.ValueOf(table.AppendNodes(nil)[0].Stats)
-				if lost := zeroFields(got); sequence > 1 && lost != nil {
-					t.Fatalf("%d farms, beat %d: Stats lacks %v after %d of %d parts: keep the last value in applyNodeBlock",
+				got := table.AppendNodes(nil)[0]
+				lost := slices.Concat(zeroFields(reflect.ValueOf(*got)), zeroFields(reflect.ValueOf(got.Stats)))
+				lost = slices.DeleteFunc(lost, func(name string) bool { return slices.Contains(notInTable, name) })
+				if sequence > 1 && len(lost) > 0 {
+					t.Fatalf("%d farms, beat %d: the node lacks %v after %d of %d parts: keep the last value in applyNodeBlock",
 						farms, sequence, lost, i+1, len(parts))
 				}
 			}

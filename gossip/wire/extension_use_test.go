@@ -39,6 +39,17 @@ func TestHostUseArrivesOnce(t *testing.T) {
 	}
 }
 
+// New values belong after the unit's name, or agents of 1.10 would misread them.
+func TestHostUseOfRelease110IsRead(t *testing.T) {
+	var n node.Node
+	value := "\x00\x00\x07\xd0\x27\x10\x13\x88\x09\xc4\x03\xe8\x09a.service"
+	NewParser(webCluster).parseHostUse(&reader{b: []byte(value)}, &n)
+	want := node.HostUse{Cores: 2, CPU: 1, Stolen: .5, DiskWait: .25, MemoryWait: .1, Unit: "a.service"}
+	if n.Stats.Use != want {
+		t.Errorf("got %+v, want %+v", n.Stats.Use, want)
+	}
+}
+
 func FuzzHostUse(f *testing.F) {
 	f.Add([]byte("\x00\x00\x07\xd0\x27\x10\xff\xff\x00\x00\x00\x01\x09a.service"))
 	f.Add([]byte("\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x04\x1b[2J"))
