@@ -196,14 +196,14 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 // admissionShares holds each group's recent use of the server, in average pages. Counting its
 // waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
-	networks, kinds, paths [queueBuckets]float32
+	networks, kinds, paths groupUse
 	reputations            [numReputations]float32
 	total                  float32
 	returning              float32 // the recent share of strangers that return
 	pageSeconds            float64 // recent mean time at the server
 }
 
-const queueBuckets, numReputations = 1024, 4
+const numReputations = 4
 
 // The values of QueueGroups.Standing that have a meaning here.
 const reputationStranger, reputationReturning = 1, 2
@@ -212,19 +212,17 @@ const reputationStranger, reputationReturning = 1, 2
 // charge.
 func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 	const halfLife = 64 // pages
-	for _, share := range [...]*float32{
-		&s.networks[g.Network%queueBuckets], &s.kinds[g.Kind%queueBuckets], &s.reputations[g.Standing%numReputations],
-		&s.paths[path%queueBuckets], &s.total,
-	} {
+	s.networks.add(g.Network, pages)
+	s.kinds.add(g.Kind, pages)
+	s.paths.add(path, pages)
+	for _, share := range [...]*float32{&s.reputations[g.Standing%numReputations], &s.total} {
 		*share = max(*share+pages, 0)
 	}
 	if s.total >= 2*halfLife {
 		s.total /= 2
-		for i := range queueBuckets {
-			s.networks[i] /= 2
-			s.kinds[i] /= 2
-			s.paths[i] /= 2
-		}
+		s.networks.halve()
+		s.kinds.halve()
+		s.paths.halve()
 		for i := range s.reputations {
 			s.reputations[i] /= 2
 		}
@@ -236,7 +234,7 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 // light. It would otherwise precede the posts, which count as one heavy path, and displace several.
 func (s *admissionShares) rankPath(path uint32, isCostlySearch bool) int {
 	const mediumShare, heavyShare = 1.0 / 16, 1.0 / 4
-	switch pages := s.paths[path%queueBuckets]; {
+	switch pages := s.paths.of(path); {
 	case pages <= mediumShare*s.total:
 		return 0
 	case isCostlySearch:
@@ -253,7 +251,7 @@ func (s *admissionShares) rankPath(path uint32, isCostlySearch bool) int {
 func (s *admissionShares) excess(g QueueGroups) float32 {
 	const networkWeight = 4
 	free := s.total / 8
-	excess := networkWeight*max(s.networks[g.Network%queueBuckets]-free, 0) + max(s.kinds[g.Kind%queueBuckets]-free, 0)
+	excess := networkWeight*max(s.networks.of(g.Network)-free, 0) + max(s.kinds.of(g.Kind)-free, 0)
 	if g.Standing != 0 {
 		excess += max(s.useOfReputation(g.Standing)-free, 0)
 	}

@@ -103,3 +103,18 @@ func TestQueueSharesTurnsWithACrawler(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedCounterDoesNotPutVisitorsBehindACrawler(t *testing.T) {
+	const crawler = 0x5a5a5a5a
+	for _, visitors := range []uint32{crawler + 1, crawler + groupCounters} {
+		var q FairQueue[string]
+		for range 40 {
+			q.Admit(q.Add(at(0), "crawler", QueueGroups{Network: crawler}))
+		}
+		q.Add(at(1), "crawler", QueueGroups{Network: crawler})
+		q.Add(at(2), "visitor", QueueGroups{Network: visitors})
+		if got := q.Next(at(3), nil).Value; got != "visitor" {
+			t.Errorf("with the hashes %#x and %#x, the %s goes first", crawler, visitors, got)
+		}
+	}
+}
