@@ -42,7 +42,8 @@ func (s *Snapshot) OtherWork(id ID) OtherWork {
 }
 
 // setOtherLoads sets the OtherLoad of the live candidates. It counts only what a member loses
-// beyond the member that loses least, so nothing changes if all hosts are alike.
+// beyond the member that loses least, so nothing changes if all hosts are alike. A physical may be
+// just as busy without saying so, and is left out.
 func (f *Farm) setOtherLoads(alive []*Member) {
 	least := [numLosses]loss{{share: 1, level: 1}, {share: 1, level: 1}, {share: 1, level: 1}}
 	for _, m := range alive {
@@ -59,11 +60,12 @@ func (f *Farm) setOtherLoads(alive []*Member) {
 	}
 }
 
-func (m *Member) losses() (none [numLosses]loss) {
+// losses returns the losses of the member's host, or nil if they are unknown.
+func (m *Member) losses() []loss {
 	if m.host == nil || m.host.losses == nil {
-		return none
+		return nil
 	}
-	return m.host.losses.losses
+	return m.host.losses.losses[:]
 }
 
 // OtherWork returns the other work on the member's host. A physical has none.

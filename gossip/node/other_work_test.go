@@ -3,6 +3,7 @@ package node
 import (
 	"math"
 	"net/netip"
+	"net/url"
 	"testing"
 	"time"
 )
@@ -12,6 +13,7 @@ type hostLab struct {
 	now         time.Time
 	live        *LiveSet
 	front, a, b *Node
+	physicals   []Physical
 	snapshot    *Snapshot
 }
 
@@ -44,7 +46,7 @@ func (l *hostLab) beat(count int) *hostLab {
 }
 
 func (l *hostLab) takeSnapshot() {
-	l.snapshot = NewSnapshot(Parts{Taken: l.now, Self: l.front.ID, Nodes: []*Node{l.front, l.a, l.b}, Live: l.live})
+	l.snapshot = NewSnapshot(Parts{Taken: l.now, Self: l.front.ID, Nodes: []*Node{l.front, l.a, l.b}, Physicals: l.physicals, Live: l.live})
 }
 
 func (l *hostLab) work() OtherWork { return l.snapshot.OtherWork(l.a.ID) }
@@ -189,6 +191,20 @@ func TestOtherWorkCountsOnlyIfHostsDiffer(t *testing.T) {
 		setRequests(l.b, c.requestsB)
 		if got := l.beat(20).load(); got != c.want || l.work().Share != c.a {
 			t.Errorf("%s: the share %v counts as %v requests, want %v", c.name, l.work().Share, got, c.want)
+		}
+	}
+}
+
+// A nightly job on all hosts must not move every request to those that have no agent.
+func TestPhysicalDoesNotCountAsIdle(t *testing.T) {
+	for otherCPU, want := range map[float64]float64{1: 0, 0: 4} {
+		l := newHostLab()
+		l.physicals = []Physical{{Farm: "web", Name: "static", URL: &url.URL{Scheme: "http", Host: "10.0.0.9"}}}
+		l.a.Stats.Use.CPU, l.b.Stats.Use.CPU = 1, otherCPU
+		farm := l.beat(20).snapshot.Farm("web")
+		if got := l.load(); got != want || len(farm.Candidates) != 3 {
+			t.Errorf("beside an agent that uses %v of its CPUs, a job counts as %v requests among %d candidates, want %v among 3",
+				otherCPU, got, len(farm.Candidates), want)
 		}
 	}
 }
