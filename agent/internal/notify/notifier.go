@@ -69,9 +69,10 @@ type Notifier struct {
 
 	// Only tick uses these.
 	problems    map[key]*problem
-	assessment  assessment     // of the last view
-	endings     map[key]string // see alert.ending; for the problems that this agent has seen
-	lost, sites []string       // during this incident
+	unreported  map[key]*problem // they outlast maxGap while their farm stays red
+	assessment  assessment       // of the last view
+	endings     map[key]string   // see alert.ending; for the problems that this agent has seen
+	lost, sites []string         // during this incident
 	intent      intent
 	dueFrom     time.Time // zero while no message is due
 	waitingFrom time.Time
@@ -94,6 +95,7 @@ type Notifier struct {
 
 type problem struct {
 	since, seenAt time.Time
+	redAt         time.Time // seenAt, or when its farm was last red
 	coarseKey     key
 	isDetail      bool
 }
@@ -106,8 +108,8 @@ type peerNote struct {
 // New returns a Notifier that has not started.
 func New(cfg Config) *Notifier {
 	return &Notifier{
-		cfg: cfg, problems: map[key]*problem{}, endings: map[key]string{}, seenAt: map[key]time.Time{},
-		peers: map[node.ID]peerNote{},
+		cfg: cfg, problems: map[key]*problem{}, unreported: map[key]*problem{}, endings: map[key]string{},
+		seenAt: map[key]time.Time{}, peers: map[node.ID]peerNote{},
 	}
 }
 
@@ -208,9 +210,11 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 	a := assess(view, n.cfg.Away())
 	n.assessment = a
 	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
+	n.trackRedFarms(view, now)
 	for _, o := range a.alerts {
-		p := cmp.Or(n.problems[o.key], &problem{since: now, coarseKey: o.coarseKey, isDetail: o.isDetail})
-		n.problems[o.key], p.seenAt = p, now
+		p := cmp.Or(n.problems[o.key], n.unreported[o.key], &problem{since: now, coarseKey: o.coarseKey, isDetail: o.isDetail})
+		n.problems[o.key], n.unreported[o.key] = p, p
+		p.seenAt, p.redAt = now, now
 		if !o.since.IsZero() && o.since.Before(p.since) {
 			p.since = o.since
 		}
@@ -224,6 +228,17 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 		}
 	}
 	return appendNew(slices.Sorted(maps.Keys(n.problems)), a.covered...)
+}
+
+// trackRedFarms updates n.unreported. The pages of an overloaded farm fail in waves, each of which
+// may be too short for a message.
+func (n *Notifier) trackRedFarms(view *status.View, now time.Time) {
+	maps.DeleteFunc(n.unreported, func(_ key, p *problem) bool { return now.Sub(p.redAt) > maxGap })
+	for _, c := range view.Verdict.Causes {
+		if p := n.unreported[subjectKey(status.AlertFarm, c.Farm)]; p != nil && c.Level == status.LevelErrors && c.Until.IsZero() {
+			p.redAt = now
+		}
+	}
 }
 
 // trackSites remembers the sites that fail when any agent sends a message. At the very start and end
@@ -286,6 +301,7 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	for _, k := range all {
 		if n.isReported(k, now) {
 			n.seenAt[k] = now
+			delete(n.unreported, k)
 		}
 	}
 }

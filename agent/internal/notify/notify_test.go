@@ -393,3 +393,23 @@ func TestFrontWithClientsSendsFirst(t *testing.T) {
 		})
 	}
 }
+
+func TestPagesThatFailInWaves(t *testing.T) {
+	hanging := status.Cause{Level: status.LevelErrors, Text: "hanging", Farm: "web"}
+	slow := status.Cause{Level: status.LevelLook, Text: "slow", Farm: "web"}
+	otherFarm := status.Cause{Level: status.LevelErrors, Text: "hanging", Farm: "wiki"}
+	for _, c := range []struct {
+		between status.Cause
+		want    []string
+	}{{hanging, []string{"web: page"}}, {slow, nil}, {otherFarm, nil}} {
+		runGroup(t, 3, func(g *group) {
+			for range 5 {
+				g.set(3, brokenPage)
+				time.Sleep(25 * time.Second)
+				g.set(3, c.between)
+				time.Sleep(35 * time.Second)
+			}
+			g.want(0, c.want...)
+		})
+	}
+}
