@@ -73,9 +73,10 @@ address = %q
 	ask(500) // warm up, so that fixed costs are not counted
 	before := memoryOf(t, p.Pid())
 	ask(conns)
-	// Stacks shrink in a garbage collection, and the runtime returns their memory after that.
+	// Stacks shrink in a garbage collection, and the runtime returns their memory after that. It
+	// spends 1% of the time on that, which achieves little on a busy machine.
 	var grown int
-	lab.Eventually(t, 30*time.Second, func() error {
+	lab.Eventually(t, 4*time.Minute, func() error {
 		res, err := http.Get("http://" + addr + "/backhand/metrics")
 		if err != nil {
 			return err

@@ -36,6 +36,7 @@ type labCluster struct {
 	agents  map[string]*lab.Process
 	files   map[string]string
 	gossip  string // additional [gossip] settings
+	isIdle  bool   // the agents see an idle machine, whatever else runs on it
 }
 
 func startLabCluster(t *testing.T) *labCluster {
@@ -103,7 +104,11 @@ accept = ["10.58.4.0/24"]
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := h.Start(t, c.program, command, "--config", file)
+	args := []string{c.program, command, "--config", file}
+	if c.isIdle {
+		args = append([]string{"unshare", "--mount", "sh", "testdata/idle_machine.sh", file + ".stat"}, args...)
+	}
+	p := h.Start(t, args[0], args[1:]...)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if err := p.WaitFor(ctx, "running"); err != nil {

@@ -243,6 +243,7 @@ type haproxyCluster struct {
 func startHAProxyCluster(t *testing.T, command, webServer, rest string) *haproxyCluster {
 	lab.Need(t, "root", "ip", "nft", "haproxy")
 	c := &haproxyCluster{labCluster: newHeartbeatLab(t, 2)}
+	c.isIdle = true // other work would lower the weights
 	c.first, c.second = c.members[0], c.members[1]
 	for _, h := range c.members {
 		o := startBlockingOrigin(t, h, webServer)

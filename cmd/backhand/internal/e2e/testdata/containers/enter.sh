@@ -8,7 +8,10 @@ set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 examples=$(realpath ../../../../contrib/examples)
 mount -t proc proc /proc
-for dir in "$1" /run /dev/shm /var/lib /var/tmp; do mount -t tmpfs tmpfs "$dir"; done
+mount -t tmpfs tmpfs "$1"
+cp -r "${here%/*}" "$examples" "$1" # the clone may be in a directory that is hidden next
+here=$1/testdata/containers examples=$1/examples
+for dir in /run /dev/shm /var/lib /var/tmp; do mount -t tmpfs tmpfs "$dir"; done
 cd "$1"
 ip link set lo up
 ip addr add 10.58.4.1/32 dev lo
