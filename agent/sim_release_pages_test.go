@@ -16,6 +16,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
@@ -246,15 +247,28 @@ func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
 //ci:slow
 func TestRollbackAdviceNamesNoUnhealthyRelease(t *testing.T) {
 	lab.Long(t)
-	simulateQuietSite(t, 2, cheapCheck, func(s *notifiedSite) {
-		h, options := s.members[0], drained
-		options.Version, options.HealthTimeout = "v2", 20*time.Second // too short for a message
-		s.wantError(s.wait(s.deploy(h, deadRelease, options)), "not healthy")
-		options.Version = "v1"
-		s.must(s.wait(s.deploy(h, goodRelease, options)))
-		s.setOutage(deadRelease)
-		s.wantMessages(2*time.Minute, "backhand deploy with the last version that worked")
-	})
+	for _, missesFailure := range []bool{false, true} {
+		simulateQuietSite(t, 2, cheapCheck, func(s *notifiedSite) {
+			h, peer, options := s.members[0], s.members[1], drained
+			options.Version, options.HealthTimeout = "v2", 20*time.Second // too short for a message
+			failing := s.deploy(h, deadRelease, options)
+			if missesFailure {
+				time.Sleep(27 * time.Second)
+				s.setFault(hostnettest.DropAll, h, peer)
+			}
+			s.wantError(s.wait(failing), "not healthy")
+			options.Version = "v1"
+			rollback := s.deploy(h, goodRelease, options)
+			time.Sleep(300 * time.Millisecond)
+			s.setFault(hostnettest.None, h, peer)
+			s.must(s.wait(rollback))
+			s.setOutage(deadRelease)
+			s.wantMessages(2*time.Minute, "backhand deploy with the last version that worked")
+			if text := fmt.Sprint(peer.agent.View().Verdict.Causes); strings.Contains(text, "with v2") {
+				s.errorf("%v advises the release that failed: %s", peer, text)
+			}
+		})
+	}
 }
 
 //ci:slow

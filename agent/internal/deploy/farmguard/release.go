@@ -24,6 +24,7 @@ type deployment struct {
 	isInstalling bool
 	isPending    bool
 	wasDown      bool   // before the program
+	failure      uint64 // the last Beat.Failure
 	badVersion   string // the label when a deployment was last seen to have failed, or to be bad
 	oldVersion   string // the label before the program
 	newVersion   string // the label after it, if the program has changed it
@@ -50,7 +51,10 @@ func (g *Guard) recordDeployment(m *node.Member, now time.Time) {
 		g.deployments[m.Key] = d
 	}
 	version, _ := m.Label(VersionLabel)
-	if beat.Step == rollout.Failed || beat.Verdict == rollout.Bad {
+	// A rollback may follow so quickly that no snapshot has the failed step.
+	hasNewFailure := isKnown && beat.Failure != 0 && beat.Failure != d.failure
+	d.failure = beat.Failure
+	if beat.Step == rollout.Failed || beat.Verdict == rollout.Bad || hasNewFailure {
 		d.seenAt, d.badVersion = now, version
 		g.deployments[m.Key] = d
 	}
