@@ -231,11 +231,13 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 }
 
 // trackRedFarms updates n.unreported. The pages of an overloaded farm fail in waves, each of which
-// may be too short for a message.
+// may be too short for a message. An outage is a problem of its own, and no pause between its start
+// and its end, at which only some pages fail.
 func (n *Notifier) trackRedFarms(view *status.View, now time.Time) {
 	maps.DeleteFunc(n.unreported, func(_ key, p *problem) bool { return now.Sub(p.redAt) > maxGap })
 	for _, c := range view.Verdict.Causes {
-		if p := n.unreported[subjectKey(status.AlertFarm, c.Farm)]; p != nil && c.Level == status.LevelErrors && c.Until.IsZero() {
+		isRed := c.Level == status.LevelErrors && c.Until.IsZero() && c.Alert != status.AlertOutage
+		if p := n.unreported[subjectKey(status.AlertFarm, c.Farm)]; p != nil && isRed {
 			p.redAt = now
 		}
 	}

@@ -413,3 +413,18 @@ func TestPagesThatFailInWaves(t *testing.T) {
 		})
 	}
 }
+
+// At the start and the end of an outage, only some pages seem to fail. These are not two waves.
+func TestShortOutageIsNoWave(t *testing.T) {
+	down := status.Cause{Level: status.LevelErrors, Text: "down", Alert: status.AlertOutage, Subject: "web", Farm: "web"}
+	runGroup(t, 3, func(g *group) {
+		g.set(3, brokenPage)
+		time.Sleep(10 * time.Second)
+		g.set(3, down)
+		time.Sleep(50 * time.Second)
+		g.set(3, brokenPage)
+		time.Sleep(25 * time.Second)
+		g.set(3)
+		g.want(5 * time.Minute)
+	})
+}
