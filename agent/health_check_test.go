@@ -126,15 +126,16 @@ to = "http://other/y"
 func TestSiteWhoseCheckHangs(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	var answers atomic.Bool
+	answers := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.URL.Path != "/health":
+		if r.URL.Path != "/health" {
 			_, _ = w.Write([]byte("well"))
-		case answers.Load():
+			return
+		}
+		select {
+		case <-answers: // also a check that is waiting, or the next one would wait for its slot
 			w.WriteHeader(http.StatusServiceUnavailable)
-		default:
-			<-r.Context().Done()
+		case <-r.Context().Done():
 		}
 	}))
 	t.Cleanup(s.Close)
@@ -170,7 +171,7 @@ farm = "web"
 			}
 		}
 	}
-	answers.Store(true)
+	close(answers)
 	for _, path := range []string{"/jobs", "/"} {
 		f.eventually(func() error {
 			if status, body := f.get(path); status != 503 {
