@@ -196,11 +196,12 @@ func (q *FairQueue[T]) shouldPassOver(age, oldest time.Duration) bool {
 // admissionShares holds each group's recent use of the server, in average pages. Counting its
 // waiting requests instead would starve a page with many API calls behind a small crawler.
 type admissionShares struct {
-	networks, kinds, paths groupUse
-	reputations            [numReputations]float32
-	total                  float32
-	returning              float32 // the recent share of strangers that return
-	pageSeconds            float64 // recent mean time at the server
+	networks, kinds groupUse
+	paths           [groupCounters]float32 // they only order the requests of equally heavy groups
+	reputations     [numReputations]float32
+	total           float32
+	returning       float32 // the recent share of strangers that return
+	pageSeconds     float64 // recent mean time at the server
 }
 
 const numReputations = 4
@@ -214,15 +215,16 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 	const halfLife = 64 // pages
 	s.networks.add(g.Network, pages)
 	s.kinds.add(g.Kind, pages)
-	s.paths.add(path, pages)
-	for _, share := range [...]*float32{&s.reputations[g.Standing%numReputations], &s.total} {
+	for _, share := range [...]*float32{&s.reputations[g.Standing%numReputations], &s.paths[path%groupCounters], &s.total} {
 		*share = max(*share+pages, 0)
 	}
 	if s.total >= 2*halfLife {
 		s.total /= 2
 		s.networks.halve()
 		s.kinds.halve()
-		s.paths.halve()
+		for i := range s.paths {
+			s.paths[i] /= 2
+		}
 		for i := range s.reputations {
 			s.reputations[i] /= 2
 		}
@@ -234,7 +236,7 @@ func (s *admissionShares) add(g QueueGroups, path uint32, pages float32) {
 // light. It would otherwise precede the posts, which count as one heavy path, and displace several.
 func (s *admissionShares) rankPath(path uint32, isCostlySearch bool) int {
 	const mediumShare, heavyShare = 1.0 / 16, 1.0 / 4
-	switch pages := s.paths.of(path); {
+	switch pages := s.paths[path%groupCounters]; {
 	case pages <= mediumShare*s.total:
 		return 0
 	case isCostlySearch:
