@@ -131,7 +131,7 @@ func (d *Deployer) newTrialJudge(h *deployment, beat time.Duration) *trial.Judge
 	defer d.mu.Unlock()
 	opt := trial.Options{
 		Timeout: cmp.Or(h.Request.VerdictTimeout, trial.DefaultTimeout), Beat: beat, BrokenPages: h.BrokenPages,
-		CheckedPages: h.ServedPages,
+		CheckedPages: h.ServedPages, FailsPages: h.FailsPages,
 	}
 	for _, s := range d.opt.Config().Serve {
 		opt.HasPages = opt.HasPages || (h.covers(s.Farm) && d.opt.Pages.HasPages(s.Farm))

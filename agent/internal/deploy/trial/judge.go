@@ -38,6 +38,7 @@ type Options struct {
 	BrokenPages  []uint64
 	CheckedPages int  // of serve.check_pages that the release has served to its agent
 	HasPages     bool // the farms serve more than files
+	FailsPages   bool // the release is bad because it has failed its agent's requests for pages
 }
 
 // Situation describes the hosts at one moment of a trial.

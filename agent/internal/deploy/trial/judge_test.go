@@ -283,6 +283,25 @@ func TestBadReleaseIsOutOnlyWhileTheOthersServeMore(t *testing.T) {
 	}
 }
 
+// The release has had no visitor. The others may have removed or moved a page on purpose.
+func TestReleaseThatFailsItsPagesReturnsOnlyIfTheOthersFailMost(t *testing.T) {
+	opt := testOptions
+	opt.FailsPages = true
+	for _, tc := range []struct {
+		home, shop string // on the other hosts
+		isOut      bool
+	}{{".", ".", true}, {".", "3", true}, {".", "x", true}, {"x", ".", false}, {"x", "x", false}} {
+		streams := []stream{
+			{path: "/", before: worked, others: tc.home, perSecond: 3},
+			{path: "/shop/a", before: worked, others: tc.shop},
+		}
+		got, _ := follow(ResumeJudge(opt, true), 1, streams, func(j rollout.Judgment) bool { return !j.OthersServeMore })
+		if got.OthersServeMore != tc.isOut {
+			t.Errorf("%+v: got %+v", tc, got)
+		}
+	}
+}
+
 // Each page fails by chance, equally often with and without the release. On some sites, all hosts
 // also have an outage of up to 15 s, during which the release gets another share of the requests.
 func TestChanceFailuresNeverMakeAReleaseBad(t *testing.T) {

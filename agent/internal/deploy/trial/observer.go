@@ -128,7 +128,13 @@ func (o *Observer) updateMember(name string, id node.ID, d rollout.Deployment, n
 		f.pasts[id] = f.tallies.now()
 	}
 	if t := f.trials[id]; isJudged(d) && (t == nil || t.round != d.Round) {
-		f.trials[id] = &trial{round: d.Round, since: now, results: map[pageID]Counts{}, start: f.tallies.now()}
+		start := f.tallies.now()
+		// This round may begin long after the program. The usual errors of the other members in that
+		// time would look like an outage without their successes, and bring the release back.
+		if d.Verdict == rollout.Bad {
+			start = f.pasts[id]
+		}
+		f.trials[id] = &trial{round: d.Round, since: now, results: map[pageID]Counts{}, start: start}
 	}
 }
 

@@ -73,6 +73,21 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 	})
 }
 
+// A release that fails its pages is bad half a minute after its program, without a trial before.
+func TestErrorsBeforeALateVerdictComeWithTheirSuccesses(t *testing.T) {
+	o := new(Observer)
+	f, _ := observe(o, rollout.Deployment{Step: rollout.Running}, idle)
+	for _, result := range []node.Result{node.Completed, node.Failed, node.Completed} {
+		s := proxy.ReleaseSample{Member: f.Members[1], Start: time.Now(), Page: 1}
+		s.Result = result
+		o.Record(s)
+	}
+	observe(o, rollout.Deployment{Step: rollout.Failed, Verdict: rollout.Bad, Round: 1}, idle)
+	if got, want := o.Reports(1, time.Now())[node.ID{}].Pages[0].Others, ok(2).plus(failed(1)); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestBusyPagesLeaveMovesForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, wanting := new(Observer), onTrial

@@ -56,6 +56,8 @@ func (e *evidence) compareService(failAll bool) (gain float64, othersFail bool) 
 		}
 		if c.own.total() > 0 {
 			own = c.own.successShare()
+		} else if e.opt.FailsPages && !class.IsFile() {
+			own /= 2 // it gets its chance only once the others have lost half of the pages
 		}
 		gain += c.demand * (own - others)
 		demand += c.demand
