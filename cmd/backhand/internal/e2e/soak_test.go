@@ -162,10 +162,14 @@ const soakGCPercent = 25
 // longer run finds smaller leaks.
 var soakTolerance = soakUsage{heapKiB: 768, goroutines: 3, files: 3}
 
-// scrape returns an agent's metrics by name and labels.
+// scrape returns an agent's metrics by name and labels. It does not ask for gzip, because one
+// compressor in the agent's pool is larger than soakTolerance.
 func scrape(h *installation) map[string]float64 {
+	client := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true}}
+	text, err := bodyOK(client.Get(h.url + "/backhand/metrics"))
+	h.must(err)
 	metrics := map[string]float64{}
-	for line := range strings.Lines(h.get(h.url + "/backhand/metrics")) {
+	for line := range strings.Lines(text) {
 		if i := strings.LastIndexByte(line, ' '); i > 0 && line[0] != '#' {
 			metrics[line[:i]], _ = strconv.ParseFloat(strings.TrimSpace(line[i:]), 64)
 		}
