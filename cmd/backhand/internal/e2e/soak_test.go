@@ -209,9 +209,10 @@ func (c *soakCluster) measure() []soakUsage {
 }
 
 // checkFlat waits until each agent's resource use is back at the baseline, and fails the test if it
-// stays higher.
+// stays higher. It waits longer than the 30 s for which the front pools an idle connection to an
+// agent, because measure cannot subtract the connections that a replaced process has closed.
 func (c *soakCluster) checkFlat(baseline []soakUsage) (usage []soakUsage) {
-	lab.Eventually(c.t, 20*time.Second, func() error {
+	lab.Eventually(c.t, 50*time.Second, func() error {
 		usage = c.measure()
 		for i, u := range usage {
 			if b := baseline[i]; u.heapKiB > b.heapKiB+soakTolerance.heapKiB ||
