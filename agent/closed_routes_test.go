@@ -19,7 +19,7 @@ func TestRefusesAllClients(t *testing.T) {
 	for routes, want := range map[string]bool{
 		closed: true,
 		"{path='/a', deny=['{dir}/empty']}, {farm='web', allow=['{dir}/empty']}":                       true,
-		"{host='a.test', deny=['{dir}/bad']}, {host='a.test', path='/a', farm='web'}":                  false,
+		"{host='a.test', deny=['{dir}/bad']}, {host='a.test', path='/a', farm='web', inherit=false}":   false,
 		"{farm='web', allow=['{dir}/bad']}, {path='/a', allow=['{dir}/good']}":                         false,
 		"{farm='web', allow=['{dir}/empty', '{dir}/good']}":                                            false,
 		"{path='/', farm='web', allow=['{dir}/missing']}":                                              true,
@@ -34,7 +34,7 @@ func TestRefusesAllClients(t *testing.T) {
 		"{path='/', farm='web', deny=['0.0.0.0/0', '::/0']}":                                           false,
 		"{path='/', farm='web', users='{dir}/users'}":                                                  false,
 		"{path='/', farm='web'}, {path='/admin', deny=['{dir}/bad']}":                                  false,
-		closed + ", {path='/api', farm='api'}":                                                         false,
+		closed + ", {path='/api', farm='api', inherit=false}":                                          false,
 		closed + ", {path='/open', inherit=false}":                                                     false,
 		"{path='/', allow=['{dir}/bad']}, {path='/a', farm='web', inherit=true, allow=['{dir}/good']}": false,
 	} {

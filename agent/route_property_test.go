@@ -88,7 +88,7 @@ func TestRandomRoutesUseEverySetting(t *testing.T) {
 			return
 		}
 		text := fmt.Sprintf("%#v", v.Interface())
-		if chain, ok := v.Interface().(*candidacy.Chain); ok {
+		if chain, _ := v.Interface().(*candidacy.Chain); chain != nil {
 			text = fmt.Sprint(chain.Text())
 		}
 		firstValues[name] = cmp.Or(firstValues[name], text)
@@ -264,7 +264,7 @@ func sampleRequests(rng *rand.Rand) (all []testRequest) {
 		dirs = append(dirs, dirs[i]+"/a", dirs[i]+"/b")
 	}
 	method, cookie := pick("GET", "POST"), pick("", "c=1")
-	for _, host := range []string{"x.test", pick("y.test", "192.0.2.1")} {
+	for _, host := range []string{"x.test", pick("y.test", "other.example", "192.0.2.1")} {
 		for _, scheme := range []string{"http", "https"} {
 			for _, dir := range dirs {
 				for _, target := range []string{cmp.Or(dir, "/"), dir + "/x.php"} {
@@ -424,7 +424,6 @@ func needsCredentials(key string) bool {
 var (
 	bypassWarning = regexp.MustCompile(`^f:(\d+): (route\..*?) (do|does|may) not apply to (.*?), because (.*)`)
 	bypassExample = regexp.MustCompile(`^(\w+) (\S+)( with a matching .*?)?( from \S+)?$`)
-	inheritAdvice = regexp.MustCompile(`line (\d+).*add inherit = true to that route`)
 )
 
 // checkExamples verifies the warnings that an access rule can be bypassed. The example request in
@@ -443,11 +442,6 @@ func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned
 		keys := strings.Split(strings.ReplaceAll(m[2], "route.", ""), " and ")
 		for _, key := range keys {
 			warned = append(warned, accessRule{line - 1, key})
-		}
-		if advice := inheritAdvice.FindStringSubmatch(m[5]); advice != nil {
-			if line, _ := strconv.Atoi(advice[1]); c.routes[line-2]["inherit"] != "" {
-				return nil, fmt.Errorf("the route already sets inherit: %s", w.Text)
-			}
 		}
 		if m[3] == "may" || strings.Contains(m[4], "header") { // the warning does not show its value
 			continue
@@ -572,7 +566,7 @@ func (c randomConfig) inheritsFromOpenHost(rule accessRule, open observation) bo
 		return r["inherit"] == "false" && r.path() == "/" && !r.isConditional() && r["listen"] == "" &&
 			strings.Contains(r["host"], open.host)
 	}
-	return c.terminalRoute(open.unprotected.routes)["inherit"] == "true" &&
+	return c.terminalRoute(open.unprotected.routes)["inherit"] != "false" &&
 		!hasSetting("host", "listen")(c.routes[rule.route-1]) && slices.ContainsFunc(c.routes, opensHost)
 }
 

@@ -84,7 +84,7 @@ func (rt *routeTester) findServedRequest(q testRequest) (_ testRequest, found bo
 	client := clientWithCredentials(0)
 	client.header.Set("X-Forwarded-Proto", "https")
 	for _, q.scheme = range []string{"http", "https"} {
-		for _, q.host = range []string{"x.test", "y.test", "z.test", "192.0.2.1"} {
+		for _, q.host = range []string{"x.test", "y.test", "z.test", "other.example"} {
 			for _, dir := range []string{"", "/a", "/b", "/a/a", "/a/b", "/b/a"} {
 				for _, q.target = range []string{cmp.Or(dir, "/"), dir + "/x.php"} {
 					if rt.send(q, client).destination != "" {

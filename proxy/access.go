@@ -52,7 +52,7 @@ func (x *exchange) checkStatusAccess() error {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}
 	x.accessRoutes = x.site.statusRules
-	return x.applyRules(nil)
+	return x.applyRules(nil, false)
 }
 
 // recordLogin adds the user to the outcome. The name in a password that only the application checks

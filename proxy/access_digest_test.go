@@ -16,7 +16,7 @@ func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
 		want   uint16
 	}{
 		{"no access rule", admin(Rules{MaxBody: 1}), 0},
-		{"only inherit nothing", admin(Rules{Inherit: InheritNothing}), 0},
+		{"only inherit nothing", admin(Rules{NoInherit: true}), 0},
 		{"deny", admin(Rules{Deny: office}), 64765},
 		{"allow", admin(Rules{Allow: office}), 61513},
 		{"empty allow", admin(Rules{Allow: []netip.Prefix{}}), 44624},
@@ -28,7 +28,7 @@ func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
 			{Host: []string{"b.test", "*.a.test"}, Listen: []uint16{80}, Path: "/a", When: `method == "POST"`, Rules: Rules{
 				Deny: office[:1], Allow: office, ClientCert: true, Rate: perSecond, Users: "/etc/users",
 			}},
-			{Path: "/a/public", Rules: Rules{Inherit: InheritNothing}},
+			{Path: "/a/public", Rules: Rules{NoInherit: true}},
 			{PathRegex: `^/b/\d+`, Answer: 403},
 		}, 35981},
 	} {

@@ -14,20 +14,21 @@ import (
 func TestInheritedAccessRules(t *testing.T) {
 	const office, visitor, banned = "192.0.2.1", "198.51.100.1", "192.0.2.66"
 	inLab(t, func(t *testing.T, l *lab) {
-		inherit, open := Rules{Inherit: InheritAccess}, Rules{Inherit: InheritNothing}
+		open := Rules{NoInherit: true}
 		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web", To: "/root", Rules: Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
-			Route{Path: "/released", Farm: "web"},
-			Route{Path: "/cart", Farm: "web", Rules: inherit},
-			Route{Path: "/cart/api", Farm: "web", Rules: inherit},
-			Route{Path: "/partners", Farm: "web", Rules: Rules{Inherit: InheritAccess, Allow: networks("0.0.0.0/0")}},
+			Route{Path: "/released", Farm: "web", Rules: open},
+			Route{Path: "/cart", Farm: "web"},
+			Route{Path: "/cart/api", Farm: "web"},
+			Route{Path: "/partners", Farm: "web", Rules: Rules{Allow: networks("0.0.0.0/0")}},
 			Route{Path: "/health", Rules: open},
-			Route{Path: "/health/db", Farm: "web", Rules: inherit},
+			Route{Path: "/health/db", Farm: "web"},
 			Route{Files: []string{"*.sql"}, Rules: Rules{Allow: networks(office + "/32")}},
 			Route{Path: "/private", Answer: 403},
-			Route{Path: "/private", When: `query("canary") != ""`, Farm: "web", Rules: inherit},
+			Route{Path: "/private", When: `query("canary") != ""`, Farm: "web"},
 			Route{Path: "/old", Answer: 410},
-			Route{Path: "/old/kept", Farm: "web", Rules: inherit},
+			Route{Path: "/docs", Redirect: "https://docs.test/secret"},
+			Route{Path: "/old/kept", Farm: "web"},
 		), echo)
 		for _, tc := range []struct{ from, target, want string }{
 			{visitor, "/released", "200"},
@@ -43,6 +44,9 @@ func TestInheritedAccessRules(t *testing.T) {
 			{visitor, "/partners/dump.sql", "403"},
 			{office, "/partners/dump.sql", "200"},
 			{office, "/private?canary=1", "403"},
+			{visitor, "/docs", "403"},
+			{office, "/docs", "308"},
+			{visitor, "/old", "410"},
 			{visitor, "/old/kept", "403"},
 			{office, "/old/kept", "200"},
 		} {

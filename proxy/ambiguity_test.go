@@ -17,7 +17,7 @@ func echoTarget(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(
 
 func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 	const oneSegment, rejected = `^/p/([^/]+)/x$`, ""
-	root, slow, inherit := Route{Farm: "web"}, Rules{ResponseHead: time.Hour}, Rules{Inherit: InheritAccess}
+	root, slow, open := Route{Farm: "web"}, Rules{ResponseHead: time.Hour}, Rules{NoInherit: true}
 	client, office := Rules{Allow: networks(clientAddr + "/32")}, Rules{Allow: networks("203.0.113.0/28")}
 	rate, header := Rules{Rate: Rate{Requests: 9, Per: time.Hour}}, []Field{{Name: "X-Role", Value: "a"}}
 	rewrite := Route{PathRegex: oneSegment, Farm: "web", To: "/v2/{path.1}"}
@@ -31,10 +31,10 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 		"another farm":                    {[]Route{root, {PathRegex: oneSegment, Farm: "other"}}, "/p/a%2Fb/x", rejected},
 		"no route":                        {[]Route{{PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", rejected},
 		"a hidden path":                   {[]Route{root, {Path: "/p", Answer: 404}}, "/p%2Fa", rejected},
-		"a common rule":                   {[]Route{{Farm: "web", Rules: client}, {PathRegex: oneSegment, Farm: "web", Rules: inherit}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
+		"a common rule":                   {[]Route{{Farm: "web", Rules: client}, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
 		"equal rules":                     {[]Route{{Farm: "web", Rules: client}, {Path: "/p", Farm: "web", Rules: client}}, "/p%2Fa", "/p%2Fa"},
 		"another list":                    {[]Route{{Farm: "web", Rules: client}, {Path: "/p", Rules: office}}, "/p%2Fa", rejected},
-		"bypasses a rule":                 {[]Route{{Farm: "web", Rules: office}, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", rejected},
+		"bypasses a rule":                 {[]Route{{Farm: "web", Rules: office}, {PathRegex: oneSegment, Farm: "web", Rules: open}}, "/p/a%2Fb/x", rejected},
 		"two equal rates":                 {[]Route{{Farm: "web", Rules: rate}, {Path: "/p", Rules: rate}}, "/p%2Fa", rejected},
 		"a redirect to TLS":               {[]Route{root, {Path: "/p", Redirect: RedirectHTTPS}}, "/p%2Fa", rejected},
 		"one more header":                 {[]Route{root, {PathRegex: oneSegment, Rules: Rules{RequestFields: header, ResponseFields: header}}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
@@ -53,11 +53,11 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 			"/p/a%2Fb", "/a%2Fb",
 		},
 		"an open destination": {
-			[]Route{root, {Path: "/p", Farm: "web", Rules: inherit}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
+			[]Route{root, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
 			"/p%2Fa", "/p%2Fa",
 		},
 		"a guarded destination": {
-			[]Route{root, {Path: "/p", Farm: "web", Rules: inherit}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
+			[]Route{{Farm: "web", Rules: open}, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
 			"/p%2Fadmin", rejected,
 		},
 	} {
@@ -86,7 +86,7 @@ func TestAmbiguousPathCannotReachAProtectedFallback(t *testing.T) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
 		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "shop"},
-			Route{Path: "/p", Farm: "shop", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/p", Farm: "shop"},
 			Route{Path: "/staff", Farm: "web", To: "/p/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
 		), echoTarget)
 		for target, want := range map[string]int{"/p/a": 200, "/p%2Fa": 200, "/p/admin": 503, "/p%2Fadmin": 503} {
@@ -106,7 +106,7 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 			Route{Farm: "web", Rules: Rules{ForwardAuth: lenient}},
 			Route{PathRegex: `^/p/[^/]+/x$`, Rules: Rules{ResponseHead: time.Hour}},
 			Route{Path: "/strict", Rules: Rules{ForwardAuth: l.forwardAuth()}},
-			Route{Path: "/open", Rules: Rules{Inherit: InheritNothing}},
+			Route{Path: "/open", Rules: Rules{NoInherit: true}},
 		), echoTarget)
 		for target, want := range map[string][2]int{
 			"/p/a%2Fb/x": {401, 200}, "/strict%2Fa": {400, 400}, "/strict/a%2Fb": {400, 400}, "/open/..%2Fa": {400, 400},
@@ -133,7 +133,7 @@ func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 		list := []Route{{Farm: "web", Chain: chain}}[:rapid.IntRange(0, 1).Draw(t, "root")]
 		for range 4 {
 			r := Route{Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain}
-			r.Inherit = Inheritance(rapid.IntRange(0, 2).Draw(t, "inherit"))
+			r.NoInherit = rapid.IntRange(0, 2).Draw(t, "inherit") == 2
 			r.To = oneOf("", "", "/", "/b")
 			if oneOf("", "pattern") != "" {
 				r.PathRegex, r.To = oneOf(`^/[ab]/([^/]+)$`, `^/[ab]/(.+)$`), oneOf("", "/{path.1}", "/b/{path.1}")

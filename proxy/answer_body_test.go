@@ -27,7 +27,7 @@ func siteWithBodies(l *lab) *Site {
 		Route{Path: "/empty", Answer: 404, Rules: Rules{ContentType: "text/plain"}},
 		Route{Path: "/private", Answer: 200, Rules: Rules{Body: "secret", Allow: []netip.Prefix{}}},
 		Route{Path: "/closed", Answer: 403, Rules: Rules{Body: "closed"}},
-		Route{Path: "/closed/inner", Answer: 200, Rules: Rules{Body: "secret", Inherit: InheritAccess}},
+		Route{Path: "/closed/inner", Answer: 200, Rules: Rules{Body: "secret"}},
 	)}
 }
 

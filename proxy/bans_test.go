@@ -18,7 +18,7 @@ func TestBanAppliesToEveryRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := l.siteWithRoutes(
 			Route{Path: "/web", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"},
-			Route{Path: "/open", Farm: "web", Rules: Rules{Inherit: InheritNothing}},
+			Route{Path: "/open", Farm: "web", Rules: Rules{NoInherit: true}},
 			Route{Path: "/moved", Redirect: "https://example.com/"},
 			Route{Path: "/answer", Answer: 204},
 		)

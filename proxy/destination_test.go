@@ -11,24 +11,24 @@ import (
 func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 	const office, partner = "203.0.113.1", "198.51.100.1"
 	inLab(t, func(t *testing.T, l *lab) {
-		inherit, guarded := Rules{Inherit: InheritAccess}, Rules{Allow: networks(office + "/32")}
+		guarded := Rules{Allow: networks(office + "/32")}
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web", Rules: inherit},
-			Route{Path: "/en", Farm: "web", To: "/", Rules: inherit},
-			Route{Path: "/released", Farm: "web", To: "/"},
-			Route{Path: "/en/admin/logo", Rules: Rules{Inherit: InheritNothing}},
+			Route{Farm: "web"},
+			Route{Path: "/en", Farm: "web", To: "/"},
+			Route{Path: "/released", Farm: "web", To: "/", Rules: Rules{NoInherit: true}},
+			Route{Path: "/en/admin/logo", Rules: Rules{NoInherit: true}},
 			Route{Path: "/admin", Rules: guarded},
-			Route{Path: "/admin/reports", Farm: "other", Rules: inherit},
+			Route{Path: "/admin/reports", Farm: "other"},
 			Route{Path: "/admin/old", Redirect: "/"},
-			Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: Rules{Inherit: InheritAccess, Allow: networks(partner + "/32")}},
+			Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: Rules{Allow: networks(partner + "/32")}},
 			Route{Path: "/staff", Farm: "web", To: "/backoffice", Rules: guarded},
 			Route{Path: "/actuator", Answer: 404},
-			Route{Path: "/health", Farm: "web", To: "/actuator/health", Rules: inherit},
+			Route{Path: "/health", Farm: "web", To: "/actuator/health"},
 			Route{Path: "/api", Farm: "other", Rules: guarded},
-			Route{PathRegex: `^/v\d+/(.*)$`, Farm: "web", To: "/static/{path.1}", Rules: inherit},
+			Route{PathRegex: `^/v\d+/(.*)$`, Farm: "web", To: "/static/{path.1}"},
 			Route{Path: "/v7/private", Rules: guarded},
 			Route{PathRegex: `^/run/(.*)$`, Farm: "web", To: "/index.php?do=run&job={path.1}", Rules: guarded},
-			Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html", Rules: inherit},
+			Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html"},
 			Route{Path: "/app/settings", Rules: guarded},
 		), respondWithName("web"))
 		for _, tc := range []struct {
@@ -73,8 +73,8 @@ func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{Path: "/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
-			Route{Path: "/shop", Farm: "shop", To: "/", Rules: Rules{Inherit: InheritAccess}},
-			Route{Path: "/released", Farm: "shop", To: "/"},
+			Route{Path: "/shop", Farm: "shop", To: "/"},
+			Route{Path: "/released", Farm: "shop", To: "/", Rules: Rules{NoInherit: true}},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/shop/a": 200, "/shop/admin": 503, "/released/admin": 200} {
 			if got := l.get(target).StatusCode; got != want {
@@ -85,13 +85,13 @@ func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 }
 
 func TestRewriteCountsARateOnce(t *testing.T) {
-	inherit, twice := Rules{Inherit: InheritAccess}, Rules{Rate: Rate{Requests: 2, Per: time.Hour}}
+	twice := Rules{Rate: Rate{Requests: 2, Per: time.Hour}}
 	for name, routes := range map[string][]Route{
-		"inherited, with captures": {{Farm: "web", Rules: twice}, {PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}", Rules: inherit}},
-		"inherited, with a prefix": {{Farm: "web", Rules: twice}, {Path: "/en", Farm: "web", To: "/", Rules: inherit}},
+		"inherited, with captures": {{Farm: "web", Rules: twice}, {PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}"}},
+		"inherited, with a prefix": {{Farm: "web", Rules: twice}, {Path: "/en", Farm: "web", To: "/"}},
 		"of two other URLs": {
 			{Farm: "web", Rules: twice},
-			{Path: "/de", Farm: "web", To: "/", Rules: inherit},
+			{Path: "/de", Farm: "web", To: "/"},
 			{Path: "/en", PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}"},
 		},
 	} {
@@ -115,7 +115,7 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 		"/app/index.php?site=N&p={path.1}": "/app/index.php?p=a&%73ite=N",
 		"/app/N":                           "/app/N/a",
 	} {
-		list := []Route{{Farm: "web", Chain: emptyChain(t), Rules: Rules{Inherit: InheritAccess}}}
+		list := []Route{{Farm: "web", Chain: emptyChain(t)}}
 		for _, n := range []string{"1", "2", "12", "21"} {
 			r := Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
 			r.Allow = networks("10.0.0." + n + "/32")

@@ -80,7 +80,7 @@ func (l *lab) forwardAuth() *ForwardAuth {
 func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
 	return l.siteWithRoutes(append(more,
 		Route{Path: "/admin", Rules: Rules{ForwardAuth: a}},
-		Route{Path: "/admin/open", Rules: Rules{Inherit: InheritNothing}},
+		Route{Path: "/admin/open", Rules: Rules{NoInherit: true}},
 		Route{Farm: "web"})...)
 }
 
@@ -374,9 +374,9 @@ func TestForwardAuthReachesEveryKindOfMember(t *testing.T) {
 func TestForwardAuthWithOtherRoutes(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
-			Route{Path: "/en", Farm: "web", To: "/", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/en", Farm: "web", To: "/"},
 			Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}"},
-			Route{Path: "/admin/down", Farm: "down", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/admin/down", Farm: "down"},
 			Route{Path: "/admin/office", Rules: Rules{Allow: networks("198.51.100.0/24")}},
 			Route{Path: "/admin/named", Rules: Rules{RequestFields: []Field{{Name: "X-Name", Value: "{header.Remote-User}"}}}},
 			Route{Host: []string{"example.com"}, Path: "/admin/twice", Rules: Rules{ForwardAuth: l.forwardAuth()}},
@@ -540,7 +540,7 @@ func TestForwardAuthIsExplainedAndAudited(t *testing.T) {
 		if e.Status != 0 || !slices.Contains(e.Rules, want) || s.takeRequests() != nil {
 			t.Errorf("got %+v, or the service was asked", e)
 		}
-		bypasses := l.siteWithAuth(l.forwardAuth(), Route{Path: "/admin/b", Farm: "web"}).Bypasses()
+		bypasses := l.siteWithRoutes(Route{Farm: "web"}, Route{Host: []string{"a.test"}, Rules: Rules{ForwardAuth: l.forwardAuth()}}).Bypasses()
 		if len(bypasses) != 1 || !slices.Equal(bypasses[0].Settings, []string{"forward_auth"}) {
 			t.Errorf("got the bypasses %+v", bypasses)
 		}

@@ -45,7 +45,7 @@ func (x *exchange) selectRules() {
 
 // applyRules selects the request's rules and lets them admit it. An error means a local response.
 // identity may be nil.
-func (x *exchange) applyRules(identity *router.IdentityHeaders) error {
+func (x *exchange) applyRules(identity *router.IdentityHeaders, checksDestination bool) error {
 	x.selectRules()
 	r := x.rules
 	r.Site = x.site.shared
@@ -57,8 +57,7 @@ func (x *exchange) applyRules(identity *router.IdentityHeaders) error {
 	x.hostOverride = r.UpstreamHost
 	x.rewrittenPath = r.UpstreamPath
 	x.rewrittenQuery = r.UpstreamQuery
-	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&
-		x.routes.Terminal().ChecksDestination() {
+	if err == nil && checksDestination && (x.route == nil || x.route.To == "" || x.rewrittenPath != nil) {
 		err = x.admitDestination()
 	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}

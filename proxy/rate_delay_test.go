@@ -25,7 +25,7 @@ func TestSlowAuthenticationDoesNotExceedARate(t *testing.T) {
 					routes = []Route{
 						{Farm: "web", Rules: Rules{ForwardAuth: l.forwardAuth()}},
 						{Path: "/api", Rules: Rules{Rate: rate}},
-						{Path: "/en", Farm: "web", To: "/", Rules: Rules{Inherit: InheritAccess}},
+						{Path: "/en", Farm: "web", To: "/"},
 					}
 				}
 				l.startHopWithSite(l.siteWithRoutes(routes...), echo)

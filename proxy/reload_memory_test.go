@@ -67,11 +67,10 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 		denied = append(denied, netip.PrefixFrom(netip.AddrFrom4([4]byte{11, 0, byte(i), 1}), 32))
 		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, byte(i), 0}), 25))
 	}
-	inherit := Rules{Inherit: InheritAccess}
 	site := l.siteWithRoutes(
 		Route{Farm: "web", Rules: Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
-		Route{Path: "/chain", Rules: inherit},
-		Route{Path: "/prefix", Farm: "web", To: "/", Rules: inherit},
+		Route{Path: "/chain", Chain: l.chain()},
+		Route{Path: "/prefix", Farm: "web", To: "/"},
 		Route{Path: "/captures", PathRegex: "^/captures/(.*)", Farm: "web", To: "/{path.1}"},
 		Route{Path: "/unused", Farm: "web"},
 	)

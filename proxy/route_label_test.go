@@ -18,7 +18,7 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 		{"path rule", []Route{{Name: "rule", Path: "/a", Rules: Rules{MaxBody: 9}}}, "shop", 200},
 		{"condition", []Route{{When: `method == "GET"`, Rules: Rules{Deny: others}}}, "shop", 200},
 		{"only a name", []Route{{Name: "area", Path: "/a"}}, "area", 200},
-		{"own chain", []Route{{Name: "own", Path: "/a", Rules: Rules{Inherit: InheritAccess}}}, "own", 200},
+		{"own chain", []Route{{Name: "own", Path: "/a"}}, "own", 200},
 		{"HTTPS", []Route{{Name: "secure", Path: "/a", Redirect: RedirectHTTPS}}, "secure", 308},
 		{"rejection", []Route{
 			{Name: "passes", Path: "/a/b", Rules: Rules{Deny: others}},

@@ -16,7 +16,7 @@ func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
 			Route{PathRegex: `^/any/(.*)$`, Farm: "web", To: "/{path.1}"},
 			Route{PathRegex: `^/$`, Farm: "web", To: "/index.html"},
 			Route{PathRegex: `^/old/(\d+)$`, Redirect: "/new/{path.1}", Answer: 301},
-			Route{Path: "/a/chain", Chain: l.chain(), Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/a/chain", Chain: l.chain()},
 		), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", "/a/x/y")
 			_, _ = io.WriteString(w, r.RequestURI)
@@ -46,7 +46,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
-			Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: Rules{Inherit: InheritNothing}},
+			Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: Rules{NoInherit: true}},
 			Route{Path: "/admin", Rules: office},
 			Route{Path: "/admin/old", Redirect: "/"},
 			Route{Path: "/admin/logo", Farm: "web", To: "/logo"},
@@ -61,7 +61,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 		for target, want := range map[string]int{
 			"/x/a": 200, "/x/other": 200, "/open/admin": 200, "/do/view": 200, "/once/a": 200,
 			"/x/admin/a": 403, "/x/%61dmin;v": 403, "/x/internal/a": 403, "/x/internal%2Fa": 403,
-			"/x/admin/old": 403, "/x/admin/logo": 403, "/x/logo": 200,
+			"/x/admin/old": 403, "/x/admin/logo": 403, "/x/logo": 403,
 			"/x/reports/a": 403, "/x/a.sql": 403, "/do/delete": 403, "/x/admin%2Fa": 400,
 		} {
 			if got := l.get(target).StatusCode; got != want {
@@ -79,16 +79,6 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 	})
 }
 
-func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
-	chain := emptyChain(t)
-	s := siteWith(t, false,
-		Route{Path: "/admin", Farm: "web", Chain: chain, Rules: Rules{Allow: networks("10.0.0.0/8")}},
-		Route{Path: "/admin", PathRegex: `\.css$`, Farm: "web", Chain: chain, To: "/static{path}"})
-	if got := s.Bypasses(); len(got) != 1 || got[0].By != 1 {
-		t.Errorf("got %+v, want a bypass by the second route", got)
-	}
-}
-
 // Access to /secret/ is denied, but other routes make exceptions for some paths below it. A rewrite
 // from /x/ may reach such a path only if the exception's route forwards the path unchanged to the
 // member. A route that redirects or rewrites grants no such access.
@@ -97,9 +87,10 @@ func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			Route{PathRegex: `^/secret/old`, Redirect: "/"},
-			Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo"},
-			Route{PathRegex: `^/secret/public`, Farm: "web"},
+			Route{PathRegex: `^/secret/old`, Redirect: "/", Rules: Rules{NoInherit: true}},
+			Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo", Rules: Rules{NoInherit: true}},
+			Route{PathRegex: `^/secret/public`, Farm: "web", Rules: Rules{NoInherit: true}},
+			Route{PathRegex: `^/secret/a`, Farm: "web"},
 			Route{PathRegex: `^/secret/`, Answer: 403},
 		), respondWithName("web"))
 		for target, want := range map[string]int{
@@ -121,7 +112,7 @@ func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
 			Route{Farm: "web"},
 			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			Route{Path: "/staff", Rules: Rules{Allow: networks("203.0.113.0/28")}},
-			Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}"},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/staff/r/a": 403, "/x/reports/a": 403, "/x/a": 200} {
 			if got := l.get(target).StatusCode; got != want {

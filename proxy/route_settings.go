@@ -45,20 +45,9 @@ type ErrorPage = route.ErrorPage
 // It is documented at [backhand/proxy/route.Split].
 type Split = route.Split
 
-// Inheritance says whether a route keeps the access rules of the enclosing routes.
-// It is documented at [backhand/proxy/route.Inheritance].
-type Inheritance = route.Inheritance
-
 // Buffering selects the bodies that the agent stores for slow clients.
 // It is documented at [backhand/proxy/route.Buffering].
 type Buffering = route.Buffering
-
-// The values of [route.Inheritance].
-const (
-	InheritDefault Inheritance = route.InheritDefault
-	InheritAccess  Inheritance = route.InheritAccess
-	InheritNothing Inheritance = route.InheritNothing
-)
 
 // The values of [route.Buffering].
 const (

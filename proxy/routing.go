@@ -61,7 +61,8 @@ func (x *exchange) findRoute() error {
 	if x.trace != nil && x.trace.recording != nil {
 		x.trace.recording.setRoute(x.routes.Terminal())
 	}
-	hasRules := x.routes.HasRules() || x.site.rules != nil || identity != nil ||
+	checksDestination := x.site.table.ChecksDestination(x.routes.Terminal(), req.Host)
+	hasRules := found.HasRules() || checksDestination || x.site.rules != nil || identity != nil ||
 		(x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS))
 	switch rt := x.routes.Terminal(); {
 	case rt != nil && rt.Farm != "":
@@ -82,7 +83,7 @@ func (x *exchange) findRoute() error {
 	mayLackFile := x.route != nil && x.h.cfg.Snapshot().MixedVersions && x.isAssetOfMixedFarm()
 	isRestarting := x.h.isRestarting(x.outcome.Farm)
 	if hasRules || mayLackFile || isRestarting {
-		if err := x.applyRules(identity); err != nil {
+		if err := x.applyRules(identity, checksDestination); err != nil {
 			if rejection, ok := err.(*filter.Rejection); ok {
 				x.outcome.Route = cmp.Or(found.RejectingLabel(rejection.Rule), x.outcome.Route)
 				return rejection.Err
@@ -128,7 +129,7 @@ func isFallbackClosed(x *exchange, farm string) bool {
 		return false
 	}
 	s := x.h.site.Load()
-	if s.Routes == nil || (!x.routes.Terminal().ChecksDestination() && !x.path.IsAmbiguous()) {
+	if s.Routes == nil {
 		return false
 	}
 	var passed []*filter.Rule

@@ -69,7 +69,7 @@ func TestOrderOfRoutes(t *testing.T) {
 	list := []Route{
 		{Name: "root"},
 		{Name: "first", When: `query("a") != ""`},
-		{Name: "second", When: `query("b") != ""`},
+		{Name: "second", When: `query("b") != ""`, Rules: Rules{NoInherit: true}},
 		{Name: "php", Files: []string{"*.php"}},
 		{Name: "deep", Path: "/deep"},
 		{Name: "robots", When: `query("bot") != "" || query("q") contains "a b" || path endsWith "/secret"`, Answer: 403},

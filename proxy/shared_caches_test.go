@@ -37,7 +37,7 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 			Route{Path: "/office/rule", Rules: Rules{ResponseFields: []Field{{Name: "Cache-Control", Value: "public"}}}},
 			Route{Path: "/office/gzip", Rules: Rules{Responses: &ResponseRules{Compress: []string{"gzip"}}}},
 			Route{Path: "/denied", Rules: Rules{Deny: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}}},
-			Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/en", Farm: "web", Chain: chain, To: "/"},
 		)}
 	}
 	forEachTopology(t, site, respondWithCaching, func(t *testing.T, l *lab) {

@@ -11,7 +11,7 @@ type Bypass struct {
 	By int
 	// Elsewhere reports that the requests differ from the route's in their host or port.
 	Elsewhere bool
-	// Inheritable reports that the settings are access rules, which [InheritAccess] passes on.
+	// Inheritable reports that the settings are access rules.
 	Inheritable bool
 	// Example is such a request, as in "GET http://example.com/cart".
 	Example string
@@ -22,12 +22,12 @@ type Bypass struct {
 	// example is then approximate.
 	Unproven bool
 	// OtherFarm reports that the route has a farm of its own, and that Destination is the same path on
-	// another farm. [InheritAccess] does not close such a bypass.
+	// another farm.
 	OtherFarm bool
 }
 
 // Bypasses returns the ways around the rules of the site's routes, except for those that a route
-// with [InheritNothing] declares intended. It returns at most ten for a route, and only one for
+// with NoInherit declares intended. It returns at most ten for a route, and only one for
 // settings that do not restrict access.
 func (s *Site) Bypasses() (all []Bypass) {
 	for _, b := range s.newTable(true).Bypasses() {
@@ -35,6 +35,10 @@ func (s *Site) Bypasses() (all []Bypass) {
 	}
 	return all
 }
+
+// Heirs yields the indexes of each route with a farm or a response that may inherit an access rule
+// which it does not have itself, and of the route with that rule.
+func (s *Site) Heirs() iter.Seq2[int, int] { return s.newTable(true).Heirs() }
 
 // AccessDigests returns a digest of the access rules for each farm that clients can reach through
 // the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that

@@ -40,7 +40,7 @@ func inSplitLab(t *testing.T, r Route, chain []string, test func(*testing.T, *sp
 		l.reg = candidacy.Builtin()
 		r.Chain = l.chain(chain...)
 		s.front = l.serveAgent("front", frontAddr, &Site{
-			Routes:  l.routes(r, Route{Path: "/own", Chain: l.chain("byRandom"), Rules: Rules{Inherit: InheritAccess}}),
+			Routes:  l.routes(r, Route{Path: "/own", Chain: l.chain("byRandom")}),
 			Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}, Cookie: NewCookie("R", []byte("key")),
 			SplitOverride: func(string) *SplitOverride { return s.override.Load() },
 		})
@@ -230,14 +230,15 @@ func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 			} {
 				routes[0].Chain, routes[1].Chain = chain, chain
 				site := &Site{Routes: l.routes(routes...), Listeners: []Listener{{Port: 80}}}
-				if len(site.Bypasses()) == 0 || site.AccessDigests()[farm] == 0 || len(site.AccessDigests()) != 2 {
-					t.Errorf("%s, farm %s: bypasses %v, digests %v", name, farm, site.Bypasses(), site.AccessDigests())
+				if site.AccessDigests()[farm] == 0 || len(site.AccessDigests()) != 2 {
+					t.Errorf("%s, farm %s: digests %v", name, farm, site.AccessDigests())
 				}
-				routes[1].Inherit = InheritAccess
 				if routes[1].To == "" {
+					if len(site.Bypasses()) == 0 {
+						t.Errorf("%s, farm %s: no bypass is reported", name, farm)
+					}
 					continue
 				}
-				site.Routes = l.routes(routes...)
 				h := New(Config{Snapshot: func() *node.Snapshot { return l.snapshot("front") }}, site)
 				if e := h.Explain(Question{Host: "x.test", Target: "/x/admin", Client: netip.MustParseAddr(clientAddr)}); e.Status != 403 || site.Bypasses() != nil {
 					t.Errorf("%s, farm %s, inheriting: status %d, bypasses %v", name, farm, e.Status, site.Bypasses())

@@ -16,19 +16,8 @@ type Access struct {
 	Digests map[string]uint16
 }
 
-// accessKeys are the settings that inherit = true passes on.
+// accessKeys are the settings that restrict access.
 var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users", "forward_auth"}
-
-// readInherit reads route.inherit. A route that sets a chain without a farm inherits by default.
-func readInherit(s *section) proxy.Inheritance {
-	switch inherit := s.Bool("inherit"); {
-	case inherit, !s.Has("inherit") && s.Has("chain") && !s.Has(farmKey(s)):
-		return proxy.InheritAccess
-	case s.Has("inherit"):
-		return proxy.InheritNothing
-	}
-	return proxy.InheritDefault
-}
 
 // checkAccess analyzes the routes with the proxy's own router, so they must be free of errors.
 func (p *parser) checkAccess() {
@@ -36,7 +25,7 @@ func (p *parser) checkAccess() {
 		return
 	}
 	for i, r := range p.cfg.Route {
-		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
+		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() && r.Chain == nil {
 			p.Errorf(p.routeTables[i].Line(), "this route has no farm and no rule: "+
 				"add one, or set inherit = false to drop the access rules of the enclosing routes")
 			return
@@ -100,26 +89,20 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 		if b.Destination != "" {
 			cause = "no route matches and the local origin serves " + b.Destination + ", which the rule protects"
 		}
-		if b.Destination != "" && !b.Elsewhere {
-			fix = `add a route with path = "/", that farm and inherit = true`
-		}
 	} else {
 		other := "the route in " + p.Where(p.routeTables[b.By].Line(), s.LineOf(key))
-		cause, fix = other+" matches first", "add inherit = true to that route to keep the rule"
-		if b.Destination != "" {
-			cause = other + " sends it to " + b.Destination + ", which the rule protects"
-		}
 		switch {
 		case b.OtherFarm:
 			cause = other + " sends it to " + b.Destination + ", which may have the same pages"
 			fix = "add a route with the same rule for that URL"
-		case b.Elsewhere && b.Destination != "":
-			cause, fix = cause+" for another host or port", "add a route with the same rule for that URL"
+		case b.Destination != "":
+			cause = other + " sends it to " + b.Destination + ", which the rule protects for another host or port"
+			fix = "add a route with the same rule for that URL"
 		case b.Elsewhere:
 			cause = other + " serves the same farm for another host or port"
 			fix = "extend the rule to that host and port"
-		case !b.Inheritable:
-			fix = "repeat the setting for the host and port of that route"
+		default:
+			cause, fix = other+" matches first", "repeat the setting for the host and port of that route"
 		}
 		fix += ", or mark that route with inherit = false if this is intended"
 	}

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -25,6 +26,7 @@ func (c *Config) Site() (*proxy.Site, error) {
 	site.Routes = routes
 	site.Cookie = c.Cookie
 	site.HTTPSPort = c.HTTPSPort
+	site.ListsAllNames = c.listsAllNames()
 	site.StatusPath, site.StatusUsers = c.Status.Path, c.Status.Users
 	site.StatusAllow = append([]netip.Prefix{}, c.Status.Allow...)
 	for _, l := range c.Listen {
@@ -52,6 +54,16 @@ func (c *Config) Site() (*proxy.Site, error) {
 		}
 	}
 	return site, nil
+}
+
+// listsAllNames reports whether visitors use only the names in the routes. They need a certificate
+// for their name, and automatic ones are ordered only for those. setup gives its route for other
+// names a farm if the web server has names that a route cannot list.
+func (c *Config) listsAllNames() bool {
+	hasOtherCertificates := func(l Listen) bool { return len(l.Certificates) > 0 || l.BehindTLS }
+	servesOtherNames := func(r Route) bool { return r.Name == otherNamesRoute && r.Farm != "" }
+	return len(c.ACME.Names) > 0 && len(c.Proxy.TrustedProxies) == 0 &&
+		!slices.ContainsFunc(c.Listen, hasOtherCertificates) && !slices.ContainsFunc(c.Route, servesOtherNames)
 }
 
 func (l Listen) proxyListener() proxy.Listener {

@@ -14,7 +14,7 @@ func TestRateOptions(t *testing.T) {
 		limited + " | path = '/api', rate = '1/s', rate_by = 'header:K'":              "",
 		limited + ", rate_by = 'user'" + auth:                                         "",
 
-		limited + " | path = '/api', farm = 'web', rate = '1/s', rate_by = 'header:K'": "route.rate does not apply",
+		limited + " | path = '/api', farm = 'web', rate = '1/s', rate_by = 'header:K'": "",
 
 		limited + ", rate_by = 'header:Remote-User'" + auth: `use rate_by = "user"`,
 		limited + ", rate_by = 'user'":                      "no route identifies users",

@@ -49,7 +49,7 @@ type Route struct {
 	// "http://farm_one/reports/". Any other host with a dot or port gets a single-member farm named
 	// host:port in Config.Farm.
 	To string
-	// Chain picks the member. Default: see candidacy.DefaultChain.
+	// Chain picks the member. Default: see candidacy.DefaultChain, or nil without a farm.
 	Chain *candidacy.Chain
 	// WhenEmpty is the action if the chain leaves no member: "self", "any" or "503". The default is
 	// self if this host serves the farm; else, if all members are down, one whose health check got
@@ -71,9 +71,6 @@ type Route struct {
 
 // ProxyRoute returns the route as the proxy takes it.
 func (r Route) ProxyRoute() proxy.Route {
-	if r.Farm == "" && r.InheritedFarms == nil {
-		r.Chain = nil // the default chain must not replace the chain of the enclosing route
-	}
 	return proxy.Route{
 		Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When,
 		PathRegex: r.PathRegex, HostRegex: r.HostRegex, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
@@ -132,10 +129,8 @@ func (p *parser) readRoute(s *section) {
 	}
 	p.readAnswerBody(s, &r)
 	p.checkRegex(s, &r)
-	if s.Has(farmKey(s)) {
+	if s.Get("chain") != nil || s.Has(farmKey(s)) {
 		r.Chain = p.readChain(s)
-	} else {
-		r.Chain = p.readSharedChain(s)
 	}
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || (502 <= n && n <= 504) })
@@ -470,7 +465,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	for _, key := range balancingKeys {
 		if s.Has(key) && (key != "chain" || r.ProxyRoute().Responds()) {
 			p.Errorf(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
-				"add farm and inherit = true, or remove it", key)
+				"add farm, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies"} {
@@ -599,8 +594,9 @@ const maxKeepCopies = 30 * 24 * time.Hour
 
 // readRules reads a route's access rules, limits and header edits.
 func (p *parser) readRules(s *section) proxy.Rules {
+	s.Get("inherit")
 	r := proxy.Rules{
-		Inherit: readInherit(s), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
+		NoInherit: s.Has("inherit") && !s.Bool("inherit"), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
 		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),

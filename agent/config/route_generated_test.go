@@ -46,8 +46,10 @@ func describeRouting(t *testing.T, routes []string, chain string) (routing, chai
 	var settings, steps []string
 	for _, r := range cfg.Route {
 		for _, host := range orZero(r.Host) {
-			settings = append(settings, fmt.Sprintln(host, r.Path, r.Farm, r.Redirect, r.Answer, r.Allow, r.MaxBody, r.Hold, r.Inherit, r.KeepCopies))
-			steps = append(steps, fmt.Sprintln(host, r.Path, r.Chain.Text()))
+			settings = append(settings, fmt.Sprintln(host, r.Path, r.Farm, r.Redirect, r.Answer, r.Allow, r.MaxBody, r.Hold, r.NoInherit, r.KeepCopies))
+			if r.Chain != nil {
+				steps = append(steps, fmt.Sprintln(host, r.Path, r.Chain.Text()))
+			}
 		}
 	}
 	slices.Sort(settings)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"backhand/candidacy"
-	"backhand/proxy"
 )
 
 func TestRestatedRoutes(t *testing.T) {
@@ -61,22 +60,22 @@ answer = 404
 
 func TestRoutesBesideASiteFromSetup(t *testing.T) {
 	const both, noCopies = "host = ['www.a.test', 'a.test']\n", "path = '/shop'\nkeep_copies = '0s'\n[[route]]\n"
-	for added, want := range map[string]string{ // the last route's hosts, copies and inheritance, and the warnings
-		both + "farm = 'web'\nhold = '5s'":                           "2 24h0m0s true 0",
-		"path = '/'\nfarm = 'web'\nhold = '5s'":                      "2 24h0m0s true 0",
-		both + "allow = ['192.0.2.1']":                               "2 24h0m0s true 0",
-		"host = 'www.a.test'\npath = '/x'\nanswer = 403":             "1 0s false 1",
-		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s true 0",
-		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s true 0",
-		both + "path = '/blog'\nfarm = 'web'":                        "2 24h0m0s false 0",
-		both + "path = '/blog'\nfarm = 'web'\nchain = ['byRandom']":  "2 0s false 0",
-		both + noCopies + both + "path = '/shop/cart'\nfarm = 'web'": "2 0s false",
-		"path = '/admin'\nallow = ['192.0.2.1']":                     "0 0s false 0",
-		"path = '/api'\nfarm = 'web'":                                "0 24h0m0s false 1",
+	for added, want := range map[string]string{ // the last route's hosts and copies, and the warnings
+		both + "farm = 'web'\nhold = '5s'":                           "2 24h0m0s 0",
+		"path = '/'\nfarm = 'web'\nhold = '5s'":                      "2 24h0m0s 0",
+		both + "allow = ['192.0.2.1']":                               "2 24h0m0s 0",
+		"host = 'www.a.test'\npath = '/x'\nanswer = 403":             "1 0s 1",
+		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s 0",
+		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s 0",
+		both + "path = '/blog'\nfarm = 'web'":                        "2 24h0m0s 0",
+		both + "path = '/blog'\nfarm = 'web'\nchain = ['byRandom']":  "2 0s 0",
+		both + noCopies + both + "path = '/shop/cart'\nfarm = 'web'": "2 0s",
+		"path = '/admin'\nallow = ['192.0.2.1']":                     "0 0s 0",
+		"path = '/api'\nfarm = 'web'":                                "0 24h0m0s 1",
 	} {
 		cfg := parseRoutes(t, setupSite+"[[route]]\n"+added)
 		r := cfg.Route[len(cfg.Route)-1]
-		if got := fmt.Sprint(len(r.Host), r.KeepCopies, r.Inherit == proxy.InheritAccess, len(cfg.Warnings)); !strings.HasPrefix(got, want) {
+		if got := fmt.Sprint(len(r.Host), r.KeepCopies, len(cfg.Warnings)); !strings.HasPrefix(got, want) {
 			t.Errorf("%s\ngot %s, want %s: %q", added, got, want, cfg.Warnings)
 		}
 	}

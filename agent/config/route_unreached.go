@@ -49,9 +49,9 @@ func (p *parser) findOverridingSite(r Route) (first *Route) {
 	return first
 }
 
-// needsHost reports whether a setting has an effect that inherit = true does not pass on.
+// needsHost reports whether a setting has an effect that routes do not inherit.
 func needsHost(key string) bool {
 	isAccessRule := slices.Contains(accessKeys, key) || key == "burst" || strings.HasPrefix(key, "rate_")
 	isDescription := slices.Contains(criteriaKeys, key) || key == "path" || key == "name"
-	return !isAccessRule && !isDescription
+	return !isAccessRule && !isDescription && key != "buffer"
 }

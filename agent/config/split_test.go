@@ -36,9 +36,6 @@ func TestSplitSetting(t *testing.T) {
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%v %q %v", cfg.Route[0].Split, cfg.Route[0].To, cfg.Warnings)
-			if cfg.Route[0].Inherit != 0 {
-				t.Errorf("%s: the route inherits", settings)
-			}
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", settings, got, want)

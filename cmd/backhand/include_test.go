@@ -36,7 +36,7 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	write("../backhand.toml", "cluster = 'web'\ninclude = ['conf.d/*.toml']")
 	write("host.toml", strings.TrimPrefix(string(text), `cluster = "web"`)+"[[listen]]\naddress = '127.0.0.1:"+freePort(t)+"'")
 	write("a.toml", "[[route]]\npath = '/'\nfarm = 'jobs'\nallow = ['10.0.0.0/8']")
-	write("b.toml", "\n[[route]]\npath = '/b'\nfarm = 'jobs'\ninherit = true")
+	write("b.toml", "\n[[route]]\npath = '/b'\nfarm = 'jobs'")
 	expect(exitOK, "reloaded", "reload")
 	const sources = "defined in b.toml:2 defined in a.toml:1 (from route /)"
 	expect(exitOK, sources, "explain", "/b")
@@ -44,7 +44,7 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 
 	// If one included file is invalid, the reload must not apply the changes in the other files
 	// either.
-	write("b.toml", "[[route]]\npath = '/b'\nfarm = 'jobs'")
+	write("b.toml", "[[route]]\npath = '/b'\nfarm = 'jobs'\n[[route]]\nhost = 'b.test'\npath = '/b'\ndeny = '192.0.2.1'")
 	write("c.toml", "\n\n[[route]\n")
 	expect(exitUsage, "c.toml:3: invalid TOML", "reload")
 	expect(exitOK, sources, "explain", "/b")
@@ -56,6 +56,6 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "c.toml")); err != nil {
 		t.Fatal(err)
 	}
-	expect(exitOK, "a.toml:4: route.allow does not apply", "reload")
-	expect(exitOK, "because the route in b.toml:1 matches first", "check")
+	expect(exitOK, "b.toml:7: route.deny does not apply", "reload")
+	expect(exitOK, "because the route in a.toml:1 serves the same farm", "check")
 }

@@ -6,7 +6,8 @@
 // inheritance are left to the proxy's router.
 //
 // Agents of different versions compare digests that are derived from the names, order and nesting
-// of the fields of [Rules] and of the types within it. Fields can be added, but not rearranged.
+// of the fields of [Rules] and of the types within it. Fields can be added, but any other change
+// needs a new version of the digests.
 package route
 
 import (
@@ -49,8 +50,8 @@ type Route struct {
 	// "/reports/a%2Fb?c" becomes "/app/a%2Fb?c". Trailing slashes are ignored. URLs in response
 	// headers are rewritten in reverse. "" leaves the path unchanged.
 	To string
-	// Chain chooses the member. On a route without a farm it counts only if Inherit is set, and
-	// then replaces the chain of the route that supplies the farm.
+	// Chain chooses the member. On a route without a farm, it replaces the chain of the route that
+	// supplies the farm.
 	Chain *candidacy.Chain
 	// WhenEmpty is the fallback if the chain leaves no member: "self", "any" or "503". "" tries a
 	// healthy local origin, then a member whose failed health check may be wrong (see

@@ -15,9 +15,10 @@ import (
 // Rules are a route's access rules, limits and header changes. The agent that accepts the client
 // applies them once, in the order of the fields. The zero value does nothing.
 type Rules struct {
-	// Inherit says whether the access rules of the enclosing routes apply too. The access rules are
-	// Deny, Allow, ClientCert, Rate, Users, ForwardAuth, and an Answer that refuses access.
-	Inherit Inheritance
+	// NoInherit drops the access rules of the enclosing routes and of the request's destination. The
+	// access rules are Deny, Allow, ClientCert, Rate, Users, ForwardAuth, and an Answer that refuses
+	// access. On a route with a farm, it also drops their Buffer.
+	NoInherit bool
 	// Deny lists the networks whose clients get 403, even if Allow includes them.
 	Deny []netip.Prefix
 	// Allow lists the permitted client networks; others get 403. nil allows all, and empty none.
@@ -85,17 +86,6 @@ func (f Field) Check(response bool) error {
 	_, err := header.Compile(header.Field(f), response)
 	return err
 }
-
-// Inheritance says whether a route keeps the access rules of the routes that its requests would
-// have matched without it.
-type Inheritance uint8
-
-// The values of [Rules.Inherit].
-const (
-	InheritDefault Inheritance = iota // only a route without a farm or a response inherits
-	InheritAccess                     // the route inherits
-	InheritNothing                    // the route does not inherit, and that is intended
-)
 
 // Rate is a rate limit, by default per agent and client (IPv4 address or IPv6 /64). Excess requests
 // get 429.

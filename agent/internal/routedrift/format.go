@@ -10,7 +10,7 @@ const (
 
 	// version changes with the format, and with the way in which routes are described. Agents do
 	// not compare announcements of another version.
-	version    = 1
+	version    = 2
 	flagMember = 1
 )
 

@@ -18,13 +18,12 @@ import (
 // releasedDigests has a paragraph for each configuration: a line of routes, the route digests as a
 // beat carries them, and the access digests.
 //
-// Release 1.3 wrote the digests. This test file and the lines of routes were copied into the
-// package agent of commit 8c3fa37, and this command was run there:
+// To add a paragraph, append a line of routes, and run:
 //
-//	go test ./agent -run TestDigestsMatchRelease -digests.write
+//	go test ./agent/internal/routedrift -run DigestsMatchRelease -digests.write
 //
-// Add a paragraph with the same flag in this package, using the first version that has its
-// settings. Existing digests must never change, because agents of different versions compare them.
+// Agents of different releases compare the digests. So route digests change only with the constant
+// version, and access digests only if the rules that a file gives to a farm do.
 const releasedDigests = "testdata/released_digests.txt"
 
 var writeDigests = flag.Bool("digests.write", false, "add the missing digests to "+releasedDigests)

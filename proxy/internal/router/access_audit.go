@@ -51,8 +51,8 @@ func (t *Table) Bypasses() (all []Bypass) {
 		}
 		site, a.found = p.Host, nil
 		for _, o := range t.Routes.scopes().overlapping(p) {
-			if len(a.found) < maxBypasses && routesOverlap(p, o) {
-				a.checkShadowing(p, o, kinds)
+			if slices.Contains(kinds, otherRules) && routesOverlap(p, o) {
+				a.checkShadowing(p, o)
 			}
 		}
 		a.checkOtherHostsAndPorts(p, kinds)
@@ -126,7 +126,7 @@ func admitsKnownClients(r *Route) bool {
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
 func (k auditKind) stillApplies(r, p *Route) bool {
 	switch {
-	case r == p || r.Inherit == route.InheritNothing:
+	case r == p || r.NoInherit:
 		return true
 	case k == otherRules || k.combinesBy(inheritedRoutes):
 		return replacesRoute(r, p)
@@ -148,6 +148,7 @@ type accessAudit struct {
 	conditions     map[*Route]*when.Condition // see matchCondition
 	pathConditions map[*Route]*when.Condition
 	pathSamples    map[*Route]string // see pathSample
+	otherHosts     []string          // see Table.exampleOtherHosts
 	found          []Bypass          // for the current route
 
 	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
@@ -159,7 +160,7 @@ func newAccessAudit(t *Table) *accessAudit {
 	a := &accessAudit{
 		table: t, conditions: map[*Route]*when.Condition{}, pathConditions: map[*Route]*when.Condition{},
 		samples: map[[2]*Route]*when.Request{}, keptMatches: map[[2]*Route]bool{}, notStatusPage: when.All(),
-		pathSamples: map[*Route]string{},
+		pathSamples: map[*Route]string{}, otherHosts: t.exampleOtherHosts(),
 	}
 	if t.StatusPath != "" {
 		a.notStatusPage = when.Not(prefixCondition(t.StatusPath))
@@ -186,23 +187,17 @@ type bypassQuery struct {
 	otherHostOrPort     bool // see Bypass.Elsewhere
 }
 
-// checkShadowing looks for requests of p that match o first and so lose a rule.
-func (a *accessAudit) checkShadowing(p, o *Route, kinds []auditKind) {
-	for _, k := range kinds {
-		replaces := k.combinesBy(routesInEffect) && k.isSet(o) && compareNarrowness(o, p) > 0
-		if (o.Farm == "" && !replaces) || k.stillApplies(o, p) || (k.inheritable() && o.Inherit == route.InheritAccess) {
-			continue
-		}
-		for _, l := range a.listenersOf(p, o) {
-			for _, host := range commonHosts(p, o) {
-				// A narrower route is a deliberate exception to a response or a header. It may be
-				// one to an access rule too, but that has to be declared.
-				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
-				if (k.inheritable() && routePrecedes(o, p, host)) || overtakes || isExceptionTo(o, p, host) {
-					// initialGoals adds the host.
-					both := when.All(a.pathCondition(p), a.pathCondition(o))
-					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
-				}
+// checkShadowing looks for requests of p that match o first, and so lose the settings that are not
+// inherited. A narrower route is a deliberate exception to a response or a header.
+func (a *accessAudit) checkShadowing(p, o *Route) {
+	if o.Farm == "" || otherRules.stillApplies(o, p) || (compareNarrowness(o, p) > 0 && !p.isDenyRule) {
+		return
+	}
+	for _, l := range a.listenersOf(p, o) {
+		for _, host := range commonHosts(p, o) {
+			if hostRank(o, host) > hostRank(p, host) {
+				both := when.All(a.pathCondition(p), a.pathCondition(o)) // initialGoals adds the host
+				a.runQuery(bypassQuery{otherRules, p, o, l, host, both, false})
 			}
 		}
 	}
@@ -395,17 +390,6 @@ func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls Matches) 
 // so only if no inheriting route serves the request first.
 func (a *accessAudit) blockedBy(obstacle *Route, pr bypassQuery, host string) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
-	if pr.servedBy != nil && pr.servedBy.isTerminal && isExceptionTo(pr.servedBy, obstacle, host) {
-		// The exception has failed because another route of the same list matches before it.
-		var earlier []*when.Condition
-		for _, r := range a.table.Routes.All() {
-			if r.isTerminal && !r.isDenyRule && r.listensOn(pr.listener.Port) &&
-				hostRank(r, host) == hostRank(obstacle, host) && routePrecedes(r, pr.servedBy, host) {
-				earlier = append(earlier, a.matchCondition(r))
-			}
-		}
-		return when.All(all[0], when.Any(earlier...))
-	}
 	if !obstacle.isTerminal || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable() || pr.servedBy == nil {
 		return all[0]
 	}
@@ -413,7 +397,7 @@ func (a *accessAudit) blockedBy(obstacle *Route, pr bypassQuery, host string) *w
 		return all[0] // an inheriting route would get the rule from it
 	}
 	for _, r := range a.table.Routes.scopes().overlapping(obstacle) {
-		if r.Farm == "" || r.Inherit != route.InheritAccess || !r.listensOn(pr.listener.Port) {
+		if r.Farm == "" || r.NoInherit || !r.listensOn(pr.listener.Port) {
 			continue
 		}
 		for _, host := range commonHosts(r, obstacle) {
@@ -429,7 +413,7 @@ func (a *accessAudit) blockedBy(obstacle *Route, pr bypassQuery, host string) *w
 func (a *accessAudit) findObstacle(pr bypassQuery, ls Matches) *Route {
 	served, reached := false, false
 	for _, r := range ls {
-		inherits := r.Inherit == route.InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
+		inherits := !r.NoInherit && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
 		switch {
 		case pr.otherHostOrPort && r.Redirect == route.RedirectHTTPS && !a.table.mayBeHTTPS(pr.listener):
 			return r
@@ -444,10 +428,9 @@ func (a *accessAudit) findObstacle(pr bypassQuery, ls Matches) *Route {
 		}
 		served, reached = served || r.isTerminal, reached || r == pr.servedBy
 	}
-	// The rule survives its replacement if an inheriting route has replaced that in turn.
+	// The rule survives its replacement if another route has replaced that in turn.
 	if slices.Contains(slices.Collect(ls.inEffect(pr.kind.isSet)), pr.protected) {
-		inheritor := ls.first(func(r *Route) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
-		return cmp.Or(inheritor, pr.protected)
+		return ls.first(pr.kind.isSet)
 	}
 	return nil
 }
@@ -481,9 +464,9 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 			}
 		}
 	}
-	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
+	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "other.example"}
 	if (pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0) || pr.servedBy == nil {
-		hints["host"] = []string{"192.0.2.1"}
+		hints["host"] = a.otherHosts
 	}
 	hints["path"] = a.examplePaths(pr.protected, by)
 	return goals, hints

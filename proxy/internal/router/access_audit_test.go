@@ -38,7 +38,7 @@ func explainerOf(s *proxy.Site) func(proxy.Question) proxy.Explanation {
 }
 
 func sampleRequests() (all []proxy.Question) {
-	for host := range strings.FieldsSeq("x.test y.test a.x.test 192.0.2.1") {
+	for host := range strings.FieldsSeq("x.test y.test a.x.test other.example 192.0.2.1") {
 		for path := range strings.FieldsSeq("/ /a /a/b /A/B /a/login.php /a/b/x.php /c/login.php /%C3%A4%20b/x.php /x") {
 			for _, scheme := range []string{"http", "https"} {
 				q := proxy.Question{Scheme: scheme, Host: host, Target: path, RouteOnly: true}
@@ -79,7 +79,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			e := explain(q)
 			declared := false
 			for i, r := range list {
-				declared = declared || (r.Inherit == route.InheritNothing && matches[i](q))
+				declared = declared || (r.NoInherit && matches[i](q))
 			}
 			refusesAll := func(m proxy.Met) bool {
 				return m.Key == "answer" || (q.Scheme == "http" && (m.Key == "client_cert" || m.Key == "users"))
@@ -154,14 +154,11 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 	})
 }
 
-func TestInheritClosesEveryBypassByARoute(t *testing.T) {
+func TestOnlyOtherHostsAndPortsBypassARule(t *testing.T) {
 	chain := router.AnyChain(t)
 	rapid.Check(t, func(t *rapid.T) {
 		list := router.DrawRoutes(t, chain)
-		for i := range list {
-			list[i].Inherit = route.InheritAccess
-		}
-		for _, b := range siteWith(t, false, list...).Bypasses() {
+		for _, b := range siteWith(t, true, list...).Bypasses() {
 			if !b.Elsewhere && b.Inheritable {
 				t.Fatalf("bypass remains despite inheritance: %+v", b)
 			}
@@ -181,8 +178,9 @@ func TestExamplesHaveRecognizablePaths(t *testing.T) {
 		}
 		protected := matching(tc.protected)
 		protected.Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+		protected.Host = []string{"x.test"}
 		got := siteWith(t, false, matching(tc.open), protected).Bypasses()
-		if len(got) != 1 || !strings.HasSuffix(got[0].Example, "example.com"+tc.want) {
+		if len(got) != 1 || !strings.HasSuffix(got[0].Example, "other.example"+tc.want) {
 			t.Errorf("%s before %s: got %+v, want the path %s", tc.open, tc.protected, got, tc.want)
 		}
 	}

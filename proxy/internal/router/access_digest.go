@@ -67,7 +67,7 @@ func (r *Route) accessOutline() string {
 		}
 	}
 	if len(outlines) == 0 {
-		if r.Inherit != route.InheritNothing {
+		if !r.NoInherit {
 			return ""
 		}
 		b[0] = '-'
@@ -81,7 +81,7 @@ func (r *Route) accessOutline() string {
 	noNetworks := access.Networks{}.Outline()
 	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
 		slices.Sorted(slices.Values(r.files)), take("answer", "false"), take("client_cert", "false"),
-		take("rate", route.Rate{}.String()), take("users", "false"), r.Inherit == route.InheritNothing,
+		take("rate", route.Rate{}.String()), take("users", "false"), r.NoInherit,
 		take("allow", noNetworks), take("deny", noNetworks))
 	for _, setting := range slices.Sorted(maps.Keys(outlines)) {
 		b = fmt.Appendln(b, setting, outlines[setting])

@@ -93,7 +93,7 @@ func (c ambiguityCheck) interpret(routes Matches, path string, parse func(string
 		query = search.req.Query
 	}
 	i.target, i.isValid = i.via.destinationOf(search.host, path, query)
-	if i.isValid && i.via.ChecksDestination() {
+	if i.isValid && c.table.ChecksDestination(i.via, search.host) {
 		if search.req != nil {
 			search.req = withQueryOf(search.req, i.via, i.target)
 		}

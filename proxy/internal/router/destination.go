@@ -10,7 +10,6 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/urlpath"
-	"backhand/proxy/route"
 )
 
 // Several URLs can lead to one destination. This file maps URLs to destinations and back,
@@ -122,7 +121,7 @@ func (rs *Routes) prepareDestinations() {
 			r.inverse = sync.OnceValue(func() inverseTemplate { return r.invertTemplate(prefixes) })
 		}
 	}
-	if slices.ContainsFunc(rs.all, (*Route).ChecksDestination) {
+	if rs.hasGuards {
 		rs.destinations() // so that no request waits for it
 	}
 }
@@ -143,7 +142,7 @@ func (rs *Routes) servingRoutes(g *Route) []*Route {
 func hostsWithRulesOf(g, r *Route) (hosts []string) {
 	for _, host := range commonHosts(g, r) {
 		isPassed := !g.isTerminal || refusesPath(g)
-		if isFirst := routePrecedes(g, r, host); g == r || (isFirst && isPassed) || (!isFirst && r.Inherit == route.InheritAccess) {
+		if isFirst := routePrecedes(g, r, host); g == r || (isFirst && isPassed) || (!isFirst && r.inherits()) {
 			hosts = append(hosts, host)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
-	"backhand/proxy/route"
 )
 
 // This file finds requests that reach a protected destination under another URL. The two URLs of
@@ -55,33 +54,24 @@ func (a *accessAudit) checkDestinations(p *Route) {
 // checkOtherFarms looks for rewrites to a protected path whose own URL goes to another farm. They
 // count only on a farm that would otherwise serve that URL, and so probably has the same pages.
 func (a *accessAudit) checkOtherFarms(p *Route, kinds []auditKind) {
-	if p.matchesAllPaths() || p.rewrites() || (p.Responds() && !refusesPath(p)) {
+	if p.Farm == "" || p.matchesAllPaths() || p.rewrites() {
 		return
 	}
-	routes := append(a.table.Routes.scopes().overlapping(p), p, a.table.originRoute)
-	routes = slices.DeleteFunc(routes, func(r *Route) bool { return r == nil || r.Farm == "" || !routesOverlap(p, r) })
-	for _, via := range routes {
-		if via == p || via.rewrites() {
+	for _, via := range append(a.table.Routes.scopes().overlapping(p), a.table.originRoute) {
+		if via == nil || via == p || via.Farm == "" || via.rewrites() || !routesOverlap(p, via) {
 			continue
 		}
 		entrances := slices.DeleteFunc(a.findEntrances(p, via, kinds), func(o entrance) bool {
-			return !o.rewrites() || (p.Farm == "" && inheritsAtDestination(o.Route)) ||
-				a.matchesEveryAlias(guard{route: p, via: via}, o.Route)
+			return !o.rewrites() || a.matchesEveryAlias(guard{route: p, via: via}, o.Route)
 		})
 		for _, o := range entrances {
-			var diverted []*when.Condition
-			for _, r := range routes {
-				if diverts(r, via, o.farm) && (p.Farm == "" || r == p) && overlapOnAnyPort(r, via) {
-					diverted = append(diverted, a.matchCondition(r))
-				}
-			}
 			for _, k := range kinds {
 				g := guard{p, via, k}
-				if diverted == nil || g.rule().Has(filter.CountsRequests) || g.isReplacedBy(o.Route, o.Route) {
+				if !diverts(p, via, o.farm) || g.rule().Has(filter.CountsRequests) || g.isReplacedBy(o.Route, o.Route) {
 					continue
 				}
 				q := newDestinationQuery(g, o)
-				q.diverted = when.Any(diverted...)
+				q.hasOwnFarm = true
 				for _, q.listener = range a.listenersOf(p, via, o.Route) {
 					q.protectedPort = q.listener.Port
 					a.runDestinationQuery(q)
@@ -104,27 +94,17 @@ type destinationQuery struct {
 	entrance      entrance
 	protectedPort uint16
 	protectedHost string // "" if both requests have the same host
-	// diverted, unless it is nil, holds for the protected requests that go to another farm.
-	diverted *when.Condition
+	hasOwnFarm    bool   // the protected route sends its requests to another farm
 }
 
 func newDestinationQuery(g guard, o entrance) destinationQuery {
 	return destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: g.route, servedBy: o.Route}, guard: g, entrance: o}
 }
 
-// hasOwnFarm reports whether the protected route itself sends its requests to another farm.
-func (q destinationQuery) hasOwnFarm() bool { return q.diverted != nil && q.protected.Farm != "" }
-
-// checkEntrance compares the requests of an entrance with the protected requests of the same host
-// and port, and then with those of other hosts and ports.
+// checkEntrance compares the requests of an entrance with the protected requests of other hosts and
+// ports. Those of its own host and port give it their rules.
 func (a *accessAudit) checkEntrance(g guard, o entrance) {
 	p, q := g.route, newDestinationQuery(g, o)
-	if !inheritsAtDestination(o.Route) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.Route) {
-		for _, q.listener = range a.listenersOf(p, g.via, o.Route) {
-			q.protectedPort = q.listener.Port
-			a.runDestinationQuery(q)
-		}
-	}
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	if hidesPath(p) || (hasSameHosts && len(a.table.Routes.byPort) == 0) ||
 		(len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.Route)) {
@@ -163,13 +143,8 @@ func (a *accessAudit) protectedHosts(g guard, o *Route) (hosts []string) {
 	return hosts
 }
 
-// capturesKeep reports whether appendTargetRules applies the rule to all requests of an entrance.
-func capturesKeep(g guard, o entrance) bool {
-	return o.template != nil && !o.isFallback && !hidesPath(g.route) && !g.via.rewrites() && g.via.To == ""
-}
-
 // matchesEveryAlias reports whether the guard's route also matches each request of o that leads to
-// one of its destinations. checkShadowing covers such requests.
+// one of its destinations. Such requests inherit the rule.
 func (a *accessAudit) matchesEveryAlias(g guard, o *Route) bool {
 	p := g.route
 	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
@@ -215,7 +190,7 @@ func (a *accessAudit) runDestinationQuery(q destinationQuery) {
 		}
 		b.Example = describeRequest(req, q.listener)
 		b.Unproven = result == when.Unknown
-		b.OtherFarm = q.hasOwnFarm()
+		b.OtherFarm = q.hasOwnFarm
 		b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm)
 		if q.entrance.isFallback {
 			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
@@ -331,11 +306,9 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 	for _, host := range hostsWithRulesOf(p, via) {
 		hosts = append(hosts, hostCondition(host))
 	}
-	if q.hasOwnFarm() {
+	if q.hasOwnFarm {
 		hosts = []*when.Condition{hostsCondition(via)}
-	}
-	if q.diverted != nil {
-		goals = append(goals, alias.Condition(q.diverted))
+		goals = append(goals, alias.Condition(a.matchCondition(p)))
 	}
 	goals = append(goals, clientOutside(q.kind, p), beginsWith(alias.From),
 		alias.Condition(when.All(validPath, a.notStatusPage, when.Any(hosts...), a.pathCondition(p), a.pathCondition(via))))
@@ -344,7 +317,7 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 	}
 	hints["host"] = append(sampleHosts(o, p, via), "example.com")
 	if q.otherHostOrPort {
-		hints["host"] = append(sampleHosts(o), "192.0.2.1")
+		hints["host"] = append(sampleHosts(o), a.otherHosts...)
 	}
 	hints["path"] = []string{alias.path, alias.path + "/x"}
 	if sample := a.sampleRequest(p, via); sample != nil && strings.HasPrefix(sample.Path, alias.To) {
@@ -393,7 +366,7 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 // If not, it returns the route that is the cause, or nil.
 func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *Route, d destination) (_ *Route, isGuarded bool) {
 	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
-	if q.diverted != nil {
+	if q.hasOwnFarm {
 		search.skip = func(r *Route) bool { return diverts(r, q.guard.via, d.farm) }
 		routing, _ := a.table.Routes.find(nil, search, req.Path, 0).Split()
 		if r := routing.Terminal(); r != nil && r.Farm != "" && r != q.guard.via {
@@ -402,7 +375,7 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 		search.farm = d.farm
 	}
 	found, access := a.table.findProtected(nil, search, req.Path, 0)
-	if found.via == q.guard.via && (q.hasOwnFarm() || slices.Contains(found.appendGuards(nil, access), q.guard)) {
+	if found.via == q.guard.via && (q.hasOwnFarm || slices.Contains(found.appendGuards(nil, access), q.guard)) {
 		return nil, true
 	}
 	if found.via != q.guard.via && found.via != a.table.originRoute {
@@ -412,7 +385,7 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 		return found.refusal, false
 	}
 	return access.first(func(r *Route) bool {
-		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || (r.Farm != "" && r != found.via && r.Inherit != route.InheritAccess))
+		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r))
 	}), false
 }
 
@@ -428,9 +401,7 @@ func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Reques
 	if obstacle == nil {
 		obstacle = access.first(func(r *Route) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
 	}
-	if obstacle != nil && obstacle.isTerminal && isExceptionTo(o, obstacle, req.Host) {
-		return when.Not(a.blockedBy(obstacle, q.bypassQuery, req.Host))
-	} else if obstacle != nil {
+	if obstacle != nil {
 		return when.Not(a.matchCondition(obstacle))
 	}
 	if goal := a.avoidPlainHTTP(req, q.listener, ls); goal != nil {
@@ -446,7 +417,7 @@ func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Reques
 // refuse all clients. farm is the farm of the request's route, or a fallback.
 func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls Matches, rule *filter.Rule, farm string) bool {
 	routing, access := ls.Split()
-	own := routing.Terminal()
+	own := cmp.Or(routing.Terminal(), a.table.originRoute)
 	if own == nil || own.Farm == "" {
 		return false
 	}

@@ -8,19 +8,19 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
-	"backhand/proxy/route"
 )
 
-// A route with InheritAccess also gets the access rules of all other URLs, on the same host and
-// port, that lead to its request's destination. Bypasses reports the same rules for other routes.
+// A request also gets the access rules of all other URLs, on the same host and port, that lead to its
+// destination. other_names.go extends that to some other hosts, and Bypasses reports the rest.
 
-func inheritsAtDestination(r *Route) bool {
-	return r != nil && r.Farm != "" && r.Inherit == route.InheritAccess
-}
-
-// ChecksDestination reports whether the requests of r may get the rules of their destination.
-func (r *Route) ChecksDestination() bool {
-	return inheritsAtDestination(r) || (r.Farm != "" && r.template != nil)
+// ChecksDestination reports whether a request for a normalized host may get further rules from its
+// destination. terminal is the result of [Matches.Terminal].
+func (t *Table) ChecksDestination(terminal *Route, host string) bool {
+	r := cmp.Or(terminal, t.originRoute)
+	if r == nil || r.Farm == "" || t.Routes == nil {
+		return false
+	}
+	return r.template != nil || (!r.NoInherit && t.Routes.hasGuards && (t.Routes.hasRewrites || t.isOtherName(r, host)))
 }
 
 // isSameRule reports whether a request that has passed one rule need not pass the other. Each rate
@@ -43,7 +43,7 @@ func areSameRules(a, b []*filter.Rule) bool {
 		!slices.ContainsFunc(b, func(r *filter.Rule) bool { return !hasSameRule(a, r) })
 }
 
-func declaresOpen(r *Route) bool { return r.Inherit == route.InheritNothing }
+func declaresOpen(r *Route) bool { return r.NoInherit }
 
 // refusesPath reports whether the route denies access, or hides a path with a status such as 404.
 func refusesPath(r *Route) bool { return r.Answer/100 == 4 && !r.matchesAllPaths() }
@@ -166,7 +166,7 @@ func (p protectedRequest) appendGuards(guards []guard, access Matches) []guard {
 	return guards
 }
 
-// Arrival is a request that a route with a farm serves, as the members receive it.
+// Arrival is a request for a farm, as the members receive it.
 type Arrival struct {
 	table   *Table
 	search  routeSearch // its conditions see query
@@ -186,7 +186,7 @@ func (t *Table) NewArrival(req *Request, routing, access Matches, target urlpath
 
 // AppendRules appends the access rules of the destination that rules does not have yet.
 func (a Arrival) AppendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	own := a.routing.Terminal()
+	own := a.servedBy()
 	if own.template != nil {
 		// An older agent of the member would serve its status page.
 		if isStatus, err := a.table.MatchStatusPath(new(a.target)); isStatus || err != nil {
@@ -208,17 +208,18 @@ func (a Arrival) AppendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	return rules, err
 }
 
-func (a Arrival) inherits() bool {
-	return inheritsAtDestination(a.routing.Terminal()) && !slices.ContainsFunc(a.routing, declaresOpen)
-}
+// servedBy returns the route with the request's farm, which may be that of the local origin.
+func (a Arrival) servedBy() *Route { return cmp.Or(a.routing.Terminal(), a.table.originRoute) }
+
+func (a Arrival) inherits() bool { return !slices.ContainsFunc(a.routing, declaresOpen) }
 
 // appendTargetRules appends the access rules of each other way in which a client of this host and
 // port can reach the target of a rewrite with captures.
 func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	rs := a.table.Routes
-	own := a.routing.Terminal()
+	own := a.servedBy()
 	passed := rules
-	if own.Inherit == route.InheritNothing || !rs.destinations().hasGuards {
+	if own.NoInherit || !rs.hasGuards {
 		return rules, nil
 	}
 	var err error
@@ -284,7 +285,7 @@ func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, erro
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
 		routing, access := a.table.Routes.find(nil, s, path, w).Split()
-		if r := routing.Terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.Terminal().hasFarm) {
+		if r := routing.Terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.servedBy().hasFarm) {
 			return nil
 		}
 		return AppendRules(nil, nil, access, 0)
@@ -299,21 +300,31 @@ func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, erro
 // withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
 // A template cannot be reversed, so there is no request with which to test conditional routes.
 func (rs *Routes) withInheritedRules(r *Route, s routeSearch) Matches {
-	if r.Inherit != route.InheritAccess {
+	if r.NoInherit {
 		return Matches{r}
 	}
-	s.skip = func(o *Route) bool { return o.when != nil || len(o.Files) > 0 }
+	s.skip = testsRequest
 	s.inheriting = true
 	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).Split()
 	return append(Matches{r}, inherited...)
 }
 
 // appendInheritedRules appends the rules that protect the target on a farm, unless the request's
-// routes have or replace them. It considers every interpretation of the target.
+// routes have or replace them.
 func (a Arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
-	if !a.table.Routes.destinations().hasGuards {
+	if !a.table.Routes.hasGuards {
 		return rules, nil
 	}
+	rules, err := a.appendRulesOfHost(rules, farm)
+	if err != nil || !a.table.isOtherName(a.servedBy(), a.search.host) {
+		return rules, err
+	}
+	return a.appendRulesOfNames(rules, farm)
+}
+
+// appendRulesOfHost is the part of appendInheritedRules for the host in a.search. It considers every
+// interpretation of the target.
+func (a Arrival) appendRulesOfHost(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
 	var buf [4]guard
 	passed := rules
 	if a.wantsAll {
@@ -337,7 +348,7 @@ func (a Arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*fil
 }
 
 func (a Arrival) replaces(g guard) bool {
-	return slices.ContainsFunc(a.access, func(r *Route) bool { return g.isReplacedBy(r, a.routing.Terminal()) })
+	return slices.ContainsFunc(a.access, func(r *Route) bool { return g.isReplacedBy(r, a.servedBy()) })
 }
 
 // MayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
@@ -357,7 +368,7 @@ func (a Arrival) MayFallBack(passed []*filter.Rule, farm string, isAmbiguous boo
 // rules that the request has passed or replaces, and all but one of equal rules.
 func (a Arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
 	var buf [4]*Route
-	t, own := a.table, a.routing.Terminal()
+	t, own := a.table, a.servedBy()
 	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
 		// A rule for /admin on this farm covers /admin/reports, even if that URL goes to another farm.
 		search := a.search

@@ -17,7 +17,6 @@ import (
 // the fixed text of the target. Those with the same target are grouped by their rules, so that a
 // request skips all routes with a rule that it has passed or replaces.
 type destinationIndex struct {
-	hasGuards     bool // some route restricts access
 	classes       map[literalKey][]*guardClass
 	lengths       [numLiteralKinds][]int // of the texts in classes, sorted
 	guardsByRoute map[*Route][]*Route    // the routes that restrict access, by each template they overlap
@@ -73,15 +72,11 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 			}
 		}
 	}
-	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*Route).rewrites)
+	rarest := rarestLiterals(rs.all)
 	for _, g := range rs.all {
 		kinds := guardKindsOf(g)
-		if kinds == nil {
+		if kinds == nil || !rs.hasRewrites {
 			continue
-		}
-		ix.hasGuards = true
-		if !hasRewrites {
-			break
 		}
 		for _, via := range append(rs.scopes().overlapping(g), g) {
 			if via.Farm == "" || !via.rewrites() || !routesOverlap(g, via) {

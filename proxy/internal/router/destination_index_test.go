@@ -34,12 +34,12 @@ type rewriteWork struct {
 // measureRewrites builds a site with n routes that rewrite to target, and measures its cost. The
 // letter N in target is replaced by each route's number. The parameter guard selects the access
 // rules.
-func measureRewrites(t *testing.T, n int, target, guard string, inherit route.Inheritance) (w rewriteWork) {
+func measureRewrites(t *testing.T, n int, target, guard string) (w rewriteWork) {
 	chain, office := emptyChain(t), networks("10.0.0.0/8")
 	list := []route.Route{
 		{Farm: "web", Chain: chain},
 		{When: `header("Count") == "1"`, Answer: 503}, // each route lookup reads this header, which counts the lookups
-		{Path: "/any", PathRegex: `^/any/(.*)$`, Farm: "web", Chain: chain, To: "/{path.1}", Rules: route.Rules{Inherit: inherit}},
+		{Path: "/any", PathRegex: `^/any/(.*)$`, Farm: "web", Chain: chain, To: "/{path.1}"},
 	}
 	switch guard {
 	case "site":
@@ -51,7 +51,6 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit route.In
 	}
 	for i := range n {
 		r := route.Route{Path: fmt.Sprint("/p", i), Farm: "web", Chain: chain, To: strings.ReplaceAll(target, "N", strconv.Itoa(i))}
-		r.Inherit = inherit
 		if strings.Contains(target, "{") {
 			r.PathRegex = "^" + r.Path + "/(.*)$"
 		}
@@ -76,7 +75,7 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit route.In
 	for _, path := range paths {
 		a := Arrival{table: s, search: routeSearch{host: "example.com", req: &when.Request{Fields: values}}}
 		a.routing, a.access = s.Routes.find(nil, a.search, path, 0).Split()
-		if !a.routing.Terminal().ChecksDestination() {
+		if !s.ChecksDestination(a.routing.Terminal(), "example.com") {
 			continue
 		}
 		d, _ := a.routing.Terminal().destinationOf("example.com", path, "")
@@ -104,17 +103,12 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 	const few, many = 10, 24
 	for _, target := range []string{"/app/N-{path.1}", "/app/{path.1}-N", "/app/index.php?site=N&p={path.1}", "/app/{path.1}", "/app"} {
 		for _, guard := range []string{"none", "site", "header", "files", "equal", "distinct", "rate", "below"} {
-			for _, inherit := range []route.Inheritance{route.InheritDefault, route.InheritAccess} {
-				a, b := measureRewrites(t, few, target, guard, inherit), measureRewrites(t, many, target, guard, inherit)
-				if guard == "below" && inherit == route.InheritDefault && !strings.Contains(target, "N") {
-					b.entrances = 0 // growth is expected: every route reaches paths that the others protect
-				}
-				if hasRaceDetector() {
-					b.allocations = 0 // sync.Pool then drops items at random
-				}
-				if b.lookups > a.lookups || b.allocations >= a.allocations+many-few || b.entrances > a.entrances+1 {
-					t.Errorf("to %s, guard %s, inherit %d: %d routes cost %+v, and %d cost %+v", target, guard, inherit, few, a, many, b)
-				}
+			a, b := measureRewrites(t, few, target, guard), measureRewrites(t, many, target, guard)
+			if hasRaceDetector() {
+				b.allocations = 0 // sync.Pool then drops items at random
+			}
+			if b.lookups > a.lookups || b.allocations >= a.allocations+many-few || b.entrances > a.entrances+1 {
+				t.Errorf("to %s, guard %s: %d routes cost %+v, and %d cost %+v", target, guard, few, a, many, b)
 			}
 		}
 	}
@@ -123,22 +117,22 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 // Two routes lead to the same destination and have equal access rules. The audit must not report
 // either route as a bypass of the other.
 func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
-	chain, guarded := emptyChain(t), route.Rules{Inherit: route.InheritAccess, Allow: networks("10.0.0.0/8")}
+	chain, guarded := emptyChain(t), route.Rules{Allow: networks("10.0.0.0/8")}
 	s := tableWith(t,
 		route.Route{Path: "/a", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
 		route.Route{Path: "/b", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
-		route.Route{Host: []string{"*.test"}, Path: "/c", Farm: "web", Chain: chain, To: "/", Rules: route.Rules{Inherit: route.InheritAccess}})
+		route.Route{Host: []string{"*.test"}, Path: "/c", Farm: "web", Chain: chain, To: "/"})
 	if got := s.Bypasses(); len(got) > 0 {
 		t.Errorf("got %+v", got)
 	}
 }
 
 func TestRulesOfADestinationAllocateNothing(t *testing.T) {
-	chain, inherit := emptyChain(t), route.Rules{Inherit: route.InheritAccess}
+	chain := emptyChain(t)
 	s := tableWith(t,
 		route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Deny: networks("192.0.2.1/32")}},
 		route.Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: route.Rules{Allow: networks("10.0.0.0/8")}},
-		route.Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit})
+		route.Route{Path: "/en", Farm: "web", Chain: chain, To: "/"})
 	a := Arrival{table: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
 	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).Split()
 	if n := testing.AllocsPerRun(100, func() { _, _ = a.AppendRules(nil) }); n != 0 {

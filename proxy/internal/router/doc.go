@@ -23,7 +23,7 @@
 //
 //	A  path = "/"       farm = "web"
 //	B  path = "/admin"  allow = "10.0.0.0/8"
-//	C  path = "/en"     to = "http://web/"  inherit = true
+//	C  path = "/en"     to = "http://web/"
 //
 // A request for /admin/users matches B and then A. B only adds a rule. A is the terminal route,
 // which decides where the request goes.
@@ -38,9 +38,9 @@
 // to destinations. The allow rule of B, via A, guards everything under /admin on web.
 //
 // An arrival is one request at its destination, after its own rules have admitted and rewritten it.
-// Because C inherits, the arrival of /en/admin/users works backward from its destination to the
-// other URLs that lead there. It finds /admin/users and its guard, so the allow rule applies.
+// The arrival of /en/admin/users works backward from its destination to the other URLs that lead
+// there. It finds /admin/users and its guard, so the allow rule applies.
 //
-// Without inherit = true, C would admit every client. [Table.Bypasses] finds that without a
-// request: it compares each guard with each entrance, and reports that /en/admin bypasses B.
+// That covers only one host and port. If B had a port, C would admit every client of the others.
+// [Table.Bypasses] finds that without a request: it compares each guard with each entrance.
 package router

@@ -26,8 +26,8 @@ type entranceIndex struct {
 	directories scopeIndex
 }
 
-// entranceGroup holds the entrances with the same hosts, destination scope, inheritance and kinds
-// of rules. The audit can often rule out all of them at once.
+// entranceGroup holds the entrances with the same hosts, destination scope and kinds of rules.
+// The audit can often rule out all of them at once.
 type entranceGroup struct {
 	members []entrance
 	views   []entranceView
@@ -63,12 +63,12 @@ func (a *accessAudit) indexEntrances() {
 	byKey := map[string]*entranceGroup{}
 	order := 0
 	for _, r := range routes {
-		if r.Farm == "" || declaresOpen(r) {
+		if r.Farm == "" || r.NoInherit {
 			continue
 		}
 		for i, farm := range a.table.farmsReachedBy(r) {
 			scope := destinationScope(r, r, farm)
-			key := fmt.Sprintf("%q %q %d %d %q %q", scope.prefix, r.hosts(), r.Inherit, r.kinds, r.ownCondition, r.files)
+			key := fmt.Sprintf("%q %q %d %q %q", scope.prefix, r.hosts(), r.kinds, r.ownCondition, r.files)
 			if byKey[key] == nil {
 				byKey[key], scope.index = &entranceGroup{}, len(scopes)
 				scopes, ix.groups = append(scopes, scope), append(ix.groups, byKey[key])
@@ -197,7 +197,7 @@ func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {
-	case inheritsAtDestination(o) && (hidesPath(p) || isOneSite) && (p.Farm == "" || hostsWithRulesOf(p, g.via) != nil):
+	case (hidesPath(p) || isOneSite) && (p.Farm == "" || hostsWithRulesOf(p, g.via) != nil):
 		return false
 	case !refusesPath(p) && k.isSet(o) && group.differing&(1<<k) == 0 && k.hasSameRule(o, p):
 		return false

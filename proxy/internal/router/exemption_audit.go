@@ -10,7 +10,6 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
-	"backhand/proxy/route"
 )
 
 // A file pattern matches any segment of a path. That is safe in an access rule, but an exemption
@@ -19,7 +18,7 @@ import (
 // exemptsFiles reports whether a route may open its files to all clients.
 func exemptsFiles(r *Route) bool {
 	allowsAll := slices.ContainsFunc(r.Allow, func(p netip.Prefix) bool { return p.Bits() == 0 })
-	return len(r.files) > 0 && !r.Responds() && (allowsAll || (r.Inherit == route.InheritNothing && !admitsKnownClients(r)))
+	return len(r.files) > 0 && !r.Responds() && (allowsAll || (r.NoInherit && !admitsKnownClients(r)))
 }
 
 // indexGuards indexes the routes that have an access rule.

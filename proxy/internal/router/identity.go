@@ -213,14 +213,19 @@ func (t *Table) virtualHosts() iter.Seq2[virtualHost, []*Route] {
 }
 
 // appendRoutesOf visits the lists in the order of Routes.find, until no request can get further.
+// Behind the routes that serve all requests, only those with a rule to inherit count.
 func (t *Table) appendRoutesOf(routes []*Route, v virtualHost, lists map[virtualHost][]*Route) []*Route {
 	isServed, inherits := false, false
 	for _, port := range slices.Compact([]uint16{v.port, 0}) {
 		for host := range coveringHosts(v.host) {
+			onlyGuards := isServed
 			for _, r := range lists[virtualHost{port, host}] {
+				if onlyGuards && guardKindsOf(r) == nil {
+					continue
+				}
 				routes = append(routes, r)
 				isServed = isServed || (r.isTerminal && r.matchesAllPaths())
-				inherits = inherits || (r.isTerminal && r.Inherit == route.InheritAccess)
+				inherits = inherits || (r.isTerminal && r.inherits())
 			}
 			if isServed && !inherits {
 				return routes

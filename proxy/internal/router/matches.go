@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"backhand/proxy/internal/filter"
-	"backhand/proxy/route"
 )
 
 // Matches are the routes that match a request, most specific first, up to the terminal one.
@@ -21,7 +20,7 @@ func (ls Matches) Split() (routing, access Matches) {
 		if r.isTerminal {
 			routing = ls[:i+1]
 		}
-		if r.Inherit == route.InheritNothing {
+		if r.NoInherit {
 			access = ls[:i+1]
 		}
 	}
@@ -66,7 +65,7 @@ func (ls Matches) RejectingLabel(rule *filter.Rule) string {
 
 // HasRules reports whether the routes do more than name a farm and a target path.
 func (ls Matches) HasRules() bool {
-	return len(ls) > 0 && ls[0].hasRules // otherwise it is the only one
+	return slices.ContainsFunc(ls, func(r *Route) bool { return r.hasRules })
 }
 
 // ChainOverride returns the route whose chain replaces that of the terminal route, or nil.
@@ -89,16 +88,14 @@ func (ls Matches) first(has func(*Route) bool) *Route {
 	return nil
 }
 
-// inEffect yields the routes whose access rule of one kind applies. Only a route for narrower paths
-// replaces a rule, so that a rule for a whole port or host cannot open a protected path. A route
-// that inherits explicitly, or whose response is passed over, replaces only the rules of routes
-// that include all of its paths.
+// inEffect yields the routes whose access rule of one kind applies. A route replaces only the rules
+// of wider routes that include all of its paths, so that a rule for a whole port or host cannot open
+// a protected path.
 func (ls Matches) inEffect(has func(*Route) bool) iter.Seq[*Route] {
 	return func(yield func(*Route) bool) {
 		var before *Route
 		for _, r := range ls {
-			if !has(r) || (before != nil && compareNarrowness(before, r) > 0 &&
-				(!before.keepsUnrelatedRules() || withinPaths(before, r))) {
+			if !has(r) || (before != nil && compareNarrowness(before, r) > 0 && withinPaths(before, r)) {
 				continue
 			}
 			before = r
@@ -107,10 +104,6 @@ func (ls Matches) inEffect(has func(*Route) bool) iter.Seq[*Route] {
 			}
 		}
 	}
-}
-
-func (r *Route) keepsUnrelatedRules() bool {
-	return r.Inherit == route.InheritAccess || (r.isTerminal && r.Farm == "")
 }
 
 // narrowest returns the first route with the narrowest paths that satisfies has, or nil.

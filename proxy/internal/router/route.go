@@ -156,7 +156,7 @@ func (r *Route) compileRules(newFarm FarmFactory) []error {
 	}
 	r.isTerminal = r.Responds() || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
-	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero()
+	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || hasOwnChain(r)
 	r.isLabel = !r.hasRules && !r.isTerminal && r.Name != ""
 	r.hasRules = r.hasRules || r.isLabel
 	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label, newFarm)...)
@@ -204,9 +204,11 @@ func (r *Route) hosts() []string { return r.hostNames }
 // hasFarm reports whether a farm is the route's own or one of its split.
 func (r *Route) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
 
-func hasOwnChain(r *Route) bool {
-	return !r.isTerminal && r.Chain != nil && r.Inherit != route.InheritDefault
-}
+func hasOwnChain(r *Route) bool { return !r.isTerminal && r.Chain != nil }
+
+// inherits reports whether the requests that r serves must pass the rules of the enclosing routes.
+// A route that responds with an error opens nothing, and a blocked client needs no login.
+func (r *Route) inherits() bool { return !r.NoInherit && r.Answer < 400 }
 
 // matches reports whether the request matches the route's path, files and condition. A trailing
 // slash does not matter, and a file pattern may match any segment: "*.php" matches /index.php/news.

@@ -30,12 +30,12 @@ func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls Ma
 			})
 			exception := Matches(list).first(func(r *Route) bool { return r.isTerminal && !r.isDenyRule })
 			for _, r := range list {
-				if slices.Contains(ls, r) || (exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "")) {
+				if slices.Contains(ls, r) || (exception != nil && exception.NoInherit && mayOverrideDenyRule(exception, r) && !(inheriting && exception.Farm == "")) {
 					continue
 				}
 				ls = append(ls, r)
 				if r.isTerminal {
-					inheriting = r.Inherit == route.InheritAccess || (inheriting && r.Farm == "")
+					inheriting = (r.inherits() && (rs.hasGuards || rs.hasBuffer)) || (inheriting && r.Farm == "")
 					if !inheriting {
 						return ls
 					}

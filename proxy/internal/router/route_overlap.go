@@ -9,7 +9,6 @@ import (
 
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
-	"backhand/proxy/route"
 )
 
 // This file compares the scopes of routes without looking at a request.
@@ -122,11 +121,6 @@ func routePrecedes(a, b *Route, host string) bool {
 	return a.index < b.index
 }
 
-// isExceptionTo reports whether r takes requests for a host away from a refusal in the same list.
-func isExceptionTo(r, denyRule *Route, host string) bool {
-	return overridesDenyRule(r, denyRule) && hostRank(r, host) == hostRank(denyRule, host)
-}
-
 // routeCovers reports whether outer matches every request that inner matches.
 func routeCovers(outer, inner *Route) bool {
 	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
@@ -145,7 +139,8 @@ func (rs *Routes) farmsOf(r *Route) (farms []string) {
 		if o.Farm == "" || !routesOverlap(r, o) {
 			continue
 		}
-		if r.Farm == "" || o.Inherit == route.InheritAccess {
+		comesFirst := func(host string) bool { return routePrecedes(o, r, host) }
+		if r.Farm == "" || (o.inherits() && slices.ContainsFunc(commonHosts(r, o), comesFirst)) {
 			candidates = append(candidates, o)
 		}
 		if routeCovers(o, r) {

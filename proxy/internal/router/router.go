@@ -21,6 +21,9 @@ type Routes struct {
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
 	hasConditions bool
+	hasGuards     bool // some route restricts access
+	hasBuffer     bool
+	hasRewrites   bool
 	scopes        func() scopeIndex // built on first use, because requests do not need it
 	destinations  func() *destinationIndex
 }
@@ -51,6 +54,9 @@ func Compile(list []route.Route, newFarm FarmFactory) (*Routes, error) {
 			seen[key] = true
 		}
 		rs.all, rs.hasConditions = append(rs.all, rt), rs.hasConditions || rt.When != ""
+		rs.hasGuards = rs.hasGuards || guardKindsOf(rt) != nil
+		rs.hasBuffer = rs.hasBuffer || rt.Buffer != ""
+		rs.hasRewrites = rs.hasRewrites || rt.rewrites()
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -134,7 +140,8 @@ type routeSearch struct {
 	pathVariant  urlpath.Quirks
 
 	prefixOnly bool // files and conditions are left to skip
-	inheriting bool // the terminal route was found, and the search continues for access rules
+	mayInherit bool // some route has a rule that can be inherited
+	inheriting bool // the terminal route was found, and the search continues for such rules
 	done       bool
 }
 
@@ -147,6 +154,7 @@ func (rs *Routes) find(ls Matches, s routeSearch, reading string, w urlpath.Quir
 	s.path = reading
 	s.pathNoParams = urlpath.WithoutParameters(reading)
 	s.pathVariant = w
+	s.mayInherit = rs.hasGuards || rs.hasBuffer
 	if len(rs.byPort) > 0 && rs.byPort[s.port] != nil {
 		ls = rs.byPort[s.port].find(ls, &s)
 	}
@@ -174,7 +182,7 @@ func (s *routeSearch) appendMatches(ls Matches, ix *pathIndex) Matches {
 		}
 		ls = append(ls, r)
 		if r.isTerminal {
-			s.inheriting = r.Inherit == route.InheritAccess || (s.inheriting && r.Farm == "")
+			s.inheriting = (s.mayInherit && r.inherits()) || (s.inheriting && r.Farm == "")
 			s.done = !s.inheriting
 		}
 		return !s.done
@@ -198,12 +206,12 @@ func (s *routeSearch) hasException(denyRule *Route, ix *pathIndex) bool {
 		return r == nil
 	})
 	// An inheriting route passes over responses, so they cannot exempt it.
-	return r != nil && overridesDenyRule(r, denyRule) && !(s.inheriting && r.Farm == "")
+	return r != nil && r.NoInherit && mayOverrideDenyRule(r, denyRule) && !(s.inheriting && r.Farm == "")
 }
 
-// overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same
-// path.
-func overridesDenyRule(r, denyRule *Route) bool {
+// mayOverrideDenyRule reports whether r is a conditional route that precedes a refusal of the same
+// path. It is an exception to that if it does not inherit.
+func mayOverrideDenyRule(r, denyRule *Route) bool {
 	return denyRule.isDenyRule && r.When != "" && r.prefix == denyRule.prefix && r.index < denyRule.index &&
-		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != route.InheritAccess
+		(len(r.Files) > 0 || len(denyRule.Files) == 0)
 }

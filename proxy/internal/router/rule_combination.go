@@ -17,6 +17,7 @@ const (
 	allByNarrowness                      // the narrowest paths first
 	firstRoute
 	narrowestRoute
+	narrowestOfAll  // likewise, but the routes that the request inherits from count too
 	routesInEffect  // see Matches.inEffect
 	inheritedRoutes // all that the request reaches only by inheritance
 )
@@ -26,7 +27,7 @@ func (c combination) choose(ls Matches) Matches {
 	switch c {
 	case allRoutesReversed:
 		slices.Reverse(ls)
-	case allByNarrowness, narrowestRoute:
+	case allByNarrowness, narrowestRoute, narrowestOfAll:
 		slices.SortStableFunc(ls, func(a, b *Route) int { return compareNarrowness(b, a) })
 	case routesInEffect:
 		n := 0
@@ -35,7 +36,7 @@ func (c combination) choose(ls Matches) Matches {
 		}
 		return ls[:n]
 	}
-	if c == firstRoute || c == narrowestRoute {
+	if c == firstRoute || c == narrowestRoute || c == narrowestOfAll {
 		return ls[:1]
 	}
 	return ls
@@ -50,7 +51,8 @@ func (ls Matches) kinds() (set uint64) {
 }
 
 // AppendRules appends the access rules of guards and the other rules of routes, except for those
-// that list already has. The first numRouting guards are not inherited.
+// that list already has. The first numRouting guards are not inherited. If routes is nil, there are
+// only access rules.
 func AppendRules(list []*filter.Rule, routes, guards Matches, numRouting int) []*filter.Rule {
 	var buf [8]*Route
 	known, kinds := list, routes.kinds()|guards.kinds()
@@ -61,7 +63,7 @@ func AppendRules(list []*filter.Rule, routes, guards Matches, numRouting int) []
 		chosen := buf[:0]
 		if kind.combine == inheritedRoutes {
 			candidates = guards[min(numRouting, len(guards)):]
-		} else if kind.access {
+		} else if kind.access || (kind.combine == narrowestOfAll && numRouting < len(guards) && routes != nil) {
 			candidates = guards
 		}
 		for _, r := range candidates {

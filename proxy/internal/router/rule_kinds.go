@@ -91,7 +91,7 @@ var ruleKinds = []ruleKind{
 	{"response_head", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.ResponseHead(r.ResponseHead), r.ResponseHead != 0
 	}},
-	{"buffer", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
+	{"buffer", false, narrowestOfAll, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
 	}},
 	{"keep_copies", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {

@@ -37,7 +37,7 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 	}
 	for _, settings := range []reflect.Value{reflect.ValueOf(&rules).Elem(), reflect.ValueOf(&responses).Elem()} {
 		for field, value := range settings.Fields() {
-			if field.Name != "Inherit" && field.Name != "Responses" {
+			if field.Name != "NoInherit" && field.Name != "Responses" {
 				setNonZero(value)
 				check(field.Name)
 				value.SetZero()
@@ -88,7 +88,7 @@ func TestNewKindIsAppliedAndAudited(t *testing.T) {
 	if got := table.AccessDigests()["web"]; got == 0 || unrelated() != before {
 		t.Errorf("its digest is %d, and that of another site changed from %d to %d", got, before, unrelated())
 	}
-	web.Path = "/a/b"
+	tickets.Host = []string{"a.test"}
 	bypasses := tableWith(t, tickets, web).Bypasses()
 	if len(bypasses) != 1 || !bypasses[0].Inheritable || !slices.Equal(bypasses[0].Settings, []string{"ticket"}) {
 		t.Errorf("got the bypasses %+v", bypasses)

@@ -17,6 +17,8 @@ type Config struct {
 	HasOrigin  bool    // a local origin serves the requests without a terminal route
 	OriginFarm string  // the farm of that origin
 	StatusPath string  // normalized; "": no status page
+	// ListsAllNames says that a host which no route lists is not the name of a site.
+	ListsAllNames bool
 
 	// Only the analyses use these.
 	Listeners     []Listener
@@ -34,7 +36,8 @@ type Listener struct {
 // Table routes the requests of a site, and analyzes its routes.
 type Table struct {
 	Config
-	originRoute *Route // stands for the local origin; may be nil
+	originRoute  *Route              // stands for the local origin; may be nil
+	guardedNames map[string][]string // by farm; see other_names.go
 }
 
 // NewTable returns the table for c. It retains the contents of c, which must not change.
@@ -46,6 +49,7 @@ func NewTable(c Config) *Table {
 			hostNames: []string{""}, isTerminal: true, rules: make([]*filter.Rule, len(ruleKinds)),
 		}
 	}
+	t.indexGuardedNames()
 	return t
 }
 

@@ -101,7 +101,7 @@ var directiveCases = []struct{ what, text, want string }{
 	{"a CDN's client header", nginxServerBlock("set_real_ip_from 10.1.0.0/16; real_ip_header CF-Connecting-IP; return 204;"), `real_ip_header = "CF-Connecting-IP"...10.1.0.0/16`},
 	{"nginx buffers by default", nginxProxyConfig(""), "buffer = true"},
 	{"streamed responses", nginxProxyConfig("proxy_buffering off;"), `buffer = "request"`},
-	{"streamed requests", nginxProxyConfig("proxy_request_buffering off;"), `buffer = "response"`},
+	{"streamed requests", nginxProxyConfig("proxy_request_buffering off;"), `buffer = false`},
 	{"a Unix socket", nginxServerBlock("location / { proxy_pass http://unix:/run/a.sock:/; }"), `url = "unix:/run/a.sock"`},
 	{"the scheme of the client", nginxServerBlock("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
 	{"rates by header", "limit_req_zone $http_x_api_key zone=z:1m rate=30r/m;\n" + nginxProxyConfig("limit_req zone=z;"), `rate = "30/m"...rate_by = "header:x-api-key"`},

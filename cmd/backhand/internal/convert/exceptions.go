@@ -6,18 +6,32 @@ import (
 	"backhand/proxy"
 )
 
-// declareExceptions adds inherit = false to the routes about which 'backhand check' would warn,
-// because they serve some requests of another route without its rules. The source does the same.
+// declareExceptions adds inherit = false to the routes that serve some requests of another route
+// without its rules in the source. They would otherwise inherit them, or 'backhand check' would warn.
 func (c *converter) declareExceptions() error {
 	routes := slices.DeleteFunc(slices.Clone(c.tables), func(t *table) bool { return t.sourceRule == nil })
 	for i, t := range routes { // see hostDependentSettings
 		c.parsed.Route[i].Users, c.parsed.Route[i].ClientCert = t.get("users"), t.get("client_cert") != ""
 	}
+	declare := func(open, guarded int) (isNew bool) {
+		routes[open].set("inherit", "false", routes[guarded].sources...)
+		isNew = !c.parsed.Route[open].NoInherit
+		c.parsed.Route[open].NoInherit, c.hasExceptions = true, true
+		return isNew
+	}
+	site, err := c.compileSite()
+	if err != nil {
+		return err
+	}
+	for heir, from := range site.Heirs() {
+		declare(heir, from)
+	}
 	for changed := true; changed; { // each audit reports only a few bypasses of a route
-		bypasses, err := c.findBypasses()
+		site, err := c.compileSite()
 		if err != nil {
 			return err
 		}
+		bypasses := site.Bypasses()
 		mustWarn := map[int]bool{-1: true}
 		for _, b := range bypasses {
 			mustWarn[b.By] = mustWarn[b.By] || !isAsInSource(b, routes)
@@ -25,16 +39,14 @@ func (c *converter) declareExceptions() error {
 		changed = false
 		for _, b := range bypasses {
 			if !mustWarn[b.By] {
-				routes[b.By].set("inherit", "false", routes[b.Route].sources...)
-				changed = changed || c.parsed.Route[b.By].Inherit != proxy.InheritNothing
-				c.parsed.Route[b.By].Inherit, c.hasExceptions = proxy.InheritNothing, true
+				changed = declare(b.By, b.Route) || changed
 			}
 		}
 	}
 	return nil
 }
 
-func (c *converter) findBypasses() ([]proxy.Bypass, error) {
+func (c *converter) compileSite() (*proxy.Site, error) {
 	site, err := c.parsed.Site()
 	if err != nil {
 		return nil, err
@@ -45,7 +57,7 @@ func (c *converter) findBypasses() ([]proxy.Bypass, error) {
 			l.TLS = l.TLS || (l.Port == at.Port() && t.usesTLS())
 		}
 	}
-	return site.Bypasses(), nil
+	return site, nil
 }
 
 // isAsInSource reports whether the source certainly has the bypass too. The local web server moves

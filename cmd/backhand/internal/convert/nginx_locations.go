@@ -424,9 +424,11 @@ func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, hos
 func setBuffering(s scope, r *rule, pass *directive) {
 	requests, responses := s.findEffective("proxy_request_buffering"), s.findEffective("proxy_buffering")
 	switch {
-	case requests.matches("*/off") && responses.matches("*/off"):
-	case requests.matches("*/off"):
-		r.set("buffer", tomlString("response"), requests, responses)
+	case requests.matches("*/off"): // no other value streams a body of unknown length
+		r.set("buffer", "false", requests, responses)
+		if !responses.matches("*/off") {
+			requests.addNote(Approximated, "responses are not buffered either")
+		}
 	case responses.matches("*/off"):
 		r.set("buffer", tomlString("request"), requests, responses)
 	default:
