@@ -30,7 +30,7 @@ func gossipFocus(cfg *config.Config, s *node.Snapshot, self node.ID) gossip.Focu
 			continue
 		}
 		k := c.chain.Subset(farm.Share, len(farm.Members)+farm.Others.Members)
-		if k == 0 {
+		if k == 0 || farm.HasSessions() {
 			f.All = true
 			return f
 		}

@@ -112,6 +112,7 @@ var routeSettings = []routeSetting{
 	{key: "response_head", percent: 5, values: quoted("10m")},
 	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},
 	{key: "hold", percent: 5, values: quoted("0s", "1ms")}, // requests for an empty farm wait that long
+	{key: "sticky", percent: 5, values: []string{"true", "false"}},
 	{key: "retry_404", percent: 5, values: []string{"true", "false"}},
 	{key: "sitemap", percent: 3, values: quoted("/sitemap.xml")},
 	{key: "keep_copies", percent: 5, values: quoted("0s", "24h")},
@@ -152,9 +153,9 @@ func reachesFarm(r randomRoute) bool {
 // randomRoute holds the TOML values of a route by setting.
 type randomRoute map[string]string
 
-// randomConfig is a generated configuration with four farms. The farms "web" and "api" each have
-// one static server, and "own" is served by the local origin. The farm "down" has no members and
-// falls back to another farm.
+// randomConfig is a generated configuration with four farms. The farm "web" has three static
+// servers, "api" has one, and "own" is served by the local origin. The farm "down" has no members
+// and falls back to another farm.
 type randomConfig struct {
 	routes        []randomRoute // route number n is routes[n-1]
 	fallback      string
@@ -226,7 +227,7 @@ client_ca = "{dir}/ca.pem"
 trusted_proxies = ["127.0.0.1"]
 [[farm]]
 name = "web"
-member = [{ name = "web1", url = "{web}" }]
+member = [{ name = "web1", url = "{web1}" }, { name = "web2", url = "{web2}" }, { name = "web3", url = "{web3}" }]
 [[farm]]
 name = "api"
 member = [{ name = "api1", url = "{api}" }]

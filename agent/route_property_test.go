@@ -33,17 +33,21 @@ import (
 	"backhand/proxy"
 )
 
-var routeSeeds = flag.String("routes.seeds", "1-15", "the seeds of TestRandomRoutes, as FIRST-LAST")
+var routeSeeds = flag.String("routes.seeds", "1-15", "the seeds of the random routes, as FIRST-LAST")
+
+func parseRouteSeeds(t *testing.T) (first, last uint64) {
+	if _, err := fmt.Sscanf(*routeSeeds, "%d-%d", &first, &last); err != nil {
+		t.Fatalf("-routes.seeds is %q: use a range such as 1-1000", *routeSeeds)
+	}
+	return first, last
+}
 
 // TestRandomRoutes generates configurations with random route settings. For each one, the commands
 // check, reload and explain must agree with what happens to real requests, and so must readiness
 // when files are unusable. A failure prints the seed and the routes.
 func TestRandomRoutes(t *testing.T) {
 	lab.Long(t)
-	var first, last uint64
-	if _, err := fmt.Sscanf(*routeSeeds, "%d-%d", &first, &last); err != nil {
-		t.Fatalf("-routes.seeds is %q: use a range such as 1-1000", *routeSeeds)
-	}
+	first, last := parseRouteSeeds(t)
 	rt := newRouteTester(t)
 	for seed := first; seed <= last && rt.failures < 5; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -129,16 +133,20 @@ func newRouteFiles(t *testing.T) *routeTester {
 	rt := &routeTester{fixture: prepareAgent(t, ""), filesDir: t.TempDir()}
 	rt.ports = map[string]string{"http": portOfAddr(strings.TrimPrefix(rt.url, "http://")), "https": portOfAddr(freePort(t))}
 	rt.placeholders = []string{"{dir}", rt.filesDir, "{http}", rt.ports["http"], "{https}", rt.ports["https"]}
-	for _, farm := range []string{"web", "api", "own", "unused"} {
+	for _, member := range []string{"web1", "web2", "web3", "api", "own", "unused"} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Destination", farm+" "+r.RequestURI)
+			w.Header().Set("Destination", strings.TrimRight(member, "123")+" "+r.RequestURI)
+			if r.Header.Get("Show-Member") != "" {
+				w.Header().Set("Member", member)
+				w.Header()["Set-Cookie"] = r.Header["Log-In"]
+			}
 			w.Header()["Route"] = r.Header["Route"]
 			w.Header()["X-Gone"] = r.Header["X-Gone"]
 			reportIdentities(w, r)
 			_, _ = io.WriteString(w, "page")
 		}))
 		t.Cleanup(s.Close)
-		rt.placeholders = append(rt.placeholders, "{"+farm+"}", s.URL)
+		rt.placeholders = append(rt.placeholders, "{"+member+"}", s.URL)
 	}
 	// This authentication service accepts any Session header, except that it rejects the value
 	// "except/N" for route number N.
@@ -285,6 +293,9 @@ type testResponse struct {
 	// The identity headers that the origin received from the agent and from the client.
 	genuine, forged []string
 	hasForgedGone   bool // the origin received the client's X-Gone
+	// These are set if the request has the header Show-Member.
+	member     string
+	setCookies []string
 }
 
 func (rt *routeTester) send(q testRequest, c testClient) testResponse {
@@ -296,7 +307,7 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 	req.Host, req.Header = q.host+":"+port, c.header.Clone()
 	req.Header.Set("X-Forwarded-For", netip.AddrFrom4(c.address).String())
 	if q.cookie != "" {
-		req.Header.Set("Cookie", q.cookie)
+		req.Header.Add("Cookie", q.cookie)
 	}
 	res, err := rt.transports[c.hasCert].RoundTrip(req)
 	if err != nil {
@@ -308,6 +319,9 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 	}
 	r := testResponse{status: res.StatusCode, location: res.Header.Get("Location"), destination: res.Header.Get("Destination")}
 	r.hasForgedGone = strings.Contains(res.Header.Get("X-Gone"), "forged")
+	if r.member = res.Header.Get("Member"); r.member != "" {
+		r.setCookies = res.Header["Set-Cookie"]
+	}
 	r.genuine, r.forged = res.Header["Genuine"], res.Header["Forged"]
 	for text := range strings.SplitSeq(strings.Join(res.Header["Route"], ","), ",") {
 		if n, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {

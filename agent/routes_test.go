@@ -86,7 +86,7 @@ max_line = "1200B"
 		ClientIdle: 7 * time.Second, KeepAlive: 8 * time.Second, MaxBody: 9 << 20,
 		Limits:     &h1.Limits{Head: 10 << 10, Fields: 11, Line: 1200},
 		MaxStreams: 250, BufferDir: cfg.Node.StateDir, BufferMax: 1 << 30, BufferTotal: 4 << 30,
-		ForwardStatus: map[string]int{}, Fallbacks: map[string][]string{}, UsesH2C: true,
+		ForwardStatus: map[string]int{}, Fallbacks: map[string][]string{}, UnpinnedFarms: map[string]bool{}, UsesH2C: true,
 	}
 	apart := cmpopts.IgnoreFields(proxy.Site{}, "SplitOverride", "Routes", "Origins", "Status", "Physicals", "Agents")
 	if d := cmp.Diff(want, site, cmpopts.EquateComparable(netip.Prefix{}), apart); d != "" {

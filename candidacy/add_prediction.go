@@ -35,7 +35,7 @@ func makeAddPrediction(*Args) Step {
 			}
 			return fmt.Sprintf("%.0f since its last beat", predictedRequests(m))
 		},
-		OnlyFirst: true, predicts: true,
+		OnlyFirst: true, predicts: true, delivers: true,
 	}
 }
 

@@ -28,8 +28,8 @@ func addSession() Spec {
 			"NAME is the cookie name (default BACKHAND). Put `bySession NAME` before the steps " +
 			"that choose a member, so that the cookie is read. The application needs no " +
 			"changes.\n\n" +
-			"The cookie is set when the client has none, or when a different member served the " +
-			"request. By default it has `HttpOnly`, `SameSite=Lax` and `Path=/`, expires when " +
+			"The cookie is set when the client has none, or when its session has moved to another " +
+			"member. By default it has `HttpOnly`, `SameSite=Lax` and `Path=/`, expires when " +
 			"the browser closes, and works over both HTTP and HTTPS.\n\n" +
 			"ATTRIBUTE is `Secure`, `SameSite=Lax`, `SameSite=Strict`, `SameSite=None`, " +
 			"`Partitioned`, `Max-Age=SECONDS` (at most 400 days), `Path=PATH` or " +
@@ -75,11 +75,12 @@ func makeAddSession(a *Args) Step {
 		OnlyFirst: true,
 		Gives:     c.name,
 
+		cookie: c, delivers: true,
 		pinsOnlySessions: c.sessionCookies.plain != nil,
 	}
 }
 
-// stickyCookie is the configuration and state of an addSession step.
+// stickyCookie is the configuration and state of an addSession step, or of a farm's [Sessions].
 type stickyCookie struct {
 	name          string
 	fallbackName  string      // used if the application has a cookie called name
@@ -87,6 +88,7 @@ type stickyCookie struct {
 	customHeader  string      // the whole Set-Cookie value, if a custom function supplied it
 	nameUsedByApp atomic.Bool // name is in appCookies, or the application has set it
 
+	isOfFarm        bool               // it also recognizes sessions that sessionCookies does not name
 	sessionCookies  sessionCookieNames // empty to pin all clients
 	givenAttributes map[string]string  // by lowercase name
 	scopeName       string             // of the cookie for formatScope
@@ -109,11 +111,7 @@ func parseCookieArgs(a *Args) *stickyCookie {
 		a.Fail("NAME is %q, want a cookie name of at most %d bytes", c.name, maxSessionNameLen)
 	}
 	c.fallbackName = fallbackCookieName(c.name)
-	c.nameUsedByApp.Store(CookieOwner(c.name) != "")
-	c.scopeName = c.name + scopeCookieSuffix
-	if c.nameUsedByApp.Load() {
-		c.scopeName = c.fallbackName + scopeCookieSuffix
-	}
+	c.setNameUsed(CookieOwner(c.name) != "")
 	attrs := map[string]string{"path": "/"}
 	if c.sessionCookies.plain == nil { // otherwise it must go wherever the application's cookie goes
 		attrs["samesite"] = "Lax"
@@ -142,6 +140,27 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	}
 	c.givenAttributes, c.attributes = attrs, formatCookieAttributes(attrs)
 	return c
+}
+
+// setNameUsed says whether the fallback name applies from the start.
+func (c *stickyCookie) setNameUsed(isUsed bool) {
+	c.nameUsedByApp.Store(isUsed)
+	c.scopeName = c.name + scopeCookieSuffix
+	if isUsed {
+		c.scopeName = c.fallbackName + scopeCookieSuffix
+	}
+}
+
+// isSent reports whether the request has the cookie, for any member.
+func (c *stickyCookie) isSent(req *Request) bool {
+	return c.mayBeSent(req) && (slices.ContainsFunc(req.cookieValues(c.fallbackName), IsMark) ||
+		(!c.nameUsedByApp.Load() && slices.ContainsFunc(req.cookieValues(c.name), IsMark)))
+}
+
+// mayBeSent saves the lookups for most requests without the cookie. All fallback names begin with the
+// default name.
+func (c *stickyCookie) mayBeSent(req *Request) bool {
+	return req.mentionsCookie(defaultCookieName) || (c.name != defaultCookieName && req.mentionsCookie(c.name))
 }
 
 // formatCookieAttributes returns the text after the value in Set-Cookie. The keys are in lowercase.
@@ -243,8 +262,10 @@ type MemberCookie struct {
 	memberHash uint64
 	clientHas  cookieFlags
 
-	scope         string // the client's; see formatScope
-	awaitsSession bool   // only LineAfter returns the cookie
+	scope          string // the client's; see formatScope
+	awaitsSession  bool   // it is sent only if the response begins a session
+	keepsPin       bool   // another member holds the client's session; see pinStays
+	mayHaveSession bool   // the client has no pin, but cookies
 }
 
 // cookieFlags records which cookies the client sent.
@@ -261,16 +282,38 @@ const (
 // forMember returns the cookie for m and records which cookies the client already has.
 func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	g := MemberCookie{cookie: c, memberHash: m.Hash}
-	for _, value := range c.findCookies(req, c.name, &g) {
+	g.awaitsSession = c.sessionCookies.plain != nil
+	if len(req.headerValues("Cookie")) == 0 {
+		return g
+	}
+	if c.mayBeSent(req) {
+		c.readCookies(req, &g)
+	}
+	class := func() node.Class { return node.ClassOf(req.Method, req.Host, req.Path) }
+	switch {
+	case req.pinAction == pinStays:
+		g.awaitsSession, g.keepsPin = true, !g.hasPin()
+	case !g.awaitsSession:
+	case req.pinAction == pinMoves, c.continuesSession(req):
+		g.awaitsSession = class().IsFile() // a shared cache may store its response
+	default:
+		g.mayHaveSession = c.isOfFarm && !c.isSent(req) && !class().IsFile()
+	}
+	return g
+}
+
+// readCookies records in g what the client has.
+func (c *stickyCookie) readCookies(req *Request, g *MemberCookie) {
+	for _, value := range c.findCookies(req, c.name, g) {
 		switch hash, isToken := parseMemberToken(value); {
 		case !isToken:
 			g.clientHas |= hasAppCookie
-		case hash == m.Hash:
+		case hash == g.memberHash:
 			g.clientHas |= hasMemberCookie
 		}
 	}
-	for _, value := range c.findCookies(req, c.fallbackName, &g) {
-		if hash, _ := parseMemberToken(value); hash == m.Hash {
+	for _, value := range c.findCookies(req, c.fallbackName, g) {
+		if hash, _ := parseMemberToken(value); hash == g.memberHash {
 			g.clientHas |= hasFallbackCookie
 		} else {
 			g.clientHas |= hasStaleFallbackCookie
@@ -278,10 +321,11 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	}
 	if c.sessionCookies.plain != nil {
 		g.scope = c.findScope(req)
-		g.awaitsSession = !c.continuesSession(req)
 	}
-	return g
 }
+
+// hasPin reports whether the client has the cookie for this member, under either name.
+func (g MemberCookie) hasPin() bool { return g.clientHas&(hasMemberCookie|hasFallbackCookie) != 0 }
 
 // findCookies returns the values of the named cookie. With after=, only the newest of several
 // sticky cookies counts (see sessionMatcher.prefersNewest), and g records that there are others.

@@ -3,7 +3,6 @@ package candidacy
 import (
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"backhand/gossip/node"
@@ -50,13 +49,14 @@ func (n *sessionCookieNames) contains(name string) bool {
 	return slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name)
 }
 
-// isAnySent reports whether the request has one of the cookies. Each name costs a search, and few
-// requests have a prefix.
+// isAnySent reports whether the request has one of the cookies.
 func (n *sessionCookieNames) isAnySent(req *Request) bool {
-	isSent := func(name string) bool { return len(req.cookieValues(name)) > 0 }
-	mayHavePrefix := func(line string) bool { return strings.Contains(line, "__") }
-	return slices.ContainsFunc(n.plain, isSent) ||
-		(slices.ContainsFunc(req.headerValues("Cookie"), mayHavePrefix) && slices.ContainsFunc(n.prefixed, isSent))
+	for name := range req.cookies {
+		if slices.Contains(n.plain, name) || (strings.HasPrefix(name, "__") && slices.Contains(n.prefixed, name)) {
+			return true
+		}
+	}
+	return false
 }
 
 // adaptToSessionCookies tells bySession that most clients will never get the sticky cookie. Their
@@ -82,37 +82,38 @@ func (c *Chain) adaptToSessionCookies() {
 }
 
 // continuesSession reports whether a request must pin its client although the response begins no
-// session. The session is then older than the agent, or its member is gone. Files are exempt,
-// because a shared cache may store their responses.
+// session. The session is then older than the agent, or its member is gone. If the client has the pin
+// of another farm, the session is probably that farm's.
 func (c *stickyCookie) continuesSession(req *Request) bool {
-	return c.sessionCookies.isAnySent(req) && !node.ClassOf(req.Method, req.Host, req.Path).IsFile()
+	return !(c.isOfFarm && c.mayBeSent(req)) && c.sessionCookies.isAnySent(req)
 }
 
-// LineAfter is like [MemberCookie.Line], for a response that has the header Set-Cookie with the
-// given value. It returns "" unless that begins or extends a session which addSession's option
-// after= names. The sticky cookie takes over the scope and lifetime of the session's cookie, so
-// that a browser never sends the session without it.
-func (g MemberCookie) LineAfter(setCookie string, setByApp bool) string {
-	session := g.parseSession(setCookie)
-	if session == nil {
-		return ""
+// IsDue reports whether a response that sets no cookie may need this one.
+func (g MemberCookie) IsDue() bool {
+	if g.cookie == nil || g.awaitsSession {
+		return g.mayHaveSession
 	}
-	name, clientHasIt := g.chooseName(setByApp)
-	if clientHasIt && !isPersistent(session) {
-		return ""
-	}
-	return name + "=" + formatMemberToken(g.memberHash) + formatCookieAttributes(g.cookie.adopt(name, session))
+	_, clientHasIt := g.chooseName(false)
+	return !clientHasIt
 }
 
-// Lines returns all Set-Cookie values to add to a response in which the application has set
-// appCookies. They are those of [MemberCookie.Line] and [MemberCookie.LineAfter] and, with after=,
-// a second cookie that keeps the scope of the first for when the session moves.
-func (g MemberCookie) Lines(appCookies []string, setByApp bool) (lines []string) {
-	var session map[string]string
-	for _, setCookie := range appCookies {
-		if s := g.parseSession(setCookie); s != nil {
-			session = s
-		}
+// Lines returns all Set-Cookie values to add to a response. If that begins or extends a session, the
+// sticky cookie takes over the scope and lifetime of the session's cookie, so that a browser never
+// sends the session without it. A second cookie keeps that scope for when the session moves.
+func (g MemberCookie) Lines(res *Response) (lines []string) {
+	if g.cookie == nil {
+		return nil
+	}
+	setByApp := slices.ContainsFunc(res.SetCookies, func(setCookie string) bool {
+		name, _, _ := strings.Cut(setCookie, "=")
+		return strings.Trim(name, " \t") == g.cookie.name
+	})
+	session := g.findSession(res)
+	switch {
+	case session != nil && g.cookie.sessionCookies.plain == nil: // it has its own attributes
+		session, g.awaitsSession = nil, false
+	case g.mayHaveSession && res.Expires == phpSessionExpires: // PHP sets its cookie only once
+		g.awaitsSession = false
 	}
 	line := g.Line(setByApp)
 	switch {
@@ -143,23 +144,6 @@ func (g MemberCookie) Lines(appCookies []string, setByApp bool) (lines []string)
 		lines = append(lines, g.cookie.scopeName+"="+scope+attributes)
 	}
 	return lines
-}
-
-// parseSession returns the attributes of a Set-Cookie value that begins or extends a session which
-// after= names, and otherwise nil.
-func (g MemberCookie) parseSession(setCookie string) map[string]string {
-	pair, attributes, _ := strings.Cut(setCookie, ";")
-	name, value, _ := strings.Cut(pair, "=")
-	if g.cookie == nil || !g.cookie.sessionCookies.contains(strings.Trim(name, " \t")) {
-		return nil
-	}
-	session := parseSessionAttributes(attributes)
-	seconds, err := strconv.Atoi(session["max-age"])
-	isDeleted := strings.Trim(value, " \t\"") == "" || (err == nil && seconds <= 0)
-	if isDeleted {
-		return nil
-	}
-	return session
 }
 
 func isPersistent(attrs map[string]string) bool { return attrs["max-age"]+attrs["expires"] != "" }

@@ -27,14 +27,19 @@ func TestInvalidSessionCookieNames(t *testing.T) {
 	}
 }
 
-func FuzzLineAfter(f *testing.F) {
-	f.Add("PHPSESSID=1; Domain=example.com; Expires=Wed, 01 Jan 2031 00:00:00 GMT; path=/a; Secure")
-	g := MemberCookie{cookie: parseCookieArgs(newArgs("after=PHPSESSID"))}
-	f.Fuzz(func(t *testing.T, setCookie string) {
-		line := g.LineAfter(setCookie, false)
-		isOwn := strings.HasPrefix(line, "BACKHAND=m0000000000000000; Path=/;") && strings.Count(line, "; Path=") == 1
-		if line != "" && (!isOwn || !strings.Contains(setCookie, "PHPSESSID")) {
-			t.Errorf("got %q", line)
+func FuzzLines(f *testing.F) {
+	f.Add("PHPSESSID=1; Domain=example.com; Expires=Wed, 01 Jan 2031 00:00:00 GMT; path=/a; Secure", "none|.a.test")
+	cookies := []*stickyCookie{parseCookieArgs(newArgs("after=PHPSESSID")), NewSessions("web", true, nil).cookie}
+	f.Fuzz(func(t *testing.T, setCookie, scope string) {
+		for _, c := range cookies {
+			c.nameUsedByApp.Store(false)
+			g := MemberCookie{cookie: c, awaitsSession: true, scope: scope, clientHas: hasMemberCookie}
+			for _, line := range g.Lines(&Response{SetCookies: []string{setCookie}}) {
+				isOwn := strings.HasPrefix(line, "BACKHAND") && strings.Contains(line, "; Path=/;") && strings.Count(line, "; Path=") == 1
+				if !isOwn || (!c.isOfFarm && !strings.Contains(setCookie, "PHPSESSID")) {
+					t.Errorf("got %q", line)
+				}
+			}
 		}
 	})
 }

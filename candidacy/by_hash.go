@@ -32,6 +32,7 @@ func makeByHash(a *Args) Step {
 	// The highest score sorts first.
 	rank := func(key uint64, m *node.Member) float64 { return -float64(score(key, m)) }
 	return Step{
+		hashes: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			key, ok := k.hashRequest(req)
 			if !ok {

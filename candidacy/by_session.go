@@ -17,6 +17,8 @@ const (
 	maxSessionNameLen  = 64
 )
 
+const sessionElsewhere = "the session is on another member"
+
 // maxDrainingMissedBeats is how long a silent draining member keeps its sessions. It is not a
 // candidate, so a preceding byAge does not check it.
 const maxDrainingMissedBeats = 6
@@ -24,7 +26,8 @@ const maxDrainingMissedBeats = 6
 func bySession() Spec {
 	return Spec{
 		Name: "bySession", Usage: "bySession [NAME]",
-		Doc: "Keeps only the member that holds the client's session (sticky sessions). It looks " +
+		Doc: "Keeps only the member that holds the client's session. A chain needs it only if the " +
+			"farm's own sticky sessions do not fit. It looks " +
 			"for NAME (default PHPSESSID) in the cookies, then in the query string, then in the " +
 			"path parameters (`/cart;NAME=...`). Two kinds of value identify a member:\n\n" +
 			"- The cookie set by `addSession NAME`. Without NAME, bySession also reads the " +
@@ -35,7 +38,7 @@ func bySession() Spec {
 			"A member that fails most pages while another serves them loses its sessions. " +
 			"A draining member keeps its sessions. If the member is a static server that is off, " +
 			"down or out, the request goes to its `forward_off` or `forward_down`, if set. If " +
-			"there is no session, or it identifies no candidate, the candidates do not change.",
+			"there is no session, the candidates do not change.",
 		Source:  "mod_backhand, README.bySession; path parameters are specific to backhand",
 		Example: "bySession PHPSESSID=",
 		Make:    makeBySession,
@@ -55,20 +58,24 @@ func makeBySession(a *Args) Step {
 		reads = append(reads, defaultCookieName)
 	}
 	return Step{
-		Run: s.keepOwner, Note: s.explain, Why: "the session is on another member",
+		Run: s.keepOwner, Note: s.explain, Why: sessionElsewhere,
 		Reads: reads, sessionStats: s.stats, sessionMatcher: s, isPreference: true,
 	}
 }
 
 // sessionMatcher finds the member that holds a request's session.
 type sessionMatcher struct {
-	name        string // of the query parameter and the path parameter
+	name        string // of the query parameter and the path parameter; "" for none
 	stats       *sessionStats
 	cookieNames []string // in order of precedence; a fallback name precedes its original
 
 	// prefersNewest is set if the sticky cookie follows the application's. A browser may then have
 	// two with different domains, and sends the newer one last (RFC 6265, section 5.4).
 	prefersNewest bool
+}
+
+func (s *sessionMatcher) readsSameCookies(other *sessionMatcher) bool {
+	return slices.Equal(s.cookieNames, other.cookieNames)
 }
 
 func (s *sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
@@ -79,7 +86,7 @@ func (s *sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Memb
 		return slices.DeleteFunc(in, func(o *node.Member) bool { return o == m })
 	}
 	if m != nil {
-		req.Bound = true
+		req.Bound, req.foundSession = true, true
 		return append(in[:0], m)
 	}
 	req.newSession = true
@@ -117,6 +124,9 @@ func activeFallback(m *node.Member) node.Forward {
 
 // findOwner returns the first member identified by a cookie, query or path parameter, or nil.
 func (s *sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
+	if s.name == "" && !req.mentionsCookie(defaultCookieName) {
+		return nil
+	}
 	for _, name := range s.cookieNames {
 		values := req.cookieValues(name)
 		if s.prefersNewest {
@@ -125,6 +135,9 @@ func (s *sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member
 		if m := firstSessionOwner(values, req, in); m != nil {
 			return m
 		}
+	}
+	if s.name == "" {
+		return nil
 	}
 	if m := firstSessionOwner(req.queryValues(s.name), req, in); m != nil {
 		return m

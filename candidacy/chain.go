@@ -1,6 +1,7 @@
 package candidacy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,13 +22,30 @@ type Chain struct {
 	steps            []Step
 	dropCounts       []atomic.Uint64 // per step
 	runs, offered    atomic.Uint64   // calls of Select, and the candidates at their start
+	pinnedRuns       atomic.Uint64   // calls of Select in which a session decided
 	numPrecomputed   int             // number of leading steps that can be precomputed
 	lastOrderingStep int             // later steps use only its first candidate; -1 if none
+
+	sessionSteps
 
 	withoutLoadFilters *Chain // nil if the chain has none
 
 	// preparedKey is the key in node.Farm.Prepared. Chains with the same steps share it.
 	preparedKey unique.Handle[chainIdentity]
+}
+
+// sessionSteps sums up the steps that matter to [Sessions].
+type sessionSteps struct {
+	sessionMatcher     *sessionMatcher // of the first bySession; may be nil
+	cookie             *stickyCookie   // of the last addSession; may be nil
+	hashes, staysLocal bool
+}
+
+func (c *Chain) findSessionSteps() {
+	for _, s := range c.steps {
+		c.sessionMatcher, c.cookie = cmp.Or(c.sessionMatcher, s.sessionMatcher), cmp.Or(s.cookie, c.cookie)
+		c.hashes, c.staysLocal = c.hashes || s.hashes, c.staysLocal || s.staysLocal
+	}
 }
 
 type chainIdentity struct {
@@ -74,6 +92,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	}
 	c.dropCounts = make([]atomic.Uint64, len(c.steps))
 	c.preparedKey = unique.Make(chainIdentity{r, fmt.Sprintf("%q", c.stepTexts)})
+	c.findSessionSteps()
 	c.adaptToSessionCookies()
 	c.exemptSessionsFromSlowStart()
 	c.preferOnlyLiveMembers()
@@ -154,8 +173,14 @@ func (c *Chain) Sorts() bool {
 
 // Select runs the steps over the candidates in, which it may overwrite, and returns the remaining
 // ones. The first is the best; the others may be in any order. The result shares in's array, and
-// addSelf may make it one longer than in.
+// addSelf may make it one longer than in. With req.Sessions, a session may decide instead.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
+	if req.Sessions != nil {
+		if m := c.followPin(req); m != nil {
+			c.pinnedRuns.Add(1)
+			return c.keepOnly(req, in, m)
+		}
+	}
 	offered := len(in)
 	if p := req.precomputed; p != nil {
 		for i, n := range p.dropCounts {
@@ -187,6 +212,9 @@ func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
 			moveToFront(in, req.Preferred)
 		}
 		c.countDropped(i, before-len(in))
+	}
+	if req.foundSession {
+		c.pinnedRuns.Add(1)
 	}
 	return in
 }
@@ -226,6 +254,10 @@ func (c *Chain) Dropped() []uint64 {
 // Runs returns how often Select has run, and the sum of the candidates with which those runs began.
 // A retry is another run, and a request that the agent answers itself is none.
 func (c *Chain) Runs() (runs, offered uint64) { return c.runs.Load(), c.offered.Load() }
+
+// Pinned returns how often a session has decided in Select. Unless bySession has found it, the steps
+// have not run then.
+func (c *Chain) Pinned() uint64 { return c.pinnedRuns.Load() }
 
 // AppendCandidates appends a chain's input to dst: the farm's candidates except those in tried,
 // with recently unreachable members last (see [node.Live]). It records tried in req so that no step

@@ -88,6 +88,13 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	stages := make([]Stage, 0, len(c.steps))
 	req.precomputed, req.explaining = nil, true
 	defer func() { req.explaining = false }()
+	if req.Sessions != nil {
+		if m := c.followPin(req); m != nil {
+			stages = append(stages, c.explainPin(req, in, m))
+			c.keepOnly(req, in, m)
+			return stages
+		}
+	}
 	for i, s := range c.steps {
 		before := slices.Clone(in)
 		note := func(m *node.Member) string {

@@ -54,6 +54,7 @@ func redirectStep(hostOf func(*Request, *node.Member) string) Step {
 		return hostOf(req, m)
 	}
 	return Step{
+		delivers: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			req.Redirect = Redirect{On: true, Host: host}
 			return in

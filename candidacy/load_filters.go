@@ -20,6 +20,7 @@ func (c *Chain) prepareWithoutLoadFilters() {
 	relaxed := &Chain{
 		stepTexts: c.stepTexts, autoAt: c.autoAt, steps: slices.Clone(c.steps),
 		dropCounts: make([]atomic.Uint64, len(c.steps)), lastOrderingStep: c.lastOrderingStep,
+		sessionSteps: c.sessionSteps,
 	}
 	for i, s := range c.steps {
 		if s.atAnyLoad != nil {

@@ -14,7 +14,7 @@ func off() Spec {
 			"candidate, no member is left and the route's `when_empty` applies. By default, that " +
 			"still sends the request to the local origin if it is up.",
 		Source: sourceBuiltinsH + " (backhand_off)", Example: "off",
-		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "not this host"} },
+		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "not this host", staysLocal: true} },
 	}
 }
 

@@ -74,6 +74,11 @@ type Step struct {
 	balances bool
 	// pinsOnlySessions marks addSession with the option after=.
 	pinsOnlySessions bool
+	cookie           *stickyCookie // of addSession
+	// delivers marks a step that only decides how the request is sent, and so runs for a pinned one.
+	delivers bool
+	// hashes marks byHash, and staysLocal marks off.
+	hashes, staysLocal bool
 	// addsSelf marks addSelf.
 	addsSelf bool
 	// maxAge is the limit of a byAge step.
@@ -240,7 +245,7 @@ func equivalentStep(name string) string {
 	case "uri", "urihash":
 		return `"byHash path"`
 	case "sticky", "cookie":
-		return `"bySession", "auto", "addSession"`
+		return `"auto", which keeps sessions on their member`
 	}
 	return ""
 }

@@ -3,6 +3,8 @@ package candidacy
 import (
 	"math/rand/v2"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -31,6 +33,13 @@ type Request struct {
 	// Preferred, if not nil, is put first by the steps that balance by load, chance or turn. It
 	// overrules no filter, session, hash or explicit order.
 	Preferred *node.Member
+
+	// Sessions, if not nil, keeps the farm's clients on the members that hold their sessions.
+	Sessions *Sessions
+
+	// AbsentOwner is set if another member stands in for the one that holds the request's session,
+	// because that one is away or was tried. The caller may prefer to wait for it.
+	AbsentOwner *node.Member
 
 	// Redirect is set by a step to redirect the client to the chosen member.
 	Redirect Redirect
@@ -61,6 +70,8 @@ type Request struct {
 	tried           []*node.Member // members that no step may add back; see AppendCandidates
 	precomputed     *precomputed   // nil if the leading steps were not precomputed
 	digest          float64        // of the current step; see Step.Digest
+	pinAction       pinAction      // see followPin
+	foundSession    bool           // bySession found one
 	newSession      bool           // bySession found no session
 	rankedByTraffic bool           // byTraffic has sorted the candidates
 	explaining      bool           // Chain.Explain is running, so steps must not change state
@@ -83,6 +94,23 @@ func (r *Request) cookieValues(name string) []string {
 	}
 	r.valueBuf = r.Fields.AppendCookies(r.valueBuf[:0], name)
 	return r.valueBuf
+}
+
+// cookies yields the name and the value of each cookie. It uses the slice of cookieValues.
+func (r *Request) cookies(yield func(name, value string) bool) {
+	for _, line := range r.headerValues("Cookie") {
+		for pair := range strings.SplitSeq(line, ";") {
+			name, value, ok := strings.Cut(strings.TrimSpace(pair), "=")
+			if ok && !yield(name, strings.Trim(value, `"`)) {
+				return
+			}
+		}
+	}
+}
+
+// mentionsCookie reports whether the cookies contain the text. It is much cheaper than a lookup.
+func (r *Request) mentionsCookie(text string) bool {
+	return slices.ContainsFunc(r.headerValues("Cookie"), func(line string) bool { return strings.Contains(line, text) })
 }
 
 func (r *Request) queryValues(name string) []string {

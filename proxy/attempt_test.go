@@ -68,7 +68,7 @@ func TestRefusals(t *testing.T) {
 			{"refusals use up all tries", "order full1 full2 full3 ok", post("12345"), 503, "not accepting requests", 3, 0},
 			{"no other member", "order full1", post("12345"), 503, "not accepting requests", 1, 0},
 			{"a body that is too long", "order full1 ok", post(big), 503, "too much of the body had been sent", 1, 0},
-			{"a chunked body that is too long", "order full1 ok", chunked(big), 503, "too much of the body had been sent", 1, 0},
+			{"so is a long one", "order full1 ok", chunked(big), 200, "POST 102400", 1, 1},
 			{"a long body to a member that accepts it", "order ok", post(big), 200, "POST 102400", 0, 1},
 			{"a node that distrusts the front is skipped", "order proud ok", post("1"), 200, "POST 1", 1, 1},
 			{"the only node distrusts the front", "order proud", post("1"), 502, "do not accept", 1, 0},
@@ -408,6 +408,7 @@ func TestClientFaults(t *testing.T) {
 					}
 				}
 			}))
+			l.streams = true
 			s := l.webSite()
 			own := newTestOrigin("web", "127.0.0.1:8080")
 			s.Origins = []*Origin{own}
@@ -447,6 +448,7 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 		l.addNode("dead", deadAddr, "web")
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
+		l.streams = true
 		l.serveAgent("front", frontAddr, l.webSite("order dead p"))
 		got := l.send("POST /?a=1;b=2 HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\nTrailer: X-Sum\n\n5\nhello\n0\nX-Sum: 42\n\n")
 		if !strings.HasPrefix(got.body, "POST /?a=1;b=2\n") || !strings.Contains(got.body, "\nhello\n") || len(echoedHeader(got.body, "X-Sum")) != 1 {

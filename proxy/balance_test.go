@@ -191,7 +191,7 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 		h := l.serveAgent("front", frontAddr, &Site{Routes: rs})
 		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
 		sc := h.getScratch()
-		sc.setRequest("GET", "example.com", "/", netip.IPv4Unspecified())
+		sc.req.Method, sc.req.Host, sc.req.Path, sc.req.Client = "GET", "example.com", "/", netip.IPv4Unspecified()
 		d := new(decision)
 		if n := testing.AllocsPerRun(100, func() {
 			st.choose(d, rs.all[0], snap, now, sc, runChainCached)

@@ -133,6 +133,39 @@ func TestRequestBuffering(t *testing.T) {
 	}
 }
 
+// WSGI and FastCGI applications take a body without a length for an empty one.
+func TestUploadOfUnknownLengthIsBufferedByDefault(t *testing.T) {
+	body := randomBody(300_000)
+	server := func(w http.ResponseWriter, r *http.Request) {
+		got, _ := io.ReadAll(r.Body)
+		fmt.Fprint(w, r.ContentLength, bytes.Equal(got, body))
+	}
+	inBufferLab(t, Site{BufferMax: 400_000}, server, func(t *testing.T, b *bufferLab) {
+		s := b.front.site.Load().Site
+		s.Routes = b.routes(Route{Farm: "web", Chain: b.chain()},
+			Route{Path: "/streamed", Rules: Rules{Buffer: BufferNone}},
+			Route{Path: "/response", Rules: Rules{Buffer: BufferResponse}})
+		b.front.SetSite(&s)
+		for _, tc := range []struct {
+			path, contentType string
+			copies            int
+			want              string
+		}{
+			{"/", "text/plain", 1, "300000 true"},
+			{"/response", "text/plain", 1, "300000 true"},
+			{"/streamed", "text/plain", 1, "-1 true"},
+			{"/", "application/connect+proto", 1, "-1 true"},
+			{"/", "text/plain", 2, "proxy.buffer_max"},
+		} {
+			req := newRequest(t, "POST", tc.path, slowReader{bytes.NewReader(bytes.Repeat(body, tc.copies))})
+			req.Header.Set("Content-Type", tc.contentType)
+			if _, got := fetch(b.client, req); !strings.Contains(got, tc.want) {
+				t.Errorf("%+v: got %q", tc, got)
+			}
+		}
+	})
+}
+
 func TestResponseBuffering(t *testing.T) {
 	const size = 2_000_000
 	body := randomBody(size)

@@ -271,7 +271,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	wg.Go(func() { _ = srv.Serve(ln) })
 	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	p := newBenchClient(t, ln.Addr().String())
-	p.request = []byte(strings.Replace(plainGET, "\r\n\r\n", "\r\nCookie: PHPSESSID=0a000002; theme=athena; x\r\n\r\n", 1))
+	p.request = []byte(strings.Replace(plainGET, "\r\n\r\n", "\r\nCookie: sessionid=0a000002; theme=athena; x\r\n\r\n", 1))
 	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {

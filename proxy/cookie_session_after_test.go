@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"backhand/candidacy"
+	"backhand/gossip/node"
 )
 
 func TestOnlyClientsWithASessionArePinned(t *testing.T) {
@@ -66,6 +67,8 @@ func TestOnlyClientsWithASessionArePinned(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			forEachTopology(t, site, origin, func(t *testing.T, l *lab) {
 				pin := l.get("/?set=PHPSESSID%3D1").Cookies()[1]
+				l.get("/", "Cookie: "+pin.Name+"="+pin.Value)
+				l.pass(node.LongAbsence) // an unknown member now counts as gone
 				for _, protocols := range []*http.Protocols{nil, onlyH2C} {
 					req := newRequest(t, "GET", "/"+tc.path+"?"+url.Values{"set": tc.set}.Encode(), nil)
 					req.Header.Set("Cookie", strings.Replace(tc.sent, "PIN", pin.Name+"="+pin.Value, 1))

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -39,8 +40,8 @@ func forwardWithDispatchers(x *exchange) {
 	err := u.run()
 	o, first := &x.outcome, u.first
 	o.Attempts += u.attempts
-	o.Held = d.Held
-	o.Hold = d.Hold
+	o.Held = d.Held + x.waiting.owner.waited
+	o.Hold = cmp.Or(d.Hold, o.Hold)
 	o.Retry404 = d.Retry404
 	x.h.recordDispatch(d)
 	*u = upstream{}
@@ -87,6 +88,7 @@ func (u *upstream) reroute() error {
 	x.rewrittenQuery = nil
 	x.routeLimits = hop.RouteLimits{}
 	x.buffersRequest = false
+	x.streamsRequest = false
 	x.buffersResponse = false
 	x.outcome.Route = ""
 	x.outcome.Farm = ""
@@ -109,7 +111,7 @@ func (u *upstream) Send() error {
 	x, d := u.x, &u.dispatch
 	x.waiting.canWait = d.CanWait && (x.copier == nil || !x.copier.fetch.IsAwaited())
 	x.waiting.hasWaited = !d.HeldSince.IsZero()
-	x.outcome.Held = d.Held
+	x.outcome.Held = d.Held + x.waiting.owner.waited
 	x.waiting.isSuspect = x.waiting.wasLost && d.Queues.HasServedSince(d.Farm, d.Backoff.Since)
 	err := x.tryMembers()
 	x.waiting.canWait = false
@@ -118,19 +120,20 @@ func (u *upstream) Send() error {
 		if x.unreached.hasLoss() {
 			u.recordLoss()
 		}
-		u.forgetAttempts()
+		u.attempts += x.forgetAttempts()
 	case err == nil && x.res.Status < 500 && o.Empty == "" && o.Forward == "":
 		d.Queues.RecordServed(d.Farm, x.at.start)
 	}
 	return err
 }
 
-// forgetAttempts lets the next Send use all members again. Failed dials and refusals are not
-// reported either, because a waiting request probes the farm ten times per second.
-func (u *upstream) forgetAttempts() {
-	x, o := u.x, &u.x.outcome
+// forgetAttempts lets a request that waits use all members again. It returns the attempts that have
+// reached a server, but no longer count toward Site.Tries. Failed dials and refusals are not reported
+// at all, because a waiting request probes the farm ten times per second.
+func (x *exchange) forgetAttempts() (uncounted int) {
+	o := &x.outcome
 	used := min(countKeptTries(x), x.site.Tries-1) // the farm may have grown since unavailableOr
-	u.attempts += o.Attempts - x.unreached.failedDials - used
+	uncounted = o.Attempts - x.unreached.failedDials - used
 	o.Attempts, o.Refusals = used, 0
 	o.Member = nil
 	o.Self = false
@@ -142,6 +145,7 @@ func (u *upstream) forgetAttempts() {
 	x.unreached = unreachedMembers{}
 	x.chosen, x.memberCrashed = decision{}, false
 	x.releaseRetryBudget()
+	return uncounted
 }
 
 func (u *upstream) Now() time.Time   { return u.x.updateNow() }
@@ -150,19 +154,24 @@ func (u *upstream) IsReloaded() bool { return u.x.site != u.x.h.site.Load().rout
 // waitingRequestSize estimates the stacks, buffers and state of a request without headers and body.
 const waitingRequestSize = 16 << 10
 
-func (u *upstream) Size() int64 {
-	size := waitingRequestSize + len(u.x.req.Target)
-	if b := u.x.body.buf; b != nil {
+func (u *upstream) Size() int64                           { return u.x.waitingSize() }
+func (u *upstream) Wait(wait func(context.Context)) error { return u.x.wait(wait) }
+
+// waitingSize estimates the bytes that the request occupies while it waits.
+func (x *exchange) waitingSize() int64 {
+	size := waitingRequestSize + len(x.req.Target)
+	if b := x.body.buf; b != nil {
 		size += b.Len() + len(b.Space())
 	}
-	for i := range u.x.req.Fields {
-		size += len(u.x.req.Fields[i].Name) + len(u.x.req.Fields[i].Value)
+	for i := range x.req.Fields {
+		size += len(x.req.Fields[i].Name) + len(x.req.Fields[i].Value)
 	}
 	return int64(size)
 }
 
-func (u *upstream) Wait(wait func(context.Context)) error {
-	x, t := u.x, &u.x.timeouts
+// wait implements filter.Upstream.Wait.
+func (x *exchange) wait(wait func(context.Context)) error {
+	t := &x.timeouts
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if !t.totalDeadline.IsZero() {

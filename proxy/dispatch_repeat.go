@@ -48,8 +48,7 @@ func (u *upstream) chooseAmong(farm *node.Farm, group []*node.Member, accept fun
 	x := u.x
 	sc := x.h.getScratch()
 	defer x.h.putScratch(sc)
-	sc.setRequest(x.outcome.Method, x.hostName, x.path.Normalized, x.client.Client)
-	sc.values.Section, sc.values.RawQuery = &x.req.Section, x.query
+	sc.setRequest(x)
 	sc.req.Stream, sc.req.Now = x.isStream, x.h.cfg.Snapshot().Clock(x.now)
 	for _, m := range farm.Members {
 		if !accept(m) || !slices.Contains(group, m) {

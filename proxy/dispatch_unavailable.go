@@ -21,6 +21,7 @@ type waitState struct {
 	wasLost      bool // it has waited after a member had received it
 	isSuspect    bool // since then, the farm has served a newer request
 	isForRestart bool // its route has no hold; see SetRestarting
+	owner        ownerWait
 }
 
 // SetRestarting names the farms whose applications may be restarting. On routes without

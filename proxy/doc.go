@@ -35,7 +35,8 @@
 // Other agents: hop*.go cover the trust, signatures, TLS and load reports of a hop, and
 // member_reason.go its errors. loop.go stops a request that keeps returning.
 //
-// Staying with a member: cookie.go routes by signed cookies, and ntlm.go by connection.
+// Staying with a member: sessions.go pins clients to their sessions, and session_wait.go waits for a
+// member that is away. cookie.go routes by signed cookies, and ntlm.go by connection.
 //
 // Sharing connections and memory: buffering.go, flush_delay.go and idle_stream.go pace bodies.
 // fair_share.go and health_check.go keep connections to a member available.

@@ -89,6 +89,7 @@ func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
 func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Handler)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		s := l.addAuthService()
 		f(t, l, s, l.startHopWithSite(l.siteWithAuth(l.forwardAuth()), echo))
 	})

@@ -40,6 +40,7 @@ func (l *lab) serveH2C(addr string, h http.Handler) *http.Server {
 func inH2C(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, tr *http.Transport)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.serveH2C(h2cAddr, member)
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		s := l.webSite()
@@ -334,6 +335,7 @@ func TestH2CQueueFull(t *testing.T) {
 // the origin's load.
 func TestH2COriginBehindAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.serveH2C("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			b, _ := io.ReadAll(r.Body)
 			_, _ = fmt.Fprintf(w, "%s %s %s %s", r.Proto, b, r.Header.Get("X-Forwarded-For"), r.Header.Get("Backhand-Hop"))

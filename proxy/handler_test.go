@@ -33,6 +33,7 @@ func startTwoAgents(l *lab) (front, member *Handler) {
 
 func TestTwoAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		_, member := startTwoAgents(l)
 		got := l.send("POST /a%7eb?x=1;y=2 HTTP/1.1\nHost: www.example.com:8080\nTransfer-Encoding: chunked\nTrailer: X-Sum\n" +
 			"Backhand-Load: 9\nbackhand_hop: v1\nBackhand-Proof: x\nTE: trailers, gzip\nConnection: TE\n\n" +

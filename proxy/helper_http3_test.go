@@ -127,6 +127,7 @@ func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Site), f func(t *
 		l.serve(localOriginAddr, member)
 		site := &Site{
 			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
+			Routes: l.streamingRoutes(),
 		}
 		if edit != nil {
 			edit(site)

@@ -38,6 +38,7 @@ type lab struct {
 	last          map[string]*Outcome // the last one of each agent, by name
 	handler       map[string]*Handler // by name
 	proofs        map[string]Proof    // by agent name; agents without an entry have no keys
+	streams       bool                // the routes that are made from now on have buffer = false
 }
 
 // inLab runs a test in a synctest bubble with its own in-memory network.
@@ -143,6 +144,11 @@ func (l *lab) chain(steps ...string) *candidacy.Chain {
 
 func (l *lab) routes(list ...Route) *Routes {
 	l.t.Helper()
+	for i := range list {
+		if r := &list[i]; l.streams && r.Answer == 0 && r.Redirect == "" {
+			r.Buffer = BufferNone
+		}
+	}
 	rs, err := NewRoutes(list)
 	if err != nil {
 		l.t.Fatal(err)
@@ -155,6 +161,9 @@ func (l *lab) routes(list ...Route) *Routes {
 func (l *lab) webSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
+
+// streamingRoutes returns routes that only set buffer = false.
+func (l *lab) streamingRoutes() *Routes { return l.routes(Route{Rules: Rules{Buffer: BufferNone}}) }
 
 func idOf(name string) node.ID {
 	var id node.ID
@@ -207,6 +216,17 @@ func (l *lab) setView(name string, farms []node.FarmInfo, standing map[string]no
 	snap := l.snapshot(name)
 	synctest.Wait()
 	l.handler[name].cfg.Snapshot = func() *node.Snapshot { return snap }
+}
+
+// pass lets time pass, while the front keeps hearing from every node.
+func (l *lab) pass(d time.Duration) {
+	time.Sleep(d)
+	for i, n := range l.nodes {
+		heard := *n
+		heard.Heard = time.Now()
+		l.nodes[i] = &heard
+	}
+	l.setView("front", l.farms, nil)
 }
 
 func mustURL(s string) *url.URL {

@@ -24,6 +24,7 @@ func TestRefusedExpectAnnouncesClose(t *testing.T) {
 		{"/", "Content-Length: 5", "401 X\r\nWWW-Authenticate: NTLM challenge", false},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
+			l.streams = true
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.serveConns("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 				for _, status := range []string{tc.response, "200 OK"} {

@@ -26,6 +26,7 @@ func inHTTP2(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab,
 		l.serve(localOriginAddr, member)
 		l.serveAgent("front", frontAddr, &Site{
 			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
+			Routes: l.streamingRoutes(),
 		})
 		f(t, l, l.transport(frontAddr, onlyH2C))
 	})

@@ -9,6 +9,7 @@ import (
 func TestIdentityHeadersAreRemovedOnRelatedSites(t *testing.T) {
 	for _, value := range []string{"{user}", "cn={client_subject}", "{client_cert}", "{header.remote-user}"} {
 		inLab(t, func(t *testing.T, l *lab) {
+			l.streams = true
 			l.addAuthService()
 			for farm, addr := range map[string]string{"canary": "10.0.2.1:80", "other": "10.0.2.2:80"} {
 				l.addPhysical(farm, farm, "http://"+addr)

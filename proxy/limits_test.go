@@ -137,6 +137,7 @@ func TestMaxBody(t *testing.T) {
 // Slow trailers have the same timeout as the rest of the body.
 func TestTricklingTrailers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.startTwoServers(neverRespond, rawResponder(200, "q"), nil)
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n")
@@ -232,6 +233,7 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 	const count = 200 << 10
 	tiny := strings.Repeat("1\r\nx\r\n", count) + "0\r\n\r\n"
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		type seen struct{ n, times int }
 		member := make(chan seen, 1)
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")

@@ -29,7 +29,8 @@ type Outcome struct {
 	Hedge string
 
 	// Hold is the result of [Rules.Hold]: "released", "expired", "canceled" (by the client or the
-	// total timeout), "full" (too many were waiting), or "" if the farm had a usable member.
+	// total timeout), "full" (too many were waiting), or "" if the farm had a usable member. It is
+	// "session" if the request has only waited for the member with its session.
 	Hold string
 	Held time.Duration // the time that it waited, which is part of Wait and Took
 	// Retry404 is the result of [Rules.Retry404]: "found", "missing", "limited" (by the rate), or ""

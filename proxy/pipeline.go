@@ -63,6 +63,7 @@ func (x *exchange) applyRules(identity *router.IdentityHeaders, checksDestinatio
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
 	if b := Buffering(r.Buffer); b != "" && !x.isDuplex() {
 		x.buffersRequest, x.buffersResponse = b == BufferBoth || b == BufferRequest, b == BufferBoth || b == BufferResponse
+		x.streamsRequest = b == BufferNone
 	}
 	r.Site = nil  // it grows with the routes; see site.routed
 	x.updateNow() // a filter may have blocked

@@ -10,10 +10,9 @@ import (
 // to the members whose new release is being judged. Its methods are called concurrently, and must
 // return quickly.
 type ReleaseObserver interface {
-	// Recruit returns a member of the farm that should get a request for the page, or nil. If the
-	// request has a sticky session, owner is the member that holds it, and otherwise nil. The
-	// route's chain may overrule the result.
-	Recruit(farm *node.Farm, page uint64, owner *node.Member) *node.Member
+	// Recruit returns a member of the farm that should get a request for the page, or nil. The
+	// route's chain may overrule the result. A request with a sticky session is not offered.
+	Recruit(farm *node.Farm, page uint64) *node.Member
 	// Record adds the result of an attempt. A slow one is first reported with the result
 	// node.GaveUp.
 	Record(ReleaseSample)
@@ -120,28 +119,18 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 //
 //go:noinline
 func (x *exchange) offerToNewRelease(o ReleaseObserver, d *decision, sc *decisionScratch) {
-	isBoundOtherwise := x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
+	isBound := d.pinned || x.routingCookies != nil || sc.pinnedConns != nil || x.copier != nil
 	isNoPage := x.isStream || x.purpose().IsFile(nil)
 	isInTrouble := d.member == nil || d.fallback != noFallback || len(x.tried) > 0
-	if isInTrouble || isBoundOtherwise || isNoPage {
+	if isInTrouble || isBound || isNoPage {
 		return
 	}
-	var owner *node.Member
-	if d.pinned {
-		if !isSafeMethod(sc.req.Method) { // a submitted form would be lost with its session
-			return
-		}
-		owner = d.member
-	}
-	recruiter := o.Recruit(d.farm, x.endpointKey(), owner)
+	recruiter := o.Recruit(d.farm, x.endpointKey())
 	if recruiter == nil || recruiter == d.member {
 		return
 	}
-	if owner != nil {
-		sc.tried = append(sc.tried, owner)
-	}
 	var other decision
-	sc.req.Preferred, sc.req.Bound = recruiter, false
+	sc.req.Preferred = recruiter
 	x.site.chooseInFarm(&other, d.farm, x.route, sc, runChainCached)
 	if other.member == recruiter {
 		*d = other

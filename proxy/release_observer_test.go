@@ -16,7 +16,7 @@ type greedyObserver struct{}
 
 func (greedyObserver) Record(ReleaseSample) {}
 
-func (greedyObserver) Recruit(f *node.Farm, _ uint64, _ *node.Member) *node.Member {
+func (greedyObserver) Recruit(f *node.Farm, _ uint64) *node.Member {
 	return f.Members[slices.IndexFunc(f.Members, func(m *node.Member) bool { return m.Name == "new" })]
 }
 
@@ -31,7 +31,7 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 		{[]string{"auto"}, postOf(1), "new"},
 		{[]string{"byRandom", "byLogWindow", "byLoad"}, rawRequest("GET", "/"), "new"},
 		{[]string{"byRoundRobin"}, rawRequest("GET", "/"), "new"},
-		{[]string{"bySession", "auto"}, rawRequest("GET", "/", session), "new"},
+		{[]string{"bySession", "auto"}, rawRequest("GET", "/", session), "old"},
 		{[]string{"bySession", "auto"}, rawRequest("POST", "/", session, "Content-Length: 0"), "old"},
 		{[]string{"bySession", "auto"}, rawRequest("GET", "/app.js", session), "old"},
 		{[]string{"byHostname old", "auto"}, rawRequest("GET", "/"), "old"},
@@ -58,7 +58,7 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 // hangCounter is an observer that only counts slow and failed requests.
 type hangCounter struct{ slow, failed atomic.Int32 }
 
-func (*hangCounter) Recruit(*node.Farm, uint64, *node.Member) *node.Member { return nil }
+func (*hangCounter) Recruit(*node.Farm, uint64) *node.Member { return nil }
 
 func (c *hangCounter) Record(s ReleaseSample) {
 	switch s.Result {

@@ -91,6 +91,7 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 
 func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.addAuthService()
 		front := l.startHopWithSite(&Site{}, holdRequest)
 		retained, open := map[string]func() []string{}, 0

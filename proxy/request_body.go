@@ -25,9 +25,9 @@ const maxReplayBytes = 64 << 10
 // nothing.
 const initialBodyBuffer = 4 << 10
 
-// requestBody is a request body that may have to be sent to several members. A body with a short
-// Content-Length is read first, so that a slow or faulty client never occupies a member. Any other
-// is streamed by a bodyPump, which buffers its beginning.
+// requestBody is a request body that may have to be sent to several members. A short one is read
+// first, so that a slow or faulty client never occupies a member, and so is one of unknown length.
+// Any other is streamed by a bodyPump, which buffers its beginning.
 type requestBody struct {
 	x             *exchange
 	isEmpty       bool
@@ -57,7 +57,7 @@ func (b *requestBody) prefetch() error {
 	switch {
 	case b.isEmpty:
 		return nil
-	case x.buffersRequest && x.req.Length <= x.site.BufferMax && !mustStream(&x.req.Section):
+	case x.shouldBufferRequest():
 		return b.readAll()
 	case !b.clientSending:
 		return nil

@@ -27,6 +27,7 @@ const pausingPost = "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\
 // middle of the request body.
 func TestRefusalWhileTheClientPauses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		for i, name := range []string{"one", "two", "three"} {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 2+i), "web")
 		}
@@ -71,6 +72,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 		}, 413},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
+			l.streams = true
 			l.addNode("one", "10.0.0.2:80", "web")
 			l.serve("10.0.0.2:80", tc.member)
 			h := l.serveAgent("front", frontAddr, l.webSite("order one"))
@@ -143,6 +145,7 @@ func TestSilentClients(t *testing.T) {
 		{"in a body that the status page gets", "POST /backhand/ HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 200, "status", 0, 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
+			l.streams = true
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
 			l.serveAgent("front", frontAddr, &Site{
@@ -354,7 +357,7 @@ func TestUnwantedBody(t *testing.T) {
 						_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 					}
 				})
-				h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+				h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Routes: l.streamingRoutes()})
 				const addr = "10.0.0.1:81"
 				srv, ln := h.NewServer(ServerConfig{}), l.net.Listen(addr)
 				go func() { _ = srv.Serve(halfCloseListener{ln}) }()

@@ -111,7 +111,9 @@ func (x *exchange) appendHopHeaders(b []byte, at *attempt) []byte {
 // appendFramingHeaders appends the hop-by-hop and framing headers, and the final empty line.
 func (x *exchange) appendFramingHeaders(b []byte, at *attempt) []byte {
 	req := &x.req
-	x.setKnownLength()
+	if req.Framing == h1.FramingChunked && x.body.isComplete() && !req.Has(h1.Trailer) && len(x.downstream.trailers()) == 0 {
+		x.setKnownLength()
+	}
 	if req.MaxForwards > 0 {
 		b = append(b, "Max-Forwards: "...)
 		b = strconv.AppendInt(b, int64(req.MaxForwards)-1, 10)
@@ -165,13 +167,19 @@ func signsExpect(req *h1.Request) bool {
 		func(list []byte) bool { return bytes.Contains(list, []byte("expect")) })
 }
 
-// setKnownLength sends a fully buffered chunked body with Content-Length, unless it has trailers.
-// WSGI, FastCGI and CGI need a length, and many servers reject requests without one.
+// setKnownLength sends a complete chunked body with Content-Length, which WSGI, FastCGI and CGI need.
+// Such a message has no place for trailers, so they are dropped.
 func (x *exchange) setKnownLength() {
 	req := &x.req
-	if req.Framing == h1.FramingChunked && x.body.isComplete() && !req.Has(h1.Trailer) && len(x.downstream.trailers()) == 0 {
-		req.Framing, req.Length = h1.FramingLength, x.body.bytesRead
-		x.body.isEmpty = req.Length == 0
+	if req.Framing != h1.FramingChunked || !x.body.isComplete() {
+		return
+	}
+	req.Framing, req.Length = h1.FramingLength, x.body.bytesRead
+	x.body.isEmpty = req.Length == 0
+	for i := range req.Fields {
+		if f := &req.Fields[i]; f.ID == h1.Trailer {
+			f.Named = true // not forwarded
+		}
 	}
 }
 

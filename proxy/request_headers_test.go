@@ -56,6 +56,7 @@ func TestForwardedPort(t *testing.T) {
 // CGI, FastCGI and WSGI applications need a Content-Length, so a fully buffered body gets one.
 func TestBodiesHaveALength(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
@@ -161,6 +162,7 @@ func TestMaxForwards(t *testing.T) {
 // even if the Trailer header announced them.
 func TestForbiddenTrailersAreDropped(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		all := []string{
 			"Authorization", "Cookie", "Set-Cookie", "Content-Type", "content_encoding", "Host", "Proxy-Authorization", "If-Match", "Expect",

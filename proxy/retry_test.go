@@ -295,6 +295,7 @@ func TestRetryOnAnotherMember(t *testing.T) {
 		{"POST in a chunk that is not answered in time", chunked("POST", 200<<10), neverRespond, 504, "timeout", 10 * time.Second},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
+			l.streams = true
 			l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Site, _ *Route) { s.ResponseHead = 10 * time.Second })
 			got := l.send(tc.request)
 			o, p := l.outcome(), l.liveOf("web", "p")
@@ -344,6 +345,7 @@ func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 	for _, method := range []string{"PUT", "POST"} {
 		for _, reads := range []int{0, 1, 70 << 10, 200 << 10} {
 			inLab(t, func(t *testing.T, l *lab) {
+				l.streams = true
 				l.addPhysical("web", "p", "http://127.0.0.1:8080")
 				var asked atomic.Int64
 				l.serveConns("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {

@@ -182,6 +182,7 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 
 func TestHeaderRulesApplyOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		l.streams = true
 		s := l.siteWithRoutes(Route{Farm: "web", Rules: Rules{
 			RequestFields: []Field{
 				{Name: "Host", Value: "inner.example"},

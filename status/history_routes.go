@@ -19,6 +19,7 @@ type routeHistory struct {
 	chain                []string
 	requests, emptyChain counterRate
 	runs, offered        counterRate   // see Route.Runs
+	pinned               counterRate   // see Route.Pinned
 	dropped              []counterRate // candidates dropped, per chain step
 	memberRates          map[string]*counterRate
 	initialCounts        map[string]uint64 // requests by member before this chain
@@ -46,6 +47,7 @@ func (h *History) recordRoutes(routes []Route, seconds float64) {
 		p.emptyChain.record(r.Empty, seconds)
 		p.runs.record(r.Runs, seconds)
 		p.offered.record(r.Offered, seconds)
+		p.pinned.record(r.Pinned, seconds)
 		for i, n := range r.Dropped {
 			p.dropped[i].record(n, seconds)
 		}
@@ -73,6 +75,7 @@ func newRouteHistory(r Route, byMember map[string]uint64) *routeHistory {
 	p := &routeHistory{chain: r.Chain, memberRates: map[string]*counterRate{}, initialCounts: byMember}
 	p.runs.counterReading, p.offered.counterReading = counterReading(r.Runs), counterReading(r.Offered)
 	p.requests.counterReading, p.emptyChain.counterReading = counterReading(r.Requests), counterReading(r.Empty)
+	p.pinned.counterReading = counterReading(r.Pinned)
 	for _, n := range r.Dropped {
 		p.dropped = append(p.dropped, counterRate{counterReading: counterReading(n)})
 	}
@@ -108,6 +111,7 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 		return
 	}
 	r.Rate = p.requests.mean()
+	r.Pinned = min(p.pinned.mean()/r.Rate, 1)
 	runs, left := r.Rate, float64(r.Candidates)
 	if p.runs.mean() > 0 {
 		runs, left = p.runs.mean(), p.offered.mean()/p.runs.mean()

@@ -74,6 +74,7 @@ type Route struct {
 	Dropped   []uint64 // candidates dropped by each step; see candidacy.Chain.Dropped
 	Runs      uint64   // of the chain; see candidacy.Chain.Runs. If 0, each request is one run
 	Offered   uint64   // the sum of the candidates with which the runs began
+	Pinned    uint64   // the decisions that a session has made; see candidacy.Chain.Pinned
 	Sorts     bool     // a step sorts by load that all nodes share; see candidacy.Chain.Sorts
 	WhenEmpty string   // action if the chain selects no member: self, any or 503
 	Requests  uint64   // total since the agent started

@@ -175,6 +175,9 @@ func (r RouteView) chainFunnel(expandsAuto bool) []funnelStage {
 		return max(min(left, 1), int(8*math.Sqrt(float64(left)/float64(max(r.Members, left, 1)))))
 	}
 	out := []funnelStage{{Step: "candidates", Remaining: fmt.Sprintf("%d of %d", r.Candidates, r.Members), Width: width(r.Candidates)}}
+	if r.Pinned > 0 {
+		out = append(out, funnelStage{Step: "session", Remaining: "decides " + formatPercent(r.Pinned) + " of requests", Width: width(r.Candidates)})
+	}
 	for i := 0; i < len(r.Chain); i++ {
 		name, arguments, _ := strings.Cut(r.Chain[i], " ")
 		stage := funnelStage{Step: name, Arguments: truncate(arguments, maxStepArguments), Text: r.Chain[i]}

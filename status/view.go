@@ -99,8 +99,9 @@ type RouteView struct {
 
 	// This agent's traffic in the last ten seconds; zero if the route was idle.
 	Rate   float64 `json:"requests_per_second"`
-	Left   []int   `json:"left,omitempty"` // mean candidates after each step of Chain
-	To     []Share `json:"to,omitempty"`   // members with the most requests
+	Pinned float64 `json:"pinned,omitempty"` // the share that a session sent to its member
+	Left   []int   `json:"left,omitempty"`   // mean candidates after each step of Chain
+	To     []Share `json:"to,omitempty"`     // members with the most requests
 	MoreTo int     `json:"to_omitted,omitempty"`
 }
 

@@ -26,6 +26,8 @@ type Farm struct {
 	Check        Check         // this agent's active health check of each member
 	// ForwardStatus replaces the status of a page from a fallback URL. Default: 0, unchanged.
 	ForwardStatus int
+	// NoSticky is sticky = false: clients are not kept on the member with their session.
+	NoSticky bool
 }
 
 const (
@@ -69,6 +71,7 @@ func (p *parser) readFarm(s *section) {
 	f.Forwards = p.readFallbacks(s)
 	f.Chain = p.readSharedChain(s)
 	f.Check = p.readHealthCheck(s)
+	f.NoSticky = !s.BoolOr("sticky", true)
 	members := s.SectionsOrStrings("member", "url")
 	p.checkMembers(s)
 	for _, ms := range members {
@@ -86,12 +89,12 @@ func (p *parser) readFarm(s *section) {
 	s.ReportUnknownKeys()
 }
 
-// checkMembers requires members, unless the table sets a chain or fallback for a farm of nodes.
+// checkMembers requires members, unless the table has a setting for a farm of nodes.
 func (p *parser) checkMembers(s *section) {
 	if s.Has("member") && !s.IsEmptyList("member") {
 		return
 	}
-	if !s.Has("chain") && !s.Has("forward_off") && !s.Has("forward_down") {
+	if !slices.ContainsFunc([]string{"chain", "sticky", "forward_off", "forward_down"}, s.Has) {
 		p.Errorf(s.LineOf("member"), "farm.member is missing: "+
 			`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`)
 		return

@@ -9,9 +9,9 @@ import (
 // advice on the backhand equivalent.
 var foreignSettings = []struct{ keys, instead string }{
 	{
-		"sticky sticky_session sticky_sessions sticky_cookie affinity session_affinity session " +
+		"sticky_session sticky_sessions sticky_cookie affinity session_affinity session " +
 			"persistence stick_table",
-		`set chain = ["bySession", "auto", "addSession"] in the [[route]]`,
+		"sessions stay on their member by default; sticky = false in a [[farm]] or [[route]] turns that off",
 	},
 	{"ip_hash hash hash_type", `set chain = ["byAge", "byHash client"] in the [[route]]`},
 	{

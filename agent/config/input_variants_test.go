@@ -216,7 +216,7 @@ func TestSuspiciousInputIsReported(t *testing.T) {
 		{`byLabel rack=7`, `byAge 6000`, warns, `use "byAge 6000ms"`},
 		{`byLabel rack=7`, `least_conn`, refuses, `"auto"`},
 		{`[status]`, "[log]\naccess = '/%Y.log'\n[status]", warns, `logrotate`},
-		{`retry_on`, `sticky`, refuses, `"bySession"`},
+		{`retry_on`, `affinity`, refuses, `sticky = false`},
 		{`retry_on`, `stripPrefix`, refuses, `to = "http://FARM/"`},
 		{`labels`, `backup`, refuses, `forward_down`},
 		{`8080`, `$PORT`, refuses, "the syntax for an environment variable is ${PORT}"},

@@ -158,8 +158,8 @@ func (p *parser) parse(top *section) {
 	for _, s := range p.farmTables {
 		p.readFarm(s)
 	}
-	p.routeTables, p.dividedSites = mergeRestatedRoutes(p.routeTables)
-	continueSites(p.routeTables)
+	p.routeTables, p.dividedSites = p.mergeRestatedRoutes(p.routeTables)
+	continueCopies(p.routeTables)
 	p.cfg.Route = slices.Grow(p.cfg.Route, len(p.routeTables))
 	for _, s := range p.routeTables {
 		p.readRoute(s)

@@ -38,7 +38,11 @@ func (c *Config) Site() (*proxy.Site, error) {
 	}
 	site.ForwardStatus = map[string]int{}
 	site.Fallbacks = map[string][]string{}
+	site.UnpinnedFarms = map[string]bool{}
 	for _, f := range c.Farm {
+		if f.NoSticky {
+			site.UnpinnedFarms[f.Name] = true
+		}
 		if f.ForwardStatus != 0 { // long requests retain this map, so it must stay small
 			site.ForwardStatus[f.Name] = f.ForwardStatus
 		}

@@ -92,8 +92,8 @@ func cutKey(full string) (table, key string) {
 func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 	// These defaults depend on the host, on another setting or on the request.
 	computed := []string{
-		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.inherit",
-		"route.retry_404",
+		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.buffer",
+		"route.retry_404", "route.sticky",
 	}
 	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {

@@ -468,7 +468,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 				"add farm, or remove it", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky"} {
 		if s.Has(key) && r.ProxyRoute().Responds() {
 			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
@@ -587,16 +587,15 @@ var criteriaKeys = []string{"host", "files", "listen", "when", "path_regex", "ho
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
-	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404", "keep_copies",
+	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky",
 }
 
 const maxKeepCopies = 30 * 24 * time.Hour
 
 // readRules reads a route's access rules, limits and header edits.
 func (p *parser) readRules(s *section) proxy.Rules {
-	s.Get("inherit")
 	r := proxy.Rules{
-		NoInherit: s.Has("inherit") && !s.Bool("inherit"), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
+		NoInherit: !s.BoolOr("inherit", true), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
 		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
@@ -624,11 +623,16 @@ func (p *parser) readRules(s *section) proxy.Rules {
 	if r.KeepCopies == 0 && s.Has("keep_copies") {
 		r.KeepCopies = -1
 	}
-	on := s.Bool("retry_404")
-	if s.Has("retry_404") {
-		r.Retry404 = &on
-	}
+	r.Retry404, r.Sticky = readOptionalBool(s, "retry_404"), readOptionalBool(s, "sticky")
 	return r
+}
+
+// readOptionalBool returns nil if the key is absent.
+func readOptionalBool(s *section, key string) *bool {
+	if isOn := s.Bool(key); s.Has(key) {
+		return &isOn
+	}
+	return nil
 }
 
 func (p *parser) readRate(s *section) proxy.Rate {

@@ -71,14 +71,8 @@ func TestOrderAndChainDoNotDefineASite(t *testing.T) {
 		if got, chains := describeRouting(t, routes, sessionChain); got != want || chains != wantChains {
 			t.Fatalf("seed %d: %q in this order gives\n%s%s\nwant\n%s%s", seed, routes, got, chains, want, wantChains)
 		}
-		// A route outside the site gets its copies only with the sticky sessions, as in release
-		// 1.8.
-		isOutside := func(r string) bool {
-			return strings.Contains(r, "b.test") || strings.Contains(r, "api") || (strings.HasPrefix(r, "path = '/blog'") && strings.Contains(want, "a.test / web"))
-		}
-		isOneSite := !slices.ContainsFunc(routes, isOutside)
 		for _, chain := range []string{"", "chain = ['auto']\n", "chain = ['byRandom', 'byLoad']\n"} {
-			if got, _ := describeRouting(t, routes, chain); got != want && isOneSite {
+			if got, _ := describeRouting(t, routes, chain); got != want {
 				t.Fatalf("seed %d: %q with %q gives\n%s\nwant\n%s", seed, routes, chain, got, want)
 			}
 		}

@@ -2,18 +2,19 @@ package config
 
 import (
 	"cmp"
-	"path/filepath"
+	"fmt"
 	"slices"
 	"strings"
 
 	"backhand/candidacy"
+	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
-// mergeRestatedRoutes lets a file change a route of another file, such as the one from setup, by
+// mergeRestatedRoutes lets a file add to a route of another file, such as the one from setup, by
 // stating it again. It returns the routes that stay, and for each that has taken some names of a
 // site, that site's route.
-func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*section) {
+func (p *parser) mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*section) {
 	type mapping struct{ hosts, path, farm string }
 	nameRestatedSites(tables)
 	sites = map[*section]*section{}
@@ -29,26 +30,15 @@ func mergeRestatedRoutes(tables []*section) (_ []*section, sites map[*section]*s
 		}
 	}
 	for _, group := range groups {
-		slices.SortStableFunc(group, func(a, b *section) int { return rankFile(a) - rankFile(b) })
-		kept := chooseKept(group)
-		for _, s := range slices.Backward(group) { // a later one overrides an earlier one
-			dropped[s] = s != kept && !hasRules(s) && passOnChain(s, kept)
-			if dropped[s] {
-				passOn(s, kept, passedKeys...)
+		kept := group[max(slices.IndexFunc(group, hasRules), 0)]
+		for _, s := range group {
+			if s != kept && !hasRules(s) && p.hasValidChain(s) { // readRoute reports an invalid one
+				dropped[s] = true
+				p.mergeSettings(s, kept)
 			}
 		}
 	}
 	return slices.DeleteFunc(tables, func(s *section) bool { return dropped[s] }), sites
-}
-
-// rankFile returns 0 for a route in a file that setup may have written, and 1 for one that overrides
-// it. setup writes the main file, and names the file of a further site after its host or farm.
-func rankFile(s *section) int {
-	name := strings.TrimSuffix(filepath.Base(s.FileOf(s.Line())), ".toml")
-	if s.FileOf(s.Line()) == s.FileOf(1) || name == peekFarm(s) || slices.Contains(peekHosts(s), name) {
-		return 0
-	}
-	return 1
 }
 
 // nameRestatedSites gives a route for all requests the hosts of its farm's only site, if it would
@@ -133,7 +123,7 @@ func respondsItself(s *section) bool {
 }
 
 // passedKeys are the settings that a dropped route gives to the one that replaces it.
-var passedKeys = []string{"keep_copies", "sitemap", "inherit"}
+var passedKeys = []string{"chain", "keep_copies", "sitemap", "inherit"}
 
 func passOn(from, to *section, keys ...string) {
 	for _, key := range keys {
@@ -141,39 +131,75 @@ func passOn(from, to *section, keys ...string) {
 	}
 }
 
-// chooseKept returns the route that stays of several for the same requests and farm: the one that
-// says most or, among the plain ones, the last that has a setting.
-func chooseKept(group []*section) *section {
-	hasOwnChain := func(s *section) bool { return !hasDefaultChain(s) && !hasSessionChain(s) }
-	for _, saysMore := range []func(*section) bool{hasRules, hasOwnChain} {
-		if i := slices.IndexFunc(group, saysMore); i >= 0 {
-			return group[i]
-		}
-	}
-	for _, s := range slices.Backward(group) {
-		if s.Has("keep_copies") || hasSessionChain(s) {
-			return s
-		}
-	}
-	return group[0]
-}
-
-// passOnChain gives a chain to the route that stays, if that has the default. Examples often spell
-// that out, which must not end the sticky sessions. It reports false if the chains conflict.
-func passOnChain(from, to *section) (ok bool) {
-	if hasDefaultChain(to) && !hasDefaultChain(from) {
-		to.Remove("chain")
-		to.ImplyFrom(from, "chain")
-	}
-	return hasDefaultChain(from) || hasSessionChain(from) || slices.Equal(peekChain(from), peekChain(to))
-}
-
-// hasRules reports whether s has more than hosts or a path, a farm, a chain and passedKeys.
+// hasRules reports whether s has more than hosts or a path, a farm and passedKeys.
 func hasRules(s *section) bool {
-	rest := without(s.Keys(), append([]string{"host", "path", "farm", "chain"}, passedKeys...))
-	return len(rest) > 0 || (!s.Has("host") && (s.Has("inherit") || !s.Has("path")))
+	rest := without(s.Keys(), append([]string{"host", "path", "farm"}, passedKeys...))
+	return len(rest) > 0 || (!s.Has("host") && !s.Has("path"))
 }
 
-func hasDefaultChain(s *section) bool {
-	return !s.Has("chain") || slices.Equal(peekChain(s), []string{candidacy.Auto})
+// mergeSettings gives the settings of a dropped route to the one that stays. It reports each that the
+// two have with different values.
+func (p *parser) mergeSettings(from, to *section) {
+	for _, key := range passedKeys {
+		if !from.Has(key) || !to.Has(key) || p.peekSetting(from, key) == p.peekSetting(to, key) {
+			continue
+		}
+		line, otherLine := from.LineOf(key), to.LineOf(key)
+		order := 0
+		if key == "chain" {
+			order = p.rankChain(from) - p.rankChain(to)
+		}
+		if order > 0 {
+			line, otherLine = otherLine, line
+			to.Remove(key)
+		}
+		if other := p.Where(otherLine, line); order != 0 {
+			p.Warnf(line, "route.chain has no effect, because the chain in %s is for the same requests: "+
+				"remove one of them", other)
+		} else {
+			p.Errorf(line, "route.%s has another value in %s, which is for the same requests: "+
+				"remove one of them", key, other)
+		}
+	}
+	passOn(from, to, passedKeys...)
+}
+
+func (p *parser) hasValidChain(s *section) bool {
+	_, errs := p.registry.Parse(peekChain(s))
+	return errs == nil
+}
+
+// peekSetting returns a text that is equal for all spellings of a value.
+func (p *parser) peekSetting(s *section, key string) string {
+	if key == "chain" {
+		steps := peekChain(s)
+		if c, errs := p.registry.Parse(steps); errs == nil {
+			steps = c.Text()
+		}
+		return describeSteps(steps)
+	}
+	if d, err := node.ParseDuration(peekString(s, key)); err == nil {
+		return d.String()
+	}
+	if v := s.Get(key); v != nil {
+		return fmt.Sprint(v.Raw)
+	}
+	return ""
+}
+
+func describeSteps(steps []string) string {
+	return strings.Join(strings.Fields(strings.Join(steps, " ; ")), " ")
+}
+
+// rankChain is higher for a chain that says more. The default says nothing, and the one that setup
+// wrote until 1.10 little more.
+func (p *parser) rankChain(s *section) int {
+	auto := describeSteps(candidacy.DefaultChain())
+	switch chain := p.peekSetting(s, "chain"); {
+	case chain == auto:
+		return 0
+	case strings.HasPrefix(chain, "bySession ; "+auto+" ; addSession after=PHPSESSID,JSESSIONID,connect.sid,ASP.NET"):
+		return 1
+	}
+	return 2
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,7 +37,7 @@ func TestRestatedRoutes(t *testing.T) {
 	} {
 		switch cfg, err := Parse("backhand.toml", []byte("cluster = 'web'\n"+text), env, candidacy.Builtin()); {
 		case err != nil:
-			if want != 0 || !strings.Contains(err.Error(), "duplicates line") {
+			if want != 0 || !regexp.MustCompile("duplicates line|another value").MatchString(err.Error()) {
 				t.Errorf("%s\n%v", text, err)
 			}
 		case len(cfg.Route) != want:
@@ -68,10 +70,10 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 		"host = 'a.test'\nfarm = 'web'":                              "1 24h0m0s 0",
 		"host = 'www.a.test'\nredirect = 'https://a.test'":           "1 0s 0",
 		both + "path = '/blog'\nfarm = 'web'":                        "2 24h0m0s 0",
-		both + "path = '/blog'\nfarm = 'web'\nchain = ['byRandom']":  "2 0s 0",
+		both + "path = '/blog'\nfarm = 'web'\nchain = ['byRandom']":  "2 24h0m0s 0",
 		both + noCopies + both + "path = '/shop/cart'\nfarm = 'web'": "2 0s",
 		"path = '/admin'\nallow = ['192.0.2.1']":                     "0 0s 0",
-		"path = '/api'\nfarm = 'web'":                                "0 24h0m0s 1",
+		"path = '/api'\nfarm = 'web'":                                "0 0s 1",
 	} {
 		cfg := parseRoutes(t, setupSite+"[[route]]\n"+added)
 		r := cfg.Route[len(cfg.Route)-1]
@@ -81,35 +83,51 @@ func TestRoutesBesideASiteFromSetup(t *testing.T) {
 	}
 }
 
-func TestOwnRouteWinsUnderAnyFileName(t *testing.T) {
-	const site = "[[route]]\nhost = 'shop.test'\nfarm = 'shop'\nkeep_copies = '%s'\nchain = ['bySession', 'auto', 'addSession after=%s']\n"
-	for _, name := range []string{"a.toml", "z.toml"} {
-		dir := t.TempDir()
-		for file, text := range map[string]string{
-			"main.conf":      "cluster = 'web'\ninclude = ['*.toml']\n",
-			"shop.test.toml": fmt.Sprintf(site, "24h", "PHPSESSID"),
-			name:             fmt.Sprintf(site, "0s", "basket"),
-		} {
-			if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
+func TestSettingThatIsWrittenTwice(t *testing.T) {
+	const fromSetup = `chain = ["bySession", "auto", "addSession after=PHPSESSID,JSESSIONID,connect.sid,ASP.NET_SessionId"]`
+	for _, tc := range []struct{ a, b, want string }{
+		{"keep_copies = '24h'", "keep_copies = '0s'", "error: route.keep_copies has another value"},
+		{"keep_copies = '24h'", "keep_copies = '1440m'", "byTraffic"},
+		{"sitemap = '/a.xml'", "sitemap = '/b.xml'", "error: route.sitemap has another value"},
+		{"inherit = true", "inherit = false", "error: route.inherit has another value"},
+		{"chain = ['byLoad']", "chain = ['byRandom']", "error: route.chain has another value"},
+		{"chain = ['byage  6', 'BYRANDOM']", "chain = ['byAge 6', 'byRandom']", "byRandom"},
+		{"chain = ['byRandom']", "keep_copies = '1h'", "byRandom"},
+		{"chain = ['AUTO']", "chain = ['byRandom']", "byRandom, warning: route.chain has no effect"},
+		{fromSetup, "chain = ['byRandom']", "byRandom, warning: route.chain has no effect"},
+		{strings.Replace(fromSetup, "bySession", "bysession", 1), "chain = ['auto']", "bySession, warning: route.chain has no effect"},
+	} {
+		names := []string{"main.conf", "shop.test.toml", "shop.toml", "a.toml"}
+		for i := range len(names) * len(names) {
+			got := loadTwoRoutes(t, map[string]string{names[i/len(names)]: tc.a, names[i%len(names)]: tc.b})
+			isMissing := func(part string) bool { return !strings.Contains(got, part) }
+			wantsWarning := strings.Contains(tc.want, "warning")
+			if i/len(names) != i%len(names) && (slices.ContainsFunc(strings.Split(tc.want, ", "), isMissing) || isMissing("warning") == wantsWarning) {
+				t.Errorf("%s in %s, %s in %s: got %s, want %s", tc.a, names[i/len(names)], tc.b, names[i%len(names)], got, tc.want)
 			}
-		}
-		cfg, err := Load(filepath.Join(dir, "main.conf"), candidacy.Builtin())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r := cfg.Route[0]; len(cfg.Route) != 1 || r.KeepCopies > 0 || !strings.Contains(fmt.Sprint(r.Chain), "basket") {
-			t.Errorf("with %s, the first of %d routes has the copies %v and the chain %v", name, len(cfg.Route), r.KeepCopies, r.Chain)
 		}
 	}
 }
 
-func TestRoutesInheritSessionsBesideSlowStart(t *testing.T) {
-	site := strings.Replace(setupSite, `["bySession"`, `["bySlowStart 15s", "bySession"`, 1)
-	cfg := parseRoutes(t, site+"[[route]]\nhost = 'a.test'\npath = '/login'\nfarm = 'web'\n")
-	if chain := fmt.Sprint(cfg.Route[len(cfg.Route)-1].Chain); !strings.Contains(chain, "bySession") {
-		t.Errorf("/login has the chain %s", chain)
+// loadTwoRoutes gives each file a route for the same requests with its setting, and describes the
+// resulting chain and messages.
+func loadTwoRoutes(t *testing.T, settings map[string]string) string {
+	dir, files := t.TempDir(), map[string]string{"main.conf": "cluster = 'web'\ninclude = ['*.toml']\n" +
+		"farm = [{ name = 'shop', member = ['http://192.0.2.1'] }]\n"}
+	for name, setting := range settings {
+		files[name] += "[[route]]\nhost = 'shop.test'\nfarm = 'shop'\n" + setting
 	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	position := regexp.MustCompile(`\S+:\d+: route`)
+	cfg, err := Load(filepath.Join(dir, "main.conf"), candidacy.Builtin())
+	if err != nil {
+		return position.ReplaceAllString(err.Error(), "error: route")
+	}
+	return fmt.Sprint(cfg.Route[0].Chain.Text(), position.ReplaceAllString(fmt.Sprint(cfg.Warnings), "warning: route"))
 }
 
 // With all names of the site, the redirect would lead to itself.

@@ -12,7 +12,7 @@ import (
 const otherNamesRoute = "other names"
 
 // warnRoutesWithoutSite warns about the routes without host in a file from setup. There, each site's
-// route comes first, and inherits only their access rules.
+// route comes first, and inherits only their access rules and buffer.
 func (p *parser) warnRoutesWithoutSite() {
 	isRefusal := func(r Route) bool { return r.Name == otherNamesRoute && r.Answer == http.StatusNotFound }
 	if !slices.ContainsFunc(p.cfg.Route, isRefusal) {
@@ -28,7 +28,7 @@ func (p *parser) warnRoutesWithoutSite() {
 			continue
 		}
 		p.Warnf(p.routeTables[i].Line(), "this route has no host, so the sites' own routes come first, and take "+
-			`only access rules from it: add its site, as in host = ["%s"]`, strings.Join(site.Host, `", "`))
+			`only access rules and buffer from it: add its site, as in host = ["%s"]`, strings.Join(site.Host, `", "`))
 	}
 }
 

@@ -58,6 +58,8 @@ type farmHistory struct {
 	usualActive float64                   // recent mean of the active requests per member
 	comparedAt  time.Time
 
+	sessionsSince atomic.Int64 // see Farm.NoteSession and Nanos
+
 	roots [pageClasses]struct{ sum, count float64 } // of recent response times; see relativeTime
 }
 

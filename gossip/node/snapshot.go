@@ -135,6 +135,7 @@ func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 	eligible := m.Unfit() == "" && f.Standing.Fit()
 	m.Live.recordBeat(m.Node)
 	m.Live.updateEligibility(m, eligible, s.Taken)
+	m.Live.updateAbsence((!eligible && !m.eligibleExceptDraining()) || m.IsSilent(s.Taken), s.Taken)
 	switch {
 	case eligible:
 		f.Candidates = append(f.Candidates, m)

@@ -47,6 +47,10 @@ type Rules struct {
 	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit
 	Buffer       Buffering
 
+	// Sticky says whether the farm's sessions apply to the route's requests. nil: as the enclosing
+	// route, or else as the farm; see [backhand/proxy.Site.UnpinnedFarms].
+	Sticky *bool
+
 	// Hold is how long a request waits while its farm has no usable member, before fallbacks and
 	// error pages apply. 0: inherit; <0: no wait.
 	Hold time.Duration
@@ -149,7 +153,8 @@ type ResponseRules struct {
 type ErrorPage errorpage.Opaque
 
 // Buffering selects the bodies that the agent stores, so that slow clients do not occupy a member's
-// workers. The zero value inherits the setting of the enclosing route.
+// workers. The zero value inherits the setting of the enclosing route. Only BufferNone streams a
+// request body of unknown length.
 type Buffering string
 
 // The values of Buffering, as the configuration file spells them.

@@ -62,6 +62,7 @@ type Request struct {
 	ResponseHead  time.Duration // likewise
 	KeepCopies    time.Duration // not positive: no copies
 	Buffer        string        // a proxy.Buffering
+	Sticky        *bool         // nil: as the farm says
 	UpstreamHost  string        // the Host for members; "": the client's
 	UpstreamPath  []byte        // nil: not rewritten
 	UpstreamQuery []byte        // with its question mark; nil: not rewritten

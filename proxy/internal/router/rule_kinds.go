@@ -94,6 +94,9 @@ var ruleKinds = []ruleKind{
 	{"buffer", false, narrowestOfAll, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
 	}},
+	{"sticky", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
+		return limit.Sticky{IsOn: r.Sticky}, r.Sticky != nil
+	}},
 	{"keep_copies", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return copies.Keep(r.KeepCopies), r.KeepCopies != 0
 	}},

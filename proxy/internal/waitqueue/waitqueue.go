@@ -28,7 +28,10 @@ const (
 )
 
 // Key identifies a queue.
-type Key struct{ Route, Farm string }
+type Key struct {
+	Route, Farm string
+	Member      string // the key of the member that the requests wait for; "" if any will do
+}
 
 // Set holds all queues. It is safe for concurrent use.
 type Set struct {
@@ -71,14 +74,15 @@ type Backlog struct {
 	Since    time.Time
 }
 
-// Backlogs returns the backlog of each farm that has one.
+// Backlogs returns the backlog of each farm that has one. It omits the requests that wait
+// for a particular member.
 func (s *Set) Backlogs() map[string]Backlog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	byFarm := map[string]Backlog{}
 	for key, q := range s.queues {
 		b := byFarm[key.Farm]
-		if q.waiting.Len() > 0 {
+		if q.waiting.Len() > 0 && key.Member == "" {
 			if b.Requests == 0 || q.since.Before(b.Since) {
 				b.Since = q.since
 			}

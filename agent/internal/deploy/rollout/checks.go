@@ -104,7 +104,7 @@ func (h *Host) advanceCheck(v *View) {
 	case isHealthy:
 		h.NeedsRepair = false
 		h.enter(Introducing, v.Now)
-		h.returnedAt, h.offered = v.Now, map[string]bool{}
+		h.returnedAt = v.Now
 		h.beginTrial()
 	case h.passes >= requiredPasses && h.Delay.IsSet(): // RejectPages ends this wait
 		return

@@ -10,7 +10,7 @@ import (
 // for each farm that it deploys separately.
 //
 // Its encoding has the scope, a byte each for the step, the verdict and the flags, and then Ticket,
-// Token, Failure, Round, Wanted and WantedSessions.
+// Token, Failure, Round, Wanted and eight unused bytes.
 type Deployment struct {
 	Scope   uint32 // the HashID of its farm, or 0 for all farms
 	Step    Step
@@ -18,11 +18,8 @@ type Deployment struct {
 	Token   uint64 // to be acknowledged; 0 if there is none
 	Failure uint64 // identifies the last failure, even after its repair; 0 if none
 
-	InPlace bool // the host stays in service
-	// OffersSessions says that the deployment is about to move the host's sticky sessions anyway,
-	// so that some may move to a new release a little earlier.
-	OffersSessions bool
-	StandsIn       bool // see Record
+	InPlace  bool // the host stays in service
+	StandsIn bool // see Record
 
 	// The fields below are set while the verdict is Pending or Bad, and otherwise during Probation.
 	Verdict       Verdict
@@ -42,10 +39,10 @@ const (
 
 const (
 	flagInPlace = 1 << iota
-	flagOffersSessions
+	_           // until 1.10
 	flagHoldsTurn
 	flagHasOwnVersion
-	flagMayResume
+	_              // until 1.10
 	_              // only in 1.7 and 1.8
 	flagServesMost // since 1.7
 	flagStandsIn   // since 1.8
@@ -60,26 +57,22 @@ func bitIf(isSet bool, bit byte) byte {
 
 func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
-	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.OffersSessions, flagOffersSessions) |
-		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.StandsIn, flagStandsIn) |
-		bitIf(d.MayResume, flagMayResume) | bitIf(d.ServesMost, flagServesMost)
+	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.ServesMost, flagServesMost) |
+		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.StandsIn, flagStandsIn)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
-	return be.AppendUint64(be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted), d.WantedSessions)
+	return be.AppendUint64(be.AppendUint64(be.AppendUint32(out, d.Round), d.Wanted), 0)
 }
 
 func parseDeployment(data []byte) Deployment {
 	be, flags := binary.BigEndian, data[6]
 	return Deployment{
 		Scope: be.Uint32(data), Step: Step(data[4]), Verdict: Verdict(data[5]),
-		InPlace: flags&flagInPlace != 0, OffersSessions: flags&flagOffersSessions != 0, StandsIn: flags&flagStandsIn != 0,
+		InPlace: flags&flagInPlace != 0, StandsIn: flags&flagStandsIn != 0,
 		HasOwnVersion: flags&flagHasOwnVersion != 0, ServesMost: flags&flagServesMost != 0,
 		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
 		Round: be.Uint32(data[31:]),
-		Needs: Needs{
-			HoldsTurn: flags&flagHoldsTurn != 0, MayResume: flags&flagMayResume != 0,
-			Wanted: be.Uint64(data[35:]), WantedSessions: be.Uint64(data[43:]),
-		},
+		Needs: Needs{HoldsTurn: flags&flagHoldsTurn != 0, Wanted: be.Uint64(data[35:])},
 	}
 }
 
@@ -95,7 +88,7 @@ func (d Deployment) Drains() bool { return d.Step.Drains() && !d.InPlace }
 
 // IsActive reports whether the deployment is in progress, or its release is still being judged.
 func (d Deployment) IsActive() bool {
-	return (d.Step != Idle && d.Step != Failed) || d.Verdict == Pending || d.MayResume
+	return (d.Step != Idle && d.Step != Failed) || d.Verdict == Pending
 }
 
 // compareUrgency puts first the deployment that restricts other hosts most.
@@ -103,7 +96,7 @@ func compareUrgency(a, b Deployment) int {
 	rank := func(d Deployment) int {
 		return slices.Index([]bool{
 			d.Step.HasTurn(), d.Step == Waiting, d.Step == Choosing, d.Step == Failed,
-			d.Verdict == Bad, d.Verdict == Pending, d.MayResume, true,
+			d.Verdict == Bad, d.Verdict == Pending, true,
 		}, true)
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Ticket, b.Ticket), cmp.Compare(a.Scope, b.Scope))

@@ -38,7 +38,7 @@
 // A release that fails the host's own requests is [Bad] before the host returns. After that,
 // package trial judges it by those of visitors. The host announces the [Verdict], and all agents
 // turn it into objections, which older hosts understand too. While it is [Pending], the next host
-// may drain, but neither moves its sessions nor runs its program. After the verdict [Bad], the host
+// may drain, but neither stops serving its sessions nor runs its program. After the verdict [Bad], the host
 // is [Failed] for as long as the other members serve more.
 //
 // # Farms

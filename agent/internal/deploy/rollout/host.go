@@ -159,7 +159,6 @@ func NewHost(id string, saved Record, newToken func() uint64, now time.Time) *Ho
 	h := &Host{Record: saved, id: id, newToken: newToken, began: now, deployedPeers: map[string]bool{}}
 	h.oldVersion = h.Version
 	h.returnedAt = now
-	h.offered = map[string]bool{}
 	if h.Verdict == Pending {
 		h.beginTrial()
 	}
@@ -178,8 +177,6 @@ func (h *Host) Announce() Deployment {
 	d := Deployment{Scope: ScopeOf(h.Request.Farm), Step: h.Step, Ticket: h.Ticket, Token: h.token, Failure: h.Failure}
 	d.InPlace = h.Request.InPlace && h.IsActive()
 	d.StandsIn = h.StandsIn
-	losesSessionsSoon := h.Request.Grace <= maxOfferGrace || h.Step > Draining
-	d.OffersSessions = !d.InPlace && h.Step.IsBeforeProgram() && losesSessionsSoon
 	switch h.Verdict {
 	case NoVerdict:
 	case Bad:
@@ -470,7 +467,7 @@ func (h *Host) advanceDrain(v *View) {
 	switch waits := h.Delay.IsSet(); {
 	case h.Step == Stopped: // until Start
 	case !waits && h.Step == Draining && v.Now.Sub(h.ackedAt) < h.Request.Grace:
-	case !waits && h.Step == Draining && h.findPendingVerdict(v).IsSet(): // before all sessions move
+	case !waits && h.Step == Draining && h.findPendingVerdict(v).IsSet(): // before its sessions lose it
 		h.Delay = h.findPendingVerdict(v)
 	case !waits, expired && h.Step == Finishing && h.Request.CutRequests:
 		h.enter(h.Step+1, v.Now)

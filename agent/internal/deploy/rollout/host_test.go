@@ -240,7 +240,7 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 func FuzzParseBeat(f *testing.F) {
 	f.Add(Beat{Deployment: Deployment{Step: Waiting, Ticket: 1, Token: 2, Failure: 3}, Acks: []uint64{4, 5}}.Encode())
 	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2, 3}}, Stall: Delay{"a", "b"}}.Encode())
-	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Needs: Needs{WantedSessions: 2}}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
+	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Needs: Needs{Wanted: 2}}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)

@@ -35,19 +35,12 @@ type Judgment struct {
 type Needs struct {
 	HoldsTurn bool // other hosts must not drain for the time being
 	// Wanted has a bit for each page that the release needs requests for; see package trial.
-	// WantedSessions has those for which it is worth moving a sticky session.
-	Wanted, WantedSessions uint64
-	// MayResume says that a Thin verdict lacks requests that other members have received, probably
-	// because of sticky sessions.
-	MayResume bool
+	Wanted uint64
 }
 
 const (
 	// Probation is how long after its deployment a release can still stop other deployments.
 	Probation = 10 * time.Minute
-	// maxOfferGrace is the longest Request.Grace with which a host offers its sessions before it
-	// has passed. A longer one is meant to let the sessions end.
-	maxOfferGrace = 10 * time.Second
 	// maxBadGrace limits Request.Grace for a host that leaves service because of a bad release. It
 	// only has to deliver the scripts of the pages that it has just served.
 	maxBadGrace = 2 * time.Second
@@ -57,10 +50,9 @@ const (
 type trialState struct {
 	judgment    Judgment
 	round       uint32
-	returnedAt  time.Time       // when the release entered service
-	offered     map[string]bool // the members that have offered their sessions during a round
-	sawRepair   bool            // another member has run its program since the verdict Bad
-	withdrawsAt time.Time       // when a host that has Failed stops serving its existing clients
+	returnedAt  time.Time // when the release entered service
+	sawRepair   bool      // another member has run its program since the verdict Bad
+	withdrawsAt time.Time // when a host that has Failed stops serving its existing clients
 }
 
 func (h *Host) beginTrial() {
@@ -123,17 +115,7 @@ func (h *Host) advanceTrial(v *View) {
 	if h.Request.Farm != "" && h.Step == Idle && v.Now.Sub(h.since) > Probation {
 		h.Failure = 0 // a beat has no room for the history of all farms
 	}
-	hasNewOffer := false
-	for _, p := range v.members() {
-		if p.Beat.OffersSessions && !p.Silent && !p.HasRelease && !h.offered[p.ID] {
-			h.offered[p.ID], hasNewOffer = true, true
-		}
-	}
-	// The migration of a bad release may have broken this one, which must not stop the repair.
-	isRepair := slices.ContainsFunc(v.members(), func(p Peer) bool { return p.Beat.Verdict == Bad })
 	switch {
-	case h.Verdict == Thin && h.judgment.MayResume && hasNewOffer && !isRepair:
-		h.beginTrial()
 	case h.Verdict != Bad, h.KeepDrained, v.Starting: // a starting agent knows no other member yet
 	case h.Step == Idle && h.isDispensable(v):
 		h.enter(Failed, v.Now)

@@ -37,7 +37,7 @@ const (
 	// of the release, or maxFutilePageRequests for one page have all gone elsewhere. Then sessions
 	// or the chain keep them away.
 	maxFutileRequests, maxFutilePageRequests = 20, 8
-	// maxLoginRedirects is how many moved users may be asked to log in before one gets the page.
+	// maxLoginRedirects is how many users may be asked to log in before one gets the page.
 	maxLoginRedirects = 2
 	maxNamedPages     = 3
 )
@@ -105,9 +105,7 @@ func (j *Judge) judgeCoverage(period time.Duration, s Situation) rollout.Judgmen
 	isChecked := c.isQuiet() && c.checked >= minCheckedPages
 	lacksSuccesses := c.sum.Trial.Succeeded < minSuccesses && !isChecked
 	if lacksSuccesses || len(c.unserved) > 0 {
-		isStarved := slices.ContainsFunc(c.unserved, func(g *group) bool { return g.Others.total() > 0 })
 		result.Verdict = rollout.Thin
-		result.MayResume = isStarved || (lacksSuccesses && c.sum.Others.total() > 0)
 	}
 	return result
 }
@@ -137,7 +135,6 @@ func (c *coverage) findNeeds(beats int) (needs rollout.Needs) {
 		staysElsewhere := hasSettled && g.Trial == Counts{} && g.Others.total() >= maxFutilePageRequests
 		if !staysElsewhere && g.Trial.Rejected < minRefusals && (beats < pageBeats || g.Trial.Failed > 0) {
 			needs.Wanted |= wantedBit(g.Key)
-			needs.WantedSessions |= g.wantedSessions()
 		}
 	}
 	return needs
@@ -169,19 +166,6 @@ func (c *coverage) describe() string {
 		text += "; " + joinLabels(c.shared) + " failed, as without this release"
 	}
 	return text
-}
-
-// wantedSessions returns the bits of the requests whose sticky sessions should move, so that the
-// release gets a page that it has not served. A user who has moved will probably request it again.
-// A failed request moves no session, because it gets no cookie.
-func (p *Page) wantedSessions() uint64 {
-	switch {
-	case p.Trial.Succeeded > 0, p.Trial.Rejected-p.Trial.Refused >= maxLoginRedirects:
-		return 0
-	case strings.HasPrefix(p.Label, "GET "):
-		return wantedBit(p.Key)
-	}
-	return allPages // only a GET can move the session
 }
 
 // isInUse reports whether the page has had so many requests, at that rate per second. The names of

@@ -149,7 +149,6 @@ func (e *evidence) findSuspects() *doubt {
 	for _, g := range suspects {
 		if g.isSinglePage && g.isKnownToWork() {
 			needs.Wanted |= wantedBit(g.Key)
-			needs.WantedSessions |= g.wantedSessions()
 		}
 	}
 	worst := slices.MinFunc(suspects, func(a, b *group) int { return cmp.Compare(a.chance(), b.chance()) })

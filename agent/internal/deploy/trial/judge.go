@@ -117,7 +117,7 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 	return rollout.Judgment{
 		Verdict: rollout.Pending,
 		Reason:  fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
-		Needs:   rollout.Needs{HoldsTurn: true, Wanted: d.Wanted | result.Wanted, WantedSessions: d.WantedSessions | result.WantedSessions},
+		Needs:   rollout.Needs{HoldsTurn: true, Wanted: d.Wanted | result.Wanted},
 	}
 }
 

@@ -385,13 +385,3 @@ func FuzzJudgeReport(f *testing.F) {
 		}
 	})
 }
-
-func TestSessionsMoveOnlyForAPageThatWasNotServed(t *testing.T) {
-	for own, want := range map[string]bool{"": true, "3 ": true, "33": false, "44": true, "x ": true, ". ": false} {
-		streams := []stream{{path: "/", before: worked, own: "."}, cart("", own)}
-		got := NewJudge(testOptions).Update(reportAfter(2, streams), Situation{Elapsed: 2 * time.Second}).WantedSessions
-		if got&^wantedBit(newPage("/cart").Key) != 0 || (got != 0) != want {
-			t.Errorf("after %q, the wanted sessions are %b", own, got)
-		}
-	}
-}

@@ -49,7 +49,6 @@ type trial struct {
 	start   moment            // of the farm
 
 	requests [wantedBits]moveLimits
-	sessions moveLimits
 	// needsControl has the bits of the pages that the release has just failed. Their next request
 	// is balanced as usual, to show whether it fails elsewhere too.
 	needsControl atomic.Uint64
@@ -102,7 +101,7 @@ func isJudged(d rollout.Deployment) bool {
 }
 
 func needsPast(d rollout.Deployment) bool {
-	return d.Step == rollout.Stopped || d.Step.IsInstalling() || isJudged(d) || d.MayResume
+	return d.Step == rollout.Stopped || d.Step.IsInstalling() || isJudged(d)
 }
 
 func (o *Observer) updateMember(name string, id node.ID, d rollout.Deployment, now time.Time) {

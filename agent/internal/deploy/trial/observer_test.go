@@ -25,9 +25,9 @@ func observe(o *Observer, deployments ...rollout.Deployment) (_ *node.Farm, isAc
 }
 
 var (
-	onTrial  = rollout.Deployment{Verdict: rollout.Pending, Round: 1, Needs: rollout.Needs{WantedSessions: allPages}}
-	offering = rollout.Deployment{Step: rollout.Waiting, OffersSessions: true}
-	idle     = rollout.Deployment{}
+	onTrial = rollout.Deployment{Verdict: rollout.Pending, Round: 1}
+	waiting = rollout.Deployment{Step: rollout.Waiting}
+	idle    = rollout.Deployment{}
 )
 
 func TestObserverSeparatesTheReleases(t *testing.T) {
@@ -38,7 +38,7 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 			s.Result, s.Method, s.Path = result, "GET", "/reset/t0ken/form"
 			o.Record(s)
 		}
-		f, _ := observe(o, offering, idle)
+		f, _ := observe(o, waiting, idle)
 		record(f.Members[0], node.Completed, time.Now())
 		observe(o, rollout.Deployment{Step: rollout.Running, InPlace: true}, idle)
 		record(f.Members[0], node.Failed, time.Now())
@@ -95,9 +95,9 @@ func TestBusyPagesLeaveMovesForOthers(t *testing.T) {
 		f, _ := observe(o, wanting, idle)
 		for range 2 * maxMoves {
 			time.Sleep(moveInterval)
-			o.Recruit(f, 1, nil)
+			o.Recruit(f, 1)
 		}
-		if o.Recruit(f, 2, nil) != f.Members[0] {
+		if o.Recruit(f, 2) != f.Members[0] {
 			t.Error("the second page does not get its turn")
 		}
 	})
@@ -116,7 +116,7 @@ func TestFailuresSinceTheReleaseAreItsOwn(t *testing.T) {
 			o, judged := new(Observer), rollout.Deployment{Verdict: rollout.Good}
 			observe(o, idle, judged)
 			time.Sleep(5 * time.Minute)
-			f, _ := observe(o, offering, judged)
+			f, _ := observe(o, waiting, judged)
 			s := proxy.ReleaseSample{Member: f.Members[1], Start: time.Now(), Page: 1}
 			s.Result = node.Failed
 			if tc.failedAgo > 0 {
@@ -132,30 +132,20 @@ func TestFailuresSinceTheReleaseAreItsOwn(t *testing.T) {
 }
 
 func TestOnlyAFewRequestsMove(t *testing.T) {
-	narrow, wanting := onTrial, onTrial
-	wanting.Wanted = wantedBit(1)
-	narrow.WantedSessions = wantedBit(2)
 	for name, tc := range map[string]struct {
-		member, other rollout.Deployment
-		isSticky      bool
+		wanted        uint64
 		seconds, want int
 	}{
-		"one per second":     {onTrial, offering, true, 5, 5},
-		"and no more":        {onTrial, offering, true, 30, maxMoves},
-		"other pages":        {narrow, offering, true, 5, 0},
-		"sessions that stay": {onTrial, idle, true, 5, 0},
-		"wanted pages":       {wanting, idle, false, 30, maxMoves},
-		"other requests":     {onTrial, offering, false, 5, 0},
+		"one per second": {wantedBit(1), 5, 5},
+		"and no more":    {wantedBit(1), 30, maxMoves},
+		"other pages":    {wantedBit(2), 5, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			o, moved := new(Observer), 0
-			f, _ := observe(o, tc.member, tc.other)
-			var owner *node.Member
-			if tc.isSticky {
-				owner = f.Members[1]
-			}
+			o, member, moved := new(Observer), onTrial, 0
+			member.Wanted = tc.wanted
+			f, _ := observe(o, member, waiting)
 			for range 100 * tc.seconds {
-				if o.Recruit(f, 1, owner) == f.Members[0] {
+				if o.Recruit(f, 1) == f.Members[0] {
 					moved++
 				}
 				time.Sleep(10 * time.Millisecond)

@@ -10,20 +10,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// Balancing may give a new release few requests, and gives it no sticky sessions. Moving one may
-// cost its user a page or a login. So an agent moves one per moveInterval, and at most maxMoves in a
-// trial. Each page has its own limits, or the busy ones would leave nothing for the rest. Sessions
-// share theirs.
+// Balancing may give a new release few requests. So an agent moves one per moveInterval, and at most
+// maxMoves in a trial. Each page has its own limits, or the busy ones would leave nothing for the
+// rest. A request with a sticky session never moves, because that could log its user out.
 const moveInterval, maxMoves = time.Second, 16
 
 // recruiter moves requests of one farm to a member on trial. It is immutable, apart from its
 // limits.
 type recruiter struct {
-	farm     string
-	member   node.ID
-	needs    rollout.Needs
-	offering []node.ID // the members that offer their sessions
-	trial    *trial
+	farm   string
+	member node.ID
+	needs  rollout.Needs
+	trial  *trial
 }
 
 // moveLimits holds what a trial has moved. Concurrent requests may exceed a limit slightly, which
@@ -37,15 +35,9 @@ type moveLimits struct {
 func (o *Observer) publishRecruiters() {
 	var all []recruiter
 	for name, f := range o.farms {
-		var offering []node.ID
-		for id, beat := range f.beats {
-			if beat.OffersSessions {
-				offering = append(offering, id)
-			}
-		}
 		for id, t := range f.trials {
 			if beat := f.beats[id]; beat.Verdict == rollout.Pending {
-				all = append(all, recruiter{name, id, beat.Needs, offering, t})
+				all = append(all, recruiter{name, id, beat.Needs, t})
 			}
 		}
 	}
@@ -53,33 +45,23 @@ func (o *Observer) publishRecruiters() {
 }
 
 // Recruit implements [proxy.ReleaseObserver].
-func (o *Observer) Recruit(farm *node.Farm, page uint64, owner *node.Member) *node.Member {
+func (o *Observer) Recruit(farm *node.Farm, page uint64) *node.Member {
 	for _, r := range *o.recruiters.Load() {
 		i := slices.IndexFunc(farm.Candidates, func(m *node.Member) bool { return m.Node != nil && m.Node.ID == r.member })
 		if r.farm != farm.Name || i < 0 {
 			continue
 		}
-		if m := farm.Candidates[i]; r.admit(page, owner, m) {
+		if m := farm.Candidates[i]; r.admit(page) {
 			return m
 		}
 	}
 	return nil
 }
 
-// admit reports whether m gets a request from owner, which is nil without a session. It takes only
-// sessions that the rollout is going to move anyway. If a tool goes host by host, only the next host
-// offers its sessions, but the others will follow.
-func (r *recruiter) admit(page uint64, owner, m *node.Member) bool {
+// admit reports whether the member on trial gets a request for the page.
+func (r *recruiter) admit(page uint64) bool {
 	bit := wantedBit(page)
-	switch {
-	case r.trial.needsControl.And(^bit)&bit != 0:
-	case owner == nil:
-		return r.needs.Wanted&bit != 0 && r.trial.requests[page%wantedBits].take()
-	case owner.Node == nil, len(r.offering) == 0:
-	case slices.Contains(r.offering, owner.Node.ID), owner.Version() != m.Version():
-		return r.needs.WantedSessions&bit != 0 && r.trial.sessions.take()
-	}
-	return false
+	return r.trial.needsControl.And(^bit)&bit == 0 && r.needs.Wanted&bit != 0 && r.trial.requests[page%wantedBits].take()
 }
 
 // take reports whether the limits allow another move, and counts it.

@@ -73,7 +73,6 @@ func (r *refusal) add(p *Page) {
 		r.refused, r.with4xx = r.refused+p.Trial.Rejected, r.with4xx+p.Trial.Refused
 		r.others = r.others.plus(p.Others)
 		r.wanted.Wanted |= wantedBit(p.Key)
-		r.wanted.WantedSessions |= p.wantedSessions()
 	}
 }
 

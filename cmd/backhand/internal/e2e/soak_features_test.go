@@ -77,8 +77,8 @@ host = "features.test"
 path = "/prefix"
 to = "http://h2c/"
 chain = ["bySession", "byAge 6b", "byRandom", "addSession after=session"]
-inherit = true
 buffer = true
+sticky = true
 hold = "2s"
 retry_404 = true
 rewrite_location = "always"
@@ -87,7 +87,6 @@ host = "features.test"
 host_regex = '^features\.'
 path_regex = '^/captures/(.*)'
 to = "http://h1/{path.1}"
-inherit = true
 [[route]]
 host = "features.test"
 path = "/copies"
@@ -100,7 +99,6 @@ host = "features.test"
 path = "/split"
 split = { h1 = 50, h2c = 50 }
 to = "/"
-inherit = true
 [[route]]
 host = "features.test"
 files = ["*.bak"]

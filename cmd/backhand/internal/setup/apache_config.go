@@ -37,8 +37,6 @@ func scanApache(text string, sites *siteInventory) error {
 			if inHTTPSSite {
 				sites.httpsNames = append(sites.httpsNames, args...)
 			}
-		case "sethandler", "addhandler", "proxypass", "proxypassmatch", "rewriterule", "balancermember", "define":
-			sites.usesProxyFCGI = sites.usesProxyFCGI || strings.Contains(strings.ToLower(line), "fcgi://")
 		case "sslcertificatefile", "gnutlscertificatefile":
 			sites.certificateFiles = append(sites.certificateFiles, strings.Join(args, " "))
 		}

@@ -35,7 +35,6 @@ type hostConfig struct {
 	IncludeDir    string        // the directory for further files; empty for none
 	Origin        string        // empty if the host has no web server
 	Balancer      bool
-	Buffer        bool // the web server needs the length of each request body
 	KeepCopies    bool
 	Sitemap       string // its path, with KeepCopies; may be empty
 	NoClients     bool   // only other agents may send requests
@@ -55,8 +54,6 @@ type hostConfig struct {
 
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
-
-	SessionCookies []string // that the application sets, besides sessionCookies
 
 	Check, HTTPSCheck healthCheck // of Origin and HTTPSOrigin
 
@@ -100,13 +97,6 @@ func (c hostConfig) StatusAllow() []string {
 		c.Subnet = netip.Prefix{}
 	}
 	return append([]string{"localhost"}, c.Accept()...)
-}
-
-// Chain returns a route's chain. cookie is the name of its sticky cookie, or "" for the default.
-func (c hostConfig) Chain(cookie string) string {
-	name := strings.TrimRight(" "+cookie, " ")
-	after := strings.Join(slices.Concat(sessionCookies, c.SessionCookies), ",")
-	return fmt.Sprintf(`[%q, "auto", %q]`, "bySession"+name, "addSession"+name+" after="+after)
 }
 
 // healthCheck is a health check that an origin has passed. Path is empty if there is none.
@@ -215,28 +205,23 @@ farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
 {{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
-{{if not .Buffer -}}
+# A client stays on its host once the application starts a session that may be local to it.
 # While this route has no rules, another one for the same path and farm replaces it.
-{{end -}}
 [[route]]
-{{template "route" .}}# A client stays on its host once the application sets one of the cookies after "after=". If all
-# hosts share their sessions, as in a database or Redis, use chain = ["auto"] instead.
-chain = {{.Chain ""}}
-{{template "buffer" .}}{{.CopiesSetting}}{{if .Domains}}
+{{template "route" .}}{{.CopiesSetting}}{{if .Domains}}
 # Requests for any name that is not a site, such as the host's address.
 [[route]]
 name = "other names"
 path = "/"
 {{if .ServesOtherNames}}farm = {{toml .Farm}}
-{{template "buffer" .}}{{else}}answer = 404
+{{else}}answer = 404
 {{end}}{{end}}{{end}}{{if .HTTPSOrigin}}
 [[route]]
 name = "https"
 path = "/"
 when = 'scheme == "https"'
 farm = {{toml .HTTPSFarm}}
-chain = {{.Chain "BACKHAND_HTTPS"}}
-{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{if and .Shared (not .Trial)}}
+{{.CopiesSetting}}{{end}}{{if and .Shared (not .Trial)}}
 # ` + sharedComment + `
 [addresses]
 shared = {{toml .Shared}}
@@ -267,8 +252,7 @@ farm = {{toml $.Farm}}
 origin = {{toml .}}
 {{template "check" $.Check}}{{end}}{{if .Balancer}}
 [[route]]
-{{template "route" .}}chain = {{.Chain ""}}
-{{template "buffer" .}}{{.CopiesSetting}}{{end}}{{with .HTTPSRoute}}
+{{template "route" .}}{{.CopiesSetting}}{{end}}{{with .HTTPSRoute}}
 # These names get certificates. The other routes decide where their requests go.
 [[route]]
 name = {{toml .}}
@@ -276,15 +260,9 @@ host = {{toml $.Domains}}
 when = 'scheme == "http"'
 ` + disabledRedirect + `{{end}}{{end}}
 {{- define "route"}}{{with .Domains}}host = {{toml .}}
-# Access rules without a host apply to this site too.
-inherit = true
 {{else}}path = "/"
 {{end}}farm = {{toml .Farm}}
 {{end}}
-{{- define "buffer"}}{{if .Buffer -}}
-# Without this, Apache with php-fpm reads a chunked upload as empty.
-buffer = true
-{{end}}{{end}}
 {{- define "check" -}}
 # The health check: a page that fails when the application does. The host then gets no requests.
 {{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}

@@ -157,9 +157,6 @@ func testRecipe(t *testing.T, appended, included string) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if n := len(e.Chain); n > 0 && strings.HasSuffix(e.Chain[n-1], strings.Join(sessionCookies, ",")) {
-					e.Chain = e.Chain[1 : n-1] // a recipe's default chain keeps the file's pinning
-				}
 				return e.Status, fmt.Sprintln(e.Status, e.Redirect, e.Farm, e.To, e.Chain)
 			}
 			_, want := explain(reference, "https")

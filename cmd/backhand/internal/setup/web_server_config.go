@@ -42,7 +42,6 @@ type siteInventory struct {
 	names            []string // server names as written, including patterns
 	httpsNames       []string // the names of sites on port 443
 	certificateFiles []string
-	usesProxyFCGI    bool // Apache passes requests to a FastCGI server such as php-fpm
 
 	// Only for nginx: the server names on port 80, and whether that port has a default_server.
 	port80Names      []string

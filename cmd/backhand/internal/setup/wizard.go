@@ -33,7 +33,7 @@ func Run(ctx context.Context, opt Options, env Env) error {
 	for _, step := range []func() error{
 		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
 		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
-		w.chooseMove, w.chooseDomains, w.chooseBuffering, w.chooseCopies, w.chooseChecks, w.chooseSitemap,
+		w.chooseMove, w.chooseDomains, w.chooseCopies, w.chooseChecks, w.chooseSitemap,
 		w.configureEdge,
 	} {
 		if err := step(); err != nil {

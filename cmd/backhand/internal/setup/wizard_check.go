@@ -78,14 +78,14 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin sampler.Ori
 		check.Pages = []string{"/", check.Path}
 	}
 	fmt.Fprintln(w.out, describeCheckPages(check.Pages))
-	w.chooseSessionCookies(origin)
+	w.checkLoginPages(origin)
 }
 
 // chooseServerCheck adds a health check that all static servers pass.
 func (w *wizard) chooseServerCheck() {
 	members := w.parsed.Farm[0].Member
 	check := findCheck(w.ctx, sampler.OriginConfig{URL: members[0].URL}, nil, w.parsed.ACME.Names...)
-	w.chooseSessionCookies(sampler.OriginConfig{URL: members[0].URL, Host: check.Host})
+	w.checkLoginPages(sampler.OriginConfig{URL: members[0].URL, Host: check.Host})
 	for _, m := range members {
 		if check.Path == "" || !passesCheck(w.ctx, sampler.OriginConfig{URL: m.URL, Check: check.Path, Host: check.Host}) {
 			fmt.Fprintf(w.out, "\nHealth check for the servers: found no page that %s passes.\nThe agent will "+

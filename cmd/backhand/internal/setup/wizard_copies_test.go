@@ -20,7 +20,7 @@ func TestKeepCopiesIsAddedOnce(t *testing.T) {
 		"setup's file":       {routes: route + hostConfig{}.CopiesSetting() + "\n[status]\n", lines: 1, output: "Changed"},
 		"an older file":      {routes: route + "\n# about the status\n[status]", lines: 1, output: "Changed"},
 		"two sites":          {routes: route + route + "host = 'a.test'", lines: 2, output: "Changed"},
-		"a narrower route":   {routes: route + "[[route]]\npath = '/api'\nfarm = 'web'\nchain = ['byRandom']", lines: 1, output: "by hand"},
+		"a narrower route":   {routes: route + "[[route]]\npath = '/api'\nfarm = 'web'\nchain = ['byRandom']", lines: 1, output: "Changed"},
 		"a replacing route":  {routes: route, included: route + "hold = '5s'\n", lines: 1, output: "Changed"},
 		"an included route":  {included: route, output: "more.toml.\n"},
 		"another value":      {routes: route + "keep_copies = '1h'\n", lines: 1, output: "keeps its keep_copies of 1h"},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"backhand/gossip/node"
@@ -91,8 +90,8 @@ func (w *wizard) printOtherHostCommands() {
 			w.printCommand("For each other load balancer"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
 		} else if cfg.Origin != "" && !cfg.Multicast {
 			w.printCommand("For each load balancer without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
-			if lines := cfg.listFoundSettings(); lines != nil {
-				fmt.Fprintf(w.out, "Then copy these settings from this host's route to that one's: %s.\n", strings.Join(lines, ", "))
+			if cfg.Sitemap != "" {
+				fmt.Fprintln(w.out, "Then copy the setting sitemap from this host's route to that one's.")
 			}
 		}
 	}
@@ -174,17 +173,6 @@ func (w *wizard) balancerFlags() string {
 		flags += " --keep-copies"
 	}
 	return flags + cfg.Edge.flags()
-}
-
-// listFoundSettings names the settings of the route that only a host with the web server can find.
-func (c hostConfig) listFoundSettings() (keys []string) {
-	for key, isSet := range map[string]bool{"chain": len(c.SessionCookies) > 0, "buffer": c.Buffer, "sitemap": c.Sitemap != ""} {
-		if isSet {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys
 }
 
 // formatFlag repeats a flag for each value that is not empty.

@@ -125,7 +125,7 @@ func (w *wizard) addSite() (err error) {
 	if farms := w.listServedFarms(); !cfg.Balancer && len(farms) > 0 && !slices.Contains(farms, cfg.Farm) {
 		fmt.Fprintf(w.out, "The farm %s is new. So far, the cluster has %s.\n", cfg.Farm, strings.Join(farms, ", "))
 	}
-	for _, step := range []func() error{w.planSiteFile, w.testSiteOrigin, w.chooseBuffering} {
+	for _, step := range []func() error{w.planSiteFile, w.testSiteOrigin} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -190,10 +190,7 @@ func (w *wizard) inspectNewSite() error {
 		return nil
 	}
 	if origin, err := w.findOrigin(w.config.Farm, w.nameSite()); err == nil {
-		w.chooseSessionCookies(origin)
-	} else {
-		fmt.Fprintf(w.out, "note: the site's cookies are not known, because %v. If it keeps sessions on one host,\n"+
-			"add the cookie's name to after= in %s.\n", err, w.siteFile)
+		w.checkLoginPages(origin)
 	}
 	for _, site := range w.parsed.Sites {
 		if w.config.KeepCopies && w.isMeant(site) {
