@@ -89,7 +89,7 @@ const Released = "c1fec99"
 // releaseCommits maps the releases that tests build to their commits.
 var releaseCommits = map[string]string{
 	"1.0": Released, "1.1": "3817d67", "1.2": "f3a0823", "1.3": "8c3fa37", "1.4": "f3ca304", "1.5": "7e7fe57",
-	"1.6": "8004ac37", "1.7": "badb5c16", "1.8": "364d382c", "1.9": "96b3bc6e",
+	"1.6": "8004ac37", "1.7": "badb5c16", "1.8": "364d382c", "1.9": "96b3bc6e", "1.10": "55cb99de",
 }
 
 // ExtractRelease writes the source of a release, such as "1.2", to a temporary directory and

@@ -14,11 +14,6 @@ tool (
 )
 
 require (
-	golang.org/x/exp v0.0.0-20261121134650-e1094eeca1b5 // apicheck: the compatibility rules of apidiff
-	golang.org/x/tools v0.53.0 // apicheck: loads packages
-)
-
-require (
 	github.com/BurntSushi/toml v1.4.1-0.20240526193622-a339e1f7089c // indirect
 	github.com/aclements/go-moremath v0.0.0-20210112150236-f10218a38794 // indirect
 	github.com/fatih/color v1.19.0 // indirect
@@ -35,6 +30,7 @@ require (
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.44.0 // indirect
+	golang.org/x/tools v0.52.0 // indirect
 	honnef.co/go/tools v0.8.2 // indirect
 	mvdan.cc/gofumpt v0.12.0 // indirect
 )

@@ -40,6 +40,7 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 		{"1.7", "v1.7.0"},
 		{"1.8", "v1.8.0"},
 		{"1.9", "v1.9.0"},
+		{"1.10", "v1.10.0"},
 	} {
 		wg.Go(func() {
 			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
