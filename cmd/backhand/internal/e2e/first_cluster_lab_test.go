@@ -194,19 +194,18 @@ func (c *firstCluster) serveShop(h *scratchHost) {
 	c.t.Cleanup(func() { origin.Close() })
 }
 
-// serveWiki starts an application with a session cookie that setup does not know by its name.
+// serveWiki starts a second application.
 func (c *firstCluster) serveWiki(h *scratchHost) {
 	ln, err := h.Listen(c.t.Context(), "tcp", "127.0.0.1:8081")
 	c.must(err)
 	origin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.SetCookie(w, &http.Cookie{Name: "wiki_session", Value: "0123456789abcdef0123"})
 		fmt.Fprint(w, "wiki on ", h.name)
 	})}
 	go origin.Serve(ln)
 	c.t.Cleanup(func() { origin.Close() })
 }
 
-// expectWiki requires that both fronts serve the second application, and pin its sessions.
+// expectWiki requires that both fronts serve the second application.
 func (c *firstCluster) expectWiki(url string) {
 	for _, front := range c.fronts {
 		lab.Eventually(c.t, 3*time.Minute, func() error {
@@ -215,7 +214,6 @@ func (c *firstCluster) expectWiki(url string) {
 			}
 			return nil
 		})
-		front.run("backhand explain " + url + " | grep wiki_session")
 	}
 }
 
@@ -397,8 +395,7 @@ func (c *firstCluster) expectMembersJoin() {
 	}
 }
 
-// expectChains requires that a client with a session stays on one member for /, as setup's chain
-// says, but not for the path that has the classic chain.
+// expectChains requires that both chains use all members, and keep a client with a session on one.
 func (c *firstCluster) expectChains(front *scratchHost) {
 	site := fmt.Sprint("http://", front.Addr)
 	c.waitForAllMembers(c.client.HTTPClient(c.t), site+"/")
@@ -406,10 +403,11 @@ func (c *firstCluster) expectChains(front *scratchHost) {
 	client.Jar, _ = cookiejar.New(nil) // it fails only for options
 	first, err := fetchOK(client, site+"/")
 	c.must(err)
-	c.waitForAllMembers(client, site+"/thumbnails")
-	for range 20 {
-		if got, err := fetchOK(client, site+"/"); got != first {
-			c.t.Fatalf("/ at %s returns %q (%v) after %q", front.name, got, err, first)
+	c.waitForAllMembers(c.client.HTTPClient(c.t), site+"/thumbnails")
+	for i := range 20 {
+		path := []string{"/", "/thumbnails"}[i%2]
+		if got, err := fetchOK(client, site+path); got != first {
+			c.t.Fatalf("%s at %s returns %q (%v) after %q", path, front.name, got, err, first)
 		}
 	}
 }

@@ -63,9 +63,8 @@ farm   = "web"
 origin = "http://127.0.0.1:8080"
 
 [[route]]
-path    = "/en"
-to      = "http://web/"
-inherit = true
+path = "/en"
+to   = "http://web/"
 `
 	nginxConf := "daemon off; user root; pid nginx.pid; events {}\nhttp { access_log off;\n"
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
