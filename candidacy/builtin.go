@@ -2,7 +2,7 @@ package candidacy
 
 // Builtin returns a new registry with all built-in functions.
 func Builtin() *Registry {
-	return NewRegistry(
+	specs := []Spec{
 		off(), addSelf(), removeSelf(),
 		byAge(), byError(), bySubset(),
 		byTraffic(), orElse(),
@@ -13,7 +13,11 @@ func Builtin() *Registry {
 		byExpr(),
 		byHostname(), bySession(), addSession(),
 		httpRedirectToIP(), httpRedirectToName(),
-	)
+	}
+	for i := range specs {
+		specs[i].isBuiltin = true
+	}
+	return NewRegistry(specs...)
 }
 
 // Auto expands to the steps of [DefaultChain]. It can be used alone or after other steps.

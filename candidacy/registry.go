@@ -21,6 +21,8 @@ type Spec struct {
 
 	// Make parses the arguments and returns the step. It reports errors with [Args.Fail].
 	Make func(a *Args) Step
+
+	isBuiltin bool
 }
 
 // Step is a candidacy function bound to its arguments. Only Run is required.
@@ -79,6 +81,8 @@ type Step struct {
 	delivers bool
 	// hashes marks byHash, and staysLocal marks off.
 	hashes, staysLocal bool
+	// isCustom marks a step that a program has added. Only its Run knows which members it excludes.
+	isCustom bool
 	// addsSelf marks addSelf.
 	addsSelf bool
 	// maxAge is the limit of a byAge step.
@@ -157,6 +161,7 @@ func (r *Registry) Step(text string) (Step, error) {
 	if s.Run == nil {
 		return Step{}, fmt.Errorf("%s: Make returned a Step without a Run function", spec.Name)
 	}
+	s.isCustom = !spec.isBuiltin
 	return s, nil
 }
 

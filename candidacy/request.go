@@ -67,15 +67,16 @@ type Request struct {
 	// ErrorWindow is set by a step to count errors of at most this age as in-flight requests.
 	ErrorWindow time.Duration
 
-	tried           []*node.Member // members that no step may add back; see AppendCandidates
-	precomputed     *precomputed   // nil if the leading steps were not precomputed
-	digest          float64        // of the current step; see Step.Digest
-	pinAction       pinAction      // see followPin
-	foundSession    bool           // bySession found one
-	newSession      bool           // bySession found no session
-	rankedByTraffic bool           // byTraffic has sorted the candidates
-	explaining      bool           // Chain.Explain is running, so steps must not change state
-	valueBuf        []string       // scratch space for cookie, query and header values
+	tried           []*node.Member  // members that no step may add back; see AppendCandidates
+	precomputed     *precomputed    // nil if the leading steps were not precomputed
+	digest          float64         // of the current step; see Step.Digest
+	pinAction       pinAction       // see followPin
+	foundSession    bool            // bySession found one
+	newSession      bool            // bySession found no session
+	rankedByTraffic bool            // byTraffic has sorted the candidates
+	explaining      bool            // Chain.Explain is running, so steps must not change state
+	only            [1]*node.Member // scratch space for Chain.admits
+	valueBuf        []string        // scratch space for cookie, query and header values
 }
 
 // Reset clears all of r except Rand, so that it can be reused.

@@ -167,8 +167,20 @@ func (c *Chain) hasUnknownPin(req *Request) bool {
 	return cookie != nil && cookie.sessionCookies.plain != nil && cookie.isSent(req)
 }
 
-// admits reports whether the chain's filters on names and labels allow m. So does off, for this host.
+// admits reports whether the chain's filters on names and labels allow m. So must off, for another
+// host, and each custom step.
 func (c *Chain) admits(req *Request, m *node.Member) bool {
+	for i := range c.steps {
+		if s := &c.steps[i]; s.isCustom {
+			in := append(req.only[:0], m)
+			if s.Digest != nil {
+				req.digest = s.Digest(req.farm(), in)
+			}
+			if !slices.Contains(s.Run(req, in), m) {
+				return false
+			}
+		}
+	}
 	return (m.Self || !c.staysLocal) && c.Accepts(req, m)
 }
 

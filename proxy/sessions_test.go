@@ -127,8 +127,16 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 		}
 		owner := b.visit("/login", moodleSession)
 		other := map[bool]string{true: "w2", false: "w1"}[owner == "w1"]
+		s.reg.Add(candidacy.Spec{Name: "only", Make: func(a *candidacy.Args) candidacy.Step {
+			name := a.Word("")
+			return candidacy.Step{Run: func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+				return slices.DeleteFunc(in, func(m *node.Member) bool { return !strings.Contains(name, m.Name) })
+			}}
+		}})
 		s.front.SetSite(&Site{Routes: s.routes(
 			Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")},
+			Route{Path: "/custom", Chain: s.chain("only " + other)},
+			Route{Path: "/custom/any", Chain: s.chain("only w1,w2,w3", "byRandom")},
 			Route{Path: "/thumbnails", Chain: s.chain("byAge", "byRandom", "byLogWindow", "byLoad")},
 			Route{Path: "/own", Farm: "web", Chain: s.chain("auto")},
 			Route{Path: "/named", Chain: s.chain("byHostname ^" + other + "$")},
@@ -139,7 +147,7 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 		apiOwner := b.visit("/api", "JSESSIONID=0A1B2C3D4E5F6A7B")
 		for _, tc := range [][2]string{
 			{"/thumbnails", owner}, {"/own", owner}, {"/named", other}, {"/free", "w1 w2 w3"}, {"/free/pinned", owner},
-			{"/api", apiOwner}, {"/", owner},
+			{"/custom", other}, {"/custom/any", owner}, {"/api", apiOwner}, {"/", owner},
 		} {
 			if got := b.servers(tc[0]); got != tc[1] {
 				t.Errorf("%s reaches %s, want %s", tc[0], got, tc[1])
