@@ -56,12 +56,13 @@ func (f *Farm) ServesSessions(m *Member, now time.Time) bool {
 }
 
 // MayReturnSoon reports whether requests should wait for a member that is away. They do not wait for
-// a host that has gone silent without notice, or for a server that an operator has switched off.
+// a host that has gone silent without notice or has a failed deployment, or for a server that an
+// operator has switched off.
 func (m *Member) MayReturnSoon(now time.Time) bool {
 	if m.Physical != nil {
 		return !m.Physical.Standing.Off
 	}
-	return !m.IsSilent(now) || m.Node.State == Leaving
+	return (!m.IsSilent(now) || m.Node.State == Leaving) && m.Service.Why != ReasonFailedDeployment
 }
 
 // NoteSession records that a client is pinned to a member of the farm, and returns when this agent

@@ -199,13 +199,16 @@ func (m *Member) Unfit() string {
 // A deployment of one farm cannot drain the whole node. It announces the service as not ready, with
 // one of these reasons, so that older agents stop using it too.
 const (
-	reasonDrained   = "drained by backhand deploy"   // it keeps its sticky sessions
-	reasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests
-	// reasonDeployingPrefix precedes the reason of an origin that also fails its health check.
-	reasonDeployingPrefix = "deploying: "
+	ReasonDrained   = "drained by backhand deploy"   // it keeps its sticky sessions
+	ReasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests
+	// ReasonDeployingPrefix precedes the reason of an origin that also fails its health check, while
+	// its node is up. It keeps the origin from being used as a last resort.
+	ReasonDeployingPrefix = "deploying: "
+	// ReasonFailedDeployment is like ReasonWithdrawn, but lasts until an operator acts.
+	ReasonFailedDeployment = ReasonDeployingPrefix + "failed"
 )
 
-func (s *Service) isDrained() bool { return !s.Ready && s.Why == reasonDrained }
+func (s *Service) isDrained() bool { return !s.Ready && s.Why == ReasonDrained }
 
 // IsDraining reports whether the member is a node that is draining, or that a deployment has taken
 // out of this farm.
@@ -215,7 +218,7 @@ func (m *Member) IsDraining() bool {
 	}
 	why := m.Service.Why
 	return m.Node.State == Draining ||
-		(!m.Service.Ready && (why == reasonDrained || why == reasonWithdrawn || strings.HasPrefix(why, reasonDeployingPrefix)))
+		(!m.Service.Ready && (why == ReasonDrained || why == ReasonWithdrawn || strings.HasPrefix(why, ReasonDeployingPrefix)))
 }
 
 // eligibleExceptDraining reports whether the member is draining but otherwise eligible.

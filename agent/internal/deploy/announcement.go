@@ -66,10 +66,13 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 		if h.Request.InPlace && h.Step == rollout.Running {
 			m.labels = append(m.labels, node.Label{Key: deployingLabel})
 		}
-		if h.Withdraws(now) {
-			m.outOfService[h.farm] = farmguard.WithdrawnReason
-		} else if h.farm != "" && h.Announce().Drains() {
-			m.outOfService[h.farm] = farmguard.DrainedReason
+		switch {
+		case h.Withdraws(now) && h.Step == rollout.Failed:
+			m.outOfService[h.farm] = node.ReasonFailedDeployment
+		case h.Withdraws(now):
+			m.outOfService[h.farm] = node.ReasonWithdrawn
+		case h.farm != "" && h.Announce().Drains():
+			m.outOfService[h.farm] = node.ReasonDrained
 		}
 		if failure := h.describeFailure(d.opt.Config().Node.Name); failure != "" {
 			m.failures = append(m.failures, failure)
@@ -122,7 +125,7 @@ func (m *Announcement) ApplyTo(n *node.Node) {
 		case s.Ready:
 			s.Ready, s.Why = false, reason
 		case n.State == node.Up:
-			s.Why = component.TruncatePrintable(farmguard.DeployingPrefix+s.Why, node.MaxWhy)
+			s.Why = component.TruncatePrintable(node.ReasonDeployingPrefix+s.Why, node.MaxWhy)
 		}
 	}
 }

@@ -14,19 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// The values of Service.Why for an origin that a deployment announces as down. Package node knows
-// them too; see [node.Member.IsDraining].
-const (
-	DrainedReason   = "drained by backhand deploy" // only in deployments of one farm
-	WithdrawnReason = "withdrawn by backhand deploy"
-	// DeployingPrefix precedes the origin's own reason if it is down anyway, and its node is up. It
-	// keeps the origin from being used as a last resort.
-	DeployingPrefix = "deploying: "
-)
-
 // IsDown reports whether the origin fails its health check.
 func IsDown(s *node.Service) bool {
-	return !s.Ready && s.Why != DrainedReason && s.Why != WithdrawnReason
+	return !s.Ready && s.Why != node.ReasonDrained && s.Why != node.ReasonWithdrawn && s.Why != node.ReasonFailedDeployment
 }
 
 // Guard holds one agent's evidence. It is safe for concurrent use.
