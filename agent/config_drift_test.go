@@ -32,9 +32,6 @@ farm = "web"
 		front, member := c.addAgent("lb", routes), c.addWebAgent("www", "")
 		front.wantStatus("/admin", 403)
 		front.wantStatus("/admin/health", 200)
-		front.wantStatus("/admin/export", 200)
-		front.wantFinding(finding.Access.Name, "route.allow does not apply to GET http://example.com/admin/export")
-		front.reload(routes + "inherit = true\n")
 		front.wantStatus("/admin/export", 403)
 		front.wantFinding(finding.Access.Name, "")
 		if e, err := ExplainFile(front.agent.config.Load(), Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {

@@ -129,7 +129,7 @@ func (s *simSite) startUsers(count int) (moves *atomic.Int32) {
 }
 
 //ci:slow
-func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
+func TestDeploymentMovesNoSession(t *testing.T) {
 	lab.Long(t)
 	l := threeHosts
 	l.chain = stickyChain
@@ -139,17 +139,10 @@ func TestTrialMovesOnlySessionsThatWouldMoveAnyway(t *testing.T) {
 		if moves.Load() > 0 {
 			s.errorf("in place, sessions moved %d times", moves.Load())
 		}
-		first := s.deploy(s.members[0], goodRelease, Deployment{Version: "v3", AwaitVerdict: true})
-		first.host.waitForStep(rollout.Checking)
-		moves.Store(0)
-		s.must(s.wait(first))
-		s.wantText(first.output.String(), "the evidence is thin")
-		next := s.deploy(s.members[1], goodRelease, Deployment{Version: "v3", Grace: time.Minute})
-		time.Sleep(50 * time.Second)
+		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "v3", AwaitVerdict: true})...))
 		if moves.Load() > 0 {
-			s.errorf("sessions moved %d times without another rollout step, or within a long grace", moves.Load())
+			s.errorf("in a rolling deployment, sessions moved %d times", moves.Load())
 		}
-		s.must(s.wait(next))
 	})
 }
 

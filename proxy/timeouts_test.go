@@ -145,6 +145,7 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 			for _, agents := range []int{1, 2} {
 				t.Run(fmt.Sprintf("%s over %d to %s", client, agents, scheme), func(t *testing.T) {
 					inLab(t, func(t *testing.T, l *lab) {
+						l.streams = true
 						full := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 							_ = http.NewResponseController(w).EnableFullDuplex()
 							member(w, r)

@@ -89,7 +89,7 @@ func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, n
 	}
 	s.Via = true // by default Via is not sent to web servers, contrary to RFC 9110, section 7.6.3
 	var err error
-	s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain}})
+	s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain, Rules: streamed}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,11 @@ var topologies = map[string]func(t *testing.T, server *url.URL, cfg proxy.Server
 func startOneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
-	runAgent(t, "front", ln, cfg, nil, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
+	routes, err := proxy.NewRoutes([]proxy.Route{{Rules: streamed}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	runAgent(t, "front", ln, cfg, nil, &proxy.Site{Routes: routes, Origins: []*proxy.Origin{localOrigin(server)}})
 	return ln.Addr().String()
 }
 
@@ -52,6 +56,9 @@ func startTwoAgentsWithTLS(t *testing.T, server *url.URL, cfg proxy.ServerConfig
 	return addr
 }
 
+// streamed lets request bodies keep their framing and trailers, which the tests examine.
+var streamed = proxy.Rules{Buffer: proxy.BufferNone}
+
 // startAgentPair returns the front's address, and the handlers of the front and the member.
 func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Handler, *proxy.Handler) {
 	t.Helper()
@@ -61,7 +68,7 @@ func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (stri
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	routes, err := proxy.NewRoutes([]proxy.Route{{Farm: "web", Chain: chain}})
+	routes, err := proxy.NewRoutes([]proxy.Route{{Farm: "web", Chain: chain, Rules: streamed}})
 	if err != nil {
 		t.Fatal(err)
 	}

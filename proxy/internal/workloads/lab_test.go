@@ -205,7 +205,8 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	}
 	if isFront {
 		a.chain = w.newChain()
-		route := proxy.Route{Farm: "web", Chain: a.chain}
+		// The model has no logins to save by waiting for a member, and least connections does not wait.
+		route := proxy.Route{Farm: "web", Chain: a.chain, Rules: proxy.Rules{Sticky: new(false)}}
 		if w.tuned {
 			route.RetryOn = []int{500, 502, 503, 504}
 		}
