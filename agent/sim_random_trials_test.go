@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,15 +86,25 @@ func TestRandomTrials(t *testing.T) {
 		all := site.rollOut(s, site.bad, "v3")
 		err := s.wait(all...)
 		s.beforeInstall = nil
-		s.wantRuns(1, all...)
-		// With sticky sessions or removeSelf, the first host may get enough requests only when the
-		// second begins to deploy.
+		// No session moves for a trial, so a host without the page's users cannot test it.
+		untested := 0
+		for _, d := range all {
+			if l.chain == stickyChain && strings.Contains(d.output.String(), "the evidence is thin") {
+				untested++
+			}
+		}
+		s.wantRuns(1+untested, all...)
+		// With removeSelf, the first host may get enough requests only when the second begins to
+		// deploy.
 		if !site.isSerial || l.chain == "" {
 			s.wantError(err, "the release is bad")
 		} else if err == nil {
 			s.errorf("the bad release fails no command")
 		}
 		first := all[slices.IndexFunc(all, func(d *simDeploy) bool { return d.ran.Load() })].host
+		if untested > 0 {
+			return
+		}
 		site.checkService(s, first, lostPages)
 		if l.members == 1 {
 			time.Sleep(70 * time.Second)

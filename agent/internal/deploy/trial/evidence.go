@@ -87,6 +87,9 @@ func (e *evidence) updatePage(p Page, s Situation) {
 	if p.hasBrokenWithRelease() { // the pools keep those failures, which may be chance
 		g.Page, g.mustBeRepaired = p.withoutSameRelease(), true
 		g.record(own, Counts{Succeeded: others.Succeeded, Rejected: others.Rejected}, s.Elapsed)
+		if others.Failed > 0 { // the page's users may have left this host for those
+			g.failedAt = s.Elapsed
+		}
 	} else {
 		g.record(own, others, s.Elapsed)
 	}

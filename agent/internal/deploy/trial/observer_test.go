@@ -131,6 +131,30 @@ func TestFailuresSinceTheReleaseAreItsOwn(t *testing.T) {
 	}
 }
 
+// A host that waits for its turn still announces the verdict on its previous release.
+func TestSuccessesOfThePreviousReleaseDoNotCountForTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := new(Observer)
+		update := func(d rollout.Deployment, version string) *node.Farm {
+			n := &node.Node{
+				ID: node.ID{1}, State: node.Up, Heard: time.Now(), Interval: time.Second,
+				Services: []node.Service{{Farm: "web", Ready: true}}, Labels: []node.Label{{Key: "version", Value: version}},
+				Deployment: rollout.NewBeat([]rollout.Deployment{d}, false).Encode(),
+			}
+			s := node.NewSnapshot(node.Parts{Taken: time.Now(), Nodes: []*node.Node{n}, Live: node.NewLiveSet()})
+			o.Update(s, time.Now())
+			return s.Farm("web")
+		}
+		f := update(rollout.Deployment{Step: rollout.Waiting, Verdict: rollout.Good}, "v1")
+		s := proxy.ReleaseSample{Member: f.Members[0], Start: time.Now(), Page: 1}
+		o.Record(s)
+		update(onTrial, "v2")
+		if got := o.Reports(1, time.Now())[node.ID{}].Pages[0].Same; got != (Counts{}) {
+			t.Errorf("the new release has %+v", got)
+		}
+	})
+}
+
 func TestOnlyAFewRequestsMove(t *testing.T) {
 	for name, tc := range map[string]struct {
 		wanted        uint64

@@ -11,8 +11,8 @@ import (
 // The hosts that a rollout has already reached can show that a page works with the release, or how
 // often it fails by chance. They cannot excuse a page that has only failed since they got it.
 
-// releaseID identifies what a member has installed within rollout.Probation. All releases without
-// a version of their own count as one.
+// releaseID identifies what a member has installed within rollout.Probation. All releases with
+// the same version count as one.
 type releaseID struct{ farm, version string }
 
 // findRelease returns the release of a node's member, or false if it has not been deployed lately.
@@ -21,7 +21,7 @@ func findRelease(f *node.Farm, n *node.Node, d rollout.Deployment) (releaseID, b
 		return releaseID{}, false
 	}
 	id := releaseID{farm: f.Name}
-	if i := slices.IndexFunc(f.Members, func(m *node.Member) bool { return m.Node == n }); i >= 0 && d.HasOwnVersion {
+	if i := slices.IndexFunc(f.Members, func(m *node.Member) bool { return m.Node == n }); i >= 0 {
 		id.version = f.Members[i].Version()
 	}
 	return id, true
