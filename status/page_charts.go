@@ -176,7 +176,7 @@ func (r RouteView) chainFunnel(expandsAuto bool) []funnelStage {
 	}
 	out := []funnelStage{{Step: "candidates", Remaining: fmt.Sprintf("%d of %d", r.Candidates, r.Members), Width: width(r.Candidates)}}
 	if r.Pinned > 0 {
-		out = append(out, funnelStage{Step: "session", Remaining: "decides " + formatPercent(r.Pinned) + " of requests", Width: width(r.Candidates)})
+		out = append(out, funnelStage{Step: "session", Remaining: "decides " + formatPercent(r.Pinned), Width: width(r.Candidates)})
 	}
 	for i := 0; i < len(r.Chain); i++ {
 		name, arguments, _ := strings.Cut(r.Chain[i], " ")
