@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
 	"backhand/status"
@@ -158,7 +160,7 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
 		facts, err = doctor.Examine(ctx, conf, opt)
 		if err == nil {
-			facts.Extra = append(client.CheckDNSFailover(ctx, cfg), suggestCheckIntervals(cfg)...)
+			facts.Extra = slices.Concat(client.CheckDNSFailover(ctx, cfg), setup.CheckWebServers(ctx, cfg), suggestCheckIntervals(cfg))
 		}
 		return err
 	})

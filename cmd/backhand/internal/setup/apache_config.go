@@ -7,14 +7,6 @@ import (
 	"strings"
 )
 
-const apacheListenTemplate = `Listen 127.0.0.1:%d
-<IfModule !remoteip_module>
-	LoadModule remoteip_module /usr/lib/apache2/modules/mod_remoteip.so
-</IfModule>
-RemoteIPHeader X-Forwarded-For
-RemoteIPInternalProxy 127.0.0.1
-`
-
 var apachePunctuation = strings.NewReplacer(">", " ", `"`, "")
 
 // splitApacheLine returns a line's directive in lower case, and its arguments.
@@ -85,7 +77,7 @@ func rewriteApache(text string, to ports, keep bool) (string, error) {
 				return "", err
 			case port == 0, slices.Contains(movedInSection, port):
 			case port == to.http:
-				fmt.Fprintf(&out, apacheListenTemplate, port)
+				fmt.Fprintf(&out, "%sListen 127.0.0.1:%d\n", leadingWhitespace(line), port)
 			default:
 				fmt.Fprintf(&out, "%sListen 127.0.0.1:%d https\n", leadingWhitespace(line), port)
 			}

@@ -5,11 +5,12 @@
 //
 // # Invariants
 //
-//   - Nothing changes on the host until all questions are answered and the configuration is valid.
+//   - Nothing stays changed on the host unless all questions are answered and the configuration is
+//     valid.
 //   - An existing configuration changes only where a flag asks for it, and only if the parsed result
 //     has the requested effect. Its comments stay.
 //   - A key file is never overwritten, and keys are never printed.
-//   - A web server is edited only with the user's approval, and a failed move is rolled back.
+//   - Each edit of a web server is printed, and undone if it fails. A move needs the user's approval.
 //   - Flags, signals and exit codes belong to the caller; see [Options] and [Env].
 //
 // # Files
@@ -19,6 +20,6 @@
 //	the host        inspect_host.go, probe_sites.go, service_*.go, stopped_web_server.go
 //	a new file      host_config.go, edge_config.go
 //	a changed file  config_text.go edits it, and wizard_verify.go compares it with original_file.go
-//	the web server  web_server_config.go and the files for nginx, Apache and certbot read it, and
-//	                move_*.go move it
+//	the web server  local_origin.go finds it, web_server_*.go and the files for nginx, Apache and
+//	                certbot edit it, and move_*.go move it
 package setup

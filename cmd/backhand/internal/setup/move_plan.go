@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"net/netip"
 	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
-
-	"github.com/rogpeppe/go-internal/diff"
 )
 
 // loopback is the address to which a web server is moved.
@@ -21,36 +17,17 @@ var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 // webServerMove moves a web server to loopback ports, and gives port 80 to the agent. If the web
 // server has HTTPS sites, the agent also gets port 443 and copies of their certificates.
 type webServerMove struct {
-	serverName string
-	server     webServer
-	current    endpoint // the web server's addresses before the move
-	to         ports
-	certbot    *certbot
-	edits      []fileEdit
-	probes     []siteProbe // the first is for the default site
+	serverEdit
+	current endpoint // the web server's addresses before the move
+	to      ports
+	certbot *certbot
+	probes  []siteProbe // the first is for the default site
 
 	// Certificates holds the contents of the agent's certificate files, by path.
 	Certificates     map[string]string
 	certificateNames []string // all host names in those certificates
 	// HTTPSNames lists the host names of the HTTPS sites.
 	HTTPSNames []string
-}
-
-// The stages that the web server's configuration goes through, in order.
-const (
-	stageOriginal = iota
-	stageBothPorts
-	stageMoved
-)
-
-type fileEdit struct {
-	file           string
-	contentByStage [3]string
-	newFileMode    fs.FileMode // 0 if the file exists before the move
-}
-
-func newFileEdit(file, text string, mode fs.FileMode) fileEdit {
-	return fileEdit{file, [3]string{stageBothPorts: text, stageMoved: text}, mode}
 }
 
 // usesHTTPSPort reports whether program listens on port 443.
@@ -62,10 +39,10 @@ func usesHTTPSPort(program string) bool {
 // directory of the agent's configuration. planMove changes nothing.
 func planMove(ctx context.Context, program string, port uint16, configDir string) (*webServerMove, error) {
 	server, known := webServers[program]
-	if !known {
+	if !known || server.rewrite == nil {
 		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
 	}
-	m := &webServerMove{serverName: program, server: server, current: standardEndpoint, to: ports{http: port}}
+	m := &webServerMove{serverEdit: serverEdit{serverName: program, server: server}, current: standardEndpoint, to: ports{http: port}}
 	if other := findPortOwner(netip.AddrPortFrom(loopback, port)); other != "" {
 		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
 	}
@@ -102,52 +79,30 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	return m, m.recordResponses(ctx, sites)
 }
 
-// readConfiguration loads the web server's files into m.edits.
-func (m *webServerMove) readConfiguration(ctx context.Context) (*siteInventory, error) {
-	listed, err := runCommand(ctx, m.server.listFilesCommand...)
-	if err != nil {
-		return nil, err
-	}
-	sites := new(siteInventory)
-	for _, found := range m.server.filePattern.FindAllStringSubmatch(listed, -1) {
-		file, err := filepath.EvalSymlinks(found[1]) // preserve the symlinks in sites-enabled
-		if err != nil {
-			return nil, err
-		}
-		if slices.ContainsFunc(m.edits, func(e fileEdit) bool { return e.file == file }) {
-			continue
-		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return nil, err
-		}
-		if err := m.server.scan(string(text), sites); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-		m.edits = append(m.edits, fileEdit{file: file, contentByStage: [3]string{stageOriginal: string(text)}})
-	}
-	return sites, nil
-}
-
 // rewriteConfiguration completes m.edits, and drops the files that do not change.
 func (m *webServerMove) rewriteConfiguration() (err error) {
 	movesPort := false
 	for i := range m.edits {
 		content := &m.edits[i].contentByStage
-		for _, stage := range []int{stageBothPorts, stageMoved} {
+		for _, stage := range []int{stageBothPorts, stageFinal} {
 			content[stage], err = m.server.rewrite(content[stageOriginal], m.to, stage == stageBothPorts)
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.edits[i].file, err)
 			}
 		}
-		movesPort = movesPort || content[stageBothPorts] != content[stageMoved]
+		movesPort = movesPort || content[stageBothPorts] != content[stageFinal]
 	}
 	if !movesPort {
 		return errors.New("none of its configuration files mentions port 80")
 	}
-	m.edits = slices.DeleteFunc(m.edits, func(e fileEdit) bool {
-		return e.contentByStage[stageMoved] == e.contentByStage[stageOriginal]
-	})
+	for _, stage := range []int{stageBothPorts, stageFinal} {
+		for _, port := range slices.DeleteFunc([]uint16{m.to.http, m.to.https}, func(port uint16) bool { return port == 0 }) {
+			if err := m.passVisitor(stage, loopbackOrigin(port)); err != nil {
+				return err
+			}
+		}
+	}
+	m.dropUnchanged()
 	return nil
 }
 
@@ -175,7 +130,9 @@ func (m *webServerMove) planHTTPS(sites *siteInventory, certificateDir string) (
 		file := filepath.Join(certificateDir, l.name+".pem")
 		m.Certificates[file], m.certificateNames = l.pem, append(m.certificateNames, l.names...)
 		m.HTTPSNames = append(m.HTTPSNames, sites.namesServedWith(l.names)...)
-		edits = append(edits, newFileEdit(file, l.pem, 0o640))
+		copied := newFileEdit(file, l.pem, 0o640)
+		copied.isSecret = true
+		edits = append(edits, copied)
 	}
 	return edits, nil
 }
@@ -184,7 +141,7 @@ func (m *webServerMove) planHTTPS(sites *siteInventory, certificateDir string) (
 func (m *webServerMove) recordResponses(ctx context.Context, sites *siteInventory) error {
 	plain := siteURLs("http", slices.Concat(sites.names, m.HTTPSNames))
 	for _, url := range slices.Concat([]string{defaultSiteURL}, plain, siteURLs("https", m.HTTPSNames)) {
-		response, err := m.current.request(ctx, url, nil)
+		response, err := m.current.request(ctx, url)
 		if err != nil {
 			return fmt.Errorf("each site must respond, and have a certificate that this host "+
 				"trusts: %w", err)
@@ -230,16 +187,4 @@ func (m *webServerMove) CompareHTTPSSites(ctx context.Context, other endpoint) e
 		}
 	}
 	return nil
-}
-
-// WriteDiff shows the planned changes, except for the contents of private keys.
-func (m *webServerMove) WriteDiff(w io.Writer) {
-	for _, e := range m.edits {
-		if _, isSecret := m.Certificates[e.file]; isSecret {
-			fmt.Fprintf(w, "new file %s: a copy of the certificate and its key\n", e.file)
-			continue
-		}
-		before, after := e.contentByStage[stageOriginal], e.contentByStage[stageMoved]
-		fmt.Fprintf(w, "%s", diff.Diff(e.file, []byte(before), e.file, []byte(after)))
-	}
 }

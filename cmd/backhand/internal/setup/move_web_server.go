@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
@@ -14,8 +13,6 @@ import (
 	"slices"
 	"syscall"
 	"time"
-
-	"github.com/google/renameio/v2"
 )
 
 // Run moves the web server and starts the agent's service. file is the agent's new configuration
@@ -79,7 +76,7 @@ func (m *webServerMove) runSteps(ctx context.Context, w io.Writer, file string, 
 			func() error { return replaceFile(file, config.TOML()) },
 		}},
 		{"hand the public ports to the agent", []action{
-			func() error { return m.applyStage(ctx, stageMoved) },
+			func() error { return m.applyStage(ctx, stageFinal) },
 			func() error { return retryUntilSuccess(ctx, m.checkPortsReleased) },
 			systemctl("reload", "backhand.service"),
 			expect(finalProbes, standardEndpoint),
@@ -128,14 +125,14 @@ func (m *webServerMove) checkPortsReleased() error {
 }
 
 func (m *webServerMove) backUpFiles(in string) (string, error) {
+	if err := m.checkUnchanged(); err != nil {
+		return "", err
+	}
 	dir, err := os.MkdirTemp(in, m.serverName+"-before-")
 	if err != nil {
 		return "", err
 	}
 	for _, e := range m.edits {
-		if now, _ := os.ReadFile(e.file); string(now) != e.contentByStage[stageOriginal] {
-			err = errors.Join(err, fmt.Errorf("%s changed while setup was running", e.file))
-		}
 		name := filepath.Join(dir, e.file)
 		if e.newFileMode == 0 {
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), createFile(name, e.contentByStage[stageOriginal], 0o600))
@@ -148,31 +145,12 @@ func (m *webServerMove) backUpFiles(in string) (string, error) {
 }
 
 // applyStage writes and tests the web server's configuration for a stage, and reloads the server.
-func (m *webServerMove) applyStage(ctx context.Context, stage int) (err error) {
-	for _, e := range m.edits {
-		err = errors.Join(err, e.apply(stage))
-	}
-	if err == nil {
-		_, err = runCommand(ctx, m.server.configTestCommand...)
-	}
-	if err != nil {
+func (m *webServerMove) applyStage(ctx context.Context, stage int) error {
+	if err := m.writeStage(ctx, stage); err != nil {
 		return err
 	}
 	// Apache exits if it cannot bind a port.
 	return runSystemctl(ctx, "reload-or-restart", m.serverName+".service")
-}
-
-func (e fileEdit) apply(stage int) error {
-	_, err := os.Lstat(e.file)
-	switch missing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR); {
-	case e.newFileMode == 0:
-		return replaceFile(e.file, e.contentByStage[stage])
-	case stage == stageOriginal && !missing:
-		return os.Remove(e.file)
-	case stage != stageOriginal && missing:
-		return createFile(e.file, e.contentByStage[stage], e.newFileMode)
-	}
-	return nil
 }
 
 func (m *webServerMove) rollBack(ctx context.Context) error {
@@ -194,19 +172,6 @@ func (m *webServerMove) rollBack(ctx context.Context) error {
 		_ = syscall.Rmdir(filepath.Dir(file)) // only if it is empty
 	}
 	return err
-}
-
-// replaceFile atomically replaces the contents of a file, and preserves its owner and mode.
-func replaceFile(file, text string) error {
-	info, err := os.Stat(file)
-	if now, _ := os.ReadFile(file); err != nil || string(now) == text {
-		return err
-	}
-	if err := renameio.WriteFile(file, []byte(text), info.Mode().Perm(), renameio.WithTempDir(filepath.Dir(file))); err != nil {
-		return err
-	}
-	owner := info.Sys().(*syscall.Stat_t)
-	return os.Chown(file, int(owner.Uid), int(owner.Gid))
 }
 
 // retryUntilSuccess calls try until it succeeds, ctx is canceled or 20 seconds have passed.

@@ -4,20 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"backhand/cmd/backhand/internal/webconf"
 )
 
-var nginxServerPort = regexp.MustCompile(`(\$\{?)server_port\b`)
-
 // nginxBlock is a file or a block in braces.
 type nginxBlock struct {
 	name       string // such as "server"; empty for a file
 	directives []*webconf.Directive
-	end        int // offset of the closing brace
 }
 
 // listNginxBlocks returns the file and all blocks in it.
@@ -33,7 +29,7 @@ func appendNginxBlocks(all []nginxBlock, b nginxBlock) []nginxBlock {
 	all = append(all, b)
 	for _, d := range b.directives {
 		if d.IsBlock {
-			all = appendNginxBlocks(all, nginxBlock{d.Name(), d.Children, d.End - 1})
+			all = appendNginxBlocks(all, nginxBlock{d.Name(), d.Children})
 		}
 	}
 	return all
@@ -83,29 +79,7 @@ type textEdit struct {
 	text       string
 }
 
-// usePublicPort replaces $server_port, from which applications build URLs.
-func usePublicPort(text string) (string, error) {
-	blocks, err := listNginxBlocks(text)
-	if err != nil {
-		return "", err
-	}
-	var edits []textEdit
-	for _, b := range blocks {
-		for _, d := range b.directives {
-			for _, w := range d.Words {
-				word := nginxServerPort.ReplaceAllString(text[w.Begin:w.End], "${1}public_port")
-				edits = append(edits, textEdit{w.Begin, w.End, word})
-			}
-		}
-	}
-	return applyEdits(text, edits), nil
-}
-
 func rewriteNginx(text string, to ports, keep bool) (string, error) {
-	text, err := usePublicPort(text)
-	if err != nil {
-		return "", err
-	}
 	blocks, err := listNginxBlocks(text)
 	if err != nil {
 		return "", err
@@ -120,9 +94,6 @@ func rewriteNginx(text string, to ports, keep bool) (string, error) {
 			return "", err
 		}
 		edits = append(edits, listenEdits...)
-		if b.name == "http" { // at the end, because a map must follow map_hash_bucket_size
-			edits = append(edits, textEdit{b.end, b.end, nginxPublicPortMap(to)})
-		}
 	}
 	return applyEdits(text, edits), nil
 }
@@ -137,15 +108,6 @@ func applyEdits(text string, edits []textEdit) string {
 		done = e.end
 	}
 	return out.String() + text[done:]
-}
-
-func nginxPublicPortMap(to ports) string {
-	entries := fmt.Sprintf("\t\t%d 80;\n", to.http)
-	if to.https != 0 {
-		entries += fmt.Sprintf("\t\t%d 443;\n", to.https)
-	}
-	return "\n\t# The port to which the client connected.\n\tmap $server_port $public_port {\n" +
-		"\t\tdefault $server_port;\n" + entries + "\t}\n"
 }
 
 func (b *nginxBlock) checkMovable(to ports) error {
@@ -178,12 +140,6 @@ func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []text
 		byPort[port] = append(byPort[port], d)
 	}
 	var settings []string
-	if !slices.ContainsFunc(b.find("set_real_ip_from"), func(d *webconf.Directive) bool { return slices.Contains(d.Args(), "127.0.0.1") }) {
-		settings = append(settings, "set_real_ip_from 127.0.0.1;")
-	}
-	if len(b.find("real_ip_header")) == 0 { // nginx rejects a second one
-		settings = append(settings, "real_ip_header "+forwardedFor+";")
-	}
 	if len(b.find("port_in_redirect")) == 0 {
 		settings = append(settings, "port_in_redirect off;")
 		for _, d := range byPort[0] {

@@ -62,16 +62,14 @@ func siteURLs(scheme string, names []string) (urls []string) {
 }
 
 // request sends GET for a URL to the endpoint, without a DNS lookup. It verifies certificates.
-func (e endpoint) request(ctx context.Context, rawURL string, header http.Header) (siteResponse, error) {
+func (e endpoint) request(ctx context.Context, rawURL string) (siteResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, rawURL, nil)
 	if err != nil {
 		return siteResponse{}, err
 	}
-	if header != nil {
-		req.Header = header
-	}
+	req.Header.Set(forwardedProto, req.URL.Scheme) // like the agent
 	address := e.HTTP
 	if req.URL.Scheme == "https" {
 		address = e.HTTPS
@@ -92,7 +90,7 @@ func (e endpoint) request(ctx context.Context, rawURL string, header http.Header
 }
 
 func (p siteProbe) check(ctx context.Context, at endpoint) error {
-	got, err := at.request(ctx, p.url, nil)
+	got, err := at.request(ctx, p.url)
 	if err == nil && got != p.want {
 		err = fmt.Errorf("%s responds with %v, want %v", p.url, got, p.want)
 	}
@@ -107,7 +105,7 @@ const unknownSiteName = "backhand-setup.invalid"
 func hasOwnSite(ctx context.Context, name string, at, second endpoint) bool {
 	get := func(e endpoint, name string) (r siteResponse) {
 		for _, u := range siteURLs("http", []string{name}) {
-			r, _ = e.request(ctx, u, nil) // a closed connection is compared like a status
+			r, _ = e.request(ctx, u) // a closed connection is compared like a status
 			r.location = strings.Replace(r.location, strings.Trim(strings.TrimPrefix(u, "http:"), "/"), "HOST", 1)
 		}
 		return r

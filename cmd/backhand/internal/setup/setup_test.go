@@ -12,7 +12,7 @@ import (
 var rewriteCases = []struct{ name, server, text, want string }{
 	{
 		"both families become one line", "nginx", "server { listen 80 default_server; listen [::]:80 default_server ipv6only=on; listen 443 ssl; }",
-		"server { listen 127.0.0.1:8080 default_server; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; listen 443 ssl; }",
+		"server { listen 127.0.0.1:8080 default_server; port_in_redirect off; listen 443 ssl; }",
 	},
 	{"each server", "nginx", "server{listen 80;location /{}}server{listen\r\n'*:80';}", "}}server{listen 127.0.0.1:8080;"},
 	{"comments and strings stay", "nginx", "# don't listen 80;\nreturn 200 '; listen 80;';", "# don't listen 80; return 200 '; listen 80;';"},
@@ -28,7 +28,7 @@ var rewriteCases = []struct{ name, server, text, want string }{
 	{"behind a tunnel", "nginx", "set_real_ip_from ::1; real_ip_header CF-Connecting-IP;", "already reads the client address from a proxy"},
 	{"behind the agent", "apache2", "RemoteIPHeader X-Forwarded-For\nRemoteIPInternalProxy 127.0.0.0/8\nListen 80", "Listen 127.0.0.1:8080"},
 	{"behind anybody", "apache2", "RemoteIPHeader X-Forwarded-For", "already reads the client address from a proxy"},
-	{"its ports", "apache2", "listen 0.0.0.0:80\nListen [::]:80\n#Listen 80\nListen 443", "RemoteIPInternalProxy 127.0.0.1 #Listen 80 Listen 443"},
+	{"its ports", "apache2", "listen 0.0.0.0:80\nListen [::]:80\n#Listen 80\nListen 443", "Listen 127.0.0.1:8080 #Listen 80 Listen 443"},
 	{"its hosts", "apache2", "<VirtualHost \"*:80\" *:81>\r\n<VirtualHost *>", "<VirtualHost *:80 *:81 *:8080> <VirtualHost *>"},
 	{"a host by address", "apache2", "<VirtualHost 10.0.0.1:80>", "is not clearly either port 80"},
 	{"a variable", "apache2", "Listen ${PORT}", "is not clearly either port 80"},
@@ -38,11 +38,9 @@ var rewriteCases = []struct{ name, server, text, want string }{
 var httpsRewriteCases = []struct{ name, server, text, want string }{
 	{
 		"both ports in one block", "nginx", "server { listen [::]:443 ssl ipv6only=on; listen 443 http2 default; listen 80; }",
-		"server { listen 127.0.0.1:8443 ssl http2 default_server; listen 127.0.0.1:8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; }",
+		"server { listen 127.0.0.1:8443 ssl http2 default_server; listen 127.0.0.1:8080; port_in_redirect off; }",
 	},
-	{"port_in_redirect is not repeated", "nginx", "server { listen 443 ssl; port_in_redirect off; }", "X-Forwarded-For; port_in_redirect off; }"},
-	{"public port", "nginx", `http { return 200 "$server_port ${server_port}x $server_ports"; }`, `"$public_port ${public_port}x $server_ports";`},
-	{"map of ports", "nginx", "http { }", "map $server_port $public_port { default $server_port; 8080 80; 8443 443; } }"},
+	{"port_in_redirect is not repeated", "nginx", "server { listen 443 ssl; port_in_redirect off; }", "8443 ssl; port_in_redirect off; }"},
 	{"a third port", "nginx", "server { listen 443 ssl; listen 8444 ssl; }", "also listens on 8444"},
 	{"ports in redirects", "nginx", "port_in_redirect on;", "port_in_redirect is on"},
 	{"one address", "nginx", "listen 10.0.0.1:443 ssl;", "is not clearly either port 443"},
@@ -78,9 +76,11 @@ func FuzzRewrite(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for name, server := range webServers {
-			_ = server.scan(text, new(siteInventory))
+			if _ = server.scan(text, new(siteInventory)); server.rewrite == nil {
+				continue
+			}
 			got, err := server.rewrite(text, ports{9990, 9991}, false)
-			if err == nil && got != text && !strings.Contains(got, ":999") && !strings.Contains(got, "public_port") {
+			if err == nil && got != text && !strings.Contains(got, ":999") {
 				t.Errorf("%s loses something and gets no new port: %q", name, got)
 			}
 		}

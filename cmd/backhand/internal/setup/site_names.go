@@ -11,7 +11,7 @@ import (
 // whose configuration it cannot read.
 func readSites(ctx context.Context, program string) *siteInventory {
 	if server, known := webServers[program]; known {
-		if sites, err := (&webServerMove{server: server}).readConfiguration(ctx); err == nil {
+		if sites, err := (&serverEdit{server: server}).readConfiguration(ctx); err == nil {
 			return sites
 		}
 	}

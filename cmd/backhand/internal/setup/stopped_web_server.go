@@ -25,7 +25,7 @@ func hasOtherPorts(ctx context.Context, program string) bool {
 	if !isKnown {
 		return false
 	}
-	m := &webServerMove{server: server}
+	m := &serverEdit{server: server}
 	_, err := m.readConfiguration(ctx)
 	return err == nil && !slices.ContainsFunc(m.edits, func(e fileEdit) bool { return publicListen.MatchString(e.contentByStage[stageOriginal]) })
 }

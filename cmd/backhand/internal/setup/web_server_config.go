@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // webServer describes how to edit a server's configuration. Ambiguous configurations are rejected.
@@ -13,28 +14,53 @@ type webServer struct {
 	listFilesCommand  []string       // prints the names of the configuration files
 	filePattern       *regexp.Regexp // extracts the names from that output
 	configTestCommand []string
+	configOptions     []string // the options with which its command line selects a configuration
+	reloadSignal      syscall.Signal
 	// scan adds the sites of a file to the inventory.
 	scan func(text string, sites *siteInventory) error
 	// rewrite edits a file to listen on the loopback ports and, if keep is set, still on the old
-	// ones. It also makes the server trust X-Forwarded-For from the agent. Otherwise every client
-	// would appear as 127.0.0.1 and could access local-only resources.
+	// ones. It is nil if the server cannot be moved.
 	rewrite func(text string, to ports, keep bool) (string, error)
+	// passVisitor implements [serverEdit.passVisitor]. It changes nothing the second time.
+	passVisitor func(files []configFile, o localOrigin) error
+	advice      string // the lines that passVisitor would add, in short
+}
+
+// configFile is a file of a web server. The first one is the main file.
+type configFile struct {
+	names []string // by which the server includes it
+	text  *string
 }
 
 // webServers is keyed by program name, which is also the name of the systemd unit.
 var webServers = map[string]webServer{
 	"nginx": {
-		[]string{"nginx", "-T"},
-		regexp.MustCompile(`(?m)^# configuration file (/.*):$`),
-		[]string{"nginx", "-t"},
-		scanNginx, rewriteNginx,
+		listFilesCommand:  []string{"nginx", "-T"},
+		filePattern:       regexp.MustCompile(`(?m)^# configuration file (/.*):$`),
+		configTestCommand: []string{"nginx", "-t"},
+		configOptions:     []string{"-c", "-p", "-e"},
+		reloadSignal:      syscall.SIGHUP,
+		scan:              scanNginx,
+		rewrite:           rewriteNginx,
+		passVisitor:       passVisitorInNginx,
+		advice:            nginxAdvice,
 	},
-	"apache2": {
-		[]string{"apache2ctl", "-t", "-D", "DUMP_INCLUDES"},
-		regexp.MustCompile(`(?m)^ +\([*\d]+\) (/.*)$`),
-		[]string{"apache2ctl", "-t"},
-		scanApache, rewriteApache,
-	},
+	"apache2": newApache("apache2ctl", rewriteApache),
+	"httpd":   newApache("httpd", nil),
+}
+
+func newApache(program string, rewrite func(string, ports, bool) (string, error)) webServer {
+	return webServer{
+		listFilesCommand:  []string{program, "-t", "-D", "DUMP_INCLUDES"},
+		filePattern:       regexp.MustCompile(`(?m)^ +\([*\d]+\) (/.*)$`),
+		configTestCommand: []string{program, "-t"},
+		configOptions:     []string{"-f", "-d", "-D"},
+		reloadSignal:      syscall.SIGUSR1,
+		scan:              scanApache,
+		rewrite:           rewrite,
+		passVisitor:       passVisitorInApache,
+		advice:            apacheAdvice,
+	}
 }
 
 // siteInventory describes the sites in a web server's configuration.
@@ -107,7 +133,7 @@ func leadingWhitespace(line string) string {
 	return line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 }
 
-const forwardedFor = "X-Forwarded-For"
+const forwardedFor, forwardedProto = "X-Forwarded-For", "X-Forwarded-Proto"
 
 // isLoopbackNetwork reports whether a web server's trusted proxy can only be on this host.
 func isLoopbackNetwork(text string) bool {

@@ -29,16 +29,13 @@ func Run(ctx context.Context, opt Options, env Env) error {
 		return w.amend()
 	}
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
-	// These steps change nothing on the host; only the calls after them do.
-	for _, step := range []func() error{
+	err := w.runSteps(
 		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
-		w.planMove, w.validateConfig, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
-		w.chooseMove, w.chooseDomains, w.chooseCopies, w.chooseChecks, w.chooseSitemap,
-		w.configureEdge,
-	} {
-		if err := step(); err != nil {
-			return err
-		}
+		w.planMove, w.validateConfig, w.editWebServer, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
+		w.chooseMove, w.chooseDomains, w.chooseCopies, w.chooseChecks, w.chooseSitemap, w.configureEdge,
+	)
+	if err != nil {
+		return err
 	}
 	if opt.DryRun {
 		fmt.Fprintf(w.out, "\nNothing was changed. %s would be:\n\n%s", opt.ConfigPath, w.config.TOML())
@@ -83,7 +80,8 @@ type wizard struct {
 	moveErr       error                           // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
-	redirectWaits bool // the redirect to HTTPS cannot be turned on yet
+	originEdits   []*originEdit // those that have been applied
+	redirectWaits bool          // the redirect to HTTPS cannot be turned on yet
 }
 
 func (w *wizard) validateConfig() error {

@@ -39,12 +39,9 @@ func (w *wizard) amend() error {
 	}
 	old := w.parsed
 	w.original.parsed = old
-	for _, step := range []func() error{
-		w.checkEdgeFlags, w.amendHosts, w.amendShared, w.amendSite, w.configureEdge, w.amendCopies,
-	} {
-		if err := step(); err != nil {
-			return err
-		}
+	err = w.runSteps(w.checkEdgeFlags, w.amendHosts, w.amendShared, w.amendSite, w.configureEdge, w.amendCopies)
+	if err != nil {
+		return err
 	}
 	w.warnAboutPrivateHosts()
 	w.original.printReplacedValues(w.out, w.text)
@@ -52,6 +49,7 @@ func (w *wizard) amend() error {
 	case !isChanged && w.redirectWaits:
 		fmt.Fprintln(w.out, "Nothing was changed. Repeat this command later.")
 		return nil
+	case !isChanged && len(w.originEdits) > 0:
 	case !isChanged:
 		fmt.Fprintln(w.out, "The configuration already has these settings.")
 	case w.opt.DryRun:

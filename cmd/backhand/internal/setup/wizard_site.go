@@ -227,12 +227,15 @@ func (w *wizard) chooseSiteCheck() {
 	w.chooseCheck(&w.config.Check, w.config.Farm, w.siteOrigin(), w.config.Domains)
 }
 
-// testSiteOrigin refuses a mistyped port, and an endless redirect.
+// testSiteOrigin edits the web server. It refuses a mistyped port, and an endless redirect.
 func (w *wizard) testSiteOrigin() error {
 	origin := w.siteOrigin()
 	if !w.opt.DryRun && !passesCheck(w.ctx, origin) {
 		return fmt.Errorf("setup: nothing was changed, because nothing listens at %s: start the application, or "+
 			"correct --origin", w.config.Origin)
+	}
+	if err := w.editWebServer(); err != nil {
+		return err
 	}
 	if err := checkOrigin(w.ctx, origin.URL, w.config.Domains...); err != nil {
 		return httpsRefusal(err)
@@ -261,6 +264,9 @@ func (w *wizard) updateSite(site *config.Route) error {
 		}
 	}
 	if w.hasOrigin(farm) {
+		if err := w.editWebServer(); err != nil {
+			return err
+		}
 		return w.replaceDeadPages(farm)
 	}
 	if len(w.config.Domains) == 0 { // a wrong --farm would give a site another application

@@ -1,0 +1,141 @@
+package setup
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"backhand/gossip/node"
+)
+
+// visitorCases has configurations for an origin at 127.0.0.1:8080. "---" starts the file inc.conf.
+// In want, "" stands for no change, and "…" for any text.
+var visitorCases = []struct{ name, server, text, want string }{
+	{
+		"address", "nginx", "http { server { listen 8080; } server { listen 81; } }",
+		"listen 8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; } server { listen 81; } }",
+	},
+	{"another port", "nginx", "http { server { listen 81; return 200 $scheme; } }", ""},
+	{"another address", "nginx", "http { server { listen 10.0.0.1:8080; } }", ""},
+	{"an included listen", "nginx", "http { server { include inc.conf; } }---listen *:8080;", "include inc.conf; set_real_ip_from 127.0.0.1;"},
+	{
+		"configured by hand", "nginx", "http { include *.conf; server { listen 8080; } }---set_real_ip_from 127.0.0.0/8; real_ip_header x-forwarded-for;", "",
+	},
+	{
+		"an inherited list", "nginx", "http { set_real_ip_from 10.0.0.0/8; real_ip_header X-Forwarded-For; server { listen 8080; } }",
+		"listen 8080; set_real_ip_from 127.0.0.1; set_real_ip_from 10.0.0.0/8; }",
+	},
+	{"another header", "nginx", "http { real_ip_header X-Real-IP; server { listen 8080; } }", "address from X-Real-IP"},
+	{"another site's header", "nginx", "http { server { listen 81; real_ip_header X-Real-IP; } server { listen 8080; } }", "8080; set_real_ip_from"},
+	{
+		"Debian's proxy_params", "nginx",
+		"http { server { listen 8080; location / { include inc.conf; proxy_pass $scheme://app; } location /b { include inc.conf; } } }" +
+			"---proxy_set_header X-Forwarded-Proto $scheme;",
+		"proxy_pass $scheme://app;…map $realip_remote_addr $agent_scheme { 127.0.0.1 $http_x_forwarded_proto; }…X-Forwarded-Proto $public_scheme;",
+	},
+	{
+		"FastCGI", "nginx", `http { server { listen 8080; fastcgi_param HTTPS $https if_not_empty; return 200 "${server_port}x $server_ports"; } }`,
+		`HTTPS $public_https if_not_empty; return 200 "${public_port}x $server_ports";`,
+	},
+	{"a fixed scheme", "nginx", "http { server { listen 8080; proxy_set_header X-Forwarded-Proto http; } }", "Proto $public_scheme;"},
+	{"TCP", "nginx", "stream { server { return $server_port; } } http { server { listen 8080; } }", "return $server_port;"},
+	{
+		"moved by 1.10", "nginx", "http { server { listen 8080; return 200 $public_port; } map $server_port $public_port { 8080 80; } }",
+		"} map $agent_scheme $public_port { default $server_port; http 80; https 443; } #",
+	},
+	{
+		"stock", "apache2", "Listen 8080",
+		"LoadModule remoteip_module…RemoteIPHeader X-Forwarded-For RemoteIPInternalProxy 127.0.0.1…== 'https'\" HTTPS=on",
+	},
+	{"another port", "apache2", "Listen 80", ""},
+	{
+		"configured by hand", "apache2", "LoadModule remoteip_module x.so\nListen 8080\n---<VirtualHost *:8080>\nRemoteIPHeader X-Forwarded-For\n" +
+			"RemoteIPInternalProxy 127.0.0.1\nSetEnvIf X-Forwarded-Proto \"^https$\" HTTPS=on\n</VirtualHost>", "",
+	},
+	{
+		"a module that is not loaded", "apache2", "Listen 8080\n<IfModule remoteip_module>\nRemoteIPHeader X-Forwarded-For\n</IfModule>",
+		"LoadModule remoteip_module",
+	},
+	{"another header that it activates", "apache2", "Listen 8080\n---RemoteIPHeader X-Real-IP", "address from X-Real-IP"},
+	{"another site's header", "apache2", "Listen 8080\n<VirtualHost *:81>\nRemoteIPHeader X-Real-IP\n</VirtualHost>", "RemoteIPHeader X-Forwarded-For"},
+	{
+		"a site's own list", "apache2", "Listen 8080\n<VirtualHost *>\nRemoteIPInternalProxy 10.0.0.1\n</VirtualHost>",
+		"10.0.0.1 RemoteIPInternalProxy 127.0.0.1 </VirtualHost>",
+	},
+	{"mod_proxy", "apache2", "Listen 8080\nProxyPass / http://127.0.0.1:8000/", "LoadModule headers_module…RequestHeader unset X-Forwarded-Host"},
+	{
+		"the scheme of the connection", "apache2", "Listen 8080\nRequestHeader set X-Forwarded-Proto expr=%{REQUEST_SCHEME}\r\n",
+		`expr=%{REQUEST_SCHEME} "expr=!(%{CONN_REMOTE_ADDR} in {'127.0.0.1'})"`,
+	},
+}
+
+// passVisitorIn returns the edited files, in the form of visitorCases.
+func passVisitorIn(server, text string, o localOrigin) (string, error) {
+	e := serverEdit{server: webServers[server]}
+	texts := strings.SplitN(text, "---", 2)
+	for i, text := range texts {
+		name := []string{"/etc/main", "/etc/inc.conf"}[i]
+		e.edits = append(e.edits, fileEdit{listedAs: []string{name}, contentByStage: [3]string{stageFinal: text}})
+	}
+	err := e.passVisitor(stageFinal, o)
+	for i := range texts {
+		texts[i] = e.edits[i].contentByStage[stageFinal]
+	}
+	return strings.Join(texts, "---"), err
+}
+
+func TestPassVisitor(t *testing.T) {
+	for _, tt := range visitorCases {
+		got, err := passVisitorIn(tt.server, tt.text, loopbackOrigin(8080))
+		if again, _ := passVisitorIn(tt.server, got, loopbackOrigin(8080)); err == nil && again != got {
+			t.Errorf("%s, %s: a second edit changes\n%s\nto\n%s", tt.server, tt.name, got, again)
+		}
+		if tt.want == "" && (got != tt.text || err != nil) {
+			t.Errorf("%s, %s: got %q, %v, want no change", tt.server, tt.name, got, err)
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		rest, ok := strings.Join(strings.Fields(got), " "), true
+		for part := range strings.SplitSeq(tt.want, "…") {
+			if _, rest, ok = strings.Cut(rest, part); !ok {
+				t.Errorf("%s, %s: %q is missing in\n%s", tt.server, tt.name, part, got)
+				break
+			}
+		}
+	}
+}
+
+func TestPassVisitorForEachKindOfOrigin(t *testing.T) {
+	const nginx = "http { server { listen unix:/run/a.sock; listen [::]:8080; return 200 $scheme; } }"
+	for origin, want := range map[string]string{
+		"unix:/run/a.sock": "unix:", "http://[::1]:8080": "::1", "http://localhost:8080": "::1", "http://127.0.0.5:8080": "127.0.0.1",
+	} {
+		u, _ := url.Parse(origin)
+		if u.Scheme == "unix" {
+			u = node.SocketURL(url.URL{Scheme: "http"}, u.Path)
+		}
+		o, isLocal := parseLocalOrigin(u)
+		got, err := passVisitorIn("nginx", nginx, o)
+		if !isLocal || err != nil || !strings.Contains(got, "set_real_ip_from "+want+";") || !strings.Contains(got, want+" $http_x_forwarded_proto;") {
+			t.Errorf("%s: local: %v, %v\n%s", origin, isLocal, err, got)
+		}
+	}
+	if _, isLocal := parseLocalOrigin(&url.URL{Scheme: "http", Host: "192.0.2.1:8080"}); isLocal {
+		t.Error("another host counts as local")
+	}
+}
+
+func FuzzPassVisitor(f *testing.F) {
+	for _, tt := range visitorCases {
+		f.Add(tt.text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, server := range []string{"nginx", "apache2"} {
+			got, err := passVisitorIn(server, text, loopbackOrigin(8080))
+			if again, _ := passVisitorIn(server, got, loopbackOrigin(8080)); err == nil && again != got {
+				t.Errorf("%s: a second edit changes %q to %q", server, got, again)
+			}
+		}
+	})
+}
