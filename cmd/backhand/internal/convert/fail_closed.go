@@ -144,6 +144,8 @@ func (r *rule) governedBy(d, block *directive) bool {
 		return false
 	case d.matches(clientCertDirectives) && r.get("client_cert") == "" && !r.failedClosed:
 		return false
+	case d.matches("limit_req limit_conn") && r.scope.findEffective(d.name+"_dry_run").arg(0) == "on":
+		return false
 	case r.earlyResponder != nil && !d.matches(clientCertDirectives+" ssl_verify_client bind .if"):
 		return d.matches(rewritePhaseDirectives) && (i < len(r.scope)-1 || d.order < r.earlyResponder.order)
 	}

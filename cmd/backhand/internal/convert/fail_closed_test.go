@@ -131,6 +131,31 @@ func TestUnconvertedAccessRulesCloseTheirScope(t *testing.T) {
 	}
 }
 
+func TestSuspendedLimitsAreNotEnforced(t *testing.T) {
+	const zones = "limit_req_zone $binary_remote_addr zone=a:1m rate=1r/s; limit_req_zone $uri zone=b:1m rate=1r/s;"
+	for _, c := range []struct {
+		server, admin string
+		rates, served int
+	}{
+		{"", "limit_req zone=a; limit_req_dry_run on;", 0, 2},
+		{"", "limit_req zone=b; limit_req_dry_run on;", 0, 2},
+		{"", "limit_conn c 1; limit_conn_dry_run on;", 0, 2},
+		{"limit_req zone=a; limit_req_dry_run on;", "limit_req_dry_run off;", 1, 2},
+		{"limit_req zone=a;", "limit_req_dry_run on;", 1, 2},
+		{"limit_conn c 1;", "limit_conn_dry_run on;", 0, 1},
+		{"limit_req_dry_run on;", "limit_conn c 1;", 0, 1},
+	} {
+		text := nginxServerBlock(c.server+"\nlocation /admin { "+c.admin+nginxPass+" } location / { "+nginxPass+" }") + "\n" + zones
+		r, err := convertText("f", text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Count(r.TOML, "\nrate = ") != c.rates || servedRoutes(t, r) != c.served {
+			t.Errorf("%+v gives\n%s", c, r.TOML)
+		}
+	}
+}
+
 func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string]string{

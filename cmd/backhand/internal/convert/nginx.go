@@ -24,7 +24,7 @@ const (
 	nginxIgnoredDirectives = "user worker_* pid events use multi_accept daemon master_process load_module error_log sendfile* tcp_no* *_hash_* types default_type " +
 		"server_tokens http2 proxy_http_version proxy_buffer* proxy_busy_* proxy_request_buffering proxy_redirect/off proxy_redirect/default *_temp_* " +
 		"client_*_buffer_size keepalive keepalive_requests zone ssl_session_* ssl_prefer_server_ciphers ssl_dhparam ssl_protocols real_ip_recursive " +
-		"real_ip_header/x-forwarded-for limit_req_status/429 auth_basic/off auth_request/off satisfy/all ssl_verify_client/off " +
+		"real_ip_header/x-forwarded-for limit_req_status/429 limit_conn_dry_run auth_basic/off auth_request/off satisfy/all ssl_verify_client/off " +
 		"ssl_reject_handshake/off http3 gzip/off expires/off charset/off ssi/off"
 )
 

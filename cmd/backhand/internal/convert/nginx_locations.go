@@ -462,7 +462,9 @@ func (n nginxConverter) convertAccessControl(s scope, r *rule) []*rule {
 		s.findEffective("satisfy/any").addNote(Approximated, "both the address and the password are required")
 	}
 	for _, d := range s.findInnermost("limit_req") {
-		n.convertLimitReq(r, d)
+		if !isSuspended(s, d) {
+			n.convertLimitReq(r, d)
+		}
 	}
 	n.convertAuthRequest(s, r)
 	return rules
@@ -505,6 +507,19 @@ func convertAllowDeny(list []*directive, r *rule) []*rule {
 	some := newRule(r.and(strings.Join(refused, " || ")), r.sources...)
 	some.deny(list...)
 	return []*rule{some}
+}
+
+// isSuspended reports whether nginx only logs what a limit would do in a scope, and notes that.
+func isSuspended(s scope, limit *directive) bool {
+	dryRun := s.findEffective(limit.name + "_dry_run")
+	if dryRun.arg(0) != "on" {
+		dryRun.addNote(NotNeeded, "limits are enforced by default")
+		return false
+	}
+	for _, d := range []*directive{limit, dryRun} {
+		d.addNote(NotNeeded, "where "+dryRun.name+" is on, nginx refuses no request, and neither does the agent")
+	}
+	return true
 }
 
 func (n nginxConverter) convertLimitReq(r *rule, d *directive) {
