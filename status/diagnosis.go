@@ -341,8 +341,8 @@ func (m *memberStatus) hasFullDisk() bool {
 func (m *memberStatus) describeRemedy() string {
 	name := shortenName(sanitize(m.member.Name))
 	switch {
-	case m.state() == Stale:
-		return "start the host and its agent; if it is gone for good, run backhand forget " + name
+	case m.state() == Stale && m.member.Node != nil:
+		return "start the host and its agent; if it is gone for good, run backhand forget " + node.NodeArgument(m.member.Name, m.member.Node.Addr.String())
 	case m.isCutOff():
 		return "run backhand doctor, and check the network and the firewalls between the hosts"
 	}

@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"html/template"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 // memberAttribute is an item in a member's details and, if it has a key, a table column.
@@ -287,14 +288,11 @@ func (r Row) agentCell() string {
 	return r.Version
 }
 
-// shellSafeName matches names that contain no shell syntax and are not flags or patterns.
-var shellSafeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
-
 // suggestedCommands returns commands that an operator can paste. The page itself is read-only,
 // because it shares its origin with the site, whose scripts could do anything that it can.
 func (r Row) suggestedCommands() []string {
 	switch s := r.Standing; {
-	case r.Farm == "", r.Untrusted, !shellSafeName.MatchString(r.Name), r.State == Stale, r.State == Left:
+	case r.Farm == "", r.Untrusted, !node.IsPlainName(r.Name), r.State == Stale, r.State == Left:
 		return nil
 	case s != nil && (s.Off || s.Drain):
 		return []string{"backhand set " + r.Name + " on"}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/node"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -29,7 +30,7 @@ type FaultCount struct {
 	Text    string    `json:"text"`
 	Refused bool      `json:"refused"`
 	N       uint64    `json:"n"`
-	Path    string    `json:"path"` // of the last affected request
+	Path    string    `json:"path"` // of the last affected request, redacted
 	Last    time.Time `json:"last"`
 }
 
@@ -87,7 +88,7 @@ func (c *faultCollector) observe(path string, faults []Fault) {
 		}
 		n.N++
 		n.Last = now
-		n.Path = sanitize(strings.Clone(path[:min(len(path), maxFaultPath)]))
+		n.Path = sanitize(strings.Clone(node.RedactPath(path[:min(len(path), maxFaultPath)])))
 	}
 }
 

@@ -17,12 +17,12 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 	m := sampleMetrics()
 	old := bareLFFault("app01", false)
 	m.Observe(Observation{Path: "/a", Faults: []Fault{old, {Farm: "web", Member: "app01", Kind: "status", Text: "Odd."}}})
-	m.Observe(Observation{Path: "/b\x01" + strings.Repeat("b", 500), Faults: []Fault{old}})
+	m.Observe(Observation{Path: "/b\x01/t0ken" + strings.Repeat("/b", 500), Faults: []Fault{old}})
 	m.Observe(Observation{Path: "/c", Faults: []Fault{bareLFFault("app02", true)}})
 	m.Observe(sampleObservation())
 	now := fixedNow().Round(0)
 	want := []FaultCount{
-		{Farm: "web", Member: "app01", Kind: "bare_lf", Text: old.Text, N: 2, Path: "/b\uFFFD" + strings.Repeat("b", 197), Last: now},
+		{Farm: "web", Member: "app01", Kind: "bare_lf", Text: old.Text, N: 2, Path: "/b\uFFFD/*" + strings.Repeat("/b", 95) + "/", Last: now},
 		{Farm: "web", Member: "app01", Kind: "status", Text: "Odd.", N: 1, Path: "/a", Last: now},
 		{Farm: "web", Member: "app02", Kind: "bare_lf", Text: old.Text, Refused: true, N: 1, Path: "/c", Last: now},
 	}

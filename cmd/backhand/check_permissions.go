@@ -46,8 +46,8 @@ func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []
 			if info, err := os.Stat(file); err == nil && info.IsDir() {
 				permissions = "rx"
 			}
-			remedy = fmt.Sprintf("run 'chgrp %s %s' and 'chmod g+%[3]s %[2]s', and let that group "+
-				"enter the directories above it", service.Group, shown, permissions)
+			remedy = fmt.Sprintf("let the group %s enter the directories above it, and run "+
+				"chgrp %[1]s %[2]s && chmod g+%[3]s %[2]s", service.Group, node.ShellWord(shown), permissions)
 		}
 		warnings = append(warnings, fmt.Sprintf("backhand.service cannot read %s: %s", shown, remedy))
 	}

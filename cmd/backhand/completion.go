@@ -5,12 +5,13 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"backhand/gossip/node"
 )
 
 // completeFlag, as the last argument, requests completions. A lone dash before it requests flags.
@@ -107,10 +108,6 @@ func (l *commandLine) completePlaceholder(ctx context.Context, word string) []st
 	return nil
 }
 
-// shellSafeName matches names without shell metacharacters. Nodes choose their own names, and bash
-// expands completion candidates.
-var shellSafeName = regexp.MustCompile(`^\w[\w.-]*$`)
-
 // fetchAgentNames returns the member or farm names known to the local agent, or nil on failure.
 func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []string) {
 	client, err := newAgentClient(l.lastValue("state-dir"), cmp.Or(l.lastValue("config"), os.Getenv(configEnvVar), defaultConfigPath))
@@ -125,7 +122,7 @@ func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []
 		if farms {
 			name = row.Farm
 		}
-		if shellSafeName.MatchString(name) {
+		if node.IsPlainName(name) { // nodes choose their own names, and bash expands the words
 			names = append(names, name)
 		}
 	}

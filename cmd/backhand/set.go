@@ -131,8 +131,8 @@ func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) erro
 		target, kind = "", "the local node"
 	}
 	if action == "" {
-		return fmt.Errorf("%s is %s and reports its own health: use 'backhand set %[1]s drain' "+
-			"to take it out of service and 'backhand set %[1]s on' to put it back", name, kind)
+		return fmt.Errorf("%s is %s and reports its own health: use 'backhand set %[3]s drain' "+
+			"to take it out of service and 'backhand set %[3]s on' to put it back", name, kind, node.NodeArgument(name, "ADDRESS"))
 	}
 	if _, err := sendNodeCommand(c, a, target, action); err != nil {
 		return err

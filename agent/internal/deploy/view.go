@@ -141,6 +141,7 @@ func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapsh
 // newDeployPeer describes n for a host that serves the given farms.
 func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 	p := rollout.Peer{
+		HasOddName: !node.IsPlainName(n.Name),
 		Identity: rollout.Identity{
 			ID: n.ID.String(), Name: node.Printable(n.Name), Addr: n.Addr.String(),
 			Left: n.State == node.Leaving,

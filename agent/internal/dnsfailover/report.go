@@ -12,6 +12,7 @@ import (
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
 	"backhand/gossip/finding"
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -186,7 +187,7 @@ func (k *keeper) reportPeers(report reportFunc) {
 		case p.sendsBeats:
 			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
 		case k.memory.expects(p.addr):
-			report("start that host, or run backhand forget "+name+" if it is gone for good",
+			report("start that host or, if it is gone for good, run backhand forget "+node.NodeArgument(name, p.addr.String()),
 				"%s (%v) has left DNS without a drain, and has not returned", name, p.addr)
 		}
 	}

@@ -2,7 +2,6 @@ package pages
 
 import (
 	"net/url"
-	"strings"
 
 	"backhand/agent/internal/component"
 	"backhand/gossip/node"
@@ -12,10 +11,7 @@ import (
 // the hash must not change.
 type key uint64
 
-const (
-	hashPrime = 1099511628211 // FNV-1a
-	digits    = "0123456789"
-)
+const hashPrime = 1099511628211 // FNV-1a
 
 func (k key) add(text string) key {
 	for i := range len(text) {
@@ -66,12 +62,5 @@ func Describe(method, target string) string {
 	if u, err := url.ParseRequestURI(target); err == nil { // an absolute one may have a password
 		target = u.RequestURI()
 	}
-	target, _, _ = strings.Cut(target, "?")
-	segments := strings.Split(target, "/")
-	for i, s := range segments {
-		if strings.ContainsAny(s, digits) {
-			segments[i] = "*"
-		}
-	}
-	return component.TruncatePrintable(method+" "+strings.Join(segments, "/"), maxLabelBytes)
+	return component.TruncatePrintable(method+" "+node.RedactPath(target), maxLabelBytes)
 }

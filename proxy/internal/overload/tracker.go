@@ -198,12 +198,12 @@ func (s Summary) IsCrawler(source Source, acceptsHTML bool) bool {
 	return s.othersAreServed && s.isHeaviest(source) && (s.network.isMajority() || !mayBeVisitor)
 }
 
-// HotURL returns the host and path of the URL that causes most of the waiting, or "".
+// HotURL returns the host and the redacted path of the URL that causes most of the waiting, or "".
 func (s Summary) HotURL() string {
 	if !s.url.isMajority() {
 		return ""
 	}
-	return node.Printable(s.url.group.host + s.url.group.path)
+	return node.Printable(s.url.group.host + node.RedactPath(s.url.group.path))
 }
 
 // Heaviest names the heaviest group, or returns "" if there is no overload.

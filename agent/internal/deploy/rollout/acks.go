@@ -54,7 +54,7 @@ func (h *Host) describeSilentPeers(v *View) Delay {
 			continue
 		}
 		silent, argument = append(silent, p.Name), p.Name
-		if slices.ContainsFunc(v.Peers, func(q Peer) bool { return q.Name == p.Name && q.ID != p.ID }) {
+		if p.HasOddName || slices.ContainsFunc(v.Peers, func(q Peer) bool { return q.Name == p.Name && q.ID != p.ID }) {
 			argument = p.ID
 		}
 	}

@@ -20,13 +20,14 @@ type Identity struct {
 // Peer is another node, according to its last beat.
 type Peer struct {
 	Identity
-	Beat      Beat
-	Heard     time.Time // local arrival time of the beat
-	Silent    bool
-	Legacy    bool     // its agent does not know deployments, so it neither deploys nor acknowledges
-	Proxies   bool     // its agent is able to send requests
-	Drained   bool     // is not up
-	Unhealthy []string // the farms whose origin is down
+	Beat       Beat
+	Heard      time.Time // local arrival time of the beat
+	Silent     bool
+	HasOddName bool     // a printed command must not contain it
+	Legacy     bool     // its agent does not know deployments, so it neither deploys nor acknowledges
+	Proxies    bool     // its agent is able to send requests
+	Drained    bool     // is not up
+	Unhealthy  []string // the farms whose origin is down
 
 	HasRelease bool // its version is this host's Record.Release
 }
