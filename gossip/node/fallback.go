@@ -83,12 +83,10 @@ func isAccidentalStatus(reason string) bool {
 }
 
 // parseRejection returns the status if a health check's failure reason is a 4xx that a working
-// application may send, as behind a password. Otherwise it returns 0. Operators remove a dedicated
-// health page to take a host out of service.
+// application may send, as behind a password or after a page was renamed. Otherwise it returns 0.
 func parseRejection(reason string) uint16 {
-	path, status := parseStatus(reason)
-	isRemoved := (status == 404 || status == 410) && path != "/"
-	if status/100 != 4 || status == 429 || isRemoved {
+	_, status := parseStatus(reason)
+	if status/100 != 4 || status == 429 {
 		return 0
 	}
 	return uint16(status)

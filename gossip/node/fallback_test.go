@@ -138,7 +138,7 @@ func TestLastResort(t *testing.T) {
 		{"503 from one of two", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
 		{"503 beside a healthy member", Parts{Nodes: []*Node{peer(1, "a", Up, "", 0), peer(2, "b", Up, "GET /: 503", 0)}}, ""},
 		{"accidental errors", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 500", 0), peer(2, "b", Up, "GET /: 429", 0), peer(3, "c", Up, "GET /: 404", 0), peer(4, "d", Draining, "GET /: 500", 0)}}, "a b"},
-		{"rejections", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 404", 0), peer(2, "b", Up, "GET /up: 401", 0), peer(3, "c", Up, "GET /up: 404", 0)}}, "a b"},
+		{"rejections", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 404", 0), peer(2, "b", Up, "GET /up: 401", 0), peer(3, "c", Up, "GET /up: 410", 0)}}, "a b c"},
 		{"a rejection and an error", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 404", 0), peer(2, "b", Up, "GET /: 502", 0)}}, "a b"},
 		{"a rejection in maintenance", Parts{Nodes: []*Node{peer(1, "a", Up, "GET /: 403", 0), peer(2, "b", Up, "GET /: 503", 0), peer(3, "c", Up, "GET /: 503", 0)}}, "b c"},
 		{"an operator quotes a check", Parts{Physicals: []Physical{app("p", Standing{Down: true, CheckFailed: true, Why: "GET /: 502"}), app("q", Standing{Down: true, Why: "GET /: 502"})}}, "p"},
@@ -183,10 +183,8 @@ func FuzzParseRejection(f *testing.F) {
 		f.Add(reason)
 	}
 	clientError := regexp.MustCompile(`(?s)^GET .*: 4\d\d$`)
-	exception := regexp.MustCompile(`: (429|404|410)$`)
 	f.Fuzz(func(t *testing.T, reason string) {
-		isMissingHome := reason == "GET /: 404" || reason == "GET /: 410"
-		want := isMissingHome || (clientError.MatchString(reason) && !exception.MatchString(reason))
+		want := clientError.MatchString(reason) && !strings.HasSuffix(reason, ": 429")
 		if got := parseRejection(reason); (got != 0) != want {
 			t.Errorf("%q: got %d", reason, got)
 		}

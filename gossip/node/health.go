@@ -21,8 +21,7 @@ type Health struct {
 	// Maintenance is set for a last resort whose check gets the application's own 503: from the
 	// home page, or from any page with serve.check_maintenance.
 	Maintenance bool
-	// CheckRejection is the 4xx status that fails its check, or 0. It is 0 for 429, and for a health
-	// page that has been removed.
+	// CheckRejection is the 4xx status that fails its check, or 0. It is 0 for 429.
 	CheckRejection uint16
 
 	// Pages is what its latest pages show: those of any load balancer, and serve.check_pages.
