@@ -50,6 +50,10 @@ func newAthenaLab(t *testing.T, hosts int, needs ...string) *athenaLab {
 	for _, name := range []string{"push.sh", "job.sh"} {
 		m.writeFile(name, readAthenaExample(t, name))
 	}
+	_, commands, _ := strings.Cut(readAthenaExample(t, "README.md"), "cd /etc/backhand\n")
+	commands, _, _ = strings.Cut(commands, "export ")
+	// Apache reads a copy, and so do the tests' own curl commands.
+	m.mustRunShell(m.Hosts()[0], commands+"install -m 644 curlrc .curlrc")
 	return m
 }
 
@@ -97,7 +101,7 @@ func (m *athenaLab) writeFile(name, text string) string {
 func (m *athenaLab) startExample(h *lab.Host, name string, oldnew ...string) *lab.Process {
 	m.t.Helper()
 	text := readAthenaExample(m.t, name, oldnew...) + fmt.Sprintf("\n[node]\nname = %q\nstate_dir = %q\n", h.Name, filepath.Join(m.dir, h.Name))
-	file := m.writeFile(h.Name+".toml", text)
+	file := m.writeFile(h.Name+".toml", strings.ReplaceAll(text, "/etc/backhand", m.dir))
 	if out := m.mustRunShell(h, "backhand check "+file); strings.Contains(out, "warning") {
 		m.t.Errorf("%s: %s", name, out)
 	}
@@ -117,7 +121,8 @@ func (m *athenaLab) runShell(h *lab.Host, line string, env ...string) (out strin
 	defer cancel()
 	cmd := h.Command(ctx, "sh", "-c", line)
 	cmd.Dir = m.dir
-	cmd.Env = append(append(os.Environ(), "PATH="+m.programs), env...)
+	cmd.Env = append(os.Environ(), "PATH="+m.programs, "BACKHAND_TOKEN_FILE=token", "BACKHAND_CURL=curlrc", "CURL_HOME="+m.dir)
+	cmd.Env = append(cmd.Env, env...)
 	text, err := cmd.CombinedOutput()
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
 		m.t.Fatalf("%s: %v", line, err)
@@ -158,11 +163,11 @@ func (m *athenaLab) runDocCommands(h *lab.Host, name string) {
 	for line := range strings.Lines(lines) {
 		command, want, answers := strings.Cut(strings.TrimSuffix(line, "\n"), outputSeparator)
 		if !answers {
-			m.t.Logf("%s\n%s", command, m.mustRunShell(h, command, "BACKHAND_ENGINE="+m.apiURL))
+			m.t.Logf("%s\n%s", command, m.mustRunShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/"))
 			continue
 		}
 		m.eventually(func() error {
-			out, code := m.runShell(h, command, "BACKHAND_ENGINE="+m.apiURL)
+			out, code := m.runShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/")
 			if got := strings.ReplaceAll(strings.TrimSpace(out), "\n", "; "); code != 0 || got != want {
 				return fmt.Errorf("%s: %s, at %s: exit code %d: %q, want %q", name, command, h.Name, code, got, want)
 			}

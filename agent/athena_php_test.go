@@ -71,7 +71,8 @@ func (m *reportsLab) startApp(h *lab.Host, name string) {
 	}
 	agenttest.StartApache(m.t, h, agenttest.Site{
 		Addr: netip.AddrPortFrom(h.Addr, 8080), Pages: page,
-		Config: readAthenaExample(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool),
+		Config: readAthenaExample(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool,
+			"/etc/backhand/curlrc", filepath.Join(m.dir, ".curlrc")),
 	})
 	// Start the queue length at zero. From here on, only the PHP pages update it.
 	m.mustRunShell(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)

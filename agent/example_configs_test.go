@@ -160,7 +160,7 @@ type frontExample struct {
 
 func startExample(t *testing.T, name string) *frontExample {
 	dir, ca := t.TempDir(), componenttest.NewCA(t)
-	ca.Write(t, dir, "front", 1, "example.com")
+	ca.Write(t, dir, "front", 1, "example.com", "*.example.com", "example.org", "*.example.org")
 	file, err := os.ReadFile("../contrib/examples/fronts/" + name + ".toml")
 	if err == nil {
 		err = os.WriteFile(dir+"/users", []byte("joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"), 0o600)

@@ -323,7 +323,7 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer apache.Close()
-	text := gossipConfig(listen, "", hearer) + "[[serve]]\nfarm = \"web\"\norigin = \"" + startOrigin(t, "o1").URL + "\"\n" +
+	text := strings.Replace(gossipConfig(listen, "", hearer), "{head}", "{head}\nclients = true\n", 1) + "[[serve]]\nfarm = \"web\"\norigin = \"" + startOrigin(t, "o1").URL + "\"\n" +
 		fmt.Sprintf("[heartbeat]\nlisten = \"239.255.221.%d:%d\"\n", 1+rand.IntN(254), apache.LocalAddr().(*net.UDPAddr).Port)
 	f := startAgent(t, text, Options{})
 	finds := func() error {

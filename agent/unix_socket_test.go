@@ -38,7 +38,7 @@ func TestUnixSocketsAndCheckHost(t *testing.T) {
 	for name, more := range map[string]string{
 		"path":  "'http://unix:SOCK:/app/' }]\ncheck = '/health'\ncheck_host = 'www.test'",
 		"h2c":   "'h2c://unix:SOCK' }]\ncheck = '/health'\ncheck_host = 'www.test'",
-		"other": "'unix:SOCK' }]\ncheck = '/health'\nfall = 1",
+		"other": "'unix:SOCK' }]\ncheck = '/health'\nfall = 1\ncheck_status = [200]",
 		"gone":  "'unix:SOCK.gone' }, { name = 'there', url = 'unix:SOCK' }]",
 	} {
 		text += fmt.Sprintf("[[route]]\npath = '/%s'\nfarm = %[1]q\n[[farm]]\nname = %[1]q\nmember = [{ name = %[1]q, url = %s\n", name, more)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"net/http"
 	"runtime"
+	"strings"
 	"time"
 
 	"backhand/proxy/h1"
@@ -18,7 +19,7 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 	if old == nil {
 		old = &site{shared: &filter.Site{HashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}
-	g := &filter.Site{HTTPSPort: s.HTTPSPort, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
+	g := &filter.Site{HTTPSPort: s.HTTPSPort, AwaitsCertificate: s.AwaitsCertificate, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
 	if s.Routes != nil {
 		g.Networks = s.Routes.compiled().Networks()
 	}
@@ -42,12 +43,13 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 
 // checkStatusAccess guards the status page. Clients outside StatusAllow cannot guess passwords.
 func (x *exchange) checkStatusAccess() error {
-	// The page checks X-Forwarded-For itself.
-	if x.site.StatusUsers == "" && x.site.ClientHeader == "" {
+	// The page checks X-Forwarded-For itself. Probes learn nothing secret.
+	name := strings.TrimPrefix(x.path.Raw, x.site.StatusPath)
+	if (x.site.StatusUsers == "" && x.site.ClientHeader == "") || name == "live" || name == "ready" {
 		return nil
 	}
 	x.identifyClient()
-	if allow := x.site.StatusAllow; allow != nil && !x.isExplain &&
+	if _, allow := x.statusPage(); allow != nil && !x.isExplain &&
 		!(headers.ContainsAddr(allow, x.connInfo.peer) && headers.ContainsAddr(allow, x.client.Client)) {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}

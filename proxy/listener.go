@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"crypto/x509"
+	"net/http"
+	"net/netip"
 
 	"backhand/proxy/internal/router"
 )
@@ -21,6 +23,9 @@ type Listener struct {
 	ClientCAs *x509.CertPool
 	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
 	ResponseFields []Field
+	// Status and StatusAllow replace those of the Site, unless they are nil.
+	Status      http.Handler
+	StatusAllow []netip.Prefix
 	// Closed tells [Site.ReachableRoutes] that the port could not be opened.
 	Closed bool
 }
@@ -39,11 +44,19 @@ func newListeners(s *Site) (list []listener) {
 			compiled.httpsRules = router.OuterRules("listen", Route{Redirect: RedirectHTTPS})
 		}
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
-			s.Routes.compiled().NamesPort(l.Port) {
+			l.Status != nil || s.Routes.compiled().NamesPort(l.Port) {
 			list = append(list, compiled)
 		}
 	}
 	return list
+}
+
+// statusPage returns the status page of the request's listener, and who may open it.
+func (x *exchange) statusPage() (http.Handler, []netip.Prefix) {
+	if l := x.listener; l != nil && l.Status != nil {
+		return l.Status, l.StatusAllow
+	}
+	return x.site.Status, x.site.StatusAllow
 }
 
 // listener returns the named listener, or nil if it does not affect requests.

@@ -103,7 +103,8 @@ func (x *exchange) serveLocal() {
 	if x.localHandler != nil {
 		x.localHandler.ServeHTTP(w, r)
 	} else {
-		x.site.serveStatusPage(w, r)
+		page, _ := x.statusPage()
+		x.site.serveStatusPage(page, w, r)
 	}
 }
 

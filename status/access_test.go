@@ -61,7 +61,7 @@ func TestAccessControl(t *testing.T) {
 	h := NewHandler(Config{Source: sampleSource, Allow: isAllowedAddr, Now: fixedNow})
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, path := range []string{"", "view.json", "live", "style.css", "nothing"} {
+			for _, path := range []string{"", "view.json", "style.css", "nothing"} {
 				r := httptest.NewRequest(http.MethodGet, "/backhand/"+path, nil)
 				r.RemoteAddr = tt.peer
 				for _, f := range tt.fields {
@@ -90,7 +90,7 @@ func repeat(word string, n int) string { return strings.Repeat(word+",", n-1) + 
 func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
 	h := NewHandler(Config{Source: sampleSource})
 	for peer, want := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.58.4.1:1": 403} {
-		r := httptest.NewRequest(http.MethodGet, "/backhand/live", nil)
+		r := httptest.NewRequest(http.MethodGet, "/backhand/style.css", nil)
 		r.RemoteAddr = peer
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)

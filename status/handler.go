@@ -30,11 +30,9 @@ type Config struct {
 	Metrics http.Handler
 	// Explain explains URLs entered on the page. If nil, the page has no such form.
 	Explain Explainer
-	// Ready returns an error while an agent that is up cannot serve yet. Optional.
+	// Ready returns an error unless the agent accepts requests. Anybody can read that, and cause the
+	// call. Optional.
 	Ready func(context.Context) error
-	// KeepsClients reports whether a drain applies only to the agent's web server, so that the agent
-	// can still be ready. Optional.
-	KeepsClients func() bool
 	// Now returns the current time. Default: time.Now.
 	Now func() time.Time
 }
@@ -47,8 +45,8 @@ type Config struct {
 //	live        200 while the process runs
 //	ready       200 if the agent accepts requests, 503 while it is starting, draining or stopping
 //
-// The TCP peer and every address in X-Forwarded-For, X-Real-Ip and Forwarded must be allowed.
-// Otherwise the response is 403, regardless of the path.
+// Except for live and ready, the TCP peer and every address in X-Forwarded-For, X-Real-Ip and
+// Forwarded must be allowed. Otherwise the response is 403.
 func NewHandler(cfg Config) http.Handler {
 	if cfg.Prefix == "" {
 		cfg.Prefix = DefaultPrefix
@@ -89,11 +87,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "no-referrer")
 	header.Set("Cross-Origin-Resource-Policy", "same-origin")
-	if reason := h.denialReason(r); reason != "" {
+	name, ok := strings.CutPrefix(r.URL.Path, h.cfg.Prefix)
+	if reason := h.denialReason(r); reason != "" && !(ok && (name == "live" || name == "ready")) {
 		writeText(w, http.StatusForbidden, reason)
 		return
 	}
-	name, ok := strings.CutPrefix(r.URL.Path, h.cfg.Prefix)
 	serve := h.endpoints[name]
 	if r.URL.Path+"/" == h.cfg.Prefix {
 		serve, ok = h.redirectToSlash, true
@@ -205,12 +203,6 @@ func (h *handler) serveLive(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) serveReady(w http.ResponseWriter, r *http.Request) {
-	keepsClients := h.cfg.KeepsClients != nil && h.cfg.KeepsClients()
-	_, info := h.cfg.Source()
-	if s := agentState(info.State); s == Leaving || (s == Draining && !keepsClients) {
-		writeText(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
-		return
-	}
 	if h.cfg.Ready != nil {
 		if err := h.cfg.Ready(r.Context()); err != nil {
 			writeText(w, http.StatusServiceUnavailable, err.Error())

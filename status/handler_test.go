@@ -1,7 +1,9 @@
 package status
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -124,15 +126,18 @@ func TestCustomPrefix(t *testing.T) {
 	}
 }
 
-func TestReadyFollowsTheState(t *testing.T) {
-	for state, want := range map[node.State]int{0: 200, node.Up: 200, node.Draining: 503, node.Leaving: 503} {
-		h := NewHandler(Config{Source: func() (*node.Snapshot, Info) { return sampleCluster(), Info{State: state} }})
-		if w := serveRequest(h, "GET", "/backhand/ready"); w.Code != want {
-			t.Errorf("%v: status %d, want %d", state, w.Code, want)
+func TestAnybodyMayProbe(t *testing.T) {
+	var notReady error
+	h := NewHandler(Config{
+		Source: sampleSource, Allow: func(netip.Addr) bool { return false }, Ready: func(context.Context) error { return notReady },
+	})
+	for _, want := range []int{200, 503} {
+		for path, want := range map[string]int{"ready": want, "live": 200, "": 403, "view.json": 403, "ready/": 403} {
+			if w := serveRequest(h, "GET", "/backhand/"+path); w.Code != want {
+				t.Errorf("%q: status %d, want %d", path, w.Code, want)
+			}
 		}
-		if w := serveRequest(h, "GET", "/backhand/live"); w.Code != 200 {
-			t.Errorf("%v: live returned %d, want 200", state, w.Code)
-		}
+		notReady = errors.New("starting")
 	}
 }
 

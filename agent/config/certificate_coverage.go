@@ -2,6 +2,7 @@ package config
 
 import (
 	"slices"
+	"strings"
 
 	"backhand/proxy"
 )
@@ -29,6 +30,38 @@ func (c *Config) certifiedNames() nameSet {
 		}
 	}
 	return names
+}
+
+// mayRedirectsWait reports whether a name can be served over HTTP until it has a certificate. It cannot
+// if a proxy has the certificates, or if that would get around an access rule.
+func (p *parser) mayRedirectsWait() bool {
+	for i, r := range p.cfg.Route {
+		isGuard := slices.ContainsFunc(accessKeys, p.routeTables[i].Has) || r.Answer >= 400
+		if isGuard && (len(r.Listen) > 0 || strings.Contains(r.When, "scheme")) {
+			return false
+		}
+	}
+	isBehindTLS := func(l listener) bool { return l.conf.BehindTLS }
+	return slices.ContainsFunc(p.listeners, listener.usesTLS) && !slices.ContainsFunc(p.listeners, isBehindTLS)
+}
+
+// LacksCertificateFile returns a function that reports whether visitors of a name could reach it over
+// HTTPS only with an automatic certificate. A name that no route lists may use any file. The result is
+// nil if redirects to HTTPS must not wait for a certificate.
+func (c *Config) LacksCertificateFile() func(name string) bool {
+	if !c.redirectsWait {
+		return nil
+	}
+	certified, listed := c.certifiedNames(), nameSet{}
+	for _, r := range c.Route {
+		for _, host := range r.Host {
+			listed[normalizeDNSName(host)] = true
+		}
+	}
+	return func(name string) bool {
+		isSite := listed.covers(name) && isOrderableHost(name)
+		return len(certified) == 0 || (isSite && !certified.covers(name))
+	}
 }
 
 // warnUncoveredSites warns about a route that is meant for HTTPS, but has no certificate for any of

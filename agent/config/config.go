@@ -54,8 +54,10 @@ type Config struct {
 
 	Access Access
 
-	closedSettings map[int][]string    // by route index; see ClosedSettings
-	uncoveredHosts map[string][]string // by their line in Warnings; see warnUncoveredSites
+	closedSettings          map[int][]string    // by route index; see ClosedSettings
+	redirectsWait           bool                // see mayRedirectsWait
+	refusesClientsByDefault bool                // see Listen.NoClients
+	uncoveredHosts          map[string][]string // by their line in Warnings; see warnUncoveredSites
 
 	redact func(string) string // nil if there is nothing to redact
 

@@ -17,6 +17,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/wire"
 )
 
 // hostEnv returns the Env of a simulated host. The host has a loopback interface, and the
@@ -357,13 +358,14 @@ func TestExamplesAreValid(t *testing.T) {
 			if !ok {
 				t.Fatal("this example has no host: add one above")
 			}
+			env = withExampleSecrets(env)
 			opt := ForRun()
 			if strings.HasPrefix(filepath.Base(f), "announce") {
 				opt = ForAnnounce()
 			}
 			c := mustParse(t, string(text), env, opt)
 			for _, w := range c.Warnings {
-				if !strings.Contains(w, "not authenticated") && !strings.Contains(w, "route.chain sorts") {
+				if !strings.Contains(w, "route.chain sorts") {
 					t.Errorf("unexpected warning %q", w)
 				}
 			}
@@ -371,14 +373,30 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 }
 
+// withExampleSecrets adds the files that the examples' READMEs create.
+func withExampleSecrets(e Env) Env {
+	const token = "0123456789abcdef0123456789abcdef"
+	files := map[string]string{
+		"/etc/backhand/keys": wire.NewKey(1).Line(), "/etc/backhand/tokens": "servers " + token + " balance,status,update",
+	}
+	readOther := e.ReadSecret
+	e.ReadSecret = func(name string) ([]byte, fs.FileMode, error) {
+		if text, ok := files[name]; ok {
+			return []byte(text + "\n"), 0o640, nil
+		}
+		return readOther(name)
+	}
+	return e
+}
+
 func TestSeedExampleIsTheSeed(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/examples/mod-backhand.toml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := mustParse(t, string(text), hostEnv("10.58.4.1/24"))
+	c := mustParse(t, string(text), withExampleSecrets(hostEnv("10.58.4.1/24")))
 	want := `cluster "web": node www1 at 10.58.4.1:80, without a local web server; 1 route; ` +
-		"beats go to 239.255.221.20:4445,1; listens on :80"
+		"beats go to 239.255.221.20:4445,1; listens on :80 and :4445"
 	if got := c.Summary(); got != want {
 		t.Errorf("Summary() = %s\nwant        %s", got, want)
 	}

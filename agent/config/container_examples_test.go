@@ -21,7 +21,7 @@ func TestContainerExamplesAreValid(t *testing.T) {
 	env := hostEnv("10.244.1.7/24")
 	env.LookupEnv = func(name string) (string, bool) {
 		value := map[string]string{
-			"POD_IP": "10.244.1.7", "POD_NETWORK": "10.244.0.0/16", "NODE_NETWORK": "10.58.4.0/24",
+			"POD_IP": "10.244.1.7", "POD_NETWORK": "10.244.0.0/16",
 		}[name]
 		return value, strings.Contains(manifests, name)
 	}

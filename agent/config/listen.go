@@ -45,8 +45,11 @@ type Listen struct {
 	// Mode sets the permissions of a Unix socket; connecting requires write access. Default: 0660.
 	Mode fs.FileMode
 
-	// NoClients is clients = false: only hops, agent traffic and the status path are accepted.
+	// NoClients is clients = false: only hops, agent traffic and the status path are accepted. That
+	// is the default for an agent that exchanges beats and has no route.
 	NoClients bool
+	// StatusAllow lists the networks that may open the status page here, besides [Status.Allow].
+	StatusAllow []netip.Prefix
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
 	// ToHTTPS redirects clients to HTTPS; see [proxy.Listener].
@@ -348,7 +351,9 @@ func (l listener) mayServeHTTPS() bool {
 func (p *parser) readListenPolicy(s *section, l *Listen) {
 	l.ToHTTPS = s.Enum("redirect", "", "https") != ""
 	l.ResponseFields = p.readHeaderEdits(s, "response_headers")
-	l.NoClients = !s.BoolOr("clients", true)
+	l.NoClients = !s.BoolOr("clients", p.cfg.Gossip.Alone() || len(p.routeTables) > 0)
+	p.cfg.refusesClientsByDefault = p.cfg.refusesClientsByDefault || (l.NoClients && !s.Has("clients"))
+	l.StatusAllow = p.readNetworks(s, "status_allow")
 	l.BehindTLS = s.Bool("behind_tls")
 	if l.BehindTLS && l.ToHTTPS {
 		p.Warnf(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+

@@ -67,6 +67,7 @@ func (l listener) differingSettings(o listener) (keys []string) {
 		"proxy_protocol":          slices.Equal(sorted(a.ProxyProtocol), sorted(b.ProxyProtocol)),
 		"redirect":                a.ToHTTPS == b.ToHTTPS,
 		"response_headers":        slices.Equal(normalizeEdits(a.ResponseFields), normalizeEdits(b.ResponseFields)),
+		"status_allow":            slices.Equal(sorted(a.StatusAllow), sorted(b.StatusAllow)),
 		"strict_sni":              a.StrictSNI == b.StrictSNI,
 	} {
 		if !same {

@@ -101,7 +101,7 @@ func TestListenEntriesConflict(t *testing.T) {
 	}
 	settings := strings.Fields(`behind_tls=true client_ca='/c/good.pem' clients=false connections=7
 		connections_per_address=7 http3=true min_tls=1.3 mode='0600' peers=false redirect='https'
-		proxy_protocol='10.0.0.0/8' response_headers={A='1'} strict_sni=true`)
+		proxy_protocol='10.0.0.0/8' response_headers={A='1'} strict_sni=true status_allow='10.0.0.0/8'`)
 	// The other fields are Address, Certificates, Auto and ClientCAs.
 	if reflect.TypeFor[Listen]().NumField() != len(settings)+4 {
 		t.Error("add the new field of Listen to differingSettings and to this test")

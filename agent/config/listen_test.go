@@ -149,7 +149,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 			[]string{"4: unknown setting listen.backlog: remove it; listen accepts address, " +
 				"behind_tls, certificates, client_ca, clients, connections, " +
 				"connections_per_address, http3, min_tls, mode, peers, proxy_protocol, redirect, " +
-				"response_headers, strict_sni"},
+				"response_headers, status_allow, strict_sni"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

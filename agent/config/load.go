@@ -169,6 +169,7 @@ func (p *parser) parse(top *section) {
 	p.readACME(top.Section("acme"))
 	p.readDNSFailover(top.Section("dns_failover"))
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
+	p.cfg.redirectsWait = p.mayRedirectsWait()
 	p.readStatus(p.statusTable)
 	p.readNotify(top.Section("notify"))
 	p.readLog(top.Section("log"))

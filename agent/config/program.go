@@ -3,6 +3,8 @@ package config
 import (
 	"path"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 // checkProgram reports whether the program that key names can be run. Reading it through the Env
@@ -21,9 +23,9 @@ func (p *parser) checkProgram(s *section, key, program, example string) bool {
 	case err != nil:
 		p.reportUnreadable(s, key, program, err)
 	case perm&0o111 == 0:
-		p.reportUnusable(s, key, program, "%s is not executable: run chmod +x %s", name, program)
+		p.reportUnusable(s, key, program, "%s is not executable: run chmod +x %s", name, node.ShellWord(program))
 	case perm&0o002 != 0:
-		p.reportUnusable(s, key, program, "%s can be changed by any user: run chmod o-w %s", name, program)
+		p.reportUnusable(s, key, program, "%s can be changed by any user: run chmod o-w %s", name, node.ShellWord(program))
 	default:
 		return true
 	}

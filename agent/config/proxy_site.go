@@ -26,11 +26,16 @@ func (c *Config) Site() (*proxy.Site, error) {
 	site.Routes = routes
 	site.Cookie = c.Cookie
 	site.HTTPSPort = c.HTTPSPort
+	site.NamedPages = c.CheckPages
 	site.ListsAllNames = c.listsAllNames()
 	site.StatusPath, site.StatusUsers = c.Status.Path, c.Status.Users
 	site.StatusAllow = append([]netip.Prefix{}, c.Status.Allow...)
 	for _, l := range c.Listen {
-		site.Listeners = append(site.Listeners, l.proxyListener())
+		listener := l.proxyListener()
+		if len(l.StatusAllow) > 0 {
+			listener.StatusAllow = slices.Concat(c.Status.Allow, l.StatusAllow)
+		}
+		site.Listeners = append(site.Listeners, listener)
 	}
 	for _, s := range c.Serve {
 		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, URL: s.Origin, Default: s.Default})

@@ -93,7 +93,7 @@ func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 	// These defaults depend on the host, on another setting or on the request.
 	computed := []string{
 		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.buffer",
-		"route.retry_404", "route.sticky",
+		"route.retry_404", "route.sticky", "listen.clients",
 	}
 	rows, defaults := loadReference(t)
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {

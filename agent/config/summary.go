@@ -54,7 +54,11 @@ func (c *Config) listenerSummary() string {
 	for i, l := range c.Listen {
 		all[i] = l.String()
 	}
-	return "; listens on " + strings.Join(all, " and ")
+	text := "; listens on " + strings.Join(all, " and ")
+	if c.refusesClientsByDefault {
+		text += ", only for load balancers unless you add clients = true to [[listen]]"
+	}
+	return text
 }
 
 // String returns the address followed by notable options, such as ":443 (TLS, no peers)".

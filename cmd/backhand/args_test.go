@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"backhand/gossip/node"
 )
 
 func TestNormalizeArgs(t *testing.T) {
@@ -90,7 +92,7 @@ func TestShellCompletion(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"$(id)", "`id`", "a b", "-x", "a\n", "*", ""} {
-		if shellSafeName.MatchString(name) {
+		if node.IsPlainName(name) {
 			t.Errorf("a shell is offered %q", name)
 		}
 	}

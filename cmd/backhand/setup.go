@@ -38,8 +38,9 @@ func setupCommand() *cli.Command {
 			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
 			"--peer has a public address, requests between agents use TLS.\n\n" +
-			"With --announce, the web server is not changed, and load balancers connect to it " +
-			"directly.\n\n" +
+			"With --origin, setup edits a local nginx or Apache to pass on each visitor's address " +
+			"and scheme. With --announce, the web server is not changed, and load balancers " +
+			"connect to it directly.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
 			"of --origin. HTTPS sites with certificates from certbot move too. It applies the " +
 			"changes only with --move or after you type \"yes\". It adds the new ports, starts " +
@@ -71,9 +72,8 @@ func setupCommand() *cli.Command {
 				Usage: "make this host a member whose web server keeps its port; the agent does not proxy",
 			},
 			&cli.BoolFlag{
-				Name: "no-clients",
-				Usage: "accept requests only from load balancers, so that clients cannot bypass " +
-					"their access rules",
+				Name:  "no-clients",
+				Usage: "accept requests only from load balancers, even after --move",
 			},
 			&cli.StringSliceFlag{
 				Name:  "shared",

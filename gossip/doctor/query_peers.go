@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip"
 	"backhand/gossip/node"
 )
 
@@ -79,13 +80,8 @@ func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	if p.TLS || ex.opt.AgentTLS {
 		scheme = "https://"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+p.Addr.String()+ex.opt.Page+"view.json", nil)
-	if err != nil {
-		a.Error = err.Error()
-		return a
-	}
 	start := time.Now()
-	res, err := client.Do(req)
+	res, err := FetchStatus(ctx, client, scheme, p.Addr, ex.opt.Page)
 	if err != nil {
 		a.Error = shortErrorText(err)
 		return a
@@ -100,6 +96,31 @@ func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 		a.Error = "the response is not an agent's status page"
 	}
 	return a
+}
+
+// StatusPort is the TCP port on which setup opens the status page to a private network. It has the
+// number of the port for beats.
+const StatusPort = gossip.DefaultPort
+
+// FetchStatus requests the JSON of the status page at a peer's address. If that is forbidden, it
+// tries [StatusPort].
+func FetchStatus(ctx context.Context, client *http.Client, scheme string, peer netip.AddrPort, page string) (*http.Response, error) {
+	get := func(scheme string, at netip.AddrPort) (*http.Response, error) {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+at.String()+page+"view.json", nil)
+		if err != nil {
+			return nil, err
+		}
+		return client.Do(req)
+	}
+	res, err := get(scheme, peer)
+	if err != nil || res.StatusCode != http.StatusForbidden {
+		return res, err
+	}
+	other, err := get("http://", netip.AddrPortFrom(peer.Addr(), StatusPort))
+	if err != nil {
+		return res, nil
+	}
+	return other, res.Body.Close()
 }
 
 // newHTTPClient returns a client that, like an agent, connects from this node's address and uses

@@ -213,7 +213,7 @@ var (
 		Name: "map",
 		Meaning: "The status page is reachable only from its own host. This is information, not a " +
 			"fault.",
-		Fix:           "Add the operators' network to `status.allow`.",
+		Fix:           "Give it [a port of its own](../monitoring.md#the-status-page).",
 		IsInformation: true,
 	})
 	MixedReleases = declare(Kind{

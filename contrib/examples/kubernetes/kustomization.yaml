@@ -10,4 +10,4 @@ configMapGenerator:
   - name: backhand-config
     files: [front.toml, member.toml]
   - name: backhand-networks # set both to the networks of your cluster
-    literals: [POD_NETWORK=10.244.0.0/16, NODE_NETWORK=10.58.4.0/24]
+    literals: [POD_NETWORK=10.244.0.0/16]

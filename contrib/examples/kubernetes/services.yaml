@@ -15,7 +15,7 @@ metadata:
   name: front
 spec:
   type: LoadBalancer
-  externalTrafficPolicy: Local # keeps the client's address, which status.allow relies on
+  externalTrafficPolicy: Local # keeps the client's address
   selector: { app: front }
   ports:
     - { name: http, port: 80, targetPort: 8080 }

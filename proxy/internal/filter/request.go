@@ -80,6 +80,8 @@ type Site struct {
 	ProxyDetector rate.ProxyDetector        // finds an undeclared proxy among limited clients
 	Users         map[string]*htpasswd.File // by path
 	HashSlots     *htpasswd.HashLimiter
+
+	AwaitsCertificate func(name string) bool // see proxy.Site; may be nil
 }
 
 // IsAnyClient reports whether the request is hypothetical and names no client.

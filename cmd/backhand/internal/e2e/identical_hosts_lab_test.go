@@ -68,7 +68,7 @@ func startIdenticalHosts(t *testing.T, more string) *identicalHosts {
 	// Network namespaces share the host name and the disk.
 	c.file = c.write("backhand.toml", strings.NewReplacer(
 		"[node]\n", fmt.Sprintf("[node]\nname = '${NAME}'\nstate_dir = '%s/${NAME}'\n", c.dir),
-		"[gossip]\n", fmt.Sprintf("[gossip]\nkeys = %q\n", c.write("keys", wire.NewKey(1).Line()+"\n")),
+		"/etc/backhand/keys", c.write("keys", wire.NewKey(1).Line()+"\n"),
 	).Replace(readExampleFrom(t, "everyone-both.toml", "cluster"))+more)
 	for _, host := range l.Hosts()[:3] {
 		h := startPHPHost(t, host)

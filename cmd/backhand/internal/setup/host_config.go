@@ -17,7 +17,6 @@ import (
 	"text/template"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
 )
 
 // hostConfig holds the choices from which a host's first configuration file is generated.
@@ -31,6 +30,7 @@ type hostConfig struct {
 	Hosts         []config.Host // empty to use multicast
 	Multicast     bool          // is used although there are Hosts, which are then the load balancers
 	Subnet        netip.Prefix  // is accepted besides Hosts; may be unset
+	StatusPort    uint16        // on which Subnet may open the status page; 0 for none
 	KeyFile       string        // empty for a cluster without keys
 	IncludeDir    string        // the directory for further files; empty for none
 	Origin        string        // empty if the host has no web server
@@ -91,11 +91,10 @@ func (c hostConfig) Accept() (networks []string) {
 	return networks
 }
 
-// StatusAllow returns the value of status.allow. A public subnet has other tenants.
+// StatusAllow returns the value of status.allow, which applies on the site's ports too. It has no
+// network, because a router that forwards those ports may replace each visitor's address with its own.
 func (c hostConfig) StatusAllow() []string {
-	if node.IsPublicAddr(c.Subnet.Addr()) {
-		c.Subnet = netip.Prefix{}
-	}
+	c.Subnet = netip.Prefix{}
 	return append([]string{"localhost"}, c.Accept()...)
 }
 
@@ -163,8 +162,8 @@ address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
 # Clients must use the load balancers, where the access rules apply.
 clients = false
 {{else if not .Balancer -}}
-# Clients that connect here bypass the access rules of the load balancers. To reject them:
-# clients = false
+# Clients that connect here bypass the access rules of the load balancers. false rejects them.
+clients = true
 {{end}}{{end -}}
 {{with .Domains -}}
 redirect = "https"
@@ -225,9 +224,15 @@ farm = {{toml .HTTPSFarm}}
 # ` + sharedComment + `
 [addresses]
 shared = {{toml .Shared}}
-{{end}}{{if not .Announce}}
+{{end}}{{if not .Announce}}{{if and .StatusPort (not .Trial)}}
+# The status page has a port of its own, so that forwarding the site's ports does not publish it.
+[[listen]]
+address = ":{{.StatusPort}}"
+clients = false
+status_allow = [{{toml .Subnet.String}}]
+{{end}}
 [status]
-# The addresses that may view the status page at /backhand/.
+# The addresses that may view the status page at /backhand/, on any port.
 allow = {{toml .StatusAllow}}
 {{end}}
 {{- define "https" -}}

@@ -123,7 +123,7 @@ func describeFirewallRules(rules string, port uint16) string {
 	case strings.Contains(rules, "firewalld"):
 		name = "firewalld"
 	}
-	return fmt.Sprintf("%s: allow TCP port %d and, from the other hosts, UDP port 4445 and IGMP",
+	return fmt.Sprintf("%s: allow TCP port %d and, from the other hosts, TCP and UDP port 4445 and IGMP",
 		name, port)
 }
 

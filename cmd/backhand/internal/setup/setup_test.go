@@ -106,13 +106,11 @@ func TestGuessAddress(t *testing.T) {
 	}
 }
 
-func TestStatusPageIsNotOpenedToPublicNetwork(t *testing.T) {
-	for subnet, want := range map[string]string{
-		"203.0.113.0/24": `["localhost"]`, "10.58.4.0/24": `["localhost","10.58.4.0/24"]`,
-	} {
-		if text := (hostConfig{Subnet: netip.MustParsePrefix(subnet)}).TOML(); !strings.HasSuffix(text, "allow = "+want+"\n") {
-			t.Error(text)
-		}
+func TestStatusPageIsNotOpenedToANetworkOnTheSitesPort(t *testing.T) {
+	text := hostConfig{Subnet: netip.MustParsePrefix("10.58.4.0/24"), StatusPort: 4445}.TOML()
+	const listener = "address = \":4445\"\nclients = false\nstatus_allow = [\"10.58.4.0/24\"]\n"
+	if !strings.HasSuffix(text, "\nallow = [\"localhost\"]\n") || !strings.Contains(text, listener) {
+		t.Error(text)
 	}
 }
 

@@ -66,8 +66,8 @@ func (r *sitemapReport) add(_, page *url.URL, skip string) {
 func (w *wizard) findSitemap(site config.Site) (path string) {
 	hosts := slices.Sorted(slices.Values(site.ExactNames()))
 	if len(hosts) == 0 {
-		fmt.Fprintf(w.out, "Only visited pages of the farm %s get copies, because a sitemap needs the site's name.\n"+
-			"Give it with 'backhand setup --domain NAME', or see copies.md in the manual.\n", site.Farm)
+		fmt.Fprintf(w.out, "A sitemap of the farm %s needs the site's name: give it with 'backhand setup --domain NAME'.\n", site.Farm)
+		w.printUnlistedPages(site)
 		return ""
 	}
 	origin, err := w.findOrigin(site.Farm, hosts[0])
@@ -96,7 +96,15 @@ func (w *wizard) findSitemap(site config.Site) (path string) {
 		}
 	}
 	w.printSitemap(best)
+	w.printUnlistedPages(site)
 	return ""
+}
+
+// printUnlistedPages says which pages of a site get copies without a sitemap.
+func (w *wizard) printUnlistedPages(site config.Site) {
+	pages := slices.Compact(slices.Sorted(slices.Values(append([]string{"/"}, w.parsed.CheckPages[site.Farm]...))))
+	fmt.Fprintf(w.out, "Pages that get copies once they are visited: %d (%s). So does any that the application\n"+
+		"marks as public in Cache-Control; see copies.md in the manual.\n", len(pages), strings.Join(pages, " "))
 }
 
 func (w *wizard) printSitemap(r sitemapReport) {
@@ -104,10 +112,10 @@ func (w *wizard) printSitemap(r sitemapReport) {
 	case r.pages > 0:
 		fmt.Fprintf(w.out, "Pages that get copies without a visitor, from the sitemaps at %s: %d\n", name, r.pages)
 	case len(r.skipped) > 0:
-		fmt.Fprintf(w.out, "Only visited pages get copies, because the agent could use no page of the sitemaps at %s.\n", name)
+		fmt.Fprintf(w.out, "The agent could use no page of the sitemaps at %s.\n", name)
 		r.problem = ""
 	default:
-		fmt.Fprintf(w.out, "Found no sitemap of %s, so only visited pages get copies; see copies.md in the manual.\n", r.Hosts[0])
+		fmt.Fprintf(w.out, "Found no sitemap of %s.\n", r.Hosts[0])
 		r.problem = r.Path + ": " + r.problem
 	}
 	for _, s := range r.skipped {

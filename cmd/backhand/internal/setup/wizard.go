@@ -247,6 +247,7 @@ func (w *wizard) startAndVerify() error {
 	}
 	w.printEdgeSteps()
 	w.printOtherHostCommands()
+	w.printWayToMap()
 	w.warnAboutStoppedWebServers()
 	return nil
 }

@@ -233,8 +233,7 @@ func (w *wizard) describeEncryption() error {
 	case !w.config.HopTLS:
 		fmt.Fprintln(w.out, clearText+"omit --no-keys")
 	default:
-		fmt.Fprintln(w.out, "\nThe cluster has public addresses, so requests between agents will use TLS.\n"+
-			"Agents of version 1.4 or older do not accept them: upgrade those first.")
+		fmt.Fprintln(w.out, "\nThe cluster has public addresses, so requests between agents will use TLS.")
 	}
 	if !node.IsPublicAddr(w.address.Addr()) {
 		fmt.Fprintf(w.out, "The other hosts must reach this one at %v. If it is behind NAT, see "+

@@ -136,7 +136,7 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string,
 	hosts := sites
 	if len(hosts) == 0 {
 		hosts = append(slices.Clone(domains), "", "localhost")
-		if name, err := os.Hostname(); err == nil && shellSafeWord.MatchString(name) {
+		if name, err := os.Hostname(); err == nil && node.IsPlainName(name) {
 			hosts = append(hosts, name)
 		}
 	}

@@ -95,14 +95,15 @@ func fetchPeerView(ctx context.Context, peer netip.AddrPort, agentTLS *tls.Confi
 	const maxViewSize = 16 << 20
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+peer.String()+"/backhand/view.json", nil)
-	if err != nil {
-		return nil, err
-	}
+	scheme := "http://"
 	if agentTLS != nil {
-		req.URL.Scheme = "https"
+		scheme = "https://"
 	}
-	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: agentTLS}).RoundTrip(req)
+	client := &http.Client{
+		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: agentTLS},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	res, err := doctor.FetchStatus(ctx, client, scheme, peer, status.DefaultPrefix)
 	if err != nil {
 		return nil, err
 	}

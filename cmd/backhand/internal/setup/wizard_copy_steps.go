@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
+	"backhand/gossip/node"
 	"backhand/status"
 )
 
@@ -103,10 +104,10 @@ func groupByRole(view *status.View) (alike, others []netip.Addr) {
 // starts or reloads its agent.
 func (w *wizard) copyCommand(host string) string {
 	dir := filepath.Dir(w.opt.ConfigPath)
-	parent := filepath.Dir(dir)
+	parent := node.ShellWord(filepath.Dir(dir))
 	remote := "sudo tar -x -C " + parent + " && sudo systemctl enable backhand && sudo systemctl reload-or-restart backhand"
 	if len(w.parsed.Addresses.Shared) > 0 {
 		remote += " && sudo systemctl enable --now backhand-addresses"
 	}
-	return fmt.Sprintf("sudo tar -c -C %s %s | ssh %s %s", parent, filepath.Base(dir), host, shellQuote(remote))
+	return fmt.Sprintf("sudo tar -c -C %s %s | ssh %s %s", parent, node.ShellWord(filepath.Base(dir)), host, node.ShellWord(remote))
 }

@@ -3,7 +3,7 @@ package setup
 import (
 	"cmp"
 	"fmt"
-	"regexp"
+	"net/netip"
 	"strings"
 
 	"backhand/gossip/node"
@@ -34,7 +34,7 @@ func (w *wizard) printStartCommands() {
 		fmt.Fprintln(w.out, "  systemctl", strings.Join(w.enableArgs(), " "))
 		return
 	}
-	file := shellQuote(w.opt.ConfigPath)
+	file := node.ShellWord(w.opt.ConfigPath)
 	fmt.Fprintln(w.out, "  backhand run --config", file)
 	if len(w.config.Shared) > 0 {
 		fmt.Fprintln(w.out, "  backhand addresses --config", file, "   # at the same time, as root")
@@ -80,7 +80,7 @@ func (w *wizard) printOtherHostCommands() {
 				member+" --no-clients"+start, cfg.KeyFile)
 		case !cfg.NoClients: // otherwise it has the same roles
 			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
-				"and --no-clients if only the load balancers may reach it)", member+start, cfg.KeyFile)
+				"and then --no-clients if only the load balancers may reach it)", member+start, cfg.KeyFile)
 		}
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
 			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
@@ -104,13 +104,24 @@ func (w *wizard) printOtherHostCommands() {
 	} else if len(w.hosts) > 0 {
 		fmt.Fprintln(w.out, "To add a host that --peer does not list, run 'backhand setup --add-peer ADDRESS'.")
 	}
-	switch {
+	fmt.Fprintln(w.out, "Then run 'backhand status'.")
+}
+
+// printWayToMap says how an operator's browser reaches the status page.
+func (w *wizard) printWayToMap() {
+	switch cfg := &w.config; {
 	case cfg.Announce:
-		fmt.Fprintln(w.out, "Then run 'backhand status', or open /backhand/ on a load balancer.")
-	case node.IsPublicAddr(cfg.Address.Addr()): // status.allow has only the hosts themselves
-		fmt.Fprintln(w.out, "Then run 'backhand status'.")
+		fmt.Fprintln(w.out, "The cluster map is on the load balancers.")
+	case cfg.StatusPort != 0:
+		fmt.Fprintf(w.out, "The cluster map is at http://%v/backhand/, for the network %v.\n",
+			netip.AddrPortFrom(cfg.Address.Addr(), cfg.StatusPort), cfg.Subnet)
 	default:
-		fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at http://%v/backhand/\n", cfg.Address)
+		host := "HOST"
+		if !cfg.Standalone {
+			host = cfg.Address.Addr().String()
+		}
+		fmt.Fprintf(w.out, "The cluster map is at http://localhost:8000/backhand/ while this runs on your computer:\n"+
+			"  ssh -N -L 8000:localhost:%d %s\n", cfg.Address.Port(), host)
 	}
 }
 
@@ -121,7 +132,7 @@ func (w *wizard) printCommand(title, flags string, secretFiles ...string) {
 	if w.config.KeyFile != "" {
 		files := ""
 		for _, file := range secretFiles {
-			files += " " + shellQuote(file)
+			files += " " + node.ShellWord(file)
 		}
 		command = "sudo cat" + files + " | " + command + " --keys -"
 	} else if !w.config.Standalone {
@@ -179,17 +190,8 @@ func (w *wizard) balancerFlags() string {
 func formatFlag(name string, values ...string) (text string) {
 	for _, v := range values {
 		if v != "" {
-			text += " --" + name + " " + shellQuote(shellQuote(v)) // local and remote shell
+			text += " --" + name + " " + node.ShellWord(node.ShellWord(v)) // local and remote shell
 		}
 	}
 	return text
-}
-
-var shellSafeWord = regexp.MustCompile(`^[\w./:@+-]+$`)
-
-func shellQuote(s string) string {
-	if shellSafeWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

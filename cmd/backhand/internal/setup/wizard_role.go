@@ -6,6 +6,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"backhand/gossip/doctor"
+	"backhand/gossip/node"
 )
 
 // inspectHost detects and prints the host's address, port usage and firewall status.
@@ -58,6 +61,13 @@ func (w *wizard) chooseRole() error {
 			"unused address", cfg.Address.Addr())
 	case !cfg.Balancer && len(cfg.Shared) > 0:
 		return usagef("setup: only load balancers can share addresses: add --balancer")
+	}
+	// A web server that has the agent's port has direct visitors, which must keep their site.
+	cfg.NoClients = cfg.NoClients || (!cfg.Balancer && w.portOwner == "" && w.input == nil)
+	// A public subnet has other tenants.
+	isFree := findPortOwner(netip.AddrPortFrom(loopback, doctor.StatusPort)) == "" && cfg.Address.Port() != doctor.StatusPort
+	if cfg.Subnet.IsValid() && !node.IsPublicAddr(cfg.Subnet.Addr()) && isFree {
+		cfg.StatusPort = doctor.StatusPort
 	}
 	cfg.Origin = completeOrigin(cfg.Origin)
 	for _, server := range w.opt.Servers {

@@ -70,7 +70,7 @@ func readPrivateFile(name string) ([]byte, error) {
 	text, mode, err := env.ReadSecret(name)
 	if err == nil && mode&0o027 != 0 {
 		err = fmt.Errorf("the file has mode %04o, which lets other users read it or its group write it: "+
-			"run chmod 640 %s; if it may have been exposed, create a new key", mode.Perm(), name)
+			"run chmod 640 %s; if it may have been exposed, create a new key", mode.Perm(), node.ShellWord(name))
 	}
 	return text, err
 }

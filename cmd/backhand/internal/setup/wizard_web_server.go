@@ -11,6 +11,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/doctor"
+	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
 
@@ -158,7 +159,7 @@ func CheckWebServers(ctx context.Context, cfg *config.Config) (results []doctor.
 			r.Do = strings.Join(strings.Fields(err.Error()), " ") + "; see applications.md in the manual"
 		case len(e.edits) > 0:
 			r.Text = server + " does not pass on all of the visitor's address, scheme and host name"
-			r.Do = fmt.Sprintf("to edit it, run: backhand setup --origin %s --farm %s", shellQuote(serve.Origin.String()), serve.Farm)
+			r.Do = fmt.Sprintf("to edit it, run: backhand setup --origin %s --farm %s", node.ShellWord(serve.Origin.String()), serve.Farm)
 		default:
 			r.State, r.Text = doctor.OK, server+" passes on the visitor's address, scheme and host name"
 		}

@@ -24,6 +24,10 @@ func (h HTTPS) Admit(r *filter.Request) error {
 	if r.Scheme == "https" || isACMEChallenge(r.Path.Raw) {
 		return nil
 	}
+	// A proxy in front has its own certificate.
+	if awaits := r.Site.AwaitsCertificate; awaits != nil && !r.Client.PeerTrusted && awaits(r.Host) {
+		return nil
+	}
 	host := r.Client.Host
 	if !h1.ValidHost([]byte(host)) { // X-Forwarded-Host is not validated
 		host = r.Host
