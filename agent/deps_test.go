@@ -299,8 +299,8 @@ var restrictedImports = []struct {
 	},
 	{
 		"procfs", func(i string) bool { return strings.HasPrefix(i, "github.com/prometheus/procfs") },
-		func(p string) bool { return p != "gossip/sampler" },
-		"only gossip/sampler reads /proc",
+		func(p string) bool { return p != "gossip/sampler" && p != "cmd/backhand/internal/setup" },
+		"only gossip/sampler measures the host, and setup finds its web server",
 	},
 	{
 		"the network or the system", func(i string) bool { return slices.Contains([]string{"net/http", "os", "syscall"}, i) },

@@ -266,6 +266,9 @@ func TestAgentFetchesOnlyWhatItCouldStore(t *testing.T) {
 			}
 		}
 		inCopiedSite(t, edit, func(t *testing.T, s *copiedSite) {
+			site := s.copyingSite(edit)
+			site.NamedPages = map[string][]string{"web": {"/download"}}
+			s.front.SetSite(site)
 			s.run(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set(tc.name, tc.value)
 				servePath(w, r)

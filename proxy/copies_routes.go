@@ -52,6 +52,11 @@ func (h *Handler) findKeep(k copies.Key, before time.Duration) time.Duration {
 	return 0
 }
 
+// isNamedPage implements copies.Options.IsNamed.
+func (h *Handler) isNamedPage(k copies.Key) bool {
+	return k.IsPage && slices.Contains(h.site.Load().NamedPages[k.Farm], k.Target)
+}
+
 // locateURL implements copies.Options.Locate.
 func (h *Handler) locateURL(u *url.URL, isPage bool) copies.Destination {
 	s := h.site.Load()

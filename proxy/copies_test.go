@@ -36,6 +36,8 @@ type copiedSite struct {
 	visits  atomic.Int32 // requests of clients that have reached the application
 	fetches atomic.Int32
 	clients atomic.Uint32
+
+	isUnmarked atomic.Bool // its responses do not say that they are public
 }
 
 func (s *copiedSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -43,6 +45,9 @@ func (s *copiedSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fetches.Add(1)
 	} else {
 		s.visits.Add(1)
+	}
+	if !s.isUnmarked.Load() {
+		w.Header().Set("CDN-Cache-Control", "public")
 	}
 	w.Header().Set("Content-Type", "text/html")
 	if strings.HasSuffix(r.URL.Path, ".css") {
@@ -609,7 +614,7 @@ func TestExplainSaysWhyThereIsNoCopy(t *testing.T) {
 			"/page": "5s old", "/account": "status 403", "/?Cache-Control=no-store": "no-store", "/?Vary=*": "Vary: *",
 			"/?Set-Cookie=a": "not for a crowd, because it sets a cookie",
 		} {
-			if got := s.explainCopy(target); !strings.Contains(got, "fewer than two networks") {
+			if got := s.explainCopy(target); !strings.Contains(got, "not in the sitemap") {
 				t.Errorf("before a visit of %s: %q", target, got)
 			}
 			s.nominate(target)

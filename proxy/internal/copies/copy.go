@@ -36,6 +36,7 @@ type Copy struct {
 	crc     uint32
 	digest  [sha256.Size]byte
 
+	embeds    []urlHash // see findEmbeds
 	mediaType string
 	vary      []string // in lower case
 	// whyPersonal says why only an outage justifies showing it to others. It is "" for a public one.
@@ -69,8 +70,8 @@ func (c *Copy) size() int {
 	if c == nil {
 		return 0
 	}
-	const structSize, fieldSize = 256, 64
-	size := structSize + cap(c.gzipped)
+	const structSize, fieldSize, embedSize = 256, 64, 32
+	size := structSize + cap(c.gzipped) + embedSize*len(c.embeds)
 	for _, f := range c.header {
 		size += fieldSize + len(f.Name) + len(f.Value)
 	}

@@ -1,12 +1,13 @@
 // Package copies implements keep_copies: saved pages that replace an error or a queue.
 //
 // No response to a client is stored, so a client's credentials, headers and address cannot get into
-// a copy. Clients only nominate a URL, by asking for it from two networks, and so does a sitemap.
-// The proxy then requests it anonymously, through all routes and access rules.
+// a copy. Clients only nominate a published URL, by asking for it from two networks, and so does a
+// sitemap. The proxy then requests it anonymously, through all routes and access rules.
 //
 // The proxy describes each request that it has admitted as a [Visit], and runs each [Fetch].
 //
 //	request.go    which requests may use which copy
+//	published.go  which URLs the agent may request
 //	copy.go       which responses become a copy, and how it is sent
 //	store.go      the entries and their memory
 //	fetch.go      the agent's own requests

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+const whyUnpublished = "it is not in the sitemap or in check_pages, no copy embeds it, and no response " +
+	"has marked it as public in Cache-Control"
+
 // Explain says whether a URL has a copy, and if not, why. It changes nothing.
 func (s *Store) Explain(r Request) string {
 	s.mu.Lock()
@@ -20,6 +23,8 @@ func (s *Store) Explain(r Request) string {
 	switch flaw := cmp.Or(own.flaw, other.flaw); {
 	case e == nil && flaw != noFlaw:
 		return "none, because " + flawRefusals[flaw].Error()
+	case !e.isCrowded(r.Start) && !own.isPublic && !other.isPublic && !s.isPublished(r.Key, e) && !s.isPublished(k, e):
+		return "none, because " + whyUnpublished
 	case e == nil && !own.isNominated && !other.isNominated:
 		return "none, because fewer than two networks have asked this agent for the URL, and it has not taken it from a sitemap so far"
 	case e == nil:

@@ -150,6 +150,9 @@ func (f *Fetch) Complete() error {
 	if f.err == nil {
 		f.copy, f.err = f.recorder.finish()
 	}
+	if f.err == nil && f.recorder.encoder != nil {
+		f.copy.findEmbeds(f.Key)
+	}
 	return f.err
 }
 

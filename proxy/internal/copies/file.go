@@ -80,7 +80,7 @@ func (s *Store) listSaved() (all []savedCopy) {
 		if e.forward != nil {
 			c, forwardTo = e.forward.page, &e.forward.to
 		}
-		if c == nil || e.isWithheld {
+		if c == nil || e.isWithheld || !s.isPublished(e.key, e) {
 			continue
 		}
 		saved := savedCopy{
@@ -127,6 +127,7 @@ func (s *Store) Restore(r io.Reader, sitemaps []Sitemap) error {
 		if err != nil {
 			return err
 		}
+		saved.copy.findEmbeds(saved.Key)
 		s.restore(saved)
 	}
 }
@@ -153,6 +154,7 @@ func (s *Store) restore(saved savedCopy) {
 	const clockError = time.Minute
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.sweptAt = s.opt.Now() // the page that embeds this file may follow
 	c, share, spelling := saved.copy, &s.opt.Memory.Copies, ""
 	saved.Key, spelling = saved.Key.Normalize()
 	keep, age := s.opt.Keep(saved.Key, saved.Keep), s.opt.Now().Sub(c.at)
@@ -175,6 +177,7 @@ func (s *Store) restore(saved savedCopy) {
 	if saved.ForwardTo != nil {
 		to, _ := saved.ForwardTo.Normalize()
 		e.forward, e.whyMissing = &forward{to, c}, "it redirects"
+		s.updateEmbedded(e)
 	} else {
 		s.setCopy(e, c)
 	}

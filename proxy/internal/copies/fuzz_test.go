@@ -93,7 +93,8 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record, rest []byte) {
 		restore := func(file []byte) (*Store, error) {
 			s := NewStore(Options{
-				Memory: memory.NewBudget(0), Now: func() time.Time { return now },
+				IsNamed: func(Key) bool { return true },
+				Memory:  memory.NewBudget(0), Now: func() time.Time { return now },
 				Keep: func(_ Key, before time.Duration) time.Duration { return before },
 			})
 			return s, s.Restore(bytes.NewReader(file), nil)

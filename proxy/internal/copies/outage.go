@@ -50,7 +50,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	flaw := findFlaw(res)
 	if !v.Head.Has(h1.Cookie) { // many applications send no-store only to their users
 		if d, tag := s.findDemand(v.Key); d.tag == tag {
-			d.flaw = flaw
+			d.flaw, d.isPublic = flaw, isPublic(res.Fields)
 		}
 		if flaw == noStore {
 			v.raiseDoubt(res, now)
@@ -61,7 +61,7 @@ func (v *Visit) Observe(res *h1.Response, wait time.Duration, metQueue bool, now
 	if res.Status == http.StatusNotModified { // it has no type
 		isUsable = v.Key.IsPage || v.isSubresource
 	}
-	isWanted := v.isNominated && isUsable && flaw == noFlaw
+	isWanted := v.isNominated && isUsable && flaw == noFlaw && (s.isPublished(v.Key, e) || isPublic(res.Fields))
 	mayBeEmpty := !v.Key.IsPage && (v.IsDown || f.isFailing) // as MediaWiki sends its styles without a database
 	isBadTime := v.IsQueued || metQueue || mayBeEmpty
 	if isWanted && !isBadTime {
@@ -142,6 +142,7 @@ func (s *Store) recordFetch(f *Fetch, c *Copy, r Result, err error, now time.Tim
 		s.recordRefusal(e, r.Status)
 		if r.IsRoutedAlike {
 			e.forward = f.forward
+			s.updateEmbedded(e)
 		}
 	default:
 		e.whyMissing, e.retryAt = err.Error(), now.Add(afterFailure)
@@ -167,7 +168,7 @@ func (v *Visit) FindForOutage(now time.Time) *Copy {
 
 func (v *Visit) findForOutage(now time.Time) *Copy {
 	e := v.store.entries[v.Key]
-	if e == nil || e.isWithheld {
+	if e == nil || e.isWithheld || !v.store.isPublished(v.Key, e) {
 		return nil
 	}
 	c := cmp.Or(e.copy, v.store.findForward(e, now))

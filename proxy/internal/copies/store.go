@@ -28,6 +28,8 @@ type Options struct {
 	Farm  func(name string) FarmState
 	// Locate routes an anonymous request for a URL, whose scheme may be empty.
 	Locate func(u *url.URL, isPage bool) Destination
+	// IsNamed reports whether the configuration names a page.
+	IsNamed func(Key) bool
 	// Keep returns the keep_copies that now applies to an entry, or 0 if it could not be fetched.
 	Keep func(k Key, before time.Duration) time.Duration
 }
@@ -54,6 +56,8 @@ type Store struct {
 	usable  map[site]int // of those, the ones that were not withheld at the last call of Stats
 	stats   Stats
 
+	embedded map[urlHash]int32 // by how many entries; see updateEmbedded
+
 	// These have the entries, the latest in use first. Pages, styles and scripts are essential.
 	essentials, others list.List
 	essentialBytes     int64
@@ -75,7 +79,7 @@ type Stats struct {
 
 // NewStore returns an empty Store.
 func NewStore(opt Options) *Store {
-	s := &Store{opt: opt, entries: map[Key]*entry{}, farms: map[string]*farm{}, held: map[site]int{}}
+	s := &Store{opt: opt, entries: map[Key]*entry{}, farms: map[string]*farm{}, held: map[site]int{}, embedded: map[urlHash]int32{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -95,10 +99,11 @@ type entry struct {
 	priority priority
 	listing
 
-	copy       *Copy    // may be nil
-	forward    *forward // may be set without a copy
-	whyMissing string   // without a copy
-	epoch      int      // advances with each doubt or refusal, which voids the running fetches
+	copy       *Copy     // may be nil
+	forward    *forward  // may be set without a copy
+	embeds     []urlHash // as counted in Store.embedded
+	whyMissing string    // without a copy
+	epoch      int       // advances with each doubt or refusal, which voids the running fetches
 	isFetching bool
 	retryAt    time.Time // after a fetch without a copy
 	crowd      *crowd    // may be nil
@@ -117,6 +122,7 @@ type demand struct {
 	period       uint32 // see countRequest
 	requests     uint16
 	isNominated  bool // a second network has asked
+	isPublic     bool // the last response was
 	flaw         flaw // of the last response to a client without cookies
 }
 
@@ -239,6 +245,7 @@ func (s *Store) setCopy(e *entry, c *Copy) {
 		delete(s.held, site)
 	}
 	e.copy, e.forward = c, nil
+	s.updateEmbedded(e)
 	if c == nil && e.crowd != nil {
 		e.crowd.shared = nil
 	}
@@ -321,10 +328,15 @@ func (s *Store) update(now time.Time) {
 	}
 	s.sweptAt = now
 	for _, e := range s.entries {
-		if e.source == nil && now.Sub(e.usedAt) > e.keep {
+		switch awaitsCheck := e.isChanged || e.waiting != nil; {
+		case e.source == nil && now.Sub(e.usedAt) > e.keep:
 			s.remove(e)
-		} else if e.copy != nil && now.Sub(e.copy.at) > max(e.keep, maxCrowdAge) {
+		case e.copy == nil:
+		case now.Sub(e.copy.at) > max(e.keep, maxCrowdAge):
 			s.discard(e, "the last one has expired")
+		case !e.isCrowded(now) && !awaitsCheck && !s.isPublished(e.key, e):
+			s.discard(e, whyUnpublished)
+			e.retryAt = now.Add(afterRefusal) // it may be public only for visitors
 		}
 	}
 }
@@ -336,7 +348,7 @@ func (s *Store) Stats() Stats {
 	s.update(s.opt.Now())
 	s.stats.Held, s.stats.Bytes, s.usable = 0, s.opt.Memory.Copies.Used(), map[site]int{}
 	for _, e := range s.entries {
-		if e.copy != nil && !e.isWithheld {
+		if e.copy != nil && !e.isWithheld && s.isPublished(e.key, e) {
 			s.stats.Held++
 			s.usable[e.key.site()]++
 		}
