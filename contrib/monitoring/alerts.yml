@@ -52,7 +52,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No agent {{ with $labels.job }}of {{ . }} {{ end }}can be scraped"
-          description: Check that the agents are running and that status.allow includes Prometheus.
+          description: Check that the agents are running and that Prometheus may open their status pages.
 
       - alert: BackhandAgentDown
         expr: up == 0 and on (job, instance) last_over_time(backhand_ready[1d])
