@@ -252,15 +252,42 @@ func (s *growingSite) waitForLogins(hosts int) {
 	})
 }
 
+// startNginx puts Debian's nginx on port 8081 before each application, with a page for its own host.
+func (s *growingSite) startNginx() {
+	for _, h := range s.www {
+		_, err := h.tryRun("cat >/etc/nginx/sites-available/default; mkdir /var/log/nginx; nginx", `server {
+			listen 8081;
+			location / { include proxy_params; proxy_pass http://127.0.0.1:8080; }
+			location = /local { allow 127.0.0.1; deny all; alias /etc/hosts; }
+		}`)
+		s.must(err)
+	}
+}
+
+// checkNginx checks that each host's nginx takes a forwarded client for a stranger.
+func (s *growingSite) checkNginx() {
+	for _, h := range s.www {
+		const get = "curl -s -o /dev/null -w '%{http_code} ' 127.0.0.1:8081/local"
+		if got := h.run(get + "; " + get + " -H 'X-Forwarded-For: 192.88.99.1'"); strings.TrimSpace(got) != "200 403" {
+			s.t.Errorf("%s: the host itself and a stranger get %s, want 200 and 403", h.name, got)
+		}
+		if out := h.run("backhand doctor --for 1s || true"); !strings.Contains(out, "listens on this host's other addresses") {
+			s.t.Errorf("%s: doctor misses that clients can bypass the agent:\n%s", h.name, out)
+		}
+	}
+}
+
 func testGrowth(t *testing.T, deb string) {
 	s := startGrowingSite(t, deb, "192.0.2.1")
-	s.setUpFirstHost("")
+	s.startNginx()
+	s.setUpFirstHost(" --origin 8081")
 	stop := s.startUsers()
 	s.addHosts()
 	s.waitForRecords("example.com", "192.0.2.1", "198.51.100.1", "203.0.113.1")
 	s.waitForLogins(3)
 	s.waitUntilHealthy(s.www...)
 	stop()
+	s.checkNginx()
 
 	s.www[0].run(`curl -fs -H "Host: localhost:8000" localhost/backhand/ | grep www3`) // as through ssh -L
 	configure, _, _ := strings.Cut(s.guide("Notifications"), "sudo backhand doctor")

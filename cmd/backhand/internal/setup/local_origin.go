@@ -129,3 +129,20 @@ func (o localOrigin) findListener() (pid int) {
 	}
 	return pid
 }
+
+// isOnAllAddresses reports whether the origin's port is bound to the wildcard address.
+func (o localOrigin) isOnAllAddresses() bool {
+	const listening = 10 // TCP_LISTEN
+	fs, err := procfs.NewDefaultFS()
+	if err != nil || o.socket != "" {
+		return false
+	}
+	v4, _ := fs.NetTCP() // a table that cannot be read has no sockets
+	v6, _ := fs.NetTCP6()
+	for _, s := range append(v4, v6...) {
+		if s.St == listening && s.LocalPort == uint64(o.port) && s.LocalAddr.IsUnspecified() {
+			return true
+		}
+	}
+	return false
+}

@@ -49,9 +49,13 @@ func (w *wizard) amend() error {
 	case !isChanged && w.redirectWaits:
 		fmt.Fprintln(w.out, "Nothing was changed. Repeat this command later.")
 		return nil
-	case !isChanged && len(w.originEdits) > 0:
 	case !isChanged:
-		fmt.Fprintln(w.out, "The configuration already has these settings.")
+		if len(w.originEdits) == 0 {
+			fmt.Fprintln(w.out, "The configuration already has these settings.")
+		}
+		if w.config.Origin != "" && len(w.config.Domains)+len(w.opt.AddPeers)+len(w.opt.RemovePeers) == 0 && !w.startServices {
+			return nil // the other hosts need nothing
+		}
 	case w.opt.DryRun:
 		w.printChanges()
 	default:

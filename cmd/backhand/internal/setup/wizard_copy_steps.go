@@ -35,6 +35,12 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	_, err := os.Stat(filepath.Join(certbotDir, deployHookFile))
 	usesCertbot := err == nil
 	hasOwnAddress := strings.Contains(w.text.value("node", "address"), cfg.Node.Address.String()) && len(cfg.Hosts) == 0
+	edits := w.listEditCommands()
+	printEdits := func() {
+		if len(edits) > 0 {
+			fmt.Fprintf(w.out, "Before that, let the web server there pass on the visitor:\n  %s\n", strings.Join(edits, " && "))
+		}
+	}
 	switch {
 	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone():
 	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
@@ -46,22 +52,24 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	case hasOwnAddress:
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes and its secrets to %s.\n"+
 			"Then restore node.address there, and reload their agents.\n", w.opt.ConfigPath, recipients)
+		printEdits()
 	case !w.canUseService():
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and dns.key, where they\n"+
 			"exist) to %s. Then start or reload their agents.\n", w.opt.ConfigPath, recipients)
+		printEdits()
 	default:
 		fmt.Fprintln(w.out)
 		if w.config.Origin != "" {
 			fmt.Fprintln(w.out, "Start the application on each host.")
 		} else if len(w.opt.AddPeers) > 0 {
-			fmt.Fprintln(w.out, "Install backhand on each new host.")
+			fmt.Fprintln(w.out, "Install backhand on each new host, and start the application.")
 		}
 		fmt.Fprintf(w.out, "Copy the configuration and the secrets to %s:\n", recipients)
 		if len(alike) == 0 {
-			fmt.Fprintln(w.out, " ", w.copyCommand("HOST"))
+			fmt.Fprintln(w.out, " ", w.copyCommand("HOST", edits))
 		}
 		for _, addr := range alike {
-			fmt.Fprintln(w.out, " ", w.copyCommand(addr.String()))
+			fmt.Fprintln(w.out, " ", w.copyCommand(addr.String(), edits))
 		}
 		fmt.Fprintln(w.out, "If sudo needs a password there, see three-servers.md in the manual.")
 	}
@@ -100,12 +108,27 @@ func groupByRole(view *status.View) (alike, others []netip.Addr) {
 	return alike, others
 }
 
-// copyCommand returns a command that copies the service's configuration directory to a host, and
-// starts or reloads its agent.
-func (w *wizard) copyCommand(host string) string {
+// listEditCommands returns the commands that give another host the edits of this one's nginx or Apache.
+// A new host or site needs them before it gets requests, or strangers could open its local pages.
+func (w *wizard) listEditCommands() (all []string) {
+	for _, serve := range w.parsed.Serve {
+		if len(w.opt.AddPeers) == 0 && (w.config.Origin == "" || serve.Farm != w.config.Farm) {
+			continue
+		}
+		if e, _ := planOriginEdit(w.ctx, serve); e != nil {
+			all = append(all, "sudo "+formatEditCommand(serve))
+		}
+	}
+	return all
+}
+
+// copyCommand returns a command that copies the service's configuration directory to a host, runs
+// edits there, and starts or reloads its agent.
+func (w *wizard) copyCommand(host string, edits []string) string {
 	dir := filepath.Dir(w.opt.ConfigPath)
 	parent := node.ShellWord(filepath.Dir(dir))
-	remote := "sudo tar -x -C " + parent + " && sudo systemctl enable backhand && sudo systemctl reload-or-restart backhand"
+	remote := strings.Join(append([]string{"sudo tar -x -C " + parent}, edits...), " && ") +
+		" && sudo systemctl enable backhand && sudo systemctl reload-or-restart backhand"
 	if len(w.parsed.Addresses.Shared) > 0 {
 		remote += " && sudo systemctl enable --now backhand-addresses"
 	}

@@ -90,6 +90,9 @@ func (w *wizard) chooseMove() (err error) {
 		}
 		return errors.New("setup: nothing was changed, because the HTTPS sites need the changes " +
 			"above: add --move to apply them")
+	case w.startServices && w.move != nil:
+		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; add --move to apply "+
+			"the changes above, choose another with --port, or let it keep the port with --announce", w.portOwner)
 	case w.startServices:
 		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
 			"choose another with --port, or let it keep the port with --announce", w.portOwner)

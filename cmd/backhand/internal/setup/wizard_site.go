@@ -229,16 +229,23 @@ func (w *wizard) chooseSiteCheck() {
 
 // testSiteOrigin edits the web server. It refuses a mistyped port, and an endless redirect.
 func (w *wizard) testSiteOrigin() error {
-	origin := w.siteOrigin()
-	if !w.opt.DryRun && !passesCheck(w.ctx, origin) {
-		return fmt.Errorf("setup: nothing was changed, because nothing listens at %s: start the application, or "+
-			"correct --origin", w.config.Origin)
+	if err := w.requireOrigin(); err != nil {
+		return err
 	}
 	if err := w.editWebServer(); err != nil {
 		return err
 	}
-	if err := checkOrigin(w.ctx, origin.URL, w.config.Domains...); err != nil {
+	if err := checkOrigin(w.ctx, w.siteOrigin().URL, w.config.Domains...); err != nil {
 		return httpsRefusal(err)
+	}
+	return nil
+}
+
+// requireOrigin refuses if nothing listens at the site's origin.
+func (w *wizard) requireOrigin() error {
+	if !w.opt.DryRun && !passesCheck(w.ctx, w.siteOrigin()) {
+		return fmt.Errorf("setup: nothing was changed, because nothing listens at %s: start the application, or "+
+			"correct --origin", w.config.Origin)
 	}
 	return nil
 }
@@ -264,6 +271,11 @@ func (w *wizard) updateSite(site *config.Route) error {
 		}
 	}
 	if w.hasOrigin(farm) {
+		if len(w.config.Domains) == 0 { // the edit is the purpose, and a stopped server would miss it
+			if err := w.requireOrigin(); err != nil {
+				return err
+			}
+		}
 		if err := w.editWebServer(); err != nil {
 			return err
 		}

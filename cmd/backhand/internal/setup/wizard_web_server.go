@@ -142,6 +142,11 @@ func (w *wizard) editWebServer() error {
 	return nil
 }
 
+// formatEditCommand returns the command that edits the web server of a host that is set up.
+func formatEditCommand(serve config.Serve) string {
+	return "backhand setup --origin " + node.ShellWord(serve.Origin.String()) + " --farm " + node.ShellWord(serve.Farm)
+}
+
 // CheckWebServers tests for 'backhand doctor' whether each local nginx or Apache passes on the
 // visitor's address, scheme and host name.
 func CheckWebServers(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
@@ -159,11 +164,17 @@ func CheckWebServers(ctx context.Context, cfg *config.Config) (results []doctor.
 			r.Do = strings.Join(strings.Fields(err.Error()), " ") + "; see applications.md in the manual"
 		case len(e.edits) > 0:
 			r.Text = server + " does not pass on all of the visitor's address, scheme and host name"
-			r.Do = fmt.Sprintf("to edit it, run: backhand setup --origin %s --farm %s", node.ShellWord(serve.Origin.String()), serve.Farm)
+			r.Do = "to edit it, run: " + formatEditCommand(serve)
 		default:
-			r.State, r.Text = doctor.OK, server+" passes on the visitor's address, scheme and host name"
+			r.State, r.Text = doctor.OK, server+" is configured to pass on the visitor's address, scheme and host name"
 		}
 		results = append(results, r)
+		if origin, _ := parseLocalOrigin(serve.Origin); origin.isOnAllAddresses() {
+			results = append(results, doctor.Result{
+				Check: "visitor", State: doctor.Note, Text: server + " also listens on this host's other addresses",
+				Do: "let it listen only on loopback, or clients can bypass the agents and forge their headers",
+			})
+		}
 	}
 	return results
 }
