@@ -110,7 +110,7 @@ func (w *wizard) runSteps(steps ...func() error) error {
 // editWebServer edits the web server of the farm that the command is about, unless it moves.
 func (w *wizard) editWebServer() error {
 	serve := findServe(w.parsed, w.config.Farm)
-	if serve == nil || w.move != nil {
+	if serve == nil || w.move != nil || w.parsed.Node.AnnounceOnly {
 		return nil
 	}
 	e, err := planOriginEdit(w.ctx, *serve)
@@ -150,6 +150,9 @@ func formatEditCommand(serve config.Serve) string {
 // CheckWebServers tests for 'backhand doctor' whether each local nginx or Apache passes on the
 // visitor's address, scheme and host name.
 func CheckWebServers(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
+	if cfg.Node.AnnounceOnly { // its web server gets no request from this host
+		return nil
+	}
 	for _, serve := range cfg.Serve {
 		e, err := planOriginEdit(ctx, serve)
 		if e == nil {
