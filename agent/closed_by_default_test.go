@@ -30,7 +30,10 @@ func statusAt(t *testing.T, addr, path string, lines ...string) int {
 func TestMemberTakesNoClientsUnlessItIsToldTo(t *testing.T) {
 	t.Parallel()
 	const gossip, route = "[gossip]\npeers = ['127.0.0.1:1']\naccept = ['127.0.0.1']\n", "[[route]]\npath = '/'\nfarm = 'web'\n"
-	for more, isClosed := range map[string]bool{gossip: true, "clients = true\n" + gossip: false, gossip + route: false, "": false} {
+	for more, isClosed := range map[string]bool{
+		gossip: true, "clients = true\n" + gossip: false, gossip + route: false, "": false,
+		gossip + "[agent_check]\nlisten = '127.0.0.1:1'\n": false, // HAProxy sends it clients
+	} {
 		cfg := componenttest.LoadFile(t, "{head}\n"+more+serveWeb("http://127.0.0.1:1"), nil)
 		if cfg.Listen[0].NoClients != isClosed || strings.Contains(cfg.Summary(), "clients = true") != isClosed {
 			t.Errorf("%s\ngives %s, want it closed: %v", more, cfg.Summary(), isClosed)

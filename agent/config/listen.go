@@ -46,7 +46,7 @@ type Listen struct {
 	Mode fs.FileMode
 
 	// NoClients is clients = false: only hops, agent traffic and the status path are accepted. That
-	// is the default for an agent that exchanges beats and has no route.
+	// is the default for an agent that exchanges beats, has no route, and steers no other balancer.
 	NoClients bool
 	// StatusAllow lists the networks that may open the status page here, besides [Status.Allow].
 	StatusAllow []netip.Prefix
@@ -351,7 +351,7 @@ func (l listener) mayServeHTTPS() bool {
 func (p *parser) readListenPolicy(s *section, l *Listen) {
 	l.ToHTTPS = s.Enum("redirect", "", "https") != ""
 	l.ResponseFields = p.readHeaderEdits(s, "response_headers")
-	l.NoClients = !s.BoolOr("clients", p.cfg.Gossip.Alone() || len(p.routeTables) > 0)
+	l.NoClients = !s.BoolOr("clients", p.takesClients)
 	p.cfg.refusesClientsByDefault = p.cfg.refusesClientsByDefault || (l.NoClients && !s.Has("clients"))
 	l.StatusAllow = p.readNetworks(s, "status_allow")
 	l.BehindTLS = s.Bool("behind_tls")

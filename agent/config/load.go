@@ -107,6 +107,7 @@ type parser struct {
 	lenient             bool
 	gossipAddressAbsent bool // an address that gossip needs is not assigned yet
 	hasUnixListener     bool // some [[listen]] is a Unix socket
+	takesClients        bool // the default of listen.clients
 	hasHosts            bool // the file has the setting hosts, which may be invalid
 	hostsLine           int
 	cfg                 *Config
@@ -165,6 +166,8 @@ func (p *parser) parse(top *section) {
 		p.readRoute(s)
 	}
 	listenTables := top.Sections("listen")
+	heartbeat, agentCheck := top.Section("heartbeat"), top.Section("agent_check")
+	p.takesClients = p.cfg.Gossip.Alone() || len(p.routeTables) > 0 || heartbeat.Has("send") || agentCheck.Has("listen")
 	p.readListeners(listenTables)
 	p.readACME(top.Section("acme"))
 	p.readDNSFailover(top.Section("dns_failover"))
@@ -176,8 +179,8 @@ func (p *parser) parse(top *section) {
 	p.readTracing(top.Section("tracing"))
 	p.proxyTable = top.Section("proxy")
 	p.readProxy(p.proxyTable)
-	p.readHeartbeat(top.Section("heartbeat"))
-	p.readAgentCheck(top.Section("agent_check"))
+	p.readHeartbeat(heartbeat)
+	p.readAgentCheck(agentCheck)
 	p.readAthena(top.Section("athena"))
 	p.readCookie(top.Section("cookie"))
 	p.readMirrors(top.Sections("mirror"))
