@@ -147,10 +147,11 @@ func TestPanicReleasesCounters(t *testing.T) {
 			Self: idOf("front"), Dial: l.net.Dial, Done: func(*Outcome) { oops("done") },
 			Snapshot: func() *node.Snapshot { return snap },
 			Now: func() time.Time {
-				if at == "now" && strings.Contains(string(debug.Stack()), "(*exchange)") && reads.Add(1) == 3 {
+				// The pool's timer reads the clock too, and must not read at.
+				if strings.Contains(string(debug.Stack()), "(*exchange)") && at == "now" && reads.Add(1) == 3 {
 					oops("now")
 				}
-				if at == "pump" && strings.Contains(string(debug.Stack()), "(*pump).read") {
+				if strings.Contains(string(debug.Stack()), "(*pump).read") && at == "pump" {
 					oops("pump")
 				}
 				return time.Now()
