@@ -68,6 +68,7 @@ func TestEachChangeIsAnnouncedImmediately(t *testing.T) {
 	_, port, _ := net.SplitHostPort(freePort(t))
 	to := "239.255.58.4:" + port + ",0"
 	file := fmt.Sprintf(`{head}
+clients = true
 [gossip]
 send     = [%q]
 accept   = ["127.0.0.1/32"]

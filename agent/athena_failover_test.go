@@ -121,7 +121,7 @@ func (m *athenaLab) runShell(h *lab.Host, line string, env ...string) (out strin
 	defer cancel()
 	cmd := h.Command(ctx, "sh", "-c", line)
 	cmd.Dir = m.dir
-	cmd.Env = append(os.Environ(), "PATH="+m.programs, "BACKHAND_TOKEN_FILE=token", "BACKHAND_CURL=curlrc", "CURL_HOME="+m.dir)
+	cmd.Env = append(os.Environ(), "PATH="+m.programs, "BACKHAND_TOKEN_FILE=token", "CURL_HOME="+m.dir)
 	cmd.Env = append(cmd.Env, env...)
 	text, err := cmd.CombinedOutput()
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
@@ -163,11 +163,11 @@ func (m *athenaLab) runDocCommands(h *lab.Host, name string) {
 	for line := range strings.Lines(lines) {
 		command, want, answers := strings.Cut(strings.TrimSuffix(line, "\n"), outputSeparator)
 		if !answers {
-			m.t.Logf("%s\n%s", command, m.mustRunShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/"))
+			m.t.Logf("%s\n%s", command, m.mustRunShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/", "BACKHAND_CURL=curlrc"))
 			continue
 		}
 		m.eventually(func() error {
-			out, code := m.runShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/")
+			out, code := m.runShell(h, command, "BACKHAND_ENGINE="+m.apiURL, "CURL_HOME=/", "BACKHAND_CURL=curlrc")
 			if got := strings.ReplaceAll(strings.TrimSpace(out), "\n", "; "); code != 0 || got != want {
 				return fmt.Errorf("%s: %s, at %s: exit code %d: %q, want %q", name, command, h.Name, code, got, want)
 			}

@@ -178,9 +178,8 @@ func (m *jobsLab) testTokens(t *testing.T) {
 		}
 		return path
 	}
-	file := secret("tokens", "servers 0123456789abcdef-push update\nstarter 0123456789abcdef-jobs balance\n")
-	const allow = `allow  = ["10.58.4.0/24"]`
-	m.startExample(m.Host(1), "model3.toml", allow, fmt.Sprintf("%s\ntoken_file = %q", allow, file))
+	file := secret("own-tokens", "servers 0123456789abcdef-push update\nstarter 0123456789abcdef-jobs balance\n")
+	m.startExample(m.Host(1), "model3.toml", "/etc/backhand/tokens", file)
 	server := secret("server.curl", "header = \"Authorization: Bearer 0123456789abcdef-push\"\n")
 	starter := secret("starter.curl", "header = \"Authorization: Bearer 0123456789abcdef-jobs\"\n")
 	for _, c := range []struct {
@@ -194,7 +193,7 @@ func (m *jobsLab) testTokens(t *testing.T) {
 		{"BACKHAND_RUN=echo sh job.sh jobs true", server, 75},
 		{"BACKHAND_RUN=echo sh job.sh jobs true", starter, 0},
 	} {
-		out, code := m.runShell(m.starter, c.line, "BACKHAND_CURL="+c.curl)
+		out, code := m.runShell(m.starter, c.line, "BACKHAND_CURL="+c.curl, "CURL_HOME=/")
 		if code != c.code || strings.Contains(out, "error:") != (code != 0) {
 			t.Errorf("%s, with the token in %q: exit code %d, want %d:\n%s", c.line, c.curl, code, c.code, out)
 		}

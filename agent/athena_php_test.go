@@ -76,7 +76,7 @@ func (m *reportsLab) startApp(h *lab.Host, name string) {
 	})
 	// Start the queue length at zero. From here on, only the PHP pages update it.
 	m.mustRunShell(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)
-	timer := "cd %s; while :; do BACKHAND_NAME=%s sh push.sh; sleep 1 >/dev/null 2>&1; done"
+	timer := "cd %s; while :; do BACKHAND_CURL=curlrc BACKHAND_NAME=%s sh push.sh; sleep 1 >/dev/null 2>&1; done"
 	h.Start(m.t, "sh", "-c", fmt.Sprintf(timer, m.dir, name))
 }
 

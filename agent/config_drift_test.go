@@ -4,6 +4,7 @@ package agent
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"backhand/gossip/finding"
@@ -29,7 +30,7 @@ farm = "web"
 `
 	simulate(t, 1, func(c *simCluster) {
 		c.unicast, c.noKeys = true, true
-		front, member := c.addAgent("lb", routes), c.addWebAgent("www", "")
+		front, member := c.addAgent("lb", routes), c.addWebAgent("www", "clients = true\n")
 		front.wantStatus("/admin", 403)
 		front.wantStatus("/admin/health", 200)
 		front.wantStatus("/admin/export", 403)
@@ -41,7 +42,7 @@ farm = "web"
 		member.wantStatus("/admin", 200)
 		front.wantFinding(finding.AccessDiffers.Name, "10.0.0.2:80, no rules")
 		member.wantFinding(finding.AccessDiffers.Name, "10.0.0.1:80")
-		member.reload("clients = false\n" + member.settings)
+		member.reload(strings.TrimPrefix(member.settings, "clients = true\n"))
 		member.wantStatus("/admin", 403)
 		member.wantStatus("/backhand/", 200)
 		front.wantStatus("/cart", 200)

@@ -100,7 +100,7 @@ func TestErrorsAndTopAcrossAgents(t *testing.T) {
 func TestErrorsWithoutKeysShowsOnlyThisHost(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		c.noKeys = true
-		all := c.addAgents("", "lb1", "lb2")
+		all := c.addAgents("clients = true\n", "lb1", "lb2")
 		for _, h := range all {
 			h.get("/missing")
 		}

@@ -13,7 +13,7 @@ func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		c.noKeys = true
 		const inside, outside = "10.0.0.1:80", "10.0.0.1:81"
-		c.addWebAgent("www", "[[listen]]\naddress = '"+outside+"'\npeers = false\n")
+		c.addWebAgent("www", "[[listen]]\naddress = '"+outside+"'\npeers = false\nclients = true\n")
 		peer := c.addAgents("", "lb")[0]
 		hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http\r\nX-Forwarded-For: 192.0.2.7", peer.agent.state.ID())
 		if res, body := peer.request(inside, "/", hop); res.StatusCode != 200 || body != "www 192.0.2.7" {

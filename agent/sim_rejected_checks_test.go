@@ -37,6 +37,7 @@ func (c *simCluster) startRuledSite(hosts int, settings string, rule func(*http.
 				panic(http.ErrAbortHandler)
 			}
 			w.Header().Set("Content-Type", "text/html")
+			w.Header().Set("Cache-Control", "public") // which allows copies
 			w.WriteHeader(code)
 			fmt.Fprint(w, "page with ", code)
 		})
@@ -73,9 +74,10 @@ func TestRejectedCheckClosesOnlyOnPurpose(t *testing.T) {
 		{"origin", "/", "", 404, 200},
 		{"origin", "/", "", 403, 200},
 		{"origin", "/health", "", 401, 200},
-		{"origin", "/health", "", 404, 503},
+		{"origin", "/health", "", 404, 200},
+		{"origin", "/health", "", 503, 503},
 		{"static", "/", "", 404, 200},
-		{"static", "/health", "", 410, 503},
+		{"static", "/health", "", 410, 200},
 		{"static", "/", "check_status = [200]\n", 404, 503},
 		{"static", longPath, "check_status = [200]\n", 403, 503},
 		{"static", "/", "check_status = [200]\n", 429, 200},
@@ -157,8 +159,8 @@ func TestCheckFallsBackToTheRoutesName(t *testing.T) {
 		simulate(t, 1, func(c *simCluster) {
 			s := c.startRuledSite(1, route+table+"check = '/health'\n", onAllPaths(200))
 			s.apply(func(r *http.Request) int { return map[bool]int{true: 200, false: 404}[r.Host == "www.example"] })
-			if code, _ := c.newVisitor(1).get(c.hosts[0], "/"); code != 503 {
-				c.errorf("%s: got %d after the health page was removed", name, code)
+			if n := len(c.hosts[0].agent.Snapshot().Farm("web").Candidates); n != 0 {
+				c.errorf("%s: %d members pass after the health page was removed", name, n)
 			}
 		})
 	}

@@ -182,7 +182,7 @@ func TestSimulatedVerdictOfAHostWithoutRoutes(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		s := c.startSite(siteLayout{members: 2, symmetric: true})
 		for _, h := range s.members {
-			h.reload(strings.TrimPrefix(h.settings, routeToWeb))
+			h.reload("clients = true\n" + strings.TrimPrefix(h.settings, routeToWeb))
 		}
 		checkOutage(s, visitorKinds["programs"], outages["hang"])
 	})

@@ -117,7 +117,7 @@ const clusterFirewall = `nft 'table inet guide { chain input {
 	iif lo accept
 	ct state established,related accept
 	ip protocol igmp accept
-	ip saddr 10.58.4.0/24 tcp dport 80 accept
+	ip saddr 10.58.4.0/24 tcp dport { 80, 4445 } accept
 	ip saddr 10.58.4.0/24 udp dport 4445 accept
 }; }'`
 

@@ -36,7 +36,7 @@ func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 		c.start(t, h, "run", readExampleFrom(t, "web.toml", "[[serve]]"))
 		allUp[h.Name] = status.Up
 	}
-	c.start(t, c.front, "run", readExampleFrom(t, "balancer.toml", "[[route]]"))
+	c.start(t, c.front, "run", readExampleFrom(t, "balancer.toml", "[[route]]")+"[status]\nallow = ['10.58.4.0/24']\n")
 	c.waitFor(t, allUp)
 	client := c.visitor.HTTPClient(t)
 	client.Transport = &http.Transport{DialContext: c.visitor.Dial, MaxIdleConnsPerHost: 64}

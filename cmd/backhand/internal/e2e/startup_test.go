@@ -28,7 +28,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 	start := func(t *testing.T, h *lab.Host, address, more string) *labAgent {
 		dir := filepath.Join(t.TempDir(), h.Name)
 		text := fmt.Sprintf("cluster = 'web'\n[node]\naddress = '%s'\nname = %q\nstate_dir = %q\n[gossip]\nsend = ['239.255.221.20:4445,1']\n"+
-			"accept = ['10.58.4.0/24']\ninterval = '500ms'\n%s\n[[listen]]\naddress = ':80'\n", address, h.Name, dir, more)
+			"accept = ['10.58.4.0/24']\ninterval = '500ms'\n%s\n[[listen]]\naddress = ':80'\nclients = true\n", address, h.Name, dir, more)
 		if err := os.WriteFile(dir+".toml", []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

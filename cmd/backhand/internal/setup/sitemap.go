@@ -110,7 +110,8 @@ func (w *wizard) printUnlistedPages(site config.Site) {
 func (w *wizard) printSitemap(r sitemapReport) {
 	switch name := r.Hosts[0] + r.Path; {
 	case r.pages > 0:
-		fmt.Fprintf(w.out, "Pages that get copies without a visitor, from the sitemaps at %s: %d, unless they are marked no-store.\n", name, r.pages)
+		fmt.Fprintf(w.out, "Pages that get copies without a visitor, from the sitemaps at %s: %d\n"+
+			"A page that the application marks no-store gets none.\n", name, r.pages)
 	case len(r.skipped) > 0:
 		fmt.Fprintf(w.out, "The agent could use no page of the sitemaps at %s.\n", name)
 		r.problem = ""

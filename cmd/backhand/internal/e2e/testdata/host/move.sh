@@ -36,7 +36,7 @@ mkdir /var/www/html/dir
 [ "$(curl -so /dev/null -w '%{redirect_url}' 10.58.4.1/dir)" = http://10.58.4.1/dir/ ]
 curl -fs 10.58.4.1/backhand/ready
 soon grep '^10.58.4.1 .*moved' /var/log/$SERVER/access.log
-[ "$(grep -c 'listen]]' /etc/backhand/backhand.toml)" = 1 ]
+[ "$(grep -c 'listen]]' /etc/backhand/backhand.toml)" = 2 ] # the site and the status page
 [ -z "$(find /etc/$SERVER/sites-enabled -type f)" ]
 
 start_over() {

@@ -23,13 +23,11 @@ nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }
 exits 0 backhand setup -n --origin 8080 --peer 10.58.9.2
 said 'firewall .*UDP port 4445'
 said '^  "10.58.9.2",'
-said '^# clients = false'
+said '^clients = false'
 exits 2 backhand setup --balancer --no-clients
 exits 0 backhand setup -n --balancer --dns-provider rfc2136 --dns-server 127.0.0.1 --dns-key-name k \
 	--dns-name example.com --dns-key - <<<c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0
 said '^send = '
-exits 0 backhand setup -n --origin 8080 --no-clients
-said '^clients = false'
 exits 0 script -qec 'backhand setup -n' /dev/null <<<$'y\n\nn\n\n\nno'
 said '^clients = false'
 for domain in '*.example.com' https://example.com 192.0.2.1 www 'a"b.example.com'; do
