@@ -67,7 +67,7 @@ func startGrowingSite(t *testing.T, deb, siteAddress string, records ...string) 
 	for i, network := range s.networks[:3] {
 		h := bootRentedHost(t, network.Host(1), fmt.Sprint("www", i+1), deb)
 		_, err := h.tryRun(fmt.Sprintf(`mkdir -p /srv/uploads; cat >/srv/site.php; echo nameserver %v >/etc/resolv.conf
-			systemd-run -E PHP_CLI_SERVER_WORKERS=4 php -q -S 127.0.0.1:8080 /srv/site.php
+			systemd-run -u site -E PHP_CLI_SERVER_WORKERS=4 php -q -S 127.0.0.1:8080 /srv/site.php
 			dpkg --no-triggers -i /mnt/*.deb`, s.zone.host.Addr), string(app))
 		s.must(err)
 		h.runUntilSuccess("curl -fs 127.0.0.1:8080")
@@ -252,22 +252,24 @@ func (s *growingSite) waitForLogins(hosts int) {
 	})
 }
 
-// startNginx puts Debian's nginx on port 8081 before each application, with a page for its own host.
+// startNginx puts Debian's nginx before each application, with a page for its own host.
 func (s *growingSite) startNginx() {
 	for _, h := range s.www {
-		_, err := h.tryRun("cat >/etc/nginx/sites-available/default; mkdir /var/log/nginx; nginx", `server {
-			listen 8081;
-			location / { include proxy_params; proxy_pass http://127.0.0.1:8080; }
+		_, err := h.tryRun(`cat >/etc/nginx/sites-available/default; mkdir /var/log/nginx; systemctl stop site
+			systemd-run -E PHP_CLI_SERVER_WORKERS=4 php -q -S 127.0.0.1:8000 /srv/site.php; nginx`, `server {
+			listen 8080;
+			location / { include proxy_params; proxy_pass http://127.0.0.1:8000; }
 			location = /local { allow 127.0.0.1; deny all; alias /etc/hosts; }
 		}`)
 		s.must(err)
+		h.runUntilSuccess("curl -fs 127.0.0.1:8080")
 	}
 }
 
 // checkNginx checks that each host's nginx takes a forwarded client for a stranger.
 func (s *growingSite) checkNginx() {
 	for _, h := range s.www {
-		const get = "curl -s -o /dev/null -w '%{http_code} ' 127.0.0.1:8081/local"
+		const get = "curl -s -o /dev/null -w '%{http_code} ' 127.0.0.1:8080/local"
 		if got := h.run(get + "; " + get + " -H 'X-Forwarded-For: 192.88.99.1'"); strings.TrimSpace(got) != "200 403" {
 			s.t.Errorf("%s: the host itself and a stranger get %s, want 200 and 403", h.name, got)
 		}
@@ -280,7 +282,7 @@ func (s *growingSite) checkNginx() {
 func testGrowth(t *testing.T, deb string) {
 	s := startGrowingSite(t, deb, "192.0.2.1")
 	s.startNginx()
-	s.setUpFirstHost(" --origin 8081")
+	s.setUpFirstHost("")
 	stop := s.startUsers()
 	s.addHosts()
 	s.waitForRecords("example.com", "192.0.2.1", "198.51.100.1", "203.0.113.1")

@@ -102,27 +102,32 @@ to = "/"
 [[route]]
 host = "features.test"
 files = ["*.bak"]
+inherit = false
 when = 'method == "GET"'
 answer = 404
 error_pages = { 404 = "{dir}/error.html" }
 [[route]]
 host = "features.test"
 path = "/robots.txt"
+inherit = false
 answer = 200
 body = "User-agent: *\n"
 content_type = "text/plain"
 [[route]]
 host = "features.test"
 path = "/loop"
+inherit = false
 redirect = "/loop"
 [[route]]
 host = "features.test"
 path = "/password"
+inherit = false
 users = "{dir}/users"
 answer = 204
 [[route]]
 host = "features.test"
 path = "/certificate"
+inherit = false
 listen = [{port}]
 client_cert = true
 answer = 204

@@ -97,7 +97,7 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 		text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = \"%s://%s\" }]\n", farm, scheme, origin.Listener.Addr())
 		text += startHealthPort(t)
 	}
-	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
+	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\ninherit = false\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
 		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
 	text += fmt.Sprintf("[[route]]\nhost = %q\npath = '/copies'\nfarm = 'files'\ninherit = false\nkeep_copies = '1h'\n"+
 		"sitemap = '/copies/sitemap.xml'\n", featuresHost)

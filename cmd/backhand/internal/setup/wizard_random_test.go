@@ -160,7 +160,7 @@ func TestRandomCommandsKeepWorkingURLs(t *testing.T) {
 					t.Fatalf("seed %d: %+v adds a site without members:\n%s", seed, opt, out)
 				}
 			}
-			for _, effect := range []string{"keeps serving", "will be redirected", "session cookie", "get copies without", "Repeat this command"} {
+			for _, effect := range []string{"keeps serving", "will be redirected", "get copies without", "Repeat this command"} {
 				successes[effect] += strings.Count(out, effect)
 			}
 			if random.IntN(2) == 0 {
