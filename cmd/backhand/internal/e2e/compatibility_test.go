@@ -98,6 +98,7 @@ func startVersion(t *testing.T, program, name, group, gossip string) *versionedA
 		wait, _ := time.ParseDuration(r.FormValue("wait"))
 		time.Sleep(wait)
 		w.Header().Set("Content-Type", "text/html")
+		w.Header().Set("Cache-Control", "public") // which allows a copy
 		if _, err := os.Stat(brokenFile); err == nil && r.URL.Path == "/account" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}

@@ -25,8 +25,8 @@ func TestCopiesOfAMemberWithRelease16(t *testing.T) {
 	front.addToTable(t, "[[route]]", "keep_copies = '1h'\n")
 	front.waitForOrigin(t, "member")
 	lab.Eventually(t, 20*time.Second, func() error {
-		navigateFrom(1, front.url+"/")
-		navigateFrom(2, front.url+"/")
+		navigateFrom(1, front.url+"/account")
+		navigateFrom(2, front.url+"/account")
 		view, err := agent.NewClient(front.dir).View(t.Context())
 		if err != nil || view.Copies.Held == 0 {
 			return fmt.Errorf("no copy is held: %v", err)
@@ -36,7 +36,7 @@ func TestCopiesOfAMemberWithRelease16(t *testing.T) {
 	if err := os.WriteFile(member.brokenFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, body := navigateFrom(3, front.url+"/"); status != http.StatusServiceUnavailable || !strings.HasPrefix(body, "member<p") {
+	if status, body := navigateFrom(3, front.url+"/account"); status != http.StatusServiceUnavailable || !strings.HasPrefix(body, "member<p") {
 		t.Errorf("got %d with %q, want the copy", status, body)
 	}
 }

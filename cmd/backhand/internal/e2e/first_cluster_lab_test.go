@@ -111,13 +111,14 @@ const installAgent = `install /mnt/backhand /usr/local/bin; ln -s /usr/local/bin
 	sed -i 's/^DynamicUser=yes/&\nSupplementaryGroups=backhand-keys/' /etc/systemd/system/backhand*
 	systemctl daemon-reload`
 
-// clusterFirewall opens only the ports that the page lists between the hosts.
+// clusterFirewall opens only the ports that the page lists. The agents must guard the map themselves.
 const clusterFirewall = `nft 'table inet guide { chain input {
 	type filter hook input priority 0; policy drop
 	iif lo accept
 	ct state established,related accept
 	ip protocol igmp accept
-	ip saddr 10.58.4.0/24 tcp dport { 80, 4445 } accept
+	ip saddr 10.58.4.0/24 tcp dport 80 accept
+	tcp dport 4445 accept
 	ip saddr 10.58.4.0/24 udp dport 4445 accept
 }; }'`
 

@@ -91,6 +91,7 @@ func (h *installation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if strings.HasSuffix(r.URL.Path, ".html") {
+		w.Header().Set("Cache-Control", "public") // which allows a copy
 		w.Header().Set("Content-Type", "text/html")
 	}
 	if r.URL.Path == "/page" {

@@ -410,8 +410,8 @@ func TestCopiesSurviveAnUpgradeAndARestart(t *testing.T) {
 	h := install(t, "www1", "[[route]]\npath = '/'\nfarm = 'web'\nkeep_copies = '1h'\n")
 	h.start("")
 	h.waitUntil("it has a copy", func() bool {
-		navigateFrom(1, h.url+"/")
-		navigateFrom(2, h.url+"/")
+		navigateFrom(1, h.url+"/a.html")
+		navigateFrom(2, h.url+"/a.html")
 		return h.view().Copies.Held > 0
 	})
 	h.origin.Close()
@@ -421,7 +421,7 @@ func TestCopiesSurviveAnUpgradeAndARestart(t *testing.T) {
 	h.waitUntil("the agent has ended", func() bool { return hasEnded(pid) })
 	h.start("")
 	h.waitUntil("a reader gets the copy", func() bool {
-		_, body := navigateFrom(3, h.url+"/")
+		_, body := navigateFrom(3, h.url+"/a.html")
 		return strings.HasPrefix(body, "www1<p")
 	})
 }

@@ -54,7 +54,7 @@ exits 0 backhand setup --origin 8080 --move --no-clients
 serves 127.0.0.1:8080
 [ "$(curl -so /dev/null -w '%{http_code}' 10.58.4.1)" = 403 ]
 
-: With a domain, the moved site is redirected to HTTPS.
+: With a domain, the moved site stays on HTTP while it has no certificate.
 start_over
 if [ $SERVER = nginx ]; then
 	echo 'server { listen 80; server_name shop.example.com; }' >/etc/nginx/conf.d/shop.conf
@@ -63,4 +63,5 @@ if [ $SERVER = nginx ]; then
 	rm /etc/nginx/conf.d/shop.conf
 fi
 exits 0 backhand setup --origin 8080 --move --domain example.com --acme-directory https://127.0.0.1:1
-[ "$(curl -so /dev/null -w '%{redirect_url}' -H Host:example.com 10.58.4.1)" = https://example.com/ ]
+grep '^redirect *= "https"' /etc/backhand/backhand.toml
+[ "$(curl -so /dev/null -w '%{http_code}' -H Host:example.com 10.58.4.1)" = 200 ]

@@ -77,7 +77,7 @@ touch unprivileged
 exits 0 backhand check --strict
 chgrp root /etc/backhand/keys
 exits 2 backhand check --strict
-said 'cannot read /etc/backhand/keys: run .chgrp backhand-keys'
+said 'cannot read /etc/backhand/keys: .*run chgrp backhand-keys'
 chgrp backhand-keys /etc/backhand/keys
 echo '# shop' >/etc/backhand/conf.d/shop.toml
 exits 2 backhand check --strict
