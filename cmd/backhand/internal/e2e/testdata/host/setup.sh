@@ -81,7 +81,7 @@ said 'cannot read /etc/backhand/keys: .*run chgrp backhand-keys'
 chgrp backhand-keys /etc/backhand/keys
 echo '# shop' >/etc/backhand/conf.d/shop.toml
 exits 2 backhand check --strict
-said 'cannot read /etc/backhand/conf.d/shop.toml: run .chgrp backhand-keys'
+said 'cannot read /etc/backhand/conf.d/shop.toml: .*run chgrp backhand-keys'
 rm /etc/backhand/conf.d/shop.toml
 chmod 700 /etc/backhand/conf.d
 exits 2 backhand check --strict
