@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"slices"
 
 	"backhand/proxy"
@@ -26,6 +27,17 @@ func (c *converter) declareExceptions() error {
 	for heir, from := range site.Heirs() {
 		declare(heir, from)
 	}
+	// The source responds before it applies further rules, and applies none of a destination.
+	if slices.ContainsFunc(routes, canRefuse) {
+		for i, t := range routes {
+			isRewrite := t.get("to") != "" && !t.sourceRule.viaLocalServer
+			responds := cmp.Or(t.get("answer"), t.get("redirect")) != "" && t.get("answer") < "400"
+			if isRewrite || (responds && t.get("redirect") != `"https"`) {
+				t.set("inherit", "false")
+				c.parsed.Route[i].NoInherit, c.hasExceptions = true, true
+			}
+		}
+	}
 	for changed := true; changed; { // each audit reports only a few bypasses of a route
 		site, err := c.compileSite()
 		if err != nil {
@@ -44,6 +56,12 @@ func (c *converter) declareExceptions() error {
 		}
 	}
 	return nil
+}
+
+// canRefuse reports whether a route has an access rule, or responds with an error.
+func canRefuse(route *table) bool {
+	has := func(key string) bool { return route.find(key) != nil }
+	return route.get("answer") >= "400" || slices.ContainsFunc([]string{"allow", "deny", "users", "client_cert", authURLKey, "rate"}, has)
 }
 
 func (c *converter) compileSite() (*proxy.Site, error) {
