@@ -37,6 +37,7 @@ farm = "web"
 origin = "%[7]s"
 [[listen]]
 address = "%[3]s"
+clients = true
 `
 
 // remoteDrainCluster is a set of agents on loopback that serve one farm.
