@@ -146,8 +146,15 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 		)})
 		apiOwner := b.visit("/api", "JSESSIONID=0A1B2C3D4E5F6A7B")
 		for _, tc := range [][2]string{
-			{"/thumbnails", owner}, {"/own", owner}, {"/named", other}, {"/free", "w1 w2 w3"}, {"/free/pinned", owner},
-			{"/custom", other}, {"/custom/any", owner}, {"/api", apiOwner}, {"/", owner},
+			{"/thumbnails", owner},
+			{"/own", owner},
+			{"/named", other},
+			{"/free", "w1 w2 w3"},
+			{"/free/pinned", owner},
+			{"/custom", other},
+			{"/custom/any", owner},
+			{"/api", apiOwner},
+			{"/", owner},
 		} {
 			if got := b.servers(tc[0]); got != tc[1] {
 				t.Errorf("%s reaches %s, want %s", tc[0], got, tc[1])
