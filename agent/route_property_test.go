@@ -319,7 +319,8 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 	}
 	r := testResponse{status: res.StatusCode, location: res.Header.Get("Location"), destination: res.Header.Get("Destination")}
 	r.hasForgedGone = strings.Contains(res.Header.Get("X-Gone"), "forged")
-	if r.member = res.Header.Get("Member"); r.member != "" {
+	r.member = res.Header.Get("Member")
+	if r.member != "" {
 		r.setCookies = res.Header["Set-Cookie"]
 	}
 	r.genuine, r.forged = res.Header["Genuine"], res.Header["Forged"]

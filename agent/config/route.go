@@ -629,7 +629,8 @@ func (p *parser) readRules(s *section) proxy.Rules {
 
 // readOptionalBool returns nil if the key is absent.
 func readOptionalBool(s *section, key string) *bool {
-	if isOn := s.Bool(key); s.Has(key) {
+	isOn := s.Bool(key)
+	if s.Has(key) {
 		return &isOn
 	}
 	return nil

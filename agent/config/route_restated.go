@@ -153,7 +153,8 @@ func (p *parser) mergeSettings(from, to *section) {
 			line, otherLine = otherLine, line
 			to.Remove(key)
 		}
-		if other := p.Where(otherLine, line); order != 0 {
+		other := p.Where(otherLine, line)
+		if order != 0 {
 			p.Warnf(line, "route.chain has no effect, because the chain in %s is for the same requests: "+
 				"remove one of them", other)
 		} else {

@@ -73,7 +73,8 @@ func (s *Store) updateEmbedded(e *entry) {
 		s.embedded[h]++
 	}
 	for _, h := range e.embeds {
-		if s.embedded[h]--; s.embedded[h] == 0 {
+		s.embedded[h]--
+		if s.embedded[h] == 0 {
 			delete(s.embedded, h)
 		}
 	}
@@ -117,7 +118,8 @@ func listHTMLReferences(base *url.URL, page []byte) (_ *url.URL, all []string) {
 		if inStyle && kind == html.TextToken {
 			all = appendCSSReferences(all, tokens.Text())
 		}
-		if inStyle = false; kind != html.StartTagToken && kind != html.SelfClosingTagToken {
+		inStyle = false
+		if kind != html.StartTagToken && kind != html.SelfClosingTagToken {
 			continue
 		}
 		tag := tokens.Token()

@@ -51,7 +51,8 @@ func (o *Observer) Recruit(farm *node.Farm, page uint64) *node.Member {
 		if r.farm != farm.Name || i < 0 {
 			continue
 		}
-		if m := farm.Candidates[i]; r.admit(page) {
+		m := farm.Candidates[i]
+		if r.admit(page) {
 			return m
 		}
 	}

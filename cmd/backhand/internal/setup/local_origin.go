@@ -34,7 +34,8 @@ func loopbackOrigin(port uint16) localOrigin {
 // parseLocalOrigin reports false for the URL of another host.
 func parseLocalOrigin(u *url.URL) (o localOrigin, ok bool) {
 	address := node.HostPort(u)
-	if o.socket, ok = node.SocketPath(address); ok {
+	o.socket, ok = node.SocketPath(address)
+	if ok {
 		return o, true
 	}
 	host, port, _ := net.SplitHostPort(address)

@@ -134,7 +134,8 @@ func (t *nginxTree) appendTo(block nginxNode, lines ...string) {
 func (t *nginxTree) trustAgent(http, server nginxNode, o localOrigin) error {
 	find := func(name string) (values []string, isOwn bool) {
 		found := named(t.children(server), name)
-		if isOwn = len(found) > 0; !isOwn {
+		isOwn = len(found) > 0
+		if !isOwn {
 			found = named(t.children(http), name)
 		}
 		for _, n := range found {

@@ -76,7 +76,8 @@ func FuzzRewrite(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for name, server := range webServers {
-			if _ = server.scan(text, new(siteInventory)); server.rewrite == nil {
+			_ = server.scan(text, new(siteInventory))
+			if server.rewrite == nil {
 				continue
 			}
 			got, err := server.rewrite(text, ports{9990, 9991}, false)

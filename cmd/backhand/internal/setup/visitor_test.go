@@ -98,7 +98,8 @@ func TestPassVisitor(t *testing.T) {
 		}
 		rest, ok := strings.Join(strings.Fields(got), " "), true
 		for part := range strings.SplitSeq(tt.want, "…") {
-			if _, rest, ok = strings.Cut(rest, part); !ok {
+			_, rest, ok = strings.Cut(rest, part)
+			if !ok {
 				t.Errorf("%s, %s: %q is missing in\n%s", tt.server, tt.name, part, got)
 				break
 			}
