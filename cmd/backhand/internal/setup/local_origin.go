@@ -131,19 +131,12 @@ func (o localOrigin) findListener() (pid int) {
 	return pid
 }
 
-// isOnAllAddresses reports whether the origin's port is bound to the wildcard address.
+// isOnAllAddresses reports whether the origin's port is bound to the wildcard address. Only then does
+// it answer at an arbitrary loopback address.
 func (o localOrigin) isOnAllAddresses() bool {
-	const listening = 10 // TCP_LISTEN
-	fs, err := procfs.NewDefaultFS()
-	if err != nil || o.socket != "" {
-		return false
+	conn, err := net.DialTimeout("tcp", "127.254.254.254:"+strconv.Itoa(int(o.port)), time.Second)
+	if err == nil {
+		conn.Close()
 	}
-	v4, _ := fs.NetTCP() // a table that cannot be read has no sockets
-	v6, _ := fs.NetTCP6()
-	for _, s := range append(v4, v6...) {
-		if s.St == listening && s.LocalPort == uint64(o.port) && s.LocalAddr.IsUnspecified() {
-			return true
-		}
-	}
-	return false
+	return err == nil
 }
