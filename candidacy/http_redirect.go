@@ -14,7 +14,8 @@ func httpRedirectToIP() Spec {
 		Name: "HTTPRedirectToIP", Usage: "HTTPRedirectToIP",
 		Doc: "Redirects the client (302) to the chosen member's IP address instead of proxying. " +
 			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
-			"This step does not change the candidates.",
+			"This step does not change the candidates. For either redirect, a member's agent needs " +
+			"`clients = true`.",
 		Source: sourceAnnouncement, Example: "HTTPRedirectToIP",
 		Make: func(*Args) Step { return redirectStep(memberHostPort) },
 	}
