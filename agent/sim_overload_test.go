@@ -80,7 +80,7 @@ func TestVisitorsPassACrawler(t *testing.T) {
 			s.errorf("%d of 160 visitors gave up", n)
 		}
 		for _, h := range s.entryHosts() {
-			h.wantFinding("overload", "most of the waiting requests come from 198.51.0.0/16 and are for www.example/shop/1")
+			h.wantFinding("overload", "most of the waiting requests come from 198.51.0.0/16 and are for www.example/shop/*")
 			h.wantFinding("overload", "Caching with nginx")
 			if v := h.agent.View().Verdict; v.Level == status.LevelErrors {
 				s.errorf("%v has the verdict %+v", h, v)

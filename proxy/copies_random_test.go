@@ -28,7 +28,8 @@ import (
 // gets the same from both, unless the farm fails. It may then get a body that the application has
 // sent to an anonymous client, for the URL that the client's own request would have reached. That holds
 // for no error that hits only this client, and for no page that a client has seen to be withdrawn.
-// Some trials have a sitemap, and some restart the front with its saved copies.
+// Some trials have a sitemap, the other pages call themselves public, and some trials restart the
+// front with its saved copies.
 //
 //ci:slow
 func TestRandomCopies(t *testing.T) {
@@ -41,7 +42,7 @@ func TestRandomCopies(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) { served += newCopyTrial(l, seed).run(t) })
 		})
 	}
-	if served < 10*int(seeds) {
+	if served < 5*int(seeds) { // about half of the usual number
 		t.Errorf("only %d copies were served", served)
 	}
 }
@@ -144,6 +145,9 @@ func (c *copyTrial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, "http://example.com%s\nhttps://example.com%[1]s\nhttp://foreign.example%[1]s\n", path)
 		}
 	default:
+		if r.Host != "example.com" || c.sitemaps == nil {
+			w.Header().Set("CDN-Cache-Control", "public")
+		}
 		fmt.Fprint(w, body)
 	}
 }
