@@ -24,6 +24,7 @@ import (
 func (at *attempt) admitAtOrigin() bool {
 	job := node.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
+	job.Poll = at.isStream && !at.x.isDeclaredStream()
 	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
 		job.Class, job.Search = node.Mix(job.Class), isAnonymousGet(&at.x.req)
 	}

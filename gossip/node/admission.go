@@ -59,10 +59,21 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 		m.light++
 		return
 	}
+	r.mayBePoll = !job.Page && r.typical.seconds > maxWorkSeconds
+	if !job.Page && !job.File && r.typical == r.path && (r.typical.seconds == 0 || (r.mayBePoll && m.limiter.limit == 0)) {
+		r.gate = m.polls.find(job.Class)
+	}
+	if r.gate != nil && m.polls.isClosed { // its gate limits it, so it counts as a stream
+		r.path.inFlight--
+		r.path, r.waiting = nil, true
+		return
+	}
 	if m.busiest == nil || r.path.inFlight > m.busiest.inFlight {
 		m.busiest = r.path
 	}
-	r.mayBePoll = !job.Page && r.typical.seconds > maxWorkSeconds
+	if r.isKnownWork() {
+		m.polls.awaitPage(m.updatedAt, r.typical, m.working() == 0)
+	}
 	if r.typical.seconds > 0 || job.Page { // otherwise it is probably a long poll
 		expected := r.typical.seconds
 		if r.mayBePoll || r.typical.samples < minPathSamples {
@@ -71,6 +82,8 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 		m.evidence.addArrival(m.updatedAt, expected)
 		if m.isAtLimit() {
 			m.enqueue(r, job)
+		} else {
+			m.orphans.admittedAt = m.updatedAt
 		}
 	}
 }
@@ -80,6 +93,7 @@ func (m *Meter) enqueue(r *Metered, job *Job) {
 	if m.queue == nil {
 		m.queue = new(FairQueue[waiter])
 	}
+	r.gate = nil
 	path := r.typical
 	if r.path.inFlight > m.limiter.limit {
 		path = r.path
@@ -90,7 +104,10 @@ func (m *Meter) enqueue(r *Metered, job *Job) {
 }
 
 // isAtLimit reports whether the origin has as many requests as the limit allows.
-func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.working() >= m.limiter.limit }
+func (m *Meter) isAtLimit() bool {
+	return m.limiter.limit > 0 && (m.working() >= m.limiter.limit ||
+		(m.awaitsOrphans() && m.updatedAt-m.orphans.admittedAt < orphanProbeInterval))
+}
 
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
@@ -104,11 +121,35 @@ func (m *Meter) admitQueued() {
 // admitEntry moves a request from the queue to the origin.
 func (m *Meter) admitEntry(e *QueueEntry[waiter]) {
 	m.queue.Admit(e)
-	w := &e.Value
+	m.orphans.admittedAt = m.updatedAt
+	m.startWaiter(&e.Value)
+}
+
+// startWaiter lets a request that has left its queue go on.
+func (m *Meter) startWaiter(w *waiter) {
 	w.requestStart, w.admitted = requestStart{m.updatedAt, m.working(), m.ended}, true
 	if w.wake != nil {
 		w.wake()
 	}
+}
+
+// leaveQueue records the end of a request that has waited in q, and reports whether it was admitted.
+func (m *Meter) leaveQueue(q *FairQueue[waiter], r *Metered, result Result) bool {
+	e := r.entry
+	needed := m.updatedAt - e.Value.startedAt
+	if result == GaveUp || !e.Value.admitted {
+		q.Abandon(m.createdAt.Add(m.updatedAt), e)
+		needed = m.updatedAt - r.startedAt // for all we know
+	}
+	if !e.Value.admitted {
+		return false
+	}
+	q.atServer += (needed - q.atServer) / (queueMemory / 2)
+	r.requestStart = e.Value.requestStart
+	if !r.waiting && !r.waitedLong {
+		q.Finish(e, m.estimateWorkTime(r))
+	}
+	return true
 }
 
 // estimateWorkTime returns the time of a request that is ending, without its wait for a worker. It

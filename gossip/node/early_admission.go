@@ -18,7 +18,7 @@ const (
 
 // admitEarly starts the queued requests that need not wait for a free place.
 func (m *Meter) admitEarly() {
-	for m.queue.Len() > 0 && m.early < maxEarlyLimits*m.limiter.limit && m.hasMainPath() {
+	for m.queue.Len() > 0 && m.early < maxEarlyLimits*m.limiter.limit && m.hasMainPath() && !m.awaitsOrphans() {
 		e := m.findEarly()
 		if e == nil {
 			return

@@ -16,15 +16,20 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 	e := &m.evidence
 	took := (m.updatedAt - r.startedAt).Seconds()
 	responded := result == Completed || result == Rejected
+	if r.isKnownWork() && !r.waiting && !r.waitedLong {
+		m.recordPageBesidePolls(r, result)
+	}
 	switch typical := r.typical.seconds; {
 	case r.light:
 	case r.typical.isCacheHit(took):
 		e.cacheHits += (1 - e.cacheHits) / hitMemory
 		l.isSilent = false // a higher limit may let more of them pass
+		m.orphans.count = 0
 		e.arrivals, e.work = max(e.arrivals-1, 0), max(e.work-typical, 0)
 	default:
 		e.cacheHits -= e.cacheHits / hitMemory
 		m.ended++
+		m.recordOrphan(r, result)
 		if responded {
 			e.addCompletion(m.updatedAt)
 		}

@@ -20,6 +20,7 @@ type Metered struct {
 	meter            *Meter              // nil if there is no request
 	path, typical    *pathTime           // see pathTable.find; path is nil for a stream
 	entry            *QueueEntry[waiter] // nil if it was not queued
+	gate             *pollGate           // nil unless it is a supposed long poll
 	pinned, waiting  bool
 	isFile, isPage   bool
 	light, mayBePoll bool
@@ -29,6 +30,11 @@ type Metered struct {
 	waitedLong       bool   // its response time is therefore meaningless
 	marks            uint32 // Meter.marks when it began
 	waitingSince     time.Duration
+}
+
+// isKnownWork reports whether the request needs a worker, for a time that is known.
+func (r *Metered) isKnownWork() bool {
+	return !r.light && !r.mayBePoll && r.typical.samples >= minPathSamples
 }
 
 // requestStart is the state of the origin when a request began.
@@ -65,7 +71,11 @@ func (r *Metered) OnAdmit(wake func()) {
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if !r.entry.Value.admitted {
+	switch {
+	case r.entry.Value.admitted:
+	case r.gate != nil:
+		r.meter.passGate(r.gate, r.entry)
+	default:
 		r.meter.admitEntry(r.entry)
 	}
 }

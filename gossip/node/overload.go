@@ -59,6 +59,9 @@ func (m *Meter) adjustLimit(dt float64) {
 	working := m.working()
 	switch slots := min(e.slots, m.slots); {
 	case !m.options.Protect:
+	case m.awaitsOrphans(): // an experiment would measure them, and not the limit
+		l.hold(min(l.limit, l.base), round{}, now, shortHoldPeriod)
+		m.admitQueued()
 	case l.limit > 0:
 		e.decay(0)
 		l.advance(dt, working)

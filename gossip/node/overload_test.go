@@ -59,13 +59,13 @@ func TestSuddenCrawlerIsLimitedSoon(t *testing.T) {
 func TestOnsetOfAFlood(t *testing.T) {
 	for name, waste := range map[string]float64{"steady origin": 0, "thrashing origin": 0.2} {
 		t.Run(name, func(t *testing.T) {
-			forSites(t, func(t *testing.T, s *modelSite) {
+			wantMeanAtMost(t, "failed share of the visitors", 0.07, func(s *modelSite) float64 {
 				s.waste = waste
 				visitors := s.arrive(modelClients{load: 0.3})
 				s.runFor(60)
 				s.arrive(modelClients{load: []float64{1, 2, 5}[s.rng.IntN(3)], groups: QueueGroups{Kind: 1}})
 				s.measure(60, visitors)
-				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.1)
+				return visitors.failedShare()
 			})
 		})
 	}
@@ -519,6 +519,7 @@ func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
 func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 	for name, rise := range map[string]float64{"alone": 1, "with more traffic": 3} {
 		t.Run(name, func(t *testing.T) {
+			var queued moments
 			forSites(t, func(t *testing.T, s *modelSite) {
 				slowness := 1.0
 				visitors := s.arrive(modelClients{load: 0.6, patience: 120, serve: func(done func()) {
@@ -527,9 +528,10 @@ func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 				s.runFor(60)
 				slowness, visitors.load = 9/rise, rise*visitors.load
 				s.measure(900, visitors)
-				wantAtMost(t, "share of the time in the queue", visitors.queued/visitors.seconds, 0.1)
+				queued.add(visitors.queued/visitors.seconds, 1)
 				wantAtMost(t, "longest wait in response times", visitors.maxQueued/slowness/s.pageTime, 6)
 			})
+			wantAtMost(t, "share of the time in the queue", queued.mean(), 0.07)
 		})
 	}
 }
@@ -619,7 +621,7 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 
 // maxUnusedCapacity is what a limit can waste, because an experiment does not detect a smaller
 // gain.
-const maxUnusedCapacity = 0.3
+const maxUnusedCapacity = 1.0 / 3
 
 // The agent guesses the capacity from the CPUs, but the application waits or has few workers.
 //

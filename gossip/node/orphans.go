@@ -1,0 +1,41 @@
+package node
+
+import "time"
+
+// Most applications finish a request whose client has left. The limit cannot count such orphans,
+// so it would replace each of them, and an origin that slows down with its concurrency would never
+// catch up. After a run of them, only single requests are admitted until the origin responds.
+
+// minOrphans is the length of such a run, and orphanProbeInterval the time between those requests.
+const minOrphans, orphanProbeInterval = 4, 5 * time.Second
+
+// maxOrphanWait bounds that state, in case the origin needs several requests to answer one.
+const maxOrphanWait = 2 * time.Minute
+
+// orphanRun counts the requests that clients have abandoned since the origin's last response.
+type orphanRun struct {
+	count      int
+	since      time.Duration // when count reached minOrphans
+	admittedAt time.Duration // the last request
+}
+
+// awaitsOrphans reports whether a limited origin is probably busy with orphans. Cache hits would
+// need no worker, so an origin that has them keeps getting requests.
+func (m *Meter) awaitsOrphans() bool {
+	const maxCacheHits = 0.02
+	return m.limiter.limit > 0 && m.orphans.count >= minOrphans && m.evidence.cacheHits < maxCacheHits &&
+		m.updatedAt-m.orphans.since < maxOrphanWait
+}
+
+// recordOrphan follows the end of a request that needs a worker.
+func (m *Meter) recordOrphan(r *Metered, result Result) {
+	switch {
+	case result != GaveUp:
+		m.orphans.count = 0
+	case !r.mayBePoll && m.updatedAt-r.startedAt > minClientTimeout:
+		m.orphans.count++
+		if m.orphans.count == minOrphans {
+			m.orphans.since = m.updatedAt
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package node
+
+import (
+	"math"
+	"time"
+)
+
+// Many silent requests of one path pass for long polls, which start no limit. A crawler on a costly
+// path looks the same. Pages tell them apart, because polls do not delay them.
+//
+// So each such path has a gate, which closes while pages are late. The path may then have only as
+// many requests at the origin as it has had beside timely pages, and the others wait. It may try
+// twice as many while pages are timely, so real polls soon regain their number. They never take a
+// page's place.
+
+const (
+	// A page is late after so many typical times, and at least maxWorkSeconds.
+	lateTypicalTimes = 4
+	// gateOpenDelay is how long gates stay closed after the last late page.
+	gateOpenDelay = 30 * time.Second
+	// idleHalfLife is how quickly late pages outdate what timely ones have shown.
+	idleHalfLife = 30 * time.Second
+	// Gates widen at most once per gateStep. Without pages to judge by, they do so after quietGateStep.
+	gateStep, quietGateStep = maxWorkSeconds * time.Second, 8 * time.Second
+)
+
+// pollGate counts the supposed long polls of one path.
+type pollGate struct {
+	class     uint64
+	open      int           // requests at the origin
+	lastOpen  int           // those after the last step
+	abandoned int           // since the last page in time; the origin may still work on them
+	idle      float64       // how many have been open beside timely pages
+	workedAt  time.Duration // when a request that had waited last ended too soon for a poll
+	queue     *FairQueue[waiter]
+}
+
+// pollGates has the gates of an origin. Polls on further paths pass.
+type pollGates struct {
+	gates    [16]pollGate
+	isClosed bool
+	open     int // in all gates
+	queued   int
+
+	unanswered int           // pages since the last one that ended in time
+	dueAt      time.Duration // when the second of them is late
+	lateAt     time.Duration // when pages were last seen to be late
+	workedAt   time.Duration // the latest of all gates
+
+	steppedAt time.Duration
+	areIdle   bool    // pages were timely before that step, and none has been late since
+	slowdowns moments // of the pages since then, as logarithms
+}
+
+// find returns the gate of a class, or nil if all are in use.
+func (p *pollGates) find(class uint64) (unused *pollGate) {
+	for i := range p.gates {
+		g := &p.gates[i]
+		if g.class == class {
+			return g
+		}
+		if g.open+g.queue.Len() == 0 && (unused == nil || g.idle < unused.idle) {
+			unused = g
+		}
+	}
+	if unused != nil {
+		*unused = pollGate{class: class}
+	}
+	return unused
+}
+
+// holdsBack reports whether requests of the class wait at a gate. Further ones must too, whatever
+// they look like by now, or else the whole crawl would reach the origin at once.
+func (p *pollGates) holdsBack(class uint64) bool {
+	for i := 0; p.queued > 0 && i < len(p.gates); i++ {
+		if g := &p.gates[i]; g.class == class && g.queue.Len() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// isFull reports whether a further request of the path must wait.
+func (p *pollGates) isFull(g *pollGate) bool {
+	if p.areIdle {
+		return p.isClosed && g.open+g.abandoned > int(2*g.idle)
+	}
+	return p.isClosed && g.open+g.abandoned > int(g.idle)
+}
+
+// enterGate counts a request at its gate, and queues it if necessary.
+func (m *Meter) enterGate(r *Metered) {
+	g := r.gate
+	if !m.polls.isFull(g) {
+		g.open++
+		m.polls.open++
+		return
+	}
+	if g.queue == nil {
+		g.queue = new(FairQueue[waiter])
+	}
+	r.entry = g.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
+	m.polls.queued++
+}
+
+// passGate moves a request from the gate's queue to the origin.
+func (m *Meter) passGate(g *pollGate, e *QueueEntry[waiter]) {
+	g.queue.Admit(e)
+	g.open++
+	m.polls.open++
+	m.polls.queued--
+	m.startWaiter(&e.Value)
+}
+
+func (m *Meter) admitAtGate(g *pollGate) {
+	for g.queue.Len() > 0 && !m.polls.isFull(g) {
+		m.passGate(g, g.queue.Next(m.createdAt.Add(m.updatedAt), nil))
+	}
+}
+
+// leaveGate records the end of a request, and reports whether it had reached the origin.
+func (m *Meter) leaveGate(r *Metered, result Result) bool {
+	g := r.gate
+	if r.entry != nil && !m.leaveQueue(g.queue, r, result) {
+		m.polls.queued--
+		return false
+	}
+	if r.entry != nil && result == Completed && m.updatedAt-r.startedAt < quietGateStep {
+		m.polls.workedAt, g.workedAt = m.updatedAt, m.updatedAt
+	}
+	if result == GaveUp && m.polls.isClosed {
+		g.abandoned++
+	}
+	g.open--
+	m.polls.open--
+	m.admitAtGate(g)
+	return true
+}
+
+// lateAfter returns the time after which a page with that typical time is late.
+func lateAfter(typical *pathTime) time.Duration {
+	return time.Duration(max(lateTypicalTimes*typical.seconds, maxWorkSeconds) * float64(time.Second))
+}
+
+// awaitPage records the arrival of a request that needs a worker, and has a known time.
+func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool) {
+	p.unanswered++
+	if p.unanswered == 2 || isAlone {
+		p.dueAt = now + lateAfter(typical)
+	}
+}
+
+// recordPageBesidePolls records the end of such a request.
+func (m *Meter) recordPageBesidePolls(r *Metered, result Result) {
+	const maxSlowdown = 1.5 // of timely pages, beyond what the other pages explain
+	p, took := &m.polls, m.updatedAt-r.startedAt
+	isLate := took > lateAfter(r.typical)
+	if !isLate {
+		p.unanswered = 0
+	}
+	if p.open+p.queued == 0 || took <= 0 || (!isLate && (result != Completed || r.typical.isCacheHit(took.Seconds()))) {
+		return
+	}
+	p.slowdowns.add(math.Log(took.Seconds()/max(float64(r.concurrency)/m.slots, 1))-r.typical.logTime, 1)
+	if m.updatedAt-p.steppedAt >= gateStep {
+		m.stepGates(!isLate && p.slowdowns.mean() <= math.Log(maxSlowdown))
+	}
+}
+
+// stepGates ends a period. With areIdle, the requests that were open throughout have delayed no page.
+// Otherwise a path that has shown itself to be work loses half of its places.
+func (m *Meter) stepGates(areIdle bool) {
+	p := &m.polls
+	steppedAt := p.steppedAt
+	p.steppedAt, p.areIdle, p.slowdowns = m.updatedAt, areIdle, moments{}
+	for i := range p.gates {
+		g := &p.gates[i]
+		if areIdle {
+			g.idle = max(g.idle, float64(min(g.open, g.lastOpen)))
+		} else if g.queue.Len() > 0 && g.workedAt > steppedAt {
+			g.idle /= 2
+		}
+		if p.unanswered < 2 || areIdle {
+			g.abandoned = 0
+		}
+		m.admitAtGate(g)
+		g.lastOpen = g.open
+	}
+}
+
+// reviewGates closes, widens or opens the gates after dt seconds without an event.
+func (m *Meter) reviewGates(dt float64) {
+	p, now := &m.polls, m.updatedAt
+	switch {
+	case p.unanswered >= 2 && now > p.dueAt && m.working() > 0 && m.options.Protect:
+		p.isClosed, p.areIdle, p.lateAt = true, false, now
+		keep := math.Exp2(-dt / idleHalfLife.Seconds())
+		for i := range p.gates {
+			p.gates[i].idle *= keep
+		}
+	case !p.isClosed:
+	case p.queued == 0 && now-p.lateAt > gateOpenDelay:
+		p.isClosed = false
+	case p.queued > 0 && now-max(p.lateAt, p.workedAt, p.steppedAt) > quietGateStep:
+		m.stepGates(true)
+	}
+}
+
+// openGates lets all waiting requests pass.
+func (m *Meter) openGates() {
+	m.polls.isClosed = false
+	m.stepGates(false)
+}
