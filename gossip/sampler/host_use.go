@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
 
 	"backhand/gossip/node"
 )
@@ -17,14 +18,19 @@ type cpuPeriod struct{ free, nice, busy, stolen float64 }
 //
 // Each counter's delta is clamped separately: iowait can decrease at any time (see proc(5)), and
 // all counters can after a suspend or migration.
+//
+// The kernel counts only a niced task's user time as nice, although a job that copies files runs
+// mostly in the kernel. So the system time is divided in the proportion of the user times.
 func cpuPeriodBetween(before, after procfs.CPUStat) cpuPeriod {
 	delta := func(before, after float64) float64 { return max(0, after-before) }
+	// User and Nice already include Guest and GuestNice.
+	user, nice := delta(before.User, after.User), delta(before.Nice, after.Nice)
+	system := delta(before.System, after.System)
+	nicedSystem := system * clampedRatio(nice, nice+user)
 	return cpuPeriod{
-		free: delta(before.Idle, after.Idle) + delta(before.Iowait, after.Iowait),
-		// User and Nice already include Guest and GuestNice.
-		nice: delta(before.Nice, after.Nice),
-		busy: delta(before.User, after.User) + delta(before.System, after.System) +
-			delta(before.IRQ, after.IRQ) + delta(before.SoftIRQ, after.SoftIRQ),
+		free:   delta(before.Idle, after.Idle) + delta(before.Iowait, after.Iowait),
+		nice:   nice + nicedSystem,
+		busy:   user + system - nicedSystem + delta(before.IRQ, after.IRQ) + delta(before.SoftIRQ, after.SoftIRQ),
 		stolen: delta(before.Steal, after.Steal),
 	}
 }
@@ -38,6 +44,8 @@ type useMeter struct {
 	ownTime      time.Duration // the CPU time of this process at the last update
 	disk, memory pressureMeter
 	pressureAt   time.Time
+	isWaiting    bool              // the last pressure was not quiet
+	diskTimes    map[string]uint64 // the busy milliseconds of each device, at pressureAt
 }
 
 // updateCPU adds a period. quotaUsed is the share of the CPU quota in use, or NaN without a quota.
@@ -56,7 +64,7 @@ func (m *useMeter) updateCPU(r *reading, p cpuPeriod, quotaUsed float64, ownTime
 
 // updateStolenShare returns the new mean of the share of the wanted CPU time that was stolen.
 //
-// Each wakeup of an idle host adds steal time, so the first hundredth of its time is ignored. A
+// Each wakeup of an idle host adds steal time, so a twentieth of its free time is ignored. A
 // period counts as far as the host wanted its CPUs. So an idle host keeps its last value, and needs
 // no visitor to find out again, but forgets it within about a minute.
 func updateStolenShare(mean float64, p cpuPeriod, period time.Duration) float64 {
@@ -64,7 +72,7 @@ func updateStolenShare(mean float64, p cpuPeriod, period time.Duration) float64 
 	if p.total() == 0 {
 		return 0
 	}
-	noise := min(p.stolen, p.total()/100)
+	noise := min(p.stolen, p.free/20)
 	stolen, wanted := p.stolen-noise, p.wanted()-noise
 	seconds := min(period.Abs(), 5*time.Second).Seconds()
 	weight := 1 - math.Exp(-wanted/p.total()*seconds/wantedMemory.Seconds())
@@ -80,14 +88,34 @@ const (
 )
 
 // updatePressure measures the waiting for the disk and for memory, if that is due.
-func (m *useMeter) updatePressure(proc procfs.FS, now time.Time) {
+//
+// PSI also counts a task that sleeps in io_uring, or whose I/O is throttled. Neither delays a page,
+// so tasks count as waiting only for as long as a disk was busy.
+func (m *useMeter) updatePressure(proc procfs.FS, disks blockdevice.FS, now time.Time) {
 	period := now.Sub(m.pressureAt)
-	if max(m.use.DiskWait, m.use.MemoryWait) < quietPressure && period.Abs() < quietPressureInterval {
+	if !m.isWaiting && period.Abs() < quietPressureInterval {
 		return
 	}
 	m.pressureAt = now
-	m.use.DiskWait = m.disk.read(proc, "io", period)
+	ioWait := m.disk.read(proc, "io", period)
+	m.use.DiskWait = min(ioWait, m.readBusiestDisk(disks, period))
 	m.use.MemoryWait = m.memory.read(proc, "memory", period)
+	m.isWaiting = max(ioWait, m.use.MemoryWait) >= quietPressure
+}
+
+// readBusiestDisk returns the largest share of the period since the last call in which a device had
+// I/O in progress. It returns 0 if the file is missing or invalid.
+func (m *useMeter) readBusiestDisk(disks blockdevice.FS, period time.Duration) (busiest float64) {
+	devices, _ := disks.ProcDiskstats()
+	before := m.diskTimes
+	m.diskTimes = make(map[string]uint64, len(devices))
+	for _, d := range devices {
+		m.diskTimes[d.DeviceName] = d.IOsTotalTicks
+		if earlier, ok := before[d.DeviceName]; ok && d.IOsTotalTicks > earlier {
+			busiest = max(busiest, clampedRatio(float64(d.IOsTotalTicks-earlier), float64(period.Milliseconds())))
+		}
+	}
+	return busiest
 }
 
 // pressureMeter follows the total of one file of PSI. The kernel's averages would lag, and would

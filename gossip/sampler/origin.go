@@ -80,6 +80,7 @@ type Origin struct {
 	isThrottled atomic.Bool // the last check has passed with 429
 
 	unanswered atomic.Pointer[unansweredCheck]
+	checkTime  checkTimer
 
 	health       atomic.Pointer[health]
 	workerStatus atomic.Pointer[workerStatus]
@@ -273,6 +274,8 @@ func (o *Origin) Probe(ctx context.Context) {
 }
 
 func (o *Origin) probe(ctx context.Context) {
+	o.checkTime.start(time.Now())
+	defer func() { o.checkTime.stop(time.Now()) }()
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
 	result := o.checkOnce(probeCtx, "")

@@ -1,6 +1,7 @@
 package sampler
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
 
 	"backhand/gossip/node"
 )
@@ -30,6 +32,7 @@ type Sampler interface {
 // Host is the Sampler for a Linux host. It is safe for concurrent use.
 type Host struct {
 	proc     procfs.FS
+	disks    blockdevice.FS
 	cgroups  fs.FS
 	syscalls *hostSyscalls
 	*samples // a pointer keeps Host comparable
@@ -78,11 +81,12 @@ const minIdlePeriod = 50 * time.Millisecond
 // If a service manager or container hides some metrics, NewHost returns both an error and a Host
 // that measures the rest. The Host is nil only if there is no proc file system at all.
 func NewHost(procRoot, cgroupRoot string) (*Host, error) {
-	proc, err := procfs.NewFS(procRoot)
-	if err != nil {
+	proc, procErr := procfs.NewFS(procRoot)
+	disks, err := blockdevice.NewFS(procRoot, procRoot) // nothing is read from sysfs
+	if err := cmp.Or(procErr, err); err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{samples: new(samples), proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
+	h := &Host{samples: new(samples), proc: proc, disks: disks, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
 		allowedCPUs: currentCPUs, loadAverage: currentLoadAverage, ownCPUTime: processCPUTime,
 	}}
 	err = h.takeFirstReading()
@@ -132,7 +136,7 @@ func (h *Host) measurePeriod(r *reading, period time.Duration) {
 		spent = cpuPeriod{} // the time since boot says nothing about the present
 	}
 	h.useMeter.updateCPU(r, spent, quotaUsed, h.syscalls.ownCPUTime(), period)
-	h.useMeter.updatePressure(h.proc, r.takenAt)
+	h.useMeter.updatePressure(h.proc, h.disks, r.takenAt)
 	r.stats.Use = h.useMeter.use
 	h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
 	h.baselineCPU, h.baselineCPUs = r.cpuTimes, r.allowedCPUs

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
@@ -54,6 +55,10 @@ func setProcRoot(t *testing.T, h *Host, procRoot string) {
 	t.Helper()
 	var err error
 	h.proc, err = procfs.NewFS(procRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.disks, err = blockdevice.NewFS(procRoot, procRoot)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -194,7 +194,8 @@
 //	2  share of the wanted CPU time that was stolen
 //	2  share of the time in which a task waited for the disk
 //	2  the same for memory
-//	   systemd unit, string of at most 128 bytes: letters, digits and the characters :-_.\@
+//	   unit or container, string of at most 128 bytes: letters, digits and the characters :-_.\@
+//	2  mean number of running health checks, in thousandths; missing before 2.0
 //
 // # Note
 //

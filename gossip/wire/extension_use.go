@@ -27,7 +27,7 @@ func appendHostUse(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 	if !isUnitName(unit) {
 		unit = ""
 	}
-	size := 4 + 4*2 + 1 + len(unit)
+	size := 4 + 4*2 + 1 + len(unit) + 2
 	dst, part := findOrAddPart(dst, first, 1+2+size, n, cluster, key)
 	if part == nil {
 		return dst
@@ -40,7 +40,11 @@ func appendHostUse(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 		}
 		b = binary.BigEndian.AppendUint16(b, uint16(math.Round(min(share, 1)*shareScale)))
 	}
-	*part = appendString(b, unit, maxUnitName)
+	checks := uint16(0)
+	if u.Checks > 0 {
+		checks = uint16(min(math.Round(u.Checks*coreScale), math.MaxUint16))
+	}
+	*part = binary.BigEndian.AppendUint16(appendString(b, unit, maxUnitName), checks)
 	return dst
 }
 
@@ -57,6 +61,7 @@ func (p *Parser) parseHostUse(r *reader, n *node.Node) {
 	if unit := p.readString(r); isUnitName(unit) {
 		u.Unit = unit
 	}
+	u.Checks = float64(r.u16()) / coreScale // 0 if it is missing, as from 1.10
 	n.Stats.Use = u
 }
 

@@ -23,7 +23,7 @@ func parseUses(t *testing.T, n *node.Node) (uses []node.HostUse) {
 }
 
 func TestHostUseArrivesOnce(t *testing.T) {
-	valid := node.HostUse{Cores: 1.5, CPU: .9, Stolen: .25, DiskWait: .5, MemoryWait: .0001, Unit: `php\x2dfpm@8.2:a_b-c.service`}
+	valid := node.HostUse{Cores: 1.5, CPU: .9, Stolen: .25, DiskWait: .5, MemoryWait: .0001, Checks: 1.25, Unit: `php\x2dfpm@8.2:a_b-c.service`}
 	for _, c := range []struct{ sent, want node.HostUse }{
 		{valid, valid},
 		{node.HostUse{Cores: 1e-9, CPU: 7, Stolen: -1, DiskWait: math.NaN()}, node.HostUse{Cores: .001, CPU: 1}},
