@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 )
 
 // recordBatch records a batch of requests that all start at the given time, one for each duration
@@ -174,6 +175,26 @@ func TestBacklogIsNotLearnedAsCapacity(t *testing.T) {
 		f.add(2, 20, 0, math.Log(15), 1)
 		if got := f.add(2, 40, 0, math.Log(15), 1); got != 2 {
 			t.Fatalf("capacity is %v, want 2", got)
+		}
+	}
+}
+
+func TestFullCPUsBoundTheCapacity(t *testing.T) {
+	for _, c := range []struct{ cpu, active, want float64 }{
+		{.9, 2.5, 3}, // the requests fill the CPUs
+		{.9, 10, 11}, // they mostly wait
+		{.5, 1, 11},  // the CPUs have room
+		{1, .5, 11},  // other programs fill them
+	} {
+		now := time.Now()
+		m := NewMeter(2, now)
+		m.Configure(MeterOptions{Slots: 2, Learn: true}, now)
+		m.Restore(MeterState{Guess: 2, Slots: 11})
+		for range 15 {
+			m.BoundCapacity(HostUse{Cores: 2, CPU: c.cpu}, c.active)
+		}
+		if got := m.State().Slots; got != c.want {
+			t.Errorf("%+v: the capacity is %v", c, got)
 		}
 	}
 }
