@@ -57,7 +57,7 @@ func byTraffic() Spec {
 			"sent since. Members that tie take turns, but if clients are spread over the members' " +
 			"hosts, most requests stay on their host while it has spare capacity. A member that is " +
 			"slower than its farm, or implausibly quick, counts as busier. Other work on a " +
-			"member's host counts like active requests, up to the member's capacity.\n\n" +
+			"member's host takes away its share of the capacity.\n\n" +
 			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
 			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
 			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +
@@ -137,8 +137,24 @@ func (s *scoring) activeRequests(m *node.Member) float64 {
 	return busy + s.weight*s.req.errorLoad(m)
 }
 
-// work returns the member's active requests, plus its host's other work in the same unit.
-func (s *scoring) work(m *node.Member) float64 { return s.activeRequests(m) + m.OtherLoad }
+// work returns the member's active requests, as far as they fill the capacity that other work leaves.
+func (s *scoring) work(m *node.Member) float64 {
+	if m.Other.Share == 0 {
+		return s.activeRequests(m)
+	}
+	return s.workBesideOtherWork(m)
+}
+
+// workBesideOtherWork is work for a host with other work. Beyond the free capacity, requests compete
+// with that work, so it adds at most its share of the capacity. At an avoided host they always do.
+func (s *scoring) workBesideOtherWork(m *node.Member) float64 {
+	busy, other := s.activeRequests(m), m.OtherShareFor(s.class)
+	competing := busy + other.Share*m.Capacity()
+	if other.Turns() == 0 {
+		return competing
+	}
+	return min(busy/other.Turns(), competing)
+}
 
 // loadCost returns the cost of one more request at a member with so many active requests. All idle
 // members cost the same.
@@ -194,8 +210,13 @@ func (s *scoring) cost(m *node.Member) float64 {
 }
 
 // turn orders members of equal cost: the one that has been skipped longest has the highest value.
+// Other work makes a member wait longer in proportion.
 func (s *scoring) turn(m *node.Member) uint64 {
-	return uint64(m.Live.Skipped(s.class))<<32 | node.Mix(s.salt-m.Hash)>>32
+	waited := uint64(m.Live.Skipped(s.class)) + 1
+	if m.Other.Share > 0 {
+		waited = uint64(float64(waited) * m.OtherShareFor(s.class).Turns())
+	}
+	return waited<<31 | node.Mix(s.salt-m.Hash)>>33
 }
 
 // cheapest returns the index and cost of the best member with that weight, or of all if it is 0.
@@ -204,7 +225,10 @@ func (s *scoring) cheapest(in []*node.Member, weight float64) (best int, minCost
 	var maxTurn uint64
 	var maxBusy, capacity float64 // a member with that capacity and more requests cannot be the best
 	for i, m := range in {
-		busy := s.activeRequests(m) + m.OtherLoad
+		busy := s.activeRequests(m)
+		if m.Other.Share > 0 { // work is too large to be inlined
+			busy = s.workBesideOtherWork(m)
+		}
 		if (busy > maxBusy && m.Capacity() == capacity) || (weight != 0 && m.Weight() != weight) {
 			continue
 		}
@@ -232,7 +256,7 @@ func (s *scoring) choose(in []*node.Member, t *trafficScorer) int {
 	best, cost := s.cheapest(in, 0)
 	if s.req.newSession && !s.req.Stream {
 		// The load of the moment says little about a session's lifetime, so spread sessions by
-		// capacity while the member has no queue and no other work.
+		// capacity while the member has no queue.
 		i := s.nextSessionTurn(in, &t.sessions)
 		if i < 0 {
 			return best
@@ -271,7 +295,7 @@ func (s *scoring) staysLocal(best *node.Member, cost float64, n int) bool {
 }
 
 // nextSessionTurn returns the index of the member whose turn it is to get a new session, or -1 if
-// all have other work. Sessions cannot move if a guessed capacity turns out wrong, so a capacity
+// all are avoided. Sessions cannot move if a guessed capacity turns out wrong, so a capacity
 // that is not configured counts only as far as the farm's load puts it to the test.
 func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 	smallest, active := math.Inf(1), 0.0
@@ -281,13 +305,11 @@ func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
 	// Whole multiples change rarely, which keeps the rotation even.
 	tested := smallest * max(1, math.Round(2*active/float64(len(in))/smallest))
 	return sessions.next(s.req, in, func(m *node.Member) float64 {
-		if m.OtherLoad > 0 {
-			return 0
-		}
+		turns := math.Ceil(10*m.OtherShareFor(s.class).Turns()) / 10
 		if (m.Service != nil && m.Service.Learned) || (m.Physical != nil && m.Physical.Capacity == 0) {
-			return min(m.Capacity(), tested)
+			return turns * min(m.Capacity(), tested)
 		}
-		return m.Capacity()
+		return turns * m.Capacity()
 	})
 }
 
@@ -326,8 +348,13 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	if s.farm.Weighted {
 		details += fmt.Sprintf(", weight %g", m.Weight())
 	}
-	if m.OtherLoad > 0 {
-		details += fmt.Sprintf(", other work counts as %.2g more (%v)", m.OtherLoad, m.OtherWork())
+	switch other := m.OtherShareFor(s.class); {
+	case other.Avoided:
+		details += fmt.Sprintf(", avoided: other work counts as %.0f%% of its capacity (%v)", 100*other.Share, m.OtherWork())
+	case other.Share > 0:
+		details += fmt.Sprintf(", other work counts as %.0f%% of its capacity (%v)", 100*other.Share, m.OtherWork())
+	case m.Other.Share > 0:
+		details += fmt.Sprintf(", gets a chance although %v", m.OtherWork())
 	}
 	if p := m.Penalty(s.class); p.Quick {
 		details += ", implausibly quick"

@@ -1,6 +1,7 @@
 package candidacy_test
 
 import (
+	"math"
 	"strings"
 	"testing"
 
@@ -9,53 +10,76 @@ import (
 	"backhand/gossip/node"
 )
 
-// newLoadedFarm returns a farm in which other work takes the whole host of the member a.
-func newLoadedFarm(cluster string) (*node.Farm, *node.Member) {
+var (
+	noCPUFree = node.OtherShare{Share: 1, Avoided: true}
+	halfFree  = node.OtherShare{Share: .5}
+)
+
+// newLoadedFarm returns a farm in which the member a has other work.
+func newLoadedFarm(cluster string, other node.OtherShare) (*node.Farm, *node.Member) {
 	f := candidacytest.Cluster(cluster)
 	a := candidacytest.Member(f, "a")
-	a.OtherLoad = a.Capacity()
+	a.Other = other
 	return f, a
+}
+
+// fill returns the names of the members that get n requests, of which none ends.
+func fill(f *node.Farm, n int) (order string) {
+	req := candidacytest.Request(f)
+	for range n {
+		m := selectFrom(req, "auto")[0]
+		m.Live.Start()
+		order += m.Name
+	}
+	return order
 }
 
 func TestOtherWorkLooksAtMostFull(t *testing.T) {
 	for _, cluster := range []string{"a slots=4\nb slots=4\nc slots=4", "self a slots=4\nb slots=4\nc slots=4"} {
-		f, loaded := newLoadedFarm(cluster)
-		req := candidacytest.Request(f)
-		var order string
-		for range 11 {
-			m := selectFrom(req, "auto")[0]
-			m.Live.Start()
-			order += m.Name
-		}
-		if strings.Index(order, "a") < 8 || loaded.Live.Active() != 1 {
+		f, loaded := newLoadedFarm(cluster, noCPUFree)
+		if order := fill(f, 11); strings.Index(order, "a") < 8 || loaded.Live.Active() != 1 {
 			t.Errorf("%q: requests went to %s, want a once, after the others are full", cluster, order)
 		}
 	}
 }
 
-func TestOtherWorkTakesNoTurns(t *testing.T) {
+func TestHalfFreeHostFillsHalfAsQuickly(t *testing.T) {
+	f, loaded := newLoadedFarm("a slots=16\nb slots=16", halfFree)
+	if order := fill(f, 12); loaded.Live.Active() != 4 {
+		t.Errorf("requests went to %s, want a third at a", order)
+	}
+}
+
+func TestTurnsFollowTheFreeCapacity(t *testing.T) {
+	const two, three = "a slots=4\nb slots=4", "a slots=4\nb slots=4\nc slots=4"
+	auto, sticky := []string{"auto"}, []string{"bySession", "auto", "addSession"}
 	for _, c := range []struct {
 		cluster string
-		share   float64
+		other   node.OtherShare
 		chain   []string
+		want    float64 // the share of a
 	}{
-		{"a slots=4\nb slots=4\nc slots=4", .4, []string{"auto"}},
-		{"a slots=4\nb slots=4\nc slots=4", .4, []string{"bySession", "auto", "addSession"}},
-		{"a slots=4 weight=2\nb slots=4\nc slots=4", .4, []string{"auto"}},
+		{two, halfFree, auto, .33},
+		{three, halfFree, auto, .2},
+		{three, halfFree, sticky, .2},
+		{"a slots=4 weight=2\nb slots=4\nc slots=4", halfFree, auto, .33},
+		{"a slots=4\nb slots=4 weight=0.05", halfFree, auto, .91},
+		{three, noCPUFree, auto, .01},
+		{three, noCPUFree, sticky, .01},
+		{"a slots=4 weight=2\nb slots=4\nc slots=4", noCPUFree, auto, .01},
 	} {
-		f, loaded := newLoadedFarm(c.cluster)
-		loaded.OtherLoad *= c.share
-		chain, counts := candidacytest.Chain(candidacy.Builtin(), c.chain...), map[string]int{}
-		for i := range uint64(100) {
+		const requests = 1000
+		f, loaded := newLoadedFarm(c.cluster, c.other)
+		chain := candidacytest.Chain(candidacy.Builtin(), c.chain...)
+		for i := range uint64(requests) {
 			req := candidacytest.Request(f)
 			req.Rand = candidacytest.Rand(i)
 			m := chain.Select(req, candidacy.AppendCandidates(nil, req, nil))[0]
 			m.Live.StartClass(node.ClassOf(req.Method, req.Host, req.Path))
 			m.Live.End()
-			counts[m.Name]++
 		}
-		if counts["a"] > 0 || min(counts["b"], counts["c"]) < 40 {
-			t.Errorf("%q, %q: got %v, want b and c in turn", c.cluster, c.chain, counts)
+		if got := float64(loaded.Live.Chosen()) / requests; got == 0 || math.Abs(got-c.want) > .2*c.want {
+			t.Errorf("%q, %+v, %q: a gets %v of the requests, want %v", c.cluster, c.other, c.chain, got, c.want)
 		}
 	}
 }

@@ -2,18 +2,11 @@ package candidacy
 
 import (
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"backhand/gossip/node"
 )
-
-// weightedCapacity returns the member's capacity times its weight: its relative traffic share.
-func weightedCapacity(m *node.Member) float64 {
-	if m.Physical != nil {
-		return m.Capacity() // already includes the weight
-	}
-	return m.Capacity() * m.Weight()
-}
 
 // owedTurns counts, by a hash of the weight, the turns that full members have passed to others.
 // They get them back, so that the shares hold. Concurrent updates may be lost, which does no harm.
@@ -38,29 +31,44 @@ func (o *owedTurns) passTurn(from, to *node.Member) {
 // at random and picks the cheapest member with that weight, unless it fails, falls behind or is
 // full.
 func (s scoring) chooseByWeight(in []*node.Member, owed *owedTurns) int {
-	weight := in[max(findTurn(s.salt>>32, in, weightedCapacity), 0)].Weight()
-	best, _ := s.cheapest(in, weight)
+	best := s.drawByWeight(in)
+	weight := in[best].Weight()
 	s.weight = 1
 	leastLoaded, minLoad := 0, math.Inf(1) // relative to weighted capacity
 	var allBusy, allCapacity, othersBusy, othersCapacity float64
 	for i, m := range in {
 		busy := s.work(m)
-		if load := s.penalize(m, (busy+1)/weightedCapacity(m)); load < minLoad {
+		if load := s.penalize(m, (busy+1)/m.WeightedCapacity()); load < minLoad {
 			leastLoaded, minLoad = i, load
 		}
-		allBusy, allCapacity = allBusy+busy, allCapacity+weightedCapacity(m)
+		allBusy, allCapacity = allBusy+busy, allCapacity+m.WeightedCapacity()
 		if m.Weight() != weight {
-			othersBusy, othersCapacity = othersBusy+busy, othersCapacity+weightedCapacity(m)
+			othersBusy, othersCapacity = othersBusy+busy, othersCapacity+m.WeightedCapacity()
 		}
 	}
 	// Allow twice the load that the others' load predicts, with slack for noise in small counts.
 	const slack = 2
 	if m := in[best]; othersCapacity > 0 && (s.req.penalty(m, s.class).Failing || m.Full() ||
 		m.Live.RecentErrors(s.req.Now, s.req.ErrorWindow) > slack ||
-		s.work(m) > slack+2*(othersBusy+slack)*weightedCapacity(m)/othersCapacity) {
+		s.work(m) > slack+2*(othersBusy+slack)*m.WeightedCapacity()/othersCapacity) {
 		return leastLoaded
 	}
 	return s.swapTurn(in, best, (allBusy+1)/allCapacity, owed)
+}
+
+// drawByWeight returns the cheapest member with a random weight. Other work takes turns from a member,
+// but it gets them back if they would only join a longer queue.
+func (s *scoring) drawByWeight(in []*node.Member) int {
+	draw := func(size func(*node.Member) float64) *node.Member { return in[max(findTurn(s.salt>>32, in, size), 0)] }
+	drawn := draw(func(m *node.Member) float64 { return m.WeightedCapacity() * m.OtherShareFor(s.class).Turns() })
+	best, cost := s.cheapest(in, drawn.Weight())
+	if cost <= 1 {
+		return best
+	}
+	if owner := draw((*node.Member).WeightedCapacity); owner.Other.Share > 0 && s.cost(owner) < cost {
+		return slices.Index(in, owner)
+	}
+	return best
 }
 
 // swapTurn returns drawn, or a member of another weight if drawn is full or owes it a turn. That
@@ -72,7 +80,7 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	}
 	for i, m := range in {
 		if n := owed.of(m).Load(); n > mostOwed && m.Weight() != in[drawn].Weight() && s.hasFreeWorker(m, level) &&
-			s.work(m) < level*weightedCapacity(m) && s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
+			s.work(m) < level*m.WeightedCapacity() && s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
 			best, mostOwed = i, n
 		}
 	}
@@ -83,15 +91,15 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	return best
 }
 
-// hasFreeWorker reports whether the member has no other work, and is below its capacity or, if that
-// is unknown, below its part of the farm's load.
+// hasFreeWorker reports whether the member is below its capacity or, if that is unknown, below its
+// part of the farm's load.
 func (s *scoring) hasFreeWorker(m *node.Member, level float64) bool {
 	switch busy := s.activeRequests(m); {
 	case m.Physical == nil:
-		return busy < m.Capacity() && m.OtherLoad == 0
+		return s.work(m) < m.Capacity() && !m.OtherShareFor(s.class).Avoided
 	case m.Physical.Capacity > 0:
 		return busy < m.Physical.Capacity
 	default:
-		return busy < level*weightedCapacity(m)
+		return busy < level*m.WeightedCapacity()
 	}
 }

@@ -50,8 +50,9 @@ func (p page) Flow() (f flow) {
 	f.Basis, f.Entries = basis, nameHosts(entries)
 	setShares(f.Hosts, counts)
 	for _, h := range slices.Concat(fronts, f.Hosts) {
-		// Sessions and chains that ignore the load keep a loaded host in use.
-		isAvoided := h.Share != "" && h.share < 0.5/float64(len(f.Hosts))
+		// Sessions, chains that ignore the load, and faults elsewhere keep such a host in use.
+		isAvoided := h.Share != "" && h.share < 0.5/float64(len(f.Hosts)) &&
+			slices.ContainsFunc(h.rows, func(r *Row) bool { return r.Avoided })
 		p.describe(h, changes[h.rows[0].ID], isAvoided)
 	}
 	byUrgency := func(a, b *mapHost) int { return b.urgency() - a.urgency() }

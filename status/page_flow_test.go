@@ -96,6 +96,12 @@ func TestLoadedHostThatKeepsItsRequestsIsNotAvoided(t *testing.T) {
 	wantTexts(t, "the host", s.mapLine(t, "", "www2"), "33% www2", "Busy with other work")
 }
 
+func TestLightMemberIsNotAvoidedForAJobOnAllHosts(t *testing.T) {
+	s := newSimCluster(2).advance(20).setHost("www1", 6, 1).setHost("www2", 6, 1)
+	s.setRates("www2", 1, 0)
+	wantTexts(t, "the host", s.advance(20).mapLine(t, "", "www2"), "Busy with other work")
+}
+
 func TestSharesOfAQuietSiteReachBackToTheLastChange(t *testing.T) {
 	s := newSimCluster(2)
 	visit := func(name string) {

@@ -65,6 +65,7 @@ type Row struct {
 	Streams int  `json:"streams"`           // waiting requests and upgraded connections
 	Queued  int  `json:"queued"`            // requests that its agent holds back
 	Demoted bool `json:"demoted,omitempty"` // because of its response status codes
+	Avoided bool `json:"avoided,omitempty"` // because other work would slow its pages
 
 	// The last ten seconds: from all fronts if the member's agent reports it, else from this one.
 	Rate   float64  `json:"requests_per_second"`
@@ -138,7 +139,7 @@ func (e memberEntry) newRow(now time.Time) Row {
 		r.Streams = int(m.Live.Streams())
 		r.Queued = 0
 	}
-	r.Demoted = !m.Demoted.IsZero()
+	r.Demoted, r.Avoided = !m.Demoted.IsZero(), m.Other.Avoided
 	if m.Node == nil {
 		r.ID, r.Address = memberID(m), sanitize(cmp.Or(m.Replica().Addr, m.HostPort()))
 		if m.URL.Scheme == "https" {

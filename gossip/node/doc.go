@@ -50,8 +50,9 @@
 //     TestAutoRespectsWeights.
 //   - Current load (reported_load.go): an old report yields to a lower beat.
 //     TestWorkloadsWithManyFronts.
-//   - Other work (other_work.go, host_history.go, open_requests.go): a host looks at most full;
-//     nothing changes if all are alike. TestOtherWorkLooksAtMostFull.
+//   - Other work (other_share.go, host_history.go, open_requests.go): a host looks at most full,
+//     and only while the others serve a class well. TestOtherWorkLooksAtMostFull,
+//     TestResponsesOutrankBeats.
 //   - Refusals (candidacy/or_else.go): two per request. TestOrElse.
 //   - Recent errors (candidacy/by_error.go): end with a success. TestWorkloadsAfterAnOutage.
 //   - Slow members (penalty.go, class.go): a tenth of the share remains. TestLocalHostIsPreferred.
@@ -59,7 +60,8 @@
 //     TestWorkloadsWithADefaultPage.
 //   - Demotion for errors and 4xx (outlier.go, rejection.go): half of a farm, with trial requests.
 //     TestWorkloadsWithOneBadMember.
-//   - Learned capacity (capacity.go, path_times.go): at least half of the median.
+//   - Learned capacity (capacity.go, path_times.go): at least half of the median, and at most
+//     what full CPUs serve. TestFullCPUsBoundTheCapacity,
 //     TestWorkloadsWithLearnedCapacity.
 //   - Refuted capacity (farm_capacity.go, relative_time.go): counts as the median.
 //     TestGuaranteeGuessedCapacityYieldsToMeasurements.
@@ -69,6 +71,10 @@
 //     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely
 //     pages. TestLongPollsHideNoCrawler.
+//   - Gates for supposed long polls (poll_gates.go): close only while pages are late, and widen
+//     with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll, TestGateOpensWithoutPages.
+//   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.
+//     TestThrashingApplicationCatchesUp, TestWaitForOrphansEnds.
 //   - Turns in advance (early_admission.go): twice the limit; none beside a far lighter group.
 //     TestCheapPageTakesItsTurnInAdvance.
 //   - Order of the queue (fair_queue.go): only reorders; an eighth of the turns is free.

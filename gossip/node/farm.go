@@ -136,7 +136,7 @@ func (f *Farm) aggregateLoad(now time.Time) (alive []*Member) {
 func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 	f.assessLingering(alive)
 	f.setCapacities(alive, now)
-	f.setOtherLoads(alive)
+	f.setOtherShares(alive)
 	f.compareMembers(alive, now)
 	f.assessMembers(alive, now)
 	if slices.ContainsFunc(f.Members, func(m *Member) bool { return m.Live.pages.Load() != nil }) {

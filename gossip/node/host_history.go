@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -18,6 +19,11 @@ const (
 	// levelMargin is how much more of a resource a host must use than another before its other work
 	// counts against it. The other host's requests may hide just as much.
 	levelMargin = 0.1
+	// fullCPU is the share from which a host's CPUs count as saturated.
+	fullCPU = 0.9
+	// A page runs slower on a host where other work leaves it less than minFreeCPU of a CPU, or makes
+	// tasks wait for more than maxHarmlessWait of the time. Steal time slows every page.
+	minFreeCPU, maxHarmlessWait = 0.5, 0.5
 	// abandonedWorkTime is how long an origin may work on a request whose visitor has left.
 	abandonedWorkTime = time.Minute
 )
@@ -35,6 +41,8 @@ type loss struct {
 	share   float64       // that counts as other work
 	level   float64       // the recent mean of what was lost, including to requests
 	highFor time.Duration // since other work has certainly been above otherWorkStart
+
+	delaysPages bool // even a single one
 }
 
 // update adds a period in which other work took at least certain and at most possible.
@@ -45,6 +53,9 @@ func (l *loss) update(certain, possible float64, period time.Duration) {
 	}
 	if l.share == 0 && l.highFor < otherWorkDelay {
 		return
+	}
+	if possible < l.share-levelMargin { // the work has shrunk or ended, so its memory is of no use
+		l.share = 0
 	}
 	l.share = min(max(fade(l.share, 0, period, otherWorkMemory), certain), possible)
 	if l.share < otherWorkEnd {
@@ -60,7 +71,8 @@ func fade(average, value float64, period, memory time.Duration) float64 {
 // hostLosses is what one snapshot knows about a host's other work.
 type hostLosses struct {
 	OtherWork
-	losses [numLosses]loss
+	losses     [numLosses]loss
+	foreignCPU float64 // see Snapshot.ForeignCPU
 }
 
 // hostHistory derives a host's other work from its beats. Only NewSnapshot uses it.
@@ -93,15 +105,19 @@ func (h *hostHistory) recordBeat(n *Node, open openRequests, period time.Duratio
 	}
 
 	// Assume that each request keeps a whole CPU busy, and also waits for the disk all the time.
-	requests := open.working + h.unseenCPUs
+	requests := open.working + h.unseenCPUs + use.Checks
+	next.foreignCPU = max(0, use.CPU-requests/use.Cores)
 	h.foreignWait = fade(h.foreignWait, max(0, wait-requests), period, levelMemory)
-	next.losses[cpuLoss].update(foreignCPU(use, requests), use.CPU, period)
-	next.losses[stealLoss].update(use.Stolen, use.Stolen, period)
-	next.losses[waitLoss].update(h.foreignWait, next.losses[waitLoss].level, period)
+	cpu, steal, waiting := &next.losses[cpuLoss], &next.losses[stealLoss], &next.losses[waitLoss]
+	cpu.update(probableCPU(use.CPU, next.foreignCPU, cpu.share), use.CPU, period)
+	steal.update(use.Stolen, use.Stolen, period)
+	waiting.update(h.foreignWait, waiting.level, period)
+	cpu.delaysPages = (1-cpu.share)*use.Cores < minFreeCPU*min(use.Cores, 1)
+	steal.delaysPages, waiting.delaysPages = true, waiting.share > maxHarmlessWait
 
 	h.memoryWait = fade(h.memoryWait, use.MemoryWait, period, levelMemory)
 	waitKind := kindDisk
-	if h.memoryWait > next.losses[waitLoss].level/2 { // a host that swaps also waits for the disk
+	if h.memoryWait > waiting.level/2 { // a host that swaps also waits for the disk
 		waitKind = kindMemory
 	}
 	for i, kind := range [numLosses]string{kindCPU, kindSteal, waitKind} {
@@ -115,14 +131,16 @@ func (h *hostHistory) recordBeat(n *Node, open openRequests, period time.Duratio
 	h.current = &next
 }
 
-// foreignCPU returns the share of the CPUs that the requests cannot account for.
-func foreignCPU(use HostUse, requests float64) float64 {
-	const saturated, overhead = 0.9, 0.1
-	rest := use.CPU - requests/use.Cores
-	if use.CPU >= saturated && rest >= overhead {
-		return use.CPU // too few requests are open to fill the CPUs, and they mostly wait for one
+// probableCPU returns the share of the CPUs that other work takes, given the share that is used, the
+// part of it that requests cannot account for, and the last result. If too few requests are open to
+// fill the CPUs, they may mostly wait for one. New work then counts as all of the use, until a beat
+// with fewer requests shows its size.
+func probableCPU(used, foreign, before float64) float64 {
+	const overhead = 0.1
+	if used < fullCPU || foreign < overhead {
+		return foreign
 	}
-	return rest
+	return max(foreign, cmp.Or(before, used))
 }
 
 // recordUnseenWork updates unseenCPUs. Most streams are idle, and most origins drop an abandoned

@@ -45,10 +45,10 @@ type Member struct {
 	// Demoted is since when the member has been failing in some class (see [Penalty]), or zero.
 	Demoted time.Time
 
-	// OtherLoad is the number of requests that the host's [OtherWork] counts as in balancing, from 0
-	// to Capacity. It omits what all hosts of the farm have in common.
-	OtherLoad float64
+	// Other is the effect of the host's [OtherWork]; see [Member.OtherShareFor].
+	Other OtherShare
 
+	chances    uint32              // has a bit for each Class in which Other does not apply
 	capacity   float64             // see Capacity
 	host       *host               // nil for a physical
 	assessment Health              // without the faults that Member.Health adds
@@ -95,6 +95,14 @@ func (m *Member) Weight() float64 {
 		return m.Physical.Weight
 	}
 	return 1
+}
+
+// WeightedCapacity returns Capacity times Weight: the member's relative share of the requests.
+func (m *Member) WeightedCapacity() float64 {
+	if m.Physical != nil {
+		return m.Capacity() // already includes the weight
+	}
+	return m.Capacity() * m.Weight()
 }
 
 // Pushed returns the pushed statistic with the given name, and whether it exists.

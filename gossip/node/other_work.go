@@ -5,7 +5,7 @@ package node
 type OtherWork struct {
 	Share float64 // of the host, from 0 to 1
 	Kind  string  // "cpu", "steal", "disk" or "memory"
-	Unit  string  // for "cpu", the systemd unit or slice that uses most of it, or ""; untrusted
+	Unit  string  // for "cpu", the unit, slice or container that uses most of it, or ""; untrusted
 }
 
 // The values of OtherWork.Kind.
@@ -41,23 +41,13 @@ func (s *Snapshot) OtherWork(id ID) OtherWork {
 	return OtherWork{}
 }
 
-// setOtherLoads sets the OtherLoad of the live candidates. It counts only what a member loses
-// beyond the member that loses least, so nothing changes if all hosts are alike. A physical may be
-// just as busy without saying so, and is left out.
-func (f *Farm) setOtherLoads(alive []*Member) {
-	least := [numLosses]loss{{share: 1, level: 1}, {share: 1, level: 1}, {share: 1, level: 1}}
-	for _, m := range alive {
-		for i, l := range m.losses() {
-			least[i].share, least[i].level = min(least[i].share, l.share), min(least[i].level, l.level)
-		}
+// ForeignCPU returns the share of the node's CPUs that other programs certainly took during its last
+// beat. Unlike [OtherWork], it has no memory.
+func (s *Snapshot) ForeignCPU(id ID) float64 {
+	if h := s.hosts[id]; h != nil && h.losses != nil {
+		return h.losses.foreignCPU
 	}
-	for _, m := range alive {
-		for i, l := range m.losses() {
-			if excess := l.share - least[i].share; excess >= otherWorkEnd && l.level > least[i].level+levelMargin {
-				m.OtherLoad = max(m.OtherLoad, excess*m.Capacity())
-			}
-		}
-	}
+	return 0
 }
 
 // losses returns the losses of the member's host, or nil if they are unknown.

@@ -51,7 +51,10 @@ func (l *hostLab) takeSnapshot() {
 
 func (l *hostLab) work() OtherWork { return l.snapshot.OtherWork(l.a.ID) }
 
-func (l *hostLab) load() float64 { return l.snapshot.Farm("web").Members[0].OtherLoad }
+func (l *hostLab) member(i int) *Member { return l.snapshot.Farm("web").Members[i] }
+
+// load returns the requests that the other work at a counts as.
+func (l *hostLab) load() float64 { return l.member(0).Other.Share * l.member(0).Capacity() }
 
 // setRequests gives the node so many open requests on average.
 func setRequests(n *Node, open float64) {
@@ -80,6 +83,8 @@ func TestOtherWork(t *testing.T) {
 		{"requests that wait for a job", HostUse{CPU: 1}, func(_ *hostLab, n *Node) { setRequests(n, 1.5) }, 2, OtherWork{1, "cpu", ""}},
 		{"requests that fill a small quota", HostUse{Cores: .25, CPU: 1}, func(_ *hostLab, n *Node) { setRequests(n, .25) }, 60, OtherWork{}},
 		{"a job on the only CPU", HostUse{Cores: 1, CPU: .7}, func(_ *hostLab, n *Node) { setRequests(n, .2) }, 2, OtherWork{.5, "cpu", ""}},
+		{"the agent's health checks", HostUse{Cores: 1, CPU: .45, Checks: .45}, nil, 60, OtherWork{}},
+		{"a job that slows them", HostUse{CPU: 1, Checks: .7}, nil, 60, OtherWork{1, "cpu", ""}},
 		{"requests for a second farm", HostUse{CPU: 1}, func(_ *hostLab, n *Node) {
 			n.Services = append(n.Services, Service{Farm: "api", Average: 2, InFlight: 2})
 		}, 60, OtherWork{}},
@@ -129,9 +134,10 @@ func TestOtherWork(t *testing.T) {
 
 func TestOtherWorkEnds(t *testing.T) {
 	for name, end := range map[string]func(*hostLab){
-		"with the job":  func(l *hostLab) { l.a.Stats.Use.CPU = .1; l.beat(1) },
-		"in silence":    func(l *hostLab) { l.now = l.now.Add(7 * time.Second); l.takeSnapshot() },
-		"after a start": func(l *hostLab) { l.a.Boot++; l.beat(1) },
+		"with the job":                  func(l *hostLab) { l.a.Stats.Use.CPU = .1; l.beat(1) },
+		"with the job, beside requests": func(l *hostLab) { l.a.Stats.Use.CPU = .5; setRequests(l.a, 1); l.beat(1) },
+		"in silence":                    func(l *hostLab) { l.now = l.now.Add(7 * time.Second); l.takeSnapshot() },
+		"after a start":                 func(l *hostLab) { l.a.Boot++; l.beat(1) },
 		"slowly while requests can explain the load": func(l *hostLab) {
 			setRequests(l.a, 2)
 			if l.beat(5).work().Share < .7 {
@@ -221,6 +227,75 @@ func TestRequestsThatOutliveTheirVisitorsAtAnAnnouncingAgent(t *testing.T) {
 		}
 		if w := l.beat(30).work(); (w.Share > 0) != (result == Completed) {
 			t.Errorf("after the result %v, the other work is %#v", result, w)
+		}
+	}
+}
+
+func TestOnlyAHostThatSlowsAPageIsAvoided(t *testing.T) {
+	for use, want := range map[HostUse]bool{
+		{Cores: 2, CPU: .5}: false, {Cores: 8, CPU: .85}: false, {Cores: 1, CPU: .45}: false, {Cores: 2, DiskWait: .4}: false,
+		{Cores: 2, CPU: .8}: true, {Cores: 8, CPU: 1}: true, {Cores: 1, CPU: .7}: true, {Cores: 2, DiskWait: .8}: true,
+		{Cores: 2, Stolen: .4}: true,
+	} {
+		l := newHostLab()
+		l.a.Stats.Use = use
+		if got := l.beat(30).member(0).Other; got.Avoided != want || got.Share == 0 {
+			t.Errorf("%+v: got %+v", use, got)
+		}
+	}
+}
+
+func TestRequestsThatFillTheFreeHalfAreNoOtherWork(t *testing.T) {
+	l := newHostLab()
+	l.a.Stats.Use.CPU = .5
+	l.beat(5).a.Stats.Use.CPU = 1
+	setRequests(l.a, 1.2)
+	if got := l.beat(30).member(0).Other; got != (OtherShare{Share: .5}) {
+		t.Errorf("got %+v, want half", got)
+	}
+}
+
+func TestOtherWorkDoesNotEmptyAFarmIntoACanary(t *testing.T) {
+	l := newHostLab()
+	l.a.Stats.Use.CPU, l.b.Services[0].Weight = 1, .05
+	if got := l.beat(5).member(0).Other; got != (OtherShare{Share: maxWeightedLoss}) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestResponsesOutrankBeats(t *testing.T) {
+	shop, blog := ClassOf("GET", "", "/shop/"), ClassOf("GET", "", "/blog/")
+	good := Sample{Class: shop, Result: Completed, Took: 50 * time.Millisecond}
+	for name, c := range map[string]struct {
+		before, now Sample // at both members, and then at the preferred one
+		want        bool
+	}{
+		"no change":            {good, good, false},
+		"errors":               {good, Sample{Class: shop, Result: Failed}, true},
+		"a missing directory":  {good, Sample{Class: shop, Result: Rejected}, true},
+		"slow pages":           {good, Sample{Class: shop, Result: Completed, Took: 2 * time.Second}, true},
+		"hanging pages":        {good, Sample{Class: shop, Result: GaveUp}, true},
+		"redirects everywhere": {Sample{Class: shop, Result: Rejected}, Sample{Class: shop, Result: Rejected}, false},
+	} {
+		l := newHostLab()
+		send := func(member, count int, s Sample) {
+			for range count {
+				live := l.member(member).Live
+				live.StartClass(s.Class)
+				if s.Result == GaveUp {
+					live.RecordHang(l.now, s, 0)
+				}
+				live.Record(l.now, s)
+				live.End()
+				l.beat(1)
+			}
+		}
+		send(0, 10, c.before)
+		send(1, 10, c.before)
+		l.a.Stats.Use.CPU = 1
+		send(1, 4, c.now)
+		if a := l.member(0); a.OtherShareFor(shop).Avoided == c.want || !a.OtherShareFor(blog).Avoided {
+			t.Errorf("%s: got %+v for the class, and %+v for another", name, a.OtherShareFor(shop), a.OtherShareFor(blog))
 		}
 	}
 }

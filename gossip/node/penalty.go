@@ -147,6 +147,7 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 		}
 		f.compareTimes(c, measured, keep(sent, memoryRounds))
 		f.compareResults(c, measured)
+		grantChances(c, members, measured, now)
 	}
 	f.demoteByChecks(members)
 	for _, m := range members {

@@ -1,6 +1,6 @@
 // Package busyunit finds the systemd unit that uses most of a host's CPU time.
 //
-// It only reads the cgroup file system, which needs no privilege and works in a service with
+// It reads the cgroup file system, which needs no privilege and works in a service with
 // ProtectControlGroups=yes.
 package busyunit
 
@@ -24,17 +24,22 @@ const (
 // A Finder compares successive readings of the cgroups. It is not safe for concurrent use.
 type Finder struct {
 	Cgroups fs.FS // the mount point of the cgroup file systems
+	Root    fs.FS // the root directory, for the names of containers
 
-	used   map[string]time.Duration // by path; nil while there is no other work
-	readAt time.Time
-	name   string
+	used        map[string]time.Duration // by path; nil while there is no other work
+	readAt      time.Time
+	wasBusy     float64 // the share of the CPUs in use at the last call
+	group, name string
 }
 
-// Name returns the unit or slice behind the host's other work, or "" if none stands out. It reads
+// Name returns the unit, slice or container behind the host's other work, or "" if none stands out.
+// work and foreign, which is [node.Snapshot.ForeignCPU], are from the previous beat. It reads
 // nothing unless other programs take the CPUs, and needs two calls to find a name.
-func (f *Finder) Name(work node.OtherWork, use node.HostUse, now time.Time) string {
+func (f *Finder) Name(work node.OtherWork, foreign float64, stats *node.Stats, now time.Time) string {
+	busy := max(1-stats.CPUIdle, f.wasBusy)
+	f.wasBusy = 1 - stats.CPUIdle
 	if work.Kind != "cpu" || f.Cgroups == nil {
-		f.used, f.name = nil, ""
+		f.used, f.group, f.name = nil, "", ""
 		return ""
 	}
 	period := now.Sub(f.readAt)
@@ -42,23 +47,31 @@ func (f *Finder) Name(work node.OtherWork, use node.HostUse, now time.Time) stri
 		return f.name
 	}
 	before := f.used
-	f.used, f.readAt, f.name = readGroups(f.Cgroups), now, ""
+	f.used, f.readAt = readGroups(f.Cgroups), now
+	shareOf := func(group string) float64 {
+		if earlier, ok := before[group]; ok {
+			return (f.used[group] - earlier).Seconds() / period.Seconds() / stats.Use.Cores
+		}
+		return 0
+	}
 
-	// The group must use more than the requests can, or else it might be the web server's. It must
-	// not use clearly more than was counted, or else it is niced. A group uses at least as much as
-	// any within it, so the longest path is the most precise.
+	// The group must use more than the requests and the niced programs can, or else it might be one
+	// of them. A group uses at least as much as any within it, so the longest path is the most precise.
 	const margin = 0.05
-	least, most := max(use.CPU/2, use.CPU-work.Share)+margin, use.CPU+2*margin
-	var longest string
-	for group, used := range f.used {
-		earlier, ok := before[group]
-		share := (used - earlier).Seconds() / period.Seconds() / use.Cores
-		if ok && share > least && min(share, 1) <= most && len(group) > len(longest) {
+	least, longest := max(foreign/2, busy-foreign)+margin, ""
+	for group := range f.used {
+		if shareOf(group) > least && len(group) > len(longest) {
 			longest = group
 		}
 	}
-	if longest != "" && longest != "system.slice" { // that slice has all services
-		f.name = path.Base(longest)
+	if longest == "system.slice" { // that slice has all services
+		longest = ""
+	}
+	switch {
+	case longest != "" && longest != f.group:
+		f.group, f.name = longest, f.nameGroup(longest)
+	case longest == "" && shareOf(f.group) <= work.Share/2: // otherwise requests merely hide it
+		f.group, f.name = "", ""
 	}
 	return f.name
 }

@@ -254,19 +254,19 @@ func listRestartingFarms(s *node.Snapshot, now time.Time) (farms []string) {
 	return farms
 }
 
-// SuspendOtherLoads makes balancing ignore other work in each farm in which a release is on trial.
+// IgnoreOtherWork makes balancing ignore other work in each farm in which a release is on trial.
 // A trial compares the visitors' results at new and old hosts, so it needs visitors at both, even
 // at a host that is still busy with its build. s must not be published yet.
-func SuspendOtherLoads(s *node.Snapshot, now time.Time) {
-	hasOtherLoad := func(m *node.Member) bool { return m.OtherLoad > 0 }
+func IgnoreOtherWork(s *node.Snapshot, now time.Time) {
+	hasOtherWork := func(m *node.Member) bool { return m.Other.Share > 0 }
 	isOnTrial := func(m *node.Member) bool {
 		return m.Node != nil && !m.IsSilent(now) &&
 			rollout.ParseBeat(m.Node.Deployment).For(m.Farm).Verdict == rollout.Pending
 	}
 	for _, f := range s.Farms {
-		if slices.ContainsFunc(f.Members, hasOtherLoad) && slices.ContainsFunc(f.Members, isOnTrial) {
+		if slices.ContainsFunc(f.Members, hasOtherWork) && slices.ContainsFunc(f.Members, isOnTrial) {
 			for _, m := range f.Members {
-				m.OtherLoad = 0
+				m.Other = node.OtherShare{}
 			}
 		}
 	}
