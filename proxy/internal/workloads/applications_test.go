@@ -112,6 +112,9 @@ func generateApplication(n uint64) (workload, string) {
 	g.drawTraffic()
 	g.drawBots()
 	g.drawIncident()
+	if g.rng.IntN(4) == 0 {
+		g.drawOtherWork()
+	}
 	g.events = scheduleEvents(g.schedule...)
 	return g.workload, strings.Join(slices.Concat([]string{g.name}, g.groups, g.notes), "; ")
 }

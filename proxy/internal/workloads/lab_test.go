@@ -56,7 +56,8 @@ type workload struct {
 	tuned       bool // with leastConn, see tuned_test.go
 	capacity    bool // configure the true capacity
 	unprotected bool
-	released    int // number of members that, like older agents, announce no LoadDetail
+	hidesUse    bool // beats say nothing about the host, and so about its other work
+	released    int  // number of members that, like older agents, announce no LoadDetail
 }
 
 // workloadEvents is a script that changes the servers during a run. Its first parameter is a
@@ -273,8 +274,12 @@ func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 		a.server.meter.SetFarm(snap.Farm("web"))
 	}
 	a.refused.Store(a.server.down.Load())
-	n.Services = []node.Service{{Farm: "web", Ready: !a.server.absent.Load() && !a.refused.Load()}}
+	n.Services = []node.Service{{Farm: "web", Ready: !a.server.absent.Load() && !a.refused.Load(), Weight: a.server.weight}}
 	a.server.meter.Read(&n.Services[0], n.Heard)
+	if !w.hidesUse {
+		n.Stats.Use = a.server.readUse(period)
+	}
+	a.server.meter.BoundCapacity(n.Stats.Use, n.Services[0].Average)
 	if i < w.released {
 		n.Services[0].LoadDetail = node.LoadDetail{}
 	}
@@ -306,7 +311,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 		s.meter.Configure(options, time.Now())
 		name := fmt.Sprint("m", i)
 		if w.agentless || spec.static {
-			physicals[s] = node.Physical{Farm: "web", Name: name, URL: &url.URL{Scheme: "http", Host: s.addr}}
+			physicals[s] = node.Physical{Farm: "web", Name: name, URL: &url.URL{Scheme: "http", Host: s.addr}, Weight: spec.weight}
 		} else {
 			agents = append(agents, w.startAgent(name, agentAt(i), s, w.memberFronts && i < w.fronts, seed))
 		}

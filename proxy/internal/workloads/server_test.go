@@ -25,6 +25,7 @@ import (
 type serverSpec struct {
 	cpus, workers, cores int
 	slowness, thrash     float64
+	weight               float64 // 0: 1
 	connections          int
 	secondPool           int  // workers for requests of the kind "pooled"
 	static               bool // it has no agent, even if the others do
@@ -43,6 +44,9 @@ type workerPool struct {
 	running  []modelJob // sorted by the field end
 	backlog  []modelJob
 	timer    *time.Timer
+
+	other      otherWork
+	cpuSeconds float64 // since the last beat
 }
 
 type modelJob struct {
@@ -62,7 +66,7 @@ func (p *workerPool) speed() float64 {
 	}
 	cores := float64(cmp.Or(p.cores, p.workers))
 	n := max(float64(len(p.running)), cores)
-	return cores / n / (1 + p.thrash*(n-cores)) / cmp.Or(p.slowness, 1)
+	return p.speedBesideOtherWork() * cores / n / (1 + p.thrash*(n-cores)) / cmp.Or(p.slowness, 1)
 }
 
 // change advances the running jobs to the current time, calls f, and schedules the next job
@@ -70,6 +74,7 @@ func (p *workerPool) speed() float64 {
 func (p *workerPool) change(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.cpuSeconds += time.Since(p.at).Seconds() * p.busyCPUs()
 	p.progress, p.at = p.progress+time.Since(p.at).Seconds()*p.speed(), time.Now()
 	f()
 	for ; len(p.running) > 0 && p.running[0].end <= p.progress; p.running = p.running[1:] {

@@ -122,6 +122,7 @@ type siteGenerator struct {
 	pages    []flow // the application's requests, arriving independently of responses
 	schedule []serverEvent
 	notes    []string
+	maxLoad  float64 // 0: 0.85
 }
 
 // generateSite returns site n and its description.
@@ -161,6 +162,9 @@ func (g *siteGenerator) drawTraffic() (workload, string) {
 	g.drawBackground()
 	for _, server := range g.rng.Perm(len(g.servers))[:g.rng.IntN(3)] {
 		g.drawEvent(server)
+	}
+	if g.rng.IntN(4) == 0 && g.maxLoad == 0 {
+		g.drawOtherWork()
 	}
 	g.events = scheduleEvents(g.schedule...)
 	return g.workload, strings.Join(g.notes, "; ")
@@ -219,7 +223,7 @@ func (g *siteGenerator) drawFarm() {
 // drawRequests generates the site's traffic: up to three kinds of pages, plus requests for static
 // files or cached pages.
 func (g *siteGenerator) drawRequests() {
-	load, busy := g.drawUniform(0.05, 0.85), 0.0
+	load, busy := g.drawUniform(0.05, cmp.Or(g.maxLoad, 0.85)), 0.0
 	for _, s := range g.servers {
 		busy += load * float64(cmp.Or(s.cores, s.workers)) / s.slowness
 	}

@@ -32,8 +32,11 @@ func (w *workload) maxConn(s serverSpec) int {
 // weighConnections returns the sort key of a member with so many open connections. As in HAProxy,
 // idle servers are equal whatever their weights.
 func (w *workloadRun) weighConnections(m *node.Member, open int64) float64 {
-	if !w.tuned || open == 0 {
-		return float64(open)
+	if open == 0 {
+		return 0
+	}
+	if !w.tuned {
+		return float64(open+1) / m.Weight()
 	}
 	s := w.servers[slices.IndexFunc(w.models, func(s *modelServer) bool { return s.addr == m.URL.Host })]
 	if open >= int64(w.maxConn(s)) {
