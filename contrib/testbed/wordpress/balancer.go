@@ -238,7 +238,9 @@ func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err 
 	if err := writeConfig(path, "agent.toml", c); err != nil {
 		return err
 	}
-	return b.processes.start(c.Name+"-agent", g, append(wrapper, b.binary, "run", "--config", path)...)
+	// The timer slack is that of the packaged unit.
+	slack := []string{"sh", "-ec", `echo 2000000 >/proc/self/timerslack_ns; exec "$@"`, "sh"}
+	return b.processes.start(c.Name+"-agent", g, slices.Concat(wrapper, slack, []string{b.binary, "run", "--config", path})...)
 }
 
 // fetchCapacities returns the capacities that the agents have learned, such as 2/2/3/2.
