@@ -283,6 +283,25 @@ func TestHTTP3GracefulShutdown(t *testing.T) {
 	}
 }
 
+func TestHTTP3ShutdownWaitsForASlowHandshake(t *testing.T) {
+	inHTTP3(t, echo, nil, func(t *testing.T, l *http3Lab) {
+		start := time.Now()
+		l.udp.drop.Store(new(func(memPacket) bool { return l.server.hasHandshakes() && time.Since(start) < 2*time.Second }))
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			time.Sleep(100 * time.Millisecond)
+			_ = l.server.Shutdown(context.Background())
+			_ = l.server.Close()
+		})
+		str := l.sendFrames(l.dial(), http3Request("GET", "/"))
+		_ = str.Close()
+		if got, err := io.ReadAll(str); err != nil || len(got) == 0 || time.Since(start) < 2*time.Second {
+			t.Errorf("got %q, %v after %v", got, err, time.Since(start))
+		}
+	})
+}
+
 func TestHTTP3StatelessResetAfterACrash(t *testing.T) {
 	inHTTP3(t, echo, nil, func(t *testing.T, l *http3Lab) {
 		c := l.client()

@@ -280,12 +280,11 @@ func (s *Server) closeListener() error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.closeListener()
 	s.acceptLoop.Wait() // include a connection that was just accepted
-	s.awaitHandshakes(ctx)
 	// A connection may be between states when it is signalled, so the signal is repeated.
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for interval := 20 * time.Millisecond; ; {
-		if !s.conns.blocksShutdown() {
+		if !s.hasHandshakes() && !s.conns.blocksShutdown() {
 			return err
 		}
 		select {
@@ -302,15 +301,11 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 }
 
-// handshakeGrace is how long Shutdown waits for QUIC handshakes, which a client may have abandoned.
-const handshakeGrace = time.Second
-
-// awaitHandshakes waits until the QUIC handshakes in progress have become connections.
-func (s *Server) awaitHandshakes(ctx context.Context) {
+// hasHandshakes reports whether QUIC handshakes are in progress. Each becomes a connection, or ends
+// with its timeout.
+func (s *Server) hasHandshakes() bool {
 	ln := s.http3.listener.Load()
-	for end := time.Now().Add(handshakeGrace); ln != nil && ln.Handshakes() > 0 && ctx.Err() == nil && time.Now().Before(end); {
-		time.Sleep(10 * time.Millisecond)
-	}
+	return ln != nil && ln.Handshakes() > 0
 }
 
 // closeTimeout bounds the wait in Close, so that a bug cannot keep the process from exiting.
