@@ -114,9 +114,11 @@ func await(ctx context.Context, done <-chan struct{}, timeout time.Duration) boo
 	return false
 }
 
-// followPage requests p, and follows its redirects to the host names of all pages.
+// followPage requests p, and follows its redirects to the host names of all pages. If none is known,
+// a redirect that changes only the name shows that of the site.
 func (s *Origin) followPage(ctx context.Context, p Page, all []Page) PageResult {
 	r, host, target := PageResult{Page: p}, cmp.Or(p.Host, s.Config.Origin.Host), p.Target
+	var moved PageResult // by such a redirect
 	for range maxRedirects + 1 {
 		res, body, reason := s.get(ctx, host, target, maxPageBytes)
 		r.Status, r.Reason = res.StatusCode, reason
@@ -134,7 +136,14 @@ func (s *Origin) followPage(ctx context.Context, p Page, all []Page) PageResult 
 			r.MovedTo = strings.TrimPrefix(r.MovedTo, s.Config.Origin.Host)
 		}
 		isSite := func(p Page) bool { return IsSameSite(to.Host, cmp.Or(p.Host, host)) }
-		if !slices.ContainsFunc(all, isSite) {
+		switch isSamePage := to.RequestURI() == target; {
+		case isSamePage && to.Host == host && r.MovedTo == moved.MovedTo: // the site has left this server
+			return moved
+		case slices.ContainsFunc(all, isSite):
+		case isSamePage && p.Host == "" && moved.MovedTo == "":
+			moved = r
+			r.MovedTo = ""
+		default:
 			return r
 		}
 		host, target = to.Host, to.RequestURI()

@@ -82,6 +82,31 @@ func TestOverdueCheckSkipsNoPagesAfterAnAnswer(t *testing.T) {
 }
 
 // newPageOrigin returns the origin of the site a.test.
+func TestRedirectShowsTheNameOfASite(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/account":
+			http.Redirect(w, r, "https://login.test/authorize", http.StatusFound)
+		case r.URL.Path == "/gone":
+			http.Redirect(w, r, "http://new.test/gone", http.StatusMovedPermanently)
+		case r.Host != "www.a.test":
+			http.Redirect(w, r, "http://www.a.test"+r.URL.Path, http.StatusMovedPermanently)
+		case r.URL.Path == "/broken":
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	}))
+	defer server.Close()
+	origin, _ := newPageOrigin(t, server.URL)
+	for target, want := range map[string]string{
+		"/": "200", "/broken": "500", "/account": "302 to login.test/authorize", "/gone": "301 to new.test/gone",
+	} {
+		p := Page{Target: target}
+		if got := origin.followPage(t.Context(), p, []Page{p}).Describe(); got != want {
+			t.Errorf("%s: got %q, want %q", target, got, want)
+		}
+	}
+}
+
 func newPageOrigin(t *testing.T, serverURL string) (*Origin, *config.Config) {
 	address, _ := url.Parse(serverURL)
 	cfg := &config.Config{Serve: []config.Serve{{Farm: "web", Capacity: 1, Origin: address, CheckHost: "a.test"}}}

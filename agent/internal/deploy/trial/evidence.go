@@ -40,7 +40,7 @@ func (e *evidence) update(r Report, s Situation) {
 		pool.Page = Page{Label: pool.Label}
 	}
 	e.site.Page = Page{Label: e.site.Label}
-	for _, p := range r.Pages {
+	for _, p := range r.withoutRateLimits() {
 		e.updatePage(p, s)
 	}
 	e.groups = append(e.groups[:0], e.pages...)

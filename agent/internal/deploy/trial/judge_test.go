@@ -31,6 +31,7 @@ type stream struct {
 var resultsByCharacter = map[byte]Counts{
 	'.': ok(1), 'x': failed(1), 'd': failed(1), 's': {Slow: 1}, '3': {Rejected: 1}, '4': {Rejected: 1, Refused: 1},
 	'u': {Rejected: 1, Unauthorized: 1}, '1': {Rejected: 1, LoggedOut: 1}, 'p': {Succeeded: 1, Pinned: 1},
+	'l': {Rejected: 1, Refused: 1, Limited: 1},
 }
 
 func ok(n int) Counts     { return Counts{Succeeded: n} }
@@ -384,4 +385,13 @@ func FuzzJudgeReport(f *testing.F) {
 			r = Merge(r, r)
 		}
 	})
+}
+
+func TestRateLimitCountsOnlyIfTheOthersHaveNone(t *testing.T) {
+	for others, isBad := range map[string]bool{"l": false, "": false, ".": true} {
+		streams := []stream{cart(others, "l"), api(others, "l"), {path: "/news", before: worked, others: others, own: "l"}}
+		if got, _ := follow(NewJudge(testOptions), 1, streams, isFinal); (got.Verdict == rollout.Bad) != isBad {
+			t.Errorf("with %q on the other hosts, got the verdict %d: %s", others, got.Verdict, got.Reason)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package trial
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -58,6 +59,7 @@ type Counts struct {
 	Pinned    int `json:"pinned,omitempty"`     // of all: with a sticky session; not in Page.Trial
 
 	Unauthorized int `json:"unauthorized,omitempty"` // of Rejected: with 401, without a sticky session; since 1.10
+	Limited      int `json:"limited,omitempty"`      // of Refused: with 429
 }
 
 func (c Counts) answered() int { return c.Succeeded + c.Rejected }
@@ -70,6 +72,7 @@ func (c Counts) plus(o Counts) Counts {
 	return Counts{
 		c.Succeeded + o.Succeeded, c.Rejected + o.Rejected, c.Failed + o.Failed, c.Slow + o.Slow,
 		c.Refused + o.Refused, c.LoggedOut + o.LoggedOut, c.Pinned + o.Pinned, c.Unauthorized + o.Unauthorized,
+		c.Limited + o.Limited,
 	}
 }
 
@@ -78,7 +81,7 @@ func (c Counts) since(o Counts) Counts {
 	return Counts{
 		max(c.Succeeded-o.Succeeded, 0), max(c.Rejected-o.Rejected, 0), max(c.Failed-o.Failed, 0),
 		max(c.Slow-o.Slow, 0), max(c.Refused-o.Refused, 0), max(c.LoggedOut-o.LoggedOut, 0),
-		max(c.Pinned-o.Pinned, 0), max(c.Unauthorized-o.Unauthorized, 0),
+		max(c.Pinned-o.Pinned, 0), max(c.Unauthorized-o.Unauthorized, 0), max(c.Limited-o.Limited, 0),
 	}
 }
 
@@ -93,6 +96,8 @@ func countOf(s *node.Sample) Counts {
 			c.LoggedOut = 1
 		case s.Status == http.StatusUnauthorized:
 			c.Unauthorized = 1
+		case s.Status == http.StatusTooManyRequests:
+			c.Refused, c.Limited = 1, 1
 		case !asksForLogin && s.Status >= http.StatusBadRequest:
 			c.Refused = 1
 		}
@@ -101,6 +106,26 @@ func countOf(s *node.Sample) Counts {
 		return Counts{Failed: 1}
 	}
 	return Counts{Slow: 1}
+}
+
+// withoutRateLimits returns the pages without their 429s, which a crawler gets from any release. They
+// stay if the other hosts serve requests meanwhile, and limit none.
+func (r Report) withoutRateLimits() []Page {
+	var others Counts
+	for _, p := range r.Pages {
+		others = others.plus(p.Others)
+	}
+	if others.Succeeded > 0 && others.Limited == 0 {
+		return r.Pages
+	}
+	pages := slices.Clone(r.Pages)
+	for i := range pages {
+		p := &pages[i]
+		for _, c := range []*Counts{&p.Before, &p.Others, &p.Trial, &p.Same} {
+			*c = c.since(Counts{Rejected: c.Limited, Refused: c.Limited, Limited: c.Limited})
+		}
+	}
+	return pages
 }
 
 // reference returns the results without the new release.
