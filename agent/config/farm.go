@@ -73,6 +73,10 @@ func (p *parser) readFarm(s *section) {
 	f.Check = p.readHealthCheck(s)
 	f.NoSticky = !s.BoolOr("sticky", true)
 	members := s.SectionsOrStrings("member", "url")
+	if len(members) > maxMembers {
+		p.Errorf(s.LineOf("member"), "farm.member has %d members: the maximum is %d; divide the farm", len(members), maxMembers)
+		members = members[:1]
+	}
 	p.checkMembers(s)
 	for _, ms := range members {
 		p.readMember(ms, &f)

@@ -105,3 +105,23 @@ rate = "10/s"
 		t.Errorf("allocated %d bytes per site, want at most %d; error: %v", perSite, maxPerSite, err)
 	}
 }
+
+func TestOversizedSettingsAreRefused(t *testing.T) {
+	var members, labels strings.Builder
+	for i := range maxMembers + 1 {
+		fmt.Fprintf(&members, "'http://10.1.%d.%d',", i/250, 1+i%250)
+		fmt.Fprintf(&labels, "'l%d',", i)
+	}
+	const farm = "[[farm]]\nname = 'web'\n"
+	const route = farm + "member = ['http://10.1.0.1']\n[[route]]\nfarm = 'web'\n"
+	for want, text := range map[string]string{
+		"10001 members: the maximum is 10000": farm + "member = [" + members.String() + "]",
+		"10001 labels: the maximum is 16":     farm + "member = [{url = 'http://10.1.0.1', labels = [" + labels.String() + "]}]",
+		"100000 bytes: the maximum is 8192":   route + "path = '" + strings.Repeat("/a", 50_000) + "'",
+		"21000 bytes: the maximum is 16384":   route + "path_regex = '" + strings.Repeat("a{1000}", 3000) + "'",
+	} {
+		if _, err := parseOnHost(t, text); err == nil || !strings.Contains(err.Error(), want) || len(err.Error()) > 1000 {
+			t.Errorf("got %.300v, want %q", err, want)
+		}
+	}
+}

@@ -34,6 +34,9 @@ type Physical struct {
 	Forwards node.Forwards
 }
 
+// maxMembers limits the static members of a farm.
+const maxMembers = 10_000
+
 func (p *parser) readMember(s *section, f *Farm) {
 	var m Physical
 	if s.Get("name") != nil {
@@ -100,7 +103,13 @@ func isServiceName(host string) bool {
 // readLabelList reads a member's labels, each of the form "gpu" or "rack=7".
 func (p *parser) readLabelList(s *section) (labels []node.Label) {
 	const key = "labels"
-	for _, it := range s.Strings(key, `"gpu" or "rack=7"`) {
+	items := s.Strings(key, `"gpu" or "rack=7"`)
+	if len(items) > node.MaxLabels {
+		p.Errorf(s.LineOf(key), "%s has %d labels: the maximum is %d", s.FullKey(key), len(items),
+			node.MaxLabels)
+		items = items[:node.MaxLabels]
+	}
+	for _, it := range items {
 		name, value, _ := strings.Cut(it.Text, "=")
 		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 		if strings.ContainsAny(value, ",;") || document.InQuotes(value) {
@@ -132,10 +141,6 @@ func (p *parser) readLabelList(s *section) (labels []node.Label) {
 		default:
 			labels = append(labels, node.Label{Key: name, Value: value})
 		}
-	}
-	if len(labels) > node.MaxLabels {
-		p.Errorf(s.LineOf(key), "%s has %d labels: the maximum is %d", s.FullKey(key), len(labels),
-			node.MaxLabels)
 	}
 	slices.SortFunc(labels, func(a, b node.Label) int { return strings.Compare(a.Key, b.Key) })
 	return labels

@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 )
 
+// maxPathLen is the length of the longest request line that web servers usually accept.
+const maxPathLen = 8 << 10
+
 // checkPath validates a path that is matched against request paths.
 func checkPath(s string) error {
 	switch {

@@ -104,6 +104,8 @@ func (p *parser) readRoute(s *section) {
 		r.Path = "/"
 	case !ok && !s.Has("path"):
 		s.ReportMissing("path", `"/"`)
+	case len(text) > maxPathLen:
+		p.Errorf(s.LineOf("path"), "route.path has %d bytes: the maximum is %d", len(text), maxPathLen)
 	case ok && err != nil:
 		p.Errorf(s.LineOf("path"), "route.path is %q: %v", text, err)
 	case ok:

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -183,7 +184,7 @@ func savedStateOf(e *entity, p stateAxis) *savedState {
 // loadFile reads the state file. A corrupt or unreadable file is renamed for inspection and treated
 // as absent.
 func (s *Store) loadFile(now time.Time) {
-	text, err := os.ReadFile(s.file)
+	text, err := statedir.ReadFile(s.file)
 	if err == nil {
 		err = s.restoreStates(text, now)
 	}

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"maps"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -235,7 +234,7 @@ func (m *Manager) read(file string) ([]byte, error) {
 	if m.cfg.Dir == "" {
 		return nil, fs.ErrNotExist
 	}
-	return os.ReadFile(filepath.Join(m.cfg.Dir, file))
+	return statedir.ReadFile(filepath.Join(m.cfg.Dir, file))
 }
 
 // write moves a file from m.unsaved to the disk, and reports whether it succeeded.

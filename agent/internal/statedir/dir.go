@@ -205,7 +205,7 @@ func (d *Dir) writePID() {
 
 // holderPID returns the process ID in the lock file, or "unknown".
 func (d *Dir) holderPID() string {
-	pid, _ := os.ReadFile(d.path("lock"))
+	pid, _ := ReadFile(d.path("lock"))
 	if text := strings.TrimSpace(string(pid[:min(len(pid), 16)])); text != "" {
 		return text
 	}
@@ -291,19 +291,21 @@ func read[T any](d *Dir, name string, parse func(string) (T, error)) (v T, ok bo
 	if d.dir == "" {
 		return v, false
 	}
-	text, err := os.ReadFile(d.path(name))
+	text, err := ReadFile(d.path(name))
 	if newer, pending := d.unsaved[name]; pending {
 		text, err = []byte(newer), nil
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return v, false
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errTooLarge) {
 		d.lastErr = err
 		d.log.Warn("ignoring an unreadable file in state_dir", "err", err)
 		return v, false
 	}
-	v, err = parse(strings.TrimSpace(string(text)))
+	if err == nil {
+		v, err = parse(strings.TrimSpace(string(text)))
+	}
 	if err == nil {
 		d.contents[name] = strings.TrimSpace(string(text))
 		return v, true

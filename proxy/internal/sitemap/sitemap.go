@@ -36,13 +36,15 @@ type Entry struct {
 var (
 	errFormat   = errors.New("it is not a sitemap")
 	errTooLarge = errors.New("it exceeds 50 MiB, or has an element above 1 MiB")
+	errExpands  = errors.New("its gzip expands more than 250 times")
 	errTooMany  = errors.New("it has more than 50,000 URLs")
 )
 
 // Read calls add for each entry of the file at base, up to the first error. It skips those without
 // a valid URL.
 func Read(base *url.URL, r io.Reader, add func(Entry)) error {
-	in, p := bufio.NewReader(&limitedReader{r: r, left: maxBytes}), &parser{base: base, add: add}
+	file := &limitedReader{r: r, left: maxBytes}
+	in, p := bufio.NewReader(file), &parser{base: base, add: add}
 	if path.Base(base.Path) == "robots.txt" {
 		return readLines(in, p.readRobotsLine)
 	}
@@ -51,7 +53,7 @@ func Read(base *url.URL, r io.Reader, add func(Entry)) error {
 		if err != nil {
 			return err
 		}
-		in = bufio.NewReader(&limitedReader{r: plain, left: maxBytes})
+		in = bufio.NewReader(&expandedReader{limitedReader{r: plain, left: maxBytes}, file})
 	}
 	start, err := in.Peek(in.Size())
 	if len(start) == 0 && err != io.EOF {
@@ -209,4 +211,19 @@ func (l *limitedReader) Read(p []byte) (int, error) {
 	n, err := l.r.Read(p)
 	l.left -= n
 	return n, err
+}
+
+// expandedReader reads what a compressed file expands to. It fails early if that is far more than the
+// repetitions of a sitemap explain. Both limits must begin at maxBytes.
+type expandedReader struct {
+	limitedReader
+	file *limitedReader
+}
+
+func (e *expandedReader) Read(p []byte) (int, error) {
+	const maxRatio = 250
+	if maxBytes-e.left > maxToken+maxRatio*(maxBytes-e.file.left) {
+		return 0, errExpands
+	}
+	return e.limitedReader.Read(p)
 }

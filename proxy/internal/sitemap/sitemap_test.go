@@ -28,7 +28,7 @@ func describe(r io.Reader) (string, error) {
 
 func compress(text string) io.Reader {
 	var b bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed)
+	z := gzip.NewWriter(&b)
 	_, _ = io.WriteString(z, text)
 	z.Close()
 	return &b
@@ -78,8 +78,20 @@ func TestLimits(t *testing.T) {
 		{"<urlset>" + strings.Repeat("<a>", maxDepth), errFormat},
 		{"http://a.test/" + strings.Repeat(strings.Repeat(" ", 1<<15)+"\n", 1700), errTooLarge},
 	} {
-		if err := Read(base, compress(tc.text), func(Entry) {}); !errors.Is(err, tc.want) {
+		if err := Read(base, strings.NewReader(tc.text), func(Entry) {}); !errors.Is(err, tc.want) {
 			t.Errorf("%.30q: got %v, want %v", tc.text, err, tc.want)
+		}
+	}
+}
+
+func TestOnlyImplausibleCompressionIsRefused(t *testing.T) {
+	var site strings.Builder
+	for i := range maxEntries {
+		fmt.Fprintf(&site, "<url><loc>https://a.test/products/%d</loc><lastmod>2024-01-01</lastmod></url>", i)
+	}
+	for text, want := range map[string]error{site.String(): nil, strings.Repeat("<a/>", 1<<20): errExpands} {
+		if err := Read(base, compress("<urlset>"+text+"</urlset>"), func(Entry) {}); !errors.Is(err, want) {
+			t.Errorf("%.30q: got %v, want %v", text, err, want)
 		}
 	}
 }

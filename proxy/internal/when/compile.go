@@ -36,15 +36,15 @@ type Request struct {
 	decoded []byte
 }
 
-const (
-	maxSourceLen = 16 << 10 // lists of bot names are long
-	maxNodes     = 4096     // a let binding counts each time it is used
-)
+// MaxLength limits the source of a condition, in bytes. Lists of bot names are long.
+const MaxLength = 16 << 10
+
+const maxNodes = 4096 // a let binding counts each time it is used
 
 // Compile compiles a condition. Errors include the position in the source.
 func Compile(source string) (*Condition, error) {
-	if len(source) > maxSourceLen {
-		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), maxSourceLen)
+	if len(source) > MaxLength {
+		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), MaxLength)
 	}
 	tree, err := parser.Parse(source)
 	if err == nil {

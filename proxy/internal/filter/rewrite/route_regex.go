@@ -51,6 +51,9 @@ func (r *RouteRegex) requireMatch(operand, pattern string) (*regexp.Regexp, erro
 	if pattern == "" {
 		return nil, nil
 	}
+	if len(pattern) > when.MaxLength {
+		return nil, fmt.Errorf("it has %d bytes: the maximum is %d", len(pattern), when.MaxLength)
+	}
 	re, err := regexp.Compile(pattern)
 	if err != nil {
 		return nil, fmt.Errorf("%w: use RE2 syntax, which has no lookaround or backreferences", err)
