@@ -18,6 +18,7 @@ require (
 	github.com/hashicorp/memberlist v0.7.0 // membership and failure detection on networks without multicast
 	github.com/klauspost/compress v1.20.1 // gzip and zstd compression of responses
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: an ACME certificate authority
+	github.com/mdlayher/netlink v1.7.3-0.20250113171957-fbb4dce95f42 // sets a deadline for the calls of nftables
 	github.com/mdlayher/packet v1.2.0 // sends ARP and neighbour discovery packets for shared addresses
 	github.com/mholt/acmez/v3 v3.1.7 // ACME client, with renewal information (ARI)
 	github.com/miekg/dns v1.1.73 // reads resolv.conf; queries to name servers, and RFC 2136 updates
@@ -69,7 +70,6 @@ require (
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
 	github.com/kylelemons/godebug v1.1.0 // indirect
 	github.com/letsencrypt/challtestsrv v1.4.2 // indirect
-	github.com/mdlayher/netlink v1.7.3-0.20250113171957-fbb4dce95f42 // indirect
 	github.com/mdlayher/socket v0.7.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/prometheus/common v0.72.0 // indirect

@@ -15,13 +15,17 @@ import (
 // addrLifetime is how long the kernel keeps an address that is not renewed.
 const addrLifetime = 3 * time.Second
 
+// kernelTimeout limits each call to the kernel, so that none lets a held address expire.
+const kernelTimeout = 500 * time.Millisecond
+
 // Host implements [Network] for the local host.
 type Host struct {
 	conns     map[netip.Addr]*neighborConn
 	witnesses map[witnessKey]*witnessConn
 }
 
-// OpenHost returns a Host, or an error if the process lacks the required capabilities.
+// OpenHost returns a Host, or an error if the process lacks the required capabilities. It removes
+// what an earlier process has left.
 func OpenHost() (*Host, error) {
 	const wanted = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 	var has [2]unix.CapUserData
@@ -29,6 +33,10 @@ func OpenHost() (*Host, error) {
 		return nil, errors.New("holding shared addresses requires CAP_NET_ADMIN and CAP_NET_RAW: " +
 			"start backhand-addresses.service or run as root, or use --list to only show them")
 	}
+	if err := netlink.SetSocketTimeout(kernelTimeout); err != nil {
+		return nil, err
+	}
+	removeTables()
 	return &Host{conns: map[netip.Addr]*neighborConn{}, witnesses: map[witnessKey]*witnessConn{}}, nil
 }
 

@@ -2,20 +2,50 @@ package sharedip
 
 import (
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
 
+// tablePrefix begins the name of a table, which goes on with its address.
+const tablePrefix = "backhand-"
+
+// openFilter returns a connection whose calls have a deadline. A kernel without nf_tables answers
+// only the first message of a batch.
+func openFilter() (*nftables.Conn, error) {
+	return nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
+		return c.SetDeadline(time.Now().Add(kernelTimeout))
+	}))
+}
+
+// removeTables deletes the tables that a killed manager has left.
+func removeTables() {
+	c, err := openFilter()
+	if err != nil {
+		return
+	}
+	tables, _ := c.ListTables() // a kernel without nf_tables has none
+	for _, table := range tables {
+		rest, hasPrefix := strings.CutPrefix(table.Name, tablePrefix)
+		if _, err := netip.ParseAddr(strings.ReplaceAll(rest, "_", ":")); hasPrefix && err == nil {
+			c.DelTable(table)
+		}
+	}
+	_ = c.Flush() // their rules have expired anyway
+}
+
 // DeferClients implements [Network].
 func (h *Host) DeferClients(a netip.Addr, on bool) error {
-	c, err := nftables.New()
+	c, err := openFilter()
 	if err != nil {
 		return err
 	}
-	table := &nftables.Table{Family: nftables.TableFamilyIPv6, Name: "backhand-" + a.String()}
+	name := tablePrefix + strings.ReplaceAll(a.String(), ":", "_") // nft cannot parse a colon
+	table := &nftables.Table{Family: nftables.TableFamilyIPv6, Name: name}
 	if a.Is4() {
 		table.Family = nftables.TableFamilyIPv4
 	}
