@@ -302,6 +302,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.Alert = AlertMember
 		all = append(all, c)
 	}
+	all = append(all, cs.drainedFrontsCause()...)
 	// A route that turns away a few clients, such as crawlers, is not maintenance.
 	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
 		routes := truncate(sanitize(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
@@ -319,6 +320,24 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		all[len(all)-1].Remedy = "open the site from outside, and run backhand doctor if that fails"
 	}
 	return all
+}
+
+// drainedFrontsCause returns a cause if separate fronts are drained, and no node with routes is up.
+// They still forward what arrives, but a monitor or DNS may no longer send them anything.
+func (cs *clusterStatus) drainedFrontsCause() []trackedCause {
+	drained := slices.DeleteFunc(slices.Clone(cs.nodesWithoutFarm), func(m *memberStatus) bool {
+		return m.state() != Draining || len(m.member.Node.Access) == 0
+	})
+	isInService := func(n *node.Node) bool {
+		return len(n.Access) > 0 && n.State == node.Up && (n.ID == cs.snapshot.Self || !n.IsSilent(cs.snapshotClock))
+	}
+	if len(drained) == 0 || slices.ContainsFunc(cs.snapshot.Nodes, isInService) {
+		return nil
+	}
+	c := trackedCause{causeKey: causeKey{causeFrontsUnavailable, "drained"}, Cause: Cause{
+		Level: LevelLook, Text: "All fronts are drained", What: "drained", Remedy: "run backhand undrain on one of them",
+	}}
+	return []trackedCause{c.withMembers(drained)}
 }
 
 // explainBy adds the alert, and the problem and remedy of the finding that c refers to.
