@@ -38,3 +38,19 @@ func (t *trackedConn) socketAddr() netip.Addr {
 	}
 	return headers.AddrPort(t.socket.LocalAddr()).Addr()
 }
+
+// Lingering reports whether a local address still has connections that an earlier Vacate has asked
+// to end, and whether it has tunnels.
+func (s *Server) Lingering(local netip.Addr) (requests, tunnels bool) {
+	for _, t := range s.conns.list() {
+		switch {
+		case t.socketAddr() != local:
+		case t.upgraded.Load():
+			tunnels = true
+		case t.vacating.Load():
+			t.closeIfIdle()
+			requests = true
+		}
+	}
+	return requests, tunnels
+}

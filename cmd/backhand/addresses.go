@@ -25,12 +25,16 @@ func addressesCommand() *cli.Command {
 				Name: "list", Aliases: []string{"l"},
 				Usage: "only list the holder and the standby nodes of each address",
 			},
+			&cli.BoolFlag{Name: "take", Usage: "only allow this host to take the addresses that a host outside the cluster has used"},
 			jsonFlag(), jsonLogFlag(),
 		),
 		Action: noArgs(func(c *cli.Context) error {
 			client, err := agentClientFromFlags(c)
 			if err != nil {
 				return err
+			}
+			if c.Bool("take") {
+				return takeAddresses(c, client)
 			}
 			if c.Bool("list") || c.Bool("json") {
 				return listAddresses(c, client)
@@ -45,6 +49,17 @@ func addressesCommand() *cli.Command {
 			return client.KeepAddresses(ctx, file, log)
 		}),
 	}
+}
+
+func takeAddresses(c *cli.Context, client *agent.Client) error {
+	list, err := client.TakeAddresses(c.Context)
+	if err == nil && len(list) == 0 {
+		return usagef("addresses: the agent's configuration has no [addresses]")
+	}
+	for _, a := range list {
+		fmt.Fprintf(c.App.Writer, "%v: this cluster takes it as soon as it is free\n", a.Address)
+	}
+	return err
 }
 
 func listAddresses(c *cli.Context, client *agent.Client) error {

@@ -30,14 +30,22 @@ func drainCommand() *cli.Command {
 			"is not ready, but serves any requests that still arrive. Use 'backhand " +
 			"undrain' to put it back in service.\n\n" + nodeArgumentHelp,
 		Flags: agentClientFlags(
-			reasonFlag(), forceFlag(),
+			reasonFlag(),
+			&cli.BoolFlag{Name: "force", Usage: "take out even the last working member of a farm, or the last front"},
 			&cli.BoolFlag{
 				Name: "wait", Aliases: []string{"w"},
 				Usage: "wait until the node has no requests and, with DNS failover, until caches expire",
 			},
+			&cli.BoolFlag{
+				Name:  "for-reboot",
+				Usage: "wait until all other hosts are in service, drain as with --wait, and undrain after the next boot",
+			},
 			waitTimeoutFlag(),
 		),
 		Action: withArgs(0, 1, func(c *cli.Context) error {
+			if c.Bool("for-reboot") {
+				return drainForReboot(c)
+			}
 			return runDrainOrUndrain(c, "draining: load balancers no longer choose %s\n")
 		}),
 	}
@@ -71,10 +79,6 @@ func reasonFlag() cli.Flag {
 		Name: "reason", Aliases: []string{"r"},
 		Usage: fmt.Sprintf("record `TEXT` as the reason, at most %d bytes", node.MaxWhy),
 	}
-}
-
-func forceFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "force", Usage: "take out even the last working member of a farm"}
 }
 
 func validateReasonFlag(c *cli.Context) error {
@@ -229,6 +233,9 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 		if s.Beat != before {
 			beats++
 		}
+		if s.MovesAddress {
+			beats = min(beats, 2) // its clients are no reason for a warning yet
+		}
 		busy := fmt.Sprintf("%s has requests: %d in flight, %.3g new per second",
 			s.Name, s.Requests, s.Arrivals)
 		if s.Connections {
@@ -240,7 +247,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 			fmt.Fprintf(c.App.ErrWriter, "backhand: warning: clients are still arriving at %s, %.3g "+
 				"requests per second: %s\n", s.Name, s.Clients, advice)
 		}
-		switch idle := settled && s.Requests == 0 && s.Arrivals == 0; {
+		switch idle := settled && s.Requests == 0 && s.Arrivals == 0 && !s.MovesAddress; {
 		case s.State == "silent" || (settled && s.State == node.Up.String()):
 			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",
 				s.Name, s.State)

@@ -26,7 +26,7 @@ func setCommand() *cli.Command {
 			"--engine or BACKHAND_ENGINE is set.",
 		Flags: athenaFlags(
 			&cli.BoolFlag{Name: "farm", Usage: "NAME is a farm, not a member"},
-			reasonFlag(), forceFlag(),
+			reasonFlag(), &cli.BoolFlag{Name: "force", Usage: "take out even the last working member of a farm"},
 			&cli.StringFlag{
 				Name:  "state-dir",
 				Usage: "the `DIR` with the local agent's control socket; overrides node.state_dir",

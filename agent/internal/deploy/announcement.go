@@ -84,6 +84,7 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 	}
 	m.beat = rollout.NewBeat(all, d.wantsDrain)
 	m.beat.HomePages, m.beat.Stall = d.homePages, stall
+	m.beat.Rebooting = d.reboot.Drained
 	whole := d.wholeHost()
 	m.keepsClients = whole.Step != rollout.Idle && !whole.KeepDrained
 	if whole.Announce().Drains() {
@@ -95,7 +96,8 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 
 // differsInState reports whether other agents must learn of m at once, if they know last.
 func (m *Announcement) differsInState(last *Announcement) bool {
-	return !slices.Equal(m.beat.All, last.beat.All) || !maps.Equal(m.outOfService, last.outOfService)
+	return !slices.Equal(m.beat.All, last.beat.All) || !maps.Equal(m.outOfService, last.outOfService) ||
+		m.beat.Rebooting != last.beat.Rebooting
 }
 
 // describeDeployment returns text such as "deploy v2: draining". It fits into node.MaxWhy bytes.

@@ -57,6 +57,8 @@ type Options struct {
 	Pages   *pages.Component
 	History *status.History
 	Started time.Time
+	// IsUpgrade says that this process replaces a running agent.
+	IsUpgrade bool
 	// MemberState holds the node.State of this node. New restores that of a turn, and later changes
 	// go through SetState.
 	MemberState *atomic.Uint32
@@ -94,15 +96,16 @@ type Work struct {
 // Deployer is the component that runs this host's deployments and acknowledges those of others.
 type Deployer struct {
 	component.Base
-	opt        Options
-	guard      *farmguard.Guard
-	observer   trial.Observer
-	wake       chan struct{}
-	stopped    chan struct{} // closed when Run has returned
-	checkers   sync.WaitGroup
-	observed   atomic.Pointer[node.Snapshot] // the last that observer has read
-	announced  atomic.Pointer[Announcement]
-	mixedSince atomic.Pointer[map[string]time.Time] // see trackMixedReleases
+	opt          Options
+	guard        *farmguard.Guard
+	observer     trial.Observer
+	wake         chan struct{}
+	stopped      chan struct{} // closed when Run has returned
+	checkers     sync.WaitGroup
+	observed     atomic.Pointer[node.Snapshot] // the last that observer has read
+	announced    atomic.Pointer[Announcement]
+	mixedSince   atomic.Pointer[map[string]time.Time] // see trackMixedReleases
+	rebootsSince atomic.Pointer[map[string]time.Time] // see trackReboots
 
 	mu          sync.Mutex
 	deployments []*deployment // the first is for all farms
@@ -113,7 +116,9 @@ type Deployer struct {
 	frozen      bool                                 // an upgrade has passed the state to a new process
 	steps       map[deploymentKey]rollout.Deployment // as of their last events
 	wantsDrain  bool                                 // an inquiry is in progress
+	asksAll     bool                                 // it waits for all nodes
 	inquiry     rollout.Inquiry
+	reboot      reboot
 
 	homePages     rollout.HomePages
 	stopHomePages context.CancelFunc // nil unless they are being watched
@@ -173,6 +178,7 @@ func New(opt Options) *Deployer {
 		opt.MemberState.Store(uint32(d.memberState()))
 		opt.Dir.SaveMemberState(d.memberState())
 	}
+	d.loadReboot()
 	d.announced.Store(d.newAnnouncement(nil))
 	cluster.Handle(opt.Peers, trialMessage, d.answerTrialQuery)
 	d.observer.HasServed = opt.Pages.HasServedHost
@@ -205,6 +211,7 @@ func (d *Deployer) Run(ctx context.Context) {
 	defer close(d.stopped)
 	defer d.guard.Close()
 	defer d.checkers.Wait()
+	d.checkers.Go(func() { d.returnFromReboot(ctx) })
 	for {
 		var poll <-chan time.Time
 		if busy := d.update(ctx); busy {
@@ -304,7 +311,8 @@ func (d *Deployer) update(ctx context.Context) (busy bool) {
 	now := time.Now()
 	// The table is read after the snapshot, so the roster has every node that is acknowledged.
 	snapshot := d.opt.Snapshot()
-	view, nodes := d.buildView(now)
+	view, nodes := d.buildView(now, d.asksAll)
+	d.trackReboots(view)
 	if text := formatJSON(d.roster.List()); view.Keys && text != d.savedRoster {
 		d.opt.Dir.Save(RosterFile, text)
 		d.savedRoster = text
@@ -334,7 +342,9 @@ func (d *Deployer) advance(h *deployment, v *rollout.View, judge judgeFunc) {
 	}
 	h.Advance(v)
 	if d.wantsDrain && h.farm == "" {
-		d.inquiry = h.ReadInquiry(v)
+		hadRivals := d.inquiry.HasRivals // an objection can outlast them
+		d.inquiry = h.ReadInquiry(v, d.asksAll)
+		d.inquiry.HasRivals = d.inquiry.HasRivals || hadRivals
 	}
 	if h.Delay.Remedy == "" {
 		h.progressAt = v.Now
@@ -404,6 +414,11 @@ func (d *Deployer) commitStep() {
 func (d *Deployer) SetDrained(s node.State, by, reason string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.setDrained(s, by, reason, reboot{})
+}
+
+// setDrained implements SetDrained, and replaces the state of a reboot. d.mu must be held.
+func (d *Deployer) setDrained(s node.State, by, reason string, r reboot) error {
 	if err := d.checkWritable(); err != nil {
 		return err
 	}
@@ -416,6 +431,7 @@ func (d *Deployer) SetDrained(s node.State, by, reason string) error {
 		h.SetDrained(s == node.Draining, time.Now())
 	}
 	err := d.opt.SetState(s, by, reason)
+	d.setReboot(r)
 	d.commitStep()
 	return err
 }

@@ -12,13 +12,14 @@ import (
 // home page, and is below the timeout of a command from another host.
 const InquiryTimeout = 8 * time.Second
 
-// Inquire asks the members and load balancers whether this host may be drained. They count it as
-// out until end is called.
-func (d *Deployer) Inquire() (q rollout.Inquiry, end func()) {
+// Inquire asks the members and load balancers whether this host may be drained, or with asksAll
+// every node. They count it as out until end is called.
+func (d *Deployer) Inquire(asksAll bool) (q rollout.Inquiry, end func()) {
 	setInquiry := func(active bool) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.inquiry, d.wantsDrain = rollout.Inquiry{}, active
+		d.asksAll = asksAll && active
 		for _, h := range d.deployments {
 			h.SetInquiry(active, time.Now())
 		}

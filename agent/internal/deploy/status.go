@@ -53,7 +53,7 @@ func (h *deployment) describeFailure(host string) string {
 // others, and the farms that they have left with several versions.
 func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 	s := d.opt.Snapshot()
-	info.Findings = slices.Concat(info.Findings, d.findStalls(now), d.findMixedReleases(s, now))
+	info.Findings = slices.Concat(info.Findings, d.findStalls(now), d.findMixedReleases(s, now), d.findOverdueReboots(now))
 	for _, failure := range d.announced.Load().failures {
 		info.Findings = append(info.Findings, newFinding(failure,
 			"run backhand deploy on that host to repair it or roll back, or run backhand undrain"))

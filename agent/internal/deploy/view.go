@@ -16,8 +16,8 @@ import (
 )
 
 // buildView updates the roster, and returns the input for package rollout and the nodes of the
-// gossip table. d.mu must be held.
-func (d *Deployer) buildView(now time.Time) (*rollout.View, []*node.Node) {
+// gossip table. Without all, it may omit nodes that no deployment concerns. d.mu must be held.
+func (d *Deployer) buildView(now time.Time, all bool) (*rollout.View, []*node.Node) {
 	cfg := d.opt.Config()
 	v := &rollout.View{
 		Now: now, Keys: d.opt.EnforcesKeys(),
@@ -32,7 +32,7 @@ func (d *Deployer) buildView(now time.Time) (*rollout.View, []*node.Node) {
 		wasDeploying[key.node] = true
 	}
 	nodes := d.opt.Gossip.Matching(func(n *node.Node) bool {
-		return len(v.Farms) > 0 || len(n.Deployment) > 0 || wasDeploying[n.ID]
+		return all || len(v.Farms) > 0 || len(n.Deployment) > 0 || wasDeploying[n.ID] || d.roster.Has(n.ID.String())
 	})
 	slices.SortFunc(nodes, func(a, b *node.Node) int { return slices.Compare(a.ID[:], b.ID[:]) })
 	for _, n := range nodes {
@@ -150,7 +150,9 @@ func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 		},
 		Beat: rollout.ParseBeat(n.Deployment), Heard: n.Heard, Silent: n.IsSilent(now),
 		Legacy: !n.Deploys, Proxies: !n.Direct, Drained: n.State != node.Up,
+		IsDown: slices.ContainsFunc(n.Services, func(s node.Service) bool { return !s.Ready }),
 	}
+	p.Rebooting = p.Beat.Rebooting
 	for _, farm := range farms {
 		if i := slices.IndexFunc(n.Services, func(s node.Service) bool { return s.Farm == farm }); i >= 0 {
 			p.Farms = append(p.Farms, farm)

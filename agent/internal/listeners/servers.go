@@ -59,6 +59,17 @@ func (ss *Servers) Vacate(local netip.Addr, abort bool) (remain bool) {
 	return remain
 }
 
+// Lingering calls [proxy.Server.Lingering] for each port. It is safe for concurrent use.
+func (ss *Servers) Lingering(local netip.Addr) (requests, tunnels bool) {
+	if all := ss.published.Load(); all != nil {
+		for _, s := range *all {
+			r, t := s.proxy.Lingering(local)
+			requests, tunnels = requests || r, tunnels || t
+		}
+	}
+	return requests, tunnels
+}
+
 // Drain closes the ports and waits for their connections.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup

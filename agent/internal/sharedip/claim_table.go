@@ -38,6 +38,8 @@ type Report struct {
 
 	// The agent lets the connections to the addresses in Vacate finish, and resets those in Abort.
 	Vacate, Abort []netip.Addr
+	Await         []netip.Addr // should move, once that would reset no request
+	InUse         []netip.Addr // a host without a claim keeps answering for them
 }
 
 // AgentState is the agent's part of a claim.
@@ -55,6 +57,10 @@ type ClusterView struct {
 	Self   Claim
 	Peers  []Claim      // sorted by ID
 	Busy   []netip.Addr // those of Report.Vacate that still have connections
+
+	// Of Report.Await, these have connections from before the last handover, and these WebSockets.
+	Lingering, Tunneled []netip.Addr
+	CanWait             bool // the agent is not ready, but can go on serving
 }
 
 // ClaimTable holds the known claims. The zero value is ready and safe for concurrent use.
@@ -162,17 +168,37 @@ func (b *ClaimTable) rankAbility(n *ClusterView, cutOff bool, now time.Time) Rea
 
 func byID(a, b Claim) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
-// HandoverPending reports whether this host holds an address that another host would take.
-func (b *ClaimTable) HandoverPending(now time.Time) bool {
+// HandoverPending reports whether the node holds an address that another host would take, given the
+// node's readiness.
+func (b *ClaimTable) HandoverPending(id node.ID, readiness Readiness, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.expire(now)
+	holder := b.claims[id]
 	for _, c := range b.claims {
-		if c.ID != b.self && slices.ContainsFunc(b.claims[b.self].Holds, c.wants) {
+		if c.ID != id && c.Will < readiness && slices.ContainsFunc(holder.Holds, c.wants) {
 			return true
 		}
 	}
 	return false
+}
+
+// FindUnbacked returns an address at which this host can serve, and no ready peer that stays in
+// service could. It returns the zero value if there is none.
+func (b *ClaimTable) FindUnbacked(stays func(node.ID) bool, now time.Time) netip.Addr {
+	b.mu.Lock()
+	b.expire(now)
+	own, all := b.claims[b.self], slices.Collect(maps.Values(b.claims))
+	b.mu.Unlock()
+	for _, a := range own.Able {
+		canReplace := func(c receivedClaim) bool {
+			return c.ID != own.ID && c.Will == Ready && !c.CannotServe && c.wants(a) && stays(c.ID)
+		}
+		if !own.CannotServe && !slices.ContainsFunc(all, canReplace) {
+			return a
+		}
+	}
+	return netip.Addr{}
 }
 
 // Holders returns the nodes that hold each address.

@@ -16,7 +16,7 @@
 //     again.
 //   - Moving an address breaks connections, so a holder releases it only if its agent is draining,
 //     leaving or gone, or if it holds two more than another host. It first lets the open requests
-//     finish (handover.go).
+//     finish, for as long as the move can wait (handover.go).
 //   - A holder that cannot serve, because it reaches no member or is cut off from the clients
 //     (link_monitor.go), yields only to a host that can. It learns of one from its claim or, if it
 //     hears no notes, from its probes for the address.

@@ -10,34 +10,77 @@ import (
 // A connection cannot follow its address, and a client that waits for a response sends nothing that
 // the new holder could reset. So a holder ends its connections before it hands an address over. It
 // ignores attempts to connect meanwhile, which clients repeat until the new holder answers.
+//
+// If a request takes longer than that may last, a move that can wait is postponed until the request
+// has ended. The pauses double, because only the agent's own connections are known to have ended.
 
 // MaxHandoverWait is how long open requests may take to finish. With the move, it stays below the
 // 3 s after which a client sends its second repeat; the third may follow only after 7 s.
 const MaxHandoverWait = 2500 * time.Millisecond
 
-// handover is the state of an address that waits for its requests to finish.
+const (
+	// maxDrainWait is how long a drained host postpones a move. A download or stream may never end.
+	maxDrainWait = time.Minute
+	// These bound the pause after a postponed move. The first lets the deferred clients connect.
+	firstPauseRounds, maxPauseRounds = 5 * roundsPerSecond, 3600 * roundsPerSecond
+)
+
+// move says why an address is handed over, and how long that can wait.
+type move struct {
+	reason     string
+	patience   time.Duration
+	isOptional bool // it can wait for good, even for WebSockets
+}
+
+// handover is the state of an address that should move.
 type handover struct {
-	began time.Time // zero unless it is waiting
-	round int       // the last one in which there was a reason to wait
+	wantedAt time.Time
+	round    int       // the last one in which there was a reason to move
+	began    time.Time // zero unless new clients are being deferred
+
+	retryRound  int // from which the agent is asked whether to begin; 0 begins at once
+	pauseRounds int
+}
+
+// isAsking reports whether this round's report asks the agent about the address.
+func (h *handover) isAsking(round int) bool {
+	return h.began.IsZero() && h.retryRound != 0 && round >= h.retryRound
 }
 
 // handOver releases a to another host once its requests have finished, and reports whether it has.
 // The handover is abandoned unless handOver is called in each round.
-func (m *Manager) handOver(a *addressState, reason string) bool {
-	a.handover.round = m.round
-	if a.handover.began.IsZero() {
-		a.handover.began = time.Now()
+func (m *Manager) handOver(a *addressState, mv move) bool {
+	h := &a.handover
+	if h.wantedAt.IsZero() {
+		h.wantedAt = time.Now()
+		if mv.isOptional {
+			h.retryRound = m.round + 1
+		}
+	}
+	h.round = m.round
+	canWait := mv.isOptional || time.Since(h.wantedAt) < mv.patience
+	lingers := slices.Contains(m.view.Lingering, a.Addr) || (mv.isOptional && slices.Contains(m.view.Tunneled, a.Addr))
+	switch {
+	case h.began.IsZero() && canWait && m.round < h.retryRound:
+	case h.began.IsZero() && canWait && lingers:
+		h.retryRound = m.round + roundsPerSecond
+	case h.began.IsZero():
+		h.began = time.Now() // the next report tells the agent
 		if err := m.Network.DeferClients(a.Addr, true); err != nil {
 			m.Log.Warn("cannot hold back new connections during the move, so some may be reset; "+
 				"that needs a kernel with nf_tables", "address", a.Addr, "err", err)
 		}
-		return false // the next report tells the agent
+	case !slices.Contains(m.view.Busy, a.Addr) && !m.Network.HasClients(a.Addr),
+		!canWait && time.Since(h.began) >= MaxHandoverWait:
+		m.abortAndDrop(a, mv.reason)
+		return true
+	case time.Since(h.began) >= MaxHandoverWait:
+		m.Log.Info("postponed the move of a shared address until its requests have ended", "address", a.Addr)
+		m.acceptClients(a)
+		h.pauseRounds = min(max(2*h.pauseRounds, firstPauseRounds), maxPauseRounds)
+		h.retryRound = m.round + h.pauseRounds
 	}
-	if time.Since(a.handover.began) < MaxHandoverWait && (slices.Contains(m.view.Busy, a.Addr) || m.Network.HasClients(a.Addr)) {
-		return false
-	}
-	m.abortAndDrop(a, reason)
-	return true
+	return false
 }
 
 // abortAndDrop releases a to another host at once, and resets its connections.
@@ -54,13 +97,17 @@ func (m *Manager) abortAndDrop(a *addressState, reason string) {
 	m.drop(a, reason)
 }
 
-// endHandover accepts connections to a again, if they were deferred.
-func (m *Manager) endHandover(a *addressState) {
-	if a.handover.began.IsZero() {
-		return
+// acceptClients accepts connections to a again, if they were deferred.
+func (m *Manager) acceptClients(a *addressState) {
+	if !a.handover.began.IsZero() {
+		a.handover.began = time.Time{}
+		_ = m.Network.DeferClients(a.Addr, false) // it expires anyway
 	}
+}
+
+func (m *Manager) endHandover(a *addressState) {
+	m.acceptClients(a)
 	a.handover = handover{}
-	_ = m.Network.DeferClients(a.Addr, false) // it expires anyway
 }
 
 // shutDown releases all addresses. It hands over those that another host would take.
@@ -70,7 +117,7 @@ func (m *Manager) shutDown(ctx context.Context, tick <-chan time.Time) {
 		isWaiting = false
 		for _, a := range m.addresses {
 			m.renew(a)
-			if a.held && m.view.peerWants(a.Addr) && !m.handOver(a, reason) {
+			if a.held && m.view.peerWants(a.Addr) && !m.handOver(a, move{reason: reason}) {
 				isWaiting = true
 			}
 		}

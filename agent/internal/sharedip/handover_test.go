@@ -7,8 +7,15 @@ import (
 	"time"
 )
 
-func (h *host) DeferClients(_ netip.Addr, on bool) error { h.isDeferring = on; return nil }
-func (h *host) HasClients(netip.Addr) bool               { return time.Now().Before(h.clientsUntil) }
+func (h *host) DeferClients(_ netip.Addr, on bool) error {
+	h.isDeferring = on
+	if on {
+		h.deferrals++
+	}
+	return nil
+}
+
+func (h *host) HasClients(netip.Addr) bool { return time.Now().Before(h.clientsUntil) }
 
 func (h *host) ResetClients(a netip.Addr) error {
 	if !h.hasAddr(a) {
@@ -88,6 +95,52 @@ func TestHandoverWaitsForRequests(t *testing.T) {
 				tt.story(w, a, w.hosts[1])
 				if a.resets != tt.resets || a.isDeferring {
 					t.Errorf("%d requests were reset, want %d; new clients are ignored: %t", a.resets, tt.resets, a.isDeferring)
+				}
+			})
+		})
+	}
+}
+
+func TestMoveThatCanWaitResetsNoRequest(t *testing.T) {
+	drain := func(a *host) { a.readiness, a.canWait = Standby, true }
+	for name, tt := range map[string]struct {
+		request             time.Duration
+		hasTunnel, isOthers bool
+		begin               func(*host)
+		stays, moves        float64 // seconds; the latter is 0 if it never does
+		resets, deferrals   int
+	}{
+		"a drain beside a slow order":  {request: 25 * time.Second, begin: drain, stays: 24, moves: 3, deferrals: 2},
+		"a drain beside a download":    {request: time.Hour, begin: drain, stays: 59, moves: 5, resets: 1, deferrals: 2},
+		"a drain beside a WebSocket":   {hasTunnel: true, begin: drain, moves: 1, deferrals: 1},
+		"spreading beside an order":    {request: 55 * time.Second, stays: 54, moves: 3, deferrals: 2},
+		"spreading beside a download":  {request: 2 * time.Hour, stays: 3600, deferrals: 1},
+		"spreading beside a WebSocket": {hasTunnel: true, stays: 600},
+		"spreading beside ssh":         {request: 2 * time.Hour, isOthers: true, stays: 3600, deferrals: 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				addresses, before, after := 1, "a", "b"
+				if tt.begin == nil {
+					addresses, before, after = 2, "a a", "b a"
+				}
+				w := newSimNetwork(t, addresses)
+				w.hosts = w.hosts[:2]
+				a, b := w.hosts[0], w.hosts[1]
+				b.noAgent = true
+				w.wantHoldersAfter(3, before)
+				b.noAgent = false
+				w.advance(time.Second)
+				a.clientsUntil, a.hasTunnel, a.hasOtherProgram = time.Now().Add(tt.request), tt.hasTunnel, tt.isOthers
+				if tt.begin != nil {
+					tt.begin(a)
+				}
+				w.wantHoldersAfter(tt.stays, before)
+				if tt.moves > 0 {
+					w.wantHoldersAfter(tt.moves, after)
+				}
+				if a.resets != tt.resets || a.deferrals != tt.deferrals {
+					t.Errorf("%d resets and %d attempts, want %d and %d", a.resets, a.deferrals, tt.resets, tt.deferrals)
 				}
 			})
 		})

@@ -32,6 +32,8 @@ const (
 	yieldPositions = 4
 	// fastProbeRounds is how long an address that lost its claim is probed in every round.
 	fastProbeRounds = 3 * roundsPerSecond
+	// inUseRounds is how long a host must answer for an address until its claim would have arrived.
+	inUseRounds = 2 * roundsPerSecond
 	// reofferRounds is the pause after releasing an address to a host that did not take it.
 	reofferRounds = 60 * roundsPerSecond
 )
@@ -317,6 +319,12 @@ func (m *Manager) report() Report {
 		if !a.handover.began.IsZero() {
 			r.Vacate = append(r.Vacate, a.Addr)
 		}
+		if a.handover.isAsking(m.round) {
+			r.Await = append(r.Await, a.Addr)
+		}
+		if a.conflictMAC != "" && a.lastConflictRound-a.firstConflictRound >= inUseRounds {
+			r.InUse = append(r.InUse, a.Addr)
+		}
 	}
 	return r
 }
@@ -379,9 +387,13 @@ func (m *Manager) defend(a *addressState, lowerConflict bool) {
 		m.drop(a, a.conflictMAC+" also holds the address")
 	// Do not keep releasing the address to a host that does not take it.
 	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > reofferRounds):
+		mv := move{reason: "this agent is not ready and another one is"}
+		if m.view.CanWait {
+			mv.patience = maxDrainWait
+		}
 		if m.view.Self.CannotServe {
 			m.abortAndDrop(a, reasonCannotServe)
-		} else if !m.handOver(a, "this agent is not ready and another one is") {
+		} else if !m.handOver(a, mv) {
 			return
 		}
 		a.offeredRound = m.round
@@ -403,7 +415,7 @@ func (m *Manager) rebalance() {
 	} else {
 		m.unbalancedRounds++
 		if time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread &&
-			m.handOver(m.addresses[i], "another node holds fewer addresses") {
+			m.handOver(m.addresses[i], move{reason: "another node holds fewer addresses", isOptional: true}) {
 			m.unbalancedRounds = 0
 		}
 	}

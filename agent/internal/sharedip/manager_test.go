@@ -52,6 +52,10 @@ type host struct {
 	clientsUntil time.Time // when its last request finishes
 	isDeferring  bool
 	resets       int // of unfinished requests
+	deferrals    int
+
+	canWait, hasTunnel bool
+	hasOtherProgram    bool // its requests are not the agent's
 }
 
 func newSimNetwork(t *testing.T, addresses int) *simNetwork {
@@ -96,6 +100,13 @@ func (h *host) clusterView(_ context.Context, r Report) (ClusterView, error) {
 		}
 	}
 	news.Shared, news.File = h.settings.Shared, uint64(1+len(h.settings.Shared))
+	news.CanWait = h.canWait
+	if h.deferrals > 0 && !h.hasOtherProgram && time.Now().Before(h.clientsUntil) {
+		news.Lingering = r.Await
+	}
+	if h.hasTunnel {
+		news.Tunneled = r.Await
+	}
 	return news, nil
 }
 

@@ -82,6 +82,7 @@ type Beat struct {
 	Acks []uint64     // tokens of other nodes; at most MaxAcks
 
 	WantsDrain bool // the token belongs to an inquiry
+	Rebooting  bool // the host is drained for a reboot, or has not returned from it
 	HomePages  HomePages
 	Reports    []Report // a token that is acknowledged without a report has an empty one
 	Stall      Delay    // why the deployment makes no progress; untrusted; omitted if it is too long
@@ -98,6 +99,7 @@ type HomePages struct {
 const (
 	flagWantsDrain = 1 << iota
 	flagHomePagesPending
+	flagRebooting
 )
 
 // IsAboutToLeave reports whether the host is waiting to run its program or to be drained.
@@ -145,7 +147,7 @@ func (d Deployment) MayPrecede(id string, other Deployment, otherID string) bool
 
 // Encode returns the encoding of b, which is empty if there is nothing to announce.
 func (b Beat) Encode() []byte {
-	hasTrailer := b.WantsDrain || b.HomePages != HomePages{} || len(b.Reports) > 0 || b.Stall != Delay{} ||
+	hasTrailer := b.WantsDrain || b.Rebooting || b.HomePages != HomePages{} || len(b.Reports) > 0 || b.Stall != Delay{} ||
 		len(b.All) > 0
 	if b.Step == Idle && b.Ticket|b.Token|b.Failure == 0 && len(b.Acks) == 0 && !hasTrailer {
 		return nil
@@ -165,7 +167,8 @@ func (b Beat) Encode() []byte {
 
 func (b *Beat) appendTrailer(out []byte) []byte {
 	be := binary.BigEndian
-	flags := bitIf(b.WantsDrain, flagWantsDrain) | bitIf(b.HomePages.Pending, flagHomePagesPending)
+	flags := bitIf(b.WantsDrain, flagWantsDrain) | bitIf(b.HomePages.Pending, flagHomePagesPending) |
+		bitIf(b.Rebooting, flagRebooting)
 	out = be.AppendUint64(append(out, flags, byte(len(b.Reports))), b.HomePages.Failing)
 	for _, r := range b.Reports {
 		out = append(be.AppendUint64(out, r.Token), byte(r.Objection), r.Farm)
@@ -217,6 +220,7 @@ func ParseBeat(data []byte) Beat {
 func (b *Beat) parseTrailer(data []byte) {
 	be, count := binary.BigEndian, data[1]
 	b.HomePages = HomePages{data[0]&flagHomePagesPending != 0, be.Uint64(data[2:])}
+	b.Rebooting = data[0]&flagRebooting != 0
 	b.WantsDrain, data = data[0]&flagWantsDrain != 0, data[trailerHeaderSize:]
 	for range count {
 		if len(data) < reportSize {

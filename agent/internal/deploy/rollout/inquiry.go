@@ -24,20 +24,22 @@ type Inquiry struct {
 
 	SharedFarms []string // the farms that have other members, whether or not they work
 	Uncertain   bool     // working members may exist whose beats do not arrive
+	HasRivals   bool     // other hosts have an inquiry too
 }
 
-// ReadInquiry returns the state of the active inquiry.
-func (h *Host) ReadInquiry(v *View) Inquiry {
+// ReadInquiry returns the state of the active inquiry. With asksAll, it needs an answer from each peer.
+func (h *Host) ReadInquiry(v *View, asksAll bool) Inquiry {
 	q := Inquiry{
 		Complete:   !h.findObjection(v, Undecided).IsSet(),
 		LastMember: h.findObjection(v, LastMember, Undecided), SoleMember: h.findObjection(v, SoleMember),
 		Uncertain: len(v.members()) == 0 && !h.isSoleMemberConfirmed(v),
 	}
 	for _, p := range v.Peers {
-		if (p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Legacy && !p.Left &&
+		if (asksAll || p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Legacy && !p.Left &&
 			(!h.acked[p.ID] || p.Beat.HomePages.Pending) {
 			q.Complete = false
 		}
+		q.HasRivals = q.HasRivals || (p.Beat.WantsDrain && !p.Silent)
 		q.Uncertain = q.Uncertain || (p.Silent && p.isMember(v.Farms))
 		q.SharedFarms = append(q.SharedFarms, p.Farms...)
 	}

@@ -15,6 +15,8 @@ type Identity struct {
 	Farms    []string `json:"farms,omitempty"`    // the farms that it shares with this host
 	Balancer bool     `json:"balancer,omitempty"` // known to send requests to one of our farms
 	Left     bool     `json:"left,omitempty"`     // has shut down gracefully
+
+	Rebooting bool `json:"rebooting,omitempty"` // see Beat
 }
 
 // Peer is another node, according to its last beat.
@@ -28,6 +30,7 @@ type Peer struct {
 	Proxies    bool     // its agent is able to send requests
 	Drained    bool     // is not up
 	Unhealthy  []string // the farms whose origin is down
+	IsDown     bool     // some origin is, in any farm
 
 	HasRelease bool // its version is this host's Record.Release
 }
@@ -65,8 +68,8 @@ func (p *Peer) maySend() bool { return !p.Left && ((!p.Silent && p.Proxies) || p
 // maxAbsent limits the nodes that a roster keeps after the gossip table has dropped them.
 const maxAbsent = 1024
 
-// Roster remembers the members and load balancers of this host's farms. Without it, a partition
-// would look like a smaller farm after an hour or a restart. The zero value is empty.
+// Roster remembers the members and load balancers of this host's farms, and rebooting nodes. Without
+// it, a partition would look like a smaller farm after an hour or a restart. The zero value is empty.
 type Roster struct {
 	known  map[string]Identity
 	listed map[string]Step // the nodes of the table in the last update
@@ -86,6 +89,12 @@ func (r *Roster) List() []Identity {
 	return slices.SortedFunc(maps.Values(r.known), func(a, b Identity) int {
 		return strings.Compare(a.ID, b.ID)
 	})
+}
+
+// Has reports whether the node with that ID is remembered.
+func (r *Roster) Has(id string) bool {
+	_, ok := r.known[id]
+	return ok
 }
 
 // Forget removes and returns the nodes that match.
@@ -114,7 +123,7 @@ func (r *Roster) Update(table []Peer) []Peer {
 	}
 	var peers []Peer
 	for _, p := range table {
-		if (p.Silent && liveAddrs[p.Addr]) || (p.Left && p.Beat.Step == Idle) {
+		if (p.Silent && liveAddrs[p.Addr]) || (p.Left && p.Beat.Step == Idle && !p.Rebooting) {
 			continue
 		}
 		old := r.known[p.ID]
@@ -138,7 +147,7 @@ func (r *Roster) Update(table []Peer) []Peer {
 	}
 	r.known, r.listed = map[string]Identity{}, listed
 	for _, p := range peers {
-		if len(p.Farms) > 0 || p.Balancer {
+		if len(p.Farms) > 0 || p.Balancer || p.Rebooting {
 			r.known[p.ID] = p.Identity
 		}
 	}

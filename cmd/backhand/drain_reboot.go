@@ -1,0 +1,91 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"backhand/agent"
+	"backhand/gossip/node"
+)
+
+// A drained host gets only the requests of its sticky sessions. Their users count as gone after
+// sessionQuietTime without one. A forgotten tab must not prevent the reboot, hence maxSessionWait.
+const sessionQuietTime, maxSessionWait = time.Minute, 10 * time.Minute
+
+// drainForReboot returns nil once this host may reboot. Otherwise it leaves the host as it was.
+func drainForReboot(c *cli.Context) error {
+	if c.Args().Present() || c.Bool("force") {
+		return usagef("drain: --for-reboot takes no NODE and no --force: run it on the host itself")
+	}
+	if err := validateReasonFlag(c); err != nil {
+		return err
+	}
+	a, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	s, err := awaitRebootTurn(c, a)
+	if err != nil {
+		return err
+	}
+	printNodeWarnings(c, s)
+	fmt.Fprintln(c.App.Writer, "draining: it is this host's turn")
+	err = awaitClientsBeforeReboot(c, a, s)
+	if err == nil || !s.Rebooting {
+		return err
+	}
+	_, undrainErr := a.Command(c.Context, agent.Command{Do: "undrain", Reason: "no reboot", User: currentUserName()})
+	if undrainErr == nil {
+		fmt.Fprintln(c.App.ErrWriter, "undrained: other hosts may take their turns")
+	}
+	return errors.Join(err, undrainErr)
+}
+
+// awaitRebootTurn asks for the drain until the agent grants it. Random pauses separate the hosts
+// that ask at the same moment.
+func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
+	var reported string
+	for began, limit := time.Now(), c.Duration("timeout"); ; time.Sleep(time.Second + rand.N(4*time.Second)) {
+		s, err := a.Command(c.Context, agent.Command{
+			Do: "drain", ForReboot: true, Reason: cmp.Or(c.String("reason"), "reboot"), User: currentUserName(),
+			Force: true, OnlyIfSole: true,
+		})
+		switch wait := node.Printable(s.TurnWait); {
+		case err != nil || wait == "":
+			return s, err
+		case limit != 0 && time.Since(began) > limit:
+			return s, fmt.Errorf("no turn after %s, and this host was not drained: %s", formatDuration(limit), wait)
+		case wait != reported:
+			fmt.Fprintln(c.App.ErrWriter, "waiting:", wait)
+			reported = wait
+		}
+	}
+}
+
+func awaitClientsBeforeReboot(c *cli.Context, a *agent.Client, s agent.Standing) error {
+	began := time.Now()
+	hasLeftDNS, err := waitForDNS(c, a, s.ID, node.Draining, began)
+	if err != nil {
+		return err
+	}
+	if s.Serves {
+		fmt.Fprintln(c.App.ErrWriter, "waiting: until its sticky sessions have had no request for", formatDuration(sessionQuietTime))
+	}
+	for usedAt := began; s.Serves && s.State == node.Draining.String() &&
+		time.Since(usedAt) < sessionQuietTime && time.Since(began) < maxSessionWait; {
+		time.Sleep(250 * time.Millisecond)
+		s, err = a.Command(c.Context, agent.Command{})
+		if err != nil {
+			return err
+		}
+		if s.Arrivals > 0 {
+			usedAt = time.Now()
+		}
+	}
+	return waitUntilIdle(c, a, s, time.Now(), hasLeftDNS)
+}
