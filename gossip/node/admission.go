@@ -105,8 +105,7 @@ func (m *Meter) enqueue(r *Metered, job *Job) {
 
 // isAtLimit reports whether the origin has as many requests as the limit allows.
 func (m *Meter) isAtLimit() bool {
-	return m.limiter.limit > 0 && (m.working() >= m.limiter.limit ||
-		(m.awaitsOrphans() && m.updatedAt-m.orphans.admittedAt < orphanProbeInterval))
+	return m.limiter.limit > 0 && (m.working() >= m.limiter.limit || (m.awaitsOrphans() && !m.isProbeDue()))
 }
 
 // admitQueued starts as many queued requests as the limit allows.

@@ -6,8 +6,8 @@ import "time"
 // so it would replace each of them, and an origin that slows down with its concurrency would never
 // catch up. After a run of them, only single requests are admitted until the origin responds.
 
-// minOrphans is the length of such a run, and orphanProbeInterval the time between those requests.
-const minOrphans, orphanProbeInterval = 4, 5 * time.Second
+// minOrphans is the length of such a run.
+const minOrphans = 4
 
 // maxOrphanWait bounds that state, in case the origin needs several requests to answer one.
 const maxOrphanWait = 2 * time.Minute
@@ -25,6 +25,14 @@ func (m *Meter) awaitsOrphans() bool {
 	const maxCacheHits = 0.02
 	return m.limiter.limit > 0 && m.orphans.count >= minOrphans && m.evidence.cacheHits < maxCacheHits &&
 		m.updatedAt-m.orphans.since < maxOrphanWait
+}
+
+// isProbeDue reports whether the next single request may go. It follows sooner if the last one's
+// client has left, because nothing else would show that a stalled origin works again.
+func (m *Meter) isProbeDue() bool {
+	const minInterval, maxInterval = time.Second, 5 * time.Second
+	since := m.updatedAt - m.orphans.admittedAt
+	return since >= maxInterval || (since >= minInterval && m.working() == 0)
 }
 
 // recordOrphan follows the end of a request that needs a worker.

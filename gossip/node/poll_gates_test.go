@@ -102,7 +102,7 @@ func TestWaitForOrphansEnds(t *testing.T) {
 		l := newMeterLab()
 		abandoned := l.start(labPage, minOrphans)
 		l.Restore(MeterState{PageSeconds: .1, Limit: 3})
-		l.endAfter(orphanProbeInterval, GaveUp, abandoned)
+		l.endAfter(5*time.Second, GaveUp, abandoned)
 		pages := l.start(labPage, 3)
 		l.wantQueued(t, "behind orphans", 2)
 		end(l, pages)
