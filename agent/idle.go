@@ -54,7 +54,7 @@ const drainPollTTL = 2 * time.Second
 
 // recordDrainPoll records that a command has asked for the status s.
 func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
-	if s.State != node.Draining.String() || (s.Requests == 0 && s.Arrivals == 0) {
+	if s.State != node.Draining.String() || (s.Requests == 0 && s.Arrivals == 0) || s.MovesAddress || s.Rebooting {
 		return
 	}
 	w := &a.commands.drainWait

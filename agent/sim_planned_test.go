@@ -164,7 +164,7 @@ func TestHostThatDoesNotReturnStopsTheReboots(t *testing.T) {
 		lost := s.members[0]
 		wantWait := func(when string) {
 			for _, h := range []*simHost{s.members[1], s.fronts[1]} {
-				if got := h.askForReboot(); got != "www1 is rebooting" {
+				if got := h.askForReboot(); !strings.HasPrefix(got, "www1 is out for its reboot") {
 					s.errorf("%s, %v is told %q", when, h, got)
 				}
 			}
@@ -186,6 +186,9 @@ func TestHostThatDoesNotReturnStopsTheReboots(t *testing.T) {
 		lost.reboot()
 		time.Sleep(time.Minute)
 		wantWait("while its pages fail")
+		if why := lost.agent.self.Load().Why; !strings.HasPrefix(why, "rebooted, but it no longer serves") {
+			s.errorf("the reason for its drain is %q", why)
+		}
 		lost.app.set(goodRelease)
 		s.waitFor(20*time.Second, "the next turn", func() bool { return s.members[1].askForReboot() == "" })
 		s.fronts[0].wantFinding("deployment", "")

@@ -241,6 +241,9 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 		if s.Connections {
 			busy = fmt.Sprintf("%s has open connections: %d", s.Name, s.Requests)
 		}
+		if s.MovesAddress {
+			busy = s.Name + " keeps a shared address until a move would reset no request"
+		}
 		settled, expired := beats >= 2, limit != 0 && time.Since(began) > limit
 		if beats > addressMoveBeats && s.Clients > 0 && !hasClients {
 			hasClients = true
@@ -259,6 +262,8 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 		case idle:
 			fmt.Fprintf(c.App.Writer, "drained: %s has no requests\n", s.Name)
 			return nil
+		case expired && s.Rebooting:
+			return fmt.Errorf("timed out after %s: %s", formatDuration(limit), busy)
 		case expired:
 			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
 				"from sticky sessions or from clients that connect directly, and a download or "+

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -29,6 +30,13 @@ func drainForReboot(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	return runInterruptible(c.Context, func(ctx context.Context) error {
+		c.Context = ctx
+		return takeRebootTurn(c, a)
+	})
+}
+
+func takeRebootTurn(c *cli.Context, a *agent.Client) error {
 	s, err := awaitRebootTurn(c, a)
 	if err != nil {
 		return err
@@ -39,19 +47,21 @@ func drainForReboot(c *cli.Context) error {
 	if err == nil || !s.Rebooting {
 		return err
 	}
-	_, undrainErr := a.Command(c.Context, agent.Command{Do: "undrain", Reason: "no reboot", User: currentUserName()})
-	if undrainErr == nil {
-		fmt.Fprintln(c.App.ErrWriter, "undrained: other hosts may take their turns")
+	undrain := agent.Command{Do: "undrain", Reason: "no reboot", User: currentUserName()}
+	if _, undrainErr := a.Command(context.WithoutCancel(c.Context), undrain); undrainErr != nil {
+		return errors.Join(err, undrainErr)
 	}
-	return errors.Join(err, undrainErr)
+	fmt.Fprintln(c.App.ErrWriter, "undrained: other hosts may take their turns")
+	return err
 }
 
 // awaitRebootTurn asks for the drain until the agent grants it. Random pauses separate the hosts
 // that ask at the same moment.
 func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
 	var reported string
-	for began, limit := time.Now(), c.Duration("timeout"); ; time.Sleep(time.Second + rand.N(4*time.Second)) {
-		s, err := a.Command(c.Context, agent.Command{
+	for began, limit := time.Now(), c.Duration("timeout"); ; {
+		// The agent goes on with a command that is interrupted, so its result is needed in any case.
+		s, err := a.Command(context.WithoutCancel(c.Context), agent.Command{
 			Do: "drain", ForReboot: true, Reason: cmp.Or(c.String("reason"), "reboot"), User: currentUserName(),
 			Force: true, OnlyIfSole: true,
 		})
@@ -63,6 +73,9 @@ func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
 		case wait != reported:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", wait)
 			reported = wait
+		}
+		if err := sleepContext(c.Context, time.Second+rand.N(4*time.Second)); err != nil {
+			return s, err
 		}
 	}
 }

@@ -102,8 +102,18 @@ func (d *Deployer) returnFromReboot(ctx context.Context) {
 		}
 		if problem != lastProblem && ctx.Err() == nil {
 			d.opt.Log.Info("this host stays drained after its reboot", "why", problem)
+			d.announceRebootProblem(problem)
 		}
 		passes, lastProblem = 0, problem
+	}
+}
+
+// announceRebootProblem makes the problem the reason for the drain, unless that has ended.
+func (d *Deployer) announceRebootProblem(problem string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reboot.Restarted { // after an error, the log has the problem
+		_ = d.setDrained(node.Draining, "", component.TruncatePrintable("rebooted, but "+problem, node.MaxWhy), d.reboot)
 	}
 }
 
@@ -142,6 +152,12 @@ func (d *Deployer) trackReboots(v *rollout.View) {
 		}
 	}
 	d.rebootsSince.Store(&since)
+}
+
+// ExpectsReturn reports whether some node is out for its reboot, and is not overdue.
+func (d *Deployer) ExpectsReturn(now time.Time) bool {
+	since := d.rebootsSince.Load()
+	return since != nil && len(*since) > 0 && d.findOverdueReboots(now) == nil
 }
 
 // findOverdueReboots returns a finding if hosts have not returned from their reboots.

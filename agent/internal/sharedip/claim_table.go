@@ -60,7 +60,8 @@ type ClusterView struct {
 
 	// Of Report.Await, these have connections from before the last handover, and these WebSockets.
 	Lingering, Tunneled []netip.Addr
-	CanWait             bool // the agent is not ready, but can go on serving
+	// Patience is how long an agent that is not ready would rather go on serving than reset a request.
+	Patience time.Duration
 }
 
 // ClaimTable holds the known claims. The zero value is ready and safe for concurrent use.

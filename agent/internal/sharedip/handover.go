@@ -18,12 +18,8 @@ import (
 // 3 s after which a client sends its second repeat; the third may follow only after 7 s.
 const MaxHandoverWait = 2500 * time.Millisecond
 
-const (
-	// maxDrainWait is how long a drained host postpones a move. A download or stream may never end.
-	maxDrainWait = time.Minute
-	// These bound the pause after a postponed move. The first lets the deferred clients connect.
-	firstPauseRounds, maxPauseRounds = 5 * roundsPerSecond, 3600 * roundsPerSecond
-)
+// These bound the pause after a postponed move. The first lets the deferred clients connect.
+const firstPauseRounds, maxPauseRounds = 5 * roundsPerSecond, 3600 * roundsPerSecond
 
 // move says why an address is handed over, and how long that can wait.
 type move struct {
@@ -70,11 +66,15 @@ func (m *Manager) handOver(a *addressState, mv move) bool {
 			m.Log.Warn("cannot hold back new connections during the move, so some may be reset; "+
 				"that needs a kernel with nf_tables", "address", a.Addr, "err", err)
 		}
-	case !slices.Contains(m.view.Busy, a.Addr) && !m.Network.HasClients(a.Addr),
-		!canWait && time.Since(h.began) >= MaxHandoverWait:
+	case !slices.Contains(m.view.Busy, a.Addr) && !m.Network.HasClients(a.Addr):
 		m.abortAndDrop(a, mv.reason)
 		return true
-	case time.Since(h.began) >= MaxHandoverWait:
+	case time.Since(h.began) < MaxHandoverWait:
+	case !canWait:
+		m.Log.Warn("resetting requests, because the move of a shared address can wait no longer", "address", a.Addr)
+		m.abortAndDrop(a, mv.reason)
+		return true
+	default:
 		m.Log.Info("postponed the move of a shared address until its requests have ended", "address", a.Addr)
 		m.acceptClients(a)
 		h.pauseRounds = min(max(2*h.pauseRounds, firstPauseRounds), maxPauseRounds)

@@ -102,7 +102,7 @@ func TestHandoverWaitsForRequests(t *testing.T) {
 }
 
 func TestMoveThatCanWaitResetsNoRequest(t *testing.T) {
-	drain := func(a *host) { a.readiness, a.canWait = Standby, true }
+	drain := func(a *host) { a.readiness, a.patience = Standby, time.Minute }
 	for name, tt := range map[string]struct {
 		request             time.Duration
 		hasTunnel, isOthers bool

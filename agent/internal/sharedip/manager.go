@@ -387,10 +387,7 @@ func (m *Manager) defend(a *addressState, lowerConflict bool) {
 		m.drop(a, a.conflictMAC+" also holds the address")
 	// Do not keep releasing the address to a host that does not take it.
 	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > reofferRounds):
-		mv := move{reason: "this agent is not ready and another one is"}
-		if m.view.CanWait {
-			mv.patience = maxDrainWait
-		}
+		mv := move{reason: "this agent is not ready and another one is", patience: m.view.Patience}
 		if m.view.Self.CannotServe {
 			m.abortAndDrop(a, reasonCannotServe)
 		} else if !m.handOver(a, mv) {

@@ -54,8 +54,9 @@ type host struct {
 	resets       int // of unfinished requests
 	deferrals    int
 
-	canWait, hasTunnel bool
-	hasOtherProgram    bool // its requests are not the agent's
+	patience        time.Duration
+	hasTunnel       bool
+	hasOtherProgram bool // its requests are not the agent's
 }
 
 func newSimNetwork(t *testing.T, addresses int) *simNetwork {
@@ -100,7 +101,7 @@ func (h *host) clusterView(_ context.Context, r Report) (ClusterView, error) {
 		}
 	}
 	news.Shared, news.File = h.settings.Shared, uint64(1+len(h.settings.Shared))
-	news.CanWait = h.canWait
+	news.Patience = h.patience
 	if h.deferrals > 0 && !h.hasOtherProgram && time.Now().Before(h.clientsUntil) {
 		news.Lingering = r.Await
 	}

@@ -9,8 +9,10 @@ func (v *View) FindRebootObstacle() Delay {
 	var rival Delay
 	for _, p := range v.Peers {
 		switch {
+		case p.Rebooting && p.Left:
+			return Delay{p.Name + " is out for its reboot, and has shut down", "if that lasts, see its console"}
 		case p.Rebooting:
-			return Delay{Cause: p.Name + " is rebooting"}
+			return Delay{p.Name + " is out for its reboot", "if that lasts, see 'backhand status'"}
 		case p.Silent:
 			return Delay{p.Name + " is silent", "start it or, if it is gone for good, run 'backhand forget' for it"}
 		case p.Beat.IsActive():
