@@ -58,7 +58,7 @@ const (
 // simApp is a web server with an application. It responds with the name of its host. The query
 // parameter wait sets the response time, status sets the status, and fail=true causes an error.
 // work is like wait, but takes one of two workers. every requests an event stream with such pauses.
-// html and image set the media type.
+// html and image set the media type, and public allows copies.
 type simApp struct {
 	host    *simHost
 	addr    string
@@ -160,6 +160,9 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(io.Discard, conn)
 		return
+	}
+	if r.URL.Query().Has("public") {
+		w.Header().Set("Cache-Control", "public")
 	}
 	if r.URL.Query().Has("html") {
 		w.Header().Set("Content-Type", "text/html")

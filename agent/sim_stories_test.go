@@ -211,16 +211,16 @@ func listStories() map[string]story {
 		},
 
 		"readers get copies in an outage": {
-			route: keepCopies, visits: []visits{{line: "GET /a?html", every: time.Second, clients: 100}}, change: answer(500, "/"),
-			then: func(s *storySite) { s.wantCopy("/a?html", true) }, level: broken, messages: []string{"database"},
+			route: keepCopies, visits: []visits{{line: "GET /a?html&public", every: time.Second, clients: 100}}, change: answer(500, "/"),
+			then: func(s *storySite) { s.wantCopy("/a?html&public", true) }, level: broken, messages: []string{"database"},
 		},
 		"a hang turns into quick errors": {
-			route: keepCopies, visits: []visits{{line: "GET /a?html", every: time.Second, clients: 100}},
+			route: keepCopies, visits: []visits{{line: "GET /a?html&public", every: time.Second, clients: 100}},
 			change: func(r *http.Request) int { return hangIf(r, r.URL.Path != "/health") },
 			then: func(s *storySite) {
 				s.setRule(answer(500, "/"))
 				time.Sleep(45 * time.Second)
-				s.wantCopy("/a?html", true)
+				s.wantCopy("/a?html&public", true)
 				if v := fmt.Sprint(s.members[0].agent.View().Verdict); strings.Contains(v, "times out") {
 					s.errorf("the status is %s", v)
 				}
@@ -228,11 +228,11 @@ func listStories() map[string]story {
 			level: broken, messages: []string{"database"},
 		},
 		"a locked site shows no copies": {
-			route: keepCopies, visits: []visits{{line: "GET /?html", every: time.Second, clients: 100}, {line: "GET /a?html", every: time.Second, clients: 100, stopsFor: 9}},
+			route: keepCopies, visits: []visits{{line: "GET /?html", every: time.Second, clients: 100}, {line: "GET /a?html&public", every: time.Second, clients: 100, stopsFor: 9}},
 			change: answer(401, "/"),
 			then: func(s *storySite) {
 				s.setRule(answer(500, "/"))
-				s.wantCopy("/a?html", false)
+				s.wantCopy("/a?html&public", false)
 			},
 			level: broken, messages: []string{"database"},
 		},
