@@ -33,7 +33,7 @@ func (s *simSite) startReaders() *readers {
 		front, visits := s.fronts[i%len(s.fronts)], i
 		s.repeat(3*time.Second, func() {
 			visits++
-			r.count(siteVisitor{client, front, "www.example"}.load(fmt.Sprintf("/%c?html&wait=50ms", 'a'+visits%4)))
+			r.count(siteVisitor{client, front, "www.example"}.load(fmt.Sprintf("/%c?html&public&wait=50ms", 'a'+visits%4)))
 		})
 	}
 	time.Sleep(time.Minute)
@@ -75,7 +75,7 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 						!strings.Contains(text, "readers get saved copies") || view.Copies.InOutage == 0 {
 						s.errorf("the status is %s, with the copies %+v", text, view.Copies)
 					}
-					question := proxy.Question{Scheme: "http", Host: "www.example", Target: "/a?html&wait=50ms"}
+					question := proxy.Question{Scheme: "http", Host: "www.example", Target: "/a?html&public&wait=50ms"}
 					if rules := fmt.Sprint(s.fronts[0].agent.handler.Explain(question).Rules); !strings.Contains(rules, "s old") {
 						s.errorf("explain finds no copy: %s", rules)
 					}

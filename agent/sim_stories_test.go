@@ -228,7 +228,7 @@ func listStories() map[string]story {
 			level: broken, messages: []string{"database"},
 		},
 		"a locked site shows no copies": {
-			route: keepCopies, visits: []visits{{line: "GET /?html", every: time.Second, clients: 100}, {line: "GET /a?html&public", every: time.Second, clients: 100, stopsFor: 9}},
+			route: keepCopies, visits: []visits{{line: "GET /?html&public", every: time.Second, clients: 100}, {line: "GET /a?html&public", every: time.Second, clients: 100, stopsFor: 9}},
 			change: answer(401, "/"),
 			then: func(s *storySite) {
 				s.setRule(answer(500, "/"))

@@ -85,7 +85,7 @@ func (shape trafficShape) drawPage(random *rand.Rand) string {
 	if rank == 1 {
 		return "/"
 	}
-	return fmt.Sprintf("/blog/%c%c%c?html", 'a'+rank%10, 'a'+rank/10%10, 'a'+rank/100)
+	return fmt.Sprintf("/blog/%c%c%c?html&public", 'a'+rank%10, 'a'+rank/10%10, 'a'+rank/100)
 }
 
 // siteVisitor is a client of one site at one load balancer.
