@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -151,6 +152,12 @@ func testPlannedMoves(t *testing.T) {
 				b.openStream(address, "/talk", "Connection: Upgrade\r\nUpgrade: websocket\r\n"))
 		}
 		step.move(holder)
+		lab.Eventually(t, 2*time.Minute, func() error { // a drain waits a minute for the streams
+			if slices.Contains(b.holders(sharedV4), holder) {
+				return errors.New("the address has not moved")
+			}
+			return nil
+		})
 		b.waitForHolder(standby, sharedV4)
 		b.waitForHolder(standby, sharedV6)
 		for _, end := range ends {

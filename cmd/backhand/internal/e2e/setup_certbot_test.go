@@ -393,7 +393,7 @@ func (l *certbotLab) drainInTurn() {
 			_, err := remaining.tryRun("grep '^10.58.4.3 .*logged' /var/log/"+remaining.server+"/access.log", "")
 			return err
 		})
-		remaining.run(strings.ReplaceAll(example[2], "www3", drained.name))
+		remaining.run(strings.ReplaceAll(example[1], "www3", drained.name))
 		for _, h := range []*scratchHost{remaining, drained} {
 			lab.Eventually(l.t, time.Minute, func() error {
 				var view status.View
