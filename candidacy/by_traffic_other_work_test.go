@@ -45,7 +45,8 @@ func TestOtherWorkLooksAtMostFull(t *testing.T) {
 
 func TestHalfFreeHostFillsHalfAsQuickly(t *testing.T) {
 	f, loaded := newLoadedFarm("a slots=16\nb slots=16", halfFree)
-	if order := fill(f, 12); loaded.Live.Active() != 4 {
+	order := fill(f, 12)
+	if loaded.Live.Active() != 4 {
 		t.Errorf("requests went to %s, want a third at a", order)
 	}
 }
