@@ -114,8 +114,8 @@ func await(ctx context.Context, done <-chan struct{}, timeout time.Duration) boo
 	return false
 }
 
-// followPage requests p, and follows its redirects to the host names of all pages. If none is known,
-// a redirect that changes only the name shows that of the site.
+// followPage requests p, and follows its redirects to the host names of all pages. If no host name
+// is known, it also follows a redirect to the same path on another host, and keeps using that name.
 func (s *Origin) followPage(ctx context.Context, p Page, all []Page) PageResult {
 	r, host, target := PageResult{Page: p}, cmp.Or(p.Host, s.Config.Origin.Host), p.Target
 	var moved PageResult // by such a redirect

@@ -238,7 +238,7 @@ func (b *benchmark) startAgent(g cgroup, c agentConfig, wrapper ...string) (err 
 	if err := writeConfig(path, "agent.toml", c); err != nil {
 		return err
 	}
-	// The timer slack is that of the packaged unit.
+	// Use the same timer slack as the packaged systemd unit.
 	slack := []string{"sh", "-ec", `echo 2000000 >/proc/self/timerslack_ns; exec "$@"`, "sh"}
 	return b.processes.start(c.Name+"-agent", g, slices.Concat(wrapper, slack, []string{b.binary, "run", "--config", path})...)
 }
