@@ -25,6 +25,7 @@ type floodedSite struct {
 	workers      int
 	waste        float64 // the share of a core that each busy worker beyond the cores costs
 	page, search float64 // seconds of a core
+	pollTime     time.Duration
 	hasFront     bool
 
 	*simCluster
@@ -42,13 +43,13 @@ type poolJob struct {
 	done chan struct{}
 }
 
-const poolCores, pollTime = 2, 25 * time.Second
+const poolCores = 2
 
 func (s *floodedSite) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	work := s.page
 	switch r.URL.Path {
 	case "/poll":
-		component.Sleep(r.Context(), pollTime)
+		component.Sleep(r.Context(), s.pollTime)
 		return
 	case "/stuck":
 		<-r.Context().Done()
@@ -143,7 +144,7 @@ func (s *floodedSite) startPolls(n int, gap time.Duration) *crowdResults {
 	for i := range n {
 		s.tasks.Go(func() {
 			for pause := time.Duration(i) * gap; component.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
-				results.add(s.request(floodClient{"/poll?since=", "*/*", true, pollTime + 20*time.Second}))
+				results.add(s.request(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
 			}
 		})
 	}
@@ -183,7 +184,7 @@ func forFloodedSites(t *testing.T, limits []float64, change func(*floodedSite, *
 		random := rand.New(rand.NewPCG(seed, 39))
 		s := &floodedSite{
 			workers: pickOne(random, 5, 10, 20), page: pickOne(random, 0.1, 0.2, 0.4),
-			search: pickOne(random, 0.5, 1, 1.5, 2), hasFront: seed%2 == 1,
+			search: pickOne(random, 0.5, 1, 1.5, 2), pollTime: 25 * time.Second, hasFront: seed%2 == 1,
 		}
 		if change != nil {
 			change(s, random)
@@ -194,7 +195,7 @@ func forFloodedSites(t *testing.T, limits []float64, change func(*floodedSite, *
 				visitors := s.arrive(floodVisitor, 0, 0.3*poolCores/s.page)
 				time.Sleep(40 * time.Second)
 				failed := trial(s, random, visitors)
-				t.Logf("site %d (%d workers, pages of %v s, searches of %v s): failed %.2f", seed, s.workers, s.page, s.search, failed)
+				t.Logf("%d workers, pages of %v s, searches of %v s, polls of %v: failed %.2f", s.workers, s.page, s.search, s.pollTime, failed)
 				for i, share := range failed {
 					means[i] += share / sites
 				}
@@ -213,7 +214,9 @@ func forFloodedSites(t *testing.T, limits []float64, change func(*floodedSite, *
 func TestCrawlerOnAQuietPathIsNoLongPoll(t *testing.T) {
 	forFloodedSites(t, []float64{0.2, 0.05}, nil, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
 		s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, pickOne(random, 0, 12, 30), pickOne(random, 1.5, 3)*poolCores/s.search)
-		return append(measure(time.Minute, visitors), measure(time.Minute, visitors)...)
+		failed := append(measure(time.Minute, visitors), measure(time.Minute, visitors)...)
+		s.entry.wantFinding("overload", "come from many new addresses")
+		return failed
 	})
 }
 
@@ -235,6 +238,21 @@ func TestLongPollsThatBeginInAnOverload(t *testing.T) {
 		s.arrive(floodClient{"/item/", browserAccept, false, 10 * time.Second}, 0, 2*poolCores/s.page)
 		time.Sleep(pickOne(random, 0, 5*time.Second, 30*time.Second))
 		polls := s.startPolls(pickOne(random, 10, 30, 100), pickOne(random, 0, 300*time.Millisecond))
+		return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
+	})
+}
+
+// The crawler waits at a gate too, and makes pages late whenever that is widened.
+//
+//ci:slow
+func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
+	drawPollTime := func(s *floodedSite, random *rand.Rand) {
+		s.pollTime = pickOne(random, 6*time.Second, 8*time.Second, 25*time.Second)
+	}
+	forFloodedSites(t, []float64{0.1, 0.2, 0.05, 0.08}, drawPollTime, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
+		s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, 0, pickOne(random, 2.0, 4)*poolCores/s.search)
+		time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
+		polls := s.startPolls(pickOne(random, 10, 30, 100), pickOne(random, 0, 400*time.Millisecond))
 		return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
 	})
 }

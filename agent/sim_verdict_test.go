@@ -223,7 +223,7 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 			time.Sleep(90 * time.Second)
 			for _, h := range c.hosts {
 				h.wantVerdict(status.LevelErrors, "Requests to web are hanging")
-				if v := h.agent.View(); v.Errors != 0 || v.Abandoned < 2 || !v.ErrorFree.IsZero() {
+				if v := h.agent.View(); v.Errors != 0 || v.Abandoned < 3 || !v.ErrorFree.IsZero() {
 					t.Errorf("%v: %v errors/s, %v abandoned/s, no errors since %v", h, v.Errors, v.Abandoned, v.ErrorFree)
 				}
 			}

@@ -108,11 +108,12 @@ func (x *exchange) hangClient() hang.Client {
 
 // judgeWait reports whether a hang or an overload explains that nothing has arrived since then.
 func (x *exchange) judgeWait(since time.Time) bool {
-	if at := &x.at; at.metQueue && !at.isStream {
-		// In an overload, long waits soon become usual, but are no more acceptable.
-		if s := x.h.overloads.Summarize(x.now, x.outcome.Farm); len(s.Members) > 0 {
-			return !s.IsCrawler(at.source(), x.isPageLoad())
-		}
+	switch s := x.h.overloads.Summarize(x.now, x.outcome.Farm); {
+	case len(s.Members) == 0 || x.at.x == nil:
+	case s.IsCrawler(x.at.source(), x.isPageLoad()):
+		return false
+	case !x.at.isStream: // in an overload, long waits soon become usual, but are no more acceptable
+		return true
 	}
 	e := x.endpoint()
 	d := hang.Departure{

@@ -142,7 +142,9 @@ func (at *attempt) recordOverload(result node.Result) {
 	x := at.x
 	wait := cmp.Or(at.respondedAt, x.now).Sub(at.start)
 	isRefusal := result == node.GaveUp && at.respondedAt.IsZero()
-	if at.isStream || (wait < overload.MinWait && (at.class.IsFile() || isRefusal)) {
+	// A supposed long poll that gets no response has probably waited at its gate.
+	isStream := at.isStream && (x.isDeclaredStream() || !isRefusal)
+	if isStream || (wait < overload.MinWait && (at.class.IsFile() || isRefusal)) {
 		return
 	}
 	r := overload.Request{Source: at.source(), Member: at.memberName(), Wait: wait, Served: result == node.Completed}

@@ -10,12 +10,14 @@ import (
 //
 // So each such path has a gate, which closes while pages are late. The path may then have only as
 // many requests at the origin as it has had beside timely pages, and the others wait. It may try
-// twice as many while pages are timely, so real polls soon regain their number. They never take a
-// page's place.
+// twice as many while pages are timely, so real polls soon regain their number. The paths take turns
+// at trying, or else a crawler would spoil the trials of the polls. They never take a page's place.
 
 const (
 	// A page is late after so many typical times, and at least maxWorkSeconds.
 	lateTypicalTimes = 4
+	// minPollTime is the time within which most work ends, and few polls do.
+	minPollTime = 5 * time.Second
 	// gateOpenDelay is how long gates stay closed after the last late page.
 	gateOpenDelay = 30 * time.Second
 	// idleHalfLife is how quickly late pages outdate what timely ones have shown.
@@ -27,11 +29,11 @@ const (
 // pollGate counts the supposed long polls of one path.
 type pollGate struct {
 	class     uint64
-	open      int           // requests at the origin
-	lastOpen  int           // those after the last step
-	abandoned int           // since the last page in time; the origin may still work on them
-	idle      float64       // how many have been open beside timely pages
-	workedAt  time.Duration // when a request that had waited last ended too soon for a poll
+	open      int     // requests at the origin
+	lastOpen  int     // those after the last step
+	abandoned int     // since the last page in time; the origin may still work on them
+	idle      float64 // how many have been open beside timely pages
+	isWork    bool    // one that had waited has ended too soon for a poll, since the gates closed
 	queue     *FairQueue[waiter]
 }
 
@@ -48,8 +50,10 @@ type pollGates struct {
 	workedAt   time.Duration // the latest of all gates
 
 	steppedAt time.Duration
-	areIdle   bool    // pages were timely before that step, and none has been late since
 	slowdowns moments // of the pages since then, as logarithms
+	turn      int     // the gate that is judged by them
+	isTrying  bool    // it may have twice its number
+	before    float64 // the slowdown before its trials
 }
 
 // find returns the gate of a class, or nil if all are in use.
@@ -82,7 +86,7 @@ func (p *pollGates) holdsBack(class uint64) bool {
 
 // isFull reports whether a further request of the path must wait.
 func (p *pollGates) isFull(g *pollGate) bool {
-	if p.areIdle {
+	if judged := &p.gates[p.turn]; p.isTrying && (g == judged || judged.queue.Len() == 0) {
 		return p.isClosed && g.open+g.abandoned > int(2*g.idle)
 	}
 	return p.isClosed && g.open+g.abandoned > int(g.idle)
@@ -125,8 +129,8 @@ func (m *Meter) leaveGate(r *Metered, result Result) bool {
 		m.polls.queued--
 		return false
 	}
-	if r.entry != nil && result == Completed && m.updatedAt-r.startedAt < quietGateStep {
-		m.polls.workedAt, g.workedAt = m.updatedAt, m.updatedAt
+	if r.entry != nil && result == Completed && m.updatedAt-r.startedAt < minPollTime {
+		m.polls.workedAt, g.isWork = m.updatedAt, true
 	}
 	if result == GaveUp && m.polls.isClosed {
 		g.abandoned++
@@ -152,7 +156,6 @@ func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool
 
 // recordPageBesidePolls records the end of such a request.
 func (m *Meter) recordPageBesidePolls(r *Metered, result Result) {
-	const maxSlowdown = 1.5 // of timely pages, beyond what the other pages explain
 	p, took := &m.polls, m.updatedAt-r.startedAt
 	isLate := took > lateAfter(r.typical)
 	if !isLate {
@@ -162,25 +165,63 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result Result) {
 		return
 	}
 	p.slowdowns.add(math.Log(took.Seconds()/max(float64(r.concurrency)/m.slots, 1))-r.typical.logTime, 1)
-	if m.updatedAt-p.steppedAt >= gateStep {
-		m.stepGates(!isLate && p.slowdowns.mean() <= math.Log(maxSlowdown))
+	switch {
+	case m.updatedAt-p.steppedAt < gateStep:
+	case isLate:
+		m.stepGates(math.Inf(1))
+	default:
+		m.stepGates(p.slowdowns.mean())
 	}
 }
 
-// stepGates ends a period. With areIdle, the requests that were open throughout have delayed no page.
-// Otherwise a path that has shown itself to be work loses half of its places.
-func (m *Meter) stepGates(areIdle bool) {
-	p := &m.polls
-	steppedAt := p.steppedAt
-	p.steppedAt, p.areIdle, p.slowdowns = m.updatedAt, areIdle, moments{}
+// passTurn gives the turn to the next gate with a queue, and reports whether there is one.
+func (p *pollGates) passTurn() bool {
+	for i := 1; i < len(p.gates); i++ {
+		if next := (p.turn + i) % len(p.gates); p.gates[next].queue.Len() > 0 {
+			p.turn = next
+			return true
+		}
+	}
+	return false
+}
+
+// judgeTurn decides which gate may try more after a period with that slowdown. A path that has
+// shown itself to be work loses half of its places until pages are timely. If it has none left, it
+// is to blame for the slowdown, and a path with longer requests may try not to add to it.
+func (p *pollGates) judgeTurn(slowdown float64, isTimely bool) {
+	const maxChange = 1.2
+	g := &p.gates[p.turn]
+	switch {
+	case p.isTrying && g.queue.Len() > 0 && (isTimely || slowdown <= p.before+math.Log(maxChange)):
+		g.recordIdle()
+	case isTimely:
+		p.passTurn()
+		p.isTrying, p.before = true, 0
+	case g.queue.Len() > 0 && g.isWork && g.idle >= 1:
+		g.idle /= 2
+		p.isTrying = false
+	default:
+		p.isTrying = p.passTurn() && g.isWork && !p.gates[p.turn].isWork && !math.IsInf(slowdown, 1)
+		p.before = slowdown
+	}
+}
+
+// recordIdle says that the requests that were open throughout a period have delayed no page.
+func (g *pollGate) recordIdle() { g.idle = max(g.idle, float64(min(g.open, g.lastOpen))) }
+
+// stepGates ends a period. slowdown is the logarithm of the pages' times, beyond what the other
+// pages explain. It is infinite if they are late.
+func (m *Meter) stepGates(slowdown float64) {
+	const maxSlowdown = 1.5
+	p, isTimely := &m.polls, slowdown <= math.Log(maxSlowdown)
+	p.judgeTurn(slowdown, isTimely)
+	p.steppedAt, p.slowdowns = m.updatedAt, moments{}
 	for i := range p.gates {
 		g := &p.gates[i]
-		if areIdle {
-			g.idle = max(g.idle, float64(min(g.open, g.lastOpen)))
-		} else if g.queue.Len() > 0 && g.workedAt > steppedAt {
-			g.idle /= 2
+		if isTimely && (i == p.turn || !g.isWork) {
+			g.recordIdle()
 		}
-		if p.unanswered < 2 || areIdle {
+		if p.unanswered < 2 || isTimely {
 			g.abandoned = 0
 		}
 		m.admitAtGate(g)
@@ -193,7 +234,7 @@ func (m *Meter) reviewGates(dt float64) {
 	p, now := &m.polls, m.updatedAt
 	switch {
 	case p.unanswered >= 2 && now > p.dueAt && m.working() > 0 && m.options.Protect:
-		p.isClosed, p.areIdle, p.lateAt = true, false, now
+		p.isClosed, p.isTrying, p.lateAt = true, false, now
 		keep := math.Exp2(-dt / idleHalfLife.Seconds())
 		for i := range p.gates {
 			p.gates[i].idle *= keep
@@ -201,13 +242,16 @@ func (m *Meter) reviewGates(dt float64) {
 	case !p.isClosed:
 	case p.queued == 0 && now-p.lateAt > gateOpenDelay:
 		p.isClosed = false
+		for i := range p.gates {
+			p.gates[i].isWork = false
+		}
 	case p.queued > 0 && now-max(p.lateAt, p.workedAt, p.steppedAt) > quietGateStep:
-		m.stepGates(true)
+		m.stepGates(0)
 	}
 }
 
 // openGates lets all waiting requests pass.
 func (m *Meter) openGates() {
 	m.polls.isClosed = false
-	m.stepGates(false)
+	m.stepGates(math.Inf(1))
 }
