@@ -39,15 +39,16 @@ func (t *trackedConn) socketAddr() netip.Addr {
 	return headers.AddrPort(t.socket.LocalAddr()).Addr()
 }
 
-// Lingering reports whether a local address still has connections that an earlier Vacate has asked
-// to end, and whether it has tunnels.
-func (s *Server) Lingering(local netip.Addr) (requests, tunnels bool) {
+// Lingering reports whether a local address still has connections that were asked to end, and
+// whether it has tunnels. With ask, it asks all but the tunnels, as Vacate does.
+func (s *Server) Lingering(local netip.Addr, ask bool) (requests, tunnels bool) {
 	for _, t := range s.conns.list() {
 		switch {
 		case t.socketAddr() != local:
 		case t.upgraded.Load():
 			tunnels = true
-		case t.vacating.Load():
+		case ask || t.vacating.Load():
+			t.vacating.Store(true)
 			t.closeIfIdle()
 			requests = true
 		}

@@ -60,10 +60,10 @@ func (ss *Servers) Vacate(local netip.Addr, abort bool) (remain bool) {
 }
 
 // Lingering calls [proxy.Server.Lingering] for each port. It is safe for concurrent use.
-func (ss *Servers) Lingering(local netip.Addr) (requests, tunnels bool) {
+func (ss *Servers) Lingering(local netip.Addr, ask bool) (requests, tunnels bool) {
 	if all := ss.published.Load(); all != nil {
 		for _, s := range *all {
-			r, t := s.proxy.Lingering(local)
+			r, t := s.proxy.Lingering(local, ask)
 			requests, tunnels = requests || r, tunnels || t
 		}
 	}

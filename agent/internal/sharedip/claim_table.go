@@ -39,6 +39,7 @@ type Report struct {
 	// The agent lets the connections to the addresses in Vacate finish, and resets those in Abort.
 	Vacate, Abort []netip.Addr
 	Await         []netip.Addr // should move, once that would reset no request
+	Rehearse      []netip.Addr // of those; the agent lets the present connections finish, except WebSockets
 	InUse         []netip.Addr // a host without a claim keeps answering for them
 }
 
@@ -58,7 +59,7 @@ type ClusterView struct {
 	Peers  []Claim      // sorted by ID
 	Busy   []netip.Addr // those of Report.Vacate that still have connections
 
-	// Of Report.Await, these have connections from before the last handover, and these WebSockets.
+	// Of Report.Await, these have connections from before the last rehearsal, and these WebSockets.
 	Lingering, Tunneled []netip.Addr
 	// Patience is how long an agent that is not ready would rather go on serving than reset a request.
 	Patience time.Duration

@@ -2,6 +2,7 @@ package sharedip
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -11,8 +12,9 @@ import (
 // the new holder could reset. So a holder ends its connections before it hands an address over. It
 // ignores attempts to connect meanwhile, which clients repeat until the new holder answers.
 //
-// If a request takes longer than that may last, a move that can wait is postponed until the request
-// has ended. The pauses double, because only the agent's own connections are known to have ended.
+// That delays new clients, so a move that can wait is rehearsed first: the agent ends its present
+// connections, and nobody is held back. The move begins once that has been quick enough. If it then
+// fails, because of a new request or another process, it is postponed until those connections end.
 
 // MaxHandoverWait is how long open requests may take to finish. With the move, it stays below the
 // 3 s after which a client sends its second repeat; the third may follow only after 7 s.
@@ -34,13 +36,48 @@ type handover struct {
 	round    int       // the last one in which there was a reason to move
 	began    time.Time // zero unless new clients are being deferred
 
-	retryRound  int // from which the agent is asked whether to begin; 0 begins at once
-	pauseRounds int
+	askRound       int // from which the agent is asked about its connections
+	rehearsalRound int // in which it is told to end them; 0 between rehearsals
+	pauseRounds    int
+	blockers       []netip.AddrPort // the clients that outlasted the last attempt
 }
 
 // isAsking reports whether this round's report asks the agent about the address.
 func (h *handover) isAsking(round int) bool {
-	return h.began.IsZero() && h.retryRound != 0 && round >= h.retryRound
+	return h.began.IsZero() && h.askRound != 0 && round >= h.askRound
+}
+
+// postpone delays the next rehearsal, twice as long as the last one.
+func (h *handover) postpone(round int) {
+	h.pauseRounds = min(max(2*h.pauseRounds, firstPauseRounds), maxPauseRounds)
+	h.askRound = round + h.pauseRounds
+}
+
+// rehearse reports whether a's connections have just ended as quickly as a move requires.
+func (m *Manager) rehearse(a *addressState, mv move) bool {
+	h := &a.handover
+	if m.round < h.askRound {
+		return false
+	}
+	if len(h.blockers) > 0 {
+		clients := m.Network.Clients(a.Addr)
+		h.blockers = slices.DeleteFunc(h.blockers, func(c netip.AddrPort) bool { return !clients[c] })
+	}
+	hasTunnels := mv.isOptional && slices.Contains(m.view.Tunneled, a.Addr)
+	if len(h.blockers) > 0 || hasTunnels || slices.Contains(m.view.Lingering, a.Addr) {
+		h.askRound = m.round + roundsPerSecond/2
+		return false
+	}
+	if h.rehearsalRound == 0 {
+		h.rehearsalRound = m.round + 1
+		return false
+	}
+	isQuick := time.Duration(m.round-h.rehearsalRound)*RoundInterval <= MaxHandoverWait
+	h.rehearsalRound = 0
+	if !isQuick && mv.isOptional { // each rehearsal costs the clients a new connection
+		h.postpone(m.round)
+	}
+	return isQuick
 }
 
 // handOver releases a to another host once its requests have finished, and reports whether it has.
@@ -48,25 +85,19 @@ func (h *handover) isAsking(round int) bool {
 func (m *Manager) handOver(a *addressState, mv move) bool {
 	h := &a.handover
 	if h.wantedAt.IsZero() {
-		h.wantedAt = time.Now()
-		if mv.isOptional {
-			h.retryRound = m.round + 1
-		}
+		h.wantedAt, h.askRound = time.Now(), m.round+1
 	}
 	h.round = m.round
 	canWait := mv.isOptional || time.Since(h.wantedAt) < mv.patience
-	lingers := slices.Contains(m.view.Lingering, a.Addr) || (mv.isOptional && slices.Contains(m.view.Tunneled, a.Addr))
 	switch {
-	case h.began.IsZero() && canWait && m.round < h.retryRound:
-	case h.began.IsZero() && canWait && lingers:
-		h.retryRound = m.round + roundsPerSecond
+	case h.began.IsZero() && canWait && !m.rehearse(a, mv):
 	case h.began.IsZero():
 		h.began = time.Now() // the next report tells the agent
 		if err := m.Network.DeferClients(a.Addr, true); err != nil {
 			m.Log.Warn("cannot hold back new connections during the move, so some may be reset; "+
 				"that needs a kernel with nf_tables", "address", a.Addr, "err", err)
 		}
-	case !slices.Contains(m.view.Busy, a.Addr) && !m.Network.HasClients(a.Addr):
+	case !slices.Contains(m.view.Busy, a.Addr) && len(m.Network.Clients(a.Addr)) == 0:
 		m.abortAndDrop(a, mv.reason)
 		return true
 	case time.Since(h.began) < MaxHandoverWait:
@@ -76,9 +107,9 @@ func (m *Manager) handOver(a *addressState, mv move) bool {
 		return true
 	default:
 		m.Log.Info("postponed the move of a shared address until its requests have ended", "address", a.Addr)
+		h.blockers = slices.Collect(maps.Keys(m.Network.Clients(a.Addr)))
 		m.acceptClients(a)
-		h.pauseRounds = min(max(2*h.pauseRounds, firstPauseRounds), maxPauseRounds)
-		h.retryRound = m.round + h.pauseRounds
+		h.postpone(m.round)
 	}
 	return false
 }

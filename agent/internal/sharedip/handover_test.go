@@ -15,13 +15,18 @@ func (h *host) DeferClients(_ netip.Addr, on bool) error {
 	return nil
 }
 
-func (h *host) HasClients(netip.Addr) bool { return time.Now().Before(h.clientsUntil) }
+func (h *host) Clients(netip.Addr) map[netip.AddrPort]bool {
+	if !time.Now().Before(h.clientsUntil) {
+		return nil
+	}
+	return map[netip.AddrPort]bool{netip.MustParseAddrPort("192.0.2.1:50000"): true}
+}
 
 func (h *host) ResetClients(a netip.Addr) error {
 	if !h.hasAddr(a) {
 		h.t.Errorf("%s resets connections without the address, so no client hears of it", h.name)
 	}
-	if h.HasClients(a) {
+	if len(h.Clients(a)) > 0 {
 		h.resets++
 	}
 	return nil
@@ -110,13 +115,14 @@ func TestMoveThatCanWaitResetsNoRequest(t *testing.T) {
 		stays, moves        float64 // seconds; the latter is 0 if it never does
 		resets, deferrals   int
 	}{
-		"a drain beside a slow order":  {request: 25 * time.Second, begin: drain, stays: 24, moves: 3, deferrals: 2},
-		"a drain beside a download":    {request: time.Hour, begin: drain, stays: 59, moves: 5, resets: 1, deferrals: 2},
+		"a drain beside a slow order":  {request: 25 * time.Second, begin: drain, stays: 24, moves: 3, deferrals: 1},
+		"a drain beside a download":    {request: time.Hour, begin: drain, stays: 59, moves: 5, resets: 1, deferrals: 1},
 		"a drain beside a WebSocket":   {hasTunnel: true, begin: drain, moves: 1, deferrals: 1},
-		"spreading beside an order":    {request: 55 * time.Second, stays: 54, moves: 3, deferrals: 2},
-		"spreading beside a download":  {request: 2 * time.Hour, stays: 3600, deferrals: 1},
+		"a drain beside ssh":           {request: time.Hour, isOthers: true, begin: drain, stays: 59, moves: 5, resets: 1, deferrals: 2},
+		"spreading beside an order":    {request: 55 * time.Second, stays: 54, moves: 8, deferrals: 1},
+		"spreading beside a download":  {request: 2 * time.Hour, stays: 3600},
 		"spreading beside a WebSocket": {hasTunnel: true, stays: 600},
-		"spreading beside ssh":         {request: 2 * time.Hour, isOthers: true, stays: 3600, deferrals: 10},
+		"spreading beside ssh":         {request: 2 * time.Hour, isOthers: true, stays: 3600, deferrals: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -145,4 +151,22 @@ func TestMoveThatCanWaitResetsNoRequest(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOverlappingRequestsDelayNoNewClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimNetwork(t, 1)
+		w.hosts = w.hosts[:2]
+		w.advance(time.Second)
+		a := w.hosts[0]
+		a.readiness, a.patience = Standby, 10*time.Minute
+		for range 30 {
+			a.clientsUntil = time.Now().Add(15 * time.Second)
+			w.wantHoldersAfter(10, "a")
+		}
+		w.wantHoldersAfter(7, "b")
+		if a.resets != 0 || a.deferrals != 1 {
+			t.Errorf("%d resets and %d attempts, want 0 and 1", a.resets, a.deferrals)
+		}
+	})
 }

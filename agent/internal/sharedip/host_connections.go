@@ -29,8 +29,14 @@ func connectionsAt(a netip.Addr) (found []*netlink.Socket) {
 	return found
 }
 
-// HasClients implements [Network].
-func (h *Host) HasClients(a netip.Addr) bool { return len(connectionsAt(a)) > 0 }
+// Clients implements [Network].
+func (h *Host) Clients(a netip.Addr) map[netip.AddrPort]bool {
+	clients := map[netip.AddrPort]bool{}
+	for _, s := range connectionsAt(a) {
+		clients[netip.AddrPortFrom(toAddr(s.ID.Destination), s.ID.DestinationPort)] = true
+	}
+	return clients
+}
 
 // ResetClients implements [Network].
 func (h *Host) ResetClients(a netip.Addr) error {

@@ -65,8 +65,8 @@ type Network interface {
 
 	// DeferClients starts or stops ignoring attempts to connect to a, for a few seconds at most.
 	DeferClients(a netip.Addr, on bool) error
-	// HasClients reports whether a TCP connection to a is unfinished.
-	HasClients(a netip.Addr) bool
+	// Clients returns the other ends of the unfinished TCP connections to a.
+	Clients(a netip.Addr) map[netip.AddrPort]bool
 	// ResetClients resets those connections.
 	ResetClients(a netip.Addr) error
 
@@ -321,6 +321,9 @@ func (m *Manager) report() Report {
 		}
 		if a.handover.isAsking(m.round) {
 			r.Await = append(r.Await, a.Addr)
+		}
+		if a.handover.rehearsalRound == m.round && m.round > 0 {
+			r.Rehearse = append(r.Rehearse, a.Addr)
 		}
 		if a.conflictMAC != "" && a.lastConflictRound-a.firstConflictRound >= inUseRounds {
 			r.InUse = append(r.InUse, a.Addr)

@@ -50,6 +50,7 @@ type host struct {
 
 	isDeaf       bool      // it sends notes, but receives none
 	clientsUntil time.Time // when its last request finishes
+	lingersUntil time.Time // when the connections of the last rehearsal end
 	isDeferring  bool
 	resets       int // of unfinished requests
 	deferrals    int
@@ -102,7 +103,10 @@ func (h *host) clusterView(_ context.Context, r Report) (ClusterView, error) {
 	}
 	news.Shared, news.File = h.settings.Shared, uint64(1+len(h.settings.Shared))
 	news.Patience = h.patience
-	if h.deferrals > 0 && !h.hasOtherProgram && time.Now().Before(h.clientsUntil) {
+	if len(r.Rehearse) > 0 && !h.hasOtherProgram {
+		h.lingersUntil = h.clientsUntil
+	}
+	if time.Now().Before(h.lingersUntil) {
 		news.Lingering = r.Await
 	}
 	if h.hasTunnel {
