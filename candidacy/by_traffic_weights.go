@@ -57,14 +57,11 @@ func (s scoring) chooseByWeight(in []*node.Member, owed *owedTurns) int {
 }
 
 // drawByWeight returns the cheapest member with a random weight. Other work takes turns from a member,
-// but it gets them back if they would only join a longer queue.
+// but it gets them back while the other is busier.
 func (s *scoring) drawByWeight(in []*node.Member) int {
 	draw := func(size func(*node.Member) float64) *node.Member { return in[max(findTurn(s.salt>>32, in, size), 0)] }
 	drawn := draw(func(m *node.Member) float64 { return m.WeightedCapacity() * m.OtherShareFor(s.class).Turns() })
 	best, cost := s.cheapest(in, drawn.Weight())
-	if cost <= 1 {
-		return best
-	}
 	if owner := draw((*node.Member).WeightedCapacity); owner.Other.Share > 0 && s.cost(owner) < cost {
 		return slices.Index(in, owner)
 	}
@@ -96,7 +93,7 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 func (s *scoring) hasFreeWorker(m *node.Member, level float64) bool {
 	switch busy := s.activeRequests(m); {
 	case m.Physical == nil:
-		return s.work(m) < m.Capacity() && !m.OtherShareFor(s.class).Avoided
+		return s.work(m) < m.Capacity()
 	case m.Physical.Capacity > 0:
 		return busy < m.Physical.Capacity
 	default:

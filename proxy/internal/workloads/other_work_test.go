@@ -101,10 +101,8 @@ func TestWorkloadGeneratedOtherWork(t *testing.T) {
 			if isWorse {
 				var c policyComparison
 				c, isWorse = w.confirmLoss(t)
-				w.hidesUse = true
-				blind := w.simulateSeeds(t, *workloadSeed+1, 3)
-				if isWorse && c.isFarWorse() && (c.got.mean > 1.2*blind.mean || c.got.failed > 1.2*blind.failed+2) {
-					t.Errorf("%v\nunaware of other work: mean %.0f ms, failed %.1f%%\n%s", c, blind.mean, blind.failed, description)
+				if isWorse && c.isFarWorse() {
+					w.checkHarmOfOtherWork(t, description)
 				}
 			}
 			mu.Lock()
@@ -117,6 +115,17 @@ func TestWorkloadGeneratedOtherWork(t *testing.T) {
 		})
 	}
 	t.Cleanup(func() { t.Logf("%d sites: %d worse, %d better", last-first+1, worse, better) })
+}
+
+// checkHarmOfOtherWork uses many seeds, because one session decides the mean of a quiet site.
+func (w workload) checkHarmOfOtherWork(t *testing.T, description string) {
+	first, n := *workloadSeed+1, 20
+	c := w.compareWithLeastConn(t, w.simulateSeeds(t, first, n), first, n)
+	w.hidesUse = true
+	blind := w.simulateSeeds(t, first, n)
+	if c.isFarWorse() && (c.got.mean > 1.2*blind.mean || c.got.failed > 1.2*blind.failed+2) {
+		t.Errorf("%v\nunaware of other work: mean %.0f ms, failed %.1f%%\n%s", c, blind.mean, blind.failed, description)
+	}
 }
 
 func generateOtherWork(n uint64) (workload, string) {
