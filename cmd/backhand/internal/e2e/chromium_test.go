@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/network"
 	cdpruntime "github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
@@ -118,6 +119,11 @@ func openTab(ctx context.Context, t *testing.T) browser {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
+	chromedp.ListenTarget(ctx, func(event any) {
+		if e, ok := event.(*network.EventLoadingFailed); ok && ctx.Err() == nil {
+			t.Log("Chromium:", e.ErrorText) // a script sees only "Failed to fetch"
+		}
+	})
 	b := browser{t, ctx}
 	b.run()
 	return b
