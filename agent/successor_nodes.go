@@ -13,8 +13,8 @@ import (
 
 // agedNode is a node with the age of its last beat. Its field names are part of the protocol.
 type agedNode struct {
-	Node *node.Node
-	Age  time.Duration
+	Node *node.Node    `json:"Node"`
+	Age  time.Duration `json:"Age"`
 }
 
 // agedNodes returns the nodes that have an agent, including this one.

@@ -11,16 +11,17 @@ import (
 // handoverState is passed as JSON to the next process. Other versions read it: keep the field
 // names.
 type handoverState struct {
-	Sequence, Notes uint64
-	Nodes           []handoverNode
-	Peers           []PeerAddress
+	Sequence uint64         `json:"Sequence"`
+	Notes    uint64         `json:"Notes"`
+	Nodes    []handoverNode `json:"Nodes"`
+	Peers    []PeerAddress  `json:"Peers"`
 }
 
 type handoverNode struct {
-	Node  *node.Node
-	Ago   time.Duration // time since its last beat
-	Brief bool          // the node is out of focus
-	Known time.Duration // time since it was first heard; 0 if unknown
+	Node  *node.Node    `json:"Node"`
+	Ago   time.Duration `json:"Ago"`   // time since its last beat
+	Brief bool          `json:"Brief"` // the node is out of focus
+	Known time.Duration `json:"Known"` // time since it was first heard; 0 if unknown
 }
 
 // HandOver closes the transports without notifying peers, and returns the JSON state with which a

@@ -13,9 +13,9 @@ import (
 
 // Keys describes this agent's cluster keys, without their secrets.
 type Keys struct {
-	Mode    string         // gossip.key_mode: receive-only, permissive or enforce
-	Sealing uint8          // ID of the key that encrypts outgoing beats; 0 if unencrypted
-	Held    []node.KeyMark // sorted by ID
+	Mode    string         `json:"Mode"`    // gossip.key_mode: receive-only, permissive or enforce
+	Sealing uint8          `json:"Sealing"` // ID of the key that encrypts outgoing beats; 0 if unencrypted
+	Held    []node.KeyMark `json:"Held"`    // sorted by ID
 }
 
 // Seal describes how a node encrypts its beats and how its keys compare with this agent's.

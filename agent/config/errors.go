@@ -7,9 +7,9 @@ import (
 
 // Mistake is an error or warning about a line of a file. Its message includes the suggested fix.
 type Mistake struct {
-	File    string
-	Line    int // 1-based
-	Message string
+	File    string `json:"File"`
+	Line    int    `json:"Line"` // 1-based
+	Message string `json:"Message"`
 }
 
 // String formats m in the form that editors recognize: "backhand.toml:12: message".

@@ -11,13 +11,13 @@ import (
 // or an unreadable certificate, secret or CA file. The feature that needs it stays disabled.
 type Absent struct {
 	Mistake        // the error that 'backhand check' reports
-	What    string // the setting and its value; stable while the configuration is unchanged
+	What    string `json:"What"` // the setting and its value; stable while the configuration is unchanged
 	// Listen is the address of the listener that needs the resource, or "" if none or unknown.
-	Listen string
+	Listen string `json:"Listen"`
 	// Certificate reports whether the resource is a certificate.
-	Certificate bool
+	Certificate bool `json:"Certificate"`
 	// Closes describes what is disabled while a secret or CA file is missing, and is otherwise "".
-	Closes string
+	Closes string `json:"Closes"`
 	file   string // path of that file
 }
 

@@ -12,27 +12,31 @@ import (
 // handoverState is passed as JSON to the new process during an upgrade. Other versions read it, so
 // its field names, and those of the types below, must not change.
 type handoverState struct {
-	Entities []handoverEntity
-	Members  []handoverMember
+	Entities []handoverEntity `json:"Entities"`
+	Members  []handoverMember `json:"Members"`
 }
 
 type handoverEntity struct {
-	Farm               bool
-	States             savedEntity
-	Stats              []handoverStat
-	Fresh, Own, Pushed time.Time
+	Farm   bool           `json:"Farm"`
+	States savedEntity    `json:"States"`
+	Stats  []handoverStat `json:"Stats"`
+	Fresh  time.Time      `json:"Fresh"`
+	Own    time.Time      `json:"Own"`
+	Pushed time.Time      `json:"Pushed"`
 }
 
 type handoverStat struct {
 	node.Stat
-	Own, Mirrored bool
+	Own      bool `json:"Own"`
+	Mirrored bool `json:"Mirrored"`
 }
 
 type handoverMember struct {
-	Farm, Name string
-	Awaited    time.Time // start of the expect_update period; zero if disabled
-	Failed     time.Time // when the health check began to fail; zero if it passes
-	Why        string
+	Farm    string    `json:"Farm"`
+	Name    string    `json:"Name"`
+	Awaited time.Time `json:"Awaited"` // start of the expect_update period; zero if disabled
+	Failed  time.Time `json:"Failed"`  // when the health check began to fail; zero if it passes
+	Why     string    `json:"Why"`
 }
 
 // rebaseTimes returns a function that gives a time the same distance from now on the wall and

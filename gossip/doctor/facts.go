@@ -189,8 +189,8 @@ type Answer struct {
 
 // Count is a named counter.
 type Count struct {
-	Name string
-	N    uint64
+	Name string `json:"Name"`
+	N    uint64 `json:"N"`
 }
 
 // Config holds the gossip settings from this host's configuration file.

@@ -8,9 +8,9 @@ import (
 
 // handoverHost is a host as passed to a new process. Other versions read it; keep the field names.
 type handoverHost struct {
-	From netip.Addr
-	Last Message
-	Ago  time.Duration
+	From netip.Addr    `json:"From"`
+	Last Message       `json:"Last"`
+	Ago  time.Duration `json:"Ago"`
 }
 
 // HandOver returns the known hosts as JSON, for the Monitor of another process.

@@ -20,9 +20,9 @@ const (
 
 // Message is the content of a heartbeat.
 type Message struct {
-	Ready int    // idle workers, from 0 to MaxWorkers
-	Busy  int    // workers handling a request, from 0 to MaxWorkers
-	Port  uint16 // web server port; 0 if omitted, as it is by mod_heartbeat
+	Ready int    `json:"Ready"` // idle workers, from 0 to MaxWorkers
+	Busy  int    `json:"Busy"`  // workers handling a request, from 0 to MaxWorkers
+	Port  uint16 `json:"Port"`  // web server port; 0 if omitted, as it is by mod_heartbeat
 }
 
 // Errors returned by Parse.

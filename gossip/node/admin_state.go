@@ -85,9 +85,9 @@ type FarmInfo struct {
 
 // Stat is a custom load metric pushed by an external program.
 type Stat struct {
-	Name  string  // see ValidStatName
-	Value float64 // finite and not negative
-	At    time.Time
+	Name  string    `json:"Name"`  // see ValidStatName
+	Value float64   `json:"Value"` // finite and not negative
+	At    time.Time `json:"At"`
 }
 
 // ValidStatName reports whether s is a valid statistic name: 1 to MaxStatName letters, digits,

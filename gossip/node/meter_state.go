@@ -3,9 +3,10 @@ package node
 // MeterState is the part of a Meter that an upgrade passes to the new process, which could not
 // learn it in an overload.
 type MeterState struct {
-	Guess, Slots float64 // MeterOptions.Slots, and the capacity learned from it
-	PageSeconds  float64 // the typical response time
-	Limit        int     // 0: none
+	Guess       float64 `json:"Guess"`       // MeterOptions.Slots
+	Slots       float64 `json:"Slots"`       // the capacity learned from it
+	PageSeconds float64 `json:"PageSeconds"` // the typical response time
+	Limit       int     `json:"Limit"`       // 0: none
 }
 
 // State returns the state for [Meter.Restore].

@@ -8,8 +8,8 @@ import (
 
 // StatusMix is the share of a member's recent requests that did not succeed, from 0 to 1.
 type StatusMix struct {
-	Failed   float64 // errors, see [Failed]
-	Rejected float64 // redirects and 4xx, see [Rejected]
+	Failed   float64 `json:"Failed"`   // errors, see [Failed]
+	Rejected float64 `json:"Rejected"` // redirects and 4xx, see [Rejected]
 }
 
 // outlierTest is a sequential test (CUSUM) of whether one kind of bad result is much more frequent

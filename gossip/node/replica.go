@@ -8,12 +8,12 @@ import (
 // Replica identifies one of the servers behind a physical whose host name has several addresses or
 // SRV records. Each replica is a member of its own, with the physical's name and URL.
 type Replica struct {
-	Addr string // host:port to dial instead of the host in the URL
+	Addr string `json:"Addr"` // host:port to dial instead of the host in the URL
 	// Number tells the replicas of a physical apart in metrics. It starts at 1 and is reused, so
 	// that changing addresses create no new series. It can differ between agents.
-	Number int
+	Number int `json:"Number"`
 	// Original means that this was the name's only server before others were added.
-	Original bool
+	Original bool `json:"Original"`
 }
 
 // Replica returns the replica that the member is, or the zero value.

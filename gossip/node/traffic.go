@@ -12,27 +12,27 @@ import (
 // several beats, so a lost beat loses no data.
 type Traffic struct {
 	// Farm is empty for the requests that got a maintenance page. Blamed then names its route.
-	Farm     string
-	Over     time.Duration // length of the measurement period; positive
-	Requests uint32        // finished requests
-	Errors   uint32        // requests with a status of 500 or more, or an aborted response
+	Farm     string        `json:"Farm"`
+	Over     time.Duration `json:"Over"`     // length of the measurement period; positive
+	Requests uint32        `json:"Requests"` // finished requests
+	Errors   uint32        `json:"Errors"`   // requests with a status of 500 or more, or an aborted response
 
 	// Waits is a histogram of the time to the response headers; see WaitBucket. Unlike percentiles,
 	// histograms can be summed.
-	Waits [WaitBuckets]uint32
+	Waits [WaitBuckets]uint32 `json:"Waits"`
 
 	// Details of the last error, if any. They are untrusted.
-	Blamed string // the member that was tried, or ""; at most MaxBlamed bytes are announced
-	Reason string // its status, or a word for the front's own error; at most MaxReason bytes
+	Blamed string `json:"Blamed"` // the member that was tried, or ""; at most MaxBlamed bytes are announced
+	Reason string `json:"Reason"` // its status, or a word for the front's own error; at most MaxReason bytes
 
 	// Abandoned counts the requests whose clients left because the farm hangs. They are not Errors.
-	Abandoned uint32
+	Abandoned uint32 `json:"Abandoned"`
 	// Hanging is the number of clients that are still waiting for a page because the farm hangs.
-	Hanging uint32
+	Hanging uint32 `json:"Hanging"`
 	// FailedClients has a bit for each client that has recently had an error or abandoned a request,
 	// by a hash of its address. It is 0 if that is unknown, as for agents before 1.7. Only those of
 	// 1.7 read it.
-	FailedClients uint64
+	FailedClients uint64 `json:"FailedClients"`
 }
 
 // Limits of a [Traffic].

@@ -22,8 +22,8 @@ import (
 
 // Attachment begins a deployment, or reconnects its command.
 type Attachment struct {
-	Request rollout.Request
-	Resume  bool
+	Request rollout.Request `json:"Request"`
+	Resume  bool            `json:"Resume"`
 }
 
 // Poll reports the state of the command.
@@ -35,21 +35,21 @@ type Poll struct {
 
 // Progress is the response to a Poll.
 type Progress struct {
-	Step    rollout.Step
-	Reason  string   // what the step is waiting for
-	Error   string   // why the deployment did not succeed
-	Retreat string   // why the host is returning without having run the program
-	Drained bool     // the host is out of service in the farms of the deployment
-	Legacy  []string // peers that do not know deployments
+	Step    rollout.Step `json:"Step"`
+	Reason  string       `json:"Reason"`  // what the step is waiting for
+	Error   string       `json:"Error"`   // why the deployment did not succeed
+	Retreat string       `json:"Retreat"` // why the host is returning without having run the program
+	Drained bool         `json:"Drained"` // the host is out of service in the farms of the deployment
+	Legacy  []string     `json:"Legacy"`  // peers that do not know deployments
 
-	Warnings []string `json:",omitempty"`
+	Warnings []string `json:"Warnings,omitempty"`
 
 	// Since 1.6:
-	HasVerdicts bool            `json:",omitempty"` // always set
-	Verdict     rollout.Verdict `json:",omitempty"`
-	Evidence    string          `json:",omitempty"` // for Verdict
+	HasVerdicts bool            `json:"HasVerdicts,omitempty"` // always set
+	Verdict     rollout.Verdict `json:"Verdict,omitempty"`
+	Evidence    string          `json:"Evidence,omitempty"` // for Verdict
 
-	Pages []string `json:",omitempty"` // the results of serve.check_pages so far; since 1.8
+	Pages []string `json:"Pages,omitempty"` // the results of serve.check_pages so far; since 1.8
 }
 
 // maxDeployProblem limits the description of a program's failure, in bytes.

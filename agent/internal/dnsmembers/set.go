@@ -19,34 +19,35 @@ import (
 // Set holds the replicas of one physical. The zero value has none. It is not safe for concurrent
 // use. It is passed as JSON to the new process in an upgrade, so its field names must not change.
 type Set struct {
-	Replicas []Replica // sorted by priority and address; the missing ones follow
+	Replicas []Replica `json:"Replicas"` // sorted by priority and address; the missing ones follow
 	// Family selects the addresses of a name for which NeedsFamily is true. While it is Undecided,
 	// such records are ignored.
-	Family Family
+	Family Family `json:"Family"`
 
 	// While there are no replicas: the addresses of the name's only server, and its health.
-	Sole  []string
-	Whole Result
+	Sole  []string `json:"Sole"`
+	Whole Result   `json:"Whole"`
 }
 
 // Replica is one server behind a name.
 type Replica struct {
 	node.Replica
-	Priority, Weight uint16 // from an SRV record
+	Priority uint16 `json:"Priority"` // from an SRV record
+	Weight   uint16 `json:"Weight"`
 	Result
 	// Waiting means that it joined healthy replicas, and gets no requests before its first check.
-	Waiting bool
+	Waiting bool `json:"Waiting"`
 	// GraceEnd is set while DNS does not list the replica. Until then it keeps its sticky sessions.
-	GraceEnd time.Time `json:",omitzero"`
+	GraceEnd time.Time `json:"GraceEnd,omitzero"`
 }
 
 func (r *Replica) isMissing() bool { return !r.GraceEnd.IsZero() }
 
 // Result is the outcome of health checks.
 type Result struct {
-	Checked bool
-	Failure string    // empty if healthy or not checked
-	Since   time.Time // when it began to fail or recovered; zero if neither happened
+	Checked bool      `json:"Checked"`
+	Failure string    `json:"Failure"` // empty if healthy or not checked
+	Since   time.Time `json:"Since"`   // when it began to fail or recovered; zero if neither happened
 }
 
 func (r *Result) isHealthy() bool { return r.Checked && r.Failure == "" }

@@ -286,8 +286,8 @@ func (s *Store) Findings(now time.Time) (all []status.Finding) {
 // Handover passes a store to the new process of an upgrade without using the disk. Its field names
 // are part of the protocol.
 type Handover struct {
-	Text   string
-	KeepAs string
+	Text   string `json:"Text"`
+	KeepAs string `json:"KeepAs"`
 }
 
 // Pause writes all changes and then leaves the file to the next process. Events are still stored in

@@ -221,8 +221,10 @@ func (m *monitoredMember) anyPasses(ctx context.Context, addrs []netip.Addr) boo
 // savedReplicas passes the replicas of a physical to the new process in an upgrade. Its field names
 // are part of the protocol.
 type savedReplicas struct {
-	Farm, Name, URL string
-	Set             dnsmembers.Set
+	Farm string         `json:"Farm"`
+	Name string         `json:"Name"`
+	URL  string         `json:"URL"`
+	Set  dnsmembers.Set `json:"Set"`
 }
 
 // HandOver implements [component.Component].

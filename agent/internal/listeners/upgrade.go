@@ -15,8 +15,9 @@ import (
 
 // portHandover describes a port to the new process. Its field names are part of the protocol.
 type portHandover struct {
-	Table, Address string
-	Passed         bool
+	Table   string `json:"Table"`
+	Address string `json:"Address"`
+	Passed  bool   `json:"Passed"`
 }
 
 func (p portHandover) name() string { return "port " + p.Table + " " + p.Address }

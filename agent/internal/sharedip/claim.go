@@ -23,23 +23,23 @@ const (
 // Claim is a host's announcement about the shared addresses. Its field names are part of the
 // protocol; see [Report].
 type Claim struct {
-	ID    node.ID
-	Will  Readiness
-	Hears uint16       // number of live peers a moment ago
-	Able  []netip.Addr // addresses that the host could hold
-	Holds []netip.Addr // the subset that it holds
+	ID    node.ID      `json:"ID"`
+	Will  Readiness    `json:"Will"`
+	Hears uint16       `json:"Hears"` // number of live peers a moment ago
+	Able  []netip.Addr `json:"Able"`  // addresses that the host could hold
+	Holds []netip.Addr `json:"Holds"` // the subset that it holds
 
 	// Older versions omit the remaining fields. The election ignores them and uses only Will, so
 	// that all versions agree on its result.
-	CannotServe bool // it reaches no member, or is cut off from the clients
+	CannotServe bool `json:"CannotServe"` // it reaches no member, or is cut off from the clients
 	LinkReport
 }
 
 // LinkReport is a host's view of the links that have its shared addresses; see linkMonitor.
 type LinkReport struct {
-	Connected bool         // other hosts reply to it on all of them
-	OwnAddrs  []netip.Addr // one per link
-	Witnesses []netip.Addr // third hosts that it knows there
+	Connected bool         `json:"Connected"` // other hosts reply to it on all of them
+	OwnAddrs  []netip.Addr `json:"OwnAddrs"`  // one per link
+	Witnesses []netip.Addr `json:"Witnesses"` // third hosts that it knows there
 }
 
 func (c Claim) sharesWith(o Claim) bool {

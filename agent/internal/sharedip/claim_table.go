@@ -31,16 +31,18 @@ const (
 // Report is the message from a [Manager] to its agent. The two may be different versions, so fields
 // of Report and [ClusterView] may be added but not renamed or removed.
 type Report struct {
-	Able, Holds []netip.Addr
-	Troubles    map[netip.Addr]string
-	CutOff      bool // from the clients, while a peer is not
+	Able     []netip.Addr          `json:"Able"`
+	Holds    []netip.Addr          `json:"Holds"`
+	Troubles map[netip.Addr]string `json:"Troubles"`
+	CutOff   bool                  `json:"CutOff"` // from the clients, while a peer is not
 	LinkReport
 
 	// The agent lets the connections to the addresses in Vacate finish, and resets those in Abort.
-	Vacate, Abort []netip.Addr
-	Await         []netip.Addr // should move, once that would reset no request
-	Rehearse      []netip.Addr // of those; the agent lets the present connections finish, except WebSockets
-	InUse         []netip.Addr // a host without a claim keeps answering for them
+	Vacate   []netip.Addr `json:"Vacate"`
+	Abort    []netip.Addr `json:"Abort"`
+	Await    []netip.Addr `json:"Await"`    // should move, once that would reset no request
+	Rehearse []netip.Addr `json:"Rehearse"` // of those; the agent lets the present connections finish, except WebSockets
+	InUse    []netip.Addr `json:"InUse"`    // a host without a claim keeps answering for them
 }
 
 // AgentState is the agent's part of a claim.
@@ -53,16 +55,17 @@ type AgentState struct {
 
 // ClusterView is the agent's response to a [Report].
 type ClusterView struct {
-	Shared []netip.Addr // addresses in the agent's current configuration
-	File   uint64       // hash of that configuration
-	Self   Claim
-	Peers  []Claim      // sorted by ID
-	Busy   []netip.Addr // those of Report.Vacate that still have connections
+	Shared []netip.Addr `json:"Shared"` // addresses in the agent's current configuration
+	File   uint64       `json:"File"`   // hash of that configuration
+	Self   Claim        `json:"Self"`
+	Peers  []Claim      `json:"Peers"` // sorted by ID
+	Busy   []netip.Addr `json:"Busy"`  // those of Report.Vacate that still have connections
 
 	// Of Report.Await, these have connections from before the last rehearsal, and these WebSockets.
-	Lingering, Tunneled []netip.Addr
+	Lingering []netip.Addr `json:"Lingering"`
+	Tunneled  []netip.Addr `json:"Tunneled"`
 	// Patience is how long an agent that is not ready would rather go on serving than reset a request.
-	Patience time.Duration
+	Patience time.Duration `json:"Patience"`
 }
 
 // ClaimTable holds the known claims. The zero value is ready and safe for concurrent use.

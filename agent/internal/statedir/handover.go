@@ -12,10 +12,10 @@ import (
 // stateHandover passes the state to the new process without using the disk. The boot number stays,
 // so peers see no restart. The field names are part of the protocol.
 type stateHandover struct {
-	ID     string
-	Boot   uint64
-	Locks  int
-	Unkept map[string]string
+	ID     string            `json:"ID"`
+	Boot   uint64            `json:"Boot"`
+	Locks  int               `json:"Locks"`
+	Unkept map[string]string `json:"Unkept"`
 }
 
 // HandOver shares the locks, so that the directory is never unlocked.

@@ -93,8 +93,8 @@ func (ts *Manager) allOpen() bool {
 
 // transportHandover is the state for the new process. Its field names are part of the protocol.
 type transportHandover struct {
-	AllOpen bool                      // if so, the new process must open all, too
-	Members map[string]netip.AddrPort // known to memberlist
+	AllOpen bool                      `json:"AllOpen"` // if so, the new process must open all, too
+	Members map[string]netip.AddrPort `json:"Members"` // known to memberlist
 }
 
 // HandOver stops gossip: only one process may send a node's beats, and some ports are exclusive.

@@ -32,8 +32,8 @@ const maxMessageBytes = 1 << 30
 type Conn struct{ conn *net.UnixConn }
 
 type message struct {
-	Values map[string]json.RawMessage
-	Files  []string
+	Values map[string]json.RawMessage `json:"Values"`
+	Files  []string                   `json:"Files"`
 }
 
 // newConn takes ownership of fd if it is a Unix socket.

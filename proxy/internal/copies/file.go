@@ -27,23 +27,24 @@ const (
 
 // savedCopy describes a record. The field names of savedCopy and Key are part of the format.
 type savedCopy struct {
-	Key       Key
-	Local     netip.AddrPort
-	Keep      time.Duration
-	ForwardTo *Key `json:",omitempty"`
+	Key       Key            `json:"Key"`
+	Local     netip.AddrPort `json:"Local"`
+	Keep      time.Duration  `json:"Keep"`
+	ForwardTo *Key           `json:"ForwardTo,omitempty"`
 
-	Sitemap, Modified string
-	IsChanged         bool
+	Sitemap   string `json:"Sitemap"`
+	Modified  string `json:"Modified"`
+	IsChanged bool   `json:"IsChanged"`
 
-	Header      [][2][]byte
-	Length      int
-	CRC         uint32
-	Digest      []byte
-	MediaType   string
-	Vary        []string
-	WhyPersonal string
-	At          time.Time
-	Took        time.Duration
+	Header      [][2][]byte   `json:"Header"`
+	Length      int           `json:"Length"`
+	CRC         uint32        `json:"CRC"`
+	Digest      []byte        `json:"Digest"`
+	MediaType   string        `json:"MediaType"`
+	Vary        []string      `json:"Vary"`
+	WhyPersonal string        `json:"WhyPersonal"`
+	At          time.Time     `json:"At"`
+	Took        time.Duration `json:"Took"`
 
 	copy *Copy
 }

@@ -18,11 +18,14 @@ const maxTarget = 2 << 10
 
 // Key names a copy. A client gets one only if its request was routed like the anonymous one.
 type Key struct {
-	Listener, Scheme, Host, Target string
+	Listener string `json:"Listener"`
+	Scheme   string `json:"Scheme"`
+	Host     string `json:"Host"`
+	Target   string `json:"Target"`
 
-	Farm     string
-	Upstream string // the host and target for the member, as far as a route has changed them
-	IsPage   bool   // the request asks for HTML
+	Farm     string `json:"Farm"`
+	Upstream string `json:"Upstream"` // the host and target for the member, as far as a route has changed them
+	IsPage   bool   `json:"IsPage"`   // the request asks for HTML
 }
 
 // Clone returns a key that shares no memory with a request.
