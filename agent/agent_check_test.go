@@ -76,7 +76,7 @@ func TestAgentCheck(t *testing.T) {
 	f.waitForCheckReply(addr, "100% up ready\n")
 	do := func(what string) {
 		t.Helper()
-		if err := f.client().Do(t.Context(), what); err != nil {
+		if err := forceCommand(t.Context(), f.client(), what); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	f := startAgent(t, fmt.Sprintf(agentCheckConfig, o.URL, first, "127.0.0.1"), Options{})
 	reload := func(text string) error {
 		f.writeConfig(text)
-		return f.client().Do(t.Context(), "reload")
+		return reloadBy(t.Context(), f.client(), false)
 	}
 	silent := func(addr string) {
 		t.Helper()

@@ -97,7 +97,7 @@ func TestReload(t *testing.T) {
 	id, boot := f.state.ID(), f.state.BootNumber()
 	reload := func(text string) error {
 		f.writeConfig(text)
-		return f.client().Do(t.Context(), "reload")
+		return reloadBy(t.Context(), f.client(), false)
 	}
 
 	t.Run("an invalid file changes nothing", func(t *testing.T) {
@@ -366,7 +366,7 @@ func TestControlSocket(t *testing.T) {
 		what string
 		want node.State
 	}{{"drain", node.Draining}, {"undrain", node.Up}} {
-		if err := c.Do(t.Context(), do.what); err != nil {
+		if err := forceCommand(t.Context(), c, do.what); err != nil {
 			t.Fatal(err)
 		}
 		f.eventually(func() error {
@@ -377,7 +377,7 @@ func TestControlSocket(t *testing.T) {
 			return err
 		})
 	}
-	if err := NewClient(t.TempDir()).Do(t.Context(), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
+	if err := forceCommand(t.Context(), NewClient(t.TempDir()), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
 		t.Errorf("without an agent: got %v, want \"no agent is listening\"", err)
 	}
 }

@@ -52,7 +52,7 @@ func findClearText(g *config.Gossip, members []*node.Member, localNetworks func(
 				remedy+"; if the network encrypts them, as IPsec does, set tls = false in [gossip]"))
 		}
 	}
-	remedy := "set tls = true in [gossip] once all agents are newer than 1.4"
+	remedy := "set tls = true in [gossip] on all hosts"
 	if g.KeyMode != wire.Enforce {
 		remedy = "enforce gossip.keys, and " + remedy
 	}

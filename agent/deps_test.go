@@ -110,7 +110,7 @@ var allowedImports = map[string]string{
 	"agent/internal/probes":         "agent/internal/component gossip/node proxy status",
 	"agent/internal/dnsmembers":     "gossip/node",
 	"agent/internal/deploy/rollout": "",
-	"agent/internal/sharedip":       "gossip/node",
+	"agent/internal/sharedip":       "agent/internal/statedir gossip/node",
 	"agent/internal/spelling":       "",
 	"agent/internal/statedir":       "agent/internal/upgrade gossip/node",
 	"agent/internal/tcptable":       "",

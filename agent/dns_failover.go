@@ -111,7 +111,7 @@ func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (
 	var p dnsfailover.Progress
 	if n.ID == a.state.ID() {
 		p = redact.Value(a.config.Load(), a.dnsFailover.Progress())
-	} else if !n.Direct && n.Counts && cluster.IsLive(n, time.Now()) {
+	} else if !n.Direct && !n.Untrusted && cluster.IsLive(n, time.Now()) {
 		p, err = askNode[dnsfailover.Progress](ctx, a, n, dnsProgressMessage)
 	}
 	s.DNSWait, s.Warnings = node.Printable(p.Wait), append(s.Warnings, p.Warnings...)

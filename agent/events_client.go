@@ -45,23 +45,14 @@ func (c *Client) fetchEvents(ctx context.Context, mayReadFile bool) (stored even
 		return stored, nil, c.wrapDialError("/events", err)
 	}
 	defer res.Body.Close()
-	switch res.StatusCode {
-	case http.StatusOK:
-		stored, err = eventlog.Read(res.Body)
-		if err != nil {
-			err = fmt.Errorf("cannot read the agent's list of events: %w", err)
-		}
-		return stored, nil, err
-	case http.StatusNotFound:
-		v, err := c.View(ctx)
-		if err == nil && v.Events == nil {
-			err = responseError(res)
-		}
-		slices.Reverse(v.Events)
-		warnings = []string{"the running agent is older than this binary and keeps only 200 events since its start"}
-		return eventlog.Contents{Events: v.Events}, warnings, err
+	if res.StatusCode != http.StatusOK {
+		return stored, nil, responseError(res)
 	}
-	return stored, nil, responseError(res)
+	stored, err = eventlog.Read(res.Body)
+	if err != nil {
+		err = fmt.Errorf("cannot read the agent's list of events: %w", err)
+	}
+	return stored, nil, err
 }
 
 // readEventFile reads the event file of an agent that is not running, as dialErr has shown.

@@ -18,7 +18,6 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/proxy"
 	"backhand/status"
 )
 
@@ -121,7 +120,11 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 
 func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 	const eventKinds = 3 // with hold and retry_404
-	kinds, logged := append(proxy.FindingKinds(), finding.RoutesDiffer.Name), findingLog{}
+	kinds, logged := []string{
+		finding.Rate.Name, finding.Users.Name, finding.Buffer.Name, finding.Redirect.Name, finding.Stalled.Name,
+		finding.Service.Name, finding.Room.Name, finding.Hold.Name, finding.Retry404.Name, finding.Handshake.Name,
+		finding.Overload.Name, finding.Proxy.Name, finding.Sitemap.Name, finding.RoutesDiffer.Name,
+	}, findingLog{}
 	var all []status.Finding
 	for _, kind := range kinds {
 		all = append(all, status.Finding{Kind: kind, Text: "problem"})

@@ -23,13 +23,19 @@ import (
 	"backhand/status"
 )
 
-// The agent starts from the state directory of release 1.3 (see golden_test.go), which is then
+// The agent starts from the state directory of a release (see golden_test.go), which is then
 // removed. What the agent writes in its place must have all keys and values, and the same modes.
-func TestStateDirOfRelease13(t *testing.T) {
+func TestStateDirsOfReleases(t *testing.T) {
 	lab.Long(t)
+	for _, release := range []string{"1.3", "1.7", "1.8", "1.9", "1.10"} {
+		t.Run(release, func(t *testing.T) { checkStateDir(t, release) })
+	}
+}
+
+func checkStateDir(t *testing.T, release string) {
 	defer syscall.Umask(syscall.Umask(0o022))
 	agenttest.StartNameServer(t).Set("pods.test", "127.0.0.1", "127.0.0.2")
-	r, f := restoreRecording(t), prepareAgent(t, "")
+	r, f := restoreRecording(t, release), prepareAgent(t, "")
 	f.file, f.dir = r.dir+"/backhand.toml", r.stateDir
 	listenOn(t, "tcp", r.adapt("127.0.0.1:21008")) // the origin
 	r.must(f.open(Options{}))
@@ -53,7 +59,6 @@ func TestStateDirOfRelease13(t *testing.T) {
 	// Changes make the agent encode the files again.
 	_, err := f.client().Command(t.Context(), Command{Do: "undrain"})
 	r.must(err)
-	_, _, _ = get(r.adapt("http://127.0.0.1:21007")) // any connection makes agent-check read its file
 	_, err = f.client().Command(t.Context(), Command{Do: "drain", Reason: "new disk", User: "root", Force: true})
 	r.must(err)
 	_, err = f.client().Ban(t.Context(), BanCommand{Address: "198.51.100.2", For: time.Hour})
@@ -72,6 +77,8 @@ func TestStateDirOfRelease13(t *testing.T) {
 		switch name {
 		case ControlSocket, "deployment_process": // the latter belongs to the deploy command
 			continue
+		case "agent_check": // a marker that is no longer read
+			continue
 		case "acme/_.other.test.json": // not configured here; package acme tests it
 			continue
 		case "acme", "acme/ca", "reserve":
@@ -79,8 +86,10 @@ func TestStateDirOfRelease13(t *testing.T) {
 			r.wantValues(name, fmt.Sprintln(self.Boot), string(text), "")
 		case "lock":
 			r.wantValues(name, strconv.Itoa(os.Getpid())+"\n", string(text), "")
-		case "splits":
+		case "splits", "split_routes":
 			r.wantValues(name, file.Text, string(text), "saved_unix_ms|counter")
+		case "peers.json", "events.jsonl": // an event that was open ends with the start
+			r.wantValues(name, file.Text, string(text), "heard|until")
 		default:
 			r.wantValues(name, file.Text, string(text), "saved_unix_ms|expires_ms|keep_ms|written|tries.next")
 		}
@@ -98,7 +107,7 @@ func (r *recording) checkMode(name string) error {
 	return err
 }
 
-// wantCertificate checks that the agent serves the certificate that release 1.3 has ordered.
+// wantCertificate checks that the agent serves the certificate that the release has ordered.
 func (r *recording) wantCertificate() {
 	r.t.Helper()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", r.adapt("127.0.0.1:21002"),

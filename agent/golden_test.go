@@ -16,13 +16,14 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The data in testdata/release-1.3 was written by the binary of release 1.3 (commit 8c3fa37), and
-// must not be edited. The script record.py there ran two agents and a test CA, gave them commands,
-// copied the state directory of one, and relayed the messages of its live upgrade.
+// Each directory in testdata was written by the binary of a release, and must not be edited. The
+// script record.py ran two agents and a test CA, gave them commands, copied the state directory of
+// one, and relayed the messages of its live upgrade.
 
 // recording adapts that data to the directory, the ports and the clock of a test.
 type recording struct {
 	t        *testing.T
+	release string // such as "1.10"
 	dir      string // replaces /mnt
 	stateDir string
 	ports    map[string]string
@@ -33,12 +34,12 @@ type recording struct {
 var (
 	recordedPort   = regexp.MustCompile(`(\.\d+:|":|port = )210[01]\d\b`)
 	recordedTime   = regexp.MustCompile(`20\d\d-\d\d-\d\dT[\d:.]+Z`)
-	recordedMillis = regexp.MustCompile(`\b1798\d{9}\b`)
+	recordedMillis = regexp.MustCompile(`\b179[89]\d{9}\b`)
 )
 
 // restoreRecording writes the recorded configuration and state directory.
-func restoreRecording(t *testing.T) *recording {
-	r := &recording{t: t, dir: t.TempDir(), ports: map[string]string{}}
+func restoreRecording(t *testing.T, release string) *recording {
+	r := &recording{t: t, release: release, dir: t.TempDir(), ports: map[string]string{}}
 	r.stateDir = r.dir + "/state"
 	at, err := time.Parse(time.RFC3339, strings.TrimSpace(r.read("time")))
 	r.must(err)
@@ -67,18 +68,22 @@ func (r *recording) must(err error) {
 
 // read returns an adapted file of the recording.
 func (r *recording) read(name string) string {
-	text, err := os.ReadFile("testdata/release-1.3/" + name)
+	text, err := os.ReadFile("testdata/release-" + r.release + "/" + name)
 	r.must(err)
 	return r.adapt(string(text))
 }
 
+// port returns the free port that replaces a recorded one.
+func (r *recording) port(recorded string) string {
+	if r.ports[recorded] == "" {
+		r.ports[recorded] = fmt.Sprint(lab.Port(r.t))
+	}
+	return r.ports[recorded]
+}
+
 func (r *recording) adapt(text string) string {
 	text = recordedPort.ReplaceAllStringFunc(text, func(s string) string {
-		prefix, port := s[:len(s)-5], s[len(s)-5:]
-		if r.ports[port] == "" {
-			r.ports[port] = fmt.Sprint(lab.Port(r.t))
-		}
-		return prefix + r.ports[port]
+		return s[:len(s)-5] + r.port(s[len(s)-5:])
 	})
 	text = recordedTime.ReplaceAllStringFunc(text, func(s string) string {
 		at, err := time.Parse(time.RFC3339, s)
@@ -90,7 +95,9 @@ func (r *recording) adapt(text string) string {
 		r.must(err)
 		return fmt.Sprint(ms + r.age.Milliseconds())
 	})
-	return strings.ReplaceAll(text, "/mnt/", r.dir+"/")
+	// Probes and queries stay on this host.
+	return strings.NewReplacer("/mnt/", r.dir+"/", "192.0.2.1:443", "127.0.2.1:"+r.port("443"), "192.0.2.", "127.0.2.",
+		"[dns_failover]\n", "[dns_failover]\nresolvers = ['127.0.0.1:9']\n").Replace(text)
 }
 
 // missingValues returns the keys and values of the JSON text want that got lacks. It ignores the
@@ -141,7 +148,7 @@ func flattenJSON(path string, v any, volatile *regexp.Regexp) (all []string) {
 func (r *recording) wantValues(name, want, got, volatile string) {
 	r.t.Helper()
 	if missing := missingValues(want, got, volatile); len(missing) > 0 {
-		r.t.Errorf("%s lacks these values of release 1.3:\n%s", name, strings.Join(missing, "\n"))
+		r.t.Errorf("%s lacks these values of release %s:\n%s", name, r.release, strings.Join(missing, "\n"))
 	}
 }
 

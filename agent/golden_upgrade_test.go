@@ -30,15 +30,15 @@ import (
 // upgradeConfigVar makes the test binary run an agent with the named configuration file.
 const upgradeConfigVar = "BACKHAND_TEST_UPGRADE_CONFIG"
 
-// The test plays release 1.3 with its recorded messages (see golden_test.go): first the old process
-// of an upgrade, and then the new process of a rollback, which must get all keys and values back.
-func TestHandoverOfRelease13(t *testing.T) {
+// The test plays the previous release with its recorded messages (see golden_test.go): first the old
+// process of an upgrade, and then the new one of a rollback, which must get all keys and values back.
+func TestHandoverOfPreviousRelease(t *testing.T) {
 	if file := os.Getenv(upgradeConfigVar); file != "" {
 		runUpgradedAgent(t, file)
 		return
 	}
 	t.Parallel()
-	r := restoreRecording(t)
+	r := restoreRecording(t, "1.10")
 	for _, name := range []string{"id", "boot", "acme", "events.jsonl", "states.json", "splits"} {
 		r.must(os.RemoveAll(r.stateDir + "/" + name)) // these must come from the handover
 	}
@@ -59,11 +59,11 @@ func TestHandoverOfRelease13(t *testing.T) {
 
 	sent := r.rollBack(offer, serves)
 	// The ordered wildcard is not configured, and the memberlist peer does not run. Packages acme
-	// and transports test those parts.
-	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"order":{.*?"key":"[^"]*"}}|,"Members":{[^}]*}`).
+	// and transports test those parts. Release 1.10 does not read FailedClients.
+	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"order":{.*?"key":"[^"]*"}}|,"Members":{[^}]*}|,"FailedClients":0`).
 		ReplaceAllString(state, "")
 	r.wantValues("the handover", want, r.receiveMessage(sent),
-		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|Heard`)
+		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|[Hh]eard|copies`)
 	r.receiveMessage(sent) // the first of two updates
 	r.wantValues("the last message", last, r.receiveMessage(sent), "")
 
@@ -78,7 +78,7 @@ func runUpgradedAgent(t *testing.T, file string) {
 	if err := errors.Join(processErr, err); err != nil {
 		t.Fatal(err)
 	}
-	a, err := New(cfg, Options{Process: process, Version: "v1.3.0"})
+	a, err := New(cfg, Options{Process: process, Version: "v1.10.0"})
 	if err == nil {
 		err = a.Run(t.Context())
 	}

@@ -207,7 +207,7 @@ when_empty = "503"
 func (f *fixture) mustReload(t *testing.T, text string) {
 	t.Helper()
 	f.writeConfig(text)
-	if err := f.client().Do(t.Context(), "reload"); err != nil {
+	if err := reloadBy(t.Context(), f.client(), false); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -239,11 +239,11 @@ func TestApacheReceivesHeartbeats(t *testing.T) {
 	if err != nil || len(v.Rows) != 1 || v.Rows[0].Untrusted {
 		t.Errorf("the agent mistakes its own heartbeat for another host: %+v, %v", v.Rows, err)
 	}
-	if err := f.client().Do(t.Context(), "drain"); err != nil {
+	if err := forceCommand(t.Context(), f.client(), "drain"); err != nil {
 		t.Fatal(err)
 	}
 	a.waitForHeartbeat(f, "v=1&ready=0&busy=0")
-	if err := f.client().Do(t.Context(), "undrain"); err != nil {
+	if err := forceCommand(t.Context(), f.client(), "undrain"); err != nil {
 		t.Fatal(err)
 	}
 	f.mustReload(t, fmt.Sprintf(heartbeatConfig, o.URL, "workers = 150", a.group, a.group))

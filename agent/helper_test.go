@@ -23,6 +23,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 	"backhand/status"
 )
 
@@ -212,3 +213,27 @@ func stateDir(t *testing.T, file string) string {
 type idleSampler struct{}
 
 func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }
+
+// reloadBy runs the command reload, and drops its warnings.
+func reloadBy(ctx context.Context, c *Client, anyway bool) error {
+	_, err := c.Reload(ctx, anyway, false)
+	return err
+}
+
+// forceCommand drains or undrains the client's own host.
+func forceCommand(ctx context.Context, c *Client, do string) error {
+	_, err := c.Command(ctx, Command{Do: do, Force: true})
+	return err
+}
+
+// Drain tells other agents to send no new requests to this node; requests that still arrive are
+// served. The state persists across restarts until Undrain. Both return once it is announced.
+func (a *Agent) Drain() error { return a.setPersistentState(node.Draining, stateChange{}) }
+
+// Undrain returns a draining node to service.
+func (a *Agent) Undrain() error { return a.setPersistentState(node.Up, stateChange{}) }
+
+// ReloadAnyway is like Reload but applies the keys even if they cut this agent off from others.
+func (a *Agent) ReloadAnyway() error { return a.reload(true) }
+
+func (idleSampler) Distortion() sampler.Distortion { return sampler.Distortion{} }

@@ -322,7 +322,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 		}
 		for name, reload := range map[string]func() error{
 			"a signal":  host.agent.Reload,
-			"a command": func() error { return host.client().Reload(c.ctx, false) },
+			"a command": func() error { return reloadBy(c.ctx, host.client(), false) },
 		} {
 			if err := reload(); err == nil || !strings.Contains(err.Error(), lost) {
 				c.t.Errorf("reload by %s: got %v, want the hosts that would be lost", name, err)
@@ -355,10 +355,10 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 
 		c.logf("an operator forces the change")
 		c.writeMode(1, "")
-		if err := host.client().Reload(c.ctx, false); err == nil {
+		if err := reloadBy(c.ctx, host.client(), false); err == nil {
 			c.t.Error("the reload succeeded without force")
 		}
-		if err := host.client().Reload(c.ctx, true); err != nil || host.agent.keys.ring.Load() != nil {
+		if err := reloadBy(c.ctx, host.client(), true); err != nil || host.agent.keys.ring.Load() != nil {
 			c.t.Errorf("%v; the keys are %v", err, host.agent.keys.ring.Load())
 		}
 	})

@@ -181,7 +181,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		if n := strings.Count(f.logText(), "keeping the previous keys"); n != 1 {
 			t.Errorf("logged %d times, want once", n)
 		}
-		if err := f.client().Do(t.Context(), "reload"); err == nil || !strings.Contains(err.Error(), "/keys:3: ") {
+		if err := reloadBy(t.Context(), f.client(), false); err == nil || !strings.Contains(err.Error(), "/keys:3: ") {
 			t.Errorf("reload: got %v, want an error on line 3 of the key file", err)
 		}
 	})

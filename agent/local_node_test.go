@@ -58,7 +58,7 @@ func TestConfigReachesTheBeat(t *testing.T) {
 	}
 
 	f.writeConfig(fmt.Sprintf(localNodeConfig, f.dir, ""))
-	if err := f.client().Do(t.Context(), "reload"); err != nil {
+	if err := reloadBy(t.Context(), f.client(), false); err != nil {
 		t.Fatal(err)
 	}
 	f.eventually(func() error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 )
 
 // jobSampler measures an idle host, or one whose CPUs a batch job takes.
@@ -96,3 +97,5 @@ chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
 	samplers["www2"].hasJob.Store(false)
 	expectMembers("www1", "www2")
 }
+
+func (*jobSampler) Distortion() sampler.Distortion { return sampler.Distortion{} }

@@ -292,7 +292,7 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 	if err := errors.Join(f.Drain(), os.Rename(f.dir, f.dir+".gone"), os.RemoveAll(f.dir+".gone")); err != nil {
 		t.Fatal(err)
 	}
-	f.eventually(func() error { return f.client().Reload(t.Context(), false) })
+	f.eventually(func() error { return reloadBy(t.Context(), f.client(), false) })
 	if _, err := statedir.Open(f.dir, time.Now(), log); err == nil {
 		t.Error("a second agent could lock the directory")
 	}
@@ -304,7 +304,7 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 }
 
 func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
-	if err := NewClient(t.TempDir()).Reload(t.Context(), false); !strings.Contains(fmt.Sprint(err), "SIGHUP") {
+	if err := reloadBy(t.Context(), NewClient(t.TempDir()), false); !strings.Contains(fmt.Sprint(err), "SIGHUP") {
 		t.Errorf("got %v", err)
 	}
 }

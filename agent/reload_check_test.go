@@ -15,13 +15,13 @@ func (h *simHost) wantCutOff(text string, edits ...string) {
 	c.t.Helper()
 	h.edits, h.settings = edits, strings.NewReplacer(edits...).Replace(settings)
 	h.writeConfig()
-	warnings, err := h.client().ReloadChecked(c.ctx, false, true)
+	warnings, err := h.client().Reload(c.ctx, false, true)
 	if text != "" {
 		c.wantError(err, text)
 		if !isConfigError(err) || h.agent.config.Load() != before {
 			c.t.Fatalf("%v: the configuration changed, or the error has the type %T", edits, err)
 		}
-		warnings, err = h.client().ReloadChecked(c.ctx, false, false)
+		warnings, err = h.client().Reload(c.ctx, false, false)
 	}
 	c.must(err)
 	if got := strings.Join(warnings, "\n"); !strings.Contains(got, text) || (text == "" && got != "") {
@@ -29,7 +29,7 @@ func (h *simHost) wantCutOff(text string, edits ...string) {
 	}
 	h.edits, h.settings = nil, settings
 	h.writeConfig()
-	_, err = h.client().ReloadChecked(c.ctx, false, true)
+	_, err = h.client().Reload(c.ctx, false, true)
 	c.must(err)
 }
 

@@ -29,6 +29,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 	"backhand/gossip/wire"
 )
 
@@ -331,9 +332,10 @@ func (h *simHost) start() {
 	if *simLogs {
 		log = io.MultiWriter(log, h)
 	}
-	a, err := newAgent(cfg, Options{
+	a, err := New(cfg, Options{
 		Load: h.loadConfig, Sampler: &h.sampler, Log: slog.New(slog.NewTextHandler(log, nil)), Version: h.version,
-	}, h.machine())
+		Network: h.machine(),
+	})
 	c.must(err)
 	ctx, cancel := context.WithCancel(h.machine().ctx)
 	ended := make(chan struct{})
@@ -378,7 +380,7 @@ func (h *simHost) reload(settings string) {
 	h.cluster.logf("%v reloads", h)
 	h.settings = settings
 	h.writeConfig()
-	h.cluster.must(h.client().Reload(h.cluster.ctx, false))
+	h.cluster.must(reloadBy(h.cluster.ctx, h.client(), false))
 }
 
 func (h *simHost) client() *Client { return newClient(h.machine().stateDir, h.machine()) }
@@ -471,3 +473,5 @@ func (v *simClient) send(method, url string) (status int, body string) {
 	}
 	return res.StatusCode, string(text)
 }
+
+func (*simSampler) Distortion() sampler.Distortion { return sampler.Distortion{} }

@@ -99,7 +99,7 @@ func TestAgentTLSAfterRemovingAKey(t *testing.T) {
 		replaceFile(t, c.dir+"/new", keyText(wire.NewKey(1)))
 		front.edits = append(front.edits, "/keys'", "/new'")
 		front.writeConfig()
-		c.must(front.client().Reload(c.ctx, true))
+		c.must(reloadBy(c.ctx, front.client(), true))
 		status, _ := front.get("/")
 		_, metrics := member.get("/backhand/metrics")
 		if status < 500 || strings.Contains(metrics, `backhand_answered_total{reason="proof"}`) {

@@ -65,12 +65,7 @@ func (c *Client) splitWarnings(ctx context.Context, cfg *config.Config, view *st
 	}
 	var state splits.State
 	if err := c.call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
-		if splits.LegacyWarnings(cfg, view, nil) == nil {
-			return nil
-		}
-		var stored []splits.Report
-		_ = c.call(ctx, http.MethodPost, "/split", SplitCommand{}, &stored) // without it, the warnings stand
-		return splits.LegacyWarnings(cfg, view, stored)
+		return nil
 	}
 	return state.Warnings(cfg)
 }

@@ -85,9 +85,6 @@ func (r *Request) Reset() {
 	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0]}
 }
 
-// Digest returns the result of the current step's [Step.Digest] function.
-func (r *Request) Digest() float64 { return r.digest }
-
 // cookieValues, queryValues and headerValues return slices that the next such call overwrites.
 func (r *Request) cookieValues(name string) []string {
 	if r.Fields == nil {

@@ -148,7 +148,7 @@ func (p *directPeer) askPause(now time.Time) time.Duration {
 // route returns the way to the peer, given the TTL of the groups.
 func (p *directPeer) route(ttl int, now time.Time) directRoute {
 	if p.mayBeRemote && !p.isSilent(now) {
-		ttl = systemTTL
+		ttl = SystemTTL
 	}
 	return directRoute{p.addr, p.via, ttl}
 }

@@ -21,8 +21,6 @@ type PeerAddress struct {
 	Addr netip.Addr `json:"address"`
 	// Heard is the day of its last beat. A finer time would change the stored list with each beat.
 	Heard time.Time `json:"heard"`
-	// HasLeft was set by release 1.9 for a peer that had shut down. It has no effect.
-	HasLeft bool `json:"left,omitempty"`
 }
 
 // PeerAddresses returns the addresses that the next process should pass to

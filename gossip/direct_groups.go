@@ -20,15 +20,15 @@ type groupSet struct {
 
 var errOtherGroup = errors.New("beat is for another group")
 
-// systemTTL stands for the TTL that the kernel gives to unicast by default.
-const systemTTL = -1
+// SystemTTL stands for the TTL that the kernel gives to unicast by default.
+const SystemTTL = -1
 
 // SetGroups names the multicast and broadcast destinations of the transports. The unicast that
 // replaces them then reaches only hosts that share one of them, within their TTL.
 func (g *Gossiper) SetGroups(all []Destination) { g.groups.Store(newGroupSet(all)) }
 
 func newGroupSet(all []Destination) *groupSet {
-	s := &groupSet{ttl: systemTTL}
+	s := &groupSet{ttl: SystemTTL}
 	for _, d := range all {
 		s.marks = append(s.marks, crc32.ChecksumIEEE([]byte(d.Addr.String())))
 		s.ttl = max(s.ttl, d.reach())

@@ -58,7 +58,7 @@ func TestQuestionWithoutGroupsIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lan := newFakeLAN()
 		lan.start(t, 1, nil).SetGroups(groupsOf(t, production))
-		_ = lan.open(2).SendTo(beatOf(t, func(n *node.Node) { n.Asks = true }, "web"), address(1).Addr())
+		_ = lan.open(2).SendTo(beatOf(t, func(n *node.Node) { n.Asks = true }, "web"), address(1).Addr(), gossip.SystemTTL)
 		time.Sleep(time.Second)
 		if sent := lan.takeUnicast(); sent[[2]byte{1, 2}].datagrams == 0 {
 			t.Errorf("unicast is %v, want an answer", sent)

@@ -118,7 +118,7 @@ func (p *lanPort) Send(b []byte) error {
 	return nil
 }
 
-func (p *lanPort) SendTo(b []byte, addr netip.Addr) error {
+func (p *lanPort) SendTo(b []byte, addr netip.Addr, _ int) error {
 	p.lan.mu.Lock()
 	defer p.lan.mu.Unlock()
 	link := [2]byte{p.host, addr.As4()[3]}
@@ -301,8 +301,8 @@ func TestOnlyAcceptedSendersAreAnswered(t *testing.T) {
 		synctest.Wait()
 		lan.takeUnicast()
 		ask := beatOf(t, func(n *node.Node) { n.Asks = true }, "web")
-		_ = lan.open(66).SendTo(ask, address(1).Addr())  // without the key
-		_ = lan.open(200).SendTo(ask, address(1).Addr()) // outside gossip.accept
+		_ = lan.open(66).SendTo(ask, address(1).Addr(), gossip.SystemTTL)  // without the key
+		_ = lan.open(200).SendTo(ask, address(1).Addr(), gossip.SystemTTL) // outside gossip.accept
 		time.Sleep(time.Minute)
 		if sent := lan.takeUnicast(); len(sent) != 2 {
 			t.Errorf("unicast is %v, want only the two questions", sent)
@@ -328,7 +328,7 @@ func TestOnlySmallClustersAnswerWithAnExtraBeat(t *testing.T) {
 					_ = hosts[i%len(hosts)].SendTo(beatOf(t, func(n *node.Node) {
 						n.ID, n.Name, n.Sequence = node.ID{1, byte(i >> 8), byte(i)}, fmt.Sprint("peer", i), uint64(100+second)
 						n.Asks = i%seconds == second-5
-					}, "web"), address(1).Addr())
+					}, "web"), address(1).Addr(), gossip.SystemTTL)
 					time.Sleep(time.Second / time.Duration(peers))
 				}
 			}
@@ -394,7 +394,7 @@ func TestPeersThatLeftAreFoundOnceTheSwitchForwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lan := newFakeLAN()
 		lan.setDrops(dropAll)
-		a := lan.start(t, 1, nil, gossip.PeerAddress{ID: node.ID{15: 2}, Addr: address(2).Addr(), Heard: time.Now(), HasLeft: true})
+		a := lan.start(t, 1, nil, gossip.PeerAddress{ID: node.ID{15: 2}, Addr: address(2).Addr(), Heard: time.Now()})
 		time.Sleep(10 * time.Second)
 		lan.start(t, 2, nil)
 		time.Sleep(3 * time.Second)

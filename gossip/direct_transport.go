@@ -13,7 +13,8 @@ import (
 // directSender is a Transport that can also send to a single host, at the transport's own port.
 type directSender interface {
 	// SendTo is like Send. It returns errors.ErrUnsupported if it cannot reach such an address.
-	SendTo(b []byte, to netip.Addr) error
+	// A ttl of 0 reaches only this host.
+	SendTo(b []byte, to netip.Addr, ttl int) error
 }
 
 // groupTransport is a multicast or broadcast Transport that also receives unicast on its port.
@@ -21,12 +22,6 @@ type groupTransport interface {
 	// ReceiveDirect is like Receive for those datagrams, and may run concurrently with it. It returns
 	// errors.ErrUnsupported if the transport was opened without SocketConfig.Direct.
 	ReceiveDirect(b []byte) (n int, from netip.AddrPort, err error)
-}
-
-// ttlSender is a directSender that can set the TTL of a datagram.
-type ttlSender interface {
-	// sendWithTTL is like SendTo. A ttl of 0 reaches only this host.
-	sendWithTTL(b []byte, to netip.Addr, ttl int) error
 }
 
 // directRoute is the way to one host.
@@ -40,7 +35,7 @@ type directRoute struct {
 // because their ports may differ. It reports no error, because the host may be dead.
 func (g *Gossiper) sendDirect(links []*link, b []byte, r directRoute) {
 	if isListed(links, r.to) {
-		r.ttl = systemTTL
+		r.ttl = SystemTTL
 	}
 	if !g.acceptsAddr(r.to) {
 		return
@@ -62,11 +57,8 @@ func (g *Gossiper) sendDirect(links []*link, b []byte, r directRoute) {
 
 // sendTo sends a datagram to one host, with the TTL if the transport can set it.
 func sendTo(t Transport, b []byte, to netip.Addr, ttl int) error {
-	switch t := t.(type) {
-	case ttlSender:
-		return t.sendWithTTL(b, to, ttl)
-	case directSender:
-		return t.SendTo(b, to)
+	if t, ok := t.(directSender); ok {
+		return t.SendTo(b, to, ttl)
 	}
 	return errors.ErrUnsupported
 }
@@ -88,12 +80,9 @@ func ttlMessage(to netip.Addr, ttl int) []byte {
 	return b
 }
 
-// SendTo implements directSender.
-func (s *socketPair) SendTo(b []byte, to netip.Addr) error { return s.sendWithTTL(b, to, systemTTL) }
-
-// sendWithTTL implements ttlSender. It never waits: datagrams for dead hosts stay in the socket's
+// SendTo implements directSender. It never waits: datagrams for dead hosts stay in the socket's
 // buffer until address resolution gives up, and must not delay the next beat.
-func (s *socketPair) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
+func (s *socketPair) SendTo(b []byte, to netip.Addr, ttl int) error {
 	if s.directConn == nil || to.Is4() != s.dst.Addr.Addr().Is4() {
 		return errors.ErrUnsupported
 	}
@@ -140,10 +129,7 @@ func (s *socketPair) ReceiveDirect(b []byte) (int, netip.AddrPort, error) {
 }
 
 // SendTo sends a datagram to one host, at the port on which this transport listens.
-func (u *Unicast) SendTo(b []byte, to netip.Addr) error { return u.sendWithTTL(b, to, systemTTL) }
-
-// sendWithTTL implements ttlSender.
-func (u *Unicast) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
+func (u *Unicast) SendTo(b []byte, to netip.Addr, ttl int) error {
 	if to.Is4() != u.cfg.Listen.Addr().Is4() {
 		return errors.ErrUnsupported
 	}
@@ -152,10 +138,7 @@ func (u *Unicast) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
 
 // SendTo sends a datagram to one host, at the port of the group. It returns errors.ErrUnsupported
 // unless the transport was opened with [SocketConfig.Direct].
-func (w *Watched) SendTo(b []byte, to netip.Addr) error { return w.sendWithTTL(b, to, systemTTL) }
-
-// sendWithTTL implements ttlSender.
-func (w *Watched) sendWithTTL(b []byte, to netip.Addr, ttl int) error {
+func (w *Watched) SendTo(b []byte, to netip.Addr, ttl int) error {
 	inner, _, _ := w.current()
 	return sendTo(inner, b, to, ttl)
 }

@@ -106,9 +106,8 @@ const cloneRemedy = "if one host is a disk copy of the other, restart the agent 
 	"if it keeps its id, stop it, remove its state_dir and start it again"
 
 // A clone takes a new ID when it starts, unless it cannot reach the original then. Peers keep
-// accepting the agent that they heard first, or up to release 1.8 the one with the higher boot
-// number. The other's beats are dropped as replays, so it looks dead. Nodes that see both report
-// it.
+// accepting the agent that they heard first. The other's beats are dropped as replays, so it looks
+// dead. Nodes that see both report it.
 
 const (
 	minDuplicateBeats = 3 // required to report a duplicate; fewer may just be delayed

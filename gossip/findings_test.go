@@ -72,14 +72,8 @@ func TestIsolationFinding(t *testing.T) {
 		if since.After(cut) || cut.Sub(since) > 1100*time.Millisecond {
 			t.Errorf("the finding started %v before the partition, want 0 to 1.1s", cut.Sub(since))
 		}
-		if got := a.Suspects(time.Now()); len(got) != 3 || got[b.id] != b.addr || got[c.id] != c.addr || got[d.id] != d.addr {
-			t.Errorf("got suspects %v, want all three peers", got)
-		}
 		for _, other := range []*agent{b, c, d} {
 			other.wantFindings(t, "on the majority side", "")
-			if got := other.Suspects(time.Now()); len(got) != 1 {
-				t.Errorf("%v has suspects %v, want one", other.addr, got)
-			}
 		}
 		a.Find(b.id, time.Now())
 		for range 15 { // as the agent does while requests pass

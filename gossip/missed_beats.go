@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"net/netip"
 	"time"
 
 	"backhand/gossip/node"
@@ -32,19 +31,4 @@ func (t *Table) countIfAllQuiet(now time.Time) (count int, last time.Time) {
 		}
 	}
 	return count, last
-}
-
-// Suspects returns the addresses of the peers that have missed their last two beats on all paths,
-// without having left. Each may be dead, or may only have lost its beats. The caller can contact
-// them, and keep those that answer in use (node.Node.Kept).
-func (g *Gossiper) Suspects(now time.Time) map[node.ID]netip.AddrPort {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	all := map[node.ID]netip.AddrPort{}
-	for id, e := range g.table.nodes {
-		if e.isQuiet(now) {
-			all[id] = e.addr
-		}
-	}
-	return all
 }

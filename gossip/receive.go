@@ -228,7 +228,7 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 	}
 }
 
-// handleClone reports another agent with our ID. Older peers accept only the higher boot number.
+// handleClone reports another agent with our ID.
 func (r *receiver) handleClone(from netip.Addr) {
 	g := r.g
 	g.counters.clones.Add(1)
@@ -239,7 +239,6 @@ func (r *receiver) handleClone(from netip.Addr) {
 	if !g.cloneLogThrottle.allow(time.Since(g.start)) {
 		return
 	}
-	g.raiseBoot(r.beat.Node.Boot)
 	g.cfg.Log.Error("another agent has this node's id; if state_dir was copied, "+
 		"remove it on one of the two hosts",
 		"id", g.cfg.ID.String(), "our_address", ours.String(), "their_address", r.beat.Node.Addr.String(),

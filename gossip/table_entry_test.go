@@ -331,7 +331,7 @@ func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 		table.Observe(b, senderAddr, start)
 	}
 	_, o := table.Survey(start, Focus{})
-	if o.Counted != FocusFrom || o.Uncounted != 3 || o.Traffic["web"].Requests != 2*FocusFrom {
-		t.Errorf("got %d counted, %d uncounted, %v requests per second; want FocusFrom, 3, 2*FocusFrom", o.Counted, o.Uncounted, o.Traffic["web"].Requests)
+	if o.Counted != FocusFrom || o.Traffic["web"].Requests != 2*FocusFrom {
+		t.Errorf("got %d counted, %v requests per second; want FocusFrom, 2*FocusFrom", o.Counted, o.Traffic["web"].Requests)
 	}
 }

@@ -99,3 +99,5 @@ func (k *testSigner) signature(c Claim) string { return string(k.sign(nil, &c)) 
 type freshSigner struct{ *testSigner }
 
 func (k freshSigner) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }
+
+func (*testSigner) Newer(string, *Claim) bool { return false }

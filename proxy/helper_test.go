@@ -437,3 +437,14 @@ func echoedHeader(text, name string) []string {
 	}
 	return out
 }
+
+// Clone returns a copy that stays valid after Config.Done returns.
+func (o *Outcome) Clone() *Outcome {
+	c := *o
+	c.Faults = slices.Clone(o.Faults)
+	c.TraceID = strings.Clone(o.TraceID)
+	for _, s := range []*string{&c.Method, &c.Target, &c.Proto, &c.Host, &c.Referer, &c.UserAgent, &c.ID} {
+		*s = strings.Clone(*s)
+	}
+	return &c
+}

@@ -18,10 +18,6 @@ type Proof interface {
 	// Check verifies a signature, which is untrusted input of at most 128 bytes. line is "" if
 	// there was none, which is an error only if signatures are required.
 	Check(line string, c *Claim) error
-}
-
-// Newer is an optional interface of a [Proof].
-type Newer interface {
 	// Newer reports whether line is a valid signature made after the sender's last received beat.
 	// That shows that the sender is alive even if its beats are lost.
 	Newer(line string, c *Claim) bool
@@ -79,8 +75,7 @@ func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
 var proofHeaderName = []byte(hop.HeaderProof)
 
 // prepareHopHeaders adds the load to a response over a hop, and signs it and any refusal. The
-// refusal of an untrusted hop is signed too, because fronts up to 1.8 would otherwise relay it
-// instead of trying another member.
+// refusal of an untrusted hop is signed too, or else the front would report a missing signature.
 func (x *exchange) prepareHopHeaders(refused string) {
 	x.addLoadHeader()
 	if x.h.cfg.Proof == nil || (x.hop == nil && refused == "") {
@@ -100,13 +95,12 @@ func (x *exchange) prepareHopHeaders(refused string) {
 
 // provesSenderAlive reports whether err is only about missing beats, and the signature is newer.
 func (x *exchange) provesSenderAlive(err error) bool {
-	newer, ok := x.h.cfg.Proof.(Newer)
-	if _, silent := errors.AsType[*silentSenderError](err); !ok || !silent {
+	if _, silent := errors.AsType[*silentSenderError](err); x.h.cfg.Proof == nil || !silent {
 		return false
 	}
 	line, one := headers.AtMostOne(&x.req.Section, h1.BackhandProof)
 	c, wellFormed := x.hopClaim()
-	return one && wellFormed && len(line) <= hop.MaxProofLen && newer.Newer(headers.UnsafeString(line), c)
+	return one && wellFormed && len(line) <= hop.MaxProofLen && x.h.cfg.Proof.Newer(headers.UnsafeString(line), c)
 }
 
 // verifyHopProof verifies the signature of the hop and its limit, if keys are configured. It covers

@@ -43,17 +43,12 @@ func (x *exchange) excuseIdleStream(err error) error {
 	if failure.ReasonOf(err) != failure.IncompleteResponse {
 		return err
 	}
-	limit := x.site.ResponseIdle
-	if x.at.toAgent {
-		// An agent before 1.6 only closes the connection. It may have our setting or the default.
-		limit = min(limit, DefaultResponseIdle) / 10 * 9
-	}
 	switch {
 	case x.at.isIdleEventStream && x.h.releaseObserver.Load() != nil:
 		return errStreamDeployed
 	case x.at.toAgent && string(x.at.conn.Data()) == hop.IdleTrailer:
 		return errStreamIdleAtMember
-	case x.updateNow().Sub(x.timeouts.phaseStart) >= limit:
+	case x.updateNow().Sub(x.timeouts.phaseStart) >= x.site.ResponseIdle:
 		return errStreamIdle
 	}
 	return err

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -96,17 +94,6 @@ type Outcome struct {
 	Faults []Fault
 	// TraceID is the trace ID in hexadecimal, also if it is not sampled; "" without Site.Tracing.
 	TraceID string
-}
-
-// Clone returns a copy that stays valid after Config.Done returns.
-func (o *Outcome) Clone() *Outcome {
-	c := *o
-	c.Faults = slices.Clone(o.Faults)
-	c.TraceID = strings.Clone(o.TraceID)
-	for _, s := range []*string{&c.Method, &c.Target, &c.Proto, &c.Host, &c.Referer, &c.UserAgent, &c.ID} {
-		*s = strings.Clone(*s)
-	}
-	return &c
 }
 
 // StatusClientGone (499, as in nginx) is the status logged for a client that disconnected before

@@ -238,7 +238,7 @@ func (x *exchange) requestedHost() string {
 	return headers.UnsafeString(x.req.Value(h1.XForwardedHost))
 }
 
-// sendsVia reports whether Via lists agents. Older releases need that to detect loops.
+// sendsVia reports whether Via lists agents. A member may have to pass that on.
 func (x *exchange) sendsVia(at *attempt) bool { return at.toAgent || x.site.Via }
 
 // appendLoopHeaders appends CDN-Loop and Via. The Forwarded header has been written already.

@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"encoding/binary"
 	"math"
 	"net/http"
 	"slices"
@@ -54,29 +53,6 @@ type clientCounters struct {
 	unimplemented   atomic.Uint64 // responses with 501, which are not in errors
 	abandoned       atomic.Uint64
 	lastError       atomic.Pointer[errorSource]
-
-	// See node.Traffic.FailedClients. clientSamples.mu guards the bits of the previous rateWindow.
-	failedClients        atomic.Uint64
-	earlierFailedClients uint64
-}
-
-// homePageBit stands for all visitors. Agents of 1.7 count the bits, so they must not change.
-const homePageBit = 63
-
-func (c *clientCounters) recordFailedClient(o *Observation) {
-	if !o.Client.IsValid() {
-		return
-	}
-	addr := o.Client.As16()
-	key := binary.BigEndian.Uint64(addr[:8]) // an IPv6 client has a whole network
-	if o.Client.Unmap().Is4() {
-		key = binary.BigEndian.Uint64(addr[8:])
-	}
-	bits := uint64(1) << (node.Mix(key) % homePageBit)
-	if o.Path == "/" {
-		bits |= 1 << homePageBit
-	}
-	c.failedClients.Or(bits)
 }
 
 type errorSource struct {
@@ -99,12 +75,10 @@ func (c *clientCounters) observe(o *Observation) {
 	}
 	if o.Status < 500 && o.Reason != reasonAborted {
 		if o.Abandoned {
-			c.recordFailedClient(o)
 			c.abandoned.Add(1)
 		}
 		return
 	}
-	c.recordFailedClient(o)
 	if o.Status == http.StatusNotImplemented && o.Reason != reasonAborted {
 		c.unimplemented.Add(1)
 		return
@@ -144,9 +118,8 @@ func (c *clientCounters) totals() clientTotals {
 
 // clientSamples holds the totals of the last few seconds, oldest first.
 type clientSamples struct {
-	mu           sync.Mutex
-	list         []clientSample
-	clientsSince time.Time // see clientCounters.failedClients
+	mu   sync.Mutex
+	list []clientSample
 }
 
 type clientSample struct {
@@ -177,15 +150,8 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 	defer m.clientSamples.mu.Unlock()
 	routes := *m.requestMetrics.routes.Load()
 	sample := clientSample{at: now, routes: make(map[*routeMetrics]clientTotals, len(routes))}
-	endsWindow := now.Sub(m.clientSamples.clientsSince) >= rateWindow
-	if endsWindow {
-		m.clientSamples.clientsSince = now
-	}
 	for _, r := range routes {
 		sample.routes[r] = r.clients.totals()
-		if endsWindow {
-			r.clients.earlierFailedClients = r.clients.failedClients.Swap(0)
-		}
 	}
 	baseline := m.clientSamples.recordAndGetBaseline(sample)
 	var all []node.Traffic
@@ -201,9 +167,6 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 		}
 		t := &all[farmIndex[key.farm]]
 		addTraffic(t, &current, &previous, r.clients.lastError.Load())
-		if t.Errors > 0 || t.Abandoned > 0 {
-			t.FailedClients |= r.clients.failedClients.Load() | r.clients.earlierFailedClients
-		}
 	}
 	slices.SortFunc(all, func(a, b node.Traffic) int {
 		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Abandoned, a.Abandoned),

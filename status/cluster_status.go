@@ -27,7 +27,6 @@ type clusterStatus struct {
 	requestRate, errorRate float64   // per second, across all farms; requests include maintenance pages
 	abandonedRate          float64   // likewise
 	activeFronts           int       // load balancers with recent requests
-	uncountedNodes         nodeGroup // nodes too old to report their traffic
 
 	maintenance       farmStatus // only the traffic; its errorsByMember has the names of routes
 	maintenanceFronts []string
@@ -146,7 +145,7 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 		return farms.getOrAdd(s, name)
 	}
 	if o := s.Others; o != nil {
-		cs.activeFronts, cs.uncountedNodes.count = o.Counted, o.Uncounted
+		cs.activeFronts = o.Counted
 		for name, sum := range o.Traffic {
 			farmNamed(name).traffic = *sum
 		}
@@ -156,9 +155,6 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 		switch {
 		case !self && (n.Kept || n.IsSilent(cs.snapshotClock)):
 			continue
-		case !self && n.Uncounted() && n.State != node.Leaving:
-			cs.uncountedNodes.count++
-			cs.uncountedNodes.names = append(cs.uncountedNodes.names, n.Name)
 		case len(n.Traffic) > 0:
 			cs.activeFronts++
 		}

@@ -28,9 +28,6 @@ type Finding struct {
 	Urgent bool `json:"urgent,omitempty"`
 }
 
-// FindingMap is the kind of the finding that the status page is reachable only from its own host.
-const FindingMap = "map"
-
 func newFinding(f Finding) Finding {
 	f.Kind = sanitize(f.Kind)
 	f.Text = sanitize(f.Text)

@@ -16,6 +16,7 @@ import (
 func (s *simCluster) setHost(name string, load, cpu float64) *simCluster {
 	stats := &s.node(name).Stats
 	stats.Load1, stats.CPUIdle = load, 1-cpu
+	stats.Use = node.HostUse{Cores: float64(stats.CPUs), CPU: cpu}
 	return s
 }
 
@@ -63,16 +64,15 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 		{name: "a job on one of the CPUs", load: 2, cpu: 0.5},
 		{"requests that fill the CPUs", 6, 1, func(s *simCluster, n *node.Node) { s.setRates(n.Name, 80, 0) }, false},
 		{"quick requests in a container with a quarter of a CPU", 1, 0.8, func(s *simCluster, n *node.Node) {
-			n.Stats.CPUs, n.Services[0].Average = 1, 0.2
+			n.Stats.Use.Cores, n.Services[0].Average = 0.25, 0.2
 		}, false},
-		{"a batch job on the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.2 }, true},
-		{"a batch job for which requests wait", 6, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.75 }, true},
-		{"requests that fill the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.CPUs, n.Services[0].Average = 1, 0.95 }, false},
+		{"a batch job on the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.Use.Cores, n.Services[0].Average = 1, 0.2 }, true},
+		{"a batch job for which requests wait", 6, 1, func(s *simCluster, n *node.Node) { n.Stats.Use.Cores, n.Services[0].Average = 1, 0.75 }, true},
+		{"requests that fill the only CPU", 2, 1, func(s *simCluster, n *node.Node) { n.Stats.Use.Cores, n.Services[0].Average = 1, 0.95 }, false},
 		{"requests for a second farm", 6, 1, func(_ *simCluster, n *node.Node) {
 			n.Services = append(n.Services, node.Service{Farm: "api", Ready: true, Slots: 4, Average: 3})
 		}, false},
 		{"WebSockets", 4, 1, func(_ *simCluster, n *node.Node) { n.Services[0].Streams = 900 }, false},
-		{"its own clients", 4, 1, func(s *simCluster, n *node.Node) { s.setTraffic(n.Name, "web", 3000, 0, time.Millisecond) }, false},
 		{"an announcing agent that only other fronts use", 4, 1, func(s *simCluster, n *node.Node) {
 			n.Direct, n.Services[0].InFlight, s.node("lb").Traffic = true, 0, nil
 			s.setTraffic(s.addNode("lb2").Name, "web", 60, 0, 200*time.Millisecond)

@@ -31,7 +31,6 @@ type Info struct {
 	Unauthenticated bool
 	Keys            *Keys     // nil if the agent has no keys
 	Findings        []Finding // problems detected at run time
-	FindingKinds    []string  // extra kinds that an embedding program reports, for metrics
 
 	Faults []FaultCount // malformed responses from members; see [Metrics.Faults]
 

@@ -42,7 +42,6 @@ func keyRotationCluster() (*node.Snapshot, Info) {
 		Kind: "outage", Since: now.Add(-3 * time.Minute),
 		Text: "cannot send beats on eth0: network is unreachable; bring the interface up", Remedy: "bring the interface up",
 	}}
-	info.FindingKinds = []string{"outage", "igmp"}
 	return snapshot(node.NewLiveSet(), []*node.Node{
 		withKeys(healthyNode(1, "balancer"), 1, 1), // this agent's own beat predates its key change
 		withKeys(healthyNode(2, "www1", "web"), 2, 1, 2), withKeys(healthyNode(3, "www2", "web"), 1, 1, 2), withKeys(healthyNode(4, "www3", "web"), 1, 1, 3),

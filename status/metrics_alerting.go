@@ -11,7 +11,7 @@ import (
 type alertingMetrics struct {
 	descs []*prometheus.Desc
 
-	verdictLevel, fronts, uncountedNodes, certStart, certExpiry, certFailing         *prometheus.Desc
+	verdictLevel, fronts, certStart, certExpiry, certFailing         *prometheus.Desc
 	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
 	abandoned, outOfServiceSince, memberFailing, dnsPublished, dnsSilent             *prometheus.Desc
 }
@@ -28,8 +28,6 @@ func newAlertingMetrics() *alertingMetrics {
 	u.fronts = d("backhand_fronts",
 		"Load balancers that had client requests in the last 10 s and are counted in the "+
 			"farm metrics.")
-	u.uncountedNodes = d("backhand_nodes_uncounted",
-		"Live nodes whose agents are too old to report their client traffic.")
 	u.certStart = d("backhand_certificate_start_timestamp_seconds",
 		"Start of the validity of a certificate on this agent, as a Unix timestamp.", "names")
 	u.certExpiry = d("backhand_certificate_end_timestamp_seconds",
@@ -75,7 +73,6 @@ func newAlertingMetrics() *alertingMetrics {
 func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	e.gauge(u.verdictLevel, float64(cs.verdict(cs.causes()).Level))
 	e.gauge(u.fronts, float64(cs.activeFronts))
-	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
 	u.collectCertificates(e, cs.info.Certificates)
 	for _, a := range newDNSAddresses(cs.info.DNSAddresses) {
 		if (a.Host != "" && a.State == "") || a.Silent {

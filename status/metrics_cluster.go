@@ -282,9 +282,6 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 			e.gauge(c.finding, 0, kind.Name)
 		}
 	}
-	for _, kind := range info.FindingKinds {
-		e.gauge(c.finding, 0, sanitize(kind))
-	}
 	e.counter(c.beatsSent, info.Beats.Sent)
 	e.counter(c.beatsReceived, info.Beats.Received)
 	for _, r := range info.Beats.Rejected {

@@ -12,7 +12,7 @@ import (
 // pageOptions selects what the page shows. All options are query parameters, so they work without
 // JavaScript and links can be shared.
 type pageOptions struct {
-	Layout          string    // "table", or "tiles" for the map with a single host's routes
+	Layout          string    // "table", or "map" for the map with a single host's routes
 	Sort            string    // column key; a "-" prefix reverses the order
 	TablePage       string    // 1-based
 	ConditionFilter Condition // empty shows all
@@ -52,7 +52,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 	if c.Layout != "table" {
 		c.Sort, c.TablePage = "", ""
 	}
-	if c.Layout != "table" && c.Layout != "tiles" {
+	if c.Layout != "table" && c.Layout != "map" {
 		c.Layout = ""
 	}
 	if !slices.Contains(allConditions(), c.ConditionFilter) {
@@ -97,7 +97,7 @@ func (c pageOptions) LinkWith(name, value string) string {
 // all requests.
 func (c pageOptions) FlowLink(kind, name string) string {
 	if c.IsTable() {
-		c.Layout, c.Sort, c.TablePage = "tiles", "", ""
+		c.Layout, c.Sort, c.TablePage = "map", "", ""
 	}
 	c.Farm, c.Route = "", ""
 	return c.LinkWith(kind, name)

@@ -15,7 +15,6 @@ type problem struct {
 // problems groups the verdict's causes, worst first. Each finding has its own advice.
 func (v *View) problems() (all []problem) {
 	for _, c := range v.Verdict.Causes {
-		c.Headline = cmp.Or(c.Headline, c.Text) // an agent before 1.10 has made the view
 		i := slices.IndexFunc(all, func(p problem) bool { return p.Headline == c.Headline && c.Finding == "" })
 		if i < 0 {
 			i, all = len(all), append(all, problem{Cause: c})

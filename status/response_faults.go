@@ -43,9 +43,6 @@ const (
 // faultFindingTTL is how long a finding remains after a member's last fault.
 const faultFindingTTL = time.Hour
 
-// FindingAnswers is the kind of findings about malformed responses.
-const FindingAnswers = "answers"
-
 // faultCollector counts malformed responses. Requests without faults never take its lock.
 type faultCollector struct {
 	now  func() time.Time

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/finding"
 )
 
 func bareLFFault(member string, refused bool) Fault {
@@ -60,7 +62,7 @@ func TestResponseFaultsBecomeFindings(t *testing.T) {
 		{"app03", "farm web", "content_length_repeated 7", "last at /d", "502", "fix"},
 	} {
 		for _, w := range words {
-			if f := v.Findings[i]; f.Kind != FindingAnswers || !strings.Contains(f.Text, w) {
+			if f := v.Findings[i]; f.Kind != finding.Answers.Name || !strings.Contains(f.Text, w) {
 				t.Errorf("%s: no %q in %q", f.Kind, w, f.Text)
 			}
 		}

@@ -47,7 +47,7 @@ func TestPageOfASingleHostBeginsWithItsSites(t *testing.T) {
 		hosts    int
 		layout   string
 		hasSites bool
-	}{{1, "", true}, {1, "tiles", false}, {2, "", false}} {
+	}{{1, "", true}, {1, "map", false}, {2, "", false}} {
 		view := &cachedView{View: NewView(snapshot(node.NewLiveSet(), nodes[:tc.hosts]), info, now)}
 		html, err := page{cachedView: view, Options: parsePageOptions(url.Values{"as": {tc.layout}})}.render(templates)
 		has := func(text string) bool { return bytes.Contains(html, []byte(text)) }

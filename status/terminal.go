@@ -291,11 +291,8 @@ func (b Beats) rejectedText() string {
 	return text.String()
 }
 
-// writeVerdict writes the verdict and its causes. Views from older agents have none.
+// writeVerdict writes the verdict and its causes.
 func (v *View) writeVerdict(b *bufio.Writer, width int) {
-	if v.Verdict.Text == "" {
-		return
-	}
 	writeWrapped(b, sanitize(v.Verdict.Text), width)
 	for i, p := range v.problems() {
 		switch advice := p.adviceText(); {
@@ -325,9 +322,6 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	requests := formatRate(v.Rate) + " requests/s at " + pluralize(v.Fronts, "load balancer")
 	if v.Fronts == 0 { // it counts only load balancers that have traffic
 		requests = "No recent requests"
-		if len(v.Uncounted) > 0 {
-			requests += " counted"
-		}
 	}
 	writeWrapped(b, requests+", "+errors, width)
 	fmt.Fprintln(b)

@@ -244,8 +244,6 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 		v.Level, v.Text = causes[0].Level, causes[0].Headline
 	case len(cs.farms) == 0 && len(cs.info.Routes) == 0:
 		v.Level, v.Text = LevelLook, "No farms yet"
-	case cs.uncountedNodes.count > 0:
-		v.Text = "Healthy, but some traffic is not counted"
 	}
 	if v.Level == cs.history.level {
 		v.Since = cmp.Or(cs.history.levelSince, cs.now)
@@ -443,7 +441,7 @@ func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited ti
 		return "clients give up waiting for a response", median.Truncate(time.Second)
 	case f.traffic.Hanging > criticalErrorRatio*f.traffic.Requests*rateWindow.Seconds():
 		return "clients wait far longer than usual for pages", pagePatience
-	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
+	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold &&
 		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate:
 		return "all slots are in use", rateWindow
 	}

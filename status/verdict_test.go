@@ -89,7 +89,6 @@ func TestVerdict(t *testing.T) {
 		{"agent receives no beats", func(s *simCluster) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 Visitors may be affected: lb receives no beats | : all fell silent"},
-		{"an old agent does not count traffic", func(s *simCluster) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newSimCluster(3).advance(150)

@@ -48,8 +48,6 @@ type View struct {
 	Rate          float64       `json:"requests_per_second"`
 	Errors        float64       `json:"errors_per_second"`
 	Fronts        int           `json:"fronts"`    // nodes with recent client requests
-	Uncounted     []string      `json:"uncounted"` // nodes too old to report their traffic
-	MoreUncounted int           `json:"uncounted_omitted,omitempty"`
 	AllFarms      []FarmFigures `json:"all_farms"` // sorted by name
 	Outlook       []Finding     `json:"outlook"`   // risks that are not yet problems
 	Events        []Event       `json:"events"`    // newest first

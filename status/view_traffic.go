@@ -43,7 +43,6 @@ type Failure struct {
 	Text string    `json:"text"`
 }
 
-const maxUncountedNames = 64
 
 // fillView adds the rows, traffic, verdict and events to v, whose Routes must be set already.
 func (cs *clusterStatus) fillView(v *View) {
@@ -54,8 +53,6 @@ func (cs *clusterStatus) fillView(v *View) {
 	v.Rate = cs.requestRate
 	v.Errors = cs.errorRate
 	v.Fronts = cs.activeFronts
-	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
-	v.MoreUncounted = cs.uncountedNodes.count - len(v.Uncounted)
 	v.Abandoned = cs.abandonedRate
 	if !cs.hasFailedRequests() {
 		v.ErrorFree = toWallClock(cmp.Or(history.lastErrorAt, history.firstSampleAt), cs.now)
@@ -136,10 +133,6 @@ func (cs *clusterStatus) riskFindings() []Finding {
 				f.name, formatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
-	}
-	if cs.uncountedNodes.count > 0 {
-		add(finding.Uncounted, LevelWell, "request, error and latency totals omit "+cs.uncountedNodes.String()+
-			", where the agent is too old to report its traffic", "upgrade backhand there")
 	}
 	return out
 }

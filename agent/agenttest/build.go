@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -83,56 +84,53 @@ func buildDir() (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// Released is the commit of release 1.0, the oldest that newer agents must work with in a cluster.
-const Released = "c1fec99"
+// A cluster upgrades from the previous release, and can go back to it.
+const PreviousVersion, previousCommit = "1.10.0", "55cb99de"
 
-// releaseCommits maps the releases that tests build to their commits.
-var releaseCommits = map[string]string{
-	"1.0": Released, "1.1": "3817d67", "1.2": "f3a0823", "1.3": "8c3fa37", "1.4": "f3ca304", "1.5": "7e7fe57",
-	"1.6": "8004ac37", "1.7": "badb5c16", "1.8": "364d382c", "1.9": "96b3bc6e", "1.10": "55cb99de",
-}
-
-// ExtractRelease writes the source of a release, such as "1.2", to a temporary directory and
-// returns its path.
-func ExtractRelease(t testing.TB, version string) string {
+// ExtractPrevious writes the source of the previous release to a temporary directory, and returns
+// its path.
+func ExtractPrevious(t testing.TB) string {
 	t.Helper()
-	commit, ok := releaseCommits[version]
-	if !ok {
-		t.Fatalf("unknown release %q", version)
-	}
 	root, err := moduleRoot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tree, archive := t.TempDir(), filepath.Join(t.TempDir(), "release.tar")
 	for _, cmd := range []*exec.Cmd{
-		exec.Command("git", "-C", root, "-c", "safe.directory=*", "archive", "-o", archive, commit),
+		exec.Command("git", "-C", root, "-c", "safe.directory=*", "archive", "-o", archive, previousCommit),
 		exec.Command("tar", "-x", "-C", tree, "-f", archive),
 	} {
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("extract release %s: %v (a shallow clone needs git fetch --unshallow):\n%s", version, err, out)
+			t.Fatalf("extract release %s: %v (a shallow clone needs git fetch --unshallow):\n%s", PreviousVersion, err, out)
 		}
 	}
 	return tree
 }
 
-// BuildReleased returns the path of the binary of release 1.0. It is built once and cached next to
-// the binary of [BuildAgent].
-func BuildReleased(t testing.TB) string {
+// previousBuildMu keeps parallel tests from compiling the same release.
+var previousBuildMu sync.Mutex
+
+// BuildPrevious returns the path of the previous release's binary. It is built once and kept in the
+// user's cache directory, so tests must not modify it.
+func BuildPrevious(t testing.TB) string {
 	t.Helper()
-	dir, err := buildDir()
+	previousBuildMu.Lock()
+	defer previousBuildMu.Unlock()
+	cache, err := os.UserCacheDir()
 	if err != nil {
-		dir = t.TempDir()
+		cache = t.TempDir()
 	}
-	path := filepath.Join(dir, "backhand-"+Released)
+	path := filepath.Join(cache, "backhand-test", PreviousVersion+"-"+runtime.Version(), "backhand")
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
-	partial := path + ".new" // renamed when complete
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", partial, "./cmd/backhand")
-	cmd.Dir, cmd.Env = ExtractRelease(t, "1.0"), append(os.Environ(), "CGO_ENABLED=0")
+	// The build has the settings of BuildAgent, so that it reuses the compiled dependencies. The
+	// rename hides a partial file from other processes.
+	partial := fmt.Sprint(path, ".", os.Getpid())
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", "-o", partial, "./cmd/backhand")
+	cmd.Dir, cmd.Env = ExtractPrevious(t), append([]string{"CGO_ENABLED=0"}, os.Environ()...)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build release 1.0: %v:\n%s", err, out)
+		t.Fatalf("build release %s: %v:\n%s", PreviousVersion, err, out)
 	}
 	if err := os.Rename(partial, path); err != nil {
 		t.Fatal(err)

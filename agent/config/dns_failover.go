@@ -97,12 +97,9 @@ func (p *parser) readFailoverHosts(s *section) map[string][]netip.Addr {
 	for _, name := range s.Keys() {
 		key := s.FullKey(name)
 		switch {
-		case slices.Contains([]string{"provider", "key_name", "key_algorithm", "key_file", "hook", "ttl"}, name):
+		case slices.Contains([]string{"provider", "key_name", "key_algorithm", "key_file", "hook", "ttl", "resolvers", "server"}, name):
 			p.Errorf(s.LineOf(name), "%s is in the list of hosts: move the settings above [dns_failover.hosts]", name)
 			continue
-		case name == "resolvers" || name == "server": // these were valid names of hosts in release 1.5
-			p.Warnf(s.LineOf(name), "%s is in the list of hosts: move the setting above "+
-				"[dns_failover.hosts], or give the host another name", name)
 		case s.IsEmptyList(name):
 			p.Errorf(s.LineOf(name), "%s is empty: use the host's public address, such as %s", key, example)
 		}

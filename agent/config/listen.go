@@ -386,17 +386,16 @@ func (p *parser) readClientCAs(s *section, file string) *x509.CertPool {
 	return p.readCAFile(s, "client_ca", file)
 }
 
-// readMinTLS accepts forms such as 1.3, "1.3", "TLSv1.3" and "VersionTLS13".
 func (p *parser) readMinTLS(s *section) uint16 {
 	s.SetDefault("min_tls", "1.2")
 	v := s.Get("min_tls")
 	if v == nil {
 		return 0
 	}
-	switch strings.NewReplacer("version", "", "tls", "", "v", "", ".", "", "_", "", " ", "").Replace(strings.ToLower(fmt.Sprint(v.Raw))) {
-	case "12":
+	switch fmt.Sprint(v.Raw) {
+	case "1.2":
 		return tls.VersionTLS12
-	case "13":
+	case "1.3":
 		return tls.VersionTLS13
 	}
 	p.Errorf(s.LineOf("min_tls"),

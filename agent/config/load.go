@@ -15,11 +15,6 @@ import (
 // MaxFileSize is the maximum size in bytes of a configuration file with all files that it includes.
 const MaxFileSize = 16 << 20
 
-// MaxSize was the maximum size of a configuration file.
-//
-// Deprecated: Use [MaxFileSize].
-const MaxSize = 256 << 10
-
 // Option changes how a configuration is validated.
 type Option func(*parser)
 

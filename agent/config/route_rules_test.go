@@ -38,7 +38,6 @@ func TestRuleSyntaxVariants(t *testing.T) {
 		"request_headers = { '+A' = ['1', 2], A = true }":    "{Name:A Value:true Add:false Regex:} {Name:A Value:1 Add:true Regex:} {Name:A Value:2 Add:true Regex:}",
 		"[route.response_headers]\nA = '''\n a;\r\n  b\n'''": "Value:a; b Add",
 		"answer = 403" + tlsListener + "min_tls = 1.3":       "TLS 304 at 8443",
-		"answer = 403" + tlsListener + "min_tls = 'TLSv1.3'": "TLS 304 at 8443",
 	} {
 		c, err := parseWithRoute(t, text)
 		if err != nil {

@@ -29,12 +29,6 @@ type host struct {
 	err       error // why the agent failed
 }
 
-// networkedSampler gives an agent its network: agent.New uses a sampler that is also a network.
-type networkedSampler struct {
-	*fakeOrigin
-	hostnet.Network
-}
-
 func hostIP(i int) string { return "127.0.0." + strconv.Itoa(i+1) }
 
 // startedHosts returns the hosts whose agents have been started.
@@ -81,7 +75,7 @@ func (c *cluster) newAgent(h *host) (_ *agent.Agent, err error) {
 		network.Network = h.network
 		opt.Log = slog.New(crashableLog{opt.Log.Handler(), h.network})
 	}
-	opt.Sampler = networkedSampler{h.origin, network}
+	opt.Sampler, opt.Network = h.origin, network
 	cfg, err := opt.Load()
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 )
 
 // fakeOrigin is a simulated web server with fixed service times and a few worker slots. It also
@@ -149,3 +150,6 @@ func (t *fakeOrigin) Sample(now time.Time) (node.Stats, error) {
 		MemTotal: originMemory, MemAvailable: originMemory - uint64(min(t.inFlight, 64))*memoryPerRequest,
 	}, nil
 }
+
+// Distortion implements [sampler.Sampler].
+func (*fakeOrigin) Distortion() sampler.Distortion { return sampler.Distortion{} }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"os/user"
@@ -156,9 +155,6 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 		Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(),
 		Force: name == "" || c.Bool("force"), OnlyIfSole: !c.Bool("force"),
 	})
-	if errors.Is(err, errors.ErrUnsupported) && name == "" && !c.Bool("wait") {
-		return s, a.Do(c.Context, action) // the running agent is older than this binary
-	}
 	for _, farm := range s.LastOf {
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
 			"now\n", node.Printable(farm))
@@ -281,10 +277,6 @@ const healthyIntervals = 3
 
 // waitUntilHealthy polls until the node is up and its origins have been healthy for a while.
 func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
-	if s.Interval == 0 {
-		return fmt.Errorf("%s is undrained, but --wait is not possible: the running agent is older "+
-			"than this binary", s.Name)
-	}
 	began, limit := time.Now(), c.Duration("timeout")
 	healthySince := began
 	lastReport := began

@@ -52,7 +52,7 @@ func runReload(c *cli.Context) error {
 		warnings = client.RouteWarnings(c.Context, cfg)
 	}
 	debug.FreeOSMemory()
-	cutOff, err := client.ReloadChecked(c.Context, c.Bool("yes"), c.Bool("strict"))
+	cutOff, err := client.Reload(c.Context, c.Bool("yes"), c.Bool("strict"))
 	if err != nil {
 		return err
 	}

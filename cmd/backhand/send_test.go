@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/gossip/sampler"
 )
 
 func TestParseStats(t *testing.T) {
@@ -268,3 +269,5 @@ func testPushUntilCanceled(t *testing.T, line, authorization string) {
 		t.Errorf("%q pushes nothing", line)
 	}
 }
+
+func (*steadySampler) Distortion() sampler.Distortion { return sampler.Distortion{} }

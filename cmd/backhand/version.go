@@ -10,7 +10,7 @@ import (
 )
 
 // release is the version of this source tree. contrib/package/build reads this line.
-const release = "1.10.0"
+const release = "2.0.0"
 
 // packaged is the version of a release package. contrib/package/build sets it with -ldflags -X.
 var packaged string

@@ -370,12 +370,6 @@ var (
 		Fix:           "Try them yourself, and add those that need no login to [`check_pages`](../failures.md#checked-pages).",
 		IsInformation: true,
 	})
-	Uncounted = declare(Kind{
-		Name:      "uncounted",
-		IsOutlook: true,
-		Meaning:   "Some agents are too old to report their traffic, so cluster totals omit it.",
-		Fix:       "Upgrade those agents.",
-	})
 	Upgrade = declare(Kind{
 		Name:    "upgrade",
 		Meaning: "`backhand upgrade` failed. The old process is still serving.",

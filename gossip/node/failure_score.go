@@ -202,14 +202,3 @@ func (l *Live) Failures(other *Live, since time.Time) (pages, excess int) {
 	}
 	return pages, excess
 }
-
-// MayHang reports whether a request is waiting too long in a class that the other member serves.
-func (l *Live) MayHang(other *Live, now time.Time) bool {
-	own, others := l.classes.Load(), other.classes.Load()
-	for c := Class(0); own != nil && others != nil && c < allPages; c++ {
-		if own[c].failures.isOverdue(now) && others[c].failures.isFlawless() {
-			return true
-		}
-	}
-	return false
-}

@@ -97,7 +97,7 @@ func (h *hostHistory) recordBeat(n *Node, open openRequests, period time.Duratio
 	if h.current != nil {
 		next.losses = h.current.losses
 	}
-	use := n.hostUse()
+	use := n.Stats.Use
 	wait := max(use.DiskWait, use.MemoryWait)
 	h.recordUnseenWork(open, max(use.CPU*use.Cores, wait), n.Heard)
 	for i, level := range [numLosses]float64{use.CPU, use.Stolen, wait} {
@@ -159,31 +159,10 @@ func (h *hostHistory) recordUnseenWork(open openRequests, busyCPUs float64, now 
 	h.open = open
 }
 
-// hostUse returns Stats.Use. For a node that announces none, it makes an estimate.
-func (n *Node) hostUse() HostUse {
-	// This is a generous estimate of an agent's CPU time for a client, with a TLS handshake.
-	const secondsPerClient = 0.001
-	if n.Stats.Use.Cores > 0 {
-		return n.Stats.Use
-	}
-	var clients TrafficSum
-	for i := range n.Traffic {
-		clients.Add(&n.Traffic[i])
-	}
-	use := HostUse{Cores: float64(max(n.Stats.CPUs, 1))}
-	// A single CPU may stand for a small quota, which short requests fill without ever overlapping.
-	const saturatedIdle = 0.05
-	mayBeQuota := use.Cores == 1 && n.Stats.CPUIdle > saturatedIdle
-	if n.Stats.CPUs > 0 && n.Stats.Stale == 0 && !mayBeQuota {
-		use.CPU = max(0, 1-n.Stats.CPUIdle-clients.Requests*secondsPerClient/use.Cores)
-	}
-	return use
-}
-
 // measureOtherWork sets the other work of each host, and of its members.
 func (s *Snapshot) measureOtherWork(live *LiveSet) {
 	for _, n := range s.Nodes {
-		if n.Untrusted || n.Kept || (n.ID != s.Self && n.IsSilent(s.Taken)) {
+		if n.Stats.Use.Cores == 0 || n.Untrusted || n.Kept || (n.ID != s.Self && n.IsSilent(s.Taken)) {
 			continue
 		}
 		h := live.host(n)

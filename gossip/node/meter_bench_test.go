@@ -11,7 +11,7 @@ func BenchmarkMeter(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			r := m.Begin(time.Now())
+			r := m.begin(time.Now())
 			r.End(time.Now(), Completed, time.Millisecond, true)
 		}
 	})
@@ -22,7 +22,7 @@ func BenchmarkMeterAlone(b *testing.B) {
 	m, now := NewMeter(4, start()), start()
 	b.ReportAllocs()
 	for b.Loop() {
-		r := m.Begin(now)
+		r := m.begin(now)
 		now = now.Add(20 * time.Microsecond)
 		r.End(now, Completed, 20*time.Microsecond, true)
 	}
@@ -35,7 +35,7 @@ func BenchmarkMeterLoad(b *testing.B) {
 	m.SetPrior(100)
 	b.ReportAllocs()
 	for b.Loop() {
-		r, ok := m.BeginWithin(now, 4)
+		r, ok := m.beginWithin(now, 4)
 		now = now.Add(20 * time.Microsecond)
 		if !ok || m.Load(now).Mu == 0 {
 			b.Fatal("the request was refused or Mu is 0")

@@ -8,7 +8,7 @@ import (
 
 // failRequest records a request that fails immediately.
 func failRequest(m *Meter, now time.Time) {
-	r := m.Begin(now)
+	r := m.begin(now)
 	r.End(now, Failed, 0, false)
 }
 
@@ -48,7 +48,7 @@ func TestErrorsAreNotInTheAverage(t *testing.T) {
 func TestOnlyFailuresCountAsLoadAfterEnd(t *testing.T) {
 	m := NewMeter(4, at(0))
 	for _, result := range []Result{Completed, GaveUp} {
-		r := m.Begin(at(0))
+		r := m.begin(at(0))
 		r.End(at(1), result, time.Second, true)
 	}
 	m.Refuse()
@@ -61,7 +61,7 @@ func TestLoadMatchesBeat(t *testing.T) {
 	m := NewMeter(4, at(0))
 	m.SetPrior(20)
 	end := recordRounds(m, 2, 0, 0.1, 50)
-	m.Begin(at(end))
+	m.begin(at(end))
 	failRequest(m, at(end))
 	now := at(end + 0.3)
 	got := m.Load(now)
@@ -89,13 +89,13 @@ func TestBeginWithinALimit(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(4, at(0))
 			for range row.inFlight {
-				m.Begin(at(0))
+				m.begin(at(0))
 			}
 			for range row.failed {
 				failRequest(m, at(0))
 			}
 			before := row.inFlight + row.failed
-			r, ok := m.BeginWithin(at(0), row.limit)
+			r, ok := m.beginWithin(at(0), row.limit)
 			want := before
 			if row.want {
 				want++
@@ -123,7 +123,7 @@ func TestPriorOfMu(t *testing.T) {
 		{"no prior and no samples", 0, func(*Meter) {}, 0, 0},
 		{"prior only", 20, func(*Meter) {}, 20, 20},
 		{"one long request is outweighed by the prior", 20, func(m *Meter) {
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 3 completions in 0.9 s, minus the decay
 		}, 3.3, 4},
 		{"many samples outweigh the prior", 20, func(m *Meter) { recordRounds(m, 4, 0, 0.5, 100) }, 2, 2.5},
@@ -133,7 +133,7 @@ func TestPriorOfMu(t *testing.T) {
 		}, 19.99, 20},
 		{"a stalled origin gets slower with each second", 20, func(m *Meter) {
 			for range 4 {
-				m.Begin(at(0))
+				m.begin(at(0))
 			}
 			m.Load(at(10)) // about 12 slot-seconds of decayed work outweigh the prior
 		}, 0.16, 0.19},

@@ -21,12 +21,12 @@ func readMeter(m *Meter, now time.Time) Service {
 
 func TestMeterCountsOnePeriod(t *testing.T) {
 	m := NewMeter(4, at(0))
-	first := m.Begin(at(0))
-	m.Begin(at(1))
+	first := m.begin(at(0))
+	m.begin(at(1))
 	first.End(at(2), Completed, 2*time.Second, false)
-	second := m.Begin(at(2))
+	second := m.begin(at(2))
 	second.End(at(3), Failed, time.Second, false)
-	third := m.Begin(at(3))
+	third := m.begin(at(3))
 	third.End(at(4), GaveUp, time.Second, false)
 	m.Refuse()
 	s := readMeter(m, at(4))
@@ -43,7 +43,7 @@ func TestMeterCountsOnePeriod(t *testing.T) {
 
 func TestMeterResetsEachPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
-	r := m.Begin(at(0))
+	r := m.begin(at(0))
 	r.End(at(1), Completed, time.Second, false)
 	m.Refuse()
 	readMeter(m, at(1))
@@ -55,7 +55,7 @@ func TestMeterResetsEachPeriod(t *testing.T) {
 
 func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
-	m.Begin(at(0))
+	m.begin(at(0))
 	if s := readMeter(m, at(0)); s.Arrivals != 0 || s.InFlight != 1 {
 		t.Errorf("empty period: got %v arrivals per second, %d in flight; want 0, 1", s.Arrivals, s.InFlight)
 	}
@@ -74,7 +74,7 @@ func recordRounds(m *Meter, n int, from, each float64, times int) float64 {
 	requests := make([]Metered, n)
 	for i := range times {
 		for r := range requests {
-			requests[r] = m.Begin(at(from + float64(i)*each))
+			requests[r] = m.begin(at(from + float64(i)*each))
 		}
 		for r := range requests {
 			requests[r].End(at(from+float64(i+1)*each), Completed, 0, false)
@@ -151,7 +151,7 @@ func TestMuOutlastsAnIdleDay(t *testing.T) {
 
 func TestServeTimeCoversOnlyHops(t *testing.T) {
 	m := NewMeter(1, at(0))
-	own := m.Begin(at(0))
+	own := m.begin(at(0))
 	own.End(at(0), Completed, time.Hour, false)
 	if s := readMeter(m, at(1)); s.Served != 0 || s.ServeTime != 0 {
 		t.Errorf("after a direct client request: got Served %d, ServeTime %v; want 0, 0", s.Served, s.ServeTime)
@@ -161,7 +161,7 @@ func TestServeTimeCoversOnlyHops(t *testing.T) {
 		if i == 0 {
 			took = time.Second
 		}
-		r := m.Begin(at(1))
+		r := m.begin(at(1))
 		r.End(at(1), Completed, took, true)
 		if s := readMeter(m, at(1)); i == 0 && s.ServeTime != time.Second {
 			t.Errorf("after the first request: got ServeTime %v, want 1s", s.ServeTime)
@@ -180,7 +180,7 @@ func TestMeterConcurrentUse(t *testing.T) {
 		wg.Go(func() {
 			for i := range 100 {
 				now := at(float64(i) / 100)
-				r := m.Begin(now)
+				r := m.begin(now)
 				m.Refuse()
 				r.Rest(now)
 				m.Load(now)
@@ -199,11 +199,11 @@ func TestMeterConcurrentUse(t *testing.T) {
 
 func TestMeterSetSlots(t *testing.T) {
 	m := NewMeter(1, at(0))
-	r := m.Begin(at(0))
+	r := m.begin(at(0))
 	for range 3 {
-		m.Begin(at(0))
+		m.begin(at(0))
 	}
-	m.SetSlots(2, at(2)) // one slot was busy for two seconds; from now on two are
+	m.Configure(MeterOptions{Slots: 2}, at(2)) // one slot was busy for two seconds; from now on two are
 	r.End(at(3), Completed, time.Second, false)
 	s := readMeter(m, at(3))
 	if s.Slots != 2 || s.InFlight != 3 {
@@ -215,4 +215,14 @@ func TestMeterSetSlots(t *testing.T) {
 	if s.Mu < 1/4. || s.Mu > 1/2. {
 		t.Errorf("Mu is %v, want 1/4 to 1/2", s.Mu)
 	}
+}
+
+func (m *Meter) beginWithin(now time.Time, limit float64) (r Metered, ok bool) {
+	ok = m.Admit(&r, now, Job{Limit: limit})
+	return
+}
+
+func (m *Meter) begin(now time.Time) (r Metered) {
+	m.Admit(&r, now, Job{Limit: math.Inf(1)})
+	return
 }

@@ -17,22 +17,22 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 		average  float64
 	}{
 		{"works for a second", func(m *Meter) {
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.End(at(1), Completed, time.Second, false)
 		}, 1, 0, 1},
 		{"waits for the client in the second half", func(m *Meter) {
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.Rest(at(0.5))
 			r.End(at(1), Completed, time.Second, false)
 		}, 2, 0, 0.5},
 		{"waits in the middle", func(m *Meter) {
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.Rest(at(0.25))
 			r.Work(at(0.75))
 			r.End(at(1), Completed, time.Second, false)
 		}, 2, 0, 0.5},
 		{"repeated calls are ignored", func(m *Meter) {
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.Work(at(0.1))
 			r.Rest(at(0.25))
 			r.Rest(at(0.5))
@@ -43,9 +43,9 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 			r.Rest(at(1))
 		}, 2, 0, 0.5},
 		{"another request waits forever", func(m *Meter) {
-			slow := m.Begin(at(0))
+			slow := m.begin(at(0))
 			slow.Rest(at(0))
-			r := m.Begin(at(0))
+			r := m.begin(at(0))
 			r.End(at(1), Completed, time.Second, false)
 		}, 1, 1, 1},
 		{"zero Metered value", func(m *Meter) {
@@ -76,7 +76,7 @@ func TestSlowReadersDoNotSlowTheOrigin(t *testing.T) {
 	for i := range 3000 { // each request works for 0.1 s in turn and then waits 0.9 s for its client
 		r := &readers[i%len(readers)]
 		r.End(at(end), Completed, time.Second, false)
-		*r = m.Begin(at(end))
+		*r = m.begin(at(end))
 		end += 0.1
 		r.Rest(at(end))
 	}
@@ -98,7 +98,7 @@ func TestMeteredNeverMiscounts(t *testing.T) {
 			"begin": func(rt *rapid.T) {
 				i := rapid.IntRange(0, 3).Draw(rt, "request")
 				if !working[i] && !resting[i] {
-					requests[i], working[i] = m.Begin(now), true
+					requests[i], working[i] = m.begin(now), true
 				}
 			},
 			"rest": func(rt *rapid.T) {

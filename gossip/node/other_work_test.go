@@ -108,8 +108,6 @@ func TestOtherWork(t *testing.T) {
 		{"an announcing agent behind another load balancer", HostUse{CPU: 1, DiskWait: 1}, func(l *hostLab, n *Node) {
 			n.Direct, l.front.Access = true, nil
 		}, 60, OtherWork{}},
-		{"a job at an older agent", HostUse{}, func(_ *hostLab, n *Node) { n.Stats = Stats{CPUs: 2} }, 2, OtherWork{1, "cpu", ""}},
-		{"an older agent with stale metrics", HostUse{}, func(_ *hostLab, n *Node) { n.Stats = Stats{CPUs: 2, Stale: time.Second} }, 60, OtherWork{}},
 		{"a node without metrics", HostUse{}, func(_ *hostLab, n *Node) { n.Stats = Stats{} }, 60, OtherWork{}},
 		{"Apache's heartbeat", HostUse{CPU: 1}, func(_ *hostLab, n *Node) { n.Untrusted = true }, 60, OtherWork{}},
 	} {

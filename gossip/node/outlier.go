@@ -101,13 +101,6 @@ func (h *outlierDetector) setBaseline(baseline StatusMix) {
 	h.rejected.setBaseline(baseline.Rejected)
 }
 
-// RecordResult is [Live.Record] for a page of an unknown class and duration.
-//
-// Deprecated: Use [Live.Record], with the request's class from [ClassOf].
-func (l *Live) RecordResult(now time.Time, r Result, pinned bool) {
-	l.Record(now, Sample{Class: allPages, Result: r, Pinned: pinned})
-}
-
 // RecentErrors is Pending without the errors that say nothing about the member: those before its
 // last success, and all of them while the rest of the farm fails too.
 func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
@@ -117,11 +110,6 @@ func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
 	}
 	return min(n, l.Pending(now, window))
 }
-
-// ProbeDue reports whether a demoted member was due for a probe request at the last snapshot.
-//
-// Deprecated: Use [Member.Penalty], which is not Failing while a probe request is due.
-func (l *Live) ProbeDue() bool { return l.probeDue.Load() }
 
 // StatusMix returns the member's own measurement if it announces one, and otherwise this agent's.
 func (m *Member) StatusMix() StatusMix {

@@ -122,7 +122,6 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 	for _, m := range members {
 		m.Live.times.decay(keepPages)
 		m.Live.health.setBaseline(f.mix)
-		m.Live.probeDue.Store(false)
 		for c := Class(0); m.reportedSlowness(f) > slowTolerance && c < allPages; c++ {
 			f.setSlowness(m, c, m.reportedSlowness(f))
 		}
@@ -300,6 +299,5 @@ func (m *Member) avoid(c Class, down bool, skips uint32) {
 func (f *Farm) demote(m *Member, c Class) {
 	v := m.rating(c)
 	v.Failing = true
-	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= v.errorSkips)
 	m.Demoted = cmp.Or(m.Live.demotedAt, f.history.comparedAt)
 }

@@ -107,7 +107,7 @@ func TestDemotion(t *testing.T) {
 					result = tc.result
 				}
 				m.Live.Start()
-				m.Live.RecordResult(at(0), result, tc.pinned)
+				m.Live.Record(at(0), Sample{Class: allPages, Result: result, Pinned: tc.pinned})
 			}
 		}
 		f.advance(0)
@@ -178,7 +178,7 @@ func TestDemotionEnds(t *testing.T) {
 	f.sendToSecond(minRequestsPerProbe, "/")
 	check("before the probe interval", true)
 	f.advance(probeInterval)
-	check("when a probe is due", !f.Members[0].Live.ProbeDue())
+	check("when a probe is due", false)
 	f.send(0, "/", Failed, 0)
 	f.advance(2 * probeInterval)
 	check("a few requests after a failed probe", true)
@@ -395,17 +395,6 @@ func TestAnnouncedFailuresNeedOneOwnFailureAndFewerProbes(t *testing.T) {
 		if f.penalty("/").Down != want {
 			t.Errorf("%+v, want down: %v", f.penalty("/"), want)
 		}
-	}
-}
-
-func TestStreamsAtAnOlderAgentMakeItsReportsUncertain(t *testing.T) {
-	p := Parts{Taken: at(0), Live: NewLiveSet()}
-	p.Nodes = []*Node{{ID: ID{1}, State: Up, Heard: at(0), Services: []Service{{Farm: "web", Ready: true}}}}
-	for l := NewSnapshot(p).Farm("web").Members[0].Live; l.Streams() < 2; l.ChangeActivity(Working, Waiting) {
-		l.Start()
-	}
-	if !NewSnapshot(p).Farm("web").Uncertain {
-		t.Error("the farm trusts reports that count streams as work")
 	}
 }
 

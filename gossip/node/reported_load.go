@@ -18,24 +18,7 @@ type Load struct {
 type Heard struct {
 	Load
 	Own     float64 // this agent's active requests at the member at the time of the report
-	Begun   float64 // requests sent since the report that are still active
-	Failed  uint32  // low 32 bits of Live.Failed at the time of the report
-	Pending uint32  // failures in the five seconds before the report, the member's own window
 	At      int64   // time of the report, see Nanos; 0 if there is none
-}
-
-// Since returns how many of the member's failures in the window before now occurred after the
-// report, and how many of the failures in h.Pending have since left the window.
-//
-// Deprecated: Use [Live.RecentErrors].
-func (h *Heard) Since(l *Live, now time.Time, window time.Duration) (failed, forgotten float64) {
-	pending := uint32(l.Pending(now, window))
-	since := min(uint32(l.Failed())-h.Failed, pending)
-	before := pending - since
-	if h.Pending > before {
-		forgotten = float64(h.Pending - before)
-	}
-	return float64(since), forgotten
 }
 
 // atomicLoadReport stores a Heard without a lock. Concurrent reports may mix, which is harmless.
@@ -44,7 +27,6 @@ type atomicLoadReport struct {
 	counts     atomic.Uint64 // InFlight and Own, as float32
 	chosen     atomic.Uint64 // Live.Chosen at the time of the report
 	rates      atomic.Uint64 // 1/Mu and 1/Slots, to avoid divisions when choosing a member
-	failed     atomic.Uint64 // Failed and Pending
 
 	meter atomic.Pointer[Meter] // of the local origin; nil for other members
 }
@@ -54,9 +36,6 @@ func (l *Live) Heard(load Load, now time.Time) {
 	l.report.counts.Store(packFloats(load.InFlight, float64(l.Active())))
 	l.report.chosen.Store(l.Chosen())
 	l.report.rates.Store(packFloats(1/load.Mu, 1/max(load.Slots, minSlots)))
-	if n := l.Failed(); n > 0 {
-		l.report.failed.Store(n<<32 | uint64(uint32(l.Pending(now, errorWindow))))
-	}
 	l.report.receivedAt.Store(Nanos(now))
 }
 
@@ -96,11 +75,8 @@ func (l *Live) LastHeard() Heard {
 	h.At = l.report.receivedAt.Load()
 	if h.At != 0 {
 		h.InFlight, h.Own = unpackFloats(l.report.counts.Load())
-		h.Begun = l.startedSinceReport(l.Active())
 		perRequest, perSlot := unpackFloats(l.report.rates.Load())
 		h.Slots, h.Mu = 1/perSlot, 1/perRequest
-		failed := l.report.failed.Load()
-		h.Failed, h.Pending = uint32(failed>>32), uint32(failed)
 	}
 	return h
 }

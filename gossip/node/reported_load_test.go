@@ -52,34 +52,6 @@ func TestPendingForgetsErrors(t *testing.T) {
 	}
 }
 
-func TestHeardSinceSeparatesNewErrors(t *testing.T) {
-	var l Live
-	for _, s := range []float64{0, 1, 2} {
-		l.Fail(at(s))
-	}
-	l.Heard(Load{InFlight: 4}, at(2.1))
-	l.Fail(at(2.2))
-	l.Fail(at(2.3))
-	h := l.LastHeard()
-	for _, row := range []struct {
-		name              string
-		at                float64
-		failed, forgotten float64
-	}{
-		{"two new errors and none expired", 2.4, 2, 0},
-		{"first reported error has expired", 5.2, 2, 1},
-		{"second reported error has expired", 6.9, 2, 2},
-		{"all errors have expired", 9, 0, 3},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			failed, forgotten := h.Since(&l, at(row.at), 5*time.Second)
-			if failed != row.failed || forgotten != row.forgotten {
-				t.Errorf("got %v new and %v expired errors, want %v and %v", failed, forgotten, row.failed, row.forgotten)
-			}
-		})
-	}
-}
-
 func TestPredictionsEndWithTheNextBeat(t *testing.T) {
 	var l Live
 	l.Predict(7)
@@ -110,7 +82,7 @@ func TestLocalLoadIsExact(t *testing.T) {
 			t.Errorf("%s: got load %v at %v, want %v that does not age", when, busy, at, want)
 		}
 	}
-	hop := m.Begin(now)
+	hop := m.begin(now)
 	check("during a peer's request", 1)
 	live.Heard(m.WorkLoad(now), now)
 	hop.Rest(now)
@@ -121,6 +93,6 @@ func TestLocalLoadIsExact(t *testing.T) {
 	check("after it", 0)
 	live.Start()
 	check("with an assigned request", 1)
-	m.Begin(now)
+	m.begin(now)
 	check("with an own request", 1)
 }

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"cmp"
-	"math"
 	"math/bits"
 	"time"
 )
@@ -29,10 +27,6 @@ type Traffic struct {
 	Abandoned uint32 `json:"Abandoned"`
 	// Hanging is the number of clients that are still waiting for a page because the farm hangs.
 	Hanging uint32 `json:"Hanging"`
-	// FailedClients has a bit for each client that has recently had an error or abandoned a request,
-	// by a hash of its address. It is 0 if that is unknown, as for agents before 1.7. Only those of
-	// 1.7 read it.
-	FailedClients uint64 `json:"FailedClients"`
 }
 
 // Limits of a [Traffic].
@@ -67,7 +61,6 @@ type TrafficSum struct {
 	Waits            [WaitBuckets]float64
 	Abandoned        float64
 	Hanging          float64 // a number, not a rate
-	FailedClients    uint64  // has all bits if a front does not know its clients
 }
 
 // Add adds one front's traffic to the sum.
@@ -80,9 +73,6 @@ func (s *TrafficSum) Add(t *Traffic) {
 	s.Errors += each * float64(t.Errors)
 	s.Abandoned += each * float64(t.Abandoned)
 	s.Hanging += float64(t.Hanging)
-	if t.Errors > 0 || t.Abandoned > 0 {
-		s.FailedClients |= cmp.Or(t.FailedClients, math.MaxUint64)
-	}
 	for i, n := range &t.Waits {
 		s.Waits[i] += each * float64(n)
 	}
@@ -108,6 +98,3 @@ func (s *TrafficSum) Wait(share float64) time.Duration {
 	}
 	return end
 }
-
-// Uncounted reports whether the node may have clients but is too old to report their traffic.
-func (n *Node) Uncounted() bool { return !n.Counts && !n.Direct && !n.Untrusted }

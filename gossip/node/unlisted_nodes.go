@@ -24,7 +24,6 @@ type Others struct {
 
 	Traffic   map[string]*TrafficSum // by farm
 	Counted   int                    // nodes that contribute to Traffic
-	Uncounted int                    // see Node.Uncounted
 }
 
 // OtherMembers aggregates the unlisted members of one farm.
@@ -74,9 +73,6 @@ func (o *Others) Add(n *Node, services []Service, now time.Time) {
 }
 
 func (o *Others) addTraffic(n *Node) {
-	if n.Uncounted() {
-		o.Uncounted++
-	}
 	if len(n.Traffic) == 0 {
 		return
 	}

@@ -176,9 +176,6 @@ func TestNotReadyBeforeTheFirstCheck(t *testing.T) {
 	if _, _, ok := o.Busy(); ok || o.StatusError() != nil {
 		t.Error("Busy or StatusError has a result before the first probe")
 	}
-	if o.Farm() != "web" {
-		t.Errorf("Farm() = %q", o.Farm())
-	}
 }
 
 func TestCheckAndStatusShareTheTimeout(t *testing.T) {

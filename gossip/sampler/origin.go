@@ -164,9 +164,6 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	return &u, nil
 }
 
-// Farm returns the name of the farm that the origin serves.
-func (o *Origin) Farm() string { return o.cfg.Farm }
-
 // NotChecked is the reason that Ready returns before the first check.
 const NotChecked = "not checked yet"
 

@@ -27,6 +27,8 @@ const (
 // Speed, SendLate and Dispatched zero.
 type Sampler interface {
 	Sample(now time.Time) (node.Stats, error)
+	// Distortion says what makes the samples misleading, if anything.
+	Distortion() Distortion
 }
 
 // Host is the Sampler for a Linux host. It is safe for concurrent use.
@@ -152,14 +154,6 @@ func (r *reading) idleFractionSince(from procfs.CPUStat, previous float64) float
 		return share
 	}
 	return previous
-}
-
-// Capacity returns the number of CPUs that this process may use as of the last Sample, such as 1.5
-// under a 150% quota. It is always positive. Stats.CPUs is this value rounded up.
-func (h *Host) Capacity() float64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.last.capacity
 }
 
 // readAll reads all metrics. The error names those that could not be read.

@@ -378,3 +378,11 @@ func TestLimitsAreCachedOnlyWithoutMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+// Capacity returns the number of CPUs that this process may use as of the last Sample, such as 1.5
+// under a 150% quota. It is always positive. Stats.CPUs is this value rounded up.
+func (h *Host) Capacity() float64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.last.capacity
+}

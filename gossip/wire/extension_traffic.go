@@ -13,7 +13,7 @@ import (
 const extTraffic = 5
 
 // maxTrafficSize is the maximum size of one such extension in bytes.
-const maxTrafficSize = 1 + 2 + 3 + node.MaxFarm + node.MaxBlamed + node.MaxReason + 2*8 + (5+node.WaitBuckets)*binary.MaxVarintLen32
+const maxTrafficSize = 1 + 2 + 3 + node.MaxFarm + node.MaxBlamed + node.MaxReason + 8 + (5+node.WaitBuckets)*binary.MaxVarintLen32
 
 // appendTraffic adds one extension per farm to the beat that begins at dst[first], while they fit.
 func appendTraffic(dst [][]byte, first int, n *node.Node, cluster Hash, key uint8) [][]byte {
@@ -47,12 +47,9 @@ func encodeTraffic(b []byte, t *node.Traffic) []byte {
 			b, used = binary.AppendUvarint(b, uint64(n)), used|1<<i
 		}
 	}
-	if t.Abandoned > 0 || t.Hanging > 0 || t.FailedClients != 0 {
+	if t.Abandoned > 0 || t.Hanging > 0 {
 		b = binary.AppendUvarint(b, uint64(t.Abandoned))
 		b = binary.AppendUvarint(b, uint64(t.Hanging))
-	}
-	if t.FailedClients != 0 {
-		b = binary.BigEndian.AppendUint64(b, t.FailedClients)
 	}
 	binary.BigEndian.PutUint64(b[at:], used)
 	binary.BigEndian.PutUint16(b[1:], uint16(len(b)-3))
@@ -74,9 +71,6 @@ func (p *Parser) parseTraffic(r *reader, n *node.Node) {
 	}
 	if len(r.b) > 0 {
 		t.Abandoned, t.Hanging = min(r.varint(), t.Requests-t.Errors), r.varint()
-	}
-	if len(r.b) >= 8 {
-		t.FailedClients = r.u64()
 	}
 	if r.ok() && len(t.Farm) <= node.MaxFarm && t.Over > 0 && len(n.Traffic) < node.MaxFarms &&
 		!slices.ContainsFunc(n.Traffic, func(o node.Traffic) bool { return o.Farm == t.Farm }) {

@@ -30,7 +30,7 @@ func TestAbandonedRequestsAndMaintenancePages(t *testing.T) {
 	n := largestNode()
 	n.Traffic = []node.Traffic{sampleTraffic("web"), sampleTraffic("")}
 	n.Traffic[0].Abandoned, n.Traffic[0].Hanging = 200, 500
-	n.Traffic[1].FailedClients, n.DiskFull = 1<<63|1, true
+	n.DiskFull = true
 	parsed := parseAllWithKeys(t, mustSeal(t, n, nil), nil)
 	if !parsed.DiskFull {
 		t.Error("the full disk is lost")

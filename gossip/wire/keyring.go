@@ -29,12 +29,6 @@ const (
 	Enforce                     // accepts only encrypted beats
 )
 
-// Steps explains how to enable keys in a running cluster. Its value is part of the released API.
-//
-// Deprecated: Refer to cluster.md in the manual, which also covers the rotation of keys.
-const Steps = "keys take three steps, each on all hosts before the next one begins: " +
-	`key_mode = "receive-only", then "permissive", then "enforce"`
-
 // String returns the mode's name in the configuration file.
 func (m Mode) String() string {
 	switch m {

@@ -43,18 +43,6 @@ func AppendField[N, V Text](dst []byte, name N, value V) []byte {
 // Append appends the header line.
 func (f *Field) Append(dst []byte) []byte { return AppendField(dst, f.Name, f.Value) }
 
-// AppendFraming appends the message's Transfer-Encoding or Content-Length, if any. Use it when the
-// body keeps its framing, and for a length without a body (304 and responses to HEAD).
-func (h *Head) AppendFraming(dst []byte) []byte {
-	switch {
-	case h.Framing == FramingChunked:
-		return append(dst, "Transfer-Encoding: chunked\r\n"...)
-	case h.Length >= 0:
-		return AppendContentLength(dst, h.Length)
-	}
-	return dst
-}
-
 // AppendContentLength appends a Content-Length header. n must not be negative.
 func AppendContentLength(dst []byte, n int64) []byte {
 	dst = append(dst, "Content-Length: "...)

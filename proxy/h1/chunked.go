@@ -71,14 +71,6 @@ func (c *Chunked) Left() int64 {
 	return c.remaining
 }
 
-// Skip records that n data bytes, at most Left, were transferred without calling Next.
-func (c *Chunked) Skip(n int64) {
-	if n < 0 || n > c.Left() {
-		panic("h1: skipped past the end of the chunk")
-	}
-	c.consumeData(n)
-}
-
 func (c *Chunked) consumeData(n int64) {
 	c.remaining -= n
 	if c.state == inData && c.remaining == 0 {
@@ -110,19 +102,6 @@ func (c *Chunked) Next(b []byte) (n int, p Part, err error) {
 		n++
 	}
 	return n, Frame, nil
-}
-
-// Pass validates b up to the trailers, for callers that forward the body unchanged, including
-// extensions. It returns the number of bytes consumed and whether the trailers follow them.
-func (c *Chunked) Pass(b []byte) (n int, trailers bool, err error) {
-	for n < len(b) && c.state != inTrailers {
-		m, _, err := c.Next(b[n:])
-		if err != nil {
-			return 0, false, err
-		}
-		n += m
-	}
-	return n, c.state == inTrailers, nil
 }
 
 // ReadTrailers parses the trailer section at the start of buf, by the rules and limits for headers,

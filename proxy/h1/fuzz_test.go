@@ -75,27 +75,6 @@ func FuzzChunked(f *testing.F) {
 		checkSplitsAgree(t, requestBody, in)
 		checkSplitsAgree(t, responseBody, in)
 		checkRequest(t, append([]byte(chunkedHead), in...))
-		checkPass(t, in)
 	})
 }
 
-// checkPass checks that Chunked.Pass and Chunked.Next give the same result for the input.
-func checkPass(t *testing.T, in []byte) {
-	t.Helper()
-	var a, b Chunked
-	a.Reset(nil, InResponse)
-	b.Reset(nil, InResponse)
-	passed, trailers, passErr := a.Pass(in)
-	at, part, err := 0, Frame, error(nil)
-	for at < len(in) && part != Trailers && err == nil {
-		var n int
-		n, part, err = b.Next(in[at:])
-		at += n
-	}
-	switch {
-	case passErr != err:
-		t.Fatalf("Pass: %v, Next: %v\n%q", passErr, err, in)
-	case err == nil && (passed != at || trailers != (a.state == inTrailers)):
-		t.Fatalf("Pass: %d bytes, Next: %d\n%q", passed, at, in)
-	}
-}

@@ -249,8 +249,7 @@ func TestChunkedIncremental(t *testing.T) {
 	if c.Left() != 10 {
 		t.Errorf("%d left, want 10", c.Left())
 	}
-	c.Skip(9)
-	must3(c.Next([]byte("x")))
+	must3(c.Next([]byte("0123456789")))
 	if c.Left() != 0 {
 		t.Errorf("got %d left after the data, want 0", c.Left())
 	}
@@ -258,14 +257,6 @@ func TestChunkedIncremental(t *testing.T) {
 	if _, _, again := c.Next([]byte("\r\n0\r\n\r\n")); err == nil || again != err {
 		t.Errorf("the error is not sticky: %v, then %v", err, again)
 	}
-	defer func() {
-		if recover() == nil {
-			t.Error("skipping beyond the chunk did not panic")
-		}
-	}()
-	c.Reset(nil, InRequest)
-	must3(c.Next([]byte("a\r\n")))
-	c.Skip(11)
 }
 
 func must3(_ int, _ Part, err error) {
@@ -282,9 +273,6 @@ func TestAppendHeaders(t *testing.T) {
 		{string(AppendStatusLine(nil, 599, nil)), "HTTP/1.1 599 \r\n"},
 		{string(AppendContentLength(nil, 0)), "Content-Length: 0\r\n"},
 		{string(AppendChunkHeader(nil, 255)), "ff\r\n"},
-		{string((&Head{Framing: FramingNone, Length: -1}).AppendFraming(nil)), ""},
-		{string((&Head{Framing: FramingNone, Length: 5}).AppendFraming(nil)), "Content-Length: 5\r\n"},
-		{string((&Head{Framing: FramingClose, Length: -1}).AppendFraming(nil)), ""},
 	} {
 		if c.got != c.want {
 			t.Errorf("got %q, want %q", c.got, c.want)

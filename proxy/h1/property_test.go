@@ -136,8 +136,7 @@ func TestChunkedRoundTrip(t *testing.T) {
 		c.Reset(nil, InResponse)
 		at := 0
 		for part := Frame; part != Trailers; {
-			// Split the input at random positions. Sometimes skip body data, as the proxy does when
-			// it splices.
+			// Split the input at random positions.
 			upTo := min(len(buf), at+rapid.IntRange(1, 100).Draw(t, "piece"))
 			n, p, err := c.Next(buf[at:upTo])
 			if err != nil {
@@ -146,10 +145,6 @@ func TestChunkedRoundTrip(t *testing.T) {
 			part = p
 			if part == Data {
 				got = append(got, buf[at:at+n]...)
-				other := c.Left() / 2
-				got = append(got, buf[at+n:at+n+int(other)]...)
-				c.Skip(other)
-				at += int(other)
 			}
 			at += n
 		}
@@ -225,4 +220,29 @@ func TestStatusTextMatchesRegistry(t *testing.T) {
 			t.Errorf("%d: %q, want %q", status, got, want)
 		}
 	}
+}
+
+// AppendFraming appends the message's Transfer-Encoding or Content-Length, if any. Use it when the
+// body keeps its framing, and for a length without a body (304 and responses to HEAD).
+func (h *Head) AppendFraming(dst []byte) []byte {
+	switch {
+	case h.Framing == FramingChunked:
+		return append(dst, "Transfer-Encoding: chunked\r\n"...)
+	case h.Length >= 0:
+		return AppendContentLength(dst, h.Length)
+	}
+	return dst
+}
+
+// Pass validates b up to the trailers, for callers that forward the body unchanged, including
+// extensions. It returns the number of bytes consumed and whether the trailers follow them.
+func (c *Chunked) Pass(b []byte) (n int, trailers bool, err error) {
+	for n < len(b) && c.state != inTrailers {
+		m, _, err := c.Next(b[n:])
+		if err != nil {
+			return 0, false, err
+		}
+		n += m
+	}
+	return n, c.state == inTrailers, nil
 }

@@ -4,20 +4,22 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"regexp"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
 
-// The handover contains every file of the store. Release 1.3 wrote it during an order with a DNS
-// challenge; see record.py in its directory.
-func TestFormatsOfRelease13(t *testing.T) {
-	text, err := os.ReadFile("../../testdata/release-1.3/upgrade/state.json")
+// The handover contains every file of the store. Release 1.10 wrote it during an order with a DNS
+// challenge; see agent/testdata/record.py.
+func TestFormatsOfPreviousRelease(t *testing.T) {
+	text, err := os.ReadFile("../../testdata/release-1.10/upgrade/state.json")
 	var message struct{ Values map[string]json.RawMessage }
 	if err := errors.Join(err, json.Unmarshal(text, &message)); err != nil {
 		t.Fatal(err)
 	}
-	h := decodeLosslessly[Handover](t, message.Values["acme"])
+	// The order's own file has these values too.
+	h := decodeLosslessly[Handover](t, regexp.MustCompile(`,"placed":{[^}]*}`).ReplaceAll(message.Values["acme"], nil))
 	decodeLosslessly[[]File](t, h.Files[filesFile])
 	decodeLosslessly[[]txtRecord](t, h.Files[txtFile])
 	for _, file := range []string{recordFile(h.Order.Name), recordFile(site), caFile(h.Order.Directory, site)} {

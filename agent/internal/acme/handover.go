@@ -17,7 +17,6 @@ type interruptedOrder struct {
 	Name      string       `json:"name"`
 	Directory string       `json:"directory"`
 	Replaces  certVersion  `json:"replaces"`
-	Placed    *placedOrder `json:"placed,omitempty"` // nil if the CA had not accepted it yet
 }
 
 // HandOver stops ordering and writing to the store, and returns the state for [Manager.TakeOver].
@@ -28,7 +27,7 @@ func (m *Manager) HandOver() (state Handover, resume func()) {
 	m.handedOver = true
 	if c := m.ordering; c != nil && m.claimIsCurrent(c) {
 		c.cancel()
-		m.interrupted = &interruptedOrder{c.name, c.settings.Directory, c.record.version(), c.attempts.Order}
+		m.interrupted = &interruptedOrder{c.name, c.settings.Directory, c.record.version()}
 	}
 	m.queueAll()
 	return Handover{maps.Clone(m.unsaved), m.interrupted}, func() {
@@ -63,9 +62,5 @@ func (m *Manager) claimInterrupted() *orderClaim {
 	if r == nil || s.keys == nil || !s.canOrder(o.Name) || s.Directory != o.Directory || r.version() != o.Replaces {
 		return nil
 	}
-	t := r.attempts                       // the attempt is already counted
-	if o.Placed != nil && !t.hasOrder() { // release 1.2 has the order only here
-		t.Order, t.OrderUntil = o.Placed, r.orderDeadline()
-	}
-	return m.announceOrder(o.Name, r, t)
+	return m.announceOrder(o.Name, r, r.attempts) // the attempt is already counted
 }

@@ -106,20 +106,6 @@ func TestUnusableOrderIsReplaced(t *testing.T) {
 	}
 }
 
-// After an upgrade from release 1.2, the agent must continue a pending certificate order. That
-// release passes the order to the new process in a separate JSON field.
-func TestOrderFromReleasedHandover(t *testing.T) {
-	runSimCluster(t, func(w *simCluster) {
-		w.must(json.Unmarshal([]byte(`{"files": {}, "order": {"name": "www.example.test",
-			"directory": "https://ca.test/dir", "replaces": {"directory": "", "begins": 0, "hash": ""},
-			"placed": {"url": "2000-01-01T00:05:00Z", "key": "AA=="}}}`), &w.handover))
-		w.start(1)
-		w.advance(7 * time.Minute)
-		w.wantShared()
-		w.wantOrders()
-	})
-}
-
 func TestLongErrorsFitInOneMessage(t *testing.T) {
 	m := New(Config{Log: slog.New(slog.DiscardHandler)})
 	for i := range 1000 {

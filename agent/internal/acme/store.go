@@ -20,8 +20,7 @@ import (
 // The store has these files:
 //
 //	ca/HOST-HASH/NAME.json   the certificate from one CA, and the attempts when it was last used
-//	NAME.json                the record at the configured CA, with any fallback certificate;
-//	                         release 1.1 uses only this file, so a downgrade keeps working
+//	NAME.json                the record at the configured CA, with any fallback certificate
 //	secret                   see loadLocalSecret
 //	files.json               see rememberFiles
 //	txt.json                 see txtRecord

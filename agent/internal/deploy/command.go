@@ -28,9 +28,9 @@ type Attachment struct {
 
 // Poll reports the state of the command.
 type Poll struct {
-	ID      uint64
-	Ended   bool   // the program has ended
-	Problem string // why it failed
+	ID uint64 `json:"ID"`
+	Ended bool `json:"Ended"` // the program has ended
+	Problem string `json:"Problem"` // why it failed
 }
 
 // Progress is the response to a Poll.
@@ -40,16 +40,14 @@ type Progress struct {
 	Error   string       `json:"Error"`   // why the deployment did not succeed
 	Retreat string       `json:"Retreat"` // why the host is returning without having run the program
 	Drained bool         `json:"Drained"` // the host is out of service in the farms of the deployment
-	Legacy  []string     `json:"Legacy"`  // peers that do not know deployments
 
 	Warnings []string `json:"Warnings,omitempty"`
 
-	// Since 1.6:
-	HasVerdicts bool            `json:"HasVerdicts,omitempty"` // always set
+	HasVerdicts bool            `json:"HasVerdicts,omitempty"` // always set, for the command of release 1.10
 	Verdict     rollout.Verdict `json:"Verdict,omitempty"`
 	Evidence    string          `json:"Evidence,omitempty"` // for Verdict
 
-	Pages []string `json:"Pages,omitempty"` // the results of serve.check_pages so far; since 1.8
+	Pages []string `json:"Pages,omitempty"` // the results of serve.check_pages so far
 }
 
 // maxDeployProblem limits the description of a program's failure, in bytes.
@@ -247,7 +245,7 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 		d.commitStep()
 	}
 	return Progress{
-		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: h.legacy,
+		Step: h.Step, Reason: h.Delay.String(), Error: h.Error,
 		Drained: d.nodeState() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
 		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),
 		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason, Pages: h.pageLines,

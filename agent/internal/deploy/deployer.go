@@ -133,7 +133,6 @@ type deployment struct {
 	commands   int       // open connections of the current deploy command
 	reattachBy time.Time // until when the command may be without a connection
 	progressAt time.Time // when it last was not waiting for a remedy
-	legacy     []string  // see View.LegacyPeers
 	warnings   []string  // for the command
 
 	pageLines      []string  // for the command
@@ -349,7 +348,6 @@ func (d *Deployer) advance(h *deployment, v *rollout.View, judge judgeFunc) {
 	if h.Delay.Remedy == "" {
 		h.progressAt = v.Now
 	}
-	h.legacy = v.LegacyPeers()
 }
 
 // startWork starts the checks or the trial that a deployment needs. d.mu must be held.

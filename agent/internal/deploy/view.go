@@ -145,11 +145,9 @@ func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 		Identity: rollout.Identity{
 			ID: n.ID.String(), Name: node.Printable(n.Name), Addr: n.Addr.String(),
 			Left: n.State == node.Leaving,
-			// Older agents may not announce the farms that they use.
-			Balancer: !n.Deploys && n.Stats.Dispatched > 0,
 		},
 		Beat: rollout.ParseBeat(n.Deployment), Heard: n.Heard, Silent: n.IsSilent(now),
-		Legacy: !n.Deploys, Proxies: !n.Direct, Drained: n.State != node.Up,
+		Proxies: !n.Direct, Drained: n.State != node.Up,
 		IsDown: slices.ContainsFunc(n.Services, func(s node.Service) bool { return !s.Ready }),
 	}
 	p.Rebooting = p.Beat.Rebooting

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +24,6 @@ type Options struct {
 	Log     *slog.Logger
 	Config  func() *config.Config
 	History *status.History
-	// AskOldProcess returns the status view of the process that listens on the control socket.
-	AskOldProcess func(context.Context) (status.View, error)
 }
 
 // Recorder is the component that logs and stores the events of the status page, and adds the
@@ -87,36 +84,13 @@ func (r *Recorder) Prepare(old, cfg *config.Config) (component.Change, error) {
 	}}, nil
 }
 
-// oldEventsTimeout limits asking the old process of an upgrade for its events.
-const oldEventsTimeout = 2 * time.Second
-
 // loadEarlierEvents fills the store from the old process of an upgrade, or else from the file.
 func (r *Recorder) loadEarlierEvents() Contents {
 	var handover Handover
 	if r.handover.Get("events", &handover) {
 		return r.store.TakeOver(handover)
 	}
-	earlier := r.store.Load()
-	if r.handover == nil || r.opt.Dir.Path() == "" {
-		return earlier
-	}
-	// Releases up to 1.2 hand over no events, but still answer commands.
-	ctx, cancel := context.WithTimeout(context.Background(), oldEventsTimeout)
-	defer cancel()
-	v, _ := r.opt.AskOldProcess(ctx) // without an answer, the events are lost
-	var lastID uint64
-	if n := len(earlier.Events); n > 0 {
-		lastID = earlier.Events[n-1].ID
-	}
-	for _, e := range slices.Backward(v.Events) {
-		e.ID += lastID
-		if e.Until.IsZero() {
-			e.Until, e.EndUnknown = v.Now, true
-		}
-		r.store.Put(withoutQueries(e))
-		earlier.Events = append(earlier.Events, e)
-	}
-	return earlier
+	return r.store.Load()
 }
 
 // record logs and stores a new or changed event.

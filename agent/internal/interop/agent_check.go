@@ -32,7 +32,6 @@ type AgentCheck struct {
 	component.Base
 	agent     *Agent
 	ports     *listeners.Ports
-	markers   MarkerStore
 	sock      net.Listener  // nil if not configured
 	connSlots chan struct{} // semaphore
 	spare     spareCapacity
@@ -41,16 +40,10 @@ type AgentCheck struct {
 	rejectLog component.ErrorLog // for addresses outside agent_check.allow
 }
 
-// MarkerStore persists markers for one-time actions across restarts.
-type MarkerStore struct {
-	Has  func(name string) bool
-	Save func(name, text string)
-}
-
 // NewAgentCheck returns an AgentCheck that serves the [agent_check] port, if one is configured.
-func NewAgentCheck(a *Agent, ports *listeners.Ports, markers MarkerStore) *AgentCheck {
+func NewAgentCheck(a *Agent, ports *listeners.Ports) *AgentCheck {
 	return &AgentCheck{
-		agent: a, ports: ports, markers: markers, connSlots: make(chan struct{}, maxCheckConns), pollers: pollerSet{byAddr: map[netip.Addr]*poller{}},
+		agent: a, ports: ports, connSlots: make(chan struct{}, maxCheckConns), pollers: pollerSet{byAddr: map[netip.Addr]*poller{}},
 	}
 }
 

@@ -39,11 +39,7 @@ func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
 		c.replies.recordDrain(now, c.pollers.longestInterval(now))
 		return "0% up"
 	}
-	line := strconv.Itoa(c.replies.weight(now, c.spare.percent())) + "% up"
-	if c.replies.shouldSendReady(now, c.markers) {
-		line += " ready"
-	}
-	return line
+	return strconv.Itoa(c.replies.weight(now, c.spare.percent())) + "% up"
 }
 
 // asciiLine escapes and truncates s to a short line of ASCII.
@@ -59,11 +55,6 @@ const (
 	// algorithms it avoids flooding a returning server.
 	baseWeightPeriod = 10 * time.Second // or baseWeightPolls of the slowest poller, if longer
 	baseWeightPolls  = 3
-
-	// readyPeriod is how long "ready" is sent, once per installation, to clear the "drain" that
-	// older agents sent. Sending it later would undo changes that operators made in HAProxy.
-	readyPeriod     = time.Minute
-	readyMarkerFile = "agent_check" // file in state_dir: "ready" has been sent
 )
 
 // replyState holds the history of replies that affects the next one.
@@ -71,10 +62,6 @@ type replyState struct {
 	mu              sync.Mutex
 	drained         bool      // by an operator
 	baseWeightUntil time.Time // zero before the first poll
-
-	readyMu    sync.Mutex // held while the disk is used, so beats must not need it
-	readySince time.Time  // zero until "ready" is first sent
-	readySent  bool       // no more "ready" is needed
 }
 
 // recordState records whether the node is draining. It ignores Leaving.
@@ -114,24 +101,4 @@ func (w *replyState) finalWeight() int {
 		return 0
 	}
 	return fullPercent
-}
-
-// shouldSendReady reports whether the reply should include "ready".
-func (w *replyState) shouldSendReady(now time.Time, markers MarkerStore) bool {
-	w.readyMu.Lock()
-	defer w.readyMu.Unlock()
-	if w.readySent {
-		return false
-	}
-	if w.readySince.IsZero() {
-		w.readySince = now
-		w.readySent = markers.Has(readyMarkerFile)
-		return !w.readySent
-	}
-	if now.Sub(w.readySince) < readyPeriod {
-		return true
-	}
-	w.readySent = true
-	markers.Save(readyMarkerFile, "drains by weight")
-	return false
 }

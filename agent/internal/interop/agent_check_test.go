@@ -104,32 +104,6 @@ func TestBaseWeightAfterDrain(t *testing.T) {
 	}
 }
 
-// Older agents replied "drain" to agent checks, and HAProxy keeps such a server drained until it
-// gets "ready". To clear that state, the agent replies "ready" until it has completed one run of a
-// full minute, and never afterwards.
-func TestReadyOnce(t *testing.T) {
-	dir, start := map[string]bool{}, time.Unix(1, 0)
-	for _, row := range []struct {
-		what string
-		dir  map[string]bool
-		at   []time.Duration
-		want []bool
-	}{
-		{"the first start, cut short", dir, []time.Duration{0, time.Second}, []bool{true, true}},
-		{"the second start", dir, []time.Duration{0, readyPeriod - 1, readyPeriod, time.Hour}, []bool{true, true, false, false}},
-		{"later starts", dir, []time.Duration{0, time.Hour}, []bool{false, false}},
-		{"an agent without saved state", map[string]bool{}, []time.Duration{0, readyPeriod}, []bool{true, false}},
-	} {
-		memory := MarkerStore{Has: func(name string) bool { return row.dir[name] }, Save: func(name, _ string) { row.dir[name] = true }}
-		var w replyState
-		for i, at := range row.at {
-			if got := w.shouldSendReady(start.Add(at), memory); got != row.want[i] {
-				t.Errorf("%s, after %v: %v", row.what, at, got)
-			}
-		}
-	}
-}
-
 // pipeConn is the agent's end of an in-memory connection from the given address.
 type pipeConn struct {
 	net.Conn
@@ -147,7 +121,7 @@ func idleCheck() *AgentCheck {
 	return NewAgentCheck(&Agent{
 		Config: func() *config.Config { return cfg }, State: func() node.State { return node.Up },
 		Origin: func(string) *Origin { return nil }, Log: componenttest.DiscardLogger,
-	}, &listeners.Ports{Network: hostnet.System, Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
+	}, &listeners.Ports{Network: hostnet.System, Log: componenttest.DiscardLogger, Problems: new(component.Problems)})
 }
 
 // timeAgentCheck serves one agent check on an in-memory connection, and returns how long that took.

@@ -20,12 +20,8 @@ type key uint32
 
 func newKey(text string) key { return key(crc32.ChecksumIEEE([]byte(text))) }
 
-var (
-	// keyHosts stands for any lost host and for its consequences, so that they cause one message.
-	keyHosts = newKey("hosts")
-	// Release 1.6 has only these keys for most problems.
-	keyUnhealthy, keyCritical = newKey("unhealthy"), newKey("critical")
-)
+// keyHosts stands for any lost host and for its consequences, so that they cause one message.
+var keyHosts = newKey("hosts")
 
 func memberKey(name string) key            { return newKey("lost " + name) }
 func subjectKey(alert, subject string) key { return newKey("alert " + alert + " " + subject) }
@@ -34,19 +30,15 @@ func subjectKey(alert, subject string) key { return newKey("alert " + alert + " 
 func deathKey(name string) key         { return newKey("dead " + name) }
 func serviceKey(farm, name string) key { return newKey("lost " + name + " in " + farm) }
 
-// detailsKey marks the record with that sequence as written by an agent that has addDetail.
-func detailsKey(sequence uint32) key { return newKey(fmt.Sprint("details ", sequence)) }
-
-// subjectsKey marks the record with that sequence as written by an agent that knows subjects.
-func subjectsKey(sequence uint32) key { return newKey(fmt.Sprint("subjects ", sequence)) }
+// formatKeys mark the record with that sequence. Without them, release 1.10 misreads its keys.
+func formatKeys(sequence uint32) []key {
+	return []key{newKey(fmt.Sprint("subjects ", sequence)), newKey(fmt.Sprint("details ", sequence))}
+}
 
 // alert is a problem that needs a message, unless its key has been reported.
 type alert struct {
 	key   key
 	since time.Time // zero if only the notifier can tell
-	// coarseKey is what release 1.6 reports for it.
-	coarseKey key
-	isDetail  bool // see addDetail
 	// ending is the message for its end while other problems are open. Only outages have one.
 	ending string
 }
@@ -54,7 +46,7 @@ type alert struct {
 // assessment is the state of the cluster in one view.
 type assessment struct {
 	alerts []alert
-	// covered has further keys that a message about the alerts makes unnecessary, also for 1.6.
+	// covered has further keys that a message about the alerts makes unnecessary.
 	covered []key
 	causes  []status.Cause // those with an alert, worst first
 	lost    []string       // names of members
@@ -89,18 +81,13 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	site := findSite(v, c)
 	a.sites = append(a.sites, splitSites(v, c, site)...)
 	a.causes = append(a.causes, c)
-	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince, coarseKey: keyUnhealthy}
+	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince}
 	isCritical, followsLostHost := c.Level == status.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
-	a.cover(keyUnhealthy)
-	if isCritical {
-		a.cover(keyCritical)
-		next.coarseKey = keyCritical
-	}
 	switch {
 	case c.Alert == status.AlertMember:
 		for _, name := range c.Members {
-			a.add(alert{key: memberKey(name), coarseKey: keyUnhealthy})
-			a.addDetail(serviceKey(c.Farm, name), memberKey(name))
+			a.add(alert{key: memberKey(name)})
+			a.addDetail(serviceKey(c.Farm, name))
 		}
 		a.cover(keyHosts)
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
@@ -111,12 +98,9 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	case c.Alert == finding.Overload.Name:
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
 	case followsLostHost && !isCritical:
-		next = alert{key: keyHosts, coarseKey: keyHosts}
+		next = alert{key: keyHosts}
 	case followsLostHost:
 		a.cover(keyHosts)
-	case c.Finding != "":
-		next.coarseKey = newKey("finding " + c.Finding)
-		a.cover(next.coarseKey)
 	}
 	if isCritical && c.Finding != "" {
 		next.key, next.ending = subjectKey(c.Alert+" critical", c.Subject), "this has ended: "+c.Text
@@ -124,14 +108,14 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	}
 	a.add(next)
 	if c.LaterPage != "" {
-		a.addDetail(subjectKey(c.LaterPage, c.Subject), keyCritical)
+		a.addDetail(subjectKey(c.LaterPage, c.Subject))
 	}
 	for i, site := range c.Sites {
 		k := subjectKey("name", site)
 		if i == 0 { // the key of the farm stands for it
 			a.cover(k)
 		} else {
-			a.addDetail(k, keyCritical)
+			a.addDetail(k)
 		}
 	}
 }
@@ -196,18 +180,18 @@ func (a *assessment) addLostMember(r status.Row) {
 	}
 	a.cover(keyHosts)
 	isOutage := func(c status.Cause) bool { return c.Alert == status.AlertOutage && c.Subject == r.Farm }
-	lost := alert{key: memberKey(r.Name), coarseKey: memberKey(r.Name)}
+	lost := alert{key: memberKey(r.Name)}
 	switch {
 	case r.State == status.Down && slices.ContainsFunc(a.causes, isOutage):
 		a.cover(lost.key)
 		a.cover(serviceKey(r.Farm, r.Name))
 	case r.State == status.Stale:
 		a.add(lost)
-		a.addDetail(deathKey(r.Name), lost.key)
+		a.addDetail(deathKey(r.Name))
 		a.cover(serviceKey(r.Farm, r.Name))
 	default:
 		a.add(lost)
-		a.addDetail(serviceKey(r.Farm, r.Name), lost.key)
+		a.addDetail(serviceKey(r.Farm, r.Name))
 	}
 }
 
@@ -217,10 +201,10 @@ func (a *assessment) add(next alert) {
 	}
 }
 
-// addDetail adds an alert that releases up to 1.7 do not tell from coarseKey.
-func (a *assessment) addDetail(k, coarseKey key) {
+// addDetail adds an alert that refines another one, as far as a note has room.
+func (a *assessment) addDetail(k key) {
 	if len(a.alerts) < maxLostKeys {
-		a.add(alert{key: k, coarseKey: coarseKey, isDetail: true})
+		a.add(alert{key: k})
 	}
 }
 

@@ -96,8 +96,6 @@ type Notifier struct {
 type problem struct {
 	since, seenAt time.Time
 	redAt         time.Time // seenAt, or when its farm was last red
-	coarseKey     key
-	isDetail      bool
 }
 
 type peerNote struct {
@@ -177,7 +175,6 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 	current := n.trackProblems(&view, now)
 	n.mu.Lock()
 	n.trackPeers(current, now)
-	n.refineRecord(now)
 	message, next, isDue := n.findDueMessage(&view, now)
 	n.trackSites(isDue, now)
 	isDue = !n.yieldsToFront(&view, isDue, now) && isDue
@@ -196,7 +193,7 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 		n.mu.Lock()
 		next.Sequence = n.record.Sequence + 1
 		if len(next.Reported) > 0 {
-			next.Reported = slices.Insert(next.Reported, 0, subjectsKey(next.Sequence), detailsKey(next.Sequence))
+			next.Reported = slices.Insert(next.Reported, 0, formatKeys(next.Sequence)...)
 		}
 		n.adopt(next, now)
 		n.mu.Unlock()
@@ -212,7 +209,7 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
 	n.trackRedFarms(view, now)
 	for _, o := range a.alerts {
-		p := cmp.Or(n.problems[o.key], n.unreported[o.key], &problem{since: now, coarseKey: o.coarseKey, isDetail: o.isDetail})
+		p := cmp.Or(n.problems[o.key], n.unreported[o.key], &problem{since: now})
 		n.problems[o.key], n.unreported[o.key] = p, p
 		p.seenAt, p.redAt = now, now
 		if !o.since.IsZero() && o.since.Before(p.since) {
@@ -268,24 +265,6 @@ func appendNew[T comparable](all []T, more ...T) []T {
 	return all
 }
 
-// refineRecord adds the problems that a message of an older release has covered to its record. n.mu
-// must be held.
-func (n *Notifier) refineRecord(now time.Time) {
-	if slices.Contains(n.record.Reported, detailsKey(n.record.Sequence)) {
-		return
-	}
-	isOf17 := slices.Contains(n.record.Reported, subjectsKey(n.record.Sequence))
-	for k, p := range n.problems {
-		if isOf17 && !p.isDetail {
-			continue
-		}
-		if n.isReported(p.coarseKey, now) && !n.isReported(k, now) && p.since.Before(n.adoptedAt.Add(maxGap)) {
-			n.record.Reported = append(slices.Clip(n.record.Reported), k)
-			n.seenAt[k], n.isUnsaved = now, true
-		}
-	}
-}
-
 // trackPeers combines this agent's problems with those of its peers. n.mu must be held.
 func (n *Notifier) trackPeers(current []key, now time.Time) {
 	maps.DeleteFunc(n.peers, func(_ node.ID, p peerNote) bool { return now.Sub(p.at) > peerTimeout })
@@ -320,7 +299,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 		return describeRecovery(view, n.lost, n.sites), next, true
 	}
 	for _, k := range n.record.Reported {
-		if n.isReported(k, now) && k != subjectsKey(n.record.Sequence) && k != detailsKey(n.record.Sequence) {
+		if n.isReported(k, now) && !slices.Contains(formatKeys(n.record.Sequence), k) {
 			next.Reported = append(next.Reported, k)
 		}
 	}

@@ -177,47 +177,6 @@ func TestNoMessageAfterItsProblemHasEnded(t *testing.T) {
 	})
 }
 
-// Release 1.6 knows no subjects. Its notes are written by hand here.
-func TestOneMessageBesideRelease16(t *testing.T) {
-	coarse := []key{keyUnhealthy, keyCritical}
-	runGroup(t, 2, func(g *group) {
-		g.set(2, wikiIsDown)
-		time.Sleep(time.Minute)
-		for _, n := range g.notifiers {
-			_ = n.Receive(node.ID{9}, note{record: record{Sequence: 1, Reported: coarse}, current: coarse}.marshal(), time.Now())
-		}
-		g.want(10 * time.Minute)
-		g.set(2, wikiIsDown, errorsCause)
-		g.want(90*time.Second, "web is worse: errors")
-		n := g.notifiers[1]
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if !n.isReported(keyUnhealthy, time.Now()) || !n.isReported(keyCritical, time.Now()) {
-			t.Errorf("release 1.6 would repeat the message after %+v", n.record)
-		}
-	})
-}
-
-// Release 1.7 does not tell the sites of a farm, or the farms of a host, apart.
-func TestOneMessageBesideRelease17(t *testing.T) {
-	outage := errorsCause
-	outage.Sites = []string{"a.test", "b.test"}
-	host := status.Cause{Text: "host", Alert: status.AlertMember, Farm: "wiki", Subject: "wiki", Members: []string{"www2"}}
-	known := []key{subjectKey(status.AlertOutage, "web"), memberKey("www2"), keyUnhealthy, keyCritical}
-	runGroup(t, 2, func(g *group) {
-		g.set(2, outage, host)
-		time.Sleep(time.Minute)
-		theirs := note{record: record{Sequence: 1, Reported: append(known, subjectsKey(1))}, current: known}
-		for _, n := range g.notifiers {
-			_ = n.Receive(node.ID{9}, theirs.marshal(), time.Now())
-		}
-		g.want(10 * time.Minute)
-		outage.Sites = []string{"a.test", "b.test", "c.test"}
-		g.set(2, outage, host)
-		g.want(90*time.Second, "web is worse: errors")
-	})
-}
-
 func TestRecoveryNamesEachSiteOnce(t *testing.T) {
 	const label = "a.test, b.test and 1 more"
 	v := &status.View{AllFarms: []status.FarmFigures{{Name: "web", Label: label}}}

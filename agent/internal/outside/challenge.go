@@ -148,7 +148,7 @@ func judgeChallenge(a address, res challengeResponse, want string, isDirect bool
 		return ChallengeResult{Inconclusive, "uses another account at the CA"}
 	case res.status != http.StatusOK && res.status != http.StatusNotFound: // a CDN may treat the CA differently
 		return ChallengeResult{Inconclusive, wrongResponse}
-	case a.Kind == Unmanaged: // released agents respond only to challenges that they expect
+	case a.Kind == Unmanaged: // it responds only to challenges that it expects
 		return ChallengeResult{Outcome: Inconclusive}
 	case res.status == http.StatusOK:
 		wrongResponse = "responds to the challenge with another page"

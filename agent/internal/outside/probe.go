@@ -42,7 +42,7 @@ const (
 	Unmanaged Kind = "unmanaged" // an agent that does not state its condition
 )
 
-// The kinds that agents send. Release 1.5 reads the first three, and the others as Unmanaged.
+// The kinds that agents send.
 const (
 	// From an agent that runs DNS failover for the probed address.
 	Serving Kind = "serving"
@@ -126,8 +126,7 @@ func (p *Prober) Probe(ctx context.Context, to netip.AddrPort, useTLS bool) Resp
 	})
 	res, err := p.send(ctx, to, useTLS, probeUserAgent)
 	if err == nil && res.StatusCode == http.StatusOK && res.Header.Get(ProbeHeader) == "" {
-		// Many servers respond like this, and so does release 1.5 for a name that it does not
-		// manage.
+		// Many servers respond like this to any OPTIONS request.
 		res, err = p.send(ctx, to, useTLS, userAgent)
 	}
 	switch {

@@ -152,8 +152,7 @@ func (p *Prober) AddStatus(info *status.Info, _ time.Time) {
 }
 
 // AgentTLSRemedy is the fix for [RefusesAgentTLS].
-const AgentTLSRemedy = "gossip.tls requires that the node runs a release after 1.4, " +
-	"and that its gossip.accept and listen.peers admit this host"
+const AgentTLSRemedy = "gossip.tls requires that the node's gossip.accept and listen.peers admit this host"
 
 // RefusesAgentTLS reports whether err means that n responded in clear text to gossip.tls.
 func RefusesAgentTLS(n *node.Node, err error) bool {

@@ -10,7 +10,6 @@ import (
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/replicated"
 	"backhand/proxy"
-	"backhand/status"
 )
 
 // blueGreenRoutes returns routes with a split. "|" separates routes, and ";" their settings.
@@ -117,17 +116,6 @@ func TestFormerNameOfAnotherSiteIsReleased(t *testing.T) {
 		responses[1].Splits["/"] = proxy.Split{"api": 100, "green": 0}
 		if names, releases := otherNames(route, responses); len(names) > 0 || len(releases) != 1 || releases[0].Route != "/" {
 			t.Errorf("%s, another site: names %q, releases %v", route, names, releases)
-		}
-	}
-}
-
-func TestRenameOnLegacyAgentWarns(t *testing.T) {
-	split := &status.Split{Shares: proxy.Split{"green": 100}, Overridden: true}
-	view := &status.View{Routes: []status.RouteView{{Name: "a/", Split: split}}}
-	stored := []Report{{Route: "a,c/", Override: split.Shares}}
-	for routes, want := range map[string]int{"host='a'": 0, "host=['a','b']": 1, "host=['a','c']": 0, "host=['a','b'];name='a/'": 0} {
-		if got := LegacyWarnings(blueGreenConfig(t, routes), view, stored); len(got) != want {
-			t.Errorf("%s: warnings %q, want %d", routes, got, want)
 		}
 	}
 }

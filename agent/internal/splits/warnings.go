@@ -2,14 +2,12 @@ package splits
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
 	"backhand/proxy"
-	"backhand/status"
 )
 
 // State lets a command predict the effect of a reload on the overrides.
@@ -26,27 +24,6 @@ func (s *Overrides) State() State {
 // Warnings describes the overrides that reloading cfg would end or apply to another route.
 func (s State) Warnings(cfg *config.Config) []string {
 	_, warnings := s.applyConfig(cfg)
-	return warnings
-}
-
-// LegacyWarnings is for an agent of release 1.3, which recognizes routes only by name.
-// A newer agent may already have stored the override under the new name.
-func LegacyWarnings(cfg *config.Config, view *status.View, stored []Report) (warnings []string) {
-	files := map[string]proxy.Split{}
-	for name, r := range splitRoutes(cfg) {
-		files[name], files[cfg.Hide(name)] = r.Split, r.Split
-	}
-	for _, r := range view.Routes {
-		s := r.Split
-		isCopy := func(o Report) bool {
-			isNew := !slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Name == o.Route })
-			return isNew && files[o.Route].Allows(o.Override) && maps.Equal(overriddenShares(s.Shares, o.Override), s.Shares)
-		}
-		if s != nil && s.Overridden && !files[r.Name].Allows(s.Shares) && !slices.ContainsFunc(stored, isCopy) {
-			e := replicated.Record{Value: proxy.Split(s.Shares).String(), By: s.By}
-			warnings = append(warnings, lostOverrideWarning(cfg, r.Name, e))
-		}
-	}
 	return warnings
 }
 

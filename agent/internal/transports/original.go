@@ -24,7 +24,7 @@ const (
 	// each start, and matters if this host was down while its clone started.
 	originalReplyWait = 150 * time.Millisecond
 	// maxOriginalWait limits how long a host at a new address waits. It waits for a whole beat
-	// interval, because agents up to 1.8 do not answer.
+	// interval, because it is probably a copy, and its queries may be lost.
 	maxOriginalWait = 2 * time.Second
 	queryInterval   = 50 * time.Millisecond
 	maxQueries      = 3
@@ -127,9 +127,9 @@ func (s *originalSearch) sendQuery() {
 	for _, t := range s.transports {
 		_ = t.Send(b)
 		if direct, ok := t.(interface {
-			SendTo([]byte, netip.Addr) error
+			SendTo([]byte, netip.Addr, int) error
 		}); ok && s.accepts(s.previous) {
-			_ = direct.SendTo(b, s.previous)
+			_ = direct.SendTo(b, s.previous, gossip.SystemTTL)
 		}
 	}
 }

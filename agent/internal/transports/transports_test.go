@@ -57,9 +57,9 @@ func TestReloadKeepsUnchangedSockets(t *testing.T) {
 	reload("", nil, 0)
 }
 
-// Release 1.3 wrote the message in a live upgrade; see record.py in its directory.
-func TestHandoverOfRelease13(t *testing.T) {
-	text, readErr := os.ReadFile("../../testdata/release-1.3/upgrade/state.json")
+// Release 1.10 wrote the message in a live upgrade; see agent/testdata/record.py.
+func TestHandoverOfPreviousRelease(t *testing.T) {
+	text, readErr := os.ReadFile("../../testdata/release-1.10/upgrade/state.json")
 	var message struct {
 		Values struct{ Transports transportHandover }
 	}

@@ -39,9 +39,6 @@ func (s *Set) Checksum() (sum [sha256.Size]byte) {
 	return s.checksum
 }
 
-// Equal reports whether both sets have the same addresses.
-func (s *Set) Equal(other *Set) bool { return s.Checksum() == other.Checksum() }
-
 // Lists are the sets of one route. Either may be nil.
 type Lists struct{ Allowed, Denied *Set }
 

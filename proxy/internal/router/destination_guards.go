@@ -188,7 +188,7 @@ func (t *Table) NewArrival(req *Request, routing, access Matches, target urlpath
 func (a Arrival) AppendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	own := a.servedBy()
 	if own.template != nil {
-		// An older agent of the member would serve its status page.
+		// A member's status page is never a destination.
 		if isStatus, err := a.table.MatchStatusPath(new(a.target)); isStatus || err != nil {
 			return nil, failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 )
 
 // recordAcks remembers the peers that have acknowledged the step, and their reports. Later beats
@@ -13,14 +12,8 @@ func (h *Host) recordAcks(v *View) {
 	if h.token == 0 {
 		return
 	}
-	// An older agent acknowledges nothing. After the time in which it would take this node for
-	// silent, it has either received the step or stopped using the node.
-	var legacyDelay time.Duration
-	if h.Step == Stopping || h.Step == Returning {
-		legacyDelay = v.Silence
-	}
 	for _, p := range v.Peers {
-		if slices.Contains(p.Beat.Acks, h.token) || (p.Legacy && p.Heard.Sub(h.since) > legacyDelay) {
+		if slices.Contains(p.Beat.Acks, h.token) {
 			h.acked[p.ID] = true
 			delete(h.reports, p.ID)
 		}
@@ -88,16 +81,6 @@ func (h *Host) describeMissingAcks(v *View) Delay {
 		"no acknowledgment yet from " + JoinNames(missing),
 		"run 'backhand doctor' there to check that beats and requests pass",
 	}
-}
-
-// LegacyPeers returns the names of the members and load balancers that do not know deployments.
-func (v *View) LegacyPeers() (names []string) {
-	for _, p := range v.Peers {
-		if p.Legacy && (p.maySend() || p.isMember(v.Farms)) {
-			names = append(names, p.Name)
-		}
-	}
-	return names
 }
 
 // maxListedNames is the number of names in one message.

@@ -23,7 +23,6 @@ type modelNode struct {
 	farms     []string
 	unhealthy []string
 	drained   bool // by hand
-	legacy    bool
 	side      int // of a partition
 	host      *Host
 	roster    *Roster
@@ -125,7 +124,7 @@ func (c *modelCluster) advance(n *modelNode) {
 		p.Silent = v.Now.Sub(p.Heard) > v.Silence
 		p.Farms = slices.DeleteFunc(slices.Clone(p.Farms), func(f string) bool { return !slices.Contains(n.farms, f) })
 		v.Peers = append(v.Peers, p)
-		if p.Beat.Token != 0 && !n.legacy {
+		if p.Beat.Token != 0 {
 			acks = append(acks, p.Beat.Token)
 		}
 	}
@@ -133,7 +132,7 @@ func (c *modelCluster) advance(n *modelNode) {
 	n.host.Advance(v)
 	self := Peer{
 		Identity: Identity{ID: n.name, Name: n.name, Addr: n.name, Farms: n.farms, Balancer: n.farms == nil},
-		Beat:     NewBeat([]Deployment{n.host.Announce()}, false), Proxies: n.farms == nil, Legacy: n.legacy,
+		Beat:     NewBeat([]Deployment{n.host.Announce()}, false), Proxies: n.farms == nil,
 		Drained: n.drained || n.host.Step.Drains(), Unhealthy: n.unhealthy,
 	}
 	self.Beat.Acks = acks

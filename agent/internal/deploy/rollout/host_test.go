@@ -118,17 +118,6 @@ func TestTurnsNeedKeys(t *testing.T) {
 	wantState(t, c.nodes[1], Idle, "enforced keys")
 }
 
-func TestLegacyPeersGetTimeInsteadOfAcknowledging(t *testing.T) {
-	c := newCluster(t, 1, web, web)
-	n := c.nodes[1]
-	c.nodes[0].legacy, c.nodes[2].legacy = true, true
-	c.begin(n, Request{})
-	c.runUntilStep(n, Stopping)
-	c.run(silentTicks)
-	wantState(t, n, Stopping, "from n0")
-	c.runUntilStep(n, Idle)
-}
-
 func TestAbort(t *testing.T) {
 	for step, want := range map[Step]Step{
 		Choosing: Idle, Waiting: Idle, Draining: Returning, Stopped: Returning,

@@ -35,7 +35,7 @@ func (h *Host) ReadInquiry(v *View, asksAll bool) Inquiry {
 		Uncertain: len(v.members()) == 0 && !h.isSoleMemberConfirmed(v),
 	}
 	for _, p := range v.Peers {
-		if (asksAll || p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Legacy && !p.Left &&
+		if (asksAll || p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Left &&
 			(!h.acked[p.ID] || p.Beat.HomePages.Pending) {
 			q.Complete = false
 		}

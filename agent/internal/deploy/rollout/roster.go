@@ -26,7 +26,6 @@ type Peer struct {
 	Heard      time.Time // local arrival time of the beat
 	Silent     bool
 	HasOddName bool     // a printed command must not contain it
-	Legacy     bool     // its agent does not know deployments, so it neither deploys nor acknowledges
 	Proxies    bool     // its agent is able to send requests
 	Drained    bool     // is not up
 	Unhealthy  []string // the farms whose origin is down

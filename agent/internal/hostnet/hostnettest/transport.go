@@ -79,7 +79,7 @@ func (t *transport) Send(b []byte) error {
 }
 
 // SendTo sends a datagram to the same port of one host.
-func (t *transport) SendTo(b []byte, addr netip.Addr) error {
+func (t *transport) SendTo(b []byte, addr netip.Addr, _ int) error {
 	if t.direct == nil {
 		return errors.ErrUnsupported
 	}

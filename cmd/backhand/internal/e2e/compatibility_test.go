@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,39 +20,17 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
-// TestReleasedAgentsInOneCluster runs an agent from an earlier release and a current agent that
-// serve the same farm. They must see each other, forward requests both ways, and notice when the
-// other drains.
-func TestReleasedAgentsInOneCluster(t *testing.T) {
+// TestClusterWithPreviousRelease runs an agent of the previous release and a current agent that serve
+// the same farm. They must see each other, forward requests both ways, and notice when the other
+// drains.
+func TestClusterWithPreviousRelease(t *testing.T) {
 	lab.Need(t)
-	var wg sync.WaitGroup // the clusters mostly wait, and t.Parallel would allow only one per CPU
-	defer wg.Wait()
-	for _, r := range []struct{ version, shownAs string }{
-		{"1.0", "an unknown version"},
-		{"1.2", "(devel)"},
-		{"1.3", "v1.3.0"},
-		{"1.4", "v1.4.0"},
-		{"1.5", "v1.5.0"},
-		{"1.6", "v1.6.0"},
-		{"1.7", "v1.7.0"},
-		{"1.8", "v1.8.0"},
-		{"1.9", "v1.9.0"},
-		{"1.10", "v1.10.0"},
-	} {
-		wg.Go(func() {
-			t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
-		})
-	}
-}
-
-// checkMixedCluster runs the binary of an earlier release in a cluster with the current one.
-// shownAs is the version that the current agent must report for the older one.
-func checkMixedCluster(t *testing.T, released, shownAs string) {
-	programs := map[string]string{"old": released, "new": agenttest.BuildAgent(t)}
+	programs := map[string]string{"old": agenttest.BuildPrevious(t), "new": agenttest.BuildAgent(t)}
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(programs["old"], "keygen", keys).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -72,9 +51,9 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 				member.runCommand(t, "undrain")
 				front.waitForPeer(t, member.name, status.Up)
 			}
-			if version := "v" + sourceVersion(t); shownAs != version {
-				checkVersionFinding(t, now, version, shownAs)
-			}
+			checkVersionFinding(t, now, "v"+sourceVersion(t), "v"+agenttest.PreviousVersion)
+			old.checkSameRoutes(t)
+			now.checkSameRoutes(t)
 			now.checkNewRules(t, old.name)
 			if gossip == "" {
 				now.checkOneSidedKeys(t, keys, old.name)
@@ -174,7 +153,7 @@ func (v *versionedAgent) waitForOrigin(t *testing.T, name string) {
 	})
 }
 
-// checkNewRules adds route rules that the other agent's version does not support. It checks that
+// checkNewRules adds route rules that the other agent does not have. It checks that
 // the other agent still accepts forwarded requests, and passes on the header that a rule has added.
 func (v *versionedAgent) checkNewRules(t *testing.T, other string) {
 	t.Helper()
@@ -239,8 +218,21 @@ func checkVersionFinding(t *testing.T, current *versionedAgent, own, other strin
 	})
 }
 
+// checkSameRoutes checks that the agent reports no difference between its routes and its peers'.
+func (v *versionedAgent) checkSameRoutes(t *testing.T) {
+	t.Helper()
+	isDifference := func(f status.Finding) bool { return f.Kind == finding.RoutesDiffer.Name }
+	for range 15 { // a difference has to last
+		view, err := agent.NewClient(v.dir).View(t.Context())
+		if err != nil || slices.ContainsFunc(view.Findings, isDifference) {
+			t.Fatalf("the %s agent has the findings %+v, %v", v.name, view.Findings, err)
+		}
+		time.Sleep(time.Second)
+	}
+}
+
 // checkSplitIsIgnored runs "backhand split" on the current agent while the cluster has an older
-// agent without that feature or route. The output must name the older agent, which must not count
+// agent without that route. The output must name the older agent, which must not count
 // the resulting gossip messages as malformed.
 func checkSplitIsIgnored(t *testing.T, current, released *versionedAgent) {
 	t.Helper()

@@ -16,12 +16,12 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-func TestCopiesOfAMemberWithRelease16(t *testing.T) {
+func TestCopiesOfAMemberOfThePreviousRelease(t *testing.T) {
 	lab.Need(t)
 	t.Parallel()
 	group := net.JoinHostPort("239.255.221.20", freePort(t))
 	front := startVersion(t, agenttest.BuildAgent(t), "front", group, "")
-	member := startVersion(t, buildRelease(t, "1.6"), "member", group, "")
+	member := startVersion(t, agenttest.BuildPrevious(t), "member", group, "")
 	front.addToTable(t, "[[route]]", "keep_copies = '1h'\n")
 	front.waitForOrigin(t, "member")
 	lab.Eventually(t, 20*time.Second, func() error {

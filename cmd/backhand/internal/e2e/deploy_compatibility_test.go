@@ -28,36 +28,22 @@ type deployStep struct {
 	want    string
 }
 
-// All clients come through an agent of release 1.5, which neither reports results nor knows
-// verdicts, farms or deployments in place.
-func TestDeployBesideRelease15(t *testing.T) {
-	deployBeside(t, "1.5", func(old, current *versionedAgent) []deployStep {
-		return []deployStep{
-			{current.program, old, "--in-place -- true", false, "too old"},
-			{current.program, current, "--farm web --grace 0s --version v2 -- touch " + current.brokenFile, false, "the release is bad"},
-			{old.program, old, "--health-timeout 1s -- true", false, "the command was not run"},
-			{current.program, current, "--farm web --version v1 -- rm " + current.brokenFile, true, "the release is good"},
-			{old.program, current, "--grace 0s -- true", true, "in service again"},
-		}
-	})
-}
-
-// Each agent judges a release by the reports of the other.
-func TestDeployBesideRelease16(t *testing.T) {
-	deployBeside(t, "1.6", func(old, current *versionedAgent) (steps []deployStep) {
+// Each agent judges a release by the reports of the other, and obeys the other's command.
+func TestDeployBesidePreviousRelease(t *testing.T) {
+	deployBeside(t, func(old, current *versionedAgent) (steps []deployStep) {
 		for _, hosts := range [][2]*versionedAgent{{current, old}, {old, current}} {
 			h, other := hosts[0], hosts[1]
 			steps = append(steps,
-				deployStep{other.program, h, "--grace 1s --version v2 -- touch " + h.brokenFile, false, "the release is bad"},
+				deployStep{other.program, h, "--farm web --grace 1s --version v2 -- touch " + h.brokenFile, false, "the release is bad"},
 				deployStep{other.program, other, "-- true", false, "the command was not run"},
-				deployStep{h.program, h, "--version v1 -- rm " + h.brokenFile, true, "the release is good"})
+				deployStep{h.program, h, "--farm web --version v1 -- rm " + h.brokenFile, true, "the release is good"})
 		}
 		return steps
 	})
 }
 
-// deployBeside runs commands on an agent of an older release, and on a current one.
-func deployBeside(t *testing.T, release string, steps func(old, current *versionedAgent) []deployStep) {
+// deployBeside runs commands on an agent of the previous release, and on a current one.
+func deployBeside(t *testing.T, steps func(old, current *versionedAgent) []deployStep) {
 	lab.Need(t)
 	t.Parallel()
 	keys, program := filepath.Join(t.TempDir(), "keys"), agenttest.BuildAgent(t)
@@ -65,16 +51,13 @@ func deployBeside(t *testing.T, release string, steps func(old, current *version
 		t.Fatalf("%v: %s", err, out)
 	}
 	group, gossip := net.JoinHostPort("239.255.221.20", freePort(t)), fmt.Sprintf("keys = %q\n", keys)
-	old := startVersion(t, buildRelease(t, release), "old", group, gossip)
+	old := startVersion(t, agenttest.BuildPrevious(t), "old", group, gossip)
 	current := startVersion(t, program, "new", group, gossip)
 	old.waitForOrigin(t, "new")
 	current.waitForPeer(t, "old", status.Up)
 
 	ctx, stop := context.WithTimeout(t.Context(), 4*deployTimeout)
-	fronts := []*versionedAgent{old}
-	if release != "1.5" { // each forwards only to the other, so the old one needs that for a verdict
-		fronts = append(fronts, current)
-	}
+	fronts := []*versionedAgent{old, current} // each forwards only to the other
 	var visitor sync.WaitGroup
 	defer visitor.Wait()
 	defer stop()

@@ -32,7 +32,7 @@ const (
 )
 
 // deployCluster is two load balancers and four members. The agents of the last load balancer and of
-// the last two members are of releases 1.3 and 1.4. Each member's application is an HTTP handler in
+// the last two members are of the previous release. Each member's application is an HTTP handler in
 // the test process. It serves the version that is written in a file, and fails while that is empty.
 type deployCluster struct {
 	*labCluster
@@ -87,13 +87,13 @@ func startDeployCluster(t *testing.T) *deployCluster {
 	keys := filepath.Join(c.dir, "keys")
 	c.writeFile(keys, wire.NewKey(1).Line()+"\n")
 	c.gossip = fmt.Sprintf("interval = \"250ms\"\nkeys = %q\n", keys)
-	current, release13, release14 := c.program, buildRelease(t, "1.3"), buildRelease(t, "1.4")
-	for i, program := range []string{current, current, release13, release14} {
+	current, previous := c.program, agenttest.BuildPrevious(t)
+	for i, program := range []string{current, current, previous, previous} {
 		c.program = program
 		c.startApplication(c.members[i])
 		c.start(t, c.members[i], "run", deployMember)
 	}
-	c.program = release13
+	c.program = previous
 	c.start(t, c.fronts[1], "run", deployRoutes)
 	c.program = current // also for the commands
 	c.start(t, c.fronts[0], "run", deployRoutes)

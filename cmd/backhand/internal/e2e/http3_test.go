@@ -204,10 +204,10 @@ func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
 	h.awaitHTTP3()
 }
 
-func TestHTTP3WithTheRelease(t *testing.T) {
+func TestHTTP3WithPreviousRelease(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	released := buildRelease(t, "1.2")
+	released := agenttest.BuildPrevious(t)
 	t.Run("hop", func(t *testing.T) { checkHTTP3Hop(t, released) })
 	t.Run("upgrade", func(t *testing.T) { checkHTTP3Upgrade(t, released) })
 }
@@ -237,30 +237,18 @@ func checkHTTP3Hop(t *testing.T, released string) {
 // upgrades it again.
 func checkHTTP3Upgrade(t *testing.T, released string) {
 	h := installHTTP3(t, reserveAddress())
-	upgradeTo := func(program, settings string) {
-		h.linkBinary(program)
-		h.configure(settings)
-		h.upgrade()
-	}
 	h.linkBinary(released)
-	h.configure("")
+	h.configure("http3 = true\n")
 	h.start("")
-	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
 	h.awaitHTTP3()
 	checkDownload := h.beginDownload()
-	upgradeTo(released, "")
-	if h.altSvc() != "" {
-		t.Error("the release advertises HTTP/3")
-	}
-	// HTTP/3 cannot start yet after this upgrade. The older release did not pass the UDP sockets
-	// on, and the process that serves the download still has the port open.
-	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
-	if h.altSvc() != "" || !h.hasFinding("http3") {
-		t.Errorf("Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
+	for _, program := range []string{agenttest.BuildAgent(t), released, agenttest.BuildAgent(t)} {
+		h.linkBinary(program)
+		h.upgrade()
+		h.awaitHTTP3()
 	}
 	close(h.finish)
 	checkDownload()
-	h.awaitHTTP3()
 }
 
 func TestHTTP3Reloads(t *testing.T) {

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -15,49 +14,45 @@ import (
 )
 
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
-// built image, sets up a new site, upgrades hosts from earlier releases, and rolls a cluster back.
+// built image, sets up a new site, upgrades hosts from the previous release, and rolls a cluster back.
 func TestReleaseInUse(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "php-fpm", "python3", "rpmbuild", "systemd-analyze",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
 	lab.Lock(t)
 	release := sourceVersion(t)
 	dist := filepath.Join(t.TempDir(), "dist")
-	env := []string{
-		"DIST=" + dist, "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000",
-		"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off", // ignore the old release's default.pgo
-	}
+	env := []string{"DIST=" + dist, "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000"}
 	// Build without git in PATH. The script then cannot read a tag, and must take the version from
 	// the source code.
 	out := shellIn(t, repository, `contrib/package/build "" "$DIST"`, append(env, "PATH="+pathWithout(t, "git", "rpmbuild"))...)
 	if !strings.Contains(out, "skipping the rpm") || !strings.Contains(out, " backhand_"+release+"_") {
 		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
 	}
-	// buildOld returns a directory with the current deb, and the packages of a release in "old".
+	// buildOld returns a directory with the current deb, and the previous packages in "old".
 	// It omits the release's profile, with which Go would compile all dependencies again.
-	buildOld := func(t *testing.T, version string) string {
+	buildOld := func(t *testing.T) string {
 		debs := filepath.Join(t.TempDir(), "dist")
-		shellIn(t, agenttest.ExtractRelease(t, version),
+		shellIn(t, agenttest.ExtractPrevious(t),
 			`sed -i 's/-pgo=[^ ]*//' contrib/package/build; contrib/package/build "$OLD" "$DEBS/old"; cp "$DIST"/*.deb "$DEBS"`,
-			append([]string{"OLD=" + version + ".0", "DEBS=" + debs}, env...)...)
+			append([]string{"OLD=" + agenttest.PreviousVersion, "DEBS=" + debs}, env...)...)
 		return debs
 	}
 	upgradeHost := func(t *testing.T, debs, oldVersion string) {
 		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION="+oldVersion, "VERSION=v"+release)
 	}
 	runConcurrently(t, map[string]func(*testing.T){
-		"three servers":    func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
-		"growth":           func(t *testing.T) { testGrowth(t, debIn(dist, release).path) },
-		"sites":            func(t *testing.T) { testSites(t, debIn(dist, release).path) },
-		"proxied growth":   func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
-		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
-		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
-		"upgrade from 1.2": func(t *testing.T) { upgradeHost(t, buildOld(t, "1.2"), "v1.2.0") },
-		"upgrade from 1.9": func(t *testing.T) {
-			debs := buildOld(t, "1.9")
+		"three servers":  func(t *testing.T) { testThreeServers(t, debIn(dist, release).path) },
+		"growth":         func(t *testing.T) { testGrowth(t, debIn(dist, release).path) },
+		"sites":          func(t *testing.T) { testSites(t, debIn(dist, release).path) },
+		"proxied growth": func(t *testing.T) { testGrowthBehindProxy(t, debIn(dist, release).path) },
+		"Compose":        func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
+		"Kubernetes":     func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
+		"upgrade": func(t *testing.T) {
+			debs := buildOld(t)
 			runConcurrently(t, map[string]func(*testing.T){
-				"host": func(t *testing.T) { upgradeHost(t, debs, "v1.9.0") },
+				"host": func(t *testing.T) { upgradeHost(t, debs, "v"+agenttest.PreviousVersion) },
 				"cluster": func(t *testing.T) {
-					testUpgradeAndRollback(t, debIn(debs+"/old", "1.9.0"), debIn(debs, release))
+					testUpgradeAndRollback(t, debIn(debs+"/old", agenttest.PreviousVersion), debIn(debs, release))
 				},
 			})
 		},

@@ -17,19 +17,12 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// An agent of release 1.5 could replace the reload page or its headers, and would count it as an
-// error. So a browser gets the page only if both agents are newer.
-func TestReloadPageBesideRelease15(t *testing.T) {
+func TestReloadPageBesidePreviousRelease(t *testing.T) {
 	lab.Need(t)
 	t.Parallel()
-	current, old := agenttest.BuildAgent(t), buildRelease(t, "1.5")
-	for _, tc := range []struct {
-		name, front, member string
-		want                int
-	}{
-		{"both new", current, current, http.StatusServiceUnavailable},
-		{"old load balancer", old, current, http.StatusOK},
-		{"old member", current, old, http.StatusOK},
+	current, old := agenttest.BuildAgent(t), agenttest.BuildPrevious(t)
+	for _, tc := range []struct{ name, front, member string }{
+		{"both new", current, current}, {"old front", old, current}, {"old member", current, old},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			group := net.JoinHostPort("239.255.221.20", freePort(t))
@@ -64,8 +57,8 @@ func TestReloadPageBesideRelease15(t *testing.T) {
 					t.Errorf("got status %d with %q", got, body)
 				}
 			}
-			if got != tc.want {
-				t.Errorf("got status %d, want %d", got, tc.want)
+			if got != http.StatusServiceUnavailable {
+				t.Errorf("got status %d, want the reload page", got)
 			}
 		})
 	}

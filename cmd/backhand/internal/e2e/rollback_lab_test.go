@@ -13,12 +13,12 @@ import (
 	"backhand/status"
 )
 
-// testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of
-// release 1.9 to the current one and back, one host at a time and under load. Every step ends with
-// a check of the state on all hosts.
+// testUpgradeAndRollback follows contrib/docs/operations.md to take a cluster from the deb of the
+// previous release to the current one and back, one host at a time and under load. Every step ends
+// with a check of the state on all hosts.
 func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	c := startPackagedCluster(t, oldDeb)
-	c.step("create state on 1.9", func() {
+	c.step("create state with the previous release", func() {
 		c.deploy(c.www1, "v41", "--grace 0s")
 		c.lb1.run("backhand drain www2 --reason " + drainReason)
 		c.waitForMembers(status.Draining)
@@ -73,7 +73,7 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		c.waitForNewCertificate()
 	})
 
-	c.step("try to roll back with a setting that 1.9 rejects", func() {
+	c.step("try to roll back with a setting that the previous release rejects", func() {
 		c.www1.run(`sed -i '/^\[node\]/a rack = "r1"' ` + packagedConfig)
 		c.www1.install(oldDeb, "rack", "The old agent is still serving")
 	})

@@ -167,8 +167,7 @@ func TestStatusPage(t *testing.T) {
 	}))
 }
 
-// An agent from an earlier release must accept beats that carry traffic figures for 64 farms. It
-// reports no such figures itself, so the status page must list it as not counted.
+// An agent of the previous release must accept beats that carry traffic figures for 64 farms.
 func TestStatusPageWithReleasedAgent(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -177,7 +176,7 @@ func TestStatusPageWithReleasedAgent(t *testing.T) {
 		fmt.Fprintf(&routes, "[[route]]\npath = \"/%d\"\nfarm = \"a-farm-that-nobody-serves-%[1]d\"\n", i)
 	}
 	program, port := agenttest.BuildAgent(t), freePort(t)
-	old := startStatusNode(t, agenttest.BuildReleased(t), "old", port, "")
+	old := startStatusNode(t, agenttest.BuildPrevious(t), "old", port, "")
 	// An agent that misses the first beats of the others rightly drops their notes.
 	old.waitForView(t, "itself", func(v status.View) bool { return len(v.Rows) == 1 })
 	front, other := startStatusNode(t, program, "front", port, routes.String()), startStatusNode(t, program, "other", port, "")
@@ -185,8 +184,8 @@ func TestStatusPageWithReleasedAgent(t *testing.T) {
 	for i := range 64 {
 		startSteadyLoad(t, fmt.Sprintf("http://%s/%d", front.addr, i), 500*time.Millisecond)
 	}
-	other.waitForView(t, "errors of 64 farms, and the uncounted node", func(v status.View) bool {
-		return slices.Equal(v.Uncounted, []string{"old"}) && len(slices.DeleteFunc(v.AllFarms, func(f status.FarmFigures) bool { return f.Errors == 0 })) == 64
+	other.waitForView(t, "errors of 64 farms", func(v status.View) bool {
+		return len(slices.DeleteFunc(v.AllFarms, func(f status.FarmFigures) bool { return f.Errors == 0 })) == 64
 	})
 	front.command(t, "drain")
 	v := old.waitForView(t, "a later beat", func(v status.View) bool { return v.Rows[1].State == status.Draining })

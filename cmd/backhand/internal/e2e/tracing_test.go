@@ -119,15 +119,15 @@ func TestTracingWithRealCollector(t *testing.T) {
 		h.upgrade()
 		checkExport("/after-upgrade")
 	})
-	for program, wantSpans := range map[string]int{current: 4, agenttest.BuildReleased(t): 2} {
+	for memberTraces, wantSpans := range map[bool]int{true: 4, false: 2} {
 		t.Run(fmt.Sprint(wantSpans, " spans"), func(t *testing.T) {
 			t.Parallel()
 			group, log := net.JoinHostPort("239.255.221.20", freePort(t)), filepath.Join(t.TempDir(), "log")
 			front := startVersion(t, current, "front", group, fmt.Sprintf("[log]\nformat = 'json'\naccess = %q", log))
-			member := startVersion(t, program, "member", group, "")
+			member := startVersion(t, current, "member", group, "")
 			member.editConfig(t, "origin = ", fmt.Sprintf("origin = %q # ", app.URL))
 			front.editConfig(t, "[[serve]]", table+"[[serve]]")
-			if program == current {
+			if memberTraces {
 				member.editConfig(t, "[[serve]]", table+"sample_ratio = 0\n[[serve]]")
 			}
 			front.waitForPeer(t, "member", status.Up)
@@ -159,7 +159,7 @@ func TestTracingWithRealCollector(t *testing.T) {
 			if output := collector.Output(); strings.Contains(output, "secret") || !strings.Contains(output, `"stringValue":"member"`) {
 				t.Errorf("want the member and no query in %s", output)
 			}
-			if program == current {
+			if memberTraces {
 				return
 			}
 			front.editConfig(t, endpoint, endpoint+"/wrong")

@@ -347,25 +347,17 @@ func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 	go func() { _ = static.Serve(ln) }()
 }
 
-// The earlier release that this test starts from has no upgrade command. Its agents are therefore
-// restarted one by one while their sockets are held open. After that, the upgrade command must
-// work.
-func TestRollingUpgradeFromTheRelease(t *testing.T) {
+func TestRollingUpgradeFromPreviousRelease(t *testing.T) {
 	lab.Long(t)
-	released := agenttest.BuildReleased(t)
+	previous := agenttest.BuildPrevious(t)
 	t.Parallel()
 	text := signedHopConfig(t, "1s") + loopbackGossip(t)
 	var hosts []*installation
-	var restarts []func()
 	for i := range 3 {
 		h := install(t, fmt.Sprint("www", i+1), text)
-		h.linkBinary(released)
-		socket := h.socket()
-		stop := h.start(socketActivationEnv, socket)
-		hosts, restarts = append(hosts, h), append(restarts, func() {
-			stop(syscall.SIGTERM)
-			h.start(socketActivationEnv, socket)
-		})
+		h.linkBinary(previous)
+		h.start("")
+		hosts = append(hosts, h)
 	}
 	whole := func() {
 		for _, h := range hosts {
@@ -375,26 +367,15 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	whole()
 	load := startPostLoad(t, hosts...)
 	defer load.stop()
-	for i, h := range hosts {
-		h.linkBinary(agenttest.BuildAgent(t))
-		if _, out := h.command("upgrade"); !strings.Contains(out, "systemctl restart") {
-			t.Errorf("upgrading a released agent: got %s, want advice to restart", out)
+	for _, program := range []string{agenttest.BuildAgent(t), previous} {
+		for _, h := range hosts {
+			h.linkBinary(program)
+			h.upgrade()
+			whole()
+			load.waitForProgress(h)
 		}
-		restarts[i]()
-		whole()
-		load.waitForProgress(h)
 	}
-	t.Logf("restarts: %v", load)
-	for _, h := range hosts {
-		h.upgrade()
-		load.waitForProgress(h)
-	}
-	hosts[0].linkBinary(released)
-	if _, out := hosts[0].command("upgrade"); !strings.Contains(out, "the old process is still serving") {
-		t.Errorf("downgrading to the release: got %s, want the old process to keep serving", out)
-	}
-	whole()
-	t.Logf("and upgrades: %v", load)
+	t.Log(load)
 }
 
 // busyListenConfig returns a [[listen]] table whose port is in use.

@@ -40,11 +40,11 @@ certificates = ["auto"]
 `
 
 // The test orders a wildcard certificate in a mixed cluster. Host 1 has the lowest node ID but no
-// DNS credentials. Host 2 has the credentials, and host 3 runs release 1.2, which does not support
-// wildcards.
+// DNS credentials. Host 2 has the credentials, and host 3 runs the previous release, without
+// [acme.dns].
 func TestWildcardCertificateWithKnot(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "knot")
-	program, released, dir := agenttest.BuildAgent(t), buildRelease(t, "1.2"), t.TempDir()
+	program, released, dir := agenttest.BuildAgent(t), agenttest.BuildPrevious(t), t.TempDir()
 	l := lab.New(t, 4)
 	ca := startWildcardCA(t, l.Host(4))
 	run := func(args ...string) string {

@@ -77,7 +77,7 @@ func (w *wizard) amend() error {
 		w.printStartCommands()
 	}
 	if len(old.Hosts) == 0 && len(w.parsed.Hosts) > 0 {
-		fmt.Fprintln(w.out, "The file now lists the hosts once, in hosts. Releases before 1.6 cannot read it.")
+		fmt.Fprintln(w.out, "The file now lists the hosts once, in hosts.")
 	}
 	w.printEdgeSteps()
 	w.printSiteSteps()

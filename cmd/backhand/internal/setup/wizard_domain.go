@@ -26,7 +26,9 @@ const letsEncryptURL = "https://acme-v02.api.letsencrypt.org/directory"
 func (w *wizard) chooseDomains() (err error) {
 	cfg := &w.config
 	if len(w.opt.Domains) == 0 && cfg.Balancer && w.checkHTTPSPossible() == nil {
-		w.promptForDomains()
+		if err := w.promptForDomains(); err != nil {
+			return err
+		}
 	}
 	if len(w.opt.Domains) == 0 {
 		return nil
@@ -77,24 +79,24 @@ func (w *wizard) copyRelativeCA() error {
 	return nil
 }
 
-// promptForDomains asks the last questions. They may go unanswered, so that scripted answers for
-// earlier releases keep working.
-func (w *wizard) promptForDomains() {
+// promptForDomains asks for the names with automatic certificates, and for the CA's contact.
+func (w *wizard) promptForDomains() error {
 	for {
-		answer, _ := w.prompt("Which domain names should get HTTPS with automatic certificates?", "none")
-		if slices.Contains([]string{"", "n", "no", "none"}, strings.ToLower(answer)) {
-			return
+		answer, err := w.prompt("Which domain names should get HTTPS with automatic certificates?", "none")
+		if err != nil || slices.Contains([]string{"", "n", "no", "none"}, strings.ToLower(answer)) {
+			return err
 		}
-		var err error
 		w.opt.Domains, err = parseDomains(splitList(answer))
 		if err == nil {
 			break
 		}
 		fmt.Fprintln(w.out, err)
 	}
+	var err error
 	if w.opt.Email == "" {
-		w.opt.Email, _ = w.prompt("At which email address may the CA contact you, if any?", "")
+		w.opt.Email, err = w.prompt("At which email address may the CA contact you, if any?", "")
 	}
+	return err
 }
 
 // parseDomains returns the names in a canonical form and order. It rejects hosts that are valid in

@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
-"""Records the state directory and the upgrade messages of a release, next to this script.
+"""Records the state directory and the upgrade messages of a release in DIR.
 
-Run as root: unshare --net --mount --pid --kill-child --mount-proc ./record.py BACKHAND PEBBLE
+Run as root: unshare --net --mount --pid --kill-child --mount-proc ./record.py DIR BACKHAND PEBBLE
 
+Only the previous release needs its upgrade messages, so delete the others'.
 PEBBLE is github.com/letsencrypt/pebble/v2/cmd/pebble. It also needs ip, curl, openssl and dnsmasq.
 All keys in the recording are made for it, and protect nothing.
 """
 import json, os, select, socket, stat, subprocess, sys
 from pathlib import Path
 
-here = Path(__file__).resolve().parent
+script = Path(__file__).resolve()
+here = Path(os.environ.get("HERE") or sys.argv[1]).resolve()
 
 
 def relay():
@@ -35,13 +37,20 @@ def relay():
             return
 
 
-def sh(script):
-    subprocess.run(["bash", "-exc", script], check=True)
+def sh(commands):
+    subprocess.run(["bash", "-exc", commands], check=True)
+
+
+def describe(path):
+    file = {"Mode": stat.filemode(path.stat().st_mode), "Text": ""}
+    if path.is_file() and path.name != "reserve":
+        file["Text"] = path.read_text()
+    return file
 
 
 def record():
     assert os.getpid() == 1, __doc__
-    os.environ.update(RELEASE=sys.argv[1], PEBBLE=sys.argv[2], HERE=str(here), no_proxy="*",
+    os.environ.update(RELEASE=sys.argv[2], PEBBLE=sys.argv[3], HERE=str(here), SCRIPT=str(script), no_proxy="*",
                       BACKHAND_CONFIG="/mnt/1.toml", SSL_CERT_FILE="/mnt/site.pem")
     sh("mount -t tmpfs none /mnt; ip link set lo up multicast on; ip route add 224.0.0.0/4 dev lo")
     os.chdir("/mnt")
@@ -49,22 +58,33 @@ def record():
         "listenAddress": "127.0.0.1:2", "certificate": "site.pem", "privateKey": "site.key",
         "keyAlgorithm": "ecdsa", "profiles": {"default": {"validityPeriod": 25 * 365 * 86400}}}}))
     sh(r"""
-    mkdir -p $HERE/upgrade
+    mkdir -p $HERE/upgrade; cp ${SCRIPT%/*}/backhand.toml $HERE
+    ip address add 192.0.2.1/32 dev lo
     echo nameserver 127.0.0.1 >resolv.conf; mount --bind resolv.conf /etc/resolv.conf
     dnsmasq -C /dev/null -R -x /mnt/dns.pid --auth-server=ns.test,lo --auth-zone=test \
+        --auth-zone=example.com --host-record={www,news}.example.com,192.0.2.{1,2} \
         --host-record=ns.test,127.0.0.1 --host-record=pods.test,127.0.0.{1,2}
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=site \
         -addext subjectAltName=IP:127.0.0.1 -keyout site.key -out site.pem
     PEBBLE_VA_ALWAYS_VALID=1 PEBBLE_VA_NOSLEEP=1 $PEBBLE -config pebble.json >/dev/null &
-    python3 -m http.server -b 127.0.0.1 21008 2>/dev/null &
+    mkdir -p site/news; echo '<html>news</html>' | tee site/index.html >site/news/index.html
+    echo '<urlset><url><loc>https://news.example.com/news/</loc></url></urlset>' >site/sitemap.xml
+    python3 -m http.server -d site -b 127.0.0.1 21008 2>/dev/null &
     $RELEASE keygen keys; cp keys $HERE
     cp $HERE/backhand.toml 1.toml
-    sed 's/www1/www2/; s,/state,/state2,; /^join\|^origin/!s/2100/2101/; s/"auto", //; /^.acme/,$d' \
+    $RELEASE check || sed -i /^sitemap/d 1.toml $HERE/backhand.toml # 1.7 lacks it
+    sed 's/www1/www2/; s,/state,/state2,; s/2.1:443/2.2:443/; /^join\|^origin\|^send/!s/2100/2101/; s/"auto", //; /^.notify/,$d' \
         1.toml >2.toml
     ln -s $RELEASE backhand
     /mnt/backhand run &
     $RELEASE run -c 2.toml 2>/dev/null &
-    for i in {1..65}; do sleep 1; cat </dev/tcp/127.0.0.1/21007 || true; done &>/dev/null
+    for i in {1..150}; do
+        sleep 1; cat </dev/tcp/127.0.0.1/21007 || true
+        for site in news wiki; do
+            curl -k --interface 127.0.$i.1 --connect-to ::192.0.2.1 -H 'Accept: text/html' \
+                https://$site.example.com/news/ || true
+        done
+    done &>/dev/null
 
     $RELEASE deploy --version v2 --grace 0s --force -- true
     $RELEASE drain --force --reason 'new disk'
@@ -80,14 +100,10 @@ def record():
     printf '[acme.dns]\nwildcards = ["*.other.test"]\nprovider = "hook"\nhook = "/mnt/hook"\n' >>1.toml
     $RELEASE reload; sleep 10
     """)
-    (here / "state_dir.json").write_text(json.dumps({
-        str(p.relative_to("state")): {
-            "Mode": stat.filemode(p.stat().st_mode),
-            "Text": p.read_text() if p.is_file() and p.name != "reserve" else "",
-        } for p in sorted(Path("state").rglob("*"))}, indent="\t") + "\n")
+    files = {str(p.relative_to("state")): describe(p) for p in sorted(Path("state").rglob("*"))}
     sh(r"""
     # A request that never ends keeps a retired process running.
-    mkfifo slow; curl -s -H 'Host: www.example.test' 127.0.0.1:21001/slow &
+    mkfifo site/slow; curl -s -H 'Host: www.example.test' 127.0.0.1:21001/slow &
     sleep 1; $RELEASE upgrade
 
     # A failed write is handed over in memory.
@@ -96,13 +112,14 @@ def record():
         '127.0.0.1:21016/athena/update/phys?h=www2,queue=4' 127.0.0.1:21001/limited{,,}
     curl -so /dev/null -H 'Host: www.example.test' 127.0.0.1:21011; sleep 3
     curl -s --unix-socket state/control.sock agent/beat >$HERE/upgrade/beat.json
-    ln -sf $HERE/record.py backhand
+    ln -sf $SCRIPT backhand
     echo mistake >>1.toml; ! $RELEASE upgrade --state-dir state; sed -i '$d' 1.toml
     """)
     with socket.socket(type=socket.SOCK_DGRAM) as apache:
         apache.bind(("127.0.0.9", 0))
         apache.sendto(b"v=1&ready=7&busy=3", ("239.0.1.1", 21005))
     sh("date -u +%FT%TZ >$HERE/time; $RELEASE upgrade")
+    (here / "state_dir.json").write_text(json.dumps(files, indent="\t") + "\n")
 
 
 relay() if "BACKHAND_UPGRADE" in os.environ else record()
