@@ -8,6 +8,7 @@ import (
 
 	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 // BanCommand bans or unbans an address or network.
@@ -64,7 +65,7 @@ type Ban struct {
 func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err error) {
 	for tries := 1; ; tries++ {
 		err = c.call(ctx, http.MethodPost, "/ban", cmd, &report)
-		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !component.Sleep(ctx, 200*time.Millisecond) {
+		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !pace.Sleep(ctx, 200*time.Millisecond) {
 			return report, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -105,7 +106,7 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 	var errLog component.ErrorLog
 	var err error
 	for poll := 1; ; poll++ {
-		component.Tick(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval))
+		pace.Tick(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval))
 		if ctx.Err() != nil {
 			return
 		}

@@ -23,6 +23,7 @@ import (
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -83,7 +84,7 @@ func (c *acmeComponent) diagnose() []doctor.Result {
 		return nil
 	}
 	return []doctor.Result{{
-		Check: "certificates", State: doctor.Fail, Text: "there is no certificate yet for " + component.JoinTruncated(missing),
+		Check: "certificates", State: doctor.Fail, Text: "there is no certificate yet for " + human.ListClauses(missing),
 		Do: "run backhand status, which shows why if the order has failed or waits",
 	}}
 }
@@ -221,12 +222,12 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 			`set gossip.keys with key_mode = "enforce", so that they can share certificates`))
 	}
 	for _, f := range problems {
-		f.Text, f.Remedy = node.Printable(f.Text), node.Printable(f.Remedy)
+		f.Text, f.Remedy = human.Printable(f.Text), human.Printable(f.Remedy)
 		info.Findings = append(info.Findings, f)
 	}
 }
 
-func orderFailureFinding(s acme.State, cfg *config.Config, now time.Time) status.Finding {
+func orderFailureFinding(s acme.State, cfg *config.Config, now time.Time) finding.Finding {
 	const minute = "2006-01-02 15:04 UTC"
 	problem := "there is no certificate for " + s.Name
 	if s.NotAfter.After(now) {

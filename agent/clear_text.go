@@ -7,16 +7,15 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/probes"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
-	"backhand/status"
 )
 
 // clearTextFindings checks the nodes to which this agent routes requests.
-func (a *Agent) clearTextFindings(s *node.Snapshot, now time.Time) []status.Finding {
+func (a *Agent) clearTextFindings(s *node.Snapshot, now time.Time) []finding.Finding {
 	if !slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return node.IsPublicAddr(n.Addr.Addr()) }) {
 		return nil
 	}
@@ -27,7 +26,7 @@ func (a *Agent) clearTextFindings(s *node.Snapshot, now time.Time) []status.Find
 		}))
 }
 
-func findClearText(g *config.Gossip, members []*node.Member, localNetworks func() []net.Addr) (out []status.Finding) {
+func findClearText(g *config.Gossip, members []*node.Member, localNetworks func() []net.Addr) (out []finding.Finding) {
 	var agents, webServers []string
 	for _, m := range members {
 		n := m.Node
@@ -48,7 +47,7 @@ func findClearText(g *config.Gossip, members []*node.Member, localNetworks func(
 		if len(names) > 0 {
 			slices.Sort(names)
 			out = append(out, newFinding(finding.ClearText,
-				"requests travel in clear text to public addresses ("+component.JoinTruncated(names)+")",
+				"requests travel in clear text to public addresses ("+human.ListClauses(names)+")",
 				remedy+"; if the network encrypts them, as IPsec does, set tls = false in [gossip]"))
 		}
 	}

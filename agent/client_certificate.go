@@ -7,7 +7,6 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 // clientCertificates returns the client certificates of all origins and farms, each file once.
@@ -27,11 +26,11 @@ func clientCertificates(cfg *config.Config) (all []config.Certificate) {
 }
 
 // clientCertificateFindings reports the client certificates that are not valid or expire soon.
-func clientCertificateFindings(cfg *config.Config, now time.Time) (found []status.Finding) {
+func clientCertificateFindings(cfg *config.Config, now time.Time) (found []finding.Finding) {
 	for _, c := range clientCertificates(cfg) {
 		if text := c.Expiry(nil, now); text != "" {
 			text = "client_cert" + strings.TrimPrefix(text, "listen.certificates")
-			found = append(found, status.Finding{Kind: finding.Certificate.Name, Text: text, Remedy: c.ExpiryRemedy(now)})
+			found = append(found, finding.Finding{Kind: finding.Certificate.Name, Text: text, Remedy: c.ExpiryRemedy(now)})
 		}
 	}
 	return found

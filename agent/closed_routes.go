@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -81,7 +81,7 @@ func hasValidUser(file string) bool {
 		return false
 	}
 	text, _ := os.ReadFile(file) // an unreadable file has no users
-	for line := range bytes.Lines(node.PlainText(text)) {
+	for line := range bytes.Lines(human.Decode(text)) {
 		if len(proxy.CheckUsers(line)) == 0 {
 			return true
 		}

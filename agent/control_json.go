@@ -7,7 +7,7 @@ import (
 	"io"
 	"net/http"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // maxCommandBytes limits the body of a request on the control socket.
@@ -65,5 +65,5 @@ func writeError(w http.ResponseWriter, err error) {
 	if e, ok := errors.AsType[statusError](err); ok {
 		code = e.code
 	}
-	http.Error(w, node.Printable(err.Error()), code)
+	http.Error(w, human.Printable(err.Error()), code)
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 const maxProfileSeconds = 600
@@ -44,5 +44,5 @@ func serveCPUProfile(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer pprof.StopCPUProfile()
-	component.Sleep(r.Context(), time.Duration(seconds)*time.Second)
+	pace.Sleep(r.Context(), time.Duration(seconds)*time.Second)
 }

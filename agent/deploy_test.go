@@ -58,7 +58,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	mustEnd(Deployment{}, nil, "only member of farm web")
 	mustEnd(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
 	v := restart()
-	standsIn := slices.ContainsFunc(v.Findings, func(f status.Finding) bool {
+	standsIn := slices.ContainsFunc(v.Findings, func(f finding.Finding) bool {
 		return f.Kind == finding.Deployment.Name && strings.Contains(f.Text, "in service only because no other member is")
 	})
 	if r := v.Rows[0]; r.State != status.Up || r.Labels != nil || !standsIn {

@@ -111,7 +111,7 @@ var allowedImports = map[string]string{
 	"agent/internal/dnsmembers":     "gossip/node",
 	"agent/internal/deploy/rollout": "",
 	"agent/internal/sharedip":       "agent/internal/statedir gossip/node",
-	"agent/internal/spelling":       "",
+	"gossip/text/spelling":       "",
 	"agent/internal/statedir":       "agent/internal/upgrade gossip/node",
 	"agent/internal/tcptable":       "",
 	"agent/internal/upgrade":        "",
@@ -133,7 +133,7 @@ var allowedImports = map[string]string{
 	"agent/internal/clienttls":   "agent/config gossip/node",
 	"agent/internal/cluster":     "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
 	"agent/internal/health":      "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler proxy",
-	"agent/internal/splits":      "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/spelling agent/internal/statedir gossip/node proxy status",
+	"agent/internal/splits":      "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated gossip/text/spelling agent/internal/statedir gossip/node proxy status",
 	"agent/internal/transports":  "agent/config agent/internal/component agent/internal/hostnet agent/internal/statedir agent/internal/upgrade gossip gossip/memberlist gossip/node gossip/wire",
 
 	"agent/internal/component": "gossip/node agent/config agent/internal/upgrade status",
@@ -145,7 +145,7 @@ var allowedImports = map[string]string{
 	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
 	"agent/farm":                     "agent/internal/statedir gossip/node",
-	"agent/config/internal/document": "agent/internal/spelling gossip/node",
+	"gossip/text/document": "gossip/text/spelling gossip/node",
 
 	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
 	"agent/internal/outside":     "agent/config agent/internal/cluster agent/internal/component agent/internal/dns01 agent/internal/hostnet agent/internal/statedir gossip/doctor gossip/node status",
@@ -153,9 +153,9 @@ var allowedImports = map[string]string{
 	"agent/internal/pages":       "agent/config agent/internal/component agent/internal/deploy/rollout agent/internal/health agent/internal/statedir agent/internal/upgrade gossip gossip/node proxy status",
 	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
 
-	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
+	"agent/config": "gossip/text/document gossip/text/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/internal/busyunit agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit agent/internal/ratesharing agent/internal/liveness agent/internal/configdrift " +
-		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip gossip/text/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/dnsfailover agent/internal/notify agent/internal/pages agent/internal/copykeeper agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",

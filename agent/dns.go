@@ -11,7 +11,7 @@ import (
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/finding"
-	"backhand/status"
+	"backhand/gossip/text/human"
 )
 
 // dnsRefresher keeps the host names of members, origins and mirror targets resolved.
@@ -51,7 +51,7 @@ func configuredHosts(cfg *config.Config) (hosts []string) {
 }
 
 // dnsFindings reports host names whose lookups fail.
-func dnsFindings(cache *dnscache.Cache) []status.Finding {
+func dnsFindings(cache *dnscache.Cache) []finding.Finding {
 	all := cache.Failures()
 	if len(all) == 0 {
 		return nil
@@ -75,13 +75,9 @@ func dnsFindings(cache *dnscache.Cache) []status.Finding {
 		}
 		list = append(list, fmt.Sprintf("%s (%s)", t.Host, at))
 	}
-	more := ""
-	if len(all) > len(list) {
-		more = fmt.Sprintf(" and %d more", len(all)-len(list))
-	}
 	problem := fmt.Sprintf("DNS lookups fail for %s%s, so the last known addresses stay in use: %s",
-		strings.Join(list, ", "), more, summarizeError(all[0].Err))
+		strings.Join(list, ", "), human.AndMore(len(all)-len(list)), summarizeError(all[0].Err))
 	const remedy = "check the name servers and search domains in /etc/resolv.conf, or configure " +
 		"full names with a final dot, or IP addresses"
-	return []status.Finding{component.NewFinding(finding.Lookup, problem, remedy, since)}
+	return []finding.Finding{finding.New(finding.Lookup, problem, remedy, since)}
 }

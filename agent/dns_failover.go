@@ -13,7 +13,6 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/dnsfailover"
 	"backhand/agent/internal/hostnet"
@@ -24,6 +23,8 @@ import (
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -46,7 +47,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 		Save:      func(s dnsfailover.Saved) { statedir.SaveJSON(a.state, dnsFailoverFile, s) },
 		Condition: func(name string) dnsfailover.Condition { return a.describeCondition(name, pollsLeft.Load() > 0) },
 		Watch: func(ctx context.Context) {
-			for ok := true; ok; ok = component.Tick(ctx, readinessPollInterval) {
+			for ok := true; ok; ok = pace.Tick(ctx, readinessPollInterval) {
 				if a.readiness.canServe() {
 					pollsLeft.Store(maxFailedPolls)
 				} else if pollsLeft.Load() > 0 {
@@ -61,7 +62,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 				return isHost && cluster.IsLive(n, now)
 			})) > 0
 		},
-		FindNode: func(addr netip.Addr) string { return node.Printable(cluster.FindLiveNode(a.snapshot.Load(), addr)) },
+		FindNode: func(addr netip.Addr) string { return human.Printable(cluster.FindLiveNode(a.snapshot.Load(), addr)) },
 		AddEvent: func(e status.Event) {
 			a.log.Info("DNS changed", "node", e.Member, "change", e.Why, "by_this_host", e.Who != "")
 			a.metrics.History().Add(e)
@@ -114,7 +115,7 @@ func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (
 	} else if !n.Direct && !n.Untrusted && cluster.IsLive(n, time.Now()) {
 		p, err = askNode[dnsfailover.Progress](ctx, a, n, dnsProgressMessage)
 	}
-	s.DNSWait, s.Warnings = node.Printable(p.Wait), append(s.Warnings, p.Warnings...)
+	s.DNSWait, s.Warnings = human.Printable(p.Wait), append(s.Warnings, p.Warnings...)
 	return err
 }
 

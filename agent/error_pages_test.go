@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 func TestErrorPageFileIsOptionalAndReloaded(t *testing.T) {
@@ -29,7 +28,7 @@ error_pages = { 503 = %q }
 	check := func(wantBody string, wantFinding bool) {
 		t.Helper()
 		code, body := f.get("/")
-		found := slices.ContainsFunc(f.View().Findings, func(f status.Finding) bool { return f.Kind == finding.ErrorPage.Name })
+		found := slices.ContainsFunc(f.View().Findings, func(f finding.Finding) bool { return f.Kind == finding.ErrorPage.Name })
 		if code != 503 || body != wantBody || found != wantFinding {
 			t.Errorf("got %d %q and finding %v, want %q and %v", code, body, found, wantBody, wantFinding)
 		}

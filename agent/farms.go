@@ -12,6 +12,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 // farmRegistry is the component that makes a new configuration current together with its farm
@@ -125,7 +126,7 @@ func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
 // sendFarmUpdates sends the updates that are due and returns the maximum delay until the next call.
 func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.Duration {
 	if a.config.Load().Gossip.Alone() {
-		return component.UntilTick(idleBroadcastInterval)
+		return pace.UntilTick(idleBroadcastInterval)
 	}
 	nodes, datagrams := a.gossip.Audience()
 	a.farmStore.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})
@@ -138,7 +139,7 @@ func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.
 		errLog.Record(a.log, "cannot send farm and physical updates to the other agents; retrying", err)
 	}
 	if again >= idleBroadcastInterval {
-		return component.UntilTick(idleBroadcastInterval)
+		return pace.UntilTick(idleBroadcastInterval)
 	}
 	return max(again, minBroadcastInterval)
 }

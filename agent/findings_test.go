@@ -21,7 +21,7 @@ import (
 	"backhand/status"
 )
 
-func findingTexts(found []status.Finding) (all []string) {
+func findingTexts(found []finding.Finding) (all []string) {
 	for _, f := range found {
 		all = append(all, f.Text)
 	}
@@ -101,12 +101,12 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 	told := findingLog{}
 	for _, c := range []struct {
-		all  []status.Finding
+		all  []finding.Finding
 		want string
 	}{
-		{[]status.Finding{{Kind: "hop", Text: "www2 for 1s"}}, `msg="www2 for 1s" finding=hop`},
-		{[]status.Finding{{Kind: "hop", Text: "www2 for 6s"}}, ""},
-		{[]status.Finding{{Kind: "hop", Text: "www2"}, {Kind: "hop", Text: "www3"}}, "www3"},
+		{[]finding.Finding{{Kind: "hop", Text: "www2 for 1s"}}, `msg="www2 for 1s" finding=hop`},
+		{[]finding.Finding{{Kind: "hop", Text: "www2 for 6s"}}, ""},
+		{[]finding.Finding{{Kind: "hop", Text: "www2"}, {Kind: "hop", Text: "www3"}}, "www3"},
 		{nil, `msg="finding resolved" finding=hop`},
 		{nil, ""},
 	} {
@@ -125,12 +125,12 @@ func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 		finding.Service.Name, finding.Room.Name, finding.Hold.Name, finding.Retry404.Name, finding.Handshake.Name,
 		finding.Overload.Name, finding.Proxy.Name, finding.Sitemap.Name, finding.RoutesDiffer.Name,
 	}, findingLog{}
-	var all []status.Finding
+	var all []finding.Finding
 	for _, kind := range kinds {
-		all = append(all, status.Finding{Kind: kind, Text: "problem"})
+		all = append(all, finding.Finding{Kind: kind, Text: "problem"})
 	}
 	for i, step := range []struct {
-		findings []status.Finding
+		findings []finding.Finding
 		want     int
 	}{{all, eventKinds}, {all, 0}, {nil, 0}, {all, eventKinds}} {
 		if got := logged.newEvents(step.findings); len(got) != step.want {

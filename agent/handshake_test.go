@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/status"
 )
 
 func TestRejectedCertificateIsAnOutage(t *testing.T) {
@@ -39,7 +39,7 @@ func TestRejectedCertificateIsAnOutage(t *testing.T) {
 			"[[listen]]\naddress = '10.0.0.1:443'\nstrict_sni = true\ncertificates = [{ cert = %q }]\n", file))
 		c.addWebAgent("www", "")
 		var visitors byte
-		visit := func(n int, roots *x509.CertPool, want status.Level) {
+		visit := func(n int, roots *x509.CertPool, want finding.Level) {
 			c.t.Helper()
 			for range n {
 				visitors++
@@ -50,16 +50,16 @@ func TestRejectedCertificateIsAnOutage(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			lb.wantVerdict(want, "")
 		}
-		visit(1, roots, status.LevelWell)
-		visit(10, x509.NewCertPool(), status.LevelWell) // scanners
+		visit(1, roots, finding.LevelWell)
+		visit(10, x509.NewCertPool(), finding.LevelWell) // scanners
 		install("www.example", nil)
-		visit(3, roots, status.LevelErrors)
+		visit(3, roots, finding.LevelErrors)
 		if !lb.hasEvent("handshake") {
 			c.t.Error("there is no event")
 		}
 		install("www.example", middle.CertPEM)
-		visit(1, roots, status.LevelWell)
+		visit(1, roots, finding.LevelWell)
 		install("other.example", middle.CertPEM)
-		visit(3, roots, status.LevelErrors)
+		visit(3, roots, finding.LevelErrors)
 	})
 }

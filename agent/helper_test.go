@@ -24,7 +24,6 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
-	"backhand/status"
 )
 
 // fixture is an agent that runs in the test process on loopback, with a real configuration file.
@@ -139,8 +138,8 @@ func (f *fixture) startAgain() *fixture {
 func (f *fixture) client() *Client { return NewClient(f.dir) }
 
 // findingsExceptPauses returns the agent's findings. A busy machine can pause any test.
-func (f *fixture) findingsExceptPauses() []status.Finding {
-	return slices.DeleteFunc(f.View().Findings, func(x status.Finding) bool { return x.Kind == finding.Paused.Name })
+func (f *fixture) findingsExceptPauses() []finding.Finding {
+	return slices.DeleteFunc(f.View().Findings, func(x finding.Finding) bool { return x.Kind == finding.Paused.Name })
 }
 
 func (f *fixture) eventually(holds func() error) {

@@ -8,23 +8,23 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
-	"backhand/status"
+	"backhand/gossip/finding"
+	"backhand/gossip/pace"
 )
 
 func TestIdleStreamIsNoOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		kind, body string
 		crashAfter time.Duration
-		want       status.Level
+		want       finding.Level
 	}{
-		"events":       {"text/event-stream", "data: a\n\n", time.Hour, status.LevelWell},
-		"watch":        {"application/json", "{}\n", time.Hour, status.LevelWell},
-		"empty watch":  {"application/json", "", time.Hour, status.LevelWell},
-		"binary watch": {"application/vnd.kubernetes.protobuf;stream=watch", "x", time.Hour, status.LevelWell},
-		"crash":        {"text/event-stream", "data: a\n\n", time.Second, status.LevelErrors},
-		"half a page":  {"text/html", "<html>\n", time.Hour, status.LevelErrors},
-		"half a list":  {"application/json", "[1,", time.Hour, status.LevelErrors},
+		"events":       {"text/event-stream", "data: a\n\n", time.Hour, finding.LevelWell},
+		"watch":        {"application/json", "{}\n", time.Hour, finding.LevelWell},
+		"empty watch":  {"application/json", "", time.Hour, finding.LevelWell},
+		"binary watch": {"application/vnd.kubernetes.protobuf;stream=watch", "x", time.Hour, finding.LevelWell},
+		"crash":        {"text/event-stream", "data: a\n\n", time.Second, finding.LevelErrors},
+		"half a page":  {"text/html", "<html>\n", time.Hour, finding.LevelErrors},
+		"half a list":  {"application/json", "[1,", time.Hour, finding.LevelErrors},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(c *simCluster) {
@@ -33,7 +33,7 @@ func TestIdleStreamIsNoOutage(t *testing.T) {
 					w.Header().Set("Content-Type", tc.kind)
 					fmt.Fprint(w, tc.body)
 					_ = http.NewResponseController(w).Flush()
-					component.Sleep(r.Context(), tc.crashAfter)
+					pace.Sleep(r.Context(), tc.crashAfter)
 					panic(http.ErrAbortHandler)
 				})
 				www.start()

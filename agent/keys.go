@@ -16,6 +16,8 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -75,7 +77,7 @@ func (k *keyManager) applyKeyring(ring *wire.Keyring, g *config.Gossip) {
 func (k *keyManager) Run(ctx context.Context) {
 	var w keyFileWatcher
 	var errLog component.ErrorLog
-	for component.Tick(ctx, cmp.Or(k.pollInterval, keyPollInterval)) {
+	for pace.Tick(ctx, cmp.Or(k.pollInterval, keyPollInterval)) {
 		file := k.agent.config.Load().Gossip.KeyFile
 		if w.shouldRead(file, statFile(file)) {
 			err := k.reloadKeyFile(file)
@@ -162,7 +164,7 @@ func (k *keyManager) reportInvalidFile(file string, err error, now time.Time) {
 // summarizeError returns the first of several configuration errors and the number of others. For
 // any other error it returns the text.
 func summarizeError(err error) string {
-	all, ok := errors.AsType[*config.Errors](err)
+	all, ok := errors.AsType[*document.Errors](err)
 	if !ok || len(*all) == 0 {
 		return err.Error()
 	}

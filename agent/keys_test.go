@@ -16,7 +16,6 @@ import (
 	"backhand/gossip"
 	"backhand/gossip/finding"
 	"backhand/gossip/wire"
-	"backhand/status"
 )
 
 // keyText returns the contents of a key file with the given keys.
@@ -153,8 +152,8 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	}
 	// ofKeys returns only the findings about keys, leaving out the separate finding about a failed
 	// reload.
-	ofKeys := func() []status.Finding {
-		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != finding.Keys.Name })
+	ofKeys := func() []finding.Finding {
+		return slices.DeleteFunc(f.findings(time.Now()), func(v finding.Finding) bool { return v.Kind != finding.Keys.Name })
 	}
 	found := func(want int) {
 		t.Helper()

@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // checkDrain returns an error if c would remove the last working member of a farm. last is the
@@ -53,7 +54,7 @@ func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 		}
 		if host != nil && farmguard.IsAvailable(f, host, s.Taken) && f.Others.Candidates == 0 &&
 			!slices.ContainsFunc(f.Members, replacesHost) {
-			farms = append(farms, node.Printable(f.Name))
+			farms = append(farms, human.Printable(f.Name))
 		}
 	}
 	return farms

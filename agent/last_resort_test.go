@@ -15,7 +15,6 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 // checkedSite has two members that are checked at /, and lets a test set their statuses.
@@ -103,7 +102,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				cookie, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), ";")
 
 				s.set(403, 200)
-				s.front.wantVerdict(status.LevelErrors, "all health checks of web are failing")
+				s.front.wantVerdict(finding.LevelErrors, "all health checks of web are failing")
 				s.hits.Store(0)
 				used := map[string]bool{}
 				for range 50 {
@@ -117,7 +116,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				if n := s.hits.Load(); n > 44 || (len(used) != 2 && layout != "symmetric") {
 					c.t.Errorf("got %d checks in 20 s and responses from %v, want 40 and both members", n, used)
 				}
-				s.front.wantVerdict(status.LevelLook, "succeed, but all health checks are failing")
+				s.front.wantVerdict(finding.LevelLook, "succeed, but all health checks are failing")
 				s.front.wantFinding(finding.Farm.Name, "last resort")
 
 				s.set(500, 200)
@@ -145,7 +144,7 @@ func TestCheckThatFailsEverywhere(t *testing.T) {
 				s.set(503, 503)
 				want("/cart", 503, "www")
 				want("/page", 503, "sorry")
-				s.front.wantVerdict(status.LevelErrors, "maintenance")
+				s.front.wantVerdict(finding.LevelErrors, "maintenance")
 				s.front.wantFinding(finding.Farm.Name, "end the maintenance mode")
 			})
 		})

@@ -7,22 +7,20 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 // missingResourceFindings reports configured resources that are missing, and expiring certificates.
-func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Finding) {
+func missingResourceFindings(cfg *config.Config, now time.Time) (out []finding.Finding) {
 	for _, x := range cfg.Absent {
 		switch {
 		case x.Closes != "":
-			out = append(out, component.About(x.What, newFinding(finding.Closed, x.String()+"; until then "+x.Closes,
-				"fix the file that this setting names")))
+			out = append(out, newFinding(finding.Closed, x.String()+"; until then "+x.Closes,
+				"fix the file that this setting names").About(x.What))
 		case x.Certificate && x.Listen != "" && !slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Address == x.Listen }):
 			f := newFinding(finding.Certificate, x.Message+"; the listener has no other certificate, so it is closed",
 				"fix the certificate's files, which the agent keeps retrying")
-			f.Subject, f.Level = x.Listen, status.LevelErrors
+			f.Subject, f.Level = x.Listen, finding.LevelErrors
 			out = append(out, f)
 		case x.Certificate:
 			out = append(out, newFinding(finding.Certificate, x.Message+"; other certificates are not affected",
@@ -38,7 +36,7 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 	for _, l := range cfg.Listen {
 		for _, c := range l.Certificates {
 			if text := c.Expiry(l.Certificates, now); text != "" {
-				out = append(out, status.Finding{Kind: finding.Certificate.Name, Subject: c.Cert, Text: text, Remedy: c.ExpiryRemedy(now)})
+				out = append(out, finding.Finding{Kind: finding.Certificate.Name, Subject: c.Cert, Text: text, Remedy: c.ExpiryRemedy(now)})
 			}
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/status"
 )
 
 func TestInvalidCertificateAmongValidOnes(t *testing.T) {
@@ -96,7 +95,7 @@ func TestExpiringCertificateFinding(t *testing.T) {
 	}
 }
 
-func checkFindings(right bool, all []status.Finding) error {
+func checkFindings(right bool, all []finding.Finding) error {
 	if right {
 		return nil
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 const routeToWeb = "[[route]]\npath = '/'\nfarm = 'web'\n"
@@ -68,7 +67,7 @@ func TestReadinessOfANewAgent(t *testing.T) {
 				t.Error(err)
 			}
 			found := f.View().Findings
-			if slices.ContainsFunc(found, func(f status.Finding) bool { return f.Kind == finding.NoRoutes.Name }) != tt.noRoutes {
+			if slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Kind == finding.NoRoutes.Name }) != tt.noRoutes {
 				t.Errorf("findings: %+v", found)
 			}
 		})

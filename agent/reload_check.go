@@ -11,10 +11,10 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/health"
 	"backhand/agent/internal/probes"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // cutOffWarnings describes the web servers, nodes, routes and visitors that the agent would lose
@@ -27,7 +27,7 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 	warnings := health.TryChanges(ctx, old, cfg, a.dnsCache, a.trackCheckDials)
 	if names := a.excludedNodes(old, cfg); len(names) > 0 {
 		warnings = append(warnings, "gossip.accept excludes live nodes that share a farm with this host ("+
-			component.JoinTruncated(names)+"): add their addresses, or stop their agents first")
+			human.ListClauses(names)+"): add their addresses, or stop their agents first")
 	}
 	for _, farm := range a.findEmptiedFarms(cfg) {
 		warnings = append(warnings, fmt.Sprintf("this host would leave the farm %s, whose last available member it is: "+
@@ -45,7 +45,7 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 		}
 	}
 	for i, text := range warnings {
-		warnings[i] = node.Printable(old.Hide(cfg.Hide(cfg.Path + ": " + text)))
+		warnings[i] = human.Printable(old.Hide(cfg.Hide(cfg.Path + ": " + text)))
 	}
 	return warnings
 }
@@ -68,7 +68,7 @@ func (a *Agent) tryAgentTLS(ctx context.Context) string {
 			if conn, err := a.dialAgentWith(ctx, nodes[i], cfg); err == nil {
 				_ = conn.Close()
 			} else if errors.Is(err, errRefusesTLS) {
-				names[i] = node.Printable(nodes[i].Name)
+				names[i] = human.Printable(nodes[i].Name)
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func (a *Agent) tryAgentTLS(ctx context.Context) string {
 	}
 	slices.Sort(names)
 	return "this host would be cut off from live nodes that do not accept TLS (" +
-		component.JoinTruncated(names) + "): " + probes.AgentTLSRemedy
+		human.ListClauses(names) + "): " + probes.AgentTLSRemedy
 }
 
 // excludedNodes names the live nodes that this host needs with cfg, and that only old accepts.

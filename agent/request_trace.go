@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/redact"
+	"backhand/gossip/pace"
 	"backhand/proxy"
 )
 
@@ -70,7 +70,7 @@ func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), traceWait)
 	defer cancel()
 	userAgent := r.URL.Query().Get("agent")
-	for a.traces.find(userAgent).What == "" && component.Sleep(ctx, 10*time.Millisecond) {
+	for a.traces.find(userAgent).What == "" && pace.Sleep(ctx, 10*time.Millisecond) {
 	}
 	writeJSON(w, redact.Value(a.config.Load(), a.traces.find(userAgent)))
 }

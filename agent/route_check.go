@@ -11,7 +11,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/spelling"
+	"backhand/gossip/text/spelling"
 	"backhand/proxy"
 	"backhand/status"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
+	"backhand/gossip/text/human"
 )
 
 // describeHiddenRoutes warns about the routes of cfg that take requests from narrower routes of
@@ -58,7 +58,7 @@ func describeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
 		}
 		if len(hidden) > 0 && len(warnings) < maxWarnings {
 			warnings = append(warnings, fmt.Sprintf("the new route %s hides the routes %s from its hosts, because those have "+
-				"no host: give them the same host, or remove it from the new route", r.ProxyRoute().Label(), component.JoinTruncated(hidden)))
+				"no host: give them the same host, or remove it from the new route", r.ProxyRoute().Label(), human.ListClauses(hidden)))
 		}
 	}
 	return warnings

@@ -30,6 +30,7 @@ import (
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 )
 
@@ -351,7 +352,7 @@ type observation struct {
 
 func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error {
 	cfg, checkErr := rt.load(c)
-	if _, isReported := errors.AsType[*config.Errors](checkErr); checkErr != nil && !isReported {
+	if _, isReported := errors.AsType[*document.Errors](checkErr); checkErr != nil && !isReported {
 		return checkErr
 	}
 	if err := rt.Reload(); (err == nil) != (checkErr == nil) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 // proxy.drain limits the wait for in-flight requests. The wait for peers to learn of the shutdown
@@ -59,7 +59,7 @@ func TestShutdownWaitsOnlyForWork(t *testing.T) {
 				}
 				fmt.Fprint(conn, "HTTP/1.1 "+head+"\r\n\r\n")
 				pause, _ := time.ParseDuration(r.URL.RawQuery)
-				for end := time.Now().Add(work); time.Now().Before(end) && component.Sleep(c.ctx, pause); {
+				for end := time.Now().Add(work); time.Now().Before(end) && pace.Sleep(c.ctx, pause); {
 					fmt.Fprint(conn, "data: x\n\n")
 				}
 				<-c.ctx.Done()

@@ -23,12 +23,12 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/sampler"
 	"backhand/gossip/wire"
 )
@@ -137,7 +137,7 @@ func (c *simCluster) eventually(check func() error) {
 // repeat calls f in the background, with pauses, until the test ends.
 func (c *simCluster) repeat(pause time.Duration, f func()) {
 	c.tasks.Go(func() {
-		for component.Sleep(c.ctx, pause) {
+		for pace.Sleep(c.ctx, pause) {
 			f()
 		}
 	})

@@ -15,9 +15,9 @@ import (
 
 	"backhand/agent/internal/copykeeper"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/proxy"
-	"backhand/status"
 )
 
 const keepCopies = "keep_copies = '24h'\n"
@@ -71,7 +71,7 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 						s.errorf("readers got %d copies and %d errors", copies, errors)
 					}
 					view := s.fronts[0].agent.View()
-					if text := fmt.Sprint(view.Verdict); view.Verdict.Level == status.LevelWell || !strings.Contains(text, "database") ||
+					if text := fmt.Sprint(view.Verdict); view.Verdict.Level == finding.LevelWell || !strings.Contains(text, "database") ||
 						!strings.Contains(text, "readers get saved copies") || view.Copies.InOutage == 0 {
 						s.errorf("the status is %s, with the copies %+v", text, view.Copies)
 					}
@@ -212,6 +212,6 @@ func TestBrokenSitemapWakesNobody(t *testing.T) {
 		h.reload(strings.Replace(h.settings, routeToWeb, routeToWeb+keepCopies+"host = 'www.example'\nsitemap = '/a'\n", 1))
 		s.wantMessages(5 * time.Minute)
 		h.wantFinding("sitemap", "www.example/a")
-		h.wantVerdict(status.LevelWell, "Healthy")
+		h.wantVerdict(finding.LevelWell, "Healthy")
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 // simulateTwoSites runs a test on identical hosts that also serve the farm wiki, under /wiki/.
@@ -54,7 +53,7 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 			overlapped = overlapped || (beat.For("web").Step.HasTurn() && beat.For("wiki").Step.HasTurn())
 		}
 		s.repeat(time.Second, func() {
-			if v := s.members[2].agent.View(); v.Verdict.Level != status.LevelWell {
+			if v := s.members[2].agent.View(); v.Verdict.Level != finding.LevelWell {
 				s.errorf("the status is %q", v.Verdict.Text)
 			}
 		})

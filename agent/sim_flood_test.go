@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 )
 
 // floodedSite is a pool of workers on two cores, behind one agent or behind a front and a member.
@@ -49,7 +49,7 @@ func (s *floodedSite) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	work := s.page
 	switch r.URL.Path {
 	case "/poll":
-		component.Sleep(r.Context(), s.pollTime)
+		pace.Sleep(r.Context(), s.pollTime)
 		return
 	case "/stuck":
 		<-r.Context().Done()
@@ -131,7 +131,7 @@ func (s *floodedSite) request(f floodClient) (ok bool) {
 func (s *floodedSite) arrive(f floodClient, burst int, rate float64) *crowdResults {
 	results, random := new(crowdResults), rand.New(rand.NewPCG(s.seed, math.Float64bits(rate)))
 	s.tasks.Go(func() {
-		for n := 0; n < burst || component.Sleep(s.ctx, exponential(random, time.Duration(float64(time.Second)/rate))); n++ {
+		for n := 0; n < burst || pace.Sleep(s.ctx, exponential(random, time.Duration(float64(time.Second)/rate))); n++ {
 			s.tasks.Go(func() { results.add(s.request(f)) })
 		}
 	})
@@ -143,7 +143,7 @@ func (s *floodedSite) startPolls(n int, gap time.Duration) *crowdResults {
 	results := new(crowdResults)
 	for i := range n {
 		s.tasks.Go(func() {
-			for pause := time.Duration(i) * gap; component.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
+			for pause := time.Duration(i) * gap; pace.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
 				results.add(s.request(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
 			}
 		})

@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -100,7 +101,7 @@ func TestOneAssessmentOfEachFault(t *testing.T) {
 						s.errorf("the assessment is %+v (%s)", h, h.Reason())
 					}
 					works, verdict := tc.state == node.HealthWorking, front.agent.View().Verdict
-					if got := front.rowOf(bad).Condition; got != tc.condition || (verdict.Level == status.LevelWell) != works {
+					if got := front.rowOf(bad).Condition; got != tc.condition || (verdict.Level == finding.LevelWell) != works {
 						s.errorf("the member is %s, and the status is %q", got, verdict.Text)
 					}
 					d := s.deploy(good, goodRelease, Deployment{TurnTimeout: 10 * time.Second})
@@ -125,7 +126,7 @@ func TestFaultOutlastsTheDemotion(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.must(s.members[0].agent.Drain())
 		time.Sleep(70 * time.Second)
-		if v := front.agent.View().Verdict; v.Level == status.LevelWell || !strings.Contains(fmt.Sprint(v), "4xx") {
+		if v := front.agent.View().Verdict; v.Level == finding.LevelWell || !strings.Contains(fmt.Sprint(v), "4xx") {
 			s.errorf("the status is %+v", v)
 		}
 		bad.app.set(goodRelease)
@@ -401,6 +402,6 @@ func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.setAllApps(hangingRelease)
 		time.Sleep(55 * time.Second)
-		s.fronts[0].wantVerdict(status.LevelErrors, "web is down")
+		s.fronts[0].wantVerdict(finding.LevelErrors, "web is down")
 	})
 }

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 )
 
 // polledSite is one host whose application serves pages with a few workers, and holds long polls
@@ -54,12 +54,12 @@ func (s polledSite) crawl(c *simCluster, seed uint64) (failed, all int64) {
 	var requests atomic.Uint64
 	h.settings = routeToWeb + h.serve(func(_ http.ResponseWriter, r *http.Request) {
 		if wait, err := time.ParseDuration(r.FormValue("wait")); err == nil {
-			component.Sleep(c.ctx, wait)
+			pace.Sleep(c.ctx, wait)
 			return
 		}
 		random := rand.New(rand.NewPCG(seed, requests.Add(1)))
 		workers <- struct{}{}
-		component.Sleep(c.ctx, time.Duration(float64(s.pageTime)*math.Exp(0.3*random.NormFloat64())))
+		pace.Sleep(c.ctx, time.Duration(float64(s.pageTime)*math.Exp(0.3*random.NormFloat64())))
 		<-workers
 	})
 	h.start()
@@ -73,7 +73,7 @@ func (s polledSite) crawl(c *simCluster, seed uint64) (failed, all int64) {
 	arrive := func(load float64, visit func(*simClient)) {
 		random := rand.New(rand.NewPCG(seed, math.Float64bits(load)))
 		c.tasks.Go(func() {
-			for component.Sleep(c.ctx, exponential(random, time.Duration(float64(s.pageTime)/load/float64(s.workers)))) {
+			for pace.Sleep(c.ctx, exponential(random, time.Duration(float64(s.pageTime)/load/float64(s.workers)))) {
 				client := newClient()
 				c.tasks.Go(func() {
 					defer client.CloseIdleConnections()
@@ -85,7 +85,7 @@ func (s polledSite) crawl(c *simCluster, seed uint64) (failed, all int64) {
 	for i := range s.polls {
 		client, random := newClient(), rand.New(rand.NewPCG(uint64(i), seed))
 		c.tasks.Go(func() {
-			for pause := time.Duration(i) * s.pollGap; component.Sleep(c.ctx, pause); pause = 50 * time.Millisecond {
+			for pause := time.Duration(i) * s.pollGap; pace.Sleep(c.ctx, pause); pause = 50 * time.Millisecond {
 				client.get(h, fmt.Sprintf("/poll?wait=%dms", min(exponential(random, s.eventGap), s.pollLimit).Milliseconds()))
 			}
 		})

@@ -19,7 +19,6 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 // lanSite is a cluster of fronts and members that find each other by multicast. A visitor sends
@@ -293,7 +292,7 @@ func TestClusterRestartsWithoutMulticast(t *testing.T) {
 		front := s.fronts[0]
 		s.setAllLinks(hostnettest.DropMulticast)
 		front.wantFinding(finding.IGMP.Name, "www1, www2 are heard only by unicast")
-		front.wantVerdict(status.LevelLook, "Visitors are served, but multicast does not reach all nodes")
+		front.wantVerdict(finding.LevelLook, "Visitors are served, but multicast does not reach all nodes")
 		s.setDown(front, true)
 		time.Sleep(time.Second)
 		for _, h := range s.hosts {

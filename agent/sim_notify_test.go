@@ -21,8 +21,8 @@ import (
 
 	"backhand/agent/internal/dns01/dnstest"
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/status"
 )
 
 var simWeek = flag.Bool("sim.week", false, "spread the routine of TestSimulatedWeekIsQuiet over seven days")
@@ -134,7 +134,7 @@ func TestSimulatedPowerLossIsNotified(t *testing.T) {
 					victim.reboot()
 					s.wantMessages(2*time.Minute, "sim has recovered")
 					s.wantMessages(3 * time.Minute)
-					survivor.wantVerdict(status.LevelWell, "Healthy")
+					survivor.wantVerdict(finding.LevelWell, "Healthy")
 				})
 			})
 		}
@@ -162,7 +162,7 @@ func TestSimulatedSecondLossIsNotified(t *testing.T) {
 		_, err := s.members[2].client().Forget(c.ctx, "www1", "root")
 		c.must(err)
 		s.wantMessages(2*time.Minute, "sim continues without www1")
-		s.members[1].wantVerdict(status.LevelWell, "Healthy")
+		s.members[1].wantVerdict(finding.LevelWell, "Healthy")
 	})
 }
 
@@ -237,7 +237,7 @@ func TestSimulatedDeadAddressIsNeverHealthy(t *testing.T) {
 		}
 		h := s.members[0]
 		h.wantFinding("dns_failover", "www.example points at 10.0.0.3, which does not respond")
-		h.wantVerdict(status.LevelLook, "Clients of www.example can fail")
+		h.wantVerdict(finding.LevelLook, "Clients of www.example can fail")
 		s.wantMessages(90*time.Second, "remove the address from DNS")
 		if got := s.zone.Addresses("www.example."); !strings.Contains(got, "10.0.0.3") {
 			c.t.Errorf("an address that is not listed was removed: %s", got)
@@ -278,7 +278,7 @@ func TestSimulatedHostThatListsOnlyItselfIsHealthy(t *testing.T) {
 		h.settings = routeToWeb + h.serve(func(http.ResponseWriter, *http.Request) {})
 		h.start()
 		time.Sleep(time.Minute)
-		h.wantVerdict(status.LevelWell, "Healthy")
+		h.wantVerdict(finding.LevelWell, "Healthy")
 	})
 }
 

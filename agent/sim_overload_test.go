@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 const costlyPage = "/shop/1?work=500ms" // a member serves four per second
@@ -82,7 +82,7 @@ func TestVisitorsPassACrawler(t *testing.T) {
 		for _, h := range s.entryHosts() {
 			h.wantFinding("overload", "most of the waiting requests come from 198.51.0.0/16 and are for www.example/shop/*")
 			h.wantFinding("overload", "Caching with nginx")
-			if v := h.agent.View().Verdict; v.Level == status.LevelErrors {
+			if v := h.agent.View().Verdict; v.Level == finding.LevelErrors {
 				s.errorf("%v has the verdict %+v", h, v)
 			}
 		}
@@ -151,7 +151,7 @@ func TestNewVisitorsPassACrawlerWithManyAddresses(t *testing.T) {
 		for _, h := range s.entryHosts() {
 			h.wantFinding("overload", "come from many new addresses")
 			h.wantFinding("overload", "a page that reloads itself")
-			if v := h.agent.View().Verdict; v.Level == status.LevelErrors || strings.Contains(v.Text, "fail") {
+			if v := h.agent.View().Verdict; v.Level == finding.LevelErrors || strings.Contains(v.Text, "fail") {
 				s.errorf("%v has the verdict %+v", h, v)
 			}
 		}
@@ -167,7 +167,7 @@ func TestOverloadStaysRedWhileVisitorsGiveUp(t *testing.T) {
 		s.startCrowd(crowd{20, 100 * time.Millisecond, 8 * time.Second, browserAccept, uniquePath("/%s?work=500ms")})
 		time.Sleep(45 * time.Second)
 		for range 30 {
-			s.entryHosts()[0].wantVerdict(status.LevelErrors, "web")
+			s.entryHosts()[0].wantVerdict(finding.LevelErrors, "web")
 			time.Sleep(3 * time.Second)
 		}
 		s.entryHosts()[0].wantFinding("overload", "203.0.0.0/16")

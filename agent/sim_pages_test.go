@@ -16,11 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/pages"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/status"
+	"backhand/gossip/pace"
 )
 
 const cheapCheck = "check = '/'\ncheck_timeout = '10s'\ncheck_interval = '30s'\n"
@@ -90,7 +89,7 @@ func TestRandomQuietOutages(t *testing.T) {
 		h := pickOne(random, s.members...)
 		pickOne(random, func() { h.reload(h.settings) }, func() { h.stop(); h.start() })()
 		s.wantMessages(8 * time.Minute)
-		h.wantVerdict(status.LevelErrors, "")
+		h.wantVerdict(finding.LevelErrors, "")
 		s.setOutage("")
 		s.wantMessages(3*time.Minute, "has recovered")
 	})
@@ -550,7 +549,7 @@ func TestRedirectLoopBehindAProxyIsAnOutage(t *testing.T) {
 		follow("173.245.48.1")
 		s.wantMessages(2*time.Minute, "Full (strict)")
 		s.wantMessages(12 * time.Minute)
-		h.wantVerdict(status.LevelErrors, "redirect loop")
+		h.wantVerdict(finding.LevelErrors, "redirect loop")
 	})
 }
 
@@ -643,7 +642,7 @@ func TestLockedTablesLeaveWorkersForOtherSites(t *testing.T) {
 						return 0
 					}
 					workers.Add(1)
-					component.Sleep(s.ctx, time.Minute)
+					pace.Sleep(s.ctx, time.Minute)
 					return http.StatusGatewayTimeout
 				})
 				s.members[0].agent.pages.Doubt("web")
@@ -692,7 +691,7 @@ func TestSlowCheckedPageIsRequestedRarely(t *testing.T) {
 		s.setRule(func(r *http.Request) int {
 			if r.URL.Path == "/contact" {
 				requests.Add(1)
-				component.Sleep(s.ctx, 15*time.Second)
+				pace.Sleep(s.ctx, 15*time.Second)
 			}
 			return 0
 		})

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 )
 
 // trialSite describes the traffic and the way of deploying in TestRandomTrials.
@@ -147,10 +147,10 @@ func (site trialSite) startOutage(s *simSite) (await func()) {
 	}
 	s.tasks.Go(func() {
 		defer close(ended)
-		for !hasBegun() && component.Sleep(s.ctx, 50*time.Millisecond) {
+		for !hasBegun() && pace.Sleep(s.ctx, 50*time.Millisecond) {
 		}
 		s.setOutage(site.outage)
-		component.Sleep(s.ctx, duration)
+		pace.Sleep(s.ctx, duration)
 		s.setOutage("")
 	})
 	return func() { <-ended }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/status"
+	"backhand/gossip/finding"
 )
 
 // checkedTables are the two kinds of members with a health check, for the server of simHost.serve.
@@ -98,7 +98,7 @@ func TestStatusOfASiteThatRejectsItsChecks(t *testing.T) {
 		simulate(t, 1, func(c *simCluster) {
 			s := c.startRuledSite(hosts, routeToWeb+checkedTables["origin"]+"check = '/'\n", onAllPaths(200))
 			h := c.hosts[0]
-			wantLevel := func(want status.Level) {
+			wantLevel := func(want finding.Level) {
 				view := h.agent.View()
 				text := fmt.Sprint(view.Verdict, view.Findings)
 				if view.Verdict.Level != want || strings.Contains(text, "database") || !strings.Contains(text, "GET /: 404") {
@@ -110,11 +110,11 @@ func TestStatusOfASiteThatRejectsItsChecks(t *testing.T) {
 				h.get("/article")
 				time.Sleep(time.Second)
 			}
-			wantLevel(status.LevelErrors)
+			wantLevel(finding.LevelErrors)
 			s.apply(onPath("/", 404))
 			h.get("/article")
 			time.Sleep(time.Minute) // one page suffices on a quiet site
-			wantLevel(status.LevelLook)
+			wantLevel(finding.LevelLook)
 		})
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -324,7 +324,7 @@ func TestHangingPagesAreJudgedBeforeTheyTakeAllWorkers(t *testing.T) {
 						workers <- struct{}{}
 						defer func() { <-workers }()
 						if r.URL.Path != "/" {
-							component.Sleep(s.ctx, lasts-time.Since(began))
+							pace.Sleep(s.ctx, lasts-time.Since(began))
 						}
 						return 0
 					})

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 )
 
 // sharedFault is a site with the file that setup writes, and a fault that hits all of its hosts.
@@ -197,7 +197,7 @@ func (r *sharedFaultRun) newApplication(host string) http.HandlerFunc {
 		random := rand.New(rand.NewPCG(dice, 0))
 		workers <- struct{}{}
 		defer func() { <-workers }()
-		for r.kind == sharedHang && r.hits(req.URL.Path) && component.Sleep(r.ctx, 100*time.Millisecond) {
+		for r.kind == sharedHang && r.hits(req.URL.Path) && pace.Sleep(r.ctx, 100*time.Millisecond) {
 		}
 		switch isHit := r.hits(req.URL.Path); {
 		case isHit && r.kind == sharedMaintenance:
@@ -210,7 +210,7 @@ func (r *sharedFaultRun) newApplication(host string) http.HandlerFunc {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
-		component.Sleep(r.ctx, time.Duration((0.5+random.Float64())*float64(work)))
+		pace.Sleep(r.ctx, time.Duration((0.5+random.Float64())*float64(work)))
 		session, err := req.Cookie("PHPSESSID")
 		isLoggedOut := err == nil && session.Value != host
 		if isLoggedOut || (err != nil && r.hasSessions && req.URL.Path == "/account") {

@@ -17,9 +17,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/pace"
 )
 
 // release is the behavior of an application. Its web server accepts connections in any case.
@@ -171,7 +171,7 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 	}
 	if every, err := time.ParseDuration(r.URL.Query().Get("every")); err == nil {
 		w.Header().Set("Content-Type", "text/event-stream")
-		for end := time.Now().Add(eventStreamTime); time.Now().Before(end) && component.Sleep(r.Context(), every); {
+		for end := time.Now().Add(eventStreamTime); time.Now().Before(end) && pace.Sleep(r.Context(), every); {
 			fmt.Fprint(w, ": ping\n\n")
 			_ = http.NewResponseController(w).Flush()
 		}
@@ -179,7 +179,7 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 	}
 	if work, err := time.ParseDuration(r.URL.Query().Get("work")); err == nil {
 		a.workers <- struct{}{}
-		component.Sleep(a.host.cluster.ctx, work/2+rand.N(work))
+		pace.Sleep(a.host.cluster.ctx, work/2+rand.N(work))
 		<-a.workers
 	}
 	wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
@@ -193,13 +193,13 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 	case release == stallingRelease:
 		fmt.Fprint(w, "<html>")
 		_ = http.NewResponseController(w).Flush()
-		component.Sleep(r.Context(), time.Minute)
+		pace.Sleep(r.Context(), time.Minute)
 	case release == hangingRelease, release == hangingAPI && strings.HasPrefix(r.URL.Path, "/api/"),
 		release == slowCheck && r.URL.Path == "/health":
-		component.Sleep(r.Context(), time.Minute)
+		pace.Sleep(r.Context(), time.Minute)
 		w.WriteHeader(http.StatusGatewayTimeout)
 	case release == hangingPages && isPage:
-		for a.current() == hangingPages && component.Sleep(r.Context(), time.Second) {
+		for a.current() == hangingPages && pace.Sleep(r.Context(), time.Second) {
 		}
 	case release == inMaintenance && isPage:
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -405,7 +405,7 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 			app.set(installing)
 		}
 		switch {
-		case component.Sleep(ctx, installTime):
+		case pace.Sleep(ctx, installTime):
 			app.set(r)
 			return nil
 		case !d.InPlace:

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/pace"
 )
 
 const wikiRoute = "[[route]]\nhost = ['www.wiki.test', 'wiki.test']\nfarm = 'wiki'\n"
@@ -64,7 +64,7 @@ func TestOnlyFailingSitesOfAFarmAreDown(t *testing.T) {
 					if r.Host == "wiki.test" && !tc.bothFail {
 						return 0
 					}
-					component.Sleep(r.Context(), delay)
+					pace.Sleep(r.Context(), delay)
 					return http.StatusInternalServerError
 				})
 				s.wantMessages(3*time.Minute, tc.message)

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 // A story is a site with steady visits, a change of its application, and what the operator learns.
@@ -36,7 +36,7 @@ type story struct {
 	then func(*storySite)
 
 	verdict  string // a part of the last deployment's output or error
-	level    status.Level
+	level    finding.Level
 	messages []string // a part of each
 }
 
@@ -105,7 +105,7 @@ func onlyRobots(r *http.Request) int {
 func listStories() map[string]story {
 	const (
 		good, bad     = "the release is good", "the release is bad"
-		amber, broken = status.LevelLook, status.LevelErrors
+		amber, broken = finding.LevelLook, finding.LevelErrors
 	)
 	readers := visits{line: "GET /", every: 100 * time.Millisecond, clients: 100}
 	fewReaders := visits{line: "GET /about", every: 2 * time.Second, clients: 100}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 // trafficShape describes a day of a small site.
@@ -53,7 +53,7 @@ func (s *simSite) startQuietTraffic(shape trafficShape, seed uint64, speed float
 		stream++
 		random := rand.New(rand.NewPCG(seed, stream))
 		s.tasks.Go(func() {
-			for perDay > 0 && component.Sleep(s.ctx, time.Duration(random.ExpFloat64()*float64(day)/float64(perDay)/speed)) {
+			for perDay > 0 && pace.Sleep(s.ctx, time.Duration(random.ExpFloat64()*float64(day)/float64(perDay)/speed)) {
 				i, own := random.IntN(len(clients)), rand.New(rand.NewPCG(random.Uint64(), 0))
 				s.tasks.Go(func() { visit(own, siteVisitor{clients[i], fronts[i%len(fronts)], "www.example"}) })
 			}
@@ -69,7 +69,7 @@ func (s *simSite) startQuietTraffic(shape trafficShape, seed uint64, speed float
 	burst := func(lines ...string) func(*rand.Rand, siteVisitor) {
 		return func(random *rand.Rand, v siteVisitor) {
 			line := pickOne(random, lines...)
-			for i := 0; i < shape.burstSize && component.Sleep(s.ctx, 500*time.Millisecond); i++ {
+			for i := 0; i < shape.burstSize && pace.Sleep(s.ctx, 500*time.Millisecond); i++ {
 				v.request(strings.Replace(line, "#", drawSlug(random), 1), "*/*")
 			}
 		}

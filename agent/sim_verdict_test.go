@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -102,7 +103,7 @@ func (h *simHost) hasEvent(states ...string) bool {
 	return slices.ContainsFunc(events, func(e status.Event) bool { return slices.Contains(states, e.State) })
 }
 
-func (h *simHost) wantVerdict(level status.Level, text string) {
+func (h *simHost) wantVerdict(level finding.Level, text string) {
 	h.cluster.t.Helper()
 	if v := h.agent.View().Verdict; v.Level != level || !strings.Contains(v.Text, text) {
 		h.cluster.t.Fatalf("%v has the verdict %+v, want level %d and %q", h, v, level, text)
@@ -192,7 +193,7 @@ func checkOutage(s *simSite, visitors crowd, begin func(*simSite)) {
 	visitors.interval /= time.Duration(len(s.entryHosts()))
 	results := s.startCrowd(visitors)
 	time.Sleep(10 * time.Second)
-	s.entryHosts()[0].wantVerdict(status.LevelWell, "Healthy")
+	s.entryHosts()[0].wantVerdict(finding.LevelWell, "Healthy")
 	begin(s)
 	results.served.Store(0)
 	for range 2 { // the verdict must not get used to the outage
@@ -201,7 +202,7 @@ func checkOutage(s *simSite, visitors crowd, begin func(*simSite)) {
 			s.t.Fatal("most visitors are served")
 		}
 		for _, h := range s.entryHosts() {
-			h.wantVerdict(status.LevelErrors, "")
+			h.wantVerdict(finding.LevelErrors, "")
 			if !h.hasEvent("errors", "hanging", "down", "stale") {
 				s.t.Fatalf("%v has no event", h)
 			}
@@ -222,14 +223,14 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 			s.setAllApps(overloaded)
 			time.Sleep(90 * time.Second)
 			for _, h := range c.hosts {
-				h.wantVerdict(status.LevelErrors, "Requests to web are hanging")
+				h.wantVerdict(finding.LevelErrors, "Requests to web are hanging")
 				if v := h.agent.View(); v.Errors != 0 || v.Abandoned < 3 || !v.ErrorFree.IsZero() {
 					t.Errorf("%v: %v errors/s, %v abandoned/s, no errors since %v", h, v.Errors, v.Abandoned, v.ErrorFree)
 				}
 			}
 			s.setAllApps(goodRelease)
 			time.Sleep(time.Minute)
-			s.fronts[0].wantVerdict(status.LevelWell, "Healthy")
+			s.fronts[0].wantVerdict(finding.LevelWell, "Healthy")
 		}
 		report, err := s.members[0].client().Errors(c.ctx, ErrorQuery{})
 		if err != nil || len(report.Failures) == 0 || report.Failures[0].Class != "abandoned" {
@@ -261,11 +262,11 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 			s.setAllApps(hangingRelease)
 			for range 2 {
 				time.Sleep(25 * time.Second)
-				s.members[0].wantVerdict(status.LevelErrors, "hanging")
+				s.members[0].wantVerdict(finding.LevelErrors, "hanging")
 			}
 			s.setAllApps(goodRelease)
 			time.Sleep(110 * time.Second)
-			s.members[0].wantVerdict(status.LevelWell, "Healthy")
+			s.members[0].wantVerdict(finding.LevelWell, "Healthy")
 			top, err := s.entryHosts()[0].client().Top(c.ctx, TopQuery{})
 			if err != nil || top.Total.Timed != top.Total.Requests {
 				c.errorf("top took slow requests for streams: %+v, %v", top.Total, err)
@@ -281,7 +282,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			front.reload("[[route]]\nname = 'upgrade'\nwhen = 'not (client in [\"192.0.2.0/24\"])'\nanswer = 503\n" + routeToWeb)
 			time.Sleep(20 * time.Second)
 			for _, h := range s.hosts {
-				h.wantVerdict(status.LevelLook, "maintenance page")
+				h.wantVerdict(finding.LevelLook, "maintenance page")
 				if v := h.agent.View(); v.Rate < 3 || !strings.Contains(v.Verdict.Causes[0].What, "upgrade") || !h.hasEvent("maintenance") {
 					s.t.Errorf("%v: %v requests/s, %+v, events %+v", h, v.Rate, v.Verdict, v.Events)
 				}
@@ -295,7 +296,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			s.must(os.Remove(file))
 			front.start()
 			time.Sleep(20 * time.Second)
-			front.wantVerdict(status.LevelErrors, "denied")
+			front.wantVerdict(finding.LevelErrors, "denied")
 			if !front.hasEvent("denied") {
 				s.t.Error("no event")
 			}
@@ -303,7 +304,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"failed deployment": func(s *simSite, front *simHost) {
 			s.wantError(s.wait(s.deployAll(deadRelease, Deployment{})...), "the release is bad")
 			time.Sleep(time.Minute)
-			front.wantVerdict(status.LevelLook, "deployment")
+			front.wantVerdict(finding.LevelLook, "deployment")
 			if events := front.agent.View().Events; strings.Count(fmt.Sprint(events), "ended without a turn") != 2 {
 				s.t.Errorf("the events do not show that the other hosts gave up: %v", events)
 			}
@@ -311,7 +312,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"crash": func(s *simSite, front *simHost) {
 			front.crash()
 			time.Sleep(20 * time.Second)
-			s.members[0].wantVerdict(status.LevelErrors, "no load balancer")
+			s.members[0].wantVerdict(finding.LevelErrors, "no load balancer")
 			if !s.members[0].hasEvent("stale") {
 				s.t.Error("no event")
 			}
@@ -319,7 +320,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"lost beats are no outage": func(s *simSite, front *simHost) {
 			s.network.SetFault(front.addr, s.members[0].addr, hostnettest.DropDatagrams)
 			time.Sleep(20 * time.Second)
-			s.members[0].wantVerdict(status.LevelLook, "")
+			s.members[0].wantVerdict(finding.LevelLook, "")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -373,7 +374,7 @@ func (s *simSite) checkHealthy() {
 		return
 	}
 	for _, h := range s.hosts {
-		if v := h.agent.View(); v.Verdict.Level != status.LevelWell || len(v.Findings) > 0 {
+		if v := h.agent.View(); v.Verdict.Level != finding.LevelWell || len(v.Findings) > 0 {
 			s.errorf("%v: verdict %+v, findings %+v", h, v.Verdict, v.Findings)
 		}
 		for _, m := range h.agent.snapshot.Load().Farm("web").Members {

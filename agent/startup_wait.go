@@ -9,6 +9,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/interop"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 // A starting agent serves requests once it knows a peer and has learned of no new peer or state of
@@ -72,7 +73,7 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 			a.waitForSnapshot() // on a busy host the snapshot may lag
 			return
 		}
-		component.Sleep(ctx, discoveryPollInterval)
+		pace.Sleep(ctx, discoveryPollInterval)
 	}
 }
 

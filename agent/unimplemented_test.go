@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"backhand/status"
+	"backhand/gossip/finding"
 )
 
 func TestOnlyPrevailing501IsAnOutage(t *testing.T) {
 	simulate(t, 1, func(c *simCluster) {
 		s := c.startSite(siteLayout{members: 2, symmetric: true})
-		send := func(n int, path string, level status.Level) {
+		send := func(n int, path string, level finding.Level) {
 			for range n {
 				s.visitor.get(s.members[0], path)
 			}
@@ -21,9 +21,9 @@ func TestOnlyPrevailing501IsAnOutage(t *testing.T) {
 				h.wantVerdict(level, "")
 			}
 		}
-		send(1, "/?status=501", status.LevelWell)
-		send(20, "/", status.LevelWell)
-		send(12, "/?status=501", status.LevelWell)
-		send(20, "/?status=501", status.LevelErrors)
+		send(1, "/?status=501", finding.LevelWell)
+		send(20, "/", finding.LevelWell)
+		send(12, "/?status=501", finding.LevelWell)
+		send(20, "/?status=501", finding.LevelErrors)
 	})
 }

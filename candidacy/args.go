@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Args holds the arguments that follow the function name in a step. [Spec.Make] consumes them in
@@ -136,7 +136,7 @@ func (a *Args) durationWord() string {
 	peek := *a
 	unit := peek.Word("")
 	_, numberErr := strconv.ParseFloat(w, 64)
-	_, durationErr := node.ParseDuration(w + " " + unit)
+	_, durationErr := human.ParseDuration(w + " " + unit)
 	if n, isBeats := cutBeats(unit); numberErr == nil && (durationErr == nil || (isBeats && n == "")) {
 		return w + a.Word("")
 	}
@@ -154,7 +154,7 @@ func parseSeconds(w string) (time.Duration, error) {
 	if _, err := strconv.ParseFloat(w, 64); err == nil {
 		w += "s" // ParseDuration is exact, unlike float multiplication
 	}
-	return node.ParseDuration(w)
+	return human.ParseDuration(w)
 }
 
 // Fail records an error. Only the first is reported.

@@ -1,25 +1,35 @@
 package candidacy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Stage is the result of one step in [Chain.Explain].
 type Stage struct {
-	Step    string // text of the step
-	Kept    []Mark // in output order
-	Dropped []Mark // in input order
+	Step    string `json:"step"`    // text of the step
+	Kept    []Mark `json:"kept"`    // in output order
+	Dropped []Mark `json:"dropped"` // in input order
 }
 
-// Mark is a member with an annotation.
+// Mark is a member with an annotation. Its texts are printable.
 type Mark struct {
-	Member *node.Member
-	Note   string // short reason for dropping it, or the value it was sorted by; may be ""
+	Member  *node.Member `json:"-"` // nil for a local origin, and in another process
+	Name    string       `json:"name"`
+	Address string       `json:"address"` // host:port
+	Self    bool         `json:"self,omitempty"`
+	Note    string       `json:"note,omitempty"` // why it was dropped, or the value it was sorted by
+}
+
+// NewMark returns the Mark of a member.
+func NewMark(m *node.Member, note string) Mark {
+	return Mark{m, human.Printable(m.Name), human.Printable(cmp.Or(m.Replica().Addr, m.HostPort())), m.Self, human.Printable(note)}
 }
 
 // Unfit returns the ineligible members of the request's farm, in farm order, with reasons such as
@@ -43,7 +53,7 @@ func Unfit(req *Request) []Mark {
 		case m.Physical != nil:
 			reason = describeStanding(&m.Physical.Standing, m.Physical.Updated, req.Now)
 		}
-		out = append(out, Mark{Member: m, Note: reason})
+		out = append(out, NewMark(m, reason))
 	}
 	return out
 }
@@ -109,13 +119,13 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 			req.digest = c.stepDigest(i, req, in)
 			in = s.Run(req, in)
 		}
-		st := Stage{Step: c.stepTexts[i]}
+		st := Stage{Step: c.stepTexts[i], Kept: []Mark{}, Dropped: []Mark{}}
 		for _, m := range in {
-			st.Kept = append(st.Kept, Mark{Member: m, Note: note(m)})
+			st.Kept = append(st.Kept, NewMark(m, note(m)))
 		}
 		for _, m := range before {
 			if !slices.Contains(in, m) {
-				st.Dropped = append(st.Dropped, Mark{Member: m, Note: joinDropReason(s.Why, note(m))})
+				st.Dropped = append(st.Dropped, NewMark(m, joinDropReason(s.Why, note(m))))
 			}
 		}
 		stages = append(stages, st)

@@ -247,10 +247,10 @@ func (c *Chain) explainPin(req *Request, in []*node.Member, m *node.Member) Stag
 	default:
 		note = "stands in for " + owner.Name + ", which is away"
 	}
-	stage := Stage{Step: sessionStep, Kept: []Mark{{Member: m, Note: note}}}
+	stage := Stage{Step: sessionStep, Kept: []Mark{NewMark(m, note)}, Dropped: []Mark{}}
 	for _, other := range in {
 		if other != m {
-			stage.Dropped = append(stage.Dropped, Mark{Member: other, Note: sessionElsewhere})
+			stage.Dropped = append(stage.Dropped, NewMark(other, sessionElsewhere))
 		}
 	}
 	return stage

@@ -273,14 +273,14 @@ func (l *latenessTracker) recordDelay(now time.Time, late, interval time.Duratio
 	l.reported = l.reported && l.punctualStreak < punctualBeatsToClear
 }
 
-func (l *latenessTracker) finding() (Finding, bool) {
+func (l *latenessTracker) finding() (finding.Finding, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.reported {
-		return Finding{}, false
+		return finding.Finding{}, false
 	}
 	problem := fmt.Sprintf("this host is short of CPU and sends beats up to %v late, more than half "+
 		"an interval, so peers may consider it silent", l.worstDelay.Round(time.Millisecond))
-	return newFinding(finding.Late, problem, "reduce the load on this host, or raise the agent's "+
+	return finding.New(finding.Late, problem, "reduce the load on this host, or raise the agent's "+
 		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.lateSince), true
 }

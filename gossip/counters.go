@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/gossip/pace"
 	"backhand/gossip/wire"
 )
 
@@ -90,12 +91,8 @@ func (c *counters) snapshot() Counters {
 	return out
 }
 
-// logThrottle allows one log message per minute, so that remote senders cannot flood the log.
-type logThrottle struct {
-	nextAllowed atomic.Int64 // nanoseconds since the Gossiper's start
-}
-
-func (s *logThrottle) allow(since time.Duration) bool {
-	next := s.nextAllowed.Load()
-	return int64(since) >= next && s.nextAllowed.CompareAndSwap(next, int64(since+time.Minute))
+// isDue allows one event per minute.
+func isDue(t *pace.Throttle) bool {
+	ok, _ := t.Allow(time.Now(), 1, time.Minute)
+	return ok
 }

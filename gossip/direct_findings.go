@@ -1,13 +1,13 @@
 package gossip
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -34,7 +34,7 @@ func (p *directPeer) unicastOnlySince(now time.Time) (time.Time, bool) {
 
 // finding reports the peers whose beats this host gets only by unicast, and those that keep asking
 // for its own.
-func (d *directPeers) finding(now time.Time) (f Finding, ok bool) {
+func (d *directPeers) finding(now time.Time) (f finding.Finding, ok bool) {
 	var heard, asking []string
 	first := now
 	for _, p := range d.byID {
@@ -42,7 +42,7 @@ func (d *directPeers) finding(now time.Time) (f Finding, ok bool) {
 			if last.Sub(since) < node.Beats(p.interval, unicastBeatsToReport) {
 				return
 			}
-			*names = append(*names, node.Printable(p.name))
+			*names = append(*names, human.Printable(p.name))
 			if since.Before(first) {
 				first = since
 			}
@@ -63,19 +63,16 @@ func (d *directPeers) finding(now time.Time) (f Finding, ok bool) {
 	}
 	const remedy = "enable an IGMP querier in this VLAN or disable IGMP snooping, let the firewalls " +
 		"pass the address in gossip.send, and run backhand doctor"
-	return newFinding(finding.IGMP, strings.Join(problems, ", and "), remedy, first), problems != nil
+	return finding.New(finding.IGMP, strings.Join(problems, ", and "), remedy, first), problems != nil
 }
 
 // listNames returns the first few names, followed by the matching form of a verb.
 func listNames(names []string, singular, plural string) string {
 	slices.Sort(names)
-	switch {
-	case len(names) == 1:
+	if len(names) == 1 {
 		return names[0] + " " + singular
-	case len(names) <= maxNamedPeers:
-		return strings.Join(names, ", ") + " " + plural
 	}
-	return fmt.Sprintf("%s and %d more %s", strings.Join(names[:maxNamedPeers], ", "), len(names)-maxNamedPeers, plural)
+	return human.List(names, maxNamedPeers) + " " + plural
 }
 
 // needsRejoin reports whether the group fails to deliver the beats of a live peer, or of all peers.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
@@ -198,8 +199,8 @@ func TestUnicastReplacesMulticast(t *testing.T) {
 				if age := worstAge(150*time.Second, a, b, c3); age > 4*time.Second {
 					t.Errorf("a peer was silent for %v", age)
 				}
-				a.wantFindings(t, "without multicast", gossip.FindingIGMP, c.at1)
-				b.wantFindings(t, "without multicast", gossip.FindingIGMP, c.at2)
+				a.wantFindings(t, "without multicast", finding.IGMP.Name, c.at1)
+				b.wantFindings(t, "without multicast", finding.IGMP.Name, c.at2)
 				if sent := lan.takeUnicast(); len(sent) != c.links || lan.countRejoins(1) != 3 || lan.countRejoins(2) != c.rejoinsAt2 {
 					t.Errorf("unicast is %v, with %d and %d rejoins", sent, lan.countRejoins(1), lan.countRejoins(2))
 				}
@@ -212,7 +213,7 @@ func TestUnicastReplacesMulticast(t *testing.T) {
 				}
 				for _, x := range []*agent{a, b} {
 					x.wantFindings(t, "afterwards", "")
-					x.wantLogged(t, gossip.FindingIGMP, 1, 1)
+					x.wantLogged(t, finding.IGMP.Name, 1, 1)
 					if dropped := x.Counters().Dropped; dropped != [gossip.Reasons]uint64{} {
 						t.Errorf("%v has rejected %v", x.addr, dropped)
 					}
@@ -235,8 +236,8 @@ func TestLossyMulticastRaisesNoFinding(t *testing.T) {
 			return from == 2 && sent%8 < 5
 		})
 		time.Sleep(10 * time.Minute)
-		a.wantLogged(t, gossip.FindingIGMP, 0, 0)
-		b.wantLogged(t, gossip.FindingIGMP, 0, 0)
+		a.wantLogged(t, finding.IGMP.Name, 0, 0)
+		b.wantLogged(t, finding.IGMP.Name, 0, 0)
 	})
 }
 
@@ -355,7 +356,7 @@ func TestAbsentPeersAreAskedRarely(t *testing.T) {
 				t.Errorf("in an hour, unicast is %v, with %d rejoins", sent, lan.countRejoins(1))
 			}
 		}
-		a.wantLogged(t, gossip.FindingIGMP, 0, 0)
+		a.wantLogged(t, finding.IGMP.Name, 0, 0)
 
 		time.Sleep(time.Minute) // the table has dropped it
 		if !a.Forget(dead.id, time.Now()) || a.Forget(node.ID{15: 4}, time.Now()) {
@@ -475,7 +476,7 @@ func TestPeersKeepTheOriginalBesideItsClone(t *testing.T) {
 		clone.run(t, cfg)
 		time.Sleep(time.Minute)
 		peer.wantPeers(t, "while both run", "www2 up")
-		peer.wantFindings(t, "while both run", gossip.FindingClone, `"www2" at 10.58.4.2:80, and "www3"`)
+		peer.wantFindings(t, "while both run", finding.Clone.Name, `"www2" at 10.58.4.2:80, and "www3"`)
 		original.Leave(t.Context())
 		original.stop()
 		time.Sleep(1200 * time.Millisecond)

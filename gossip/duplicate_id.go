@@ -93,13 +93,13 @@ func (g *Gossiper) answerIdentityQuery(from netip.Addr, via *link, size int) {
 }
 
 // finding returns a finding for the clone if it was seen recently.
-func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
+func (t *cloneTracker) finding(id node.ID, now time.Time) (finding.Finding, bool) {
 	if t.lastSeen.IsZero() || now.Sub(t.lastSeen) > cloneExpiry {
-		return Finding{}, false
+		return finding.Finding{}, false
 	}
 	problem := fmt.Sprintf("another agent has this node's id %s: %q at %v, sending beats from %v; "+
 		"other agents treat the two as one node", id.Short(), t.name, t.addr, t.from)
-	return newFinding(finding.Clone, problem, cloneRemedy, t.firstSeen), true
+	return finding.New(finding.Clone, problem, cloneRemedy, t.firstSeen), true
 }
 
 const cloneRemedy = "if one host is a disk copy of the other, restart the agent on the copy; " +
@@ -165,7 +165,7 @@ func (t *Table) expireDuplicates(now time.Time) {
 }
 
 // duplicateFindings returns a finding for each pair of agents that share an ID.
-func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
+func (t *Table) duplicateFindings(now time.Time) (all []finding.Finding) {
 	if len(t.duplicates) == 0 {
 		return nil
 	}
@@ -181,8 +181,8 @@ func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
 		}
 		problem := fmt.Sprintf("two agents have the node id %s, so only one of them gets requests: "+
 			"%s at %v, and %q, sending beats from %v", key.id.Short(), name, e.addr, r.name, key.from)
-		all = append(all, newFinding(finding.Clone, problem, cloneRemedy, r.firstSeen))
+		all = append(all, finding.New(finding.Clone, problem, cloneRemedy, r.firstSeen))
 	}
-	slices.SortFunc(all, func(a, b Finding) int { return a.Since.Compare(b.Since) })
+	slices.SortFunc(all, func(a, b finding.Finding) int { return a.Since.Compare(b.Since) })
 	return all
 }

@@ -9,35 +9,8 @@ import (
 	"backhand/gossip/finding"
 )
 
-// Finding is a problem with the network, or with this host's connection to it.
-type Finding struct {
-	Kind   string    // one of FindingKinds
-	Text   string    // the problem, followed by Remedy
-	Since  time.Time // when the problem began
-	Remedy string    // how to fix the problem
-}
-
-func newFinding(kind *finding.Kind, problem, remedy string, since time.Time) Finding {
-	return Finding{Kind: kind.Name, Text: problem + "; " + remedy, Since: since, Remedy: remedy}
-}
-
-// The kinds of findings.
-const (
-	FindingOutage   = "outage"   // beats cannot be sent or received, or the interface is gone
-	FindingLoopback = "loopback" // our multicast or broadcast beats are not looped back
-	FindingIGMP     = "igmp"     // multicast or broadcast is lost, but unicast works
-	FindingAlone    = "alone"    // no peer's beats arrive
-	FindingLate     = "late"     // our beats are sent much later than scheduled
-	FindingClone    = "clone"    // two agents have the same node ID
-)
-
-// FindingKinds returns all kinds, so that metrics can report the inactive ones too.
-func FindingKinds() []string {
-	return []string{FindingOutage, FindingLoopback, FindingIGMP, FindingAlone, FindingLate, FindingClone}
-}
-
 // Findings returns the current problems, with causes ordered before their consequences.
-func (g *Gossiper) Findings(now time.Time) []Finding {
+func (g *Gossiper) Findings(now time.Time) []finding.Finding {
 	g.mu.Lock()
 	links := g.links
 	addr := g.announcedAddr.Addr()
@@ -49,16 +22,16 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 	if len(links) == 0 {
 		return nil
 	}
-	var all []Finding
+	var all []finding.Finding
 	const outageRemedy = "check the network interface and its routes, and run backhand doctor"
 	for _, l := range links {
 		if since, err := l.health.sendOutage(); err != nil {
 			problem := fmt.Sprintf("cannot send beats to %v (retrying): %v", l, err)
-			all = append(all, newFinding(finding.Outage, problem, outageRemedy, since))
+			all = append(all, finding.New(finding.Outage, problem, outageRemedy, since))
 		}
 		if since, err := l.health.receiveOutage(); err != nil {
 			problem := fmt.Sprintf("cannot receive beats on %v (retrying): %v", l, err)
-			all = append(all, newFinding(finding.Outage, problem, outageRemedy, since))
+			all = append(all, finding.New(finding.Outage, problem, outageRemedy, since))
 		}
 	}
 	for _, l := range links {
@@ -81,23 +54,23 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 	return append(all, duplicates...)
 }
 
-func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) Finding {
+func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) finding.Finding {
 	remedy := "check whether a firewall on this host drops incoming packets for that port"
 	if addr.IsValid() && !g.acceptsAddr(addr.Unmap()) {
 		remedy = fmt.Sprintf("add the network of this host's own address %v to gossip.accept", addr)
 	}
 	problem := fmt.Sprintf("this host does not receive its own beats to %v, so it probably does not "+
 		"receive beats from other hosts either", l)
-	return newFinding(finding.Loopback, problem, remedy, since)
+	return finding.New(finding.Loopback, problem, remedy, since)
 }
 
 // minPeersForAlone is the number of silent peers that is reported as a problem of this host. Fewer
 // are reported only one by one.
 const minPeersForAlone = 3
 
-func aloneFinding(nodes int, since time.Time) Finding {
+func aloneFinding(nodes int, since time.Time) finding.Finding {
 	problem := fmt.Sprintf("all %d peers are silent", nodes)
-	return newFinding(finding.Alone, problem, "check this host's cable and switch port and any "+
+	return finding.New(finding.Alone, problem, "check this host's cable and switch port and any "+
 		"firewall on the gossip port, and run backhand doctor", since)
 }
 
@@ -110,13 +83,13 @@ type findingLogger struct {
 
 const findingLogInterval = time.Minute
 
-func (t *findingLogger) logChanges(log *slog.Logger, found []Finding, now time.Time) {
+func (t *findingLogger) logChanges(log *slog.Logger, found []finding.Finding, now time.Time) {
 	if len(found) == 0 && len(t.active) == 0 {
 		return
 	}
 	present := map[string]bool{}
 	for _, f := range found {
-		if f.Kind == FindingOutage || f.Kind == FindingClone || present[f.Kind] {
+		if f.Kind == finding.Outage.Name || f.Kind == finding.Clone.Name || present[f.Kind] {
 			continue
 		}
 		present[f.Kind] = true

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
@@ -84,7 +85,7 @@ func TestIsolationFinding(t *testing.T) {
 		network.Partition()
 		time.Sleep(2 * time.Second)
 		a.wantFindings(t, "healed", "")
-		a.wantLogged(t, gossip.FindingAlone, 1, 1)
+		a.wantLogged(t, finding.Alone.Name, 1, 1)
 	})
 }
 
@@ -183,12 +184,12 @@ func TestNoLoopback(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				a.wantFindings(t, "after three beats", "")
 				time.Sleep(4 * time.Second)
-				a.wantFindings(t, "after seven beats", gossip.FindingLoopback, "does not receive its own beats", tc.says)
+				a.wantFindings(t, "after seven beats", finding.Loopback.Name, "does not receive its own beats", tc.says)
 				link.mute.Store(false)
 				a.SetAccept(lan)
 				time.Sleep(2 * time.Second)
 				a.wantFindings(t, "recovered", "")
-				a.wantLogged(t, gossip.FindingLoopback, 1, 1)
+				a.wantLogged(t, finding.Loopback.Name, 1, 1)
 			})
 		})
 	}
@@ -227,14 +228,14 @@ func TestLateFinding(t *testing.T) {
 		time.Sleep(3500 * time.Millisecond)
 		a.wantFindings(t, "two beats later", "")
 		time.Sleep(3 * time.Second)
-		a.wantFindings(t, "some more beats later", gossip.FindingLate, "700ms", "CPU")
+		a.wantFindings(t, "some more beats later", finding.Late.Name, "700ms", "CPU")
 		if since := time.Since(a.Findings(time.Now())[0].Since); since < 5*time.Second || since > 8*time.Second {
 			t.Errorf("the finding started %v ago, want 5 to 8 s", since)
 		}
 		busy.Store(0)
 		time.Sleep(15 * time.Second)
 		a.wantFindings(t, "after beats are on time again", "")
-		a.wantLogged(t, gossip.FindingLate, 1, 1)
+		a.wantLogged(t, finding.Late.Name, 1, 1)
 	})
 }
 
@@ -265,7 +266,7 @@ func TestHostNetworkChanges(t *testing.T) {
 		network.Partition(addressesOf(1), addressesOf(2)) // the sockets die with the interface
 		down.Store(true)
 		time.Sleep(6 * time.Second) // there is no notification, so polling must detect it
-		a.wantFindings(t, "gone", gossip.FindingOutage, `unknown interface "eth0"`)
+		a.wantFindings(t, "gone", finding.Outage.Name, `unknown interface "eth0"`)
 		network.Partition(addressesOf(1), addressesOf(2, 9))
 		number.Store(9)
 		down.Store(false)
@@ -296,7 +297,7 @@ func TestReceiveOutageFinding(t *testing.T) {
 		a.wantFindings(t, "well", "")
 		link.receive.Store(true)
 		time.Sleep(5 * time.Second)
-		a.wantFindings(t, "broken", gossip.FindingOutage, "cannot receive beats", "network is unreachable")
+		a.wantFindings(t, "broken", finding.Outage.Name, "cannot receive beats", "network is unreachable")
 		link.receive.Store(false)
 		time.Sleep(4 * time.Second)
 		a.wantFindings(t, "recovered", "")
@@ -317,9 +318,3 @@ func TestWatchedIsATransport(t *testing.T) {
 	})
 }
 
-func TestFindingKinds(t *testing.T) {
-	want := []string{gossip.FindingOutage, gossip.FindingLoopback, gossip.FindingIGMP, gossip.FindingAlone, gossip.FindingLate, gossip.FindingClone}
-	if got := gossip.FindingKinds(); !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-}

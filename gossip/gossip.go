@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/wire"
 )
 
@@ -76,10 +77,10 @@ type Gossiper struct {
 	started       atomic.Bool
 	done          chan struct{}
 
-	dropLogThrottle    [Reasons]logThrottle
-	cloneLogThrottle   logThrottle
-	receiveLogThrottle logThrottle
-	bootRaiseThrottle  logThrottle
+	dropLogThrottle    [Reasons]pace.Throttle
+	cloneLogThrottle   pace.Throttle
+	receiveLogThrottle pace.Throttle
+	bootRaiseThrottle  pace.Throttle
 	lateness           latenessTracker
 	rejoinedAt         time.Time // only checkNetwork uses it
 

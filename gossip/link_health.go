@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"backhand/gossip/pace"
 )
 
 const (
@@ -190,7 +192,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 		}
 		// Multiples of the interval coincide with the agent's other timers, which saves wakeups.
 		next := time.Now().Truncate(interval).Add(interval)
-		if !sleepContext(ctx, time.Until(next)) {
+		if !pace.Sleep(ctx, time.Until(next)) {
 			return
 		}
 		now := time.Now()

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"backhand/gossip/pace"
 	"backhand/gossip/wire"
 )
 
@@ -59,10 +60,10 @@ func (g *Gossiper) receiveLoop(ctx context.Context, l *link, path arrivalPath, r
 		case err != nil:
 			g.counters.receiveErrors.Add(1)
 			l.health.recordReceiveError(err, time.Now())
-			if g.receiveLogThrottle.allow(time.Since(g.start)) {
+			if isDue(&g.receiveLogThrottle) {
 				g.cfg.Log.Warn("cannot receive beats; retrying", "from", l.String(), "err", err)
 			}
-			if !sleepContext(ctx, backoff) {
+			if !pace.Sleep(ctx, backoff) {
 				return
 			}
 			backoff = min(2*backoff, maxReceiveBackoff)
@@ -72,18 +73,6 @@ func (g *Gossiper) receiveLoop(ctx context.Context, l *link, path arrivalPath, r
 		l.health.recordReceiveSuccess()
 		r.port = from.Port()
 		r.handleDatagram(buf[:n], from.Addr())
-	}
-}
-
-// sleepContext sleeps for d. It returns false if ctx is done first.
-func sleepContext(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }
 
@@ -183,7 +172,7 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 	if reason == DropReplay {
 		return // normal with two transports to the same peers
 	}
-	if !g.dropLogThrottle[reason].allow(time.Since(g.start)) {
+	if !isDue(&g.dropLogThrottle[reason]) {
 		return
 	}
 	log := g.cfg.Log.With("reason", reason.String(), "from", from.String(), "bytes", len(b))
@@ -236,7 +225,7 @@ func (r *receiver) handleClone(from netip.Addr) {
 	g.clone.recordBeat(&r.beat.Node, from, time.Now())
 	ours := g.announcedAddr
 	g.mu.Unlock()
-	if !g.cloneLogThrottle.allow(time.Since(g.start)) {
+	if !isDue(&g.cloneLogThrottle) {
 		return
 	}
 	g.cfg.Log.Error("another agent has this node's id; if state_dir was copied, "+

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
@@ -139,8 +140,8 @@ func TestClone(t *testing.T) {
 		if c := a.Counters(); c.Clones != 10 || c.Dropped != [gossip.Reasons]uint64{} {
 			t.Errorf("got counters %+v, want 10 clone beats and no drops", c)
 		}
-		clone := func() (found []gossip.Finding) {
-			return slices.DeleteFunc(a.Findings(time.Now()), func(f gossip.Finding) bool { return f.Kind != gossip.FindingClone })
+		clone := func() (found []finding.Finding) {
+			return slices.DeleteFunc(a.Findings(time.Now()), func(f finding.Finding) bool { return f.Kind != finding.Clone.Name })
 		}
 		if f := clone(); len(f) != 1 || !strings.Contains(f[0].Text, "at 10.58.4.66:80, sending beats from 10.58.4.66") ||
 			time.Since(f[0].Since) != 10*time.Second {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"backhand/gossip/pace"
 )
 
 // Resolver looks up DNS names. [*net.Resolver] implements it.
@@ -140,7 +142,7 @@ func (d *peerResolver) refreshLoop(ctx context.Context, k *resolvedPeer) {
 		if k.failures > 0 {
 			delay = min(minLookupRetryDelay<<min(k.failures-1, 10), lookupInterval)
 		}
-		if !sleepContext(ctx, time.Duration(float64(delay)*(0.9+0.2*rand.Float64()))) {
+		if !pace.Sleep(ctx, time.Duration(float64(delay)*(0.9+0.2*rand.Float64()))) {
 			return
 		}
 	}

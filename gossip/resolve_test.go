@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/pace"
 )
 
 // fakeDNS is a resolver whose records and delays a test controls.
@@ -61,7 +63,7 @@ func (n *fakeDNS) recordLookup(ctx context.Context, name string) error {
 	slow := n.slow[name]
 	n.mu.Unlock()
 	defer n.update(func(n *fakeDNS) { n.pending-- })
-	if slow > 0 && !sleepContext(ctx, slow) {
+	if slow > 0 && !pace.Sleep(ctx, slow) {
 		return ctx.Err()
 	}
 	return nil

@@ -56,7 +56,7 @@ func (g *Gossiper) sendBootNotice(n *node.Node, from netip.Addr, via *link, now 
 // handleBootNotice switches to a boot number above one that a peer remembers for this node.
 func (g *Gossiper) handleBootNotice(remembered uint64, from netip.Addr) {
 	const plainQuery = 1
-	if remembered == plainQuery || remembered < g.boot.Load() || !g.bootRaiseThrottle.allow(time.Since(g.start)) {
+	if remembered == plainQuery || remembered < g.boot.Load() || !isDue(&g.bootRaiseThrottle) {
 		return
 	}
 	g.cfg.Log.Warn("a peer has seen later beats of this node, as after a snapshot was restored; "+

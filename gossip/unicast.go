@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 )
 
@@ -154,8 +155,5 @@ func (u *Unicast) String() string {
 	for i, k := range peers[:min(len(peers), maxPeersInString)] {
 		text += []string{" ", ", "}[min(i, 1)] + k.String()
 	}
-	if more := len(peers) - maxPeersInString; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return text + human.AndMore(len(peers)-maxPeersInString)
 }

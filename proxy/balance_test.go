@@ -122,7 +122,7 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 		snap := l.snapshot("front")
 		h.cfg.Snapshot = func() *node.Snapshot { return snap }
 		e := h.Explain(Question{Host: "EXAMPLE.com:80", Target: "/a?b", Header: http.Header{"Cookie": {"x=y; who=p4"}}})
-		names := func(list []Mark) string {
+		names := func(list []candidacy.Mark) string {
 			s := ""
 			for _, m := range list {
 				s += m.Name + " "
@@ -168,9 +168,9 @@ func TestExplainLocalResponses(t *testing.T) {
 			what, target string
 			want         Explanation
 		}{
-			{"a redirect", "/go/x?y", Explanation{Status: 302, Redirect: "http://www.example/go/x?y", Chosen: &Mark{Name: "p", Address: "127.0.0.1:8081"}}},
-			{"local origin that is not a member yet", "/api", Explanation{Action: "self", Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
-			{"no route", "/else", Explanation{Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
+			{"a redirect", "/go/x?y", Explanation{Status: 302, Redirect: "http://www.example/go/x?y", Chosen: &candidacy.Mark{Name: "p", Address: "127.0.0.1:8081"}}},
+			{"local origin that is not a member yet", "/api", Explanation{Action: "self", Chosen: &candidacy.Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
+			{"no route", "/else", Explanation{Chosen: &candidacy.Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
 			{"nobody", "/none", Explanation{Status: 503, Action: "503", Answer: `No member of farm "web" is available.`}},
 		} {
 			got := h.Explain(Question{Target: tc.target})

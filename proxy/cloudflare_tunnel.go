@@ -48,7 +48,7 @@ func (x *exchange) checkForTunnel() {
 	d.requests++
 }
 
-func (h *Handler) tunnelFindings(now time.Time) []Finding {
+func (h *Handler) tunnelFindings(now time.Time) []finding.Finding {
 	d := &h.tunnel
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,5 +58,5 @@ func (h *Handler) tunnelFindings(now time.Time) []Finding {
 	problem := fmt.Sprintf("requests from Cloudflare arrive through %v, probably a tunnel, which is not trusted, so all "+
 		"visitors count as one client with plain HTTP, and a redirect to HTTPS loops", d.peer)
 	remedy := fmt.Sprintf(`add "%v" to proxy.trusted_proxies; see "Cloudflare Tunnel" in headers.md`, d.peer)
-	return []Finding{newFinding(finding.Proxy, problem, remedy, d.since)}
+	return []finding.Finding{finding.New(finding.Proxy, problem, remedy, d.since)}
 }

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy/internal/copies"
 )
 
@@ -35,15 +35,15 @@ func (h *Handler) RestoreCopies(r io.Reader, all []Sitemap) error {
 	return h.copies.Restore(r, convertSitemaps(all))
 }
 
-func (h *Handler) sitemapFindings() (all []Finding) {
+func (h *Handler) sitemapFindings() (all []finding.Finding) {
 	const maxProblem = 300
 	for _, p := range h.copies.Problems() {
-		problem := fmt.Sprintf("pages of the sitemap %s may get no copies: %.*s", p.Sitemap, maxProblem, node.Printable(p.Text))
+		problem := fmt.Sprintf("pages of the sitemap %s may get no copies: %.*s", p.Sitemap, maxProblem, human.Printable(p.Text))
 		remedy := "repair it or correct route.sitemap, and run backhand reload"
 		if p.IsTooLarge {
 			remedy = "set route.sitemap to a file with the most important pages, or see copies.md in the manual for the limit"
 		}
-		all = append(all, newFinding(finding.Sitemap, problem, remedy, p.Since).about(p.Sitemap))
+		all = append(all, finding.New(finding.Sitemap, problem, remedy, p.Since).About(p.Sitemap))
 	}
 	return all
 }

@@ -106,18 +106,18 @@ func (s *dispatchProblems) dropOld(now time.Time) {
 }
 
 // dispatchFindings reports the waiting requests and the recent problems.
-func (h *Handler) dispatchFindings(now time.Time) (out []Finding) {
+func (h *Handler) dispatchFindings(now time.Time) (out []finding.Finding) {
 	backlogs := h.dispatchers.Queues.Backlogs()
 	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
 		problem := fmt.Sprintf("farm %q: requests are held until a member is usable (%d now)", farm, backlogs[farm].Requests)
-		out = append(out, newFinding(finding.Hold, problem, "start or undrain a member", backlogs[farm].Since))
+		out = append(out, finding.New(finding.Hold, problem, "start or undrain a member", backlogs[farm].Since))
 	}
 	s := &h.dispatchProblems
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropOld(now)
 	for _, f := range s.recent {
-		out = append(out, newFinding(f.kind, fmt.Sprintf("farm %q: %s (%d so far)", f.farm, f.text, f.requests), f.remedy, f.since).about(f.farm))
+		out = append(out, finding.New(f.kind, fmt.Sprintf("farm %q: %s (%d so far)", f.farm, f.text, f.requests), f.remedy, f.since).About(f.farm))
 	}
 	return out
 }

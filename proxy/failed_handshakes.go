@@ -7,6 +7,7 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy/internal/handshake"
 )
 
@@ -22,13 +23,13 @@ func (h *Handler) recordHandshake(t *trackedConn, serverName string, cert *tls.C
 }
 
 // handshakeFindings reports the first few sites where most TLS handshakes fail.
-func (h *Handler) handshakeFindings(now time.Time) (out []Finding) {
+func (h *Handler) handshakeFindings(now time.Time) (out []finding.Finding) {
 	const maxFindings = 8
 	const remedy = "install a valid certificate for that name, with its intermediate certificates"
 	all := h.handshakes.Outages(now)
 	for _, o := range all[:min(len(all), maxFindings)] {
-		problem := fmt.Sprintf("most clients of %s fail the TLS handshake at %s", node.Printable(o.Name), o.Listener)
-		out = append(out, newFinding(finding.Handshake, problem, remedy, o.Since).about(o.Name))
+		problem := fmt.Sprintf("most clients of %s fail the TLS handshake at %s", human.Printable(o.Name), o.Listener)
+		out = append(out, finding.New(finding.Handshake, problem, remedy, o.Since).About(o.Name))
 	}
 	return out
 }

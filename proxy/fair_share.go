@@ -113,7 +113,7 @@ type eviction struct {
 	at     time.Time
 }
 
-func (h *Handler) evictionFindings() []Finding {
+func (h *Handler) evictionFindings() []finding.Finding {
 	const shownFor = 10 * time.Minute
 	e := h.lastEviction.Load()
 	if e == nil || h.cfg.Now().Sub(e.at) > shownFor {
@@ -122,5 +122,5 @@ func (h *Handler) evictionFindings() []Finding {
 	problem := "stalled requests from " + e.client.String() + " were aborted because a member had " +
 		"no free connection for other clients"
 	const remedy = "raise connections in [[farm]] or [[serve]], or block that client"
-	return []Finding{newFinding(finding.Stalled, problem, remedy, time.Time{})}
+	return []finding.Finding{finding.New(finding.Stalled, problem, remedy, time.Time{})}
 }

@@ -21,7 +21,7 @@ type shortageLog struct {
 }
 
 // shortageFindings reports the features that have recently used up their share of the memory.
-func (h *Handler) shortageFindings(now time.Time) (out []Finding) {
+func (h *Handler) shortageFindings(now time.Time) (out []finding.Finding) {
 	const raiseLimit = "raise MemoryMax or the container's limit"
 	h.shortages.mu.Lock()
 	defer h.shortages.mu.Unlock()
@@ -51,7 +51,7 @@ func (h *Handler) shortageFindings(now time.Time) (out []Finding) {
 			s.count, s.last = f.count, now
 		}
 		if now.Sub(s.last) < shortageFindingDuration {
-			out = append(out, newFinding(finding.Room, f.effect+" for lack of memory", f.remedy, s.since))
+			out = append(out, finding.New(finding.Room, f.effect+" for lack of memory", f.remedy, s.since))
 		}
 	}
 	return out

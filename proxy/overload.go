@@ -155,7 +155,7 @@ func (at *attempt) recordOverload(result node.Result) {
 }
 
 // overloadFindings reports the farms at whose members requests are queued.
-func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
+func (h *Handler) overloadFindings(now time.Time) (out []finding.Finding) {
 	const maxNames, namingDelay = 5, 10 * time.Second
 	snap, site := h.cfg.Snapshot(), h.site.Load()
 	if snap == nil {
@@ -190,7 +190,7 @@ func (h *Handler) overloadFindings(now time.Time) (out []Finding) {
 				problem += "; this host began to limit concurrent requests because " + reason
 			}
 		}
-		found := newFinding(finding.Overload, problem, overloadRemedy(summary, site), since).about(f.Name)
+		found := finding.New(finding.Overload, problem, overloadRemedy(summary, site), since).About(f.Name)
 		found.Urgent = summary.HotURL() != "" && !summary.HasOneNetwork() // a crowd, which waits itself
 		out = append(out, found)
 	}

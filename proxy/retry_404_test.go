@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -210,7 +211,7 @@ func TestRetry404LimitsFutileRepeats(t *testing.T) {
 			for range 3 {
 				l.get("/app.js")
 			}
-			hasFinding := slices.ContainsFunc(h.Findings(), func(f Finding) bool { return f.Kind == "retry_404" })
+			hasFinding := slices.ContainsFunc(h.Findings(), func(f finding.Finding) bool { return f.Kind == "retry_404" })
 			if got := l.outcome().Retry404; got != want || hasFinding != (want == "limited") {
 				t.Errorf("%s: result %q, finding %v; want %q", spec, got, hasFinding, want)
 			}

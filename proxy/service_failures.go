@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // serviceFindingDuration is how long a finding outlasts the last failed subrequest.
@@ -39,11 +39,11 @@ func (h *Handler) recordServiceFailure(farm string, err error, now time.Time) {
 	if now.Sub(f.last) >= serviceFindingDuration {
 		f.since = now
 	}
-	f.last, f.cause = now, node.Printable(err.Error())
+	f.last, f.cause = now, human.Printable(err.Error())
 	s.byFarm[farm] = f
 }
 
-func (s *serviceFailures) findings(now time.Time) (out []Finding) {
+func (s *serviceFailures) findings(now time.Time) (out []finding.Finding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.byFarm, func(_ string, f serviceFailure) bool {
@@ -52,7 +52,7 @@ func (s *serviceFailures) findings(now time.Time) (out []Finding) {
 	for _, farm := range slices.Sorted(maps.Keys(s.byFarm)) {
 		f := s.byFarm[farm]
 		problem := fmt.Sprintf("requests are rejected because the service in farm %q fails (%s)", farm, f.cause)
-		out = append(out, newFinding(finding.Service, problem, "start the service, or check its log", f.since))
+		out = append(out, finding.New(finding.Service, problem, "start the service, or check its log", f.since))
 	}
 	return out
 }

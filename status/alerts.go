@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 // The values of [Cause.Alert], apart from the kinds of findings.
@@ -42,7 +43,7 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 			return
 		}
 		c.Alert = AlertFarm
-		if c.Level == LevelErrors {
+		if c.Level == finding.LevelErrors {
 			c.Alert = AlertOutage
 			c.AlertSince = p.outageSince // a hang shows before its checks time out
 		}
@@ -57,7 +58,7 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 				c.Members, c.More = nil, 0
 				*c = c.withMembers(slices.DeleteFunc(slices.Clone(f.members), func(m *memberStatus) bool { return !failsAlone(m) }))
 			}
-		case f.pages != nil && c.Level == LevelErrors:
+		case f.pages != nil && c.Level == finding.LevelErrors:
 			c.Alert, c.AlertSince = AlertFarm, f.pages.Since
 			if f.hasOutage() {
 				c.Alert = AlertOutage
@@ -69,9 +70,9 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 		}
 	}
 	if f.pages != nil && (c.Alert == AlertOutage || c.Alert == AlertFarm) {
-		c.Sites, c.Page = sanitizeAll(f.pages.Sites), sanitize(f.pages.Page)
+		c.Sites, c.Page = sanitizeAll(f.pages.Sites), human.Printable(f.pages.Page)
 		if c.Alert == AlertFarm {
-			c.LaterPage = sanitize(f.pages.LaterPage)
+			c.LaterPage = human.Printable(f.pages.LaterPage)
 		}
 	}
 	isCrowd := c.Alert == "" && overload != nil && overload.Urgent
@@ -81,6 +82,6 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 		c.AlertSince = slices.MaxFunc([]time.Time{p.onset.at, p.downAt}, time.Time.Compare)
 	}
 	if c.Alert != "" {
-		c.Subject = sanitize(f.name)
+		c.Subject = human.Printable(f.name)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 // Certificate is a TLS certificate that this agent uses or is waiting for.
@@ -27,7 +28,7 @@ func newCertificates(all []Certificate) (out []Certificate) {
 	for _, c := range all {
 		out = append(out, Certificate{
 			Names: sanitizeAll(c.Names), From: c.From.Round(0), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
-			Source: sanitize(c.Source), OrderedBy: sanitize(c.OrderedBy), Error: sanitize(c.Error), Missing: c.Missing,
+			Source: human.Printable(c.Source), OrderedBy: human.Printable(c.OrderedBy), Error: human.Printable(c.Error), Missing: c.Missing,
 		})
 	}
 	return out
@@ -45,13 +46,13 @@ func (cs *clusterStatus) missingCertificateCause() []trackedCause {
 	if len(names) == 0 {
 		return nil
 	}
-	text := shortenName(sanitize(names[0])) + " has no certificate"
+	text := shortenName(human.Printable(names[0])) + " has no certificate"
 	if len(names) > 1 {
-		text = fmt.Sprintf("%s and %d more have no certificate", shortenName(sanitize(names[0])), len(names)-1)
+		text = fmt.Sprintf("%s and %d more have no certificate", shortenName(human.Printable(names[0])), len(names)-1)
 	}
 	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
-		Level: LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
-		Subject: sanitize(slices.Min(names)),
+		Level: finding.LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
+		Subject: human.Printable(slices.Min(names)),
 	}}}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // rateWindow is the period over which rates and percentiles are computed.
@@ -198,7 +199,7 @@ func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSou
 func describeErrorReason(reason string) string {
 	status, _, _ := strings.Cut(reason, " ") // a checked page's may go on, as in "302 to /install"
 	if _, err := strconv.Atoi(status); err == nil {
-		return "returns " + sanitize(reason)
+		return "returns " + human.Printable(reason)
 	}
 	switch reason {
 	case "connect", "connect_timeout":
@@ -222,5 +223,5 @@ func describeErrorReason(reason string) string {
 	case "resources":
 		return "a load balancer is out of file descriptors, ports or memory"
 	}
-	return "fails: " + sanitize(reason)
+	return "fails: " + human.Printable(reason)
 }

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"backhand/candidacy"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -61,7 +62,7 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),
-				"verdict":  want > 0 || f.Name != "web" || v.Verdict.Level > LevelWell,
+				"verdict":  want > 0 || f.Name != "web" || v.Verdict.Level > finding.LevelWell,
 			} {
 				if !right {
 					rt.Fatalf("%s: %s members are available, but the %s disagrees:\n%s", f.Name, of, where, &terminal)

@@ -9,6 +9,7 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // The values of [Cause.Diagnosis].
@@ -107,8 +108,8 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 }
 
 // findOverload returns the finding that a farm's queue is moving, or nil.
-func (cs *clusterStatus) findOverload(f *farmStatus) *Finding {
-	i := slices.IndexFunc(cs.info.Findings, func(o Finding) bool { return o.Kind == finding.Overload.Name && o.Subject == f.name })
+func (cs *clusterStatus) findOverload(f *farmStatus) *finding.Finding {
+	i := slices.IndexFunc(cs.info.Findings, func(o finding.Finding) bool { return o.Kind == finding.Overload.Name && o.Subject == f.name })
 	if i < 0 {
 		return nil
 	}
@@ -210,7 +211,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	case overload != nil && cs.now.Sub(p.downAt) <= errorGap: // it may be the backlog of that outage
 		return diagnosis{}
 	case overload != nil && (hasRisen || !p.onset.hasUsual):
-		return diagnosis{diagnosisOverload, "This is an overload: " + newFinding(*overload).problemText(), sanitize(overload.Remedy)}
+		return diagnosis{diagnosisOverload, "This is an overload: " + sanitizeFinding(*overload).ProblemText(), human.Printable(overload.Remedy)}
 	case len(releases) > 0 && (hitsPages || overload != nil):
 		hasRelease := func(m *memberStatus) bool {
 			return slices.ContainsFunc(releases, func(r Release) bool { return r.Member == m.member.Name })
@@ -261,7 +262,7 @@ func diagnoseHosts(failing []*memberStatus) diagnosis {
 	}
 	if first.hasFullDisk() {
 		return diagnosis{
-			diagnosisHost, explanation + "; the disk of " + shortenName(sanitize(first.member.Name)) + " is full",
+			diagnosisHost, explanation + "; the disk of " + shortenName(human.Printable(first.member.Name)) + " is full",
 			"free disk space there, and restart the application if it does not recover",
 		}
 	}
@@ -278,7 +279,7 @@ func (f *farmStatus) findMissingMembers(onset time.Time) []*memberStatus {
 }
 
 func diagnoseMissingHosts(missing []*memberStatus) diagnosis {
-	remedy := "put " + shortenName(sanitize(missing[0].member.Name)) + " back in service, or add a server"
+	remedy := "put " + shortenName(human.Printable(missing[0].member.Name)) + " back in service, or add a server"
 	if missing[0].isCutOff() {
 		remedy = missing[0].describeRemedy()
 	}
@@ -297,13 +298,13 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	first := slices.MinFunc(releases, byStart)
 	var names []string
 	for _, r := range releases[:min(len(releases), maxNamedMembers)] {
-		names = append(names, shortenName(sanitize(r.Member)))
+		names = append(names, shortenName(human.Printable(r.Member)))
 	}
 	hosts := Cause{Members: names, More: len(releases) - len(names)}.subjectText()
 	d := diagnosis{
 		code:        diagnosisRelease,
-		explanation: "This began with the deployment of " + cmp.Or(sanitize(first.Version), "a release") + " on " + hosts,
-		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(sanitize(first.Previous), "the last version that worked"),
+		explanation: "This began with the deployment of " + cmp.Or(human.Printable(first.Version), "a release") + " on " + hosts,
+		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(human.Printable(first.Previous), "the last version that worked"),
 	}
 	if hitsOthers {
 		d.explanation += ", and the other hosts fail too"
@@ -339,10 +340,10 @@ func (m *memberStatus) hasFullDisk() bool {
 
 // describeRemedy returns the advice for a member that fails while others serve.
 func (m *memberStatus) describeRemedy() string {
-	name := shortenName(sanitize(m.member.Name))
+	name := shortenName(human.Printable(m.member.Name))
 	switch {
 	case m.state() == Stale && m.member.Node != nil:
-		return "start the host and its agent; if it is gone for good, run backhand forget " + node.NodeArgument(m.member.Name, m.member.Node.Addr.String())
+		return "start the host and its agent; if it is gone for good, run backhand forget " + human.NodeArgument(m.member.Name, m.member.Node.Addr.String())
 	case m.isCutOff():
 		return "run backhand doctor, and check the network and the firewalls between the hosts"
 	}
@@ -368,7 +369,7 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 		}
 	}
 	// A farm whose requests succeed despite its checks has that in its finding.
-	if lead < 0 || (causes[lead].kind == causeNoMemberAvailable && causes[lead].Level < LevelErrors) {
+	if lead < 0 || (causes[lead].kind == causeNoMemberAvailable && causes[lead].Level < finding.LevelErrors) {
 		f.diagnosis = diagnosis{}
 	}
 	if d := f.diagnosis; d.code != "" {
@@ -392,8 +393,8 @@ var firstSteps = map[causeKind]string{
 }
 
 // removeSymptoms removes the findings that would send the operator after the wrong cause.
-func (cs *clusterStatus) removeSymptoms(all []Finding) []Finding {
-	return slices.DeleteFunc(all, func(o Finding) bool {
+func (cs *clusterStatus) removeSymptoms(all []finding.Finding) []finding.Finding {
+	return slices.DeleteFunc(all, func(o finding.Finding) bool {
 		return finding.ByName(o.Kind).IsSymptom && slices.ContainsFunc(cs.farms, func(f *farmStatus) bool {
 			return f.name == o.Subject && f.diagnosis.code == diagnosisShared
 		})

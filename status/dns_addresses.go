@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 // DNSAddress is an address that a name has in DNS, or could have through DNS failover.
@@ -27,11 +28,11 @@ func newDNSAddresses(all []DNSAddress) []DNSAddress {
 	out := slices.Clone(all)
 	for i := range out {
 		a := &out[i]
-		a.Name = sanitize(a.Name)
-		a.Address = sanitize(a.Address)
-		a.Host = sanitize(a.Host)
-		a.Reason = sanitize(a.Reason)
-		a.State = sanitize(a.State)
+		a.Name = human.Printable(a.Name)
+		a.Address = human.Printable(a.Address)
+		a.Host = human.Printable(a.Host)
+		a.Reason = human.Printable(a.Reason)
+		a.State = human.Printable(a.State)
 	}
 	return out
 }
@@ -53,14 +54,14 @@ func (cs *clusterStatus) failingAddressCause() (all []trackedCause) {
 			continue
 		}
 		c := trackedCause{causeKey: causeKey{kind: causeFailingAddress}, Cause: Cause{
-			Level: LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
+			Level: finding.LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
 			What: a.Name + " points at " + a.Address + " (" + a.label() + "), where requests fail without reaching the site",
 		}}
 		if !slices.ContainsFunc(addrs, func(o DNSAddress) bool { return o.Name == a.Name && o.Published && !o.Failing }) {
 			return []trackedCause{c}
 		}
 		if all == nil {
-			c.Level, c.Text = LevelLook, "Clients of "+shortenName(a.Name)+" can fail"
+			c.Level, c.Text = finding.LevelLook, "Clients of "+shortenName(a.Name)+" can fail"
 			all = append(all, c)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -32,14 +33,14 @@ func TestVerdictIncludesWhatClientsSee(t *testing.T) {
 	unpublished := DNSAddress{Name: "a.test", Address: "192.0.2.3", Silent: true}
 	for _, c := range []struct {
 		info  Info
-		level Level
+		level finding.Level
 		text  string
 	}{
-		{Info{DNSAddresses: []DNSAddress{alive, unpublished}}, LevelWell, healthyHeadline},
-		{Info{DNSAddresses: []DNSAddress{alive, dead}}, LevelLook, "Clients of a.test can fail"},
-		{Info{DNSAddresses: []DNSAddress{dead, unpublished}}, LevelErrors, "Clients cannot reach a.test"},
-		{Info{Certificates: []Certificate{{Names: []string{"a.test"}, Missing: true}}}, LevelErrors, "Visitors are affected: a.test has no certificate"},
-		{Info{Name: "www1", Findings: []Finding{{Kind: "certificate", Level: LevelErrors}}}, LevelErrors, "Visitors are affected: www1 has a certificate problem"},
+		{Info{DNSAddresses: []DNSAddress{alive, unpublished}}, finding.LevelWell, healthyHeadline},
+		{Info{DNSAddresses: []DNSAddress{alive, dead}}, finding.LevelLook, "Clients of a.test can fail"},
+		{Info{DNSAddresses: []DNSAddress{dead, unpublished}}, finding.LevelErrors, "Clients cannot reach a.test"},
+		{Info{Certificates: []Certificate{{Names: []string{"a.test"}, Missing: true}}}, finding.LevelErrors, "Visitors are affected: a.test has no certificate"},
+		{Info{Name: "www1", Findings: []finding.Finding{{Kind: "certificate", Level: finding.LevelErrors}}}, finding.LevelErrors, "Visitors are affected: www1 has a certificate problem"},
 	} {
 		now := time.Now()
 		c.info.Routes = []Route{{Name: "/"}}

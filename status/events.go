@@ -6,7 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // Event is an entry in the event log, such as a member outage, client errors or an operator
@@ -65,7 +68,7 @@ func (l *eventLog) insert(e Event) *Event {
 	return &e
 }
 
-func cleanEventText(s string) string { return truncate(sanitize(s), maxEventText) }
+func cleanEventText(s string) string { return tabular.Truncate(human.Printable(s), maxEventText) }
 
 // publish reports a new or changed event.
 func (l *eventLog) publish(e *Event) {
@@ -286,7 +289,7 @@ func (h *History) recordOutages(cs *clusterStatus) {
 		if state == "" || !c.Until.IsZero() {
 			continue
 		}
-		isOutage[c.causeKey] = c.Level == LevelErrors || c.kind == causeMaintenance
+		isOutage[c.causeKey] = c.Level == finding.LevelErrors || c.kind == causeMaintenance
 		if isOutage[c.causeKey] && h.outages[c.causeKey] == nil {
 			e := Event{At: cs.causeStart(c.causeKey), Farm: c.Farm, State: state, Why: c.What}
 			if len(c.Members) > 0 || c.kind == causeFailedRequests {

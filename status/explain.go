@@ -2,33 +2,27 @@ package status
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"strings"
+
+	"backhand/candidacy"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // An Explainer reports how a GET from the client would be routed, without side effects.
 type Explainer func(host, target string, client netip.Addr) Explanation
 
-// Explanation says where a request would go and why. Its strings are printable; see node.Printable.
+// Explanation says where a request would go and why. Its strings are printable; see human.Printable.
 type Explanation struct {
 	Route, Farm string   // empty if none applies
 	Chosen      string   // member name; empty if the request goes to no member
 	Answer      string   // describes the response in that case
 	Notes       []string // fallbacks followed, and the action taken if the chain selected no member
-	Stages      []Stage
+	Stages      []candidacy.Stage
 }
-
-// Stage is the result of one chain step.
-type Stage struct {
-	Step          string
-	Kept, Dropped []Remark
-}
-
-// Remark names a member and the reason it was dropped, or the value it was sorted by.
-type Remark struct{ Name, Note string }
 
 // explainInput explains user input: a path on the page's host, or a URL with an optional scheme.
 func (explain Explainer) explainInput(text string, r *http.Request) *Explanation {
@@ -45,17 +39,13 @@ func (explain Explainer) explainInput(text string, r *http.Request) *Explanation
 }
 
 // formatRemarks lists the first two remarks: "www1 (3 busy of 8), www2 and 4 more".
-func formatRemarks(all []Remark) string {
+func formatRemarks(all []candidacy.Mark) string {
 	var words []string
 	for i, r := range all[:min(len(all), 2)] {
 		if i == 0 && len(all) > 1 && all[1].Note == r.Note {
 			r.Note = "" // show a shared note only once
 		}
-		words = append(words, strings.TrimSpace(truncate(r.Name, maxCellWidth)+" "+parenthesize(r.Note)))
+		words = append(words, strings.TrimSpace(tabular.Truncate(r.Name, maxCellWidth)+" "+parenthesize(r.Note)))
 	}
-	text := strings.Join(words, ", ")
-	if more := len(all) - len(words); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return strings.Join(words, ", ") + human.AndMore(len(all)-len(words))
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
-
-const missingValue = "–"
 
 // formatSeconds formats a duration with at most two units.
 func formatSeconds(seconds float64) string {
@@ -71,44 +71,27 @@ func formatRate(v float64) string {
 	case v < 9.95:
 		return strconv.FormatFloat(max(v, 0.1), 'f', 1, 64)
 	}
-	return formatCount(roundSignificant(min(v, 1e18), 3))
+	return human.Count(roundSignificant(min(v, 1e18), 3))
 }
 
 func formatLatency(seconds float64) string {
 	switch {
 	case !(seconds > 0):
-		return missingValue
+		return tabular.Missing
 	case seconds < 0.00995:
 		return formatRate(1000*seconds) + " ms"
 	case seconds < 0.995:
-		return formatCount(roundSignificant(1000*seconds, 2)) + " ms"
+		return human.Count(roundSignificant(1000*seconds, 2)) + " ms"
 	}
 	return formatSeconds(seconds)
 }
 
-// formatBytes formats b in binary units with at most three digits.
+// formatBytes formats a size, of which 0 is unknown.
 func formatBytes(b uint64) string {
-	const units = "KMGTPE"
 	if b == 0 {
-		return missingValue
+		return tabular.Missing
 	}
-	v, unit := float64(b), ""
-	for i := 0; v >= 1000 && i < len(units); i++ {
-		v, unit = v/1024, units[i:i+1]+"i"
-	}
-	if v >= 10 || unit == "" {
-		return fmt.Sprintf("%.0f %sB", v, unit)
-	}
-	return fmt.Sprintf("%.1f %sB", v, unit)
-}
-
-// formatCount formats n with thousands separators.
-func formatCount(n uint64) string {
-	s := strconv.FormatUint(n, 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
+	return human.RoundSize(b)
 }
 
 // formatDecimal formats v with about three significant digits.
@@ -145,13 +128,13 @@ func (r Row) ageCell() string {
 	case r.UpdateAge != nil:
 		return formatSeconds(*r.UpdateAge)
 	}
-	return missingValue
+	return tabular.Missing
 }
 
 // workersCell shows the origin's idle and total worker processes.
 func (r Row) workersCell() string {
 	if r.Service == nil || r.Service.Workers == 0 {
-		return missingValue
+		return tabular.Missing
 	}
 	return fmt.Sprintf("%d/%d", r.Service.Idle, r.Service.Workers)
 }
@@ -159,14 +142,14 @@ func (r Row) workersCell() string {
 // serveTimeCell shows the mean time and the number of the requests served for other agents.
 func (r Row) serveTimeCell() string {
 	if r.Service == nil || r.Service.Served == 0 {
-		return missingValue
+		return tabular.Missing
 	}
-	return fmt.Sprintf("%s (%s)", formatLatency(r.Service.ServeTime), formatCount(r.Service.Served))
+	return fmt.Sprintf("%s (%s)", formatLatency(r.Service.ServeTime), human.Count(r.Service.Served))
 }
 
 func (r Row) speedCell() string {
 	if r.Host == nil || r.Host.Speed == 0 {
-		return missingValue
+		return tabular.Missing
 	}
 	return formatDecimal(r.Host.Speed)
 }
@@ -193,13 +176,13 @@ func (r Row) inFlightCell() string {
 	if n := r.inFlight(); n >= 0 {
 		return strconv.FormatInt(n, 10)
 	}
-	return missingValue
+	return tabular.Missing
 }
 
 // rateCell formats one of the member's rates.
 func (r Row) rateCell(perSecond float64) string {
 	if r.Farm == "" {
-		return missingValue
+		return tabular.Missing
 	}
 	return formatRate(perSecond)
 }
@@ -215,16 +198,16 @@ func (r Row) requestRateCell() string {
 // requestsCell shows the requests that this agent sent to the member and their share of the farm's.
 func (r Row) requestsCell() string {
 	if r.Farm == "" {
-		return missingValue
+		return tabular.Missing
 	}
-	return fmt.Sprintf("%s (%s)", formatCount(r.Chosen), formatPercent(r.Share))
+	return fmt.Sprintf("%s (%s)", human.Count(r.Chosen), formatPercent(r.Share))
 }
 
 // candidateCell shows whether the member is a candidate. A stale one is, until byAge drops it.
 func (r Row) candidateCell() string {
 	switch {
 	case r.Farm == "":
-		return missingValue
+		return tabular.Missing
 	case r.Candidate && r.PutLast:
 		return "last"
 	case r.Candidate && r.State == Stale:
@@ -235,12 +218,12 @@ func (r Row) candidateCell() string {
 	return "no"
 }
 
-// hostCell formats a host metric with f, or returns missingValue if there are none.
+// hostCell formats a host metric with f, or returns tabular.Missing if there are none.
 func (r Row) hostCell(f func(*Host) string) string {
 	if h := r.trustedHost(); h != nil {
 		return f(h)
 	}
-	return missingValue
+	return tabular.Missing
 }
 
 // currentHost returns the host metrics, or nil if there are none or they are outdated.
@@ -252,12 +235,12 @@ func (r Row) currentHost() *Host {
 	return h
 }
 
-// currentCell formats a host metric with f, or returns missingValue if it is not current.
+// currentCell formats a host metric with f, or returns tabular.Missing if it is not current.
 func (r Row) currentCell(f func(*Host) string) string {
 	if h := r.currentHost(); h != nil {
 		return f(h)
 	}
-	return missingValue
+	return tabular.Missing
 }
 
 func (h *Host) loadText() string { return formatDecimal(h.Load) }
@@ -266,7 +249,7 @@ func (h *Host) cpuText() string { return formatWholePercent(h.cpuUsed()) }
 
 func (h *Host) memoryText() string {
 	if h.MemTotal == 0 {
-		return missingValue
+		return tabular.Missing
 	}
 	return formatWholePercent(h.memoryUsed())
 }
@@ -317,7 +300,7 @@ func (r Row) trustedHost() *Host {
 
 func (r RouteView) requestsPerBeatText() string {
 	if r.K == nil {
-		return missingValue
+		return tabular.Missing
 	}
 	return formatDecimal(*r.K)
 }
@@ -325,9 +308,9 @@ func (r RouteView) requestsPerBeatText() string {
 // clusterSummary counts nodes and physicals, in total and by state.
 func (v View) clusterSummary() string {
 	var text strings.Builder
-	text.WriteString(pluralize(v.Nodes, "node"))
+	text.WriteString(human.Plural(v.Nodes, "node"))
 	if v.Physicals > 0 {
-		text.WriteString(", " + pluralize(v.Physicals, "static server"))
+		text.WriteString(", " + human.Plural(v.Physicals, "static server"))
 	}
 	for i, c := range v.statesWithFailing() {
 		if i == 0 {
@@ -335,7 +318,7 @@ func (v View) clusterSummary() string {
 		} else {
 			text.WriteString(", ")
 		}
-		text.WriteString(formatCount(c.N) + " " + State(c.Name).label())
+		text.WriteString(human.Count(c.N) + " " + State(c.Name).label())
 	}
 	return text.String()
 }
@@ -360,21 +343,11 @@ func (v View) statesWithFailing() []Count {
 	return slices.DeleteFunc(states, func(c Count) bool { return c.N == 0 })
 }
 
-func pluralize(n int, word string) string {
-	if n == 1 {
-		return "1 " + word
-	}
-	return formatCount(uint64(n)) + " " + word + "s"
-}
-
-// sanitize reduces untrusted text to one line of printable characters.
-func sanitize(s string) string { return node.Printable(s) }
-
 // sanitizeAll sanitizes each string. The result is non-nil, so that it encodes as [] in JSON.
 func sanitizeAll(texts []string) []string {
 	out := make([]string, 0, len(texts))
 	for _, s := range texts {
-		out = append(out, sanitize(s))
+		out = append(out, human.Printable(s))
 	}
 	return out
 }

@@ -3,6 +3,9 @@ package status
 import (
 	"math"
 	"testing"
+
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 func TestFormatNumbers(t *testing.T) {
@@ -14,14 +17,14 @@ func TestFormatNumbers(t *testing.T) {
 		{"minutes", formatSeconds(300), "5 min"},
 		{"hours", formatSeconds(3*3600 + 120), "3 h 2 min"},
 		{"days", formatSeconds(258949), "2 d 23 h"},
-		{"zero bytes", formatBytes(0), missingValue},
+		{"zero bytes", formatBytes(0), tabular.Missing},
 		{"bytes", formatBytes(17), "17 B"},
 		{"KiB", formatBytes(1536), "1.5 KiB"},
 		{"GiB", formatBytes(8 << 30), "8.0 GiB"},
 		{"hundreds of GiB", formatBytes(512 << 30), "512 GiB"},
 		{"maximum bytes", formatBytes(math.MaxUint64), "16 EiB"},
-		{"a small count", formatCount(957), "957"},
-		{"a count", formatCount(1234567), "1,234,567"},
+		{"a small count", human.Count(957), "957"},
+		{"a count", human.Count(1234567), "1,234,567"},
 		{"a small ratio", formatDecimal(0.5), "0.50"},
 		{"a ratio", formatDecimal(12.34), "12.3"},
 		{"a speed", formatDecimal(308168), "308168"},
@@ -30,8 +33,8 @@ func TestFormatNumbers(t *testing.T) {
 		{"small percentage", formatPercent(0.012), "1.2%"},
 		{"a third", formatPercent(1.0 / 3), "33%"},
 		{"all", formatPercent(1), "100%"},
-		{"one", pluralize(1, "node"), "1 node"},
-		{"several", pluralize(3, "node"), "3 nodes"},
+		{"one", human.Plural(1, "node"), "1 node"},
+		{"several", human.Plural(3, "node"), "3 nodes"},
 	}
 	for _, tt := range tests {
 		if tt.got != tt.want {
@@ -46,7 +49,7 @@ func TestFormatRoundsToStableValues(t *testing.T) {
 		{formatRate(0.01), "0.1"},
 		{formatRate(9.96), "10"},
 		{formatRate(2663.4), "2,660"},
-		{formatLatency(0), missingValue},
+		{formatLatency(0), tabular.Missing},
 		{formatLatency(0.0004), "0.4 ms"},
 		{formatLatency(0.4567), "460 ms"},
 		{formatLatency(0.999), "1.0 s"},
@@ -69,7 +72,7 @@ func TestSanitizeKeepsPrintableText(t *testing.T) {
 		"\xff\xfe":            "\uFFFD\uFFFD",
 		"tab\tand\u00a0space": "tab\uFFFDand\uFFFDspace",
 	} {
-		if got := sanitize(in); got != want {
+		if got := human.Printable(in); got != want {
 			t.Errorf("sanitize(%q) = %q, want %q", in, got, want)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/text/human"
 	"backhand/status/internal/clientaddr"
 )
 
@@ -111,7 +112,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *handler) denialReason(r *http.Request) string {
 	all, err := clientaddr.Append(nil, r)
 	if err != nil {
-		return "Cannot determine the client address: " + sanitize(err.Error()) + "."
+		return "Cannot determine the client address: " + human.Printable(err.Error()) + "."
 	}
 	for _, a := range all {
 		if !h.cfg.Allow(a) {
@@ -183,7 +184,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 		body, err = h.newPage(r).render(tmpl)
 	}
 	if err != nil {
-		writeText(w, http.StatusInternalServerError, "Cannot render the status page: "+sanitize(err.Error())+".")
+		writeText(w, http.StatusInternalServerError, "Cannot render the status page: "+human.Printable(err.Error())+".")
 		return
 	}
 	writeResponse(w, "text/html; charset=utf-8", http.StatusOK, body)
@@ -192,7 +193,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 func (h *handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	body, err := json.MarshalIndent(h.buildView(r), "", "  ")
 	if err != nil {
-		writeText(w, http.StatusInternalServerError, "Cannot encode the status as JSON: "+sanitize(err.Error())+".")
+		writeText(w, http.StatusInternalServerError, "Cannot encode the status as JSON: "+human.Printable(err.Error())+".")
 		return
 	}
 	writeResponse(w, "application/json", http.StatusOK, append(body, '\n'))
@@ -216,7 +217,7 @@ func assetHandler(name, contentType string) http.HandlerFunc {
 	body, err := assets.ReadFile(name)
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err != nil {
-			writeText(w, http.StatusInternalServerError, sanitize(err.Error()))
+			writeText(w, http.StatusInternalServerError, human.Printable(err.Error()))
 			return
 		}
 		writeResponse(w, contentType, http.StatusOK, body)

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 const healthyHeadline = "Healthy: visitors are served"
@@ -15,7 +18,7 @@ const maxHeadlineSites = 3
 
 // setHeadlines says for each cause what it means for visitors. causes must be sorted worst first.
 func (cs *clusterStatus) setHeadlines(causes []trackedCause) {
-	isCritical := func(c trackedCause) bool { return c.Until.IsZero() && c.Level == LevelErrors }
+	isCritical := func(c trackedCause) bool { return c.Until.IsZero() && c.Level == finding.LevelErrors }
 	hasCritical := slices.ContainsFunc(causes, isCritical)
 	isInDoubt := slices.ContainsFunc(causes, func(c trackedCause) bool { return !cs.sparesVisitors(c) && !c.isConsequence() })
 	for i := range causes {
@@ -52,7 +55,7 @@ func (c trackedCause) speaksOfVisitors() bool {
 func (cs *clusterStatus) sparesVisitors(c trackedCause) bool {
 	if c.kind == causeFrontsUnavailable && c.Until.IsZero() {
 		isLost := func(a SharedAddress) bool {
-			return len(a.Holders) != 1 || slices.Contains(c.Members, sanitize(a.Holders[0]))
+			return len(a.Holders) != 1 || slices.Contains(c.Members, human.Printable(a.Holders[0]))
 		}
 		return len(cs.info.SharedAddresses) > 0 && !slices.ContainsFunc(cs.info.SharedAddresses, isLost)
 	}
@@ -76,7 +79,7 @@ func (cs *clusterStatus) farmOf(c trackedCause) *farmStatus {
 // asClause returns the text of c for the middle of a sentence. A name keeps its capital letter.
 func (cs *clusterStatus) asClause(c Cause) string {
 	word, _, _ := strings.Cut(c.Text, " ")
-	if word == c.Farm || word == sanitize(cs.info.Name) || slices.Contains(c.Members, word) {
+	if word == c.Farm || word == human.Printable(cs.info.Name) || slices.Contains(c.Members, word) {
 		return c.Text
 	}
 	return mapFirstRune(unicode.ToLower, c.Text)
@@ -100,7 +103,7 @@ type outage struct {
 func (cs *clusterStatus) findOutages(causes []trackedCause) (all []*outage) {
 	for i := range causes {
 		c := &causes[i]
-		if !c.Until.IsZero() || c.Level < LevelErrors || c.kind == causeClosedFarm {
+		if !c.Until.IsZero() || c.Level < finding.LevelErrors || c.kind == causeClosedFarm {
 			continue
 		}
 		f := cs.farmOf(*c)
@@ -139,10 +142,10 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	var hosts []*memberStatus
 	for _, f := range o.farms {
 		for _, s := range f.problemSites() {
-			sites = append(sites, sanitize(s.label()))
+			sites = append(sites, human.Printable(s.label()))
 		}
 		if len(f.sites) == 0 {
-			sites = append(sites, sanitize(f.name))
+			sites = append(sites, human.Printable(f.name))
 		}
 		for _, m := range f.sortMembers().all {
 			if !slices.ContainsFunc(hosts, func(h *memberStatus) bool { return h.member.Name == m.member.Name }) {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // newTwoSiteCluster returns a cluster whose three hosts serve a site, and two of them a wiki.
@@ -85,7 +87,7 @@ func TestSiteHasOneName(t *testing.T) {
 func TestActionBelongsToTheHeadline(t *testing.T) {
 	s := newSimCluster(3).advance(20)
 	s.silent["www2"] = true
-	s.info.Findings = []Finding{{Kind: "igmp", Text: strings.Repeat("beats arrive only by unicast, ", 5) + "now; fix it", Remedy: "fix it"}}
+	s.info.Findings = []finding.Finding{{Kind: "igmp", Text: strings.Repeat("beats arrive only by unicast, ", 5) + "now; fix it", Remedy: "fix it"}}
 	page := elements(t, []byte(s.advance(12).get("")))
 	banner := textContent(page["header"][0])
 	wantTexts(t, "the banner", banner, "Visitors are served, but www2 is silent", "start the host and its agent", "1 more problem")
@@ -114,7 +116,7 @@ func TestCrawlIsNoSharedFault(t *testing.T) {
 			n.Services[0].Arrivals, n.Services[0].Average, n.Services[0].Queued = arrivals, 9, 5
 		}
 		s.advance(2)
-		s.info.Findings = []Finding{{Kind: "overload", Subject: "web", Text: "requests wait", Since: s.now}}
+		s.info.Findings = []finding.Finding{{Kind: "overload", Subject: "web", Text: "requests wait", Since: s.now}}
 		if c := s.advance(1).view().Verdict.Causes[0]; (c.Diagnosis == diagnosisShared) != isShared {
 			t.Errorf("at %v requests per second and host: %+v", arrivals, c)
 		}
@@ -124,7 +126,7 @@ func TestCrawlIsNoSharedFault(t *testing.T) {
 func TestSilentHostDoesNotGetTheAdviceForAnOverload(t *testing.T) {
 	s := newSimCluster(3).advance(2)
 	s.silent["www3"] = true
-	s.info.Findings = []Finding{{Kind: "overload", Subject: "web", Text: "requests wait", Remedy: "add servers", Since: s.now}}
+	s.info.Findings = []finding.Finding{{Kind: "overload", Subject: "web", Text: "requests wait", Remedy: "add servers", Since: s.now}}
 	c := s.advance(10).view().Verdict.Causes[0]
 	if !strings.Contains(c.Headline, "www3 is silent") || c.Remedy == "" || strings.Contains(c.Remedy, "add servers") {
 		t.Errorf("got %+v", c)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -46,7 +47,7 @@ type History struct {
 
 	causes      []trackedCause
 	outages     map[causeKey]*Event // open events of causes
-	level       Level
+	level       finding.Level
 	levelSince  time.Time
 	lastErrorAt time.Time
 
@@ -280,7 +281,7 @@ func (h *History) recordConditions(cs *clusterStatus) {
 // recordPoints updates the current step, which is ahead steps after the last one. Rates are
 // averaged over one step's length, so the last sample represents the whole step.
 func (h *History) recordPoints(cs *clusterStatus, ahead int) {
-	level := LevelWell
+	level := finding.LevelWell
 	if i := slices.IndexFunc(h.causes, func(c trackedCause) bool { return c.Until.IsZero() }); i >= 0 {
 		level = h.causes[i].Level
 	}
@@ -308,7 +309,7 @@ func addPoint(points []historyPoint, ahead int, p historyPoint) []historyPoint {
 		return points
 	}
 	for range min(ahead-1, maxHistorySteps) {
-		points = appendBounded(points, historyPoint{worstLevel: int8(LevelUnknown)}, maxHistorySteps)
+		points = appendBounded(points, historyPoint{worstLevel: int8(finding.LevelUnknown)}, maxHistorySteps)
 	}
 	return appendBounded(points, p, maxHistorySteps)
 }

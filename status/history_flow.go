@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // flowCount is a number of requests to one member.
@@ -28,7 +29,7 @@ func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
 		ahead = 1
 	}
 	if ahead > 0 {
-		f.row = rowKey{sanitize(m.Farm), sanitize(m.Name), memberID(m)}
+		f.row = rowKey{human.Printable(m.Farm), human.Printable(m.Name), memberID(m)}
 	}
 	for range min(ahead, maxHistorySteps) {
 		f.steps = appendBounded(f.steps, flowCount{}, maxHistorySteps)

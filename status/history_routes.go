@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	dto "github.com/prometheus/client_model/go"
+
+	"backhand/gossip/text/human"
 )
 
 // Share is the fraction of a route's requests that went to one member.
@@ -126,7 +128,7 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 	sum := 0.0
 	for name, f := range p.memberRates {
 		if n := f.mean(); n > 0 {
-			r.To, sum = append(r.To, Share{sanitize(name), n}), sum+n
+			r.To, sum = append(r.To, Share{human.Printable(name), n}), sum+n
 		}
 	}
 	slices.SortFunc(r.To, func(a, b Share) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Name, b.Name)) })
@@ -156,7 +158,7 @@ func (h *History) routeShares(route string) (shares map[string]float64, requests
 		if isRecent {
 			n = f.mean() * rateWindow.Seconds()
 		}
-		shares[sanitize(name)] += n
+		shares[human.Printable(name)] += n
 		sum += n
 	}
 	for name := range shares {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -128,7 +129,7 @@ func (p *hostHistory) recordOtherWork(events *eventLog, name string, work node.O
 // describeOtherWork returns text such as "busy with other work: backup.service takes its CPUs".
 func describeOtherWork(w node.OtherWork) string {
 	if cause := w.String(); cause != "" {
-		return otherWorkText + ": " + sanitize(cause)
+		return otherWorkText + ": " + human.Printable(cause)
 	}
 	return otherWorkText // an agent before 1.10 has made the view
 }
@@ -163,7 +164,7 @@ func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
 	}
 	w := cs.snapshot.OtherWork(id)
 	h.OtherWork, h.OtherWorkShare = w.Share > 0, w.Share
-	h.OtherWorkKind, h.OtherWorkUnit = w.Kind, sanitize(w.Unit)
+	h.OtherWorkKind, h.OtherWorkUnit = w.Kind, human.Printable(w.Unit)
 }
 
 // otherWorkReason describes the host's other work.

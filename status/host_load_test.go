@@ -9,7 +9,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/tabular"
 )
 
 // setHost sets the load average and the CPU use that a node announces.
@@ -28,7 +30,7 @@ func (s *simCluster) get(path string) string {
 
 func (s *simCluster) terminal(t *testing.T) string {
 	var b strings.Builder
-	if err := s.view().WriteTable(&b, compactWidth); err != nil {
+	if err := s.view().WriteTable(&b, 100); err != nil {
 		t.Fatal(err)
 	}
 	return strings.Join(strings.Fields(b.String()), " ")
@@ -208,7 +210,7 @@ func TestDeadFrontIsTheHeadline(t *testing.T) {
 	s := newSimCluster(2)
 	s.addNode("lb2")
 	s.advance(2).silent["lb2"] = true
-	s.info.Findings = []Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 has no standby"}}
+	s.info.Findings = []finding.Finding{{Kind: "shared", Text: "the shared address 10.58.4.100 has no standby"}}
 	if got := s.advance(10).view().Verdict.Text; got != "Visitors may be affected: the front lb2 is silent" {
 		t.Errorf("the headline is %q", got)
 	}
@@ -219,7 +221,7 @@ func TestFrontWithoutBeatsBlamesItselfAndShowsNoOldLoad(t *testing.T) {
 	s.addNode("lb2")
 	s.advance(2)
 	s.silent["lb2"], s.silent["www1"], s.node("www1").Kept = true, true, true
-	s.info.Findings = []Finding{{Kind: "alone", Text: "silent members (www1) answer requests and stay in use"}}
+	s.info.Findings = []finding.Finding{{Kind: "alone", Text: "silent members (www1) answer requests and stay in use"}}
 	wantTexts(t, "the terminal", s.advance(20).terminal(t), "www1 web up – – – 20 s")
 	if got := s.view().Verdict.Text; got != "Visitors may be affected: lb receives no beats" {
 		t.Errorf("the headline is %q", got)

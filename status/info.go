@@ -3,6 +3,7 @@ package status
 import (
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -29,8 +30,8 @@ type Info struct {
 	Note string
 	// Unauthenticated is set if unauthenticated beats are accepted on a non-loopback network.
 	Unauthenticated bool
-	Keys            *Keys     // nil if the agent has no keys
-	Findings        []Finding // problems detected at run time
+	Keys            *Keys             // nil if the agent has no keys
+	Findings        []finding.Finding // problems detected at run time
 
 	Faults []FaultCount // malformed responses from members; see [Metrics.Faults]
 

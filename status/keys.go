@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // Keys describes this agent's cluster keys, without their secrets.
@@ -73,7 +75,7 @@ func keyIDs(keys []node.KeyMark) []int {
 // keyCell returns text such as "2" or "unencrypted; lacks 1, 2".
 func (r Row) keyCell() string {
 	if r.Seal == nil {
-		return missingValue
+		return tabular.Missing
 	}
 	text := "unencrypted"
 	if r.Seal.Key > 0 {
@@ -279,7 +281,7 @@ func (c *keyUsage) view() *KeyView {
 		Summary: sanitizeAll(c.summary()),
 	}
 	if c.localKeys != nil {
-		v.Mode = sanitize(c.localKeys.Mode)
+		v.Mode = human.Printable(c.localKeys.Mode)
 		v.Sealing = int(c.localKeys.Sealing)
 		v.Holds = keyIDs(c.localKeys.Held)
 	}
@@ -382,7 +384,7 @@ func (c *keyUsage) describeGroup(group *nodeGroup, singular, plural, suffix stri
 	if group.count == 1 {
 		verb = singular
 	}
-	return fmt.Sprintf("%s of %s %s%s: %s", formatCount(uint64(group.count)), pluralize(c.nodeCount, "node"), verb, suffix, group)
+	return fmt.Sprintf("%s of %s %s%s: %s", human.Count(uint64(group.count)), human.Plural(c.nodeCount, "node"), verb, suffix, group)
 }
 
 // nodesWithKeys returns the nodes that have any key. It assumes that this agent has none.
@@ -403,7 +405,7 @@ func countWithVerb(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return formatCount(uint64(n)) + " " + many
+	return human.Count(uint64(n)) + " " + many
 }
 
 // Limits on the node names listed in one sentence.
@@ -416,10 +418,10 @@ const (
 func (g *nodeGroup) String() string {
 	shown := make([]string, 0, maxGroupNames)
 	for _, n := range slices.Sorted(slices.Values(g.names))[:min(len(g.names), maxGroupNames)] {
-		shown = append(shown, truncate(sanitize(n), maxGroupNameLen))
+		shown = append(shown, tabular.Truncate(human.Printable(n), maxGroupNameLen))
 	}
 	text := strings.Join(shown, ", ")
-	switch more := formatCount(uint64(g.count - len(shown))); {
+	switch more := human.Count(uint64(g.count - len(shown))); {
 	case g.count == len(shown):
 		return text
 	case len(shown) == 0:

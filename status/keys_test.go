@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -38,7 +39,7 @@ func keyRotationCluster() (*node.Snapshot, Info) {
 	info := sampleInfo()
 	info.Unauthenticated = false
 	info.Keys = &Keys{Mode: "enforce", Sealing: 2, Held: fingerprints(1, 2)}
-	info.Findings = []Finding{{
+	info.Findings = []finding.Finding{{
 		Kind: "outage", Since: now.Add(-3 * time.Minute),
 		Text: "cannot send beats on eth0: network is unreachable; bring the interface up", Remedy: "bring the interface up",
 	}}
@@ -319,7 +320,7 @@ func TestKeyAndFindingMetrics(t *testing.T) {
 func TestFindingsAreShown(t *testing.T) {
 	info := sampleInfo()
 	for i := range maxFindings + 5 {
-		info.Findings = append(info.Findings, Finding{Kind: "late", Text: fmt.Sprint("<b>no ", i, "\n"), Since: now.Add(-time.Hour)})
+		info.Findings = append(info.Findings, finding.Finding{Kind: "late", Text: fmt.Sprint("<b>no ", i, "\n"), Since: now.Add(-time.Hour)})
 	}
 	v := NewView(sampleCluster(), info, now)
 	if len(v.Findings) != maxFindings {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/tabular"
 )
 
 func (s *simCluster) liveOf(name string) *node.Live {
@@ -81,7 +82,7 @@ func TestInFlightWithoutAgentInThePath(t *testing.T) {
 	s.advance(1)
 	s.liveOf("www1").Start()
 	s.liveOf("app1").Start()
-	for name, want := range map[string]string{"www1": "1", "app1": "1", "www2": missingValue} {
+	for name, want := range map[string]string{"www1": "1", "app1": "1", "www2": tabular.Missing} {
 		if got := s.rowOf(name).inFlightCell(); got != want {
 			t.Errorf("%s has %s in flight, want %s", name, got, want)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // State summarizes a member's status for display. Eligibility is [Row.Candidate], which only the
@@ -157,7 +158,7 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 			return withReason("accepts no new requests", &m.Physical.Standing, now)
 		}
 		if m.Node.State != node.Draining {
-			return sanitize(m.Service.Why)
+			return human.Printable(m.Service.Why)
 		}
 		return strings.TrimSpace("accepts no new requests " + parenthesize(drainReason(m.Node)))
 	case faultLeaving:
@@ -168,7 +169,7 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 		return f.describePhysical(m.Physical, now)
 	case faultOriginDown:
 		if m.Service.Why != "" {
-			return originDownText + ": " + sanitize(m.Service.Why)
+			return originDownText + ": " + human.Printable(m.Service.Why)
 		}
 		return originDownText
 	case faultUnreachable:
@@ -186,9 +187,9 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 // drainReason returns the announced reason and operator of a drain: "new disks, by root@www1".
 func drainReason(n *node.Node) string {
 	if n.By == "" {
-		return sanitize(n.Why)
+		return human.Printable(n.Why)
 	}
-	return sanitize(strings.TrimPrefix(n.Why+", by "+n.By, ", "))
+	return human.Printable(strings.TrimPrefix(n.Why+", by "+n.By, ", "))
 }
 
 // describePhysical describes one fault of a physical. The reason and duration are shown only once.
@@ -218,7 +219,7 @@ func withReason(text string, s *node.Standing, now time.Time) string {
 func standingReason(s *node.Standing, now time.Time) string {
 	var known []string
 	if s.Why != "" {
-		known = append(known, sanitize(s.Why))
+		known = append(known, human.Printable(s.Why))
 	}
 	if !s.Since.IsZero() {
 		known = append(known, "for "+formatSeconds(max(0, now.Sub(s.Since)).Seconds()))

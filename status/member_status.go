@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Condition is a member's health category, derived from its state, load and error rate.
@@ -174,12 +175,12 @@ func (m *memberStatus) describeProblem(now time.Time) string {
 	case p == nil && m.isBooting():
 		return "no beats received, then " + first.describeOne(m.member, now)
 	case first == faultDraining && p == nil && m.member.Node.State == node.Draining:
-		return cmp.Or(sanitize(m.member.Node.Why), "accepts no new requests")
+		return cmp.Or(human.Printable(m.member.Node.Why), "accepts no new requests")
 	case first == faultStatsOverdue:
 		return "no statistics received"
 	case p != nil && first != faultUnreachable:
 		timeless := &node.Member{Physical: &node.Physical{}}
-		return cmp.Or(sanitize(p.Standing.Why), first.describeOne(timeless, now))
+		return cmp.Or(human.Printable(p.Standing.Why), first.describeOne(timeless, now))
 	}
 	return first.describeOne(m.member, now)
 }

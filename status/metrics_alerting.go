@@ -4,6 +4,9 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // alertingMetrics are the metrics meant for alerts. Farm metrics cover all fronts and are the same
@@ -11,7 +14,7 @@ import (
 type alertingMetrics struct {
 	descs []*prometheus.Desc
 
-	verdictLevel, fronts, certStart, certExpiry, certFailing         *prometheus.Desc
+	verdictLevel, fronts, certStart, certExpiry, certFailing                         *prometheus.Desc
 	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
 	abandoned, outOfServiceSince, memberFailing, dnsPublished, dnsSilent             *prometheus.Desc
 }
@@ -82,7 +85,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	}
 	for _, f := range cs.farms {
 		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
-		e.gauge(u.abandoned, f.traffic.Abandoned, sanitize(f.name))
+		e.gauge(u.abandoned, f.traffic.Abandoned, human.Printable(f.name))
 	}
 	emitted := 0
 	for i := range cs.members {
@@ -105,7 +108,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 func (u *alertingMetrics) collectCertificates(e *metricEmitter, all []Certificate) {
 	first, failing := map[string]Certificate{}, map[string]bool{}
 	for _, c := range all {
-		names := truncate(sanitize(strings.Join(c.Names, ",")), maxEventText)
+		names := tabular.Truncate(human.Printable(strings.Join(c.Names, ",")), maxEventText)
 		failing[names] = failing[names] || c.Error != ""
 		if o, seen := first[names]; !c.Until.IsZero() && (!seen || c.Until.Before(o.Until)) {
 			first[names] = c

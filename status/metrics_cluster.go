@@ -10,6 +10,7 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // maxMemberSeries limits how many nodes, and how many members, get their own series. They are
@@ -224,7 +225,7 @@ func (c *clusterCollector) collectNodes(e *metricEmitter, nodes memberList, loca
 	shown := nodes.limitByPriority(maxMemberSeries)
 	for _, n := range shown {
 		m := n.member
-		name, id := sanitize(m.Name), m.Node.ID.String()
+		name, id := human.Printable(m.Name), m.Node.ID.String()
 		if !m.Self {
 			e.gauge(c.peerAge, m.Age(now).Seconds(), name, id)
 		}
@@ -285,7 +286,7 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 	e.counter(c.beatsSent, info.Beats.Sent)
 	e.counter(c.beatsReceived, info.Beats.Received)
 	for _, r := range info.Beats.Rejected {
-		e.counter(c.beatsRejected, r.N, sanitize(r.Name))
+		e.counter(c.beatsRejected, r.N, human.Printable(r.Name))
 	}
 	e.gauge(c.ready, boolToFloat(agentState(info.State) == Up))
 	e.gauge(c.warnings, float64(len(info.Warnings)))
@@ -301,14 +302,14 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 		e.counter(c.copiesServed, copies.InCrowd, "crowd")
 		e.counter(c.copyFetches, copies.Fetches)
 	}
-	e.gauge(c.buildInfo, 1, sanitize(info.Version), sanitize(info.Build), runtime.Version())
+	e.gauge(c.buildInfo, 1, human.Printable(info.Version), human.Printable(info.Build), runtime.Version())
 }
 
 func (c *clusterCollector) collectChains(e *metricEmitter, routes []Route) {
 	for _, r := range routes {
 		for i, step := range r.Chain[:min(len(r.Chain), len(r.Dropped))] {
 			// Include the step's number, since a chain may have the same step twice.
-			e.counter(c.chainDropped, r.Dropped[i], routeLabel(r.Name), strconv.Itoa(i+1)+" "+sanitize(step))
+			e.counter(c.chainDropped, r.Dropped[i], routeLabel(r.Name), strconv.Itoa(i+1)+" "+human.Printable(step))
 		}
 	}
 }
@@ -325,17 +326,17 @@ func (c *clusterCollector) collectHerding(e *metricEmitter, s *node.Snapshot, ro
 
 func (c *clusterCollector) collectListeners(e *metricEmitter, listeners []Listener) {
 	for _, l := range listeners {
-		name := sanitize(l.Name)
+		name := human.Printable(l.Name)
 		e.gauge(c.connsOpen, float64(l.Open), name)
 		e.counter(c.connsAccepted, l.Accepted, name)
 		for _, r := range l.Refused {
-			e.counter(c.connsRefused, r.N, name, sanitize(r.Name))
+			e.counter(c.connsRefused, r.N, name, human.Printable(r.Name))
 		}
 		e.counter(c.handshakeErrors, l.Handshake, name)
 		e.gauge(c.http3Open, float64(l.HTTP3Open), name)
 		e.counter(c.http3Faults, l.HTTP3Faults, name)
 		for _, r := range l.HTTP2 {
-			e.counter(c.http2Faults, r.N, name, sanitize(r.Name))
+			e.counter(c.http2Faults, r.N, name, human.Printable(r.Name))
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package status
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/text/human"
+)
 
 // hostMetrics are the load, CPU and memory that each node announces.
 type hostMetrics struct {
@@ -39,7 +43,7 @@ func (m *hostMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 			continue
 		}
 		n := entry.member.Node
-		name, id, host := sanitize(n.Name), n.ID.String(), newHost(n, n.Age(cs.now))
+		name, id, host := human.Printable(n.Name), n.ID.String(), newHost(n, n.Age(cs.now))
 		cs.fillHost(host, n.ID)
 		e.gauge(m.load, host.Load, name, id)
 		e.gauge(m.cpus, float64(host.CPUs), name, id)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/text/human"
 )
 
 // Mirror is the status of a mirror target: another agent that receives this agent's Athena updates.
@@ -43,7 +45,7 @@ func (s *mirrorMetrics) descs() []*prometheus.Desc {
 
 func (s *mirrorMetrics) collect(e *metricEmitter, all []Mirror, now time.Time) {
 	for _, m := range all {
-		to := sanitize(m.To)
+		to := human.Printable(m.To)
 		e.gauge(s.up, boolToFloat(!m.Failing && !m.Told.IsZero()), to)
 		if !m.Told.IsZero() {
 			e.gauge(s.updateAge, max(0, now.Sub(m.Told)).Seconds(), to)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Limits on the series for pushed statistics, whose names are chosen by clients and other nodes.
@@ -106,7 +107,7 @@ func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now
 			}
 			names[st.Name] = true
 			series++
-			e.gauge(s.stat, st.Value, sanitize(m.member.Farm), sanitize(m.member.Name), id, st.Name)
+			e.gauge(s.stat, st.Value, human.Printable(m.member.Farm), human.Printable(m.member.Name), id, st.Name)
 		}
 	}
 	e.gauge(s.statsOmitted, float64(omitted))

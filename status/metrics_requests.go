@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/text/human"
 )
 
 // Limits on distinct label values, which come from the configuration and the network. Each value
@@ -187,10 +189,10 @@ func (s *requestMetrics) observe(o Observation) {
 		s.hedges.WithLabelValues(r.name, o.Hedge).Inc()
 	}
 	if o.Hold != "" {
-		s.holds.WithLabelValues(r.name, sanitize(o.Hold)).Inc()
+		s.holds.WithLabelValues(r.name, human.Printable(o.Hold)).Inc()
 	}
 	if o.Retry404 != "" {
-		s.repeats.WithLabelValues(r.name, sanitize(o.Retry404)).Inc()
+		s.repeats.WithLabelValues(r.name, human.Printable(o.Retry404)).Inc()
 	}
 	if o.Unproved > 0 {
 		r.unsignedResponses.Add(float64(o.Unproved))
@@ -269,7 +271,7 @@ func (s *requestMetrics) memberCounter(r *routeMetrics, name string) prometheus.
 	}
 	name = strings.Clone(name)
 	s.memberNames[name] = true
-	c := s.decisions.WithLabelValues(r.name, sanitize(name))
+	c := s.decisions.WithLabelValues(r.name, human.Printable(name))
 	r.members.add(name, c)
 	return c
 }
@@ -301,7 +303,7 @@ func (s *requestMetrics) boundedCounter(c *counterMap, word string, child func(l
 		return child(overflowLabel)
 	}
 	word = strings.Clone(word)
-	n := child(sanitize(word))
+	n := child(human.Printable(word))
 	c.add(word, n)
 	return n
 }
@@ -342,7 +344,7 @@ func routeLabel(name string) string {
 	if name == "" {
 		return noneLabel
 	}
-	return sanitize(name)
+	return human.Printable(name)
 }
 
 // statusClass returns the first digit of status, or 0 if there is no status. Codes above 599 count

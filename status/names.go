@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -27,26 +26,4 @@ func commonAffixLengths(names []string) (prefixLen, suffixLen int) {
 		}
 	}
 	return prefixLen, suffixLen
-}
-
-// CompareNatural compares names or versions in natural order, so that www2 sorts before www10, and
-// v1.9 before v1.10.
-func CompareNatural(a, b string) int {
-	digits := func(s string) (n int) {
-		for n < len(s) && '0' <= s[n] && s[n] <= '9' {
-			n++
-		}
-		return n
-	}
-	for a != "" && b != "" {
-		i, j := digits(a), digits(b)
-		if i == 0 || j == 0 {
-			i, j = 1, 1
-		}
-		if c := cmp.Or(i-j, strings.Compare(a[:i], b[:j])); c != 0 {
-			return c
-		}
-		a, b = a[i:], b[j:]
-	}
-	return len(a) - len(b)
 }

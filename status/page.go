@@ -11,6 +11,10 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // assets holds all files of the page, which loads nothing from other origins.
@@ -20,10 +24,10 @@ var assets embed.FS
 
 func parseTemplates() (*template.Template, error) {
 	t, err := template.New("page.html.tmpl").Funcs(template.FuncMap{
-		"clock": formatTimeOfDay, "dns": describeDNSAddresses, "holder": SharedAddress.holderText, "join": strings.Join, "number": formatCount, "percent": formatPercent, "plural": pluralize, "rate": formatRate,
-		"brief": shortenName, "cells": renderCells, "span": formatSeconds, "since": formatSince, "count": func(n int) string { return formatCount(uint64(n)) },
+		"clock": formatTimeOfDay, "dns": describeDNSAddresses, "holder": SharedAddress.holderText, "join": strings.Join, "number": human.Count, "percent": formatPercent, "plural": human.Plural, "rate": formatRate,
+		"brief": shortenName, "cells": renderCells, "span": formatSeconds, "since": formatSince, "count": func(n int) string { return human.Count(uint64(n)) },
 
-		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "fault": Finding.problemText, "forHow": View.findingAgeText,
+		"bad": Event.isUnplanned, "lasted": Event.durationText, "place": Event.timelinePath, "fault": finding.Finding.ProblemText, "forHow": View.findingAgeText,
 		"headline": (*KeyView).modeSummary, "herd": RouteView.herdingClass, "k": RouteView.requestsPerBeatText, "stream": RouteView.chainFunnel, "farm": RouteView.farmLabel,
 		"room": FarmFigures.spareCapacityText, "charts": FarmFigures.charts, "word": func(state string) string { return State(state).label() }, "ends": Certificate.expiryText,
 		"to": RouteView.destinationsText, "levels": levelTimelineChart, "bars": utilizationBars, "commands": Row.suggestedCommands, "copies": describeCopies,
@@ -119,7 +123,7 @@ func (p page) PeerLinks() (out []link) {
 			if host, secure := strings.CutPrefix(r.Address, "https://"); secure {
 				to.Scheme, to.Host = "https", host
 			}
-			if l := (link{truncate(r.Name, maxCellWidth), to.String()}); !slices.Contains(out, l) {
+			if l := (link{tabular.Truncate(r.Name, maxCellWidth), to.String()}); !slices.Contains(out, l) {
 				out = append(out, l)
 			}
 		}
@@ -203,7 +207,7 @@ func (p page) Problems() []problem { return p.problems() }
 
 // WarningCount returns the number of findings and warnings that ask for an action.
 func (p page) WarningCount() int {
-	isInformation := func(f Finding) bool { return f.Level == LevelWell }
+	isInformation := func(f finding.Finding) bool { return f.Level == finding.LevelWell }
 	return len(p.Warnings) + len(slices.DeleteFunc(slices.Concat(p.Findings, p.Outlook), isInformation))
 }
 
@@ -219,12 +223,12 @@ func (p page) RecentEvents() truncatedList[Event] {
 }
 
 // FindingsAndWarnings returns findings, risks and configuration warnings, worst first.
-func (p page) FindingsAndWarnings() truncatedList[Finding] {
+func (p page) FindingsAndWarnings() truncatedList[finding.Finding] {
 	all := slices.Concat(p.Findings, p.Outlook)
 	for _, w := range p.Warnings {
-		all = append(all, Finding{Kind: "warning", Text: w})
+		all = append(all, finding.Finding{Kind: "warning", Text: w})
 	}
-	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(b.Level, a.Level) })
+	slices.SortStableFunc(all, func(a, b finding.Finding) int { return cmp.Compare(b.Level, a.Level) })
 	return truncateList(all, 12, p.Options, "findings")
 }
 

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // Time charts are maxHistorySteps units wide, and their right edge is the present.
@@ -26,7 +29,7 @@ type chart struct {
 func (f FarmFigures) charts() []chart {
 	s := f.Series
 	top := func(list []float32) float32 { return slices.Max(append([]float32{0}, list...)) }
-	errors, waits := "none", missingValue
+	errors, waits := "none", tabular.Missing
 	if f.Errors > 0 {
 		errors = formatRate(f.Errors) + "/s"
 	}
@@ -112,15 +115,15 @@ func appendPath(paths []svgPath, class, d string) []svgPath {
 }
 
 // levelTimelineChart draws the history of verdict levels, with a text alternative as its name.
-func levelTimelineChart(levels []Level) chart {
-	n := map[Level]time.Duration{}
+func levelTimelineChart(levels []finding.Level) chart {
+	n := map[finding.Level]time.Duration{}
 	for _, l := range levels {
 		n[l] += stepDuration
 	}
-	classes := map[Level]string{LevelWell: "l0", LevelLook: "l1", LevelErrors: "l2"}
+	classes := map[finding.Level]string{finding.LevelWell: "l0", finding.LevelLook: "l1", finding.LevelErrors: "l2"}
 	return chart{
-		Name: "Last 15 minutes: critical for " + formatRoughDuration(n[LevelErrors]) +
-			", warnings for " + formatRoughDuration(n[LevelLook]),
+		Name: "Last 15 minutes: critical for " + formatRoughDuration(n[finding.LevelErrors]) +
+			", warnings for " + formatRoughDuration(n[finding.LevelLook]),
 		Paths: runLengthPaths(len(levels), maxHistorySteps, func(i int) string { return classes[levels[i]] }),
 	}
 }
@@ -180,7 +183,7 @@ func (r RouteView) chainFunnel(expandsAuto bool) []funnelStage {
 	}
 	for i := 0; i < len(r.Chain); i++ {
 		name, arguments, _ := strings.Cut(r.Chain[i], " ")
-		stage := funnelStage{Step: name, Arguments: truncate(arguments, maxStepArguments), Text: r.Chain[i]}
+		stage := funnelStage{Step: name, Arguments: tabular.Truncate(arguments, maxStepArguments), Text: r.Chain[i]}
 		if !expandsAuto && slices.Contains(r.AutoAt, i) {
 			stage = funnelStage{Step: candidacy.Auto, IsAuto: true}
 			i += len(candidacy.DefaultChain()) - 1
@@ -198,10 +201,10 @@ func (r RouteView) chainFunnel(expandsAuto bool) []funnelStage {
 func (r RouteView) destinationsText() string {
 	var words []string
 	for _, s := range r.To[:min(len(r.To), maxNamedMembers)] {
-		words = append(words, strings.ReplaceAll(truncate(s.Name, maxCellWidth)+" "+formatPercent(s.Share), " ", "\u00a0"))
+		words = append(words, strings.ReplaceAll(tabular.Truncate(s.Name, maxCellWidth)+" "+formatPercent(s.Share), " ", "\u00a0"))
 	}
 	if more := len(r.To) + r.MoreTo - len(words); more > 0 {
-		words = append(words, pluralize(more, "other"))
+		words = append(words, human.Plural(more, "other"))
 	}
 	return strings.Join(words, ", ")
 }

@@ -3,6 +3,8 @@ package status
 import (
 	"cmp"
 	"slices"
+
+	"backhand/gossip/finding"
 )
 
 // maxChartedFarms is how many farms get charts even though they are healthy.
@@ -26,7 +28,7 @@ func (p page) FarmPanels() (panels []farmPanel) {
 		}
 		if j := slices.IndexFunc(p.Verdict.Causes, func(c Cause) bool { return c.Farm == f.Name }); j >= 0 {
 			panel.ShowCharts = panel.ShowCharts || j < maxChartedFarms
-			panel.IsCritical = p.Verdict.Causes[j].Level == LevelErrors
+			panel.IsCritical = p.Verdict.Causes[j].Level == finding.LevelErrors
 		}
 		panels = append(panels, panel)
 	}

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 const (
@@ -97,9 +100,9 @@ func (p page) countFlow(rows []*Row, route *routeSelection, otherWorkChanges map
 		case route.Requests == 0:
 			return counts, here + " has sent no request for this route yet"
 		case route.IsRecent:
-			return counts, fmt.Sprintf("Shares of the %s that %s sent for this route in the last 10 s", pluralize(int(route.Requests), "request"), here)
+			return counts, fmt.Sprintf("Shares of the %s that %s sent for this route in the last 10 s", human.Plural(int(route.Requests), "request"), here)
 		}
-		return counts, fmt.Sprintf("Shares of the %s that %s sent for this route with its present chain", pluralize(int(route.Requests), "request"), here)
+		return counts, fmt.Sprintf("Shares of the %s that %s sent for this route with its present chain", human.Plural(int(route.Requests), "request"), here)
 	}
 	// Shares from before a host has changed would contradict its state.
 	limit := maxHistorySteps * stepDuration
@@ -162,7 +165,7 @@ func shortenNames(hosts []*mapHost) {
 	}
 	prefixLen, suffixLen := commonAffixLengths(names)
 	for _, h := range hosts {
-		h.ShortName = truncate(h.Name[prefixLen:len(h.Name)-suffixLen], maxCellWidth)
+		h.ShortName = tabular.Truncate(h.Name[prefixLen:len(h.Name)-suffixLen], maxCellWidth)
 	}
 }
 
@@ -231,7 +234,7 @@ func (p page) FlowChoices() []flowChoice {
 	route := p.SelectedRoute()
 	for _, f := range p.AllFarms[:min(len(p.AllFarms), maxFlowChoices)] {
 		if len(p.AllFarms) > 1 {
-			to := link{truncate(cmp.Or(f.Label, f.Name), 2*maxCellWidth), p.Options.FlowLink("farm", f.Name)}
+			to := link{tabular.Truncate(cmp.Or(f.Label, f.Name), 2*maxCellWidth), p.Options.FlowLink("farm", f.Name)}
 			choices = append(choices, flowChoice{to, route == nil && f.Name == p.Options.Farm})
 		}
 	}
@@ -240,7 +243,7 @@ func (p page) FlowChoices() []flowChoice {
 		isCurrent := route != nil && route.Name == r.Name
 		sharesFarm := slices.ContainsFunc(routes, func(o RouteView) bool { return o.Farm == r.Farm && o.Name != r.Name })
 		if isCurrent || sharesFarm || r.Split != nil {
-			choices = append(choices, flowChoice{link{"Route " + truncate(r.Name, 2*maxCellWidth), p.Options.FlowLink("route", r.Name)}, isCurrent})
+			choices = append(choices, flowChoice{link{"Route " + tabular.Truncate(r.Name, 2*maxCellWidth), p.Options.FlowLink("route", r.Name)}, isCurrent})
 		}
 	}
 	if len(choices) == 0 {

@@ -8,6 +8,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // mapHost is a host on the map, with the rows of all its farms.
@@ -54,11 +57,11 @@ func (p page) groupByHost() (hosts []*mapHost) {
 	}
 	for _, h := range hosts {
 		slices.SortStableFunc(h.rows, func(a, b *Row) int { return b.Condition.severity() - a.Condition.severity() })
-		h.Condition, h.ShortName = h.rows[0].Condition, truncate(h.Name, maxCellWidth)
+		h.Condition, h.ShortName = h.rows[0].Condition, tabular.Truncate(h.Name, maxCellWidth)
 		h.FilteredOut = !slices.ContainsFunc(h.rows, p.Options.matchesRow)
 	}
 	slices.SortStableFunc(hosts, func(a, b *mapHost) int {
-		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), CompareNatural(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), human.CompareNatural(a.Name, b.Name))
 	})
 	return hosts
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // pageOptions selects what the page shows. All options are query parameters, so they work without
@@ -47,7 +49,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 		case &c.Member, &c.Farm:
 			limit = node.MaxName
 		}
-		*field = truncate(sanitize(q.Get(name)), limit)
+		*field = tabular.Truncate(human.Printable(q.Get(name)), limit)
 	}
 	if c.Layout != "table" {
 		c.Sort, c.TablePage = "", ""

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/candidacy"
 	"backhand/gossip/node"
 )
 
@@ -57,7 +58,7 @@ func TestTilesTrimCommonAffixes(t *testing.T) {
 
 func TestExplainAcceptsPathsAndURLs(t *testing.T) {
 	h := NewHandler(Config{Source: sampleSource, Now: fixedNow, Explain: func(host, target string, client netip.Addr) Explanation {
-		return Explanation{Answer: fmt.Sprint("[", host, " ", target, " ", client, "]"), Stages: []Stage{{Step: "byAge", Dropped: []Remark{{"www3", "old"}}}}}
+		return Explanation{Answer: fmt.Sprint("[", host, " ", target, " ", client, "]"), Stages: []candidacy.Stage{{Step: "byAge", Dropped: []candidacy.Mark{{Name: "www3", Note: "old"}}}}}
 	}})
 	for typed, want := range map[string]string{
 		"/cart?a=1#top": "[example.com /cart?a=1 127.0.0.1]", " shop.test/cart": "[shop.test /cart ", "https://shop.test": "[shop.test / ",

@@ -1,6 +1,11 @@
 package status
 
-import "time"
+import (
+	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+)
 
 // PageProblem says that pages of a farm fail that used to succeed. Failed requests need an operator
 // only while there is one. Its strings may be untrusted.
@@ -24,7 +29,7 @@ func (f *farmStatus) hasOutage() bool { return f.pages != nil && f.pages.IsOutag
 
 // describeExample returns text such as "GET /cart: returns 500".
 func (p *PageProblem) describeExample() string {
-	return sanitize(p.Page) + ": " + describeErrorReason(p.Reason)
+	return human.Printable(p.Page) + ": " + describeErrorReason(p.Reason)
 }
 
 // addPageProblem returns the causes of a farm with its failing pages. Rates show those only for
@@ -38,19 +43,19 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 	for i := range causes {
 		c := &causes[i]
 		if c.kind == causeFailedRequests {
-			c.Level = LevelErrors
+			c.Level = finding.LevelErrors
 			if p.IsOutage != (f.errorRatio() > mostErrorRatio) {
 				c.Text = "Pages of " + name + " are failing"
 			}
 		}
-		isShown = isShown || c.Level == LevelErrors
+		isShown = isShown || c.Level == finding.LevelErrors
 	}
 	if isShown {
 		return causes
 	}
 	return append(causes, trackedCause{
 		Cause: Cause{
-			Level: LevelErrors, Text: "Pages of " + name + " are failing", Farm: sanitize(f.name),
+			Level: finding.LevelErrors, Text: "Pages of " + name + " are failing", Farm: human.Printable(f.name),
 			What: p.describeExample(),
 		},
 		causeKey: causeKey{causeFailedRequests, f.name}, resolvedText: "Requests to " + name + " failed recently",

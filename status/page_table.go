@@ -9,13 +9,14 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // memberAttribute is an item in a member's details and, if it has a key, a table column.
 type memberAttribute struct {
 	key, title string
-	text       func(Row) string   // returns "" or missingValue if unknown
+	text       func(Row) string   // returns "" or tabular.Missing if unknown
 	sortValue  func(*Row) float64 // sorted descending; if nil, the text is sorted
 }
 
@@ -41,7 +42,7 @@ func (v *View) memberAttributes() []memberAttribute {
 	own := func(key, title string, value func(*Row) float64, text func(float64) string) memberAttribute {
 		return memberAttribute{key, title, func(r Row) string {
 			if r.Farm == "" {
-				return missingValue
+				return tabular.Missing
 			}
 			return text(value(&r))
 		}, value}
@@ -190,9 +191,9 @@ func (f memberAttribute) compare(a, b *Row) (c int) {
 	if f.sortValue != nil {
 		c = cmp.Compare(f.sortValue(b), f.sortValue(a))
 	} else {
-		c = CompareNatural(f.text(*a), f.text(*b))
+		c = human.CompareNatural(f.text(*a), f.text(*b))
 	}
-	return cmp.Or(c, CompareNatural(a.Name, b.Name))
+	return cmp.Or(c, human.CompareNatural(a.Name, b.Name))
 }
 
 // paginate returns the rows of the selected page and links to all pages.
@@ -231,7 +232,7 @@ func (p page) Details() truncatedList[memberDetails] {
 			d.LoadCharts = loadCharts(p.history.loadPoints(d.ID), h.CPUs)
 		}
 		for _, f := range p.memberAttributes()[2:] {
-			if text := orMissing(f.text(d.Row)); text != missingValue {
+			if text := orMissing(f.text(d.Row)); text != tabular.Missing {
 				d.Attributes = append(d.Attributes, [3]string{f.title, text, help[f.key]})
 			}
 		}
@@ -245,14 +246,14 @@ func (p page) Details() truncatedList[memberDetails] {
 
 func (r Row) utilizationCell() string {
 	if r.Busy == nil || r.Condition == Lost {
-		return missingValue
+		return tabular.Missing
 	}
 	return formatPercent(*r.Busy)
 }
 
 func (r Row) loadCell() string {
 	if r.Farm == "" {
-		return missingValue
+		return tabular.Missing
 	}
 	return fmt.Sprintf("%d active, %d streams, %d queued", r.Active, r.Streams, r.Queued)
 }
@@ -271,7 +272,7 @@ func (r Row) slotsCell() string {
 	case r.Physical:
 		return "not configured"
 	}
-	return missingValue
+	return tabular.Missing
 }
 
 func (r Row) agentCell() string {
@@ -292,7 +293,7 @@ func (r Row) agentCell() string {
 // because it shares its origin with the site, whose scripts could do anything that it can.
 func (r Row) suggestedCommands() []string {
 	switch s := r.Standing; {
-	case r.Farm == "", r.Untrusted, !node.IsPlainName(r.Name), r.State == Stale, r.State == Left:
+	case r.Farm == "", r.Untrusted, !human.IsPlainName(r.Name), r.State == Stale, r.State == Left:
 		return nil
 	case s != nil && (s.Off || s.Drain):
 		return []string{"backhand set " + r.Name + " on"}

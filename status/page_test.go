@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/html"
 	"pgregory.net/rapid"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -135,7 +136,7 @@ func injectionView() View {
 	info.Warnings, info.Note, info.Viewer = []string{injectionName()}, injectionName(), injectionName()
 	info.Routes = []Route{{Name: injectionName(), Farm: injectionName(), Chain: []string{injectionName()}, WhenEmpty: injectionName()}}
 	info.Beats.Rejected = []Count{{injectionName(), 1}}
-	info.Keys, info.Findings = &Keys{Mode: injectionName(), Sealing: 1, Held: fingerprints(1)}, []Finding{{Kind: injectionName(), Text: injectionName()}}
+	info.Keys, info.Findings = &Keys{Mode: injectionName(), Sealing: 1, Held: fingerprints(1)}, []finding.Finding{{Kind: injectionName(), Text: injectionName()}}
 	n.Services[0].Pushed = []node.Stat{{Name: injectionName()[:node.MaxStatName], Value: 1}}
 	n.Traffic = []node.Traffic{{Farm: injectionName(), Over: rateWindow, Requests: 1, Errors: 1, Blamed: injectionName(), Reason: injectionName()}}
 	n.Release, n.By, n.Why = injectionName(), injectionName(), injectionName()

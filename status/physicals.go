@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Standing holds the administrative and health flags of a physical or farm. They are independent,
@@ -22,7 +23,7 @@ type Standing struct {
 }
 
 func newStanding(s *node.Standing) *Standing {
-	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: sanitize(s.Why), Since: s.Since.Round(0)}
+	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: human.Printable(s.Why), Since: s.Since.Round(0)}
 }
 
 // flagsText returns the flags in mod_athena's terms: "on, up, in".
@@ -53,9 +54,9 @@ func newForwards(f node.Forwards) *Forwards {
 func forwardText(f node.Forward) string {
 	if f.URL != nil {
 		text, _, _ := strings.Cut(f.URL.Redacted(), "?")
-		return sanitize(text)
+		return human.Printable(text)
 	}
-	return sanitize(f.Farm)
+	return human.Printable(f.Farm)
 }
 
 // fillPhysical sets the fields of r that are specific to physicals.
@@ -92,7 +93,7 @@ func newStats(m *node.Member, now time.Time) []Stat {
 		if !s.At.IsZero() {
 			age = max(0, now.Sub(s.At))
 		}
-		out = append(out, Stat{Name: sanitize(s.Name), Value: finiteOrZero(s.Value), Age: age.Seconds()})
+		out = append(out, Stat{Name: human.Printable(s.Name), Value: finiteOrZero(s.Value), Age: age.Seconds()})
 	}
 	return out
 }
@@ -107,7 +108,7 @@ func (r Row) statsCell() string {
 		words = append(words, s.Name+" "+formatStatValue(s.Value))
 	}
 	if more := len(r.Stats) - len(words); more > 0 {
-		words = append(words, formatCount(uint64(more))+" more")
+		words = append(words, human.Count(uint64(more))+" more")
 	}
 	return strings.Join(words, ", ")
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 // problem is the causes that share a headline. The embedded one has the advice.
@@ -56,9 +58,9 @@ func (c Cause) timeText(now time.Time) string {
 
 // BannerLevel returns the level that colours the banner. Errors that have ended keep the verdict
 // critical for a moment, but a red banner would contradict its headline.
-func (p page) BannerLevel() Level {
+func (p page) BannerLevel() finding.Level {
 	if causes := p.Verdict.Causes; len(causes) > 0 && !causes[0].Until.IsZero() {
-		return min(p.Verdict.Level, LevelLook)
+		return min(p.Verdict.Level, finding.LevelLook)
 	}
 	return p.Verdict.Level
 }

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"backhand/gossip/finding"
-	"backhand/gossip/node"
-
 	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 // Fault is a protocol error in a member's response.
@@ -80,12 +80,12 @@ func (c *faultCollector) observe(path string, faults []Fault) {
 			key.farm = strings.Clone(key.farm)
 			key.member = strings.Clone(key.member)
 			key.kind = strings.Clone(key.kind)
-			n = &FaultCount{Farm: sanitize(key.farm), Member: sanitize(key.member), Kind: sanitize(key.kind), Text: f.Text, Refused: f.Refused}
+			n = &FaultCount{Farm: human.Printable(key.farm), Member: human.Printable(key.member), Kind: human.Printable(key.kind), Text: f.Text, Refused: f.Refused}
 			c.counts[key] = n
 		}
 		n.N++
 		n.Last = now
-		n.Path = sanitize(strings.Clone(node.RedactPath(path[:min(len(path), maxFaultPath)])))
+		n.Path = human.Printable(strings.Clone(human.RedactPath(path[:min(len(path), maxFaultPath)])))
 	}
 }
 
@@ -126,7 +126,7 @@ func (c *faultCollector) Collect(ch chan<- prometheus.Metric) {
 const maxFaultFindings = 8
 
 // faultFindings turns recent faults into findings. all must be sorted as by faultCollector.list.
-func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
+func faultFindings(all []FaultCount, now time.Time) (out []finding.Finding) {
 	more := 0
 	for i := 0; i < len(all); {
 		first := all[i]
@@ -156,12 +156,12 @@ func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 		}
 		const remedy = "fix the server or script that generates them"
 		problem := fmt.Sprintf(format, first.Member, first.Farm, strings.Join(kinds, ", "), path)
-		out = append(out, Finding{Kind: finding.Answers.Name, Text: problem + "; " + remedy, Remedy: remedy})
+		out = append(out, finding.Finding{Kind: finding.Answers.Name, Text: problem + "; " + remedy, Remedy: remedy})
 	}
 	if more > 0 {
 		const remedy = "see view.json for the list"
 		text := fmt.Sprintf("%d more members send malformed responses; %s", more, remedy)
-		out = append(out, Finding{Kind: finding.Answers.Name, Text: text, Remedy: remedy})
+		out = append(out, finding.Finding{Kind: finding.Answers.Name, Text: text, Remedy: remedy})
 	}
 	return out
 }

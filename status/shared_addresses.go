@@ -3,6 +3,8 @@ package status
 import (
 	"cmp"
 	"strings"
+
+	"backhand/gossip/text/human"
 )
 
 // SharedAddress is a virtual IP address and the nodes that hold it.
@@ -13,7 +15,7 @@ type SharedAddress struct {
 
 func newSharedAddresses(all []SharedAddress) (out []SharedAddress) {
 	for _, a := range all {
-		out = append(out, SharedAddress{sanitize(a.Address), sanitizeAll(a.Holders)})
+		out = append(out, SharedAddress{human.Printable(a.Address), sanitizeAll(a.Holders)})
 	}
 	return out
 }

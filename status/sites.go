@@ -2,11 +2,14 @@ package status
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // Site is a host name of this agent's routes, and a farm that serves it. A name includes the same
@@ -30,7 +33,7 @@ type Site struct {
 func (cs *clusterStatus) newSites() (out []Site) {
 	for _, s := range cs.info.Sites {
 		s.IsSpared = slices.ContainsFunc(cs.farms, func(f *farmStatus) bool { return f.name == s.Farm && f.spares(s) })
-		s.Name, s.Farm, s.ServedAt = sanitize(s.Name), sanitize(s.Farm), s.ServedAt.Round(0)
+		s.Name, s.Farm, s.ServedAt = human.Printable(s.Name), human.Printable(s.Farm), s.ServedAt.Round(0)
 		out = append(out, s)
 	}
 	return out
@@ -95,11 +98,8 @@ func labelSites(sites []Site, otherwise string) string {
 	for _, s := range sites[:min(len(sites), maxNamedSites)] {
 		names = append(names, s.label())
 	}
-	text := strings.Join(names, ", ")
-	if len(sites) > len(names) {
-		text += fmt.Sprintf(" and %d more", len(sites)-len(names))
-	}
-	return sanitize(cmp.Or(text, otherwise))
+	text := strings.Join(names, ", ") + human.AndMore(len(sites)-len(names))
+	return human.Printable(cmp.Or(text, otherwise))
 }
 
 // isSingleHost reports whether the sites say more than the members, because each has only one.
@@ -164,7 +164,7 @@ func (v *View) siteLines() (lines []siteLine) {
 	for _, f := range v.AllFarms {
 		if f.Label == "" {
 			line := v.newSiteLine(Site{Name: f.Name, Farm: f.Name})
-			line.LastPage = missingValue
+			line.LastPage = tabular.Missing
 			lines = append(lines, line)
 		}
 	}
@@ -172,7 +172,7 @@ func (v *View) siteLines() (lines []siteLine) {
 }
 
 func (v *View) newSiteLine(s Site) siteLine {
-	line := siteLine{Name: s.label(), Farm: s.Farm, LastPage: "none yet", Certificate: missingValue, Copies: "off"}
+	line := siteLine{Name: s.label(), Farm: s.Farm, LastPage: "none yet", Certificate: tabular.Missing, Copies: "off"}
 	line.setState(Well, "up", "")
 	if !s.ServedAt.IsZero() {
 		line.LastPage = formatRoughDuration(v.Now.Sub(s.ServedAt)) + " ago"
@@ -195,7 +195,7 @@ func (v *View) newSiteLine(s Site) siteLine {
 			line.setState(Full, "warning", "another site of its farm is down, which may delay it")
 		case c.Alert == AlertOutage:
 			line.setState(Lost, "down", c.What)
-		case c.Level == LevelErrors:
+		case c.Level == finding.LevelErrors:
 			line.setState(Failing, "failing", c.What)
 		case line.Condition == Well:
 			line.setState(Full, "warning", c.What)
@@ -243,19 +243,19 @@ func (v *View) findCertificate(s Site) (first *Certificate) {
 	return first
 }
 
-func (v *View) siteTable() textTable {
-	g := textTable{columns: []textColumn{
-		{title: "SITE"},
-		{title: "STATE"},
-		{title: "LAST WORKING PAGE", dropPriority: 1},
-		{title: "CERTIFICATE", dropPriority: 2},
-		{title: "COPIES", alignRight: true, dropPriority: 3},
-		{title: "VERSION", dropPriority: 4},
-		{title: "FARM", dropPriority: optionalColumn},
-		{title: "REASON", isSentence: true},
+func (v *View) siteTable() tabular.Table {
+	g := tabular.Table{Columns: []tabular.Column{
+		{Title: "SITE"},
+		{Title: "STATE"},
+		{Title: "LAST WORKING PAGE", DropPriority: 1},
+		{Title: "CERTIFICATE", DropPriority: 2},
+		{Title: "COPIES", AlignRight: true, DropPriority: 3},
+		{Title: "VERSION", DropPriority: 4},
+		{Title: "FARM", DropPriority: tabular.OptionalColumn},
+		{Title: "REASON", IsSentence: true},
 	}}
 	for _, l := range v.siteLines() {
-		g.addRow(l.Name, l.State, l.LastPage, l.Certificate, l.Copies, orMissing(l.Version), l.Farm, l.Why)
+		g.AddRow(l.Name, l.State, l.LastPage, l.Certificate, l.Copies, orMissing(l.Version), l.Farm, l.Why)
 	}
 	return g
 }

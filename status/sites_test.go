@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/tabular"
 )
 
 func TestSitesOfOneFarmHaveTheirOwnState(t *testing.T) {
@@ -20,14 +22,14 @@ func TestSitesOfOneFarmHaveTheirOwnState(t *testing.T) {
 			{Name: "c.test", Farm: "web", IsPart: true},
 		},
 		Certificates: []Certificate{{Names: []string{"a.test"}, Until: now.AddDate(0, 0, 30)}, {Names: []string{"c.test"}, Missing: true}},
-		Verdict:      Verdict{Causes: []Cause{{Level: LevelErrors, Farm: "web", Alert: AlertFarm, Sites: []string{"b.test"}}}},
+		Verdict:      Verdict{Causes: []Cause{{Level: finding.LevelErrors, Farm: "web", Alert: AlertFarm, Sites: []string{"b.test"}}}},
 	}
 	var got []string
 	for _, l := range v.siteLines() {
 		got = append(got, strings.Join([]string{l.Name, l.State, l.LastPage, l.Certificate, l.Copies}, "|"))
 	}
 	want := []string{
-		"a.test|up|60 min ago|30 days left|7", "www.b.test|failing|none yet|" + missingValue + "|off",
+		"a.test|up|60 min ago|30 days left|7", "www.b.test|failing|none yet|" + tabular.Missing + "|off",
 		"c.test (web)|no HTTPS|none yet|not issued yet|off",
 	}
 	if !slices.Equal(got, want) {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"backhand/gossip/text/human"
 )
 
 // Split describes how a route divides its clients between farms. The maps are read-only, and hold
@@ -28,7 +30,7 @@ func (s *Split) label() string {
 	if s.Overridden {
 		text += " (override by " + s.By + ")"
 	}
-	return sanitize(text)
+	return human.Printable(text)
 }
 
 // splitMetrics exports the shares of routes. They are configured, so no limit is needed.
@@ -54,7 +56,7 @@ func (s *splitMetrics) collect(e *metricEmitter, routes []Route) {
 		}
 		e.gauge(s.overridden, boolToFloat(r.Split.Overridden), routeLabel(r.Name))
 		for farm, percent := range r.Split.Shares {
-			e.gauge(s.share, float64(percent)/100, routeLabel(r.Name), sanitize(farm))
+			e.gauge(s.share, float64(percent)/100, routeLabel(r.Name), human.Printable(farm))
 		}
 	}
 }

@@ -10,6 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // maxCellWidth is the maximum number of characters that the page shows of a name.
@@ -17,17 +21,17 @@ const maxCellWidth = 32
 
 // memberColumn is a column of the terminal's member table.
 type memberColumn struct {
-	textColumn
+	tabular.Column
 	cell func(Row) string
 }
 
 // memberColumns returns the columns after the name.
 func (v *View) memberColumns() []memberColumn {
 	text := func(title string, priority int, help string, cell func(Row) string) memberColumn {
-		return memberColumn{textColumn{title: title, dropPriority: priority, help: help}, cell}
+		return memberColumn{tabular.Column{Title: title, DropPriority: priority, Help: help}, cell}
 	}
 	number := func(title string, priority int, help string, cell func(Row) string) memberColumn {
-		return memberColumn{textColumn{title: title, alignRight: true, dropPriority: priority, help: help}, cell}
+		return memberColumn{tabular.Column{Title: title, AlignRight: true, DropPriority: priority, Help: help}, cell}
 	}
 	host := func(cell func(*Host) string) func(Row) string {
 		return func(r Row) string { return r.hostCell(cell) }
@@ -48,26 +52,26 @@ func (v *View) memberColumns() []memberColumn {
 		number("AGE", 2, helpAge, Row.ageCell),
 		text("VERSION", 1, "", func(r Row) string { return orMissing(r.versionLabel()) }),
 		text("CANDIDATE", 9, helpCandidate, Row.candidateCell),
-		text("KEY", detailColumn, "the cluster key that it encrypts with", key),
-		text("ADDRESS", optionalColumn, "", func(r Row) string { return orMissing(r.Address) }),
+		text("KEY", tabular.DetailColumn, "the cluster key that it encrypts with", key),
+		text("ADDRESS", tabular.OptionalColumn, "", func(r Row) string { return orMissing(r.Address) }),
 		number("BUSY", 8, helpBusy, Row.utilizationCell),
 		number("REQ/S", 3, v.trafficHelp(), Row.requestRateCell),
 		number("ERR/S", 5, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Errors) }),
 		number("IN FLIGHT", 1, v.trafficHelp(), Row.inFlightCell),
 		number("P50", 7, v.latencyHelp(), func(r Row) string { return formatLatency(r.P50) }),
 		number("P99", 6, v.latencyHelp(), func(r Row) string { return formatLatency(r.P99) }),
-		number("FROM HERE", detailColumn+2, "requests in flight from "+v.Agent.Name, Row.outstandingCell),
-		number("SHARE", detailColumn, v.sentHelp(), Row.requestsCell),
-		number("MEAN TIME (SERVED)", detailColumn+3, helpServeTime, Row.serveTimeCell),
-		number("IDLE WORKERS", detailColumn+5, helpWorkers, Row.workersCell),
-		number("TOTAL MEM", detailColumn+7, "", host(func(h *Host) string { return formatBytes(h.MemTotal) })),
-		number("AVAIL MEM", detailColumn+4, "", host(func(h *Host) string { return formatBytes(h.MemAvailable) })),
-		number("CPUS", detailColumn+6, "", host(func(h *Host) string { return strconv.Itoa(h.CPUs) })),
-		number("CPU SPEED", detailColumn+8, helpSpeed, Row.speedCell),
-		text("FLAGS", detailColumn+2, helpFlags, Row.flagsCell),
-		text("PUSHED", detailColumn+8, "statistics sent through the Athena API", Row.statsCell),
-		text("ZONE, LABELS", detailColumn+9, "", Row.zoneAndLabelsCell),
-		{textColumn{title: "REASON", isSentence: true}, Row.reasonCell},
+		number("FROM HERE", tabular.DetailColumn+2, "requests in flight from "+v.Agent.Name, Row.outstandingCell),
+		number("SHARE", tabular.DetailColumn, v.sentHelp(), Row.requestsCell),
+		number("MEAN TIME (SERVED)", tabular.DetailColumn+3, helpServeTime, Row.serveTimeCell),
+		number("IDLE WORKERS", tabular.DetailColumn+5, helpWorkers, Row.workersCell),
+		number("TOTAL MEM", tabular.DetailColumn+7, "", host(func(h *Host) string { return formatBytes(h.MemTotal) })),
+		number("AVAIL MEM", tabular.DetailColumn+4, "", host(func(h *Host) string { return formatBytes(h.MemAvailable) })),
+		number("CPUS", tabular.DetailColumn+6, "", host(func(h *Host) string { return strconv.Itoa(h.CPUs) })),
+		number("CPU SPEED", tabular.DetailColumn+8, helpSpeed, Row.speedCell),
+		text("FLAGS", tabular.DetailColumn+2, helpFlags, Row.flagsCell),
+		text("PUSHED", tabular.DetailColumn+8, "statistics sent through the Athena API", Row.statsCell),
+		text("ZONE, LABELS", tabular.DetailColumn+9, "", Row.zoneAndLabelsCell),
+		{tabular.Column{Title: "REASON", IsSentence: true}, Row.reasonCell},
 	}
 }
 
@@ -78,11 +82,13 @@ func (v *View) memberColumns() []memberColumn {
 // has the other tables only if the width is unlimited.
 func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
-	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
+	line := func(format string, args ...any) {
+		tabular.WriteWrapped(b, human.Printable(fmt.Sprintf(format, args...)), width)
+	}
 	v.writeVerdict(b, width)
 	if v.isSingleHost() {
 		sites := v.siteTable()
-		sites.write(b, width)
+		sites.Write(b, width)
 		fmt.Fprintln(b)
 	}
 	if v.isSingleHost() && width > 0 {
@@ -97,7 +103,7 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	}
 	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.clusterSummary())
 	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, formatSeconds(v.Agent.Uptime),
-		formatCount(v.Requests), formatCount(v.Beats.Sent), formatCount(v.Beats.Received), v.Beats.rejectedText())
+		human.Count(v.Requests), human.Count(v.Beats.Sent), human.Count(v.Beats.Received), v.Beats.rejectedText())
 	v.writeNotices(b, width)
 	if v.Keys != nil {
 		line("keys: %s", v.Keys.modeSummary())
@@ -105,11 +111,11 @@ func (v View) WriteTable(w io.Writer, width int) error {
 			line("keys: %s", s)
 		}
 	}
-	var shown []placedColumn
-	table := func(g textTable) {
-		if len(g.rows) > 0 {
+	var shown []tabular.PlacedColumn
+	table := func(g tabular.Table) {
+		if len(g.Rows) > 0 {
 			fmt.Fprintln(b)
-			shown = append(shown, g.write(b, width)...)
+			shown = append(shown, g.Write(b, width)...)
 		}
 	}
 	table(v.memberTable())
@@ -118,15 +124,15 @@ func (v View) WriteTable(w io.Writer, width int) error {
 		line("No members yet.")
 	}
 	if v.Unlisted > 0 {
-		line("%s more nodes are not listed because no chain on this agent uses them.", formatCount(uint64(v.Unlisted)))
+		line("%s more nodes are not listed because no chain on this agent uses them.", human.Count(uint64(v.Unlisted)))
 	}
 	if v.Omitted > 0 {
-		line("%s more rows are not shown.", formatCount(uint64(v.Omitted)))
+		line("%s more rows are not shown.", human.Count(uint64(v.Omitted)))
 	}
 	table(v.trafficTable())
 	table(v.farmTable())
 	if v.MoreFarms > 0 {
-		line("%s more farms are not shown.", formatCount(uint64(v.MoreFarms)))
+		line("%s more farms are not shown.", human.Count(uint64(v.MoreFarms)))
 	}
 	table(v.routeTable())
 	writeLegend(b, shown, width)
@@ -135,7 +141,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 
 // writeNotices writes the lines between the summary and the tables.
 func (v *View) writeNotices(b *bufio.Writer, width int) {
-	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
+	line := func(format string, args ...any) {
+		tabular.WriteWrapped(b, human.Printable(fmt.Sprintf(format, args...)), width)
+	}
 	for _, a := range v.SharedAddresses {
 		line("shared address: %s", a.holderText())
 	}
@@ -162,7 +170,7 @@ func (v *View) writeNotices(b *bufio.Writer, width int) {
 		line("certificate: %s", c.terminalLine(v.Now))
 	}
 	if certificates.Omitted > 0 {
-		line("%s more certificates are listed by --json.", formatCount(uint64(certificates.Omitted)))
+		line("%s more certificates are listed by --json.", human.Count(uint64(certificates.Omitted)))
 	}
 	for _, w := range v.Warnings {
 		line("warning: %s", w)
@@ -171,31 +179,31 @@ func (v *View) writeNotices(b *bufio.Writer, width int) {
 
 // writeFinding writes a finding and its age, if any. Unless all fits on one line, the remedy starts
 // a new one, so that a command in it is rarely wrapped.
-func writeFinding(b *bufio.Writer, label string, f Finding, age string, width int) {
+func writeFinding(b *bufio.Writer, label string, f finding.Finding, age string, width int) {
 	withAge := func(text string) string {
-		return sanitize(strings.TrimSpace(label + ": " + text + " " + parenthesize(age)))
+		return human.Printable(strings.TrimSpace(label + ": " + text + " " + parenthesize(age)))
 	}
-	problem, hasRemedy := f.cutRemedy()
-	if whole := withAge(f.Text); !hasRemedy || width <= 0 || displayWidth(whole) <= width {
-		writeWrapped(b, whole, width)
+	problem, hasRemedy := f.CutRemedy()
+	if whole := withAge(f.Text); !hasRemedy || width <= 0 || tabular.Width(whole) <= width {
+		tabular.WriteWrapped(b, whole, width)
 		return
 	}
-	writeWrapped(b, withAge(problem)+";", width)
-	writeWrapped(b, continuationIndent+sanitize(f.Remedy), width)
+	tabular.WriteWrapped(b, withAge(problem)+";", width)
+	tabular.WriteWrapped(b, tabular.ContinuationIndent+human.Printable(f.Remedy), width)
 }
 
-func (v *View) memberTable() textTable {
+func (v *View) memberTable() tabular.Table {
 	columns := v.memberColumns()
-	g := textTable{columns: []textColumn{{title: "HOSTNAME"}}}
+	g := tabular.Table{Columns: []tabular.Column{{Title: "HOSTNAME"}}}
 	for _, c := range columns {
-		g.columns = append(g.columns, c.textColumn)
+		g.Columns = append(g.Columns, c.Column)
 	}
 	for i, name := range distinctNames(v.Rows) {
 		cells := []string{name}
 		for _, c := range columns {
 			cells = append(cells, c.cell(v.Rows[i]))
 		}
-		g.addRow(cells...)
+		g.AddRow(cells...)
 	}
 	return g
 }
@@ -222,23 +230,23 @@ func distinctNames(rows []Row) []string {
 	return names
 }
 
-func (v *View) routeTable() textTable {
-	g := textTable{columns: []textColumn{
-		{title: "ROUTE"},
-		{title: "FARM"},
-		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
-		{title: "REQUESTS", alignRight: true, dropPriority: 2},
-		{title: "NO MEMBER", alignRight: true, dropPriority: 3, help: helpFallback},
-		{title: "FALLBACK", dropPriority: 4, help: helpFallback},
-		{title: "REQ/BEAT", alignRight: true, dropPriority: optionalColumn, help: helpPerBeat},
-		{title: "CHAIN", isSentence: true},
+func (v *View) routeTable() tabular.Table {
+	g := tabular.Table{Columns: []tabular.Column{
+		{Title: "ROUTE"},
+		{Title: "FARM"},
+		{Title: "CANDIDATES", AlignRight: true, DropPriority: 1},
+		{Title: "REQUESTS", AlignRight: true, DropPriority: 2},
+		{Title: "NO MEMBER", AlignRight: true, DropPriority: 3, Help: helpFallback},
+		{Title: "FALLBACK", DropPriority: 4, Help: helpFallback},
+		{Title: "REQ/BEAT", AlignRight: true, DropPriority: tabular.OptionalColumn, Help: helpPerBeat},
+		{Title: "CHAIN", IsSentence: true},
 	}}
 	for _, r := range v.Routes {
 		candidates := fmt.Sprintf("%d of %d", r.Candidates, r.Members)
 		if r.Farm == "" { // the agent itself responds
-			r.Farm, candidates = missingValue, missingValue
+			r.Farm, candidates = tabular.Missing, tabular.Missing
 		}
-		g.addRow(r.Name, r.farmLabel(), candidates, formatCount(r.Requests), formatCount(r.Empty),
+		g.AddRow(r.Name, r.farmLabel(), candidates, human.Count(r.Requests), human.Count(r.Empty),
 			orMissing(r.WhenEmpty), r.requestsPerBeatText(), strings.Join(r.Chain, ", "))
 	}
 	return g
@@ -253,7 +261,7 @@ func parenthesize(s string) string {
 
 func orMissing(s string) string {
 	if s == "" {
-		return missingValue
+		return tabular.Missing
 	}
 	return s
 }
@@ -275,7 +283,7 @@ func (r Row) nameCell() string {
 
 func (r Row) outstandingCell() string {
 	if r.Farm == "" {
-		return missingValue
+		return tabular.Missing
 	}
 	return strconv.FormatInt(r.Outstanding, 10)
 }
@@ -285,7 +293,7 @@ func (b Beats) rejectedText() string {
 	var text strings.Builder
 	for _, c := range b.Rejected {
 		if c.N > 0 {
-			text.WriteString(fmt.Sprintf(", %s rejected: %s", formatCount(c.N), c.Name))
+			text.WriteString(fmt.Sprintf(", %s rejected: %s", human.Count(c.N), c.Name))
 		}
 	}
 	return text.String()
@@ -293,13 +301,13 @@ func (b Beats) rejectedText() string {
 
 // writeVerdict writes the verdict and its causes.
 func (v *View) writeVerdict(b *bufio.Writer, width int) {
-	writeWrapped(b, sanitize(v.Verdict.Text), width)
+	tabular.WriteWrapped(b, human.Printable(v.Verdict.Text), width)
 	for i, p := range v.problems() {
 		switch advice := p.adviceText(); {
 		case i == 0 && advice != "":
-			writeWrapped(b, sanitize(advice), width)
+			tabular.WriteWrapped(b, human.Printable(advice), width)
 		case p.Diagnosis != "": // the advice of findings follows below
-			writeWrapped(b, sanitize("Also: "+p.Text+". "+advice), width)
+			tabular.WriteWrapped(b, human.Printable("Also: "+p.Text+". "+advice), width)
 		}
 	}
 	for _, c := range v.Verdict.Causes {
@@ -310,7 +318,7 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 		if c.What == c.Explanation { // its finding says that
 			text = c.Text
 		}
-		writeWrapped(b, sanitize("- "+text+" "+parenthesize(c.timeText(v.Now))), width)
+		tabular.WriteWrapped(b, human.Printable("- "+text+" "+parenthesize(c.timeText(v.Now))), width)
 	}
 	errors := formatRate(v.Errors) + " errors/s"
 	if !v.ErrorFree.IsZero() {
@@ -319,35 +327,35 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	if v.Abandoned > 0 {
 		errors += ", " + formatRate(v.Abandoned) + " abandoned/s"
 	}
-	requests := formatRate(v.Rate) + " requests/s at " + pluralize(v.Fronts, "load balancer")
+	requests := formatRate(v.Rate) + " requests/s at " + human.Plural(v.Fronts, "load balancer")
 	if v.Fronts == 0 { // it counts only load balancers that have traffic
 		requests = "No recent requests"
 	}
-	writeWrapped(b, requests+", "+errors, width)
+	tabular.WriteWrapped(b, requests+", "+errors, width)
 	fmt.Fprintln(b)
 }
 
 // trafficTable shows the client traffic of each farm.
-func (v *View) trafficTable() textTable {
-	g := textTable{columns: []textColumn{
-		{title: "TRAFFIC TO", help: "client requests to a farm in the last 10 s, at all load balancers"},
-		{title: "REQUESTS/S", alignRight: true, dropPriority: 2},
-		{title: "ERRORS/S", alignRight: true},
-		{title: "P50", alignRight: true, dropPriority: 5},
-		{title: "P99", alignRight: true, dropPriority: 3},
-		{title: "AVAILABLE", alignRight: true, dropPriority: 1},
-		{title: "BUSY", alignRight: true, dropPriority: 6},
-		{title: "SPARE", alignRight: true, dropPriority: 4, help: helpSpare},
+func (v *View) trafficTable() tabular.Table {
+	g := tabular.Table{Columns: []tabular.Column{
+		{Title: "TRAFFIC TO", Help: "client requests to a farm in the last 10 s, at all load balancers"},
+		{Title: "REQUESTS/S", AlignRight: true, DropPriority: 2},
+		{Title: "ERRORS/S", AlignRight: true},
+		{Title: "P50", AlignRight: true, DropPriority: 5},
+		{Title: "P99", AlignRight: true, DropPriority: 3},
+		{Title: "AVAILABLE", AlignRight: true, DropPriority: 1},
+		{Title: "BUSY", AlignRight: true, DropPriority: 6},
+		{Title: "SPARE", AlignRight: true, DropPriority: 4, Help: helpSpare},
 	}}
 	for _, f := range v.AllFarms {
-		busy, spare := missingValue, missingValue
+		busy, spare := tabular.Missing, tabular.Missing
 		if f.Busy != nil {
 			busy = formatPercent(*f.Busy)
 		}
 		if f.Spare != nil {
 			spare = strconv.Itoa(*f.Spare)
 		}
-		g.addRow(cmp.Or(f.Label, f.Name), formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99),
+		g.AddRow(cmp.Or(f.Label, f.Name), formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99),
 			fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare)
 	}
 	return g
@@ -359,50 +367,50 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	var all bytes.Buffer
 	b := bufio.NewWriter(&all)
 	v.writeVerdict(b, width)
-	writeWrapped(b, sanitize(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
+	tabular.WriteWrapped(b, human.Printable(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
 	for _, a := range v.SharedAddresses {
-		writeWrapped(b, sanitize("shared address: "+a.holderText()), width)
+		tabular.WriteWrapped(b, human.Printable("shared address: "+a.holderText()), width)
 	}
 	for _, text := range describeDNSAddresses(v.DNSAddresses) {
-		writeWrapped(b, sanitize("dns: "+text), width)
+		tabular.WriteWrapped(b, human.Printable("dns: "+text), width)
 	}
 	for _, f := range v.Findings {
 		writeFinding(b, "finding", f, "", width)
 	}
-	for _, g := range []textTable{v.trafficTable(), v.timelineTable(width)} {
-		if len(g.rows) > 0 {
+	for _, g := range []tabular.Table{v.trafficTable(), v.timelineTable(width)} {
+		if len(g.Rows) > 0 {
 			fmt.Fprintln(b)
-			g.write(b, width)
+			g.Write(b, width)
 		}
 	}
 	_ = b.Flush() // writing to memory cannot fail
 	lines := slices.Collect(strings.Lines(all.String()))
 	// Leave the last line for the cursor.
 	if maxLines := height - 2; maxLines > 0 && len(lines) > maxLines+1 {
-		lines = append(lines[:maxLines], truncate(fmt.Sprintf("%d more lines", len(lines)-maxLines), width)+"\n")
+		lines = append(lines[:maxLines], tabular.Truncate(fmt.Sprintf("%d more lines", len(lines)-maxLines), width)+"\n")
 	}
 	_, err := io.WriteString(w, strings.Join(lines, ""))
 	return err
 }
 
-func (v *View) timelineTable(width int) textTable {
+func (v *View) timelineTable(width int) tabular.Table {
 	seconds := timelineSeconds
 	if width > 0 {
 		seconds = min(max(width-80, 10), timelineSeconds)
 	}
-	g := textTable{clipSentences: true, columns: []textColumn{
-		{title: "MEMBER"},
-		{title: "FARM"},
-		{title: "STATE"},
-		{title: fmt.Sprintf("LAST %d S", seconds), alignRight: true, dropPriority: 1},
-		{title: "BUSY", alignRight: true, dropPriority: 6},
-		{title: "REQ/S", alignRight: true, dropPriority: 4},
-		{title: "ERR/S", alignRight: true, dropPriority: 5},
-		{title: "P99", alignRight: true, dropPriority: 3},
-		{title: "REASON", isSentence: true},
+	g := tabular.Table{ClipSentences: true, Columns: []tabular.Column{
+		{Title: "MEMBER"},
+		{Title: "FARM"},
+		{Title: "STATE"},
+		{Title: fmt.Sprintf("LAST %d S", seconds), AlignRight: true, DropPriority: 1},
+		{Title: "BUSY", AlignRight: true, DropPriority: 6},
+		{Title: "REQ/S", AlignRight: true, DropPriority: 4},
+		{Title: "ERR/S", AlignRight: true, DropPriority: 5},
+		{Title: "P99", AlignRight: true, DropPriority: 3},
+		{Title: "REASON", IsSentence: true},
 	}}
 	rows := slices.SortedStableFunc(slices.Values(v.Rows), func(a, b Row) int {
-		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), CompareNatural(a.Name, b.Name))
+		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), human.CompareNatural(a.Name, b.Name))
 	})
 	tenths := []rune("▁▂▂▃▄▅▅▆▇█")
 	for i, name := range distinctNames(rows) {
@@ -413,7 +421,7 @@ func (v *View) timelineTable(width int) textTable {
 			}
 			return c
 		}, r.Beats[max(0, len(r.Beats)-seconds):])
-		g.addRow(name, orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(),
+		g.AddRow(name, orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(),
 			r.requestRateCell(), r.rateCell(r.Errors), formatLatency(r.P99), r.reasonCell())
 	}
 	return g
@@ -428,5 +436,19 @@ func (e Event) Line(now time.Time) string {
 	if e.Who != "" {
 		text += ", by " + e.Who
 	}
-	return sanitize(text)
+	return human.Printable(text)
+}
+
+// writeLegend explains the columns that have help.
+func writeLegend(b *bufio.Writer, columns []tabular.PlacedColumn, width int) {
+	var legend []legendEntry
+	for _, c := range columns {
+		legend = addToLegend(legend, c.Title, c.Help)
+	}
+	if len(legend) > 0 {
+		fmt.Fprintln(b)
+	}
+	for _, e := range legend {
+		tabular.WriteWrapped(b, human.Printable(e.Titles+": "+e.Help), width)
+	}
 }

@@ -3,12 +3,14 @@ package status
 import (
 	"strings"
 	"testing"
+
+	"backhand/gossip/finding"
 )
 
 func TestTerminalShowsWholeLinks(t *testing.T) {
 	link := "https://ca.test/unpause?jwt=" + strings.Repeat("0123456789", 30)
 	var out strings.Builder
-	view := View{Findings: []Finding{{Text: "orders are paused: open " + link + " to continue"}}}
+	view := View{Findings: []finding.Finding{{Text: "orders are paused: open " + link + " to continue"}}}
 	if err := view.WriteTable(&out, 80); err != nil || !strings.Contains(out.String(), " "+link+"\n") {
 		t.Errorf("%v:\n%s", err, &out)
 	}

@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/tabular"
 )
 
 func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
@@ -22,7 +25,7 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 	v.Farms = []FarmView{{Name: injectionName(), State: State(injectionName()), Why: injectionName(), Forwards: &Forwards{Off: injectionName(), Down: injectionName()}}}
 	v.Routes[0].FarmState = State(injectionName())
 	v.Beats.Rejected = []Count{{injectionName(), 1}}
-	v.Keys, v.Findings = &KeyView{Mode: injectionName(), Summary: []string{injectionName()}}, []Finding{{Kind: injectionName(), Text: injectionName()}}
+	v.Keys, v.Findings = &KeyView{Mode: injectionName(), Summary: []string{injectionName()}}, []finding.Finding{{Kind: injectionName(), Text: injectionName()}}
 	v.Verdict.Text, v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Rows[0].Beats = injectionName(), injectionName(), injectionName(), injectionName()
 	for _, width := range []int{0, 1, 40, 200} {
 		var b bytes.Buffer
@@ -53,7 +56,7 @@ func TestTheTableFitsTheTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(b.String()) {
-			if n := displayWidth(strings.TrimSuffix(line, "\n")); n > max(width, 2) {
+			if n := tabular.Width(strings.TrimSuffix(line, "\n")); n > max(width, 2) {
 				t.Fatalf("%d characters in a terminal of %d: %q", n, width, line)
 			}
 		}

@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/tabular"
 )
 
 func terminalText(v View, width int) string {
@@ -35,7 +38,7 @@ func drawLongView(t *rapid.T) View {
 		}
 		v.Rows = append(v.Rows, r)
 	}
-	v.Findings = []Finding{{Text: sentence + "; run backhand undrain " + prefix + suffix, Remedy: "run backhand undrain " + prefix + suffix}}
+	v.Findings = []finding.Finding{{Text: sentence + "; run backhand undrain " + prefix + suffix, Remedy: "run backhand undrain " + prefix + suffix}}
 	v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Keys = sentence, farm, &KeyView{Summary: []string{sentence}}
 	v.Certificates = []Certificate{{Names: []string{prefix + suffix, word}, Error: sentence}}
 	v.Farms = []FarmView{{Name: farm, State: Off, Why: sentence, Forwards: &Forwards{Off: word, Down: farm}}}
@@ -58,7 +61,7 @@ func TestLongViewsFit100Columns(t *testing.T) {
 					t.Fatalf("%d columns: %s", n, line)
 				}
 			}
-			rest := strings.ReplaceAll(out, "\n"+continuationIndent, "")
+			rest := strings.ReplaceAll(out, "\n"+tabular.ContinuationIndent, "")
 			for _, r := range v.Rows {
 				if !strings.Contains(rest, r.Name) {
 					t.Fatalf("no %s in\n%s", r.Name, out)

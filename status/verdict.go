@@ -11,37 +11,28 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-)
-
-// Level is the severity of a verdict, cause or finding.
-type Level int
-
-// The levels. LevelWell means healthy.
-const (
-	LevelUnknown Level = iota - 1 // in [View.History]: the agent was paused
-	LevelWell
-	LevelLook   // warning: something is wrong, but clients seem to be served
-	LevelErrors // critical: clients get errors
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // Verdict is the overall health of the cluster from its clients' point of view, with the causes.
 type Verdict struct {
-	Level  Level     `json:"level"`
-	Text   string    `json:"text"`           // what visitors get; the Headline of the first cause, if any
-	Since  time.Time `json:"since,omitzero"` // when this level was reached
-	Causes []Cause   `json:"causes"`         // worst first; at most 32
+	Level  finding.Level `json:"level"`
+	Text   string        `json:"text"`           // what visitors get; the Headline of the first cause, if any
+	Since  time.Time     `json:"since,omitzero"` // when this level was reached
+	Causes []Cause       `json:"causes"`         // worst first; at most 32
 }
 
 // Cause is one reason for a verdict.
 type Cause struct {
-	Level   Level     `json:"level"`
-	Text    string    `json:"text"`
-	Farm    string    `json:"farm,omitempty"`
-	Members []string  `json:"members,omitempty"` // the first three
-	More    int       `json:"members_omitted,omitempty"`
-	What    string    `json:"what"`
-	Since   time.Time `json:"since"`
-	Until   time.Time `json:"until,omitzero"` // zero while ongoing
+	Level   finding.Level `json:"level"`
+	Text    string        `json:"text"`
+	Farm    string        `json:"farm,omitempty"`
+	Members []string      `json:"members,omitempty"` // the first three
+	More    int           `json:"members_omitted,omitempty"`
+	What    string        `json:"what"`
+	Since   time.Time     `json:"since"`
+	Until   time.Time     `json:"until,omitzero"` // zero while ongoing
 	// Headline says what the cause means for visitors. The causes of one problem have the same one.
 	Headline string `json:"headline,omitempty"`
 	// Finding is the kind of the findings that have the details and the remedy, if there is one.
@@ -130,7 +121,7 @@ type trackedCause struct {
 func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 	for i, m := range members {
 		if i < maxNamedMembers {
-			c.Members = append(c.Members, sanitize(m.member.Name))
+			c.Members = append(c.Members, human.Printable(m.member.Name))
 		} else {
 			c.More++
 		}
@@ -183,7 +174,7 @@ func (cs *clusterStatus) causes() []trackedCause {
 // isConsequence reports whether c must yield the headline to a lost host, like that host's address
 // in DNS or the lack of a standby.
 func (c trackedCause) isConsequence() bool {
-	return (c.Finding == finding.DNSFailover.Name || c.Finding == finding.Shared.Name) && c.Level < LevelErrors
+	return (c.Finding == finding.DNSFailover.Name || c.Finding == finding.Shared.Name) && c.Level < finding.LevelErrors
 }
 
 // causeStart returns when a cause that has just appeared began. A hang shows only after clients
@@ -243,7 +234,7 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	case len(causes) > 0:
 		v.Level, v.Text = causes[0].Level, causes[0].Headline
 	case len(cs.farms) == 0 && len(cs.info.Routes) == 0:
-		v.Level, v.Text = LevelLook, "No farms yet"
+		v.Level, v.Text = finding.LevelLook, "No farms yet"
 	}
 	if v.Level == cs.history.level {
 		v.Since = cmp.Or(cs.history.levelSince, cs.now)
@@ -254,9 +245,9 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 
 // clusterCauses returns the causes that are not specific to one farm.
 func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
-	self := sanitize(cs.info.Name)
+	self := human.Printable(cs.info.Name)
 	add := func(key causeKey, text, detail string, since time.Time) {
-		all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: detail, Since: since}})
+		all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: finding.LevelLook, Text: text, What: detail, Since: since}})
 	}
 	all = append(cs.missingCertificateCause(), cs.failingAddressCause()...)
 	for i := range all {
@@ -268,7 +259,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		all[len(all)-1].Alert = alertStale
 	}
 	for _, f := range cs.info.Findings {
-		f = newFinding(f)
+		f = sanitizeFinding(f)
 		text, key := findingHeadline(f.Kind, self), causeKey{causeSevereFinding, f.Kind + " " + f.Subject}
 		isCovered := func(c trackedCause) bool { return c.Finding == f.Kind && c.Level >= f.Level }
 		hasSubject := func(c trackedCause) bool { return isCovered(c) && c.subject == key.subject }
@@ -277,25 +268,25 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 			continue
 		}
 		countsByKind[f.Kind]++
-		add(key, text, f.problemText(), f.Since)
+		add(key, text, f.ProblemText(), f.Since)
 		c := &all[len(all)-1]
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
 		c.Alert, c.Subject = f.Kind, f.Subject
-		c.Explanation, c.Remedy = f.problemText(), f.Remedy
-		if finding.ByName(f.Kind).SparesVisitors && c.Level < LevelErrors {
+		c.Explanation, c.Remedy = f.ProblemText(), f.Remedy
+		if finding.ByName(f.Kind).SparesVisitors && c.Level < finding.LevelErrors {
 			c.kind = causeSparingFinding
 		}
 		if f.Kind == finding.Redirect.Name && f.Urgent {
-			c.Level = LevelErrors
+			c.Level = finding.LevelErrors
 		}
 		if f.Kind == finding.Handshake.Name {
-			c.kind, c.Level = causeFailedHandshakes, LevelErrors
+			c.kind, c.Level = causeFailedHandshakes, finding.LevelErrors
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
 		c := cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "fronts")
 		if cs.hasLostAllClients(lost) {
-			c.Level, c.Text = LevelErrors, "No load balancer is available"
+			c.Level, c.Text = finding.LevelErrors, "No load balancer is available"
 		}
 		c.Alert = AlertMember
 		all = append(all, c)
@@ -303,7 +294,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	all = append(all, cs.drainedFrontsCause()...)
 	// A route that turns away a few clients, such as crawlers, is not maintenance.
 	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
-		routes := truncate(sanitize(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
+		routes := tabular.Truncate(human.Printable(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
 		add(causeKey{kind: causeMaintenance}, "Clients get a maintenance page",
 			"a route answers with 503"+strings.TrimRight(" "+parenthesize(routes), " "), time.Time{})
 		c, fronts := &all[len(all)-1], slices.Sorted(slices.Values(cs.maintenanceFronts))
@@ -333,18 +324,18 @@ func (cs *clusterStatus) drainedFrontsCause() []trackedCause {
 		return nil
 	}
 	c := trackedCause{causeKey: causeKey{causeFrontsUnavailable, "drained"}, Cause: Cause{
-		Level: LevelLook, Text: "All fronts are drained", What: "drained", Remedy: "run backhand undrain on one of them",
+		Level: finding.LevelLook, Text: "All fronts are drained", What: "drained", Remedy: "run backhand undrain on one of them",
 	}}
 	return []trackedCause{c.withMembers(drained)}
 }
 
 // explainBy adds the alert, and the problem and remedy of the finding that c refers to.
-func (c *trackedCause) explainBy(all []Finding) {
+func (c *trackedCause) explainBy(all []finding.Finding) {
 	c.Alert = c.Finding
 	for _, f := range all {
-		if f.Kind == c.Finding && f.Remedy != "" && (c.Remedy == "" || sanitize(f.Subject) == c.Subject) {
-			f = newFinding(f)
-			c.Explanation, c.Remedy = f.problemText(), f.Remedy
+		if f.Kind == c.Finding && f.Remedy != "" && (c.Remedy == "" || human.Printable(f.Subject) == c.Subject) {
+			f = sanitizeFinding(f)
+			c.Explanation, c.Remedy = f.ProblemText(), f.Remedy
 		}
 	}
 }
@@ -371,7 +362,7 @@ func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
 func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	name := f.problemLabel()
 	warning := func(kind causeKind, text, resolvedText, detail string) trackedCause {
-		c := Cause{Level: LevelLook, Text: text, Farm: sanitize(f.name), What: detail}
+		c := Cause{Level: finding.LevelLook, Text: text, Farm: human.Printable(f.name), What: detail}
 		return trackedCause{Cause: c, causeKey: causeKey{kind, f.name}, resolvedText: resolvedText}
 	}
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
@@ -384,11 +375,11 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	if share := f.errorRatio(); share >= warningErrorRatio {
 		c := warning(causeFailedRequests, describeErrorRatio(share, name), "Requests to "+name+" failed recently", "").withErrorSources(f, failing)
 		if share >= criticalErrorRatio {
-			c.Level = LevelErrors
+			c.Level = finding.LevelErrors
 		}
 		all = append(all, c)
 	} else if len(failing) > 0 {
-		text := shortenName(sanitize(failing[0].member.Name)) + " is failing"
+		text := shortenName(human.Printable(failing[0].member.Name)) + " is failing"
 		if len(failing) > 1 {
 			text = fmt.Sprintf("%d members of %s are failing", len(failing), name)
 		}
@@ -396,8 +387,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	}
 	if cs.isClosed(f) {
 		c := warning(causeClosedFarm, "Most requests to "+name+" are denied", "Requests to "+name+" were recently denied",
-			"an access rule on "+sanitize(cs.info.Name)+" cannot use its file")
-		c.Level = LevelErrors
+			"an access rule on "+human.Printable(cs.info.Name)+" cannot use its file")
+		c.Level = finding.LevelErrors
 		all = append(all, c)
 	}
 	if detail, _ := cs.describeHang(f); detail != "" {
@@ -405,7 +396,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
 			c = c.withMembers(full) // naming only some would blame them for a common cause
 		}
-		c.Level = LevelErrors
+		c.Level = finding.LevelErrors
 		all = append(all, c)
 	} else if f.utilization != nil && *f.utilization > warningUtilization && (f.isOverloaded() || !f.mayHoldLongPolls()) {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
@@ -453,7 +444,7 @@ func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited ti
 func (cs *clusterStatus) isClosed(f *farmStatus) bool {
 	denied := cs.history.denied[f.name]
 	return denied != nil && f.localRequestRate > 0 && denied.mean() > f.localRequestRate/2 &&
-		slices.ContainsFunc(cs.info.Findings, func(f Finding) bool { return finding.ByName(f.Kind).DeniesClients })
+		slices.ContainsFunc(cs.info.Findings, func(f finding.Finding) bool { return finding.ByName(f.Kind).DeniesClients })
 }
 
 // withErrorSources names the members behind a farm's errors: the failing ones, or else those that
@@ -470,7 +461,7 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 		case len(c.Members) == maxNamedMembers:
 			c.More++
 		default:
-			c.Members, c.What = append(c.Members, sanitize(name)), f.errorsByMember[name]
+			c.Members, c.What = append(c.Members, human.Printable(name)), f.errorsByMember[name]
 		}
 	}
 	return c
@@ -486,21 +477,21 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	} else if len(sites) > 1 {
 		text = name + " are down"
 	}
-	c := trackedCause{Cause: Cause{Level: LevelErrors, Text: text, Farm: sanitize(f.name)}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
+	c := trackedCause{Cause: Cause{Level: finding.LevelErrors, Text: text, Farm: human.Printable(f.name)}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
 	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
 	case !f.hasRoute && f.memberCount() == 0: // another front configures and reports its physicals
 		return nil
 	case !wanted && len(lost) == 0:
 		return nil
 	case !wanted && len(cs.info.Routes) > 0: // without local routes, we cannot tell it is unused
-		c.Level = LevelLook
+		c.Level = finding.LevelLook
 	}
 	if len(lost) == 0 {
 		lost = f.members
 	}
 	c.What = cmp.Or(cs.describeProblems(lost), "the farm has no members")
 	if to := f.fallbackTarget(); to != "" {
-		c.Level, c.Text, c.isAboutRequests = LevelLook, "Requests to "+name+" go to "+to, true
+		c.Level, c.Text, c.isAboutRequests = finding.LevelLook, "Requests to "+name+" go to "+to, true
 	} else if cs.failsChecks(f) {
 		c.Text = "All health checks of " + name + " are failing"
 		if f.isInMaintenance() {
@@ -517,11 +508,11 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 			return m.health.LastResort && (m.health.State == node.HealthWorking || servesOthers)
 		}
 		if succeeds && slices.ContainsFunc(f.members, servesPages) && cs.maySucceed(f) {
-			c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but all health checks are failing"
+			c.Level, c.Text = finding.LevelLook, "Requests to "+f.servedLabel()+" succeed, but all health checks are failing"
 			c.Remedy, c.isAboutRequests = cmp.Or(c.Remedy, "fix the health check"), true
 		}
 	} else if f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && cs.maySucceed(f) {
-		c.Level, c.Text = LevelLook, "Requests to "+f.servedLabel()+" succeed, but no member is in service"
+		c.Level, c.Text = finding.LevelLook, "Requests to "+f.servedLabel()+" succeed, but no member is in service"
 		c.isAboutRequests = true
 	}
 	if f.memberCount() == 0 {
@@ -571,7 +562,7 @@ func (f *farmStatus) fallbackTarget() string {
 }
 
 func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {
-	c := trackedCause{Cause: Cause{Level: LevelLook, Farm: sanitize(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
+	c := trackedCause{Cause: Cause{Level: finding.LevelLook, Farm: human.Printable(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()
 	}
@@ -630,10 +621,10 @@ func describeErrorRatio(share float64, farm string) string {
 	}
 	distance := func(n float64) float64 { return math.Abs(math.Log(n * share)) }
 	n := slices.MinFunc([]float64{2, 3, 5, 10, 20, 50, 100, 200, 500, 1000}, func(a, b float64) int { return cmp.Compare(distance(a), distance(b)) })
-	return "1 in " + formatCount(uint64(n)) + " requests to " + farm + " is failing"
+	return "1 in " + human.Count(uint64(n)) + " requests to " + farm + " is failing"
 }
 
-func shortenName(name string) string { return truncate(name, 48) }
+func shortenName(name string) string { return tabular.Truncate(name, 48) }
 
 // subjectText names the cause's members, or else its farm.
 func (c Cause) subjectText() string {

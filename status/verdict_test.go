@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
 
@@ -81,13 +82,13 @@ func TestVerdict(t *testing.T) {
 			"1 Visitors may be affected: unusually few requests are completing | : 2.0/s, usually 60/s: requests hang, or fewer arrive",
 		},
 		{"a deployment fails on another host", func(s *simCluster) {
-			s.info.Findings = []Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
+			s.info.Findings = []finding.Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
 		}, "1 Visitors are served, but a deployment has failed or is stuck | : a deployment failed on www2"},
 		{"a dead node has left DNS", func(s *simCluster) {
-			s.silent["www2"], s.info.Findings = true, []Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
+			s.silent["www2"], s.info.Findings = true, []finding.Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
 		}, "1 Visitors are served, but www2 is silent | www2: no beats received"},
 		{"agent receives no beats", func(s *simCluster) {
-			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
+			s.info.Findings = []finding.Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 Visitors may be affected: lb receives no beats | : all fell silent"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -128,8 +129,8 @@ func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
 }
 
 func TestLearnedCapacityWarnsOnlyAboutWork(t *testing.T) {
-	for wait, want := range map[time.Duration]Level{
-		time.Millisecond: LevelWell, 200 * time.Millisecond: LevelLook, 5 * time.Second: LevelLook,
+	for wait, want := range map[time.Duration]finding.Level{
+		time.Millisecond: finding.LevelWell, 200 * time.Millisecond: finding.LevelLook, 5 * time.Second: finding.LevelLook,
 	} {
 		s := newSimCluster(1)
 		s.setRates("www1", 72, 0)
@@ -147,14 +148,14 @@ func TestFadingErrorsAreListedOnce(t *testing.T) {
 		s.setTraffic("lb", "web", 60, errors, time.Millisecond)
 		s.advance(3)
 	}
-	if c := s.view().Verdict.Causes; len(c) != 1 || c[0].Level != LevelErrors {
+	if c := s.view().Verdict.Causes; len(c) != 1 || c[0].Level != finding.LevelErrors {
 		t.Errorf("got the causes %+v", c)
 	}
 }
 
 func TestHangingPagesCountByTheirShare(t *testing.T) {
 	s := newSimCluster(3).advance(5)
-	for pages, want := range map[uint32]Level{5: LevelWell, 7: LevelErrors} {
+	for pages, want := range map[uint32]finding.Level{5: finding.LevelWell, 7: finding.LevelErrors} {
 		s.setTraffic("lb", "web", 60, 0, time.Millisecond).Hanging = pages
 		if v := s.view(); v.Verdict.Level != want || !v.ErrorFree.IsZero() {
 			t.Errorf("%d pages: %s, no errors since %v", pages, verdictSummary(v), v.ErrorFree)
@@ -165,7 +166,7 @@ func TestHangingPagesCountByTheirShare(t *testing.T) {
 func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	s := newSimCluster(3).advance(5)
 	s.setTraffic("lb", "web", 60, 30, time.Millisecond)
-	if v := s.view(); v.Verdict.Level != LevelErrors || !v.ErrorFree.IsZero() {
+	if v := s.view(); v.Verdict.Level != finding.LevelErrors || !v.ErrorFree.IsZero() {
 		t.Errorf("before the next sample: got %s, want LevelErrors", verdictSummary(v))
 	}
 	began := s.advance(1).now
@@ -235,9 +236,9 @@ func TestSpareMembers(t *testing.T) {
 
 func TestRemedyDoesNotDependOnWording(t *testing.T) {
 	for _, remedy := range []string{"", "increase the limit", "delete it"} {
-		f := newFinding(Finding{Text: "the disk is full; add space; " + remedy, Remedy: remedy})
-		if f.Remedy != remedy || f.problemText() != "the disk is full; add space" {
-			t.Errorf("remedy %q: got %+v with the problem %q", remedy, f, f.problemText())
+		f := sanitizeFinding(finding.Finding{Text: "the disk is full; add space; " + remedy, Remedy: remedy})
+		if f.Remedy != remedy || f.ProblemText() != "the disk is full; add space" {
+			t.Errorf("remedy %q: got %+v with the problem %q", remedy, f, f.ProblemText())
 		}
 	}
 }
@@ -247,14 +248,14 @@ func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
 	s.setTraffic("lb", "web", 100, 2, time.Millisecond)
 	s.advance(5).setTraffic("lb", "web", 100, 0.5, time.Millisecond)
 	v := s.advance(5).view().Verdict
-	if v.Level != LevelErrors || !strings.Contains(v.Text, "failing") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
+	if v.Level != finding.LevelErrors || !strings.Contains(v.Text, "failing") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v)
 	}
 }
 
 func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
 	ongoing := trackedCause{
-		Cause:    Cause{Level: LevelLook, Farm: "web", Members: []string{"www3"}, What: "returns 500"},
+		Cause:    Cause{Level: finding.LevelLook, Farm: "web", Members: []string{"www3"}, What: "returns 500"},
 		causeKey: causeKey{causeFailingMembers, "web"},
 	}
 	ended := ongoing
@@ -269,7 +270,7 @@ func TestFewSlowRequestsOnAQuietSiteAreNoWarning(t *testing.T) {
 	s := newSimCluster(3)
 	s.setTraffic("lb", "web", 10, 0, 50*time.Millisecond)
 	s.advance(150).setTraffic("lb", "web", 10, 0, 50*time.Millisecond).Waits[node.WaitBucket(time.Second)] = 3
-	if v := s.advance(2).view().Verdict; v.Level != LevelWell {
+	if v := s.advance(2).view().Verdict; v.Level != finding.LevelWell {
 		t.Errorf("3 slow requests: got %+v", v)
 	}
 	s.node("lb").Traffic[0].Waits[node.WaitBucket(time.Second)] = 10

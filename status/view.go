@@ -5,21 +5,23 @@ import (
 	"strconv"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // View is the data of the status page. Durations are in seconds, memory is in bytes, and shares
 // range from 0 to 1.
 type View struct {
-	Cluster  string    `json:"cluster"`
-	Note     string    `json:"note,omitempty"`
-	Agent    Agent     `json:"agent"`
-	Viewer   string    `json:"viewer"`
-	Now      time.Time `json:"now"`
-	Snapshot float64   `json:"snapshot_age_seconds"` // age of the underlying snapshot
-	Warnings []string  `json:"warnings"`
-	Findings []Finding `json:"findings"`
-	Keys     *KeyView  `json:"keys,omitempty"` // nil if no node has keys
+	Cluster  string            `json:"cluster"`
+	Note     string            `json:"note,omitempty"`
+	Agent    Agent             `json:"agent"`
+	Viewer   string            `json:"viewer"`
+	Now      time.Time         `json:"now"`
+	Snapshot float64           `json:"snapshot_age_seconds"` // age of the underlying snapshot
+	Warnings []string          `json:"warnings"`
+	Findings []finding.Finding `json:"findings"`
+	Keys     *KeyView          `json:"keys,omitempty"` // nil if no node has keys
 
 	Faults []FaultCount `json:"answer_faults,omitempty"` // malformed responses from members
 
@@ -42,15 +44,15 @@ type View struct {
 	Omitted   int         `json:"rows_omitted"` // rows beyond MaxRows
 
 	// Client traffic across all fronts. Rates cover the last ten seconds.
-	Verdict       Verdict       `json:"verdict"`
-	History       []Level       `json:"history"`                   // worst level per Series step
-	ErrorFree     time.Time     `json:"error_free_since,omitzero"` // zero during errors
-	Rate          float64       `json:"requests_per_second"`
-	Errors        float64       `json:"errors_per_second"`
-	Fronts        int           `json:"fronts"`    // nodes with recent client requests
-	AllFarms      []FarmFigures `json:"all_farms"` // sorted by name
-	Outlook       []Finding     `json:"outlook"`   // risks that are not yet problems
-	Events        []Event       `json:"events"`    // newest first
+	Verdict   Verdict           `json:"verdict"`
+	History   []finding.Level   `json:"history"`                   // worst level per Series step
+	ErrorFree time.Time         `json:"error_free_since,omitzero"` // zero during errors
+	Rate      float64           `json:"requests_per_second"`
+	Errors    float64           `json:"errors_per_second"`
+	Fronts    int               `json:"fronts"`    // nodes with recent client requests
+	AllFarms  []FarmFigures     `json:"all_farms"` // sorted by name
+	Outlook   []finding.Finding `json:"outlook"`   // risks that are not yet problems
+	Events    []Event           `json:"events"`    // newest first
 	// Abandoned is the rate of requests whose clients left because a farm hangs. They are not Errors.
 	Abandoned float64 `json:"abandoned_per_second,omitempty"`
 
@@ -117,7 +119,7 @@ const (
 // NewView builds the view of a snapshot at the time now. It has no side effects.
 func NewView(s *node.Snapshot, info Info, now time.Time) View {
 	v := View{
-		Cluster: sanitize(info.Cluster), Note: sanitize(info.Note), Agent: newAgent(info, now), Viewer: sanitize(info.Viewer),
+		Cluster: human.Printable(info.Cluster), Note: human.Printable(info.Note), Agent: newAgent(info, now), Viewer: human.Printable(info.Viewer),
 		Now: now.Round(0), Snapshot: max(0, now.Sub(s.Taken)).Seconds(), Warnings: sanitizeAll(info.Warnings),
 		Findings: newFindings(info, now), Faults: info.Faults, Keys: newKeyUsage(s, info.Keys, now).view(),
 		Requests: info.Requests, Beats: newBeats(info.Beats), HighWater: finiteOrZero(s.HighWater), Nodes: len(s.Nodes),
@@ -156,10 +158,10 @@ func newAgent(info Info, now time.Time) Agent {
 		up = 0 // start time unknown
 	}
 	return Agent{
-		Name: sanitize(info.Name), ID: info.ID.String(), State: agentState(info.State),
-		Version: sanitize(info.Version), Build: sanitize(info.Build),
+		Name: human.Printable(info.Name), ID: info.ID.String(), State: agentState(info.State),
+		Version: human.Printable(info.Version), Build: human.Printable(info.Build),
 		Started: info.Started.Round(0), Uptime: up,
-		ConfigPath: sanitize(info.ConfigPath), ConfigHash: hexHash(info.ConfigHash),
+		ConfigPath: human.Printable(info.ConfigPath), ConfigHash: hexHash(info.ConfigHash),
 		Unauthenticated: info.Unauthenticated,
 	}
 }
@@ -167,7 +169,7 @@ func newAgent(info Info, now time.Time) Agent {
 func newBeats(b Beats) Beats {
 	rejected := make([]Count, 0, len(b.Rejected))
 	for _, c := range b.Rejected {
-		rejected = append(rejected, Count{Name: sanitize(c.Name), N: c.N})
+		rejected = append(rejected, Count{Name: human.Printable(c.Name), N: c.N})
 	}
 	b.Rejected = rejected
 	return b
@@ -175,7 +177,7 @@ func newBeats(b Beats) Beats {
 
 func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	rv := RouteView{
-		Name: sanitize(r.Name), Farm: sanitize(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: sanitize(r.WhenEmpty),
+		Name: human.Printable(r.Name), Farm: human.Printable(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: human.Printable(r.WhenEmpty),
 		Requests: r.Requests, Empty: r.Empty, Split: r.Split, AutoAt: r.AutoAt,
 	}
 	if f == nil {

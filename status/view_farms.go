@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // FarmView is the administrative status of a farm. Only farms that have physicals, fallbacks or an
@@ -46,7 +48,7 @@ func needsFarmView(f *node.Farm) bool {
 
 func newFarmView(f *node.Farm, now time.Time) FarmView {
 	v := FarmView{
-		Name: sanitize(f.Name), State: farmState(f), Standing: newStanding(&f.Standing), Forwards: newForwards(f.Forwards),
+		Name: human.Printable(f.Name), State: farmState(f), Standing: newStanding(&f.Standing), Forwards: newForwards(f.Forwards),
 		Members: len(f.Members) + f.Others.Members, Candidates: countCandidates(f),
 	}
 	if v.State != Up {
@@ -65,29 +67,29 @@ func countCandidates(f *node.Farm) int {
 
 func (v FarmView) forwardOffText() string {
 	if v.Forwards == nil {
-		return missingValue
+		return tabular.Missing
 	}
 	return orMissing(v.Forwards.Off)
 }
 
 func (v FarmView) forwardDownText() string {
 	if v.Forwards == nil {
-		return missingValue
+		return tabular.Missing
 	}
 	return orMissing(v.Forwards.Down)
 }
 
-func (v *View) farmTable() textTable {
-	g := textTable{columns: []textColumn{
-		{title: "FARM"},
-		{title: "STATE"},
-		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
-		{title: "FORWARD IF OFF", dropPriority: 3},
-		{title: "FORWARD IF DOWN", dropPriority: 2},
-		{title: "REASON", isSentence: true},
+func (v *View) farmTable() tabular.Table {
+	g := tabular.Table{Columns: []tabular.Column{
+		{Title: "FARM"},
+		{Title: "STATE"},
+		{Title: "CANDIDATES", AlignRight: true, DropPriority: 1},
+		{Title: "FORWARD IF OFF", DropPriority: 3},
+		{Title: "FORWARD IF DOWN", DropPriority: 2},
+		{Title: "REASON", IsSentence: true},
 	}}
 	for _, f := range v.Farms {
-		g.addRow(f.Name, string(f.State), strconv.Itoa(f.Candidates)+" of "+strconv.Itoa(f.Members),
+		g.AddRow(f.Name, string(f.State), strconv.Itoa(f.Candidates)+" of "+strconv.Itoa(f.Members),
 			f.forwardOffText(), f.forwardDownText(), f.Why)
 	}
 	return g

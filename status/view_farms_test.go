@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/tabular"
 )
 
 func forwardTo(to string) node.Forward {
@@ -281,7 +282,7 @@ func TestPhysicalAgeIsStatsAge(t *testing.T) {
 		got[r.Name] = r.ageCell()
 	}
 	want := map[string]string{
-		"balancer": "0.0 s", "www1": "0.5 s", "app01": "2.0 s", "app02": missingValue, "app03": missingValue, "app04": "31 s", "app05": missingValue, "app06": "2 d 2 h", "app07": missingValue,
+		"balancer": "0.0 s", "www1": "0.5 s", "app01": "2.0 s", "app02": tabular.Missing, "app03": tabular.Missing, "app04": "31 s", "app05": tabular.Missing, "app06": "2 d 2 h", "app07": tabular.Missing,
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Row is the status of a node or physical in one farm. A node that serves no farm has a row too.
@@ -128,7 +129,7 @@ type Service struct {
 func (e memberEntry) newRow(now time.Time) Row {
 	m := e.member
 	r := Row{
-		Entry: e.index, Name: sanitize(m.Name), Farm: sanitize(m.Farm), Self: m.Self, Physical: m.Node == nil,
+		Entry: e.index, Name: human.Printable(m.Name), Farm: human.Printable(m.Farm), Self: m.Self, Physical: m.Node == nil,
 		State: e.faults.state(), Why: e.describeFaults(now), Candidate: e.farm.candidates[m], PutLast: e.faults&faultUnreachable != 0,
 		Outstanding: m.Live.Outstanding(), Chosen: e.timesChosen, Share: e.requestShare(), Failed: m.Live.Failed(), Refused: m.Live.Refused(),
 		Latency: m.Live.Latency().Seconds(), Stats: newStats(m, now),
@@ -141,7 +142,7 @@ func (e memberEntry) newRow(now time.Time) Row {
 	}
 	r.Demoted, r.Avoided = !m.Demoted.IsZero(), m.Other.Avoided
 	if m.Node == nil {
-		r.ID, r.Address = memberID(m), sanitize(cmp.Or(m.Replica().Addr, m.HostPort()))
+		r.ID, r.Address = memberID(m), human.Printable(cmp.Or(m.Replica().Addr, m.HostPort()))
 		if m.URL.Scheme == "https" {
 			r.Address = "https://" + r.Address
 		}
@@ -172,12 +173,12 @@ func memberID(m *node.Member) string {
 
 func (r *Row) fillNode(n *node.Node, age time.Duration) {
 	r.ID = n.ID.String()
-	r.Zone = sanitize(n.Zone)
+	r.Zone = human.Printable(n.Zone)
 	r.Address = formatNodeAddress(n.Addr, n.TLS)
 	r.Direct = n.Direct
 	r.Untrusted = n.Untrusted
 	r.Labels = newLabels(n.Labels)
-	r.Version = sanitize(n.Release)
+	r.Version = human.Printable(n.Release)
 	r.Host = newHost(n, age)
 }
 
@@ -198,7 +199,7 @@ func newLabels(list []node.Label) map[string]string {
 	}
 	labels := make(map[string]string, len(list))
 	for _, l := range list {
-		labels[sanitize(l.Key)] = sanitize(l.Value)
+		labels[human.Printable(l.Key)] = human.Printable(l.Value)
 	}
 	return labels
 }
@@ -241,7 +242,7 @@ func formatNodeAddress(a netip.AddrPort, tls bool) string {
 	case !a.IsValid():
 		return ""
 	case tls:
-		return "https://" + sanitize(a.String())
+		return "https://" + human.Printable(a.String())
 	}
-	return sanitize(a.String())
+	return human.Printable(a.String())
 }

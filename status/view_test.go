@@ -15,6 +15,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/tabular"
 )
 
 func TestMemberState(t *testing.T) {
@@ -154,8 +155,8 @@ func TestRouteRequestsPerBeat(t *testing.T) {
 		{"stronger warning when random would do better", Route{Name: "/", Farm: "much", Sorts: true}, "20.5", "herd much", true},
 		{"no warning for a chain that does not sort", Route{Name: "/", Farm: "much"}, "20.5", "", false},
 		{"no warning with a single member", Route{Name: "/", Farm: "one", Sorts: true}, "99.0", "", false},
-		{"no value for a farm without nodes", Route{Farm: "reports", Sorts: true}, missingValue, "", false},
-		{"no value for an unknown farm", Route{Farm: "nobody", Sorts: true}, missingValue, "", false},
+		{"no value for a farm without nodes", Route{Farm: "reports", Sorts: true}, tabular.Missing, "", false},
+		{"no value for an unknown farm", Route{Farm: "nobody", Sorts: true}, tabular.Missing, "", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 // FarmFigures holds a farm's client traffic across all fronts, and its spare capacity. Rates and
@@ -43,13 +44,12 @@ type Failure struct {
 	Text string    `json:"text"`
 }
 
-
 // fillView adds the rows, traffic, verdict and events to v, whose Routes must be set already.
 func (cs *clusterStatus) fillView(v *View) {
 	history := cs.history
 	v.Verdict = cs.verdict(cs.causes())
 	v.Findings = cs.removeSymptoms(v.Findings)
-	v.History = mapPoints(history.clusterPoints, func(p historyPoint) Level { return Level(p.worstLevel) })
+	v.History = mapPoints(history.clusterPoints, func(p historyPoint) finding.Level { return finding.Level(p.worstLevel) })
 	v.Rate = cs.requestRate
 	v.Errors = cs.errorRate
 	v.Fronts = cs.activeFronts
@@ -73,7 +73,7 @@ func (cs *clusterStatus) fillView(v *View) {
 
 func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	out := FarmFigures{
-		Name: sanitize(f.name), Label: labelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
+		Name: human.Printable(f.name), Label: labelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
 		P50: f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
 		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
 		Series: Series{
@@ -115,21 +115,21 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 }
 
 // riskFindings returns the findings for View.Outlook: risks that are not yet problems.
-func (cs *clusterStatus) riskFindings() []Finding {
-	out := []Finding{}
-	add := func(kind *finding.Kind, level Level, problem, remedy string) {
+func (cs *clusterStatus) riskFindings() []finding.Finding {
+	out := []finding.Finding{}
+	add := func(kind *finding.Kind, level finding.Level, problem, remedy string) {
 		if len(out) < maxFindings {
-			out = append(out, Finding{Kind: kind.Name, Level: level, Text: sanitize(problem + "; " + remedy), Remedy: remedy})
+			out = append(out, finding.Finding{Kind: kind.Name, Level: level, Text: human.Printable(problem + "; " + remedy), Remedy: remedy})
 		}
 	}
 	for _, f := range cs.farms {
 		switch hang, _ := cs.describeHang(f); {
 		case f.availableMembers == 1 && f.memberCount() > 1:
-			add(finding.Spare, LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
+			add(finding.Spare, finding.LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
 		case hang != "", f.diagnosis.code == diagnosisShared: // more members would not help
 		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
-			add(finding.Spare, LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
+			add(finding.Spare, finding.LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
 				f.name, formatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
@@ -149,5 +149,5 @@ func (f FarmFigures) spareCapacityText() string {
 	case *f.Spare == 0:
 		return "No spare member"
 	}
-	return pluralize(*f.Spare, "spare member")
+	return human.Plural(*f.Spare, "spare member")
 }

@@ -21,7 +21,7 @@ var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users", "forw
 
 // checkAccess analyzes the routes with the proxy's own router, so they must be free of errors.
 func (p *parser) checkAccess() {
-	if len(p.Mistakes()) > 0 {
+	if len(p.Errors()) > 0 {
 		return
 	}
 	for i, r := range p.cfg.Route {
@@ -150,7 +150,7 @@ func (p *parser) warnWithRemedy(line int, problem, remedy string) {
 // warnAccess adds a warning that a running agent also reports as a finding.
 func (p *parser) warnAccess(line int, problem, remedy string) {
 	p.warnWithRemedy(line, problem, remedy)
-	text := Mistake(p.At(line, "%s: %s", []any{problem, remedy})).String()
+	text := p.At(line, "%s: %s", []any{problem, remedy}).String()
 	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, AccessWarning{text, remedy})
 }
 

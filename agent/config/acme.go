@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
 )
 

@@ -32,7 +32,7 @@ func AddressesOf(path string) (Addresses, error) {
 	p, s := parseOneTable(path, text, Env{LookupEnv: os.LookupEnv}, "addresses")
 	p.cfg = &Config{}
 	p.readAddresses(s)
-	return p.cfg.Addresses, append(collectErrors(p.Findings), p.otherFileErrors...).orNil()
+	return p.cfg.Addresses, append(collectErrors(p.Diagnostics), p.otherFileErrors...).OrNil()
 }
 
 // readAddresses reads [addresses] and hides the shared addresses from the interface list, so that

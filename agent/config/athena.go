@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 	"backhand/candidacy"
 )
 

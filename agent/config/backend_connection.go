@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -123,7 +124,7 @@ func (p *parser) readClientCertificate(s *section) *Certificate {
 		return nil
 	case !certOK, s.Has("client_key") && !keyOK:
 		return nil
-	case !keyOK && !bytes.Contains(node.PlainText(cert), []byte("PRIVATE KEY")):
+	case !keyOK && !bytes.Contains(human.Decode(cert), []byte("PRIVATE KEY")):
 		p.reportUnusable(s, "client_cert", certFile, "%s %q has no private key: set client_key = %s",
 			setting, certFile, keyExample)
 		return nil

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Certificate is a certificate and its key, loaded together with the configuration.
@@ -42,7 +42,7 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate, lin
 	for _, c := range all {
 		certFile, cert := p.readCertificateFile(c, "cert", "/etc/backhand/www.pem")
 		keyFile, key := certFile, cert // one file may hold both, as with HAProxy
-		if c.Get("key") != nil || (cert != nil && !bytes.Contains(node.PlainText(cert), []byte("PRIVATE KEY"))) {
+		if c.Get("key") != nil || (cert != nil && !bytes.Contains(human.Decode(cert), []byte("PRIVATE KEY"))) {
 			keyFile, key = p.readCertificateFile(c, "key", "/etc/backhand/www.key")
 		}
 		c.ReportUnknownKeys()

@@ -104,7 +104,7 @@ func (p *parser) warnUncoveredSites(listenTables []*section) {
 				"terminates TLS for it, add that to proxy.trusted_proxies"
 			warned[r.Host[0]] = true
 			p.Warnf(line, text, r.Host[0])
-			p.cfg.uncoveredHosts[Mistake(p.At(line, text, []any{r.Host[0]})).String()] = r.Host
+			p.cfg.uncoveredHosts[p.At(line, text, []any{r.Host[0]}).String()] = r.Host
 		}
 	}
 }

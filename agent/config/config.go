@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"slices"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 )
 

@@ -17,6 +17,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
 )
 
@@ -52,7 +53,7 @@ func parseErrors(t *testing.T, text string, env Env, opts ...Option) []string {
 	if err == nil {
 		return nil
 	}
-	var errs *Errors
+	var errs *document.Errors
 	if !errors.As(err, &errs) {
 		t.Fatalf("the error is a %T, want *Errors", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
 	"backhand/proxy"
 	"backhand/proxy/h1"
@@ -76,7 +77,7 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 			wire.MaxKeyFile)
 	}
 	var keys [][]byte
-	var errs Errors
+	var errs document.Errors
 	n := 0
 	for line := range strings.Lines(string(text)) {
 		n++
@@ -96,12 +97,12 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 			keys = append(keys, []byte(key))
 			continue
 		}
-		errs = append(errs, Mistake{File: file, Line: n, Message: problem})
+		errs = append(errs, document.Diagnostic{File: file, Line: n, Message: problem})
 		if len(errs) == maxCookieKeyErrors {
 			break
 		}
 	}
-	if err := errs.orNil(); err != nil {
+	if err := errs.OrNil(); err != nil {
 		return nil, err
 	}
 	if keys == nil {
@@ -127,7 +128,7 @@ func cookieKeyProblem(key string) string {
 }
 
 // ReadCookie returns a Cookie that signs and verifies with the keys in file. Invalid lines yield
-// *[Errors]. Other errors mean that the file is unreadable, has unsafe permissions or has no key.
+// *[document.Errors]. Other errors mean that the file is unreadable, has unsafe permissions or has no key.
 func ReadCookie(file string) (*Cookie, error) {
 	text, err := cookieKeyFile.read(file)
 	if err != nil {

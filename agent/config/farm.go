@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Farm configures a backend pool and lists its servers that run no agent.
@@ -125,12 +125,12 @@ func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
 	case d < minExpectUpdate:
 		p.Errorf(s.LineOf("expect_update"),
 			`%s is %s: use a duration from %s to %s, or "0s" to disable it`, s.FullKey("expect_update"),
-			document.FormatDuration(d), document.FormatDuration(minExpectUpdate), document.FormatDuration(maxExpectUpdate))
+			human.FormatDuration(d), human.FormatDuration(minExpectUpdate), human.FormatDuration(maxExpectUpdate))
 	case d < 3*typicalPushInterval:
 		p.Warnf(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
 			"is out of service after one or two late pushes: "+
-			"use at least three times the push interval", s.FullKey("expect_update"), document.FormatDuration(d),
-			document.FormatDuration(typicalPushInterval))
+			"use at least three times the push interval", s.FullKey("expect_update"), human.FormatDuration(d),
+			human.FormatDuration(typicalPushInterval))
 	}
 	return d
 }

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 // settingNames returns the full names of all settings, such as "route.host".
 func settingNames() map[string]string {
 	const tables = "[[serve]]\n[[farm]]\n[[farm.member]]\n[[route]]\n[[listen]]\n[[mirror]]\n"
 	top := document.Read("f", []byte(tables), nil)
-	p := &parser{Findings: top.Findings, env: hostEnv(), registry: candidacy.Builtin(), cfg: &Config{}}
+	p := &parser{Diagnostics: top.Diagnostics, env: hostEnv(), registry: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
 	return p.Asked
 }

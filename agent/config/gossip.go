@@ -1,12 +1,12 @@
 package config
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 )
 
@@ -264,13 +264,9 @@ func (p *parser) warnUnacceptedPeers() {
 	if missing == nil {
 		return
 	}
-	more := ""
-	if n := len(missing) - 1; n > 0 {
-		more = fmt.Sprintf(" and %d more", n)
-	}
 	p.Warnf(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
 		"so beats from there would be dropped: add that network to gossip.accept",
-		g.Peers[missing[0]], more)
+		g.Peers[missing[0]], human.AndMore(len(missing)-1))
 }
 
 // acceptsFamily reports whether gossip.accept has a network of a's IP family.

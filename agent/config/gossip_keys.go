@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
 )
 
@@ -19,7 +20,7 @@ func (c *Config) Keyring() (*wire.Keyring, error) {
 	return wire.NewKeyring(c.Cluster, g.Keys, g.KeyMode)
 }
 
-// ReadKeys reads a gossip key file. Invalid lines yield *[Errors]. Other errors mean that the file
+// ReadKeys reads a gossip key file. Invalid lines yield *[document.Errors]. Other errors mean that the file
 // is unreadable, has unsafe permissions or has no key ([wire.ErrNoKey]).
 func ReadKeys(file string) ([]wire.Key, error) {
 	text, err := gossipKeyFile.read(file)
@@ -39,9 +40,9 @@ func parseKeys(file string, text []byte) ([]wire.Key, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	var out Errors
+	var out document.Errors
 	for _, err := range joined.Unwrap() {
-		m := Mistake{File: file, Line: 1, Message: err.Error()}
+		m := document.Diagnostic{File: file, Line: 1, Message: err.Error()}
 		if e, ok := errors.AsType[*wire.LineError](err); ok {
 			m.Line, m.Message = e.Line, e.Err.Error()
 		}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/internal/spelling"
+	"backhand/gossip/text/spelling"
 )
 
 const exampleInclude = `"/etc/backhand/conf.d/*.toml"`

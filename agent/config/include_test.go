@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 const includingFile = "cluster = 'web'\ninclude = ['conf.d/*.toml']\n"
@@ -194,7 +195,7 @@ func TestUnreadableIncludeFailsEvenIfLenient(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := Load(main, candidacy.Builtin(), Elsewhere())
-		if list, ok := errors.AsType[*Errors](err); !ok || len(*list) != 1 || !strings.HasPrefix(err.Error(), main+":2: include: ") {
+		if list, ok := errors.AsType[*document.Errors](err); !ok || len(*list) != 1 || !strings.HasPrefix(err.Error(), main+":2: include: ") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -283,7 +284,7 @@ func FuzzInclude(f *testing.F) {
 	f.Fuzz(func(t *testing.T, main, a, b string) {
 		all := files{"main.toml": includingFile + main, "conf.d/a.toml": a, "conf.d/b.toml": b}
 		if _, err := all.parse(); err != nil {
-			for _, m := range *err.(*Errors) {
+			for _, m := range *err.(*document.Errors) {
 				text, known := all[m.File]
 				if !known || m.Line < 1 || m.Line > 1+strings.Count(text, "\n")+strings.Count(text, "\r") {
 					t.Errorf("no such position: %v", m)

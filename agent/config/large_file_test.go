@@ -11,6 +11,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 )
 
@@ -56,7 +57,7 @@ func TestLoadingAllocatesLinearly(t *testing.T) {
 
 func TestErrorAtEndOfLongListHasItsLine(t *testing.T) {
 	_, err := parseOnHost(t, "[[route]]\nanswer = 404\nhost = [\n"+repeatNumbered(1500, "'h@.test',\n")+"'a/b']\n#"+strings.Repeat("-", 1<<20))
-	if errs, ok := errors.AsType[*Errors](err); !ok || len(*errs) != 1 || (*errs)[0].Line != 1505 {
+	if errs, ok := errors.AsType[*document.Errors](err); !ok || len(*errs) != 1 || (*errs)[0].Line != 1505 {
 		t.Errorf("got %v, want one error in line 1505", err)
 	}
 }

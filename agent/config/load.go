@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
-	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 )
 
@@ -31,7 +31,7 @@ func ForAnnounce() Option { return func(p *parser) { p.announceOnly = true } }
 func WithAdvice() Option { return func(p *parser) { p.withAdvice = true } }
 
 // Load reads a configuration file and the files that it includes, and validates them against this
-// host. It returns all validation errors as *[Errors]; any other error means that the file at path
+// host. It returns all validation errors as *[document.Errors]; any other error means that the file at path
 // could not be read.
 func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	text, err := readConfigFile(path)
@@ -51,26 +51,26 @@ func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error)
 }
 
 // Parse parses and validates text. name is used in messages, and relative include patterns start at
-// its directory. Included files are read through env. The error is always *[Errors].
+// its directory. Included files are read through env. The error is always *[document.Errors].
 func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	if len(text) > MaxFileSize {
-		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
+		return nil, &document.Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
 			"too large: the maximum is %d MiB", MaxFileSize>>20)}}
 	}
 	top := document.Read(name, text, env.LookupEnv)
 	top.Instead = foreignSettingHint
-	p := &parser{Findings: top.Findings, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
+	p := &parser{Diagnostics: top.Diagnostics, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
 	p.file, p.fileSize = name, len(text)
 	p.networkFiles, p.userFiles = map[string]networkFile{}, map[string]bool{}
 	for _, o := range opts {
 		o(p)
 	}
 	p.parse(top)
-	if err := append(collectErrors(p.Findings), p.otherFileErrors...).orNil(); err != nil {
+	if err := append(collectErrors(p.Diagnostics), p.otherFileErrors...).OrNil(); err != nil {
 		return nil, err
 	}
 	for _, w := range p.Warnings() {
-		p.cfg.Warnings = append(p.cfg.Warnings, Mistake(w).String())
+		p.cfg.Warnings = append(p.cfg.Warnings, w.String())
 	}
 	p.cfg.redact = newRedactor(p.Variables)
 	return p.cfg, nil
@@ -87,8 +87,8 @@ type section = document.Section
 
 // parser holds the state for parsing one configuration.
 type parser struct {
-	*document.Findings
-	otherFileErrors []Mistake // errors in referenced files, in the order found
+	*document.Diagnostics
+	otherFileErrors []document.Diagnostic // errors in referenced files, in the order found
 
 	file     string // name of the main file
 	fileSize int
@@ -266,14 +266,14 @@ func (p *parser) addWarnings() {
 	}
 }
 
-// CheckSyntax returns the TOML syntax errors in text, with suggested fixes, as *[Errors], or nil.
+// CheckSyntax returns the TOML syntax errors in text, with suggested fixes, as *[document.Errors], or nil.
 func CheckSyntax(name string, text []byte) error {
-	return collectErrors(document.Read(name, text, nil).Findings).orNil()
+	return collectErrors(document.Read(name, text, nil).Diagnostics).OrNil()
 }
 
-func collectErrors(f *document.Findings) (all Errors) {
-	for _, m := range f.Mistakes() {
-		all = append(all, Mistake(m))
+func collectErrors(f *document.Diagnostics) (all document.Errors) {
+	for _, m := range f.Errors() {
+		all = append(all, m)
 	}
 	return all
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/text/document"
 )
 
 func TestMultiLineListElements(t *testing.T) {
@@ -69,7 +69,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		last := 0
-		for _, m := range *err.(*Errors) {
+		for _, m := range *err.(*document.Errors) {
 			if m.Line < 1 || m.Line > lines || m.Line < last || m.Message == "" || strings.ContainsAny(m.Message, "\r\n") {
 				t.Errorf("malformed or misplaced error %q on line %d of %d, after one on line %d", m.Message, m.Line, lines, last)
 			}

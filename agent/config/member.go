@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 	"backhand/gossip/node"
 )
 

@@ -5,13 +5,15 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/document"
 )
 
 // Absent is a configured resource that this host lacks, perhaps temporarily: an unassigned address,
 // or an unreadable certificate, secret or CA file. The feature that needs it stays disabled.
 type Absent struct {
-	Mistake        // the error that 'backhand check' reports
-	What    string `json:"What"` // the setting and its value; stable while the configuration is unchanged
+	document.Diagnostic        // the error that 'backhand check' reports
+	What                string `json:"What"` // the setting and its value; stable while the configuration is unchanged
 	// Listen is the address of the listener that needs the resource, or "" if none or unknown.
 	Listen string `json:"Listen"`
 	// Certificate reports whether the resource is a certificate.
@@ -36,7 +38,7 @@ func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 		return
 	}
 	p.Warnf(line, format, args...)
-	a.Mistake = Mistake(p.At(line, format, args))
+	a.Diagnostic = document.Diagnostic(p.At(line, format, args))
 	p.cfg.Absent = append(p.cfg.Absent, a)
 }
 

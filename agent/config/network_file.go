@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/config/internal/document"
-	"backhand/gossip/node"
+	"backhand/gossip/text/document"
+	"backhand/gossip/text/human"
 )
 
 // networkFile is the result of reading a file of networks.
@@ -86,7 +86,7 @@ func (p *parser) readNetworkFile(key string, entry document.Item) networkFile {
 		return f
 	}
 	content, err := p.env.ReadFile(name)
-	text := string(node.PlainText(content))
+	text := string(human.Decode(content))
 	switch {
 	case err != nil:
 		f.err = err

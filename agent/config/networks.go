@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 )
 
 // parseNetwork parses a CIDR network, or an IP address as a single-address network.

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 )
 
 // parseOneTable opens a single table, for commands that must work despite errors elsewhere. It
@@ -21,27 +21,27 @@ import (
 func parseOneTable(name string, text []byte, env Env, table string) (*parser, *section) {
 	env.ReadFile, env.ReadDir = readFile, os.ReadDir
 	top := document.Read(name, text, env.LookupEnv)
-	p := &parser{Findings: top.Findings, env: env}
-	if top.Has(table) || !top.Has("include") || len(p.Mistakes()) > 0 {
+	p := &parser{Diagnostics: top.Diagnostics, env: env}
+	if top.Has(table) || !top.Has("include") || len(p.Errors()) > 0 {
 		return p, top.Section(table)
 	}
-	search := &parser{Findings: top.Findings, env: env, file: name, fileSize: len(text)}
+	search := &parser{Diagnostics: top.Diagnostics, env: env, file: name, fileSize: len(text)}
 	for file, text := range search.includedFiles(top) {
 		// A table with a syntax error is missing from the result.
 		other := document.Read(file, text, env.LookupEnv)
 		if other.Has(table) || (other.Broken && bytes.Contains(text, []byte("["+table+"]"))) {
-			p.Findings = other.Findings
+			p.Diagnostics = other.Diagnostics
 			return p, other.Section(table)
 		}
 	}
-	p.Findings, p.otherFileErrors = document.Read(name, nil, nil).Findings, collectErrors(search.Findings)
+	p.Diagnostics, p.otherFileErrors = document.Read(name, nil, nil).Diagnostics, collectErrors(search.Diagnostics)
 	return p, p.None(table)
 }
 
 // firstError returns the first recorded error, if any, and suggests flag as an alternative.
 func (p *parser) firstError(flag string) error {
-	if all := p.Mistakes(); len(all) > 0 {
-		return fmt.Errorf("%v (use %s without the configuration file)", Mistake(all[0]), flag)
+	if all := p.Errors(); len(all) > 0 {
+		return fmt.Errorf("%v (use %s without the configuration file)", document.Diagnostic(all[0]), flag)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // PEM files get mangled by mail, web pages and cat, so this file parses them leniently.
@@ -32,7 +32,7 @@ const encryptedKeyType = "ENCRYPTED PRIVATE KEY"
 // parsePEMBlocks returns the blocks in data, ignoring surrounding text and line wrapping. damaged
 // is the line of the first truncated or undecodable block, or 0.
 func parsePEMBlocks(data []byte) (blocks []*pem.Block, damaged int) {
-	text := pemComment.ReplaceAllString(string(node.PlainText(data)), "")
+	text := pemComment.ReplaceAllString(string(human.Decode(data)), "")
 	marks := pemBoundary.FindAllStringSubmatchIndex(text, -1)
 	begins := func(i int) bool { return text[marks[i][2]] == 'B' }
 	for i := 0; i < len(marks); i++ {

@@ -4,7 +4,7 @@ import (
 	"path"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // checkProgram reports whether the program that key names can be run. Reading it through the Env
@@ -23,9 +23,9 @@ func (p *parser) checkProgram(s *section, key, program, example string) bool {
 	case err != nil:
 		p.reportUnreadable(s, key, program, err)
 	case perm&0o111 == 0:
-		p.reportUnusable(s, key, program, "%s is not executable: run chmod +x %s", name, node.ShellWord(program))
+		p.reportUnusable(s, key, program, "%s is not executable: run chmod +x %s", name, human.ShellWord(program))
 	case perm&0o002 != 0:
-		p.reportUnusable(s, key, program, "%s can be changed by any user: run chmod o-w %s", name, node.ShellWord(program))
+		p.reportUnusable(s, key, program, "%s can be changed by any user: run chmod o-w %s", name, human.ShellWord(program))
 	default:
 		return true
 	}

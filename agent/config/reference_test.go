@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 // everyTable is a configuration that contains every table, so that parsing it looks up every
@@ -37,7 +37,7 @@ func loadReference(t *testing.T) (rows map[string]referenceRow, defaults map[str
 	t.Helper()
 	top := document.Read("every table", []byte(everyTable), nil)
 	p := &parser{
-		Findings: top.Findings, env: withAnyFile(t, hostEnv("10.58.4.1/24")),
+		Diagnostics: top.Diagnostics, env: withAnyFile(t, hostEnv("10.58.4.1/24")),
 		registry: candidacy.Builtin(), cfg: &Config{},
 	}
 	p.parse(top)

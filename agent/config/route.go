@@ -18,6 +18,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -663,7 +664,7 @@ var ratePattern = regexp.MustCompile(`^(\d{1,9}(?:\.\d\d?)?) *(?:r|reqs?|request
 func parseRate(text string) (proxy.Rate, error) {
 	if m := ratePattern.FindStringSubmatch(strings.ToLower(text)); m != nil {
 		n, _ := strconv.ParseFloat(m[1], 64) // validated by ratePattern
-		if per, err := node.ParseDuration(cmp.Or(m[2], "1") + m[3]); err == nil && n > 0 && per > 0 && per <= 31*24*time.Hour {
+		if per, err := human.ParseDuration(cmp.Or(m[2], "1") + m[3]); err == nil && n > 0 && per > 0 && per <= 31*24*time.Hour {
 			whole := math.Ceil(n)
 			return proxy.Rate{Requests: int(whole), Per: time.Duration(float64(per) * (whole / n))}, nil
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // continueCopies gives a route with a farm the keep_copies of its site, unless it would override a
@@ -22,7 +22,7 @@ func continueCopies(tables []*section) {
 		}
 	}
 	withoutCopies := slices.DeleteFunc(slices.Clone(tables), func(s *section) bool {
-		keep, _ := node.ParseDuration(peekString(s, "keep_copies")) // readRules reports an error
+		keep, _ := human.ParseDuration(peekString(s, "keep_copies")) // readRules reports an error
 		return !s.Has("keep_copies") || keep > 0
 	})
 	// A site's route comes before the routes that continue it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"backhand/candidacy"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -179,7 +179,7 @@ func (p *parser) peekSetting(s *section, key string) string {
 		}
 		return describeSteps(steps)
 	}
-	if d, err := node.ParseDuration(peekString(s, key)); err == nil {
+	if d, err := human.ParseDuration(peekString(s, key)); err == nil {
 		return d.String()
 	}
 	if v := s.Get(key); v != nil {

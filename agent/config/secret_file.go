@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"backhand/agent/config/internal/document"
-	"backhand/gossip/node"
+	"backhand/gossip/text/document"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 )
 
@@ -26,7 +26,7 @@ type secretKind struct {
 }
 
 // readSecretSetting passes the secret file that key names to parse, and returns its path, or "" if
-// the key is unset or a problem was recorded. An *[Errors] from parse refers to lines of that file.
+// the key is unset or a problem was recorded. An *[document.Errors] from parse refers to lines of that file.
 // A value that is not a path is never shown, because it may be the secret itself.
 func (p *parser) readSecretSetting(s *section, key string, kind secretKind, parse func(file string, text []byte) error) string {
 	file, ok := s.String(key, strconv.Quote(kind.examplePath))
@@ -54,7 +54,7 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 	}
 	text = decodeSecretText(text)
 	for _, err := range []error{kind.checkMode(file, perm), parse(file, text)} {
-		if errs, isList := errors.AsType[*Errors](err); isList {
+		if errs, isList := errors.AsType[*document.Errors](err); isList {
 			p.otherFileErrors = append(p.otherFileErrors, *errs...)
 		} else if err != nil {
 			p.Errorf(line, "%s: %v", name, err)
@@ -79,7 +79,7 @@ func decodeSecretText(text []byte) []byte {
 	if len(text) > wire.MaxKeyFile {
 		return text
 	}
-	return node.PlainText(text)
+	return human.Decode(text)
 }
 
 var assignmentPattern = regexp.MustCompile(`^[A-Za-z_]+=[^=]`)

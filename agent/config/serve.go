@@ -152,7 +152,7 @@ func (p *parser) checkProxyLoops() {
 // warnAnnouncedOrigins warns if an announcing host has several web servers. One of them then gets
 // the requests of all farms, and its 200 in place of an authentication service admits every client.
 func (p *parser) warnAnnouncedOrigins() {
-	if !p.announceOnly || len(p.Mistakes()) > 0 {
+	if !p.announceOnly || len(p.Errors()) > 0 {
 		return
 	}
 	all, address := p.cfg.Serve, p.cfg.Node.Address

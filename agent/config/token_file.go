@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 )
 
 // Token authorizes a client for parts of the Athena API, in addition to the address allowlist. Only
@@ -37,13 +37,13 @@ func (a *Athena) Opened(part string) bool {
 }
 
 // parseTokens parses a token file, with a name, a token and API parts on each line. Invalid lines
-// yield *[Errors], which never quote the line, because any word could be the token.
+// yield *[document.Errors], which never quote the line, because any word could be the token.
 func parseTokens(file string, text []byte) ([]Token, error) {
 	if len(text) > maxTokenFileSize {
 		return nil, fmt.Errorf("%s is too large: the maximum is %d bytes", file, maxTokenFileSize)
 	}
 	var all []Token
-	var errs Errors
+	var errs document.Errors
 	lines := map[[sha256.Size]byte]int{} // line number by token hash
 	number := 0
 	for line := range strings.Lines(string(text)) {
@@ -62,13 +62,13 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 		}
 		if problem != "" {
 			if len(errs) < document.MaxErrors {
-				errs = append(errs, Mistake{File: file, Line: number, Message: problem})
+				errs = append(errs, document.Diagnostic{File: file, Line: number, Message: problem})
 			}
 			continue
 		}
 		all, lines[t.Hash] = append(all, t), number
 	}
-	if err := errs.orNil(); err != nil {
+	if err := errs.OrNil(); err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/config/internal/document"
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip"
+	"backhand/gossip/pace"
 )
 
 const pollInterval = 20 * time.Millisecond
@@ -91,7 +91,7 @@ func (c *cluster) waitForDiscovery(ctx context.Context) {
 		farm := s.Farm(farmName)
 		return len(s.Nodes) != len(hosts) || farm == nil || len(farm.Candidates) != servers
 	}
-	for slices.ContainsFunc(hosts, lacksPeers) && component.Sleep(ctx, pollInterval) {
+	for slices.ContainsFunc(hosts, lacksPeers) && pace.Sleep(ctx, pollInterval) {
 	}
 	c.load.numFronts.Store(int32(fronts))
 }

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -89,7 +89,7 @@ func (l *loadGenerator) runCrawler(ctx context.Context) {
 	for range crawlerConns {
 		wg.Go(func() {
 			// The pause bounds the request rate if searches fail at once.
-			for component.Sleep(ctx, searchTime) {
+			for pace.Sleep(ctx, searchTime) {
 				network := byte(firstCrawlerNet + rand.N(255-firstCrawlerNet))
 				crawler := newClient(net.IPv4(127, network, byte(rand.N(256)), byte(1+rand.N(254))))
 				l.record(l.fetchPage(crawler, int(network), fmt.Sprint(searchPath, "?q=", rand.Uint32())))

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -61,7 +61,7 @@ func (c *cluster) printf(format string, args ...any) {
 // reportTraffic waits for a period and prints its responses per member. It returns false if ctx is
 // done first.
 func (c *cluster) reportTraffic(ctx context.Context, period time.Duration) bool {
-	if !component.Sleep(ctx, period) {
+	if !pace.Sleep(ctx, period) {
 		return false
 	}
 	if c.opt.Rate > 0 {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/sampler"
 )
 
@@ -93,7 +93,7 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == searchPath {
 		work = searchTime
 	}
-	if !component.Sleep(r.Context(), work*time.Duration(t.slowdown())) {
+	if !pace.Sleep(r.Context(), work*time.Duration(t.slowdown())) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

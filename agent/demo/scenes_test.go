@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -97,7 +98,7 @@ func TestFrontScenes(t *testing.T) {
 				all.countAt(crashingHost) == 0 && all.countFailed() == 0
 		},
 		func(all results) bool {
-			isReported := func(f status.Finding) bool { return strings.Contains(f.Text, "heard only by unicast") }
+			isReported := func(f finding.Finding) bool { return strings.Contains(f.Text, "heard only by unicast") }
 			return slices.ContainsFunc(c.hosts[0].agent.View().Findings, isReported) &&
 				all.countAt("www1") > 0 && all.countFailed() == 0
 		},

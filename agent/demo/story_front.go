@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -70,7 +70,7 @@ func (c *cluster) frontStory() story {
 func (c *cluster) reportSilence(ctx context.Context, h *host) {
 	front, start := c.hosts[0], time.Now()
 	isSilent := func(n *node.Node) bool { return n.Name == h.name && n.IsSilent(time.Now()) }
-	for component.Sleep(ctx, pollInterval) {
+	for pace.Sleep(ctx, pollInterval) {
 		if slices.ContainsFunc(front.agent.Snapshot().Nodes, isSilent) {
 			c.printf("   After %v without its heartbeats, %s counts %s as silent.",
 				time.Since(start).Round(100*time.Millisecond), front.name, h.name)

@@ -1,14 +1,15 @@
 package farm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const maxNamesInError = 32
@@ -22,13 +23,7 @@ type UnknownError struct {
 
 // Error returns a message that lists the first configured names.
 func (e *UnknownError) Error() string {
-	known := "none"
-	switch more := len(e.Known) - maxNamesInError; {
-	case more > 0:
-		known = fmt.Sprintf("%s and %d more", strings.Join(e.Known[:maxNamesInError], ", "), more)
-	case len(e.Known) > 0:
-		known = strings.Join(e.Known, ", ")
-	}
+	known := cmp.Or(human.List(e.Known, maxNamesInError), "none")
 	return fmt.Sprintf("unknown %s %.64q: the configuration file lists %s", e.What, e.Name, known)
 }
 

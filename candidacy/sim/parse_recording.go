@@ -10,23 +10,24 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/document"
+	"backhand/gossip/text/human"
 )
 
 // readRecording calls each for every line of numbers in the file that key names. It skips blank
 // lines, # comments and a header line. It reports whether there was no error.
-func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each func(v []float64) error) bool {
-	name := t.stringValue(key)
+func (p *parser) readRecording(t *document.Section, key string, maxColumns int, each func(v []float64) error) bool {
+	name := readString(t, key)
 	if name == "" {
-		t.keyErrorf(key, "want a file name")
+		errorf(t, key, "is missing: name a file")
 		return false
 	}
 	text, err := p.open(name)
 	if err != nil {
-		t.keyErrorf(key, "%v", err)
+		errorf(t, key, "cannot be read: %v", err)
 		return false
 	}
-	lines := bufio.NewScanner(bytes.NewReader(node.PlainText(text)))
+	lines := bufio.NewScanner(bytes.NewReader(human.Decode(text)))
 	warned := false
 	for n, first := 1, true; lines.Scan(); n++ {
 		line, comment, _ := strings.Cut(lines.Text(), "#")
@@ -50,12 +51,12 @@ func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each fu
 			err = each(v)
 		}
 		if err != nil {
-			t.keyErrorf(key, "%s:%d: %v", name, n, err)
+			errorf(t, key, "is invalid: %s:%d: %v", name, n, err)
 			return false
 		}
 	}
 	if err := lines.Err(); err != nil {
-		t.keyErrorf(key, "%s: %v", name, err)
+		errorf(t, key, "cannot be read: %s: %v", name, err)
 		return false
 	}
 	return true
@@ -97,7 +98,7 @@ func parseNumbers(words []string, maxColumns int) ([]float64, error) {
 }
 
 // readServiceTimes reads one service time in milliseconds per line, and returns seconds.
-func (p *parser) readServiceTimes(t *tomlTable) (times []float64) {
+func (p *parser) readServiceTimes(t *document.Section) (times []float64) {
 	ok := p.readRecording(t, "file", 1, func(v []float64) error {
 		if v[0] == 0 {
 			return fmt.Errorf("service time is 0, want a positive number of milliseconds")
@@ -106,13 +107,13 @@ func (p *parser) readServiceTimes(t *tomlTable) (times []float64) {
 		return nil
 	})
 	if ok && len(times) == 0 {
-		t.keyErrorf("file", "the file contains no service times")
+		errorf(t, "file", "contains no service times")
 	}
 	return times
 }
 
 // readRates reads one step's requests per second from each line.
-func (p *parser) readRates(t *tomlTable) (rates []float64) {
+func (p *parser) readRates(t *document.Section) (rates []float64) {
 	sum := 0.0
 	ok := p.readRecording(t, "rates", 1, func(v []float64) error {
 		rates = append(rates, v[0])
@@ -120,13 +121,13 @@ func (p *parser) readRates(t *tomlTable) (rates []float64) {
 		return nil
 	})
 	if ok && sum == 0 {
-		t.keyErrorf("rates", "the file contains no requests")
+		errorf(t, "rates", "contains no requests")
 	}
 	return rates
 }
 
 // readTrace reads one request per line: seconds since the start and an optional service time in ms.
-func (p *parser) readTrace(t *tomlTable) (trace []Arrival) {
+func (p *parser) readTrace(t *document.Section) (trace []Arrival) {
 	last := 0.0
 	ok := p.readRecording(t, "trace", 2, func(v []float64) error {
 		if v[0] < last {
@@ -144,7 +145,7 @@ func (p *parser) readTrace(t *tomlTable) (trace []Arrival) {
 		return nil
 	})
 	if ok && len(trace) == 0 {
-		t.keyErrorf("trace", "the file contains no requests")
+		errorf(t, "trace", "contains no requests")
 	}
 	return trace
 }

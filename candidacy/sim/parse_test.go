@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/text/document"
 )
 
 func TestParse(t *testing.T) {
@@ -131,9 +133,9 @@ rival = "leastcon"
 [[policy]]
 name = "both"
 `, noFiles)
-	var m *Mistakes
+	var m *document.Errors
 	if !errors.As(err, &m) {
-		t.Fatalf("got %v, want *Mistakes", err)
+		t.Fatalf("got %v, want *document.Errors", err)
 	}
 	want := `bad.toml:3: measure: is 45, want a duration from 1ms to 24h0m0s, quoted and with a unit
 bad.toml:6: members: slots: is four, want an integer from 1 to 100000
@@ -229,8 +231,8 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, recording string) {
 		s, err := Parse("fuzz.toml", text, func(string) ([]byte, error) { return []byte(recording), nil })
 		if err != nil {
-			if !errors.As(err, new(*Mistakes)) || err.Error() == "" {
-				t.Errorf("got error %v, want a non-empty *Mistakes", err)
+			if !errors.As(err, new(*document.Errors)) || err.Error() == "" {
+				t.Errorf("got error %v, want a non-empty *document.Errors", err)
 			}
 			return
 		}

@@ -6,7 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"github.com/xrash/smetrics"
+
+	"backhand/gossip/text/spelling"
 )
 
 // normalizeArgs rewrites the arguments as COMMAND --flag=value... -- ARGUMENT... and validates the
@@ -145,15 +146,15 @@ func (l *commandLine) recordError(format string, args ...any) {
 }
 
 // didYouMean returns " (did you mean NAME?)" for the name most similar to typed, or "" if none is.
-func didYouMean(typed string, names []string) (hint string) {
-	bare := func(s string) string { return strings.ToLower(strings.TrimLeft(s, "-")) }
-	best := 0.85
-	for _, name := range names {
-		if similarity := smetrics.JaroWinkler(bare(typed), bare(name), 0.7, 4); similarity > best {
-			best, hint = similarity, " (did you mean "+name+"?)"
-		}
+func didYouMean(typed string, names []string) string {
+	bare := make([]string, len(names))
+	for i, name := range names {
+		bare[i] = strings.TrimLeft(name, "-")
 	}
-	return hint
+	if i := slices.Index(bare, spelling.Nearest(strings.TrimLeft(typed, "-"), bare)); i >= 0 {
+		return " (did you mean " + names[i] + "?)"
+	}
+	return ""
 }
 
 func noArgs(action cli.ActionFunc) cli.ActionFunc { return withArgs(0, 0, action) }

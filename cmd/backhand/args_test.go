@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 func TestNormalizeArgs(t *testing.T) {
@@ -92,7 +92,7 @@ func TestShellCompletion(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"$(id)", "`id`", "a b", "-x", "a\n", "*", ""} {
-		if node.IsPlainName(name) {
+		if human.IsPlainName(name) {
 			t.Errorf("a shell is offered %q", name)
 		}
 	}

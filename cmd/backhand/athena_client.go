@@ -18,6 +18,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent/config"
+	"backhand/gossip/text/human"
 	"backhand/status/athena"
 )
 
@@ -65,7 +66,7 @@ func athenaClientFromFlags(c *cli.Context) (*athenaClient, error) {
 	timeout := c.Duration("timeout")
 	if timeout < minAthenaTimeout || timeout > maxAthenaTimeout {
 		return nil, usagef("%s: --timeout is %v, want a duration from 100ms to 5m",
-			c.Command.Name, formatDuration(timeout))
+			c.Command.Name, human.FormatDuration(timeout))
 	}
 	baseURL, err := resolveAthenaURL(c)
 	if err != nil {

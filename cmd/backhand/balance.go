@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // maxBalanceCount limits both the farms and the members per farm in one request.
@@ -146,14 +146,14 @@ func (c *athenaClient) balance(ctx context.Context, w balanceRequest) (results [
 	}
 	for i := range results {
 		g := &results[i]
-		g.Farm = node.Printable(g.Farm)
-		g.Fallback = node.Printable(g.Fallback)
-		g.Reason = node.Printable(g.Reason)
+		g.Farm = human.Printable(g.Farm)
+		g.Fallback = human.Printable(g.Fallback)
+		g.Reason = human.Printable(g.Reason)
 		for j, m := range g.Members {
-			g.Members[j] = chosenMember{node.Printable(m.Name), node.Printable(m.URL)}
+			g.Members[j] = chosenMember{human.Printable(m.Name), human.Printable(m.URL)}
 		}
 		for j, line := range g.Explain {
-			g.Explain[j] = node.Printable(line)
+			g.Explain[j] = human.Printable(line)
 		}
 	}
 	return results, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
+	"backhand/gossip/text/tabular"
 )
 
 const banHostsHelp = "Another host applies the change only if keys are enforced and its node.obey lists " +
@@ -136,7 +137,7 @@ func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
 		}
 		rows = append(rows, []string{"  " + h.Name, result})
 	}
-	fmt.Fprint(w, formatFullTable(rows))
+	fmt.Fprint(w, tabular.Align(rows))
 	if r.IsLocal {
 		fmt.Fprintln(w, "this affects only this host, because keys are not enforced")
 	}
@@ -180,6 +181,6 @@ func runBanList(c *cli.Context) error {
 		}
 		rows = append(rows, []string{fmt.Sprint(b.Network), formatBanEnd(b.Expires), b.By, b.Reason})
 	}
-	_, err = io.WriteString(c.App.Writer, formatFullTable(rows))
+	_, err = io.WriteString(c.App.Writer, tabular.Align(rows))
 	return err
 }

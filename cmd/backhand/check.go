@@ -12,6 +12,7 @@ import (
 	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 func checkCommand() *cli.Command {
@@ -52,7 +53,7 @@ func runCheck(c *cli.Context) error {
 		purpose = config.ForAnnounce()
 	}
 	cfg, err := config.Load(result.File, candidacy.Builtin(), purpose, config.WithAdvice())
-	if list, ok := errors.AsType[*config.Errors](err); ok && c.Bool("json") {
+	if list, ok := errors.AsType[*document.Errors](err); ok && c.Bool("json") {
 		for _, m := range *list {
 			result.Errors = append(result.Errors, m.String())
 		}

@@ -13,6 +13,7 @@ import (
 	"backhand/candidacy"
 	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // serviceAccessWarnings warns root about files that it can use but the agent's service cannot.
@@ -47,7 +48,7 @@ func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []
 				permissions = "rx"
 			}
 			remedy = fmt.Sprintf("let the group %s enter the directories above it, and run "+
-				"chgrp %[1]s %[2]s && chmod g+%[3]s %[2]s", service.Group, node.ShellWord(shown), permissions)
+				"chgrp %[1]s %[2]s && chmod g+%[3]s %[2]s", service.Group, human.ShellWord(shown), permissions)
 		}
 		warnings = append(warnings, fmt.Sprintf("backhand.service cannot read %s: %s", shown, remedy))
 	}

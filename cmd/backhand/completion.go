@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // completeFlag, as the last argument, requests completions. A lone dash before it requests flags.
@@ -122,7 +122,7 @@ func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []
 		if farms {
 			name = row.Farm
 		}
-		if node.IsPlainName(name) { // nodes choose their own names, and bash expands the words
+		if human.IsPlainName(name) { // nodes choose their own names, and bash expands the words
 			names = append(names, name)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 func cookieCommand() *cli.Command {
@@ -89,5 +89,5 @@ func verifyCookie(c *cli.Context) error {
 }
 
 func formatCookieInstruction(do, target string, expires time.Time) string {
-	return do + " " + node.Printable(target) + ", until " + expires.UTC().Format("2006-01-02 15:04:05 UTC")
+	return do + " " + human.Printable(target) + ", until " + expires.UTC().Format("2006-01-02 15:04:05 UTC")
 }

@@ -1,14 +1,14 @@
 package main
 
 import (
-	"bytes"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // The deploy command stays in the process group of deploy, so that prompts, Ctrl-Z and pipelines
@@ -49,8 +49,12 @@ func (s processSet) addDescendants(all processSet) {
 }
 
 func hasEnvironmentEntry(pid int, entry string) bool {
-	environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return bytes.Contains(environment, []byte(entry+"\x00"))
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return false
+	}
+	environment, _ := p.Environ() // another user's is unreadable
+	return slices.Contains(environment, entry)
 }
 
 // terminateCommand sends SIGTERM to a command and all its processes, and waits until they have

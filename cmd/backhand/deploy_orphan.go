@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"io"
 	"net/url"
@@ -13,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"github.com/urfave/cli/v2"
 )
 
@@ -36,13 +36,15 @@ type processInfo struct {
 
 // readProcess describes a running process. It returns the zero value if there is none.
 func readProcess(pid int) processInfo {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // after the name
-	if len(fields) < 20 || fields[0] == "Z" {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
 		return processInfo{}
 	}
-	parent, _ := strconv.Atoi(fields[1])
-	return processInfo{parent, fields[3], fields[19]}
+	stat, err := p.Stat()
+	if err != nil || stat.State == "Z" {
+		return processInfo{}
+	}
+	return processInfo{stat.PPID, strconv.Itoa(stat.Session), strconv.FormatUint(stat.Starttime, 10)}
 }
 
 // recordDeployProcesses writes deployProcessFile for descendants of this process.

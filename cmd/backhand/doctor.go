@@ -18,6 +18,8 @@ import (
 	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
+	"backhand/gossip/text/document"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -80,7 +82,7 @@ func runDoctor(c *cli.Context) error {
 	}
 	if d := c.Duration("for"); c.IsSet("for") && (d < minListenDuration || d > maxListenDuration) {
 		return usagef("doctor: --for is %v, want a duration from %v to %v",
-			formatDuration(d), minListenDuration, formatDuration(maxListenDuration))
+			human.FormatDuration(d), minListenDuration, human.FormatDuration(maxListenDuration))
 	}
 	facts, configErrs, err := gatherDoctorFacts(c)
 	if err != nil {
@@ -131,7 +133,7 @@ func printDoctorReport(c *cli.Context, report *doctor.Report, configErrs error) 
 func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err error) {
 	file := c.String("config")
 	cfg, err := config.Load(file, candidacy.Builtin())
-	if list, ok := errors.AsType[*config.Errors](err); ok {
+	if list, ok := errors.AsType[*document.Errors](err); ok {
 		facts = &doctor.Facts{Config: doctor.Config{File: file}}
 		for _, m := range *list {
 			facts.Mistakes = append(facts.Mistakes, m.String())

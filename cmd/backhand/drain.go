@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const nodeArgumentHelp = "NODE is a name, address or id, and defaults to this host. Another node " +
@@ -122,7 +123,7 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: %s gets no requests until it is healthy "+
 			"(%s); --wait waits for that\n", s.Name, s.Unhealthy)
 	}
-	fmt.Fprintf(c.App.Writer, successFormat, cmp.Or(node.Printable(name), "this node"))
+	fmt.Fprintf(c.App.Writer, successFormat, cmp.Or(human.Printable(name), "this node"))
 	if undrain || !c.Bool("wait") {
 		return nil
 	}
@@ -157,7 +158,7 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 	})
 	for _, farm := range s.LastOf {
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
-			"now\n", node.Printable(farm))
+			"now\n", human.Printable(farm))
 	}
 	printNodeWarnings(c, s)
 	return s, err
@@ -165,7 +166,7 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 
 func printNodeWarnings(c *cli.Context, s agent.Standing) {
 	for _, warning := range s.Warnings {
-		fmt.Fprintln(c.App.ErrWriter, "backhand: warning:", node.Printable(warning))
+		fmt.Fprintln(c.App.ErrWriter, "backhand: warning:", human.Printable(warning))
 	}
 }
 
@@ -192,7 +193,7 @@ func waitForDNS(c *cli.Context, a *agent.Client, id string, want node.State, beg
 			printNodeWarnings(c, s)
 			return hasWaited && len(s.Warnings) == 0, nil
 		case limit != 0 && time.Since(began) > limit:
-			return false, fmt.Errorf("timed out after %s, and %s stays %s: %s", formatDuration(limit), s.Name, s.State, s.DNSWait)
+			return false, fmt.Errorf("timed out after %s, and %s stays %s: %s", human.FormatDuration(limit), s.Name, s.State, s.DNSWait)
 		case time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", s.DNSWait)
 			lastReport = time.Now()
@@ -259,11 +260,11 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 			fmt.Fprintf(c.App.Writer, "drained: %s has no requests\n", s.Name)
 			return nil
 		case expired && s.Rebooting:
-			return fmt.Errorf("timed out after %s: %s", formatDuration(limit), busy)
+			return fmt.Errorf("timed out after %s: %s", human.FormatDuration(limit), busy)
 		case expired:
 			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
 				"from sticky sessions or from clients that connect directly, and a download or "+
-				"event stream counts until it ends", formatDuration(limit), busy)
+				"event stream counts until it ends", human.FormatDuration(limit), busy)
 		case settled && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
 			lastReport = time.Now()
@@ -304,7 +305,7 @@ func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
 			return nil
 		case limit != 0 && time.Since(began) > limit:
 			return fmt.Errorf("timed out after %s: %s is undrained but not in service: %s",
-				formatDuration(limit), s.Name, cmp.Or(problem, "too few health checks have passed"))
+				human.FormatDuration(limit), s.Name, cmp.Or(problem, "too few health checks have passed"))
 		case problem != "" && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintf(c.App.ErrWriter, "waiting: %s is not in service: %s\n", s.Name, problem)
 			lastReport = time.Now()

@@ -12,6 +12,8 @@ import (
 
 	"backhand/agent"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 )
 
 // A drained host gets only the requests of its sticky sessions. Their users count as gone after
@@ -65,17 +67,17 @@ func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
 			Do: "drain", ForReboot: true, Reason: cmp.Or(c.String("reason"), "reboot"), User: currentUserName(),
 			Force: true, OnlyIfSole: true,
 		})
-		switch wait := node.Printable(s.TurnWait); {
+		switch wait := human.Printable(s.TurnWait); {
 		case err != nil || wait == "":
 			return s, err
 		case limit != 0 && time.Since(began) > limit:
-			return s, fmt.Errorf("no turn after %s, and this host was not drained: %s", formatDuration(limit), wait)
+			return s, fmt.Errorf("no turn after %s, and this host was not drained: %s", human.FormatDuration(limit), wait)
 		case wait != reported:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", wait)
 			reported = wait
 		}
-		if err := sleepContext(c.Context, time.Second+rand.N(4*time.Second)); err != nil {
-			return s, err
+		if !pace.Sleep(c.Context, time.Second+rand.N(4*time.Second)) {
+			return s, c.Err()
 		}
 	}
 }
@@ -87,7 +89,7 @@ func awaitClientsBeforeReboot(c *cli.Context, a *agent.Client, s agent.Standing)
 		return err
 	}
 	if s.Serves {
-		fmt.Fprintln(c.App.ErrWriter, "waiting: until its sticky sessions have had no request for", formatDuration(sessionQuietTime))
+		fmt.Fprintln(c.App.ErrWriter, "waiting: until its sticky sessions have had no request for", human.FormatDuration(sessionQuietTime))
 	}
 	for usedAt := began; s.Serves && s.State == node.Draining.String() &&
 		time.Since(usedAt) < sessionQuietTime && time.Since(began) < maxSessionWait; {

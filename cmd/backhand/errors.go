@@ -12,6 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 const maxErrorLimit = 500
@@ -135,14 +137,14 @@ func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string 
 			cmp.Or(f.Reason, "(app)"), strings.TrimSpace(f.Method + " " + f.Path),
 		})
 	}
-	table := formatReportTable([]reportColumn{
-		{title: "TIME"},
-		{title: "ID", minWidth: 32},
-		{title: "ROUTE", minWidth: 7},
-		{title: "MEMBER", minWidth: 9},
-		{title: "CODE"},
-		{title: "REASON", minWidth: 15},
-		{title: "REQUEST", minWidth: 12},
+	table := formatReportTable([]tabular.Column{
+		{Title: "TIME"},
+		{Title: "ID", MinWidth: 32},
+		{Title: "ROUTE", MinWidth: 7},
+		{Title: "MEMBER", MinWidth: 9},
+		{Title: "CODE"},
+		{Title: "REASON", MinWidth: 15},
+		{Title: "REQUEST", MinWidth: 12},
 	}, rows)
 	lines, day := []string{table[0]}, now.Format(time.DateOnly)
 	for i, f := range failures {
@@ -167,7 +169,7 @@ func formatDroppedFailures(hosts []agent.QueriedHost) (lines []string) {
 		for _, class := range h.Dropped {
 			lines = append(lines, wrapReportText("", fmt.Sprintf(
 				"%s dropped older entries: the list of %s is complete only for the last %s.",
-				h.Name, nouns[class], formatDuration(time.Duration(h.Complete[class])*time.Second)))...)
+				h.Name, nouns[class], human.FormatDuration(time.Duration(h.Complete[class])*time.Second)))...)
 		}
 	}
 	return lines
@@ -235,7 +237,7 @@ func formatListReach(hosts []agent.QueriedHost) []string {
 		for _, class := range []string{"server", "rejected", "application", classAbandoned, "canceled"} {
 			cell := ""
 			if seconds, ok := h.Complete[class]; ok {
-				cell = formatDuration(time.Duration(seconds) * time.Second)
+				cell = human.FormatDuration(time.Duration(seconds) * time.Second)
 			}
 			row = append(row, cell)
 		}
@@ -245,12 +247,12 @@ func formatListReach(hosts []agent.QueriedHost) []string {
 		return nil
 	}
 	return append([]string{"No failed request matches. The lists are complete for the last:"},
-		formatReportTable([]reportColumn{
-			{title: "HOST", minWidth: 8},
-			{title: "5XX, CUT OFF"},
-			{title: "AGENT'S 4XX"},
-			{title: "MEMBER'S 4XX"},
-			{title: "ABANDONED"},
-			{title: "DISCONNECTED"},
+		formatReportTable([]tabular.Column{
+			{Title: "HOST", MinWidth: 8},
+			{Title: "5XX, CUT OFF"},
+			{Title: "AGENT'S 4XX"},
+			{Title: "MEMBER'S 4XX"},
+			{Title: "ABANDONED"},
+			{Title: "DISCONNECTED"},
 		}, rows)...)
 }

@@ -13,7 +13,7 @@ import (
 	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/candidacy"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 func explainCommand() *cli.Command {
@@ -216,7 +216,7 @@ func (p *explainPrinter) printSteps(e agent.Explanation) {
 		p.printDropped("moved to the end:", e.PutLast)
 	}
 	for _, s := range e.Steps {
-		p.printRemaining(node.Printable(s.Step), s.Kept)
+		p.printRemaining(human.Printable(s.Step), s.Kept)
 		p.printDropped("dropped:", s.Dropped)
 	}
 	if reachedChain(e) {
@@ -236,7 +236,7 @@ func (p *explainPrinter) printRoute(e agent.Explanation) {
 	p.printPreamble(e, "")
 	if reachedChain(e) {
 		fmt.Fprintf(p.w, "goes to a member of farm %s, chosen by the chain: %s\n",
-			node.Printable(e.Farm), node.Printable(strings.Join(e.Chain, ", ")))
+			human.Printable(e.Farm), human.Printable(strings.Join(e.Chain, ", ")))
 	}
 	p.printOutcome(e)
 }
@@ -255,7 +255,7 @@ func routeHeading(e agent.Explanation) string {
 	if e.Farm != "" {
 		s += ", farm " + e.Farm
 	}
-	return node.Printable(s)
+	return human.Printable(s)
 }
 
 // printRules prints the settings that apply to the request, and the source of inherited ones.
@@ -264,7 +264,7 @@ func (p *explainPrinter) printRules(e agent.Explanation) {
 		if r.From != "route "+e.Route {
 			r.Value += "  (from " + r.From + ")"
 		}
-		fmt.Fprintf(p.w, "%-16s  %s\n", node.Printable(r.Key), node.Printable(r.Value))
+		fmt.Fprintf(p.w, "%-16s  %s\n", human.Printable(r.Key), human.Printable(r.Value))
 	}
 }
 
@@ -272,12 +272,12 @@ func (p *explainPrinter) printPreamble(e agent.Explanation, suffix string) {
 	if e.Route != "" || len(e.Rules) > 0 {
 		fmt.Fprintln(p.w, routeHeading(e)+suffix)
 		if e.To != "" {
-			fmt.Fprintf(p.w, "the path is rewritten to %s\n", node.Printable(e.To))
+			fmt.Fprintf(p.w, "the path is rewritten to %s\n", human.Printable(e.To))
 		}
 		p.printRules(e)
 		for _, f := range e.Forwards {
 			fmt.Fprintf(p.w, "farm %s is unavailable (%s): falling back to %s\n",
-				node.Printable(f.Farm), node.Printable(f.Why), node.Printable(f.To))
+				human.Printable(f.Farm), human.Printable(f.Why), human.Printable(f.To))
 		}
 		p.printRoutingCookies(e)
 		fmt.Fprintln(p.w)
@@ -343,9 +343,9 @@ func (p *explainPrinter) printTraces(e agent.Explanation) {
 		}
 		m := t.Member
 		m.Note = ""
-		p.printPreamble(e, fmt.Sprintf(": %s at %s", formatMember(m), node.Printable(t.Member.Address)))
+		p.printPreamble(e, fmt.Sprintf(": %s at %s", formatMember(m), human.Printable(t.Member.Address)))
 		p.printStepName("candidates")
-		switch note := node.Printable(t.Member.Note); {
+		switch note := human.Printable(t.Member.Note); {
 		case t.Start == 0 && note == "":
 			fmt.Fprintln(p.w, "not evaluated: the chain did not run")
 		case t.Start == 0:
@@ -356,7 +356,7 @@ func (p *explainPrinter) printTraces(e agent.Explanation) {
 			fmt.Fprintf(p.w, "position %d of %d\n", t.Start, t.Of)
 		}
 		for _, s := range t.Steps {
-			p.printStepName(node.Printable(s.Step))
+			p.printStepName(human.Printable(s.Step))
 			fmt.Fprintln(p.w, formatPosition(s))
 		}
 		fmt.Fprintln(p.w)
@@ -368,7 +368,7 @@ func (p *explainPrinter) printTraces(e agent.Explanation) {
 }
 
 func formatPosition(s agent.Place) string {
-	note := node.Printable(s.Note)
+	note := human.Printable(s.Note)
 	switch {
 	case s.Place == 0 && note == "":
 		return fmt.Sprintf("dropped, %d left", s.Of)
@@ -388,11 +388,11 @@ func formatPosition(s agent.Place) string {
 func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	switch {
 	case e.Redirect != "" && e.Chosen == nil:
-		fmt.Fprintf(p.w, "the client is redirected to %s (%d)\n", node.Printable(e.Redirect), e.Status)
+		fmt.Fprintf(p.w, "the client is redirected to %s (%d)\n", human.Printable(e.Redirect), e.Status)
 	case e.Redirect != "":
-		fmt.Fprintf(p.w, "the client is redirected to %s\n", node.Printable(e.Redirect))
+		fmt.Fprintf(p.w, "the client is redirected to %s\n", human.Printable(e.Redirect))
 	case e.Chosen != nil:
-		fmt.Fprintf(p.w, "goes to %s at %s\n", formatMember(*e.Chosen), node.Printable(e.Chosen.Address))
+		fmt.Fprintf(p.w, "goes to %s at %s\n", formatMember(*e.Chosen), human.Printable(e.Chosen.Address))
 	case e.Status != 0 && e.Answer == "":
 		fmt.Fprintf(p.w, "the agent responds with %d\n", e.Status)
 	case e.Status != 0:
@@ -403,7 +403,7 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 			"requests,\nthe load balancers' routes decide: run backhand explain on a load balancer.)")
 	}
 	if e.Cookie != "" {
-		fmt.Fprintf(p.w, "the response sets the cookie %s\n", node.Printable(e.Cookie))
+		fmt.Fprintf(p.w, "the response sets the cookie %s\n", human.Printable(e.Cookie))
 	}
 	switch e.Action {
 	case "", "forward":
@@ -422,7 +422,7 @@ func noSuchMemberError(name string, e agent.Explanation) error {
 	var known []string
 	for _, marks := range [][]agent.Mark{e.Candidates, e.Unfit} {
 		for _, m := range marks {
-			known = append(known, node.Printable(m.Name))
+			known = append(known, human.Printable(m.Name))
 		}
 	}
 	if n := len(known) - maxRemainingShown; n > 0 {
@@ -436,12 +436,12 @@ func noSuchMemberError(name string, e agent.Explanation) error {
 }
 
 func formatMember(m agent.Mark) string {
-	s := node.Printable(m.Name)
+	s := human.Printable(m.Name)
 	if m.Self {
 		s += " (this node)"
 	}
 	if m.Note != "" {
-		s += " [" + node.Printable(m.Note) + "]"
+		s += " [" + human.Printable(m.Note) + "]"
 	}
 	return s
 }

@@ -6,11 +6,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 func configFlag() cli.Flag {
@@ -85,8 +84,8 @@ func flagDescription(f cli.Flag) string {
 	}
 	value := strings.Trim(doc.GetDefaultText(), `"`)
 	if !slices.Contains([]string{"", "false", "0", "0s"}, value) {
-		if d, err := node.ParseDuration(value); err == nil {
-			value = formatDuration(d)
+		if d, err := human.ParseDuration(value); err == nil {
+			value = human.FormatDuration(d)
 		}
 		defaults = append(defaults, value)
 	}
@@ -95,11 +94,6 @@ func flagDescription(f cli.Flag) string {
 		text += " (default: " + strings.Join(defaults, ", else ") + ")"
 	}
 	return text
-}
-
-// formatDuration formats d as in the configuration file: 1h, not 1h0m0s.
-func formatDuration(d time.Duration) string {
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
 // validateFlagValue returns "" if value is valid for f, or else describes the expected value.
@@ -116,7 +110,7 @@ func validateFlagValue(f cli.Flag, value string) string {
 		_, err = strconv.ParseUint(value, 0, 64)
 		want = "a non-negative integer"
 	case *cli.DurationFlag:
-		_, err = node.ParseDuration(value)
+		_, err = human.ParseDuration(value)
 		want = "a duration such as 500ms, 10s or 1h30m"
 		if value != "" && strings.Trim(value, "0123456789.") == "" {
 			want = "a unit: write " + value + "s for seconds"
@@ -132,7 +126,7 @@ func validateFlagValue(f cli.Flag, value string) string {
 func normalizeFlagValue(cmd *cli.Command, v flagValue) string {
 	for _, f := range cmd.Flags {
 		if _, isDuration := f.(*cli.DurationFlag); isDuration && slices.Contains(f.Names(), v.name) {
-			if d, err := node.ParseDuration(v.value); err == nil {
+			if d, err := human.ParseDuration(v.value); err == nil {
 				return d.String()
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"backhand/gossip/text/tabular"
 )
 
 // The introduction in the help and in the main man page.
@@ -93,7 +95,7 @@ func (h helpPrinter) printDescription(description string) {
 // printWrapped prints head followed by text, and indents continuation lines to the width of head.
 func (h helpPrinter) printWrapped(head, text string) {
 	text = strings.Join(strings.Fields(text), " ")
-	for _, line := range wrapText(head, text, h.width, maxHelpWidth) {
+	for _, line := range tabular.Hang(head, text, h.width, maxHelpWidth) {
 		fmt.Fprintln(h.w, line)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 )
 
@@ -100,7 +100,7 @@ func appendKeyLine(file, line string) error {
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
 	}
-	text = node.PlainText(text)
+	text = human.Decode(text)
 	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
 		text = append(text, '\n')
 	}

@@ -14,8 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
-	"backhand/agent/config"
-	"backhand/candidacy/sim"
+	"backhand/gossip/text/document"
 )
 
 // Exit codes.
@@ -68,7 +67,7 @@ func errorText(err error) string {
 
 // isConfigError reports whether err lists errors in a file, found by this process or by the agent.
 func isConfigError(err error) bool {
-	return errors.As(err, new(*config.Errors)) || errors.As(err, new(*agent.MistakesError)) || errors.As(err, new(*sim.Mistakes))
+	return errors.As(err, new(*document.Errors)) || errors.As(err, new(*agent.MistakesError))
 }
 
 // usageError is an error in the command line.

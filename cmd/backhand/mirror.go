@@ -8,6 +8,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/gossip/text/human"
 )
 
 func mirrorCommand() *cli.Command {
@@ -74,8 +75,8 @@ func printMirrorResults(w io.Writer, results []agent.Mirrored) {
 			fmt.Fprintf(w, "%s: error: %s\n", m.To, m.Error)
 		} else {
 			fmt.Fprintf(w, "%s: sent %s and %s, of which its configuration lists %d\n",
-				m.To, pluralize(m.Farms, "farm"),
-				pluralize(m.Physicals, "physical"), m.Listed)
+				m.To, human.Plural(m.Farms, "farm"),
+				human.Plural(m.Physicals, "physical"), m.Listed)
 		}
 		for _, d := range m.Differences {
 			fmt.Fprintf(w, "  difference: %s\n", d)

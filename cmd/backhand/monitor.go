@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"backhand/gossip/text/human"
 )
 
 // Nagios plugin exit codes.
@@ -203,7 +205,7 @@ func (r *monitorReport) addFarm(f *farmState, members []memberState, limit thres
 	case farm.allOutOfService():
 		r.problems = append(r.problems, fmt.Sprintf("all off: farm %s, of which %s", f.Name, describeOutOfService(farm.members)))
 	case farm.eligible == 0:
-		r.addProblem(nagiosCritical, fmt.Sprintf("farm %s has nobody who can be chosen, of %s", f.Name, pluralize(farm.members, "member")))
+		r.addProblem(nagiosCritical, fmt.Sprintf("farm %s has nobody who can be chosen, of %s", f.Name, human.Plural(farm.members, "member")))
 	}
 	r.farms = append(r.farms, farm)
 }
@@ -282,9 +284,9 @@ func (r *monitorReport) write(w io.Writer) {
 		}
 		data = append(data, f.perfData()...)
 	}
-	text := fmt.Sprintf("%s, %d of %s can be chosen", pluralize(len(r.farms), "farm"), eligible, pluralize(members, "member"))
+	text := fmt.Sprintf("%s, %d of %s can be chosen", human.Plural(len(r.farms), "farm"), eligible, human.Plural(members, "member"))
 	if off > 0 {
-		text += fmt.Sprintf(", %s off", pluralize(off, "farm"))
+		text += fmt.Sprintf(", %s off", human.Plural(off, "farm"))
 	}
 	if outOfService > 0 {
 		text += fmt.Sprintf(", %d off or draining", outOfService)

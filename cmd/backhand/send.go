@@ -19,7 +19,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/sampler"
+	"backhand/gossip/text/human"
 )
 
 // The limits of --every, and how long CPU usage is measured before the first push.
@@ -76,7 +78,7 @@ type statsSender struct {
 func runSend(c *cli.Context) error {
 	interval := c.Duration("every")
 	if c.IsSet("every") && (interval < minSendInterval || interval > maxSendInterval) {
-		return usagef("send: --every is %v, want a duration from 1s to 1h", formatDuration(interval))
+		return usagef("send: --every is %v, want a duration from 1s to 1h", human.FormatDuration(interval))
 	}
 	s, err := newStatsSender(c)
 	if err != nil {
@@ -152,7 +154,8 @@ func (s *statsSender) primeSampler(ctx context.Context) error {
 	if _, err := s.sampler.Sample(time.Now()); err != nil {
 		return err
 	}
-	return sleepContext(ctx, cpuSampleDuration)
+	pace.Sleep(ctx, cpuSampleDuration)
+	return ctx.Err()
 }
 
 // pushLoop pushes until ctx is canceled. It reports each new error once, and reports recovery.
@@ -207,7 +210,7 @@ func (s *statsSender) pushOnce(ctx context.Context) error {
 }
 
 func formatStats(name string, stats map[string]float64) string {
-	words := []string{node.Printable(name) + ":"}
+	words := []string{human.Printable(name) + ":"}
 	for _, n := range slices.Sorted(maps.Keys(stats)) {
 		words = append(words, fmt.Sprintf("%s=%v", n, stats[n]))
 	}
@@ -259,7 +262,7 @@ func runStatsCommand(ctx context.Context, command string, timeout time.Duration,
 	}
 	var stats map[string]float64
 	if err == nil {
-		stats, err = parseStats(string(node.PlainText(out.buf.Bytes())))
+		stats, err = parseStats(string(human.Decode(out.buf.Bytes())))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("command %q: %w", command, err)

@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -64,7 +64,7 @@ func runSet(c *cli.Context) error {
 		switch r, err := e.post(c.Context, "check/phys", update); r.Status {
 		case http.StatusConflict:
 			return fmt.Errorf("%s: use --force to set %s %s anyway",
-				sanitizeRemoteText(r.Refusal), node.Printable(update.Name), state)
+				sanitizeRemoteText(r.Refusal), human.Printable(update.Name), state)
 		case 0: // no response
 			return err
 		}
@@ -72,7 +72,7 @@ func runSet(c *cli.Context) error {
 	if _, err := e.post(c.Context, endpoint, update); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.App.Writer, "%s: %s\n", node.Printable(update.Name), state)
+	fmt.Fprintf(c.App.Writer, "%s: %s\n", human.Printable(update.Name), state)
 	return nil
 }
 
@@ -124,7 +124,7 @@ func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool
 
 func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) error {
 	action := map[string]string{"drain": "drain", "on": "undrain"}[state]
-	name := node.Printable(c.Args().First())
+	name := human.Printable(c.Args().First())
 	target := c.Args().First()
 	kind := "a node"
 	if self {
@@ -132,7 +132,7 @@ func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) erro
 	}
 	if action == "" {
 		return fmt.Errorf("%s is %s and reports its own health: use 'backhand set %[3]s drain' "+
-			"to take it out of service and 'backhand set %[3]s on' to put it back", name, kind, node.NodeArgument(name, "ADDRESS"))
+			"to take it out of service and 'backhand set %[3]s on' to put it back", name, kind, human.NodeArgument(name, "ADDRESS"))
 	}
 	if _, err := sendNodeCommand(c, a, target, action); err != nil {
 		return err

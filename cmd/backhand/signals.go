@@ -111,14 +111,3 @@ func (s agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 	}
 }
 
-// sleepContext waits for d, or returns ctx's error if it is done first.
-func sleepContext(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
-}

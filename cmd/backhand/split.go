@@ -12,7 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 func splitCommand() *cli.Command {
@@ -74,7 +75,7 @@ func runSplit(c *cli.Context) error {
 
 func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool) error {
 	w := bufio.NewWriter(out)
-	line := func(text string) { fmt.Fprintln(w, node.Printable(text)) }
+	line := func(text string) { fmt.Fprintln(w, human.Printable(text)) }
 	for i, r := range reports {
 		if i > 0 {
 			line("")
@@ -88,7 +89,7 @@ func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool
 		for _, n := range r.Nodes {
 			nodes = append(nodes, []string{"  " + n.Name, describeSplitNode(n, r.Override != nil, isChange)})
 		}
-		fmt.Fprint(w, formatFullTable(nodes))
+		fmt.Fprint(w, tabular.Align(nodes))
 		if len(r.Unreached) > 0 {
 			line("no answer from these web servers, which matters only if they have the route: " +
 				strings.Join(r.Unreached, ", "))
@@ -109,7 +110,7 @@ func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool
 				fmt.Sprintf("%.1f ms", 1000*s.P50), fmt.Sprintf("%.1f ms", 1000*s.P99),
 			})
 		}
-		fmt.Fprint(w, formatFullTable(farms))
+		fmt.Fprint(w, tabular.Align(farms))
 	}
 	return w.Flush()
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 const topRefreshInterval = 2 * time.Second
@@ -93,7 +96,7 @@ func watchTop(ctx context.Context, c *cli.Context, client *agent.Client, q agent
 		if err != nil {
 			return err
 		}
-		if sleepContext(ctx, topRefreshInterval) != nil {
+		if !pace.Sleep(ctx, topRefreshInterval) {
 			return nil
 		}
 	}
@@ -106,7 +109,7 @@ func formatTopReport(r agent.TopReport) string {
 		}
 		return strconv.FormatUint(n, 10)
 	}
-	hosts := pluralize(countAnswers(r.Hosts), "host")
+	hosts := human.Plural(countAnswers(r.Hosts), "host")
 	summary := "No requests on " + hosts + "."
 	if r.Total.Requests > 0 {
 		total := func(n uint64, noun string) string {
@@ -116,7 +119,7 @@ func formatTopReport(r agent.TopReport) string {
 			return count(n) + " " + noun
 		}
 		summary = fmt.Sprintf("Last %s on %s: %s (%.1f/s), %s",
-			formatDuration(time.Duration(max(r.Seconds, 1))*time.Second), hosts,
+			human.FormatDuration(time.Duration(max(r.Seconds, 1))*time.Second), hosts,
 			total(r.Total.Requests, "request"), r.Total.Rate, total(r.Total.Errors, "error"))
 		if r.Total.Abandoned > 0 {
 			summary += ", " + count(r.Total.Abandoned) + " abandoned during a hang"
@@ -128,7 +131,7 @@ func formatTopReport(r agent.TopReport) string {
 	lines := append(wrapReportText("", summary), formatMissingHosts(r.Hosts)...)
 	for _, h := range r.Hosts {
 		if h.Partial > 0 {
-			lines = append(lines, h.Name+" has counted only the last "+formatDuration(time.Duration(h.Partial)*time.Second)+".")
+			lines = append(lines, h.Name+" has counted only the last "+human.FormatDuration(time.Duration(h.Partial)*time.Second)+".")
 		}
 	}
 
@@ -137,9 +140,9 @@ func formatTopReport(r agent.TopReport) string {
 	if r.Total.Abandoned > 0 {
 		titles = append(titles, "ABANDONED")
 	}
-	columns := []reportColumn{{minWidth: 20}}
+	columns := []tabular.Column{{MinWidth: 20}}
 	for range titles {
-		columns = append(columns, reportColumn{isNumeric: true})
+		columns = append(columns, tabular.Column{AlignRight: true})
 	}
 	var rows [][]string
 	isHeading := map[int]bool{}

@@ -3,13 +3,15 @@ package doctor
 import (
 	"strings"
 	"time"
+
+	"backhand/gossip/text/human"
 )
 
 // checkConfig reports errors in the configuration file.
 func (f *Facts) checkConfig() outcome {
 	switch {
 	case len(f.Mistakes) > 0:
-		return fail(f.Mistakes[0], "%s has %s", f.File, pluralize(len(f.Mistakes), "error"))
+		return fail(f.Mistakes[0], "%s has %s", f.File, human.Plural(len(f.Mistakes), "error"))
 	case f.isStandalone():
 		return notice("", "standalone agent: gossip.send, gossip.peers and gossip.memberlist are not set")
 	}

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"backhand/gossip/text/human"
 )
 
 func (l Link) isMulticast() bool { return !l.Unicast && l.Addr.Addr().IsMulticast() }
@@ -56,7 +58,7 @@ func (f *Facts) checkSending(l *Link) outcome {
 		return fail("check the agent's log", "the agent sent no beat in %v",
 			f.Took.Round(time.Millisecond))
 	case a != nil:
-		return pass("the agent sent %s in %v", pluralize(int(a.Sent), "datagram"), f.Took.Round(time.Millisecond))
+		return pass("the agent sent %s in %v", human.Plural(int(a.Sent), "datagram"), f.Took.Round(time.Millisecond))
 	case l.Sent == 0 && l.SendError == "":
 		return outcome{} // there were no destinations
 	case l.Sent == 0:
@@ -64,10 +66,10 @@ func (f *Facts) checkSending(l *Link) outcome {
 			"cannot send beats to %s: %s",
 			l.To, l.SendError)
 	case l.SendError != "":
-		return notice("", "sent %s to %s, but others failed: %s", pluralize(l.Sent, "beat"), l.To,
+		return notice("", "sent %s to %s, but others failed: %s", human.Plural(l.Sent, "beat"), l.To,
 			l.SendError)
 	}
-	return pass("sent %s to %s", pluralize(l.Sent, "beat"), l.To)
+	return pass("sent %s to %s", human.Plural(l.Sent, "beat"), l.To)
 }
 
 // checkTTLOrBroadcast checks that the multicast TTL or broadcast address can reach the peers.
@@ -96,7 +98,7 @@ func (f *Facts) checkTTL(l *Link, h *Interface) outcome {
 		return fail(fmt.Sprintf("use %v,1 in gossip.send", l.Addr),
 			"beats to %s have TTL 0 and never leave this host", l.To)
 	case l.TTL > 1:
-		return pass("%d: beats can cross %s", l.TTL, pluralize(l.TTL-1, "router"))
+		return pass("%d: beats can cross %s", l.TTL, human.Plural(l.TTL-1, "router"))
 	}
 	remedy := fmt.Sprintf("use %v,TTL in gossip.send, where TTL is the number of routers plus 1", l.Addr)
 	if offLink := f.offLinkPeers(l, h); len(offLink) > 0 {

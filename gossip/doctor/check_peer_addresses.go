@@ -3,6 +3,8 @@ package doctor
 import (
 	"net/netip"
 	"slices"
+
+	"backhand/gossip/text/human"
 )
 
 func unresolvedHosts(places []Place) (bad []Place) {
@@ -30,7 +32,7 @@ func checkNamesResolve(places []Place, setting string) outcome {
 			"cannot resolve %s in %s: %s",
 			formatListFunc(bad, func(p Place) string { return p.Name }), setting, bad[0].Error).partialIf(len(bad) < len(places))
 	}
-	return pass("%s in %s %s", pluralize(len(places), "host"), setting, resolvesOrResolve(len(places)))
+	return pass("%s in %s %s", human.Plural(len(places), "host"), setting, resolvesOrResolve(len(places)))
 }
 
 // checkPeersSendBeats checks that each host in gossip.peers sends beats from some address.
@@ -62,7 +64,7 @@ func (f *Facts) checkPeersSendBeats() outcome {
 		}
 		return fail(remedy, "no beats from %s", formatList(unreachable)).partialIf(heard > 0)
 	}
-	return pass("receiving beats from %s in gossip.peers", pluralize(heard, "host"))
+	return pass("receiving beats from %s in gossip.peers", human.Plural(heard, "host"))
 }
 
 // agentDropSummary describes the beats that the local agent dropped during the check, if any.
@@ -120,7 +122,7 @@ func (f *Facts) checkSeedsReachable() outcome {
 			"allow incoming TCP and UDP on that port", "cannot connect to %s: %s", formatList(unreachable), reason).
 			downgradeIf(open > 0)
 	}
-	return pass("%s %s connections", pluralize(open, "memberlist seed"), acceptsOrAccept(open))
+	return pass("%s %s connections", human.Plural(open, "memberlist seed"), acceptsOrAccept(open))
 }
 
 // checkMemberlist checks that memberlist has found another node. Only a running agent knows.
@@ -134,5 +136,5 @@ func (f *Facts) checkMemberlist() outcome {
 		return fail("add a running node to gossip.memberlist.join, and check the logs of both agents",
 			"the agent receives no beats from other nodes")
 	}
-	return pass("the agent receives beats from %s", pluralize(f.livePeerCount(), "other node"))
+	return pass("the agent receives beats from %s", human.Plural(f.livePeerCount(), "other node"))
 }

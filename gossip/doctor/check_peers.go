@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // snoopingRemedy is the fix for a switch that snoops IGMP without a querier. Such a switch forwards
@@ -61,7 +62,7 @@ func (f *Facts) diagnoseSnooping(l *Link, h *Interface) outcome {
 		last := slices.MinFunc(silent, func(a, b Known) int { return cmp.Compare(a.Age, b.Age) })
 		return fail(snoopingRemedy,
 			"%s; %s went silent %v ago, so a switch probably uses %s snooping without a querier",
-			symptom, pluralize(len(silent), "node"), last.Age.Round(time.Second), protocol)
+			symptom, human.Plural(len(silent), "node"), last.Age.Round(time.Second), protocol)
 	}
 	return fail(remedyPrefix+"a switch probably uses "+protocol+" snooping without a querier: "+snoopingRemedy,
 		"%s%s", symptom, querierText)
@@ -165,7 +166,7 @@ func (f *Facts) livePeerCount() int {
 // successSummary returns the clause of the verdict that describes what works.
 func (f *Facts) successSummary() string {
 	n := f.livePeerCount()
-	text := "this host receives beats from " + pluralize(n, "peer")
+	text := "this host receives beats from " + human.Plural(n, "peer")
 	known := 0
 	for _, a := range f.Answers {
 		if a.Error == "" {

@@ -17,6 +17,7 @@ import (
 
 	"backhand/gossip"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/wire"
 )
 
@@ -244,7 +245,7 @@ func (ex *examination) exchangeBeats(ctx context.Context) {
 		}
 	}
 	sniffers.Wait()
-	sleep(ctx, deliveryDelay)
+	pace.Sleep(ctx, deliveryDelay)
 	for _, e := range ex.receivers {
 		_ = e.transport.Close()
 	}
@@ -252,15 +253,6 @@ func (ex *examination) exchangeBeats(ctx context.Context) {
 	ex.facts.Took = time.Since(start)
 	for _, e := range ex.receivers {
 		e.storeResults(ex.facts)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
 	}
 }
 

@@ -5,33 +5,30 @@ import (
 	"io"
 	"net/netip"
 	"strings"
-	"unicode/utf8"
+
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
 )
 
 // WriteText writes one line per check, followed by the verdict.
 func (r *Report) WriteText(w io.Writer) error {
-	width := 0
+	var rows [][]string
 	for _, c := range r.Checks {
-		width = max(width, utf8.RuneCountInString(c.Check))
-	}
-	for _, c := range r.Checks {
-		line := fmt.Sprintf("%-7s  %-*s  %s", c.State, width, c.Check, c.Text)
+		text := c.Text
 		if c.Do != "" {
-			line += ": " + c.Do
+			text += ": " + c.Do
 		}
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " ")); err != nil {
-			return err
-		}
+		rows = append(rows, []string{fmt.Sprintf("%-7s", c.State), c.Check, text})
 	}
-	_, err := fmt.Fprintf(w, "\n%s\n", r.Verdict)
+	_, err := fmt.Fprintf(w, "%s\n%s\n", tabular.Align(rows), r.Verdict)
 	return err
 }
 
 // formatList formats names as "a, b and c". Beyond five names, it only counts the rest.
 func formatList(names []string) string {
 	const limit = 5
-	if n := len(names); n > limit {
-		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", n-limit)
+	if len(names) > limit {
+		return human.List(names, limit)
 	}
 	if n := len(names); n > 1 {
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
@@ -46,14 +43,6 @@ func formatListFunc[T any](values []T, text func(T) string) string {
 		names[i] = text(v)
 	}
 	return formatList(names)
-}
-
-// pluralize returns "1 peer", "2 peers" and so on.
-func pluralize(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // formatNode formats a node's name and address. The name is untrusted, so it is truncated.

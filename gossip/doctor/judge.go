@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // State is the outcome of a check.
@@ -119,7 +119,7 @@ func (r *Report) addResult(name string, f outcome) {
 		r.Failed++
 	}
 	r.Checks = append(r.Checks, Result{
-		Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.remedy), Code: f.code,
+		Check: human.Printable(name), State: f.state, Text: human.Printable(f.text), Do: human.Printable(f.remedy), Code: f.code,
 	})
 }
 
@@ -133,7 +133,7 @@ func Judge(f *Facts) *Report {
 			r.Failed++
 		}
 	}
-	r.Verdict = node.Printable(r.verdict(f))
+	r.Verdict = human.Printable(r.verdict(f))
 	return r
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"backhand/gossip"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
@@ -393,7 +394,7 @@ func TestReportHasNoControlCharacters(t *testing.T) {
 			texts = append(texts, res.Check, res.Text, res.Do)
 		}
 		for _, s := range texts {
-			if node.Printable(s) != s || strings.ContainsAny(s, "\x1b\n\a\u202e") {
+			if human.Printable(s) != s || strings.ContainsAny(s, "\x1b\n\a\u202e") {
 				t.Errorf("%s: unprintable text %q", c.name, s)
 			}
 			if len(s) > 1000 {

@@ -20,6 +20,7 @@ var (
 	})
 	Alone = declare(Kind{
 		Name:            "alone",
+		LogsItself: true,
 		Headline:        "receives no beats",
 		Meaning:         "No beats arrive from any peer, or from members whose agents still answer.",
 		Fix:             "Check the link and firewalls on the gossip port. Run `backhand doctor`.",
@@ -60,6 +61,7 @@ var (
 	})
 	Clone = declare(Kind{
 		Name:     "clone",
+		LogsItself: true,
 		Headline: "sees a duplicate node id",
 		Meaning:  "Two agents have the same node id, usually because a disk was copied.",
 		Fix:      "Restart the agent on the copy, which then takes a [new id](cluster.md#clones).",
@@ -168,6 +170,7 @@ var (
 	})
 	IGMP = declare(Kind{
 		Name:     "igmp",
+		LogsItself: true,
 		Headline: "Multicast does not reach all nodes",
 		Meaning: "Beats between some nodes arrive only by unicast. The cluster works, but a new " +
 			"node may not find it.",
@@ -183,6 +186,7 @@ var (
 	})
 	Late = declare(Kind{
 		Name:    "late",
+		LogsItself: true,
 		Meaning: "Beats are sent late because the host is short of CPU.",
 		Fix:     "Reduce the load, or raise the agent's priority.",
 	})
@@ -205,6 +209,7 @@ var (
 	})
 	Loopback = declare(Kind{
 		Name:     "loopback",
+		LogsItself: true,
 		Headline: "cannot exchange beats",
 		Meaning:  "The agent does not receive its own multicast or broadcast beats.",
 		Fix:      "Check the host firewall and `gossip.accept`.",
@@ -247,6 +252,7 @@ var (
 	})
 	Outage = declare(Kind{
 		Name:     "outage",
+		LogsItself: true,
 		Headline: "cannot exchange beats",
 		Meaning:  "Sending or receiving beats fails, for example because the interface is down.",
 		Fix:      "Check the interface and its routes.",

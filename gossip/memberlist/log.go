@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	known "backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 )
 
 // Untrusted datagrams can trigger warnings, so only one warning is logged per warnInterval. The
@@ -20,15 +21,13 @@ const (
 
 // throttledLogger rate-limits the library's warnings and ours that remote hosts can trigger.
 type throttledLogger struct {
-	log           *slog.Logger
-	start         time.Time
-	muted         atomic.Bool   // set on Close, to discard the library's shutdown messages
-	nextWarnNanos atomic.Int64  // earliest time of the next warning, relative to start
-	suppressed    atomic.Uint64 // warnings dropped since the last logged one
+	log      *slog.Logger
+	muted    atomic.Bool // set on Close, to discard the library's shutdown messages
+	throttle pace.Throttle
 }
 
 func newThrottledLogger(l *slog.Logger) *throttledLogger {
-	return &throttledLogger{log: l, start: time.Now()}
+	return &throttledLogger{log: l}
 }
 
 // warn logs a warning unless one was logged within warnInterval.
@@ -36,12 +35,11 @@ func (v *throttledLogger) warn(msg string, args ...any) {
 	if v.muted.Load() {
 		return
 	}
-	since := int64(time.Since(v.start))
-	if next := v.nextWarnNanos.Load(); since < next || !v.nextWarnNanos.CompareAndSwap(next, since+int64(warnInterval)) {
-		v.suppressed.Add(1)
+	ok, suppressed := v.throttle.Allow(time.Now(), 1, warnInterval)
+	if !ok {
 		return
 	}
-	if suppressed := v.suppressed.Swap(0); suppressed > 0 {
+	if suppressed > 0 {
 		args = append(args, "other_warnings", suppressed)
 	}
 	v.log.Warn(msg, args...)
@@ -76,5 +74,5 @@ func (v *throttledLogger) Write(line []byte) (int, error) {
 
 // sanitizeLogText collapses whitespace in untrusted text and replaces unprintable characters.
 func sanitizeLogText(s string) string {
-	return known.Printable(strings.Join(strings.Fields(s), " "))
+	return human.Printable(strings.Join(strings.Fields(s), " "))
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"backhand/gossip/text/human"
 )
 
 // Class groups the requests that the same part of an application probably serves. Members are
@@ -215,7 +217,7 @@ func (h *classHistory) add(now time.Time, s *Sample, isEvidence bool) {
 	h.lastBadAt.Store(Nanos(now))
 	if s.Method != "" && h.health.isOutlier() {
 		dir, ext := splitClassPath(s.Path)
-		label := Printable(fmt.Sprintf("%.10s %.60s/%.30s*%s", s.Method, s.Host, strings.TrimPrefix(dir, "/"), ext))
+		label := human.Printable(fmt.Sprintf("%.10s %.60s/%.30s*%s", s.Method, s.Host, strings.TrimPrefix(dir, "/"), ext))
 		h.label.Store(&label)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Size limits on an origin's responses.
@@ -347,9 +348,5 @@ func (o *Origin) formatGetFailure(u *url.URL, reason string) string {
 
 // truncateReason truncates s to node.MaxWhy bytes of valid UTF-8.
 func truncateReason(s string) string {
-	s = strings.ToValidUTF8(s, "?")
-	if len(s) > node.MaxWhy {
-		s = strings.ToValidUTF8(s[:node.MaxWhy], "")
-	}
-	return s
+	return human.Truncate(s, node.MaxWhy)
 }

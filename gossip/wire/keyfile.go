@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // MaxKeyFile is the maximum size of a key file in bytes.
@@ -81,7 +82,7 @@ func ParseKeys(text []byte) ([]Key, error) {
 		errs   []error
 		number int
 	)
-	for line := range bytes.Lines(node.PlainText(text)) {
+	for line := range bytes.Lines(human.Decode(text)) {
 		number++
 		line, _, _ = bytes.Cut(line, []byte{'#'})
 		words := bytes.Fields(line)

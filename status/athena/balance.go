@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"strconv"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Limits of one balance query.
@@ -277,20 +277,20 @@ func (x *exchange) writeResult(a *balanceResult) {
 		if a.options.output == outputURLs {
 			text = a.Members[i].URL
 		}
-		x.responseBody = append(x.responseBody, node.Printable(text)...)
+		x.responseBody = append(x.responseBody, human.Printable(text)...)
 	}
 	if len(a.Members) == 0 {
 		x.responseBody = append(x.responseBody, "error: no member of farm "+quoteTruncated(a.farm)+" is eligible"...)
 		if a.Why != "" {
-			x.responseBody = append(x.responseBody, ": "+node.Printable(a.Why)...)
+			x.responseBody = append(x.responseBody, ": "+human.Printable(a.Why)...)
 		}
 		if a.Forward != "" {
-			x.responseBody = append(x.responseBody, "\n"+node.Printable(a.Forward)...)
+			x.responseBody = append(x.responseBody, "\n"+human.Printable(a.Forward)...)
 		}
 	}
 	x.responseBody = append(x.responseBody, '\n')
 	for _, line := range a.Explain {
-		x.responseBody = append(x.responseBody, "# "+node.Printable(line)+"\n"...)
+		x.responseBody = append(x.responseBody, "# "+human.Printable(line)+"\n"...)
 	}
 }
 
@@ -311,12 +311,12 @@ func (x *exchange) writeResultsJSON() error {
 	all := make([]balanceResultJSON, 0, len(x.results))
 	for i := range x.results {
 		a := &x.results[i]
-		one := balanceResultJSON{Farm: a.farm, Members: make([]memberJSON, 0, len(a.Members)), Forward: node.Printable(a.Forward), Why: node.Printable(a.Why)}
+		one := balanceResultJSON{Farm: a.farm, Members: make([]memberJSON, 0, len(a.Members)), Forward: human.Printable(a.Forward), Why: human.Printable(a.Why)}
 		for _, m := range a.Members {
-			one.Members = append(one.Members, memberJSON{node.Printable(m.Name), node.Printable(m.URL)})
+			one.Members = append(one.Members, memberJSON{human.Printable(m.Name), human.Printable(m.URL)})
 		}
 		for _, line := range a.Explain {
-			one.Explain = append(one.Explain, node.Printable(line))
+			one.Explain = append(one.Explain, human.Printable(line))
 		}
 		all = append(all, one)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/gossip/text/human"
 )
 
 const statusTooLarge = http.StatusRequestEntityTooLarge
@@ -20,10 +22,8 @@ func (e *UnknownError) Error() string {
 	switch {
 	case len(e.Known) == 0:
 		fmt.Fprintf(&b, "; no %s exists", e.What)
-	case len(e.Known) > maxKnownNames:
-		fmt.Fprintf(&b, "; known: %s and %d more", strings.Join(e.Known[:maxKnownNames], ", "), len(e.Known)-maxKnownNames)
 	default:
-		b.WriteString("; known: " + strings.Join(e.Known, ", "))
+		b.WriteString("; known: " + human.List(e.Known, maxKnownNames))
 	}
 	return b.String()
 }

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -177,7 +178,7 @@ func appendValue(dst []byte, value any) []byte {
 	switch v := value.(type) {
 	case string:
 		if v != "" {
-			return append(dst, node.Printable(v)...)
+			return append(dst, human.Printable(v)...)
 		}
 	case bool:
 		if v {
@@ -194,7 +195,7 @@ func appendValue(dst []byte, value any) []byte {
 		}
 	case []string:
 		if len(v) > 0 {
-			return append(dst, node.Printable(strings.Join(v, ","))...)
+			return append(dst, human.Printable(strings.Join(v, ","))...)
 		}
 	case []node.Stat:
 		if len(v) > 0 {
@@ -210,7 +211,7 @@ func appendStats(dst []byte, stats []node.Stat, separator byte) []byte {
 		if i > 0 {
 			dst = append(dst, separator)
 		}
-		dst = append(append(dst, node.Printable(s.Name)...), '=')
+		dst = append(append(dst, human.Printable(s.Name)...), '=')
 		dst = appendValue(dst, s.Value)
 	}
 	return dst
@@ -238,7 +239,7 @@ func appendPair(dst []byte, name string, value any) []byte {
 func jsonValue(value any) any {
 	switch v := value.(type) {
 	case string:
-		return node.Printable(v)
+		return human.Printable(v)
 	case float64:
 		if !isFinite(v) {
 			return nil
@@ -246,13 +247,13 @@ func jsonValue(value any) any {
 	case []string:
 		all := make([]string, 0, len(v)) // non-nil, to encode as []
 		for _, s := range v {
-			all = append(all, node.Printable(s))
+			all = append(all, human.Printable(s))
 		}
 		return all
 	case []node.Stat:
 		all := make(map[string]any, len(v))
 		for _, s := range v {
-			all[node.Printable(s.Name)] = jsonValue(s.Value)
+			all[human.Printable(s.Name)] = jsonValue(s.Value)
 		}
 		return all
 	}

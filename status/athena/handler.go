@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // DefaultPath is the default path prefix of the API, as in mod_athena.
@@ -262,7 +262,7 @@ func containsMethod(list, method string) bool {
 func (h *handler) writeError(x *exchange, err error) {
 	h.counts.Refused.Add(1)
 	x.status = errorStatusCode(err)
-	text := node.Printable(strings.ReplaceAll(err.Error()+x.escapingHint(err), "\n", "; "))
+	text := human.Printable(strings.ReplaceAll(err.Error()+x.escapingHint(err), "\n", "; "))
 	x.responseBody = x.responseBody[:0]
 	if x.respondJSON && x.writeJSON(map[string]string{"error": text}) == nil {
 		return

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 func TestMethods(t *testing.T) {
@@ -52,7 +53,7 @@ func TestUntrustedTextIsSanitized(t *testing.T) {
 		w := get(h, "/athena/"+target)
 		body := w.Body.String()
 		visible := strings.ReplaceAll(body, "\n", " ")
-		if strings.ContainsAny(body, "\x1b\r\x07\u202e\u009b") || strings.Count(body, "\n") > 6 || node.Printable(visible) != visible {
+		if strings.ContainsAny(body, "\x1b\r\x07\u202e\u009b") || strings.Count(body, "\n") > 6 || human.Printable(visible) != visible {
 			t.Errorf("%s: unsafe body %q", target, body)
 		}
 		if strings.Contains(target, "phys") && strings.Count(body, "\n") != 1 {

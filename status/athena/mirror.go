@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Mirror applies the state of up to 1,000 farms or physicals sent by another agent. It uses only
@@ -48,7 +48,7 @@ func (h *handler) serveMirror(x *exchange, farms bool) error {
 	}
 	h.counts.Mirrored.Add(uint64(listed))
 	for i := range differences {
-		differences[i] = node.Printable(differences[i])
+		differences[i] = human.Printable(differences[i])
 	}
 	if x.respondJSON {
 		return x.writeJSON(mirrorResponse{h.instanceID(x.receivedAt), listed, append([]string{}, differences...)})
@@ -162,5 +162,5 @@ func (t *Told) addReply(r Reply) error {
 
 // sanitizeRemoteText truncates text from another agent and makes it printable.
 func sanitizeRemoteText(s string) string {
-	return node.Printable(strings.Clone(strings.ToValidUTF8(s[:min(len(s), maxRemoteTextBytes)], "")))
+	return human.Truncate(s, maxRemoteTextBytes)
 }

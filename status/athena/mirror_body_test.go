@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // drawSaid returns a random node.Said, the state of a farm or static server that one agent mirrors
@@ -103,7 +104,7 @@ func FuzzMirror(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte, farms bool) {
 		all, err := parseMirrorBody(body, farms, fixedNow())
 		if err != nil {
-			if text := node.Printable(err.Error()); len(text) > 4*len(body)+400 {
+			if text := human.Printable(err.Error()); len(text) > 4*len(body)+400 {
 				t.Fatalf("got an error of %d bytes for a body of %d", len(text), len(body))
 			}
 			return

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // mirrorSink records the entries that the handler passes to Config.Mirror.
@@ -296,7 +297,7 @@ func FuzzReply(f *testing.F) {
 			shown = append(shown, err.Error())
 		}
 		for _, s := range shown {
-			if node.Printable(s) != s || len(s) > 3*maxRemoteTextBytes+200 {
+			if human.Printable(s) != s || len(s) > 3*maxRemoteTextBytes+200 {
 				t.Fatalf("unprintable or overlong text %q", s)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const maxBodyBytes = 1 << 20
@@ -61,7 +61,7 @@ func readBody(w http.ResponseWriter, r *http.Request, mediaTypes ...string) (med
 		return "", nil, &httpError{http.StatusBadRequest, "incomplete request body: " + err.Error()}
 	}
 	// encoding/json would silently replace invalid UTF-8.
-	body = node.PlainText(body)
+	body = human.Decode(body)
 	if !utf8.Valid(body) {
 		at, good := 0, bytes.ToValidUTF8(body, []byte("?"))
 		for body[at] == good[at] {

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -48,7 +49,7 @@ func (l *Log) Prepare(old, cfg *config.Config) (component.Change, error) {
 		before := l.writer.Swap(next)
 		g.Go(next.run)
 		g.Go(func(ctx context.Context) {
-			component.Sleep(ctx, time.Second) // finishing requests may still use the old writer
+			pace.Sleep(ctx, time.Second) // finishing requests may still use the old writer
 			before.stop()
 		})
 	}}, nil

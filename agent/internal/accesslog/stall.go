@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 )
 
@@ -46,7 +45,7 @@ func (l *writer) run(context.Context) {
 			continue
 		}
 		if l.stall.Load() == nil {
-			l.stall.Store(new(component.NewFinding(finding.Log,
+			l.stall.Store(new(finding.New(finding.Log,
 				"writing to the access log is blocked, so lines are lost once the buffer is full",
 				"restart the program that reads the log, or check its file system",
 				time.Now().Add(-stallSeconds*time.Second))))

@@ -35,7 +35,7 @@ func TestBlockedReaderIsAFindingUntilItResumes(t *testing.T) {
 		l, r := pipedLog(t, componenttest.DiscardLogger, 0)
 		component := New(componenttest.DiscardLogger)
 		component.writer.Store(l)
-		findingsAfter := func(d time.Duration) []status.Finding {
+		findingsAfter := func(d time.Duration) []finding.Finding {
 			time.Sleep(d)
 			var info status.Info
 			component.AddStatus(&info, time.Now())

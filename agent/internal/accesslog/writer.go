@@ -13,10 +13,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/proxy"
-	"backhand/status"
 )
 
 // writer writes one line per selected request; see combinedFormatter and jsonFormatter.
@@ -35,9 +33,9 @@ type writer struct {
 	quit     chan struct{}
 	lost     atomic.Uint64
 	log      *slog.Logger
-	failure  atomic.Pointer[status.Finding] // nil while writing works
-	stall    atomic.Pointer[status.Finding] // nil unless writing is blocked
-	progress atomic.Uint64                  // advances unless writeLoop is blocked
+	failure  atomic.Pointer[finding.Finding] // nil while writing works
+	stall    atomic.Pointer[finding.Finding] // nil unless writing is blocked
+	progress atomic.Uint64                   // advances unless writeLoop is blocked
 
 	// Used only by writeLoop.
 	out         io.WriteCloser
@@ -82,7 +80,7 @@ func (l *writer) recordResult(err error) {
 		l.failure.Store(nil)
 	case l.failure.Load() == nil:
 		problem := fmt.Sprintf("cannot write the access log, so lines are being lost: %v", err)
-		l.failure.Store(new(component.NewFinding(finding.Log, problem, "check that the disk is not full or "+
+		l.failure.Store(new(finding.New(finding.Log, problem, "check that the disk is not full or "+
 			"read-only, that the agent's user can write the file, and that a pipe has a reader", time.Now())))
 	}
 }

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
-	"backhand/status"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -104,7 +103,7 @@ func (m *Manager) resolveName(ctx context.Context, name string, previous []netip
 }
 
 // peerWaitFindings returns one finding for all delayed orders, or none. m.mu must be held.
-func (m *Manager) peerWaitFindings(s *activeSettings) []status.Finding {
+func (m *Manager) peerWaitFindings(s *activeSettings) []finding.Finding {
 	var names, peers []string
 	var until time.Time
 	for _, name := range s.Names {
@@ -120,8 +119,8 @@ func (m *Manager) peerWaitFindings(s *activeSettings) []status.Finding {
 	}
 	slices.Sort(peers)
 	problem := fmt.Sprintf("the first certificate order for %s waits until %s at most, because the CA "+
-		"may contact peers that send no beats (%s)", component.JoinTruncated(names),
-		until.UTC().Format("15:04 UTC"), component.JoinTruncated(slices.Compact(peers)))
+		"may contact peers that send no beats (%s)", human.ListClauses(names),
+		until.UTC().Format("15:04 UTC"), human.ListClauses(slices.Compact(peers)))
 	const remedy = "start their agents, or remove their addresses from DNS"
-	return []status.Finding{component.NewFinding(finding.Certificate, problem, remedy, time.Time{})}
+	return []finding.Finding{finding.New(finding.Certificate, problem, remedy, time.Time{})}
 }

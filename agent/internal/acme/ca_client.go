@@ -22,8 +22,8 @@ import (
 	"github.com/mholt/acmez/v3"
 	protocol "github.com/mholt/acmez/v3/acme"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
+	"backhand/gossip/pace"
 )
 
 // certAuthority is the interface to a CA.
@@ -113,7 +113,7 @@ func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 	}
 	if v.status == http.StatusTooManyRequests || v.status == http.StatusServiceUnavailable {
-		v.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
+		v.retryAfter = pace.RetryAfter(res.Header.Get("Retry-After"), time.Now(), maxBackoff)
 		if v.onLimit != nil {
 			v.onLimit()
 		}
@@ -307,7 +307,7 @@ func (s *orderSession) complete(ctx context.Context, order protocol.Order) (_ pr
 		}
 	}
 	for delay := time.Second; err == nil && order.Status == protocol.StatusProcessing; delay = min(2*delay, maxPollDelay) {
-		component.Sleep(ctx, delay)
+		pace.Sleep(ctx, delay)
 		order, err = s.api.GetOrder(ctx, s.account, order) // fails once ctx is done
 	}
 	switch {

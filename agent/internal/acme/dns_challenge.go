@@ -8,10 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 const (
@@ -203,11 +201,11 @@ func (m *Manager) saveTXTRecords() {
 
 // dnsFindings reports leftover records, and names that no load balancer can order. m.mu must be
 // held.
-func (m *Manager) dnsFindings(s *activeSettings) (problems []status.Finding) {
+func (m *Manager) dnsFindings(s *activeSettings) (problems []finding.Finding) {
 	for _, t := range m.txtRecords {
 		if t.err != nil && len(problems) < maxTXTFindings {
 			remedy := fmt.Sprintf("correct [acme.dns], or delete the value %s by hand, then reload", t.Value)
-			problems = append(problems, component.NewFinding(finding.Certificate, t.err.Error(), remedy, time.Time{}))
+			problems = append(problems, finding.New(finding.Certificate, t.err.Error(), remedy, time.Time{}))
 		}
 	}
 	for _, name := range s.Names {
@@ -217,7 +215,7 @@ func (m *Manager) dnsFindings(s *activeSettings) (problems []status.Finding) {
 		}
 		problem := "a certificate for " + name + " is due, but no load balancer with DNS credentials shares it with this one"
 		const remedy = "set acme.dns.provider here, or on a load balancer with the same acme.secret and enforced keys"
-		return append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
+		return append(problems, finding.New(finding.Certificate, problem, remedy, time.Time{}))
 	}
 	return problems
 }

@@ -13,12 +13,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
+	"backhand/gossip/pace"
 )
 
 // Config holds the settings that are fixed for a Manager's lifetime.
@@ -187,7 +186,7 @@ func (m *Manager) Run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(component.UntilTick(m.pollInterval)):
+			case <-time.After(pace.UntilTick(m.pollInterval)):
 			case <-also:
 			}
 			do(ctx)
@@ -237,7 +236,7 @@ func (s State) Failure() (cause, remedy string) {
 }
 
 // Report returns each name's state, and findings about storage and sharing. Texts are untrusted.
-func (m *Manager) Report() (states []State, problems []status.Finding) {
+func (m *Manager) Report() (states []State, problems []finding.Finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, paused := m.settings.Load(), m.pausedUntil()
@@ -256,17 +255,17 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 		problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
 			"which CAs allow only a few times per week", m.saveErr)
 		const remedy = "let the agent write to node.state_dir"
-		problems = append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
+		problems = append(problems, finding.New(finding.Certificate, problem, remedy, time.Time{}))
 	}
 	for _, f := range m.peers {
 		if f.err != nil && time.Since(f.failingSince) > staggerDelay {
 			problem := fmt.Sprintf("certificates are not shared with %s: %v", f.node.Name, f.err)
 			const remedy = "check that it is reachable and has the same gossip.keys and acme.secret"
-			problems = append(problems, component.NewFinding(finding.Certificate, problem, remedy, time.Time{}))
+			problems = append(problems, finding.New(finding.Certificate, problem, remedy, time.Time{}))
 		}
 	}
 	problems = slices.Concat(problems, m.dnsFindings(s), m.precheckFindings(s), m.peerWaitFindings(s))
-	slices.SortFunc(problems, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
+	slices.SortFunc(problems, func(a, b finding.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return states, problems
 }
 

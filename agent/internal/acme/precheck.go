@@ -5,10 +5,8 @@ import (
 	"crypto/rand"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/outside"
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 const (
@@ -103,7 +101,7 @@ func (r *record) recordPrecheck(result outside.ChallengeResult, now time.Time) {
 
 // precheckFindings names the addresses that hold up orders, or that may be why orders have failed.
 // m.mu must be held.
-func (m *Manager) precheckFindings(s *activeSettings) (all []status.Finding) {
+func (m *Manager) precheckFindings(s *activeSettings) (all []finding.Finding) {
 	const remedy = "point the name only at running load balancers, and open port 80; the agent then orders by itself"
 	for _, name := range s.Names {
 		r := m.records[name]
@@ -117,7 +115,7 @@ func (m *Manager) precheckFindings(s *activeSettings) (all []status.Finding) {
 			}
 			problem = "the certificate order may have failed because " + r.precheck.Problem
 		}
-		all = append(all, component.NewFinding(finding.Certificate, problem, remedy, r.precheck.since))
+		all = append(all, finding.New(finding.Certificate, problem, remedy, r.precheck.since))
 	}
 	return all
 }

@@ -1,10 +1,8 @@
 package acme
 
 import (
-	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -30,18 +28,6 @@ const (
 	unknownLimitsPerPause = 3
 	maxUnknownPause       = time.Hour
 )
-
-// parseRetryAfter returns the delay in a Retry-After header, at most maxBackoff, or 0 if the header
-// is invalid.
-func parseRetryAfter(header string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
-		return min(time.Duration(seconds)*time.Second, maxBackoff)
-	}
-	if at, err := http.ParseTime(header); err == nil {
-		return min(max(at.Sub(now), 0), maxBackoff)
-	}
-	return 0
-}
 
 // classifyLimit returns the scope of a response with the given status to a request for name. name
 // is empty if the request did not involve one. The phrases are those of Let's Encrypt.

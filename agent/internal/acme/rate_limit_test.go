@@ -7,6 +7,8 @@ import (
 	"time"
 
 	protocol "github.com/mholt/acmez/v3/acme"
+
+	"backhand/gossip/pace"
 )
 
 func TestParseRetryAfter(t *testing.T) {
@@ -16,7 +18,7 @@ func TestParseRetryAfter(t *testing.T) {
 		"4294967295": maxBackoff, "99999999999999999999999": maxBackoff, "Fri, 31 Dec 9999 00:00:00 GMT": maxBackoff,
 		"": 0, "-5": 0, "1.5": 0, "soon": 0, "Mon, 01 Jan 0001 00:00:00 GMT": 0,
 	} {
-		if got := parseRetryAfter(header, now); got != want {
+		if got := pace.RetryAfter(header, now, maxBackoff); got != want {
 			t.Errorf("%q: got %v, want %v", header, got, want)
 		}
 	}
@@ -26,7 +28,7 @@ func FuzzRetryAfter(f *testing.F) {
 	f.Add("120")
 	f.Add("Tue, 01 Jan 2030 01:00:00 GMT")
 	f.Fuzz(func(t *testing.T, header string) {
-		if d := parseRetryAfter(header, time.Now()); d < 0 || d > maxBackoff {
+		if d := pace.RetryAfter(header, time.Now(), maxBackoff); d < 0 || d > maxBackoff {
 			t.Errorf("%q: got %v", header, d)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status/athena"
 )
 
@@ -89,7 +90,7 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 		}
 		if q.Explain {
 			c.Explain = append(c.Explain, fmt.Sprintf("farm %s: %s; falls back to %s",
-				f.Name, node.Printable(reason), formatFallback(to)))
+				f.Name, human.Printable(reason), formatFallback(to)))
 		}
 		if to.URL != nil {
 			c.Forward = to.URL.String()
@@ -200,7 +201,7 @@ func (s *queryScratch) explain(chain *candidacy.Chain, f *node.Farm, c *athena.C
 func formatNames(members []*node.Member) string {
 	all := make([]string, len(members))
 	for i, m := range members {
-		all[i] = node.Printable(m.Name)
+		all[i] = human.Printable(m.Name)
 	}
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
@@ -209,9 +210,9 @@ func formatNames(members []*node.Member) string {
 func formatMarks(list []candidacy.Mark) string {
 	all := make([]string, len(list))
 	for i, m := range list {
-		all[i] = node.Printable(m.Member.Name)
+		all[i] = human.Printable(m.Member.Name)
 		if m.Note != "" {
-			all[i] += " (" + node.Printable(m.Note) + ")"
+			all[i] += " (" + human.Printable(m.Note) + ")"
 		}
 	}
 	return cmp.Or(strings.Join(all, ", "), "none")
@@ -231,9 +232,5 @@ func describeIneligible(req *candidacy.Request) string {
 	if len(all) == 0 {
 		return ""
 	}
-	text := ": " + formatMarks(all[:min(len(all), maxReasons)])
-	if more := len(all) - maxReasons; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return node.Printable(text)
+	return human.Printable(": " + formatMarks(all[:min(len(all), maxReasons)]) + human.AndMore(len(all)-maxReasons))
 }

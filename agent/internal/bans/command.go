@@ -10,7 +10,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -114,7 +114,7 @@ func (b *List) selectNetwork(c Command) (netip.Prefix, error) {
 	single, _ := Parse(c.Address + "/128") // invalid unless Address is an IPv6 address
 	if c.Unban {
 		ban := b.find(Format(single))
-		if ban != nil && (c.Reason == "" || ban.Reason == component.TruncatePrintable(c.Reason, maxBanReason)) {
+		if ban != nil && (c.Reason == "" || ban.Reason == human.Truncate(c.Reason, maxBanReason)) {
 			return single, nil
 		}
 		return network, nil
@@ -143,7 +143,7 @@ func (b *List) store(key string, c Command) (changed bool, err error) {
 	if tables[0] == b.local && b.opt.Peers.Channel.Enabled() {
 		tables = append(tables, b.shared.Table)
 	}
-	value, lifetime := banValuePrefix+component.TruncatePrintable(c.Reason, maxBanReason), c.For
+	value, lifetime := banValuePrefix+human.Truncate(c.Reason, maxBanReason), c.For
 	if c.Forever {
 		lifetime = 0
 	}
@@ -182,7 +182,7 @@ func (b *List) find(key string) *Ban {
 		if !ok {
 			continue
 		}
-		ban := &Ban{Network: key, By: node.Printable(e.By), Reason: reason}
+		ban := &Ban{Network: key, By: human.Printable(e.By), Reason: reason}
 		if !e.Expires.IsZero() { // the wall clock may have been stepped since
 			ban.Expires = time.Now().Add(time.Until(e.Expires)).Round(time.Second)
 		}

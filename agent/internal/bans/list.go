@@ -28,6 +28,7 @@ import (
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -165,7 +166,7 @@ func parseBan(e replicated.Entry) (network netip.Prefix, reason string, ok bool)
 		return netip.Prefix{}, "", false
 	}
 	reason, ok = strings.CutPrefix(e.Value, banValuePrefix)
-	return network, node.Printable(reason), ok
+	return network, human.Printable(reason), ok
 }
 
 func banChanges(entries []replicated.Entry) (changes []Change) {
@@ -213,7 +214,7 @@ func (b *List) refreshProtected() *Protected {
 		p.AddAddress(addr, "a shared address of the nodes")
 	}
 	b.opt.Peers.Matching(func(n *node.Node) bool {
-		p.AddAddress(n.Addr.Addr(), "the node "+node.Printable(n.Name))
+		p.AddAddress(n.Addr.Addr(), "the node "+human.Printable(n.Name))
 		return false
 	})
 	p.AddAddress(cfg.Node.Address.Addr(), "the node "+cfg.Node.Name)
@@ -264,7 +265,7 @@ func (b *List) saveTables() {
 func (b *List) AddStatus(info *status.Info, now time.Time) {
 	info.Bans = b.set.Load().Len()
 	if info.Bans >= maxBans {
-		info.Findings = append(info.Findings, component.NewFinding(finding.Ban,
+		info.Findings = append(info.Findings, finding.New(finding.Ban,
 			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy, time.Time{}))
 	}
 	if b.obeysBans() && !b.opt.Announce {

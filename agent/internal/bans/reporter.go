@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/replicated"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -49,7 +49,7 @@ func (r *reporter) report(changed []replicated.Entry, now time.Time) {
 			continue
 		}
 		r.unrecorded.add(isBan)
-		switch by := node.Printable(e.By); {
+		switch by := human.Printable(e.By); {
 		case !r.lines.Take(now):
 			r.unlogged.add(isBan)
 		case !isBan:

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -121,7 +121,7 @@ func (s *sender) sendBatches(ctx context.Context) {
 			return
 		case <-s.wake:
 		}
-		component.Sleep(ctx, banBatchInterval)
+		pace.Sleep(ctx, banBatchInterval)
 		if keys := s.takeBatch(); len(keys) > 0 {
 			batchCtx, cancel := context.WithTimeout(ctx, banBatchTimeout)
 			s.send(batchCtx, keys)

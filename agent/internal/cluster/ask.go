@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"backhand/agent/internal/channel"
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -87,7 +87,7 @@ func askPeer[Out, In any](ctx context.Context, c *channel.Channel, n *node.Node,
 			return answer, nil
 		}
 		isFinal := !q.Retry || errors.Is(err, ErrNoKeys) || errors.Is(err, ErrTooOld)
-		if isFinal || tries == maxTries || !component.Sleep(ctx, RetryInterval) {
+		if isFinal || tries == maxTries || !pace.Sleep(ctx, RetryInterval) {
 			break
 		}
 	}

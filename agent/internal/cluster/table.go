@@ -10,12 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -144,7 +143,7 @@ func (t *SharedTable) syncWithAnyPeer(ctx context.Context) (peer node.ID, more b
 			})
 		}
 		wg.Wait()
-		if isDone || !component.Sleep(ctx, RetryInterval) {
+		if isDone || !pace.Sleep(ctx, RetryInterval) {
 			break
 		}
 	}
@@ -171,13 +170,13 @@ func (t *SharedTable) recordExchange(peer node.ID, err error) {
 }
 
 // Findings reports exchanges that keep failing. contents names the entries, as in "bans".
-func (t *SharedTable) Findings(kind *finding.Kind, contents string, now time.Time) []status.Finding {
+func (t *SharedTable) Findings(kind *finding.Kind, contents string, now time.Time) []finding.Finding {
 	f := t.failure.Load()
 	if f == nil || f.last.Sub(f.first) < tableSyncGrace || now.Sub(f.last) >= tableSyncGrace {
 		return nil
 	}
 	problem := fmt.Sprintf("%s has other %s, and they cannot be exchanged: %v", f.peer, contents, f.err)
-	return []status.Finding{component.NewFinding(kind, problem, tableSyncRemedy, f.first)}
+	return []finding.Finding{finding.New(kind, problem, tableSyncRemedy, f.first)}
 }
 
 // ExplainTableError words the error of a reply, which may be nil, for the operator. command is the

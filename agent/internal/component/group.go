@@ -3,7 +3,6 @@ package component
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // Group tracks the goroutines of one component.
@@ -37,24 +36,3 @@ func (g *Group) stop() {
 	g.cancel()
 	g.wg.Wait()
 }
-
-// Sleep waits for d or until ctx is done. It reports whether ctx is still active.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-// UntilTick returns the time until the next multiple of period on the wall clock. Periodic work
-// that waits for it shares one wakeup with the rest, which is most of the cost of an idle agent.
-func UntilTick(period time.Duration) time.Duration {
-	now := time.Now()
-	return now.Truncate(period).Add(period).Sub(now)
-}
-
-// Tick sleeps for [UntilTick]. It reports whether ctx is still active.
-func Tick(ctx context.Context, period time.Duration) bool { return Sleep(ctx, UntilTick(period)) }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 // Problems is the set of an agent's unresolved runtime problems. Each appears as a finding on the
@@ -18,30 +17,18 @@ type Problems struct {
 }
 
 type activeProblem struct {
-	status.Finding
+	finding.Finding
 	expires time.Time // zero for never
-}
-
-// NewFinding returns a finding whose text is the problem followed by the remedy. A zero since
-// means that the start of the problem is unknown.
-func NewFinding(kind *finding.Kind, problem, remedy string, since time.Time) status.Finding {
-	return status.Finding{Kind: kind.Name, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
-}
-
-// About returns f with a subject, which tells it from other findings of its kind.
-func About(subject string, f status.Finding) status.Finding {
-	f.Subject = subject
-	return f
 }
 
 // Report records a problem and its remedy, replacing any earlier one of the same kind and subject.
 func (n *Problems) Report(kind *finding.Kind, subject, problem, remedy string, now time.Time) {
-	n.put(activeProblem{Finding: About(subject, NewFinding(kind, problem, remedy, now))})
+	n.put(activeProblem{Finding: finding.New(kind, problem, remedy, now).About(subject)})
 }
 
 // ReportUntil records a problem that has already ended but stays visible until the given time.
 func (n *Problems) ReportUntil(until time.Time, kind *finding.Kind, problem, remedy string, since time.Time) {
-	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, since), expires: until})
+	n.put(activeProblem{Finding: finding.New(kind, problem, remedy, since), expires: until})
 }
 
 func (n *Problems) put(v activeProblem) {
@@ -89,7 +76,7 @@ func (n *Problems) find(kind, subject string) int {
 }
 
 // List returns the problems that have not expired.
-func (n *Problems) List(now time.Time) (all []status.Finding) {
+func (n *Problems) List(now time.Time) (all []finding.Finding) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return !o.expires.IsZero() && !now.Before(o.expires) })

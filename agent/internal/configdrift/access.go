@@ -9,23 +9,21 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 // maxAccessFindings limits each kind, to leave room for other findings.
 const maxAccessFindings = 8
 
 // BypassFindings reports the access warnings of the configuration.
-func BypassFindings(cfg *config.Config) (found []status.Finding) {
+func BypassFindings(cfg *config.Config) (found []finding.Finding) {
 	for i, w := range cfg.Access.Warnings {
 		if i == maxAccessFindings {
-			return append(found, component.NewFinding(finding.Access, "more access rules can be bypassed",
+			return append(found, finding.New(finding.Access, "more access rules can be bypassed",
 				"run backhand check to list them", time.Time{}))
 		}
-		found = append(found, status.Finding{Kind: finding.Access.Name, Text: w.Text, Remedy: w.Remedy})
+		found = append(found, finding.Finding{Kind: finding.Access.Name, Text: w.Text, Remedy: w.Remedy})
 	}
 	return found
 }
@@ -44,7 +42,7 @@ func AccessDigests(cfg *config.Config) (list []node.AccessDigest) {
 
 // AccessFindings reports, for each farm, the agents that accept clients under other access
 // rules than this one. Agents of older releases announce no rules and are not compared.
-func AccessFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
+func AccessFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found []finding.Finding) {
 	farms := map[uint32]string{}
 	for farm := range cfg.Access.Digests {
 		farms[node.FarmHash(farm)] = farm
@@ -69,7 +67,7 @@ func AccessFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found 
 		const remedy = "set clients = false on the listeners of hosts that clients must not use, give " +
 			"all other hosts the same rules, or set proxy.compare_access = false if the difference is intended"
 		problem := fmt.Sprintf("%s and %s accept clients for farm %s with different access rules", self, other, farm)
-		found = append(found, component.NewFinding(finding.AccessDiffers, problem, remedy, time.Time{}))
+		found = append(found, finding.New(finding.AccessDiffers, problem, remedy, time.Time{}))
 	}
 	return found
 }

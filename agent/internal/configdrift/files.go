@@ -11,10 +11,8 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 const (
@@ -51,7 +49,7 @@ func (w *Detector) Observe(s *node.Snapshot, now time.Time) {
 }
 
 // Findings reports configuration drift once it has lasted for driftSettleDelay.
-func (w *Detector) Findings(s *node.Snapshot, now time.Time) []status.Finding {
+func (w *Detector) Findings(s *node.Snapshot, now time.Time) []finding.Finding {
 	w.mu.Lock()
 	lastChange := w.lastChange
 	w.mu.Unlock()
@@ -64,7 +62,7 @@ func (w *Detector) Findings(s *node.Snapshot, now time.Time) []status.Finding {
 // fileFindings compares configurations among nodes with the same role, since a load
 // balancer's differs from a member's by design. If no configuration has a majority, hosts are
 // assumed to be configured individually and nothing is reported.
-func fileFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
+func fileFindings(s *node.Snapshot, now, since time.Time) (out []finding.Finding) {
 	type role struct{ farms, traits string }
 	byRole := map[role][]*node.Node{}
 	for _, n := range s.Nodes {
@@ -91,9 +89,9 @@ func fileFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding)
 		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
 			len(others), len(nodes), role.farms, strings.Join(others[:min(len(others), 8)], ", "))
 		const remedy = "if this is not intended, copy the file to them and reload"
-		out = append(out, component.NewFinding(finding.File, problem, remedy, since))
+		out = append(out, finding.New(finding.File, problem, remedy, since))
 	}
-	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
+	slices.SortFunc(out, func(a, b finding.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out
 }
 

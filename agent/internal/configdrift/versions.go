@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
+	"backhand/gossip/text/human"
 )
 
 // VersionFindings lists the hosts that do not run the most common version.
-func VersionFindings(s *node.Snapshot, now time.Time) []status.Finding {
+func VersionFindings(s *node.Snapshot, now time.Time) []finding.Finding {
 	hosts, commonest := map[string][]string{}, ""
 	for _, n := range s.Nodes {
 		if !cluster.IsAlive(s, n, now) || n.Untrusted {
@@ -37,7 +36,7 @@ func VersionFindings(s *node.Snapshot, now time.Time) []status.Finding {
 		return nil
 	}
 	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
-		component.JoinTruncated(others), commonest)
+		human.ListClauses(others), commonest)
 	const remedy = "finish the upgrade before using new settings"
-	return []status.Finding{component.NewFinding(finding.Version, problem, remedy, time.Time{})}
+	return []finding.Finding{finding.New(finding.Version, problem, remedy, time.Time{})}
 }

@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/sampler"
 	"backhand/proxy"
 )
@@ -58,7 +59,7 @@ func (l *Limiter) Prepare(old, _ *config.Config) (c component.Change, _ error) {
 
 // Run implements [component.Component].
 func (l *Limiter) Run(ctx context.Context) {
-	for component.Tick(ctx, l.updateInterval()) {
+	for pace.Tick(ctx, l.updateInterval()) {
 		l.updateLimits(time.Now())
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/pace"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -72,7 +73,7 @@ func markOfBoot(number uint64) string { return strconv.FormatUint(number, 10) }
 // Run implements [component.Component]. It saves the copies after the last request.
 func (k *Keeper) Run(ctx context.Context) {
 	<-k.restored
-	for wasOn := false; component.Tick(ctx, time.Second); {
+	for wasOn := false; pace.Tick(ctx, time.Second); {
 		s := k.settings.Load()
 		k.mu.Lock()
 		if !k.isPaused && (s.keepsCopies || wasOn) {

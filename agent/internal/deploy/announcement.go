@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // The labels that deployments set; see [node.Member.Version].
@@ -127,7 +127,7 @@ func (m *Announcement) ApplyTo(n *node.Node) {
 		case s.Ready:
 			s.Ready, s.Why = false, reason
 		case n.State == node.Up:
-			s.Why = component.TruncatePrintable(node.ReasonDeployingPrefix+s.Why, node.MaxWhy)
+			s.Why = human.Truncate(node.ReasonDeployingPrefix+s.Why, node.MaxWhy)
 		}
 	}
 }

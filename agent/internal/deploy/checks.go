@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
+	"backhand/gossip/pace"
 )
 
 // Before the program, an application gets homePageTimeout to show that it answers. While a member
@@ -45,7 +45,7 @@ func (d *Deployer) checkOrigins(ctx context.Context, h *deployment) {
 			h.RecordCheck(began, check)
 			d.mu.Unlock()
 		}
-		component.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second))
+		pace.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second))
 	}
 	d.mu.Lock()
 	h.isChecking = false
@@ -138,13 +138,13 @@ func (d *Deployer) pollHomePages(ctx context.Context) {
 	failing := d.requestHomePages(ctx, homePageTimeout)
 	for {
 		publish(ctx, rollout.HomePages{Failing: failing})
-		if !component.Sleep(ctx, homePageInterval) {
+		if !pace.Sleep(ctx, homePageInterval) {
 			return
 		}
 		request, cancel := context.WithCancel(ctx)
 		if failing == 0 {
 			d.checkers.Go(func() {
-				component.Sleep(request, homePageInterval)
+				pace.Sleep(request, homePageInterval)
 				publish(request, rollout.HomePages{Pending: true})
 			})
 		}

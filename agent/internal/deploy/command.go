@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // A deploy command holds one request to /deploy open, by which the agent notices its end, and polls
@@ -28,8 +29,8 @@ type Attachment struct {
 
 // Poll reports the state of the command.
 type Poll struct {
-	ID uint64 `json:"ID"`
-	Ended bool `json:"Ended"` // the program has ended
+	ID      uint64 `json:"ID"`
+	Ended   bool   `json:"Ended"`   // the program has ended
 	Problem string `json:"Problem"` // why it failed
 }
 
@@ -232,7 +233,7 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 				origin.GiveUpRequests()
 			}
 		}
-		h.End(component.TruncatePrintable(q.Problem, maxDeployProblem), now)
+		h.End(human.Truncate(q.Problem, maxDeployProblem), now)
 		if q.Problem == "" {
 			d.supersedeOthers(h, now)
 		}

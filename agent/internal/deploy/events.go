@@ -7,6 +7,7 @@ import (
 
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -72,7 +73,7 @@ func (d *Deployer) addEvents(n *node.Node, before, now rollout.Deployment) {
 	if verdict == "" && step == "" {
 		return
 	}
-	e := status.Event{Member: node.Printable(n.Name), State: "deploy"}
+	e := status.Event{Member: human.Printable(n.Name), State: "deploy"}
 	for _, s := range n.Services {
 		if rollout.ScopeOf(s.Farm) == now.Scope {
 			e.Farm = s.Farm

@@ -7,11 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/statedir"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/status"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 )
 
 // A drain for a reboot differs from others in two ways. It begins only while all other nodes are in
@@ -92,7 +93,7 @@ func (d *Deployer) returnFromReboot(ctx context.Context) {
 		}
 		r := d.reboot
 		d.mu.Unlock()
-		if !r.Restarted || !component.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second)) {
+		if !r.Restarted || !pace.Sleep(ctx, min(d.opt.Config().Gossip.Interval, time.Second)) {
 			return
 		}
 		passes++
@@ -113,7 +114,7 @@ func (d *Deployer) announceRebootProblem(problem string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.reboot.Restarted { // after an error, the log has the problem
-		_ = d.setDrained(node.Draining, "", component.TruncatePrintable("rebooted, but "+problem, node.MaxWhy), d.reboot)
+		_ = d.setDrained(node.Draining, "", human.Truncate("rebooted, but "+problem, node.MaxWhy), d.reboot)
 	}
 }
 
@@ -161,7 +162,7 @@ func (d *Deployer) ExpectsReturn(now time.Time) bool {
 }
 
 // findOverdueReboots returns a finding if hosts have not returned from their reboots.
-func (d *Deployer) findOverdueReboots(now time.Time) []status.Finding {
+func (d *Deployer) findOverdueReboots(now time.Time) []finding.Finding {
 	since := d.rebootsSince.Load()
 	if since == nil {
 		return nil
@@ -172,7 +173,7 @@ func (d *Deployer) findOverdueReboots(now time.Time) []status.Finding {
 	if len(overdue) == 0 {
 		return nil
 	}
-	return []status.Finding{newFinding(
+	return []finding.Finding{newFinding(
 		fmt.Sprintf("the reboot of %s has not ended within %.0f minutes, which stops other reboots",
 			rollout.JoinNames(overdue), rebootOverdueTime.Minutes()),
 		"start that host and see its agent's log, or run backhand undrain there; if it is gone for good, run backhand forget",

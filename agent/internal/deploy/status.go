@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -25,8 +25,8 @@ const (
 	MixedReleasesDelay = 30 * time.Second
 )
 
-func newFinding(problem, remedy string) status.Finding {
-	return component.NewFinding(finding.Deployment, problem, remedy, time.Time{})
+func newFinding(problem, remedy string) finding.Finding {
+	return finding.New(finding.Deployment, problem, remedy, time.Time{})
 }
 
 // describeFailure returns the problem for a finding, or "" unless the deployment stops others.
@@ -65,9 +65,9 @@ func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 		switch all := rollout.ParseBeat(n.Deployment).Deployments(); {
 		case n.ID == s.Self:
 		case slices.ContainsFunc(all, func(d rollout.Deployment) bool { return d.Verdict == rollout.Bad && !d.Step.HasTurn() }):
-			bad = append(bad, node.Printable(n.Name))
+			bad = append(bad, human.Printable(n.Name))
 		case slices.ContainsFunc(all, func(d rollout.Deployment) bool { return d.Step == rollout.Failed }):
-			failed = append(failed, node.Printable(n.Name))
+			failed = append(failed, human.Printable(n.Name))
 		}
 	}
 	if bad != nil {
@@ -89,7 +89,7 @@ func describePendingVerdicts(s *node.Snapshot, now time.Time) string {
 	var names []string
 	for _, n := range s.Nodes {
 		if cluster.IsLive(n, now) && slices.ContainsFunc(rollout.ParseBeat(n.Deployment).Deployments(), isPending) {
-			names = append(names, node.Printable(n.Name))
+			names = append(names, human.Printable(n.Name))
 		}
 	}
 	if names == nil {
@@ -99,7 +99,7 @@ func describePendingVerdicts(s *node.Snapshot, now time.Time) string {
 }
 
 // findStalls returns a finding for each reason for which deployments are waiting for an operator.
-func (d *Deployer) findStalls(now time.Time) (found []status.Finding) {
+func (d *Deployer) findStalls(now time.Time) (found []finding.Finding) {
 	s, hosts := d.opt.Snapshot(), map[rollout.Delay][]string{}
 	for _, n := range s.Nodes {
 		stall := rollout.ParseBeat(n.Deployment).Stall
@@ -112,9 +112,9 @@ func (d *Deployer) findStalls(now time.Time) (found []status.Finding) {
 	}
 	for stall, names := range hosts {
 		problem := "backhand deploy on " + rollout.JoinNames(names) + " is waiting: " + stall.Cause
-		found = append(found, newFinding(node.Printable(problem), node.Printable(stall.Remedy)))
+		found = append(found, newFinding(human.Printable(problem), human.Printable(stall.Remedy)))
 	}
-	slices.SortFunc(found, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
+	slices.SortFunc(found, func(a, b finding.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return found[:min(len(found), maxStallFindings)]
 }
 
@@ -157,7 +157,7 @@ func groupByVersion(f *node.Farm, now time.Time) map[string][]string {
 	return names
 }
 
-func (d *Deployer) findMixedReleases(s *node.Snapshot, now time.Time) (found []status.Finding) {
+func (d *Deployer) findMixedReleases(s *node.Snapshot, now time.Time) (found []finding.Finding) {
 	mixed := d.mixedSince.Load()
 	for _, f := range s.Farms {
 		if mixed == nil || (*mixed)[f.Name].IsZero() || now.Sub((*mixed)[f.Name]) < MixedReleasesDelay {
@@ -168,8 +168,8 @@ func (d *Deployer) findMixedReleases(s *node.Snapshot, now time.Time) (found []s
 			versions = append(versions, version+" on "+rollout.JoinNames(names))
 		}
 		problem := fmt.Sprintf("farm %s runs several versions, and no deployment is in progress (%s)",
-			f.Name, component.JoinTruncated(versions))
-		found = append(found, component.NewFinding(finding.MixedReleases, node.Printable(problem),
+			f.Name, human.ListClauses(versions))
+		found = append(found, finding.New(finding.MixedReleases, human.Printable(problem),
 			"run backhand deploy on the hosts that have the wrong version, or drain them", (*mixed)[f.Name]))
 	}
 	return found

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/deploy/trial"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -59,7 +59,7 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	// A load balancer's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
 	othersNeedRepair := false
-	for d.continuesTrial(h, round) && component.Sleep(ctx, pause) {
+	for d.continuesTrial(h, round) && pace.Sleep(ctx, pause) {
 		d.collectTrialReports(ctx, round, received)
 		now := time.Now()
 		reports := d.observer.Reports(round, now)

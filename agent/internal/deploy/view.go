@@ -13,6 +13,7 @@ import (
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/health"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // buildView updates the roster, and returns the input for package rollout and the nodes of the
@@ -141,9 +142,9 @@ func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapsh
 // newDeployPeer describes n for a host that serves the given farms.
 func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 	p := rollout.Peer{
-		HasOddName: !node.IsPlainName(n.Name),
+		HasOddName: !human.IsPlainName(n.Name),
 		Identity: rollout.Identity{
-			ID: n.ID.String(), Name: node.Printable(n.Name), Addr: n.Addr.String(),
+			ID: n.ID.String(), Name: human.Printable(n.Name), Addr: n.Addr.String(),
 			Left: n.State == node.Leaving,
 		},
 		Beat: rollout.ParseBeat(n.Deployment), Heard: n.Heard, Silent: n.IsSilent(now),

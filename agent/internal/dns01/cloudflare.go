@@ -10,10 +10,11 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"backhand/gossip/pace"
 )
 
 const (
@@ -102,7 +103,7 @@ func (p *cloudflareAPI) request(ctx context.Context, method, path string, body [
 		return nil, p.hideToken(err)
 	}
 	defer res.Body.Close()
-	if pause := parseRetryAfter(res); pause > 0 {
+	if pause := requestedPause(res); pause > 0 {
 		p.mu.Lock()
 		p.retryAt = time.Now().Add(pause)
 		p.mu.Unlock()
@@ -126,12 +127,11 @@ func (p *cloudflareAPI) hideToken(err error) error {
 	return err
 }
 
-// parseRetryAfter returns the pause that a response asks for, or 0.
-func parseRetryAfter(res *http.Response) time.Duration {
-	seconds, err := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 32)
-	switch {
-	case err == nil && res.StatusCode >= 400:
-		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+// requestedPause returns the pause that a response asks for, or 0.
+func requestedPause(res *http.Response) time.Duration {
+	switch header := res.Header.Get("Retry-After"); {
+	case header != "" && res.StatusCode >= 400:
+		return pace.RetryAfter(header, time.Now(), maxRetryAfter)
 	case res.StatusCode == http.StatusTooManyRequests:
 		return defaultRetryAfter
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -54,7 +54,7 @@ func (s *Solver) Wait(ctx context.Context, r Record) (ttl time.Duration, _ error
 		s.deadServers.add(slices.Concat(p.silent, p.silentAddrs)...)
 		ttl = p.ttl
 	}
-	component.Sleep(ctx, s.PropagationDelay)
+	pace.Sleep(ctx, s.PropagationDelay)
 	return ttl, ctx.Err()
 }
 
@@ -81,7 +81,7 @@ func (s *Solver) pollUntilSettled(ctx context.Context, poll func(first bool) pol
 		if settled || !time.Now().Before(deadline) || ctx.Err() != nil {
 			return p
 		}
-		component.Sleep(ctx, min(delay, time.Until(deadline)))
+		pace.Sleep(ctx, min(delay, time.Until(deadline)))
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
+	"backhand/gossip/pace"
 )
 
 // Resolver looks up host names like [*net.Resolver]. It reports a nonexistent name as a
@@ -128,7 +128,7 @@ func (c *Cache) Pin(hosts []string) {
 func (c *Cache) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.refreshPinned()
-		component.Tick(ctx, time.Second)
+		pace.Tick(ctx, time.Second)
 	}
 	c.Close()
 }

@@ -11,7 +11,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/dns01"
 	"backhand/gossip/doctor"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // checkTimeout is shorter than the timeout of the control socket's clients.
@@ -27,7 +27,7 @@ func Check(ctx context.Context, cfg *config.Config, solver *dns01.Solver) []doct
 	for i, k := range keepers {
 		wg.Go(func() {
 			r := k.check(ctx)
-			r.Check, r.Text = "dns", node.Printable(cfg.Hide(r.Text))
+			r.Check, r.Text = "dns", human.Printable(cfg.Hide(r.Text))
 			results[i] = r
 		})
 	}

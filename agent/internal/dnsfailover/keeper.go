@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -81,7 +81,7 @@ func (k *keeper) canWrite() bool { return k.settings.DNS.Provider != "" }
 
 // run does not align its rounds with the clock, so that hosts seldom write at the same moment.
 func (k *keeper) run(ctx context.Context) {
-	for next := time.Now(); component.Sleep(ctx, time.Until(next)); {
+	for next := time.Now(); pace.Sleep(ctx, time.Until(next)); {
 		next = time.Now().Add(roundInterval)
 		k.runRound(ctx)
 	}

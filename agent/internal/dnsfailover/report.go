@@ -8,11 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/outside"
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -115,7 +114,7 @@ func (k *keeper) addStatus(info *status.Info, now time.Time) {
 	defer k.mu.Unlock()
 	h := &k.history
 	report := func(remedy, format string, args ...any) {
-		f := component.NewFinding(finding.DNSFailover, fmt.Sprintf(format, args...), remedy, time.Time{})
+		f := finding.New(finding.DNSFailover, fmt.Sprintf(format, args...), remedy, time.Time{})
 		if !slices.Contains(info.Findings, f) { // some apply to several names
 			info.Findings = append(info.Findings, f)
 		}
@@ -187,7 +186,7 @@ func (k *keeper) reportPeers(report reportFunc) {
 		case p.sendsBeats:
 			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
 		case k.memory.expects(p.addr):
-			report("start that host or, if it is gone for good, run backhand forget "+node.NodeArgument(name, p.addr.String()),
+			report("start that host or, if it is gone for good, run backhand forget "+human.NodeArgument(name, p.addr.String()),
 				"%s (%v) has left DNS without a drain, and has not returned", name, p.addr)
 		}
 	}

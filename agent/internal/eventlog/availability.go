@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // AvailabilityLog logs members that become unavailable or recover, with reason and duration. It
@@ -52,7 +52,7 @@ func (c *AvailabilityLog) LogChanges(log *slog.Logger, s *node.Snapshot) {
 				reason = "unreachable"
 			}
 			before, seen := c.members[m.Key]
-			name := f.Name + "/" + node.Printable(m.Name)
+			name := f.Name + "/" + human.Printable(m.Name)
 			next := availability{reason: reason, since: before.since, lastSeen: now, name: name}
 			switch {
 			case !seen:
@@ -61,13 +61,13 @@ func (c *AvailabilityLog) LogChanges(log *slog.Logger, s *node.Snapshot) {
 				if !before.isNew {
 					next.since = now
 				}
-				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(reason)))
+				out = append(out, fmt.Sprintf("%s: %s", name, human.Printable(reason)))
 				if !cluster.IsDeliberatelyOut(f, m) {
 					level = slog.LevelWarn
 				}
 			case before.reason != "" && reason == "":
 				next.since = now
-				back = append(back, fmt.Sprintf("%s after %v: %s", name, now.Sub(before.since).Round(time.Second), node.Printable(before.reason)))
+				back = append(back, fmt.Sprintf("%s after %v: %s", name, now.Sub(before.since).Round(time.Second), human.Printable(before.reason)))
 			}
 			c.members[m.Key] = next
 		}
@@ -81,16 +81,16 @@ func (c *AvailabilityLog) LogChanges(log *slog.Logger, s *node.Snapshot) {
 		}
 	}
 	if removed != nil {
-		log.Info("unavailable members were removed", "removed", component.JoinTruncated(removed))
+		log.Info("unavailable members were removed", "removed", human.ListClauses(removed))
 	}
 	switch {
 	case out != nil && back != nil:
 		log.Log(context.Background(), level, "some members became unavailable and others are "+
-			"available again", "out", component.JoinTruncated(out), "back", component.JoinTruncated(back))
+			"available again", "out", human.ListClauses(out), "back", human.ListClauses(back))
 	case out != nil:
-		log.Log(context.Background(), level, "members became unavailable", "out", component.JoinTruncated(out))
+		log.Log(context.Background(), level, "members became unavailable", "out", human.ListClauses(out))
 	case back != nil:
-		log.Info("members are available again", "back", component.JoinTruncated(back))
+		log.Info("members are available again", "back", human.ListClauses(back))
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -274,7 +274,7 @@ func FuzzParse(f *testing.F) {
 		c.Interrupt()
 		for i, e := range c.Events {
 			all := e.Member + e.Farm + e.State + e.Why + e.Who
-			if _, err := json.Marshal(e); err != nil || all != node.Printable(all) || (i > 0 && e.ID <= c.Events[i-1].ID) {
+			if _, err := json.Marshal(e); err != nil || all != human.Printable(all) || (i > 0 && e.ID <= c.Events[i-1].ID) {
 				t.Errorf("%+v: %v", e, err)
 			}
 		}

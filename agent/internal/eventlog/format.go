@@ -15,7 +15,7 @@ import (
 	"slices"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -96,7 +96,7 @@ func parseEvent(line []byte) (e status.Event, ok bool) {
 		return e, false
 	}
 	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who} {
-		*s = node.Printable(*s)
+		*s = human.Printable(*s)
 	}
 	// Package time decodes some zone offsets that it refuses to encode.
 	_, atErr := e.At.MarshalText()

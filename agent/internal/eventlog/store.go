@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -43,9 +43,9 @@ type Store struct {
 	changes      uint64 // counts the changes to records
 	savedChanges uint64
 	paused       bool
-	keepAs       string         // if set, the existing file gets this suffix before it is replaced
-	damage       status.Finding // about an unreadable file, if any
-	writeDone    chan struct{}  // nil unless a write is in progress
+	keepAs       string          // if set, the existing file gets this suffix before it is replaced
+	damage       finding.Finding // about an unreadable file, if any
+	writeDone    chan struct{}   // nil unless a write is in progress
 	writeStart   time.Time
 	writeErr     error
 	failingSince time.Time
@@ -86,7 +86,7 @@ func (s *Store) Load() Contents {
 	if errors.As(err, new(versionError)) {
 		s.keepAs = ".newer"
 	}
-	s.damage = component.NewFinding(finding.Events,
+	s.damage = finding.New(finding.Events,
 		fmt.Sprintf("earlier events are missing because %s cannot be read: %v", s.file.path, err),
 		"look for them in "+FileName+s.keepAs+", where the file is kept", time.Now())
 	return c
@@ -180,7 +180,7 @@ func (s *Store) Run(ctx context.Context) {
 		case <-s.startWrite():
 		}
 		if changed {
-			component.Sleep(ctx, minWriteInterval)
+			pace.Sleep(ctx, minWriteInterval)
 		}
 	}
 }
@@ -264,7 +264,7 @@ func (s *Store) prepareRename() error {
 }
 
 // Findings reports a failing or hanging disk, and a file that was unreadable at startup.
-func (s *Store) Findings(now time.Time) (all []status.Finding) {
+func (s *Store) Findings(now time.Time) (all []finding.Finding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.damage.Kind != "" && now.Sub(s.damage.Since) < damageReportDuration {
@@ -274,10 +274,10 @@ func (s *Store) Findings(now time.Time) (all []status.Finding) {
 	switch {
 	case s.paused:
 	case s.writeDone != nil && now.Sub(s.writeStart) >= hangTimeout:
-		all = append(all, component.NewFinding(finding.Events, problem+"the disk does not respond",
+		all = append(all, finding.New(finding.Events, problem+"the disk does not respond",
 			"check the disk of state_dir", s.writeStart))
 	case s.writeErr != nil:
-		all = append(all, component.NewFinding(finding.Events, problem+s.writeErr.Error(),
+		all = append(all, finding.New(finding.Events, problem+s.writeErr.Error(),
 			"check that state_dir has free space and is writable", s.failingSince))
 	}
 	return all

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/gossip/sampler"
 )
 
@@ -57,7 +57,7 @@ func allDownFunc(snapshot func() *node.Snapshot, farm string) func() bool {
 // delay spreads the checks of many members; an urgent member gets one check before it.
 func (p *checkPacer) run(ctx context.Context, cfg config.Check, urgent bool, check func() (down bool)) {
 	down := urgent && check()
-	component.Sleep(ctx, rand.N(min(cfg.Interval, time.Second)))
+	pace.Sleep(ctx, rand.N(min(cfg.Interval, time.Second)))
 	tick := time.NewTicker(cfg.Interval)
 	defer tick.Stop()
 	fast, extraChecks := false, 0
@@ -84,7 +84,7 @@ func (p *checkPacer) run(ctx context.Context, cfg config.Check, urgent bool, che
 		case <-recovered:
 			extraChecks = min(cfg.Rise, maxRecoveryChecks) - 1
 			if !fast {
-				component.Sleep(ctx, rand.N(sampler.SoonAgain))
+				pace.Sleep(ctx, rand.N(sampler.SoonAgain))
 			}
 		}
 	}

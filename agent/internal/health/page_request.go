@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/gossip/sampler"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -171,7 +171,7 @@ func IsSameSite(a, b string) bool {
 // describeURL returns a host and target without the query, which may hold a token.
 func describeURL(hostAndTarget string) string {
 	text, _, _ := strings.Cut(hostAndTarget, "?")
-	return component.TruncatePrintable(text, maxLabelBytes)
+	return human.Truncate(text, maxLabelBytes)
 }
 
 // get sends one request in the way of a health check. Without a response, the status is 0, and

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // A mark after the status in a check's failure reason says what the configuration makes of it.
@@ -37,5 +37,5 @@ func markStatus(reason string, status int, mark string) string {
 		return reason
 	}
 	end += mark
-	return component.TruncatePrintable(request, node.MaxWhy-len(end)) + end
+	return human.Truncate(request, node.MaxWhy-len(end)) + end
 }

@@ -13,6 +13,7 @@ import (
 	"backhand/agent/internal/dnsmembers"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -70,7 +71,7 @@ func (cs *Checker) awaitSRVRecords(members map[physicalID]*monitoredMember) {
 func pollLookups(ctx context.Context, pending func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxLookupWait)
 	defer cancel()
-	for pending() && component.Sleep(ctx, lookupPollInterval) {
+	for pending() && pace.Sleep(ctx, lookupPollInterval) {
 	}
 }
 
@@ -99,7 +100,7 @@ func (cs *Checker) startFollowing(g *component.Group, isStartup bool) {
 			cs.refreshNames(named)
 			select {
 			case <-ctx.Done():
-			case <-time.After(component.UntilTick(time.Second)):
+			case <-time.After(pace.UntilTick(time.Second)):
 			case <-cs.DNSCache.Changed():
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/gossip/pace"
 )
 
 // Each request takes the given time, and the next follows as soon as the slot allows.
@@ -34,7 +34,7 @@ func TestSlotSpacesRequestsThatHang(t *testing.T) {
 			var got []int
 			for len(got) < 5 && time.Since(began) < 2*time.Hour {
 				_, isOwn := s.start(Page{Host: "a.test"}, timeout, func(ctx context.Context) int {
-					component.Sleep(ctx, tc.takes)
+					pace.Sleep(ctx, tc.takes)
 					return tc.status
 				})
 				if isOwn {

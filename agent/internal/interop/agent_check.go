@@ -15,6 +15,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/listeners"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 // Limits for agent-check connections. HAProxy polls every two seconds and reads one line.
@@ -98,7 +99,7 @@ func (c *AgentCheck) serve(ctx context.Context, s net.Listener) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			component.Sleep(ctx, acceptRetryDelay)
+			pace.Sleep(ctx, acceptRetryDelay)
 			continue
 		}
 		c.connSlots <- struct{}{} // checkTimeout bounds the wait

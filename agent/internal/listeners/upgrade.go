@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
+	"backhand/gossip/pace"
 )
 
 // portHandover describes a port to the new process. Its field names are part of the protocol.
@@ -84,7 +84,7 @@ const handshakeLinger = 300 * time.Millisecond
 func Linger(ctx context.Context, open func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
 	defer cancel()
-	for component.Sleep(ctx, 20*time.Millisecond) && open() {
+	for pace.Sleep(ctx, 20*time.Millisecond) && open() {
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -113,7 +115,7 @@ func (k *Tracker) Run(ctx context.Context) {
 		}
 		began := time.Now()
 		k.ProbeAll(ctx)
-		if !component.Sleep(ctx, k.opt.Interval()-time.Since(began)) {
+		if !pace.Sleep(ctx, k.opt.Interval()-time.Since(began)) {
 			return
 		}
 	}
@@ -182,8 +184,8 @@ func (k *Tracker) AddStatus(info *status.Info, now time.Time) {
 		return
 	}
 	slices.Sort(names)
-	info.Findings = slices.DeleteFunc(info.Findings, func(f status.Finding) bool { return f.Kind == finding.Alone.Name })
-	info.Findings = append(info.Findings, component.NewFinding(finding.Alone,
-		"silent members ("+component.JoinTruncated(names)+") answer requests and stay in use, but their load is unknown",
+	info.Findings = slices.DeleteFunc(info.Findings, func(f finding.Finding) bool { return f.Kind == finding.Alone.Name })
+	info.Findings = append(info.Findings, finding.New(finding.Alone,
+		"silent members ("+human.ListClauses(names)+") answer requests and stay in use, but their load is unknown",
 		"allow UDP to the gossip port in the firewalls, and run backhand doctor", since))
 }

@@ -61,7 +61,7 @@ func assess(v *status.View, away []string) (a assessment) {
 			!slices.ContainsFunc(c.Members, func(name string) bool { return !slices.Contains(away, name) })
 		isExpected := isOfAwayNode || (len(away) > 0 && finding.ByName(c.Finding).FollowsLostHost)
 		isOpenAlert := c.Alert != "" && c.Until.IsZero()
-		if isOpenAlert && (!isExpected || c.Level == status.LevelErrors) {
+		if isOpenAlert && (!isExpected || c.Level == finding.LevelErrors) {
 			a.addCause(c, v)
 		}
 	}
@@ -82,7 +82,7 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	a.sites = append(a.sites, splitSites(v, c, site)...)
 	a.causes = append(a.causes, c)
 	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince}
-	isCritical, followsLostHost := c.Level == status.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
+	isCritical, followsLostHost := c.Level == finding.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
 	switch {
 	case c.Alert == status.AlertMember:
 		for _, name := range c.Members {

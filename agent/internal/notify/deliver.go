@@ -19,7 +19,8 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
-	"backhand/status"
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 )
 
 const deliveryTimeout = 10 * time.Second
@@ -48,7 +49,7 @@ func NewDeliverFunc(cfg config.Notify, network hostnet.Network) DeliverFunc {
 
 // prepare makes m safe and short enough for any destination.
 func prepare(m Message) Message {
-	m.Title = neutralize(component.TruncatePrintable(m.Title, maxTitleBytes))
+	m.Title = neutralize(human.Truncate(m.Title, maxTitleBytes))
 	m.Body = neutralize(m.Body)
 	return m
 }
@@ -66,7 +67,7 @@ func neutralize(text string) string {
 	return outerUnderscores.ReplaceAllString(markupReplacer.Replace(text), "＿")
 }
 
-var levelNames = map[status.Level]string{status.LevelWell: "ok", status.LevelLook: "warning", status.LevelErrors: "critical"}
+var levelNames = map[finding.Level]string{finding.LevelWell: "ok", finding.LevelLook: "warning", finding.LevelErrors: "critical"}
 
 // runProgram discards the program's output, which may contain credentials.
 func runProgram(ctx context.Context, program string, m Message) *DeliveryError {
@@ -85,7 +86,7 @@ func runProgram(ctx context.Context, program string, m Message) *DeliveryError {
 }
 
 // ntfyPriorities makes a phone ring only if clients get errors.
-var ntfyPriorities = map[status.Level]string{status.LevelWell: "low", status.LevelLook: "default", status.LevelErrors: "urgent"}
+var ntfyPriorities = map[finding.Level]string{finding.LevelWell: "low", finding.LevelLook: "default", finding.LevelErrors: "urgent"}
 
 type slackMessage struct {
 	Text     string `json:"text"`

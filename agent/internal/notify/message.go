@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -22,7 +22,7 @@ const (
 type Message struct {
 	Title string
 	Body  string
-	Level status.Level
+	Level finding.Level
 }
 
 // describe returns the message about a, which must have a cause. isNew selects the causes that the
@@ -104,7 +104,7 @@ func (a assessment) withDeaths(v *status.View, isNew func(name string) bool) ass
 		isDead := r.State == status.Stale && slices.Contains(a.lost, r.Name)
 		if isDead && isNew(r.Name) && !slices.ContainsFunc(a.causes, namesIt) {
 			a.causes = append(slices.Clip(a.causes), status.Cause{
-				Level: status.LevelLook, Text: r.Name + " is silent", What: "no beats received", Members: []string{r.Name},
+				Level: finding.LevelLook, Text: r.Name + " is silent", What: "no beats received", Members: []string{r.Name},
 				Alert: status.AlertMember, Remedy: "start the host and its agent",
 			})
 		}
@@ -128,7 +128,7 @@ func (a assessment) findQuietDiagnoses(v *status.View) (found []status.Cause) {
 func describeCause(v *status.View, c status.Cause, sites string) (text string) {
 	addLine := func(prefix, line string) {
 		if line != "" {
-			text += prefix + component.TruncatePrintable(line, maxLineBytes) + "\n"
+			text += prefix + human.Truncate(line, maxLineBytes) + "\n"
 		}
 	}
 	detail := c.What
@@ -162,7 +162,7 @@ func (a assessment) describeEnding(v *status.View, k key, ending string) Message
 	}
 	m := Message{Title: v.Cluster + ": " + ending + ", but other problems remain"}
 	for _, c := range a.causes[:min(len(a.causes), maxOpenNames)] {
-		m.Body += "- Still open: " + component.TruncatePrintable(c.Text, maxLineBytes) + "\n"
+		m.Body += "- Still open: " + human.Truncate(c.Text, maxLineBytes) + "\n"
 	}
 	m.Body += signature(v)
 	return m
@@ -179,10 +179,10 @@ func describeRecovery(v *status.View, lost, sites []string) Message {
 	if len(sites) == 1 && !strings.Contains(sites[0], ",") {
 		m.Title = sites[0] + " has recovered"
 	} else if len(sites) > 0 {
-		m.Title = "Each site has recovered: " + component.JoinTruncated(sites)
+		m.Title = "Each site has recovered: " + human.ListClauses(sites)
 	}
 	if len(gone) > 0 {
-		names := component.JoinTruncated(gone)
+		names := human.ListClauses(gone)
 		m.Title = fmt.Sprintf("%s continues without %s", v.Cluster, names)
 		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return. The rest of the cluster is healthy.\n%s",
 			names, signature(v))
@@ -190,18 +190,18 @@ func describeRecovery(v *status.View, lost, sites []string) Message {
 	if all := listUnconfirmed(v); len(all) > 0 {
 		m = Message{
 			Title: v.Cluster + ": " + describeUnconfirmed(v, all[0]), Body: "- " + all[0].Text + "\n" + signature(v),
-			Level: status.LevelLook,
+			Level: finding.LevelLook,
 		}
 	}
 	return m
 }
 
 // listUnconfirmed returns the findings about problems that have expired without a recovery.
-func listUnconfirmed(v *status.View) []status.Finding {
-	return slices.DeleteFunc(slices.Clone(v.Findings), func(f status.Finding) bool { return f.Kind != finding.Unconfirmed.Name })
+func listUnconfirmed(v *status.View) []finding.Finding {
+	return slices.DeleteFunc(slices.Clone(v.Findings), func(f finding.Finding) bool { return f.Kind != finding.Unconfirmed.Name })
 }
 
-func describeUnconfirmed(v *status.View, f status.Finding) string {
+func describeUnconfirmed(v *status.View, f finding.Finding) string {
 	return "it is unknown whether the pages of " + cmp.Or(labelFarm(v, f.Subject), f.Subject) + " work again"
 }
 

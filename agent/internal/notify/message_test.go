@@ -5,6 +5,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"backhand/gossip/finding"
 	"backhand/status"
 )
 
@@ -17,14 +18,14 @@ func describeAll(causes ...status.Cause) Message {
 func TestMessageLeadsWithTheLikelyCause(t *testing.T) {
 	m := describeAll(
 		status.Cause{
-			Level: status.LevelLook, Text: "www3 has a failed listener", Alert: "listen", Finding: "listen",
+			Level: finding.LevelLook, Text: "www3 has a failed listener", Alert: "listen", Finding: "listen",
 			Explanation: "this host has no such address", Remedy: "add it",
 		},
 		status.Cause{
-			Level: status.LevelErrors, Text: "All fail", What: "returns 500", Members: []string{"www1"}, Alert: status.AlertOutage,
+			Level: finding.LevelErrors, Text: "All fail", What: "returns 500", Members: []string{"www1"}, Alert: status.AlertOutage,
 			Diagnosis: "shared", Explanation: "All hosts are failing", Remedy: "check the database",
 		},
-		status.Cause{Level: status.LevelLook, Text: "web is slow"},
+		status.Cause{Level: finding.LevelLook, Text: "web is slow"},
 	)
 	const want = `- All hosts are failing.
   All fail: returns 500 (www1)
@@ -40,12 +41,12 @@ Sent by backhand on www3.`
 func TestMessageHasTheDiagnosisOfACauseWithoutAlert(t *testing.T) {
 	m := describeAll(
 		status.Cause{
-			Level: status.LevelErrors, Farm: "web", Text: "Requests hang", What: "clients wait",
+			Level: finding.LevelErrors, Farm: "web", Text: "Requests hang", What: "clients wait",
 			Diagnosis: "host", Explanation: "The others cannot keep up", Remedy: "start www2",
 		},
-		status.Cause{Level: status.LevelErrors, Farm: "wiki", Diagnosis: "shared", Remedy: "check the database"},
+		status.Cause{Level: finding.LevelErrors, Farm: "wiki", Diagnosis: "shared", Remedy: "check the database"},
 		status.Cause{
-			Level: status.LevelLook, Farm: "web", Text: "www2 is silent", What: "no beats", Members: []string{"www2"},
+			Level: finding.LevelLook, Farm: "web", Text: "www2 is silent", What: "no beats", Members: []string{"www2"},
 			Alert: status.AlertMember,
 		},
 	)
@@ -62,7 +63,7 @@ Sent by backhand on www3.`
 func TestLongestMessageFitsDiscord(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	for size := range 2 * maxBodyBytes {
-		first := status.Cause{Level: status.LevelErrors, Text: long[:size], Alert: status.AlertOutage}
+		first := status.Cause{Level: finding.LevelErrors, Text: long[:size], Alert: status.AlertOutage}
 		next := status.Cause{Text: long, What: long, Alert: status.AlertFarm, Diagnosis: "host", Explanation: long, Remedy: long}
 		for _, m := range []Message{describeAll(first, next, next), describeAll(next, next)} {
 			m = prepare(m)
@@ -80,7 +81,7 @@ func TestOutageNamesAllSitesAndAdvisesOnce(t *testing.T) {
 		v.Sites = append(v.Sites, status.Site{Name: label, Farm: farm})
 		v.AllFarms = append(v.AllFarms, status.FarmFigures{Name: farm, Label: label})
 		v.Verdict.Causes = append(v.Verdict.Causes, status.Cause{
-			Level: status.LevelErrors, Farm: farm, Subject: farm, Alert: status.AlertOutage, Headline: "4 sites are down",
+			Level: finding.LevelErrors, Farm: farm, Subject: farm, Alert: status.AlertOutage, Headline: "4 sites are down",
 			Text: "Pages of " + label + " are failing", What: "returns 500", Page: "GET /", Sites: []string{farm + ".example"},
 			Diagnosis: "shared", Explanation: "All hosts of these sites are failing", Remedy: "check the database",
 		})

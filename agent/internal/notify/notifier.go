@@ -10,9 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -127,7 +128,7 @@ func (n *Notifier) Run(ctx context.Context, deliver DeliverFunc) {
 	n.retryAt = time.Time{}
 	n.retryDelay = 0
 	n.mu.Unlock()
-	for component.Tick(ctx, tickInterval) {
+	for pace.Tick(ctx, tickInterval) {
 		n.tick(ctx, deliver)
 	}
 }
@@ -233,7 +234,7 @@ func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
 func (n *Notifier) trackRedFarms(view *status.View, now time.Time) {
 	maps.DeleteFunc(n.unreported, func(_ key, p *problem) bool { return now.Sub(p.redAt) > maxGap })
 	for _, c := range view.Verdict.Causes {
-		isRed := c.Level == status.LevelErrors && c.Until.IsZero() && c.Alert != status.AlertOutage
+		isRed := c.Level == finding.LevelErrors && c.Until.IsZero() && c.Alert != status.AlertOutage
 		if p := n.unreported[subjectKey(status.AlertFarm, c.Farm)]; p != nil && isRed {
 			p.redAt = now
 		}
@@ -422,7 +423,7 @@ func (n *Notifier) deliver(ctx context.Context, deliver DeliverFunc, m Message) 
 	n.failure, n.failedAt = err, time.Now()
 	n.mu.Unlock()
 	if err == nil {
-		n.cfg.Log.Info("sent a notification", "title", node.Printable(m.Title))
+		n.cfg.Log.Info("sent a notification", "title", human.Printable(m.Title))
 	}
 	return err
 }
@@ -434,12 +435,12 @@ func (n *Notifier) SendTest(ctx context.Context, deliver DeliverFunc) *DeliveryE
 }
 
 // Findings returns the finding about a failed delivery, if any.
-func (n *Notifier) Findings(now time.Time) []status.Finding {
+func (n *Notifier) Findings(now time.Time) []finding.Finding {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.failure == nil || now.Sub(n.failedAt) > failureMemory {
 		return nil
 	}
 	remedy := n.failure.Remedy + ", then run backhand doctor --notify"
-	return []status.Finding{component.NewFinding(finding.Notify, "cannot send a notification: "+n.failure.Cause, remedy, time.Time{})}
+	return []finding.Finding{finding.New(finding.Notify, "cannot send a notification: "+n.failure.Cause, remedy, time.Time{})}
 }

@@ -23,6 +23,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/hostnet"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -111,17 +112,17 @@ func (g *group) want(after time.Duration, titles ...string) {
 }
 
 var (
-	brokenPage  = status.Cause{Level: status.LevelErrors, Text: "page", Alert: status.AlertFarm, Subject: "web"}
-	errorsCause = status.Cause{Level: status.LevelErrors, Text: "errors", Alert: status.AlertOutage, Subject: "web"}
-	wikiIsDown  = status.Cause{Level: status.LevelErrors, Text: "wiki", Alert: status.AlertOutage, Subject: "wiki"}
-	certificate = status.Cause{Level: status.LevelLook, Text: "certificate", Finding: "certificate", Alert: "certificate"}
+	brokenPage  = status.Cause{Level: finding.LevelErrors, Text: "page", Alert: status.AlertFarm, Subject: "web"}
+	errorsCause = status.Cause{Level: finding.LevelErrors, Text: "errors", Alert: status.AlertOutage, Subject: "web"}
+	wikiIsDown  = status.Cause{Level: finding.LevelErrors, Text: "wiki", Alert: status.AlertOutage, Subject: "wiki"}
+	certificate = status.Cause{Level: finding.LevelLook, Text: "certificate", Finding: "certificate", Alert: "certificate"}
 )
 
 func TestIncident(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
 		g.set(3, errorsCause)
 		g.want(55 * time.Second)
-		g.set(3, status.Cause{Level: status.LevelLook, Text: "slow"})
+		g.set(3, status.Cause{Level: finding.LevelLook, Text: "slow"})
 		g.want(time.Hour)
 
 		g.set(3, brokenPage)
@@ -271,7 +272,7 @@ func TestWebhooks(t *testing.T) {
 	defer server.Close()
 	send := func(format, url string) *DeliveryError {
 		deliver := NewDeliverFunc(config.Notify{URL: config.Secret(url), Format: format}, hostnet.System)
-		return deliver(t.Context(), Message{Title: "web: " + hostileText, Body: hostileText, Level: status.LevelErrors})
+		return deliver(t.Context(), Message{Title: "web: " + hostileText, Body: hostileText, Level: finding.LevelErrors})
 	}
 	for _, format := range []string{"slack", "ntfy", "discord", "google_chat"} {
 		if err := send(format, server.URL+"/"+format+"/secret"); err != nil {
@@ -301,7 +302,7 @@ func TestProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	deliver := NewDeliverFunc(config.Notify{Program: program}, hostnet.System)
-	err := deliver(t.Context(), Message{Title: "web: $(id)", Body: "one\ntwo", Level: status.LevelLook})
+	err := deliver(t.Context(), Message{Title: "web: $(id)", Body: "one\ntwo", Level: finding.LevelLook})
 	if got, _ := os.ReadFile(program + ".out"); err != nil || string(got) != "warning 1 web: $(id)\none\ntwo\n" {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -344,7 +345,7 @@ func TestFrontWithClientsSendsFirst(t *testing.T) {
 				row.ID = node.ID{byte(i)}.String()
 				g.rows = append(g.rows, row)
 				if i < c.seenBy {
-					g.causes[i] = []status.Cause{{Level: status.LevelErrors, Text: fmt.Sprint(i), Alert: status.AlertOutage}}
+					g.causes[i] = []status.Cause{{Level: finding.LevelErrors, Text: fmt.Sprint(i), Alert: status.AlertOutage}}
 				}
 			}
 			g.mu.Unlock()
@@ -354,9 +355,9 @@ func TestFrontWithClientsSendsFirst(t *testing.T) {
 }
 
 func TestPagesThatFailInWaves(t *testing.T) {
-	hanging := status.Cause{Level: status.LevelErrors, Text: "hanging", Farm: "web"}
-	slow := status.Cause{Level: status.LevelLook, Text: "slow", Farm: "web"}
-	otherFarm := status.Cause{Level: status.LevelErrors, Text: "hanging", Farm: "wiki"}
+	hanging := status.Cause{Level: finding.LevelErrors, Text: "hanging", Farm: "web"}
+	slow := status.Cause{Level: finding.LevelLook, Text: "slow", Farm: "web"}
+	otherFarm := status.Cause{Level: finding.LevelErrors, Text: "hanging", Farm: "wiki"}
 	for _, c := range []struct {
 		between status.Cause
 		want    []string
@@ -375,7 +376,7 @@ func TestPagesThatFailInWaves(t *testing.T) {
 
 // At the start and the end of an outage, only some pages seem to fail. These are not two waves.
 func TestShortOutageIsNoWave(t *testing.T) {
-	down := status.Cause{Level: status.LevelErrors, Text: "down", Alert: status.AlertOutage, Subject: "web", Farm: "web"}
+	down := status.Cause{Level: finding.LevelErrors, Text: "down", Alert: status.AlertOutage, Subject: "web", Farm: "web"}
 	runGroup(t, 3, func(g *group) {
 		g.set(3, brokenPage)
 		time.Sleep(10 * time.Second)

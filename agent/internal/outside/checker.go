@@ -12,6 +12,7 @@ import (
 
 	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -224,7 +225,7 @@ func (c *Checker) waitForTurn(ctx context.Context) bool {
 		c.nextCheck = earliest
 	}
 	c.nextCheck = c.nextCheck.Add(checkSpacing)
-	return component.Sleep(ctx, time.Until(c.nextCheck))
+	return pace.Sleep(ctx, time.Until(c.nextCheck))
 }
 
 // check checks one name and stores the result. ok is false if there is none.

@@ -5,13 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
-	"backhand/gossip/node"
+	"backhand/gossip/pace"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -31,7 +30,7 @@ func (a address) describe() string {
 	if a.host == "" {
 		return a.addr.String()
 	}
-	return fmt.Sprintf("%v (%s)", a.addr, node.Printable(a.host))
+	return fmt.Sprintf("%v (%s)", a.addr, human.Printable(a.host))
 }
 
 // explainFault returns what visitors find at a faulty address, and the remedy.
@@ -62,10 +61,7 @@ type fault struct {
 }
 
 func (f fault) describe() string {
-	names, verb := strings.Join(f.names[:min(len(f.names), maxNamesInText)], ", "), "points"
-	if more := len(f.names) - maxNamesInText; more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
-	}
+	names, verb := human.List(f.names, maxNamesInText), "points"
 	if len(f.names) > 1 {
 		verb = "point"
 	}
@@ -121,7 +117,7 @@ func (c *Checker) describeVanished() string {
 	if names == nil {
 		return ""
 	}
-	return "DNS no longer has an address for " + component.JoinTruncated(names)
+	return "DNS no longer has an address for " + human.ListClauses(names)
 }
 
 // AddStatus adds the findings and addresses. It must be called after DNS failover has added its
@@ -130,14 +126,14 @@ func (c *Checker) AddStatus(info *status.Info) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if text := c.describeVanished(); text != "" {
-		f := component.NewFinding(finding.DNSFailover, text, vanishedRemedy, time.Time{})
-		f.Level = status.LevelErrors
+		f := finding.New(finding.DNSFailover, text, vanishedRemedy, time.Time{})
+		f.Level = finding.LevelErrors
 		info.Findings = append(info.Findings, f)
 	}
 	var names []string // those with faults come first
 	for _, f := range c.listFaults(c.isNews) {
-		found := component.NewFinding(finding.DNSFailover, f.describe(), f.remedy, f.faultySince)
-		info.Findings = append(info.Findings, component.About(f.names[0], found))
+		found := finding.New(finding.DNSFailover, f.describe(), f.remedy, f.faultySince)
+		info.Findings = append(info.Findings, found.About(f.names[0]))
 		if !slices.Contains(names, f.names[0]) {
 			names = append(names, f.names[0])
 		}
@@ -195,12 +191,12 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 	defer cancel()
 	began := time.Now()
 	c.Recheck()
-	for !c.isSettled(began) && component.Sleep(ctx, doctorPollInterval) {
+	for !c.isSettled(began) && pace.Sleep(ctx, doctorPollInterval) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	add := func(state doctor.State, text, remedy string) {
-		results = append(results, doctor.Result{Check: "addresses", State: state, Text: node.Printable(text), Do: remedy})
+		results = append(results, doctor.Result{Check: "addresses", State: state, Text: human.Printable(text), Do: remedy})
 	}
 	for _, f := range c.listFaults(c.isOfOneAddress) {
 		add(doctor.Fail, f.describe(), f.remedy)
@@ -237,7 +233,7 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 		}
 	}
 	if len(serving) > 0 {
-		text := "agents serve at all published addresses of " + component.JoinTruncated(serving)
+		text := "agents serve at all published addresses of " + human.ListClauses(serving)
 		if !visitedAt.IsZero() {
 			text += fmt.Sprintf("; this host cannot test its own firewall, but another connected %v ago",
 				time.Since(visitedAt).Round(time.Second))
@@ -245,7 +241,7 @@ func (c *Checker) Diagnose(ctx context.Context) (results []doctor.Result) {
 		add(doctor.OK, text, "")
 	}
 	if len(unknown) > 0 {
-		add(doctor.Note, "this host cannot tell what visitors see: "+component.JoinTruncated(unknown), "")
+		add(doctor.Note, "this host cannot tell what visitors see: "+human.ListClauses(unknown), "")
 	}
 	return results
 }

@@ -9,10 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/health"
 	"backhand/gossip/finding"
-	"backhand/status"
 )
 
 // The pauses between two rounds of checks.
@@ -230,7 +228,7 @@ func (f *farm) excuseOnlyPage(served key) {
 
 // listCheckFindings reports the entries of check_pages that test nothing. A site need not have a
 // home page.
-func (f *farm) listCheckFindings(name string) (all []status.Finding) {
+func (f *farm) listCheckFindings(name string) (all []finding.Finding) {
 	var dead, locked []string
 	for _, p := range f.targets {
 		switch r := f.results[checkKey(p)]; {
@@ -243,7 +241,7 @@ func (f *farm) listCheckFindings(name string) (all []status.Finding) {
 	add := func(pages []string, problem, remedy string) {
 		if len(pages) > 0 {
 			problem = fmt.Sprintf(problem, name, strings.Join(pages, ", "))
-			all = append(all, component.About(name, component.NewFinding(finding.CheckPages, problem, remedy, time.Time{})))
+			all = append(all, finding.New(finding.CheckPages, problem, remedy, time.Time{}).About(name))
 		}
 	}
 	add(locked, "most check_pages of farm %q now ask for a password (%s)",

@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/status"
 )
 
@@ -249,7 +250,7 @@ func (c *Component) checkHealth(farm string) {
 func (c *Component) Run(ctx context.Context) {
 	defer c.save()
 	defer c.rounds.Wait()
-	for isOn := true; isOn; isOn = component.Tick(ctx, tickInterval) {
+	for isOn := true; isOn; isOn = pace.Tick(ctx, tickInterval) {
 		var notes [][]byte
 		isUnsaved := false
 		c.mu.Lock()
@@ -322,7 +323,7 @@ func (c *Component) AddStatus(info *status.Info, now time.Time) {
 		} else if hasExpired {
 			text := fmt.Sprintf("pages of farm %q were failing a day ago, and none of them has succeeded since", name)
 			const remedy = "try them yourself, and add those that need no login to check_pages"
-			info.Findings = append(info.Findings, component.About(name, component.NewFinding(finding.Unconfirmed, text, remedy, time.Time{})))
+			info.Findings = append(info.Findings, finding.New(finding.Unconfirmed, text, remedy, time.Time{}).About(name))
 		}
 	}
 }

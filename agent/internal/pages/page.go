@@ -3,8 +3,8 @@ package pages
 import (
 	"net/url"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // key identifies a page, a URL or a client. Those of pages are saved and sent to other agents, so
@@ -62,5 +62,5 @@ func Describe(method, target string) string {
 	if u, err := url.ParseRequestURI(target); err == nil { // an absolute one may have a password
 		target = u.RequestURI()
 	}
-	return component.TruncatePrintable(method+" "+node.RedactPath(target), maxLabelBytes)
+	return human.Truncate(method+" "+human.RedactPath(target), maxLabelBytes)
 }

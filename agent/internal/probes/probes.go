@@ -19,6 +19,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -41,7 +42,7 @@ type Prober struct {
 	Verifier *Verifier            // runs with the Prober; may be nil
 
 	mu     sync.Mutex
-	failed map[node.ID]status.Finding
+	failed map[node.ID]finding.Finding
 }
 
 // Nodes returns one member for each live peer in the selected farms that is safe to probe.
@@ -75,7 +76,7 @@ func (p *Prober) Run(ctx context.Context) {
 	if p.Verifier != nil {
 		wg.Go(func() { p.Verifier.Run(ctx) })
 	}
-	for round, turn := 0, 0; component.Sleep(ctx, probeInterval); round++ {
+	for round, turn := 0, 0; pace.Sleep(ctx, probeInterval); round++ {
 		members := p.Members()
 		suspects := p.suspects(members)
 		switch {
@@ -98,7 +99,7 @@ func (p *Prober) Run(ctx context.Context) {
 func (p *Prober) suspects(members []*node.Member) (all []*node.Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	still := map[node.ID]status.Finding{}
+	still := map[node.ID]finding.Finding{}
 	for _, m := range members {
 		f, failed := p.failed[m.Node.ID]
 		if failed {
@@ -122,7 +123,7 @@ func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool)
 	p.mu.Unlock()
 	if failed {
 		since = before.Since
-	} else if err != nil && component.Sleep(ctx, node.Beats(p.Interval(), confirmBeats)) {
+	} else if err != nil && pace.Sleep(ctx, node.Beats(p.Interval(), confirmBeats)) {
 		err = p.probe(ctx, m)
 	}
 	present := err != nil && slices.ContainsFunc(p.Members(), func(o *node.Member) bool { return o.Node.ID == id })
@@ -132,7 +133,7 @@ func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool)
 	if present && ctx.Err() == nil { // a dead node is reported elsewhere
 		m.Live.SetContact(node.ContactFailed)
 		problem, remedy := Explain(m, err)
-		p.failed[id] = component.NewFinding(finding.Hop, problem, remedy, since)
+		p.failed[id] = finding.New(finding.Hop, problem, remedy, since)
 	}
 	return failed && err == nil
 }
@@ -147,7 +148,7 @@ func (p *Prober) probe(ctx context.Context, m *node.Member) error {
 func (p *Prober) AddStatus(info *status.Info, _ time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := slices.SortedFunc(maps.Values(p.failed), func(a, b status.Finding) int { return a.Since.Compare(b.Since) })
+	all := slices.SortedFunc(maps.Values(p.failed), func(a, b finding.Finding) int { return a.Since.Compare(b.Since) })
 	info.Findings = append(info.Findings, all[:min(len(all), maxFindings)]...)
 }
 

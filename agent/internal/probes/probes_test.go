@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -34,7 +35,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 			},
 		}
 		go p.Run(t.Context())
-		after := func(d time.Duration) []status.Finding {
+		after := func(d time.Duration) []finding.Finding {
 			time.Sleep(d)
 			var info status.Info
 			p.AddStatus(&info, time.Now())

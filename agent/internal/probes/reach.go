@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -88,7 +88,7 @@ func (r *Reach) Run(ctx context.Context) {
 				}
 			})
 		}
-		component.Sleep(ctx, reachInterval)
+		pace.Sleep(ctx, reachInterval)
 	}
 }
 

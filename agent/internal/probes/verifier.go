@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -33,7 +33,7 @@ type Verifier struct {
 
 // Run sends the probes until ctx is done.
 func (v *Verifier) Run(ctx context.Context) {
-	for component.Tick(ctx, verifyTick) {
+	for pace.Tick(ctx, verifyTick) {
 		var wg sync.WaitGroup
 		batch := v.beginRound(v.Snapshot(), time.Now())
 		for _, m := range batch {

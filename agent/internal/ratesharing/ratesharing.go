@@ -101,7 +101,7 @@ func (s *Sharer) Run(ctx context.Context) {
 func (s *Sharer) AddStatus(info *status.Info, _ time.Time) {
 	if s.Keys().Mode() != wire.Enforce && !s.Announce &&
 		slices.ContainsFunc(s.Config().Route, func(r config.Route) bool { return r.RateShared }) {
-		info.Findings = append(info.Findings, component.NewFinding(finding.Rate,
+		info.Findings = append(info.Findings, finding.New(finding.Rate,
 			`limits with rate_scope = "cluster" count on each agent separately, because keys are not enforced`,
 			`set gossip.keys with key_mode = "enforce"`, time.Time{}))
 	}

@@ -12,7 +12,7 @@ import (
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/redact"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -104,7 +104,7 @@ func collectReplies[Q, A any](
 	var replies []Reply[A]
 	for r := range cluster.Ask[A](ctx, opt.Peers, opt.Peers.Callable(), cluster.Question[Q]{Type: message, Body: q}) {
 		reply := Reply[A]{Answer: r.Answer, Received: time.Now(), IsFront: cluster.MayBeLoadBalancer(r.Node)}
-		reply.Name = node.Printable(r.Node.Name)
+		reply.Name = human.Printable(r.Node.Name)
 		if r.Err != nil {
 			reply.Problem = describeCallError(r.Err)
 		}
@@ -133,5 +133,5 @@ func describeCallError(err error) string {
 	case errors.Is(err, cluster.ErrTooOld):
 		return "its version of backhand is too old for this command: upgrade it"
 	}
-	return node.Printable(err.Error())
+	return human.Printable(err.Error())
 }

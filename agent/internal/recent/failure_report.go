@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Reply is the answer of one host, or the reason why there is none.
@@ -54,7 +54,7 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 			for _, s := range []*string{
 				&f.ID, &f.Class, &f.Client, &f.Method, &f.Host, &f.Path, &f.Route, &f.Farm, &f.Member, &f.Reason, &f.Error,
 			} {
-				*s = node.Printable(*s)
+				*s = human.Printable(*s)
 			}
 			if f.Hop {
 				hops = append(hops, f)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // MaxMinutes is the longest period of a TopQuery.
@@ -157,7 +157,7 @@ func rankSlowest(paths map[string]Row, limit int) []Row {
 func rankRows(all map[string]Row, limit int, score func(Row) float64) []Row {
 	rows := []Row{}
 	for name, row := range all {
-		row.Name = node.Printable(name)
+		row.Name = human.Printable(name)
 		if score(row) > 0 {
 			rows = append(rows, row)
 		}

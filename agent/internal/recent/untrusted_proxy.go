@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
@@ -39,7 +38,7 @@ func (u *untrustedProxy) addFinding(info *status.Info, recorder *Recorder, cfg *
 		u.update(recorder.Top(TopQuery{}, now).Clients, cfg.TrustedProxies, now)
 	}
 	if !u.since.IsZero() {
-		info.Findings = append(info.Findings, component.NewFinding(finding.Proxy,
+		info.Findings = append(info.Findings, finding.New(finding.Proxy,
 			"most requests come from Cloudflare, which is not trusted, so limits, bans and the queue "+
 				"treat its visitors as a few clients",
 			`run backhand setup --behind cloudflare, or add "cloudflare" to proxy.trusted_proxies`, u.since))

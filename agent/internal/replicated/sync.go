@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -121,7 +121,7 @@ func (t *Table) Run(ctx context.Context, report func(peer node.ID, err error)) {
 		case peer := <-t.differing:
 			numRecords, _, err := t.exchange(ctx, peer)
 			report(peer, err)
-			component.Sleep(ctx, syncPause+time.Duration(numRecords)*pausePerRecord)
+			pace.Sleep(ctx, syncPause+time.Duration(numRecords)*pausePerRecord)
 		}
 	}
 }
@@ -158,6 +158,6 @@ func (t *Table) sendNotes(ctx context.Context) {
 		if !t.isAnnounced.Swap(false) && (t.current.Load().size > 0 || isContested) {
 			t.cfg.Tell(t.appendNote(nil))
 		}
-		component.Sleep(ctx, notePause)
+		pace.Sleep(ctx, notePause)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -69,9 +70,9 @@ func (c *Comparer) AddStatus(info *status.Info, now time.Time) {
 			subject += " and further sites"
 		}
 		problem := fmt.Sprintf("%s differ between %s (%v) and %s",
-			subject, self.Name, self.Address, component.JoinTruncated(peers))
+			subject, self.Name, self.Address, human.ListClauses(peers))
 		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
 			"if the difference is intended"
-		info.Findings = append(info.Findings, component.NewFinding(finding.RoutesDiffer, problem, remedy, d.Since))
+		info.Findings = append(info.Findings, finding.New(finding.RoutesDiffer, problem, remedy, d.Since))
 	}
 }

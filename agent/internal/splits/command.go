@@ -12,8 +12,9 @@ import (
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
-	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/spelling"
 	"backhand/proxy"
 )
 
@@ -226,10 +227,10 @@ func (s *Overrides) checkCommand(route string, shares proxy.Split, responses []s
 	case suggestion != "":
 		problem = fmt.Sprintf("no route %q has a split (did you mean %q?)", route, suggestion)
 	default:
-		problem = fmt.Sprintf("no route %q has a split: use one of %s", route, component.JoinTruncated(slices.Compact(routes)))
+		problem = fmt.Sprintf("no route %q has a split: use one of %s", route, human.ListClauses(slices.Compact(routes)))
 	}
 	if len(failures) > 0 {
-		problem += "; could not ask " + component.JoinTruncated(failures)
+		problem += "; could not ask " + human.ListClauses(failures)
 	}
 	return errors.New(problem)
 }

@@ -29,6 +29,7 @@ import (
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -169,7 +170,7 @@ func (s *Overrides) publish() {
 	all := map[string]*proxy.SplitOverride{}
 	for name, e := range entries {
 		if shares := sharesIn(e); shares != nil {
-			all[name] = &proxy.SplitOverride{Shares: shares, By: node.Printable(e.By)}
+			all[name] = &proxy.SplitOverride{Shares: shares, By: human.Printable(e.By)}
 		}
 	}
 	s.byRoute.Store(&all)
@@ -198,8 +199,8 @@ func (s *Overrides) applyChanges(changed []replicated.Entry) {
 		if e.Value == "" {
 			text += "reset to the configuration file"
 		}
-		s.opt.Log.Info("executed a command", "command", "split", "route", node.Printable(e.Key),
-			"shares", node.Printable(e.Value), "reset", e.Value == "", "by", node.Printable(e.By))
+		s.opt.Log.Info("executed a command", "command", "split", "route", human.Printable(e.Key),
+			"shares", human.Printable(e.Value), "reset", e.Value == "", "by", human.Printable(e.By))
 		s.opt.AddEvent(status.Event{State: "split", Why: text, Who: e.By})
 	}
 }
@@ -291,9 +292,9 @@ func (s *Overrides) AddStatus(info *status.Info, now time.Time) {
 	for _, label := range slices.Sorted(maps.Keys(routes)) {
 		e, _ := s.table.Get(label)
 		if shares, file := sharesIn(e.Record(now)), routes[label].Split; shares != nil && !file.Allows(shares) {
-			info.Findings = append(info.Findings, component.NewFinding(finding.Split,
+			info.Findings = append(info.Findings, finding.New(finding.Split,
 				fmt.Sprintf("route %s ignores %v, set by %s, because it names a farm that is not in "+
-					"the file's split, %v", label, shares, node.Printable(e.By), file),
+					"the file's split, %v", label, shares, human.Printable(e.By), file),
 				"add the farm to route.split and reload, or run backhand split --reset; if the "+
 					"shares are for another site, give this route a name of its own", time.Time{}))
 		}

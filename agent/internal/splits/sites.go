@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -29,7 +29,7 @@ func checkOtherSites(route string, shares, stored proxy.Split, self node.ID, res
 		isAffected := file.Allows(stored) || file.Allows(shares) || (shares == nil && r.Applied[route] != nil)
 		if isAffected && !isSameSite(site, file) {
 			return fmt.Errorf("nothing was changed, because that would also change route %q on %s, "+
-				"which has other farms (%s): %s", route, r.node.Name, component.JoinTruncated(file.Farms()), remedy)
+				"which has other farms (%s): %s", route, r.node.Name, human.ListClauses(file.Farms()), remedy)
 		}
 	}
 	if stored == nil || slices.ContainsFunc(responses, func(r splitResponse) bool { return r.Splits[route].Allows(stored) }) {

@@ -6,7 +6,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/replicated"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -74,5 +74,5 @@ func (r *trackedRoute) usesShares(shares proxy.Split) bool {
 func lostOverrideWarning(cfg *config.Config, route string, e replicated.Record) string {
 	return fmt.Sprintf("%s: route %s loses the shares %v, set by %q with backhand split: to keep them, "+
 		"give the route name = %[2]q and keep their farms in its split; to drop them, run "+
-		"backhand split %[5]s --reset", cfg.Path, route, sharesIn(e), e.By, node.ShellWord(route))
+		"backhand split %[5]s --reset", cfg.Path, route, sharesIn(e), e.By, human.ShellWord(route))
 }

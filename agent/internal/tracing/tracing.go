@@ -46,7 +46,7 @@ type Exporter struct {
 	queueLimit int
 	lost       uint64
 	cancelSend context.CancelFunc // ends the export in flight
-	failure    *status.Finding    // nil unless the last export failed
+	failure    *finding.Finding   // nil unless the last export failed
 
 	overflowStart, lastOverflow time.Time
 }
@@ -226,7 +226,7 @@ func (e *Exporter) sendBatch(ctx context.Context, current *activeSender) bool {
 		if e.failure != nil {
 			since = e.failure.Since
 		}
-		e.failure = new(component.NewFinding(finding.Tracing, fmt.Sprintf("spans cannot be exported: %v", err),
+		e.failure = new(finding.New(finding.Tracing, fmt.Sprintf("spans cannot be exported: %v", err),
 			"check the collector, tracing.endpoint and the OTEL_EXPORTER_OTLP variables", since))
 	}
 	return true
@@ -241,7 +241,7 @@ func (e *Exporter) AddStatus(info *status.Info, now time.Time) {
 	case e.failure != nil:
 		info.Findings = append(info.Findings, *e.failure)
 	case now.Sub(e.lastOverflow) < overflowReported:
-		info.Findings = append(info.Findings, component.NewFinding(finding.Tracing,
+		info.Findings = append(info.Findings, finding.New(finding.Tracing,
 			"spans are dropped, because the collector accepts them too slowly",
 			"lower tracing.sample_ratio, or check the collector", e.overflowStart))
 	}

@@ -14,6 +14,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/gossip/pace"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -36,7 +37,7 @@ type fakeSender struct {
 func (f fakeSender) send(ctx context.Context, spans []proxy.Span) (int, error) {
 	switch f.endpoint {
 	case "hanging":
-		component.Sleep(ctx, 10*time.Second)
+		pace.Sleep(ctx, 10*time.Second)
 		fallthrough
 	case "dead":
 		return len(spans), errors.New("no response")

@@ -1,13 +1,12 @@
 package upgrade
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
+	"io/fs"
 	"maps"
-	"os"
 	"sync"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -40,11 +39,12 @@ func (r *Retired) Requests() map[int]int {
 
 // HasExited reports whether a process is gone, or is a zombie that its parent has not reaped.
 func HasExited(pid int) bool {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
+	p, err := procfs.NewProc(pid)
+	if err != nil { // /proc may hide it
 		return errors.Is(unix.Kill(pid, 0), unix.ESRCH)
 	}
-	return bytes.Contains(status, []byte("\nState:\tZ"))
+	stat, err := p.Stat()
+	return errors.Is(err, fs.ErrNotExist) || stat.State == "Z"
 }
 
 // CreatorPID returns the ID of the process that created the connection, which is the old process,

@@ -18,7 +18,7 @@ import (
 	"unique"
 	"unsafe"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
 )
@@ -45,7 +45,7 @@ func Parse(file string, content []byte) (Page, error) {
 	}
 	p := Page{File: file, Body: content}
 	// Browsers decode a byte order mark only in HTML, whose own charset it overrides.
-	if text := node.PlainText(content); (bytes.HasPrefix(text, []byte("HTTP/1.")) && !bytes.HasPrefix(content, text[:2])) ||
+	if text := human.Decode(content); (bytes.HasPrefix(text, []byte("HTTP/1.")) && !bytes.HasPrefix(content, text[:2])) ||
 		path.Ext(file) == ".json" {
 		content, p.Body = text, text
 	}

@@ -27,8 +27,7 @@
 package filter
 
 import (
-	"strconv"
-
+	"backhand/gossip/text/human"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
 )
@@ -167,9 +166,5 @@ func SizeText(n int64) string {
 	if n <= 0 {
 		return "no limit"
 	}
-	units := []string{" bytes", "KiB", "MiB", "GiB"}
-	for n%1024 == 0 && len(units) > 1 {
-		n, units = n/1024, units[1:]
-	}
-	return strconv.FormatInt(n, 10) + units[0]
+	return human.FormatSize(n)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"backhand/gossip/pace"
 	"backhand/proxy/internal/stream"
 )
 
@@ -152,7 +153,7 @@ func (s *Stream) awaitMemory() bool {
 	}
 	s.c.account.CountDelay()
 	for since := time.Now(); time.Since(since) < s.stallTimeout || s.c.startedWithin(s.stallTimeout); {
-		if !sleep(s.quic.Context(), admissionInterval) {
+		if !pace.Sleep(s.quic.Context(), admissionInterval) {
 			return false
 		}
 		if s.tryStart() {

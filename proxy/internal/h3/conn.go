@@ -11,6 +11,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
+	"backhand/gossip/pace"
 	"backhand/proxy/internal/stream"
 )
 
@@ -127,7 +128,7 @@ func (c *Conn) runControlStream() {
 	}
 	// These writes are short enough to be buffered, so they do not block.
 	_, _ = str.Write(append(appendFrameHeader([]byte{controlStream}, settingsFrame, len(settings)), settings...))
-	for wait := min(lim.HeaderTimeout, lim.KeepAliveTimeout); wait > 0 && sleep(c.goAway, wait); {
+	for wait := min(lim.HeaderTimeout, lim.KeepAliveTimeout); wait > 0 && pace.Sleep(c.goAway, wait); {
 		wait = c.idleTimeLeft()
 	}
 	_, _ = str.Write(quicvarint.Append(appendFrameHeader(nil, goAwayFrame, 8), maxRequestID))
@@ -157,7 +158,7 @@ const closeGrace = time.Second
 func (c *Conn) awaitLastResponse() {
 	var quietSince time.Time
 	for sent := c.quic.ConnectionStats().PacketsSent; ; {
-		if !sleep(c.quic.Context(), closeGrace+4*min(c.quic.ConnectionStats().SmoothedRTT, time.Second)) {
+		if !pace.Sleep(c.quic.Context(), closeGrace+4*min(c.quic.ConnectionStats().SmoothedRTT, time.Second)) {
 			return
 		}
 		c.mu.Lock()
@@ -175,18 +176,6 @@ func (c *Conn) awaitLastResponse() {
 		case time.Since(quietSince) >= maxReadingTime:
 			return
 		}
-	}
-}
-
-// sleep waits for d, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

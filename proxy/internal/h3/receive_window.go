@@ -8,6 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"backhand/gossip/pace"
 	"backhand/proxy/internal/stream"
 )
 
@@ -92,7 +93,7 @@ func (r *pacedReader) Read(p []byte) (int, error) {
 		if t := r.deadline.Load(); t != nil && !t.IsZero() && !time.Now().Before(*t) {
 			return 0, os.ErrDeadlineExceeded
 		}
-		if !sleep(r.conn.Context(), min(period/16, maxPause)) {
+		if !pace.Sleep(r.conn.Context(), min(period/16, maxPause)) {
 			break
 		}
 	}

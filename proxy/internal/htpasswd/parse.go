@@ -17,7 +17,7 @@ import (
 
 	hashes "github.com/tg123/go-htpasswd"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 type userTable struct {
@@ -59,7 +59,7 @@ const maxErrors = 5
 // which may contain a password. The first entry for a name wins, as in Apache and nginx.
 func parse(data []byte) (users *userTable, errs []error) {
 	users = &userTable{byName: map[string]*user{}}
-	for i, line := range strings.Split(string(node.PlainText(data)), "\n") {
+	for i, line := range strings.Split(string(human.Decode(data)), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue

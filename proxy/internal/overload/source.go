@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Source holds the groups to which a request belongs.
@@ -79,5 +80,5 @@ func (k Kind) String() string {
 		credentials = "with cookies or credentials"
 	}
 	referer := [...]string{"no Referer", "a Referer of that site", "a Referer of another site"}[k.Referer]
-	return method + " for " + node.Printable(k.Host) + " " + credentials + " and with " + referer
+	return method + " for " + human.Printable(k.Host) + " " + credentials + " and with " + referer
 }

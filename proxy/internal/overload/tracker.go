@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -203,7 +203,7 @@ func (s Summary) HotURL() string {
 	if !s.url.isMajority() {
 		return ""
 	}
-	return node.Printable(s.url.group.host + node.RedactPath(s.url.group.path))
+	return human.Printable(s.url.group.host + human.RedactPath(s.url.group.path))
 }
 
 // Heaviest names the heaviest group, or returns "" if there is no overload.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/probes"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const (
@@ -95,7 +95,7 @@ func (g *Guard) reachesAny(ctx context.Context, members []*node.Member) bool {
 		g.mu.Lock()
 		result := g.reach(ctx, members, 1, time.Now())
 		g.mu.Unlock()
-		if result != unknown || !component.Sleep(ctx, 10*time.Millisecond) {
+		if result != unknown || !pace.Sleep(ctx, 10*time.Millisecond) {
 			return result == reachable
 		}
 	}

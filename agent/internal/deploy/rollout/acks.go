@@ -1,9 +1,10 @@
 package rollout
 
 import (
-	"fmt"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/human"
 )
 
 // recordAcks remembers the peers that have acknowledged the step, and their reports. Later beats
@@ -88,11 +89,7 @@ const maxListedNames = 8
 
 // JoinNames returns a sorted and abbreviated list.
 func JoinNames(names []string) string {
-	names = slices.Sorted(slices.Values(names))
-	if more := len(names) - maxListedNames; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), more)
-	}
-	return strings.Join(names, ", ")
+	return human.List(slices.Sorted(slices.Values(names)), maxListedNames)
 }
 
 // subject returns the names followed by "is" or "are".

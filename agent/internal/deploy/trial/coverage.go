@@ -3,10 +3,10 @@ package trial
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/gossip/text/human"
 )
 
 // Times in units of Options.Beat.
@@ -183,10 +183,7 @@ func (p *Page) isServed() bool {
 
 func joinLabels(labels []string) string {
 	slices.Sort(labels)
-	if more := len(labels) - maxNamedPages; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(labels[:maxNamedPages], ", "), more)
-	}
-	return strings.Join(labels, ", ")
+	return human.List(labels, maxNamedPages)
 }
 
 func formatRequests(n int) string {

@@ -8,6 +8,7 @@ import (
 
 	"backhand/agent/internal/pages"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -77,7 +78,7 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	}
 	p := &tally{Page: Page{Key: id.key, Site: site, Class: s.Class, Farm: s.Member.Farm, Label: pages.Describe(s.Method, s.Path)}}
 	if len(t.sites) > 1 {
-		p.Label += node.Printable(" of " + s.Host[:min(len(s.Host), node.MaxName)])
+		p.Label += human.Printable(" of " + s.Host[:min(len(s.Host), node.MaxName)])
 	}
 	if isOverflow {
 		p.Label += " and other pages"

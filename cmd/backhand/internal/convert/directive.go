@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"backhand/cmd/backhand/internal/webconf"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // MaxFileSize is the maximum size of a source file, in bytes.
@@ -84,13 +84,13 @@ func newDirective(file string, line int, text string, words []string) *directive
 	// Remove passwords, because the result may be world-readable.
 	shown := passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...")
 	return &directive{
-		name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line,
-		text: node.Printable(shown),
+		name: strings.ToLower(words[0]), args: words[1:], file: human.Printable(file), line: line,
+		text: human.Printable(shown),
 	}
 }
 
 func (d *directive) addNote(kind RemarkKind, reason string) {
-	if n := (conversionNote{kind, node.Printable(reason)}); d != nil && !slices.Contains(d.notes, n) {
+	if n := (conversionNote{kind, human.Printable(reason)}); d != nil && !slices.Contains(d.notes, n) {
 		d.notes = append(d.notes, n)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 const (
@@ -43,7 +43,7 @@ func parseHAProxy(file, text string) ([]*directive, error) {
 	p.section = &p.top
 	for i, line := range strings.Split(text, "\n") {
 		if err := p.parseLine(file, i+1, line); err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", node.Printable(file), i+1, err)
+			return nil, fmt.Errorf("%s:%d: %w", human.Printable(file), i+1, err)
 		}
 	}
 	if len(p.blocks) > 0 {

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"backhand/cmd/backhand/internal/webconf"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // splitWords returns the words of a line, up to any comment.
@@ -94,7 +94,7 @@ func parseNginx(file, text string) ([]*directive, error) {
 		if e.Block != nil {
 			message = newNginxDirective(file, text, e.Block).text + " " + message
 		}
-		return nil, fmt.Errorf("%s:%d: %s", node.Printable(file), e.Line, message)
+		return nil, fmt.Errorf("%s:%d: %s", human.Printable(file), e.Line, message)
 	}
 	var all []*directive
 	for _, d := range parsed {
@@ -136,7 +136,7 @@ func (c *converter) parseWithIncludes(file string, raw []byte, includeChain []st
 	if includeChain == nil {
 		c.apacheDefines = map[string]string{}
 	}
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ").Replace(string(node.PlainText(raw)))
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ").Replace(string(human.Decode(raw)))
 	for _, l := range formatSignatures {
 		if c.Format == "" && l.like.MatchString(text) {
 			c.Format = l.from

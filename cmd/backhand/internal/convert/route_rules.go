@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // match selects a subset of a site's requests.
@@ -131,7 +131,7 @@ func regexpCondition(operand, pattern string, ignoreCase bool) (string, bool) {
 	pattern = patternEscaper.Replace(withIgnoreCase(pattern, ignoreCase))
 	_, err := regexp.Compile(pattern)
 	return operand + " matches `" + pattern + "`", err == nil && !strings.Contains(pattern, "`") &&
-		node.Printable(pattern) == pattern && !variableReference.MatchString(pattern)
+		human.Printable(pattern) == pattern && !variableReference.MatchString(pattern)
 }
 
 // patternEscaper escapes the whitespace in a regular expression that tomlString would change.

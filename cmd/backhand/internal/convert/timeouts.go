@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -34,7 +34,7 @@ func parseDuration(text string, unit time.Duration) time.Duration {
 	if n, err := strconv.ParseUint(text, 10, 31); err == nil {
 		return time.Duration(n) * unit
 	}
-	if t, err := node.ParseDuration(text); err == nil {
+	if t, err := human.ParseDuration(text); err == nil {
 		return t
 	}
 	return -1

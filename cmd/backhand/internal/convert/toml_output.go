@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // table is a TOML table of the result.
@@ -127,12 +127,12 @@ func (c *converter) outputLines() []outputLine {
 func (c *converter) renderTOML(file string, r *Result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Converted from %s by backhand convert. Read the remarks at the end, then "+
-		"run backhand check.\n", node.Printable(file))
+		"run backhand check.\n", human.Printable(file))
 	if r.Origin != "" {
 		fmt.Fprintf(&b, "# Move this host's web server to %s and make it read the client address "+
 			"from\n"+
 			"# X-Forwarded-For. Until then, its own access rules treat every client as local.\n",
-			node.Printable(r.Origin))
+			human.Printable(r.Origin))
 	}
 	if c.hasExceptions {
 		b.WriteString("# As in the source, a route with inherit = false skips the rules of the lines " +
@@ -177,7 +177,7 @@ var whitespaceToSpace, tomlEscaper = strings.NewReplacer("\n", " ", "\t", " "), 
 
 // tomlString quotes s for TOML, and escapes ${ to prevent environment variable expansion.
 func tomlString(s string) string {
-	s = strings.ReplaceAll(node.Printable(whitespaceToSpace.Replace(s)), "${", "$${")
+	s = strings.ReplaceAll(human.Printable(whitespaceToSpace.Replace(s)), "${", "$${")
 	if strings.ContainsAny(s, `"\`) && !strings.Contains(s, "'") {
 		return "'" + s + "'"
 	}
@@ -186,7 +186,7 @@ func tomlString(s string) string {
 
 // tomlText is like tomlString, but keeps every character of s, which must be valid UTF-8.
 func tomlText(s string) string {
-	if node.Printable(s) == s && !strings.ContainsFunc(s, unicode.IsControl) {
+	if human.Printable(s) == s && !strings.ContainsFunc(s, unicode.IsControl) {
 		return tomlString(s)
 	}
 	var b strings.Builder

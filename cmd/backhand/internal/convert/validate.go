@@ -9,6 +9,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 // hostDependentSettings need files on the target host, so only 'backhand check' validates them.
@@ -36,7 +37,7 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 	}
 	var err error
 	c.parsed, err = config.Parse("", []byte(b.String()), validationEnv, candidacy.Builtin(), config.Lenient())
-	configErrs, found := errors.AsType[*config.Errors](err)
+	configErrs, found := errors.AsType[*document.Errors](err)
 	if !found {
 		return false, err
 	}

@@ -221,7 +221,7 @@ func checkVersionFinding(t *testing.T, current *versionedAgent, own, other strin
 // checkSameRoutes checks that the agent reports no difference between its routes and its peers'.
 func (v *versionedAgent) checkSameRoutes(t *testing.T) {
 	t.Helper()
-	isDifference := func(f status.Finding) bool { return f.Kind == finding.RoutesDiffer.Name }
+	isDifference := func(f finding.Finding) bool { return f.Kind == finding.RoutesDiffer.Name }
 	for range 15 { // a difference has to last
 		view, err := agent.NewClient(v.dir).View(t.Context())
 		if err != nil || slices.ContainsFunc(view.Findings, isDifference) {

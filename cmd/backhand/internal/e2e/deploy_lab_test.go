@@ -21,6 +21,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 	"backhand/status"
@@ -354,7 +355,7 @@ func (c *deployCluster) deployWithKills() {
 	for _, front := range c.fronts {
 		lab.Eventually(c.t, deployTimeout, func() error {
 			v, _ := agent.NewClient(filepath.Join(c.dir, front.Name)).View(c.t.Context())
-			if !slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "deployment" }) {
+			if !slices.ContainsFunc(v.Findings, func(f finding.Finding) bool { return f.Kind == "deployment" }) {
 				return fmt.Errorf("%s does not report the failure", front.Name)
 			}
 			return nil

@@ -25,6 +25,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -225,7 +226,7 @@ func (h *installation) view() status.View {
 
 func (h *installation) hasFinding(kind string) bool {
 	h.t.Helper()
-	return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool { return f.Kind == kind })
+	return slices.ContainsFunc(h.view().Findings, func(f finding.Finding) bool { return f.Kind == kind })
 }
 
 // waitForPeers waits until the agent sees all the given hosts in the given state.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -59,7 +60,7 @@ func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 		t.Errorf("%d%% of the pages failed, want under 5%%", 100*failed/pages)
 	}
 	findings := c.view(t).Findings
-	if !slices.ContainsFunc(findings, func(f status.Finding) bool {
+	if !slices.ContainsFunc(findings, func(f finding.Finding) bool {
 		return f.Kind == "demoted" && strings.Contains(f.Text, broken.Name)
 	}) {
 		t.Errorf("no demoted finding names %s: %+v", broken.Name, findings)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/agent"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -108,7 +109,7 @@ func (h *packagedHost) checkDeployment() error {
 			return fmt.Errorf("got the release %q, want %q", r.Labels["version"], h.release)
 		}
 	}
-	isOwnFailure := func(f status.Finding) bool { return strings.Contains(f.Text, " is out of service and stops") }
+	isOwnFailure := func(f finding.Finding) bool { return strings.Contains(f.Text, " is out of service and stops") }
 	if h.hasFailedDeploy && !slices.ContainsFunc(view.Findings, isOwnFailure) {
 		return fmt.Errorf("the failed deployment is missing from the findings %+v", view.Findings)
 	}

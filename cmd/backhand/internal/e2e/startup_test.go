@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -76,7 +77,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 				if err := a.checkPeers(t, status.Up, b); err != nil {
 					return err
 				}
-				if v := b.view(t); slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "address" }) {
+				if v := b.view(t); slices.ContainsFunc(v.Findings, func(f finding.Finding) bool { return f.Kind == "address" }) {
 					return fmt.Errorf("findings remain after the address appeared: %+v", v.Findings)
 				}
 				return b.checkPeers(t, status.Up, a)

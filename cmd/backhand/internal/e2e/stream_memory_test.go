@@ -18,8 +18,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/status"
 )
 
 // An agent with a low memory limit must survive many stalled HTTP/2 or HTTP/3 transfers, and
@@ -149,7 +149,7 @@ func stallTransfers(t *testing.T, version int, scheme, method string) {
 		}
 	}
 	h.waitUntil("it reports the delay", func() bool {
-		return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool {
+		return slices.ContainsFunc(h.view().Findings, func(f finding.Finding) bool {
 			return f.Kind == "room" && strings.Contains(f.Text, "requests were delayed")
 		})
 	})

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // ConnectRemedy returns how to let the service connect to a Unix socket, or "" if it can. If the
@@ -68,7 +68,7 @@ func (s *ServiceUser) LogRemedy(file string) string {
 	default:
 		// The directory keeps its permissions, because other programs may use it.
 		grant := fmt.Sprintf("%s, or run \"(umask 022; mkdir -p %s); touch %s; chgrp %s %[3]s; chmod 660 %[3]s\"",
-			move, node.ShellWord(filepath.Dir(target)), node.ShellWord(target), s.Group)
+			move, human.ShellWord(filepath.Dir(target)), human.ShellWord(target), s.Group)
 		return grant + formatDropIn(", then ", settings)
 	}
 }
@@ -82,7 +82,7 @@ func (s *ServiceUser) settingsForWriting(file string) (settings []string, ok boo
 	isPipe := err == nil && info.Mode().Type() == fs.ModeNamedPipe // works on a read-only mount
 	if isBelow(file, s.readOnly...) && !isBelow(file, s.writable...) && !isPipe {
 		// With the hyphen, the service still starts if the directory is missing.
-		settings = append(settings, "ReadWritePaths="+node.ShellWord("-"+strings.ReplaceAll(dir, "%", "%%")))
+		settings = append(settings, "ReadWritePaths="+human.ShellWord("-"+strings.ReplaceAll(dir, "%", "%%")))
 		ok = ok && isBelow(existing, dir)
 	}
 	return settings, ok

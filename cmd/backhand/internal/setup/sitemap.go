@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
 
@@ -120,9 +121,9 @@ func (w *wizard) printSitemap(r sitemapReport) {
 		r.problem = r.Path + ": " + r.problem
 	}
 	for _, s := range r.skipped {
-		fmt.Fprintln(w.out, " ", node.Printable(fmt.Sprintf("%d skipped, such as %.100s: they are %.100s", s.count, s.example, s.reason)))
+		fmt.Fprintln(w.out, " ", human.Printable(fmt.Sprintf("%d skipped, such as %.100s: they are %.100s", s.count, s.example, s.reason)))
 	}
 	if r.problem != "" {
-		fmt.Fprintf(w.out, "  %.200s\n", node.Printable(r.problem))
+		fmt.Fprintf(w.out, "  %.200s\n", human.Printable(r.problem))
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/sampler"
+	"backhand/gossip/text/document"
 )
 
 // Run sets up this host. It returns the errors of env's functions unchanged.
@@ -134,7 +135,7 @@ func (w *wizard) parseText(opts ...config.Option) error {
 		return append(entries, planned...), err
 	}
 	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
-	if list, ok := errors.AsType[*config.Errors](err); ok {
+	if list, ok := errors.AsType[*document.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
 		isUnchanged := w.original != nil && len(w.listChanges())+len(w.listNewIncludes()) == 0
 		if isUnchanged {

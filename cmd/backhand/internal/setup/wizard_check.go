@@ -16,6 +16,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
+	"backhand/gossip/text/human"
 )
 
 // A health check must pass several times. A health page must be cheap enough to run every second,
@@ -136,7 +137,7 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string,
 	hosts := sites
 	if len(hosts) == 0 {
 		hosts = append(slices.Clone(domains), "", "localhost")
-		if name, err := os.Hostname(); err == nil && node.IsPlainName(name) {
+		if name, err := os.Hostname(); err == nil && human.IsPlainName(name) {
 			hosts = append(hosts, name)
 		}
 	}

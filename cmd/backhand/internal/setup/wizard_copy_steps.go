@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/status"
 )
 
@@ -126,11 +126,11 @@ func (w *wizard) listEditCommands() (all []string) {
 // edits there, and starts or reloads its agent.
 func (w *wizard) copyCommand(host string, edits []string) string {
 	dir := filepath.Dir(w.opt.ConfigPath)
-	parent := node.ShellWord(filepath.Dir(dir))
+	parent := human.ShellWord(filepath.Dir(dir))
 	remote := strings.Join(append([]string{"sudo tar -x -C " + parent}, edits...), " && ") +
 		" && sudo systemctl enable backhand && sudo systemctl reload-or-restart backhand"
 	if len(w.parsed.Addresses.Shared) > 0 {
 		remote += " && sudo systemctl enable --now backhand-addresses"
 	}
-	return fmt.Sprintf("sudo tar -c -C %s %s | ssh %s %s", parent, node.ShellWord(filepath.Base(dir)), host, node.ShellWord(remote))
+	return fmt.Sprintf("sudo tar -c -C %s %s | ssh %s %s", parent, human.ShellWord(filepath.Base(dir)), host, human.ShellWord(remote))
 }

@@ -20,6 +20,7 @@ import (
 
 	"backhand/gossip/doctor"
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 	"backhand/proxy"
 )
@@ -176,7 +177,7 @@ func (w *wizard) chooseDNSKey() (file string, err error) {
 
 // compactKey returns the key in a file as one line, so that it can follow the other secrets.
 func compactKey(text []byte) (key string) {
-	for line := range strings.Lines(string(node.PlainText(text))) {
+	for line := range strings.Lines(string(human.Decode(text))) {
 		line = strings.TrimSpace(line)
 		if !strings.HasPrefix(line, "#") {
 			key += line

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // canUseService reports whether backhand.service can run the new configuration.
@@ -34,7 +34,7 @@ func (w *wizard) printStartCommands() {
 		fmt.Fprintln(w.out, "  systemctl", strings.Join(w.enableArgs(), " "))
 		return
 	}
-	file := node.ShellWord(w.opt.ConfigPath)
+	file := human.ShellWord(w.opt.ConfigPath)
 	fmt.Fprintln(w.out, "  backhand run --config", file)
 	if len(w.config.Shared) > 0 {
 		fmt.Fprintln(w.out, "  backhand addresses --config", file, "   # at the same time, as root")
@@ -132,7 +132,7 @@ func (w *wizard) printCommand(title, flags string, secretFiles ...string) {
 	if w.config.KeyFile != "" {
 		files := ""
 		for _, file := range secretFiles {
-			files += " " + node.ShellWord(file)
+			files += " " + human.ShellWord(file)
 		}
 		command = "sudo cat" + files + " | " + command + " --keys -"
 	} else if !w.config.Standalone {
@@ -190,7 +190,7 @@ func (w *wizard) balancerFlags() string {
 func formatFlag(name string, values ...string) (text string) {
 	for _, v := range values {
 		if v != "" {
-			text += " --" + name + " " + node.ShellWord(node.ShellWord(v)) // local and remote shell
+			text += " --" + name + " " + human.ShellWord(human.ShellWord(v)) // local and remote shell
 		}
 	}
 	return text

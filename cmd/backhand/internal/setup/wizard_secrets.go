@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/gossip/wire"
 )
 
@@ -70,7 +70,7 @@ func readPrivateFile(name string) ([]byte, error) {
 	text, mode, err := env.ReadSecret(name)
 	if err == nil && mode&0o027 != 0 {
 		err = fmt.Errorf("the file has mode %04o, which lets other users read it or its group write it: "+
-			"run chmod 640 %s; if it may have been exposed, create a new key", mode.Perm(), node.ShellWord(name))
+			"run chmod 640 %s; if it may have been exposed, create a new key", mode.Perm(), human.ShellWord(name))
 	}
 	return text, err
 }
@@ -80,7 +80,7 @@ var acmeSecretLine = regexp.MustCompile(`(?m)^[ \t]*[\w+/=-]{32,}[ \t\r]*$\n?`)
 
 // cutACMESecret splits the output of 'cat keys acme.secret'. The secret is optional.
 func cutACMESecret(text []byte) (keys []byte, secret string) {
-	plain := node.PlainText(text)
+	plain := human.Decode(text)
 	lines := acmeSecretLine.FindAll(plain, 2)
 	if len(lines) != 1 || len(text) > wire.MaxKeyFile {
 		return text, ""

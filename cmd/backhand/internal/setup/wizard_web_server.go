@@ -11,8 +11,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/doctor"
-	"backhand/gossip/node"
 	"backhand/gossip/sampler"
+	"backhand/gossip/text/human"
 )
 
 // This file edits a web server that already listens at an origin. A move makes the same edits.
@@ -144,7 +144,7 @@ func (w *wizard) editWebServer() error {
 
 // formatEditCommand returns the command that edits the web server of a host that is set up.
 func formatEditCommand(serve config.Serve) string {
-	return "backhand setup --origin " + node.ShellWord(serve.Origin.String()) + " --farm " + node.ShellWord(serve.Farm)
+	return "backhand setup --origin " + human.ShellWord(serve.Origin.String()) + " --farm " + human.ShellWord(serve.Farm)
 }
 
 // CheckWebServers tests for 'backhand doctor' whether each local nginx or Apache passes on the

@@ -18,7 +18,7 @@ import (
 
 	"backhand/agent"
 	"backhand/gossip/doctor"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Options configures [Run].
@@ -213,10 +213,6 @@ func (c *checker) add(state doctor.State, check, text, remedy string) {
 	}
 }
 
-// sanitize truncates text and makes it safe to print on one terminal line.
-func sanitize(text string) string {
-	if len(text) > maxTextBytes {
-		text = strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
-	}
-	return node.Printable(text)
-}
+
+// sanitize makes remote text safe to print on one terminal line.
+func sanitize(text string) string { return human.Abbreviate(text, maxTextBytes) }

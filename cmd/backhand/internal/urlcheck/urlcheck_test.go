@@ -18,7 +18,7 @@ import (
 
 	"backhand/agent"
 	"backhand/gossip/doctor"
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // testOptions returns options with a fake resolver. The resolver knows example.com, which
@@ -201,7 +201,7 @@ func FuzzRedirect(f *testing.F) {
 		if next != nil && (next.User != nil || next.Hostname() == "" || !strings.HasPrefix(next.Scheme, "http")) {
 			t.Errorf("follows %#v", next)
 		}
-		if text := c.report.Checks[0].Text; text != node.Printable(text) || (next == nil) != (c.report.Failed == 1) {
+		if text := c.report.Checks[0].Text; text != human.Printable(text) || (next == nil) != (c.report.Failed == 1) {
 			t.Errorf("reports %+v", c.report)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/netset"
@@ -29,9 +30,7 @@ type Networks struct {
 func NewNetworks(route int, list []netip.Prefix, set *netset.Set) Networks {
 	const maxShown = 32
 	text := cmp.Or(strings.Trim(fmt.Sprint(list[:min(len(list), maxShown)]), "[]"), "nobody")
-	if len(list) > maxShown {
-		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
-	}
+	text += human.AndMore(len(list) - maxShown)
 	hasAll := slices.ContainsFunc(list, func(p netip.Prefix) bool { return p.Bits() == 0 })
 	return Networks{route, set.Checksum(), text, hasAll}
 }

@@ -1,4 +1,4 @@
-package status
+package tabular
 
 import (
 	"bufio"
@@ -11,11 +11,11 @@ import (
 	"golang.org/x/text/width"
 )
 
-// continuationIndent begins the lines that continue a sentence or a table row.
-const continuationIndent = "    "
+// ContinuationIndent begins the lines that continue a sentence or a table row.
+const ContinuationIndent = "    "
 
-// displayWidth returns the number of terminal columns that the printable text s occupies.
-func displayWidth(s string) (n int) {
+// Width returns the number of terminal columns that the printable text s occupies.
+func Width(s string) (n int) {
 	for _, r := range s {
 		n += runeWidth(r)
 	}
@@ -47,13 +47,13 @@ func splitAtWidth(s string, columns int) (head, tail string) {
 	return s, ""
 }
 
-// truncate shortens s to the given columns, ending in an ellipsis. 0 means unlimited.
-func truncate(s string, columns int) string {
-	if columns <= 0 || displayWidth(s) <= columns {
+// Truncate shortens s to the given columns, ending in an ellipsis. 0 means unlimited.
+func Truncate(s string, columns int) string {
+	if columns <= 0 || Width(s) <= columns {
 		return s
 	}
 	head, _ := splitAtWidth(s, columns-1)
-	if displayWidth(head) >= columns {
+	if Width(head) >= columns {
 		return "…"
 	}
 	return head + "…"
@@ -66,15 +66,15 @@ var wrapUnit = regexp.MustCompile(`('[^' ][^']* [^']*'\S*|` +
 	`(?:run|backhand|systemctl) (?:'[^']*'|"[^"]*"|\S)+?(?: (?:'[^']*'|"[^"]*"|\S)+?)*?` +
 	`(?:(?:[,;:]| to| and| or) |$| \(\S*))|\S+`)
 
-// writeWrapped writes text wrapped at the given columns; 0 disables wrapping. It omits nothing. A
+// WriteWrapped writes text wrapped at the given columns; 0 disables wrapping. It omits nothing. A
 // command that is longer than a line is continued with backslashes, so that it can be pasted into a
 // shell. Only a link may exceed the line, because it is useless unless it is whole.
-func writeWrapped(b *bufio.Writer, text string, columns int) {
-	if columns <= 0 || displayWidth(text) <= columns {
+func WriteWrapped(b *bufio.Writer, text string, columns int) {
+	if columns <= 0 || Width(text) <= columns {
 		fmt.Fprintln(b, text)
 		return
 	}
-	indent := continuationIndent
+	indent := ContinuationIndent
 	if columns < 4*len(indent) {
 		indent = ""
 	}
@@ -87,13 +87,13 @@ func writeWrapped(b *bufio.Writer, text string, columns int) {
 		switch {
 		case line == "" || line == indent:
 			line += unit
-		case displayWidth(line)+1+displayWidth(unit) <= columns:
+		case Width(line)+1+Width(unit) <= columns:
 			line += " " + unit
 		default:
 			fmt.Fprintln(b, line)
 			line = indent + unit
 		}
-		for displayWidth(line) > columns && !strings.Contains(unit, "://") {
+		for Width(line) > columns && !strings.Contains(unit, "://") {
 			head, tail := splitAtWidth(line, columns)
 			if tail == "" {
 				break // one wide character in a terminal of one column
@@ -112,8 +112,31 @@ func writeWrapped(b *bufio.Writer, text string, columns int) {
 // the parts again.
 func continueCommand(command string, columns int) (head, tail string) {
 	head, tail = splitAtWidth(command, columns-1)
-	if i := strings.LastIndexByte(head, ' '); i > len(continuationIndent) {
+	if i := strings.LastIndexByte(head, ' '); i > len(ContinuationIndent) {
 		return command[:i+1] + `\`, command[i+1:]
 	}
 	return head + `\`, tail
+}
+
+// Hang breaks text at spaces into lines of width columns. The first line begins with prefix,
+// and the others are indented as far. A word that does not fit is split after maxWord characters.
+func Hang(prefix, text string, width, maxWord int) (lines []string) {
+	width = max(width-len(prefix), 1)
+	for rest := []rune(text); len(rest) > 0; prefix = strings.Repeat(" ", len(prefix)) {
+		isBreak := func(i int) bool { return i == len(rest) || rest[i] == ' ' }
+		end := min(width, len(rest))
+		for end > 0 && !isBreak(end) {
+			end--
+		}
+		if end == 0 {
+			for end = width; end < maxWord && !isBreak(end); end++ {
+			}
+		}
+		lines = append(lines, prefix+string(rest[:end]))
+		rest = rest[end:]
+		if len(rest) > 0 && rest[0] == ' ' {
+			rest = rest[1:]
+		}
+	}
+	return lines
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // flattenTable returns one string for each value in the parsed TOML tree. The string holds
@@ -120,7 +120,7 @@ func TestDepthIsBounded(t *testing.T) {
 			t.Errorf("%s: line %d, want %d", row.name, got, row.line)
 		}
 	}
-	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Mistakes()
+	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Errors()
 	if len(got) != 1 || got[0].Line != 2 || !strings.Contains(got[0].Message,
 		"nested more than 16 levels") {
 		t.Errorf("got %.200v", got)
@@ -142,7 +142,7 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 1: "1B", 1000: "1kB", 1024: "1KiB", 1 << 50: "1PiB", 1500: "1500B", 3 << 20: "3MiB"} {
-		if got := formatSize(n); got != want {
+		if got := human.FormatSize(n); got != want {
 			t.Errorf("%d is written as %s, want %s", n, got, want)
 		}
 	}
@@ -160,8 +160,8 @@ func FuzzSize(f *testing.F) {
 		if n < 0 {
 			t.Fatalf("%q is %d", text, n)
 		}
-		if again, err := parseSize(formatSize(n)); n > 0 && (err != nil || again != n) {
-			t.Fatalf("%q is %d, written as %q, which is %d, %v", text, n, formatSize(n), again, err)
+		if again, err := parseSize(human.FormatSize(n)); n > 0 && (err != nil || again != n) {
+			t.Fatalf("%q is %d, written as %q, which is %d, %v", text, n, human.FormatSize(n), again, err)
 		}
 	})
 }
@@ -170,7 +170,7 @@ func FuzzSize(f *testing.F) {
 func FuzzLineNumbers(f *testing.F) {
 	f.Add("a.'b' = [1, {c = \"]\"}, # ]\n'''\n[x]''']\n[[d.\"\\u0065\"]]\n[d.e.f]\n[[d.e]]\ng = 1979-05-27 07:32:00")
 	f.Fuzz(func(t *testing.T, text string) {
-		text = normalizeSource(string(node.PlainText([]byte(text))))
+		text = normalizeSource(string(human.Decode([]byte(text))))
 		root, _ := parseTree(text, 0)
 		for values := slices.Collect(maps.Values(root.keys)); len(values) > 0; values = values[1:] {
 			v := values[0]

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 // Item is an element of a list of strings.
@@ -215,6 +215,18 @@ func (s *Section) StatusCodes(key string, def []int, want string, isValid func(i
 
 // PositiveFloat returns the number at key if it is finite and in (0, high], or def.
 func (s *Section) PositiveFloat(key string, def, high float64) float64 {
+	want := fmt.Sprintf("a number above 0 and up to %v", high)
+	return s.number(key, def, want, func(f float64) bool { return f > 0 && f <= high && !math.IsInf(f, 0) })
+}
+
+// Float returns the number at key if it is between low and high, or def.
+func (s *Section) Float(key string, def, low, high float64) float64 {
+	want := fmt.Sprintf("a number from %v to %v", low, high)
+	return s.number(key, def, want, func(f float64) bool { return f >= low && f <= high })
+}
+
+// number returns the number at key if it is valid, or def. want describes the valid ones.
+func (s *Section) number(key string, def float64, want string, isValid func(float64) bool) float64 {
 	s.SetDefault(key, def)
 	v := s.Get(key)
 	if v == nil {
@@ -227,33 +239,50 @@ func (s *Section) PositiveFloat(key string, def, high float64) float64 {
 	case float64:
 		f = n
 	default:
-		s.ReportWrongType(key, v, fmt.Sprintf("a number above 0 and up to %v, without quotes", high))
+		s.ReportWrongType(key, v, want+", without quotes")
 		return def
 	}
-	if !(f > 0 && f <= high) || math.IsInf(f, 0) {
-		s.Errorf(v.line, "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
+	if !isValid(f) {
+		s.Errorf(v.line, "%s is %v: use %s", s.FullKey(key), f, want)
 		return def
 	}
 	return f
 }
 
+// Each returns a table for each element of the list at key, with that element at key. A single value
+// counts as a list of one. A list must have 1 to maxLen elements.
+func (s *Section) Each(key string, maxLen int) (all []*Section) {
+	v := s.Get(key)
+	if v == nil {
+		return nil
+	}
+	if n := len(v.Elements()); n == 0 || n > maxLen {
+		s.Errorf(v.line, "%s has %d values: use 1 to %d", s.FullKey(key), n, maxLen)
+		return nil
+	}
+	for _, e := range v.Elements() {
+		all = append(all, &Section{Diagnostics: s.Diagnostics, name: s.name, table: &table{line: e.line, keys: map[string]*Value{key: e}}})
+	}
+	return all
+}
+
 // Duration returns the duration at key if it is between low and high, or def. A unit is required.
 func (s *Section) Duration(key string, def, low, high time.Duration) time.Duration {
 	if def > 0 {
-		s.SetDefault(key, FormatDuration(def))
+		s.SetDefault(key, human.FormatDuration(def))
 	}
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
-	example := strconv.Quote(FormatDuration(cmp.Or(def, time.Minute)))
+	example := strconv.Quote(human.FormatDuration(cmp.Or(def, time.Minute)))
 	switch n := v.Raw.(type) {
 	case int64, float64:
 		s.reportMissingUnit(key, v, fmt.Sprint(n), low, high)
 		return def
 	case string:
 		n = trimInvisible(n)
-		d, err := node.ParseDuration(n)
+		d, err := human.ParseDuration(n)
 		_, floatErr := strconv.ParseFloat(n, 64)
 		switch {
 		case floatErr == nil:
@@ -265,8 +294,8 @@ func (s *Section) Duration(key string, def, low, high time.Duration) time.Durati
 			s.Errorf(v.line, "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
 				n, example)
 		case d < low || d > high:
-			s.Errorf(v.line, "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
-				FormatDuration(high))
+			s.Errorf(v.line, "%s is %s: use a duration from %s to %s", s.FullKey(key), n, human.FormatDuration(low),
+				human.FormatDuration(high))
 		default:
 			return d
 		}
@@ -285,25 +314,10 @@ func (s *Section) reportMissingUnit(key string, v *Value, number string, low, hi
 	}
 	if d, err := time.ParseDuration(number + "s"); err != nil || d < low || d > high {
 		s.Errorf(v.line, `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
-			s.FullKey(key), shown, FormatDuration(low), FormatDuration(high), FormatDuration(max(low, min(high, time.Second))))
+			s.FullKey(key), shown, human.FormatDuration(low), human.FormatDuration(high), human.FormatDuration(max(low, min(high, time.Second))))
 		return
 	}
 	s.Errorf(v.line, `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
-}
-
-// FormatDuration formats d without trailing zero units: "1m", not "1m0s".
-func FormatDuration(d time.Duration) string {
-	if d > time.Minute && d%time.Minute != 0 && d%time.Second == 0 {
-		return fmt.Sprintf("%ds", d/time.Second)
-	}
-	t := d.String()
-	if strings.HasSuffix(t, "m0s") {
-		t = strings.TrimSuffix(t, "0s")
-	}
-	if strings.HasSuffix(t, "h0m") {
-		t = strings.TrimSuffix(t, "0m")
-	}
-	return t
 }
 
 // typeName describes the type of v for messages.

@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"math/big"
 	"regexp"
-	"strconv"
 	"strings"
+
+	"backhand/gossip/text/human"
 )
 
 type sizeUnit struct {
@@ -14,7 +15,7 @@ type sizeUnit struct {
 	bytes int64
 }
 
-// sizeUnits returns all units. Messages use the first one that divides the size.
+// sizeUnits returns all units.
 func sizeUnits() []sizeUnit {
 	return []sizeUnit{
 		{"PiB", 1 << 50},
@@ -35,7 +36,7 @@ func sizeUnits() []sizeUnit {
 // as "10MiB". Units are case-insensitive: KiB and k (as in nginx) are 1024 bytes, and kB is 1000.
 func (s *Section) Size(key string, def, low, high int64) int64 {
 	if def > 0 {
-		s.SetDefault(key, formatSize(def))
+		s.SetDefault(key, human.FormatSize(def))
 	}
 	v := s.Get(key)
 	if v == nil {
@@ -61,8 +62,8 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 		return def
 	}
 	if n < low || n > high {
-		s.Errorf(v.line, "%s is %v: use a size from %s to %s", s.FullKey(key), v.Raw, formatSize(low),
-			formatSize(high))
+		s.Errorf(v.line, "%s is %v: use a size from %s to %s", s.FullKey(key), v.Raw, human.FormatSize(low),
+			human.FormatSize(high))
 		return def
 	}
 	return n
@@ -93,13 +94,4 @@ func parseSize(text string) (int64, error) {
 	}
 	return 0, fmt.Errorf("use one of the units B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, "+
 		`such as "%sMiB"`, m[1])
-}
-
-func formatSize(n int64) string {
-	for _, u := range sizeUnits() {
-		if n >= u.bytes && n%u.bytes == 0 {
-			return strconv.FormatInt(n/u.bytes, 10) + u.name
-		}
-	}
-	return "0"
 }

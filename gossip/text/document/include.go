@@ -46,32 +46,32 @@ func (v *Value) inAllFiles() []*Value {
 }
 
 // HasIncludes reports whether the document consists of several files.
-func (f *Findings) HasIncludes() bool { return len(f.files) > 1 }
+func (f *Diagnostics) HasIncludes() bool { return len(f.files) > 1 }
 
-func (f *Findings) isIncluded(line int) bool { return f.HasIncludes() && line > f.files[1].offset }
+func (f *Diagnostics) isIncluded(line int) bool { return f.HasIncludes() && line > f.files[1].offset }
 
 // locate converts a line of the document to a file and a line of that file.
-func (f *Findings) locate(line int) (name string, lineInFile int) {
+func (f *Diagnostics) locate(line int) (name string, lineInFile int) {
 	line = min(max(line, 1), f.lastLine)
 	file := f.files[sort.Search(len(f.files), func(i int) bool { return f.files[i].offset >= line })-1]
 	return file.name, line - file.offset
 }
 
 // FileOf returns the name of the file that has the line.
-func (f *Findings) FileOf(line int) string {
+func (f *Diagnostics) FileOf(line int) string {
 	name, _ := f.locate(line)
 	return name
 }
 
 // Position formats a line as "site.toml:12".
-func (f *Findings) Position(line int) string {
+func (f *Diagnostics) Position(line int) string {
 	name, line := f.locate(line)
 	return fmt.Sprintf("%s:%d", name, line)
 }
 
 // Where formats line for a message that is reported at the line from: "line 12" if both are in the
 // same file, and otherwise "site.toml:12".
-func (f *Findings) Where(line, from int) string {
+func (f *Diagnostics) Where(line, from int) string {
 	name, lineInFile := f.locate(line)
 	if fromName, _ := f.locate(from); name != fromName {
 		return f.Position(line)
@@ -81,7 +81,7 @@ func (f *Findings) Where(line, from int) string {
 
 // ReportDuplicate records an error about a value that conflicts with the one at the line first. In
 // a document of several files, it adds where that one is.
-func (f *Findings) ReportDuplicate(line, first int, format string, args ...any) {
+func (f *Diagnostics) ReportDuplicate(line, first int, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if f.HasIncludes() {
 		text += "; the other is in " + f.Where(first, line)

@@ -1,4 +1,4 @@
-package node
+package human
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func TestPlainText(t *testing.T) {
 		{"Latin-1 is unchanged", "gr\xfcn", "gr\xfcn"},
 		{"incomplete UTF-16 is unchanged", "\xff\xfea\x00\x3d\xd8", "\xff\xfea\x00\x3d\xd8"},
 	} {
-		if got := string(PlainText([]byte(row.saved))); got != row.want {
+		if got := string(Decode([]byte(row.saved))); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
 		}
 	}
@@ -63,8 +63,8 @@ func FuzzTextInput(f *testing.F) {
 		if d, err := ParseDuration(s); err == nil && d < 0 && s[0] != '-' {
 			t.Errorf("ParseDuration(%q) = %v, want no negative result", s, d)
 		}
-		plain := PlainText([]byte(s))
-		if utf8.ValidString(s) && !strings.Contains(s, "\x00") && !bytes.Equal(PlainText(encodeUTF16("\ufeff"+s, binary.BigEndian)), plain) {
+		plain := Decode([]byte(s))
+		if utf8.ValidString(s) && !strings.Contains(s, "\x00") && !bytes.Equal(Decode(encodeUTF16("\ufeff"+s, binary.BigEndian)), plain) {
 			t.Errorf("%q decodes differently from UTF-16", s)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"backhand/gossip/node"
+	"backhand/gossip/text/human"
 )
 
 var syntaxErrorCases = []struct {
@@ -61,7 +61,7 @@ var syntaxErrorCases = []struct {
 func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
 	for _, row := range syntaxErrorCases {
 		for _, behind := range []string{"", "\n", "\nz = 1\n", "\r\n\r\n[[z]]\r\ny = 1\r\n"} {
-			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Mistakes()
+			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Errors()
 			if len(got) != 1 || got[0].Line != row.line+1 || !strings.HasSuffix(got[0].Message, row.want) {
 				t.Errorf("%q: %v, want in line %d: %s", row.text+behind, got, row.line+1, row.want)
 			}
@@ -71,15 +71,15 @@ func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
 
 func TestAllSyntaxErrorsAreReportedAtOnce(t *testing.T) {
 	top := Read("f", []byte("// ours\na: x\nb = [1\nc = 2\nd = “y”\n"), nil)
-	if got := top.Mistakes(); len(got) != 4 || top.Broken {
+	if got := top.Errors(); len(got) != 4 || top.Broken {
 		t.Errorf("%v, want four, and the rest read", got)
 	}
 }
 
 func TestInsignificantCharactersAreIgnored(t *testing.T) {
 	top := Read("f", []byte("# gr\xfcn\n\u00a0a\u200b =\u00a0' x#y\u200b'\n"), nil)
-	if got, _ := top.String("a", ""); got != "x#y" || len(top.Mistakes()) > 0 {
-		t.Errorf("%q, %v", got, top.Mistakes())
+	if got, _ := top.String("a", ""); got != "x#y" || len(top.Errors()) > 0 {
+		t.Errorf("%q, %v", got, top.Errors())
 	}
 }
 
@@ -91,9 +91,9 @@ func FuzzSyntaxRepair(f *testing.F) {
 	}
 	f.Add(`a = ["""x"""", "#"] # "`)
 	f.Fuzz(func(t *testing.T, text string) {
-		text = string(node.PlainText([]byte(text)))
-		mistakes := Read("f", []byte(text), nil).Mistakes()
-		if firstTooDeepLine(text) > 0 || string(node.PlainText([]byte(text))) != text {
+		text = string(human.Decode([]byte(text)))
+		mistakes := Read("f", []byte(text), nil).Errors()
+		if firstTooDeepLine(text) > 0 || string(human.Decode([]byte(text))) != text {
 			return
 		}
 		var was, is map[string]any

@@ -1,4 +1,4 @@
-package node
+package human
 
 import (
 	"math/rand/v2"

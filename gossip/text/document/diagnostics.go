@@ -8,19 +8,22 @@ import (
 	"strings"
 )
 
-// Finding is an error or warning about a line of a file.
-type Finding struct {
-	File    string
-	Line    int // 1-based
-	Message string
+// Diagnostic is an error or warning about a line of a file. Its message includes the suggested fix.
+type Diagnostic struct {
+	File    string `json:"File"`
+	Line    int    `json:"Line"` // 1-based
+	Message string `json:"Message"`
 }
 
-// Findings collects the errors and warnings for one document.
-type Findings struct {
+// String formats d in the form that editors recognize: "backhand.toml:12: message".
+func (d Diagnostic) String() string { return fmt.Sprintf("%s:%d: %s", d.File, d.Line, d.Message) }
+
+// Diagnostics collects the errors and warnings for one document.
+type Diagnostics struct {
 	files    []sourceFile // the main file, then the included ones
 	lastLine int
-	errs     []Finding
-	warnings []Finding
+	errs     []Diagnostic
+	warnings []Diagnostic
 
 	// Broken reports that parts of the document could not be read or parsed.
 	Broken bool
@@ -43,10 +46,10 @@ type Findings struct {
 // MaxErrors limits the number of errors reported for one document.
 const MaxErrors = 500
 
-func (f *Findings) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
+func (f *Diagnostics) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
 
 // Errorf records an error at the given line.
-func (f *Findings) Errorf(line int, format string, args ...any) {
+func (f *Diagnostics) Errorf(line int, format string, args ...any) {
 	if f.errorLimitReached() {
 		return
 	}
@@ -61,14 +64,14 @@ func (f *Findings) Errorf(line int, format string, args ...any) {
 var foreignVariableSyntax = regexp.MustCompile(`(?:\$\(?|\{env\.)([A-Z][A-Z\d_]+)\b|%([A-Z][A-Z_]{2,})%`)
 
 // Warnf records a warning about something that is valid but probably unintended.
-func (f *Findings) Warnf(line int, format string, args ...any) {
+func (f *Diagnostics) Warnf(line int, format string, args ...any) {
 	f.warnings = append(f.warnings, f.At(line, format, args))
 }
 
 var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
 
 // At builds a diagnostic without recording it.
-func (f *Findings) At(line int, format string, args []any) Finding {
+func (f *Diagnostics) At(line int, format string, args []any) Diagnostic {
 	text := fmt.Sprintf(format, args...)
 	if len(f.Variables) > 0 {
 		text = f.variablesFor(line, text).redactorForLine(line)(text)
@@ -76,18 +79,18 @@ func (f *Findings) At(line int, format string, args []any) Finding {
 	// User input may contain line breaks, but a diagnostic is a single line.
 	text = lineBreaks.Replace(text)
 	file, line := f.locate(line)
-	return Finding{File: file, Line: line, Message: text}
+	return Diagnostic{File: file, Line: line, Message: text}
 }
 
 // sortByLine returns a copy of found, stably sorted by file and line, without consecutive
 // duplicates.
-func (f *Findings) sortByLine(found []Finding) []Finding {
+func (f *Diagnostics) sortByLine(found []Diagnostic) []Diagnostic {
 	offsets := map[string]int{}
 	for _, file := range f.files {
 		offsets[file.name] = file.offset
 	}
 	found = slices.Clone(found)
-	slices.SortStableFunc(found, func(a, b Finding) int {
+	slices.SortStableFunc(found, func(a, b Diagnostic) int {
 		return cmp.Compare(offsets[a.File]+a.Line, offsets[b.File]+b.Line)
 	})
 	return slices.Compact(found)
@@ -97,7 +100,7 @@ func (f *Findings) sortByLine(found []Finding) []Finding {
 type misplacedKey struct{ table, key, remedy string }
 
 // ReportMisplaced records the error text, which contains remedy. If some table accepts key,
-// [Findings.Mistakes] replaces remedy with the advice to move the key there.
+// [Findings.Errors] replaces remedy with the advice to move the key there.
 func (s *Section) ReportMisplaced(line int, key, text, remedy string) {
 	if !s.errorLimitReached() {
 		s.misplacedKeys[len(s.errs)] = misplacedKey{s.name, key, remedy}
@@ -105,9 +108,9 @@ func (s *Section) ReportMisplaced(line int, key, text, remedy string) {
 	}
 }
 
-// Mistakes returns the errors sorted by line. It also adds the hints about misplaced keys, which
+// Errors returns the errors sorted by line. It also adds the hints about misplaced keys, which
 // requires that all tables have been read.
-func (f *Findings) Mistakes() []Finding {
+func (f *Diagnostics) Errors() []Diagnostic {
 	for i, m := range f.misplacedKeys {
 		var tables []string
 		for full := range f.Asked {
@@ -131,4 +134,24 @@ func (f *Findings) Mistakes() []Finding {
 }
 
 // Warnings returns the warnings sorted by line.
-func (f *Findings) Warnings() []Finding { return f.sortByLine(f.warnings) }
+func (f *Diagnostics) Warnings() []Diagnostic { return f.sortByLine(f.warnings) }
+
+// Errors lists the errors of a document, sorted by file and line. It is returned as *Errors.
+type Errors []Diagnostic
+
+// Error returns one line per error.
+func (e Errors) Error() string {
+	lines := make([]string, len(e))
+	for i, m := range e {
+		lines[i] = m.String()
+	}
+	return strings.Join(lines, "\n")
+}
+
+// OrNil returns e as an error, or nil if it is empty.
+func (e Errors) OrNil() error {
+	if len(e) == 0 {
+		return nil
+	}
+	return &e
+}

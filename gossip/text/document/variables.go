@@ -78,7 +78,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 
 // resolveVariable returns the value of a reference. An empty variable counts as unset, so that
 // "${HOST}:80" cannot turn into all addresses.
-func (f *Findings) resolveVariable(ref string) (string, error) {
+func (f *Diagnostics) resolveVariable(ref string) (string, error) {
 	m := variableRef.FindStringSubmatch(ref)
 	name, def := m[1], m[2]
 	switch {
@@ -163,7 +163,7 @@ func (ix *variableIndex) add(v Variable) {
 }
 
 // variablesFor returns the uses of variables that can affect a message about a line.
-func (f *Findings) variablesFor(line int, text string) (found Variables) {
+func (f *Diagnostics) variablesFor(line int, text string) (found Variables) {
 	ix := &f.variableIndex
 	for _, name := range slices.Sorted(maps.Keys(ix.byName)) {
 		found = append(found, ix.byName[name])

@@ -103,7 +103,7 @@ func quoteBareValues(line string) string {
 
 // repairSyntax records the syntax errors in normalized text and returns the text with fixes
 // applied. Line numbers do not change.
-func (f *Findings) repairSyntax(text string) string {
+func (f *Diagnostics) repairSyntax(text string) string {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		if !utf8.ValidString(line) {
@@ -146,7 +146,7 @@ func tryReplaceLine(lines []string, i int, line string, errorLine int) bool {
 }
 
 // repairLine tries syntaxFixes on the line with the error.
-func (f *Findings) repairLine(lines []string, at int) bool {
+func (f *Diagnostics) repairLine(lines []string, at int) bool {
 	line := strings.TrimSpace(lines[at])
 	var rules []string
 	for _, s := range syntaxFixes() {
@@ -165,7 +165,7 @@ func (f *Findings) repairLine(lines []string, at int) bool {
 }
 
 // repairList adds a missing bracket or comma, which the library notices only at the next token.
-func (f *Findings) repairList(lines []string, at int) bool {
+func (f *Diagnostics) repairList(lines []string, at int) bool {
 	for _, last := range []int{at - 1, at} {
 		for last >= 0 && strings.TrimSpace(lines[last]) == "" {
 			last--

@@ -11,16 +11,16 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"backhand/agent/internal/spelling"
+	"backhand/gossip/text/spelling"
 )
 
 // Section reads the keys of one table. Looking up a key marks it as known, and
 // [Section.ReportUnknownKeys] reports the rest.
 type Section struct {
-	*Findings
+	*Diagnostics
 	name  string  // such as "gossip"; "" for the top level
 	table *table  // nil if the table is absent
-	known big.Int // the keys that were looked up, as a bit set; see Findings.keyIndexes
+	known big.Int // the keys that were looked up, as a bit set; see Diagnostics.keyIndexes
 }
 
 // Line returns the line of the table header.
@@ -100,8 +100,8 @@ func (s *Section) Keys() []string {
 }
 
 // None returns a table that is not in the file, so that every key has its default.
-func (f *Findings) None(name string) *Section {
-	return &Section{Findings: f, name: name}
+func (f *Diagnostics) None(name string) *Section {
+	return &Section{Diagnostics: f, name: name}
 }
 
 // LineOf returns the line of key, or of the table header if the key is absent.
@@ -140,7 +140,7 @@ func (s *Section) ReportWrongType(key string, v *Value, want string) {
 
 // Section returns the subtable at key, which has no keys if it is absent.
 func (s *Section) Section(key string) *Section {
-	out := &Section{Findings: s.Findings, name: s.FullKey(key)}
+	out := &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key)}
 	v := s.Get(key)
 	if v == nil {
 		return out
@@ -200,7 +200,7 @@ func (s *Section) sectionsIn(key string, v *Value) []*Section {
 	if v.table != nil {
 		s.Errorf(v.line, "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
 			s.FullKey(key), s.FullKey(key))
-		return []*Section{{Findings: s.Findings, name: s.FullKey(key), table: v.table}}
+		return []*Section{{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: v.table}}
 	}
 	if !v.IsList {
 		s.ReportWrongType(key, v, "an array of tables, [["+s.FullKey(key)+"]]")
@@ -212,7 +212,7 @@ func (s *Section) sectionsIn(key string, v *Value) []*Section {
 			s.Errorf(e.line, "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
 			continue
 		}
-		out = append(out, &Section{Findings: s.Findings, name: s.FullKey(key), table: e.table})
+		out = append(out, &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: e.table})
 	}
 	return out
 }

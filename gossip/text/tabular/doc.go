@@ -1,0 +1,2 @@
+// Package tabular lays out tables and wraps text for a terminal.
+package tabular
